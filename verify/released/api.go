@@ -29,7 +29,11 @@ type API struct {
 // ReadAPI lists the API of a source tree, one feature a line, as Go's own api/go1.txt does. The compiler's export data is read, which
 // a build has left in the cache.
 func ReadAPI(root string) (*API, error) {
-	out, err := goTool(root, "list", "-export", "-f", "{{.ImportPath}} {{.Export}}", "./...", "./redisstore/...")
+	args := []string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}", "./..."}
+	for _, module := range storeModules(root) {
+		args = append(args, "./"+module+"/...")
+	}
+	out, err := goTool(root, args...)
 	if err != nil {
 		return nil, err
 	}

@@ -66,7 +66,9 @@ func newScript(ctx context.Context, binary, url string) (*script, error) {
 	s.ctx, s.end = context.WithCancelCause(ctx)
 	s.env = []string{
 		"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "TMPDIR=" + dir, "REDLATCH_URL=" + url,
-		"REDLATCH_TTL=10m", // however long this machine stands still
+	}
+	if !strings.HasPrefix(url, "zk:") { // ZooKeeper's session timeout caps the TTL
+		s.env = append(s.env, "REDLATCH_TTL=10m") // outlasts any stall of the machine
 	}
 	return s, nil
 }

@@ -56,3 +56,12 @@ func unpack(from io.Reader, dir string) error {
 		}
 	}
 }
+
+// storeModules returns the directories of the store modules in a source tree.
+func storeModules(root string) []string {
+	files, _ := filepath.Glob(filepath.Join(root, "*store", "go.mod")) // the pattern is valid
+	for i, file := range files {
+		files[i] = filepath.Base(filepath.Dir(file))
+	}
+	return files
+}

@@ -23,7 +23,13 @@ import (
 // program may hand the lock on among its goroutines, but the others must get their turns too. Leases are long: a waiter that is not
 // told of a free lock fails.
 func TestOldAndNewProgramsLockTogether(t *testing.T) {
-	old, today := worker(t, oldSource(t)), worker(t, top(t))
+	today := worker(t, top(t))
+	for _, r := range releases {
+		t.Run(r.commit, func(t *testing.T) { mixPrograms(t, worker(t, r.source(t)), today) })
+	}
+}
+
+func mixPrograms(t *testing.T, old, today string) {
 	for _, game := range []struct {
 		says  string
 		crews []crew

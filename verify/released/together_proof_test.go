@@ -12,46 +12,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
-
-	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-var (
-	oldRelease = flag.String("release", "663a89e", "the commit of the old release")
-	turns      = flag.Int("turns", 20, "how often each process takes the lock")
-)
+var turns = flag.Int("turns", 20, "number of times each process acquires the lock")
 
-// TestOldAndNewLockTogether lets processes of a released command and of today's take turns on one lock. What they do under it is not
-// safe for two: each reads a number and writes the next one.
+// Released and current commands contend for one lock. Their critical section detects an overlap.
 func TestOldAndNewLockTogether(t *testing.T) {
-	old := filepath.Join(t.TempDir(), "redlatch")
-	if _, err := goTool(oldSource(t), "build", "-o", old, "./cmd/redlatch"); err != nil {
-		t.Fatal(err)
-	}
-	binaries := []string{old, command(t)}
-	t.Run("redis", func(t *testing.T) { takeTurns(t, binaries, servertest.Redis(t, servertest.RedisConfig{}).URL()) })
-	t.Run("plain", func(t *testing.T) {
-		takeTurns(t, binaries, servertest.Redis(t, servertest.RedisConfig{}).URL()+"?plain=true")
-	})
-	t.Run("files", func(t *testing.T) { takeTurns(t, binaries, "file:"+t.TempDir()) })
-}
-
-func oldSource(t *testing.T) string {
-	t.Helper()
-	source := filepath.Join(t.TempDir(), "source")
-	if err := Checkout(top(t), *oldRelease, source); err != nil {
-		t.Fatal(err)
-	}
-	return source
-}
-
-func top(t *testing.T) string {
-	t.Helper()
-	dir, err := filepath.Abs(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return dir
+	eachReleasedStore(t, func(t *testing.T, released, url string) { takeTurns(t, []string{released, command(t)}, url) })
 }
 
 const turn = `n=$(wc -l < "$0"); mkdir "$0.busy" || exit 3; echo "$1 $REDLATCH_FENCE" >> "$0"; sleep 0.01; rmdir "$0.busy"; [ $(wc -l < "$0") = $((n + 1)) ]`

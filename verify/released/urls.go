@@ -35,6 +35,22 @@ var (
 
 	// values are examples for what the help calls them; a word stands for itself.
 	values = map[string]string{"N": "1", "DUR": "5s", "FILE": "/f", "NAME": "X", "TEXT": "{name}"}
+
+	// bases are the URLs with which every parameter in the help is tried.
+	bases = []string{
+		"redis://h?", "rediss://h?", "rediss://h?tls_key=/k&", "rediss://h?tls_cert=/c&",
+		"redis+sentinel://h?master=m&", "redis+sentinel://h?", "redlock://h:1,h:2,h:3?",
+		"etcd://h?", "etcd://u@h?", "etcds://h?", "etcds://h?tls_key=/k&", "etcds://h?tls_cert=/c&",
+		"zk://h?", "zk://u@h?", "zks://h?", "zks://h?tls_key=/k&", "zks://h?tls_cert=/c&",
+	}
+
+	// postgresParameters are listed explicitly because 4f52051 accepts any parameter in a
+	// PostgreSQL URL, including those that it ignores.
+	postgresParameters = []string{
+		"username=X", "password_file=/f", "password_env=X", "ttl=5s", "sslmode=verify-full", "sslrootcert=/f",
+		"sslcert=/c&sslkey=/k", "target_session_attrs=read-write", "search_path=jobs", "connect_timeout=5",
+		"application_name=X", "options=-c%20search_path%3Djobs", "pool_max_conns=2", "connection_limit=5", "pgbouncer=true",
+	}
 )
 
 // URLs returns an example of each form, with each parameter, that the help has and the command takes.
@@ -56,9 +72,12 @@ func URLs(binary string) ([]string, error) {
 		if example, ok := values[value]; ok {
 			value = example
 		}
-		for _, base := range []string{"redis://h?", "rediss://h?", "rediss://h?tls_key=/k&", "rediss://h?tls_cert=/c&", "redis+sentinel://h?master=m&", "redis+sentinel://h?", "redlock://h:1,h:2,h:3?"} {
+		for _, base := range bases {
 			tries = append(tries, base+p[1]+"="+value)
 		}
+	}
+	for _, p := range postgresParameters {
+		tries = append(tries, "postgres://h/db?"+p)
 	}
 	var taken []string
 	for _, url := range tries {

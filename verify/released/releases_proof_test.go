@@ -1,0 +1,106 @@
+//go:build proof
+
+package released
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+// A release is a released commit and the stores that it supports.
+type release struct {
+	commit string
+	stores []string // keys of startStore
+}
+
+var releases = []release{
+	{"663a89e", []string{"redis", "plain", "files"}},
+	{"4f52051", []string{"redis", "plain", "files", "postgres", "etcd", "zookeeper"}},
+}
+
+// startStore has, for each kind of store, a function that starts one and returns its URL.
+var startStore = map[string]func(*testing.T) string{
+	"redis":    func(t *testing.T) string { return servertest.Redis(t, servertest.RedisConfig{}).URL() },
+	"plain":    func(t *testing.T) string { return servertest.Redis(t, servertest.RedisConfig{}).URL() + "?plain=true" },
+	"files":    func(t *testing.T) string { return "file:" + t.TempDir() },
+	"postgres": func(t *testing.T) string { return servertest.Postgres(t).URL() },
+	"etcd":     func(t *testing.T) string { return "etcd://" + servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()[0] },
+	"zookeeper": func(t *testing.T) string {
+		return "zk://" + servertest.ZooKeeper(t, servertest.ZooKeeperConfig{}).Addr(0)
+	},
+}
+
+// source checks the release out into a temporary directory.
+func (r release) source(t *testing.T) string {
+	t.Helper()
+	source := filepath.Join(t.TempDir(), "source")
+	if err := Checkout(top(t), r.commit, source); err != nil {
+		t.Fatal(err)
+	}
+	return source
+}
+
+// eachReleasedStore runs test with the command of each release on each store that it supports.
+func eachReleasedStore(t *testing.T, test func(t *testing.T, binary, url string)) {
+	for _, r := range releases {
+		t.Run(r.commit, func(t *testing.T) {
+			binary := filepath.Join(t.TempDir(), "redlatch")
+			if _, err := goTool(r.source(t), "build", "-o", binary, "./cmd/redlatch"); err != nil {
+				t.Fatal(err)
+			}
+			for _, store := range r.stores {
+				t.Run(store, func(t *testing.T) { test(t, binary, startStore[store](t)) })
+			}
+		})
+	}
+}
+
+func top(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.Abs(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
+// Store modules import internal packages of the root module, and a user can upgrade the root
+// module alone.
+func TestReleasedStoresBuildAgainstCurrentRoot(t *testing.T) {
+	source := releases[len(releases)-1].source(t)
+	if _, err := goTool(source, "work", "edit", "-dropuse=.", "-dropuse=./bench", "-dropuse=./verify", "-use="+top(t)); err != nil {
+		t.Fatal(err)
+	}
+	modules := storeModules(source)
+	if len(modules) == 0 {
+		t.Fatal("the release has no store modules")
+	}
+	// The go command reads the go.mod of every required version, even of a workspace module.
+	for _, module := range slices.Concat(modules, []string{"cmd/redlatch"}) {
+		dropSiblingRequirements(t, filepath.Join(source, module, "go.mod"))
+	}
+	for _, module := range modules {
+		if _, err := goTool(source, "build", "./"+module+"/..."); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func dropSiblingRequirements(t *testing.T, goMod string) {
+	t.Helper()
+	text, err := os.ReadFile(goMod)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := slices.DeleteFunc(strings.Split(string(text), "\n"), func(line string) bool {
+		return strings.HasPrefix(line, "\tgithub.com/redlatch/redlatch")
+	})
+	if err := os.WriteFile(goMod, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
