@@ -49,7 +49,7 @@ var layers = map[string][]string{
 	"internal/relay":      {},
 	"cmd/redlatch/...":    {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext"},
 	"verify/...":          {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/servertest", "internal/relay", "internal/sim", "internal/sim/redlock"},
-	"bench/...":           {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/servertest", "internal/relay"},
+	"bench/...":           {".", "once", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/servertest", "internal/relay"},
 }
 
 // forTests may be imported by every test besides.

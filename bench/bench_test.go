@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -20,10 +21,15 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+var small = scale{
+	processes: 2, clients: 2, goroutines: 20, locks: 20,
+	stores: storeKinds[:1], waiters: []int{20}, listed: []int{20}, marks: []int{20},
+}
+
 // Every scenario gives figures of every client. How good they are is not judged.
 func TestEachScenarioGivesItsFigures(t *testing.T) {
 	redis := servertest.Redis(t, servertest.RedisConfig{})
-	for _, s := range scenarios(scale{processes: 2, clients: 2, goroutines: 20, locks: 20}) {
+	for _, s := range scenarios(small) {
 		t.Run(s.name, func(t *testing.T) {
 			r, err := s.run(server{RedisServer: redis, addr: redis.Addr()}, 1, 20*time.Millisecond)
 			if err != nil {
@@ -87,32 +93,45 @@ func TestAnOverlapIsAnError(t *testing.T) {
 	}
 }
 
-func TestAPageGetsItsTables(t *testing.T) {
+func TestUpdatePageReplacesOnlyMeasuredTables(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "page.md")
-	r := report{Machine: "2 CPUs", Run: "7 rounds", Goals: []verdict{{"a scenario", "locks/s ≥ 1.00 × raw", "2.00 ×", true}}}
-	if err := r.replaceIn(page); err == nil {
-		t.Error("a page that is not there gets tables")
-	}
-	for _, old := range []string{"", "old tables\n"} {
-		if err := os.WriteFile(page, []byte("before\n"+tablesBegin+old+tablesEnd+"after\n"), 0o644); err != nil {
-			t.Fatal(err)
-		}
-		if err := r.replaceIn(page); err != nil {
-			t.Fatal(err)
-		}
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if want := "before\n" + tablesBegin + "\n" + r.String() + "\n" + tablesEnd + "after\n"; string(text) != want {
-			t.Errorf("the page is %q, want %q", text, want)
-		}
-	}
-	if err := os.WriteFile(page, []byte("no place"), 0o644); err != nil {
+	r := report{Machine: "2 CPUs", Scenarios: []comparison{
+		{Name: "handoff", Clients: []standing{{Client: "a client", Ratio: 1, Figures: figures{rate: 1234}}}},
+	}}
+	if err := os.WriteFile(page, []byte("no markers"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.replaceIn(page); err == nil {
-		t.Error("a page without a place for them gets tables")
+	if err := r.updatePage(page); err == nil {
+		t.Error("a page without markers was accepted")
+	}
+	rest := endMarker + beginMarker("throughput") + "not measured\n" + endMarker
+	if err := os.WriteFile(page, []byte("intro\n"+beginMarker("handoff")+"stale\n"+rest), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.updatePage(page); err != nil {
+		t.Fatal(err)
+	}
+	data, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := string(data)
+	if !strings.HasPrefix(text, "intro\n") || !strings.HasSuffix(text, rest) || strings.Contains(text, "stale") || !strings.Contains(text, "1.2 k") {
+		t.Errorf("unexpected page:\n%s", text)
+	}
+}
+
+func TestPageShowsOnlyMeasuredFigures(t *testing.T) {
+	measured := make(map[string][]metric)
+	for _, s := range scenarios(full) {
+		measured[s.name] = s.columns
+	}
+	for _, table := range pageTables {
+		for _, c := range table.columns {
+			if !slices.Contains(measured[c.scenario], c.metric) {
+				t.Errorf("table %s: scenario %s does not measure %q", table.name, c.scenario, c.metric)
+			}
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/bsm/redislock"
@@ -39,21 +40,28 @@ type library struct {
 
 // The names of those that goals speak of.
 const (
-	ours       = "redlatch"
-	raw        = "raw"
-	redisLock  = "redislock"
-	redSync    = "redsync"
-	rueidisLck = "rueidislock"
+	ours         = "redlatch"
+	oursPlain    = "redlatch, plain"
+	raw          = "raw"
+	rawPipelined = "raw, pipelined"
+	redisLock    = "redislock"
+	redSync      = "redsync"
+	rueidisLck   = "rueidislock"
 )
 
 var libraries = []library{
 	{ours, openRedlatch, true},
-	{"redlatch, plain", openPlain, true},
+	{oursPlain, openPlain, true},
 	{raw, openRaw, false},
-	{"raw, pipelined", openPipelined, false},
+	{rawPipelined, openPipelined, false},
 	{redisLock, openRedislock, true},
 	{redSync, openRedsync, true},
 	{rueidisLck, openRueidislock, true},
+}
+
+// librariesNamed returns the Redis libraries with the given names.
+func librariesNamed(names ...string) []library {
+	return slices.DeleteFunc(slices.Clone(libraries), func(lib library) bool { return !slices.Contains(names, lib.name) })
 }
 
 // peers are the other libraries.
@@ -75,17 +83,19 @@ type redlatchLocker struct {
 	closers []io.Closer
 }
 
-func openRedlatch(addr string) (locker, error) {
-	client := redis.NewClient(&redis.Options{Addr: addr})
+func openRedlatch(addr string) (locker, error) { return openWith(addr, redlatch.Options{}) }
+
+func openWith(addr string, options redlatch.Options) (locker, error) {
+	client := newClient(addr)
 	store, err := redisstore.New(client, redisstore.Options{})
 	if err != nil {
 		return nil, err
 	}
-	return onStore(store, redlatch.Options{}, client)
+	return onStore(store, options, client)
 }
 
 func openPlain(addr string) (locker, error) {
-	client := redis.NewClient(&redis.Options{Addr: addr})
+	client := newClient(addr)
 	store, err := redisstore.NewPlain(client, redisstore.Options{})
 	if err != nil {
 		return nil, err
@@ -94,7 +104,7 @@ func openPlain(addr string) (locker, error) {
 }
 
 // onStore returns redlatch on a store. It closes the store and then what is below it.
-func onStore(store driver.Store, options redlatch.Options, below ...io.Closer) (locker, error) {
+func onStore(store driver.Store, options redlatch.Options, below ...io.Closer) (*redlatchLocker, error) {
 	locks, err := redlatch.New(store, redlatch.Config{})
 	if err != nil {
 		return nil, err
@@ -121,20 +131,21 @@ func (l *redlatchLocker) Close() {
 
 // rawLocker is the least that a lock can be: SET NX PX, and a script that deletes the key if it has the same value. It does not wait.
 type rawLocker struct {
-	client *redis.Client
+	client redis.UniversalClient
 	send   redis.Cmdable
 }
 
 var compareDelete = redis.NewScript(`if redis.call("GET", KEYS[1]) == ARGV[1] then return redis.call("DEL", KEYS[1]) end return 0`)
 
 func openRaw(addr string) (locker, error) {
-	client := redis.NewClient(&redis.Options{Addr: addr})
+	client := newClient(addr)
 	return &rawLocker{client, client}, compareDelete.Load(context.Background(), client).Err()
 }
 
 // openPipelined collects the calls of all goroutines into shared pipelines, as go-redis offers it.
 func openPipelined(addr string) (locker, error) {
 	client := redis.NewClient(&redis.Options{Addr: addr})
+	client.AddHook(emptyHook{})
 	pipelined, err := client.AutoPipeline()
 	if err != nil {
 		return nil, err
@@ -157,12 +168,12 @@ func (l *rawLocker) Lock(ctx context.Context, name string) (func() error, error)
 func (l *rawLocker) Close() { _ = l.client.Close() }
 
 type redislockLocker struct {
-	client *redis.Client
+	client redis.UniversalClient
 	locks  *redislock.Client
 }
 
 func openRedislock(addr string) (locker, error) {
-	client := redis.NewClient(&redis.Options{Addr: addr})
+	client := newClient(addr)
 	return &redislockLocker{client, redislock.New(client)}, nil
 }
 
@@ -177,12 +188,12 @@ func (l *redislockLocker) Lock(ctx context.Context, name string) (func() error, 
 func (l *redislockLocker) Close() { _ = l.client.Close() }
 
 type redsyncLocker struct {
-	client *redis.Client
+	client redis.UniversalClient
 	locks  *redsync.Redsync
 }
 
 func openRedsync(addr string) (locker, error) {
-	client := redis.NewClient(&redis.Options{Addr: addr})
+	client := newClient(addr)
 	return &redsyncLocker{client, redsync.New(goredis.NewPool(client))}, nil
 }
 

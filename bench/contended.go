@@ -15,6 +15,13 @@ func handedOver(clients, goroutines int) scenario {
 	return scenario{columns: withCost(idleP50, idleP99, rate), base: rueidisLck, open: each(waiting(), clients, l)}
 }
 
+// intermittent measures a lock that clients request 20 ms after their previous release, so that
+// the queue repeatedly forms and drains.
+func intermittent(clients int) scenario {
+	l := load{name: "one", workers: 1, hold: time.Millisecond, pause: 20 * time.Millisecond}
+	return scenario{columns: withCost(rate), base: rueidisLck, open: each(waiting(), clients, l)}
+}
+
 // waiting are the libraries that can wait for a lock.
 func waiting() (all []library) {
 	for _, lib := range libraries {

@@ -13,7 +13,7 @@ type metric string
 
 const (
 	rate     metric = "locks/s"
-	perTurn  metric = "a turn"
+	perTurn  metric = "time per lock"
 	waitP50  metric = "wait p50"
 	waitP99  metric = "p99"
 	waitMax  metric = "max"
@@ -29,9 +29,17 @@ const (
 	perSecond    metric = "commands/s"   // of all clients
 	cpuPerSecond metric = "server CPU/s" // likewise
 
-	bytes    metric = "bytes a lock" // of the client's memory
-	busiest  metric = "busiest"      // the share of renewals in the busiest twentieth of the time, by an even share
+	bytes    metric = "bytes per lock" // of the client's memory
+	busiest  metric = "busiest"        // the share of renewals in the busiest twentieth of the time, by an even share
 	renewals metric = "renewals/s"
+
+	duration       metric = "time"
+	stored         metric = "records stored"
+	recordsLeft    metric = "records left"
+	goroutinesLeft metric = "goroutines left"
+	watchesLeft    metric = "watches left"
+	cleanup        metric = "cleanup time"
+	memoryLeft     metric = "server memory left"
 )
 
 // withCost adds to the figures that a scenario is about what belongs to every lock.
@@ -45,7 +53,7 @@ type figures map[metric]float64
 // text writes a value as the table has it.
 func (m metric) text(v float64) string {
 	switch m {
-	case perTurn, waitP50, waitP99, waitMax, idleP50, idleP99, cpu, cpuPerSecond:
+	case perTurn, waitP50, waitP99, waitMax, idleP50, idleP99, cpu, cpuPerSecond, duration, cleanup:
 		d := time.Duration(v)
 		switch {
 		case d < 10*time.Microsecond:
@@ -58,6 +66,8 @@ func (m metric) text(v float64) string {
 			return fmt.Sprintf("%.0f ms", v/1e6)
 		}
 		return fmt.Sprintf("%.1f s", v/1e9)
+	case memoryLeft:
+		return fmt.Sprintf("%.2f MB", v/1e6)
 	case commands, busiest:
 		return fmt.Sprintf("%.1f", v)
 	case fairness, fairProcesses:

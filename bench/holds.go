@@ -6,11 +6,8 @@ import (
 	"context"
 	"fmt"
 	"runtime"
-	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/servertest"
@@ -30,7 +27,7 @@ func manyHolds(n int) scenario {
 
 // holdMany counts renewals for 20 rounds: with the usual ones that is as long as it takes to renew each lock once.
 func holdMany(addr string, n int, d time.Duration) (figures, error) {
-	client := redis.NewClient(&redis.Options{Addr: addr})
+	client := newClient(addr)
 	defer client.Close()
 	store, err := redisstore.New(client, redisstore.Options{})
 	if err != nil {
@@ -68,24 +65,12 @@ func holdMany(addr string, n int, d time.Duration) (figures, error) {
 }
 
 func takeAll(locks *redlatch.Locker, n int) ([]*redlatch.Held, error) {
-	held, errs := make([]*redlatch.Held, n), make(chan error, n)
-	var takers sync.WaitGroup
-	var next atomic.Int64
-	for range 64 {
-		takers.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
-				h, err := locks.Lock(context.Background(), fmt.Sprint("hold/", i), redlatch.Options{TTL: ttl})
-				if err != nil {
-					errs <- err
-					return
-				}
-				held[i] = h
-			}
-		})
-	}
-	takers.Wait()
-	close(errs)
-	return held, <-errs
+	held := make([]*redlatch.Held, n)
+	_, err := parallel(n, 64, func(i int) (err error) {
+		held[i], err = locks.Lock(context.Background(), fmt.Sprint("hold/", i), redlatch.Options{TTL: ttl})
+		return err
+	})
+	return held, err
 }
 
 // memory is what this process uses.

@@ -17,6 +17,7 @@ type load struct {
 	name     string        // the lock that all of them want; "": each has its own
 	capacity int32         // so many may have it together; 0: one
 	hold     time.Duration // how long each keeps it
+	pause    time.Duration // between a release and the same worker's next request
 	once     bool          // each takes it once, however long that takes
 }
 
@@ -40,7 +41,7 @@ const (
 	patience = 10
 
 	// onceLimit bounds a load in which each worker takes the lock once.
-	onceLimit = 30 * time.Second
+	onceLimit = 2 * time.Minute
 
 	// endLimit bounds what should end at once.
 	endLimit = 5 * time.Second
@@ -116,22 +117,28 @@ func (r *round) work(i int) (w worker) {
 	if name == "" {
 		name = fmt.Sprint("own/", i)
 	}
+	// A context per worker, as per request in a service: workers must not contend for its mutex.
+	ctx, cancel := context.WithCancel(r.ctx)
+	defer cancel()
 	<-r.start
 	for !r.over.Load() {
-		if err := w.turn(r, l, name); err != nil {
+		if err := w.turn(ctx, r, l, name); err != nil {
 			w.Failure = err.Error()
 			return w
 		}
 		if r.once {
 			return w
 		}
+		if r.pause > 0 {
+			time.Sleep(r.pause)
+		}
 	}
 	return w
 }
 
-func (w *worker) turn(r *round, l locker, name string) error {
+func (w *worker) turn(ctx context.Context, r *round, l locker, name string) error {
 	asked := time.Since(r.began)
-	unlock, err := l.Lock(r.ctx, name)
+	unlock, err := l.Lock(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -19,15 +19,14 @@ import (
 
 // What is measured on a PostgreSQL server.
 const (
-	onPostgres = "redlatch on PostgreSQL"
-	advisory   = "pg_advisory_lock" // has no lease: it ends with its connection
-	bareSQL    = "INSERT and DELETE"
-	pgLock     = "pglock"
+	advisory = "pg_advisory_lock" // has no lease: it ends with its connection
+	bareSQL  = "INSERT and DELETE"
+	pgLock   = "pglock"
 )
 
 // Those that are told when a lock is free come first. pglock looks again after a whole lease, and no round lasts that long.
 var postgresLibraries = []library{
-	{onPostgres, openPgstore, true},
+	{ours, openPgstore, true},
 	{advisory, openAdvisory, true},
 	{bareSQL, openBareSQL, false},
 	{pgLock, openPglock, false},

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	healthy  = "all five answer"
-	impaired = "one refuses, one hangs"
+	healthy  = "five healthy servers"
+	impaired = "one down, one hung"
 )
 
 // ofFive is about locks on a quorum of five servers.
@@ -65,7 +65,7 @@ func openQuorum(addrs []string) (locker, error) {
 	var clients []io.Closer
 	redis.SetLogger(silent{})
 	for _, addr := range addrs {
-		client := redis.NewClient(&redis.Options{Addr: addr})
+		client := newClient(addr)
 		store, err := redisstore.New(client, redisstore.Options{})
 		if err != nil {
 			return nil, err

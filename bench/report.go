@@ -3,7 +3,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"runtime"
@@ -49,7 +48,7 @@ func machine(s *servertest.RedisServer) string {
 	busy := ""
 	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
 		load, _, _ := strings.Cut(string(text), " ")
-		busy = ", load " + load + " by other work"
+		busy = ", load average " + load
 	}
 	return fmt.Sprintf("%d CPUs (%s/%s)%s, Redis %s, %s", runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, busy, s.Info("server")["redis_version"], runtime.Version())
 }
@@ -182,24 +181,4 @@ func table(rows [][]string) string {
 		line(row)
 	}
 	return b.String()
-}
-
-// The tables stand between these in a page.
-const (
-	tablesBegin = "<!-- written by go run ./bench -write -->\n"
-	tablesEnd   = "<!-- to here -->\n"
-)
-
-// replaceIn puts the report into a page, in place of the one that it has.
-func (r report) replaceIn(page string) error {
-	text, err := os.ReadFile(page)
-	if err != nil {
-		return err
-	}
-	before, rest, ok := strings.Cut(string(text), tablesBegin)
-	_, after, ended := strings.Cut(rest, tablesEnd)
-	if !ok || !ended {
-		return errors.New(page + " has no place for the tables: " + tablesBegin + tablesEnd)
-	}
-	return os.WriteFile(page, []byte(before+tablesBegin+"\n"+r.String()+"\n"+tablesEnd+after), 0o644)
 }

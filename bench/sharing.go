@@ -5,10 +5,7 @@ package main
 import (
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/redisstore"
 )
 
 const exclusive = "one at a time"
@@ -35,13 +32,4 @@ func shared(goroutines int) scenario {
 		}
 		return all, nil
 	}}
-}
-
-func openWith(addr string, options redlatch.Options) (locker, error) {
-	client := redis.NewClient(&redis.Options{Addr: addr})
-	store, err := redisstore.New(client, redisstore.Options{})
-	if err != nil {
-		return nil, err
-	}
-	return onStore(store, options, client)
 }

@@ -1,0 +1,104 @@
+//go:build unix
+
+package main
+
+import "time"
+
+// A scale sets the size of the slow scenarios, so that tests can run them quickly.
+type scale struct {
+	processes  int // that contend for one lock
+	clients    int // that contend for one lock within this process
+	goroutines int // in a crowd
+	locks      int // that one process acquires
+
+	// The scale-* scenarios run on each store at each size.
+	stores                 []storeKind
+	waiters, listed, marks []int
+
+	settle time.Duration // the wait before leftovers are measured
+}
+
+var full = scale{
+	processes: 4, clients: 16, goroutines: 5_000, locks: 100_000,
+	stores: storeKinds, waiters: []int{100, 1_000}, listed: []int{1_000, 10_000}, marks: []int{2_000, 20_000},
+	settle: time.Minute,
+}
+
+// scenarios lists all scenarios and their goals. The titles describe the full scale.
+func scenarios(of scale) []scenario {
+	named := func(name, title string, s scenario, goals ...goal) scenario {
+		s.name, s.title, s.goals = name, title, goals
+		return s
+	}
+	quick := func(store string) []goal {
+		return []goal{{client: store, metric: failed}, {client: store, metric: perTurn, atMost: float64(50 * time.Microsecond)}}
+	}
+	return []scenario{
+		named("own-1", "Own names, one goroutine", ownNames(1),
+			goal{metric: rate, than: []string{redSync}, atLeast: 0.9}),
+		named("own-1-far", "Own names, one goroutine, 1 ms round trip", far(time.Millisecond, ownNames(1)),
+			goal{metric: rate, than: []string{raw}, atLeast: 0.9}),
+		named("own-32", "Own names, 32 goroutines", ownNames(32),
+			goal{metric: rate, than: peers, atLeast: 1}),
+		named("own-256", "Own names, 256 goroutines", ownNames(256),
+			goal{metric: rate, than: peers, atLeast: 1.3},
+			goal{metric: cpu, than: []string{rueidisLck}, atMost: 0.7}),
+		named("sentinel-256", "Sentinel: own names, 256 goroutines", onTopology(startSentinel, 256),
+			goal{metric: rate, than: []string{redSync, redisLock}, atLeast: 1}),
+		named("cluster-256", "Cluster: own names, 256 goroutines", onTopology(startCluster, 256),
+			goal{metric: rate, than: []string{redSync, redisLock}, atLeast: 1}),
+		named("one-128", "One name, 128 goroutines", contended(128),
+			goal{metric: rate, than: peers, atLeast: 10},
+			goal{metric: fairness, atLeast: 0.98}),
+		named("handoff", "One name, 128 goroutines, with per-request options", handoffOptions(128)),
+		named("intermittent", "One name held for 1 ms, 16 clients, 20 ms between requests", intermittent(of.clients),
+			goal{metric: rate, than: []string{rueidisLck}, atLeast: 0.95},
+			goal{metric: cpu, than: []string{rueidisLck}, atMost: 2}),
+		named("processes", "One name, 4 processes of 16 goroutines", processes(of.processes, 16)),
+		named("handover-16", "One name held for 1 ms, 16 goroutines of one client", handedOver(1, 16),
+			goal{metric: idleP50, than: []string{rueidisLck}, atMost: 0.8},
+			goal{metric: idleP99, than: []string{rueidisLck}, atMost: 0.65},
+			goal{metric: commands, atMost: 15}),
+		named("handover-16x1", "One name held for 1 ms, 16 clients of one goroutine", handedOver(of.clients, 1),
+			goal{metric: idleP50, than: []string{rueidisLck}, atMost: 0.9},
+			goal{metric: commands, atMost: 30}),
+		named("far-1ms", "The same over a network with a round trip of 1 ms", far(time.Millisecond, handedOver(of.clients, 1))),
+		named("far-5ms", "The same over a network with a round trip of 5 ms", far(5*time.Millisecond, handedOver(of.clients, 1))),
+		named("waiting", "64 goroutines wait for a lock that stays held", patient(64)),
+		named("sharing", "One name held for 1 ms by several together, 64 goroutines", shared(64)),
+		named("postgres-own", "PostgreSQL: own names, one goroutine", inPostgres(1, load{workers: 1}, postgresLibraries...),
+			goal{metric: rate, than: []string{pgLock}, atLeast: 0.9}),
+		named("postgres-handover", "PostgreSQL: one name held for 1 ms, 8 clients of one goroutine",
+			inPostgres(min(of.clients, 8), load{workers: 1, name: "one", hold: time.Millisecond}, postgresLibraries[:2]...),
+			goal{metric: idleP50, atMost: float64(5 * time.Millisecond)}),
+		named("quorum", "A quorum of five servers", ofFive(),
+			goal{client: impaired, metric: perTurn, than: []string{healthy}, atMost: 2}),
+		named("etcd-own", "etcd: own names, one goroutine", onEtcd(1, 0, load{}, rate),
+			goal{metric: rate, than: []string{etcdMutex}, atLeast: 0.9}),
+		named("etcd-handover", "etcd: one name held for 1 ms, 4 clients of one goroutine", onEtcd(min(of.clients, 4), 0, load{name: "one", hold: time.Millisecond}, idleP50, idleP99, rate),
+			goal{metric: idleP99, than: []string{etcdMutex}, atMost: 0.6}),
+		named("etcd-busy", "etcd: the same while 8 others write to it", onEtcd(min(of.clients, 4), 8, load{name: "one", hold: time.Millisecond}, idleP50, idleP99, rate),
+			goal{metric: idleP99, than: []string{etcdMutex}, atMost: 0.6}),
+		named("zookeeper-own", "ZooKeeper: own names, one goroutine", onZooKeeper(1, load{}, zooKeeperLibraries, rate),
+			goal{metric: rate, than: []string{zkLock}, atLeast: 0.9}),
+		named("zookeeper-handover", "ZooKeeper: one name held for 1 ms, 4 clients of one goroutine",
+			onZooKeeper(min(of.clients, 4), load{name: "one", hold: time.Millisecond}, zooKeeperLibraries[:2], idleP50, idleP99, rate),
+			goal{metric: idleP50, atMost: float64(5 * time.Millisecond)}),
+		named("crowd", "One name, 5,000 goroutines at once", crowd(of.goroutines),
+			append(append(quick(onRedis), quick(inMemory)...), quick(inFiles)...)...),
+		named("holds", "One process that holds 100,000 locks", manyHolds(of.locks),
+			goal{metric: bytes, atMost: 1024},
+			goal{metric: busiest, atMost: 1.5},
+			goal{metric: failed}),
+		named("memory", "Redis memory one minute after 100,000 distinct names", residualMemory(of.locks, of.settle),
+			goal{metric: memoryLeft, atMost: 100_000}),
+		named("scale-readers", "Readers that acquire one name together", manyReaders(of.stores, of.waiters),
+			zeroOnAll(of.stores, of.waiters, failed)...),
+		named("scale-semaphore", "Waiters for a semaphore of 10", manyWaiters(of.stores, of.waiters),
+			zeroOnAll(of.stores, of.waiters, failed)...),
+		named("scale-ls", "redlatch ls --older-than", listing(of.stores, of.listed),
+			zeroOnAll(of.stores, of.listed, failed)...),
+		named("scale-marks", "Expired once.Mark keys", expiredMarks(of.stores, of.marks, of.settle),
+			zeroOnAll(of.stores, of.marks, failed, recordsLeft)...),
+	}
+}

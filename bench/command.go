@@ -1,0 +1,41 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+)
+
+// A command is the path of a redlatch binary.
+type command string
+
+// buildCommand builds redlatch for the duration of the scenario.
+func (s server) buildCommand() (command, error) {
+	dir, err := os.MkdirTemp("", "redlatch-bench")
+	if err != nil {
+		return "", err
+	}
+	s.atEnd(func() { os.RemoveAll(dir) })
+	path := filepath.Join(dir, "redlatch")
+	if out, err := exec.Command("go", "build", "-o", path, "github.com/redlatch/redlatch/cmd/redlatch").CombinedOutput(); err != nil {
+		return "", fmt.Errorf("building redlatch: %w: %s", err, out)
+	}
+	return command(path), nil
+}
+
+// run runs the command on a store and returns its standard output.
+func (c command) run(url string, args ...string) (string, error) {
+	cmd := exec.Command(string(c), args...)
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(string(c)), "REDLATCH_URL=" + url}
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		err = fmt.Errorf("redlatch %s: %w: %s", args[0], err, stderr.String())
+	}
+	return string(out), err
+}

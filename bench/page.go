@@ -1,0 +1,140 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// A pageTable is a table of docs/performance.md. It has one row for each client.
+type pageTable struct {
+	name    string // in the marker that precedes the table
+	columns []column
+}
+
+// A column shows one metric of one scenario.
+type column struct {
+	heading  string
+	scenario string
+	metric   metric
+}
+
+var pageTables = []pageTable{
+	{"throughput", []column{
+		{"1 goroutine", "own-1", rate},
+		{"1, at 1 ms round trip", "own-1-far", rate},
+		{"32", "own-32", rate},
+		{"256", "own-256", rate},
+		{"256, Sentinel", "sentinel-256", rate},
+		{"256, Cluster", "cluster-256", rate},
+	}},
+	{"contention", []column{
+		{"128 goroutines: locks/s", "one-128", rate},
+		{"fairness", "one-128", fairness},
+		{"16 clients: locks/s", "handover-16x1", rate},
+		{"p99 wait", "handover-16x1", waitP99},
+		{"16 clients with pauses: locks/s", "intermittent", rate},
+	}},
+	{"handoff", []column{{"locks/s", "handoff", rate}}},
+	{"cost", []column{
+		{"1 goroutine", "own-1", cpu},
+		{"256 goroutines", "own-256", cpu},
+		{"one name, 16 clients with pauses", "intermittent", cpu},
+	}},
+	{"memory", []column{
+		{"client bytes per held lock", "holds", bytes},
+		{"Redis memory a minute after release", "memory", memoryLeft},
+	}},
+	{"stores", []column{
+		{"PostgreSQL: locks/s", "postgres-own", rate},
+		{"idle", "postgres-handover", idleP50},
+		{"etcd: locks/s", "etcd-own", rate},
+		{"idle", "etcd-handover", idleP50},
+		{"ZooKeeper: locks/s", "zookeeper-own", rate},
+		{"idle", "zookeeper-handover", idleP50},
+	}},
+	{"waiters", []column{
+		{"readers", "scale-readers", duration},
+		{"failed", "scale-readers", failed},
+		{"semaphore waiters", "scale-semaphore", duration},
+		{"failed", "scale-semaphore", failed},
+	}},
+	{"ls", []column{{"time", "scale-ls", duration}, {"locks missed", "scale-ls", failed}}},
+	{"marks", []column{
+		{"records after marking", "scale-marks", stored},
+		{"goroutines left", "scale-marks", goroutinesLeft},
+		{"watches left", "scale-marks", watchesLeft},
+		{"records left", "scale-marks", recordsLeft},
+	}},
+}
+
+const endMarker = "<!-- end -->\n"
+
+func beginMarker(name string) string { return "<!-- bench: " + name + " -->\n" }
+
+// updatePage rewrites the tables whose scenarios were all measured. It does the same for the chart,
+// which is an SVG file beside the page.
+func (r report) updatePage(page string) error {
+	data, err := os.ReadFile(page)
+	if err != nil {
+		return err
+	}
+	text := string(data)
+	for _, t := range pageTables {
+		if !r.covers(t.columns) {
+			continue
+		}
+		begin := beginMarker(t.name)
+		before, rest, _ := strings.Cut(text, begin)
+		_, after, ok := strings.Cut(rest, endMarker)
+		if !ok {
+			return fmt.Errorf("%s lacks the markers %q and %q", page, begin, endMarker)
+		}
+		text = before + begin + "\n" + table(r.rows(t.columns)) + "\n" + endMarker + after
+	}
+	if r.covers(chartColumns) {
+		if err := os.WriteFile(strings.TrimSuffix(page, filepath.Ext(page))+".svg", []byte(r.chart()), 0o644); err != nil {
+			return err
+		}
+	}
+	return os.WriteFile(page, []byte(text), 0o644)
+}
+
+// clients returns the results of a scenario, or nil if it was not measured.
+func (r report) clients(scenario string) []standing {
+	for _, c := range r.Scenarios {
+		if c.Name == scenario {
+			return c.Clients
+		}
+	}
+	return nil
+}
+
+func (r report) covers(columns []column) bool {
+	return !slices.ContainsFunc(columns, func(c column) bool { return r.clients(c.scenario) == nil })
+}
+
+// rows returns the heading and one row for each client that occurs in any of the columns.
+func (r report) rows(columns []column) [][]string {
+	rows := [][]string{make([]string, 1+len(columns))}
+	byClient := make(map[string][]string)
+	for i, c := range columns {
+		rows[0][1+i] = c.heading
+		for _, s := range r.clients(c.scenario) {
+			row := byClient[s.Client]
+			if row == nil {
+				row = make([]string, 1+len(columns))
+				row[0] = s.Client
+				byClient[s.Client], rows = row, append(rows, row)
+			}
+			if v, ok := s.Figures[c.metric]; ok {
+				row[1+i] = c.metric.text(v)
+			}
+		}
+	}
+	return rows
+}
