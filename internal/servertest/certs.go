@@ -18,16 +18,22 @@ import (
 	"time"
 )
 
-// Certs are the files of a certificate authority that nobody else trusts, and of a server and a client that it vouches for.
-// The server's is good for 127.0.0.1 and localhost.
+// Certs holds the paths of a private certificate authority and of a server and a client
+// certificate that it signed.
 type Certs struct {
 	CA                    string
 	ServerCert, ServerKey string
 	ClientCert, ClientKey string
 }
 
-// WriteCerts makes fresh ones in a directory. They are good for a day.
-func WriteCerts(dir string) (Certs, error) {
+// WriteCerts writes new certificates to dir. The server's is valid for localhost and 127.0.0.1.
+func WriteCerts(dir string) (Certs, error) { return writeCerts(dir, net.IPv4(127, 0, 0, 1)) }
+
+// WriteHostCerts is like WriteCerts, but the server's certificate is valid only for the name
+// localhost. Production certificates rarely list IP addresses.
+func WriteHostCerts(dir string) (Certs, error) { return writeCerts(dir) }
+
+func writeCerts(dir string, ips ...net.IP) (Certs, error) {
 	c := Certs{
 		CA:         filepath.Join(dir, "ca.pem"),
 		ServerCert: filepath.Join(dir, "server.pem"),
@@ -42,7 +48,7 @@ func WriteCerts(dir string) (Certs, error) {
 		return Certs{}, err
 	}
 	server := template(2, "localhost")
-	server.DNSNames, server.IPAddresses = []string{"localhost"}, []net.IP{net.IPv4(127, 0, 0, 1)}
+	server.DNSNames, server.IPAddresses = []string{"localhost"}, ips
 	server.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}
 	if _, err := sign(server, ca, caKey, c.ServerCert, c.ServerKey); err != nil {
 		return Certs{}, err
@@ -76,7 +82,7 @@ func template(serial int64, name string) *x509.Certificate {
 	return &x509.Certificate{
 		SerialNumber: big.NewInt(serial),
 		Subject:      pkix.Name{CommonName: name},
-		NotBefore:    time.Now().Add(-time.Hour),
+		NotBefore:    time.Now().Add(-24 * time.Hour), // some clients have skewed clocks
 		NotAfter:     time.Now().Add(24 * time.Hour),
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 	}
