@@ -204,6 +204,9 @@ func (s *Store) prune() {
 func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		names, err := s.recorded(ctx, prefix)
+		if err == nil && s.opts.Scan {
+			names, err = s.scan(ctx, prefix, names)
+		}
 		if err == nil {
 			_, err = bound.Call(ctx, func() (struct{}, error) { return struct{}{}, stale(s.client.Del(ctx, s.keys.index()+noKey).Err()) })
 		}

@@ -116,6 +116,9 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 			all = append(all, Right{rule, n.without, s.call(rule)})
 		}
 	}
+	if s.opts.Scan {
+		all = append(all, Right{Rule: "+scan", Without: withoutNames, Call: []string{"SCAN", "0"}})
+	}
 	if s.opts.Replicas != 0 {
 		all = append(all, Right{Rule: "+wait", Call: []string{"WAIT", "1", "1"}})
 	}

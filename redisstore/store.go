@@ -87,6 +87,11 @@ type Options struct {
 	// every 50 to 150 ms, one for each process and name. Without it they do so where
 	// pub/sub turns out not to work.
 	Poll bool
+
+	// Scan makes [Store.Names] also list other libraries' locks: every string key that matches
+	// the prefix or template. It uses SCAN, so its cost grows with the size of the database. It
+	// requires Redis 6 and the +scan permission.
+	Scan bool
 }
 
 // MinTTL is the shortest lease: expiry on the server is in milliseconds, and the

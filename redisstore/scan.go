@@ -1,0 +1,40 @@
+package redisstore
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/internal/bound"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// scan adds to names every name with the prefix whose lock key is a string, and sorts the result.
+func (s *Store) scan(ctx context.Context, prefix string, names []string) ([]string, error) {
+	pattern := globbed(s.keys.prefix+prefix) + "*" + globbed(s.keys.suffix)
+	var mu sync.Mutex
+	scanServer := func(server redis.Cmdable) error {
+		keys := server.ScanType(ctx, 0, pattern, indexBatch, "string").Iterator()
+		for keys.Next(ctx) {
+			// CheckName rejects auxiliary keys, which contain a control character.
+			if name, ok := s.keys.name(keys.Val()); ok && strings.HasPrefix(name, prefix) && lease.CheckName(name) == nil {
+				mu.Lock()
+				names = append(names, name)
+				mu.Unlock()
+			}
+		}
+		return keys.Err()
+	}
+	return bound.Call(ctx, func() (_ []string, err error) {
+		if cluster := clusterOf(s.client); cluster != nil {
+			err = cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error { return scanServer(master) })
+		} else {
+			err = scanServer(s.client)
+		}
+		slices.Sort(names)
+		return slices.Compact(names), s.explain(prefix, err)
+	})
+}
