@@ -24,6 +24,13 @@ type ZooKeeperConfig struct {
 	Tick       time.Duration // 0: 2 s
 	MaxSession time.Duration // 0: 20 ticks
 	Lines      []string      // more lines of the configuration
+
+	// TLS, if not nil, adds a TLS port to each server (see TLSAddrs). Client certificates are
+	// optional unless Lines has "ssl.clientAuth=need". The plaintext ports stay open.
+	TLS *Certs
+
+	// DefaultLimits keeps the default limit of 60 connections per client address and server.
+	DefaultLimits bool
 }
 
 // A ZooKeeperEnsemble is one running ZooKeeper server, or several that elect a leader. It writes nothing to the disk that must last. Its
@@ -37,7 +44,7 @@ type ZooKeeperEnsemble struct {
 }
 
 type zooKeeper struct {
-	client, peer, election int // ports
+	client, secure, peer, election int // ports
 
 	mu      sync.Mutex
 	process *process
@@ -47,6 +54,7 @@ type zooKeeper struct {
 const (
 	zooKeeperJar = "/usr/share/java/zookeeper.jar"
 	logJar       = "/usr/share/java/slf4j-simple.jar"
+	nettyJars    = "/usr/share/java/netty-*.jar" // for TLS
 )
 
 // ZooKeeper starts an ensemble that lives until the test ends.
@@ -86,7 +94,7 @@ func (z *ZooKeeperEnsemble) start() (err error) {
 	z.members = nil
 	for range z.config.Servers {
 		m := &zooKeeper{}
-		for _, port := range []*int{&m.client, &m.peer, &m.election} {
+		for _, port := range []*int{&m.client, &m.secure, &m.peer, &m.election} {
 			if *port, err = freePort(); err != nil {
 				return err
 			}
@@ -111,11 +119,14 @@ func (z *ZooKeeperEnsemble) start() (err error) {
 
 func (z *ZooKeeperEnsemble) launch(i int) error {
 	m, dir := z.members[i], filepath.Join(z.dir, fmt.Sprint(i+1))
-	lines := append([]string{
+	lines := []string{
 		"dataDir=" + dir, fmt.Sprint("tickTime=", z.config.Tick.Milliseconds()), "initLimit=20", "syncLimit=5",
-		"clientPortAddress=127.0.0.1", fmt.Sprint("clientPort=", m.client), "maxClientCnxns=0", "admin.enableServer=false",
+		"clientPortAddress=127.0.0.1", fmt.Sprint("clientPort=", m.client), "admin.enableServer=false",
 		"4lw.commands.whitelist=srvr", "forceSync=no", "autopurge.purgeInterval=0",
-	}, z.config.Lines...)
+	}
+	if !z.config.DefaultLimits {
+		lines = append(lines, "maxClientCnxns=0")
+	}
 	if z.config.MaxSession > 0 {
 		lines = append(lines, fmt.Sprint("maxSessionTimeout=", z.config.MaxSession.Milliseconds()))
 	}
@@ -127,6 +138,14 @@ func (z *ZooKeeperEnsemble) launch(i int) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
+	if z.config.TLS != nil {
+		tlsLines, err := zooKeeperTLS(*z.config.TLS, dir, m.secure)
+		if err != nil {
+			return err
+		}
+		lines = append(lines, tlsLines...)
+	}
+	lines = append(lines, z.config.Lines...) // the last value of a key wins
 	config := filepath.Join(dir, "zoo.cfg")
 	err := errors.Join(os.WriteFile(filepath.Join(dir, "myid"), []byte(fmt.Sprint(i+1)), 0o600),
 		os.WriteFile(config, []byte(strings.Join(lines, "\n")+"\n"), 0o600))
@@ -142,11 +161,35 @@ func (z *ZooKeeperEnsemble) launch(i int) error {
 		return err
 	}
 	defer output.Close()
+	classPath := []string{zooKeeperJar, logJar}
+	if z.config.TLS != nil {
+		netty, _ := filepath.Glob(nettyJars) // the pattern is valid
+		classPath = append(classPath, netty...)
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.process, err = z.group.start(output, dir, nil, java, "-Xmx256m", "-Xshare:auto", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-		"-Dzookeeper.jmx.log4j.disable=true", "-Dzookeeper.forceSync=no", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", zooKeeperJar+":"+logJar, "org.apache.zookeeper.server.quorum.QuorumPeerMain", config)
+		"-Dzookeeper.jmx.log4j.disable=true", "-Dzookeeper.forceSync=no", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
+		"-cp", strings.Join(classPath, ":"), "org.apache.zookeeper.server.quorum.QuorumPeerMain", config)
 	return err
+}
+
+// zooKeeperTLS writes a key store to dir and returns the configuration for a TLS port.
+func zooKeeperTLS(certs Certs, dir string, port int) ([]string, error) {
+	key, err := os.ReadFile(certs.ServerKey)
+	if err != nil {
+		return nil, err
+	}
+	cert, err := os.ReadFile(certs.ServerCert)
+	if err != nil {
+		return nil, err
+	}
+	keyStore := filepath.Join(dir, "keystore.pem")
+	return []string{
+		"serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory",
+		"secureClientPortAddress=127.0.0.1", fmt.Sprint("secureClientPort=", port),
+		"ssl.keyStore.location=" + keyStore, "ssl.trustStore.location=" + certs.CA, "ssl.clientAuth=none",
+	}, os.WriteFile(keyStore, append(key, cert...), 0o600)
 }
 
 // awaitReady returns when the server takes clients.
@@ -155,7 +198,7 @@ func (z *ZooKeeperEnsemble) awaitReady(i int) error {
 	defer cancel()
 	// One that is asked too early may never answer, and a busy one takes long.
 	within := time.Second
-	for m, asked := z.members[i], time.Now(); z.mode(i, within) == ""; asked = time.Now() {
+	for m, asked := z.members[i], time.Now(); z.mode(i, within) == "" || !z.tlsReady(i); asked = time.Now() {
 		if time.Since(asked) >= within {
 			within *= 2
 		}
@@ -171,6 +214,20 @@ func (z *ZooKeeperEnsemble) awaitReady(i int) error {
 		}
 	}
 	return nil
+}
+
+// tlsReady reports whether the server's TLS port, if it has one, is open. It opens after the
+// plaintext port.
+func (z *ZooKeeperEnsemble) tlsReady(i int) bool {
+	if z.config.TLS == nil {
+		return true
+	}
+	conn, err := net.DialTimeout("tcp", fmt.Sprint("127.0.0.1:", z.members[i].secure), time.Second)
+	if err != nil {
+		return false
+	}
+	conn.Close()
+	return true
 }
 
 // mode is what a server says that it is: standalone, leader or follower; "" if it takes no clients, or does not say so in time.
@@ -200,6 +257,15 @@ func (z *ZooKeeperEnsemble) Addrs() []string {
 	all := make([]string, len(z.members))
 	for i := range all {
 		all[i] = z.Addr(i)
+	}
+	return all
+}
+
+// TLSAddrs returns the TLS address of each server, as localhost:port. It requires ZooKeeperConfig.TLS.
+func (z *ZooKeeperEnsemble) TLSAddrs() []string {
+	all := make([]string, len(z.members))
+	for i, m := range z.members {
+		all[i] = fmt.Sprint("localhost:", m.secure)
 	}
 	return all
 }
