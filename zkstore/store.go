@@ -28,6 +28,7 @@ import (
 	"unicode"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/waitlist"
 	"github.com/redlatch/redlatch/lease"
@@ -50,6 +51,16 @@ type Options struct {
 
 	// TLS, if not nil, is for servers with a secureClientPort.
 	TLS *tls.Config
+
+	// Credentials, if not nil, replaces Password and TLS. It is called for each connection attempt.
+	Credentials CredentialSource
+}
+
+// A CredentialSource provides secrets that may be rotated while a Store is open.
+type CredentialSource interface {
+	// Credentials returns the password of [Options].User and the TLS configuration, which is nil
+	// for plaintext. An error fails the connection attempt.
+	Credentials() (password string, config *tls.Config, err error)
 }
 
 const minTTL = 10 * time.Millisecond
@@ -103,6 +114,12 @@ func New(servers []string, o Options) (*Store, error) {
 		return nil, errors.New("a password without a user")
 	case strings.Contains(o.User, ":"):
 		return nil, fmt.Errorf("the user %q has a colon, which ends it in ZooKeeper's digest", o.User)
+	}
+	if o.Credentials != nil {
+		var err error
+		if o.Password, o.TLS, err = o.Credentials.Credentials(); err != nil {
+			return nil, err
+		}
 	}
 	s := &Store{
 		servers: slices.Clone(servers), o: o, dial: net.DialTimeout, peers: make(map[string]bool), own: make(map[claimKey]*ownClaim),
@@ -190,6 +207,26 @@ func (s *Store) hangUp() {
 	if l != nil {
 		l.conn.Close()
 	}
+}
+
+// Status describes the ensemble as a Store sees it.
+type Status struct {
+	Session     time.Duration // the session timeout that the servers granted
+	MaxTTL      time.Duration // the longest TTL that the Store accepts
+	Initialized bool          // whether the directories under Root exist; the first lock creates them
+}
+
+// Status connects to the ensemble and reports its limits. It writes nothing.
+func (s *Store) Status(ctx context.Context) (Status, error) {
+	l, err := s.connect(ctx)
+	if err != nil {
+		return Status{}, s.fault(err)
+	}
+	exists, err := bound.Call(ctx, func() (bool, error) {
+		exists, _, err := l.conn.Exists(s.o.Root + wakeDir)
+		return exists, err
+	})
+	return Status{Session: time.Duration(l.granted.Load()), MaxTTL: s.trust(), Initialized: exists}, s.fault(err)
 }
 
 var errNoVote = errors.New("a ZooKeeper ensemble decides by itself, and has no vote in a quorum")
