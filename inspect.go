@@ -337,10 +337,11 @@ func (l *Locker) resume(ctx context.Context, name, text string, o Options) (*Hel
 		return nil, &LostError{Name: name, Loss: l.lossOf(out.Standing, token.ID)}
 	}
 	terms := lease.Terms{TTL: o.TTL, StopMargin: o.StopMargin, MaxHold: o.MaxHold, Drift: l.cfg.Drift, NoRenew: o.NoRenew}
+	sent, length := proven(out.Standing, sent, o.TTL)
 	if now := elapsed.Now(); !terms.Sufficient(sent, o.TTL, now) { // mutant: late-resume
 		return nil, storeError(ctx, tooSlow(now.Sub(sent), o.TTL))
 	}
-	k := kept{name: full, id: token.ID, ticket: token.Ticket, by: &token.Owner, keeper: *lease.Keep(terms, sent, max(o.TTL, out.Lease)), at: -1} // which may be longer: no renewal shortens it
+	k := kept{name: full, id: token.ID, ticket: token.Ticket, by: &token.Owner, keeper: *lease.Keep(terms, sent, length), at: -1} // which may be longer: no renewal shortens it
 	h := l.newHold(ctx, o).begin(k, token.Ticket)
 	h.less = out.Degraded
 	l.cfg.Observer.acquired(Event{Name: name, Fence: h.Fence(), Err: h.less})

@@ -1,6 +1,7 @@
 package redlatch
 
 import (
+	"cmp"
 	"container/heap"
 	"context"
 	"errors"
@@ -47,6 +48,8 @@ type kept struct {
 	byOwner  bool // its holder has asked for a renewal: the store may keep it for longer than others want it
 	released bool // or given up: no renewal may follow its leave
 	queued   bool // in a backlog
+
+	notBefore lease.Instant // earliest renewal after a backdated response
 
 	look   lease.Instant // not 0: then the store is asked whether it still has the hold
 	next   lease.Instant
@@ -265,6 +268,7 @@ func renewal(e *kept, o lease.Order) lease.Instant {
 	early := min(e.keeper.TTL()/50, 200*time.Millisecond)
 	at := o.Renew.Add(-early)
 	at -= at % lease.Instant(early/2)
+	at = max(at, e.notBefore)
 	if e.look != 0 { // mutant: turn-look
 		return min(e.look, at)
 	}
@@ -347,7 +351,16 @@ func (k *keeping) feed(e *kept, ref driver.Ref, out driver.Outcome, now, sent le
 	case out.State != lease.Held && (e.hold != nil || out.State != lease.Waiting):
 		return e.keeper.Gone(now, k.loss(e, out.Standing))
 	}
-	return e.keeper.Renewed(now, sent, ref.TTL) // mutant: trust-from-send
+	from, length := proven(out.Standing, sent, ref.TTL)
+	if from < sent {
+		e.notBefore = sent.Add(lease.AttemptTimeout(ref.TTL) / 4)
+	}
+	return e.keeper.Renewed(now, from, min(length, ref.TTL)) // mutant: trust-from-send
+}
+
+// proven returns the start and length of the lease that an acknowledged renewal proves.
+func proven(st lease.Standing, sent lease.Instant, ttl time.Duration) (lease.Instant, time.Duration) {
+	return min(sent, cmp.Or(st.Asked, sent)), cmp.Or(st.Lease, ttl)
 }
 
 // land says that one of e's renewals is not on its way any more.

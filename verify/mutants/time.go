@@ -4,7 +4,7 @@ package mutants
 var timeMutants = []Mutant{
 	{
 		Name: "trust counts from the reply", Rule: "6.1",
-		Mark: "trust-from-send", Old: "return e.keeper.Renewed(now, sent, ref.TTL)", New: "return e.keeper.Renewed(now, now, ref.TTL)",
+		Mark: "trust-from-send", Old: "Renewed(now, from,", New: "Renewed(now, now,",
 		Dir: ".", Run: "TestRule1",
 	},
 	{
