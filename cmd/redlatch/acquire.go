@@ -179,7 +179,7 @@ func (a *app) detached(cfg redlatch.Config, f func(locks *redlatch.Locker, store
 	}
 	defer store.close()
 	cfg.KeepOnClose = true
-	locks, err := redlatch.New(store, cfg)
+	locks, err := store.locker(cfg)
 	if err != nil {
 		return err
 	}

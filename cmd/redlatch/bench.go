@@ -133,7 +133,7 @@ func (b *bench) connect() error {
 			}
 			b.others = append(b.others, store)
 		}
-		locks, err := redlatch.New(store, redlatch.Config{Owner: redlatch.Owner{Name: "redlatch bench"}})
+		locks, err := store.locker(redlatch.Config{Owner: redlatch.Owner{Name: "redlatch bench"}})
 		if err != nil {
 			return err
 		}

@@ -163,6 +163,27 @@ func TestTheGuardEndsAllWhenWeAreKilled(t *testing.T) {
 	}
 }
 
+func TestGuardKeepsFileLockInNamespace(t *testing.T) {
+	t.Parallel()
+	down := servertest.Redis(t, servertest.RedisConfig{})
+	down.Kill()
+	for name, c := range map[string]struct{ store, onUnavailable string }{
+		"file":     {"file:" + t.TempDir(), "fail"},
+		"fallback": {down.URL(), "local"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			flags := []string{"--namespace", "prod", "--on-unavailable", c.onUnavailable, "--ttl", alive, "--grace", "0.8"}
+			p, clan := startClan(t, c.store, flags...)
+			args := slices.Concat([]string{"run", "-w", "forever", "-c", nobodyElse}, flags, []string{"x"})
+			next := startEnv(t, environ(urlVariable+"="+c.store, "PIDS="+clan.file), args...)
+			next.says(&next.err, "waiting for x")
+			p.signal(syscall.SIGKILL)
+			next.want(0)
+		})
+	}
+}
+
 // TestTheGuardLetsTheCommandCleanUp: it asks first, when we are dead and when we are late.
 func TestTheGuardLetsTheCommandCleanUp(t *testing.T) {
 	t.Parallel()

@@ -118,7 +118,7 @@ func (a *app) keepUntil(order keeperOrder) error {
 		return err
 	}
 	defer store.close()
-	locks, err := redlatch.New(store, redlatch.Config{})
+	locks, err := store.locker(redlatch.Config{})
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ func (a *app) askAs(cfg redlatch.Config, timeout time.Duration, f func(ctx conte
 		return err
 	}
 	defer store.close()
-	locks, err := redlatch.New(store, cfg)
+	locks, err := store.locker(cfg)
 	if err != nil {
 		return err
 	}

@@ -93,7 +93,7 @@ func (r *running) prepare(given func(flag string) bool) error {
 		return err
 	}
 	if r.o.onUnavailable == onThisHost {
-		if err := r.beside(); err != nil {
+		if err := r.enableFallback(); err != nil {
 			return err
 		}
 	}
@@ -103,6 +103,7 @@ func (r *running) prepare(given func(flag string) bool) error {
 		command = shownCommand(r.command.Args)
 	}
 	r.locks, err = redlatch.New(r.waiting.store, redlatch.Config{
+		Prefix:        r.store.namespace,
 		Owner:         redlatch.Owner{Name: r.o.owner, Command: command, Runner: r.runner()},
 		Observer:      redlatch.Observer{Renewed: r.onRenewal},
 		OnUnavailable: redlatch.Wait, // for how long is ours to say
@@ -145,7 +146,7 @@ func (r *running) locked() error {
 	} else {
 		r.detail("acquired %s, fence %d", r.name, held.Fence())
 	}
-	r.tellDegraded(held)
+	r.warnDegraded(held)
 	if err := r.only.begin(r.locks, held); err != nil {
 		_ = r.release(held, nil) // nothing has run under it
 		return r.notAcquired(err)
@@ -320,8 +321,8 @@ func (r *running) start(held *redlatch.Held) (*child.Child, error) {
 	if held != nil && !r.o.onLost.warn {
 		r.command.Guard.Left = func() time.Duration { return time.Until(held.Until()) - r.o.last() }
 	}
-	if files, ok := r.store.Store.(interface{ Lifeline() (*os.File, error) }); ok && held != nil {
-		keep, err := files.Lifeline()
+	if r.store.files != nil && held != nil {
+		keep, err := r.store.files.Lifeline()
 		if err != nil {
 			return nil, internal("the lock's file cannot be handed to the guard: %v; nothing was run", err)
 		}

@@ -58,7 +58,7 @@ func TestOtherServices(t *testing.T) {
 			}
 			run(codeUsage, "it is for Redis", "doctor", "--acl")
 			run(0, "KEY ", "keys", "jobs/a")
-			run(codeUsage, "with the namespace", "run", "--namespace", "prod", strings.Repeat("x", 200), "--", "true")
+			run(codeUsage, "prefix", "run", "--namespace", "prod", strings.Repeat("x", 200), "--", "true")
 
 			holder := start(t, s.url, "run", "jobs/a", "--", "sh", "-c", "echo holds; exec sleep 600")
 			holder.says(&holder.out, "holds")

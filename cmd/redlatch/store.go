@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/driver"
@@ -29,12 +30,19 @@ type opened struct {
 
 	raw       string // its URL
 	namespace string
-	name      string        // the URL without the password, for messages
-	ttl       time.Duration // what the URL says, or 0
-	hidden    []string      // variables that the command must not see
-	local     bool          // nothing was configured
-	keys      keyed         // nil: it has none
+	name      string           // the URL without the password, for messages
+	ttl       time.Duration    // what the URL says, or 0
+	hidden    []string         // variables that the command must not see
+	local     bool             // nothing was configured
+	keys      keyed            // nil: it has none
+	files     *filestore.Store // the local files that hold the locks, if any
 	onClose   func()
+}
+
+// locker returns a Locker for the store's namespace.
+func (o *opened) locker(cfg redlatch.Config) (*redlatch.Locker, error) {
+	cfg.Prefix = o.namespace
+	return redlatch.New(o.Store, cfg)
 }
 
 // full is the name as the store knows it.
@@ -110,14 +118,13 @@ func (a *app) warnInline() {
 	}
 }
 
-// within makes all names those of a namespace.
+// within sets the namespace, which Lockers apply as their Config.Prefix.
 func (o *opened) within(namespace string) {
 	if namespace == "" {
 		return
 	}
 	o.namespace = namespace + "/"
 	o.name += " ns=" + lease.Printable(namespace)
-	o.Store = namespaced{o.Store, o.namespace}
 }
 
 // openRaw opens the store of a URL.
@@ -208,7 +215,7 @@ func (a *app) openURL(u storeurl.URL) (*opened, error) {
 		if err != nil {
 			return nil, unavailable("%s: %v", u.Redacted(), err)
 		}
-		return &opened{Store: store}, nil
+		return &opened{Store: store, files: store}, nil
 	case storeurl.Etcd:
 		return a.openEtcd(u)
 	case storeurl.ZooKeeper:
@@ -262,7 +269,7 @@ func (a *app) openLocal(namespace string) (*opened, error) {
 	if !a.local {
 		a.warnLocal(dir)
 	}
-	o := &opened{Store: store, local: true, raw: "file:" + dir, name: "file:" + dir, hidden: []string{urlVariable}}
+	o := &opened{Store: store, files: store, local: true, raw: "file:" + dir, name: "file:" + dir, hidden: []string{urlVariable}}
 	o.within(namespace)
 	return o, nil
 }

@@ -3,6 +3,8 @@
 package main
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -59,4 +61,19 @@ func TestOnUnavailableLocal(t *testing.T) {
 	start(t, "file:"+t.TempDir(), "run", "--on-unavailable", "local", "x", "--", "true").want(codeUsage)
 	denied := servertest.Redis(t, servertest.RedisConfig{Password: "right"})
 	start(t, "redis://:wrong@"+denied.Addr(), "run", "--on-unavailable", "local", "x", "--", "true").want(codeDenied)
+}
+
+// Earlier releases use these file names, and must still be excluded during an outage.
+func TestFallbackFileNamesOmitNamespace(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	store, flags := server.URL(), []string{"--on-unavailable", "local", "--namespace", "prod"}
+	holding(t, store, flags...)
+	name := document(t, start(t, store, "keys", "--json", "--namespace", "prod", "x").want(0).out.String())["store"].(string)
+	dir, err := localDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := sha256.Sum256([]byte(name))
+	start(t, "file:"+filepath.Join(dir, fmt.Sprintf("beside-%x", sum[:8])), "is-held", "x").want(0)
 }
