@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"testing"
 )
 
@@ -37,14 +38,23 @@ func (*all) Failed() bool             { return false }
 func (a *all) Cleanup(end func())     { a.ends = append(a.ends, end) }
 func (a *all) Fatal(args ...any)      { a.Fatalf("%s", fmt.Sprint(args...)) }
 
+func (a *all) TempDir() string {
+	dir, err := os.MkdirTemp("", "redlatch")
+	if err != nil {
+		a.Fatal(err)
+	}
+	a.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
 func (a *all) Fatalf(format string, args ...any) {
 	fmt.Fprintf(os.Stderr, format+"\n", args...)
 	a.end()
-	os.Exit(1)
+	os.Exit(2) // commands reserve 1 for violations
 }
 
 func (a *all) end() {
-	for _, end := range a.ends {
+	for _, end := range slices.Backward(a.ends) {
 		end()
 	}
 }

@@ -32,6 +32,9 @@ type RedisConfig struct {
 	Remembers    bool     // it writes to disk before it answers, and has what an earlier run wrote: a quorum counts its vote at once
 	WhileLoading bool     // a start returns as soon as the server answers, also when that is LOADING
 
+	// ExtraTLS, if not nil, adds a TLS port (see TLSAddr) that requires no client certificate.
+	ExtraTLS *Certs
+
 	sentinel bool // it keeps no data but watches others
 	cluster  bool // it is a node of one
 }
@@ -43,6 +46,7 @@ type RedisServer struct {
 	dir    string
 	port   int
 	bus    int // of a cluster's node: where the others speak to it
+	secure int // the port for ExtraTLS
 	certs  Certs
 	env    []string // above this process's own
 	group  *Group
@@ -106,6 +110,11 @@ func StartRedis(ctx context.Context, config RedisConfig) (*RedisServer, error) {
 		if s.bus, err = freePort(); err != nil {
 			break
 		}
+		if config.ExtraTLS != nil {
+			if s.secure, err = freePort(); err != nil {
+				break
+			}
+		}
 		if err = s.start(ctx); !errors.Is(err, errPortTaken) {
 			break
 		}
@@ -140,6 +149,9 @@ func (s *RedisServer) prepare() (err error) {
 
 // Addr is the host:port that clients connect to.
 func (s *RedisServer) Addr() string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(s.port)) }
+
+// TLSAddr returns the address for RedisConfig.ExtraTLS, as localhost:port.
+func (s *RedisServer) TLSAddr() string { return fmt.Sprint("localhost:", s.secure) }
 
 // Socket is the path of the server's Unix socket, which is always there.
 func (s *RedisServer) Socket() string { return s.file("redis.sock") }
@@ -364,6 +376,10 @@ func (s *RedisServer) args() []string {
 			"--tls-cert-file", s.certs.ServerCert, "--tls-key-file", s.certs.ServerKey)
 	} else {
 		args = append(args, port)
+	}
+	if certs := s.config.ExtraTLS; certs != nil {
+		args = append(args, "--tls-port", strconv.Itoa(s.secure), "--tls-auth-clients", "no",
+			"--tls-cert-file", certs.ServerCert, "--tls-key-file", certs.ServerKey)
 	}
 	if s.config.Password != "" {
 		args = append(args, "--requirepass", s.config.Password)

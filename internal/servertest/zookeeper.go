@@ -31,6 +31,9 @@ type ZooKeeperConfig struct {
 
 	// DefaultLimits keeps the default limit of 60 connections per client address and server.
 	DefaultLimits bool
+
+	// Latency is the one-way delay between servers.
+	Latency time.Duration
 }
 
 // A ZooKeeperEnsemble is one running ZooKeeper server, or several that elect a leader. It writes nothing to the disk that must last. Its
@@ -41,6 +44,7 @@ type ZooKeeperEnsemble struct {
 	dir     string
 	group   *Group
 	members []*zooKeeper
+	links   map[[2]int]*Link // by source and destination server
 }
 
 type zooKeeper struct {
@@ -101,6 +105,7 @@ func (z *ZooKeeperEnsemble) start() (err error) {
 		}
 		z.members = append(z.members, m)
 	}
+	z.connectPeers()
 	for i := range z.members {
 		if err := z.launch(i); err != nil {
 			return err
@@ -132,7 +137,7 @@ func (z *ZooKeeperEnsemble) launch(i int) error {
 	}
 	if len(z.members) > 1 {
 		for j, other := range z.members {
-			lines = append(lines, fmt.Sprintf("server.%d=127.0.0.1:%d:%d", j+1, other.peer, other.election))
+			lines = append(lines, fmt.Sprintf("server.%d=127.0.0.1:%d:%d", j+1, z.peerPort(i, j), other.election))
 		}
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {

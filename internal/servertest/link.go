@@ -1,0 +1,168 @@
+//go:build unix
+
+package servertest
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"sync"
+	"testing"
+	"time"
+)
+
+// A Link is a TCP proxy that stands for the network path to a server. It adds latency and can be
+// partitioned. Unlike package relay it does not parse the traffic, so it carries any protocol.
+type Link struct {
+	listener net.Listener
+	latency  time.Duration
+	running  sync.WaitGroup
+
+	mu      sync.Mutex
+	target  string
+	conns   context.Context // canceled to close the current connections
+	cut     context.CancelFunc
+	blocked chan struct{} // non-nil during a partition, and closed at its end
+}
+
+// NewLink starts a link to the target address with the given one-way latency. It runs until the
+// test ends.
+func NewLink(t testing.TB, target string, latency time.Duration) *Link {
+	t.Helper()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	l := &Link{listener: listener, latency: latency, target: target}
+	l.conns, l.cut = context.WithCancel(context.Background())
+	l.running.Go(l.accept)
+	t.Cleanup(l.close)
+	return l
+}
+
+// Addr returns the address to connect to.
+func (l *Link) Addr() string { return l.listener.Addr().String() }
+
+// Port returns the port of Addr.
+func (l *Link) Port() int { return l.listener.Addr().(*net.TCPAddr).Port }
+
+// Block starts a partition: connections stay open, but nothing is delivered until Unblock.
+func (l *Link) Block() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.blocked == nil {
+		l.blocked = make(chan struct{})
+	}
+}
+
+// Unblock ends a partition and delivers the delayed data.
+func (l *Link) Unblock() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.blocked != nil {
+		close(l.blocked)
+		l.blocked = nil
+	}
+}
+
+// Redirect closes all connections, discarding data in flight, and sends new ones to target.
+func (l *Link) Redirect(target string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.cut()
+	l.target = target
+	l.conns, l.cut = context.WithCancel(context.Background())
+}
+
+func (l *Link) close() {
+	l.listener.Close()
+	l.mu.Lock()
+	l.cut()
+	l.mu.Unlock()
+	l.running.Wait()
+}
+
+func (l *Link) accept() {
+	for {
+		client, err := l.listener.Accept()
+		if err != nil {
+			return
+		}
+		l.mu.Lock()
+		ctx, target := l.conns, l.target
+		l.mu.Unlock()
+		l.running.Go(func() { l.serve(ctx, client, target) })
+	}
+}
+
+// A packet is data in flight.
+type packet struct {
+	data []byte
+	due  time.Time
+}
+
+// serve forwards one connection until either side closes it or ctx ends.
+func (l *Link) serve(ctx context.Context, client net.Conn, target string) {
+	defer client.Close()
+	server, err := new(net.Dialer).DialContext(ctx, "tcp", target)
+	if err != nil {
+		return // tests stop servers deliberately
+	}
+	defer server.Close()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	forward := func(from, to net.Conn) {
+		inFlight := make(chan packet, 256)
+		l.running.Go(func() { l.receive(ctx, from, inFlight) })
+		l.running.Go(func() { l.deliver(ctx, inFlight, to); cancel() })
+	}
+	forward(client, server)
+	forward(server, client)
+	<-ctx.Done()
+}
+
+// receive queues what it reads. The last packet may be empty, so that a close is delayed like data.
+func (l *Link) receive(ctx context.Context, from net.Conn, inFlight chan<- packet) {
+	defer close(inFlight)
+	buf := make([]byte, 32<<10)
+	for {
+		n, err := from.Read(buf)
+		select {
+		case inFlight <- packet{bytes.Clone(buf[:n]), time.Now().Add(l.latency)}:
+		case <-ctx.Done():
+			return
+		}
+		if err != nil {
+			return
+		}
+	}
+}
+
+func (l *Link) deliver(ctx context.Context, inFlight <-chan packet, to net.Conn) {
+	for p := range inFlight {
+		time.Sleep(time.Until(p.due))
+		if !l.awaitUnblocked(ctx) {
+			return
+		}
+		if _, err := to.Write(p.data); err != nil {
+			return
+		}
+	}
+}
+
+// awaitUnblocked waits for a partition to end and reports whether ctx is still active.
+func (l *Link) awaitUnblocked(ctx context.Context) bool {
+	l.mu.Lock()
+	blocked := l.blocked
+	l.mu.Unlock()
+	if blocked != nil {
+		select {
+		case <-blocked:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err() == nil
+}
