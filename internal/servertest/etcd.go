@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -22,6 +23,9 @@ type EtcdConfig struct {
 	Members int      // 0: 1
 	Args    []string // more of them, for each member
 	TLS     bool     // clients need the certificates of Certs
+
+	// PeerProxy routes the traffic between members through a proxy, for SetPeerLatency and Isolate.
+	PeerProxy bool
 }
 
 // An EtcdCluster is a running cluster of etcd. Its methods may be called from several goroutines, and fail the test that started it.
@@ -29,16 +33,19 @@ type EtcdCluster struct {
 	Members []*EtcdMember
 	Certs   Certs // with TLS
 
-	t     testing.TB
-	dir   string
-	group *Group
+	t       testing.TB
+	dir     string
+	group   *Group
+	network *peerNetwork // nil without PeerProxy
 }
 
 // An EtcdMember is one server of a cluster. It survives a Kill.
 type EtcdMember struct {
 	c                     *EtcdCluster
 	name                  string
-	client, peer, metrics int // ports
+	client, peer, metrics int    // ports
+	peerURL               string // advertised to the other members
+	isolated              atomic.Bool
 	args                  []string
 
 	mu      sync.Mutex
@@ -82,7 +89,6 @@ func (c *EtcdCluster) start(ctx context.Context, config EtcdConfig) (err error) 
 		scheme = "https"
 		extra = append([]string{"--cert-file", c.Certs.ServerCert, "--key-file", c.Certs.ServerKey, "--trusted-ca-file", c.Certs.CA, "--client-cert-auth"}, extra...)
 	}
-	var all []string
 	for i := range max(config.Members, 1) {
 		m := &EtcdMember{c: c, name: fmt.Sprint("m", i)}
 		for _, port := range []*int{&m.client, &m.peer, &m.metrics} {
@@ -91,13 +97,22 @@ func (c *EtcdCluster) start(ctx context.Context, config EtcdConfig) (err error) 
 			}
 		}
 		c.Members = append(c.Members, m)
-		all = append(all, fmt.Sprintf("%s=http://127.0.0.1:%d", m.name, m.peer))
+		m.peerURL = fmt.Sprintf("http://127.0.0.1:%d", m.peer)
+	}
+	if config.PeerProxy {
+		if c.network, err = startPeerNetwork(c.Members); err != nil {
+			return err
+		}
+	}
+	var all []string
+	for _, m := range c.Members {
+		all = append(all, m.name+"="+m.peerURL)
 	}
 	for _, m := range c.Members {
 		client, peer := fmt.Sprintf("%s://127.0.0.1:%d", scheme, m.client), fmt.Sprintf("http://127.0.0.1:%d", m.peer)
 		m.args = append([]string{
 			"--name", m.name, "--data-dir", filepath.Join(c.dir, m.name), "--log-level", "error", "--logger", "zap",
-			"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+			"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", m.peerURL,
 			"--listen-metrics-urls", fmt.Sprintf("http://127.0.0.1:%d", m.metrics), "--initial-cluster", strings.Join(all, ","),
 		}, extra...)
 		if err := m.run(); err != nil {
@@ -219,6 +234,9 @@ func (c *EtcdCluster) close() {
 	}
 	if c.group != nil {
 		c.group.End()
+	}
+	if c.network != nil {
+		c.network.close()
 	}
 	os.RemoveAll(c.dir)
 }
