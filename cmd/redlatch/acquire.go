@@ -188,18 +188,18 @@ func (a *app) detached(cfg redlatch.Config, f func(locks *redlatch.Locker, store
 		defer cancel()
 		_ = locks.Close(ctx) // what could not be withdrawn ends with its lease
 	}()
-	return named(f(locks, store), store.name)
+	return a.named(f(locks, store), store.name)
 }
 
 // named says which store was asked, where that is part of the trouble.
-func named(err error, store string) error {
+func (a *app) named(err error, store string) error {
 	if err == nil {
 		return nil
 	}
 	f := explain(err)
 	if f.code == codeUnavailable || f.code == codeDenied {
 		f.msg = store + ": " + f.msg
-		f.about(store)
+		a.refineHint(f)
 	}
 	return f
 }

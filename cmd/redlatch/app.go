@@ -13,6 +13,7 @@ import (
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/nearest"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/quorum"
 )
 
@@ -32,6 +33,8 @@ type app struct {
 	leaves   bool      // locks are left to others: they outlive this process
 	gapless  bool      // a lock passes on without gaps for clients that poll
 	code     int       // where a command ends with one that is no failure of ours
+
+	storeURL storeurl.URL // the store in use, for refineHint
 
 	away  func() *quorum.NoQuorumError // who of several servers did not answer; nil: there is one
 	keyed bool                         // locks are keys that other libraries can have too
@@ -62,7 +65,7 @@ func (a *app) main(args []string) int {
 	if evaluated(root, args) {
 		fmt.Fprintf(a.out, "(exit %d)\n", f.code) // eval of nothing would be success
 	}
-	if f.code == codeDenied && (f.next == "" || f.next == checkLogin || f.next == loneUser) && a.bared() {
+	if f.code == codeDenied && (f.next == "" || f.next == hintLogin || f.next == hintLoneUser) && a.bared() {
 		f.next = unbared
 	}
 	a.fail(f)

@@ -80,7 +80,7 @@ func (a *app) bench(lasts time.Duration) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case err != nil:
-		return named(err, store.name)
+		return a.named(err, store.name)
 	case left != nil:
 		a.warn("traces of the locks stay on the server for an hour: %s", explain(left).msg)
 	}
@@ -119,7 +119,7 @@ func (b *bench) connect() error {
 		urls = []storeurl.URL{u}
 	}
 	for _, one := range urls {
-		c, err := b.app.connect(one)
+		c, err := b.app.connectRedis(one)
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ func (r *running) notAcquired(err error) error {
 	case codeHeld:
 	case codeUnavailable, codeDenied:
 		f.msg = fmt.Sprintf("%s: %s; nothing was run", r.store.name, f.msg)
-		f.about(r.store.name)
+		r.refineHint(f)
 		return f
 	default:
 		return f
@@ -37,7 +37,7 @@ func (r *running) notAcquired(err error) error {
 	if r.o.wait != 0 && errors.Is(unknown, redlatch.ErrUnavailable) && !isTimeout(unknown) { // it was held when the store last said something
 		f = explain(unknown)
 		f.msg = fmt.Sprintf("%s: %s; nothing was run", r.store.name, f.msg)
-		f.about(r.store.name)
+		r.refineHint(f)
 		return f
 	}
 	f.msg = r.name + " is " + r.inTheWay(q, unknown, err)

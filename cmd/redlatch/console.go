@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -20,8 +21,10 @@ type console struct {
 	verbose bool
 	jsonLog bool // messages are lines of JSON
 
-	mu     sync.Mutex // messages come from more than one goroutine
-	hidden []string   // each is followed by what is printed in its place
+	mu sync.Mutex // serializes messages
+
+	hiddenMu sync.Mutex
+	hidden   []string // pairs of a secret and its replacement
 }
 
 // logVariable says how messages are printed: debug is -v, json is a line of JSON each.
@@ -116,20 +119,33 @@ func encode(doc any) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// hide keeps the token of a hold out of everything that is said from now on. Nothing should try to print one; this is for the error of a
-// client library that does.
+// hide redacts a lock's token from all later messages, in case a client library's error quotes it.
 func (c *console) hide(token string) {
-	if len(token) >= len(lease.NewID()) { // a shorter text is no token, and may be a plain word
-		c.hidden = append(c.hidden, token, "xxxxx")
+	if len(token) >= len(lease.NewID()) { // anything shorter may be an ordinary word
+		c.redact(token, "xxxxx")
 	}
 }
 
-// hidePassword does so with a password, but only where a URL has it, or a server repeats a command. It may be a plain word that names have
-// too: to blot it out everywhere would say what it is.
+// hidePassword redacts a password where it appears in a URL or in a command that a server quotes.
+// Redacting it everywhere would reveal a password that is also an ordinary word.
 func (c *console) hidePassword(password string) {
 	if password != "" {
-		c.hidden = append(c.hidden, ":"+password+"@", ":xxxxx@", "'"+password+"'", "'xxxxx'", "`"+password+"`", "`xxxxx`")
+		c.redact(":"+password+"@", ":xxxxx@")
+		c.redact("'"+password+"'", "'xxxxx'")
+		c.redact("`"+password+"`", "`xxxxx`")
 	}
 }
 
-func (c *console) scrub(s string) string { return strings.NewReplacer(c.hidden...).Replace(s) }
+func (c *console) redact(secret, replacement string) {
+	c.hiddenMu.Lock()
+	defer c.hiddenMu.Unlock()
+	if !slices.Contains(c.hidden, secret) {
+		c.hidden = append(c.hidden, secret, replacement)
+	}
+}
+
+func (c *console) scrub(s string) string {
+	c.hiddenMu.Lock()
+	defer c.hiddenMu.Unlock()
+	return strings.NewReplacer(c.hidden...).Replace(s)
+}

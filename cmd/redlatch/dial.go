@@ -2,49 +2,56 @@ package main
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"net"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 )
 
-// dialer connects as the client library does, and hears why a server with TLS hangs up. With
-// TLS 1.3 it looks at our certificate when the handshake is over for us. Its refusal is an
-// alert, the connection is reset behind it, and who writes then learns of the reset only.
-func dialer(timeout time.Duration, config *tls.Config) func(ctx context.Context, network, addr string) (net.Conn, error) {
-	dial := redis.NewDialer(&redis.Options{DialTimeout: timeout, TLSConfig: config})
-	if config == nil {
-		return dial
-	}
+// redisDialer returns a dial function that reloads the URL's TLS files for each connection.
+func redisDialer(u storeurl.URL, timeout time.Duration) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		c, err := dial(ctx, network, addr)
+		config, err := tlsConfig(u)
 		if err != nil {
 			return nil, err
 		}
-		return &attentive{c}, nil
+		conn, err := redis.NewDialer(&redis.Options{DialTimeout: timeout, TLSConfig: config})(ctx, network, addr)
+		if err != nil || config == nil {
+			return conn, err
+		}
+		return &tlsAlertConn{conn}, nil
 	}
 }
 
-type attentive struct{ net.Conn }
+// tlsAlertConn reports a pending TLS alert in place of a write error. In TLS 1.3 the server verifies
+// the client's certificate after the client has finished its handshake. If it then sends an alert
+// and resets the connection, a writer sees only the reset.
+type tlsAlertConn struct{ net.Conn }
 
-func (c *attentive) Write(b []byte) (int, error) {
+func (c *tlsAlertConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	if err == nil || isTimeout(err) {
 		return n, err
 	}
-	// Nothing else can be read any more: the connection is given up.
-	var alert *net.OpError
+	// The connection is broken, so this read cannot consume a response.
 	if c.SetReadDeadline(time.Now().Add(100*time.Millisecond)) == nil {
-		if _, said := c.Read(make([]byte, 1)); errors.As(said, &alert) && alert.Op == "remote error" {
-			return n, said
+		if _, alert := c.Read(make([]byte, 1)); isTLSAlert(alert) {
+			return n, alert
 		}
 	}
 	return n, err
 }
 
+// isTLSAlert reports whether the peer sent a TLS alert. crypto/tls exports no type for it.
+func isTLSAlert(err error) bool {
+	op, ok := errors.AsType[*net.OpError](err)
+	return ok && op.Op == "remote error"
+}
+
 func isTimeout(err error) bool {
-	var t net.Error
-	return errors.As(err, &t) && t.Timeout()
+	network, ok := errors.AsType[net.Error](err)
+	return ok && network.Timeout()
 }

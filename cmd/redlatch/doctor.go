@@ -97,7 +97,11 @@ func (a *app) doctor(o *doctorOptions) error {
 			return usage("the store's URL: %v", err)
 		}
 	}
+	a.storeURL = u
 	a.warnInline()
+	if u.TTL != 0 && !o.ttlGiven {
+		o.ttl = u.TTL
+	}
 	switch {
 	case u.Kind == storeurl.Mem:
 		_, err := a.openURL(u)
@@ -115,11 +119,8 @@ func (a *app) doctor(o *doctorOptions) error {
 		return a.examineEtcd(u, o)
 	case u.Kind == storeurl.Postgres:
 		return a.examinePostgres(u, o)
-	case !u.IsRedis():
-		return a.examineService(u, o)
-	}
-	if u.TTL != 0 && !o.ttlGiven {
-		o.ttl = u.TTL
+	case u.Kind == storeurl.ZooKeeper:
+		return a.examineZooKeeper(u, o)
 	}
 	return a.examineServers(u, o)
 }
@@ -195,26 +196,9 @@ func (a *app) examinePostgres(u storeurl.URL, o *doctorOptions) error {
 	}
 	defer pool.Close()
 	defer store.Close()
-	if u.TTL != 0 && !o.ttlGiven {
-		o.ttl = u.TTL
-	}
 	about := checkup.AskDatabase(context.Background(), pool, store, checkup.Terms{TTL: o.ttl, Watch: o.watch})
 	d := diagnosis{store: u.Redacted(), found: checkup.Postgres(about)}
 	d.unreached(about.Reach)
-	return a.tell(&d, o)
-}
-
-// examineService is for services that decide by themselves whether they can keep what they promise: it tries a lock.
-func (a *app) examineService(u storeurl.URL, o *doctorOptions) error {
-	store, err := a.openURL(u)
-	if err != nil {
-		return err
-	}
-	defer store.close()
-	d := diagnosis{store: u.Redacted()}
-	lock := checkup.Service(context.Background(), store)
-	d.found = append(d.found, lock)
-	d.unreached(lock.Err)
 	return a.tell(&d, o)
 }
 
@@ -229,6 +213,7 @@ func (a *app) examineLocal(conf *settings, o *doctorOptions) error {
 	if err := conf.local("no store is configured"); err != nil {
 		return err
 	}
+	a.storeURL = storeurl.URL{Kind: storeurl.File}
 	dir, err := localDir()
 	if err != nil {
 		return unavailable("no store is configured, and local files cannot be used: %v", err)
@@ -278,7 +263,7 @@ func (a *app) tell(d *diagnosis, o *doctorOptions) error {
 		counts[f.Result]++
 		if f.Err != nil && f.Fix == "" {
 			why := troubled(f.Err)
-			why.about(d.store)
+			a.refineHint(why)
 			f.Reason, f.Fix = lease.Printable(why.msg), why.next
 		}
 	}

@@ -26,7 +26,7 @@ func doctor(t *testing.T, store string, flags ...string) *proc {
 	for began := time.Now(); ; {
 		p := start(t, store, append([]string{"doctor"}, flags...)...)
 		p.code()
-		silent := slices.ContainsFunc([]string{"no answer within", "no answer in time", "i/o timeout"}, func(says string) bool { return strings.Contains(p.out.String(), says) })
+		silent := timeoutMessage.MatchString(p.out.String())
 		if !silent || time.Since(began) > patience {
 			return p
 		}

@@ -41,7 +41,7 @@ func (a *app) openEtcd(u storeurl.URL) (*opened, error) {
 	if errors.As(err, &f) && f.code == codeUnavailable { // to log in takes an answer
 		return &opened{Store: openLater((&etcdstore.Store{}).Features(), err, open)}, nil
 	}
-	return store, named(err, u.Redacted())
+	return store, a.named(err, u.Redacted())
 }
 
 // etcdOptions has the path of the URL as what keys begin with.

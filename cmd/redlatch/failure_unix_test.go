@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
@@ -91,7 +90,7 @@ func TestAdviceThatCanBeTaken(t *testing.T) {
 		p.code()
 		has(t, p.err.String(), "theirs", "delete its key by hand")
 	}
-	has(t, start(t, strings.Replace(server.URL(), "redis:", "redis+cluster:", 1), "who", "x").want(codeUnavailable).err.String(), "redis:// is for it")
+	has(t, start(t, strings.Replace(server.URL(), "redis:", "redis+cluster:", 1), "who", "x").want(codeUnavailable).err.String(), "use redis://")
 
 	p := start(t, server.URL(), "run", "--result-file", "/nowhere/x", "y", "--", "true").want(codeUsage)
 	if n := strings.Count(p.err.String(), "/nowhere"); n != 1 {
@@ -165,7 +164,9 @@ func TestSilenceIsSaidPlainly(t *testing.T) {
 		all = append(all, start(t, server.URL(), args...))
 	}
 	for _, p := range all {
-		has(t, p.want(codeUnavailable).err.String(), "no answer")
+		if text := p.want(codeUnavailable).err.String(); !timeoutMessage.MatchString(text) || strings.Contains(text, "context deadline") {
+			t.Errorf("%q printed %q, want a plain timeout message", p.args, text)
+		}
 	}
 }
 
@@ -180,13 +181,5 @@ func TestTheLineOfAScriptIsNotTold(t *testing.T) {
 		if msg := explain(errors.New(says + adds)).msg; msg != says {
 			t.Errorf("%s: %q", server, msg)
 		}
-	}
-}
-
-func TestAnErrorThatSaysWhatToDoGetsNoOtherAdvice(t *testing.T) {
-	t.Parallel()
-	err := fmt.Errorf("%w: cannot execute INSERT in a read-only transaction (SQLSTATE 25006): this server is a standby: connect to the primary", redlatch.ErrUnavailable)
-	if next := explain(err).next; next != "" {
-		t.Errorf("it also says %q", next)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -119,6 +120,9 @@ const alive = "10m"
 // brief is a wait that is to be over. A store that answers no sooner than that is one that does not answer.
 const brief = "5"
 
+// timeoutMessage matches the messages for a store that did not respond in time.
+var timeoutMessage = regexp.MustCompile(`no answer|no response|timed out|i/o timeout`)
+
 // output is what a process prints, to be read while it does.
 type output struct {
 	mu sync.Mutex
@@ -217,7 +221,7 @@ func startHere(t *testing.T, store string, args []string) *proc {
 	go func() {
 		defer close(p.ended)
 		p.exit = run()
-		for tries := 1; p.exit == codeUnavailable && tries < 3 && strings.Contains(p.out.String()+p.err.String(), "no answer"); tries++ {
+		for tries := 1; p.exit == codeUnavailable && tries < 3 && timeoutMessage.MatchString(p.out.String()+p.err.String()); tries++ {
 			p.exit = run()
 		}
 	}()

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
 )
 
 // queryTimeout bounds a question to the store.
@@ -31,8 +30,7 @@ func (a *app) askAs(cfg redlatch.Config, timeout time.Duration, f func(ctx conte
 	defer cancel()
 	err = f(ctx, locks, store.name)
 	if ctx.Err() != nil && errors.Is(err, context.DeadlineExceeded) {
-		f := unavailable("no answer within %s", duration.Format(timeout))
-		f.next, err = remedy(f.msg), f
+		err = noResponse(timeout)
 	}
-	return named(err, store.name)
+	return a.named(err, store.name)
 }

@@ -3,7 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
+	"strings"
 	"sync"
 	"time"
 
@@ -30,73 +30,75 @@ func (c *connected) close() {
 	}
 }
 
-// onePatience is what one server of several has for an answer. A client asks any server of a
-// cluster where the slots are, and what the commands are, and waits for the answers of all
-// Sentinels: with the usual 5 s one that hangs takes all the time of a call that the others
-// could answer.
-const onePatience = time.Second
+// nodeTimeout bounds a request to one of several servers. The client asks an arbitrary cluster node
+// for the slot map and waits for every Sentinel, so with the default of 5 s, one unresponsive server
+// would use up the time of a call that the others could serve.
+const nodeTimeout = time.Second
 
-type secrets struct{ password, sentinels string }
-
-// connectRedis returns a client that does once what it is told: how long to go on is for
-// the lock to decide, and a call that is made again after its time can take a lock
-// that nobody waits for any more.
-func connectRedis(u storeurl.URL, s secrets, config *tls.Config) *connected {
+// connectRedis returns a client for u without dialing. The client never retries: the Locker decides
+// how long to keep trying, and a late retry could acquire a lock after the caller has given up.
+func (a *app) connectRedis(u storeurl.URL) (*connected, error) {
+	if err := a.checkCredentials(u); err != nil {
+		return nil, err
+	}
 	quiet()
 	switch u.Kind {
 	case storeurl.Sentinel:
-		return connectSentinel(u, s, config)
+		return a.connectSentinel(u), nil
 	case storeurl.Cluster:
-		return &connected{UniversalClient: redis.NewClusterClient(&redis.ClusterOptions{
-			Addrs:                    u.Hosts,
-			Username:                 u.User,
-			Password:                 s.password,
-			DialTimeout:              cmp.Or(u.DialTimeout, onePatience),
-			ReadTimeout:              onePatience,
-			TLSConfig:                config,
-			Dialer:                   dialer(cmp.Or(u.DialTimeout, onePatience), config),
-			MaxRetries:               -1,
-			DialerRetries:            1,
-			ContextTimeoutEnabled:    true,
-			DisableIdentity:          true,
-			MaintNotificationsConfig: noNotifications,
-		})}
+		return a.connectCluster(u), nil
 	}
-	o := optionsOf(u, config)
-	o.Network, o.Addr = "tcp", u.Addr
+	o := a.redisOptions(u, 5*time.Second) // the library's default
+	o.Network, o.Addr, o.DB = "tcp", u.Addr, u.DB
 	if u.Socket {
 		o.Network = "unix"
 	}
-	o.Username, o.Password, o.DB = u.User, s.password, u.DB
-	return &connected{UniversalClient: redis.NewClient(o)}
+	return &connected{UniversalClient: redis.NewClient(o)}, nil
 }
 
-func connectSentinel(u storeurl.URL, s secrets, config *tls.Config) *connected {
-	o := optionsOf(u, config)
-	o.ReadTimeout = onePatience
-	// The client's own DialTimeout is for asking the Sentinels and connecting to the master after
-	// that, so it is longer: each connection has its limit here.
-	o.Dialer = dialer(cmp.Or(u.DialTimeout, onePatience), config)
+func (a *app) connectCluster(u storeurl.URL) *connected {
+	o := a.redisOptions(u, nodeTimeout)
+	config, _ := tlsConfig(u) // only tells the client that TLS is in use; Dialer reports errors
+	return &connected{UniversalClient: redis.NewClusterClient(&redis.ClusterOptions{
+		Addrs:                      u.Hosts,
+		Username:                   o.Username,
+		CredentialsProviderContext: o.CredentialsProviderContext,
+		DialTimeout:                o.DialTimeout,
+		ReadTimeout:                nodeTimeout,
+		TLSConfig:                  config,
+		Dialer:                     o.Dialer,
+		MaxRetries:                 o.MaxRetries,
+		DialerRetries:              o.DialerRetries,
+		ContextTimeoutEnabled:      o.ContextTimeoutEnabled,
+		DisableIdentity:            o.DisableIdentity,
+		MaintNotificationsConfig:   o.MaintNotificationsConfig,
+	})}
+}
+
+func (a *app) connectSentinel(u storeurl.URL) *connected {
+	o := a.redisOptions(u, nodeTimeout)
+	o.ReadTimeout = nodeTimeout
+	sentinelLogin := a.redisLogin(u.SentinelUser, u.SentinelPassword)
+	// DialTimeout keeps its longer default, because it covers both querying the Sentinels and
+	// connecting to the master. Dialer limits each connection.
 	c := &connected{UniversalClient: redis.NewFailoverClient(&redis.FailoverOptions{
-		MasterName:            u.Service,
-		SentinelAddrs:         u.Hosts,
-		SentinelUsername:      u.SentinelUser,
-		SentinelPassword:      s.sentinels,
-		Username:              u.User,
-		Password:              s.password,
-		DB:                    u.DB,
-		ReadTimeout:           o.ReadTimeout,
-		TLSConfig:             o.TLSConfig,
-		Dialer:                o.Dialer,
-		MaxRetries:            o.MaxRetries,
-		DialerRetries:         o.DialerRetries,
-		ContextTimeoutEnabled: o.ContextTimeoutEnabled,
-		DisableIdentity:       o.DisableIdentity,
+		MasterName:                 u.Service,
+		SentinelAddrs:              u.Hosts,
+		OnConnect:                  sentinelLogin.authenticateSentinel,
+		Username:                   o.Username,
+		CredentialsProviderContext: o.CredentialsProviderContext,
+		DB:                         u.DB,
+		ReadTimeout:                o.ReadTimeout,
+		Dialer:                     o.Dialer,
+		MaxRetries:                 o.MaxRetries,
+		DialerRetries:              o.DialerRetries,
+		ContextTimeoutEnabled:      o.ContextTimeoutEnabled,
+		DisableIdentity:            o.DisableIdentity,
 	})}
 	if u.Replicas == redisstore.AllReplicas {
 		for _, host := range u.Hosts {
 			one := *o
-			one.Addr, one.Username, one.Password = host, u.SentinelUser, s.sentinels
+			one.Addr, one.Username, one.CredentialsProviderContext = host, u.SentinelUser, sentinelLogin
 			c.sentinels = append(c.sentinels, redis.NewSentinelClient(&one))
 		}
 		c.known = redisstore.SentinelReplicas(u.Service, c.sentinels...)
@@ -104,20 +106,55 @@ func connectSentinel(u storeurl.URL, s secrets, config *tls.Config) *connected {
 	return c
 }
 
-func optionsOf(u storeurl.URL, config *tls.Config) *redis.Options {
+// redisOptions returns the options that all topologies share.
+func (a *app) redisOptions(u storeurl.URL, defaultDialTimeout time.Duration) *redis.Options {
+	timeout := cmp.Or(u.DialTimeout, defaultDialTimeout)
 	return &redis.Options{
-		DialTimeout:              u.DialTimeout,
-		TLSConfig:                config,
-		Dialer:                   dialer(cmp.Or(u.DialTimeout, 5*time.Second), config), // the library's default
-		MaxRetries:               -1,
-		DialerRetries:            1,
-		ContextTimeoutEnabled:    true,
-		DisableIdentity:          true, // one round trip less, and one right
-		MaintNotificationsConfig: noNotifications,
+		Username:                   u.User,
+		CredentialsProviderContext: a.redisLogin(u.User, u.Password),
+		DialTimeout:                timeout,
+		Dialer:                     redisDialer(u, timeout),
+		MaxRetries:                 -1,
+		DialerRetries:              1,
+		ContextTimeoutEnabled:      true,
+		// Each of these saves a round trip and a permission.
+		DisableIdentity:          true,
+		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	}
 }
 
-var noNotifications = &maintnotifications.Config{Mode: maintnotifications.ModeDisabled} // likewise
+// A loginFunc returns the credentials for a new Redis connection.
+type loginFunc func(context.Context) (user, password string, err error)
+
+func (a *app) redisLogin(user string, read func() (string, error)) loginFunc {
+	return func(context.Context) (string, string, error) {
+		password, err := a.readSecret(read)
+		if password == "" && user != "" && user != "default" {
+			// Without a password, go-redis would skip authentication and act as the default user.
+			// The server accepts any password for a nopass user.
+			password = "none"
+		}
+		return user, password, err
+	}
+}
+
+// authenticateSentinel is an OnConnect hook that authenticates connections to Sentinels, for which
+// go-redis itself supports only a fixed password. The hook also runs for connections to the master,
+// which have the placeholder address "FailoverClient".
+func (login loginFunc) authenticateSentinel(ctx context.Context, conn *redis.Conn) error {
+	if strings.HasPrefix(conn.String(), "Redis<FailoverClient ") {
+		return nil
+	}
+	user, password, err := login(ctx)
+	if err != nil || password == "" {
+		return err
+	}
+	err = conn.AuthACL(ctx, cmp.Or(user, "default"), password).Err()
+	if user == "" && hasType[redis.Error](err) {
+		return conn.Auth(ctx, password).Err() // Redis 5 has no users
+	}
+	return err
+}
 
 // keyed is a store that says under which keys it keeps a name, and what it has to be allowed.
 type keyed interface {

@@ -61,7 +61,7 @@ func (a *app) independent(u storeurl.URL, terms checkup.Terms) (_ []checkup.Find
 func (a *app) watched(u storeurl.URL, terms checkup.Terms) ([]checkup.Finding, []checkup.Server, func(), error) {
 	every := u
 	every.Replicas = redisstore.AllReplicas // for which the Sentinels are asked one by one
-	asked, err := a.connect(every)
+	asked, err := a.connectRedis(every)
 	if err != nil {
 		return nil, nil, nil, err
 	}

@@ -119,7 +119,7 @@ func TestAServerThatHangsIsToldOnce(t *testing.T) {
 			store = strings.Replace(store, "ADDR", silent.Addr().String(), 1)
 			said := start(t, store, "who", "x").want(codeUnavailable).err.String() + start(t, store, "doctor").want(codeUnavailable).out.String()
 			for line := range strings.Lines(said) {
-				if !strings.HasPrefix(store, "redlock") && strings.Count(line, "no answer") > 1 || strings.Contains(line, "no answer in time: no answer") {
+				if !strings.HasPrefix(store, "redlock") && strings.Count(line, "no response") > 1 || strings.Contains(line, "timed out: timed out") {
 					t.Errorf("%s: %q", store, line)
 				}
 			}
@@ -150,7 +150,7 @@ func TestAPortThatIsNotTheServices(t *testing.T) {
 	t.Parallel()
 	redis := servertest.Redis(t, servertest.RedisConfig{})
 	for _, scheme := range []string{"etcd", "zk", "zks"} {
-		has(t, start(t, scheme+"://"+redis.Addr(), "who", "x").want(codeUnavailable).err.String(), redis.Addr()+" takes connections", "is another service", "TLS")
+		has(t, start(t, scheme+"://"+redis.Addr(), "who", "x").want(codeUnavailable).err.String(), redis.Addr()+" accepts connections", "is another service", "TLS")
 	}
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -267,7 +268,7 @@ func (f *configFile) read(a *app) (doc map[string]any, patterns []string, err er
 		return nil, nil, refused
 	}
 	f.Found = true
-	if err := input.CheckText(f.Path, text); err != nil {
+	if err := cmp.Or(input.CheckText(f.Path, text), input.CheckTOML(f.Path, text)); err != nil {
 		return nil, nil, badConfig("%v", err)
 	}
 	about, err := toml.Decode(text, &doc)

@@ -1,11 +1,8 @@
 package main
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"strings"
 	"time"
@@ -133,6 +130,7 @@ func (a *app) openRaw(raw, namespace string) (*opened, error) {
 	if err != nil {
 		return nil, usage("the store's URL: %v", err)
 	}
+	a.storeURL = u
 	o, err := a.openURL(u)
 	if err != nil {
 		return nil, err
@@ -258,6 +256,7 @@ func (a *app) openRedlock(u storeurl.URL) (*opened, error) {
 // openLocal is for a machine on which nobody has set up anything. It says what that
 // is worth, unless -q is given: nobody shall believe that it excludes other hosts.
 func (a *app) openLocal(namespace string) (*opened, error) {
+	a.storeURL = storeurl.URL{Kind: storeurl.File}
 	dir, err := localDir()
 	if err != nil {
 		return nil, unavailable("no store is configured, and local files cannot be used: %v", err)
@@ -299,7 +298,7 @@ func (a *app) openRedis(u storeurl.URL) (*opened, error) {
 
 // openOne makes the client of a URL and the store on it; both are the caller's to close.
 func (a *app) openOne(u storeurl.URL) (*connected, keyed, error) {
-	c, err := a.connect(u)
+	c, err := a.connectRedis(u)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -309,77 +308,4 @@ func (a *app) openOne(u storeurl.URL) (*connected, keyed, error) {
 		return nil, nil, usage("%s: %v", u.Redacted(), err)
 	}
 	return c, store, nil
-}
-
-// connect makes the client of the URL. That dials nothing yet.
-func (a *app) connect(u storeurl.URL) (*connected, error) {
-	password, err := a.password(u)
-	if err != nil {
-		return nil, err
-	}
-	sentinelPassword, err := u.SentinelPassword()
-	if err != nil {
-		return nil, usage("the store's URL: %v", err)
-	}
-	a.hidePassword(sentinelPassword)
-	config, err := tlsConfig(u)
-	if err != nil {
-		return nil, usage("the store's URL: %v", err)
-	}
-	return connectRedis(u, secrets{login(u.User, password), login(u.SentinelUser, sentinelPassword)}, config), nil
-}
-
-// login is the password that a user logs in with. Any will do for one who needs none, and without
-// one the client library does not log in: all commands would be those of the user default.
-func login(user, password string) string {
-	if password == "" && user != "" && user != "default" {
-		return "none"
-	}
-	return password
-}
-
-// hostOf is what a certificate is for.
-func hostOf(addr string) string {
-	host, _, err := net.SplitHostPort(addr)
-	if err != nil {
-		return addr // a socket's path
-	}
-	host, _, _ = strings.Cut(host, "%") // a zone is this host's, and in no certificate
-	return host
-}
-
-func tlsConfig(u storeurl.URL) (*tls.Config, error) {
-	if !u.TLS {
-		return nil, nil
-	}
-	config := &tls.Config{InsecureSkipVerify: u.SkipVerify, MinVersion: tls.VersionTLS12}
-	if len(u.Hosts) == 0 || u.Kind == storeurl.Redlock { // else each server's certificate is for its own address
-		config.ServerName = hostOf(u.Addr)
-	}
-	if u.CA != "" {
-		pem, err := input.File(u.CA)
-		if err != nil {
-			return nil, fmt.Errorf("tls_ca: %w", err)
-		}
-		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM([]byte(pem)) {
-			return nil, fmt.Errorf("tls_ca: there is no certificate in %s", u.CA)
-		}
-	}
-	if u.Cert != "" {
-		cert, err := input.File(u.Cert)
-		if err != nil {
-			return nil, fmt.Errorf("tls_cert: %w", err)
-		}
-		key, err := input.File(u.Key)
-		if err != nil {
-			return nil, fmt.Errorf("tls_key: %w", err)
-		}
-		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
-		if err != nil {
-			return nil, fmt.Errorf("tls_cert, tls_key: %w", err)
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return config, nil
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -67,7 +68,7 @@ func TestTLS(t *testing.T) {
 }
 
 // The server refuses the certificate, and the connection is reset before anything was written.
-func TestARefusalIsHeardBehindAReset(t *testing.T) {
+func TestTLSAlertReportedAfterConnectionReset(t *testing.T) {
 	t.Parallel()
 	certs, err := servertest.WriteCerts(t.TempDir())
 	if err != nil {
@@ -91,7 +92,7 @@ func TestARefusalIsHeardBehindAReset(t *testing.T) {
 		}
 		gone <- err
 	}()
-	c, err := dialer(patience, &tls.Config{InsecureSkipVerify: true})(t.Context(), "tcp", l.Addr().String())
+	c, err := redisDialer(storeurl.URL{TLS: true, SkipVerify: true}, patience)(t.Context(), "tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -70,9 +70,7 @@ func (a *app) wait(name string, timeout time.Duration, with sharing) error {
 		if timeout != forever {
 			end = time.After(timeout)
 			var cancel context.CancelFunc
-			silent := unavailable("no answer within %s", duration.Format(timeout+lastLook)) // a look at the end has its time, too
-			silent.next = remedy(silent.msg)
-			ctx, cancel = context.WithTimeoutCause(ctx, timeout+lastLook, silent)
+			ctx, cancel = context.WithTimeoutCause(ctx, timeout+lastLook, noResponse(timeout+lastLook))
 			defer cancel()
 		}
 		answered, busy := time.Now(), "" // why it was not free at the last answer

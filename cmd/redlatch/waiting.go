@@ -156,7 +156,7 @@ func (w *waiting) progressSilent() {
 func (w *waiting) unavailable() error {
 	var some *quorum.NoQuorumError // says who did not answer
 	if w.silent == nil || errors.Is(w.silent, context.DeadlineExceeded) && !errors.As(w.silent, &some) {
-		return fmt.Errorf("%w: no answer", redlatch.ErrUnavailable)
+		return fmt.Errorf("%w: %w", redlatch.ErrUnavailable, context.DeadlineExceeded)
 	}
 	return fmt.Errorf("%w: %w", redlatch.ErrUnavailable, w.silent)
 }

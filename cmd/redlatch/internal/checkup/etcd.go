@@ -50,7 +50,7 @@ func Etcd(ctx context.Context, client *clientv3.Client, store driver.Store) (fou
 			}
 		}
 	})
-	work.Go(func() { f.trial = tryTo(ctx, store, time.Second) })
+	work.Go(func() { f.trial = tryLock(ctx, store, trialTTL, time.Second) })
 	work.Wait()
 	for _, m := range f.members {
 		found = append(found, m.check()...)

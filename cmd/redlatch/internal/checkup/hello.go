@@ -11,9 +11,10 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// proxied names what hangs up on a client that says hello, and answers others: a proxy that knows
-// few commands, such as twemproxy, closes the connection at each one that it does not know. For
-// any other error it returns that.
+// ErrLimitedProxy reports a proxy that closes the connection on commands that redlatch needs.
+var ErrLimitedProxy = errors.New("this is a proxy such as twemproxy, which supports too few commands")
+
+// proxied adds ErrLimitedProxy to err if the server responds to PING but disconnects on HELLO.
 func proxied(ctx context.Context, c *redis.Client, err error) error {
 	if !hungUp(err) {
 		return err
@@ -21,7 +22,7 @@ func proxied(ctx context.Context, c *redis.Client, err error) error {
 	if !answers(ctx, c, "PING") || answers(ctx, c, "HELLO") {
 		return err
 	}
-	return fmt.Errorf("%w at HELLO, though PING is answered: that is a proxy such as twemproxy, which lets too few commands through", err)
+	return fmt.Errorf("%w at HELLO, although PING succeeds: %w", err, ErrLimitedProxy)
 }
 
 // hungUp reports whether the connection was closed in place of an answer.

@@ -10,18 +10,19 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// A lease of not a whole number of seconds: there are servers that cut it.
+// trialTTL is not a whole number of seconds, in order to detect servers that truncate TTLs.
 const trialTTL = 10*time.Second + 500*time.Millisecond
 
-// grain is how exactly a server that keeps times to the millisecond says what is left of one, with some of its own time.
+// grain is the tolerance for the remaining TTL on a server with millisecond precision.
 const grain = 10 * time.Millisecond
 
-// try takes a lock that nobody else knows, looks at it, renews it and gives it back.
-func try(ctx context.Context, s driver.Store) error { return tryTo(ctx, s, grain) }
+// try runs tryLock on a store with millisecond precision.
+func try(ctx context.Context, s driver.Store) error { return tryLock(ctx, s, trialTTL, grain) }
 
-func tryTo(ctx context.Context, s driver.Store, exact time.Duration) (err error) {
+// tryLock acquires, inspects, renews and releases a lock with a random name.
+func tryLock(ctx context.Context, s driver.Store, ttl, tolerance time.Duration) (err error) {
 	name := "doctor/" + rand.Text()
-	claim := lease.Claim{ID: lease.NewID(), TTL: trialTTL, NoWait: true, Owner: lease.Owner{Name: "redlatch doctor"}}
+	claim := lease.Claim{ID: lease.NewID(), TTL: ttl, NoWait: true, Owner: lease.Owner{Name: "redlatch doctor"}}
 	began := time.Now()
 	st, err := s.Join(ctx, name, claim)
 	defer func() {
@@ -35,7 +36,7 @@ func tryTo(ctx context.Context, s driver.Store, exact time.Duration) (err error)
 	case err != nil:
 		return err
 	case st.State != lease.Held:
-		return fmt.Errorf("a lock that nobody has is not given: %v", st.State)
+		return fmt.Errorf("a free lock was not granted: %v", st.State)
 	}
 	q, err := s.Inspect(ctx, name)
 	if err != nil {
@@ -43,15 +44,15 @@ func tryTo(ctx context.Context, s driver.Store, exact time.Duration) (err error)
 	}
 	holders := q.Holders()
 	if len(holders) != 1 {
-		return fmt.Errorf("a lock that was given has %d holders", len(holders))
+		return fmt.Errorf("an acquired lock has %d holders", len(holders))
 	}
-	if left := holders[0].Expires.Sub(q.Now); left > trialTTL || left < trialTTL-time.Since(began)-exact {
-		return fmt.Errorf("a lease of %v has %v left at once: the server does not keep times to the millisecond", trialTTL, left)
+	if left := holders[0].Expires.Sub(q.Now); left > ttl || left < ttl-time.Since(began)-tolerance {
+		return fmt.Errorf("a new lease of %v has %v left: the server does not keep times to the millisecond", ttl, left)
 	}
-	ref := driver.Ref{Name: name, Token: lease.Token{ID: claim.ID, Ticket: st.Ticket, Owner: claim.Owner}, TTL: trialTTL}
+	ref := driver.Ref{Name: name, Token: lease.Token{ID: claim.ID, Ticket: st.Ticket, Owner: claim.Owner}, TTL: ttl}
 	out := s.Renew(ctx, []driver.Ref{ref})[0]
 	if out.Err == nil && out.State != lease.Held {
-		return fmt.Errorf("a lock that was given cannot be renewed: %v", out.State)
+		return fmt.Errorf("an acquired lock cannot be renewed: %v", out.State)
 	}
 	return out.Err
 }
@@ -67,13 +68,11 @@ func Lock(ctx context.Context, s driver.Store) Finding {
 	return f
 }
 
-// Service is what comes of a lock on another service than Redis. They count leases in seconds.
-func Service(ctx context.Context, s driver.Store) Finding {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
-	defer cancel()
-	f := checkTrial(tryTo(ctx, s, time.Second))
-	f.Check = trial
-	return f
+// notInitialized is the result of the trial when it would have to create storage. That storage would
+// belong to the user who runs doctor, who may not be the user that runs the jobs.
+func notInitialized(storage string) Finding {
+	return unknown("run one job as the application's user (redlatch run test -- true), then run doctor again",
+		"not tested: %s does not exist yet, and doctor does not create it", storage)
 }
 
 func checkTrial(err error) Finding {

@@ -4,9 +4,7 @@
 package input
 
 import (
-	"bytes"
 	"fmt"
-	"os"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -28,19 +26,15 @@ func trim(s string) string {
 	return strings.TrimFunc(s, func(r rune) bool { return unicode.IsSpace(r) || string(r) == mark })
 }
 
-// Secret is a password without the line end behind it. Spaces and quotes may belong to it.
-func Secret(s string) string { return strings.TrimRight(strings.TrimPrefix(s, mark), "\r\n") }
-
-// File is a file's text, without a byte-order mark. UTF-16, which PowerShell writes, is refused.
-func File(path string) (string, error) {
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return "", err
+// Secret returns a password without the line ending and blank lines that follow it. Spaces and
+// quotes on the password's own line are part of the password.
+func Secret(s string) string {
+	s = strings.TrimPrefix(s, mark)
+	end := len(strings.TrimRightFunc(s, unicode.IsSpace))
+	if i := strings.IndexAny(s[end:], "\r\n"); i >= 0 {
+		return s[:end+i]
 	}
-	if bytes.HasPrefix(b, []byte{0xff, 0xfe}) || bytes.HasPrefix(b, []byte{0xfe, 0xff}) {
-		return "", fmt.Errorf("%s is UTF-16; save it as UTF-8", path)
-	}
-	return strings.TrimPrefix(string(b), mark), nil
+	return s
 }
 
 // CheckText refuses what is not UTF-8: UTF-16 without a byte-order mark has zero bytes.

@@ -3,19 +3,28 @@ package storeurl
 import (
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
 )
 
-// secret is where a password comes from. It is a function so that no way of printing
-// a URL, not even %+v of something around it, has the text to print.
+// secret is the source of a password. The text is held in a closure so that no formatting verb
+// can print it.
 type secret struct {
 	read func() (string, error)
-	env  string // the variable it stands in
-	argv bool   // it stands in the URL itself
+	env  string // the variable that contains it
+	file string // the file that contains it
+	argv bool   // the URL itself contains it
 }
 
 func (s secret) set() bool { return s.read != nil }
+
+func (s secret) value() (string, error) {
+	if !s.set() {
+		return "", nil
+	}
+	return s.read()
+}
 
 func inline(password string) secret {
 	return secret{read: func() (string, error) { return password, nil }, argv: true}
@@ -32,8 +41,9 @@ func fromEnv(parameter, name string) secret {
 }
 
 func fromFile(parameter, path string) secret {
-	return secret{read: func() (string, error) {
-		text, err := input.File(path)
+	var files input.Reloader
+	return secret{file: path, read: func() (string, error) {
+		text, err := files.File(path)
 		if err != nil {
 			return "", fmt.Errorf("%s: %w", parameter, err)
 		}
@@ -41,36 +51,36 @@ func fromFile(parameter, path string) secret {
 	}}
 }
 
-// Password reads the password from where it stands; "" if there is none.
-func (u URL) Password() (string, error) {
-	if !u.password.set() {
-		return "", nil
-	}
-	return u.password.read()
-}
+// Password returns the current password, or "" if there is none. Each call reads the password file.
+func (u URL) Password() (string, error) { return u.password.value() }
 
-// SentinelPassword reads the password for the sentinels; "" if there is none.
-func (u URL) SentinelPassword() (string, error) {
-	if !u.sentinelPassword.set() {
-		return "", nil
-	}
-	return u.sentinelPassword.read()
-}
+// SentinelPassword is like Password, for connections to sentinels.
+func (u URL) SentinelPassword() (string, error) { return u.sentinelPassword.value() }
 
-// Inline reports whether the password stands in the URL: given as an argument it can
-// be seen by everybody on the host.
+// Inline reports whether the URL itself contains the password.
 func (u URL) Inline() bool { return u.password.argv }
 
-// PasswordEnvs are the names of the variables that hold passwords.
-func (u URL) PasswordEnvs() []string {
+// LoneUser reports whether a Redis URL has a single word before the '@' and no password.
+// That word is a user name here, but redis-cli treats it as a password.
+func (u URL) LoneUser() bool { return u.loneUser && !u.password.set() }
+
+// PasswordEnvs returns the names of the environment variables that contain passwords.
+func (u URL) PasswordEnvs() []string { return u.sources(func(s secret) string { return s.env }) }
+
+// PasswordFiles returns the paths of the files that contain passwords.
+func (u URL) PasswordFiles() []string { return u.sources(func(s secret) string { return s.file }) }
+
+func (u URL) sources(field func(secret) string) []string {
 	var names []string
-	for _, s := range []secret{u.password, u.sentinelPassword} {
-		if s.env != "" {
-			names = append(names, s.env)
+	for _, server := range append([]URL{u}, u.each...) {
+		for _, s := range []secret{server.password, server.sentinelPassword} {
+			if name := field(s); name != "" && !slices.Contains(names, name) {
+				names = append(names, name)
+			}
 		}
-	}
-	for _, one := range u.each {
-		names = append(names, one.PasswordEnvs()...)
 	}
 	return names
 }
+
+// ReadTLSFile returns the current contents of u.CA, u.Cert or u.Key; see [input.Reloader].
+func (u URL) ReadTLSFile(path string) (string, error) { return u.readTLSFile(path) }

@@ -54,6 +54,7 @@ type URL struct {
 	CA          string        // files
 	Cert, Key   string
 	SkipVerify  bool
+	readTLSFile func(path string) (string, error)
 	password    secret
 	loneUser    bool // the URL of a Redis has one word before its '@', and others take that for a password
 
@@ -83,6 +84,7 @@ type URL struct {
 	// Of other services.
 	Root     string        // the node or key below which the locks are
 	Session  time.Duration // of ZooKeeper; 0: not given
+	Tick     time.Duration // ZooKeeper's tickTime; 0 if not specified
 	Database string        // of PostgreSQL: the URL for its library, without user and password
 }
 
@@ -176,7 +178,7 @@ func ParseOne(raw string) (URL, error) {
 	default:
 		return URL{}, fmt.Errorf("this is not a store's URL, which begins with a scheme; there are %s", Available)
 	}
-	u := URL{Kind: f.kind, Scheme: scheme}
+	u := URL{Kind: f.kind, Scheme: scheme, readTLSFile: new(input.Reloader).File}
 	var err error
 	switch f.kind {
 	case File:
@@ -390,10 +392,6 @@ func (u *URL) database(s string) error {
 	return nil
 }
 
-// LoneUser is how Redacted shows a user of Redis without a password. redis-cli takes that word for a
-// password, so it may be one.
-const LoneUser = "xxxxx@"
-
 // Redacted is the URL without its password, for messages.
 func (u URL) Redacted() string {
 	if len(u.each) > 0 {
@@ -415,7 +413,7 @@ func (u URL) Redacted() string {
 	case u.password.set():
 		b.WriteString(url.PathEscape(u.User) + ":xxxxx@")
 	case u.loneUser:
-		b.WriteString(LoneUser)
+		b.WriteString("xxxxx@") // it may be a password; see LoneUser
 	case u.User != "":
 		b.WriteString(url.PathEscape(u.User) + "@")
 	}

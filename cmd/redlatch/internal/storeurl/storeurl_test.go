@@ -69,7 +69,7 @@ func TestParse(t *testing.T) {
 func plain(u URL) any {
 	type fields URL
 	f := fields(u)
-	f.password, f.sentinelPassword, f.loneUser = secret{}, secret{}, false
+	f.password, f.sentinelPassword, f.loneUser, f.readTLSFile = secret{}, secret{}, false, nil
 	return f
 }
 

@@ -8,30 +8,7 @@ import (
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/pgstore"
-	"github.com/redlatch/redlatch/zkstore"
 )
-
-// openZooKeeper opens a store whose locks end with their processes.
-func (a *app) openZooKeeper(u storeurl.URL) (*opened, error) {
-	if a.leaves {
-		f := usage("a lock in ZooKeeper ends with the process that has it, and this one would outlive it")
-		f.next = "use redlatch run, or another store: a database, etcd or Redis"
-		return nil, f
-	}
-	password, err := a.password(u)
-	if err != nil {
-		return nil, err
-	}
-	config, err := tlsConfig(u)
-	if err != nil {
-		return nil, usage("the store's URL: %v", err)
-	}
-	store, err := zkstore.New(u.Hosts, zkstore.Options{Root: u.Root, Session: u.Session, User: u.User, Password: password, TLS: config})
-	if err != nil {
-		return nil, usage("%s: %v", u.Redacted(), err)
-	}
-	return &opened{Store: store}, nil
-}
 
 // openPostgres opens a store in the database that a program has already.
 func (a *app) openPostgres(u storeurl.URL) (*opened, error) {
@@ -69,14 +46,4 @@ func (a *app) connectPostgres(u storeurl.URL) (*pgxpool.Pool, *pgstore.Store, er
 		return nil, nil, usage("%s: %v", u.Redacted(), err)
 	}
 	return pool, store, nil
-}
-
-// password reads the password that the URL names, and keeps it out of all messages.
-func (a *app) password(u storeurl.URL) (string, error) {
-	password, err := u.Password()
-	if err != nil {
-		return "", usage("the store's URL: %v", err)
-	}
-	a.hidePassword(password)
-	return password, nil
 }

@@ -1,0 +1,34 @@
+package checkup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/redlatch/redlatch/zkstore"
+)
+
+// ZooKeeper checks an ensemble. The error is non-nil if the ensemble cannot be used at all.
+func ZooKeeper(ctx context.Context, store *zkstore.Store, terms Terms) ([]Finding, error) {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	status, err := store.Status(ctx)
+	if err != nil {
+		return []Finding{named(trial, broken(err))}, err
+	}
+	lock := notInitialized("the root node")
+	if status.Initialized {
+		err = tryLock(ctx, store, min(trialTTL, status.MaxTTL), time.Second)
+		lock = checkTrial(err)
+	}
+	return []Finding{named(trial, lock), named("session", checkSession(status, terms.TTL))}, err
+}
+
+func checkSession(status zkstore.Status, ttl time.Duration) Finding {
+	if ttl > status.MaxTTL {
+		needed := ttl + status.Session - status.MaxTTL
+		fix := fmt.Sprintf("use --ttl %v or less, or raise the servers' maxSessionTimeout and the URL's session= to at least %v", status.MaxTTL, needed)
+		return fail(fix, "the session timeout is %v, which is too short for a TTL of %v", status.Session, ttl)
+	}
+	return ok("the session timeout is %v, which allows a TTL of up to %v", status.Session, status.MaxTTL)
+}
