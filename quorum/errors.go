@@ -3,6 +3,7 @@ package quorum
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,6 +24,9 @@ type NodeError struct {
 }
 
 func (e *NoQuorumError) Error() string {
+	if warmup := e.warmup(); warmup != nil {
+		return "no quorum: " + warmup.Error()
+	}
 	var each []string
 	for _, n := range e.Nodes {
 		each = append(each, n.Node+": "+n.Err.Error())
@@ -38,9 +42,12 @@ func (e *NoQuorumError) Error() string {
 // only the missing ones may know.
 func (e *NoQuorumError) Minority() bool { return len(e.Nodes) <= e.Of-vote.Majority(e.Of) }
 
-// Unwrap returns what the servers said.
+// Unwrap returns the servers' errors, preceded by a [*WarmupError] if one applies.
 func (e *NoQuorumError) Unwrap() []error {
 	var errs []error
+	if warmup := e.warmup(); warmup != nil {
+		errs = append(errs, warmup)
+	}
 	for _, n := range e.Nodes {
 		errs = append(errs, n.Err)
 	}
@@ -99,9 +106,39 @@ type silence struct {
 func (e *silence) Error() string { return fmt.Sprintf("no answer within %v", e.patience) }
 func (e *silence) Unwrap() error { return e.err }
 
-// tooYoung is why a server does not vote.
-type tooYoung struct{ uptime, longest time.Duration }
-
-func (e *tooYoung) Error() string {
-	return fmt.Sprintf("started %v ago and may have forgotten locks; it votes when it has been up for %v, the longest TTL", e.uptime.Round(time.Second), e.longest)
+// WarmupError reports that servers started too recently to vote. Such a server may have lost locks
+// that are still held, so it abstains until it has been up for [Options].LongestTTL.
+//
+// A [NoQuorumError] wraps one if waiting is enough to restore the quorum.
+type WarmupError struct {
+	Wait time.Duration // until enough of the servers that responded can vote
 }
+
+func (e *WarmupError) Error() string {
+	return fmt.Sprintf("servers started too recently to vote; locks become available in %v", ceilSecond(e.Wait))
+}
+
+// warmup returns nil unless waiting for recently started servers restores the quorum.
+func (e *NoQuorumError) warmup() *WarmupError {
+	var waits []time.Duration
+	for _, n := range e.Nodes {
+		if started, ok := errors.AsType[*recentlyStarted](n.Err); ok {
+			waits = append(waits, started.wait)
+		}
+	}
+	missing := vote.Majority(e.Of) - (e.Of - len(e.Nodes))
+	if missing <= 0 || missing > len(waits) {
+		return nil
+	}
+	slices.Sort(waits)
+	return &WarmupError{Wait: waits[missing-1]}
+}
+
+// recentlyStarted is the error of one server that cannot vote yet.
+type recentlyStarted struct{ wait time.Duration }
+
+func (e *recentlyStarted) Error() string {
+	return fmt.Sprintf("started recently, can vote in %v", ceilSecond(e.wait))
+}
+
+func ceilSecond(d time.Duration) time.Duration { return (d + time.Second - 1).Truncate(time.Second) }

@@ -130,7 +130,7 @@ func TestAServerThatJustStartedDoesNotVote(t *testing.T) {
 		}
 		nodes[1].set(func(n *node) { n.young = true })
 		_, err = l.TryLock(t.Context(), "x", redlatch.Options{})
-		if !errors.Is(err, redlatch.ErrUnavailable) || !strings.Contains(err.Error(), "it votes when it has been up for 1m0s") {
+		if !errors.Is(err, redlatch.ErrUnavailable) || !strings.Contains(err.Error(), "locks become available in") {
 			t.Errorf("two of three just started: %v", err)
 		}
 		time.Sleep(time.Second)

@@ -220,7 +220,7 @@ func (r *renewal) decided(j int) bool {
 
 func (r *renewal) held(j int) lease.Standing {
 	ref := r.refs[j]
-	st := lease.Standing{State: lease.Held, Ticket: ref.Token.Ticket, Asked: r.asked, Lease: shortest(r.answers[j])}
+	st := lease.Standing{State: lease.Held, Ticket: ref.Token.Ticket, Asked: earliest(r.asked, r.answers[j]), Lease: shortest(r.answers[j])}
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 

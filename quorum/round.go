@@ -236,7 +236,7 @@ func (r *round) heard(i int) {
 	}
 	counts := r.s.counts(st.Node)
 	if st.State == lease.Held && !counts { // that another has the lock there counts in any case
-		r.errs[i] = &tooYoung{st.Node.Uptime, r.s.o.LongestTTL}
+		r.errs[i] = &recentlyStarted{wait: r.s.o.LongestTTL - st.Node.Uptime}
 	}
 	if twin := r.s.learn(r.k, i, st); twin >= 0 && !r.over {
 		r.fatal = sameServer(r.s.members[min(i, twin)].Name, r.s.members[max(i, twin)].Name)
@@ -419,7 +419,7 @@ func (r *round) standing() (st lease.Standing, split bool, err error) {
 	case r.won && !r.k.held:
 		return lease.Standing{State: lease.Left, Asked: r.asked}, false, nil // its leave has overtaken it
 	case r.won:
-		st = lease.Standing{State: lease.Held, Ticket: r.fence, Prev: r.vote.Prev(), Asked: r.asked, Lease: shortest(r.answers)}
+		st = lease.Standing{State: lease.Held, Ticket: r.fence, Prev: r.vote.Prev(), Asked: earliest(r.asked, r.answers), Lease: shortest(r.answers)}
 		return st, false, nil
 	case r.vote.Left():
 		return lease.Standing{State: lease.Left, Asked: r.asked}, false, nil
@@ -432,6 +432,17 @@ func (r *round) standing() (st lease.Standing, split bool, err error) {
 		return lease.Standing{State: lease.Gone, Asked: r.asked}, false, nil
 	}
 	return st, most < vote.Majority(n) && others < n, nil
+}
+
+// earliest returns the start of the quorum's lease: the send time, unless a member that granted the
+// lock dates its own lease earlier.
+func earliest(sent lease.Instant, responses []lease.Standing) lease.Instant {
+	for _, st := range responses {
+		if st.State == lease.Held && st.Asked != 0 {
+			sent = min(sent, st.Asked)
+		}
+	}
+	return sent
 }
 
 // shortest is the lease that all who gave the lock keep.

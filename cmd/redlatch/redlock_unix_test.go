@@ -99,7 +99,7 @@ func TestRedlockOnServersThatJustStarted(t *testing.T) {
 	}
 	store := "redlock://" + strings.Join(hosts, ",")
 	p := start(t, store+"?longest_ttl=1h&node_timeout=1m", "run", "--retry-start", "0", "x", "--", "true").want(codeUnavailable)
-	has(t, p.err.String(), "it votes when it has been up for 1h0m0s", "wait until then")
+	has(t, p.err.String(), "locks become available in", "wait until then")
 	p = start(t, store, "run", "--ttl", "2m", "x", "--", "true").want(codeUsage)
 	has(t, p.err.String(), "the longest of this quorum, 1m0s")
 }

@@ -1,0 +1,45 @@
+package quorum_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/memstore"
+)
+
+// backdating is a member that dates every lease one second before the call.
+type backdating struct{ driver.Store }
+
+func (s backdating) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	st, err := s.Store.Join(ctx, name, c)
+	st.Asked, st.Node.Durable = st.Asked.Add(-time.Second), true
+	return st, err
+}
+
+func (s backdating) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	outcomes := s.Store.Renew(ctx, refs)
+	for i := range outcomes {
+		outcomes[i].Asked = outcomes[i].Asked.Add(-time.Second)
+	}
+	return outcomes
+}
+
+func TestLeaseIsDatedNoLaterThanByTheMembers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := quorumOfFive(t, func() driver.Store { return backdating{memstore.New()} })
+		c := lease.Claim{ID: lease.NewID(), TTL: time.Minute}
+		st, err := s.Join(t.Context(), "x", c)
+		if age := elapsed.Now().Sub(st.Asked); err != nil || age < time.Second {
+			t.Errorf("Join is dated %v ago, error %v", age, err)
+		}
+		out := s.Renew(t.Context(), []driver.Ref{{Name: "x", Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: c.TTL}})[0]
+		if age := elapsed.Now().Sub(out.Asked); out.Err != nil || age < time.Second {
+			t.Errorf("Renew is dated %v ago, error %v", age, out.Err)
+		}
+	})
+}
