@@ -2,83 +2,71 @@ package pgstore
 
 import (
 	"context"
-	"database/sql"
-	"fmt"
-	"sync/atomic"
-
-	"github.com/jackc/pgx/v5"
-	"github.com/jackc/pgx/v5/pgxpool"
-	"github.com/jackc/pgx/v5/stdlib"
+	"errors"
 )
 
-// querier carries out one statement and calls row for each of its rows. Arguments are texts and int64s, which each driver knows.
+// A querier executes a statement and calls row for each result row. Arguments are strings and
+// int64s, which every driver supports. To use the rows, call collect.
 type querier interface {
-	query(ctx context.Context, row func(scan scan) error, statement string, args ...any) error
+	query(ctx context.Context, row func(scan) error, statement string, args ...any) error
 }
 
 type scan func(dest ...any) error
 
-// database is a pool of connections.
+// A database is a connection pool. It discards connections that turn out to be read-only.
 type database interface {
 	querier
+
+	// transact calls f in a READ COMMITTED transaction.
 	transact(ctx context.Context, f func(querier) error) error
+
+	// size returns the number of open connections.
+	size() int
 }
 
-// pool carries out statements as the program's pool is told to, which usually prepares them: that more than halves their time. Behind
-// pgbouncer in transaction mode the next one may go to another connection, and is refused there. From then on nothing is prepared.
-type pool struct {
-	*pgxpool.Pool
-	unprepared *atomic.Bool
-}
-
-func (p pool) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
-	err := p.send(ctx, p.Pool, row, statement, args)
-	if notPrepared(err) {
-		err = p.send(ctx, p.Pool, row, statement, args) // it was refused before it began
-	}
-	return err
-}
-
-func (p pool) transact(ctx context.Context, f func(querier) error) error {
-	return pgx.BeginTxFunc(ctx, p.Pool, pgx.TxOptions{IsoLevel: pgx.ReadCommitted, AccessMode: pgx.ReadWrite}, func(tx pgx.Tx) error {
-		return f(pgxTx{tx, p})
-	})
-}
-
-type pgxTx struct {
-	pgx.Tx
-	pool pool
-}
-
-func (t pgxTx) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
-	return t.pool.send(ctx, t.Tx, row, statement, args)
-}
-
-func (p pool) send(ctx context.Context, q pgxQuerier, row func(scan) error, statement string, args []any) error {
-	if p.unprepared.Load() {
-		args = append([]any{pgx.QueryExecModeExec}, args...)
-	}
-	err := queryPgx(ctx, q, row, statement, args...)
-	if notPrepared(err) {
-		p.unprepared.Store(true)
-	}
-	return err
-}
-
-type pgxQuerier interface {
-	Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
-}
-
-func queryPgx(ctx context.Context, q pgxQuerier, row func(scan) error, statement string, args ...any) error {
-	rows, err := q.Query(ctx, statement, args...)
-	if err != nil {
+// collect returns the rows of a statement only if it succeeded. The server sends rows before it
+// commits, so the rows of a failed statement may describe a write that was rolled back.
+func collect[T any](ctx context.Context, q querier, decode func(scan) (T, error), statement string, args ...any) ([]T, error) {
+	var all []T
+	err := q.query(ctx, func(scan scan) error {
+		v, err := decode(scan)
+		all = append(all, v)
 		return err
+	}, statement, args...)
+	if err == nil {
+		// Some drivers cancel the statement when ctx ends and then read its result. A commit that
+		// is canceled while it waits for a standby reports success.
+		err = ctx.Err()
 	}
-	defer rows.Close()
-	return eachRow(rows, row)
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
 }
 
-// eachRow calls row for each of the rows, of whichever driver.
+var errNoRow = errors.New("the database returned no row")
+
+// collectOne is collect for a statement that always returns one row.
+func collectOne[T any](ctx context.Context, q querier, decode func(scan) (T, error), statement string, args ...any) (v T, err error) {
+	all, err := collect(ctx, q, decode, statement, args...)
+	if err != nil {
+		return v, err
+	}
+	if len(all) == 0 {
+		return v, errNoRow
+	}
+	return all[0], nil
+}
+
+// column decodes a row with one column.
+func column[T any](scan scan) (v T, err error) {
+	err = scan(&v)
+	return v, err
+}
+
+func ignore(scan) error { return nil }
+
+// eachRow calls row for each result row of either driver.
 func eachRow(rows interface {
 	Next() bool
 	Scan(...any) error
@@ -92,60 +80,34 @@ func eachRow(rows interface {
 	return rows.Err()
 }
 
-// sqlDB is a pool of database/sql.
-type sqlDB struct{ *sql.DB }
+// optimisticAttempts is the number of conflicts after which retry uses a transaction.
+const optimisticAttempts = 2
 
-func (d sqlDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
-	return querySQL(ctx, d.DB, row, statement, args)
-}
-
-func (d sqlDB) transact(ctx context.Context, f func(querier) error) error {
-	tx, err := d.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }() // after a commit it does nothing
-	if err := f(sqlTx{tx}); err != nil {
-		return err
-	}
-	return tx.Commit()
-}
-
-type sqlTx struct{ *sql.Tx }
-
-func (t sqlTx) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
-	return querySQL(ctx, t.Tx, row, statement, args)
-}
-
-func querySQL(ctx context.Context, q interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}, row func(scan) error, statement string, args []any) error {
-	rows, err := q.QueryContext(ctx, statement, args...) //nolint:rowserrcheck // eachRow does
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	return eachRow(rows, row)
-}
-
-// config is how the program's connections are made, for those of our own. It is nil where the driver is not pgx: there is no way to know.
-func (d sqlDB) config(ctx context.Context) (*pgxpool.Config, error) {
-	c, err := d.Conn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	defer c.Close()
-	var config *pgxpool.Config
-	err = c.Raw(func(driver any) error {
-		conn, ok := driver.(*stdlib.Conn)
-		if !ok {
-			return nil
+// retry calls f until it ends without a conflict. Later attempts run in a READ COMMITTED
+// transaction, where f can lock rows and a serializable default cannot abort it.
+//
+// After a switchover, every pooled connection may lead to the old primary, so retry tries each of
+// them and then a new one. If that fails too, calls get one attempt until one succeeds: a server
+// that stays read-only must not cost the application its whole pool on every call.
+func (s *Store) retry(ctx context.Context, db database, f func(q querier, inTx bool) error) error {
+	for conflicts, reconnects := 0, db.size(); ; {
+		err := ctx.Err()
+		switch {
+		case err != nil:
+			return err
+		case conflicts < optimisticAttempts:
+			err = f(db, false)
+		default:
+			err = db.transact(ctx, func(q querier) error { return f(q, true) })
 		}
-		if config, err = pgxpool.ParseConfig(""); err != nil {
-			return fmt.Errorf("pgx: %w", err)
+		switch {
+		case isConflict(err):
+			conflicts++
+		case isStaleConn(err) && reconnects > 0 && !s.noPrimary.Load():
+			reconnects--
+		default:
+			s.noPrimary.Store(state(err) == readOnly)
+			return err
 		}
-		config.ConnConfig = conn.Conn().Config()
-		return nil
-	})
-	return config, err
+	}
 }

@@ -1,20 +1,31 @@
-// Package pgstore keeps locks in a PostgreSQL database, 10 or later: for programs that have one already, and whose work is in it.
+// Package pgstore stores locks in PostgreSQL 10 or later.
 //
-// # What it promises
+// One row holds the whole [lease.Queue] of a name. An update reads the row, changes the queue in Go
+// and writes the row if it is unchanged. Concurrent calls for one name share an update. Acquiring a
+// free lock takes one statement, and so does releasing it.
 //
-// The rules are those of [lease.Queue]: first come, first served, all modes, seals, a fence. One row keeps the whole queue of a name. A
-// step reads the row, moves the queue in Go, and writes the row if it is still the same; a step that loses this race twice locks the row
-// first. A free lock is taken with one statement, and with one more it is free again.
+// Leases expire by the database's clock. Tickets follow that clock in microseconds, so fences keep
+// increasing after a failover or a move from another store.
 //
-// Leases end by the database's clock. Tickets follow it too, in microseconds, so that fences grow across a fail-over and when a lock moves
-// here from another store. A lock is written to the disk before it counts, also where synchronous_commit is off.
+// # Durability
+//
+// A call reports a lock as held only after its own write to the row has committed, on disk and on
+// any synchronous standbys, even if synchronous_commit is off. A read is not enough:
+//
+//	A releases the lock, which grants it to B; the commit waits for an unreachable standby
+//	A times out and cancels; the commit becomes visible on the primary only
+//	B reads its grant
+//	the standby is promoted and grants the lock to C
+//
+// So B writes the row before it accepts the grant, and a renewal writes even if it extends nothing.
 //
 // # Connections
 //
-// Locks are taken and released through the program's pool. Renewals have up to two connections of their own, because long transactions of the
-// program may use up its pool. A process that waits or holds for longer listens on one more. See [Store.Listening] for pgbouncer.
+// Locks are acquired and released through the application's pool. Because the application may
+// exhaust that pool, the Store opens up to two connections for renewals and one for notifications.
+// With [Options.SingleConnection] it uses one connection for everything.
 //
 // # Work in the same database
 //
-// Begin a transaction with [Guard], and the next holder does not get the lock before the transaction has ended, however long it takes.
+// If a transaction begins with [Guard], the next holder cannot acquire the lock until it ends.
 package pgstore

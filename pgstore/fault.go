@@ -2,6 +2,7 @@ package pgstore
 
 import (
 	"context"
+	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,7 +12,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// state is the SQLSTATE of an error, which every driver has; "" where the server has not answered.
+// state returns the SQLSTATE of an error from any driver, or "" if it has none.
 func state(err error) string {
 	var e interface{ SQLState() string }
 	if errors.As(err, &e) {
@@ -22,7 +23,7 @@ func state(err error) string {
 
 const (
 	noTable          = "42P01"
-	noRight          = "42501"
+	noPrivilege      = "42501"
 	noDatabase       = "3D000"
 	noSchema         = "3F000"
 	readOnly         = "25006"
@@ -32,13 +33,13 @@ const (
 	sameStatement    = "42P05"
 	notSerializable  = "40001"
 	deadlock         = "40P01"
-	thrownOut        = "25P03" // this process stood still while it had the row locked, see lock.sql
+	idleTimeout      = "25P03" // this process stalled with the row locked; see lock.sql
 	protocol         = "08P01"
 	otherEncoding    = "22021"
 )
 
-// bounced has the SQLSTATE of the server for what pgbouncer refuses: pgbouncer uses 08P01 for all.
-var bounced = []struct{ says, state string }{
+// bouncerErrors maps pgbouncer's messages, which all have SQLSTATE 08P01, to specific codes.
+var bouncerErrors = []struct{ text, state string }{
 	{"authentication failed", "28P01"},
 	{"no such user", "28P01"},
 	{"no such database", noDatabase},
@@ -46,27 +47,34 @@ var bounced = []struct{ says, state string }{
 	{"unsupported startup parameter", noSchema}, // search_path is one
 }
 
-// lostRace reports an error of a statement that another transaction came before, or that is to be made again in another way. Nothing of it
-// was carried out.
-func lostRace(err error) bool {
-	return slices.Contains([]string{notSerializable, deadlock, thrownOut}, state(err)) || notPrepared(err)
+// isConflict reports whether a statement had no effect and can succeed if it is repeated.
+func isConflict(err error) bool {
+	code := state(err)
+	return errors.Is(err, errConflict) || code == notSerializable || code == deadlock || code == idleTimeout || notPrepared(err)
 }
 
-// notPrepared reports a prepared statement that was refused because the connection to the server is another one by now.
+// isStaleConn reports whether a statement's connection was discarded and another one may work.
+func isStaleConn(err error) bool {
+	return state(err) == readOnly || errors.Is(err, errConnLost) || errors.Is(err, sqldriver.ErrBadConn)
+}
+
+func isRetryable(err error) bool { return isConflict(err) || isStaleConn(err) }
+
+// notPrepared reports whether a prepared statement failed because a pooler switched connections.
 func notPrepared(err error) bool {
 	return state(err) == unknownStatement || state(err) == sameStatement
 }
 
-// advice is what to do about an error that does not say it.
+// advice maps a SQLSTATE to its remedy.
 var advice = map[string]string{
 	readOnly:      "this server is a standby, or this role may only read: connect to the primary, in the URL with target_session_attrs=read-write, or set the role's default_transaction_read_only to off",
-	diskFull:      "make room; until then locks can be neither taken nor renewed",
-	tooMany:       "raise max_connections, or give the program's pool fewer connections",
-	otherEncoding: "the database has another encoding than UTF-8: take names and notes of plain ASCII, or another database",
-	noRight:       "the role needs SELECT, INSERT, UPDATE and DELETE on redlatch_locks",
+	diskFull:      "make room; until then locks can be neither acquired nor renewed",
+	tooMany:       "the connection limit of the server, database or role is reached, and every process that holds or waits for a lock needs a connection: run fewer at a time, raise max_connections or CONNECTION LIMIT, or use pgbouncer",
+	otherEncoding: "the database's encoding is not UTF-8: use ASCII names and notes, or another database",
+	noPrivilege:   "the role needs SELECT, INSERT, UPDATE and DELETE on redlatch_locks",
 }
 
-// fault says what kind of trouble an error of the database is. What ctx has ended is told as that.
+// fault classifies an error and adds its remedy.
 func (s *Store) fault(ctx context.Context, err error) error {
 	var known *driver.Fault
 	var mode *lease.ModeError
@@ -74,21 +82,21 @@ func (s *Store) fault(ctx context.Context, err error) error {
 		return err
 	}
 	if ctx.Err() != nil {
-		if errors.Is(err, ctx.Err()) { // it says so itself
+		if errors.Is(err, ctx.Err()) {
 			return &driver.Fault{Kind: driver.Unavailable, Err: err}
 		}
 		return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("%w: %w", ctx.Err(), err)}
 	}
 	code := state(err)
 	if code == protocol {
-		for _, b := range bounced {
-			if strings.Contains(err.Error(), b.says) {
+		for _, b := range bouncerErrors {
+			if strings.Contains(err.Error(), b.text) {
 				code = b.state
 			}
 		}
 	}
 	if code == noTable {
-		s.ready.Store(false) // it was dropped: the next call looks again
+		s.table.Store(nil) // it was dropped, so the next call must look it up again
 	}
 	if text := advice[code]; text != "" {
 		err = fmt.Errorf("%w: %s", err, text)
@@ -98,7 +106,7 @@ func (s *Store) fault(ctx context.Context, err error) error {
 			"redlatch_locks is not the table that this release needs: %w; rename it, or give the locks a schema of their own (search_path)", err)}
 	}
 	kind := driver.Unavailable
-	if code == noRight || strings.HasPrefix(code, "28") {
+	if code == noPrivilege || strings.HasPrefix(code, "28") {
 		kind = driver.Denied
 	}
 	if code == noDatabase || code == noSchema || code == otherEncoding {
@@ -107,12 +115,12 @@ func (s *Store) fault(ctx context.Context, err error) error {
 	return &driver.Fault{Kind: kind, Err: err}
 }
 
-// otherTable reports the errors of statements that do not fit the table: a column or a key is missing, or one is there that wants a value.
+// otherTable reports whether a SQLSTATE means that the table has different columns or constraints.
 func otherTable(code string) bool {
 	return slices.Contains([]string{"42703", "42P10", "42804", "42809"}, code) || strings.HasPrefix(code, "23")
 }
 
-// misplaced is a row that cannot be read as what it should be.
+// misplaced returns the error for a row that cannot be decoded.
 func (r *record) misplaced(err error) error {
 	return &driver.Fault{Kind: driver.Misplaced, Err: fmt.Errorf(
 		"the row of %q in redlatch_locks: %w; the lock stays closed until the row is deleted, which is safe when the lock surely has no holder", r.name, err)}

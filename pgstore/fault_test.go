@@ -289,7 +289,7 @@ func TestAFrozenStepIsThrownOut(t *testing.T) {
 	mine := claim(long)
 	h := grip{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
 	frozen := s.db.transact(t.Context(), func(q querier) error {
-		if err := q.query(t.Context(), ignore, lockSQL, h.name); err != nil {
+		if err := q.query(t.Context(), ignore, s.table.Load().lock, h.name); err != nil {
 			return err
 		}
 		renews(t, s, h)
@@ -308,14 +308,14 @@ func TestAStepThatWasThrownOutIsMadeAgain(t *testing.T) {
 	h := grip{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
 	tries := 0
 	var st lease.Standing
-	err := s.step(t.Context(), s.db, h.name, nil, func(r *record) (err error) {
-		if tries++; tries <= racing+1 {
+	_, err := s.update(t.Context(), target{s.db, s.table.Load(), h.name}, []operation{func(r *record) (_ lease.Standing, err error) {
+		if tries++; tries <= optimisticAttempts+1 {
 			renews(t, s, h) // another step is quicker; the last time it waits until this one, which has the row locked, is thrown out
 		}
 		st, err = r.queue.Join(next, r.now())
-		return err
-	})
-	if err != nil || st.State != lease.Waiting || tries != racing+2 {
+		return st, err
+	}})
+	if err != nil || st.State != lease.Waiting || tries != optimisticAttempts+2 {
 		t.Errorf("after %d tries it is %v, error %v", tries, st.State, err)
 	}
 	leave(t, s, h.name, next, lease.Waiting)
@@ -401,7 +401,7 @@ func TestPgbouncer(t *testing.T) {
 	t.Parallel()
 	bouncer := postgres.Bouncer(t)
 	s := newStore(t, bouncer, Options{})
-	if err := s.Listening(t.Context()); !errors.Is(err, errNoMessages) {
+	if err := s.Listening(t.Context()); !errors.Is(err, errNoNotifications) {
 		t.Errorf("behind pgbouncer in transaction mode: %v, want that no message arrives", err)
 	}
 	crowd(t, bouncer, t.Name())
@@ -469,11 +469,8 @@ func TestTheTableIsMadeWhereAStatementIsRefused(t *testing.T) {
 func TestCloseDoesNotWaitForAConnectionThatHangs(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, newDatabase(t), Options{})
-	own := s.ownPool(t.Context())
-	if own == nil {
-		t.Fatal("the store has no connections of its own")
-	}
-	busy, err := own.Acquire(t.Context())
+	join(t, s, "n", claim(long), lease.Held)
+	busy, err := s.conns.Load().private[0].pool.Acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -3,7 +3,6 @@ package pgstore
 import (
 	"context"
 	"database/sql"
-	_ "embed"
 	"errors"
 	"fmt"
 
@@ -12,17 +11,15 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-//go:embed guard.sql
-var guardSQL string
-
-// Hold is what a guard must know of a hold. A *redlatch.Held is one.
+// Hold identifies an acquired lock. *redlatch.Held implements it.
 type Hold interface {
 	StoreName() string
 	Token() string
 }
 
-// Guard binds a transaction to a lock that is kept in the same database: until the transaction has ended, no other claim gets the lock, even
-// if the lease ends before. An error that is [lease.ErrLost] says that h has the lock no more: then roll back.
+// Guard binds a transaction to a lock stored in the same database: no conflicting claim acquires the
+// lock until the transaction ends, even if the lease expires. If h no longer holds the lock, Guard
+// returns [lease.ErrLost], and the caller must roll back.
 //
 //	err := locks.Do(ctx, "invoices/2026-12", redlatch.Options{}, func(ctx context.Context, held *redlatch.Held) error {
 //		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
@@ -34,46 +31,43 @@ type Hold interface {
 //		})
 //	})
 //
-// It comes first in the transaction, and the transaction ends before the lock is released. Renewals go on meanwhile, and readers who hold
-// the lock together can all have one.
+// Call Guard first in the transaction, and end the transaction before releasing the lock. The
+// transaction's search path must lead to the Store's table. Renewals continue meanwhile, other
+// readers can come and go, and free semaphore slots can be acquired. A released slot becomes free
+// only when none of the semaphore's holders has a guarded transaction open.
 //
-// A process that stands still within its transaction keeps the lock closed. PostgreSQL ends such a transaction by itself where
-// idle_in_transaction_session_timeout is set.
+// A process that stalls in its transaction blocks the lock; idle_in_transaction_session_timeout
+// limits that.
 //
-// Where the work is in another database than the lock, use fence.GuardTx: it refuses the writes of a holder who comes too late.
+// For work in another database, use fence.GuardTx, which rejects the writes of a stale holder.
 func Guard(ctx context.Context, tx pgx.Tx, h Hold) error {
-	return guard(func(row func(scan) error) error {
-		return queryPgx(ctx, tx, row, guardSQL, h.StoreName())
-	}, h)
+	return guard(ctx, pgxQuerier{conn: tx}, h)
 }
 
-// GuardSQL is [Guard] for a transaction of database/sql.
+// GuardSQL is [Guard] for database/sql.
 func GuardSQL(ctx context.Context, tx *sql.Tx, h Hold) error {
-	return guard(func(row func(scan) error) error {
-		return querySQL(ctx, tx, row, guardSQL, []any{h.StoreName()})
-	}, h)
+	return guard(ctx, sqlQuerier{tx}, h)
 }
 
-var errNotOurs = errors.New("the hold's token is not one of this store")
+var errForeignToken = errors.New("the token was not issued by this store")
 
-func guard(query func(row func(scan) error) error, h Hold) error {
+func guard(ctx context.Context, tx querier, h Hold) error {
 	token, err := lease.ParseToken(h.Token())
 	if err != nil {
-		return fmt.Errorf("%w: %w", errNotOurs, err)
+		return fmt.Errorf("%w: %w", errForeignToken, err)
 	}
-	holds := false
-	err = query(func(scan scan) error {
-		r, err := scanned(scan)
+	rows, err := collect(ctx, tx, scanRow(false), guardSQL, h.StoreName())
+	if err != nil {
+		return err
+	}
+	if len(rows) > 0 {
+		r, err := rows[0].parse()
 		if err != nil {
 			return err
 		}
-		r.queue.Advance(r.clock)
-		i := r.find(token.ID)
-		holds = i >= 0 && r.queue.Claims[i].Held() && r.queue.Claims[i].Ticket == token.Ticket
-		return nil
-	})
-	if err == nil && !holds {
-		return fmt.Errorf("%w: the database does not have %s for this hold any more; roll the transaction back", lease.ErrLost, lease.Printable(h.StoreName()))
+		if st := r.queue.Standing(token.ID, r.clock); st.State == lease.Held && st.Ticket == token.Ticket {
+			return nil
+		}
 	}
-	return err
+	return fmt.Errorf("%w: this token no longer holds %s; roll the transaction back", lease.ErrLost, lease.Printable(h.StoreName()))
 }

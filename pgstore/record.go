@@ -14,27 +14,32 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// record is the row of one name: its queue, and what the queue does not know, the processes to which messages about its claims go.
+// A record is a parsed row: a name's queue and the notification channel of each claim.
 //
-// Times and tickets stand in the row relative to the row's at and last. So the first hold of a free name is the same text whenever it
-// begins: the process writes it beforehand, and the database puts in the time.
+// Times and tickets are stored relative to the columns at and last. The first hold of a free name
+// therefore always has the same encoding, and the database can fill in the time.
 type record struct {
 	name  string
-	at    int64     // of the row as it was read; 0: there is none
-	last  uint64    // likewise
-	text  string    // likewise
 	clock time.Time // the database's, when the row was read
 
-	queue lease.Queue
-	inbox map[string]string    // by claim ID: the channel on which its process listens
-	left  map[string]time.Time // the queue's tombstones, which it does not show
+	// The row as it was read.
+	at           int64 // 0 if there is no row
+	last         uint64
+	text         string
+	was          map[string]mark // by claim ID
+	wasShared    bool            // readers held the lock
+	wasAccounted bool            // see accounted
 
-	was     map[string]mark // the claims when the row was read
-	notices [][2]string     // messages that go out with the change: a channel and a text
-	guarded bool            // a transaction of [Guard] is open: no new claim gets the lock
+	queue lease.Queue
+	inbox map[string]string    // the channel of each claim's process, by claim ID
+	left  map[string]time.Time // the queue's tombstones, which it does not expose
+
+	notices   [][2]string // channels and payloads to notify of breaks
+	guarded   bool        // a transaction of [Guard] is open
+	mustWrite bool        // write the row even if it is unchanged
 }
 
-// form is that of the text. A release that changes it raises the number, and older releases refuse the row.
+// form is the version of the encoding. Older releases reject rows with a higher version.
 const form = 1
 
 type recordJSON struct {
@@ -42,9 +47,12 @@ type recordJSON struct {
 	Claims []claimJSON      `json:"claims,omitempty"`
 	Seal   *stored.Seal     `json:"seal,omitempty"`
 	Left   map[string]int64 `json:"left,omitempty"`
+
+	// Accounted is dropped by releases that do not maintain it, which is the safe direction.
+	Accounted bool `json:"accounted,omitempty"`
 }
 
-// claimJSON has the ticket as its distance below last, and times in microseconds after at.
+// claimJSON stores the ticket as its distance below last, and times in microseconds after at.
 type claimJSON struct {
 	ID      string       `json:"id"`
 	Owner   string       `json:"owner"` // as at the end of a token
@@ -56,17 +64,17 @@ type claimJSON struct {
 	OnSeal  lease.OnSeal `json:"onseal,omitempty"`
 	Room    int          `json:"room,omitempty"`
 	Joined  int64        `json:"joined,omitempty"`
-	Granted *int64       `json:"granted,omitempty"` // not there: it waits
+	Granted *int64       `json:"granted,omitempty"` // nil for a waiter
 	Expires int64        `json:"expires"`
 	Inbox   string       `json:"inbox,omitempty"`
 }
 
-// free is a name of which nothing is known.
+// free returns the record of an unused name.
 func free(name string, clock time.Time) *record {
 	return &record{name: name, clock: clock, inbox: make(map[string]string), left: make(map[string]time.Time)}
 }
 
-// parse reads a row. A text that is not understood keeps the lock closed; then the record has its name only.
+// parse decodes a row. A row that cannot be decoded keeps its lock unavailable.
 func parse(name string, clock, at int64, last uint64, text string) (*record, error) {
 	r := free(name, time.UnixMicro(clock))
 	r.at, r.last, r.text = at, last, text
@@ -81,15 +89,15 @@ func parse(name string, clock, at int64, last uint64, text string) (*record, err
 	err := json.Unmarshal([]byte(text), &j)
 	switch {
 	case err != nil:
-		return free(name, r.clock), r.misplaced(err)
+		return nil, r.misplaced(err)
 	case j.Form > form:
-		return free(name, r.clock), r.misplaced(fmt.Errorf("%w (form %d, this release reads up to %d)", lease.ErrNewer, j.Form, form))
+		return nil, r.misplaced(fmt.Errorf("%w (form %d, this release reads up to %d)", lease.ErrNewer, j.Form, form))
 	case j.Form < 1:
-		return free(name, r.clock), r.misplaced(errors.New("it has no form"))
+		return nil, r.misplaced(errors.New("it has no form"))
 	}
 	for _, c := range j.Claims {
 		if err := r.add(c); err != nil {
-			return free(name, r.clock), r.misplaced(err)
+			return nil, r.misplaced(err)
 		}
 	}
 	for id, until := range j.Left {
@@ -99,7 +107,7 @@ func parse(name string, clock, at int64, last uint64, text string) (*record, err
 	if s := j.Seal; s != nil {
 		r.queue.SetSeal(s.Seal(time.Duration(s.Until) * time.Microsecond))
 	}
-	r.was = r.marks()
+	r.was, r.wasShared, r.wasAccounted = r.marks(), r.heldAs(lease.Shared), j.Accounted
 	return r, nil
 }
 
@@ -127,14 +135,14 @@ func (r *record) add(c claimJSON) error {
 		return err
 	}
 	if n := len(r.queue.Claims); n > 0 && r.queue.Claims[n-1].Ticket >= e.Ticket {
-		return fmt.Errorf("claim %q stands at the wrong place", c.ID)
+		return fmt.Errorf("claim %q is out of order", c.ID)
 	}
 	r.queue.Claims = append(r.queue.Claims, e)
 	r.inbox[e.ID] = c.Inbox
 	return nil
 }
 
-// now is the time of the next change: the database's, and never that of the last change again.
+// now returns the time of the next write: the database's time, but later than the previous write.
 func (r *record) now() time.Time {
 	if now := r.clock.UnixMicro(); now <= r.at {
 		return time.UnixMicro(r.at + 1)
@@ -142,7 +150,7 @@ func (r *record) now() time.Time {
 	return r.clock
 }
 
-// change is what is written of a row.
+// A change is a new version of a row.
 type change struct {
 	Name  string `json:"name"`
 	Was   int64  `json:"was"`
@@ -153,10 +161,10 @@ type change struct {
 	Queue string `json:"queue"`
 }
 
-// changed returns what is to be written. It is false if the row says it already.
+// changed returns the new version of the row, or false if no write is needed.
 func (r *record) changed() (change, bool) {
 	maps.DeleteFunc(r.left, func(_ string, until time.Time) bool { return !until.After(r.queue.Now) })
-	if r.queue.Last == r.last && r.encode(r.at) == r.text {
+	if !r.mustWrite && r.queue.Last == r.last && r.encode(r.at) == r.text {
 		return change{}, false
 	}
 	at := max(r.queue.Now.UnixMicro(), r.at+1)
@@ -167,15 +175,14 @@ func (r *record) changed() (change, bool) {
 	return c, true
 }
 
-// encode is the row's text, relative to at and to the queue's last ticket.
-//
-// It is empty only if the step that frees the name waits for guarded transactions, or an earlier one has: join.sql relies on that.
+// encode returns the queue column, relative to at and to the last ticket. It is empty only if this
+// write or an earlier one rules out guarded transactions; join.sql relies on that.
 func (r *record) encode(at int64) string {
 	q := &r.queue
-	if q.Idle() && len(r.left) == 0 && (r.text == "" || r.grants()) {
+	if q.Idle() && len(r.left) == 0 && (r.text == "" || r.conflictsWithGuard()) {
 		return ""
 	}
-	j := recordJSON{Form: form}
+	j := recordJSON{Form: form, Accounted: r.accounted()}
 	for _, e := range q.Claims {
 		c := claimJSON{
 			ID: e.ID, Owner: lease.TokenTail(e.Owner), Below: q.Last - e.Ticket,
@@ -197,18 +204,14 @@ func (r *record) encode(at int64) string {
 			j.Left[id] = ceil(until) - at
 		}
 	}
-	text, err := json.Marshal(j)
-	if err != nil {
-		panic(err) // there is nothing in it that JSON does not have
-	}
-	return string(text)
+	return encode(j)
 }
 
 // micros rounds up: a lease is never shorter than it was promised.
 func micros(d time.Duration) int64 { return int64((d + time.Microsecond - 1) / time.Microsecond) }
 func ceil(t time.Time) int64       { return t.Add(time.Microsecond - 1).UnixMicro() }
 
-// until is when nothing in the record counts any more.
+// until returns the time at which everything in the record has expired.
 func (r *record) until(at int64) int64 {
 	until := at
 	for _, e := range r.queue.Claims {
@@ -223,16 +226,15 @@ func (r *record) until(at int64) int64 {
 	return until
 }
 
-// leave is the queue's, noting the tombstone.
-//
-// While a transaction of [Guard] is open, a hold that leaves keeps its place for a moment longer.
+// leave removes a claim or records a tombstone. While a guarded transaction is open, it only
+// shortens a holder's lease.
 func (r *record) leave(id string, ticket uint64, s lease.Seal) lease.Standing {
 	now := r.now()
 	if r.guarded && !s.Closed() {
 		i := r.find(id)
 		if i >= 0 && r.queue.Claims[i].Held() && (ticket == 0 || r.queue.Claims[i].Ticket == ticket) {
 			st := r.queue.Standing(id, now)
-			r.queue.Claims[i].Expires = now.Add(guardLook)
+			r.queue.Claims[i].Expires = now.Add(guardExtension)
 			return st
 		}
 	}
@@ -247,25 +249,12 @@ func (r *record) find(id string) int {
 	return slices.IndexFunc(r.queue.Claims, func(e lease.Entry) bool { return e.ID == id })
 }
 
-// guardLook is how long a hold outlives its lease or its release at a time while a transaction of [Guard] is open.
-const guardLook = 250 * time.Millisecond
-
-// guard lets the holders stay although their leases may be over.
-func (r *record) guard() {
-	r.guarded = true
-	until := r.now().Add(guardLook)
-	for i := range r.queue.Claims {
-		if e := &r.queue.Claims[i]; e.Held() && e.Expires.Before(until) {
-			e.Expires = until
-		}
-	}
-}
-
-// mark is what a process would notice of its claim.
+// A mark is the part of a claim's state whose changes its process is notified of.
 type mark struct {
-	held  bool
-	seal  string
-	inbox string
+	held   bool
+	ticket uint64
+	seal   string
+	inbox  string
 }
 
 func (r *record) marks() map[string]mark {
@@ -275,24 +264,7 @@ func (r *record) marks() map[string]mark {
 		seal = strings.Join([]string{s.Value, s.Victim, s.By, s.Reason, "closed"}, "\x00")
 	}
 	for _, e := range r.queue.Claims {
-		m[e.ID] = mark{e.Held(), seal, r.inbox[e.ID]}
+		m[e.ID] = mark{e.Held(), e.Ticket, seal, r.inbox[e.ID]}
 	}
 	return m
-}
-
-// grants reports whether a hold has come or gone since the row was read, which must wait for the end of guarded transactions. One that
-// leaves a seal lets no claim in.
-func (r *record) grants() bool {
-	is := r.marks()
-	for id, now := range is {
-		if now.held && !r.was[id].held {
-			return true
-		}
-	}
-	for id, was := range r.was {
-		if was.held && !is[id].held && !r.queue.Seal().Closed() {
-			return true
-		}
-	}
-	return false
 }

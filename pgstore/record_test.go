@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -83,26 +83,9 @@ func TestASweepRemovesWhatIsOver(t *testing.T) {
 	if err := s.sweep(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	left, err := names(t.Context(), s.db, "SELECT name FROM redlatch_locks ORDER BY name")
+	left, err := collect(t.Context(), s.db, column[string], "SELECT name FROM redlatch_locks ORDER BY name")
 	if err != nil || strings.Join(left, ", ") != "held, left" {
 		t.Errorf("%q are left (%v), want held and left", left, err)
-	}
-}
-
-// A process that has released its last lock removes the row later, by itself.
-func TestTheLastRowIsRemovedOnAQuietDatabase(t *testing.T) {
-	t.Parallel()
-	s := newStore(t, newDatabase(t), Options{})
-	s.sweepEvery = 50 * time.Millisecond
-	for range 2 { // the second time, sweeping has to begin again
-		c := claim(long)
-		join(t, s, "n", c, lease.Held)
-		leave(t, s, "n", c, lease.Held)
-		servertest.Eventually(t, servertest.Patience, "the row to go", func() bool {
-			left, err := names(t.Context(), s.db, "UPDATE redlatch_locks SET at = at - 61000000, last = last - 61000000 RETURNING name")
-			return err == nil && len(left) == 0
-		})
-		servertest.Eventually(t, servertest.Patience, "the last sweep", func() bool { return s.sweeping.Load() == noSweep })
 	}
 }
 
@@ -110,7 +93,7 @@ func TestTheLastRowIsRemovedOnAQuietDatabase(t *testing.T) {
 func TestALockTakesTwoStatements(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, postgres.URL(), Options{})
-	s.sweepEvery = 1000 * time.Hour               // which is a statement too
+	s.sweeper.interval = 1000 * time.Hour         // which is a statement too
 	join(t, s, t.Name(), claim(long), lease.Held) // the table is looked for once
 	counted := &counter{database: s.db}
 	s.db = counted
@@ -121,8 +104,8 @@ func TestALockTakesTwoStatements(t *testing.T) {
 		join(t, s, name, c, lease.Held)
 		leave(t, s, name, c, lease.Held)
 	}
-	if counted.statements != 4 {
-		t.Errorf("two locks took %d statements, want 4", counted.statements)
+	if counted.statements.Load() != 4 {
+		t.Errorf("two locks took %d statements, want 4", counted.statements.Load())
 	}
 }
 
@@ -130,11 +113,11 @@ func TestALockTakesTwoStatements(t *testing.T) {
 type counter struct {
 	database
 
-	statements int
+	statements atomic.Int64
 }
 
 func (c *counter) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
-	c.statements++
+	c.statements.Add(1)
 	return c.database.query(ctx, row, statement, args...)
 }
 

@@ -9,108 +9,161 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Schema makes the table. A Store does that by itself on first use, if its role may.
+// Schema is the SQL that creates the table. A Store runs it before its first write if the table is
+// missing.
 //
 //go:embed schema.sql
 var Schema string
 
-// versions are the ways from each version of the schema to the next one; from no table to version 1 it is Schema.
-var versions = []string{Schema}
+// ErrNoTable reports that the table is missing and that the role's privileges or
+// [Options.NoCreate] prevent the Store from creating it.
+var ErrNoTable = errors.New("the table redlatch_locks is missing")
 
-// schemaLock lets one process at a time make the table.
-const schemaLock = "SELECT pg_advisory_xact_lock(hashtext('redlatch schema'))::text"
+const (
+	tableName     = "redlatch_locks"
+	schemaVersion = 1
 
-// prepared reports whether the table can be used, and makes or renews it if need be.
-func (s *Store) prepared(ctx context.Context) error {
-	if err := s.usable(ctx); err != nil || s.ready.Load() {
+	// schemaLock serializes table creation across all schemas of a database.
+	schemaLock = "SELECT pg_advisory_xact_lock(hashtext('redlatch schema'))::text"
+)
+
+// A table is the result of looking up the lock table.
+type table struct {
+	statements // empty unless exists
+
+	exists bool
+	server serverState // at the time of the lookup
+}
+
+// findTable returns the Store's table. If it is missing, findTable creates it only if create is set.
+func (s *Store) findTable(ctx context.Context, create bool) (*table, error) {
+	if err := s.checkOpen(ctx); err != nil {
+		return nil, err
+	}
+	if t := s.table.Load(); t != nil {
+		return t, nil
+	}
+	select {
+	case s.setup <- struct{}{}:
+		defer func() { <-s.setup }()
+	case <-ctx.Done():
+		return nil, s.fault(ctx, ctx.Err())
+	}
+	if t := s.table.Load(); t != nil {
+		return t, nil
+	}
+	if err := s.initConnections(ctx); err != nil {
+		return nil, s.fault(ctx, err)
+	}
+	var t *table
+	err := s.retry(ctx, s.db, func(q querier, inTx bool) (err error) {
+		switch t, err = locate(ctx, q); {
+		case err != nil || t.exists:
+			return err
+		case s.o.NoCreate:
+			return missingTable(errors.New("Options.NoCreate is set"))
+		case !create:
+			return nil
+		case inTx:
+			t, err = createTable(ctx, q)
+			return err
+		}
+		return s.db.transact(ctx, func(q querier) (err error) {
+			t, err = createTable(ctx, q)
+			return err
+		})
+	})
+	if err != nil {
+		return nil, s.fault(ctx, err)
+	}
+	if t.exists {
+		s.table.Store(t)
+	}
+	return t, nil
+}
+
+// errNoSchema has the SQLSTATE with which CREATE TABLE would fail.
+var errNoSchema = &pgconn.PgError{Severity: "ERROR", Code: noSchema, Message: "search_path contains no schema that this role can use"}
+
+// locate looks for the table on the search path.
+func locate(ctx context.Context, q querier) (*table, error) {
+	var schema, comment string
+	var hasSchema bool
+	server, err := collectOne(ctx, q, func(scan scan) (serverState, error) {
+		server, err := scanServer(scan, &schema, &comment, &hasSchema)
+		if err != nil {
+			return server, err
+		}
+		return server, server.checkPrimary(true)
+	}, locateSQL)
+	switch {
+	case err != nil:
+		return nil, err
+	case !hasSchema:
+		return nil, errNoSchema
+	case schema == "":
+		return &table{server: server}, checkOtherSchemas(ctx, q)
+	}
+	qualified := pgx.Identifier{schema, tableName}.Sanitize()
+	return &table{statements: statementsFor(qualified), exists: true, server: server}, checkVersion(comment)
+}
+
+// checkOtherSchemas returns an error if a new table could split the database's locks by accident.
+func checkOtherSchemas(ctx context.Context, q querier) error {
+	schemas, err := collect(ctx, q, column[string], elsewhereSQL)
+	if err != nil || len(schemas) == 0 {
 		return err
 	}
-	s.creates.Lock()
-	defer s.creates.Unlock()
-	if s.ready.Load() {
+	return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf(
+		"redlatch_locks exists in schema %s, which is not on this role's search path, and a second table would not exclude its holders: "+
+			"set search_path, in the URL or for the role, to that schema to share its locks, or to one other schema for separate locks",
+		lease.Printable(schemas[0]))}
+}
+
+var versionComment = regexp.MustCompile(`^redlatch schema ([0-9]{1,9})\b`)
+
+// checkVersion rejects a table from a newer release. A restored table may have no comment.
+func checkVersion(comment string) error {
+	match := versionComment.FindStringSubmatch(comment)
+	if match == nil {
 		return nil
 	}
-	err := s.migrate(ctx, versions)
-	if notPrepared(err) {
-		err = s.migrate(ctx, versions) // nothing was done, and from now on nothing is prepared
+	if version, _ := strconv.Atoi(match[1]); version > schemaVersion {
+		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf(
+			"the table redlatch_locks: %w (schema %d, this release supports up to %d): upgrade", lease.ErrNewer, version, schemaVersion)}
 	}
-	if err != nil {
-		return s.fault(ctx, err)
-	}
-	s.ready.Store(true)
 	return nil
 }
 
-// migrate brings the schema to the last version, if it is an older one. Several processes may begin at once, and one of them does it.
-func (s *Store) migrate(ctx context.Context, versions []string) error {
-	have, err := version(ctx, s.db)
-	if err == nil && have < len(versions) {
-		if s.o.NoCreate {
-			return missing(have, errors.New("Options.NoCreate leaves it to an operator"))
+// createTable creates the table unless another process does so first.
+func createTable(ctx context.Context, tx querier) (*table, error) {
+	if err := tx.query(ctx, ignore, schemaLock); err != nil {
+		return nil, err
+	}
+	if t, err := locate(ctx, tx); err != nil || t.exists {
+		return t, err
+	}
+	for statement := range strings.SplitSeq(strings.TrimSuffix(Schema, ";\n"), ";\n") {
+		err := tx.query(ctx, ignore, statement)
+		if state(err) == noPrivilege {
+			return nil, missingTable(err)
 		}
-		err = s.db.transact(ctx, func(q querier) (err error) {
-			if err := q.query(ctx, ignore, schemaLock); err != nil {
-				return err
-			}
-			if have, err = version(ctx, q); err != nil {
-				return err
-			}
-			for ; have < len(versions); have++ {
-				for _, statement := range statements(versions[have]) {
-					if err := q.query(ctx, ignore, statement); err != nil {
-						return err
-					}
-				}
-			}
-			return nil
-		})
-		if state(err) == noRight {
-			return missing(have, err)
+		if err != nil {
+			return nil, err
 		}
 	}
-	if err == nil && have > len(versions) {
-		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("the table redlatch_locks: %w (schema %d, this release knows up to %d): upgrade",
-			lease.ErrNewer, have, len(versions))}
-	}
-	return err
+	return locate(ctx, tx)
 }
 
-func missing(have int, why error) error {
-	what := "the table redlatch_locks is missing"
-	if have > 0 {
-		what = fmt.Sprintf("the table redlatch_locks has the schema %d", have)
-	}
-	text := ""
-	for _, v := range versions[min(have, len(versions)):] {
-		text += v
-	}
-	return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf("%s, and this role does not make it: %w; let its owner run this, and grant SELECT, INSERT, "+
-		"UPDATE and DELETE on it:\n%s", what, why, text)}
+func missingTable(reason error) error {
+	return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf(
+		"%w and cannot be created: %w; have the schema's owner run this SQL and grant SELECT, INSERT, UPDATE and DELETE on the table:\n%s",
+		ErrNoTable, reason, Schema)}
 }
-
-func ignore(scan) error { return nil }
-
-var comment = regexp.MustCompile(`^redlatch schema ([0-9]{1,9})\b`)
-
-// version is that of the table, as its comment says; 0: there is none. A copy of the database may have lost the comment.
-func version(ctx context.Context, q querier) (have int, err error) {
-	err = q.query(ctx, func(scan scan) error {
-		var text string
-		if err := scan(&text); err != nil {
-			return err
-		}
-		have = 1
-		if found := comment.FindStringSubmatch(text); found != nil {
-			have, _ = strconv.Atoi(found[1])
-		}
-		return nil
-	}, "SELECT coalesce(obj_description(oid, 'pg_class'), '') FROM pg_class WHERE oid = to_regclass('redlatch_locks')")
-	return have, err
-}
-
-// statements are those of a text in which a line ends with a semicolon only where a statement does.
-func statements(text string) []string { return strings.Split(strings.TrimSuffix(text, ";\n"), ";\n") }

@@ -1,11 +1,11 @@
--- One row for each name in use, and for a minute or two after that: processes that use locks delete those that are free. Times are
--- microseconds since 1970 by the clock of the database.
+-- One row per lock name. Clients delete rows that have been unused for a minute.
+-- Times are microseconds since 1970 on the database's clock.
 CREATE TABLE redlatch_locks (
     name  text COLLATE "C" PRIMARY KEY,
-    at    bigint NOT NULL, -- the last change. No two changes of a row have the same
-    last  bigint NOT NULL, -- the highest ticket, which is a fence
-    until bigint NOT NULL, -- nothing in the row counts after that
-    alone text   NOT NULL, -- the claim that is alone here, if it holds the name with the last ticket
-    queue text   NOT NULL  -- who holds the name and who waits, in JSON, relative to at and last
-) WITH (fillfactor = 50 /* a change finds room on its own page, and no index has to follow it */);
+    at    bigint NOT NULL, -- time of the last write, unique per row version
+    last  bigint NOT NULL, -- highest ticket (fence) issued
+    until bigint NOT NULL, -- time at which everything in the row has expired
+    alone text   NOT NULL, -- ID of the only claim, if it holds the lock with the last ticket
+    queue text   NOT NULL  -- holders and waiters as JSON, relative to at and last
+) WITH (fillfactor = 50 /* leaves room for updates that do not touch the index */);
 COMMENT ON TABLE redlatch_locks IS 'redlatch schema 1';

@@ -18,7 +18,7 @@ func TestManyProcessesMakeOneTable(t *testing.T) {
 	for range 8 {
 		s := newStore(t, address, Options{})
 		all.Go(func() {
-			if _, err := s.Inspect(t.Context(), "n"); err != nil {
+			if _, err := s.Join(t.Context(), "n", claim(long)); err != nil {
 				t.Error(err)
 			}
 		})
@@ -33,15 +33,7 @@ func TestATableIsBroughtToALaterVersionWithItsLocks(t *testing.T) {
 	s := newStore(t, address, Options{})
 	mine := claim(long)
 	h := grip{"n", mine, join(t, s, "n", mine, lease.Held)}
-	later := []string{Schema, "ALTER TABLE redlatch_locks ADD COLUMN more int;\nCOMMENT ON TABLE redlatch_locks IS 'redlatch schema 2';\n"}
-	for range 2 { // the second time there is nothing to do
-		if err := s.migrate(t.Context(), later); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if have, err := version(t.Context(), s.db); have != 2 || err != nil {
-		t.Errorf("the version is %d (%v), want 2", have, err)
-	}
+	execute(t, address, "ALTER TABLE redlatch_locks ADD COLUMN more int; COMMENT ON TABLE redlatch_locks IS 'redlatch schema 2'")
 	renews(t, s, h) // a process of this release that runs meanwhile
 
 	_, err := newStore(t, address, Options{}).Inspect(t.Context(), "n")
@@ -54,7 +46,7 @@ func TestATableIsNotMadeWhereThatIsForbidden(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{NoCreate: true})
-	if _, err := s.Inspect(t.Context(), "n"); err == nil || !strings.Contains(err.Error(), Schema) {
+	if _, err := s.Inspect(t.Context(), "n"); !errors.Is(err, ErrNoTable) || !strings.Contains(err.Error(), Schema) {
 		t.Fatalf("%v, want the SQL that makes the table", err)
 	}
 	execute(t, address, Schema)
@@ -76,7 +68,8 @@ func TestATableThatIsDroppedIsMadeAgain(t *testing.T) {
 // `go run ./verify/cmd/proof -only newest` runs all tests on PostgreSQL 10. This one finds the words that came in once already.
 func TestStatementsAreForPostgreSQL10(t *testing.T) {
 	comment, later := regexp.MustCompile(`--.*`), regexp.MustCompile(`(?i)\bMATERIALIZED\b|\bstarts_with\b`)
-	for _, statement := range []string{Schema, joinSQL, leaveSQL, readSQL, lockSQL, writeSQL, grantSQL, createSQL, sweepSQL, namesSQL, guardSQL} {
+	s := statementsFor(tableName)
+	for _, statement := range []string{Schema, s.join, s.leave, s.read, s.lock, s.write, s.create, s.sweep, s.names, guardSQL, locateSQL, elsewhereSQL} {
 		if word := later.FindString(comment.ReplaceAllString(statement, "")); word != "" {
 			t.Errorf("PostgreSQL 10 does not know %s:\n%s", word, statement)
 		}

@@ -19,64 +19,81 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// minTTL is the shortest lease. A step takes some round trips, and writes to the disk.
+// minTTL is the shortest lease. An update takes several round trips and a disk write.
 const minTTL = 100 * time.Millisecond
 
-// Options of a Store. The zero value is the default.
+// Options configures a Store. The zero value is the default.
 type Options struct {
-	// Poll is how often a claim that waits looks at its row where the database cannot tell it (see [Store.Listening]); default 200 ms.
+	// Poll is how often waiters poll when notifications are unavailable (see [Store.Listening]).
+	// The default is 200 ms.
 	Poll time.Duration
 
-	// NoCreate leaves it to an operator to make the table, with [Schema].
+	// NoCreate makes every call fail with [ErrNoTable] until an operator has run [Schema].
 	NoCreate bool
+
+	// SingleConnection makes the Store run all statements and receive notifications on one
+	// connection, which it opens with the pool's settings and hooks. It suits deployments with many
+	// processes that hold few locks each. [NewSQL] does not support it.
+	SingleConnection bool
 }
 
-// Store is a driver.Store in a PostgreSQL database. All that use one table exclude each other: it is redlatch_locks, in the schema that the
-// connections' search_path finds first.
+// Store is a driver.Store in a PostgreSQL database. Clients exclude each other if they use the same
+// table. A Store uses the first redlatch_locks on the search path, and keeps using it even if the
+// search path changes.
 type Store struct {
 	driver.Notices
 
-	o       Options
-	db      database
-	config  func(context.Context) (*pgxpool.Config, error) // nil: the driver has none
-	inbox   string                                         // the channel on which this Store listens
-	waiting waitlist.List
-	crowded crowded
+	o      Options
+	db     database                                       // for everything but renewals
+	config func(context.Context) (*pgxpool.Config, error) // returns nil if the driver is not pgx
+	inbox  string                                         // the channel on which this Store listens
 
-	ready   atomic.Bool     // the table is there, and of our version
-	hears   atomic.Bool     // messages arrive
-	ctx     context.Context // ends with Close
-	end     context.CancelFunc
-	work    sync.WaitGroup
-	creates sync.Mutex
+	setup     chan struct{}               // a cancelable mutex for finding the table
+	table     atomic.Pointer[table]       // nil until found
+	conns     atomic.Pointer[connections] // nil until first use; set before table
+	noPrimary atomic.Bool                 // see retry
 
-	unprepared atomic.Bool // see pool; of our own connections
+	waiting   waitlist.List
+	contended contended
+	writers   writers
+	listener  listener
+	sweeper   sweeper
 
-	sweeping   atomic.Int32  // noSweep, sweeps or sweepsAgain
-	sweepEvery time.Duration // another one in tests
-
-	mu        sync.Mutex
-	own       *pgxpool.Pool // for renewals and messages; nil: not yet, or it cannot be had
-	listening bool
-	deaf      error // why messages do not arrive
-	closed    bool
+	mu     sync.Mutex      // orders cancel with the start of goroutines and pools
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
+	work   sync.WaitGroup
 }
 
 var _ driver.Store = (*Store)(nil)
 
-// New keeps locks in the pool's database. It does not connect.
+// New returns a Store in the pool's database. It does not connect.
 func New(program *pgxpool.Pool, o Options) (*Store, error) {
 	if program == nil {
 		return nil, errors.New("pgstore: the pool is nil")
 	}
-	return open(pool{program, new(atomic.Bool)}, func(context.Context) (*pgxpool.Config, error) { return program.Config(), nil }, o)
+	config := func(context.Context) (*pgxpool.Config, error) { return program.Config(), nil }
+	s, err := open(&pgxDB{connSource: appPool{program}}, config, o)
+	if err != nil || !o.SingleConnection {
+		return s, err
+	}
+	only, err := newPrivatePool(program.Config(), 1, s.onNotification)
+	if err != nil {
+		return nil, fmt.Errorf("pgstore: %w", err)
+	}
+	s.db = &pgxDB{connSource: only}
+	s.conns.Store(&connections{renew: s.db, listen: only, private: []*privatePool{only}})
+	return s, nil
 }
 
-// NewSQL is New for a program that uses database/sql. With the driver of pgx/v5/stdlib it is the same; with another one the Store has no
-// connections of its own: renewals go through db, and who waits looks again each [Options.Poll].
+// NewSQL is like [New] for database/sql. With a driver other than pgx/v5/stdlib, the Store cannot
+// open its own connections: renewals use db, and waiters poll every [Options.Poll].
 func NewSQL(db *sql.DB, o Options) (*Store, error) {
 	if db == nil {
 		return nil, errors.New("pgstore: the DB is nil")
+	}
+	if o.SingleConnection {
+		return nil, errors.New("pgstore: NewSQL does not support SingleConnection: use New")
 	}
 	d := sqlDB{db}
 	return open(d, d.config, o)
@@ -85,10 +102,18 @@ func NewSQL(db *sql.DB, o Options) (*Store, error) {
 func open(db database, config func(context.Context) (*pgxpool.Config, error), o Options) (*Store, error) {
 	o.Poll = cmp.Or(o.Poll, 200*time.Millisecond)
 	if o.Poll < 0 {
-		return nil, fmt.Errorf("pgstore: a Poll of %v is negative", o.Poll)
+		return nil, fmt.Errorf("pgstore: Poll %v is negative", o.Poll)
 	}
-	s := &Store{o: o, db: db, config: config, inbox: "redlatch_" + strings.ToLower(lease.NewID()), deaf: errSilent, sweepEvery: sweepEvery}
-	s.ctx, s.end = context.WithCancel(context.Background())
+	s := &Store{
+		o: o, db: db, config: config,
+		inbox:    "redlatch_" + strings.ToLower(lease.NewID()),
+		setup:    make(chan struct{}, 1),
+		waiting:  waitlist.List{OneLooks: true},
+		writers:  writers{active: make(map[target]*writer), stallTimeout: stallTimeout},
+		listener: listener{attempted: make(chan struct{})},
+		sweeper:  sweeper{interval: sweepInterval, finalTimeout: finalSweepTimeout},
+	}
+	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s, nil
 }
 
@@ -101,76 +126,99 @@ func (s *Store) Features() driver.Features {
 	}
 }
 
-// Node is refused: a database is no member of a quorum.
+// Node returns an error: a database cannot be a member of a quorum.
 func (s *Store) Node(context.Context) (lease.Node, error) { return lease.Node{}, errNoVote }
 
 var errNoVote = &driver.Fault{Kind: driver.Refused, Err: errors.New("a PostgreSQL database has no vote in a quorum: use it alone")}
 
-// closeTime is how long Close waits for a server that does not answer.
-const closeTime = time.Second
+// closeTimeout limits how long Close waits for connections to an unresponsive server.
+const closeTimeout = time.Second
 
-// Close ends the Store's own connections. The program's pool stays open, and claims stay until they leave or their leases end.
+// Close closes the Store's own connections. If the Store has written rows but has not yet deleted
+// expired ones, it does that first. The application's pool stays open, and claims remain until they
+// are released or expire.
 func (s *Store) Close() error {
 	s.mu.Lock()
-	s.closed = true
-	own := s.own
-	s.own = nil
+	s.cancel()
 	s.mu.Unlock()
 
-	s.end()
 	s.waiting.WakeAll()
-	bound.Close(closeTime, func() {
+	s.finalSweep()
+	bound.Close(closeTimeout, func() {
 		s.work.Wait()
-		if own != nil {
-			own.Close()
+		if c := s.conns.Load(); c != nil {
+			for _, p := range c.private {
+				p.pool.Close()
+			}
 		}
 	})
 	return nil
 }
 
-var errClosed = errors.New("the PostgreSQL store is closed")
+var errClosed = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("the PostgreSQL store is closed")}
 
-// usable refuses a call that need not begin.
-func (s *Store) usable(ctx context.Context) error {
+// checkOpen returns an error if ctx has ended or the Store is closed.
+func (s *Store) checkOpen(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
 	case s.ctx.Err() != nil:
-		return &driver.Fault{Kind: driver.Unavailable, Err: errClosed}
+		return errClosed
 	}
 	return nil
 }
 
-// lifeline is the pool of the Store's own connections: two for renewals, one to listen. It is the program's where there can be none.
-func (s *Store) lifeline(ctx context.Context) database {
-	if own := s.ownPool(ctx); own != nil {
-		return pool{own, &s.unprepared}
-	}
-	return s.db
-}
-
-const ownConnections = 3
-
-func (s *Store) ownPool(ctx context.Context) *pgxpool.Pool {
-	s.mu.Lock()
-	own, closed := s.own, s.closed
-	s.mu.Unlock()
-	if own != nil || closed {
-		return own
-	}
-	config, err := s.config(ctx)
-	if config == nil || err != nil {
-		return nil
-	}
-	config.MaxConns, config.MinConns, config.MinIdleConns = ownConnections, 0, 0
-	config.ConnConfig.OnNotification = nil // the program's would take our messages
-
+// spawn runs f in a goroutine that Close waits for. It does nothing after Close.
+func (s *Store) spawn(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.own == nil && !s.closed {
-		if s.own, err = pgxpool.NewWithConfig(s.ctx, config); err != nil {
-			return nil
-		}
+
+	if s.ctx.Err() == nil {
+		s.work.Go(f)
 	}
-	return s.own
+}
+
+// connections serve the work that must continue while the application's pool is exhausted.
+type connections struct {
+	renew   database
+	listen  *privatePool // nil if the driver cannot listen
+	private []*privatePool
+}
+
+const renewalConnections = 2
+
+// initConnections sets s.conns. With database/sql that needs one of the application's connections,
+// so it must happen before the first grant, after which the holder may occupy them all.
+func (s *Store) initConnections(ctx context.Context) error {
+	if s.conns.Load() != nil {
+		return nil
+	}
+	config, err := s.config(ctx)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.checkOpen(ctx); err != nil || s.conns.Load() != nil {
+		return err
+	}
+	if config == nil {
+		s.conns.Store(&connections{renew: s.db})
+		return nil
+	}
+	renew, err := newPrivatePool(config, renewalConnections, discardNotification)
+	if err != nil {
+		return err
+	}
+	listen, err := newPrivatePool(config, 1, s.onNotification)
+	if err != nil {
+		renew.pool.Close()
+		return err
+	}
+	s.conns.Store(&connections{
+		renew:   fallbackDB{private: &pgxDB{connSource: renew}, app: s.db},
+		listen:  listen,
+		private: []*privatePool{renew, listen},
+	})
+	return nil
 }

@@ -1,0 +1,64 @@
+package pgstore
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// notifications returns the channels and payloads to notify when r is written: one for each broken
+// holder and each waiter whose standing has changed, unless it belongs to this Store.
+func (s *Store) notifications(r *record) [][2]string {
+	all := append([][2]string{}, r.notices...)
+	current := r.marks()
+	for id, was := range r.was {
+		if now, ok := current[id]; !was.held && (!ok || now != was) {
+			all = append(all, [2]string{was.inbox, id})
+		}
+	}
+	return slices.DeleteFunc(all, func(m [2]string) bool { return m[0] == "" || m[0] == s.inbox })
+}
+
+// onNotification handles a payload: a probe (empty), a break (JSON) or a waiter's claim ID.
+func (s *Store) onNotification(_ *pgconn.PgConn, n *pgconn.Notification) {
+	switch {
+	case n.Channel != s.inbox: // another client's, on a server connection shared through a pooler
+	case n.Payload == "":
+		s.listener.probes.Add(1)
+	case strings.HasPrefix(n.Payload, "{"):
+		var b breakJSON
+		if json.Unmarshal([]byte(n.Payload), &b) == nil { // otherwise the next renewal detects the break
+			seal := lease.Seal{For: b.For, Victim: b.Victim, By: string(b.By), Reason: string(b.Reason)}
+			s.Tell(driver.Notice{Name: b.Name, ID: b.ID, Seal: seal})
+		}
+	default:
+		s.waiting.Wake(n.Payload)
+	}
+}
+
+// discardNotification keeps pgx from buffering the stray notifications that a pooler delivers.
+func discardNotification(*pgconn.PgConn, *pgconn.Notification) {}
+
+type breakJSON struct {
+	Name   string        `json:"name"`
+	ID     string        `json:"id"`
+	For    time.Duration `json:"for"`
+	Victim string        `json:"victim"`
+	By     []byte        `json:"by"`
+	Reason []byte        `json:"reason"`
+}
+
+// maxBreakText keeps a payload below the server's limit of 8,000 bytes.
+const maxBreakText = 2000
+
+// breakPayload returns the notification for a holder whose lock was broken.
+func breakPayload(name, id string, seal lease.Seal) string {
+	cut := func(s string) []byte { return []byte(s[:min(len(s), maxBreakText)]) }
+	return encode(breakJSON{name, id, seal.For, seal.Victim, cut(seal.By), cut(seal.Reason)})
+}

@@ -1,0 +1,170 @@
+package pgstore
+
+import (
+	"context"
+	"fmt"
+	"hash/maphash"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/waitlist"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Join implements driver.Store.
+func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	if c.Vote {
+		return lease.Standing{}, errNoVote
+	}
+	if err := checkTTL(c.TTL); err != nil {
+		return lease.Standing{}, err
+	}
+	t, err := s.findTable(ctx, true)
+	if err != nil {
+		return lease.Standing{}, err
+	}
+	join := func(r *record) (lease.Standing, error) {
+		s.contended.at(name).Store(r.queue.Used())
+		st, err := r.queue.Join(c, r.now())
+		if st.State == lease.Held || st.State == lease.Waiting {
+			r.inbox[c.ID] = s.inbox
+		}
+		return st, err
+	}
+	res, done := s.joinFree(ctx, t, name, c)
+	if !done {
+		res = s.submit(ctx, target{s.db, t, name}, join)[0]
+	}
+	if res = s.confirmSlowGrant(ctx, t, name, res, join); res.Err != nil {
+		return lease.Standing{}, res.Err
+	}
+	if res.State == lease.Held {
+		s.listenSoon()
+	}
+	return res.Standing, nil
+}
+
+func checkTTL(ttl time.Duration) error {
+	if ttl < minTTL {
+		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("TTL %v is too short for PostgreSQL: use at least %v", ttl, minTTL)}
+	}
+	return nil
+}
+
+// placeholderTime is the start of a lease that is encoded before the server's time is known.
+var placeholderTime = time.UnixMicro(1 << 50)
+
+// joinFree tries to acquire a free lock with one statement. If done is false, an update is needed.
+func (s *Store) joinFree(ctx context.Context, t *table, name string, c lease.Claim) (res result, done bool) {
+	contended := s.contended.at(name)
+	// Of many readers that arrive together, only one can succeed here, so only one tries.
+	if c.Fence != 0 || !contended.CompareAndSwap(false, c.Mode != lease.Exclusive) {
+		return result{}, false
+	}
+	r := free(name, placeholderTime)
+	st, err := r.queue.Join(c, placeholderTime)
+	if err != nil {
+		return failure(err), true
+	}
+	r.inbox[c.ID] = s.inbox
+	at, sent := placeholderTime.UnixMicro(), elapsed.Now()
+	granted, err := collect(ctx, s.db, func(scan scan) (res result, err error) {
+		err = scan(&st.Ticket, &res.synchronous)
+		res.Standing = waitlist.Dated(st, sent)
+		return res, err
+	}, t.join, name, c.ID, r.encode(at), r.until(at)-at, int64(c.Room))
+	if err != nil && !isRetryable(err) {
+		return failure(s.fault(ctx, err)), true
+	}
+	if len(granted) == 0 {
+		return result{}, false
+	}
+	contended.Store(false)
+	s.scheduleSweep(c.TTL)
+	return granted[0], true
+}
+
+// slowCommit is the duration after which a commit may have been stuck waiting for a standby.
+const slowCommit = 100 * time.Millisecond
+
+// confirmSlowGrant repeats op on a private connection if its commit may have been canceled. When an
+// operator or a watchdog cancels a commit that is stuck waiting for a standby, the server reports
+// success with a warning, and the application's connections do not show us warnings.
+func (s *Store) confirmSlowGrant(ctx context.Context, t *table, name string, res result, op operation) result {
+	if res.State != lease.Held || !res.synchronous || s.o.SingleConnection || elapsed.Now().Sub(res.Asked) < slowCommit {
+		return res
+	}
+	return s.submit(ctx, target{s.conns.Load().renew, t, name}, op)[0]
+}
+
+// Leave implements driver.Store.
+func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	t, err := s.findTable(ctx, ticket == 0) // without a ticket, Leave may have to store a tombstone
+	if err != nil {
+		return lease.Standing{}, err
+	}
+	if !t.exists {
+		return gone(), nil
+	}
+	var res result
+	done := false
+	if seal == (lease.Seal{}) && ticket == 0 {
+		res, done = s.leaveAlone(ctx, t, name, id)
+	}
+	if !done {
+		res = s.submit(ctx, target{s.db, t, name}, func(r *record) (lease.Standing, error) {
+			st := r.leave(id, ticket, seal)
+			if st.State == lease.Held && seal.By != "" {
+				r.notices = append(r.notices, [2]string{r.inbox[id], breakPayload(name, id, seal)})
+			}
+			if seal.Closed() && st.Seal.Closed() {
+				r.mustWrite = true // the seal may be from an unacknowledged attempt of this call
+			}
+			return st, nil
+		})[0]
+	}
+	if res.Err != nil {
+		return lease.Standing{}, res.Err
+	}
+	if res.State == lease.Held && seal.By != "" {
+		s.Tell(driver.Notice{Name: name, ID: id, Seal: seal})
+	}
+	s.waiting.Wake(id)
+	return res.Standing, nil
+}
+
+// gone returns the standing of every claim while there is no table.
+func gone() lease.Standing { return waitlist.Dated(lease.Standing{State: lease.Gone}, elapsed.Now()) }
+
+// leaveAlone tries to release a lock that has no other claims with one statement. If done is false,
+// an update is needed.
+func (s *Store) leaveAlone(ctx context.Context, t *table, name, id string) (res result, done bool) {
+	contended := s.contended.at(name)
+	if contended.Load() {
+		return result{}, false
+	}
+	sent := elapsed.Now()
+	tickets, err := collect(ctx, s.db, column[uint64], t.leave, name, id)
+	if err != nil && !isRetryable(err) {
+		return failure(s.fault(ctx, err)), true
+	}
+	if len(tickets) == 0 {
+		contended.Store(true)
+		return result{}, false
+	}
+	s.scheduleSweep(0)
+	res.Standing = waitlist.Dated(lease.Standing{State: lease.Held, Ticket: tickets[0]}, sent)
+	return res, true
+}
+
+// contended records which names recently had other claims, so that joinFree and leaveAlone are not
+// tried in vain. Names can share an entry; a wrong hint only costs a statement.
+type contended [256]atomic.Bool
+
+var contendedSeed = maphash.MakeSeed()
+
+func (c *contended) at(name string) *atomic.Bool {
+	return &c[maphash.String(contendedSeed, name)%uint64(len(c))]
+}

@@ -1,0 +1,85 @@
+package pgstore
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+)
+
+// A connSource lends pgx connections.
+type connSource interface {
+	withConn(ctx context.Context, f func(*pgx.Conn) error) error
+	size() int
+}
+
+// appPool is the application's pool.
+type appPool struct{ *pgxpool.Pool }
+
+func (p appPool) size() int { return int(p.Stat().TotalConns()) }
+
+func (p appPool) withConn(ctx context.Context, f func(*pgx.Conn) error) error {
+	return p.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return f(c.Conn()) })
+}
+
+// pgxDB is a database backed by pgx. It uses the pool's execution mode, which usually prepares
+// statements, until a transaction pooler such as pgbouncer makes a prepared statement fail.
+type pgxDB struct {
+	connSource
+
+	unprepared atomic.Bool
+}
+
+func (d *pgxDB) run(ctx context.Context, f func(*pgx.Conn) error) error {
+	return d.withConn(ctx, func(c *pgx.Conn) error {
+		err := f(c)
+		switch {
+		case notPrepared(err):
+			d.unprepared.Store(true)
+		case state(err) == readOnly:
+			_ = c.Close(ctx) // the pool drops closed connections
+		}
+		return err
+	})
+}
+
+func (d *pgxDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
+	return d.run(ctx, func(c *pgx.Conn) error {
+		return pgxQuerier{c, d.unprepared.Load()}.query(ctx, row, statement, args...)
+	})
+}
+
+// transact leaves the access mode alone: READ WRITE would override the setting with which an
+// operator has fenced off an old primary.
+func (d *pgxDB) transact(ctx context.Context, f func(querier) error) error {
+	return d.run(ctx, func(c *pgx.Conn) error {
+		err := pgx.BeginTxFunc(ctx, c, pgx.TxOptions{IsoLevel: pgx.ReadCommitted}, func(tx pgx.Tx) error {
+			return f(pgxQuerier{tx, d.unprepared.Load()})
+		})
+		if err != nil {
+			return err
+		}
+		return ctx.Err() // see collect
+	})
+}
+
+// pgxQuerier adapts a connection or transaction of pgx.
+type pgxQuerier struct {
+	conn interface {
+		Query(ctx context.Context, sql string, args ...any) (pgx.Rows, error)
+	}
+	unprepared bool
+}
+
+func (q pgxQuerier) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
+	if q.unprepared {
+		args = append([]any{pgx.QueryExecModeExec}, args...)
+	}
+	rows, err := q.conn.Query(ctx, statement, args...)
+	if err != nil {
+		return err
+	}
+	defer rows.Close()
+	return eachRow(rows, row)
+}

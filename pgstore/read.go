@@ -1,0 +1,138 @@
+package pgstore
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/redlatch/redlatch/lease"
+)
+
+// serverState describes the server that executed a read.
+type serverState struct {
+	clock       int64 // microseconds since 1970
+	standby     bool
+	readOnly    bool
+	synchronous bool // commits wait for a standby
+}
+
+// scanServer scans a row that consists of dest and the columns of serverSQL.
+func scanServer(scan scan, dest ...any) (s serverState, err error) {
+	err = scan(append(dest, &s.clock, &s.standby, &s.readOnly, &s.synchronous)...)
+	return s, err
+}
+
+// errNotPrimary has the SQLSTATE with which a write would fail, so that both are handled alike.
+var errNotPrimary = &pgconn.PgError{Severity: "ERROR", Code: readOnly, Message: "a read-only server may have outdated locks"}
+
+// checkPrimary rejects a server whose data may be stale.
+func (s serverState) checkPrimary(allowReadOnly bool) error {
+	if s.standby || s.readOnly && !allowReadOnly {
+		return errNotPrimary
+	}
+	return nil
+}
+
+// A row is an unparsed row of the table.
+type row struct {
+	name     string
+	at, last int64
+	queue    string
+	server   serverState
+}
+
+func (r row) parse() (*record, error) {
+	return parse(r.name, r.server.clock, r.at, uint64(r.last), r.queue)
+}
+
+// scanRow returns a decoder for rows from a primary.
+func scanRow(allowReadOnly bool) func(scan) (row, error) {
+	return func(scan scan) (r row, err error) {
+		if r.server, err = scanServer(scan, &r.name, &r.at, &r.last, &r.queue); err != nil {
+			return r, err
+		}
+		return r, r.server.checkPrimary(allowReadOnly)
+	}
+}
+
+// readRows runs a query that leads to no write. It accepts a session that was read-only from the
+// start, such as a monitoring role's. One that became read-only may be on a demoted primary.
+func (s *Store) readRows(ctx context.Context, t *table, statement string, args ...any) (rows []row, err error) {
+	if err := s.checkOpen(ctx); err != nil {
+		return nil, err
+	}
+	err = s.retry(ctx, s.db, func(q querier, _ bool) (err error) {
+		rows, err = collect(ctx, q, scanRow(t.server.readOnly), statement, args...)
+		if err == nil && len(rows) == 0 {
+			return errNoRow
+		}
+		return err
+	})
+	return rows, s.fault(ctx, err)
+}
+
+// Inspect implements driver.Store.
+func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	t, err := s.findTable(ctx, false)
+	if err != nil {
+		return lease.Queue{}, err
+	}
+	if !t.exists {
+		return lease.Queue{Now: time.UnixMicro(t.server.clock)}, nil
+	}
+	rows, err := s.readRows(ctx, t, t.read, encode([]string{name}))
+	if err != nil {
+		return lease.Queue{}, err
+	}
+	r, err := rows[0].parse()
+	if err != nil {
+		return lease.Queue{}, err
+	}
+	r.queue.Advance(r.clock)
+	return r.queue, nil
+}
+
+// Names implements driver.Store. The list is exact and sorted. It is read in pages, so no
+// transaction stays open while the caller iterates.
+func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		t, err := s.findTable(ctx, false)
+		if err != nil {
+			yield("", err)
+			return
+		}
+		if !t.exists {
+			return
+		}
+		for after := ""; ; {
+			page, err := s.readRows(ctx, t, t.names, after, prefix)
+			if err != nil {
+				yield("", err)
+				return
+			}
+			if after = page[len(page)-1].name; after == "" || !yieldUsed(page, yield) {
+				return
+			}
+		}
+	}
+}
+
+// yieldUsed yields the names in use and the errors of damaged rows, and reports whether to continue.
+func yieldUsed(page []row, yield func(string, error) bool) bool {
+	for _, row := range page {
+		r, err := row.parse()
+		if err != nil {
+			if !yield("", err) {
+				return false
+			}
+			continue
+		}
+		r.queue.Advance(r.clock)
+		if r.queue.Used() && !yield(r.name, nil) {
+			return false
+		}
+	}
+	return true
+}

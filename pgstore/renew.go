@@ -1,0 +1,122 @@
+package pgstore
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// maxNames is the number of rows that one statement renews.
+const maxNames = 500
+
+// A renewal is the part of a Renew call that concerns one name.
+type renewal struct {
+	ops      []operation
+	outcomes []*driver.Outcome // where the result of each operation goes
+}
+
+func (r renewal) complete(results []result) {
+	for i, res := range results {
+		*r.outcomes[i] = res.Outcome
+	}
+}
+
+func (r renewal) fail(err error) {
+	for _, out := range r.outcomes {
+		out.Err = err
+	}
+}
+
+// Renew implements driver.Store. It reads many rows with one statement and writes them with another.
+// Rows that conflict or get a new holder are updated individually.
+func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	t, err := s.findTable(ctx, false)
+	if err != nil {
+		return slices.Repeat([]driver.Outcome{{Err: err}}, len(refs))
+	}
+	if !t.exists {
+		return slices.Repeat([]driver.Outcome{{Standing: gone()}}, len(refs))
+	}
+	s.listenSoon()
+	out := make([]driver.Outcome, len(refs))
+	pending := make(map[string]renewal)
+	for i, ref := range refs {
+		if out[i].Err = checkTTL(ref.TTL); out[i].Err == nil {
+			r := pending[ref.Name]
+			pending[ref.Name] = renewal{append(r.ops, s.renewOp(ref)), append(r.outcomes, &out[i])}
+		}
+	}
+	db := s.conns.Load().renew
+	if len(pending) > 1 {
+		for names := range slices.Chunk(slices.Sorted(maps.Keys(pending)), maxNames) {
+			if err := s.renewTogether(ctx, db, t, names, pending); err != nil {
+				for _, name := range names {
+					pending[name].fail(s.fault(ctx, err))
+					delete(pending, name)
+				}
+			}
+		}
+	}
+	var work sync.WaitGroup
+	for name, r := range pending { // concurrently, so that a locked row does not delay the others
+		work.Go(func() { r.complete(s.submit(ctx, target{db, t, name}, r.ops...)) })
+	}
+	work.Wait()
+	return out
+}
+
+func (s *Store) renewOp(ref driver.Ref) operation {
+	return func(r *record) (lease.Standing, error) {
+		st := r.queue.Renew(ref.Token.ID, ref.Token.Ticket, ref.TTL, ref.Fence, r.now())
+		if st.State != lease.Gone {
+			r.inbox[ref.Token.ID] = s.inbox
+		}
+		return st, nil
+	}
+}
+
+// renewTogether renews names with two statements, and removes those it completes from pending.
+func (s *Store) renewTogether(ctx context.Context, db database, t *table, names []string, pending map[string]renewal) error {
+	drafts := make(map[string]draft, len(names))
+	var unchanged, written []string
+	err := s.retry(ctx, db, func(q querier, _ bool) error {
+		unchanged, written = nil, nil
+		sent := elapsed.Now()
+		rows, err := collect(ctx, q, scanRow(false), t.read, encode(names))
+		if err != nil {
+			return err
+		}
+		var changes []change
+		for _, row := range rows {
+			d, err := apply(row, sent, false, pending[row.name].ops)
+			if err != nil {
+				continue // the individual update reports the damaged row
+			}
+			drafts[row.name] = d
+			switch c, changed := d.changed(); {
+			case !changed:
+				unchanged = append(unchanged, row.name)
+			case !d.conflictsWithGuard() && len(s.notifications(d.record)) == 0:
+				changes = append(changes, c)
+			}
+		}
+		if len(changes) > 0 {
+			written, err = collect(ctx, q, column[string], t.write, encode(changes), "[]")
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	for _, name := range slices.Concat(unchanged, written) {
+		s.committed(drafts[name].record)
+		pending[name].complete(drafts[name].results)
+		delete(pending, name)
+	}
+	return nil
+}

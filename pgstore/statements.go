@@ -1,0 +1,78 @@
+package pgstore
+
+import (
+	"embed"
+	"encoding/json"
+	"strconv"
+	"strings"
+)
+
+//go:embed sql/*.sql
+var sqlFiles embed.FS
+
+// Expressions that the statements share.
+const (
+	nowSQL         = `(date_part('epoch', clock_timestamp()) * 1e6)::bigint`
+	synchronousSQL = `current_setting('synchronous_standby_names') <> ''`
+
+	// serverSQL selects the fields of a serverState.
+	serverSQL = nowSQL + `, pg_is_in_recovery(), current_setting('transaction_read_only') = 'on', ` + synchronousSQL
+
+	// durableSQL is always true. Whatever the session's settings, it makes the commit wait for the
+	// disk and the synchronous standbys, and send a warning if that wait is canceled.
+	durableSQL = `(current_setting('synchronous_commit') NOT IN ('off', 'local') OR set_config('synchronous_commit', 'on', true) <> '')
+AND (current_setting('client_min_messages') <> 'error' OR set_config('client_min_messages', 'warning', true) <> '')`
+)
+
+// These statements depend on the search path.
+var (
+	locateSQL    = render("locate")
+	elsewhereSQL = render("elsewhere")
+	guardSQL     = render("guard", "{table}", tableName)
+)
+
+// statements is the SQL for one schema-qualified table.
+type statements struct {
+	join, leave, read, lock, create, names, sweep string
+
+	write          string // proceeds alongside guarded transactions
+	writeUnguarded string // skips a row that has a guarded transaction
+}
+
+func statementsFor(table string) statements {
+	return statements{
+		join:           render("join", "{table}", table),
+		leave:          render("leave", "{table}", table),
+		read:           render("read", "{table}", table),
+		lock:           render("lock", "{table}", table),
+		create:         render("create", "{table}", table),
+		names:          render("names", "{table}", table),
+		sweep:          render("sweep", "{table}", table),
+		write:          render("write", "{table}", table, "{strength}", "FOR NO KEY UPDATE"),
+		writeUnguarded: render("write", "{table}", table, "{strength}", "FOR UPDATE"),
+	}
+}
+
+// render returns an embedded statement with the shared placeholders and those in oldnew replaced.
+func render(name string, oldnew ...string) string {
+	text, err := sqlFiles.ReadFile("sql/" + name + ".sql")
+	if err != nil {
+		panic(err)
+	}
+	return strings.NewReplacer(append(oldnew,
+		"{now}", nowSQL,
+		"{server}", serverSQL,
+		"{synchronous}", synchronousSQL,
+		"{durable}", durableSQL,
+		"{retention}", strconv.FormatInt(retention.Microseconds(), 10),
+	)...).Replace(string(text))
+}
+
+// encode returns v, which consists only of strings and numbers, as JSON.
+func encode(v any) string {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return string(text)
+}

@@ -1,0 +1,101 @@
+package pgstore
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/bound"
+	"github.com/redlatch/redlatch/internal/elapsed"
+)
+
+const (
+	// retention is how long an unused row is kept. Its last ticket keeps fences increasing after a
+	// failover to a server whose clock is behind.
+	retention = time.Minute
+
+	sweepInterval     = 70 * time.Second
+	sweepPage         = 5000 // rows per statement
+	sweepPageTimeout  = 5 * time.Second
+	finalSweepTimeout = 500 * time.Millisecond
+)
+
+// A sweeper deletes expired rows, including those of other processes. It runs from a Store's first
+// write until all rows that the Store has written have expired.
+type sweeper struct {
+	interval     time.Duration
+	finalTimeout time.Duration
+	owed         atomic.Bool // started, but no sweep has finished yet
+
+	mu      sync.Mutex
+	running bool
+	expiry  time.Time // of the longest-lived row written
+}
+
+// scheduleSweep arranges the deletion of a row that expires after lifetime.
+func (s *Store) scheduleSweep(lifetime time.Duration) {
+	w, expiry := &s.sweeper, time.Now().Add(lifetime)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	if expiry.After(w.expiry) {
+		w.expiry = expiry
+	}
+	if !w.running {
+		w.running = true
+		w.owed.Store(true)
+		s.spawn(s.runSweeper)
+	}
+}
+
+func (s *Store) runSweeper() {
+	w := &s.sweeper
+	for delay := w.interval / 64; elapsed.Pause(s.ctx, delay); delay = w.interval {
+		start := time.Now()
+		if s.sweep(s.ctx) != nil {
+			continue
+		}
+		w.owed.Store(false)
+		if w.stopIfDone(start) {
+			return
+		}
+	}
+}
+
+// stopIfDone reports whether a sweep that began at start covered every row written so far. The
+// interval exceeds the retention.
+func (w *sweeper) stopIfDone(start time.Time) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.running = start.Before(w.expiry.Add(w.interval))
+	return !w.running
+}
+
+// finalSweep cleans up for a process that exits before its first periodic sweep.
+func (s *Store) finalSweep() {
+	if !s.sweeper.owed.Swap(false) {
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	bound.Close(s.sweeper.finalTimeout, func() { _ = s.sweep(ctx) }) // the next process deletes the rest
+}
+
+// sweep deletes expired rows until a page is not full.
+func (s *Store) sweep(ctx context.Context) error {
+	for t := s.table.Load(); t != nil; {
+		var deleted int64
+		page, cancel := context.WithTimeout(ctx, sweepPageTimeout)
+		err := s.retry(page, s.db, func(q querier, _ bool) (err error) {
+			deleted, err = collectOne(page, q, column[int64], t.sweep, int64(sweepPage))
+			return err
+		})
+		cancel()
+		if err != nil || deleted < sweepPage {
+			return err
+		}
+	}
+	return nil
+}

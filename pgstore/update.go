@@ -1,0 +1,136 @@
+package pgstore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/waitlist"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// An operation changes or queries a record. After a conflict it is called again with a new record,
+// so it must have no other effects on the caller.
+type operation func(*record) (lease.Standing, error)
+
+// A result is the outcome of an operation.
+type result struct {
+	driver.Outcome
+
+	nextExpiry  time.Duration // until the row's first lease or seal expires; 0 if there is none
+	synchronous bool          // the server has synchronous standbys
+}
+
+func failure(err error) result { return result{Outcome: driver.Outcome{Err: err}} }
+
+// A target is a row and the connections through which it is updated.
+type target struct {
+	db    database
+	table *table
+	name  string
+}
+
+var (
+	errConflict = errors.New("the row was changed or locked by another transaction")
+
+	// errGuarded rejects a grant when a guarded transaction may belong to a holder that is no longer
+	// in the queue.
+	errGuarded = errors.New("the transaction of an earlier holder is still open (pgstore.Guard): commit it, or end it with pg_terminate_backend")
+)
+
+// A draft is a record with operations applied. Its results are valid only once it is committed.
+type draft struct {
+	*record
+
+	results []result
+}
+
+// apply applies ops to a row whose read was sent at the given time.
+func apply(row row, sent lease.Instant, guarded bool, ops []operation) (draft, error) {
+	r, err := row.parse()
+	if err != nil {
+		return draft{}, err
+	}
+	if guarded {
+		r.keepHolders()
+	}
+	results := make([]result, len(ops))
+	for i, op := range ops {
+		st, err := op(r)
+		results[i].Outcome = driver.Outcome{Standing: waitlist.Dated(st, sent), Err: err}
+		if st.State == lease.Held {
+			r.mustWrite = true // a read can see a commit that no standby has
+		}
+	}
+	var nextExpiry time.Duration
+	if due := r.queue.Due(); !due.IsZero() {
+		nextExpiry = due.Sub(r.queue.Now)
+	}
+	for i := range results {
+		results[i].nextExpiry, results[i].synchronous = nextExpiry, row.server.synchronous
+	}
+	return draft{r, results}, nil
+}
+
+// update reads a row, applies ops and writes the row if it is unchanged. After repeated conflicts
+// it locks the row first, so that a distant client is not starved by nearby ones.
+func (s *Store) update(ctx context.Context, t target, ops []operation) ([]result, error) {
+	var d draft
+	attempt := func(q querier, guarded bool, statement, arg string) error {
+		sent := elapsed.Now()
+		row, err := collectOne(ctx, q, scanRow(false), statement, arg)
+		if err != nil {
+			return err
+		}
+		if d, err = apply(row, sent, guarded, ops); err != nil {
+			return err
+		}
+		return s.write(ctx, q, t.table, d.record)
+	}
+	err := s.retry(ctx, t.db, func(q querier, inTx bool) error {
+		if !inTx {
+			return attempt(q, false, t.table.read, encode([]string{t.name}))
+		}
+		// Once the row is locked, only a guarded transaction can make the write fail.
+		for _, guarded := range []bool{false, true} {
+			if err := attempt(q, guarded, t.table.lock, t.name); !errors.Is(err, errConflict) || d.at == 0 {
+				return err
+			}
+		}
+		return errGuarded
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.committed(d.record)
+	return d.results, nil
+}
+
+// write stores r if necessary. It returns errConflict if the row has changed or is guarded.
+func (s *Store) write(ctx context.Context, q querier, t *table, r *record) error {
+	c, changed := r.changed()
+	if !changed {
+		return nil
+	}
+	statement, args := t.create, []any{encode([]change{c})}
+	if r.at != 0 {
+		statement, args = t.write, append(args, encode(s.notifications(r)))
+		if r.conflictsWithGuard() {
+			statement = t.writeUnguarded
+		}
+	}
+	written, err := collect(ctx, q, column[string], statement, args...)
+	if err == nil && len(written) == 0 {
+		return errConflict
+	}
+	return err
+}
+
+// committed wakes the local waiters that r affects and schedules the row's cleanup.
+func (s *Store) committed(r *record) {
+	s.waiting.Compare(r.name, &r.queue)
+	now := r.clock.UnixMicro()
+	s.scheduleSweep(time.Duration(r.until(now)-now) * time.Microsecond)
+}
