@@ -1,12 +1,13 @@
 package main
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -56,7 +57,7 @@ any other is the command's own; 128+n: signal n ended it`,
 		},
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			o := flockOptions{conflict: "1", wait: "forever"}
+			o := flockOptions{flags: []string{"--wait=forever", "--conflict-exit-code=1"}}
 			rest, err := o.parse(args)
 			switch {
 			case err != nil:
@@ -85,9 +86,9 @@ any other is the command's own; 128+n: signal n ended it`,
 
 // flockOptions are flock's own, and what says where the locks are.
 type flockOptions struct {
-	shared, verbose, help, version bool
-	wait, conflict                 string
-	store                          []string // flags of ours, as they go on
+	shared, nonblock, verbose, help, version bool
+
+	flags []string // passed to run, which validates all of them and uses the last of each
 }
 
 // flockWords are its options; true: with a value.
@@ -149,22 +150,28 @@ func (o *flockOptions) long(word string, args []string) ([]string, error) {
 	return args, o.set(word, value)
 }
 
-// wholeOption is the option that a word is the beginning of, if there is one only: flock(1) takes
-// --excl too.
+// wholeOption expands an unambiguous abbreviation, such as --excl. The options of flock(1) take
+// precedence over ours, so --s is --shared and not --store.
 func wholeOption(word string) string {
-	whole := ""
-	for w := range flockWords {
+	var standard, ours []string
+	for option := range flockWords {
 		switch {
-		case w == word:
+		case option == word:
 			return word
-		case !strings.HasPrefix(w, word), whole != "" && strings.HasPrefix(w, whole): // nonblock is nonblocking
-		case whole == "", strings.HasPrefix(whole, w):
-			whole = w
+		case !strings.HasPrefix(option, word), option == "nonblock": // an abbreviation of nonblocking
+		case slices.Contains([]string{"store", "namespace", "key-template", "config", "profile"}, option):
+			ours = append(ours, option)
 		default:
-			return word
+			standard = append(standard, option)
 		}
 	}
-	return cmp.Or(whole, word)
+	switch {
+	case len(standard) == 1:
+		return standard[0]
+	case len(standard) == 0 && len(ours) == 1:
+		return ours[0]
+	}
+	return word
 }
 
 // short takes letters that stand together; what follows one that takes a value is it.
@@ -201,11 +208,12 @@ func (o *flockOptions) set(word, value string) error {
 	case "exclusive":
 		o.shared = false
 	case "nb", "nonblock", "nonblocking":
-		o.wait = "0"
+		o.nonblock = true
 	case "wait", "timeout":
-		o.wait = value
-	case "conflict-exit-code":
-		o.conflict = value
+		if seconds, err := strconv.ParseFloat(value, 64); err == nil { // flock(1) accepts 1e3
+			value = strconv.FormatFloat(seconds, 'f', -1, 64)
+		}
+		o.flags = append(o.flags, "--wait="+value)
 	case "verbose":
 		o.verbose = true
 	case "help":
@@ -214,8 +222,8 @@ func (o *flockOptions) set(word, value string) error {
 		o.version = true
 	case "unlock":
 		return noDescriptors()
-	case "store", "namespace", "key-template", "config", "profile":
-		o.store = append(o.store, "--"+word+"="+value)
+	case "conflict-exit-code", "store", "namespace", "key-template", "config", "profile":
+		o.flags = append(o.flags, "--"+word+"="+value)
 	}
 	return nil
 }
@@ -258,7 +266,10 @@ func (o *flockOptions) run(rest []string) ([]string, error) {
 			argv[0] = sh
 		}
 	}
-	words := append([]string{"run", "-w", o.wait, "-E", o.conflict}, o.store...)
+	words := append([]string{"run"}, o.flags...)
+	if o.nonblock { // overrides -w in any position
+		words = append(words, "--wait=0")
+	}
 	if !o.verbose {
 		words = append(words, "-q")
 	}
