@@ -318,7 +318,7 @@ func TestWhatIsNoElection(t *testing.T) {
 		{"elect --observe", "the name of the lock is missing"},
 		{"elect x --http 7651", "flags stand before it"},
 		{"elect --wait 5 x", "no flag --wait"},
-		{"elect --ttl 10s x", "3 x (5s + 1s)"},
+		{"elect --ttl 10s --grace 5s x", "3 x (5s + 1s)"},
 		{"elect --http nowhere x", "--http"},
 	} {
 		has(t, start(t, "mem:", strings.Fields(c.args)...).want(codeUsage).err.String(), c.says)

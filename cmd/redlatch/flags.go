@@ -53,6 +53,19 @@ func (v durationValue) Set(s string) error {
 	return nil
 }
 
+// trackedValue records that a duration was set. Unlike pflag's Changed, this includes values from
+// the configuration.
+type trackedValue struct {
+	durationValue
+
+	set *bool
+}
+
+func (v trackedValue) Set(s string) error {
+	*v.set = true
+	return v.durationValue.Set(s)
+}
+
 // leaseValue is how long a lease is, which is never 0.
 type leaseValue struct{ durationValue }
 

@@ -44,6 +44,7 @@ type runOptions struct {
 
 	script     string // -c
 	grace      time.Duration
+	graceSet   bool // by a flag or by the configuration
 	maxRuntime time.Duration
 	onLost     lostAction
 	lostCode   int
@@ -140,7 +141,7 @@ func (o *runOptions) flags(f *pflag.FlagSet) {
 	o.sharing.flags(f)
 
 	f.StringVarP(&o.script, "command", "c", "", "run `STRING` with the shell instead of COMMAND")
-	f.Var(length(&o.grace), "grace", "`DUR` between asking the command to stop and killing it (5s)")
+	f.Var(trackedValue{length(&o.grace), &o.graceSet}, "grace", "`DUR` between asking the command to stop and killing it (5s)")
 	f.Var(length(&o.maxRuntime), "max-runtime", "stop the command after `DUR`, exit 124")
 	f.Var(&o.onLost, "on-lost", "`ACTION` when the lock is lost: term (and kill after the grace), kill at\nonce, a signal's name in place of TERM, or warn: let it run on (term)")
 	f.Var(codeValue{&o.lostCode}, "lost-exit-code", "exit with `N` if the lock was lost (79)")
@@ -260,14 +261,26 @@ func (o *runOptions) check(given func(flag string) bool) error {
 	if o.skipOK {
 		o.conflict = 0
 	}
-	// Two renewals may fail and the command still has its grace before the lease ends.
+	return o.fitGrace()
+}
+
+// fitGrace ensures that two renewals can fail and the grace period still ends before the lease
+// does. It shrinks the default grace period and rejects an explicit one that does not fit.
+func (o *runOptions) fitGrace() error {
+	longest := (o.ttl/3 - reserve).Truncate(time.Millisecond)
+	if !o.graceSet {
+		if o.ttl < 3*reserve {
+			return usage("--ttl %s is too short: use at least %s", duration.Exact(o.ttl), duration.Exact(3*reserve))
+		}
+		o.grace = min(o.grace, longest)
+	}
 	if least := 3 * (o.grace + reserve); o.ttl < least {
 		f := usage("--ttl %s is too short for --grace %s: it takes 3 x (%s + %s) = %s, so that two renewals may fail and the command can still be stopped in time",
 			duration.Exact(o.ttl), duration.Exact(o.grace), duration.Exact(o.grace), duration.Exact(reserve), duration.Exact(least))
 		f.next = "raise --ttl to " + duration.Exact(least) + " or more"
-		switch grace := (o.ttl/3 - reserve).Truncate(time.Millisecond); {
-		case grace > 0:
-			f.next += ", or lower --grace to " + duration.Exact(grace) + " or less"
+		switch {
+		case longest > 0:
+			f.next += ", or lower --grace to " + duration.Exact(longest) + " or less"
 		case o.ttl >= 3*reserve:
 			f.next += ", or lower --grace to 0s"
 		}

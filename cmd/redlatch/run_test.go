@@ -65,7 +65,7 @@ func TestExitCodes(t *testing.T) {
 		{"a bad exit code", 64, "run -E 600 a -- true", "0 to 255"},
 		{"contradicting flags", 64, "run -n -w 5 a -- true", "exclude each other"},
 		{"command twice", 64, "run -c true a -- true", "both -c and a command"},
-		{"a short lease", 64, "run --ttl 10s a -- true", "3 x (5s + 1s) = 18s"},
+		{"a short lease", 64, "run --ttl 10s --grace 5s a -- true", "3 x (5s + 1s) = 18s"},
 		{"a bad reaction", 64, "run --on-lost panic a -- true", "none of term, kill, warn"},
 		{"a bad label", 64, "run --label x a -- true", "key=value"},
 		{"an unknown store", 64, "--store mysql://h run a -- true", "there is no store mysql://"},

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redlatch/redlatch/internal/servertest"
 )
@@ -75,11 +76,27 @@ func TestATTLThatIsTooShortForTheGrace(t *testing.T) {
 		"5s":      "raise --ttl to 18s or more, or lower --grace to 666ms or less",
 		"17999ms": "raise --ttl to 18s or more, or lower --grace to 4.999s or less",
 	} {
-		err := start(t, "mem:", "run", "--ttl", ttl, "x", "--", "true").want(codeUsage).err.String()
+		err := start(t, "mem:", "run", "--ttl", ttl, "--grace", "5s", "x", "--", "true").want(codeUsage).err.String()
 		if !strings.HasSuffix(err, advice+"\n") {
 			t.Errorf("--ttl %s: it says %q, want %q at the end", ttl, err, advice)
 		}
 	}
+}
+
+func TestDefaultGraceShrinksToFitTTL(t *testing.T) {
+	t.Parallel()
+	for ttl, want := range map[time.Duration]time.Duration{
+		3 * time.Second: 0, 10 * time.Second: 2333 * time.Millisecond, 18 * time.Second: 5 * time.Second, time.Hour: 5 * time.Second,
+	} {
+		o := newRunOptions()
+		o.ttl = ttl
+		if err := o.check(func(string) bool { return false }); err != nil || o.grace != want {
+			t.Errorf("TTL %v: grace = %v, %v; want %v", ttl, o.grace, err, want)
+		}
+	}
+	has(t, start(t, "mem:", "run", "--ttl", "2s", "x", "true").want(codeUsage).err.String(), "use at least 3s")
+	env := configured(t, "[defaults]\ngrace = \"5s\"", urlVariable+"=mem:")
+	has(t, startEnv(t, env, "run", "--ttl", "10s", "x", "true").want(codeUsage).err.String(), "--grace 5s")
 }
 
 func TestSignalMap(t *testing.T) {
