@@ -1,0 +1,198 @@
+// Package inventory lists the locks in a store and classifies their state. It prints nothing.
+package inventory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/quorum"
+)
+
+const (
+	// StallTimeout is how long List waits without progress. There is no limit on the total time.
+	StallTimeout = 10 * time.Second
+
+	concurrency = 16
+
+	// One slow response among thousands should not fail the list.
+	retries    = 2
+	retryDelay = 500 * time.Millisecond
+)
+
+// ErrStalled is returned when the store makes no progress for [StallTimeout].
+var ErrStalled = fmt.Errorf("%w: no response for %v", redlatch.ErrUnavailable, StallTimeout)
+
+// Source is the part of [redlatch.Locker] that this package uses.
+type Source interface {
+	Names(ctx context.Context, prefix string) iter.Seq2[string, error]
+	Inspect(ctx context.Context, name string) (lease.Queue, error)
+}
+
+// Lock is a snapshot of one lock.
+type Lock struct {
+	Name  string
+	Queue lease.Queue
+}
+
+// Options configures List. The zero value lists every lock by name.
+type Options struct {
+	Filter
+
+	Order Order
+	Limit int // 0 means no limit
+
+	// Progress, if set, receives the number of locks read and of names found so far. Calls do not
+	// overlap.
+	Progress func(read, found int)
+}
+
+// Result is the outcome of List.
+type Result struct {
+	Locks  []Lock
+	More   bool    // Limit omitted some locks
+	Unread []error // why other locks may be missing
+}
+
+// List returns the locks that match o. A lock that cannot be read, such as a corrupt one, is
+// reported in Result.Unread and does not hide the others. An unavailable store is an error.
+func List(ctx context.Context, source Source, o Options) (Result, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	l := &lister{source: source, o: o, stall: time.AfterFunc(StallTimeout, func() { cancel(ErrStalled) })}
+	defer l.stall.Stop()
+
+	if err := l.findNames(ctx); err != nil {
+		cancel(err)
+	}
+	var workers sync.WaitGroup
+	for range min(concurrency, len(l.names)) {
+		workers.Go(func() {
+			if err := l.readLocks(ctx); err != nil {
+				cancel(err)
+			}
+		})
+	}
+	workers.Wait()
+	if err := context.Cause(ctx); err != nil {
+		return Result{}, err
+	}
+	return l.finish()
+}
+
+// IsMinority reports whether err concerns only a minority of a quorum's servers, so that the
+// response of the others is still valid.
+func IsMinority(err error) bool {
+	some, ok := errors.AsType[*quorum.NoQuorumError](err)
+	return ok && some.Minority()
+}
+
+// lister holds the state of one List call.
+type lister struct {
+	source Source
+	o      Options
+	stall  *time.Timer
+	names  []string
+	next   atomic.Int64 // index of the next name to read
+
+	mu     sync.Mutex
+	read   int
+	result Result
+}
+
+func (l *lister) progress() {
+	l.stall.Reset(StallTimeout)
+	if l.o.Progress != nil {
+		l.o.Progress(l.read, len(l.names))
+	}
+}
+
+func (l *lister) findNames(ctx context.Context) error {
+	var outage error // may affect only some servers
+	for name, err := range l.source.Names(ctx, l.o.literalPrefix()) {
+		switch {
+		case IsMinority(err), errors.Is(err, redlatch.ErrUnavailable):
+			outage = err
+			continue
+		case err != nil:
+			l.result.Unread = append(l.result.Unread, err)
+		case l.o.matchName(name):
+			l.names = append(l.names, name)
+		}
+		l.progress()
+	}
+	slices.Sort(l.names)
+	l.names = slices.Compact(l.names)
+	if outage == nil || len(l.names) == 0 && !IsMinority(outage) {
+		return outage
+	}
+	l.result.Unread = append(l.result.Unread, outage)
+	return nil
+}
+
+// readLocks is one worker. Workers take names in order and finish each one they take, so stopping
+// early leaves no gap.
+func (l *lister) readLocks(ctx context.Context) error {
+	for ctx.Err() == nil {
+		i := int(l.next.Add(1)) - 1
+		if i >= len(l.names) {
+			break
+		}
+		q, err := l.inspect(ctx, l.names[i])
+		if err != nil && !errors.Is(err, redlatch.ErrConflict) && !errors.Is(err, redlatch.ErrDenied) {
+			return err
+		}
+		if enough := l.add(Lock{l.names[i], q}, err); enough {
+			break
+		}
+	}
+	return nil
+}
+
+func (l *lister) inspect(ctx context.Context, name string) (lease.Queue, error) {
+	for attempt := 0; ; attempt++ {
+		q, err := l.source.Inspect(ctx, name)
+		if attempt == retries || ctx.Err() != nil || !errors.Is(err, redlatch.ErrUnavailable) {
+			return q, err
+		}
+		elapsed.Pause(ctx, retryDelay)
+	}
+}
+
+// add records one lock and reports whether the remaining names are beyond the limit.
+func (l *lister) add(lock Lock, err error) (enough bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if err != nil {
+		l.result.Unread = append(l.result.Unread, err)
+	} else if l.o.matchQueue(&lock.Queue) {
+		l.result.Locks = append(l.result.Locks, lock)
+	}
+	l.read++
+	l.progress()
+	l.result.More = l.o.Limit > 0 && len(l.result.Locks) > l.o.Limit
+	return l.result.More && l.o.Order == ByName
+}
+
+func (l *lister) finish() (Result, error) {
+	r := l.result
+	for _, err := range r.Unread {
+		// An empty list would be misleading if the error may have hidden every lock.
+		if len(r.Locks) == 0 && !IsMinority(err) && !errors.Is(err, redlatch.ErrConflict) {
+			return Result{}, err
+		}
+	}
+	slices.SortFunc(r.Locks, l.o.Order.compare)
+	if r.More {
+		r.Locks = r.Locks[:l.o.Limit]
+	}
+	return r, nil
+}

@@ -1,0 +1,125 @@
+package inventory
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
+)
+
+const latency = 100 * time.Millisecond
+
+// slowSource has n locks that were acquired two hours ago.
+type slowSource struct {
+	n     int
+	calls atomic.Int64
+	fault func(ctx context.Context, call int64) error
+}
+
+func nameAt(i int) string { return fmt.Sprintf("job/%05d", i) }
+
+func heldQueue(owner lease.Owner) lease.Queue {
+	now := time.Now()
+	return lease.Queue{Now: now, Claims: []lease.Entry{{Claim: lease.Claim{Owner: owner}, Granted: now.Add(-2 * time.Hour)}}}
+}
+
+func (s *slowSource) Names(ctx context.Context, _ string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for i := s.n - 1; i >= 0 && yield(nameAt(i), nil); i-- {
+			elapsed.Pause(ctx, latency/50)
+		}
+	}
+}
+
+func (s *slowSource) Inspect(ctx context.Context, _ string) (lease.Queue, error) {
+	call := s.calls.Add(1)
+	elapsed.Pause(ctx, latency)
+	if s.fault != nil {
+		return heldQueue(lease.Owner{}), s.fault(ctx, call)
+	}
+	return heldQueue(lease.Owner{}), nil
+}
+
+func TestListContinuesWhileItProgresses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n = 10_000
+		start, read := time.Now(), 0
+		got, err := List(t.Context(), &slowSource{n: n}, Options{Filter: Filter{OlderThan: time.Hour}, Progress: func(r, _ int) { read = r }})
+		if err != nil || len(got.Locks) != n || read != n {
+			t.Errorf("got %d locks, progress %d, %v; want %d", len(got.Locks), read, err, n)
+		}
+		if took := time.Since(start); took < 2*StallTimeout || took > n*latency/10 {
+			t.Errorf("took %v, want more than the stall timeout and under a tenth of the serial time", took)
+		}
+	})
+}
+
+func TestListStopsAtLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source := &slowSource{n: 1000}
+		got, err := List(t.Context(), source, Options{Limit: 50})
+		if err != nil || !got.More || len(got.Locks) != 50 || got.Locks[49].Name != nameAt(49) {
+			t.Errorf("got %+v, %v; want the first 50 locks", got, err)
+		}
+		if calls := source.calls.Load(); calls > 50+concurrency {
+			t.Errorf("inspected %d locks", calls)
+		}
+	})
+}
+
+func TestListFaults(t *testing.T) {
+	for _, c := range []struct {
+		name      string
+		last      int64 // calls 50 to last fail
+		err, want error // a nil err hangs
+		locks     int
+	}{
+		{"transient error", 50, redlatch.ErrUnavailable, nil, 100},
+		{"corrupt lock", 50, redlatch.ErrConflict, nil, 99},
+		{"outage", 1000, redlatch.ErrUnavailable, redlatch.ErrUnavailable, 0},
+		{"hang", 1000, nil, ErrStalled, 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				got, err := List(t.Context(), &slowSource{n: 100, fault: func(ctx context.Context, call int64) error {
+					if call < 50 || call > c.last {
+						return nil
+					}
+					if c.err == nil {
+						<-ctx.Done()
+						return ctx.Err()
+					}
+					return c.err
+				}}, Options{})
+				if !errors.Is(err, c.want) || len(got.Locks) != c.locks {
+					t.Errorf("got %d locks, %v; want %d, %v", len(got.Locks), err, c.locks, c.want)
+				}
+			})
+		})
+	}
+}
+
+func TestRunningRecognizesEveryCalendarPeriod(t *testing.T) {
+	for _, unit := range []once.Unit{once.Hour, once.Day, once.Week, once.Month} {
+		for _, offset := range []int{0, 19800, -3600} {
+			name := once.Per(unit, time.FixedZone("", offset)).Lock("job", time.Now())
+			got := Running("job", []Lock{
+				{name, heldQueue(lease.Owner{})},
+				{name + "#1", heldQueue(lease.Owner{})},
+				{name, heldQueue(lease.Owner{Labels: map[string]string{markLabel: "yes"}})},
+			})
+			if len(got) != 1 {
+				t.Errorf("%s: %d running jobs, want 1", name, len(got))
+			}
+		}
+	}
+}

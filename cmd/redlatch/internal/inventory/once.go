@@ -1,0 +1,49 @@
+package inventory
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
+)
+
+// SlotLabel marks the holder of a once --slot job. A slot key is arbitrary, so the name alone does
+// not distinguish import@batch-7 from an ordinary lock such as ann@example.com.
+const SlotLabel = "once.Slot"
+
+// markLabel is the stored label of [once.Mark], which is a record and not a running job.
+const markLabel = "once.Mark"
+
+// calendarPeriod matches the period names of [once.Per].
+var calendarPeriod = regexp.MustCompile(`^\d{4}-(W\d\d|\d\d(-\d\d(T\d\d(Z|[+-]\d\d:\d\d))?)?)$`)
+
+// Periods returns the locks named name@PERIOD, which once uses instead of name itself.
+func Periods(ctx context.Context, source Source, name string) ([]Lock, error) {
+	found, err := List(ctx, source, Options{Filter: Filter{Prefix: name + "@"}})
+	return slices.DeleteFunc(found.Locks, func(l Lock) bool { return State(&l.Queue) == Free }), err
+}
+
+// Running returns the periods of name in which a once job is running.
+func Running(name string, periods []Lock) []Lock {
+	var running []Lock
+	for _, l := range periods {
+		isPeriod := calendarPeriod.MatchString(strings.TrimPrefix(l.Name, name+"@"))
+		if slices.ContainsFunc(l.Queue.Holders(), func(e lease.Entry) bool {
+			return (isPeriod || e.Owner.Labels[SlotLabel] != "") && !isMark(e) && !IsReservation(e.Owner)
+		}) {
+			running = append(running, l)
+		}
+	}
+	return running
+}
+
+// IsOnceRecord reports whether l only records a past run or attempt.
+func (l Lock) IsOnceRecord() bool {
+	seal := l.Queue.Seal()
+	return once.Recorded(seal) != nil || once.Attempted(seal) != nil || slices.ContainsFunc(l.Queue.Holders(), isMark)
+}
+
+func isMark(e lease.Entry) bool { return e.Owner.Labels[markLabel] != "" }
