@@ -32,6 +32,7 @@ type app struct {
 	alone    bool      // a store that nobody else sees is of use
 	leaves   bool      // locks are left to others: they outlive this process
 	gapless  bool      // a lock passes on without gaps for clients that poll
+	scan     bool      // list other libraries' Redis locks too
 	code     int       // where a command ends with one that is no failure of ours
 
 	storeURL storeurl.URL // the store in use, for refineHint

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -45,13 +46,13 @@ func auditOf(name, store string, e lease.Entry, q *lease.Queue, me redlatch.Owne
 		Schema: auditSchema, ID: lease.NewID(), At: &stamp{time.Now()}, Outcome: "broken", Name: name, By: byJSON{me.Name, me.Host},
 		Old: new(holderOf(e, q.Now)), Fence: known(e.Ticket), Reason: o.reason, Mode: modeAnswer, Via: "cli", Store: store,
 	}
-	if !e.Expires.IsZero() {
+	if !e.Expires.IsZero() && !inventory.IsReservation(e.Owner) {
 		r.MayWorkMS = e.Expires.Sub(q.Now).Milliseconds()
 	}
 	switch {
 	case o.take:
 		r.Mode, r.TakeMS = modeTake, o.takeFor.Milliseconds()
-	case o.now, reserved(e.Owner):
+	case o.now, inventory.IsReservation(e.Owner):
 		r.Mode = modeNow
 	}
 	return r

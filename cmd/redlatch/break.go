@@ -13,6 +13,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -119,9 +120,13 @@ func (a *app) breakLock(name string, o *breakOptions) error {
 		return err
 	}
 	defer log.close()
-	// Whoever is asked takes the time that it takes: each call has its own.
-	return a.askAs(redlatch.Config{Owner: redlatch.Owner{Name: o.owner}}, time.Hour, func(ctx context.Context, locks *redlatch.Locker, store string) error {
-		e, q, err := a.toBreak(ctx, locks, name, o)
+	return a.withLocker(redlatch.Config{Owner: redlatch.Owner{Name: o.owner}}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		target, err := a.lockToBreak(ctx, locks, name, o.fence)
+		if err != nil {
+			return err
+		}
+		name, q := target.Name, &target.Queue
+		e, err := a.holderToBreak(locks, name, q, o)
 		if err != nil || e == nil {
 			return err
 		}
@@ -143,7 +148,13 @@ func (a *app) breakLock(name string, o *breakOptions) error {
 		if err != nil {
 			return notBroken(name, err)
 		}
-		record.MayWorkMS = broken.Left.Milliseconds()
+		if !inventory.IsReservation(e.Owner) {
+			record.MayWorkMS = broken.Left.Milliseconds()
+		} else if o.take {
+			// No process will acknowledge the break, so do it here. If this fails, the name stays
+			// blocked until the reservation would have expired.
+			_ = locks.Release(ctx, name, e.Token().String())
+		}
 		logged := log.write(record)
 		a.sayBroken(record, o)
 		if logged != nil {
@@ -158,68 +169,10 @@ func (o *breakOptions) how(e lease.Entry, by string) redlatch.BreakOptions {
 	switch {
 	case o.take:
 		how.Take = o.takeFor
-	case o.now, reserved(e.Owner):
+	case o.now, inventory.IsReservation(e.Owner):
 		how.Now = true // no process works under a person's reservation
 	}
 	return how
-}
-
-// toBreak finds the hold that is meant; nil if there is nothing to do.
-func (a *app) toBreak(ctx context.Context, locks *redlatch.Locker, name string, o *breakOptions) (*lease.Entry, *lease.Queue, error) {
-	q, err := locks.Inspect(ctx, name)
-	if err != nil {
-		return nil, nil, err
-	}
-	holders := q.Holders()
-	switch {
-	case len(holders) == 0 && q.Seal().By != "" && o.now && o.fence == 0:
-		return &lease.Entry{Claim: lease.Claim{ID: q.Seal().Victim}}, &q, nil // what an earlier break has closed
-	case len(holders) == 0 && q.Seal().Closed():
-		f := &failure{
-			code: codeHeld, kind: "held", msg: fmt.Sprintf("nobody holds %s, but it is %s", lease.Printable(name), sealedText(q.Seal())),
-			next: "nothing was done",
-		}
-		if q.Seal().By != "" {
-			f.next += "; if nobody is at work any more: redlatch break --now " + quoted(name)
-		}
-		return nil, nil, f
-	case len(holders) == 0 && o.take:
-		// Whoever asked for it goes on in the belief that nobody gets in.
-		return nil, nil, &failure{
-			code: codeHeld, kind: "held", msg: lease.Printable(name) + " is already free, and others get it: there is no hold to --take",
-			next: "redlatch hold " + quoted(name) + " --for " + duration.Format(o.takeFor),
-		}
-	case len(holders) == 0:
-		a.info("%s is already free", lease.Printable(name))
-		if a.json {
-			a.document(a.out, auditJSON{Schema: auditSchema, Outcome: "already_free", Name: name, Store: "", By: byJSON{locks.Owner().Name, locks.Owner().Host}})
-		}
-		return nil, nil, nil
-	case holders[0].ID == "":
-		return nil, nil, &failure{
-			code: codeUsage, kind: "conflict", msg: fmt.Sprintf("%s is held by %s, which cannot be told to stop", lease.Printable(name), whoText(holders[0].Owner, holders[0].Foreign)),
-			next: ousting(name, holders[0]),
-		}
-	case o.fence == 0 && len(holders) > 1:
-		var fences []string
-		for _, e := range holders {
-			fences = append(fences, fmt.Sprintf("--fence %d (%s)", e.Ticket, lease.Printable(e.Owner.Name)))
-		}
-		f := usage("%d hold %s: say which is meant", len(holders), lease.Printable(name))
-		f.next = strings.Join(fences, ", ")
-		return nil, nil, f
-	case o.fence == 0:
-		return &holders[0], &q, nil
-	}
-	for _, e := range holders {
-		if e.Ticket == o.fence {
-			return &e, &q, nil
-		}
-	}
-	return nil, nil, &failure{
-		code: codeHeld, kind: "held", msg: fmt.Sprintf("no hold of %s has fence %d; now held by %s", lease.Printable(name), o.fence, heldBy(holders, q.Now)),
-		next: "nothing was done",
-	}
 }
 
 // showBreak says what it is that is about to be broken, and what follows from it.
@@ -229,7 +182,7 @@ func (a *app) showBreak(name string, e lease.Entry, q *lease.Queue, o *breakOpti
 		return
 	}
 	alive := ""
-	if at := renewed(e, q.Now); !at.IsZero() && !expiring(e, q.Now) && !reserved(e.Owner) {
+	if at := inventory.RenewedAt(e, q.Now); !at.IsZero() && !inventory.IsExpiring(e, q.Now) && !inventory.IsReservation(e.Owner) {
 		alive = " - THE HOLDER LOOKS ALIVE"
 	}
 	a.warn("%s is held by %s%s", lease.Printable(name), heldBy([]lease.Entry{e}, q.Now), alive)
@@ -237,7 +190,7 @@ func (a *app) showBreak(name string, e lease.Entry, q *lease.Queue, o *breakOpti
 	if !e.Expires.IsZero() {
 		left = "within " + duration.Format(e.Expires.Sub(q.Now))
 	}
-	if !reserved(e.Owner) {
+	if !inventory.IsReservation(e.Owner) {
 		a.warn("breaking does not stop that process: if it uses redlatch it stops by itself %s; what the lock protects must refuse its writes with fence %d", left, e.Ticket)
 	}
 	waiters := q.Waiters()
@@ -245,6 +198,8 @@ func (a *app) showBreak(name string, e lease.Entry, q *lease.Queue, o *breakOpti
 	case o.take:
 		a.warn("nobody gets it for %s, also none of the %s", duration.Format(o.takeFor), count(len(waiters), "waiter"))
 	case len(waiters) == 0:
+	case inventory.IsReservation(e.Owner):
+		a.warn("%s; %s acquires the lock immediately", count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
 	case o.now:
 		a.warn("%s; %s gets it at once, beside a holder who may still be at work", count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
 	default:
@@ -316,8 +271,8 @@ func (a *app) sayBroken(r auditJSON, o *breakOptions) {
 	default:
 		a.info("broken: %s, fence %d, audit %s", name, *r.Fence, r.ID)
 	}
-	if r.Mode == modeNow && r.Fence == nil && left == 0 {
-		return // the holder's lease is over
+	if r.Mode == modeNow && left == 0 {
+		return // no holder can still be running
 	}
 	if r.Mode == modeNow {
 		a.warn("possible overlap: the holder may be at work for %s more, beside whoever gets %s now", duration.Format(left), name)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )
@@ -85,7 +86,7 @@ func (r *running) inTheWay(q lease.Queue, err, refusal error) string {
 		if len(holders) > 0 {
 			r.result.Holder = new(holderOf(holders[0], q.Now))
 			text := "held by " + heldBy(holders, q.Now)
-			if reserved(holders[0].Owner) && holders[0].Owner.Name == r.locks.Owner().Name {
+			if inventory.IsReservation(holders[0].Owner) && holders[0].Owner.Name == r.locks.Owner().Name {
 				text += "; that is you: redlatch hold --end " + quoted(r.name) + " ends it"
 			}
 			if first := q.Waiters(); refusal != nil && len(first) > 0 && r.o.besides(holders) {
@@ -144,7 +145,7 @@ func sealedText(s lease.Seal) string {
 // heldBy is the first holder, and how many others there are.
 func heldBy(holders []lease.Entry, now time.Time) string {
 	e := holders[0]
-	if reserved(e.Owner) {
+	if inventory.IsReservation(e.Owner) {
 		return lease.Printable(e.Owner.Name) + ", who has reserved it" + noteText(e.Owner) + " for " + duration.Format(e.Expires.Sub(now)) + " more"
 	}
 	var b strings.Builder
@@ -160,10 +161,10 @@ func heldBy(holders []lease.Entry, now time.Time) string {
 	case e.Expires.IsZero():
 		b.WriteString("; its lease has no end")
 		return b.String()
-	case renewed(e, now).IsZero():
+	case inventory.RenewedAt(e, now).IsZero():
 		b.WriteString("; lease")
 	default:
-		fmt.Fprintf(&b, "; lease renewed %s ago,", duration.Format(now.Sub(renewed(e, now))))
+		fmt.Fprintf(&b, "; lease renewed %s ago,", duration.Format(now.Sub(inventory.RenewedAt(e, now))))
 	}
 	fmt.Fprintf(&b, " expires in %s unless renewed", duration.Format(e.Expires.Sub(now)))
 	return b.String()
@@ -187,20 +188,4 @@ func whoText(o lease.Owner, foreign string) string {
 	}
 	o.Name += " on " + o.Host
 	return o.String()
-}
-
-// renewed is when the lease was last renewed; zero if that cannot be told. A store that
-// does not keep the TTL answers what is left of it in its place.
-func renewed(e lease.Entry, now time.Time) time.Time {
-	if !knowsTTL(e, now) {
-		return time.Time{}
-	}
-	if at := e.Expires.Add(-e.TTL); at.After(e.Joined) {
-		return at
-	}
-	return e.Joined // a lease that is shorter than the TTL: it was handed over
-}
-
-func knowsTTL(e lease.Entry, now time.Time) bool {
-	return e.TTL > 0 && !e.Expires.IsZero() && e.Expires.Sub(now) < e.TTL
 }

@@ -1,25 +1,26 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/quorum"
 )
 
-// reservation is the command of a holder that is a person.
-const reservation = "redlatch hold"
-
-func reserved(o lease.Owner) bool { return o.Command == reservation }
-
 func (a *app) holdCommand() *cobra.Command {
-	o := acquireOptions{conflict: codeHeld, command: reservation}
+	o := acquireOptions{conflict: codeHeld, command: inventory.ReservationCommand}
 	var end, extend bool
 	cmd := &cobra.Command{
 		Use:   "hold NAME --for DUR",
@@ -39,6 +40,10 @@ ends it; redlatch break ends anybody's.`,
 			switch {
 			case end:
 				return a.endHold(args[0], &o)
+			case !extend && strings.Contains(args[0], "*"):
+				f := usage("hold takes one lock name, not a pattern: %s would block no matching job", quoted(args[0]))
+				f.next = "reserve each lock separately; if the name really contains *, use redlatch acquire --ttl"
+				return f
 			case o.ttl == 0:
 				f := usage("--for is missing: how long is %s to be held?", quoted(args[0]))
 				f.next = "redlatch hold " + quoted(args[0]) + " --for 2h"
@@ -65,11 +70,15 @@ func (a *app) hold(name string, o *acquireOptions, extend bool) error {
 		obtain, length = a.extendHold, length+" more at least"
 	}
 	return a.detached(redlatch.Config{Owner: o.holder()}, func(locks *redlatch.Locker, store *opened) error {
+		if err := checkReservationLength(store, o.ttl); err != nil {
+			return err
+		}
 		began := time.Now()
 		held, err := obtain(locks, store, name, o)
 		if err != nil {
 			return o.conflicted(err)
 		}
+		defer a.warnOnceNotBlocked(locks, name)
 		if a.json {
 			doc := holdOf(held, o.ttl, store.name)
 			doc.ExpiresAt = reservedUntil(locks, held)
@@ -81,6 +90,17 @@ func (a *app) hold(name string, o *acquireOptions, extend bool) error {
 			length, quoted(name))
 		return nil
 	})
+}
+
+// warnOnceNotBlocked points out that once jobs lock NAME@PERIOD and ignore a reservation of NAME.
+func (a *app) warnOnceNotBlocked(locks *redlatch.Locker, name string) {
+	periods := a.periods(context.Background(), locks, name)
+	if slices.ContainsFunc(periods, inventory.Lock.IsOnceRecord) || len(inventory.Running(name, periods)) > 0 {
+		a.warn("this reservation does NOT block the once job %s, which uses a separate lock for each period", lease.Printable(name))
+		a.warn("to block one period, reserve %s", quoted(name+"@PERIOD"))
+	} else if !strings.Contains(name, "@") {
+		a.info("note: once --per and once --slot jobs lock NAME@PERIOD and are not blocked")
+	}
 }
 
 // reservedUntil is when others can have the lock. Until is earlier: it is when work must have
@@ -96,6 +116,17 @@ func reservedUntil(locks *redlatch.Locker, held *redlatch.Held) stamp {
 		}
 	}
 	return stamp{held.Until()}
+}
+
+// checkReservationLength reports Redlock's TTL limit in terms of the flag and the URL parameter.
+func checkReservationLength(store *opened, length time.Duration) error {
+	u, err := storeurl.Parse(store.raw)
+	if limit := cmp.Or(u.LongestTTL, quorum.DefaultLongestTTL); err == nil && u.Kind == storeurl.Redlock && length > limit {
+		f := usage("--for %s exceeds longest_ttl (%s)", duration.Format(length), duration.Format(limit))
+		f.next = "use a shorter reservation, or raise longest_ttl in the store URL of every client"
+		return f
+	}
+	return nil
 }
 
 // extendHold renews a reservation. As with its end, who he is must do for a token.
@@ -121,7 +152,7 @@ func (a *app) extendHold(locks *redlatch.Locker, _ *opened, name string, o *acqu
 
 // reservedBy refuses a lock that is no reservation of that owner.
 func reservedBy(me, name string, holders []lease.Entry, now time.Time) error {
-	if reserved(holders[0].Owner) && holders[0].Owner.Name == me {
+	if inventory.IsReservation(holders[0].Owner) && holders[0].Owner.Name == me {
 		return nil
 	}
 	return &failure{

@@ -3,8 +3,10 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestAReservationSaysWhatItIsFor(t *testing.T) {
@@ -70,4 +72,42 @@ func TestHold(t *testing.T) {
 		acquired(t, store, "x")
 		start(t, store, "hold", "--end", "x").want(codeHeld)
 	})
+}
+
+func TestHoldReportsWhatItCannotBlock(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	has(t, start(t, store, "hold", "nightly/*", "--for", "2h").want(codeUsage).err.String(), "not a pattern")
+	has(t, start(t, store, "is-held", "nightly/*").want(codeFree).err.String(), "not a pattern")
+	has(t, start(t, store, "hold", "new", "--for", "2h").want(0).err.String(), "once --per")
+	start(t, store, "once", "--per", "day", "job", "true").want(0)
+	has(t, start(t, store, "hold", "-q", "job", "--for", "2h").want(0).err.String(), "does NOT block")
+}
+
+func TestBreakingReservationReportsNoOverlap(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		breakReservation := func(flags ...string) *proc {
+			start(t, store, "hold", "x", "--for", "2h").want(0)
+			return start(t, store, append([]string{"break", "x", "--yes", "--reason", "done"}, flags...)...).want(0)
+		}
+		if got := breakReservation().err.String(); strings.Contains(got, "overlap") {
+			t.Errorf("stderr = %q, want no warning", got)
+		}
+		if doc := document(t, breakReservation("--json").out.String()); doc["may_work_ms"] != 0.0 {
+			t.Errorf("may_work_ms = %v, want 0", doc["may_work_ms"])
+		}
+		breakReservation("--take")
+		start(t, store, "is-held", "x").want(0)
+		start(t, store, "hold", "--end", "x").want(0) // there is no holder to wait for
+	})
+}
+
+func TestReservationLongerThanRedlockLimitIsRejected(t *testing.T) {
+	t.Parallel()
+	store := &opened{raw: "redlock://a,b,c"}
+	if err := checkReservationLength(store, time.Minute); err != nil {
+		t.Error(err)
+	}
+	has(t, fmt.Sprint(checkReservationLength(store, 2*time.Hour)), "--for 2h exceeds longest_ttl (1m)")
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 )
 
 const codeFree = 1
@@ -30,17 +31,15 @@ may be over when it comes: to do something only while a lock is free, take it.`,
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,
 		RunE: func(_ *cobra.Command, args []string) error {
-			return a.ask(queryTimeout, func(ctx context.Context, locks *redlatch.Locker, store string) error {
-				q, err := locks.Inspect(ctx, args[0])
+			return a.withLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+				s, err := a.lookup(ctx, locks, args[0])
 				if err != nil {
 					return err
 				}
 				if a.json {
-					doc := lockOf(args[0], store, &q)
-					doc.Unread = a.unread()
-					a.document(a.out, doc)
+					a.document(a.out, a.statusJSON(s, store))
 				}
-				if stateOf(&q) == stateFree {
+				if inventory.State(&s.Queue) == inventory.Free && len(s.running) == 0 {
 					a.code = codeFree
 				}
 				return nil

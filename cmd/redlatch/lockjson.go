@@ -3,26 +3,28 @@ package main
 import (
 	"time"
 
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/lease"
 )
 
 // lockJSON is one lock as ls, who and is-held show it to programs, redlatch.lock/v1.
 // Times are the store's.
 type lockJSON struct {
-	Schema     string       `json:"schema"`
-	Name       string       `json:"name"`
-	State      string       `json:"state"`
-	Mode       *string      `json:"mode"`  // null: nobody uses it
-	Slots      *int         `json:"slots"` // null: no bound
-	SlotsUsed  int          `json:"slots_used"`
-	Holders    []holderJSON `json:"holders"`
-	Waiters    []waiterJSON `json:"waiters"`
-	Fence      *uint64      `json:"fence"` // null: none was given yet
-	Seal       *sealJSON    `json:"seal"`
-	Once       []lockJSON   `json:"once,omitempty"` // who, of a free name: what redlatch once has done under it
-	Store      string       `json:"store"`
-	Unread     []string     `json:"unread,omitempty"` // of several servers, those that did not answer, and why
-	ObservedAt *stamp       `json:"observed_at"`
+	Schema      string       `json:"schema"`
+	Name        string       `json:"name"`
+	State       string       `json:"state"`
+	Mode        *string      `json:"mode"`  // null: nobody uses it
+	Slots       *int         `json:"slots"` // null: no bound
+	SlotsUsed   int          `json:"slots_used"`
+	Holders     []holderJSON `json:"holders"`
+	Waiters     []waiterJSON `json:"waiters"`
+	Fence       *uint64      `json:"fence"` // null: none was given yet
+	Seal        *sealJSON    `json:"seal"`
+	Once        []lockJSON   `json:"once,omitempty"`         // for a free name, the locks of its once jobs
+	OnceRunning bool         `json:"once_running,omitempty"` // one of those jobs is running
+	Store       string       `json:"store"`
+	Unread      []string     `json:"unread,omitempty"` // of several servers, those that did not answer, and why
+	ObservedAt  *stamp       `json:"observed_at"`
 }
 
 // holderJSON is a holder. Of one that does not use redlatch little is known: null.
@@ -61,58 +63,9 @@ type sealJSON struct {
 	Reason *string `json:"reason"`
 }
 
-// The states of a lock.
-const (
-	stateFree     = "free"
-	stateHeld     = "held"
-	stateExpiring = "expiring" // held, and not renewed for so long that it may soon be over
-	stateReserved = "reserved" // held by a person: redlatch hold
-	stateFull     = "full"     // a semaphore without a free slot
-	stateSealed   = "sealed"   // nobody holds it and nobody can have it yet
-)
-
-var states = []string{stateFree, stateHeld, stateExpiring, stateReserved, stateFull, stateSealed}
-
-func stateOf(q *lease.Queue) string {
-	holders := q.Holders()
-	switch {
-	case len(holders) == 0 && q.Seal().Closed():
-		return stateSealed
-	case len(holders) == 0:
-		return stateFree
-	case holders[0].Mode == lease.Permit:
-		if used(holders) >= holders[0].Slots {
-			return stateFull
-		}
-		return stateHeld
-	}
-	if reserved(holders[0].Owner) {
-		return stateReserved
-	}
-	for _, e := range holders {
-		if !expiring(e, q.Now) {
-			return stateHeld
-		}
-	}
-	return stateExpiring
-}
-
-// expiring reports whether two renewals at least have not come.
-func expiring(e lease.Entry, now time.Time) bool {
-	return knowsTTL(e, now) && now.Sub(renewed(e, now)) > e.TTL*2/3
-}
-
-func used(holders []lease.Entry) int {
-	n := 0
-	for _, e := range holders {
-		n += e.Weight()
-	}
-	return n
-}
-
 func lockOf(name, store string, q *lease.Queue) lockJSON {
 	doc := lockJSON{
-		Schema: "redlatch.lock/v1", Name: name, State: stateOf(q), Fence: known(q.Last), Store: store, ObservedAt: at(q.Now),
+		Schema: "redlatch.lock/v1", Name: name, State: inventory.State(q), Fence: known(q.Last), Store: store, ObservedAt: at(q.Now),
 		Holders: []holderJSON{}, Waiters: []waiterJSON{}, // empty is [], not null
 	}
 	holders := q.Holders()
@@ -129,7 +82,7 @@ func lockOf(name, store string, q *lease.Queue) lockJSON {
 		case lease.Exclusive:
 			doc.Slots, doc.SlotsUsed = new(1), len(holders)
 		case lease.Permit:
-			doc.Slots, doc.SlotsUsed = new(q.Claims[0].Slots), used(holders)
+			doc.Slots, doc.SlotsUsed = new(q.Claims[0].Slots), inventory.SlotsUsed(holders)
 		default:
 			doc.SlotsUsed = len(holders)
 		}
@@ -145,7 +98,7 @@ func holderOf(e lease.Entry, now time.Time) holderJSON {
 	h := holderJSON{
 		Owner: known(e.Owner.Name), Host: known(e.Owner.Host), PID: known(e.Owner.PID), Command: known(e.Owner.Command),
 		Runner: e.Owner.Runner, Note: e.Owner.Note, Labels: e.Owner.Labels, Foreign: e.Foreign != "", Fence: known(e.Ticket),
-		AcquiredAt: at(e.Granted), RenewedAt: at(renewed(e, now)), ExpiresAt: at(e.Expires),
+		AcquiredAt: at(e.Granted), RenewedAt: at(inventory.RenewedAt(e, now)), ExpiresAt: at(e.Expires),
 	}
 	if e.Foreign != "" {
 		h.AcquiredAt = nil // a store cannot know it
@@ -156,7 +109,7 @@ func holderOf(e lease.Entry, now time.Time) holderJSON {
 	if h.ExpiresAt != nil && !now.IsZero() {
 		h.TTLLeftMS = new(e.Expires.Sub(now).Milliseconds())
 	}
-	if knowsTTL(e, now) {
+	if inventory.HasTTL(e, now) {
 		h.TTLMS = new(e.TTL.Milliseconds())
 	}
 	return h

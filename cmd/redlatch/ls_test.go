@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/redlatch/redlatch/filestore"
 	"github.com/redlatch/redlatch/internal/servertest"
@@ -64,7 +66,7 @@ func TestLsChooses(t *testing.T) {
 		if got := strings.Fields(p.out.String()); len(got) != 4 {
 			t.Errorf("under bob's lock ls prints %q", got)
 		}
-		has(t, start(t, store, "ls", "--owner", "nobody").want(0).err.String(), "no locks are held that fit --state, --owner")
+		has(t, start(t, store, "ls", "--owner", "nobody").want(0).err.String(), "no locks with owner nobody")
 		has(t, start(t, store, "ls", "-o", "wide", "a").want(0).out.String(), "COMMAND", "LABELS", "team=bi", host)
 		lines := strings.Split(strings.TrimSpace(start(t, store, "ls", "-o", "ndjson").want(0).out.String()), "\n")
 		if len(lines) != 4 {
@@ -140,4 +142,52 @@ func TestAnothersKeyDoesNotHideTheOthers(t *testing.T) {
 	}
 	p := start(t, server.URL(), "ls").want(0)
 	has(t, p.out.String(), "\na ", "\nz ")
+}
+
+func TestLsAcceptsPatterns(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	for _, name := range []string{"nightly/a", "nightly/b/c", "weekly/a", "odd[1]"} {
+		acquired(t, store, "--ttl", "1h", name)
+	}
+	start(t, store, "once", "--slot=s", "daily/a", "true").want(0)
+	for pattern, want := range map[string][]string{
+		"nightly/*": {"nightly/a", "nightly/b/c"},
+		"*/a":       {"daily/a@s", "nightly/a", "weekly/a"},
+		"odd[":      {"odd[1]"},
+		"odd[1]":    {"odd[1]"},
+		"*/z":       nil,
+	} {
+		if got := strings.Fields(start(t, store, "ls", "-o", "name", pattern).want(0).out.String()); !slices.Equal(got, want) {
+			t.Errorf("ls %s = %q, want %q", pattern, got, want)
+		}
+	}
+	has(t, start(t, store, "ls").want(0).err.String(), "4 locks, 1 once record")
+}
+
+func TestLsScanFindsOtherLibrariesLocks(t *testing.T) {
+	t.Parallel()
+	store := shared.URL() + "?prefix=scan:"
+	if _, err := shared.Do("SET", "scan:prod/py", "token", "PX", "3600000"); err != nil {
+		t.Fatal(err)
+	}
+	has(t, start(t, store, "ls").want(0).err.String(), "no locks", "--scan")
+	has(t, start(t, store, "ls", "--scan", "--namespace", "prod").want(0).out.String(), "\npy ", "(not redlatch)")
+	start(t, "file:"+t.TempDir(), "ls", "--scan").want(codeUsage)
+}
+
+func TestLsProgressIsThrottledAndErased(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var stdout, stderr strings.Builder
+		update, erase := newApp(&stdout, &stderr).showProgress()
+		update(1, 9)
+		time.Sleep(firstProgress)
+		update(2, 9)
+		update(3, 9)
+		erase()
+		if got, want := stderr.String(), eraseLine+"redlatch: read 2 of 9 locks"+eraseLine; got != want {
+			t.Errorf("stderr = %q, want %q", got, want)
+		}
+	})
 }

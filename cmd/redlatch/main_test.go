@@ -159,7 +159,7 @@ type proc struct {
 
 // environ is a clean environment, with more.
 func environ(more ...string) []string {
-	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=/nowhere", "TMPDIR=" + os.TempDir()}
+	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=/nowhere", "TZ=UTC", "TMPDIR=" + os.TempDir()}
 	if race, ok := os.LookupEnv("GORACE"); ok {
 		env = append(env, "GORACE="+race)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )
@@ -26,6 +27,7 @@ type onceOptions struct {
 	status, reset, yes bool
 	done               int
 	keepFailed         bool
+	requireSuccess     bool
 	attempts           int
 }
 
@@ -81,9 +83,10 @@ does the next period's run.`,
 	f.IntVar(&o.attempts, "attempts", 0, fmt.Sprintf("let `N` runs begin in the period at most, 1 to %d (no bound)", once.MaxAttempts))
 	f.Var(codeValue{&o.done}, "done-exit-code", "exit with `N` if it was done before, or tried --attempts times (0)")
 	f.BoolVar(&o.status, "status", false, "say whether it was done in this period, and run nothing; the exit code\nis that of a run: --done-exit-code, -E if it runs now, else 0")
+	f.BoolVar(&o.requireSuccess, "require-success", false, "with --status, exit 0 if the job succeeded in this period and 1 otherwise")
 	f.BoolVar(&o.reset, "reset", false, "forget that it was done, or tried, in this period, and run nothing")
 	f.BoolVar(&o.yes, "yes", false, "with --reset: yes, it may run again")
-	group(f, "Period", "per", "tz", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "reset", "yes")
+	group(f, "Period", "per", "tz", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "require-success", "reset", "yes")
 	return cmd
 }
 
@@ -106,7 +109,7 @@ func (a *app) once(args []string, o *onceOptions, given func(flag string) bool) 
 		return err
 	}
 	if o.status || o.reset {
-		return a.onceAside(args, o, p)
+		return a.onceStatus(args, o, p)
 	}
 	name, argv, err := o.arguments(args)
 	if err != nil {
@@ -116,7 +119,24 @@ func (a *app) once(args []string, o *onceOptions, given func(flag string) bool) 
 	if err != nil {
 		return err
 	}
+	if o.slot != "" {
+		_ = labelsValue{&o.labels}.Set(inventory.SlotLabel + "=yes") // well formed
+	}
+	// With --json, standard error carries the result document.
+	if o.per != "" && o.per != "hour" && o.zone == "" && !a.json && !alwaysUTC(p.now) {
+		a.warn("--per %s uses UTC but this host does not, so a run scheduled in local time may be skipped; pass --tz ZONE on every host, or --tz UTC to keep UTC", o.per)
+	}
 	return a.run(full, argv, &o.runOptions, p, given)
+}
+
+// alwaysUTC reports whether now's time zone matches UTC throughout the coming year.
+func alwaysUTC(now time.Time) bool {
+	for month := range 12 {
+		if _, offset := now.AddDate(0, month, 0).Zone(); offset != 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // period is the window of a run, and when it was asked for: a run belongs to the window
@@ -160,6 +180,8 @@ func (o *onceOptions) period(given func(flag string) bool) (*period, error) {
 		return nil, usage("--attempts %d: it is 1 to %d", o.attempts, once.MaxAttempts)
 	case o.status && o.reset:
 		return nil, usage("--status and --reset exclude each other")
+	case o.requireSuccess && !o.status:
+		return nil, usage("--require-success requires --status")
 	case o.yes && !o.reset:
 		return nil, usage("--yes is about --reset")
 	case o.every > 0:
@@ -230,13 +252,14 @@ func (p *period) before(err error) *failure {
 	return f
 }
 
+// doneText describes a recorded run whose record expires after left.
 func doneText(d once.Done, left time.Duration) string {
-	what := "done"
+	run := fmt.Sprintf("by %s at %s (took %s)", lease.Printable(d.By), d.At.UTC().Format("2006-01-02 15:04:05 UTC"), duration.Format(d.Took))
+	text := "completed " + run
 	if d.Failed {
-		what = "tried, and failed (" + lease.Printable(d.Value) + "),"
+		text = "marked as failed (" + lease.Printable(d.Value) + ") " + run
 	}
-	return fmt.Sprintf("%s by %s at %s (took %s), which counts for %s more", what, lease.Printable(d.By),
-		d.At.UTC().Format("2006-01-02 15:04:05 UTC"), duration.Format(d.Took), duration.Format(left))
+	return text + "; the record expires in " + duration.Format(left)
 }
 
 // begin counts the run that is about to begin, or says why it may not.
@@ -272,125 +295,4 @@ func (p *period) record(held *redlatch.Held, began time.Time, code int, cutOff b
 	}
 	d := once.Record(held, began, "", failed)
 	return &d
-}
-
-// onceJSON is where a name stands in its period, redlatch.once/v1.
-type onceJSON struct {
-	Schema string      `json:"schema"`
-	Name   string      `json:"name"`
-	Slot   *string     `json:"slot"`
-	State  string      `json:"state"` // never, running, done, failed
-	By     *holderJSON `json:"running_by"`
-	Done   *doneJSON   `json:"done"`
-	Tries  []tryJSON   `json:"attempts,omitempty"` // with --attempts: the runs that have begun
-	Next   *stamp      `json:"next_slot_at"`
-	Forgot *bool       `json:"forgotten,omitempty"` // with --reset: whether there was anything to forget
-	Store  string      `json:"store"`
-}
-
-type doneJSON struct {
-	By     string `json:"by"`
-	At     stamp  `json:"at"`
-	TookMS int64  `json:"took_ms"`
-	LeftMS int64  `json:"left_ms"`
-	Value  string `json:"value,omitempty"`
-}
-
-type tryJSON struct {
-	By string `json:"by"`
-	At stamp  `json:"at"`
-}
-
-// onceAside looks or forgets, and runs nothing.
-func (a *app) onceAside(args []string, o *onceOptions, p *period) error {
-	switch {
-	case len(args) == 0:
-		return usage("the name of the lock is missing")
-	case len(args) > 1:
-		first := args[1]
-		if first == "--" && len(args) > 2 {
-			first = args[2]
-		}
-		return usage("--status and --reset run nothing, and there is a command: %s", quoted(first))
-	}
-	if _, err := p.lock(args[0]); err != nil {
-		return err
-	}
-	if o.reset && !o.yes {
-		f := usage("--reset lets the next one run it again")
-		f.next = "give --yes if that is meant"
-		return f
-	}
-	return a.ask(queryTimeout, func(ctx context.Context, locks *redlatch.Locker, store string) error {
-		var forgotten *bool
-		if o.reset {
-			was, err := a.forget(ctx, locks, p)
-			if err != nil || !a.json {
-				return err
-			}
-			forgotten = &was
-		}
-		s, err := once.Look(ctx, locks, p.name, p.window, p.now)
-		if err != nil {
-			return err
-		}
-		tries, err := once.Attempts(ctx, locks, p.name, p.window, p.now)
-		if err != nil {
-			return err
-		}
-		switch {
-		case o.reset: // the exit code says that it was done
-		case len(s.Running) > 0:
-			a.code = o.conflict
-		case s.Done != nil, p.attempts > 0 && len(tries) >= p.attempts:
-			a.code = p.done
-		}
-		a.tellOnce(s, tries, p, store, forgotten)
-		return nil
-	})
-}
-
-// forget reports whether there was anything to forget.
-func (a *app) forget(ctx context.Context, locks *redlatch.Locker, p *period) (bool, error) {
-	was, err := once.Reset(ctx, locks, p.name, p.window, p.now)
-	switch {
-	case err != nil:
-		return was, err
-	case was:
-		a.info("%s: forgotten that it was done, or tried; the next one runs it", p.shown())
-	default:
-		a.info("%s was not done: nothing to forget", p.shown())
-	}
-	return was, nil
-}
-
-func (a *app) tellOnce(s once.State, tries []once.Attempt, p *period, store string, forgotten *bool) {
-	doc := onceJSON{Schema: "redlatch.once/v1", Name: p.name, Slot: known(p.window.Name(p.now)), State: "never", Forgot: forgotten, Store: store}
-	if next := p.window.Next(p.now); !next.IsZero() {
-		doc.Next = &stamp{next}
-	}
-	text := "not done"
-	switch {
-	case len(s.Running) > 0:
-		doc.State, doc.By = "running", new(holderOf(s.Running[0], time.Now()))
-		text = "running: " + heldBy(s.Running, time.Now())
-	case s.Done != nil:
-		doc.State = "done"
-		if s.Done.Failed {
-			doc.State = "failed"
-		}
-		doc.Done = &doneJSON{s.Done.By, stamp{s.Done.At}, s.Done.Took.Milliseconds(), s.Left.Milliseconds(), s.Done.Value}
-		text = doneText(*s.Done, s.Left)
-	}
-	for _, t := range tries {
-		doc.Tries = append(doc.Tries, tryJSON{t.By, stamp{t.At}})
-	}
-	if len(tries) > 0 {
-		text += "; " + attemptsText(tries)
-	}
-	if a.json {
-		a.document(a.out, doc)
-		return
-	}
-	fmt.Fprintf(a.out, "%s: %s\n", p.shown(), text)
 }

@@ -68,7 +68,7 @@ func TestOnce(t *testing.T) {
 		if p.out.String() != "" {
 			t.Errorf("a second run prints %q", p.out.String())
 		}
-		has(t, p.err.String(), "x for "+time.Now().UTC().Format("2006-01"), " was done by ", "nothing was run")
+		has(t, p.err.String(), "x for "+time.Now().UTC().Format("2006-01"), " was completed by ", "nothing was run")
 		start(t, store, "once", "--per", "month", "--done-exit-code", "8", "x", "--", "true").want(8)
 		if p := start(t, store, "once", "-q", "--per", "month", "x", "--", "true").want(0); p.err.String() != "" {
 			t.Errorf("with -q: %q", p.err.String())
@@ -81,12 +81,12 @@ func TestOnce(t *testing.T) {
 		start(t, store, "once", "--slot", "2026-11-30", "x", "--", "echo", "slot").prints("slot")
 
 		start(t, store, "once", "--per", "month", "--reset", "x").want(codeUsage)
-		has(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "forgotten")
-		has(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "nothing to forget")
+		has(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "reset; the job can run again")
+		has(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "has not completed")
 		run(0, "echo", "again").prints("again")
 
 		start(t, store, "once", "--every", "1h", "--keep-failed", "y", "--", "sh", "-c", "exit 4").want(4)
-		has(t, start(t, store, "once", "--every", "1h", "y", "--", "true").want(0).err.String(), "tried, and failed (exit code 4)", "--reset")
+		has(t, start(t, store, "once", "--every", "1h", "y", "--", "true").want(0).err.String(), "marked as failed (exit code 4)", "--reset")
 
 		// One whose lock an operator breaks has done nothing, and who waits for it goes on waiting.
 		broken := start(t, store, "once", "--every", "1h", "b", "--", "sh", "-c", "trap 'sleep 1; exit 1' TERM; echo started; while :; do sleep 1; done")
@@ -203,7 +203,7 @@ func TestWhoShowsTheLocksOfPeriods(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "once", "--slot", "a", "x", "--", "true").want(0)
-		has(t, start(t, store, "who", "x").want(0).out.String(), "x is free", "x@a is done by")
+		has(t, start(t, store, "who", "x").want(0).out.String(), "x is free", "x@a is completed by")
 		has(t, start(t, store, "who", "--json", "x").want(0).out.String(), `"state":"free"`, `"once":[{`, `"name":"x@a"`)
 	})
 }
@@ -240,7 +240,7 @@ func TestOnceAndNoMoreAttempts(t *testing.T) {
 		if tries, ok := doc["attempts"].([]any); !ok || len(tries) != 3 || doc["state"] != "never" {
 			t.Errorf("the status is %v", doc)
 		}
-		has(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "not done; 3 runs begun, by ")
+		has(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "not done; ", "3 runs begun, by ")
 		start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0)
 		try("exit 0").want(0)
 	})

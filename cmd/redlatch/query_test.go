@@ -66,7 +66,7 @@ func TestWhoAndLs(t *testing.T) {
 		if list["schema"] != "redlatch.locks/v1" || len(list["locks"].([]any)) != 1 {
 			t.Errorf("ls says %v", list)
 		}
-		has(t, start(t, store, "ls", "other/").want(0).err.String(), "no locks are held under other/")
+		has(t, start(t, store, "ls", "other/").want(0).err.String(), "no locks under other/")
 		start(t, store, "is-held", "jobs/x").want(0)
 
 		conflict := start(t, store, "run", "jobs/x", "--", "true").want(codeHeld)
@@ -125,7 +125,7 @@ func TestLsOfWhatOthersHold(t *testing.T) {
 	if _, err := server.Do("SET", "lock:x", "another library", "PX", "3600000"); err != nil {
 		t.Fatal(err)
 	}
-	has(t, start(t, server.URL(), "ls").want(0).err.String(), "no locks are held", "those of other libraries are never listed; redlatch who NAME shows them")
+	has(t, start(t, server.URL(), "ls").want(0).err.String(), "no locks", "locks taken by other libraries are not listed")
 }
 
 // TestAFileIsFoundByItsPath: by that redlatch flock was given it.

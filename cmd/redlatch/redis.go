@@ -164,11 +164,11 @@ type keyed interface {
 }
 
 // redisStore makes the store of a URL. Commands run for long: gaps of 100 ms cost them little, and let a script in that polls.
-func redisStore(c *connected, u storeurl.URL, gaps bool) (keyed, error) {
+func redisStore(c *connected, u storeurl.URL, gaps, scan bool) (keyed, error) {
 	o := redisstore.Options{
 		Prefix: u.Prefix, NoPrefix: u.HasPrefix && u.Prefix == "", KeyTemplate: u.KeyTemplate,
 		Replicas: u.Replicas, KnownReplicas: c.known,
-		Foreign: gaps,
+		Foreign: gaps, Scan: scan,
 	}
 	if u.Plain {
 		return redisstore.NewPlain(c.UniversalClient, o)

@@ -274,9 +274,13 @@ func (r *running) under(held *redlatch.Held) (err error) {
 		}
 	}
 	r.result.FinishedAt = &stamp{time.Now()}
-	lost := r.release(held, r.only.record(held, began, code, err != nil || s.abandoned))
+	record := r.only.record(held, began, code, err != nil || s.abandoned)
+	lost := r.release(held, record)
 	if !s.warned {
 		r.result.HeldMS = time.Since(began).Milliseconds()
+	}
+	if record == nil {
+		r.recordFailure(held, began, code, err)
 	}
 	switch {
 	case err != nil:

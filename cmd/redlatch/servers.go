@@ -110,7 +110,7 @@ func (a *app) masters(u storeurl.URL, terms checkup.Terms) (found []checkup.Find
 	terms.Cluster = true
 	for _, client := range clients {
 		// A store on that server alone, to ask who it is; its keys are spread over all of them.
-		one, err := redisStore(&connected{UniversalClient: client}, u, true)
+		one, err := redisStore(&connected{UniversalClient: client}, u, true, false)
 		if err != nil {
 			done()
 			return nil, nil, nil, usage("%s: %v", u.Redacted(), err)

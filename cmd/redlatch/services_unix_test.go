@@ -198,7 +198,7 @@ func TestLsWhereNothingButADamagedLockIs(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := start(t, s.store, "ls").want(0)
-			has(t, p.err.String(), "no other locks are held", "not in the list: ")
+			has(t, p.err.String(), "no readable locks", "not in the list: ")
 			if doc := document(t, start(t, s.store, "ls", "--json").want(0).out.String()); doc["partial"] != true {
 				t.Errorf("ls --json says %v", doc)
 			}

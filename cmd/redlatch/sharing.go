@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -72,7 +73,7 @@ func (s sharing) check(can driver.Features, store string) error {
 // besides reports whether it would be granted if nobody but these had asked.
 func (s sharing) besides(holders []lease.Entry) bool {
 	c := s.claim()
-	return used(holders)+c.Weight() <= c.Capacity()
+	return inventory.SlotsUsed(holders)+c.Weight() <= c.Capacity()
 }
 
 // sharedText says how a lock is held, if not by one alone.
@@ -81,7 +82,7 @@ func sharedText(holders []lease.Entry) string {
 	case lease.Shared:
 		return " (shared)"
 	case lease.Permit:
-		return fmt.Sprintf(" (%d of %d slots)", used(holders), holders[0].Slots)
+		return fmt.Sprintf(" (%d of %d slots)", inventory.SlotsUsed(holders), holders[0].Slots)
 	}
 	return ""
 }

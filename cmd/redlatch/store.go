@@ -302,7 +302,7 @@ func (a *app) openOne(u storeurl.URL) (*connected, keyed, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	store, err := redisStore(c, u, !a.gapless)
+	store, err := redisStore(c, u, !a.gapless, a.scan)
 	if err != nil {
 		c.close()
 		return nil, nil, usage("%s: %v", u.Redacted(), err)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -86,12 +87,13 @@ func (a *app) wait(name string, timeout time.Duration, with sharing) error {
 			}
 			return context.Cause(ctx)
 		}
+		poll := a.poller(locks, name, with)
 		for pause := firstLook; ; pause = min(2*pause, lastLook) {
-			q, err := locks.Inspect(ctx, name)
+			q, err := poll(ctx)
 			if end, ok := ctx.Deadline(); ok && err != nil && time.Until(end) < firstLook {
 				<-ctx.Done() // the connection has the same limit, and may find it first
 			}
-			free := stateOf(&q) == stateFree
+			free := inventory.State(&q) == inventory.Free
 			if err == nil && with != (sharing{}) {
 				if free, err = q.Fits(with.claim()); err != nil {
 					err = &redlatch.Error{Op: "wait", Name: name, Err: err}
@@ -124,6 +126,30 @@ func (a *app) wait(name string, timeout time.Duration, with sharing) error {
 			}
 		}
 	})
+}
+
+// poller returns a function that reads the lock, or a once job that is running under its name.
+func (a *app) poller(locks *redlatch.Locker, name string, with sharing) func(context.Context) (lease.Queue, error) {
+	job := "" // remembered so that each poll does not list every period
+	return func(ctx context.Context) (lease.Queue, error) {
+		if with != (sharing{}) {
+			return locks.Inspect(ctx, name)
+		}
+		if job != "" {
+			if q, err := locks.Inspect(ctx, job); err != nil || len(q.Holders()) > 0 {
+				return q, err
+			}
+		}
+		s, err := a.lookup(ctx, locks, name)
+		if err != nil {
+			return lease.Queue{}, err
+		}
+		if len(s.running) == 0 {
+			return s.Queue, ctx.Err() // the search for once jobs may have been cut short
+		}
+		job = s.running[0].Name
+		return s.running[0].Queue, nil
+	}
 }
 
 func never() <-chan time.Time { return nil }

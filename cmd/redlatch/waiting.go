@@ -68,9 +68,9 @@ func (w *waiting) progress() {
 		return
 	}
 	w.told = true
-	if w.r.o.progress.every == 0 && w.r.rewrites() {
+	if w.r.o.progress.every == 0 && w.r.terminal && w.r.wantsLiveOutput() {
 		w.live = true
-		fmt.Fprintf(w.r.err, "\r\x1b[Kredlatch: waiting for %s (%s) - %s, %s",
+		fmt.Fprintf(w.r.err, eraseLine+"redlatch: waiting for %s (%s) - %s, %s",
 			w.r.name, duration.Format(time.Since(w.began).Truncate(time.Second)), who, w.r.limit())
 		w.tell.Reset(time.Second)
 		return
@@ -98,16 +98,19 @@ func (r *running) limit() string {
 	return "up to " + duration.Format(r.o.wait)
 }
 
-// rewrites reports whether messages go to a person who sees a line change.
-func (r *running) rewrites() bool {
-	return r.terminal && !r.quiet && !r.json && !r.jsonLog && os.Getenv("TERM") != "dumb" && os.Getenv("CI") == ""
+// eraseLine clears the terminal's current line.
+const eraseLine = "\r\x1b[K"
+
+// wantsLiveOutput reports whether a progress line on a terminal may be updated in place.
+func (c *console) wantsLiveOutput() bool {
+	return !c.quiet && !c.json && !c.jsonLog && os.Getenv("TERM") != "dumb" && os.Getenv("CI") == ""
 }
 
-// clear takes the line off the terminal, for other messages.
+// clear erases the progress line to make room for other messages.
 func (w *waiting) clear() {
 	if w.live {
 		w.live = false
-		fmt.Fprint(w.r.err, "\r\x1b[K")
+		fmt.Fprint(w.r.err, eraseLine)
 	}
 }
 

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -31,30 +31,17 @@ the FILE of redlatch flock.`,
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,
 		RunE: func(_ *cobra.Command, args []string) error {
-			return a.ask(queryTimeout, func(ctx context.Context, locks *redlatch.Locker, store string) error {
-				q, err := locks.Inspect(ctx, args[0])
+			return a.withLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+				s, err := a.lookup(ctx, locks, args[0])
 				if err != nil {
 					return err
 				}
-				doc := lockOf(args[0], store, &q)
-				doc.Unread = a.unread()
-				all := map[string]*lease.Queue{}
-				if doc.State == stateFree {
-					all = periods(ctx, locks, args[0])
-				}
-				names := slices.Sorted(maps.Keys(all))
 				if a.json {
-					for _, name := range names {
-						doc.Once = append(doc.Once, lockOf(name, store, all[name]))
-					}
-					a.document(a.out, doc)
+					a.document(a.out, a.statusJSON(s, store))
 					return nil
 				}
-				fmt.Fprint(a.out, whoPage(args[0], &q))
-				for _, name := range names {
-					fmt.Fprintf(a.out, "  %-8s %s is %s\n", "once", lease.Printable(name), busyText(all[name]))
-				}
-				for _, why := range doc.Unread {
+				fmt.Fprint(a.out, statusPage(s))
+				for _, why := range a.unread() {
 					a.warn("no answer from %s", why)
 				}
 				return nil
@@ -76,21 +63,25 @@ func (a *app) unread() (all []string) {
 	return all
 }
 
-// periods are what redlatch once has under that name: a lock for each period.
-func periods(ctx context.Context, locks *redlatch.Locker, name string) map[string]*lease.Queue {
-	all := make(map[string]*lease.Queue)
-	for full, err := range locks.Names(ctx, name+"@") {
-		if err != nil {
-			continue // the lock that was asked for was found
-		}
-		if q, err := locks.Inspect(ctx, full); err == nil && stateOf(&q) != stateFree {
-			all[full] = &q
+// statusPage formats a lock, or the once jobs running under its name, followed by past periods.
+func statusPage(s *lockStatus) string {
+	shown := s.running
+	if len(shown) == 0 {
+		shown = []inventory.Lock{s.Lock}
+	}
+	var b strings.Builder
+	for _, l := range shown {
+		b.WriteString(whoPage(l.Name, &l.Queue))
+	}
+	for _, p := range s.periods {
+		if !slices.ContainsFunc(shown, func(l inventory.Lock) bool { return l.Name == p.Name }) {
+			fmt.Fprintf(&b, "  %-8s %s is %s\n", "once", lease.Printable(p.Name), busyText(&p.Queue))
 		}
 	}
-	return all
+	return b.String()
 }
 
-// whoPage is a lock for people.
+// whoPage formats one lock.
 func whoPage(name string, q *lease.Queue) string {
 	var b strings.Builder
 	line := func(title, format string, args ...any) {
@@ -98,10 +89,10 @@ func whoPage(name string, q *lease.Queue) string {
 	}
 	holders, waiters := q.Holders(), q.Waiters()
 	name = lease.Printable(name)
-	switch state := stateOf(q); state {
-	case stateFree:
+	switch state := inventory.State(q); state {
+	case inventory.Free:
 		fmt.Fprintf(&b, "%s is free\n", name)
-	case stateSealed:
+	case inventory.Sealed:
 		fmt.Fprintf(&b, "%s is %s\n", name, sealedText(q.Seal()))
 	default:
 		fmt.Fprintf(&b, "%s is %s%s\n", name, strings.ToUpper(state), sharedText(holders))
@@ -153,11 +144,11 @@ func leaseText(e lease.Entry, now time.Time) string {
 		return "without an end"
 	}
 	var parts []string
-	if knowsTTL(e, now) {
+	if inventory.HasTTL(e, now) {
 		parts = append(parts, duration.Format(e.TTL))
 	}
 	parts = append(parts, duration.Format(e.Expires.Sub(now))+" left")
-	if at := renewed(e, now); !at.IsZero() {
+	if at := inventory.RenewedAt(e, now); !at.IsZero() {
 		parts = append(parts, "renewed "+duration.Format(now.Sub(at))+" ago")
 	}
 	return strings.Join(parts, ", ")
