@@ -17,15 +17,12 @@ import (
 var errManyServers = errors.New("a Redis Cluster is not one server and has no vote in a quorum; give the servers one by one")
 
 // clusterOf returns the client of a cluster, or nil.
-func clusterOf(client redis.UniversalClient) *redis.ClusterClient {
+func clusterOf(client conn) *redis.ClusterClient {
 	c, _ := client.(*redis.ClusterClient)
 	return c
 }
 
-func refusesCluster(c *redis.ClusterClient, o Options) error {
-	if c == nil {
-		return errors.New("no client")
-	}
+func checkCluster(c *redis.ClusterClient, o Options) error {
 	switch r := c.Options(); {
 	case r.ReadOnly, r.RouteByLatency, r.RouteRandomly:
 		return errors.New("the cluster's client sends reads to replicas, which do not know yet who holds a lock; " +
@@ -38,7 +35,7 @@ func refusesCluster(c *redis.ClusterClient, o Options) error {
 
 // serverOf is the client of the one server that has the key. What comes over it is neither
 // sent on nor sent again.
-func serverOf(ctx context.Context, client redis.UniversalClient, key string) (redis.UniversalClient, error) {
+func serverOf(ctx context.Context, client conn, key string) (conn, error) {
 	c := clusterOf(client)
 	if c == nil {
 		return client, nil
@@ -49,7 +46,7 @@ func serverOf(ctx context.Context, client redis.UniversalClient, key string) (re
 // moved lets a cluster's client ask where the slots are, after a server has said that it is
 // not the one, or has said nothing: the next try goes to the right one. By itself the client
 // asks after a MOVED and once in a while, and goes on dialing a master that is dead.
-func moved(ctx context.Context, client redis.UniversalClient, err error) {
+func moved(ctx context.Context, client conn, err error) {
 	c := clusterOf(client)
 	if c == nil || err == nil || errors.Is(err, context.Canceled) {
 		return

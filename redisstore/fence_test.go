@@ -162,3 +162,18 @@ func TestNoRoomFarAheadOfTheClock(t *testing.T) {
 		}
 	}
 }
+
+func TestInspectReportsTheHoldersRoom(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, serve(t).Addr(), Options{})
+	first, second := claim(long), claim(long)
+	first.Room, second.Room = 5, lease.RoomLimit
+	join(t, s, "n", first, lease.Held)
+	join(t, s, "n", second, lease.Waiting)
+	for _, c := range []lease.Claim{first, second} {
+		if q, err := s.Inspect(t.Context(), "n"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].Room != c.Room {
+			t.Errorf("Inspect = %+v, %v; want a holder with room %d", q, err, c.Room)
+		}
+		leave(t, s, "n", c.ID)
+	}
+}

@@ -2,13 +2,12 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/lease"
 )
@@ -18,10 +17,10 @@ import (
 type formats struct {
 	moves
 
-	client redis.UniversalClient
+	client conn
 }
 
-func (f formats) over(client redis.UniversalClient) moves {
+func (f formats) over(client conn) moves {
 	return formats{f.moves.over(client), client}
 }
 
@@ -32,13 +31,16 @@ func (f formats) join(ctx context.Context, keys []string, j joining) (reply, err
 
 func (f formats) leave(ctx context.Context, keys []string, l leaving) (reply, error) {
 	r, err := f.moves.leave(ctx, keys, l)
+	if l.own() {
+		return f.lostIfOverwritten(ctx, keys, r, err)
+	}
 	return r, f.named(ctx, keys, err)
 }
 
 func (f formats) renew(ctx context.Context, all []renewal) ([]reply, []error) {
 	replies, errs := f.moves.renew(ctx, all)
 	for i, err := range errs {
-		errs[i] = f.named(ctx, all[i].keys, err)
+		replies[i], errs[i] = f.lostIfOverwritten(ctx, all[i].keys, replies[i], err)
 	}
 	return replies, errs
 }
@@ -46,6 +48,19 @@ func (f formats) renew(ctx context.Context, all []renewal) ([]reply, []error) {
 func (f formats) inspect(ctx context.Context, keys []string) (lease.Queue, error) {
 	q, err := f.moves.inspect(ctx, keys)
 	return q, f.named(ctx, keys, err)
+}
+
+// lostIfOverwritten reports the claim as gone if the call failed because the lock key is no longer
+// a string. A wrong type in any other key of the name remains an error.
+func (f formats) lostIfOverwritten(ctx context.Context, keys []string, r reply, err error) (reply, error) {
+	if serverCode(err) != "WRONGTYPE" || serverCode(f.client.Get(ctx, keys[lockKey]).Err()) != "WRONGTYPE" {
+		return r, err
+	}
+	r = reply{state: "gone", taken: true, value: "a key of another type", once: r.once}
+	if other, ok := errors.AsType[*heldElsewhere](f.named(ctx, keys, err)); ok {
+		r.value = other.holder
+	}
+	return r, nil
 }
 
 // named is the error with the holder's name, if it is about a key of a format that is known.

@@ -44,9 +44,14 @@ func TestALockOfRedissonIsNamed(t *testing.T) {
 			}
 			_, joined := s.Join(t.Context(), "n", claim(long))
 			_, inspected := s.Inspect(t.Context(), "n")
-			_, left := s.Leave(t.Context(), "n", held.ID, 0, lease.Seal{})
-			renewed := s.Renew(t.Context(), []driver.Ref{{Name: "n", Token: lease.Token{ID: held.ID, Ticket: st.Ticket, Owner: held.Owner}, TTL: held.TTL}})[0].Err
-			for call, err := range map[string]error{"join": joined, "inspect": inspected, "leave": left, "renew": renewed} {
+			left := leave(t, s, "n", held.ID)
+			renewed := s.Renew(t.Context(), []driver.Ref{{Name: "n", Token: lease.Token{ID: held.ID, Ticket: st.Ticket, Owner: held.Owner}, TTL: held.TTL}})[0]
+			for call, st := range map[string]lease.Standing{"leave": left, "renew": renewed.Standing} {
+				if renewed.Err != nil || st.State != lease.Gone || st.Holder == nil || !strings.Contains(st.Holder.Foreign, c.says) {
+					t.Errorf("%s, %s, %s: %+v, %v; want the lock lost to %q", c.what, mode, call, st, renewed.Err, c.says)
+				}
+			}
+			for call, err := range map[string]error{"join": joined, "inspect": inspected} {
 				var f *driver.Fault
 				if !errors.As(err, &f) || f.Kind != driver.Misplaced || !strings.Contains(err.Error(), "the key lock:n belongs to another lock format: ") || !strings.Contains(err.Error(), c.says) {
 					t.Errorf("%s, %s, %s: %v, want %q in it", c.what, mode, call, err, c.says)

@@ -394,7 +394,7 @@ func TestAGrantThatComesBeforeTheAnswerOfItsJoinCounts(t *testing.T) {
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	sub := b.inbox.open(t.Context())
-	k := b.enroll("n", c)
+	k, _ := b.enroll("n", c)
 	asked, r, err := b.sendJoin(t.Context(), k, c, sub)
 	if err != nil || r.state != "waiting" {
 		t.Fatalf("%+v, %v", r, err)
@@ -417,7 +417,7 @@ func TestAnAnswerThatComesAfterALaterOneChangesNothing(t *testing.T) {
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	sub := b.inbox.open(t.Context())
-	k := b.enroll("n", c)
+	k, _ := b.enroll("n", c)
 	early, r, err := b.sendJoin(t.Context(), k, c, sub)
 	if err != nil {
 		t.Fatal(err)

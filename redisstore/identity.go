@@ -16,8 +16,9 @@ type identity struct {
 	mu      sync.Mutex
 	node    string // the run_id that answered last; "" before the first
 	looking bool
-	denied  bool // this user may not ask: it is done without
-	failed  bool // the last question was not answered
+	asked   time.Time // when the last query started
+	denied  bool      // this user may not ask: it is done without
+	failed  bool      // the last question was not answered
 }
 
 // missed reports that the server that answers now may be another one, and this process could not ask.
@@ -28,6 +29,18 @@ func (i *identity) missed() bool {
 	return i.failed
 }
 
+// identified reports whether the server has reported a run_id. If not, it queries the server in the
+// background, at most every 10 s.
+func (s *Store) identified() bool {
+	s.identity.mu.Lock()
+	node, asked := s.identity.node, s.identity.asked
+	s.identity.mu.Unlock()
+	if node == "" && time.Since(asked) > 10*time.Second {
+		s.lookWho()
+	}
+	return node != ""
+}
+
 // lookWho asks who answers. It does not wait for that. At most one such question is on its
 // way.
 func (s *Store) lookWho() {
@@ -35,7 +48,7 @@ func (s *Store) lookWho() {
 	defer s.identity.mu.Unlock()
 
 	if !s.identity.looking && !s.identity.denied {
-		s.identity.looking = true
+		s.identity.looking, s.identity.asked = true, time.Now()
 		s.spawn(s.askWho)
 	}
 }

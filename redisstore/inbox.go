@@ -59,9 +59,10 @@ const (
 )
 
 var (
-	errSilent   = errors.New("the subscription is silent")
-	errReplaced = errors.New("the client has replaced the subscription's connection")
-	errIdle     = errors.New("nobody waits or holds")
+	errSilent       = errors.New("the subscription is silent")
+	errReplaced     = errors.New("the client has replaced the subscription's connection")
+	errClientClosed = errors.New("the client is closed")
+	errIdle         = errors.New("nobody waits or holds")
 )
 
 func (in *inbox) init(s *Store) {
@@ -161,7 +162,7 @@ func (in *inbox) down(err error) (over bool) {
 
 	in.now, in.pubsub = subscription{}, nil
 	in.settle()
-	over = errors.Is(err, errIdle) && !in.listens() || in.s.quitting()
+	over = errors.Is(err, errIdle) && !in.listens() || errors.Is(err, errClientClosed) || in.s.quitting()
 	in.running = !over
 	if over && in.sharded {
 		in.s.shards.end()
@@ -185,6 +186,9 @@ func (in *inbox) listen(ctx context.Context) error {
 	}
 	defer pubsub.Close()
 	channels, err := in.subscribe(ctx, pubsub, sub)
+	if errors.Is(err, redis.ErrClosed) { // later, the same error can mean that only pubsub was closed
+		return errClientClosed
+	}
 	if err != nil {
 		return err
 	}
@@ -376,7 +380,6 @@ func (s *Store) given(name, id, ticket, lasts string) {
 // hear begins to listen for whoever holds something for longer than a moment: for less,
 // no process needs a second connection.
 func (in *inbox) hear() {
-	in.s.lifeline.prepare()
 	if in.s.Wanted() && !in.s.opts.Poll {
 		in.start()
 	}

@@ -76,6 +76,9 @@ func queue(r reply, last uint64, waiting []redis.Z, about, shares map[string]str
 			q.Claims = append(q.Claims, e)
 		}
 	}
+	for _, e := range q.Claims {
+		q.Last = max(q.Last, e.Ticket) // the ticket key can expire before the claims
+	}
 	q.SetSeal(parseSeal(r.sealText, r.sealLeft))
 	return q, nil
 }
@@ -97,8 +100,9 @@ func holderEntry(r reply, about map[string]string) (lease.Entry, error) {
 	e.Granted = e.Joined
 	var ticket uint64
 	var ms int64
-	if n, _ := fmt.Sscanf(about["!since"], "%d %d", &ticket, &ms); n == 2 && ticket == h.Ticket {
-		e.Granted = time.UnixMilli(ms)
+	var room uint8 // older clients omit it
+	if n, _ := fmt.Sscanf(about["!since"], "%d %d %d", &ticket, &ms, &room); n >= 2 && ticket == h.Ticket {
+		e.Granted, e.Room = time.UnixMilli(ms), int(room)
 	}
 	return e, nil
 }

@@ -19,12 +19,12 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	if err := s.refuses(c); err != nil {
 		return lease.Standing{}, &driver.Fault{Kind: driver.Refused, Err: err}
 	}
-	if st, ok, err := s.takeFree(ctx, name, &c); ok {
-		return st, nil
-	} else if err != nil {
-		return lease.Standing{}, fault(err)
+	k, batch := s.enroll(name, c)
+	if batch && ctx.Err() == nil {
+		if st, err := s.acquireBatched(ctx, k, c); err != nil || st.State == lease.Held {
+			return st, fault(err)
+		}
 	}
-	k := s.enroll(name, c)
 	st, err := s.ask(ctx, k, c)
 	if err != nil {
 		return lease.Standing{}, fault(err)
@@ -32,24 +32,32 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	return st, nil
 }
 
-// enroll notes the claim before its join is sent.
-func (s *Store) enroll(name string, c lease.Claim) *lines.Claim {
+// enroll records the claim before its join is sent, and reports whether to try a batch first.
+func (s *Store) enroll(name string, c lease.Claim) (k *lines.Claim, batch bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if c.Hint {
 		s.hinted = elapsed.Now()
 	}
-	return s.book.Enroll(name, c.ID)
+	k = s.book.Enroll(name, c.ID)
+	if k.Held() || k.Waits() {
+		return k, false
+	}
+	k.Until = elapsed.Now().Add(c.TTL) // lets Prune remove a failed join that is never withdrawn
+	return k, s.freeScore >= batchScore && s.batchable(c) && !k.Doubt
 }
 
-// learn takes in what the join has answered.
+// learn records the response to a join.
 func (s *Store) learn(k *lines.Claim, c lease.Claim, a lines.Answer) lease.Standing {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !k.Held() && !k.Waits() { // its first answer
+	if !k.Held() && !k.Waits() { // its first response
 		s.taken.Store(a.State != lease.Held)
+		if s.batchable(c) {
+			s.score(a.State == lease.Held)
+		}
 	}
 	return s.book.Learn(k, c, a, elapsed.Now())
 }
@@ -103,10 +111,10 @@ func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.S
 // sendJoin returns the answer and when the call was sent that it dates from.
 func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub subscription) (lease.Instant, reply, error) {
 	keys := s.keys.keys(k.Name, c.ID)
-	j := &joining{Claim: c, channel: sub.in.channel, marker: sub.marker, taken: s.taken.Load()}
+	j := joining{Claim: c, channel: sub.in.channel, marker: sub.marker, taken: s.taken.Load()}
 	for began := elapsed.Now(); ; {
 		asked := elapsed.Now()
-		r, err := s.callJoin(ctx, keys, j)
+		r, err := bound.Call(ctx, func() (reply, error) { return s.joinWithFloor(ctx, keys, j) })
 		s.mu.Lock()
 		k.Sent(err != nil, elapsed.Now().Sub(asked), s.once)
 		s.mu.Unlock()
@@ -119,26 +127,6 @@ func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub
 		s.spoke.Store(true)
 		return asked, r, nil
 	}
-}
-
-// callJoin makes the call, and a second one if the first finds the connection broken: that the client
-// does too, and no sooner.
-func (s *Store) callJoin(ctx context.Context, keys []string, j *joining) (reply, error) {
-	if !j.Vote && s.pipeline.takes(ctx) {
-		fields, err := s.pipeline.run(ctx, joinScript, keys, j.args())
-		if err == nil {
-			r, err := parseReply(fields)
-			return r.of(*j), err
-		}
-		if !errors.Is(err, errPass) && serverCode(err) == "" && !s.resends(ctx) {
-			return reply{}, err
-		}
-	}
-	return s.joinOverClient(ctx, keys, *j)
-}
-
-func (s *Store) joinOverClient(ctx context.Context, keys []string, j joining) (reply, error) {
-	return bound.Call(ctx, func() (reply, error) { return s.moves.join(ctx, keys, j) })
 }
 
 func (s *Store) heard(ctx context.Context, k *lines.Claim, c lease.Claim, asked lease.Instant, r reply, sub subscription) (lease.Standing, error) {

@@ -103,21 +103,6 @@ func (k keyspace) keys(name, id string) []string {
 	return keys
 }
 
-// appendKeys appends the first n of them as Redis reads them.
-func (k keyspace) appendKeys(b []byte, name, id string, n int) []byte {
-	lock := k.lock(name)
-	before, behind := k.around(lock)
-	b = appendText(b, lock)
-	for i, what := range furtherKeys[:n-1] {
-		if i+1 == stoneKey {
-			b = appendText(b, before, what, id, behind)
-		} else {
-			b = appendText(b, before, what, behind)
-		}
-	}
-	return b
-}
-
 // Key is one of the keys that keep a name.
 type Key struct {
 	Key  string
@@ -188,6 +173,14 @@ func (k keyspace) seals() string { return k.index() + "s" }
 // mark is the key by which a server shows that it remembers: see node.go.
 func (k keyspace) mark() string { return k.index() + "r" }
 
+// floor is the key of the ticket floor in the slot of hashTag; see floor.go.
+func (k keyspace) floor(hashTag string) string {
+	if tag(k.prefix) != "" {
+		return k.prefix + "\x04f" // all names share one slot
+	}
+	return k.head() + "{" + hashTag + "}\x04f"
+}
+
 // tag is the part of a key that decides its slot; "" means that all of it does.
 func tag(key string) string {
 	_, rest, ok := strings.Cut(key, "{")
@@ -211,8 +204,7 @@ func slot(key string) uint16 {
 	return crc16(key) % slots
 }
 
-// crc16 is CRC-16/XMODEM, as Redis has it. It is only needed for names with odd
-// braces, so it is short rather than fast.
+// crc16 is CRC-16/XMODEM, as used by Redis Cluster.
 func crc16(s string) uint16 {
 	var crc uint16
 	for i := range len(s) {

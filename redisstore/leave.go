@@ -2,7 +2,6 @@ package redisstore
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"time"
 
@@ -21,13 +20,6 @@ import (
 // when the network fails; the first copy can be stuck in a proxy or a socket, and would
 // take the lock for nobody after its claim has long left.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	if ticket == 0 && seal == (lease.Seal{}) {
-		if st, ok, err := s.releaseFree(ctx, name, id); ok {
-			return st, nil
-		} else if err != nil {
-			return lease.Standing{}, fault(err)
-		}
-	}
 	if seal.Closed() {
 		seal.For = max(seal.For, time.Millisecond) // of which Redis counts whole ones: 0 would be no seal // mutant: late-break-seals
 	}
@@ -44,7 +36,14 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (st lease.Standing, waited bool, err error) {
 	l := leaving{id: id, remember: "no", seal: seal}
 	if ticket == 0 {
-		l.remember, l.lasting, waited = s.forget(name, id)
+		k, waited := s.forget(name, id)
+		if k != nil && k.Batched && !k.Doubt && seal == (lease.Seal{}) && ctx.Err() == nil {
+			if st, err := s.releaseBatched(ctx, k); err != nil || st.State == lease.Held {
+				return st, false, err
+			}
+		}
+		// Withdrawing a claim that never held the lock need not wait for replicas.
+		l.remember, l.lasting = lines.Remember(k), k == nil || k.Held() // mutant: unheld-leave-no-replicas
 		st, err = s.leave(ctx, name, l)
 		return st, waited, err
 	}
@@ -83,15 +82,16 @@ func (s *Store) list(ctx context.Context, name string, life time.Duration) error
 	return err
 }
 
-// forget strikes the claim out, and says what its leave is to write, whether a fail-over may
-// undo that, and whether the claim stood in its line. What was never held here may come back:
-// nobody was told that it had gone, and its leave shall not wait for replicas that are away.
-func (s *Store) forget(name, id string) (remember string, lasting, waited bool) {
+// forget removes the claim from the book. It returns a copy of the claim, or nil if it is unknown,
+// and whether it was waiting.
+func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	k, waited := s.book.Forget(name, id, 0, false)
-	return lines.Remember(k), k == nil || k.Held(), waited // mutant: unheld-leave-no-replicas
+	if k, waited = s.book.Forget(name, id, 0, false); k != nil {
+		k = new(*k) // a join in flight may still write to the original
+	}
+	return k, waited
 }
 
 // leave returns where the claim stood also with an error that is [driver.Done].
@@ -100,7 +100,11 @@ func (s *Store) leave(ctx context.Context, name string, l leaving) (lease.Standi
 	keys := s.keys.keys(name, l.id)
 	for began := elapsed.Now(); ; {
 		asked := elapsed.Now()
-		r, undone := s.callLeave(ctx, keys, &l)
+		r, undone := bound.Call(ctx, func() (reply, error) {
+			c, done := s.reserve.forRelease(ctx)
+			defer done()
+			return s.moves.over(c).leave(ctx, keys, l)
+		})
 		if s.passes(ctx, began, undone) {
 			continue
 		}
@@ -114,25 +118,4 @@ func (s *Store) leave(ctx context.Context, name string, l leaving) (lease.Standi
 		answer.Once = r.once && s.direct || elapsed.Now().Sub(asked) < s.once
 		return answer, undone
 	}
-}
-
-// callLeave sends a release once, also where its answer is lost.
-func (s *Store) callLeave(ctx context.Context, keys []string, l *leaving) (reply, error) {
-	if l.own() && s.pipeline.takes(ctx) {
-		fields, err := s.pipeline.run(ctx, leaveScript, keys, l.args())
-		if err == nil {
-			r, err := parseReply(fields)
-			r.once = true
-			return r, err
-		}
-		if !errors.Is(err, errPass) && serverCode(err) != "WRONGTYPE" { // which has changed nothing
-			return reply{}, err
-		}
-	}
-	return s.leaveOverClient(ctx, keys, *l)
-}
-
-func (s *Store) leaveOverClient(ctx context.Context, keys []string, l leaving) (reply, error) {
-	moves := s.moves.over(s.lifeline.releases())
-	return bound.Call(ctx, func() (reply, error) { return moves.leave(ctx, keys, l) })
 }

@@ -319,7 +319,7 @@ func (d *duel) join(c *duelist, j joining) {
 		Slots: j.Capacity(), Need: share(j.Claim),
 		SealFail: j.OnSeal == lease.SealFail, Most: j.MaxWaiters, Proposed: j.Fence, Room: j.Room, Age: j.Age.Microseconds(), Channel: j.channel, Marker: j.marker, Hint: j.Hint,
 	})
-	got, err := d.scripts.join(d.t.Context(), d.keys.keys(d.name, j.ID), j)
+	got, err := d.scripts.join(d.t.Context(), append(d.keys.keys(d.name, j.ID), d.keys.floor(d.name)), j)
 	d.same("join", got, err, want)
 	if want.Ticket != 0 {
 		c.ticket = want.Ticket
@@ -485,7 +485,7 @@ func (d *duel) compare() {
 	for _, c := range d.claims {
 		keys = append(keys, d.keys.keys(d.name, c.claim.ID)[stoneKey])
 	}
-	keys = append(keys, d.keys.keys(d.name, "")[sharesKey])
+	keys = append(keys, d.keys.floor(d.name), d.keys.keys(d.name, "")[sharesKey])
 	seen, err := kept.run(d.t.Context(), d.client, keys)
 	if err != nil {
 		d.failf("%v", err)
@@ -516,7 +516,7 @@ func (d *duel) expected() (want []string) {
 	for _, c := range d.claims {
 		keys = append(keys, n.Stone(c.claim.ID))
 	}
-	for _, key := range append(keys, n.Shares) {
+	for _, key := range append(keys, redismodel.Floor, n.Shares) {
 		value, there := d.model.Get(key)
 		if places := d.model.Places(key); len(places) > 0 {
 			var list []string

@@ -4,18 +4,16 @@ import (
 	"context"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlatch/redlatch/lease"
 )
 
 // moves are what is done on a server, each in one step that nobody comes between:
 // [scripts], or [transactions] where those are refused. All else of a Store is the same.
 //
-// keys are those of keyspace.keys, in its order.
+// keys are those of keyspace.keys, in its order. A join may have the floor as one more.
 type moves interface {
 	// over is the same over another client of the server.
-	over(client redis.UniversalClient) moves
+	over(client conn) moves
 
 	join(ctx context.Context, keys []string, j joining) (reply, error)
 	leave(ctx context.Context, keys []string, l leaving) (reply, error)

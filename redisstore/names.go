@@ -2,11 +2,13 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"maps"
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -26,12 +28,14 @@ import (
 // sealed a name has left it, and who closes its Store renews no record: the names that are
 // in use after that stand in a list that all processes write.
 type index struct {
-	s       *Store
-	written map[string]struct{} // the names that are in the record
-	changed map[string]struct{} // names that came into use, or went out of it, since the last batch
-	running bool
-	wake    chan struct{} // capacity 1
-	pause   time.Duration // before each batch but the first
+	s            *Store
+	written      map[string]struct{} // the names that are in the record
+	changed      map[string]struct{} // names that came into use, or went out of it, since the last batch
+	running      bool
+	clientClosed bool // used by run only
+	first        sync.Once
+	wake         chan struct{} // capacity 1
+	pause        time.Duration // before each batch but the first
 }
 
 const (
@@ -65,16 +69,11 @@ func (x *index) wakeUp() {
 	}
 }
 
-// run writes until the Store is closed.
+// run maintains the record until the Store has no claims or is closed.
 func (x *index) run() {
 	refresh := time.NewTicker(indexRefresh)
 	defer refresh.Stop()
-	select {
-	case <-x.wake:
-		x.write(false) // redlatch run has one lock, which is to be listed when its command begins
-		x.wakeUp()     // and if it is still there after the pause, this process listens
-	case <-x.s.quit:
-	}
+	x.first.Do(func() { x.write(false) }) // redlatch run lists its lock before its command starts
 	for {
 		select {
 		case <-x.wake:
@@ -94,7 +93,21 @@ func (x *index) run() {
 			x.leave()
 			return
 		}
+		stopped := x.stopIfIdle()
+		x.s.reserve.trim()
+		if stopped {
+			return
+		}
 	}
+}
+
+// stopIfIdle reports whether run can return. The next change starts it again.
+func (x *index) stopIfIdle() bool {
+	x.s.mu.Lock()
+	defer x.s.mu.Unlock()
+
+	x.running = !x.clientClosed && (!x.s.book.Empty() || len(x.written) > 0)
+	return !x.running
 }
 
 func (x *index) inUse() bool {
@@ -120,6 +133,7 @@ func (x *index) write(refresh bool) {
 		}
 	}
 	if err != nil {
+		x.clientClosed = errors.Is(err, redis.ErrClosed)
 		x.forget()
 	}
 }
@@ -182,7 +196,9 @@ func (x *index) send(ctx context.Context, add, remove []string) (there bool, err
 		add, remove = add[len(some):], remove[len(gone):]
 		e := entries{process: x.s.process, life: indexLife, add: some, remove: gone}
 		was, err := bound.Call(ctx, func() (bool, error) {
-			return x.s.moves.record(ctx, x.s.keys.index(), x.s.keys.record(x.s.process), e)
+			c, done := x.s.reserve.forRenewal(ctx)
+			defer done()
+			return x.s.moves.over(c).record(ctx, x.s.keys.index(), x.s.keys.record(x.s.process), e)
 		})
 		if err != nil {
 			return false, err

@@ -65,7 +65,7 @@ func NewPlain(client redis.UniversalClient, o Options) (*Plain, error) {
 	if err != nil {
 		return nil, err
 	}
-	s.moves, s.pipeline, s.plain = formats{transactions{client}, client}, nil, true
+	s.moves, s.plain, s.reserve.plain = formats{transactions{client}, client}, true, true
 	return &Plain{s}, nil
 }
 

@@ -103,7 +103,8 @@ func TestAClaimIsNotQueuedWithoutASubscription(t *testing.T) {
 	b.inbox.idle = time.Millisecond
 	join(t, a, "n", claim(long), lease.Held)
 	c := claim(long)
-	k, sub := b.enroll("n", c), b.inbox.open(t.Context())
+	k, _ := b.enroll("n", c)
+	k, sub := k, b.inbox.open(t.Context())
 	asked, r, err := b.sendJoin(t.Context(), k, c, sub)
 	if err != nil {
 		t.Fatal(err)

@@ -2,10 +2,7 @@ package redisstore
 
 import (
 	"context"
-	"slices"
 	"sync"
-
-	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/bound"
@@ -28,7 +25,7 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 // renewApart renews what each server of a cluster has by itself. The client answers for a
 // pipeline when all servers have, and one that hangs would use up the time of all holds.
 func (s *Store) renewApart(ctx context.Context, refs []driver.Ref) []driver.Outcome {
-	of := make(map[redis.UniversalClient][]int)
+	of := make(map[conn][]int)
 	for i, ref := range refs {
 		server, _ := serverOf(ctx, s.client, s.keys.lock(ref.Name)) // who is not known is asked for once more
 		of[server] = append(of[server], i)
@@ -69,15 +66,13 @@ func (s *Store) renewSome(ctx context.Context, refs []driver.Ref) []driver.Outco
 		replies []reply
 		errs    []error
 	}
-	over := s.lifeline.renewals()
 	asked := elapsed.Now()
 	got, err := bound.Call(ctx, func() (answers, error) {
-		replies, errs := s.moves.over(over).renew(ctx, all)
+		c, done := s.reserve.forRenewal(ctx)
+		defer done()
+		replies, errs := s.moves.over(c).renew(ctx, all)
 		return answers{replies, errs}, nil
 	})
-	if err != nil || !slices.Contains(got.errs, nil) {
-		s.lifeline.failed(over)
-	}
 	outcomes := make([]driver.Outcome, len(refs))
 	for i, ref := range refs {
 		switch {

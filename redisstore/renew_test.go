@@ -16,6 +16,7 @@ func TestARenewalNeverShortensAndNeverRevives(t *testing.T) {
 	t.Parallel()
 	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
 		c := claim(long)
+		c.Fence = uint64(clock(t, server)) + 1 // the floor does not cover a proposed ticket
 		st := join(t, s, "n", c, lease.Held)
 		ref := driver.Ref{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: time.Second}
 		if out := s.Renew(t.Context(), []driver.Ref{ref}); out[0].Lease != c.TTL {

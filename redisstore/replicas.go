@@ -110,7 +110,7 @@ type behind struct {
 }
 
 // wait returns what is to stand behind the next move.
-func (r *replicas) wait(ctx context.Context, client redis.UniversalClient) (*behind, error) {
+func (r *replicas) wait(ctx context.Context, client conn) (*behind, error) {
 	if r == nil {
 		return nil, nil
 	}
@@ -120,7 +120,7 @@ func (r *replicas) wait(ctx context.Context, client redis.UniversalClient) (*beh
 	return &behind{r: r, need: r.needed()}, nil
 }
 
-func (b *behind) add(ctx context.Context, pipe redis.Pipeliner, client redis.UniversalClient) {
+func (b *behind) add(ctx context.Context, pipe redis.Pipeliner, client conn) {
 	if b == nil {
 		return
 	}
@@ -155,7 +155,7 @@ func (b *behind) confirmed() error {
 
 // patienceOf leaves time for the answer, and for the client's own limit: a WAIT that outlasts
 // it looks like a server that does not answer. 0 would be for ever.
-func patienceOf(ctx context.Context, client redis.UniversalClient) time.Duration {
+func patienceOf(ctx context.Context, client conn) time.Duration {
 	d := patience
 	if c, ok := client.(*redis.Client); ok && c.Options().ReadTimeout > 0 {
 		d = min(d, c.Options().ReadTimeout/2)
@@ -168,7 +168,7 @@ func patienceOf(ctx context.Context, client redis.UniversalClient) time.Duration
 
 // count brings up to date how many there are, where all are waited for. Only the first call
 // waits for the sentinels: one that hangs must cost no renewal.
-func (r *replicas) count(ctx context.Context, client redis.UniversalClient) error {
+func (r *replicas) count(ctx context.Context, client conn) error {
 	if r.want != AllReplicas {
 		return nil
 	}

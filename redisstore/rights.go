@@ -135,10 +135,11 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 			all = append(all, Right{Rule: "+select", Call: []string{"SELECT", strconv.Itoa(db)}})
 		}
 	case *redis.ClusterClient:
-		for _, call := range []string{"CLUSTER SLOTS", "CLUSTER SHARDS", "COMMAND"} { // by which it finds its way
+		for _, call := range []string{"CLUSTER SLOTS", "CLUSTER SHARDS", "COMMAND"} { // for routing
 			words := strings.Fields(call)
 			all = append(all, Right{Rule: "+" + strings.ToLower(strings.Join(words, "|")), Call: words})
 		}
+		all = append(all, Right{Rule: "+asking", Without: "locks in a migrating slot cannot be renewed", Call: []string{"ASKING"}})
 	}
 	return all
 }

@@ -18,11 +18,11 @@ import (
 
 // scripts are the moves as Lua, one round trip each.
 type scripts struct {
-	client   redis.UniversalClient
+	client   conn
 	replicas *replicas // nil: none is waited for
 }
 
-func (s scripts) over(client redis.UniversalClient) moves { return scripts{client, s.replicas} }
+func (s scripts) over(client conn) moves { return scripts{client, s.replicas} }
 
 func (s scripts) join(ctx context.Context, keys []string, j joining) (reply, error) {
 	args := forClient(j.args())
@@ -72,7 +72,7 @@ func (s scripts) leave(ctx context.Context, keys []string, l leaving) (reply, er
 // args are those of join.lua and leave.lua.
 func (j joining) args() []string {
 	return []string{
-		lease.TokenHead(j.ID), lease.TokenTail(j.Owner), decimal(j.TTL.Milliseconds()), decimal((j.TTL + after).Milliseconds()), flag(j.plain()),
+		lease.TokenHead(j.ID), lease.TokenTail(j.Owner), decimal(j.TTL.Milliseconds()), flag(j.plain()),
 		flag(!j.NoWait), flag(j.OnSeal == lease.SealFail), strconv.Itoa(j.MaxWaiters), strconv.FormatUint(j.Fence, 10), strconv.Itoa(j.Room),
 		j.channel, j.marker, flag(j.Hint), strconv.Itoa(j.Capacity()), strconv.Itoa(share(j.Claim)), decimal(j.Age.Microseconds()),
 	}
@@ -134,9 +134,9 @@ func (s scripts) renew(ctx context.Context, all []renewal) ([]reply, []error) {
 		}}
 	}
 	replies, errs := make([]reply, len(all)), make([]error, len(all))
-	for i, ran := range s.runAll(ctx, calls) {
-		if clusterOf(s.client) != nil && serverCode(ran.err) == "TRYAGAIN" {
-			ran = s.renewAlone(ctx, all[i])
+	for i, ran := range s.runAll(ctx, renewScript, false, calls) {
+		if isMigrating(s.client, ran.err) {
+			ran = s.renewMigrating(ctx, all[i])
 		}
 		replies[i], errs[i] = answered(ran.fields, ran.err)
 		if errs[i] == nil && replies[i].state == "held" {
@@ -146,41 +146,14 @@ func (s scripts) renew(ctx context.Context, all []renewal) ([]reply, []error) {
 	return replies, errs
 }
 
-// renewAlone is renew in a slot that is open: see scripts/alone.lua.
-func (s scripts) renewAlone(ctx context.Context, r renewal) (got ran) {
-	args := []any{r.token.String(), strconv.FormatUint(r.token.Ticket, 10), r.ttl.Milliseconds(), r.token.ID}
-	for _, keys := range [][]string{{r.keys[lockKey]}, {r.keys[lockKey], r.keys[sharesKey]}} {
-		if s.replicas == nil {
-			got.fields, got.err = aloneScript.run(ctx, s.client, keys, args...)
-		} else {
-			got = s.aloneThenWait(ctx, keys, args)
-		}
-		if got.err != nil || len(got.fields) == 0 || got.fields[0] != "shares" {
-			break
-		}
-	}
-	return got
-}
-
-func (s scripts) aloneThenWait(ctx context.Context, keys []string, args []any) (got ran) {
-	server, err := serverOf(ctx, s.client, keys[0])
-	if err != nil {
-		return ran{err: err}
-	}
-	if got.behind, got.err = s.replicas.wait(ctx, server); got.err == nil {
-		got.fields, got.err = aloneScript.runThen(ctx, server, false, func(pipe redis.Pipeliner) { got.behind.add(ctx, pipe, server) }, keys, args...)
-	}
-	return got
-}
-
-// runAll runs the renewals in one pipeline, or, where replicas are waited for in a cluster,
-// in one for each server: what stands behind a move must reach the same one.
-func (s scripts) runAll(ctx context.Context, calls []call) []ran {
+// runAll runs the calls in one pipeline. With Replicas on a cluster it uses one pipeline per
+// master, because WAIT must use the same connection as the writes.
+func (s scripts) runAll(ctx context.Context, script script, once bool, calls []call) []ran {
 	if s.replicas == nil || clusterOf(s.client) == nil {
-		return renewScript.runAll(ctx, s.client, s.replicas, calls)
+		return script.runAll(ctx, s.client, s.replicas, once, calls)
 	}
 	all := make([]ran, len(calls))
-	of := make(map[redis.UniversalClient][]int)
+	of := make(map[conn][]int)
 	for i, c := range calls {
 		server, err := serverOf(ctx, s.client, c.keys[0])
 		if err != nil {
@@ -194,7 +167,7 @@ func (s scripts) runAll(ctx context.Context, calls []call) []ran {
 		for n, i := range some {
 			its[n] = calls[i]
 		}
-		for n, ran := range renewScript.runAll(ctx, server, s.replicas, its) {
+		for n, ran := range script.runAll(ctx, server, s.replicas, once, its) {
 			all[some[n]] = ran
 			moved(ctx, s.client, ran.err)
 		}
@@ -204,6 +177,9 @@ func (s scripts) runAll(ctx context.Context, calls []call) []ran {
 
 func (s scripts) inspect(ctx context.Context, keys []string) (lease.Queue, error) {
 	fields, err := inspectScript.run(ctx, s.client, keys)
+	if isMigrating(s.client, err) {
+		return readQueue(ctx, s.client.Pipeline(), keys) // key by key, so not atomically
+	}
 	if err != nil {
 		return lease.Queue{}, err
 	}
@@ -278,9 +254,14 @@ var (
 	recordText string
 	//go:embed scripts/seals.lua
 	sealsText string
+	//go:embed scripts/batch_acquire.lua
+	batchAcquireText string
+	//go:embed scripts/batch_release.lua
+	batchReleaseText string
 
-	acquireScript = newScript(acquireText)
-	releaseScript = newScript(releaseText)
+	batchAcquireScript = newScript(batchAcquireText)
+	batchReleaseScript = newScript(batchReleaseText)
+
 	joinScript    = newScript(acquireText + preludeText + answerText + sharesText + lineText + joinText)
 	leaveScript   = newScript(releaseText + preludeText + answerText + sharesText + lineText + leaveText)
 	renewScript   = newScript(preludeText + answerText + sharesText + renewText)
@@ -297,30 +278,33 @@ func newScript(text string) script {
 
 func unknownScript(err error) bool { return serverCode(err) == "NOSCRIPT" } // mutant: script-reload
 
-func (s script) run(ctx context.Context, c redis.UniversalClient, keys []string, args ...any) ([]any, error) {
-	reply, err := c.EvalSha(ctx, s.sha, keys, args...).Slice()
-	if unknownScript(err) {
-		reply, err = c.Eval(ctx, s.text, keys, args...).Slice()
-	}
-	moved(ctx, c, err)
-	return reply, err
+func (s script) run(ctx context.Context, c conn, keys []string, args ...any) ([]any, error) {
+	return s.exec(ctx, c, false, keys, args)
 }
 
-// runOnce is run for a call whose second copy would find another state than the first has
-// left: the client does not send it again by itself. What was lost is repeated by who
-// knows that it was.
-func (s script) runOnce(ctx context.Context, c redis.UniversalClient, keys []string, args ...any) ([]any, error) {
-	send := func(command, script string) ([]any, error) {
-		cmd := evalOf(ctx, command, script, keys, args)
-		_ = c.Process(ctx, onceOnly{cmd})
-		return cmd.Slice() // with the same error
-	}
-	reply, err := send("evalsha", s.sha)
+// runOnce is like run, but go-redis does not retry the call. It is for calls whose second copy
+// would misread the effect of the first.
+func (s script) runOnce(ctx context.Context, c conn, keys []string, args ...any) ([]any, error) {
+	return s.exec(ctx, c, true, keys, args)
+}
+
+func (s script) exec(ctx context.Context, c conn, once bool, keys []string, args []any) ([]any, error) {
+	fields, err := process(ctx, c, once, evalOf(ctx, "evalsha", s.sha, keys, args)).Slice()
 	if unknownScript(err) {
-		reply, err = send("eval", s.text)
+		fields, err = process(ctx, c, once, evalOf(ctx, "eval", s.text, keys, args)).Slice()
 	}
 	moved(ctx, c, err)
-	return reply, err
+	return fields, err
+}
+
+// process passes cmd to a client or pipeline, which records any error in cmd.
+func process(ctx context.Context, c conn, once bool, cmd *redis.Cmd) *redis.Cmd {
+	if once {
+		_ = c.Process(ctx, onceOnly{cmd})
+	} else {
+		_ = c.Process(ctx, cmd)
+	}
+	return cmd
 }
 
 func evalOf(ctx context.Context, command, script string, keys []string, args []any) *redis.Cmd {
@@ -351,15 +335,10 @@ func answer(cmd *redis.Cmd, pipeline error) ([]any, error) {
 // the server is must be asked of the one that ran it (between two calls the client could
 // connect to a server that was started anew, and lost what it had), and so must be how many
 // replicas have it.
-func (s script) runThen(ctx context.Context, c redis.UniversalClient, once bool, then func(redis.Pipeliner), keys []string, args ...any) ([]any, error) {
+func (s script) runThen(ctx context.Context, c conn, once bool, then func(redis.Pipeliner), keys []string, args ...any) ([]any, error) {
 	send := func(command, script string) ([]any, error) {
 		pipe := c.Pipeline()
-		cmd := evalOf(ctx, command, script, keys, args)
-		if once {
-			_ = pipe.Process(ctx, onceOnly{cmd})
-		} else {
-			_ = pipe.Process(ctx, cmd)
-		}
+		cmd := process(ctx, pipe, once, evalOf(ctx, command, script, keys, args))
 		then(pipe)
 		_, failed := pipe.Exec(ctx)
 		return answer(cmd, failed)
@@ -383,25 +362,25 @@ type ran struct {
 	behind *behind // what stood behind it
 }
 
-// runAll runs the script for each call in one pipeline. Each call has an answer or an
-// error of its own. The text goes along once, with the first call that needs it: a
-// pipeline is carried out in order on one connection, so the others find it there.
-func (s script) runAll(ctx context.Context, c redis.UniversalClient, r *replicas, calls []call) []ran {
+// runAll runs the script for each call in one pipeline and returns a result per call. If the server
+// lacks the script, the second attempt sends its text with the first call only. The third sends it
+// with every call, for a pipeline that reaches several servers.
+func (s script) runAll(ctx context.Context, c conn, r *replicas, once bool, calls []call) []ran {
 	all := make([]ran, len(calls))
 	todo := make([]int, len(calls))
 	for i := range todo {
 		todo[i] = i
 	}
-	for text := range 2 {
+	for attempt := range 3 {
 		behind, err := r.wait(ctx, c)
 		pipe := c.Pipeline()
 		cmds := make([]*redis.Cmd, len(todo))
 		for n, i := range todo {
-			if text == 1 && (n == 0 || clusterOf(c) != nil) { // in a cluster each server needs it
-				cmds[n] = pipe.Eval(ctx, s.text, calls[i].keys, calls[i].args...)
-				continue
+			command, body := "evalsha", s.sha
+			if attempt == 1 && n == 0 || attempt == 2 {
+				command, body = "eval", s.text
 			}
-			cmds[n] = pipe.EvalSha(ctx, s.sha, calls[i].keys, calls[i].args...)
+			cmds[n] = process(ctx, pipe, once, evalOf(ctx, command, body, calls[i].keys, calls[i].args))
 		}
 		if err == nil {
 			behind.add(ctx, pipe, c)

@@ -26,13 +26,12 @@
 //
 // Without +publish, +subscribe, +pubsub|numsub or the channels, waiters poll. +hscan is to
 // name a lock of Redisson's that is in the way, and the line before it for [Store.Names]. [Options].Replicas takes +wait too, and a Cluster
-// +spublish +ssubscribe +sunsubscribe +pubsub|shardnumsub +cluster|slots +cluster|shards +command.
+// +spublish +ssubscribe +sunsubscribe +pubsub|shardnumsub +cluster|slots +cluster|shards +command +asking.
 package redisstore
 
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -103,11 +102,13 @@ type Store struct {
 	driver.Notices
 
 	client   redis.UniversalClient
-	lifeline lifeline
-	pipeline *pipeline // nil: there is none
-	moves    moves     // scripts, or of a Plain transactions
-	plain    bool      // the server keeps no queue for this process
-	sentinel bool      // the client asks Sentinel which server it is
+	reserve  reserve
+	replicas *replicas // nil unless Options.Replicas is set
+	batchers sync.Map  // server address to *batchers
+	floor    floor
+	moves    moves // scripts, or of a Plain transactions
+	plain    bool  // the server keeps no queue for this process
+	sentinel bool  // the client asks Sentinel which server it is
 	keys     keyspace
 	opts     Options
 	process  string // random: names this Store among all that use the server
@@ -127,51 +128,34 @@ type Store struct {
 	spoke        atomic.Bool // the server has answered something
 	taken        atomic.Bool // the name that was last asked for
 
-	mu     sync.Mutex
-	closed bool
-	hinted lease.Instant // when a hint was last asked for
-	book   lines.Book
+	mu        sync.Mutex
+	closed    bool
+	hinted    lease.Instant // when a hint was last asked for
+	book      lines.Book
+	freeScore int // see batchScore
 
 	index index
 }
 
 var _ driver.Store = (*Store)(nil)
 
-// New returns a Store on the server of that client, which stays the caller's. It does
-// not connect.
+// New returns a Store that uses client. It does not connect, and the caller remains responsible
+// for closing the client.
 //
-// Renewals do not go over that client but over at most two connections of the Store's
-// own, made with the client's options: a program that uses up its pool loses no lock by
-// it. They do not pass through the client's hooks. A client of another type than
-// *redis.Client, or one that asks Sentinel, is used for renewals too: give it a pool that
-// the program does not use up.
+// Every command goes through the client, with its options and hooks. Concurrent acquires and
+// releases of uncontended names are sent in batches. While the Store has claims, it borrows one
+// connection from the pool of a *redis.Client, so that renewals and releases succeed even if the
+// application exhausts the pool.
 //
-// A process that takes many locks in a second sends its joins and releases over one more such
-// connection, which they share. If the client has hooks or a limiter, they go over the client.
+// On a Cluster, all keys of a name share a slot. Waiters are notified by sharded pub/sub, with one
+// connection for each of up to 64 slots. Waiters in further slots, and all waiters before Redis 7,
+// poll as with [Options].Poll.
 //
-// On a Cluster all that belongs to a name is in one slot. Grants come by sharded pub/sub,
-// over one connection for each slot in which the process waits, 64 at most; the waiters of
-// more slots, and all of them before Redis 7, look again every 50 to 150 ms, one for each
-// process and name, as with [Options].Poll. Renewals go over the program's client. A client
-// that sends reads to replicas is refused.
-//
-// A Ring is refused: it moves keys to other servers when one does not answer, and then
-// two can hold one lock.
+// New rejects a Ring and a MultiDBClient, which switch servers on their own, and a cluster client
+// that reads from replicas.
 func New(client redis.UniversalClient, o Options) (*Store, error) {
-	switch c := client.(type) {
-	case nil:
-		return nil, errors.New("no client")
-	case *redis.Ring: // mutant: no-ring
-		return nil, errors.New("redis.Ring moves keys to other servers when one is down, so two could hold one lock; " +
-			"use one server, Sentinel, or a quorum of independent servers")
-	case *redis.ClusterClient:
-		if err := refusesCluster(c, o); err != nil {
-			return nil, err
-		}
-	case *redis.Client:
-		if c == nil {
-			return nil, errors.New("no client")
-		}
+	if err := checkClient(client, o); err != nil {
+		return nil, err
 	}
 	keys, err := keyspaceOf(o)
 	if err != nil {
@@ -183,44 +167,26 @@ func New(client redis.UniversalClient, o Options) (*Store, error) {
 	}
 	s := &Store{
 		client: client, moves: formats{scripts{client, replicas}, client}, keys: keys, opts: o, process: rand.Text(), once: sentOnce(client), direct: isDirect(client),
-		quit:   make(chan struct{}),
+		quit: make(chan struct{}), replicas: replicas,
 		shards: shards{boxes: make(map[uint16]*inbox), most: mostShards}, slotPatience: slotPatience,
 	}
+	s.reserve = reserve{client: client, needed: s.hasClaims, busy: make(chan struct{}, 1)}
 	if c, ok := client.(*redis.Client); ok {
-		s.sentinel = behindSentinel(c)
+		s.sentinel, s.reserve.single = behindSentinel(c), c
 	}
 	s.book = lines.Book{Wake: func(k *lines.Claim) { s.waiting.Wake(k.ID) }, Changed: s.index.note, Unsure: replicas != nil}
-	s.lifeline.shared = client
-	if replicas == nil {
-		s.pipeline = newPipeline(client, s.spawn)
-	}
+	s.floor.perSlot.Store(clusterOf(client) != nil)
 	s.inbox.init(s)
 	s.index.init(s)
 	return s, nil
 }
 
-// isDirect reports whether the client is one whose ways are known: it does not repeat what
-// it is told not to. A program's wrapper may.
-func isDirect(client redis.UniversalClient) bool {
-	switch client.(type) {
-	case *redis.Client, *redis.ClusterClient:
-		return true
-	}
-	return false
-}
+// hasClaims reports whether the Store is open and holds or waits for a lock.
+func (s *Store) hasClaims() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 
-// sentOnce is how quickly an answered call has surely been sent only once: go-redis
-// sends again after an error of the network, but not before this pause. 0: never sure.
-func sentOnce(client redis.UniversalClient) time.Duration {
-	c, ok := client.(*redis.Client)
-	if !ok {
-		return 0 // a wrapper; who knows what it repeats
-	}
-	o := c.Options()
-	if o.MaxRetries == 0 {
-		return time.Hour
-	}
-	return o.MinRetryBackoff
+	return !s.closed && !s.book.Empty()
 }
 
 // Features implements [driver.Store]. A claim keeps its place through a lost message or
@@ -250,12 +216,11 @@ func (s *Store) Close() error {
 	close(s.quit)
 	s.mu.Unlock()
 
-	s.pipeline.close()
 	bound.Close(closeTime, func() {
 		s.inbox.close() // the client closes no subscription while it connects it
 		s.shards.close()
+		s.reserve.close()
 		s.work.Wait()
 	})
-	s.lifeline.close()
 	return nil
 }

@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strconv"
@@ -32,10 +33,10 @@ import (
 //
 // So it looks, finds that its place is gone, and queues again with a new ticket.
 type transactions struct {
-	client redis.UniversalClient
+	client conn
 }
 
-func (transactions) over(client redis.UniversalClient) moves { return transactions{client} }
+func (transactions) over(client conn) moves { return transactions{client} }
 
 // transactional are the commands without which there is no transaction at all.
 var transactional = []string{"multi", "exec", "watch", "unwatch"}
@@ -60,6 +61,7 @@ const (
 	sealedKey
 	stoneKey
 	sharesKey
+	floorKey // joins only, and optional
 )
 
 // optimist is a transaction: look puts the questions into a pipeline, and decide says from
@@ -82,7 +84,7 @@ func (t transactions) run(ctx context.Context, o optimist) (err error) {
 	if err != nil {
 		return err
 	}
-	return server.Watch(ctx, func(tx *redis.Tx) error {
+	return withConnection(ctx, server, func(tx conn) error {
 		pipe := tx.Pipeline()
 		multi, exec := pipe.Do(ctx, "multi"), pipe.Do(ctx, "exec")
 		watch := pipe.Do(ctx, append([]any{"watch"}, anys(o.watch)...)...)
@@ -94,11 +96,11 @@ func (t transactions) run(ctx context.Context, o optimist) (err error) {
 		}
 		if multi.Err() == nil && exec.Err() != nil && !redis.IsExecAbortError(exec.Err()) {
 			// It is still open, and must not meet the next one who is given this connection.
-			_ = tx.Do(context.WithoutCancel(ctx), "quit").Err()
+			_ = tx.Process(context.WithoutCancel(ctx), redis.NewCmd(ctx, "quit"))
 		}
 		if err := firstError(multi.Err(), exec.Err(), watch.Err()); err != nil {
 			if watch.Err() == nil {
-				_ = tx.Unwatch(context.WithoutCancel(ctx)).Err() // as below: the next one's transaction would fail by it
+				_ = tx.Process(context.WithoutCancel(ctx), redis.NewCmd(ctx, "unwatch")) // as below: the next one's transaction would fail by it
 			}
 			return err
 		}
@@ -119,6 +121,14 @@ func (t transactions) run(ctx context.Context, o optimist) (err error) {
 		cmds, err := changes.Exec(ctx)
 		return cause(cmds, err)
 	})
+}
+
+// withConnection calls f with a single connection: one from c's pool, or c itself.
+func withConnection(ctx context.Context, c conn, f func(conn) error) error {
+	if client, ok := c.(redis.UniversalClient); ok {
+		return client.Watch(ctx, func(tx *redis.Tx) error { return f(tx) })
+	}
+	return f(c)
 }
 
 // noKey makes a key that never exists of one that may.
@@ -276,8 +286,10 @@ func (t transactions) join(ctx context.Context, keys []string, j joining) (r rep
 		r, err = t.joinOnce(ctx, keys, j)
 		return err
 	})
-	if errors.Is(err, redis.TxFailedErr) {
-		err = nil // others were quicker each time; the last look is what is known
+	// Every attempt conflicted. The last read can report the lock as busy, but only a write can
+	// prove that the claim holds it.
+	if errors.Is(err, redis.TxFailedErr) && !(seen{reply: r}).holds(j.ID) {
+		err = nil
 	}
 	return r, err
 }
@@ -289,12 +301,15 @@ func (t transactions) joinOnce(ctx context.Context, keys []string, j joining) (r
 	var wrote *redis.BoolCmd
 	var passed *redis.StringSliceCmd
 	took := false
-	info := redis.NewStringResult("", nil)
+	info, floor := redis.NewStringResult("", nil), redis.NewStringResult("", nil)
 	err = t.run(ctx, optimist{
 		watch: watchedKeys(keys),
 		look: func(pipe redis.Pipeliner) {
 			l = lookAtName(ctx, pipe, keys)
 			passed = pipe.ZRange(ctx, keys[queueKey], 0, toldMost) // for tell, which may be denied it
+			if len(keys) > floorKey {
+				floor = pipe.Get(ctx, keys[floorKey]) // it only increases, so it need not be watched
+			}
 			if j.Vote {
 				info = pipe.Info(ctx, "server")
 			}
@@ -303,6 +318,10 @@ func (t transactions) joinOnce(ctx context.Context, keys []string, j joining) (r
 			if s, err = l.read(); err != nil || info.Err() != nil {
 				return nil, firstError(err, info.Err())
 			}
+			if err := absent(floor.Err()); err != nil && serverCode(err) != "WRONGTYPE" {
+				return nil, err
+			}
+			s.last = cmp.Or(s.last, counter(floor.Val()))
 			r, took = s.joined(j), false
 			switch {
 			case r.state != "held":
@@ -322,7 +341,8 @@ func (t transactions) joinOnce(ctx context.Context, keys []string, j joining) (r
 		err = redis.TxFailedErr // up to Redis 6.0 a key that ends by itself does not count as changed
 	}
 	if errors.Is(err, redis.TxFailedErr) {
-		r = s.outrun(j.ID)
+		r = s.reply
+		r.state = "busy"
 	}
 	if err == nil && took {
 		t.tell(ctx, keys, passed.Val(), news{all: true})
@@ -355,17 +375,6 @@ func (s seen) joined(j joining) reply {
 	r.ticket = lease.NextTicket(s.last, room, j.Fence, s.now)
 	r.state, r.room, r.prev, r.lease, r.left = "held", room, s.last, j.TTL, j.TTL
 	r.value = lease.Token{ID: j.ID, Ticket: r.ticket, Owner: j.Owner}.String()
-	return r
-}
-
-// outrun is what can be said for a join whose transactions all failed: a lock that the
-// claim has lasts for what it had, and any other is taken, though perhaps nobody knows by
-// whom.
-func (s seen) outrun(id string) reply {
-	r := s.reply
-	if r.state = "busy"; s.holds(id) {
-		r.state, r.ticket, r.lease = "held", s.ticket(), max(s.left, 0)
-	}
 	return r
 }
 
@@ -526,7 +535,15 @@ func (t transactions) tell(ctx context.Context, keys []string, ids []string, n n
 }
 
 func (t transactions) inspect(ctx context.Context, keys []string) (lease.Queue, error) {
-	pipe := t.client.TxPipeline()
+	q, err := readQueue(ctx, t.client.TxPipeline(), keys)
+	if err != nil {
+		return lease.Queue{}, err
+	}
+	return q, stale(t.client.Del(ctx, keys[lockKey]+noKey).Err())
+}
+
+// readQueue reads a name's state with single-key commands.
+func readQueue(ctx context.Context, pipe redis.Pipeliner, keys []string) (lease.Queue, error) {
 	l := lookAtName(ctx, pipe, keys)
 	waiting := pipe.ZRangeWithScores(ctx, keys[queueKey], 0, -1)
 	about, shares := pipe.HGetAll(ctx, keys[aboutKey]), pipe.HGetAll(ctx, keys[sharesKey])
@@ -534,7 +551,7 @@ func (t transactions) inspect(ctx context.Context, keys []string) (lease.Queue, 
 		return lease.Queue{}, cause(cmds, err)
 	}
 	s, err := l.read()
-	if err := firstError(err, waiting.Err(), about.Err(), shares.Err(), stale(t.client.Del(ctx, keys[lockKey]+noKey).Err())); err != nil {
+	if err := firstError(err, waiting.Err(), about.Err(), shares.Err()); err != nil {
 		return lease.Queue{}, err
 	}
 	return queue(s.reply, s.last, waiting.Val(), about.Val(), shares.Val())

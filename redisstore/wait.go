@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/internal/waitlist"
@@ -17,7 +18,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	known := k != nil && (k.Held() || k.Waits())
 	s.mu.Unlock()
 	if !known {
-		return s.look(ctx, name, id)
+		return s.poll(ctx, name, id)
 	}
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (lease.Standing, time.Duration, error) {
 		st, due, c := s.check(k)
@@ -39,9 +40,8 @@ func (s *Store) check(k *lines.Claim) (st lease.Standing, due lease.Instant, c l
 	return s.book.Check(k)
 }
 
-// look answers for a claim that another Store has joined, or that this one holds: it
-// cannot be told of changes, so its caller gets what there is, and not too often.
-func (s *Store) look(ctx context.Context, name, id string) (lease.Standing, error) {
+// poll serves Wait for a claim that another Store joined. This Store gets no notifications for it.
+func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, error) {
 	select {
 	case <-time.After(s.book.PollTime()):
 	case <-ctx.Done():
@@ -51,6 +51,13 @@ func (s *Store) look(ctx context.Context, name, id string) (lease.Standing, erro
 	q, err := s.Inspect(ctx, name)
 	if err != nil {
 		return lease.Standing{}, err
+	}
+	for _, e := range q.Holders() {
+		if e.ID == id {
+			// A read proves no lease. The shortest renewal is a write that reports the time left.
+			out := s.Renew(ctx, []driver.Ref{{Name: name, Token: lease.Token{ID: id, Ticket: e.Ticket, Owner: e.Owner}, TTL: minTTL}})[0]
+			return waitlist.Dated(out.Standing, out.Asked), out.Err
+		}
 	}
 	return waitlist.Dated(q.Standing(id, q.Now), asked), nil
 }

@@ -53,6 +53,7 @@ type Claim struct {
 	Asked    lease.Instant // its standing dates from the call that was sent then
 	Until    lease.Instant // held: the lease is over then at the latest
 	Doubt    bool          // a copy of a join may still be on its way
+	Batched  bool          // acquired without contention, so a batch can probably release it
 	Gone     bool          // not known any more
 
 	state lease.State
@@ -377,12 +378,12 @@ func Remember(k *Claim) string {
 	return "always"
 }
 
-// Prune strikes out held claims that were given up without a word: their leases were over a minute ago, and they were not left.
+// Prune removes abandoned claims: holds and failed joins whose lease expired over a minute ago.
 func (b *Book) Prune(now lease.Instant) {
 	var over []*Claim
 	for _, k := range b.claims {
 		for ; k != nil; k = k.next {
-			if k.Held() && k.Until.Add(time.Minute) < now {
+			if !k.Waits() && k.Until != 0 && k.Until.Add(time.Minute) < now {
 				over = append(over, k)
 			}
 		}

@@ -9,16 +9,17 @@ import (
 )
 
 const (
-	hour    = 3600000
-	minute  = 60000
-	grant   = 5000
-	skips   = 1000
-	polls   = 3000
-	gap     = 100
-	turns   = 16
-	turnsMS = 1000
-	tooHigh = 9007199254740992 - 130
-	whole   = 1 << 30
+	hour        = 3600000
+	minute      = 60000
+	coveredLife = 30000 // of a ticket key that the floor covers
+	grant       = 5000
+	skips       = 1000
+	polls       = 3000
+	gap         = 100
+	turns       = 16
+	turnsMS     = 1000
+	tooHigh     = 9007199254740992 - 130
+	whole       = 1 << 30
 )
 
 // Reply is what the function answer in answer.lua puts together.
@@ -77,7 +78,9 @@ func (c *call) answer(state string, r Reply) Reply {
 
 func (c *call) keep(ms int64, keys ...string) {
 	for _, key := range keys {
-		if left := c.TTL(key); left != -2 && left < ms-minute { // mutant: model-queue-limit
+		left := c.TTL(key)
+		covered := key == c.Last && left >= 0 && left <= coveredLife
+		if !covered && left != -2 && left < ms-minute { // mutant: model-queue-limit
 			c.expire(key, ms)
 		}
 	}
@@ -262,7 +265,7 @@ func (c *call) give(id string, ticket uint64, e Entry) {
 			given = "*"
 		}
 		c.hset(c.About, "!grant", given)
-		c.hset(c.About, "!since", digits(ticket)+" "+digits(c.ms()))
+		c.hset(c.About, "!since", digits(ticket)+" "+digits(c.ms())+" "+digits(e.Room))
 	} else {
 		_, s := c.holds(id)
 		c.free(id, s)
@@ -299,12 +302,27 @@ func (c *call) promote(me string) (ticket uint64, e Entry) {
 }
 
 // counter is that of prelude.lua.
-func (c *call) counter() uint64 {
-	text, _ := c.Get(c.Last)
+func (c *call) counter(key string) uint64 {
+	text, _ := c.Get(key)
 	if n := number(text); isNumber(text) && n < tooHigh {
 		return uint64(n)
 	}
 	return 0
+}
+
+// Floor is the key of the ticket floor, which all names share.
+const Floor = "floor"
+
+// saveTicket is save_ticket in join.lua.
+func (c *call) saveTicket(ticket uint64, j Joining) {
+	life := j.TTL + hour
+	if j.Proposed == 0 && ticket == uint64(c.Now) {
+		life = coveredLife
+		if c.counter(Floor) < ticket {
+			c.Set(Floor, digits(ticket), hour)
+		}
+	}
+	c.Set(c.Last, digits(ticket), life)
 }
 
 // Joining are the arguments of join.lua.
@@ -329,7 +347,7 @@ const tooFarAhead = 100000
 func (s *Server) Join(lock string, j Joining) Reply {
 	c := s.begin(lock)
 	c.settle(j.ID)
-	highest := c.counter()
+	highest := cmp.Or(c.counter(c.Last), c.counter(Floor))
 	c.seal, c.sealed = c.Get(c.Sealed)
 	if _, left := c.Get(c.Stone(j.ID)); left { // mutant: model-join-after-leave
 		return c.answer("left", Reply{})
@@ -354,6 +372,9 @@ func (s *Server) Join(lock string, j Joining) Reply {
 	}
 	take := func(ticket uint64, room int, prev uint64) Reply {
 		c.grant(j.ID, j.Head+digits(ticket)+j.Tail, int64(j.Slots), int64(j.Need), j.TTL, "")
+		if room > 0 {
+			c.hset(c.About, "!since", digits(ticket)+" "+digits(c.ms())+" "+digits(room))
+		}
 		if c.crowd != nil {
 			c.promote("")
 		}
@@ -371,7 +392,7 @@ func (s *Server) Join(lock string, j Joining) Reply {
 			c.hdel(c.About, "!hint "+j.Channel)
 		}
 		ticket := draw()
-		c.Set(c.Last, digits(ticket), j.TTL+hour)
+		c.saveTicket(ticket, j)
 		return take(ticket, j.Room, highest)
 	}
 	here := 0
@@ -407,7 +428,7 @@ func (s *Server) Join(lock string, j Joining) Reply {
 			return c.answer("full", Reply{Ahead: waiting + c.holders()})
 		}
 		ticket, prev = draw(), highest // mutant: model-new-ticket
-		c.Set(c.Last, digits(ticket), j.TTL+hour)
+		c.saveTicket(ticket, j)
 		c.zadd(c.Queue, j.ID, ticket)
 		if j.Age > 0 && j.Proposed == 0 {
 			ticket = c.place(&j, ticket)
@@ -626,7 +647,7 @@ func (s *Server) Renew(lock string, r Renewal) Reply {
 		if share == nil {
 			c.hdel(c.About, "!grant")
 		}
-		if r.Fence > c.counter() { // mutant: model-fence-raise
+		if r.Fence > c.counter(c.Last) { // mutant: model-fence-raise
 			c.Set(c.Last, digits(r.Fence), left+hour)
 		}
 		c.keep(left+hour, c.Queue, c.About, c.Last)

@@ -1,25 +1,20 @@
--- The join of a name that no other claim wants. Most joins are one, so this is a script of its own
--- that takes few keys and arguments: the server makes a string of each. It returns nothing where it
--- takes more than this. It also stands first in the script of all joins, before the functions that
--- only those need.
+-- The start of the join script: acquires a free name without waiters before the functions that
+-- other cases need are defined. prelude.lua lists the keys.
 local head, tail, ttl = ARGV[1], ARGV[2], ARGV[3] -- the token is head .. ticket .. tail
-local keeps = ARGV[4]        -- ttl and an hour: a text, for Lua takes its time to make one of a number
-local plain = ARGV[5] ~= '0' -- wants the name for itself, and the ticket that the clock says
+local plain = ARGV[4] == '1' -- exclusive, with no proposed ticket and no room
 
--- A release and a renewal take GET, PTTL, DEL and PEXPIRE: what this user could not give back or
--- keep it does not get. Up to Redis 6.2 only a call shows that a command is denied. The script alone
--- is for a user who has just taken other names, and does not ask.
-local asks = ARGV[5]
-
-if plain and redis.call('EXISTS', KEYS[1], KEYS[2], KEYS[3], KEYS[5], KEYS[6]) == 0 -- mutant: free-name-is-free
-  and not (asks and redis.call('PTTL', KEYS[1]) and redis.acl_check_cmd and not (redis.acl_check_cmd('DEL', KEYS[1]) and redis.acl_check_cmd('PEXPIRE', KEYS[1], 0))) then -- mutant: releasable-only
+-- A user who could not release or renew the lock must not acquire it. Before Redis 7, only calling
+-- a command shows that it is denied, hence PTTL and GET.
+if plain and redis.call('PTTL', KEYS[1]) == -2 and redis.call('EXISTS', KEYS[2], KEYS[3], KEYS[5], KEYS[6]) == 0 -- mutant: free-name-is-free
+  and not (redis.acl_check_cmd and not (redis.acl_check_cmd('DEL', KEYS[1]) and redis.acl_check_cmd('PEXPIRE', KEYS[1], '0'))) then -- mutant: releasable-only
   local clock = redis.call('TIME')
   local ticket = clock[1] .. string.sub('00000' .. clock[2], -6)
-  local last = redis.pcall('GET', KEYS[4]) or '0000000000000000'
-  if #last == #ticket and last < ticket then -- mutant: free-name-ticket
+  local floor = KEYS[8] and redis.call('MGET', KEYS[8])[1] or '0000000000000000'
+  local last = redis.pcall('GET', KEYS[4]) or floor
+  if #last == #ticket and last < ticket and floor < ticket then -- mutant: free-name-ticket
+    if KEYS[8] then redis.call('SET', KEYS[8], ticket, 'PX', '3600000') end
     redis.call('SET', KEYS[1], head .. ticket .. tail, 'PX', ttl)
-    redis.call('SET', KEYS[4], ticket, 'PX', keeps)
-    ticket = tonumber(ticket)
-    return asks and { ticket, tonumber(string.match(last, '^%d+$') or 0) } or ticket
+    redis.call('SET', KEYS[4], ticket, 'PX', KEYS[8] and '30000' or ttl + 3600000)
+    return { tonumber(ticket), tonumber(string.match(last, '^%d+$') or 0) }
   end
 end

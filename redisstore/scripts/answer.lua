@@ -10,7 +10,8 @@ local MINUTE = 60000
 local function keep(ms, waiters)
   for i = 2, waiters and 3 or 4 do
     local left = redis.call('PTTL', KEYS[i])
-    if left ~= -2 and left < ms - MINUTE then -- mutant: queue-limit
+    local covered = i == 4 and left >= 0 and left <= 30000 -- by the floor, so it may expire
+    if left ~= -2 and left < ms - MINUTE and not covered then -- mutant: queue-limit
       local set = redis.pcall('PEXPIRE', KEYS[i], ms)
       if type(set) == 'table' then
         if left == -1 then redis.pcall('DEL', KEYS[i]) end
@@ -33,6 +34,6 @@ local function answer(state, f)
   local left = f.left or value and not f.lease and (crowd and math.max(crowd.soonest - now_ms, 1) or redis.call('PTTL', lock)) or 0
   return {
     state, f.ticket or '0', f.room or '0', f.prev or '0', f.ahead or 0, f.lease or 0,
-    value, left, seal or '', seal and redis.call('PTTL', sealed) or 0, f.here or 0, digits(now),
+    value, left, seal or '', seal and redis.call('PTTL', sealed) or 0, f.here or 0, now_text,
   }
 end

@@ -1,14 +1,14 @@
 -- join asks for the name. It is one call for a first ask, the same ask again after a lost reply, a look at where the claim stands, and the
 -- confirmation of a grant.
 local id = string.match(head, '^[^.]*')
-local wait = ARGV[6] == '1'       -- may be queued
-local seal_fail = ARGV[7] == '1'  -- is not queued behind a seal
-local most = tonumber(ARGV[8])    -- waiters; 0: any number
-local proposed, room = tonumber(ARGV[9]), tonumber(ARGV[10])
-local channel, marker = ARGV[11], ARGV[12]
-local hint = ARGV[13] == '1'      -- who does not wait wants to be told when the name is free
-local age = tonumber(ARGV[16])    -- microseconds for which the claim's party has waited already
-local claim = { slots = tonumber(ARGV[14]), need = tonumber(ARGV[15]) } -- the capacity that the name has for it, and what it wants; 0: all
+local wait = ARGV[5] == '1'       -- may be queued
+local seal_fail = ARGV[6] == '1'  -- is not queued behind a seal
+local most = tonumber(ARGV[7])    -- waiters; 0: any number
+local proposed, room = tonumber(ARGV[8]), tonumber(ARGV[9])
+local channel, marker = ARGV[10], ARGV[11]
+local hint = ARGV[12] == '1'      -- who does not wait wants to be told when the name is free
+local age = tonumber(ARGV[15])    -- microseconds for which the claim's party has waited already
+local claim = { slots = tonumber(ARGV[13]), need = tonumber(ARGV[14]) } -- the capacity that the name has for it, and what it wants; 0: all
 
 local WHOLE = 1073741824          -- the capacity of a name that is no semaphore
 local AHEAD = 100000              -- microseconds; tickets further than this before the clock leave no room
@@ -17,9 +17,9 @@ local AHEAD = 100000              -- microseconds; tickets further than this bef
 -- time alone puts the next ticket above all earlier ones.
 local function draw(highest)
   if highest - now > AHEAD then room = 0 end -- mutant: ticket-not-ahead
-  local floor = proposed
-  if floor == 0 then floor = now end -- mutant: ticket-from-clock
-  return math.max(highest + 1 + room, floor) -- mutant: ticket-above-last
+  local least = proposed
+  if least == 0 then least = now end -- mutant: ticket-from-clock
+  return math.max(highest + 1 + room, least) -- mutant: ticket-above-last
 end
 
 -- refused returns the error of a user who could not release or not renew what it takes, before anything is written. Up to Redis 6.2 that
@@ -34,9 +34,19 @@ ttl = tonumber(ttl)
 local lock_left = redis.call('PTTL', lock) -- a release takes it and GET too: they must not be denied then
 read(redis.call('GET', lock)) -- not in the MGET: that takes another format's key for a free one -- mutant: other-format
 settle(id) -- mutant: lost-grant-look
-local strings = redis.call('MGET', last, sealed, stone)
-local highest = counter(strings[1])
+local strings = redis.call('MGET', last, sealed, stone, unpack(KEYS, 8))
+local highest, floor = counter(strings[1]), counter(strings[4])
+if highest == 0 then highest = floor end -- mutant: ticket-above-floor
 seal = strings[2]
+
+-- save_ticket records a new ticket and returns the lifetime of its key; see floor.go.
+local function save_ticket(ticket)
+  local covered = KEYS[8] and proposed == 0 and ticket == now_text
+  if covered and floor < now then redis.call('SET', KEYS[8], ticket, 'PX', '3600000') end
+  local life = covered and '30000' or ttl + HOUR
+  redis.call('SET', last, ticket, 'PX', life)
+  return life
+end
 
 if strings[3] then return answer('left') end -- this call was overtaken by its own leave -- mutant: join-after-leave
 
@@ -52,7 +62,8 @@ end
 local function take(ticket, spare, prev)
   local failed = refused() or grant(id, head .. ticket .. tail, claim, ttl, '')
   if failed then return failed end
-  if prev then redis.call('SET', last, ticket, 'PX', ttl + HOUR) end
+  if prev then save_ticket(ticket) end
+  if spare ~= '0' then redis.pcall('HSET', about, '!since', ticket .. ' ' .. digits(now_ms) .. ' ' .. spare) end -- for Inspect
   if crowd then promote() end -- those behind it may fit too
   keep(ttl + HOUR)
   return answer('held', { ticket = ticket, room = spare, prev = prev, lease = ttl })
@@ -127,8 +138,8 @@ if not ticket then
   local denied = refused()
   if denied then return denied end
   ticket, prev = draw(highest), digits(highest)
-  redis.call('SET', last, digits(ticket), 'PX', ttl + HOUR)
-  if not redis.acl_check_cmd then redis.call('PEXPIRE', last, ttl + HOUR) end -- where nothing can be given an end, nothing else is written
+  local life = save_ticket(digits(ticket))
+  if not redis.acl_check_cmd then redis.call('PEXPIRE', last, life) end -- where nothing can be given an end, nothing else is written
   redis.call('ZADD', queue, digits(ticket), id)
   if age > 0 and proposed == 0 then ticket = place(ticket) end
 else

@@ -94,7 +94,7 @@ local function give(id, ticket, e)
     local heard = publish(e.channel, 'g\n' .. id .. '\n' .. ticket .. '\n' .. ms .. '\n' .. lock)
     refused = type(heard) == 'table'
     if not refused and heard > 0 or ahead('!poll ' .. e.channel, POLLS) then -- mutant: untold-grant
-      redis.call('HSET', about, '!grant', e.need > 0 and '*' or id .. ' ' .. e.channel, '!since', ticket .. ' ' .. digits(now_ms))
+      redis.call('HSET', about, '!grant', e.need > 0 and '*' or id .. ' ' .. e.channel, '!since', ticket .. ' ' .. digits(now_ms) .. ' ' .. e.room)
       redis.call('HDEL', about, id)
       return true
     end

@@ -9,11 +9,13 @@ local last = KEYS[4]    -- string: the highest ticket so far
 local sealed = KEYS[5]  -- string: the seal; its first 22 bytes are the victim's ID or dashes
 local stone = KEYS[6]   -- string: the claim of this call has left
 local shares = KEYS[7]  -- hash: claim ID -> share (shares.lua), where several hold the name
+-- A join may have the floor as KEYS[8]; see floor.go.
 
 local HOUR = 3600000 -- milliseconds
 
 local clock = redis.call('TIME')
 local now = clock[1] * 1000000 + clock[2]   -- microseconds: exact in a double for 250 years
+local now_text = clock[1] .. string.sub('00000' .. clock[2], -6)
 local now_ms = math.floor(now / 1000)
 
 -- counter reads the highest ticket. A counter that somebody has written over counts as

@@ -45,6 +45,9 @@ func TestMG02ScriptsTouchOnlyDeclaredKeys(t *testing.T) {
 	p := onRedis(t)
 	m := watch(t, p.server)
 	a, b := p.process(t, "a"), p.process(t, "b")
+	for range 20 { // enough to reach the batch scripts
+		giveBack(t, take(t, a, "mg02", redlatch.Options{TTL: long}))
+	}
 	held := take(t, a, "mg02", redlatch.Options{TTL: long})
 	got := make(chan *redlatch.Held, 1)
 	go func() { got <- take(t, b, "mg02", redlatch.Options{TTL: long, Confirm: true}) }()

@@ -112,7 +112,7 @@ func TestRS04ADrainedConnectionPoolLosesNoLock(t *testing.T) {
 	t.Parallel()
 	server := stateServer(t)
 	var renewals atomic.Int64
-	c := redis.NewClient(&redis.Options{Addr: server.Addr(), PoolSize: 2, PipelinePoolSize: 2})
+	c := redis.NewClient(&redis.Options{Addr: server.Addr(), PoolSize: 8, PipelinePoolSize: 2})
 	defer c.Close()
 	s, err := redisstore.New(c, redisstore.Options{})
 	if err != nil {
@@ -123,6 +123,10 @@ func TestRS04ADrainedConnectionPoolLosesNoLock(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	held := []*redlatch.Held{stateTake(t, l, "a", redlatch.Options{TTL: kept}), stateTake(t, l, "b", redlatch.Options{TTL: kept})}
+	// The store reserves its connection in the background. A renewal ensures that it has done so.
+	if err := client.Renew(t.Context(), held[0], 0); err != nil {
+		t.Fatal(err)
+	}
 	other := stateProcess(t, server)
 	const waiters = 50
 	for i := range 2 * waiters {
@@ -148,7 +152,7 @@ func TestRS04ADrainedConnectionPoolLosesNoLock(t *testing.T) {
 
 func TestRS05ALockerForEachRequestLeavesNothing(t *testing.T) {
 	server := stateServer(t) // not parallel: goroutines are counted
-	c := redis.NewClient(client.Patient(&redis.Options{Addr: server.Addr(), PoolSize: 2}))
+	c := redis.NewClient(client.Patient(&redis.Options{Addr: server.Addr(), PoolSize: 2, PipelinePoolSize: 1}))
 	defer c.Close()
 	request := func(i int) {
 		s, err := redisstore.New(c, redisstore.Options{})
@@ -175,7 +179,7 @@ func TestRS05ALockerForEachRequestLeavesNothing(t *testing.T) {
 	connections := func() int { return strings.Count(stateDo(t, server, "CLIENT", "LIST").(string), "\n") }
 	request(0)
 	goroutines := runtime.NumGoroutine()
-	conns := max(connections(), c.Options().PoolSize+1) // the program's pool, which grows when it wants to, and the one that counts
+	conns := max(connections(), 2+1+1) // the client's two pools, and the connection that counts
 	for i := range 8 * rounds {
 		request(i)
 	}

@@ -199,7 +199,7 @@ func TestSRV01AnotherKindOfKeyIsAConflict(t *testing.T) {
 	} {
 		stateIs(t, err, redlatch.ErrConflict, "another lock format")
 	}
-	if lost := stateLost(t, held); !strings.Contains(lost.Error(), "WRONGTYPE") {
+	if lost := stateLost(t, held); !strings.Contains(lost.Error(), "another program") {
 		t.Errorf("lost: %v", lost)
 	}
 	if err := held.Unlock(); err == nil {

@@ -164,7 +164,7 @@ var quorumMutants = []Mutant{
 	},
 	{
 		Name: "games of a quorum: a server does not raise its fence", Rule: "8 fence",
-		Mark: "model-fence-raise", Old: "if r.Fence > c.counter() {", New: "if false {",
+		Mark: "model-fence-raise", Old: "if r.Fence > c.counter(c.Last) {", New: "if false {",
 		Dir: "internal/sim/redlock", Run: "TestSeeds",
 	},
 	{

@@ -44,34 +44,69 @@ var redisMutants = []Mutant{
 		Dir: "redisstore", Run: "TestTheSameJoin|TestConformance",
 	},
 	{
-		Name: "a call that shares a connection waits for its answer whatever its caller does", Rule: "6.6",
-		Mark: "alone-deadline", Old: "_ = p.conn.SetReadDeadline(time.Unix(1, 0))", New: "",
-		Dir: "redisstore", Run: "TestCallsThatShareAConnectionEnd",
+		Name: "a batched call ignores its context", Rule: "6.6",
+		Mark: "batch-deadline", Old: "<-r.ctx.Done()", New: "<-b.quit",
+		Dir: "redisstore", Run: "TestCanceledRequest",
 	},
 	{
-		Name: "a call that waits for a shared connection hangs with it", Rule: "6.6",
-		Mark: "piped-deadline", Old: "c.end(result{}, c.ctx.Err())", New: "",
-		Dir: "redisstore", Run: "TestCallsThatShareAConnectionEnd",
+		Name: "a hung batch blocks later calls", Rule: "6.6",
+		Mark: "batch-passes-hung-call", Old: "len(b.queue) > 0", New: "false",
+		Dir: "redisstore", Run: "TestHungBatch",
 	},
 	{
-		Name: "a shared connection leads to another server than the program's client", Rule: "7 scripts",
-		Mark: "pipeline-same-server", Old: "conn != nil && conn.server == server", New: "conn != nil",
-		Dir: "redisstore", Run: "TestAClientWithHooks",
+		Name: "a resent acquire leaves no tombstone", Rule: "6.5",
+		Mark: "resent-join-in-doubt", Old: " || res.err != nil", New: "",
+		Dir: "redisstore", Run: "TestLostBatchResponse",
 	},
 	{
-		Name: "a shared connection stays with a master that is none any more", Rule: "7 scripts",
-		Mark: "pipeline-leaves-replica", Old: "	case p.moved && p.busy:\n", New: "	case p.moved:\n		p.moved = false\n",
-		Dir: "redisstore", Run: "TestASharedConnectionLeaves",
+		Name: "a batch overwrites a held lock", Rule: "7 join",
+		Mark: "batch-name-is-free", Old: "'NX', ", New: "",
+		Dir: "redisstore", Run: "TestBatchMembers",
 	},
 	{
-		Name: "the hooks of a program's client miss calls", Rule: "7 scripts",
-		Mark: "hooks-see-all", Old: "q.hooked = true", New: "q.direct = true",
-		Dir: "redisstore", Run: "TestAClientWithHooks",
+		Name: "a batch ignores seals and tombstones", Rule: "7 join",
+		Mark: "batch-name-is-open", Old: "== 0", New: ">= 0",
+		Dir: "redisstore", Run: "TestBatchMembers",
 	},
 	{
-		Name: "a join is sent twice, and its leave does not know it", Rule: "6.5",
-		Mark: "resent-join-in-doubt", Old: "&& elapsed.Pause(ctx, s.once)", New: "",
-		Dir: "redisstore", Run: "TestALostAnswerOn",
+		Name: "a batch ignores a name's last ticket", Rule: "7 ticket",
+		Mark: "batch-above-last", Old: " and last < ticket", New: "",
+		Dir: "redisstore", Run: "TestBatchMembers",
+	},
+	{
+		Name: "a batch ignores the floor", Rule: "7 ticket",
+		Mark: "batch-above-floor", Old: "floor >= ticket", New: "false",
+		Dir: "redisstore", Run: "TestFencesSurvive",
+	},
+	{
+		Name: "a join ignores the floor", Rule: "7 ticket",
+		Mark: "ticket-above-floor", Old: "highest = floor", New: "highest = 0",
+		Dir: "redisstore", Run: "TestFencesSurvive",
+	},
+	{
+		Name: "a batch releases another holder's lock", Rule: "7 release",
+		Mark: "batch-release-compares", Old: " and string.find(tokens[i], ARGV[i], 1, true) == 1", New: "",
+		Dir: "redisstore", Run: "TestBatchMembers",
+	},
+	{
+		Name: "a batch releases without a handoff", Rule: "7 release",
+		Mark: "batch-release-hands-off", Old: "== 0", New: ">= 0",
+		Dir: "redisstore", Run: "TestBatchMembers",
+	},
+	{
+		Name: "a batch ignores its replicas", Rule: "8 strict",
+		Mark: "batch-replicas", Old: "response.behind.confirmed()", New: "nil",
+		Dir: "redisstore", Run: "TestBatchRequiresReplica",
+	},
+	{
+		Name: "one script carries several names through an unknown proxy", Rule: "7 scripts",
+		Mark: "batch-single-server", Old: " && s.singleServer()", New: "",
+		Dir: "redisstore", Run: "TestConcurrentCallsShare",
+	},
+	{
+		Name: "a release uses an exhausted pool", Rule: "7 release",
+		Mark: "release-with-exhausted-pool", Old: "used >= limit", New: "used > limit",
+		Dir: "redisstore", Run: "TestExhaustedPool/MaxActiveConns",
 	},
 	{
 		Name: "a release does not compare where no claim waits", Rule: "7 release",
@@ -195,12 +230,12 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "tickets are counted without the clock", Rule: "7 ticket",
-		Mark: "ticket-from-clock", Old: "if floor == 0 then floor = now end", New: "",
+		Mark: "ticket-from-clock", Old: "if least == 0 then least = now end", New: "",
 		Dir: "redisstore", Run: "TestFencesGrow",
 	},
 	{
 		Name: "tickets are the clock", Rule: "7 ticket",
-		Mark: "ticket-above-last", Old: "return math.max(highest + 1 + room, floor)", New: "return floor",
+		Mark: "ticket-above-last", Old: "return math.max(highest + 1 + room, least)", New: "return least",
 		Dir: "redisstore", Run: "TestFencesGrow|TestConformance",
 	},
 	{
@@ -245,7 +280,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "the queue has no end", Rule: "7 keys",
-		Mark: "queue-limit", Old: "    if left ~= -2 and left < ms - MINUTE then\n", New: "    if false then\n",
+		Mark: "queue-limit", Old: "    if left ~= -2 and left < ms - MINUTE and not covered then\n", New: "    if false then\n",
 		Dir: "redisstore", Run: "TestNothingOverlaps|TestConformance",
 	},
 	{
@@ -350,7 +385,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a Ring is accepted", Rule: "7 scripts",
-		Mark: "no-ring", Old: "	case *redis.Ring:\n", New: "	case interface{ never() }:\n",
+		Mark: "no-ring", Old: "	case interface{ Options() *redis.RingOptions }:\n", New: "	case interface{ never() }:\n",
 		Dir: "redisstore", Run: "TestClientsThatAreRefused",
 	},
 	{

@@ -34,7 +34,7 @@ var strictMutants = []Mutant{
 	},
 	{
 		Name: "what nobody held is left only with all replicas", Rule: "8 strict",
-		Mark: "unheld-leave-no-replicas", Old: "k == nil || k.Held(), waited", New: "true, waited",
+		Mark: "unheld-leave-no-replicas", Old: "k == nil || k.Held()", New: "true",
 		Dir: "redisstore", Run: "TestAStrictStoreCounts",
 	},
 	{

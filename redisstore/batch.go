@@ -1,0 +1,202 @@
+package redisstore
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// The batch scripts handle only uncontended names. A name that they skip costs a second call, so a
+// Store uses them only while most of its names are free: Store.freeScore gains 1 for a free name
+// and loses contendedCost for a contended one.
+const (
+	batchScore    = 8
+	maxScore      = 64
+	contendedCost = 4
+)
+
+// score records whether a name was uncontended. s.mu must be held.
+func (s *Store) score(free bool) {
+	if free {
+		s.freeScore = min(s.freeScore+1, maxScore)
+	} else {
+		s.freeScore = max(s.freeScore-contendedCost, 0)
+	}
+}
+
+// batchable reports whether the batch script supports the claim.
+func (s *Store) batchable(c lease.Claim) bool {
+	return !s.plain && c.Mode == lease.Exclusive && !c.Vote && !c.Hint && c.Fence == 0 && c.Room == 0
+}
+
+// acquireBatched tries to acquire a free name. Unless it returns Held or an error, the caller must
+// send a full join, which also finds a lock whose acknowledgment was lost.
+func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.Standing, error) {
+	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, c.ID), id: c.ID, ttl: c.TTL.Truncate(time.Millisecond), tail: lease.TokenTail(c.Owner)}
+	sent := elapsed.Now()
+	res := s.batchersFor(ctx, r.keys[lockKey]).acquires.do(r)
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k.Doubt = k.Doubt || res.err != nil || !s.direct // mutant: resent-join-in-doubt
+	switch {
+	case res.err != nil && (res.applied || ctx.Err() != nil || s.once == neverResent):
+		return lease.Standing{}, s.explain(k.Name, res.err)
+	case !res.applied:
+		return lease.Standing{}, nil
+	}
+	k.Batched = true
+	s.score(true)
+	st := lease.Standing{State: lease.Held, Ticket: res.ticket, Asked: sent, Lease: r.ttl}
+	return s.book.Learn(k, c, lines.Answer{Standing: st}, sent), nil
+}
+
+// releaseBatched tries to release a lock without waiters. Unless it returns Held or an error,
+// nothing has changed and the caller must send a full leave.
+func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Standing, error) {
+	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, k.ID), id: k.ID}
+	sent := elapsed.Now()
+	res := s.batchersFor(ctx, r.keys[lockKey]).releases.do(r)
+	if res.applied {
+		return lease.Standing{State: lease.Held, Ticket: k.Ticket, Asked: sent, Once: true}, undone(res.err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.score(false)
+	return lease.Standing{}, fault(s.explain(k.Name, res.err))
+}
+
+// batchers are the queues for one server.
+type batchers struct{ acquires, releases *batcher }
+
+// batchersFor returns the queues for the key's server. Each master of a cluster has its own, so
+// that one that hangs does not delay the others.
+func (s *Store) batchersFor(ctx context.Context, key string) *batchers {
+	addr := ""
+	if cluster := clusterOf(s.client); cluster != nil {
+		if master, err := cluster.MasterForKey(ctx, key); err == nil { // otherwise the call fails later
+			addr = master.Options().Addr
+		}
+	}
+	b, ok := s.batchers.Load(addr)
+	if !ok {
+		b, _ = s.batchers.LoadOrStore(addr, &batchers{newBatcher(s.quit, s.sendAcquires), newBatcher(s.quit, s.sendReleases)})
+	}
+	return b.(*batchers)
+}
+
+func (s *Store) sendAcquires(ctx context.Context, batch []*request) {
+	s.sendBatch(ctx, s.client, batchAcquireScript, batch, s.acquireCall)
+}
+
+func (s *Store) sendReleases(ctx context.Context, batch []*request) {
+	c, done := s.reserve.forRelease(ctx)
+	defer done()
+	s.sendBatch(ctx, c, batchReleaseScript, batch, releaseCall)
+}
+
+// acquireCall returns the keys and arguments of scripts/batch_acquire.lua.
+func (s *Store) acquireCall(group []*request) call {
+	n := len(group)
+	c := call{keys: make([]string, 2*n, 5*n+1), args: make([]any, n, n+2)}
+	lastChange := 0
+	for i, r := range group {
+		c.keys[i], c.keys[n+i], c.args[i] = r.keys[lockKey], r.keys[lastKey], lease.TokenHead(r.id)
+		c.keys = append(c.keys, r.keys[queueKey], r.keys[sealedKey], r.keys[stoneKey])
+		if r.ttl != group[lastChange].ttl || r.tail != group[lastChange].tail {
+			lastChange = i
+		}
+	}
+	for _, r := range group[:lastChange+1] {
+		c.args = append(c.args, r.ttl.Milliseconds(), r.tail)
+	}
+	if key := s.floorKey(c.keys[0]); key != "" {
+		c.keys = append(c.keys, key)
+	}
+	return c
+}
+
+// releaseCall returns the keys and arguments of scripts/batch_release.lua.
+func releaseCall(group []*request) call {
+	n := len(group)
+	c := call{keys: make([]string, 2*n), args: make([]any, n)}
+	for i, r := range group {
+		c.keys[i], c.keys[n+i], c.args[i] = r.keys[lockKey], r.keys[aboutKey], r.id
+	}
+	return c
+}
+
+// sendBatch sends the batch in one round trip that go-redis does not retry: as one script call on
+// a single server, and otherwise as a pipeline with one call per name.
+func (s *Store) sendBatch(ctx context.Context, c conn, script script, batch []*request, encode func([]*request) call) {
+	size := 1
+	if len(batch) > 1 && s.singleServer() { // mutant: batch-single-server
+		size = len(batch)
+	}
+	if size == len(batch) && s.replicas == nil {
+		call := encode(batch)
+		fields, err := script.runOnce(ctx, c, call.keys, call.args...)
+		s.setResults(batch, ran{fields: fields, err: err})
+		return
+	}
+	var calls []call
+	for group := range slices.Chunk(batch, size) {
+		calls = append(calls, encode(group))
+	}
+	for i, response := range (scripts{c, s.replicas}).runAll(ctx, script, true, calls) {
+		s.setResults(batch[i*size:][:size], response)
+	}
+}
+
+// singleServer reports whether all keys are known to be on one server. A sharding proxy may route
+// a script by its first key without checking the others, so the server must identify itself.
+func (s *Store) singleServer() bool {
+	_, ok := s.client.(*redis.Client)
+	return ok && !s.floor.perSlot.Load() && s.identified()
+}
+
+// setResults distributes a script's response to its requests.
+func (s *Store) setResults(group []*request, response ran) {
+	if isCrossSlot(response.err) {
+		s.floor.perSlot.Store(true)
+		return
+	}
+	switch serverCode(response.err) {
+	case "NOPERM", "MOVED", "ASK", "TRYAGAIN":
+		return // nothing was applied, and the cause may be a single name
+	}
+	res, skipped := parseBatch(response, len(group))
+	for _, r := range group {
+		r.result = res
+	}
+	for _, i := range skipped {
+		group[i].result = result{}
+	}
+}
+
+// parseBatch returns the common result of n requests and the indexes of those that were skipped.
+func parseBatch(response ran, n int) (res result, skipped []int) {
+	p := parser{fields: response.fields, err: response.err}
+	ticket := p.count()
+	for len(p.fields) > 0 {
+		position := p.int()
+		if position < 1 || position > int64(n) {
+			p.fail(fmt.Sprintf("is not a position in a batch of %d", n))
+		}
+		skipped = append(skipped, int(position-1))
+	}
+	if ticket > lease.MaxTicket || ticket == 0 && len(skipped) < n {
+		p.fail("is out of range")
+	}
+	if p.err != nil {
+		return result{err: p.err}, nil
+	}
+	return result{applied: true, ticket: ticket, err: response.behind.confirmed()}, skipped // mutant: batch-replicas
+}

@@ -1,0 +1,313 @@
+//go:build unix
+
+package redisstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/drivertest"
+	"github.com/redlatch/redlatch/internal/relay"
+	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// alwaysBatched tries a batch for every eligible join, however contended the names are.
+type alwaysBatched struct{ *Store }
+
+func (s alwaysBatched) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	s.mu.Lock()
+	s.freeScore = maxScore
+	s.mu.Unlock()
+	return s.Store.Join(ctx, name, c)
+}
+
+func TestBatchedConformance(t *testing.T) {
+	t.Parallel()
+	server := serveInTime(t)
+	drivertest.Run(t, "redisstore", func(t *testing.T) func() driver.Store {
+		return func() driver.Store { return alwaysBatched{newStore(t, server.Addr(), Options{})} }
+	})
+}
+
+// batching prepares a Store on a single server to put several names in one script call.
+func batching(t *testing.T, s *Store) *Store {
+	t.Helper()
+	eventually(t, "the server's run_id", warmUp(t, withoutIndex(s)).identified)
+	return s
+}
+
+// A member is one claim of a test batch.
+type member struct {
+	name string
+	lease.Claim
+}
+
+// members returns claims that differ in TTL and owner, except for the last two.
+func members(names ...string) (all []member) {
+	for i, name := range names {
+		i = min(i, len(names)-2)
+		c := claim(long + time.Duration(i)*time.Minute)
+		c.NoWait, c.Owner.PID = true, i+1
+		all = append(all, member{name, c})
+	}
+	return all
+}
+
+// inOneBatch queues a call for each member, in order, and then lets b send them.
+func inOneBatch(t *testing.T, b *batcher, all []member, call func(member) (lease.Standing, error)) []driver.Outcome {
+	t.Helper()
+	locked := func(f func() bool) func() bool {
+		return func() bool {
+			b.mu.Lock()
+			defer b.mu.Unlock()
+			return f()
+		}
+	}
+	eventually(t, "an idle batcher", locked(func() bool {
+		if b.senders > 0 || b.timerArmed {
+			return false
+		}
+		b.senders, b.timerArmed = maxSenders, true
+		return true
+	}))
+	outcomes := make([]driver.Outcome, len(all))
+	var wg sync.WaitGroup
+	for i, m := range all {
+		wg.Go(func() { outcomes[i].Standing, outcomes[i].Err = call(m) })
+		eventually(t, "a queued request", locked(func() bool { return len(b.queue) == i+1 }))
+	}
+	b.mu.Lock()
+	b.senders, b.timerArmed = 0, false
+	b.startSender()
+	b.mu.Unlock()
+	wg.Wait()
+	return outcomes
+}
+
+func joinBatch(t *testing.T, s *Store, all []member) []driver.Outcome {
+	t.Helper()
+	return inOneBatch(t, s.batchersFor(t.Context(), s.keys.lock(all[0].name)).acquires, all, func(m member) (lease.Standing, error) {
+		return s.Join(t.Context(), m.name, m.Claim)
+	})
+}
+
+func leaveBatch(t *testing.T, s *Store, all []member) []driver.Outcome {
+	t.Helper()
+	return inOneBatch(t, s.batchersFor(t.Context(), s.keys.lock(all[0].name)).releases, all, func(m member) (lease.Standing, error) {
+		return s.Leave(t.Context(), m.name, m.ID, 0, lease.Seal{})
+	})
+}
+
+// wantStates compares each outcome's state, or "error", with want.
+func wantStates(t *testing.T, outcomes []driver.Outcome, want ...string) {
+	t.Helper()
+	for i, out := range outcomes {
+		got := out.State.String()
+		if out.Err != nil {
+			got = "error"
+		}
+		if got != want[i] {
+			t.Fatalf("member %d: %v, %v; want %s", i, out.State, out.Err, want[i])
+		}
+	}
+}
+
+// roundTrips records the commands of each round trip that starts with a script.
+func roundTrips(s *Store) func() []string {
+	var mu sync.Mutex
+	var trips []string
+	s.client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, send func() error) error {
+		var names []string
+		for _, cmd := range cmds {
+			names = append(names, cmd.Name())
+		}
+		err := send()
+		if names[0] == "eval" || names[0] == "evalsha" && !unknownScript(err) {
+			names[0] = "evalsha"
+			mu.Lock()
+			defer mu.Unlock()
+			trips = append(trips, fmt.Sprint(names))
+		}
+		return err
+	}})
+	return func() []string {
+		mu.Lock()
+		defer mu.Unlock()
+		return slices.Clone(trips)
+	}
+}
+
+// roundTrips adds a hook to each client, so this also shows that hooks do not disable batching.
+func TestConcurrentCallsShareOneRoundTrip(t *testing.T) {
+	t.Parallel()
+	const one, three = "[evalsha]", "[evalsha evalsha evalsha]"
+	check := func(t *testing.T, s *Store, want string, all []member) {
+		t.Helper()
+		trips := roundTrips(s)
+		outcomes := joinBatch(t, s, all)
+		wantStates(t, outcomes, "held", "held", "held")
+		for i, m := range all {
+			key, token := s.keys.lock(m.name), lease.Token{ID: m.ID, Ticket: outcomes[i].Ticket, Owner: m.Owner}
+			value, ttl := s.client.Get(t.Context(), key).Val(), s.client.PTTL(t.Context(), key).Val()
+			if value != token.String() || ttl != m.TTL || outcomes[i].Lease != m.TTL {
+				t.Errorf("%s is %q for %v, want %q for %v", key, value, ttl, token, m.TTL)
+			}
+		}
+		wantStates(t, leaveBatch(t, s, all), "held", "held", "held")
+		if got := trips(); !slices.Equal(got, []string{want, want}) {
+			t.Errorf("round trips = %v, want %s twice", got, want)
+		}
+	}
+	server := serve(t)
+	t.Run("least privilege", func(t *testing.T) {
+		check(t, batching(t, as(t, server, "u", needed(t, Options{})...)), one, members("a", "b", "c"))
+	})
+	t.Run("unidentified server", func(t *testing.T) {
+		check(t, warmUp(t, withoutIndex(as(t, server, "v", "~*", "+@all", "-info"))), three, members("d", "e", "f"))
+	})
+	t.Run("Replicas", func(t *testing.T) {
+		s := newStore(t, server.Addr(), Options{Replicas: 1})
+		s.client.AddHook(testHook{around: acknowledgeWait})
+		check(t, batching(t, s), "[evalsha wait]", members("g", "h", "i"))
+	})
+	t.Run("Sentinel", func(t *testing.T) {
+		r, _ := replicated(t, 1)
+		client := redis.NewFailoverClient(&redis.FailoverOptions{
+			MasterName: servertest.Service, SentinelAddrs: r.SentinelAddrs(), DialTimeout: servertest.Patience, ReadTimeout: servertest.Patience,
+		})
+		defer client.Close()
+		s, err := New(client, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		check(t, batching(t, s), one, members("a", "b", "c"))
+	})
+	t.Run("Cluster", func(t *testing.T) {
+		cluster := calmCluster(t)
+		var names []string
+		for len(names) < 3 {
+			if name := ownName(); cluster.Master("lock:"+name) == cluster.Nodes[0] {
+				names = append(names, name)
+			}
+		}
+		check(t, warmUp(t, withoutIndex(clusterStore(t, cluster, Options{}))), three, members(names...))
+	})
+	t.Run("proxy that enforces slots", func(t *testing.T) {
+		s := newStore(t, server.Addr(), Options{})
+		s.client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, send func() error) error {
+			if args := cmds[0].Args(); args[0] == "evalsha" {
+				for _, key := range args[3:][:args[2].(int)] {
+					if slot(key.(string)) != slot(args[3].(string)) {
+						return reported("CROSSSLOT Keys in request don't hash to the same slot")
+					}
+				}
+			}
+			return send()
+		}})
+		check(t, batching(t, s), three, members("j", "k", "l"))
+	})
+}
+
+func TestBatchMembersHaveIndependentResults(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s, other := batching(t, newStore(t, server.Addr(), Options{})), newStore(t, server.Addr(), Options{})
+	all := members("twice", "stolen", "awaited", "overwritten", "twice", "busy", "hash", "sealed", "withdrawn", "ahead")
+	toHash := func(key string) {
+		mustDo(t, server, "DEL", key)
+		mustDo(t, server, "HSET", key, "field", "value")
+		mustDo(t, server, "PEXPIRE", key, "60000")
+	}
+	toHash("lock:hash")
+	acquire(t, other, "busy")
+	if _, err := other.Leave(t.Context(), "sealed", acquire(t, other, "sealed").Token.ID, 0, lease.Seal{For: long}); err != nil {
+		t.Fatal(err)
+	}
+	leave(t, other, "withdrawn", all[8].ID)
+	ahead := uint64(clock(t, server) + time.Hour.Microseconds())
+	mustDo(t, server, "SET", s.keys.keys("ahead", "")[lastKey], fmt.Sprint(ahead), "PX", "60000")
+	pass(t, server, time.Second)
+
+	outcomes := joinBatch(t, s, all)
+	wantStates(t, outcomes, "held", "held", "held", "held", "busy", "busy", "error", "busy", "left", "held")
+	if outcomes[9].Ticket <= ahead || outcomes[0].Ticket >= ahead {
+		t.Errorf("tickets %d and %d; only the second should exceed %d", outcomes[0].Ticket, outcomes[9].Ticket, ahead)
+	}
+
+	mustDo(t, server, "SET", "lock:stolen", "theirs", "PX", "60000")
+	toHash("lock:overwritten")
+	waiter := claim(long)
+	queued := join(t, other, "awaited", waiter, lease.Waiting)
+	wantStates(t, leaveBatch(t, s, all[:4]), "held", "gone", "held", "gone")
+	want := []any{nil, "theirs", lease.Token{ID: waiter.ID, Ticket: queued.Ticket, Owner: waiter.Owner}.String()}
+	if got := mustDo(t, server, "MGET", "lock:twice", "lock:stolen", "lock:awaited").([]any); !slices.Equal(got, want) {
+		t.Errorf("lock keys = %q, want %q", got, want)
+	}
+}
+
+func TestDeniedNameDoesNotFailItsBatch(t *testing.T) {
+	t.Parallel()
+	s := batching(t, as(t, serve(t), "u", append(needed(t, Options{}), "resetkeys", "~lock:warm*", "~lock:{lock:warm*")...))
+	allowed := members("warm1", "warm2")
+	wantStates(t, joinBatch(t, s, allowed), "held", "held")
+	wantStates(t, leaveBatch(t, s, allowed), "held", "held")
+	wantStates(t, joinBatch(t, s, members("warm3", "denied", "warm4")), "held", "error", "held")
+}
+
+func TestLostBatchResponse(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	r := relay.Start(t, server.Addr())
+	s, all := batching(t, storeWith(t, &redis.Options{Addr: r.Addr(), MinRetryBackoff: long, MaxRetryBackoff: long}, Options{})), members("a", "b")
+	r.CutReply(isScript(batchAcquireScript))
+	wantStates(t, joinBatch(t, s, all), "held", "held")
+	for _, m := range all {
+		leave(t, s, m.name, m.ID)
+		if mustDo(t, server, "EXISTS", s.keys.keys(m.name, m.ID)[stoneKey]) != int64(1) {
+			t.Errorf("%s: no tombstone stops a delayed copy of the acquire", m.name)
+		}
+	}
+
+	// A silent retry would find the locks gone and report them as lost.
+	all = members("c", "d")
+	wantStates(t, joinBatch(t, s, all), "held", "held")
+	r.CutReply(isScript(batchReleaseScript))
+	wantStates(t, leaveBatch(t, s, all), "error", "error")
+}
+
+func TestBatchRequiresReplicaAcknowledgment(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, serve(t).Addr(), Options{Replicas: 1})
+	s.client.AddHook(testHook{around: acknowledgeWait})
+	all := members("a", "b")
+	wantStates(t, joinBatch(t, batching(t, s), all), "held", "held")
+	s.replicas.want = 2
+	for _, out := range joinBatch(t, s, members("c", "d")) {
+		if _, ok := errors.AsType[*TooFewReplicasError](out.Err); !ok {
+			t.Errorf("Join = %v, %v", out.State, out.Err)
+		}
+	}
+	for _, out := range leaveBatch(t, s, all) {
+		if out.State != lease.Held || !driver.Done(out.Err) {
+			t.Errorf("Leave = %v, %v", out.State, out.Err)
+		}
+	}
+}
+
+func TestMalformedBatchResponseIsAnError(t *testing.T) {
+	for _, fields := range [][]any{nil, {"1"}, {int64(0)}, {int64(-1)}, {int64(1) << 60}, {int64(7), int64(0)}, {int64(7), int64(3)}, {int64(7), nil}} {
+		if res, _ := parseBatch(ran{fields: fields}, 2); res.err == nil || res.applied {
+			t.Errorf("%v: %+v", fields, res)
+		}
+	}
+}

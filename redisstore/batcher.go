@@ -1,0 +1,163 @@
+package redisstore
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	maxBatch   = 128                   // requests per call, which bounds how long a script runs
+	maxSenders = 2                     // calls in flight, unless they are slow
+	batchStall = 10 * time.Millisecond // how long requests queue behind slow calls
+	senderIdle = time.Second           // how long an idle sender goroutine waits to be reused
+)
+
+// A request is the acquire or release of one name in a batch.
+type request struct {
+	ctx  context.Context
+	keys []string // as returned by keyspace.keys
+	id   string
+	ttl  time.Duration // acquire only
+	tail string        // acquire only: the end of the token
+
+	done   chan struct{} // closed once result is set
+	result result
+}
+
+// A result is the outcome of a request. The zero value means that the server skipped it.
+type result struct {
+	applied bool // with an error: too few replicas acknowledged it
+	ticket  uint64
+	err     error
+}
+
+// A batcher groups concurrent requests. It never waits for a batch to fill: a request is sent
+// immediately if a sender is free, and otherwise with all others that have queued by then.
+type batcher struct {
+	send func(context.Context, []*request) // sets the result of each request
+	quit <-chan struct{}
+	idle chan struct{} // idle senders receive from it
+
+	mu         sync.Mutex
+	queue      []*request
+	senders    int // not counting idle ones
+	timerArmed bool
+}
+
+func newBatcher(quit <-chan struct{}, send func(context.Context, []*request)) *batcher {
+	return &batcher{send: send, quit: quit, idle: make(chan struct{})}
+}
+
+// do returns the request's result, or its context's error as soon as the context ends. In that
+// case a request already in flight may still be applied.
+func (b *batcher) do(r *request) result {
+	r.done = make(chan struct{})
+	b.mu.Lock()
+	b.queue = append(b.queue, r)
+	if b.senders < maxSenders && len(b.queue) == 1 {
+		b.startSender()
+	} else {
+		b.armTimer()
+	}
+	b.mu.Unlock()
+
+	select {
+	case <-r.done:
+		return r.result
+	case <-r.ctx.Done(): // mutant: batch-deadline
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if i := slices.Index(b.queue, r); i >= 0 {
+		b.queue = slices.Delete(b.queue, i, i+1)
+	}
+	return result{err: r.ctx.Err()}
+}
+
+// armTimer ensures that the queue gets another sender if the current ones hang. b.mu must be held.
+func (b *batcher) armTimer() {
+	if b.timerArmed {
+		return
+	}
+	b.timerArmed = true
+	time.AfterFunc(batchStall, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.timerArmed = false
+		if len(b.queue) > 0 { // mutant: batch-passes-hung-call
+			b.startSender()
+			b.armTimer()
+		}
+	})
+}
+
+// startSender reuses an idle goroutine if it can, because a new one must grow its stack several
+// times inside go-redis. b.mu must be held.
+func (b *batcher) startSender() {
+	b.senders++
+	select {
+	case b.idle <- struct{}{}:
+	default:
+		go b.runSender()
+	}
+}
+
+func (b *batcher) runSender() {
+	expired := time.NewTicker(senderIdle)
+	defer expired.Stop()
+	for {
+		for batch := b.next(); batch != nil; batch = b.next() {
+			ctx, cancel := batchContext(batch)
+			b.send(ctx, batch)
+			cancel()
+			for _, r := range batch {
+				close(r.done)
+			}
+		}
+		select {
+		case <-b.idle:
+		case <-expired.C:
+			return
+		case <-b.quit:
+			return
+		}
+	}
+}
+
+// next removes a batch from the queue. If there is none, the calling sender becomes idle.
+func (b *batcher) next() []*request {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	n := min(len(b.queue), maxBatch)
+	if n == 0 {
+		b.senders--
+		return nil
+	}
+	batch := slices.Clone(b.queue[:n])
+	b.queue = slices.Delete(b.queue, 0, n)
+	if len(b.queue) > 0 && b.senders < maxSenders {
+		b.startSender()
+	}
+	return batch
+}
+
+// batchContext returns the caller's context for a single request, so that traces stay connected.
+// A larger batch belongs to no caller and lasts until the latest of their deadlines.
+func batchContext(batch []*request) (context.Context, context.CancelFunc) {
+	if len(batch) == 1 {
+		return batch[0].ctx, func() {}
+	}
+	var latest time.Time
+	for _, r := range batch {
+		deadline, ok := r.ctx.Deadline()
+		if !ok {
+			return context.Background(), func() {}
+		}
+		if deadline.After(latest) {
+			latest = deadline
+		}
+	}
+	return context.WithDeadline(context.Background(), latest)
+}

@@ -1,0 +1,60 @@
+package redisstore
+
+import (
+	"context"
+	"regexp"
+	"strings"
+	"sync/atomic"
+)
+
+// floor locates the key that keeps fences increasing after a name's ticket key has expired.
+//
+// Tickets follow the server's clock, so a name's last ticket matters only if that clock steps
+// back. Instead of keeping one key per name for an hour, the scripts keep one shared key, the
+// floor, with the highest ticket taken from the clock. A name without a ticket key continues above
+// the floor. A ticket that the floor covers keeps its own key for only 30 s, for the sake of older
+// clients. Any other ticket keeps it for an hour beyond the lease.
+type floor struct {
+	perSlot atomic.Bool // all keys of a script must be in one slot
+	denied  atomic.Bool // the user has no permission for the key
+}
+
+// floorKey returns the floor's key for a lock key, or "" if the Store cannot use one.
+func (s *Store) floorKey(lock string) string {
+	switch {
+	case s.floor.denied.Load():
+		return ""
+	case s.floor.perSlot.Load():
+		return s.keys.floor(slotTag(slot(lock)))
+	}
+	return s.keys.floor("0") // also the floor of its own slot
+}
+
+// joinWithFloor sends a join with the floor as its last key, and adapts if the server rejects that.
+func (s *Store) joinWithFloor(ctx context.Context, keys []string, j joining) (reply, error) {
+	key := s.floorKey(keys[lockKey])
+	if key == "" {
+		return s.moves.join(ctx, keys, j)
+	}
+	r, err := s.moves.join(ctx, append(keys, key), j)
+	if isCrossSlot(err) {
+		s.floor.perSlot.Store(true)
+		r, err = s.moves.join(ctx, append(keys, s.keys.floor(slotTag(slot(keys[lockKey])))), j)
+	}
+	if isKeyDenied(err) {
+		// If the join fails again, the name itself is denied.
+		if r, err = s.moves.join(ctx, keys, j); err == nil {
+			s.floor.denied.Store(true)
+		}
+	}
+	return r, err
+}
+
+// crossSlot matches the error of Redis, and the same complaint in a proxy's own words.
+var crossSlot = regexp.MustCompile(`(?i)cross.?slot|same (slot|shard|node)`)
+
+func isCrossSlot(err error) bool { return err != nil && crossSlot.MatchString(serverCode(err)) }
+
+func isKeyDenied(err error) bool {
+	return serverCode(err) == "NOPERM" && strings.HasPrefix(deniedRule(err, ""), "~")
+}

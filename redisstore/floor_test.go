@@ -1,0 +1,76 @@
+//go:build unix
+
+package redisstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/lease"
+)
+
+func TestReleasedNameLeavesNoKeys(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := storeWith(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, Options{})
+	for range 20 { // the first ones alone, the rest in batches
+		pass(t, server, time.Millisecond)
+		held := acquire(t, s, "order:"+ownName())
+		mustRenew(t, s, held, lease.Held)
+		leave(t, s, held.Name, held.Token.ID)
+	}
+	pass(t, server, time.Millisecond)
+	held, waiter := acquire(t, s, "order:contended"), claim(long)
+	pass(t, server, time.Millisecond)
+	join(t, s, held.Name, waiter, lease.Waiting)
+	leave(t, s, held.Name, held.Token.ID)
+	leave(t, s, held.Name, waiter.ID)
+	pass(t, server, 31*time.Second)
+	if keys := mustDo(t, server, "KEYS", "*order:*").([]any); len(keys) > 0 {
+		t.Errorf("%d keys remain, such as %q", len(keys), keys[0])
+	}
+}
+
+func TestFencesSurviveAClockThatStepsBack(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	cold := func() *Store { return newStore(t, server.Addr(), Options{}) }
+	warm := func() *Store { return warmUp(t, cold()) }
+	plain := func() *Store { return newPlain(t, server, server.Addr()).plainStore }
+	restricted := func() *Store {
+		return warmUp(t, as(t, server, "u", append(needed(t, Options{}), "resetkeys", "~lock:warm*", "~lock:{lock:warm*")...))
+	}
+	for _, tt := range []struct {
+		name          string
+		before, after func() *Store
+		mode          lease.Mode
+	}{
+		{"single calls", cold, cold, lease.Exclusive},
+		{"batches", warm, warm, lease.Exclusive},
+		{"readers", cold, cold, lease.Shared},
+		{"plain", warm, plain, lease.Exclusive},
+		{"user restricted to its own names", restricted, restricted, lease.Exclusive},
+	} {
+		before, after, name := tt.before(), tt.after(), "warm "+tt.name
+		cycle := func(s *Store) uint64 {
+			c := claim(time.Second)
+			c.Mode = tt.mode
+			defer leave(t, s, name, c.ID)
+			return join(t, s, name, c, lease.Held).Ticket
+		}
+		pass(t, server, 3*time.Hour)
+		last := cycle(before)
+		for range 2 {
+			pass(t, server, 10*time.Minute)
+			mustDo(t, server, "GET", before.keys.keys(name, "")[lastKey]) // deletes the key if it has expired
+			pass(t, server, -30*time.Minute)
+			next := cycle(after)
+			if next <= last {
+				t.Errorf("%s: fence %d after %d", tt.name, next, last)
+			}
+			last = next
+		}
+	}
+}

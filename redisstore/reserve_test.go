@@ -1,0 +1,174 @@
+//go:build unix
+
+package redisstore
+
+import (
+	"context"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/relay"
+	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// exhaust occupies every connection of the client's main pool until the test ends. With pipelines
+// set, it occupies the pipeline pool too.
+func exhaust(t *testing.T, s *Store, pipelines bool) {
+	t.Helper()
+	client := s.reserve.single
+	occupy := func(block func()) {
+		go func() {
+			for elapsed.Pause(t.Context(), time.Millisecond) { // MaxActiveConns fails instead of waiting
+				block()
+			}
+		}()
+	}
+	_, limit := s.reserve.usage()
+	for range limit + 2 {
+		occupy(func() { client.BLPop(t.Context(), 0, "nothing") })
+		if pipelines {
+			occupy(func() { _ = pipelined{client}.Process(t.Context(), redis.NewCmd(t.Context(), "blpop", "nothing", 0)) })
+		}
+	}
+	eventually(t, "the pools to be exhausted", func() bool {
+		used, limit := s.reserve.usage()
+		pipes := client.PoolStats().PipelineStats
+		return used >= limit && (!pipelines || pipes.IdleConns == 0 && int(pipes.TotalConns) >= client.Options().PipelinePoolSize)
+	})
+}
+
+func pool(server *servertest.RedisServer) *redis.Options {
+	return &redis.Options{Addr: server.Addr(), PoolSize: 2, PipelinePoolSize: 2}
+}
+
+// withoutIndex stops the Store from recording its names, so that it makes no background calls.
+func withoutIndex(s *Store) *Store {
+	s.index.running = true
+	return s
+}
+
+func TestExhaustedPoolLosesNoLock(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	for name, tt := range map[string]struct {
+		options          redis.Options
+		pipelines, plain bool
+	}{
+		"pool of one":      {options: redis.Options{PoolSize: 1}},
+		"MaxActiveConns":   {options: redis.Options{MaxActiveConns: 2}},
+		"both pools":       {options: *pool(server), pipelines: true},
+		"no pipeline pool": {options: redis.Options{PoolSize: 2, PipelinePoolSize: -1}},
+		"plain":            {options: *pool(server), plain: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			tt.options.Addr = server.Addr()
+			s := storeWith(t, &tt.options, Options{})
+			if tt.plain {
+				s = plainWith(t, &tt.options).plainStore
+			}
+			refs := []driver.Ref{acquire(t, withoutIndex(s), ownName()), acquire(t, warmUp(t, s), ownName())}
+			mustRenew(t, s, refs[0], lease.Held)
+			exhaust(t, s, tt.pipelines)
+			for _, ref := range refs {
+				mustRenew(t, s, ref, lease.Held)
+				if st := leave(t, s, ref.Name, ref.Token.ID); st.State != lease.Held {
+					t.Errorf("Leave = %+v", st)
+				}
+			}
+		})
+	}
+}
+
+// A connection takes more round trips than a renewal has time for.
+func TestARenewalOnASlowNetworkFindsItsConnectionMade(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	r := relay.Start(t, server.Addr())
+	o := pool(server)
+	o.Addr = r.Addr()
+	s := storeWith(t, o, Options{})
+	c := claim(long)
+	st := join(t, s, "n", c, lease.Held)
+	exhaust(t, s, false)
+	r.Delay(relay.Replies, 600*time.Millisecond)
+	ref := driver.Ref{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: c.TTL}
+	eventually(t, "a renewal", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 1100*time.Millisecond)
+		defer cancel()
+		return s.Renew(ctx, []driver.Ref{ref})[0].Err == nil
+	})
+}
+
+func TestRenewalSucceedsAtMaxClients(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := withoutIndex(newStore(t, server.Addr(), Options{}))
+	held := acquire(t, s, "n")
+	mustDo(t, server, "CONFIG", "SET", "maxclients", "1")
+	mustRenew(t, s, held, lease.Held)
+}
+
+func TestReservedConnectionsAreLimitedAndReturned(t *testing.T) {
+	t.Parallel()
+	client := clientOf(t, &redis.Options{Addr: serve(t).Addr(), PoolSize: 4})
+	var stores []*Store
+	var refs []driver.Ref
+	for i := range 5 {
+		s, err := New(client, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		stores, refs = append(stores, s), append(refs, acquire(t, withoutIndex(s), ownName()))
+		mustRenew(t, s, refs[i], lease.Held)
+	}
+	inUse := func(want int) func() bool {
+		return func() bool { used, _ := stores[0].reserve.usage(); return used == want }
+	}
+	eventually(t, "half of the pool to be reserved", inUse(2))
+	leave(t, stores[0], refs[0].Name, refs[0].Token.ID)
+	eventually(t, "the last release to return the connection", inUse(1))
+	stores[1].Close()
+	eventually(t, "Close to return the connection", inUse(0))
+}
+
+// Concurrent renewals reuse pooled connections.
+func TestRenewalsDoNotDialEachTime(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := newStore(t, server.Addr(), Options{})
+	c := claim(long)
+	st := join(t, s, "n", c, lease.Held)
+	ref := driver.Ref{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: c.TTL}
+	connections := func() int {
+		n, err := strconv.Atoi(server.Info("stats")["total_connections_received"])
+		if err != nil {
+			t.Fatal(err)
+		}
+		return n
+	}
+	eventually(t, "400 renewals over the same connections", func() bool { // one that waits for a second goes another way
+		before := connections()
+		var failed atomic.Bool
+		var work sync.WaitGroup
+		for range 8 {
+			work.Go(func() {
+				for range 50 {
+					if out := s.Renew(t.Context(), []driver.Ref{ref}); out[0].Err != nil {
+						failed.Store(true)
+					}
+				}
+			})
+		}
+		work.Wait()
+		return !failed.Load() && connections()-before <= 10
+	})
+}

@@ -1,0 +1,21 @@
+-- Releases each of n locks that its claim still holds and that has no waiters.
+--
+-- KEYS:    n locks; n waiter hashes.
+-- ARGV:    n claim IDs.
+-- Returns: the number released, followed by the positions of the names that were skipped.
+local redis, KEYS, ARGV = redis, KEYS, ARGV
+local n = #ARGV
+
+local no_waiters = redis.call('EXISTS', unpack(KEYS, n + 1)) == 0 -- mutant: batch-release-hands-off
+local tokens = redis.call('MGET', unpack(KEYS, 1, n))
+local result, locks = { 0 }, {}
+for i = 1, n do
+  if tokens[i] and string.find(tokens[i], ARGV[i], 1, true) == 1 -- mutant: batch-release-compares
+    and (no_waiters or redis.call('EXISTS', KEYS[n + i]) == 0) then
+    locks[#locks + 1] = KEYS[i]
+  else
+    result[#result + 1] = i
+  end
+end
+if locks[1] then result[1] = redis.call('DEL', unpack(locks)) end
+return result
