@@ -10,7 +10,7 @@ import (
 	"github.com/redlatch/redlatch/zkstore"
 )
 
-// TestConformance has sessions that outlast every lease of the suite: there a lease ends because its process takes it out.
+// The sessions outlast every lease in the suite, so leases expire only because their Store removes them.
 func TestConformance(t *testing.T) {
 	drivertest.Run(t, "zkstore", func(t *testing.T) func() driver.Store {
 		const session = 2 * time.Hour

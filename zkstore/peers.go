@@ -1,264 +1,110 @@
 package zkstore
 
 import (
-	"context"
-	"encoding/json"
 	"errors"
-	"slices"
-	"time"
+	"maps"
+	"sync"
 
 	"github.com/go-zookeeper/zk"
-
-	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/bound"
-	"github.com/redlatch/redlatch/internal/elapsed"
-	"github.com/redlatch/redlatch/internal/record"
-	"github.com/redlatch/redlatch/lease"
 )
 
-// message is what a Store is told in its node: claims of its own that stand elsewhere now.
-type message struct {
-	Name   string   `json:"name"`
-	Claims []string `json:"claims,omitempty"`
-	Broken string   `json:"broken,omitempty"` // the claim that was broken
-	By     []byte   `json:"by,omitempty"`
-	Reason []byte   `json:"reason,omitempty"`
+const maxPeers = 10_000 // beyond this, dead sessions are dropped from a peerSet
+
+// liveness records, by session ID, whether each session is alive.
+type liveness map[string]bool
+
+// dead reports whether the session is known to have ended.
+func (l liveness) dead(id string) bool {
+	alive, known := l[id]
+	return known && !alive
 }
 
-// broken is a hold that a step takes away from its process.
-type broken struct {
-	id     string
-	seal   lease.Seal
-	stores []string
+// A peerSet caches the liveness of other sessions. Each live one is watched.
+type peerSet struct {
+	mu    sync.Mutex
+	alive liveness
 }
 
-// messagesFor says what to tell the other Stores that hear it.
-func messagesFor(n *node, news []record.News, hears func(store string) bool) map[string]*message {
-	all := make(map[string]*message)
-	to := func(store string) *message {
-		if all[store] == nil {
-			all[store] = &message{Name: n.Name}
-		}
-		return all[store]
-	}
-	for _, w := range news {
-		for _, store := range w.Stores {
-			if hears(store) {
-				to(store).Claims = append(to(store).Claims, w.ID)
-			}
-		}
-	}
-	if b := n.broken; b != nil {
-		for _, store := range b.stores {
-			if hears(store) {
-				m := to(store)
-				m.Broken, m.By, m.Reason = b.id, []byte(b.seal.By), []byte(b.seal.Reason)
-			}
-		}
-	}
-	return all
+func (p *peerSet) get(id string) (alive, known bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	alive, known = p.alive[id]
+	return alive, known
 }
 
-// hear waits for messages until the session is over. A node keeps the last one only: when its version shows that some were missed,
-// everyone looks.
-func (s *Store) hear(l *link, id string) {
-	path, known := s.o.Root+wakeDir+"/"+id, int32(0)
-	for {
-		text, stat, changed, err := l.conn.GetW(path)
-		switch {
-		case errors.Is(err, zk.ErrNoNode), errors.Is(err, zk.ErrClosing):
-			s.died(id)
-			return
-		case err != nil:
-			select {
-			case <-time.After(retry):
+// set records a session's state and reports whether the session is new. A dead one stays dead.
+func (p *peerSet) set(id string, alive bool) (added bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	if p.alive == nil {
+		p.alive = make(liveness)
+	}
+	if len(p.alive) > maxPeers {
+		maps.DeleteFunc(p.alive, func(_ string, alive bool) bool { return !alive })
+	}
+	_, known := p.alive[id]
+	p.alive[id] = alive && !p.alive.dead(id)
+	return !known
+}
+
+func (p *peerSet) remove(id string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+
+	delete(p.alive, id)
+}
+
+// checkPeers returns the liveness of the other sessions that have claims in n.
+func (s *session) checkPeers(n *node) (liveness, error) {
+	peers := make(liveness)
+	for _, ids := range n.Bound {
+		for _, id := range ids {
+			if _, checked := peers[id]; checked || id == s.id {
 				continue
-			case <-s.ended:
-				return
 			}
-		}
-		var m message
-		switch missed := stat.Version - known; {
-		case missed == 0:
-		case missed == 1 && json.Unmarshal(text, &m) == nil:
-			s.heard(m)
-		default:
-			s.missed()
-		}
-		known = stat.Version
-		select {
-		case <-changed:
-		case <-s.ended:
-			return
-		}
-		// If one name only is waited for here, the message is most probably about that: its claims look before the message is read.
-		if names := s.waiting.Names(); len(names) == 1 {
-			s.waiting.WakeName(names[0])
+			alive, err := s.peerAlive(id)
+			if err != nil {
+				return nil, err
+			}
+			peers[id] = alive
 		}
 	}
+	return peers, nil
 }
 
-func (s *Store) heard(m message) {
-	for _, id := range m.Claims {
-		s.waiting.Wake(id)
+func (s *session) peerAlive(id string) (bool, error) {
+	if alive, known := s.peers.get(id); known {
+		return alive, nil
 	}
-	if m.Broken != "" {
-		s.Tell(driver.Notice{Name: m.Name, ID: m.Broken, Seal: lease.Seal{Victim: m.Broken, By: string(m.By), Reason: string(m.Reason)}})
+	// Unlike ExistsW, GetW leaves no watch behind if the node is missing.
+	_, _, changed, err := s.conn.GetW(s.ephemeral(aliveDir, id))
+	switch {
+	case errors.Is(err, zk.ErrNoNode):
+		s.peers.set(id, false)
+		return false, nil
+	case errors.Is(err, zk.ErrNoAuth): // it exists, but belongs to another user
+		return true, nil
+	case err != nil:
+		return false, err
 	}
-	now := elapsed.Now()
-	for _, id := range m.Claims {
-		s.granted(m.Name, id, now) // if it is not, it looks, and finds its place
+	if s.peers.set(id, true) {
+		go s.watchPeer(id, changed)
 	}
+	return true, nil
 }
 
-func (s *Store) missed() {
-	s.waiting.WakeAll()
-	s.Tell(driver.Notice{})
-}
-
-// dying reports of other Stores whether their sessions have ended. A node that was seen is watched, and asked about once. In doubt a Store
-// lives: its claims then end a little later.
-func (s *Store) dying(ctx context.Context, l *link, self string) func(string) bool {
-	return func(id string) bool {
-		if id == self {
-			return false
-		}
-		s.mu.Lock()
-		dead, known := s.peers[id]
-		s.mu.Unlock()
-		if known {
-			return dead
-		}
-		type found struct {
-			there   bool
-			changed <-chan zk.Event
-		}
-		at, err := bound.Call(ctx, func() (found, error) {
-			there, _, changed, err := l.conn.ExistsW(s.o.Root + aliveDir + "/" + id)
-			return found{there, changed}, err
-		})
-		switch {
-		case err != nil:
-			return false
-		case !at.there:
-			s.buried(id)
-			return true
-		}
-		s.mu.Lock()
-		s.peers[id] = false
-		s.mu.Unlock()
-		go s.watch(id, at.changed)
-		return false
-	}
-}
-
-// watch waits for the end of another Store.
-func (s *Store) watch(id string, changed <-chan zk.Event) {
+// watchPeer makes the waiters poll when another session ends.
+func (s *session) watchPeer(id string, changed <-chan zk.Event) {
 	select {
-	case e := <-changed:
-		if e.Type == zk.EventNodeDeleted {
-			s.buried(id)
+	case event := <-changed:
+		if event.Type == zk.EventNodeDeleted {
+			s.peers.set(id, false)
 		} else {
-			s.mu.Lock()
-			delete(s.peers, id)
-			s.mu.Unlock()
+			s.peers.remove(id)
 		}
-		s.waiting.WakeAll()
-	case <-s.ended:
-	}
-}
-
-const graves = 10_000 // dead Stores that are remembered
-
-func (s *Store) buried(id string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if len(s.peers) > graves {
-		clear(s.peers)
-	}
-	s.peers[id] = true
-}
-
-// used notes names that are free from now on.
-func (s *Store) used(name string, n *node) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if n.Queue.Used() {
-		delete(s.idle, name)
-	} else {
-		s.idle[name] = elapsed.Now()
-	}
-}
-
-// tidy deletes the nodes of names that have been free for a while.
-func (s *Store) tidy() {
-	ctx, cancel := context.WithTimeout(context.Background(), idleFor/2)
-	defer cancel()
-	l, err := s.connect(ctx)
-	if err != nil {
-		return
-	}
-	s.mu.Lock()
-	now := elapsed.Now()
-	var free []string
-	for name, since := range s.idle {
-		if now.Sub(since) > idleFor {
-			free = append(free, name)
-			delete(s.idle, name)
-		}
-	}
-	s.mu.Unlock()
-	slices.Sort(free)
-	for _, name := range free {
-		s.drop(ctx, l, s.path(name))
-	}
-	s.sweep(ctx, l)
-}
-
-// drop deletes the node if the name is free and its last ticket is below what the clock gives.
-func (s *Store) drop(ctx context.Context, l *link, path string) {
-	self, err := s.live(ctx, l)
-	if err != nil {
-		return
-	}
-	n, err := s.readAt(ctx, l, path, "")
-	if err != nil || n == nil {
-		return
-	}
-	last := n.Queue.Now
-	s.settle(n, self.id, s.dying(ctx, l, self.id), self.now())
-	if n.idle() && n.Queue.Now.Sub(last) > idleFor/2 && n.Queue.Last < uint64(last.UnixMicro())+1 {
-		_, _ = bound.Call(ctx, func() (struct{}, error) { return struct{}{}, l.conn.Delete(path, n.version) })
-	}
-}
-
-// sweep does the same for what dead processes have left. One of all Stores does it, each ten minutes.
-func (s *Store) sweep(ctx context.Context, l *link) {
-	path := s.o.Root + namesDir
-	self, err := s.live(ctx, l)
-	if err != nil {
-		return
-	}
-	stat, err := bound.Call(ctx, func() (*zk.Stat, error) {
-		_, stat, err := l.conn.Exists(path)
-		return stat, err
-	})
-	if err != nil || self.now().Sub(time.UnixMilli(stat.Mtime)) < tidyEvery {
-		return
-	}
-	if _, err = bound.Call(ctx, func() (*zk.Stat, error) { return l.conn.Set(path, nil, stat.Version) }); err != nil {
-		return
-	}
-	files, err := bound.Call(ctx, func() ([]string, error) {
-		files, _, err := l.conn.Children(path)
-		return files, err
-	})
-	if err != nil {
-		return
-	}
-	for _, file := range files {
-		s.drop(ctx, l, path+"/"+file)
+		s.store.pollAll()
+	case <-s.ctx.Done():
 	}
 }

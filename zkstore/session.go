@@ -3,286 +3,197 @@ package zkstore
 import (
 	"context"
 	"crypto/tls"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"sync/atomic"
 	"time"
 
 	"github.com/go-zookeeper/zk"
 
-	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
-// The directories below the root. A Store has a node of its name in each of the last three, which go with its session.
-const (
-	defaultRoot = "/redlatch"
+// A session is one ZooKeeper session and the client that carries it across reconnects. When it
+// ends, the Store starts a new client, so nothing learned in one session applies to the next.
+type session struct {
+	store    *Store
+	o        Options
+	id       string // names the session's ephemeral nodes and binds claims to it
+	previous string // ID of the session that this one replaces, if any
+	conn     *zk.Conn
+	ctx      context.Context // done when the session ends
+	end      context.CancelFunc
 
-	namesDir = "/names"
-	aliveDir = "/alive" // never changes: others watch it
-	beatDir  = "/beat"  // is written to show that the session lives
-	wakeDir  = "/wake"  // is written by others to say something
-)
+	dialer  dialer
+	trust   trustTracker
+	clock   serverClock
+	peers   peerSet
+	cache   nodeCache
+	sweeper *sweeper
 
-// link is the client's connection. The client makes it anew by itself, and a new session if the old one has ended.
-type link struct {
-	conn    *zk.Conn
-	granted atomic.Int64  // the session's time-out as the servers gave it; 0: not known yet
-	greeted atomic.Int64  // when this connection began, a lease.Instant: the leader was told of that
-	known   chan struct{} // closed when the servers know the user
+	password     atomic.Pointer[string] // the last one loaded; the pointer changes only with the value
+	sentPassword atomic.Pointer[string] // the last one sent to a server
+	registered   atomic.Bool
+	clockDenied  atomic.Bool // the user may read, but may not write to sample the clock
+
+	authCall, registerCall, heartbeatCall, clockCall sharedCall
 }
 
-// life is what the others know of this Store: the nodes of one session.
-type life struct {
-	id string // "": there is none
+type discardLogger struct{}
 
-	sent  lease.Instant // from when the last acknowledged write counts, see [Store.since]
-	clock time.Time     // the servers' time
-	at    lease.Instant // at that moment
-}
+func (discardLogger) Printf(string, ...any) {}
 
-// connect returns the connection when the servers know whose it is. Without a user that is at once, and the first call waits for them.
-func (s *Store) connect(ctx context.Context) (*link, error) {
-	l, err := s.dialed()
+// startSession returns a session that connects in the background.
+func startSession(store *Store, previous string) (*session, error) {
+	s := &session{store: store, o: store.o, id: lease.NewID(), previous: previous}
+	s.ctx, s.end = context.WithCancel(context.Background())
+	s.dialer.sess, s.trust.tick, s.sweeper = s, s.o.Tick, newSweeper(s)
+	var err error
+	s.conn, _, err = zk.Connect(store.servers, s.o.Session,
+		zk.WithHostProvider(&s.dialer), zk.WithDialer(s.dialer.dial), zk.WithLogger(discardLogger{}), zk.WithLogInfo(false))
 	if err != nil {
-		return nil, &driver.Fault{Kind: driver.Unavailable, Err: err}
-	}
-	select {
-	case <-l.known:
-		return l, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-}
-
-func (s *Store) dialed() (*link, error) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if s.link != nil {
-		return s.link, nil
-	}
-	l := &link{known: make(chan struct{})}
-	dial := func(network, address string, limit time.Duration) (net.Conn, error) {
-		conn, err := s.dial(network, address, limit)
-		if err == nil && s.o.TLS != nil {
-			conn, err = secure(conn, address, s.o.TLS, limit)
-		}
-		if err != nil {
-			return nil, err
-		}
-		return &overheard{Conn: conn, link: l, began: elapsed.Now(), limit: min(max(s.o.Session/10, time.Second), 5*time.Second)}, nil
-	}
-	conn, _, err := zk.Connect(s.servers, s.o.Session, zk.WithDialer(dial), zk.WithLogger(silent{}), zk.WithLogInfo(false))
-	if err != nil {
+		s.end()
 		return nil, err
 	}
-	l.conn, s.link = conn, l
-	if s.o.User == "" {
-		close(l.known)
-		return l, nil
-	}
-	go func() {
-		defer close(l.known) // what the user may do, the next calls say
-		for conn.AddAuth("digest", []byte(s.o.User+":"+s.o.Password)) != nil && !s.over() {
-			time.Sleep(retry)
-		}
-	}()
-	return l, nil
+	go s.keepAlive()
+	context.AfterFunc(s.ctx, s.close)
+	return s, nil
 }
 
-const retry = 100 * time.Millisecond
-
-func (s *Store) over() bool {
-	select {
-	case <-s.ended:
-		return true
-	default:
-		return false
-	}
+// close ends the session and waits briefly for the servers to acknowledge that.
+func (s *session) close() {
+	s.end()
+	s.store.dropSession(s)
+	s.conn.Close()
 }
 
-func secure(conn net.Conn, address string, config *tls.Config, limit time.Duration) (net.Conn, error) {
-	config = config.Clone()
-	if config.ServerName == "" {
-		config.ServerName, _, _ = net.SplitHostPort(address)
-	}
-	t := tls.Client(conn, config)
-	ctx, cancel := context.WithTimeout(context.Background(), limit)
-	defer cancel()
-	if err := t.HandshakeContext(ctx); err != nil {
-		_ = conn.Close()
-		return nil, err
-	}
-	return t, nil
-}
-
-type silent struct{}
-
-func (silent) Printf(string, ...any) {}
-
-// overheard reads the session's time-out in a server's first answer, because the client does not tell it. It may be less than was asked for.
-// It also limits the time for that answer: the client would wait for almost seven sessions before it tries another server.
-type overheard struct {
-	net.Conn
-	link  *link
-	began lease.Instant
-	limit time.Duration // for the first answer
-	head  []byte
-}
-
-const headSize = 12 // the length, the version and the time-out, four bytes each
-
-func (o *overheard) SetReadDeadline(t time.Time) error {
-	if len(o.head) < headSize {
-		t = time.Now().Add(o.limit)
-	}
-	return o.Conn.SetReadDeadline(t)
-}
-
-func (o *overheard) Read(p []byte) (int, error) {
-	n, err := o.Conn.Read(p)
-	if len(o.head) < headSize {
-		o.head = append(o.head, p[:n]...)
-		if len(o.head) >= headSize {
-			if ms := binary.BigEndian.Uint32(o.head[8:headSize]); ms > 0 { // 0: the old session has ended
-				o.link.granted.Store(int64(time.Duration(ms) * time.Millisecond))
-				o.link.greeted.Store(int64(o.began))
-			}
+// keepAlive sends a request every half tick, and ends the session after a session timeout without
+// contact. The client would retry forever, but servers that have lost their data reject a client
+// that has seen newer transactions.
+func (s *session) keepAlive() {
+	for elapsed.Pause(s.ctx, s.o.Tick/2) {
+		if s.ping() != nil && s.trust.abandonIfStale(elapsed.Now()) {
+			s.end()
 		}
 	}
-	return n, err
 }
 
-// transact makes all changes or none. failed is the index of the first one that was refused.
-func (l *link) transact(ctx context.Context, ops ...any) (answers []zk.MultiResponse, failed int, err error) {
-	answers, err = bound.Call(ctx, func() ([]zk.MultiResponse, error) { return l.conn.Multi(ops...) })
-	for i, a := range answers {
-		if a.Error != nil {
-			return answers, i, a.Error
-		}
+func (s *session) ping() error {
+	if err := s.authenticate(); err != nil {
+		return err
 	}
-	return answers, -1, err
-}
-
-func (s *Store) acl() []zk.ACL {
-	if s.o.User != "" {
-		return zk.DigestACL(zk.PermAll, s.o.User, s.o.Password)
+	sent := elapsed.Now()
+	if _, _, err := s.conn.Exists(s.o.Root); err != nil && !errors.Is(err, zk.ErrNoAuth) {
+		return err
 	}
-	return zk.WorldACL(zk.PermAll)
-}
-
-// live returns what this Store is in the eyes of the others, and makes it if it is not there.
-func (s *Store) live(ctx context.Context, l *link) (life, error) {
-	s.mu.Lock()
-	self := s.self
-	s.mu.Unlock()
-	if self.id != "" {
-		return self, nil
-	}
-	id := lease.NewID()
-	host, _ := os.Hostname()
-	about := fmt.Appendf(nil, "%s pid %d", host, os.Getpid()) // for people
-	_, _, err := l.transact(ctx,
-		&zk.CreateRequest{Path: s.o.Root + aliveDir + "/" + id, Data: about, Acl: s.acl(), Flags: zk.FlagEphemeral},
-		&zk.CreateRequest{Path: s.o.Root + beatDir + "/" + id, Acl: s.acl(), Flags: zk.FlagEphemeral},
-		&zk.CreateRequest{Path: s.o.Root + wakeDir + "/" + id, Acl: s.acl(), Flags: zk.FlagEphemeral})
-	if errors.Is(err, zk.ErrNoNode) {
-		if err := s.makeDirs(ctx, l); err != nil {
-			return life{}, err
-		}
-		return s.live(ctx, l)
-	}
-	if err != nil {
-		return life{}, err
-	}
-	self, err = s.pulse(ctx, l, id) // before another goroutine can draw a ticket: it needs the servers' clock
-	if errors.Is(err, zk.ErrNoNode) {
-		return s.live(ctx, l)
-	}
-	if err != nil {
-		return life{}, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.self.id == "" { // else another goroutine was quicker, and this one's nodes go with the session
-		self.sent = s.since(self.sent)
-		s.self = self
-		s.begin(l)
-		go s.hear(l, id)
-	}
-	return s.self, nil
-}
-
-func (s *Store) makeDirs(ctx context.Context, l *link) error {
-	var missing []string
-	for i, c := range s.o.Root {
-		if c == '/' && i > 0 {
-			missing = append(missing, s.o.Root[:i])
-		}
-	}
-	missing = append(missing, s.o.Root, s.o.Root+namesDir, s.o.Root+aliveDir, s.o.Root+beatDir, s.o.Root+wakeDir)
-	for _, path := range missing {
-		_, err := bound.Call(ctx, func() (string, error) { return l.conn.Create(path, nil, 0, s.acl()) })
-		if err != nil && !errors.Is(err, zk.ErrNodeExists) {
-			return fmt.Errorf("make the node %s: %w", path, err)
-		}
-	}
+	s.trust.pinged(roundTrip{sent, elapsed.Now()})
 	return nil
 }
 
-// beat writes something, so that the session is known to live, and reads the servers' clock. After it this connection shows everything
-// that had been written before.
-func (s *Store) beat(ctx context.Context, l *link) (life, error) {
-	self, err := s.live(ctx, l)
+// loadCredentials updates the password and returns the TLS configuration.
+func (s *session) loadCredentials() (*tls.Config, error) {
+	password, config, err := s.o.credentials()
 	if err != nil {
-		return life{}, err
+		return nil, err
 	}
-	now, err := s.pulse(ctx, l, self.id)
-	if errors.Is(err, zk.ErrNoNode) {
-		s.died(self.id)
-		return s.live(ctx, l)
+	if old := s.password.Load(); old == nil || *old != password {
+		s.password.CompareAndSwap(old, &password)
 	}
-	if err != nil {
-		return life{}, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.self.id == self.id {
-		now.sent = max(s.self.sent, s.since(now.sent))
-		s.self = now
-	}
-	return s.self, nil
+	return config, nil
 }
 
-// pulse changes the node that shows that the session lives, and returns what is known of the session by that.
-func (s *Store) pulse(ctx context.Context, l *link, id string) (life, error) {
-	sent := elapsed.Now()
-	stat, err := bound.Call(ctx, func() (*zk.Stat, error) { return l.conn.Set(s.o.Root+beatDir+"/"+id, nil, -1) })
-	if err != nil {
-		return life{}, err
+// authenticate sends the password if it is new. The client resends it after each reconnect.
+func (s *session) authenticate() error {
+	if s.password.Load() == nil {
+		if _, err := s.loadCredentials(); err != nil {
+			return err
+		}
 	}
-	return life{id: id, sent: sent, clock: time.UnixMilli(stat.Mtime), at: elapsed.Now()}, nil
+	done := func() bool { return s.o.User == "" || s.sentPassword.Load() == s.password.Load() }
+	return s.authCall.until(done, func() error {
+		password := s.password.Load()
+		if err := s.conn.AddAuth("digest", []byte(s.o.User+":"+*password)); err != nil {
+			return err
+		}
+		s.sentPassword.Store(password)
+		return nil
+	})
 }
 
-// died says that the session with that node has ended, and with it all that this process had.
-func (s *Store) died(id string) {
-	s.mu.Lock()
-	if s.self.id != id {
-		s.mu.Unlock()
-		return
-	}
-	s.self = life{}
-	clear(s.own)
-	s.mu.Unlock()
-	s.waiting.WakeAll()
-	s.Tell(driver.Notice{}) // any hold may be gone
+// maxTTL returns the longest lease that the session can cover. It is valid after any response.
+func (s *session) maxTTL() time.Duration {
+	return max(0, min(s.o.Session, s.trust.sessionTimeout())-2*s.o.Tick)
 }
 
-// now is the time of the servers, as far as this process knows it.
-func (l life) now() time.Time { return l.clock.Add(elapsed.Now().Sub(l.at)) }
+// ephemeral returns the path of a session's node in dir.
+func (s *session) ephemeral(dir, id string) string { return s.o.Root + dir + "/" + id }
+
+// register creates the session's ephemeral nodes, once. Read-only operations do not need them.
+func (s *session) register() error {
+	return s.registerCall.until(s.registered.Load, func() error {
+		err := s.createEphemerals()
+		if errors.Is(err, zk.ErrNoNode) {
+			if err = s.createDirs(); err == nil {
+				err = s.createEphemerals()
+			}
+		}
+		if err != nil && !errors.Is(err, zk.ErrNodeExists) { // they exist if a response was lost
+			return err
+		}
+		if s.previous != "" {
+			// After an outage, the servers keep an abandoned session for another timeout. Free its
+			// locks now. If this fails, they are freed when it expires.
+			_ = s.conn.Delete(s.ephemeral(aliveDir, s.previous), -1)
+		}
+		s.registered.Store(true)
+		go s.receive()
+		s.sweeper.start()
+		return nil
+	})
+}
+
+func (s *session) createEphemerals() error {
+	host, _ := os.Hostname()
+	owner := fmt.Appendf(nil, "%s pid %d", host, os.Getpid()) // for operators only
+	_, err := s.conn.Multi(
+		&zk.CreateRequest{Path: s.ephemeral(aliveDir, s.id), Data: owner, Acl: s.acl(), Flags: zk.FlagEphemeral},
+		&zk.CreateRequest{Path: s.ephemeral(beatDir, s.id), Acl: s.acl(), Flags: zk.FlagEphemeral},
+		&zk.CreateRequest{Path: s.ephemeral(wakeDir, s.id), Acl: s.acl(), Flags: zk.FlagEphemeral})
+	return err
+}
+
+// confirm ensures that a write sent after t has been acknowledged, by sending a heartbeat if
+// necessary. Later reads then see everything that was committed before t.
+func (s *session) confirm(t lease.Instant) (proof, error) {
+	if err := s.register(); err != nil {
+		return proof{}, err
+	}
+	done := func() bool { return s.trust.latest().sent > t }
+	err := s.heartbeatCall.until(done, func() error {
+		sent := elapsed.Now()
+		responses, err := s.conn.Multi(s.checkAlive(), &zk.SetDataRequest{Path: s.ephemeral(beatDir, s.id), Version: -1})
+		if errors.Is(err, zk.ErrNoNode) {
+			s.end()
+			return errSessionEnded
+		}
+		if err == nil {
+			s.acknowledged(sent, responses[1].Stat)
+		}
+		return err
+	})
+	return s.trust.latest(), err
+}
+
+// checkAlive returns an operation that fails if other sessions consider this one dead.
+func (s *session) checkAlive() *zk.CheckVersionRequest {
+	return &zk.CheckVersionRequest{Path: s.ephemeral(aliveDir, s.id), Version: -1}
+}
+
+// acknowledged records a committed transaction that included checkAlive. It is the only source of
+// trust.
+func (s *session) acknowledged(sent lease.Instant, stat *zk.Stat) proof {
+	s.clock.set(sent, stat)
+	return s.trust.acknowledged(sent)
+}

@@ -1,0 +1,99 @@
+package zkstore
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+func (f *fixture) openWithRetention(d time.Duration) *Store {
+	s := f.open()
+	s.retention = d
+	return s
+}
+
+// idleSweeper returns a sweeper that runs only when the test calls it.
+func idleSweeper(t *testing.T, s *Store) *sweeper {
+	t.Helper()
+	lockAndUnlock(t, s)
+	sess, err := s.currentSession()
+	check(t, err)
+	sess.sweeper.stop()
+	<-sess.sweeper.done
+	sess.sweeper = newSweeper(sess)
+	return sess.sweeper
+}
+
+func TestShortProcessesDeleteUnusedNodes(t *testing.T) {
+	f := newFixture(t)
+	s := f.open()
+	sealNames(t, s, 2*pageSize, time.Millisecond)
+	f.createUnmarked("unmarked")
+	_, err := s.Join(testContext(t), "crashed", claim(longTTL))
+	check(t, err)
+	exit(s)
+	servertest.Eventually(t, servertest.Patience, "all nodes to be deleted", func() bool {
+		command := f.openWithRetention(time.Second)
+		defer exit(command)
+		lockAndUnlock(t, command)
+		return !slices.ContainsFunc(f.children(f.Root+namesDir), func(child string) bool { return child != "n" })
+	})
+}
+
+func TestSweepKeepsNodesThatAreNeeded(t *testing.T) {
+	f := newFixture(t)
+	s := f.openWithRetention(time.Hour)
+	sweeper := idleSweeper(t, s)
+	if _, unused := sweeper.check(f.Path("n")); unused {
+		t.Error("a node is unused before its retention time")
+	}
+	sealNames(t, s, 1, longTTL)
+	_, err := s.Join(testContext(t), "held", claim(longTTL))
+	check(t, err)
+	for name, data := range map[string]string{
+		"foreign": "hello",
+		"ahead":   "redlatch-queue 1 5\n" + `{"name":"ahead","last":9000000000000000}`,
+	} {
+		_, err = f.raw.Create(f.Path(name), []byte(data), 0, zk.WorldACL(zk.PermAll))
+		check(t, err)
+	}
+	s.retention = -time.Minute // every node is old enough
+	check(t, sweeper.sweep())
+	got := slices.Sorted(slices.Values(f.children(f.Root + namesDir)))
+	if want := []string{"ahead", "foreign", "held", "mark-00000"}; !slices.Equal(got, want) {
+		t.Errorf("nodes = %q, want %q", got, want)
+	}
+}
+
+func TestInterruptedSweepIsContinued(t *testing.T) {
+	f := newFixture(t)
+	s := f.openWithRetention(time.Hour)
+	sweeper := idleSweeper(t, s)
+	sealNames(t, s, pageSize, longTTL) // a page of nodes that stay, before "n"
+	s.retention = -time.Minute
+	sweeper.interrupt.Store(true)
+	for _, want := range []int{pageSize + 1, pageSize} {
+		check(t, sweeper.sweep())
+		if got := len(f.children(f.Root + namesDir)); got != want {
+			t.Fatalf("%d nodes, want %d", got, want)
+		}
+	}
+}
+
+func TestDelayedSweepKeepsRecreatedNode(t *testing.T) {
+	f := newFixture(t)
+	s := f.open()
+	sweeper := idleSweeper(t, s)
+	stale, _ := sweeper.check(f.Path("n"))
+	f.deleteNode("n")
+	f.createUnmarked("n")
+	advanceVersion(f, stale.stat.Version)
+	sweeper.remove(stale)
+	if exists, _, err := f.raw.Exists(f.Path("n")); !exists {
+		t.Errorf("Exists = %v, %v", exists, err)
+	}
+}
