@@ -56,7 +56,7 @@ var layers = map[string][]string{
 var forTests = []string{"memstore", "drivertest", "internal/servertest", "internal/relay", "internal/redismodel"}
 
 // ownTests are what the tests of single packages may import besides.
-var ownTests = map[string][]string{"etcdstore": {"."}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."}}
+var ownTests = map[string][]string{"etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."}}
 
 // A source is what the architecture says something about: one Go file.
 type source struct {

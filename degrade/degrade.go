@@ -130,7 +130,7 @@ func (s *Store) Features() driver.Features {
 	p, l := s.primary.Features(), s.local.Features()
 	return driver.Features{
 		Fence: p.Fence && l.Fence, Seal: p.Seal && l.Seal, Modes: []lease.Mode{lease.Exclusive},
-		WaitersExpire: l.WaitersExpire, HostOnly: p.HostOnly, ProcessOnly: p.ProcessOnly, ProcessBound: p.ProcessBound, MinTTL: max(p.MinTTL, l.MinTTL),
+		WaitersExpire: l.WaitersExpire, HostOnly: p.HostOnly, ProcessOnly: p.ProcessOnly, ProcessBound: p.ProcessBound, LeasesRestart: p.LeasesRestart, MinTTL: max(p.MinTTL, l.MinTTL),
 	}
 }
 

@@ -27,6 +27,7 @@ type Features struct {
 	HostOnly      bool          // excludes on one host only
 	ProcessOnly   bool          // excludes in this process only
 	ProcessBound  bool          // a hold ends with its process, and cannot be left to others
+	LeasesRestart bool          // a failover restarts leases, so they can outlast their TTL; seals end on time
 	MinTTL        time.Duration // shorter leases are refused
 }
 

@@ -35,7 +35,7 @@ func TestCases(t *testing.T) {
 		renew(t, s, "late", next, st.Ticket, lease.Held)
 	})
 	t.Run("a key without a lease is named", func(t *testing.T) {
-		key := string(s.place("stray")) + claimKind + "test"
+		key := string(s.keyspace("stray")) + claimKind + "test"
 		if _, err := client.Put(inTime(t), key, "1"); err != nil {
 			t.Fatal(err)
 		}

@@ -1,28 +1,38 @@
-// Package etcdstore keeps locks in an etcd cluster: for programs that have one already, for locks across data centres, and where a lock
-// must survive the loss of a server.
+// Package etcdstore stores locks in an etcd cluster.
 //
 //	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"etcd-1:2379", "etcd-2:2379", "etcd-3:2379"}})
 //	...
 //	locks, err := redlatch.New(etcdstore.New(client, etcdstore.Options{}), redlatch.Config{})
 //
-// It does all that the other stores do, but for votes: an etcd cluster is a quorum already.
+// It supports every feature except voting: an etcd cluster is already a quorum.
 //
-// # What is stored
+// # Claims
 //
-// A claim is two keys below the lock's name. One ends with the claim's own lease of etcd; the other stays, says who claims, and is deleted by
-// a release. So a lease that has ended can be told from a release, which is what the safety of this package rests on: a leader of etcd that
-// stood still for a while may revoke leases that the next leader has renewed, and recipes that look at one key then hand a lock that is held
-// to the next one. Here such a claim keeps its place, and its holder goes on with a new lease. The price: if the holder is dead, and the
-// cluster has had another leader since the lease was granted, the lock is free one TTL later than otherwise.
+// A claim is two keys. The liveness key is attached to the claim's own lease. The record key
+// outlives that lease, and a release deletes both, so an expired lease can be told from a release.
+// Safety depends on the difference, because a leader that resumes after a pause may revoke leases
+// that its successor has renewed. A claim that loses its lease after a leader change therefore keeps
+// its position for one more TTL, in which a live holder replaces the lease.
 //
-// Fences follow the clock, as on the other stores, and not the revision: they go on growing when a lock moves here from Redis, and when the
-// cluster is restored from a snapshot. The last one of a name is kept for five minutes after the name's last use at least: the clocks of two
-// clients must not differ by more.
+// # Order
 //
-// A seal ends by the clocks of the clients too, so that a change of etcd's leader does not lengthen it. That of a broken hold ends by etcd's.
+// Claims are ordered by ticket, and a waiter is granted when the claims ahead of it are deleted.
+// Two rules make a grant final. An expired claim or seal is deleted before anything behind it is
+// granted. A claim is inserted below the last ticket only if the same transaction finds the
+// exclusive holder still in place. Without the second rule:
 //
-// # Leases
+//	A reads: H holds with ticket 10, W waits with ticket 20
+//	H's lease expires and W is granted
+//	A, which has waited longer, commits ticket 11 and is granted too
 //
-// etcd grants whole seconds, and none below one and a half election time-outs: 2 s with its defaults. After a change of the leader all leases
-// start anew, so that a lock whose holder is dead stays held for up to a TTL longer.
+// # Clocks
+//
+// Mutual exclusion does not depend on the clients' wall clocks. Tickets, which are also fences,
+// follow the clock so that they keep increasing after a restore or a move from another store. The
+// last ticket is stored for at least five minutes, so fences increase as long as clocks differ by
+// less than that.
+//
+// etcd grants leases in whole seconds, at least 2 s by default, and restarts all of them when the
+// leader changes. A seal is timed by its lease until then, and by the reader's clock afterwards. A
+// seal that protects a broken holder always lasts until its lease expires.
 package etcdstore

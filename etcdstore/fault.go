@@ -17,41 +17,40 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// endedThere returns the error of a ctx whose end the server has noticed first. It says so in the text only.
-func endedThere(err error) error {
-	said := status.Convert(err)
+// contextError returns the context error that a server reports, sometimes only in the message, or nil.
+func contextError(err error) error {
+	st := status.Convert(err)
 	switch {
-	case said.Code() == codes.DeadlineExceeded, said.Message() == context.DeadlineExceeded.Error():
+	case st.Code() == codes.DeadlineExceeded, st.Message() == context.DeadlineExceeded.Error():
 		return context.DeadlineExceeded
-	case said.Code() == codes.Canceled, said.Message() == context.Canceled.Error():
+	case st.Code() == codes.Canceled, st.Message() == context.Canceled.Error():
 		return context.Canceled
 	}
 	return nil
 }
 
-// reconnect lets the client try to connect now, where it has no connection. Of itself it waits for longer from try to try, up to two minutes,
-// while etcd may be back.
+// reconnect makes the client redial lost members now. Its own backoff grows to two minutes.
 func (s *Store) reconnect() {
-	now, last := elapsed.Now(), lease.Instant(s.tried.Load())
-	if conn := s.client.ActiveConnection(); conn != nil && now.Sub(last) > time.Second && s.tried.CompareAndSwap(int64(last), int64(now)) {
+	now, last := elapsed.Now(), lease.Instant(s.lastReconnect.Load())
+	if conn := s.client.ActiveConnection(); conn != nil && now.Sub(last) > time.Second && s.lastReconnect.CompareAndSwap(int64(last), int64(now)) {
 		conn.ResetConnectBackoff()
 	}
 }
 
-// fault is the error of a call that has failed.
+// fault handles the error of a failed request.
 func (s *Store) fault(ctx context.Context, err error) error {
 	s.reconnect()
-	return s.sorted(ctx, err)
+	return s.classify(ctx, err)
 }
 
-// sorted gives an error of the client its kind.
-func (s *Store) sorted(ctx context.Context, err error) error {
+// classify converts a client error to a [driver.Fault].
+func (s *Store) classify(ctx context.Context, err error) error {
 	var known *driver.Fault
 	if errors.As(err, &known) {
 		return err
 	}
-	if ended := cmp.Or(ctx.Err(), endedThere(err)); ended != nil {
-		return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("no answer from etcd: %w", ended)}
+	if ended := cmp.Or(ctx.Err(), contextError(err)); ended != nil {
+		return noResponse(ended)
 	}
 	switch err = rpctypes.Error(err); {
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
@@ -62,9 +61,13 @@ func (s *Store) sorted(ctx context.Context, err error) error {
 		return &driver.Fault{Kind: driver.Denied, Err: err}
 	case errors.Is(err, rpctypes.ErrNoSpace):
 		return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf(
-			"%w: locks can be released and renewed, but not got; compact and defragment etcd, then `etcdctl alarm disarm`", err)}
+			"%w: locks can be released and renewed, but not acquired; compact and defragment etcd, then `etcdctl alarm disarm`", err)}
 	case errors.Is(err, rpctypes.ErrTooManyOps), errors.Is(err, rpctypes.ErrRequestTooLarge):
 		return &driver.Fault{Kind: driver.Refused, Err: err}
 	}
 	return &driver.Fault{Kind: driver.Unavailable, Err: rpctext.Plain(err)}
+}
+
+func noResponse(cause error) *driver.Fault {
+	return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("no response from etcd: %w", cause)}
 }

@@ -17,7 +17,7 @@ func TestACallThatTheServerEndsFirst(t *testing.T) {
 		status.Error(codes.Unknown, "context canceled"):          context.Canceled,
 		status.Error(codes.Canceled, "gone"):                     context.Canceled,
 	} {
-		if got := new(Store).sorted(t.Context(), err); !errors.Is(got, want) {
+		if got := new(Store).classify(t.Context(), err); !errors.Is(got, want) {
 			t.Errorf("%v becomes %v, want %v", err, got, want)
 		}
 	}

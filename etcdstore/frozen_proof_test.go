@@ -24,7 +24,7 @@ func TestNothingOverlapsWhenAFrozenLeaderWakesUp(t *testing.T) {
 	cluster := servertest.Etcd(t, servertest.EtcdConfig{Members: 3})
 	var revoked int64
 	for round := range rounds {
-		leader := leaderOf(t, cluster)
+		leader := cluster.Leader()
 		var others []string
 		for _, m := range cluster.Members {
 			if m != leader {
@@ -116,18 +116,4 @@ func newLocker(t *testing.T, addrs []string) *redlatch.Locker {
 		t.Fatal(err)
 	}
 	return l
-}
-
-func leaderOf(t *testing.T, cluster *servertest.EtcdCluster) (leader *servertest.EtcdMember) {
-	t.Helper()
-	client := newClient(t, cluster.Addrs()...)
-	servertest.Eventually(t, servertest.Patience, "a leader", func() bool {
-		for _, m := range cluster.Members {
-			if s, err := client.Status(inTime(t), m.Addr()); err == nil && s.Leader == s.Header.MemberId {
-				leader = m
-			}
-		}
-		return leader != nil
-	})
-	return leader
 }

@@ -6,16 +6,16 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Guard returns the comparison that lets a transaction of the program's own take effect only while a lock is held. name and token are those
-// of the hold, Held.StoreName and Held.Token:
+// Guard returns a comparison that makes the caller's transaction succeed only while a lock is held.
+// Pass Held.StoreName and Held.Token:
 //
 //	client.Txn(ctx).If(guard).Then(clientv3.OpPut("orders/42", "shipped")).Commit()
 //
-// What is written that way can't be late: etcd compares and writes in one step. The error is that of a token that is none.
+// etcd compares and writes atomically, so the write cannot be late. Guard fails if token is invalid.
 func (s *Store) Guard(name, token string) (clientv3.Cmp, error) {
 	t, err := lease.ParseToken(token)
 	if err != nil {
 		return clientv3.Cmp{}, err
 	}
-	return clientv3.Compare(clientv3.Value(s.place(name).alive(t)), "=", token), nil
+	return clientv3.Compare(clientv3.Value(s.keyspace(name).alive(t)), "=", token), nil
 }

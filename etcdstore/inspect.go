@@ -1,9 +1,11 @@
 package etcdstore
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"strings"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -11,32 +13,49 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Inspect implements [driver.Store].
+// maxInspectedLeases limits the lease queries of one Inspect.
+const maxInspectedLeases = 100
+
+// Inspect implements [driver.Store]. It takes one read, and one lease query for each claim or seal.
+// Claims after the first 100 are reported with their full TTL, which is an upper bound.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	if err := s.usable(ctx); err != nil {
+	if err := s.checkOpen(ctx); err != nil {
 		return lease.Queue{}, err
 	}
-	v, err := s.read(ctx, s.place(name))
-	if err == nil && len(v.doubtful) > 0 { // else a dead holder is shown until another claim comes
-		if tidied, _ := s.tidy(ctx, v, ""); tidied { // not where the user may only read
-			v, err = s.read(ctx, v.place)
-		}
-	}
+	v, err := s.read(ctx, s.keyspace(name))
 	if err != nil {
 		return lease.Queue{}, err
 	}
-	var ids []string
-	for _, e := range v.queue.Claims {
-		ids = append(ids, e.ID)
+	if len(v.doubtful) > 0 { // otherwise a dead holder is shown until the next join
+		if settled, err := s.settle(ctx, v); err == nil { // fails for a read-only user
+			v = settled
+		}
 	}
-	s.ends(ctx, v, ids...)
-	return v.queue, nil
+	q := v.queue()
+	left := make([]time.Duration, len(q.Claims))
+	each(min(len(left), maxInspectedLeases), func(i int) { left[i] = s.leaseLeft(ctx, v.claims[q.Claims[i].ID]) })
+	for i, e := range q.Claims {
+		q.Claims[i].Expires = q.Now.Add(cmp.Or(left[i], e.TTL))
+	}
+	return *q, nil
 }
 
-// page is how many keys are read at a time.
+// leaseLeft returns the remaining time of a claim's lease, rounded down, or 0 if it is unknown.
+func (s *Store) leaseLeft(ctx context.Context, c *storedClaim) time.Duration {
+	if c == nil || !c.alive {
+		return 0
+	}
+	status, err := s.leaseStatus(ctx, c.Lease)
+	if err != nil {
+		return 0
+	}
+	return min(status.left, c.TTL)
+}
+
+// page is the number of keys that Names reads at a time.
 const page = 500
 
-// Names implements [driver.Store]. They come sorted.
+// Names implements [driver.Store]. The names are sorted.
 func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		from := s.o.Prefix + prefix
@@ -44,25 +63,26 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 		var name string
 		var keys []*mvccpb.KeyValue // of that name, so far
 		for {
-			if err := s.usable(ctx); err != nil {
+			if err := s.checkOpen(ctx); err != nil {
 				yield("", err)
 				return
 			}
-			resp, err := s.client.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(page))
+			result, err := s.query(ctx, clientv3.OpGet(from, clientv3.WithRange(end), clientv3.WithLimit(page)))
 			if err != nil {
-				yield("", s.fault(ctx, err))
+				yield("", err)
 				return
 			}
+			resp := result.Get()
 			flush := func() bool {
 				if len(keys) == 0 {
 					return true
 				}
-				v, err := newView(s.place(name), resp.Header, keys)
+				v, err := parseView(s.keyspace(name), resp.Header, keys)
 				keys = nil
 				if err != nil {
 					return yield("", err)
 				}
-				return len(v.queue.Claims) == 0 && !v.queue.Seal().Closed() || yield(name, nil)
+				return !v.mayBeInUse() || yield(name, nil)
 			}
 			for _, kv := range resp.Kvs {
 				of, _, ok := strings.Cut(strings.TrimPrefix(string(kv.Key), s.o.Prefix), endOfName)
@@ -81,4 +101,9 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 			from = string(resp.Kvs[len(resp.Kvs)-1].Key) + "\x00"
 		}
 	}
+}
+
+// mayBeInUse needs no lease query, and so counts a seal for up to two seconds after its end.
+func (v *view) mayBeInUse() bool {
+	return len(v.entries) > 0 || v.seal.Term == v.term || v.seal.left(v.now) > 0
 }

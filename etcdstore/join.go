@@ -1,299 +1,238 @@
 package etcdstore
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"slices"
-	"sync"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/waitlist"
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Join implements [driver.Store]. A name that is free is got with one transaction.
+// Join implements [driver.Store]. Acquiring a free lock takes one transaction, and concurrent joins
+// of one lock share a transaction.
 func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	if err := s.takes(ctx, c.TTL); err != nil {
+	if err := cmp.Or(checkTTL(c.TTL), s.checkOpen(ctx)); err != nil {
 		return lease.Standing{}, err
 	}
 	if c.Vote {
 		return lease.Standing{}, errVote
 	}
-	return withLeases(s, func() (lease.Standing, error) { return s.join(ctx, s.place(name), c) })
+	for {
+		r, err := s.joins.do(ctx, s.keyspace(name), c)
+		if err != nil || !r.repeated {
+			return r.Standing, cmp.Or(err, r.err)
+		}
+		st, err := s.renewStored(ctx, driver.Ref{Name: name, Token: lease.Token{ID: c.ID}, TTL: c.TTL})
+		if err != nil || st.State != lease.Gone {
+			return st, err
+		}
+	}
 }
 
-func (s *Store) join(ctx context.Context, p place, c lease.Claim) (lease.Standing, error) {
-	g, memory, err := s.lend(ctx, c.TTL)
+// A joinResult is the outcome for one claim of a batch.
+type joinResult struct {
+	lease.Standing
+	err      error        // the queue rejected the claim
+	added    *storedClaim // nil if the claim was not written
+	repeated bool         // the claim is already in the queue and needs a renewal
+}
+
+func (s *Store) joinBatch(ctx context.Context, k keyspace, claims []lease.Claim) ([]joinResult, error) {
+	leases := make([]claimLeases, len(claims))
+	results, err := withLeases(s, func() ([]joinResult, error) {
+		err := parallel(len(claims), func(i int) (err error) {
+			leases[i], err = s.leasesFor(ctx, claims[i].TTL)
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+		return s.join(ctx, k, claims, leases)
+	})
 	if err != nil {
-		return lease.Standing{}, err
+		return nil, err // the leases cannot be reused: the transaction may still be applied
 	}
-	v, st, err := s.joinFree(ctx, p, c, g, memory)
-	for v != nil && err == nil {
-		v, st, err = s.joinQueue(ctx, v, c, g, memory)
+	for i := range results {
+		r := &results[i]
+		r.Once = true
+		if r.added == nil {
+			s.leases.put(leases[i].grant)
+			r.Standing = waitlist.Dated(r.Standing, elapsed.Now())
+			continue
+		}
+		r.Standing = s.track(claimState{keys: k, storedClaim: *r.added, standing: r.Standing, sent: leases[i].sent})
 	}
-	var none *lease.ModeError
-	switch {
-	case errors.Is(err, lease.ErrQueueFull), errors.As(err, &none):
-		s.giveBack(g)
-	case err != nil:
-		// The last call may still be carried out, and then the claim has the lease.
-	case st.State == lease.Busy, st.State == lease.Left, !s.uses(p, c.ID, g.id):
-		s.giveBack(g)
-	}
-	return st, err
+	return results, nil
 }
 
-// joinFree gets the name if it is free, or else returns what is there. Whether the last ticket is low enough, etcd finds out.
-func (s *Store) joinFree(ctx context.Context, p place, c lease.Claim, g grant, memory clientv3.LeaseID) (*view, lease.Standing, error) {
+// join adds the claims to the queue, retrying while other clients change it.
+func (s *Store) join(ctx context.Context, k keyspace, claims []lease.Claim, leases []claimLeases) (results []joinResult, err error) {
+	var v *view
+	if len(claims) == 1 {
+		if results, v, err = s.joinFree(ctx, k, claims[0], leases[0]); results != nil || err != nil {
+			return results, err
+		}
+	}
+	for attempt := 0; ; attempt++ {
+		if v == nil {
+			if v, err = s.read(ctx, k); err != nil {
+				return nil, err
+			}
+		}
+		if v, err = s.settle(ctx, v); err != nil {
+			return nil, err
+		}
+		if results, err = s.joinQueue(ctx, v, claims, leases); results != nil || err != nil {
+			return results, err
+		}
+		if err := backoff(ctx, attempt); err != nil {
+			return nil, err
+		}
+		v = nil
+	}
+}
+
+// joinFree acquires the lock without reading it first, if it is free and its last ticket is below
+// the clock. Otherwise it returns no results, and a view if the transaction read one.
+func (s *Store) joinFree(ctx context.Context, k keyspace, c lease.Claim, l claimLeases) ([]joinResult, *view, error) {
 	var q lease.Queue
 	st, err := q.Join(c, time.Now())
 	if err != nil {
-		return nil, lease.Standing{}, err
+		return nil, nil, err
 	}
-	get, at := s.enter(p, q.Claims[0], g, memory), s.span(p)
-	free := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(p.from(at)), "=", 0).WithRange(string(p) + ticketKind), absent(p.left(c.ID))}
-	last := clientv3.Compare(clientv3.Value(p.ticket()), "<", ticketText(st.Ticket-uint64(st.Room))) // false also if there is none
-	if at.born != 0 {
-		resp, err := s.commit(ctx, p, append(free, last, clientv3.Compare(clientv3.CreateRevision(p.ticket()), "=", at.born)), get...)
-		if err != nil {
-			return nil, lease.Standing{}, err
-		}
-		if !resp.Succeeded {
-			v, err := s.seen(ctx, p, resp)
-			return v, lease.Standing{}, err
-		}
-		s.know(p, span{st.Ticket, at.born, true})
-		return nil, s.joined(p, c, st, g, memory, resp.Header), nil
-	}
-	// The puts stand in the outer transaction too, for etcd does not count those of an inner one when it has no space left.
-	resp, err := s.client.Txn(ctx).If(append(free, absent(p.ticket()))...).Then(get...).Else(
-		clientv3.OpTxn(append(free, last), append([]clientv3.Op{clientv3.OpGet(p.ticket())}, get...), []clientv3.Op{p.all(at)}),
-	).Commit()
+	stored, at := newStoredClaim(q.Claims[0], l), s.spans.get(k)
+	resp, err := s.commit(ctx, freeLockTxn(k, at, &stored))
 	if err != nil {
-		return nil, lease.Standing{}, s.fault(ctx, err)
+		return nil, nil, err
 	}
-	s.heard(resp.Header)
-	at.born = resp.Header.Revision
-	if !resp.Succeeded {
-		second := resp.Responses[0].GetResponseTxn()
-		v, err := s.view(ctx, p, span{}, resp.Header, second.Responses[0].GetResponseRange().Kvs)
-		if !second.Succeeded || err != nil {
-			return v, lease.Standing{}, err
-		}
-		st.Prev, at.born = v.queue.Last, v.born
+	acquired, reads := resp.Succeeded, resp.Responses
+	if !acquired && at.created == 0 {
+		nested := reads[0].GetResponseTxn()
+		acquired, reads = nested.Succeeded, nested.Responses
 	}
-	s.know(p, span{st.Ticket, at.born, true})
-	return nil, s.joined(p, c, st, g, memory, resp.Header), nil
-}
-
-// enter stores a new claim and its ticket.
-func (s *Store) enter(p place, e lease.Entry, g grant, memory clientv3.LeaseID) []clientv3.Op {
-	claim, alive := newRecord(e, g, memory).puts(p, e.Token())
-	return []clientv3.Op{claim, alive, clientv3.OpPut(p.ticket(), ticketText(e.Ticket), clientv3.WithLease(memory))}
-}
-
-// joined notes a new claim and completes the answer.
-func (s *Store) joined(p place, c lease.Claim, st lease.Standing, g grant, memory clientv3.LeaseID, header *pb.ResponseHeader) lease.Standing {
-	s.keep(p, c.ID, &hold{next: header.Revision + 1, grant: g, memory: memory, ticket: st.Ticket, ttl: c.TTL, held: st.State == lease.Held, waited: st.State != lease.Held})
-	if st.State == lease.Held {
-		st.Lease = c.TTL
-	}
-	st.Once = true // the client does not repeat what writes
-	return waitlist.Dated(st, g.sent)
-}
-
-// joinQueue joins by the rules for what is in the view. If that has changed, it returns a new view.
-func (s *Store) joinQueue(ctx context.Context, v *view, c lease.Claim, g grant, memory clientv3.LeaseID) (*view, lease.Standing, error) {
-	if tidied, err := s.tidy(ctx, v, c.ID); tidied || err != nil {
-		return s.again(ctx, v, err)
-	}
-	if f := v.claims[c.ID]; f != nil {
-		st := v.queue.Standing(c.ID, v.queue.Now)
-		kept, err := s.extend(ctx, v, f, c.TTL, st.State == lease.Held)
-		if kept == nil || err != nil {
-			return s.again(ctx, v, err)
-		}
-		return nil, s.dated(ctx, v, st, kept), nil
-	}
-	st, err := v.queue.Join(c, v.queue.Now)
-	switch {
-	case err != nil:
-		return nil, lease.Standing{}, err
-	case st.State == lease.Busy, st.State == lease.Left:
-		st.Once = true
-		return nil, s.dated(ctx, v, st, nil), nil
-	}
-	i := slices.IndexFunc(v.queue.Claims, func(e lease.Entry) bool { return e.ID == c.ID })
-	compare := []clientv3.Cmp{
-		unchanged(v.ticket(), v.ticketChanged), unchanged(v.seal(), v.sealChanged), absent(v.left(c.ID)),
-	}
-	if i < len(v.queue.Claims)-1 { // the next one holds the name as soon as the holder's key is gone, and may not be passed then
-		holder := v.claims[v.queue.Claims[0].ID]
-		compare = append(compare, unchanged(v.claim(holder.token), holder.changed))
-	}
-	resp, err := s.commit(ctx, v.place, compare, s.enter(v.place, v.queue.Claims[i], g, memory)...)
-	if err != nil {
-		return nil, lease.Standing{}, err
-	}
-	if !resp.Succeeded {
-		v, err := s.seen(ctx, v.place, resp)
-		return v, lease.Standing{}, err
-	}
-	left := s.dated(ctx, v, st, nil).Left
-	st = s.joined(v.place, c, st, g, memory, resp.Header)
-	st.Left = left
-	return nil, st, nil
-}
-
-// again reads the name once more.
-func (s *Store) again(ctx context.Context, v *view, err error) (*view, lease.Standing, error) {
-	if err == nil {
-		v, err = s.read(ctx, v.place)
-	}
-	return v, lease.Standing{}, err
-}
-
-// dated completes an answer: with the claim's lease if it is held, else with what is left of the holder's.
-func (s *Store) dated(ctx context.Context, v *view, st lease.Standing, kept *hold) lease.Standing {
-	if kept != nil {
-		if st.State == lease.Held {
-			st.Lease = kept.ttl
-			return waitlist.Dated(st, kept.sent)
+	var v *view
+	if !resp.Succeeded && len(reads) > 0 {
+		if v, err = s.viewOf(ctx, k, at, resp.Header, reads[0].GetResponseRange().Kvs); err != nil {
+			return nil, nil, err
 		}
 	}
-	if st.Holder != nil {
-		st.Left = s.left(ctx, v.claims[st.Holder.ID])
-	}
-	return waitlist.Dated(st, elapsed.Now())
-}
-
-// left asks how long a claim's lease still lasts; 0: that is not known.
-func (s *Store) left(ctx context.Context, f *found) time.Duration {
-	if f == nil || !f.alive {
-		return 0
-	}
-	resp, err := s.client.TimeToLive(ctx, f.Lease)
-	if err != nil || resp.TTL <= 0 {
-		return 0
-	}
-	left := time.Duration(resp.TTL) * time.Second
-	if f.changed != 0 { // its TTL is known
-		left = min(left, f.TTL) // etcd gives more after a change of its leader; no holder counts on that
-	}
-	return left
-}
-
-// tidy removes claims whose leases are over, and gives those of which it is not sure an end: one more TTL, in which the holder can renew, or
-// stops. It leaves out the claim that is asked about. It reports whether the view is old now.
-func (s *Store) tidy(ctx context.Context, v *view, id string) (bool, error) {
-	var compare []clientv3.Cmp
-	var do []clientv3.Op
-	for _, f := range v.over[:min(len(v.over), 50)] {
-		compare = append(compare, unchanged(v.claim(f.token), f.changed)) // a holder that goes on changes it
-		do = append(do, clientv3.OpDelete(v.claim(f.token)))
-	}
-	for _, f := range v.doubtful {
-		if f.token.ID == id || len(do) > 50 {
-			continue
+	if !acquired {
+		if at.free {
+			s.spans.set(k, span{ticket: at.ticket, created: at.created})
 		}
-		g, err := s.grant(ctx, f.TTL)
-		if err != nil {
-			return false, err
-		}
-		r := f.record
-		r.Ending, r.Memory = true, g.id
-		compare = append(compare, unchanged(v.claim(f.token), f.changed))
-		do = append(do, clientv3.OpPut(v.claim(f.token), text(r), clientv3.WithLease(g.id)))
+		return nil, v, nil
 	}
-	if len(do) == 0 {
-		return false, nil
+	if v != nil {
+		st.Prev, at.created = v.last, v.ticketCreated
 	}
-	_, err := s.commit(ctx, v.place, compare, do...)
-	return true, err
+	stored.revision = resp.Header.Revision
+	s.spans.set(k, span{ticket: st.Ticket, created: cmp.Or(at.created, stored.revision), free: true})
+	return []joinResult{{Standing: st, added: &stored}}, nil, nil
 }
 
-// extend keeps a claim for ttl from now, and for as long as it was kept before. A keep-alive gives what was granted and no more, so a longer
-// TTL needs another lease; so does a claim whose lease was revoked too early. It returns nil if the claim has changed.
-func (s *Store) extend(ctx context.Context, v *view, f *found, ttl time.Duration, held bool) (*hold, error) {
-	id := f.token.ID
-	h := &hold{memory: f.Memory, ticket: f.token.Ticket, ttl: max(ttl, f.TTL), held: held, waited: f.Granted == 0}
-	if f.alive && ttl <= f.TTL {
-		h.grant = grant{id: f.Lease, ttl: whole(f.TTL), term: f.Term, sent: elapsed.Now()}
-		alive, err := s.keepAlive(ctx, f.Lease, f.Memory)
-		if err != nil || !alive[0] {
+// freeLockTxn returns joinFree's transaction. Without a span it is unknown whether the ticket key
+// exists, and a nested transaction handles the case that it does.
+func freeLockTxn(k keyspace, at span, c *storedClaim) txn {
+	empty, notLeft := absent(k.from(at.ticket)).WithRange(k.ticket()), absent(k.left(c.token.ID))
+	lower := clientv3.Compare(clientv3.Value(k.ticket()), "<", ticketText(c.token.Ticket-uint64(c.Room))) // false if absent
+	var t txn
+	t.do(c.putRecord(k), c.putAlive(k), putTicket(k, c.token.Ticket, c.Retention))
+	if !at.free { // a read costs time even in the branch that is not taken
+		t.otherwise = []clientv3.Op{k.get(at)}
+	}
+	if at.created != 0 {
+		t.require(empty, notLeft, lower, clientv3.Compare(clientv3.CreateRevision(k.ticket()), "=", at.created))
+		return t
+	}
+	// The outer transaction must contain puts: etcd's quota check ignores nested ones.
+	t.require(empty, notLeft, absent(k.ticket()))
+	then := append([]clientv3.Op{clientv3.OpGet(k.ticket())}, t.then...)
+	t.otherwise = []clientv3.Op{clientv3.OpTxn([]clientv3.Cmp{empty, notLeft, lower}, then, t.otherwise)}
+	return t
+}
+
+func putTicket(k keyspace, ticket uint64, retention clientv3.LeaseID) clientv3.Op {
+	return clientv3.OpPut(k.ticket(), ticketText(ticket), clientv3.WithLease(retention))
+}
+
+// joinQueue adds the claims to the queue in v. It returns no results if v is outdated.
+func (s *Store) joinQueue(ctx context.Context, v *view, claims []lease.Claim, leases []claimLeases) ([]joinResult, error) {
+	q, results := v.queue(), make([]joinResult, len(claims))
+	for i, c := range claims {
+		results[i] = enqueue(v, q, c, leases[i])
+	}
+	var revision int64
+	if t := joinTxn(v, q, results); len(t.then) > 0 {
+		resp, err := s.commit(ctx, t)
+		if err != nil || !resp.Succeeded {
 			return nil, err
 		}
-		if held { // it may have been broken since the view, which leaves its lease alive
-			resp, err := s.client.Get(ctx, v.alive(f.token), clientv3.WithKeysOnly())
-			if err != nil {
-				return nil, s.fault(ctx, err)
-			}
-			if len(resp.Kvs) == 0 {
-				return nil, nil
-			}
+		revision = resp.Header.Revision
+		s.spans.set(v.keys, span{ticket: q.Claims[0].Ticket, created: cmp.Or(v.ticketCreated, revision)})
+	}
+	var left time.Duration // all results name the same holder
+	if i := slices.IndexFunc(results, func(r joinResult) bool { return r.Holder != nil }); i >= 0 {
+		left = s.leaseLeft(ctx, v.claims[results[i].Holder.ID])
+	}
+	for i, r := range results {
+		if r.added != nil {
+			r.added.revision = revision
 		}
-		s.keep(v.place, id, h)
-		return h, nil
+		if r.Holder != nil {
+			results[i].Left = cmp.Or(left, r.Left)
+		}
 	}
-	g, memory, err := s.lend(ctx, h.ttl)
-	if err != nil {
-		return nil, err
-	}
-	h.grant, h.memory = g, memory
-	r := f.record
-	r.TTL, r.Lease, r.Term, r.Memory, r.Ending = h.ttl, g.id, g.term, memory, false
-	compare := []clientv3.Cmp{unchanged(v.claim(f.token), f.changed)}
-	if f.changed == 0 { // only the other key was left, which may have gone meanwhile
-		compare = append(compare, clientv3.Compare(clientv3.CreateRevision(v.alive(f.token)), "!=", 0))
-	}
-	claim, alive := r.puts(v.place, f.token)
-	resp, err := s.commit(ctx, v.place, compare, claim, alive)
-	if err != nil {
-		return nil, err
-	}
-	if !resp.Succeeded {
-		s.giveBack(g)
-		return nil, nil
-	}
-	s.keep(v.place, id, h)
-	return h, nil
+	return results, nil
 }
 
-// keep notes a claim.
-func (s *Store) keep(p place, id string, h *hold) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if old := s.own[claimID{p, id}]; old != nil {
-		h.held, h.news = h.held || old.held && old.ticket == h.ticket, old.news
+// enqueue applies one join to q, the queue of v.
+func enqueue(v *view, q *lease.Queue, c lease.Claim, l claimLeases) (r joinResult) {
+	same := func(e lease.Entry) bool { return e.ID == c.ID }
+	switch {
+	case slices.ContainsFunc(q.Claims, same):
+		r.repeated = true
+	case v.tombstones[c.ID]:
+		r.State = lease.Left
+	default:
+		r.Standing, r.err = q.Join(c, q.Now)
+		if i := slices.IndexFunc(q.Claims, same); i >= 0 {
+			r.added = new(newStoredClaim(q.Claims[i], l))
+		}
 	}
-	s.listenLocked(p, id, h)
-	s.own[claimID{p, id}] = h
+	return r
 }
 
-// uses reports whether that claim has that lease.
-func (s *Store) uses(p place, id string, l clientv3.LeaseID) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	h := s.own[claimID{p, id}]
-	return h != nil && h.id == l
-}
-
-// each does f for all numbers below n, a few at a time.
-func each(n int, f func(i int)) {
-	var work sync.WaitGroup
-	turns := make(chan struct{}, 8)
-	for i := range n {
-		turns <- struct{}{}
-		work.Go(func() {
-			defer func() { <-turns }()
-			f(i)
-		})
+// joinTxn returns the transaction that writes the added claims. It is empty if there are none.
+func joinTxn(v *view, q *lease.Queue, results []joinResult) (t txn) {
+	var latest *storedClaim
+	belowLast := false
+	for _, r := range results {
+		if r.added != nil {
+			latest = r.added
+			t.require(absent(v.keys.left(latest.token.ID)))
+			t.do(latest.putRecord(v.keys), latest.putAlive(v.keys))
+			belowLast = belowLast || r.Ticket-uint64(r.Room) <= v.last
+		}
 	}
-	work.Wait()
+	if latest == nil {
+		return t
+	}
+	t.require(v.noJoins(), v.sealUnchanged())
+	t.do(putTicket(v.keys, q.Last, latest.Retention)) // mutant: last-ticket-increases
+
+	// A claim placed by age is valid only behind this holder: see the package comment.
+	if belowLast { // mutant: aged-claim-needs-holder
+		holder := v.claims[q.Claims[0].ID]
+		t.require(holder.unchanged(v.keys))
+		if holder.alive {
+			t.require(exists(v.keys.alive(holder.token)))
+		}
+	}
+	return t
 }

@@ -3,9 +3,9 @@ package etcdstore
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -13,179 +13,193 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// A grant is a lease of etcd. It has one claim at a time, so that nothing but the claim's own renewals keeps it alive, and serves the next
-// one when that has left: a grant is written by all members, a keep-alive by none.
+const (
+	// minRetention is how long the last ticket, tombstones and break notices are kept at least.
+	minRetention = 5 * time.Minute
+
+	// retentionUses limits the claims that share a retention lease: etcd deletes its keys in one step.
+	retentionUses = 1000
+
+	// maxReuseAge is how much of its TTL a reused lease may have lost without needing a keep-alive.
+	maxReuseAge = 100 * time.Millisecond
+
+	maxIdleLeases = 1000
+)
+
+// A grant is an etcd lease.
 type grant struct {
 	id   clientv3.LeaseID
 	ttl  time.Duration
-	term uint64        // of the leader at that time, or of an earlier one
-	sent lease.Instant // when the last call was sent that gave it its whole TTL
+	term uint64        // at most the Raft term in which it was granted
+	sent lease.Instant // send time of the last acknowledged request that gave it its full TTL
 }
 
-const (
-	// remember is how long at least the keys live that a claim leaves behind: its name's last ticket, and that it left before it joined.
-	remember = 5 * time.Minute
-
-	// shares is how many claims have one lease for those: when it ends, all of them are deleted in one step.
-	shares = 1000
-)
-
-// memory is a lease for keys that outlive a claim.
-type memory struct {
-	grant
-	used int
+// claimLeases are the leases of a claim's two keys. They are always renewed together.
+type claimLeases struct {
+	grant                      // of the liveness key; serves one claim at a time
+	retention clientv3.LeaseID // of the record key; shared
 }
 
-// lend returns a lease for a new claim, and one for what outlives it. The claim's own was alive just now.
-func (s *Store) lend(ctx context.Context, ttl time.Duration) (grant, clientv3.LeaseID, error) {
-	m, err := s.remembers(ctx, ttl) // first: from its answer the term is known
+// leasesFor returns the leases for a new claim. It prefers an idle lease, because a grant is a Raft
+// write and a keep-alive is not.
+func (s *Store) leasesFor(ctx context.Context, ttl time.Duration) (claimLeases, error) {
+	retention, err := s.retentionLease(ctx, ttl) // first, because its response reveals the term
 	if err != nil {
-		return grant{}, 0, err
+		return claimLeases{}, err
 	}
-	ttl = whole(ttl)
-	for {
-		g, ok := s.idleGrant(ttl)
-		if !ok {
-			g, err = s.grant(ctx, ttl)
-			return g, m, err
+	if g, ok := s.leases.take(wholeSeconds(ttl), s.term.Load()); ok {
+		l, now := claimLeases{g, retention}, elapsed.Now()
+		if now.Sub(l.sent) < min(ttl/100, maxReuseAge) {
+			return l, nil
 		}
-		if elapsed.Now().Sub(g.sent) < ttl/8 {
-			return g, m, nil
-		}
-		g.sent = elapsed.Now()
-		alive, err := s.keepAlive(ctx, g.id)
-		if err != nil {
-			return grant{}, 0, err
-		}
-		if alive[0] {
-			return g, m, nil
+		l.sent = now
+		if acks, err := s.keepAlive(ctx, l.id, retention); err != nil || acks.renewed(l, l.term) {
+			return l, err
 		}
 	}
+	g, err := s.grant(ctx, ttl)
+	return claimLeases{g, retention}, err
 }
 
-// whole is a TTL as etcd grants it.
-func whole(ttl time.Duration) time.Duration {
+func wholeSeconds(ttl time.Duration) time.Duration {
 	return (ttl + time.Second - 1).Truncate(time.Second)
 }
 
+func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }
+
 func (s *Store) grant(ctx context.Context, ttl time.Duration) (grant, error) {
-	g := grant{ttl: whole(ttl), term: s.term.Load(), sent: elapsed.Now()}
-	resp, err := s.client.Grant(ctx, int64(g.ttl/time.Second))
+	g := grant{ttl: wholeSeconds(ttl), term: s.term.Load(), sent: elapsed.Now()}
+	resp, err := call(ctx, s, func(ctx context.Context) (*clientv3.LeaseGrantResponse, error) {
+		return s.client.Grant(ctx, int64(g.ttl/time.Second))
+	})
 	if err != nil {
-		return grant{}, s.fault(ctx, err)
+		return grant{}, err
 	}
-	s.heard(resp.ResponseHeader)
+	s.observeTerm(resp.ResponseHeader)
 	g.id = resp.ID
 	return g, nil
 }
 
-// heard notes the term of the leader.
-func (s *Store) heard(header *pb.ResponseHeader) {
-	for {
-		known := s.term.Load()
-		if header == nil || header.RaftTerm <= known || s.term.CompareAndSwap(known, header.RaftTerm) {
-			return
-		}
+// retentionLease returns a shared lease for keys that must outlive a claim with the given TTL.
+func (s *Store) retentionLease(ctx context.Context, claimTTL time.Duration) (clientv3.LeaseID, error) {
+	ttl := 2 * minRetention
+	for ttl < 2*claimTTL {
+		ttl *= 2
 	}
+	if id := s.leases.useRetention(ttl); id != 0 {
+		return id, nil
+	}
+	return s.retentionGrants.do(ctx, ttl, struct{}{})
 }
 
-func (s *Store) idleGrant(ttl time.Duration) (grant, bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+func (s *Store) grantRetention(ctx context.Context, ttl time.Duration) (clientv3.LeaseID, error) {
+	if id := s.leases.useRetention(ttl); id != 0 {
+		return id, nil
+	}
+	g, err := s.grant(ctx, ttl)
+	if err == nil {
+		s.leases.setRetention(g)
+	}
+	return g.id, err
+}
 
-	for idle := s.idle[ttl]; len(idle) > 0; {
-		g := idle[len(idle)-1]
-		idle = idle[:len(idle)-1]
-		s.idle[ttl] = idle
-		// One of an earlier leader serves too, but the next holder's crash would leave a doubt.
-		if elapsed.Now().Sub(g.sent) < ttl/2 && g.term == s.term.Load() {
+// leaseStatus is the leader's account of a lease. Both durations are 0 if it does not exist.
+type leaseStatus struct {
+	granted time.Duration
+	left    time.Duration // rounded down to whole seconds
+	term    uint64
+}
+
+// minAge returns a lower bound on the time since the lease was granted, renewed or restarted. The
+// true age is at most a second more.
+func (l leaseStatus) minAge() time.Duration { return max(l.granted-l.left-time.Second, 0) }
+
+func (s *Store) leaseStatus(ctx context.Context, id clientv3.LeaseID) (leaseStatus, error) {
+	resp, err := hedge(ctx, s, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+		return s.client.TimeToLive(ctx, id)
+	})
+	if err != nil {
+		return leaseStatus{}, err
+	}
+	// A new leader adds time that no holder relies on.
+	left := max(min(resp.TTL, resp.GrantedTTL), 0)
+	return leaseStatus{granted: seconds(resp.GrantedTTL), left: seconds(left), term: resp.GetRaftTerm()}, nil
+}
+
+// withLeases calls f, and calls it again if a pooled lease was revoked or lost in a restore. etcd
+// applies no part of a transaction that names a missing lease.
+func withLeases[T any](s *Store, f func() (T, error)) (T, error) {
+	out, err := f()
+	if !errors.Is(err, rpctypes.ErrLeaseNotFound) {
+		return out, err
+	}
+	s.leases.clear()
+	return f()
+}
+
+// A leasePool holds leases for reuse. Leases that it drops expire on their own.
+type leasePool struct {
+	mu        sync.Mutex
+	idle      []grant // most recently used last
+	retention map[time.Duration]*sharedLease
+}
+
+type sharedLease struct {
+	grant
+	uses int
+}
+
+// put adds a lease that has no keys and cannot get any from a request in flight.
+func (p *leasePool) put(g grant) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.idle) == maxIdleLeases {
+		p.idle = p.idle[1:]
+	}
+	p.idle = append(p.idle, g)
+}
+
+// take removes and returns an idle lease. It drops leases of other terms, whose expiry would be in
+// doubt.
+func (p *leasePool) take(ttl time.Duration, term uint64) (grant, bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for i := len(p.idle) - 1; i >= 0; i-- {
+		g := p.idle[i]
+		if g.ttl != ttl {
+			continue
+		}
+		p.idle = append(p.idle[:i], p.idle[i+1:]...)
+		if g.term == term && elapsed.Now().Sub(g.sent) < ttl/2 {
 			return g, true
 		}
 	}
 	return grant{}, false
 }
 
-// withLeases does f, and once more if a lease was not there that the Store has in stock: etcd was restored, or has revoked it. Then nothing
-// of the transaction was carried out.
-func withLeases[T any](s *Store, f func() (T, error)) (T, error) {
-	out, err := f()
-	if !errors.Is(err, rpctypes.ErrLeaseNotFound) {
-		return out, err
-	}
-	s.mu.Lock()
-	clear(s.idle)
-	clear(s.memories)
-	s.mu.Unlock()
-	return f()
-}
-
-// giveBack keeps a lease that surely has no claim, and gets none from a call that is still on its way.
-func (s *Store) giveBack(g grant) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if g.id != 0 && !s.closed {
-		s.idle[g.ttl] = append(s.idle[g.ttl], g)
-	}
-}
-
-// remembers returns a lease for keys that are to outlive a claim with that TTL, if it is renewed together with the claim.
-func (s *Store) remembers(ctx context.Context, ttl time.Duration) (clientv3.LeaseID, error) {
-	life := 2 * remember
-	for life < 2*ttl {
-		life *= 2
-	}
-	if m := s.memoryFor(life); m != 0 {
-		return m, nil
-	}
-	g, err := s.grant(ctx, life)
-	if err != nil {
-		return 0, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.memories[life] = &memory{grant: g, used: 1}
-	return g.id, nil
-}
-
-func (s *Store) memoryFor(life time.Duration) clientv3.LeaseID {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	m := s.memories[life]
-	if m == nil || m.used == shares || elapsed.Now().Sub(m.sent) > life/2 {
+// useRetention returns the current retention lease, or 0 if a new one is needed.
+func (p *leasePool) useRetention(ttl time.Duration) clientv3.LeaseID {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	l := p.retention[ttl]
+	if l == nil || l.uses == retentionUses || elapsed.Now().Sub(l.sent) > ttl/2 {
 		return 0
 	}
-	m.used++
-	return m.id
+	l.uses++
+	return l.id
 }
 
-// keepAlive gives leases their whole TTL again, and reports for each whether it was alive. The client library has one stream for all leases,
-// with a rhythm of its own, and a new stream for each single one; this is one stream a call.
-func (s *Store) keepAlive(ctx context.Context, ids ...clientv3.LeaseID) ([]bool, error) {
-	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-	defer cancel()
-	stream, err := s.leases.LeaseKeepAlive(ctx)
-	if err != nil {
-		return nil, s.fault(ctx, err)
+func (p *leasePool) setRetention(g grant) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.retention == nil {
+		p.retention = make(map[time.Duration]*sharedLease)
 	}
-	alive := make([]bool, len(ids))
-	sent := 0
-	for got := range ids {
-		for ; sent < min(len(ids), got+window); sent++ {
-			if err := stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(ids[sent])}); err != nil {
-				break // what has happened is in the next answer
-			}
-		}
-		resp, err := stream.Recv()
-		if err != nil {
-			return nil, s.fault(ctx, err)
-		}
-		s.heard(resp.Header)
-		alive[got] = resp.TTL > 0
-	}
-	return alive, nil
+	p.retention[g.ttl] = &sharedLease{grant: g, uses: 1}
 }
 
-// window is how many keep-alives may be without an answer.
-const window = 64
+func (p *leasePool) clear() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.idle, p.retention = nil, nil
+}

@@ -9,8 +9,6 @@ import (
 	"testing"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
-	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -18,74 +16,6 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
-
-func newStore(t *testing.T, client *clientv3.Client) *Store {
-	t.Helper()
-	s := New(client, Options{})
-	t.Cleanup(func() { s.Close() })
-	return s
-}
-
-func inTime(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
-	t.Cleanup(cancel)
-	return ctx
-}
-
-const long = 10 * time.Minute
-
-func claim(ttl time.Duration) lease.Claim { return lease.Claim{ID: lease.NewID(), TTL: ttl} }
-
-func join(t *testing.T, s *Store, name string, c lease.Claim, want lease.State) lease.Standing {
-	t.Helper()
-	st, err := s.Join(inTime(t), name, c)
-	if err != nil || st.State != want {
-		t.Fatalf("join %q: %v, error %v, want it %v", name, st.State, err, want)
-	}
-	return st
-}
-
-func leave(t *testing.T, s *Store, name string, c lease.Claim, want lease.State) {
-	t.Helper()
-	st, err := s.Leave(inTime(t), name, c.ID, 0, lease.Seal{})
-	if err != nil || st.State != want {
-		t.Fatalf("leave %q: it was %v, error %v, want %v", name, st.State, err, want)
-	}
-}
-
-func renew(t *testing.T, s *Store, name string, c lease.Claim, ticket uint64, want lease.State) {
-	t.Helper()
-	out := s.Renew(inTime(t), []driver.Ref{{Name: name, Token: lease.Token{ID: c.ID, Ticket: ticket}, TTL: c.TTL}})[0]
-	if out.Err != nil || out.State != want {
-		t.Fatalf("renew %q: %v, error %v, want it %v", name, out.State, out.Err, want)
-	}
-}
-
-// granted waits until the claim is held.
-func granted(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standing) lease.Standing {
-	t.Helper()
-	ctx := inTime(t)
-	for st.State == lease.Waiting {
-		var err error
-		if st, err = s.Wait(ctx, name, c.ID, st.Rev); err != nil {
-			t.Fatalf("wait for %q: %v", name, err)
-		}
-	}
-	if st.State != lease.Held {
-		t.Fatalf("a claim that waited for %q is %v", name, st.State)
-	}
-	return st
-}
-
-func faultKind(err error) (driver.Kind, bool) {
-	var f *driver.Fault
-	return func() driver.Kind {
-		if errors.As(err, &f) {
-			return f.Kind
-		}
-		return 0
-	}(), f != nil
-}
 
 // A leader that stood still revokes leases which the next one has renewed. Here the leases are revoked by hand, after another leader was
 // elected.
@@ -107,7 +37,7 @@ func revokesTooEarly(t *testing.T, lasting time.Duration) bool {
 	join(t, a, "alone", alone, lease.Held)
 	revoke := func(name string, c lease.Claim) bool {
 		t.Helper()
-		v, err := b.read(inTime(t), b.place(name))
+		v, err := b.read(inTime(t), b.keyspace(name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -303,7 +233,7 @@ func TestAWaiterSurvivesCompactionAndRestart(t *testing.T) {
 // A cluster that was made anew has none of the leases that the Store has in stock.
 func TestLeasesThatAreGone(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
+	client := newClient(t, startEtcd(t).Addrs()...)
 	s := newStore(t, client)
 	mine := claim(long)
 	join(t, s, "x", mine, lease.Held)
@@ -322,7 +252,7 @@ func TestLeasesThatAreGone(t *testing.T) {
 
 func TestGuard(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
+	client := newClient(t, startEtcd(t).Addrs()...)
 	s := newStore(t, client)
 	mine := claim(long)
 	mine.Owner = lease.Owner{Name: "ü", Note: "a b"}
@@ -349,7 +279,7 @@ func TestGuard(t *testing.T) {
 // A claim that had to wait is granted without a write. What others see of it comes later.
 func TestAHoldThatWaitedIsKnownAndHears(t *testing.T) {
 	t.Parallel()
-	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
+	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
 	told := make(chan driver.Notice, 10)
 	defer b.Notify(func(n driver.Notice) { told <- n })()
@@ -369,8 +299,8 @@ func TestAHoldThatWaitedIsKnownAndHears(t *testing.T) {
 	servertest.Eventually(t, servertest.Patience, "the name to be watched for its holder", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
-		h := b.own[claimID{b.place("x"), next.ID}]
-		return h.news != nil && h.news.watch != nil
+		h := b.own[claimID{b.keyspace("x"), next.ID}]
+		return h.watch != nil
 	})
 	if _, err := a.Leave(inTime(t), "x", next.ID, 0, lease.Seal{Victim: next.ID, By: "ops"}); err != nil {
 		t.Fatal(err)
@@ -385,91 +315,9 @@ func TestAHoldThatWaitedIsKnownAndHears(t *testing.T) {
 	}
 }
 
-// A claim that has waited elsewhere comes before one that waits here, and finds out about the holder just before that is gone.
-func TestAClaimWithAnAgeDoesNotPassTheNextHolder(t *testing.T) {
-	s := newStore(t, newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...))
-	first, second, old := claim(long), claim(long), claim(long)
-	old.Age = time.Minute
-	join(t, s, "n", first, lease.Held)
-	waits := join(t, s, "n", second, lease.Waiting)
-	before, err := s.read(inTime(t), s.place("n"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	leave(t, s, "n", first, lease.Held)
-	granted(t, s, "n", second, waits)
-	g, memory, err := s.lend(inTime(t), long)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var st lease.Standing
-	for v := before; v != nil && err == nil; {
-		v, st, err = s.joinQueue(inTime(t), v, old, g, memory)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	if st.State != lease.Waiting {
-		t.Errorf("it is %v", st.State)
-	}
-	if held := look(t, s, "n", old.ID); held.State != lease.Waiting {
-		t.Errorf("it is %v, and so is another claim", held.State)
-	}
-}
-
-func look(t *testing.T, s *Store, name, id string) lease.Standing {
-	t.Helper()
-	w := s.watch(name)
-	defer s.unwatch(w)
-	st, err := s.look(inTime(t), w, s.place(name), id)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return st
-}
-
-// A claim that was broken is not held because its lease still lives.
-func TestAClaimThatWasBrokenMeanwhile(t *testing.T) {
-	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
-	a, b := newStore(t, client), newStore(t, client)
-	mine := claim(long)
-	join(t, a, "n", mine, lease.Held)
-	before, err := a.read(inTime(t), a.place("n"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	leave(t, b, "n", mine, lease.Held)
-	if kept, err := a.extend(inTime(t), before, before.claims[mine.ID], long, true); err != nil || kept != nil {
-		t.Errorf("it goes on: %v, error %v", kept != nil, err)
-	}
-}
-
-// Of a claim whose first key has gone too early only the one is left that says that it is alive. When that has gone too, it is over.
-func TestAClaimThatEndedMeanwhile(t *testing.T) {
-	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
-	a := newStore(t, client)
-	mine := claim(long)
-	p, token := a.place("n"), lease.Token{ID: mine.ID, Ticket: join(t, a, "n", mine, lease.Held).Ticket}
-	remove := func(key string) {
-		t.Helper()
-		if resp, err := client.Delete(inTime(t), key); err != nil || resp.Deleted != 1 {
-			t.Fatalf("the key is not deleted, error %v", err)
-		}
-	}
-	remove(p.claim(token))
-	before, err := a.read(inTime(t), p)
-	if err != nil {
-		t.Fatal(err)
-	}
-	remove(p.alive(token))
-	if kept, err := a.extend(inTime(t), before, before.claims[mine.ID], long, true); err != nil || kept != nil {
-		t.Errorf("it goes on: %v, error %v", kept != nil, err)
-	}
-}
-
 // A name whose last ticket is forgotten can get claims with lower ones. A Store that knows the name from before must see them.
 func TestTicketsThatBeganAnew(t *testing.T) {
-	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
+	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
 	for _, looks := range []func(){
 		func() { join(t, a, "n", claim(long), lease.Waiting) },
@@ -483,7 +331,7 @@ func TestTicketsThatBeganAnew(t *testing.T) {
 		first, low := claim(long), claim(long)
 		join(t, a, "n", first, lease.Held)
 		leave(t, a, "n", first, lease.Held)
-		if _, err := client.Delete(inTime(t), a.place("n").ticket()); err != nil {
+		if _, err := client.Delete(inTime(t), a.keyspace("n").ticket()); err != nil {
 			t.Fatal(err)
 		}
 		low.Fence = 1000
@@ -491,7 +339,7 @@ func TestTicketsThatBeganAnew(t *testing.T) {
 			t.Errorf("ticket %d, want %d", st.Ticket, low.Fence)
 		}
 		looks()
-		if _, err := client.Delete(inTime(t), string(a.place("n")), clientv3.WithPrefix()); err != nil {
+		if _, err := client.Delete(inTime(t), string(a.keyspace("n")), clientv3.WithPrefix()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -499,41 +347,21 @@ func TestTicketsThatBeganAnew(t *testing.T) {
 
 // etcd walks over the keys of earlier claims until it is compacted, so they must lie before what a lock reads.
 func TestEarlierLocksAreNotRead(t *testing.T) {
-	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
+	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
 	for i := range 10 {
 		s, c := []*Store{a, b}[i%2], claim(long)
 		st := join(t, s, "n", c, lease.Held)
-		if at := s.span(s.place("n")); at.born == 0 || at.ticket != st.Ticket {
+		if at := s.spans.get(s.keyspace("n")); at.created == 0 || at.ticket != st.Ticket {
 			t.Errorf("from ticket %d, want %d", at.ticket, st.Ticket)
 		}
 		leave(t, s, "n", c, lease.Held)
 	}
 }
 
-// The lease of a seal's key is longer than the seal, and begins anew when etcd does. Only the end of a broken hold is for etcd to say.
-func TestASealEndsByItsClock(t *testing.T) {
-	p := place("n\x00")
-	for what, c := range map[string]struct {
-		seal   lease.Seal
-		closed bool
-	}{
-		"a seal with a key":         {lease.Seal{Value: "done", Victim: lease.NewID()}, false},
-		"a name that was taken":     {lease.Seal{Value: "taken", Victim: lease.NewID(), By: "ann"}, false},
-		"a broken holder's lease":   {lease.Seal{Victim: lease.NewID(), By: "ann", Reason: "it hangs"}, true},
-		"what a holder left behind": {lease.Seal{}, false},
-	} {
-		kv := &mvccpb.KeyValue{Key: []byte(p.seal()), Value: []byte(text(sealText(c.seal, time.Now().Add(-time.Second)))), ModRevision: 1}
-		v, err := newView(p, &pb.ResponseHeader{}, []*mvccpb.KeyValue{kv})
-		if err != nil || v.queue.Seal().Closed() != c.closed {
-			t.Errorf("%s, a second after its time: closed for %v, error %v", what, v.queue.Seal().For, err)
-		}
-	}
-}
-
 // A holder that is broken before its name is watched hears of that when the watch begins.
 func TestABreakRightAfterTheLockIsTold(t *testing.T) {
-	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
+	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
 	told := make(chan driver.Notice, 100)
 	defer a.Notify(func(n driver.Notice) { told <- n })()

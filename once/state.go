@@ -9,15 +9,15 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// State is where a key stands in a window.
+// State is the state of a key in a window.
 type State struct {
 	Name    string        // of the lock
-	Running []lease.Entry // whose run goes on; nobody's: none
-	Done    *Done         // what is kept of the run that counts; nil: none
-	Left    time.Duration // Done: for how long
+	Running []lease.Entry // holders whose run is in progress
+	Done    *Done         // the recorded run, or nil
+	Left    time.Duration // how long Done remains valid
 }
 
-// Look says where the key stands in the window that it is at that time.
+// Look returns the state of the key in the window that contains at.
 func Look(ctx context.Context, locks *redlatch.Locker, key string, w Window, at time.Time) (State, error) {
 	if err := w.check(); err != nil {
 		return State{}, err
@@ -37,8 +37,8 @@ func Look(ctx context.Context, locks *redlatch.Locker, key string, w Window, at 
 	return s, nil
 }
 
-// Reset forgets that the key was done, tried or marked in the window that it is at that time.
-// It reports whether there was anything to forget. A run that goes on is not touched.
+// Reset clears the key's result, attempts and mark in the window that contains at, and reports
+// whether there were any. It does not affect a run in progress.
 func Reset(ctx context.Context, locks *redlatch.Locker, key string, w Window, at time.Time) (bool, error) {
 	if err := w.check(); err != nil {
 		return false, err
@@ -53,7 +53,7 @@ func Reset(ctx context.Context, locks *redlatch.Locker, key string, w Window, at
 		return tried, err
 	}
 	if e, ok := marked(q); ok {
-		_, err = locks.Break(ctx, name, redlatch.BreakOptions{Fence: e.Ticket, Now: true}) // nobody is at work
+		_, err = locks.Break(ctx, name, redlatch.BreakOptions{Fence: e.Ticket, Now: true}) // a mark has no running holder
 	} else {
 		err = locks.Unseal(ctx, name)
 	}
@@ -63,7 +63,7 @@ func Reset(ctx context.Context, locks *redlatch.Locker, key string, w Window, at
 	return err == nil, err
 }
 
-// markLabel is on the lock that a Mark is, which nobody holds.
+// markLabel identifies a lock acquired by Mark.
 const markLabel = "once.Mark"
 
 func marked(q lease.Queue) (lease.Entry, bool) {
@@ -75,14 +75,14 @@ func marked(q lease.Queue) (lease.Entry, bool) {
 	return lease.Entry{}, false
 }
 
-// Mark says that the key is done, if nobody has said so in this window, and reports whether
-// it is the first to. It is one command, SET key token NX PX window where the store is a
-// Redis, and the key is the one that [redlatch.Locker.Lock] and other libraries lock: for
-// the window it is locked, nobody releases it but [Reset], and no run can die and leave it
-// open. So what follows a Mark is done at most once, and not at all where the caller dies.
+// Mark records that the key is done in this window and reports whether the caller is the first to
+// do so. Only [Reset] clears a mark, so the work that follows runs at most once, and not at all if
+// the caller crashes first.
 //
-// While a run of [Do] goes on, or somebody else has locked the key, the error is ErrHeld: nobody
-// knows yet whether it will be done.
+// On Redis, Mark is one command, SET key token NX PX window, on the key that [redlatch.Locker.Lock]
+// and other libraries use. On stores whose leases cannot time a window, it seals the lock.
+//
+// Mark returns ErrHeld while [Do] or another holder has the key, because the outcome is not yet known.
 func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (first bool, err error) {
 	if err := w.check(); err != nil {
 		return false, err
@@ -90,9 +90,10 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 	now := time.Now()
 	closes := w.closes(now, now, now)
 	o := redlatch.Options{TTL: closes, NoRenew: true, Labels: map[string]string{markLabel: "yes"}}
-	bound := locks.Features().ProcessBound
-	if bound {
-		o.TTL = 0 // the store may not have leases as long as the window
+	features := locks.Features()
+	seal := features.ProcessBound || features.LeasesRestart
+	if seal {
+		o.TTL = 0 // the lease only has to last until the seal is written
 	}
 	held, err := locks.TryLock(ctx, w.Lock(key, now), o)
 	if marks(err) { // mutant: running-is-not-done
@@ -101,8 +102,8 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 	if err != nil {
 		return false, err
 	}
-	if bound || held.Degraded() != nil { // mutant: mark-is-detached
-		// Here a lock ends with its process; so it does in files that stand in for a server that is away. What closes a name stays.
+	if seal || held.Degraded() != nil { // mutant: mark-is-detached
+		// A degraded hold is stored in files and, like a process-bound one, ends with this process.
 		err := keep(held, Record(held, now, "", nil), closes)
 		return err == nil, err
 	}
@@ -110,8 +111,8 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 	return true, nil
 }
 
-// marks reports whether a refusal means that the key is done. What another library has there is a
-// mark of its own, for all that can be seen.
+// marks reports whether a failed acquire means that the key is done. Another library's lock counts
+// as a mark, because the two cannot be told apart.
 func marks(err error) bool {
 	held, ok := errors.AsType[*redlatch.HeldError](err)
 	return ok && held.Holder != nil && held.Holder.ID == "" || doneOf("", err) != nil

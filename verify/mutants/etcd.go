@@ -1,15 +1,50 @@
 package mutants
 
-// etcdMutants break what the store on etcd promises.
+// etcdMutants remove protections from the etcd store.
 var etcdMutants = []Mutant{
 	{
-		Name: "a lease that a woken leader has revoked is taken for one that is over", Rule: "etcd",
-		Mark: "early-revocation", Old: "if f.Term == header.RaftTerm {", New: "if f.Term <= header.RaftTerm {",
+		Name: "a lease revoked by a deposed leader counts as expired", Rule: "etcd",
+		Mark: "early-revocation", Old: "c.Term == v.term", New: "c.Term <= v.term",
 		Dir: "etcdstore", Run: "TestALeaseThatWasRevokedTooEarly",
 	},
 	{
-		Name: "claims are looked for above a ticket, though tickets began anew", Rule: "etcd",
-		Mark: "tickets-began-anew", Old: "if at.born != 0 && at.born != v.born {", New: "if false {",
+		Name: "a span is used after its ticket key was recreated", Rule: "etcd",
+		Mark: "tickets-began-anew", Old: "if at.created != 0 && at.created != v.ticketCreated {", New: "if false {",
 		Dir: "etcdstore", Run: "TestTicketsThatBeganAnew",
+	},
+	{
+		Name: "the last ticket ignores the tickets of live claims", Rule: "etcd",
+		Mark: "last-ticket-from-claims", Old: "c.token.Ticket", New: "0",
+		Dir: "etcdstore", Run: "TestSlowClockDoesNotPassHolder",
+	},
+	{
+		Name: "a claim placed by age lowers the last ticket", Rule: "etcd",
+		Mark: "last-ticket-increases", Old: "q.Last", New: "latest.token.Ticket",
+		Dir: "etcdstore", Run: "TestAgedClaimDoesNotLowerLastTicket",
+	},
+	{
+		Name: "a claim placed by age passes the next holder", Rule: "etcd",
+		Mark: "aged-claim-needs-holder", Old: "if belowLast {", New: "if false {",
+		Dir: "etcdstore", Run: "TestAgedClaimDoesNotPassNextHolder",
+	},
+	{
+		Name: "a claim is granted before its expired predecessor is deleted", Rule: "etcd",
+		Mark: "grant-after-expiry-commits", Old: "v.unsettled()", New: "false",
+		Dir: "etcdstore", Run: "TestExpiredClaimStaysExpiredAfterLeaderChange",
+	},
+	{
+		Name: "a renewal trusts a lease that the claim no longer uses", Rule: "etcd",
+		Mark: "renewal-checks-lease", Old: " && kvs[0].Lease == int64(c.Lease)", New: "",
+		Dir: "etcdstore", Run: "TestRenewalFollowsReplacedLease",
+	},
+	{
+		Name: "the seal of a broken hold ends by the reader's clock", Rule: "etcd",
+		Mark: "broken-seal-by-lease", Old: "s.protectsHolder()", New: "false",
+		Dir: "etcdstore", Run: "TestSealsWithSkewedClocks",
+	},
+	{
+		Name: "the seal of a broken hold ignores a concurrent renewal", Rule: "etcd",
+		Mark: "seal-outlasts-renewal", Old: "p.worstCase()", New: "0",
+		Dir: "etcdstore", Run: "TestBreakOutlastsConcurrentRenewal",
 	},
 }

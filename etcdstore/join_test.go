@@ -1,0 +1,156 @@
+//go:build unix
+
+package etcdstore
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc"
+
+	"github.com/redlatch/redlatch/lease"
+)
+
+// agedClaim returns a claim that is placed directly behind the holder.
+func agedClaim() lease.Claim {
+	c := claim(long)
+	c.Age = time.Hour
+	return c
+}
+
+// slowClockClaim returns a claim that draws its ticket as a client whose clock is an hour behind.
+func slowClockClaim() lease.Claim {
+	c := claim(long)
+	c.Fence = uint64(time.Now().Add(-time.Hour).UnixMicro())
+	return c
+}
+
+func TestAgedClaimDoesNotLowerLastTicket(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	s := newStore(t, newClient(t, addrs...))
+	holder, waiter, aged := claim(long), claim(long), agedClaim()
+	join(t, s, "n", holder, lease.Held)
+	var highest uint64
+	delayed := delayedStore(t, addrs, 1, func() {
+		highest = join(t, s, "n", waiter, lease.Waiting).Ticket
+		join(t, s, "n", aged, lease.Waiting)
+		for _, c := range []lease.Claim{holder, aged, waiter} {
+			leave(t, s, "n", c, lease.Held)
+		}
+	})
+	if st := join(t, delayed, "n", claim(long), lease.Held); st.Ticket <= highest {
+		t.Errorf("fence %d follows fence %d", st.Ticket, highest)
+	}
+}
+
+func TestAgedClaimDoesNotPassNextHolder(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	client := newClient(t, addrs...)
+	s := newStore(t, client)
+	for _, name := range []string{"released", "expired"} {
+		t.Run(name, func(t *testing.T) {
+			first, second := claim(long), claim(long)
+			held := join(t, s, name, first, lease.Held)
+			next := join(t, s, name, second, lease.Waiting)
+			delayed := delayedStore(t, addrs, 2, func() {
+				if name == "released" {
+					leave(t, s, name, first, lease.Held)
+				} else {
+					expireKey(t, client, recordKey(name, first, held.Ticket)+aliveKind)
+				}
+				renew(t, s, name, second, next.Ticket, lease.Held)
+			})
+			if st := join(t, delayed, name, agedClaim(), lease.Waiting); st.Ticket <= next.Ticket {
+				t.Errorf("ticket %d is ahead of the holder's, %d", st.Ticket, next.Ticket)
+			}
+		})
+	}
+}
+
+// Another client reads the empty queue while a join with a ticket below the last one is in flight.
+func TestAgedClaimIsVisibleToOtherClients(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	s := newStore(t, newClient(t, addrs...))
+	holder, waiter := claim(long), claim(long)
+	join(t, s, "n", holder, lease.Held)
+	join(t, s, "n", waiter, lease.Waiting)
+	leave(t, s, "n", waiter, lease.Waiting)
+	delayed := delayedStore(t, addrs, 2, func() {
+		leave(t, s, "n", holder, lease.Held)
+		inspect(t, s, "n")
+	})
+	aged := agedClaim()
+	st, err := delayed.Join(inTime(t), "n", aged)
+	check(t, err)
+	granted(t, delayed, "n", aged, st)
+	join(t, s, "n", claim(long), lease.Waiting)
+}
+
+func TestSlowClockDoesNotPassHolder(t *testing.T) {
+	t.Parallel()
+	client := newClient(t, startEtcd(t).Addrs()...)
+	a, b, c := newStore(t, client), newStore(t, client), newStore(t, client)
+	held, waiter := join(t, a, "n", claim(long), lease.Held), claim(long)
+	join(t, b, "n", waiter, lease.Waiting)
+	leave(t, b, "n", waiter, lease.Waiting)
+	expireKey(t, client, Options{}.Keys("n")+ticketKind)
+	if st := join(t, c, "n", slowClockClaim(), lease.Waiting); st.Ticket <= held.Ticket {
+		t.Errorf("ticket %d is ahead of the holder's, %d", st.Ticket, held.Ticket)
+	}
+}
+
+func TestJoinDetectsTicketKeyThatCameAndWent(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	client := newClient(t, addrs...)
+	s, ticketKey := newStore(t, client), Options{}.Keys("n")+ticketKind
+	first := claim(long)
+	join(t, s, "n", first, lease.Held)
+	deleteKey(t, client, ticketKey)
+	var held lease.Standing
+	delayed := delayedStore(t, addrs, 2, func() {
+		leave(t, s, "n", first, lease.Held)
+		held = join(t, s, "n", claim(long), lease.Held)
+		deleteKey(t, client, ticketKey)
+	})
+	if st := join(t, delayed, "n", claim(long), lease.Waiting); st.Ticket <= held.Ticket {
+		t.Errorf("ticket %d is ahead of the holder's, %d", st.Ticket, held.Ticket)
+	}
+}
+
+func TestReusedLeaseHasFullTTL(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newClient(t, startEtcd(t).Addrs()...))
+	c := claim(long)
+	first := join(t, s, "n", c, lease.Held)
+	leave(t, s, "n", c, lease.Held)
+	const age = 150 * time.Millisecond
+	time.Sleep(age) // ages the idle lease
+	if second := join(t, s, "n", claim(long), lease.Held); second.Asked.Sub(first.Asked) < age {
+		t.Errorf("the second hold's lease started %v after the first, want at least %v", second.Asked.Sub(first.Asked), age)
+	}
+}
+
+func TestConcurrentJoinsDoNotConflict(t *testing.T) {
+	t.Parallel()
+	var rpcs rpcCounter
+	s := newStore(t, newClientWith(t, clientv3.Config{Endpoints: startEtcd(t).Addrs(), DialOptions: []grpc.DialOption{rpcs.option()}}))
+	const readers = 60
+	var work sync.WaitGroup
+	for range readers {
+		work.Go(func() {
+			if st, err := s.Join(inTime(t), "n", lease.Claim{ID: lease.NewID(), TTL: long, Mode: lease.Shared}); err != nil || st.State != lease.Held {
+				t.Errorf("a reader is %v, error %v", st.State, err)
+			}
+		})
+	}
+	work.Wait()
+	if got := rpcs.count("Txn"); got > 2*readers {
+		t.Errorf("%d readers needed %d transactions", readers, got)
+	}
+}

@@ -1,0 +1,164 @@
+package etcdstore
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+const (
+	maxStreams = 16
+
+	// streamWait is how long a request waits for a busy stream before it opens another.
+	streamWait = 50 * time.Millisecond
+
+	// streamTimeout is how long a stream may be unresponsive before it is closed.
+	streamTimeout = 5 * time.Second
+
+	// streamRotation is how often one stream is replaced. The login that clientv3 performs for the new
+	// stream refreshes its token, which it cannot do on some servers once the token has expired.
+	streamRotation = time.Minute
+)
+
+// A streamPool sends lease keep-alives. Streams are reused because clientv3 logs in for each new
+// one. There are several because a follower forwards a stream's requests to the leader one by one.
+type streamPool struct {
+	tasks    *taskGroup
+	client   pb.LeaseClient
+	requests chan *keepAliveRequest // idle streams receive from it
+	slots    chan struct{}          // one element for each stream
+	rotated  atomic.Int64           // a lease.Instant
+}
+
+type keepAliveRequest struct {
+	ids      []clientv3.LeaseID
+	done     chan struct{} // closed when the fields below are set
+	acks     leaseAcks
+	err      error
+	timedOut bool
+}
+
+// leaseAcks maps each lease that was renewed to the Raft term of the member that acknowledged it.
+type leaseAcks map[clientv3.LeaseID]uint64
+
+// renewed reports whether both of a claim's leases were renewed in the given term.
+func (a leaseAcks) renewed(l claimLeases, term uint64) bool {
+	return term != 0 && a[l.id] == term && a[l.retention] == term
+}
+
+func newStreamPool(tasks *taskGroup, client pb.LeaseClient) *streamPool {
+	p := &streamPool{tasks: tasks, client: client, requests: make(chan *keepAliveRequest), slots: make(chan struct{}, maxStreams)}
+	p.rotated.Store(int64(elapsed.Now()))
+	return p
+}
+
+// keepAlive restores the full TTL of a few leases.
+func (s *Store) keepAlive(ctx context.Context, ids ...clientv3.LeaseID) (leaseAcks, error) {
+	return hedge(ctx, s, func(ctx context.Context) (leaseAcks, error) { return s.keepAlives.send(ctx, ids) })
+}
+
+func (p *streamPool) send(ctx context.Context, ids []clientv3.LeaseID) (leaseAcks, error) {
+	for {
+		req := &keepAliveRequest{ids: ids, done: make(chan struct{})}
+		reused := p.submit(ctx, req)
+		select {
+		case <-req.done:
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-p.tasks.ctx.Done():
+			return nil, errClosed
+		}
+		// A reused stream may have broken while it was idle, and only ctx limits the caller's wait.
+		if req.err == nil || !reused && !req.timedOut {
+			return req.acks, req.err
+		}
+	}
+}
+
+// submit hands req to a stream, unless ctx ends first, and reports whether it reused one.
+func (p *streamPool) submit(ctx context.Context, req *keepAliveRequest) bool {
+	if len(p.slots) > 0 {
+		select {
+		case p.requests <- req:
+			return true
+		case <-time.After(streamWait):
+		case <-ctx.Done():
+			return false
+		}
+	}
+	select {
+	case p.requests <- req:
+		return true
+	case p.slots <- struct{}{}:
+		p.tasks.start(func() {
+			for next := req; next != nil; {
+				next = p.serve(next)
+			}
+			<-p.slots
+		})
+	case <-ctx.Done():
+	case <-p.tasks.ctx.Done():
+	}
+	return false
+}
+
+// serve opens a stream and serves req and later requests until the stream fails. It completes an
+// exchange even if the caller has given up, so a response is never matched to a later request.
+// If the stream is due for rotation, serve returns the first request for its replacement.
+func (p *streamPool) serve(req *keepAliveRequest) *keepAliveRequest {
+	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(p.tasks.ctx))
+	defer cancel()
+	var stream pb.Lease_LeaseKeepAliveClient
+	for {
+		timeout := time.AfterFunc(streamTimeout, cancel)
+		if stream == nil {
+			stream, req.err = p.client.LeaseKeepAlive(ctx)
+		}
+		if req.err == nil {
+			req.acks, req.err = exchange(stream, req.ids)
+		}
+		req.timedOut = !timeout.Stop()
+		close(req.done)
+		if req.err != nil {
+			return nil
+		}
+		select {
+		case req = <-p.requests:
+			if p.rotationDue() {
+				return req
+			}
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+func (p *streamPool) rotationDue() bool {
+	now, last := elapsed.Now(), p.rotated.Load()
+	return now.Sub(lease.Instant(last)) > streamRotation && p.rotated.CompareAndSwap(last, int64(now))
+}
+
+func exchange(stream pb.Lease_LeaseKeepAliveClient, ids []clientv3.LeaseID) (leaseAcks, error) {
+	for _, id := range ids {
+		if stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(id)}) != nil {
+			break // Recv returns the cause
+		}
+	}
+	acks := make(leaseAcks, len(ids))
+	for range ids {
+		resp, err := stream.Recv()
+		if err != nil {
+			return nil, err
+		}
+		if resp.TTL > 0 {
+			acks[clientv3.LeaseID(resp.ID)] = resp.Header.GetRaftTerm()
+		}
+	}
+	return acks, nil
+}

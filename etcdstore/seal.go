@@ -1,0 +1,87 @@
+package etcdstore
+
+import (
+	"context"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/redlatch/redlatch/lease"
+)
+
+// sealRecord is the value of a seal key or a break notice. Text that need not be UTF-8 is stored as
+// bytes.
+type sealRecord struct {
+	Until  int64  `json:"until"` // Unix microseconds, by the writer's clock
+	Value  []byte `json:"value,omitempty"`
+	Victim string `json:"victim,omitempty"`
+	By     []byte `json:"by,omitempty"`
+	Reason []byte `json:"reason,omitempty"`
+	Held   uint64 `json:"held,omitempty"` // claims up to this ticket were granted before the seal
+
+	// Older releases neither write nor read these fields.
+	For    time.Duration `json:"for,omitempty"`    // counted from the grant of the key's lease
+	Term   uint64        `json:"term,omitempty"`   // at most the Raft term of that grant
+	Broken bool          `json:"broken,omitempty"` // a broken holder may still be running
+}
+
+func newSealRecord(s lease.Seal, now time.Time) sealRecord {
+	return sealRecord{Until: now.Add(s.For).UnixMicro(), For: s.For, Value: []byte(s.Value), Victim: s.Victim, By: []byte(s.By), Reason: []byte(s.Reason)}
+}
+
+func (r sealRecord) toSeal(left time.Duration) lease.Seal {
+	return lease.Seal{For: left, Value: string(r.Value), Victim: r.Victim, By: string(r.By), Reason: string(r.Reason)}
+}
+
+// protectsHolder reports whether mutual exclusion depends on the seal.
+func (r sealRecord) protectsHolder() bool { return r.Broken || r.For == 0 && len(r.By) > 0 }
+
+// A storedSeal is a seal record and the state of its key.
+type storedSeal struct {
+	sealRecord
+	revision int64 // 0 if there is no seal
+	lease    clientv3.LeaseID
+	status   leaseStatus
+}
+
+// overdueSeal is the time reported for a seal whose lease is about to expire.
+const overdueSeal = 250 * time.Millisecond
+
+// left returns the remaining time of the seal, which is not positive if it has expired.
+func (s storedSeal) left(now time.Time) time.Duration {
+	if s.revision == 0 {
+		return 0
+	}
+	left := s.nominalLeft(now)
+	if left <= 0 && s.protectsHolder() { // mutant: broken-seal-by-lease
+		return max(s.status.left, overdueSeal)
+	}
+	return left
+}
+
+// nominalLeft combines two measures. The clock is precise but may differ from the writer's. The
+// lease is accurate to a second, but is only an upper bound once a leader change has restarted it.
+func (s storedSeal) nominalLeft(now time.Time) time.Duration {
+	byClock := time.UnixMicro(s.Until).Sub(now)
+	if s.For == 0 || s.status.granted == 0 {
+		return min(byClock, s.status.left+time.Second)
+	}
+	atMost := s.For - s.status.minAge()
+	atLeast := atMost - time.Second
+	switch {
+	case s.Term != s.status.term:
+		return min(byClock, atMost)
+	case byClock < atLeast-time.Second: // the clock is clearly ahead
+		return atMost
+	}
+	return min(max(byClock, atLeast), atMost)
+}
+
+func (s storedSeal) expired(now time.Time) bool { return s.revision != 0 && s.left(now) <= 0 }
+
+// putSeal returns an operation that stores r with a lease that outlasts both the seal and atLeast.
+func (s *Store) putSeal(ctx context.Context, k keyspace, r sealRecord, atLeast time.Duration) (clientv3.Op, error) {
+	g, err := s.grant(ctx, max(r.For, atLeast)+time.Second)
+	r.Term = g.term
+	return clientv3.OpPut(k.seal(), encode(r), clientv3.WithLease(g.id)), err
+}
