@@ -559,3 +559,43 @@ func TestATurnThatIsYetToComeIsWaitedFor(t *testing.T) {
 	l := locker(t, &crowded{memstore.New(), 3}, redlatch.Config{})
 	mustUnlock(t, mustLock(t, l, "n", redlatch.Options{}))
 }
+
+// noWakeups is a store whose waiters are never notified.
+type noWakeups struct{ driver.Store }
+
+func (noWakeups) Wait(ctx context.Context, _, _ string, _ uint64) (lease.Standing, error) {
+	<-ctx.Done()
+	return lease.Standing{}, ctx.Err()
+}
+
+func TestRule9WaiterPollsBeforeItTimesOut(t *testing.T) {
+	for name, tt := range map[string]struct {
+		o       redlatch.Options
+		timeout time.Duration
+	}{
+		"MaxWait":     {redlatch.Options{MaxWait: 6 * time.Second}, time.Hour},
+		"MaxAttempts": {redlatch.Options{MaxAttempts: 25}, time.Hour},
+		"deadline":    {redlatch.Options{}, 6 * time.Second},
+	} {
+		for _, holder := range []string{"same Locker", "other Locker"} {
+			t.Run(name+"/"+holder, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					store := noWakeups{memstore.New()}
+					l := locker(t, store, redlatch.Config{})
+					held := mustLock(t, l, "x", redlatch.Options{})
+					if holder == "other Locker" {
+						l = locker(t, store, redlatch.Config{})
+					}
+					ctx, cancel := context.WithTimeout(t.Context(), tt.timeout)
+					defer cancel()
+					result := startLock(ctx, l, tt.o)
+					time.Sleep(time.Second)
+					mustUnlock(t, held)
+					if err := (<-result).err; err != nil {
+						t.Errorf("5s after the release: %v", err)
+					}
+				})
+			})
+		}
+	}
+}

@@ -9,25 +9,23 @@ import (
 	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
-// HeldAll is several locks that were got together.
+// HeldAll is a set of locks that were acquired together.
 type HeldAll struct {
 	holds  []*Held
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	deaf   []func() bool // end what the end of each is heard with: an outer hold may last for long
+	stops  []func() bool // detach from each lock's context, which a reentrant outer hold keeps alive
 }
 
-// LockAll takes several locks, all or none. It takes them one after the other in the
-// order of their names, so that callers with overlapping sets cannot wait for each
-// other in a circle; a name given twice is taken once. o is for each of them, MaxWait
-// for all together. If one cannot be had, those that were got are released and the
-// error is that one's.
-func (l *Locker) LockAll(ctx context.Context, names []string, o Options) (*HeldAll, error) {
+// LockAll acquires all of the named locks or none. It acquires them in sorted order, so callers
+// with overlapping sets cannot deadlock, and ignores duplicates. o applies to each lock, except that
+// MaxWait limits the total. If one fails, LockAll releases the others and returns its error.
+func (l *Locker) LockAll(ctx context.Context, names []string, o Options) (acquired *HeldAll, err error) {
 	names = slices.Clone(names)
 	slices.Sort(names) // mutant: lock-order
 	names = slices.Compact(names)
 	for _, name := range names {
-		if _, _, err := l.door(name, o); err != nil {
+		if _, _, err := l.validate(name, o); err != nil {
 			return nil, wrap("lock", name, err)
 		}
 	}
@@ -39,6 +37,11 @@ func (l *Locker) LockAll(ctx context.Context, names []string, o Options) (*HeldA
 	all.ctx, all.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	wait, stop := joinContext(all.ctx, ctx) // a lock lost while waiting for the next ends the wait
 	defer stop()
+	defer func() {
+		if acquired == nil { // after an error or a panic in the Observer
+			err = errors.Join(err, all.unlock(&sealRequest{unused: true})) // mutant: all-or-nothing
+		}
+	}()
 	began := elapsed.Now()
 	for _, name := range names {
 		left := o
@@ -47,22 +50,22 @@ func (l *Locker) LockAll(ctx context.Context, names []string, o Options) (*HeldA
 		}
 		held, err := l.Lock(wait, name, left)
 		if err != nil {
-			return nil, errors.Join(err, all.unlock(&closing{vain: true})) // mutant: all-or-nothing
+			return nil, err
 		}
 		all.holds = append(all.holds, held)
-		all.deaf = append(all.deaf, context.AfterFunc(held.Context(), func() { all.cancel(context.Cause(held.Context())) }))
+		all.stops = append(all.stops, context.AfterFunc(held.Context(), func() { all.cancel(context.Cause(held.Context())) }))
 	}
 	all.ctx = allContext{all.ctx, all}
 	return all, nil
 }
 
-// allContext knows each of several holds, where a context of one knows one.
+// allContext is the equivalent of holdContext for several holds.
 type allContext struct {
 	context.Context
 	all *HeldAll
 }
 
-// Err looks at the clock of each, as a hold's own context does.
+// Err checks the lease of each hold against the clock.
 func (c allContext) Err() error {
 	for _, held := range c.all.holds {
 		if held.ended() {
@@ -75,7 +78,7 @@ func (c allContext) Err() error {
 func (c allContext) Value(key any) any {
 	if k, ok := key.(holdKey); ok {
 		for _, held := range c.all.holds {
-			if k == (holdKey{held.l, held.name}) {
+			if k == (holdKey{held.l, held.entry.Name}) {
 				return held.hold
 			}
 		}
@@ -83,33 +86,33 @@ func (c allContext) Value(key any) any {
 	return c.Context.Value(key)
 }
 
-// Context ends when the first of the locks does, and with its cause. For reentrancy it
-// stands for all of them.
+// Context returns a context that ends with the first of the locks' contexts, with the same cause.
+// It allows reentry into any of them.
 func (a *HeldAll) Context() context.Context { return a.ctx }
 
-// Each is the locks in the order of their names.
+// Each returns the locks, sorted by name.
 func (a *HeldAll) Each() []*Held { return slices.Clone(a.holds) }
 
-// Valid reports whether all of them are held.
+// Valid reports whether all of the locks are still held.
 func (a *HeldAll) Valid() bool {
 	return !slices.ContainsFunc(a.holds, func(h *Held) bool { return !h.Valid() })
 }
 
-// Unlock releases all of them, the last one first, and joins the errors: see [Held.Unlock].
-// Called again, it is about those that are not released yet.
+// Unlock releases the locks in reverse order and joins the errors; see [Held.Unlock]. A repeated
+// call retries only the releases that failed.
 func (a *HeldAll) Unlock() error { return a.unlock(nil) }
 
-func (a *HeldAll) unlock(c *closing) error {
+func (a *HeldAll) unlock(seal *sealRequest) error {
 	left := slices.DeleteFunc(a.Each(), func(h *Held) bool { return h.released.Load() })
 	if len(left) == 0 {
-		left = a.holds // each says so
+		left = a.holds // each returns ErrNotHeld
 	}
 	var errs []error
 	for _, h := range slices.Backward(left) {
-		errs = append(errs, h.failed("unlock", h.unlock(c)))
+		errs = append(errs, wrap("unlock", h.name(), h.unlock(seal)))
 	}
 	a.cancel(errReleased)
-	for _, stop := range a.deaf {
+	for _, stop := range a.stops {
 		stop()
 	}
 	return errors.Join(errs...)

@@ -20,7 +20,8 @@ const modulePath = "github.com/redlatch/redlatch"
 // layers says which of our packages each package may import. Imports point one way: lease ← driver ← stores and root ← recipes ←
 // commands. A store never knows the root or another store. A name that ends in /... stands for the package and all below it.
 var layers = map[string][]string{
-	".":                   {"lease", "driver", "internal/elapsed"},
+	".":                   {"lease", "driver", "internal/elapsed", "internal/renewal"},
+	"internal/renewal":    {"lease", "driver", "internal/elapsed"},
 	"lease":               {},
 	"driver":              {"lease", "internal/elapsed"},
 	"drivertest":          {"lease", "driver"},
@@ -56,7 +57,7 @@ var layers = map[string][]string{
 var forTests = []string{"memstore", "drivertest", "internal/servertest", "internal/relay", "internal/redismodel"}
 
 // ownTests are what the tests of single packages may import besides.
-var ownTests = map[string][]string{"etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."}}
+var ownTests = map[string][]string{".": {"degrade", "quorum"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."}}
 
 // A source is what the architecture says something about: one Go file.
 type source struct {

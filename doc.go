@@ -1,30 +1,29 @@
-// Package redlatch gives programs locks that work across processes and hosts.
+// Package redlatch provides locks that work across processes and hosts.
 //
-// A lock lives in a [driver.Store]: a Redis server (module redisstore), a directory
-// on one host (package filestore), or memory (package memstore). The meaning is the
-// same everywhere; what a store cannot do, it says in its Features.
+// Locks are kept in a [driver.Store]: Redis (module redisstore), PostgreSQL (pgstore), etcd
+// (etcdstore), ZooKeeper (zkstore), a local directory (package filestore) or memory (memstore).
+// They behave the same in all of them, except where a store's Features say otherwise.
 //
 //	locks, err := redlatch.New(store, redlatch.Config{})
 //	err = locks.Do(ctx, "orders/42", redlatch.Options{}, func(ctx context.Context, held *redlatch.Held) error {
-//		// ctx ends before anybody else can hold orders/42
+//		// ctx is canceled if the lock is lost.
 //	})
 //
-// # What a lock promises
+// # Guarantees
 //
-// A lock is a lease: the store gives it away when it has not been renewed for its
-// TTL. A [Locker] renews its holds in the background and ends a hold's context before
-// the lease can run out: trust counts from the moment the last acknowledged renewal
-// was sent, less clock drift, on a clock that goes on while the machine sleeps.
+// A lock is a lease: it expires in the store unless it is renewed within its TTL. A [Locker] renews
+// its locks in the background and cancels a lock's context before the lease can expire. It counts
+// the lease from when the last acknowledged renewal was sent, allows for clock drift, and uses a
+// clock that advances while the machine is suspended.
 //
-// That holds as long as the process is scheduled. A process that is stopped between
-// looking at its context and writing can write late, and no lock service can prevent
-// it: give [Held.Fence], a number that only grows, to whatever stores the result, and
-// let that refuse lower numbers. Money and stock are kept right by the database's own
-// transaction or unique constraint; the lock only saves double work.
+// A process that is paused between checking its context and writing can still write late. No lock
+// service can prevent that. Send [Held.Fence], which only increases, with each write, and have the
+// resource reject lower numbers. Protect money and inventory with the database's own transactions
+// and unique constraints; there, the lock only avoids duplicate work.
 //
 // # Errors
 //
-// "Somebody holds it" is [ErrHeld], "the store did not answer" is [ErrUnavailable],
-// "the hold was lost" is [ErrLost]. They are never confused, and all errors of this
-// package are wrapped once in an [*Error].
+// [ErrHeld] means that the lock has another holder, [ErrUnavailable] that the store did not
+// respond, and [ErrLost] that an acquired lock was lost. Errors are wrapped in an [*Error] that
+// names the operation and the lock.
 package redlatch

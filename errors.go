@@ -11,40 +11,38 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// What a caller decides on. Compare with [errors.Is].
+// Errors to compare with [errors.Is].
 var (
-	ErrHeld        = errors.New("held by somebody else")    // as *HeldError
-	ErrSealed      = errors.New("closed for now")           // as *SealedError
-	ErrLost        = lease.ErrLost                          // as *LostError
-	ErrUnavailable = errors.New("the store is unavailable") // no answer; the call may have been carried out
-	ErrDenied      = errors.New("the store refuses access") // credentials or rights
-	ErrNotHeld     = errors.New("not held")                 // released before
-	ErrQueueFull   = lease.ErrQueueFull                     // Config.MaxWaiters wait already
-	ErrUnsupported = errors.New("the store cannot do this") // see its Features
-	ErrInvalid     = errors.New("invalid")                  // refused before anything was sent
-	ErrConflict    = errors.New("in use in another way")    // another mode, or another program's data
+	ErrHeld        = errors.New("held by somebody else")       // see HeldError
+	ErrSealed      = errors.New("temporarily sealed")          // see SealedError
+	ErrLost        = lease.ErrLost                             // see LostError
+	ErrUnavailable = errors.New("the store is unavailable")    // no response; the call may have taken effect
+	ErrDenied      = errors.New("the store denied access")     // wrong credentials or missing permissions
+	ErrNotHeld     = errors.New("not held")                    // already released
+	ErrQueueFull   = lease.ErrQueueFull                        // Config.MaxWaiters is reached
+	ErrUnsupported = errors.New("not supported by the store")  // see its Features
+	ErrInvalid     = errors.New("invalid")                     // rejected before anything was sent
+	ErrConflict    = errors.New("conflicting use of the name") // another mode, or another program's data
 	ErrClosed      = errors.New("the locker is closed")
 
-	// ErrNotReleased says that the work under the lock is done and only the release got no answer: the lock is given back in the
-	// background, or frees itself when its lease is over. It is never ErrUnavailable, which would ask the caller to do the work again.
+	// ErrNotReleased means that the work under the lock is done but the release got no response. The
+	// lock is released in the background or expires. The error never matches ErrUnavailable, which
+	// would suggest repeating the work.
 	ErrNotReleased = errors.New("done, but the lock is not released yet")
 )
 
-// errReleasedByClose is what a release says that comes after the one of Close: where the work went on until then, another may have begun.
-var errReleasedByClose error = releasedByClose{}
+// releasedByCloseError is returned by an Unlock that follows Close.
+type releasedByCloseError struct{}
 
-type releasedByClose struct{}
-
-func (releasedByClose) Error() string {
-	return "the Locker was closed before, which has released it: others may have had the lock since"
+func (releasedByCloseError) Error() string {
+	return "lock already released by Locker.Close; another holder may have acquired it"
 }
 
-func (releasedByClose) Is(target error) bool {
+func (releasedByCloseError) Is(target error) bool {
 	return target == ErrNotHeld || target == ErrLost || target == ErrClosed
 }
 
-// Error is what every method returns: what was tried, on which lock, and why it
-// did not work.
+// Error records a failed operation and the lock it concerned.
 type Error struct {
 	Op   string // lock, try, renew, unlock, resume, release, inspect, break, reopen, list
 	Name string // of the lock
@@ -56,7 +54,7 @@ func (e *Error) Error() string {
 		return e.Op + ": " + e.Err.Error()
 	}
 	name := e.Name
-	if len(name) > lease.MaxName { // it was refused for that, and would fill a log
+	if len(name) > lease.MaxName { // invalid, and could flood a log
 		name = name[:32] + "..."
 	}
 	return fmt.Sprintf("%s %q: %v", e.Op, name, e.Err)
@@ -64,8 +62,11 @@ func (e *Error) Error() string {
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// wrap says of err what was tried on which lock.
+// wrap returns err as an *Error, or nil if err is nil.
 func wrap(op, name string, err error) error {
+	if err == nil {
+		return nil
+	}
 	var held *HeldError
 	var sealed *SealedError
 	switch {
@@ -77,15 +78,15 @@ func wrap(op, name string, err error) error {
 	return &Error{Op: op, Name: name, Err: err}
 }
 
-// HeldError says who has the lock. It is ErrHeld.
+// HeldError describes the holder of a lock that could not be acquired. It matches ErrHeld.
 type HeldError struct {
 	Name   string        // of the lock
-	Holder *lease.Holder // nil: not known
-	Left   time.Duration // how long the holder's lease still runs if it does not renew; 0: not known, or for ever
-	Ahead  int           // claims ahead, holders included
+	Holder *lease.Holder // nil if unknown
+	Left   time.Duration // the rest of the holder's lease; 0 if unknown or unlimited
+	Ahead  int           // claims ahead in the queue, including holders
 	Waited time.Duration
 
-	// Cause is why the wait ended: the ctx's error, or nil where there was none to wait for.
+	// Cause is the context's error if that ended the wait.
 	Cause error
 }
 
@@ -114,8 +115,7 @@ func (e *HeldError) Error() string {
 func (e *HeldError) Is(target error) bool { return target == ErrHeld }
 func (e *HeldError) Unwrap() error        { return e.Cause }
 
-// SealedError says that nobody holds the lock and nobody can have it yet. It is
-// ErrSealed.
+// SealedError reports that a lock has no holder but cannot be acquired yet. It matches ErrSealed.
 type SealedError struct {
 	Name string     // of the lock
 	Seal lease.Seal // its value, and how long it lasts
@@ -138,8 +138,8 @@ func (e *SealedError) Error() string {
 
 func (e *SealedError) Is(target error) bool { return target == ErrSealed }
 
-// LostError says how a hold was lost. It is ErrLost, and the cause of the hold's
-// context. It never means that the work may simply be repeated.
+// LostError reports how a hold was lost. It matches ErrLost and is the cause of the hold's context.
+// It does not imply that the work can safely be repeated.
 type LostError struct {
 	Name string
 	Loss lease.Loss
@@ -149,47 +149,45 @@ func (e *LostError) Error() string        { return fmt.Sprintf("lock %q lost: %v
 func (e *LostError) Is(target error) bool { return target == ErrLost }
 func (e *LostError) Unwrap() error        { return e.Loss.Cause }
 
-// notReleased is a release without an answer, said of work that is done. It does not unwrap: a caller who finds ErrUnavailable in an
-// error may do the work again.
-type notReleased struct{ err error }
+// notReleasedError is a failed release after completed work. It has no Unwrap method, because a
+// caller that sees ErrUnavailable might repeat the work.
+type notReleasedError struct{ err error }
 
-func (e *notReleased) Error() string        { return ErrNotReleased.Error() + ": " + e.err.Error() }
-func (e *notReleased) Is(target error) bool { return target == ErrNotReleased }
+func (e *notReleasedError) Error() string        { return ErrNotReleased.Error() + ": " + e.err.Error() }
+func (e *notReleasedError) Is(target error) bool { return target == ErrNotReleased }
 
-// kinded is an error of the store with what it is to the caller beside it.
-type kinded struct {
+// kindError pairs an error with the sentinel that classifies it.
+type kindError struct {
 	kind error
 	err  error
 }
 
-func (k *kinded) Error() string   { return k.kind.Error() + ": " + k.err.Error() }
-func (k *kinded) Unwrap() []error { return []error{k.kind, k.err} }
+func (k *kindError) Error() string   { return k.kind.Error() + ": " + k.err.Error() }
+func (k *kindError) Unwrap() []error { return []error{k.kind, k.err} }
 
-// errSilent ends a call to the store that has taken for too long.
-var errSilent = errors.New("no answer in time")
+// errCallTimeout is the cause of a context that callTimeout ended.
+var errCallTimeout = errors.New("no answer in time")
 
-// bounded is the context of a call to the store for a caller that may have set no limit.
-func bounded(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, callTimeout, errSilent)
+// timeoutError is a timeout of this package or of the store's client. It does not match
+// context.DeadlineExceeded, because the caller's own context has not expired.
+type timeoutError struct{ err error }
+
+func (e timeoutError) Error() string {
+	return strings.ReplaceAll(e.err.Error(), context.DeadlineExceeded.Error(), errCallTimeout.Error())
 }
 
-// silent is the error of a call that our own limit has ended, or the client library's. To a caller whose context lives it is no
-// DeadlineExceeded.
-type silent struct{ err error }
-
-func (s silent) Error() string {
-	return strings.ReplaceAll(s.err.Error(), context.DeadlineExceeded.Error(), errSilent.Error())
+func (e timeoutError) Is(target error) bool {
+	return target != context.DeadlineExceeded && errors.Is(e.err, target)
 }
-func (s silent) Is(target error) bool {
-	return target != context.DeadlineExceeded && errors.Is(s.err, target)
-}
-func (s silent) As(target any) bool { return errors.As(s.err, target) }
 
-// storeError sorts an error of the store. Where the store does not know better, it
-// did not answer: that is never "held", and never "released". ctx is that of the call.
+func (e timeoutError) As(target any) bool { return errors.As(e.err, target) }
+func (e timeoutError) Timeout() bool      { return true }
+
+// storeError classifies the error of a call to the store that was made with ctx. An error of unknown
+// kind is ErrUnavailable: it proves neither that the lock is held nor that it was released.
 func storeError(ctx context.Context, err error) error {
-	if errors.Is(err, context.DeadlineExceeded) && (ctx.Err() == nil || errors.Is(context.Cause(ctx), errSilent)) {
-		err = silent{err}
+	if errors.Is(err, context.DeadlineExceeded) && (ctx.Err() == nil || errors.Is(context.Cause(ctx), errCallTimeout)) {
+		err = timeoutError{err}
 	}
 	kind := ErrUnavailable
 	var fault *driver.Fault
@@ -207,9 +205,20 @@ func storeError(ctx context.Context, err error) error {
 	case fault.Kind == driver.Refused:
 		kind = ErrUnsupported
 	}
-	return &kinded{kind, err}
+	return &kindError{kind, err}
 }
 
 func invalid(format string, args ...any) error {
-	return &kinded{ErrInvalid, fmt.Errorf(format, args...)}
+	return &kindError{ErrInvalid, fmt.Errorf(format, args...)}
+}
+
+func joinCause(err, cause error) error {
+	if cause == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %w", err, cause)
+}
+
+func tooSlow(took, ttl time.Duration) error {
+	return fmt.Errorf("the response took %v, which leaves nothing of the %v lease", took.Round(time.Millisecond), ttl)
 }

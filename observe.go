@@ -7,27 +7,29 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Observer is told what happens to a Locker's locks, for metrics and logs.
+// Observer receives the events of a Locker, for metrics and logs. Any function may be nil.
 //
-// Each beginning has one end, so that counts and gauges come out right: every acquire ends in Acquired or Refused, every Waiting is
-// followed by one Waited, and every Acquired by one Lost or one Released.
+// Events are paired, so gauges stay exact: every acquisition ends with Acquired or Refused, every
+// Waiting is followed by one Waited, and every Acquired by one Lost or one Released.
 //
-// Each function may be nil, and may call the Locker and its holds, but for the Locker's Close, which waits for it. Late, Lost and Released are called one after the other in a goroutine
-// of their own, so that a slow one delays no renewal, no release and no other hold's end; the others are called in the goroutine in which
-// it happens. A function that panics ends the program, as it does anywhere else.
+// The functions may call the Locker and its holds, except for Close, which waits for them. Late,
+// Lost and Released are called in order from a separate goroutine, so a slow one delays no renewal,
+// release or cancellation. The others are called from the goroutine in which the event occurs.
+//
+// Panics are not recovered. One that unwinds through Lock, TryLock, LockAll or Do releases whatever
+// that call acquired, although its events may then be unpaired.
 type Observer struct {
-	Waiting  func(Event) // an acquire begins to wait: Holder, Ahead
-	Waited   func(Event) // it has ended to wait, with the lock or without: Waited, Err
-	Refused  func(Event) // an acquire ended without the lock, whether it waited or not: Waited, Err, whose kind errors.Is tells
-	Acquired func(Event) // a hold begins: Fence, Waited; Err is why it is degraded, if it is
-	Renewed  func(Event) // a renewal was acknowledged: Slack is the trust that was left when it was
-	Late     func(Event) // renewals are late, less than a third of the lease is left: Slack, Err is what the last one said
-	Lost     func(Event) // a hold ended by itself: Held, Err is a *LostError
-	Released func(Event) // a hold was ended by its holder, with Unlock, Abandon or Close: Held; Err is why the store may still have it
+	Waiting  func(Event) // an acquisition starts to wait: Holder, Ahead
+	Waited   func(Event) // it stops waiting, with or without the lock: Waited, Err
+	Refused  func(Event) // an acquisition failed, whether or not it waited: Waited, Err
+	Acquired func(Event) // a hold begins: Fence, Waited, and Err if it is degraded
+	Renewed  func(Event) // a renewal was acknowledged: Slack is the trusted time that remained
+	Late     func(Event) // less than a third of the lease remains: Slack, and Err of the last renewal
+	Lost     func(Event) // a hold was lost: Held, and Err, a *LostError
+	Released func(Event) // Unlock, Abandon or Close ended a hold: Held, and Err if the store may still have it
 }
 
-// Event is one thing that happened. Only the fields named at the Observer's functions
-// are set, and Name always.
+// Event describes one event. Name is always set; [Observer] lists the other fields for each kind.
 type Event struct {
 	Name   string
 	Fence  uint64
@@ -39,63 +41,58 @@ type Event struct {
 	Err    error
 }
 
-func (o *Observer) waiting(e Event)  { call(o.Waiting, e) }
-func (o *Observer) waited(e Event)   { call(o.Waited, e) }
-func (o *Observer) refused(e Event)  { call(o.Refused, e) }
-func (o *Observer) acquired(e Event) { call(o.Acquired, e) }
-func (o *Observer) renewed(e Event)  { call(o.Renewed, e) }
-func (o *Observer) late(e Event)     { call(o.Late, e) }
-func (o *Observer) lost(e Event)     { call(o.Lost, e) }
-func (o *Observer) released(e Event) { call(o.Released, e) }
-
-func call(f func(Event), e Event) {
+func emit(f func(Event), e Event) {
 	if f != nil {
 		f(e)
 	}
 }
 
-// tidings tells one thing after the other in a goroutine that runs while there is
-// something to tell. Whoever has it told never waits.
-type tidings struct {
-	mu    sync.Mutex
-	queue []func()
-	told  chan struct{} // closed when all is; nil: nothing is to be told
+// eventQueue delivers events in order from a goroutine that runs while any are pending.
+type eventQueue struct {
+	mu      sync.Mutex
+	pending []func()
+	drained chan struct{} // closed when the goroutine exits; nil if it is not running
 }
 
-func (t *tidings) tell(f func()) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.queue = append(t.queue, f)
-	if t.told == nil {
-		t.told = make(chan struct{})
-		go t.run()
+// push schedules f(e) without blocking. f may be nil.
+func (q *eventQueue) push(f func(Event), e Event) {
+	if f == nil {
+		return
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.pending = append(q.pending, func() { f(e) })
+	if q.drained == nil {
+		q.drained = make(chan struct{})
+		go q.run()
 	}
 }
 
-func (t *tidings) run() {
-	for {
-		t.mu.Lock()
-		if len(t.queue) == 0 {
-			close(t.told)
-			t.told = nil
-			t.mu.Unlock()
-			return
-		}
-		next := t.queue
-		t.queue = nil
-		t.mu.Unlock()
-		for _, f := range next {
-			f()
+func (q *eventQueue) run() {
+	for batch := q.take(); batch != nil; batch = q.take() {
+		for _, deliver := range batch {
+			deliver()
 		}
 	}
 }
 
-// wait returns when all that was to be told has been.
-func (t *tidings) wait() {
-	t.mu.Lock()
-	told := t.told
-	t.mu.Unlock()
-	if told != nil {
-		<-told
+// take returns the pending events, or nil if the goroutine must exit.
+func (q *eventQueue) take() (batch []func()) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if batch, q.pending = q.pending, nil; batch == nil {
+		close(q.drained)
+		q.drained = nil
+	}
+	return batch
+}
+
+// wait blocks until all events have been delivered.
+func (q *eventQueue) wait() {
+	q.mu.Lock()
+	drained := q.drained
+	q.mu.Unlock()
+	if drained != nil {
+		<-drained
 	}
 }

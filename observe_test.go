@@ -230,3 +230,36 @@ func TestAnObserverMayAskTheHold(t *testing.T) {
 		<-asked
 	})
 }
+
+// HTTP and gRPC servers recover from panics, so the program may outlive one in an Observer.
+func TestRecoveredObserverPanicFreesTheLock(t *testing.T) {
+	panicOnX := func(e redlatch.Event) {
+		if e.Name == "x" && (e.Fence == 0 || e.Waited > 0) { // spare the first holder
+			panic("observer")
+		}
+	}
+	for event, observer := range map[string]redlatch.Observer{
+		"Waiting": {Waiting: panicOnX}, "Waited": {Waited: panicOnX}, "Acquired": {Acquired: panicOnX},
+	} {
+		for path, o := range map[string]redlatch.Options{"local queue": {}, "direct": {Confirm: true}} {
+			t.Run(event+"/"+path, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					l := locker(t, memstore.New(), redlatch.Config{Observer: observer})
+					first := mustLock(t, l, "x", o)
+					recovered := make(chan any, 1)
+					go func() {
+						defer func() { recovered <- recover() }()
+						_, _ = l.LockAll(t.Context(), []string{"a", "x"}, o)
+					}()
+					time.Sleep(time.Second)
+					mustUnlock(t, first)
+					if got := <-recovered; got != "observer" {
+						t.Errorf("recovered %v, want the observer's panic", got)
+					}
+					mustBeIdle(t, l, "a")
+					mustBeIdle(t, l, "x")
+				})
+			})
+		}
+	}
+}

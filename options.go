@@ -10,46 +10,48 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// DefaultTTL is the lease of a hold whose Options say nothing.
+// DefaultTTL is the default for [Options].TTL.
 const DefaultTTL = 30 * time.Second
 
-// DefaultAttemptWait is how long each of [Options].MaxAttempts waits.
+// DefaultAttemptWait is the default for [Options].AttemptWait.
 const DefaultAttemptWait = 250 * time.Millisecond
 
-// MaxTTL is the longest lease: a lock whose holder died and that nobody can have for
-// longer than a year is a mistake in units.
+// MaxTTL is the longest lease. A longer one is almost certainly a mistake in units.
 const MaxTTL = 365 * 24 * time.Hour
 
-// Options say how a lock is wanted. The zero value is an exclusive lock with a lease
-// of 30 s that is renewed until it is released.
+// Options configure one acquisition. The zero value is an exclusive lock with a 30 s lease that is
+// renewed until it is released.
 type Options struct {
-	// TTL is how long the store keeps the lock after the last renewal. Default
-	// DefaultTTL. Parts of a millisecond count as a whole one.
+	// TTL is how long the store keeps the lock after the last renewal, rounded up to a millisecond.
+	// The default is DefaultTTL.
 	TTL time.Duration
 
-	Shared bool // a reader's lock: holders with Shared exclude only those without
-	Slots  int  // a semaphore of so many slots; all who use the name must give the same number
-	Weight int  // how many of the Slots; default 1
+	Shared bool // a read lock, which excludes only exclusive holders
+	Slots  int  // the size of a semaphore; all users of the name must agree on it
+	Weight int  // how many Slots to acquire; default 1
 
-	MaxWait     time.Duration // Lock waits so long at most; default: as long as its ctx
-	MaxAttempts int           // Lock tries so often at most, the first time included; default: no bound
-	AttemptWait time.Duration // how long a try stays in line before the next one counts; default DefaultAttemptWait
+	MaxWait     time.Duration // the longest wait; 0 waits until the context ends
+	MaxAttempts int           // the most attempts, including the first; 0 is no limit
+	AttemptWait time.Duration // how long each attempt waits in the queue; default DefaultAttemptWait
 
-	MaxHold     time.Duration // the hold ends after that, renewed or not; default: no bound
-	HoldAtLeast time.Duration // after an earlier release the name stays closed until that has passed since it was got; not with Shared or Slots
+	MaxHold     time.Duration // the hold is lost after this time, even if renewed; 0 is no limit
+	HoldAtLeast time.Duration // an earlier release seals the name for the rest of this time; exclusive locks only
 
-	OnSeal lease.OnSeal // what Lock does while the name is closed; default: wait
+	OnSeal lease.OnSeal // what Lock does if the name is sealed; by default it waits
 
-	NoRenew    bool          // the hold ends with its first lease
-	StopMargin time.Duration // its context ends that much before the lease; at most half the TTL
-	Confirm    bool          // a lease that was handed over counts only when the store has confirmed it once more
-	Reentrant  bool          // with a ctx that came from a hold of the same name: share it, counted
+	NoRenew    bool          // disables automatic renewal
+	StopMargin time.Duration // cancels the hold's context this long before the lease ends; at most TTL/2
+	Confirm    bool          // confirms a grant notification with another call, and disables local handoff
+	Reentrant  bool          // shares a hold of the same name that the context carries
 
-	Labels map[string]string // shown by Inspect
-	Note   string            // shown by Inspect
+	// Labels and Note describe the hold in Inspect. They may be omitted while goroutines of this
+	// Locker with different values compete for the lock and its last 16 holds each took under 10 ms.
+	// Set Confirm if they must always be stored.
+	Labels map[string]string
+	Note   string
 }
 
-// check returns the options with their defaults, or what is wrong with them.
+// check validates the options and applies their defaults.
 func (o Options) check(f driver.Features) (Options, error) {
 	if o.TTL == 0 {
 		o.TTL = DefaultTTL
@@ -61,37 +63,37 @@ func (o Options) check(f driver.Features) (Options, error) {
 	o.TTL = ceilMillisecond(o.TTL) // mutant: ttl-rounding
 	switch {
 	case o.TTL < f.MinTTL && given > 0 && given < time.Microsecond: // a number without its unit
-		return o, invalid("a TTL of %v is below the store's smallest, %v; write %d*time.Second for seconds", given, f.MinTTL, given)
+		return o, invalid("TTL %v is below the store's minimum of %v; write %d*time.Second for seconds", given, f.MinTTL, given)
 	case o.TTL < f.MinTTL: // mutant: ttl-minimum
-		return o, invalid("a TTL of %v is below the store's smallest, %v", given, f.MinTTL)
+		return o, invalid("TTL %v is below the store's minimum of %v", given, f.MinTTL)
 	case o.TTL > MaxTTL:
-		return o, invalid("a TTL of %v is above the longest, %v; renewal keeps a lock for longer than its TTL", o.TTL, MaxTTL)
+		return o, invalid("TTL %v exceeds the maximum of %v; renewals keep a lock beyond its TTL", o.TTL, MaxTTL)
 	case o.StopMargin < 0 || o.StopMargin > o.TTL/2:
-		return o, invalid("a StopMargin of %v is not within 0 and half the TTL, %v; give a longer TTL", o.StopMargin, o.TTL/2)
+		return o, invalid("StopMargin %v must be between 0 and half the TTL (%v); use a longer TTL", o.StopMargin, o.TTL/2)
 	case o.MaxWait < 0:
-		return o, invalid("a MaxWait of %v is negative; TryLock does not wait", o.MaxWait)
+		return o, invalid("MaxWait %v is negative; use TryLock to avoid waiting", o.MaxWait)
 	case o.MaxAttempts < 0:
-		return o, invalid("%d MaxAttempts are negative; 0 is no bound", o.MaxAttempts)
+		return o, invalid("MaxAttempts %d is negative; use 0 for no limit", o.MaxAttempts)
 	case o.AttemptWait < 0:
-		return o, invalid("an AttemptWait of %v is negative; MaxAttempts 1 does not wait", o.AttemptWait)
+		return o, invalid("AttemptWait %v is negative; set MaxAttempts to 1 to avoid waiting", o.AttemptWait)
 	case o.MaxHold < 0:
-		return o, invalid("a MaxHold of %v is negative; 0 is no bound", o.MaxHold)
+		return o, invalid("MaxHold %v is negative; use 0 for no limit", o.MaxHold)
 	case o.HoldAtLeast < 0:
-		return o, invalid("a HoldAtLeast of %v is negative", o.HoldAtLeast)
+		return o, invalid("HoldAtLeast %v is negative", o.HoldAtLeast)
 	case o.HoldAtLeast > MaxTTL:
-		return o, invalid("a HoldAtLeast of %v is above the longest, %v", o.HoldAtLeast, MaxTTL)
+		return o, invalid("HoldAtLeast %v exceeds the maximum of %v", o.HoldAtLeast, MaxTTL)
 	case o.MaxHold > 0 && o.HoldAtLeast > o.MaxHold:
 		return o, invalid("HoldAtLeast %v is longer than MaxHold %v", o.HoldAtLeast, o.MaxHold)
 	case o.HoldAtLeast > 0 && o.mode() != lease.Exclusive:
-		return o, invalid("HoldAtLeast with Shared or Slots: it closes the name, also to those who may hold it together")
+		return o, invalid("HoldAtLeast cannot be combined with Shared or Slots: its seal would block the other holders")
 	case o.HoldAtLeast > 0 && !f.Seal:
-		return o, &kinded{ErrUnsupported, fmt.Errorf("HoldAtLeast needs a store that can seal")}
+		return o, &kindError{ErrUnsupported, fmt.Errorf("HoldAtLeast needs a store that can seal")}
 	case o.Shared && o.Slots != 0:
-		return o, invalid("Shared and Slots together: a lock is a reader's or a semaphore's")
+		return o, invalid("Shared and Slots are mutually exclusive")
 	case o.Weight != 0 && o.Slots == 0:
-		return o, invalid("Weight %d without Slots", o.Weight)
+		return o, invalid("Weight %d requires Slots", o.Weight)
 	case !slices.Contains(f.Modes, o.mode()):
-		return o, &kinded{ErrUnsupported, fmt.Errorf("the store has no %v locks", o.mode())}
+		return o, &kindError{ErrUnsupported, fmt.Errorf("the store has no %v locks", o.mode())}
 	}
 	return o, nil
 }
@@ -106,7 +108,8 @@ func (o Options) mode() lease.Mode {
 	return lease.Exclusive
 }
 
-// attemptsTime is how long MaxAttempts let a claim stay in line, which keeps its place from try to try; 0: no bound.
+// attemptsTime converts MaxAttempts to a time limit, or 0 for none. The claim keeps its place in
+// the queue between attempts.
 func (o Options) attemptsTime() time.Duration {
 	more := int64(o.MaxAttempts - 1)
 	if more <= 0 || more > math.MaxInt64/int64(o.AttemptWait) {

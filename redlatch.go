@@ -11,226 +11,208 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/renewal"
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Owner says to people who holds a lock.
+// Owner describes a lock's holder for people. It does not affect locking.
 type Owner = lease.Owner
 
-// OnUnavailable is what an acquire does when the store does not answer.
+// OnUnavailable selects what an acquisition does when the store does not respond.
 type OnUnavailable uint8
 
 const (
-	Fail OnUnavailable = iota // return ErrUnavailable after the first call that got no answer
-	Wait                      // go on until ctx, MaxWait or MaxAttempts end it
+	Fail OnUnavailable = iota // return ErrUnavailable after the first failed call
+	Wait                      // retry until the context, MaxWait or MaxAttempts ends the wait
 )
 
-// Config is what all locks of a Locker have in common. The zero value works.
+// Config holds the settings common to all locks of a Locker. The zero value is valid.
 type Config struct {
-	Prefix     string          // stands before every name: "prod/"
-	Owner      Owner           // default: user@host, host, process, program
-	Drift      time.Duration   // trust ends that much before 1 % and 2 ms less than the lease do
-	Observer   Observer        // told what happens
-	MaxWaiters int             // so many may wait for one name, over all processes where the store keeps a queue; default: no bound
-	Require    driver.Features // New refuses a store that has less than this
+	Prefix     string          // prepended to every name, for example "prod/"
+	Owner      Owner           // defaults to user@host, the host, the process ID and the program
+	Drift      time.Duration   // allowance for clock drift, in addition to 1% of the lease plus 2 ms
+	Observer   Observer        // receives events
+	MaxWaiters int             // limit per name, across processes if the store has a queue; 0 is no limit
+	Require    driver.Features // New rejects a store that lacks any of these
 
 	OnUnavailable OnUnavailable
 
-	// KeepOnClose leaves the locks that are held at Close in the store, where they run
-	// out or are taken up with Resume. Files keep them for longer than this process lives
-	// where the store is opened as Detached. Default: Close releases them.
+	// KeepOnClose makes Close leave held locks in the store, to expire or be resumed, instead of
+	// releasing them. In a file store they outlive the process only if the store is Detached.
 	KeepOnClose bool
 }
 
-// Locker takes locks in one store. It is safe for concurrent use. One timer
-// renews all its holds: a hold costs no goroutine.
+// Locker acquires locks in one store. It is safe for concurrent use. One timer renews all of its
+// locks, so a held lock costs no goroutine.
 type Locker struct {
 	store    driver.Store
 	features driver.Features
 	cfg      Config
+	ownerErr error // cfg.Owner is too large to store
 
-	keeping  keeping
-	leavings leavings
-	lines    lines
-	tidings  tidings
+	renewals      *renewal.Scheduler
+	retrier       releaseRetrier
+	queues        localQueues
+	events        eventQueue
+	joins         cancelSet
+	leaveDeadline sharedDeadline
 
-	ctx  context.Context // ends when Close begins
-	stop context.CancelCauseFunc
+	ctx    context.Context // canceled when Close begins
+	cancel context.CancelCauseFunc
 
-	mu     sync.Mutex
-	closed bool
-	busy   sync.WaitGroup // calls that Close waits for; added to under mu
+	mu       sync.Mutex
+	closed   bool
+	calls    sync.WaitGroup // see enter
+	releases sync.WaitGroup // releases in progress
 
-	wound    chan struct{} // closed when all has ended
-	closeErr error         // what could not be released; before wound is closed nobody reads it
+	done     chan struct{} // closed when the shutdown is complete
+	closeErr error         // valid once done is closed
 }
 
-// New returns a Locker on store. It sends nothing. The error says what Config.Require
-// asks of the store that it cannot do, or what is wrong with the Config.
+// New returns a Locker that uses store. It does not contact the store. It fails if cfg is invalid
+// or the store lacks a feature in cfg.Require.
 func New(store driver.Store, cfg Config) (*Locker, error) {
 	if driver.Missing(store) {
 		return nil, &Error{Op: "new", Err: invalid("the store is nil; check the error of the call that opened it")}
 	}
 	f := store.Features()
 	if err := f.Covers(cfg.Require); err != nil {
-		return nil, &Error{Op: "new", Err: &kinded{ErrUnsupported, err}}
+		return nil, &Error{Op: "new", Err: &kindError{ErrUnsupported, err}}
 	}
 	switch {
 	case cfg.Drift < 0:
-		return nil, &Error{Op: "new", Err: invalid("a Drift of %v is negative", cfg.Drift)}
+		return nil, &Error{Op: "new", Err: invalid("Drift %v is negative", cfg.Drift)}
 	case cfg.MaxWaiters < 0:
-		return nil, &Error{Op: "new", Err: invalid("%d MaxWaiters are negative; 0 is no bound", cfg.MaxWaiters)}
+		return nil, &Error{Op: "new", Err: invalid("MaxWaiters %d is negative; use 0 for no limit", cfg.MaxWaiters)}
 	}
 	cfg.Owner = ownerDefaults(cfg.Owner)
-	l := &Locker{store: store, features: f, cfg: cfg, wound: make(chan struct{})}
-	l.ctx, l.stop = context.WithCancelCause(context.Background())
-	l.keeping.init(l)
-	l.leavings.init(store)
-	l.lines = lines{l: l, all: make(map[string]*line)}
+	l := &Locker{
+		store: store, features: f, cfg: cfg, ownerErr: cfg.Owner.CheckSize(),
+		retrier: releaseRetrier{store: store},
+		queues:  localQueues{all: make(map[queueKey]*localQueue)},
+		joins:   cancelSet{calls: make(map[string]context.CancelFunc)},
+		done:    make(chan struct{}),
+	}
+	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	l.renewals = renewal.New(l.ctx, store)
 	return l, nil
 }
 
-// Features says what the locker's store can do.
+// Features returns the features of the Locker's store.
 func (l *Locker) Features() driver.Features { return l.features }
 
-// Owner is how others see who holds the locker's locks.
+// Owner returns Config.Owner with its defaults applied.
 func (l *Locker) Owner() Owner { return l.cfg.Owner }
 
-// Lock waits until it has the lock. ctx bounds the waiting only; the hold's life is
-// its own, see [Held.Context]. When ctx or MaxWait ends first, the error is a
-// *HeldError (and ctx's) that names the holder; the claim is withdrawn.
+// Lock blocks until it acquires the lock. ctx limits only the wait; see [Held.Context] for the
+// lifetime of the hold. If ctx or MaxWait ends first, Lock leaves the queue and returns a
+// *HeldError that names the holder and wraps ctx's error.
 //
-// A ctx that came from a hold of the same name stands for its holder, in each goroutine that has it: to wait would be to wait
-// for oneself, so that is refused at once, for readers and permits too, between which another claim may stand. Options.Reentrant
-// shares the hold. Work that goes on without the holder needs a context that is not its hold's.
+// A ctx derived from a hold of the same name identifies that hold's owner, in any goroutine. Lock
+// then fails immediately instead of deadlocking, unless Options.Reentrant is set. This applies to
+// shared locks and semaphores too, because another claim may be queued in between. Use an unrelated
+// context for work that the holder does not wait for.
 func (l *Locker) Lock(ctx context.Context, name string, o Options) (*Held, error) {
 	return l.lock(ctx, "lock", name, o)
 }
 
-// TryLock takes the lock if it is free and nobody waits for it. Otherwise it is a
-// *HeldError that names the holder, or a *SealedError.
+// TryLock acquires the lock if it is free and has no waiters. Otherwise it returns a *HeldError or
+// a *SealedError.
 func (l *Locker) TryLock(ctx context.Context, name string, o Options) (*Held, error) {
 	return l.lock(ctx, "try", name, o)
 }
 
-// Do runs fn under the lock and releases it, also when fn panics. fn's ctx ends with
-// the caller's, or when the hold's trust ends, whichever comes first. If the hold was
-// lost while fn ran, the error says so beside fn's own, also when that is nil: others
-// may have had the lock before fn was done.
+// Do acquires the lock, calls fn, and releases the lock, even if fn panics. fn's context ends when
+// ctx does or the lock is lost. If the lock was lost while fn ran, Do returns ErrLost joined with
+// fn's error, if any: another holder may have started before fn finished.
 //
-// fn's own error comes back as it is. It may be ErrHeld of another lock that fn wanted: the Name in *HeldError says which.
-// After ErrNotReleased alone, fn has succeeded and is not to be run again: only the release got no answer.
+// fn's error is not wrapped. If it is ErrHeld for another lock, HeldError.Name identifies that lock.
+// ErrNotReleased alone means that fn succeeded and must not be repeated; only the release failed.
 func (l *Locker) Do(ctx context.Context, name string, o Options, fn func(ctx context.Context, held *Held) error) (err error) {
 	held, err := l.Lock(ctx, name, o)
 	if err != nil {
 		return err
 	}
 	inner, cancel := joinContext(held.Context(), ctx) // mutant: do-caller-context
-	returned := false
 	defer func() {
 		cancel()
 		released := held.Unlock()
 		if errors.Is(released, ErrUnavailable) {
-			released = &notReleased{released}
-		}
-		if !returned {
-			return // fn panics or left the goroutine: that goes on, and says more than the release would
+			released = &notReleasedError{released}
 		}
 		if released != nil && !errors.Is(err, released) {
 			err = errors.Join(err, released)
 		}
 	}()
-	err = fn(inner, held)
-	returned = true
-	return err
+	return fn(inner, held)
 }
 
-// joinContext returns a context with hold's values that ends with hold or with caller,
-// and with whose cause.
-func joinContext(hold, caller context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(hold)
-	deadline, has := caller.Deadline()
-	stop := context.AfterFunc(caller, func() {
-		if !has || !errors.Is(caller.Err(), context.DeadlineExceeded) {
-			cancel(context.Cause(caller))
-		} // else the deadline below says it, and is then what Err says
-	})
-	end := func() { stop(); cancel(nil) }
-	if !has {
-		return joined{ctx, hold}, end
-	}
-	ctx, timeout := context.WithDeadline(ctx, deadline)
-	return joined{ctx, hold}, func() { end(); timeout() }
-}
-
-// joined looks at the clock when it is asked, as the hold's own context does.
-type joined struct {
-	context.Context
-
-	hold context.Context
-}
-
-func (c joined) Err() error {
-	_ = c.hold.Err() // ends ours too, if it is over // mutant: do-suspend-clock
-	return c.Context.Err()
-}
-
-// Close ends the calls that wait, with ErrClosed, releases what is held (or leaves it,
-// with Config.KeepOnClose; the holds' contexts end either way) and returns when all
-// goroutines of the Locker have, the Observer's functions included. It does not wait for work
-// under a lock, beside which the next holder may begin: let that end first. Else the release
-// of such a lock, and so Do, says ErrLost and ErrClosed. If ctx ends first, its error is returned, and what is
-// left goes on in the background. It does not close the store. Closing again waits again.
+// Close fails waiting calls with ErrClosed, cancels the contexts of all held locks, and releases
+// the locks unless Config.KeepOnClose is set. It returns once the Locker's goroutines and the
+// Observer's functions have returned. It does not close the store.
+//
+// Close does not wait for work that runs under a lock, so let that finish first. Otherwise the next
+// holder may overlap with it, and its Unlock or Do returns ErrLost and ErrClosed.
+//
+// Background retries of failed releases stop after two seconds without a response, and those locks
+// expire in the store. If ctx ends first, Close returns its error and the shutdown continues; call
+// Close again to wait for it.
 func (l *Locker) Close(ctx context.Context) error {
 	l.mu.Lock()
 	if !l.closed {
 		l.closed = true
-		go l.wind()
+		go l.shutdown()
 	}
 	l.mu.Unlock()
 
 	select {
-	case <-l.wound:
+	case <-l.done:
 		return l.closeErr
 	case <-ctx.Done():
 		return &Error{Op: "close", Err: context.Cause(ctx)}
 	}
 }
 
-// wind ends everything. Each step leaves nothing that could add to the next one's.
-func (l *Locker) wind() {
-	defer close(l.wound)
-	l.stop(ErrClosed)
-	l.busy.Wait()
-	l.closeErr = l.keeping.close(l.cfg.KeepOnClose)
-	l.leavings.wait()
-	l.tidings.wait()
+// shutdown stops each component after those that can give it more work.
+func (l *Locker) shutdown() {
+	defer close(l.done)
+	l.cancel(ErrClosed)
+	l.joins.cancelAll()
+	l.calls.Wait()
+	l.closeErr = l.closeHolds()
+	l.releases.Wait() // mutant: close-waits-for-release
+	l.renewals.Close()
+	l.retrier.close()
+	l.events.wait()
 }
 
-// enter is called by everything that Close must wait for.
+func (l *Locker) closeHolds() error {
+	const concurrency = 32
+	holders := l.renewals.Holders()
+	errs := make([]error, len(holders))
+	slots := make(chan struct{}, concurrency)
+	var work sync.WaitGroup
+	for i, holder := range holders {
+		slots <- struct{}{}
+		work.Go(func() {
+			h := holder.(leaseEvents).hold
+			errs[i] = wrap("close", h.name(), h.close())
+			<-slots
+		})
+	}
+	work.Wait()
+	return errors.Join(errs...)
+}
+
+// enter registers a call that Close must wait for. The caller must call l.calls.Done.
 func (l *Locker) enter() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
 		return ErrClosed
 	}
-	l.busy.Add(1)
+	l.calls.Add(1)
 	return nil
-}
-
-// full is the name as the store knows it.
-func (l *Locker) full(name string) (string, error) {
-	if err := lease.CheckName(name); err != nil {
-		return "", &kinded{ErrInvalid, err}
-	}
-	if l.cfg.Prefix == "" {
-		return name, nil
-	}
-	full := l.cfg.Prefix + name
-	if err := lease.CheckName(full); err != nil {
-		return "", &kinded{ErrInvalid, fmt.Errorf("with the prefix: %w", err)}
-	}
-	return full, nil
 }
 
 func ownerDefaults(o Owner) Owner {

@@ -11,110 +11,89 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Seal is Unlock, and in the same step closes the name for d from now on: nobody gets it
-// before, and everybody who asks is told the value ([SealedError]), of [lease.MaxSealValue]
-// bytes at most. A HoldAtLeast that lasts longer stays. Unseal opens the name again.
+// Seal releases the lock and atomically blocks the name for d, or until HoldAtLeast has passed if
+// that is later. Until then the lock cannot be acquired, and a [SealedError] reports value, which
+// is limited to [lease.MaxSealValue] bytes. [Locker.Unseal] ends the seal early.
 //
-// It is for work that is not to be done again soon: see package once. The errors are those
-// of Unlock; after ErrLost nothing is closed. Of several Helds of one reentrant lock, what
-// the last one to be unlocked leaves behind is what counts.
+// Use it for work that must not be repeated soon; see package once. The errors are those of Unlock.
+// After ErrLost the name is not sealed. For a reentrant lock, only the last release counts.
 func (h *Held) Seal(d time.Duration, value string) error {
-	return h.failed("seal", h.seal(d, value))
+	return wrap("seal", h.name(), h.seal(d, value))
 }
 
 func (h *Held) seal(d time.Duration, value string) error {
 	switch {
 	case !h.l.features.Seal:
-		return &kinded{ErrUnsupported, errors.New("this store cannot close a name; unlock it")}
+		return &kindError{ErrUnsupported, errors.New("the store has no seals; use Unlock")}
 	case d <= 0 || d > MaxTTL:
-		return invalid("a name is closed for more than 0 and at most %v, not for %v", MaxTTL, d)
+		return invalid("seal duration %v must be positive and at most %v", d, MaxTTL)
 	case len(value) > lease.MaxSealValue:
-		return invalid("a value of %d bytes is longer than %d; keep it elsewhere, and its address here", len(value), lease.MaxSealValue)
+		return invalid("a value of %d bytes exceeds the limit of %d; store a reference to it instead", len(value), lease.MaxSealValue)
 	}
-	return h.unlock(&closing{until: elapsed.Now().Add(d), value: value, key: lease.NewID()})
+	return h.unlock(&sealRequest{until: elapsed.Now().Add(d), value: value, key: lease.NewID()})
 }
 
-// closing is what a hold leaves behind.
-type closing struct {
-	until lease.Instant
-	value string
-	key   string // whose leave opens the name again; nobody else has that ID
-	vain  bool   // nothing was done under the lock: a HoldAtLeast does not count
+// sealRequest is the seal that a release leaves. The zero value is no seal.
+type sealRequest struct {
+	until  lease.Instant
+	value  string
+	key    string // a unique claim ID; a Leave with it removes the seal
+	unused bool   // no work was done under the lock, so HoldAtLeast does not apply
 }
 
-// sealed is the seal of a release at now. Reckoned anew for each try: one that comes late
-// closes the name for less.
-func (c closing) sealed(atLeast, now lease.Instant) lease.Seal {
-	if c.vain { // mutant: all-seals-undone
-		return lease.Seal{}
+// at returns the seal for a Leave sent at now. A retry seals the name for the remaining time only.
+func (s sealRequest) at(now lease.Instant) lease.Seal {
+	return lease.Seal{For: max(s.until.Sub(now), 0), Value: s.value, Victim: s.key}
+}
+
+// releaseSeal combines the requested seal with HoldAtLeast.
+func (h *hold) releaseSeal() (seal sealRequest) {
+	requested := h.release.seal
+	if requested != nil && requested.unused { // mutant: all-seals-undone
+		return sealRequest{}
 	}
-	return lease.Seal{For: max(max(c.until, atLeast).Sub(now), 0), Value: c.value, Victim: c.key}
+	// A caller that gets ErrLost may undo its work, so a lost hold must not mark the work as done.
+	if requested != nil && h.release.trusted { // mutant: lost-hold-no-seal
+		seal = *requested
+	}
+	if h.atLeast > 0 {
+		seal.until = max(seal.until, h.lease().Start().Add(h.atLeast))
+	}
+	return seal
 }
 
-// there reports whether a name that a release has found free, and may have freed itself before,
-// is closed as it was to close it. The key tells. A HoldAtLeast has none, and of many who held the
-// name together a seal has that of two: there it must last for as long. What is almost over may be
-// over there.
-func (h *hold) there(key string, found, wanted lease.Seal) bool {
-	const almost = 100 * time.Millisecond
+// sealApplied reports whether an earlier copy of a release left the wanted seal. The key normally
+// proves that. HoldAtLeast has no key, and the seal of several holders keeps only two, so in those
+// cases any seal that lasts long enough counts. A seal that is about to expire may be gone already.
+func (h *hold) sealApplied(seal sealRequest, found lease.Seal) bool {
+	const tolerance = 100 * time.Millisecond
+	want := seal.at(elapsed.Now()).For
 	switch {
-	case wanted.For <= almost, key != "" && lease.Broke(found.Victim, key):
+	case want <= tolerance, seal.key != "" && lease.Broke(found.Victim, seal.key):
 		return true
-	case key != "" && h.options().mode() == lease.Exclusive:
+	case seal.key != "" && h.options().mode() == lease.Exclusive:
 		return false
 	}
-	return found.By == "" && found.For >= wanted.For-lease.Drift(wanted.For)-almost
+	return found.By == "" && found.For >= want-lease.Drift(want)-tolerance
 }
 
-// unsealed is that the release has reached the store only when the lease was over, so that it
-// closed nothing: whoever relies on that must be told.
-func (h *hold) unsealed(st lease.Standing) error {
-	loss := h.l.keeping.lossOf(&h.kept, st)
+var errLateRelease = errors.New("the response was delayed")
+
+// unsealedError reports a release that found its claim gone and therefore left no seal.
+func (h *hold) unsealedError(st lease.Standing) error {
+	r, loss := &h.release, h.l.renewals.Explain(&h.entry, st)
 	loss.At = elapsed.Now()
-	late := loss.At >= h.keeper.Until() // the present holder came after us
-	if s := h.silence; late && loss.Why == lease.Taken || loss.Why == lease.Vanished && (late || s.cause != nil) {
-		loss = lease.Loss{Why: lease.Unsealed, At: loss.At, After: loss.At.Sub(s.since), Cause: cmp.Or(s.cause, errLate)}
+	late := loss.At >= h.lease().Until() // so any current holder came after this one
+	if late && loss.Why == lease.Taken || loss.Why == lease.Vanished && (late || r.lastErr != nil) {
+		loss = lease.Loss{Why: lease.Unsealed, At: loss.At, After: loss.At.Sub(r.firstSent), Cause: cmp.Or(r.lastErr, errLateRelease)}
 	}
-	return &LostError{Name: h.shown(), Loss: loss}
+	return &LostError{Name: h.name(), Loss: loss}
 }
 
-var errLate = errors.New("the release was answered only then")
-
-// Abandon ends the hold here and tells nobody: the lock frees itself when its lease is
-// over (in files also when this process ends), and nobody has it before. With NoRenew that
-// is the way to say that something was done, in one command: what other libraries know as
-// SET key value NX PX ttl. Of several Helds of one reentrant lock the last one to go decides.
-func (h *Held) Abandon() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if h.released.Load() {
-		return
-	}
-	h.released.Store(true)
-	h.abandon()
-}
-
-func (h *hold) abandon() {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.holders--
-	if h.over != nil || h.holders > 0 {
-		return
-	}
-	h.l.keeping.release(&h.kept, errReleased)
-	h.leaveLine()
-	h.over = ErrNotHeld
-	h.tellReleased(ErrNotReleased)
-}
-
-// Unseal opens a name that [Held.Seal] has closed. The error is ErrNotHeld if nothing of
-// that kind is there, and *SealedError if the name is closed by HoldAtLeast, or by an
-// operator ([Locker.Reopen]).
+// Unseal removes a seal set by [Held.Seal]. It returns ErrNotHeld if the name is not sealed, and a
+// *SealedError if the seal comes from HoldAtLeast or from an operator (see [Locker.Reopen]).
 func (l *Locker) Unseal(ctx context.Context, name string) error {
-	if err := l.unseal(ctx, name); err != nil {
-		return wrap("unseal", name, err)
-	}
-	return nil
+	return wrap("unseal", name, l.unseal(ctx, name))
 }
 
 func (l *Locker) unseal(ctx context.Context, name string) error {
@@ -129,14 +108,18 @@ func (l *Locker) unseal(ctx context.Context, name string) error {
 	case seal.Victim == "" || seal.By != "":
 		return &SealedError{Seal: seal}
 	}
-	full, err := l.full(name)
-	if err != nil {
-		return err
+	if err := l.removeSeal(ctx, name, seal); err != nil {
+		return fmt.Errorf("the seal may have been removed: %w", err)
 	}
-	ctx, cancel := bounded(ctx)
+	return nil
+}
+
+// removeSeal removes a seal that inspect returned for name.
+func (l *Locker) removeSeal(ctx context.Context, name string, seal lease.Seal) error {
+	ctx, cancel := withCallTimeout(ctx)
 	defer cancel()
-	if _, err := l.store.Leave(ctx, full, seal.Victim, 0, lease.Seal{}); err != nil {
-		return storeError(ctx, fmt.Errorf("it may be open: %w", err))
+	if _, err := l.store.Leave(ctx, l.cfg.Prefix+name, seal.Victim, 0, lease.Seal{}); err != nil {
+		return storeError(ctx, err)
 	}
 	return nil
 }

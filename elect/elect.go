@@ -87,6 +87,7 @@ const mark = "campaigns"
 // something else than a function.
 func Candidacy(o redlatch.Options) redlatch.Options {
 	o.Shared, o.Slots, o.Weight, o.Reentrant, o.MaxWait, o.MaxAttempts = false, 0, 0, false, 0, 0
+	o.Confirm = true // disables local handoff, so that the stored Note and fence are always the leader's
 	labels := map[string]string{mark: "yes"}
 	maps.Copy(labels, o.Labels)
 	o.Labels = labels

@@ -152,10 +152,12 @@ const idLen = 22
 // argument in scripts, and would be taken for a flag.
 func NewID() string {
 	var b [17]byte
+	var id [idLen + 1]byte
 	for {
 		rand.Read(b[:]) // never fails: crypto/rand crashes the program instead
-		if id := base64.RawURLEncoding.EncodeToString(b[:])[:idLen]; id[0] != '-' {
-			return id
+		base64.RawURLEncoding.Encode(id[:], b[:])
+		if id[0] != '-' {
+			return string(id[:idLen])
 		}
 	}
 }

@@ -42,6 +42,12 @@ type Entry struct {
 // Held reports whether the claim is granted.
 func (e Entry) Held() bool { return !e.Granted.IsZero() }
 
+// HasFence reports whether fence is the claim's ticket or one of the Room numbers below it, which
+// the claim reserved for local handoff.
+func (e Entry) HasFence(fence uint64) bool {
+	return fence <= e.Ticket && e.Ticket-fence <= uint64(e.Room)
+}
+
 // Token is what proves the claim's hold.
 func (e Entry) Token() Token { return Token{ID: e.ID, Ticket: e.Ticket, Owner: e.Owner} }
 

@@ -86,13 +86,31 @@ const (
 //
 // The server that answers is asked, and no other: what Options.Replicas promises of locks a
 // Guard does not promise of what its script writes.
-func (g *Guard) Run(ctx context.Context, h Hold, keys []string, args ...any) (any, error) {
-	lock := g.s.keys.lock(h.StoreName())
+func (g *Guard) Run(ctx context.Context, h Hold, keys []string, args ...any) (result any, err error) {
+	lender, ok := h.(tokenLender)
+	if !ok {
+		return g.run(ctx, h.StoreName(), h.Token(), keys, args)
+	}
+	err = lender.WithToken(func(token string) (err error) {
+		result, err = g.run(ctx, h.StoreName(), token, keys, args)
+		return err
+	})
+	return result, err
+}
+
+// tokenLender is implemented by *redlatch.Held. The script is sent only once, so after a successful
+// response no copy of the token is in flight and the lock can still be handed off locally.
+type tokenLender interface {
+	WithToken(func(token string) error) error
+}
+
+func (g *Guard) run(ctx context.Context, name, token string, keys []string, args []any) (any, error) {
+	lock := g.s.keys.lock(name)
 	if err := g.refuses(lock, keys); err != nil {
 		return nil, &driver.Fault{Kind: driver.Refused, Err: err}
 	}
-	all := append(append(make([]string, 0, len(keys)+2), keys...), lock, g.s.keys.further(h.StoreName())("h"))
-	with := append(append(make([]any, 0, len(args)+1), args...), h.Token())
+	all := append(append(make([]string, 0, len(keys)+2), keys...), lock, g.s.keys.further(name)("h"))
+	with := append(append(make([]any, 0, len(args)+1), args...), token)
 	reply, err := bound.Call(ctx, func() ([]any, error) { return g.script.runOnce(ctx, g.s.client, all, with...) }) // mutant: guard-sent-once
 	switch {
 	case serverCode(err) != "":

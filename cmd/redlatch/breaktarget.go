@@ -80,7 +80,7 @@ func (a *app) holderToBreak(locks *redlatch.Locker, name string, q *lease.Queue,
 		return &holders[0], nil
 	}
 	for _, e := range holders {
-		if e.Ticket == o.fence {
+		if e.HasFence(o.fence) {
 			return &e, nil
 		}
 	}

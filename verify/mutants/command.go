@@ -24,7 +24,7 @@ var commandMutants = []Mutant{
 	},
 	{
 		Name: "what Do gives to its function does not know that the machine slept", Rule: "6.2",
-		Mark: "do-suspend-clock", Old: "	_ = c.hold.Err() // ends ours too, if it is over\n", New: "",
+		Mark: "do-suspend-clock", Old: "_ = c.hold.Err()", New: "",
 		Dir: ".", Run: "TestRule2",
 	},
 	{

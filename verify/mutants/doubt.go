@@ -10,17 +10,17 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "who does not get all of several locks keeps some", Rule: "5 all or none",
-		Mark: "all-or-nothing", Old: "errors.Join(err, all.unlock(&closing{vain: true}))", New: "err",
+		Mark: "all-or-nothing", Old: "errors.Join(err, all.unlock(&sealRequest{unused: true}))", New: "errors.Join(err)",
 		Dir: "verify/cases", Run: "TestRW07",
 	},
 	{
 		Name: "a release that failed is forgotten", Rule: "6.4",
-		Mark: "release-error", Old: "		h.l.leavings.addSealed(h.name, h.id, seal, end)\n", New: "",
+		Mark: "release-error", Old: "h.l.retrier.release(h.caller, h.entry.Name, h.entry.ID, seal, end)", New: "",
 		Dir: ".", Run: "TestRule4",
 	},
 	{
 		Name: "a seal that came too late is there", Rule: "6.4",
-		Mark: "seal-result", Old: "&& !h.there(c.key, st.Seal, c.sealed(atLeast, elapsed.Now())) {", New: "&& h.there(c.key, st.Seal, seal()) && false {",
+		Mark: "seal-result", Old: "!h.sealApplied(seal, st.Seal)", New: "false",
 		Dir: ".", Run: "TestASeal",
 	},
 	{
@@ -35,12 +35,12 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "a hold that was lost closes the name", Rule: "6.4",
-		Mark: "lost-hold-no-seal", Old: "		c = closing{vain: c.vain} //", New: "		_ = closing{vain: c.vain} //",
+		Mark: "lost-hold-no-seal", Old: " && h.release.trusted", New: "",
 		Dir: ".", Run: "TestASeal",
 	},
 	{
 		Name: "who does not get all of several locks closes some", Rule: "5 all or none",
-		Mark: "all-seals-undone", Old: "	if c.vain {\n", New: "	if false {\n",
+		Mark: "all-seals-undone", Old: "requested.unused", New: "false",
 		Dir: ".", Run: "TestLockAll",
 	},
 	{
@@ -50,7 +50,7 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "a release runs on the cancelled context", Rule: "6.4",
-		Mark: "release-own-context", Old: "context.Background(), ", New: "h.context(), ",
+		Mark: "release-own-context", Old: "h.l.leaveDeadline.context(h.caller)", New: "h.context()",
 		Dir: ".", Run: "TestRule4",
 	},
 	{
@@ -60,12 +60,12 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "a failed acquire leaves its claim behind", Rule: "6.5",
-		Mark: "failed-acquire-leaves", Old: "; err != nil && owes {", New: "; false && owes {",
+		Mark: "failed-acquire-leaves", Old: "&& owes {", New: "&& owes && false {",
 		Dir: ".", Run: "TestRule5",
 	},
 	{
 		Name: "a failed acquire gives up after one leave", Rule: "6.5",
-		Mark: "leave-retries", Old: "return err == nil || driver.Done(err) || !errors.Is(storeError(ctx, err), ErrUnavailable) || now >= e.until", New: "_, _ = errors.Is, err\n	return true",
+		Mark: "leave-retries", Old: "!done", New: "!done && false",
 		Dir: ".", Run: "TestRule5|TestRule4",
 	},
 	{
@@ -75,7 +75,7 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "a release that finds somebody else is success", Rule: "6.5",
-		Mark: "release-result", Old: "case h.trusted && (late || !first || !st.Once && st.Holder == nil):", New: "case late, true:",
+		Mark: "release-result", Old: "case h.release.trusted && (late || !first || !st.Once && st.Holder == nil):", New: "case late, true:",
 		Dir: ".", Run: "TestRule5",
 	},
 	{
@@ -85,12 +85,12 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "a lost hold is released for as long as a held one", Rule: "6.4",
-		Mark: "lost-hold-release-time", Old: "		patience = lostPatience\n", New: "",
+		Mark: "lost-hold-release-time", Old: "timeout = lostReleaseTimeout", New: "",
 		Dir: ".", Run: "TestRule4",
 	},
 	{
 		Name: "no answer is held", Rule: "6.6",
-		Mark: "silence-is-not-held", Old: "return &kinded{ErrUnavailable, fmt.Errorf(\"no answer within", New: "return &kinded{ErrHeld, fmt.Errorf(\"no answer within",
+		Mark: "silence-is-not-held", Old: "ErrUnavailable", New: "ErrHeld",
 		Dir: ".", Run: "TestRule6",
 	},
 	{
@@ -105,12 +105,12 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "a notice is taken for proof", Rule: "6.10",
-		Mark: "notice-is-no-proof", Old: "if out.Err == nil && out.State != lease.Held && k.settle(", New: "if k.settle(",
+		Mark: "notice-is-no-proof", Old: "out.State != lease.Held", New: "true",
 		Dir: ".", Run: "TestANotice",
 	},
 	{
 		Name: "a notice renews", Rule: "6.8",
-		Mark: "notice-no-renewal", Old: "Token: e.token(), TTL: k.l.features.MinTTL}", New: "Token: e.token(), TTL: e.keeper.TTL()}",
+		Mark: "notice-no-renewal", Old: "s.minTTL", New: "e.keeper.TTL()",
 		Dir: ".", Run: "TestANotice",
 	},
 	{
@@ -145,7 +145,7 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "Close does not wait for a release that has begun", Rule: "6.4",
-		Mark: "close-waits-for-release", Old: "	k.leaving.Wait()\n", New: "",
+		Mark: "close-waits-for-release", Old: "l.releases.Wait()", New: "",
 		Dir: ".", Run: "TestCloseWaitsForAnUnlock",
 	},
 	{
@@ -160,12 +160,22 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "a renewal that was refused is asked for each time", Rule: "6.8",
-		Mark: "refused-renewal-once", Old: "	e.keeper.Asked(elapsed.Now(), ttl)\n", New: "	e.keeper.Raise(ttl)\n",
+		Mark: "refused-renewal-once", Old: "Asked(sent, ttl)", New: "Raise(ttl)",
 		Dir: ".", Run: "TestARenewalThatIsRefused",
 	},
 	{
 		Name: "a token is resumed by an answer that came too late", Rule: "6.1",
-		Mark: "late-resume", Old: "!terms.Sufficient(sent, o.TTL, now)", New: "false",
+		Mark: "late-resume", Old: "!terms.Sufficient(st.Asked, terms.TTL, now)", New: "false",
 		Dir: ".", Run: "TestResumeByAnAnswer",
+	},
+	{
+		Name: "a waiter times out without a final poll", Rule: "6.9",
+		Mark: "final-poll", Old: "cancel != nil", New: "false",
+		Dir: ".", Run: "TestRule9WaiterPolls",
+	},
+	{
+		Name: "a panic in the observer leaks the lock", Rule: "6.5",
+		Mark: "observer-panic", Old: "held.discard()", New: "",
+		Dir: ".", Run: "TestRecoveredObserverPanic",
 	},
 }

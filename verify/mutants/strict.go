@@ -24,7 +24,7 @@ var strictMutants = []Mutant{
 	},
 	{
 		Name: "a release that a fail-over may undo is not tried again", Rule: "8 strict",
-		Mark: "undone-release-retried", Old: "err == nil || lost != nil {\n				return lost", New: "true {\n				return lost",
+		Mark: "undone-release-retried", Old: "err == nil ||", New: "err == nil || driver.Done(err) ||",
 		Dir: ".", Run: "TestAReleaseIsTriedUntil",
 	},
 	{

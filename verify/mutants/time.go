@@ -9,7 +9,7 @@ var timeMutants = []Mutant{
 	},
 	{
 		Name: "a renewal without an answer buys trust", Rule: "6.1",
-		Mark: "renewal-needs-answer", Old: "return e.keeper.Failed(now, sent, out.Err)", New: "return e.keeper.Renewed(now, sent, ref.TTL)",
+		Mark: "renewal-needs-answer", Old: "Failed(now, sent, out.Err)", New: "Renewed(now, sent, ttl)",
 		Dir: ".", Run: "TestRule1",
 	},
 	{
@@ -24,8 +24,7 @@ var timeMutants = []Mutant{
 	},
 	{
 		Name: "observers are told where the contexts are ended", Rule: "6.1",
-		Mark: "observer-goroutine", Old: "		e.hold.lose(*e.keeper.Lost())\n	}\n	for _, e := range lost {\n		e.hold.l.tidings.tell(func() { e.hold.tellLost(*e.keeper.Lost()) })\n",
-		New: "		e.hold.tellLost(*e.keeper.Lost())\n		e.hold.lose(*e.keeper.Lost())\n",
+		Mark: "observer-goroutine", Old: "h.l.events.push(h.l.cfg.Observer.Lost, event)", New: "h.ctxMu.Unlock()\nemit(h.l.cfg.Observer.Lost, event)\nh.ctxMu.Lock()",
 		Dir: ".", Run: "TestRule1",
 	},
 	{
@@ -45,12 +44,12 @@ var timeMutants = []Mutant{
 	},
 	{
 		Name: "timers are trusted for longer than a second", Rule: "6.2",
-		Mark: "short-timers", Old: "nap := min(k.due[0].next.Sub(now), longNap)", New: "nap := k.due[0].next.Sub(now)",
+		Mark: "short-timers", Old: "min(s.due[0].due.Sub(now), maxSleep)", New: "s.due[0].due.Sub(now)",
 		Dir: ".", Run: "TestRule2",
 	},
 	{
 		Name: "the acquire's context is the hold's", Rule: "6.3",
-		Mark: "hold-context", Old: "context.WithCancelCause(context.WithoutCancel(h.life.caller))", New: "context.WithCancelCause(h.life.caller)",
+		Mark: "hold-context", Old: "context.WithoutCancel(h.caller)", New: "h.caller",
 		Dir: ".", Run: "TestRule3",
 	},
 	{
@@ -85,18 +84,18 @@ var timeMutants = []Mutant{
 	},
 	{
 		Name: "a renewal is sent after Unlock", Rule: "6.8",
-		Mark: "no-renewal-after-unlock", Old: "	if landed != nil {\n		<-landed\n	}", New: "	_ = landed",
+		Mark: "no-renewal-after-unlock", Old: "idle != nil", New: "false",
 		Dir: ".", Run: "TestRule8|TestUnlockWaits",
 	},
 	{
 		Name: "one lock's trouble ends the renewal of its batch", Rule: "6.8",
-		Mark: "batch-isolation", Old: "outcomes := k.l.store.Renew(ctx, refs)\n	k.mu.Lock()",
-		New: "outcomes := k.l.store.Renew(ctx, refs)\n	for i := range outcomes {\n		if outcomes[i].Err != nil {\n			for j := range outcomes {\n				outcomes[j] = outcomes[i]\n			}\n		}\n	}\n	k.mu.Lock()",
+		Mark: "batch-isolation", Old: "outcomes := s.store.Renew(ctx, refs)\n	s.mu.Lock()",
+		New: "outcomes := s.store.Renew(ctx, refs)\n	for i := range outcomes {\n		if outcomes[i].Err != nil {\n			for j := range outcomes {\n				outcomes[j] = outcomes[i]\n			}\n		}\n	}\n	s.mu.Lock()",
 		Dir: ".", Run: "TestRule8",
 	},
 	{
 		Name: "all renewals that are due are sent at once", Rule: "6.8",
-		Mark: "renewals-bounded", Old: "b.flying+n > b.most", New: "false",
+		Mark: "renewals-bounded", Old: "b.inFlight+n > b.window", New: "false",
 		Dir: ".", Run: "TestRule8ManyHolds",
 	},
 	{
@@ -106,12 +105,17 @@ var timeMutants = []Mutant{
 	},
 	{
 		Name: "a slow store gets as many renewals at once as a quick one", Rule: "6.8",
-		Mark: "renewals-measured", Old: "min(int64(most), pace)", New: "max(int64(most), pace)",
+		Mark: "renewals-measured", Old: "min(", New: "max(",
 		Dir: ".", Run: "TestRule8ManyHolds",
 	},
 	{
 		Name: "batches that hang in part keep the others waiting", Rule: "6.8",
-		Mark: "renewals-beside-hanging", Old: "b.most + answered", New: "b.most",
+		Mark: "renewals-beside-hanging", Old: "b.window + responses", New: "b.window",
 		Dir: ".", Run: "TestRule8AServer",
+	},
+	{
+		Name: "the store's earlier date for a renewal is ignored", Rule: "6.1",
+		Mark: "backdated-renewal", Old: "min(sent, cmp.Or(st.Asked, sent))", New: "sent",
+		Dir: ".", Run: "TestRule1",
 	},
 }

@@ -4,12 +4,12 @@ package mutants
 var turnMutants = []Mutant{
 	{
 		Name: "goroutines: two holds of a turn have one fence", Rule: "10",
-		Mark: "turn-fence", Old: "h.fence+1, h.less", New: "h.fence, h.less",
+		Mark: "turn-fence", Old: "h.fence + 1", New: "h.fence",
 		Dir: ".", Run: "TestGoroutinesHandTheLockOn",
 	},
 	{
 		Name: "goroutines: a token that was given away proves the next hold", Rule: "10",
-		Mark: "turn-token", Old: "if t.proven || ", New: "if ",
+		Mark: "turn-token", Old: "t.tokenUses > 0 || ", New: "",
 		Dir: ".", Run: "TestATokenProvesOneHold",
 	},
 	{
@@ -19,7 +19,7 @@ var turnMutants = []Mutant{
 	},
 	{
 		Name: "goroutines: a hold that was handed on is not looked after", Rule: "10",
-		Mark: "turn-look", Old: "if e.look != 0 {", New: "if false {",
+		Mark: "turn-look", Old: "e.confirmAt != 0", New: "false",
 		Dir: ".", Run: "TestALossIsHeardOfWithinATurn",
 	},
 	{
@@ -29,7 +29,32 @@ var turnMutants = []Mutant{
 	},
 	{
 		Name: "goroutines: the last one leaves a claim that no goroutine waits for", Rule: "10",
-		Mark: "line-last-out", Old: "	return n.endAsk()\n", New: "	return nil\n",
+		Mark: "line-last-out", Old: "q.withdrawIfUnneeded()", New: "nil",
 		Dir: ".", Run: "TestTheLastReleaseLeavesNothing",
+	},
+	{
+		Name: "goroutines: a timeout between two claims is reported as an outage", Rule: "10",
+		Mark: "contention-is-held", Old: "q.seenBusy >= start", New: "false",
+		Dir: ".", Run: "TestLocalWaiterTimesOut",
+	},
+	{
+		Name: "goroutines: a hold is stored with another request's note", Rule: "10",
+		Mark: "handoff-note", Old: "r.owner, r.ownerKey = &r.l.cfg.Owner, \"\"", New: "",
+		Dir: ".", Run: "TestHandoffWithNotes",
+	},
+	{
+		Name: "goroutines: a stale response starts a new turn", Rule: "10",
+		Mark: "handoff-confirmed", Old: "q.claim.last.Asked", New: "now",
+		Dir: ".", Run: "TestLostLockIsNotHandedOff",
+	},
+	{
+		Name: "goroutines: a lock is handed off after a restart notice", Rule: "10",
+		Mark: "handoff-after-notice", Old: " || e.inFlight > 0 || e.pinned", New: "",
+		Dir: ".", Run: "TestLockIsNotHandedOffAfter",
+	},
+	{
+		Name: "goroutines: a lock is handed off while its token may be in flight", Rule: "10",
+		Mark: "token-in-flight", Old: "err == nil", New: "true",
+		Dir: ".", Run: "TestWithToken",
 	},
 }

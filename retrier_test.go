@@ -3,6 +3,8 @@ package redlatch_test
 import (
 	"context"
 	"errors"
+	"strconv"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -150,5 +152,73 @@ func TestAFailedReleaseIsNotFollowedByARenewal(t *testing.T) {
 		}
 		m.set(func(m *meddler) { m.down = false })
 		mustUnlock(t, held)
+	})
+}
+
+// failAcquires makes n acquisitions fail against a hung store.
+func failAcquires(t *testing.T, l *redlatch.Locker, m *meddler, n int, ttl time.Duration) {
+	m.set(func(m *meddler) { m.hung = true })
+	var all sync.WaitGroup
+	for i := range n {
+		all.Go(func() {
+			_, err := l.Lock(t.Context(), strconv.Itoa(i), redlatch.Options{TTL: ttl, MaxWait: 200 * time.Millisecond})
+			mustBe(t, err, redlatch.ErrUnavailable)
+		})
+	}
+	all.Wait()
+}
+
+func TestPendingReleasesExpireWithTheirLeases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, m := pair(t)
+		failAcquires(t, a, m, 200, time.Second)
+		time.Sleep(10 * time.Second)
+		before := m.leaves.Load()
+		time.Sleep(time.Minute)
+		if n := m.leaves.Load() - before; n > 0 {
+			t.Errorf("%d releases were sent for expired claims", n)
+		}
+	})
+}
+
+func TestCloseDoesNotWaitForAnOutageToEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, m := pair(t)
+		failAcquires(t, a, m, 200, time.Minute)
+		start := time.Now()
+		if err := a.Close(t.Context()); err != nil || time.Since(start) > 3*time.Second {
+			t.Errorf("Close returned %v after %v", err, time.Since(start))
+		}
+	})
+}
+
+func TestCloseFinishesPendingReleasesOnASlowStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, m := pair(t)
+		failAcquires(t, a, m, 200, time.Minute)
+		m.set(func(m *meddler) { m.hung, m.late = false, 500*time.Millisecond })
+		before := m.leaves.Load()
+		if err := a.Close(t.Context()); err != nil || m.leaves.Load()-before != 200 {
+			t.Errorf("Close returned %v after %d of 200 releases", err, m.leaves.Load()-before)
+		}
+	})
+}
+
+func TestReleaseCarriesTheCallersContextValues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		type key struct{}
+		a, _, m := pair(t)
+		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), key{}, "span"))
+		held := must(a.Lock(ctx, "x", redlatch.Options{}))
+		cancel()
+		var value any
+		var cause error
+		m.set(func(m *meddler) {
+			m.before = func(ctx context.Context, _ string) { value, cause = ctx.Value(key{}), context.Cause(ctx) }
+		})
+		mustUnlock(t, held)
+		if value != "span" || cause != nil {
+			t.Errorf("the release's context has value %v and cause %v", value, cause)
+		}
 	})
 }

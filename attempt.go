@@ -1,0 +1,202 @@
+package redlatch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/renewal"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// errMaxWait is the internal cause of a wait that MaxWait or MaxAttempts ended.
+var errMaxWait = errors.New("MaxWait expired")
+
+// attempt is the state of a claim that waits or retries. Every call uses the same claim ID, so a
+// lost response does no harm. Only pollNow may be called from other goroutines.
+type attempt struct {
+	request
+
+	claim  lease.Claim
+	ask    lease.Ask
+	queue  *localQueue // nil if the request does not use one
+	shared bool        // the claim represents the queue's waiters
+
+	failure     error // of the latest call, if it failed
+	failures    int   // in total
+	consecutive int   // failures since the latest response
+	waiting     bool
+	entry       *renewal.Entry // keeps the claim queued in stores where waiters expire
+
+	waitCtx    context.Context // for Store.Wait; pollNow cancels it
+	cancelWait atomic.Pointer[context.CancelFunc]
+}
+
+// await continues from the result of the first call until the claim is granted, ctx or MaxWait
+// ends, or the Locker closes. Unless the claim is granted it is withdrawn, even after a panic.
+func (a *attempt) await(ctx context.Context, st lease.Standing, err error) (lease.Standing, error) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(a.l.ctx, func() { cancel(ErrClosed) })()
+	if a.l.ctx.Err() != nil {
+		cancel(ErrClosed) // AfterFunc runs asynchronously
+	}
+	ctx, stop := a.withMaxWait(ctx)
+	defer stop()
+
+	granted := false
+	defer func() {
+		a.stopRenewing()
+		if until, owes := a.ask.Owes(elapsed.Now(), a.claim.TTL); !granted && owes { // mutant: failed-acquire-leaves
+			a.l.retrier.withdraw(a.caller, a.name, a.claim.ID, until)
+		}
+	}()
+	st, err = a.loop(ctx, cancel, st, err)
+	granted = err == nil
+	return st, err
+}
+
+func (a *attempt) loop(ctx context.Context, cancel context.CancelCauseFunc, st lease.Standing, err error) (lease.Standing, error) {
+	for ; ; st, err = a.next(ctx) {
+		now, verdict := elapsed.Now(), lease.LookAgain
+		if err == nil {
+			verdict = a.ask.Answered(st, now)
+		}
+		if expired(ctx, err) && (err != nil || st.State != lease.Held) {
+			return lease.Standing{}, a.waitError(a.progress(), context.Cause(ctx))
+		}
+		if driver.Crowded(err) && a.o.MaxAttempts == 0 {
+			continue // the store is busy, not unresponsive
+		}
+		if verdict == lease.TooLate {
+			err = tooSlow(now.Sub(st.Asked), a.o.TTL)
+		}
+		if err != nil {
+			if err := a.backOff(ctx, err); err != nil {
+				return lease.Standing{}, err
+			}
+			continue
+		}
+		a.consecutive, a.failure = 0, nil
+		switch {
+		case verdict == lease.Holds:
+			return st, nil
+		case verdict == lease.LookAgain:
+			continue
+		case verdict == lease.Overtaken:
+			return lease.Standing{}, fmt.Errorf("the store considers this claim withdrawn: %w", ErrUnavailable)
+		case verdict == lease.Refused, a.o.MaxAttempts == 1, a.o.OnSeal == lease.SealFail && st.Seal.Closed():
+			return lease.Standing{}, a.heldError(a.progress(), nil)
+		}
+		a.queue.update(a)
+		a.keepQueued(st)
+		if a.waiting || a.shared {
+			continue
+		}
+		a.waiting = true
+		limit := a.o.attemptsTime()
+		if limit > 0 {
+			defer time.AfterFunc(limit, func() { cancel(errMaxWait) }).Stop()
+		}
+		if delay, ok := finalPollDelay(ctx, limit); ok {
+			defer time.AfterFunc(delay, a.pollNow).Stop()
+		}
+		a.reportWaiting(st)
+	}
+}
+
+func (a *attempt) progress() progress {
+	return progress{last: a.ask.Last, failure: a.failure, waiting: a.waiting}
+}
+
+// backOff sleeps after a failed call. It returns an error if the call must not be retried.
+func (a *attempt) backOff(ctx context.Context, err error) error {
+	a.ask.Failed()
+	a.failure = storeError(ctx, err)
+	a.failures++
+	a.consecutive++
+	if a.l.cfg.OnUnavailable == Fail || !errors.Is(a.failure, ErrUnavailable) || a.failures == a.o.MaxAttempts {
+		return a.failure
+	}
+	a.queue.update(a)
+	if !elapsed.Pause(ctx, renewal.Backoff(a.consecutive)) {
+		return a.waitError(a.progress(), context.Cause(ctx))
+	}
+	return nil
+}
+
+// expired reports whether ctx is done. A connection with the same deadline may fail just before ctx
+// does; that is the end of the wait, not a failure of the store.
+func expired(ctx context.Context, err error) bool {
+	if end, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(end) { // mutant: cancelled-wait
+		elapsed.Pause(ctx, time.Second) // bounded, because a custom context might never end
+	}
+	return ctx.Err() != nil
+}
+
+// next returns the claim's next standing: a queued claim waits for a change, any other joins.
+func (a *attempt) next(ctx context.Context) (lease.Standing, error) {
+	for !a.ask.Look(elapsed.Now()) {
+		st, err := a.l.store.Wait(a.waitContext(ctx), a.name, a.claim.ID, a.ask.Last.Rev)
+		if err == nil || a.waitCtx.Err() == nil || ctx.Err() != nil {
+			return st, err
+		}
+		a.waitCtx = nil // interrupted by pollNow
+		a.ask.Failed()
+	}
+	if a.shared {
+		a.claim.Age = a.waited() // mutant: line-age
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	return a.l.store.Join(ctx, a.name, a.claim)
+}
+
+func (a *attempt) waitContext(parent context.Context) context.Context {
+	if a.waitCtx == nil {
+		ctx, cancel := context.WithCancel(parent)
+		a.waitCtx = ctx
+		a.cancelWait.Store(&cancel)
+	}
+	return a.waitCtx
+}
+
+// pollNow makes the attempt query the store instead of waiting for a notification.
+func (a *attempt) pollNow() {
+	if cancel := a.cancelWait.Load(); cancel != nil { // mutant: final-poll
+		(*cancel)()
+	}
+}
+
+// finalPollDelay returns when to poll the store for the last time, so that a lost notification does
+// not make a waiter time out on a free lock. The wait ends with ctx or after limit, if that is not
+// 0. The poll precedes the end by a tenth of the wait, up to a second; very short waits have none.
+func finalPollDelay(ctx context.Context, limit time.Duration) (time.Duration, bool) {
+	if end, ok := ctx.Deadline(); ok && (limit == 0 || time.Until(end) < limit) {
+		limit = time.Until(end)
+	}
+	return limit - min(limit/10, time.Second), limit >= minCallTimeout
+}
+
+// keepQueued renews a waiting claim in stores where it would otherwise expire.
+func (a *attempt) keepQueued(st lease.Standing) {
+	if !a.l.features.WaitersExpire || st.State != lease.Waiting || a.entry != nil && a.entry.Ticket == st.Ticket {
+		return
+	}
+	a.stopRenewing()
+	a.entry = &renewal.Entry{Name: a.name, ID: a.claim.ID, Ticket: st.Ticket, Owner: a.owner}
+	a.l.renewals.Add(a.entry, lease.Terms{TTL: a.o.TTL}, st.Asked, a.o.TTL)
+}
+
+func (a *attempt) stopRenewing() {
+	if a.entry == nil {
+		return
+	}
+	if _, idle := a.l.renewals.Stop(a.entry); idle != nil {
+		<-idle
+	}
+}

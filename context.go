@@ -1,0 +1,115 @@
+package redlatch
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// withCallTimeout returns the context for one call to the store.
+func withCallTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeoutCause(ctx, callTimeout, errCallTimeout)
+}
+
+// joinContext returns a context with hold's values that ends when hold or caller does, with the
+// same cause.
+func joinContext(hold, caller context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(hold)
+	deadline, hasDeadline := caller.Deadline()
+	stop := context.AfterFunc(caller, func() {
+		// Leave an expired deadline to WithDeadline below, so that Err reports DeadlineExceeded.
+		if !hasDeadline || !errors.Is(caller.Err(), context.DeadlineExceeded) {
+			cancel(context.Cause(caller))
+		}
+	})
+	end := func() { stop(); cancel(nil) }
+	if !hasDeadline {
+		return joinedContext{ctx, hold}, end
+	}
+	ctx, stopTimer := context.WithDeadline(ctx, deadline)
+	return joinedContext{ctx, hold}, func() { end(); stopTimer() }
+}
+
+// joinedContext checks the hold's clock in Err, as holdContext does.
+type joinedContext struct {
+	context.Context
+
+	hold context.Context
+}
+
+func (c joinedContext) Err() error {
+	_ = c.hold.Err() // cancels c if the lease has ended // mutant: do-suspend-clock
+	return c.Context.Err()
+}
+
+// cancelSet lets Close cancel calls in flight. Unlike context.AfterFunc, it does not allocate.
+type cancelSet struct {
+	mu       sync.Mutex
+	calls    map[string]context.CancelFunc // by claim ID
+	canceled bool
+}
+
+func (s *cancelSet) add(id string, cancel context.CancelFunc) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.calls[id] = cancel
+	if s.canceled {
+		cancel()
+	}
+}
+
+func (s *cancelSet) remove(id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.calls, id)
+}
+
+// cancelAll cancels all current and future calls.
+func (s *cancelSet) cancelAll() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.canceled = true
+	for _, cancel := range s.calls {
+		cancel()
+	}
+}
+
+// sharedDeadline provides contexts that expire after leaveTimeout, or up to 1% earlier. Releases
+// that start close together share one timer, which otherwise dominates their local cost.
+type sharedDeadline struct {
+	current atomic.Pointer[deadlineContext]
+}
+
+type deadlineContext struct {
+	context.Context
+
+	cancel context.CancelFunc // not called: other releases may use the context until it expires
+	expiry time.Time
+}
+
+// context returns such a context with the values of another.
+func (s *sharedDeadline) context(values context.Context) context.Context {
+	d := s.current.Load()
+	if d == nil || time.Until(d.expiry) < leaveTimeout-leaveTimeout/100 {
+		d = &deadlineContext{expiry: time.Now().Add(leaveTimeout)}
+		d.Context, d.cancel = context.WithDeadline(context.Background(), d.expiry)
+		s.current.Store(d)
+	}
+	return &valuesContext{d.Context, values}
+}
+
+// valuesContext adds the values of one context to another.
+type valuesContext struct {
+	context.Context
+
+	values context.Context
+}
+
+func (c *valuesContext) Value(key any) any {
+	if v := c.Context.Value(key); v != nil { // package context finds the cancellation state this way
+		return v
+	}
+	return c.values.Value(key)
+}

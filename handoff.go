@@ -1,0 +1,148 @@
+package redlatch
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// A turn is a sequence of holds that pass from one goroutine to the next without a call to the
+// store. The store sees one claim, which reserves a range of fences that ends at its ticket. When
+// the turn's time or fences run out, the lock is released in the store and goes to the process that
+// has waited longest. A store that reserves no fences never has a lock handed off.
+//
+// Each hold has its own turn value, guarded by localQueues.mu.
+type turn struct {
+	until     lease.Instant // no handoff after this without a new confirmation
+	tokenUses int           // copies of the token that may still reach the store
+	handedOff bool
+	voidToken string // returned in place of the token after a handoff
+}
+
+const (
+	// turnTime is how long a process may hand off a lock while other processes wait.
+	turnTime = 10 * time.Millisecond
+
+	// maxConfirmationAge is how recently the store must have confirmed a hold for it to be handed
+	// off. The store can lose a lock without notice, and a handoff cannot detect that.
+	maxConfirmationAge = 2 * turnTime
+
+	// A lock is hot after hotHolds consecutive short holds, until none has ended for hotTimeout.
+	hotHolds   = 16
+	hotTimeout = 100 * time.Millisecond
+)
+
+// startTurn gives a granted shared claim to the first waiter and reports whether there was one.
+func (q *localQueue) startTurn(id string, st lease.Standing) bool {
+	q.queues.mu.Lock()
+	defer q.queues.mu.Unlock()
+	if q.waiters.Len() == 0 {
+		return false
+	}
+	w, g := q.front(), grantOf(id, st)
+	// A sole waiter keeps the ticket as its fence, because that is the number other processes see.
+	if q.waiters.Len() > 1 {
+		g.fence -= uint64(st.Room)
+		g.turn = &turn{until: elapsed.Now().Add(turnTime)} // mutant: turn-end
+	}
+	h := newHold(&w.request, g, q)
+	w.l.renewals.Add(&h.entry, w.terms(), st.Asked, st.Lease)
+	q.users++
+	q.hold, q.last = h, lease.Standing{}
+	q.serve(result{held: &h.first})
+	return true
+}
+
+// handOff passes the lock to the next local waiter and reports whether it could.
+func (h *hold) handOff() bool {
+	q, t := h.queue, h.turn
+	if t == nil || h.fence == h.entry.Ticket {
+		return false
+	}
+	q.queues.mu.Lock()
+	defer q.queues.mu.Unlock()
+	if t.tokenUses > 0 || q.waiters.Len() == 0 { // mutant: turn-token
+		return false
+	}
+	now, until := elapsed.Now(), t.until
+	if now >= until && q.isNextAfter(h) {
+		until = min(now.Add(turnTime), q.claim.last.Asked.Add(maxConfirmationAge)) // mutant: handoff-confirmed
+	}
+	if now >= until {
+		return false
+	}
+	w := q.front()
+	next := newHold(&w.request, grant{
+		id: h.entry.ID, ticket: h.entry.Ticket, degraded: h.degraded, turn: &turn{until: until},
+		fence: h.fence + 1, // mutant: turn-fence
+	}, q)
+	if !h.l.renewals.Transfer(&h.entry, &next.entry, w.terms(), now, until.Add(turnTime)) {
+		return false
+	}
+	t.handedOff, q.hold = true, next
+	q.recordRelease(h, now)
+	h.cancel(errReleased) // before the next holder wakes
+	q.serve(result{held: &next.first})
+	switch {
+	case q.waiters.Len() == 0:
+		q.withdrawLater()
+	case until != t.until:
+		q.claim.cancel(errWithdrawn) // it has had its turn: the remaining waiters need a new place
+	}
+	return true
+}
+
+// isNextAfter reports whether the store's latest response showed h as the holder and the shared
+// claim directly behind it. The queue may then take its next turn without a release.
+func (q *localQueue) isNextAfter(h *hold) bool {
+	last := &q.claim.last
+	return last.State == lease.Waiting && last.Ahead == 1 && last.Holder != nil && last.Holder.ID == h.entry.ID
+}
+
+// recordRelease updates the statistics for isHot.
+func (q *localQueue) recordRelease(h *hold, now lease.Instant) {
+	root := cmp.Or(q.parent, q)
+	root.markContended()
+	root.lastRelease = now
+	root.shortHolds = min(root.shortHolds+1, hotHolds)
+	if now.Sub(h.lease().Start()) >= turnTime {
+		root.shortHolds = 0
+	}
+}
+
+// isHot reports whether the lock changes hands too quickly for a per-request Note or Labels to be
+// read. The store keeps one owner per claim, so requests must omit them to share a turn.
+func (q *localQueue) isHot(now lease.Instant) bool {
+	return q.contention != nil && q.shortHolds == hotHolds && now.Sub(q.lastRelease) < hotTimeout
+}
+
+// useToken returns the hold's token and prevents a handoff until returnToken is called. All holds
+// of a turn have the same token in the store, and one hold's copy must not be valid for the next.
+func (h *hold) useToken() string {
+	token, t := h.entry.Token(), h.turn
+	if t == nil {
+		return token.String()
+	}
+	h.queue.queues.mu.Lock()
+	defer h.queue.queues.mu.Unlock()
+	t.tokenUses++
+	if !t.handedOff {
+		return token.String()
+	}
+	if t.voidToken == "" {
+		token.ID = lease.NewID()
+		t.voidToken = token.String()
+	}
+	return t.voidToken
+}
+
+func (h *hold) returnToken() {
+	if h.turn == nil {
+		return
+	}
+	h.queue.queues.mu.Lock()
+	defer h.queue.queues.mu.Unlock()
+	h.turn.tokenUses--
+}

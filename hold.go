@@ -1,0 +1,203 @@
+package redlatch
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/renewal"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// hold is one acquisition of a lock, shared by all of its reentrant Helds.
+//
+// Lock order: Held.mu, hold.mu, localQueues.mu, then at most one of the renewal scheduler's mutex
+// and hold.ctxMu, then eventQueue.mu. No mutex is acquired under any other in this package. Only
+// the first two are held during calls to the store, and none during calls to the Observer.
+type hold struct {
+	first Held // allocated together with the hold
+	entry renewal.Entry
+
+	l        *Locker
+	caller   context.Context // used for its values only
+	fence    uint64
+	degraded error
+	queue    *localQueue // nil if the request did not use one
+	turn     *turn       // nil if the hold cannot be handed off
+
+	// Options that are not part of the lease's terms.
+	slots, weight int
+	atLeast       time.Duration
+	shared        bool
+
+	ctxMu        sync.Mutex
+	ctx          *holdContext // created on first use
+	cause        error        // why the context ended
+	reportedLost bool
+
+	mu      sync.Mutex
+	refs    int // Helds that have not been released
+	release releaseState
+}
+
+// grant identifies a granted claim and one hold's share of it.
+type grant struct {
+	id            string
+	ticket, fence uint64
+	degraded      error
+	turn          *turn
+}
+
+func grantOf(id string, st lease.Standing) grant {
+	return grant{id: id, ticket: st.Ticket, fence: st.Ticket, degraded: st.Degraded}
+}
+
+// newHold returns a hold. The caller must pass its entry to the renewal scheduler.
+func newHold(r *request, g grant, queue *localQueue) *hold {
+	h := &hold{
+		entry: renewal.Entry{Name: r.name, ID: g.id, Ticket: g.ticket, Owner: r.owner},
+
+		l: r.l, caller: r.caller, fence: g.fence, degraded: g.degraded, queue: queue, turn: g.turn,
+		shared: r.o.Shared, slots: r.o.Slots, weight: r.o.Weight, atLeast: r.o.HoldAtLeast, refs: 1,
+	}
+	h.first.hold, h.entry.Holder = h, leaseEvents{h}
+	return h
+}
+
+func (h *hold) name() string { return h.l.callerName(h.entry.Name) }
+
+// holder describes the hold to other goroutines of the Locker.
+func (h *hold) holder() *lease.Holder {
+	return &lease.Holder{ID: h.entry.ID, Ticket: h.fence, Owner: *h.entry.Owner}
+}
+
+// lease returns a snapshot of the hold's lease.
+func (h *hold) lease() *lease.Keeper { return new(h.l.renewals.Snapshot(&h.entry)) }
+
+// options returns the Options that still apply after the acquisition.
+func (h *hold) options() Options {
+	t := h.lease().Terms()
+	return Options{
+		TTL: t.TTL, StopMargin: t.StopMargin, MaxHold: t.MaxHold, NoRenew: t.NoRenew,
+		Shared: h.shared, Slots: h.slots, Weight: h.weight, HoldAtLeast: h.atLeast,
+	}
+}
+
+// lostError returns a *LostError if the hold is known to be lost.
+func (h *hold) lostError() error {
+	if loss := h.lease().Lost(); loss != nil {
+		return &LostError{Name: h.name(), Loss: *loss}
+	}
+	return nil
+}
+
+func (h *hold) context() context.Context {
+	h.ctxMu.Lock()
+	defer h.ctxMu.Unlock()
+	if h.ctx == nil {
+		// The caller's deadline limits the wait, not the hold.
+		ctx, cancel := context.WithCancelCause(context.WithoutCancel(h.caller)) // mutant: hold-context
+		if h.cause != nil {
+			cancel(h.cause)
+		}
+		h.ctx = &holdContext{ctx, h, cancel}
+	}
+	return h.ctx
+}
+
+// cancel ends the hold's context. The first cause wins.
+func (h *hold) cancel(cause error) {
+	h.ctxMu.Lock()
+	h.cause = cmp.Or(h.cause, cause)
+	cause, ctx := h.cause, h.ctx
+	h.ctxMu.Unlock()
+	if ctx != nil {
+		ctx.cancel(cause)
+	}
+}
+
+// ended checks the clock and reports whether the hold is lost or released.
+func (h *hold) ended() bool {
+	h.l.renewals.Check(&h.entry)
+	h.ctxMu.Lock()
+	defer h.ctxMu.Unlock()
+	return h.cause != nil
+}
+
+// holdContext checks the clock in Err, so a process that was paused past the end of its lease
+// finds out even before its timers run.
+type holdContext struct {
+	context.Context
+
+	h      *hold
+	cancel context.CancelCauseFunc
+}
+
+func (c *holdContext) Err() error {
+	if err := c.Context.Err(); err != nil {
+		return err
+	}
+	c.h.l.renewals.Check(&c.h.entry)
+	return c.Context.Err()
+}
+
+// Value exposes the hold to reentrant calls.
+func (c *holdContext) Value(key any) any {
+	if k, ok := key.(holdKey); ok && k == (holdKey{c.h.l, c.h.entry.Name}) {
+		return c.h
+	}
+	return c.Context.Value(key)
+}
+
+// leaseEvents implements [renewal.Holder]. It is a separate type because Held would export these
+// methods if they were hold's.
+type leaseEvents struct{ *hold }
+
+func (h leaseEvents) Lost(loss lease.Loss) {
+	err := &LostError{Name: h.name(), Loss: loss}
+	h.cancel(err)
+	event := Event{Name: h.name(), Fence: h.fence, Held: loss.At.Sub(h.lease().Start()), Err: err}
+	h.ctxMu.Lock()
+	defer h.ctxMu.Unlock()
+	if !h.reportedLost {
+		h.reportedLost = true
+		h.l.events.push(h.l.cfg.Observer.Lost, event) // mutant: observer-goroutine
+	}
+}
+
+func (h leaseEvents) Renewed(slack time.Duration) {
+	emit(h.l.cfg.Observer.Renewed, Event{Name: h.name(), Fence: h.fence, Slack: slack})
+}
+
+func (h leaseEvents) Late(slack time.Duration, err error) {
+	h.l.events.push(h.l.cfg.Observer.Late, Event{Name: h.name(), Fence: h.fence, Slack: slack, Err: err})
+}
+
+func (h leaseEvents) Explain(st lease.Standing, notice *lease.Seal) lease.Loss {
+	loss, by := lossOf(st, h.entry.ID), notice
+	if by == nil && loss.Why == lease.Vanished && (h.shared || h.slots > 0) {
+		by = &st.Seal // one seal covers all broken holders but names only two // mutant: broken-readers-told
+	}
+	if loss.Why != lease.Broken && by != nil && by.By != "" { // mutant: break-reason
+		return lease.Loss{Why: lease.Broken, By: by.By, Reason: by.Reason}
+	}
+	return loss
+}
+
+// lossOf derives from the store's response why the claim id is gone.
+func lossOf(st lease.Standing, id string) lease.Loss {
+	victim := st.Seal.Victim
+	if t, ok := parseTakeover(st.Seal); ok {
+		victim = t.victim
+	}
+	switch {
+	case lease.Broke(victim, id): // mutant: loss-reason
+		return lease.Loss{Why: lease.Broken, By: st.Seal.By, Reason: st.Seal.Reason}
+	case st.Holder != nil && st.Holder.ID == "":
+		return lease.Loss{Why: lease.Taken, By: "another program"}
+	case st.Holder != nil:
+		return lease.Loss{Why: lease.Taken, By: st.Holder.Owner.String()}
+	}
+	return lease.Loss{Why: lease.Vanished}
+}

@@ -1,0 +1,103 @@
+package renewal
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// onNotice handles a notice that one claim was broken or that any may be gone. A notice is only a
+// hint: the store is queried, and its response decides.
+func (s *Scheduler) onNotice(n driver.Notice) {
+	if n.Free {
+		return
+	}
+	all := n == driver.Notice{}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var suspects []*Entry
+	for e := range s.held {
+		if e.ID == n.ID && e.Name == n.Name {
+			e.notice = &n.Seal
+		} else if !all {
+			continue
+		}
+		e.pinned = true
+		suspects = append(suspects, e)
+	}
+	if len(suspects) > 0 {
+		s.work.Go(func() { s.revalidate(suspects) })
+	}
+}
+
+// Explain returns why e is gone, given the store's response and any notice received about it.
+func (s *Scheduler) Explain(e *Entry, st lease.Standing) lease.Loss {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return e.Holder.Explain(st, e.notice)
+}
+
+// revalidate checks that the store still has the entries. It retries, because a newly promoted
+// server may not respond yet and the next renewal may be hours away.
+func (s *Scheduler) revalidate(entries []*Entry) {
+	for failures := 1; ; failures++ {
+		var failed []*Entry
+		for batch := range slices.Chunk(entries, batchSize) {
+			failed = append(failed, s.probe(batch)...)
+		}
+		if len(failed) == 0 || !elapsed.Pause(s.ctx, Backoff(failures)) {
+			return
+		}
+		entries = failed
+	}
+}
+
+// probe renews the batch for the store's minimum TTL, so that it does not prolong a hold that must
+// not be renewed. It extends no trust, and returns the entries that got no response.
+func (s *Scheduler) probe(batch []*Entry) (failed []*Entry) {
+	var refs []driver.Ref
+	var timeout time.Duration
+	s.mu.Lock()
+	batch = slices.DeleteFunc(batch, (*Entry).ended)
+	for _, e := range batch {
+		e.inFlight++
+		refs = append(refs, e.ref(s.minTTL)) // mutant: notice-no-renewal
+		timeout = max(timeout, lease.AttemptTimeout(e.keeper.TTL()))
+	}
+	s.mu.Unlock()
+	if len(refs) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	defer cancel()
+	outcomes := s.store.Renew(ctx, refs)
+
+	var lost []*Entry
+	s.mu.Lock()
+	for i, e := range batch {
+		e.callReturned()
+		switch out := outcomes[i]; {
+		case out.Err != nil:
+			failed = append(failed, e)
+		case out.State != lease.Held: // mutant: notice-is-no-proof
+			if s.schedule(e, e.keeper.Gone(elapsed.Now(), e.Holder.Explain(out.Standing, e.notice))) {
+				lost = append(lost, e)
+			}
+		}
+	}
+	s.mu.Unlock()
+	notifyLost(lost...)
+	return failed
+}
+
+// Backoff returns the delay after the given number of consecutive failures. It grows from 50 ms to
+// 1 s, with jitter so that the clients of a failed server do not all retry together.
+func Backoff(failures int) time.Duration {
+	d := min(50*time.Millisecond<<min(failures-1, 5), time.Second)
+	return d/2 + rand.N(d/2)
+}

@@ -1,0 +1,263 @@
+package redlatch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/renewal"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// lostReleaseTimeout limits the release of a lost hold. There is probably nothing to release, and
+// the caller has more urgent work.
+const lostReleaseTimeout = 500 * time.Millisecond
+
+var errReleased = fmt.Errorf("the lock was released: %w", context.Canceled)
+
+// releaseState tracks a release, which may take several Unlock calls. It is guarded by hold.mu.
+type releaseState struct {
+	seal      *sealRequest
+	firstSent lease.Instant // 0 until the first Leave
+	lastErr   error         // of the latest Leave that the overall timeout did not cut short
+	final     error         // once the release is complete, the result of further Unlock calls
+	trusted   bool          // the lease was valid when the release began
+	finished  bool          // the local queue and the Observer have been notified
+}
+
+func (r *releaseState) started() bool { return r.firstSent != 0 }
+
+// Unlock releases the lock and waits up to 5 s for the store to confirm. The call to the store has
+// the values of the context passed to Lock, but is not canceled with it.
+//
+// Unlock returns:
+//   - ErrLost if the hold was lost first, so that another holder may have acquired the lock. The
+//     reason is [lease.Unsealed] if the release arrived too late to enforce HoldAtLeast.
+//   - ErrNotHeld if this Held was already unlocked.
+//   - ErrUnavailable if the store did not respond. The release is retried in the background until
+//     the lease expires or the Locker closes; call Unlock again to learn the result.
+func (h *Held) Unlock() error { return wrap("unlock", h.name(), h.unlock(nil)) }
+
+func (h *Held) unlock(seal *sealRequest) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.released.Load() {
+		return ErrNotHeld
+	}
+	done, err := h.unref(seal)
+	h.released.Store(done)
+	return err
+}
+
+// discard releases a lock that its caller never received. h may be nil.
+func (h *Held) discard() {
+	if h != nil {
+		_ = h.unlock(&sealRequest{unused: true}) // a failure is retried in the background
+	}
+}
+
+// Abandon stops renewing the lock without releasing it. The lock stays held until its lease expires
+// or, in a file store, until this process exits. With NoRenew, this records in one call that
+// something was done, like Redis's SET key value NX PX ttl. For a reentrant lock, the last Held to
+// end decides whether it is released or abandoned.
+func (h *Held) Abandon() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !h.released.Swap(true) {
+		h.abandon()
+	}
+}
+
+func (h *hold) abandon() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.refs--
+	if h.release.final != nil || h.refs > 0 {
+		return
+	}
+	h.stop(errReleased)
+	h.release.final = ErrNotHeld
+	h.finish(ErrNotReleased)
+}
+
+// unref drops one Held and releases the lock with the last. done is false if it may be retried.
+func (h *hold) unref(seal *sealRequest) (done bool, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := &h.release
+	switch {
+	case r.final != nil:
+		return true, r.final
+	case h.refs > 1:
+		h.refs--
+		return true, h.lostError()
+	}
+	r.seal = cmp.Or(r.seal, seal) // a retry keeps the original seal
+	if r.seal == nil && !r.started() && h.handOff() {
+		r.final = ErrNotHeld
+		h.reportReleased(nil)
+		return true, nil
+	}
+	err = h.releaseInStore()
+	return r.final != nil, err
+}
+
+// close ends the hold for Locker.Close. It does not report a loss that was already known.
+func (h *hold) close() error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := &h.release
+	if r.final != nil {
+		return nil
+	}
+	if h.l.cfg.KeepOnClose {
+		h.stop(ErrClosed)
+		r.final = cmp.Or(h.lostError(), ErrClosed)
+		h.finish(ErrClosed)
+		return nil
+	}
+	knownLost := h.lease().Lost() != nil
+	h.cancel(ErrClosed)
+	err := h.releaseInStore()
+	if errors.Is(r.final, ErrNotHeld) {
+		r.final = releasedByCloseError{}
+	}
+	if knownLost {
+		return nil
+	}
+	return err
+}
+
+// stop ends the hold's renewals and context, and reports whether the lease was still trusted. No
+// renewal is in flight when it returns.
+func (h *hold) stop(cause error) bool {
+	trusted, idle := h.l.renewals.Stop(&h.entry)
+	h.cancel(cause)
+	if idle != nil { // mutant: no-renewal-after-unlock
+		<-idle
+	}
+	return trusted
+}
+
+func (h *hold) releaseInStore() error {
+	r := &h.release
+	var withdrawn <-chan struct{}
+	if !r.started() {
+		h.l.releases.Add(1) // Close no longer finds a stopped hold in the scheduler
+		defer h.l.releases.Done()
+		r.trusted = h.stop(errReleased)
+		withdrawn = h.queue.releasing(h)
+	}
+	err := h.leave()
+	awaitWithdrawal(withdrawn)
+	if lost := h.lostError(); lost != nil {
+		err = lost // more important than a failed release
+	}
+	if err == nil || errors.Is(err, ErrLost) {
+		r.final = cmp.Or(err, ErrNotHeld)
+	}
+	h.finish(err)
+	return err
+}
+
+// finish notifies the local queue and the Observer, once, that the holder ended the hold.
+func (h *hold) finish(err error) {
+	if !h.release.finished {
+		h.release.finished = true
+		h.queue.leave(h)
+		h.reportReleased(err)
+	}
+}
+
+// reportReleased sends the Released event, unless the hold ended with Lost.
+func (h *hold) reportReleased(err error) {
+	if f := h.l.cfg.Observer.Released; f != nil && h.lostError() == nil {
+		h.l.events.push(f, Event{Name: h.name(), Fence: h.fence, Held: elapsed.Now().Sub(h.lease().Start()), Err: err})
+	}
+}
+
+// leave removes the claim from the store. Leave is idempotent, so it is retried until the timeout
+// and then passed to the background retrier.
+func (h *hold) leave() error {
+	r, timeout := &h.release, callTimeout
+	if !r.trusted {
+		timeout = lostReleaseTimeout // mutant: lost-hold-release-time
+	}
+	seal, deadline := h.releaseSeal(), time.Now().Add(timeout)
+	for failures := 1; ; failures++ {
+		lost, err := h.leaveOnce(seal, timeout)
+		if err == nil || lost != nil { // mutant: undone-release-retried
+			return lost
+		}
+		if timeout = time.Until(deadline); timeout > 0 || r.lastErr == nil {
+			r.lastErr = err
+		}
+		err = storeError(context.Background(), r.lastErr)
+		if errors.Is(err, ErrUnavailable) {
+			time.Sleep(min(renewal.Backoff(failures), h.lease().TTL()/10, timeout))
+			if timeout = time.Until(deadline); timeout > 0 {
+				continue
+			}
+		}
+		if driver.Done(err) { // mutant: done-release-not-repeated
+			return err
+		}
+		end := h.lease().Ends()
+		h.l.retrier.release(h.caller, h.entry.Name, h.entry.ID, seal, end) // mutant: release-error
+		if left := end.Sub(elapsed.Now()); left > 0 {
+			err = fmt.Errorf("it stays locked for up to %v more: %w", left.Round(time.Millisecond), err)
+		}
+		return err
+	}
+}
+
+// leaveOnce sends one Leave. It returns a *LostError if the response shows a loss, and the store's
+// error. A release that was applied but not replicated is an error too, and worth a retry: the
+// server may have its replicas by then.
+func (h *hold) leaveOnce(seal sealRequest, timeout time.Duration) (lost, err error) {
+	now, first := elapsed.Now(), !h.release.started()
+	if first {
+		h.release.firstSent = now
+	}
+	ctx := h.l.leaveDeadline.context(h.caller) // mutant: release-own-context
+	if timeout < leaveTimeout {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, timeout)
+		defer cancel()
+	}
+	st, err := h.l.store.Leave(ctx, h.entry.Name, h.entry.ID, 0, seal.at(now))
+	if err == nil {
+		ackTakeover(ctx, h.l.store, h.entry.Name, h.entry.ID, st.Seal)
+	} else if !driver.Done(err) {
+		return nil, err
+	}
+	lost = h.releaseResult(st, first)
+	if lost == nil && st.State == lease.Gone && !h.sealApplied(seal, st.Seal) { // mutant: seal-result
+		lost = h.unsealedError(st)
+	}
+	return lost, err
+}
+
+// releaseResult returns a *LostError if the response to a Leave shows that the hold was lost.
+//
+// A missing claim is not a loss if the lease was trusted when the release began, and either it has
+// expired since or an earlier copy of the call may have removed the claim. A broken claim is always
+// a loss, because a released one cannot be broken.
+func (h *hold) releaseResult(st lease.Standing, first bool) error {
+	if st.State == lease.Held || st.State == lease.Left {
+		return nil
+	}
+	late := elapsed.Now() >= h.lease().Until()
+	switch {
+	case lossOf(st, h.entry.ID).Why == lease.Broken:
+	case h.release.trusted && (late || !first || !st.Once && st.Holder == nil): // mutant: release-result
+		return nil
+	}
+	loss := h.l.renewals.Explain(&h.entry, st)
+	loss.At = elapsed.Now()
+	return &LostError{Name: h.name(), Loss: loss}
+}

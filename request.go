@@ -1,0 +1,147 @@
+package redlatch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// request holds the validated arguments of one Lock, TryLock or Resume call.
+type request struct {
+	l      *Locker
+	caller context.Context // the hold inherits its values
+	name   string          // including Config.Prefix
+	o      Options         // with defaults applied
+	noWait bool
+	start  lease.Instant
+
+	owner    *Owner
+	ownerKey string // the encoded owner, or "" for the Locker's own
+}
+
+// validate returns the prefixed name and the options with their defaults applied.
+func (l *Locker) validate(name string, o Options) (string, Options, error) {
+	full, err := l.storeName(name)
+	if err != nil {
+		return "", o, err
+	}
+	o, err = o.check(l.features)
+	if err == nil && o.TTL-lease.Drift(o.TTL)-l.cfg.Drift <= o.StopMargin {
+		err = invalid("TTL %v leaves no time after a drift of %v and a StopMargin of %v; use a longer TTL",
+			o.TTL, lease.Drift(o.TTL)+l.cfg.Drift, o.StopMargin)
+	}
+	return full, o, err
+}
+
+// storeName validates name and prepends Config.Prefix.
+func (l *Locker) storeName(name string) (string, error) {
+	if err := lease.CheckName(name); err != nil {
+		return "", &kindError{ErrInvalid, err}
+	}
+	if l.cfg.Prefix == "" {
+		return name, nil
+	}
+	full := l.cfg.Prefix + name
+	if err := lease.CheckName(full); err != nil {
+		return "", &kindError{ErrInvalid, fmt.Errorf("with the prefix: %w", err)}
+	}
+	return full, nil
+}
+
+// callerName is the inverse of storeName.
+func (l *Locker) callerName(full string) string { return full[len(l.cfg.Prefix):] }
+
+// setOwner combines the Locker's Owner with the request's Note and Labels. Requests that have
+// neither share one Owner, which saves memory in a process with many locks.
+func (r *request) setOwner() error {
+	if r.o.Note == "" && len(r.o.Labels) == 0 {
+		r.owner = &r.l.cfg.Owner
+		return r.l.ownerErr
+	}
+	owner := r.l.cfg.Owner
+	owner.Note = cmp.Or(r.o.Note, owner.Note)
+	if len(r.o.Labels) > 0 {
+		labels := make(map[string]string, len(owner.Labels)+len(r.o.Labels))
+		maps.Copy(labels, owner.Labels)
+		maps.Copy(labels, r.o.Labels)
+		owner.Labels = labels
+	}
+	r.owner, r.ownerKey = &owner, lease.TokenTail(owner)
+	if len(r.ownerKey) <= lease.MaxOwner {
+		return nil // CheckSize would encode the owner a second time
+	}
+	return owner.CheckSize()
+}
+
+func (r *request) newClaim() lease.Claim {
+	return lease.Claim{
+		ID: lease.NewID(), Mode: r.o.mode(), Slots: r.o.Slots, Need: r.o.Weight, Owner: *r.owner,
+		TTL: r.o.TTL, NoWait: r.noWait, OnSeal: r.o.OnSeal, MaxWaiters: r.l.cfg.MaxWaiters,
+	}
+}
+
+func (r *request) terms() lease.Terms {
+	return lease.Terms{
+		TTL: r.o.TTL, StopMargin: r.o.StopMargin, MaxHold: r.o.MaxHold,
+		Drift: r.l.cfg.Drift, NoRenew: r.o.NoRenew,
+	}
+}
+
+func (r *request) waited() time.Duration { return elapsed.Now().Sub(r.start) }
+
+// withMaxWait returns a context that also ends when MaxWait expires.
+func (r *request) withMaxWait(ctx context.Context) (context.Context, context.CancelFunc) {
+	if r.o.MaxWait == 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeoutCause(ctx, r.o.MaxWait-r.waited(), errMaxWait)
+}
+
+// progress is what an unfinished acquisition knows about the lock.
+type progress struct {
+	last    lease.Standing // the latest response; its State is Gone if there is none
+	failure error          // of the latest call, if it failed
+	waiting bool           // the Observer has received Waiting
+}
+
+// waitError returns the error of a wait that ended for the given cause. It names the holder if that
+// is known and no call has failed since.
+func (r *request) waitError(p progress, cause error) error {
+	timedOut := errors.Is(cause, errMaxWait) || errors.Is(cause, context.DeadlineExceeded)
+	if errors.Is(cause, errMaxWait) {
+		cause = nil
+	}
+	switch {
+	case errors.Is(cause, ErrClosed):
+		return cause
+	case p.failure != nil:
+		return joinCause(p.failure, cause)
+	case p.last.State != lease.Gone:
+		return r.heldError(p, cause)
+	case timedOut:
+		err := timeoutError{fmt.Errorf("no answer within %v", r.waited().Round(time.Millisecond))}
+		return &kindError{ErrUnavailable, joinCause(err, cause)} // mutant: silence-is-not-held
+	}
+	return cause
+}
+
+// heldError returns a *HeldError or *SealedError for the latest response.
+func (r *request) heldError(p progress, cause error) error {
+	last := p.last
+	age := elapsed.Now().Sub(last.Asked)
+	if last.Seal.Closed() && last.Holder == nil {
+		last.Seal.For = max(last.Seal.For-age, 1)
+		return joinCause(&SealedError{Seal: last.Seal}, cause)
+	}
+	held := &HeldError{Holder: last.Holder, Left: max(last.Left-age, 0), Ahead: last.Ahead, Cause: cause}
+	if p.waiting {
+		held.Waited = r.waited()
+	}
+	return held
+}
