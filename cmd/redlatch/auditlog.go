@@ -109,7 +109,10 @@ type auditRead struct {
 	Mode   string
 }
 
-// readAudit returns the last records that are asked for. Where the log is not there yet nothing was ever broken.
+// maxAuditLine is the size limit of one line of an audit log. The log itself has no limit.
+const maxAuditLine = 4 << 20
+
+// readAudit returns the most recent matching records. A missing log has none.
 func readAudit(o *auditOptions) (records []audited, damaged int, err error) {
 	f, err := os.Open(o.log)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -119,9 +122,12 @@ func readAudit(o *auditOptions) (records []audited, damaged int, err error) {
 		return nil, 0, err
 	}
 	defer f.Close()
-	lines := bufio.NewReader(f)
-	for {
-		line, err := lines.ReadBytes('\n')
+	lines := bufio.NewReaderSize(f, maxAuditLine)
+	for number := 1; ; number++ {
+		line, err := lines.ReadSlice('\n')
+		if errors.Is(err, bufio.ErrBufferFull) {
+			return nil, 0, fmt.Errorf("%s: line %d exceeds the limit of %d MiB", o.log, number, maxAuditLine>>20)
+		}
 		if err != nil && !errors.Is(err, io.EOF) {
 			return nil, 0, err
 		}

@@ -20,28 +20,29 @@ import (
 func (a *app) configCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config show|path|init",
-		Short: "show, find or begin the configuration",
-		Example: `redlatch config show --origin               what is set, and where
+		Short: "show, locate or create the configuration",
+		Example: `redlatch config show --origin               values and their sources
 redlatch config show --origin nightly/x     for that lock
-redlatch config init                        write a file to begin with`,
-		Long: `Flags stand above the environment, that above the profile, that above the files, of
-which the last one read counts: the system's, the user's, and that of --config. In a file:
+redlatch config init                        write a starter file`,
+		Long: `Precedence, from highest to lowest: flags, the environment, matching [locks] tables, the
+profile, the --config file, the user's file, the system's file. A file (up to 1 MiB):
 
   store     = "redis://redis-1:6379/0?password_file=/etc/redlatch/pw"
-  namespace = "prod"             # stands before every name; names without it are others
-  key_template = "app:{name}:lock"  # the keys of another program, where the URL says nothing
-  require   = "distributed"      # refuse to lock in files on this host
+  namespace = "prod"             # prefix every lock name with prod/
+  key_template = "app:{name}:lock"  # Redis keys, unless the URL specifies them
+  require   = "distributed"      # reject stores that lock on this host only
   audit_log = "/var/log/redlatch-audit"
   [defaults]                     # flags of run and acquire, with _ for -
   ttl = "30s"
-  [locks."nightly/*"]            # for the locks that match; the last one that does wins
+  [locks."nightly/*"]            # for matching locks; the last match wins
   hold_at_least = "2m"
   [profile.staging]              # with --profile staging
   store = "redis://staging:6379/2"
 
 Variables: REDLATCH_URL, REDLATCH_NAMESPACE, REDLATCH_KEY_TEMPLATE, REDLATCH_TTL,
 REDLATCH_WAIT, REDLATCH_OWNER, REDLATCH_LABELS (a=b,c=d), REDLATCH_AUDIT_LOG,
-REDLATCH_CONFIG, REDLATCH_PROFILE; and REDLATCH_LOG: debug says what is done, as -v does, json makes each message a line of JSON.`,
+REDLATCH_CONFIG, REDLATCH_PROFILE and REDLATCH_LOG (debug is -v; json prints each message
+as a line of JSON).`,
 		Annotations: map[string]string{
 			exitCodes: "  0  printed, or written\n 64  usage: a flag\n 70  internal error\n 78  the configuration is invalid",
 		},
@@ -56,7 +57,7 @@ REDLATCH_CONFIG, REDLATCH_PROFILE; and REDLATCH_LOG: debug says what is done, as
 	show := &cobra.Command{
 		Use: "show [NAME]", Short: "print what is set", Example: "redlatch config show --origin nightly/report",
 		Annotations: map[string]string{exitCodes: cmd.Annotations[exitCodes], unconfigured: "it says which file cannot be read"},
-		Long:        "Passwords are not shown. With NAME it is what holds for that lock.",
+		Long:        "Passwords are not shown. With NAME, print the settings for that lock.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
@@ -73,9 +74,9 @@ REDLATCH_CONFIG, REDLATCH_PROFILE; and REDLATCH_LOG: debug says what is done, as
 		RunE:        func(*cobra.Command, []string) error { return a.configPaths() },
 	}
 	init := &cobra.Command{
-		Use: "init", Short: "write a file to begin with", Example: "redlatch config init --store redis://redis-1\nredlatch config init --config /etc/redlatch/config.toml", Args: noArgs,
-		Long:        "Writes the user's file, or that of --config, with the store of --store; without one, locks\nstay in files on this host. One that is there is left alone.",
-		Annotations: map[string]string{exitCodes: "  0  written\n 64  usage: a flag\n 78  there is one, or it cannot be written", unconfigured: "there is none yet"},
+		Use: "init", Short: "write a starter file", Example: "redlatch config init --store redis://redis-1\nredlatch config init --config /etc/redlatch/config.toml", Args: noArgs,
+		Long:        "Writes the user's file, or the --config file, with the URL from --store. Without --store,\nlocks stay in files on this host. An existing file is not overwritten.",
+		Annotations: map[string]string{exitCodes: "  0  written\n 64  usage: a flag\n 78  the file exists or cannot be written", unconfigured: "there is none yet"},
 		RunE:        func(*cobra.Command, []string) error { return a.initConfig() },
 	}
 	cmd.AddCommand(show, path, init)

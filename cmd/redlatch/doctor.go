@@ -37,44 +37,43 @@ type doctorOptions struct {
 
 func (a *app) doctorCommand() *cobra.Command {
 	o := doctorOptions{ttl: redlatch.DefaultTTL, watch: time.Second}
-	var doubts []string
+	var warnings []string
 	cmd := &cobra.Command{
 		Use:   "doctor",
-		Short: "check the store: can it keep what a lock promises",
+		Short: "check that the store is configured for safe locking",
 		Example: `redlatch doctor
-redlatch doctor --strict                          in a deployment: a doubt is a failure too
+redlatch doctor --strict                          also fail on warn and unknown
 redlatch doctor --json | jq '.checks[] | select(.result != "ok")'
-redlatch doctor --acl                             the least rights of a user, to paste into redis-cli`,
-		Long: `Looks at each server of the store, or at the directory, and at this host, and prints what
-it has found: ok, warn, FAIL, or unknown where the store does not tell, with the reason
-and what would change it. It takes some seconds, and does not hang.
+redlatch doctor --acl                             print a minimal ACL for redis-cli`,
+		Long: `Checks the store's servers or directory, and this host. Each check reports ok, warn, FAIL
+or unknown (it could not be checked), with a reason and a fix. It takes a few seconds.
 
-It changes nothing but a lock of a random name, doctor/..., which it takes and gives
-back. What it asks for besides is INFO, CONFIG GET, ACL DRYRUN and PUBSUB; a user without
-these rights is told less.`,
-		Annotations: map[string]string{exitCodes: `  0  nothing has failed
-  1  --strict, and there are warnings, or something is unknown
-  2  something has failed: locks do not work, or two can hold one
- 64  usage: a flag, the store's URL
- 69  the store cannot be reached
+It acquires and releases one lock with a random name under doctor/. It does not create
+the PostgreSQL table or the ZooKeeper root node. On Redis it also sends INFO, CONFIG GET,
+ACL DRYRUN and PUBSUB; without permission for these, more results are unknown.`,
+		Annotations: map[string]string{exitCodes: `  0  no check failed
+  1  with --strict: a result is warn or unknown
+  2  a check failed: locking does not work, or a lock can have two holders
+ 64  invalid flag or store URL
+ 69  the store is unavailable
  70  internal error
- 77  the store refuses the user or the password
+ 77  the store denied access
  78  the configuration is invalid`},
 		Args: noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			for _, doubt := range doubts {
-				a.warn("%s", doubt)
+			for _, warning := range warnings {
+				a.warn("%s", warning)
 			}
 			o.ttlGiven = cmd.Flags().Changed("ttl") || a.ttlSet
 			return a.doctor(&o)
 		},
 	}
 	f := cmd.Flags()
-	f.Var(leaseValue{durationValue{&o.ttl, &doubts}}, "ttl", "judge times by a lease of `DUR` (30s)")
+	f.Var(leaseValue{durationValue{&o.ttl, &warnings}}, "ttl", "check against a TTL of `DUR` (30s)")
 	group(f, "Lease", "ttl")
-	f.Var(durationValue{&o.watch, &doubts}, "watch", "watch the servers' clocks for `DUR` (1s): a step is seen only then")
-	f.BoolVar(&o.strict, "strict", false, "exit 1 if there are warnings, or something is unknown")
-	f.BoolVar(&o.acl, "acl", false, "print the least rights of a Redis user, and ask no server")
+	f.Var(durationValue{&o.watch, &warnings}, "watch", "watch the servers' clocks for steps during `DUR` (1s)")
+	f.BoolVar(&o.strict, "strict", false, "exit 1 if a result is warn or unknown")
+	f.BoolVar(&o.acl, "acl", false, "print a minimal Redis ACL without connecting")
 	group(f, "Output", "watch", "strict", "acl")
 	return cmd
 }
@@ -91,7 +90,7 @@ func (a *app) doctor(o *doctorOptions) error {
 	if raw == "" && !o.acl {
 		return a.examineLocal(conf, o)
 	}
-	var u storeurl.URL // without one: Redis, and all of it as it is by itself
+	var u storeurl.URL // the zero value is Redis with default settings
 	if raw != "" {
 		if u, err = storeurl.Parse(raw); err != nil {
 			return usage("the store's URL: %v", err)
@@ -107,7 +106,7 @@ func (a *app) doctor(o *doctorOptions) error {
 		_, err := a.openURL(u)
 		return err
 	case !u.IsRedis() && o.acl:
-		return usage("--acl: it is for Redis, and %s is none", u.Redacted())
+		return usage("--acl: it is for Redis, not for %s", u.Redacted())
 	case o.acl:
 		return a.printACL(u)
 	case u.Kind == storeurl.File:
@@ -187,19 +186,6 @@ func (d *diagnosis) unreached(err error) {
 		code = codeUnavailable // of several reasons the one that may go by itself
 	}
 	d.code = code
-}
-
-func (a *app) examinePostgres(u storeurl.URL, o *doctorOptions) error {
-	pool, store, err := a.connectPostgres(u)
-	if err != nil {
-		return err
-	}
-	defer pool.Close()
-	defer store.Close()
-	about := checkup.AskDatabase(context.Background(), pool, store, checkup.Terms{TTL: o.ttl, Watch: o.watch})
-	d := diagnosis{store: u.Redacted(), found: checkup.Postgres(about)}
-	d.unreached(about.Reach)
-	return a.tell(&d, o)
 }
 
 func (a *app) examineFiles(dir string, o *doctorOptions) error {

@@ -425,7 +425,7 @@ func TestDoctorWithoutAnAnswer(t *testing.T) {
 
 	server.Stop()
 	p := start(t, server.URL(), "doctor").want(codeUnavailable)
-	has(t, p.out.String(), "FAIL ", "no answer within ", "fix: ")
+	has(t, p.out.String(), "FAIL ", "no response within ", "fix: ")
 	server.Continue()
 	turns(t, server.URL(), "connect", "ok")
 }

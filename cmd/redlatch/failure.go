@@ -113,7 +113,11 @@ var (
 
 // errorMessage formats err as one line, without details that mean nothing to a user.
 func errorMessage(err error) string {
-	text, _, _ := strings.Cut(err.Error(), ":\n"+pgstore.Schema)
+	text := err.Error()
+	if errors.Is(err, pgstore.ErrNoTable) {
+		text, _, _ = strings.Cut(text, "\n") // the hint contains the SQL that follows
+		text = strings.TrimSuffix(text, ":")
+	}
 	text = scriptLocation.ReplaceAllString(text, "")
 	return oneLine(goTimeout.ReplaceAllString(text, "timed out"))
 }

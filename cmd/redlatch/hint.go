@@ -165,7 +165,7 @@ func deniedHint(u storeurl.URL, err error) string {
 		return hintClientCert
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		return "then grant that role to the user: etcdctl user grant-role USER ROLE"
-	case strings.Contains(err.Error(), pgstore.Schema):
+	case errors.Is(err, pgstore.ErrNoTable):
 		return "run this SQL as the schema's owner:\n" + strings.TrimSpace(pgstore.Schema) + "\n" + grantSQL(u)
 	case sqlState("42501")(err) && !hasType[*pgconn.ConnectError](err):
 		return "run this SQL as the table's owner:\n" + grantSQL(u)

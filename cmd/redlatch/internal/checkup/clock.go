@@ -69,7 +69,7 @@ const muchOffset = time.Second
 
 func checkClock(f *Facts) Finding {
 	if len(f.Clock) == 0 {
-		return unknown("", "TIME is not answered: %v", f.ClockErr)
+		return unknown("", "cannot read the server's clock: %v", f.ClockErr)
 	}
 	best := closest(f.Clock)
 	over := f.Clock[len(f.Clock)-1].ours.Sub(f.Clock[0].ours)
@@ -77,15 +77,18 @@ func checkClock(f *Facts) Finding {
 		return fail("let the server's clock be slewed and not stepped: chrony, with makestep for the first updates only",
 			"the server's clock moved by %v more than ours within %v: leases end early or late by that", short(s), short(over))
 	}
-	said := "ahead of"
+	direction := "ahead of"
 	if best.offset() < 0 {
-		said = "behind"
+		direction = "behind"
 	}
 	if best.offset().Abs()-best.rtt/2 > muchOffset {
 		return warn("keep the clocks of both hosts right (chrony)",
-			"the server's clock is %v %s ours, +-%v: fences follow it, and times in messages are off by that", short(best.offset().Abs()), said, short(best.rtt/2))
+			"the server's clock is %v %s ours, +-%v: fences follow it, and times in messages are off by that", short(best.offset().Abs()), direction, short(best.rtt/2))
 	}
-	return ok("%v %s ours, +-%v; no step within %v", short(best.offset().Abs()), said, short(best.rtt/2), short(over))
+	if f.ClockErr != nil {
+		return unknown("", "reading the server's clock failed after %v: %v", short(over), f.ClockErr)
+	}
+	return ok("%v %s ours, +-%v; no step within %v", short(best.offset().Abs()), direction, short(best.rtt/2), short(over))
 }
 
 // checkRTT: a lease is renewed when a third of it is over, so a round trip of a sixth leaves
@@ -111,6 +114,8 @@ func checkRTT(f *Facts) Finding {
 	case f.Terms.quorum() && worst > f.Terms.NodeTimeout/2:
 		return warn("raise ?node_timeout=", text+": more than half of node_timeout, %v, after which this server's vote is missed",
 			short(median), short(worst), len(all), f.Terms.NodeTimeout)
+	case f.ClockErr != nil:
+		return unknown("", "round trip %d failed: %v", len(all)+1, f.ClockErr)
 	}
 	return ok(text+"; a lease is %v", short(median), short(worst), len(all), f.Terms.TTL)
 }

@@ -62,8 +62,9 @@ type Facts struct {
 	Scripts      error // why none can be run
 	Transactions error
 
-	PubSub    pubsub
-	Sentinels int64 // who are subscribed where Sentinels talk to each other about a master
+	PubSub       pubsub
+	Sentinels    int64 // subscribers of the Sentinels' hello channel
+	SentinelsErr error
 
 	Grants grants
 	Trial  error // of one lock
@@ -125,7 +126,7 @@ func Ask(ctx context.Context, s Server) *Facts {
 		f.PubSub = tryPubSub(ctx, s.Client, s.Rights)
 		f.Trial = try(ctx, s.Store)
 	}
-	f.Sentinels = sentinels(ctx, s.Client)
+	f.Sentinels, f.SentinelsErr = sentinels(ctx, s.Client)
 	f.Clock, f.ClockErr = readClock(watching, s.Terms.Watch, func(ctx context.Context) (time.Time, error) { return s.Client.Time(ctx).Result() })
 	return f
 }
@@ -141,7 +142,7 @@ func (f *Facts) reach(ctx context.Context, s Server) {
 	switch {
 	case refused(f.NodeErr):
 	case ctx.Err() != nil, errors.As(f.NodeErr, &network) && network.Timeout(): // ours, or the client's own
-		f.Reach = fmt.Errorf("no answer within %v: %w", time.Since(began).Round(100*time.Millisecond), f.NodeErr)
+		f.Reach = fmt.Errorf("no response within %v: %w", time.Since(began).Round(100*time.Millisecond), f.NodeErr)
 	default:
 		f.Reach = proxied(ctx, s.Client, f.NodeErr)
 	}
@@ -207,9 +208,9 @@ func alone(c *redis.Client, use func(c *redis.Client)) {
 	use(one)
 }
 
-// sentinels counts who listens where Sentinels say hello. It is a hint, so that nobody is
-// told where it cannot be asked.
-func sentinels(ctx context.Context, c *redis.Client) int64 {
+// sentinels counts the Sentinels that monitor a server.
+func sentinels(ctx context.Context, c *redis.Client) (int64, error) {
 	const hello = "__sentinel__:hello"
-	return c.PubSubNumSub(ctx, hello).Val()[hello]
+	counts, err := c.PubSubNumSub(ctx, hello).Result()
+	return counts[hello], err
 }

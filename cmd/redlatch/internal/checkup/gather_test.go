@@ -97,7 +97,7 @@ func TestWhoGaveUpMakesNoDifference(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f Facts
 		f.reach(t.Context(), Server{Store: impatient{}})
-		if f.Reach == nil || !strings.Contains(f.Reach.Error(), "no answer within 2s") {
+		if f.Reach == nil || !strings.Contains(f.Reach.Error(), "no response within 2s") {
 			t.Errorf("it says %v", f.Reach)
 		}
 	})

@@ -1,5 +1,7 @@
 package checkup
 
+import "errors"
+
 // Host is what is known of the machine we run on.
 type Host struct {
 	Daemon string // that keeps its clock right; "" where none is known
@@ -9,28 +11,26 @@ type Host struct {
 
 const timesyncd = "systemd-timesyncd"
 
-// Machine is what is found of it: hints only. Leases run by clocks that nobody sets; what
-// follows the wall clock is the fence that a client proposes to several servers, and times
-// that people read.
+// Machine returns the findings for this host, or none on a system where it cannot be examined. The
+// wall clock affects only displayed times and the fence that a client proposes to a quorum.
 func Machine(h Host) []Finding {
-	clock := checkDaemon(h)
-	clock.Check = "host-clock"
-	return []Finding{clock}
+	if errors.Is(h.Err, errors.ErrUnsupported) {
+		return nil
+	}
+	return []Finding{named("host-clock", checkDaemon(h))}
 }
 
+// checkDaemon never warns, because leases do not depend on this host's wall clock.
 func checkDaemon(h Host) Finding {
-	var f Finding
 	switch {
 	case h.Daemon == timesyncd:
-		f = ok("%s keeps it right; it steps by whatever is 0.4s or more", h.Daemon)
-		f.Fix = "chrony slews; on a host that runs a server of locks it is the better one"
+		return finding(OK, "use chrony, which slews the clock, if this host also runs the store", "%s is present; it steps the clock for offsets of 0.4s or more", h.Daemon)
 	case h.Daemon != "":
-		f = ok("%s keeps it right", h.Daemon)
-	case h.Err == nil && h.Synced:
-		f = ok("it is kept right, says the kernel")
-	default:
-		f = ok("leases do not go by it; nobody is known to keep it right")
-		f.Fix = "run chrony, unless the host of this machine keeps its clock"
+		return ok("%s is present", h.Daemon)
+	case h.Err != nil:
+		return unknown("", "cannot read the synchronization status (%v); leases are unaffected", h.Err)
+	case h.Synced:
+		return ok("the kernel reports a synchronized clock")
 	}
-	return f
+	return finding(OK, "run chrony, unless a hypervisor sets the clock", "no time synchronization detected; leases are unaffected")
 }

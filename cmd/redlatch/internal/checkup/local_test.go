@@ -45,8 +45,7 @@ func TestHostsAreHintedAt(t *testing.T) {
 		{Host{Daemon: "chrony"}, "chrony", false},
 		{Host{Daemon: timesyncd}, "steps", true},
 		{Host{Synced: true}, "kernel", false},
-		{Host{}, "nobody is known", true},
-		{Host{Synced: true, Err: errSilent}, "nobody is known", true},
+		{Host{}, "no time synchronization", true},
 	} {
 		if got := of(t, Machine(c.host), "host-clock"); got.Result != OK || !strings.Contains(got.Reason, c.reason) || (got.Fix != "") != c.fix {
 			t.Errorf("%+v: %+v, want %q", c.host, got, c.reason)

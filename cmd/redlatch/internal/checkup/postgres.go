@@ -2,6 +2,9 @@ package checkup
 
 import (
 	"context"
+	_ "embed"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -9,129 +12,160 @@ import (
 	"github.com/redlatch/redlatch/pgstore"
 )
 
-// Database is what is known of a PostgreSQL database with locks.
+// Database holds the facts about a PostgreSQL database.
 type Database struct {
-	Reach    error // it does not answer, or refuses us
+	Reach    error // why it cannot be queried; if set, the other fields are empty
 	Trial    error
-	Messages error // why waiters are not told
-	Facts    Facts // the clock, and the terms
+	Messages error // why notifications do not arrive
+	Facts    Facts // only the clock and the terms
 
-	Standby      bool
-	Fsync        bool
-	Standbys     int    // that follow it
-	Synchronous  string // those that a commit waits for
-	Connections  int    // that are open
-	Most         int    // that can be
-	OldestSecond int    // the age of the oldest transaction that keeps the server from cleaning up
+	Standby     bool
+	Fsync       bool
+	Unlogged    bool   // the lock table is unlogged
+	Standbys    int    // connected standbys
+	Synchronous string // synchronous_standby_names
+
+	Schema       string   // of the lock table; "" if there is none
+	OtherSchemas []string // the first few other schemas that have a lock table
+
+	// The connection limit with the least room left, not counting doctor's own connection.
+	Limit         string
+	Allowed, Used int
+
+	OldestSeconds int // age of the oldest visible transaction that blocks vacuum
+	Hidden        int // such transactions whose age this role cannot see
 }
 
-const aboutDatabase = `SELECT pg_is_in_recovery(), current_setting('fsync') = 'on', (SELECT count(*) FROM pg_stat_replication),
-	current_setting('synchronous_standby_names'), (SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'),
-	current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int,
-	(SELECT coalesce(max(extract(epoch FROM clock_timestamp() - xact_start)), 0)::int FROM pg_stat_activity WHERE backend_xmin IS NOT NULL)`
+//go:embed postgres.sql
+var databaseSQL string
 
-// AskDatabase gathers what there is to know of the database.
+// AskDatabase gathers the facts. The store should have Options.NoCreate set.
 func AskDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Store, terms Terms) *Database {
 	d := &Database{Facts: Facts{Terms: terms}}
 	limited, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	d.Reach = pool.QueryRow(limited, aboutDatabase).Scan(&d.Standby, &d.Fsync, &d.Standbys, &d.Synchronous, &d.Connections, &d.Most, &d.OldestSecond)
+	d.Reach = pool.QueryRow(limited, databaseSQL).Scan(&d.Standby, &d.Fsync, &d.Unlogged, &d.Schema, &d.OtherSchemas, &d.Standbys, &d.Synchronous,
+		&d.Limit, &d.Allowed, &d.Used, &d.OldestSeconds, &d.Hidden)
 	if d.Reach != nil {
-		if _, known := store.Inspect(limited, "doctor"); known != nil {
-			d.Reach = known // with its kind
+		if _, classified := store.Inspect(limited, "doctor"); classified != nil {
+			d.Reach = classified
 		}
 		return d
 	}
-	d.Trial = try(limited, store)
-	d.Messages = store.Listening(limited)
 	watched, stop := context.WithTimeout(ctx, askTimeout+terms.Watch)
 	defer stop()
 	d.Facts.Clock, d.Facts.ClockErr = readClock(watched, terms.Watch, func(ctx context.Context) (now time.Time, err error) {
 		err = pool.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&now)
 		return now, err
 	})
+	pool.Reset() // the store opens its own connection, and only one may be available
+	trying, done := context.WithTimeout(ctx, askTimeout)
+	defer done()
+	d.Trial = try(trying, store)
+	d.Messages = store.Listening(trying)
 	return d
 }
 
-// Postgres is what is found of it.
+// Postgres returns the findings for a database.
 func Postgres(d *Database) []Finding {
 	if d.Reach != nil {
-		f := broken(d.Reach)
-		f.Check = "connection"
-		return []Finding{f}
+		return []Finding{named("connection", broken(d.Reach))}
 	}
-	var found []Finding
-	for _, c := range []struct {
-		name string
-		look func(*Database) Finding
-	}{
-		{"primary", checkPrimary},
-		{trial, func(d *Database) Finding { return checkTrial(d.Trial) }},
-		{"messages", checkMessages},
-		{"clock", func(d *Database) Finding { return checkClock(&d.Facts) }},
-		{"durability", checkFsync},
-		{"fail-over", checkStandbys},
-		{"connections", checkRoomForClients},
-		{"transactions", checkOldTransactions},
-	} {
-		one := c.look(d)
-		one.Check = c.name
-		found = append(found, one)
+	return []Finding{
+		named("primary", checkPrimary(d)),
+		named(trial, checkTable(d)),
+		named("schema", checkSchema(d)),
+		named("messages", checkMessages(d)),
+		named("clock", checkClock(&d.Facts)),
+		named("durability", checkDurability(d)),
+		named("fail-over", checkStandbys(d)),
+		named("connections", checkConnections(d)),
+		named("transactions", checkOldTransactions(d)),
 	}
-	return found
 }
 
 func checkPrimary(d *Database) Finding {
 	if d.Standby {
-		return fail("connect to the primary: target_session_attrs=read-write in the URL, and all hosts before the '/'", "this server is a standby: it takes no locks")
+		return fail("connect to the primary, or list all hosts in the URL", "this server is a standby and cannot store locks")
 	}
-	return ok("this server is no standby")
+	return ok("this server is the primary")
+}
+
+func checkTable(d *Database) Finding {
+	if errors.Is(d.Trial, pgstore.ErrNoTable) {
+		return notInitialized("the table redlatch_locks")
+	}
+	return checkTrial(d.Trial)
+}
+
+func checkSchema(d *Database) Finding {
+	inUse := "the locks are in schema " + d.Schema
+	if d.Schema == "" {
+		inUse = "the search path has no lock table yet"
+	}
+	if len(d.OtherSchemas) > 0 {
+		return warn("unless these locks are meant to be separate, give all clients the same search_path and drop the unused tables",
+			"%s; other schemas have lock tables of their own (%s)", inUse, strings.Join(d.OtherSchemas, ", "))
+	}
+	return ok("%s, and no other schema has a lock table", inUse)
 }
 
 func checkMessages(d *Database) Finding {
-	if d.Messages != nil && d.Standby {
+	switch {
+	case d.Messages == nil:
+		return ok("waiters receive notifications")
+	case d.Standby:
 		return warn("connect to the primary", "%v", d.Messages)
 	}
-	if d.Messages != nil {
-		return warn("let redlatch connect past pgbouncer, or use its session mode", "%v", d.Messages)
-	}
-	return ok("who waits is told when it is its turn")
+	return warn("bypass pgbouncer, or use its session mode", "%v", d.Messages)
 }
 
-func checkFsync(d *Database) Finding {
-	if !d.Fsync {
-		return warn("fsync = on", "fsync is off: a crash of the machine can forget locks, or the whole database")
+func checkDurability(d *Database) Finding {
+	switch {
+	case d.Unlogged:
+		return warn("ALTER TABLE redlatch_locks SET LOGGED", "the table is unlogged: a crash or failover loses all locks")
+	case !d.Fsync:
+		return warn("fsync = on", "fsync is off: a machine crash can lose locks, or the whole database")
 	}
-	return ok("a lock is on the disk before it counts")
+	return ok("fsync is on")
 }
 
 func checkStandbys(d *Database) Finding {
 	switch {
+	case d.Standby:
+		return unknown("connect to the primary", "the primary's replication settings cannot be read from a standby")
 	case d.Standbys == 0 && d.Synchronous == "":
-		return ok("no standby follows, so none takes over without the locks")
+		return ok("no standby is connected")
 	case d.Synchronous == "":
-		return warn("set synchronous_standby_names", "no commit waits for a standby: after a fail-over two can hold a lock that was taken just before")
+		return warn("set synchronous_standby_names", "replication is asynchronous: after a failover, a recently acquired lock can have two holders")
+	case d.Standbys == 0:
+		return fail("connect a standby, or clear synchronous_standby_names", "commits wait for a standby (%s), but none is connected", d.Synchronous)
 	}
-	return ok("a lock counts when a standby has it: %s", d.Synchronous)
+	return ok("commits wait for a standby (%s); promote only one that has all acknowledged commits", d.Synchronous)
 }
 
-// fewConnections are soon used up by one more process with a pool.
+// fewConnections is the headroom that one more application pool could use up.
 const fewConnections = 10
 
-func checkRoomForClients(d *Database) Finding {
-	if left := d.Most - d.Connections; left < fewConnections {
-		return warn("raise max_connections, or make the programs' pools smaller", "%d of %d connections are left", max(left, 0), d.Most)
+func checkConnections(d *Database) Finding {
+	const usage = "%d of %d are in use (%s): room for %d more concurrent jobs, at one connection each"
+	free := max(d.Allowed-d.Used, 0)
+	if free < fewConnections {
+		return warn("raise "+d.Limit+", shrink the applications' pools, or use pgbouncer", usage, d.Used, d.Allowed, d.Limit, free)
 	}
-	return ok("%d of %d are in use", d.Connections, d.Most)
+	return ok(usage, d.Used, d.Allowed, d.Limit, free)
 }
 
-// oldTransaction is so old that each renewal has left a dead row behind that cannot be removed.
+// oldTransaction is the age from which a transaction keeps many dead rows, one for each renewal.
 const oldTransaction = 10 * time.Minute
 
 func checkOldTransactions(d *Database) Finding {
-	if age := time.Duration(d.OldestSecond) * time.Second; age > oldTransaction {
-		return warn("find it in pg_stat_activity, and end it; idle_in_transaction_session_timeout does so by itself",
-			"one is open for %v: until it ends, old versions of each lock's row pile up, and locks get slow", short(age))
+	switch age := time.Duration(d.OldestSeconds) * time.Second; {
+	case age > oldTransaction:
+		return warn("find it in pg_stat_activity and end it, or set idle_in_transaction_session_timeout",
+			"a transaction has been open for %v: dead rows accumulate and locking slows down until it ends", age)
+	case d.Hidden > 0:
+		return unknown("run doctor as a member of pg_read_all_stats", "this role cannot see the age of other roles' transactions (%d open)", d.Hidden)
 	}
-	return ok("none is open for long")
+	return ok("none has been open for more than %v", oldTransaction)
 }

@@ -92,12 +92,14 @@ func checkIndependent(nodes []Node) Finding {
 	return ok("each is another server, and none repeats another")
 }
 
-// checkClocks compares the servers through our own clock, which they were all measured by.
+// checkClocks compares the servers' offsets from the local clock.
 func checkClocks(nodes []Node) Finding {
 	var slow, fast Node
 	var least, most, doubt time.Duration
+	var unread []string
 	for _, n := range nodes {
 		if len(n.Clock) == 0 {
+			unread = append(unread, n.Name)
 			continue
 		}
 		r := closest(n.Clock)
@@ -111,10 +113,10 @@ func checkClocks(nodes []Node) Finding {
 	}
 	apart := most - least
 	switch {
-	case slow.Facts == nil:
-		return unknown("", "no server has told its clock")
 	case apart-doubt > muchOffset:
 		return warn("keep the clocks of the servers right (chrony)", "%s is %v ahead of %s", fast.Name, short(apart), slow.Name)
+	case len(unread) > 0:
+		return unknown("", "cannot read the clock of %s", strings.Join(unread, ", "))
 	}
 	return ok("%v apart at most, +-%v", short(apart), short(doubt))
 }

@@ -312,9 +312,13 @@ func checkStrict(have int64, want int) Finding {
 func checkSentinel(f *Facts) Finding {
 	switch {
 	case f.Terms.Sentinel:
-		return ok("they are asked for the master")
+		return ok("the URL finds the master through the Sentinels")
+	case f.SentinelsErr != nil && f.Info["connected_slaves"] == "0":
+		return ok("the server has no replica that a Sentinel could promote")
+	case f.SentinelsErr != nil:
+		return unknown(f.Grants.fix("+pubsub|numsub"), "cannot determine whether Sentinels monitor this server: %v", f.SentinelsErr)
 	case f.Sentinels == 0:
-		return ok("none is known to watch it")
+		return ok("no Sentinel monitors this server")
 	}
 	return warn("use redis+sentinel://HOSTS/SERVICE",
 		"Sentinels watch it (%d): after a fail-over the master has another address, and may have forgotten a lock", f.Sentinels)

@@ -54,11 +54,14 @@ func Sentinels(all []Watcher, t Terms) []Finding {
 		return append(found, none)
 	}
 	about := fields(first.About)
-	after, _ := about.number("down-after-milliseconds")
+	failover := unknown("", "the Sentinel does not report down-after-milliseconds")
+	if after, known := about.number("down-after-milliseconds"); known {
+		failover = checkFailOver(time.Duration(after)*time.Millisecond+2*time.Second, t)
+	}
 	replicas, _ := about.number("num-slaves")
 	return append(found,
 		named("sentinels", checkWatch(about)),
-		named("fail-over", checkFailOver(time.Duration(after)*time.Millisecond+2*time.Second, t)),
+		named("fail-over", failover),
 		named("strict", checkWaits(fmt.Sprintf("there are %d replicas", replicas), t)))
 }
 

@@ -38,7 +38,7 @@ func TestSeveralServers(t *testing.T) {
 		"one is silent":         {func(n []Node) []Node { n[1].Facts = &Facts{}; return n }, "independent", Unknown, "h2"},
 		"clocks that agree":     {func(n []Node) []Node { return n }, "clocks", OK, ""},
 		"clocks that do not":    {func(n []Node) []Node { n[2].Clock[0].theirs = n[2].Clock[0].ours.Add(-5 * time.Second); return n }, "clocks", Warn, "ahead of h3"},
-		"one that nobody tells": {func(n []Node) []Node { n[2].Clock = nil; return n }, "clocks", OK, ""},
+		"one that nobody tells": {func(n []Node) []Node { n[2].Clock = nil; return n }, "clocks", Unknown, "h3"},
 		"none is told":          {func(n []Node) []Node { return []Node{{"h1", &Facts{}}, {"h2", &Facts{}}} }, "clocks", Unknown, ""},
 	} {
 		if got := of(t, Quorum(c.change(three())), c.check); got.Result != c.want || !strings.Contains(got.Reason, c.reason) {

@@ -19,7 +19,7 @@ func TestValue(t *testing.T) {
 }
 
 func TestSecret(t *testing.T) {
-	for in, want := range map[string]string{"pw\r\n": "pw", "\ufeffpw\n": "pw", ` "pw" `: ` "pw" `} {
+	for in, want := range map[string]string{"pw\r\n": "pw", "pw \n  \n": "pw ", "\ufeffpw\n": "pw", ` "pw" `: ` "pw" `} {
 		if got := Secret(in); got != want {
 			t.Errorf("Secret(%q) = %q, want %q", in, got, want)
 		}

@@ -7,19 +7,22 @@ import (
 	"strings"
 )
 
-// The URL that a program has already is for its own client library, and has that one's parameters:
-// of redis-py and Celery, go-redis, ioredis, Lettuce. Their names stand here in lower case and
-// without '_', since the libraries differ in that.
+// An application's URL may contain parameters of its own client library: redis-py, Celery, go-redis,
+// ioredis or Lettuce. The tables in this file are keyed by normalized name.
 
-// translated are parameters that say what one of ours says.
+// normalize removes the differences in spelling between libraries.
+func normalize(name string) string {
+	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name))
+}
+
+// translated maps other libraries' parameters to their equivalents.
 var translated = map[string]string{
 	"database": "db", "mastername": "master", "sentinelmasterid": "master",
 	"sslcacerts": "tls_ca", "sslcertfile": "tls_cert", "sslkeyfile": "tls_key",
 	"sslcertreqs": "skip_verify",
 }
 
-// ignored are parameters that say how to connect and how often, and not where locks lie, as whom,
-// or who else can read.
+// ignored lists parameters that affect neither the location of the locks nor security.
 var ignored = strings.Fields(`
 	timeout connecttimeout commandtimeout sockettimeout socketconnecttimeout readtimeout writetimeout idletimeout visibilitytimeout
 	socketkeepalive keepalive tcpkeepalive healthcheckinterval idlecheckfrequency pinginterval
@@ -29,23 +32,23 @@ var ignored = strings.Fields(`
 	disableidentity identitysuffix contexttimeoutenabled enablereadycheck enableofflinequeue persistent lazy
 	readonly readfrom routebylatency routerandomly`)
 
-// refused are parameters that must not be ignored, and what stands in their place.
+// refused maps unsupported parameters to their remedies.
 var refused = map[string]string{
-	"password":         "a password stands before the host, or in password_file=",
-	"auth":             "a password stands before the host, or in password_file=",
+	"password":         "put the password before the host, or use password_file=",
+	"auth":             "put the password before the host, or use password_file=",
 	"sentinelpassword": "write sentinel_password_file=",
-	"keyprefix":        "write prefix=, which the keys of locks begin with",
-	"globalkeyprefix":  "write prefix=, which the keys of locks begin with",
-	"addr":             "all hosts stand before the '/'",
-	"tls":              "rediss:// is for TLS, and redis:// for none",
-	"ssl":              "rediss:// is for TLS, and redis:// for none",
-	"sslcheckhostname": "skip_verify=true believes any certificate, and else the host counts",
-	"verifypeer":       "skip_verify=true believes any certificate",
+	"keyprefix":        "write prefix= to set the prefix of lock keys",
+	"globalkeyprefix":  "write prefix= to set the prefix of lock keys",
+	"addr":             "list all hosts before the '/'",
+	"tls":              "the scheme selects TLS (rediss://, etcds://, zks://)",
+	"ssl":              "the scheme selects TLS (rediss://, etcds://, zks://)",
+	"sslcheckhostname": "skip_verify=true accepts any certificate; otherwise the host name is verified",
+	"verifypeer":       "skip_verify=true accepts any certificate",
 }
 
 // translate turns a parameter of another library into ours; name is "" if it is ignored.
 func (u *URL) translate(theirs, value string) (name, ours string, err error) {
-	plain := strings.ToLower(strings.ReplaceAll(theirs, "_", ""))
+	plain := normalize(theirs)
 	name = translated[plain]
 	switch {
 	case name == "skip_verify":
@@ -53,10 +56,12 @@ func (u *URL) translate(theirs, value string) (name, ours string, err error) {
 			return "", "", fmt.Errorf("the parameter %s: %w", theirs, err)
 		}
 		return name, value, nil
+	case plain == "protocol" && !u.TLS && slices.Contains([]string{"https", "tls", "ssl", "rediss"}, strings.ToLower(value)):
+		return "", "", fmt.Errorf("the parameter %s is not supported: %s", theirs, refused["tls"])
 	case name != "" || slices.Contains(ignored, plain):
 		return name, value, nil
 	case refused[plain] != "":
-		return "", "", fmt.Errorf("the parameter %s is none here: %s", theirs, refused[plain])
+		return "", "", fmt.Errorf("the parameter %s is not supported: %s", theirs, refused[plain])
 	}
 	return "", "", u.unknown(theirs)
 }

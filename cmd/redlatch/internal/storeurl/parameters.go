@@ -36,6 +36,7 @@ var parameters = map[string]set{
 	"sentinel_password_env":  func(u *URL, v string) error { return u.setSentinelPassword(fromEnv("sentinel_password_env", v)) },
 	"password_env":           func(u *URL, v string) error { return u.setPassword(fromEnv("password_env", v)) },
 	"session":                func(u *URL, v string) error { return u.session(v) },
+	"tick":                   func(u *URL, v string) (err error) { u.Tick, err = length(v); return err },
 	"longest_ttl":            func(u *URL, v string) (err error) { u.LongestTTL, err = u.ofRedlock(v); return err },
 	"node_timeout":           func(u *URL, v string) (err error) { u.NodeTimeout, err = u.ofRedlock(v); return err },
 	"tls_ca":                 func(u *URL, v string) error { u.CA = v; return u.needTLS() },
@@ -151,7 +152,8 @@ func yesNo(v string) (bool, error) {
 	return yes, nil
 }
 
-// unknown names the parameter if it looks like a name. Else it may be a piece of a password.
+// unknown returns the error for an unknown parameter. It quotes the name only if it looks like one,
+// because anything else may be part of a password.
 func (u *URL) unknown(name string) error {
 	what, there := "unknown parameter", "there are"
 	if looksLikeAName(name) {
@@ -161,6 +163,9 @@ func (u *URL) unknown(name string) error {
 	if service, ok := services[u.Kind]; ok {
 		names, there = service.takes, u.Scheme+":// takes"
 	}
+	if u.Kind == Postgres {
+		names = slices.Concat(names, libpqParameters, secured, []string{"schema", "currentSchema"})
+	}
 	if near := nearest.Of(name, names); near != "" {
 		return fmt.Errorf("%s; did you mean %s?", what, near)
 	}
@@ -168,7 +173,7 @@ func (u *URL) unknown(name string) error {
 }
 
 func looksLikeAName(text string) bool {
-	return text != "" && strings.Trim(text, "abcdefghijklmnopqrstuvwxyz_") == ""
+	return text != "" && strings.Trim(strings.ToLower(text), "abcdefghijklmnopqrstuvwxyz_-.") == ""
 }
 
 func (u *URL) setPassword(s secret) error {

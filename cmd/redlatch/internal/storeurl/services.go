@@ -1,7 +1,6 @@
 package storeurl
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -12,15 +11,14 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
 )
 
-// Services that are no Redis have few parameters of ours: who asks, and what a lock's TTL is. takes has them for each kind, with the
-// port of its servers.
+// services lists the default port and the accepted parameters of each store other than Redis.
 var services = map[Kind]struct {
 	port  string
 	takes []string
 }{
 	Etcd:      {"2379", slices.Concat(login, secured, []string{"ttl"})},
-	ZooKeeper: {"2181", slices.Concat(login, secured, []string{"session", "ttl"})},
-	Postgres:  {"5432", slices.Concat(login, []string{"ttl"})},
+	ZooKeeper: {"2181", slices.Concat(login, secured, []string{"session", "tick", "ttl"})},
+	Postgres:  {"5432", slices.Concat(login, []string{"dial_timeout", "ttl"})},
 }
 
 var (
@@ -48,56 +46,6 @@ func (u *URL) ensemble(rest string) error {
 		return errors.New("what follows the hosts is not percent-encoded properly")
 	}
 	return u.parameters(query)
-}
-
-// ofPostgres says how the server is to be reached, to PostgreSQL's own library, which also knows its variables and files. Parameters that
-// other libraries put into such URLs are left out: the server would refuse them.
-var ofPostgres = strings.Fields(`
-	sslrootcert sslcert sslkey sslpassword sslsni sslnegotiation connect_timeout target_session_attrs application_name options
-	search_path timezone min_protocol_version max_protocol_version channel_binding require_auth krbsrvname krbspn host port user dbname`)
-
-// sslModes are what node-postgres and others say for a mode of PostgreSQL's own library.
-var sslModes = map[string]string{"true": "require", "1": "require", "no-verify": "require", "false": "disable", "0": "disable"}
-
-// postgres reads the URL that a program has already.
-func (u *URL) postgres(rest string) error {
-	authority, path, query, err := u.parts(rest)
-	if err != nil {
-		return err
-	}
-	u.Addr = authority
-	if database, err := url.PathUnescape(strings.TrimPrefix(path, "/")); err != nil || input.Control(database) || input.Control(authority) {
-		return errors.New("the database's name is not percent-encoded properly")
-	}
-	var theirs, ours []string
-	for _, pair := range strings.FieldsFunc(query, func(r rune) bool { return r == '&' }) {
-		name, value, _ := strings.Cut(pair, "=")
-		switch {
-		case slices.Contains(services[Postgres].takes, name):
-			ours = append(ours, pair)
-		case name == "password":
-			return errors.New("a password stands before the host, or in password_file= or password_env=")
-		case name == "schema" && value == "public": // that is where tables are anyway, and pgbouncer refuses a search_path
-		case name == "schema": // of Prisma
-			theirs = append(theirs, "search_path="+value)
-		case name == "ssl" || name == "sslmode":
-			theirs = append(theirs, "sslmode="+cmp.Or(sslModes[value], value))
-		case name == "user" && u.User == "":
-			if u.User, err = url.QueryUnescape(value); err != nil || input.Control(u.User) {
-				return errors.New("user= is not percent-encoded properly")
-			}
-		case slices.Contains(ofPostgres, strings.ToLower(name)):
-			theirs = append(theirs, pair)
-		}
-	}
-	if err := u.parameters(strings.Join(ours, "&")); err != nil {
-		return err
-	}
-	u.Database = "postgres://" + authority + path
-	if len(theirs) > 0 {
-		u.Database += "?" + strings.Join(theirs, "&")
-	}
-	return nil
 }
 
 // parts takes a URL apart, and its user and password out.
@@ -133,7 +81,7 @@ func (u *URL) fitsKind(name string) error {
 	switch {
 	case ok && !slices.Contains(service.takes, name):
 		return fmt.Errorf("unknown parameter; %s:// takes %s", u.Scheme, strings.Join(service.takes, ", "))
-	case !ok && name == "session":
+	case !ok && (name == "session" || name == "tick"):
 		return errors.New("it belongs to zk://")
 	}
 	return nil

@@ -86,6 +86,7 @@ type URL struct {
 	Session  time.Duration // of ZooKeeper; 0: not given
 	Tick     time.Duration // ZooKeeper's tickTime; 0 if not specified
 	Database string        // of PostgreSQL: the URL for its library, without user and password
+	Schema   SchemaRequest
 }
 
 const (
@@ -170,6 +171,8 @@ func ParseOne(raw string) (URL, error) {
 		return URL{}, fmt.Errorf("the store's URL is empty; there are %s", Available)
 	case input.Control(raw):
 		return URL{}, errControl
+	case scheme == "jdbc":
+		return URL{}, errors.New("remove jdbc: from the start of the URL; JDBC's ssl=true corresponds to sslmode=verify-full")
 	case planned[scheme] != "" && ok:
 		return URL{}, fmt.Errorf("%s:// is not there yet: there is no %s in this release; there are %s", scheme, planned[scheme], Available)
 	case known && ok:
@@ -247,8 +250,14 @@ func (u *URL) redis(rest string) error {
 	if err := u.database(strings.TrimPrefix(path, "/")); err != nil {
 		return err
 	}
+	inPath := u.Service
 	if err := u.parameters(query); err != nil {
 		return err
+	}
+	// When a parameter names the master, Lettuce and go-redis read the path as the database.
+	if db, err := strconv.Atoi(inPath); err == nil && inPath != u.Service && db != u.DB {
+		return errors.New("a database in the path is not supported together with master, master_name or sentinelMasterId: " +
+			"write /SERVICE/DB; earlier releases ignored that number, so remove it to keep using existing locks")
 	}
 	return u.fits()
 }

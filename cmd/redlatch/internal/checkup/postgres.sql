@@ -1,0 +1,32 @@
+-- For other roles' sessions, an ordinary role sees datid, usesysid, backend_xid and backend_xmin in
+-- pg_stat_activity. backend_type, state and xact_start are null.
+WITH others AS (
+	SELECT * FROM pg_stat_activity
+	WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()
+		AND coalesce(backend_type, 'client backend') = 'client backend'
+), transactions AS (
+	SELECT xact_start FROM others WHERE backend_xid IS NOT NULL OR backend_xmin IS NOT NULL
+), limits (setting, allowed, used) AS (
+	SELECT 'max_connections',
+		current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
+			- coalesce(current_setting('reserved_connections', true)::int, 0),
+		(SELECT count(*) FROM others)
+	UNION ALL
+	SELECT 'the role''s CONNECTION LIMIT', rolconnlimit, (SELECT count(*) FROM others WHERE usename = rolname)
+	FROM pg_roles WHERE rolname = session_user AND rolconnlimit >= 0 AND NOT rolsuper
+	UNION ALL
+	SELECT 'the database''s CONNECTION LIMIT', datconnlimit, (SELECT count(*) FROM others WHERE datid = d.oid)
+	FROM pg_database d WHERE datname = current_database() AND datconnlimit >= 0
+)
+SELECT pg_is_in_recovery(),
+	current_setting('fsync') = 'on',
+	EXISTS (SELECT FROM pg_class WHERE oid = to_regclass('redlatch_locks') AND relpersistence = 'u'),
+	coalesce((SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('redlatch_locks')), ''),
+	ARRAY(SELECT relnamespace::regnamespace::text FROM pg_class WHERE relname = 'redlatch_locks' AND relkind IN ('r', 'p')
+		AND oid IS DISTINCT FROM to_regclass('redlatch_locks') ORDER BY 1 LIMIT 5),
+	(SELECT count(*) FROM pg_stat_replication),
+	current_setting('synchronous_standby_names'),
+	setting, allowed, used,
+	(SELECT coalesce(max(extract(epoch FROM clock_timestamp() - xact_start)), 0)::int FROM transactions),
+	(SELECT count(*) FROM transactions WHERE xact_start IS NULL)
+FROM limits ORDER BY allowed - used LIMIT 1

@@ -1,0 +1,121 @@
+// Package pgconnect turns a PostgreSQL store URL into a pool configuration.
+package pgconnect
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+)
+
+// Default connect timeouts for each address. Without one, an unresponsive host blocks the hosts after
+// it, and occupies a slot of the pool for minutes. They equal pgstore's defaults, which do not cover
+// the connections that the command opens itself.
+const (
+	singleHostTimeout = 5 * time.Second
+	multiHostTimeout  = 2 * time.Second
+)
+
+// Hooks connect the package to the command. They must be safe for concurrent use.
+type Hooks struct {
+	Password func() (string, error) // returns the URL's current password, or ""
+	Warn     func(format string, args ...any)
+}
+
+// Config returns the pool configuration for u without connecting. Each new connection reads the
+// password and TLS files again.
+func Config(u storeurl.URL, hooks Hooks) (*pgxpool.Config, error) {
+	c := &connector{url: u, hooks: hooks}
+	hasPipe, err := checkFiles(u.Database)
+	if err != nil {
+		return nil, err
+	}
+	config, err := parse(u)
+	if err != nil {
+		return nil, err
+	}
+	c.reloadable = !hasPipe
+	c.loaded.Store(config.ConnConfig.Config.Copy())
+
+	conn := config.ConnConfig
+	timeout := singleHostTimeout
+	if slices.ContainsFunc(conn.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != conn.Host || f.Port != conn.Port }) {
+		timeout = multiHostTimeout
+		if conn.ValidateConnect == nil {
+			conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary // a standby cannot store locks
+		}
+	}
+	conn.ConnectTimeout = cmp.Or(u.DialTimeout, conn.ConnectTimeout, timeout)
+	conn.DefaultQueryExecMode = pgx.QueryExecModeExec // most statements run once, so preparing them is slower
+	config.BeforeConnect = c.beforeConnect
+	return config, nil
+}
+
+// parse reads the URL, the PG* environment variables and the files that they name.
+func parse(u storeurl.URL) (*pgxpool.Config, error) {
+	dsn := u.Database
+	if u.User != "" {
+		dsn = storeurl.WithParameter(dsn, "user", u.User) // the .pgpass lookup needs it
+	}
+	config, err := pgxpool.ParseConfig(dsn)
+	if invalid, ok := errors.AsType[*pgconn.ParseConfigError](err); ok {
+		invalid.ConnString = u.Redacted() // the parameters may include sslpassword
+		return nil, fmt.Errorf("invalid PostgreSQL settings: %w", invalid)
+	}
+	return config, err
+}
+
+type connector struct {
+	url        storeurl.URL
+	hooks      Hooks
+	reloadable bool
+
+	loaded     atomic.Pointer[pgconn.Config] // the result of the last successful parse
+	searchPath atomic.Pointer[string]        // the result of resolveSchema; nil until known
+}
+
+func (c *connector) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error {
+	password, err := c.hooks.Password()
+	if err != nil {
+		return err
+	}
+	// pgconn.Config keeps client certificates in an unexported field, so replace it as a whole and
+	// carry over the fields that Config and the store set.
+	old, fresh := config.Config, c.reload()
+	fresh.Password = cmp.Or(password, fresh.Password)
+	fresh.ConnectTimeout, fresh.DialFunc, fresh.RuntimeParams = old.ConnectTimeout, old.DialFunc, old.RuntimeParams
+	fresh.ValidateConnect, fresh.AfterConnect = old.ValidateConnect, old.AfterConnect
+	fresh.OnNotice, fresh.OnNotification, fresh.OnPgError = old.OnNotice, old.OnNotification, old.OnPgError
+	fresh.BuildContextWatcherHandler = old.BuildContextWatcherHandler
+	config.Config = *fresh
+	return c.selectSchema(ctx, config)
+}
+
+// reload returns the current settings, or the previous ones if a file is missing or incomplete, as
+// it can be during rotation.
+func (c *connector) reload() *pgconn.Config {
+	previous := c.loaded.Load().Copy()
+	if !c.reloadable {
+		return previous
+	}
+	if _, err := checkFiles(c.url.Database); err != nil {
+		return previous
+	}
+	config, err := parse(c.url)
+	if err != nil {
+		return previous
+	}
+	current := &config.ConnConfig.Config
+	current.Password = cmp.Or(current.Password, previous.Password)
+	c.loaded.Store(current)
+	return current.Copy()
+}

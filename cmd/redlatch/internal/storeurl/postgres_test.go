@@ -1,0 +1,47 @@
+package storeurl
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestPostgresParametersAreHonored(t *testing.T) {
+	for query, want := range map[string]string{
+		"options=-csearch_path=jobs":                  "options=-csearch_path%3Djobs",
+		"options=-c+search_path%3Dj+-c+timezone%3D+2": "options=-c%20search_path%3Dj%20-c%20timezone%3D%2B2",
+		"passfile=a+b":                          "passfile=a%2Bb",
+		"sslMode=verify-full":                   "sslmode=verify-full",
+		"sslmode=verify-full&ssl=true":          "sslmode=verify-full",
+		"sslmode=disable&sslmode=require":       "sslmode=require",
+		"ssl":                                   "sslmode=require",
+		"requiressl=1":                          "sslmode=require",
+		"sslmode=require&sslaccept=strict":      "sslmode=verify-full",
+		"tls_ca=ca":                             "sslmode=verify-full&sslrootcert=ca",
+		"tls_ca=ca&sslmode=verify-ca":           "sslmode=verify-ca&sslrootcert=ca",
+		"tls_cert=c&tls_key=k&skip_verify=true": "sslcert=c&sslkey=k&sslmode=require",
+		"serverVersion=16&charset=utf8&pool=5":  "",
+		"database=d&gssencmode=disable":         "",
+	} {
+		u, err := Parse("postgres://h/d?" + query)
+		if _, got, _ := strings.Cut(u.Database, "?"); err != nil || got != want {
+			t.Errorf("%s: got %q, %v; want %q", query, got, err, want)
+		}
+	}
+}
+
+func TestUnsupportedParametersAreRejectedByName(t *testing.T) {
+	urls := []string{"etcd://h?protocol=https", "redis://h?sslProvider=Sw0rd", "redis-sentinel://h/1?sentinelMasterId=m"}
+	for query := range strings.FieldsSeq(`service=Sw0rd hostaddr=Sw0rd database=Sw0rd socket=Sw0rd prefix=Sw0rd password=Sw0rd
+		sslcrl=Sw0rd sslfactory=Sw0rd requirepeer=Sw0rd gssencmode=require ssl_min_protocol_version=TLSv1.3 sslmod=require
+		user=other host=a&host=b tls_ca=ca&sslmode=disable tls_ca=a&sslrootcert=b skip_verify=true&sslmode=verify-full
+		schema=a&search_path=b currentSchema=a&searchPath=b options=%zz`) {
+		urls = append(urls, "postgres://app@h/d?"+query)
+	}
+	for _, raw := range urls {
+		_, query, _ := strings.Cut(raw, "?")
+		name, _, _ := strings.Cut(query, "=")
+		if _, err := Parse(raw); err == nil || !strings.Contains(err.Error(), " "+name) || strings.Contains(err.Error(), "Sw0rd") {
+			t.Errorf("Parse(%q) = %v, want an error that names %s and omits its value", raw, err, name)
+		}
+	}
+}
