@@ -19,6 +19,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/pgstore"
+	"github.com/redlatch/redlatch/quorum"
 	"github.com/redlatch/redlatch/redisstore"
 )
 
@@ -43,6 +44,8 @@ type hintRule struct {
 // hintRules are tried in order. Errors from redlatch's own packages are matched by type, so
 // rewording one cannot change its hint.
 var hintRules = []hintRule{
+	{hasType[*quorum.WarmupError], "wait until then; a server with appendonly yes and appendfsync always can vote immediately after a restart"},
+
 	// TLS.
 	{hasType[x509.HostnameError], "use a host name that is listed in the server's certificate"},
 	{certificateExpired, "renew the server's certificate, or correct this host's clock"},

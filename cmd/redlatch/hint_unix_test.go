@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -21,6 +22,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/pgstore"
+	"github.com/redlatch/redlatch/quorum"
 	"github.com/redlatch/redlatch/redisstore"
 )
 
@@ -51,6 +53,7 @@ func TestEveryHintRule(t *testing.T) {
 		{reworded{&tls.CertificateVerificationError{Err: x509.HostnameError{}}}, "host name that is listed"},
 		{reworded{x509.CertificateInvalidError{Reason: x509.Expired}}, "renew"},
 		{reworded{x509.UnknownAuthorityError{}}, "tls_ca"},
+		{reworded{&quorum.WarmupError{}}, "wait until then"},
 		{reworded{tls.RecordHeaderError{}}, "does not use TLS"},
 		{reworded{errAlert}, "tls_cert"},
 		{reworded{&redisstore.TooFewReplicasError{}}, "connect a replica"},
@@ -131,4 +134,21 @@ func TestProbeReportsTheTLSFailure(t *testing.T) {
 		defer conn.Close()
 		has(t, probeConn(parsedURL(t, "zks://"+server.Addr()+query), server.Addr(), conn), "certificate", want)
 	}
+}
+
+func TestQuorumWarmupIsReportedOnce(t *testing.T) {
+	t.Parallel()
+	var stderr strings.Builder
+	w := &waiting{
+		r:      &running{app: newApp(io.Discard, &stderr), o: &runOptions{}, store: &opened{}},
+		tell:   time.NewTimer(time.Hour),
+		silent: &quorum.WarmupError{Wait: time.Minute},
+	}
+	w.progressSilent()
+	if stderr.Len() > 0 {
+		t.Errorf("printed %q before the final error", stderr.String())
+	}
+	w.r.o.onUnavailable = keepTrying
+	w.progressSilent()
+	has(t, stderr.String(), "1m0s")
 }

@@ -140,11 +140,14 @@ func (w *waiting) answered() {
 	}
 }
 
-// progressSilent tells that the store does not answer.
+// progressSilent reports, once per outage, that the store is unavailable.
 func (w *waiting) progressSilent() {
 	w.tell.Reset(time.Second)
 	if w.said {
 		return
+	}
+	if hasType[*quorum.WarmupError](w.silent) && w.r.o.onUnavailable != keepTrying {
+		return // either it ends within --retry-start, or the final error reports it
 	}
 	w.said = true
 	w.clear()
