@@ -1,28 +1,17 @@
 package pgstore
 
 import (
-	"context"
 	"testing"
-
-	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/drivertest"
 )
 
-func TestConformance(t *testing.T) {
+func TestConformance(t *testing.T) { conformance(t, postgres.URL(), Options{}) }
+
+func conformance(t *testing.T, address string, o Options) {
 	drivertest.Run(t, "pgstore", func(t *testing.T) func() driver.Store {
-		program, err := pgxpool.New(context.Background(), postgres.URL())
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(program.Close)
-		return func() driver.Store {
-			s, err := New(program, Options{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			return s
-		}
+		pool := newPool(t, address)
+		return func() driver.Store { return storeOn(t, pool, o) }
 	})
 }

@@ -337,8 +337,8 @@ func crowd(t *testing.T, address, name string) {
 	inside := make(chan struct{}, 1)
 	done := make(chan struct{})
 	const processes, turns = 4, 8
-	for range processes {
-		s := newStore(t, address, Options{})
+	for i := range processes {
+		s := newStore(t, address, Options{SingleConnection: i%2 == 0})
 		go func() {
 			defer func() { done <- struct{}{} }()
 			for range turns {

@@ -28,6 +28,10 @@ func (g grip) token() lease.Token {
 }
 func (g grip) Token() string { return g.token().String() }
 
+func (g grip) ref(ttl time.Duration) driver.Ref {
+	return driver.Ref{Name: g.name, Token: g.token(), TTL: ttl}
+}
+
 // transaction is one of the user's, in which a guard stands.
 type transaction struct {
 	guard  func(Hold) error

@@ -18,7 +18,11 @@ import (
 var postgres *servertest.PostgresServer
 
 func TestMain(m *testing.M) {
-	os.Exit(servertest.ForAll(m, func(t testing.TB) { postgres = servertest.Postgres(t) }))
+	os.Exit(servertest.ForAll(m, func(t testing.TB) {
+		postgres = servertest.Postgres(t)
+		postgres.Query("ALTER SYSTEM SET max_connections = 300") // all tests may run at once
+		postgres.Restart()
+	}))
 }
 
 // long outlasts every test, also on a machine that stands still for minutes.
@@ -34,9 +38,27 @@ func newDatabase(t *testing.T) string {
 	return strings.Replace(postgres.URL(), "/postgres?", "/"+name+"?", 1)
 }
 
+// newSchema returns the address of an empty schema, which is cheaper than a database.
+func newSchema(t *testing.T) string {
+	t.Helper()
+	name := fmt.Sprintf("schema%d", databases.Add(1))
+	postgres.Query("CREATE SCHEMA " + name)
+	return with(postgres.URL(), "search_path="+name)
+}
+
+var connectionModes = map[string]Options{"pooled": {}, "single": {SingleConnection: true}}
+
+func count(t *testing.T, pool *pgxpool.Pool, query string, args ...any) (n int) {
+	t.Helper()
+	if err := pool.QueryRow(t.Context(), query, args...).Scan(&n); err != nil {
+		t.Fatal(err)
+	}
+	return n
+}
+
 func newPool(t *testing.T, url string) *pgxpool.Pool {
 	t.Helper()
-	p, err := pgxpool.New(t.Context(), url)
+	p, err := pgxpool.New(t.Context(), with(url, "connect_timeout=600")) // outlasts a stalled machine
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +68,12 @@ func newPool(t *testing.T, url string) *pgxpool.Pool {
 
 func newStore(t *testing.T, url string, o Options) *Store {
 	t.Helper()
-	s, err := New(newPool(t, url), o)
+	return storeOn(t, newPool(t, url), o)
+}
+
+func storeOn(t *testing.T, pool *pgxpool.Pool, o Options) *Store {
+	t.Helper()
+	s, err := New(pool, o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,6 +88,18 @@ func hears(t *testing.T, s *Store) {
 }
 
 func claim(ttl time.Duration) lease.Claim { return lease.Claim{ID: lease.NewID(), TTL: ttl} }
+
+func reader() lease.Claim { return lease.Claim{ID: lease.NewID(), TTL: long, Mode: lease.Shared} }
+
+func permit(slots int) lease.Claim {
+	return lease.Claim{ID: lease.NewID(), TTL: long, Mode: lease.Permit, Slots: slots}
+}
+
+func acquire(t *testing.T, s *Store, name string) grip {
+	t.Helper()
+	c := claim(long)
+	return grip{name, c, join(t, s, name, c, lease.Held)}
+}
 
 func join(t *testing.T, s *Store, name string, c lease.Claim, want lease.State) lease.Standing {
 	t.Helper()

@@ -14,14 +14,25 @@ import (
 	"time"
 )
 
-// Bouncer starts pgbouncer before the server, in transaction mode with two connections to it, and returns its address as clients write it.
-// It lives until the test ends.
+// Bouncer starts pgbouncer in transaction mode with two server connections, and returns its URL. It
+// runs until the test ends.
 func (s *PostgresServer) Bouncer(t testing.TB) string {
+	t.Helper()
+	return s.bouncerURL(t, "transaction")
+}
+
+// SessionBouncer is like Bouncer in session mode, where it serves two clients at a time.
+func (s *PostgresServer) SessionBouncer(t testing.TB) string {
+	t.Helper()
+	return s.bouncerURL(t, "session")
+}
+
+func (s *PostgresServer) bouncerURL(t testing.TB, mode string) string {
 	t.Helper()
 	err := errPortTaken
 	var port int
 	for range 10 {
-		if port, err = s.bouncer(t); !errors.Is(err, errPortTaken) {
+		if port, err = s.bouncer(t, mode); !errors.Is(err, errPortTaken) {
 			break
 		}
 	}
@@ -31,7 +42,7 @@ func (s *PostgresServer) Bouncer(t testing.TB) string {
 	return strings.Replace(s.URL(), fmt.Sprintf(":%d/", s.port), fmt.Sprintf(":%d/", port), 1)
 }
 
-func (s *PostgresServer) bouncer(t testing.TB) (int, error) {
+func (s *PostgresServer) bouncer(t testing.TB, mode string) (int, error) {
 	program, err := exec.LookPath("pgbouncer")
 	if err != nil {
 		return 0, fmt.Errorf("run `make deps`: %w", err)
@@ -42,7 +53,7 @@ func (s *PostgresServer) bouncer(t testing.TB) (int, error) {
 	}
 	config := filepath.Join(s.dir, fmt.Sprintf("pgbouncer-%d.ini", port))
 	text := fmt.Sprintf("[databases]\n* = user=postgres host=127.0.0.1 port=%d\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = %d\nunix_socket_dir =\n"+
-		"auth_type = any\nauth_file =\npool_mode = transaction\ndefault_pool_size = 2\nmax_client_conn = 500\n", s.port, port)
+		"auth_type = any\nauth_file =\npool_mode = %s\ndefault_pool_size = 2\nmax_client_conn = 500\n", s.port, port, mode)
 	if err := os.WriteFile(config, []byte(text), 0o644); err != nil {
 		return 0, err
 	}

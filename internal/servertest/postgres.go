@@ -140,6 +140,17 @@ func (s *PostgresServer) Query(sql string) string {
 	return strings.TrimSpace(string(out))
 }
 
+// Promote turns a standby into a primary and waits until it accepts writes.
+func (s *PostgresServer) Promote() {
+	s.t.Helper()
+	p, err := s.run("pg_ctl", "promote", "--no-wait", "-D", s.data())
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	<-p.exited
+	Eventually(s.t, Patience, "the promotion", func() bool { return s.Query("SELECT pg_is_in_recovery()") == "f" })
+}
+
 // Kill ends the server at once (SIGKILL). Its children see that and end too.
 func (s *PostgresServer) Kill() {
 	s.mu.Lock()

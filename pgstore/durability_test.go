@@ -1,0 +1,109 @@
+package pgstore
+
+import (
+	"context"
+	"testing"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// A serialization failure can occur at commit, after the statement has sent its rows.
+func TestRolledBackRenewalIsRepeated(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	s := newStore(t, with(address, "default_transaction_isolation=serializable"), Options{})
+	refs := []driver.Ref{acquire(t, s, "a").ref(3 * long), acquire(t, s, "b").ref(3 * long)}
+	execute(t, address, `CREATE FUNCTION abort() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+		RAISE 'aborted' USING ERRCODE = 'serialization_failure'; END $$;
+		CREATE CONSTRAINT TRIGGER abort AFTER UPDATE ON redlatch_locks INITIALLY DEFERRED FOR EACH ROW
+		WHEN (current_setting('transaction_isolation') = 'serializable') EXECUTE PROCEDURE abort()`)
+	for i, out := range s.Renew(t.Context(), refs) {
+		q, err := s.Inspect(t.Context(), refs[i].Name)
+		if err != nil || out.Err != nil {
+			t.Fatal(err, out.Err)
+		}
+		if stored := q.Claims[0].Expires.Sub(q.Now); stored <= long {
+			t.Errorf("Renew reported a lease of %v, but %v is stored", out.Lease, stored)
+		}
+	}
+}
+
+func TestReadsRetrySerializationFailures(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	acquire(t, newStore(t, address, Options{}), "n")
+	execute(t, address, `CREATE FUNCTION abort() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
+		RAISE 'aborted' USING ERRCODE = 'serialization_failure'; END $$;
+		ALTER TABLE redlatch_locks RENAME TO stored;
+		CREATE VIEW redlatch_locks AS SELECT * FROM stored WHERE current_setting('transaction_isolation') <> 'serializable' OR abort()`)
+	s := newStore(t, with(address, "default_transaction_isolation=serializable"), Options{})
+	if q, err := s.Inspect(t.Context(), "n"); err != nil || !q.Used() {
+		t.Errorf("Inspect = %v, %v; want the holder", q.Claims, err)
+	}
+	for _, err := range s.Names(t.Context(), "") {
+		if err != nil {
+			t.Errorf("Names: %v", err)
+		}
+	}
+}
+
+// Every call that reports a hold must wait for the standby, and must not report the hold if that
+// wait is canceled.
+func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
+	t.Parallel()
+	server := servertest.Postgres(t)
+	address := with(server.URL(), "synchronous_commit=off&client_min_messages=error")
+	calls := map[string]func(context.Context, *Store, grip) error{
+		"wait": func(ctx context.Context, s *Store, h grip) error {
+			_, err := s.Wait(ctx, h.name, h.claim.ID, 0)
+			return err
+		},
+		"join": func(ctx context.Context, s *Store, h grip) error {
+			_, err := s.Join(ctx, lease.NewID(), h.claim)
+			return err
+		},
+		"join that extends nothing": func(ctx context.Context, s *Store, h grip) error {
+			h.claim.TTL = minTTL
+			_, err := s.Join(ctx, h.name, h.claim)
+			return err
+		},
+		"renewal": func(ctx context.Context, s *Store, h grip) error {
+			return s.Renew(ctx, []driver.Ref{h.ref(2 * long)})[0].Err
+		},
+		"renewal that extends nothing": func(ctx context.Context, s *Store, h grip) error {
+			return s.Renew(ctx, []driver.Ref{h.ref(minTTL)})[0].Err
+		},
+	}
+	h := acquire(t, newStore(t, address, Options{}), "n")
+	server.Query("ALTER SYSTEM SET synchronous_standby_names = 'unreachable'")
+	server.Query("SELECT pg_reload_conf()")
+	admin := newPool(t, server.URL())
+	// cancelCommits runs f and cancels its commits once they have been stuck for slowCommit.
+	cancelCommits := func(f func() error) (canceled int, err error) {
+		done := make(chan error, 1)
+		go func() { done <- f() }()
+		servertest.Eventually(t, servertest.Patience, "the call to return", func() bool {
+			canceled += count(t, admin, `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
+				WHERE wait_event = 'SyncRep' AND clock_timestamp() - query_start > $1`, slowCommit*11/10)
+			return len(done) > 0
+		})
+		return canceled, <-done
+	}
+	servertest.Eventually(t, servertest.Patience, "commits to wait for the standby", func() bool {
+		canceled, _ := cancelCommits(func() error {
+			_, err := admin.Exec(t.Context(), "UPDATE redlatch_locks SET at = at")
+			return err
+		})
+		return canceled > 0
+	})
+	for mode, o := range connectionModes {
+		s := newStore(t, address, o)
+		for name, call := range calls {
+			if _, err := cancelCommits(func() error { return call(t.Context(), s, h) }); err == nil {
+				t.Errorf("%s: %s succeeded without the standby", mode, name)
+			}
+		}
+	}
+}

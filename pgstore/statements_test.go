@@ -1,0 +1,23 @@
+package pgstore
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestUpdatesDoNotScanTheTable(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	execute(t, address, Schema+"INSERT INTO redlatch_locks SELECT i, 1, 1, 1, '', '' FROM generate_series(1, 2000) AS i; ANALYZE redlatch_locks")
+	pool := newPool(t, address)
+	s := statementsFor(tableName)
+	for statement, args := range map[string][]any{s.read: {"[]"}, s.write: {"[]", "[]"}, s.writeUnguarded: {"[]", "[]"}} {
+		var plan string
+		if err := pool.QueryRow(t.Context(), "EXPLAIN (FORMAT YAML) "+statement, args...).Scan(&plan); err != nil {
+			t.Fatal(err)
+		}
+		if strings.Contains(plan, "Seq Scan") || !strings.Contains(plan, "Index Cond") {
+			t.Errorf("the plan scans the table:\n%s", plan)
+		}
+	}
+}
