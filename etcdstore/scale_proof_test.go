@@ -112,7 +112,7 @@ func TestHoldsSurviveImpairedFollower(t *testing.T) {
 			if impairment == "latency" {
 				addrs, impair = []string{follower.Addr()}, func() { cluster.SetPeerLatency(5 * time.Millisecond) }
 			}
-			locks := lockerFor(t, newStore(t, newClient(t, addrs...)), redlatch.Config{})
+			locks := lockerFor(t, newStore(t, newClient(t, addrs...)), redlatch.Config{OnUnavailable: redlatch.Wait})
 			const ttl = 30 * time.Second
 			holds := make([]*redlatch.Held, 300)
 			var work sync.WaitGroup

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
@@ -19,32 +21,27 @@ import (
 	"github.com/redlatch/redlatch/internal/rpctext"
 )
 
-// A member that hangs keeps its connection. After so long without an answer the client takes another one, well within a lease.
-const etcdSilence = 2 * time.Second
+// The client pings a member that has been silent for etcdPingInterval, the minimum that gRPC allows,
+// and disconnects from it after etcdPingTimeout.
+const (
+	etcdPingInterval = 10 * time.Second
+	etcdPingTimeout  = 2 * time.Second
+)
 
 func (a *app) openEtcd(u storeurl.URL) (*opened, error) {
-	config, err := a.etcdConfig(u)
+	client, err := a.etcdClient(u)
 	if err != nil {
 		return nil, err
 	}
-	open := func(ctx context.Context) (*opened, error) {
-		config := config
-		config.Context = ctx
-		client, err := connectEtcd(config)
-		if err != nil {
-			return nil, err
-		}
-		return &opened{Store: etcdstore.New(client, etcdOptions(u)), onClose: func() { _ = client.Close() }}, nil
+	// If etcd is unavailable, a later request logs in.
+	if f := loginEtcd(client, u); f != nil && f.code == codeDenied {
+		_ = client.Close()
+		return nil, a.named(f, u.Redacted())
 	}
-	store, err := open(context.Background())
-	var f *failure
-	if errors.As(err, &f) && f.code == codeUnavailable { // to log in takes an answer
-		return &opened{Store: openLater((&etcdstore.Store{}).Features(), err, open)}, nil
-	}
-	return store, a.named(err, u.Redacted())
+	return &opened{Store: etcdstore.New(client, etcdOptions(u)), onClose: func() { _ = client.Close() }}, nil
 }
 
-// etcdOptions has the path of the URL as what keys begin with.
+// etcdOptions uses the URL's path as the key prefix.
 func etcdOptions(u storeurl.URL) etcdstore.Options {
 	if u.Root == "" {
 		return etcdstore.Options{}
@@ -52,61 +49,95 @@ func etcdOptions(u storeurl.URL) etcdstore.Options {
 	return etcdstore.Options{Prefix: strings.TrimPrefix(u.Root, "/") + "/"}
 }
 
-func (a *app) etcdConfig(u storeurl.URL) (clientv3.Config, error) {
+// etcdClient returns a client that rereads its credential files on each connect and login.
+func (a *app) etcdClient(u storeurl.URL) (*clientv3.Client, error) {
 	password, err := a.password(u)
 	if err != nil {
-		return clientv3.Config{}, err
+		return nil, err
 	}
 	if u.User != "" && password == "" && a.bared() {
-		return clientv3.Config{}, &failure{code: codeDenied, kind: "denied", msg: u.Redacted() + ": the password is missing"}
+		return nil, &failure{code: codeDenied, kind: "denied", msg: u.Redacted() + ": the password is missing"}
 	}
 	if (u.User == "") != (password == "") {
-		return clientv3.Config{}, usage("%s: etcd has users with passwords: give both, or none", u.Redacted())
+		return nil, usage("%s: etcd needs both a user and a password, or neither", u.Redacted())
 	}
 	config, err := tlsConfig(u)
 	if err != nil {
-		return clientv3.Config{}, usage("the store's URL: %v", err)
+		return nil, usage("the store's URL: %v", err)
 	}
-	return clientv3.Config{
-		Endpoints: u.Hosts, Username: u.User, Password: password, TLS: config, DialTimeout: cmp.Or(u.DialTimeout, 5*time.Second),
-		DialKeepAliveTime: etcdSilence, DialKeepAliveTimeout: etcdSilence, Logger: zap.NewNop(),
-		MaxUnaryRetries: 10, BackoffWaitBetween: 100 * time.Millisecond, // reads, for a second: a member may be starting again
-		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(failAtOnce)},
-	}, nil
-}
-
-// failAtOnce lets a call fail when no member takes connections. The client would have it wait for one until its time is over, and then not
-// know why.
-func failAtOnce(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
-	return call(ctx, method, in, out, conn, append(o, grpc.WaitForReady(false))...)
-}
-
-// connectEtcd makes a client. With a password that logs in, without one it asks nobody.
-func connectEtcd(config clientv3.Config) (*clientv3.Client, error) {
-	client, err := clientv3.New(config)
+	options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(failFast)}
+	if u.User != "" {
+		options = append(options, etcdstore.PasswordAuth(u.User, func() (string, error) { return a.password(u) })...)
+	}
+	if config != nil {
+		options = append(options, grpc.WithTransportCredentials(&reloadingTLS{credentials.NewTLS(config), u}))
+	}
+	client, err := clientv3.New(clientv3.Config{
+		Endpoints: u.Hosts, DialOptions: options, Logger: zap.NewNop(),
+		DialKeepAliveTime: etcdPingInterval, DialKeepAliveTimeout: etcdPingTimeout,
+		MaxUnaryRetries: 10, BackoffWaitBetween: 100 * time.Millisecond, // reads outlast a brief restart
+	})
 	if err != nil {
-		kind := driver.Unavailable
-		if errors.Is(rpctypes.Error(err), rpctypes.ErrAuthFailed) {
-			kind = driver.Denied
-		}
-		return nil, troubled(&driver.Fault{Kind: kind, Err: rpctext.Plain(err)})
+		return nil, usage("%s: %v", u.Redacted(), err)
 	}
 	return client, nil
 }
 
+// reloadingTLS reads the URL's certificate files for each handshake.
+type reloadingTLS struct {
+	credentials.TransportCredentials
+	url storeurl.URL
+}
+
+func (r *reloadingTLS) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	config, err := tlsConfig(r.url)
+	if err != nil {
+		return nil, nil, err
+	}
+	return credentials.NewTLS(config).ClientHandshake(ctx, authority, conn)
+}
+
+func (r *reloadingTLS) Clone() credentials.TransportCredentials {
+	return &reloadingTLS{r.TransportCredentials.Clone(), r.url}
+}
+
+// failFast fails a request with the connection error when no member is reachable. By default the
+// client waits until the deadline and reports only the timeout.
+func failFast(ctx context.Context, method string, in, out any, conn *grpc.ClientConn, call grpc.UnaryInvoker, o ...grpc.CallOption) error {
+	return call(ctx, method, in, out, conn, append(o, grpc.WaitForReady(false))...)
+}
+
+// loginEtcd logs in if the URL has a user, so that the slow password check does not count against
+// the timeout of the first request.
+func loginEtcd(client *clientv3.Client, u storeurl.URL) *failure {
+	if u.User == "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), cmp.Or(u.DialTimeout, 5*time.Second))
+	defer cancel()
+	_, err := client.MemberList(clientv3.WithRequireLeader(ctx), clientv3.WithSerializable()) // any request triggers the login
+	if err == nil || errors.Is(err, rpctypes.ErrPermissionDenied) {
+		return nil
+	}
+	kind := driver.Unavailable
+	if errors.Is(err, rpctypes.ErrAuthFailed) {
+		kind = driver.Denied
+	}
+	return troubled(&driver.Fault{Kind: kind, Err: rpctext.Plain(err)})
+}
+
 func (a *app) examineEtcd(u storeurl.URL, o *doctorOptions) error {
-	config, err := a.etcdConfig(u)
+	client, err := a.etcdClient(u)
 	if err != nil {
 		return err
 	}
+	defer client.Close()
 	d := diagnosis{store: u.Redacted()}
-	client, err := connectEtcd(config)
-	if err != nil { // of the login
+	if err := loginEtcd(client, u); err != nil {
 		d.found = []checkup.Finding{{Check: "login", Result: checkup.Fail, Err: err}}
 		d.unreached(err)
 		return a.tell(&d, o)
 	}
-	defer client.Close()
 	store := etcdstore.New(client, etcdOptions(u))
 	defer store.Close()
 	found, lost := checkup.Etcd(context.Background(), client, store)

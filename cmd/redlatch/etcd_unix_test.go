@@ -4,12 +4,15 @@ package main
 
 import (
 	"errors"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
@@ -31,7 +34,7 @@ func TestEtcd(t *testing.T) {
 	start(t, store, "break", "--yes", "--now", "--reason", "it hangs", "jobs/x").want(0)
 
 	p := doctor(t, store).want(0)
-	has(t, p.out.String(), "it answers and has a leader", "no alarm", "one was taken, looked at, renewed and released")
+	has(t, p.out.String(), "reachable and has a leader", "no alarm", "one was taken, looked at, renewed and released")
 
 	client, err := clientv3.New(clientv3.Config{Endpoints: server.Addrs(), Logger: zap.NewNop()})
 	if err != nil {
@@ -63,7 +66,7 @@ func TestEtcd(t *testing.T) {
 	waits.says(&waits.err, "trying on")
 	server.Members[0].Restart()
 	waits.want(0)
-	has(t, start(t, "etcd://worker@"+server.Addrs()[0], "who", "x").want(codeUsage).err.String(), "users with passwords")
+	has(t, start(t, "etcd://worker@"+server.Addrs()[0], "who", "x").want(codeUsage).err.String(), "both a user and a password")
 }
 
 // The client of etcd waits for a member until the call's time is over, and does not say why there is none.
@@ -73,7 +76,7 @@ func TestAnEtcdThatRefusesConnectionsIsToldAtOnce(t *testing.T) {
 		for _, verb := range []string{"who", "is-held"} {
 			servertest.Eventually(t, patience, "the reason", func() bool { // on a busy machine the call's time may be over first
 				said := start(t, store, verb, "x").want(codeUnavailable).err.String()
-				return strings.Contains(said, "connection refused") && !strings.Contains(said, "no answer")
+				return strings.Contains(said, "connection refused") && !strings.Contains(said, "no response")
 			})
 		}
 	}
@@ -85,4 +88,52 @@ func TestEtcdWithTLS(t *testing.T) {
 	c := server.Certs
 	store := "etcds://" + server.Addrs()[0] + "?tls_ca=" + c.CA
 	start(t, store+"&tls_cert="+c.ClientCert+"&tls_key="+c.ClientKey, "run", "x", "--", binary, "run", "y", "--", "true").want(0)
+}
+
+func TestEtcdRereadsCredentialFiles(t *testing.T) {
+	t.Parallel()
+	check := func(_ any, err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	server := servertest.Etcd(t, servertest.EtcdConfig{TLS: true, Args: []string{"--bcrypt-cost=4"}})
+	config, err := server.Certs.ClientConfig()
+	check(nil, err)
+	admin, err := clientv3.New(clientv3.Config{Endpoints: server.Addrs(), TLS: config, Username: "root", Password: "old", Logger: zap.NewNop()})
+	check(nil, err)
+	defer admin.Close()
+	check(admin.UserAdd(t.Context(), "root", "old"))
+	check(admin.UserGrantRole(t.Context(), "root", "root"))
+	check(admin.AuthEnable(t.Context()))
+
+	other, err := servertest.WriteCerts(t.TempDir())
+	check(nil, err)
+	password := filepath.Join(t.TempDir(), "password")
+	check(nil, os.WriteFile(password, []byte("old"), 0o600))
+	u, err := storeurl.Parse("etcds://root@" + server.Addrs()[0] + "?password_file=" + password +
+		"&tls_ca=" + other.CA + "&tls_cert=" + server.Certs.ClientCert + "&tls_key=" + server.Certs.ClientKey)
+	check(nil, err)
+	store, err := (&app{console: new(console)}).openEtcd(u)
+	check(nil, err)
+	defer store.close()
+	works := func() bool {
+		_, err := store.Inspect(t.Context(), "x")
+		return err == nil
+	}
+	if works() {
+		t.Fatal("the client accepted a certificate from another CA")
+	}
+	ca, err := os.ReadFile(server.Certs.CA)
+	check(nil, err)
+	check(nil, os.WriteFile(other.CA, ca, 0o600))
+	servertest.Eventually(t, patience, "the new CA to be used", works)
+
+	root, err := clientv3.New(clientv3.Config{Endpoints: server.Addrs(), TLS: config, Username: "root", Password: "old", Logger: zap.NewNop()})
+	check(nil, err)
+	defer root.Close()
+	check(root.UserChangePassword(t.Context(), "root", "new"))
+	check(nil, os.WriteFile(password, []byte("new"), 0o600))
+	servertest.Eventually(t, patience, "the new password to be used", works)
 }

@@ -24,11 +24,6 @@ var wrappers = []struct {
 	wrap     func(t *testing.T, store, local driver.Store) driver.Store
 }{
 	{"namespace only", "memstore", func(_ *testing.T, store, _ driver.Store) driver.Store { return store }},
-	{"lazy", "memstore", func(_ *testing.T, store, _ driver.Store) driver.Store {
-		l := openLater(store.Features(), unavailable("down"), func(context.Context) (*opened, error) { return &opened{Store: store}, nil })
-		<-l.ready
-		return l
-	}},
 	{"watched", "memstore", func(_ *testing.T, store, _ driver.Store) driver.Store {
 		return newWaiting(&running{store: &opened{Store: store}}).store
 	}},
@@ -132,27 +127,4 @@ func TestWrappersReportLoss(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestLazyStoreSubscribesBeforeFirstCall(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		inner, up := newBreakable(), time.Now().Add(time.Minute)
-		l := openLater(inner.Features(), unavailable("down"), func(context.Context) (*opened, error) {
-			if time.Now().Before(up) {
-				return nil, unavailable("down")
-			}
-			return &opened{Store: inner}, nil
-		})
-		defer l.Close()
-		notices := 0
-		defer l.Notify(func(driver.Notice) { notices++ })()
-		if _, err := l.Inspect(t.Context(), "x"); !unanswered(err) {
-			t.Errorf("Inspect before connecting = %v, want an unavailable store", err)
-		}
-		<-l.ready
-		if inner.notices.Tell(driver.Notice{}); notices != 1 {
-			t.Errorf("got %d notices, want 1", notices)
-		}
-	})
 }

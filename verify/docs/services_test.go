@@ -18,7 +18,7 @@ var _ = []any{onEtcd, guardedOnEtcd, onZooKeeper}
 func onEtcd() (driver.Store, error) {
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:            []string{"etcd-1:2379", "etcd-2:2379", "etcd-3:2379"},
-		DialKeepAliveTime:    2 * time.Second, // a member that hangs is left for another one
+		DialKeepAliveTime:    10 * time.Second, // disconnect from a member that hangs
 		DialKeepAliveTimeout: 2 * time.Second,
 	})
 	if err != nil {

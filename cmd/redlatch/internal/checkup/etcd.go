@@ -15,22 +15,23 @@ import (
 	"github.com/redlatch/redlatch/internal/rpctext"
 )
 
-// member is what one member of an etcd cluster says of itself.
+// member is the status of one etcd member.
 type member struct {
 	addr   string
 	status *clientv3.StatusResponse
 	err    error
 }
 
-// etcdFacts are what an etcd cluster tells.
+// etcdFacts holds the data that the etcd checks evaluate.
 type etcdFacts struct {
 	members []member
 	alarms  []pb.AlarmType
-	denied  error // why the alarms are not known
+	denied  error // from listing the alarms
 	trial   error
 }
 
-// Etcd looks at each member of the URL, and takes a lock. lost is why none is known, where that is so.
+// Etcd checks each of the client's members and acquires a trial lock. lost is the error if the
+// cluster is unreachable or denies access.
 func Etcd(ctx context.Context, client *clientv3.Client, store driver.Store) (found []Finding, lost error) {
 	f := etcdFacts{members: make([]member, len(client.Endpoints()))}
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -58,13 +59,13 @@ func Etcd(ctx context.Context, client *clientv3.Client, store driver.Store) (fou
 	space, lock := f.space(), checkTrial(f.trial)
 	space.Check, lock.Check = "space", trial
 	var fault *driver.Fault
-	if errors.As(f.trial, &fault) && (fault.Kind == driver.Denied || f.silent()) {
+	if errors.As(f.trial, &fault) && (fault.Kind == driver.Denied || f.unreachable()) {
 		lost = f.trial
 	}
 	return append(found, space, lock), lost
 }
 
-func (f *etcdFacts) silent() bool {
+func (f *etcdFacts) unreachable() bool {
 	for _, m := range f.members {
 		if m.err == nil {
 			return false
@@ -80,24 +81,24 @@ func (m member) check() []Finding {
 	}
 	switch {
 	case m.err != nil:
-		return []Finding{one("member", warn("start it, or take it out of the URL", "it does not answer: %v", m.err))}
+		return []Finding{one("member", warn("start it, or remove it from the URL", "unreachable: %v", m.err))}
 	case m.status.Leader == 0:
-		return []Finding{one("member", fail("see its log for why it does not reach the others", "it has no leader: it is cut off, or a majority is away"))}
+		return []Finding{one("member", fail("check its log and its connections to the other members", "no leader: the member is isolated, or a majority is down"))}
 	}
-	return []Finding{one("member", ok("it answers and has a leader")), one("version", checkEtcdVersion(m.status.Version))}
+	return []Finding{one("member", ok("reachable and has a leader")), one("version", checkEtcdVersion(m.status.Version))}
 }
 
-// checkEtcdVersion knows releases that lose watches after a compaction, or call a lease renewed that was revoked.
+// checkEtcdVersion warns about untested releases and those that lose watch events.
 func checkEtcdVersion(version string) Finding {
 	var major, minor, patch int
 	if _, err := fmt.Sscanf(version, "%d.%d.%d", &major, &minor, &patch); err != nil {
 		return unknown("", "etcd %s", version)
 	}
 	if major == 3 && minor == 4 && patch < 38 {
-		return warn("upgrade to 3.5 or later", "etcd %s loses news of a lock after a compaction, so that a waiter may hear of its turn up to 10 s late", version)
+		return warn("upgrade to 3.5 or later", "etcd %s can lose watch events after a compaction, so a waiter may acquire its lock up to 10 s late", version)
 	}
 	if major < 3 || major == 3 && minor < 4 {
-		return warn("upgrade", "etcd %s is older than what redlatch is tested with, 3.4", version)
+		return warn("upgrade", "etcd %s is older than 3.4, the oldest tested release", version)
 	}
 	return ok("etcd %s", version)
 }
@@ -106,7 +107,7 @@ func (f *etcdFacts) space() Finding {
 	for _, a := range f.alarms {
 		if a == pb.AlarmType_NOSPACE {
 			return fail("etcdctl compact, etcdctl defrag, etcdctl alarm disarm; and set --auto-compaction-retention",
-				"etcd has no space left: locks are renewed and released, and none are got")
+				"etcd has no space left: locks can be renewed and released, but not acquired")
 		}
 	}
 	var errs []string
@@ -119,7 +120,9 @@ func (f *etcdFacts) space() Finding {
 	case len(errs) > 0:
 		return warn("", "%s", strings.Join(errs, "; "))
 	case f.denied != nil:
-		return unknown("", "the alarms are not told: %v", f.denied)
+		return unknown("", "cannot list the alarms: %v", f.denied)
+	case f.unreachable():
+		return unknown("", "no member reported its database size")
 	}
 	var size int64
 	for _, m := range f.members {
@@ -127,5 +130,5 @@ func (f *etcdFacts) space() Finding {
 			size = max(size, m.status.DbSize)
 		}
 	}
-	return ok("no alarm; the data take %d MB", size>>20)
+	return ok("no alarm; the database uses %d MB", size>>20)
 }
