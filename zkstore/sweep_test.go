@@ -29,14 +29,23 @@ func idleSweeper(t *testing.T, s *Store) *sweeper {
 }
 
 func TestShortProcessesDeleteUnusedNodes(t *testing.T) {
+	testShortProcesses(t, 2*pageSize, servertest.Patience)
+}
+
+func testShortProcesses(t *testing.T, names int, timeout time.Duration) {
 	f := newFixture(t)
-	s := f.open()
-	sealNames(t, s, 2*pageSize, time.Millisecond)
+	s := f.openWithRetention(time.Hour)
+	sealNames(t, s, names, time.Millisecond)
 	f.createUnmarked("unmarked")
 	_, err := s.Join(testContext(t), "crashed", claim(longTTL))
 	check(t, err)
+	servertest.Eventually(t, servertest.Patience, "the workers of released names to be removed", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return len(s.workers) == 1
+	})
 	exit(s)
-	servertest.Eventually(t, servertest.Patience, "all nodes to be deleted", func() bool {
+	servertest.Eventually(t, timeout, "all nodes to be deleted", func() bool {
 		command := f.openWithRetention(time.Second)
 		defer exit(command)
 		lockAndUnlock(t, command)

@@ -41,6 +41,6 @@ func guardedOnEtcd(ctx context.Context, client *clientv3.Client, store *etcdstor
 
 func onZooKeeper(password string) (driver.Store, error) {
 	return zkstore.New([]string{"zk-1:2181", "zk-2:2181", "zk-3:2181"}, zkstore.Options{
-		User: "worker", Password: password, // nodes are then for this user alone
+		User: "worker", Password: password, // makes the nodes private to this user
 	})
 }
