@@ -40,13 +40,13 @@ func (o *acquireOptions) length(d *time.Duration) durationValue { return duratio
 // flags are those that acquire and hold share.
 func (o *acquireOptions) flags(f *pflag.FlagSet) {
 	o.given = f.Changed
-	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "do not wait for the lock; this is the default")
-	f.VarP(waitValue{o.length(&o.wait)}, "wait", "w", "wait for the lock for `DUR` at most, or forever")
-	f.VarP(codeValue{&o.conflict}, "conflict-exit-code", "E", "exit with `N` if the lock cannot be had (75)")
+	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "do not wait for the lock (default)")
+	f.VarP(waitValue{o.length(&o.wait)}, "wait", "w", "wait up to `DUR` for the lock, or forever")
+	f.VarP(codeValue{&o.conflict}, "conflict-exit-code", "E", "exit with `N` if the lock is held (default 75)")
 	group(f, "Waiting", "nonblock", "wait", "conflict-exit-code")
-	f.StringVar(&o.owner, "owner", "", "`WHO` holds it, as others see it (user@host)")
-	f.Var(labelsValue{&o.labels}, "label", "`KEY=VALUE` for others to see; may be repeated")
-	f.StringVar(&o.note, "note", "", "`TEXT` for others to see")
+	f.StringVar(&o.owner, "owner", "", "identify the holder as `WHO` (default user@host)")
+	f.Var(labelsValue{&o.labels}, "label", "attach the label `KEY=VALUE`; may be repeated")
+	f.StringVar(&o.note, "note", "", "attach `TEXT` as a note for other users")
 	group(f, "Lease", "owner", "label", "note")
 }
 
@@ -54,20 +54,20 @@ func (a *app) acquireCommand() *cobra.Command {
 	o := acquireOptions{conflict: codeHeld, ttl: redlatch.DefaultTTL, command: parentName()}
 	cmd := &cobra.Command{
 		Use:   "acquire NAME",
-		Short: "take a lock and leave it to the caller, who renews and releases it",
+		Short: "acquire a lock that the caller renews and releases",
 		Example: `token=$(redlatch acquire --ttl 10m deploy) || exit
 redlatch release deploy "$token"
-lock=$(redlatch acquire --for-pid $$ --export deploy) || exit; eval "$lock"     held until this shell ends
+lock=$(redlatch acquire --for-pid $$ --export deploy) || exit; eval "$lock"     hold until this shell exits
 redlatch acquire -w 5m --json deploy | jq -r .token`,
-		Long: `Prints the token, a secret that proves the hold: redlatch renew and redlatch release
-want it. Nobody renews the lock but you, so it ends with its --ttl; with --for-pid a
-process in the background renews it until that process has ended, and then releases
-it. It stops no command when the lock is lost: redlatch run does.
+		Long: `Print a token, the secret that redlatch renew and redlatch release require. The lock
+expires after --ttl unless you renew it. With --for-pid, a background process renews
+the lock until that process exits and then releases it. Unlike redlatch run, acquire
+does not stop your work if the lock is lost.
 
-With --export what is printed sets REDLATCH_LOCK, REDLATCH_LEASE (the token),
-REDLATCH_FENCE, REDLATCH_OWNER and REDLATCH_TTL_MS in the shell that evaluates it, and
-makes eval fail if the lock was not got. Look at the exit code first, as above: where
-redlatch is not found, or killed, nothing is printed, and eval of nothing succeeds.
+--export prints shell commands that set REDLATCH_LOCK, REDLATCH_LEASE (the token),
+REDLATCH_FENCE, REDLATCH_OWNER and REDLATCH_TTL_MS, or that fail if the lock was not
+acquired. Check the exit code before eval, as shown above: if redlatch is missing or is
+killed, it prints nothing and eval succeeds.
 ` + sharingText,
 		Annotations:       map[string]string{exitCodes: acquireCodes},
 		Args:              oneName,
@@ -76,8 +76,8 @@ redlatch is not found, or killed, nothing is printed, and eval of nothing succee
 	}
 	f := cmd.Flags()
 	o.flags(f)
-	f.Var(leaseValue{o.length(&o.ttl)}, "ttl", "the lock ends `DUR` after it was got or last renewed (30s)")
-	f.IntVar(&o.forPID, "for-pid", 0, "renew it until process `PID` has ended, then release it")
+	f.Var(leaseValue{o.length(&o.ttl)}, "ttl", "expire the lock after `DUR` unless it is renewed (default 30s)")
+	f.IntVar(&o.forPID, "for-pid", 0, "renew the lock until process `PID` exits, then release it")
 	group(f, "Lease", "ttl", "for-pid")
 	o.sharing.flags(f)
 	f.BoolVar(&o.export, "export", false, "print commands for a shell to evaluate")
@@ -85,14 +85,14 @@ redlatch is not found, or killed, nothing is printed, and eval of nothing succee
 	return cmd
 }
 
-const acquireCodes = `  0  the lock is yours
- 64  usage: a flag, the name, the store's URL
- 69  the store cannot be reached
+const acquireCodes = `  0  the lock was acquired
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable
  70  internal error
- 75  held by somebody else, or the wait was in vain (-E changes it)
- 77  the store refuses the user, the password or the right
+ 75  the lock is held, or the wait timed out (see -E)
+ 77  the store denied access
  78  the configuration is invalid
-128+n  signal n ended the wait`
+128+n  interrupted by signal n`
 
 // acquire takes the lock and leaves it in the store.
 func (a *app) acquire(name string, o *acquireOptions) error {
@@ -100,7 +100,7 @@ func (a *app) acquire(name string, o *acquireOptions) error {
 		return err
 	}
 	if a.json && o.export {
-		return usage("--json and --export exclude each other")
+		return usage("--json and --export are mutually exclusive")
 	}
 	if o.given("for-pid") {
 		if err := checkProcess(o.forPID); err != nil {
@@ -136,9 +136,9 @@ func (a *app) acquire(name string, o *acquireOptions) error {
 func (o *acquireOptions) check() error {
 	switch {
 	case o.nonblock && o.wait != 0:
-		return usage("--nonblock and --wait exclude each other")
+		return usage("--nonblock and --wait are mutually exclusive")
 	case o.conflict == 0 && o.given("conflict-exit-code"):
-		return usage("-E 0 would say that the lock is yours where it is not; give another code")
+		return usage("-E 0 would report success without the lock: use a nonzero exit code")
 	case o.conflict == 0:
 		o.conflict = codeHeld // a file says so for run, which does not go on without the lock
 	}
@@ -310,4 +310,4 @@ func (doc holdJSON) exports() string {
 }
 
 // until says when a hold ends that nobody renews.
-func until(d time.Duration) string { return "it ends in " + duration.Format(d) + " unless renewed" }
+func until(d time.Duration) string { return "it expires in " + duration.Format(d) + " unless renewed" }

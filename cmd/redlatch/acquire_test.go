@@ -76,13 +76,13 @@ func TestAcquireRenewRelease(t *testing.T) {
 		}
 		start(t, store, "is-held", "jobs/x").want(codeFree)
 		again := start(t, store, "release", "jobs/x", token).want(0)
-		has(t, again.err.String(), "was not held any more")
+		has(t, again.err.String(), "was no longer held")
 		doc = document(t, start(t, store, "release", "--json", "jobs/x", token).want(0).out.String())
 		if doc["schema"] != "redlatch.release/v1" || doc["outcome"] != "not_held" {
 			t.Errorf("release says %v", doc)
 		}
 		lost := start(t, store, "renew", "jobs/x", token).want(codeLost)
-		has(t, lost.err.String(), "is over: released, expired, or deleted", "redlatch who jobs/x")
+		has(t, lost.err.String(), "is no longer held: it was released, expired, or deleted", "redlatch who jobs/x")
 
 		other := acquired(t, store, "--owner", "other", "jobs/x")
 		has(t, start(t, store, "renew", "jobs/x", token).want(codeLost).err.String(), "other")
@@ -120,8 +120,8 @@ func TestAShareIsReleasedAgain(t *testing.T) {
 			token := acquired(t, store, take...)
 			acquired(t, store, take...)
 			start(t, store, "release", name, token).want(0)
-			has(t, start(t, store, "release", name, token).want(0).err.String(), name+" was not held any more")
-			has(t, start(t, store, "renew", name, token).want(codeLost).err.String(), "is over: released, expired, or deleted")
+			has(t, start(t, store, "release", name, token).want(0).err.String(), name+" was no longer held")
+			has(t, start(t, store, "renew", name, token).want(codeLost).err.String(), "is no longer held: it was released, expired, or deleted")
 		}
 	})
 }
@@ -241,18 +241,18 @@ func TestWhatIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		args []string
 		says string
 	}{
-		{[]string{"acquire"}, "the name of the lock is missing"},
-		{[]string{"acquire", "a", "b"}, "one name is expected"},
+		{[]string{"acquire"}, "the lock name is missing"},
+		{[]string{"acquire", "a", "b"}, "expected one name"},
 		{[]string{"acquire", "/a"}, "/a"},
-		{[]string{"acquire", "-n", "-w", "1", "a"}, "exclude each other"},
-		{[]string{"acquire", "--json", "--export", "a"}, "exclude each other"},
-		{[]string{"acquire", "--ttl", "soon", "a"}, "no length of time"},
+		{[]string{"acquire", "-n", "-w", "1", "a"}, "mutually exclusive"},
+		{[]string{"acquire", "--json", "--export", "a"}, "mutually exclusive"},
+		{[]string{"acquire", "--ttl", "soon", "a"}, "invalid duration"},
 		{[]string{"acquire", "-E", "600", "a"}, "from 0 to 255"},
-		{[]string{"acquire", "-E", "0", "a"}, "give another code"},
-		{[]string{"hold", "-E", "0", "--for", "1h", "a"}, "give another code"},
+		{[]string{"acquire", "-E", "0", "a"}, "use a nonzero exit code"},
+		{[]string{"hold", "-E", "0", "--for", "1h", "a"}, "use a nonzero exit code"},
 		{[]string{"acquire", "--for-pid", "0x", "a"}, "for-pid"},
-		{[]string{"acquire", "--for-pid", "-4", "a"}, "no process"},
-		{[]string{"acquire", "--for-pid", "0", "a"}, "no process"},
+		{[]string{"acquire", "--for-pid", "-4", "a"}, "invalid process ID"},
+		{[]string{"acquire", "--for-pid", "0", "a"}, "invalid process ID"},
 		{[]string{"acquire", "--for-pid", "999999999", "a"}, "no such process"},
 		{[]string{"acquire", "--label", "x", "a"}, "key=value"},
 		{[]string{"acquire", "--ttl", "1ms", "a"}, "TTL"},
@@ -260,9 +260,9 @@ func TestWhatIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		{[]string{"renew", "a", ""}, "the token is empty"},
 		{[]string{"renew", "a", "gibberish"}, "not a redlatch token"},
 		{[]string{"release", "a", "gibberish"}, "not a redlatch token"},
-		{[]string{"release", "a", "b", "c"}, "a name and a token are expected"},
-		{[]string{"hold", "--end", "--for", "1h", "a"}, "exclude each other"},
-		{[]string{"wait", "--timeout", "x", "a"}, "no length of time"},
+		{[]string{"release", "a", "b", "c"}, "expected a name and a token"},
+		{[]string{"hold", "--end", "--for", "1h", "a"}, "mutually exclusive"},
+		{[]string{"wait", "--timeout", "x", "a"}, "invalid duration"},
 		{[]string{"aquire", "a"}, "did you mean redlatch acquire?"},
 	} {
 		has(t, start(t, store, c.args...).want(codeUsage).err.String(), c.says)

@@ -57,7 +57,7 @@ func (a *app) main(args []string) int {
 		err = root.Execute()
 	}
 	if written := a.out.err; err == nil && written != nil {
-		err = internal("what was asked for cannot be printed: %v", written)
+		err = internal("cannot write the output: %v", written)
 	}
 	if err == nil {
 		return a.code
@@ -78,11 +78,11 @@ func (a *app) root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "redlatch COMMAND",
 		Short: "distributed locks for jobs and scripts",
-		Example: `redlatch run nightly -- ./report.sh          run it, unless it runs already, here or on another host
+		Example: `redlatch run nightly -- ./report.sh          run a job unless it is running on any host
 redlatch run -w 10m deploy -- ./deploy.sh    wait up to ten minutes for the lock
-redlatch who nightly                         who holds it, since when, and who waits
-redlatch ls                                  everything that is locked
-token=$(redlatch acquire deploy) || exit     a lock for a script, until redlatch release deploy "$token"`,
+redlatch who nightly                         show the holder and the waiters
+redlatch ls                                  list all locks
+token=$(redlatch acquire deploy) || exit     acquire a lock in a script`,
 		Long:              platformText,
 		Annotations:       map[string]string{exitCodes: allCodes},
 		SilenceErrors:     true,
@@ -109,14 +109,14 @@ token=$(redlatch acquire deploy) || exit     a lock for a script, until redlatch
 	cmd.SetFlagErrorFunc(flagError)
 
 	f := cmd.PersistentFlags()
-	f.Var(&storesValue{text: &a.storeFlag}, "store", "where the locks are kept: a `URL`, or env:NAME for a variable that has one; given three times or more, a majority of these servers")
-	f.Var(placeValue{&a.namespaceFlag}, "namespace", "`NS` stands before every name: those of another namespace are other locks")
-	f.Var(placeValue{&a.templateFlag}, "key-template", "the `KEY` of a lock on Redis, with {name} where its name stands, as another program has it: app:{name}:lock")
-	f.Var(placeValue{&a.configFlag}, "config", "read `FILE` too, above the system's and the user's")
-	f.Var(placeValue{&a.profileFlag}, "profile", "go by the `NAME` profile of the configuration")
+	f.Var(&storesValue{text: &a.storeFlag}, "store", "use the store at `URL`, or env:NAME to read it from a variable; specify\nthree or more to lock on a majority of servers")
+	f.Var(placeValue{&a.namespaceFlag}, "namespace", "prefix every lock name with `NS`/")
+	f.Var(placeValue{&a.templateFlag}, "key-template", "build Redis keys from the template `KEY`, such as app:{name}:lock, to\nshare locks with another program")
+	f.Var(placeValue{&a.configFlag}, "config", "read `FILE` after the system and user configuration files")
+	f.Var(placeValue{&a.profileFlag}, "profile", "use the configuration profile `NAME`")
 	f.BoolVar(&a.json, "json", false, "print one JSON document")
 	f.BoolVarP(&a.quiet, "quiet", "q", false, "print errors only")
-	f.BoolVarP(&a.verbose, "verbose", "v", false, "say what is done")
+	f.BoolVarP(&a.verbose, "verbose", "v", false, "log each step")
 	group(f, "Store", "store", "namespace", "key-template", "config", "profile")
 	group(f, "Output", "json", "quiet", "verbose")
 	cmd.Flags().BoolVar(&version, "version", false, "print the version")
@@ -142,8 +142,8 @@ func unknownCommand(root *cobra.Command, word string) error {
 		}
 		names = append(append(names, c.Name()), c.Aliases...)
 	}
-	f := usage("there is no command %q", word)
-	f.next = root.CommandPath() + " --help lists them"
+	f := usage("unknown command %q", word)
+	f.next = root.CommandPath() + " --help lists the commands"
 	if near := cmp.Or(otherWords[word], nearest.Of(word, names)); near != "" {
 		f.next = "did you mean redlatch " + near + "?"
 	}
@@ -164,9 +164,9 @@ func flagError(cmd *cobra.Command, err error) error {
 	if !errors.As(err, &unknown) {
 		return f
 	}
-	f.msg = "there is no flag --" + unknown.GetSpecifiedName()
+	f.msg = "unknown flag --" + unknown.GetSpecifiedName()
 	if short := unknown.GetSpecifiedShortnames(); short != "" {
-		f.msg = "there is no flag -" + unknown.GetSpecifiedName()
+		f.msg = "unknown flag -" + unknown.GetSpecifiedName()
 		return f
 	}
 	var names []string
@@ -194,13 +194,13 @@ func lookedAt(cmd *cobra.Command, args []string) error {
 func oneName(cmd *cobra.Command, args []string) error {
 	switch {
 	case len(args) == 0:
-		f := usage("the name of the lock is missing")
+		f := usage("the lock name is missing")
 		example, _, _ := strings.Cut(cmd.Example, "\n")
 		example, _, _ = strings.Cut(example, "  ") // what it does stands behind it
 		f.next = "for example: " + example
 		return f
 	case len(args) > 1:
-		return usage("one name is expected, there are %d; quote a name that has spaces in it", len(args))
+		return usage("expected one name, got %d; quote a name that contains spaces", len(args))
 	}
 	return checkName(args[0])
 }

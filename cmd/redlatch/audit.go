@@ -70,7 +70,7 @@ func openAudit(path string) (*auditLog, error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
 	if err != nil {
 		f := usage("--audit-log: %v", err)
-		f.next = "nothing was done"
+		f.next = "nothing was changed"
 		return nil, f
 	}
 	return &auditLog{f}, nil

@@ -15,12 +15,12 @@ func TestAudit(t *testing.T) {
 	t.Parallel()
 	store, log := "file:"+t.TempDir(), filepath.Join(t.TempDir(), "audit")
 	env := environ(urlVariable+"="+store, "REDLATCH_AUDIT_LOG="+log)
-	has(t, startEnv(t, env, "audit").want(0).err.String(), "nothing is recorded in "+log)
+	has(t, startEnv(t, env, "audit").want(0).err.String(), "no records in "+log)
 	for i, name := range []string{"a", "b", "a"} {
 		acquired(t, store, "--ttl", "1h", "--owner", evil, name)
 		startEnv(t, env, "break", "--yes", "--now", "--reason", fmt.Sprint("why", i, evil), "--owner", "ops", name).want(0)
 	}
-	has(t, startEnv(t, env, "audit", "c").want(0).err.String(), "nothing is recorded of c")
+	has(t, startEnv(t, env, "audit", "c").want(0).err.String(), "no records of c")
 	p := startEnv(t, env, "audit").want(0)
 	has(t, p.out.String(), "AT", "NAME", "BROKEN BY", "REASON", "why0", "why1", "why2", "ops")
 	if strings.ContainsAny(p.out.String(), "\x1b\u202e") || strings.Contains(p.out.String(), "\nroot") {
@@ -48,7 +48,7 @@ func TestAudit(t *testing.T) {
 	}
 	f.Close()
 	p = startEnv(t, env, "audit", "--json").want(0)
-	has(t, p.err.String(), "2 lines of "+log+" cannot be read")
+	has(t, p.err.String(), "2 lines of "+log+" that cannot be read")
 	lines := strings.Split(strings.TrimSpace(p.out.String()), "\n")
 	if len(lines) != 3 {
 		t.Fatalf("audit --json prints %d lines, want 3: %q", len(lines), lines)
@@ -85,5 +85,5 @@ func TestMessagesAsJSON(t *testing.T) {
 	has(t, p.err.String(), `"level":"debug"`, "acquired y")
 	p = startEnv(t, environ(urlVariable+"="+store, "REDLATCH_LOG=debug"), "run", "y", "--", "true").want(0)
 	has(t, p.err.String(), "redlatch: acquired y")
-	has(t, startEnv(t, environ(urlVariable+"="+store, "REDLATCH_LOG=loud\x1b"), "run", "y", "--", "true").want(codeConfig).err.String(), "it is debug, json, or debug,json")
+	has(t, startEnv(t, environ(urlVariable+"="+store, "REDLATCH_LOG=loud\x1b"), "run", "y", "--", "true").want(codeConfig).err.String(), "must be debug, json, or debug,json")
 }

@@ -29,15 +29,15 @@ func (a *app) auditCommand() *cobra.Command {
 	o := auditOptions{limit: 50}
 	cmd := &cobra.Command{
 		Use:   "audit [NAME]",
-		Short: "what was broken, by whom and why",
+		Short: "show who broke locks and why",
 		Example: `redlatch audit
 redlatch audit nightly/report
 redlatch audit --json --limit 1000 | jq .reason`,
-		Long: `Reads the log that redlatch break appends to where --audit-log, REDLATCH_AUDIT_LOG or
-audit_log in the configuration names one. It is a file of this host: what was broken
-elsewhere stands in the log over there. The last ones are shown, the newest at the end;
-with --json each is a line as it stands in the log.`,
-		Annotations: map[string]string{exitCodes: "  0  shown, or nothing was ever broken\n 64  usage: a flag, or no log is named\n 70  the log cannot be read\n 78  the configuration is invalid"},
+		Long: `Show the most recent records, newest last, from the log that redlatch break writes. Set
+the file with --audit-log, REDLATCH_AUDIT_LOG or audit_log in the configuration. The
+log is local: it does not include locks broken from other hosts. --json prints one
+record per line, as stored.`,
+		Annotations: map[string]string{exitCodes: "  0  success, even if the log is empty\n 64  invalid flag, or no log is configured\n 70  the log cannot be read\n 78  the configuration is invalid"},
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
@@ -53,16 +53,16 @@ with --json each is a line as it stands in the log.`,
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.log, "audit-log", "", "the log is `FILE`")
-	f.IntVar(&o.limit, "limit", o.limit, "show the last `N`")
+	f.StringVar(&o.log, "audit-log", "", "read the log from `FILE`")
+	f.IntVar(&o.limit, "limit", o.limit, "show the last `N` records")
 	group(f, "Output", "audit-log", "limit")
 	return cmd
 }
 
 func (a *app) audit(o *auditOptions) error {
 	if o.log == "" {
-		f := usage("there is no audit log: none is named")
-		f.next = "name the file with --audit-log, REDLATCH_AUDIT_LOG or audit_log in the configuration, for redlatch break too; its records also go to the system's log"
+		f := usage("no audit log is configured")
+		f.next = "set --audit-log, REDLATCH_AUDIT_LOG or audit_log in the configuration, for both break and audit; break also writes to the system log"
 		return f
 	}
 	records, damaged, err := readAudit(o)
@@ -75,12 +75,12 @@ func (a *app) audit(o *auditOptions) error {
 			fmt.Fprintln(a.out, encode(r.line))
 		}
 	case len(records) == 0:
-		a.info("nothing is recorded%s in %s", of(o.name), o.log)
+		a.info("no records%s in %s", of(o.name), o.log)
 	default:
 		fmt.Fprint(a.out, auditTable(records))
 	}
 	if damaged > 0 {
-		a.warn("%s of %s cannot be read: left out", count(damaged, "line"), o.log)
+		a.warn("skipped %s of %s that cannot be read", count(damaged, "line"), o.log)
 	}
 	return nil
 }

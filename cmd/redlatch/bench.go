@@ -23,22 +23,22 @@ func (a *app) benchCommand() *cobra.Command {
 	lasts, doubts := 8*time.Second, []string(nil)
 	cmd := &cobra.Command{
 		Use:   "bench",
-		Short: "measure how quick locks are on the store",
+		Short: "measure lock performance on the store",
 		Example: `redlatch bench
 redlatch bench --for 1m --json`,
-		Long: `Measures a lock and its release, many locks at once, and how quickly a lock passes from
-one holder to the next. On a Redis server it compares that with SET and DEL, the least
-that a lock can cost there. The network is part of all figures: run it where your jobs run.
+		Long: `Measure acquire and release latency, concurrent throughput, and the handoff time between
+holders. On Redis, also measure a plain SET and DEL, the minimum cost of a lock. The
+results include network time, so run the benchmark where your jobs run.
 
-The server is busy meanwhile. The locks have random names, bench/..., and nothing is left
-of them, also when redlatch is interrupted.`,
-		Annotations: map[string]string{exitCodes: `  0  measured
- 64  usage: a flag, the store's URL
- 69  the store cannot be reached
+The benchmark puts load on the server. It uses random names under bench/ and removes
+them afterward, even if it is interrupted.`,
+		Annotations: map[string]string{exitCodes: `  0  success
+ 64  invalid flag or store URL
+ 69  the store is unavailable
  70  internal error
- 77  the store refuses the user, the password or the right
+ 77  the store denied access
  78  the configuration is invalid
-128+n  signal n ended it`},
+128+n  interrupted by signal n`},
 		Args: noArgs,
 		RunE: func(*cobra.Command, []string) error {
 			for _, doubt := range doubts {
@@ -47,7 +47,7 @@ of them, also when redlatch is interrupted.`,
 			return a.bench(lasts)
 		},
 	}
-	cmd.Flags().Var(durationValue{&lasts, &doubts}, "for", "measure for `DUR` (8s)")
+	cmd.Flags().Var(durationValue{&lasts, &doubts}, "for", "measure for `DUR` (default 8s)")
 	group(cmd.Flags(), "Period", "for")
 	return cmd
 }
@@ -82,7 +82,7 @@ func (a *app) bench(lasts time.Duration) error {
 	case err != nil:
 		return a.named(err, store.name)
 	case left != nil:
-		a.warn("traces of the locks stay on the server for an hour: %s", explain(left).msg)
+		a.warn("cleanup failed, so the benchmark's keys remain for up to an hour: %s", explain(left).msg)
 	}
 	found.Schema, found.Store, found.ObservedAt = "redlatch.bench/v1", store.name, stamp{time.Now()}
 	if a.json {
@@ -109,7 +109,7 @@ type bench struct {
 func (b *bench) connect() error {
 	u, err := storeurl.Parse(b.store.raw)
 	if err != nil {
-		return usage("the store's URL: %v", err)
+		return usage("invalid store URL: %v", err)
 	}
 	var urls []storeurl.URL // of Redis servers, which bare commands are measured on
 	switch {
@@ -329,18 +329,18 @@ func (f *benchJSON) page() string {
 	row := func(what string, t tookJSON) {
 		fmt.Fprintf(&b, "%-27s  %7s  %11s\n", what, microseconds(t.Median), microseconds(t.P99))
 	}
-	fmt.Fprintf(&b, "%-27s  %7s  %11s\n", "", "median", "99 % within")
+	fmt.Fprintf(&b, "%-27s  %7s  %11s\n", "", "median", "p99")
 	if f.Bare != nil {
 		row("SET and DEL", *f.Bare)
 	}
 	row("lock and release", f.Lock)
-	row("from one holder to the next", f.Handover)
+	row("handoff between holders", f.Handover)
 	b.WriteString("\n")
 	if f.Bare != nil && f.Bare.Median > 0 {
-		fmt.Fprintf(&b, "A lock takes %.1f times as long as the bare commands.\n", float64(f.Lock.Median)/float64(f.Bare.Median))
+		fmt.Fprintf(&b, "A lock takes %.1f times as long as the plain commands.\n", float64(f.Lock.Median)/float64(f.Bare.Median))
 	}
-	fmt.Fprintf(&b, "One process gets %d locks a second on names of its own, %d at a time.\n", f.LocksPerSecond, benchTogether)
-	fmt.Fprintf(&b, "A lock that others wait for changes hands %d times a second at most.\n", f.HandoversPerSecond)
+	fmt.Fprintf(&b, "One process acquires %d uncontended locks per second, %d at a time.\n", f.LocksPerSecond, benchTogether)
+	fmt.Fprintf(&b, "A contended lock is handed off at most %d times per second.\n", f.HandoversPerSecond)
 	return b.String()
 }
 

@@ -15,7 +15,7 @@ func TestBench(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		p := start(t, store, "bench", "--for", "0.1").want(0)
-		has(t, p.out.String(), "median", "lock and release", "from one holder to the next", "locks a second")
+		has(t, p.out.String(), "median", "lock and release", "handoff between holders", "locks per second")
 		onServer := strings.HasPrefix(store, "redis")
 		if has := strings.Contains(p.out.String(), "SET and DEL"); has != onServer {
 			t.Errorf("%s: it compares with SET and DEL: %v\n%s", store, has, p.out.String())
@@ -50,7 +50,7 @@ func TestBenchLeavesNothingWhenInterrupted(t *testing.T) {
 			p.says(&p.err, "measuring ")
 			<-time.After(time.Duration(part) * benchTurn) // in each of its parts, where the machine is quick enough
 			p.signal(syscall.SIGTERM)
-			has(t, p.want(128+int(syscall.SIGTERM)).err.String(), "ended by SIGTERM while measuring")
+			has(t, p.want(128+int(syscall.SIGTERM)).err.String(), "interrupted by SIGTERM while measuring")
 			nothingLeft(t, store)
 		}
 	})

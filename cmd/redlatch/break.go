@@ -35,46 +35,48 @@ func (a *app) breakCommand() *cobra.Command {
 	o := breakOptions{takeFor: 30 * time.Minute}
 	cmd := &cobra.Command{
 		Use:   "break NAME",
-		Short: "take a lock away from its holder",
-		Example: `redlatch break deploy                       shows who has it and asks
+		Short: "force the release of a lock",
+		Example: `redlatch break deploy                       show the holder and ask for confirmation
 redlatch break deploy --fence 1764551336123456 --reason "dead NFS mount"
-redlatch break deploy --take --for 1h       and let nobody in before it is set right
+redlatch break deploy --take --for 1h       also block new holders during repairs
 redlatch break deploy --dry-run`,
-		Long: `Only the hold that was shown, or that --fence names, is broken: if somebody else has
-the lock by now, nothing is done. The holder is told with its next renewal and stops;
-nobody gets the lock before it has answered or its lease has run out. --now lets others
-in at once, and says for how long two may be at work; it also opens a name that an
-earlier break has closed. --take lets nobody in for as long as --for says, also none of
-those who wait; redlatch hold --end ends that.
+		Long: `Revoke the lock from the holder that is shown, or that --fence identifies. If the lock
+has changed hands, nothing happens. If NAME is free but a once job is running as
+NAME@PERIOD, that job's lock is broken.
 
-Without a terminal to ask at, it takes --fence, or --yes for whichever hold is found,
-and --reason. What is done is written to the system's log where there is one, and to
---audit-log as a line of JSON.`,
-		Annotations: map[string]string{exitCodes: `  0  broken, or free already
- 64  usage: a flag, the name, the store's URL, or not confirmed
- 69  the store cannot be reached; whether it is broken is not known
+The holder is notified immediately if the store supports notifications, and otherwise at
+its next renewal. The lock stays blocked until the holder stops or its lease expires.
+--now skips that wait and reports how long two holders may overlap; it also unblocks a
+lock after an earlier break. --take blocks all new holders, including current waiters,
+until --for elapses or you run redlatch hold --end.
+
+Without a terminal, break requires --reason and either --fence or --yes. Each break is
+recorded in the system log, if there is one, and as a line of JSON in --audit-log.`,
+		Annotations: map[string]string{exitCodes: `  0  the lock was broken, or was already free
+ 64  invalid flag, name or store URL, or not confirmed
+ 69  the store is unavailable; the outcome is unknown
  70  internal error
- 75  somebody else has it by now, or it is closed, or free with --take: nothing was done
- 77  the store refuses the user, the password or the right
+ 75  nothing was changed: the lock has a new holder, is blocked, or (with --take) is free
+ 77  the store denied access
  78  the configuration is invalid`},
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cmd.Flags().Changed("for") && !o.take {
-				return usage("--for says how long --take keeps others out; --take is missing")
+				return usage("--for requires --take")
 			}
 			return a.breakLock(args[0], &o)
 		},
 	}
 	f := cmd.Flags()
-	f.Uint64Var(&o.fence, "fence", 0, "break the hold with fence `N` and no other")
-	f.StringVar(&o.reason, "reason", "", "`TEXT` why, for the holder and the audit log")
-	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask")
+	f.Uint64Var(&o.fence, "fence", 0, "break the lock only if its holder has fence `N`")
+	f.StringVar(&o.reason, "reason", "", "give `TEXT` as the reason to the holder and the audit log")
+	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
 	f.BoolVar(&o.dryRun, "dry-run", false, "show what would be broken")
-	f.BoolVar(&o.now, "now", false, "let others in at once, beside a holder who is still at work")
-	f.BoolVar(&o.take, "take", false, "let nobody in, for --for")
-	f.Var(durationValue{&o.takeFor, &o.doubts}, "for", "with --take, for `DUR` (30m)")
-	f.StringVar(&o.owner, "owner", "", "`WHO` breaks it, as others see it (user@host)")
+	f.BoolVar(&o.now, "now", false, "free the lock immediately, even if the holder is still running")
+	f.BoolVar(&o.take, "take", false, "block new holders for the duration set by --for")
+	f.Var(durationValue{&o.takeFor, &o.doubts}, "for", "with --take, block for `DUR` (default 30m)")
+	f.StringVar(&o.owner, "owner", "", "identify yourself as `WHO` (default user@host)")
 	group(f, "Lease", "fence", "reason", "yes", "dry-run", "now", "take", "for", "owner")
 	f.StringVar(&o.auditLog, "audit-log", "", "append a line of JSON to `FILE`")
 	group(f, "Output", "audit-log")
@@ -85,22 +87,22 @@ and --reason. What is done is written to the system's log where there is one, an
 const maxReason = 1000
 
 func (o *breakOptions) check(asks bool) error {
-	example := `for example: --fence N --reason "it hangs" (redlatch who shows the fence)`
+	example := `for example: --fence N --reason "job is stuck" (redlatch who shows the fence)`
 	switch {
 	case o.now && o.take:
-		return usage("--now and --take exclude each other: others get in at once, or not at all")
+		return usage("--now and --take are mutually exclusive")
 	case o.take && o.takeFor == 0:
-		return usage("--for 0s is no time to --take a lock for")
+		return usage("--for must be greater than 0")
 	case len(o.reason) > maxReason:
-		return usage("--reason has %d bytes, %d is the most", len(o.reason), maxReason)
+		return usage("--reason is %d bytes long; the limit is %d", len(o.reason), maxReason)
 	case asks || o.dryRun:
 		return nil
 	case !o.yes && o.fence == 0:
-		f := usage("there is no terminal to ask at: --fence or --yes is missing")
+		f := usage("--fence or --yes is required in non-interactive mode")
 		f.next = example
 		return f
 	case o.reason == "":
-		f := usage("there is no terminal to ask at: --reason is missing")
+		f := usage("--reason is required in non-interactive mode")
 		f.next = example
 		return f
 	}
@@ -178,7 +180,7 @@ func (o *breakOptions) how(e lease.Entry, by string) redlatch.BreakOptions {
 // showBreak says what it is that is about to be broken, and what follows from it.
 func (a *app) showBreak(name string, e lease.Entry, q *lease.Queue, o *breakOptions) {
 	if len(q.Holders()) == 0 {
-		a.warn("%s is %s; others get it at once then", lease.Printable(name), sealedText(q.Seal()))
+		a.warn("%s is %s; it will be unblocked immediately", lease.Printable(name), sealedText(q.Seal()))
 		return
 	}
 	alive := ""
@@ -186,24 +188,24 @@ func (a *app) showBreak(name string, e lease.Entry, q *lease.Queue, o *breakOpti
 		alive = " - THE HOLDER LOOKS ALIVE"
 	}
 	a.warn("%s is held by %s%s", lease.Printable(name), heldBy([]lease.Entry{e}, q.Now), alive)
-	left := "before its lease ends, which has no end"
+	left := "when it is notified"
 	if !e.Expires.IsZero() {
 		left = "within " + duration.Format(e.Expires.Sub(q.Now))
 	}
 	if !inventory.IsReservation(e.Owner) {
-		a.warn("breaking does not stop that process: if it uses redlatch it stops by itself %s; what the lock protects must refuse its writes with fence %d", left, e.Ticket)
+		a.warn("breaking the lock does not kill the holder: if it uses redlatch, it stops itself %s; the protected resource must reject writes with fence %d", left, e.Ticket)
 	}
 	waiters := q.Waiters()
 	switch {
 	case o.take:
-		a.warn("nobody gets it for %s, also none of the %s", duration.Format(o.takeFor), count(len(waiters), "waiter"))
+		a.warn("the lock will be blocked for %s (%s queued)", duration.Format(o.takeFor), count(len(waiters), "waiter"))
 	case len(waiters) == 0:
 	case inventory.IsReservation(e.Owner):
 		a.warn("%s; %s acquires the lock immediately", count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
 	case o.now:
-		a.warn("%s; %s gets it at once, beside a holder who may still be at work", count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
+		a.warn("%s; %s acquires the lock immediately, while the holder may still be running", count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
 	default:
-		a.warn("%s; %s gets it when the holder has stopped. --take keeps it for you instead", count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
+		a.warn("%s; %s acquires the lock when the holder stops; use --take to block it instead", count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
 	}
 }
 
@@ -220,7 +222,7 @@ func (a *app) confirm(name string, o *breakOptions) error {
 	}
 	if !o.yes {
 		if line := ask("Type the lock name to break it"); strings.TrimRight(line, "\r\n") != name {
-			f := usage("that is not the name; nothing was done")
+			f := usage("the name does not match; nothing was changed")
 			f.kind = "not_confirmed"
 			return f
 		}
@@ -228,8 +230,8 @@ func (a *app) confirm(name string, o *breakOptions) error {
 	if o.reason == "" {
 		o.reason = strings.TrimSpace(ask("Reason (for the holder and the audit log)"))
 		if o.reason == "" || len(o.reason) > maxReason {
-			f := usage("a reason of 1 to %d bytes is needed; nothing was done", maxReason)
-			f.next = "give it with --reason"
+			f := usage("a reason of 1 to %d bytes is required; nothing was changed", maxReason)
+			f.next = "specify it with --reason"
 			f.kind = "not_confirmed"
 			return f
 		}
@@ -244,10 +246,10 @@ func notBroken(name string, err error) error {
 	case errors.As(err, &held):
 		return &failure{
 			code: codeHeld, kind: "held", msg: fmt.Sprintf("%s is now held by %s", lease.Printable(name), whoText(held.Holder.Owner, held.Holder.Foreign)),
-			next: "nothing was done",
+			next: "nothing was changed",
 		}
 	case errors.Is(err, redlatch.ErrNotHeld):
-		return &failure{code: codeHeld, kind: "held", msg: "that hold of " + lease.Printable(name) + " has ended by itself", next: "nothing was done"}
+		return &failure{code: codeHeld, kind: "held", msg: "the lock " + lease.Printable(name) + " was released or expired in the meantime", next: "nothing was changed"}
 	}
 	return err
 }
@@ -261,13 +263,13 @@ func (a *app) sayBroken(r auditJSON, o *breakOptions) {
 	name := lease.Printable(r.Name)
 	switch {
 	case r.Outcome == "dry_run" && r.Fence == nil:
-		a.info("%s would be opened; nothing was done (--dry-run)", name)
+		a.info("%s would be unblocked; nothing was changed (--dry-run)", name)
 		return
 	case r.Outcome == "dry_run":
-		a.info("%s, fence %d, would be broken; nothing was done (--dry-run)", name, *r.Fence)
+		a.info("%s, fence %d, would be broken; nothing was changed (--dry-run)", name, *r.Fence)
 		return
 	case r.Fence == nil:
-		a.info("opened: %s, audit %s", name, r.ID)
+		a.info("unblocked: %s, audit %s", name, r.ID)
 	default:
 		a.info("broken: %s, fence %d, audit %s", name, *r.Fence, r.ID)
 	}
@@ -275,21 +277,21 @@ func (a *app) sayBroken(r auditJSON, o *breakOptions) {
 		return // no holder can still be running
 	}
 	if r.Mode == modeNow {
-		a.warn("possible overlap: the holder may be at work for %s more, beside whoever gets %s now", duration.Format(left), name)
+		a.warn("possible overlap: the previous holder may keep running for %s alongside the next holder of %s", duration.Format(left), name)
 		return
 	}
 	if r.Mode == modeTake {
-		a.info("%s is closed to everybody for %s; redlatch hold --end %s ends that when its holder has stopped", name, duration.Format(o.takeFor), quoted(r.Name))
+		a.info("%s is blocked for %s; to unblock it sooner, run redlatch hold --end %s after the holder stops", name, duration.Format(o.takeFor), quoted(r.Name))
 	}
 	if left > 0 {
-		a.info("its holder has up to %s to stop: until it has, %s stays closed", duration.Format(left), name)
+		a.info("the holder has up to %s to stop; %s stays blocked until then", duration.Format(left), name)
 	}
 }
 
 // ousting is how a lock is taken from that holder. One that does not use redlatch cannot be told.
 func ousting(name string, holder lease.Entry) string {
 	if holder.ID == "" {
-		return "stop it and delete its key by hand: redlatch keys " + quoted(name)
+		return "stop that program and delete its key manually: redlatch keys " + quoted(name)
 	}
-	return "redlatch break " + quoted(name) + " takes it away"
+	return "redlatch break " + quoted(name) + " forces its release"
 }

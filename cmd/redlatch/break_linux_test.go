@@ -13,11 +13,11 @@ func TestBreakAsksAtATerminal(t *testing.T) {
 
 	person, printed, _ := atTerminal(t, store, `"$REDLATCH" break jobs/x; echo "code $?"; read end`)
 	shows(t, printed, "Type the lock name to break it: ")
-	for _, part := range []string{"jobs/x is held by me", "THE HOLDER LOOKS ALIVE", "must refuse its writes with fence"} {
+	for _, part := range []string{"jobs/x is held by me", "THE HOLDER LOOKS ALIVE", "must reject writes with fence"} {
 		shows(t, printed, part)
 	}
 	typed(t, person, "y\n")
-	shows(t, printed, "that is not the name; nothing was done")
+	shows(t, printed, "the name does not match; nothing was changed")
 	shows(t, printed, "code 64")
 	start(t, store, "is-held", "jobs/x").want(0)
 

@@ -14,7 +14,7 @@ func TestATakenLockIsClosedUntilTheBrokenLeaseIsOver(t *testing.T) {
 	eachStore(t, func(t *testing.T, store string) {
 		acquired(t, store, "--ttl", "4s", "x")
 		start(t, store, "break", "--take", "--for", "1h", "--yes", "--reason", "mine", "--owner", "ann", "x").want(0)
-		has(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(codeHeld).err.String(), "may still be at work for")
+		has(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(codeHeld).err.String(), "may still be running for")
 		servertest.Eventually(t, patience, "the broken lease to end", func() bool {
 			return start(t, store, "hold", "--end", "--owner", "ann", "x").code() == 0
 		})

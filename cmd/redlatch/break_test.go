@@ -47,26 +47,26 @@ func TestBreakInAScript(t *testing.T) {
 			args []string
 			says string
 		}{
-			{[]string{"x"}, "--fence or --yes is missing"},
-			{[]string{"x", "--yes"}, "--reason is missing"},
-			{[]string{"x", "--fence", "1"}, "--reason is missing"},
-			{[]string{"x", "--now", "--take", "--yes", "--reason", "r"}, "exclude each other"},
-			{[]string{"x", "--for", "1h", "--yes", "--reason", "r"}, "--take is missing"},
-			{[]string{"x", "--yes", "--reason", strings.Repeat("r", 2000)}, "1000 is the most"},
-			{[]string{"x", "--yes", "--reason", "r", "--audit-log", "/nowhere/x"}, "nothing was done"},
+			{[]string{"x"}, "--fence or --yes is required"},
+			{[]string{"x", "--yes"}, "--reason is required"},
+			{[]string{"x", "--fence", "1"}, "--reason is required"},
+			{[]string{"x", "--now", "--take", "--yes", "--reason", "r"}, "mutually exclusive"},
+			{[]string{"x", "--for", "1h", "--yes", "--reason", "r"}, "--for requires --take"},
+			{[]string{"x", "--yes", "--reason", strings.Repeat("r", 2000)}, "the limit is 1000"},
+			{[]string{"x", "--yes", "--reason", "r", "--audit-log", "/nowhere/x"}, "nothing was changed"},
 		} {
 			has(t, start(t, store, append([]string{"break"}, c.args...)...).want(codeUsage).err.String(), c.says)
 		}
 		other := start(t, store, "break", "--fence", "1", "--reason", "r", "x").want(codeHeld)
-		has(t, other.err.String(), "no hold of x has fence 1; now held by me", "nothing was done")
-		has(t, start(t, store, "break", "--dry-run", "x").want(0).err.String(), "nothing was done (--dry-run)")
+		has(t, other.err.String(), "no holder of x has fence 1; now held by me", "nothing was changed")
+		has(t, start(t, store, "break", "--dry-run", "x").want(0).err.String(), "nothing was changed (--dry-run)")
 		start(t, store, "renew", "--ttl", "1h", "x", token).want(0)
 
 		fence := fenceOf(t, store, "x")
 		p := start(t, store, "break", "--fence", fence, "--reason", "dead\x1b mount", "--owner", "ops", "--audit-log", log, "x").want(0)
-		has(t, p.err.String(), "broken: x, fence "+fence+", audit ", "its holder has up to")
+		has(t, p.err.String(), "broken: x, fence "+fence+", audit ", "the holder has up to")
 		has(t, start(t, store, "who", "x").want(0).out.String(), "broken by ops (dead")
-		has(t, start(t, store, "break", "--yes", "--reason", "r", "x").want(codeHeld).err.String(), "nobody holds x, but it is closed for", "nothing was done")
+		has(t, start(t, store, "break", "--yes", "--reason", "r", "x").want(codeHeld).err.String(), "x is not held; it is blocked for", "nothing was changed")
 		has(t, start(t, store, "renew", "x", token).want(codeLost).err.String(), "broken by ops", "dead")
 		start(t, store, "run", "x", "--", "true").want(codeHeld)
 		start(t, store, "release", "x", token).want(0) // the answer
@@ -79,7 +79,7 @@ func TestBreakInAScript(t *testing.T) {
 		}
 		start(t, store, "run", "x", "--", "true").want(0)
 		acquired(t, store, "--ttl", "1h", "x")
-		has(t, start(t, store, "break", "--yes", "--now", "--reason", "r", "x").want(0).err.String(), "possible overlap: the holder may be at work for")
+		has(t, start(t, store, "break", "--yes", "--now", "--reason", "r", "x").want(0).err.String(), "possible overlap: the previous holder may keep running for")
 
 		lines, err := os.ReadFile(log)
 		if err != nil {
@@ -132,7 +132,7 @@ func TestBreakNowOpensWhatABreakHasClosed(t *testing.T) {
 		start(t, store, "break", "--yes", "--reason", "it has died", "x").want(0)
 		has(t, start(t, store, "break", "--yes", "--reason", "it has died", "x").want(codeHeld).err.String(), "redlatch break --now x")
 		start(t, store, "run", "x", "--", "true").want(codeHeld)
-		has(t, start(t, store, "break", "--now", "--yes", "--reason", "it has died", "x").want(0).err.String(), "opened: x", "possible overlap")
+		has(t, start(t, store, "break", "--now", "--yes", "--reason", "it has died", "x").want(0).err.String(), "unblocked: x", "possible overlap")
 		start(t, store, "run", "x", "--", "true").want(0)
 	})
 }
@@ -140,16 +140,16 @@ func TestBreakNowOpensWhatABreakHasClosed(t *testing.T) {
 func TestBreakAndTake(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
-		has(t, start(t, store, "break", "--take", "--for", "1h", "--yes", "--reason", "mine", "x").want(codeHeld).err.String(), "already free", "redlatch hold x --for 1h")
+		has(t, start(t, store, "break", "--take", "--for", "1h", "--yes", "--reason", "mine", "x").want(codeHeld).err.String(), "is not held", "redlatch hold x --for 1h")
 		token := acquired(t, store, "--ttl", alive, "x")
 		waiter := start(t, store, "run", "-w", "forever", "x", "--", "true")
 		waiter.says(&waiter.err, "waiting for x")
 		p := start(t, store, "break", "--take", "--for", "1h", "--yes", "--reason", "mine", "--owner", "ann", "x").want(0)
-		has(t, p.err.String(), "x is closed to everybody for 1h", "redlatch hold --end x")
+		has(t, p.err.String(), "x is blocked for 1h", "redlatch hold --end x")
 		has(t, start(t, store, "renew", "x", token).want(codeLost).err.String(), "broken by ann")
-		has(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(codeHeld).err.String(), "may still be at work for")
-		has(t, start(t, store, "hold", "--end", "--owner", "bob", "x").want(codeHeld).err.String(), "no reservation of bob", "by ann (mine)")
-		has(t, start(t, store, "break", "--now", "--dry-run", "x").want(0).err.String(), "x would be opened; nothing was done")
+		has(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(codeHeld).err.String(), "may still be running for")
+		has(t, start(t, store, "hold", "--end", "--owner", "bob", "x").want(codeHeld).err.String(), "not reserved by bob", "by ann (mine)")
+		has(t, start(t, store, "break", "--now", "--dry-run", "x").want(0).err.String(), "x would be unblocked; nothing was changed")
 		start(t, store, "break", "--now", "--yes", "--reason", "it has stopped", "x").want(0)
 		waiter.want(0)
 		start(t, store, "is-held", "x").want(codeFree)
@@ -163,7 +163,7 @@ func TestBreakAndTakeForLessThanTheLease(t *testing.T) {
 		take := func(long string) {
 			t.Helper()
 			p := start(t, store, "break", "--take", "--for", long, "--yes", "--reason", "mine", "--owner", "ann", "x").want(0)
-			has(t, p.err.String(), "x is closed to everybody for "+long, "until it has, x stays closed")
+			has(t, p.err.String(), "x is blocked for "+long, "x stays blocked until then")
 		}
 		token := acquired(t, store, "--ttl", "1h", "x")
 		take("1s")
@@ -250,7 +250,7 @@ func TestKeys(t *testing.T) {
 // A program that breaks a lock by the library need not say why.
 func TestABreakWithoutAReasonIsToldWithoutOne(t *testing.T) {
 	for _, value := range []string{"", "taken from " + strings.Repeat("a", 22) + " until 1"} {
-		if got := sealedText(lease.Seal{For: time.Minute, Value: value, By: "ops"}); !strings.Contains(got, "by ops,") {
+		if got := sealedText(lease.Seal{For: time.Minute, Value: value, By: "ops"}); !strings.Contains(got, "by ops") || strings.Contains(got, "(") {
 			t.Errorf("without a reason it says %q", got)
 		}
 	}

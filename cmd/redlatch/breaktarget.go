@@ -41,11 +41,11 @@ func (a *app) holderToBreak(locks *redlatch.Locker, name string, q *lease.Queue,
 		return &lease.Entry{Claim: lease.Claim{ID: q.Seal().Victim}}, nil // what an earlier break has closed
 	case len(holders) == 0 && q.Seal().Closed():
 		f := &failure{
-			code: codeHeld, kind: "held", msg: fmt.Sprintf("nobody holds %s, but it is %s", lease.Printable(name), sealedText(q.Seal())),
-			next: "nothing was done",
+			code: codeHeld, kind: "held", msg: fmt.Sprintf("%s is not held; it is %s", lease.Printable(name), sealedText(q.Seal())),
+			next: "nothing was changed",
 		}
 		if q.Seal().By != "" {
-			f.next += "; if nobody is at work any more: redlatch break --now " + quoted(name)
+			f.next += "; if the previous holder has stopped, run redlatch break --now " + quoted(name)
 		}
 		if once.Recorded(q.Seal()) != nil {
 			f.next += "; use redlatch once --reset to run the job again"
@@ -54,7 +54,7 @@ func (a *app) holderToBreak(locks *redlatch.Locker, name string, q *lease.Queue,
 	case len(holders) == 0 && o.take:
 		// Whoever asked for it goes on in the belief that nobody gets in.
 		return nil, &failure{
-			code: codeHeld, kind: "held", msg: lease.Printable(name) + " is already free, and others get it: there is no hold to --take",
+			code: codeHeld, kind: "held", msg: lease.Printable(name) + " is not held, so --take did not block it; use hold instead",
 			next: "redlatch hold " + quoted(name) + " --for " + duration.Format(o.takeFor),
 		}
 	case len(holders) == 0:
@@ -65,7 +65,7 @@ func (a *app) holderToBreak(locks *redlatch.Locker, name string, q *lease.Queue,
 		return nil, nil
 	case holders[0].ID == "":
 		return nil, &failure{
-			code: codeUsage, kind: "conflict", msg: fmt.Sprintf("%s is held by %s, which cannot be told to stop", lease.Printable(name), whoText(holders[0].Owner, holders[0].Foreign)),
+			code: codeUsage, kind: "conflict", msg: fmt.Sprintf("%s is held by %s, which cannot be notified", lease.Printable(name), whoText(holders[0].Owner, holders[0].Foreign)),
 			next: ousting(name, holders[0]),
 		}
 	case o.fence == 0 && len(holders) > 1:
@@ -73,7 +73,7 @@ func (a *app) holderToBreak(locks *redlatch.Locker, name string, q *lease.Queue,
 		for _, e := range holders {
 			fences = append(fences, fmt.Sprintf("--fence %d (%s)", e.Ticket, lease.Printable(e.Owner.Name)))
 		}
-		f := usage("%d hold %s: say which is meant", len(holders), lease.Printable(name))
+		f := usage("there are %d holders of %s: select one with --fence", len(holders), lease.Printable(name))
 		f.next = strings.Join(fences, ", ")
 		return nil, f
 	case o.fence == 0:
@@ -85,7 +85,7 @@ func (a *app) holderToBreak(locks *redlatch.Locker, name string, q *lease.Queue,
 		}
 	}
 	return nil, &failure{
-		code: codeHeld, kind: "held", msg: fmt.Sprintf("no hold of %s has fence %d; now held by %s", lease.Printable(name), o.fence, heldBy(holders, q.Now)),
-		next: "nothing was done",
+		code: codeHeld, kind: "held", msg: fmt.Sprintf("no holder of %s has fence %d; now held by %s", lease.Printable(name), o.fence, heldBy(holders, q.Now)),
+		next: "nothing was changed",
 	}
 }

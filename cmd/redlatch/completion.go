@@ -21,17 +21,17 @@ func (a *app) completionCommand(root *cobra.Command) *cobra.Command {
 	}
 	return &cobra.Command{
 		Use:   "completion SHELL",
-		Short: "print the completion script of a shell",
-		Example: `source <(redlatch completion bash)    with the package bash-completion
+		Short: "print a shell completion script",
+		Example: `source <(redlatch completion bash)    requires the bash-completion package
 redlatch completion zsh > "${fpath[1]}/_redlatch"
 redlatch completion fish | source
 redlatch completion powershell | Out-String | Invoke-Expression`,
-		Annotations: map[string]string{exitCodes: "  0  printed\n 64  there is no such shell here", unconfigured: "it needs nothing"},
+		Annotations: map[string]string{exitCodes: "  0  success\n 64  unsupported shell", unconfigured: "uses no configuration"},
 		ValidArgs:   []string{"bash", "zsh", "fish", "powershell"},
 		Args:        cobra.ArbitraryArgs,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 || scripts[args[0]] == nil {
-				return usage("name one shell: bash, zsh, fish or powershell")
+				return usage("specify one shell: bash, zsh, fish or powershell")
 			}
 			return scripts[args[0]](a.out)
 		},

@@ -30,7 +30,7 @@ func TestCompletion(t *testing.T) {
 func TestCompletionOfFlags(t *testing.T) {
 	t.Parallel()
 	out := start(t, "", "__complete", "run", "--on-u").want(0).out.String()
-	has(t, out, "--on-unavailable\tACTION when the store does not answer")
-	has(t, out, "or run WITHOUT the lock (fail)\n")
+	has(t, out, "--on-unavailable\ttake ACTION if the store stays unavailable")
+	has(t, out, "or run (WITHOUT the lock)\n")
 	has(t, start(t, "", "__complete", "run", "--on-unavailable", "").want(0).out.String(), "fail\nwait\nlocal\nrun\n")
 }

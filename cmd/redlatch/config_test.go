@@ -205,7 +205,7 @@ func TestABadConfiguration(t *testing.T) {
 		`store = ["a", "b"]`:                             "store is a text",
 		`require = "much"`:                               `require is "distributed" or nothing`,
 		`namespace = "/x"`:                               "namespace",
-		"[defaults]\nttl = \"soon\"":                     "no length of time",
+		"[defaults]\nttl = \"soon\"":                     "invalid duration",
 		"[defaults]\nchronic = \"yes\"":                  "neither true nor false",
 		"[defaults]\ntttl = 3":                           "did you mean defaults.ttl?",
 		"[defaults]\ncommand = \"rm\"":                   "there is no setting defaults.command",
@@ -214,7 +214,7 @@ func TestABadConfiguration(t *testing.T) {
 		"[locks.\"a[\"]\nttl = 3":                        "no pattern",
 		"[locks.a]\nx = 3":                               "there is no setting",
 		"[profile.p]\nlocks = 3":                         "there is no setting",
-		"[profile.p.defaults]\nttl = \"x\"":              "no length of time",
+		"[profile.p.defaults]\nttl = \"x\"":              "invalid duration",
 		"defaults = 3":                                   "[defaults]",
 		"store = \"redis://u:Sw0rdfish@h":                "line 1",
 		"store = redis://u:Sw0rdfish@h":                  "line 1",
@@ -246,7 +246,7 @@ func TestABadConfiguration(t *testing.T) {
 	startEnv(t, environ(), "--config", "/nowhere/x", "who", "x").want(codeConfig)
 	startEnv(t, configured(t, "defaults = 3"), "run", "x", "--", "true").want(codeConfig)
 	has(t, startEnv(t, environ(), "--profile", "x", "who", "x").want(codeConfig).err.String(), `no profile "x"`)
-	has(t, startEnv(t, environ("REDLATCH_TTL=soon"), "who", "x").want(codeConfig).err.String(), "REDLATCH_TTL", "no length of time")
+	has(t, startEnv(t, environ("REDLATCH_TTL=soon"), "who", "x").want(codeConfig).err.String(), "REDLATCH_TTL", "invalid duration")
 	startEnv(t, environ(urlVariable+"=mem:"), "--namespace", "a//b", "who", "x").want(codeUsage)
 }
 

@@ -28,18 +28,13 @@ func (r *running) notAcquired(err error) error {
 	switch f.code {
 	case codeHeld:
 	case codeUnavailable, codeDenied:
-		f.msg = fmt.Sprintf("%s: %s; nothing was run", r.store.name, f.msg)
-		r.refineHint(f)
-		return f
+		return r.storeFailure(f)
 	default:
 		return f
 	}
 	q, unknown := r.look()
 	if r.o.wait != 0 && errors.Is(unknown, redlatch.ErrUnavailable) && !isTimeout(unknown) { // it was held when the store last said something
-		f = explain(unknown)
-		f.msg = fmt.Sprintf("%s: %s; nothing was run", r.store.name, f.msg)
-		r.refineHint(f)
-		return f
+		return r.storeFailure(explain(unknown))
 	}
 	f.msg = r.name + " is " + r.inTheWay(q, unknown, err)
 	who := "redlatch who " + quoted(r.name)
@@ -49,17 +44,27 @@ func (r *running) notAcquired(err error) error {
 		f.next = "gave up after " + duration.Format(r.o.wait) + " (" + who + ")"
 	}
 	if r.nested() {
-		f.next = r.name + " is the lock of the run around this one, it seems"
+		f.next = r.name + " appears to be held by the enclosing run"
 		if r.o.verb != "" { // what runs a command
-			f.next += ": --reentrant lets this one pass"
+			f.next += ": use --reentrant to run inside it"
 		}
 		f.next += " (" + who + ")"
 	}
 	return f
 }
 
+// storeFailure adds the store's name and the consequence for the command to f.
+func (r *running) storeFailure(f *failure) *failure {
+	f.msg = r.store.name + ": " + f.msg
+	if f.code != codeUnavailable || r.o.onUnavailable != runWithout {
+		f.msg += "; nothing was run"
+	}
+	r.refineHint(f)
+	return f
+}
+
 // free is said of a lock that no other claim has or waits for: it is ours by now, or will be at once.
-const free = "free by now"
+const free = "now free"
 
 func (r *running) look() (lease.Queue, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
@@ -87,10 +92,10 @@ func (r *running) inTheWay(q lease.Queue, err, refusal error) string {
 			r.result.Holder = new(holderOf(holders[0], q.Now))
 			text := "held by " + heldBy(holders, q.Now)
 			if inventory.IsReservation(holders[0].Owner) && holders[0].Owner.Name == r.locks.Owner().Name {
-				text += "; that is you: redlatch hold --end " + quoted(r.name) + " ends it"
+				text += "; this is your reservation: redlatch hold --end " + quoted(r.name) + " ends it"
 			}
 			if first := q.Waiters(); refusal != nil && len(first) > 0 && r.o.besides(holders) {
-				text += "; " + lease.Printable(first[0].Owner.Name) + " waits for it before us"
+				text += "; " + lease.Printable(first[0].Owner.Name) + " is ahead in the queue"
 			}
 			return text
 		}
@@ -109,7 +114,7 @@ func (r *running) inTheWay(q lease.Queue, err, refusal error) string {
 		}, time.Time{}))
 		text := "held by " + whoText(held.Holder.Owner, held.Holder.Foreign)
 		if held.Holder.Ticket > 0 { // a store draws it from its clock when the claim comes
-			text += ", which came " + time.UnixMicro(int64(held.Holder.Ticket)).UTC().Format("2006-01-02 15:04:05 UTC")
+			text += ", requested at " + time.UnixMicro(int64(held.Holder.Ticket)).UTC().Format("2006-01-02 15:04:05 UTC")
 		}
 		if held.Left > 0 {
 			text += "; lease expires in " + duration.Format(held.Left) + " unless renewed"
@@ -117,9 +122,9 @@ func (r *running) inTheWay(q lease.Queue, err, refusal error) string {
 		return text
 	}
 	if err != nil && refusal == nil {
-		return "not known by whom, the store does not answer now"
+		return "holder unknown because the store is not responding"
 	}
-	return "taken; whoever had it has just left, others are ahead"
+	return "being handed to an earlier waiter"
 }
 
 func sealedText(s lease.Seal) string {
@@ -128,25 +133,25 @@ func sealedText(s lease.Seal) string {
 		by += " (" + lease.Printable(s.Reason) + ")"
 	}
 	if redlatch.Taken(s) {
-		return fmt.Sprintf("closed for %s more by %s, who has broken its last hold", left, by)
+		return fmt.Sprintf("blocked for another %s: force-released by %s", left, by)
 	}
 	if s.By != "" {
-		return fmt.Sprintf("closed for %s more: broken by %s, and its last holder may still run", left, by)
+		return fmt.Sprintf("blocked for up to %s: broken by %s, and the previous holder may still be running", left, by)
 	}
 	if done := once.Recorded(s); done != nil {
 		return doneText(*done, s.For)
 	}
 	if tried := once.Attempted(s); tried != nil {
-		return "closed for " + left + " more: it counts a run that has begun " + attemptText(*tried)
+		return "an attempt started " + attemptText(*tried) + "; the record expires in " + left
 	}
-	return "closed for " + left + " more by its last holder (--hold-at-least)"
+	return "blocked for another " + left + " by its last holder (--hold-at-least)"
 }
 
 // heldBy is the first holder, and how many others there are.
 func heldBy(holders []lease.Entry, now time.Time) string {
 	e := holders[0]
 	if inventory.IsReservation(e.Owner) {
-		return lease.Printable(e.Owner.Name) + ", who has reserved it" + noteText(e.Owner) + " for " + duration.Format(e.Expires.Sub(now)) + " more"
+		return lease.Printable(e.Owner.Name) + ", who reserved it" + noteText(e.Owner) + " for " + duration.Format(e.Expires.Sub(now)) + " more"
 	}
 	var b strings.Builder
 	b.WriteString(whoText(e.Owner, e.Foreign) + noteText(e.Owner))
@@ -159,7 +164,7 @@ func heldBy(holders []lease.Entry, now time.Time) string {
 	}
 	switch {
 	case e.Expires.IsZero():
-		b.WriteString("; its lease has no end")
+		b.WriteString("; the lease never expires")
 		return b.String()
 	case inventory.RenewedAt(e, now).IsZero():
 		b.WriteString("; lease")

@@ -39,8 +39,8 @@ func (c *console) logAs(text string) error {
 		case "json":
 			c.jsonLog = true
 		default:
-			f := badConfig("%s=%s: it is debug, json, or debug,json", logVariable, quoted(lease.Printable(text)))
-			f.next = "unset " + logVariable + ", or give it one of those"
+			f := badConfig("%s=%s: must be debug, json, or debug,json", logVariable, quoted(lease.Printable(text)))
+			f.next = "unset " + logVariable + " or set it to one of those values"
 			return f
 		}
 	}

@@ -27,46 +27,46 @@ func (a *app) electCommand() *cobra.Command {
 	o.verb, o.wait, o.onUnavailable = "elect", forever, keepTrying
 	cmd := &cobra.Command{
 		Use:   "elect",
-		Short: "run a command on one host of many: the leader's",
-		Example: `redlatch elect scheduler -- ./scheduler.sh              start it on all hosts: it runs on one
+		Short: "elect a leader and run a command only on that host",
+		Example: `redlatch elect scheduler -- ./scheduler.sh              start on every host; it runs on one
 redlatch elect --advertise 10.0.0.7:8080 --http 7651 scheduler -- ./scheduler.sh
 redlatch elect --on-elected './take-ip' --on-lost './drop-ip' gateway
-redlatch elect --observe scheduler                      who leads, and each change
-redlatch resign scheduler                               let another one lead`,
-		Long: `The command runs only while this process leads. When its leadership is lost, or the
-command fails, it campaigns again, after a pause that grows from 1s to 1m while terms
-end soon. A command that ends with 0, or by INT, TERM, HUP or QUIT, was meant to end, and
-redlatch ends with it. Without a command it leads until it is told to end.
+redlatch elect --observe scheduler                      watch for leader changes
+redlatch resign scheduler                               make the leader step down`,
+		Long: `Run the command only while this process is the leader. If it loses leadership or the
+command fails, it campaigns again, backing off from 1s to 1m while terms are short. If
+the command exits with 0 or is terminated by INT, TERM, HUP or QUIT, redlatch exits too.
+Without a command, it leads until it receives one of those signals.
 
-Who cannot reach the store leads on until its lease is nearly over, and then stops the
-command: TERM, the grace, KILL. Another one leads when the lease is over: --ttl (30s)
-after the last contact, or soon after. The two never overlap: a small process beside the
-command ends it in time if redlatch is killed or does not run. One case is left: a host
-that stands still as a whole (a paused virtual machine) and wakes up later. What may not
-be done twice then is for what it is done to, by the number in REDLATCH_FENCE, which
-grows from leader to leader.
+A leader that cannot reach the store continues until its lease is about to expire, then
+sends the command TERM, and KILL after the grace period. A new leader is elected about
+--ttl after the last renewal. If redlatch is killed or stalls, a guard process stops the
+command in time. Leaders can still overlap if a whole host is paused or the store loses
+its data. To be safe then, have the protected resource check REDLATCH_FENCE, which
+increases with each leader.
 
-TERM, INT, HUP and QUIT make it resign: the command is asked to stop, killed after the
-grace, and the next one leads at once. Other signals are passed on to the command.
+TERM, INT, HUP and QUIT make the leader resign: the command is signaled, then killed
+after the grace period, and the next candidate takes over immediately. Other signals are
+forwarded to the command.
 
---on-elected has to succeed before the command starts, and is stopped like it if the
-leadership is lost. --on-lost runs after each term, when another one may lead already:
-what must be undone before belongs into the command's own end.
+--on-elected must succeed before the command starts, and is also stopped if leadership
+is lost. --on-lost runs after each term, when there may already be a new leader. Put
+cleanup that must finish earlier in the command's own shutdown.
 
---http answers GET / with who leads, as JSON, and GET /leader with 200 if it is this
-process and 503 if not, for load balancers. A port alone is one of 127.0.0.1.`,
+With --http, GET / returns the leader as JSON. For load balancers, GET /leader returns
+200 on the leader and 503 elsewhere. A port without a host listens on 127.0.0.1.`,
 		Annotations: map[string]string{
 			usageOf: "redlatch elect [flags] NAME [[--] COMMAND [ARG...]]\nredlatch elect --observe NAME",
-			exitCodes: `  0  the command has ended with 0: it has done its work
- 64  usage: a flag, the name, the store's URL, the address of --http
- 69  --observe: the store cannot be reached
+			exitCodes: `  0  the command exited with 0
+ 64  invalid flag, name, store URL or --http address
+ 69  --observe: the store is unavailable
  70  internal error
- 77  the store refuses the user, the password or the right
+ 77  the store denied access
  78  the configuration is invalid
  79  --once: the leadership was lost; the command was stopped
-126  the command cannot be run; 127: it is not found
-128+n  signal n ended it
-any other is the command's own, with --once or when it was told to end`,
+126  the command cannot be run; 127: it was not found
+128+n  interrupted by signal n
+other codes come from the command, with --once or after a signal`,
 		},
 		Args:              nameAndCommand,
 		ValidArgsFunction: a.completeNames,
@@ -82,15 +82,15 @@ any other is the command's own, with --once or when it was told to end`,
 	}
 	f := cmd.Flags()
 	o.some(f, func(flag string) bool { return slices.Contains(electFlags, flag) })
-	f.StringVar(&o.owner, "id", "", "`ID` of this candidate, as others see it (user@host)")
-	f.StringVar(&o.note, "advertise", "", "`ADDR` at which this one can be reached when it leads, for others to see")
-	f.BoolVar(&o.once, "once", false, "lead for one term, and exit with what became of it")
+	f.StringVar(&o.owner, "id", "", "identify this candidate as `ID` (default user@host)")
+	f.StringVar(&o.note, "advertise", "", "publish `ADDR` as this candidate's address while it leads")
+	f.BoolVar(&o.once, "once", false, "lead for one term, then exit with its result")
 	group(f, "Lease", "id", "advertise", "once")
 	f.StringVar(&o.onElected, "on-elected", "", "run `STRING` with the shell before the command")
-	f.StringVar(&o.onLost, "on-lost", "", "run `STRING` with the shell when this one leads no more")
+	f.StringVar(&o.onLost, "on-lost", "", "run `STRING` with the shell after each term")
 	group(f, "Child", "on-elected", "on-lost")
-	f.StringVar(&o.http, "http", "", "say at `ADDR` who leads: a port, or host:port")
-	f.BoolVar(&o.observe, "observe", false, "print who leads, and each change, and never campaign")
+	f.StringVar(&o.http, "http", "", "serve the leader status on `ADDR`, a port or host:port")
+	f.BoolVar(&o.observe, "observe", false, "print the leader and each change, without campaigning")
 	group(f, "Output", "http", "observe")
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "owner" { // as files and variables call it

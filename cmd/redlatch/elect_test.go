@@ -59,7 +59,7 @@ func TestTheNextLeaderNeedNotWait(t *testing.T) {
 		candidates := make(map[string]*proc)
 		for _, who := range []string{"a", "b", "c"} {
 			candidates[who] = start(t, store, "elect", "--ttl", "1h", "--grace", "10m", "--id", who, "--advertise", who+":80", "-c", reign(log, who), "x")
-			candidates[who].says(&candidates[who].err, map[bool]string{true: "leads x", false: "waiting for x"}[who == "a"])
+			candidates[who].says(&candidates[who].err, map[bool]string{true: "elected leader of x", false: "waiting for x"}[who == "a"])
 		}
 		leader := func(n int) string { // the nth
 			var line string
@@ -91,7 +91,7 @@ func TestTheNextLeaderNeedNotWait(t *testing.T) {
 			}
 		}
 		inTurn(t, written(t, log))
-		has(t, start(t, store, "resign", "x").want(0).err.String(), "nobody leads x")
+		has(t, start(t, store, "resign", "x").want(0).err.String(), "x has no leader")
 	})
 }
 
@@ -103,19 +103,19 @@ func TestALeaderThatIsCutOff(t *testing.T) {
 	log := filepath.Join(t.TempDir(), "log")
 	flags := []string{"elect", "--ttl", "33s", "--grace", "10s"}
 	cut := start(t, "redis://"+wire.Addr(), append(flags, "-c", reign(log, "cut"), "x")...)
-	cut.says(&cut.err, "leads x")
+	cut.says(&cut.err, "elected leader of x")
 	other := start(t, server.URL(), append(flags, "-c", reign(log, "other"), "x")...)
 	other.says(&other.err, "waiting for x")
 	wire.Blackhole(true)
 	wire.Cut() // else what is connected already goes on
-	other.says(&other.err, "leads x")
+	other.says(&other.err, "elected leader of x")
 	cut.says(&cut.err, "LOST x after")
 	wire.Blackhole(false)
 	servertest.Eventually(t, patience, "the first one to lead again", func() bool {
-		if strings.Count(other.err.String(), "leads x") > strings.Count(other.err.String(), "LOST") {
+		if strings.Count(other.err.String(), "elected leader of x") > strings.Count(other.err.String(), "LOST") {
 			start(t, server.URL(), "resign", "x").want(0)
 		}
-		return strings.Count(cut.err.String(), "leads x") > 1
+		return strings.Count(cut.err.String(), "elected leader of x") > 1
 	})
 	for _, p := range []*proc{cut, other} {
 		p.signal(syscall.SIGTERM)
@@ -130,7 +130,7 @@ func TestAKilledLeader(t *testing.T) {
 	eachQueue(t, func(t *testing.T, store string) {
 		log := filepath.Join(t.TempDir(), "log")
 		first := start(t, store, "elect", "--ttl", "33s", "--grace", "10s", "-c", reign(log, "first"), "x")
-		first.says(&first.err, "leads x")
+		first.says(&first.err, "elected leader of x")
 		next := start(t, store, "elect", "-c", reign(log, "next"), "x")
 		next.says(&next.err, "waiting for x")
 		servertest.Eventually(t, patience, "the first one's command", func() bool { return written(t, log)[0] != "" })
@@ -152,7 +152,7 @@ func TestACommandThatFails(t *testing.T) {
 			count := filepath.Join(t.TempDir(), "count")
 			store := "file:" + t.TempDir()
 			p := start(t, store, "elect", guard, "-c", `echo x >>`+count+`; n=$(wc -l <`+count+`); setsid sleep 4 >/dev/null 2>&1 & [ "$(wc -l <`+count+`)" -gt 2 ] || exit 3`, "x").want(0)
-			if n := strings.Count(p.err.String(), "sh has ended with exit code 3; campaigns for x again in"); n != 2 {
+			if n := strings.Count(p.err.String(), "sh exited with code 3; campaigning for x again in"); n != 2 {
 				t.Errorf("of three runs two fail, and it says %q", p.err.String())
 			}
 			start(t, store, "is-held", "x").want(codeFree)
@@ -165,11 +165,11 @@ func TestOneTerm(t *testing.T) {
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	store := server.URL()
 	start(t, store, "elect", "--once", "x", "--", "sh", "-c", "exit 3").want(3)
-	has(t, start(t, store, "elect", "--once", "--on-elected", "exit 4", "x", "--", "false").want(4).err.String(), "--on-elected has ended with exit code 4")
+	has(t, start(t, store, "elect", "--once", "--on-elected", "exit 4", "x", "--", "false").want(4).err.String(), "--on-elected exited with code 4")
 	start(t, store, "elect", "x", "--", "sh", "-c", "kill -INT $$").want(130) // as Ctrl-C does, which we do not see
 	bare, works := start(t, store, "elect", "--once", "bare"), start(t, store, "elect", "--once", "works", "--", "sleep", "100")
 	for name, p := range map[string]*proc{"bare": bare, "works": works} {
-		p.says(&p.err, "leads "+name)
+		p.says(&p.err, "elected leader of "+name)
 		do(t, server, "DEL lock:"+name)
 	}
 	has(t, bare.want(codeLost).err.String(), "LOST bare after")
@@ -194,7 +194,7 @@ func TestTheLeadersHooks(t *testing.T) {
 	}
 	// Without a command it leads on, and a signal ends that.
 	p := start(t, store, "elect", "--on-elected", say("again"), "--on-lost", say("over"), "x")
-	p.says(&p.err, "leads x")
+	p.says(&p.err, "elected leader of x")
 	servertest.Eventually(t, patience, "the hook", func() bool { return len(written(t, log)) == 4 })
 	start(t, store, "is-held", "x").want(0)
 	p.signal(syscall.SIGTERM)
@@ -255,7 +255,7 @@ func TestObserveThroughSilence(t *testing.T) {
 	p := start(t, server.URL(), "elect", "--observe", "x")
 	p.says(&p.out, "no leader")
 	server.Stop()
-	p.says(&p.out, "not known who leads, who did may lead on")
+	p.says(&p.out, "leader unknown; the previous leader may still be active")
 	server.Continue()
 	servertest.Eventually(t, patience, "it to be known again", func() bool { return strings.HasSuffix(p.out.String(), "no leader\n") })
 }
@@ -266,7 +266,7 @@ func TestWhoLeadsOverHTTP(t *testing.T) {
 	site := regexp.MustCompile(`http://127\.0\.0\.1:[0-9]+`)
 	candidate := func(id string) (*proc, string) {
 		p := start(t, store, "elect", "--http", "0", "--id", id, "--advertise", id+":80", "x")
-		p.says(&p.err, "says who leads")
+		p.says(&p.err, "reports the leader")
 		return p, site.FindString(p.err.String())
 	}
 	ask := func(url string) (int, string) {
@@ -282,7 +282,7 @@ func TestWhoLeadsOverHTTP(t *testing.T) {
 		return answer.StatusCode, string(text)
 	}
 	a, siteA := candidate("a")
-	a.says(&a.err, "leads x, fence")
+	a.says(&a.err, "elected leader of x, fence")
 	b, siteB := candidate("b")
 	b.says(&b.err, "waiting for x")
 	leads := func(site string) int { code, _ := ask(site + "/leader"); return code }
@@ -310,14 +310,14 @@ func TestWhatIsNoElection(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		acquired(t, store, "--ttl", "1h", "--owner", "ann", "x")
-		has(t, start(t, store, "resign", "x").want(codeHeld).err.String(), "x is no election", "held by ann", "redlatch break x")
+		has(t, start(t, store, "resign", "x").want(codeHeld).err.String(), "x is not an election", "held by ann", "redlatch break x")
 		start(t, store, "is-held", "x").want(0)
 	})
 	for _, c := range []struct{ args, says string }{
-		{"elect", "the name of the lock is missing"},
-		{"elect --observe", "the name of the lock is missing"},
-		{"elect x --http 7651", "flags stand before it"},
-		{"elect --wait 5 x", "no flag --wait"},
+		{"elect", "the lock name is missing"},
+		{"elect --observe", "the lock name is missing"},
+		{"elect x --http 7651", "must come before the lock name"},
+		{"elect --wait 5 x", "unknown flag --wait"},
 		{"elect --ttl 10s --grace 5s x", "3 x (5s + 1s)"},
 		{"elect --http nowhere x", "--http"},
 	} {

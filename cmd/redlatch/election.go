@@ -76,7 +76,7 @@ func (e *election) over(err error) bool {
 
 // term is one leadership, from the election on.
 func (e *election) term(held *redlatch.Held) error {
-	e.info("leads %s, fence %d", e.name, held.Fence())
+	e.info("elected leader of %s, fence %d", e.name, held.Fence())
 	err := e.lead(held)
 	if e.o.onLost != "" {
 		if err := e.hook("--on-lost", e.o.onLost, nil); err != nil {
@@ -114,7 +114,7 @@ func (e *election) hook(flag, script string, held *redlatch.Held) error {
 	e.command = child.Command{Path: path, Args: argv, Env: e.environment(held)}
 	s, err := e.work(held)
 	if err == nil && s.code != 0 {
-		return &failure{code: s.code, kind: "hook_failed", msg: fmt.Sprintf("%s has ended with exit code %d", flag, s.code)}
+		return &failure{code: s.code, kind: "hook_failed", msg: fmt.Sprintf("%s exited with code %d", flag, s.code)}
 	}
 	return err
 }
@@ -136,7 +136,7 @@ func (e *election) reign(held *redlatch.Held) error {
 			if slices.Contains(resigning, sig) {
 				e.leaving.Store(true)
 				_ = e.release(held, nil)
-				return &failure{code: 128 + signalNumber(sig), kind: "interrupted", msg: "resigned from " + e.name + ": ended by " + signalName(sig)}
+				return &failure{code: 128 + signalNumber(sig), kind: "interrupted", msg: "resigned from " + e.name + ": interrupted by " + signalName(sig)}
 			}
 		}
 	}
@@ -151,14 +151,14 @@ func (e *election) pause(why error, d time.Duration) error {
 		f = explain(why)
 		text = f.msg
 	} else {
-		text = fmt.Sprintf("%s has ended with exit code %d", e.command.Args[0], e.code)
+		text = fmt.Sprintf("%s exited with code %d", e.command.Args[0], e.code)
 	}
 	e.result.Renewals = e.renewals.Load()
 	e.result.conclude(f)
 	if e.json {
 		e.document(e.err, e.result)
 	}
-	e.warn("%s; campaigns for %s again in %s", text, e.name, duration.Format(d.Round(100*time.Millisecond)))
+	e.warn("%s; campaigning for %s again in %s", text, e.name, duration.Format(d.Round(100*time.Millisecond)))
 	end := time.After(d)
 	for {
 		select {

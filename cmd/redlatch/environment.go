@@ -61,7 +61,7 @@ func (a *app) bared() bool {
 }
 
 // unbared is what to do about that.
-const unbared = "the run around this one keeps its password from the command: give this one --store env:NAME, with a variable that has the whole URL"
+const unbared = "the enclosing run removes the password from the environment: use --store env:NAME with a variable that contains the full URL"
 
 func ownerOf(token string) string {
 	t, err := lease.ParseToken(token)

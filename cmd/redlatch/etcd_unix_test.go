@@ -63,7 +63,7 @@ func TestEtcd(t *testing.T) {
 	start(t, login, "run", "--retry-start", "100ms", "x", "--", "true").want(codeUnavailable)
 	start(t, login, "run", "--retry-start", "100ms", "--on-unavailable=run", "x", "--", "true").want(0)
 	waits := start(t, login, "run", "--on-unavailable=wait", "-w", "forever", "x", "--", "true")
-	waits.says(&waits.err, "trying on")
+	waits.says(&waits.err, "still retrying")
 	server.Members[0].Restart()
 	waits.want(0)
 	has(t, start(t, "etcd://worker@"+server.Addrs()[0], "who", "x").want(codeUsage).err.String(), "both a user and a password")

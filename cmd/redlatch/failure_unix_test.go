@@ -25,17 +25,17 @@ func TestWrongInput(t *testing.T) {
 	}{
 		{nil, "Usage:"},
 		{[]string{"version", "extra"}, `"extra"`},
-		{[]string{"ls", "--limit", "abc"}, `--limit: "abc" is no whole number`},
+		{[]string{"ls", "--limit", "abc"}, `--limit: "abc" is not an integer`},
 		{[]string{"run", "--chronic=yes", "x", "--", "true"}, `--chronic: "yes" is neither true nor false`},
-		{[]string{"run", "--slots", "99999999999", "x", "--", "true"}, `they go from 1 to`},
-		{[]string{"run", "-w", "9999999w", "x", "--", "true"}, "292 years is the most, or forever"},
+		{[]string{"run", "--slots", "99999999999", "x", "--", "true"}, `use a number from 1 to`},
+		{[]string{"run", "-w", "9999999w", "x", "--", "true"}, "the maximum is 292 years, or forever"},
 		{[]string{"run", "-w", "soon", "x", "--", "true"}, "1w or a number of seconds, or forever"},
-		{[]string{"run", "--ttl", "forever", "x", "--", "true"}, "--ttl: \"forever\" is no length of time"},
+		{[]string{"run", "--ttl", "forever", "x", "--", "true"}, "--ttl: invalid duration \"forever\""},
 		{[]string{"run", "--store", "", "x", "--", "true"}, "--store is empty"},
 		{[]string{"who", "--store", "", "x"}, "--store is empty"},
-		{[]string{"run", "--namespace", "", "x", "--", "true"}, "--namespace: it is empty"},
-		{[]string{"run", "--profile", "", "x", "--", "true"}, "--profile: it is empty"},
-		{[]string{"run", "--config", "", "x", "--", "true"}, "--config: it is empty"},
+		{[]string{"run", "--namespace", "", "x", "--", "true"}, "--namespace: the value is empty"},
+		{[]string{"run", "--profile", "", "x", "--", "true"}, "--profile: the value is empty"},
+		{[]string{"run", "--config", "", "x", "--", "true"}, "--config: the value is empty"},
 		{[]string{"run", "--store", "file:here", "x", "--", "true"}, "from the root on"},
 	} {
 		has(t, start(t, store, c.args...).want(codeUsage).err.String(), c.says)
@@ -88,7 +88,7 @@ func TestAdviceThatCanBeTaken(t *testing.T) {
 	for _, args := range [][]string{{"break", "--yes", "--reason", "r", "x"}, {"resign", "x"}, {"hold", "--end", "x"}, {"hold", "--extend", "--for", "1m", "x"}} {
 		p := start(t, server.URL(), args...)
 		p.code()
-		has(t, p.err.String(), "theirs", "delete its key by hand")
+		has(t, p.err.String(), "theirs", "delete its key manually")
 	}
 	has(t, start(t, strings.Replace(server.URL(), "redis:", "redis+cluster:", 1), "who", "x").want(codeUnavailable).err.String(), "use redis://")
 

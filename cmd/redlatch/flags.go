@@ -22,7 +22,7 @@ func plainly(flag *pflag.Flag, value string, err error) error {
 	case flag.Value.Type() == "bool":
 		return fmt.Errorf("%q is neither true nor false", value)
 	}
-	return fmt.Errorf("%q is no whole number", value)
+	return fmt.Errorf("%q is not an integer", value)
 }
 
 // durationValue is a flag whose value is a length of time. doubts collects what is
@@ -75,7 +75,7 @@ func (v leaseValue) Set(s string) error {
 		return err
 	}
 	if d == 0 {
-		return errors.New("a lease of 0 would end at once; leave it out for the usual one")
+		return errors.New("the TTL must be greater than 0; omit it to use the default")
 	}
 	*v.d = d
 	return nil
@@ -120,7 +120,7 @@ func (v codeValue) String() string {
 func (v codeValue) Set(s string) error {
 	n, err := strconv.ParseUint(s, 10, 8)
 	if err != nil {
-		return fmt.Errorf("%q is no exit code; they go from 0 to 255", s)
+		return fmt.Errorf("invalid exit code %q: use a number from 0 to 255", s)
 	}
 	*v.n = int(n)
 	return nil
@@ -135,7 +135,7 @@ func (v labelsValue) String() string { return "" }
 func (v labelsValue) Set(s string) error {
 	key, value, ok := strings.Cut(s, "=")
 	if !ok || key == "" {
-		return fmt.Errorf("%q is no label; write key=value", s)
+		return fmt.Errorf("invalid label %q: use key=value", s)
 	}
 	if *v.m == nil {
 		*v.m = make(map[string]string)
@@ -159,9 +159,9 @@ func (v signalMapValue) Set(s string) error {
 	b, knowsB := signalNamed(to)
 	switch {
 	case !knowsA, a == os.Kill:
-		return fmt.Errorf("%q: there is no signal %q that could be passed on", s, from)
+		return fmt.Errorf("%q: cannot forward signal %q", s, from)
 	case !knowsB:
-		return fmt.Errorf("%q: there is no signal %q that could be sent", s, to)
+		return fmt.Errorf("%q: unknown signal %q", s, to)
 	}
 	if *v.m == nil {
 		*v.m = make(map[os.Signal]os.Signal)
@@ -218,7 +218,7 @@ func (v *progressPace) Set(s string) error {
 		return fmt.Errorf("%w, or auto, or never", err)
 	}
 	if d < time.Second {
-		return fmt.Errorf("every %s is too often to be read: 1s is the least", s)
+		return fmt.Errorf("interval %s is too short: use at least 1s", s)
 	}
 	*v = progressPace{every: d}
 	return nil
@@ -246,7 +246,7 @@ func (v *storesValue) Set(s string) error {
 		return nil
 	}
 	if s == "" || *v.text == "" {
-		return errors.New("one of them is empty")
+		return errors.New("one of the URLs is empty")
 	}
 	*v.text += " " + s
 	return nil
@@ -268,7 +268,7 @@ func (v placeValue) String() string {
 func (v placeValue) Set(s string) error {
 	s = input.Value(s)
 	if s == "" {
-		return errors.New("it is empty; leave it out, or give it a value")
+		return errors.New("the value is empty; specify one or omit the flag")
 	}
 	*v.text = s
 	return nil

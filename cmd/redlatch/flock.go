@@ -20,40 +20,43 @@ import (
 func (a *app) flockCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "flock",
-		Short: "run a command under a lock with the arguments of flock(1)",
+		Short: "run a command under a lock, using flock(1) syntax",
 		Example: `redlatch flock -n /var/lock/job ./report.sh
 redlatch flock -w 10 -E 75 /var/lock/job -c './fetch && ./load'
-redlatch flock --store redis://redis-1 /var/lock/job ./report.sh    on one machine only`,
-		Long: `For a crontab that changes by one word: it waits unless told, and exits with 1 where
-the lock cannot be had. Without a store it uses files on this host.
+redlatch flock --store redis://redis-1 /var/lock/job ./report.sh    lock across hosts`,
+		Long: `Replace flock(1) in an existing crontab or script. Like flock, it waits by default and
+exits with 1 if it cannot acquire the lock. Without a store it uses local files.
 
-  -s, --shared              a reader's lock; the store must have them (files do)
-  -x, -e, --exclusive       the default
-  -n, --nb, --nonblock      do not wait; --nonblocking too
-  -w, --wait, --timeout S   wait for S seconds at most; 0.5 is understood
+  -s, --shared              acquire a shared lock, if the store supports it
+  -x, -e, --exclusive       acquire an exclusive lock (default)
+  -n, --nb, --nonblock      do not wait, even with -w; also --nonblocking
+  -w, --wait, --timeout S   wait up to S seconds; fractions are allowed
   -E, --conflict-exit-code N
-  -o, --close               always so: the command does not get the lock's file
-  -F, --no-fork             taken; redlatch stays, to renew the lock and to pass signals on
-      --fcntl               taken, and does nothing
-      --verbose             say what is done, on standard error
-  -c, --command STRING      behind FILE: run STRING with $SHELL, or /bin/sh
+                            exit with N if the lock is held (default 1)
+  -o, --close               ignored: the command never inherits a lock descriptor
+  -F, --no-fork             ignored: redlatch stays to renew the lock and forward signals
+      --fcntl               ignored
+      --verbose             log progress to standard error
+  -c, --command STRING      after FILE: run STRING with $SHELL or /bin/sh
 
-It differs from flock(1): FILE is only a name, neither made nor opened, and programs that
-lock the file itself are not excluded. What the command leaves running in its group is
-stopped when it ends, and not waited for: see redlatch run. A lock that is lost stops the
-command, with exit code 79. There are no locks on file descriptors (flock 9, -u): in a
-script take redlatch acquire --for-pid $$.`,
+Differences from flock(1):
+  - FILE is only a name. It is not created or opened, and programs that lock the file
+    itself are not excluded.
+  - Processes that the command leaves in its process group are stopped when it exits.
+  - If the lock is lost, the command is stopped and the exit code is 79.
+  - File descriptor locks (flock 9, -u) are not supported. In a script, use
+    redlatch acquire --for-pid $$.`,
 		Annotations: map[string]string{
 			usageOf: "redlatch flock [options] FILE|DIR COMMAND [ARG...]\nredlatch flock [options] FILE|DIR -c STRING",
-			exitCodes: `  1  held by somebody else, or the wait was in vain (-E changes it)
- 64  usage: an option, the store's URL
- 69  the store cannot be reached; nothing was run
- 77  the store refuses the user, the password or the right
+			exitCodes: `  1  the lock is held, or the wait timed out (see -E)
+ 64  invalid option or store URL
+ 69  the store is unavailable; nothing was run
+ 77  the store denied access
  78  the configuration is invalid
- 79  the lock was lost while the command ran; it was stopped
-126  the command cannot be run; 127: it is not found
-any other is the command's own; 128+n: signal n ended it`,
-			unconfigured: "run is, which it becomes",
+ 79  the lock was lost and the command was stopped
+126  the command cannot be run; 127: it was not found
+other codes come from the command; 128+n: it was terminated by signal n`,
+			unconfigured: "delegates to run, which reads the configuration",
 		},
 		DisableFlagParsing: true,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -75,7 +78,7 @@ any other is the command's own; 128+n: signal n ended it`,
 			root := a.root()
 			root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 				f := explain(flagError(cmd, err))
-				f.next = "redlatch flock --help lists them" // and not those of run
+				f.next = "redlatch flock --help lists the options" // and not those of run
 				return f
 			})
 			root.SetArgs(words)
@@ -131,7 +134,7 @@ func (o *flockOptions) long(word string, args []string) ([]string, error) {
 	switch {
 	case !known:
 		f := usage("flock has no option --%s", lease.Printable(word))
-		f.next = "redlatch flock --help lists them"
+		f.next = "redlatch flock --help lists the options"
 		var words []string
 		for w := range flockWords {
 			words = append(words, w)
@@ -180,7 +183,7 @@ func (o *flockOptions) short(letters string, args []string) ([]string, error) {
 		word, known := flockLetters[letters[i]]
 		if !known {
 			f := usage("flock has no option -%s", lease.Printable(letters[i:i+1]))
-			f.next = "redlatch flock --help lists them"
+			f.next = "redlatch flock --help lists the options"
 			return nil, f
 		}
 		if !flockWords[word] {
@@ -229,7 +232,7 @@ func (o *flockOptions) set(word, value string) error {
 }
 
 func noDescriptors() error {
-	f := usage("there are no locks on file descriptors here: a lock ends with its lease and not with a descriptor")
+	f := usage("file descriptor locks are not supported")
 	f.next = `in a script: lock=$(redlatch acquire -w forever --for-pid $$ --export NAME) || exit; eval "$lock", and redlatch release NAME`
 	return f
 }
@@ -250,7 +253,7 @@ func (o *flockOptions) run(rest []string) ([]string, error) {
 		return nil, f
 	}
 	if file := rest[0]; input.Control(file) || strings.TrimSpace(file) != file {
-		return nil, usage("the file's name %q has a line end, another control character, or a space at its end: leave it out", file)
+		return nil, usage("the file name %q contains a control character or surrounding white space", file)
 	}
 	name, err := flockName(rest[0])
 	if err != nil {
@@ -259,7 +262,7 @@ func (o *flockOptions) run(rest []string) ([]string, error) {
 	argv := rest[1:]
 	if argv[0] == "-c" || argv[0] == "--command" {
 		if len(argv) != 2 {
-			return nil, usage("%s takes one argument, there are %d: quote what belongs together", argv[0], len(argv)-1)
+			return nil, usage("%s takes one argument, got %d: quote the whole command", argv[0], len(argv)-1)
 		}
 		argv = shell(argv[1], false)
 		if sh := os.Getenv("SHELL"); sh != "" {

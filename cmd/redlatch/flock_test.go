@@ -119,7 +119,7 @@ func TestFlockShared(t *testing.T) {
 	reader.says(&reader.out, "started")
 	start(t, store, "flock", "-sn", "job", "true").want(0)
 	start(t, store, "flock", "-n", "job", "true").want(1)
-	has(t, start(t, redisURL(t, "plain=true"), "flock", "-s", "job", "true").want(codeUsage).err.String(), "has no shared locks")
+	has(t, start(t, redisURL(t, "plain=true"), "flock", "-s", "job", "true").want(codeUsage).err.String(), "does not support shared locks")
 }
 
 func TestFlockWithoutAStore(t *testing.T) {
@@ -140,17 +140,17 @@ func TestFlockRefuses(t *testing.T) {
 		{nil, "the file is missing"},
 		{[]string{"f"}, "the command is missing"},
 		{[]string{"-n"}, "the file is missing"},
-		{[]string{"9"}, "no locks on file descriptors"},
-		{[]string{"-u", "9"}, "no locks on file descriptors"},
+		{[]string{"9"}, "file descriptor locks are not supported"},
+		{[]string{"-u", "9"}, "file descriptor locks are not supported"},
 		{[]string{"-w"}, "the value of -w is missing"},
 		{[]string{"--wait"}, "the value of --wait is missing"},
-		{[]string{"-w", "soon", "f", "true"}, "no length of time"},
+		{[]string{"-w", "soon", "f", "true"}, "invalid duration"},
 		{[]string{"-E", "600", "f", "true"}, "from 0 to 255"},
 		{[]string{"-Z", "f", "true"}, "no option -Z"},
 		{[]string{"--nonblok", "f", "true"}, "did you mean --nonblock?"},
 		{[]string{"--shared=1", "f", "true"}, "takes no value"},
 		{[]string{"--no", "f", "true"}, "no option --no"},
-		{[]string{"f\r", "true"}, "has a line end"},
+		{[]string{"f\r", "true"}, "contains a control character"},
 		{[]string{"f", "-c", "a", "b"}, "one argument"},
 	} {
 		has(t, start(t, "mem:", append([]string{"flock"}, c.args...)...).want(codeUsage).err.String(), c.says)

@@ -36,7 +36,7 @@ func helpPage(cmd *cobra.Command) string {
 	b.WriteString("\nUsage:\n")
 	indented(&b, usageLines(cmd))
 	if len(cmd.Aliases) > 0 {
-		fmt.Fprintf(&b, "\nAlso called: %s\n", strings.Join(cmd.Aliases, ", "))
+		fmt.Fprintf(&b, "\nAliases: %s\n", strings.Join(cmd.Aliases, ", "))
 	}
 	if cmd.Long != "" {
 		fmt.Fprintf(&b, "\n%s\n", cmd.Long)
@@ -50,7 +50,7 @@ func helpPage(cmd *cobra.Command) string {
 		}
 	}
 	if !cmd.HasParent() {
-		b.WriteString("\nTopics, of redlatch help TOPIC:\n" + topicList())
+		b.WriteString("\nTopics (redlatch help TOPIC):\n" + topicList())
 	}
 	for _, name := range groups {
 		flagGroup(&b, cmd, name)
@@ -116,22 +116,22 @@ func eachFlag(cmd *cobra.Command, heading string, visit func(f *pflag.Flag)) {
 
 // What stands at the end of each help page.
 const (
-	queryCodes = `  0  the store has answered
- 64  usage: a flag, the name, the store's URL
- 69  the store cannot be reached
+	queryCodes = `  0  success
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable
  70  internal error
- 77  the store refuses the user, the password or the right
+ 77  the store denied access
  78  the configuration is invalid`
 
-	allCodes = `  0  done; any other code that is not in this list is the command's own
- 64  usage: a flag, the name, the store's URL
- 69  the store cannot be reached; nothing was run
+	allCodes = `  0  success; codes not listed here come from the command
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable; nothing was run
  70  internal error
- 75  held by somebody else, or the wait was in vain (-E changes it)
- 77  the store refuses the user, the password or the right
+ 75  the lock is held, or the wait timed out (see -E)
+ 77  the store denied access
  78  the configuration is invalid
- 79  the lock was lost while the command ran; it was stopped, or had ended when that was found
-124  --max-runtime is over
-126  the command cannot be run; 127: it is not found (the lock is not taken then)
-128+n  signal n ended the command, or redlatch while it waited`
+ 79  the lock was lost; the command was stopped if it was still running
+124  --max-runtime was exceeded
+126  the command cannot be run; 127: it was not found (the lock is not acquired)
+128+n  signal n terminated the command or interrupted the wait`
 )

@@ -24,15 +24,19 @@ func (a *app) holdCommand() *cobra.Command {
 	var end, extend bool
 	cmd := &cobra.Command{
 		Use:   "hold NAME --for DUR",
-		Short: "reserve a lock for a person",
+		Short: "reserve a lock for manual work",
 		Example: `redlatch hold deploy --for 2h --note "db migration"
-redlatch hold deploy --extend --for 1h                   it takes longer
+redlatch hold deploy --extend --for 1h                   keep it for another hour
 redlatch hold --end deploy`,
-		Long: `The lock is closed until --for has passed or you end it, also to your own redlatch run.
-Others see it as reserved, with the note. No process is behind it, and the store's restart
-may end it.
---extend keeps a reservation of the same owner until --for from now, at least, and --end
-ends it; redlatch break ends anybody's.`,
+		Long: `Block the lock for everyone, including your own jobs, until --for elapses or you end the
+reservation. Other users see it as reserved, with your note. No process keeps it alive,
+and it may be lost if the store restarts.
+
+NAME is one lock, not a prefix or a pattern. Jobs run by once --per or once --slot lock
+NAME@PERIOD, so reserve that name to block them, for example report@2026-11-30.
+
+--extend and --end apply only to your own reservation. Use redlatch break to end another
+user's.`,
 		Annotations:       map[string]string{exitCodes: acquireCodes, usageOf: "redlatch hold NAME --for DUR [flags]\nredlatch hold --end NAME"},
 		Args:              oneName,
 		ValidArgsFunction: a.completeNames,
@@ -45,7 +49,7 @@ ends it; redlatch break ends anybody's.`,
 				f.next = "reserve each lock separately; if the name really contains *, use redlatch acquire --ttl"
 				return f
 			case o.ttl == 0:
-				f := usage("--for is missing: how long is %s to be held?", quoted(args[0]))
+				f := usage("--for is missing: specify how long to reserve %s", quoted(args[0]))
 				f.next = "redlatch hold " + quoted(args[0]) + " --for 2h"
 				return f
 			}
@@ -54,8 +58,8 @@ ends it; redlatch break ends anybody's.`,
 	}
 	f := cmd.Flags()
 	o.flags(f)
-	f.Var(o.length(&o.ttl), "for", "for `DUR`")
-	f.BoolVar(&extend, "extend", false, "keep the reservation that there is for --for from now")
+	f.Var(o.length(&o.ttl), "for", "reserve the lock for `DUR`")
+	f.BoolVar(&extend, "extend", false, "extend your reservation to at least --for from now")
 	f.BoolVar(&end, "end", false, "end the reservation")
 	group(f, "Lease", "for", "extend", "end")
 	return cmd
@@ -67,7 +71,7 @@ func (a *app) hold(name string, o *acquireOptions, extend bool) error {
 	}
 	obtain, length := a.obtain, duration.Format(o.ttl)
 	if extend {
-		obtain, length = a.extendHold, length+" more at least"
+		obtain, length = a.extendHold, length+" or longer"
 	}
 	return a.detached(redlatch.Config{Owner: o.holder()}, func(locks *redlatch.Locker, store *opened) error {
 		if err := checkReservationLength(store, o.ttl); err != nil {
@@ -86,7 +90,7 @@ func (a *app) hold(name string, o *acquireOptions, extend bool) error {
 			a.document(a.out, doc)
 			return nil
 		}
-		a.info("%s is reserved for %s for %s; redlatch hold --end %s ends it", lease.Printable(name), lease.Printable(ownerOf(held.Token())),
+		a.info("%s is reserved by %s for %s; redlatch hold --end %s ends it", lease.Printable(name), lease.Printable(ownerOf(held.Token())),
 			length, quoted(name))
 		return nil
 	})
@@ -140,7 +144,7 @@ func (a *app) extendHold(locks *redlatch.Locker, _ *opened, name string, o *acqu
 	holders := q.Holders()
 	if len(holders) == 0 {
 		return nil, &failure{
-			code: codeHeld, kind: "held", msg: lease.Printable(name) + " is not reserved any more: others may have had it",
+			code: codeHeld, kind: "held", msg: lease.Printable(name) + " is no longer reserved and may have been acquired in the meantime",
 			next: "redlatch hold " + quoted(name) + " --for " + duration.Format(o.ttl),
 		}
 	}
@@ -157,7 +161,7 @@ func reservedBy(me, name string, holders []lease.Entry, now time.Time) error {
 	}
 	return &failure{
 		code: codeHeld, kind: "held",
-		msg:  fmt.Sprintf("%s is no reservation of %s: it is held by %s", lease.Printable(name), lease.Printable(me), heldBy(holders, now)),
+		msg:  fmt.Sprintf("%s is not reserved by %s: it is held by %s", lease.Printable(name), lease.Printable(me), heldBy(holders, now)),
 		next: ousting(name, holders[0]),
 	}
 }
@@ -166,7 +170,7 @@ func reservedBy(me, name string, holders []lease.Entry, now time.Time) error {
 // keeps colleagues from a mistake and nobody from more.
 func (a *app) endHold(name string, o *acquireOptions) error {
 	if o.ttl != 0 {
-		return usage("--end and --for exclude each other")
+		return usage("--end and --for are mutually exclusive")
 	}
 	return a.askAs(redlatch.Config{Owner: redlatch.Owner{Name: o.owner}}, queryTimeout, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 		q, err := locks.Inspect(ctx, name)
@@ -195,18 +199,18 @@ func (a *app) endHold(name string, o *acquireOptions) error {
 		case errors.As(err, &sealed) && sealed.Seal.By == me:
 			return &failure{
 				code: codeHeld, kind: "held",
-				msg:  fmt.Sprintf("the holder of %s that was broken may still be at work for %s", lease.Printable(name), duration.Format(sealed.Seal.For)),
+				msg:  fmt.Sprintf("the previous holder of %s may still be running for %s", lease.Printable(name), duration.Format(sealed.Seal.For)),
 				next: "if it has stopped: redlatch break --now " + quoted(name),
 			}
 		case errors.As(err, &sealed):
 			return &failure{
 				code: codeHeld, kind: "held",
-				msg: fmt.Sprintf("%s is no reservation of %s: it is %s", lease.Printable(name), lease.Printable(me), sealedText(sealed.Seal)),
+				msg: fmt.Sprintf("%s is not reserved by %s: it is %s", lease.Printable(name), lease.Printable(me), sealedText(sealed.Seal)),
 			}
 		case err != nil:
 			return err
 		default:
-			a.info("%s is not reserved any more", lease.Printable(name))
+			a.info("%s is no longer reserved", lease.Printable(name))
 		}
 		if a.json {
 			a.document(a.out, doc)

@@ -14,7 +14,7 @@ func TestAReservationSaysWhatItIsFor(t *testing.T) {
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "hold", "--for", "2h", "--owner", "ann", "--note", "db migration", "x").want(0)
 		for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "x"}, {"wait", "--timeout", brief, "x"}} {
-			has(t, start(t, store, args...).want(codeHeld).err.String(), "held by ann, who has reserved it (db migration) for 1h59m")
+			has(t, start(t, store, args...).want(codeHeld).err.String(), "held by ann, who reserved it (db migration) for 1h59m")
 		}
 	})
 }
@@ -24,7 +24,7 @@ func TestOnesOwnReservationSaysHowToEndIt(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	start(t, store, "hold", "--for", "2h", "x").want(0)
-	const how = "that is you: redlatch hold --end x ends it"
+	const how = "this is your reservation: redlatch hold --end x ends it"
 	for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "x"}, {"hold", "--for", "1h", "x"}} {
 		has(t, start(t, store, args...).want(codeHeld).err.String(), how)
 	}
@@ -41,7 +41,7 @@ func TestHold(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "hold", "x").want(codeUsage)
-		has(t, start(t, store, "hold", "x", "--for", "2h", "--owner", "ann", "--note", "db migration").want(0).err.String(), "x is reserved for ann for 2h")
+		has(t, start(t, store, "hold", "x", "--for", "2h", "--owner", "ann", "--note", "db migration").want(0).err.String(), "x is reserved by ann for 2h")
 		page := start(t, store, "who", "x").want(0).out.String()
 		has(t, page, "x is RESERVED", "holder   ann", "redlatch hold", "note     db migration")
 		if doc := document(t, start(t, store, "who", "--json", "x").want(0).out.String()); doc["state"] != "reserved" {
@@ -49,16 +49,16 @@ func TestHold(t *testing.T) {
 		}
 		start(t, store, "run", "x", "--", "true").want(codeHeld)
 		start(t, store, "hold", "x", "--for", "1h", "--owner", "bob").want(codeHeld)
-		has(t, start(t, store, "hold", "--end", "--owner", "bob", "x").want(codeHeld).err.String(), "x is no reservation of bob", "ann")
-		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "bob", "x").want(codeHeld).err.String(), "x is no reservation of bob", "ann")
-		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(0).err.String(), "x is reserved for ann for 4h more at least")
+		has(t, start(t, store, "hold", "--end", "--owner", "bob", "x").want(codeHeld).err.String(), "x is not reserved by bob", "ann")
+		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "bob", "x").want(codeHeld).err.String(), "x is not reserved by bob", "ann")
+		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(0).err.String(), "x is reserved by ann for 4h or longer")
 		start(t, store, "hold", "--extend", "--for", "1h", "--owner", "ann", "x").want(0) // and is not shortened
 		holder := document(t, start(t, store, "who", "--json", "x").want(0).out.String())["holders"].([]any)[0].(map[string]any)
 		if left := holder["ttl_left_ms"].(float64); left < 3.9*3600_000 {
 			t.Errorf("of the 4 hours %v ms are left", left)
 		}
-		has(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(0).err.String(), "not reserved any more")
-		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(codeHeld).err.String(), "x is not reserved any more", "redlatch hold x --for 4h")
+		has(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(0).err.String(), "no longer reserved")
+		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(codeHeld).err.String(), "x is no longer reserved", "redlatch hold x --for 4h")
 		for _, outcome := range []string{"released", "not_held"} {
 			if outcome == "released" {
 				start(t, store, "hold", "x", "--for", "1h").want(0)

@@ -14,19 +14,21 @@ const codeFree = 1
 func (a *app) isHeldCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "is-held NAME",
-		Short: "ask in a script whether a lock is held",
+		Short: "test whether a lock is held",
 		Example: `redlatch is-held nightly/report && echo busy
 redlatch is-held --json nightly/report`,
-		Long: `Prints nothing: the exit code is the answer. A lock that nobody holds but that
-nobody can have yet (--hold-at-least) counts as held, and so does a semaphore of which
-one slot is taken: redlatch wait --timeout 0s --slots N asks for a free one. The answer
-may be over when it comes: to do something only while a lock is free, take it.`,
+		Long: `Report the result in the exit code. A lock also counts as held if it is blocked (for
+example by --hold-at-least), if a once job is running as NAME@PERIOD, or if it is a
+semaphore with any slot in use. To test for a free slot, use
+redlatch wait --timeout 0s --slots N.
+
+The result can be out of date immediately. To act only while a lock is free, acquire it.`,
 		Annotations: map[string]string{exitCodes: `  0  held
   1  free
- 64  usage: a flag, the name, the store's URL
- 69  unknown: the store cannot be reached
+ 64  invalid flag, name or store URL
+ 69  unknown: the store is unavailable
  70  internal error
- 77  unknown: the store refuses the user, the password or the right
+ 77  unknown: the store denied access
  78  unknown: the configuration is invalid`},
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,

@@ -76,7 +76,7 @@ func (a *app) startKeeper(store *opened, held *redlatch.Held, o *acquireOptions)
 }
 
 func keeperFailed(err error) *failure {
-	return &failure{code: codeInternal, kind: "internal", msg: "the process that was to renew the lock does not: " + err.Error()}
+	return &failure{code: codeInternal, kind: "internal", msg: "the background renewal process failed to start: " + err.Error()}
 }
 
 // keepCommand is the keeper.
@@ -84,13 +84,13 @@ func (a *app) keepCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:         "keep",
 		Hidden:      true,
-		Short:       "renew a lock for redlatch acquire --for-pid, which starts this",
+		Short:       "renew a lock on behalf of redlatch acquire --for-pid",
 		Args:        noArgs,
-		Annotations: map[string]string{unconfigured: "it is told everything"},
+		Annotations: map[string]string{unconfigured: "receives its settings on standard input"},
 		RunE: func(*cobra.Command, []string) error {
 			var order keeperOrder
 			if err := json.NewDecoder(os.Stdin).Decode(&order); err != nil {
-				return usage("this is not for people: it is what acquire --for-pid starts")
+				return usage("keep is an internal command, started by acquire --for-pid")
 			}
 			return a.keep(order)
 		},
@@ -140,7 +140,7 @@ func (a *app) keepUntil(order keeperOrder) error {
 	case <-held.Context().Done():
 		var lost *redlatch.LostError
 		if errors.As(context.Cause(held.Context()), &lost) {
-			a.warn("%s is not held any more for process %d: %s", lease.Printable(order.Name), order.PID, lost.Loss.String())
+			a.warn("%s is no longer held for process %d: %s", lease.Printable(order.Name), order.PID, lost.Loss.String())
 		}
 		return nil // released by its user, most likely
 	}

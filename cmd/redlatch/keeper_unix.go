@@ -21,11 +21,11 @@ func apart() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 // checkProcess refuses what is no process.
 func checkProcess(pid int) error {
 	if pid < 1 {
-		return usage("--for-pid %d: that is no process", pid)
+		return usage("--for-pid %d: invalid process ID", pid)
 	}
 	if !processLives(pid) {
-		f := usage("--for-pid %d: there is no such process", pid)
-		f.next = "for the shell that runs this, write --for-pid $$"
+		f := usage("--for-pid %d: no such process", pid)
+		f.next = "use --for-pid $$ for the current shell"
 		return f
 	}
 	return nil

@@ -14,7 +14,7 @@ func apart() *syscall.SysProcAttr {
 func checkProcess(pid int) error {
 	h, err := openProcess(pid)
 	if err != nil {
-		return usage("--for-pid %d: there is no such process, or it is not yours: %v", pid, err)
+		return usage("--for-pid %d: no such process, or access denied: %v", pid, err)
 	}
 	return windows.CloseHandle(h)
 }

@@ -17,14 +17,16 @@ import (
 func (a *app) keysCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "keys NAME",
-		Short: "where the store keeps a lock, for those who look with other tools",
+		Short: "show where the store keeps a lock",
 		Example: `redlatch keys nightly/report
 redlatch keys --json nightly/report | jq -r '.keys[].key'`,
-		Long: `It asks no server. Keys have control characters in them so that no lock's key can be
-another's; they are shown in quotes as redis-cli reads them at its prompt. A key is there
-only while it is needed. Whoever deletes the lock's key takes the lock away from its
-holder, who is not told why: redlatch break tells it, and waits for it.`,
-		Annotations:       map[string]string{exitCodes: "  0  printed\n 64  usage: a flag, the name, the store's URL\n 78  the configuration is invalid"},
+		Long: `Print the keys, file, row or node of a lock, for use with other tools. A key exists only
+while it is needed. Some keys contain control characters to prevent collisions, so keys
+are quoted in the form that the redis-cli prompt accepts.
+
+Deleting a key revokes the lock without waiting for its holder. Prefer redlatch break,
+which notifies the holder and waits for it to stop.`,
+		Annotations:       map[string]string{exitCodes: "  0  success\n 64  invalid flag, name or store URL\n 78  the configuration is invalid"},
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,
 		RunE:              func(_ *cobra.Command, args []string) error { return a.keys(args[0]) },
@@ -53,19 +55,19 @@ func (a *app) keys(name string) error {
 	defer store.close()
 	u, err := storeurl.Parse(store.raw)
 	if err != nil {
-		return usage("the store's URL: %v", err)
+		return usage("invalid store URL: %v", err)
 	}
 	doc := keysJSON{Schema: "redlatch.keys/v1", Name: name, Keys: []keyJSON{}, Store: store.name}
 	full := store.full(name)
 	switch u.Kind {
 	case storeurl.File:
-		doc.Keys = append(doc.Keys, keyJSON{filestore.File(u.Dir, full), "file", "the lock: who holds it and who waits"})
+		doc.Keys = append(doc.Keys, keyJSON{filestore.File(u.Dir, full), "file", "the lock's holders and waiters"})
 	case storeurl.Etcd:
-		doc.Keys = append(doc.Keys, keyJSON{etcdOptions(u).Keys(full), "prefix", "what all keys of the lock begin with"})
+		doc.Keys = append(doc.Keys, keyJSON{etcdOptions(u).Keys(full), "prefix", "the prefix of all the lock's keys"})
 	case storeurl.Postgres:
-		doc.Keys = append(doc.Keys, keyJSON{full, "row", "of the table redlatch_locks: who holds the lock and who waits"})
+		doc.Keys = append(doc.Keys, keyJSON{full, "row", "the lock's holders and waiters, in the table redlatch_locks"})
 	case storeurl.ZooKeeper:
-		doc.Keys = append(doc.Keys, keyJSON{zkstore.Options{Root: u.Root}.Path(full), "node", "the lock: who holds it and who waits"})
+		doc.Keys = append(doc.Keys, keyJSON{zkstore.Options{Root: u.Root}.Path(full), "node", "the lock's holders and waiters"})
 	case storeurl.Redis, storeurl.Sentinel, storeurl.Cluster, storeurl.Redlock: // where there are several, each has the same
 		for _, k := range store.keys.Keys(full) {
 			doc.Keys = append(doc.Keys, keyJSON(k))

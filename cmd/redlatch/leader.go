@@ -44,7 +44,7 @@ func leaderOf(lock, store string, who elect.Leader, err error) leaderJSON {
 func (doc leaderJSON) String() string {
 	switch {
 	case doc.Error != nil:
-		return "not known who leads, who did may lead on: " + doc.Error.Message
+		return "leader unknown; the previous leader may still be active: " + doc.Error.Message
 	case doc.Name == "":
 		return "no leader"
 	}
@@ -89,10 +89,10 @@ func (e *election) serve() (stop func(), err error) {
 	listener, err := net.Listen("tcp", listenAddr(e.o.http))
 	if err != nil {
 		f := usage("--http: %v", err)
-		f.next = "give a free port, such as --http 7651, or host:port; port 0 takes any"
+		f.next = "specify a free port (--http 7651) or host:port; port 0 picks any free port"
 		return nil, f
 	}
-	e.info("http://%s says who leads %s", listener.Addr(), e.name)
+	e.info("http://%s reports the leader of %s", listener.Addr(), e.name)
 	ctx, cancel := context.WithCancel(context.Background())
 	var mu sync.Mutex
 	var last leaderJSON

@@ -46,9 +46,9 @@ func ownDir(dir string) error {
 	case !info.IsDir():
 		return fmt.Errorf("%s is not a directory", dir)
 	case !ok || int(stat.Uid) != os.Geteuid():
-		return fmt.Errorf("%s belongs to somebody else", dir)
+		return fmt.Errorf("%s is owned by another user", dir)
 	case info.Mode().Perm()&0o022 != 0:
-		return fmt.Errorf("others may write to %s (mode %04o)", dir, info.Mode().Perm())
+		return fmt.Errorf("%s is writable by other users (mode %04o)", dir, info.Mode().Perm())
 	}
 	return nil
 }

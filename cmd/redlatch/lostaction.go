@@ -38,7 +38,7 @@ func (l *lostAction) Set(s string) error {
 	default:
 		sig, ok := signalNamed(word)
 		if !ok {
-			return fmt.Errorf("%q is none of term, kill, warn and the signals' names", s)
+			return fmt.Errorf("invalid action %q: use term, kill, warn or a signal name", s)
 		}
 		*l = lostAction{sig: sig}
 	}
@@ -77,7 +77,7 @@ func (u *unavailableAction) Set(s string) error {
 	case "fail":
 		*u = fail
 	default:
-		return fmt.Errorf("%q is none of fail, wait, local and run", s)
+		return fmt.Errorf("invalid action %q: use fail, wait, local or run", s)
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ prefix as a lock. redlatch who NAME shows both kinds.`,
 		Annotations: map[string]string{exitCodes: queryCodes},
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usage("one prefix is expected, there are %d", len(args))
+				return usage("expected one prefix, got %d", len(args))
 			}
 			return nil
 		},
@@ -110,18 +110,18 @@ func flockPrefix(prefix string) string {
 func (a *app) checkLS(o *lsOptions) error {
 	for _, state := range o.States {
 		if !slices.Contains(inventory.States, state) {
-			return usage("--state %s: there is no such state; there are %s", quoted(state), strings.Join(inventory.States, ", "))
+			return usage("--state %s: must be one of %s", quoted(state), strings.Join(inventory.States, ", "))
 		}
 	}
 	formats := []string{formatTable, formatWide, formatName, formatJSON, formatNDJSON}
 	order, ok := sortOrders[o.sort]
 	switch {
 	case !ok:
-		return usage("--sort %s: it is name, age or wait", quoted(o.sort))
+		return usage("--sort %s: must be name, age or wait", quoted(o.sort))
 	case !slices.Contains(formats, o.format):
-		return usage("--output %s: it is one of %s", quoted(o.format), strings.Join(formats, ", "))
+		return usage("--output %s: must be one of %s", quoted(o.format), strings.Join(formats, ", "))
 	case a.json && o.format != formatTable && o.format != formatJSON:
-		return usage("--json and --output %s exclude each other", o.format)
+		return usage("--json and --output %s are mutually exclusive", o.format)
 	case o.Limit < 1:
 		return usage("--limit %d is not positive", o.Limit)
 	}
@@ -173,7 +173,7 @@ func (a *app) ls(ctx context.Context, locks *redlatch.Locker, store string, o *l
 		a.info("%s   %s   read in %s", totals(found.Locks, locks), store, duration.Format(time.Since(began)))
 	}
 	if found.More {
-		a.info("there are more; --limit shows them")
+		a.info("the list is truncated; raise --limit to see more")
 	}
 	for _, err := range found.Unread {
 		a.warn("not in the list: %s", unreadText(err))

@@ -86,12 +86,12 @@ func TestLsChooses(t *testing.T) {
 func TestLsRefusesWhatNothingFits(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ args, says string }{
-		{"--state helt", "there is no such state; there are free, held"},
-		{"--sort size", "it is name, age or wait"},
-		{"-o yaml", "it is one of table, wide, name, json, ndjson"},
-		{"--json -o wide", "exclude each other"},
+		{"--state helt", "must be one of free, held"},
+		{"--sort size", "must be name, age or wait"},
+		{"-o yaml", "must be one of table, wide, name, json, ndjson"},
+		{"--json -o wide", "mutually exclusive"},
 		{"--limit 0", "is not positive"},
-		{"a b", "one prefix is expected"},
+		{"a b", "expected one prefix"},
 	} {
 		has(t, start(t, "redis://127.0.0.1:1", append([]string{"ls"}, strings.Fields(c.args)...)...).want(codeUsage).err.String(), c.says)
 	}

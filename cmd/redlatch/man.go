@@ -18,9 +18,9 @@ func (a *app) manCommand(root *cobra.Command) *cobra.Command {
 		Short: "print the manual",
 		Example: `redlatch man run > redlatch-run.1
 redlatch man --dir /usr/local/share/man/man1
-redlatch man                                 on a terminal: read it`,
-		Long:        "Prints the page of redlatch or of a command as man reads it, and shows it on a terminal;\n--dir writes all pages there.",
-		Annotations: map[string]string{exitCodes: "  0  printed, or written\n 64  there is no such command\n 70  a page cannot be written", unconfigured: "it needs nothing"},
+redlatch man                                 read the manual on a terminal`,
+		Long:        "Print the man page for redlatch or a command in roff format, or display it on a terminal.",
+		Annotations: map[string]string{exitCodes: "  0  success\n 64  unknown command\n 70  a page cannot be written", unconfigured: "uses no configuration"},
 		Args:        cobra.ArbitraryArgs,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if dir != "" {

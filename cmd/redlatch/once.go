@@ -36,34 +36,38 @@ func (a *app) onceCommand() *cobra.Command {
 	o.verb, o.conflict = "once", 0
 	cmd := &cobra.Command{
 		Use:   "once",
-		Short: "run a command once in an hour, a day, or any other period",
-		Example: `redlatch once --per day nightly/report -- ./report.sh          the first of five hosts does it
-redlatch once -q --chronic -w 2h --per day nightly/report -- ./report.sh
-             in the crontab of each: where it fails another one tries; mail only then
-redlatch once --per day --tz Europe/Berlin backup -- ./backup.sh
+		Short: "run a command once per hour, day or other period",
+		Example: `redlatch once --per day --tz UTC nightly/report -- ./report.sh    the first host runs it
+redlatch once -q --chronic -w 2h --per day --tz Europe/Berlin nightly/report -- ./report.sh
+             for every host's crontab: on failure, cron sends mail and another host retries
 redlatch once --every 30m warm-up -- ./warm-up.sh
 redlatch once --slot 2026-11-30 import -- ./import.sh 2026-11-30
-redlatch once --per day --status nightly/report`,
-		Long: `At most one run that succeeds (exit code 0) in the period, for as long as the store keeps
-that it did. A run that fails, or is cut off, counts for nothing: the next one to come
-tries again, unless --keep-failed is given. A run that would be the second one, or that
-goes on already, is no failure: the exit code is 0.
+redlatch once --per day --tz UTC --status --require-success nightly/report`,
+		Long: `Allow at most one successful run (exit code 0) per period, provided that the store keeps
+its data. After a failed or interrupted run, the next invocation tries again, unless you
+use --keep-failed. If the job has already completed or is running elsewhere, once exits
+with 0.
 
-With --attempts N, N runs begin in the period at most, over all hosts, until one succeeds:
-each is counted in the store before it begins, so one that is killed counts too.
+--attempts N limits the runs started in a period across all hosts. Each run is counted
+before it starts, so a run that is killed counts too.
 
---per names its period by the clock of this host: hosts whose clocks are up to an hour
-apart agree. A day is 23 or 25 hours long where the clocks change; weeks begin on Monday.
-Start it well inside the period: a host that is late past midnight does the next day's run.
---every counts from the start of the last run that succeeded, by the store's clock.
---slot is a name of your own, such as the date of the data.
+--per uses this host's clock and tolerates up to an hour of skew between hosts. Periods
+are in UTC by default, but cron uses local time: set --tz to cron's time zone, and use
+the same zone on every host. Days follow daylight saving time and weeks start on Monday.
+Schedule the job well inside the period: a start after midnight counts for the next day.
+--every counts from the start of the last successful run, on the store's clock.
+--slot uses a key that you choose, such as the date of the data.
 
-Each period has a lock of its own, NAME@PERIOD: redlatch run NAME does not exclude it, nor
-does the next period's run.`,
+With --per and --slot, each period has its own lock, NAME@PERIOD. It is not blocked by
+redlatch run NAME, by redlatch hold NAME or by another period's run.
+
+--status also shows the latest failure, unless redlatch was killed or could not reach the
+store. It exits with --done-exit-code if the job is done, with -E if it is running, and
+with 0 otherwise. For monitoring, add --require-success.`,
 		Annotations: map[string]string{
 			usageOf: "redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) [flags] NAME [--] COMMAND [ARG...]\n" +
 				"redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) (--status | --reset --yes) NAME",
-			exitCodes: "  0  it succeeded; or it was done before, or runs elsewhere (--done-exit-code, -E)\n" + withoutFirst(allCodes),
+			exitCodes: "  0  the job succeeded, was already done or is running elsewhere (--done-exit-code, -E)\n  1  --require-success: the job has not succeeded in this period\n" + withoutFirst(allCodes),
 		},
 		Args:              nameAndCommand,
 		ValidArgsFunction: a.completeNames,
@@ -73,19 +77,19 @@ does the next period's run.`,
 	o.some(f, func(flag string) bool {
 		return !slices.Contains([]string{"hold-at-least", "shared", "slots", "weight"}, flag) // the period says who is kept out, and for how long
 	})
-	f.Lookup("conflict-exit-code").Usage = "exit with `N` if it runs elsewhere, for longer than we wait (0)"
-	f.StringVar(&o.per, "per", "", "once in each `UNIT`: hour, day, week or month")
-	f.StringVar(&o.zone, "tz", "", "the `ZONE` whose calendar counts, such as Europe/Berlin (UTC)")
-	f.Var(durationValue{&o.every, &o.doubts}, "every", "once in `DUR`")
-	f.StringVar(&o.slot, "slot", "", "once for this `KEY`")
-	f.Var(durationValue{&o.keep, &o.doubts}, "keep", "with --slot: know for `DUR` that it was done (30d)")
-	f.BoolVar(&o.keepFailed, "keep-failed", false, "a run that fails counts too: none is tried again in this period")
-	f.IntVar(&o.attempts, "attempts", 0, fmt.Sprintf("let `N` runs begin in the period at most, 1 to %d (no bound)", once.MaxAttempts))
-	f.Var(codeValue{&o.done}, "done-exit-code", "exit with `N` if it was done before, or tried --attempts times (0)")
-	f.BoolVar(&o.status, "status", false, "say whether it was done in this period, and run nothing; the exit code\nis that of a run: --done-exit-code, -E if it runs now, else 0")
+	f.Lookup("conflict-exit-code").Usage = "exit with `N` if the job is still running elsewhere (default 0)"
+	f.StringVar(&o.per, "per", "", "run once per `UNIT`: hour, day, week or month")
+	f.StringVar(&o.zone, "tz", "", "use time zone `ZONE` for --per, such as Europe/Berlin (default UTC)")
+	f.Var(durationValue{&o.every, &o.doubts}, "every", "run at most once every `DUR`")
+	f.StringVar(&o.slot, "slot", "", "run once for `KEY`")
+	f.Var(durationValue{&o.keep, &o.doubts}, "keep", "with --slot, keep the record for `DUR` (default 30d)")
+	f.BoolVar(&o.keepFailed, "keep-failed", false, "do not retry a failed run in the same period")
+	f.IntVar(&o.attempts, "attempts", 0, fmt.Sprintf("start at most `N` runs per period, from 1 to %d (default unlimited)", once.MaxAttempts))
+	f.Var(codeValue{&o.done}, "done-exit-code", "exit with `N` if the job is already done or has no attempts left\n(default 0)")
+	f.BoolVar(&o.status, "status", false, "show the job's status in this period without running it")
 	f.BoolVar(&o.requireSuccess, "require-success", false, "with --status, exit 0 if the job succeeded in this period and 1 otherwise")
-	f.BoolVar(&o.reset, "reset", false, "forget that it was done, or tried, in this period, and run nothing")
-	f.BoolVar(&o.yes, "yes", false, "with --reset: yes, it may run again")
+	f.BoolVar(&o.reset, "reset", false, "clear this period's records so that the job can run again")
+	f.BoolVar(&o.yes, "yes", false, "confirm --reset")
 	group(f, "Period", "per", "tz", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "require-success", "reset", "yes")
 	return cmd
 }
@@ -161,29 +165,29 @@ func (o *onceOptions) period(given func(flag string) bool) (*period, error) {
 	}
 	switch {
 	case kinds != 1:
-		f := usage("once in what is not said, or more than once: give one of --per, --every and --slot")
-		f.next = "for example: redlatch once --per day nightly/report -- ./report.sh"
+		f := usage("specify exactly one of --per, --every or --slot")
+		f.next = "for example: redlatch once --per day --tz UTC nightly/report -- ./report.sh"
 		return nil, f
 	case o.zone != "" && o.per == "":
-		return nil, usage("--tz is about --per")
+		return nil, usage("--tz requires --per")
 	case given("keep") && o.slot == "":
-		return nil, usage("--keep is about --slot")
+		return nil, usage("--keep requires --slot")
 	case given("every") && o.every <= 0:
-		return nil, usage("--every takes a length of time above 0")
+		return nil, usage("--every must be greater than 0")
 	case o.every > once.MaxWindow:
-		return nil, usage("--every %s: %s is the longest", duration.Format(o.every), duration.Format(once.MaxWindow))
+		return nil, usage("--every %s exceeds the maximum of %s", duration.Format(o.every), duration.Format(once.MaxWindow))
 	case given("keep") && (o.keep <= 0 || o.keep > once.MaxWindow):
-		return nil, usage("--keep takes a length of time above 0, of %s at most", duration.Format(once.MaxWindow))
+		return nil, usage("--keep must be greater than 0 and at most %s", duration.Format(once.MaxWindow))
 	case given("slot") && o.slot == "":
-		return nil, usage("--slot is empty; give a name, such as the date of the data")
+		return nil, usage("--slot is empty; specify a key, such as the date of the data")
 	case given("attempts") && (o.attempts < 1 || o.attempts > once.MaxAttempts):
-		return nil, usage("--attempts %d: it is 1 to %d", o.attempts, once.MaxAttempts)
+		return nil, usage("--attempts %d: must be from 1 to %d", o.attempts, once.MaxAttempts)
 	case o.status && o.reset:
-		return nil, usage("--status and --reset exclude each other")
+		return nil, usage("--status and --reset are mutually exclusive")
 	case o.requireSuccess && !o.status:
 		return nil, usage("--require-success requires --status")
 	case o.yes && !o.reset:
-		return nil, usage("--yes is about --reset")
+		return nil, usage("--yes requires --reset")
 	case o.every > 0:
 		p.window = once.Every(o.every)
 		return p, nil
@@ -193,12 +197,12 @@ func (o *onceOptions) period(given func(flag string) bool) (*period, error) {
 	}
 	unit, ok := map[string]once.Unit{"hour": once.Hour, "day": once.Day, "week": once.Week, "month": once.Month}[o.per]
 	if !ok {
-		return nil, usage("--per %q: there are hour, day, week and month; for any other length there is --every", o.per)
+		return nil, usage("--per %q: must be hour, day, week or month; use --every for other periods", o.per)
 	}
 	zone, err := time.LoadLocation(cmp.Or(o.zone, "UTC"))
 	if err != nil {
-		f := usage("--tz: there is no time zone %q on this host", o.zone)
-		f.next = "give a name such as Europe/Berlin, UTC or Local"
+		f := usage("--tz: unknown time zone %q", o.zone)
+		f.next = "use a name such as Europe/Berlin, UTC or Local"
 		return nil, f
 	}
 	p.window = once.Per(unit, zone)
@@ -213,7 +217,7 @@ func (p *period) lock(name string) (string, error) {
 	p.name = name
 	full := p.window.Lock(name, p.now)
 	if err := lease.CheckName(full); err != nil {
-		return "", usage("the name with the period, %s: %v", lease.Printable(full), err)
+		return "", usage("invalid name after adding the period, %s: %v", lease.Printable(full), err)
 	}
 	return full, nil
 }
@@ -233,8 +237,8 @@ func (p *period) before(err error) *failure {
 	}
 	if spent, ok := errors.AsType[*once.SpentError](err); ok {
 		return &failure{
-			code: p.done, kind: "spent", msg: p.shown() + " may not be tried again: " + attemptsText(spent.Attempts) + "; nothing was run",
-			next: "--reset lets the next one try again",
+			code: p.done, kind: "spent", msg: p.shown() + " has no attempts left: " + attemptsText(spent.Attempts) + "; nothing was run",
+			next: "use --reset to allow another run",
 		}
 	}
 	sealed, ok := errors.AsType[*redlatch.SealedError](err)
@@ -245,9 +249,9 @@ func (p *period) before(err error) *failure {
 	if done == nil {
 		return nil // an operator has closed it
 	}
-	f := &failure{code: p.done, kind: "done", msg: p.shown() + " was " + doneText(*done, sealed.Seal.For) + "; nothing was run"}
+	f := &failure{code: p.done, kind: "done", msg: p.shown() + " was already " + doneText(*done, sealed.Seal.For) + "; nothing was run"}
 	if done.Failed {
-		f.next = "--reset lets the next one try again"
+		f.next = "use --reset to allow another run"
 	}
 	return f
 }
@@ -277,7 +281,7 @@ func attemptsText(all []once.Attempt) string {
 	for _, a := range all {
 		who = append(who, attemptText(a))
 	}
-	return count(len(all), "run") + " begun, " + strings.Join(who, ", ")
+	return count(len(all), "run") + " started, " + strings.Join(who, ", ")
 }
 
 func attemptText(a once.Attempt) string {

@@ -68,7 +68,7 @@ func TestOnce(t *testing.T) {
 		if p.out.String() != "" {
 			t.Errorf("a second run prints %q", p.out.String())
 		}
-		has(t, p.err.String(), "x for "+time.Now().UTC().Format("2006-01"), " was completed by ", "nothing was run")
+		has(t, p.err.String(), "x for "+time.Now().UTC().Format("2006-01"), " was already completed by ", "nothing was run")
 		start(t, store, "once", "--per", "month", "--done-exit-code", "8", "x", "--", "true").want(8)
 		if p := start(t, store, "once", "-q", "--per", "month", "x", "--", "true").want(0); p.err.String() != "" {
 			t.Errorf("with -q: %q", p.err.String())
@@ -124,7 +124,7 @@ func TestOnceIsPutOnRecordWhenTheServerIsBack(t *testing.T) {
 	if err := os.WriteFile(marks+"/go", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.says(&p.err, "to put that on record")
+	p.says(&p.err, "to record the result")
 	server.Continue()
 	p.want(0)
 	if second := again().want(0); second.out.String() != "" {
@@ -155,7 +155,7 @@ func TestOnceResetPrintsADocument(t *testing.T) {
 // The server is back without the lock, so that nothing is left that could be closed.
 func TestOnceThatIsNotOnRecord(t *testing.T) {
 	t.Parallel()
-	for exit, how := range map[int]string{0: " is done", 3: " has failed"} {
+	for exit, how := range map[int]string{0: " completed", 3: " failed"} {
 		server := servertest.Redis(t, servertest.RedisConfig{})
 		end := filepath.Join(t.TempDir(), "end")
 		run := func() *proc {
@@ -168,10 +168,10 @@ func TestOnceThatIsNotOnRecord(t *testing.T) {
 		if err := os.WriteFile(end, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		p.says(&p.err, "to put that on record")
+		p.says(&p.err, "to record the result")
 		server.Restart()
 		p.want(exit)
-		has(t, p.err.String(), how+"; trying for ", how+", but that is NOT ON RECORD: ")
+		has(t, p.err.String(), how+"; trying for ", how+", but the result was NOT RECORDED: ")
 		has(t, run().want(exit).out.String(), "ran")
 	}
 }
@@ -193,7 +193,7 @@ func TestOnceThatAFailOverMayForget(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.want(0)
-	has(t, p.err.String(), "is done, and a fail-over may forget it: ")
+	has(t, p.err.String(), "completed, but a failover may lose the record: ")
 	if second := start(t, server.URL(), "once", "--per", "month", "x", "--", "echo", "ran").want(0); second.out.String() != "" {
 		t.Errorf("it runs again: %q", second.err.String())
 	}
@@ -235,12 +235,12 @@ func TestOnceAndNoMoreAttempts(t *testing.T) {
 		if doc := document(t, p.err.String()); doc["outcome"] != "spent" {
 			t.Errorf("the result is %v", doc)
 		}
-		has(t, try("true").want(0).err.String(), "x for 20", "may not be tried again: 3 runs begun, by ", "--reset")
+		has(t, try("true").want(0).err.String(), "x for 20", "has no attempts left: 3 runs started, by ", "--reset")
 		doc := document(t, start(t, store, "once", "--per", "month", "--status", "--json", "x").want(0).out.String())
 		if tries, ok := doc["attempts"].([]any); !ok || len(tries) != 3 || doc["state"] != "never" {
 			t.Errorf("the status is %v", doc)
 		}
-		has(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "not done; ", "3 runs begun, by ")
+		has(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "not done; ", "3 runs started, by ")
 		start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0)
 		try("exit 0").want(0)
 	})
@@ -250,24 +250,24 @@ func TestOnceRefusesWhatMeansNothing(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	for want, line := range map[string]string{
-		"give one of --per":         "x -- true",
-		"give one of":               "--per day --every 1h x -- true",
-		"there are hour":            "--per year x -- true",
-		"no time zone":              "--per day --tz Nowhere/There x -- true",
-		"--tz is about":             "--every 1h --tz UTC x -- true",
-		"--keep is about":           "--every 1h --keep 1h x -- true",
-		"above 0":                   "--every 0 x -- true",
-		"is the longest":            "--every 400d x -- true",
-		"of 365d at most":           "--slot 2026 --keep 400d x -- true",
-		"it is 1 to 20":             "--per day --attempts 0 x -- true",
-		"the command is missing":    "--per day x",
-		"the name of the lock":      "--per day --status",
-		"there is a command: true":  "--per day --status x true",
-		"there is a command: false": "--per day --status x -- false",
-		"exclude each other":        "--per day --status --reset x",
-		"--yes is about":            "--per day --yes x -- true",
-		"flags stand before it":     "x --per day true",
-		"the name with the period":  "--per day " + strings.Repeat("x", 195) + " -- true",
+		"specify exactly one of --per":     "x -- true",
+		"specify exactly one of":           "--per day --every 1h x -- true",
+		"must be hour":                     "--per year x -- true",
+		"unknown time zone":                "--per day --tz Nowhere/There x -- true",
+		"--tz requires":                    "--every 1h --tz UTC x -- true",
+		"--keep requires":                  "--every 1h --keep 1h x -- true",
+		"greater than 0":                   "--every 0 x -- true",
+		"exceeds the maximum":              "--every 400d x -- true",
+		"at most 365d":                  "--slot 2026 --keep 400d x -- true",
+		"must be from 1 to 20":             "--per day --attempts 0 x -- true",
+		"the command is missing":           "--per day x",
+		"the lock name":                    "--per day --status",
+		"do not take a command, got true":  "--per day --status x true",
+		"do not take a command, got false": "--per day --status x -- false",
+		"mutually exclusive":               "--per day --status --reset x",
+		"--yes requires":                   "--per day --yes x -- true",
+		"must come before the lock name":   "x --per day true",
+		"after adding the period":          "--per day " + strings.Repeat("x", 195) + " -- true",
 	} {
 		p := start(t, store, append([]string{"once"}, strings.Fields(line)...)...).want(codeUsage)
 		has(t, p.err.String(), want)

@@ -45,20 +45,20 @@ const codeNoSuccess = 1
 func (a *app) onceStatus(args []string, o *onceOptions, p *period) error {
 	switch {
 	case len(args) == 0:
-		return usage("the name of the lock is missing")
+		return usage("the lock name is missing")
 	case len(args) > 1:
 		first := args[1]
 		if first == "--" && len(args) > 2 {
 			first = args[2]
 		}
-		return usage("--status and --reset run nothing, and there is a command: %s", quoted(first))
+		return usage("--status and --reset do not take a command, got %s", quoted(first))
 	}
 	if _, err := p.lock(args[0]); err != nil {
 		return err
 	}
 	if o.reset && !o.yes {
-		f := usage("--reset lets the next one run it again")
-		f.next = "give --yes if that is meant"
+		f := usage("--reset allows the job to run again in this period")
+		f.next = "add --yes to confirm"
 		return f
 	}
 	return a.withLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {

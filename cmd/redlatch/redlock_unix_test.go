@@ -51,7 +51,7 @@ func TestRedlock(t *testing.T) {
 	if strings.Contains(p.err.String(), "no quorum") || strings.Contains(p.err.String(), "the store is unavailable") {
 		t.Errorf("two of three are called none: %s", &p.err)
 	}
-	has(t, start(t, store, "who", "job").want(0).err.String(), "no answer from "+servers[0].Addr())
+	has(t, start(t, store, "who", "job").want(0).err.String(), "no response from "+servers[0].Addr())
 	if doc := document(t, start(t, store, "who", "--json", "job").want(0).out.String()); doc["unread"] == nil {
 		t.Errorf("the lock is %v, want it to say that a server did not answer", doc)
 	}

@@ -13,20 +13,19 @@ import (
 func (a *app) releaseCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "release NAME [TOKEN]",
-		Short: "give a lock back that redlatch acquire has taken",
+		Short: "release a lock taken by redlatch acquire",
 		Example: `redlatch release deploy "$token"
 trap 'redlatch release deploy' EXIT          with the token in REDLATCH_TOKEN
 echo "$token" | redlatch release deploy -`,
 		Long: tokenText + `
-Releasing again is no error. A lock that ended by itself and that nobody has, or that
-others share, is none either, but it is said: others may have had it while you thought
-it yours.`,
-		Annotations: map[string]string{exitCodes: `  0  released, or not held any more
- 64  usage: a flag, the name, the token, the store's URL
- 69  the store cannot be reached; whether it is released is not known
+Releasing twice is not an error. Neither is releasing an expired lock that is now free or
+shared, but release reports it, because another process may have held it in the meantime.`,
+		Annotations: map[string]string{exitCodes: `  0  the lock was released, or was no longer held
+ 64  invalid flag, name, token or store URL
+ 69  the store is unavailable; the outcome is unknown
  70  internal error
- 75  somebody else has it: yours was lost, or this is not its token
- 77  the store refuses the user, the password or the right
+ 75  the lock has another holder: yours was lost, or the token is wrong
+ 77  the store denied access
  78  the configuration is invalid`},
 		Args:              nameAndToken,
 		ValidArgsFunction: a.completeNames,
@@ -57,7 +56,7 @@ func (a *app) release(args []string) error {
 			return notOurs(name, held)
 		case errors.Is(err, redlatch.ErrNotHeld):
 			doc.Outcome = "not_held"
-			a.info("%s was not held any more with this token", lease.Printable(name))
+			a.info("%s was no longer held with this token", lease.Printable(name))
 		case err != nil:
 			return err
 		default:

@@ -15,31 +15,31 @@ func (a *app) renewCommand() *cobra.Command {
 	o := acquireOptions{ttl: redlatch.DefaultTTL}
 	cmd := &cobra.Command{
 		Use:   "renew NAME [TOKEN]",
-		Short: "keep a lock for longer that redlatch acquire has taken",
+		Short: "extend a lock taken by redlatch acquire",
 		Example: `redlatch renew --ttl 10m deploy "$token" || exit
 redlatch renew deploy                        with the token in REDLATCH_TOKEN
 echo "$token" | redlatch renew deploy -`,
 		Long: tokenText + `
-The lock ends --ttl from now; what it has is never shortened. A lock that is lost is
-not taken again: then stop what you do under it.`,
+Extend the lease to --ttl from now. A lease is never shortened, and a lost lock is never
+reacquired. If the lock is lost, stop the work that it protects.`,
 		Annotations:       map[string]string{exitCodes: renewCodes},
 		Args:              nameAndToken,
 		ValidArgsFunction: a.completeNames,
 		RunE:              func(_ *cobra.Command, args []string) error { return a.renew(args, &o) },
 	}
 	o.given = cmd.Flags().Changed
-	cmd.Flags().Var(leaseValue{o.length(&o.ttl)}, "ttl", "the lock ends `DUR` from now (30s)")
+	cmd.Flags().Var(leaseValue{o.length(&o.ttl)}, "ttl", "extend the lease to `DUR` from now (default 30s)")
 	group(cmd.Flags(), "Lease", "ttl")
 	return cmd
 }
 
-const renewCodes = `  0  the lock is yours for --ttl from now
- 64  usage: a flag, the name, the token, the store's URL
- 69  the store cannot be reached; whether it is renewed is not known
+const renewCodes = `  0  the lock was renewed
+ 64  invalid flag, name, token or store URL
+ 69  the store is unavailable; the outcome is unknown
  70  internal error
- 77  the store refuses the user, the password or the right
+ 77  the store denied access
  78  the configuration is invalid
- 79  the lock is lost: expired, taken by somebody else, or broken`
+ 79  the lock was lost: it expired, was broken or has another holder`
 
 func (a *app) renew(args []string, o *acquireOptions) error {
 	token, err := a.token(args)
@@ -75,12 +75,12 @@ func lostText(name string, err error) error {
 	switch {
 	case !errors.As(err, &lost):
 	case lost.Loss.Why == lease.Vanished:
-		f.msg = "that hold of " + lease.Printable(name) + " is over: released, expired, or deleted"
+		f.msg = "the lock " + lease.Printable(name) + " is no longer held: it was released, expired, or deleted"
 	case lost.Loss.Why == lease.Taken:
 		f.msg = lease.Printable(name) + " is not held with this token, but by " + lost.Loss.By
 	}
 	if f.code == codeLost {
-		f.next = "stop what is done under it (redlatch who " + quoted(name) + ")"
+		f.next = "stop the work that the lock protects (redlatch who " + quoted(name) + ")"
 	}
 	return f
 }

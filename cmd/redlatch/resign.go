@@ -16,18 +16,19 @@ import (
 func (a *app) resignCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "resign NAME",
-		Short: "make the leader of an election give up, and another one lead",
+		Short: "make the leader of an election step down",
 		Example: `redlatch resign scheduler
 redlatch resign --json scheduler | jq -r .advertise`,
-		Long: `The leader is told, at once or with its next renewal, stops its command, and campaigns
-again behind those who wait. The next one leads when it has stopped, or when its lease is
-over. Who holds NAME without an election is left alone: see redlatch break.`,
-		Annotations: map[string]string{exitCodes: `  0  told, or nobody leads
- 64  usage: a flag, the name, the store's URL
- 69  the store cannot be reached; whether it is told is not known
+		Long: `Notify the leader, immediately or at its next renewal. It stops its command and rejoins
+the election behind the other candidates. The next candidate takes over when the command
+has stopped or the lease has expired. For a lock that is not an election, use
+redlatch break.`,
+		Annotations: map[string]string{exitCodes: `  0  the leader was notified, or there is no leader
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable; the outcome is unknown
  70  internal error
- 75  it is no leader who holds NAME, or another one leads by now
- 77  the store refuses the user, the password or the right
+ 75  NAME is not an election, or the leader has changed
+ 77  the store denied access
  78  the configuration is invalid`},
 		Args:              oneName,
 		ValidArgsFunction: a.completeNames,
@@ -44,12 +45,12 @@ func (a *app) resign(name string) error {
 		holders := q.Holders()
 		switch {
 		case len(holders) == 0:
-			a.info("nobody leads %s", lease.Printable(name))
+			a.info("%s has no leader", lease.Printable(name))
 			a.tellLeader(leaderOf(name, store, elect.Leader{}, nil))
 			return nil
 		case !elect.Candidate(holders[0].Owner):
 			return &failure{
-				code: codeHeld, kind: "held", msg: lease.Printable(name) + " is no election: it is held by " + heldBy(holders, q.Now),
+				code: codeHeld, kind: "held", msg: lease.Printable(name) + " is not an election: it is held by " + heldBy(holders, q.Now),
 				next: ousting(name, holders[0]),
 			}
 		}
@@ -61,7 +62,7 @@ func (a *app) resign(name string) error {
 			return err
 		}
 		who := leaderOf(name, store, elect.Leader{Name: broken.Owner.Name, Value: broken.Owner.Note, Fence: broken.Ticket}, nil)
-		a.info("%s: %s; it was told to resign, and another one can lead in %s at the latest", lease.Printable(name), who, duration.Format(broken.Left.Round(time.Millisecond)))
+		a.info("%s: %s; it was told to resign, and another candidate can take over within %s", lease.Printable(name), who, duration.Format(broken.Left.Round(time.Millisecond)))
 		a.tellLeader(who)
 		return nil
 	})

@@ -77,11 +77,11 @@ func (a *app) runCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "hold a lock while a command runs",
-		Example: `redlatch run nightly -- ./report.sh                      do not wait: another host does it already
-redlatch run --skip-ok nightly -- ./report.sh            the same, and that is no failure
-redlatch run -w 10m deploy -- ./deploy.sh prod           wait for up to ten minutes
-redlatch run -c './fetch && ./load' import               both under the lock
-redlatch run --slots 3 -w 1h encode -- ./encode.sh       three at a time, on all hosts
+		Example: `redlatch run nightly -- ./report.sh                      fail if the lock is held
+redlatch run --skip-ok nightly -- ./report.sh            exit 0 if the lock is held
+redlatch run -w 10m deploy -- ./deploy.sh prod           wait up to ten minutes
+redlatch run -c './fetch && ./load' import               run both under the lock
+redlatch run --slots 3 -w 1h encode -- ./encode.sh       allow three at a time across all hosts
 redlatch run --max-runtime 1h --grace 30s --ttl 2m backup -- ./backup.sh`,
 		Long: strings.TrimSpace(runText + sharingText + "\n" + runPlatform),
 		Annotations: map[string]string{
@@ -122,62 +122,68 @@ func (o *runOptions) flags(f *pflag.FlagSet) {
 	f.SetInterspersed(false) // what follows the name is the command's
 	length := func(d *time.Duration) durationValue { return durationValue{d, &o.doubts} }
 
-	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "do not wait for the lock; this is the default")
-	f.VarP(waitValue{length(&o.wait)}, "wait", "w", "wait for the lock for `DUR` at most, or forever, while others hold it;\nwhat its store takes to answer is counted too")
-	f.VarP(codeValue{&o.conflict}, "conflict-exit-code", "E", "exit with `N` if the lock cannot be had (75)")
-	f.BoolVar(&o.skipOK, "skip-ok", false, "the same as -E 0")
-	f.Var(length(&o.retryStart), "retry-start", "try for `DUR` to reach a store that does not answer (10s)")
-	f.Var(&o.onUnavailable, "on-unavailable", "`ACTION` when the store does not answer for that long: fail, wait on\n(for as long as -w says, if it does), local: a lock on THIS HOST ONLY,\nor run WITHOUT the lock (fail)")
-	f.BoolVar(&o.reentrant, "reentrant", false, "run without waiting inside the command of a run that holds this lock;\nthe outer run keeps it, and stops all if it is lost")
+	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "do not wait for the lock (default)")
+	f.VarP(waitValue{length(&o.wait)}, "wait", "w", "wait up to `DUR` for the lock, or forever; includes the store's response\ntime")
+	f.VarP(codeValue{&o.conflict}, "conflict-exit-code", "E", "exit with `N` if the lock is held (default 75)")
+	f.BoolVar(&o.skipOK, "skip-ok", false, "exit with 0 if the lock is held; same as -E 0")
+	f.Var(length(&o.retryStart), "retry-start", "retry an unavailable store for `DUR` (default 10s)")
+	f.Var(&o.onUnavailable, "on-unavailable", "take `ACTION` if the store stays unavailable: fail (default), wait (up\nto -w, if set), local (lock on THIS HOST ONLY) or run (WITHOUT the lock)")
+	f.BoolVar(&o.reentrant, "reentrant", false, "run immediately if an enclosing run holds this lock; that run renews it\nand stops both commands if it is lost")
 	group(f, "Waiting", "nonblock", "wait", "conflict-exit-code", "skip-ok", "retry-start", "on-unavailable", "reentrant")
 
-	f.Var(leaseValue{length(&o.ttl)}, "ttl", "the lock lives `DUR` after the last renewal (30s); renewed as long as\nthe command runs; at least 3 x (grace + 1s)")
-	f.Var(length(&o.holdAtLeast), "hold-at-least", "keep others out for `DUR` from the start, however soon the command ends")
-	f.StringVar(&o.owner, "owner", "", "`WHO` holds it, as others see it (user@host)")
-	f.Var(labelsValue{&o.labels}, "label", "`KEY=VALUE` for others to see; may be repeated")
-	f.StringVar(&o.note, "note", "", "`TEXT` for others to see")
-	f.BoolVar(&o.showCommand, "show-command", false, "let others see the command's arguments too, not only its name")
+	f.Var(leaseValue{length(&o.ttl)}, "ttl", "expire the lock `DUR` after its last automatic renewal; at least 3s, and\nat least 3 x (--grace + 1s) (default 30s)")
+	f.Var(length(&o.holdAtLeast), "hold-at-least", "keep the lock for at least `DUR`, even if the command exits sooner")
+	f.StringVar(&o.owner, "owner", "", "identify the holder as `WHO` (default user@host)")
+	f.Var(labelsValue{&o.labels}, "label", "attach the label `KEY=VALUE`; may be repeated")
+	f.StringVar(&o.note, "note", "", "attach `TEXT` as a note for other users")
+	f.BoolVar(&o.showCommand, "show-command", false, "publish the command's arguments as well as its name")
 	group(f, "Lease", "ttl", "hold-at-least", "owner", "label", "note", "show-command")
 	o.sharing.flags(f)
 
 	f.StringVarP(&o.script, "command", "c", "", "run `STRING` with the shell instead of COMMAND")
-	f.Var(trackedValue{length(&o.grace), &o.graceSet}, "grace", "`DUR` between asking the command to stop and killing it (5s)")
-	f.Var(length(&o.maxRuntime), "max-runtime", "stop the command after `DUR`, exit 124")
-	f.Var(&o.onLost, "on-lost", "`ACTION` when the lock is lost: term (and kill after the grace), kill at\nonce, a signal's name in place of TERM, or warn: let it run on (term)")
-	f.Var(codeValue{&o.lostCode}, "lost-exit-code", "exit with `N` if the lock was lost (79)")
-	f.Var(signalMapValue{&o.signalMap}, "signal-map", "pass signal FROM on as TO, `FROM=TO`, such as TERM=INT; may be repeated")
-	f.Var(&o.stdin, "stdin", "`SOURCE` of the command's standard input: inherit or null (inherit)")
-	f.BoolVar(&o.shell, "shell", false, "with -c: run it with $SHELL in place of /bin/sh")
-	f.BoolVar(&o.chronic, "chronic", false, "show what the command prints only if it fails: for cron, which mails it")
-	f.BoolVar(&o.noEnv, "no-env", false, "set no REDLATCH_ variables for the command")
+	f.Var(trackedValue{length(&o.grace), &o.graceSet}, "grace", "wait `DUR` between signaling the command and killing it (default 5s, or\nTTL/3 - 1s if that is less)")
+	f.Var(length(&o.maxRuntime), "max-runtime", "stop the command after `DUR` and exit with 124")
+	f.Var(&o.onLost, "on-lost", "take `ACTION` if the lock is lost: term (default; kill after --grace),\nkill, a signal name to send instead of TERM, or warn (keep running)")
+	f.Var(codeValue{&o.lostCode}, "lost-exit-code", "exit with `N` if the lock was lost (default 79)")
+	f.Var(signalMapValue{&o.signalMap}, "signal-map", "translate a forwarded signal, `FROM=TO`, such as TERM=INT; may be\nrepeated")
+	f.Var(&o.stdin, "stdin", "connect standard input to `SOURCE`: inherit (default) or null")
+	f.BoolVar(&o.shell, "shell", false, "with -c, use $SHELL instead of /bin/sh")
+	f.BoolVar(&o.chronic, "chronic", false, "show the command's output only if it fails; useful with cron")
+	f.BoolVar(&o.noEnv, "no-env", false, "do not set REDLATCH_ variables for the command")
 	group(f, "Child", "command", "grace", "max-runtime", "on-lost", "lost-exit-code",
 		"signal-map", "stdin", "shell", "chronic", "no-env")
 	if child.HasGuard {
-		f.BoolVar(&o.noGuard, "no-guard", false, "do without the process that stops the command if redlatch is killed")
+		f.BoolVar(&o.noGuard, "no-guard", false, "do not start the guard process, which stops the command if redlatch is\nkilled")
 		group(f, "Child", "no-guard")
 	}
 
-	f.Var(&o.progress, "progress", "say while we wait that we do: auto, never, or every `DUR` (auto: a line\nthat changes on a terminal, else after 0s, 10s, 1m, and then every 5m)")
-	f.StringVar(&o.resultFile, "result-file", "", "write what happened to `FILE`, one line of JSON; /dev/fd/3 and FIFOs too")
+	f.Var(&o.progress, "progress", "report on the wait every `DUR`, never, or auto (default: a live line on\na terminal, otherwise at 0s, 10s, 1m and then every 5m)")
+	f.StringVar(&o.resultFile, "result-file", "", "write the result to `FILE` as one line of JSON; accepts FIFOs and\n/dev/fd/N")
 	group(f, "Output", "progress", "result-file")
 }
 
-const runText = `The command gets the lock's name and fence in REDLATCH_LOCK and REDLATCH_FENCE
-(also REDLATCH_HELD=1, REDLATCH_OWNER, REDLATCH_TTL_MS and, to release the lock
-with, REDLATCH_LEASE), in REDLATCH_URL the store without its password, and in
-REDLATCH_NAMESPACE the namespace. What has the password is taken out of its environment.
-It has our standard input and output; where all goes well and nobody had to be waited
-for, nothing else is printed.
+const runText = `The command inherits standard input and output. redlatch itself normally prints nothing
+unless it has to wait. It removes variables that contain the store's password and sets:
 
-Flags stand before NAME, or between NAME and --.
-A bare number is seconds: -w 0.25. 30s, 10m, 1h30m and 2d are understood too.
+  REDLATCH_HELD        1
+  REDLATCH_LOCK        the lock name
+  REDLATCH_FENCE       the fencing token, which increases with each holder
+  REDLATCH_LEASE       the token for redlatch renew and redlatch release
+  REDLATCH_OWNER       the holder's name
+  REDLATCH_TTL_MS      the TTL in milliseconds
+  REDLATCH_URL         the store URL without its password
+  REDLATCH_NAMESPACE   the namespace, if any
+  REDLATCH_DEGRADED    1 if --on-unavailable=local fell back to a local lock
+
+Put flags before NAME, or between NAME and --.
+Write durations as 30s, 10m, 1h30m or 2d. A plain number means seconds: -w 0.25.
 `
 
 // nameAndCommand is the Args of commands that run one under a lock. It reads the flags between the
 // name and "--", which can be none of the command's.
 func nameAndCommand(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() == 0 && len(args) > 1 && args[1] != "--" {
-		f := usage("the name of the lock is missing before the --")
+		f := usage("the lock name is missing before --")
 		f.next = "redlatch " + cmd.Name() + " NAME -- " + quoted(args[0]) + " ..."
 		return f
 	}
@@ -189,7 +195,7 @@ func nameAndCommand(cmd *cobra.Command, args []string) error {
 		return cmd.FlagErrorFunc()(cmd, err)
 	}
 	if more := cmd.Flags().Args(); len(more) > 0 {
-		return usage("%s stands between the name and the --, where only flags can stand", quoted(more[0]))
+		return usage("unexpected argument %s: only flags may appear between the name and --", quoted(more[0]))
 	}
 	if help, _ := cmd.Flags().GetBool("help"); help {
 		return pflag.ErrHelp
@@ -211,7 +217,7 @@ func (o *runOptions) arguments(args []string) (name string, argv []string, err e
 	_, args = behindTheName(args)
 	example := "for example: redlatch " + o.verb + " nightly/report -- ./report.sh"
 	if len(args) == 0 {
-		f := usage("the name of the lock is missing")
+		f := usage("the lock name is missing")
 		f.next = example
 		return "", nil, f
 	}
@@ -228,11 +234,11 @@ func (o *runOptions) arguments(args []string) (name string, argv []string, err e
 	}
 	switch {
 	case o.script != "" && len(argv) > 0:
-		return "", nil, usage("both -c and a command are given")
+		return "", nil, usage("specify either -c or a command, not both")
 	case o.script != "":
 		return name, shell(o.script, o.shell), nil
 	case o.shell:
-		return "", nil, usage("--shell says what runs the string of -c, and there is no -c")
+		return "", nil, usage("--shell requires -c")
 	case len(argv) == 0 || argv[0] == "":
 		f := usage("the command is missing")
 		f.next = example
@@ -243,7 +249,7 @@ func (o *runOptions) arguments(args []string) (name string, argv []string, err e
 
 // behindName refuses a flag where a command is expected.
 func behindName(verb, name, flag, rest string) *failure {
-	f := usage("%s stands behind the name; flags stand before it", flag)
+	f := usage("%s must come before the lock name", flag)
 	f.next = "redlatch " + verb + " " + flag + " ... " + quoted(name) + rest
 	return f
 }
@@ -252,11 +258,11 @@ func behindName(verb, name, flag, rest string) *failure {
 func (o *runOptions) check(given func(flag string) bool) error {
 	switch {
 	case o.nonblock && o.wait != 0:
-		return usage("--nonblock and --wait exclude each other")
+		return usage("--nonblock and --wait are mutually exclusive")
 	case o.skipOK && given("conflict-exit-code") && o.conflict != 0:
-		return usage("--skip-ok and --conflict-exit-code %d exclude each other", o.conflict)
+		return usage("--skip-ok and --conflict-exit-code %d are mutually exclusive", o.conflict)
 	case o.holdAtLeast > 0 && (o.shared || o.slots > 0):
-		return usage("--hold-at-least closes the lock to all, also to those who may hold it together: not with --shared or --slots")
+		return usage("--hold-at-least blocks all holders, so it cannot be used with --shared or --slots")
 	}
 	if o.skipOK {
 		o.conflict = 0
@@ -275,7 +281,7 @@ func (o *runOptions) fitGrace() error {
 		o.grace = min(o.grace, longest)
 	}
 	if least := 3 * (o.grace + reserve); o.ttl < least {
-		f := usage("--ttl %s is too short for --grace %s: it takes 3 x (%s + %s) = %s, so that two renewals may fail and the command can still be stopped in time",
+		f := usage("--ttl %s is too short for --grace %s: stopping the command in time after two failed renewals requires 3 x (%s + %s) = %s",
 			duration.Exact(o.ttl), duration.Exact(o.grace), duration.Exact(o.grace), duration.Exact(reserve), duration.Exact(least))
 		f.next = "raise --ttl to " + duration.Exact(least) + " or more"
 		switch {

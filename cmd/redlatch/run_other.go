@@ -3,6 +3,6 @@
 package main
 
 const runSystem = `
-Who has left the command's group (setsid) is not found on this system, and lives on. If
-rl-guard is killed, the command is stopped: exit code 70. With --no-guard nobody stops a
-command whose redlatch is killed.`
+On this system, processes that leave the process group (setsid) are not stopped. If
+rl-guard is killed, the command is stopped and the exit code is 70. With --no-guard, the
+command keeps running if redlatch is killed.`

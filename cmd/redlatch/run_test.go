@@ -37,7 +37,7 @@ func TestExitCodes(t *testing.T) {
 		{"success without dashes", 0, "run a true", ""},
 		{"dashes before the name", 0, "run -- a -- true", ""},
 		{"dashes before the name of a string's lock", 0, "run -c true -- a", ""},
-		{"dashes, and no name", 64, "run -- nice ./job.sh", "name of the lock is missing"},
+		{"dashes, and no name", 64, "run -- nice ./job.sh", "lock name is missing"},
 		{"flags behind the name", 7, "run a -w 5 --label=x=y -- sh -c exit${IFS}7", ""},
 		{"a string behind the name", 7, "run a -c exit${IFS}7 --", ""},
 		{"the command's flags are the command's", 0, "run a true -n --wait --nonsense", ""},
@@ -47,26 +47,26 @@ func TestExitCodes(t *testing.T) {
 		{"the command was killed", 137, "run -c kill${IFS}-9${IFS}$$ a", ""},
 		{"the command was terminated", 143, "run -c kill${IFS}$$ a", ""},
 		{"no command", 64, "run a", "the command is missing"},
-		{"no name", 64, "run", "the name of the lock is missing"},
+		{"no name", 64, "run", "the lock name is missing"},
 		{"no such command of ours", 64, "wo a", "did you mean redlatch who?"},
 		{"a command by another name", 64, "unlock a", "did you mean redlatch release?"},
-		{"no lease at all", 64, "run --ttl 0 a -- true", "--ttl: a lease of 0"},
-		{"no lease at all, for a script", 64, "acquire --ttl 0s a", "--ttl: a lease of 0"},
-		{"no lease at all, renewed", 64, "renew --ttl 0 a x", "--ttl: a lease of 0"},
+		{"no lease at all", 64, "run --ttl 0 a -- true", "--ttl: the TTL must be greater than 0"},
+		{"no lease at all, for a script", 64, "acquire --ttl 0s a", "--ttl: the TTL must be greater than 0"},
+		{"no lease at all, renewed", 64, "renew --ttl 0 a x", "--ttl: the TTL must be greater than 0"},
 		{"a bad name", 64, "run a//b -- true", `"//"`},
 		{"an empty name", 64, "run  -- true", "is empty"},
-		{"a flag behind the name, and no dashes", 64, "run a -w 5 true", "flags stand before"},
-		{"a word among the flags", 64, "run a -w 5 true -- true", "only flags can stand"},
+		{"a flag behind the name, and no dashes", 64, "run a -w 5 true", "must come before the lock name"},
+		{"a word among the flags", 64, "run a -w 5 true -- true", "only flags may appear"},
 		{"an unknown flag behind the name", 64, "run a --wiat 5 -- true", "did you mean --wait?"},
-		{"contradicting flags on both sides", 64, "run -n a -w 5 -- true", "exclude each other"},
+		{"contradicting flags on both sides", 64, "run -n a -w 5 -- true", "mutually exclusive"},
 		{"an unknown flag", 64, "run --wiat 5 a -- true", "did you mean --wait?"},
-		{"an unknown short flag", 64, "run -x a -- true", "no flag -x"},
-		{"a bad length of time", 64, "run -w soon a -- true", "no length of time"},
+		{"an unknown short flag", 64, "run -x a -- true", "unknown flag -x"},
+		{"a bad length of time", 64, "run -w soon a -- true", "invalid duration"},
 		{"a bad exit code", 64, "run -E 600 a -- true", "0 to 255"},
-		{"contradicting flags", 64, "run -n -w 5 a -- true", "exclude each other"},
-		{"command twice", 64, "run -c true a -- true", "both -c and a command"},
+		{"contradicting flags", 64, "run -n -w 5 a -- true", "mutually exclusive"},
+		{"command twice", 64, "run -c true a -- true", "either -c or a command"},
 		{"a short lease", 64, "run --ttl 10s --grace 5s a -- true", "3 x (5s + 1s) = 18s"},
-		{"a bad reaction", 64, "run --on-lost panic a -- true", "none of term, kill, warn"},
+		{"a bad reaction", 64, "run --on-lost panic a -- true", "use term, kill, warn"},
 		{"a bad label", 64, "run --label x a -- true", "key=value"},
 		{"an unknown store", 64, "--store mysql://h run a -- true", "there is no store mysql://"},
 		{"a store that is not there yet", 64, "--store https://a run a -- true", "not there yet"},
@@ -74,12 +74,12 @@ func TestExitCodes(t *testing.T) {
 		{"a variable that is not set", 64, "--store env:NO_SUCH who a", "is not set"},
 		{"a store that is away", 69, "--store redis://127.0.0.1:1 run --retry-start 0 a -- true", "nothing was run"},
 		{"is a store that is away held", 69, "--store redis://127.0.0.1:1 is-held a", "unavailable"},
-		{"a file that is no program", 126, "run a -- " + data, "may not be executed"},
+		{"a file that is no program", 126, "run a -- " + data, "is not executable"},
 		{"a directory", 126, "run a -- " + dir, "is a directory"},
-		{"no such file", 127, "run a -- " + dir + "/none", "there is no such file"},
-		{"no such command", 127, "run a -- no-such-command-here", "no such command in PATH"},
+		{"no such file", 127, "run a -- " + dir + "/none", "no such file"},
+		{"no such command", 127, "run a -- no-such-command-here", "command not found in PATH"},
 		{"the limit of its time", 124, "run --max-runtime 0.1 a -- sleep 100", "--max-runtime"},
-		{"a number that looks like another unit", 0, "run --ttl 5000 a -- true", "5000 is seconds (1h23m)"},
+		{"a number that looks like another unit", 0, "run --ttl 5000 a -- true", "5000 is read as seconds (1h23m)"},
 	} {
 		t.Run(c.why, func(t *testing.T) {
 			args := strings.Split(c.args, " ")
@@ -231,8 +231,8 @@ func TestHoldAtLeast(t *testing.T) {
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "run", "--hold-at-least", "1h", "x", "--", "true").want(0)
 		p := start(t, store, "run", "x", "--", "true").want(codeHeld)
-		has(t, p.err.String(), "x is closed for", "--hold-at-least")
-		has(t, start(t, store, "who", "x").want(0).out.String(), "x is closed for")
+		has(t, p.err.String(), "x is blocked for", "--hold-at-least")
+		has(t, start(t, store, "who", "x").want(0).out.String(), "x is blocked for")
 		start(t, store, "is-held", "x").want(0)
 		if doc := document(t, start(t, store, "who", "--json", "x").want(0).out.String()); doc["state"] != "sealed" || doc["seal"] == nil {
 			t.Errorf("who says %v", doc)

@@ -38,12 +38,12 @@ func TestChronicShowsWhatFails(t *testing.T) {
 			t.Errorf("%s: all went well, and it prints %q and %q", guard, p.out.String(), p.err.String())
 		}
 		p = startEnv(t, env, "run", guard, "--chronic", "-c", "echo said; echo told >&2; exit 3", "x").want(3)
-		if p.out.String() != "said\n" || p.err.String() != "told\nredlatch: x: sh ended with exit code 3\n" {
+		if p.out.String() != "said\n" || p.err.String() != "told\nredlatch: x: sh exited with code 3\n" {
 			t.Errorf("%s: it failed, and it prints %q and %q", guard, p.out.String(), p.err.String())
 		}
 		// Cron mails what is printed, so something must be.
 		p = startEnv(t, env, "run", guard, "-q", "--chronic", "x", "--", "sh", "-c", "kill -KILL $$").want(137)
-		if p.err.String() != "redlatch: x: sh was ended by SIGKILL\n" {
+		if p.err.String() != "redlatch: x: sh was terminated by SIGKILL\n" {
 			t.Errorf("%s: it was killed, and it prints %q", guard, p.err.String())
 		}
 	}
@@ -184,9 +184,9 @@ func TestReentrant(t *testing.T) {
 
 		// Without it: refused, and told how.
 		p = start(t, store, "run", "x", "--", binary, "run", "x", "--", "true").want(codeHeld)
-		has(t, p.err.String(), "--reentrant lets this one pass")
+		has(t, p.err.String(), "use --reentrant to run inside it")
 		p = start(t, store, "run", "x", "--", binary, "run", "-w", brief, "x", "--", "true").want(codeHeld)
-		has(t, p.err.String(), "it may wait for itself")
+		has(t, p.err.String(), "waiting may deadlock")
 
 		// Of a hold that is over: the lock is taken, or refused, like any other.
 		old := environ(urlVariable+"="+store, "REDLATCH_LOCK=x", "REDLATCH_LEASE="+acquired(t, store, "--ttl", "1h", "x"))
@@ -203,7 +203,7 @@ func TestReentrant(t *testing.T) {
 
 func TestTwoStoresAreNoQuorum(t *testing.T) {
 	t.Parallel()
-	for store, says := range map[string]string{"mem:": "number 2 of 2: of several servers each is one", "redis://127.0.0.1:2": "a quorum of 2: give three servers or more", "": "--store: one of them is empty"} {
+	for store, says := range map[string]string{"mem:": "number 2 of 2: of several servers each is one", "redis://127.0.0.1:2": "a quorum of 2: give three servers or more", "": "--store: one of the URLs is empty"} {
 		p := startEnv(t, environ(), "--store", "redis://user:pa55word@127.0.0.1:1", "who", "--store", store, "x").want(codeUsage)
 		has(t, p.err.String(), says)
 		if strings.Contains(p.err.String(), "pa55word") {

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -56,7 +55,7 @@ func (r *running) do(given func(flag string) bool) error {
 	case err != nil:
 		return err
 	case inside:
-		r.detail("inside the run that holds %s: nothing is locked (--reentrant)", r.name)
+		r.detail("the enclosing run holds %s; not acquiring it again (--reentrant)", r.name)
 		return r.under(nil)
 	}
 	return r.locked()
@@ -156,7 +155,7 @@ func (r *running) locked() error {
 
 // unlocked runs the command although there is no lock, as was asked for.
 func (r *running) unlocked(why *failure) error {
-	r.warn("%s; running WITHOUT THE LOCK, others may run it too (--on-unavailable=run)", strings.TrimSuffix(why.msg, "; nothing was run"))
+	r.warn("%s; running WITHOUT THE LOCK, so the job may also run elsewhere (--on-unavailable=run)", why.msg)
 	r.result.Outcome = "unlocked_run"
 	return r.under(nil)
 }
@@ -199,7 +198,7 @@ func (r *running) acquire() (*redlatch.Held, error) {
 	}()
 
 	if r.nested() && r.o.wait != 0 {
-		r.warn("%s is the lock of the run around this one, it seems: it may wait for itself (--reentrant lets it pass)", r.name)
+		r.warn("%s appears to be held by the enclosing run, so waiting may deadlock; use --reentrant", r.name)
 	}
 	w := r.waiting
 	w.begin()
@@ -236,7 +235,7 @@ func (r *running) acquire() (*redlatch.Held, error) {
 
 // interrupted is the end by a signal. doing is what the program did.
 func interrupted(sig os.Signal, doing string) *failure {
-	return &failure{code: 128 + signalNumber(sig), kind: "interrupted", msg: "ended by " + signalName(sig) + " while " + doing}
+	return &failure{code: 128 + signalNumber(sig), kind: "interrupted", msg: "interrupted by " + signalName(sig) + " while " + doing}
 }
 
 // under runs the command under the lock and gives the lock back. held is nil if it runs
@@ -289,9 +288,9 @@ func (r *running) under(held *redlatch.Held) (err error) {
 		// Found only now: the command has ended by itself, but somebody else may have
 		// worked beside it.
 		return &failure{code: codeLost, kind: "lost", msg: "lost lock " + r.name + ": " + lost.Loss.String() +
-			"; found at the release, the command had ended with exit code " + strconv.Itoa(code)}
+			"; detected at release, after the command exited with code " + strconv.Itoa(code)}
 	case code == child.CodeUnknown:
-		return internal("the guard was killed as the command ended: its exit code is not known")
+		return internal("the guard was killed as the command exited, so the exit code is unknown")
 	}
 	r.code = code
 	return nil
@@ -328,7 +327,7 @@ func (r *running) start(held *redlatch.Held) (*child.Child, error) {
 	if r.store.files != nil && held != nil {
 		keep, err := r.store.files.Lifeline()
 		if err != nil {
-			return nil, internal("the lock's file cannot be handed to the guard: %v; nothing was run", err)
+			return nil, internal("cannot pass the lock file to the guard: %v; nothing was run", err)
 		}
 		defer keep.Close()
 		r.command.Guard.Keep = keep
@@ -337,7 +336,7 @@ func (r *running) start(held *redlatch.Held) (*child.Child, error) {
 	var cannot *child.CannotRunError
 	if err != nil && !errors.As(err, &cannot) {
 		f := internal("%v; nothing was run", err)
-		f.next = "--no-guard does without it"
+		f.next = "use --no-guard to run without the guard"
 		return nil, f
 	}
 	return c, err
@@ -361,15 +360,15 @@ func (r *running) release(held *redlatch.Held, done *once.Done) *redlatch.LostEr
 	switch {
 	case err == nil:
 	case done != nil && driver.Done(err):
-		r.warn("%s %s, and a fail-over may forget it: %s", r.only.shown(), ended(done), explain(err).msg)
+		r.warn("%s %s, but a failover may lose the record: %s", r.only.shown(), ended(done), explain(err).msg)
 	case done != nil && (late || errors.Is(err, redlatch.ErrUnavailable)):
-		r.warn("%s %s, but that is NOT ON RECORD: %s; the next one to come runs it again", r.only.shown(), ended(done), explain(err).msg)
+		r.warn("%s %s, but the result was NOT RECORDED: %s; the job may run again", r.only.shown(), ended(done), explain(err).msg)
 	case late:
-		r.warn("%s is free sooner than it should be: %s", r.name, lost.Loss.String())
+		r.warn("%s became free earlier than requested: %s", r.name, lost.Loss.String())
 	case isLost:
 		return lost
 	case errors.Is(err, redlatch.ErrUnavailable):
-		r.warn("could not release %s: %s; others get it when its lease is over, in %s", r.name, explain(err).msg, duration.Format(time.Until(held.Until())))
+		r.warn("could not release %s: %s; its lease expires in %s", r.name, explain(err).msg, duration.Format(time.Until(held.Until())))
 	default:
 		r.warn("could not release %s: %s", r.name, explain(err).msg)
 	}
@@ -378,9 +377,9 @@ func (r *running) release(held *redlatch.Held, done *once.Done) *redlatch.LostEr
 
 func ended(d *once.Done) string {
 	if d.Failed {
-		return "has failed"
+		return "failed"
 	}
-	return "is done"
+	return "completed"
 }
 
 // leave is one release. Where it says that something was done it goes on for as long as the
@@ -405,7 +404,7 @@ func (r *running) leave(held *redlatch.Held, done *once.Done) error {
 		}
 		if !told {
 			told = true
-			r.info("%s %s; trying for %s to put that on record: %s", r.only.shown(), ended(done), duration.Format(left), explain(err).msg)
+			r.info("%s %s; trying for %s to record the result: %s", r.only.shown(), ended(done), duration.Format(left), explain(err).msg)
 		}
 		select {
 		case <-time.After(min(left, time.Second)):

@@ -21,16 +21,15 @@ type sharing struct {
 
 // sharingText is a part of the help of those who take a lock.
 const sharingText = `
-With --shared, all who give it hold the lock together, and nobody who does not. With
---slots N, N hold it together. All who use NAME must give the same N: another number, or
-none, is refused with exit code 64 while it is in use, and not with 75, since one of the
-command lines is wrong and waiting does not mend that. The fence of such a lock tells who
-came first, and guards nothing.`
+--shared allows any number of shared holders and excludes exclusive ones. --slots N
+allows N holders at a time. All users of a name must specify the same N; a mismatch is a
+usage error (exit code 64) while the name is in use. For both kinds of lock, the fence
+gives only the order of arrival and cannot protect a resource.`
 
 func (s *sharing) flags(f *pflag.FlagSet) {
-	f.BoolVarP(&s.shared, "shared", "s", false, "hold it together with others who give --shared")
-	f.Var(countValue{&s.slots}, "slots", "hold it together with others, `N` in all")
-	f.Var(countValue{&s.weight}, "weight", "with --slots: count for `K` of them (1)")
+	f.BoolVarP(&s.shared, "shared", "s", false, "acquire a shared (reader) lock")
+	f.Var(countValue{&s.slots}, "slots", "use the lock as a semaphore with `N` slots")
+	f.Var(countValue{&s.weight}, "weight", "with --slots, occupy `K` slots (default 1)")
 	group(f, "Lease", "shared", "slots", "weight")
 }
 
@@ -54,19 +53,19 @@ func (s sharing) claim() lease.Claim {
 func (s sharing) check(can driver.Features, store string) error {
 	switch {
 	case s.shared && s.slots > 0:
-		return usage("--shared and --slots exclude each other")
+		return usage("--shared and --slots are mutually exclusive")
 	case s.weight > 0 && s.slots == 0:
-		return usage("--weight is about --slots")
+		return usage("--weight requires --slots")
 	case s.weight > s.slots:
-		return usage("--weight %d of --slots %d can never be had", s.weight, s.slots)
+		return usage("--weight %d exceeds --slots %d", s.weight, s.slots)
 	}
 	mode := s.claim().Mode
 	if slices.Contains(can.Modes, mode) {
 		return nil
 	}
 	what := map[lease.Mode]string{lease.Exclusive: "exclusive locks", lease.Shared: "shared locks (--shared)", lease.Permit: "semaphores (--slots)"}
-	f := usage("%s has no %s", store, what[mode])
-	f.next = "redlatch help store lists others"
+	f := usage("%s does not support %s", store, what[mode])
+	f.next = "redlatch help store lists other stores"
 	return f
 }
 
@@ -103,7 +102,7 @@ func (v countValue) String() string {
 func (v countValue) Set(s string) error {
 	n, err := strconv.Atoi(s)
 	if err != nil || n < 1 || n >= lease.Whole {
-		return fmt.Errorf("%q is no number of slots; they go from 1 to %d", s, lease.Whole-1)
+		return fmt.Errorf("invalid number of slots %q: use a number from 1 to %d", s, lease.Whole-1)
 	}
 	*v.n = n
 	return nil

@@ -42,7 +42,7 @@ func TestReadersAndAWriter(t *testing.T) {
 		writer := start(t, store, "run", "-w", "forever", "--owner", "bob", "x", "--", "echo", "wrote")
 		writer.says(&writer.err, "waiting for x")
 		inLine(t, store, "x", 1)
-		has(t, start(t, store, "run", "-s", "x", "--", "true").want(codeHeld).err.String(), "bob waits for it before us")
+		has(t, start(t, store, "run", "-s", "x", "--", "true").want(codeHeld).err.String(), "bob is ahead in the queue")
 		first.ends()
 		second.ends()
 		has(t, writer.want(0).out.String(), "wrote")
@@ -102,15 +102,15 @@ func TestSharingThatCannotBe(t *testing.T) {
 	t.Parallel()
 	plain := redisURL(t, "plain=true")
 	for _, c := range []struct{ store, args, says string }{
-		{plain, "run --shared x -- true", "has no shared locks (--shared)"},
-		{plain, "acquire --slots 2 x", "has no semaphores (--slots)"},
-		{plain, "wait --slots 2 x", "has no semaphores (--slots)"},
-		{"mem:", "run --slots 0 x -- true", "they go from 1 to"},
-		{"mem:", "run --slots 2 --weight 3 x -- true", "can never be had"},
-		{"mem:", "run --weight 3 x -- true", "--weight is about --slots"},
-		{"mem:", "run --shared --slots 2 x -- true", "exclude each other"},
-		{"mem:", "run --slots 2 --hold-at-least 1m x -- true", "--hold-at-least closes the lock to all"},
-		{"mem:", "once --slots 2 --per day x -- true", "no flag --slots"},
+		{plain, "run --shared x -- true", "does not support shared locks (--shared)"},
+		{plain, "acquire --slots 2 x", "does not support semaphores (--slots)"},
+		{plain, "wait --slots 2 x", "does not support semaphores (--slots)"},
+		{"mem:", "run --slots 0 x -- true", "use a number from 1 to"},
+		{"mem:", "run --slots 2 --weight 3 x -- true", "exceeds --slots"},
+		{"mem:", "run --weight 3 x -- true", "--weight requires --slots"},
+		{"mem:", "run --shared --slots 2 x -- true", "mutually exclusive"},
+		{"mem:", "run --slots 2 --hold-at-least 1m x -- true", "--hold-at-least blocks all holders"},
+		{"mem:", "once --slots 2 --per day x -- true", "unknown flag --slots"},
 	} {
 		has(t, start(t, c.store, strings.Fields(c.args)...).want(codeUsage).err.String(), c.says)
 	}

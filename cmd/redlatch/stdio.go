@@ -40,10 +40,10 @@ func (r *running) standardFiles() (shown func(failed bool), err error) {
 			return
 		}
 		if err := errors.Join(replay(os.Stdout, out), replay(os.Stderr, errs)); err != nil {
-			r.warn("--chronic: what the command has printed cannot be shown: %v", err)
+			r.warn("--chronic: cannot show the command's output: %v", err)
 		}
 		if _, full := errs.Write(make([]byte, 64<<10)); full != nil {
-			r.warn("--chronic: what the command printed had no room, which may be why it failed: %v; TMPDIR names another directory", full)
+			r.warn("--chronic: no space for the command's output, which may be why it failed: %v; set TMPDIR to another directory", full)
 		}
 	}, nil
 }
@@ -52,9 +52,9 @@ func (r *running) standardFiles() (shown func(failed bool), err error) {
 func (r *running) endedText() string {
 	text := r.name + ": " + lease.Printable(filepath.Base(r.command.Args[0]))
 	if r.result.Signal != nil {
-		return text + " was ended by " + *r.result.Signal
+		return text + " was terminated by " + *r.result.Signal
 	}
-	return text + " ended with exit code " + strconv.Itoa(r.code)
+	return text + " exited with code " + strconv.Itoa(r.code)
 }
 
 func replay(to io.Writer, from *os.File) error {

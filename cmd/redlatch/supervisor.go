@@ -100,7 +100,7 @@ func (s *supervisor) wait() error {
 			s.unguarded()
 		case <-limit:
 			s.stop(&failure{
-				code: codeMaxRuntime, kind: "max_runtime", msg: "--max-runtime " + duration.Format(s.o.maxRuntime) + " is over: the command was stopped",
+				code: codeMaxRuntime, kind: "max_runtime", msg: "--max-runtime " + duration.Format(s.o.maxRuntime) + " exceeded: the command was stopped",
 			}, syscall.SIGTERM, s.o.grace)
 			s.warn("%s has run for %s (--max-runtime); stopping pid %d (TERM, KILL in %s)",
 				s.command.Args[0], duration.Format(s.o.maxRuntime), s.child.PID(), duration.Format(s.o.grace))
@@ -108,12 +108,12 @@ func (s *supervisor) wait() error {
 			s.killNow()
 		case <-s.giveUp:
 			s.abandoned = !s.ended
-			s.warn("some of process group %d do not end although they were killed", s.child.PID())
+			s.warn("process group %d still has running processes after KILL", s.child.PID())
 			return s.verdict()
 		case <-s.waiting.store.changed:
 			s.tellRenewal(s.held)
 		case <-s.remind:
-			s.warn("%s is still lost, and pid %d still runs (--on-lost=warn)", s.name, s.child.PID())
+			s.warn("%s is still lost, and pid %d is still running (--on-lost=warn)", s.name, s.child.PID())
 			s.remind = time.After(time.Minute)
 		case sig := <-s.signals:
 			s.pass(sig)
@@ -149,8 +149,8 @@ func (s *supervisor) lose() {
 	if s.o.onLost.warn {
 		s.warned = true
 		s.result.Outcome, s.result.HeldMS = "lost", time.Since(s.began).Milliseconds()
-		s.result.Error = &errorJSON{"lost", lost.Loss.String(), "the command ran on without the lock (--on-lost=warn)"}
-		s.warn("LOST %s after %s: %s (%s); pid %d runs on without it (--on-lost=warn)", s.name, held, &lost.Loss, s.store.name, s.child.PID())
+		s.result.Error = &errorJSON{"lost", lost.Loss.String(), "the command continued without the lock (--on-lost=warn)"}
+		s.warn("LOST %s after %s: %s (%s); pid %d continues without it (--on-lost=warn)", s.name, held, &lost.Loss, s.store.name, s.child.PID())
 		s.remind = time.After(time.Minute)
 		return
 	}
@@ -208,14 +208,14 @@ func (s *supervisor) overtaken() {
 	} else {
 		s.cause = why
 	}
-	s.warn("LOST %s after %s: redlatch did not run for too long (stopped, or starved); the guard stops pid %d", s.name, duration.Format(time.Since(s.began)), s.child.PID())
+	s.warn("LOST %s after %s: redlatch was suspended or starved of CPU for too long; the guard is stopping pid %d", s.name, duration.Format(time.Since(s.began)), s.child.PID())
 }
 
 // unguarded is told that the guard is dead. Where its children are ours now, we go on
 // without it; where they are nobody's there is no telling any more what the command does.
 func (s *supervisor) unguarded() {
 	if !s.child.Orphaned() {
-		s.warn("the guard was killed; pid %d runs on, but if redlatch is killed too nobody stops it", s.child.PID())
+		s.warn("the guard was killed; pid %d continues, but will not be stopped if redlatch is killed too", s.child.PID())
 		return
 	}
 	s.stop(internal("the guard was killed, so the command was stopped"), syscall.SIGTERM, s.o.grace)
@@ -273,7 +273,7 @@ func (s *supervisor) leftBehind() {
 	s.child.Signal(syscall.SIGTERM)
 	s.child.Continue()
 	s.killIn(s.o.grace)
-	s.info("%s has ended and left others running in its process group; stopping them (use setsid for what must outlive the lock)", s.command.Args[0])
+	s.info("%s exited and left processes in its process group; stopping them (use setsid for processes that must outlive the lock)", s.command.Args[0])
 }
 
 // pass hands a signal on to the group.

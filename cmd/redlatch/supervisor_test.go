@@ -87,7 +87,7 @@ func TestWhatIsLeftBehindEndsWithTheLock(t *testing.T) {
 	p := start(t, store, "run", "--grace", "0.3", "-c", `(trap "" TERM; sleep 100; sleep 100) >/dev/null 2>&1 & echo $$; exit 6`, "x")
 	group := p.number()
 	p.want(6)
-	has(t, p.err.String(), "left others running", "setsid")
+	has(t, p.err.String(), "left processes", "setsid")
 	if !groupGone(t, group) {
 		t.Error("some of the group still run")
 	}
@@ -201,9 +201,9 @@ func TestAnOutageThatIsShortHurtsNobody(t *testing.T) {
 		return d
 	}
 	server.Stop()
-	p.says(&p.err, "x cannot be renewed and is lost in ")
+	p.says(&p.err, "x cannot be renewed and will be lost in ")
 	server.Continue()
-	p.says(&p.err, "x is renewed again")
+	p.says(&p.err, "renewal of x has resumed")
 	servertest.Eventually(t, patience, "a renewal", func() bool { return left() > ttl*5/6 })
 	p.signal(syscall.SIGUSR1)
 	p.want(3)
@@ -215,7 +215,7 @@ func TestOnLostWarn(t *testing.T) {
 	p := start(t, store, "run", "--ttl", alive, "--on-lost", "warn", "--json", "-c", `trap 'exit 8' USR1; echo $$; while :; do sleep 1; done`, "x")
 	p.number()
 	breakHeld(t, store, 1)
-	p.says(&p.err, "runs on without it")
+	p.says(&p.err, "continues without it")
 	p.signal(syscall.SIGUSR1)
 	p.want(8)
 	if doc := document(t, p.err.String()); doc["outcome"] != "lost" || doc["exit_code"] != 8.0 || doc["error"] == nil {

@@ -16,16 +16,16 @@ const (
 	lockVariable  = "REDLATCH_LOCK"
 	heldVariable  = "REDLATCH_HELD"
 
-	tokenText = `The token is what redlatch acquire has printed. It is a secret, and arguments can be
-seen by everybody on the host: better in REDLATCH_TOKEN, or with - on standard input.
-Without either it is that of REDLATCH_LEASE, which redlatch run and acquire --export set.
+	tokenText = `TOKEN is the secret printed by redlatch acquire. Other users on the host can see command
+arguments, so prefer REDLATCH_TOKEN, or pass - to read it from standard input. The last
+fallback is REDLATCH_LEASE, which redlatch run and acquire --export set.
 `
 )
 
 // nameAndToken is the Args of commands that are about one hold.
 func nameAndToken(cmd *cobra.Command, args []string) error {
 	if len(args) > 2 {
-		return usage("a name and a token are expected, there are %d arguments", len(args))
+		return usage("expected a name and a token, got %d arguments", len(args))
 	}
 	return oneName(cmd, args[:min(len(args), 1)])
 }
@@ -38,7 +38,7 @@ func (a *app) token(args []string) (string, error) {
 	}
 	if token = strings.TrimSpace(token); token == "" {
 		f := usage("the token is empty")
-		f.next = "it is what redlatch acquire has printed"
+		f.next = "use the token printed by redlatch acquire"
 		return "", f
 	}
 	a.hide(token)
@@ -62,13 +62,13 @@ func (a *app) givenToken(args []string) (string, error) {
 	token, ok := os.LookupEnv(leaseVariable)
 	if !ok {
 		f := usage("the token is missing")
-		f.next = "put what redlatch acquire has printed into " + tokenVariable + ", or give - and write it to standard input"
+		f.next = "put the token printed by redlatch acquire in " + tokenVariable + ", or pass - to read it from standard input"
 		return "", f
 	}
 	// Another lock's token would look like a lost one.
 	if lock, ok := os.LookupEnv(lockVariable); ok && lock != args[0] {
-		f := usage("%s has the token of %s, not of %s", leaseVariable, quoted(lock), quoted(args[0]))
-		f.next = "put the right one into " + tokenVariable
+		f := usage("%s contains the token for %s, not for %s", leaseVariable, quoted(lock), quoted(args[0]))
+		f.next = "put the correct token in " + tokenVariable
 		return "", f
 	}
 	return token, nil

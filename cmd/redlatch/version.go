@@ -18,9 +18,9 @@ var release, revision string
 func (a *app) versionCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:         "version",
-		Short:       "print the version and what is built in",
+		Short:       "print the version and build information",
 		Example:     "redlatch version --json",
-		Annotations: map[string]string{exitCodes: "  0  always", unconfigured: "it needs nothing"},
+		Annotations: map[string]string{exitCodes: "  0  always", unconfigured: "uses no configuration"},
 		Args:        noArgs,
 		RunE:        func(*cobra.Command, []string) error { return a.version() },
 	}

@@ -18,22 +18,23 @@ func (a *app) waitCommand() *cobra.Command {
 	var with sharing
 	cmd := &cobra.Command{
 		Use:   "wait NAME",
-		Short: "wait until a lock is free, without taking it",
+		Short: "wait until a lock is free, without acquiring it",
 		Example: `redlatch wait deploy && echo free
 redlatch wait --timeout 10m deploy || echo "still busy"`,
-		Long: `It looks again and again, once a second at the most. The lock may be somebody's again
-when it returns: to do something only while it is free, take it (redlatch run -w).
+		Long: `Poll the lock, backing off to once per second, until it is free and no once job is
+running as NAME@PERIOD. With --shared or --slots, wait until redlatch run could acquire
+the lock with the same flags.
 
-Free is a lock that nobody has; with --shared or --slots, one that redlatch run would get
-with the same flags.`,
-		Annotations: map[string]string{exitCodes: `  0  it is free
- 64  usage: a flag, the name, the store's URL
- 69  the store cannot be reached
+Another process may acquire the lock immediately afterward. To act only while it is free,
+use redlatch run -w.`,
+		Annotations: map[string]string{exitCodes: `  0  the lock is free
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable
  70  internal error
- 75  it was not free within --timeout
- 77  the store refuses the user, the password or the right
+ 75  the wait timed out
+ 77  the store denied access
  78  the configuration is invalid
-128+n  signal n ended the wait`},
+128+n  interrupted by signal n`},
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -43,11 +44,11 @@ with the same flags.`,
 			return a.wait(args[0], timeout, with)
 		},
 	}
-	cmd.Flags().VarP(waitValue{durationValue{&timeout, &doubts}}, "timeout", "w", "wait for `DUR` at most, or forever (the default)")
+	cmd.Flags().VarP(waitValue{durationValue{&timeout, &doubts}}, "timeout", "w", "wait up to `DUR` (default forever)")
 	group(cmd.Flags(), "Waiting", "timeout")
 	with.flags(cmd.Flags())
 	for flag, usage := range map[string]string{
-		"shared": "until others who give --shared can have it", "slots": "until one of `N` slots is free", "weight": "with --slots: until `K` of them are free (1)",
+		"shared": "wait until a shared lock is available", "slots": "wait until one of `N` slots is free", "weight": "with --slots, wait until `K` slots are free (default 1)",
 	} {
 		cmd.Flags().Lookup(flag).Usage = usage
 	}
@@ -162,5 +163,5 @@ func busyText(q *lease.Queue) string {
 	if s := q.Seal(); s.Closed() {
 		return sealedText(s)
 	}
-	return "about to be somebody's"
+	return "being handed to a waiter"
 }

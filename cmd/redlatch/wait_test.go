@@ -27,7 +27,7 @@ func TestWait(t *testing.T) {
 		start(t, store, "is-held", "x").want(codeFree)
 
 		start(t, store, "run", "--hold-at-least", "1h", "y", "--", "true").want(0)
-		has(t, start(t, store, "wait", "--timeout", brief, "y").want(codeHeld).err.String(), "y is closed for")
+		has(t, start(t, store, "wait", "--timeout", brief, "y").want(codeHeld).err.String(), "y is blocked for")
 		start(t, store, "run", "--hold-at-least", "1s", "z", "--", "true").want(0)
 		start(t, store, "wait", "z").want(0)
 	})

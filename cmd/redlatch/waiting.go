@@ -93,7 +93,7 @@ func (r *running) progress() { r.info("waiting for %s - %s, %s", r.name, r.waits
 
 func (r *running) limit() string {
 	if r.o.wait == forever {
-		return "without limit"
+		return "with no timeout"
 	}
 	return "up to " + duration.Format(r.o.wait)
 }
@@ -153,7 +153,7 @@ func (w *waiting) progressSilent() {
 	w.clear()
 	how := "trying for " + duration.Format(w.r.o.retryStart)
 	if w.r.o.onUnavailable == keepTrying {
-		how = "trying on"
+		how = "still retrying"
 	}
 	w.r.info("%s: %v; %s", w.r.store.name, explain(w.unavailable()).msg, how)
 }
@@ -175,10 +175,10 @@ func (r *running) tellRenewal(held *redlatch.Held) {
 	switch err := r.waiting.store.renewal(); {
 	case err != nil && !r.outage:
 		left := time.Until(held.Until()) - r.o.grace - r.o.reserve()
-		r.warn("%s: %s; %s cannot be renewed and is lost in %s if that lasts", r.store.name, explain(err).msg, r.name, duration.Format(max(left, 0).Round(time.Second)))
+		r.warn("%s: %s; %s cannot be renewed and will be lost in %s unless the store recovers", r.store.name, explain(err).msg, r.name, duration.Format(max(left, 0).Round(time.Second)))
 		r.outage = true
 	case err == nil && r.outage:
-		r.info("%s is renewed again", r.name)
+		r.info("renewal of %s has resumed", r.name)
 		r.outage = false
 	}
 }

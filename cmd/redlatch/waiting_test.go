@@ -54,7 +54,7 @@ func TestRetryStart(t *testing.T) {
 		{"--retry-start", "0", "--on-unavailable", "wait", "-w", "10m"},
 	} {
 		p := start(t, server.URL(), append(append([]string{"run"}, flags...), "x", "--", "sh", "-c", "exit 4")...)
-		p.says(&p.err, "; trying ")
+		p.says(&p.err, "trying")
 		server.Restart()
 		p.want(4)
 		has(t, p.err.String(), "redis://"+server.Addr()+"/0: the store is unavailable: ", "connection refused")
@@ -79,7 +79,7 @@ func TestRunWhereTheStoreIsAway(t *testing.T) {
 		t.Errorf("the result is %q, %v", text, err)
 	}
 	p = start(t, away, "run", "--retry-start", "0", "--on-unavailable", "panic", "x", "--", "true").want(codeUsage)
-	has(t, p.err.String(), "none of fail, wait, local and run")
+	has(t, p.err.String(), "use fail, wait, local or run")
 }
 
 // TestAServerThatHangs does not answer, and does not refuse.

@@ -19,14 +19,15 @@ func (a *app) whoCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:     "who NAME",
 		Aliases: []string{"show"},
-		Short:   "who holds a lock, since when, and who waits for it",
+		Short:   "show a lock's holders and waiters",
 		Example: `redlatch who nightly/report
 redlatch who --json nightly/report`,
-		Long: `Holders that do not use redlatch are shown as far as they can be known. All names
-and notes were written by others; what could play tricks on a terminal is escaped.
-A command that redlatch runs is shown with redlatch's process ID. Redis does not know how
-long a lease was and when it was renewed, only when it ends. A NAME that begins with / is
-the FILE of redlatch flock.`,
+		Long: `If NAME is free, also show the once jobs that lock NAME@PERIOD. A NAME that starts with /
+refers to the FILE of redlatch flock.
+
+For a command run by redlatch, the process ID is that of redlatch. Less is known about
+holders that use another library. Redis reports when a lease expires, but not its TTL or
+last renewal. Control characters in names and notes are escaped.`,
 		Annotations:       map[string]string{exitCodes: queryCodes},
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,
@@ -42,7 +43,7 @@ the FILE of redlatch flock.`,
 				}
 				fmt.Fprint(a.out, statusPage(s))
 				for _, why := range a.unread() {
-					a.warn("no answer from %s", why)
+					a.warn("no response from %s", why)
 				}
 				return nil
 			})
@@ -141,7 +142,7 @@ func holderLine(o lease.Owner) string {
 // leaseText is how long a lease is and how much of it is left.
 func leaseText(e lease.Entry, now time.Time) string {
 	if e.Expires.IsZero() {
-		return "without an end"
+		return "never expires"
 	}
 	var parts []string
 	if inventory.HasTTL(e, now) {

@@ -60,10 +60,10 @@ func (e *CannotRunError) Error() string { return fmt.Sprintf("cannot run %q: %v"
 func (e *CannotRunError) Unwrap() error { return e.Err }
 
 var (
-	errNotFound    = errors.New("there is no such command in PATH")
-	errNoFile      = errors.New("there is no such file")
+	errNotFound    = errors.New("command not found in PATH")
+	errNoFile      = errors.New("no such file")
 	errDirectory   = errors.New("it is a directory")
-	errNoExecution = errors.New("it may not be executed (chmod +x?)")
+	errNoExecution = errors.New("it is not executable (try chmod +x)")
 )
 
 // startError sorts what the system said when it refused to start a command that was

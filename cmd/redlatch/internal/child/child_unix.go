@@ -160,7 +160,7 @@ func (c *Child) startUnder(g *watcher, cmd Command) error {
 	// counted, and no deadline is set, so that those in which this process stands still count once.
 	for waited := time.Duration(0); !g.link.speaks(time.Second); waited += time.Second {
 		if waited >= startTime {
-			return guardError(fmt.Errorf("no answer within %v", startTime))
+			return guardError(fmt.Errorf("no response within %v", startTime))
 		}
 		g.extend()
 	}
@@ -171,7 +171,7 @@ func (c *Child) startUnder(g *watcher, cmd Command) error {
 	case w == wordRefused:
 		return startError(cmd.Args[0], syscall.Errno(n))
 	case w != wordStarted:
-		return guardError(errors.New("it says what it should not"))
+		return guardError(errors.New("unexpected response"))
 	}
 	c.pid = int(n)
 	return nil

@@ -86,7 +86,7 @@ func interpreted(file string) error {
 	if len(words) == 0 || unix.Access(words[0], unix.X_OK) == nil {
 		return nil
 	}
-	return fmt.Errorf("there is no %q, which its first line asks for", words[0])
+	return fmt.Errorf("its interpreter %q was not found", words[0])
 }
 
 func isNotExist(err error) bool {

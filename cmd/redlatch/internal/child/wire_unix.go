@@ -146,7 +146,7 @@ func (l link) hearOrders() (orders, error) {
 	}, errors.Join(err1, err2, err3)
 }
 
-var errNoOrders = errors.New("the guard was not told what to do")
+var errNoOrders = errors.New("the guard received no instructions")
 
 // until is the limit as a time.
 func (o *Orders) until() int64 {

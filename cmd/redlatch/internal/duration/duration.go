@@ -23,11 +23,11 @@ const (
 func Parse(s string) (d time.Duration, doubt string, err error) {
 	if seconds, err := number(s); err == nil {
 		if seconds*float64(time.Second) >= math.MaxInt64 {
-			return 0, "", fmt.Errorf("%q is too long; 292 years is the most", s)
+			return 0, "", fmt.Errorf("%q is too long; the maximum is 292 years", s)
 		}
 		d = time.Duration(math.Round(seconds * float64(time.Second)))
 		if seconds > suspect {
-			doubt = fmt.Sprintf("%s is seconds (%s); write a unit if that is meant, or %sms", s, Format(d), s)
+			doubt = fmt.Sprintf("%s is read as seconds (%s); add a unit to be explicit, such as %sms", s, Format(d), s)
 		}
 		return d, doubt, nil
 	}
@@ -48,7 +48,7 @@ func number(s string) (float64, error) {
 }
 
 func withDays(s string) (time.Duration, error) {
-	refused := fmt.Errorf("%q is no length of time; write 250ms, 30s, 10m, 1h30m, 2d, 1w or a number of seconds", s)
+	refused := fmt.Errorf("invalid duration %q: use 250ms, 30s, 10m, 1h30m, 2d, 1w or a number of seconds", s)
 	var sum time.Duration
 	rest := s
 	for _, unit := range []struct {
@@ -64,7 +64,7 @@ func withDays(s string) (time.Duration, error) {
 			return 0, refused
 		}
 		if n*float64(unit.length)+float64(sum) >= math.MaxInt64 {
-			return 0, fmt.Errorf("%q is too long; 292 years is the most", s)
+			return 0, fmt.Errorf("%q is too long; the maximum is 292 years", s)
 		}
 		sum, rest = sum+time.Duration(n*float64(unit.length)), after
 		if rest == "" {

@@ -41,7 +41,7 @@ func TestParseRefuses(t *testing.T) {
 
 func TestABareNumberAboveAnHourIsDoubted(t *testing.T) {
 	got, doubt, err := Parse("5000")
-	if err != nil || got != 5000*time.Second || doubt != "5000 is seconds (1h23m); write a unit if that is meant, or 5000ms" {
+	if err != nil || got != 5000*time.Second || doubt != "5000 is read as seconds (1h23m); add a unit to be explicit, such as 5000ms" {
 		t.Errorf("Parse(5000) = %v, %q, %v", got, doubt, err)
 	}
 }
