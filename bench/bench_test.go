@@ -17,7 +17,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	beChild()
+	runIfChild()
 	os.Exit(m.Run())
 }
 
@@ -26,8 +26,8 @@ var small = scale{
 	stores: storeKinds[:1], waiters: []int{20}, listed: []int{20}, marks: []int{20},
 }
 
-// Every scenario gives figures of every client. How good they are is not judged.
-func TestEachScenarioGivesItsFigures(t *testing.T) {
+// Every scenario must produce figures for every client. Their values are not checked.
+func TestEveryScenarioProducesFigures(t *testing.T) {
 	redis := servertest.Redis(t, servertest.RedisConfig{})
 	for _, s := range scenarios(small) {
 		t.Run(s.name, func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestEachScenarioGivesItsFigures(t *testing.T) {
 	}
 }
 
-func TestNoLibraryLetsTwoIn(t *testing.T) {
+func TestEveryLibraryExcludes(t *testing.T) {
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	for _, lib := range libraries {
 		if !lib.waits {
@@ -67,12 +67,12 @@ func TestNoLibraryLetsTwoIn(t *testing.T) {
 				defer one.Close()
 				l.lockers = append(l.lockers, one)
 			}
-			s, err := l.play(0)
+			s, err := l.run(0)
 			if err != nil {
 				t.Fatal(err)
 			}
 			if s.all() == 0 {
-				t.Errorf("no turns: %v", s.err())
+				t.Errorf("no lock was acquired: %v", s.err())
 			}
 		})
 	}
@@ -88,7 +88,7 @@ func (open) Close() {}
 
 func TestAnOverlapIsAnError(t *testing.T) {
 	all := load{lockers: []locker{open{}}, workers: 100, name: "contended", hold: 200 * time.Millisecond, once: true}
-	if _, err := all.play(0); !errors.Is(err, errOverlap) {
+	if _, err := all.run(0); !errors.Is(err, errOverlap) {
 		t.Errorf("a lock that excludes nothing: %v", err)
 	}
 }
@@ -96,7 +96,7 @@ func TestAnOverlapIsAnError(t *testing.T) {
 func TestUpdatePageReplacesOnlyMeasuredTables(t *testing.T) {
 	page := filepath.Join(t.TempDir(), "page.md")
 	r := report{Machine: "2 CPUs", Scenarios: []comparison{
-		{Name: "handoff", Clients: []standing{{Client: "a client", Ratio: 1, Figures: figures{rate: 1234}}}},
+		{Name: "handoff", Clients: []clientResult{{Client: "a client", Ratio: 1, Figures: figures{rate: 1234}}}},
 	}}
 	if err := os.WriteFile(page, []byte("no markers"), 0o644); err != nil {
 		t.Fatal(err)
@@ -147,7 +147,7 @@ func TestArithmetic(t *testing.T) {
 	}
 	value, _ := r.value(ours, rate)
 	for _, test := range []struct {
-		what      string
+		name      string
 		got, want float64
 	}{
 		{"the median of an odd number", value, 30},
@@ -155,13 +155,13 @@ func TestArithmetic(t *testing.T) {
 		{"the median of the rounds' ratios: 3, 1, 2", ratio(raw), 2},
 		{"the ratio to the best of each round: 2, 1, 2", ratio(raw, redisLock), 2},
 		{"failures of the worst round", failed.over([]float64{0, 2, 0}), 2},
-		{"all have the same", jain([]int{5, 5, 5, 5}), 1},
-		{"one of four has all", jain([]int{0, 8, 0, 0}), 0.25},
+		{"equal shares", jain([]int{5, 5, 5, 5}), 1},
+		{"one of four workers has every acquisition", jain([]int{0, 8, 0, 0}), 0.25},
 		{"one has twice as much as the other", jain([]int{1, 2}), 0.9},
 		{"the longest wait", percentile([]time.Duration{3, 1, 2}, 1), 3},
 	} {
 		if math.Abs(test.got-test.want) > 1e-9 {
-			t.Errorf("%s: %v, want %v", test.what, test.got, test.want)
+			t.Errorf("%s: %v, want %v", test.name, test.got, test.want)
 		}
 	}
 	for _, test := range []struct {

@@ -42,7 +42,7 @@ func (r report) chart() string {
 }
 
 func (r report) panel(c column) string {
-	clients := slices.DeleteFunc(slices.Clone(r.clients(c.scenario)), func(s standing) bool {
+	clients := slices.DeleteFunc(slices.Clone(r.clients(c.scenario)), func(s clientResult) bool {
 		return s.Client != ours && !slices.Contains(peers, s.Client)
 	})
 	highest := 1.0

@@ -26,19 +26,19 @@ import (
 
 // A locker is one client of a lock library, with connections of its own.
 type locker interface {
-	// Lock waits until it has the lock.
+	// Lock blocks until it acquires the lock.
 	Lock(ctx context.Context, name string) (unlock func() error, err error)
 	Close()
 }
 
-// A library is what can be measured.
+// A library is a lock implementation to measure.
 type library struct {
 	name  string
 	open  func(addr string) (locker, error)
-	waits bool // its Lock waits for a lock that is taken
+	waits bool // whether Lock waits for a held lock
 }
 
-// The names of those that goals speak of.
+// Names of the Redis libraries.
 const (
 	ours         = "redlatch"
 	oursPlain    = "redlatch, plain"
@@ -68,11 +68,11 @@ func librariesNamed(names ...string) []library {
 var peers = []string{redisLock, redSync, rueidisLck}
 
 const (
-	// ttl is the same for all, so that no round sees a lease run out.
+	// ttl is the lease of every library. It outlasts a round.
 	ttl = redlatch.DefaultTTL
 
-	// retry is how often redislock and redsync look again, which have no other way to wait. A longer pause leaves the lock idle for
-	// longer; a shorter one keeps the server busy with questions.
+	// retry is the polling interval of redislock and redsync. A longer one leaves the lock idle,
+	// and a shorter one loads the server.
 	retry = 10 * time.Millisecond
 )
 
@@ -103,7 +103,7 @@ func openPlain(addr string) (locker, error) {
 	return onStore(store, redlatch.Options{}, client)
 }
 
-// onStore returns redlatch on a store. It closes the store and then what is below it.
+// onStore returns a locker for store. Its Close closes the store and then the clients in below.
 func onStore(store driver.Store, options redlatch.Options, below ...io.Closer) (*redlatchLocker, error) {
 	locks, err := redlatch.New(store, redlatch.Config{})
 	if err != nil {
@@ -123,13 +123,13 @@ func (l *redlatchLocker) Lock(ctx context.Context, name string) (func() error, e
 func (l *redlatchLocker) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), endLimit)
 	defer cancel()
-	_ = l.locks.Close(ctx) // What is left ends with the run.
+	_ = l.locks.Close(ctx) // Remaining locks disappear with the server.
 	for _, c := range l.closers {
 		c.Close()
 	}
 }
 
-// rawLocker is the least that a lock can be: SET NX PX, and a script that deletes the key if it has the same value. It does not wait.
+// rawLocker is a minimal lock: SET NX PX and a compare-and-delete script. It does not wait.
 type rawLocker struct {
 	client redis.UniversalClient
 	send   redis.Cmdable
@@ -142,7 +142,7 @@ func openRaw(addr string) (locker, error) {
 	return &rawLocker{client, client}, compareDelete.Load(context.Background(), client).Err()
 }
 
-// openPipelined collects the calls of all goroutines into shared pipelines, as go-redis offers it.
+// openPipelined returns a rawLocker that uses go-redis's automatic pipelining.
 func openPipelined(addr string) (locker, error) {
 	client := redis.NewClient(&redis.Options{Addr: addr})
 	client.AddHook(emptyHook{})
@@ -209,13 +209,14 @@ func (l *redsyncLocker) Close() { _ = l.client.Close() }
 
 type rueidisLocker struct{ locks rueidislock.Locker }
 
-// openRueidislock sets what suits a single server: one key a lock. With NoLoopTracking it is no quicker, and waiters get stuck.
+// openRueidislock configures one key per lock, which suits a single server. NoLoopTracking is off
+// because it is no faster and leaves waiters stuck.
 func openRueidislock(addr string) (locker, error) {
 	locks, err := rueidislock.NewLocker(rueidislock.LockerOption{
 		ClientOption: rueidis.ClientOption{InitAddress: []string{addr}},
 		KeyMajority:  1,
 		KeyValidity:  ttl,
-		TryNextAfter: time.Second, // how long a call may take: the default of 20 ms fails on a busy machine
+		TryNextAfter: time.Second, // the call timeout; the default of 20 ms fails on a busy machine
 	})
 	return rueidisLocker{locks}, err
 }
@@ -226,14 +227,14 @@ func (l rueidisLocker) Lock(ctx context.Context, name string) (func() error, err
 		return nil, err
 	}
 	return func() error {
-		unlock() // It does not say whether the lock was still held.
+		unlock() // It does not report whether the lock was still held.
 		return nil
 	}, nil
 }
 
 func (l rueidisLocker) Close() { l.locks.Close() }
 
-var errLost = errors.New("the lock was not there any more")
+var errLost = errors.New("lock was lost before its release")
 
 func released(ok bool, err error) error {
 	if err == nil && !ok {

@@ -4,13 +4,13 @@ package main
 
 import "time"
 
-// contended is about one lock that the goroutines of one process want, which hold it for no time.
+// contended measures one lock that the goroutines of a process acquire and immediately release.
 func contended(goroutines int) scenario {
 	return scenario{columns: withCost(rate), base: ours, open: each(waiting(), 1, load{name: "one", workers: goroutines})}
 }
 
-// handedOver is about how long a lock that is wanted stays idle from one holder to the next.
-func handedOver(clients, goroutines int) scenario {
+// handoffLatency measures how long a contended lock is idle between two holders.
+func handoffLatency(clients, goroutines int) scenario {
 	l := load{name: "one", workers: goroutines, hold: time.Millisecond}
 	return scenario{columns: withCost(idleP50, idleP99, rate), base: rueidisLck, open: each(waiting(), clients, l)}
 }
@@ -22,7 +22,7 @@ func intermittent(clients int) scenario {
 	return scenario{columns: withCost(rate), base: rueidisLck, open: each(waiting(), clients, l)}
 }
 
-// waiting are the libraries that can wait for a lock.
+// waiting returns the libraries that can wait for a lock.
 func waiting() (all []library) {
 	for _, lib := range libraries {
 		if lib.waits {

@@ -10,14 +10,14 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// The stores of a crowd.
+// Clients of the crowd scenario.
 const (
 	onRedis  = "redlatch on Redis"
 	inMemory = "redlatch in memory"
 	inFiles  = "redlatch in files"
 )
 
-// crowd is about so many goroutines that want one lock at the same moment, once each.
+// crowd measures goroutines that all request one lock at the same moment, once each.
 func crowd(goroutines int) scenario {
 	return scenario{columns: []metric{perTurn, waitP50, waitP99, waitMax, failed}, base: onRedis, open: func(s server) (all []contender, err error) {
 		for _, store := range []library{

@@ -35,7 +35,7 @@ func (d deployment) connect() (*redlatchLocker, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := greet(l, "first"); err != nil {
+	if err := warmUp(l, "first"); err != nil {
 		l.Close()
 		return nil, err
 	}

@@ -16,11 +16,12 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-const etcdMutex = "concurrency.Mutex" // of etcd's own client
+const etcdMutex = "concurrency.Mutex" // from etcd's client library
 
-// onEtcd has clients of one goroutine on an etcd of one member, which so many others write to as fast as they can.
-func onEtcd(clients, writers int, what load, about ...metric) scenario {
-	what.workers = 1 // the mutexes of one session let each other in
+// onEtcd measures single-goroutine clients on a one-member cluster, under load from the given
+// number of unrelated writers.
+func onEtcd(clients, writers int, workload load, about ...metric) scenario {
+	workload.workers = 1 // Mutexes that share a session do not exclude each other.
 	return scenario{columns: append(about, waitP50, waitP99, waitMax, fairness, failed), base: etcdMutex, open: func(s server) ([]contender, error) {
 		t, end := servertest.Alone()
 		s.atEnd(end)
@@ -28,11 +29,11 @@ func onEtcd(clients, writers int, what load, about ...metric) scenario {
 		if err := s.writeToEtcd(writers); err != nil {
 			return nil, err
 		}
-		return s.contenders([]library{{ours, openOnEtcd, true}, {etcdMutex, openEtcdMutex, true}}, clients, what, load.round)
+		return s.contenders([]library{{ours, openOnEtcd, true}, {etcdMutex, openEtcdMutex, true}}, clients, workload, load.round)
 	}}
 }
 
-// writeToEtcd lets others write for as long as the scenario lasts.
+// writeToEtcd generates background writes until the scenario ends.
 func (s server) writeToEtcd(writers int) error {
 	client, err := etcdClient(s.addr)
 	if err != nil {
@@ -43,7 +44,7 @@ func (s server) writeToEtcd(writers int) error {
 	for i := range writers {
 		work.Go(func() {
 			for ctx.Err() == nil {
-				_, _ = client.Put(ctx, fmt.Sprint("other/", i), "") // one that fails is one less
+				_, _ = client.Put(ctx, fmt.Sprint("other/", i), "") // A failed write only reduces the load.
 			}
 		})
 	}
@@ -94,6 +95,6 @@ func (l *etcdMutexLocker) Lock(ctx context.Context, name string) (func() error, 
 }
 
 func (l *etcdMutexLocker) Close() {
-	_ = l.session.Close() // What is left ends with the run.
+	_ = l.session.Close() // Remaining locks disappear with the server.
 	_ = l.client.Close()
 }

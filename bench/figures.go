@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// A metric is something that is measured, by the heading of its column.
+// A metric is a measured quantity. Its value is the column heading.
 type metric string
 
 const (
@@ -19,18 +19,18 @@ const (
 	waitMax  metric = "max"
 	idleP50  metric = "idle p50"
 	idleP99  metric = "idle p99"
-	commands metric = "commands"   // that the server carried out for each lock, those in scripts too
-	cpu      metric = "server CPU" // for each lock
+	commands metric = "commands"   // executed per lock, including those in scripts
+	cpu      metric = "server CPU" // per lock
 	fairness metric = "Jain"       // over all workers
 	failed   metric = "failed"     // workers that ended with an error or got stuck
 
 	fairProcesses metric = "Jain, processes"
 
-	perSecond    metric = "commands/s"   // of all clients
-	cpuPerSecond metric = "server CPU/s" // likewise
+	perSecond    metric = "commands/s"   // summed over all clients
+	cpuPerSecond metric = "server CPU/s" // summed over all clients
 
-	bytes    metric = "bytes per lock" // of the client's memory
-	busiest  metric = "busiest"        // the share of renewals in the busiest twentieth of the time, by an even share
+	bytes    metric = "bytes per lock" // client memory
+	busiest  metric = "busiest"        // peak renewal rate of 20 intervals, relative to the mean
 	renewals metric = "renewals/s"
 
 	duration       metric = "time"
@@ -42,15 +42,15 @@ const (
 	memoryLeft     metric = "server memory left"
 )
 
-// withCost adds to the figures that a scenario is about what belongs to every lock.
+// withCost appends the common latency, cost and fairness metrics to a scenario's own.
 func withCost(about ...metric) []metric {
 	return append(about, waitP50, waitP99, waitMax, commands, cpu, fairness, failed)
 }
 
-// figures are what one round of one client gave. Times are in nanoseconds.
+// figures are the results of one round of one client. Times are in nanoseconds.
 type figures map[metric]float64
 
-// text writes a value as the table has it.
+// text formats a value for a table.
 func (m metric) text(v float64) string {
 	switch m {
 	case perTurn, waitP50, waitP99, waitMax, idleP50, idleP99, cpu, cpuPerSecond, duration, cleanup:
@@ -80,7 +80,7 @@ func (m metric) text(v float64) string {
 	return fmt.Sprintf("%.0f", v)
 }
 
-// over makes one value of those of all rounds: what must never happen counts as often as it did at worst, else the median does.
+// over aggregates rounds: the maximum for failures and the longest wait, otherwise the median.
 func (m metric) over(rounds []float64) float64 {
 	if len(rounds) == 0 {
 		return 0
@@ -100,7 +100,7 @@ func median(values []float64) float64 {
 	return sorted[middle]
 }
 
-// percentile sorts the values.
+// percentile returns the given quantile of values, which it sorts in place.
 func percentile(values []time.Duration, part float64) float64 {
 	if len(values) == 0 {
 		return 0
@@ -109,7 +109,7 @@ func percentile(values []time.Duration, part float64) float64 {
 	return float64(values[int(part*float64(len(values)-1))])
 }
 
-// jain is Jain's fairness index: 1 when all have got the same, 1/n when one of n has got all.
+// jain returns Jain's fairness index: 1 for equal shares, 1/n if one of n workers has everything.
 func jain(turns []int) float64 {
 	var sum, squares float64
 	for _, n := range turns {

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// A goal is what a client is to reach.
+// A goal is a performance target for one client.
 type goal struct {
-	client  string // "": redlatch
+	client  string // default: redlatch
 	metric  metric
-	than    []string // the goal is a ratio to the best of these; nil: the figure itself
+	than    []string // if set, the bound applies to the ratio to the highest of these clients
 	atLeast float64
-	atMost  float64 // where atLeast is 0
+	atMost  float64 // used if atLeast is 0
 }
 
 func (g goal) who() string {
@@ -23,7 +23,7 @@ func (g goal) who() string {
 	return g.client
 }
 
-// reached returns what was measured, and whether that is enough. Without a figure it is not.
+// reached returns the measured value and whether it meets the goal. A missing value does not.
 func (g goal) reached(r result) (value float64, ok bool) {
 	if g.than != nil {
 		value, ok = r.ratio(g.who(), g.metric, g.than...)
@@ -36,7 +36,7 @@ func (g goal) reached(r result) (value float64, ok bool) {
 	return value, ok && value <= g.atMost
 }
 
-// text writes a value of this goal.
+// text formats a value in the goal's unit.
 func (g goal) text(value float64) string {
 	if g.than != nil {
 		return fmt.Sprintf("%.2f ×", value)

@@ -14,10 +14,10 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// manyHolds is about one process that holds so many locks: what they take of its memory, and whether it renews them evenly.
+// manyHolds measures the memory of a process that holds n locks, and how evenly it renews them.
 func manyHolds(n int) scenario {
-	return scenario{columns: []metric{bytes, renewals, busiest, failed}, base: ours, most: 1, open: func(s server) ([]contender, error) {
-		own, err := s.another(servertest.RedisConfig{}) // The locks go with it.
+	return scenario{columns: []metric{bytes, renewals, busiest, failed}, base: ours, maxRounds: 1, open: func(s server) ([]contender, error) {
+		own, err := s.another(servertest.RedisConfig{}) // Stopping it discards the locks.
 		if err != nil {
 			return nil, err
 		}
@@ -25,7 +25,7 @@ func manyHolds(n int) scenario {
 	}}
 }
 
-// holdMany counts renewals for 20 rounds: with the usual ones that is as long as it takes to renew each lock once.
+// holdMany counts renewals for 20 rounds, which by default is one renewal period.
 func holdMany(addr string, n int, d time.Duration) (figures, error) {
 	client := newClient(addr)
 	defer client.Close()
@@ -34,7 +34,7 @@ func holdMany(addr string, n int, d time.Duration) (figures, error) {
 		return nil, err
 	}
 	defer store.Close()
-	var seen diary
+	var seen renewalHistogram
 	locks, err := redlatch.New(store, redlatch.Config{KeepOnClose: true, OnUnavailable: redlatch.Wait, Observer: redlatch.Observer{
 		Renewed: func(redlatch.Event) { seen.renewed() },
 		Lost:    func(redlatch.Event) { seen.lost.Add(1) },
@@ -42,16 +42,16 @@ func holdMany(addr string, n int, d time.Duration) (figures, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = locks.Close(context.Background()) }() // They end with the server.
+	defer func() { _ = locks.Close(context.Background()) }() // The locks disappear with the server.
 
 	before := memory()
-	held, err := takeAll(locks, n)
+	held, err := acquireAll(locks, n)
 	if err != nil {
 		return nil, err
 	}
 	f := figures{bytes: (memory() - before) / float64(n)}
 	window := 20 * d
-	<-time.After(window) // The first renewals still show when the locks were taken.
+	<-time.After(window) // Skip the first renewals, which follow the burst of acquisitions.
 	seen.open(window)
 	<-time.After(window)
 	all, most := seen.count()
@@ -64,7 +64,7 @@ func holdMany(addr string, n int, d time.Duration) (figures, error) {
 	return f, nil
 }
 
-func takeAll(locks *redlatch.Locker, n int) ([]*redlatch.Held, error) {
+func acquireAll(locks *redlatch.Locker, n int) ([]*redlatch.Held, error) {
 	held := make([]*redlatch.Held, n)
 	_, err := parallel(n, 64, func(i int) (err error) {
 		held[i], err = locks.Lock(context.Background(), fmt.Sprint("hold/", i), redlatch.Options{TTL: ttl})
@@ -73,30 +73,30 @@ func takeAll(locks *redlatch.Locker, n int) ([]*redlatch.Held, error) {
 	return held, err
 }
 
-// memory is what this process uses.
+// memory returns the heap and stack bytes that this process uses.
 func memory() float64 {
 	runtime.GC()
-	runtime.GC() // The first one only empties the pools.
+	runtime.GC() // Freeing the contents of a sync.Pool takes two cycles.
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
 	return float64(m.HeapAlloc + m.StackInuse)
 }
 
-// A diary says when renewals were acknowledged.
-type diary struct {
+// A renewalHistogram counts acknowledged renewals per interval.
+type renewalHistogram struct {
 	began atomic.Pointer[time.Time]
 	each  time.Duration
 	slots [20]atomic.Int64
 	lost  atomic.Int64
 }
 
-func (d *diary) open(window time.Duration) {
+func (d *renewalHistogram) open(window time.Duration) {
 	now := time.Now()
 	d.each = window / time.Duration(len(d.slots))
 	d.began.Store(&now)
 }
 
-func (d *diary) renewed() {
+func (d *renewalHistogram) renewed() {
 	if began := d.began.Load(); began != nil {
 		if slot := int(time.Since(*began) / d.each); slot < len(d.slots) {
 			d.slots[slot].Add(1)
@@ -104,7 +104,7 @@ func (d *diary) renewed() {
 	}
 }
 
-func (d *diary) count() (all, most int64) {
+func (d *renewalHistogram) count() (all, most int64) {
 	for i := range d.slots {
 		n := d.slots[i].Load()
 		all, most = all+n, max(most, n)

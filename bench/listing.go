@@ -11,13 +11,13 @@ import (
 // listing measures "redlatch ls --older-than" while another process holds and renews n locks. A
 // lock that is missing from the output counts as a failure.
 func listing(kinds []storeKind, sizes []int) scenario {
-	return scenario{columns: []metric{duration, failed}, base: sized(kinds[0], sizes[0]), most: 1, open: func(s server) ([]contender, error) {
+	return scenario{columns: []metric{duration, failed}, base: sized(kinds[0], sizes[0]), maxRounds: 1, open: func(s server) ([]contender, error) {
 		redlatch, err := s.buildCommand()
 		if err != nil {
 			return nil, err
 		}
 		return atEachSize(kinds, sizes, func(d deployment, l *redlatchLocker, n int) (figures, error) {
-			if _, err := takeAll(l.locks, n); err != nil {
+			if _, err := acquireAll(l.locks, n); err != nil {
 				return figures{failed: float64(n)}, err
 			}
 			time.Sleep(2 * time.Second) // Every lock must be older than the filter.

@@ -10,54 +10,54 @@ import (
 	"time"
 )
 
-// A load is what goroutines do with locks.
+// A load describes a workload.
 type load struct {
 	lockers  []locker
-	workers  int           // goroutines of each locker
-	name     string        // the lock that all of them want; "": each has its own
-	capacity int32         // so many may have it together; 0: one
-	hold     time.Duration // how long each keeps it
+	workers  int           // goroutines per locker
+	name     string        // the contended lock; if empty, each worker has its own
+	capacity int32         // maximum number of holders; default 1
+	hold     time.Duration // how long each worker holds the lock
 	pause    time.Duration // between a release and the same worker's next request
-	once     bool          // each takes it once, however long that takes
+	once     bool          // each worker acquires once, regardless of the round's duration
 }
 
-// A sample is what the workers of a load did. It can be sent from one process to another.
+// A sample is the result of running a load. Child processes send it as JSON.
 type sample struct {
 	Workers []worker
-	Stuck   int // workers that did not end
+	Stuck   int // workers that never finished
 }
 
 type worker struct {
 	Turns   int
-	Last    time.Duration // when the last one ended, since the beginning
+	Last    time.Duration // end of the last hold, relative to the start
 	Waits   []time.Duration
-	Idle    []time.Duration // from the call that releases the common lock to the return of the one that gets it
-	Failure string          // what it ended with
+	Idle    []time.Duration // from the previous holder's Unlock call until Lock returns
+	Failure string          // the error that stopped the worker
 }
 
 const (
-	// patience is how many times longer than the load workers may go on waiting when its time is over. The lock is free then, so one
-	// that waits for longer is stuck.
-	patience = 10
+	// drainRounds is how many round durations workers get to finish after the round. The lock is free
+	// by then, so a worker that needs longer is stuck.
+	drainRounds = 10
 
-	// onceLimit bounds a load in which each worker takes the lock once.
+	// onceLimit is the timeout of a load in which each worker acquires once.
 	onceLimit = 2 * time.Minute
 
-	// endLimit bounds what should end at once.
+	// endLimit is the timeout for cancellation and cleanup.
 	endLimit = 5 * time.Second
 )
 
-var errOverlap = errors.New("too many held one lock")
+var errOverlap = errors.New("lock had too many holders")
 
-// play lets the workers loose for that long.
-func (l load) play(d time.Duration) (sample, error) {
+// run runs the workers for d.
+func (l load) run(d time.Duration) (sample, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	r := &round{load: l, ctx: ctx, start: make(chan struct{}), began: time.Now()}
 	n := len(l.lockers) * l.workers
 	ended := make(chan worker, n)
 	for i := range n {
-		go func() { ended <- r.work(i) }() // One that gets stuck is left behind, and counted.
+		go func() { ended <- r.work(i) }() // A stuck worker is counted and abandoned.
 	}
 	close(r.start)
 
@@ -65,7 +65,7 @@ func (l load) play(d time.Duration) (sample, error) {
 	if !l.once {
 		<-time.After(d)
 		r.over.Store(true)
-		limit = patience * d
+		limit = drainRounds * d
 	}
 	s := sample{Stuck: n}
 	s.gather(ended, limit)
@@ -77,16 +77,16 @@ func (l load) play(d time.Duration) (sample, error) {
 	return s, nil
 }
 
-// round is play for a contender whose server is not measured.
+// round runs the load and returns its client-side figures.
 func (l load) round(d time.Duration) (figures, error) {
-	s, err := l.play(d)
+	s, err := l.run(d)
 	if err != nil {
 		return nil, err
 	}
 	return s.figures(), s.err()
 }
 
-// gather takes in workers until all have ended, or the limit is reached.
+// gather collects results until all workers have finished or limit has passed.
 func (s *sample) gather(ended <-chan worker, limit time.Duration) {
 	over := time.After(limit)
 	for s.Stuck > 0 {
@@ -100,15 +100,15 @@ func (s *sample) gather(ended <-chan worker, limit time.Duration) {
 	}
 }
 
-// A round is what the workers of one load share.
+// A round is the state that the workers of a load share.
 type round struct {
 	load
 	ctx     context.Context
 	start   chan struct{}
 	began   time.Time
 	over    atomic.Bool
-	inside  atomic.Int32 // holders of the common lock
-	free    atomic.Int64 // when it was last released, since the beginning; 0: not yet
+	inside  atomic.Int32 // current holders of the contended lock
+	free    atomic.Int64 // time of the last release relative to the start, or 0
 	overlap atomic.Bool
 }
 
@@ -137,13 +137,13 @@ func (r *round) work(i int) (w worker) {
 }
 
 func (w *worker) turn(ctx context.Context, r *round, l locker, name string) error {
-	asked := time.Since(r.began)
+	requested := time.Since(r.began)
 	unlock, err := l.Lock(ctx, name)
 	if err != nil {
 		return err
 	}
 	got := time.Since(r.began)
-	w.Waits = append(w.Waits, got-asked)
+	w.Waits = append(w.Waits, got-requested)
 	if r.name != "" {
 		if r.inside.Add(1) > max(r.capacity, 1) {
 			r.overlap.Store(true)
@@ -167,7 +167,7 @@ func (w *worker) turn(ctx context.Context, r *round, l locker, name string) erro
 	return nil
 }
 
-// all is the number of turns.
+// all returns the number of completed holds.
 func (s sample) all() (n int) {
 	for _, w := range s.Workers {
 		n += w.Turns
@@ -175,7 +175,7 @@ func (s sample) all() (n int) {
 	return n
 }
 
-// err is why a worker failed.
+// err returns the first failure of a worker.
 func (s sample) err() error {
 	for _, w := range s.Workers {
 		if w.Failure != "" {
@@ -183,7 +183,7 @@ func (s sample) err() error {
 		}
 	}
 	if s.Stuck > 0 {
-		return fmt.Errorf("%d got stuck", s.Stuck)
+		return fmt.Errorf("%d workers are stuck", s.Stuck)
 	}
 	return nil
 }

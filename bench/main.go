@@ -1,7 +1,7 @@
 //go:build unix
 
-// Command bench measures what locks cost with redlatch, with bare commands and with other libraries, side by side on servers that
-// it starts itself. Other work on the machine changes all figures, so what counts is their ratio within one run.
+// Command bench compares redlatch with raw commands and other libraries, on servers that it starts.
+// Other load on the machine affects every figure, so compare ratios within one run.
 package main
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// A plan is what the command line asks for.
+// A plan holds the command-line flags.
 type plan struct {
 	only    string
 	each    time.Duration
@@ -30,25 +30,25 @@ type plan struct {
 }
 
 func main() {
-	beChild()
+	runIfChild()
 	var p plan
 	flag.StringVar(&p.only, "only", "", "measure the scenarios whose name matches this `regexp`")
-	flag.DurationVar(&p.each, "for", 500*time.Millisecond, "how long a round of one client takes")
-	flag.IntVar(&p.rounds, "rounds", 7, "how often each client has its turn")
+	flag.DurationVar(&p.each, "for", 500*time.Millisecond, "duration of one round of one client")
+	flag.IntVar(&p.rounds, "rounds", 7, "number of rounds per client")
 	flag.BoolVar(&p.json, "json", false, "print JSON")
 	flag.BoolVar(&p.goals, "goals", false, "exit with 1 if a goal is missed")
 	flag.StringVar(&p.page, "write", "", "update the tables of the measured scenarios in this `page`")
 	flag.StringVar(&p.profile, "cpuprofile", "", "write a CPU profile to `file`")
 	flag.Parse()
-	if err := p.carryOut(); err != nil {
+	if err := p.run(); err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
 		os.Exit(1)
 	}
 }
 
-var errMissed = errors.New("a goal is missed")
+var errMissed = errors.New("a goal was missed")
 
-func (p plan) carryOut() error {
+func (p plan) run() error {
 	chosen, err := regexp.Compile(p.only)
 	if err != nil {
 		return err

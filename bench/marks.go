@@ -22,7 +22,7 @@ const markWord = "dedup" // occurs in the name of every mark and of no other rec
 // Stores keep a name's last fence for minutes, so all stores wait for their cleanup concurrently.
 func expiredMarks(kinds []storeKind, sizes []int, settle time.Duration) scenario {
 	columns := []metric{duration, stored, goroutinesLeft, watchesLeft, recordsLeft, cleanup, failed}
-	return scenario{columns: columns, base: sized(kinds[0], sizes[0]), most: 1, open: func(s server) (all []contender, err error) {
+	return scenario{columns: columns, base: sized(kinds[0], sizes[0]), maxRounds: 1, open: func(s server) (all []contender, err error) {
 		redlatch, err := s.buildCommand()
 		if err != nil {
 			return nil, err

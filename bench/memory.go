@@ -14,7 +14,7 @@ import (
 // residualMemory measures the Redis memory still in use settle after n distinct names were each
 // acquired and released.
 func residualMemory(n int, settle time.Duration) scenario {
-	return scenario{columns: []metric{memoryLeft, failed}, base: ours, most: 1, open: func(s server) ([]contender, error) {
+	return scenario{columns: []metric{memoryLeft, failed}, base: ours, maxRounds: 1, open: func(s server) ([]contender, error) {
 		own, err := s.another(servertest.RedisConfig{})
 		if err != nil {
 			return nil, err

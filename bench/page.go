@@ -105,7 +105,7 @@ func (r report) updatePage(page string) error {
 }
 
 // clients returns the results of a scenario, or nil if it was not measured.
-func (r report) clients(scenario string) []standing {
+func (r report) clients(scenario string) []clientResult {
 	for _, c := range r.Scenarios {
 		if c.Name == scenario {
 			return c.Clients

@@ -17,14 +17,15 @@ import (
 	"github.com/redlatch/redlatch/pgstore"
 )
 
-// What is measured on a PostgreSQL server.
+// Names of the PostgreSQL peers.
 const (
 	advisory = "pg_advisory_lock" // has no lease: it ends with its connection
 	bareSQL  = "INSERT and DELETE"
 	pgLock   = "pglock"
 )
 
-// Those that are told when a lock is free come first. pglock looks again after a whole lease, and no round lasts that long.
+// Libraries that are notified of a release come first. pglock polls once per lease, which is longer
+// than a round.
 var postgresLibraries = []library{
 	{ours, openPgstore, true},
 	{advisory, openAdvisory, true},
@@ -32,17 +33,18 @@ var postgresLibraries = []library{
 	{pgLock, openPglock, false},
 }
 
-// inPostgres starts a server of its own. It does not sync to the disk, which would be most of the time and the same for all.
-func inPostgres(clients int, what load, among ...library) scenario {
+// inPostgres measures a load on a new server. The server runs without fsync, which would dominate
+// every client's time.
+func inPostgres(clients int, workload load, libs ...library) scenario {
 	return scenario{columns: []metric{rate, idleP50, idleP99, waitP50, waitP99, fairness, failed}, base: advisory, open: func(s server) ([]contender, error) {
 		t, end := servertest.Alone()
 		s.atEnd(end)
 		s.addr = servertest.Postgres(t).URL()
-		return s.contenders(among, clients, what, load.round)
+		return s.contenders(libs, clients, workload, load.round)
 	}}
 }
 
-// A database is closed without an error.
+// database adapts a pool to io.Closer.
 type database struct{ *pgxpool.Pool }
 
 func (d database) Close() error { d.Pool.Close(); return nil }
@@ -61,7 +63,7 @@ func openPgstore(url string) (locker, error) {
 	return onStore(store, redlatch.Options{}, database{pool})
 }
 
-// advisoryLocker keeps a connection for each lock: that is what such a lock belongs to.
+// advisoryLocker uses one connection per lock, because an advisory lock belongs to its session.
 type advisoryLocker struct{ *pgxpool.Pool }
 
 func openAdvisory(url string) (locker, error) {
@@ -86,7 +88,7 @@ func (l advisoryLocker) Lock(ctx context.Context, name string) (func() error, er
 	}, nil
 }
 
-// bareSQLLocker is the least that a lock with a lease can be. It does not wait.
+// bareSQLLocker is a minimal lock with a lease. It does not wait.
 type bareSQLLocker struct{ *pgxpool.Pool }
 
 func openBareSQL(url string) (locker, error) {

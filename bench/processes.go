@@ -15,13 +15,13 @@ import (
 	"time"
 )
 
-// processes is about one lock that several processes want. Each is this program started again.
+// processes measures one lock for which n child processes contend.
 func processes(n, goroutines int) scenario {
 	return scenario{columns: withCost(rate, fairProcesses), base: ours, open: func(s server) (all []contender, err error) {
 		for _, lib := range waiting() {
 			var children []*child
 			for range n {
-				c, err := startChild(orders{Library: lib.name, Addr: s.addr, Goroutines: goroutines})
+				c, err := startChild(childConfig{Library: lib.name, Addr: s.addr, Goroutines: goroutines})
 				if err != nil {
 					return nil, err
 				}
@@ -31,7 +31,7 @@ func processes(n, goroutines int) scenario {
 			all = append(all, contender{lib.name, func(d time.Duration) (figures, error) {
 				var each []int
 				f, err := s.measure(func() (all sample, err error) {
-					all, each, err = together(children, d)
+					all, each, err = runChildren(children, d)
 					return all, err
 				})
 				if f != nil {
@@ -44,17 +44,18 @@ func processes(n, goroutines int) scenario {
 	}}
 }
 
-// together lets children play at the same time. It returns what all did, and the turns of each.
-func together(children []*child, d time.Duration) (all sample, each []int, err error) {
+// runChildren runs one round in all children. It returns the combined sample and each child's hold
+// count.
+func runChildren(children []*child, d time.Duration) (all sample, each []int, err error) {
 	for _, c := range children {
-		if _, err := fmt.Fprintln(c.ask, int64(d)); err != nil {
+		if _, err := fmt.Fprintln(c.stdin, int64(d)); err != nil {
 			return sample{}, nil, err
 		}
 	}
 	for _, c := range children {
 		var s sample
-		if err := c.say.Decode(&s); err != nil {
-			return sample{}, nil, fmt.Errorf("a process does not answer: %w", err)
+		if err := c.results.Decode(&s); err != nil {
+			return sample{}, nil, fmt.Errorf("reading a child's result: %w", err)
 		}
 		each = append(each, s.all())
 		all.Workers = append(all.Workers, s.Workers...)
@@ -63,23 +64,23 @@ func together(children []*child, d time.Duration) (all sample, each []int, err e
 	return all, each, nil
 }
 
-// ordersVariable makes a process a child: it says what the child has to do.
-const ordersVariable = "REDLATCH_BENCH_CHILD"
+// childConfigVariable is the environment variable that configures a child process.
+const childConfigVariable = "REDLATCH_BENCH_CHILD"
 
-type orders struct {
+type childConfig struct {
 	Library    string
 	Addr       string
 	Goroutines int
 }
 
-// A child is another process that plays, seen from its parent. It ends with the parent: it reads from a pipe that only the parent has.
+// A child is a worker process. It exits when its stdin closes, so it cannot outlive the parent.
 type child struct {
-	cmd *exec.Cmd
-	ask io.WriteCloser
-	say *json.Decoder
+	cmd     *exec.Cmd
+	stdin   io.WriteCloser
+	results *json.Decoder
 }
 
-func startChild(o orders) (*child, error) {
+func startChild(o childConfig) (*child, error) {
 	text, err := json.Marshal(o)
 	if err != nil {
 		return nil, err
@@ -89,42 +90,42 @@ func startChild(o orders) (*child, error) {
 		return nil, err
 	}
 	c := &child{cmd: exec.Command(self)}
-	c.cmd.Env, c.cmd.Stderr = append(os.Environ(), ordersVariable+"="+string(text)), os.Stderr
-	if c.ask, err = c.cmd.StdinPipe(); err != nil {
+	c.cmd.Env, c.cmd.Stderr = append(os.Environ(), childConfigVariable+"="+string(text)), os.Stderr
+	if c.stdin, err = c.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}
 	out, err := c.cmd.StdoutPipe()
 	if err != nil {
 		return nil, err
 	}
-	c.say = json.NewDecoder(out)
+	c.results = json.NewDecoder(out)
 	if err := c.cmd.Start(); err != nil {
 		return nil, err
 	}
-	var ready sample // Connected, with nothing done yet.
-	if err := c.say.Decode(&ready); err != nil {
+	var ready sample // The child sends an empty sample once it is connected.
+	if err := c.results.Decode(&ready); err != nil {
 		c.end()
-		return nil, fmt.Errorf("a process does not get ready: %w", err)
+		return nil, fmt.Errorf("starting a child: %w", err)
 	}
 	return c, nil
 }
 
 func (c *child) end() {
-	_ = c.ask.Close()
-	_ = c.cmd.Process.Kill() // It may have ended.
-	_ = c.cmd.Wait()         // "signal: killed" is what was wanted.
+	_ = c.stdin.Close()
+	_ = c.cmd.Process.Kill() // It may have exited.
+	_ = c.cmd.Wait()         // "signal: killed" is expected.
 }
 
-// beChild makes this process a child if it was started as one; it then does not return.
-func beChild() {
-	text, ok := os.LookupEnv(ordersVariable)
+// runIfChild runs the worker and exits if this process was started as a child.
+func runIfChild() {
+	text, ok := os.LookupEnv(childConfigVariable)
 	if !ok {
 		return
 	}
-	var o orders
+	var o childConfig
 	err := json.Unmarshal([]byte(text), &o)
 	if err == nil {
-		err = o.carryOut(os.Stdin, os.Stdout)
+		err = o.run(os.Stdin, os.Stdout)
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -133,18 +134,18 @@ func beChild() {
 	os.Exit(0)
 }
 
-// carryOut plays for so long as each line of the input says, until the input ends.
-func (o orders) carryOut(in io.Reader, out io.Writer) error {
+// run runs one round for each input line, which gives its duration in nanoseconds.
+func (o childConfig) run(in io.Reader, out io.Writer) error {
 	i := slices.IndexFunc(libraries, func(lib library) bool { return lib.name == o.Library })
 	if i < 0 {
 		return errors.New("no such library: " + o.Library)
 	}
-	one, err := libraries[i].connect(server{addr: o.Addr, endings: new([]func())}, 1) // It ends with the process.
+	one, err := libraries[i].connect(server{addr: o.Addr, cleanups: new([]func())}, 1) // Closed by the process's exit.
 	if err != nil {
 		return err
 	}
-	l, say := load{lockers: one, workers: o.Goroutines, name: "one"}, json.NewEncoder(out)
-	if err := say.Encode(sample{}); err != nil {
+	l, results := load{lockers: one, workers: o.Goroutines, name: "one"}, json.NewEncoder(out)
+	if err := results.Encode(sample{}); err != nil {
 		return err
 	}
 	for lines := bufio.NewScanner(in); lines.Scan(); {
@@ -152,11 +153,11 @@ func (o orders) carryOut(in io.Reader, out io.Writer) error {
 		if err != nil {
 			return err
 		}
-		s, err := l.play(time.Duration(nanoseconds))
+		s, err := l.run(time.Duration(nanoseconds))
 		if err != nil {
 			return err
 		}
-		if err := say.Encode(s); err != nil {
+		if err := results.Encode(s); err != nil {
 			return err
 		}
 	}

@@ -19,31 +19,31 @@ const (
 	impaired = "one down, one hung"
 )
 
-// ofFive is about locks on a quorum of five servers.
-func ofFive() scenario {
+// quorumOfFive measures a quorum of five servers, healthy and with two failed members.
+func quorumOfFive() scenario {
 	return scenario{columns: []metric{perTurn, waitP50, waitP99, waitMax, failed}, base: healthy, open: func(s server) (all []contender, err error) {
-		var well, ill []string
+		var healthyAddrs, impairedAddrs []string
 		for i := range 5 {
-			one, err := s.another(servertest.RedisConfig{Remembers: true}) // else it does not vote for the first minute
+			one, err := s.another(servertest.RedisConfig{Remembers: true}) // Without persistence it cannot vote for a minute.
 			if err != nil {
 				return nil, err
 			}
-			well = append(well, one.addr)
+			healthyAddrs = append(healthyAddrs, one.addr)
 			if i >= 3 {
-				way, err := one.relay()
+				proxy, err := one.relay()
 				if err != nil {
 					return nil, err
 				}
-				way.Refuse(i == 3)
-				way.Blackhole(i == 4)
-				one.addr = way.Addr()
+				proxy.Refuse(i == 3)
+				proxy.Blackhole(i == 4)
+				one.addr = proxy.Addr()
 			}
-			ill = append(ill, one.addr)
+			impairedAddrs = append(impairedAddrs, one.addr)
 		}
 		for _, servers := range []struct {
 			name  string
 			addrs []string
-		}{{healthy, well}, {impaired, ill}} {
+		}{{healthy, healthyAddrs}, {impaired, impairedAddrs}} {
 			lib := library{name: servers.name, open: func(string) (locker, error) { return openQuorum(servers.addrs) }}
 			one, err := lib.connect(s, 1)
 			if err != nil {
@@ -55,7 +55,7 @@ func ofFive() scenario {
 	}}
 }
 
-// silent keeps go-redis from printing that a server refuses: that is what is measured.
+// silent discards go-redis's log messages about the expected connection failures.
 type silent struct{}
 
 func (silent) Printf(context.Context, string, ...any) {}

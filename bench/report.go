@@ -13,7 +13,8 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// A report is what a run has found: as text it is Markdown that also reads well in a terminal. Times are in nanoseconds.
+// A report holds the results of a run. String formats it as aligned Markdown. Times are in
+// nanoseconds.
 type report struct {
 	Machine   string
 	Run       string
@@ -31,19 +32,19 @@ type verdict struct {
 type comparison struct {
 	Name    string
 	Title   string
-	Columns []metric // the ratios are those of the first one
+	Columns []metric // ratios refer to the first column
 	Base    string   // the client whose ratio is 1
-	Clients []standing
+	Clients []clientResult
 }
 
-type standing struct {
+type clientResult struct {
 	Client  string
-	Ratio   float64 `json:",omitempty"` // 0: there is none
+	Ratio   float64 `json:",omitempty"` // 0 if unavailable
 	Figures figures
 	Error   string `json:",omitempty"` // why workers failed
 }
 
-// machine says where the run is, and on Linux how busy it was there before.
+// machine describes the host, including its load average on Linux.
 func machine(s *servertest.RedisServer) string {
 	busy := ""
 	if text, err := os.ReadFile("/proc/loadavg"); err == nil {
@@ -60,7 +61,7 @@ func (r *report) add(from result) {
 	}
 	c := comparison{Name: from.name, Title: from.title, Columns: from.columns, Base: from.base}
 	for _, client := range from.clients {
-		s := standing{Client: client, Figures: make(figures)}
+		s := clientResult{Client: client, Figures: make(figures)}
 		s.Ratio, _ = from.ratio(client, from.columns[0], from.base)
 		for _, m := range from.columns {
 			if v, ok := from.value(client, m); ok {
@@ -135,7 +136,7 @@ func (c comparison) rows() [][]string {
 	return rows
 }
 
-// bar draws a part of the longest bar, in eighths of a character.
+// bar draws a fraction of the longest bar, in eighths of a character.
 func bar(part float64) string {
 	const width = 20
 	eighths := int(part*width*8 + 0.5)
@@ -146,7 +147,7 @@ func bar(part float64) string {
 	return s
 }
 
-// table writes rows as a Markdown table with its columns in line, figures to the right.
+// table formats rows as an aligned Markdown table. Numeric columns are right-aligned.
 func table(rows [][]string) string {
 	var b strings.Builder
 	widths, figures := make([]int, len(rows[0])), make([]bool, len(rows[0]))

@@ -50,7 +50,7 @@ func atEachSize(kinds []storeKind, sizes []int, measure sizedRun) (all []contend
 }
 
 func scaling(kinds []storeKind, sizes []int, measure sizedRun) scenario {
-	return scenario{columns: []metric{duration, failed}, base: sized(kinds[0], sizes[0]), most: 1, open: func(server) ([]contender, error) {
+	return scenario{columns: []metric{duration, failed}, base: sized(kinds[0], sizes[0]), maxRounds: 1, open: func(server) ([]contender, error) {
 		return atEachSize(kinds, sizes, measure), nil
 	}}
 }

@@ -11,22 +11,22 @@ import (
 
 // A scenario compares clients in one situation.
 type scenario struct {
-	name    string // for -only
-	title   string
-	columns []metric // the chart is of the first one
-	base    string   // the client whose figure is 1 in the chart
-	goals   []goal
-	most    int // rounds; 0: as many as are asked for
-	open    opener
+	name      string // for -only
+	title     string
+	columns   []metric // the bars show the first column
+	base      string   // the client whose ratio is 1
+	goals     []goal
+	maxRounds int // maximum number of rounds; 0 means no limit
+	open      opener
 }
 
-// An opener makes the clients of a scenario ready.
+// An opener connects the clients of a scenario.
 type opener func(server) ([]contender, error)
 
-// A contender is a client that is ready.
+// A contender is a connected client.
 type contender struct {
 	client string
-	round  func(time.Duration) (figures, error) // an error beside figures says why some workers failed
+	round  func(time.Duration) (figures, error) // returns both figures and an error if some workers failed
 }
 
 // A result has the figures of each round of each client.
@@ -34,24 +34,24 @@ type result struct {
 	scenario
 	clients []string // in order
 	rounds  map[string][]figures
-	errors  map[string]error // the last one of each client whose workers failed
+	errors  map[string]error // the last worker failure of each client
 }
 
-// run lets the clients play in turns, so that what else the machine does meets all of them.
+// run alternates between the clients, so that other load on the machine affects them equally.
 func (s scenario) run(on server, rounds int, d time.Duration) (result, error) {
-	var endings []func()
+	var cleanups []func()
 	defer func() {
-		for _, end := range slices.Backward(endings) {
+		for _, end := range slices.Backward(cleanups) {
 			end()
 		}
 	}()
-	on.endings = &endings
+	on.cleanups = &cleanups
 	contenders, err := s.open(on)
 	if err != nil {
 		return result{}, fmt.Errorf("%s: %w", s.name, err)
 	}
-	if s.most > 0 {
-		rounds = min(rounds, s.most)
+	if s.maxRounds > 0 {
+		rounds = min(rounds, s.maxRounds)
 	}
 	r := result{scenario: s, rounds: make(map[string][]figures), errors: make(map[string]error)}
 	for _, c := range contenders {
@@ -59,7 +59,7 @@ func (s scenario) run(on server, rounds int, d time.Duration) (result, error) {
 	}
 	for range rounds {
 		for _, c := range contenders {
-			runtime.GC() // no client pays for what the one before it has left
+			runtime.GC() // Do not charge a client for its predecessor's garbage.
 			f, err := c.round(d)
 			if f == nil {
 				return result{}, fmt.Errorf("%s: %s: %w", s.name, c.client, err)
@@ -73,7 +73,7 @@ func (s scenario) run(on server, rounds int, d time.Duration) (result, error) {
 	return r, nil
 }
 
-// value is one client's figure over all rounds.
+// value returns one client's figure, aggregated over all rounds.
 func (r result) value(client string, m metric) (float64, bool) {
 	var values []float64
 	for _, f := range r.rounds[client] {
@@ -84,7 +84,8 @@ func (r result) value(client string, m metric) (float64, bool) {
 	return m.over(values), len(values) > 0
 }
 
-// ratio is a client's figure by the highest of the others in the same round: the median of all rounds.
+// ratio returns the median, over all rounds, of a client's figure divided by the highest of the
+// others in that round.
 func (r result) ratio(client string, m metric, others ...string) (float64, bool) {
 	var ratios []float64
 	for i, f := range r.rounds[client] {

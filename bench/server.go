@@ -13,36 +13,36 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// A server is what clients are measured on.
+// A server is the target of a scenario.
 type server struct {
 	*servertest.RedisServer
 
-	addr    string // that clients connect to: the server itself, or a slower way to it
-	endings *[]func()
+	addr     string // the address that clients dial, which may be a relay
+	cleanups *[]func()
 }
 
-// atEnd runs f when the scenario is over. What was made ready last ends first.
-func (s server) atEnd(f func()) { *s.endings = append(*s.endings, f) }
+// atEnd registers f to run after the scenario, in reverse order of registration.
+func (s server) atEnd(f func()) { *s.cleanups = append(*s.cleanups, f) }
 
-// another starts a server besides, for as long as the scenario lasts.
+// another starts an additional server for the duration of the scenario.
 func (s server) another(config servertest.RedisConfig) (server, error) {
 	started, err := servertest.StartRedis(context.Background(), config)
 	if err != nil {
 		return server{}, err
 	}
 	s.atEnd(started.Close)
-	return server{started, started.Addr(), s.endings}, nil
+	return server{started, started.Addr(), s.cleanups}, nil
 }
 
-// A bill is what a server has done so far.
-type bill struct {
+// A serverUsage is a server's cumulative work.
+type serverUsage struct {
 	commands int
 	cpu      time.Duration
 }
 
-// spent asks the server. What this program asks itself (INFO) does not count.
-func (s server) spent() bill {
-	var b bill
+// usage returns the server's work so far, excluding the benchmark's INFO commands.
+func (s server) usage() serverUsage {
+	var b serverUsage
 	for name, calls := range s.CommandStats() {
 		if name != "info" {
 			b.commands += calls
@@ -50,40 +50,41 @@ func (s server) spent() bill {
 	}
 	usage := s.Info("cpu")
 	for _, part := range []string{"used_cpu_user", "used_cpu_sys"} {
-		seconds, _ := strconv.ParseFloat(usage[part], 64) // every server says it
+		seconds, _ := strconv.ParseFloat(usage[part], 64) // every server reports it
 		b.cpu += time.Duration(seconds * float64(time.Second))
 	}
 	return b
 }
 
-// measure returns the figures of a sample, with what each lock cost the server. An error beside figures is that of a worker.
-func (s server) measure(play func() (sample, error)) (figures, error) {
-	before := s.spent()
-	played, err := play()
+// measure runs a load and adds the server's cost per lock to its figures. If a worker failed, it
+// returns both the figures and the error.
+func (s server) measure(run func() (sample, error)) (figures, error) {
+	before := s.usage()
+	result, err := run()
 	if err != nil {
 		return nil, err
 	}
-	after, f := s.spent(), played.figures()
-	if n := float64(played.all()); n > 0 {
+	after, f := s.usage(), result.figures()
+	if n := float64(result.all()); n > 0 {
 		f[commands] = float64(after.commands-before.commands) / n
 		f[cpu] = float64(after.cpu-before.cpu) / n
 	}
-	return f, played.err()
+	return f, result.err()
 }
 
-// each has every library play the same load, with so many clients.
-func each(among []library, clients int, what load) opener {
+// each runs the same load with every library.
+func each(libs []library, clients int, workload load) opener {
 	return func(s server) ([]contender, error) {
-		return s.contenders(among, clients, what, func(l load, d time.Duration) (figures, error) {
-			return s.measure(func() (sample, error) { return l.play(d) })
+		return s.contenders(libs, clients, workload, func(l load, d time.Duration) (figures, error) {
+			return s.measure(func() (sample, error) { return l.run(d) })
 		})
 	}
 }
 
-// contenders connects so many clients of each library, to play the load in rounds.
-func (s server) contenders(among []library, clients int, what load, round func(load, time.Duration) (figures, error)) (all []contender, err error) {
-	for _, lib := range among {
-		l := what
+// contenders connects the given number of clients of each library.
+func (s server) contenders(libs []library, clients int, workload load, round func(load, time.Duration) (figures, error)) (all []contender, err error) {
+	for _, lib := range libs {
+		l := workload
 		if l.lockers, err = lib.connect(s, clients); err != nil {
 			return nil, err
 		}
@@ -92,7 +93,8 @@ func (s server) contenders(among []library, clients int, what load, round func(l
 	return all, nil
 }
 
-// connect opens clients for as long as the scenario lasts. It lets them connect and load their scripts before they are measured.
+// connect opens clients for the duration of the scenario. It warms them up, so that dialing and
+// script loading are not measured.
 func (lib library) connect(s server, clients int) ([]locker, error) {
 	all, errs := make([]locker, clients), make([]error, clients)
 	var connecting sync.WaitGroup
@@ -103,7 +105,7 @@ func (lib library) connect(s server, clients int) ([]locker, error) {
 		}
 		s.atEnd(l.Close)
 		all[i] = l
-		connecting.Go(func() { errs[i] = greet(l, fmt.Sprint("first/", i)) })
+		connecting.Go(func() { errs[i] = warmUp(l, fmt.Sprint("first/", i)) })
 	}
 	connecting.Wait()
 	if err := errors.Join(errs...); err != nil {
@@ -112,8 +114,9 @@ func (lib library) connect(s server, clients int) ([]locker, error) {
 	return all, nil
 }
 
-// greet takes a lock once. On a busy machine that can take longer than a client waits for an answer.
-func greet(l locker, name string) error {
+// warmUp acquires and releases a lock. It retries because the first call can time out on a busy
+// machine.
+func warmUp(l locker, name string) error {
 	for end := time.Now().Add(servertest.Patience); ; <-time.After(100 * time.Millisecond) {
 		unlock, err := l.Lock(context.Background(), name)
 		if err == nil {

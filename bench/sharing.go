@@ -10,7 +10,7 @@ import (
 
 const exclusive = "one at a time"
 
-// shared is about one lock that several may hold together.
+// shared compares an exclusive lock with a semaphore and a read lock.
 func shared(goroutines int) scenario {
 	return scenario{columns: withCost(rate), base: exclusive, open: func(s server) (all []contender, err error) {
 		for _, mode := range []struct {

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// patient is about what it costs a server that so many goroutines wait for a lock which is held all the time.
-func patient(goroutines int) scenario {
+// idleWaiters measures the server load from goroutines that wait for a lock that stays held.
+func idleWaiters(goroutines int) scenario {
 	return scenario{columns: []metric{perSecond, cpuPerSecond, failed}, base: redisLock, open: func(s server) (all []contender, err error) {
 		for _, lib := range waiting() {
 			one, err := lib.connect(s, 1)
@@ -39,10 +39,10 @@ func (s server) wait(l locker, goroutines int, d time.Duration) (figures, error)
 			}
 		})
 	}
-	<-time.After(d) // All have asked once, and settle down to wait.
-	before, began := s.spent(), time.Now()
+	<-time.After(d) // Exclude the initial requests from the measurement.
+	before, began := s.usage(), time.Now()
 	<-time.After(d)
-	after, took := s.spent(), time.Since(began).Seconds()
+	after, took := s.usage(), time.Since(began).Seconds()
 	cancel()
 	waiters.Wait()
 	close(got)

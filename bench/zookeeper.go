@@ -13,27 +13,27 @@ import (
 	"github.com/redlatch/redlatch/zkstore"
 )
 
-// What is measured on a ZooKeeper server.
+// Names of the ZooKeeper peers.
 const (
-	zkLock  = "zk.Lock" // of go-zookeeper
+	zkLock  = "zk.Lock" // from go-zookeeper
 	bareZoo = "create and delete"
 )
 
-// Those that wait for a lock come first.
+// Libraries that can wait for a lock come first.
 var zooKeeperLibraries = []library{
 	{ours, openOnZooKeeper, true},
 	{zkLock, openZkLock, true},
 	{bareZoo, openBareZoo, false},
 }
 
-// onZooKeeper has clients of one goroutine on a ZooKeeper server.
-func onZooKeeper(clients int, what load, among []library, about ...metric) scenario {
-	what.workers = 1
+// onZooKeeper measures single-goroutine clients on one server.
+func onZooKeeper(clients int, workload load, libs []library, about ...metric) scenario {
+	workload.workers = 1
 	return scenario{columns: append(about, waitP50, waitP99, waitMax, fairness, failed), base: zkLock, open: func(s server) ([]contender, error) {
 		t, end := servertest.Alone()
 		s.atEnd(end)
 		s.addr = servertest.ZooKeeper(t, servertest.ZooKeeperConfig{}).Addr(0)
-		return s.contenders(among, clients, what, load.round)
+		return s.contenders(libs, clients, workload, load.round)
 	}}
 }
 
@@ -59,13 +59,13 @@ func openZkLock(addr string) (locker, error) {
 	return zkLocker{conn}, err
 }
 
-// Lock does not end with ctx: the library knows none.
+// Lock ignores ctx because the library does not support cancellation.
 func (l zkLocker) Lock(_ context.Context, name string) (func() error, error) {
 	lock := zk.NewLock(l.Conn, "/recipe/"+name, zk.WorldACL(zk.PermAll))
 	return lock.Unlock, lock.Lock()
 }
 
-// bareZooLocker is the least that a lock can be. It does not wait.
+// bareZooLocker is a minimal lock. It does not wait.
 type bareZooLocker struct{ zooConn }
 
 func openBareZoo(addr string) (locker, error) {
