@@ -274,7 +274,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		s.mu.Unlock()
 		switch {
 		case k == nil:
-			return s.look(ctx, name, id)
+			return s.poll(ctx, name, id)
 		case last.Rev != rev && last.Rev != 0:
 			return last, nil
 		}
@@ -332,8 +332,9 @@ func (s *Store) moved(ctx context.Context, name string, k *claim, here lease.Sta
 	return s.settle(name, k.c.ID, k, st, err), err
 }
 
-// look answers for a claim that another Store has joined.
-func (s *Store) look(ctx context.Context, name, id string) (lease.Standing, error) {
+// poll reads the standing of a claim that another Store joined. A read proves no lease, so the
+// caller must confirm a grant with Join.
+func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, error) {
 	if !elapsed.Pause(ctx, pollTime()) {
 		return lease.Standing{}, ended(ctx)
 	}
@@ -345,7 +346,7 @@ func (s *Store) look(ctx context.Context, name, id string) (lease.Standing, erro
 	st := lease.Standing{State: lease.Gone, Asked: asked, Seal: q.Seal(), Rev: 1}
 	for _, e := range q.Holders() {
 		if e.ID == id {
-			return lease.Standing{State: lease.Held, Ticket: e.Ticket, Asked: asked, Lease: e.Expires.Sub(q.Now), Rev: 1}, nil
+			return lease.Standing{State: lease.Held, Ticket: e.Ticket, Asked: asked, Rev: 1}, nil
 		}
 		st.Holder, st.Left = e.Holder(), max(e.Expires.Sub(q.Now), 0)
 	}

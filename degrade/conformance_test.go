@@ -24,3 +24,8 @@ func open(t *testing.T, primary, local driver.Store) *degrade.Store {
 	}
 	return s
 }
+
+func TestNoticesOfBothStoresAreForwarded(t *testing.T) {
+	drivertest.CheckWrapper(t, memstore.New(), func(s driver.Store) driver.Store { return open(t, s, memstore.New()) })
+	drivertest.CheckWrapper(t, memstore.New(), func(s driver.Store) driver.Store { return open(t, memstore.New(), s) })
+}

@@ -41,8 +41,8 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	}
 	for n, out := range s.renewPrimary(ctx, there) {
 		i := atThere[n]
-		if out.Err == nil && out.State == lease.Gone && s.alwaysAlone(known[i]) {
-			continue // and the outcome here counts
+		if out.Err == nil && s.resolveAdopted(known[i], out.Standing) {
+			continue // the local outcome decides
 		}
 		outcomes[i] = both(outcomes[i], out)
 	}
@@ -81,21 +81,22 @@ func (s *Store) known(ctx context.Context, ref driver.Ref) (*claim, error) {
 	return nil, nil
 }
 
-// alwaysAlone says of a hold that another process has begun, and that the primary does not
-// have, that it is one of this host only. One that the primary had and has lost looks the
-// same: the next question is whether the primary has the name free.
-func (s *Store) alwaysAlone(k *claim) bool {
+// resolveAdopted uses the primary's first response about another process's hold to decide whether
+// that hold is degraded. If the name is free there, a degraded hold cannot be told apart from a lost
+// one, so it is treated as degraded. In every other case the primary's response stands.
+func (s *Store) resolveAdopted(k *claim, primary lease.Standing) (degraded bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !k.adopted {
-		return false
+	degraded = k.adopted && primary.State == lease.Gone && primary.Holder == nil && !primary.Seal.Closed()
+	k.adopted = false
+	if degraded {
+		k.there, k.why = 0, errAdopted
 	}
-	k.there, k.why, k.adopted = 0, errAdopted, false
-	return true
+	return degraded
 }
 
-var errAdopted = errors.New("the process that got it could not reach the primary store")
+var errAdopted = errors.New("the process that acquired the lock could not reach the primary store")
 
 func (s *Store) renewPrimary(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	if len(refs) == 0 {

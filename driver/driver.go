@@ -47,6 +47,9 @@ type Store interface {
 	// call, each to TTL from now at least. It never revives a claim that is gone and
 	// never shortens. There is one answer per ref, in order; trouble with one is not
 	// the others' trouble.
+	//
+	// The caller trusts a renewed hold from the earlier of its send time and Standing.Asked, for
+	// the shorter of TTL and Standing.Lease. It ignores either field if it is zero.
 	Renew(ctx context.Context, refs []Ref) []Outcome
 
 	// Leave releases, withdraws or, by an operator, breaks: after it the claim is not

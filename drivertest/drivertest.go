@@ -18,6 +18,8 @@
 // stood still for longer than that, the subject is played again with a longer one. So is one that
 // finds something wrong while the machine or the service stood still for seconds, up to three times.
 //
+// A store that wraps another one also runs [CheckWrapper].
+//
 // For tests of what lies above stores there is [Faulty].
 package drivertest
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/drivertest"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
@@ -41,5 +42,14 @@ func TestLeaseIsDatedNoLaterThanByTheMembers(t *testing.T) {
 		if age := elapsed.Now().Sub(out.Asked); out.Err != nil || age < time.Second {
 			t.Errorf("Renew is dated %v ago, error %v", age, out.Err)
 		}
+	})
+}
+
+func TestNoticesOfAMemberAreForwarded(t *testing.T) {
+	drivertest.CheckWrapper(t, memstore.New(), func(next driver.Store) driver.Store {
+		return quorumOfFive(t, func() (member driver.Store) {
+			member, next = next, memstore.New()
+			return member
+		})
 	})
 }

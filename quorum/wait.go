@@ -18,7 +18,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		k, l := s.claims[place{name, id}], s.lines[name]
 		if k == nil || !k.queued {
 			s.mu.Unlock()
-			st, err := s.look(ctx, name, id)
+			st, err := s.poll(ctx, name, id)
 			return st, pollTime(), err
 		}
 		st, due, now := l.standing(k), l.due, elapsed.Now()
@@ -59,11 +59,14 @@ func (s *Store) poke(ctx context.Context, k *claim, c lease.Claim) (lease.Standi
 	return waitlist.Dated(st, st.Asked), nil
 }
 
-// look answers for a claim that another Store has joined, that holds since its join, or that is gone.
-func (s *Store) look(ctx context.Context, name, id string) (lease.Standing, error) {
+// poll reads the standing of a claim that does not wait in this Store. A read proves no lease, so
+// the caller must confirm a grant with Join.
+func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, error) {
 	asked := elapsed.Now()
 	q, err := s.Inspect(ctx, name)
-	return waitlist.Dated(q.Standing(id, q.Now), asked), err
+	st := q.Standing(id, q.Now)
+	st.Lease = 0
+	return waitlist.Dated(st, asked), err
 }
 
 // othersSoon is how long after the first member's hint the others' must have come: a release goes to
