@@ -195,7 +195,7 @@ func TestNewerFormStaysClosedAndUntouched(t *testing.T) {
 	must(t, os.WriteFile(path, []byte(newer), 0o600))
 	crash(one)
 	two := openOn(t, dir, boot("two", time.Now()))
-	two.sweepNames()
+	two.sweepNames("")
 	if st, err := two.Join(t.Context(), "n", claim(time.Hour)); err == nil {
 		t.Errorf("got %+v", st)
 	}

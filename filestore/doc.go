@@ -69,6 +69,6 @@
 //	alive/             one file per Store, locked while it lives
 //	wake/              one pipe per Store, through which it is told that a claim of its own has moved
 //	boot               the boot in which the directory was last used first
-//	swept              when somebody last cleaned up
+//	swept              the time of the last cleanup, and its position if it was interrupted
 //	spare              room for holders on a full disk
 package filestore

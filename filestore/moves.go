@@ -273,6 +273,9 @@ func (s *Store) read(file, name string) (r *record, body []byte, err error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil, nil
 	}
+	if errors.Is(err, errTooLarge) {
+		return nil, nil, s.misplaced(file, err)
+	}
 	if err != nil {
 		return nil, nil, s.fault(namesDir, file, err)
 	}
@@ -293,7 +296,21 @@ func (s *Store) text(file string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(f)
+	return readAll(f)
+}
+
+// maxFileSize limits every file that the Store reads. It allows for tens of thousands of claims on
+// one name.
+const maxFileSize = 64 << 20
+
+var errTooLarge = fmt.Errorf("the file is larger than %d MiB", maxFileSize>>20)
+
+func readAll(f *os.File) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	if len(text) > maxFileSize {
+		return nil, errTooLarge
+	}
+	return text, err
 }
 
 // save writes what has changed. The new state is a file of its own until it is complete

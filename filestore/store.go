@@ -81,6 +81,10 @@ type Store struct {
 	end  context.CancelFunc
 	work sync.WaitGroup
 
+	closing          context.Context // canceled when Close begins, before ctx
+	beginClose       context.CancelFunc
+	housekeepingDone chan struct{}
+
 	mu     sync.Mutex
 	own    map[string]lease.Instant // claims that were joined here, and when their leases are over
 	closed bool
@@ -116,6 +120,8 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 	}
 	s := &Store{dir: full, o: o, host: h, own: make(map[string]lease.Instant), waiting: waitlist.List{OneLooks: true}}
 	s.ctx, s.end = context.WithCancel(context.Background())
+	s.closing, s.beginClose = context.WithCancel(s.ctx)
+	s.housekeepingDone = make(chan struct{})
 	s.self.id = lease.NewID()
 	for i := range s.shards {
 		sh := &s.shards[i]
@@ -286,6 +292,7 @@ func (s *Store) Close() error {
 	s.closed = true
 	s.mu.Unlock()
 
+	s.stopHousekeeping()
 	s.end()
 	_ = s.pipe.Close()
 	s.waiting.WakeAll()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -22,36 +21,52 @@ const (
 	sweptFile  = "swept"
 	sweepEvery = time.Minute
 	patience   = 5 * time.Second
+
+	// Close lets a sweep examine sweepBatch records, for at most sweepGrace, so that expired records
+	// are removed even if only short-lived processes use the directory.
+	sweepBatch = 128
+	sweepGrace = 250 * time.Millisecond
 )
 
-// housekeeping runs as long as the Store. What it cannot do now it leaves: nothing that
-// it does is needed for a lock to be right.
+// housekeeping runs until the Store closes. It ignores errors: no lock's safety depends on it.
 func (s *Store) housekeeping() {
+	defer close(s.housekeepingDone)
 	for {
 		s.setAside()
 		s.sweep()
-		if !elapsed.Pause(s.ctx, sweepEvery) {
+		if !elapsed.Pause(s.closing, sweepEvery) {
 			return
 		}
 		_ = s.stay()
 	}
 }
 
-// sweep removes what dead Stores and idle names have left, unless another process has
-// done it lately.
+// stopHousekeeping waits briefly for the current sweep to finish its batch.
+func (s *Store) stopHousekeeping() {
+	s.beginClose()
+	select {
+	case <-s.housekeepingDone:
+	case <-time.After(sweepGrace):
+	}
+}
+
+// sweep removes the files of dead Stores and expired locks, unless another process did so recently.
+// An interrupted sweep saves its position in sweptFile, and the next Store continues from there.
 func (s *Store) sweep() {
 	now := time.Now()
-	if info, err := s.top.Lstat(sweptFile); err == nil && now.Sub(info.ModTime()).Abs() < sweepEvery {
+	if info, err := s.top.Lstat(sweptFile); err == nil && info.Size() == 0 && now.Sub(info.ModTime()).Abs() < sweepEvery {
 		return
 	}
-	f, err := openPlain(s.top, sweptFile, os.O_WRONLY|os.O_CREATE)
+	f, err := openPlain(s.top, sweptFile, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return
 	}
-	_ = f.Close()
+	defer f.Close()
+	position, _ := readAll(f)
+	_ = f.Truncate(0) // other processes now skip their sweeps
 	_ = s.top.Chtimes(sweptFile, now, now)
 	s.sweepStores()
-	s.sweepNames()
+	_, _ = f.WriteAt([]byte(s.sweepNames(string(position))), 0)
 }
 
 func (s *Store) sweepStores() {
@@ -87,15 +102,17 @@ func (s *Store) leftBehind(root *os.Root, file string) bool {
 	return stored.ValidStore(id) && s.dead(id)
 }
 
-// sweepNames carries out what has happened by itself to names that nobody uses any more.
-func (s *Store) sweepNames() {
+// sweepNames applies expiry to the records whose file names sort at or after from. It returns the
+// file at which Close interrupted it, or "" if it finished.
+func (s *Store) sweepNames(from string) string {
 	files, err := s.files()
 	if err != nil {
-		return
+		return ""
 	}
-	for _, file := range files {
-		if s.ctx.Err() != nil {
-			return
+	start, _ := slices.BinarySearch(files, from)
+	for i, file := range files[start:] {
+		if s.ctx.Err() != nil || i >= sweepBatch && s.closing.Err() != nil {
+			return file
 		}
 		r, body, err := s.read(file, "")
 		if err != nil || r == nil {
@@ -109,6 +126,7 @@ func (s *Store) sweepNames() {
 		_ = s.move(ctx, r.Name, func(*record, time.Time, func(string) bool) error { return nil })
 		cancel()
 	}
+	return ""
 }
 
 // firstInBoot cleans up after a crash of the machine, before anybody uses the directory
@@ -135,7 +153,7 @@ func (s *Store) firstInBoot() error {
 			return s.fault("", bootFile, err)
 		}
 	}
-	text, err := io.ReadAll(f)
+	text, err := readAll(f)
 	if err != nil {
 		return s.fault("", bootFile, err)
 	}

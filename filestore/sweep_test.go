@@ -1,0 +1,54 @@
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+
+package filestore
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+)
+
+// The live records sort first, so a sweep that restarts every time never reaches the expired ones.
+func TestShortLivedStoresRemoveExpiredRecords(t *testing.T) {
+	const live, expired = sweepBatch + 10, sweepBatch + 10
+	dir := t.TempDir()
+	s, err := New(dir, Options{Detached: true})
+	must(t, err)
+	for i := range live {
+		join(t, s, fmt.Sprint("a", i), claim(24*time.Hour))
+	}
+	for i := range expired {
+		join(t, s, fmt.Sprint("b", i), claim(time.Hour))
+	}
+	must(t, s.Close(), os.Remove(filepath.Join(dir, sweptFile)))
+
+	now, later := thisHost(), thisHost()
+	wall, uptime := now.wall().Add(2*time.Hour), now.uptime()+2*time.Hour
+	later.wall, later.uptime = func() time.Time { return wall }, func() time.Duration { return uptime }
+	synctest.Test(t, func(t *testing.T) { // so that a slow disk cannot use up Close's time limit
+		for range 3 {
+			s, err := open(dir, Options{}, later)
+			must(t, err)
+			must(t, s.Close())
+		}
+	})
+	if files, err := os.ReadDir(filepath.Join(dir, namesDir)); err != nil || len(files) != live {
+		t.Errorf("%d records remain, want %d; error %v", len(files), live, err)
+	}
+}
+
+func TestOversizedRecordIsRejected(t *testing.T) {
+	dir := t.TempDir()
+	s := newStore(t, dir)
+	must(t, os.WriteFile(File(dir, "n"), nil, 0o600), os.Truncate(File(dir, "n"), maxFileSize+1))
+	_, err := s.Inspect(t.Context(), "n")
+	if fault, ok := errors.AsType[*driver.Fault](err); !ok || fault.Kind != driver.Misplaced || !errors.Is(err, errTooLarge) {
+		t.Errorf("got %v, want a Misplaced fault about the size", err)
+	}
+}
