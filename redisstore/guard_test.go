@@ -200,3 +200,28 @@ func TestAGuardsKeysAreInTheLocksSlot(t *testing.T) {
 		t.Errorf("%v, want it refused before it is sent", err)
 	}
 }
+
+// lender is a Hold that records the results of its WithToken calls.
+type lender struct {
+	Hold
+
+	results []error
+}
+
+func (l *lender) WithToken(fn func(string) error) error {
+	err := fn(l.Token())
+	l.results = append(l.results, err)
+	return err
+}
+
+func TestGuardBorrowsTheToken(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, servertest.Redis(t, servertest.RedisConfig{}).Addr(), Options{})
+	held, _, _ := gripped(t, s, "n")
+	for h, want := range map[*lender]error{{Hold: held}: nil, {Hold: grip{"n", "stale"}}: lease.ErrLost} {
+		_, err := s.NewGuard("return 1").Run(t.Context(), h, nil)
+		if !errors.Is(err, want) || len(h.results) != 1 || !errors.Is(h.results[0], want) {
+			t.Errorf("Run returned %v and WithToken %v, want %v from both", err, h.results, want)
+		}
+	}
+}
