@@ -30,6 +30,7 @@ type app struct {
 	ttlSet   bool      // they say how long a lease is
 	local    bool      // files on this host are what is wanted if no store is configured
 	alone    bool      // a store that nobody else sees is of use
+	readOnly bool      // the command must not create the lock directory
 	leaves   bool      // locks are left to others: they outlive this process
 	gapless  bool      // a lock passes on without gaps for clients that poll
 	scan     bool      // list other libraries' Redis locks too

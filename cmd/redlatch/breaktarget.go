@@ -23,7 +23,7 @@ func (a *app) lockToBreak(ctx context.Context, locks *redlatch.Locker, name stri
 	}
 	var names []string
 	for _, job := range s.running {
-		if len(s.running) == 1 || job.Queue.Holders()[0].Ticket == fence {
+		if len(s.running) == 1 || job.Queue.Holders()[0].HasFence(fence) {
 			return job, nil
 		}
 		names = append(names, quoted(job.Name))

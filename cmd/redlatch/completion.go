@@ -66,6 +66,7 @@ func (a *app) completeNames(_ *cobra.Command, args []string, word string) ([]str
 	quiet := *a
 	quiet.console = &console{out: &printed{w: io.Discard}, err: io.Discard}
 	var names []string
+	quiet.readOnly = true
 	err := quiet.ask(completionTimeout, func(ctx context.Context, locks *redlatch.Locker, _ string) error {
 		for name, err := range locks.Names(ctx, word) {
 			if err != nil {

@@ -33,6 +33,7 @@ The result can be out of date immediately. To act only while a lock is free, acq
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,
 		RunE: func(_ *cobra.Command, args []string) error {
+			a.readOnly = true
 			return a.withLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 				s, err := a.lookup(ctx, locks, args[0])
 				if err != nil {

@@ -48,6 +48,7 @@ type keyJSON struct {
 }
 
 func (a *app) keys(name string) error {
+	a.readOnly = true
 	store, err := a.open()
 	if err != nil {
 		return err

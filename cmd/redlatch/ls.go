@@ -75,6 +75,7 @@ prefix as a lock. redlatch who NAME shows both kinds.`,
 			if err := a.checkLS(&o); err != nil {
 				return err
 			}
+			a.readOnly = true
 			return a.withLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 				return a.ls(ctx, locks, store, &o)
 			})

@@ -61,6 +61,7 @@ func (a *app) onceStatus(args []string, o *onceOptions, p *period) error {
 		f.next = "add --yes to confirm"
 		return f
 	}
+	a.readOnly = true
 	return a.withLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 		var cleared *bool
 		if o.reset {

@@ -209,6 +209,9 @@ func (a *app) openURL(u storeurl.URL) (*opened, error) {
 		a.info("mem: excludes nobody but this process: others run the same at the same time")
 		return &opened{Store: memstore.New()}, nil
 	case storeurl.File:
+		if _, err := os.Lstat(u.Dir); a.readOnly && errors.Is(err, os.ErrNotExist) {
+			return &opened{Store: memstore.New()}, nil // a missing directory has no locks
+		}
 		store, err := filestore.New(u.Dir, filestore.Options{Detached: a.leaves})
 		if err != nil {
 			return nil, unavailable("%s: %v", u.Redacted(), err)

@@ -62,6 +62,7 @@ const (
 )
 
 func (a *app) wait(name string, timeout time.Duration, with sharing) error {
+	a.readOnly = true
 	return a.ask(queryTimeout, func(_ context.Context, locks *redlatch.Locker, store string) error {
 		if err := with.check(locks.Features(), store); err != nil {
 			return err

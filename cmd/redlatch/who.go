@@ -32,6 +32,7 @@ last renewal. Control characters in names and notes are escaped.`,
 		Args:              lookedAt,
 		ValidArgsFunction: a.completeNames,
 		RunE: func(_ *cobra.Command, args []string) error {
+			a.readOnly = true
 			return a.withLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 				s, err := a.lookup(ctx, locks, args[0])
 				if err != nil {
