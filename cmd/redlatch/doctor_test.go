@@ -181,10 +181,10 @@ func TestAProxyThatHangsUpIsNamed(t *testing.T) {
 	}()
 	store := "redis://" + l.Addr().String()
 	found := checksOf(t, start(t, store, "doctor", "--json").want(codeUnavailable))["connect"]
-	if found.result != "fail" || !strings.Contains(found.reason, "a proxy such as twemproxy") || !strings.Contains(found.fix, "the server itself") {
+	if found.result != "fail" || !strings.Contains(found.reason, "proxy such as twemproxy") || !strings.Contains(found.fix, "connect directly") {
 		t.Errorf("of a proxy it says %+v", found)
 	}
-	has(t, start(t, store, "who", "x").want(codeUnavailable).err.String(), "a proxy such as twemproxy")
+	has(t, start(t, store, "who", "x").want(codeUnavailable).err.String(), "proxy such as twemproxy")
 }
 
 func TestDoctorWithReplicas(t *testing.T) {

@@ -41,7 +41,7 @@ func TestAWaitForAServerThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	has(t, start(t, "redis://"+silent.Addr().String(), "wait", "--timeout", "0.2", "x").want(codeUnavailable).err.String(), "no response within 1.2s", "check that the server runs")
+	has(t, start(t, "redis://"+silent.Addr().String(), "wait", "--timeout", "0.2", "x").want(codeUnavailable).err.String(), "no response within 1.2s", "check that the server is running")
 }
 
 // The store falls silent only at the end of the wait, or this process stands still then: what it has said of the lock counts.
