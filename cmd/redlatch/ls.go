@@ -126,7 +126,7 @@ func (a *app) checkLS(o *lsOptions) error {
 	case o.Limit < 1:
 		return usage("--limit %d is not positive", o.Limit)
 	}
-	o.Order = order
+	o.Order, o.SlowStart = order, a.scan
 	if o.format == formatJSON {
 		a.json = true
 	}

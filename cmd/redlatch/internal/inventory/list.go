@@ -50,6 +50,10 @@ type Options struct {
 	Order Order
 	Limit int // 0 means no limit
 
+	// SlowStart delays StallTimeout until the first name arrives. It is for a source that scans a
+	// large keyspace first and times out each of its own requests.
+	SlowStart bool
+
 	// Progress, if set, receives the number of locks read and of names found so far. Calls do not
 	// overlap.
 	Progress func(read, found int)
@@ -69,6 +73,9 @@ func List(ctx context.Context, source Source, o Options) (Result, error) {
 	defer cancel(nil)
 	l := &lister{source: source, o: o, stall: time.AfterFunc(StallTimeout, func() { cancel(ErrStalled) })}
 	defer l.stall.Stop()
+	if o.SlowStart {
+		l.stall.Stop()
+	}
 
 	if err := l.findNames(ctx); err != nil {
 		cancel(err)

@@ -21,6 +21,7 @@ const latency = 100 * time.Millisecond
 // slowSource has n locks that were acquired two hours ago.
 type slowSource struct {
 	n     int
+	scan  time.Duration // delay before the first name
 	calls atomic.Int64
 	fault func(ctx context.Context, call int64) error
 }
@@ -34,6 +35,7 @@ func heldQueue(owner lease.Owner) lease.Queue {
 
 func (s *slowSource) Names(ctx context.Context, _ string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
+		elapsed.Pause(ctx, s.scan)
 		for i := s.n - 1; i >= 0 && yield(nameAt(i), nil); i-- {
 			elapsed.Pause(ctx, latency/50)
 		}
@@ -59,6 +61,16 @@ func TestListContinuesWhileItProgresses(t *testing.T) {
 		}
 		if took := time.Since(start); took < 2*StallTimeout || took > n*latency/10 {
 			t.Errorf("took %v, want more than the stall timeout and under a tenth of the serial time", took)
+		}
+	})
+}
+
+func TestSlowStartAllowsLongScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for slowStart, want := range map[bool]error{false: ErrStalled, true: nil} {
+			if _, err := List(t.Context(), &slowSource{n: 1, scan: time.Hour}, Options{SlowStart: slowStart}); !errors.Is(err, want) {
+				t.Errorf("SlowStart %v: got %v, want %v", slowStart, err, want)
+			}
 		}
 	})
 }
