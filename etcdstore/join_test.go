@@ -91,6 +91,26 @@ func TestAgedClaimIsVisibleToOtherClients(t *testing.T) {
 	join(t, s, "n", claim(long), lease.Waiting)
 }
 
+// An older release commits such a join even after the holder has left.
+func TestAgedClaimOfOlderReleaseIsVisible(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newClient(t, startEtcd(t).Addrs()...))
+	holder, waiter, aged := claim(long), claim(long), claim(long)
+	token := lease.Token{ID: aged.ID, Ticket: join(t, s, "n", holder, lease.Held).Ticket + 1}
+	join(t, s, "n", waiter, lease.Waiting)
+	leave(t, s, "n", waiter, lease.Waiting)
+	leave(t, s, "n", holder, lease.Held)
+	inspect(t, s, "n")
+	key := recordKey("n", aged, token.Ticket)
+	_, err := s.client.Txn(inTime(t)).Then(
+		clientv3.OpPut(key, encode(record{Token: token.String(), TTL: long})),
+		clientv3.OpPut(key+aliveKind, token.String()),
+		clientv3.OpPut(Options{}.Keys("n")+ticketKind, ticketText(token.Ticket)),
+	).Commit()
+	check(t, err)
+	join(t, s, "n", claim(long), lease.Waiting)
+}
+
 func TestSlowClockDoesNotPassHolder(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, startEtcd(t).Addrs()...)

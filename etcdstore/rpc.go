@@ -50,6 +50,7 @@ func hedge[T any](ctx context.Context, s *Store, rpc func(context.Context) (T, e
 	if deadline, ok := ctx.Deadline(); ok {
 		delay = min(delay, time.Until(deadline)/(maxHedges+2))
 	}
+	delay = max(delay, 3*time.Duration(s.latency.Load())) // copies would only add to an overload
 	var work sync.WaitGroup
 	defer work.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -62,7 +63,11 @@ func hedge[T any](ctx context.Context, s *Store, rpc func(context.Context) (T, e
 	results := make(chan result, 1+maxHedges)
 	for hedges := 0; ; hedges++ {
 		work.Go(func() {
+			sent := elapsed.Now()
 			resp, err := call(ctx, s, rpc)
+			if err == nil {
+				s.latency.Store((3*s.latency.Load() + int64(elapsed.Now().Sub(sent))) / 4)
+			}
 			results <- result{resp, err}
 		})
 		var next <-chan time.Time

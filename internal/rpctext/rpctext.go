@@ -1,4 +1,4 @@
-// Package rpctext has the errors of gRPC in the words of their cause.
+// Package rpctext strips gRPC's framing from error messages.
 package rpctext
 
 import (
@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// Plain returns err without what gRPC puts around its text; nil for nil.
+// Plain returns err without gRPC's prefix in its message, or nil if err is nil.
 func Plain(err error) error {
 	if err == nil {
 		return nil
