@@ -180,3 +180,25 @@ func TestWithTokenAllowsHandoffOnlyAfterSuccess(t *testing.T) {
 		})
 	}
 }
+
+func TestLocalWaiterTimesOutWithErrHeldBetweenTwoClaims(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, m := pair(t)
+		first := mustLock(t, a, "x", redlatch.Options{})
+		got := inLine(t, a, 1, redlatch.Options{})
+		last := startLock(t.Context(), a, redlatch.Options{MaxWait: time.Second})
+		time.Sleep(time.Second - 5*time.Millisecond)
+		m.set(func(m *meddler) {
+			m.before = func(_ context.Context, verb string) {
+				if verb == "join" {
+					time.Sleep(10 * time.Millisecond)
+				}
+			}
+		})
+		mustUnlock(t, first)
+		(<-got).Abandon()
+		err := (<-last).err
+		mustBe(t, err, redlatch.ErrHeld)
+		mustNotBe(t, err, redlatch.ErrUnavailable)
+	})
+}
