@@ -2,6 +2,7 @@ package redlatch_test
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -189,4 +190,19 @@ func TestPartitionEndsTheHoldOnEveryPath(t *testing.T) {
 		}
 		mustLoseWithin(t, s.held, trustOf(redlatch.DefaultTTL), lease.Unreachable)
 	})
+}
+
+// unreadable is a store in which other data has replaced every lock.
+type unreadable struct{ driver.Store }
+
+func (unreadable) Inspect(context.Context, string) (lease.Queue, error) {
+	return lease.Queue{}, &driver.Fault{Kind: driver.Misplaced, Err: errors.New("wrong type")}
+}
+
+func TestOverwrittenLockIsLost(t *testing.T) {
+	l := locker(t, unreadable{memstore.New()}, redlatch.Config{})
+	token := lease.Token{ID: lease.NewID(), Ticket: 1}.String()
+	_, err := l.Resume(t.Context(), "x", token, redlatch.Options{})
+	mustBe(t, err, redlatch.ErrLost)
+	mustBe(t, l.Release(t.Context(), "x", token), redlatch.ErrNotHeld)
 }
