@@ -105,11 +105,11 @@ func (s *Store) sendReleases(ctx context.Context, batch []*request) {
 // acquireCall returns the keys and arguments of scripts/batch_acquire.lua.
 func (s *Store) acquireCall(group []*request) call {
 	n := len(group)
-	c := call{keys: make([]string, 2*n, 5*n+1), args: make([]any, n, n+2)}
+	c := call{keys: make([]string, 5*n, 5*n+1), args: make([]any, n, n+2)}
 	lastChange := 0
 	for i, r := range group {
-		c.keys[i], c.keys[n+i], c.args[i] = r.keys[lockKey], r.keys[lastKey], lease.TokenHead(r.id)
-		c.keys = append(c.keys, r.keys[queueKey], r.keys[sealedKey], r.keys[stoneKey])
+		c.keys[i], c.keys[4*n+i], c.args[i] = r.keys[lockKey], r.keys[lastKey], lease.TokenHead(r.id)
+		copy(c.keys[n+3*i:], []string{r.keys[queueKey], r.keys[sealedKey], r.keys[stoneKey]})
 		if r.ttl != group[lastChange].ttl || r.tail != group[lastChange].tail {
 			lastChange = i
 		}

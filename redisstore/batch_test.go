@@ -76,7 +76,7 @@ func inOneBatch(t *testing.T, b *batcher, all []member, call func(member) (lease
 		if b.senders > 0 || b.timerArmed {
 			return false
 		}
-		b.senders, b.timerArmed = maxSenders, true
+		b.senders, b.timerArmed = 1, true
 		return true
 	}))
 	outcomes := make([]driver.Outcome, len(all))

@@ -9,7 +9,6 @@ import (
 
 const (
 	maxBatch   = 128                   // requests per call, which bounds how long a script runs
-	maxSenders = 2                     // calls in flight, unless they are slow
 	batchStall = 10 * time.Millisecond // how long requests queue behind slow calls
 	senderIdle = time.Second           // how long an idle sender goroutine waits to be reused
 )
@@ -34,7 +33,8 @@ type result struct {
 }
 
 // A batcher groups concurrent requests. It never waits for a batch to fill: a request is sent
-// immediately if a sender is free, and otherwise with all others that have queued by then.
+// immediately if no call is in flight. Otherwise it queues until that call returns, a full batch
+// has queued, or batchStall has passed.
 type batcher struct {
 	send func(context.Context, []*request) // sets the result of each request
 	quit <-chan struct{}
@@ -56,7 +56,7 @@ func (b *batcher) do(r *request) result {
 	r.done = make(chan struct{})
 	b.mu.Lock()
 	b.queue = append(b.queue, r)
-	if b.senders < maxSenders && len(b.queue) == 1 {
+	if b.senders == 0 || len(b.queue) == maxBatch {
 		b.startSender()
 	} else {
 		b.armTimer()
@@ -137,9 +137,6 @@ func (b *batcher) next() []*request {
 	}
 	batch := slices.Clone(b.queue[:n])
 	b.queue = slices.Delete(b.queue, 0, n)
-	if len(b.queue) > 0 && b.senders < maxSenders {
-		b.startSender()
-	}
 	return batch
 }
 

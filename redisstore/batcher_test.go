@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// hungBatcher returns a batcher whose senders all hang until the test ends, and a function that
+// hungBatcher returns a batcher whose first call hangs until the test ends, and a function that
 // lists the sizes of the batches sent since.
 func hungBatcher(t *testing.T) (b *batcher, sizes func() []int) {
 	var mu sync.Mutex
@@ -24,10 +24,8 @@ func hungBatcher(t *testing.T) (b *batcher, sizes func() []int) {
 		defer mu.Unlock()
 		sent = append(sent, len(batch))
 	})
-	for range maxSenders {
-		go b.do(&request{ctx: t.Context(), id: "hang"})
-		synctest.Wait()
-	}
+	go b.do(&request{ctx: t.Context(), id: "hang"})
+	synctest.Wait()
 	return b, func() []int {
 		synctest.Wait()
 		mu.Lock()
@@ -53,6 +51,7 @@ func TestHungBatchDoesNotBlockLaterRequests(t *testing.T) {
 		b, sizes := hungBatcher(t)
 		for range maxBatch + 3 {
 			go b.do(&request{ctx: t.Context()})
+			synctest.Wait()
 		}
 		time.Sleep(batchStall)
 		if got, want := sizes(), []int{maxBatch, 3}; !slices.Equal(got, want) {

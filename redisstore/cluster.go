@@ -25,8 +25,8 @@ func clusterOf(client conn) *redis.ClusterClient {
 func checkCluster(c *redis.ClusterClient, o Options) error {
 	switch r := c.Options(); {
 	case r.ReadOnly, r.RouteByLatency, r.RouteRandomly:
-		return errors.New("the cluster's client sends reads to replicas, which do not know yet who holds a lock; " +
-			"leave ReadOnly, RouteByLatency and RouteRandomly out")
+		return errors.New("the cluster client sends reads to replicas, which may be stale: " +
+			"disable ReadOnly, RouteByLatency and RouteRandomly")
 	case o.Replicas == AllReplicas:
 		return errors.New("in a cluster each master has replicas of its own: give the number that each of them has, not AllReplicas")
 	}

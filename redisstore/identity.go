@@ -41,8 +41,7 @@ func (s *Store) identified() bool {
 	return node != ""
 }
 
-// lookWho asks who answers. It does not wait for that. At most one such question is on its
-// way.
+// lookWho queries the server's run_id in the background, unless a query is in flight.
 func (s *Store) lookWho() {
 	s.identity.mu.Lock()
 	defer s.identity.mu.Unlock()

@@ -377,8 +377,7 @@ func (s *Store) given(name, id, ticket, lasts string) {
 	}
 }
 
-// hear begins to listen for whoever holds something for longer than a moment: for less,
-// no process needs a second connection.
+// hear subscribes to break notifications. It is called only for locks held longer than indexPause.
 func (in *inbox) hear() {
 	if in.s.Wanted() && !in.s.opts.Poll {
 		in.start()

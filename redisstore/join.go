@@ -108,7 +108,7 @@ func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.S
 	return s.heard(ctx, k, c, asked, r, sub)
 }
 
-// sendJoin returns the answer and when the call was sent that it dates from.
+// sendJoin returns the time at which the successful call was sent, and its response.
 func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub subscription) (lease.Instant, reply, error) {
 	keys := s.keys.keys(k.Name, c.ID)
 	j := joining{Claim: c, channel: sub.in.channel, marker: sub.marker, taken: s.taken.Load()}

@@ -14,11 +14,9 @@ import (
 
 // Leave implements [driver.Store].
 //
-// It leaves a stone where the claim was not found: its join may be on its way still,
-// and must find that it comes too late. It also does so for a claim that was found, if
-// this Store did not see all its joins answered at once. go-redis sends a call again
-// when the network fails; the first copy can be stuck in a proxy or a socket, and would
-// take the lock for nobody after its claim has long left.
+// It writes a tombstone if a join of the claim may still be in flight: when the claim is not found,
+// or when a join failed or may have been retried. Otherwise a delayed join could acquire the lock
+// after its caller has gone.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	if seal.Closed() {
 		seal.For = max(seal.For, time.Millisecond) // of which Redis counts whole ones: 0 would be no seal // mutant: late-break-seals
@@ -31,8 +29,8 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	return st, err
 }
 
-// leaveAs takes the claim out, or only the hold with that ticket. The claim may have come
-// back with another one: what this Store knows of it goes only with the right one.
+// leaveAs removes the claim. With a ticket it removes only that hold, because the claim may have
+// rejoined with another ticket.
 func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (st lease.Standing, waited bool, err error) {
 	l := leaving{id: id, remember: "no", seal: seal}
 	if ticket == 0 {
@@ -94,7 +92,7 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 	return k, waited
 }
 
-// leave returns where the claim stood also with an error that is [driver.Done].
+// leave runs the full leave operation. The standing is also valid with a [driver.Done] error.
 func (s *Store) leave(ctx context.Context, name string, l leaving) (lease.Standing, error) {
 	l.foreign, l.news = s.opts.Foreign, s.keys.news()
 	keys := s.keys.keys(name, l.id)

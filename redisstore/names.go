@@ -117,8 +117,7 @@ func (x *index) inUse() bool {
 	return !x.s.book.Empty()
 }
 
-// write brings the record up to date. A failure costs nobody a lock: the next refresh
-// writes all of it.
+// write updates the record. A failure affects no lock, and the next refresh rewrites the record.
 func (x *index) write(refresh bool) {
 	add, remove := x.diff()
 	if len(add)+len(remove) == 0 && !(refresh && x.inUse()) {

@@ -331,10 +331,8 @@ func answer(cmd *redis.Cmd, pipeline error) ([]any, error) {
 	return cmd.Slice()
 }
 
-// runThen runs the script, once like runOnce or not, and what stands behind it, in one pipeline on one connection: who
-// the server is must be asked of the one that ran it (between two calls the client could
-// connect to a server that was started anew, and lost what it had), and so must be how many
-// replicas have it.
+// runThen runs the script and further commands in one pipeline. INFO and WAIT are meaningful only
+// on the connection that ran the script.
 func (s script) runThen(ctx context.Context, c conn, once bool, then func(redis.Pipeliner), keys []string, args ...any) ([]any, error) {
 	send := func(command, script string) ([]any, error) {
 		pipe := c.Pipeline()

@@ -1,21 +1,16 @@
-// Package redisstore keeps locks on a Redis server, or one that speaks like it, through
-// the go-redis client of the program.
+// Package redisstore stores locks in Redis, or a compatible server, through the application's
+// go-redis client. It supports one server, Sentinel and Cluster.
 //
-// A lock is a plain string key with an expiry, the prefix and the lock's name, so it
-// excludes and is excluded by clients of other libraries that do SET NX (redis-py,
-// redsync, redislock, node-redlock). Whoever does not get it waits in a queue on the
-// server; a release gives the lock to the next one in line in the same step and tells
-// it, so an acquisition costs two commands however many wait.
+// A lock is a string key with an expiry, so it also excludes other libraries that use SET NX on
+// that key, such as redis-py, redsync, redislock and node-redlock. Waiters, including readers and
+// semaphores, queue on the server. A release grants the lock to the next waiter and notifies it in
+// the same step. For servers that deny scripts, see [Plain].
 //
-// Where the server refuses scripts there is [Plain], which has to be asked for.
+// A failover loses writes that were not replicated, which can result in two holders. See
+// [Options].Replicas.
 //
-// Readers and semaphores stand in the same queue: while several hold a name, its key says so,
-// and keeps those other clients out. It is for one server, also one that Sentinel chooses, and
-// for a Redis Cluster. A fail-over loses what was not replicated, so that two can hold one lock
-// then, unless [Options].Replicas waits for that.
-//
-// The least that an ACL user needs, for the default prefix (that of Plain stands there; for
-// others [Store.Rights] and redlatch doctor --acl have it):
+// These are the minimum permissions for the default prefix. [Store.Rights] and redlatch doctor
+// --acl list them for other options.
 //
 //	ACL SETUSER locker reset on >PASSWORD ~lock:* resetchannels &lock:*
 //	    +eval +evalsha +get +mget +set +del +exists +pexpire +pttl +time
@@ -24,8 +19,9 @@
 //	    +sadd +srem +sscan +zrangebyscore +zremrangebyscore
 //	    +hscan
 //
-// Without +publish, +subscribe, +pubsub|numsub or the channels, waiters poll. +hscan is to
-// name a lock of Redisson's that is in the way, and the line before it for [Store.Names]. [Options].Replicas takes +wait too, and a Cluster
+// Without +publish, +subscribe, +pubsub|numsub or the channels, waiters poll. +hscan identifies a
+// conflicting Redisson lock, and the line before it serves [Store.Names]. [Options].Replicas also
+// requires +wait, and a Cluster requires
 // +spublish +ssubscribe +sunsubscribe +pubsub|shardnumsub +cluster|slots +cluster|shards +command +asking.
 package redisstore
 
@@ -202,10 +198,9 @@ func (s *Store) Features() driver.Features {
 // closeTime is how long Close waits for a server that does not answer.
 const closeTime = 250 * time.Millisecond
 
-// Close ends the subscription and the record of names. Claims stay as they are, and so
-// does the client. Calls that were left behind when their ctx ended (see package bound), and what
-// a server that hangs keeps from ending, end by themselves at the client's timeouts; Close
-// waits for them no longer than a moment.
+// Close stops the Store's subscriptions and goroutines and returns its reserved connection. It does
+// not release locks or close the client. Close waits only briefly for calls to an unresponsive
+// server; those end at the client's timeouts.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	if s.closed {

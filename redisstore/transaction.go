@@ -280,7 +280,7 @@ func persist(ctx context.Context, f func() error) error {
 	}
 }
 
-// join answers busy where the lock cannot be had: who may wait is not decided here.
+// join reports busy if the lock is unavailable. The caller decides whether the claim waits.
 func (t transactions) join(ctx context.Context, keys []string, j joining) (r reply, err error) {
 	err = again(func() error {
 		r, err = t.joinOnce(ctx, keys, j)
@@ -294,7 +294,7 @@ func (t transactions) join(ctx context.Context, keys []string, j joining) (r rep
 	return r, err
 }
 
-// joinOnce answers also where its transaction fails: as it was before.
+// joinOnce makes one attempt. After a conflict it also returns the state that it read.
 func (t transactions) joinOnce(ctx context.Context, keys []string, j joining) (r reply, err error) {
 	var l *nameLook
 	var s seen

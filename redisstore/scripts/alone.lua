@@ -1,9 +1,7 @@
--- alone renews a hold by its own keys only, where the slot of the name is open: on its way from
--- one server of a cluster to another, or left like that. There a call may name only keys that
--- exist, and a queue is mostly empty. What else belongs to the name lives for an hour longer than
--- the lease that it was written with, and a counter that is lost costs nothing (draw in acquire.lua).
+-- Renews a lock whose cluster slot is migrating. There a call may name only keys that exist, so
+-- the name's other keys are not extended; the queue outlives the lease by an hour anyway.
 --
--- KEYS are the lock and, behind a first answer of "shares", the hash of those.
+-- KEYS: the lock and, after a first response of "shares", the hash of shares.
 local token, ticket, ttl = ARGV[1], ARGV[2], tonumber(ARGV[3])
 
 read(redis.call('GET', lock))

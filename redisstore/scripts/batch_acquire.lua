@@ -1,6 +1,6 @@
 -- Acquires each of n names that is free and has no waiters. All get the same ticket.
 --
--- KEYS:    n locks; n ticket keys; the queue, seal and tombstone of each name; optionally the floor.
+-- KEYS:    n locks; the queue, seal and tombstone of each name; n ticket keys; optionally the floor.
 -- ARGV:    n token heads; then a TTL and a token tail per name. The last pair applies to the rest.
 -- Returns: the ticket, followed by the positions of the names that were skipped.
 local redis, KEYS, ARGV = redis, KEYS, ARGV
@@ -9,9 +9,10 @@ local floor_key = KEYS[5 * n + 1]
 
 local clock = redis.call('TIME')
 local ticket = clock[1] .. string.sub('00000' .. clock[2], -6)
+local lasts = redis.call('MGET', unpack(KEYS, 4 * n + 1))
 local life -- of the ticket keys, if the floor covers the ticket; see floor.go
 if floor_key then
-  local floor = redis.call('MGET', floor_key)[1] or ''
+  local floor = lasts[n + 1] or ''
   if #floor == #ticket and floor >= ticket and floor < '9' and not string.find(floor, '%D') then -- mutant: batch-above-floor
     ticket = string.format('%.0f', floor + 1)
   else
@@ -20,16 +21,15 @@ if floor_key then
   end
 end
 
-local all_open = redis.call('EXISTS', unpack(KEYS, 2 * n + 1, 5 * n)) == 0 -- mutant: batch-name-is-open
-local lasts = redis.call('MGET', unpack(KEYS, n + 1, 2 * n))
+local all_open = redis.call('EXISTS', unpack(KEYS, n + 1, 4 * n)) == 0 -- mutant: batch-name-is-open
 local result, ttl, tail = { tonumber(ticket) }, nil, nil
 for i = 1, n do
   ttl, tail = ARGV[n + 2 * i - 1] or ttl, ARGV[n + 2 * i] or tail
   local last = lasts[i]
   if (not last or #last == #ticket and last < ticket) -- mutant: batch-above-last
-    and (all_open or redis.call('EXISTS', unpack(KEYS, 2 * n + 3 * i - 2, 2 * n + 3 * i)) == 0)
+    and (all_open or redis.call('EXISTS', unpack(KEYS, n + 3 * i - 2, n + 3 * i)) == 0)
     and redis.call('SET', KEYS[i], ARGV[i] .. ticket .. tail, 'NX', 'PX', ttl) then -- mutant: batch-name-is-free
-    redis.call('SET', KEYS[n + i], ticket, 'PX', life or ttl + 3600000)
+    redis.call('SET', KEYS[4 * n + i], ticket, 'PX', life or ttl + 3600000)
   else
     result[#result + 1] = i
   end

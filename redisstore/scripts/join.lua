@@ -26,7 +26,7 @@ end
 -- cannot be asked.
 local function refused()
   if not redis.acl_check_cmd then return nil end
-  local command = not redis.acl_check_cmd('DEL', lock) and 'del' or not redis.acl_check_cmd('PEXPIRE', lock, 0) and 'pexpire'
+  local command = not redis.acl_check_cmd('DEL', lock) and 'del' or not redis.acl_check_cmd('PEXPIRE', lock, '0') and 'pexpire'
   return command and redis.error_reply("NOPERM this user has no permissions to run the '" .. command .. "' command")
 end
 
@@ -118,7 +118,7 @@ local function place(ticket)
   return ticket
 end
 
-local ticket = redis.call('ZSCORE', queue, id)
+local ticket = waiting > 0 and redis.call('ZSCORE', queue, id)
 local prev
 local had = ticket and redis.call('HGET', about, id)
 local e = entry(had)
@@ -149,7 +149,7 @@ ticket = digits(tonumber(ticket))
 
 local hears = told() -- mutant: untold-waiter-looks
 local text = table.concat({
-  hears and 'c' or 'p', digits(ttl), digits(room), e and e.joined or digits(now_ms), digits(claim.slots), digits(claim.need), head, channel, tail,
+  hears and 'c' or 'p', ARGV[3], digits(room), e and e.joined or digits(now_ms), ARGV[13], ARGV[14], head, channel, tail,
 }, '\n')
 if had ~= text then -- mutant: look-needs-no-memory
   redis.call('HSET', about, id, text)

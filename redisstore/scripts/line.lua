@@ -115,7 +115,7 @@ end
 local function promote(me)
   if seal then return end -- mutant: seal-closes
   for _ = 1, SKIPS do
-    local first = redis.call('ZRANGE', queue, 0, 0, 'WITHSCORES')
+    local first = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
     local id = first[1]
     if not id then return end
     local e, ticket = entry(redis.call('HGET', about, id)), digits(tonumber(first[2]))

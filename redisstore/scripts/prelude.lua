@@ -29,7 +29,9 @@ local function counter(text)
 end
 
 -- Tickets are numbers below 2^53. Lua would print them as 1.7645513361235e+15.
-local function digits(n) return string.format('%.0f', n) end -- mutant: ticket-digits
+-- Formatting a float is slow, so the usual values are looked up.
+local formatted = { [0] = '0', [now] = now_text, [now_ms] = string.sub(now_text, 1, -4) }
+local function digits(n) return formatted[n] or string.format('%.0f', n) end -- mutant: ticket-digits
 
 -- IDs have one length, so none is the beginning of another.
 local function mine(v, id) return v and string.sub(v, 1, #id + 1) == id .. '.' end

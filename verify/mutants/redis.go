@@ -270,7 +270,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "tickets lose digits", Rule: "7 ticket",
-		Mark: "ticket-digits", Old: "return string.format('%.0f', n) end", New: "return tostring(n) end",
+		Mark: "ticket-digits", Old: "return formatted[n] or string.format('%.0f', n) end", New: "return tostring(n) end",
 		Dir: "redisstore", Run: "TestTheTokenIs|TestConformance",
 	},
 	{
