@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -69,3 +70,26 @@ func sentOnce(client redis.UniversalClient) time.Duration {
 
 // behindSentinel reports whether the client finds its master through Sentinel.
 func behindSentinel(c *redis.Client) bool { return c.Options().Addr == "FailoverClient" }
+
+// canBorrow reports whether borrow is safe. In go-redis 9.23, a Tx cannot set up a new connection
+// with streaming credentials.
+func canBorrow(c *redis.Client) bool { return c.Options().StreamingCredentialsProvider == nil }
+
+// borrow takes one connection from the client's pool until release is called. It uses Watch
+// without keys because Client.Conn reads the client's options without their lock, which is a data
+// race while other connections are being set up.
+func borrow(c *redis.Client) (borrowed conn, release func()) {
+	ready, stop := make(chan conn), make(chan struct{})
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		_ = c.Watch(context.Background(), func(tx *redis.Tx) error { // cannot fail without keys
+			ready <- tx
+			<-stop
+			return nil
+		})
+	})
+	return <-ready, func() {
+		close(stop)
+		wg.Wait()
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/auth"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/servertest"
@@ -106,7 +107,7 @@ func TestLocksFollowAMovedEndpoint(t *testing.T) {
 func TestReleaseAfterRestartReportsTheLoss(t *testing.T) {
 	t.Parallel()
 	server := serveInTime(t)
-	s := warmUp(t, newStore(t, server.Addr(), Options{}))
+	s := warmUp(t, withoutIndex(newStore(t, server.Addr(), Options{})))
 	held := acquire(t, s, "n")
 	server.Kill()
 	server.Restart()
@@ -254,4 +255,18 @@ func TestClientSideFailoverIsRejected(t *testing.T) {
 	if _, err := New(wrapper{client}, Options{}); err != nil {
 		t.Errorf("wrapped Client: %v", err)
 	}
+}
+
+// fixedCredentials is a streaming credentials provider that never rotates its password.
+type fixedCredentials string
+
+func (p fixedCredentials) Subscribe(auth.CredentialsListener) (auth.Credentials, auth.UnsubscribeFunc, error) {
+	return auth.NewBasicCredentials("default", string(p)), func() error { return nil }, nil
+}
+
+func TestRenewalConnectsWithStreamingCredentials(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{Password: "secret"})
+	o := &redis.Options{Addr: server.Addr(), StreamingCredentialsProvider: fixedCredentials("secret")}
+	mustRenew(t, storeWith(t, o, Options{}), acquire(t, storeWith(t, o, Options{}), "n"), lease.Held)
 }

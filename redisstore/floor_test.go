@@ -24,8 +24,9 @@ func TestReleasedNameLeavesNoKeys(t *testing.T) {
 	pass(t, server, time.Millisecond)
 	held, waiter := acquire(t, s, "order:contended"), claim(long)
 	pass(t, server, time.Millisecond)
-	join(t, s, held.Name, waiter, lease.Waiting)
+	queued := join(t, s, held.Name, waiter, lease.Waiting)
 	leave(t, s, held.Name, held.Token.ID)
+	gets(t, s, held.Name, waiter, queued)
 	leave(t, s, held.Name, waiter.ID)
 	pass(t, server, 31*time.Second)
 	if keys := mustDo(t, server, "KEYS", "*order:*").([]any); len(keys) > 0 {

@@ -32,7 +32,7 @@ type index struct {
 	written      map[string]struct{} // the names that are in the record
 	changed      map[string]struct{} // names that came into use, or went out of it, since the last batch
 	running      bool
-	clientClosed bool // used by run only
+	clientClosed bool
 	first        sync.Once
 	wake         chan struct{} // capacity 1
 	pause        time.Duration // before each batch but the first
@@ -132,8 +132,7 @@ func (x *index) write(refresh bool) {
 		}
 	}
 	if err != nil {
-		x.clientClosed = errors.Is(err, redis.ErrClosed)
-		x.forget()
+		x.forget(err)
 	}
 }
 
@@ -145,11 +144,12 @@ func (x *index) all() []string {
 	return keysOf(x.written)
 }
 
-// forget lets the next refresh write everything.
-func (x *index) forget() {
+// forget makes the next refresh rewrite the record after an error.
+func (x *index) forget(err error) {
 	x.s.mu.Lock()
 	defer x.s.mu.Unlock()
 
+	x.clientClosed = errors.Is(err, redis.ErrClosed)
 	maps.Copy(x.changed, x.written)
 	clear(x.written)
 }

@@ -18,7 +18,8 @@ type reserve struct {
 	needed func() bool   // reports whether the Store has claims
 
 	busy     chan struct{} // a semaphore of capacity 1 that guards the fields below
-	conn     *redis.Conn
+	conn     conn
+	release  func() // returns conn to the pool
 	borrowed time.Time
 }
 
@@ -34,7 +35,7 @@ func (r *reserve) forRenewal(ctx context.Context) (conn, func()) {
 	if used >= limit {
 		return r.fallback(ctx)
 	}
-	if !r.tryLock() {
+	if !canBorrow(r.single) || !r.tryLock() {
 		return r.client, func() {}
 	}
 	if r.conn == nil && used >= limit/2 { // Stores that share a client leave it half of its pool
@@ -42,7 +43,8 @@ func (r *reserve) forRenewal(ctx context.Context) (conn, func()) {
 		return r.client, func() {}
 	}
 	r.giveBack()
-	r.conn, r.borrowed = r.single.Conn(), time.Now()
+	r.conn, r.release = borrow(r.single)
+	r.borrowed = time.Now()
 	return r.conn, r.unlock
 }
 
@@ -125,7 +127,7 @@ func (r *reserve) close() {
 
 func (r *reserve) giveBack() {
 	if r.conn != nil {
-		_ = r.conn.Close()
+		r.release()
 		r.conn = nil
 	}
 }

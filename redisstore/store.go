@@ -182,7 +182,7 @@ func (s *Store) hasClaims() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	return !s.closed && !s.book.Empty()
+	return !s.closed && !s.index.clientClosed && !s.book.Empty()
 }
 
 // Features implements [driver.Store]. A claim keeps its place through a lost message or
