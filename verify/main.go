@@ -1,14 +1,16 @@
 //go:build unix
 
-// Command verify tortures locks on real servers, and judges what came of it: see package
-// torture. It exits with 1 if something was seen that must not be, and with 2 if the run
-// itself did not work.
+// Command verify runs package torture: processes contend for locks on real servers while faults are
+// injected. It exits with 1 if it finds a violation, and with 2 if the run failed or is inconclusive.
 //
 //	go run ./verify -for 30m -topology redis
+//	go run ./verify -topology hardened-postgres -release 4f52051
+//	go run ./verify -topology cluster -bursts -release 4f52051 -mixed
 package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -26,30 +28,44 @@ func main() {
 	cfg := torture.Config{}
 	var nemeses, workloads string
 	var list bool
-	flag.DurationVar(&cfg.Duration, "for", 2*time.Minute, "how long")
-	flag.StringVar(&cfg.Topology, "topology", "redis", "where the locks are: "+strings.Join(torture.Topologies(), ", "))
-	flag.StringVar(&nemeses, "nemesis", "", "what breaks, with commas; default: everything after which no two may hold a lock")
-	flag.StringVar(&workloads, "workload", "", "what the clients do, with commas; default: all")
-	flag.DurationVar(&cfg.TTL, "ttl", time.Second, "of every lock")
-	flag.IntVar(&cfg.Processes, "processes", 8, "clients")
-	flag.IntVar(&cfg.Goroutines, "goroutines", 20, "in each")
-	flag.IntVar(&cfg.Names, "names", 16, "that they lock")
-	flag.Uint64Var(&cfg.Seed, "seed", 0, "of the faults; 0: a new one")
-	flag.StringVar(&cfg.Dir, "record", "", "directory for the record, which is then left there")
-	flag.DurationVar(&cfg.Limit, "limit", 0, "a name with a running waiter may be without a holder for so long; 0: TTL + 2 s")
-	flag.StringVar((*string)(&cfg.Until), "until", "", `end at the first fault of that kind: "overlap", "stuck", "fence" or "late write"`)
-	flag.StringVar((*string)(&cfg.Broken), "broken", "", `break the product on purpose: "delete", "trust", "deaf" or "fence"`)
-	flag.StringVar(&cfg.Peer, "peer", "", "another library in our place, to see what it does: "+strings.Join(torture.Peers, ", "))
-	flag.BoolVar(&cfg.Naive, "naive", false, "the resource of the fenced workload takes every write")
-	flag.BoolVar(&list, "list", false, "print what can be broken, and what the clients do")
+	var skew *time.Duration
+	flag.DurationVar(&cfg.Duration, "for", 2*time.Minute, "duration of the run")
+	flag.StringVar(&cfg.Topology, "topology", "redis", "servers to start: "+strings.Join(torture.Topologies(), ", "))
+	flag.StringVar(&nemeses, "nemesis", "", "comma-separated faults to inject (default: all that lose no data)")
+	flag.StringVar(&workloads, "workload", "", "comma-separated workloads (default: all)")
+	flag.BoolVar(&cfg.Bursts, "bursts", false, "add bursts of short holds on many names, and count Redis batches")
+	flag.StringVar(&cfg.Release, "release", "", "build the workers from this `commit`, 4f52051 or later")
+	flag.BoolVar(&cfg.Mixed, "mixed", false, "build only half of the workers from -release")
+	flag.Func("skew", "set worker clocks ahead and back by this `duration` (default: 0, except on hardened topologies)", func(s string) error {
+		d, err := time.ParseDuration(s)
+		skew = &d
+		return err
+	})
+	flag.DurationVar(&cfg.TTL, "ttl", time.Second, "TTL of every lock, raised to the topology's minimum")
+	flag.DurationVar(&cfg.Pace, "pace", 0, "time scale of holds, pauses and faults (default: the TTL)")
+	flag.IntVar(&cfg.Processes, "processes", 8, "number of workers")
+	flag.IntVar(&cfg.Goroutines, "goroutines", 20, "goroutines per worker")
+	flag.IntVar(&cfg.Names, "names", 16, "lock names per workload")
+	flag.Uint64Var(&cfg.Seed, "seed", 0, "seed of the fault schedule (default: random)")
+	flag.StringVar(&cfg.Dir, "record", "", "keep the history in this empty `directory`")
+	flag.DurationVar(&cfg.Limit, "limit", time.Minute, "report a name as stuck if it has a waiter but no holder for this long; 0 means TTL + 2s")
+	flag.StringVar((*string)(&cfg.Until), "until", "", `stop at the first violation of this kind: "overlap", "stuck", "fence" or "late write"`)
+	flag.StringVar((*string)(&cfg.Broken), "broken", "", `inject a bug to test the checker: "delete", "trust", "deaf" or "fence"`)
+	flag.StringVar(&cfg.Peer, "peer", "", "test another library instead: "+strings.Join(torture.Peers, ", "))
+	flag.BoolVar(&cfg.Naive, "naive", false, "make the resource of the fenced workload ignore fences")
+	flag.BoolVar(&list, "list", false, "list the faults and workloads")
 	flag.Parse()
 	if list {
 		fmt.Print(torture.List())
 		return
 	}
 	if flag.NArg() > 0 {
-		fmt.Fprintf(os.Stderr, "%q is no flag; -help lists them\n", flag.Arg(0))
+		fmt.Fprintf(os.Stderr, "unexpected argument %q: see -help\n", flag.Arg(0))
 		os.Exit(2)
+	}
+	cfg.Skew = torture.DefaultSkew(cfg.Topology)
+	if skew != nil {
+		cfg.Skew = *skew
 	}
 	cfg.Nemeses = words(nemeses)
 	for _, word := range words(workloads) {
@@ -62,11 +78,13 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	result, err := torture.Run(ctx, cfg)
+	if err == nil || errors.Is(err, torture.ErrInconclusive) {
+		fmt.Print(result)
+	}
 	if err != nil {
 		fmt.Fprintf(os.Stderr, "seed %d: %v\n", cfg.Seed, err)
 		os.Exit(2)
 	}
-	fmt.Print(result)
 	if result.Bad() {
 		os.Exit(1)
 	}

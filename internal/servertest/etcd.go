@@ -26,6 +26,9 @@ type EtcdConfig struct {
 
 	// PeerProxy routes the traffic between members through a proxy, for SetPeerLatency and Isolate.
 	PeerProxy bool
+
+	// ExtraTLS, if not nil, adds a TLS port (see TLSAddrs) that requires no client certificate.
+	ExtraTLS *Certs
 }
 
 // An EtcdCluster is a running cluster of etcd. Its methods may be called from several goroutines, and fail the test that started it.
@@ -44,6 +47,7 @@ type EtcdMember struct {
 	c                     *EtcdCluster
 	name                  string
 	client, peer, metrics int    // ports
+	secure                int    // the port for ExtraTLS
 	peerURL               string // advertised to the other members
 	isolated              atomic.Bool
 	args                  []string
@@ -89,9 +93,12 @@ func (c *EtcdCluster) start(ctx context.Context, config EtcdConfig) (err error) 
 		scheme = "https"
 		extra = append([]string{"--cert-file", c.Certs.ServerCert, "--key-file", c.Certs.ServerKey, "--trusted-ca-file", c.Certs.CA, "--client-cert-auth"}, extra...)
 	}
+	if certs := config.ExtraTLS; certs != nil {
+		extra = append([]string{"--cert-file", certs.ServerCert, "--key-file", certs.ServerKey}, extra...)
+	}
 	for i := range max(config.Members, 1) {
 		m := &EtcdMember{c: c, name: fmt.Sprint("m", i)}
-		for _, port := range []*int{&m.client, &m.peer, &m.metrics} {
+		for _, port := range []*int{&m.client, &m.secure, &m.peer, &m.metrics} {
 			if *port, err = freePort(); err != nil {
 				return err
 			}
@@ -110,6 +117,9 @@ func (c *EtcdCluster) start(ctx context.Context, config EtcdConfig) (err error) 
 	}
 	for _, m := range c.Members {
 		client, peer := fmt.Sprintf("%s://127.0.0.1:%d", scheme, m.client), fmt.Sprintf("http://127.0.0.1:%d", m.peer)
+		if config.ExtraTLS != nil {
+			client += fmt.Sprint(",https://127.0.0.1:", m.secure)
+		}
 		m.args = append([]string{
 			"--name", m.name, "--data-dir", filepath.Join(c.dir, m.name), "--log-level", "error", "--logger", "zap",
 			"--listen-client-urls", client, "--advertise-client-urls", client, "--listen-peer-urls", peer, "--initial-advertise-peer-urls", m.peerURL,
@@ -171,6 +181,15 @@ func (c *EtcdCluster) Addrs() []string {
 	var all []string
 	for _, m := range c.Members {
 		all = append(all, m.Addr())
+	}
+	return all
+}
+
+// TLSAddrs returns each member's address for EtcdConfig.ExtraTLS, as localhost:port.
+func (c *EtcdCluster) TLSAddrs() []string {
+	var all []string
+	for _, m := range c.Members {
+		all = append(all, fmt.Sprint("localhost:", m.secure))
 	}
 	return all
 }

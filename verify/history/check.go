@@ -150,7 +150,7 @@ func (h *past) add(r Record) error {
 	case Over:
 		h.over = r.At
 		return nil
-	case Cut:
+	case Cut, Batch:
 		return nil
 	case Broke, Healed:
 		spans := &h.broken

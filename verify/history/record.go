@@ -21,6 +21,7 @@ const (
 	Gave  Kind = "gave"  // the call ended without a hold; Note says why
 	Ended Kind = "ended" // the hold is over; Note says how
 	Did   Kind = "did"   // what was to be done once is done, and the service has said that it knows
+	Batch Kind = "batch" // one call to the server carried several requests; Note is their number
 
 	// What a resource that checks fences writes of a holder's attempt to change it.
 	Wrote   Kind = "wrote"

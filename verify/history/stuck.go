@@ -52,6 +52,9 @@ func (h *past) stuck(name string, n *name, limit time.Duration) (time.Duration, 
 	var longest time.Duration
 	var faults []Fault
 	for _, free := range h.free(n) {
+		if time.Duration(free.to-free.from) <= min(longest, limit) {
+			continue // too short to change the result
+		}
 		var worst *call
 		var most time.Duration
 		for _, c := range n.calls {

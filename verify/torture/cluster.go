@@ -33,6 +33,7 @@ func startCluster(ctx context.Context, _ *run) (topology, error) {
 func openCluster(p Place) (driver.Store, func() error, error) {
 	client.Silence()
 	c := redis.NewClusterClient(&redis.ClusterOptions{Addrs: strings.Split(p.At, ",")})
+	c.OnNewNode(p.instrument)
 	store, err := redisstore.New(c, redisstore.Options{Replicas: 1})
 	if err != nil {
 		return nil, nil, err

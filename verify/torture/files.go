@@ -42,9 +42,7 @@ func (f *files) nemeses() []Nemesis { return nil }
 func (f *files) close()             { _ = f.store.Close() }
 
 func (f *files) owners(names []string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	return ownersOf(ctx, f.store, names)
+	return ownersOf(f.store, names, time.Second)
 }
 
 // held is how long a move of others may have a file's lock: more of it means that they do

@@ -54,7 +54,8 @@ type linear struct {
 	began time.Time
 	wrong []string
 
-	splits bool // of the topology
+	enabled bool
+	splits  bool // of the topology
 }
 
 type linearName struct {

@@ -55,6 +55,7 @@ func startRedis(ctx context.Context, r *run) (topology, error) {
 func openRedis(p Place) (driver.Store, func() error, error) {
 	client.Silence()
 	c := redis.NewClient(&redis.Options{Addr: p.At})
+	p.instrument(c)
 	var store interface {
 		driver.Store
 		Close() error

@@ -49,6 +49,7 @@ func openRedlock(p Place) (driver.Store, func() error, error) {
 	var clients []*redis.Client
 	for addr := range strings.SplitSeq(p.At, ",") {
 		c := redis.NewClient(&redis.Options{Addr: addr})
+		p.instrument(c)
 		store, err := redisstore.New(c, redisstore.Options{})
 		if err != nil {
 			return nil, nil, err

@@ -40,6 +40,13 @@ type Config struct {
 	Workloads []Workload // default: all
 	Peer      string     // another library in our place, on redis, with the mutex workload; default: redlatch
 	Naive     bool       // the resource checks no fences
+	Bursts    bool       // add bursts of short holds on many names, which make the Redis store batch requests
+
+	// The next three fields build workers with package variant, which needs the repository.
+
+	Release string        // commit to build the workers from, 4f52051 or later; default: the working tree
+	Mixed   bool          // build only half of the workers from Release
+	Skew    time.Duration // a third of the workers' wall clocks are this far behind, and a third ahead
 
 	Limit  time.Duration // a name with a running waiter may be without a holder for so long; default: TTL + 2 s
 	Broken Broken        // how the product is broken on purpose; default: not
@@ -62,6 +69,7 @@ type run struct {
 	register *register
 	log      *history.Log
 	group    *servertest.Group
+	programs []program
 	slots    []*slot
 	linear   linear
 	work     sync.WaitGroup
@@ -75,32 +83,44 @@ type run struct {
 
 var errFound = errors.New("a fault was found")
 
-// Run tortures. The error says that the run itself did not work; what it found out
-// about the product is in the result.
+// validate rejects a configuration that cannot run.
+func (cfg Config) validate() error {
+	switch {
+	case !slices.Contains(Topologies(), cfg.Topology):
+		return fmt.Errorf("unknown topology %q: use one of %s", cfg.Topology, strings.Join(Topologies(), ", "))
+	case cfg.Processes < 1 || cfg.Goroutines < 1 || cfg.Names < 1:
+		return errors.New("the numbers of processes, goroutines and names must be positive")
+	case cfg.Mixed && (cfg.Release == "" || cfg.Processes < 2):
+		return errors.New("a mixed run needs a release and at least two processes")
+	case cfg.Skew != 0 && cfg.Topology == "files":
+		return errors.New("clock skew does not apply to files: the processes of a host share one clock")
+	}
+	return nil
+}
+
+// Run performs a torture run. Violations are in the result; an error means that the run itself
+// failed. With [ErrInconclusive], the result is valid too.
 func Run(ctx context.Context, cfg Config) (Result, error) {
 	cfg.Topology = cmp.Or(cfg.Topology, "redis")
-	if t, ok := topologies[cfg.Topology]; ok && t.shortest > cfg.TTL {
-		cfg.TTL = t.shortest
+	if err := cfg.validate(); err != nil {
+		return Result{}, err
 	}
+	t := topologies[cfg.Topology]
+	cfg.TTL = max(cfg.TTL, t.shortest)
 	cfg.Pace = cmp.Or(cfg.Pace, cfg.TTL)
 	cfg.Limit = cmp.Or(cfg.Limit, cfg.TTL+2*time.Second)
-	began := time.Now()
-	r := &run{cfg: cfg, dir: cfg.Dir, done: make(map[string]int), names: namesOf(cfg.Names)}
-	if r.dir == "" {
-		dir, err := os.MkdirTemp("", "redlatch-torture")
-		if err != nil {
-			return Result{}, err
-		}
-		defer os.RemoveAll(dir)
-		r.dir = dir
+	temp, err := os.MkdirTemp("", "redlatch-torture")
+	if err != nil {
+		return Result{}, err
 	}
+	defer os.RemoveAll(temp)
+	r := &run{cfg: cfg, dir: cmp.Or(cfg.Dir, temp), done: make(map[string]int), names: namesOf(cfg.Names)}
+	if r.programs, err = buildPrograms(ctx, cfg, temp); err != nil {
+		return Result{}, err
+	}
+	began := time.Now()
 	ctx, r.cancel = context.WithCancelCause(ctx)
 	defer r.cancel(nil)
-	t, ok := topologies[cfg.Topology]
-	if !ok {
-		return Result{}, fmt.Errorf("there is no topology %q; there are %s", cfg.Topology, strings.Join(Topologies(), ", "))
-	}
-	var err error
 	if r.service, err = t.start(ctx, r); err != nil {
 		return Result{}, err
 	}
@@ -123,6 +143,9 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	}
 	res, err := r.judge()
 	res.Config, res.Took = cfg, time.Since(began)
+	if err == nil && !res.Bad() {
+		err = r.checkCoverage(res.Coverage)
+	}
 	return res, err
 }
 
@@ -164,6 +187,11 @@ func (r *run) allNames() []string {
 	for _, name := range r.names {
 		all = append(all, setOf(name), readersOf(name), permitsOf(name))
 	}
+	if r.cfg.Bursts {
+		for i := range burstNames {
+			all = append(all, burstName(i))
+		}
+	}
 	return all
 }
 
@@ -188,7 +216,10 @@ func (r *run) fight(parent context.Context) error {
 		r.work.Go(func() { r.fails(r.look(ctx)) })
 	}
 	r.work.Go(func() { r.fails(r.disturbProcesses(ctx, rand.New(rand.NewPCG(r.cfg.Seed, 0)), processes)) })
-	if r.cfg.Peer == "" && !slices.ContainsFunc(service, func(n Nemesis) bool { return n.Forgets }) { // or there is no order
+	// The linearizability clients run the current code, and no valid order exists after data loss.
+	current := r.cfg.Peer == "" && (r.cfg.Release == "" || r.cfg.Mixed)
+	r.linear.enabled = current && !slices.ContainsFunc(service, func(n Nemesis) bool { return n.Forgets })
+	if r.linear.enabled {
 		r.work.Go(func() { r.fails(r.linear.play(ctx, r)) })
 	}
 	r.work.Go(func() { r.fails(r.disturbService(ctx, rand.New(rand.NewPCG(r.cfg.Seed, 1)), service)) })
@@ -196,9 +227,10 @@ func (r *run) fight(parent context.Context) error {
 	stop()
 	r.work.Wait()
 
-	// What comes now, the end, is not what is judged.
+	// Liveness is checked only up to this point.
 	over := history.Now()
 	r.log.Add(history.Record{Kind: history.Over, At: over})
+	r.fails(r.awaitCoverage(parent))
 	for _, s := range r.slots {
 		r.work.Go(func() { r.fails(s.end()) })
 	}
@@ -231,7 +263,7 @@ func (r *run) enough(processes []string) bool {
 			return false
 		}
 	}
-	return r.register.written() >= r.cfg.Least && r.linear.calls() >= r.cfg.Least
+	return r.register.written() >= r.cfg.Least && (!r.linear.enabled || r.linear.calls() >= r.cfg.Least)
 }
 
 // fails ends the run with an error of the run itself.
@@ -288,7 +320,7 @@ func (r *run) judge() (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	res := Result{Verdict: v, Done: r.done, Ends: make(map[string]int), Left: left, Linear: r.linear.judge()}
+	res := Result{Verdict: v, Coverage: r.coverage(records), Done: r.done, Ends: make(map[string]int), Left: left, Linear: r.linear.judge()}
 	forgets := slices.ContainsFunc(records, func(rec history.Record) bool { return rec.Kind == history.Forgot })
 	for _, rec := range records {
 		if rec.Kind == history.Gave || rec.Kind == history.Ended {

@@ -36,6 +36,7 @@ func startSentinels(ctx context.Context, r *run) (topology, error) {
 func openSentinels(p Place) (driver.Store, func() error, error) {
 	client.Silence()
 	c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: servertest.Service, SentinelAddrs: strings.Split(p.At, ",")})
+	p.instrument(c)
 	store, err := redisstore.New(c, redisstore.Options{
 		Replicas: redisstore.AllReplicas, KnownReplicas: func(context.Context) (int, error) { return 2, nil },
 	})

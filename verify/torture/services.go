@@ -18,20 +18,29 @@ import (
 	"github.com/redlatch/redlatch/etcdstore"
 	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/pgstore"
+	"github.com/redlatch/redlatch/verify/profile"
 	"github.com/redlatch/redlatch/zkstore"
 )
 
 // service is one that decides by itself, alone or by a majority of its servers.
 type service struct {
-	name    string
-	at      string
-	servers func()
-	store   driver.Store // of the judge
-	end     func() error
-	ways    []Nemesis
+	name      string
+	at        string
+	endpoints []profile.Endpoint // replace at in a hardened topology
+	servers   func()
+	store     driver.Store // of the judge
+	end       func() error
+	ways      []Nemesis
 }
 
-func (s *service) place(int) Place       { return Place{Topology: s.name, At: s.at} }
+func (s *service) place(side int) Place {
+	p := Place{Topology: s.name, At: s.at}
+	if len(s.endpoints) > 0 {
+		p.Endpoint = s.endpoints[side%len(s.endpoints)]
+	}
+	return p
+}
+
 func (s *service) nemeses() []Nemesis    { return s.ways }
 func (s *service) watch(context.Context) {}
 
@@ -49,16 +58,16 @@ func (s *service) owners(names []string) ([]string, error) {
 			return nil, err
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	return ownersOf(ctx, s.store, names)
+	return ownersOf(s.store, names, 5*time.Second)
 }
 
-// ownersOf asks for one name after the other.
-func ownersOf(ctx context.Context, store driver.Store, names []string) ([]string, error) {
+// ownersOf inspects the names in turn. The timeout applies to each request.
+func ownersOf(store driver.Store, names []string, timeout time.Duration) ([]string, error) {
 	owners := make([]string, len(names))
 	for i, name := range names {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		q, err := store.Inspect(ctx, name)
+		cancel()
 		if err != nil {
 			return nil, err
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/verify/history"
+	"github.com/redlatch/redlatch/verify/variant"
 )
 
 // slot is the place of one process, which is started again after it was killed.
@@ -33,21 +34,21 @@ type slot struct {
 
 func (s *slot) process() string { return fmt.Sprintf("%d.%d", s.number, s.starts) }
 
+// start starts a process, unless the slot has one.
 func (s *slot) start() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	if s.cmd != nil {
+		return s.alive()
+	}
 	s.starts++
 	place := s.run.service.place(s.number)
 	place.Broken, place.Longest = s.run.cfg.Broken, s.run.cfg.TTL
 	orders, err := json.Marshal(Orders{
 		Place: place, Dir: s.run.dir, Process: s.process(), Names: s.run.names, Workloads: s.run.cfg.Workloads, Peer: s.run.cfg.Peer,
-		Goroutines: s.run.cfg.Goroutines, TTL: s.run.cfg.TTL, Pace: s.run.cfg.Pace, Seed: s.run.cfg.Seed,
+		Goroutines: s.run.cfg.Goroutines, TTL: s.run.cfg.TTL, Pace: s.run.cfg.Pace, Seed: s.run.cfg.Seed, Bursts: s.run.cfg.Bursts,
 	})
-	if err != nil {
-		return err
-	}
-	self, err := os.Executable()
 	if err != nil {
 		return err
 	}
@@ -56,8 +57,8 @@ func (s *slot) start() error {
 		return err
 	}
 	defer said.Close()
-	cmd := exec.Command(self)
-	cmd.Env = append(os.Environ(), ordersVariable+"="+string(orders))
+	cmd := exec.Command(s.run.programOf(s.number).path)
+	cmd.Env = append(os.Environ(), ordersVariable+"="+string(orders), variant.SkewEnv(s.skew()))
 	cmd.Stdout, cmd.Stderr = said, said
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: s.run.group.ID()}
 	if err := cmd.Start(); err != nil {

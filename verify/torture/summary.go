@@ -16,6 +16,7 @@ import (
 // Result is what came of a run.
 type Result struct {
 	history.Verdict
+	Coverage
 
 	Config Config
 	Took   time.Duration
@@ -26,10 +27,10 @@ type Result struct {
 	Linear Linear
 }
 
-// Bad reports whether something was seen that must not be.
+// Bad reports whether the run found a violation.
 func (r Result) Bad() bool { return len(r.Faults)+len(r.Odd)+len(r.Left)+len(r.Linear.Wrong) > 0 }
 
-// String is the summary, for somebody who does not know how it was made.
+// String returns a summary of the run.
 func (r Result) String() string {
 	var b strings.Builder
 	line := func(title, format string, args ...any) {
@@ -37,6 +38,17 @@ func (r Result) String() string {
 	}
 	fmt.Fprintf(&b, "%s on %s, %s, TTL %s, seed %d\n", cmp.Or(r.Config.Peer, "redlatch"), r.Config.Topology, r.Took.Round(time.Second), r.Config.TTL, r.Config.Seed)
 	line("clients", "%d processes, %d of them at a time with %d goroutines each, on %d names", r.Processes, r.Config.Processes, r.Config.Goroutines, r.Config.Names)
+	if r.Config.Skew != 0 {
+		line("clock skew", "-%v, none and +%[1]v", r.Config.Skew)
+	}
+	if r.Config.Release != "" {
+		for _, version := range slices.Sorted(maps.Keys(r.HoldsByVersion)) {
+			line("version", "%s completed %d holds", version, r.HoldsByVersion[version])
+		}
+	}
+	if r.Config.Bursts {
+		line("batches", "%d, with %d requests", r.Batches, r.Batched)
+	}
 	line("faults", "%s", counts(r.Done))
 	line("operations", "%d calls, %d holds: %s", r.Calls, r.Holds, counts(r.Ends))
 	line("overlaps", "%d", r.Count(history.Overlap))
@@ -55,9 +67,9 @@ func (r Result) String() string {
 	if r.Config.Peer == "" {
 		line("linearizable", "%s", r.Linear)
 	}
-	verdict := "nothing was seen that must not be"
+	verdict := "no violations"
 	if r.Bad() {
-		verdict = "SOMETHING WAS SEEN THAT MUST NOT BE"
+		verdict = "VIOLATIONS FOUND"
 	}
 	line("verdict", "%s", verdict)
 	var faults []string

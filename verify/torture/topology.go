@@ -11,8 +11,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/etcdstore"
+	"github.com/redlatch/redlatch/verify/profile"
 )
 
 // topology is a service that locks are kept in, with its real servers. Adding one is a file
@@ -38,22 +41,26 @@ type topology interface {
 // Place is where a worker finds the locks.
 type Place struct {
 	Topology string
-	At       string        // an address, a directory
-	Broken   Broken        // how the product is broken on purpose
-	Longest  time.Duration // the TTL of its locks; 0: not known
+	At       string           // an address, a directory
+	Broken   Broken           // how the product is broken on purpose
+	Longest  time.Duration    // the TTL of its locks; 0: not known
+	Endpoint profile.Endpoint // replaces At in a hardened topology
+
+	hook redis.Hook // added to Redis clients, if not nil
 }
 
-// topologies are all there are.
-var topologies = map[string]struct {
+// A topologySpec describes how to start and use a topology.
+type topologySpec struct {
 	start func(ctx context.Context, r *run) (topology, error)
 	open  func(p Place) (store driver.Store, end func() error, err error)
-	known topology // to list its nemeses only
+	known topology // not started; only lists the nemeses
 
-	// splits is true if nobody may have a lock that all are refused: each had a part of it.
-	splits bool
+	splits   bool          // a split vote can deny a free lock to all contenders
+	shortest time.Duration // minimum TTL
+	skew     time.Duration // see DefaultSkew
+}
 
-	shortest time.Duration // TTL
-}{
+var topologies = map[string]topologySpec{
 	"redis": {start: startRedis, open: openRedis, known: &redisServer{run: &run{}}},
 	"plain": {start: startRedis, open: openRedis, known: &redisServer{run: &run{}}}, // the same without scripts
 	"files": {start: startFiles, open: openFiles, known: &files{}},
@@ -64,7 +71,16 @@ var topologies = map[string]struct {
 	"zookeeper": {start: startZooKeeper, open: openZooKeeper, known: &service{ways: zooKeeperFailures(nil, nil)}},
 	"postgres":  {start: startPostgres, open: openPostgres, known: &service{}},
 	"redlock":   {start: startRedlock, open: openRedlock, known: &redlock{}, splits: true},
+
+	"hardened-redis":     hardened(func() profile.Profile { return new(profile.Redis) }, time.Hour),
+	"hardened-postgres":  hardened(func() profile.Profile { return new(profile.Postgres) }, time.Hour),
+	"hardened-zookeeper": hardened(func() profile.Profile { return new(profile.ZooKeeper) }, time.Hour),
+	// Fences on etcd require client clocks within five minutes of each other.
+	"hardened-etcd": hardened(func() profile.Profile { return new(profile.Etcd) }, 2*time.Minute),
 }
+
+// DefaultSkew returns the Config.Skew that belongs to a hardened topology, or 0 for any other.
+func DefaultSkew(topology string) time.Duration { return topologies[topology].skew }
 
 // Topologies are their names.
 func Topologies() []string { return slices.Sorted(maps.Keys(topologies)) }

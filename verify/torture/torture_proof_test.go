@@ -5,6 +5,7 @@ package torture
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -25,13 +26,16 @@ func TestShortLeasesUnderAllFaults(t *testing.T) {
 			if slices.Contains([]string{"etcd", "postgres", "zookeeper"}, topology) {
 				cfg.Limit = 15 * time.Second // they take some seconds to start, and a new leader lets all leases begin anew
 			}
+			if strings.HasPrefix(topology, "hardened-") {
+				cfg.Limit, cfg.Skew = time.Minute, DefaultSkew(topology)
+			}
 			r, err := Run(t.Context(), cfg)
 			if err != nil {
 				t.Fatalf("seed %d: %v", cfg.Seed, err)
 			}
 			t.Logf("%v", r)
 			if r.Bad() {
-				t.Errorf("seed %d: something was seen that must not be", cfg.Seed)
+				t.Errorf("seed %d: the run found violations", cfg.Seed)
 			}
 		})
 	}

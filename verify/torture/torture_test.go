@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 func TestNothingBreaksThePromise(t *testing.T) {
 	var work sync.WaitGroup // all at once: most of the time goes by until the leases of killed processes are over
 	defer work.Wait()
-	for _, topology := range []string{"redis", "plain", "files", "redlock"} {
+	for _, topology := range []string{"redis", "plain", "files", "redlock", "hardened-redis"} {
 		work.Go(func() {
 			t.Run(topology, func(t *testing.T) { keepsThePromise(t, topology) })
 		})
@@ -38,6 +38,7 @@ func keepsThePromise(t *testing.T, topology string) {
 	cfg := Config{
 		Duration: 2 * time.Second, Least: 10, TTL: 10 * time.Second, Pace: 250 * time.Millisecond, Limit: servertest.Patience,
 		Processes: 3, Goroutines: 5, Names: 20, Seed: rand.Uint64(), Topology: topology,
+		Bursts: slices.Contains(Batching, topology),
 	}
 	r, err := Run(t.Context(), cfg)
 	if err != nil {
@@ -45,7 +46,7 @@ func keepsThePromise(t *testing.T, topology string) {
 	}
 	t.Logf("%v", r)
 	if r.Bad() {
-		t.Errorf("seed %d: something was seen that must not be", cfg.Seed)
+		t.Errorf("seed %d: the run found violations", cfg.Seed)
 	}
 	if r.Writes < cfg.Least || r.Linear.Calls < cfg.Least {
 		t.Errorf("seed %d: after %v only %d writes and %d calls for an order", cfg.Seed, r.Took, r.Writes, r.Linear.Calls)

@@ -38,6 +38,7 @@ type Orders struct {
 	Pace       time.Duration
 	Seed       uint64
 	Workloads  []Workload
+	Bursts     bool
 	Peer       string // another library; "": redlatch
 }
 
@@ -77,6 +78,9 @@ func (o Orders) carryOut() (err error) {
 	if o.Peer != "" {
 		return w.asPeer(ctx)
 	}
+	if o.Bursts {
+		o.Place.hook = batchRecorder{w}
+	}
 	store, end, err := o.Place.open()
 	if err != nil {
 		return err
@@ -102,10 +106,14 @@ func (o Orders) carryOut() (err error) {
 			}
 		})
 	}
+	if o.Bursts {
+		work.Go(func() { w.bursts(ctx, rand.New(rand.NewPCG(o.Seed, stream(o.Process, o.Goroutines)))) })
+	}
 	work.Wait()
 	limit, cancel := context.WithTimeout(context.Background(), servertest.Patience)
 	defer cancel()
-	return errors.Join(w.locks.Close(limit), end(), w.log.Close())
+	// The log stays open until the process exits: the hook may still see an abandoned call complete.
+	return errors.Join(w.locks.Close(limit), end())
 }
 
 // asPeer is the life of a worker that uses another library. What it leaves behind when the

@@ -157,9 +157,10 @@ func (w *worker) rest(ctx context.Context, random *rand.Rand) {
 // errJob is how a job fails: the next one who comes may try it.
 var errJob = errors.New("the job has failed")
 
-// job does a thing once in a slot of four times the pace.
+// job runs a job once per slot of four times the pace. The result is kept for an hour, so that it
+// has not expired when a paused or starved process asks for it.
 func (w *worker) job(ctx context.Context, random *rand.Rand) {
-	slot := once.Slot(fmt.Sprint(history.Now()/history.Instant(4*w.Pace)), time.Minute)
+	slot := once.Slot(fmt.Sprint(history.Now()/history.Instant(4*w.Pace)), time.Hour)
 	key := "jobs/" + w.any(random)
 	t := w.next(random, slot.Lock(key, time.Now()))
 	t.write(history.Record{Kind: history.Want, At: history.Now()})

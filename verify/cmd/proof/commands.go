@@ -124,7 +124,7 @@ func suites(root string) ([]suite, error) {
 }
 
 // unraced measure how soon something happens, or fill the machine by themselves: the race detector would be what they find.
-var unraced = []string{"./verify/cutoff", "./verify/deadline", "./verify/herd", "./verify/redlock", "./verify/torture"}
+var unraced = []string{"./verify/cutoff", "./verify/deadline", "./verify/herd", "./verify/profile", "./verify/redlock", "./verify/torture"}
 
 func tests(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) {
 	ctx, cancel := context.WithTimeout(ctx, lasts)

@@ -50,7 +50,7 @@ func run() int {
 	}
 	if *list {
 		for _, p := range chosen {
-			fmt.Printf("%-18s %s\n", p.name, p.tries)
+			fmt.Printf("%-26s %s\n", p.name, p.tries)
 		}
 		return 0
 	}

@@ -13,8 +13,6 @@ import (
 	"github.com/redlatch/redlatch/internal/sim"
 	"github.com/redlatch/redlatch/internal/sim/redlock"
 	"github.com/redlatch/redlatch/verify/failover"
-	"github.com/redlatch/redlatch/verify/history"
-	"github.com/redlatch/redlatch/verify/torture"
 )
 
 // proofs are all there are.
@@ -25,9 +23,7 @@ func proofs() []proof {
 		games("games/crowds", "The same with readers, writers and semaphores", sim.Game{Crowds: true}),
 		{"games/quorum", "The same with locks that a majority of independent servers must grant", "two holders, or a fence that does not grow", 3, quorums},
 	}
-	for _, topology := range torture.Topologies() {
-		all = append(all, tortures(topology))
-	}
+	all = append(all, tortureProofs()...)
 	return append(all,
 		proof{"failover", "Sentinel makes a replica the master while locks are held, and the replicas were cut off before; locks wait for all replicas", "two holders", 4, failovers},
 		proof{"etcd", "Locks on the newest etcd 3.5, 3.6 and 3.7: all that a store must do, and leaders that are frozen for longer than a lease", "a test that fails", 8, etcds},
@@ -104,43 +100,6 @@ func quorums(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) 
 	})
 	o.much = fmt.Sprintf("%d games, %d times a lock was held", played, holds)
 	return o
-}
-
-var places = map[string]string{
-	"redis": "one Redis server", "plain": "one Redis server without scripts", "files": "files of one machine", "sentinel": "a master with replicas and Sentinel",
-	"cluster": "a Redis Cluster", "redlock": "a quorum of five Redis servers", "etcd": "three members of etcd", "zookeeper": "three ZooKeeper servers",
-	"postgres": "a PostgreSQL database",
-}
-
-func tortures(topology string) proof {
-	tries := "Processes fight for locks on " + places[topology] + ", and are killed and stopped, as are servers and connections"
-	never := "two holders, an old fence, a late write, a job done twice, a lock that is never free again"
-	return proof{"torture/" + topology, tries, never, 4, func(ctx context.Context, lasts time.Duration, seed uint64) outcome {
-		// It begins and is judged within a few seconds more.
-		cfg := torture.Config{
-			Duration: max(5*time.Second, lasts-5*time.Second), TTL: time.Second, Limit: 15 * time.Second,
-			Processes: 6, Goroutines: 12, Names: 12, Seed: seed, Topology: topology,
-		}
-		if topology == "redlock" {
-			cfg.Processes, cfg.Goroutines = 4, 5 // each asks five servers
-		}
-		r, err := torture.Run(ctx, cfg)
-		if err != nil {
-			return outcome{err: err}
-		}
-		broken := 0
-		for what, n := range r.Done {
-			if what != string(history.Started) && what != string(history.Resumed) {
-				broken += n
-			}
-		}
-		o := outcome{much: fmt.Sprintf("%d times a lock was held, %d times something was broken", r.Holds, broken)}
-		if r.Bad() {
-			again := fmt.Sprintf("go run ./verify -for 10m -topology %s -seed %d (a seed makes it likely, not certain)", topology, seed)
-			o.findings = append(o.findings, finding{r.String(), again})
-		}
-		return o
-	}}
 }
 
 func failovers(ctx context.Context, lasts time.Duration, _ uint64) outcome {

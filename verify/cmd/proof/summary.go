@@ -43,11 +43,11 @@ func (p proof) within(ctx context.Context, lasts time.Duration, seed uint64) res
 func (r result) line() string {
 	switch {
 	case r.err != nil:
-		return fmt.Sprintf("%-18s %6s  DID NOT WORK: %v", r.name, r.took.Round(time.Second), r.err)
+		return fmt.Sprintf("%-26s %6s  DID NOT WORK: %v", r.name, r.took.Round(time.Second), r.err)
 	case len(r.findings) > 0:
-		return fmt.Sprintf("%-18s %6s  FAULT: %d of %s", r.name, r.took.Round(time.Second), len(r.findings), r.never)
+		return fmt.Sprintf("%-26s %6s  FAULT: %d of %s", r.name, r.took.Round(time.Second), len(r.findings), r.never)
 	}
-	return fmt.Sprintf("%-18s %6s  ok: %s", r.name, r.took.Round(time.Second), r.much)
+	return fmt.Sprintf("%-26s %6s  ok: %s", r.name, r.took.Round(time.Second), r.much)
 }
 
 type summary struct {

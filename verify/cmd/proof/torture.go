@@ -1,0 +1,101 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/verify/history"
+	"github.com/redlatch/redlatch/verify/torture"
+)
+
+// lastRelease supplies half of the workers of a mixed run.
+const lastRelease = "4f52051"
+
+var topologyDescriptions = map[string]string{
+	"redis":     "one Redis server",
+	"plain":     "one Redis server without scripts",
+	"files":     "the files of one host",
+	"sentinel":  "a Redis primary with replicas and Sentinel",
+	"cluster":   "a Redis Cluster",
+	"redlock":   "a quorum of five Redis servers",
+	"etcd":      "three etcd members",
+	"zookeeper": "three ZooKeeper servers",
+	"postgres":  "a PostgreSQL database",
+
+	"hardened-redis":     "the Redis production profile",
+	"hardened-postgres":  "the PostgreSQL production profile",
+	"hardened-etcd":      "the etcd production profile",
+	"hardened-zookeeper": "the ZooKeeper production profile",
+}
+
+// unmixed lists the topologies on which lastRelease fails by itself, so that a mixed run would
+// report its known defects.
+var unmixed = []string{"etcd", "hardened-etcd", "hardened-postgres", "hardened-zookeeper"}
+
+func tortureProofs() []proof {
+	var all []proof
+	for _, topology := range torture.Topologies() {
+		all = append(all, tortureProof(topology, ""))
+		if !slices.Contains(unmixed, topology) {
+			all = append(all, tortureProof(topology, lastRelease))
+		}
+	}
+	return all
+}
+
+// tortureProof returns a torture run. If release is not empty, half of the workers are built from it.
+func tortureProof(topology, release string) proof {
+	name, workers, weight := "torture/", "Processes", 4
+	if release != "" {
+		name, workers, weight = "mixed/", "Released and current processes", 1
+	}
+	tries := workers + " contend for locks on " + topologyDescriptions[topology] + " while processes, servers and connections fail"
+	never := "two holders, a decreasing fence, a late write, a job that runs twice, a stuck lock"
+	return proof{name + topology, tries, never, weight, func(ctx context.Context, lasts time.Duration, seed uint64) outcome {
+		const overhead = 5 * time.Second // for starting servers and checking the history
+		cfg := torture.Config{
+			Duration: max(5*time.Second, lasts-overhead), TTL: time.Second, Limit: 15 * time.Second,
+			Processes: 6, Goroutines: 12, Names: 12, Seed: seed, Topology: topology,
+			Release: release, Mixed: release != "",
+			Skew: torture.DefaultSkew(topology), Bursts: slices.Contains(torture.Batching, topology),
+		}
+		switch {
+		case topology == "redlock":
+			cfg.Processes, cfg.Goroutines = 4, 5 // each request goes to five servers
+		case strings.HasPrefix(topology, "hardened-"):
+			cfg.Limit = time.Minute // leases, sessions and reconnects take longer
+		}
+		return runTorture(ctx, cfg)
+	}}
+}
+
+func runTorture(ctx context.Context, cfg torture.Config) outcome {
+	r, err := torture.Run(ctx, cfg)
+	if err != nil {
+		return outcome{err: err}
+	}
+	faults := 0
+	for what, n := range r.Done {
+		if what != string(history.Started) && what != string(history.Resumed) {
+			faults += n
+		}
+	}
+	o := outcome{much: fmt.Sprintf("%d holds, %d faults", r.Holds, faults)}
+	command := fmt.Sprintf("go run ./verify -for 10m -topology %s -seed %d", cfg.Topology, cfg.Seed)
+	if cfg.Bursts {
+		o.much += fmt.Sprintf(", %d batches", r.Batches)
+		command += " -bursts"
+	}
+	if cfg.Mixed {
+		command += " -mixed -release " + cfg.Release
+	}
+	if r.Bad() {
+		o.findings = append(o.findings, finding{r.String(), command + " (a seed makes it likely, not certain)"})
+	}
+	return o
+}

@@ -1,0 +1,62 @@
+//go:build unix
+
+package torture
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/redlatch/redlatch/verify/variant"
+)
+
+// Current is the version of workers that are built from the working tree.
+const Current = "current"
+
+// A program is a worker executable.
+type program struct {
+	version string // Current or a commit
+	path    string
+}
+
+// buildPrograms returns the executables that cfg needs, building them in dir if necessary.
+func buildPrograms(ctx context.Context, cfg Config, dir string) ([]program, error) {
+	commits := []string{cfg.Release}
+	if cfg.Mixed {
+		commits = append(commits, "")
+	}
+	var programs []program
+	for _, commit := range commits {
+		path, err := buildProgram(ctx, commit, cfg.Skew != 0, dir)
+		if err != nil {
+			return nil, err
+		}
+		programs = append(programs, program{cmp.Or(commit, Current), path})
+	}
+	return programs, nil
+}
+
+func buildProgram(ctx context.Context, commit string, skewed bool, parent string) (path string, err error) {
+	if commit == "" && !skewed {
+		return os.Executable()
+	}
+	dir, err := os.MkdirTemp(parent, "build")
+	if err != nil {
+		return "", err
+	}
+	tree, err := variant.Prepare(ctx, dir, commit)
+	if err != nil {
+		return "", err
+	}
+	path = filepath.Join(dir, "worker")
+	return path, tree.Build(ctx, path, "./verify/cmd/worker")
+}
+
+// programOf returns the executable of a slot. Versions alternate in pairs, so that each runs on
+// both sides of the network.
+func (r *run) programOf(slot int) program { return r.programs[slot/sides%len(r.programs)] }
+
+// skew returns the clock offset of the slot's process: behind, correct and ahead, in turn.
+func (s *slot) skew() time.Duration { return time.Duration((s.number+s.starts)%3-1) * s.run.cfg.Skew }
