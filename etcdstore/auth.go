@@ -42,7 +42,7 @@ const (
 	// maxLogins limits the logins for one request. A change of permissions can invalidate a new token.
 	maxLogins = 3
 
-	loginTimeout = 5 * time.Second
+	loginTimeout = 10 * time.Second
 )
 
 func (a *authenticator) unary(ctx context.Context, method string, req, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) (err error) {

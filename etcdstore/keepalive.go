@@ -2,6 +2,7 @@ package etcdstore
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +22,9 @@ const (
 	// streamTimeout is how long a stream may be unresponsive before it is closed.
 	streamTimeout = 5 * time.Second
 
+	// openTimeout is long because repeating a slow login only adds to the server's load.
+	openTimeout = time.Minute
+
 	// streamRotation is how often one stream is replaced. The login that clientv3 performs for the new
 	// stream refreshes its token, which it cannot do on some servers once the token has expired.
 	streamRotation = time.Minute
@@ -33,6 +37,7 @@ type streamPool struct {
 	client   pb.LeaseClient
 	requests chan *keepAliveRequest // idle streams receive from it
 	slots    chan struct{}          // one element for each stream
+	opening  chan struct{}          // full while a stream is being opened
 	rotated  atomic.Int64           // a lease.Instant
 }
 
@@ -53,7 +58,10 @@ func (a leaseAcks) renewed(l claimLeases, term uint64) bool {
 }
 
 func newStreamPool(tasks *taskGroup, client pb.LeaseClient) *streamPool {
-	p := &streamPool{tasks: tasks, client: client, requests: make(chan *keepAliveRequest), slots: make(chan struct{}, maxStreams)}
+	p := &streamPool{
+		tasks: tasks, client: client, requests: make(chan *keepAliveRequest),
+		slots: make(chan struct{}, maxStreams), opening: make(chan struct{}, 1),
+	}
 	p.rotated.Store(int64(elapsed.Now()))
 	return p
 }
@@ -95,32 +103,49 @@ func (p *streamPool) submit(ctx context.Context, req *keepAliveRequest) bool {
 	select {
 	case p.requests <- req:
 		return true
-	case p.slots <- struct{}{}:
-		p.tasks.start(func() {
-			for next := req; next != nil; {
-				next = p.serve(next)
-			}
-			<-p.slots
-		})
+	case p.opening <- struct{}{}:
+		return p.grow(ctx, req)
 	case <-ctx.Done():
 	case <-p.tasks.ctx.Done():
 	}
 	return false
 }
 
+// grow is submit for a caller that has acquired p.opening. Streams are opened one at a time, unless
+// one hangs, because concurrent logins slow each other down.
+func (p *streamPool) grow(ctx context.Context, req *keepAliveRequest) (reused bool) {
+	opened := sync.OnceFunc(func() { <-p.opening })
+	select {
+	case p.slots <- struct{}{}:
+		p.tasks.start(func() {
+			defer time.AfterFunc(streamTimeout, opened).Stop()
+			for next := req; next != nil; {
+				next = p.serve(next, opened)
+			}
+			<-p.slots
+		})
+		return false
+	case p.requests <- req:
+		reused = true
+	case <-ctx.Done():
+	case <-p.tasks.ctx.Done():
+	}
+	opened()
+	return reused
+}
+
 // serve opens a stream and serves req and later requests until the stream fails. It completes an
 // exchange even if the caller has given up, so a response is never matched to a later request.
 // If the stream is due for rotation, serve returns the first request for its replacement.
-func (p *streamPool) serve(req *keepAliveRequest) *keepAliveRequest {
+func (p *streamPool) serve(req *keepAliveRequest, opened func()) *keepAliveRequest {
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(p.tasks.ctx))
 	defer cancel()
-	var stream pb.Lease_LeaseKeepAliveClient
+	timeout := time.AfterFunc(openTimeout, cancel)
+	stream, err := p.client.LeaseKeepAlive(ctx)
+	opened()
 	for {
-		timeout := time.AfterFunc(streamTimeout, cancel)
-		if stream == nil {
-			stream, req.err = p.client.LeaseKeepAlive(ctx)
-		}
-		if req.err == nil {
+		if req.err = err; err == nil {
+			timeout.Reset(streamTimeout)
 			req.acks, req.err = exchange(stream, req.ids)
 		}
 		req.timedOut = !timeout.Stop()
