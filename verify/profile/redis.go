@@ -66,11 +66,15 @@ func redisUser(t testing.TB) string {
 
 // awaitReplica waits until the replica acknowledges a write, which can be a second after it is online.
 func (p *Redis) awaitReplica() {
-	admin := redis.NewClient(&redis.Options{Addr: p.primary.Addr(), Password: adminPassword, PoolSize: 1})
+	admin := redis.NewClient(&redis.Options{
+		Addr: p.primary.Addr(), Password: adminPassword,
+		PoolSize:    1,                   // WAIT covers the writes of its own connection
+		ReadTimeout: servertest.Patience, // after a restart, the server is busy with TLS handshakes
+	})
 	defer admin.Close()
 	ctx := p.t.Context()
-	servertest.Eventually(p.t, servertest.Patience, "the replica", func() bool {
-		return strings.Contains(p.primary.Info("replication")["slave0"], "state=online") &&
+	servertest.Eventually(p.t, 3*servertest.Patience, "the replica", func() bool {
+		return strings.Contains(admin.Info(ctx, "replication").Val(), "state=online") &&
 			admin.Incr(ctx, "probe").Err() == nil && admin.Wait(ctx, 1, 20*latency).Val() == 1
 	})
 }

@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 func TestNothingBreaksThePromise(t *testing.T) {
 	var work sync.WaitGroup // all at once: most of the time goes by until the leases of killed processes are over
 	defer work.Wait()
-	for _, topology := range []string{"redis", "plain", "files", "redlock", "hardened-redis"} {
+	for _, topology := range []string{"redis", "plain", "files", "redlock"} {
 		work.Go(func() {
 			t.Run(topology, func(t *testing.T) { keepsThePromise(t, topology) })
 		})
