@@ -56,3 +56,17 @@ func (s *session) dirACL(dir string) []zk.ACL {
 	}
 	return acl
 }
+
+// checkCreate reports whether createDir has the permission that it needs. It creates dir twice in
+// one transaction, which therefore never commits.
+func (s *session) checkCreate(dir string) error {
+	create := &zk.CreateRequest{Path: dir, Acl: s.dirACL(dir)}
+	_, err := s.conn.Multi(create, create)
+	if errors.Is(err, zk.ErrNoNode) {
+		return s.checkCreate(path.Dir(dir))
+	}
+	if err != nil && !errors.Is(err, zk.ErrNodeExists) {
+		return fmt.Errorf("create node %s: %w", dir, err)
+	}
+	return nil
+}

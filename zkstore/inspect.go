@@ -26,17 +26,22 @@ type Status struct {
 	Initialized bool          // whether the directories under Root exist; the first lock creates them
 }
 
-// Status connects to the ensemble and reports its limits. It writes nothing.
+// Status connects to the ensemble and reports its limits. It writes nothing. It fails if the
+// directories under Root do not exist and the user lacks permission to create them.
 func (s *Store) Status(ctx context.Context) (Status, error) {
 	return call(ctx, s, func(sess *session) (Status, error) {
 		if _, err := sess.conn.Sync(s.o.Root); err != nil {
 			return Status{}, err
 		}
 		_, _, err := sess.conn.Get(s.o.Root + wakeDir)
-		if err != nil && !errors.Is(err, zk.ErrNoNode) {
+		initialized := err == nil
+		if errors.Is(err, zk.ErrNoNode) {
+			err = sess.checkCreate(s.o.Root + wakeDir)
+		}
+		if err != nil {
 			return Status{}, err
 		}
-		return Status{Session: sess.trust.sessionTimeout(), MaxTTL: sess.maxTTL(), Initialized: err == nil}, nil
+		return Status{Session: sess.trust.sessionTimeout(), MaxTTL: sess.maxTTL(), Initialized: initialized}, nil
 	})
 }
 

@@ -97,6 +97,30 @@ func TestSentinelPasswordsAreReloaded(t *testing.T) {
 	checkReload(t, url, map[string]string{data: "data", watch: "watch"})
 }
 
+func TestClusterPasswordRotation(t *testing.T) {
+	t.Parallel()
+	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute})
+	file := fileWith(t, "old")
+	store, err := newApp(io.Discard, io.Discard).openRaw("redis+cluster://app@"+cluster.Addrs()[0]+"?password_file="+file, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.close()
+	for _, password := range []string{"old", "new"} {
+		replaceFile(t, file, password)
+		for _, node := range cluster.Nodes {
+			do(t, node, "ACL SETUSER app reset on ~* &* +@all >"+password)
+			do(t, node, "CLIENT KILL USER app")
+		}
+		for i := range 20 { // enough names to reach every master
+			servertest.Eventually(t, patience, "a request with the "+password+" password", func() bool {
+				_, err := store.Inspect(t.Context(), fmt.Sprint("x", i))
+				return err == nil
+			})
+		}
+	}
+}
+
 func TestPasswordFileContents(t *testing.T) {
 	t.Parallel()
 	url := "redis://" + servertest.Redis(t, servertest.RedisConfig{Password: "s3cret"}).Addr() + "?password_file="

@@ -146,10 +146,32 @@ func TestPostgresJobKeepsOneConnection(t *testing.T) {
 func TestDoctorDoesNotCreateTheTable(t *testing.T) {
 	t.Parallel()
 	url, conn := newDatabase(t)
-	if got := examine(t, strings.Replace(url, conn.Config().User+"@", "postgres@", 1))["lock"]; got.result != "unknown" {
-		t.Errorf("lock = %+v, want unknown", got)
+	if got := examine(t, strings.Replace(url, conn.Config().User+"@", "postgres@", 1))["lock"]; got.result != "ok" {
+		t.Errorf("lock = %+v, want ok", got)
 	}
 	start(t, url, "run", "x", "--", "true").want(0)
+}
+
+func TestDoctorFailsIfTheTableCannotBeCreated(t *testing.T) {
+	t.Parallel()
+	url, conn := newDatabase(t)
+	execSQL(t, conn, "REVOKE CREATE ON SCHEMA jobs FROM CURRENT_USER")
+	has(t, turns(t, url+"?search_path=jobs", "lock", "fail").fix, "CREATE TABLE")
+}
+
+func TestDoctorAcceptsDeliberatelySeparateSchemas(t *testing.T) {
+	t.Parallel()
+	url, conn := newDatabase(t)
+	execSQL(t, conn, "CREATE SCHEMA staging; SET search_path = staging; "+pgstore.Schema)
+	has(t, turns(t, url+"?search_path=jobs", "schema", "ok").reason, "staging")
+}
+
+func TestPostgresServiceDoesNotMoveLocks(t *testing.T) {
+	t.Parallel()
+	url, _ := newDatabase(t)
+	url += "?servicefile=" + fileWith(t, "[tuned]\nconnect_timeout=30\n[moved]\noptions=-csearch_path=jobs\n")
+	acquired(t, url+"&service=tuned", "x")
+	has(t, start(t, url+"&service=moved", "acquire", "x").want(codeUsage).err.String(), "parameter service")
 }
 
 func TestDoctorCountsOtherRolesSessions(t *testing.T) {
@@ -159,7 +181,7 @@ func TestDoctorCountsOtherRolesSessions(t *testing.T) {
 	execSQL(t, conn, "ALTER DATABASE "+name+" CONNECTION LIMIT 11")
 	execSQL(t, connectSQL(t, strings.Replace(url, name+"@", "postgres@", 1)), "BEGIN; SELECT txid_current()")
 	has(t, turns(t, url, "connections", "warn").reason, "of 11", "more concurrent jobs")
-	turns(t, url, "transactions", "unknown")
+	turns(t, url, "transactions", "ok")
 }
 
 func TestDoctorOfADatabase(t *testing.T) {

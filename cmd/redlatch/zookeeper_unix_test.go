@@ -20,7 +20,7 @@ func TestZooKeeperConnection(t *testing.T) {
 	})
 	t.Run("doctor checks the session and creates nothing", func(t *testing.T) {
 		found := examine(t, "zk://admin:secret@"+server.Addr(0))
-		if found["session"].result != "fail" || found["lock"].result != "unknown" {
+		if found["session"].result != "fail" || found["lock"].result != "ok" {
 			t.Errorf("with the default TTL and no root: %+v", found)
 		}
 		app := "zk://app:secret@" + server.Addr(0) + "?ttl=28s&tick=1s"
@@ -28,5 +28,6 @@ func TestZooKeeperConnection(t *testing.T) {
 		if found := examine(t, app); found["session"].result != "ok" || found["lock"].result != "ok" {
 			t.Errorf("with a TTL that fits: %+v", found)
 		}
+		doctor(t, "zk://admin:secret@"+server.Addr(0)+"/redlatch/new/root").want(codeDenied) // below the root that app owns
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	_ "embed"
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
@@ -27,13 +28,15 @@ type Database struct {
 
 	Schema       string   // of the lock table; "" if there is none
 	OtherSchemas []string // the first few other schemas that have a lock table
+	CanCreate    bool     // this role can create the table
+	ExplicitPath bool     // the connection settings specify the search path
 
 	// The connection limit with the least room left, not counting doctor's own connection.
 	Limit         string
 	Allowed, Used int
 
 	OldestSeconds int // age of the oldest visible transaction that blocks vacuum
-	Hidden        int // such transactions whose age this role cannot see
+	HiddenLag     int // age, in transaction IDs, of the oldest one whose start time this role cannot see
 }
 
 //go:embed postgres.sql
@@ -45,7 +48,7 @@ func AskDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Store, 
 	limited, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	d.Reach = pool.QueryRow(limited, databaseSQL).Scan(&d.Standby, &d.Fsync, &d.Unlogged, &d.Schema, &d.OtherSchemas, &d.Standbys, &d.Synchronous,
-		&d.Limit, &d.Allowed, &d.Used, &d.OldestSeconds, &d.Hidden)
+		&d.Limit, &d.Allowed, &d.Used, &d.OldestSeconds, &d.HiddenLag, &d.CanCreate, &d.ExplicitPath)
 	if d.Reach != nil {
 		if _, classified := store.Inspect(limited, "doctor"); classified != nil {
 			d.Reach = classified
@@ -92,7 +95,7 @@ func checkPrimary(d *Database) Finding {
 }
 
 func checkTable(d *Database) Finding {
-	if errors.Is(d.Trial, pgstore.ErrNoTable) {
+	if errors.Is(d.Trial, pgstore.ErrNoTable) && d.CanCreate {
 		return notInitialized("the table redlatch_locks")
 	}
 	return checkTrial(d.Trial)
@@ -104,6 +107,10 @@ func checkSchema(d *Database) Finding {
 		inUse = "the search path has no lock table yet"
 	}
 	if len(d.OtherSchemas) > 0 {
+		// A table in public suggests a client that lacks the setting.
+		if d.ExplicitPath && !slices.Contains(d.OtherSchemas, "public") {
+			return ok("%s; the configured search path excludes the locks in other schemas (%s)", inUse, strings.Join(d.OtherSchemas, ", "))
+		}
 		return warn("unless these locks are meant to be separate, give all clients the same search_path and drop the unused tables",
 			"%s; other schemas have lock tables of their own (%s)", inUse, strings.Join(d.OtherSchemas, ", "))
 	}
@@ -159,13 +166,20 @@ func checkConnections(d *Database) Finding {
 // oldTransaction is the age from which a transaction keeps many dead rows, one for each renewal.
 const oldTransaction = 10 * time.Minute
 
+// harmlessLag is an age in transaction IDs up to which dead rows do not matter, however long the
+// transaction has been open.
+const harmlessLag = 100_000
+
 func checkOldTransactions(d *Database) Finding {
 	switch age := time.Duration(d.OldestSeconds) * time.Second; {
 	case age > oldTransaction:
 		return warn("find it in pg_stat_activity and end it, or set idle_in_transaction_session_timeout",
 			"a transaction has been open for %v: dead rows accumulate and locking slows down until it ends", age)
-	case d.Hidden > 0:
-		return unknown("run doctor as a member of pg_read_all_stats", "this role cannot see the age of other roles' transactions (%d open)", d.Hidden)
+	case d.HiddenLag > harmlessLag:
+		return unknown("run doctor as a member of pg_read_all_stats",
+			"another role's transaction holds back vacuum by %d transactions, and this role cannot see when it started", d.HiddenLag)
+	case d.HiddenLag > 0:
+		return ok("other roles hold back vacuum by only %d transactions", d.HiddenLag)
 	}
 	return ok("none has been open for more than %v", oldTransaction)
 }

@@ -5,7 +5,8 @@ WITH others AS (
 	WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()
 		AND coalesce(backend_type, 'client backend') = 'client backend'
 ), transactions AS (
-	SELECT xact_start FROM others WHERE backend_xid IS NOT NULL OR backend_xmin IS NOT NULL
+	SELECT xact_start, greatest(age(backend_xid), age(backend_xmin)) AS lag
+	FROM others WHERE backend_xid IS NOT NULL OR backend_xmin IS NOT NULL
 ), limits (setting, allowed, used) AS (
 	SELECT 'max_connections',
 		current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int
@@ -28,5 +29,7 @@ SELECT pg_is_in_recovery(),
 	current_setting('synchronous_standby_names'),
 	setting, allowed, used,
 	(SELECT coalesce(max(extract(epoch FROM clock_timestamp() - xact_start)), 0)::int FROM transactions),
-	(SELECT count(*) FROM transactions WHERE xact_start IS NULL)
+	(SELECT coalesce(max(lag), 0) FROM transactions WHERE xact_start IS NULL),
+	coalesce(has_schema_privilege(current_schema(), 'CREATE'), false) AND current_setting('transaction_read_only') = 'off',
+	(SELECT source = 'client' FROM pg_settings WHERE name = 'search_path')
 FROM limits ORDER BY allowed - used LIMIT 1

@@ -24,7 +24,7 @@ func TestUnverifiedChecksAreNotOK(t *testing.T) {
 		{interrupted, "rtt", Unknown},
 		{Sentinels([]Watcher{{Name: "s"}}, Terms{TTL: time.Minute}), "fail-over", Unknown},
 		{Machine(Host{Synced: true, Err: errSilent}), "host-clock", Unknown},
-		{Postgres(&Database{Hidden: 1}), "transactions", Unknown},
+		{Postgres(&Database{HiddenLag: harmlessLag + 1}), "transactions", Unknown},
 		{Postgres(&Database{Standby: true}), "fail-over", Unknown},
 		{Postgres(&Database{Synchronous: "*"}), "fail-over", Fail},
 		{Postgres(&Database{Fsync: true, Unlogged: true}), "durability", Warn},

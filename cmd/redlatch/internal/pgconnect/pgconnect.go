@@ -43,6 +43,9 @@ func Config(u storeurl.URL, hooks Hooks) (*pgxpool.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkService(u, config.ConnConfig); err != nil {
+		return nil, err
+	}
 	c.reloadable = !hasPipe
 	c.loaded.Store(config.ConnConfig.Config.Copy())
 

@@ -12,7 +12,7 @@ import (
 
 // normalize removes the differences in spelling between libraries.
 func normalize(name string) string {
-	return strings.ToLower(strings.NewReplacer("_", "", "-", "").Replace(name))
+	return strings.ToLower(strings.NewReplacer("_", "", "-", "", " ", "", "+", "", "%20", "").Replace(name))
 }
 
 // translated maps other libraries' parameters to their equivalents.

@@ -14,49 +14,41 @@ import (
 
 // libpqParameters are passed to pgx, which interprets them as libpq does.
 var libpqParameters = strings.Fields(`
-	host port dbname passfile options search_path timezone application_name connect_timeout target_session_attrs
+	host port dbname service servicefile passfile options search_path timezone application_name connect_timeout target_session_attrs
 	sslmode sslrootcert sslcert sslkey sslcertmode sslpassword sslsni sslnegotiation
 	channel_binding require_auth krbsrvname krbspn min_protocol_version max_protocol_version`)
 
-// The following tables are keyed by normalized name.
-
-// postgresTuning lists the parameters that are ignored. They tune the application's pool, driver or
-// queries, and affect neither the location of the locks nor the security of the connection.
-var postgresTuning = strings.Fields(`
-	pool poolsize pooltimeout poolmode poolrecycle poolpreping poolmaxconns poolminconns poolminidleconns poolmaxconnlifetime
-	poolmaxconnlifetimejitter poolmaxconnidletime poolhealthcheckperiod pooling minpoolsize maxpoolsize maxoverflow min max minsize maxsize
-	connectionlimit maxconnections maxconns maxopenconns maxidleconns maxlifetime maxconnectionlifetime maxidleconnectionlifetime
-	connmaxage connhealthchecks checkouttimeout reapingfrequency queuetarget queueinterval reconnect pgbouncer supa workaround
-	timeout connecttimeout connectiontimeoutmillis logintimeout sockettimeout commandtimeout querytimeout idletimeout idletimeoutmillis
-	statementtimeout locktimeout transactiontimeout idleintransactionsessiontimeout idlesessiontimeout
-	keepalive keepalives keepalivesidle keepalivesinterval keepalivescount tcpkeepalive tcpusertimeout loadbalancehosts hostrecheckseconds
-	prepare preparethreshold preparedstatements preparedstatementcachesize preparedstatementcachequeries statementcachesize
-	statementcachecapacity statementcachemode descriptioncachecapacity defaultqueryexecmode prefersimpleprotocol preferquerymode
-	binaryparameters binarytransfer rewritebatchedinserts defaultrowfetchsize stringtype disableserversidecursors advisorylocks
-	encoding clientencoding charset characterencoding useunicode datestyle intervalstyle extrafloatdigits jit serverversion
-	applicationname fallbackapplicationname uselibpqcompat sslcompression asyncfallback xmigrationstable`)
-
-// postgresUnsupported lists parameters that are rejected with a remedy, except with a value that
-// describes what redlatch does anyway.
+// postgresUnsupported lists, by normalized name, parameters that are rejected with a remedy, unless
+// their value is empty or describes what redlatch does anyway.
 var postgresUnsupported = map[string]struct {
 	remedy string
 	except []string
 }{
-	"password":              {remedy: "put the password before the host, or use password_file= or password_env="},
-	"service":               {remedy: "set PGSERVICE instead" + mayMoveLocks},
-	"servicefile":           {remedy: "set PGSERVICEFILE instead" + mayMoveLocks},
-	"hostaddr":              {remedy: "use the address as the host" + mayMoveLocks},
-	"socket":                {remedy: "use host=DIRECTORY" + mayMoveLocks},
-	"unixsock":              {remedy: "use host=DIRECTORY" + mayMoveLocks},
-	"database":              {remedy: "put the database after the host, or use dbname=" + mayMoveLocks},
-	"prefix":                {remedy: "use --namespace" + mayMoveLocks},
-	"sslcrl":                {remedy: "certificate revocation lists are not checked"},
-	"sslcrldir":             {remedy: "certificate revocation lists are not checked"},
-	"sslidentity":           {remedy: "convert the file to PEM and use sslcert= and sslkey="},
-	"gssencmode":            {"use TLS (sslmode=) for encryption", []string{"disable", "allow", "prefer"}},
-	"sslminprotocolversion": {"the minimum is always TLSv1.2", []string{"TLSv1", "TLSv1.1", "TLSv1.2"}},
-	"targetservertype":      {"locks require the primary", []string{"any", "primary", "master", "preferPrimary"}},
+	"password":               {remedy: "put the password before the host, or use password_file= or password_env="},
+	"hostaddr":               {remedy: "use the address as the host" + mayMoveLocks},
+	"socket":                 {remedy: "use host=DIRECTORY" + mayMoveLocks},
+	"unixsock":               {remedy: "use host=DIRECTORY" + mayMoveLocks},
+	"database":               {remedy: "put the database after the host, or use dbname=" + mayMoveLocks},
+	"prefix":                 {remedy: "use --namespace" + mayMoveLocks},
+	"sslcrl":                 {remedy: "certificate revocation lists are not checked"},
+	"sslcrldir":              {remedy: "certificate revocation lists are not checked"},
+	"sslidentity":            {remedy: "convert the file to PEM and use sslcert= and sslkey="},
+	"gssencmode":             {"use TLS (sslmode=) for encryption", []string{"disable", "allow", "prefer"}},
+	"sslminprotocolversion":  {"the minimum is always TLSv1.2", []string{"TLSv1", "TLSv1.1", "TLSv1.2"}},
+	"sslmaxprotocolversion":  {"the maximum is always TLSv1.3", []string{"TLSv1.2", "TLSv1.3"}},
+	"sslfactory":             {useSSLMode, []string{"org.postgresql.ssl.NonValidatingFactory", "org.postgresql.ssl.LibPQFactory"}},
+	"trustservercertificate": {useSSLMode, []string{"true"}},
+	"rejectunauthorized":     {useSSLMode, falseValues},
+	"usessl":                 {useSSLMode, falseValues},
+	"tlsmode":                {useSSLMode, falseValues},
+	"useprivatekey":          {"SSH tunnels are not opened", falseValues},
+	"replication":            {"locks require an ordinary connection", falseValues},
+	"targetservertype":       {"locks require the primary", []string{"any", "primary", "master", "preferPrimary"}},
 }
+
+var falseValues = []string{"false", "off", "no", "0"}
+
+const useSSLMode = "use sslmode= and sslrootcert="
 
 const mayMoveLocks = "; earlier releases ignored this parameter, so remove it to keep using existing locks"
 
@@ -120,7 +112,9 @@ func (q *postgresQuery) add(name, encoded string) error {
 	value, err := url.PathUnescape(encoded)
 	unsupported, isUnsupported := postgresUnsupported[normal]
 	switch {
-	case !looksLikeAName(name):
+	case isPostgresTuning(normal) && !slices.Contains(libpqParameters, lower):
+		return nil
+	case !looksLikeAName(normal):
 		return q.url.unknown(name)
 	case err != nil || input.Control(value):
 		return fmt.Errorf("the value of %s is not percent-encoded properly", name)
@@ -138,7 +132,10 @@ func (q *postgresQuery) add(name, encoded string) error {
 		return nil
 	case slices.Contains([]string{"schema", "currentschema", "searchpath", "schemasearchpath"}, normal):
 		return q.addSchema(name, value)
-	case slices.Contains(postgresTuning, normal), slices.Contains(unsupported.except, value), normal == "database" && value == q.database:
+	case isUnsupported && value == "",
+		slices.ContainsFunc(unsupported.except, func(v string) bool { return strings.EqualFold(v, value) }),
+		normal == "database" && value == q.database,
+		normal == "hostaddr" && value == (&url.URL{Host: q.url.Addr}).Hostname():
 		return nil
 	case isUnsupported:
 		return fmt.Errorf("the parameter %s is not supported: %s", name, unsupported.remedy)

@@ -11,7 +11,10 @@ import (
 var postgresTLSParameters = strings.Fields("sslmode ssl requiressl sslaccept tlsca tlscert tlskey skipverify")
 
 // sslModeAliases maps the values that other drivers use to libpq's modes.
-var sslModeAliases = map[string]string{"": "require", "true": "require", "1": "require", "no-verify": "require", "false": "disable", "0": "disable"}
+var sslModeAliases = map[string]string{
+	"": "require", "true": "require", "1": "require", "no-verify": "require", "false": "disable", "0": "disable",
+	"verifyca": "verify-ca", "verifyfull": "verify-full",
+}
 
 // postgresTLS records which parameter, if any, made each request.
 type postgresTLS struct{ encrypt, verify, skipVerify string }
@@ -23,6 +26,13 @@ func (q *postgresQuery) addTLS(name, value string) error {
 		if value == "" {
 			return nil
 		}
+		// As in JDBC and node-postgres, sslmode overrides a preceding ssl=true or ssl=false.
+		if q.setBy["sslmode"] == "ssl" && q.settings["sslmode"] == "disable" {
+			delete(q.setBy, "sslmode")
+		}
+		if q.tls.encrypt == "ssl" && mode == "disable" {
+			q.tls.encrypt = ""
+		}
 		return q.set("sslmode", name, mode)
 	case "ssl", "requiressl":
 		if mode == "require" {
@@ -32,7 +42,7 @@ func (q *postgresQuery) addTLS(name, value string) error {
 		}
 	case "sslaccept": // Prisma
 		if value != "accept_invalid_certs" {
-			q.tls.verify = name
+			q.tls.verify = cmp.Or(q.tls.verify, name)
 		}
 	case "tlsca":
 		q.tls.verify = name
@@ -58,8 +68,11 @@ func (q *postgresQuery) addTLS(name, value string) error {
 
 // resolveTLS sets sslmode so that it satisfies every TLS parameter, whatever their order.
 func (q *postgresQuery) resolveTLS() error {
-	requiredBy := cmp.Or(q.tls.verify, q.tls.encrypt, q.tls.skipVerify)
 	mode := q.settings["sslmode"]
+	if mode == "disable" && q.tls.verify == "sslaccept" {
+		q.tls.verify = "" // Prisma ignores it without TLS
+	}
+	requiredBy := cmp.Or(q.tls.verify, q.tls.encrypt, q.tls.skipVerify)
 	switch {
 	case requiredBy == "":
 	case mode == "disable":
