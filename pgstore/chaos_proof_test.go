@@ -11,14 +11,14 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Connections are cut all the time, at any point of a call, and half of the holders die. A hold counts from when its call was sent, for its
-// TTL less what clocks may differ by.
-func TestNothingOverlapsWhileConnectionsBreak(t *testing.T) {
-	const lasting = 300 * time.Millisecond
+// Connections are terminated at random, and half of the holders never release. A hold lasts from
+// when its call was sent, for its TTL minus the allowed clock drift.
+func TestHoldsDoNotOverlapWhenConnectionsFail(t *testing.T) {
+	const ttl = 300 * time.Millisecond
 	address := newDatabase(t)
 	end := time.Now().Add(30 * time.Second)
 	var mu sync.Mutex
-	var closedUntil time.Time // by the last hold; zero: it has left
+	var heldUntil time.Time // when the last hold expires; zero if it was released
 	var last uint64
 	var holds, failures atomic.Int64
 	var all sync.WaitGroup
@@ -26,10 +26,10 @@ func TestNothingOverlapsWhileConnectionsBreak(t *testing.T) {
 		s := newStore(t, address, Options{})
 		all.Go(func() {
 			for turn := i; time.Now().Before(end); turn++ {
-				c := claim(lasting)
+				c := claim(ttl)
 				sent := time.Now()
 				st, err := s.Join(t.Context(), "n", c)
-				for err == nil && st.State == lease.Waiting && time.Since(sent) < lasting/3 {
+				for err == nil && st.State == lease.Waiting && time.Since(sent) < ttl/3 {
 					<-time.After(5 * time.Millisecond)
 					sent = time.Now()
 					st, err = s.Join(t.Context(), "n", c)
@@ -38,20 +38,20 @@ func TestNothingOverlapsWhileConnectionsBreak(t *testing.T) {
 				if err != nil {
 					failures.Add(1)
 				}
-				if err == nil && st.State == lease.Held && now.Sub(sent) < lasting-lease.Drift(lasting) {
+				if err == nil && st.State == lease.Held && now.Sub(sent) < ttl-lease.Drift(ttl) {
 					holds.Add(1)
 					mu.Lock()
-					if now.Before(closedUntil) || st.Ticket <= last {
-						t.Errorf("got the lock with ticket %d after %d, %v before the last lease was over", st.Ticket, last, closedUntil.Sub(now))
+					if now.Before(heldUntil) || st.Ticket <= last {
+						t.Errorf("acquired ticket %d after %d, %v before the previous lease expired", st.Ticket, last, heldUntil.Sub(now))
 					}
-					last, closedUntil = st.Ticket, sent.Add(lasting-lease.Drift(lasting))
+					last, heldUntil = st.Ticket, sent.Add(ttl-lease.Drift(ttl))
 					mu.Unlock()
 					if turn%2 == 0 {
-						continue // it dies
+						continue // simulates a crash
 					}
 					mu.Lock()
 					if last == st.Ticket {
-						closedUntil = time.Time{}
+						heldUntil = time.Time{}
 					}
 					mu.Unlock()
 				}
@@ -72,7 +72,7 @@ func TestNothingOverlapsWhileConnectionsBreak(t *testing.T) {
 	}
 	all.Wait()
 	if holds.Load() < 20 || failures.Load() == 0 {
-		t.Errorf("%d holds and %d failures: nothing was seen", holds.Load(), failures.Load())
+		t.Errorf("%d holds and %d failures, want at least 20 and 1", holds.Load(), failures.Load())
 	}
 	t.Logf("%d holds, %d failures", holds.Load(), failures.Load())
 }

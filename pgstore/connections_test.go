@@ -38,7 +38,7 @@ func TestFirstRenewalNeedsNoSQLConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer busy.Close()
-	renews(t, s, h)
+	renew(t, s, h)
 }
 
 // The role may open one connection and has only the documented privileges.
@@ -54,10 +54,10 @@ func TestSingleConnectionWaitsRenewsAndListens(t *testing.T) {
 
 	first, mine := acquire(t, other, "n"), claim(long)
 	st := join(t, s, "n", mine, lease.Waiting)
-	hears(t, s)
+	awaitListening(t, s)
 	leave(t, other, "n", first.claim, lease.Held)
-	gets(t, s, "n", mine, st)
-	renews(t, s, grip{"n", mine, st})
+	awaitGrant(t, s, "n", mine, st)
+	renew(t, s, testHold{"n", mine, st})
 	if _, err := other.Leave(t.Context(), "n", mine.ID, 0, lease.Seal{For: long, Victim: mine.ID, By: "ops"}); err != nil {
 		t.Fatal(err)
 	}
@@ -72,7 +72,7 @@ func TestSingleConnectionWaitsRenewsAndListens(t *testing.T) {
 func TestNotificationsPassThroughASessionPooler(t *testing.T) {
 	t.Parallel()
 	for _, o := range connectionModes {
-		hears(t, newStore(t, postgres.SessionBouncer(t), o))
+		awaitListening(t, newStore(t, postgres.SessionBouncer(t), o))
 	}
 }
 
@@ -84,7 +84,7 @@ func TestTerminatedConnectionIsReplaced(t *testing.T) {
 	servertest.Eventually(t, servertest.Patience, "the connection to end", func() bool {
 		return count(t, admin, "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'terminated'") == 0
 	})
-	renews(t, s, h)
+	renew(t, s, h)
 }
 
 func TestUnresponsiveFirstHostIsSkipped(t *testing.T) {
@@ -136,7 +136,7 @@ func TestSwitchover(t *testing.T) {
 		stores = append(stores, newStore(t, both, o))
 	}
 	for _, s := range stores {
-		renews(t, s, h)
+		renew(t, s, h)
 	}
 	primary.Query("ALTER SYSTEM SET default_transaction_read_only = on")
 	primary.Query("SELECT pg_reload_conf()")
@@ -144,7 +144,7 @@ func TestSwitchover(t *testing.T) {
 	standby.Promote()
 	acquire(t, newStore(t, standby.URL(), Options{}), "after")
 	for _, s := range stores {
-		renews(t, s, h)
+		renew(t, s, h)
 		if q, err := s.Inspect(t.Context(), "after"); err != nil || !q.Used() {
 			t.Errorf("Inspect = %v, %v; want the holder on the new primary", q.Claims, err)
 		}

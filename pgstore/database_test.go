@@ -12,7 +12,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// otherDriver gives connections that are not known to be those of pgx.
+// otherDriver wraps pgx connections so that the Store does not recognize them.
 type otherDriver struct{ driver.Connector }
 
 type otherConn struct{ *stdlib.Conn }
@@ -25,7 +25,8 @@ func (d otherDriver) Connect(ctx context.Context) (driver.Conn, error) {
 	return otherConn{c.(*stdlib.Conn)}, nil
 }
 
-// A program with database/sql has the same locks as others. Its pool has one connection, which is in use while its lock is renewed.
+// Clients of database/sql and pgx share their locks. With the pgx driver, renewals succeed while
+// the application's only connection is in use.
 func TestLocksThroughDatabaseSQL(t *testing.T) {
 	t.Parallel()
 	config, err := pgx.ParseConfig(postgres.URL())
@@ -47,12 +48,12 @@ func TestLocksThroughDatabaseSQL(t *testing.T) {
 			}
 			defer s.Close()
 			if native {
-				hears(t, s)
+				awaitListening(t, s)
 			} else if s.Listening(t.Context()) == nil {
-				t.Error("messages arrive through a driver that cannot listen")
+				t.Error("Listening succeeded with a driver that cannot listen")
 			}
 			others, mine, next := newStore(t, postgres.URL(), Options{}), claim(long), claim(long)
-			h := grip{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
+			h := testHold{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
 			st := join(t, others, h.name, next, lease.Waiting)
 			if native {
 				db.SetMaxOpenConns(1)
@@ -60,19 +61,19 @@ func TestLocksThroughDatabaseSQL(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				renews(t, s, h)
+				renew(t, s, h)
 				if err := used.Close(); err != nil {
 					t.Fatal(err)
 				}
 			}
-			renews(t, s, h)
+			renew(t, s, h)
 			leave(t, s, h.name, mine, lease.Held)
-			gets(t, others, h.name, next, st)
+			awaitGrant(t, others, h.name, next, st)
 
 			third := claim(long)
 			st = join(t, s, h.name, third, lease.Waiting)
 			leave(t, others, h.name, next, lease.Held)
-			gets(t, s, h.name, third, st)
+			awaitGrant(t, s, h.name, third, st)
 		})
 	}
 }

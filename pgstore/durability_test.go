@@ -55,24 +55,24 @@ func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
 	t.Parallel()
 	server := servertest.Postgres(t)
 	address := with(server.URL(), "synchronous_commit=off&client_min_messages=error")
-	calls := map[string]func(context.Context, *Store, grip) error{
-		"wait": func(ctx context.Context, s *Store, h grip) error {
+	calls := map[string]func(context.Context, *Store, testHold) error{
+		"wait": func(ctx context.Context, s *Store, h testHold) error {
 			_, err := s.Wait(ctx, h.name, h.claim.ID, 0)
 			return err
 		},
-		"join": func(ctx context.Context, s *Store, h grip) error {
+		"join": func(ctx context.Context, s *Store, h testHold) error {
 			_, err := s.Join(ctx, lease.NewID(), h.claim)
 			return err
 		},
-		"join that extends nothing": func(ctx context.Context, s *Store, h grip) error {
+		"join that extends nothing": func(ctx context.Context, s *Store, h testHold) error {
 			h.claim.TTL = minTTL
 			_, err := s.Join(ctx, h.name, h.claim)
 			return err
 		},
-		"renewal": func(ctx context.Context, s *Store, h grip) error {
+		"renewal": func(ctx context.Context, s *Store, h testHold) error {
 			return s.Renew(ctx, []driver.Ref{h.ref(2 * long)})[0].Err
 		},
-		"renewal that extends nothing": func(ctx context.Context, s *Store, h grip) error {
+		"renewal that extends nothing": func(ctx context.Context, s *Store, h testHold) error {
 			return s.Renew(ctx, []driver.Ref{h.ref(minTTL)})[0].Err
 		},
 	}

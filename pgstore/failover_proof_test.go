@@ -10,8 +10,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Commits wait for the standby, which takes over in the moment after the lock was taken.
-func TestALockSurvivesAFailOver(t *testing.T) {
+// A synchronous standby is promoted right after the lock is acquired.
+func TestLockSurvivesFailover(t *testing.T) {
 	for range 5 {
 		primary := servertest.Postgres(t)
 		standby := primary.Replica()
@@ -24,19 +24,19 @@ func TestALockSurvivesAFailOver(t *testing.T) {
 		s := newStore(t, with(address, "synchronous_commit=off"), Options{})
 		join(t, s, "first", claim(long), lease.Held)
 		mine, next := claim(long), claim(long)
-		h := grip{"n", mine, join(t, s, "n", mine, lease.Held)}
+		h := testHold{"n", mine, join(t, s, "n", mine, lease.Held)}
 		primary.Kill()
 		standby.Query("SELECT pg_promote()")
 		servertest.Eventually(t, servertest.Patience, "the standby to take over", func() bool {
 			_, err := s.Inspect(t.Context(), "n")
 			return err == nil
 		})
-		renews(t, s, h)
+		renew(t, s, h)
 		st := join(t, s, "n", next, lease.Waiting)
 		if st.Ticket <= h.st.Ticket {
 			t.Errorf("ticket %d after %d", st.Ticket, h.st.Ticket)
 		}
 		leave(t, s, "n", mine, lease.Held)
-		gets(t, s, "n", next, st)
+		awaitGrant(t, s, "n", next, st)
 	}
 }

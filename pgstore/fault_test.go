@@ -26,7 +26,7 @@ func kindOf(t *testing.T, err error) driver.Kind {
 	t.Helper()
 	var f *driver.Fault
 	if !errors.As(err, &f) {
-		t.Fatalf("%v is no *driver.Fault", err)
+		t.Fatalf("%v is not a *driver.Fault", err)
 	}
 	return f.Kind
 }
@@ -34,7 +34,7 @@ func kindOf(t *testing.T, err error) driver.Kind {
 // with adds parameters to a URL.
 func with(address, parameters string) string { return address + "&" + parameters }
 
-// execute carries out SQL in the database of the address.
+// execute runs SQL in the database at address.
 func execute(t *testing.T, address, text string) {
 	t.Helper()
 	if _, err := newPool(t, address).Exec(t.Context(), text); err != nil {
@@ -42,7 +42,7 @@ func execute(t *testing.T, address, text string) {
 	}
 }
 
-// calls are one of each kind.
+// calls calls each Store method once and returns the errors.
 func calls(ctx context.Context, s *Store) map[string]error {
 	errs := make(map[string]error)
 	_, errs["join"] = s.Join(ctx, "n", claim(long))
@@ -56,7 +56,7 @@ func calls(ctx context.Context, s *Store) map[string]error {
 	return errs
 }
 
-func TestADatabaseThatHangsIsLeftInTime(t *testing.T) {
+func TestCallsToHungDatabaseTimeOut(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{})
@@ -71,14 +71,14 @@ func TestADatabaseThatHangsIsLeftInTime(t *testing.T) {
 	hole := relay.Start(t, postgres.Addr())
 	hole.Blackhole(true)
 	for what, s := range map[string]*Store{
-		"a table that is locked":            s,
-		"a server that accepts and is mute": newStore(t, strings.Replace(address, postgres.Addr(), hole.Addr(), 1), Options{}),
+		"locked table":        s,
+		"unresponsive server": newStore(t, strings.Replace(address, postgres.Addr(), hole.Addr(), 1), Options{}),
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		for call, err := range calls(ctx, s) {
 			if !errors.Is(err, context.DeadlineExceeded) || kindOf(t, err) != driver.Unavailable {
-				t.Errorf("%s: %s: %v, want that its time is over", what, call, err)
+				t.Errorf("%s: %s: %v, want a timeout", what, call, err)
 			}
 		}
 	}
@@ -86,30 +86,30 @@ func TestADatabaseThatHangsIsLeftInTime(t *testing.T) {
 	join(t, s, "after", claim(long), lease.Held)
 }
 
-// deaf is a connection whose requests are lost without an error, as when a router has forgotten it.
-type deaf struct {
+// lossyConn drops writes without an error, like a connection whose NAT entry has expired.
+type lossyConn struct {
 	net.Conn
 	lost func() bool
 }
 
-func (d deaf) Write(p []byte) (int, error) {
+func (d lossyConn) Write(p []byte) (int, error) {
 	if d.lost() {
 		return len(p), nil
 	}
 	return d.Conn.Write(p)
 }
 
-func TestAWaiterWhoseConnectionDiesInSilenceHearsOfItsTurn(t *testing.T) {
+func TestWaiterSurvivesDeadConnection(t *testing.T) {
 	t.Parallel()
 	config, err := pgxpool.ParseConfig(postgres.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
-	var die atomic.Bool
+	var drop atomic.Bool
 	config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
-		late := die.Load()
-		return deaf{conn, func() bool { return die.Load() && !late }}, err
+		late := drop.Load()
+		return lossyConn{conn, func() bool { return drop.Load() && !late }}, err
 	}
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	if err != nil {
@@ -125,14 +125,14 @@ func TestAWaiterWhoseConnectionDiesInSilenceHearsOfItsTurn(t *testing.T) {
 	mine, next := claim(long), claim(long)
 	join(t, a, t.Name(), mine, lease.Held)
 	st := join(t, b, t.Name(), next, lease.Waiting)
-	hears(t, b)
-	die.Store(true)
-	defer die.Store(false) // to close the connection takes long else
+	awaitListening(t, b)
+	drop.Store(true)
+	defer drop.Store(false) // otherwise closing the connection is slow
 	leave(t, a, t.Name(), mine, lease.Held)
-	gets(t, b, t.Name(), next, st)
+	awaitGrant(t, b, t.Name(), next, st)
 }
 
-func TestAFullDiskIsTold(t *testing.T) {
+func TestFullDiskIsReported(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{})
@@ -149,27 +149,27 @@ func TestAFullDiskIsTold(t *testing.T) {
 	leave(t, s, "n", mine, lease.Held)
 }
 
-func TestARoleWithoutRightsIsToldWhatToRun(t *testing.T) {
+func TestMissingPrivilegesAreExplained(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
-	role := nameOf(t, address) // the roles of all databases are one server's
+	role := nameOf(t, address) // roles are shared by all databases, so the name must be unique
 	execute(t, address, "CREATE ROLE "+role+" LOGIN; REVOKE CREATE ON SCHEMA public FROM PUBLIC")
 	s := newStore(t, strings.Replace(address, "postgres@", role+"@", 1), Options{})
 	_, err := s.Join(t.Context(), "n", claim(long))
 	if err == nil || kindOf(t, err) != driver.Denied || !strings.Contains(err.Error(), Schema) {
-		t.Fatalf("join: %v, want the SQL that makes the table", err)
+		t.Fatalf("join: %v, want the SQL that creates the table", err)
 	}
 	execute(t, address, Schema)
 	_, err = s.Join(t.Context(), "n", claim(long))
 	if err == nil || kindOf(t, err) != driver.Denied || !strings.Contains(err.Error(), "needs SELECT, INSERT, UPDATE and DELETE") {
-		t.Fatalf("join: %v, want the missing rights", err)
+		t.Fatalf("join: %v, want the missing privileges", err)
 	}
 	execute(t, address, "GRANT SELECT, INSERT, UPDATE, DELETE ON redlatch_locks TO "+role)
 	mine, next := claim(long), claim(long)
 	join(t, s, "n", mine, lease.Held)
 	st := join(t, s, "n", next, lease.Waiting)
 	leave(t, s, "n", mine, lease.Held)
-	gets(t, s, "n", next, st)
+	awaitGrant(t, s, "n", next, st)
 	if err := s.sweep(t.Context()); err != nil {
 		t.Error(err)
 	}
@@ -184,7 +184,7 @@ func nameOf(t *testing.T, address string) string {
 	return strings.TrimPrefix(u.Path, "/")
 }
 
-func TestAWrongPasswordIsDenied(t *testing.T) {
+func TestFailedLoginIsDenied(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, strings.Replace(postgres.URL(), "postgres@", "stranger:hunter2@", 1), Options{})
 	_, err := s.Join(t.Context(), "n", claim(long))
@@ -193,8 +193,8 @@ func TestAWrongPasswordIsDenied(t *testing.T) {
 	}
 }
 
-// A database that is read only answers as a standby does.
-func TestAStandbyIsToldFromAPrimary(t *testing.T) {
+// A read-only session fails with the same SQLSTATE as a standby.
+func TestReadOnlyServerIsExplained(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	execute(t, address, Schema)
@@ -205,26 +205,25 @@ func TestAStandbyIsToldFromAPrimary(t *testing.T) {
 	}
 }
 
-// The program has used up its pool, and the locks that it holds live on.
-func TestRenewalsNeedNoConnectionOfTheProgram(t *testing.T) {
+func TestRenewalsSurviveExhaustedPool(t *testing.T) {
 	t.Parallel()
-	program := newPool(t, with(postgres.URL(), "pool_max_conns=1"))
-	s, err := New(program, Options{})
+	app := newPool(t, with(postgres.URL(), "pool_max_conns=1"))
+	s, err := New(app, Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
 	mine := claim(long)
 	st := join(t, s, t.Name(), mine, lease.Held)
-	c, err := program.Acquire(t.Context())
+	c, err := app.Acquire(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Release()
-	renews(t, s, grip{t.Name(), mine, st})
+	renew(t, s, testHold{t.Name(), mine, st})
 }
 
-func renews(t *testing.T, s *Store, h grip) {
+func renew(t *testing.T, s *Store, h testHold) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
 	defer cancel()
@@ -234,24 +233,23 @@ func renews(t *testing.T, s *Store, h grip) {
 	}
 }
 
-// The server has no connection to spare for the Store's own.
-func TestRenewalsTakeAConnectionOfTheProgramIfThereIsNoOther(t *testing.T) {
+// The connection limit prevents the Store from opening its own connections.
+func TestRenewalsFallBackToApplicationPool(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	role := nameOf(t, address)
 	execute(t, address, Schema+"; CREATE ROLE "+role+" LOGIN CONNECTION LIMIT 1; GRANT SELECT, INSERT, UPDATE, DELETE ON redlatch_locks TO "+role)
 	s := newStore(t, with(strings.Replace(address, "postgres@", role+"@", 1), "pool_max_conns=1"), Options{})
 	mine := claim(long)
-	renews(t, s, grip{"n", mine, join(t, s, "n", mine, lease.Held)})
+	renew(t, s, testHold{"n", mine, join(t, s, "n", mine, lease.Held)})
 }
 
-// One name's row is locked by a transaction that hangs.
-func TestALockedRowHoldsUpNoOtherRenewal(t *testing.T) {
+func TestLockedRowDoesNotDelayOtherRenewals(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, postgres.URL(), Options{})
 	refs := make([]driver.Ref, 3)
 	for i := range refs {
-		h := grip{name: t.Name() + string(rune('a'+i)), claim: claim(long)}
+		h := testHold{name: t.Name() + string(rune('a'+i)), claim: claim(long)}
 		h.st = join(t, s, h.name, h.claim, lease.Held)
 		refs[i] = driver.Ref{Name: h.name, Token: h.token(), TTL: 2 * long}
 	}
@@ -267,7 +265,7 @@ func TestALockedRowHoldsUpNoOtherRenewal(t *testing.T) {
 	renewed := make(chan []driver.Outcome, 1)
 	go func() { renewed <- s.Renew(ctx, refs) }()
 	for _, i := range []int{0, 2} {
-		servertest.Eventually(t, servertest.Patience, "a renewal beside a locked row", func() bool {
+		servertest.Eventually(t, servertest.Patience, "the renewal of an unlocked row", func() bool {
 			q, err := s.Inspect(t.Context(), refs[i].Name)
 			if err != nil || len(q.Claims) != 1 {
 				t.Fatalf("%s has %+v (%v)", refs[i].Name, q.Claims, err)
@@ -282,57 +280,57 @@ func TestALockedRowHoldsUpNoOtherRenewal(t *testing.T) {
 	_ = tx.Rollback(t.Context())
 }
 
-// A process stands still while it has the row locked.
-func TestAFrozenStepIsThrownOut(t *testing.T) {
+// The server disconnects a process that stalls with the row locked.
+func TestStalledUpdateIsTerminated(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, postgres.URL(), Options{})
 	mine := claim(long)
-	h := grip{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
-	frozen := s.db.transact(t.Context(), func(q querier) error {
+	h := testHold{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
+	stalled := s.db.transact(t.Context(), func(q querier) error {
 		if err := q.query(t.Context(), ignore, s.table.Load().lock, h.name); err != nil {
 			return err
 		}
-		renews(t, s, h)
+		renew(t, s, h)
 		return q.query(t.Context(), ignore, "SELECT 1")
 	})
-	if frozen == nil {
-		t.Error("the frozen step goes on")
+	if stalled == nil {
+		t.Error("the stalled transaction was not terminated")
 	}
 }
 
-// Nothing of such a step was carried out: its caller need not know.
-func TestAStepThatWasThrownOutIsMadeAgain(t *testing.T) {
+// A terminated update has no effect, so the Store can retry it.
+func TestTerminatedUpdateIsRetried(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, postgres.URL(), Options{})
 	mine, next := claim(long), claim(long)
-	h := grip{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
-	tries := 0
+	h := testHold{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
+	attempts := 0
 	var st lease.Standing
 	_, err := s.update(t.Context(), target{s.db, s.table.Load(), h.name}, []operation{func(r *record) (_ lease.Standing, err error) {
-		if tries++; tries <= optimisticAttempts+1 {
-			renews(t, s, h) // another step is quicker; the last time it waits until this one, which has the row locked, is thrown out
+		if attempts++; attempts <= optimisticAttempts+1 {
+			renew(t, s, h) // causes a conflict or, once the row is locked, blocks until the update is terminated
 		}
 		st, err = r.queue.Join(next, r.now())
 		return st, err
 	}})
-	if err != nil || st.State != lease.Waiting || tries != optimisticAttempts+2 {
-		t.Errorf("after %d tries it is %v, error %v", tries, st.State, err)
+	if err != nil || st.State != lease.Waiting || attempts != optimisticAttempts+2 {
+		t.Errorf("after %d attempts: state %v, error %v", attempts, st.State, err)
 	}
 	leave(t, s, h.name, next, lease.Waiting)
 }
 
-func TestAnyIsolationAndCommitModeWillDo(t *testing.T) {
+func TestStricterIsolationLevels(t *testing.T) {
 	t.Parallel()
 	for _, parameter := range []string{"default_transaction_isolation=serializable", "default_transaction_isolation=repeatable%20read"} {
 		t.Run(parameter, func(t *testing.T) {
 			t.Parallel()
-			crowd(t, with(postgres.URL(), parameter), t.Name())
+			contend(t, with(postgres.URL(), parameter), t.Name())
 		})
 	}
 }
 
-// crowd lets processes take turns, and fails if two have the lock at once.
-func crowd(t *testing.T, address, name string) {
+// contend has several Stores compete for a lock, and fails if two hold it at the same time.
+func contend(t *testing.T, address, name string) {
 	t.Helper()
 	inside := make(chan struct{}, 1)
 	done := make(chan struct{})
@@ -354,7 +352,7 @@ func crowd(t *testing.T, address, name string) {
 				select {
 				case inside <- struct{}{}:
 				default:
-					t.Error("two have the lock")
+					t.Error("two clients hold the lock")
 				}
 				<-inside
 				if _, err := s.Leave(t.Context(), name, c.ID, st.Ticket, lease.Seal{}); err != nil {
@@ -368,33 +366,33 @@ func crowd(t *testing.T, address, name string) {
 	}
 }
 
-// The server is killed in the moment in which it has answered, with a role that does not wait for the disk.
-func TestALockSurvivesTheServersCrash(t *testing.T) {
+// The server is killed right after it responds to a session with synchronous_commit off.
+func TestLockSurvivesServerCrash(t *testing.T) {
 	t.Parallel()
 	server := servertest.Postgres(t)
 	s := newStore(t, with(server.URL(), "synchronous_commit=off"), Options{})
-	join(t, s, "first", claim(long), lease.Held) // makes the table
-	hears(t, s)
+	join(t, s, "first", claim(long), lease.Held) // creates the table
+	awaitListening(t, s)
 	mine, next := claim(long), claim(long)
-	h := grip{"n", mine, join(t, s, "n", mine, lease.Held)}
+	h := testHold{"n", mine, join(t, s, "n", mine, lease.Held)}
 	waits := join(t, s, "n", next, lease.Waiting)
 	server.Kill()
-	servertest.Eventually(t, servertest.Patience, "the server's last processes to end", func() bool {
+	servertest.Eventually(t, servertest.Patience, "the server's remaining processes to exit", func() bool {
 		_, err := s.Inspect(t.Context(), "n")
 		return err != nil && kindOf(t, err) == driver.Unavailable
 	})
 	server.Restart()
-	servertest.Eventually(t, servertest.Patience, "the server to answer", func() bool {
+	servertest.Eventually(t, servertest.Patience, "the server to respond", func() bool {
 		_, err := s.Inspect(t.Context(), "n")
 		return err == nil
 	})
-	renews(t, s, h)
+	renew(t, s, h)
 	if st := join(t, s, "n", next, lease.Waiting); st.Ticket != waits.Ticket {
-		t.Errorf("it waits with ticket %d, and did with %d", st.Ticket, waits.Ticket)
+		t.Errorf("the waiter's ticket is %d after the restart, want %d", st.Ticket, waits.Ticket)
 	}
-	hears(t, s)
+	awaitListening(t, s)
 	leave(t, s, "n", mine, lease.Held)
-	gets(t, s, "n", next, waits)
+	awaitGrant(t, s, "n", next, waits)
 }
 
 func TestPgbouncer(t *testing.T) {
@@ -404,17 +402,17 @@ func TestPgbouncer(t *testing.T) {
 	if err := s.Listening(t.Context()); !errors.Is(err, errNoNotifications) {
 		t.Errorf("behind pgbouncer in transaction mode: %v, want that no message arrives", err)
 	}
-	crowd(t, bouncer, t.Name())
+	contend(t, bouncer, t.Name())
 	for range 20 {
 		mine := claim(long)
-		h := grip{t.Name() + "/kept", mine, join(t, s, t.Name()+"/kept", mine, lease.Held)}
-		renews(t, s, h)
+		h := testHold{t.Name() + "/kept", mine, join(t, s, t.Name()+"/kept", mine, lease.Held)}
+		renew(t, s, h)
 		leave(t, s, h.name, mine, lease.Held)
 	}
 }
 
-// pgbouncer has one SQLSTATE for all that it refuses. No second try mends these.
-func TestWhatABouncerRefusesHasItsKind(t *testing.T) {
+// pgbouncer uses one SQLSTATE for both permanent and temporary errors.
+func TestPgbouncerErrorsAreClassified(t *testing.T) {
 	t.Parallel()
 	bouncer := postgres.Bouncer(t)
 	for address, want := range map[string]driver.Kind{
@@ -425,7 +423,7 @@ func TestWhatABouncerRefusesHasItsKind(t *testing.T) {
 			t.Errorf("%s: %v, want kind %v", address, err, want)
 		}
 	}
-	for said, want := range map[string]driver.Kind{
+	for message, want := range map[string]driver.Kind{
 		"SASL authentication failed":                     driver.Denied,
 		"password authentication failed":                 driver.Denied,
 		"no such user: ann":                              driver.Denied,
@@ -433,15 +431,15 @@ func TestWhatABouncerRefusesHasItsKind(t *testing.T) {
 		"no more connections allowed (max_client_conn)":  driver.Unavailable,
 		"server login has been failing, try again later": driver.Unavailable,
 	} {
-		err := (&Store{}).fault(t.Context(), &pgconn.PgError{Code: "08P01", Message: said})
+		err := (&Store{}).fault(t.Context(), &pgconn.PgError{Code: "08P01", Message: message})
 		if kindOf(t, err) != want {
 			t.Errorf("%v: kind %v, want %v", err, kindOf(t, err), want)
 		}
 	}
 }
 
-// Behind pgbouncer another client's statement may lie on the connection, under the name that ours would get.
-func TestTheTableIsMadeWhereAStatementIsRefused(t *testing.T) {
+// Behind pgbouncer, another client may already have prepared a statement with the same name.
+func TestTableIsCreatedDespitePreparedStatementConflict(t *testing.T) {
 	t.Parallel()
 	config, err := pgxpool.ParseConfig(newDatabase(t))
 	if err != nil {
@@ -465,8 +463,8 @@ func TestTheTableIsMadeWhereAStatementIsRefused(t *testing.T) {
 	join(t, s, "n", claim(long), lease.Held)
 }
 
-// A connection that hangs is not closed before its server answers.
-func TestCloseDoesNotWaitForAConnectionThatHangs(t *testing.T) {
+// Closing a pool blocks until all of its connections are released.
+func TestCloseDoesNotWaitForHungConnection(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, newDatabase(t), Options{})
 	join(t, s, "n", claim(long), lease.Held)

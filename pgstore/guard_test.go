@@ -15,31 +15,31 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// grip is a hold as a guard sees it.
-type grip struct {
+// testHold implements Hold.
+type testHold struct {
 	name  string
 	claim lease.Claim
 	st    lease.Standing
 }
 
-func (g grip) StoreName() string { return g.name }
-func (g grip) token() lease.Token {
+func (g testHold) StoreName() string { return g.name }
+func (g testHold) token() lease.Token {
 	return lease.Token{ID: g.claim.ID, Ticket: g.st.Ticket, Owner: g.claim.Owner}
 }
-func (g grip) Token() string { return g.token().String() }
+func (g testHold) Token() string { return g.token().String() }
 
-func (g grip) ref(ttl time.Duration) driver.Ref {
+func (g testHold) ref(ttl time.Duration) driver.Ref {
 	return driver.Ref{Name: g.name, Token: g.token(), TTL: ttl}
 }
 
-// transaction is one of the user's, in which a guard stands.
+// transaction is an application transaction of either driver.
 type transaction struct {
 	guard  func(Hold) error
 	exec   func(string) error
 	commit func() error
 }
 
-// transactions begin one in each way.
+// transactions returns, for each driver, a function that begins a transaction.
 func transactions(t *testing.T) map[string]func() transaction {
 	pool := newPool(t, postgres.URL())
 	db, err := sql.Open("pgx", postgres.URL())
@@ -75,11 +75,11 @@ func transactions(t *testing.T) map[string]func() transaction {
 	}
 }
 
-// guarded is a lock with a transaction in it, whose lease lasts for ttl.
-func guarded(t *testing.T, s *Store, name string, ttl time.Duration, begin func() transaction) (grip, transaction) {
+// guarded acquires a lock for at least ttl and opens a guarded transaction.
+func guarded(t *testing.T, s *Store, name string, ttl time.Duration, begin func() transaction) (testHold, transaction) {
 	t.Helper()
 	for {
-		h := grip{name: name, claim: claim(ttl)}
+		h := testHold{name: name, claim: claim(ttl)}
 		h.st = join(t, s, name, h.claim, lease.Held)
 		tx := begin()
 		err := tx.guard(h)
@@ -89,21 +89,21 @@ func guarded(t *testing.T, s *Store, name string, ttl time.Duration, begin func(
 		if !errors.Is(err, lease.ErrLost) {
 			t.Fatal(err)
 		}
-		ttl *= 2 // the machine stood still
+		ttl *= 2 // the lease expired because the machine stalled
 		if err := tx.commit(); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// The holder stands still within its transaction: the lease is not renewed, which ends several times over.
+// The holder stalls in its transaction for several TTLs without renewing.
 func TestTheNextHolderWaitsForAGuardedTransaction(t *testing.T) {
 	t.Parallel()
-	for how, begin := range transactions(t) {
-		t.Run(how, func(t *testing.T) {
+	for api, begin := range transactions(t) {
+		t.Run(api, func(t *testing.T) {
 			a, b := newStore(t, postgres.URL(), Options{}), newStore(t, postgres.URL(), Options{})
 			name := t.Name()
-			table := "work_" + how
+			table := "work_" + api
 			postgres.Query("CREATE TABLE " + table + " (n int)")
 			_, tx := guarded(t, a, name, 200*time.Millisecond, begin)
 			if err := tx.exec("INSERT INTO " + table + " VALUES (1)"); err != nil {
@@ -111,41 +111,41 @@ func TestTheNextHolderWaitsForAGuardedTransaction(t *testing.T) {
 			}
 			next := claim(long)
 			waits := join(t, b, name, next, lease.Waiting)
-			hasty := claim(long)
-			hasty.NoWait = true
+			noWait := claim(long)
+			noWait.NoWait = true
 			for until := time.Now().Add(time.Second); time.Now().Before(until); {
-				if st := join(t, b, name, hasty, lease.Busy); st.Holder == nil {
-					t.Error("the lock is busy, and no holder is named")
+				if st := join(t, b, name, noWait, lease.Busy); st.Holder == nil {
+					t.Error("the busy response does not name the holder")
 				}
 			}
 			done := make(chan string)
 			go func() {
 				defer close(done)
-				gets(t, b, name, next, waits)
+				awaitGrant(t, b, name, next, waits)
 				done <- postgres.Query("SELECT count(*) FROM " + table)
 			}()
 			select {
 			case <-done:
-				t.Fatal("the next holder has the lock before the transaction has ended")
+				t.Fatal("the next holder acquired the lock before the transaction ended")
 			case <-time.After(300 * time.Millisecond):
 			}
 			if err := tx.commit(); err != nil {
 				t.Fatal(err)
 			}
 			if rows := <-done; rows != "1" {
-				t.Errorf("the next holder sees %s rows of its predecessor, want 1", rows)
+				t.Errorf("the next holder sees %s rows from the previous holder, want 1", rows)
 			}
 		})
 	}
 }
 
-func TestRenewalsGoOnBesideAGuardedTransaction(t *testing.T) {
+func TestRenewalsContinueDuringGuardedTransaction(t *testing.T) {
 	t.Parallel()
-	for how, begin := range transactions(t) {
-		t.Run(how, func(t *testing.T) {
+	for api, begin := range transactions(t) {
+		t.Run(api, func(t *testing.T) {
 			s := newStore(t, postgres.URL(), Options{})
 			h, _ := guarded(t, s, t.Name(), long, begin)
-			join(t, s, t.Name(), claim(long), lease.Waiting) // nor is the queue closed
+			join(t, s, t.Name(), claim(long), lease.Waiting) // waiters can still join
 			for i := range 3 {
 				ttl := time.Duration(i+2) * long
 				out := s.Renew(t.Context(), []driver.Ref{{Name: h.name, Token: h.token(), TTL: ttl}})[0]
@@ -157,12 +157,12 @@ func TestRenewalsGoOnBesideAGuardedTransaction(t *testing.T) {
 	}
 }
 
-// A deferred Unlock can come before a deferred Rollback.
-func TestAReleaseBeforeTheCommitLetsNobodyIn(t *testing.T) {
+// A deferred Unlock can run before a deferred Rollback.
+func TestGuardOutlastsRelease(t *testing.T) {
 	t.Parallel()
-	for how, begin := range transactions(t) {
+	for api, begin := range transactions(t) {
 		for _, waited := range []bool{false, true} {
-			t.Run(how, func(t *testing.T) {
+			t.Run(api, func(t *testing.T) {
 				s := newStore(t, postgres.URL(), Options{})
 				h, tx := guarded(t, s, t.Name(), long, begin)
 				next := claim(long)
@@ -174,17 +174,17 @@ func TestAReleaseBeforeTheCommitLetsNobodyIn(t *testing.T) {
 				if err := tx.commit(); err != nil {
 					t.Fatal(err)
 				}
-				gets(t, s, h.name, next, st)
+				awaitGrant(t, s, h.name, next, st)
 			})
 		}
 	}
 }
 
-// A hold is broken within its transaction, and the process of it says that it knows.
-func TestABrokenHoldersTransactionIsWaitedFor(t *testing.T) {
+// The holder acknowledges the break while its transaction is still open.
+func TestGuardOutlastsBreak(t *testing.T) {
 	t.Parallel()
-	for how, begin := range transactions(t) {
-		t.Run(how, func(t *testing.T) {
+	for api, begin := range transactions(t) {
+		t.Run(api, func(t *testing.T) {
 			s := newStore(t, postgres.URL(), Options{})
 			h, tx := guarded(t, s, t.Name(), long, begin)
 			broken := lease.Seal{For: long, Victim: h.claim.ID, By: "ops"}
@@ -196,7 +196,7 @@ func TestABrokenHoldersTransactionIsWaitedFor(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 			defer cancel()
 			if st, err := s.Join(ctx, h.name, next); err == nil && st.State == lease.Held {
-				t.Error("the next holder has the lock before the transaction has ended")
+				t.Error("the next holder acquired the lock before the transaction ended")
 			}
 			if err := tx.commit(); err != nil {
 				t.Fatal(err)
@@ -205,13 +205,14 @@ func TestABrokenHoldersTransactionIsWaitedFor(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			gets(t, s, h.name, next, st)
+			awaitGrant(t, s, h.name, next, st)
 		})
 	}
 }
 
-// The row of a name that was freed without a look at guarded transactions is not empty: the next claim looks.
-func TestOnlyAReleaseEmptiesARow(t *testing.T) {
+// A write that does not check for guarded transactions leaves the row non-empty, so that the next
+// claim checks.
+func TestOnlyRemovingHolderEmptiesRow(t *testing.T) {
 	t.Parallel()
 	now := time.Now()
 	at, id := now.Add(-time.Hour).UnixMicro(), lease.NewID()
@@ -225,41 +226,41 @@ func TestOnlyAReleaseEmptiesARow(t *testing.T) {
 		}
 		r.queue.Advance(r.now())
 		if c, changed := r.changed(); !changed || c.Queue != want {
-			t.Errorf("what is over in %s becomes %q, want %q", text, c.Queue, want)
+			t.Errorf("after expiry, %s is encoded as %q, want %q", text, c.Queue, want)
 		}
 	}
 }
 
-func TestAGuardRefusesWhoHasLostTheLock(t *testing.T) {
+func TestGuardRejectsLostHold(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, postgres.URL(), Options{})
-	for how, begin := range transactions(t) {
-		h := grip{name: t.Name() + how, claim: claim(long)}
-		refused := func(when string) {
+	for api, begin := range transactions(t) {
+		h := testHold{name: t.Name() + api, claim: claim(long)}
+		wantRejected := func(when string) {
 			t.Helper()
 			tx := begin()
 			if err := tx.guard(h); !errors.Is(err, lease.ErrLost) || !strings.Contains(err.Error(), "roll") {
-				t.Errorf("%s: %v, want lease.ErrLost and what to do", when, err)
+				t.Errorf("%s: %v, want lease.ErrLost with advice to roll back", when, err)
 			}
 			_ = tx.commit()
 		}
-		refused("a name that was never used")
+		wantRejected("a name that was never used")
 		h.st = join(t, s, h.name, h.claim, lease.Held)
 		leave(t, s, h.name, h.claim, lease.Held)
-		refused("after the release")
+		wantRejected("after the release")
 		next := claim(long)
 		join(t, s, h.name, next, lease.Held)
-		refused("when another one has it")
+		wantRejected("held by another claim")
 		h.claim, h.st.Ticket = next, h.st.Ticket-1
-		refused("with an older ticket")
+		wantRejected("with an older ticket")
 	}
 }
 
-// The transaction's view of the database is older than the next holder, and its guard must not believe it.
-func TestAGuardDoesNotBelieveAnOldSnapshot(t *testing.T) {
+// The transaction's snapshot predates the next holder.
+func TestGuardRejectsStaleSnapshot(t *testing.T) {
 	t.Parallel()
 	s, pool := newStore(t, postgres.URL(), Options{}), newPool(t, postgres.URL())
-	h := grip{name: t.Name(), claim: claim(long)}
+	h := testHold{name: t.Name(), claim: claim(long)}
 	h.st = join(t, s, h.name, h.claim, lease.Held)
 	for _, waits := range []bool{false, true} {
 		tx, err := pool.BeginTx(t.Context(), pgx.TxOptions{IsoLevel: pgx.RepeatableRead})
@@ -276,7 +277,7 @@ func TestAGuardDoesNotBelieveAnOldSnapshot(t *testing.T) {
 		leave(t, s, h.name, h.claim, lease.Held)
 		st := join(t, s, h.name, next, lease.Held)
 		if err := Guard(t.Context(), tx, h); err == nil {
-			t.Errorf("the guard lets a hold write that was released (another one waited: %v)", waits)
+			t.Errorf("Guard accepted a released hold (with a waiter: %v)", waits)
 		}
 		_ = tx.Rollback(t.Context())
 		h.claim, h.st = next, st

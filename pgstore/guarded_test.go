@@ -8,10 +8,10 @@ import (
 )
 
 // acquireGuarded acquires the test's lock and opens a guarded transaction.
-func acquireGuarded(t *testing.T, s *Store, c lease.Claim) (grip, transaction) {
+func acquireGuarded(t *testing.T, s *Store, c lease.Claim) (testHold, transaction) {
 	t.Helper()
 	name := t.Name() + c.ID
-	h, tx := grip{name, c, join(t, s, name, c, lease.Held)}, transactions(t)["pgx"]()
+	h, tx := testHold{name, c, join(t, s, name, c, lease.Held)}, transactions(t)["pgx"]()
 	if err := tx.guard(h); err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestGuardAdmitsReadersButNoWriter(t *testing.T) {
 	if err := tx.commit(); err != nil {
 		t.Fatal(err)
 	}
-	gets(t, s, h.name, writer, st)
+	awaitGrant(t, s, h.name, writer, st)
 }
 
 func TestGuardAdmitsOnlyToFreeSlots(t *testing.T) {
@@ -45,7 +45,7 @@ func TestGuardAdmitsOnlyToFreeSlots(t *testing.T) {
 	if err := tx.commit(); err != nil {
 		t.Fatal(err)
 	}
-	gets(t, s, h.name, fourth, st)
+	awaitGrant(t, s, h.name, fourth, st)
 }
 
 // A break removes the holder from the row, so its slot looks free.

@@ -14,23 +14,24 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// postgres is the server of all tests that do not hurt one. They use names or databases of their own.
+// postgres is shared by the tests that do not disrupt their server. Each uses its own lock names,
+// schema or database.
 var postgres *servertest.PostgresServer
 
 func TestMain(m *testing.M) {
 	os.Exit(servertest.ForAll(m, func(t testing.TB) {
 		postgres = servertest.Postgres(t)
-		postgres.Query("ALTER SYSTEM SET max_connections = 300") // all tests may run at once
+		postgres.Query("ALTER SYSTEM SET max_connections = 300") // all tests may run in parallel
 		postgres.Restart()
 	}))
 }
 
-// long outlasts every test, also on a machine that stands still for minutes.
+// long outlasts every test, even if the machine stalls for minutes.
 const long = 10 * time.Minute
 
 var databases atomic.Int64
 
-// newDatabase returns the address of an empty one.
+// newDatabase returns the address of an empty database.
 func newDatabase(t *testing.T) string {
 	t.Helper()
 	name := fmt.Sprintf("test%d", databases.Add(1))
@@ -81,10 +82,11 @@ func storeOn(t *testing.T, pool *pgxpool.Pool, o Options) *Store {
 	return s
 }
 
-// hears waits until messages arrive. A server that stands still for some seconds makes the Store try that again.
-func hears(t *testing.T, s *Store) {
+// awaitListening waits until s receives notifications. That can take several attempts if the server
+// stalls.
+func awaitListening(t *testing.T, s *Store) {
 	t.Helper()
-	servertest.Eventually(t, servertest.Patience, "messages to arrive", func() bool { return s.Listening(t.Context()) == nil })
+	servertest.Eventually(t, servertest.Patience, "notifications to work", func() bool { return s.Listening(t.Context()) == nil })
 }
 
 func claim(ttl time.Duration) lease.Claim { return lease.Claim{ID: lease.NewID(), TTL: ttl} }
@@ -95,17 +97,17 @@ func permit(slots int) lease.Claim {
 	return lease.Claim{ID: lease.NewID(), TTL: long, Mode: lease.Permit, Slots: slots}
 }
 
-func acquire(t *testing.T, s *Store, name string) grip {
+func acquire(t *testing.T, s *Store, name string) testHold {
 	t.Helper()
 	c := claim(long)
-	return grip{name, c, join(t, s, name, c, lease.Held)}
+	return testHold{name, c, join(t, s, name, c, lease.Held)}
 }
 
 func join(t *testing.T, s *Store, name string, c lease.Claim, want lease.State) lease.Standing {
 	t.Helper()
 	st, err := s.Join(t.Context(), name, c)
 	if err != nil || st.State != want {
-		t.Fatalf("join %q: %v (%v), want it %v", name, st.State, err, want)
+		t.Fatalf("Join(%q) = %v, %v; want %v", name, st.State, err, want)
 	}
 	return st
 }
@@ -114,12 +116,12 @@ func leave(t *testing.T, s *Store, name string, c lease.Claim, want lease.State)
 	t.Helper()
 	st, err := s.Leave(t.Context(), name, c.ID, 0, lease.Seal{})
 	if err != nil || st.State != want {
-		t.Fatalf("leave %q: it was %v (%v), want %v", name, st.State, err, want)
+		t.Fatalf("Leave(%q) = %v, %v; want %v", name, st.State, err, want)
 	}
 }
 
-// gets waits until the claim, which is in the queue, has the lock.
-func gets(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standing) {
+// awaitGrant waits until a queued claim acquires the lock.
+func awaitGrant(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standing) {
 	t.Helper()
 	for st.State == lease.Waiting {
 		var err error
@@ -128,6 +130,6 @@ func gets(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standing)
 		}
 	}
 	if st.State != lease.Held {
-		t.Fatalf("a claim that waits for %q is %v", name, st.State)
+		t.Fatalf("the waiter for %q is %v, want held", name, st.State)
 	}
 }

@@ -13,8 +13,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// A row that cannot be read keeps its lock closed, and no other.
-func TestADamagedRowKeepsItsLockClosed(t *testing.T) {
+func TestDamagedRowBlocksOnlyItsLock(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{})
@@ -28,10 +27,10 @@ func TestADamagedRowKeepsItsLockClosed(t *testing.T) {
 		}
 	}
 	mine := claim(long)
-	h := grip{"well", mine, join(t, s, "well", mine, lease.Held)}
+	h := testHold{"intact", mine, join(t, s, "intact", mine, lease.Held)}
 	out := s.Renew(t.Context(), []driver.Ref{{Name: "n0", Token: h.token(), TTL: long}, {Name: h.name, Token: h.token(), TTL: long}})
 	if out[0].Err == nil || out[1].Err != nil || out[1].State != lease.Held {
-		t.Errorf("renewed beside a damaged row: %v, and %v with %v", out[0].Err, out[1].State, out[1].Err)
+		t.Errorf("Renew of the damaged row: %v; of the intact row: %v, %v", out[0].Err, out[1].State, out[1].Err)
 	}
 	found, damaged := 0, 0
 	for _, err := range s.Names(t.Context(), "") {
@@ -46,8 +45,8 @@ func TestADamagedRowKeepsItsLockClosed(t *testing.T) {
 	}
 }
 
-// The clock of the database goes back, as when a standby takes over whose clock is behind.
-func TestFencesGrowWhenTheClockGoesBack(t *testing.T) {
+// The database's clock goes backward after a failover to a standby whose clock is behind.
+func TestFencesIncreaseWhenClockGoesBackward(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{})
@@ -68,7 +67,7 @@ func TestFencesGrowWhenTheClockGoesBack(t *testing.T) {
 	}
 }
 
-func TestASweepRemovesWhatIsOver(t *testing.T) {
+func TestSweepHonorsRetention(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{})
@@ -85,16 +84,16 @@ func TestASweepRemovesWhatIsOver(t *testing.T) {
 	}
 	left, err := collect(t.Context(), s.db, column[string], "SELECT name FROM redlatch_locks ORDER BY name")
 	if err != nil || strings.Join(left, ", ") != "held, left" {
-		t.Errorf("%q are left (%v), want held and left", left, err)
+		t.Errorf("remaining rows = %q, %v; want held and left", left, err)
 	}
 }
 
-// A free lock costs one statement, and its release another one.
+// Acquiring a free lock takes one statement, and so does releasing it.
 func TestALockTakesTwoStatements(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, postgres.URL(), Options{})
-	s.sweeper.interval = 1000 * time.Hour         // which is a statement too
-	join(t, s, t.Name(), claim(long), lease.Held) // the table is looked for once
+	s.sweeper.interval = 1000 * time.Hour         // a sweep would be counted
+	join(t, s, t.Name(), claim(long), lease.Held) // the first call looks up the table
 	counted := &counter{database: s.db}
 	s.db = counted
 	for i := range 2 {
@@ -109,7 +108,7 @@ func TestALockTakesTwoStatements(t *testing.T) {
 	}
 }
 
-// counter counts the statements outside of transactions.
+// counter counts the statements that run outside transactions.
 type counter struct {
 	database
 
@@ -121,8 +120,7 @@ func (c *counter) query(ctx context.Context, row func(scan) error, statement str
 	return c.database.query(ctx, row, statement, args...)
 }
 
-// A database may keep its texts in another encoding than UTF-8.
-func TestDatabasesOfOtherEncodings(t *testing.T) {
+func TestNonUTF8Databases(t *testing.T) {
 	t.Parallel()
 	for encoding, names := range map[string][]string{
 		"latin1": {"a/ÿ", "a/z", "b"}, "sql_ascii": {"a/z", "a/€", "b"}, "euc_jp": {"a/y", "a/z", "b"},

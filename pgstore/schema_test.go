@@ -11,7 +11,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func TestManyProcessesMakeOneTable(t *testing.T) {
+func TestConcurrentTableCreation(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	var all sync.WaitGroup
@@ -26,63 +26,64 @@ func TestManyProcessesMakeOneTable(t *testing.T) {
 	all.Wait()
 }
 
-// What a later release does to the table of this one.
-func TestATableIsBroughtToALaterVersionWithItsLocks(t *testing.T) {
+// A future release migrates the table while this release holds a lock.
+func TestNewerSchemaVersion(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{})
 	mine := claim(long)
-	h := grip{"n", mine, join(t, s, "n", mine, lease.Held)}
+	h := testHold{"n", mine, join(t, s, "n", mine, lease.Held)}
 	execute(t, address, "ALTER TABLE redlatch_locks ADD COLUMN more int; COMMENT ON TABLE redlatch_locks IS 'redlatch schema 2'")
-	renews(t, s, h) // a process of this release that runs meanwhile
+	renew(t, s, h) // a running process is unaffected
 
 	_, err := newStore(t, address, Options{}).Inspect(t.Context(), "n")
 	if !errors.Is(err, lease.ErrNewer) || kindOf(t, err) != driver.Refused {
-		t.Errorf("a process of this release that starts after that: %v, want lease.ErrNewer", err)
+		t.Errorf("a process started after the migration: %v, want lease.ErrNewer", err)
 	}
 }
 
-func TestATableIsNotMadeWhereThatIsForbidden(t *testing.T) {
+func TestNoCreate(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{NoCreate: true})
 	if _, err := s.Inspect(t.Context(), "n"); !errors.Is(err, ErrNoTable) || !strings.Contains(err.Error(), Schema) {
-		t.Fatalf("%v, want the SQL that makes the table", err)
+		t.Fatalf("%v, want the SQL that creates the table", err)
 	}
 	execute(t, address, Schema)
 	join(t, s, "n", claim(long), lease.Held)
 }
 
-func TestATableThatIsDroppedIsMadeAgain(t *testing.T) {
+func TestDroppedTableIsRecreated(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{})
 	join(t, s, "n", claim(long), lease.Held)
 	execute(t, address, "DROP TABLE redlatch_locks")
 	if _, err := s.Join(t.Context(), "n", claim(long)); err == nil {
-		t.Error("the holder's table is gone, and no notice comes")
+		t.Error("the first Join after the table was dropped succeeded")
 	}
 	join(t, s, "n", claim(long), lease.Held)
 }
 
-// `go run ./verify/cmd/proof -only newest` runs all tests on PostgreSQL 10. This one finds the words that came in once already.
+// This test only catches keywords that have broken PostgreSQL 10 before. To run all tests on that
+// version, use `go run ./verify/cmd/proof -only newest`.
 func TestStatementsAreForPostgreSQL10(t *testing.T) {
 	comment, later := regexp.MustCompile(`--.*`), regexp.MustCompile(`(?i)\bMATERIALIZED\b|\bstarts_with\b`)
 	s := statementsFor(tableName)
 	for _, statement := range []string{Schema, s.join, s.leave, s.read, s.lock, s.write, s.create, s.sweep, s.names, guardSQL, locateSQL, elsewhereSQL} {
 		if word := later.FindString(comment.ReplaceAllString(statement, "")); word != "" {
-			t.Errorf("PostgreSQL 10 does not know %s:\n%s", word, statement)
+			t.Errorf("PostgreSQL 10 does not support %s:\n%s", word, statement)
 		}
 	}
 }
 
-// A table of that name may be another program's, or one that was made by hand and is not quite right.
-func TestAnotherTableOfThatNameIsAConflict(t *testing.T) {
+// The table may belong to another application, or may have been created incorrectly by hand.
+func TestIncompatibleTableIsRejected(t *testing.T) {
 	t.Parallel()
-	right := strings.Replace(Schema, "PRIMARY KEY", "NOT NULL", 1)
+	noKey := strings.Replace(Schema, "PRIMARY KEY", "NOT NULL", 1)
 	for what, table := range map[string]string{
 		"another program's":   "CREATE TABLE redlatch_locks (id int)",
-		"no primary key":      right,
+		"no primary key":      noKey,
 		"one column too many": Schema + "; ALTER TABLE redlatch_locks ADD more int NOT NULL",
 	} {
 		address := newDatabase(t)

@@ -56,7 +56,7 @@ func TestReadsCreateNothing(t *testing.T) {
 	for name, err := range s.Names(t.Context(), "") {
 		t.Errorf("Names yields %q, %v", name, err)
 	}
-	if out := s.Renew(t.Context(), []driver.Ref{grip{name: "n", claim: claim(long)}.ref(long)})[0]; out.Err != nil || out.State != lease.Gone {
+	if out := s.Renew(t.Context(), []driver.Ref{testHold{name: "n", claim: claim(long)}.ref(long)})[0]; out.Err != nil || out.State != lease.Gone {
 		t.Errorf("Renew = %v, %v; want gone", out.State, out.Err)
 	}
 	if count(t, newPool(t, address), "SELECT count(to_regclass('redlatch_locks'))") != 0 {

@@ -10,19 +10,19 @@ import (
 	"testing"
 )
 
-// The SQL is that of docs/recipes.md. Each payment is asked for by all at once, and again.
+// The SQL comes from docs/recipes.md. All callers request each payment concurrently, twice.
 func TestAUniqueConstraintPaysOnce(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../docs/recipes.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
-	if len(shown) != 2 {
-		t.Fatalf("docs/recipes.md shows %d pieces of SQL, not two", len(shown))
+	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
+	if len(blocks) != 2 {
+		t.Fatalf("docs/recipes.md has %d SQL blocks, want 2", len(blocks))
 	}
 	address := newDatabase(t)
-	for _, statement := range append(strings.Split(shown[0][1], ";\n"), "INSERT INTO accounts VALUES ('ann', 1000)") {
+	for _, statement := range append(strings.Split(blocks[0][1], ";\n"), "INSERT INTO accounts VALUES ('ann', 1000)") {
 		execute(t, address, statement)
 	}
 	const payments, callers, cents = 8, 6, 100
@@ -32,7 +32,7 @@ func TestAUniqueConstraintPaysOnce(t *testing.T) {
 	for range callers {
 		all.Go(func() {
 			for i := range 2 * payments {
-				done, err := pool.Exec(t.Context(), shown[1][1], fmt.Sprint("request ", i%payments), "ann", cents)
+				done, err := pool.Exec(t.Context(), blocks[1][1], fmt.Sprint("request ", i%payments), "ann", cents)
 				if err != nil {
 					t.Error(err)
 				}
@@ -48,10 +48,10 @@ func TestAUniqueConstraintPaysOnce(t *testing.T) {
 	if paid.Load() != payments || left != 1000-payments*cents {
 		t.Errorf("%d payments of %d were made, and %d cents are left", paid.Load(), payments, left)
 	}
-	if _, err := pool.Exec(t.Context(), shown[1][1], "too much", "ann", 1000); err == nil {
-		t.Error("more is paid than there is")
+	if _, err := pool.Exec(t.Context(), blocks[1][1], "too much", "ann", 1000); err == nil {
+		t.Error("a payment above the balance succeeded")
 	}
-	if done, err := pool.Exec(t.Context(), shown[1][1], "too much", "ann", 1); err != nil || done.RowsAffected() != 1 {
-		t.Errorf("a payment that was refused cannot be made again: %v", err)
+	if done, err := pool.Exec(t.Context(), blocks[1][1], "too much", "ann", 1); err != nil || done.RowsAffected() != 1 {
+		t.Errorf("retrying a rejected payment: %v", err)
 	}
 }

@@ -87,5 +87,5 @@ func TestStalledUpdateDoesNotBlockTheNext(t *testing.T) {
 	defer call.Wait()
 	defer close(resume)
 	<-stalled
-	renews(t, s, h)
+	renew(t, s, h)
 }
