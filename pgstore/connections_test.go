@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -56,7 +57,10 @@ func TestSingleConnectionWaitsRenewsAndListens(t *testing.T) {
 	st := join(t, s, "n", mine, lease.Waiting)
 	awaitListening(t, s)
 	leave(t, other, "n", first.claim, lease.Held)
-	awaitGrant(t, s, "n", mine, st)
+	// Wait would replace the connection if the machine stalled, and so exceed the role's limit.
+	if st, _, err := s.poll(t.Context(), "n", mine.ID); err != nil || st.State != lease.Held {
+		t.Fatalf("poll = %v, %v; want held", st.State, err)
+	}
 	renew(t, s, testHold{"n", mine, st})
 	if _, err := other.Leave(t.Context(), "n", mine.ID, 0, lease.Seal{For: long, Victim: mine.ID, By: "ops"}); err != nil {
 		t.Fatal(err)
@@ -85,6 +89,59 @@ func TestTerminatedConnectionIsReplaced(t *testing.T) {
 		return count(t, admin, "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE application_name = 'terminated'") == 0
 	})
 	renew(t, s, h)
+}
+
+// hookedDB calls after when a statement has succeeded, and returns its error.
+type hookedDB struct {
+	database
+
+	after func(statement string) error
+}
+
+func (d *hookedDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
+	if err := d.database.query(ctx, row, statement, args...); err != nil {
+		return err
+	}
+	return d.after(statement)
+}
+
+// The release commits but its response is lost, so the Store's retry finds the next holder.
+func TestRetriedReleaseIsNotALoss(t *testing.T) {
+	t.Parallel()
+	for name, hasWaiter := range map[string]bool{"alone": false, "with a waiter": true} {
+		t.Run(name, func(t *testing.T) {
+			address := newSchema(t)
+			s, other := newStore(t, address, connectionModes["single"]), newStore(t, address, Options{})
+			table, err := s.findTable(t.Context(), true)
+			if err != nil {
+				t.Fatal(err)
+			}
+			release, next := table.leave, claim(long)
+			if hasWaiter {
+				release = table.writeUnguarded
+			}
+			var dropResponse atomic.Bool
+			s.db = &hookedDB{s.db, func(statement string) error {
+				if statement != release || !dropResponse.Swap(false) {
+					return nil
+				}
+				if st, err := other.Join(t.Context(), "n", next); err != nil || st.State != lease.Held {
+					t.Errorf("Join = %v, %v; want held", st.State, err)
+				}
+				return errConnLost
+			}}
+			h := acquire(t, s, "n")
+			if hasWaiter {
+				join(t, other, h.name, next, lease.Waiting)
+			}
+			dropResponse.Store(true)
+			// Unlock reports ErrLost if its first Leave returns Gone with another holder.
+			st, err := s.Leave(t.Context(), h.name, h.claim.ID, 0, lease.Seal{})
+			if err != nil || st.State != lease.Gone || st.Once || st.Holder != nil {
+				t.Errorf("Leave = %v with holder %v, %v; want gone without a holder", st.State, st.Holder, err)
+			}
+		})
+	}
 }
 
 func TestUnresponsiveFirstHostIsSkipped(t *testing.T) {

@@ -2,6 +2,7 @@ package pgstore
 
 import (
 	"context"
+	"errors"
 	"testing"
 
 	"github.com/redlatch/redlatch/driver"
@@ -86,7 +87,7 @@ func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
 		go func() { done <- f() }()
 		servertest.Eventually(t, servertest.Patience, "the call to return", func() bool {
 			canceled += count(t, admin, `SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity
-				WHERE wait_event = 'SyncRep' AND clock_timestamp() - query_start > $1`, slowCommit*11/10)
+				WHERE state = 'active' AND wait_event = 'SyncRep' AND clock_timestamp() - query_start > $1`, slowCommit*11/10)
 			return len(done) > 0
 		})
 		return canceled, <-done
@@ -105,5 +106,54 @@ func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
 				t.Errorf("%s: %s succeeded without the standby", mode, name)
 			}
 		}
+	}
+}
+
+// While an insert is in flight, a row with a higher ticket can be created and swept.
+func TestDelayedInsertIsSkipped(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newSchema(t), Options{})
+	earlier := acquire(t, s, "other")
+	q, err := s.Inspect(t.Context(), earlier.name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := free("n", q.Now.Add(-retention))
+	if _, err := r.queue.Join(claim(long), r.now()); err != nil {
+		t.Fatal(err)
+	}
+	if err := s.write(t.Context(), s.db, s.table.Load(), r); !errors.Is(err, errConflict) {
+		t.Fatalf("write = %v, want %v", err, errConflict)
+	}
+	acquire(t, s, "n")
+}
+
+// The first attempt may be visible but unreplicated, so the retry needs its own commit.
+func TestRetriedSealRewritesRow(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newSchema(t), Options{})
+	h := acquire(t, s, "n")
+	var previous int64
+	for attempt := range 2 {
+		// With a ticket, the retry stores no tombstone and so changes nothing.
+		if _, err := s.Leave(t.Context(), h.name, h.claim.ID, h.st.Ticket, lease.Seal{For: long, Value: "done"}); err != nil {
+			t.Fatal(err)
+		}
+		version, err := collectOne(t.Context(), s.db, column[int64], "SELECT at FROM redlatch_locks")
+		if err != nil || version <= previous {
+			t.Fatalf("row version after attempt %d = %d, %v; want more than %d", attempt, version, err, previous)
+		}
+		previous = version
+	}
+}
+
+// A driver can report success for a commit that it canceled when the context ended.
+func TestRowsAreDiscardedAfterCancellation(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	db := &hookedDB{newStore(t, postgres.URL(), Options{}).db, func(string) error { cancel(); return nil }}
+	if rows, err := collect(ctx, db, column[int64], "SELECT 1"); len(rows) > 0 || !errors.Is(err, context.Canceled) {
+		t.Errorf("collect = %v, %v; want no rows and %v", rows, err, context.Canceled)
 	}
 }

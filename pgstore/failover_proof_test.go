@@ -26,7 +26,7 @@ func TestLockSurvivesFailover(t *testing.T) {
 		mine, next := claim(long), claim(long)
 		h := testHold{"n", mine, join(t, s, "n", mine, lease.Held)}
 		primary.Kill()
-		standby.Query("SELECT pg_promote()")
+		standby.Promote()
 		servertest.Eventually(t, servertest.Patience, "the standby to take over", func() bool {
 			_, err := s.Inspect(t.Context(), "n")
 			return err == nil

@@ -67,8 +67,8 @@ func notPrepared(err error) bool {
 
 // advice maps a SQLSTATE to its remedy.
 var advice = map[string]string{
-	readOnly:      "this server is a standby, or this role may only read: connect to the primary, in the URL with target_session_attrs=read-write, or set the role's default_transaction_read_only to off",
-	diskFull:      "make room; until then locks can be neither acquired nor renewed",
+	readOnly:      "this server is a standby, or this role is read-only: connect to the primary (add target_session_attrs=read-write to the URL), or set the role's default_transaction_read_only to off",
+	diskFull:      "free some disk space; until then locks can be neither acquired nor renewed",
 	tooMany:       "the connection limit of the server, database or role is reached, and every process that holds or waits for a lock needs a connection: run fewer at a time, raise max_connections or CONNECTION LIMIT, or use pgbouncer",
 	otherEncoding: "the database's encoding is not UTF-8: use ASCII names and notes, or another database",
 	noPrivilege:   "the role needs SELECT, INSERT, UPDATE and DELETE on redlatch_locks",
@@ -103,7 +103,7 @@ func (s *Store) fault(ctx context.Context, err error) error {
 	}
 	if otherTable(code) {
 		return &driver.Fault{Kind: driver.Misplaced, Err: fmt.Errorf(
-			"redlatch_locks is not the table that this release needs: %w; rename it, or give the locks a schema of their own (search_path)", err)}
+			"redlatch_locks has an incompatible definition: %w; rename it, or use a separate schema for locks (search_path)", err)}
 	}
 	kind := driver.Unavailable
 	if code == noPrivilege || strings.HasPrefix(code, "28") {
@@ -123,5 +123,5 @@ func otherTable(code string) bool {
 // misplaced returns the error for a row that cannot be decoded.
 func (r *record) misplaced(err error) error {
 	return &driver.Fault{Kind: driver.Misplaced, Err: fmt.Errorf(
-		"the row of %q in redlatch_locks: %w; the lock stays closed until the row is deleted, which is safe when the lock surely has no holder", r.name, err)}
+		"the row of %q in redlatch_locks: %w; the lock is unavailable until the row is deleted; first make sure that it has no holder", r.name, err)}
 }

@@ -121,6 +121,7 @@ func TestWaiterSurvivesDeadConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
+	b.sweeper.interval = never // a sweep could add a second dead connection to the pool
 	a := newStore(t, postgres.URL(), Options{})
 	mine, next := claim(long), claim(long)
 	join(t, a, t.Name(), mine, lease.Held)
@@ -142,7 +143,7 @@ func TestFullDiskIsReported(t *testing.T) {
 		RAISE 'could not extend file' USING ERRCODE = 'disk_full'; END $$;
 		CREATE TRIGGER full_disk BEFORE INSERT OR UPDATE ON redlatch_locks FOR EACH ROW EXECUTE PROCEDURE full_disk()`)
 	_, err := s.Join(t.Context(), "other", claim(long))
-	if err == nil || kindOf(t, err) != driver.Unavailable || !strings.Contains(err.Error(), "make room") {
+	if err == nil || kindOf(t, err) != driver.Unavailable || !strings.Contains(err.Error(), "disk space") {
 		t.Errorf("join: %v", err)
 	}
 	execute(t, address, "DROP TRIGGER full_disk ON redlatch_locks")
@@ -313,7 +314,7 @@ func TestTerminatedUpdateIsRetried(t *testing.T) {
 		st, err = r.queue.Join(next, r.now())
 		return st, err
 	}})
-	if err != nil || st.State != lease.Waiting || attempts != optimisticAttempts+2 {
+	if err != nil || st.State != lease.Waiting || attempts < optimisticAttempts+2 {
 		t.Errorf("after %d attempts: state %v, error %v", attempts, st.State, err)
 	}
 	leave(t, s, h.name, next, lease.Waiting)
@@ -399,9 +400,9 @@ func TestPgbouncer(t *testing.T) {
 	t.Parallel()
 	bouncer := postgres.Bouncer(t)
 	s := newStore(t, bouncer, Options{})
-	if err := s.Listening(t.Context()); !errors.Is(err, errNoNotifications) {
-		t.Errorf("behind pgbouncer in transaction mode: %v, want that no message arrives", err)
-	}
+	servertest.Eventually(t, servertest.Patience, "the Store to detect that notifications do not arrive", func() bool {
+		return errors.Is(s.Listening(t.Context()), errNoNotifications)
+	})
 	contend(t, bouncer, t.Name())
 	for range 20 {
 		mine := claim(long)

@@ -29,6 +29,8 @@ func (r *record) keepHolders() {
 func (r *record) conflictsWithGuard() bool {
 	added, removed := r.holderChanges()
 	switch {
+	case r.hiddenGrant:
+		return true // another call in this update may report the grant
 	case r.wasShared && r.heldAs(lease.Shared):
 		return false // any remaining reader keeps writers out
 	case removed:
@@ -44,7 +46,7 @@ func (r *record) accounted() bool {
 		return false
 	}
 	_, removed := r.holderChanges()
-	return r.wasAccounted && !removed || r.conflictsWithGuard()
+	return r.wasAccounted && !removed || r.conflictsWithGuard() // mutant: pg-guarded-slot
 }
 
 func (r *record) heldAs(mode lease.Mode) bool {

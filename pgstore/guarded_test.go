@@ -66,3 +66,19 @@ func TestGuardKeepsTheSlotOfABrokenHolder(t *testing.T) {
 	}
 	join(t, s, h.name, permit(2), lease.Held)
 }
+
+// One update can grant a claim and break it, so that neither version of the row lists it as a holder.
+func TestGuardBlocksGrantThatIsBrokenInSameUpdate(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, postgres.URL(), Options{})
+	h, _ := acquireGuarded(t, s, claim(long))
+	next := claim(long)
+	remove := func(id string, seal lease.Seal) operation {
+		return func(r *record) (lease.Standing, error) { return r.leave(id, 0, seal), nil }
+	}
+	results := s.submit(t.Context(), target{s.db, s.table.Load(), h.name},
+		remove(h.claim.ID, lease.Seal{}), joinOp(next), remove(next.ID, lease.Seal{For: long, Victim: next.ID, By: "ops"}))
+	if res := results[1]; res.Err != nil || res.State != lease.Waiting {
+		t.Errorf("join = %v, %v; want waiting", res.State, res.Err)
+	}
+}

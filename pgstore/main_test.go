@@ -29,6 +29,9 @@ func TestMain(m *testing.M) {
 // long outlasts every test, even if the machine stalls for minutes.
 const long = 10 * time.Minute
 
+// never is a sweep interval that disables periodic sweeps.
+const never = 1000 * time.Hour
+
 var databases atomic.Int64
 
 // newDatabase returns the address of an empty database.
@@ -78,6 +81,7 @@ func storeOn(t *testing.T, pool *pgxpool.Pool, o Options) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
+	s.sweeper.pageTimeout = long
 	t.Cleanup(func() { s.Close() })
 	return s
 }

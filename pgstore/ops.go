@@ -2,6 +2,7 @@ package pgstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"sync/atomic"
@@ -93,7 +94,7 @@ const slowCommit = 100 * time.Millisecond
 // operator or a watchdog cancels a commit that is stuck waiting for a standby, the server reports
 // success with a warning, and the application's connections do not show us warnings.
 func (s *Store) confirmSlowGrant(ctx context.Context, t *table, name string, res result, op operation) result {
-	if res.State != lease.Held || !res.synchronous || s.o.SingleConnection || elapsed.Now().Sub(res.Asked) < slowCommit {
+	if res.State != lease.Held || !res.synchronous || s.o.SingleConnection || elapsed.Now().Sub(res.Asked) < slowCommit { // mutant: pg-slow-grant
 		return res
 	}
 	return s.submit(ctx, target{s.conns.Load().renew, t, name}, op)[0]
@@ -114,16 +115,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		res, done = s.leaveAlone(ctx, t, name, id)
 	}
 	if !done {
-		res = s.submit(ctx, target{s.db, t, name}, func(r *record) (lease.Standing, error) {
-			st := r.leave(id, ticket, seal)
-			if st.State == lease.Held && seal.By != "" {
-				r.notices = append(r.notices, [2]string{r.inbox[id], breakPayload(name, id, seal)})
-			}
-			if seal.Closed() && st.Seal.Closed() {
-				r.mustWrite = true // the seal may be from an unacknowledged attempt of this call
-			}
-			return st, nil
-		})[0]
+		res = s.submit(ctx, target{s.db, t, name}, leaveOp(id, ticket, seal, errors.Is(res.Err, errConnLost)))[0]
 	}
 	if res.Err != nil {
 		return lease.Standing{}, res.Err
@@ -135,11 +127,31 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	return res.Standing, nil
 }
 
+// leaveOp returns the operation for Leave. attempted is set if an earlier statement may already
+// have released the claim.
+func leaveOp(id string, ticket uint64, seal lease.Seal, attempted bool) operation {
+	return func(r *record) (lease.Standing, error) {
+		st := r.leave(id, ticket, seal)
+		if st.State == lease.Gone && attempted {
+			// The holder may be a regular successor, but the caller would take it as proof of a loss.
+			st.Holder = nil
+		}
+		attempted = attempted || st.State == lease.Held
+		if st.State == lease.Held && seal.By != "" {
+			r.notices = append(r.notices, [2]string{r.inbox[id], breakPayload(r.name, id, seal)})
+		}
+		if seal.Closed() && st.Seal.Closed() { // mutant: pg-seal-writes
+			r.mustWrite = true // the seal may be from an unacknowledged attempt of this call
+		}
+		return st, nil
+	}
+}
+
 // gone returns the standing of every claim while there is no table.
 func gone() lease.Standing { return waitlist.Dated(lease.Standing{State: lease.Gone}, elapsed.Now()) }
 
 // leaveAlone tries to release a lock that has no other claims with one statement. If done is false,
-// an update is needed.
+// an update is needed, and res holds the statement's error, if any.
 func (s *Store) leaveAlone(ctx context.Context, t *table, name, id string) (res result, done bool) {
 	contended := s.contended.at(name)
 	if contended.Load() {
@@ -152,7 +164,7 @@ func (s *Store) leaveAlone(ctx context.Context, t *table, name, id string) (res 
 	}
 	if len(tickets) == 0 {
 		contended.Store(true)
-		return result{}, false
+		return failure(err), false
 	}
 	s.scheduleSweep(0)
 	res.Standing = waitlist.Dated(lease.Standing{State: lease.Held, Ticket: tickets[0]}, sent)

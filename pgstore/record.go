@@ -34,9 +34,10 @@ type record struct {
 	inbox map[string]string    // the channel of each claim's process, by claim ID
 	left  map[string]time.Time // the queue's tombstones, which it does not expose
 
-	notices   [][2]string // channels and payloads to notify of breaks
-	guarded   bool        // a transaction of [Guard] is open
-	mustWrite bool        // write the row even if it is unchanged
+	notices     [][2]string // channels and payloads to notify of breaks
+	guarded     bool        // a transaction of [Guard] is open
+	hiddenGrant bool        // a claim was granted and then replaced by a seal since the row was read
+	mustWrite   bool        // write the row even if it is unchanged
 }
 
 // form is the version of the encoding. Older releases reject rows with a higher version.
@@ -93,7 +94,7 @@ func parse(name string, clock, at int64, last uint64, text string) (*record, err
 	case j.Form > form:
 		return nil, r.misplaced(fmt.Errorf("%w (form %d, this release reads up to %d)", lease.ErrNewer, j.Form, form))
 	case j.Form < 1:
-		return nil, r.misplaced(errors.New("it has no form"))
+		return nil, r.misplaced(errors.New("missing format version"))
 	}
 	for _, c := range j.Claims {
 		if err := r.add(c); err != nil {
@@ -239,6 +240,9 @@ func (r *record) leave(id string, ticket uint64, s lease.Seal) lease.Standing {
 		}
 	}
 	st := r.queue.Leave(id, ticket, s, now)
+	if st.State == lease.Held && s.Closed() && !r.was[id].held {
+		r.hiddenGrant = true
+	}
 	if st.State == lease.Gone && ticket == 0 {
 		r.left[id] = r.queue.Now.Add(lease.Tombstone)
 	}

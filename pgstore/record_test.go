@@ -71,6 +71,7 @@ func TestSweepHonorsRetention(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)
 	s := newStore(t, address, Options{})
+	s.sweeper.interval = never // concurrent sweeps skip each other's rows
 	for _, name := range []string{"left", "left long ago", "held"} {
 		c := claim(long)
 		join(t, s, name, c, lease.Held)
@@ -92,7 +93,7 @@ func TestSweepHonorsRetention(t *testing.T) {
 func TestALockTakesTwoStatements(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, postgres.URL(), Options{})
-	s.sweeper.interval = 1000 * time.Hour         // a sweep would be counted
+	s.sweeper.interval = never                    // a sweep would be counted
 	join(t, s, t.Name(), claim(long), lease.Held) // the first call looks up the table
 	counted := &counter{database: s.db}
 	s.db = counted
@@ -126,7 +127,7 @@ func TestNonUTF8Databases(t *testing.T) {
 		"latin1": {"a/ÿ", "a/z", "b"}, "sql_ascii": {"a/z", "a/€", "b"}, "euc_jp": {"a/y", "a/z", "b"},
 	} {
 		t.Run(encoding, func(t *testing.T) {
-			postgres.Query("CREATE DATABASE in_" + encoding + " ENCODING '" + encoding + "' LOCALE 'C' TEMPLATE template0")
+			postgres.Query("CREATE DATABASE in_" + encoding + " ENCODING '" + encoding + "' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0")
 			s := newStore(t, strings.Replace(postgres.URL(), "/postgres?", "/in_"+encoding+"?", 1), Options{})
 			for _, name := range names {
 				join(t, s, name, claim(long), lease.Held)

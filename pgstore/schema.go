@@ -118,12 +118,12 @@ func locate(ctx context.Context, q querier) (*table, error) {
 // checkOtherSchemas returns an error if a new table could split the database's locks by accident.
 func checkOtherSchemas(ctx context.Context, q querier) error {
 	schemas, err := collect(ctx, q, column[string], elsewhereSQL)
-	if err != nil || len(schemas) == 0 {
+	if err != nil || len(schemas) == 0 { // mutant: pg-second-table
 		return err
 	}
 	return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf(
-		"redlatch_locks exists in schema %s, which is not on this role's search path, and a second table would not exclude its holders: "+
-			"set search_path, in the URL or for the role, to that schema to share its locks, or to one other schema for separate locks",
+		"redlatch_locks exists in schema %s, which this role's search path does not reach, and a second table would not exclude its holders: "+
+			"set search_path, in the URL or for the role, to that schema and grant USAGE on it to share its locks, or to one other schema for separate locks",
 		lease.Printable(schemas[0]))}
 }
 

@@ -30,6 +30,21 @@ func TestSecondTableIsNotCreatedByAccident(t *testing.T) {
 	}
 }
 
+// PostgreSQL silently skips a schema on the search path if the role lacks USAGE on it.
+func TestInaccessibleSchemaDoesNotCauseSecondTable(t *testing.T) {
+	t.Parallel()
+	address := newDatabase(t)
+	role := nameOf(t, address)
+	execute(t, address, "CREATE SCHEMA jobs; CREATE ROLE "+role+" LOGIN; GRANT CREATE ON SCHEMA public TO "+role)
+	acquire(t, newStore(t, with(address, "search_path=jobs,public"), Options{}), "n")
+	for _, path := range []string{"jobs,public", "JOBS,public", "public,%20%22jobs%22"} {
+		s := newStore(t, with(strings.Replace(address, "postgres@", role+"@", 1), "search_path="+path), Options{})
+		if st, err := s.Join(t.Context(), "n", claim(long)); err == nil || !strings.Contains(err.Error(), "USAGE") {
+			t.Fatalf("search_path=%s: Join = %v, %v; want an error that mentions USAGE", path, st.State, err)
+		}
+	}
+}
+
 func TestChangingTheSearchPathDoesNotMoveLocks(t *testing.T) {
 	t.Parallel()
 	address := newDatabase(t)

@@ -111,7 +111,7 @@ func open(db database, config func(context.Context) (*pgxpool.Config, error), o 
 		waiting:  waitlist.List{OneLooks: true},
 		writers:  writers{active: make(map[target]*writer), stallTimeout: stallTimeout},
 		listener: listener{attempted: make(chan struct{})},
-		sweeper:  sweeper{interval: sweepInterval, finalTimeout: finalSweepTimeout},
+		sweeper:  sweeper{interval: sweepInterval, pageTimeout: sweepPageTimeout, finalTimeout: finalSweepTimeout},
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s, nil
@@ -129,7 +129,7 @@ func (s *Store) Features() driver.Features {
 // Node returns an error: a database cannot be a member of a quorum.
 func (s *Store) Node(context.Context) (lease.Node, error) { return lease.Node{}, errNoVote }
 
-var errNoVote = &driver.Fault{Kind: driver.Refused, Err: errors.New("a PostgreSQL database has no vote in a quorum: use it alone")}
+var errNoVote = &driver.Fault{Kind: driver.Refused, Err: errors.New("a PostgreSQL database cannot be a member of a quorum: use it alone")}
 
 // closeTimeout limits how long Close waits for connections to an unresponsive server.
 const closeTimeout = time.Second

@@ -25,6 +25,7 @@ const (
 // write until all rows that the Store has written have expired.
 type sweeper struct {
 	interval     time.Duration
+	pageTimeout  time.Duration
 	finalTimeout time.Duration
 	owed         atomic.Bool // started, but no sweep has finished yet
 
@@ -87,7 +88,7 @@ func (s *Store) finalSweep() {
 func (s *Store) sweep(ctx context.Context) error {
 	for t := s.table.Load(); t != nil; {
 		var deleted int64
-		page, cancel := context.WithTimeout(ctx, sweepPageTimeout)
+		page, cancel := context.WithTimeout(ctx, s.sweeper.pageTimeout)
 		err := s.retry(page, s.db, func(q querier, _ bool) (err error) {
 			deleted, err = collectOne(page, q, column[int64], t.sweep, int64(sweepPage))
 			return err

@@ -14,7 +14,7 @@ func TestCloseSweepsAllExpiredRows(t *testing.T) {
 	address := newSchema(t)
 	execute(t, address, Schema+fmt.Sprintf("INSERT INTO redlatch_locks SELECT i, 1, 1, 1, '', '' FROM generate_series(0, %d) AS i", 2*sweepPage))
 	s := newStore(t, address, Options{})
-	s.sweeper.interval, s.sweeper.finalTimeout = 1000*time.Hour, long
+	s.sweeper.interval, s.sweeper.finalTimeout = never, long
 	acquire(t, s, "held")
 	s.Close()
 	if n := count(t, newPool(t, address), "SELECT count(*) FROM redlatch_locks"); n != 1 {

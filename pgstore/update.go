@@ -60,7 +60,7 @@ func apply(row row, sent lease.Instant, guarded bool, ops []operation) (draft, e
 	for i, op := range ops {
 		st, err := op(r)
 		results[i].Outcome = driver.Outcome{Standing: waitlist.Dated(st, sent), Err: err}
-		if st.State == lease.Held {
+		if st.State == lease.Held { // mutant: pg-grant-writes
 			r.mustWrite = true // a read can see a commit that no standby has
 		}
 	}

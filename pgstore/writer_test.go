@@ -2,6 +2,7 @@ package pgstore
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"testing"
 	"time"
@@ -40,7 +41,7 @@ func TestConcurrentJoinsShareUpdates(t *testing.T) {
 	t.Parallel()
 	const callers = 1000
 	s := newStore(t, newSchema(t), Options{})
-	s.sweeper.interval, s.writers.stallTimeout = 1000*time.Hour, long
+	s.sweeper.interval, s.writers.stallTimeout = never, long
 	join(t, s, "n", reader(), lease.Held)
 	join(t, s, "n", reader(), lease.Held) // marks the name as contended
 	gate := gatedDB{s.db, make(chan struct{})}
@@ -88,4 +89,48 @@ func TestStalledUpdateDoesNotBlockTheNext(t *testing.T) {
 	defer close(resume)
 	<-stalled
 	renew(t, s, h)
+}
+
+func newRequest(ctx context.Context, op operation) *request {
+	return &request{ctx: ctx, ops: []operation{op}, done: make(chan struct{})}
+}
+
+func joinOp(c lease.Claim) operation {
+	return func(r *record) (lease.Standing, error) { return r.queue.Join(c, r.now()) }
+}
+
+func wantHeld(t *testing.T, req *request) {
+	t.Helper()
+	if len(req.results) != 1 || req.results[0].State != lease.Held {
+		t.Errorf("results = %v, %v; want held", req.results, req.err)
+	}
+}
+
+func TestCanceledRequestDoesNotFailItsBatch(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newSchema(t), Options{})
+	join(t, s, "n", reader(), lease.Held)
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	batch := []*request{newRequest(canceled, joinOp(reader())), newRequest(t.Context(), joinOp(reader()))}
+	s.runBatch(target{s.db, s.table.Load(), "n"}, new(writer), batch)
+	wantHeld(t, batch[1])
+}
+
+func TestRejectedGrantDoesNotFailItsBatch(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, postgres.URL(), Options{})
+	broken, _ := acquireGuarded(t, s, permit(2))
+	h := testHold{name: broken.name, claim: permit(2)}
+	h.st = join(t, s, h.name, h.claim, lease.Held)
+	if _, err := s.Leave(t.Context(), h.name, broken.claim.ID, 0, lease.Seal{For: long, Victim: broken.claim.ID, By: "ops"}); err != nil {
+		t.Fatal(err)
+	}
+	leave(t, s, h.name, broken.claim, lease.Gone) // lifts the seal
+	batch := []*request{newRequest(t.Context(), joinOp(permit(2))), newRequest(t.Context(), s.renewOp(h.ref(long)))}
+	s.runBatch(target{s.db, s.table.Load(), h.name}, new(writer), batch)
+	if !errors.Is(batch[0].err, errGuarded) {
+		t.Errorf("join: %v, want %v", batch[0].err, errGuarded)
+	}
+	wantHeld(t, batch[1])
 }

@@ -6,6 +6,8 @@ AND n.nspname <> ALL (current_schemas(false)) AND path.name = 'search_path'
 AND CASE
     -- A path changed with SET may differ on the pool's next connection.
     WHEN path.source = 'session' THEN true
+    -- The path names the schema, but the server skips it because the role lacks USAGE.
+    WHEN lower(n.nspname) IN (SELECT lower(btrim(entry, ' "')) FROM regexp_split_to_table(path.setting, ',') AS entry) THEN true
     -- A connection parameter, or a single configured schema, is a deliberate choice.
     WHEN path.setting NOT LIKE '%$user%' AND (path.source = 'client' OR path.setting NOT LIKE '%,%') THEN false
     -- Otherwise, list the schemas that some role uses without asking for them.

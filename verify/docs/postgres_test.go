@@ -14,7 +14,7 @@ import (
 var _ = []any{inPostgres, guarded}
 
 func inPostgres(pool *pgxpool.Pool) (*redlatch.Locker, error) {
-	store, err := pgstore.New(pool, pgstore.Options{}) // the *pgxpool.Pool that the program has; NewSQL takes a *sql.DB
+	store, err := pgstore.New(pool, pgstore.Options{}) // the application's *pgxpool.Pool; NewSQL takes a *sql.DB
 	if err != nil {
 		return nil, err
 	}
