@@ -14,8 +14,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// A service refuses the request of a holder that was paused: another one has had the lock
-// since, and has written.
+// A service rejects a request from a paused holder after the next holder has written.
 func Example_http() {
 	var r fence.Register
 	resource := func(req *http.Request) string { return req.URL.Path }
@@ -49,17 +48,17 @@ func Example_http() {
 
 var (
 	locks *redlatch.Locker
-	db    *sql.DB // of any driver for PostgreSQL
+	db    *sql.DB // any PostgreSQL driver
 )
 
-// An order gets one more line, in one transaction. A holder that was paused changes nothing.
+// This example adds a line to an order in one transaction. A stale holder changes nothing.
 func ExampleGuardTx() {
 	err := locks.Do(context.Background(), "orders/42", redlatch.Options{}, func(ctx context.Context, held *redlatch.Held) error {
 		tx, err := db.BeginTx(ctx, nil)
 		if err != nil {
 			return err
 		}
-		defer func() { _ = tx.Rollback() }() // after Commit it does nothing
+		defer func() { _ = tx.Rollback() }() // a no-op after Commit
 		if err := fence.GuardTx(ctx, tx, "orders/42", fence.Of(held)); err != nil {
 			return err
 		}
@@ -72,12 +71,12 @@ func ExampleGuardTx() {
 		return tx.Commit()
 	})
 	if errors.Is(err, fence.ErrStale) {
-		log.Print("somebody else has had the lock since, and has written")
+		log.Print("a later holder has already written")
 	}
 }
 
-// object is one of an object store that has conditional writes, as S3, GCS and Azure have:
-// If-Match with the ETag that was read.
+// object simulates an object in a store with conditional writes (If-Match), such as S3, GCS or
+// Azure Blob Storage.
 type object struct {
 	etag int
 	meta string // user metadata, written together with the data
@@ -94,9 +93,8 @@ func (o *object) put(ifMatch int, meta, data string) error {
 	return nil
 }
 
-// An object store keeps the token of the last writer beside the data. The write is for the
-// version that was looked at, so nobody comes between the look and the write; who is refused by that looks
-// again.
+// An object's metadata holds the token of its last writer. Each write is conditional on the version
+// that was read, and is retried if the object changed in between.
 func Example_objectStore() {
 	report := &object{meta: fence.Token{}.String()}
 	write := func(h fence.Hold, data string) error {
@@ -126,20 +124,20 @@ func Example_objectStore() {
 	// true second
 }
 
-// twoHolders are one whose lease ran out while it was paused, and the one that came next.
+// twoHolders returns a holder that lost its lock while paused, and its successor.
 func twoHolders() (paused, next *redlatch.Held) {
 	locks, err := redlatch.New(memstore.New(), redlatch.Config{})
 	if err != nil {
 		log.Fatal(err)
 	}
-	take := func() *redlatch.Held {
+	acquire := func() *redlatch.Held {
 		held, err := locks.TryLock(context.Background(), "report", redlatch.Options{})
 		if err != nil {
 			log.Fatal(err)
 		}
 		return held
 	}
-	paused = take()
-	_ = paused.Unlock() // as good as lost: it does not know, and goes on
-	return paused, take()
+	paused = acquire()
+	_ = paused.Unlock() // simulates an expiry that the holder has not noticed
+	return paused, acquire()
 }

@@ -15,80 +15,80 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// turns returns two tokens of one lock, that of the earlier holder first.
-func turns(t *testing.T) (early, late fence.Token) {
+// successiveTokens returns the tokens of two successive holders of one lock.
+func successiveTokens(t *testing.T) (early, late fence.Token) {
 	t.Helper()
 	l, err := redlatch.New(memstore.New(), redlatch.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	take := func() fence.Token {
+	acquire := func() fence.Token {
 		held, err := l.TryLock(t.Context(), "x", redlatch.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		token := fence.Of(held)
 		if other := fence.Of(struct{ fence.Hold }{held}); other != token { // without Held.Digest
-			t.Errorf("one hold is %v and %v", token, other)
+			t.Errorf("the same hold has tokens %v and %v", token, other)
 		}
 		if strings.Contains(held.Token(), token.Holder) {
-			t.Errorf("%v gives the hold's own token away", token)
+			t.Errorf("%v reveals the hold's secret token", token)
 		}
 		if err := held.Unlock(); err != nil {
 			t.Fatal(err)
 		}
 		return token
 	}
-	return take(), take()
+	return acquire(), acquire()
 }
 
-func TestALateWriterIsRefused(t *testing.T) {
-	early, late := turns(t)
+func TestStaleWriterIsRejected(t *testing.T) {
+	early, late := successiveTokens(t)
 	var r fence.Register
 	wrote := 0
 	write := func(token fence.Token) error { return r.Write("a", token, func() error { wrote++; return nil }) }
 	for _, token := range []fence.Token{early, early, late, late} {
 		if err := write(token); err != nil {
-			t.Errorf("%v was refused: %v", token, err)
+			t.Errorf("%v was rejected: %v", token, err)
 		}
 	}
 	err := write(early)
 	var stale *fence.StaleError
 	if !errors.Is(err, fence.ErrStale) || !errors.As(err, &stale) || stale.Got != early || stale.Last != late {
-		t.Errorf("the late writer was told %v", err)
+		t.Errorf("stale write: %v, want a StaleError with both tokens", err)
 	}
 	if wrote != 4 {
-		t.Errorf("%d writes were carried out, want 4", wrote)
+		t.Errorf("%d writes were applied, want 4", wrote)
 	}
 	if err := r.Write("b", early, func() error { return nil }); err != nil {
 		t.Errorf("another resource: %v", err)
 	}
 }
 
-func TestAFenceThatTwoHaveIsNotBelieved(t *testing.T) {
+func TestDuplicateFenceIsRejected(t *testing.T) {
 	one := fence.Token{Fence: 7, Holder: "0123456789abcdef"}
 	other := fence.Token{Fence: 7, Holder: "fedcba9876543210"}
 	if err := one.Admits(other); !errors.Is(err, fence.ErrStale) || !strings.Contains(err.Error(), "same fence, 7") {
-		t.Errorf("it was told %v", err)
+		t.Errorf("Admits = %v, want an error about the duplicate fence", err)
 	}
 }
 
-// A Token that was never filled in is that of nobody, also where nobody has written yet.
-func TestNobodyWrites(t *testing.T) {
+// A zero fence is rejected even for a resource that was never written.
+func TestZeroFenceIsRejected(t *testing.T) {
 	var r fence.Register
-	for _, nobody := range []fence.Token{{}, {Holder: "0123456789abcdef"}} {
-		err := r.Write("a", nobody, func() error { t.Error("it has written"); return nil })
+	for _, token := range []fence.Token{{}, {Holder: "0123456789abcdef"}} {
+		err := r.Write("a", token, func() error { t.Error("write was called"); return nil })
 		if !errors.Is(err, fence.ErrStale) || !strings.Contains(err.Error(), "no fence") {
-			t.Errorf("%v was told %v", nobody, err)
+			t.Errorf("Write with %v: %v, want an error about the missing fence", token, err)
 		}
-		if err := fence.GuardTx(t.Context(), nil, "a", nobody); !errors.Is(err, fence.ErrStale) {
-			t.Errorf("a transaction: %v", err)
+		if err := fence.GuardTx(t.Context(), nil, "a", token); !errors.Is(err, fence.ErrStale) {
+			t.Errorf("GuardTx = %v, want ErrStale", err)
 		}
 	}
 }
 
-func TestAWriteThatFailedCounts(t *testing.T) {
-	early, late := turns(t)
+func TestFailedWriteRecordsToken(t *testing.T) {
+	early, late := successiveTokens(t)
 	var r fence.Register
 	broken := errors.New("broken")
 	if err := r.Write("a", late, func() error { return broken }); !errors.Is(err, broken) {
@@ -100,22 +100,22 @@ func TestAWriteThatFailedCounts(t *testing.T) {
 	}()
 	for _, resource := range []string{"a", "b"} {
 		if err := r.Write(resource, early, func() error { return nil }); !errors.Is(err, fence.ErrStale) {
-			t.Errorf("%s: the late writer was told %v", resource, err)
+			t.Errorf("%s: stale write: %v, want ErrStale", resource, err)
 		}
 	}
 }
 
-// While one writes, nobody else is let in, nor held up at another resource.
-func TestWritesOfAResourceComeOneAfterTheOther(t *testing.T) {
-	token, _ := turns(t)
+// Writes to one resource exclude each other but do not block other resources.
+func TestWritesAreSerializedPerResource(t *testing.T) {
+	token, _ := successiveTokens(t)
 	var r fence.Register
-	var inside, together atomic.Int64
+	var inside, peak atomic.Int64
 	var work sync.WaitGroup
 	for range 8 {
 		work.Go(func() {
 			for range 200 {
 				_ = r.Write("a", token, func() error {
-					together.Store(max(together.Load(), inside.Add(1)))
+					peak.Store(max(peak.Load(), inside.Add(1)))
 					runtime.Gosched()
 					inside.Add(-1)
 					return nil
@@ -124,8 +124,8 @@ func TestWritesOfAResourceComeOneAfterTheOther(t *testing.T) {
 		})
 	}
 	work.Wait()
-	if n := together.Load(); n != 1 {
-		t.Errorf("%d wrote at once", n)
+	if n := peak.Load(); n != 1 {
+		t.Errorf("%d concurrent writes, want 1", n)
 	}
 	err := r.Write("a", token, func() error { return r.Write("b", token, func() error { return nil }) })
 	if err != nil {
@@ -133,11 +133,11 @@ func TestWritesOfAResourceComeOneAfterTheOther(t *testing.T) {
 	}
 }
 
-func TestTokensAsText(t *testing.T) {
-	early, _ := turns(t)
+func TestTokenEncoding(t *testing.T) {
+	early, _ := successiveTokens(t)
 	for _, token := range []fence.Token{early, {}, {Fence: 1<<64 - 1, Holder: "00000000000000ff"}} {
 		if got, err := fence.Parse(token.String()); got != token || err != nil {
-			t.Errorf("%v became %v, %v", token, got, err)
+			t.Errorf("Parse(%v) = %v, %v", token, got, err)
 		}
 	}
 	for _, text := range []string{
@@ -147,9 +147,9 @@ func TestTokensAsText(t *testing.T) {
 	} {
 		got, err := fence.Parse(text)
 		if err == nil || got != (fence.Token{}) {
-			t.Errorf("%.70q became %v", text, got)
+			t.Errorf("Parse(%.70q) = %v, want an error", text, got)
 		} else if !strings.Contains(err.Error(), "42.0123456789abcdef") || len(err.Error()) > 300 {
-			t.Errorf("%.70q: the error does not help: %v", text, err)
+			t.Errorf("Parse(%.70q): %v, want a short error with an example", text, err)
 		}
 	}
 }
@@ -158,13 +158,13 @@ func FuzzParse(f *testing.F) {
 	f.Add("42.0123456789abcdef")
 	f.Fuzz(func(t *testing.T, text string) {
 		if token, err := fence.Parse(text); err == nil && token.String() != text {
-			t.Errorf("%q became %v", text, token)
+			t.Errorf("Parse(%q) = %v, which does not round-trip", text, token)
 		}
 	})
 }
 
-func TestARequestOfALateHolderIsRefused(t *testing.T) {
-	early, late := turns(t)
+func TestHandlerChecksTokens(t *testing.T) {
+	early, late := successiveTokens(t)
 	var r fence.Register
 	wrote := 0
 	server := httptest.NewServer(fence.Handler(&r, func(req *http.Request) string { return req.URL.Path },
@@ -176,17 +176,17 @@ func TestARequestOfALateHolderIsRefused(t *testing.T) {
 		})))
 	defer server.Close()
 	for _, tt := range []struct {
-		about, method, path string
-		fences              []string
-		want                int
+		name, method, path string
+		fences             []string
+		want               int
 	}{
 		{"the first holder", "PUT", "/a", []string{early.String()}, 204},
-		{"the next one", "PUT", "/a", []string{late.String()}, 204},
-		{"the first again", "PUT", "/a", []string{early.String()}, 412},
-		{"the first, elsewhere", "PUT", "/b", []string{early.String()}, 204},
+		{"the next holder", "PUT", "/a", []string{late.String()}, 204},
+		{"the stale holder", "PUT", "/a", []string{early.String()}, 412},
+		{"the stale holder on another resource", "PUT", "/b", []string{early.String()}, 204},
 		{"without a lock", "PUT", "/a", nil, 428},
-		{"what is no token", "DELETE", "/a", []string{"17"}, 400},
-		{"the token of nobody", "PUT", "/c", []string{"0."}, 400},
+		{"a malformed token", "DELETE", "/a", []string{"17"}, 400},
+		{"the zero token", "PUT", "/c", []string{"0."}, 400},
 		{"two tokens", "PUT", "/a", []string{late.String(), late.String()}, 400},
 		{"a reader", "GET", "/a", nil, 204},
 	} {
@@ -201,10 +201,10 @@ func TestARequestOfALateHolderIsRefused(t *testing.T) {
 		}
 		_ = res.Body.Close()
 		if res.StatusCode != tt.want {
-			t.Errorf("%s: %d, want %d", tt.about, res.StatusCode, tt.want)
+			t.Errorf("%s: %d, want %d", tt.name, res.StatusCode, tt.want)
 		}
 	}
 	if wrote != 3 {
-		t.Errorf("%d writes were carried out, want 3", wrote)
+		t.Errorf("%d writes were applied, want 3", wrote)
 	}
 }

@@ -5,13 +5,13 @@ import (
 	"net/http"
 )
 
-// Header is the field of a request that carries the [Token].
+// Header is the HTTP request header that carries the [Token].
 const Header = "Redlatch-Fence"
 
-// SetHeader puts the token of a hold into a request.
+// SetHeader sets [Header] to the token of h.
 func SetHeader(r *http.Request, h Hold) { r.Header.Set(Header, Of(h).String()) }
 
-// FromRequest returns the token of a request. The error says what is wrong with it.
+// FromRequest returns the request's token, or an error if it is missing, invalid or repeated.
 func FromRequest(r *http.Request) (Token, error) {
 	switch fields := r.Header.Values(Header); len(fields) {
 	case 0:
@@ -19,19 +19,18 @@ func FromRequest(r *http.Request) (Token, error) {
 	case 1:
 		t, err := Parse(fields[0])
 		if err == nil && t == (Token{}) {
-			err = errors.New("the fencing token of nobody is none to write with")
+			err = errors.New("the zero fencing token does not permit writes")
 		}
 		return t, err
 	}
 	return Token{}, errors.New("more than one " + Header)
 }
 
-var errMissing = errors.New("the request has no " + Header + ": take the lock, and send its fence along (fence.SetHeader)")
+var errMissing = errors.New("the request has no " + Header + " header: acquire the lock and send its fence with fence.SetHeader")
 
-// Handler lets the requests through that carry a token which may write: r remembers the last
-// one of each resource, resource names it. GET, HEAD and OPTIONS need none. The answer to
-// others is 428 without a token, 400 with a broken one, and 412 with one of a holder that is
-// late.
+// Handler passes a request to next if r accepts its token for the resource named by the resource
+// function. It responds with 428 if the token is missing, 400 if it is invalid and 412 if it is
+// stale. GET, HEAD and OPTIONS requests need no token.
 func Handler(r *Register, resource func(*http.Request) string, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch req.Method {

@@ -2,24 +2,22 @@ package fence
 
 import "sync"
 
-// Register remembers the last token of each resource, in memory: for a program that is the
-// only one to write them. What it knows ends with the program, and until then it keeps one
-// token for each resource that was ever written. The zero value is ready, and it is safe for
-// concurrent use.
+// Register records the last token of each resource in memory, for a process that is the only writer
+// of those resources. It keeps a token for every resource ever written, and loses them all when the
+// process exits. The zero value is ready to use, and a Register is safe for concurrent use.
 type Register struct {
 	mu   sync.Mutex
-	last map[string]*written
+	last map[string]*resourceState
 }
 
-type written struct {
-	mu sync.Mutex // is held while the resource is written
+type resourceState struct {
+	mu sync.Mutex // held during a write
 	by Token
 }
 
-// Write calls write if t may write the resource, and returns its error; else a [StaleError].
-// The writes of one resource come one after the other: with a check alone, a later holder
-// could write between the check and the write. A write that failed, or panicked, may have
-// done something, and counts.
+// Write calls write and returns its error, or returns a [StaleError] if t is stale. Writes to one
+// resource are serialized, so a later holder cannot write between the check and the write. The
+// token is recorded even if write fails or panics, because it may have had an effect.
 func (r *Register) Write(resource string, t Token, write func() error) error {
 	w := r.of(resource)
 	w.mu.Lock()
@@ -32,16 +30,16 @@ func (r *Register) Write(resource string, t Token, write func() error) error {
 	return write()
 }
 
-func (r *Register) of(resource string) *written {
+func (r *Register) of(resource string) *resourceState {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	if r.last == nil {
-		r.last = make(map[string]*written)
+		r.last = make(map[string]*resourceState)
 	}
 	w := r.last[resource]
 	if w == nil {
-		w = &written{}
+		w = &resourceState{}
 		r.last[resource] = w
 	}
 	return w

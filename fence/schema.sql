@@ -1,4 +1,4 @@
--- One row for each resource that was written in a transaction of GuardTx: who has written last.
+-- The last writer of each resource that GuardTx protects.
 CREATE TABLE IF NOT EXISTS redlatch_fences (
     resource text PRIMARY KEY,
     fence    bigint NOT NULL,

@@ -6,8 +6,7 @@ import (
 	_ "embed"
 )
 
-// Schema makes the table that [GuardTx] needs in a PostgreSQL database. Carrying it out again
-// does nothing.
+// Schema is the SQL that creates the PostgreSQL table for [GuardTx]. It is idempotent.
 //
 //go:embed schema.sql
 var Schema string
@@ -15,15 +14,15 @@ var Schema string
 //go:embed guard.sql
 var guard string
 
-// GuardTx lets a transaction go on if t may write the resource, and else returns a
-// [StaleError]: then roll it back. As the first thing in a transaction it guards all that
-// follows, new rows too, for the next holder waits here until the transaction has ended.
+// GuardTx checks that t may write the resource. If it returns a [StaleError], the caller must roll
+// back. Call it first in the transaction: the next holder's GuardTx then blocks until the
+// transaction ends, which protects all of its statements, including inserts.
 //
-// A holder that is paused within its transaction keeps the next one waiting. PostgreSQL ends
-// such a transaction by itself where idle_in_transaction_session_timeout is set.
+// A holder that stalls in its transaction blocks the next one. Set
+// idle_in_transaction_session_timeout to limit that.
 func GuardTx(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
 	if err := (Token{}).Admits(t); err != nil {
-		return err // the statement below would let the first one in
+		return err // the statement would accept a zero fence for a new resource
 	}
 	res, err := tx.ExecContext(ctx, guard, resource, t.Fence, t.Holder)
 	if err != nil {

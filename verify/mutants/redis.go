@@ -411,27 +411,27 @@ var redisMutants = []Mutant{
 	{
 		Name: "a fence that another one has used is believed", Rule: "9 guard",
 		Mark: "used-fence", Old: "next.Fence > t.Fence || next == t", New: "next.Fence >= t.Fence",
-		Dir: "fence", Run: "TestAFenceThatTwoHave",
+		Dir: "fence", Run: "TestDuplicateFenceIsRejected",
 	},
 	{
 		Name: "a resource forgets who has written", Rule: "9 guard",
 		Mark: "register-remembers", Old: "	w.by = t\n	return write()", New: "	return write()",
-		Dir: "fence", Run: "TestALateWriter",
+		Dir: "fence", Run: "TestStaleWriterIsRejected",
 	},
 	{
 		Name: "a write that failed does not count", Rule: "9 guard",
 		Mark: "register-remembers", Old: "	w.by = t\n	return write()", New: "	err := write()\n	if err == nil {\n		w.by = t\n	}\n	return err",
-		Dir: "fence", Run: "TestAWriteThatFailed",
+		Dir: "fence", Run: "TestFailedWriteRecordsToken",
 	},
 	{
 		Name: "writes of a resource are made at once", Rule: "9 guard",
 		Mark: "one-write-a-time", Old: "	defer w.mu.Unlock()\n\n	if err", New: "	w.mu.Unlock()\n	if err",
-		Dir: "fence", Run: "TestWritesOfAResource",
+		Dir: "fence", Run: "TestWritesAreSerializedPerResource",
 	},
 	{
 		Name: "a service takes writes without a fence", Rule: "9 guard",
 		Mark: "fence-required", Old: "		return Token{}, errMissing", New: "		return Token{1 << 63, \"\"}, nil",
-		Dir: "fence", Run: "TestARequest",
+		Dir: "fence", Run: "TestHandlerChecksTokens",
 	},
 	{
 		Name: "a guard does not look whose the lock is", Rule: "9 guard",
