@@ -1,15 +1,13 @@
-// Package elect makes one of many processes the leader: the one that holds a lock, for as
-// long as it holds it.
+// Package elect provides leader election. The leader is the process that holds a lock.
 //
-// [Run] campaigns, leads until that is lost or done, and campaigns again. The leader's ctx
-// ends before another one can be elected, by its own clock, so there are never two whose
-// ctx has not ended as long as processes are scheduled; one that was stopped for longer
-// learns it when it runs again. What must not be done by two whatever happens is for the
-// resource to refuse, by the fence, which grows from leader to leader.
+// [Run] campaigns, leads, and campaigns again if it loses leadership. The leader's context ends, by
+// its own clock, before another leader can be elected. A paused process notices that only when it
+// resumes, so a resource that must never accept two leaders should check the fence, which increases
+// with each term.
 //
-// A renewal that fails changes nothing: the next one is tried, and the leader leads until
-// its lease is over. So a leader that can be reached no more is followed by another one
-// after the TTL at the latest, and the shorter that is, the less trouble it outlives.
+// A failed renewal is retried, and leadership continues until the lease expires. An unreachable
+// leader is therefore replaced within one TTL. A shorter TTL gives faster failover but tolerates
+// only shorter outages.
 package elect
 
 import (
@@ -27,84 +25,82 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Options say how to campaign. The zero value is the default.
+// Options configures a campaign. The zero value is the default.
 type Options struct {
-	// Lock is how the lock is held. Its Note is the leader's advertised value, such as the
-	// address under which it serves: see [Leader]. What it says of waiting, readers, slots
-	// and reentrancy means nothing here.
+	// Lock configures the lock. Its Note is the value that the leader advertises, such as its
+	// address; see [Leader]. Wait limits and the options for readers, slots and reentrancy are
+	// ignored.
 	Lock redlatch.Options
 
-	// Changed is told when this process begins (true) and ceases to lead, in turn; nil:
-	// nobody is. Of a leadership that is lost it hears at once, when lead may not have
-	// returned yet.
+	// Changed, if not nil, is called with true when a term begins and with false when it ends. A
+	// loss of leadership is reported immediately, possibly before lead returns.
 	Changed func(leads bool)
 }
 
-// Run leads whenever it is elected, until ctx ends or lead returns.
+// Run campaigns for leadership until ctx ends or lead resigns.
 //
-// lead is called once for each term, with a ctx that ends with the leadership or with ctx,
-// and must return soon after that: until then this process does not campaign again. If it
-// returns before, it resigns, and Run returns its error. If it was lost, Run campaigns
-// again, after a pause that grows from term to term that ends soon, whatever lead has
-// returned.
+// Run calls lead once per term, with a context that ends when leadership is lost or ctx ends. lead
+// must then return promptly, because the process cannot campaign until it does. If lead returns
+// earlier, the process resigns and Run returns lead's error. After a loss, Run ignores that error
+// and campaigns again, with a backoff that grows while terms are short.
 //
-// The error is that of ctx, of lead, or why it is no use to go on: ErrDenied, ErrInvalid and
-// their kind. A store that does not answer is asked again until ctx ends.
+// Run returns the error of ctx or lead, or a permanent error such as ErrDenied or ErrInvalid. It
+// retries an unavailable store until ctx ends.
 func Run(ctx context.Context, locks *redlatch.Locker, name string, o Options, lead func(ctx context.Context, held *redlatch.Held) error) error {
 	l := Candidacy(o.Lock)
-	for fails := 0; ; {
+	for failures := 0; ; {
 		held, err := locks.Lock(ctx, name, l)
 		if err == nil {
-			began := time.Now()
+			start := time.Now()
 			var lost bool
 			if lost, err = term(ctx, held, o, lead); !lost {
 				return err
 			}
-			if time.Since(began) > redlatch.DefaultTTL {
-				fails = 0
+			if time.Since(start) > redlatch.DefaultTTL {
+				failures = 0
 			}
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		if err != nil && !slices.ContainsFunc(passing, func(kind error) bool { return errors.Is(err, kind) }) {
+		if err != nil && !slices.ContainsFunc(retryable, func(kind error) bool { return errors.Is(err, kind) }) {
 			return err
 		}
-		fails++
-		if !elapsed.Pause(ctx, backoff(fails)) {
+		failures++
+		if !elapsed.Pause(ctx, backoff(failures)) {
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// passing are the errors after which it is of use to ask again.
-var passing = []error{redlatch.ErrUnavailable, redlatch.ErrHeld, redlatch.ErrSealed, redlatch.ErrQueueFull, redlatch.ErrLost}
+// retryable lists the errors after which Run campaigns again.
+var retryable = []error{redlatch.ErrUnavailable, redlatch.ErrHeld, redlatch.ErrSealed, redlatch.ErrQueueFull, redlatch.ErrLost}
 
-// mark is a label of all who hold a lock to lead, or wait for it.
-const mark = "campaigns"
+// candidateLabel marks the claims of leaders and candidates.
+const candidateLabel = "campaigns"
 
-// Candidacy returns the options by which Run asks for the lock. It is for those who lead with
-// something else than a function.
+// Candidacy returns the options with which Run acquires the lock, for callers that run their own
+// campaign loop.
 func Candidacy(o redlatch.Options) redlatch.Options {
 	o.Shared, o.Slots, o.Weight, o.Reentrant, o.MaxWait, o.MaxAttempts = false, 0, 0, false, 0, 0
 	o.Confirm = true // disables local handoff, so that the stored Note and fence are always the leader's
-	labels := map[string]string{mark: "yes"}
+	labels := map[string]string{candidateLabel: "yes"}
 	maps.Copy(labels, o.Labels)
 	o.Labels = labels
 	return o
 }
 
-// Candidate reports whether somebody holds a lock, or waits for it, to lead: who makes him give
-// it up interrupts a term, and no work that is done once.
-func Candidate(o redlatch.Owner) bool { return o.Labels[mark] != "" }
+// Candidate reports whether o holds or waits for a lock as part of an election. Breaking such a
+// lock ends a term rather than interrupting a one-time job.
+func Candidate(o redlatch.Owner) bool { return o.Labels[candidateLabel] != "" }
 
-// term is one leadership. It reports whether it was lost.
+// term runs one term and reports whether leadership was lost.
 func term(ctx context.Context, held *redlatch.Held, o Options, lead func(ctx context.Context, held *redlatch.Held) error) (lost bool, err error) {
-	leads, end := held.ContextWith(ctx)
+	termCtx, end := held.ContextWith(ctx)
 	defer end()
 	defer func() {
-		// Also where lead or Changed panics. A release that finds the hold lost says so; that it
-		// came too late to close the name is no loss of who has led to the end.
+		// Release even if lead or Changed panics. Unlock reports any loss, but a release that was
+		// only too late to seal the lock is not a loss of leadership.
 		released := held.Unlock()
 		if found, ok := errors.AsType[*redlatch.LostError](released); ok && found.Loss.Why != lease.Unsealed {
 			lost, err = true, errors.Join(err, released)
@@ -112,36 +108,36 @@ func term(ctx context.Context, held *redlatch.Held, o Options, lead func(ctx con
 	}()
 	if o.Changed != nil {
 		o.Changed(true)
-		ceases := sync.OnceFunc(func() { o.Changed(false) })
-		defer ceases()                                    // before the next one can be told that it leads // mutant: one-leader-told
-		defer context.AfterFunc(held.Context(), ceases)() // who has lost may take long to stop // mutant: loss-told-first
+		notifyEnd := sync.OnceFunc(func() { o.Changed(false) })
+		defer notifyEnd()                                    // before the next leader is notified // mutant: one-leader-told
+		defer context.AfterFunc(held.Context(), notifyEnd)() // lead may be slow to return // mutant: loss-told-first
 	}
-	err = lead(leads, held)
-	ended := context.Cause(leads)
-	over := ctx.Err() != nil || errors.Is(ended, context.DeadlineExceeded) // which leads may have reached before ctx
-	if err == nil && (over || errors.Is(ended, redlatch.ErrClosed)) {
-		err = ended // not by lead: nobody resigned
+	err = lead(termCtx, held)
+	cause := context.Cause(termCtx)
+	interrupted := ctx.Err() != nil || errors.Is(cause, context.DeadlineExceeded) // termCtx may reach the deadline before ctx does
+	if err == nil && (interrupted || errors.Is(cause, redlatch.ErrClosed)) {
+		err = cause // lead was interrupted and did not resign
 	}
 	return false, err
 }
 
-// backoff grows from 100 ms to 5 s, with jitter, so that those who lost one leader's store
-// do not come back at once, and one that loses each term at once does not spin.
-func backoff(fails int) time.Duration {
-	d := min(100*time.Millisecond<<min(fails-1, 6), 5*time.Second)
+// backoff grows from 100 ms to 5 s, so that a process that keeps losing leadership does not spin.
+// Jitter spreads out the candidates' retries after an outage.
+func backoff(failures int) time.Duration {
+	d := min(100*time.Millisecond<<min(failures-1, 6), 5*time.Second)
 	return d/2 + rand.N(d/2)
 }
 
-// Leader is who leads. The zero value is nobody.
+// Leader describes a leader. The zero value means that there is none.
 type Leader struct {
-	Name  string // its owner's
-	Value string // what it advertises
-	Fence uint64 // higher from leader to leader
+	Name  string // the owner's name
+	Value string // the advertised value
+	Fence uint64 // increases with each term
 }
 
-// Observe yields who leads, at once and whenever that changes, until ctx ends or the loop
-// does. It asks the store every so often (every of 0 is each second), and an error stands
-// for a time in which nobody knows: the last leader may lead on.
+// Observe yields the current leader and then each change that it sees, until ctx or the loop ends.
+// It polls at the interval every, which defaults to one second. An error means that the leader is
+// unknown; the previous one may still be leading.
 func Observe(ctx context.Context, locks *redlatch.Locker, name string, every time.Duration) iter.Seq2[Leader, error] {
 	if every <= 0 {
 		every = time.Second
@@ -169,7 +165,7 @@ func Observe(ctx context.Context, locks *redlatch.Locker, name string, every tim
 	}
 }
 
-// Look says who leads now; the zero Leader is nobody.
+// Look returns the current leader, or the zero Leader if there is none.
 func Look(ctx context.Context, locks *redlatch.Locker, name string) (Leader, error) {
 	q, err := locks.Inspect(ctx, name)
 	if err != nil {

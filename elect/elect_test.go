@@ -18,7 +18,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func member(t *testing.T, store driver.Store, name string) *redlatch.Locker {
+func newLocker(t *testing.T, store driver.Store, name string) *redlatch.Locker {
 	t.Helper()
 	l, err := redlatch.New(store, redlatch.Config{Owner: redlatch.Owner{Name: name}})
 	if err != nil {
@@ -27,31 +27,31 @@ func member(t *testing.T, store driver.Store, name string) *redlatch.Locker {
 	return l
 }
 
-// away is a store whose answers can be switched off, for one process.
-type away struct {
+// partitionedStore fails one process's acquisitions and renewals while off is set.
+type partitionedStore struct {
 	driver.Store
 	off atomic.Bool
 }
 
-func (a *away) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+func (a *partitionedStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	if !a.off.Load() {
 		return a.Store.Renew(ctx, refs)
 	}
 	out := make([]driver.Outcome, len(refs))
 	for i := range out {
-		out[i].Err = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("away")}
+		out[i].Err = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("unreachable")}
 	}
 	return out
 }
 
-func (a *away) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+func (a *partitionedStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	if a.off.Load() {
-		return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("away")}
+		return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("unreachable")}
 	}
 	return a.Store.Join(ctx, name, c)
 }
 
-// events is what happened, in order.
+// events is an ordered log.
 type events struct {
 	mu  sync.Mutex
 	all []string
@@ -63,7 +63,7 @@ func (e *events) add(format string, args ...any) {
 	e.all = append(e.all, fmt.Sprintf(format, args...))
 }
 
-func (e *events) so() []string {
+func (e *events) snapshot() []string {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return slices.Clone(e.all)
@@ -71,12 +71,12 @@ func (e *events) so() []string {
 
 const ttl = 10 * time.Second
 
-// The leader is cut off for longer than its lease. It stops before another one leads,
-// exactly once, and does not come back without a new start.
-func TestLE01ALeaderThatIsCutOffStopsBeforeTheNextOneLeads(t *testing.T) {
+// A leader that is partitioned for longer than its lease steps down once, before its successor
+// starts, and does not resume its term when the partition heals.
+func TestLE01PartitionedLeaderStopsBeforeNextTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		cut := &away{Store: &store}
+		cut := &partitionedStore{Store: &store}
 		var log events
 		var leading atomic.Int32
 		ctx, stop := context.WithCancel(t.Context())
@@ -88,54 +88,54 @@ func TestLE01ALeaderThatIsCutOffStopsBeforeTheNextOneLeads(t *testing.T) {
 					Changed: func(leads bool) { log.add("%s %v", name, leads) },
 				}, func(ctx context.Context, held *redlatch.Held) error {
 					if n := leading.Add(1); n != 1 {
-						t.Errorf("%d lead", n)
+						t.Errorf("%d concurrent leaders", n)
 					}
 					<-ctx.Done()
 					leading.Add(-1)
 					return nil
 				})
 				if !errors.Is(err, context.Canceled) {
-					t.Errorf("%s ends with %v", name, err)
+					t.Errorf("%s: Run = %v, want context.Canceled", name, err)
 				}
 			})
 		}
-		campaign(member(t, cut, "a"), "a")
+		campaign(newLocker(t, cut, "a"), "a")
 		synctest.Wait()
-		b := member(t, &store, "b")
+		b := newLocker(t, &store, "b")
 		campaign(b, "b")
 		synctest.Wait()
 		time.Sleep(time.Minute)
-		if who, err := elect.Look(t.Context(), b, "leader"); err != nil || who.Name != "a" {
-			t.Errorf("%+v leads, %v", who, err)
+		if leader, err := elect.Look(t.Context(), b, "leader"); err != nil || leader.Name != "a" {
+			t.Errorf("Look = %+v, %v; want a", leader, err)
 		}
 		cut.off.Store(true)
-		began := time.Now()
+		start := time.Now()
 		for {
 			time.Sleep(100 * time.Millisecond)
-			if who, _ := elect.Look(t.Context(), b, "leader"); who.Name == "b" || time.Since(began) > time.Minute {
+			if leader, _ := elect.Look(t.Context(), b, "leader"); leader.Name == "b" || time.Since(start) > time.Minute {
 				break
 			}
 		}
-		if took := time.Since(began); took > ttl+time.Second {
-			t.Errorf("another one leads after %v", took)
+		if took := time.Since(start); took > ttl+time.Second {
+			t.Errorf("failover took %v", took)
 		}
 		cut.off.Store(false)
 		time.Sleep(time.Minute)
 		stop()
 		work.Wait()
 		want := []string{"a true", "a false", "b true", "b false"}
-		if got := log.so(); !slices.Equal(got, want) {
-			t.Errorf("what happened: %v, want %v", got, want)
+		if got := log.snapshot(); !slices.Equal(got, want) {
+			t.Errorf("events = %v, want %v", got, want)
 		}
 	})
 }
 
-// What belongs to the leader alone is given up before another one leads, also where the old one takes
-// its time to stop. Who is asked to end leads until it has.
-func TestWhoLosesIsToldBeforeTheNextOneLeads(t *testing.T) {
+// Changed reports a loss before the next term begins, even if lead is slow to return. A canceled
+// leader keeps its term until lead returns.
+func TestLossIsReportedBeforeNextTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		cut := &away{Store: &store}
+		cut := &partitionedStore{Store: &store}
 		var log events
 		ctx, stop := context.WithCancel(t.Context())
 		var work sync.WaitGroup
@@ -151,21 +151,20 @@ func TestWhoLosesIsToldBeforeTheNextOneLeads(t *testing.T) {
 			})
 			synctest.Wait()
 		}
-		campaign(member(t, cut, "a"), "a")
-		campaign(member(t, &store, "b"), "b")
+		campaign(newLocker(t, cut, "a"), "a")
+		campaign(newLocker(t, &store, "b"), "b")
 		cut.off.Store(true)
 		time.Sleep(2 * time.Minute)
 		stop()
 		work.Wait()
 		want := []string{"a true", "a false", "b true", "a has stopped", "b has stopped", "b false"}
-		if got := log.so(); !slices.Equal(got, want) {
-			t.Errorf("what happened: %v, want %v", got, want)
+		if got := log.snapshot(); !slices.Equal(got, want) {
+			t.Errorf("events = %v, want %v", got, want)
 		}
 	})
 }
 
-// As many wait as may, and whoever comes after them asks again.
-func TestAQueueThatIsFullEndsNoCampaign(t *testing.T) {
+func TestFullQueueIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		l, err := redlatch.New(&store, redlatch.Config{MaxWaiters: 1})
@@ -191,20 +190,19 @@ func TestAQueueThatIsFullEndsNoCampaign(t *testing.T) {
 		}
 		work.Wait()
 		if n := terms.Load(); n != 3 {
-			t.Errorf("%d of 3 have led", n)
+			t.Errorf("%d terms, want 3", n)
 		}
 	})
 }
 
-// A single renewal that fails is no reason to step down.
 func TestOneFailedRenewalChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		cut := &away{Store: &store}
+		cut := &partitionedStore{Store: &store}
 		var log events
 		ctx, stop := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer stop()
-		l := member(t, cut, "a")
+		l := newLocker(t, cut, "a")
 		var work sync.WaitGroup
 		work.Go(func() {
 			_ = elect.Run(ctx, l, "leader", elect.Options{Lock: redlatch.Options{TTL: ttl}, Changed: func(leads bool) { log.add("%v", leads) }},
@@ -216,18 +214,18 @@ func TestOneFailedRenewalChangesNothing(t *testing.T) {
 			time.Sleep(ttl / 3)
 			cut.off.Store(false)
 		}
-		if got := log.so(); !slices.Equal(got, []string{"true"}) {
-			t.Errorf("it has stepped down: %v", got)
+		if got := log.snapshot(); !slices.Equal(got, []string{"true"}) {
+			t.Errorf("the leader stepped down: %v", got)
 		}
 		stop()
 		work.Wait()
 	})
 }
 
-func TestLE04WhoHasLostCampaignsAgain(t *testing.T) {
+func TestLE04DeposedLeaderCampaignsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		a, ops := member(t, &store, "a"), member(t, &store, "ops")
+		a, ops := newLocker(t, &store, "a"), newLocker(t, &store, "ops")
 		var terms []uint64
 		ctx, stop := context.WithTimeout(t.Context(), time.Hour)
 		defer stop()
@@ -240,7 +238,7 @@ func TestLE04WhoHasLostCampaignsAgain(t *testing.T) {
 				return err
 			}
 			<-ctx.Done()
-			return errors.New("what a term that was lost returns does not matter")
+			return errors.New("ignored after a loss")
 		})
 		if err != nil {
 			t.Errorf("resigned: %v", err)
@@ -248,97 +246,97 @@ func TestLE04WhoHasLostCampaignsAgain(t *testing.T) {
 		if len(terms) != 3 || !slices.IsSorted(terms) {
 			t.Errorf("the terms' fences are %v", terms)
 		}
-		if who, err := elect.Look(t.Context(), ops, "leader"); err != nil || who != (elect.Leader{}) {
-			t.Errorf("after it has resigned %+v leads, %v", who, err)
+		if leader, err := elect.Look(t.Context(), ops, "leader"); err != nil || leader != (elect.Leader{}) {
+			t.Errorf("Look after resigning = %+v, %v; want no leader", leader, err)
 		}
 	})
 }
 
-func TestRunEndsWithWhatItWasToldOrCannotMend(t *testing.T) {
+func TestRunErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		a := member(t, &store, "a")
+		a := newLocker(t, &store, "a")
 		want := errors.New("enough")
 		if err := elect.Run(t.Context(), a, "leader", elect.Options{}, func(context.Context, *redlatch.Held) error { return want }); !errors.Is(err, want) {
-			t.Errorf("lead's own: %v", err)
+			t.Errorf("Run = %v, want the error from lead", err)
 		}
 		if err := elect.Run(t.Context(), a, "", elect.Options{}, nil); !errors.Is(err, redlatch.ErrInvalid) {
 			t.Errorf("no name: %v", err)
 		}
-		gone := &away{Store: &store}
+		gone := &partitionedStore{Store: &store}
 		gone.off.Store(true)
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
-		began := time.Now()
-		if err := elect.Run(ctx, member(t, gone, "b"), "leader", elect.Options{}, nil); !errors.Is(err, context.DeadlineExceeded) || time.Since(began) < time.Minute {
-			t.Errorf("a store that is away: after %v, %v", time.Since(began), err)
+		start := time.Now()
+		if err := elect.Run(ctx, newLocker(t, gone, "b"), "leader", elect.Options{}, nil); !errors.Is(err, context.DeadlineExceeded) || time.Since(start) < time.Minute {
+			t.Errorf("unavailable store: Run returned after %v with %v", time.Since(start), err)
 		}
 	})
 }
 
-// slow is a context that ends a moment after its deadline, as one does whose timer is behind that of the leader's context.
-type slow struct{ context.Context }
+// lateContext ends just after its deadline, as if its timer fired after that of the term's context.
+type lateContext struct{ context.Context }
 
-func (c slow) Deadline() (time.Time, bool) {
+func (c lateContext) Deadline() (time.Time, bool) {
 	by, ok := c.Context.Deadline()
 	return by.Add(-time.Millisecond), ok
 }
 
-func TestADeadlineIsNoResignation(t *testing.T) {
+func TestDeadlineIsNotAResignation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 		defer stop()
-		err := elect.Run(slow{ctx}, member(t, memstore.New(), "a"), "leader", elect.Options{},
+		err := elect.Run(lateContext{ctx}, newLocker(t, memstore.New(), "a"), "leader", elect.Options{},
 			func(ctx context.Context, _ *redlatch.Held) error { <-ctx.Done(); return nil })
 		if !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("it says %v", err)
+			t.Errorf("Run = %v, want context.DeadlineExceeded", err)
 		}
 	})
 }
 
-// deaf is a store that hears of no release before its time.
-type deaf struct {
+// lateReleaseStore fails all releases until the given time.
+type lateReleaseStore struct {
 	driver.Store
 
 	until time.Time
 }
 
-func (d deaf) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+func (d lateReleaseStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	if time.Now().Before(d.until) {
-		return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("away")}
+		return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("unreachable")}
 	}
 	return d.Store.Leave(ctx, name, id, ticket, seal)
 }
 
-// A HoldAtLeast that comes too late is no leadership that was lost.
-func TestWhoHasResignedDoesNotCampaignAgain(t *testing.T) {
+// A release that is too late to enforce HoldAtLeast is not a loss of leadership.
+func TestResignedLeaderDoesNotCampaignAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		store := deaf{memstore.New(), time.Now().Add(2 * time.Second)}
+		store := lateReleaseStore{memstore.New(), time.Now().Add(2 * time.Second)}
 		terms := 0
-		err := elect.Run(t.Context(), member(t, store, "a"), "job", elect.Options{Lock: redlatch.Options{TTL: time.Second, HoldAtLeast: time.Minute}},
+		err := elect.Run(t.Context(), newLocker(t, store, "a"), "job", elect.Options{Lock: redlatch.Options{TTL: time.Second, HoldAtLeast: time.Minute}},
 			func(context.Context, *redlatch.Held) error { terms++; return nil })
 		if err != nil || terms != 1 {
-			t.Errorf("%d terms, and then %v", terms, err)
+			t.Errorf("%d terms, error %v; want 1 term and no error", terms, err)
 		}
 	})
 }
 
-func TestLE05FollowersNoticeWhoLeads(t *testing.T) {
+func TestLE05FollowersObserveLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		follower := member(t, &store, "f")
+		follower := newLocker(t, &store, "f")
 		ctx, stop := context.WithCancel(t.Context())
 		var seen []string
 		var work sync.WaitGroup
 		work.Go(func() {
-			for who, err := range elect.Observe(ctx, follower, "leader", 0) {
-				seen = append(seen, fmt.Sprint(who.Name, who.Value, err))
+			for leader, err := range elect.Observe(ctx, follower, "leader", 0) {
+				seen = append(seen, fmt.Sprint(leader.Name, leader.Value, err))
 			}
 		})
 		for _, name := range []string{"a", "b"} {
 			time.Sleep(5 * time.Second)
 			done := errors.New("done")
-			_ = elect.Run(t.Context(), member(t, &store, name), "leader", elect.Options{Lock: redlatch.Options{Note: " at " + name + ":1"}},
+			_ = elect.Run(t.Context(), newLocker(t, &store, name), "leader", elect.Options{Lock: redlatch.Options{Note: " at " + name + ":1"}},
 				func(context.Context, *redlatch.Held) error { time.Sleep(5 * time.Second); return done })
 		}
 		time.Sleep(5 * time.Second)
@@ -350,10 +348,10 @@ func TestLE05FollowersNoticeWhoLeads(t *testing.T) {
 	})
 }
 
-func TestALeaderIsToldFromAnyOtherHolder(t *testing.T) {
+func TestCandidateLabel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		a := member(t, &store, "a")
+		a := newLocker(t, &store, "a")
 		o := elect.Options{Lock: redlatch.Options{Labels: map[string]string{"team": "bi"}}}
 		err := elect.Run(t.Context(), a, "leader", o, func(ctx context.Context, held *redlatch.Held) error {
 			if owner := held.Owner(); !elect.Candidate(owner) || owner.Labels["team"] != "bi" {
@@ -369,22 +367,22 @@ func TestALeaderIsToldFromAnyOtherHolder(t *testing.T) {
 			t.Fatal(err)
 		}
 		if elect.Candidate(held.Owner()) {
-			t.Errorf("a lock that nobody campaigns for has the labels %v", held.Owner().Labels)
+			t.Errorf("an ordinary holder is a candidate: labels %v", held.Owner().Labels)
 		}
 		_ = held.Unlock()
 	})
 }
 
-func TestWhoseLockerIsClosedIsTold(t *testing.T) {
+func TestRunReportsClosedLocker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := member(t, new(memstore.Store), "a")
+		l := newLocker(t, new(memstore.Store), "a")
 		err := elect.Run(t.Context(), l, "x", elect.Options{}, func(ctx context.Context, _ *redlatch.Held) error {
 			go func() { _ = l.Close(context.Background()) }()
 			<-ctx.Done()
 			return nil
 		})
 		if !errors.Is(err, redlatch.ErrClosed) {
-			t.Errorf("it led until its Locker was closed, and Run says %v", err)
+			t.Errorf("Run = %v, want ErrClosed", err)
 		}
 	})
 }
@@ -392,24 +390,24 @@ func TestWhoseLockerIsClosedIsTold(t *testing.T) {
 func TestAPanicResigns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		a := member(t, &store, "a")
+		a := newLocker(t, &store, "a")
 		func() {
 			defer func() {
 				if recover() != "oh" {
-					t.Error("the panic did not go on")
+					t.Error("the panic was not propagated")
 				}
 			}()
 			_ = elect.Run(t.Context(), a, "leader", elect.Options{}, func(context.Context, *redlatch.Held) error { panic("oh") })
 		}()
-		if who, err := elect.Look(t.Context(), a, "leader"); err != nil || who.Name != "" {
-			t.Errorf("%+v leads, %v", who, err)
+		if leader, err := elect.Look(t.Context(), a, "leader"); err != nil || leader.Name != "" {
+			t.Errorf("Look = %+v, %v; want no leader", leader, err)
 		}
 	})
 }
 
-// Whoever is told that it leads no more is told before another one leads: what belongs to the
-// leader alone (an address, a file) is given up by then.
-func TestWhoResignsIsToldBeforeTheNextOneLeads(t *testing.T) {
+// Changed(false) returns before the next term begins, so it can release the leader's resources,
+// such as an address or a file.
+func TestResignationIsReportedBeforeNextTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		var log events
@@ -420,23 +418,23 @@ func TestWhoResignsIsToldBeforeTheNextOneLeads(t *testing.T) {
 			work.Go(func() {
 				o := elect.Options{Changed: func(leads bool) {
 					if !leads {
-						time.Sleep(time.Second) // the address is taken off
+						time.Sleep(time.Second) // simulates releasing an address
 					}
 					log.add("%v", leads)
 				}}
-				_ = elect.Run(ctx, member(t, &store, name), "leader", o, func(context.Context, *redlatch.Held) error { return nil })
+				_ = elect.Run(ctx, newLocker(t, &store, name), "leader", o, func(context.Context, *redlatch.Held) error { return nil })
 			})
 		}
 		work.Wait()
-		if got := log.so(); !slices.Equal(got, []string{"true", "false", "true", "false", "true", "false"}) {
-			t.Errorf("what happened: %v", got)
+		if got := log.snapshot(); !slices.Equal(got, []string{"true", "false", "true", "false", "true", "false"}) {
+			t.Errorf("events = %v, want alternating true and false", got)
 		}
 		func() {
 			defer func() { _ = recover() }()
-			_ = elect.Run(t.Context(), member(t, &store, "d"), "leader", elect.Options{Changed: func(bool) { panic("oh") }}, nil)
+			_ = elect.Run(t.Context(), newLocker(t, &store, "d"), "leader", elect.Options{Changed: func(bool) { panic("oh") }}, nil)
 		}()
-		if who, err := elect.Look(t.Context(), member(t, &store, "e"), "leader"); err != nil || who.Name != "" {
-			t.Errorf("after a panic of Changed %+v leads, %v", who, err)
+		if leader, err := elect.Look(t.Context(), newLocker(t, &store, "e"), "leader"); err != nil || leader.Name != "" {
+			t.Errorf("Look after Changed panicked = %+v, %v; want no leader", leader, err)
 		}
 	})
 }

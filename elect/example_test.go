@@ -9,11 +9,11 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// One of many processes hands out work, and says where it can be reached.
+// One of many processes becomes the scheduler and advertises its address.
 func ExampleRun() {
 	ctx, stop := context.WithCancel(context.Background())
 	defer stop()
-	locks, err := redlatch.New(memstore.New(), redlatch.Config{}) // in real life a store that all share
+	locks, err := redlatch.New(memstore.New(), redlatch.Config{}) // in production, use a shared store
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -21,9 +21,9 @@ func ExampleRun() {
 	defer func() { _ = locks.Close(context.WithoutCancel(ctx)) }()
 	o := elect.Options{Lock: redlatch.Options{Note: "10.0.0.7:8080"}}
 	err = elect.Run(ctx, locks, "scheduler", o, func(ctx context.Context, held *redlatch.Held) error {
-		who, err := elect.Look(ctx, locks, "scheduler")
-		fmt.Println("the leader is at", who.Value)
-		return err // resigns; a real one works until ctx ends
+		leader, err := elect.Look(ctx, locks, "scheduler")
+		fmt.Println("the leader is at", leader.Value)
+		return err // resigns; a real leader works until ctx ends
 	})
 	fmt.Println(err)
 	// Output:

@@ -4,8 +4,8 @@ package mutants
 var commandMutants = []Mutant{
 	{
 		Name: "two are told that they lead", Rule: "cli",
-		Mark: "one-leader-told", Old: "		defer ceases()", New: "		defer func() { go ceases() }()",
-		Dir: "elect", Run: "TestWhoResigns",
+		Mark: "one-leader-told", Old: "		defer notifyEnd()", New: "		defer func() { go notifyEnd() }()",
+		Dir: "elect", Run: "TestResignationIsReportedBeforeNextTerm",
 	},
 	{
 		Name: "a mark of this host only ends with its process", Rule: "cli",
@@ -19,8 +19,8 @@ var commandMutants = []Mutant{
 	},
 	{
 		Name: "who has lost is told when it has stopped", Rule: "cli",
-		Mark: "loss-told-first", Old: "		defer context.AfterFunc(held.Context(), ceases)() //", New: "		//",
-		Dir: "elect", Run: "TestWhoLoses",
+		Mark: "loss-told-first", Old: "		defer context.AfterFunc(held.Context(), notifyEnd)() //", New: "		//",
+		Dir: "elect", Run: "TestLossIsReportedBeforeNextTerm",
 	},
 	{
 		Name: "what Do gives to its function does not know that the machine slept", Rule: "6.2",
