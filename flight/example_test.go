@@ -10,10 +10,10 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// The ten best are computed once a minute, for all hosts.
+// A top-ten list is computed once a minute and shared by all hosts.
 func ExampleGroup_Do() {
 	ctx := context.Background()
-	locks, err := redlatch.New(memstore.New(), redlatch.Config{}) // in real life a store that all hosts share
+	locks, err := redlatch.New(memstore.New(), redlatch.Config{}) // in production, use a shared store
 	if err != nil {
 		fmt.Println(err)
 		return

@@ -1,15 +1,14 @@
-// Package flight fills a shared cache without a stampede: of all callers on all hosts that
-// find a value missing, one makes it, and the others get what it has made.
+// Package flight fills a shared cache without a stampede. When callers on many hosts miss the same
+// key, one loads the value and the others receive it.
 //
-// The value is kept in the store of the locks itself, for as long as it is good, so it is
-// short: [MaxValue] bytes, a result or a pointer to one. Where it is longer, make it in
-// load, put it where all find it, and return its address or version.
+// Values are cached in the lock store and are limited to [MaxValue] bytes. For a larger value,
+// write it to shared storage and return its address or version.
 //
-// Whoever makes it holds a lock, renewed as any. If its process dies, one of those who wait
-// makes it instead, when the lease is over. If it fails, they try themselves, one after the
-// other; with [Options].ShareErrors they get its error.
+// The loading caller holds and renews a lock. If its process dies, a waiter takes over when the
+// lease expires. If the load fails, the waiting processes try one at a time or, with
+// [Options].ShareErrors, receive its error.
 //
-// It saves work and promises no more: a load whose lock is lost may be beside another one.
+// The package only avoids duplicate work: a load that loses its lock can overlap with another.
 package flight
 
 import (
@@ -23,28 +22,29 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// MaxValue bounds a value, in bytes.
+// MaxValue is the maximum size of a value in bytes.
 const MaxValue = once.MaxValue
 
-// Options say how it is done. The zero value is the default.
+// Options configures a Group. The zero value is the default.
 type Options struct {
-	// Lock is how the lock is held while the value is made: TTL, Note, Labels.
+	// Lock configures the lock held during a load, such as its TTL, Note and Labels.
 	Lock redlatch.Options
 
-	// ShareErrors lets all who come within that time after a failure have its error in
-	// place of a try of their own; 0: nobody. It may not be longer than the value is good.
+	// ShareErrors is how long callers receive a failed load's error instead of trying again. Zero
+	// disables this. It must not exceed the value's lifetime.
 	ShareErrors time.Duration
 }
 
-// LoadError is the error of a load elsewhere.
+// LoadError is the shared error of another caller's load.
 type LoadError struct {
-	By   string // who has tried
-	Text string // what it said
+	By   string // the owner that ran the load
+	Text string // the error message
 }
 
 func (e *LoadError) Error() string { return fmt.Sprintf("loaded by %s: %s", e.By, e.Text) }
 
-// Group has the loads of one program. The goroutines that want one key ask the store once.
+// Group coordinates the loads of one process. Concurrent calls for a key share one request to the
+// store.
 type Group struct {
 	locks *redlatch.Locker
 	o     Options
@@ -54,39 +54,40 @@ type Group struct {
 }
 
 type load struct {
-	done  chan struct{} // closed when it is over
-	value string
-	err   error
-	given bool // it was given up by who asked, and says nothing about the value
+	done      chan struct{} // closed when the load finishes
+	value     string
+	err       error
+	abandoned bool // the caller canceled or panicked, so waiters must retry
 }
 
-// New returns a Group over the Locker, which stays the caller's.
+// New returns a Group that uses locks. The caller remains responsible for closing locks.
 func New(locks *redlatch.Locker, o Options) (*Group, error) {
 	if o.ShareErrors < 0 {
-		return nil, fmt.Errorf("%w: errors are shared for %v; give a time, or 0 for not at all", redlatch.ErrInvalid, o.ShareErrors)
+		return nil, fmt.Errorf("%w: ShareErrors %v is negative: use a positive duration, or 0 to disable it", redlatch.ErrInvalid, o.ShareErrors)
 	}
 	return &Group{locks: locks, o: o, loads: make(map[string]*load)}, nil
 }
 
-// Do returns the value of the key: the one that was made in the last good, however long that took,
-// or that which f makes now, here or elsewhere. It waits for another one's as long as ctx allows. Whoever makes
-// it returns when f does: f's ctx ends with the lock and not with ours, for others wait for the
-// value too. Give f a limit of its own.
+// Do returns the value for key. A value is cached for the duration good, counted from the end of
+// its load. On a miss, Do calls f, or waits for another caller's load until ctx ends.
 //
-// The errors are f's own, *LoadError for one that is shared, and those of Lock.
+// If Do calls f, it returns only when f does. Other callers need the value too, so f's context ends
+// with the lock and not with ctx. f should set its own timeout.
+//
+// Do returns f's error, a *LoadError for a shared failure, or an error from Lock.
 func (g *Group) Do(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
 	if good <= 0 {
-		return "", fmt.Errorf("%w: a value that is good for %v is never shared; give a time, for example time.Minute", redlatch.ErrInvalid, good)
+		return "", fmt.Errorf("%w: value lifetime %v is not positive: use a duration such as time.Minute", redlatch.ErrInvalid, good)
 	}
 	if g.o.ShareErrors > good {
-		return "", fmt.Errorf("%w: errors are shared for %v, longer than the value is good, %v", redlatch.ErrInvalid, g.o.ShareErrors, good)
+		return "", fmt.Errorf("%w: ShareErrors %v exceeds the value lifetime %v", redlatch.ErrInvalid, g.o.ShareErrors, good)
 	}
-	if ctx.Value(inside{g, key}) != nil {
-		return g.load(ctx, key, good, f) // to wait for ourselves would never end: the lock says so
+	if ctx.Value(loadKey{g, key}) != nil {
+		return g.load(ctx, key, good, f) // a recursive call: let the lock report the deadlock
 	}
 	for {
-		l, mine := g.join(key)
-		if mine {
+		l, isNew := g.join(key)
+		if isNew {
 			return g.lead(ctx, l, key, good, f)
 		}
 		select {
@@ -94,31 +95,31 @@ func (g *Group) Do(ctx context.Context, key string, good time.Duration, f func(c
 		case <-ctx.Done():
 			return "", context.Cause(ctx)
 		}
-		if !l.given {
+		if !l.abandoned {
 			return l.value, l.err
 		}
 	}
 }
 
-// inside is under which the context of a load says which one it is.
-type inside struct {
+// loadKey is the context key that marks a load in progress.
+type loadKey struct {
 	g   *Group
 	key string
 }
 
-// lead loads for all who wait for l. If f panics, they try themselves.
+// lead runs l for all of its waiters. If f panics, they retry.
 func (g *Group) lead(ctx context.Context, l *load, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
 	defer g.leave(key, l)
-	l.given = true // mutant: panic-told
+	l.abandoned = true // mutant: panic-told
 	l.value, l.err = g.load(ctx, key, good, func(ctx context.Context) (string, error) {
-		return f(context.WithValue(ctx, inside{g, key}, true))
+		return f(context.WithValue(ctx, loadKey{g, key}, true))
 	})
-	l.given = ctx.Err() != nil && l.err != nil
+	l.abandoned = ctx.Err() != nil && l.err != nil
 	return l.value, l.err
 }
 
-// join returns the load of the key that goes on in this program, or a new one.
-func (g *Group) join(key string) (l *load, mine bool) {
+// join returns this process's in-flight load for key, or registers a new one.
+func (g *Group) join(key string) (l *load, isNew bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
@@ -140,17 +141,17 @@ func (g *Group) leave(key string, l *load) {
 
 func (g *Group) load(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
 	o := once.Options{Lock: g.o.Lock, Wait: true, KeepFailed: g.o.ShareErrors > 0, FailedFor: g.o.ShareErrors}
-	made := false
+	loaded := false
 	value, err := once.Do(ctx, g.locks, key, once.After(good), o, func(_ context.Context, held *redlatch.Held) (string, error) {
-		value, err := f(held.Context()) // others wait for it too, who have more time
+		value, err := f(held.Context()) // other waiters may have later deadlines
 		if err == nil && len(value) > MaxValue {
-			err = fmt.Errorf("%w: a value of %d bytes is longer than %d; keep it elsewhere, and return its address", redlatch.ErrInvalid, len(value), MaxValue)
+			err = fmt.Errorf("%w: a value of %d bytes exceeds the limit of %d: store it elsewhere and return its address", redlatch.ErrInvalid, len(value), MaxValue)
 		}
-		made = err == nil
+		loaded = err == nil
 		return value, err
 	})
-	if made {
-		return value, nil // also where the store could not be told, or the lock was lost: it is as good
+	if loaded {
+		return value, nil // valid even if it could not be cached or the lock was lost
 	}
 	if done, ok := errors.AsType[*once.DoneError](err); ok {
 		if done.Failed {
@@ -161,7 +162,8 @@ func (g *Group) load(ctx context.Context, key string, good time.Duration, f func
 	return value, err
 }
 
-// Forget lets the next caller make the value anew. A load that goes on is not touched.
+// Forget discards the cached value, so that the next caller loads it again. It does not affect a
+// load in flight.
 func (g *Group) Forget(ctx context.Context, key string, good time.Duration) error {
 	_, err := once.Reset(ctx, g.locks, key, once.After(good), time.Now())
 	return err

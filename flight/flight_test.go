@@ -29,8 +29,8 @@ func group(t *testing.T, store *memstore.Store, name string, o flight.Options) *
 	return g
 }
 
-// Eight processes with ten goroutines each want a value all the time; it is made once
-// each time that it is no longer good.
+// Eight processes with ten goroutines each request a value continuously. It is loaded once per
+// expiry.
 func TestNoStampede(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -57,14 +57,14 @@ func TestNoStampede(t *testing.T) {
 		time.Sleep(10*time.Minute - time.Second)
 		stop()
 		work.Wait()
-		// Good from the start of its load: one in a minute, and a moment until somebody comes.
+		// A cycle is one minute plus the load and the delay until the next request.
 		if n := loads.Load(); n < 9 || n > 10 {
 			t.Errorf("%d loads in ten minutes", n)
 		}
 	})
 }
 
-func TestOneThatFailsLeavesItToTheNext(t *testing.T) {
+func TestFailedLoadIsRetriedOrShared(t *testing.T) {
 	for _, share := range []time.Duration{0, 10 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			var store memstore.Store
@@ -78,15 +78,15 @@ func TestOneThatFailsLeavesItToTheNext(t *testing.T) {
 				})
 			}
 			if _, err := do(a, broken); !errors.Is(err, broken) {
-				t.Errorf("its own error: %v", err)
+				t.Errorf("first caller: %v, want its own error", err)
 			}
 			got, err := do(b, nil)
 			shared, is := errors.AsType[*flight.LoadError](err)
 			switch {
 			case share == 0 && (got != "v" || err != nil || loads != 2):
-				t.Errorf("the next one: %q, %v", got, err)
+				t.Errorf("second caller: %q, %v; want a new load", got, err)
 			case share > 0 && (!is || shared.By != "a" || shared.Text != "no database" || loads != 1):
-				t.Errorf("the next one, who shares the error: %q, %v", got, err)
+				t.Errorf("second caller: %q, %v; want the shared error", got, err)
 			}
 			time.Sleep(11 * time.Second)
 			if got, err := do(b, nil); got != "v" || err != nil {
@@ -96,7 +96,7 @@ func TestOneThatFailsLeavesItToTheNext(t *testing.T) {
 	}
 }
 
-func TestOneThatDiesIsReplaced(t *testing.T) {
+func TestCrashedLoaderIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		l, err := redlatch.New(&store, redlatch.Config{})
@@ -107,17 +107,17 @@ func TestOneThatDiesIsReplaced(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		held.Abandon() // its process is dead
-		began := time.Now()
+		held.Abandon() // simulates a crash
+		start := time.Now()
 		got, err := group(t, &store, "b", flight.Options{}).Do(t.Context(), "x", time.Minute, func(context.Context) (string, error) { return "v", nil })
-		if took := time.Since(began); got != "v" || err != nil || took > 11*time.Second {
+		if took := time.Since(start); got != "v" || err != nil || took > 11*time.Second {
 			t.Errorf("%q, %v, after %v", got, err, took)
 		}
 	})
 }
 
-// The one that makes it gives up; who waits in the same program makes it then.
-func TestWhoGivesUpTakesNobodyAlong(t *testing.T) {
+// When the loading caller times out, a waiter in the same process takes over.
+func TestCanceledCallerDoesNotFailWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		g := group(t, &store, "a", flight.Options{})
@@ -134,13 +134,13 @@ func TestWhoGivesUpTakesNobodyAlong(t *testing.T) {
 		var work sync.WaitGroup
 		work.Go(func() {
 			if _, err := g.Do(ctx, "x", time.Minute, nil); !errors.Is(err, context.DeadlineExceeded) {
-				t.Errorf("who gives up: %v", err)
+				t.Errorf("first caller: %v, want a timeout", err)
 			}
 		})
 		synctest.Wait()
 		work.Go(func() {
 			if got, err := g.Do(t.Context(), "x", time.Minute, func(context.Context) (string, error) { return "v", nil }); got != "v" || err != nil {
-				t.Errorf("who goes on: %q, %v", got, err)
+				t.Errorf("second caller: %q, %v; want the value", got, err)
 			}
 		})
 		time.Sleep(5 * time.Second)
@@ -172,7 +172,7 @@ func TestForget(t *testing.T) {
 	})
 }
 
-func TestWhatCannotBeIsRefused(t *testing.T) {
+func TestInvalidArgumentsAreRejected(t *testing.T) {
 	if _, err := flight.New(nil, flight.Options{ShareErrors: -1}); !errors.Is(err, redlatch.ErrInvalid) {
 		t.Errorf("negative: %v", err)
 	}
@@ -180,21 +180,21 @@ func TestWhatCannotBeIsRefused(t *testing.T) {
 		var store memstore.Store
 		g := group(t, &store, "a", flight.Options{ShareErrors: time.Hour})
 		if _, err := g.Do(t.Context(), "x", time.Minute, nil); !errors.Is(err, redlatch.ErrInvalid) {
-			t.Errorf("errors that outlive the value: %v", err)
+			t.Errorf("ShareErrors above the lifetime: %v", err)
 		}
 		if _, err := g.Do(t.Context(), "x", 0, nil); !errors.Is(err, redlatch.ErrInvalid) || strings.Contains(err.Error(), "Slot") {
-			t.Errorf("a value that is good for no time: %v", err)
+			t.Errorf("zero lifetime: %v", err)
 		}
 		if _, err := group(t, &store, "a", flight.Options{}).Do(t.Context(), "x", time.Minute, func(context.Context) (string, error) {
 			return strings.Repeat("x", flight.MaxValue+1), nil
 		}); err == nil {
-			t.Error("a value that is too long")
+			t.Error("an oversized value was accepted")
 		}
 	})
 }
 
-// A database is slow when all want the value.
-func TestALoadThatTakesLongerThanItsValueIsGoodIsMadeOnce(t *testing.T) {
+// A load can take longer than the value's lifetime when the database is overloaded.
+func TestSlowLoadRunsOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		var loads atomic.Int32
@@ -219,8 +219,8 @@ func TestALoadThatTakesLongerThanItsValueIsGoodIsMadeOnce(t *testing.T) {
 	})
 }
 
-// Whoever waited for it makes it, and so does who comes later.
-func TestAPanicIsNobodyElsesWait(t *testing.T) {
+// Both a waiter and a later caller receive a value after the first load panics.
+func TestPanicDoesNotBlockWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		g := group(t, &store, "a", flight.Options{})
@@ -228,7 +228,7 @@ func TestAPanicIsNobodyElsesWait(t *testing.T) {
 		work.Go(func() {
 			defer func() {
 				if recover() != "oh" {
-					t.Error("the panic did not go on")
+					t.Error("the panic was not propagated")
 				}
 			}()
 			_, _ = g.Do(t.Context(), "x", time.Minute, func(context.Context) (string, error) {
@@ -248,24 +248,23 @@ func TestAPanicIsNobodyElsesWait(t *testing.T) {
 	})
 }
 
-func TestALoadThatWantsItsOwnValueIsAnError(t *testing.T) {
+func TestRecursiveLoadFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		g := group(t, &store, "a", flight.Options{})
-		began := time.Now()
+		start := time.Now()
 		_, err := g.Do(t.Context(), "x", time.Minute, func(ctx context.Context) (string, error) {
 			ctx, cancel := context.WithTimeout(ctx, time.Hour)
 			defer cancel()
 			return g.Do(ctx, "x", time.Minute, func(context.Context) (string, error) { return "v", nil })
 		})
-		if !errors.Is(err, redlatch.ErrHeld) || time.Since(began) > time.Second {
-			t.Errorf("after %v: %v", time.Since(began), err)
+		if !errors.Is(err, redlatch.ErrHeld) || time.Since(start) > time.Second {
+			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 	})
 }
 
-// A value that was made is one, also where another may have been made beside it.
-func TestAValueThatCannotBeKeptIsOne(t *testing.T) {
+func TestValueIsReturnedAfterLockIsLost(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := group(t, memstore.New(), "a", flight.Options{Lock: redlatch.Options{MaxHold: time.Second}})
 		got, err := g.Do(t.Context(), "x", time.Hour, func(context.Context) (string, error) {

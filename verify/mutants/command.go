@@ -29,8 +29,8 @@ var commandMutants = []Mutant{
 	},
 	{
 		Name: "a load that panics is waited for", Rule: "cli",
-		Mark: "panic-told", Old: "	l.given = true\n", New: "",
-		Dir: "flight", Run: "TestAPanic",
+		Mark: "panic-told", Old: "	l.abandoned = true\n", New: "",
+		Dir: "flight", Run: "TestPanicDoesNotBlockWaiters",
 	},
 	{
 		Name: "a run that goes on is taken for done", Rule: "cli",
