@@ -1,10 +1,8 @@
-// Package memstore keeps locks in the memory of one process: for tests, for examples,
-// and for programs whose goroutines are all there is to exclude. It can do whatever a
-// store can, and does it by the rules of package lease alone, so the other stores are
-// measured against it.
+// Package memstore stores locks in the memory of one process. It suits tests, examples and programs
+// that only coordinate their own goroutines. It supports every store feature using only the rules
+// of package lease, and so is the reference for the other stores.
 //
-// It runs in the bubbles of testing/synctest. A Store belongs to the bubble in which
-// it was first used.
+// It works with testing/synctest. A Store belongs to the bubble in which it is first used.
 package memstore
 
 import (
@@ -22,26 +20,26 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// minTTL is the shortest lease. The holder takes 2 ms and 1 % off, and goroutines get
-// their turn when they get it.
+// minTTL is the shortest lease. It allows for scheduling delays and the holder's drift margin of 2
+// ms plus 1%.
 const minTTL = 10 * time.Millisecond
 
-// Store is a [driver.Store]. The zero Store is empty and ready; it must not be copied.
-// Lockers that share one exclude each other.
+// Store is an in-memory [driver.Store]. Lockers that share a Store exclude each other. The zero
+// value is ready to use. A Store must not be copied.
 type Store struct {
 	driver.Notices
 
 	mu      sync.Mutex
-	node    string                  // "" until the first use
-	started time.Time               // the first use
-	names   map[string]*lease.Queue // that are in use, or were until a while ago
-	last    uint64                  // the highest ticket of those that were forgotten
+	node    string                  // empty until first use
+	started time.Time               // time of first use
+	names   map[string]*lease.Queue // names in use or not yet evicted
+	last    uint64                  // highest ticket of any evicted name
 	waiting waitlist.List
 }
 
 var _ driver.Store = (*Store)(nil)
 
-// New returns an empty Store, for where an expression is handier than a variable.
+// New returns an empty Store.
 func New() *Store { return new(Store) }
 
 // Features implements [driver.Store].
@@ -55,15 +53,15 @@ func (s *Store) Features() driver.Features {
 
 // Join implements [driver.Store].
 func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	asked := elapsed.Now()
-	if err := refuses(ctx, c.TTL); err != nil {
+	start := elapsed.Now()
+	if err := checkRequest(ctx, c.TTL); err != nil {
 		return lease.Standing{}, err
 	}
 	var st lease.Standing
-	err := s.move(name, func(q *lease.Queue, now time.Time) (err error) {
+	err := s.update(name, func(q *lease.Queue, now time.Time) (err error) {
 		st, err = q.Join(c, now)
 		if c.Vote && err == nil {
-			st.Node = s.self(now)
+			st.Node = s.nodeInfo(now)
 		}
 		return err
 	})
@@ -71,22 +69,22 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 		return lease.Standing{}, err
 	}
 	st.Once = true
-	return waitlist.Dated(st, asked), nil
+	return waitlist.Dated(st, start), nil
 }
 
 // Renew implements [driver.Store].
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
-	asked := elapsed.Now()
+	start := elapsed.Now()
 	outcomes := make([]driver.Outcome, len(refs))
 	for i, ref := range refs {
-		if err := refuses(ctx, ref.TTL); err != nil {
+		if err := checkRequest(ctx, ref.TTL); err != nil {
 			outcomes[i].Err = err
 			continue
 		}
-		// A move never fails where its function does not.
-		_ = s.move(ref.Name, func(q *lease.Queue, now time.Time) error {
+		// update fails only if the function does.
+		_ = s.update(ref.Name, func(q *lease.Queue, now time.Time) error {
 			st := q.Renew(ref.Token.ID, ref.Token.Ticket, ref.TTL, ref.Fence, now)
-			outcomes[i].Standing = waitlist.Dated(st, asked)
+			outcomes[i].Standing = waitlist.Dated(st, start)
 			return nil
 		})
 	}
@@ -95,12 +93,12 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 
 // Leave implements [driver.Store].
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	asked := elapsed.Now()
-	if err := ended(ctx); err != nil {
+	start := elapsed.Now()
+	if err := checkContext(ctx); err != nil {
 		return lease.Standing{}, err
 	}
 	var st lease.Standing
-	_ = s.move(name, func(q *lease.Queue, now time.Time) error {
+	_ = s.update(name, func(q *lease.Queue, now time.Time) error {
 		st = q.Leave(id, ticket, seal, now)
 		return nil
 	})
@@ -108,12 +106,12 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	if st.State == lease.Held && seal.By != "" {
 		s.Tell(driver.Notice{Name: name, ID: id, Seal: seal})
 	}
-	return waitlist.Dated(st, asked), nil
+	return waitlist.Dated(st, start), nil
 }
 
 // Inspect implements [driver.Store].
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	if err := ended(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return lease.Queue{}, err
 	}
 	s.mu.Lock()
@@ -130,11 +128,11 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	return all, nil
 }
 
-// Names implements [driver.Store]. It is exact, and sorted.
+// Names implements [driver.Store]. The list is exact and sorted.
 func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for _, name := range s.used(prefix) {
-			if err := ended(ctx); err != nil {
+			if err := checkContext(ctx); err != nil {
 				yield("", err)
 				return
 			}
@@ -163,22 +161,22 @@ func (s *Store) used(prefix string) []string {
 	return names
 }
 
-// Node implements [driver.Store]. Nothing here survives a crash: not durable.
+// Node implements [driver.Store]. The node is not durable.
 func (s *Store) Node(ctx context.Context) (lease.Node, error) {
-	if err := ended(ctx); err != nil {
+	if err := checkContext(ctx); err != nil {
 		return lease.Node{}, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	return s.self(s.now()), nil
+	return s.nodeInfo(s.now()), nil
 }
 
-// Close implements [driver.Store]. It ends nothing: other users of the Store can go on.
+// Close implements [driver.Store]. It does nothing, so the Store remains usable.
 func (s *Store) Close() error { return nil }
 
-// now is the store's clock: the wall clock at the start, and from then on a monotonic
-// one. Tickets follow it, and behind a wall clock that is put back they would run ahead.
+// now returns the wall time of first use plus the monotonic time since. Tickets follow this clock,
+// and would run ahead of a wall clock that was set back.
 func (s *Store) now() time.Time {
 	if s.node == "" {
 		s.node, s.started = lease.NewID(), time.Now()
@@ -187,18 +185,18 @@ func (s *Store) now() time.Time {
 	return s.started.Add(time.Since(s.started))
 }
 
-func (s *Store) self(now time.Time) lease.Node {
+func (s *Store) nodeInfo(now time.Time) lease.Node {
 	return lease.Node{ID: s.node, Uptime: now.Sub(s.started), Clock: now}
 }
 
-func refuses(ctx context.Context, ttl time.Duration) error {
+func checkRequest(ctx context.Context, ttl time.Duration) error {
 	if ttl < minTTL {
-		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("a TTL of %v is below the shortest, %v", ttl, minTTL)}
+		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("TTL %v is too short: use at least %v", ttl, minTTL)}
 	}
-	return ended(ctx)
+	return checkContext(ctx)
 }
 
-func ended(ctx context.Context) error {
+func checkContext(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
 	}

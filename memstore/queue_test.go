@@ -31,40 +31,40 @@ func leave(t *testing.T, s *Store, name string, c lease.Claim) {
 	}
 }
 
-func (s *Store) kept() int {
+func (s *Store) numNames() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	return len(s.names)
 }
 
-func TestALeaseEndsToTheNanosecond(t *testing.T) {
+func TestLeaseExpiresExactly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Store
 		join(t, &s, "x", claim(time.Minute))
-		began := time.Now()
+		start := time.Now()
 		next := claim(time.Hour)
 		st := join(t, &s, "x", next)
 		st, err := s.Wait(t.Context(), "x", next.ID, st.Rev)
 		if err != nil || st.State != lease.Held {
 			t.Fatalf("%v, error %v", st.State, err)
 		}
-		if took := time.Since(began); took != time.Minute {
-			t.Errorf("a lease of a minute ended after %v", took)
+		if took := time.Since(start); took != time.Minute {
+			t.Errorf("the lease expired after %v, want 1m", took)
 		}
 		if st.Lease != time.Hour {
-			t.Errorf("granted for %v of an hour, though it has waited: its lease counts from this answer", st.Lease)
+			t.Errorf("lease = %v, want a full hour from this response", st.Lease)
 		}
 	})
 }
 
-// Renewals put the end off that a waiter sleeps for; a shorter lease comes to its end meanwhile.
-func TestAWaiterSleepsUntilTheNextEnd(t *testing.T) {
+// A renewal postpones the holder's expiry, and a waiter's shorter lease expires in the meantime.
+func TestWaiterWakesAtNextExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Store
 		mine := claim(time.Minute)
 		held := join(t, &s, "x", mine)
-		began := time.Now()
+		start := time.Now()
 		next := claim(time.Hour)
 		st := join(t, &s, "x", next)
 		time.Sleep(30 * time.Second)
@@ -75,43 +75,43 @@ func TestAWaiterSleepsUntilTheNextEnd(t *testing.T) {
 		if lost, err := s.Wait(t.Context(), "x", short.ID, lost.Rev); err != nil || lost.State != lease.Gone {
 			t.Errorf("the short claim is %v, error %v, want it gone", lost.State, err)
 		}
-		if took := time.Since(began); took != 31*time.Second {
-			t.Errorf("the short claim fell out after %v, want 31s", took)
+		if took := time.Since(start); took != 31*time.Second {
+			t.Errorf("the short claim expired after %v, want 31s", took)
 		}
 		if st, err := s.Wait(t.Context(), "x", next.ID, st.Rev); err != nil || st.State != lease.Held {
 			t.Errorf("%v, error %v", st.State, err)
 		}
-		if took := time.Since(began); took != 90*time.Second {
+		if took := time.Since(start); took != 90*time.Second {
 			t.Errorf("granted after %v, want 90s", took)
 		}
 	})
 }
 
-// Of names that are used once each, whatever their claims have come to, a few are kept.
-func TestNamesAreForgotten(t *testing.T) {
+// Names that are used once do not accumulate, however their claims end.
+func TestIdleNamesAreEvicted(t *testing.T) {
 	for what, use := range map[string]func(s *Store, name string){
 		"left":      func(s *Store, name string) { c := claim(time.Minute); join(t, s, name, c); leave(t, s, name, c) },
 		"lost":      func(s *Store, name string) { join(t, s, name, claim(time.Minute)) },
 		"early":     func(s *Store, name string) { leave(t, s, name, claim(time.Minute)) },
-		"looked at": func(s *Store, name string) { _, _ = s.Inspect(t.Context(), name) },
+		"inspected": func(s *Store, name string) { _, _ = s.Inspect(t.Context(), name) },
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var s Store
-				const inAMinute = 100
-				for i := range 100 * inAMinute {
+				const perMinute = 100
+				for i := range 100 * perMinute {
 					use(&s, fmt.Sprint(what, i))
-					time.Sleep(time.Minute / inAMinute)
+					time.Sleep(time.Minute / perMinute)
 				}
-				if n := s.kept(); n > 2*inAMinute {
-					t.Errorf("%d names are kept, %d of which matter at most", n, inAMinute)
+				if n := s.numNames(); n > 2*perMinute {
+					t.Errorf("%d names are stored, but at most %d are in use", n, perMinute)
 				}
 			})
 		})
 	}
 }
 
-func TestForgettingANameDrawsNoTicketTwice(t *testing.T) {
+func TestEvictionDoesNotReuseTickets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Store
 		var last uint64
@@ -119,7 +119,7 @@ func TestForgettingANameDrawsNoTicketTwice(t *testing.T) {
 			c := claim(time.Minute)
 			c.Room = i % (lease.RoomLimit + 1)
 			if i%5 == 0 && last != 0 {
-				c.Fence = last + uint64(i%200) - 100 // about what was given last, forgotten or not
+				c.Fence = last + uint64(i%200) - 100 // near the last ticket, whether or not the name was evicted
 			}
 			st := join(t, &s, "x", c)
 			if low := st.Ticket - uint64(st.Room); low <= last {
@@ -128,7 +128,7 @@ func TestForgettingANameDrawsNoTicketTwice(t *testing.T) {
 			last = st.Ticket
 			leave(t, &s, "x", c)
 			time.Sleep(time.Duration(i%97) * time.Microsecond)
-			if i%10 == 4 { // "x" is forgotten when other names come
+			if i%10 == 4 { // new names cause "x" to be evicted
 				time.Sleep(20 * time.Millisecond)
 				for n := range 4 {
 					join(t, &s, fmt.Sprint(i, n), claim(minTTL))
@@ -144,12 +144,12 @@ func TestForgettingANameDrawsNoTicketTwice(t *testing.T) {
 			t.Errorf("ticket %d after a proposed %d", st.Ticket, c.Fence)
 		}
 		if st := join(t, &s, "y", claim(time.Minute)); st.Ticket >= c.Fence {
-			t.Errorf("ticket %d of another name: a proposal has driven it ahead", st.Ticket)
+			t.Errorf("the proposal raised another name's ticket to %d", st.Ticket)
 		}
 	})
 }
 
-func TestAReleaseWakesOneOfMany(t *testing.T) {
+func TestReleaseWakesOneWaiter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Store
 		mine := claim(time.Hour)
@@ -177,27 +177,27 @@ func TestAReleaseWakesOneOfMany(t *testing.T) {
 			return true
 		})
 		if n != 1 {
-			t.Errorf("a release has woken %d", n)
+			t.Errorf("the release woke %d waiters, want 1", n)
 		}
 		cancel()
 		work.Wait()
 	})
 }
 
-func TestCallersWhoWaitForOneClaim(t *testing.T) {
+func TestConcurrentWaitsForOneClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Store
 		mine, next := claim(time.Hour), claim(time.Hour)
 		join(t, &s, "x", mine)
 		st := join(t, &s, "x", next)
-		gaveUp, cancel := context.WithTimeout(t.Context(), time.Second)
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		var work sync.WaitGroup
 		for i := range 3 {
 			work.Go(func() {
 				ctx := t.Context()
 				if i == 0 {
-					ctx = gaveUp
+					ctx = short
 				}
 				st, err := s.Wait(ctx, "x", next.ID, st.Rev)
 				if i == 0 && !errors.Is(err, context.DeadlineExceeded) || i > 0 && st.State != lease.Held {
