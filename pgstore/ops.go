@@ -172,7 +172,7 @@ func (s *Store) leaveAlone(ctx context.Context, t *table, name, id string) (res 
 }
 
 // contended records which names recently had other claims, so that joinFree and leaveAlone are not
-// tried in vain. Names can share an entry; a wrong hint only costs a statement.
+// tried for them. Names can share an entry; a wrong hint only costs a statement.
 type contended [256]atomic.Bool
 
 var contendedSeed = maphash.MakeSeed()

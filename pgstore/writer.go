@@ -141,7 +141,7 @@ func (s *Store) runBatch(t target, w *writer, batch []*request) {
 	case err == nil:
 		w.updates.Add(1)
 	case ctx.Err() != nil:
-		return // every caller returns by itself
+		return // submit has already returned, or is about to
 	case len(batch) > 1 && (errors.Is(err, errGuarded) || state(err) == otherEncoding):
 		// One request can cause these errors, and must not fail the others.
 		s.runBatch(t, w, batch[:len(batch)/2])
