@@ -8,6 +8,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -15,7 +16,7 @@ import (
 // lock key has moved.
 func TestLockInMigratingSlotCanBeResumed(t *testing.T) {
 	t.Parallel()
-	cluster, name := calmCluster(t), ownName()
+	cluster, name := servertest.Cluster(t, quiet(servertest.RedisConfig{})), "n"
 	s := clusterStore(t, cluster, Options{})
 	held := acquire(t, s, name)
 
