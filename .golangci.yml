@@ -3,7 +3,7 @@ version: "2"
 run:
   build-tags: [proof]
 
-# Only what finds bugs. Taste is left to gofmt and to readers.
+# Enable only linters that find bugs. Style is left to gofmt and review.
 linters:
   default: none
   enable:
@@ -25,8 +25,8 @@ linters:
     - wastedassign
   settings:
     errcheck:
-      # Closing what was only read, or what is thrown away anyhow: there is nobody to tell. Files are not here: closing one may be the
-      # last word of a write.
+      # These errors cannot be handled usefully. os.File is not listed, because Close can report a
+      # failed write.
       exclude-functions:
         - (io.Closer).Close
         - (net.Conn).Close
@@ -46,7 +46,7 @@ linters:
       - path: _test\.go
         linters: [errcheck]
         source: \.Close\(\)
-      # Deferred, it can only be for what was read: whoever writes a file asks Close, and cannot ask a deferred one.
+      # A deferred Close is used only after reading. Writers check Close explicitly.
       - linters: [errcheck]
         source: ^\s*defer \w+\.Close\(\)
 

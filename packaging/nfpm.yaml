@@ -1,4 +1,4 @@
-# The .deb and the .rpm. .ci/dist sets the variables: ROOT has what the archives have.
+# Defines the .deb and .rpm. .ci/dist sets the variables; ROOT holds the contents of the archive.
 name: redlatch
 arch: ${ARCH}
 platform: linux
