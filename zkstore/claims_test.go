@@ -77,3 +77,35 @@ func TestClaimExpiresAfterItsCallerGaveUp(t *testing.T) {
 		return q.Last != 0 && !q.Used()
 	})
 }
+
+// The update that follows the grant's notification conflicts, and its caller gives up.
+func TestUnnoticedGrantExpiresAfterAbandonedUpdate(t *testing.T) {
+	f := newFixture(t)
+	other, s, holder, last := f.open(), f.open(), claim(longTTL), claim(longTTL)
+	mustJoin(t, other, holder, lease.Held)
+	mustJoin(t, s, claim(minTTL), lease.Waiting)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	attempts := make(chan chan struct{})
+	s.submit("n", &request{ctx: ctx, apply: func(u *update) (lease.Standing, error) {
+		resume := make(chan struct{})
+		attempts <- resume
+		<-resume
+		return u.join(claim(longTTL))
+	}})
+
+	resume := <-attempts
+	mustLeave(t, other, holder, lease.Held)
+	servertest.Eventually(t, servertest.Patience, "the notification", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		return s.workers["n"].recheck != lease.Never
+	})
+	close(resume)
+
+	resume = <-attempts
+	st := mustJoin(t, other, last, lease.Waiting)
+	cancel()
+	close(resume)
+	awaitLock(t, other, last, st)
+}

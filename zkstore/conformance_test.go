@@ -15,6 +15,7 @@ func TestConformance(t *testing.T) {
 	drivertest.Run(t, "zkstore", func(t *testing.T) func() driver.Store {
 		const session = 2 * time.Hour
 		servers := servertest.ZooKeeper(t, servertest.ZooKeeperConfig{MaxSession: session}).Addrs()
+		servers = append(servers, servers...) // tolerate a machine stall during one handshake
 		return func() driver.Store {
 			s, err := zkstore.New(servers, zkstore.Options{Session: session})
 			if err != nil {

@@ -99,6 +99,7 @@ func (d *dialer) dial(network, server string, timeout time.Duration) (net.Conn, 
 	if err != nil {
 		return nil, fail(err, false)
 	}
+	// Keep this short even with one server: while starting, it can accept a connection and never respond.
 	timeout = min(max(d.sess.o.Session/10, time.Second), 5*time.Second)
 	if config != nil {
 		if conn, err = startTLS(d.sess.ctx, conn, host, config, timeout); err != nil {

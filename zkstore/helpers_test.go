@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -94,7 +95,8 @@ func rawClient(t *testing.T, servers []string) *zk.Conn {
 func newStore(t *testing.T, servers []string, o Options) *Store {
 	t.Helper()
 	o.Tick, o.Session = cmp.Or(o.Tick, tick), cmp.Or(o.Session, 2*longTTL)
-	s, err := New(servers, o)
+	// With each server listed twice, a machine stall during one handshake fails no request.
+	s, err := New(slices.Repeat(servers, 2), o)
 	check(t, err)
 	t.Cleanup(func() { exit(s) })
 	return s

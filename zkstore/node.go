@@ -93,7 +93,7 @@ func (s snapshot) decode(path, name string) (*node, error) {
 	if committed := time.UnixMilli(s.stat.Mtime); committed.After(updated) {
 		seal := r.Queue.Seal()
 		r.Queue.Now = committed
-		if j.NewSeal {
+		if j.NewSeal { // mutant: zk-seal-from-commit
 			r.Queue.SetSeal(seal)
 		}
 	}

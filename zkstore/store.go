@@ -48,7 +48,7 @@ type Store struct {
 var _ driver.Store = (*Store)(nil)
 
 // New returns a Store for the ensemble with the given servers, each as host:port. It does not
-// connect. Host names are resolved on each connection attempt.
+// connect. Host names are resolved again in each round of connection attempts.
 func New(servers []string, o Options) (*Store, error) {
 	if len(servers) == 0 {
 		return nil, errors.New("no server: specify at least one, as host:2181")

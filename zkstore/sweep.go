@@ -20,8 +20,8 @@ const (
 	pausePerName = 3 * time.Millisecond // each name in use delays the next sweep, to limit its cost
 	maxPause     = 10 * time.Minute
 
-	closeGrace = time.Second            // how long Close lets a sweep continue
-	saveGrace  = 250 * time.Millisecond // how long it then waits for the position to be saved
+	closeGrace = time.Second // how long Close lets a sweep continue
+
 )
 
 // sweepState is shared by all sessions, so that one sweeps at a time and short-lived processes
@@ -30,17 +30,20 @@ const (
 type sweepState struct {
 	Cursor string `json:"cursor,omitempty"` // the last node visited by an unfinished sweep
 	InUse  int    `json:"inuse,omitempty"`  // names found in use so far
-	Paused bool   `json:"paused,omitempty"` // the sweep was interrupted, and any session may continue it
+
+	// Owner is the session that saved Cursor. Once it ends, another may continue without a pause.
+	// It is empty until a session completes a page, so that servers too slow for any progress do
+	// not delay every Close.
+	Owner string `json:"owner,omitempty"`
 }
 
 // A sweeper deletes the nodes of unused names. It first runs when the session registers, because
 // many processes live for less than a second.
 type sweeper struct {
-	sess      *session
-	started   atomic.Bool
-	stopping  chan struct{} // closed to prevent further sweeps
-	interrupt atomic.Bool   // set to pause the current sweep
-	done      chan struct{}
+	sess     *session
+	started  atomic.Bool
+	stopping chan struct{} // closed to prevent further sweeps
+	done     chan struct{}
 }
 
 func newSweeper(sess *session) *sweeper {
@@ -70,10 +73,9 @@ func (s *sweeper) stop() {
 	if !s.started.Load() {
 		return
 	}
-	defer time.AfterFunc(closeGrace, func() { s.interrupt.Store(true) }).Stop()
 	select {
 	case <-s.done:
-	case <-time.After(closeGrace + saveGrace):
+	case <-time.After(closeGrace):
 	}
 }
 
@@ -89,7 +91,7 @@ func (s *sweeper) sweep() error {
 		version++
 		return err
 	}
-	if state.Paused = false; state.Cursor == "" {
+	if state.Owner = ""; state.Cursor == "" {
 		state.InUse = 0
 	}
 	if err := save(); err != nil {
@@ -105,12 +107,12 @@ func (s *sweeper) sweep() error {
 			return err
 		}
 		state.InUse += s.sweepPage(page)
-		state.Cursor, state.Paused = page[len(page)-1], s.interrupt.Load()
-		if err := save(); err != nil || state.Paused {
+		state.Cursor, state.Owner = page[len(page)-1], s.sess.id
+		if err := save(); err != nil {
 			return err
 		}
 	}
-	state.Cursor = ""
+	state.Cursor, state.Owner = "", ""
 	return save()
 }
 
@@ -126,7 +128,11 @@ func (s *sweeper) loadState() (state sweepState, version int32, due bool, err er
 	}
 	pause := max(s.sess.store.retention, min(time.Duration(state.InUse)*pausePerName, maxPause))
 	age := s.sess.clock.at(elapsed.Now()).Sub(time.UnixMilli(stat.Mtime))
-	return state, stat.Version, state.Paused || age.Abs() >= pause, nil
+	if due = age.Abs() >= pause; due || state.Owner == "" {
+		return state, stat.Version, due, nil
+	}
+	alive, _, err := s.sess.conn.Exists(s.sess.ephemeral(aliveDir, state.Owner))
+	return state, stat.Version, !alive, err
 }
 
 // sweepPage deletes the unused nodes among children, and returns how many are in use. It skips
@@ -158,7 +164,7 @@ func (s *sweeper) check(path string) (n *node, unused bool) {
 	updated, now := n.Queue.Now, s.sess.clock.at(elapsed.Now())
 	n.settle(now, peers, s.sess.id, nil)
 	cutoff := now.Add(-s.sess.store.retention)
-	return n, n.Queue.Idle() && updated.Before(cutoff) && n.Queue.Last < uint64(cutoff.UnixMicro())
+	return n, n.Queue.Idle() && updated.Before(cutoff) && n.Queue.Last < uint64(cutoff.UnixMicro()) // mutant: zk-sweep-keeps-fence
 }
 
 // remove deletes n and its markers, unless it has been changed or recreated since it was read.

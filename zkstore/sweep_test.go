@@ -1,7 +1,10 @@
 package zkstore
 
 import (
+	"bytes"
+	"net"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -78,18 +81,40 @@ func TestSweepKeepsNodesThatAreNeeded(t *testing.T) {
 	}
 }
 
+// The first process exits in the middle of its second page.
 func TestInterruptedSweepIsContinued(t *testing.T) {
 	f := newFixture(t)
-	s := f.openWithRetention(time.Hour)
-	sweeper := idleSweeper(t, s)
-	sealNames(t, s, pageSize, longTTL) // a page of nodes that stay, before "n"
-	s.retention = -time.Minute
-	sweeper.interrupt.Store(true)
-	for _, want := range []int{pageSize + 1, pageSize} {
-		check(t, sweeper.sweep())
-		if got := len(f.children(f.Root + namesDir)); got != want {
-			t.Fatalf("%d nodes, want %d", got, want)
-		}
+	first, second := f.openWithRetention(time.Hour), f.openWithRetention(time.Hour)
+	var interrupted atomic.Bool
+	intercept(first, func(_ net.Conn, packet []byte) bool {
+		drop := bytes.Contains(packet, []byte(f.Path("unused")))
+		interrupted.CompareAndSwap(false, drop)
+		return !drop
+	})
+	sweeper, next := idleSweeper(t, first), idleSweeper(t, second)
+	names := sealNames(t, second, pageSize, longTTL)
+	f.createUnmarked("unused")
+	first.retention = -time.Minute
+	sweeper.start()
+	servertest.Eventually(t, servertest.Patience, "the second page", interrupted.Load)
+	if _, _, due, err := next.loadState(); due || err != nil {
+		t.Fatalf("during another session's sweep: due = %v, %v", due, err)
+	}
+
+	exit(first)
+	servertest.Eventually(t, servertest.Patience, "the sweep to be due at its saved position", func() bool {
+		state, _, due, err := next.loadState()
+		check(t, err)
+		return due && state.Cursor == names[pageSize-1]
+	})
+	second.retention = -time.Minute
+	check(t, next.sweep())
+	if got := len(f.children(f.Root + namesDir)); got != pageSize {
+		t.Errorf("%d nodes, want %d", got, pageSize)
+	}
+	second.retention = time.Hour
+	if state, _, due, err := next.loadState(); due || state.Cursor != "" || err != nil {
+		t.Errorf("after a complete sweep: %+v, due = %v, %v", state, due, err)
 	}
 }
 

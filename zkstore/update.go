@@ -53,8 +53,11 @@ func (w *worker) execute(sess *session, batch []*request) error {
 
 		body := u.encode(u.newSeal)
 		unchanged := bytes.Equal(body, u.body) || u.stat == nil && u.Queue.Idle() && u.Queue.Last == 0
+		if unchanged || u.stat == nil || u.marker == "" {
+			u.setSent(false) // this attempt does not commit
+		}
 		switch {
-		case unchanged && (u.cached || confirmed.sent <= u.after):
+		case unchanged && (u.cached || confirmed.sent <= u.after): // mutant: zk-no-cached-response
 			after = max(after, u.after) // without a write, the node must be read after a heartbeat
 		case unchanged:
 			w.finish(u, confirmed)
@@ -104,6 +107,8 @@ func (w *worker) begin(sess *session, useCache bool) (*update, error) {
 
 func (u *update) apply(batch []*request) {
 	for _, r := range batch {
+		// Set sent before the check below, so that a caller that times out later sees it.
+		r.sent.Store(r.ctx.Err() == nil)
 		if err := r.ctx.Err(); err != nil {
 			r.standing, r.err = lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: err}
 			continue
@@ -137,7 +142,7 @@ func (w *worker) commit(u *update, body []byte) error {
 	ops := []any{
 		opCheckAlive:  sess.checkAlive(),
 		opSetNode:     &zk.SetDataRequest{Path: u.path, Data: data, Version: u.stat.Version},
-		opCheckMarker: &zk.CheckVersionRequest{Path: markerPath(u.path, u.marker), Version: -1},
+		opCheckMarker: &zk.CheckVersionRequest{Path: markerPath(u.path, u.marker), Version: -1}, // mutant: zk-write-checks-marker
 	}
 	var notified []string
 	size := len(data)
@@ -147,17 +152,13 @@ func (w *worker) commit(u *update, body []byte) error {
 		size += notificationOverhead + len(sess.o.Root) + len(m)
 	}
 	if len(body) > maxBody || size > maxRequest {
+		u.setSent(false)
 		return errNodeFull
 	}
 	if err := w.track(u); err != nil {
 		return err
 	}
 
-	u.setSent(true)
-	if slices.ContainsFunc(u.applied, func(r *request) bool { return r.ctx.Err() != nil }) {
-		u.setSent(false)
-		return errConflict // its caller may have been told that it was not sent
-	}
 	sent := elapsed.Now()
 	responses, err := sess.conn.Multi(ops...)
 	if err != nil {

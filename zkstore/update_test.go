@@ -32,6 +32,18 @@ func TestStaleCacheIsNotTrusted(t *testing.T) {
 	}
 }
 
+// A poll that is batched with a write starts from the cache, which still shows the removed hold.
+func TestCachedNodeBacksNoResponse(t *testing.T) {
+	f := newFixture(t)
+	s, c := f.open(), claim(longTTL)
+	mustJoin(t, s, c, lease.Held)
+	mustLeave(t, f.open(), c, lease.Held)
+	poll := func(u *update) (lease.Standing, error) { return u.poll(c.ID, 0), nil }
+	if st, err := s.do("n", &request{ctx: testContext(t), apply: poll, writes: true}); err != nil || st.State != lease.Gone {
+		t.Errorf("poll = %v, %v; want gone", st.State, err)
+	}
+}
+
 func TestBreakCoversRenewalDuringItsWrite(t *testing.T) {
 	f := newFixture(t)
 	holder, operator, c := f.open(), f.open(), claim(longTTL)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -25,7 +26,7 @@ type request struct {
 	// after is the time after which the write that backs the response must have been sent.
 	after lease.Instant
 
-	sent      atomic.Bool // a write that includes the operation may have committed
+	sent      atomic.Bool // a write that includes the operation may commit or have committed
 	contended atomic.Bool // it had to wait for other updates that did get a response
 
 	done     chan struct{} // closed when standing and err are final
@@ -164,6 +165,9 @@ func (w *worker) requeue(batch []*request) {
 	w.store.mu.Lock()
 	defer w.store.mu.Unlock()
 
+	if len(batch) > 0 {
+		w.recheck = elapsed.Now() // in case all callers give up before the retry
+	}
 	w.pending = slices.Concat(batch, w.pending)
 	for _, r := range w.pending {
 		r.contended.Store(true)

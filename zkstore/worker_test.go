@@ -1,6 +1,7 @@
 package zkstore
 
 import (
+	"context"
 	"sync"
 	"testing"
 
@@ -61,4 +62,24 @@ func TestOnePollWakesAllGrantedWaiters(t *testing.T) {
 	}
 	exit(writer) // sends no notifications
 	wg.Wait()
+}
+
+func TestCancellationDoesNotRestartBatch(t *testing.T) {
+	s := newFixture(t).open()
+	lockAndUnlock(t, s)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	attempts := 0
+	canceled := &request{ctx: ctx, apply: func(u *update) (lease.Standing, error) { return u.join(claim(longTTL)) }}
+	other := &request{ctx: testContext(t), apply: func(u *update) (lease.Standing, error) {
+		cancel()
+		attempts++
+		return u.join(claim(longTTL))
+	}}
+	s.submit("n", canceled, other)
+	_, err := s.await(other)
+	check(t, err)
+	if attempts != 1 {
+		t.Errorf("%d attempts, want 1", attempts)
+	}
 }

@@ -30,7 +30,7 @@ func All() []Mutant {
 	var all []Mutant
 	for _, some := range [][]Mutant{
 		timeMutants, doubtMutants, redisMutants, sharesMutants, fileMutants, simMutants, quorumMutants, strictMutants,
-		degradeMutants, fenceMutants, commandMutants, turnMutants, etcdMutants, postgresMutants,
+		degradeMutants, fenceMutants, commandMutants, turnMutants, etcdMutants, zookeeperMutants, postgresMutants,
 	} {
 		all = append(all, some...)
 	}
