@@ -6,24 +6,25 @@ import (
 	"strings"
 )
 
-// longest is how long a file's name may get by escaping. File systems take 255 bytes,
-// encrypting ones as little as 143.
-const longest = 140
+// maxFileName is the maximum length of an escaped name. Most file systems allow 255 bytes, but
+// encrypting ones may allow only 143.
+const maxFileName = 140
 
-// Mark begins what is not a plain escaped name. Escaping never writes it.
+// Mark introduces any part of a file name that is not an escaped lock name. Escaping never produces
+// it.
 const Mark = '~'
 
-// FileName is where a name's state is, in a directory or below a node. Two names never share a file, also where the
-// file system does not tell upper case from lower or normalises Unicode: only a-z, 0-9
-// and a few signs stand for themselves. What gets too long ends in a hash; the file
-// has the name inside, and it is compared.
+// FileName returns the name of the file or node that stores a lock. Two locks never share a file,
+// even if the file system ignores case or normalizes Unicode, because every byte except a-z, 0-9
+// and some punctuation is escaped. A long name is truncated and ends in a hash; readers verify the
+// full name, which is stored in the file.
 func FileName(name string) string {
 	escaped := escape(name)
-	if len(escaped) <= longest {
+	if len(escaped) <= maxFileName {
 		return escaped
 	}
 	sum := sha256.Sum256([]byte(name))
-	return escaped[:longest-1-2*len(sum)] + string(Mark) + hex.EncodeToString(sum[:])
+	return escaped[:maxFileName-1-2*len(sum)] + string(Mark) + hex.EncodeToString(sum[:])
 }
 
 func escape(name string) string {
@@ -39,14 +40,14 @@ func escape(name string) string {
 	return b.String()
 }
 
-// plain reports whether a byte stands for itself. A dot at the edge means something to
-// the file system.
+// plain reports whether c needs no escaping. File systems treat leading and trailing dots
+// specially.
 func plain(c byte, edge bool) bool {
 	return 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '-' || c == '_' || c == '.' && !edge
 }
 
-// MayBegin reports whether the name that has this file may begin with prefix. It spares
-// reading files; the name inside decides.
+// MayBegin reports whether the lock name stored in file may begin with prefix. It lets callers skip
+// files, but they must still check the name in those that they read.
 func MayBegin(file, prefix string) bool {
 	if strings.IndexByte(file, Mark) >= 0 {
 		return true

@@ -9,15 +9,14 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// awkward are parts of names that file systems take for one another, or for something.
+// awkward lists name fragments that file systems conflate or treat specially.
 var awkward = []string{
 	"a", "A", "ab", "AB", "z", "0", ".", "..", "/", "-", "_", "~", "%", "%2f", "%2F", "%25", "\\", ":", "*", "?", " ", "\"", "|", "<", ">",
 	"é", "e\u0301", "É", "ß", "ss", "SS", "ſ", "s", "K", "k", "\u212a", "İ", "i", "I", "ı", "Å", "\u212b", "ﬁ", "fi", "ﬀ", "ff",
 	"ǆ", "ǅ", "Ǆ", "日本", "\U0001f512", "con", "CON", "nul", "aux.txt", "lock-00", "~lock-00", "names", strings.Repeat("x", 60), strings.Repeat("X", 60),
 }
 
-// Two names never share a file, whatever the file system takes for the same; and every
-// file's name is one that every file system takes.
+// File names must be distinct and valid on every file system.
 func TestNamesNeverShareAFile(t *testing.T) {
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 3))
@@ -34,14 +33,14 @@ func TestNamesNeverShareAFile(t *testing.T) {
 		for i, c := range file {
 			ok := 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || strings.ContainsRune("-_%~", c) || c == '.' && 0 < i && i < len(file)-1
 			if !ok {
-				t.Fatalf("seed %d: %q is in %q, which has %q", seed, name, file, c)
+				t.Fatalf("seed %d: FileName(%q) = %q, which contains %q", seed, name, file, c)
 			}
 		}
-		if file == "" || len(file) > longest || file[0] == Mark {
-			t.Fatalf("seed %d: %q is in %q, %d bytes", seed, name, file, len(file))
+		if file == "" || len(file) > maxFileName || file[0] == Mark {
+			t.Fatalf("seed %d: FileName(%q) = %q (%d bytes)", seed, name, file, len(file))
 		}
-		if raw, err := unescape(file); len(file) < longest && (err != nil || raw != name) {
-			t.Fatalf("seed %d: %q is in %q, which is %q, %v", seed, name, file, raw, err)
+		if raw, err := unescape(file); len(file) < maxFileName && (err != nil || raw != name) {
+			t.Fatalf("seed %d: FileName(%q) = %q, which unescapes to %q, %v", seed, name, file, raw, err)
 		}
 	}
 	for _, part := range awkward {
@@ -66,8 +65,8 @@ func TestNamesNeverShareAFile(t *testing.T) {
 	}
 }
 
-// What is longer than a file's name may be ends in its hash: also names that differ in
-// their last byte only, and those that look like such a file.
+// Hashed file names must differ for names that differ only near the end, and for names that
+// resemble a hashed file name.
 func TestLongNamesNeverShareAFile(t *testing.T) {
 	long := strings.Repeat("É", lease.MaxName/2)
 	files := map[string]string{}
@@ -76,11 +75,11 @@ func TestLongNamesNeverShareAFile(t *testing.T) {
 		files[FileName(name)] = name
 	}
 	if len(files) != 300 {
-		t.Errorf("300 names are in %d files", len(files))
+		t.Errorf("300 names map to %d files", len(files))
 	}
 	for file := range files {
 		if FileName(file) == file {
-			t.Errorf("%q is the file of two names", file)
+			t.Errorf("two names map to %q", file)
 		}
 	}
 }

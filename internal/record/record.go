@@ -1,6 +1,7 @@
-// Package record is for stores that keep the queue of a name as one text: a file, or a node of ZooKeeper.
+// Package record supports stores that keep a name's whole queue in one file or ZooKeeper node.
 //
-// The queue is a [lease.Queue]. A [Record] adds the Stores that each claim lives in: a claim also ends when the last of them is dead.
+// A [Record] extends a [lease.Queue] with the Stores to which each claim is bound. A claim ends
+// when its lease expires or when all of those Stores are dead.
 package record
 
 import (
@@ -11,16 +12,16 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Record is the queue of one name, and what the queue does not know.
+// Record is the queue of one name and the bindings of its claims.
 type Record struct {
 	Name  string
 	Queue lease.Queue
-	Bound map[string][]string // by claim ID: the Stores that it lives in; none: it lives by its lease alone
+	Bound map[string][]string // Store IDs by claim ID; an unbound claim depends only on its lease
 
-	left map[string]time.Time // the queue's tombstones, which it does not show
+	left map[string]time.Time // a copy of the queue's tombstones, which it does not expose
 }
 
-// New is a name of which nothing is stored. last is the highest ticket that it can have had.
+// New returns an empty Record. last is the highest ticket that the name may have had.
 func New(name string, last uint64) *Record {
 	return &Record{
 		Name: name, Queue: lease.Queue{Last: last},
@@ -28,7 +29,8 @@ func New(name string, last uint64) *Record {
 	}
 }
 
-// Settle is what a look finds before it does anything: claims whose Stores are all dead are gone, and so is what has expired.
+// Settle removes the claims that have expired or whose Stores are all dead. Call it before each
+// operation.
 func (r *Record) Settle(dead func(store string) bool, now time.Time) {
 	r.Queue.Claims = slices.DeleteFunc(r.Queue.Claims, func(e lease.Entry) bool {
 		stores := r.Bound[e.ID]
@@ -38,20 +40,20 @@ func (r *Record) Settle(dead func(store string) bool, now time.Time) {
 	r.unbind()
 }
 
-// unbind forgets the Stores of claims that are gone: one that comes again under its ID is another one. With a thousand claims, looking for
-// each would be most of a step.
+// unbind deletes the bindings of removed claims, so that a new claim with the same ID does not
+// inherit them. It uses a set because a search per claim would dominate updates of a long queue.
 func (r *Record) unbind() {
 	if len(r.Bound) == len(r.Queue.Claims) {
-		return // every claim has its entry
+		return // each claim has one entry, so none is stale
 	}
-	here := make(map[string]bool, len(r.Queue.Claims))
+	present := make(map[string]bool, len(r.Queue.Claims))
 	for i := range r.Queue.Claims {
-		here[r.Queue.Claims[i].ID] = true
+		present[r.Queue.Claims[i].ID] = true
 	}
-	maps.DeleteFunc(r.Bound, func(id string, _ []string) bool { return !here[id] })
+	maps.DeleteFunc(r.Bound, func(id string, _ []string) bool { return !present[id] })
 }
 
-// Leave is the queue's, noting the tombstone.
+// Leave calls [lease.Queue.Leave] and records any tombstone.
 func (r *Record) Leave(id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 	st := r.Queue.Leave(id, ticket, s, now)
 	if st.State == lease.Gone && ticket == 0 {
@@ -60,7 +62,8 @@ func (r *Record) Leave(id string, ticket uint64, s lease.Seal, now time.Time) le
 	return st
 }
 
-// Bind makes the claim live in that Store too: a Store that joins or renews it counts on it.
+// Bind adds store to the Stores that keep the claim alive. A Store calls it when it joins or renews
+// the claim. An unbound claim stays unbound.
 func (r *Record) Bind(id, store string, dead func(string) bool) {
 	stores, ok := r.Bound[id]
 	if ok && len(stores) == 0 || slices.Contains(stores, store) {
@@ -79,13 +82,13 @@ func (r *Record) Entry(id string) *lease.Entry {
 	return &r.Queue.Claims[i]
 }
 
-// mark is what a waiter would notice of its claim.
+// mark is the part of a claim's state that matters to a waiter.
 type mark struct {
 	held bool
 	seal lease.Seal
 }
 
-// Marks are how all claims stood at a time.
+// Marks is a snapshot of the state of all claims.
 type Marks map[string]marked
 
 type marked struct {
@@ -93,29 +96,29 @@ type marked struct {
 	stores []string
 }
 
-// News is a claim whose standing has changed by a step, and the Stores to tell.
+// News identifies a claim whose state has changed, and the Stores to notify.
 type News struct {
 	ID     string
 	Stores []string
 }
 
-// Marks is for [Record.News] after the step.
+// Marks returns a snapshot to pass to [Record.News] after an update.
 func (r *Record) Marks() Marks {
 	m := make(Marks, len(r.Queue.Claims))
 	seal := r.Queue.Seal()
-	seal.For = min(seal.For, 1) // that time passes is no news
+	seal.For = min(seal.For, 1) // ignore the remaining time
 	for _, e := range r.Queue.Claims {
 		m[e.ID] = marked{mark{e.Held(), seal}, r.Bound[e.ID]}
 	}
 	return m
 }
 
-// News returns those who have something to hear since then.
+// News returns the claims that have changed or been removed since the snapshot.
 func (r *Record) News(before Marks) []News {
 	var out []News
 	after := r.Marks()
 	for id, was := range before {
-		if is, here := after[id]; !here || is.mark != was.mark {
+		if is, present := after[id]; !present || is.mark != was.mark {
 			out = append(out, News{id, was.stores})
 		}
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Text is how a record is written, in JSON. Times are microseconds since 1970. Its fields, and their order, are those of the first version
-// of the lock files.
+// Text is the JSON form of a Record. Times are Unix microseconds. The fields and their order match
+// version 1 of the lock file format.
 type Text struct {
 	Last   uint64           `json:"last"`
 	Claims []claimText      `json:"claims,omitempty"`
@@ -19,7 +19,7 @@ type Text struct {
 	Left   map[string]int64 `json:"left,omitempty"`
 }
 
-// claimText has the owner inside the token, whose text is ASCII whatever is in it.
+// claimText is the JSON form of a claim. The owner is encoded in the token, which is always ASCII.
 type claimText struct {
 	Token   string        `json:"token"`
 	Bound   []string      `json:"bound,omitempty"`
@@ -34,7 +34,7 @@ type claimText struct {
 	Expires int64         `json:"expires"`
 }
 
-// Seal is how a seal is written. It has bytes where the texts need not be UTF-8.
+// Seal is the JSON form of a seal. Fields that may contain invalid UTF-8 are byte slices.
 type Seal struct {
 	Until  int64  `json:"until"`
 	Value  []byte `json:"value,omitempty"`
@@ -43,20 +43,20 @@ type Seal struct {
 	Reason []byte `json:"reason,omitempty"`
 }
 
-// SealOf returns the text of a seal that ends at until, by the caller's clock.
+// SealOf returns the JSON form of a seal that expires at until, on the caller's clock.
 func SealOf(s lease.Seal, until int64) *Seal {
 	return &Seal{Until: until, Value: []byte(s.Value), Victim: s.Victim, By: []byte(s.By), Reason: []byte(s.Reason)}
 }
 
-// Seal returns the seal that was written. left is how long it still lasts.
+// Seal returns the stored seal with the given time remaining.
 func (s *Seal) Seal(left time.Duration) lease.Seal {
 	return lease.Seal{For: left, Value: string(s.Value), Victim: s.Victim, By: string(s.By), Reason: string(s.Reason)}
 }
 
-// ErrBroken is of a text that no release has written.
-var ErrBroken = errors.New("its content makes no sense")
+// ErrBroken indicates data that no release could have written.
+var ErrBroken = errors.New("corrupt lock data")
 
-// Text returns what is stored.
+// Text returns the JSON form of r.
 func (r *Record) Text() Text {
 	t := Text{Last: r.Queue.Last}
 	for _, e := range r.Queue.Claims {
@@ -83,7 +83,8 @@ func (r *Record) Text() Text {
 	return t
 }
 
-// Record reads what was stored at now. A text is never half read: one that was damaged must not look like a free lock.
+// Record decodes a Text that was stored at time now. It rejects the whole Text if any part is
+// invalid, so that corrupt data cannot appear to be a free lock.
 func (t Text) Record(name string, now time.Time) (*Record, error) {
 	if err := lease.CheckName(name); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBroken, err)
@@ -119,7 +120,7 @@ func (r *Record) add(c claimText) error {
 	if c.Granted != 0 {
 		e.Granted = time.UnixMicro(c.Granted)
 	}
-	_, twice := r.Bound[e.ID]
+	_, duplicate := r.Bound[e.ID]
 	before := uint64(0)
 	if n := len(r.Queue.Claims); n > 0 {
 		before = r.Queue.Claims[n-1].Ticket
@@ -128,11 +129,11 @@ func (r *Record) add(c claimText) error {
 	case err != nil:
 		return fmt.Errorf("%w: %w", ErrBroken, err)
 	case e.Ticket <= before || e.Ticket > r.Queue.Last:
-		return fmt.Errorf("%w: ticket %d stands after %d, and the last one is %d", ErrBroken, e.Ticket, before, r.Queue.Last)
-	case twice:
-		return fmt.Errorf("%w: claim %s stands twice", ErrBroken, e.ID)
+		return fmt.Errorf("%w: ticket %d is out of order (previous %d, last issued %d)", ErrBroken, e.Ticket, before, r.Queue.Last)
+	case duplicate:
+		return fmt.Errorf("%w: duplicate claim %s", ErrBroken, e.ID)
 	case len(r.Queue.Claims) > 0 && r.Queue.Claims[0].Capacity() != e.Capacity():
-		return fmt.Errorf("%w: claims of different capacities", ErrBroken)
+		return fmt.Errorf("%w: claims have different capacities", ErrBroken)
 	case slices.ContainsFunc(c.Bound, func(s string) bool { return !ValidStore(s) }):
 		return fmt.Errorf("%w: claim %s is bound to %q", ErrBroken, e.ID, c.Bound)
 	}
@@ -141,5 +142,5 @@ func (r *Record) add(c claimText) error {
 	return nil
 }
 
-// ValidStore keeps what stands in a record from becoming a path.
+// ValidStore reports whether id is a valid Store ID, and therefore safe to use in a path.
 func ValidStore(id string) bool { return lease.Claim{ID: id, TTL: 1}.Check() == nil }
