@@ -1,5 +1,5 @@
-// Package waitlist has the goroutines that wait for a claim in a store. Each looks where its claim stands, and sleeps until a message wakes
-// it or the time to look again has come.
+// Package waitlist tracks the goroutines that wait for claims in a store. Each one polls its claim,
+// then sleeps until it is notified or the next poll is due.
 package waitlist
 
 import (
@@ -14,48 +14,50 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// lookTime is how long a look may take, as long as other calls to a store may. On a connection that has died in silence it would hang, while
-// the claim is granted.
-const lookTime = 5 * time.Second
+// pollTimeout limits a poll, like other store calls. Without it, a poll on a dead connection could
+// hang while the claim is granted.
+const pollTimeout = 5 * time.Second
 
-// longestNap is how long a waiter sleeps at most, however long its last answer is good: timers stand still while the machine sleeps.
-const longestNap = time.Minute
+// maxPollInterval limits the time between polls, because timers stop while the machine is
+// suspended.
+const maxPollInterval = time.Minute
 
-// A Look asks the store where the claim stands, before ctx ends. again is how long the answer is good if no message comes.
+// A Look polls the store for a claim's standing, and must return when ctx ends. again is the time
+// until the next poll if no notification arrives.
 type Look func(ctx context.Context) (st lease.Standing, again time.Duration, err error)
 
-// List has the goroutines that wait in one Store. The zero List is empty and ready.
+// List tracks the waiting goroutines of one Store. The zero value is ready to use.
 type List struct {
-	// OneLooks: only the first waiter of a name looks again without a message. It is for a Store whose looks wake the other waiters if
-	// there is news for them.
+	// OneLooks makes only the first waiter of each name poll periodically. The Store's polls must
+	// then wake the other waiters whose claims have changed.
 	OneLooks bool
 
 	mu     sync.Mutex
-	names  map[string][]*waiter // in the order in which they came
-	claims map[string][]*waiter // the same, by claim ID
+	names  map[string][]*waiter // in order of arrival
+	claims map[string][]*waiter // by claim ID
 }
 
 type waiter struct {
 	name, id string
-	rev      uint64        // that it knows
-	found    uint64        // by the last Compare
-	wake     chan struct{} // capacity 1: a message that comes during a look is not lost
+	rev      uint64        // the revision that the caller has seen
+	found    uint64        // the revision at the last Compare
+	wake     chan struct{} // buffered, so that a notification during a poll is not lost
 }
 
-// Wait looks until the claim's standing has another Rev than that, or the look fails. The waiter is on the list before it looks, so a
-// change after the look wakes it.
-func (l *List) Wait(ctx context.Context, name, id string, rev uint64, look Look) (lease.Standing, error) {
+// Wait polls until the claim's Rev differs from rev or a poll fails. The waiter is registered
+// before the first poll, so it cannot miss a later change.
+func (l *List) Wait(ctx context.Context, name, id string, rev uint64, poll Look) (lease.Standing, error) {
 	w := &waiter{name: name, id: id, rev: rev, wake: make(chan struct{}, 1)}
-	l.enter(w)
-	defer l.leave(w)
+	l.register(w)
+	defer l.unregister(w)
 	for ctx.Err() == nil {
-		st, again, err := look.inTime(ctx)
+		st, again, err := poll.withTimeout(ctx)
 		if err == nil && st.Rev != rev || err != nil && ctx.Err() == nil {
 			return st, err
 		}
 		var timer <-chan time.Time
-		if l.looksAgain(w) {
-			timer = time.After(min(again, longestNap))
+		if l.pollsPeriodically(w) {
+			timer = time.After(min(again, maxPollInterval))
 		}
 		select {
 		case <-timer:
@@ -66,28 +68,28 @@ func (l *List) Wait(ctx context.Context, name, id string, rev uint64, look Look)
 	return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
 }
 
-// inTime looks once more if there is no answer in time: the next connection may be alive.
-func (look Look) inTime(ctx context.Context) (st lease.Standing, again time.Duration, err error) {
+// withTimeout polls, and retries once after a timeout because the next connection may work.
+func (poll Look) withTimeout(ctx context.Context) (st lease.Standing, again time.Duration, err error) {
 	for range 2 {
-		limited, cancel := context.WithTimeout(ctx, lookTime)
-		st, again, err = look(limited)
-		silent := err != nil && limited.Err() != nil
+		limited, cancel := context.WithTimeout(ctx, pollTimeout)
+		st, again, err = poll(limited)
+		timedOut := err != nil && limited.Err() != nil
 		cancel()
-		if !silent || ctx.Err() != nil {
+		if !timedOut || ctx.Err() != nil {
 			break
 		}
 	}
 	return st, again, err
 }
 
-func (l *List) looksAgain(w *waiter) bool {
+func (l *List) pollsPeriodically(w *waiter) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	return !l.OneLooks || l.names[w.name][0] == w
 }
 
-func (l *List) enter(w *waiter) {
+func (l *List) register(w *waiter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -98,15 +100,15 @@ func (l *List) enter(w *waiter) {
 	l.claims[w.id] = append(l.claims[w.id], w)
 }
 
-func (l *List) leave(w *waiter) {
+func (l *List) unregister(w *waiter) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	looked := l.names[w.name][0] == w
+	wasFirst := l.names[w.name][0] == w
 	remove(l.names, w.name, w)
 	remove(l.claims, w.id, w)
-	if l.OneLooks && looked {
-		l.rouseFirst(w.name)
+	if l.OneLooks && wasFirst {
+		l.wakeFirstLocked(w.name)
 	}
 }
 
@@ -117,8 +119,8 @@ func remove(from map[string][]*waiter, key string, w *waiter) {
 	}
 }
 
-func rouse(some []*waiter) {
-	for _, w := range some {
+func wake(waiters []*waiter) {
+	for _, w := range waiters {
 		select {
 		case w.wake <- struct{}{}:
 		default:
@@ -126,56 +128,57 @@ func rouse(some []*waiter) {
 	}
 }
 
-// Wake lets those who wait for the claim look.
+// Wake makes the claim's waiters poll.
 func (l *List) Wake(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	rouse(l.claims[id])
+	wake(l.claims[id])
 }
 
-// WakeName lets all who wait for the name look.
+// WakeName makes all waiters of the name poll.
 func (l *List) WakeName(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	rouse(l.names[name])
+	wake(l.names[name])
 }
 
-// WakeFirst lets the first waiter of the name look. It is for a Store with OneLooks.
+// WakeFirst makes the first waiter of the name poll. It is meant for use with OneLooks.
 func (l *List) WakeFirst(name string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.rouseFirst(name)
+	l.wakeFirstLocked(name)
 }
 
-func (l *List) rouseFirst(name string) {
-	here := l.names[name]
-	rouse(here[:min(1, len(here))])
+func (l *List) wakeFirstLocked(name string) {
+	waiters := l.names[name]
+	wake(waiters[:min(1, len(waiters))])
 }
 
-// WakeAll lets all waiters look: messages may have been lost.
+// WakeAll makes all waiters poll. Call it when notifications may have been lost.
 func (l *List) WakeAll() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	for _, here := range l.names {
-		rouse(here)
+	for _, waiters := range l.names {
+		wake(waiters)
 	}
 }
 
-// Compare wakes those of the name whose claims stand elsewhere in its queue than they know: of a thousand who wait, a release wakes one.
+// Compare wakes only those waiters of the name whose standing in q differs from the one they have
+// seen, so that a release does not wake the whole queue.
 func (l *List) Compare(name string, q *lease.Queue) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	here, seal := l.names[name], q.Seal()
-	if len(here) == 0 {
+	waiters, seal := l.names[name], q.Seal()
+	if len(waiters) == 0 {
 		return
 	}
 	gone := revOf(lease.Standing{State: lease.Gone, Seal: seal})
-	for _, w := range here {
+	for _, w := range waiters {
 		w.found = gone
 	}
 	for _, e := range q.Claims {
@@ -187,14 +190,14 @@ func (l *List) Compare(name string, q *lease.Queue) {
 			w.found = revOf(st)
 		}
 	}
-	for i, w := range here {
+	for i, w := range waiters {
 		if w.found != w.rev {
-			rouse(here[i : i+1])
+			wake(waiters[i : i+1])
 		}
 	}
 }
 
-// Names returns those that goroutines wait for.
+// Names returns the names that have waiters.
 func (l *List) Names() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -202,8 +205,9 @@ func (l *List) Names() []string {
 	return slices.Collect(maps.Keys(l.names))
 }
 
-// Dated completes an answer to a call that was sent at asked. Its Rev is a digest of what a waiter wants to hear about: nothing need be
-// counted, and a change that was undone again is none.
+// Dated sets Asked and Rev in the response to a request that was sent at asked. Rev is a hash of
+// the state that matters to a waiter, so the store needs no counter, and a reverted change does not
+// count as a change.
 func Dated(st lease.Standing, asked lease.Instant) lease.Standing {
 	st.Asked, st.Rev = asked, revOf(st)
 	return st
@@ -211,9 +215,9 @@ func Dated(st lease.Standing, asked lease.Instant) lease.Standing {
 
 var seed = maphash.MakeSeed()
 
-// revOf is never 0: a waiter that has seen nothing yet gets an answer at once.
+// revOf never returns 0, so Wait with revision 0 returns after the first poll.
 func revOf(st lease.Standing) uint64 {
-	st.Seal.For = min(st.Seal.For, 1) // that time passes is no news
+	st.Seal.For = min(st.Seal.For, 1) // ignore the remaining time
 	return maphash.Comparable(seed, struct {
 		lease.State
 		Ticket uint64

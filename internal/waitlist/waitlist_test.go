@@ -12,27 +12,27 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func TestAWaiterSleepsUntilItIsTimeToLook(t *testing.T) {
+func TestWaiterSleepsUntilNextPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var list waitlist.List
-		began, looks := time.Now(), 0
+		began, polls := time.Now(), 0
 		st, err := list.Wait(t.Context(), "n", "a", 1, func(context.Context) (lease.Standing, time.Duration, error) {
-			looks++
-			return lease.Standing{Rev: uint64(looks)}, 5 * time.Second, nil
+			polls++
+			return lease.Standing{Rev: uint64(polls)}, 5 * time.Second, nil
 		})
-		if err != nil || st.Rev != 2 || looks != 2 || time.Since(began) != 5*time.Second {
-			t.Errorf("%d looks in %v, rev %d, error %v", looks, time.Since(began), st.Rev, err)
+		if err != nil || st.Rev != 2 || polls != 2 || time.Since(began) != 5*time.Second {
+			t.Errorf("%d polls in %v, rev %d, error %v", polls, time.Since(began), st.Rev, err)
 		}
 	})
 }
 
-func TestALookThatGetsNoAnswerIsMadeOnceMore(t *testing.T) {
-	for silent, want := range map[int]error{0: nil, 1: nil, 2: context.DeadlineExceeded} {
+func TestTimedOutPollIsRetriedOnce(t *testing.T) {
+	for timeouts, want := range map[int]error{0: nil, 1: nil, 2: context.DeadlineExceeded} {
 		synctest.Test(t, func(t *testing.T) {
 			var list waitlist.List
-			looks := 0
+			polls := 0
 			_, err := list.Wait(t.Context(), "n", "a", 1, func(ctx context.Context) (lease.Standing, time.Duration, error) {
-				if looks++; looks > silent {
+				if polls++; polls > timeouts {
 					return lease.Standing{Rev: 2}, 0, nil
 				}
 				select {
@@ -42,13 +42,13 @@ func TestALookThatGetsNoAnswerIsMadeOnceMore(t *testing.T) {
 				return lease.Standing{}, 0, ctx.Err()
 			})
 			if !errors.Is(err, want) {
-				t.Errorf("after %d looks without an answer: %v, want %v", silent, err, want)
+				t.Errorf("after %d timeouts: %v, want %v", timeouts, err, want)
 			}
 		})
 	}
 }
 
-func TestWhatWakesAWaiter(t *testing.T) {
+func TestWakeConditions(t *testing.T) {
 	known := waitlist.Dated(lease.Standing{State: lease.Waiting, Ticket: 7}, 0).Rev
 	waits := func(id string, ticket uint64) *lease.Queue {
 		return &lease.Queue{Claims: []lease.Entry{{Claim: lease.Claim{ID: id}, Ticket: ticket}}}
@@ -57,54 +57,54 @@ func TestWhatWakesAWaiter(t *testing.T) {
 		wake  func(*waitlist.List)
 		wakes bool
 	}{
-		"its claim":        {func(l *waitlist.List) { l.Wake("a") }, true},
-		"another claim":    {func(l *waitlist.List) { l.Wake("b") }, false},
-		"its name":         {func(l *waitlist.List) { l.WakeName("n") }, true},
-		"another name":     {func(l *waitlist.List) { l.WakeName("m") }, false},
-		"everyone":         {func(l *waitlist.List) { l.WakeAll() }, true},
-		"another standing": {func(l *waitlist.List) { l.Compare("n", waits("a", 8)) }, true},
-		"the same one":     {func(l *waitlist.List) { l.Compare("n", waits("a", 7)) }, false},
-		"that it is gone":  {func(l *waitlist.List) { l.Compare("n", waits("b", 7)) }, true},
+		"its claim":          {func(l *waitlist.List) { l.Wake("a") }, true},
+		"another claim":      {func(l *waitlist.List) { l.Wake("b") }, false},
+		"its name":           {func(l *waitlist.List) { l.WakeName("n") }, true},
+		"another name":       {func(l *waitlist.List) { l.WakeName("m") }, false},
+		"everyone":           {func(l *waitlist.List) { l.WakeAll() }, true},
+		"changed standing":   {func(l *waitlist.List) { l.Compare("n", waits("a", 8)) }, true},
+		"unchanged standing": {func(l *waitlist.List) { l.Compare("n", waits("a", 7)) }, false},
+		"removed claim":      {func(l *waitlist.List) { l.Compare("n", waits("b", 7)) }, true},
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
 				var list waitlist.List
-				looks := 0
+				polls := 0
 				go func() {
 					_, _ = list.Wait(ctx, "n", "a", known, func(context.Context) (lease.Standing, time.Duration, error) {
-						looks++
+						polls++
 						return lease.Standing{Rev: known}, time.Hour, nil
 					})
 				}()
 				synctest.Wait()
 				c.wake(&list)
 				synctest.Wait()
-				if woken := looks == 2; woken != c.wakes {
-					t.Errorf("it looked %d times", looks)
+				if woken := polls == 2; woken != c.wakes {
+					t.Errorf("polled %d times", polls)
 				}
 			})
 		})
 	}
 }
 
-// The claim changes after the store has answered and before the answer is here.
-func TestAMessageDuringALookIsNotLost(t *testing.T) {
+// The claim changes while the response is in flight.
+func TestNotificationDuringPollIsNotLost(t *testing.T) {
 	var list waitlist.List
 	rev := uint64(1)
 	st, err := list.Wait(t.Context(), "n", "a", 1, func(context.Context) (lease.Standing, time.Duration, error) {
-		answer := lease.Standing{Rev: rev}
+		response := lease.Standing{Rev: rev}
 		rev = 2
 		list.Wake("a")
-		return answer, time.Hour, nil
+		return response, time.Hour, nil
 	})
 	if err != nil || st.Rev != 2 {
 		t.Errorf("rev %d, error %v", st.Rev, err)
 	}
 }
 
-func TestAWaitEndsWithItsContext(t *testing.T) {
+func TestWaitEndsWithContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -122,8 +122,8 @@ func TestAWaitEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// A machine may have slept, which timers do not notice.
-func TestNoWaiterSleepsForLong(t *testing.T) {
+// Timers do not count the time for which the machine is suspended.
+func TestPollIntervalIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var list waitlist.List
 		began := time.Now()
@@ -131,49 +131,49 @@ func TestNoWaiterSleepsForLong(t *testing.T) {
 			return lease.Standing{Rev: uint64(1 + time.Since(began))}, 100 * time.Hour, nil
 		})
 		if took := time.Since(began); err != nil || took > time.Minute {
-			t.Errorf("it looked again after %v, error %v", took, err)
+			t.Errorf("polled again after %v, error %v", took, err)
 		}
 	})
 }
 
-// Where one look is for all, the first looks; the next one does when that is gone.
-func TestOneLooksForAll(t *testing.T) {
+// When the first waiter leaves, the next one takes over the polling.
+func TestOnlyFirstWaiterPolls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		list, looks := waitlist.List{OneLooks: true}, make([]int, 3)
-		var gone []context.CancelFunc
-		for i := range looks {
+		list, polls := waitlist.List{OneLooks: true}, make([]int, 3)
+		var cancels []context.CancelFunc
+		for i := range polls {
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			gone = append(gone, cancel)
+			cancels = append(cancels, cancel)
 			go func() {
 				_, _ = list.Wait(ctx, "n", string(rune('a'+i)), 1, func(context.Context) (lease.Standing, time.Duration, error) {
-					looks[i]++
+					polls[i]++
 					return lease.Standing{Rev: 1}, time.Second, nil
 				})
 			}()
 			synctest.Wait()
 		}
-		for i := range looks {
-			clear(looks)
+		for i := range polls {
+			clear(polls)
 			time.Sleep(10*time.Second + time.Millisecond)
 			synctest.Wait()
-			for j, n := range looks {
-				if looking := n >= 10; looking != (j == i) {
-					t.Errorf("%d has looked %d times while %d is the first", j, n, i)
+			for j, n := range polls {
+				if polling := n >= 10; polling != (j == i) {
+					t.Errorf("waiter %d polled %d times while waiter %d was first", j, n, i)
 				}
 			}
-			gone[i]()
+			cancels[i]()
 			synctest.Wait()
 		}
 	})
 }
 
-func TestALookThatFailsEndsTheWait(t *testing.T) {
+func TestFailedPollEndsWait(t *testing.T) {
 	var list waitlist.List
-	away := errors.New("away")
+	errDown := errors.New("unavailable")
 	if _, err := list.Wait(t.Context(), "n", "a", 1, func(context.Context) (lease.Standing, time.Duration, error) {
-		return lease.Standing{}, 0, away
-	}); !errors.Is(err, away) {
+		return lease.Standing{}, 0, errDown
+	}); !errors.Is(err, errDown) {
 		t.Errorf("error %v", err)
 	}
 }
