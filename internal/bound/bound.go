@@ -1,4 +1,5 @@
-// Package bound makes a call return when its context ends, also where the client library of the service would go on waiting.
+// Package bound makes a call return when its context ends, even if the client library keeps
+// waiting.
 package bound
 
 import (
@@ -6,23 +7,26 @@ import (
 	"time"
 )
 
-// Close calls f, which closes something, and waits for that no longer than limit: what a server that hangs keeps open ends by itself, or with
-// the process.
+// Close calls f, which closes a resource, and waits for at most limit. If the server hangs, the
+// resource is freed later by a timeout or when the process exits.
 func Close(limit time.Duration, f func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	_, _ = Call(ctx, func() (struct{}, error) { f(); return struct{}{}, nil })
 }
 
-// Call calls f, and returns when f returns or ctx ends. If ctx ends first, f goes on in the background and may still take effect.
+// Call calls f and returns when f returns or ctx ends. If ctx ends first, f continues in the
+// background and may still take effect.
 //
-// go-redis looks at ctx before it sends a command and between its tries, but not while it reads a reply, unless its ContextTimeoutEnabled
-// is set: a call with 100 ms left to a stopped server came back after its read timeout of 5 s. Its pool bounds how many calls go on in the
-// background. One that has been sent keeps its connection until the read timeout; one that has none waits for it under ctx. So a stopped
-// server collects as many goroutines as the pool has connections (10 for each CPU by default), for one read timeout, however many callers
-// come.
+// go-redis checks ctx before sending a command and between attempts. Unless ContextTimeoutEnabled
+// is set, it ignores ctx while reading a reply, so a call to a stalled server blocks for the whole
+// read timeout. The pool limits the number of background calls: a sent command keeps its connection
+// until that timeout, and the wait for a connection honors ctx. A stalled server therefore ties up
+// at most one goroutine per pooled connection (10 per CPU by default), regardless of the number of
+// callers.
 //
-// go-zookeeper knows no ctx. Its calls end when the connection is lost, which it notices after two thirds of the session.
+// go-zookeeper takes no contexts. Its calls return when it detects a lost connection, after two
+// thirds of the session timeout.
 func Call[T any](ctx context.Context, f func() (T, error)) (T, error) {
 	if ctx.Done() == nil {
 		return f()
