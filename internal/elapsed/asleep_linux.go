@@ -7,46 +7,46 @@ import (
 	"unsafe"
 )
 
-// asleep is how long the machine has slept since it booted. Go's clock shows awake, and the
-// wall clock has come further by ahead since the process began.
+// asleep returns how long the machine has been suspended since boot. awake is the monotonic time
+// since the process started, and ahead is how much further the wall clock has advanced.
 func asleep(awake, ahead time.Duration) time.Duration { return machine.asleep(awake, ahead) }
 
-var machine = sleeper{ask: askKernel}
+var machine = suspendTracker{query: queryKernel}
 
-// A sleeper knows how long its machine has slept. The exact answer takes system calls. But a
-// sleep moves the wall clock against Go's, and these two are read without one. So the kernel
-// is asked when they have moved against each other, and once a second besides: a wall clock
-// that is set back after a sleep hides it.
-type sleeper struct {
-	ask func() (slept time.Duration, exact bool)
+// A suspendTracker caches the time spent in suspend, which takes system calls to read. A suspend
+// shifts the wall clock relative to the monotonic clock, and both are cheap to read, so the tracker
+// queries the kernel when their offset changes. It also queries once a second, because setting the
+// wall clock back can hide a suspend.
+type suspendTracker struct {
+	query func() (slept time.Duration, exact bool)
 
-	most  atomic.Int64 // what is known: the longest answer
-	awake atomic.Int64 // the clocks at the last question
-	ahead atomic.Int64
+	longest atomic.Int64 // the largest result so far
+	awake   atomic.Int64 // the clock readings at the last query
+	ahead   atomic.Int64
 }
 
 const (
-	jump     = time.Millisecond // so far the clocks may move without a question
-	askEvery = time.Second
+	jump          = time.Millisecond // a change in the offset that triggers a query
+	queryInterval = time.Second
 )
 
-func (s *sleeper) asleep(awake, ahead time.Duration) time.Duration {
+func (s *suspendTracker) asleep(awake, ahead time.Duration) time.Duration {
 	since, moved := awake-time.Duration(s.awake.Load()), ahead-time.Duration(s.ahead.Load())
-	if 0 <= since && since < askEvery && -jump < moved && moved < jump { // mutant: sleep-noticed
-		return time.Duration(s.most.Load())
+	if 0 <= since && since < queryInterval && -jump < moved && moved < jump { // mutant: sleep-noticed
+		return time.Duration(s.longest.Load())
 	}
-	slept, exact := s.ask()
-	for most := s.most.Load(); int64(slept) > most; most = s.most.Load() {
-		if s.most.CompareAndSwap(most, int64(slept)) {
+	slept, exact := s.query()
+	for longest := s.longest.Load(); int64(slept) > longest; longest = s.longest.Load() {
+		if s.longest.CompareAndSwap(longest, int64(slept)) {
 			break
 		}
 	}
-	// Only now: another goroutine that finds the clocks as they are here must find the sleep too.
+	// Store the readings last, so that a goroutine that sees them also sees the new result.
 	if exact {
 		s.ahead.Store(int64(ahead))
 		s.awake.Store(int64(awake))
 	}
-	return time.Duration(s.most.Load())
+	return time.Duration(s.longest.Load())
 }
 
 const (
@@ -54,10 +54,9 @@ const (
 	clockBoottime  = 7
 )
 
-// askKernel returns CLOCK_BOOTTIME less CLOCK_MONOTONIC. Boot time is read first, so that a
-// preemption between the two makes the sleep look shorter, never longer. Then the answer is
-// not exact.
-func askKernel() (slept time.Duration, exact bool) {
+// queryKernel returns CLOCK_BOOTTIME minus CLOCK_MONOTONIC. Boot time is read first, so preemption
+// between the two reads can only reduce the result. In that case exact is false.
+func queryKernel() (slept time.Duration, exact bool) {
 	began := read(clockMonotonic)
 	boot, mono := read(clockBoottime), read(clockMonotonic)
 	return (boot - mono).Truncate(time.Millisecond), mono-began < time.Millisecond

@@ -6,42 +6,42 @@ import (
 	"time"
 )
 
-// A laptop is a machine that sleeps when it is told to, and counts the questions about it.
+// A laptop simulates suspend and counts the kernel queries.
 type laptop struct {
-	sleeper
+	suspendTracker
 
 	slept, awake, ahead time.Duration
-	vague               bool // a question is interrupted
-	asked               int
+	preempted           bool // queries return inexact results
+	queries             int
 }
 
 func newLaptop() *laptop {
 	l := &laptop{}
-	l.ask = func() (time.Duration, bool) {
-		l.asked++
-		if l.vague {
+	l.query = func() (time.Duration, bool) {
+		l.queries++
+		if l.preempted {
 			return l.slept - 10*time.Millisecond, false
 		}
 		return l.slept, true
 	}
-	l.sleeper.asleep(-1, 0)
-	l.asked = 0
+	l.suspendTracker.asleep(-1, 0)
+	l.queries = 0
 	return l
 }
 
 func (l *laptop) sleep(d time.Duration) { l.slept, l.ahead = l.slept+d, l.ahead+d }
 
-func (l *laptop) expect(t *testing.T, known time.Duration, asked int) {
+func (l *laptop) expect(t *testing.T, known time.Duration, queries int) {
 	t.Helper()
 	if got := l.asleep(l.awake, l.ahead); got != known {
-		t.Errorf("after %v awake, the known sleep is %v, not %v", l.awake, got, known)
+		t.Errorf("after %v awake: suspended for %v, want %v", l.awake, got, known)
 	}
-	if l.asked != asked {
-		t.Errorf("after %v awake, the kernel was asked %d times, not %d", l.awake, l.asked, asked)
+	if l.queries != queries {
+		t.Errorf("after %v awake: %d kernel queries, want %d", l.awake, l.queries, queries)
 	}
 }
 
-func TestASleepIsSeenAtOnce(t *testing.T) {
+func TestSuspendIsDetectedImmediately(t *testing.T) {
 	l := newLaptop()
 	l.expect(t, 0, 0)
 	l.sleep(5 * time.Millisecond)
@@ -51,7 +51,7 @@ func TestASleepIsSeenAtOnce(t *testing.T) {
 	l.expect(t, time.Hour+5*time.Millisecond, 2)
 }
 
-func TestAWallClockThatIsSetIsNoSleep(t *testing.T) {
+func TestClockStepIsNotSuspend(t *testing.T) {
 	l := newLaptop()
 	for i, by := range []time.Duration{time.Hour, -2 * time.Hour, time.Second} {
 		l.ahead += by
@@ -60,7 +60,7 @@ func TestAWallClockThatIsSetIsNoSleep(t *testing.T) {
 	}
 }
 
-func TestAWallClockThatIsSetBackHidesASleepForASecond(t *testing.T) {
+func TestBackwardStepHidesSuspendForOneSecond(t *testing.T) {
 	l := newLaptop()
 	l.sleep(time.Hour)
 	l.ahead -= time.Hour
@@ -69,40 +69,40 @@ func TestAWallClockThatIsSetBackHidesASleepForASecond(t *testing.T) {
 	l.expect(t, time.Hour, 1)
 }
 
-func TestAClockThatDriftsIsNoReasonToAsk(t *testing.T) {
+func TestDriftCausesNoExtraQueries(t *testing.T) {
 	l := newLaptop()
-	for range 1000 { // 500 parts in a million, the most that NTP slews
+	for range 1000 { // 500 ppm, NTP's maximum slew rate
 		l.awake += 10 * time.Millisecond
 		l.ahead += 5 * time.Microsecond
 		l.asleep(l.awake, l.ahead)
 	}
-	if l.asked > 10 {
-		t.Errorf("in %v the kernel was asked %d times", l.awake, l.asked)
+	if l.queries > 10 {
+		t.Errorf("after %v: %d kernel queries", l.awake, l.queries)
 	}
 }
 
-func TestAnInterruptedQuestionIsAskedAgain(t *testing.T) {
+func TestPreemptedQueryIsRepeated(t *testing.T) {
 	l := newLaptop()
 	l.sleep(time.Hour)
-	l.vague = true
+	l.preempted = true
 	l.expect(t, time.Hour-10*time.Millisecond, 1)
-	l.vague = false
+	l.preempted = false
 	l.expect(t, time.Hour, 2)
-	l.vague = true
+	l.preempted = true
 	l.awake += time.Second
-	l.expect(t, time.Hour, 3) // and what is known stays
+	l.expect(t, time.Hour, 3) // the result does not decrease
 }
 
-// The goroutines find the moved clocks at the same time: none may see them and not the sleep.
-func TestASleepIsSeenByAllGoroutines(t *testing.T) {
+// Every goroutine that sees the new clock offset must also see the suspend.
+func TestSuspendIsVisibleToAllGoroutines(t *testing.T) {
 	for range 100 {
-		s := sleeper{ask: func() (time.Duration, bool) { return time.Hour, true }}
+		s := suspendTracker{query: func() (time.Duration, bool) { return time.Hour, true }}
 		var all sync.WaitGroup
 		for range 4 {
 			all.Go(func() {
 				for range 10 {
 					if got := s.asleep(0, time.Hour); got != time.Hour {
-						t.Errorf("a sleep of %v is known, not of an hour", got)
+						t.Errorf("suspended for %v, want 1h", got)
 					}
 				}
 			})

@@ -4,8 +4,8 @@ package elapsed
 
 import "time"
 
-// asleep is how much further the wall clock has come than the monotonic one. Without
-// a clock that counts through suspend this is the nearest there is: a wall clock set
-// forward looks like sleep and ends trust early, one set back is not seen. Both err
-// to the safe side for as long as nobody sets the clock back during a suspend.
+// asleep returns how much further the wall clock has advanced than the monotonic clock. This is the
+// best estimate without a clock that runs during suspend. Setting the wall clock forward counts as
+// a suspend and ends trust early; a negative offset is ignored. The estimate is safe unless the
+// clock is set back, which can hide a suspend.
 func asleep(_, ahead time.Duration) time.Duration { return max(ahead, 0) }

@@ -1,10 +1,10 @@
-// Package elapsed is the clock that trust is counted on: it never steps, and it goes
-// on while the machine sleeps.
+// Package elapsed provides the clock that measures how long a lease can be trusted. It is monotonic
+// and keeps running while the machine is suspended.
 //
-// Go's monotonic clock stands still during suspend (golang/go#24595), so a laptop or
-// a virtual machine that sleeps through a lease would wake up believing that it holds
-// it. The time asleep is therefore added to it. Adding it, instead of reading another
-// clock, keeps the rest drivable by testing/synctest, where time.Now is virtual.
+// Go's monotonic clock stops during suspend (golang/go#24595), so a laptop or virtual machine could
+// resume and still trust an expired lease. This package adds the time spent in suspend to Go's
+// clock. Unlike reading a different clock, that also works with the virtual time of
+// testing/synctest.
 package elapsed
 
 import (
@@ -17,23 +17,23 @@ import (
 var (
 	origin     = time.Now()
 	wallOrigin = origin.UnixNano()
-	before     = asleep(-1, 0) // that much sleep lay before the origin
+	before     = asleep(-1, 0) // time suspended before origin
 
-	// extra is more sleep that a test adds.
+	// extra is the suspend time simulated by tests.
 	extra atomic.Int64
 )
 
-// age is the time at the origin. The zero Instant is long ago then, whatever is done with
-// it: also in a bubble of testing/synctest, where it is the year 2000.
+// age is the clock's value at origin. It keeps the zero Instant far in the past, even in a synctest
+// bubble, which starts in the year 2000.
 const age = 50 * 365 * 24 * time.Hour
 
-// Now is the time on this process's own clock.
+// Now returns the current time on this process's clock.
 func Now() lease.Instant {
-	now := time.Now() // in a bubble it is a wall clock only, and ahead is 0
+	now := time.Now() // has no monotonic reading in a synctest bubble, so ahead is 0 there
 	awake := now.Sub(origin)
 	ahead := time.Duration(now.UnixNano()-wallOrigin) - awake
 	return lease.Instant(age + awake + asleep(awake, ahead) - before + time.Duration(extra.Load())) // mutant: suspend-clock
 }
 
-// Sleep lets a test put the machine to sleep for d: all clocks go on but Go's.
+// Sleep simulates a suspend of duration d for tests: Now advances, but Go's clock does not.
 func Sleep(d time.Duration) { extra.Add(int64(d)) }

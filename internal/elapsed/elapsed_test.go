@@ -8,33 +8,33 @@ import (
 	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
-func TestNowGoesOnInABubble(t *testing.T) {
+func TestNowAdvancesInSynctest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := elapsed.Now()
 		time.Sleep(time.Hour)
 		if d := elapsed.Now().Sub(began); d != time.Hour {
-			t.Errorf("an hour took %v", d)
+			t.Errorf("elapsed %v, want 1h", d)
 		}
 		if d := elapsed.Now().Sub(began); d != time.Hour {
-			t.Errorf("nothing took %v", d-time.Hour)
+			t.Errorf("the clock advanced by %v between readings", d-time.Hour)
 		}
 	})
 }
 
-func TestTimersStandStillWhileTheMachineSleeps(t *testing.T) {
+func TestNowIncludesSuspend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, timers := elapsed.Now(), time.Now()
 		elapsed.Sleep(time.Hour)
-		defer elapsed.Sleep(-time.Hour) // the clock is the process's
+		defer elapsed.Sleep(-time.Hour) // the clock is global
 		if d := time.Since(timers); d != 0 {
-			t.Errorf("Go's clock went on by %v", d)
+			t.Errorf("Go's clock advanced by %v", d)
 		}
 		if d := elapsed.Now().Sub(began); d != time.Hour {
-			t.Errorf("an hour of sleep took %v", d)
+			t.Errorf("elapsed %v, want 1h", d)
 		}
 		time.Sleep(time.Minute)
 		if d := elapsed.Now().Sub(began); d != time.Hour+time.Minute {
-			t.Errorf("an hour of sleep and a minute took %v", d)
+			t.Errorf("elapsed %v, want 1h1m", d)
 		}
 	})
 }
@@ -44,11 +44,11 @@ func TestNowNeverGoesBack(t *testing.T) {
 	for range 100_000 {
 		now := elapsed.Now()
 		if now < last {
-			t.Fatalf("%v before the last time", last.Sub(now))
+			t.Fatalf("the clock went back by %v", last.Sub(now))
 		}
 		last = now
 	}
-	// On a machine that did not sleep meanwhile it is Go's clock, to the millisecond.
+	// Without a suspend, the clock matches Go's to within a millisecond.
 	first := elapsed.Now()
 	if d := first.Sub(last); d < 0 || d > time.Since(began)+time.Millisecond {
 		t.Errorf("%v between two readings", d)

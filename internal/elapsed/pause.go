@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Pause sleeps, and reports whether the whole time has passed before ctx ended. Like every timer it
-// stands still while the machine sleeps.
+// Pause sleeps for d and reports whether it finished before ctx ended. Like any timer, it does not
+// count time spent in suspend.
 func Pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

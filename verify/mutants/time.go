@@ -35,12 +35,12 @@ var timeMutants = []Mutant{
 	{
 		Name: "a sleep is noticed a second later", Rule: "6.2",
 		Mark: "sleep-noticed", Old: " && -jump < moved && moved < jump {", New: " && moved == moved {",
-		Dir: "internal/elapsed", Run: "TestASleepIsSeen",
+		Dir: "internal/elapsed", Run: "TestSuspendIsDetectedImmediately|TestSuspendIsVisibleToAllGoroutines",
 	},
 	{
 		Name: "a wall clock that is set back hides a sleep for ever", Rule: "6.2",
-		Mark: "sleep-noticed", Old: "0 <= since && since < askEvery && ", New: "0 <= since && ",
-		Dir: "internal/elapsed", Run: "TestAWallClockThatIsSetBack",
+		Mark: "sleep-noticed", Old: "0 <= since && since < queryInterval && ", New: "0 <= since && ",
+		Dir: "internal/elapsed", Run: "TestBackwardStepHidesSuspendForOneSecond",
 	},
 	{
 		Name: "timers are trusted for longer than a second", Rule: "6.2",
