@@ -1,77 +1,76 @@
-// Package vote is what a quorum decides: when a majority of independent servers has given
-// a lock, kept it or let it go, and with which fencing token. It has no clock, no I/O, no
-// goroutine: package quorum feeds it with what the servers answer, and so does the
-// simulator.
+// Package vote decides when a majority of independent servers has granted, renewed or released a
+// lock, and with which fencing token. It uses no clock, I/O or goroutines: package quorum and the
+// simulator pass it the servers' responses.
 package vote
 
 import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Majority is how many of n servers two of which always have one in common.
+// Majority returns the smallest size at which any two subsets of n servers overlap.
 func Majority(n int) int { return n/2 + 1 } // mutant: majority
 
-// State is how a vote stands.
+// State is the state of a vote.
 type State uint8
 
 const (
-	Open State = iota // more answers are needed
+	Open State = iota // more responses are needed
 	Won
 	Lost
 )
 
-// Acquire is one round of asking all servers for a name.
+// Acquire is one round of requesting a lock from all servers.
 //
-// The fencing token is proposed by the client, and costs no second round in most cases.
-// A server that gives the lock keeps F = max(F + 1, proposed) for the name, in the same
-// step, and answers the F it had before. The proposal stands if a majority gave the lock
-// with an older F below it. Else the client takes the highest F that it was answered, and
-// has those who gave the lock raise theirs to it, each in one step with the check that the
-// lock is still this claim's there. A majority of such answers settles it.
+// The client proposes the fencing token, so one round trip usually suffices. Each server keeps a
+// counter F per name. When it grants the lock, it atomically sets F = max(F + 1, proposed) and
+// returns the previous F. The proposal is settled if a majority granted the lock with a previous F
+// below it. Otherwise, the client takes the highest F among the responses and has the granting
+// servers raise their F to it, each atomically with a check that the claim still holds the lock
+// there. A majority of acknowledgements settles that fence.
 //
-// Why fences then never repeat and grow from one holder to the next, whatever clocks do:
-// let a and b be two acquisitions that were completed. The majorities that settled them
-// share a server k. There both had the lock, and one server gives it to one at a time, so
-// one had it first, say a, and F on k was a's fence or more before b was given the lock
-// there. b's fence counts on k only if k's F at b's grant was below it. Hence a < b, in
-// the order of their holds on k; and if a was complete before b began, k gave a the lock
-// first. Nothing in this says that their holds do not overlap, which is a matter of clocks;
-// and it needs every server to keep F for good, through crashes too. (F alone, counted by
-// each server for itself, repeats: two holders with different majorities may meet the same
-// numbers. And a write-back without the check for the lock may come after the next holder's.)
+// Fences are therefore unique and increasing, regardless of clocks. Let a and b be two completed
+// acquisitions. The majorities that settled them share a server k, which grants the lock to one
+// claim at a time. Suppose that a held it first. Then F on k was at least a's fence before k
+// granted b, and k counts toward b's fence only if F was below that fence at the grant. Hence a's
+// fence is lower than b's. If a completed before b started, a did hold the lock on k first.
+//
+// This does not prove that the holds do not overlap, which depends on clocks, and it requires every
+// server to keep F permanently, even across crashes. Simpler schemes fail: independent counters can
+// give the same number to holders with different majorities, and a write-back that does not check
+// the lock can arrive after the next holder's.
 type Acquire struct {
 	proposed uint64
-	seats    []seat
-	fence    uint64 // what is to be settled, once a majority has given the lock
+	voters   []voter
+	fence    uint64 // the fence to settle, chosen after a majority has granted the lock
 }
 
-type seat struct {
-	state   seatState
-	ticket  uint64 // granted: what the server drew
-	prev    uint64
-	written uint64 // the server has raised its F to that while the lock was ours
-	asked   bool   // to raise it
+type voter struct {
+	state     voterState
+	ticket    uint64 // the ticket that the server issued, if granted
+	prev      uint64
+	written   uint64 // the server raised F to this value while the claim held the lock
+	requested bool   // a request to raise F is in flight
 }
 
-type seatState uint8
+type voterState uint8
 
 const (
-	silent  seatState = iota // has not answered
-	granted                  // the lock is ours there
-	refused                  // it is another's, or closed, or our lease there was over too soon
-	failed                   // no answer, or one that does not count
-	left                     // the claim's own leave was there first
+	pending  voterState = iota // no response yet
+	granted                    // the claim holds the lock on this server
+	rejected                   // the lock is held or sealed, or the claim's lease expired too soon
+	failed                     // the request failed, or the server may not vote
+	left                       // the claim's Leave arrived before its Join
 )
 
-// NewAcquire begins a round over n servers, each of which is asked with this proposal.
+// NewAcquire starts a round that proposes the given fence to n servers.
 func NewAcquire(n int, proposed uint64) *Acquire {
-	return &Acquire{proposed: proposed, seats: make([]seat, n)}
+	return &Acquire{proposed: proposed, voters: make([]voter, n)}
 }
 
-// Answered says what server i answered. counts says whether it may vote: one that has just
-// restarted may have forgotten a lock that still lasts.
+// Answered records the response of server i. counts is whether the server may vote: one that
+// restarted recently may have lost a lock that is still valid.
 func (a *Acquire) Answered(i int, st lease.Standing, counts bool) {
-	s := &a.seats[i]
+	s := &a.voters[i]
 	switch st.State {
 	case lease.Held:
 		s.state, s.ticket, s.prev = granted, st.Ticket, st.Prev
@@ -81,29 +80,29 @@ func (a *Acquire) Answered(i int, st lease.Standing, counts bool) {
 	case lease.Left:
 		s.state = left
 	default:
-		s.state = refused
+		s.state = rejected
 	}
 }
 
-// Failed says that server i gave no answer, to the join or to being asked to raise its F, or none about the lock.
-func (a *Acquire) Failed(i int) { a.seats[i].state = failed }
+// Failed records that server i returned no usable response to the join or to a request to raise F.
+func (a *Acquire) Failed(i int) { a.voters[i].state = failed }
 
-// Raised says that server i has raised its F to fence, the lock being still ours there;
-// or that it is not.
+// Raised records the response of server i to a request to raise F to fence. held is whether the
+// claim still held the lock there; if not, F was not raised.
 func (a *Acquire) Raised(i int, fence uint64, held bool) {
-	s := &a.seats[i]
-	s.asked = false
+	s := &a.voters[i]
+	s.requested = false
 	if !held { // mutant: raised-member-holds
-		s.state = refused
+		s.state = rejected
 		return
 	}
 	s.written = max(s.written, fence)
 }
 
-// State is how the round stands.
+// State returns the state of the round.
 func (a *Acquire) State() State {
-	switch most := a.count(granted) + a.count(silent); {
-	case a.count(left) > 0, most < Majority(len(a.seats)) && a.known(): // mutant: held-is-not-no-quorum
+	switch most := a.count(granted) + a.count(pending); {
+	case a.count(left) > 0, most < Majority(len(a.voters)) && a.known(): // mutant: held-is-not-no-quorum
 		return Lost
 	case a.fence == 0 && a.common() != 0, a.fence != 0 && a.settled(a.fence):
 		return Won
@@ -111,44 +110,44 @@ func (a *Acquire) State() State {
 	return Open
 }
 
-// known reports that enough is known to say why a round is lost: that others have the name
-// is not the same as that too few have answered.
+// known reports whether there are enough responses to distinguish a lock that is held from a quorum
+// that is unavailable.
 func (a *Acquire) known() bool {
-	n, yes, no := len(a.seats), a.count(granted), a.count(refused)
-	return a.count(silent) == 0 || yes+no >= Majority(n) || no > n-Majority(n)
+	n, yes, no := len(a.voters), a.count(granted), a.count(rejected)
+	return a.count(pending) == 0 || yes+no >= Majority(n) || no > n-Majority(n)
 }
 
-// common is the ticket that a majority gave, 0 if there is none: in most cases the proposed
-// one. Each of them had an older F before, so it needs no second round.
+// common returns the ticket that a majority issued, usually the proposed one, or 0 if there is
+// none. Each of those servers had a lower F before, so no second round is needed.
 func (a *Acquire) common() uint64 {
-	for _, s := range a.seats {
+	for _, s := range a.voters {
 		n := 0
-		for _, o := range a.seats {
+		for _, o := range a.voters {
 			if s.state == granted && o.state == granted && o.ticket == s.ticket {
 				n++
 			}
 		}
-		if n >= Majority(len(a.seats)) {
+		if n >= Majority(len(a.voters)) {
 			return s.ticket
 		}
 	}
 	return 0
 }
 
-// settled reports whether that fence stands at a majority.
+// settled reports whether a majority has stored fence.
 func (a *Acquire) settled(fence uint64) bool {
 	n := 0
-	for _, s := range a.seats {
+	for _, s := range a.voters {
 		if s.state == granted && s.ticket <= fence && (s.ticket == fence || s.written >= fence) { // mutant: fence-raised
 			n++
 		}
 	}
-	return n >= Majority(len(a.seats))
+	return n >= Majority(len(a.voters))
 }
 
-// Fence is the fencing token of a round that is won. Once servers were asked to raise theirs it is
-// that one, also where a majority turns out to have given a lower one: the servers' own F is what
-// others tell the holder's fence by.
+// Fence returns the fencing token of a successful round. Once Raise has chosen a fence, it applies
+// even if a majority turns out to have issued a lower ticket, because other clients derive the
+// holder's fence from the servers' F.
 func (a *Acquire) Fence() uint64 {
 	if a.fence != 0 {
 		return a.fence
@@ -156,33 +155,33 @@ func (a *Acquire) Fence() uint64 {
 	return a.common()
 }
 
-// Raise returns which servers must raise their F now, and to what, if any. Each is returned
-// once.
+// Raise returns the servers that must now raise F, if any, and the value to raise it to. It returns
+// each request only once.
 func (a *Acquire) Raise() (servers []int, fence uint64) {
-	if a.count(granted) < Majority(len(a.seats)) || a.State() != Open || a.again() && a.count(silent) > 0 {
+	if a.count(granted) < Majority(len(a.voters)) || a.State() != Open || a.repeated() && a.count(pending) > 0 {
 		return nil, 0
 	}
-	if a.fence == 0 || a.within(a.fence) < Majority(len(a.seats)) {
-		for _, s := range a.seats {
+	if a.fence == 0 || a.within(a.fence) < Majority(len(a.voters)) {
+		for _, s := range a.voters {
 			if s.state == granted {
 				a.fence = max(a.fence, s.ticket)
 			}
 		}
 	}
-	for i := range a.seats {
-		s := &a.seats[i]
-		if s.state == granted && s.ticket < a.fence && s.written < a.fence && !s.asked {
-			s.asked = true
+	for i := range a.voters {
+		s := &a.voters[i]
+		if s.state == granted && s.ticket < a.fence && s.written < a.fence && !s.requested {
+			s.requested = true
 			servers = append(servers, i)
 		}
 	}
 	return servers, a.fence
 }
 
-// within is how many servers can still settle that fence: those that gave a higher ticket cannot.
+// within returns how many servers can still settle fence. Those that issued a higher ticket cannot.
 func (a *Acquire) within(fence uint64) int {
-	n := a.count(silent)
-	for _, s := range a.seats {
+	n := a.count(pending)
+	for _, s := range a.voters {
 		if s.state == granted && s.ticket <= fence {
 			n++
 		}
@@ -190,11 +189,11 @@ func (a *Acquire) within(fence uint64) int {
 	return n
 }
 
-// again reports that the claim had the lock at some server before this round: another copy of
-// the same join has asked, or an answer was lost. Then all who answer are heard before a
-// fence is chosen, so that both copies choose the same.
-func (a *Acquire) again() bool {
-	for _, s := range a.seats {
+// repeated reports whether the claim already held the lock on some server before this round,
+// because the join was duplicated or a response was lost. The fence is then chosen only after all
+// responses, so that both copies of the join choose the same one.
+func (a *Acquire) repeated() bool {
+	for _, s := range a.voters {
 		if s.state == granted && s.prev == 0 && s.ticket != a.proposed {
 			return true
 		}
@@ -205,18 +204,18 @@ func (a *Acquire) again() bool {
 // SecondRound reports whether the proposal was not high enough.
 func (a *Acquire) SecondRound() bool { return a.fence != 0 }
 
-// Answers is how many servers said yes, and how many no.
-func (a *Acquire) Answers() (yes, no int) { return a.count(granted), a.count(refused) }
+// Answers returns how many servers granted and rejected the claim.
+func (a *Acquire) Answers() (yes, no int) { return a.count(granted), a.count(rejected) }
 
-// Left reports that a server knows of the claim's own leave.
+// Left reports whether a server has already processed the claim's Leave.
 func (a *Acquire) Left() bool { return a.count(left) > 0 }
 
-// Prev is the highest fence below the new one that a server had before: that of the holder
-// before, or more, where a server has drawn one of its own that nobody has settled.
+// Prev returns the highest previous F below the new fence. It is the previous holder's fence, or
+// higher if a server issued a ticket that was never settled.
 func (a *Acquire) Prev() uint64 {
 	fence := a.Fence()
 	var prev uint64
-	for _, s := range a.seats {
+	for _, s := range a.voters {
 		if s.state == granted && s.prev < fence {
 			prev = max(prev, s.prev)
 		}
@@ -224,9 +223,9 @@ func (a *Acquire) Prev() uint64 {
 	return prev
 }
 
-func (a *Acquire) count(state seatState) int {
+func (a *Acquire) count(state voterState) int {
 	n := 0
-	for _, s := range a.seats {
+	for _, s := range a.voters {
 		if s.state == state {
 			n++
 		}

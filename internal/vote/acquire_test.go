@@ -7,7 +7,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func gives(a *Acquire, i int, ticket uint64) {
+func grant(a *Acquire, i int, ticket uint64) {
 	a.Answered(i, lease.Standing{State: lease.Held, Ticket: ticket, Prev: ticket - 1}, true)
 }
 
@@ -18,14 +18,15 @@ func mustRaise(t *testing.T, a *Acquire, servers []int, fence uint64) {
 	}
 }
 
-// Others find the holder's fence by what the servers have reached, so it may not fall back to a lower one.
-func TestAFenceStandsOnceServersAreRaisedToIt(t *testing.T) {
+// Other clients derive the holder's fence from the servers' counters, so it must not revert to a
+// lower value.
+func TestRaisedFenceDoesNotRevert(t *testing.T) {
 	a := NewAcquire(5, 7)
-	gives(a, 0, 7)
-	gives(a, 1, 9)
-	gives(a, 2, 7)
+	grant(a, 0, 7)
+	grant(a, 1, 9)
+	grant(a, 2, 7)
 	mustRaise(t, a, []int{0, 2}, 9)
-	gives(a, 3, 7) // now a majority has given 7
+	grant(a, 3, 7) // a majority has now issued 7
 	if a.State() != Open || a.Fence() != 9 {
 		t.Errorf("state %d with fence %d while servers are raised to 9", a.State(), a.Fence())
 	}
@@ -36,14 +37,15 @@ func TestAFenceStandsOnceServersAreRaisedToIt(t *testing.T) {
 	}
 }
 
-// One server fails while it is raised, and the one that answers last has given more: with the first fence there is no majority any more.
-func TestAFenceThatCannotBeSettledIsReplaced(t *testing.T) {
+// One server fails to raise its counter and the last one issues a higher ticket, so the first fence
+// can no longer reach a majority.
+func TestFenceWithoutMajorityIsReplaced(t *testing.T) {
 	a := NewAcquire(3, 5)
-	gives(a, 0, 5)
-	gives(a, 1, 6)
+	grant(a, 0, 5)
+	grant(a, 1, 6)
 	mustRaise(t, a, []int{0}, 6)
 	a.Raised(0, 6, false)
-	gives(a, 2, 9)
+	grant(a, 2, 9)
 	mustRaise(t, a, []int{1}, 9)
 	a.Raised(1, 9, true)
 	if a.State() != Won || a.Fence() != 9 {

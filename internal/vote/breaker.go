@@ -6,26 +6,25 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Breaker leaves a server alone that does not answer, but for a probe every now and then:
-// what it would cost to wait for it is paid by one call in a while, not by each. The zero
-// Breaker lets everything pass.
+// Breaker is a circuit breaker. It blocks calls to an unresponsive server except for occasional
+// probes, so that only the probes wait for a timeout. The zero value allows all calls.
 type Breaker struct {
 	fails int
-	since lease.Instant // the first of them
-	probe lease.Instant // when the next call may pass
+	since lease.Instant // time of the first failure
+	probe lease.Instant // when the next probe is allowed
 }
 
 const (
-	patience  = 3 // failures in a row
-	probeFrom = 50 * time.Millisecond
-	probeMost = time.Second
+	failureThreshold = 3 // consecutive failures that open the breaker
+	minProbeInterval = 50 * time.Millisecond
+	maxProbeInterval = time.Second
 )
 
-// Open reports that calls are held back.
-func (b *Breaker) Open() bool { return b.fails >= patience }
+// Open reports whether calls are blocked.
+func (b *Breaker) Open() bool { return b.fails >= failureThreshold }
 
-// Allow reports whether a call may pass now. Of those held back one passes when it is time
-// for a probe.
+// Allow reports whether a call may proceed. An open breaker allows one call whenever a probe is
+// due.
 func (b *Breaker) Allow(now lease.Instant) bool {
 	if !b.Open() { // mutant: hanging-server-rested
 		return true
@@ -37,7 +36,7 @@ func (b *Breaker) Allow(now lease.Instant) bool {
 	return true
 }
 
-// Report says how a call ended.
+// Report records whether a call received a response.
 func (b *Breaker) Report(now lease.Instant, answered bool) {
 	if answered {
 		*b = Breaker{}
@@ -52,7 +51,7 @@ func (b *Breaker) Report(now lease.Instant, answered bool) {
 	}
 }
 
-// Silent is for how long there has been no answer.
+// Silent returns how long the server has been unresponsive.
 func (b *Breaker) Silent(now lease.Instant) time.Duration {
 	if b.fails == 0 {
 		return 0
@@ -61,5 +60,5 @@ func (b *Breaker) Silent(now lease.Instant) time.Duration {
 }
 
 func (b *Breaker) pause() time.Duration {
-	return min(probeFrom<<min(b.fails-patience, 10), probeMost)
+	return min(minProbeInterval<<min(b.fails-failureThreshold, 10), maxProbeInterval)
 }

@@ -7,19 +7,19 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func TestABreakerProbesAServerThatFails(t *testing.T) {
+func TestBreakerProbesFailingServer(t *testing.T) {
 	var b Breaker
 	now := lease.Instant(-1 << 40)
-	for range patience {
+	for range failureThreshold {
 		if !b.Allow(now) {
-			t.Fatal("held back before it has failed so often")
+			t.Fatal("blocked before reaching the failure threshold")
 		}
 		b.Report(now, false)
 	}
 	if b.Allow(now) || !b.Open() {
-		t.Error("not held back")
+		t.Error("not blocked at the failure threshold")
 	}
-	// A probe at a time, seldom, and never seldomer than once a second.
+	// Probes are sent one at a time, and back off to one per second.
 	probes := 0
 	for range 10_000 {
 		now = now.Add(time.Millisecond)
@@ -35,11 +35,11 @@ func TestABreakerProbesAServerThatFails(t *testing.T) {
 		t.Errorf("%d probes in 10 s", probes)
 	}
 	if s := b.Silent(now); s != 10*time.Second {
-		t.Errorf("silent for %v, want 10s", s)
+		t.Errorf("Silent = %v, want 10s", s)
 	}
 	b.Report(now, true)
 	if !b.Allow(now) || b.Open() || b.Silent(now) != 0 {
-		t.Error("held back after an answer")
+		t.Error("blocked after a response")
 	}
 }
 
@@ -49,14 +49,14 @@ func TestPoll(t *testing.T) {
 		state              State
 		complete, answered bool
 	}{
-		"none":                      {n: 3, state: Open},
-		"a majority":                {n: 3, yes: 2, state: Won, answered: true},
-		"a majority cannot":         {n: 3, no: 2, state: Lost, answered: true},
-		"one no of three":           {n: 3, yes: 1, no: 1, state: Open, answered: true},
-		"half of four says yes":     {n: 4, yes: 2, state: Open},
-		"half of four says no":      {n: 4, no: 2, state: Lost},
-		"all in, and nothing known": {n: 5, yes: 2, no: 2, failed: 1, state: Open, complete: true, answered: true},
-		"all failed":                {n: 3, failed: 3, state: Open, complete: true},
+		"none":                   {n: 3, state: Open},
+		"majority yes":           {n: 3, yes: 2, state: Won, answered: true},
+		"majority no":            {n: 3, no: 2, state: Lost, answered: true},
+		"one no of three":        {n: 3, yes: 1, no: 1, state: Open, answered: true},
+		"two yes of four":        {n: 4, yes: 2, state: Open},
+		"two no of four":         {n: 4, no: 2, state: Lost},
+		"complete but undecided": {n: 5, yes: 2, no: 2, failed: 1, state: Open, complete: true, answered: true},
+		"all failed":             {n: 3, failed: 3, state: Open, complete: true},
 	} {
 		p := NewPoll(c.n)
 		for range c.yes {

@@ -1,26 +1,25 @@
 package vote
 
-// Poll counts the answers of n servers to one question about a claim that is held, as
-// far as they know: a renewal, or a release.
+// Poll counts the responses of n servers to the renewal or release of a held claim.
 type Poll struct {
 	n, yes, no, failed int
 }
 
-// NewPoll begins with no answer of n.
+// NewPoll returns an empty Poll for n servers.
 func NewPoll(n int) Poll { return Poll{n: n} }
 
-// Yes: the claim is, or was until this call, held there.
+// Yes records a server on which the claim is held, or was held until this request.
 func (p *Poll) Yes() { p.yes++ }
 
-// No: it is not.
+// No records a server on which the claim is not held.
 func (p *Poll) No() { p.no++ }
 
-// Failed: it is not known.
+// Failed records a server whose result is unknown.
 func (p *Poll) Failed() { p.failed++ }
 
-// State is Won when a majority has it, Lost when so many have not that those who did not
-// answer cannot make a majority, and Open else: also when all have answered or failed, for
-// then it is not known.
+// State returns Won if a majority has the claim, and Lost if so many lack it that the rest cannot
+// form a majority. Otherwise it returns Open, even if the poll is complete, because the outcome is
+// unknown.
 func (p *Poll) State() State {
 	switch {
 	case p.yes >= Majority(p.n): // mutant: renewal-majority
@@ -31,8 +30,8 @@ func (p *Poll) State() State {
 	return Open
 }
 
-// Complete reports that no more answers come.
+// Complete reports whether every server has responded or failed.
 func (p *Poll) Complete() bool { return p.yes+p.no+p.failed == p.n }
 
-// Answered reports that a majority did.
+// Answered reports whether a majority has responded.
 func (p *Poll) Answered() bool { return p.yes+p.no >= Majority(p.n) }

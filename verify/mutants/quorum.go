@@ -10,17 +10,17 @@ var quorumMutants = []Mutant{
 	{
 		Name: "a quorum of one less than a majority", Rule: "8 quorum",
 		Mark: "majority", Old: "return n/2 + 1", New: "return n / 2",
-		Dir: "internal/vote", Run: "TestFences|TestPoll",
+		Dir: "internal/vote", Run: "TestFencesInAllInterleavings|TestFencesInRandomInterleavings|TestSimplifiedProtocolsRepeatFences|TestPoll",
 	},
 	{
 		Name: "the proposed fence is taken as it is", Rule: "8 fence",
 		Mark: "fence-raised", Old: "(s.ticket == fence || s.written >= fence)", New: "true",
-		Dir: "internal/vote", Run: "TestFencesOfAQuorum",
+		Dir: "internal/vote", Run: "TestFencesInAllInterleavings|TestFencesInRandomInterleavings",
 	},
 	{
 		Name: "a server counts that was asked to raise its fence and had lost the lock", Rule: "8 fence",
 		Mark: "raised-member-holds", Old: "	if !held {\n", New: "	if false {\n",
-		Dir: "internal/vote", Run: "TestFencesOfAQuorum",
+		Dir: "internal/vote", Run: "TestFencesInAllInterleavings|TestFencesInRandomInterleavings",
 	},
 	{
 		Name: "leases that are over before the second round is are called an answer", Rule: "8 quorum",
@@ -129,7 +129,7 @@ var quorumMutants = []Mutant{
 	},
 	{
 		Name: "a held lock is called no quorum", Rule: "8 quorum",
-		Mark: "held-is-not-no-quorum", Old: "most < Majority(len(a.seats)) && a.known():", New: "most < Majority(len(a.seats)):",
+		Mark: "held-is-not-no-quorum", Old: "most < Majority(len(a.voters)) && a.known():", New: "most < Majority(len(a.voters)):",
 		Dir: "quorum", Run: "TestHeldIsNotNoQuorum",
 	},
 	{
