@@ -9,10 +9,10 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// A lock and its release, by one process alone.
+// An uncontended acquire and release.
 func BenchmarkLockUnlock(b *testing.B) { lockUnlock(b, 0) }
 
-// The same where a thousand tries have failed within the last minute, and so late that they have left.
+// The same with 1,000 tombstones from recently abandoned attempts.
 func BenchmarkLockUnlockAfterTries(b *testing.B) { lockUnlock(b, 1000) }
 
 func lockUnlock(b *testing.B, tries int) {
@@ -37,7 +37,7 @@ func lockUnlock(b *testing.B, tries int) {
 	}
 }
 
-// What a process pays that opens the store for one lock, as the command does.
+// The overhead for a process that opens the store for a single lock, as the command does.
 func BenchmarkOpenClose(b *testing.B) {
 	dir := b.TempDir()
 	for b.Loop() {

@@ -19,26 +19,25 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Faults that other file locks have had, by the number they have in our collection. Each
-// is a test with the number in its name:
+// Regression tests for known defects of other file locks. Each test's name has its case number:
 //
 //	FL-01  a daemon started under the lock keeps it      TestFL01…
-//	FL-02  a child's end ends the parent's lock          TestFL02…, also in lifeline_test.go
-//	FL-04  several take over one stale lock              TestFL04…
-//	FL-05  a process identifier decides                  TestFL05…
+//	FL-02  a child's exit releases the parent's lock     TestFL02…, also in lifeline_test.go
+//	FL-04  several processes take over one stale lock    TestFL04…
+//	FL-05  liveness depends on a process ID              TestFL05…
 //	FL-07  networks, full and read-only disks, no Ctrl-C TestFL07…, also in disk_linux_test.go and hostile_linux_test.go;
-//	                                                     an overlay and tmpfs are taken, see elsewhere in kind_linux.go
+//	                                                     overlay and tmpfs are allowed; see remoteTypes
 //	FL-08  two handles in one process                    TestFL08…
 
-func init() { parts["daemon"] = daemon }
+func init() { roles["daemon"] = daemon }
 
-// daemon holds a name and starts something that goes on without it.
+// daemon acquires a lock and starts a process that outlives it.
 func daemon(dir string) error {
 	s, err := New(dir, Options{})
 	if err != nil {
 		return err
 	}
-	st, err := obtain(context.Background(), s, "n", claim(time.Hour))
+	st, err := acquire(context.Background(), s, "n", claim(time.Hour))
 	if err != nil {
 		return err
 	}
@@ -58,8 +57,8 @@ func TestFL01DaemonDoesNotKeepTheLock(t *testing.T) {
 	s := newStore(t, dir)
 	for _, how := range []string{"killed", "ended"} {
 		p := start(t, "daemon", dir)
-		p.says(t, "held")
-		pid := int(p.says(t, "daemon"))
+		p.expect(t, "held")
+		pid := int(p.expect(t, "daemon"))
 		t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGKILL) })
 		if how == "killed" {
 			p.kill()
@@ -68,37 +67,37 @@ func TestFL01DaemonDoesNotKeepTheLock(t *testing.T) {
 			_ = p.Wait()
 		}
 		if err := syscall.Kill(pid, 0); err != nil {
-			t.Fatalf("%s: the daemon does not live: %v", how, err)
+			t.Fatalf("%s: the daemon is not running: %v", how, err)
 		}
 		c := claim(time.Minute)
 		c.NoWait = true
 		if st := join(t, s, "n", c); st.State != lease.Held {
-			t.Errorf("%s: the next one is %v", how, st.State)
+			t.Errorf("%s: the next claim is %v", how, st.State)
 		}
 		leave(t, s, "n", c.ID, lease.Seal{})
 	}
 }
 
 // The child is the same program, uses the same directory, closes and exits.
-func TestFL02ChildWithAStoreOfItsOwnTakesNothing(t *testing.T) {
+func TestFL02ChildStoreDoesNotReleaseParentLock(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
 	mine := claim(time.Hour)
 	join(t, holder, "n", mine)
 	p := start(t, "hold", dir, "other", "1h")
-	p.says(t, "held")
+	p.expect(t, "held")
 	fmt.Fprintln(p.in, "leave")
-	p.says(t, "left")
+	p.expect(t, "left")
 	must(t, p.Wait())
 	c := claim(time.Hour)
 	c.NoWait = true
 	if st := join(t, s, "n", c); st.State != lease.Busy {
-		t.Errorf("the holder lives, and another one is %v", st.State)
+		t.Errorf("Join while the holder is alive = %v, want busy", st.State)
 	}
 }
 
 func TestFL04OneWinnerOverAStaleLock(t *testing.T) {
-	const rounds, takers = 8, 16 // 2,000 by hand
+	const rounds, takers = 8, 16
 	dir := t.TempDir()
 	stores := make([]*Store, takers)
 	for i := range stores {
@@ -114,7 +113,7 @@ func TestFL04OneWinnerOverAStaleLock(t *testing.T) {
 			all.Go(func() {
 				c := claim(time.Hour)
 				c.NoWait = true
-				st, err := s.Join(patient(t), "n", c)
+				st, err := s.Join(testContext(t), "n", c)
 				if err != nil {
 					t.Error(err)
 				}
@@ -132,22 +131,22 @@ func TestFL04OneWinnerOverAStaleLock(t *testing.T) {
 	}
 }
 
-// One is stopped after it has seen that the lock is stale, and before it has taken it.
-func TestFL04StoppedBetweenCheckAndTaking(t *testing.T) {
+// A process stalls between detecting a stale lock and acquiring it.
+func TestFL04StallBetweenCheckAndAcquire(t *testing.T) {
 	dir := t.TempDir()
 	stale, slow, quick := newStore(t, dir), newStore(t, dir), newStore(t, dir)
 	join(t, stale, "n", claim(time.Hour))
 	crash(stale)
-	stopped, goOn := make(chan struct{}), make(chan struct{})
+	stopped, resume := make(chan struct{}), make(chan struct{})
 	mine := claim(time.Hour)
 	done := make(chan error, 1)
 	go func() {
-		done <- slow.move(context.Background(), "n", func(r *record, now time.Time, dead func(string) bool) error {
+		done <- slow.update(context.Background(), "n", func(r *record, now time.Time, dead func(string) bool) error {
 			if len(r.Queue.Claims) != 0 {
-				return errors.New("the stale claim is there")
+				return errors.New("the stale claim was not removed")
 			}
 			close(stopped)
-			<-goOn
+			<-resume
 			st, err := r.Queue.Join(mine, now)
 			slow.bind(r, mine.ID, st, dead)
 			return err
@@ -162,15 +161,15 @@ func TestFL04StoppedBetweenCheckAndTaking(t *testing.T) {
 	if st, err := quick.Join(ctx, "n", c); !errors.As(err, &fault) || fault.Kind != driver.Unavailable {
 		t.Errorf("while it is stopped: %+v, %v", st, err)
 	}
-	close(goOn)
+	close(resume)
 	must(t, <-done)
 	if st := join(t, quick, "n", c); st.State != lease.Busy || st.Holder.ID != mine.ID {
 		t.Errorf("afterwards: %+v", st)
 	}
 }
 
-// The number in a Store's file is for people.
-func TestFL05ProcessIdentifiersDecideNothing(t *testing.T) {
+// The PID in the liveness file is informational.
+func TestFL05ProcessIDsAreIgnored(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
 	c := claim(time.Hour)
@@ -180,12 +179,12 @@ func TestFL05ProcessIdentifiersDecideNothing(t *testing.T) {
 	for _, text := range []string{"pid 999999999\n", "pid 1\n", "", fmt.Sprintf("pid %d\n", os.Getpid())} {
 		must(t, os.WriteFile(file, []byte(text), 0o600)) // the same file, still locked
 		if st := join(t, s, "n", c); st.State != lease.Busy {
-			t.Errorf("with %q for a living holder: %v", text, st.State)
+			t.Errorf("live holder with file content %q: %v", text, st.State)
 		}
 	}
-	crash(holder) // and its number, in the file, is a living process's
+	crash(holder) // its file has the PID of a live process
 	if st := join(t, s, "n", c); st.State != lease.Held {
-		t.Errorf("beside a dead one whose number lives: %v", st.State)
+		t.Errorf("dead holder with a live PID: %v", st.State)
 	}
 }
 
@@ -194,25 +193,25 @@ func TestFL07WaitEndsWithItsContext(t *testing.T) {
 	c := claim(time.Hour)
 	join(t, s, "n", claim(time.Hour))
 	st := join(t, s, "n", c)
-	ctx, cancel := context.WithCancel(patient(t))
-	waits := doze(ctx)
-	answer := make(chan error, 1)
+	ctx, cancel := context.WithCancel(testContext(t))
+	waits := newWaitContext(ctx)
+	result := make(chan error, 1)
 	go func() {
 		_, err := s.Wait(waits, "n", c.ID, st.Rev)
-		answer <- err
+		result <- err
 	}()
-	waits.untilAsleep()
+	waits.awaitWaiter()
 	cancel()
 	within(t, "a wait after Ctrl-C", func() {
-		if err := <-answer; !errors.Is(err, context.Canceled) {
+		if err := <-result; !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
 	})
 }
 
-// The kernel gives a lock of fcntl up with any descriptor of the file; one of flock with
-// its own opening only. All files are opened and closed beside, and locked in vain.
-func TestFL08ClosingSomethingElseKeepsTheLock(t *testing.T) {
+// Closing any descriptor of a file releases its fcntl lock, but not its flock. The test opens,
+// tries to lock and closes each of the store's files.
+func TestFL08ClosingOtherDescriptorKeepsLock(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	join(t, a, "n", claim(time.Hour))

@@ -39,15 +39,15 @@ func (m *machine) host() host {
 	}
 }
 
-// passes is time that passes, awake or asleep: both clocks go on.
-func (m *machine) passes(d time.Duration) {
+// advance advances both clocks.
+func (m *machine) advance(d time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.up += d
 	m.time = m.time.Add(d)
 }
 
-// set is somebody who sets the wall clock.
+// set steps only the wall clock.
 func (m *machine) set(by time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -58,7 +58,7 @@ func newMachine(boot string) *machine {
 	return &machine{boot: boot, up: time.Hour, time: time.UnixMicro(1_764_551_336_000_000)}
 }
 
-// state is what a process sees that has just come.
+// state returns the result of a new Store's attempt to acquire the lock.
 func state(t *testing.T, dir string, h host) lease.State {
 	t.Helper()
 	s := openOn(t, dir, h)
@@ -72,8 +72,7 @@ func state(t *testing.T, dir string, h host) lease.State {
 	return st.State
 }
 
-// Nobody renews, and the lease is as long as it is, whoever sets what clock.
-func TestDetachedClaimLastsItsLeaseWhateverTheWallClockSays(t *testing.T) {
+func TestDetachedLeaseIgnoresWallClockSteps(t *testing.T) {
 	for _, by := range []time.Duration{0, time.Minute, -time.Minute, 10 * 365 * 24 * time.Hour, -10 * 365 * 24 * time.Hour} {
 		m := newMachine("one")
 		dir := t.TempDir()
@@ -81,36 +80,35 @@ func TestDetachedClaimLastsItsLeaseWhateverTheWallClockSays(t *testing.T) {
 		join(t, s, "n", claim(time.Hour))
 		s.Close()
 		m.set(by)
-		m.passes(time.Hour - time.Second)
+		m.advance(time.Hour - time.Second)
 		if got := state(t, dir, m.host()); got != lease.Busy {
-			t.Errorf("the clock set by %v, a second before the end: another one is %v", by, got)
+			t.Errorf("clock stepped by %v, 1s before expiry: Join = %v", by, got)
 		}
 		m.set(-by)
-		m.passes(2 * time.Second)
+		m.advance(2 * time.Second)
 		if got := state(t, dir, m.host()); got != lease.Held {
-			t.Errorf("the clock set by %v and back, a second after the end: another one is %v", by, got)
+			t.Errorf("clock stepped by %v and back, 1s after expiry: Join = %v", by, got)
 		}
 	}
 }
 
-// The host sleeps over the end of the lease: the boot clock has gone on.
+// The boot clock keeps running during suspend.
 func TestDetachedClaimEndsInSuspend(t *testing.T) {
 	m := newMachine("one")
 	dir := t.TempDir()
 	s := detached(t, dir, m.host())
 	c := claim(time.Hour)
 	st := join(t, s, "n", c)
-	m.passes(8 * time.Hour)
+	m.advance(8 * time.Hour)
 	if got := state(t, dir, m.host()); got != lease.Held {
-		t.Errorf("after the night another one is %v", got)
+		t.Errorf("Join after suspend = %v, want held", got)
 	}
 	ref := driver.Ref{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: time.Hour}
 	if out := s.Renew(t.Context(), []driver.Ref{ref}); out[0].Err != nil || out[0].State != lease.Gone {
-		t.Errorf("its renewal: %+v", out[0])
+		t.Errorf("Renew = %+v, want gone", out[0])
 	}
 }
 
-// The clocks of this host are those that are meant.
 func TestHostClocks(t *testing.T) {
 	h := thisHost()
 	before := h.uptime()
@@ -119,31 +117,31 @@ func TestHostClocks(t *testing.T) {
 		t.Errorf("uptime %v after %v", after, before)
 	}
 	if h.boot == "" && runtime.GOOS == "linux" {
-		t.Error("the boot is not known")
+		t.Error("no boot ID")
 	}
 }
 
-// Side by side, under two boot ids (two hosts, or containers that are given one each),
-// each would take the other's claims for those of a boot that is over.
-func TestDirectoryInUseByAnotherBootIsRefused(t *testing.T) {
+// Two hosts or containers with different boot IDs would each discard the other's claims as left
+// from an earlier boot.
+func TestDirectoryInUseByAnotherBootIsRejected(t *testing.T) {
 	for _, other := range []string{"two", ""} {
 		dir := t.TempDir()
 		one := openOn(t, dir, boot("one", time.Now()))
 		c := claim(time.Hour)
 		join(t, one, "n", c)
 		_, err := open(dir, Options{}, boot(other, time.Now()))
-		refused(t, err, dir, "another boot", "boot=one")
+		rejected(t, err, dir, "another boot", "boot=one")
 		if q, err := one.Inspect(t.Context(), "n"); err != nil || len(q.Holders()) != 1 {
-			t.Errorf("the holder after it: %+v, %v", q.Claims, err)
+			t.Errorf("claims after the rejection: %+v, %v", q.Claims, err)
 		}
 		if st, err := openOn(t, dir, boot("one", time.Now())).Inspect(t.Context(), "n"); err != nil || len(st.Holders()) != 1 {
-			t.Errorf("another one of the same boot sees %+v, %v", st.Claims, err)
+			t.Errorf("another Store in the same boot sees %+v, %v", st.Claims, err)
 		}
 	}
 }
 
-// A boot that is not known is no other boot: leases are all that ends detached claims.
-func TestUnknownBootEndsNothing(t *testing.T) {
+// An unknown boot ID does not count as a reboot, so detached claims last until they expire.
+func TestUnknownBootIDKeepsClaims(t *testing.T) {
 	for _, boots := range [][2]string{{"", ""}, {"", "one"}, {"one", ""}} {
 		dir := t.TempDir()
 		m := newMachine(boots[0])
@@ -151,20 +149,19 @@ func TestUnknownBootEndsNothing(t *testing.T) {
 		join(t, s, "n", claim(time.Hour))
 		s.Close()
 		m.boot = boots[1]
-		m.passes(time.Minute)
+		m.advance(time.Minute)
 		if got := state(t, dir, m.host()); got != lease.Busy {
-			t.Errorf("%q: another one is %v", boots, got)
+			t.Errorf("%q: Join = %v, want busy", boots, got)
 		}
-		m.passes(time.Hour)
+		m.advance(time.Hour)
 		if got := state(t, dir, m.host()); got != lease.Held {
-			t.Errorf("%q: after the lease another one is %v", boots, got)
+			t.Errorf("%q: Join after expiry = %v, want held", boots, got)
 		}
 	}
 }
 
-// Where the boot is not known, which is everywhere but on Linux, a name's clock is the
-// wall clock from the first claim on: fences are ahead of all lost ones, and nothing
-// stays of a name that is free.
+// Without a boot ID, as on systems other than Linux, a name's clock starts at the wall time. Fences
+// then exceed any that were lost, and a free name leaves no file.
 func TestUnknownBootCountsFromTheWallClock(t *testing.T) {
 	m := newMachine("")
 	dir := t.TempDir()
@@ -174,20 +171,19 @@ func TestUnknownBootCountsFromTheWallClock(t *testing.T) {
 	if now := uint64(m.time.UnixMicro()); st.Ticket < now {
 		t.Errorf("fence %d at %d", st.Ticket, now)
 	}
-	m.passes(time.Second)
+	m.advance(time.Second)
 	leave(t, s, "n", c.ID, lease.Seal{})
 	if files, err := os.ReadDir(filepath.Join(dir, namesDir)); err != nil || len(files) > 0 {
 		t.Errorf("left in the directory: %v, %v", files, err)
 	}
-	m.set(-time.Hour) // and back a little: never behind what was given
+	m.set(-time.Hour) // fences must still increase
 	if again := join(t, s, "n", claim(time.Hour)); again.Ticket <= st.Ticket {
 		t.Errorf("fence %d after %d", again.Ticket, st.Ticket)
 	}
 }
 
-// A newer release has written what this one cannot know: the lock is closed, in the next
-// boot too, and the file stays as it is.
-func TestNewerFormStaysClosedAndUntouched(t *testing.T) {
+// A file in a newer format blocks its lock and is not modified, even after a reboot.
+func TestNewerFormatIsRejectedAndPreserved(t *testing.T) {
 	dir := t.TempDir()
 	one := openOn(t, dir, boot("one", time.Now()))
 	path := filepath.Join(dir, namesDir, stored.FileName("n"))
@@ -204,21 +200,21 @@ func TestNewerFormStaysClosedAndUntouched(t *testing.T) {
 	}
 }
 
-// A token proves one hold: it neither renews nor ends the next one's.
-func TestDetachedTokenOfAnEndedHoldDoesNothing(t *testing.T) {
+// An expired hold's token can neither renew nor release the next hold.
+func TestExpiredDetachedTokenHasNoEffect(t *testing.T) {
 	m := newMachine("one")
 	dir := t.TempDir()
 	s := detached(t, dir, m.host())
 	old, next := claim(time.Minute), claim(time.Hour)
 	st := join(t, s, "n", old)
-	m.passes(2 * time.Minute)
+	m.advance(2 * time.Minute)
 	join(t, s, "n", next)
 	ref := driver.Ref{Name: "n", Token: lease.Token{ID: old.ID, Ticket: st.Ticket}, TTL: time.Hour}
 	if out := s.Renew(t.Context(), []driver.Ref{ref}); out[0].Err != nil || out[0].State != lease.Gone {
-		t.Errorf("its renewal: %+v", out[0])
+		t.Errorf("Renew = %+v, want gone", out[0])
 	}
 	if st := leave(t, s, "n", old.ID, lease.Seal{}); st.State != lease.Gone {
-		t.Errorf("its release: %+v", st)
+		t.Errorf("Leave = %+v, want gone", st)
 	}
 	if q, err := s.Inspect(t.Context(), "n"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != next.ID {
 		t.Errorf("afterwards: %+v, %v", q.Claims, err)

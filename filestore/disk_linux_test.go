@@ -28,7 +28,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	q, err := s.Inspect(t.Context(), "n")
 	if err != nil || len(q.Claims) != 1 || q.Claims[0].ID != mine.ID {
-		t.Errorf("after it: %+v, %v", q.Claims, err)
+		t.Errorf("after the failed join: %+v, %v", q.Claims, err)
 	}
 	if st := leave(t, s, "n", mine.ID, lease.Seal{}); st.State != lease.Held {
 		t.Errorf("release on a full disk: %+v", st)
@@ -49,8 +49,8 @@ func TestReadOnlyDisk(t *testing.T) {
 	}
 }
 
-// mount puts a small file system of its own at dir. That takes a right which a developer
-// may not have on a shared machine; CI has it, and there nothing is skipped.
+// mount mounts a tmpfs at dir. A developer may lack the privilege for that; CI has it and never
+// skips.
 func mount(t *testing.T, dir string, flags uintptr, options string) {
 	t.Helper()
 	mountKind(t, "tmpfs", dir, flags, options)
@@ -60,7 +60,7 @@ func mountKind(t *testing.T, kind, dir string, flags uintptr, options string) {
 	t.Helper()
 	err := syscall.Mount(kind, dir, kind, flags, options)
 	if errors.Is(err, syscall.EPERM) && os.Getenv("CI") == "" {
-		t.Skipf("mounting a file system needs a right that is missing here: %v", err)
+		t.Skipf("no permission to mount a file system: %v", err)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func mountKind(t *testing.T, kind, dir string, flags uintptr, options string) {
 	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
 }
 
-// fill leaves no room for anything on the disk that dir is on, until empty is called.
+// fill fills dir's file system until empty is called.
 func fill(t *testing.T, dir string) (empty func()) {
 	t.Helper()
 	path := filepath.Join(dir, "ballast")
@@ -83,8 +83,8 @@ func fill(t *testing.T, dir string) (empty func()) {
 	return func() { os.Remove(path) }
 }
 
-// Who holds a lock, also beside others, goes on, releases it and lets the next one in,
-// from another process too; and there is room for the next full disk afterwards.
+// On a full disk, holders can renew, release and hand off, also from another process. The reserve
+// is restored afterward.
 func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 	dir := t.TempDir()
 	mount(t, dir, 0, "size=512k,mode=700")
@@ -104,30 +104,30 @@ func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 		empty := fill(t, dir)
 
 		var fault *driver.Fault
-		_, err := b.Join(patient(t), "new", claim(time.Minute))
+		_, err := b.Join(testContext(t), "new", claim(time.Minute))
 		if !errors.As(err, &fault) || fault.Kind != driver.Unavailable || !errors.Is(err, syscall.ENOSPC) ||
-			!strings.Contains(err.Error(), filepath.Join(dir, namesDir, "new")) || !strings.Contains(err.Error(), "make room") {
+			!strings.Contains(err.Error(), filepath.Join(dir, namesDir, "new")) || !strings.Contains(err.Error(), "free some space") {
 			t.Errorf("round %d: join: %v", round, err)
 		}
-		other, err := New(dir, Options{}) // a process that comes to release by token
+		other, err := New(dir, Options{}) // a new process that releases by token
 		if err != nil {
 			t.Fatalf("round %d: %v", round, err)
 		}
 		over := make(chan struct{})
-		var coming sync.WaitGroup
-		coming.Go(func() { // others come, and set aside what is left
+		var wg sync.WaitGroup
+		wg.Go(func() { // other processes try to reserve the freed space
 			for {
 				select {
 				case <-over:
 					return
 				case <-time.After(time.Microsecond):
-					b.setAside()
+					b.reserveSpace()
 				}
 			}
 		})
 		for i, name := range names {
 			ref := driver.Ref{Name: name, Token: lease.Token{ID: holders[i].ID, Ticket: standing[i].Ticket}, TTL: 2 * time.Hour}
-			if out := a.Renew(patient(t), []driver.Ref{ref}); out[0].Err != nil || out[0].State != lease.Held {
+			if out := a.Renew(testContext(t), []driver.Ref{ref}); out[0].Err != nil || out[0].State != lease.Held {
 				t.Errorf("round %d: renewal of %s: %+v", round, name, out[0])
 			}
 		}
@@ -135,26 +135,26 @@ func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 			if st := leave(t, other, name, holders[i].ID, lease.Seal{}); st.State != lease.Held {
 				t.Errorf("round %d: release of %s: %+v", round, name, st)
 			}
-			if q, err := b.Inspect(patient(t), name); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != waiters[i].ID {
+			if q, err := b.Inspect(testContext(t), name); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != waiters[i].ID {
 				t.Errorf("round %d: %s after the release: %+v, %v", round, name, q.Claims, err)
 			}
 		}
 		close(over)
-		coming.Wait()
+		wg.Wait()
 		other.Close()
 		empty()
 		for i, name := range names {
 			leave(t, b, name, waiters[i].ID, lease.Seal{})
 		}
-		a.setAside() // as its housekeeping does every minute
+		a.reserveSpace() // as its housekeeping does every minute
 	}
 	if files, err := os.ReadDir(filepath.Join(dir, namesDir)); err != nil || len(files) > 0 {
 		t.Errorf("left in the directory: %v, %v", files, err)
 	}
 }
 
-// No inode is the same as no room.
-func TestFL07NoFilesLeft(t *testing.T) {
+// Running out of inodes is handled like running out of space.
+func TestFL07NoInodesLeft(t *testing.T) {
 	dir := t.TempDir()
 	mount(t, dir, 0, "size=1m,nr_inodes=90,mode=700")
 	a, b := newStore(t, dir), newStore(t, dir)
@@ -166,13 +166,13 @@ func TestFL07NoFilesLeft(t *testing.T) {
 	for i := 0; err == nil; i++ {
 		err = os.WriteFile(filepath.Join(dir, "ballast"+strconv.Itoa(i)), nil, 0o600)
 	}
-	if st, err := b.Join(patient(t), "n", claim(time.Minute)); !errors.Is(err, syscall.ENOSPC) {
+	if st, err := b.Join(testContext(t), "n", claim(time.Minute)); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("join: %+v, %v", st, err)
 	}
 	if st := leave(t, a, "n", h.ID, lease.Seal{}); st.State != lease.Held {
 		t.Errorf("release: %+v", st)
 	}
-	if q, err := b.Inspect(patient(t), "n"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != w.ID {
+	if q, err := b.Inspect(testContext(t), "n"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != w.ID {
 		t.Errorf("after the release: %+v, %v", q.Claims, err)
 	}
 }

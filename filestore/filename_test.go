@@ -7,11 +7,11 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// awkward are names that file systems take for one another, or for something.
+// awkward lists names that file systems conflate or treat specially.
 var awkward = []string{"a", "A", ".", "..", "-", "~", "%2f", "%2F", "\\", ":", "*", "é", "e\u0301", "ß", "ss", "K", "\u212a", "日本", "con", "NUL", "~lock-00", "names"}
 
 func TestAwkwardNamesOnDisk(t *testing.T) {
-	if supported != nil {
+	if errUnsupported != nil {
 		return
 	}
 	s, err := New(t.TempDir(), Options{})

@@ -11,8 +11,8 @@ import (
 
 const clockBoottime = 7
 
-// thisHost has CLOCK_BOOTTIME: the same for all processes, set by nobody, and it goes on
-// while the host sleeps. A container may see it shifted; the shift is taken out again.
+// thisHost uses CLOCK_BOOTTIME, which all processes share, cannot be set, and keeps running during
+// suspend. It subtracts the offset of a container's time namespace.
 func thisHost() host {
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	shift := bootShift()

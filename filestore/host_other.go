@@ -4,9 +4,9 @@ package filestore
 
 import "time"
 
-// thisHost makes do with the wall clock, which all processes share too. Set forward it
-// ends leases early; set back it makes those that nobody renews last longer. A process's
-// end frees its locks without any clock.
+// thisHost falls back to the wall clock, which all processes also share. Setting it forward expires
+// leases early, and setting it back prolongs those that are not renewed. A process's exit frees its
+// locks regardless of the clock.
 func thisHost() host {
 	return host{
 		uptime: func() time.Duration { return time.Duration(time.Now().UnixNano()) },

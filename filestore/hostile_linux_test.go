@@ -18,11 +18,10 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Another user of the host, with all that the victim's directory lets everybody do: look
-// at what is in it. The test binary plays that user.
-func TestAnotherUserCanDoNothing(t *testing.T) {
+// The test binary runs as another user, who is only permitted to list the directory.
+func TestOtherUserHasNoAccess(t *testing.T) {
 	asRoot(t)
-	base, err := os.MkdirTemp("/tmp", "redlatch-hostile-") // t.TempDir's are closed to others above
+	base, err := os.MkdirTemp("/tmp", "redlatch-hostile-") // other users cannot traverse the parents of t.TempDir
 	must(t, err, os.Chmod(base, 0o755))
 	t.Cleanup(func() { os.RemoveAll(base) })
 	dir := filepath.Join(base, "locks")
@@ -36,7 +35,7 @@ func TestAnotherUserCanDoNothing(t *testing.T) {
 	join(t, s, "sealed", sealer)
 	leave(t, s, "sealed", sealer.ID, lease.Seal{For: time.Hour, Value: "secret"})
 
-	out := asStranger(t, "attack", dir)
+	out := asOtherUser(t, "attack", dir)
 	lines := bufio.NewScanner(bytes.NewReader(out))
 	tried := 0
 	for lines.Scan() {
@@ -47,7 +46,7 @@ func TestAnotherUserCanDoNothing(t *testing.T) {
 		}
 	}
 	if tried < 50 {
-		t.Errorf("it tried %d things only:\n%s", tried, out)
+		t.Errorf("only %d operations were attempted:\n%s", tried, out)
 	}
 	q, err := s.Inspect(t.Context(), "n")
 	if err != nil || len(q.Claims) != 2 || q.Claims[0].ID != mine.ID || q.Claims[0].Ticket != held.Ticket {
@@ -56,13 +55,13 @@ func TestAnotherUserCanDoNothing(t *testing.T) {
 	within(t, "a join afterwards", func() { join(t, s, "other", claim(time.Hour)) })
 }
 
-// asStranger runs a part as another user, and returns what it says.
-func asStranger(t *testing.T, part string, args ...string) []byte {
+// asOtherUser runs a role as another user and returns its output.
+func asOtherUser(t *testing.T, role string, args ...string) []byte {
 	t.Helper()
-	cmd := exec.Command("/proc/self/exe", args...) // whose directory is closed to others
+	cmd := exec.Command("/proc/self/exe", args...) // that user cannot access the binary's directory
 	cmd.Dir = "/"
-	cmd.Env = append(os.Environ(), partEnv+"="+part, "GORACE=atexit_sleep_ms=0")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: stranger, Gid: stranger}}
+	cmd.Env = append(os.Environ(), roleEnv+"="+role, "GORACE=atexit_sleep_ms=0")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: otherUID, Gid: otherUID}}
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
@@ -70,9 +69,9 @@ func asStranger(t *testing.T, part string, args ...string) []byte {
 	return out
 }
 
-func init() { parts["attack"], parts["prepare"] = attack, prepare }
+func init() { roles["attack"], roles["prepare"] = attack, prepare }
 
-// attack tries whatever can be done to a file, to all of the directory.
+// attack attempts each file operation on every entry of the directory.
 func attack(dir string) error {
 	try := func(what string, err error) {
 		if err == nil {
@@ -92,14 +91,14 @@ func attack(dir string) error {
 		if path != dir {
 			paths = append(paths, path)
 		}
-		return nil // as far as it comes
+		return nil // ignore unreadable directories
 	})
 	for _, sub := range []string{namesDir, aliveDir, wakeDir} {
 		if _, err := os.ReadDir(filepath.Join(dir, sub)); err == nil {
 			fmt.Println("could: list", sub)
 		}
 	}
-	paths = append(paths, filepath.Join(dir, namesDir, "n"), filepath.Join(dir, namesDir, "sealed")) // it can guess
+	paths = append(paths, filepath.Join(dir, namesDir, "n"), filepath.Join(dir, namesDir, "sealed")) // guessable names
 	for i, path := range paths {
 		info, err := os.Lstat(path)
 		isDir := err == nil && info.IsDir()
@@ -117,10 +116,10 @@ func attack(dir string) error {
 			}
 			try("lock "+path, err)
 			stolen := filepath.Join(loot, fmt.Sprint(i))
-			if os.Link(path, stolen) == nil { // a second name gives no right
+			if os.Link(path, stolen) == nil { // a hard link grants no permissions
 				_, err := os.ReadFile(stolen)
-				try("read a second name of "+path, err)
-				try("cut a second name of "+path, os.Truncate(stolen, 0))
+				try("read a hard link to "+path, err)
+				try("truncate a hard link to "+path, os.Truncate(stolen, 0))
 			}
 		} else {
 			try("make a file in "+path, os.WriteFile(filepath.Join(path, "planted"), nil, 0o600))
@@ -130,8 +129,8 @@ func attack(dir string) error {
 		try("rename "+path, os.Rename(path, filepath.Join(loot, "moved")))
 		try("replace "+path, os.Rename(loot, path))
 		try("remove "+path, os.RemoveAll(path))
-		try("open the rights of "+path, os.Chmod(path, 0o777))
-		try("take "+path, os.Chown(path, stranger, stranger))
+		try("chmod "+path, os.Chmod(path, 0o777))
+		try("take "+path, os.Chown(path, otherUID, otherUID))
 	}
 	for _, o := range []Options{{}, {OthersMayWrite: true}} {
 		s, err := New(dir, o)
@@ -144,14 +143,14 @@ func attack(dir string) error {
 	return nil
 }
 
-// A directory that somebody else has prepared, before the victim came, is refused too.
-func TestPreparedDirectoryIsRefused(t *testing.T) {
+// Another user creates the directory first.
+func TestPreparedDirectoryIsRejected(t *testing.T) {
 	asRoot(t)
 	base, err := os.MkdirTemp("/tmp", "redlatch-hostile-")
 	must(t, err, os.Chmod(base, 0o777|os.ModeSticky))
 	t.Cleanup(func() { os.RemoveAll(base) })
 	dir := filepath.Join(base, "locks")
-	asStranger(t, "prepare", dir)
+	asOtherUser(t, "prepare", dir)
 	_, err = New(dir, Options{})
 	denied(t, "a prepared directory", err, dir, "user 54321")
 	_, err = New(filepath.Join(base, "link", "locks"), Options{})
@@ -159,7 +158,7 @@ func TestPreparedDirectoryIsRefused(t *testing.T) {
 		t.Error("a prepared link was followed")
 	}
 	if _, err := os.Lstat(filepath.Join(base, "real", "locks")); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("something was made behind the link: %v", err)
+		t.Errorf("a directory was created through the link: %v", err)
 	}
 }
 
@@ -173,33 +172,33 @@ func prepare(dir string) error {
 		os.Mkdir(filepath.Join(base, "real"), 0o777), os.Symlink("real", filepath.Join(base, "link")))
 }
 
-// A network's file system is one whose kind says so, for the directory and for what is
-// mounted inside it. ramfs stands for one here.
-func TestFL07NetworkFileSystemIsRefused(t *testing.T) {
+// The file system type is checked for the directory and for mounts inside it. ramfs simulates a
+// network file system.
+func TestFL07NetworkFileSystemIsRejected(t *testing.T) {
 	const ramfs = 0x858458f6
 	for _, sub := range []string{"", namesDir} {
 		dir := t.TempDir()
 		must(t, os.MkdirAll(filepath.Join(dir, sub), 0o700))
 		mountKind(t, "ramfs", filepath.Join(dir, sub), 0, "mode=700")
-		elsewhere[ramfs] = "a test's network"
+		remoteTypes[ramfs] = "testfs"
 		_, err := New(dir, Options{})
 		forced, forcedErr := New(dir, Options{AnyFileSystem: true})
-		delete(elsewhere, ramfs)
-		refused(t, err, filepath.Join(dir, sub), "a test's network", "local directory")
+		delete(remoteTypes, ramfs)
+		rejected(t, err, filepath.Join(dir, sub), "testfs", "local directory")
 		if forcedErr != nil {
-			t.Fatalf("asked for: %v", forcedErr)
+			t.Fatalf("with AnyFileSystem: %v", forcedErr)
 		}
 		forced.Close()
 	}
 }
 
-// The numbers of linux/magic.h and of the file systems' own sources, as statfs gives them.
-func TestKindsOfFileSystems(t *testing.T) {
+// The statfs magic numbers are from linux/magic.h and the file systems' sources.
+func TestFileSystemTypes(t *testing.T) {
 	for kind, want := range map[uint32]bool{
 		0x6969: true, 0x517b: true, 0xff534d42: true, 0xfe534d42: true, 0x01021997: true, 0x65735546: true, 0x00c36400: true, 0x0bd00bd0: true,
 		0xef53: false, 0x58465342: false, 0x9123683e: false, 0x01021994: false, 0x794c7630: false, 0x2fc12fc1: false, 0xf15f: false,
 	} {
-		if got := elsewhere[kind] != ""; got != want {
+		if got := remoteTypes[kind] != ""; got != want {
 			t.Errorf("%#x: refused %v, want %v", kind, got, want)
 		}
 	}

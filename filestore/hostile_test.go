@@ -17,19 +17,18 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// stranger is a user that this machine need not know.
-const stranger = 54321
+// otherUID is a user ID that need not exist on this machine.
+const otherUID = 54321
 
-// asRoot skips what needs more than a user's rights. A developer may lack them; CI has
-// them, and there nothing is skipped.
+// asRoot skips a test that needs root. CI runs as root and never skips.
 func asRoot(t *testing.T) {
 	t.Helper()
 	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
-		t.Skip("files of another user can be made by root only")
+		t.Skip("only root can create files for another user")
 	}
 }
 
-// within fails a test whose call hangs, and names it.
+// within fails the test if f hangs.
 func within(t *testing.T, what string, f func()) {
 	t.Helper()
 	done := make(chan struct{})
@@ -37,7 +36,7 @@ func within(t *testing.T, what string, f func()) {
 	select {
 	case <-done:
 	case <-time.After(20 * time.Second):
-		t.Fatalf("%s: it hangs", what)
+		t.Fatalf("%s: timed out", what)
 	}
 }
 
@@ -50,12 +49,12 @@ func denied(t *testing.T, what string, err error, words ...string) {
 	}
 	for _, word := range words {
 		if !strings.Contains(err.Error(), word) {
-			t.Errorf("%s: the message %q does not say %q", what, err, word)
+			t.Errorf("%s: error %q does not contain %q", what, err, word)
 		}
 	}
 }
 
-func refused(t *testing.T, err error, words ...string) {
+func rejected(t *testing.T, err error, words ...string) {
 	t.Helper()
 	var fault *driver.Fault
 	if !errors.As(err, &fault) || fault.Kind != driver.Refused {
@@ -64,96 +63,95 @@ func refused(t *testing.T, err error, words ...string) {
 	}
 	for _, word := range words {
 		if !strings.Contains(err.Error(), word) {
-			t.Errorf("the message %q does not say %q", err, word)
+			t.Errorf("error %q does not contain %q", err, word)
 		}
 	}
 }
 
-// settled waits until the Store's housekeeping has made what it makes.
+// settled waits until housekeeping has created the spare and swept files.
 func settled(t *testing.T, s *Store) {
 	t.Helper()
-	for ctx := patient(t); ; elapsed.Pause(ctx, time.Millisecond) {
+	for ctx := testContext(t); ; elapsed.Pause(ctx, time.Millisecond) {
 		info, err := s.top.Lstat(spareFile)
 		_, swept := s.top.Lstat(sweptFile)
 		if err == nil && info.Size() == spareSize && swept == nil {
 			return
 		}
 		if ctx.Err() != nil {
-			t.Fatal("no room is set aside")
+			t.Fatal("no space was reserved")
 		}
 	}
 }
 
-// A directory that others can change is refused, and so is one that others can replace.
-func TestDirectoryThatOthersCanChangeIsRefused(t *testing.T) {
+func TestDirectoryWritableByOthersIsRejected(t *testing.T) {
 	tests := []struct {
 		what  string
-		root  bool // making it takes root
+		root  bool // setup requires root
 		make  func(t *testing.T, base string) (dir string)
-		words []string // none: it is taken
+		words []string // expected in the error; nil if the directory is accepted
 	}{
-		{"everybody may write", false, func(t *testing.T, base string) string {
+		{"writable by all users", false, func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o777))
 			return base + "/d"
-		}, []string{"/d", "everybody may write", "chmod go-w"}},
-		{"everybody may make files, as in /tmp", false, func(t *testing.T, base string) string {
+		}, []string{"/d", "writable by all users", "chmod go-w"}},
+		{"world-writable and sticky", false, func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o777|os.ModeSticky))
 			return base + "/d"
-		}, []string{"/d", "everybody may write"}},
-		{"inside one like /tmp", false, func(t *testing.T, base string) string {
+		}, []string{"/d", "writable by all users"}},
+		{"sticky parent", false, func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/tmp", 0o700), os.Chmod(base+"/tmp", 0o777|os.ModeSticky))
 			return base + "/tmp/d"
 		}, nil},
-		{"everybody may write above it", false, func(t *testing.T, base string) string {
+		{"world-writable ancestor", false, func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/up/on/d", 0o700), os.Chmod(base+"/up", 0o777))
 			return base + "/up/on/d"
-		}, []string{"/up/on/d", "/up on the way", "everybody may write"}},
-		{"a link of one's own", false, func(t *testing.T, base string) string {
+		}, []string{"/up/on/d", "/up in its path", "writable by all users"}},
+		{"own link", false, func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/real", 0o700), os.Symlink("./real/../real", base+"/link"))
 			return base + "/link/d"
 		}, nil},
-		{"a link to where everybody may write", false, func(t *testing.T, base string) string {
+		{"link to a world-writable directory", false, func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/open", 0o700), os.Chmod(base+"/open", 0o777), os.Symlink(base+"/open", base+"/link"))
 			return base + "/link/d"
-		}, []string{"/open on the way", "everybody may write"}},
-		{"links in a circle", false, func(t *testing.T, base string) string {
+		}, []string{"/open in its path", "writable by all users"}},
+		{"link cycle", false, func(t *testing.T, base string) string {
 			must(t, os.Symlink("b", base+"/a"), os.Symlink("a", base+"/b"))
 			return base + "/a/d"
 		}, []string{"/a/d"}},
-		{"read by everybody", false, func(t *testing.T, base string) string {
+		{"world-readable", false, func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o755))
 			return base + "/d"
 		}, nil},
-		{"the files' directory is open to everybody", false, func(t *testing.T, base string) string {
+		{"world-writable subdirectory", false, func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/d/names", 0o700), os.Chmod(base+"/d/names", 0o777))
 			return base + "/d"
-		}, []string{"/d/names", "everybody may write"}},
-		{"the files' directory is a link", false, func(t *testing.T, base string) string {
+		}, []string{"/d/names", "writable by all users"}},
+		{"subdirectory is a link", false, func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/d/else", 0o700), os.Symlink("else", base+"/d/names"))
 			return base + "/d"
 		}, []string{"/d/names", "link"}},
-		{"another user's", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/d", 0o700), os.Chown(base+"/d", stranger, 0))
+		{"owned by another user", true, func(t *testing.T, base string) string {
+			must(t, os.Mkdir(base+"/d", 0o700), os.Chown(base+"/d", otherUID, 0))
 			return base + "/d"
 		}, []string{"/d", "user 54321", "user 0"}},
-		{"in another user's", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/home", 0o755), os.Chown(base+"/home", stranger, 0))
+		{"parent owned by another user", true, func(t *testing.T, base string) string {
+			must(t, os.Mkdir(base+"/home", 0o755), os.Chown(base+"/home", otherUID, 0))
 			return base + "/home/d"
-		}, []string{"/home on the way", "user 54321"}},
+		}, []string{"/home in its path", "user 54321"}},
 		{"another group may write", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/d", 0o700), os.Chown(base+"/d", 0, stranger), os.Chmod(base+"/d", 0o770))
+			must(t, os.Mkdir(base+"/d", 0o700), os.Chown(base+"/d", 0, otherUID), os.Chmod(base+"/d", 0o770))
 			return base + "/d"
-		}, []string{"/d", "group 54321 may write"}},
-		{"one's own group may write", true, func(t *testing.T, base string) string {
+		}, []string{"/d", "writable by group 54321"}},
+		{"writable by the private group", true, func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o770))
 			return base + "/d"
 		}, nil},
 		{"another user's link", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/real", 0o700), os.Symlink("real", base+"/link"), os.Lchown(base+"/link", stranger, 0))
+			must(t, os.Mkdir(base+"/real", 0o700), os.Symlink("real", base+"/link"), os.Lchown(base+"/link", otherUID, 0))
 			return base + "/link"
 		}, []string{"/link", "user 54321"}},
-		{"the files' directory is another user's", true, func(t *testing.T, base string) string {
-			must(t, os.MkdirAll(base+"/d/alive", 0o700), os.Chown(base+"/d/alive", stranger, 0))
+		{"subdirectory owned by another user", true, func(t *testing.T, base string) string {
+			must(t, os.MkdirAll(base+"/d/alive", 0o700), os.Chown(base+"/d/alive", otherUID, 0))
 			return base + "/d"
 		}, []string{"/d/alive", "user 54321"}},
 	}
@@ -176,21 +174,20 @@ func TestDirectoryThatOthersCanChangeIsRefused(t *testing.T) {
 				return
 			}
 			denied(t, test.what, err, test.words...)
-			if strings.Contains(test.what, "link") || strings.Contains(test.what, "circle") {
+			if strings.Contains(test.what, "link") {
 				return
 			}
 			s, err = New(dir, Options{OthersMayWrite: true})
 			if err != nil {
-				t.Fatalf("asked for: %v", err)
+				t.Fatalf("with OthersMayWrite: %v", err)
 			}
 			s.Close()
 		})
 	}
 }
 
-// What stands in a file's place and is none is neither followed, nor waited for, nor
-// written to.
-func TestWhatIsNoFileIsNotOpened(t *testing.T) {
+// The Store must not follow, block on or write to anything but its own regular files.
+func TestIrregularFilesAreNotOpened(t *testing.T) {
 	kinds := []struct {
 		what string
 		root bool
@@ -199,10 +196,10 @@ func TestWhatIsNoFileIsNotOpened(t *testing.T) {
 		{"a pipe", false, func(path string) error { return syscall.Mkfifo(path, 0o600) }},
 		{"a directory", false, func(path string) error { return os.Mkdir(path, 0o700) }},
 		{"a link", false, func(path string) error { return os.Symlink("precious", path) }},
-		{"a link out", false, func(path string) error { return os.Symlink("/dev/zero", path) }},
+		{"an external link", false, func(path string) error { return os.Symlink("/dev/zero", path) }},
 		{"a device", true, func(path string) error { return syscall.Mknod(path, syscall.S_IFCHR|0o600, 1<<8|5) }}, // zero
 		{"another user's file", true, func(path string) error {
-			return errors.Join(os.WriteFile(path, nil, 0o666), os.Chown(path, stranger, 0))
+			return errors.Join(os.WriteFile(path, nil, 0o666), os.Chown(path, otherUID, 0))
 		}},
 	}
 	for _, kind := range kinds {
@@ -221,30 +218,30 @@ func TestWhatIsNoFileIsNotOpened(t *testing.T) {
 			}
 			within(t, "a name's file", func() {
 				path := place(filepath.Join(namesDir, stored.FileName("n")))
-				_, err := s.Join(patient(t), "n", claim(time.Minute))
+				_, err := s.Join(testContext(t), "n", claim(time.Minute))
 				denied(t, "join", err, path)
-				_, err = s.Inspect(patient(t), "n")
+				_, err = s.Inspect(testContext(t), "n")
 				denied(t, "inspect", err, path)
 			})
 			within(t, "a lock file", func() {
 				path := place(s.shardOf("m").file)
-				_, err := s.Join(patient(t), "m", claim(time.Minute))
+				_, err := s.Join(testContext(t), "m", claim(time.Minute))
 				denied(t, "join", err, path)
 			})
 			within(t, "a Store's file", func() {
 				id := lease.NewID()
 				place(filepath.Join(aliveDir, id))
 				if s.dead(id) {
-					t.Error("what cannot be looked at counts as dead")
+					t.Error("an unreadable liveness file counts as dead")
 				}
 			})
 			within(t, "housekeeping", func() {
 				place(sweptFile)
 				place(spareFile)
-				s.setAside()
+				s.reserveSpace()
 				s.sweep()
 			})
-			within(t, "the first file", func() {
+			within(t, "the boot file", func() {
 				path := place(bootFile)
 				_, err := New(dir, Options{})
 				denied(t, "New", err, path)
@@ -258,8 +255,8 @@ func TestWhatIsNoFileIsNotOpened(t *testing.T) {
 	}
 }
 
-// What chmod -R has opened is closed again before anything is in it.
-func TestOpenedFilesAreClosedAgain(t *testing.T) {
+// Permissions widened by chmod -R are restored before use.
+func TestPrivatePermissionsAreRestored(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	c := claim(time.Minute)

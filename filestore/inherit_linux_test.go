@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-func init() { parts["list"] = list }
+func init() { roles["list"] = list }
 
-// list says which files of the directory this process was started with.
+// list prints the files under dir that this process inherited.
 func list(dir string) error {
 	all, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -25,7 +25,7 @@ func list(dir string) error {
 	return nil
 }
 
-// Whatever a Store has open, and it has everything open here, no child has.
+// The Store opens every kind of file before it starts the child.
 func TestFL01NothingIsInherited(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
@@ -52,6 +52,6 @@ func TestFL01NothingIsInherited(t *testing.T) {
 		if err != nil {
 			break
 		}
-		t.Errorf("a child has %s", inherited)
+		t.Errorf("the child inherited %s", inherited)
 	}
 }

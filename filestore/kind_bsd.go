@@ -9,8 +9,7 @@ import (
 
 const mntLocal = 0x1000 // MNT_LOCAL
 
-// remote returns what kind of file system the open directory is on, if other hosts may
-// see its files too, or its locks are not this kernel's.
+// remote returns the type of dir's file system, or "" if it is local.
 func remote(dir *os.File) (kind string, err error) {
 	var st syscall.Statfs_t
 	if err := syscall.Fstatfs(int(dir.Fd()), &st); err != nil {

@@ -7,10 +7,10 @@ import (
 	"syscall"
 )
 
-// elsewhere are the kinds of file systems whose files other hosts may see too, or whose
-// locks are not this kernel's. What FUSE stands for nobody can tell: it is sshfs as well
-// as a local disk. An overlay is missing on purpose: it is a container's own.
-var elsewhere = map[uint32]string{
+// remoteTypes lists the file systems that other hosts may share, or whose locks this kernel does
+// not manage. FUSE is included because it could be sshfs. Overlay is omitted because it is private
+// to a container.
+var remoteTypes = map[uint32]string{
 	0x00006969: "NFS",
 	0x0000517b: "SMB",
 	0xff534d42: "SMB (CIFS)",
@@ -33,14 +33,13 @@ var elsewhere = map[uint32]string{
 	0xbacbacbc: "a VMware shared folder",
 }
 
-// remote returns what kind of file system the open directory is on, if its locks are
-// worth nothing.
+// remote returns the type of dir's file system, or "" if it is local.
 func remote(dir *os.File) (kind string, err error) {
 	var st syscall.Statfs_t
 	for {
 		err := syscall.Fstatfs(int(dir.Fd()), &st)
 		if err == nil {
-			return elsewhere[uint32(st.Type)], nil
+			return remoteTypes[uint32(st.Type)], nil
 		}
 		if err != syscall.EINTR {
 			return "", os.NewSyscallError("statfs", err)
@@ -48,8 +47,8 @@ func remote(dir *os.File) (kind string, err error) {
 	}
 }
 
-// unmapped reports a user of whom this process's user namespace knows nothing: in a
-// container without rights that is, among others, the root of the host.
+// unmapped reports whether uid has no mapping in this process's user namespace. In a rootless
+// container, that includes the host's root user.
 func unmapped(uid uint32) bool {
 	overflow, err := os.ReadFile("/proc/sys/kernel/overflowuid")
 	if err != nil || strings.TrimSpace(string(overflow)) != strconv.FormatUint(uint64(uid), 10) {

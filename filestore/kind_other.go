@@ -4,7 +4,7 @@ package filestore
 
 import "os"
 
-// remote is not written for this system: no file system is refused.
+// remote is not implemented on this system, so all file systems are accepted.
 func remote(*os.File) (kind string, err error) { return "", nil }
 
 func unmapped(uint32) bool { return false }

@@ -7,18 +7,18 @@ import (
 	"github.com/redlatch/redlatch/driver"
 )
 
-// Lifeline returns what keeps this Store alive in the eyes of the others: as long as
-// anybody has it open, the claims that were joined here do not fall out before their
-// leases end, also when this process is dead. It is for a process that shall end what
-// works under a lock before the next one gets it. The caller closes it.
+// Lifeline returns a duplicate of the locked file that marks this Store as alive. While any process
+// has it open, the Store's claims last until their leases expire, even if this process dies. Pass
+// it to a supervisor that must stop the protected work before the next holder starts. The caller
+// must close it.
 func (s *Store) Lifeline() (*os.File, error) {
-	if err := s.usable(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return nil, err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	// The last one is the one that has the name.
+	// Only the newest file is still linked in the directory.
 	f, err := duplicate(s.self.open[len(s.self.open)-1])
 	if err != nil {
 		return nil, &driver.Fault{Kind: driver.Unavailable, Err: errors.Join(errLifeline, err)}
@@ -26,4 +26,4 @@ func (s *Store) Lifeline() (*os.File, error) {
 	return f, nil
 }
 
-var errLifeline = errors.New("the Store's own file cannot be opened once more")
+var errLifeline = errors.New("cannot duplicate the store's liveness file")

@@ -16,17 +16,17 @@ import (
 )
 
 func init() {
-	parts["guarded"], parts["guard"] = guarded, guard
+	roles["guarded"], roles["guard"] = guarded, guard
 }
 
-// guarded holds a name, and leaves what keeps it to a guard that ends with the pipe that
-// this process was given as its descriptor 3.
+// guarded acquires a lock and passes its lifeline to a guard process, which exits when the pipe on
+// descriptor 3 is closed.
 func guarded(dir string) error {
 	s, err := New(dir, Options{})
 	if err != nil {
 		return err
 	}
-	st, err := obtain(context.Background(), s, "n", claim(ttlOfGuarded()))
+	st, err := acquire(context.Background(), s, "n", claim(ttlOfGuarded()))
 	if err != nil {
 		return err
 	}
@@ -36,7 +36,7 @@ func guarded(dir string) error {
 	}
 	until := os.NewFile(3, "until")
 	cmd := exec.Command(os.Args[0], dir)
-	cmd.Env = append(os.Environ(), partEnv+"=guard")
+	cmd.Env = append(os.Environ(), roleEnv+"=guard")
 	cmd.Stdin, cmd.ExtraFiles = until, []*os.File{line}
 	if err := cmd.Start(); err != nil {
 		return err
@@ -64,8 +64,8 @@ func ttlOfGuarded() time.Duration {
 	return ttl
 }
 
-// startGuarded returns the holder, and what ends its guard.
-func startGuarded(t *testing.T, dir string) (p *other, end func()) {
+// startGuarded returns the holder and a function that stops its guard.
+func startGuarded(t *testing.T, dir string) (p *process, end func()) {
 	t.Helper()
 	until, write, err := os.Pipe()
 	must(t, err)
@@ -73,20 +73,20 @@ func startGuarded(t *testing.T, dir string) (p *other, end func()) {
 	t.Cleanup(end)
 	p = startWith(t, []*os.File{until}, "guarded", dir)
 	until.Close()
-	p.says(t, "held")
+	p.expect(t, "held")
 	return p, end
 }
 
-// The child of a killed wrapper must be dead before the next one gets the lock: its guard
-// has the lifeline, and closes it when that is so.
+// A killed wrapper's command must exit before the next holder starts. Its guard keeps the lifeline
+// open until then.
 func TestLifelineKeepsTheLockOfAKilledHolder(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
-	for _, how := range []string{"killed", "ended without a word"} {
+	for _, how := range []string{"killed", "exited without releasing"} {
 		p, end := startGuarded(t, dir)
 		c := claim(time.Minute)
 		queued := join(t, s, "n", c)
-		answer := waitInBackground(t, s, "n", c.ID, queued)
+		result := waitInBackground(t, s, "n", c.ID, queued)
 		if how == "killed" {
 			p.kill()
 		} else {
@@ -94,19 +94,19 @@ func TestLifelineKeepsTheLockOfAKilledHolder(t *testing.T) {
 			_ = p.Wait()
 		}
 		select {
-		case st := <-answer:
-			t.Fatalf("%s: beside the guard: %+v", how, st)
-		case <-time.After(3 * s.o.Poll): // so many looks have found it alive
+		case st := <-result:
+			t.Fatalf("%s: while the guard is running: %+v", how, st)
+		case <-time.After(3 * s.o.Poll): // several polls
 		}
-		if q, err := s.Inspect(patient(t), "n"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID == c.ID {
+		if q, err := s.Inspect(testContext(t), "n"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID == c.ID {
 			t.Errorf("%s: %+v, %v", how, q.Claims, err)
 		}
 		ended := time.Now()
 		end()
-		if st := <-answer; st.State != lease.Held {
-			t.Errorf("%s: after the guard's end: %+v", how, st)
+		if st := <-result; st.State != lease.Held {
+			t.Errorf("%s: after the guard exited: %+v", how, st)
 		}
-		t.Logf("%s: %v after the guard's end", how, time.Since(ended))
+		t.Logf("%s: acquired %v after the guard exited", how, time.Since(ended))
 		leave(t, s, "n", c.ID, lease.Seal{})
 	}
 }
@@ -118,30 +118,29 @@ func TestLifelineEndsWithTheLease(t *testing.T) {
 	t.Setenv(ttlEnv, "400ms")
 	p, _ := startGuarded(t, dir)
 	p.kill()
-	if st, err := obtain(patient(t), s, "n", claim(time.Minute)); err != nil || st.State != lease.Held {
+	if st, err := acquire(testContext(t), s, "n", claim(time.Minute)); err != nil || st.State != lease.Held {
 		t.Errorf("after the lease: %+v, %v", st, err)
 	}
 }
 
-// What has the lifeline and ends takes nothing from the one who lives.
-func TestFL02ChildWithTheLifelineEndsAndTheHolderHolds(t *testing.T) {
+func TestFL02ChildClosingLifelineKeepsParentLock(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
 	join(t, holder, "n", claim(time.Hour))
 	line, err := holder.Lifeline()
 	must(t, err)
 	child := exec.Command(os.Args[0], dir)
-	child.Env = append(os.Environ(), partEnv+"=guard", "GORACE=atexit_sleep_ms=0")
+	child.Env = append(os.Environ(), roleEnv+"=guard", "GORACE=atexit_sleep_ms=0")
 	child.ExtraFiles = []*os.File{line}
-	must(t, child.Run(), line.Close()) // its input is empty: it closes, and exits
+	must(t, child.Run(), line.Close()) // it exits immediately, because its input is empty
 	c := claim(time.Hour)
 	c.NoWait = true
 	if st := join(t, s, "n", c); st.State != lease.Busy {
-		t.Errorf("the holder lives, and another one is %v", st.State)
+		t.Errorf("Join while the holder is alive = %v, want busy", st.State)
 	}
 }
 
-// The lifeline is for whom it is given to, and for nobody else who is started meanwhile.
+// A child has the lifeline only if it is passed explicitly.
 func TestLifelineIsNotInheritedByOthers(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
@@ -155,11 +154,11 @@ func TestLifelineIsNotInheritedByOthers(t *testing.T) {
 	c := claim(time.Hour)
 	c.NoWait = true
 	if st := join(t, s, "n", c); st.State != lease.Busy {
-		t.Errorf("beside the lifeline: %v", st.State)
+		t.Errorf("with the lifeline open: %v", st.State)
 	}
 	must(t, line.Close())
 	if st := join(t, s, "n", c); st.State != lease.Held {
-		t.Errorf("after it: %v", st.State)
+		t.Errorf("with the lifeline closed: %v", st.State)
 	}
 }
 

@@ -7,10 +7,10 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// pipeWhole is how long a message may be to arrive whole or not at all, with POSIX.
-const pipeWhole = 512
+// pipeBuf is the largest pipe write that POSIX guarantees to be atomic.
+const pipeBuf = 512
 
-// noticeText is a notice in a pipe. Bytes, because JSON would replace what is not UTF-8.
+// noticeText is the JSON form of a notice. It uses byte slices to preserve invalid UTF-8.
 type noticeText struct {
 	Name   []byte `json:"name"`
 	ID     string `json:"id"`
@@ -18,14 +18,14 @@ type noticeText struct {
 	Reason []byte `json:"reason,omitempty"`
 }
 
-// tellBroken tells the Stores in which the claim lives that it was broken.
-func (s *Store) tellBroken(n driver.Notice, stores []string) {
-	s.Tell(n) // whatever Store of this process it was: each hears its own
+// notifyBroken notifies the Stores to which a broken claim was bound.
+func (s *Store) notifyBroken(n driver.Notice, stores []string) {
+	s.Tell(n) // send skips this Store
 	s.send(stores, noticeLine(n))
 }
 
-// noticeLine leaves out what does not fit: then the next renewal tells it. It begins
-// with what no claim ID does.
+// noticeLine encodes n, omitting the fields that do not fit. If nothing fits, the holder finds out
+// at its next renewal. The line starts with "{", which no claim ID does.
 func noticeLine(n driver.Notice) string {
 	text := noticeText{Name: []byte(n.Name), ID: n.ID, By: []byte(n.Seal.By), Reason: []byte(n.Seal.Reason)}
 	for _, cut := range []*[]byte{nil, &text.Reason, &text.By} {
@@ -33,14 +33,14 @@ func noticeLine(n driver.Notice) string {
 			*cut = nil
 		}
 		line, err := json.Marshal(text)
-		if err == nil && len(line) < pipeWhole {
+		if err == nil && len(line) < pipeBuf {
 			return string(line) + "\n"
 		}
 	}
 	return ""
 }
 
-func (s *Store) heard(line []byte) {
+func (s *Store) onNotice(line []byte) {
 	var n noticeText
 	if json.Unmarshal(line, &n) != nil {
 		return

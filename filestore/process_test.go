@@ -27,13 +27,12 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// The test binary is also the other processes of these tests: with this in its
-// environment it plays a part instead of running tests.
-const partEnv = "FILESTORE_TEST_PART"
+// If roleEnv is set, the test binary runs as a helper process in that role.
+const roleEnv = "FILESTORE_TEST_ROLE"
 
 func TestMain(m *testing.M) {
-	if part := os.Getenv(partEnv); part != "" {
-		if err := play(part, os.Args[1:]); err != nil {
+	if role := os.Getenv(roleEnv); role != "" {
+		if err := runRole(role, os.Args[1:]); err != nil {
 			fmt.Println("error:", err)
 			os.Exit(1)
 		}
@@ -42,33 +41,33 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// parts are those that need not have a Store.
-var parts = map[string]func(dir string) error{}
+// roles lists the helper roles that do not need runRole to open a Store.
+var roles = map[string]func(dir string) error{}
 
-// play is one of the other processes. It ends with its standard input at the latest, so
-// that none outlives the test.
-func play(part string, args []string) error {
-	if alone := parts[part]; alone != nil {
+// runRole runs a helper process. It exits when its standard input is closed, so it cannot outlive
+// the test.
+func runRole(role string, args []string) error {
+	if alone := roles[role]; alone != nil {
 		return alone(args[0])
 	}
 	s, err := New(args[0], Options{})
 	if err != nil {
 		return err
 	}
-	switch part {
-	case "hold": // takes the name, says so, and holds until it is told to leave
+	switch role {
+	case "hold": // acquires the lock, prints the fence, and releases on request
 		ttl, err := time.ParseDuration(args[2])
 		if err != nil {
 			return err
 		}
 		c := claim(ttl)
-		st, err := obtain(context.Background(), s, args[1], c)
+		st, err := acquire(context.Background(), s, args[1], c)
 		if err != nil {
 			return err
 		}
 		fmt.Println("held", st.Ticket)
 		if line, _ := bufio.NewReader(os.Stdin).ReadString('\n'); line != "leave\n" {
-			return errors.New("nobody is there any more")
+			return errors.New("input ended without a leave command")
 		}
 		if _, err := s.Leave(context.Background(), args[1], c.ID, 0, lease.Seal{}); err != nil {
 			return err
@@ -76,18 +75,18 @@ func play(part string, args []string) error {
 		fmt.Println("left", time.Now().UnixNano())
 		return s.Close()
 
-	case "work": // takes names over and over, and writes down when it had them
+	case "work": // acquires locks repeatedly and logs each hold
 		go func() {
 			_, _ = io.Copy(io.Discard, os.Stdin)
 			os.Exit(0)
 		}()
 		return work(s, args)
 	}
-	return fmt.Errorf("unknown part %q", part)
+	return fmt.Errorf("unknown role %q", role)
 }
 
-// obtain waits until the claim is held.
-func obtain(ctx context.Context, s driver.Store, name string, c lease.Claim) (lease.Standing, error) {
+// acquire waits until the claim is held.
+func acquire(ctx context.Context, s driver.Store, name string, c lease.Claim) (lease.Standing, error) {
 	st, err := s.Join(ctx, name, c)
 	for err == nil && st.State == lease.Waiting {
 		st, err = s.Wait(ctx, name, c.ID, st.Rev)
@@ -98,15 +97,15 @@ func obtain(ctx context.Context, s driver.Store, name string, c lease.Claim) (le
 	return st, err
 }
 
-// A visit to the critical section as its line in the log. Lines are appended by one write
-// each, inside: their order is the order of the visits.
+// A visit is a log entry for entering or leaving the critical section. Each is appended with one
+// write while the lock is held, so the log has the real order.
 type visit struct {
 	Name  string
 	Fence uint64
 	Enter bool
 }
 
-// work: directory, log, names, goroutines, rounds (0: until killed).
+// work takes the arguments directory, log, names, goroutines and rounds (0 runs until killed).
 func work(s *Store, args []string) error {
 	log, err := os.OpenFile(args[1], os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
@@ -128,7 +127,7 @@ func work(s *Store, args []string) error {
 			for i := 0; rounds == 0 || i < rounds; i++ {
 				name := names[(g+i)%len(names)]
 				c := claim(time.Minute)
-				st, err := obtain(context.Background(), s, name, c)
+				st, err := acquire(context.Background(), s, name, c)
 				if err == nil {
 					write(visit{name, st.Ticket, true})
 					write(visit{name, st.Ticket, false})
@@ -146,24 +145,24 @@ func work(s *Store, args []string) error {
 	return <-failed
 }
 
-// other is another process.
-type other struct {
+// process is a helper process.
+type process struct {
 	*exec.Cmd
 	in  io.WriteCloser
 	out *bufio.Reader
 }
 
-func start(t *testing.T, part string, args ...string) *other {
+func start(t *testing.T, role string, args ...string) *process {
 	t.Helper()
-	return startWith(t, nil, part, args...)
+	return startWith(t, nil, role, args...)
 }
 
-// startWith gives it files besides.
-func startWith(t *testing.T, files []*os.File, part string, args ...string) *other {
+// startWith is like start, but passes extra files to the process.
+func startWith(t *testing.T, files []*os.File, role string, args ...string) *process {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], args...)
 	cmd.ExtraFiles = files
-	cmd.Env = append(os.Environ(), partEnv+"="+part, "GOMAXPROCS=1", "GORACE=atexit_sleep_ms=0")
+	cmd.Env = append(os.Environ(), roleEnv+"="+role, "GOMAXPROCS=1", "GORACE=atexit_sleep_ms=0")
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -176,43 +175,43 @@ func startWith(t *testing.T, files []*os.File, part string, args ...string) *oth
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	p := &other{Cmd: cmd, in: in, out: bufio.NewReader(out)}
+	p := &process{Cmd: cmd, in: in, out: bufio.NewReader(out)}
 	t.Cleanup(p.kill)
 	return p
 }
 
-func (p *other) kill() {
+func (p *process) kill() {
 	_ = p.Process.Kill()
 	_ = p.Wait()
 }
 
-func (p *other) signal(t *testing.T, sig syscall.Signal) {
+func (p *process) signal(t *testing.T, sig syscall.Signal) {
 	t.Helper()
 	if err := servertest.Signal(p.Process, sig); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// stop stops the process while it is in no step about the name: in one, it would keep the lock file.
-func (p *other) stop(t *testing.T, s *Store, name string) {
+// stop stops the process at a moment when it does not hold the name's shard lock.
+func (p *process) stop(t *testing.T, s *Store, name string) {
 	t.Helper()
 	sh := s.shardOf(name)
-	must(t, s.enter(patient(t), sh))
-	defer sh.exit()
+	must(t, s.lockShard(testContext(t), sh))
+	defer sh.release()
 	p.signal(t, syscall.SIGSTOP)
 	if _, err := syscall.Wait4(p.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// says returns the number after the word that the process must say next.
-func (p *other) says(t *testing.T, word string) int64 {
+// expect reads a line that must start with word, and returns the number that follows.
+func (p *process) expect(t *testing.T, word string) int64 {
 	t.Helper()
 	line, err := p.out.ReadString('\n')
 	rest, ok := strings.CutPrefix(strings.TrimSpace(line), word+" ")
 	n, numErr := strconv.ParseInt(rest, 10, 64)
 	if err != nil || !ok || numErr != nil {
-		t.Fatalf("the other process said %q (%v), want %q", line, err, word)
+		t.Fatalf("the helper printed %q (%v), want %q", line, err, word)
 	}
 	return n
 }
@@ -221,27 +220,27 @@ func TestKilledHolderFreesTheLock(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	swept := filepath.Join(dir, sweptFile)
-	for ctx := patient(t); ctx.Err() == nil; elapsed.Pause(ctx, time.Millisecond) {
+	for ctx := testContext(t); ctx.Err() == nil; elapsed.Pause(ctx, time.Millisecond) {
 		if _, err := os.Lstat(swept); err == nil {
 			break
 		}
 	}
 	soon := time.Now().Add(sweepEvery - time.Second)
-	must(t, os.Chtimes(swept, soon, soon)) // so the waiter finds it, and not the next sweep
+	must(t, os.Chtimes(swept, soon, soon)) // so that the waiter detects the crash before a sweep does
 	last := int64(0)
 	for range 2 {
-		p := start(t, "hold", dir, "n", "1h") // so its death is what frees the lock
-		if fence := p.says(t, "held"); fence <= last {
+		p := start(t, "hold", dir, "n", "1h") // the lease does not expire during the test
+		if fence := p.expect(t, "held"); fence <= last {
 			t.Fatalf("fence %d after %d", fence, last)
 		}
 		c := claim(time.Hour)
 		queued := join(t, s, "n", c)
 		if queued.State != lease.Waiting || queued.Left < 30*time.Minute {
-			t.Fatalf("beside a holder: %+v", queued)
+			t.Fatalf("Join while held: %+v", queued)
 		}
-		answer := waitInBackground(t, s, "n", c.ID, queued)
+		result := waitInBackground(t, s, "n", c.ID, queued)
 		p.kill()
-		got := <-answer
+		got := <-result
 		if got.State != lease.Held || got.Lease != c.TTL {
 			t.Fatalf("got %+v", got)
 		}
@@ -250,89 +249,91 @@ func TestKilledHolderFreesTheLock(t *testing.T) {
 	}
 }
 
-// waitInBackground returns when the wait sleeps.
+// waitInBackground starts a Wait and returns once it is registered.
 func waitInBackground(t *testing.T, s *Store, name, id string, st lease.Standing) <-chan lease.Standing {
 	t.Helper()
-	answer := make(chan lease.Standing, 1)
-	ctx := doze(patient(t))
+	result := make(chan lease.Standing, 1)
+	ctx := newWaitContext(testContext(t))
 	go func() {
 		st, err := s.Wait(ctx, name, id, st.Rev)
 		if err != nil {
 			t.Errorf("wait %q: %v", name, err)
 		}
-		answer <- st
+		result <- st
 	}()
-	ctx.untilAsleep()
-	return answer
+	ctx.awaitWaiter()
+	return result
 }
 
-// dozing is a context that tells when a Wait has looked and sleeps: that is when the Wait first asks for Done.
-type dozing struct {
+// waitContext detects that a Wait is registered from its first call to Done.
+type waitContext struct {
 	context.Context
 	once   sync.Once
 	asleep chan struct{}
 }
 
-func doze(ctx context.Context) *dozing { return &dozing{Context: ctx, asleep: make(chan struct{})} }
+func newWaitContext(ctx context.Context) *waitContext {
+	return &waitContext{Context: ctx, asleep: make(chan struct{})}
+}
 
-func (d *dozing) Done() <-chan struct{} {
+func (d *waitContext) Done() <-chan struct{} {
 	d.once.Do(func() { close(d.asleep) })
 	return d.Context.Done()
 }
 
-func (d *dozing) untilAsleep() {
+func (d *waitContext) awaitWaiter() {
 	select {
 	case <-d.asleep:
 	case <-d.Context.Done():
 	}
 }
 
-// Without a waiter no process looks for dead holders. The next claim finds the lock free all the same.
-func TestKilledHolderIsNotInTheWayOfATry(t *testing.T) {
+// Without a waiter, no process polls for dead holders, so the next Join must detect them.
+func TestKilledHolderDoesNotBlockTryLock(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	p := start(t, "hold", dir, "n", "1h")
-	p.says(t, "held")
+	p.expect(t, "held")
 	c := claim(time.Minute)
 	c.NoWait = true
 	if st := join(t, s, "n", c); st.State != lease.Busy {
-		t.Fatalf("beside a living holder: %+v", st)
+		t.Fatalf("while the holder is alive: %+v", st)
 	}
 	p.kill()
 	for name, err := range s.Names(t.Context(), "") {
 		t.Errorf("in use: %q, %v", name, err)
 	}
 	if st := join(t, s, "n", c); st.State != lease.Held {
-		t.Errorf("after its death: %+v", st)
+		t.Errorf("after the holder was killed: %+v", st)
 	}
 }
 
 func TestReleaseWakesAnotherProcess(t *testing.T) {
 	dir := t.TempDir()
-	s, err := New(dir, Options{Poll: time.Hour}) // so the message is what wakes it
+	s, err := New(dir, Options{Poll: time.Hour}) // only a notification can wake the waiter in time
 	must(t, err)
 	defer func() { must(t, s.Close()) }()
 	p := start(t, "hold", dir, "n", "1h")
-	p.says(t, "held")
+	p.expect(t, "held")
 	c := claim(time.Hour)
 	queued := join(t, s, "n", c)
-	defer time.AfterFunc(50*time.Millisecond, func() { fmt.Fprintln(p.in, "leave") }).Stop() // by then we sleep; if not, it is only easier
-	if st, err := s.Wait(patient(t), "n", c.ID, queued.Rev); err != nil || st.State != lease.Held {
+	defer time.AfterFunc(50*time.Millisecond, func() { fmt.Fprintln(p.in, "leave") }).Stop() // the test also passes if Wait has not blocked yet
+	if st, err := s.Wait(testContext(t), "n", c.ID, queued.Rev); err != nil || st.State != lease.Held {
 		t.Errorf("got %+v, %v", st, err)
 	}
-	p.says(t, "left")
+	p.expect(t, "left")
 }
 
-func TestStoppedHolderLosesItsLeaseAndNoMore(t *testing.T) {
+func TestStoppedHolderLosesLease(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	p := start(t, "hold", dir, "n", "400ms")
-	p.signal(t, syscall.SIGSTOP) // it stops when it pleases: holding, or before
+	p.signal(t, syscall.SIGSTOP) // may arrive before or after it acquires the lock
 	p.signal(t, syscall.SIGCONT)
-	fence := p.says(t, "held")
+	fence := p.expect(t, "held")
 	p.stop(t, s, "n")
 	c := claim(time.Minute)
-	got, err := obtain(patient(t), s, "n", c)
+	got, err := acquire(testContext(t), s, "n", c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -341,9 +342,9 @@ func TestStoppedHolderLosesItsLeaseAndNoMore(t *testing.T) {
 	}
 	p.signal(t, syscall.SIGCONT)
 	fmt.Fprintln(p.in, "leave")
-	p.says(t, "left")
+	p.expect(t, "left")
 	if st, err := s.Wait(t.Context(), "n", c.ID, 0); err != nil || st.State != lease.Held {
-		t.Errorf("the late release of the stopped one took the lock: %v, %v", st.State, err)
+		t.Errorf("the stopped process released its successor's lock: %v, %v", st.State, err)
 	}
 }
 
@@ -354,26 +355,25 @@ func TestStoppedWaiterDelaysTheQueueByItsLeaseAtMost(t *testing.T) {
 	join(t, s, "n", first)
 	waiters := func() int {
 		t.Helper()
-		q, err := s.Inspect(patient(t), "n")
+		q, err := s.Inspect(testContext(t), "n")
 		must(t, err)
 		return len(q.Waiters())
 	}
-	// On a machine that stands still its lease may be over before it is stopped: then another one waits for longer.
-	for lasting := 500 * time.Millisecond; waiters() == 0; lasting *= 2 {
-		p := start(t, "hold", dir, "n", lasting.String())
-		for began := time.Now(); waiters() == 0 && time.Since(began) < 10*lasting; {
+	// If a machine stall expires the waiter before it is stopped, start another with a longer TTL.
+	for limit := 500 * time.Millisecond; waiters() == 0; limit *= 2 {
+		p := start(t, "hold", dir, "n", limit.String())
+		for began := time.Now(); waiters() == 0 && time.Since(began) < 10*limit; {
 			elapsed.Pause(t.Context(), time.Millisecond)
 		}
 		p.stop(t, s, "n")
 	}
 	queued := join(t, s, "n", last)
 	leave(t, s, "n", first.ID, lease.Seal{})
-	if got, err := obtain(patient(t), s, "n", last); err != nil || got.Ticket != queued.Ticket {
+	if got, err := acquire(testContext(t), s, "n", last); err != nil || got.Ticket != queued.Ticket {
 		t.Fatalf("got %+v, %v; queued with ticket %d", got, err, queued.Ticket)
 	}
 }
 
-// What a holder starts does not hold its locks.
 func TestChildrenDoNotInheritTheLock(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
@@ -384,18 +384,18 @@ func TestChildrenDoNotInheritTheLock(t *testing.T) {
 	}
 	defer func() { _ = child.Process.Kill(); _ = child.Wait() }()
 	for _, f := range holder.self.open {
-		f.Close() // as the holder's end would
+		f.Close() // simulate the holder's exit
 	}
-	if _, err := obtain(patient(t), s, "n", claim(time.Minute)); err != nil {
+	if _, err := acquire(testContext(t), s, "n", claim(time.Minute)); err != nil {
 		t.Error(err)
 	}
 }
 
-// Two processes with many goroutines, over names that share lock files and do not.
+// Two processes, each with many goroutines, compete for several names.
 func TestProcessesDoNotOverlap(t *testing.T) {
 	dir := t.TempDir()
 	log := newLog(t)
-	procs := []*other{
+	procs := []*process{
 		start(t, "work", dir, log, "a,b,c", "8", "10"),
 		start(t, "work", dir, log, "a,b,c", "8", "10"),
 	}
@@ -414,23 +414,23 @@ func TestProcessesDoNotOverlap(t *testing.T) {
 	}
 }
 
-var kills = flag.Int("kills", 12, "how many processes are killed at work")
+var kills = flag.Int("kills", 12, "number of worker processes to kill")
 
-// Processes are killed at any instruction while others work. Afterwards the locks are
-// still locks: nobody overlapped, every fence was higher than the one before, and who
-// comes gets each of them. The long form is go test ./filestore -run KilledAnywhere -kills 200.
+// Workers are killed at random points. Holds must not overlap, fences must increase, and every lock
+// must be available afterward. For a longer test, use go test ./filestore -run KilledAnywhere
+// -kills 200.
 func TestProcessesKilledAnywhereBreakNothing(t *testing.T) {
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 2))
 	t.Logf("seed %d", seed)
 	dir, log := t.TempDir(), newLog(t)
 	names := []string{"a", "b"}
-	run := func() *other { return start(t, "work", dir, log, strings.Join(names, ","), "3", "0") }
-	procs := []*other{run(), run(), run()}
+	run := func() *process { return start(t, "work", dir, log, strings.Join(names, ","), "3", "0") }
+	procs := []*process{run(), run(), run()}
 	size := int64(0)
 	for range *kills {
 		i := rng.IntN(len(procs))
-		// It has done something since the last one died, and then some more.
+		// Wait for progress since the last kill.
 		for deadline := time.Now().Add(time.Minute); ; {
 			info, err := os.Stat(log)
 			if err != nil {
@@ -441,11 +441,11 @@ func TestProcessesKilledAnywhereBreakNothing(t *testing.T) {
 				break
 			}
 			if time.Now().After(deadline) {
-				t.Fatalf("seed %d: nobody gets on", seed)
+				t.Fatalf("seed %d: no progress", seed)
 			}
 			elapsed.Pause(t.Context(), time.Millisecond)
 		}
-		elapsed.Pause(t.Context(), time.Duration(rng.IntN(6000))*time.Microsecond) // the random moment
+		elapsed.Pause(t.Context(), time.Duration(rng.IntN(6000))*time.Microsecond)
 		procs[i].kill()
 		procs[i] = run()
 	}
@@ -472,7 +472,7 @@ func newLog(t *testing.T) string {
 	return path
 }
 
-// readLog checks the visits and counts them. With killed, a visit may have no end.
+// readLog validates and counts the visits. If killed is true, a visit may lack its exit entry.
 func readLog(t *testing.T, path string, killed bool) int {
 	t.Helper()
 	text, err := os.ReadFile(path)

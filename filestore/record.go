@@ -14,26 +14,27 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// record is what the file of one name holds: its queue with the processes behind the claims, and the clock that its times are of.
+// record is the content of a name's file: the queue, its bindings and the basis of its clock.
 //
-// The file is text. A first line with the form, the time of the last change, so that the
-// rest can be compared to see whether anything changed, and a checksum of both, for a
-// digit that was damaged could make a held lock look free; a second one in JSON:
+// The file has two lines. The header has the format version, the time of the last update, and a
+// checksum of that time and the body. Keeping the time out of the body lets an update detect that
+// nothing has changed. The checksum prevents a corrupt digit from making a held lock appear free.
+// The body is JSON:
 //
 //	redlatch-queue 1 1764551336123456 9f3c01d2
 //	{"name":"orders/42","boot":"5f0c…","anchor":…,"last":…,"claims":[{"token":"k3Jw…x9.1.…","bound":["Zb…"],…}]}
 //
-// Times are microseconds since 1970 by the name's own clock, see [record.clock].
+// Times are Unix microseconds on the name's own clock; see [record.clock].
 type record struct {
 	*stored.Record
-	head   string    // the file's first line, which is another one after each change
+	head   string    // the header, which changes with each update
 	boot   string    // the boot that anchor belongs to
-	anchor time.Time // what the name's clock said when that boot began
+	anchor time.Time // the name's time at the start of that boot
 }
 
 const (
-	magic = "redlatch-queue"
-	form  = 1
+	magic         = "redlatch-queue"
+	formatVersion = 1
 )
 
 type recordJSON struct {
@@ -43,17 +44,18 @@ type recordJSON struct {
 	stored.Text
 }
 
-// newRecord is a name that has no file. last is the highest ticket that it can have had.
+// newRecord returns the record of a name without a file. last is the highest ticket that the name
+// may have had.
 func newRecord(name string, last uint64) *record { return &record{Record: stored.New(name, last)} }
 
-// clock returns the time on the name's clock. Within a boot it is the host's boot clock,
-// which nobody sets, shifted so that it reads like wall time: a wall clock that is set
-// neither ends nor lengthens a lease. In another boot it begins at the wall time again,
-// and never behind the last change, so that it cannot stand still until the wall clock
-// catches up. It goes back by itself only where there is no boot clock.
+// clock returns the time on the name's clock. Within a boot, this is the host's boot clock, offset
+// to resemble wall time, so setting the wall clock does not affect leases. After a reboot, it
+// restarts at the wall time or at the last update, whichever is later, so it does not stall until
+// the wall clock catches up. It also restarts if uptime goes backward, which happens only on
+// systems without a boot clock.
 //
-// A boot ends all claims, also those that were bound to no process: whoever was to renew
-// them has not survived it. Where either boot is not known, only their leases do.
+// A reboot ends all claims, including detached ones, because the processes that would renew them
+// are gone. If either boot ID is unknown, detached claims last until their leases expire.
 func (r *record) clock(h host) time.Time {
 	up := h.uptime()
 	if r.boot != h.boot && r.boot != "" && h.boot != "" {
@@ -70,10 +72,10 @@ func (r *record) clock(h host) time.Time {
 	return r.anchor.Add(up).Truncate(time.Microsecond)
 }
 
-// lasting reports whether the record must survive a crash of the machine: claims do not.
-func (r *record) lasting() bool { return r.Queue.Seal().Closed() }
+// needsSync reports whether the record must survive a machine crash. Seals must; claims need not.
+func (r *record) needsSync() bool { return r.Queue.Seal().Closed() }
 
-// text is the file's content: head and body.
+// text encodes the record.
 func (r *record) text() (head, body []byte, err error) {
 	j := recordJSON{Name: r.Name, Boot: r.boot, Anchor: r.anchor.UnixMicro(), Text: r.Text()}
 	body, err = json.Marshal(j)
@@ -84,25 +86,25 @@ func (r *record) text() (head, body []byte, err error) {
 func headOf(now int64, body []byte) []byte {
 	sum := crc32.ChecksumIEEE(body)
 	sum = crc32.Update(sum, crc32.IEEETable, strconv.AppendInt(nil, now, 10))
-	return fmt.Appendf(nil, "%s %d %d %08x\n", magic, form, now, sum)
+	return fmt.Appendf(nil, "%s %d %d %08x\n", magic, formatVersion, now, sum)
 }
 
-var errNotOurs = errors.New("it is not a file of redlatch")
+var errNotLockFile = errors.New("not a redlatch lock file")
 
-// parse reads a record; body is what [record.text] gives for it. An error is
-// lease.ErrNewer, or says what is wrong. A file is never half read: one that somebody
-// has damaged must not look like a free lock.
+// parse decodes a record and also returns its body. The error wraps lease.ErrNewer if the format is
+// too new. Any invalid part fails the whole file, so that a corrupt file cannot appear to be a free
+// lock.
 func parse(name string, text []byte) (r *record, body []byte, err error) {
 	head, body, ok := bytes.Cut(text, []byte("\n"))
 	fields := strings.Split(string(head), " ")
 	if !ok || len(fields) < 2 || fields[0] != magic {
-		return nil, nil, errNotOurs
+		return nil, nil, errNotLockFile
 	}
 	switch n, err := strconv.ParseUint(fields[1], 10, 31); {
 	case err != nil || n == 0:
-		return nil, nil, errNotOurs
-	case n > form:
-		return nil, nil, fmt.Errorf("%w (form %d, this release reads up to %d)", lease.ErrNewer, n, form)
+		return nil, nil, errNotLockFile
+	case n > formatVersion:
+		return nil, nil, fmt.Errorf("%w (format %d; this release reads up to %d)", lease.ErrNewer, n, formatVersion)
 	case len(fields) != 4:
 		return nil, nil, stored.ErrBroken
 	}
@@ -111,7 +113,7 @@ func parse(name string, text []byte) (r *record, body []byte, err error) {
 		return nil, nil, stored.ErrBroken
 	}
 	if string(head)+"\n" != string(headOf(now, body)) {
-		return nil, nil, fmt.Errorf("%w: its checksum is another one", stored.ErrBroken)
+		return nil, nil, fmt.Errorf("%w: checksum mismatch", stored.ErrBroken)
 	}
 	var j recordJSON
 	if err := json.Unmarshal(body, &j); err != nil {

@@ -17,7 +17,7 @@ func summed(now int64, body string) string { return string(headOf(now, []byte(bo
 
 func alive(string) bool { return false }
 
-// shuffle makes n random moves on a record.
+// shuffle applies n random operations to a record.
 func shuffle(r *record, rng *rand.Rand, n int) {
 	ids := make([]string, 6)
 	for i := range ids {
@@ -47,8 +47,8 @@ func shuffle(r *record, rng *rand.Rand, n int) {
 	r.Settle(alive, now)
 }
 
-// What is read back behaves like what was written: the same state, and the same answers.
-func TestRecordsComeBackAsTheyWere(t *testing.T) {
+// A decoded record has the same state and behavior as the original.
+func TestRecordRoundTrip(t *testing.T) {
 	for seed := range uint64(500) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		r := newRecord("orders/42", 5)
@@ -66,7 +66,7 @@ func TestRecordsComeBackAsTheyWere(t *testing.T) {
 		}
 		_, again, _ := back.text()
 		if !bytes.Equal(body, again) {
-			t.Fatalf("seed %d: written again it is\n%s, was\n%s", seed, again, body)
+			t.Fatalf("seed %d: re-encoded as\n%s, want\n%s", seed, again, body)
 		}
 		now := r.Queue.Now
 		for range 20 {
@@ -76,13 +76,13 @@ func TestRecordsComeBackAsTheyWere(t *testing.T) {
 			want, err1 := r.Queue.Join(c, now)
 			got, err2 := back.Queue.Join(c, now)
 			if !reflect.DeepEqual(got, want) || (err1 == nil) != (err2 == nil) {
-				t.Fatalf("seed %d: join answers %+v, %v; before it was written %+v, %v", seed, got, err2, want, err1)
+				t.Fatalf("seed %d: Join = %+v, %v; want %+v, %v", seed, got, err2, want, err1)
 			}
 		}
 	}
 }
 
-func TestClockOfANameNeverStandsNorStepsBack(t *testing.T) {
+func TestRecordClockIsMonotonic(t *testing.T) {
 	up, wall := time.Hour, time.UnixMicro(1_764_551_336_000_000)
 	h := host{boot: "one", uptime: func() time.Duration { return up }, wall: func() time.Time { return wall }}
 	r := newRecord("n", 0)
@@ -93,7 +93,7 @@ func TestClockOfANameNeverStandsNorStepsBack(t *testing.T) {
 	}
 	start := at()
 	if !start.Equal(wall) {
-		t.Fatalf("it begins at %v, the wall clock at %v", start, wall)
+		t.Fatalf("the clock starts at %v, want %v", start, wall)
 	}
 	wall = wall.Add(-24 * time.Hour)
 	up += time.Second
@@ -107,17 +107,17 @@ func TestClockOfANameNeverStandsNorStepsBack(t *testing.T) {
 	before := at()
 	up += time.Second
 	if got := at(); !got.Equal(before.Add(time.Second)) {
-		t.Errorf("in the second boot a second is %v", got.Sub(before))
+		t.Errorf("after a reboot, the clock advanced by %v in 1s", got.Sub(before))
 	}
 	wall = start.Add(time.Hour)
 	h.boot, up = "three", 0
 	if got := at(); !got.Equal(wall) {
-		t.Errorf("after a reboot it says %v, the wall clock %v", got, wall)
+		t.Errorf("after a reboot, the clock reads %v, want %v", got, wall)
 	}
 }
 
-// Whatever one byte becomes: the file is refused, and what was held is never free.
-func TestDamagedByteIsNoticed(t *testing.T) {
+// Any corrupt byte or truncation must be rejected, so that a held lock never appears free.
+func TestCorruptByteIsDetected(t *testing.T) {
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 4))
 	r := newRecord("n", 0)
@@ -137,11 +137,11 @@ func TestDamagedByteIsNoticed(t *testing.T) {
 			damaged := bytes.Clone(text)
 			damaged[i] ^= byte(1 + rng.IntN(255))
 			if _, _, err := parse("n", damaged); err == nil {
-				t.Fatalf("seed %d: taken with %q for %q at byte %d", seed, damaged[i], text[i], i)
+				t.Fatalf("seed %d: accepted with %q instead of %q at byte %d", seed, damaged[i], text[i], i)
 			}
 		}
 		if _, _, err := parse("n", text[:i]); err == nil {
-			t.Fatalf("seed %d: taken when cut at byte %d", seed, i)
+			t.Fatalf("seed %d: accepted when truncated at byte %d", seed, i)
 		}
 	}
 }
@@ -157,18 +157,18 @@ func FuzzParse(f *testing.F) {
 	f.Add(int64(5), []byte("{\"name\":\"n\",\"left\":{\"\":9223372036854775807}}\n"))
 	f.Fuzz(func(t *testing.T, now int64, body []byte) {
 		_, _, _ = parse("n", body)
-		r, _, err := parse("n", append(headOf(now, body), body...)) // past the checksum
+		r, _, err := parse("n", append(headOf(now, body), body...)) // with a valid checksum
 		if err != nil {
 			return
 		}
-		// What was accepted can be used and written, and is then accepted again.
+		// An accepted record must survive an update and a round trip.
 		r.Settle(alive, r.Queue.Now.Add(time.Second))
 		head, body, err := r.text()
 		if err != nil {
 			t.Fatal(err)
 		}
 		if _, _, err := parse("n", append(head, body...)); err != nil {
-			t.Fatalf("what it wrote itself: %v\n%s%s", err, head, body)
+			t.Fatalf("cannot parse the re-encoded record: %v\n%s%s", err, head, body)
 		}
 	})
 }
@@ -184,10 +184,10 @@ func FuzzFileName(f *testing.F) {
 		}
 		fa, fb := stored.FileName(a), stored.FileName(b)
 		if strings.EqualFold(fa, fb) != (a == b) {
-			t.Errorf("%q is in %q, %q in %q", a, fa, b, fb)
+			t.Errorf("FileName(%q) = %q, FileName(%q) = %q", a, fa, b, fb)
 		}
 		if len(fa) > 255 || strings.ContainsAny(fa, "/\x00") || fa == "." || fa == ".." || fa[0] == stored.Mark {
-			t.Errorf("%q is in %q", a, fa)
+			t.Errorf("FileName(%q) = %q", a, fa)
 		}
 		if !stored.MayBegin(fa, a[:len(a)/2]) {
 			t.Errorf("%q in %q would not be found by a prefix of it", a, fa)

@@ -19,51 +19,50 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// shards is how many names can change at once. One lock file per name would have to be
-// deleted with its name, while others may just be opening it; these are never deleted.
+// shards is the number of lock files, and so of concurrent updates. They are never deleted. A lock
+// file per name would have to be, which would race with processes that are opening it.
 const shards = 64
 
 // shard is this Store's handle of one lock file.
 type shard struct {
 	file string        // in the Store's directory
-	turn chan struct{} // capacity 1: the kernel's lock belongs to the Store, not to a goroutine
+	turn chan struct{} // a mutex, because flock does not exclude the goroutines of one Store
 
-	// Of those who hold nothing, however many they are, one at a time waits for the turn: those
-	// who hold something have to renew and release it in time.
+	// next lets only one Join at a time compete for turn, so that joins cannot starve renewals and
+	// releases.
 	next  chan struct{} // capacity 1
-	tried atomic.Int64  // the [lease.Instant] since when a step is under way, or is tried in vain; 0: none is
+	tried atomic.Int64  // the [lease.Instant] of the first attempt since the last unlock, or 0
 
-	// What follows belongs to whoever has the turn.
+	// Guarded by turn.
 	open *os.File
 	info fs.FileInfo
 }
 
 func (s *Store) shardOf(name string) *shard {
 	h := fnv.New32a()
-	_, _ = io.WriteString(h, name) // a hash takes everything
+	_, _ = io.WriteString(h, name) // never fails
 	return &s.shards[h.Sum32()%shards]
 }
 
-// The kernel has no lock that is waited for with a deadline, so a Store that finds the
-// file locked tries again. What is done under the lock takes microseconds; the pauses
-// grow so that a process that was stopped in the middle costs the others little.
+// flock has no timeout, so a Store polls a locked file. An update takes microseconds; the backoff
+// limits the cost if a process is stopped during one.
 const (
 	firstPause = 20 * time.Microsecond
 	lastPause  = 500 * time.Microsecond
 )
 
-// enter takes the shard's lock. The error is a fault of kind Unavailable when ctx ends
-// before: a process that does not run may have the lock.
-func (s *Store) enter(ctx context.Context, sh *shard) error {
+// lockShard acquires the shard's lock. It returns an Unavailable fault if ctx ends first, which can
+// happen if a stopped process holds the lock.
+func (s *Store) lockShard(ctx context.Context, sh *shard) error {
 	if ctx.Err() != nil {
-		return s.noTurn(ctx, sh)
+		return s.shardTimeout(ctx, sh)
 	}
 	select {
 	case sh.turn <- struct{}{}:
 	case <-ctx.Done():
-		return s.noTurn(ctx, sh)
+		return s.shardTimeout(ctx, sh)
 	case <-s.ctx.Done():
-		return s.usable()
+		return s.checkOpen()
 	}
 	sh.tried.CompareAndSwap(0, int64(elapsed.Now()))
 	for pause := firstPause; ; pause = min(2*pause, lastPause) {
@@ -72,10 +71,10 @@ func (s *Store) enter(ctx context.Context, sh *shard) error {
 			return nil
 		}
 		if err == nil {
-			err = s.usable() // mutant: closed-store
+			err = s.checkOpen() // mutant: closed-store
 		}
 		if err == nil && !elapsed.Pause(ctx, pause/2+rand.N(pause)) {
-			err = s.noTurn(ctx, sh)
+			err = s.shardTimeout(ctx, sh)
 		}
 		if err != nil {
 			<-sh.turn
@@ -84,7 +83,7 @@ func (s *Store) enter(ctx context.Context, sh *shard) error {
 	}
 }
 
-// queue takes the place of the one that may ask for the turn next, among those who hold nothing.
+// queue waits until the caller is the only Join that competes for the shard.
 func (s *Store) queue(ctx context.Context, sh *shard) error {
 	select {
 	case sh.next <- struct{}{}:
@@ -92,39 +91,39 @@ func (s *Store) queue(ctx context.Context, sh *shard) error {
 			return nil
 		}
 		<-sh.next
-		return s.noTurn(ctx, sh)
+		return s.shardTimeout(ctx, sh)
 	case <-ctx.Done():
-		return s.noTurn(ctx, sh)
+		return s.shardTimeout(ctx, sh)
 	case <-s.ctx.Done():
-		return s.usable()
+		return s.checkOpen()
 	}
 }
 
-// silent is how long a step may take, on a machine that does much else, before it counts as stuck:
-// behind a process that was stopped, or a disk that hangs.
-const silent = 4 * time.Second
+// stuckAfter is how long an update may take on a busy machine before the shard is considered stuck,
+// behind a stopped process or a hung disk.
+const stuckAfter = 4 * time.Second
 
-// noTurn is the end of ctx before the call got its turn. Where that is for the number of those
-// before it, the directory is well, and the error says so.
-func (s *Store) noTurn(ctx context.Context, sh *shard) error {
+// shardTimeout returns the error for a call whose context ended before it acquired the shard. The
+// fault is Crowded if the shard is busy but not stuck.
+func (s *Store) shardTimeout(ctx context.Context, sh *shard) error {
 	tried := lease.Instant(sh.tried.Load())
 	return &driver.Fault{
-		Kind: driver.Unavailable, Err: s.late(ctx, sh.file),
-		Crowded: tried == 0 || elapsed.Now().Sub(tried) < silent,
+		Kind: driver.Unavailable, Err: s.lockFileTimeout(ctx, sh.file),
+		Crowded: tried == 0 || elapsed.Now().Sub(tried) < stuckAfter,
 	}
 }
 
-// try takes the lock if it is free. The file that is locked must be the one that others
-// find: after somebody has deleted it they lock another one.
+// try acquires the shard's file lock if it is free. It verifies that the file is still at its path,
+// because other processes would lock a new file if it had been deleted.
 func (s *Store) try(sh *shard) (bool, error) {
 	if sh.open == nil {
-		f, err := openPlain(s.top, sh.file, os.O_RDWR|os.O_CREATE)
+		f, err := openRegular(s.top, sh.file, os.O_RDWR|os.O_CREATE)
 		if err != nil {
 			return false, err
 		}
 		info, err := f.Stat()
 		if err == nil && info.Mode().Perm()&0o077 != 0 {
-			err = f.Chmod(0o600) // whoever can open it can lock it
+			err = f.Chmod(0o600) // any user who can open it can lock it
 		}
 		if err != nil {
 			_ = f.Close()
@@ -143,22 +142,22 @@ func (s *Store) try(sh *shard) (bool, error) {
 			return false, err
 		}
 		if found.Size() == 0 {
-			_, _ = sh.open.WriteAt(note(0), 0) // room for the note while there is any: a release must not need it
+			_, _ = sh.open.WriteAt(formatFloor(0), 0) // allocate now, so that a release works on a full disk
 		}
 		return true, nil
 	}
-	sh.close() // the next try opens what is there now
+	sh.close() // the next attempt opens the current file
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
 	return false, err
 }
 
-// inPlace reports a directory that is not at its path any more: others use what is there
-// now, and a lock here would exclude none of them.
+// inPlace returns an error if the directory is no longer at its path. Other processes would use a
+// new directory, so locks in this one would not exclude them.
 func (s *Store) inPlace() error {
 	found, err := os.Stat(s.dir)
-	if err == nil && !os.SameFile(found, s.here) {
+	if err == nil && !os.SameFile(found, s.dirInfo) {
 		err = &os.PathError{Op: "open", Path: s.dir, Err: fs.ErrNotExist}
 	}
 	if err != nil {
@@ -167,10 +166,10 @@ func (s *Store) inPlace() error {
 	return nil
 }
 
-// exit gives the lock back.
-func (sh *shard) exit() {
+// release unlocks the shard.
+func (sh *shard) release() {
 	if err := unlock(sh.open); err != nil {
-		sh.close() // the lock goes with it
+		sh.close() // closing also unlocks
 	}
 	sh.tried.Store(0)
 	<-sh.turn
@@ -181,9 +180,8 @@ func (sh *shard) close() {
 	sh.open = nil
 }
 
-// floor is what the tickets of names without a file lie below or at: the last tickets of
-// names that were forgotten are noted in the lock file. A damaged note counts for
-// nothing, the clock is ahead of it anyhow unless somebody has set it back.
+// floor returns an upper bound on the tickets of the shard's deleted names, which is stored in the
+// lock file. A corrupt value is ignored: the clock is ahead of it unless it has been set back.
 func (sh *shard) floor() uint64 {
 	var b [21]byte
 	n, _ := sh.open.ReadAt(b[:], 0)
@@ -195,14 +193,13 @@ func (sh *shard) floor() uint64 {
 	return last
 }
 
-// raise notes that a name with that last ticket is forgotten. The note has one length,
-// so that it is overwritten in place.
+// raise raises the floor to last. The value has a fixed width, so it is overwritten in place.
 func (sh *shard) raise(last uint64) error {
 	if last <= sh.floor() {
 		return nil
 	}
-	_, err := sh.open.WriteAt(note(last), 0)
+	_, err := sh.open.WriteAt(formatFloor(last), 0)
 	return err
 }
 
-func note(last uint64) []byte { return fmt.Appendf(nil, "%020d\n", last) }
+func formatFloor(last uint64) []byte { return fmt.Appendf(nil, "%020d\n", last) }

@@ -26,39 +26,37 @@ const (
 	bootFile = "boot"
 )
 
-// File is the path of the file that has a name's state in that directory, while it has any.
+// File returns the path of the file that stores the named lock in dir. The file exists only while
+// the lock has state.
 func File(dir, name string) string { return filepath.Join(dir, namesDir, stored.FileName(name)) }
 
-// Options of a Store. The zero value is the default.
+// Options configures a Store. The zero value selects the defaults.
 type Options struct {
-	// Poll is how often a process that waits looks whether the holder's process is still
-	// alive; default 200 ms. All other news comes by itself, and is found by the look if
-	// it got lost.
+	// Poll is how often a waiting process checks whether the holder is still alive. Other changes
+	// are delivered by notification, and polling finds any that were lost. The default is 200ms.
 	Poll time.Duration
 
-	// Detached is for a program that leaves its locks to others. What it gets or renews
-	// lives by its lease alone from then on and by no process, to be renewed and left by
-	// whoever has the token; it ends with the host's boot. A claim that waits still
-	// falls out with the process.
+	// Detached makes the locks that the Store acquires or renews outlive its process. Such a lock
+	// lasts until its lease expires or the host reboots, and any process with its token can renew
+	// or release it. Waiting claims still end with the process.
 	Detached bool
 
-	// AnyFileSystem takes a directory on a file system of which other hosts may have a
-	// part. It excludes on this host only all the same, and as soon as another host uses
-	// the directory, not even there.
+	// AnyFileSystem allows a directory on a file system that other hosts may share. Mutual
+	// exclusion still applies only to this host, and fails even here if another host uses the
+	// directory.
 	AnyFileSystem bool
 
-	// OthersMayWrite takes a directory that others own or may write to, or could replace
-	// by another. It is for a container in which that cannot be had otherwise: whoever
-	// can write there can take locks away from their holders.
+	// OthersMayWrite allows a directory that other users own, can write to or could replace. Use it
+	// only where that is unavoidable, as in some containers: any user with write access can break
+	// locks.
 	OthersMayWrite bool
 }
 
-// minTTL is the shortest lease: shorter ones are over before a process gets its turn.
+// minTTL is the shortest lease. A shorter one could expire before the process is scheduled.
 const minTTL = 10 * time.Millisecond
 
-// Store is a driver.Store in a directory. Several may use one directory, in one process
-// or in many. The directory is the one that New has opened: if it is removed, the Store's
-// calls fail, also when another one has been made in its place.
+// Store is a [driver.Store] backed by a directory. Any number of Stores and processes may share the
+// directory. If it is removed after New, the Store's calls fail, even if it is recreated.
 type Store struct {
 	driver.Notices
 
@@ -66,18 +64,18 @@ type Store struct {
 	o    Options
 	host host
 
-	nodeID string // the directory's, for this boot
+	nodeID string // identifies the directory during this boot
 
 	top, names, alive, wake *os.Root
 
-	here fs.FileInfo // of the directory that is open as top
+	dirInfo fs.FileInfo // of top
 
 	shards  [shards]shard
 	self    self
 	waiting waitlist.List
-	pipe    *os.File // for messages; nil: the directory can have none
+	pipe    *os.File // receives notifications; nil if it could not be created
 
-	ctx  context.Context // ends with Close
+	ctx  context.Context // canceled by Close
 	end  context.CancelFunc
 	work sync.WaitGroup
 
@@ -86,29 +84,30 @@ type Store struct {
 	housekeepingDone chan struct{}
 
 	mu     sync.Mutex
-	own    map[string]lease.Instant // claims that were joined here, and when their leases are over
+	own    map[string]lease.Instant // lease expiry of the claims bound to this Store, by ID
 	closed bool
 }
 
 var _ driver.Store = (*Store)(nil)
 
-// host is the machine's clocks.
+// host provides the machine's clocks.
 type host struct {
-	boot   string               // changes with every boot; "" where that is not known
-	uptime func() time.Duration // since then, with the time asleep
+	boot   string               // boot ID, or "" if unknown
+	uptime func() time.Duration // time since boot, including suspend
 	wall   func() time.Time
 }
 
-// New opens the directory, making it (for the user alone) if need be. A relative one is another one for a program that works elsewhere. It is refused if
-// somebody else could do something to its locks, see the package comment.
+// New opens dir, and creates it with mode 0700 if necessary. A relative path is resolved against
+// the working directory, so programs that run elsewhere do not share its locks. New fails if
+// another user could tamper with the directory; see the package comment.
 func New(dir string, o Options) (*Store, error) { return open(dir, o, thisHost()) }
 
 func open(dir string, o Options, h host) (_ *Store, err error) {
-	if supported != nil {
-		return nil, &driver.Fault{Kind: driver.Refused, Err: supported}
+	if errUnsupported != nil {
+		return nil, &driver.Fault{Kind: driver.Refused, Err: errUnsupported}
 	}
 	if dir == "" {
-		return nil, errors.New("no lock directory is given; give one that all programs share, such as /var/lib/jobs/locks")
+		return nil, errors.New("no lock directory: specify one that all programs share, such as /var/lib/jobs/locks")
 	}
 	full, err := filepath.Abs(dir)
 	if err != nil {
@@ -116,7 +115,7 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 	}
 	o.Poll = cmp.Or(o.Poll, 200*time.Millisecond)
 	if o.Poll < 0 {
-		return nil, fmt.Errorf("a Poll of %v is negative", o.Poll)
+		return nil, fmt.Errorf("Options.Poll %v is negative", o.Poll)
 	}
 	s := &Store{dir: full, o: o, host: h, own: make(map[string]lease.Instant), waiting: waitlist.List{OneLooks: true}}
 	s.ctx, s.end = context.WithCancel(context.Background())
@@ -130,42 +129,42 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 	defer func() {
 		if err != nil {
 			s.end()
-			s.endSteps()
+			s.stopUpdates()
 			s.closeFiles()
 		}
 	}()
 	if err := s.openRoots(); err != nil {
 		return nil, err
 	}
-	if err := s.firstInBoot(); err != nil {
+	if err := s.recoverAfterBoot(); err != nil {
 		return nil, err
 	}
-	// The pipe comes first: who sees a Store alive may tell it something.
+	// Create the pipe first, because a Store can be notified as soon as it appears alive.
 	if s.pipe, err = makePipe(filepath.Join(s.dir, wakeDir, s.self.id)); err != nil {
 		s.o.Poll = min(s.o.Poll, noPushPoll)
 	}
-	if err := s.birth(); err != nil {
+	if err := s.register(); err != nil {
 		return nil, err
 	}
 	s.work.Go(s.housekeeping)
-	s.work.Go(s.hear)
+	s.work.Go(s.receive)
 	return s, nil
 }
 
 func (s *Store) openRoots() (err error) {
-	if err := s.checkWay(); err != nil {
+	if err := s.checkAncestors(); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(s.dir, 0o700); err != nil { // mutant: private-directory
 		return s.fault("", "", err)
 	}
-	if err := s.checkWay(); err != nil { // somebody may have made a part of it first
+	if err := s.checkAncestors(); err != nil { // another user may have created part of the path first
 		return err
 	}
 	if s.top, err = os.OpenRoot(s.dir); err != nil {
 		return s.fault("", "", err)
 	}
-	if s.here, err = s.admit(s.top, ""); err != nil {
+	if s.dirInfo, err = s.checkDir(s.top, ""); err != nil {
 		return err
 	}
 	for _, sub := range []struct {
@@ -175,22 +174,22 @@ func (s *Store) openRoots() (err error) {
 		if err := s.top.Mkdir(sub.name, 0o700); err != nil && !os.IsExist(err) {
 			return s.fault("", sub.name, err)
 		}
-		// The others find the pipes by their paths, so a link is not a directory here.
+		// Other Stores open the pipes by path, so a symbolic link is not acceptable.
 		if info, err := s.top.Lstat(sub.name); err == nil && !info.IsDir() {
-			return s.fault("", sub.name, notPlain(sub.name))
+			return s.fault("", sub.name, notRegular(sub.name))
 		}
 		if *sub.root, err = s.top.OpenRoot(sub.name); err != nil {
 			return s.fault("", sub.name, err)
 		}
-		if _, err := s.admit(*sub.root, sub.name); err != nil {
+		if _, err := s.checkDir(*sub.root, sub.name); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// checkWay is checkPath as the user wants it.
-func (s *Store) checkWay() error {
+// checkAncestors calls checkPath unless OthersMayWrite is set.
+func (s *Store) checkAncestors() error {
 	if s.o.OthersMayWrite {
 		return nil
 	}
@@ -200,8 +199,9 @@ func (s *Store) checkWay() error {
 	return nil
 }
 
-// admit looks at a directory after it has been opened: what is looked at is what is used.
-func (s *Store) admit(root *os.Root, sub string) (fs.FileInfo, error) {
+// checkDir validates a directory after it has been opened, so that it cannot be replaced between
+// the check and its use.
+func (s *Store) checkDir(root *os.Root, sub string) (fs.FileInfo, error) {
 	d, err := root.Open(".")
 	if err != nil {
 		return nil, s.fault("", sub, err)
@@ -216,7 +216,7 @@ func (s *Store) admit(root *os.Root, sub string) (fs.FileInfo, error) {
 		if err := checkOwn(path, info); err != nil {
 			return nil, err
 		}
-		// We have made it for the user alone; a chmod -R of the whole has opened it.
+		// Restore the private mode, for example after chmod -R.
 		if sub != "" && info.Mode().Perm()&0o077 != 0 {
 			if err := d.Chmod(0o700); err != nil {
 				return nil, s.fault("", sub, err)
@@ -228,19 +228,19 @@ func (s *Store) admit(root *os.Root, sub string) (fs.FileInfo, error) {
 		return nil, s.fault("", sub, err)
 	case kind != "" && !s.o.AnyFileSystem:
 		return nil, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("lock directory %s: it is on %s, "+
-			"where other hosts may use it too, and files exclude on one host only; use a local directory, or a server for several hosts", path, kind)}
+			"which other hosts may share, but file locks work on one host only; use a local directory, or a server for several hosts", path, kind)}
 	}
 	return info, nil
 }
 
-// openPlain opens a file of the directory that is a file and the user's. An os.Root keeps
-// links from leading out of it, and follows the others whatever the flags say; a pipe or
-// a device would be waited for. Nobody else can change it between the look and the open.
-func openPlain(root *os.Root, file string, flag int) (*os.File, error) {
+// openRegular opens file only if it is a regular file that the user owns, or does not exist yet.
+// os.Root follows symbolic links within the root regardless of the flags, and a pipe or device
+// could block. Other users cannot replace the file between the check and the open.
+func openRegular(root *os.Root, file string, flag int) (*os.File, error) {
 	info, err := root.Lstat(file)
 	if err == nil {
 		if !info.Mode().IsRegular() { // mutant: no-symlink
-			return nil, notPlain(file)
+			return nil, notRegular(file)
 		}
 		if err := foreign(info); err != nil {
 			return nil, &os.PathError{Op: "open", Path: file, Err: err}
@@ -249,7 +249,7 @@ func openPlain(root *os.Root, file string, flag int) (*os.File, error) {
 	return root.OpenFile(file, flag, 0o600)
 }
 
-func notPlain(file string) error { return &os.PathError{Op: "open", Path: file, Err: syscall.ELOOP} }
+func notRegular(file string) error { return &os.PathError{Op: "open", Path: file, Err: syscall.ELOOP} }
 
 func (s *Store) Features() driver.Features {
 	return driver.Features{
@@ -259,10 +259,10 @@ func (s *Store) Features() driver.Features {
 	}
 }
 
-// Node is the host. It is durable although a grant is not synced to the disk: a crash of
-// the host ends the processes that were granted anything.
+// Node describes the host. It is durable even though grants are not synced, because a host crash
+// also ends all holders.
 func (s *Store) Node(ctx context.Context) (lease.Node, error) {
-	if err := s.usable(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return lease.Node{}, err
 	}
 	return s.node(), nil
@@ -272,17 +272,15 @@ func (s *Store) node() lease.Node {
 	return lease.Node{ID: s.nodeID, Uptime: s.host.uptime(), Durable: true, Clock: s.host.wall()}
 }
 
-// usable reports a Store that is closed.
-func (s *Store) usable() error {
+func (s *Store) checkOpen() error {
 	if s.ctx.Err() != nil {
 		return &driver.Fault{Kind: driver.Unavailable, Err: errClosed}
 	}
 	return nil
 }
 
-// Close ends the Store's own work. Claims that were joined here stay until they leave or
-// their leases end, even though nobody renews them, or until the process ends: whoever
-// closes a Store too early must not let others in beside a holder.
+// Close stops the Store's background work. Its claims remain until they are released, their leases
+// expire or the process exits, so closing a Store too early cannot cause two holders.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -297,7 +295,7 @@ func (s *Store) Close() error {
 	_ = s.pipe.Close()
 	s.waiting.WakeAll()
 	s.work.Wait()
-	s.endSteps() // before it is asked what is held
+	s.stopUpdates() // so that ownLeft sees every claim
 	if left := s.ownLeft(); left > 0 {
 		time.AfterFunc(left, s.closeFiles)
 		return nil
@@ -306,7 +304,7 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// ownLeft is how long the last claim that was joined here may still live.
+// ownLeft returns the longest remaining lease among the claims bound to this Store.
 func (s *Store) ownLeft() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -318,9 +316,9 @@ func (s *Store) ownLeft() time.Duration {
 	return left
 }
 
-// note remembers until when a claim counts on this Store's life. It is called in the step that
-// gives the claim its time: after that the Store may be closed.
-func (s *Store) note(id string, st lease.Standing, ttl time.Duration) {
+// track records how long a claim needs this Store to stay alive. It must be called during the
+// update that sets the lease, because the Store may be closed immediately afterward.
+func (s *Store) track(id string, st lease.Standing, ttl time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -332,22 +330,22 @@ func (s *Store) note(id string, st lease.Standing, ttl time.Duration) {
 	}
 }
 
-// endSteps returns when the last step has been made.
-func (s *Store) endSteps() {
+// stopUpdates waits for the updates in flight and prevents further ones.
+func (s *Store) stopUpdates() {
 	for i := range s.shards {
 		sh := &s.shards[i]
-		sh.turn <- struct{}{} // for good
+		sh.turn <- struct{}{} // never released
 		if sh.open != nil {
 			sh.close()
 		}
 	}
 }
 
-// closeFiles gives up what open has opened, as far as it came.
+// closeFiles closes the Store's files. It also works after open has failed partway.
 func (s *Store) closeFiles() {
 	_ = s.pipe.Close()
 	if s.alive != nil && s.wake != nil {
-		s.death()
+		s.unregister()
 	}
 	for _, root := range []*os.Root{s.top, s.names, s.alive, s.wake} {
 		if root != nil {

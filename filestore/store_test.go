@@ -41,8 +41,8 @@ func must(t *testing.T, errs ...error) {
 
 func claim(ttl time.Duration) lease.Claim { return lease.Claim{ID: lease.NewID(), TTL: ttl} }
 
-// patient is the time for what has to happen soon; only a hang uses all of it.
-func patient(t *testing.T) context.Context {
+// testContext returns a context that times out only if the test hangs.
+func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
@@ -50,7 +50,7 @@ func patient(t *testing.T) context.Context {
 
 func join(t *testing.T, s *Store, name string, c lease.Claim) lease.Standing {
 	t.Helper()
-	st, err := s.Join(patient(t), name, c)
+	st, err := s.Join(testContext(t), name, c)
 	if err != nil {
 		t.Fatalf("join %q: %v", name, err)
 	}
@@ -59,7 +59,7 @@ func join(t *testing.T, s *Store, name string, c lease.Claim) lease.Standing {
 
 func leave(t *testing.T, s *Store, name, id string, seal lease.Seal) lease.Standing {
 	t.Helper()
-	st, err := s.Leave(patient(t), name, id, 0, seal)
+	st, err := s.Leave(testContext(t), name, id, 0, seal)
 	if err != nil {
 		t.Fatalf("leave %q: %v", name, err)
 	}
@@ -68,7 +68,7 @@ func leave(t *testing.T, s *Store, name, id string, seal lease.Seal) lease.Stand
 
 func wait(t *testing.T, s *Store, name string, id string, st lease.Standing) lease.Standing {
 	t.Helper()
-	st, err := s.Wait(patient(t), name, id, st.Rev)
+	st, err := s.Wait(testContext(t), name, id, st.Rev)
 	if err != nil {
 		t.Fatalf("wait %q: %v", name, err)
 	}
@@ -94,23 +94,23 @@ func TestTwoStoresOfOneProcessExcludeEachOther(t *testing.T) {
 	}
 }
 
-func TestClaimsOfADeadStoreFallOutAtOnce(t *testing.T) {
+func TestClaimsOfDeadStoreAreRemoved(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	dead, live := claim(time.Hour), claim(time.Hour)
 	join(t, a, "n", dead)
 	queued := join(t, b, "n", live)
 	for _, f := range a.self.open {
-		f.Close() // what the kernel does when a process ends
+		f.Close() // as the kernel does when a process exits
 	}
 	if got := wait(t, b, "n", live.ID, queued); got.State != lease.Held {
 		t.Fatalf("got %+v", got)
 	}
 }
 
-// behindBrief joins n behind a claim that ends soon, which hold makes. Where the machine stood still for all of that lease, the next one is
-// longer.
-func behindBrief(t *testing.T, s *Store, hold func(ttl time.Duration)) (lease.Claim, lease.Standing) {
+// joinBehindShortLease queues a claim behind a short lease that hold acquires. If a machine stall
+// outlasts that lease, it uses a longer one.
+func joinBehindShortLease(t *testing.T, s *Store, hold func(ttl time.Duration)) (lease.Claim, lease.Standing) {
 	t.Helper()
 	for ttl := 100 * time.Millisecond; ; ttl *= 2 {
 		hold(ttl)
@@ -127,13 +127,13 @@ func TestClosedStoreKeepsItsClaims(t *testing.T) {
 	dir := t.TempDir()
 	var a *Store
 	b := newStore(t, dir)
-	mine, queued := behindBrief(t, b, func(ttl time.Duration) {
+	mine, queued := joinBehindShortLease(t, b, func(ttl time.Duration) {
 		a = newStore(t, dir)
 		join(t, a, "n", claim(ttl))
 		a.Close()
 	})
 	if queued.State != lease.Waiting {
-		t.Fatalf("a holder's Store was closed and another one is %v", queued.State)
+		t.Fatalf("Join after the holder's Store was closed = %v, want waiting", queued.State)
 	}
 	if got := wait(t, b, "n", mine.ID, queued); got.State != lease.Held {
 		t.Fatalf("after the lease: %+v", got)
@@ -143,20 +143,20 @@ func TestClosedStoreKeepsItsClaims(t *testing.T) {
 	}
 }
 
-// A call that is on its way gets the lock for good, or does not get it:
+// A Join in flight during Close must either fail or keep its lock. This must not happen:
 //
 //	A's join waits for the lock file
 //	A is closed: nothing is held
-//	A's join gets the lock
-//	A's life ends, and B gets it too
+//	A's join acquires the lock
+//	A unregisters, and B acquires the lock too
 func TestCloseDuringAJoin(t *testing.T) {
 	dir := t.TempDir()
 	s, other := newStore(t, dir), newStore(t, dir)
 	sh := other.shardOf("n")
-	must(t, other.enter(t.Context(), sh))
+	must(t, other.lockShard(t.Context(), sh))
 	joined := make(chan lease.Standing, 1)
 	go func() {
-		st, _ := s.Join(patient(t), "n", claim(time.Minute))
+		st, _ := s.Join(testContext(t), "n", claim(time.Minute))
 		joined <- st
 	}()
 	servertest.Eventually(t, servertest.Patience, "the join to begin", func() bool { return len(s.shardOf("n").turn) > 0 })
@@ -168,16 +168,16 @@ func TestCloseDuringAJoin(t *testing.T) {
 	select {
 	case <-closed:
 	case <-time.After(servertest.Patience):
-		t.Error("Close waits for a lock file that somebody else has")
+		t.Error("Close waits for a lock file that another Store holds")
 	}
-	sh.exit()
+	sh.release()
 	<-closed
 	if st := <-joined; st.State == lease.Held && join(t, other, "n", claim(time.Minute)).State == lease.Held {
-		t.Error("two have the lock")
+		t.Error("two holders")
 	}
 }
 
-func TestCloseWithNothingHeldLeavesNoFileOfItsOwn(t *testing.T) {
+func TestCloseWithoutClaimsRemovesStoreFiles(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	c := claim(time.Minute)
@@ -191,7 +191,7 @@ func TestCloseWithNothingHeldLeavesNoFileOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestDirectoryAndFilesAreTheUsersAlone(t *testing.T) {
+func TestDirectoryAndFilesArePrivate(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b")
 	s := newStore(t, dir)
 	join(t, s, "n", claim(time.Minute))
@@ -210,19 +210,19 @@ func TestDirectoryAndFilesAreTheUsersAlone(t *testing.T) {
 	}
 }
 
-func TestDamagedFileKeepsTheLockClosed(t *testing.T) {
+func TestCorruptFileBlocksLock(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	tests := []struct {
 		what, text string
 		is         error
 	}{
-		{"empty", "", errNotOurs},
-		{"cut short", "redlatch-queue 1 5\n{\"name\":", stored.ErrBroken},
-		{"something else", "hello\n", errNotOurs},
-		{"a newer form", "redlatch-queue 2 5 6\nwhatever\n", lease.ErrNewer},
-		{"of another form", "redlatch-queue 1 5\n{\"name\":\"n\"}\n", stored.ErrBroken},
-		{"without its checksum", "redlatch-queue 1 5 00000000\n{\"name\":\"n\"}\n", stored.ErrBroken},
+		{"empty", "", errNotLockFile},
+		{"truncated", "redlatch-queue 1 5\n{\"name\":", stored.ErrBroken},
+		{"something else", "hello\n", errNotLockFile},
+		{"newer format", "redlatch-queue 2 5 6\nwhatever\n", lease.ErrNewer},
+		{"no checksum", "redlatch-queue 1 5\n{\"name\":\"n\"}\n", stored.ErrBroken},
+		{"wrong checksum", "redlatch-queue 1 5 00000000\n{\"name\":\"n\"}\n", stored.ErrBroken},
 		{"another name's", summed(5, "{\"name\":\"other\"}\n"), nil},
 	}
 	for _, test := range tests {
@@ -246,18 +246,18 @@ func TestDamagedFileKeepsTheLockClosed(t *testing.T) {
 	}
 }
 
-// What has happened to the directory, every call says, and no wait sleeps over it. Also
-// when it is whole and elsewhere: others use what is at the path now.
+// Every call must fail, including a blocked Wait. That also applies to a moved directory, because
+// other processes use the original path.
 func TestRemovedOrMovedDirectoryIsAnError(t *testing.T) {
 	for _, test := range []struct {
 		what string
 		do   func(dir string) error
-		same bool // another one is made in its place
+		same bool // recreate the directory
 	}{
 		{"removed", os.RemoveAll, false},
-		{"removed and made again", os.RemoveAll, true},
+		{"removed and recreated", os.RemoveAll, true},
 		{"moved", func(dir string) error { return os.Rename(dir, dir+"-old") }, false},
-		{"moved and made again", func(dir string) error { return os.Rename(dir, dir+"-old") }, true},
+		{"moved and recreated", func(dir string) error { return os.Rename(dir, dir+"-old") }, true},
 	} {
 		t.Run(test.what, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "d")
@@ -265,16 +265,16 @@ func TestRemovedOrMovedDirectoryIsAnError(t *testing.T) {
 			mine, queued := claim(time.Minute), claim(time.Minute)
 			st := join(t, s, "n", mine)
 			waits := join(t, s, "n", queued)
-			answer := make(chan error, 1)
-			ctx := doze(patient(t))
+			result := make(chan error, 1)
+			ctx := newWaitContext(testContext(t))
 			go func() {
 				_, err := s.Wait(ctx, "n", queued.ID, waits.Rev)
-				answer <- err
+				result <- err
 			}()
-			ctx.untilAsleep()
-			for test.do(dir) != nil { // housekeeping may just be making a file
+			ctx.awaitWaiter()
+			for test.do(dir) != nil { // housekeeping may be creating a file
 				if ctx.Err() != nil {
-					t.Fatal("cannot do that to the directory")
+					t.Fatal("cannot remove or move the directory")
 				}
 			}
 			if test.same {
@@ -299,7 +299,7 @@ func TestRemovedOrMovedDirectoryIsAnError(t *testing.T) {
 			for _, err := range s.Names(ctx, "") {
 				check("names", err)
 			}
-			check("wait", <-answer)
+			check("wait", <-result)
 		})
 	}
 }
@@ -314,7 +314,7 @@ func TestSymbolicLinksAreNotFollowed(t *testing.T) {
 	sh := s.shardOf("n").file
 	for _, test := range []struct {
 		link, to string
-		refused  bool // else it is removed
+		rejected bool // otherwise the link is removed
 	}{
 		{filepath.Join(namesDir, "n"), "target", true},
 		{sh, filepath.Join(namesDir, "target"), true},
@@ -325,8 +325,8 @@ func TestSymbolicLinksAreNotFollowed(t *testing.T) {
 		if err := os.Symlink(test.to, link); err != nil {
 			t.Fatal(err)
 		}
-		// What is behind the link is not looked at: it would be another error.
-		if st, err := s.Join(patient(t), "n", claim(time.Minute)); errors.Is(err, syscall.ELOOP) != test.refused || (err != nil) != test.refused {
+		// Reading the link's target would cause a different error.
+		if st, err := s.Join(testContext(t), "n", claim(time.Minute)); errors.Is(err, syscall.ELOOP) != test.rejected || (err != nil) != test.rejected {
 			t.Errorf("%s: %v, %v", test.link, st.State, err)
 		}
 		os.Remove(link)
@@ -336,22 +336,22 @@ func TestSymbolicLinksAreNotFollowed(t *testing.T) {
 	}
 }
 
-func TestCallsEndWithTheirContextWhileTheLockFileIsTaken(t *testing.T) {
+func TestCallsTimeOutWhileShardIsLocked(t *testing.T) {
 	dir := t.TempDir()
 	s, other := newStore(t, dir), newStore(t, dir)
 	sh := other.shardOf("n")
-	if err := other.enter(t.Context(), sh); err != nil {
+	if err := other.lockShard(t.Context(), sh); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithCancel(patient(t))
+	ctx, cancel := context.WithCancel(testContext(t))
 	defer cancel()
 	var err error
-	for lasting := 30 * time.Millisecond; ctx.Err() == nil; lasting *= 2 {
-		brief, end := context.WithTimeout(ctx, lasting)
+	for limit := 30 * time.Millisecond; ctx.Err() == nil; limit *= 2 {
+		brief, end := context.WithTimeout(ctx, limit)
 		_, err = s.Join(brief, "n", claim(time.Minute))
 		end()
 		if err == nil || strings.Contains(err.Error(), sh.file) {
-			break // else it had no time to come as far as the file
+			break // otherwise it timed out before reaching the lock file
 		}
 	}
 	var fault *driver.Fault
@@ -359,13 +359,12 @@ func TestCallsEndWithTheirContextWhileTheLockFileIsTaken(t *testing.T) {
 		!strings.Contains(err.Error(), filepath.Join(dir, sh.file)) {
 		t.Fatalf("got %v", err)
 	}
-	sh.exit()
+	sh.release()
 	join(t, s, "n", claim(time.Minute))
 }
 
-// A process that was stopped in the middle of a step costs the holds of its shard a renewal,
-// and not those of all the others.
-func TestRenewalsDoNotWaitForALockFileThatIsNotTheirs(t *testing.T) {
+// A process that is stopped during an update blocks renewals only in that shard.
+func TestRenewalsDoNotWaitForOtherShards(t *testing.T) {
 	dir := t.TempDir()
 	s, stopped := newStore(t, dir), newStore(t, dir)
 	sh := stopped.shardOf("0")
@@ -375,28 +374,28 @@ func TestRenewalsDoNotWaitForALockFileThatIsNotTheirs(t *testing.T) {
 		st := join(t, s, name, c)
 		refs = append(refs, driver.Ref{Name: name, Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: c.TTL})
 	}
-	must(t, stopped.enter(t.Context(), sh))
-	defer sh.exit()
-	for lasting := time.Second; ; lasting *= 2 { // this process may stand still for all of it
-		ctx, cancel := context.WithTimeout(t.Context(), lasting)
+	must(t, stopped.lockShard(t.Context(), sh))
+	defer sh.release()
+	for limit := time.Second; ; limit *= 2 { // a machine stall may outlast the timeout
+		ctx, cancel := context.WithTimeout(t.Context(), limit)
 		var wrong []string
 		for i, out := range s.Renew(ctx, refs) {
 			waits := stopped.shardOf(refs[i].Name) == sh
 			if waits && !errors.Is(out.Err, context.DeadlineExceeded) || !waits && (out.Err != nil || out.State != lease.Held) {
-				wrong = append(wrong, fmt.Sprintf("%s, whose lock file is taken: %t: %v, %v", refs[i].Name, waits, out.State, out.Err))
+				wrong = append(wrong, fmt.Sprintf("%s (shard locked: %t): %v, %v", refs[i].Name, waits, out.State, out.Err))
 			}
 		}
 		cancel()
 		if len(wrong) == 0 {
 			return
 		}
-		if lasting > 10*time.Second {
+		if limit > 10*time.Second {
 			t.Fatal(strings.Join(wrong, "\n"))
 		}
 	}
 }
 
-// A lock file that was deleted is locked by nobody else: its lock is worth nothing.
+// Locking a deleted file would not exclude other processes.
 func TestDeletedLockFileIsNoticed(t *testing.T) {
 	dir := t.TempDir()
 	s, other := newStore(t, dir), newStore(t, dir)
@@ -406,16 +405,16 @@ func TestDeletedLockFileIsNoticed(t *testing.T) {
 		t.Fatal(err)
 	}
 	join(t, other, "n", claim(time.Minute))
-	if err := s.enter(patient(t), sh); err != nil {
+	if err := s.lockShard(testContext(t), sh); err != nil {
 		t.Fatal(err)
 	}
-	defer sh.exit()
+	defer sh.release()
 	if now, err := os.Lstat(filepath.Join(dir, sh.file)); err != nil || !os.SameFile(now, sh.info) {
-		t.Errorf("locked a file that nobody finds: %v", err)
+		t.Errorf("locked a deleted file: %v", err)
 	}
 }
 
-// boot is a host that has been booted at that wall time.
+// boot returns a host that booted at the given wall time.
 func boot(id string, wall time.Time) host {
 	h := thisHost()
 	up := h.uptime()
@@ -436,7 +435,7 @@ func openOn(t *testing.T, dir string, h host) *Store {
 	return s
 }
 
-// crash ends a Store as the machine's crash would: without a word.
+// crash makes a Store appear dead without any cleanup.
 func crash(s *Store) {
 	for _, f := range s.self.open {
 		f.Close()
@@ -461,21 +460,21 @@ func TestRebootEndsClaimsAndKeepsFencesAndSeals(t *testing.T) {
 	}
 	crash(one)
 
-	// The wall clock comes up wrong, as without a battery.
+	// The wall clock is wrong after the reboot, as with a dead RTC battery.
 	two := openOn(t, dir, boot("two", start.Add(-24*365*time.Hour)))
 	after, err := two.Node(t.Context())
 	if err != nil || after.ID == before.ID {
 		t.Errorf("the node is %q after %q, %v", after.ID, before.ID, err)
 	}
 	if st := join(t, two, "held", claim(time.Hour)); st.State != lease.Held || st.Ticket <= held.Ticket {
-		t.Errorf("a claim of the boot before: %+v after %d", st, held.Ticket)
+		t.Errorf("lock held in the previous boot: %+v after %d", st, held.Ticket)
 	}
 	if st := join(t, two, "free", claim(time.Hour)); st.Ticket <= free.Ticket {
 		t.Errorf("fence %d after %d", st.Ticket, free.Ticket)
 	}
 	st := join(t, two, "sealed", claim(time.Hour))
 	if st.State != lease.Waiting || st.Seal.Value != "done" || st.Seal.For > time.Hour || st.Seal.For < 59*time.Minute {
-		t.Errorf("the seal of the boot before: %+v", st)
+		t.Errorf("seal from the previous boot: %+v", st)
 	}
 }
 
@@ -493,9 +492,9 @@ func TestSealEndsByTheWallClockAcrossBoots(t *testing.T) {
 	}
 }
 
-// A power failure leaves files that were not synced empty, or with holes. The first who
-// comes after it removes them; in a boot that is under way nobody does.
-func TestTornFilesGoWithTheBoot(t *testing.T) {
+// A power failure can leave unsynced files empty or with holes. They are removed only by the first
+// Store after a reboot.
+func TestTornFilesAreRemovedAfterReboot(t *testing.T) {
 	dir := t.TempDir()
 	one := openOn(t, dir, boot("one", time.Now()))
 	torn := map[string]string{"empty": "", "zeros": "redlatch-queue\x00\x00\x00\n", "short": "redlatch-queue 1 5\n{\"name\""}
@@ -527,7 +526,6 @@ func TestTornFilesGoWithTheBoot(t *testing.T) {
 	}
 }
 
-// A claim that is bound to no process lives by its lease alone.
 func TestDetachedClaimOutlivesItsStore(t *testing.T) {
 	dir := t.TempDir()
 	a, b := detached(t, dir, thisHost()), newStore(t, dir)
@@ -537,11 +535,11 @@ func TestDetachedClaimOutlivesItsStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, aliveDir, a.self.id)); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("the Store lives on after Close although no claim counts on it: %v", err)
+		t.Errorf("the liveness file remains after Close, with no bound claims: %v", err)
 	}
 	crash(a)
 	if st := join(t, b, "n", claim(time.Hour)); st.State != lease.Waiting {
-		t.Errorf("beside it: %+v", st)
+		t.Errorf("Join while held: %+v", st)
 	}
 	ref := driver.Ref{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: time.Hour}
 	if out := b.Renew(t.Context(), []driver.Ref{ref}); out[0].Err != nil || out[0].State != lease.Held {
@@ -553,7 +551,7 @@ func TestDetachedClaimOutlivesItsStore(t *testing.T) {
 		t.Errorf("after both are dead: %+v, %v", q.Claims, err)
 	}
 	if st := leave(t, d, "n", c.ID, lease.Seal{}); st.State != lease.Held {
-		t.Errorf("left by another process: %+v", st)
+		t.Errorf("released by another process: %+v", st)
 	}
 }
 
@@ -561,16 +559,16 @@ func TestDetachedClaimEndsWithItsLease(t *testing.T) {
 	dir := t.TempDir()
 	a, b := detached(t, dir, thisHost()), newStore(t, dir)
 	var first lease.Standing
-	c, st := behindBrief(t, b, func(ttl time.Duration) { first = join(t, a, "n", claim(ttl)) })
+	c, st := joinBehindShortLease(t, b, func(ttl time.Duration) { first = join(t, a, "n", claim(ttl)) })
 	if st.State != lease.Waiting {
-		t.Fatalf("beside it: %+v", st)
+		t.Fatalf("Join while held: %+v", st)
 	}
 	if st = wait(t, b, "n", c.ID, st); st.State != lease.Held || st.Ticket <= first.Ticket {
 		t.Errorf("after its lease: %+v after %d", st, first.Ticket)
 	}
 }
 
-// A reboot frees leases but not seals, whatever the wall clock says afterwards.
+// A reboot ends leases but not seals, even if the wall clock goes back.
 func TestDetachedClaimEndsWithTheBoot(t *testing.T) {
 	dir := t.TempDir()
 	start := time.Now()
@@ -588,18 +586,18 @@ func TestDetachedClaimEndsWithTheBoot(t *testing.T) {
 
 	two := detached(t, dir, boot("two", start.Add(-time.Hour)))
 	if q, err := two.Inspect(t.Context(), "held"); err != nil || len(q.Claims) != 0 {
-		t.Errorf("a look after the reboot: %+v, %v", q.Claims, err)
+		t.Errorf("Inspect after the reboot: %+v, %v", q.Claims, err)
 	}
 	if st := join(t, two, "held", claim(time.Hour)); st.State != lease.Held || st.Ticket <= held.Ticket {
 		t.Errorf("after the reboot: %+v after %d", st, held.Ticket)
 	}
 	if st := join(t, two, "sealed", claim(time.Hour)); st.State != lease.Waiting || st.Seal.Value != "done" {
-		t.Errorf("the seal of the boot before: %+v", st)
+		t.Errorf("seal from the previous boot: %+v", st)
 	}
 }
 
-// Whoever renews counts on the lease, however the process ends that had it before.
-func TestDetachedRenewalFreesFromTheProcess(t *testing.T) {
+// After a detached renewal, the lease must survive the process that acquired it.
+func TestDetachedRenewalUnbindsClaim(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), detached(t, dir, thisHost())
 	c := claim(time.Hour)
@@ -616,8 +614,8 @@ func TestDetachedRenewalFreesFromTheProcess(t *testing.T) {
 	}
 }
 
-// A place in the line is nothing without the process that waits.
-func TestDetachedWaiterFallsOutUntilItHolds(t *testing.T) {
+// A waiting claim is useless without its process.
+func TestDetachedClaimIsBoundUntilGranted(t *testing.T) {
 	dir := t.TempDir()
 	first := newStore(t, dir)
 	c := claim(time.Hour)
@@ -647,7 +645,7 @@ func detached(t *testing.T, dir string, h host) *Store {
 	return s
 }
 
-func TestFileIsWhereTheNameIs(t *testing.T) {
+func TestFileReturnsRecordPath(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	join(t, s, "../A b", claim(time.Hour))
@@ -656,8 +654,8 @@ func TestFileIsWhereTheNameIs(t *testing.T) {
 	}
 }
 
-// Whoever renews a claim trusts it, so it lives as long as any of those who did.
-func TestClaimLivesAsLongAsAnyWhoRenewedIt(t *testing.T) {
+// Every Store that has renewed a claim relies on it.
+func TestClaimSurvivesWhileAnyRenewerIsAlive(t *testing.T) {
 	dir := t.TempDir()
 	a, b, c := newStore(t, dir), newStore(t, dir), newStore(t, dir)
 	mine := claim(time.Hour)
@@ -670,7 +668,7 @@ func TestClaimLivesAsLongAsAnyWhoRenewedIt(t *testing.T) {
 	other := claim(time.Hour)
 	other.NoWait = true
 	if st := join(t, c, "n", other); st.State != lease.Busy {
-		t.Errorf("the one who joined is dead, the one who renewed lives: %+v", st)
+		t.Errorf("only the renewing Store is alive: %+v", st)
 	}
 	crash(b)
 	if st := join(t, c, "n", other); st.State != lease.Held {
@@ -678,8 +676,8 @@ func TestClaimLivesAsLongAsAnyWhoRenewedIt(t *testing.T) {
 	}
 }
 
-// Messages can be lost: the one who releases may be killed before it sends any.
-func TestLostMessageCostsOneLook(t *testing.T) {
+// A notification is lost if the releasing process is killed before sending it.
+func TestPollRecoversLostNotification(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	first, second := claim(time.Hour), claim(time.Hour)
@@ -688,34 +686,34 @@ func TestLostMessageCostsOneLook(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, wakeDir, b.self.id)); err != nil {
 		t.Fatal(err)
 	}
-	answer := waitInBackground(t, b, "n", second.ID, queued)
+	result := waitInBackground(t, b, "n", second.ID, queued)
 	leave(t, a, "n", first.ID, lease.Seal{})
-	if st := <-answer; st.State != lease.Held {
+	if st := <-result; st.State != lease.Held {
 		t.Errorf("got %+v", st)
 	}
 }
 
-// One waiter of a Store looks for all of them: it finds what another one was not told.
-func TestLostMessageIsFoundByAnotherWaiter(t *testing.T) {
+// One waiter polls for all of the Store's waiters on that name.
+func TestPollWakesOtherWaiters(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	first, second, third := claim(time.Hour), claim(time.Hour), claim(time.Hour)
 	join(t, a, "n", first)
 	next, last := join(t, b, "n", second), join(t, b, "n", third)
 	must(t, os.Remove(filepath.Join(dir, wakeDir, b.self.id)))
-	looks := waitInBackground(t, b, "n", third.ID, last)
-	answer := waitInBackground(t, b, "n", second.ID, next)
+	poller := waitInBackground(t, b, "n", third.ID, last)
+	result := waitInBackground(t, b, "n", second.ID, next)
 	leave(t, a, "n", first.ID, lease.Seal{})
-	if st := <-answer; st.State != lease.Held {
+	if st := <-result; st.State != lease.Held {
 		t.Errorf("got %+v", st)
 	}
 	leave(t, b, "n", second.ID, lease.Seal{})
-	if st := <-looks; st.State != lease.Held {
-		t.Errorf("the one that looked: %+v", st)
+	if st := <-poller; st.State != lease.Held {
+		t.Errorf("the polling waiter: %+v", st)
 	}
 }
 
-func TestSweepRemovesWhatTheDeadHaveLeft(t *testing.T) {
+func TestSweepRemovesFilesOfDeadStores(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	join(t, a, "n", claim(time.Hour))
@@ -728,14 +726,14 @@ func TestSweepRemovesWhatTheDeadHaveLeft(t *testing.T) {
 	for _, path := range []string{filepath.Join(aliveDir, a.self.id), filepath.Join(wakeDir, a.self.id), filepath.Join(aliveDir, b.self.id)} {
 		must(t, os.Chtimes(filepath.Join(dir, path), old, old))
 	}
-	there := func(path ...string) bool {
+	exists := func(path ...string) bool {
 		_, err := os.Lstat(filepath.Join(dir, filepath.Join(path...)))
 		return err == nil
 	}
-	// The Stores' own housekeeping may begin only now, and then b leaves it the work.
-	for ctx := patient(t); there(aliveDir, a.self.id) || there(wakeDir, a.self.id) || there(namesDir, "n"); elapsed.Pause(ctx, time.Millisecond) {
+	// b skips its sweep if a background sweep has just started.
+	for ctx := testContext(t); exists(aliveDir, a.self.id) || exists(wakeDir, a.self.id) || exists(namesDir, "n"); elapsed.Pause(ctx, time.Millisecond) {
 		if ctx.Err() != nil {
-			t.Fatal("what the dead Store has left is still there")
+			t.Fatal("the dead Store's files remain")
 		}
 		if err := os.Chtimes(filepath.Join(dir, sweptFile), old, old); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			t.Fatal(err)
@@ -743,42 +741,42 @@ func TestSweepRemovesWhatTheDeadHaveLeft(t *testing.T) {
 		b.sweep()
 	}
 	for _, path := range []string{filepath.Join(namesDir, "kept"), filepath.Join(namesDir, "late"), filepath.Join(aliveDir, b.self.id), filepath.Join(wakeDir, b.self.id)} {
-		if !there(path) {
+		if !exists(path) {
 			t.Errorf("%s is gone", path)
 		}
 	}
 }
 
-// A program that tidies up has removed the file that says that the Store lives.
-func TestDeletedLifeIsMadeAgain(t *testing.T) {
+// A cleaner of temporary files has deleted the liveness file.
+func TestDeletedLivenessFileIsRecreated(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	if err := os.Remove(filepath.Join(dir, aliveDir, a.self.id)); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.stay(); err != nil {
+	if err := a.touch(); err != nil {
 		t.Fatal(err)
 	}
 	if b.dead(a.self.id) {
-		t.Error("it lives and seems dead")
+		t.Error("a live Store appears dead")
 	}
 }
 
-// A claim that was bound to no process, ends and is joined again is bound.
-func TestClaimThatComesAgainIsBound(t *testing.T) {
+// A claim does not inherit the detached state of an expired claim with the same ID.
+func TestRejoinedClaimIsBound(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	c := claim(20 * time.Millisecond)
 	join(t, a, "n", c)
-	err := a.move(t.Context(), "n", func(r *record, _ time.Time, _ func(string) bool) error {
+	err := a.update(t.Context(), "n", func(r *record, _ time.Time, _ func(string) bool) error {
 		r.Bound[c.ID] = nil
 		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	for { // looking writes nothing: its end is found by its own next join
-		if q, err := b.Inspect(patient(t), "n"); err != nil {
+	for { // Inspect does not write, so the expired claim stays in the file until the next Join
+		if q, err := b.Inspect(testContext(t), "n"); err != nil {
 			t.Fatal(err)
 		} else if len(q.Claims) == 0 {
 			break
@@ -790,14 +788,14 @@ func TestClaimThatComesAgainIsBound(t *testing.T) {
 	}
 	crash(a)
 	if st := join(t, b, "n", claim(time.Hour)); st.State != lease.Held {
-		t.Errorf("after its death: %+v", st)
+		t.Errorf("after the crash: %+v", st)
 	}
 }
 
-// An unset variable would keep the locks of each program in its own working directory.
-func TestNoDirectoryIsRefused(t *testing.T) {
+// Otherwise, an unset variable would put each program's locks in its own working directory.
+func TestEmptyDirectoryNameIsRejected(t *testing.T) {
 	if s, err := New("", Options{}); err == nil {
 		s.Close()
-		t.Error("it is taken for the working directory")
+		t.Error("New accepted an empty directory")
 	}
 }

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	sweptFile  = "swept"
-	sweepEvery = time.Minute
-	patience   = 5 * time.Second
+	sweptFile   = "swept"
+	sweepEvery  = time.Minute
+	lockTimeout = 5 * time.Second
 
 	// Close lets a sweep examine sweepBatch records, for at most sweepGrace, so that expired records
 	// are removed even if only short-lived processes use the directory.
@@ -32,12 +32,12 @@ const (
 func (s *Store) housekeeping() {
 	defer close(s.housekeepingDone)
 	for {
-		s.setAside()
+		s.reserveSpace()
 		s.sweep()
 		if !elapsed.Pause(s.closing, sweepEvery) {
 			return
 		}
-		_ = s.stay()
+		_ = s.touch()
 	}
 }
 
@@ -57,7 +57,7 @@ func (s *Store) sweep() {
 	if info, err := s.top.Lstat(sweptFile); err == nil && info.Size() == 0 && now.Sub(info.ModTime()).Abs() < sweepEvery {
 		return
 	}
-	f, err := openPlain(s.top, sweptFile, os.O_RDWR|os.O_CREATE)
+	f, err := openRegular(s.top, sweptFile, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return
 	}
@@ -88,15 +88,15 @@ func (s *Store) sweepStores() {
 	}
 }
 
-// leftBehind reports a dead Store's file. One that is just being born has its pipe first
-// and its file under another name, so what is young is left alone.
+// leftBehind reports whether file belongs to a dead Store. It skips recent files, because a new
+// Store creates its pipe and a temporary file before it appears alive.
 func (s *Store) leftBehind(root *os.Root, file string) bool {
 	info, err := root.Lstat(file)
 	if err != nil || time.Since(info.ModTime()).Abs() < sweepEvery {
 		return false
 	}
-	id, unborn := strings.CutPrefix(file, string(stored.Mark))
-	if unborn && root == s.alive {
+	id, temporary := strings.CutPrefix(file, string(stored.Mark))
+	if temporary && root == s.alive {
 		return s.dead(file)
 	}
 	return stored.ValidStore(id) && s.dead(id)
@@ -118,28 +118,27 @@ func (s *Store) sweepNames(from string) string {
 		if err != nil || r == nil {
 			continue
 		}
-		r.Settle(s.dying(), r.clock(s.host))
-		if _, after, err := r.text(); err == nil && bytes.Equal(after, body) && !forgettable(r) {
+		r.Settle(s.livenessCheck(), r.clock(s.host))
+		if _, after, err := r.text(); err == nil && bytes.Equal(after, body) && !removable(r) {
 			continue
 		}
-		ctx, cancel := context.WithTimeout(s.ctx, patience)
-		_ = s.move(ctx, r.Name, func(*record, time.Time, func(string) bool) error { return nil })
+		ctx, cancel := context.WithTimeout(s.ctx, lockTimeout)
+		_ = s.update(ctx, r.Name, func(*record, time.Time, func(string) bool) error { return nil })
 		cancel()
 	}
 	return ""
 }
 
-// firstInBoot cleans up after a crash of the machine, before anybody uses the directory
-// in this boot. Files that were not synced may have come out of it empty or in part; the
-// processes behind them are gone, so they are removed. At any other time such a file has
-// been damaged by somebody, and its lock stays closed.
-func (s *Store) firstInBoot() error {
-	f, err := openPlain(s.top, bootFile, os.O_RDWR|os.O_CREATE)
+// recoverAfterBoot cleans up before the directory's first use in this boot. A machine crash can
+// leave unsynced files empty or incomplete. Their processes are gone, so the files are removed. At
+// any other time, such a file is corrupt and blocks its lock.
+func (s *Store) recoverAfterBoot() error {
+	f, err := openRegular(s.top, bootFile, os.O_RDWR|os.O_CREATE)
 	if err != nil {
 		return s.fault("", bootFile, err)
 	}
 	defer f.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
 	defer cancel()
 	for {
 		ok, err := tryLock(f)
@@ -163,8 +162,8 @@ func (s *Store) firstInBoot() error {
 		return nil
 	}
 	if ok && s.inUse() {
-		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("lock directory %s: processes that were started in another boot "+
-			"(%s, not boot=%s) use it: another host does, or a container with a boot id of its own; files exclude on one host only, "+
+		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("lock directory %s: in use by processes with another boot ID "+
+			"(%s, not boot=%s), on another host or in a container; file locks work on one host only, "+
 			"so use a local directory, or a server for several hosts", s.dir, boot, s.host.boot)}
 	}
 	if err := s.clearTorn(); err != nil {
@@ -175,7 +174,7 @@ func (s *Store) firstInBoot() error {
 	if err := f.Truncate(0); err != nil {
 		return s.fault("", bootFile, err)
 	}
-	err = s.spend(func() error {
+	err = s.withReserve(func() error {
 		_, err := f.WriteAt([]byte(line), 0)
 		return err
 	})
@@ -185,9 +184,9 @@ func (s *Store) firstInBoot() error {
 	return nil
 }
 
-// inUse reports whether any Store lives. Processes do not survive a boot, so if one does,
-// theirs and ours are not one after the other but side by side, and each side would take
-// the other's claims for ended.
+// inUse reports whether any Store is alive. Processes do not survive a reboot, so a live Store with
+// another boot ID means that two systems share the directory. Each would discard the other's
+// claims.
 func (s *Store) inUse() bool {
 	d, err := s.alive.Open(".")
 	if err != nil {
@@ -206,7 +205,7 @@ func (s *Store) clearTorn() error {
 	for _, file := range files {
 		text, err := s.text(file)
 		if err != nil || !torn(text) {
-			continue // whoever wants the lock gets the error
+			continue // any error is reported when the lock is used
 		}
 		if err := s.names.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return s.fault(namesDir, file, err)
@@ -215,7 +214,7 @@ func (s *Store) clearTorn() error {
 	return nil
 }
 
-// torn reports a file of which not everything has reached the disk.
+// torn reports whether a file was only partly written to disk.
 func torn(text []byte) bool {
 	return len(text) == 0 || text[len(text)-1] != '\n' || bytes.IndexByte(text, 0) >= 0
 }

@@ -8,13 +8,12 @@ import (
 	"runtime"
 )
 
-// supported says why there is no file store here: its exclusion and its pipes are not
-// written for this system yet.
-var supported = errors.New("there is no file store on " + runtime.GOOS + " yet; use a server, for example redis://localhost")
+// errUnsupported reports that file locks and pipes are not implemented on this system.
+var errUnsupported = errors.New("the file store is not supported on " + runtime.GOOS + "; use a server, for example redis://localhost")
 
-func tryLock(*os.File) (bool, error)        { return false, supported }
-func tryShared(*os.File) (bool, error)      { return false, supported }
-func duplicate(*os.File) (*os.File, error)  { return nil, supported }
-func unlock(*os.File) error                 { return supported }
-func makePipe(string) (*os.File, error)     { return nil, supported }
+func tryLock(*os.File) (bool, error)        { return false, errUnsupported }
+func tryShared(*os.File) (bool, error)      { return false, errUnsupported }
+func duplicate(*os.File) (*os.File, error)  { return nil, errUnsupported }
+func unlock(*os.File) error                 { return errUnsupported }
+func makePipe(string) (*os.File, error)     { return nil, errUnsupported }
 func writePipe(path string, message []byte) {}

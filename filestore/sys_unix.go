@@ -8,11 +8,11 @@ import (
 	"syscall"
 )
 
-// supported is nil where the system has what the store needs.
-var supported error
+// errUnsupported is nil on supported systems.
+var errUnsupported error
 
-// The locks are flock's. Those of fcntl belong to the process: two Stores in one would
-// not exclude each other, and closing any descriptor of the file would give them up.
+// The store uses flock because fcntl locks belong to the process: two Stores in one process would
+// not exclude each other, and closing any descriptor of the file would release the lock.
 
 func tryLock(f *os.File) (bool, error)   { return flock(f, syscall.LOCK_EX|syscall.LOCK_NB) }
 func tryShared(f *os.File) (bool, error) { return flock(f, syscall.LOCK_SH|syscall.LOCK_NB) }
@@ -36,9 +36,9 @@ func flock(f *os.File, how int) (bool, error) {
 	}
 }
 
-// duplicate opens what is open once more: it is the same opening, with the same lock.
+// duplicate returns a new descriptor that shares f's lock.
 func duplicate(f *os.File) (*os.File, error) {
-	syscall.ForkLock.RLock() // no child is started before the copy is closed to it
+	syscall.ForkLock.RLock() // prevent a fork before close-on-exec is set
 	defer syscall.ForkLock.RUnlock()
 	fd, err := syscall.Dup(int(f.Fd()))
 	if err != nil {
@@ -48,8 +48,8 @@ func duplicate(f *os.File) (*os.File, error) {
 	return os.NewFile(uintptr(fd), f.Name()), nil
 }
 
-// makePipe makes the pipe and opens it for reading. It is opened for writing too, so that
-// it does not end when the last one who wrote closes it.
+// makePipe creates a named pipe and opens it. It opens it for writing too, so that reads do not
+// return EOF when the last writer closes it.
 func makePipe(path string) (*os.File, error) {
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		return nil, &os.PathError{Op: "mkfifo", Path: path, Err: err}
@@ -61,8 +61,8 @@ func makePipe(path string) (*os.File, error) {
 	return os.NewFile(uintptr(fd), path), nil
 }
 
-// writePipe writes to a pipe if somebody reads it and there is room. A message shorter
-// than 512 bytes arrives whole or not at all.
+// writePipe writes to a pipe if it has a reader and is not full. Writes of up to pipeBuf bytes are
+// atomic.
 func writePipe(path string, message []byte) {
 	fd, err := syscall.Open(path, syscall.O_WRONLY|syscall.O_NONBLOCK|syscall.O_CLOEXEC|syscall.O_NOFOLLOW, 0)
 	if err != nil {

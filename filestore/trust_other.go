@@ -4,6 +4,6 @@ package filestore
 
 import "io/fs"
 
-func checkPath(string) error             { return supported }
-func checkOwn(string, fs.FileInfo) error { return supported }
-func foreign(fs.FileInfo) error          { return supported }
+func checkPath(string) error             { return errUnsupported }
+func checkOwn(string, fs.FileInfo) error { return errUnsupported }
+func foreign(fs.FileInfo) error          { return errUnsupported }

@@ -13,22 +13,22 @@ import (
 	"github.com/redlatch/redlatch/driver"
 )
 
-// Whoever can put a file or another directory in the place of one of ours can read
-// tokens, end locks and pretend to have them. So nobody but the user and root may be
-// able to, from the root of the file system down. The kernel then does the rest.
+// A user who can replace one of the store's files or directories can read tokens, release locks and
+// forge holds. These checks ensure that only the owner and root can modify any component of the
+// path. The kernel then enforces the permissions.
 
-const maxLinks = 40 // as many as Linux follows
+const maxLinks = 40 // Linux's limit
 
-// checkPath looks at what leads to the directory, as far as it is there: also at the
-// links on the way, which others could point elsewhere.
+// checkPath checks each existing component of dir, including symbolic links, which another user
+// could redirect.
 func checkPath(dir string) error {
 	at, ahead, links := "/", strings.Split(dir, "/"), 0
 	for len(ahead) > 0 {
-		next := filepath.Join(at, ahead[0]) // also makes ".." of a link what it is, for at has no links
+		next := filepath.Join(at, ahead[0]) // resolves ".." correctly, because at contains no links
 		ahead = ahead[1:]
 		info, err := os.Lstat(next)
 		if os.IsNotExist(err) {
-			return nil // it will be made, for the user alone
+			return nil // it will be created with mode 0700
 		}
 		if err != nil {
 			return err
@@ -60,14 +60,14 @@ func untrusted(dir, at string, why error) error {
 		return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf("lock directory %s: %w", dir, why)}
 	}
 	return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf(
-		"lock directory %s: %s on the way to it could be used to put another one in its place: %w", dir, at, why)}
+		"lock directory %s: %s in its path could be used to replace it: %w", dir, at, why)}
 }
 
-// replaceable reports who else could replace what is in a directory on the way.
+// replaceable returns an error if another user could replace a path component or its entries.
 func replaceable(info fs.FileInfo) error {
 	stat := info.Sys().(*syscall.Stat_t)
 	if own := int(stat.Uid) == os.Geteuid(); !own && stat.Uid != 0 && !unmapped(stat.Uid) {
-		return fmt.Errorf("it belongs to user %d, not to user %d, who asks, or root; use a directory of your own", stat.Uid, os.Geteuid())
+		return fmt.Errorf("owned by user %d instead of the current user %d or root; use a directory that you own", stat.Uid, os.Geteuid())
 	}
 	if info.IsDir() && info.Mode()&fs.ModeSticky == 0 {
 		return writable(info)
@@ -75,11 +75,11 @@ func replaceable(info fs.FileInfo) error {
 	return nil
 }
 
-// checkOwn looks at a directory that has been opened: the user's, and nobody else writes.
+// checkOwn verifies that the user owns an open directory and that no other user can write to it.
 func checkOwn(dir string, info fs.FileInfo) error {
 	if owner := info.Sys().(*syscall.Stat_t).Uid; int(owner) != os.Geteuid() {
-		return untrusted(dir, dir, fmt.Errorf("it belongs to user %d, not to user %d, who asks; "+
-			"run as that user, or use a directory of your own: locks are not shared between users", owner, os.Geteuid()))
+		return untrusted(dir, dir, fmt.Errorf("owned by user %d instead of the current user %d; "+
+			"run as the owner, or use a directory that you own: locks are not shared between users", owner, os.Geteuid()))
 	}
 	if err := writable(info); err != nil {
 		return untrusted(dir, dir, err)
@@ -87,24 +87,25 @@ func checkOwn(dir string, info fs.FileInfo) error {
 	return nil
 }
 
-// writable reports which others may write. A group that has the user's own number is the
-// user's alone on systems that give each user one, and there umasks leave it the right.
+// writable returns an error if other users have write permission. It allows a group with the same
+// ID as the user: on systems with per-user groups, that group is private and the usual umask makes
+// files writable by it.
 func writable(info fs.FileInfo) error {
 	stat := info.Sys().(*syscall.Stat_t)
-	const advice = "take that right away (chmod go-w), or use a directory that only you can write to"
+	const advice = "remove that permission (chmod go-w), or use a directory that only you can write to"
 	switch {
 	case info.Mode().Perm()&0o002 != 0:
-		return fmt.Errorf("everybody may write to it (%v); %s", info.Mode(), advice)
+		return fmt.Errorf("writable by all users (%v); %s", info.Mode(), advice)
 	case info.Mode().Perm()&0o020 != 0 && (stat.Gid != stat.Uid || int(stat.Gid) != os.Getegid()):
-		return fmt.Errorf("group %d may write to it (%v); %s", stat.Gid, info.Mode(), advice)
+		return fmt.Errorf("writable by group %d (%v); %s", stat.Gid, info.Mode(), advice)
 	}
 	return nil
 }
 
-// foreign reports whose file it is, if not the user's.
+// foreign returns an error if another user owns the file.
 func foreign(info fs.FileInfo) error {
 	if owner := info.Sys().(*syscall.Stat_t).Uid; int(owner) != os.Geteuid() {
-		return fmt.Errorf("%w: it belongs to user %d, not to user %d, who asks", fs.ErrPermission, owner, os.Geteuid())
+		return fmt.Errorf("%w: owned by user %d instead of the current user %d", fs.ErrPermission, owner, os.Geteuid())
 	}
 	return nil
 }

@@ -16,23 +16,23 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// noPushPoll is the Poll where pipes cannot be had.
+// noPushPoll is the longest poll interval if the Store has no pipe.
 const noPushPoll = 20 * time.Millisecond
 
-// sight is what a look has found in a name's file. While the file is the same, only the death of a holder changes anything before due. So
-// the next look is cheap, however many claims wait.
-type sight struct {
-	head    string // of the file
+// pollState summarizes the last poll of a name. While the file is unchanged, only a holder's death
+// can affect the queue before due, so the next poll need not parse the claims.
+type pollState struct {
+	head    string // the file's header
 	due     lease.Instant
-	holders []string // the Stores that the holders live in
+	holders []string // the Stores to which the holders are bound
 }
 
-// Wait implements driver.Store. A waiter looks again from time to time, for there is no message when a holder's process dies, when a lease or
-// a seal ends, or when a process is killed before it could send one.
+// Wait implements [driver.Store]. It also polls, because there is no notification when a holder
+// dies, a lease or seal expires, or a process is killed before it can send one.
 func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
-	var seen sight
+	var seen pollState
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (st lease.Standing, again time.Duration, err error) {
-		if err := s.usable(); err != nil {
+		if err := s.checkOpen(); err != nil {
 			return lease.Standing{}, 0, err
 		}
 		st.Rev = rev
@@ -43,28 +43,29 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	})
 }
 
-func (s *Store) unchanged(name string, seen sight) bool {
+func (s *Store) unchanged(name string, seen pollState) bool {
 	text, err := s.text(stored.FileName(name))
 	return err == nil && bytes.HasPrefix(text, []byte(seen.head)) && elapsed.Now() < seen.due && s.inPlace() == nil &&
 		!slices.ContainsFunc(seen.holders, s.dead) // mutant: look-for-dead
 }
 
-// standing returns where the claim stands. A claim that was granted meanwhile is renewed: its lease counts from this call.
-func (s *Store) standing(ctx context.Context, name, id string, rev uint64) (lease.Standing, sight, error) {
-	asked := elapsed.Now()
-	r, err := s.glance(name)
+// standing returns the claim's standing. It renews a newly granted claim, so that the lease starts
+// at this call.
+func (s *Store) standing(ctx context.Context, name, id string, rev uint64) (lease.Standing, pollState, error) {
+	sent := elapsed.Now()
+	r, err := s.snapshot(name)
 	if err != nil {
-		return lease.Standing{}, sight{}, err
+		return lease.Standing{}, pollState{}, err
 	}
-	seen := sight{head: r.head, due: lease.Never}
+	seen := pollState{head: r.head, due: lease.Never}
 	if due := r.Queue.Due(); !due.IsZero() {
-		seen.due = asked.Add(due.Sub(r.Queue.Now))
+		seen.due = sent.Add(due.Sub(r.Queue.Now))
 	}
 	for _, e := range r.Queue.Holders() {
 		seen.holders = append(seen.holders, r.Bound[e.ID]...)
 	}
 	s.waiting.Compare(name, &r.Queue)
-	st := waitlist.Dated(r.Queue.Standing(id, r.Queue.Now), asked)
+	st := waitlist.Dated(r.Queue.Standing(id, r.Queue.Now), sent)
 	if st.State != lease.Held || st.Rev == rev {
 		return st, seen, nil
 	}
@@ -73,31 +74,30 @@ func (s *Store) standing(ctx context.Context, name, id string, rev uint64) (leas
 	return out.Standing, seen, out.Err
 }
 
-// hear reads the pipe through which other Stores wake this one's waiters: a claim ID a line, or a notice.
-func (s *Store) hear() {
+// receive reads notifications from the Store's pipe. Each line is a claim ID or a notice.
+func (s *Store) receive() {
 	for pipe := bufio.NewReader(s.pipe); ; {
 		line, err := pipe.ReadString('\n')
 		if err != nil {
 			return // closed
 		}
 		if strings.HasPrefix(line, "{") {
-			s.heard([]byte(line))
+			s.onNotice([]byte(line))
 		} else {
 			s.waiting.Wake(strings.TrimSuffix(line, "\n"))
 		}
 	}
 }
 
-// tell wakes the waiters of the claims: one message to each process concerned, none to
-// the others that wait for the same name.
-func (s *Store) tell(all []stored.News) {
+// notify wakes the waiters of the changed claims, but not the other waiters of the same name.
+func (s *Store) notify(all []stored.News) {
 	for _, n := range all {
-		s.waiting.Wake(n.ID) // whatever Store joined it
+		s.waiting.Wake(n.ID) // another Store may have joined the claim
 		s.send(n.Stores, n.ID+"\n")
 	}
 }
 
-// send writes the line into the pipes of the Stores, but for this one's.
+// send writes line to the pipes of the given Stores, except this one.
 func (s *Store) send(stores []string, line string) {
 	for _, store := range stores {
 		if store != s.self.id {

@@ -611,7 +611,7 @@ func TestDoctorOfFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := start(t, store, "doctor", "--json").want(codeDenied)
-	if got := checksOf(t, p)["directory"]; got.result != "fail" || !strings.Contains(got.reason, "everybody may write") {
+	if got := checksOf(t, p)["directory"]; got.result != "fail" || !strings.Contains(got.reason, "writable by all users") {
 		t.Errorf("of a directory that others may write it says %+v", got)
 	}
 	if err := os.Chmod(dir, 0o700); err != nil {

@@ -114,7 +114,7 @@ func TestWhatIsWrongWithFiles(t *testing.T) {
 	for args, code := range map[string]int{"run x -- true": codeDenied, "acquire x": codeDenied, "doctor": codeUnsound} {
 		p := start(t, store, strings.Fields(args)...).want(code)
 		text := p.out.String() + p.err.String()
-		has(t, text, "look who has put it there")
+		has(t, text, "find out who created it")
 		if strings.Contains(text, "password") || strings.Contains(text, "server") {
 			t.Errorf("%s: %q", args, text)
 		}

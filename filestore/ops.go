@@ -22,7 +22,7 @@ import (
 )
 
 func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	if err := s.takes(c.TTL); err != nil {
+	if err := s.checkTTL(c.TTL); err != nil {
 		return lease.Standing{}, err
 	}
 	sh := s.shardOf(name)
@@ -30,16 +30,16 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 		return lease.Standing{}, err
 	}
 	defer func() { <-sh.next }()
-	asked := elapsed.Now() // only now: the lease begins with the step
+	sent := elapsed.Now() // the lease does not include the wait above
 	var st lease.Standing
-	err := s.move(ctx, name, func(r *record, now time.Time, dead func(string) bool) (err error) {
+	err := s.update(ctx, name, func(r *record, now time.Time, dead func(string) bool) (err error) {
 		if st, err = r.Queue.Join(c, now); err != nil {
 			return err
 		}
 		if st.State == lease.Held || st.State == lease.Waiting {
 			s.bind(r, c.ID, st, dead)
 		}
-		s.note(c.ID, st, c.TTL)
+		s.track(c.ID, st, c.TTL)
 		return nil
 	})
 	if err != nil {
@@ -49,19 +49,18 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	if c.Vote {
 		st.Node = s.node()
 	}
-	return waitlist.Dated(st, asked), nil
+	return waitlist.Dated(st, sent), nil
 }
 
-// Renew makes one step a name, however many of its claims are renewed. A process that was
-// stopped in the middle of a step keeps its shard locked, and the names of the others do not
-// wait for that. Else one shard comes after the other: on a full disk there is room for a few
-// records only.
+// Renew implements [driver.Store] with one update per name. It processes shards in sequence,
+// because a full disk has space for only a few records. If a shard stalls, for example because a
+// stopped process has locked it, the others proceed without it.
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
-	asked := elapsed.Now()
+	sent := elapsed.Now()
 	out := make([]driver.Outcome, len(refs))
-	shards := make(map[*shard]map[string][]int) // the refs by name
+	shards := make(map[*shard]map[string][]int) // indexes into refs, by name
 	for i, ref := range refs {
-		if err := s.takes(ref.TTL); err != nil {
+		if err := s.checkTTL(ref.TTL); err != nil {
 			out[i].Err = err
 			continue
 		}
@@ -76,44 +75,45 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 		done := make(chan struct{})
 		work.Go(func() {
 			defer close(done)
-			for name, its := range names {
-				s.renew(ctx, name, refs, its, out, asked)
+			for name, indexes := range names {
+				s.renew(ctx, name, refs, indexes, out, sent)
 			}
 		})
 		select {
 		case <-done:
-		case <-time.After(hangs): // mutant: taken-file-isolated
+		case <-time.After(shardHeadStart): // mutant: taken-file-isolated
 		}
 	}
 	work.Wait()
 	return out
 }
 
-// hangs is much longer than a step takes, and much shorter than a renewal may take.
-const hangs = 5 * time.Millisecond
+// shardHeadStart is how long Renew waits for a shard before it starts the next. It is much longer
+// than an update and much shorter than a renewal's timeout.
+const shardHeadStart = 5 * time.Millisecond
 
-// renew renews those refs that are of the name.
-func (s *Store) renew(ctx context.Context, name string, refs []driver.Ref, its []int, out []driver.Outcome, asked lease.Instant) {
-	err := s.move(ctx, name, func(r *record, now time.Time, dead func(string) bool) error {
-		for _, i := range its {
+// renew renews the refs at the given indexes, which all belong to name.
+func (s *Store) renew(ctx context.Context, name string, refs []driver.Ref, indexes []int, out []driver.Outcome, sent lease.Instant) {
+	err := s.update(ctx, name, func(r *record, now time.Time, dead func(string) bool) error {
+		for _, i := range indexes {
 			t := refs[i].Token
 			st := r.Queue.Renew(t.ID, t.Ticket, refs[i].TTL, refs[i].Fence, now)
 			if st.State != lease.Gone {
 				s.bind(r, t.ID, st, dead)
 			}
-			s.note(t.ID, st, refs[i].TTL)
-			out[i].Standing = waitlist.Dated(st, asked)
+			s.track(t.ID, st, refs[i].TTL)
+			out[i].Standing = waitlist.Dated(st, sent)
 		}
 		return nil
 	})
 	if err != nil {
-		for _, i := range its {
+		for _, i := range indexes {
 			out[i] = driver.Outcome{Err: err}
 		}
 	}
 }
 
-// bind makes the claim live in this Store too; one that is held and detached lives in none.
+// bind binds the claim to this Store. A detached hold is unbound from all Stores instead.
 func (s *Store) bind(r *record, id string, st lease.Standing, dead func(string) bool) {
 	if s.o.Detached && st.State == lease.Held {
 		r.Bound[id] = nil
@@ -123,13 +123,13 @@ func (s *Store) bind(r *record, id string, st lease.Standing, dead func(string) 
 }
 
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	asked := elapsed.Now()
-	if err := s.usable(); err != nil {
+	sent := elapsed.Now()
+	if err := s.checkOpen(); err != nil {
 		return lease.Standing{}, err
 	}
 	var st lease.Standing
 	var stores []string
-	err := s.move(ctx, name, func(r *record, now time.Time, _ func(string) bool) error {
+	err := s.update(ctx, name, func(r *record, now time.Time, _ func(string) bool) error {
 		stores = r.Bound[id]
 		st = r.Leave(id, ticket, seal, now)
 		return nil
@@ -138,27 +138,28 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		return lease.Standing{}, err
 	}
 	if st.State != lease.Gone || ticket == 0 {
-		s.note(id, lease.Standing{}, 0)
+		s.track(id, lease.Standing{}, 0)
 	}
 	st.Once = true
 	if st.State == lease.Held && seal.By != "" { // mutant: file-break-tells
-		s.tellBroken(driver.Notice{Name: name, ID: id, Seal: seal}, stores)
+		s.notifyBroken(driver.Notice{Name: name, ID: id, Seal: seal}, stores)
 	}
-	return waitlist.Dated(st, asked), nil
+	return waitlist.Dated(st, sent), nil
 }
 
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if err := s.ready(ctx); err != nil {
 		return lease.Queue{}, err
 	}
-	r, err := s.glance(name)
+	r, err := s.snapshot(name)
 	if err != nil {
 		return lease.Queue{}, err
 	}
 	return r.Queue, nil
 }
 
-// Names reads one file per name in use, or that was when its processes died.
+// Names implements [driver.Store]. It reads one file for each name that is in use or was left by a
+// dead process.
 func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		if err := s.ready(ctx); err != nil {
@@ -178,36 +179,36 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 				yield("", err)
 				return
 			}
-			name, used, err := s.look(file)
+			name, used, err := s.readName(file)
 			ours := used && strings.HasPrefix(name, prefix)
-			if (ours || err != nil) && !yield(name, err) { // one that is damaged does not hide the others
+			if (ours || err != nil) && !yield(name, err) { // a corrupt file does not hide the others
 				return
 			}
 		}
 	}
 }
 
-// look returns the name whose state is in the file, and whether it is in use.
-func (s *Store) look(file string) (name string, used bool, err error) {
+// readName returns the name stored in file and whether it is in use.
+func (s *Store) readName(file string) (name string, used bool, err error) {
 	r, _, err := s.read(file, "")
 	if err != nil || r == nil {
 		return "", false, err
 	}
-	r.Settle(s.dying(), r.clock(s.host))
+	r.Settle(s.livenessCheck(), r.clock(s.host))
 	return r.Name, r.Queue.Used(), nil
 }
 
-// takes refuses what no call can ask for.
-func (s *Store) takes(ttl time.Duration) error {
+// checkTTL returns an error if ttl is too short or the Store is closed.
+func (s *Store) checkTTL(ttl time.Duration) error {
 	if ttl < minTTL {
-		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("a TTL of %v: %v is the shortest here", ttl, minTTL)}
+		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("TTL %v is too short: use at least %v", ttl, minTTL)}
 	}
-	return s.usable()
+	return s.checkOpen()
 }
 
-// ready is for calls that only read, and so never wait.
+// ready checks the Store and ctx for read-only calls, which never block.
 func (s *Store) ready(ctx context.Context) error {
-	if err := s.usable(); err != nil {
+	if err := s.checkOpen(); err != nil {
 		return err
 	}
 	if ctx.Err() != nil {
@@ -216,21 +217,21 @@ func (s *Store) ready(ctx context.Context) error {
 	return nil
 }
 
-// move is one step of a name: whatever changes it goes through here. f is told what is
-// there after everything dead and expired has fallen out; its error is move's, and what
-// fell out is kept all the same.
-func (s *Store) move(ctx context.Context, name string, f func(r *record, now time.Time, dead func(string) bool) error) error {
+// update applies f to a name's record under the shard lock. All changes go through it. Dead and
+// expired claims are removed before f is called, and the record is saved even if f returns an
+// error.
+func (s *Store) update(ctx context.Context, name string, f func(r *record, now time.Time, dead func(string) bool) error) error {
 	sh := s.shardOf(name)
-	if err := s.enter(ctx, sh); err != nil {
+	if err := s.lockShard(ctx, sh); err != nil {
 		return err
 	}
-	news, err := s.step(sh, name, f)
-	sh.exit()
-	s.tell(news) // a process that is killed here has told nobody: they find out by their looks
+	changes, err := s.updateLocked(sh, name, f)
+	sh.release()
+	s.notify(changes) // if the process is killed before this, waiters find the change by polling
 	return err
 }
 
-func (s *Store) step(sh *shard, name string, f func(*record, time.Time, func(string) bool) error) ([]stored.News, error) {
+func (s *Store) updateLocked(sh *shard, name string, f func(*record, time.Time, func(string) bool) error) ([]stored.News, error) {
 	file := stored.FileName(name)
 	r, body, err := s.read(file, name)
 	if err != nil {
@@ -240,19 +241,18 @@ func (s *Store) step(sh *shard, name string, f func(*record, time.Time, func(str
 		r = newRecord(name, sh.floor())
 	}
 	before := r.Marks()
-	now, dead := r.clock(s.host), s.dying()
+	now, dead := r.clock(s.host), s.livenessCheck()
 	r.Settle(dead, now) // mutant: dead-claim-removed
-	refused := f(r, now, dead)
+	opErr := f(r, now, dead)
 	grows := len(r.Queue.Claims) > len(before)
 	if err := s.save(sh, file, r, body, grows); err != nil {
 		return nil, err
 	}
-	return r.News(before), refused
+	return r.News(before), opErr
 }
 
-// glance is what a step would find, without the lock: files are replaced whole, so what
-// is read is one state.
-func (s *Store) glance(name string) (*record, error) {
+// snapshot returns a name's current state. It needs no lock, because files are replaced atomically.
+func (s *Store) snapshot(name string) (*record, error) {
 	if err := s.inPlace(); err != nil {
 		return nil, err
 	}
@@ -263,7 +263,7 @@ func (s *Store) glance(name string) (*record, error) {
 	if r == nil {
 		r = newRecord(name, 0)
 	}
-	r.Settle(s.dying(), r.clock(s.host))
+	r.Settle(s.livenessCheck(), r.clock(s.host))
 	return r, nil
 }
 
@@ -291,7 +291,7 @@ func (s *Store) read(file, name string) (r *record, body []byte, err error) {
 
 // text is the content of a name's file.
 func (s *Store) text(file string) ([]byte, error) {
-	f, err := openPlain(s.names, file, os.O_RDONLY)
+	f, err := openRegular(s.names, file, os.O_RDONLY)
 	if err != nil {
 		return nil, err
 	}
@@ -313,21 +313,19 @@ func readAll(f *os.File) ([]byte, error) {
 	return text, err
 }
 
-// save writes what has changed. The new state is a file of its own until it is complete
-// and takes the old one's place in one step; one such file per shard is enough, and what
-// a killed process left of it is removed.
+// save writes the record if it has changed, by renaming a temporary file. Each shard has one
+// temporary file name, and any leftover from a killed process is removed.
 //
-// A name that nobody uses any more loses its file in the same step. That is not only
-// tidy: file systems write a replaced file to the disk soon, and one that comes and goes
-// never.
+// The file of an unused name is deleted immediately. That also avoids I/O: file systems flush a
+// replaced file promptly, but never write a short-lived one.
 //
-// Where nothing else is left, a record that does not grow may use what was set aside.
+// On a full disk, a record that gains no claim may use the reserved space.
 func (s *Store) save(sh *shard, file string, r *record, body []byte, grows bool) error {
 	if body == nil && r.Queue.Idle() {
 		return nil
 	}
-	if body != nil && forgettable(r) {
-		return s.forget(sh, file, r)
+	if body != nil && removable(r) {
+		return s.removeRecord(sh, file, r)
 	}
 	head, after, err := r.text()
 	if err != nil {
@@ -337,16 +335,16 @@ func (s *Store) save(sh *shard, file string, r *record, body []byte, grows bool)
 		return nil
 	}
 	temp := string(stored.Mark) + sh.file
-	write := func() error { return s.write(temp, append(head, after...), r.lasting()) }
+	write := func() error { return s.write(temp, append(head, after...), r.needsSync()) }
 	if grows {
 		err = write()
 	} else {
-		err = s.spend(write)
+		err = s.withReserve(write)
 	}
 	if err == nil {
 		err = s.names.Rename(temp, file)
 	}
-	if err == nil && r.lasting() {
+	if err == nil && r.needsSync() {
 		err = s.syncNames()
 	}
 	if err != nil {
@@ -355,15 +353,16 @@ func (s *Store) save(sh *shard, file string, r *record, body []byte, grows bool)
 	return nil
 }
 
-// forgettable reports whether the name needs no file. One whose tickets are ahead of the
-// clock keeps it: the note in the lock file would drag all names of the shard along.
-func forgettable(r *record) bool {
+// removable reports whether the name needs no file. A name whose tickets are ahead of the clock
+// keeps its file, because raising the shard's floor would affect all of the shard's names.
+func removable(r *record) bool {
 	return r.Queue.Idle() && r.Queue.Last < uint64(max(r.Queue.Now.UnixMicro(), 0))
 }
 
-// forget removes the file. The last ticket is noted first: in between there are both.
-func (s *Store) forget(sh *shard, file string, r *record) error {
-	err := s.spend(func() error { return sh.raise(r.Queue.Last) })
+// removeRecord deletes the file. It raises the shard's floor first, so the last ticket is never
+// lost.
+func (s *Store) removeRecord(sh *shard, file string, r *record) error {
+	err := s.withReserve(func() error { return sh.raise(r.Queue.Last) })
 	if err == nil {
 		err = s.names.Remove(file)
 	}
@@ -373,26 +372,26 @@ func (s *Store) forget(sh *shard, file string, r *record) error {
 	return nil
 }
 
-func (s *Store) write(file string, text []byte, lasting bool) error {
-	const anew = os.O_WRONLY | os.O_CREATE | os.O_EXCL
-	f, err := s.names.OpenFile(file, anew, 0o600)
+func (s *Store) write(file string, text []byte, durable bool) error {
+	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
+	f, err := s.names.OpenFile(file, flags, 0o600)
 	if errors.Is(err, fs.ErrExist) {
 		if err = s.names.Remove(file); err == nil {
-			f, err = s.names.OpenFile(file, anew, 0o600)
+			f, err = s.names.OpenFile(file, flags, 0o600)
 		}
 	}
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(text)
-	if err == nil && lasting {
+	if err == nil && durable {
 		err = f.Sync()
 	}
 	if closed := f.Close(); err == nil {
 		err = closed
 	}
 	if err != nil {
-		_ = s.names.Remove(file) // it takes room
+		_ = s.names.Remove(file) // free its space
 	}
 	return err
 }

@@ -1,0 +1,47 @@
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+
+package filestore
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// A timeout behind other calls is reported as Crowded, but one behind a stopped process is not.
+func TestContentionIsDistinguishedFromStall(t *testing.T) {
+	s := newStore(t, t.TempDir())
+	c := claim(10 * time.Minute)
+	sh := s.shardOf("n")
+	rejected := func(ctx context.Context) error {
+		_, err := s.Join(ctx, "n", c)
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("Join = %v, want a timeout", err)
+		}
+		return err
+	}
+	late := func() context.Context {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		t.Cleanup(cancel)
+		return ctx
+	}
+
+	sh.next <- struct{}{} // simulate a queued Join
+	if err := rejected(late()); !driver.Crowded(err) {
+		t.Errorf("behind other joins: %v is not Crowded", err)
+	}
+	// Releases do not queue behind joins.
+	if _, err := s.Leave(testContext(t), "n", c.ID, 0, lease.Seal{}); err != nil {
+		t.Errorf("Leave while joins are queued: %v", err)
+	}
+	sh.tried.Store(int64(elapsed.Now().Add(-stuckAfter)))
+	if err := rejected(late()); driver.Crowded(err) {
+		t.Errorf("behind a stuck update: %v is Crowded", err)
+	}
+	<-sh.next
+}
