@@ -48,9 +48,21 @@ var layers = map[string][]string{
 	"internal/sim/...":    {"lease", "internal/lines", "internal/redismodel", "internal/vote"},
 	"internal/servertest": {},
 	"internal/relay":      {},
-	"cmd/redlatch/...":    {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext"},
-	"verify/...":          {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/servertest", "internal/relay", "internal/sim", "internal/sim/redlock"},
+	"cmd/redlatch/...":    {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest"},
+	"verify/...":          {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/servertest", "internal/relay", "internal/sim", "internal/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl"},
 	"bench/...":           {".", "once", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/servertest", "internal/relay"},
+
+	// Opening stores by URL.
+	"stores":              {".", "driver", "internal/opener", "internal/storeurl"},
+	"redisstore/redisurl": {"redisstore", "quorum", "internal/opener", "internal/storeurl"},
+	"etcdstore/etcdurl":   {".", "etcdstore", "internal/opener", "internal/storeurl", "internal/rpctext"},
+	"pgstore/pgurl":       {"driver", "pgstore", "internal/opener", "internal/storeurl", "internal/input"},
+	"zkstore/zkurl":       {"zkstore", "internal/opener", "internal/storeurl"},
+	"internal/opener":     {".", "driver", "filestore", "memstore", "internal/bound", "internal/storeurl"},
+	"internal/storeurl":   {"internal/duration", "internal/input", "internal/nearest"},
+	"internal/duration":   {},
+	"internal/input":      {},
+	"internal/nearest":    {},
 }
 
 // forTests may be imported by every test besides.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -25,17 +25,14 @@ type rightJSON struct {
 
 // printACL prints the command that makes a user who may do what redlatch does, and no more.
 func (a *app) printACL(u storeurl.URL) error {
-	if u.Kind == storeurl.Redlock {
-		u = u.Servers()[0] // it is the same on all of them
-	}
-	one, err := a.openRedis(u)
+	one, err := a.connectAnyRedis(u)
 	if err != nil {
 		return err
 	}
 	defer one.close()
 	doc := aclJSON{Schema: "redlatch.acl/v1", User: cmp.Or(u.User, "redlatch")}
 	words := []string{"ACL SETUSER", lease.Printable(doc.User), "reset on >PASSWORD"}
-	for _, r := range one.keys.Rights() {
+	for _, r := range one.store.Rights() {
 		words = append(words, r.Rule)
 		doc.Rights = append(doc.Rights, rightJSON{r.Rule, r.Without})
 	}

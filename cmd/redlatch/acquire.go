@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/lease"
 )
 

@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
 func (a *app) benchCommand() *cobra.Command {
@@ -100,7 +100,7 @@ type bench struct {
 	store   *opened
 	each    time.Duration // turn of its parts
 	name    string        // what the names of its locks begin with
-	servers []*connected
+	servers []*redisConn
 	others  []*opened
 	lockers []*redlatch.Locker // the first is that of store
 }
@@ -159,7 +159,7 @@ func (b *bench) clean() error {
 	for _, c := range b.servers {
 		for i := range benchTogether {
 			var keys []string
-			for _, k := range b.store.keys.Keys(b.store.full(b.own(i))) {
+			for _, k := range c.store.Keys(b.store.full(b.own(i))) {
 				keys = append(keys, k.Key)
 			}
 			errs = append(errs, c.Del(ctx, keys...).Err())
@@ -230,7 +230,7 @@ func (b *bench) measure(ctx context.Context, lasts time.Duration) (found benchJS
 // bare is the least that a lock costs on a Redis server. It uses the key of a lock: a user may have no right to others.
 func (b *bench) bare() error {
 	ctx := context.Background() // the client has its own time limits
-	key := b.store.keys.Keys(b.store.full(b.own(0)))[0].Key
+	key := b.servers[0].store.Keys(b.store.full(b.own(0)))[0].Key
 	if err := b.servers[0].SetArgs(ctx, key, "bench", redis.SetArgs{Mode: "NX", TTL: redlatch.DefaultTTL}).Err(); err != nil {
 		return troubled(err)
 	}

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )

@@ -13,7 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )

@@ -14,9 +14,10 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/filestore"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/quorum"
 )
@@ -93,7 +94,7 @@ func (a *app) doctor(o *doctorOptions) error {
 	var u storeurl.URL // the zero value is Redis with default settings
 	if raw != "" {
 		if u, err = storeurl.Parse(raw); err != nil {
-			return usage("the store's URL: %v", err)
+			return usage("invalid store URL: %v", err)
 		}
 	}
 	a.storeURL = u
@@ -103,8 +104,7 @@ func (a *app) doctor(o *doctorOptions) error {
 	}
 	switch {
 	case u.Kind == storeurl.Mem:
-		_, err := a.openURL(u)
-		return err
+		return a.checkUsable(u)
 	case !u.IsRedis() && o.acl:
 		return usage("--acl: it is for Redis, not for %s", u.Redacted())
 	case o.acl:
@@ -114,12 +114,8 @@ func (a *app) doctor(o *doctorOptions) error {
 			return err
 		}
 		return a.examineFiles(u.Dir, o)
-	case u.Kind == storeurl.Etcd:
-		return a.examineEtcd(u, o)
-	case u.Kind == storeurl.Postgres:
-		return a.examinePostgres(u, o)
-	case u.Kind == storeurl.ZooKeeper:
-		return a.examineZooKeeper(u, o)
+	case !u.IsRedis():
+		return a.examineService(u, o)
 	}
 	return a.examineServers(u, o)
 }
@@ -132,7 +128,7 @@ type diagnosis struct {
 }
 
 func (a *app) examineServers(u storeurl.URL, o *doctorOptions) error {
-	terms := checkup.Terms{TTL: o.ttl, Plain: u.Plain, Watch: o.watch, Replicas: u.Replicas}
+	terms := checkup.Requirements{TTL: o.ttl, Plain: u.Plain, Watch: o.watch, Replicas: u.Replicas}
 	least := 1 // who have to answer
 	if u.Kind == storeurl.Redlock {
 		terms.LongestTTL, terms.NodeTimeout = cmp.Or(u.LongestTTL, quorum.DefaultLongestTTL), cmp.Or(u.NodeTimeout, quorum.DefaultNodeTimeout)
@@ -146,7 +142,7 @@ func (a *app) examineServers(u storeurl.URL, o *doctorOptions) error {
 	nodes := make([]checkup.Node, len(servers))
 	var work sync.WaitGroup
 	for i, s := range servers {
-		work.Go(func() { nodes[i] = checkup.Node{Name: s.Name, Facts: checkup.Ask(context.Background(), s)} })
+		work.Go(func() { nodes[i] = checkup.Node{Name: s.Name, Facts: checkup.Gather(context.Background(), s)} })
 	}
 	work.Wait()
 
@@ -163,7 +159,7 @@ func (a *app) examineServers(u storeurl.URL, o *doctorOptions) error {
 		d.found = append(d.found, checkup.Quorum(nodes)...)
 	}
 	d.found = append(d.found, found...)
-	if checkup.Answering(nodes) < least {
+	if checkup.Reachable(nodes) < least {
 		for _, n := range nodes {
 			d.unreached(n.Reach)
 		}
@@ -220,7 +216,7 @@ func (d *diagnosis) files(dir string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), queryTimeout)
 	defer cancel()
-	d.found = append(d.found, checkup.Directory(checkup.AskFiles(ctx, dir, store, err))...)
+	d.found = append(d.found, checkup.Directory(checkup.GatherFiles(ctx, dir, store, err))...)
 	d.unreached(err)
 }
 
@@ -231,18 +227,12 @@ func troubled(err error) *failure {
 	if errors.As(err, &fault) && fault.Kind == driver.Denied {
 		kind = redlatch.ErrDenied
 	}
-	return explain(kinded{err, kind})
+	return explain(opener.WithKind(err, kind))
 }
-
-// kinded is an error that is of a kind, which its text does not say.
-type kinded struct{ err, kind error }
-
-func (k kinded) Error() string   { return k.err.Error() }
-func (k kinded) Unwrap() []error { return []error{k.err, k.kind} }
 
 // tell prints what was found, of the store and of this host, and sets the exit code.
 func (a *app) tell(d *diagnosis, o *doctorOptions) error {
-	d.found = append(d.found, checkup.Machine(checkup.AskHost())...)
+	d.found = append(d.found, checkup.Machine(checkup.GatherHost())...)
 	counts := make(map[checkup.Result]int)
 	for i := range d.found {
 		f := &d.found[i]

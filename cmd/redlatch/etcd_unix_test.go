@@ -12,8 +12,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/stores"
 )
 
 func TestEtcd(t *testing.T) {
@@ -112,12 +112,10 @@ func TestEtcdRereadsCredentialFiles(t *testing.T) {
 	check(nil, err)
 	password := filepath.Join(t.TempDir(), "password")
 	check(nil, os.WriteFile(password, []byte("old"), 0o600))
-	u, err := storeurl.Parse("etcds://root@" + server.Addrs()[0] + "?password_file=" + password +
-		"&tls_ca=" + other.CA + "&tls_cert=" + server.Certs.ClientCert + "&tls_key=" + server.Certs.ClientKey)
+	store, err := stores.Open(t.Context(), "etcds://root@"+server.Addrs()[0]+"?password_file="+password+
+		"&tls_ca="+other.CA+"&tls_cert="+server.Certs.ClientCert+"&tls_key="+server.Certs.ClientKey, stores.Options{})
 	check(nil, err)
-	store, err := (&app{console: new(console)}).openEtcd(u)
-	check(nil, err)
-	defer store.close()
+	defer store.Close()
 	works := func() bool {
 		_, err := store.Inspect(t.Context(), "x")
 		return err == nil

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/degrade"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/filestore"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 )
 

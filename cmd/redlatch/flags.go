@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/input"
 )
 
 // plainly says what is wrong with a flag's value where the error is that of strconv.

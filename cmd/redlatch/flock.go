@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/nearest"
+	"github.com/redlatch/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/nearest"
 	"github.com/redlatch/redlatch/lease"
 )
 

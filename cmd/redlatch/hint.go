@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"slices"
 	"strings"
 	"syscall"
@@ -17,7 +18,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/pgstore"
 	"github.com/redlatch/redlatch/quorum"
 	"github.com/redlatch/redlatch/redisstore"
@@ -51,7 +53,7 @@ var hintRules = []hintRule{
 	{certificateExpired, "renew the server's certificate, or correct this host's clock"},
 	{untrustedCertificate, "if this is the right server, specify the CA that signed its certificate with ?tls_ca=FILE"},
 	{hasType[tls.RecordHeaderError], "this port does not use TLS: use the server's TLS port, or a scheme without TLS (redis://, etcd://, zk://)"},
-	{isTLSAlert, hintClientCert},
+	{opener.IsTLSAlert, hintClientCert},
 
 	// Redis.
 	{noSuchRedisDB, "the store's URL selects a database that this server does not have"},
@@ -164,7 +166,7 @@ func (a *app) refineHint(f *failure) {
 func deniedHint(u storeurl.URL, err error) string {
 	const verbatim = "; spaces and quotes count as part of the password"
 	switch files, envs := u.PasswordFiles(), u.PasswordEnvs(); {
-	case isTLSAlert(err):
+	case opener.IsTLSAlert(err):
 		return hintClientCert
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		return "then grant that role to the user: etcdctl user grant-role USER ROLE"
@@ -206,4 +208,9 @@ func unreachableHint(u storeurl.URL, err error) string {
 		return hintUnreachable + "; a port without TLS also times out (use redis:// for it)"
 	}
 	return hintUnreachable
+}
+
+func isTimeout(err error) bool {
+	network, ok := errors.AsType[net.Error](err)
+	return ok && network.Timeout()
 }

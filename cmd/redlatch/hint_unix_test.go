@@ -19,8 +19,9 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/pgstore"
 	"github.com/redlatch/redlatch/quorum"
 	"github.com/redlatch/redlatch/redisstore"
@@ -117,7 +118,7 @@ func TestHintsThatDependOnTheStore(t *testing.T) {
 		{"redis+cluster://h", redlatch.ErrUnavailable, reworded{io.EOF}, "connection was closed"},
 		{"rediss://h", redlatch.ErrUnavailable, reworded{context.DeadlineExceeded}, "a port without TLS"},
 	} {
-		f := explain(kinded{c.err, c.kind})
+		f := explain(opener.WithKind(c.err, c.kind))
 		(&app{storeURL: parsedURL(t, c.url)}).refineHint(f)
 		has(t, f.next, c.want)
 	}

@@ -8,8 +8,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/etcdstore"
 	"github.com/redlatch/redlatch/filestore"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/zkstore"
 )
@@ -64,13 +65,18 @@ func (a *app) keys(name string) error {
 	case storeurl.File:
 		doc.Keys = append(doc.Keys, keyJSON{filestore.File(u.Dir, full), "file", "the lock's holders and waiters"})
 	case storeurl.Etcd:
-		doc.Keys = append(doc.Keys, keyJSON{etcdOptions(u).Keys(full), "prefix", "the prefix of all the lock's keys"})
+		doc.Keys = append(doc.Keys, keyJSON{etcdstore.Options{Prefix: u.EtcdPrefix()}.Keys(full), "prefix", "the prefix of all the lock's keys"})
 	case storeurl.Postgres:
 		doc.Keys = append(doc.Keys, keyJSON{full, "row", "the lock's holders and waiters, in the table redlatch_locks"})
 	case storeurl.ZooKeeper:
 		doc.Keys = append(doc.Keys, keyJSON{zkstore.Options{Root: u.Root}.Path(full), "node", "the lock's holders and waiters"})
 	case storeurl.Redis, storeurl.Sentinel, storeurl.Cluster, storeurl.Redlock: // where there are several, each has the same
-		for _, k := range store.keys.Keys(full) {
+		c, err := a.connectAnyRedis(u)
+		if err != nil {
+			return err
+		}
+		defer c.close()
+		for _, k := range c.store.Keys(full) {
 			doc.Keys = append(doc.Keys, keyJSON(k))
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // TestMem has nobody but itself to exclude.
 func TestMem(t *testing.T) {
 	t.Parallel()
-	has(t, start(t, "mem:", "run", "x", "--", "true").want(0).err.String(), "excludes nobody")
+	has(t, start(t, "mem:", "run", "x", "--", "true").want(0).err.String(), "only within this process")
 	for _, verb := range []string{"is-held", "who", "ls", "acquire", "wait", "keys"} {
 		has(t, start(t, "mem:", verb, "x").want(codeUsage).err.String(), "the memory of one process")
 	}

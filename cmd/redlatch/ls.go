@@ -14,9 +14,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/lease"
 )
 

@@ -7,8 +7,8 @@ import (
 	"text/tabwriter"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/lease"
 )
 

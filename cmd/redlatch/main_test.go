@@ -338,11 +338,11 @@ func groupGone(t *testing.T, group int) bool {
 // redisURL is a store on the shared server that has nothing in it. Parameters are more of its URL.
 func redisURL(t *testing.T, parameters ...string) string {
 	t.Helper()
-	prefix := fmt.Sprintf("prefix=t%d:", stores.Add(1))
+	prefix := fmt.Sprintf("prefix=t%d:", storeCount.Add(1))
 	return shared.URL() + "?" + strings.Join(append([]string{prefix}, parameters...), "&")
 }
 
-var stores atomic.Int64
+var storeCount atomic.Int64
 
 // database is the PostgreSQL server of all tests, which starts when the first one needs it.
 var database func() *servertest.PostgresServer
@@ -350,7 +350,7 @@ var database func() *servertest.PostgresServer
 // postgresURL is a schema of its own, as redisURL has a prefix.
 func postgresURL(t *testing.T) string {
 	t.Helper()
-	schema := fmt.Sprintf("t%d", stores.Add(1))
+	schema := fmt.Sprintf("t%d", storeCount.Add(1))
 	database().Query("CREATE SCHEMA " + schema)
 	return database().URL() + "&schema=" + schema
 }

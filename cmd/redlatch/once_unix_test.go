@@ -258,7 +258,7 @@ func TestOnceRefusesWhatMeansNothing(t *testing.T) {
 		"--keep requires":                  "--every 1h --keep 1h x -- true",
 		"greater than 0":                   "--every 0 x -- true",
 		"exceeds the maximum":              "--every 400d x -- true",
-		"at most 365d":                  "--slot 2026 --keep 400d x -- true",
+		"at most 365d":                     "--slot 2026 --keep 400d x -- true",
 		"must be from 1 to 20":             "--per day --attempts 0 x -- true",
 		"the command is missing":           "--per day x",
 		"the lock name":                    "--per day --status",

@@ -15,13 +15,14 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
 	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/pgstore"
+	"github.com/redlatch/redlatch/stores"
 )
 
 // newDatabase creates a database with the schema jobs, and an ordinary role of the same name that
 // owns it. It returns that role's URL and connection.
 func newDatabase(t *testing.T) (url string, conn *pgx.Conn) {
 	t.Helper()
-	name := fmt.Sprintf("d%d", stores.Add(1))
+	name := fmt.Sprintf("d%d", storeCount.Add(1))
 	database().Query("CREATE ROLE " + name + " LOGIN")
 	database().Query("CREATE DATABASE " + name + " OWNER " + name)
 	url = "postgres://" + name + "@" + database().Addr() + "/" + name
@@ -137,7 +138,7 @@ func TestPostgresJobKeepsOneConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer o.close()
-	store := o.Store.(*pgstore.Store)
+	store := o.Store.(*stores.Store).Store.(*pgstore.Store)
 	servertest.Eventually(t, patience, "locking, renewal and notifications on one connection", func() bool {
 		return checkup.Lock(t.Context(), store).Err == nil && store.Listening(t.Context()) == nil
 	})

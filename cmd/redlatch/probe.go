@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -63,15 +65,20 @@ func probeConn(u storeurl.URL, host string, conn net.Conn) string {
 	if !u.TLS {
 		return fmt.Sprintf("%s accepts connections: %s; if it requires TLS, use %ss://", host, causes, u.Scheme)
 	}
-	config, err := tlsConfig(u)
+	for _, path := range []string{u.CA, u.Cert, u.Key} {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			return hintUnreachable // the store has already consumed the pipe
+		}
+	}
+	config, err := u.TLSConfig()
 	if err != nil {
 		return err.Error()
 	}
-	config.ServerName = hostOf(host)
+	config.ServerName = storeurl.ServerName(host)
 	client := tls.Client(conn, config)
 	if err = client.Handshake(); err == nil {
 		// In TLS 1.3, the rejection of a client certificate arrives after the handshake.
-		if _, err = client.Read(make([]byte, 1)); !isTLSAlert(err) {
+		if _, err = client.Read(make([]byte, 1)); !opener.IsTLSAlert(err) {
 			return fmt.Sprintf("%s accepts TLS connections: %s", host, causes)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/duration"
 )
 
 // reserve is kept between the command's end and the lease's, beyond the grace: at least

@@ -10,13 +10,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/redisstore"
 )
 
 // servers are those that keep the locks of a URL, each to be examined by itself, and what is
 // found of those that stand before them, or of all of them together.
-func (a *app) servers(u storeurl.URL, terms checkup.Terms) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
+func (a *app) servers(u storeurl.URL, terms checkup.Requirements) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
 	switch u.Kind {
 	case storeurl.Redlock:
 		return a.independent(u, terms)
@@ -25,20 +25,19 @@ func (a *app) servers(u storeurl.URL, terms checkup.Terms) (found []checkup.Find
 	case storeurl.Cluster:
 		return a.masters(u, terms)
 	}
-	c, store, err := a.openOne(u)
+	c, err := a.connectRedis(u)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	done = func() { _ = store.Close(); c.close() }
-	return nil, []checkup.Server{server(u.Addr, c, store, terms)}, done, nil
+	return nil, []checkup.Server{server(u.Addr, c, terms)}, c.close, nil
 }
 
-func server(name string, c *connected, store keyed, terms checkup.Terms) checkup.Server {
+func server(name string, c *redisConn, terms checkup.Requirements) checkup.Server {
 	client, _ := c.UniversalClient.(*redis.Client) // of all but a cluster
-	return checkup.Server{Name: name, Client: client, Store: store, Rights: store.Rights(), Terms: terms}
+	return checkup.Server{Name: name, Client: client, Store: c.store, Rights: c.store.Rights(), Requirements: terms}
 }
 
-func (a *app) independent(u storeurl.URL, terms checkup.Terms) (_ []checkup.Finding, all []checkup.Server, done func(), err error) {
+func (a *app) independent(u storeurl.URL, terms checkup.Requirements) (_ []checkup.Finding, all []checkup.Server, done func(), err error) {
 	var closes []func()
 	done = func() {
 		for _, f := range closes {
@@ -46,19 +45,19 @@ func (a *app) independent(u storeurl.URL, terms checkup.Terms) (_ []checkup.Find
 		}
 	}
 	for _, one := range u.Servers() {
-		c, store, err := a.openOne(one)
+		c, err := a.connectRedis(one)
 		if err != nil {
 			done()
 			return nil, nil, nil, err
 		}
-		closes = append(closes, func() { _ = store.Close(); c.close() })
-		all = append(all, server(one.Addr, c, store, terms))
+		closes = append(closes, c.close)
+		all = append(all, server(one.Addr, c, terms))
 	}
 	return nil, all, done, nil
 }
 
 // watched is the master that Sentinels name, and what each of them says of it.
-func (a *app) watched(u storeurl.URL, terms checkup.Terms) ([]checkup.Finding, []checkup.Server, func(), error) {
+func (a *app) watched(u storeurl.URL, terms checkup.Requirements) ([]checkup.Finding, []checkup.Server, func(), error) {
 	every := u
 	every.Replicas = redisstore.AllReplicas // for which the Sentinels are asked one by one
 	asked, err := a.connectRedis(every)
@@ -66,22 +65,21 @@ func (a *app) watched(u storeurl.URL, terms checkup.Terms) ([]checkup.Finding, [
 		return nil, nil, nil, err
 	}
 	defer asked.close()
-	c, store, err := a.openOne(u)
+	c, err := a.connectRedis(u)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	watchers := make([]checkup.Watcher, len(asked.sentinels))
+	watchers := make([]checkup.SentinelStatus, len(asked.sentinels))
 	for i, s := range asked.sentinels {
-		watchers[i] = checkup.AskSentinel(context.Background(), u.Hosts[i], s, u.Service)
+		watchers[i] = checkup.GatherSentinel(context.Background(), u.Hosts[i], s, u.Service)
 	}
 	terms.Sentinel = true
-	done := func() { _ = store.Close(); c.close() }
-	return checkup.Sentinels(watchers, terms), []checkup.Server{server(u.Service, c, store, terms)}, done, nil
+	return checkup.Sentinels(watchers, terms), []checkup.Server{server(u.Service, c, terms)}, c.close, nil
 }
 
 // masters are those of a cluster, and what one of them says of the whole.
-func (a *app) masters(u storeurl.URL, terms checkup.Terms) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
-	c, store, err := a.openOne(u)
+func (a *app) masters(u storeurl.URL, terms checkup.Requirements) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
+	c, err := a.connectRedis(u)
 	if err != nil {
 		return nil, nil, nil, err
 	}
@@ -90,7 +88,6 @@ func (a *app) masters(u storeurl.URL, terms checkup.Terms) (found []checkup.Find
 		for _, f := range closes {
 			_ = f()
 		}
-		_ = store.Close()
 		c.close()
 	}
 	cluster, ok := c.UniversalClient.(*redis.ClusterClient)
@@ -102,7 +99,7 @@ func (a *app) masters(u storeurl.URL, terms checkup.Terms) (found []checkup.Find
 	defer cancel()
 	clients, err := mastersOf(ctx, cluster)
 	if err != nil {
-		if _, known := store.Inspect(ctx, "doctor"); known != nil {
+		if _, known := c.store.Inspect(ctx, "doctor"); known != nil {
 			err = known // with its kind, which the client does not tell
 		}
 		return []checkup.Finding{{Check: "cluster", Result: checkup.Fail, Err: err}}, nil, done, nil
@@ -110,16 +107,16 @@ func (a *app) masters(u storeurl.URL, terms checkup.Terms) (found []checkup.Find
 	terms.Cluster = true
 	for _, client := range clients {
 		// A store on that server alone, to ask who it is; its keys are spread over all of them.
-		one, err := redisStore(&connected{UniversalClient: client}, u, true, false)
+		one, err := c.storeOn(client)
 		if err != nil {
 			done()
 			return nil, nil, nil, usage("%s: %v", u.Redacted(), err)
 		}
 		closes = append(closes, one.Close)
-		all = append(all, checkup.Server{Name: client.Options().Addr, Client: client, Store: one, Rights: store.Rights(), Terms: terms})
+		all = append(all, checkup.Server{Name: client.Options().Addr, Client: client, Store: one, Rights: c.store.Rights(), Requirements: terms})
 	}
 	info, after, err := aboutCluster(ctx, clients)
-	return append(checkup.Cluster(info, err, after, terms), checkup.Lock(ctx, store), checkup.Shards(ctx, cluster, store.Rights())), all, done, nil
+	return append(checkup.Cluster(info, err, after, terms), checkup.Lock(ctx, c.store), checkup.Shards(ctx, cluster, c.store.Rights())), all, done, nil
 }
 
 // aboutCluster is what the first master that answers says of all: CLUSTER INFO, and how long a

@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/nearest"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/nearest"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 )
 

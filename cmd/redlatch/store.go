@@ -4,18 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"strings"
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/filestore"
-	"github.com/redlatch/redlatch/internal/bound"
+	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
-	"github.com/redlatch/redlatch/memstore"
-	"github.com/redlatch/redlatch/quorum"
 )
 
 // urlVariable says where the locks are kept if --store does not.
@@ -31,9 +26,7 @@ type opened struct {
 	ttl       time.Duration    // what the URL says, or 0
 	hidden    []string         // variables that the command must not see
 	local     bool             // nothing was configured
-	keys      keyed            // nil: it has none
 	files     *filestore.Store // the local files that hold the locks, if any
-	onClose   func()
 }
 
 // locker returns a Locker for the store's namespace.
@@ -45,16 +38,8 @@ func (o *opened) locker(cfg redlatch.Config) (*redlatch.Locker, error) {
 // full is the name as the store knows it.
 func (o *opened) full(name string) string { return o.namespace + name }
 
-// close is the end of the program's use of the store: there is nobody to tell what
-// could still go wrong.
-func (o *opened) close() {
-	_ = o.Store.Close()
-	if o.onClose != nil {
-		bound.Close(closeTime, o.onClose)
-	}
-}
-
-const closeTime = time.Second
+// close closes the store. The command is about to exit, so it ignores any error.
+func (o *opened) close() { _ = o.Store.Close() }
 
 // open opens the store that is configured, or the files on this host.
 func (a *app) open() (*opened, error) {
@@ -128,14 +113,14 @@ func (o *opened) within(namespace string) {
 func (a *app) openRaw(raw, namespace string) (*opened, error) {
 	u, err := storeurl.Parse(raw)
 	if err != nil {
-		return nil, usage("the store's URL: %v", err)
+		return nil, usage("invalid store URL: %v", err)
 	}
 	a.storeURL = u
-	o, err := a.openURL(u)
+	o, err := a.openURL(raw, u)
 	if err != nil {
 		return nil, err
 	}
-	a.keyed = o.keys != nil
+	a.keyed = u.IsRedis()
 	o.raw, o.name, o.ttl, o.hidden = raw, u.Redacted(), u.TTL, []string{urlVariable}
 	o.hidden = append(o.hidden, u.PasswordEnvs()...)
 	o.within(namespace)
@@ -181,79 +166,10 @@ func (a *app) url(conf *settings) (raw string, hidden []string, err error) {
 	if raw == "" {
 		raw, from = conf.general(keyStore), conf.values[keyStore].origin+":"
 	}
-	all := storeurl.Split(raw)
-	for i, one := range all {
-		name, ok := strings.CutPrefix(one, "env:")
-		if !ok {
-			continue
-		}
-		if all[i] = input.Value(os.Getenv(name)); all[i] == "" {
-			return "", nil, usage("%s env:%s: that variable is not set", from, name)
-		}
-		hidden = append(hidden, name)
+	if raw, hidden, err = storeurl.Expand(raw); err != nil {
+		return "", nil, usage("%s %v", from, err)
 	}
-	if len(hidden) == 0 {
-		return raw, nil, nil
-	}
-	return strings.Join(all, " "), hidden, nil
-}
-
-func (a *app) openURL(u storeurl.URL) (*opened, error) {
-	switch u.Kind {
-	case storeurl.Mem:
-		if !a.alone {
-			f := usage("mem: is the memory of one process, and this command would find its own empty")
-			f.next = "use file:DIR for the processes of this host, or a server"
-			return nil, f
-		}
-		a.info("mem: excludes nobody but this process: others run the same at the same time")
-		return &opened{Store: memstore.New()}, nil
-	case storeurl.File:
-		if _, err := os.Lstat(u.Dir); a.readOnly && errors.Is(err, os.ErrNotExist) {
-			return &opened{Store: memstore.New()}, nil // a missing directory has no locks
-		}
-		store, err := filestore.New(u.Dir, filestore.Options{Detached: a.leaves})
-		if err != nil {
-			return nil, unavailable("%s: %v", u.Redacted(), err)
-		}
-		return &opened{Store: store, files: store}, nil
-	case storeurl.Etcd:
-		return a.openEtcd(u)
-	case storeurl.ZooKeeper:
-		return a.openZooKeeper(u)
-	case storeurl.Postgres:
-		return a.openPostgres(u)
-	case storeurl.Redlock:
-		return a.openRedlock(u)
-	}
-	return a.openRedis(u)
-}
-
-// openRedlock opens all servers of a quorum.
-func (a *app) openRedlock(u storeurl.URL) (*opened, error) {
-	var members []quorum.Member
-	var closes []func()
-	closeAll := func() {
-		for _, f := range closes {
-			f()
-		}
-	}
-	var keys keyed
-	for _, one := range u.Servers() {
-		o, err := a.openRedis(one)
-		if err != nil {
-			closeAll()
-			return nil, err
-		}
-		members, closes, keys = append(members, quorum.Member{Name: one.Addr, Store: o.Store}), append(closes, o.onClose), o.keys
-	}
-	store, err := quorum.New(members, quorum.Options{NodeTimeout: u.NodeTimeout, LongestTTL: u.LongestTTL})
-	if err != nil {
-		closeAll()
-		return nil, usage("%s: %v", u.Redacted(), err)
-	}
-	a.away = store.Away
-	return &opened{Store: store, keys: keys, onClose: closeAll}, nil // the keys are the same on all of them
+	return raw, hidden, nil
 }
 
 // openLocal is for a machine on which nobody has set up anything. It says what that
@@ -289,26 +205,4 @@ func (a *app) warnLocal(dir string) {
 
 func unavailable(format string, args ...any) *failure {
 	return &failure{code: codeUnavailable, kind: "unavailable", msg: fmt.Sprintf(format, args...)}
-}
-
-func (a *app) openRedis(u storeurl.URL) (*opened, error) {
-	c, store, err := a.openOne(u)
-	if err != nil {
-		return nil, err
-	}
-	return &opened{Store: store, keys: store, onClose: c.close}, nil
-}
-
-// openOne makes the client of a URL and the store on it; both are the caller's to close.
-func (a *app) openOne(u storeurl.URL) (*connected, keyed, error) {
-	c, err := a.connectRedis(u)
-	if err != nil {
-		return nil, nil, err
-	}
-	store, err := redisStore(c, u, !a.gapless, a.scan)
-	if err != nil {
-		c.close()
-		return nil, nil, usage("%s: %v", u.Redacted(), err)
-	}
-	return c, store, nil
 }

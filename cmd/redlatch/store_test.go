@@ -3,8 +3,6 @@
 package main
 
 import (
-	"crypto/tls"
-	"errors"
 	"net"
 	"net/url"
 	"os"
@@ -13,9 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/internal/servertest"
-	"github.com/redlatch/redlatch/memstore"
 )
 
 // tlsURL is a server that speaks TLS and asks for a client's certificate.
@@ -64,47 +60,6 @@ func TestTLS(t *testing.T) {
 				t.Errorf("%s: exit code %d, want %d; it says %q, want %q in it", c.what, p.code(), c.code, p.err.String(), c.says)
 			}
 		}
-	}
-}
-
-// The server refuses the certificate, and the connection is reset before anything was written.
-func TestTLSAlertReportedAfterConnectionReset(t *testing.T) {
-	t.Parallel()
-	certs, err := servertest.WriteCerts(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	own, err := tls.LoadX509KeyPair(certs.ServerCert, certs.ServerKey)
-	if err != nil {
-		t.Fatal(err)
-	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	gone := make(chan error, 1)
-	go func() {
-		c, err := l.Accept()
-		if err == nil {
-			_ = tls.Server(c, &tls.Config{Certificates: []tls.Certificate{own}, ClientAuth: tls.RequireAnyClientCert}).Handshake() // fails
-			err = errors.Join(c.(*net.TCPConn).SetLinger(0), c.Close())
-		}
-		gone <- err
-	}()
-	c, err := redisDialer(storeurl.URL{TLS: true, SkipVerify: true}, patience)(t.Context(), "tcp", l.Addr().String())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
-	if err := <-gone; err != nil {
-		t.Fatal(err)
-	}
-	for err == nil {
-		_, err = c.Write([]byte("PING\r\n"))
-	}
-	if !strings.Contains(err.Error(), "certificate required") {
-		t.Errorf("the server said why, and we hear %v", err)
 	}
 }
 
@@ -332,13 +287,4 @@ func TestAUserWithoutAPassword(t *testing.T) {
 		}
 		start(t, strings.Replace(redisURL(t), "://", "://"+user+"@", 1), "run", "x", "--", "true").want(code)
 	}
-}
-
-// What a program has open goes with it: it does not wait for a server that hangs.
-func TestAStoreThatCannotBeClosedIsLeft(t *testing.T) {
-	t.Parallel()
-	hangs := make(chan struct{})
-	defer close(hangs)
-	o := &opened{Store: memstore.New(), onClose: func() { <-hangs }}
-	o.close()
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/nearest"
+	"github.com/redlatch/redlatch/internal/nearest"
 )
 
 // topic is a page about what no one command is about.

@@ -16,8 +16,8 @@ import (
 func well() *Facts {
 	at := time.Now()
 	return &Facts{
-		Terms: Terms{TTL: 30 * time.Second},
-		Node:  lease.Node{ID: "a", Uptime: time.Hour, Durable: true},
+		Requirements: Requirements{TTL: 30 * time.Second},
+		Node:         lease.Node{ID: "a", Uptime: time.Hour, Durable: true},
 		Info: fields{
 			"redis_version": "8.4.0", "redis_mode": "standalone", "run_id": "a", "role": "master", "cluster_enabled": "0",
 			"maxmemory": "1073741824", "used_memory": "1048576", "maxmemory_policy": "noeviction",
@@ -32,7 +32,7 @@ func well() *Facts {
 }
 
 func ofQuorum(f *Facts) {
-	f.Terms.LongestTTL, f.Terms.NodeTimeout = time.Minute, 250*time.Millisecond
+	f.Requirements.LongestTTL, f.Requirements.NodeTimeout = time.Minute, 250*time.Millisecond
 }
 
 func (f *Facts) tells(pairs ...string) {
@@ -42,7 +42,7 @@ func (f *Facts) tells(pairs ...string) {
 }
 
 func TestAServerThatIsWell(t *testing.T) {
-	for _, change := range []func(*Facts){func(*Facts) {}, ofQuorum, func(f *Facts) { f.Terms.Plain = true }} {
+	for _, change := range []func(*Facts){func(*Facts) {}, ofQuorum, func(f *Facts) { f.Requirements.Plain = true }} {
 		f := well()
 		change(f)
 		found := Redis(f)
@@ -91,7 +91,7 @@ func TestChecks(t *testing.T) {
 	}{
 		"a server that is silent":           {func(f *Facts) { f.Reach = refusal }, "connect", Fail, "NOPERM"},
 		"old":                               {func(f *Facts) { f.tells("redis_version", "4.0.14") }, "version", Fail, "takes 5.0.0"},
-		"old, and plain":                    {func(f *Facts) { f.tells("redis_version", "4.0.14"); f.Terms.Plain = true }, "version", Warn, "CVE-2022-24735"},
+		"old, and plain":                    {func(f *Facts) { f.tells("redis_version", "4.0.14"); f.Requirements.Plain = true }, "version", Warn, "CVE-2022-24735"},
 		"a hole":                            {func(f *Facts) { f.tells("redis_version", "7.0.15") }, "version", Warn, "CVE-2025-49844"},
 		"a version that nobody knows":       {func(f *Facts) { f.tells("redis_version", "\x1b[31mmine") }, "version", Unknown, `\\x1b[31mmine`},
 		"Valkey":                            {func(f *Facts) { f.tells("redis_version", "7.2.4", "valkey_version", "8.1.4") }, "version", OK, "Valkey 8.1.4"},
@@ -106,8 +106,8 @@ func TestChecks(t *testing.T) {
 		"a replica":                         {func(f *Facts) { f.tells("role", "slave", "master_host", "h", "master_port", "1") }, "role", Fail, "a replica"},
 		"no scripts":                        {func(f *Facts) { f.Scripts = refusal }, "scripts", Fail, "plain mode makes do"},
 		"no scripts and no transactions":    {func(f *Facts) { f.Scripts, f.Transactions = refusal, refusal }, "scripts", Fail, "those too"},
-		"plain, and no transactions":        {func(f *Facts) { f.Terms.Plain, f.Transactions = true, refusal }, "scripts", Fail, "needs transactions"},
-		"plain, and no scripts":             {func(f *Facts) { f.Terms.Plain, f.Scripts = true, refusal }, "scripts", OK, ""},
+		"plain, and no transactions":        {func(f *Facts) { f.Requirements.Plain, f.Transactions = true, refusal }, "scripts", Fail, "needs transactions"},
+		"plain, and no scripts":             {func(f *Facts) { f.Requirements.Plain, f.Scripts = true, refusal }, "scripts", OK, ""},
 		"nobody tells of rights":            {func(f *Facts) { f.Grants.Err = refusal }, "rights", Unknown, "user app"},
 		"a message that is not heard":       {func(f *Facts) { f.PubSub.heard = false }, "pubsub", Warn, "not heard"},
 		"others who listen to everything":   {func(f *Facts) { f.PubSub.received = 3 }, "pubsub", OK, ""},
@@ -145,15 +145,15 @@ func TestChecks(t *testing.T) {
 			f.Config["min-replicas-to-write"] = "2"
 		}, "replicas", Fail, "wants 2"},
 		"no replica, and nobody says how few": {func(f *Facts) { f.tells("min_slaves_good_slaves", "0"); f.Config = nil }, "replicas", Fail, "wants 1"},
-		"none to wait for":                    {func(f *Facts) { f.Terms.Replicas = -1 }, "replicas", Fail, "none is given"},
-		"too few to wait for":                 {func(f *Facts) { f.Terms.Replicas = 2; f.tells("connected_slaves", "1") }, "replicas", Fail, "wait for 2"},
-		"a replica that nobody waits for":     {func(f *Facts) { f.Terms.Replicas = 1; f.tells("connected_slaves", "2") }, "replicas", Warn, "2, and locks wait for 1"},
-		"all are waited for":                  {func(f *Facts) { f.Terms.Replicas = -1; f.tells("connected_slaves", "2") }, "replicas", OK, "all of them"},
-		"a master of a cluster":               {func(f *Facts) { f.Terms.Cluster = true; f.tells("cluster_enabled", "1") }, "mode", OK, ""},
-		"Sentinels that are asked":            {func(f *Facts) { f.Terms.Sentinel = true; f.Sentinels = 3 }, "sentinel", OK, ""},
+		"none to wait for":                    {func(f *Facts) { f.Requirements.Replicas = -1 }, "replicas", Fail, "none is given"},
+		"too few to wait for":                 {func(f *Facts) { f.Requirements.Replicas = 2; f.tells("connected_slaves", "1") }, "replicas", Fail, "wait for 2"},
+		"a replica that nobody waits for":     {func(f *Facts) { f.Requirements.Replicas = 1; f.tells("connected_slaves", "2") }, "replicas", Warn, "2, and locks wait for 1"},
+		"all are waited for":                  {func(f *Facts) { f.Requirements.Replicas = -1; f.tells("connected_slaves", "2") }, "replicas", OK, "all of them"},
+		"a master of a cluster":               {func(f *Facts) { f.Requirements.Cluster = true; f.tells("cluster_enabled", "1") }, "mode", OK, ""},
+		"Sentinels that are asked":            {func(f *Facts) { f.Requirements.Sentinel = true; f.Sentinels = 3 }, "sentinel", OK, ""},
 		"Sentinels":                           {func(f *Facts) { f.Sentinels = 3 }, "sentinel", Warn, "(3)"},
 		"scripts without an answer":           {func(f *Facts) { f.Scripts = io.EOF }, "scripts", Fail, "EOF"},
-		"transactions without an answer":      {func(f *Facts) { f.Terms.Plain, f.Transactions = true, syscall.EPIPE }, "scripts", Fail, "broken pipe"},
+		"transactions without an answer":      {func(f *Facts) { f.Requirements.Plain, f.Transactions = true, syscall.EPIPE }, "scripts", Fail, "broken pipe"},
 		"hardly a connection left":            {func(f *Facts) { f.tells("connected_clients", "9000") }, "maxclients", Warn, "9000 of 10000"},
 		"a number that only CONFIG tells":     {func(f *Facts) { delete(f.Info, "maxclients"); f.Config["maxclients"] = "10" }, "maxclients", Warn, "10 of 10"},
 		"a number that nobody tells":          {func(f *Facts) { delete(f.Info, "maxclients") }, "maxclients", Unknown, ""},

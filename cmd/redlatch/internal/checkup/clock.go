@@ -73,7 +73,7 @@ func checkClock(f *Facts) Finding {
 	}
 	best := closest(f.Clock)
 	over := f.Clock[len(f.Clock)-1].ours.Sub(f.Clock[0].ours)
-	if s := step(f.Clock); s.Abs() > lease.Drift(f.Terms.TTL) {
+	if s := step(f.Clock); s.Abs() > lease.Drift(f.Requirements.TTL) {
 		return fail("let the server's clock be slewed and not stepped: chrony, with makestep for the first updates only",
 			"the server's clock moved by %v more than ours within %v: leases end early or late by that", short(s), short(over))
 	}
@@ -104,20 +104,20 @@ func checkRTT(f *Facts) Finding {
 	slices.Sort(all)
 	worst, median := all[len(all)-1], all[len(all)/2]
 	const text = "a round trip takes %v, %v at worst of %d"
-	switch ttl := f.Terms.TTL; {
+	switch ttl := f.Requirements.TTL; {
 	case worst > ttl/3:
 		return fail("use longer leases (--ttl), or a server that is nearer", text+": a lease of %v cannot be renewed in time",
 			short(median), short(worst), len(all), ttl)
 	case worst > ttl/6:
 		return warn("use longer leases (--ttl), or a server that is nearer", text+": a lease of %v has room for one renewal that is lost",
 			short(median), short(worst), len(all), ttl)
-	case f.Terms.quorum() && worst > f.Terms.NodeTimeout/2:
+	case f.Requirements.quorum() && worst > f.Requirements.NodeTimeout/2:
 		return warn("raise ?node_timeout=", text+": more than half of node_timeout, %v, after which this server's vote is missed",
-			short(median), short(worst), len(all), f.Terms.NodeTimeout)
+			short(median), short(worst), len(all), f.Requirements.NodeTimeout)
 	case f.ClockErr != nil:
 		return unknown("", "round trip %d failed: %v", len(all)+1, f.ClockErr)
 	}
-	return ok(text+"; a lease is %v", short(median), short(worst), len(all), f.Terms.TTL)
+	return ok(text+"; a lease is %v", short(median), short(worst), len(all), f.Requirements.TTL)
 }
 
 // short leaves out what nobody can read.

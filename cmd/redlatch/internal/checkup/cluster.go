@@ -5,7 +5,7 @@ import "time"
 // Cluster is what is found of a cluster as a whole: by what a node says in CLUSTER INFO, and
 // in its configuration of how long a master is silent until a replica takes its place (0: it
 // does not say).
-func Cluster(info string, err error, silence time.Duration, t Terms) []Finding {
+func Cluster(info string, err error, silence time.Duration, t Requirements) []Finding {
 	about := parseInfo(info)
 	strict := checkWaits("masters have replicas", t)
 	nodes, _ := about.number("cluster_known_nodes")
@@ -35,7 +35,7 @@ func checkSlots(about fields, err error) Finding {
 	return ok("all slots have a server")
 }
 
-func checkSilence(silence time.Duration, t Terms) Finding {
+func checkSilence(silence time.Duration, t Requirements) Finding {
 	if silence == 0 {
 		return unknown("", "how long it takes is not told: see in the server's console what cluster-node-timeout is")
 	}

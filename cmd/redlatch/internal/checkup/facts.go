@@ -17,8 +17,8 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// Terms are what the locks are wanted for, by which a server is judged.
-type Terms struct {
+// Requirements are what the locks are wanted for, by which a server is judged.
+type Requirements struct {
 	TTL   time.Duration // of a lease
 	Plain bool          // no scripts are sent
 	Watch time.Duration // for how long to look at the clock
@@ -32,20 +32,20 @@ type Terms struct {
 	NodeTimeout time.Duration
 }
 
-func (t Terms) quorum() bool { return t.LongestTTL > 0 }
+func (t Requirements) quorum() bool { return t.LongestTTL > 0 }
 
 // Server is a Redis server that is to be judged.
 type Server struct {
-	Name   string
-	Client *redis.Client
-	Store  driver.Store       // on that server
-	Rights []redisstore.Right // that the user has to have
-	Terms  Terms
+	Name         string
+	Client       *redis.Client
+	Store        driver.Store       // on that server
+	Rights       []redisstore.Right // that the user has to have
+	Requirements Requirements
 }
 
 // Facts are what is known of a server.
 type Facts struct {
-	Terms Terms
+	Requirements Requirements
 
 	Reach error // it does not answer, or not this user: then the rest is empty
 
@@ -105,12 +105,12 @@ const (
 
 // Ask gathers what there is to know of the server. It takes little longer than it is to watch
 // the clock, and never longer than that and both limits together, whatever the server does.
-func Ask(ctx context.Context, s Server) *Facts {
-	f := &Facts{Terms: s.Terms}
+func Gather(ctx context.Context, s Server) *Facts {
+	f := &Facts{Requirements: s.Requirements}
 	if f.reach(ctx, s); f.Reach != nil {
 		return f
 	}
-	watching, stop := context.WithTimeout(ctx, askTimeout+s.Terms.Watch)
+	watching, stop := context.WithTimeout(ctx, askTimeout+s.Requirements.Watch)
 	defer stop()
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -122,12 +122,12 @@ func Ask(ctx context.Context, s Server) *Facts {
 	f.config(ctx, s.Client)
 	f.methods(ctx, s.Client)
 	f.Grants = askGrants(ctx, s.Client, s.Rights)
-	if !s.Terms.Cluster { // of which one server has not every name: see Lock and Shards
+	if !s.Requirements.Cluster { // of which one server has not every name: see Lock and Shards
 		f.PubSub = tryPubSub(ctx, s.Client, s.Rights)
 		f.Trial = try(ctx, s.Store)
 	}
 	f.Sentinels, f.SentinelsErr = sentinels(ctx, s.Client)
-	f.Clock, f.ClockErr = readClock(watching, s.Terms.Watch, func(ctx context.Context) (time.Time, error) { return s.Client.Time(ctx).Result() })
+	f.Clock, f.ClockErr = readClock(watching, s.Requirements.Watch, func(ctx context.Context) (time.Time, error) { return s.Client.Time(ctx).Result() })
 	return f
 }
 

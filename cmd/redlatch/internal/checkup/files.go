@@ -24,9 +24,9 @@ type fileSystem struct {
 	files uint64 // likewise; of what counts none, the most there can be
 }
 
-// AskFiles gathers what there is to know of the directory; err is why its store could not be
+// GatherFiles gathers what there is to know of the directory; err is why its store could not be
 // opened.
-func AskFiles(ctx context.Context, dir string, store driver.Store, err error) *Files {
+func GatherFiles(ctx context.Context, dir string, store driver.Store, err error) *Files {
 	f := &Files{Dir: dir, Open: err, Boot: bootID()}
 	if f.System = lookAt(dir); err == nil {
 		f.Trial = try(ctx, store)

@@ -14,8 +14,8 @@ var daemons = []struct{ name, path string }{
 	{timesyncd, "/run/systemd/timesync"},
 }
 
-// AskHost looks at this machine.
-func AskHost() Host {
+// GatherHost looks at this machine.
+func GatherHost() Host {
 	var h Host
 	for _, d := range daemons {
 		if _, err := os.Stat(d.path); err == nil {

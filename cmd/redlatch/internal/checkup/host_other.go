@@ -4,5 +4,5 @@ package checkup
 
 import "errors"
 
-// AskHost is not written for this system.
-func AskHost() Host { return Host{Err: errors.ErrUnsupported} }
+// GatherHost is not written for this system.
+func GatherHost() Host { return Host{Err: errors.ErrUnsupported} }

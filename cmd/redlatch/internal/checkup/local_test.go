@@ -51,7 +51,7 @@ func TestHostsAreHintedAt(t *testing.T) {
 			t.Errorf("%+v: %+v, want %q", c.host, got, c.reason)
 		}
 	}
-	Machine(AskHost())
+	Machine(GatherHost())
 }
 
 func TestHolesAreRepaired(t *testing.T) {

@@ -42,9 +42,9 @@ type Database struct {
 //go:embed postgres.sql
 var databaseSQL string
 
-// AskDatabase gathers the facts. The store should have Options.NoCreate set.
-func AskDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Store, terms Terms) *Database {
-	d := &Database{Facts: Facts{Terms: terms}}
+// GatherDatabase gathers the facts. The store should have Options.NoCreate set.
+func GatherDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Store, terms Requirements) *Database {
+	d := &Database{Facts: Facts{Requirements: terms}}
 	limited, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	d.Reach = pool.QueryRow(limited, databaseSQL).Scan(&d.Standby, &d.Fsync, &d.Unlogged, &d.Schema, &d.OtherSchemas, &d.Standbys, &d.Synchronous,

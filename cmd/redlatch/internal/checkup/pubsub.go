@@ -63,9 +63,9 @@ const (
 
 func checkPubSub(f *Facts) Finding {
 	switch p := f.PubSub; {
-	case f.Terms.Plain:
+	case f.Requirements.Plain:
 		return ok(plainPolls)
-	case f.Terms.quorum():
+	case f.Requirements.quorum():
 		return ok("it is not used: on several servers waiters poll")
 	case refused(p.err):
 		return warn(f.Grants.fix("&", "+publish", "+subscribe", "+unsubscribe", "+pubsub|numsub"), "the server refuses it%s: %v", polling, p.err)

@@ -31,8 +31,8 @@ func Quorum(nodes []Node) []Finding {
 	return found
 }
 
-// Answering counts those that answer.
-func Answering(nodes []Node) int {
+// Reachable counts those that answer.
+func Reachable(nodes []Node) int {
 	n := 0
 	for _, node := range nodes {
 		if node.Reach == nil {

@@ -52,7 +52,7 @@ func Redis(f *Facts) []Finding {
 	answers.Check = "connect"
 	found := []Finding{answers}
 	for _, c := range checks {
-		if (c.name == trial || c.name == messages) && f.Terms.Cluster {
+		if (c.name == trial || c.name == messages) && f.Requirements.Cluster {
 			continue // the cluster as a whole is tried
 		}
 		one := c.look(f)
@@ -104,7 +104,7 @@ func checkMode(f *Facts) Finding {
 	switch {
 	case mode == "sentinel":
 		return fail("use redis+sentinel://HOSTS/SERVICE", "this is a Sentinel, which keeps no locks")
-	case f.Terms.Cluster:
+	case f.Requirements.Cluster:
 		return ok("one master of a cluster")
 	case f.Info["cluster_enabled"] == "1", mode == "cluster":
 		return fail("use redis+cluster://", "this is one server of a Redis Cluster: names whose slots are on others cannot be locked here")
@@ -129,13 +129,13 @@ func checkRole(f *Facts) Finding {
 func checkScripts(f *Facts) Finding {
 	grant := f.Grants.fix("+eval", "+evalsha")
 	switch {
-	case f.Terms.Plain && unanswered(f.Transactions):
+	case f.Requirements.Plain && unanswered(f.Transactions):
 		return broken(f.Transactions) // which says nothing about rights
-	case !f.Terms.Plain && unanswered(f.Scripts):
+	case !f.Requirements.Plain && unanswered(f.Scripts):
 		return broken(f.Scripts)
-	case f.Terms.Plain && f.Transactions == nil:
+	case f.Requirements.Plain && f.Transactions == nil:
 		return ok("plain mode sends none, and its transactions are carried out")
-	case f.Terms.Plain:
+	case f.Requirements.Plain:
 		return fail(f.Grants.fix("+multi", "+exec", "+watch", "+unwatch"), "plain mode needs transactions, and the server refuses them: %v", f.Transactions)
 	case f.Scripts == nil:
 		return ok("they are carried out")
@@ -205,8 +205,8 @@ func checkPersistence(f *Facts) Finding {
 	switch {
 	case !known:
 		return f.untold("whether each write is on disk before it is answered (appendonly yes, appendfsync always)")
-	case f.Terms.quorum() && aof != "1":
-		return ok("none: after a restart it has no vote for %v", f.Terms.LongestTTL)
+	case f.Requirements.quorum() && aof != "1":
+		return ok("none: after a restart it has no vote for %v", f.Requirements.LongestTTL)
 	case aof != "1" && f.Config["save"] != "":
 		return warn(fix, "snapshots only (save %s): a restart may forget every lock since the last one, and give it to somebody else", f.Config["save"])
 	case aof != "1":
@@ -215,8 +215,8 @@ func checkPersistence(f *Facts) Finding {
 		return unknown(fix, "an appendonly file, but CONFIG GET is refused: see in the server's console whether appendfsync is always")
 	case fsync == "always":
 		return ok("every write is on disk before it is answered")
-	case f.Terms.quorum():
-		return ok("appendfsync %s: after a restart it has no vote for %v", fsync, f.Terms.LongestTTL)
+	case f.Requirements.quorum():
+		return ok("appendfsync %s: after a restart it has no vote for %v", fsync, f.Requirements.LongestTTL)
 	}
 	return warn(f.set("appendfsync always"), "appendfsync %s: when the machine crashes the locks of the last moments may be forgotten, and given to somebody else", fsync)
 }
@@ -244,27 +244,27 @@ func checkDisk(f *Facts) Finding {
 func checkUptime(f *Facts) Finding {
 	up := f.Node.Uptime
 	switch {
-	case f.NodeErr != nil && f.Terms.quorum():
+	case f.NodeErr != nil && f.Requirements.quorum():
 		return fail(f.Grants.fix("+info", "+time"), "it does not say since when it is up (%v), and has no vote", f.NodeErr)
 	case f.NodeErr != nil:
 		return unknown(f.Grants.fix("+info", "+time"), "it does not say since when it is up: %v", f.NodeErr)
 	case f.Node.Durable:
 		return ok("up for %v, and it has what it acknowledged before", up)
-	case f.Terms.quorum() && !f.votes():
-		return warn(wait(f.Terms.LongestTTL-up), "up for %v: it has no vote before %v, for it may have forgotten locks", up, f.Terms.LongestTTL)
-	case f.Terms.quorum():
+	case f.Requirements.quorum() && !f.votes():
+		return warn(wait(f.Requirements.LongestTTL-up), "up for %v: it has no vote before %v, for it may have forgotten locks", up, f.Requirements.LongestTTL)
+	case f.Requirements.quorum():
 		return ok("up for %v, and has a vote", up)
-	case up < f.Terms.TTL:
-		return warn(wait(f.Terms.TTL-up), "up for %v: it may have forgotten locks that others had for up to %v before", up, f.Terms.TTL)
+	case up < f.Requirements.TTL:
+		return warn(wait(f.Requirements.TTL-up), "up for %v: it may have forgotten locks that others had for up to %v before", up, f.Requirements.TTL)
 	}
-	return ok("up for %v, longer than a lease of %v", up, f.Terms.TTL)
+	return ok("up for %v, longer than a lease of %v", up, f.Requirements.TTL)
 }
 
 func wait(d time.Duration) string { return fmt.Sprintf("wait %v", d) }
 
 // votes reports whether a quorum counts the server: as the quorum itself decides it.
 func (f *Facts) votes() bool {
-	return f.Reach == nil && f.NodeErr == nil && (f.Node.Durable || f.Node.Uptime >= f.Terms.LongestTTL)
+	return f.Reach == nil && f.NodeErr == nil && (f.Node.Durable || f.Node.Uptime >= f.Requirements.LongestTTL)
 }
 
 func checkReplicas(f *Facts) Finding {
@@ -272,8 +272,8 @@ func checkReplicas(f *Facts) Finding {
 	if !known {
 		return f.untold("whether it has replicas")
 	}
-	if f.Terms.Replicas != 0 {
-		return checkStrict(n, f.Terms.Replicas)
+	if f.Requirements.Replicas != 0 {
+		return checkStrict(n, f.Requirements.Replicas)
 	}
 	var late []string
 	for _, key := range slices.Sorted(maps.Keys(f.Info)) {
@@ -311,7 +311,7 @@ func checkStrict(have int64, want int) Finding {
 
 func checkSentinel(f *Facts) Finding {
 	switch {
-	case f.Terms.Sentinel:
+	case f.Requirements.Sentinel:
 		return ok("the URL finds the master through the Sentinels")
 	case f.SentinelsErr != nil && f.Info["connected_slaves"] == "0":
 		return ok("the server has no replica that a Sentinel could promote")

@@ -11,27 +11,27 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Watcher is what one Sentinel says of the master.
-type Watcher struct {
+// SentinelStatus is what one Sentinel says of the master.
+type SentinelStatus struct {
 	Name  string
 	About map[string]string
 	Err   error
 }
 
-func (w Watcher) master() string { return net.JoinHostPort(w.About["ip"], w.About["port"]) }
+func (w SentinelStatus) master() string { return net.JoinHostPort(w.About["ip"], w.About["port"]) }
 
-// AskSentinel asks one.
-func AskSentinel(ctx context.Context, name string, c *redis.SentinelClient, service string) Watcher {
+// GatherSentinel asks one.
+func GatherSentinel(ctx context.Context, name string, c *redis.SentinelClient, service string) SentinelStatus {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
 	about, err := c.Master(ctx, service).Result()
-	return Watcher{name, about, err}
+	return SentinelStatus{name, about, err}
 }
 
 // Sentinels is what is found of those that watch a master.
-func Sentinels(all []Watcher, t Terms) []Finding {
+func Sentinels(all []SentinelStatus, t Requirements) []Finding {
 	var found []Finding
-	var first *Watcher
+	var first *SentinelStatus
 	for i, w := range all {
 		var one Finding
 		switch {
@@ -90,7 +90,7 @@ func checkWatch(about fields) Finding {
 
 // checkFailOver compares how long nobody answers with how long a lease lasts without an
 // answer.
-func checkFailOver(takes time.Duration, t Terms) Finding {
+func checkFailOver(takes time.Duration, t Requirements) Finding {
 	if takes > t.TTL {
 		return warn("use longer leases (--ttl), or let the master be missed sooner", "it takes some %v: leases of %v that are held run out before it ends", takes, t.TTL)
 	}
@@ -98,7 +98,7 @@ func checkFailOver(takes time.Duration, t Terms) Finding {
 }
 
 // checkWaits is whether a fail-over can forget a lock.
-func checkWaits(what string, t Terms) Finding {
+func checkWaits(what string, t Requirements) Finding {
 	if t.Replicas == 0 {
 		return warn("?replicas=all, in a cluster the number that each master has; or redlock://; or compare fences where it matters",
 			"%s, and locks wait for none: a fail-over can give a lock to two", what)

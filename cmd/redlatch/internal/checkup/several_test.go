@@ -53,7 +53,7 @@ func TestAnswering(t *testing.T) {
 		if silent > 0 {
 			nodes[silent-1].Reach = errSilent
 		}
-		if got := Answering(nodes); got != 3-silent {
+		if got := Reachable(nodes); got != 3-silent {
 			t.Errorf("with %d of 3 silent %d answer", silent, got)
 		}
 	}
@@ -70,24 +70,24 @@ func TestSentinels(t *testing.T) {
 		return about
 	}
 	for what, c := range map[string]struct {
-		all   []Watcher
-		terms Terms
+		all   []SentinelStatus
+		terms Requirements
 		check string
 		want  Result
 	}{
-		"three":                     {[]Watcher{{"s1", says(), nil}, {"s2", says(), nil}}, Terms{}, "sentinels", OK},
-		"one is silent":             {[]Watcher{{"s1", nil, errSilent}, {"s2", says(), nil}}, Terms{}, "sentinel", Warn},
-		"another is heard then":     {[]Watcher{{"s1", nil, errSilent}, {"s2", says(), nil}}, Terms{}, "sentinels", OK},
-		"all are silent":            {[]Watcher{{"s1", nil, errSilent}}, Terms{}, "sentinels", Fail},
-		"they do not agree":         {[]Watcher{{"s1", says(), nil}, {"s2", says("port", "2"), nil}}, Terms{}, "sentinel", Fail},
-		"the master is down":        {[]Watcher{{"s1", says("flags", "master,s_down"), nil}}, Terms{}, "sentinels", Fail},
-		"nobody to take its place":  {[]Watcher{{"s1", says("num-slaves", "0"), nil}}, Terms{}, "sentinels", Warn},
-		"two of them":               {[]Watcher{{"s1", says("num-other-sentinels", "1"), nil}}, Terms{}, "sentinels", Warn},
-		"one is enough":             {[]Watcher{{"s1", says("quorum", "1"), nil}}, Terms{}, "sentinels", Warn},
-		"a short lease":             {[]Watcher{{"s1", says(), nil}}, Terms{TTL: 6 * time.Second}, "fail-over", Warn},
-		"a long lease":              {[]Watcher{{"s1", says(), nil}}, Terms{TTL: 30 * time.Second}, "fail-over", OK},
-		"nobody waits for replicas": {[]Watcher{{"s1", says(), nil}}, Terms{}, "strict", Warn},
-		"somebody does":             {[]Watcher{{"s1", says(), nil}}, Terms{Replicas: -1}, "strict", OK},
+		"three":                     {[]SentinelStatus{{"s1", says(), nil}, {"s2", says(), nil}}, Requirements{}, "sentinels", OK},
+		"one is silent":             {[]SentinelStatus{{"s1", nil, errSilent}, {"s2", says(), nil}}, Requirements{}, "sentinel", Warn},
+		"another is heard then":     {[]SentinelStatus{{"s1", nil, errSilent}, {"s2", says(), nil}}, Requirements{}, "sentinels", OK},
+		"all are silent":            {[]SentinelStatus{{"s1", nil, errSilent}}, Requirements{}, "sentinels", Fail},
+		"they do not agree":         {[]SentinelStatus{{"s1", says(), nil}, {"s2", says("port", "2"), nil}}, Requirements{}, "sentinel", Fail},
+		"the master is down":        {[]SentinelStatus{{"s1", says("flags", "master,s_down"), nil}}, Requirements{}, "sentinels", Fail},
+		"nobody to take its place":  {[]SentinelStatus{{"s1", says("num-slaves", "0"), nil}}, Requirements{}, "sentinels", Warn},
+		"two of them":               {[]SentinelStatus{{"s1", says("num-other-sentinels", "1"), nil}}, Requirements{}, "sentinels", Warn},
+		"one is enough":             {[]SentinelStatus{{"s1", says("quorum", "1"), nil}}, Requirements{}, "sentinels", Warn},
+		"a short lease":             {[]SentinelStatus{{"s1", says(), nil}}, Requirements{TTL: 6 * time.Second}, "fail-over", Warn},
+		"a long lease":              {[]SentinelStatus{{"s1", says(), nil}}, Requirements{TTL: 30 * time.Second}, "fail-over", OK},
+		"nobody waits for replicas": {[]SentinelStatus{{"s1", says(), nil}}, Requirements{}, "strict", Warn},
+		"somebody does":             {[]SentinelStatus{{"s1", says(), nil}}, Requirements{Replicas: -1}, "strict", OK},
 	} {
 		if got := of(t, Sentinels(c.all, c.terms), c.check); got.Result != c.want {
 			t.Errorf("%s: %+v, want %s", what, got, c.want)
@@ -115,7 +115,7 @@ func TestClusters(t *testing.T) {
 		"replicas":               {well + "cluster_known_nodes:6\r\ncluster_size:3\r\n", nil, 0, "strict", Warn},
 		"no replica":             {well + "cluster_known_nodes:3\r\ncluster_size:3\r\n", nil, 0, "strict", OK},
 	} {
-		if got := of(t, Cluster(c.info, c.err, c.silence, Terms{TTL: 30 * time.Second}), c.check); got.Result != c.want {
+		if got := of(t, Cluster(c.info, c.err, c.silence, Requirements{TTL: 30 * time.Second}), c.check); got.Result != c.want {
 			t.Errorf("%s: %+v, want %s", what, got, c.want)
 		}
 	}

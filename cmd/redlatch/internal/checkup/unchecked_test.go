@@ -22,7 +22,7 @@ func TestUnverifiedChecksAreNotOK(t *testing.T) {
 		{redis(func(f *Facts) { f.tells("connected_slaves", "1"); f.SentinelsErr = errSilent }), "sentinel", Unknown},
 		{interrupted, "clock", Unknown},
 		{interrupted, "rtt", Unknown},
-		{Sentinels([]Watcher{{Name: "s"}}, Terms{TTL: time.Minute}), "fail-over", Unknown},
+		{Sentinels([]SentinelStatus{{Name: "s"}}, Requirements{TTL: time.Minute}), "fail-over", Unknown},
 		{Machine(Host{Synced: true, Err: errSilent}), "host-clock", Unknown},
 		{Postgres(&Database{HiddenLag: harmlessLag + 1}), "transactions", Unknown},
 		{Postgres(&Database{Standby: true}), "fail-over", Unknown},

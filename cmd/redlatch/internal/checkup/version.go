@@ -77,7 +77,7 @@ func checkVersion(f *Facts) Finding {
 	switch {
 	case !known:
 		return unknown("", "%s calls its version %q", name, text)
-	case name == redisName && v.before(oldest) && !f.Terms.Plain:
+	case name == redisName && v.before(oldest) && !f.Requirements.Plain:
 		return fail("upgrade, or use ?plain=true", "%s %s: its scripts cannot keep locks, which takes %v", name, text, oldest)
 	case name != redisName && name != valkey:
 		return unknown("", "%s %s: redlatch is not tried on it", name, text)

@@ -9,7 +9,7 @@ import (
 )
 
 // ZooKeeper checks an ensemble. The error is non-nil if the ensemble cannot be used at all.
-func ZooKeeper(ctx context.Context, store *zkstore.Store, terms Terms) ([]Finding, error) {
+func ZooKeeper(ctx context.Context, store *zkstore.Store, terms Requirements) ([]Finding, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	status, err := store.Status(ctx)

@@ -20,7 +20,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/input"
 )
 
 // Kind is what sort of store a URL names.

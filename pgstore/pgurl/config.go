@@ -1,5 +1,4 @@
-// Package pgconnect turns a PostgreSQL store URL into a pool configuration.
-package pgconnect
+package pgurl
 
 import (
 	"cmp"
@@ -14,26 +13,21 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
 // Default connect timeouts for each address. Without one, an unresponsive host blocks the hosts after
 // it, and occupies a slot of the pool for minutes. They equal pgstore's defaults, which do not cover
-// the connections that the command opens itself.
+// the connections that are opened outside the store.
 const (
 	singleHostTimeout = 5 * time.Second
 	multiHostTimeout  = 2 * time.Second
 )
 
-// Hooks connect the package to the command. They must be safe for concurrent use.
-type Hooks struct {
-	Password func() (string, error) // returns the URL's current password, or ""
-	Warn     func(format string, args ...any)
-}
-
-// Config returns the pool configuration for u without connecting. Each new connection reads the
+// poolConfig returns the pool configuration for u without connecting. Each new connection reads the
 // password and TLS files again.
-func Config(u storeurl.URL, hooks Hooks) (*pgxpool.Config, error) {
+func poolConfig(u storeurl.URL, hooks opener.Options) (*pgxpool.Config, error) {
 	c := &connector{url: u, hooks: hooks}
 	hasPipe, err := checkFiles(u.Database)
 	if err != nil {
@@ -58,7 +52,7 @@ func Config(u storeurl.URL, hooks Hooks) (*pgxpool.Config, error) {
 		}
 	}
 	conn.ConnectTimeout = cmp.Or(u.DialTimeout, conn.ConnectTimeout, timeout)
-	conn.DefaultQueryExecMode = pgx.QueryExecModeExec // most statements run once, so preparing them is slower
+	conn.DefaultQueryExecMode = pgx.QueryExecModeExec // saves a round trip in short-lived processes, and works through pgbouncer
 	config.BeforeConnect = c.beforeConnect
 	return config, nil
 }
@@ -79,7 +73,7 @@ func parse(u storeurl.URL) (*pgxpool.Config, error) {
 
 type connector struct {
 	url        storeurl.URL
-	hooks      Hooks
+	hooks      opener.Options
 	reloadable bool
 
 	loaded     atomic.Pointer[pgconn.Config] // the result of the last successful parse
@@ -87,12 +81,12 @@ type connector struct {
 }
 
 func (c *connector) beforeConnect(ctx context.Context, config *pgx.ConnConfig) error {
-	password, err := c.hooks.Password()
+	password, err := c.hooks.ReadPassword(c.url.Password)
 	if err != nil {
 		return err
 	}
 	// pgconn.Config keeps client certificates in an unexported field, so replace it as a whole and
-	// carry over the fields that Config and the store set.
+	// carry over the fields that poolConfig and the store set.
 	old, fresh := config.Config, c.reload()
 	fresh.Password = cmp.Or(password, fresh.Password)
 	fresh.ConnectTimeout, fresh.DialFunc, fresh.RuntimeParams = old.ConnectTimeout, old.DialFunc, old.RuntimeParams

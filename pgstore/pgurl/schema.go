@@ -1,4 +1,4 @@
-package pgconnect
+package pgurl
 
 import (
 	"cmp"
@@ -57,9 +57,9 @@ func (c *connector) resolveSchema(ctx context.Context, config *pgx.ConnConfig) e
 				"replace %[1]s= with search_path=%[2]s or search_path=%[3]s on every host", request.Parameter, requested.table, earlier.table)}
 	default:
 		if c.searchPath.CompareAndSwap(nil, new("")) {
-			c.hooks.Warn("%[1]s= is not applied, because the locks are already in schema %[2]s; remove %[1]s=, or upgrade all hosts, "+
+			c.hooks.OnWarning(fmt.Sprintf("%[1]s= is not applied, because the locks are already in schema %[2]s; remove %[1]s=, or upgrade all hosts, "+
 				"stop their jobs and run ALTER TABLE %[2]s.redlatch_locks SET SCHEMA %[3]s",
-				request.Parameter, earlier.table, cmp.Or(requested.current, request.SearchPath))
+				request.Parameter, earlier.table, cmp.Or(requested.current, request.SearchPath)))
 		}
 	}
 	return nil

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/input"
 )
 
 // services lists the default port and the accepted parameters of each store other than Redis.
@@ -102,4 +102,12 @@ func (u *URL) session(v string) (err error) {
 		err = errors.New("servers take a second at least, and mostly four")
 	}
 	return err
+}
+
+// EtcdPrefix returns the key prefix that the URL's path selects, or "" for the default.
+func (u URL) EtcdPrefix() string {
+	if u.Root == "" {
+		return ""
+	}
+	return strings.TrimPrefix(u.Root, "/") + "/"
 }

@@ -1,4 +1,4 @@
-package pgconnect
+package pgurl
 
 import (
 	"errors"
@@ -7,7 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
 // checkService rejects service= and servicefile= if they change the location of the locks. Earlier

@@ -3,11 +3,12 @@ package storeurl
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/input"
 )
 
 // Split returns the URLs that stand in a text with spaces between them. A directory's name may
@@ -97,4 +98,26 @@ func (u URL) Servers() []URL {
 		all = append(all, one)
 	}
 	return all
+}
+
+// Expand replaces each env:NAME in raw with the contents of that variable, and returns the names.
+func Expand(raw string) (expanded string, variables []string, err error) {
+	all := Split(raw)
+	for i, one := range all {
+		name, ok := strings.CutPrefix(one, "env:")
+		if !ok {
+			continue
+		}
+		if strings.ContainsAny(name, ":/@") { // probably env:$NAME, expanded by the shell
+			return "", nil, errors.New("env: must be followed by a variable's name, not its value")
+		}
+		if all[i] = input.Value(os.Getenv(name)); all[i] == "" {
+			return "", nil, fmt.Errorf("env:%s: that variable is not set", name)
+		}
+		variables = append(variables, name)
+	}
+	if len(variables) == 0 {
+		return raw, nil, nil
+	}
+	return strings.Join(all, " "), variables, nil
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/input"
 )
 
 // libpqParameters are passed to pgx, which interprets them as libpq does.

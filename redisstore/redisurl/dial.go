@@ -1,20 +1,22 @@
-package main
+package redisurl
 
 import (
 	"context"
 	"errors"
 	"net"
+	"os"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
-// redisDialer returns a dial function that reloads the URL's TLS files for each connection.
-func redisDialer(u storeurl.URL, timeout time.Duration) func(ctx context.Context, network, addr string) (net.Conn, error) {
+// dialer returns a dial function that reloads the URL's TLS files for each connection.
+func dialer(u storeurl.URL, timeout time.Duration) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
-		config, err := tlsConfig(u)
+		config, err := u.TLSConfig()
 		if err != nil {
 			return nil, err
 		}
@@ -33,25 +35,14 @@ type tlsAlertConn struct{ net.Conn }
 
 func (c *tlsAlertConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
-	if err == nil || isTimeout(err) {
+	if err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		return n, err
 	}
 	// The connection is broken, so this read cannot consume a response.
 	if c.SetReadDeadline(time.Now().Add(100*time.Millisecond)) == nil {
-		if _, alert := c.Read(make([]byte, 1)); isTLSAlert(alert) {
+		if _, alert := c.Read(make([]byte, 1)); opener.IsTLSAlert(alert) {
 			return n, alert
 		}
 	}
 	return n, err
-}
-
-// isTLSAlert reports whether the peer sent a TLS alert. crypto/tls exports no type for it.
-func isTLSAlert(err error) bool {
-	op, ok := errors.AsType[*net.OpError](err)
-	return ok && op.Op == "remote error"
-}
-
-func isTimeout(err error) bool {
-	network, ok := errors.AsType[net.Error](err)
-	return ok && network.Timeout()
 }

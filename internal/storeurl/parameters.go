@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/duration"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/nearest"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/nearest"
 )
 
 // set gives one parameter its value. The errors do not quote it.

@@ -1,4 +1,4 @@
-package pgconnect
+package pgurl
 
 import (
 	"cmp"
@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/input"
 )
 
 // files lists the files that pgx reads, and the three ways to locate each.

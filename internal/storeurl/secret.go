@@ -5,7 +5,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/input"
 )
 
 // secret is the source of a password. The text is held in a closure so that no formatting verb
@@ -81,6 +81,3 @@ func (u URL) sources(field func(secret) string) []string {
 	}
 	return names
 }
-
-// ReadTLSFile returns the current contents of u.CA, u.Cert or u.Key; see [input.Reloader].
-func (u URL) ReadTLSFile(path string) (string, error) { return u.readTLSFile(path) }

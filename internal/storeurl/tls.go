@@ -1,0 +1,57 @@
+package storeurl
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"fmt"
+	"net"
+	"strings"
+)
+
+// TLSConfig returns the URL's current TLS configuration, or nil if it does not use TLS. Each call
+// reads the certificate files.
+func (u URL) TLSConfig() (*tls.Config, error) {
+	if !u.TLS {
+		return nil, nil
+	}
+	config := &tls.Config{InsecureSkipVerify: u.SkipVerify, MinVersion: tls.VersionTLS12}
+	if len(u.Hosts) == 0 || u.Kind == Redlock { // otherwise the dialer sets it for each host
+		config.ServerName = ServerName(u.Addr)
+	}
+	if u.CA != "" {
+		pem, err := u.readTLSFile(u.CA)
+		if err != nil {
+			return nil, fmt.Errorf("tls_ca: %w", err)
+		}
+		config.RootCAs = x509.NewCertPool()
+		if !config.RootCAs.AppendCertsFromPEM([]byte(pem)) {
+			return nil, fmt.Errorf("tls_ca: there is no certificate in %s", u.CA)
+		}
+	}
+	if u.Cert != "" {
+		cert, err := u.readTLSFile(u.Cert)
+		if err != nil {
+			return nil, fmt.Errorf("tls_cert: %w", err)
+		}
+		key, err := u.readTLSFile(u.Key)
+		if err != nil {
+			return nil, fmt.Errorf("tls_key: %w", err)
+		}
+		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
+		if err != nil {
+			return nil, fmt.Errorf("tls_cert, tls_key: %w", err)
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}
+
+// ServerName returns the name that the certificate of the server at addr must match.
+func ServerName(addr string) string {
+	host, _, err := net.SplitHostPort(addr)
+	if err != nil {
+		return addr // a socket path
+	}
+	host, _, _ = strings.Cut(host, "%") // certificates do not contain IPv6 zones
+	return host
+}

@@ -1,0 +1,99 @@
+// Package stores opens a store from a URL. It accepts the same URLs as the redlatch command, so a
+// service and its scripts can share one REDLATCH_URL.
+//
+// The schemes file: and mem: are built in. Import a package to register the others:
+//
+//	import (
+//		_ "github.com/redlatch/redlatch/etcdstore/etcdurl"   // etcd://
+//		_ "github.com/redlatch/redlatch/pgstore/pgurl"       // postgres://
+//		_ "github.com/redlatch/redlatch/redisstore/redisurl" // redis://, Sentinel, Cluster and Redlock
+//		_ "github.com/redlatch/redlatch/zkstore/zkurl"       // zk://
+//	)
+//
+// To use a client that the application already has, call the store's own constructor instead.
+package stores
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
+)
+
+// Options configures [Open]. The zero value is the default.
+type Options struct {
+	// Configure, if not nil, can change the options derived from the URL before the store is created.
+	// Its argument is a *redisstore.Options (once per Redlock server), *pgstore.Options,
+	// *etcdstore.Options, *zkstore.Options or *filestore.Options.
+	Configure func(options any)
+
+	// OnWarning receives warnings about the URL. By default they go to the default slog logger.
+	// It may be called from any goroutine until the Store is closed.
+	OnWarning func(message string)
+
+	// OnPassword, if not nil, receives the URL's passwords each time they are read, so that the
+	// application can redact them: a server's error may quote a login command that it does not
+	// support. It may be called from any goroutine until the Store is closed.
+	OnPassword func(password string)
+}
+
+// A Store is a store that owns its connections. Pass it to [redlatch.New].
+type Store struct {
+	// Store is the underlying store, such as a *redisstore.Store. Use it for store-specific methods.
+	driver.Store
+
+	conn *opener.Conn
+	url  storeurl.URL
+}
+
+// Open opens the store that url names. The URL env:NAME stands for the contents of that environment
+// variable. Several Redis URLs separated by spaces form a Redlock quorum.
+//
+// Open succeeds while the servers are unavailable, and the Store connects when it needs to. Only an
+// etcd URL with a user makes Open wait, for up to five seconds, to log in. The context applies to
+// Open alone. Password and certificate files are read again for each new connection.
+//
+// An error matches [redlatch.ErrInvalid] for a malformed URL, an unregistered scheme or an unreadable
+// credential file, [redlatch.ErrDenied] for a rejected etcd login, and [redlatch.ErrUnavailable] for
+// an unusable directory. If ctx ends, Open returns its error. Errors never contain the password.
+func Open(ctx context.Context, url string, o Options) (*Store, error) {
+	url, _, err := storeurl.Expand(url)
+	if err != nil {
+		return nil, opener.InvalidURL(err)
+	}
+	u, err := storeurl.Parse(url)
+	if err != nil {
+		return nil, opener.InvalidURL(err)
+	}
+	conn, err := opener.Open(ctx, u, opener.Options(o))
+	if err != nil {
+		return nil, err
+	}
+	err = ctx.Err()
+	if errors.Is(conn.LoginErr, redlatch.ErrDenied) { // after any other failure, a later request logs in
+		err = fmt.Errorf("%s: %w", u.Redacted(), conn.LoginErr)
+	}
+	if err != nil {
+		_ = conn.Close()
+		return nil, err
+	}
+	return &Store{Store: conn.Store, conn: conn, url: u}, nil
+}
+
+// Close closes the store and its connections. It does not release locks, so close the Lockers first.
+// Connections to an unresponsive server finish closing in the background. Calling Close again
+// returns the same result.
+func (s *Store) Close() error { return s.conn.Close() }
+
+// String returns the URL without its password and parameters.
+func (s *Store) String() string { return s.url.Redacted() }
+
+// TTL returns the URL's ttl parameter, or [redlatch.DefaultTTL] if it has none. A Locker does not
+// apply it automatically: set it in [redlatch.Options].
+func (s *Store) TTL() time.Duration { return cmp.Or(s.url.TTL, redlatch.DefaultTTL) }
