@@ -90,6 +90,7 @@ const optimisticAttempts = 2
 // them and then a new one. If that fails too, calls get one attempt until one succeeds: a server
 // that stays read-only must not cost the application its whole pool on every call.
 func (s *Store) retry(ctx context.Context, db database, f func(q querier, inTx bool) error) error {
+	prepareFailures := 0
 	for conflicts, reconnects := 0, db.size(); ; {
 		err := ctx.Err()
 		switch {
@@ -101,6 +102,11 @@ func (s *Store) retry(ctx context.Context, db database, f func(q querier, inTx b
 			err = db.transact(ctx, func(q querier) error { return f(q, true) })
 		}
 		switch {
+		case notPrepared(err):
+			conflicts++
+			if prepareFailures++; prepareFailures > optimisticAttempts {
+				return err // the driver keeps preparing statements, and a transaction did not help
+			}
 		case isConflict(err):
 			conflicts++
 		case isStaleConn(err) && reconnects > 0 && !s.noPrimary.Load():

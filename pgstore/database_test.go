@@ -2,13 +2,17 @@ package pgstore
 
 import (
 	"context"
+	"crypto/sha256"
 	"database/sql"
 	"database/sql/driver"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/stdlib"
 
+	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -75,5 +79,38 @@ func TestLocksThroughDatabaseSQL(t *testing.T) {
 			leave(t, others, h.name, next, lease.Held)
 			awaitGrant(t, s, h.name, third, st)
 		})
+	}
+}
+
+// Behind a transaction pooler, another process has already prepared the Store's statements.
+func TestPreparedStatementConflictWithDatabaseSQL(t *testing.T) {
+	t.Parallel()
+	config, err := pgx.ParseConfig(newSchema(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	connector := stdlib.GetConnector(*config, stdlib.OptionAfterConnect(func(ctx context.Context, c *pgx.Conn) error {
+		sum := sha256.Sum256([]byte(locateSQL))
+		_, err := c.PgConn().Prepare(ctx, fmt.Sprintf("stmtcache_%x", sum[:24]), locateSQL, nil)
+		return err
+	}))
+	joinThrough := func(c driver.Connector) error {
+		db := sql.OpenDB(c)
+		defer db.Close()
+		s, err := NewSQL(db, Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+		defer cancel()
+		_, err = s.Join(ctx, "n", claim(long))
+		return err
+	}
+	if err := joinThrough(connector); err != nil {
+		t.Errorf("pgx: %v", err)
+	}
+	if err := joinThrough(otherDriver{connector}); !notPrepared(err) || !strings.Contains(err.Error(), "disable prepared statements") {
+		t.Errorf("another driver: %v, want the conflict and its remedy", err)
 	}
 }

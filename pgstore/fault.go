@@ -65,6 +65,8 @@ func notPrepared(err error) bool {
 	return state(err) == unknownStatement || state(err) == sameStatement
 }
 
+const poolerAdvice = "behind a transaction pooler, disable prepared statements in the driver (for pgx, default_query_exec_mode=exec)"
+
 // advice maps a SQLSTATE to its remedy.
 var advice = map[string]string{
 	readOnly:      "this server is a standby, or this role is read-only: connect to the primary (add target_session_attrs=read-write to the URL), or set the role's default_transaction_read_only to off",
@@ -72,6 +74,9 @@ var advice = map[string]string{
 	tooMany:       "the connection limit of the server, database or role is reached, and every process that holds or waits for a lock needs a connection: run fewer at a time, raise max_connections or CONNECTION LIMIT, or use pgbouncer",
 	otherEncoding: "the database's encoding is not UTF-8: use ASCII names and notes, or another database",
 	noPrivilege:   "the role needs SELECT, INSERT, UPDATE and DELETE on redlatch_locks",
+
+	unknownStatement: poolerAdvice,
+	sameStatement:    poolerAdvice,
 }
 
 // fault classifies an error and adds its remedy.

@@ -108,14 +108,18 @@ func TestWaiterSurvivesDeadConnection(t *testing.T) {
 	var drop atomic.Bool
 	config.ConnConfig.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, address)
+		if err != nil {
+			return nil, err
+		}
+		context.AfterFunc(t.Context(), func() { conn.Close() }) // otherwise the pool takes 15 s to close
 		late := drop.Load()
-		return lossyConn{conn, func() bool { return drop.Load() && !late }}, err
+		return lossyConn{conn, func() bool { return drop.Load() && !late }}, nil
 	}
 	pool, err := pgxpool.NewWithConfig(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer pool.Close()
+	t.Cleanup(pool.Close)
 	b, err := New(pool, Options{})
 	if err != nil {
 		t.Fatal(err)

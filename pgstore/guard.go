@@ -46,7 +46,7 @@ func Guard(ctx context.Context, tx pgx.Tx, h Hold) error {
 
 // GuardSQL is [Guard] for database/sql.
 func GuardSQL(ctx context.Context, tx *sql.Tx, h Hold) error {
-	return guard(ctx, sqlQuerier{tx}, h)
+	return guard(ctx, sqlQuerier{conn: tx}, h)
 }
 
 var errForeignToken = errors.New("the token was not issued by this store")

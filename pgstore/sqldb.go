@@ -4,41 +4,52 @@ import (
 	"context"
 	"database/sql"
 	"database/sql/driver"
+	"sync/atomic"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
 	"github.com/jackc/pgx/v5/stdlib"
 )
 
-// sqlDB is a database backed by database/sql.
-type sqlDB struct{ *sql.DB }
+// sqlDB is a database backed by database/sql. If the driver is pgx, it stops preparing statements
+// after a failure, like pgxDB.
+type sqlDB struct {
+	*sql.DB
 
-func (d sqlDB) size() int { return d.Stats().OpenConnections }
+	isPgx      atomic.Bool // set by config
+	unprepared atomic.Bool
+}
 
-func (d sqlDB) withConn(ctx context.Context, f func(*sql.Conn) error) error {
+func (d *sqlDB) size() int { return d.Stats().OpenConnections }
+
+func (d *sqlDB) withConn(ctx context.Context, f func(*sql.Conn) error) error {
 	c, err := d.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	err = f(c)
-	if state(err) == readOnly {
+	switch {
+	case notPrepared(err) && d.isPgx.Load():
+		d.unprepared.Store(true)
+	case state(err) == readOnly:
 		_ = c.Raw(func(any) error { return driver.ErrBadConn }) // removes c from the pool
 	}
 	return err
 }
 
-func (d sqlDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
-	return d.withConn(ctx, func(c *sql.Conn) error { return sqlQuerier{c}.query(ctx, row, statement, args...) })
+func (d *sqlDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
+	return d.withConn(ctx, func(c *sql.Conn) error { return sqlQuerier{c, d.unprepared.Load()}.query(ctx, row, statement, args...) })
 }
 
-func (d sqlDB) transact(ctx context.Context, f func(querier) error) error {
+func (d *sqlDB) transact(ctx context.Context, f func(querier) error) error {
 	return d.withConn(ctx, func(c *sql.Conn) error {
 		tx, err := c.BeginTx(ctx, &sql.TxOptions{Isolation: sql.LevelReadCommitted})
 		if err != nil {
 			return err
 		}
 		defer func() { _ = tx.Rollback() }() // a no-op after Commit
-		if err := f(sqlQuerier{tx}); err != nil {
+		if err := f(sqlQuerier{tx, d.unprepared.Load()}); err != nil {
 			return err
 		}
 		if err := tx.Commit(); err != nil {
@@ -49,13 +60,14 @@ func (d sqlDB) transact(ctx context.Context, f func(querier) error) error {
 }
 
 // config returns the settings of the application's connections, or nil if the driver is not pgx.
-func (d sqlDB) config(ctx context.Context) (config *pgxpool.Config, err error) {
+func (d *sqlDB) config(ctx context.Context) (config *pgxpool.Config, err error) {
 	err = d.withConn(ctx, func(c *sql.Conn) error {
 		return c.Raw(func(raw any) (err error) {
 			conn, ok := raw.(*stdlib.Conn)
 			if !ok {
 				return nil
 			}
+			d.isPgx.Store(true)
 			// pgxpool accepts only a parsed Config. Its connection settings are replaced.
 			if config, err = pgxpool.ParseConfig("sslmode=disable"); err == nil {
 				config.ConnConfig = conn.Conn().Config()
@@ -71,9 +83,13 @@ type sqlQuerier struct {
 	conn interface {
 		QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 	}
+	unprepared bool // requires pgx
 }
 
 func (q sqlQuerier) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
+	if q.unprepared {
+		args = append([]any{pgx.QueryExecModeExec}, args...)
+	}
 	rows, err := q.conn.QueryContext(ctx, statement, args...) //nolint:rowserrcheck // eachRow does
 	if err != nil {
 		return err

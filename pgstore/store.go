@@ -95,7 +95,7 @@ func NewSQL(db *sql.DB, o Options) (*Store, error) {
 	if o.SingleConnection {
 		return nil, errors.New("pgstore: NewSQL does not support SingleConnection: use New")
 	}
-	d := sqlDB{db}
+	d := &sqlDB{DB: db}
 	return open(d, d.config, o)
 }
 
