@@ -8,12 +8,12 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// One server has drawn higher numbers than the others, for rounds that nobody won. Whichever
-// servers answer first, a hold has one fence, by whoever asks for it and when it ends.
+// Failed rounds have left one server with a higher counter. Join, Inspect and Leave must report the
+// same fence, regardless of the order of the responses.
 func TestOneServerIsAhead(t *testing.T) {
 	for _, c := range []struct {
 		name string
-		late int // the server that answers when the round is over
+		late int // the server that responds after the round has ended
 		far  bool
 	}{
 		{"and late", 2, false},
@@ -31,7 +31,7 @@ func TestOneServerIsAhead(t *testing.T) {
 					t.Fatal(err)
 				}
 				nodes[c.late].late = 10 * time.Millisecond
-				s, stranger := over(t, nodes), over(t, nodes)
+				s, observer := newQuorum(t, nodes), newQuorum(t, nodes)
 				mine := lease.Claim{ID: lease.NewID(), TTL: 10 * time.Second, NoWait: true}
 				held, err := s.Join(t.Context(), "x", mine)
 				if err != nil || held.State != lease.Held {
@@ -40,8 +40,8 @@ func TestOneServerIsAhead(t *testing.T) {
 				if (held.Ticket > far) != c.far || held.Prev >= held.Ticket {
 					t.Errorf("fence %d after %d, one server is at %d", held.Ticket, held.Prev, far)
 				}
-				time.Sleep(time.Second) // the late one has it too
-				q, err := stranger.Inspect(t.Context(), "x")
+				time.Sleep(time.Second) // let the slow server grant it
+				q, err := observer.Inspect(t.Context(), "x")
 				if err != nil || len(q.Claims) != 1 || q.Claims[0].Ticket != held.Ticket {
 					t.Errorf("others see %v, %v, want it held with %d", q.Claims, err, held.Ticket)
 				}
@@ -55,9 +55,8 @@ func TestOneServerIsAhead(t *testing.T) {
 	}
 }
 
-// The fence of a round that was won with the proposal, heard of by a server with more: the one
-// before it is below it.
-func TestWhoHadItBeforeIsBelow(t *testing.T) {
+// Prev must be below the fence, even if one of the granting servers had a higher counter.
+func TestPrevIsBelowFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(5)
 		far := uint64(time.Now().Add(time.Minute).UnixMicro())
@@ -69,11 +68,11 @@ func TestWhoHadItBeforeIsBelow(t *testing.T) {
 			t.Fatal(err)
 		}
 		for i, n := range nodes {
-			n.late = time.Duration(i+1) * time.Millisecond // the one ahead is heard first
+			n.late = time.Duration(i+1) * time.Millisecond // the server with the higher counter responds first
 		}
 		nodes[4].state = refuses
 		for range 2 {
-			held, err := over(t, nodes).Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: time.Second, NoWait: true})
+			held, err := newQuorum(t, nodes).Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: time.Second, NoWait: true})
 			if err != nil || held.State != lease.Held || held.Prev >= held.Ticket {
 				t.Fatalf("%v with %d after %d, %v", held.State, held.Ticket, held.Prev, err)
 			}
@@ -82,24 +81,24 @@ func TestWhoHadItBeforeIsBelow(t *testing.T) {
 	})
 }
 
-// Who is told that the claim has left does not find it holding, not even for a moment.
-func TestALateJoinHasGivenAllBack(t *testing.T) {
+// When Join returns Left, no server may still have the claim.
+func TestJoinRollsBackBeforeReportingLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		c := lease.Claim{ID: lease.NewID(), TTL: 10 * time.Second, NoWait: true}
 		if _, err := nodes[2].now.Leave(t.Context(), "x", c.ID, 0, lease.Seal{}); err != nil {
 			t.Fatal(err)
 		}
-		nodes[0].slow = 10 * time.Millisecond // it gives the lock, and takes it back
+		nodes[0].slow = 10 * time.Millisecond // its rollback is slow
 		nodes[1].late, nodes[2].late = 10*time.Millisecond, 5*time.Millisecond
-		s := over(t, nodes)
+		s := newQuorum(t, nodes)
 		st, err := s.Join(t.Context(), "x", c)
 		if err != nil || st.State != lease.Left {
-			t.Fatalf("%v, %v; want what it has left", st.State, err)
+			t.Fatalf("Join = %v, %v; want left", st.State, err)
 		}
 		for i, n := range nodes {
 			if n.holds(t, "x") != 0 {
-				t.Errorf("server %d has it still", i)
+				t.Errorf("server %d still has the claim", i)
 			}
 		}
 	})

@@ -8,57 +8,55 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// place names a claim.
-type place struct{ name, id string }
+type claimKey struct{ name, id string }
 
-// claim is one that this Store has joined and not left. All but the first fields are
-// Store.mu's.
+// claim is a claim that this Store has joined and not left. The fields after turn are guarded by
+// Store.mu.
 type claim struct {
 	name, id string
-	turn     chan struct{} // capacity 1: one round at a time
+	turn     chan struct{} // a mutex that allows one round at a time
 
-	seats []seat // by member
-	known uint64 // the highest fence of the name that was heard of
+	states []memberState // by member
+	known  uint64        // the highest fence seen for the name
 
 	held  bool
 	fence uint64
-	until lease.Instant // held, or was: the lease is over then at the latest; 0: it never was
+	until lease.Instant // when the current or last lease expires; 0 if never held
 	gone  bool          // has left, or was never queued
 
-	queued bool        // stands in the line
-	asks   lease.Claim // what the last join asked for, if it is queued
+	queued  bool        // in the local queue
+	request lease.Claim // the request of the last Join, if queued
 }
 
-// seat is what is known of a claim at one member.
-type seat struct {
-	// busy, if not nil: a join is on its way, or what an earlier round got is still being
-	// undone. A round that asked now could be given what the undoing then takes away. It
-	// is closed when that is over.
+// memberState is the state of a claim on one member.
+type memberState struct {
+	// busy is non-nil while a join or a rollback is in flight, and is closed when that finishes. A
+	// new round must wait for it, because the rollback could remove the new grant.
 	busy   chan struct{}
-	ticket uint64 // it was given the lock with that; 0: it was not, or that is not known
-	missed bool   // it answered a renewal that it does not have the lock
+	ticket uint64 // the ticket that the member granted; 0 if none or unknown
+	missed bool   // a renewal found that the member does not have the lock
 }
 
-// line is who waits for a name in this process, in order of arrival.
-type line struct {
+// localQueue lists this process's waiters for a name, in order of arrival.
+type localQueue struct {
 	waiting []*claim
-	due     lease.Instant  // the first one asks then
-	last    lease.Standing // as last heard, for all of them
-	hints   map[int]bool   // the members that have said since it asked last that the name is free
+	due     lease.Instant  // when the first waiter next polls
+	last    lease.Standing // the latest response, shared by all waiters
+	hints   map[int]bool   // the members that have reported the name free since the last poll
 }
 
-// enroll returns the claim, a new one if it is not known.
-func (s *Store) enroll(name, id string) *claim {
+// claimFor returns the claim, and creates it if necessary.
+func (s *Store) claimFor(name, id string) *claim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	p := place{name, id}
+	p := claimKey{name, id}
 	k := s.claims[p]
 	if k == nil {
 		s.sweep()
-		k = &claim{name: name, id: id, turn: make(chan struct{}, 1), seats: s.undone[p]}
-		if delete(s.undone, p); k.seats == nil {
-			k.seats = make([]seat, len(s.members))
+		k = &claim{name: name, id: id, turn: make(chan struct{}, 1), states: s.pending[p]}
+		if delete(s.pending, p); k.states == nil {
+			k.states = make([]memberState, len(s.members))
 		}
 		s.claims[p] = k
 	}
@@ -66,40 +64,40 @@ func (s *Store) enroll(name, id string) *claim {
 }
 
 func (k *claim) anyBusy() bool {
-	return slices.ContainsFunc(k.seats, func(s seat) bool { return s.busy != nil })
+	return slices.ContainsFunc(k.states, func(s memberState) bool { return s.busy != nil })
 }
 
-// settle forgets the seats of a claim that is gone, once nothing is on its way there.
-func (s *Store) settle(k *claim) {
-	p := place{k.name, k.id}
-	if seats := s.undone[p]; seats != nil && &seats[0] == &k.seats[0] && !k.anyBusy() {
-		delete(s.undone, p)
+// pruneStates discards the member states of a removed claim once no request is in flight.
+func (s *Store) pruneStates(k *claim) {
+	p := claimKey{k.name, k.id}
+	if states := s.pending[p]; states != nil && &states[0] == &k.states[0] && !k.anyBusy() {
+		delete(s.pending, p)
 	}
 }
 
-// sweep forgets holds that were given up without a word: their leases were over a minute
-// ago. It looks at a few claims only, chance says at which.
+// sweep removes abandoned holds whose leases expired over a minute ago. It checks only a small
+// random sample.
 func (s *Store) sweep() {
-	now, looks := elapsed.Now(), 8
+	now, budget := elapsed.Now(), 8
 	for _, k := range s.claims {
 		if !k.queued && k.until != 0 && k.until.Add(time.Minute) < now {
-			s.strike(k)
+			s.removeClaim(k)
 		}
-		if looks--; looks == 0 {
+		if budget--; budget == 0 {
 			return
 		}
 	}
 }
 
-// strike forgets the claim and wakes its waiters. What is still on its way to the
-// members is not forgotten: the same ID may be asked for again, a member takes it for the
-// same claim as long as it has that, and the undoing would then take the new grant away.
-func (s *Store) strike(k *claim) {
-	p := place{k.name, k.id}
+// removeClaim removes the claim and wakes its waiters. It keeps track of requests in flight: if the
+// same ID joins again, a member treats it as the same claim, and a pending rollback would remove
+// the new grant.
+func (s *Store) removeClaim(k *claim) {
+	p := claimKey{k.name, k.id}
 	if s.claims[p] == k {
 		delete(s.claims, p)
 		if k.anyBusy() { // mutant: claim-calls-awaited
-			s.undone[p] = k.seats
+			s.pending[p] = k.states
 		}
 	}
 	k.gone, k.held = true, false
@@ -107,12 +105,12 @@ func (s *Store) strike(k *claim) {
 	s.waiting.Wake(k.id)
 }
 
-// queue gives the claim its place in the line of this process.
+// queue appends the claim to the local queue.
 func (s *Store) queue(k *claim) {
-	l := s.lines[k.name]
+	l := s.queues[k.name]
 	if l == nil {
-		l = &line{due: elapsed.Now().Add(pollTime())}
-		s.lines[k.name] = l
+		l = &localQueue{due: elapsed.Now().Add(pollInterval())}
+		s.queues[k.name] = l
 	}
 	k.queued = true
 	l.waiting = append(l.waiting, k)
@@ -123,15 +121,15 @@ func (s *Store) unqueue(k *claim) {
 		return
 	}
 	k.queued = false
-	l := s.lines[k.name]
+	l := s.queues[k.name]
 	l.waiting = slices.DeleteFunc(l.waiting, func(o *claim) bool { return o == k })
 	if len(l.waiting) == 0 {
-		delete(s.lines, k.name)
+		delete(s.queues, k.name)
 	}
 }
 
-// standing returns where a claim of the line stands.
-func (l *line) standing(k *claim) lease.Standing {
+// standing returns the standing of a queued claim.
+func (l *localQueue) standing(k *claim) lease.Standing {
 	st := l.last
 	st.Ahead = slices.Index(l.waiting, k)
 	if st.Holder != nil {

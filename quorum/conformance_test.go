@@ -27,7 +27,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// durable is a server that does not forget when it restarts: its vote counts at once.
+// durable is a server that reports persistence, so it can vote immediately.
 type durable struct{ driver.Store }
 
 func (d durable) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
@@ -42,7 +42,7 @@ func open(t *testing.T, nodes ...*memstore.Store) *quorum.Store {
 	for i, n := range nodes {
 		members = append(members, quorum.Member{Name: string(rune('a' + i)), Store: durable{n}})
 	}
-	// How fast a machine answers thousands of questions at once is not asked.
+	// The long timeout makes the tests independent of machine speed.
 	s, err := quorum.New(members, quorum.Options{LongestTTL: time.Hour, NodeTimeout: time.Minute})
 	if err != nil {
 		t.Fatal(err)

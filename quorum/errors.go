@@ -11,13 +11,13 @@ import (
 	"github.com/redlatch/redlatch/internal/vote"
 )
 
-// NoQuorumError says that too few servers gave an answer that counts.
+// NoQuorumError reports that too few servers returned a usable response.
 type NoQuorumError struct {
-	Of    int         // servers
-	Nodes []NodeError // those that gave none
+	Of    int         // the total number of servers
+	Nodes []NodeError // the servers that failed or could not vote
 }
 
-// NodeError is what one server said, or why it said nothing that counts.
+// NodeError is the reason why one server failed or could not vote.
 type NodeError struct {
 	Node string
 	Err  error
@@ -31,15 +31,15 @@ func (e *NoQuorumError) Error() string {
 	for _, n := range e.Nodes {
 		each = append(each, n.Node+": "+n.Err.Error())
 	}
-	text := fmt.Sprintf("%d of %d servers gave no answer that counts: %s", len(e.Nodes), e.Of, strings.Join(each, "; "))
+	text := fmt.Sprintf("%d of %d servers failed or could not vote: %s", len(e.Nodes), e.Of, strings.Join(each, "; "))
 	if e.Minority() {
 		return text
 	}
 	return "no quorum, " + text
 }
 
-// Minority reports that the others are a majority, whose answer stands: the error is about what
-// only the missing ones may know.
+// Minority reports whether the remaining servers still form a majority. Their response is then
+// valid, and the error concerns only data that the failed servers alone may have.
 func (e *NoQuorumError) Minority() bool { return len(e.Nodes) <= e.Of-vote.Majority(e.Of) }
 
 // Unwrap returns the servers' errors, preceded by a [*WarmupError] if one applies.
@@ -54,7 +54,7 @@ func (e *NoQuorumError) Unwrap() []error {
 	return errs
 }
 
-// noQuorum makes one error of what the members said.
+// noQuorum combines the members' errors.
 func (s *Store) noQuorum(errs []error) error {
 	e := &NoQuorumError{Of: len(s.members)}
 	kinds := make(map[driver.Kind]int)
@@ -67,7 +67,7 @@ func (s *Store) noQuorum(errs []error) error {
 	}
 	kind := driver.Unavailable
 	for k, n := range kinds {
-		// Trouble that lasts is named before trouble that may pass only where it is all there is.
+		// Report a permanent kind of fault only if all failures are of that kind.
 		if n == len(e.Nodes) {
 			kind = k
 		}
@@ -85,26 +85,25 @@ func kindOf(err error) driver.Kind {
 
 func sameServer(a, b string) error {
 	return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf(
-		"%s and %s are the same server, which has one vote; give each server once", a, b)}
+		"%s and %s are the same server: specify each server only once", a, b)}
 }
 
-// timedOut says how long a server had, where its error only says that it is over.
-func timedOut(err error, patience time.Duration) error {
+// timedOut adds the duration to a timeout error.
+func timedOut(err error, timeout time.Duration) error {
 	var end interface{ Timeout() bool }
 	if errors.As(err, &end) && end.Timeout() {
-		return &silence{patience, err}
+		return &timeoutError{timeout, err}
 	}
 	return err
 }
 
-// silence is a call that had no answer in its time.
-type silence struct {
-	patience time.Duration
-	err      error
+type timeoutError struct {
+	timeout time.Duration
+	err     error
 }
 
-func (e *silence) Error() string { return fmt.Sprintf("no answer within %v", e.patience) }
-func (e *silence) Unwrap() error { return e.err }
+func (e *timeoutError) Error() string { return fmt.Sprintf("no response within %v", e.timeout) }
+func (e *timeoutError) Unwrap() error { return e.err }
 
 // WarmupError reports that servers started too recently to vote. Such a server may have lost locks
 // that are still held, so it abstains until it has been up for [Options].LongestTTL.

@@ -12,18 +12,18 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// hinting is a server that says when a name is free, to whom it was asked to say so.
+// hinting is a server that records requests for hints and lets the test send them.
 type hinting struct {
 	*node
 	driver.Notices
-	asked chan lease.Claim
+	requests chan lease.Claim
 }
 
 func (h *hinting) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	st, err := h.node.Join(ctx, name, c)
 	if st.State == lease.Busy && c.Hint {
 		select {
-		case h.asked <- c:
+		case h.requests <- c:
 		default:
 		}
 	}
@@ -32,10 +32,9 @@ func (h *hinting) Join(ctx context.Context, name string, c lease.Claim) (lease.S
 
 func (h *hinting) free(name string) { h.Tell(driver.Notice{Name: name, Free: true}) }
 
-// Who waits is there in the moment in which a majority has said that the name is free, and
-// a moment later where fewer have.
-func TestAHintIsFollowed(t *testing.T) {
-	for what, c := range map[string]struct{ say, within int }{
+// A waiter acquires the lock immediately after a majority of hints, and shortly after a single one.
+func TestHintTriggersPoll(t *testing.T) {
+	for what, c := range map[string]struct{ report, within int }{
 		"by a majority":   {2, 0},
 		"by one of three": {1, 10},
 	} {
@@ -45,7 +44,7 @@ func TestAHintIsFollowed(t *testing.T) {
 				var all []*hinting
 				var members []quorum.Member
 				for i, n := range nodes {
-					all = append(all, &hinting{node: n, asked: make(chan lease.Claim, 1)})
+					all = append(all, &hinting{node: n, requests: make(chan lease.Claim, 1)})
 					members = append(members, quorum.Member{Name: string(rune('a' + i)), Store: all[i]})
 				}
 				s, err := quorum.New(members, quorum.Options{})
@@ -53,11 +52,11 @@ func TestAHintIsFollowed(t *testing.T) {
 					t.Fatal(err)
 				}
 				defer s.Close()
-				waits, err := redlatch.New(s, redlatch.Config{})
+				waiter, err := redlatch.New(s, redlatch.Config{})
 				if err != nil {
 					t.Fatal(err)
 				}
-				defer func() { _ = waits.Close(t.Context()) }()
+				defer func() { _ = waiter.Close(t.Context()) }()
 				holder := locker(t, nodes)
 				first, err := holder.Lock(t.Context(), "x", redlatch.Options{TTL: 10 * time.Second})
 				if err != nil {
@@ -65,7 +64,7 @@ func TestAHintIsFollowed(t *testing.T) {
 				}
 				got := make(chan time.Time)
 				go func() {
-					second, err := waits.Lock(t.Context(), "x", redlatch.Options{TTL: 10 * time.Second})
+					second, err := waiter.Lock(t.Context(), "x", redlatch.Options{TTL: 10 * time.Second})
 					at := time.Now()
 					if err != nil {
 						t.Error(err)
@@ -75,48 +74,47 @@ func TestAHintIsFollowed(t *testing.T) {
 					got <- at
 				}()
 				select {
-				case <-all[0].asked:
+				case <-all[0].requests:
 				case <-time.After(5 * time.Second):
-					t.Fatal("who waits asks for no hint")
+					t.Fatal("the waiter requested no hint")
 				}
 				synctest.Wait()
 				if err := first.Unlock(); err != nil {
 					t.Fatal(err)
 				}
-				synctest.Wait() // the third has heard of it too
+				synctest.Wait() // let the release reach the third server
 				began := time.Now()
-				for _, h := range all[:c.say] {
+				for _, h := range all[:c.report] {
 					h.free("x")
 				}
 				if took := (<-got).Sub(began); took > time.Duration(c.within)*time.Millisecond {
-					t.Errorf("it came %v after the hint", took)
+					t.Errorf("acquired %v after the hint", took)
 				}
 			})
 		})
 	}
 }
 
-// A hint about what nobody waits for, or what is not free, changes nothing.
-func TestAHintInVain(t *testing.T) {
+func TestHintWithoutWaiterIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := &hinting{node: newNode(), asked: make(chan lease.Claim, 1)}
+		h := &hinting{node: newNode(), requests: make(chan lease.Claim, 1)}
 		s, err := quorum.New([]quorum.Member{{Name: "a", Store: h}, {Name: "b", Store: newNode()}, {Name: "c", Store: newNode()}}, quorum.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		heard := 0
-		stop := s.Notify(func(driver.Notice) { heard++ })
+		notices := 0
+		stop := s.Notify(func(driver.Notice) { notices++ })
 		h.free("nobody")
 		h.Tell(driver.Notice{Name: "x", ID: "y"})
-		if stop(); heard != 1 {
-			t.Errorf("%d notices were passed on, want that of the break alone", heard)
+		if stop(); notices != 1 {
+			t.Errorf("%d notices were forwarded, want only the break", notices)
 		}
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
 		h.free("nobody")
 		if h.Wanted() {
-			t.Error("it listens after Close")
+			t.Error("still subscribed after Close")
 		}
 	})
 }

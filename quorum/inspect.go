@@ -10,34 +10,34 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Inspect implements [driver.Store]. Who has the name at a majority of the servers holds
-// it, until so many of its leases are over that this is no majority any more. Who has it at
-// fewer is about to get it, to give it back, or has lost it, and is not shown.
+// Inspect implements [driver.Store]. It reports a claim as the holder while a majority of the
+// servers has an unexpired lease for it. A claim on fewer servers is being acquired or rolled back,
+// or has been lost, and is omitted.
 //
-// A server that does not answer may have what the others have: who would have a majority with
-// those is shown too. The name is not free as long as they are away.
+// An unresponsive server may have the claim too, so such servers count toward its majority. The
+// lock cannot be acquired while they are unavailable.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	queues := make([]lease.Queue, len(s.members))
-	errs := s.each(ctx, func(_ context.Context, i int, m *member) error { // call has the limit, and must know ours
+	errs := s.each(ctx, func(_ context.Context, i int, m *member) error { // call sets the timeout, and needs the caller's ctx
 		return m.call(ctx, func(ctx context.Context) (err error) {
 			queues[i], err = m.Store.Inspect(ctx, name)
 			return err
 		})
 	})
-	var heard []lease.Queue
+	var received []lease.Queue
 	for i, q := range queues {
 		if errs[i] == nil {
-			heard = append(heard, q)
+			received = append(received, q)
 		}
 	}
-	if len(heard) < vote.Majority(len(s.members)) {
+	if len(received) < vote.Majority(len(s.members)) {
 		return lease.Queue{}, s.noQuorum(errs)
 	}
-	return merge(heard, vote.Majority(len(s.members)), len(s.members)-len(heard)), nil
+	return merge(received, vote.Majority(len(s.members)), len(s.members)-len(received)), nil
 }
 
-// Away returns those members that did not answer when they were last asked, nil if there are
-// none: what was said since is what the others know.
+// Away returns the members whose last request failed, or nil if there are none. Results since then
+// reflect only the other members.
 func (s *Store) Away() *NoQuorumError {
 	e := &NoQuorumError{Of: len(s.members)}
 	for _, m := range s.members {
@@ -53,14 +53,14 @@ func (s *Store) Away() *NoQuorumError {
 	return e
 }
 
-// sight is a holder as one server sees it, by the clock in the middle of them all.
-type sight struct {
+// holderView is a holder as one server reports it, with times converted to the median clock.
+type holderView struct {
 	lease.Entry
-	last uint64 // the name's last ticket there
+	last uint64 // the name's last ticket on that server
 }
 
-// merge makes one picture of several. silent is how many are missing.
-func merge(queues []lease.Queue, majority, silent int) lease.Queue {
+// merge combines the servers' queues. missing is the number of servers that did not respond.
+func merge(queues []lease.Queue, majority, missing int) lease.Queue {
 	var clocks []time.Time
 	var lasts []uint64
 	for _, q := range queues {
@@ -68,7 +68,7 @@ func merge(queues []lease.Queue, majority, silent int) lease.Queue {
 	}
 	slices.SortFunc(clocks, time.Time.Compare)
 	all := lease.Queue{Now: clocks[len(clocks)/2], Last: atMajority(lasts, majority)}
-	sights := make(map[string][]sight)
+	views := make(map[string][]holderView)
 	var seals []lease.Seal
 	for _, q := range queues {
 		if s := q.Seal(); s.Closed() {
@@ -81,22 +81,22 @@ func merge(queues []lease.Queue, majority, silent int) lease.Queue {
 				e.Expires = e.Expires.Add(skew)
 			}
 			key := e.ID + "\n" + e.Foreign
-			sights[key] = append(sights[key], sight{e, q.Last})
+			views[key] = append(views[key], holderView{e, q.Last})
 		}
 	}
-	if seen := mostSeen(sights); len(seen) > 0 && len(seen)+silent >= majority {
+	if seen := mostSeen(views); len(seen) > 0 && len(seen)+missing >= majority {
 		all.Claims = append(all.Claims, holder(seen, min(majority, len(seen))))
 	}
-	// A minority that is closed keeps nobody out.
+	// A seal matters only if the unsealed servers do not form a majority.
 	if len(queues)-len(seals) < majority {
 		all.SetSeal(prevailing(seals))
 	}
 	return all
 }
 
-// mostSeen is the claim that most servers see; of several, the one that came first.
-func mostSeen(sights map[string][]sight) (most []sight) {
-	for _, seen := range sights {
+// mostSeen returns the views of the claim on the most servers. The earliest grant breaks a tie.
+func mostSeen(views map[string][]holderView) (most []holderView) {
+	for _, seen := range views {
 		if len(seen) > len(most) || len(seen) == len(most) && seen[0].Granted.Before(most[0].Granted) {
 			most = seen
 		}
@@ -104,7 +104,7 @@ func mostSeen(sights map[string][]sight) (most []sight) {
 	return most
 }
 
-// prevailing is the seal that most of them are, for as long as the last of those lasts.
+// prevailing returns the most common seal, with its longest remaining time.
 func prevailing(seals []lease.Seal) lease.Seal {
 	times := make(map[lease.Seal]int)
 	ends := make(map[lease.Seal]time.Duration)
@@ -121,9 +121,9 @@ func prevailing(seals []lease.Seal) lease.Seal {
 	return most
 }
 
-// holder is the holder that so many see at least, a majority where all answer.
-func holder(seen []sight, majority int) lease.Entry {
-	slices.SortFunc(seen, func(a, b sight) int { // the last one to end first
+// holder combines the views of one claim. majority is reduced if some servers did not respond.
+func holder(seen []holderView, majority int) lease.Entry {
+	slices.SortFunc(seen, func(a, b holderView) int { // latest expiry first
 		switch {
 		case a.Expires.IsZero() && b.Expires.IsZero():
 			return 0
@@ -138,10 +138,9 @@ func holder(seen []sight, majority int) lease.Entry {
 	if e.ID == "" {
 		return e
 	}
-	// The fence is the highest ticket that one of them gave and that a majority has reached:
-	// all of these gave it, or were raised to it in a second round. Where a quorum above this one
-	// has raised them to more with a renewal, a ticket counts that one of them gave too late, and the
-	// fence that is shown may be higher than the holder's.
+	// The fence is the highest issued ticket that a majority has reached, either by issuing it or
+	// in a second round. If an enclosing quorum has raised the counters further with a renewal, a
+	// ticket that was issued too late can qualify, and the reported fence may exceed the holder's.
 	lasts := make([]uint64, 0, len(seen))
 	for _, s := range seen {
 		lasts = append(lasts, s.last)
@@ -156,8 +155,8 @@ func holder(seen []sight, majority int) lease.Entry {
 	return e
 }
 
-// commonest returns the most frequent of the numbers, and how often it is there.
-func commonest(numbers []uint64) (number uint64, n int) {
+// mostFrequent returns the most frequent number and its count.
+func mostFrequent(numbers []uint64) (number uint64, n int) {
 	times := make(map[uint64]int)
 	for _, v := range numbers {
 		if times[v]++; times[v] > n || times[v] == n && v > number {
@@ -173,14 +172,14 @@ func atMajority(numbers []uint64, majority int) uint64 {
 	return numbers[len(numbers)-majority]
 }
 
-// Names implements [driver.Store]: what any server lists. It ends with an error if one did
-// not answer, for there may be more.
+// Names implements [driver.Store]. It yields the names from all servers. If a server fails, it ends
+// with an error, because the list may be incomplete.
 func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		names := make([][]string, len(s.members))
 		errs := s.each(ctx, func(_ context.Context, i int, m *member) error {
-			// A list takes a server several journeys. It must answer one within the time of a call; how
-			// long each of the others may take, its own client says.
+			// Listing takes several round trips. NodeTimeout applies only to this probe; the
+			// member's own client limits the rest.
 			if err := m.call(ctx, func(ctx context.Context) error { _, err := m.Store.Node(ctx); return err }); err != nil {
 				return err
 			}

@@ -10,40 +10,40 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Leave implements [driver.Store]. It takes the claim out at all members, also at those that
-// did not give it the lock as far as is known, and returns when a majority has done it: then
-// the others cannot keep anybody out. They are seen to in the background. A claim that closes the
-// name has left when a majority has closed it.
+// Leave implements [driver.Store]. It removes the claim from all members, including those not known
+// to have granted it. It returns once a majority has done so, because the rest cannot block the
+// lock; they are handled in the background. A release with a seal succeeds only when a majority has
+// stored the seal.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	asked := elapsed.Now()
+	sentAt := elapsed.Now()
 	if err := s.enter(ctx); err != nil {
 		return lease.Standing{}, err
 	}
 	defer s.work.Done()
 	if s.outdated(name, id, ticket) {
-		return lease.Standing{State: lease.Gone, Asked: asked}, nil
+		return lease.Standing{State: lease.Gone, Asked: sentAt}, nil
 	}
-	seats, state, fence, done := s.leaves(name, id, ticket)
-	if seats != nil && state != lease.Held {
-		seal = lease.Seal{} // a round may be on its way, and have got a few servers: they would close
+	states, state, fence, done := s.beginLeave(name, id, ticket)
+	if states != nil && state != lease.Held {
+		seal = lease.Seal{} // otherwise, servers that granted a round in flight would store the seal
 	}
-	l := &left{
-		s: s, name: name, asked: asked, fence: max(ticket, fence), poll: vote.NewPoll(len(s.members)), errs: make([]error, len(s.members)), once: true, // mutant: hold-keeps-fence
-		seal: seal, closes: seal.Closed() && seal.By == "",
+	l := &release{
+		s: s, name: name, sentAt: sentAt, fence: max(ticket, fence), poll: vote.NewPoll(len(s.members)), errs: make([]error, len(s.members)), once: true, // mutant: hold-keeps-fence
+		seal: seal, needsSeal: seal.Closed() && seal.By == "",
 	}
-	type answer struct {
+	type response struct {
 		i   int
 		st  lease.Standing
 		err error
 	}
-	answers := make(chan answer, len(s.members))
-	ask := s.asked(asked)
-	until := asked.Add(max(s.o.LongestTTL, lease.Tombstone))
+	responses := make(chan response, len(s.members))
+	targets := s.targets(sentAt)
+	until := sentAt.Add(max(s.o.LongestTTL, lease.Tombstone))
 	for i, m := range s.members {
-		job := leaving{name: name, id: id, ticket: ticketAt(seats, i, ticket), seal: seal, asked: asked, until: until, done: done(i)}
-		if !ask[i] {
+		job := pendingRelease{name: name, id: id, ticket: ticketAt(states, i, ticket), seal: seal, sentAt: sentAt, until: until, done: done(i)}
+		if !targets[i] {
 			m.undo(job)
-			answers <- answer{i: i, err: m.heldBack(asked)}
+			responses <- response{i: i, err: m.skipError(sentAt)}
 			continue
 		}
 		s.work.Go(func() {
@@ -51,15 +51,15 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 			if err != nil && kindOf(err) == driver.Unavailable {
 				m.undo(job) // mutant: unheard-release-kept
 			} else {
-				job.ends()
+				job.finish()
 			}
-			answers <- answer{i, st, err}
+			responses <- response{i, st, err}
 		})
 	}
 	for range s.members {
 		select {
-		case a := <-answers:
-			if l.heard(a.i, a.st, a.err) {
+		case a := <-responses:
+			if l.record(a.i, a.st, a.err) {
 				return l.done(state == lease.Waiting)
 			}
 		case <-ctx.Done():
@@ -69,28 +69,28 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	return l.done(state == lease.Waiting)
 }
 
-// outdated reports that the claim holds with a higher fence: the hold that this ticket was of is over.
-// Only this Store can tell. A server that was raised to the fence gave a lower ticket, and would
-// take the old one for it.
+// outdated reports whether ticket belongs to an earlier hold of a claim that now has a higher
+// fence. Only this Store can tell: a server that was raised to the fence issued a lower ticket,
+// which the old one could match.
 func (s *Store) outdated(name, id string, ticket uint64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	k := s.claims[place{name, id}]
+	k := s.claims[claimKey{name, id}]
 	return k != nil && k.held && ticket != 0 && ticket < k.fence
 }
 
-// leaves forgets the claim, and returns what is known of it at the members, nil if nothing is,
-// and whether it waits or holds, with which fence. With a ticket it must be the hold with that
-// fence. done is what to call when member i has heard of it, nil if nobody wants to know.
-func (s *Store) leaves(name, id string, ticket uint64) (seats []seat, state lease.State, fence uint64, done func(i int) func()) {
+// beginLeave removes the claim locally and returns its member states (nil if unknown), state and
+// fence. A nonzero ticket must match the hold's fence. done(i) returns the function to call when
+// the release on member i finishes, or nil if none is needed.
+func (s *Store) beginLeave(name, id string, ticket uint64) (states []memberState, state lease.State, fence uint64, done func(i int) func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	nobody := func(int) func() { return nil }
-	k := s.claims[place{name, id}]
+	noCallback := func(int) func() { return nil }
+	k := s.claims[claimKey{name, id}]
 	if k == nil || ticket != 0 && (!k.held || k.fence != ticket) {
-		return nil, lease.Gone, 0, nobody
+		return nil, lease.Gone, 0, noCallback
 	}
 	switch {
 	case k.held:
@@ -98,30 +98,30 @@ func (s *Store) leaves(name, id string, ticket uint64) (seats []seat, state leas
 	case k.queued:
 		state = lease.Waiting
 	}
-	seats = slices.Clone(k.seats)
-	for i := range k.seats {
-		if k.seats[i].busy == nil {
-			k.seats[i] = seat{busy: make(chan struct{})}
+	states = slices.Clone(k.states)
+	for i := range k.states {
+		if k.states[i].busy == nil {
+			k.states[i] = memberState{busy: make(chan struct{})}
 		}
 	}
-	s.strike(k)
-	return seats, state, fence, func(i int) func() {
-		if seats[i].busy != nil {
-			return nil // a round is on its way there, and sees to it itself
+	s.removeClaim(k)
+	return states, state, fence, func(i int) func() {
+		if states[i].busy != nil {
+			return nil // the round in flight cleans up this member
 		}
 		return func() { s.free(k, i, 0) }
 	}
 }
 
-// ticketAt is what the hold has at member i; 0 if all of the claim is to go.
-func ticketAt(seats []seat, i int, fence uint64) uint64 {
-	if fence != 0 && seats != nil && seats[i].ticket != 0 {
-		return seats[i].ticket
+// ticketAt returns the hold's ticket on member i, or 0 to remove the claim unconditionally.
+func ticketAt(states []memberState, i int, fence uint64) uint64 {
+	if fence != 0 && states != nil && states[i].ticket != 0 {
+		return states[i].ticket
 	}
 	return fence
 }
 
-func (s *Store) leaveAt(m *member, l leaving) (lease.Standing, error) {
+func (s *Store) leaveAt(m *member, l pendingRelease) (lease.Standing, error) {
 	var st lease.Standing
 	err := m.call(s.ctx, func(ctx context.Context) (err error) {
 		st, err = m.Store.Leave(ctx, l.name, l.id, l.ticket, l.sealNow())
@@ -130,26 +130,26 @@ func (s *Store) leaveAt(m *member, l leaving) (lease.Standing, error) {
 	return st, err
 }
 
-// left is a leave on its way.
-type left struct {
-	s     *Store
-	name  string
-	asked lease.Instant
-	fence uint64 // of the hold, 0 if it is not known: then it is the highest ticket of all members
-	poll  vote.Poll
-	errs  []error
-	held  lease.Standing // what those said who had it, put together
-	gone  lease.Standing // and what the others said
-	yes   int
-	once  bool
+// release collects the responses to a Leave.
+type release struct {
+	s      *Store
+	name   string
+	sentAt lease.Instant
+	fence  uint64 // the hold's fence; if 0, the members' highest ticket is used
+	poll   vote.Poll
+	errs   []error
+	held   lease.Standing // merged from the members that had the hold
+	gone   lease.Standing // merged from the other members
+	yes    int
+	once   bool
 
-	seal   lease.Seal // with which the claim leaves
-	closes bool       // and a majority must have it
-	closed int        // members that do
+	seal      lease.Seal // the requested seal
+	needsSeal bool       // a majority must store the seal
+	closed    int        // members that have stored it
 }
 
-// heard takes an answer in, and reports whether that is enough.
-func (l *left) heard(i int, st lease.Standing, err error) bool {
+// record adds a response and reports whether the outcome is decided.
+func (l *release) record(i int, st lease.Standing, err error) bool {
 	l.errs[i] = err
 	if err != nil {
 		l.poll.Failed()
@@ -161,7 +161,7 @@ func (l *left) heard(i int, st lease.Standing, err error) bool {
 		l.poll.Yes()
 		l.yes++
 		l.closed++
-		l.held.State, l.held.Asked = lease.Held, l.asked
+		l.held.State, l.held.Asked = lease.Held, l.sentAt
 		l.held.Ticket = max(l.held.Ticket, st.Ticket)
 		l.held.Lease = max(l.held.Lease, st.Lease)
 	default:
@@ -171,20 +171,20 @@ func (l *left) heard(i int, st lease.Standing, err error) bool {
 		}
 		switch {
 		case sameSeal(st.Seal, l.seal):
-			l.closed++ // an earlier try did that, or somebody else for another time
+			l.closed++ // stored by an earlier attempt, or by another holder with a different duration
 			l.seal.For = min(l.seal.For, st.Seal.For)
 		case !l.gone.Seal.Closed():
 			l.gone.Seal = st.Seal
 		}
 	}
-	return l.poll.Answered() && l.poll.State() != vote.Open && !l.opens() // mutant: failed-server-not-awaited
+	return l.poll.Answered() && l.poll.State() != vote.Open && !l.sealMissing() // mutant: failed-server-not-awaited
 }
 
-// opens reports that the name is not closed as it was to be, as far as is known.
-func (l *left) opens() bool { return l.closes && l.closed < vote.Majority(len(l.errs)) } // mutant: seal-majority
+// sealMissing reports whether a required seal is not known to be on a majority.
+func (l *release) sealMissing() bool { return l.needsSeal && l.closed < vote.Majority(len(l.errs)) } // mutant: seal-majority
 
-// mayClose reports that those who did not answer may make up for that.
-func (l *left) mayClose() bool {
+// maySeal reports whether the failed members could complete that majority.
+func (l *release) maySeal() bool {
 	failed := 0
 	for _, err := range l.errs {
 		if err != nil {
@@ -194,18 +194,18 @@ func (l *left) mayClose() bool {
 	return l.closed+failed >= vote.Majority(len(l.errs))
 }
 
-// done is the answer: where the claim stood.
-func (l *left) done(waited bool) (lease.Standing, error) {
-	if !l.poll.Answered() || l.opens() && l.mayClose() {
+// done returns the claim's standing before the release.
+func (l *release) done(waited bool) (lease.Standing, error) {
+	if !l.poll.Answered() || l.sealMissing() && l.maySeal() {
 		return lease.Standing{}, l.s.noQuorum(l.errs)
 	}
 	st := l.gone
-	st.State, st.Asked, st.Once = lease.Gone, l.asked, l.once
-	if l.closes && !l.opens() {
+	st.State, st.Asked, st.Once = lease.Gone, l.sentAt, l.once
+	if l.needsSeal && !l.sealMissing() {
 		st.Seal = l.seal
 	}
 	switch {
-	case l.opens():
+	case l.sealMissing():
 	case l.yes > 0 && l.poll.State() != vote.Lost:
 		st = l.held
 		if l.fence != 0 {
@@ -218,18 +218,18 @@ func (l *left) done(waited bool) (lease.Standing, error) {
 	return st, nil
 }
 
-// freed lets whoever waits here ask at once.
+// freed makes the first local waiter poll immediately.
 func (s *Store) freed(name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if l := s.lines[name]; l != nil {
+	if l := s.queues[name]; l != nil {
 		l.due = elapsed.Now()
 		s.waiting.WakeFirst(name)
 	}
 }
 
-// sameSeal reports whether the seals differ in nothing but the time that they still last.
+// sameSeal reports whether the seals are equal except for their remaining time.
 func sameSeal(a, b lease.Seal) bool {
 	a.For, b.For = min(a.For, 1), min(b.For, 1)
 	return a == b

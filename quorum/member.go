@@ -13,54 +13,53 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// member is one server, with what is known about how it answers.
+// member is one server and its health.
 type member struct {
 	Member
 	s *Store
 
 	mu      sync.Mutex
 	breaker vote.Breaker
-	run     run       // of the server, that answered last
-	last    error     // of the last call that had no answer
-	undone  []leaving // what it has not acknowledged yet, oldest first
-	busy    bool      // a goroutine sees to that
+	run     run              // the server process that responded last
+	last    error            // the result of the last call
+	pending []pendingRelease // unacknowledged releases, oldest first
+	busy    bool             // a goroutine is retrying them
 }
 
-// leaving is a claim to be taken out at a server. It is tried until the server has
-// acknowledged it, or until what it is about has ended by itself.
-type leaving struct {
+// pendingRelease is a claim to remove from a server. It is retried until the server acknowledges it
+// or the claim has expired.
+type pendingRelease struct {
 	name, id string
 	ticket   uint64
 	seal     lease.Seal
-	asked    lease.Instant // when it was to last for that long
+	sentAt   lease.Instant // the time from which seal.For counts
 	until    lease.Instant
-	done     func() // called when there is nothing more to be done about it; may be nil
+	done     func() // called when no more attempts will be made; may be nil
 }
 
-var errHeldBack = errors.New("not asked")
+var errSkipped = errors.New("skipped")
 
-// call runs f with the time that one call has, and learns from how it ends.
+// call runs f with NodeTimeout and records the result in the circuit breaker.
 func (m *member) call(ctx context.Context, f func(ctx context.Context) error) error {
 	limited, cancel := context.WithTimeout(ctx, m.s.o.NodeTimeout)
 	defer cancel()
 	err := timedOut(f(limited), m.s.o.NodeTimeout)
-	answered := err == nil || kindOf(err) != driver.Unavailable
+	responded := err == nil || kindOf(err) != driver.Unavailable
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if !answered && errors.Is(err, context.Canceled) {
-		return err // that the caller gave up says nothing about the server
+	if !responded && errors.Is(err, context.Canceled) {
+		return err // cancellation is not a server failure
 	}
 	m.last = err
-	if answered || ctx.Err() == nil { // nor does it that the caller had less time than a call has // mutant: no-time-is-no-silence
-		m.breaker.Report(elapsed.Now(), answered)
+	if responded || ctx.Err() == nil { // neither is the caller's shorter deadline // mutant: no-time-is-no-silence
+		m.breaker.Report(elapsed.Now(), responded)
 	}
 	return err
 }
 
-// durable asks whether that server keeps what it acknowledges. The question has a time of its own:
-// one that shared the time of the join would be left without an answer by a server far away,
-// and a server that is well would have no vote.
+// durable reports whether the server persists the writes that it acknowledges. The query has its
+// own timeout: if it shared the join's, a healthy but distant server would lose its vote.
 func (m *member) durable(id string) (bool, error) {
 	var n lease.Node
 	err := m.call(m.s.ctx, func(ctx context.Context) (err error) {
@@ -70,17 +69,18 @@ func (m *member) durable(id string) (bool, error) {
 	return err == nil && n.ID == id && n.Durable, err
 }
 
-// run is one run of a server, by the clock of this process.
+// run tracks a server process between restarts, on the local clock.
 type run struct {
 	id          string
-	first, last lease.Instant // answers
-	began       lease.Instant // the latest start that its answers allow
+	first, last lease.Instant // times of its first and last responses
+	began       lease.Instant // the latest start time that its responses imply
 }
 
-// age is for how long the server has been up, as far as this process can tell. The uptime that a
-// server reports follows its wall clock: when that is set, a server of a minute is an hour old. So
-// of all that was heard the latest start counts, and that is after the last answer of the run
-// before. A clock that is set back hides no time in which this process has seen the run.
+// age returns a conservative estimate of the server's uptime. The reported uptime follows the
+// server's wall clock, so a clock step can inflate it. age therefore uses the latest start time
+// implied by any response, and no earlier than the last response before the restart. The result is
+// never less than the time for which this process has observed the run, even if the clock steps
+// back.
 func (m *member) age(n lease.Node) time.Duration {
 	if n.ID == "" {
 		return n.Uptime
@@ -103,7 +103,7 @@ func (m *member) age(n lease.Node) time.Duration {
 	return max(now.Sub(began), now.Sub(m.run.first))
 }
 
-// allow reports whether the member may be asked now.
+// allow reports whether the circuit breaker allows a call.
 func (m *member) allow(now lease.Instant) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -111,38 +111,38 @@ func (m *member) allow(now lease.Instant) bool {
 	return m.breaker.Allow(now)
 }
 
-// heldBack is the answer of a member that was not asked.
-func (m *member) heldBack(now lease.Instant) error {
+// skipError returns the error for a member that the circuit breaker skipped.
+func (m *member) skipError(now lease.Instant) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	return fmt.Errorf("%w, it has not answered for %v: %w", errHeldBack, m.breaker.Silent(now).Round(time.Millisecond), m.last)
+	return fmt.Errorf("%w, unresponsive for %v: %w", errSkipped, m.breaker.Silent(now).Round(time.Millisecond), m.last)
 }
 
-// asked returns whom to ask now: all who answer, and all others too where these are no
-// majority, for then there is nothing to lose.
-func (s *Store) asked(now lease.Instant) []bool {
-	ask := make([]bool, len(s.members))
+// targets selects the members to call: those that their circuit breakers allow or, if those do not
+// form a majority, all of them.
+func (s *Store) targets(now lease.Instant) []bool {
+	targets := make([]bool, len(s.members))
 	n := 0
 	for i, m := range s.members {
-		if ask[i] = m.allow(now); ask[i] {
+		if targets[i] = m.allow(now); targets[i] {
 			n++
 		}
 	}
 	if n < vote.Majority(len(s.members)) {
-		for i := range ask {
-			ask[i] = true
+		for i := range targets {
+			targets[i] = true
 		}
 	}
-	return ask
+	return targets
 }
 
-// undo takes a claim out in the background.
-func (m *member) undo(l leaving) {
+// undo removes a claim in the background.
+func (m *member) undo(l pendingRelease) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	m.undone = append(m.undone, l)
+	m.pending = append(m.pending, l)
 	if m.busy || m.s.ctx.Err() != nil {
 		return
 	}
@@ -150,32 +150,32 @@ func (m *member) undo(l leaving) {
 	m.s.work.Go(m.work)
 }
 
-// work takes out what is to be taken out, one after the other: a server that does not
-// answer costs one goroutine, however much is left to do there.
+// work retries the pending releases in sequence, so an unresponsive server needs only one
+// goroutine.
 func (m *member) work() {
 	for fails := 0; ; {
 		m.mu.Lock()
-		if len(m.undone) == 0 {
-			m.undone, m.busy = nil, false
+		if len(m.pending) == 0 {
+			m.pending, m.busy = nil, false
 			m.mu.Unlock()
 			return
 		}
-		l := m.undone[0]
+		l := m.pending[0]
 		m.mu.Unlock()
-		if l.until < elapsed.Now() { // it has ended by itself
-			m.ended(l)
+		if l.until < elapsed.Now() { // the claim has expired
+			m.finishFirst(l)
 			continue
 		}
 		_, err := m.s.leaveAt(m, l)
 		switch {
-		case err == nil || kindOf(err) != driver.Unavailable: // it will not do it the next time either
+		case err == nil || kindOf(err) != driver.Unavailable: // a retry would not change the result
 			fails = 0
-			m.ended(l)
+			m.finishFirst(l)
 			continue
 		case m.s.ctx.Err() != nil:
 			return
-		case m.s.closing(): // it has had its try, and Close waits for the others' only
-			m.ended(l)
+		case m.s.closing(): // do not delay Close with retries
+			m.finishFirst(l)
 			continue
 		}
 		fails++
@@ -185,24 +185,25 @@ func (m *member) work() {
 	}
 }
 
-// ended strikes the first one out.
-func (m *member) ended(l leaving) {
+// finishFirst completes the first pending release.
+func (m *member) finishFirst(l pendingRelease) {
 	m.mu.Lock()
-	m.undone = m.undone[1:]
+	m.pending = m.pending[1:]
 	m.mu.Unlock()
-	l.ends()
+	l.finish()
 }
 
-// sealNow is the seal with which it leaves now. How long that of a break lasts, the server says.
-func (l leaving) sealNow() lease.Seal {
+// sealNow returns the seal with the elapsed time deducted. For a break, the server sets the
+// duration.
+func (l pendingRelease) sealNow() lease.Seal {
 	s := l.seal
 	if s.Victim != l.id {
-		s.For = max(s.For-elapsed.Now().Sub(l.asked), 0)
+		s.For = max(s.For-elapsed.Now().Sub(l.sentAt), 0)
 	}
 	return s
 }
 
-func (l leaving) ends() {
+func (l pendingRelease) finish() {
 	if l.done != nil {
 		l.done()
 	}

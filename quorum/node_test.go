@@ -14,16 +14,16 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// node is a server that tests do things to.
+// node is a server with fault injection.
 type node struct {
-	driver.Store // of the time when it was made; see store
+	driver.Store // the initial store; now is the current one
 
 	mu    sync.Mutex
 	now   driver.Store
 	state nodeState
-	late  time.Duration // calls are carried out that much later, also if nobody waits any more
-	slow  time.Duration // the same of leaves alone
-	young bool          // it has just started
+	late  time.Duration // delays each call, which is applied even if the caller has given up
+	slow  time.Duration // like late, but only for Leave
+	young bool          // started recently
 	calls int
 }
 
@@ -31,8 +31,8 @@ type nodeState uint8
 
 const (
 	up      nodeState = iota
-	hangs             // says nothing
-	refuses           // the connection
+	hangs             // never responds
+	refuses           // refuses connections
 )
 
 func newNode() *node {
@@ -52,7 +52,7 @@ func (n *node) wipe() { n.set(func(n *node) { n.now = memstore.New() }) }
 
 var errRefused = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("connection refused")}
 
-// call does f as the node is now.
+// call calls f, subject to the node's current faults.
 func (n *node) call(ctx context.Context, f func(ctx context.Context, s driver.Store)) error {
 	return n.callLater(ctx, false, f)
 }
@@ -90,14 +90,14 @@ func (n *node) callLater(ctx context.Context, leave bool, f func(ctx context.Con
 }
 
 func (n *node) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	type answer struct {
+	type response struct {
 		st  lease.Standing
 		err error
 	}
-	got := make(chan answer, 1)
+	got := make(chan response, 1)
 	if err := n.call(ctx, func(ctx context.Context, s driver.Store) {
 		st, err := s.Join(ctx, name, c)
-		got <- answer{st, err}
+		got <- response{st, err}
 	}); err != nil {
 		return lease.Standing{}, err
 	}
@@ -121,14 +121,14 @@ func (n *node) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 }
 
 func (n *node) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	type answer struct {
+	type response struct {
 		st  lease.Standing
 		err error
 	}
-	got := make(chan answer, 1)
+	got := make(chan response, 1)
 	if err := n.callLater(ctx, true, func(ctx context.Context, s driver.Store) {
 		st, err := s.Leave(ctx, name, id, ticket, seal)
-		got <- answer{st, err}
+		got <- response{st, err}
 	}); err != nil {
 		return lease.Standing{}, err
 	}
@@ -137,14 +137,14 @@ func (n *node) Leave(ctx context.Context, name, id string, ticket uint64, seal l
 }
 
 func (n *node) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	type answer struct {
+	type response struct {
 		q   lease.Queue
 		err error
 	}
-	got := make(chan answer, 1)
+	got := make(chan response, 1)
 	if err := n.call(ctx, func(ctx context.Context, s driver.Store) {
 		q, err := s.Inspect(ctx, name)
-		got <- answer{q, err}
+		got <- response{q, err}
 	}); err != nil {
 		return lease.Queue{}, err
 	}
@@ -152,7 +152,7 @@ func (n *node) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	return a.q, a.err
 }
 
-// holds reports how many claims the server keeps of the name, whatever state it is in.
+// holds returns the number of holders on the server, ignoring injected faults.
 func (n *node) holds(t *testing.T, name string) int {
 	t.Helper()
 	n.mu.Lock()
@@ -173,8 +173,8 @@ func cluster(n int) []*node {
 	return nodes
 }
 
-// over is a Store over those nodes, as one process has it.
-func over(t *testing.T, nodes []*node) *quorum.Store {
+// newQuorum returns one process's Store for the nodes.
+func newQuorum(t *testing.T, nodes []*node) *quorum.Store {
 	t.Helper()
 	var members []quorum.Member
 	for i, n := range nodes {
@@ -190,7 +190,7 @@ func over(t *testing.T, nodes []*node) *quorum.Store {
 
 func locker(t *testing.T, nodes []*node) *redlatch.Locker {
 	t.Helper()
-	l, err := redlatch.New(over(t, nodes), redlatch.Config{})
+	l, err := redlatch.New(newQuorum(t, nodes), redlatch.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

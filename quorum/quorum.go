@@ -1,29 +1,25 @@
-// Package quorum makes one store of several independent ones: a lock is held by whoever has
-// it on a majority of them, so that a minority of servers may fail, hang or lose their
-// memory. On Redis servers that know nothing of each other this is the Redlock algorithm
-// (redis.io, "Distributed Locks with Redis"), with what its critics asked for: validity
-// counts from before the first byte, a server that has just restarted does not vote, and
-// every hold has a fencing token that only grows (see package internal/vote for how, and
-// for the proof).
+// Package quorum combines several independent stores into one. A claim holds a lock if a majority
+// of the stores has granted it, so a minority may fail, hang or lose its data. On independent Redis
+// servers, this is the Redlock algorithm (redis.io, "Distributed Locks with Redis") with safeguards
+// that address its critiques: a lease counts from before the first request is sent, a recently
+// restarted server does not vote, and every hold has an increasing fencing token. Package
+// internal/vote has the fencing protocol and its proof.
 //
-// What it promises: two holders never overlap as long as fewer than a majority of the
-// servers lose a lock before its lease is over: by a restart without the lock, by an
-// eviction, by a clock that runs or steps ahead of the others by more than the drift. Even
-// where that happens fences keep growing, if the servers keep their counters: then a
-// resource that compares fences refuses the late holder. A server whose counters live in
-// memory only may lose them with a restart; it does not vote for LongestTTL then, and fences
-// still grow as long as clients' clocks differ by less than that.
+// Two holders never overlap as long as the servers that lack an unexpired lock cannot form a
+// majority. A server can lose a lock early through a restart, an eviction, or a clock that runs or
+// steps ahead by more than the drift allowance. Even then, fences keep increasing if the servers
+// keep their counters, so a resource that checks fences rejects the stale holder. A server without
+// persistence can lose its counters in a restart. It then does not vote for LongestTTL, and fences
+// still increase if the clients' clocks differ by less than that.
 //
-// Only exclusive locks. Shared ones and semaphores cannot be had by majorities that each
-// server counts by itself: with a capacity of two on three servers a, b and c, the first
-// permit can be had on a and b, the second on b and c, and the third on a and c, each of
-// them from a majority, and no server has given more than two.
+// Only exclusive locks are supported. Independent majorities cannot enforce shared locks or
+// semaphores: with a capacity of two on servers a, b and c, three permits can be granted by {a, b},
+// {b, c} and {a, c}, although no server has granted more than two.
 //
-// There is no queue either: servers would disagree about it. Who waits asks again every 50
-// to 150 ms, one claim at a time for each name in a process, in the order of coming, and at
-// once when a majority of the servers has said that the name is free. Each server says so to
-// the process that it has known to wait for longest, if it can: a hint, and no place. Who
-// comes first among processes is mostly that one, and else chance.
+// There is no global queue, because the servers would disagree on its order. In each process, the
+// first waiter for a name polls every 50 to 150 ms, and immediately when a majority reports that
+// the name is free. A server that supports such hints sends them to the process that has waited
+// longest. That process usually acquires the lock next, but the order is not guaranteed.
 package quorum
 
 import (
@@ -41,83 +37,82 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// DefaultNodeTimeout is how long one call to one server may take: long enough for a first call to another continent, which needs a
-// connection, its greeting, and the scripts.
+// DefaultNodeTimeout is the default for [Options].NodeTimeout. It allows for a first call to
+// another continent, including the connection, the handshake and script loading.
 const DefaultNodeTimeout = time.Second
 
-// DefaultLongestTTL is the longest lease, where Options do not say.
+// DefaultLongestTTL is the default for [Options].LongestTTL.
 const DefaultLongestTTL = time.Minute
 
-// Options are how a Store works. The zero value is the default.
+// Options configures a Store. The zero value selects the defaults.
 type Options struct {
-	// NodeTimeout bounds one call to one server. It has nothing to do with the TTL, and
-	// costs nothing as long as a majority answers sooner. 0: DefaultNodeTimeout.
+	// NodeTimeout limits one call to one server. It is independent of the TTL, and adds no latency
+	// while a majority responds sooner. The default is DefaultNodeTimeout.
 	NodeTimeout time.Duration
 
-	// LongestTTL is the longest lease that any client of these servers may ask for; all of
-	// them must have the same. A server that has been up for less does not vote, for it may
-	// have forgotten a lock that lasts, unless it shows that it has kept on disk all that it
-	// acknowledged before. 0: DefaultLongestTTL.
+	// LongestTTL is the longest lease that a client of these servers may request. All clients must
+	// use the same value. A server with less uptime may have lost a lock that is still valid, so it
+	// votes only if it shows that it has persisted all acknowledged writes. The default is
+	// DefaultLongestTTL.
 	LongestTTL time.Duration
 }
 
-// Member is one of the stores: each on a server of its own.
+// Member is one store of a quorum. Each must be on a separate server.
 type Member struct {
-	Name  string // as messages call it: its address
+	Name  string // identifies the server in messages; usually its address
 	Store driver.Store
 }
 
-// Store is a [driver.Store] over several.
+// Store is a [driver.Store] backed by a majority of its members.
 type Store struct {
 	o        Options
 	members  []*member
 	features driver.Features
 
-	ctx  context.Context // ends with Close
-	stop context.CancelFunc
-	work sync.WaitGroup // calls, and what they have begun
-	deaf []func()       // end what the members' notices are heard with
+	ctx         context.Context // canceled by Close
+	stop        context.CancelFunc
+	work        sync.WaitGroup // calls and their background work
+	unsubscribe []func()       // by member
 
-	mu      sync.Mutex
-	closed  bool
-	claims  map[place]*claim
-	undone  map[place][]seat // of claims that are gone, while something is on its way to the members
-	lines   map[string]*line
-	waiting waitlist.List
-	stats   Stats
-	clock   serverClock
-	ids     []string // of the members' servers, when they last answered
-	met     bool     // all of them had the time to say it
+	mu              sync.Mutex
+	closed          bool
+	claims          map[claimKey]*claim
+	pending         map[claimKey][]memberState // of removed claims with requests in flight
+	queues          map[string]*localQueue
+	waiting         waitlist.List
+	stats           Stats
+	clock           serverClock
+	ids             []string // each member's last reported server ID
+	checkedDistinct bool     // checkDistinct has run
 }
 
-// serverClock is the time of the server that is furthest ahead, in microseconds, and when it
-// said so.
+// serverClock is a sample of the clock that is furthest ahead among the servers, in microseconds.
 type serverClock struct {
-	heard bool
+	valid bool
 	at    lease.Instant
 	time  int64
 }
 
-// now is what that clock shows now.
+// now extrapolates the sample to the present.
 func (c serverClock) now() int64 { return c.time + elapsed.Now().Sub(c.at).Microseconds() }
 
-// Stats count what a Store has done.
+// Stats counts a Store's acquisitions.
 type Stats struct {
-	Acquired     uint64 // names that were got
-	SecondRounds uint64 // of these, with a proposed fence that was not high enough: one round trip more
+	Acquired     uint64 // successful acquisitions
+	SecondRounds uint64 // those that took an extra round trip because the proposed fence was too low
 }
 
 var _ driver.Store = (*Store)(nil)
 
-// New returns a Store over the members, which it closes when it is closed. There must be
-// three at least; with an even number, one server more is needed for a majority and no more
-// may fail. That they are different servers is found out when they answer: see also Check.
+// New returns a Store backed by the members, and closes them when the Store is closed. It requires
+// at least three. An even number tolerates no more failures than one server fewer. Members that
+// refer to the same server are detected only when they respond; see [Store.Check].
 func New(members []Member, o Options) (*Store, error) {
 	if len(members) < 3 {
-		return nil, fmt.Errorf("a quorum of %d: give three servers or more, on machines of their own; fewer cannot lose one", len(members))
+		return nil, fmt.Errorf("a quorum of %d tolerates no failure: specify at least three servers on separate machines", len(members))
 	}
 	if o.NodeTimeout < 0 || o.LongestTTL < 0 {
-		return nil, fmt.Errorf("a node timeout of %v, a longest TTL of %v: neither may be negative; 0 is the default", o.NodeTimeout, o.LongestTTL)
+		return nil, fmt.Errorf("node timeout %v and longest TTL %v must not be negative; use 0 for the default", o.NodeTimeout, o.LongestTTL)
 	}
 	if o.NodeTimeout == 0 {
 		o.NodeTimeout = DefaultNodeTimeout
@@ -125,7 +120,7 @@ func New(members []Member, o Options) (*Store, error) {
 	if o.LongestTTL == 0 {
 		o.LongestTTL = DefaultLongestTTL
 	}
-	s := &Store{o: o, ids: make([]string, len(members)), claims: make(map[place]*claim), undone: make(map[place][]seat), lines: make(map[string]*line), waiting: waitlist.List{OneLooks: true}}
+	s := &Store{o: o, ids: make([]string, len(members)), claims: make(map[claimKey]*claim), pending: make(map[claimKey][]memberState), queues: make(map[string]*localQueue), waiting: waitlist.List{OneLooks: true}}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.features = driver.Features{Fence: true, Seal: true, Votes: true, Modes: []lease.Mode{lease.Exclusive}}
 	for i, m := range members {
@@ -134,10 +129,10 @@ func New(members []Member, o Options) (*Store, error) {
 		}
 		f := m.Store.Features()
 		if !slices.Contains(f.Modes, lease.Exclusive) {
-			return nil, fmt.Errorf("%s: not for exclusive locks", m.Name)
+			return nil, fmt.Errorf("%s does not support exclusive locks", m.Name)
 		}
 		if !f.Votes {
-			return nil, fmt.Errorf("%s has no vote: it is not one server but several, of which nobody knows when one forgets", m.Name)
+			return nil, fmt.Errorf("%s cannot vote: a member must be a single server, so that data loss can be detected", m.Name)
 		}
 		s.features.Fence = s.features.Fence && f.Fence
 		s.features.Seal = s.features.Seal && f.Seal
@@ -147,15 +142,15 @@ func New(members []Member, o Options) (*Store, error) {
 		s.features.MinTTL = max(s.features.MinTTL, f.MinTTL)
 		for _, o := range members[:i] {
 			if o.Name == m.Name {
-				return nil, fmt.Errorf("%s is given twice: a server has one vote", m.Name)
+				return nil, fmt.Errorf("%s is listed twice: specify each server only once", m.Name)
 			}
 		}
 		s.members = append(s.members, &member{Member: m, s: s})
 	}
 	for i, m := range members {
-		s.deaf = append(s.deaf, m.Store.Notify(func(n driver.Notice) {
+		s.unsubscribe = append(s.unsubscribe, m.Store.Notify(func(n driver.Notice) {
 			if n.Free {
-				s.hinted(i, n.Name)
+				s.onHint(i, n.Name)
 			}
 		}))
 	}
@@ -165,7 +160,7 @@ func New(members []Member, o Options) (*Store, error) {
 // Features implements [driver.Store].
 func (s *Store) Features() driver.Features { return s.features }
 
-// Stats returns what was done so far.
+// Stats returns the current counters.
 func (s *Store) Stats() Stats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -173,14 +168,14 @@ func (s *Store) Stats() Stats {
 	return s.stats
 }
 
-// Check asks all servers who they are, and reports two that are the same one, and servers
-// that do not answer if so many do not that there is no majority.
+// Check queries the identity of each server. It returns an error if two members are the same server
+// or if no majority responds.
 func (s *Store) Check(ctx context.Context) error {
 	_, err := s.Node(ctx)
 	return err
 }
 
-// Node implements [driver.Store]: all of them together.
+// Node implements [driver.Store] by combining the members' responses.
 func (s *Store) Node(ctx context.Context) (lease.Node, error) {
 	nodes := make([]lease.Node, len(s.members))
 	errs := s.each(ctx, func(ctx context.Context, i int, m *member) (err error) {
@@ -214,8 +209,8 @@ func (s *Store) Node(ctx context.Context) (lease.Node, error) {
 	return all, nil
 }
 
-// Notify implements [driver.Store]. f hears of a break once from each server, and nothing of
-// what one of them alone says is free.
+// Notify implements [driver.Store]. f receives a break once from each server. A single server's
+// hint that a name is free is not forwarded.
 func (s *Store) Notify(f func(driver.Notice)) (stop func()) {
 	var stops []func()
 	for _, m := range s.members {
@@ -232,25 +227,25 @@ func (s *Store) Notify(f func(driver.Notice)) (stop func()) {
 	}
 }
 
-// closeTime is how long Close waits for servers that do not answer.
-const closeTime = 250 * time.Millisecond
+// closeTimeout is how long Close waits for unresponsive servers.
+const closeTimeout = 250 * time.Millisecond
 
-// Close implements [driver.Store]. What is on its way has a moment more: a process that
-// releases and ends would else leave its lock with those who are the last to hear of it.
-// What is still to be undone on servers that do not answer is left to end by itself.
+// Close implements [driver.Store]. It waits briefly for requests in flight, so that a process that
+// releases and exits does not leave its lock on the slowest servers. Claims on unresponsive servers
+// are left to expire.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
-	late := time.AfterFunc(min(s.o.NodeTimeout, closeTime), s.stop) // mutant: close-awaits-releases
+	timer := time.AfterFunc(min(s.o.NodeTimeout, closeTimeout), s.stop) // mutant: close-awaits-releases
 	s.work.Wait()
-	late.Stop()
+	timer.Stop()
 	s.stop()
 	s.work.Wait()
 	errs := make([]error, len(s.members))
 	var closing sync.WaitGroup
-	for i, m := range s.members { // at once: each may wait for a server that hangs
-		s.deaf[i]()
+	for i, m := range s.members { // concurrently, because each may wait for a hung server
+		s.unsubscribe[i]()
 		closing.Go(func() { errs[i] = m.Store.Close() })
 	}
 	closing.Wait()
@@ -266,10 +261,9 @@ func (s *Store) closing() bool {
 
 var errClosed = errors.New("the store is closed")
 
-// enter begins a call that starts work, which Close waits for; the call ends with
-// s.work.Done.
+// enter registers a call that Close must wait for. On success, the caller must call s.work.Done.
 func (s *Store) enter(ctx context.Context) error {
-	if err := ended(ctx); err != nil {
+	if err := contextFault(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
@@ -282,20 +276,19 @@ func (s *Store) enter(ctx context.Context) error {
 	return nil
 }
 
-// each calls f for all members at once, and returns their errors when a call has ended for
-// each, or ctx has.
+// each calls f concurrently for all members, with NodeTimeout, and returns their errors.
 func (s *Store) each(ctx context.Context, f func(ctx context.Context, i int, m *member) error) []error {
 	errs := make([]error, len(s.members))
-	type ended struct {
+	type result struct {
 		i   int
 		err error
 	}
-	ends := make(chan ended, len(s.members))
+	ends := make(chan result, len(s.members))
 	for i, m := range s.members {
 		go func() {
 			ctx, cancel := context.WithTimeout(ctx, s.o.NodeTimeout)
 			defer cancel()
-			ends <- ended{i, f(ctx, i, m)}
+			ends <- result{i, f(ctx, i, m)}
 		}()
 	}
 	for range s.members {

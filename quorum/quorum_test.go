@@ -16,20 +16,20 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-func TestWhatIsNoQuorum(t *testing.T) {
+func TestInvalidConfigurationIsRejected(t *testing.T) {
 	m := func(name string) quorum.Member { return quorum.Member{Name: name, Store: memstore.New()} }
 	for what, c := range map[string]struct {
 		members []quorum.Member
 		o       quorum.Options
-		says    string
+		want    string
 	}{
 		"two":           {[]quorum.Member{m("a"), m("b")}, quorum.Options{}, "a quorum of 2"},
 		"none":          {nil, quorum.Options{}, "a quorum of 0"},
-		"a name twice":  {[]quorum.Member{m("a"), m("b"), m("a")}, quorum.Options{}, "a is given twice"},
+		"a name twice":  {[]quorum.Member{m("a"), m("b"), m("a")}, quorum.Options{}, "a is listed twice"},
 		"negative time": {[]quorum.Member{m("a"), m("b"), m("c")}, quorum.Options{NodeTimeout: -1}, "negative"},
 	} {
-		if _, err := quorum.New(c.members, c.o); err == nil || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%s: %v, want an error that says %q", what, err, c.says)
+		if _, err := quorum.New(c.members, c.o); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s: %v, want an error containing %q", what, err, c.want)
 		}
 	}
 }
@@ -38,25 +38,25 @@ func TestOneServerHasOneVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		nodes[2].now = nodes[0].now
-		s := over(t, nodes)
-		// The two that answer first are two servers, and the third is one of them.
+		s := newQuorum(t, nodes)
+		// The duplicate responds only after two distinct servers have formed a majority.
 		nodes[2].late = 5 * time.Millisecond
 		_, err := s.Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: time.Second, NoWait: true})
 		var f *driver.Fault
 		if !errors.As(err, &f) || f.Kind != driver.Refused || !strings.Contains(err.Error(), "are the same server") {
-			t.Errorf("joined over the same server twice: %v", err)
+			t.Errorf("Join with a duplicate server: %v", err)
 		}
 		time.Sleep(time.Second / 2)
 		for i, n := range nodes {
 			if n.holds(t, "x") != 0 {
-				t.Errorf("server %d keeps what was refused", i)
+				t.Errorf("server %d still has the rejected claim", i)
 			}
 		}
 	})
 }
 
-// An address that leads to another server from one day to the next.
-func TestOneServerHasOneVoteAlsoLater(t *testing.T) {
+// An address starts to refer to another member's server.
+func TestDuplicateServerIsDetectedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		l := locker(t, nodes)
@@ -69,25 +69,26 @@ func TestOneServerHasOneVoteAlsoLater(t *testing.T) {
 		}
 		synctest.Wait()
 		nodes[2].set(func(n *node) { n.now = nodes[0].now })
-		nodes[1].set(func(n *node) { n.state = refuses }) // two votes are left, of one server
+		nodes[1].set(func(n *node) { n.state = refuses }) // both remaining votes are from one server
 		if held, err := l.TryLock(t.Context(), "x", redlatch.Options{}); err == nil || !strings.Contains(err.Error(), "are the same server") {
 			t.Errorf("locked by one server with two addresses: %v, %v", held, err)
 		}
 	})
 }
 
-func TestALeaseLongerThanTheLongest(t *testing.T) {
+func TestTTLAboveLimitIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := locker(t, cluster(3))
 		_, err := l.TryLock(t.Context(), "x", redlatch.Options{TTL: quorum.DefaultLongestTTL + 1})
-		if !errors.Is(err, redlatch.ErrUnsupported) || !strings.Contains(err.Error(), "the longest of this quorum, 1m0s") {
+		if !errors.Is(err, redlatch.ErrUnsupported) || !strings.Contains(err.Error(), "the quorum's limit of 1m0s") {
 			t.Errorf("%v", err)
 		}
 	})
 }
 
-// What is refused is not sent: a server that has forgotten a lock votes again before that lease is over.
-func TestARenewalForMoreThanTheLongest(t *testing.T) {
+// The renewal must not be sent, because a restarted server would vote again before that lease
+// expired.
+func TestRenewalAboveLimitIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		held, err := locker(t, nodes).TryLock(t.Context(), "x", redlatch.Options{})
@@ -104,19 +105,18 @@ func TestARenewalForMoreThanTheLongest(t *testing.T) {
 				t.Fatal(err)
 			}
 			if left := q.Claims[0].Expires.Sub(q.Now); left > quorum.DefaultLongestTTL {
-				t.Errorf("server %d keeps it for %v", i, left)
+				t.Errorf("server %d has a lease of %v", i, left)
 			}
 		}
 		time.Sleep(5 * time.Minute)
 		if err := held.Unlock(); err != nil {
-			t.Errorf("it was not renewed as before: %v", err)
+			t.Errorf("automatic renewal did not continue: %v", err)
 		}
 	})
 }
 
-// A server that may have forgotten a lock does not vote: with two of three it takes no part
-// in a majority.
-func TestAServerThatJustStartedDoesNotVote(t *testing.T) {
+// A quorum of three tolerates one recently started server, but not two.
+func TestRecentlyStartedServerDoesNotVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		l := locker(t, nodes)
@@ -136,33 +136,33 @@ func TestAServerThatJustStartedDoesNotVote(t *testing.T) {
 		time.Sleep(time.Second)
 		for i, n := range nodes {
 			if n.holds(t, "x") != 0 {
-				t.Errorf("server %d keeps a lock that was not got", i)
+				t.Errorf("server %d still has the grant of a failed round", i)
 			}
 		}
 	})
 }
 
-// told is a server that says this of itself.
-type told struct {
+// fakeIdentity is a server that reports the given Node.
+type fakeIdentity struct {
 	driver.Store
 	node *lease.Node
 }
 
-func (s told) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+func (s fakeIdentity) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	st, err := s.Store.Join(ctx, name, c)
 	st.Node = *s.node
 	return st, err
 }
 
-// A server's uptime follows its wall clock, which is set while it runs.
-func TestAServersAgeIsNotItsClocks(t *testing.T) {
+// A server's reported uptime changes when its wall clock is set.
+func TestServerAgeIgnoresClockSteps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var nodes []*lease.Node
 		var members []quorum.Member
 		for _, name := range []string{"a", "b", "c"} {
 			n := &lease.Node{ID: name + "1", Uptime: time.Second}
 			nodes = append(nodes, n)
-			members = append(members, quorum.Member{Name: name, Store: told{memstore.New(), n}})
+			members = append(members, quorum.Member{Name: name, Store: fakeIdentity{memstore.New(), n}})
 		}
 		s, err := quorum.New(members, quorum.Options{})
 		if err != nil {
@@ -174,37 +174,36 @@ func TestAServersAgeIsNotItsClocks(t *testing.T) {
 			c := lease.Claim{ID: lease.NewID(), TTL: time.Minute, NoWait: true}
 			st, err := s.Join(t.Context(), "x", c)
 			if got := err == nil && st.State == lease.Held; got != want {
-				t.Errorf("%s: they vote is %v (%v), want %v", when, got, err, want)
+				t.Errorf("%s: acquired = %v (%v), want %v", when, got, err, want)
 			}
 			_, _ = s.Leave(t.Context(), "x", c.ID, 0, lease.Seal{})
 			synctest.Wait()
 		}
-		say := func(run string, uptime time.Duration) {
+		report := func(run string, uptime time.Duration) {
 			for i, n := range nodes {
 				*n = lease.Node{ID: members[i].Name + run, Uptime: uptime}
 			}
 		}
 		votes("they have just started", false)
 		time.Sleep(10 * time.Second)
-		say("1", time.Hour)
+		report("1", time.Hour)
 		votes("their clocks were set ahead", false)
 		time.Sleep(time.Minute)
 		votes("a minute later", true)
-		say("1", 0)
+		report("1", 0)
 		votes("their clocks were set back", true)
 		time.Sleep(10 * time.Second)
-		say("2", time.Hour)
-		votes("another run that says it is old", false)
+		report("2", time.Hour)
+		votes("restarted with an inflated uptime", false)
 		time.Sleep(time.Minute)
 		votes("a minute later", true)
-		say("", 0)
-		votes("they do not say who they are", false)
+		report("", 0)
+		votes("no server IDs", false)
 	})
 }
 
-// Two of five fail, each in its way: that costs no time at all, but for a moment in which the
-// one that hangs could have said who it is.
-func TestServersThatFailCostTheOthersNothing(t *testing.T) {
+// One server of five hangs and one is down. The only delay is the initial check for duplicates.
+func TestFailedMinorityAddsNoLatency(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(5)
 		nodes[0].state, nodes[3].state = hangs, refuses
@@ -219,14 +218,13 @@ func TestServersThatFailCostTheOthersNothing(t *testing.T) {
 				t.Fatal(err)
 			}
 			if took := time.Since(began); took > 50*time.Millisecond || took != 0 && i > 0 {
-				t.Errorf("lock %d took %v of waiting", i, took)
+				t.Errorf("acquisition %d took %v", i, took)
 			}
 		}
 	})
 }
 
-// One that hangs is asked seldom, once that is known.
-func TestAServerThatHangsIsLeftAlone(t *testing.T) {
+func TestHungServerIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		nodes[0].state = hangs
@@ -252,8 +250,8 @@ func TestAServerThatHangsIsLeftAlone(t *testing.T) {
 	})
 }
 
-// A question with hardly any time is no reason to leave a server alone that is far away.
-func TestWhoHasNoTimeSaysNothingAboutAServer(t *testing.T) {
+// A caller's short deadline must not open the circuit breaker of a distant server.
+func TestCallerDeadlineDoesNotOpenBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		nodes[0].late = 100 * time.Millisecond
@@ -272,22 +270,22 @@ func TestWhoHasNoTimeSaysNothingAboutAServer(t *testing.T) {
 		}
 		nodes[0].mu.Lock()
 		if nodes[0].calls == before {
-			t.Error("it was not asked")
+			t.Error("the server was skipped")
 		}
 		nodes[0].mu.Unlock()
 		_ = held.Unlock()
 	})
 }
 
-// What was got on a few servers is given back, also by those who answer late.
-func TestALostRoundLeavesNothing(t *testing.T) {
+// The rollback includes grants that arrive late.
+func TestFailedRoundIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(5)
-		for _, n := range nodes[:3] { // a majority is another's
+		for _, n := range nodes[:3] { // other claims hold a majority
 			mustJoin(t, n.now, "x")
 		}
 		nodes[4].late = 100 * time.Millisecond
-		s := over(t, nodes)
+		s := newQuorum(t, nodes)
 		st, err := s.Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: 10 * time.Second, NoWait: true})
 		if err != nil || st.State != lease.Busy || st.Holder == nil {
 			t.Fatalf("%v, held by %v, error %v; want busy", st.State, st.Holder, err)
@@ -295,14 +293,13 @@ func TestALostRoundLeavesNothing(t *testing.T) {
 		time.Sleep(time.Second)
 		for i, n := range nodes[3:] {
 			if n.holds(t, "x") != 0 {
-				t.Errorf("server %d keeps what the lost round got", 3+i)
+				t.Errorf("server %d still has the grant of a failed round", 3+i)
 			}
 		}
 	})
 }
 
-// A join that is carried out after its claim has left finds that out.
-func TestAJoinThatComesAfterTheLeave(t *testing.T) {
+func TestJoinAfterLeaveIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		nodes[2].late = 2 * time.Second
@@ -317,13 +314,13 @@ func TestAJoinThatComesAfterTheLeave(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		if n := nodes[2].holds(t, "x"); n != 0 {
-			t.Error("the late join has taken the lock for nobody")
+			t.Error("the late join left an orphaned lock")
 		}
 	})
 }
 
-// A server that hangs when the lock is released gives it back when it goes on.
-func TestAReleaseIsFinishedInTheBackground(t *testing.T) {
+// A server that hangs during the release receives it after recovering.
+func TestReleaseIsRetriedInBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		l := locker(t, nodes)
@@ -338,17 +335,17 @@ func TestAReleaseIsFinishedInTheBackground(t *testing.T) {
 		}
 		time.Sleep(3 * time.Second)
 		if nodes[1].holds(t, "x") != 1 {
-			t.Fatal("the server that hangs does not keep the lock; there is nothing to test")
+			t.Fatal("setup: the hung server does not have the lock")
 		}
 		nodes[1].set(func(n *node) { n.state = up })
 		time.Sleep(1500 * time.Millisecond)
 		if nodes[1].holds(t, "x") != 0 {
-			t.Error("a second after it went on the server still keeps the lock")
+			t.Error("the server still has the lock after recovering")
 		}
 	})
 }
 
-func TestAReleaseWithoutAMajority(t *testing.T) {
+func TestReleaseWithoutMajorityFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		l := locker(t, nodes)
@@ -367,8 +364,8 @@ func TestAReleaseWithoutAMajority(t *testing.T) {
 	})
 }
 
-// What a minority has closed is open, also where a majority had answered to the release.
-func TestASealIsAMajoritys(t *testing.T) {
+// A majority must store the seal, not just respond to the release.
+func TestSealRequiresMajority(t *testing.T) {
 	for _, back := range []time.Duration{time.Second, 15 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			nodes := cluster(5)
@@ -389,13 +386,13 @@ func TestASealIsAMajoritys(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			_, closed := locker(t, nodes).TryLock(t.Context(), "x", redlatch.Options{})
 			if (err == nil) != errors.Is(closed, redlatch.ErrSealed) || (err == nil) != (back < 10*time.Second) {
-				t.Errorf("a server is back after %v: the seal's error is %v, and then another one's %v", back, err, closed)
+				t.Errorf("server recovered after %v: Seal = %v, next TryLock = %v", back, err, closed)
 			}
 		})
 	}
 }
 
-// mustBeOpen takes the lock x and gives it back.
+// mustBeOpen acquires and releases the lock x.
 func mustBeOpen(t *testing.T, nodes []*node, why string) {
 	t.Helper()
 	held, err := locker(t, nodes).TryLock(t.Context(), "x", redlatch.Options{})
@@ -407,8 +404,8 @@ func mustBeOpen(t *testing.T, nodes []*node, why string) {
 	}
 }
 
-// A release that only one server heard in time has closed the name there, and so not at all.
-func TestASealOfAMinorityIsNone(t *testing.T) {
+// Only one server receives the seal before the lease expires.
+func TestMinoritySealHasNoEffect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		held, err := locker(t, nodes).Lock(t.Context(), "x", redlatch.Options{TTL: 300 * time.Millisecond})
@@ -422,12 +419,12 @@ func TestASealOfAMinorityIsNone(t *testing.T) {
 		if err := held.Seal(time.Hour, "done"); !errors.Is(err, redlatch.ErrLost) {
 			t.Errorf("the error is %v, want ErrLost", err)
 		}
-		mustBeOpen(t, nodes, "the name is closed")
+		mustBeOpen(t, nodes, "the lock is sealed")
 	})
 }
 
-// A server hears of a release only when it is back: what was to stay closed until then is open.
-func TestASealThatComesLateClosesForLess(t *testing.T) {
+// A seal that is retried after an outage must still expire at its original time.
+func TestDelayedSealKeepsItsExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		held, err := locker(t, nodes).Lock(t.Context(), "x", redlatch.Options{TTL: 30 * time.Second, HoldAtLeast: 8 * time.Second})
@@ -442,13 +439,13 @@ func TestASealThatComesLateClosesForLess(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		nodes[2].set(func(n *node) { n.state = up })
 		time.Sleep(3 * time.Second)
-		nodes[0].set(func(n *node) { n.state = refuses }) // now that one is needed
-		mustBeOpen(t, nodes, "it was to be closed for 8s, and 9s later")
+		nodes[0].set(func(n *node) { n.state = refuses }) // make the recovered server necessary
+		mustBeOpen(t, nodes, "9s after a seal of 8s")
 	})
 }
 
-// All who hold a name for some time at least leave the same seal, but for how long it lasts.
-func TestAHoldAtLeastIsNotKeptByAShorterOne(t *testing.T) {
+// All HoldAtLeast seals are identical except for their duration.
+func TestShorterSealDoesNotSatisfyHoldAtLeast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes, others := cluster(3), cluster(3)
 		for i, n := range nodes {
@@ -478,13 +475,13 @@ func TestAHoldAtLeastIsNotKeptByAShorterOne(t *testing.T) {
 	})
 }
 
-// A lock was taken while one server was away. That one is back, and another is away: nobody can
-// have the name, and nobody shall be told that it is free.
-func TestWhoMayHoldIsShown(t *testing.T) {
+// The lock is acquired while one server is down. That server recovers and another fails. The lock
+// cannot be acquired, so it must not be reported as free.
+func TestInspectShowsPossibleHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		nodes[2].set(func(n *node) { n.state = refuses })
-		s, stranger := over(t, nodes), over(t, nodes)
+		s, observer := newQuorum(t, nodes), newQuorum(t, nodes)
 		st, err := s.Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: time.Minute})
 		if err != nil {
 			t.Fatal(err)
@@ -492,7 +489,7 @@ func TestWhoMayHoldIsShown(t *testing.T) {
 		nodes[2].set(func(n *node) { n.state = up })
 		for _, state := range []nodeState{refuses, hangs, up} {
 			nodes[1].set(func(n *node) { n.state = state })
-			q, err := stranger.Inspect(t.Context(), "x")
+			q, err := observer.Inspect(t.Context(), "x")
 			if h := q.Holders(); err != nil || len(h) != 1 || h[0].Ticket != st.Ticket {
 				t.Errorf("one server is in state %d: the holders are %v, %v, want the one with fence %d", state, h, err, st.Ticket)
 			}
@@ -500,9 +497,9 @@ func TestWhoMayHoldIsShown(t *testing.T) {
 	})
 }
 
-// A minority may lose its memory: the hold goes on, and is put back, so that others may lose
-// theirs. When a majority has at once, it is lost.
-func TestServersThatForget(t *testing.T) {
+// A hold survives data loss on a minority and is restored there, so it can survive the next one. It
+// is lost if a majority loses it at the same time.
+func TestHoldSurvivesMinorityDataLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		l := locker(t, nodes)
@@ -514,38 +511,38 @@ func TestServersThatForget(t *testing.T) {
 		nodes[0].wipe()
 		time.Sleep(20 * time.Second)
 		if !held.Valid() {
-			t.Fatalf("one of three forgot it, and it is lost: %v", context.Cause(held.Context()))
+			t.Fatalf("lost after data loss on one server: %v", context.Cause(held.Context()))
 		}
 		nodes[1].wipe()
 		time.Sleep(5 * time.Second)
 		for i, n := range nodes {
 			if n.holds(t, "x") != 1 {
-				t.Errorf("server %d does not have it again", i)
+				t.Errorf("the hold was not restored on server %d", i)
 			}
 		}
 		if !held.Valid() {
-			t.Fatalf("one after the other forgot it, and it is lost: %v", context.Cause(held.Context()))
+			t.Fatalf("lost after data loss on one server at a time: %v", context.Cause(held.Context()))
 		}
 		nodes[0].wipe()
 		nodes[1].wipe()
 		time.Sleep(3 * time.Second) // the next renewal
 		var lost *redlatch.LostError
 		if !errors.As(context.Cause(held.Context()), &lost) || lost.Loss.Why != lease.Vanished {
-			t.Errorf("two of three forgot it: %v, want it lost", context.Cause(held.Context()))
+			t.Errorf("after data loss on two servers: %v, want lost", context.Cause(held.Context()))
 		}
 		time.Sleep(time.Second)
 		if nodes[2].holds(t, "x") != 0 {
-			t.Error("the last server keeps a lock that is lost")
+			t.Error("the last server still has the lost lock")
 		}
 	})
 }
 
-// A renewal may be for less than the lease, to see whether the hold is there. Who does not have
-// it any more is given it for as long as the others keep it.
-func TestWhatIsPutBackLastsAsLongAsTheRest(t *testing.T) {
+// A renewal that only checks the hold may have a short TTL. The restored lease must match the
+// others.
+func TestRestoredLeaseMatchesOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
-		s := over(t, nodes)
+		s := newQuorum(t, nodes)
 		c := lease.Claim{ID: lease.NewID(), TTL: 20 * time.Second, NoWait: true}
 		st, err := s.Join(t.Context(), "x", c)
 		if err != nil || st.State != lease.Held {
@@ -554,7 +551,7 @@ func TestWhatIsPutBackLastsAsLongAsTheRest(t *testing.T) {
 		synctest.Wait()
 		nodes[0].wipe()
 		ref := driver.Ref{Name: "x", Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: 10 * time.Millisecond}
-		for range 2 { // the answer of the one that forgot may come when it is settled
+		for range 2 { // the wiped server may respond after the vote is decided
 			if out := s.Renew(t.Context(), []driver.Ref{ref})[0]; out.State != lease.Held {
 				t.Fatal(out)
 			}
@@ -562,16 +559,16 @@ func TestWhatIsPutBackLastsAsLongAsTheRest(t *testing.T) {
 		}
 		time.Sleep(19 * time.Second)
 		if nodes[0].holds(t, "x") != 1 {
-			t.Error("it has it no more, and the others have")
+			t.Error("the restored lease expired before the others")
 		}
 	})
 }
 
-// A claim whose hold was lost joins again: as a new one, with a ticket of its own, and for good.
-func TestALostClaimJoinsAgain(t *testing.T) {
+// The claim receives a new ticket, and the cleanup of its lost hold does not remove the new one.
+func TestLostClaimCanRejoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
-		s := over(t, nodes)
+		s := newQuorum(t, nodes)
 		c := lease.Claim{ID: lease.NewID(), TTL: 30 * time.Second, NoWait: true}
 		first, err := s.Join(t.Context(), "x", c)
 		if err != nil {
@@ -592,8 +589,8 @@ func TestALostClaimJoinsAgain(t *testing.T) {
 	})
 }
 
-// A renewal that misses the majority takes nothing away: trust runs to its end.
-func TestARenewalThatMissesTheMajority(t *testing.T) {
+// A failed renewal does not shorten the previous lease.
+func TestFailedRenewalKeepsPreviousLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(5)
 		l := locker(t, nodes)
@@ -608,18 +605,18 @@ func TestARenewalThatMissesTheMajority(t *testing.T) {
 		}
 		time.Sleep(8 * time.Second)
 		if !held.Valid() {
-			t.Fatalf("lost before its trust was over: %v", context.Cause(held.Context()))
+			t.Fatalf("lost before the lease expired: %v", context.Cause(held.Context()))
 		}
 		nodes[0].set(func(n *node) { n.state = up })
 		time.Sleep(8 * time.Second)
 		if !held.Valid() {
-			t.Fatalf("a majority is back, and it is lost: %v", context.Cause(held.Context()))
+			t.Fatalf("lost although a majority recovered: %v", context.Cause(held.Context()))
 		}
 		nodes[0].set(func(n *node) { n.state = hangs })
 		<-held.Context().Done()
 		var lost *redlatch.LostError
 		if !errors.As(context.Cause(held.Context()), &lost) || lost.Loss.Why != lease.Unreachable {
-			t.Errorf("%v, want it lost for want of answers", context.Cause(held.Context()))
+			t.Errorf("%v, want lost as unreachable", context.Cause(held.Context()))
 		}
 		if took := time.Since(began); took > 27*time.Second {
 			t.Errorf("trusted for %v", took)
@@ -627,14 +624,14 @@ func TestARenewalThatMissesTheMajority(t *testing.T) {
 	})
 }
 
-// Where a server's counter is ahead the proposed fence does not do: the second round finds
-// one above all that were given, and another process can go on with it.
-func TestASecondRound(t *testing.T) {
+// If the servers' counters exceed the proposal, a second round settles a higher fence. Another
+// process can resume the hold with it.
+func TestSecondRoundRaisesFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		before := ahead(t, nodes[:2], "x")
 		nodes[2].state = refuses // so that no two have the same ticket
-		s := over(t, nodes)
+		s := newQuorum(t, nodes)
 		l, err := redlatch.New(s, redlatch.Config{KeepOnClose: true})
 		if err != nil {
 			t.Fatal(err)
@@ -644,7 +641,7 @@ func TestASecondRound(t *testing.T) {
 			t.Fatal(err)
 		}
 		if held.Fence() <= before {
-			t.Errorf("fence %d, and %d was given before", held.Fence(), before)
+			t.Errorf("fence %d, want more than %d", held.Fence(), before)
 		}
 		if s.Stats().SecondRounds != 1 {
 			t.Errorf("%+v, want one second round", s.Stats())
@@ -678,14 +675,14 @@ func TestASecondRound(t *testing.T) {
 	})
 }
 
-// The servers are so slow that their leases are over before the second round is: no other claim has the lock, and no server is silent.
-// The next round proposes a fence that does at once.
-func TestASecondRoundThatTakesLongerThanTheLease(t *testing.T) {
+// The leases expire during the second round, although the lock is free and a majority responds. The
+// next attempt proposes a fence that needs no second round.
+func TestLeaseExpiryInSecondRoundIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		ahead(t, nodes[:2], "x")
 		nodes[2].state = refuses
-		s := over(t, nodes)
+		s := newQuorum(t, nodes)
 		for _, n := range nodes {
 			n.late = 80 * time.Millisecond
 		}
@@ -696,7 +693,7 @@ func TestASecondRoundThatTakesLongerThanTheLease(t *testing.T) {
 	})
 }
 
-// ahead leaves each of these servers with a fence of its own that is an hour ahead, and returns the highest.
+// ahead sets each server's counter to a different value an hour ahead, and returns the highest.
 func ahead(t *testing.T, nodes []*node, name string) (highest uint64) {
 	t.Helper()
 	far := uint64(time.Now().Add(time.Hour).UnixMicro())
@@ -713,9 +710,9 @@ func ahead(t *testing.T, nodes []*node, name string) (highest uint64) {
 	return highest
 }
 
-// Several processes at once, some servers failing now and then: one holder at a time, fences
-// in order, and everybody gets a turn.
-func TestManyOverServersThatComeAndGo(t *testing.T) {
+// Several processes compete while servers fail and recover. Holds must not overlap, fences must
+// increase, and there must be progress.
+func TestContentionWithServerFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(5)
 		stop := make(chan struct{})
@@ -759,19 +756,18 @@ func TestManyOverServersThatComeAndGo(t *testing.T) {
 			}()
 		}
 		for range 4 {
-			<-done // who is next is chance: somebody may have had none
+			<-done // there is no fairness, so a process may never acquire the lock
 		}
 		close(stop)
 		if turns.Load() < 100 {
-			t.Errorf("only %d turns in 10 s", turns.Load())
+			t.Errorf("only %d acquisitions in 10s", turns.Load())
 		}
-		t.Logf("%d turns", turns.Load())
+		t.Logf("%d acquisitions", turns.Load())
 	})
 }
 
-// A server that refuses, and another one that answers first, are no reason to say that too
-// few have answered: the lock is held.
-func TestHeldIsNotNoQuorum(t *testing.T) {
+// After one failure and one rejection, the round must wait for the third server to report ErrHeld.
+func TestHeldLockIsNotReportedAsNoQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		other := locker(t, nodes)
@@ -783,12 +779,11 @@ func TestHeldIsNotNoQuorum(t *testing.T) {
 		nodes[0].set(func(n *node) { n.state = refuses })
 		nodes[2].set(func(n *node) { n.late = 50 * time.Millisecond })
 		if _, err := l.TryLock(t.Context(), "x", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
-			t.Errorf("%v, want that it is held", err)
+			t.Errorf("%v, want ErrHeld", err)
 		}
 	})
 }
 
-// Two processes with two of four servers each: nobody has the lock.
 func TestFourServersNeedThree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(4)
@@ -797,7 +792,7 @@ func TestFourServersNeedThree(t *testing.T) {
 			mustJoin(t, n.now, "x")
 		}
 		if held, err := l.TryLock(t.Context(), "x", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
-			t.Errorf("%v, %v: two of four servers are no majority", held, err)
+			t.Errorf("%v, %v: two of four servers are not a majority", held, err)
 		}
 	})
 }
@@ -810,17 +805,17 @@ func mustJoin(t *testing.T, s driver.Store, name string) {
 	}
 }
 
-// A call of a round that is over, which gets its turn only when a later round has been given
-// the lock: the member takes it for the same claim, and what it answers is not to be undone.
-func TestALateCallOfALostRoundUndoesNothing(t *testing.T) {
-	for range 20 { // chance decides whose turn it is
+// A failed round's request is delayed until a later round has acquired the lock with the same ID.
+// It must not roll back that grant.
+func TestStaleRoundDoesNotUndoNewGrant(t *testing.T) {
+	for range 20 { // the order of the goroutines varies
 		synctest.Test(t, func(t *testing.T) {
 			nodes := cluster(3)
-			s := over(t, nodes)
+			s := newQuorum(t, nodes)
 			rivals := []lease.Claim{claimed(t, nodes[0], "x"), claimed(t, nodes[1], "x")}
 			nodes[2].set(func(n *node) { n.late = 100 * time.Millisecond })
 			c := lease.Claim{ID: lease.NewID(), TTL: time.Minute, NoWait: true}
-			ask := func(want lease.State) lease.Standing {
+			join := func(want lease.State) lease.Standing {
 				t.Helper()
 				st, err := s.Join(t.Context(), "x", c)
 				if err != nil || st.State != want {
@@ -828,14 +823,14 @@ func TestALateCallOfALostRoundUndoesNothing(t *testing.T) {
 				}
 				return st
 			}
-			ask(lease.Busy) // the third server gives the lock after 100 ms, and after 100 more has taken it back
-			ask(lease.Busy) // this one waits for that, there
+			join(lease.Busy) // the third server grants after 100ms, and the rollback takes another 100ms
+			join(lease.Busy) // its request to that server waits for the rollback
 			time.Sleep(150 * time.Millisecond)
 			nodes[2].set(func(n *node) { n.late = 0 })
 			if _, err := nodes[0].now.Leave(t.Context(), "x", rivals[0].ID, 0, lease.Seal{}); err != nil {
 				t.Fatal(err)
 			}
-			st := ask(lease.Held) // and this one, and is given it
+			st := join(lease.Held) // so does this one, which succeeds
 			time.Sleep(time.Second)
 			ref := driver.Ref{Name: "x", Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: time.Minute}
 			if out := s.Renew(t.Context(), []driver.Ref{ref})[0]; out.Err != nil || out.State != lease.Held {
@@ -848,12 +843,12 @@ func TestALateCallOfALostRoundUndoesNothing(t *testing.T) {
 	}
 }
 
-// A claim that was refused is forgotten, and its ID may ask again at once. What the first
-// round got is still being given back: the second one must not count it.
-func TestWhatIsBeingGivenBackIsNotCounted(t *testing.T) {
+// A rejected claim joins again while its first grant is being rolled back. The second round must
+// not count that grant.
+func TestGrantUnderRollbackIsNotCounted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
-		s := over(t, nodes)
+		s := newQuorum(t, nodes)
 		rival := claimed(t, nodes[0], "x")
 		claimed(t, nodes[1], "x")
 		nodes[2].slow = 100 * time.Millisecond
@@ -876,7 +871,7 @@ func TestWhatIsBeingGivenBackIsNotCounted(t *testing.T) {
 	})
 }
 
-// claimed has somebody else hold the name on one server.
+// claimed acquires the lock for another claim on one server.
 func claimed(t *testing.T, n *node, name string) lease.Claim {
 	t.Helper()
 	c := lease.Claim{ID: lease.NewID(), TTL: time.Hour, NoWait: true}
@@ -886,7 +881,7 @@ func claimed(t *testing.T, n *node, name string) lease.Claim {
 	return c
 }
 
-// late is a server that takes its time to release.
+// late is a server with slow releases.
 type late struct {
 	driver.Store
 	by time.Duration
@@ -901,7 +896,7 @@ func (l late) Leave(ctx context.Context, name, id string, ticket uint64, s lease
 	}
 }
 
-// A process that releases and ends at once does not leave its lock with the last server.
+// A process that exits right after a release must not leave its lock on the slowest server.
 func TestCloseLetsReleasesArrive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, c := memstore.New(), memstore.New(), memstore.New()
@@ -922,7 +917,7 @@ func TestCloseLetsReleasesArrive(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took > quorum.DefaultNodeTimeout {
-			t.Errorf("it took %v", took)
+			t.Errorf("Close took %v", took)
 		}
 		if q, err := c.Inspect(t.Context(), "x"); err != nil || len(q.Holders()) != 0 {
 			t.Errorf("the last server has %d holders, %v", len(q.Holders()), err)
@@ -930,11 +925,11 @@ func TestCloseLetsReleasesArrive(t *testing.T) {
 	})
 }
 
-func TestCloseDoesNotWaitForAServerThatRefuses(t *testing.T) {
+func TestCloseDoesNotWaitForUnreachableServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		nodes[2].state = refuses
-		s := over(t, nodes)
+		s := newQuorum(t, nodes)
 		c := lease.Claim{ID: lease.NewID(), TTL: time.Minute}
 		if _, err := s.Join(t.Context(), "x", c); err != nil {
 			t.Fatal(err)
@@ -947,24 +942,24 @@ func TestCloseDoesNotWaitForAServerThatRefuses(t *testing.T) {
 			t.Fatal(err)
 		}
 		if took := time.Since(began); took > 50*time.Millisecond {
-			t.Errorf("it took %v", took)
+			t.Errorf("Close took %v", took)
 		}
 	})
 }
 
-func TestWhoIsAskedAndHangsIsAway(t *testing.T) {
+func TestAwayReportsHungServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := cluster(3)
 		nodes[1].state = hangs
-		for _, patience := range []time.Duration{10 * time.Millisecond, 10 * time.Second} {
-			s := over(t, nodes)
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+		for _, timeout := range []time.Duration{10 * time.Millisecond, 10 * time.Second} {
+			s := newQuorum(t, nodes)
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			if _, err := s.Inspect(ctx, "x"); err != nil {
 				t.Fatal(err)
 			}
 			cancel()
 			if away := s.Away(); away == nil || len(away.Nodes) != 1 || away.Nodes[0].Node != "b" {
-				t.Errorf("after %v are away: %v", patience, away)
+				t.Errorf("with timeout %v: Away = %v, want b", timeout, away)
 			}
 		}
 	})

@@ -10,22 +10,22 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-var errNotThere = errors.New("does not have the lock")
+var errNotHeld = errors.New("does not have the lock")
 
-// Renew implements [driver.Store]. A claim is kept if a majority keeps it; one that a
-// majority does not have is gone. Where neither is known, nothing is: the caller's trust
-// runs to its end. A server that has lost the lock is given it again as long as a majority
-// keeps it: see putBack.
+// Renew implements [driver.Store]. A claim is renewed if a majority renews it, and is gone if too
+// many servers lack it. Otherwise Renew returns an error, and the caller can trust only its
+// previous lease. After a successful renewal, the lock is restored on the servers that have lost
+// it.
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	if err := s.enter(ctx); err != nil {
 		return allFailed(len(refs), err)
 	}
 	defer s.work.Done()
 	outcomes := make([]driver.Outcome, len(refs))
-	var sent []driver.Ref // what is refused is not
+	var sent []driver.Ref // the valid refs
 	var at []int          // their indices
 	for i, ref := range refs {
-		if err := s.refuses(ref.TTL); err != nil {
+		if err := s.checkTTL(ref.TTL); err != nil {
 			outcomes[i].Err = err // mutant: refused-renewal-not-sent
 			continue
 		}
@@ -45,32 +45,32 @@ func (s *Store) renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	if len(refs) == 0 {
 		return nil
 	}
-	r := &renewal{s: s, refs: refs, asked: elapsed.Now(), outcomes: make([]driver.Outcome, len(refs)), open: len(refs)}
+	r := &renewal{s: s, refs: refs, sentAt: elapsed.Now(), outcomes: make([]driver.Outcome, len(refs)), open: len(refs)}
 	for range refs {
 		r.polls = append(r.polls, vote.NewPoll(len(s.members)))
-		r.answers = append(r.answers, make([]lease.Standing, len(s.members)))
+		r.responses = append(r.responses, make([]lease.Standing, len(s.members)))
 		r.errs = append(r.errs, make([]error, len(s.members)))
 	}
-	type answer struct {
+	type response struct {
 		i   int
 		out []driver.Outcome
 	}
-	answers := make(chan answer, len(s.members))
-	ask := s.asked(r.asked)
+	responses := make(chan response, len(s.members))
+	targets := s.targets(r.sentAt)
 	for i, m := range s.members {
-		if !ask[i] {
-			answers <- answer{i, allFailed(len(refs), m.heldBack(r.asked))}
+		if !targets[i] {
+			responses <- response{i, allFailed(len(refs), m.skipError(r.sentAt))}
 			continue
 		}
-		s.work.Go(func() { answers <- answer{i, s.renewAt(i, refs)} })
+		s.work.Go(func() { responses <- response{i, s.renewAt(i, refs)} })
 	}
 	for range s.members {
 		if r.open == 0 {
 			break
 		}
 		select {
-		case a := <-answers:
-			r.heard(a.i, a.out)
+		case a := <-responses:
+			r.record(a.i, a.out)
 		case <-ctx.Done():
 			r.giveUp(ctx.Err())
 		}
@@ -78,32 +78,32 @@ func (s *Store) renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	return r.outcomes
 }
 
-// renewal is the batch on its way.
+// renewal collects the responses to a batch of renewals.
 type renewal struct {
-	s        *Store
-	refs     []driver.Ref
-	asked    lease.Instant
-	polls    []vote.Poll
-	answers  [][]lease.Standing // by ref and member
-	errs     [][]error
-	outcomes []driver.Outcome
-	open     int // refs that are not decided
+	s         *Store
+	refs      []driver.Ref
+	sentAt    lease.Instant
+	polls     []vote.Poll
+	responses [][]lease.Standing // by ref and member
+	errs      [][]error
+	outcomes  []driver.Outcome
+	open      int // refs that are not decided
 }
 
-// renewAt renews at one member, each claim with the ticket that it has there.
+// renewAt renews the claims on member i, using that member's tickets.
 func (s *Store) renewAt(i int, refs []driver.Ref) []driver.Outcome {
 	m := s.members[i]
-	there := make([]driver.Ref, len(refs))
+	memberRefs := make([]driver.Ref, len(refs))
 	for j, ref := range refs {
-		there[j] = ref
-		there[j].Token = s.tokenAt(i, ref.Name, ref.Token)
+		memberRefs[j] = ref
+		memberRefs[j].Token = s.tokenAt(i, ref.Name, ref.Token)
 	}
 	var out []driver.Outcome
 	err := m.call(s.ctx, func(ctx context.Context) error {
-		out = m.Store.Renew(ctx, there)
+		out = m.Store.Renew(ctx, memberRefs)
 		for _, o := range out {
 			if o.Err == nil {
-				return nil // it answers
+				return nil // the server is responsive
 			}
 		}
 		if len(out) == 0 {
@@ -121,19 +121,19 @@ func (s *Store) renewAt(i int, refs []driver.Ref) []driver.Outcome {
 		case k == nil:
 			out[j] = s.renewFound(i, refs[j], o)
 		default:
-			s.misses(k, i)
+			s.markMissing(k, i)
 		}
 	}
 	return out
 }
 
-// tokenAt is the claim's token at member i: its ticket there may be lower than its fence.
+// tokenAt returns the claim's token on member i, whose ticket may be lower than the fence.
 func (s *Store) tokenAt(i int, name string, t lease.Token) lease.Token {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if k := s.claims[place{name, t.ID}]; k != nil && k.held && k.fence == t.Ticket && k.seats[i].ticket != 0 && k.seats[i].ticket != t.Ticket {
-		return lease.Token{ID: t.ID, Ticket: k.seats[i].ticket, Owner: t.Owner}
+	if k := s.claims[claimKey{name, t.ID}]; k != nil && k.held && k.fence == t.Ticket && k.states[i].ticket != 0 && k.states[i].ticket != t.Ticket {
+		return lease.Token{ID: t.ID, Ticket: k.states[i].ticket, Owner: t.Owner}
 	}
 	return t
 }
@@ -143,14 +143,14 @@ func (s *Store) find(name string, t lease.Token) *claim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if k := s.claims[place{name, t.ID}]; k != nil && k.held && k.fence == t.Ticket {
+	if k := s.claims[claimKey{name, t.ID}]; k != nil && k.held && k.fence == t.Ticket {
 		return k
 	}
 	return nil
 }
 
-// renewFound renews a hold that another Store has got, whose ticket at this member is not
-// its fence, but lower: then the fence is what the member was raised to.
+// renewFound renews a hold that another Store acquired, if this member issued a lower ticket and
+// was then raised to the hold's fence.
 func (s *Store) renewFound(i int, ref driver.Ref, gone driver.Outcome) driver.Outcome {
 	m := s.members[i]
 	var q lease.Queue
@@ -184,14 +184,14 @@ func allFailed(n int, err error) []driver.Outcome {
 	return out
 }
 
-// heard takes the answers of one member in.
-func (r *renewal) heard(i int, out []driver.Outcome) {
+// record adds one member's responses.
+func (r *renewal) record(i int, out []driver.Outcome) {
 	for j := range r.refs {
 		if r.decided(j) {
 			continue
 		}
 		poll := &r.polls[j]
-		r.answers[j][i], r.errs[j][i] = out[j].Standing, out[j].Err
+		r.responses[j][i], r.errs[j][i] = out[j].Standing, out[j].Err
 		switch {
 		case out[j].Err != nil:
 			poll.Failed()
@@ -220,22 +220,22 @@ func (r *renewal) decided(j int) bool {
 
 func (r *renewal) held(j int) lease.Standing {
 	ref := r.refs[j]
-	st := lease.Standing{State: lease.Held, Ticket: ref.Token.Ticket, Asked: earliest(r.asked, r.answers[j]), Lease: shortest(r.answers[j])}
+	st := lease.Standing{State: lease.Held, Ticket: ref.Token.Ticket, Asked: earliest(r.sentAt, r.responses[j]), Lease: shortest(r.responses[j])}
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 
-	if k := r.s.claims[place{ref.Name, ref.Token.ID}]; k != nil && k.held {
-		k.until = max(k.until, r.asked.Add(st.Lease))
-		r.s.putBack(k, ref) // mutant: forgotten-hold-restored
+	if k := r.s.claims[claimKey{ref.Name, ref.Token.ID}]; k != nil && k.held {
+		k.until = max(k.until, r.sentAt.Add(st.Lease))
+		r.s.restore(k, ref) // mutant: forgotten-hold-restored
 	}
 	return st
 }
 
-// gone says why, and lets the few who have it still give it up.
+// gone returns the standing of a lost hold, and releases it on the remaining members.
 func (r *renewal) gone(j int) lease.Standing {
 	ref := r.refs[j]
-	st := lease.Standing{State: lease.Gone, Asked: r.asked}
-	for _, a := range r.answers[j] {
+	st := lease.Standing{State: lease.Gone, Asked: r.sentAt}
+	for _, a := range r.responses[j] {
 		if a.Holder != nil && st.Holder == nil {
 			st.Holder, st.Left = a.Holder, a.Left
 		}
@@ -243,40 +243,40 @@ func (r *renewal) gone(j int) lease.Standing {
 			st.Seal = a.Seal
 		}
 	}
-	r.s.loses(ref.Name, ref.Token)
+	r.s.releaseLost(ref.Name, ref.Token)
 	return st
 }
 
-// loses gives up what is left of a hold that is lost. The claim may join again, with a new
-// ticket, and asks nowhere before that is done there.
-func (s *Store) loses(name string, t lease.Token) {
+// releaseLost releases a lost hold on the members that granted it. If the claim joins again for a
+// new ticket, it waits for each member's release first.
+func (s *Store) releaseLost(name string, t lease.Token) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	k := s.claims[place{name, t.ID}]
+	k := s.claims[claimKey{name, t.ID}]
 	if k == nil || !k.held || k.fence != t.Ticket {
 		return
 	}
 	now := elapsed.Now()
 	k.held, k.until = false, now
 	for i, m := range s.members {
-		ticket := k.seats[i].ticket
-		if ticket == 0 || k.seats[i].busy != nil {
+		ticket := k.states[i].ticket
+		if ticket == 0 || k.states[i].busy != nil {
 			continue
 		}
-		k.seats[i] = seat{busy: make(chan struct{})}
-		m.undo(leaving{
+		k.states[i] = memberState{busy: make(chan struct{})}
+		m.undo(pendingRelease{
 			name: name, id: t.ID, ticket: ticket, until: now.Add(s.o.LongestTTL), done: func() { s.free(k, i, 0) },
 		})
 	}
 }
 
-// unknown is the error where neither a majority has the lock nor a majority has it not.
+// unknown returns the error for a renewal with an undecided vote.
 func (r *renewal) unknown(j int) error {
 	errs := append([]error(nil), r.errs[j]...)
-	for i, a := range r.answers[j] {
+	for i, a := range r.responses[j] {
 		if errs[i] == nil && a.State != lease.Held {
-			errs[i] = errNotThere
+			errs[i] = errNotHeld
 		}
 	}
 	return r.s.noQuorum(errs)

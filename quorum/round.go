@@ -14,59 +14,58 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// aheadMost is how far a proposed fence may be ahead of the servers' clocks. A client whose
-// own clock is years ahead would make every later client's first proposal too low.
-const aheadMost = time.Minute
+// maxFenceLead limits how far a proposed fence may be ahead of the servers' clocks. Otherwise, one
+// client with a fast clock would make all later first proposals too low.
+const maxFenceLead = time.Minute
 
-var errBusy = errors.New("an earlier call about this claim is still on its way there")
+var errBusy = errors.New("an earlier request for this claim is still in flight")
 
-// round asks all members at once for the name, and ends when a majority has answered one way
-// or the other. Answers that come later are seen to in the background: what was got in a
-// round that is lost is given back.
+// round requests the lock from all members concurrently, and ends when the vote is decided. Later
+// responses are handled in the background. A failed round rolls back its grants.
 type round struct {
-	s     *Store
-	k     *claim
-	c     lease.Claim // as the members are asked
-	asked lease.Instant
-	done  chan struct{} // closed when it is over
-	calls sync.WaitGroup
+	s      *Store
+	k      *claim
+	c      lease.Claim // as sent to the members
+	sentAt lease.Instant
+	done   chan struct{} // closed when the round ends
+	calls  sync.WaitGroup
 
-	mu      sync.Mutex
-	vote    *vote.Acquire
-	answers []lease.Standing
-	errs    []error
-	over    bool
-	won     bool
-	fence   uint64 // of a round that was won; what comes later may settle another one, too late
-	fatal   error
+	mu        sync.Mutex
+	vote      *vote.Acquire
+	responses []lease.Standing
+	errs      []error
+	over      bool
+	won       bool
+	fence     uint64 // fixed when the round is won, because late responses can change vote.Fence
+	fatal     error
 }
 
-// ask makes a round for the claim, which has its turn.
-func (s *Store) ask(ctx context.Context, k *claim, c lease.Claim) (*round, error) {
+// runRound runs one round for the claim. The caller holds k.turn.
+func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim) (*round, error) {
 	c.Hint = !c.NoWait // mutant: quorum-asks-hint
 	c.NoWait, c.Vote, c.Longest, c.OnSeal, c.MaxWaiters, c.Room, c.Age = true, true, s.o.LongestTTL, lease.SealFail, 0, 0, 0
 	r := &round{
-		s: s, k: k, asked: elapsed.Now(), done: make(chan struct{}),
-		answers: make([]lease.Standing, len(s.members)), errs: make([]error, len(s.members)),
+		s: s, k: k, sentAt: elapsed.Now(), done: make(chan struct{}),
+		responses: make([]lease.Standing, len(s.members)), errs: make([]error, len(s.members)),
 	}
-	ask := s.asked(r.asked)
+	targets := s.targets(r.sentAt)
 	s.mu.Lock()
 	c.Fence = s.propose(k, c.Fence)
 	for i := range s.members {
-		if !ask[i] {
-			r.errs[i] = s.members[i].heldBack(r.asked)
+		if !targets[i] {
+			r.errs[i] = s.members[i].skipError(r.sentAt)
 		}
 	}
 	s.mu.Unlock()
 	r.c, r.vote = c, vote.NewAcquire(len(s.members), c.Fence)
 	r.mu.Lock()
 	for i := range s.members {
-		if !ask[i] {
+		if !targets[i] {
 			r.vote.Failed(i)
 		}
 	}
 	for i := range s.members {
-		if ask[i] {
+		if targets[i] {
 			r.calls.Add(1)
 			s.work.Go(func() { defer r.calls.Done(); r.join(i) })
 		}
@@ -82,17 +81,16 @@ func (s *Store) ask(ctx context.Context, k *claim, c lease.Claim) (*round, error
 	}
 }
 
-// propose draws a fence: above all that were heard of, and as far as the clock is. The
-// clock is what makes it high enough at most servers in most rounds; nothing else depends
-// on it.
+// propose returns a fence that exceeds all known ones and is at least the current time. The clock
+// only makes a second round unlikely; safety does not depend on it.
 func (s *Store) propose(k *claim, wanted uint64) uint64 {
 	return min(max(k.known+1, wanted, uint64(s.wallClock())), lease.MaxTicket)
 }
 
 func (s *Store) wallClock() int64 {
 	now := time.Now().UnixMicro()
-	if s.clock.heard {
-		now = min(now, s.clock.now()+aheadMost.Microseconds())
+	if s.clock.valid {
+		now = min(now, s.clock.now()+maxFenceLead.Microseconds())
 	}
 	return now
 }
@@ -101,14 +99,14 @@ func (r *round) join(i int) {
 	var st lease.Standing
 	m := r.s.members[i]
 	err := errBusy
-	took := r.s.take(r.k, i)
-	if took && r.isOver() { // mutant: ended-round-no-call
-		// This goroutine got its turn only now. A later round may have been given the lock here,
-		// the member would take this call for the same claim, and it would be given back.
-		r.s.untake(r.k, i)
+	reserved := r.s.reserve(r.k, i)
+	if reserved && r.isOver() { // mutant: ended-round-no-call
+		// The round ended while this goroutine waited. A later round may have acquired the lock on
+		// this member under the same ID, and rolling back this request would release it.
+		r.s.unreserve(r.k, i)
 		return
 	}
-	if took {
+	if reserved {
 		err = m.call(r.s.ctx, func(ctx context.Context) (err error) {
 			st, err = m.Store.Join(ctx, r.k.name, r.c)
 			return err
@@ -117,59 +115,58 @@ func (r *round) join(i int) {
 	if err == nil {
 		st.Node.Uptime = m.age(st.Node)
 	}
-	var unsure error
+	var durableErr error
 	if err == nil && st.State == lease.Held && !r.s.counts(st.Node) && !r.isOver() {
-		st.Node.Durable, unsure = m.durable(st.Node.ID)
+		st.Node.Durable, durableErr = m.durable(st.Node.ID)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.answers[i], r.errs[i] = st, err
-	if !took {
+	r.responses[i], r.errs[i] = st, err
+	if !reserved {
 		r.vote.Failed(i)
 		r.step()
 		return
 	}
-	r.heard(i)
-	if unsure != nil {
-		r.errs[i] = unsure
+	r.record(i)
+	if durableErr != nil {
+		r.errs[i] = durableErr
 	}
 	if r.over {
-		r.late(i) // mutant: late-answer-read
+		r.resolveGrant(i) // mutant: late-answer-read
 		return
 	}
 	r.step()
 }
 
-// meetTime is what servers have to say who they are, besides the time that the majority took.
-const meetTime = 50 * time.Millisecond
+// identityGrace is how long checkDistinct waits in addition to the duration of the round.
+const identityGrace = 50 * time.Millisecond
 
-// meet waits, after the first round that this Store has won, for the members that were not
-// needed for it: one of them may be another name of one that was. What is refused for that
-// shall be refused each time, and not when both happen to be among the first. A server that
-// does not answer costs this moment once.
-func (r *round) meet(ctx context.Context) error {
+// checkDistinct waits for the remaining members after the Store's first successful round, in case
+// one is an alias of a server that voted. A duplicate is then rejected regardless of the order of
+// the responses. An unresponsive server causes this delay only once.
+func (r *round) checkDistinct(ctx context.Context) error {
 	r.s.mu.Lock()
-	met := r.s.met
-	r.s.met = true
+	checkedDistinct := r.s.checkedDistinct
+	r.s.checkedDistinct = true
 	r.s.mu.Unlock()
-	if met {
+	if checkedDistinct {
 		return nil
 	}
 	all := make(chan struct{})
 	r.s.work.Go(func() { r.calls.Wait(); close(all) })
-	patience := time.NewTimer(elapsed.Now().Sub(r.asked) + meetTime)
-	defer patience.Stop()
+	timeout := time.NewTimer(elapsed.Now().Sub(r.sentAt) + identityGrace)
+	defer timeout.Stop()
 	select {
 	case <-all:
-	case <-patience.C:
+	case <-timeout.C:
 	case <-ctx.Done():
 	}
-	return r.s.twins()
+	return r.s.duplicates()
 }
 
-// twins is the error of two members that are the same server, as far as is known.
-func (s *Store) twins() error {
+// duplicates returns an error if two members are known to be the same server.
+func (s *Store) duplicates() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -181,8 +178,8 @@ func (s *Store) twins() error {
 	return nil
 }
 
-// isOver reports that nobody wants to be given the lock in this round any more. One that was
-// won is to be had everywhere, as long as it is.
+// isOver reports whether the round needs no more grants. A successful round accepts them for as
+// long as its hold lasts.
 func (r *round) isOver() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -192,23 +189,23 @@ func (r *round) isOver() bool {
 	return r.over && !(r.won && r.k.held && r.k.fence == r.fence)
 }
 
-// take makes the claim's seat at member i busy, as soon as it is not; it reports false if
-// that takes too long.
-func (s *Store) take(k *claim, i int) bool {
-	patience := time.NewTimer(s.o.NodeTimeout)
-	defer patience.Stop()
+// reserve waits until the claim has no request in flight on member i, then marks it busy. It
+// reports false on timeout.
+func (s *Store) reserve(k *claim, i int) bool {
+	timeout := time.NewTimer(s.o.NodeTimeout)
+	defer timeout.Stop()
 	for {
 		s.mu.Lock()
-		busy := k.seats[i].busy
+		busy := k.states[i].busy
 		if busy == nil { // mutant: undo-before-round
-			k.seats[i].busy = make(chan struct{})
+			k.states[i].busy = make(chan struct{})
 			s.mu.Unlock()
 			return true
 		}
 		s.mu.Unlock()
 		select {
 		case <-busy:
-		case <-patience.C:
+		case <-timeout.C:
 			return false
 		case <-s.ctx.Done():
 			return false
@@ -216,51 +213,51 @@ func (s *Store) take(k *claim, i int) bool {
 	}
 }
 
-// untake leaves the seat as take has found it.
-func (s *Store) untake(k *claim, i int) {
+// unreserve undoes reserve without changing the rest of the state.
+func (s *Store) unreserve(k *claim, i int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	close(k.seats[i].busy)
-	k.seats[i].busy = nil
-	s.settle(k)
+	close(k.states[i].busy)
+	k.states[i].busy = nil
+	s.pruneStates(k)
 }
 
-// heard takes an answer in.
-func (r *round) heard(i int) {
-	st, err := r.answers[i], r.errs[i]
+// record adds member i's response to the vote.
+func (r *round) record(i int) {
+	st, err := r.responses[i], r.errs[i]
 	if err != nil {
 		r.s.free(r.k, i, 0)
 		r.vote.Failed(i)
 		return
 	}
 	counts := r.s.counts(st.Node)
-	if st.State == lease.Held && !counts { // that another has the lock there counts in any case
+	if st.State == lease.Held && !counts { // a rejection counts even from a recently started server
 		r.errs[i] = &recentlyStarted{wait: r.s.o.LongestTTL - st.Node.Uptime}
 	}
-	if twin := r.s.learn(r.k, i, st); twin >= 0 && !r.over {
-		r.fatal = sameServer(r.s.members[min(i, twin)].Name, r.s.members[max(i, twin)].Name)
+	if duplicate := r.s.learn(r.k, i, st); duplicate >= 0 && !r.over {
+		r.fatal = sameServer(r.s.members[min(i, duplicate)].Name, r.s.members[max(i, duplicate)].Name)
 	}
-	if st.State != lease.Held { // else it is busy until the round is over
+	if st.State != lease.Held { // a member that granted the lock stays busy until the round ends
 		r.s.free(r.k, i, 0)
 	}
 	r.vote.Answered(i, st, counts)
 }
 
-// counts reports whether a server may give the lock: it cannot have forgotten one that lasts.
+// counts reports whether a server may vote, meaning that it cannot have lost an unexpired lock.
 func (s *Store) counts(n lease.Node) bool { return n.Durable || n.Uptime >= s.o.LongestTTL } // mutant: restarted-server-no-vote
 
-// learn remembers fences, the servers' time, and who member i is. It returns the member that
-// is the same server, or -1.
-func (s *Store) learn(k *claim, i int, st lease.Standing) (twin int) {
+// learn records the fences, clock and server ID in member i's response. It returns the index of
+// another member with the same ID, or -1.
+func (s *Store) learn(k *claim, i int, st lease.Standing) (duplicate int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	twin = -1
+	duplicate = -1
 	s.ids[i] = st.Node.ID
 	for j, id := range s.ids {
 		if j != i && id != "" && id == st.Node.ID { // mutant: one-vote-a-server
-			twin = j
+			duplicate = j
 		}
 	}
 	k.known = max(k.known, st.Ticket, st.Prev)
@@ -268,16 +265,16 @@ func (s *Store) learn(k *claim, i int, st lease.Standing) (twin int) {
 		k.known = max(k.known, st.Holder.Ticket)
 	}
 	if st.Node.Clock.IsZero() {
-		return twin
+		return duplicate
 	}
 	now, servers := elapsed.Now(), st.Node.Clock.UnixMicro()
-	if !s.clock.heard || servers > s.clock.now() || now.Sub(s.clock.at) > time.Minute {
+	if !s.clock.valid || servers > s.clock.now() || now.Sub(s.clock.at) > time.Minute {
 		s.clock = serverClock{true, now, servers}
 	}
-	return twin
+	return duplicate
 }
 
-// free says what came of the call to member i.
+// free records the ticket from a completed request to member i, and clears its busy state.
 func (s *Store) free(k *claim, i int, ticket uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -286,19 +283,19 @@ func (s *Store) free(k *claim, i int, ticket uint64) {
 }
 
 func (s *Store) freeLocked(k *claim, i int, ticket uint64) {
-	close(k.seats[i].busy)
-	k.seats[i] = seat{ticket: ticket}
-	s.settle(k)
+	close(k.states[i].busy)
+	k.states[i] = memberState{ticket: ticket}
+	s.pruneStates(k)
 }
 
-// step is called after every answer, with r.mu held.
+// step advances the round after each response. The caller holds r.mu.
 func (r *round) step() {
 	if r.over {
 		return
 	}
 	if servers, fence := r.vote.Raise(); len(servers) > 0 && r.fatal == nil {
 		for _, i := range servers {
-			r.s.work.Go(func() { r.raise(i, r.answers[i].Ticket, fence) })
+			r.s.work.Go(func() { r.raise(i, r.responses[i].Ticket, fence) })
 		}
 	}
 	switch state := r.vote.State(); {
@@ -309,7 +306,7 @@ func (r *round) step() {
 	}
 }
 
-// raise is the second round, at one member.
+// raise performs the second round on one member.
 func (r *round) raise(i int, ticket, fence uint64) {
 	m, held := r.s.members[i], false
 	ref := driver.Ref{
@@ -332,7 +329,7 @@ func (r *round) raise(i int, ticket, fence uint64) {
 	r.step()
 }
 
-// abandon is for whoever does not wait any longer.
+// abandon fails an undecided round when its caller stops waiting.
 func (r *round) abandon() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -342,15 +339,15 @@ func (r *round) abandon() {
 	}
 }
 
-// end closes the round, with r.mu held.
+// end finishes the round. The caller holds r.mu.
 func (r *round) end(won bool) {
 	r.over, r.won = true, won
 	if won {
 		r.fence = r.vote.Fence()
 		r.keep()
 	}
-	for i := range r.answers {
-		r.late(i)
+	for i := range r.responses {
+		r.resolveGrant(i)
 	}
 	close(r.done)
 }
@@ -362,21 +359,21 @@ func (r *round) keep() {
 
 	k := r.k
 	if k.gone {
-		return // it has left meanwhile, everywhere
+		return // Leave was called during the round
 	}
-	k.held, k.fence, k.until = true, r.fence, r.asked.Add(r.c.TTL)
+	k.held, k.fence, k.until = true, r.fence, r.sentAt.Add(r.c.TTL)
 	r.s.stats.Acquired++
 	if r.vote.SecondRound() && k.fence != r.c.Fence {
 		r.s.stats.SecondRounds++
 	}
 }
 
-// late settles member i after the end: what it gave is a part of the hold, or is given back.
-func (r *round) late(i int) {
-	if r.answers[i].State != lease.Held {
+// resolveGrant adds member i's grant to the hold or rolls it back, after the round has ended.
+func (r *round) resolveGrant(i int) {
+	if r.responses[i].State != lease.Held {
 		return
 	}
-	ticket := r.answers[i].Ticket
+	ticket := r.responses[i].Ticket
 	r.s.mu.Lock()
 	keeps := r.won && !r.k.gone // mutant: lost-round-undone
 	r.s.mu.Unlock()
@@ -384,7 +381,7 @@ func (r *round) late(i int) {
 		r.s.free(r.k, i, ticket)
 		return
 	}
-	l := leaving{
+	l := pendingRelease{
 		name: r.k.name, id: r.k.id, ticket: ticket, until: elapsed.Now().Add(r.c.TTL + lease.Drift(r.c.TTL)),
 		done: func() { r.s.free(r.k, i, 0) },
 	}
@@ -402,9 +399,9 @@ func (r *round) late(i int) {
 	})
 }
 
-// standing is the outcome of a round: Held, Left, Busy, or Gone; or the error that too few gave
-// an answer that counts. split says that no claim has a majority, as far as can be seen. Gone: no
-// other claim is in the way, but the leases were over before the servers had one fence.
+// standing returns the outcome of the round (Held, Left, Busy or Gone), or an error if there is no
+// quorum. split is true if no claim appears to have a majority. Gone means that the lock was free,
+// but the leases expired before the fence was settled.
 func (r *round) standing() (st lease.Standing, split bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -417,19 +414,19 @@ func (r *round) standing() (st lease.Standing, split bool, err error) {
 	case r.fatal != nil:
 		return st, false, r.fatal
 	case r.won && !r.k.held:
-		return lease.Standing{State: lease.Left, Asked: r.asked}, false, nil // its leave has overtaken it
+		return lease.Standing{State: lease.Left, Asked: r.sentAt}, false, nil // released during the round
 	case r.won:
-		st = lease.Standing{State: lease.Held, Ticket: r.fence, Prev: r.vote.Prev(), Asked: earliest(r.asked, r.answers), Lease: shortest(r.answers)}
+		st = lease.Standing{State: lease.Held, Ticket: r.fence, Prev: r.vote.Prev(), Asked: earliest(r.sentAt, r.responses), Lease: shortest(r.responses)}
 		return st, false, nil
 	case r.vote.Left():
-		return lease.Standing{State: lease.Left, Asked: r.asked}, false, nil
+		return lease.Standing{State: lease.Left, Asked: r.sentAt}, false, nil
 	case no == 0 || yes+no < vote.Majority(n) && no <= n-vote.Majority(n):
 		return st, false, r.s.noQuorum(r.errs)
 	}
-	st = lease.Standing{State: lease.Busy, Asked: r.asked}
-	most, others := r.inTheWay(&st)
+	st = lease.Standing{State: lease.Busy, Asked: r.sentAt}
+	most, others := r.findBlocker(&st)
 	if others == 0 {
-		return lease.Standing{State: lease.Gone, Asked: r.asked}, false, nil
+		return lease.Standing{State: lease.Gone, Asked: r.sentAt}, false, nil
 	}
 	return st, most < vote.Majority(n) && others < n, nil
 }
@@ -445,10 +442,10 @@ func earliest(sent lease.Instant, responses []lease.Standing) lease.Instant {
 	return sent
 }
 
-// shortest is the lease that all who gave the lock keep.
-func shortest(answers []lease.Standing) time.Duration {
+// shortest returns the shortest lease among the grants.
+func shortest(responses []lease.Standing) time.Duration {
 	least := time.Duration(math.MaxInt64)
-	for _, a := range answers {
+	for _, a := range responses {
 		if a.State == lease.Held {
 			least = min(least, a.Lease)
 		}
@@ -456,11 +453,11 @@ func shortest(answers []lease.Standing) time.Duration {
 	return least
 }
 
-// inTheWay names who has the lock at most members, or the seal, and returns at how many; and how
-// many members refused at all.
-func (r *round) inTheWay(st *lease.Standing) (most, all int) {
+// findBlocker sets st to the holder or seal that blocks the most members. It returns how many
+// members that is, and how many rejected the claim in total.
+func (r *round) findBlocker(st *lease.Standing) (most, all int) {
 	at := make(map[string][]uint64) // tickets, by holder
-	for i, a := range r.answers {
+	for i, a := range r.responses {
 		if a.State != lease.Busy || r.errs[i] != nil {
 			continue
 		}
@@ -480,7 +477,7 @@ func (r *round) inTheWay(st *lease.Standing) (most, all int) {
 	}
 	if st.Holder != nil {
 		holder := *st.Holder
-		holder.Ticket, _ = commonest(at[holder.ID+"\n"+holder.Foreign])
+		holder.Ticket, _ = mostFrequent(at[holder.ID+"\n"+holder.Foreign])
 		st.Holder = &holder
 	}
 	return most, all

@@ -10,32 +10,32 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Wait implements [driver.Store]. Of the goroutines that wait for a name only the first one asks the members: from time to time, and at once
-// when the lock is released in this process. All of them get the answer.
+// Wait implements [driver.Store]. Only the first waiter for a name polls the members: periodically,
+// and immediately after a release in this process. The other waiters share the result.
 func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (lease.Standing, time.Duration, error) {
 		s.mu.Lock()
-		k, l := s.claims[place{name, id}], s.lines[name]
+		k, l := s.claims[claimKey{name, id}], s.queues[name]
 		if k == nil || !k.queued {
 			s.mu.Unlock()
 			st, err := s.poll(ctx, name, id)
-			return st, pollTime(), err
+			return st, pollInterval(), err
 		}
 		st, due, now := l.standing(k), l.due, elapsed.Now()
 		if st.Rev != rev || due > now {
 			s.mu.Unlock()
 			return st, due.Sub(now), nil
 		}
-		c := k.asks
-		l.due, l.hints = now.Add(pollTime()), nil
+		c := k.request
+		l.due, l.hints = now.Add(pollInterval()), nil
 		s.mu.Unlock()
-		st, err := s.poke(ctx, k, c)
-		return st, 0, err // a hint may have come meanwhile
+		st, err := s.retry(ctx, k, c)
+		return st, 0, err // a hint may have arrived in the meantime
 	})
 }
 
-// poke asks for a claim that waits.
-func (s *Store) poke(ctx context.Context, k *claim, c lease.Claim) (lease.Standing, error) {
+// retry tries to acquire the lock for a queued claim.
+func (s *Store) retry(ctx context.Context, k *claim, c lease.Claim) (lease.Standing, error) {
 	if err := s.enter(ctx); err != nil {
 		return lease.Standing{}, err
 	}
@@ -51,9 +51,9 @@ func (s *Store) poke(ctx context.Context, k *claim, c lease.Claim) (lease.Standi
 	case st.State == lease.Held && !k.gone:
 		s.unqueue(k)
 	case st.State == lease.Busy && k.queued:
-		return s.waits(k, st), nil
-	default: // an operator has taken it out, or its own process
-		s.strike(k)
+		return s.markWaiting(k, st), nil
+	default: // removed by an operator or by this process
+		s.removeClaim(k)
 		st = lease.Standing{State: lease.Gone, Seal: st.Seal}
 	}
 	return waitlist.Dated(st, st.Asked), nil
@@ -62,24 +62,24 @@ func (s *Store) poke(ctx context.Context, k *claim, c lease.Claim) (lease.Standi
 // poll reads the standing of a claim that does not wait in this Store. A read proves no lease, so
 // the caller must confirm a grant with Join.
 func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, error) {
-	asked := elapsed.Now()
+	sentAt := elapsed.Now()
 	q, err := s.Inspect(ctx, name)
 	st := q.Standing(id, q.Now)
 	st.Lease = 0
-	return waitlist.Dated(st, asked), err
+	return waitlist.Dated(st, sentAt), err
 }
 
-// othersSoon is how long after the first member's hint the others' must have come: a release goes to
-// all members at once.
-const othersSoon = 10 * time.Millisecond
+// hintDelay is how long to wait for more hints after the first. A release is sent to all members
+// concurrently, so their hints arrive close together.
+const hintDelay = 10 * time.Millisecond
 
-// hinted is told that the name is free at a member. The first of this process asks when it
-// is so at a majority, for before that it would be refused, or a moment later.
-func (s *Store) hinted(i int, name string) {
+// onHint handles a member's hint that the name is free. An attempt would fail until a majority is
+// free, so the first waiter polls after a majority of hints, or after hintDelay.
+func (s *Store) onHint(i int, name string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	l := s.lines[name]
+	l := s.queues[name]
 	if l == nil {
 		return
 	}
@@ -87,10 +87,10 @@ func (s *Store) hinted(i int, name string) {
 		l.hints = make(map[int]bool)
 	}
 	l.hints[i] = true
-	soon := othersSoon
+	delay := hintDelay
 	if len(l.hints) >= vote.Majority(len(s.members)) {
-		soon = 0 // mutant: hint-not-delayed
+		delay = 0 // mutant: hint-not-delayed
 	}
-	l.due = min(l.due, elapsed.Now().Add(soon)) // mutant: hint-followed
+	l.due = min(l.due, elapsed.Now().Add(delay)) // mutant: hint-followed
 	s.waiting.WakeFirst(name)
 }

@@ -149,7 +149,7 @@ func TestRQ06TheSameServerTwiceIsNoQuorum(t *testing.T) {
 			members = append(members, quorum.Member{Name: o.Addr, Store: redisAt(t, o)})
 		}
 		s, err := quorum.New(members, quorum.Options{NodeTimeout: patience})
-		if err != nil && strings.Contains(err.Error(), "given twice") {
+		if err != nil && strings.Contains(err.Error(), "listed twice") {
 			continue
 		}
 		if err != nil {

@@ -25,22 +25,22 @@ var quorumMutants = []Mutant{
 	{
 		Name: "leases that are over before the second round is are called an answer", Rule: "8 quorum",
 		Mark: "lease-over-in-round", Old: "over := st.State == lease.Gone;", New: "over := false;",
-		Dir: "quorum", Run: "TestASecondRoundThatTakes",
+		Dir: "quorum", Run: "TestLeaseExpiryInSecondRoundIsRetried",
 	},
 	{
 		Name: "a process that ends leaves its release on the way", Rule: "8 quorum",
-		Mark: "close-awaits-releases", Old: "	late := time.AfterFunc(min(s.o.NodeTimeout, closeTime), s.stop)\n", New: "	s.stop()\n	late := time.AfterFunc(min(s.o.NodeTimeout, closeTime), s.stop)\n",
-		Dir: "quorum", Run: "TestClose",
+		Mark: "close-awaits-releases", Old: "	timer := time.AfterFunc(min(s.o.NodeTimeout, closeTimeout), s.stop)\n", New: "	s.stop()\n	timer := time.AfterFunc(min(s.o.NodeTimeout, closeTimeout), s.stop)\n",
+		Dir: "quorum", Run: "TestCloseLetsReleasesArrive|TestCloseDoesNotWaitForUnreachableServer",
 	},
 	{
 		Name: "a server votes that has just started", Rule: "8 quorum",
 		Mark: "restarted-server-no-vote", Old: "n.Durable || n.Uptime >= s.o.LongestTTL", New: "true",
-		Dir: "quorum", Run: "TestAServerThatJustStarted",
+		Dir: "quorum", Run: "TestRecentlyStartedServerDoesNotVote",
 	},
 	{
 		Name: "a server is as old as its clock says", Rule: "8 quorum",
 		Mark: "uptime-that-jumps", Old: "max(began, m.run.began)", New: "began",
-		Dir: "quorum", Run: "TestAServersAgeIsNotItsClocks",
+		Dir: "quorum", Run: "TestServerAgeIgnoresClockSteps",
 	},
 	{
 		Name: "a server with an empty directory remembers", Rule: "8 quorum",
@@ -54,23 +54,23 @@ var quorumMutants = []Mutant{
 	},
 	{
 		Name: "one server votes twice", Rule: "8 quorum",
-		Mark: "one-vote-a-server", Old: "id != \"\" && id == st.Node.ID", New: "id == \"nobody\"",
-		Dir: "quorum", Run: "TestOneServerHasOneVote",
+		Mark: "one-vote-a-server", Old: "id != \"\" && id == st.Node.ID", New: "id == \"noCallback\"",
+		Dir: "quorum", Run: "TestOneServerHasOneVote|TestDuplicateServerIsDetectedLater",
 	},
 	{
 		Name: "a call of a round that is over is made all the same", Rule: "8 quorum",
-		Mark: "ended-round-no-call", Old: "	if took && r.isOver() {\n", New: "	if false {\n",
-		Dir: "quorum", Run: "TestALateCall",
+		Mark: "ended-round-no-call", Old: "	if reserved && r.isOver() {\n", New: "	if false {\n",
+		Dir: "quorum", Run: "TestStaleRoundDoesNotUndoNewGrant",
 	},
 	{
 		Name: "a server that forgot a hold does not get it back", Rule: "8 quorum",
-		Mark: "forgotten-hold-restored", Old: "		r.s.putBack(k, ref)\n", New: "",
-		Dir: "quorum", Run: "TestServersThatForget",
+		Mark: "forgotten-hold-restored", Old: "		r.s.restore(k, ref)\n", New: "",
+		Dir: "quorum", Run: "TestHoldSurvivesMinorityDataLoss",
 	},
 	{
 		Name: "a claim that has left shows as a holder for a moment", Rule: "8 quorum",
-		Mark: "left-claim-hidden", Old: "			s.givenBack(k)\n", New: "",
-		Dir: "quorum", Run: "TestALateJoinHasGivenAllBack",
+		Mark: "left-claim-hidden", Old: "			s.awaitRollback(k)\n", New: "",
+		Dir: "quorum", Run: "TestJoinRollsBackBeforeReportingLeft",
 	},
 	{
 		Name: "a hold ends with another fence than it began with", Rule: "8 fence",
@@ -80,62 +80,62 @@ var quorumMutants = []Mutant{
 	{
 		Name: "what is on its way to the servers is forgotten with the claim", Rule: "8 quorum",
 		Mark: "claim-calls-awaited", Old: "		if k.anyBusy() {\n", New: "		if false {\n",
-		Dir: "quorum", Run: "TestWhatIsBeingGivenBack",
+		Dir: "quorum", Run: "TestGrantUnderRollbackIsNotCounted",
 	},
 	{
 		Name: "what a lost round got is kept", Rule: "8 quorum",
 		Mark: "lost-round-undone", Old: "	keeps := r.won && !r.k.gone\n", New: "	keeps := true\n",
-		Dir: "quorum", Run: "TestALostRound|TestAServerThatJust",
+		Dir: "quorum", Run: "TestFailedRoundIsRolledBack|TestRecentlyStartedServerDoesNotVote",
 	},
 	{
 		Name: "answers that come late are not looked at", Rule: "8 quorum",
-		Mark: "late-answer-read", Old: "		r.late(i)\n		return\n", New: "		return\n",
-		Dir: "quorum", Run: "TestALostRound",
+		Mark: "late-answer-read", Old: "		r.resolveGrant(i)\n		return\n", New: "		return\n",
+		Dir: "quorum", Run: "TestFailedRoundIsRolledBack",
 	},
 	{
 		Name: "a round asks where the one before is still being undone", Rule: "8 quorum",
 		Mark: "undo-before-round", Old: "		if busy == nil {\n", New: "		if true {\n",
-		Dir: "quorum", Run: "TestConformance|TestMany",
+		Dir: "quorum", Run: "TestConformance|TestContentionWithServerFailures",
 	},
 	{
 		Name: "a release that a server did not hear is forgotten", Rule: "8 quorum",
 		Mark: "unheard-release-kept", Old: "				m.undo(job)\n", New: "",
-		Dir: "quorum", Run: "TestAReleaseIsFinished|TestAJoinThatComes",
+		Dir: "quorum", Run: "TestReleaseIsRetriedInBackground|TestJoinAfterLeaveIsRejected",
 	},
 	{
 		Name: "a server that fails is waited for", Rule: "8 quorum",
-		Mark: "failed-server-not-awaited", Old: "	return l.poll.Answered() && l.poll.State() != vote.Open && !l.opens()\n", New: "	return false\n",
-		Dir: "quorum", Run: "TestServersThatFail",
+		Mark: "failed-server-not-awaited", Old: "	return l.poll.Answered() && l.poll.State() != vote.Open && !l.sealMissing()\n", New: "	return false\n",
+		Dir: "quorum", Run: "TestFailedMinorityAddsNoLatency",
 	},
 	{
 		Name: "a minority closes a name", Rule: "8 quorum",
-		Mark: "seal-majority", Old: "{ return l.closes && l.closed < vote.Majority(len(l.errs)) }", New: "{ return false }",
-		Dir: "quorum", Run: "TestASeal",
+		Mark: "seal-majority", Old: "{ return l.needsSeal && l.closed < vote.Majority(len(l.errs)) }", New: "{ return false }",
+		Dir: "quorum", Run: "TestSealRequiresMajority|TestMinoritySealHasNoEffect|TestDelayedSealKeepsItsExpiry",
 	},
 	{
 		Name: "a renewal by few is one", Rule: "8 quorum",
 		Mark: "renewal-majority", Old: "	case p.yes >= Majority(p.n):", New: "	case p.yes > 0:",
-		Dir: "quorum", Run: "TestARenewalThatMisses|TestServersThatForget",
+		Dir: "quorum", Run: "TestFailedRenewalKeepsPreviousLease|TestHoldSurvivesMinorityDataLoss",
 	},
 	{
 		Name: "silence is a loss", Rule: "8 quorum",
 		Mark: "silence-is-no-loss", Old: "	case p.no > p.n-Majority(p.n):", New: "	case p.no+p.failed > p.n-Majority(p.n):",
-		Dir: "quorum", Run: "TestARenewalThatMisses",
+		Dir: "quorum", Run: "TestFailedRenewalKeepsPreviousLease",
 	},
 	{
 		Name: "a server that hangs is always asked", Rule: "8 quorum",
 		Mark: "hanging-server-rested", Old: "	if !b.Open() {\n", New: "	if true {\n",
-		Dir: "quorum", Run: "TestAServerThatHangsIsLeftAlone",
+		Dir: "quorum", Run: "TestHungServerIsSkipped",
 	},
 	{
 		Name: "a held lock is called no quorum", Rule: "8 quorum",
 		Mark: "held-is-not-no-quorum", Old: "most < Majority(len(a.voters)) && a.known():", New: "most < Majority(len(a.voters)):",
-		Dir: "quorum", Run: "TestHeldIsNotNoQuorum",
+		Dir: "quorum", Run: "TestHeldLockIsNotReportedAsNoQuorum",
 	},
 	{
 		Name: "a lease may be longer than servers are watched for", Rule: "8 quorum",
 		Mark: "longest-ttl", Old: "	case ttl > s.o.LongestTTL:\n", New: "	case false:\n",
-		Dir: "quorum", Run: "TestALeaseLonger",
+		Dir: "quorum", Run: "TestTTLAboveLimitIsRejected",
 	},
 	{
 		Name: "games of a quorum: half is a majority", Rule: "8 quorum",
@@ -170,17 +170,17 @@ var quorumMutants = []Mutant{
 	{
 		Name: "who waits for a quorum asks for no hint", Rule: "8 quorum",
 		Mark: "quorum-asks-hint", Old: "	c.Hint = !c.NoWait\n", New: "",
-		Dir: "quorum", Run: "TestAHintIsFollowed",
+		Dir: "quorum", Run: "TestHintTriggersPoll",
 	},
 	{
 		Name: "a hint is not followed", Rule: "8 quorum",
-		Mark: "hint-followed", Old: "	l.due = min(l.due, elapsed.Now().Add(soon))\n", New: "	_ = soon\n",
-		Dir: "quorum", Run: "TestAHintIsFollowed",
+		Mark: "hint-followed", Old: "	l.due = min(l.due, elapsed.Now().Add(delay))\n", New: "	_ = delay\n",
+		Dir: "quorum", Run: "TestHintTriggersPoll",
 	},
 	{
 		Name: "a majority's hint waits for the rest", Rule: "8 quorum",
-		Mark: "hint-not-delayed", Old: "		soon = 0\n", New: "",
-		Dir: "quorum", Run: "TestAHintIsFollowed",
+		Mark: "hint-not-delayed", Old: "		delay = 0\n", New: "",
+		Dir: "quorum", Run: "TestHintTriggersPoll",
 	},
 	{
 		Name: "a hint is told to all", Rule: "8 quorum",
@@ -210,16 +210,16 @@ var quorumMutants = []Mutant{
 	{
 		Name: "what is put back lasts as long as the renewal asked for", Rule: "8 quorum",
 		Mark: "put-back-lease", Old: "	ttl := max(ref.TTL, k.until.Sub(elapsed.Now()))\n", New: "	ttl := ref.TTL\n",
-		Dir: "quorum", Run: "TestWhatIsPutBackLasts",
+		Dir: "quorum", Run: "TestRestoredLeaseMatchesOthers",
 	},
 	{
 		Name: "a renewal that is refused is sent all the same", Rule: "8 quorum",
 		Mark: "refused-renewal-not-sent", Old: "			outcomes[i].Err = err\n			continue\n", New: "			outcomes[i].Err = err\n",
-		Dir: "quorum", Run: "TestARenewalForMoreThanTheLongest",
+		Dir: "quorum", Run: "TestRenewalAboveLimitIsRejected",
 	},
 	{
 		Name: "who had no time has a server left alone", Rule: "8 quorum",
-		Mark: "no-time-is-no-silence", Old: "	if answered || ctx.Err() == nil {", New: "	if true {",
-		Dir: "quorum", Run: "TestWhoHasNoTime",
+		Mark: "no-time-is-no-silence", Old: "	if responded || ctx.Err() == nil {", New: "	if true {",
+		Dir: "quorum", Run: "TestCallerDeadlineDoesNotOpenBreaker",
 	},
 }

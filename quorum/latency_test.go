@@ -14,30 +14,30 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// far is a server that keeps what it acknowledges, and takes most of the time that one call has for each answer.
+// far is a durable server whose responses take most of NodeTimeout.
 type far struct {
 	*memstore.Store
 }
 
-const journey = quorum.DefaultNodeTimeout * 9 / 10
+const latency = quorum.DefaultNodeTimeout * 9 / 10
 
 func (f far) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	return travels(ctx, func() (lease.Standing, error) { return f.Store.Join(ctx, name, c) })
+	return withLatency(ctx, func() (lease.Standing, error) { return f.Store.Join(ctx, name, c) })
 }
 
 func (f far) Node(ctx context.Context) (lease.Node, error) {
-	return travels(ctx, func() (lease.Node, error) {
+	return withLatency(ctx, func() (lease.Node, error) {
 		n, err := f.Store.Node(ctx)
 		n.Durable = true
 		return n, err
 	})
 }
 
-// Names takes two journeys, as a list of a Redis server takes several.
+// Names takes more than one round trip, as it does on Redis.
 func (f far) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		for range 2 {
-			if _, err := travels(ctx, func() (bool, error) { return true, nil }); err != nil {
+			if _, err := withLatency(ctx, func() (bool, error) { return true, nil }); err != nil {
 				yield("", err)
 				return
 			}
@@ -47,11 +47,11 @@ func (f far) Names(ctx context.Context, prefix string) iter.Seq2[string, error] 
 }
 
 func (f far) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	return travels(ctx, func() (lease.Queue, error) { return f.Store.Inspect(ctx, name) })
+	return withLatency(ctx, func() (lease.Queue, error) { return f.Store.Inspect(ctx, name) })
 }
 
 func (f far) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
-	out, err := travels(ctx, func() ([]driver.Outcome, error) { return f.Store.Renew(ctx, refs), nil })
+	out, err := withLatency(ctx, func() ([]driver.Outcome, error) { return f.Store.Renew(ctx, refs), nil })
 	if err != nil {
 		out = make([]driver.Outcome, len(refs))
 		for i := range out {
@@ -61,16 +61,16 @@ func (f far) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	return out
 }
 
-func travels[T any](ctx context.Context, f func() (T, error)) (answer T, err error) {
+func withLatency[T any](ctx context.Context, f func() (T, error)) (response T, err error) {
 	select {
-	case <-time.After(journey):
+	case <-time.After(latency):
 		return f()
 	case <-ctx.Done():
-		return answer, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
+		return response, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
 	}
 }
 
-func farAway(t *testing.T, nodes []*memstore.Store) *quorum.Store {
+func newFarQuorum(t *testing.T, nodes []*memstore.Store) *quorum.Store {
 	t.Helper()
 	var members []quorum.Member
 	for i, n := range nodes {
@@ -84,10 +84,10 @@ func farAway(t *testing.T, nodes []*memstore.Store) *quorum.Store {
 	return s
 }
 
-// Each question has the whole time of a call: the join, and whether a server that has just started keeps what it says.
+// The join and the durability query each have their own timeout.
 func TestFarServersVote(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, err := redlatch.New(farAway(t, []*memstore.Store{memstore.New(), memstore.New(), memstore.New()}), redlatch.Config{})
+		l, err := redlatch.New(newFarQuorum(t, []*memstore.Store{memstore.New(), memstore.New(), memstore.New()}), redlatch.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,8 +102,9 @@ func TestFarServersVote(t *testing.T) {
 	})
 }
 
-// Another process knows a hold by its fence only, and has to look for the ticket that it has at a server that was raised to it.
-func TestAHoldAtFarServersIsRenewedElsewhere(t *testing.T) {
+// Another process knows only the hold's fence, and must look up the ticket on each server that was
+// raised.
+func TestAnotherStoreRenewsHoldOnDistantServers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		nodes := []*memstore.Store{memstore.New(), memstore.New(), memstore.New()}
 		c := lease.Claim{ID: lease.NewID(), TTL: time.Minute}
@@ -118,7 +119,7 @@ func TestAHoldAtFarServersIsRenewedElsewhere(t *testing.T) {
 			}
 			n.Renew(t.Context(), []driver.Ref{{Name: "x", Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: c.TTL, Fence: fence}})
 		}
-		s := farAway(t, nodes)
+		s := newFarQuorum(t, nodes)
 		out := s.Renew(t.Context(), []driver.Ref{{Name: "x", Token: lease.Token{ID: c.ID, Ticket: fence}, TTL: c.TTL}})[0]
 		if out.Err != nil || out.State != lease.Held {
 			t.Errorf("%v, error %v", out.State, out.Err)
@@ -133,14 +134,14 @@ func TestFarServersListTheirNames(t *testing.T) {
 			t.Fatal(err)
 		}
 		var names []string
-		for name, err := range farAway(t, nodes).Names(t.Context(), "") {
+		for name, err := range newFarQuorum(t, nodes).Names(t.Context(), "") {
 			if err != nil {
 				t.Fatal(err)
 			}
 			names = append(names, name)
 		}
 		if len(names) != 1 || names[0] != "x" {
-			t.Errorf("they list %q, want x", names)
+			t.Errorf("Names = %q, want x", names)
 		}
 	})
 }

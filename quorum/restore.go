@@ -1,0 +1,68 @@
+package quorum
+
+import (
+	"context"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// markMissing records that member i lacks a hold of this Store. It may have lost its data, been
+// skipped, or granted the lock to another claim during the acquisition.
+func (s *Store) markMissing(k *claim, i int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if k.held && k.states[i].busy == nil {
+		k.states[i].missed = true
+	}
+}
+
+// restore recreates a hold on the members that lack it, after a majority has renewed it. Each
+// restored member lets the hold survive one more failure. This is safe because a member grants only
+// a free lock, and the hold has had a majority throughout. The caller holds s.mu.
+//
+// The member's last ticket is raised to at least the hold's fence, so its next grant has a higher
+// one.
+func (s *Store) restore(k *claim, ref driver.Ref) {
+	if !k.held || k.fence != ref.Token.Ticket {
+		return
+	}
+	// Match the lease on the other members. A renewal that only checks the hold may have a shorter
+	// TTL.
+	ttl := max(ref.TTL, k.until.Sub(elapsed.Now())) // mutant: put-back-lease
+	c := lease.Claim{ID: k.id, Owner: ref.Token.Owner, TTL: ttl, Fence: k.fence, NoWait: true, OnSeal: lease.SealFail}
+	for i := range s.members {
+		if !k.states[i].missed || k.states[i].busy != nil {
+			continue
+		}
+		k.states[i] = memberState{busy: make(chan struct{})}
+		s.work.Go(func() { s.rejoin(k, i, c) })
+	}
+}
+
+// rejoin restores a hold on member i.
+func (s *Store) rejoin(k *claim, i int, c lease.Claim) {
+	var st lease.Standing
+	m := s.members[i]
+	err := m.call(s.ctx, func(ctx context.Context) (err error) {
+		st, err = m.Store.Join(ctx, k.name, c)
+		return err
+	})
+	if err != nil {
+		st = lease.Standing{} // if it did succeed, the next renewal or the release finds it
+	}
+	got := st.State == lease.Held
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if !got || k.held && k.fence == c.Fence {
+		s.freeLocked(k, i, st.Ticket)
+		return
+	}
+	m.undo(pendingRelease{ // the hold has ended in the meantime
+		name: k.name, id: k.id, ticket: st.Ticket, until: elapsed.Now().Add(c.TTL + lease.Drift(c.TTL)),
+		done: func() { s.free(k, i, 0) },
+	})
+}
