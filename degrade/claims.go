@@ -17,11 +17,11 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	case c.Vote:
 		return lease.Standing{}, &driver.Fault{Kind: driver.Refused, Err: errNoVote}
 	case c.Mode != lease.Exclusive:
-		return lease.Standing{}, &driver.Fault{Kind: driver.Refused, Err: errors.New("there are exclusive locks only")}
+		return lease.Standing{}, &driver.Fault{Kind: driver.Refused, Err: errors.New("only exclusive locks are supported with a local fallback")}
 	}
-	k := s.enroll(name, c)
+	k := s.claimFor(name, c)
 	if !k.begin(ctx) {
-		return lease.Standing{}, ended(ctx)
+		return lease.Standing{}, contextFault(ctx)
 	}
 	defer k.end()
 
@@ -29,11 +29,11 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	return s.settle(name, c.ID, k, st, err), err
 }
 
-func (s *Store) enroll(name string, c lease.Claim) *claim {
+func (s *Store) claimFor(name string, c lease.Claim) *claim {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	p := place{name, c.ID}
+	p := claimKey{name, c.ID}
 	k := s.claims[p]
 	if k == nil {
 		s.sweep() // mutant: silent-hold-forgotten
@@ -44,15 +44,15 @@ func (s *Store) enroll(name string, c lease.Claim) *claim {
 	return k
 }
 
-// sweep forgets holds that were given up without a word: their leases were over a minute ago. It
-// looks at a few claims only, chance says at which.
+// sweep removes abandoned holds whose leases expired over a minute ago. It checks only a small
+// random sample.
 func (s *Store) sweep() {
-	now, looks := elapsed.Now(), 8
+	now, budget := elapsed.Now(), 8
 	for p, k := range s.claims {
-		if k.last.State != lease.Waiting && k.ends != 0 && k.ends.Add(time.Minute) < now {
+		if k.last.State != lease.Waiting && k.expires != 0 && k.expires.Add(time.Minute) < now {
 			delete(s.claims, p)
 		}
-		if looks--; looks == 0 {
+		if budget--; budget == 0 {
 			return
 		}
 	}
@@ -69,48 +69,48 @@ func (k *claim) begin(ctx context.Context) bool {
 
 func (k *claim) end() { <-k.turn }
 
-func ended(ctx context.Context) error {
+func contextFault(ctx context.Context) error {
 	return &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
 }
 
-// join asks here, and then there. It is one call for a first ask, the same ask again, and a
-// look whether the primary has the name free now.
+// join joins the local store and then the primary. It serves first attempts, retries and polls.
 func (s *Store) join(ctx context.Context, name string, k *claim, c lease.Claim) (lease.Standing, error) {
-	local := c
-	local.Fence = 0 // a proposal is for the primary, which takes it if it is above all of this host's
-	here, err := s.local.Join(ctx, name, local)
+	localClaim := c
+	localClaim.Fence = 0 // the proposal goes to the primary, if it exceeds all of this host's fences
+	local, err := s.local.Join(ctx, name, localClaim)
 	if err != nil {
-		return here, err
+		return local, err
 	}
-	return s.stands(ctx, name, k, c, here)
+	return s.advance(ctx, name, k, c, local)
 }
 
-// stands is where a claim stands that stands like that here.
-func (s *Store) stands(ctx context.Context, name string, k *claim, c lease.Claim, here lease.Standing) (lease.Standing, error) {
-	s.note(func() {
-		if here.State != lease.Held || k.here != 0 && k.here != here.Ticket {
-			k.there, k.ticket, k.why = 0, 0, nil // what it held before was lost
+// advance returns the claim's overall standing, given its local one. If the claim holds the local
+// lock, it joins the primary.
+func (s *Store) advance(ctx context.Context, name string, k *claim, c lease.Claim, local lease.Standing) (lease.Standing, error) {
+	s.withLock(func() {
+		if local.State != lease.Held || k.localTicket != 0 && k.localTicket != local.Ticket {
+			k.primaryTicket, k.ticket, k.cause = 0, 0, nil // any previous hold was lost
 		}
-		k.here, k.hereRev, k.waiting = here.Ticket, here.Rev, false
+		k.localTicket, k.localRev, k.waiting = local.Ticket, local.Rev, false
 	})
-	if here.State != lease.Held {
-		here.Ticket, here.Room = 0, 0 // its place is this host's, and no fence
-		if here.Holder != nil {
-			here.Holder = s.knownAs(ctx, name, here.Holder)
+	if local.State != lease.Held {
+		local.Ticket, local.Room = 0, 0 // a position in the local queue is not a fence
+		if local.Holder != nil {
+			local.Holder = s.publicHolder(ctx, name, local.Holder)
 		}
-		return here, nil
+		return local, nil
 	}
-	return s.joinPrimary(ctx, name, k, c, here)
+	return s.joinPrimary(ctx, name, k, c, local)
 }
 
-// knownAs is a holder of this host as others know it: by the ticket of the primary.
-func (s *Store) knownAs(ctx context.Context, name string, h *lease.Holder) *lease.Holder {
+// publicHolder returns a local holder with the ticket that callers see, normally the primary's.
+func (s *Store) publicHolder(ctx context.Context, name string, h *lease.Holder) *lease.Holder {
 	known := *h
-	if ticket, _ := s.knownBy(name, h.ID); ticket != 0 {
+	if ticket, _ := s.publicTicket(name, h.ID); ticket != 0 {
 		known.Ticket = ticket
 		return &known
 	}
-	// Another process's; where nobody tells, the local one is better than none.
+	// The holder is in another process. If the lookup fails, keep the local ticket.
 	q, err := s.Inspect(ctx, name)
 	if err != nil {
 		return h
@@ -123,122 +123,122 @@ func (s *Store) knownAs(ctx context.Context, name string, h *lease.Holder) *leas
 	return &known
 }
 
-// joinPrimary asks the primary for a claim that holds here.
-func (s *Store) joinPrimary(ctx context.Context, name string, k *claim, c lease.Claim, here lease.Standing) (lease.Standing, error) {
-	asking := c
-	asking.NoWait, asking.OnSeal, asking.MaxWaiters, asking.Room = true, lease.SealFail, 0, 0
+// joinPrimary joins the primary for a claim that holds the local lock.
+func (s *Store) joinPrimary(ctx context.Context, name string, k *claim, c lease.Claim, local lease.Standing) (lease.Standing, error) {
+	request := c
+	request.NoWait, request.OnSeal, request.MaxWaiters, request.Room = true, lease.SealFail, 0, 0
 	floor, err := s.floor(ctx, name)
 	if err != nil {
 		return lease.Standing{}, err
 	}
-	if asking.Fence = c.Fence; c.Fence < floor {
-		asking.Fence = max(floor, uint64(time.Now().UnixMicro()))
+	if request.Fence = c.Fence; c.Fence < floor {
+		request.Fence = max(floor, uint64(time.Now().UnixMicro()))
 	}
-	patience := s.patience(ctx)
-	s.note(func() {
+	timeout := s.timeout(ctx)
+	s.withLock(func() {
 		k.sent, k.until = true, elapsed.Now().Add(c.TTL+lease.Drift(c.TTL))
 		if k.last.State == lease.Waiting {
-			// It asks until its time is over, the last time with hardly any left, in which no primary
-			// could answer: that must not give it the lock beside its holder.
-			patience = s.o.Patience // mutant: ended-wait-no-outage
+			// A waiter's last poll may have too little time left for any response. That must not
+			// count as an outage, which would grant a lock that is known to be held.
+			timeout = s.o.Patience // mutant: ended-wait-no-outage
 		}
 	})
-	there, err := ask(s, ctx, patience, func(ctx context.Context) (lease.Standing, error) { return s.primary.Join(ctx, name, asking) })
+	primary, err := callPrimary(s, ctx, timeout, func(ctx context.Context) (lease.Standing, error) { return s.primary.Join(ctx, name, request) })
 	switch {
-	case errors.Is(err, errAway):
-		return s.alone(ctx, name, k, here, asking.Fence, err), nil
+	case errors.Is(err, errPrimaryDown):
+		return s.grantDegraded(ctx, name, k, local, request.Fence, err), nil
 	case err != nil:
-		return there, err
-	case there.State == lease.Held:
-		return s.whole(ctx, name, k, here, there), nil
-	case there.State == lease.Left:
-		return there, nil
-	case s.trusted(k):
-		// A degraded hold that asks again, and finds that somebody has the name.
-		return lostTo(there), nil // mutant: degraded-hold-ends
+		return primary, err
+	case primary.State == lease.Held:
+		return s.grantFull(ctx, name, k, local, primary), nil
+	case primary.State == lease.Left:
+		return primary, nil
+	case s.isDegraded(k):
+		// The hold is degraded, and another claim has the lock on the primary.
+		return lostTo(primary), nil // mutant: degraded-hold-ends
 	}
-	s.note(func() { k.sent = false })
-	there.Ticket, there.Room, there.Ahead = 0, 0, max(there.Ahead, 1)
-	if c.NoWait || c.OnSeal == lease.SealFail && there.Seal.Closed() {
+	s.withLock(func() { k.sent = false })
+	primary.Ticket, primary.Room, primary.Ahead = 0, 0, max(primary.Ahead, 1)
+	if c.NoWait || c.OnSeal == lease.SealFail && primary.Seal.Closed() {
 		_, err := s.local.Leave(ctx, name, c.ID, 0, lease.Seal{})
-		there.State = lease.Busy
-		return there, err
+		primary.State = lease.Busy
+		return primary, err
 	}
-	s.note(func() { k.waiting = true })
-	there.State = lease.Waiting
-	return there, nil
+	s.withLock(func() { k.waiting = true })
+	primary.State = lease.Waiting
+	return primary, nil
 }
 
-// whole is the standing of a claim that both stores have granted. The local fence is raised
-// to the primary's, so that it goes on from there.
-func (s *Store) whole(ctx context.Context, name string, k *claim, here, there lease.Standing) lease.Standing {
+// grantFull returns the standing of a claim that both stores have granted. It raises the local
+// fence to the primary's, so that later degraded holds have higher fences.
+func (s *Store) grantFull(ctx context.Context, name string, k *claim, local, primary lease.Standing) lease.Standing {
 	s.mu.Lock()
-	if k.ticket == 0 || k.there != 0 && k.there != there.Ticket {
-		k.ticket = there.Ticket // it is granted, or was lost there and is granted anew
+	if k.ticket == 0 || k.primaryTicket != 0 && k.primaryTicket != primary.Ticket {
+		k.ticket = primary.Ticket // a first grant, or a new one after the primary lost the hold
 	}
-	k.there, k.waiting = there.Ticket, false
-	ref := driver.Ref{Name: name, Token: lease.Token{ID: k.c.ID, Ticket: k.here, Owner: k.c.Owner}, TTL: k.c.TTL, Fence: there.Ticket}
-	st := there
-	st.Ticket, st.Asked, st.Degraded = k.ticket, min(here.Asked, there.Asked), k.why
+	k.primaryTicket, k.waiting = primary.Ticket, false
+	ref := driver.Ref{Name: name, Token: lease.Token{ID: k.c.ID, Ticket: k.localTicket, Owner: k.c.Owner}, TTL: k.c.TTL, Fence: primary.Ticket}
+	st := primary
+	st.Ticket, st.Asked, st.Degraded = k.ticket, min(local.Asked, primary.Asked), k.cause
 	s.mu.Unlock()
-	// The leases count from different moments; both last from the earlier one on.
-	st.Lease = min(here.Lease, there.Lease)
-	st.Prev = max(here.Prev, there.Prev)
-	s.local.Renew(ctx, []driver.Ref{ref}) // if it fails, clocks still put the next fence above this one
+	// The leases start at different times, so count the shorter one from the earlier start.
+	st.Lease = min(local.Lease, primary.Lease)
+	st.Prev = max(local.Prev, primary.Prev)
+	s.local.Renew(ctx, []driver.Ref{ref}) // on failure, the clock still makes the next fence higher
 	return st
 }
 
-// floor is above every fence that a hold of this host has had. What a claim was given when
-// it was queued here need not be: it may have waited while others got theirs from the primary.
+// floor returns a value above all fences used on this host. The claim's local ticket may be lower,
+// because other claims can receive fences from the primary while it waits.
 func (s *Store) floor(ctx context.Context, name string) (uint64, error) {
 	q, err := s.local.Inspect(ctx, name)
 	return q.Last + 1, err
 }
 
-// alone is the standing of a claim that the primary did not answer, with the fence that was
-// proposed to it. Whoever holds here draws it, so nobody else does meanwhile.
-func (s *Store) alone(ctx context.Context, name string, k *claim, here lease.Standing, fence uint64, why error) lease.Standing {
+// grantDegraded returns the standing of a claim while the primary is unavailable. It uses the
+// proposed fence, which is unique on this host because it was chosen under the local lock.
+func (s *Store) grantDegraded(ctx context.Context, name string, k *claim, local lease.Standing, fence uint64, cause error) lease.Standing {
 	s.mu.Lock()
 	first := k.ticket == 0
 	if first {
 		k.ticket = fence // mutant: degraded-fence
 	}
-	k.why, k.waiting = why, false
-	ref := driver.Ref{Name: name, Token: lease.Token{ID: k.c.ID, Ticket: k.here, Owner: k.c.Owner}, TTL: k.c.TTL, Fence: fence}
-	st := here
-	st.Ticket, st.Degraded = k.ticket, why // mutant: degraded-mark
+	k.cause, k.waiting = cause, false
+	ref := driver.Ref{Name: name, Token: lease.Token{ID: k.c.ID, Ticket: k.localTicket, Owner: k.c.Owner}, TTL: k.c.TTL, Fence: fence}
+	st := local
+	st.Ticket, st.Degraded = k.ticket, cause // mutant: degraded-mark
 	s.mu.Unlock()
 	if first {
-		s.local.Renew(ctx, []driver.Ref{ref}) // if it fails, clocks still put the next fence above this one
+		s.local.Renew(ctx, []driver.Ref{ref}) // on failure, the clock still makes the next fence higher
 	}
 	return st
 }
 
-// trusted reports whether the claim was told that it holds, on this host only.
-func (s *Store) trusted(k *claim) bool {
+// isDegraded reports whether the claim has been granted on this host only.
+func (s *Store) isDegraded(k *claim) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	return k.why != nil && k.ticket != 0 && k.there == 0
+	return k.cause != nil && k.ticket != 0 && k.primaryTicket == 0
 }
 
-// lostTo is the standing of a degraded hold whose name somebody else has at the primary. The
-// local lock stays until its holder, who does not know yet, leaves or its lease is over: else
-// two of this host could hold the name.
-func lostTo(there lease.Standing) lease.Standing {
-	there.State, there.Ticket, there.Room = lease.Gone, 0, 0
-	return there
+// lostTo returns the standing of a degraded hold whose lock another claim holds on the primary. The
+// local lock remains until it is released or expires: its holder is not yet aware of the loss, so
+// releasing it now could allow two holders on this host.
+func lostTo(primary lease.Standing) lease.Standing {
+	primary.State, primary.Ticket, primary.Room = lease.Gone, 0, 0
+	return primary
 }
 
-// note changes what is known of a claim.
-func (s *Store) note(f func()) {
+// withLock calls f with s.mu held.
+func (s *Store) withLock(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	f()
 }
 
-// settle keeps what was answered, for those who wait, and strikes out who has nothing.
+// settle records a response for Wait, and removes a claim that is neither held nor waiting.
 func (s *Store) settle(name, id string, k *claim, st lease.Standing, err error) lease.Standing {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -252,24 +252,24 @@ func (s *Store) settle(name, id string, k *claim, st lease.Standing, err error) 
 		}
 		st.Rev = rev
 		k.last = st
-		k.ends = max(k.ends, elapsed.Now().Add(k.c.TTL))
+		k.expires = max(k.expires, elapsed.Now().Add(k.c.TTL))
 	default:
-		delete(s.claims, place{name, id})
+		delete(s.claims, claimKey{name, id})
 	}
 	return st
 }
 
-// Wait implements [driver.Store]. While others of this host hold the name it is the local
-// store's; then it asks the primary every 50 to 150 ms.
+// Wait implements [driver.Store]. It waits in the local store while another claim on this host
+// holds the lock, and then polls the primary every 50 to 150 ms.
 func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	for {
 		s.mu.Lock()
-		k := s.claims[place{name, id}]
+		k := s.claims[claimKey{name, id}]
 		var last lease.Standing
 		var seen uint64
-		there := false
+		holdsLocal := false
 		if k != nil {
-			last, there, seen = k.last, k.waiting, k.hereRev
+			last, holdsLocal, seen = k.last, k.waiting, k.localRev
 		}
 		s.mu.Unlock()
 		switch {
@@ -278,17 +278,17 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		case last.Rev != rev && last.Rev != 0:
 			return last, nil
 		}
-		var here lease.Standing
+		var local lease.Standing
 		var err error
-		if there {
-			here, err = s.stillHere(ctx, name, k)
+		if holdsLocal {
+			local, err = s.recheckLocal(ctx, name, k)
 		} else {
-			here, err = s.local.Wait(ctx, name, id, seen)
+			local, err = s.local.Wait(ctx, name, id, seen)
 		}
 		if err != nil {
 			return lease.Standing{}, err
 		}
-		st, err := s.moved(ctx, name, k, here)
+		st, err := s.advanceWaiter(ctx, name, k, local)
 		if err != nil {
 			return lease.Standing{}, err
 		}
@@ -298,45 +298,45 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	}
 }
 
-// stillHere sleeps, and then asks the local store whether the claim still holds there. It
-// does not join: a claim that was taken out must not come back.
-func (s *Store) stillHere(ctx context.Context, name string, k *claim) (lease.Standing, error) {
-	if !elapsed.Pause(ctx, pollTime()) {
-		return lease.Standing{}, ended(ctx)
+// recheckLocal sleeps, then verifies that the claim still holds the local lock. It renews instead
+// of joining, so that a removed claim is not recreated.
+func (s *Store) recheckLocal(ctx context.Context, name string, k *claim) (lease.Standing, error) {
+	if !elapsed.Pause(ctx, pollInterval()) {
+		return lease.Standing{}, contextFault(ctx)
 	}
 	s.mu.Lock()
-	ref := driver.Ref{Name: name, Token: lease.Token{ID: k.c.ID, Ticket: k.here, Owner: k.c.Owner}, TTL: k.c.TTL}
-	seen := k.hereRev
+	ref := driver.Ref{Name: name, Token: lease.Token{ID: k.c.ID, Ticket: k.localTicket, Owner: k.c.Owner}, TTL: k.c.TTL}
+	seen := k.localRev
 	s.mu.Unlock()
 	out := s.local.Renew(ctx, []driver.Ref{ref})[0]
 	out.Rev = seen
 	return out.Standing, out.Err
 }
 
-// moved is what a claim has come to that waited, and now stands like that here.
-func (s *Store) moved(ctx context.Context, name string, k *claim, here lease.Standing) (lease.Standing, error) {
+// advanceWaiter returns a waiting claim's new standing, given its local one.
+func (s *Store) advanceWaiter(ctx context.Context, name string, k *claim, local lease.Standing) (lease.Standing, error) {
 	if !k.begin(ctx) {
-		return lease.Standing{}, ended(ctx)
+		return lease.Standing{}, contextFault(ctx)
 	}
 	defer k.end()
 
 	s.mu.Lock()
-	there := s.claims[place{name, k.c.ID}] == k
+	present := s.claims[claimKey{name, k.c.ID}] == k
 	rev := k.last.Rev
 	s.mu.Unlock()
-	if !there || here.State == lease.Gone || here.State == lease.Left {
-		s.strike(name, k.c.ID)
-		return lease.Standing{State: lease.Gone, Seal: here.Seal, Holder: here.Holder, Rev: rev + 1}, nil
+	if !present || local.State == lease.Gone || local.State == lease.Left {
+		s.removeClaim(name, k.c.ID)
+		return lease.Standing{State: lease.Gone, Seal: local.Seal, Holder: local.Holder, Rev: rev + 1}, nil
 	}
-	st, err := s.stands(ctx, name, k, k.c, here)
+	st, err := s.advance(ctx, name, k, k.c, local)
 	return s.settle(name, k.c.ID, k, st, err), err
 }
 
 // poll reads the standing of a claim that another Store joined. A read proves no lease, so the
 // caller must confirm a grant with Join.
 func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, error) {
-	if !elapsed.Pause(ctx, pollTime()) {
-		return lease.Standing{}, ended(ctx)
+	if !elapsed.Pause(ctx, pollInterval()) {
+		return lease.Standing{}, contextFault(ctx)
 	}
 	asked := elapsed.Now()
 	q, err := s.Inspect(ctx, name)
@@ -353,4 +353,4 @@ func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, erro
 	return st, nil
 }
 
-func pollTime() time.Duration { return 50*time.Millisecond + rand.N(100*time.Millisecond) }
+func pollInterval() time.Duration { return 50*time.Millisecond + rand.N(100*time.Millisecond) }

@@ -1,40 +1,38 @@
-// Package degrade goes on without the primary store when that does not answer: then a lock
-// excludes on this host only, by a store that is here, and says so.
+// Package degrade falls back to a local store when the primary store is unavailable. A lock then
+// provides mutual exclusion on this host only, and is reported as degraded.
 //
-// It is for work that is better done twice, on two hosts, than not at all. Where that is
-// not so, let the lock fail (the default of redlatch.Config.OnUnavailable) or wait.
+// Use it for work where running twice, on two hosts, is better than not running. For other work, let the
+// acquisition fail (the default of redlatch.Config.OnUnavailable) or wait.
 //
-// # How
+// # Acquisition
 //
-// Each claim takes the local lock first, and holds it for as long as it holds anything.
-// With it, and only then, it asks the primary. So whatever the primary does, goes away or
-// comes back, two processes of one host never hold one name: that is the local store's
-// doing, and nobody else's.
+// A claim acquires the local lock before it contacts the primary, and keeps it for the whole hold.
+// The local store alone therefore prevents two holders on one host, regardless of the primary's
+// state.
 //
-//   - The primary says yes: the hold is whole, and is kept and lost as one of the primary.
-//   - It says that somebody has the name: so it is, and the claim waits or is refused.
-//   - It does not answer in [Options.Patience]: the claim holds on this host only.
-//     redlatch.Held.Degraded says why. A primary that refuses (a wrong password, another
-//     format) is no primary that is away: that stays an error.
+//   - If the primary grants the lock, the hold is full: it is renewed and lost with the primary.
+//   - If the primary reports another holder, the claim waits or is rejected.
+//   - If it does not respond within [Options.Patience], the hold is degraded, and
+//     redlatch.Held.Degraded returns the cause. A rejection, such as a wrong password or an
+//     unknown format, is not an outage and is returned as an error.
 //
-// A primary that is away is asked by one call in a while, and the others do not wait for it.
+// During an outage, only occasional calls probe the primary. The others do not wait for it.
 //
-// # When the primary comes back
+// # Recovery
 //
-// With each renewal a degraded hold asks the primary for the name too, which delays neither
-// this renewal nor another one. Where it is free there, the hold is whole from then on;
-// Degraded stays, for the time before is past mending. Where somebody else has it, the
-// degraded hold is lost, to that one: two are at work since that one began, and for no longer
-// than until the answer to this question. See decisions/0018.
+// Each renewal of a degraded hold also tries to acquire the lock on the primary, in the background.
+// If that succeeds, the hold becomes full. Degraded still returns the cause, because the earlier
+// period was unprotected. If another claim holds the lock, the degraded hold is lost, and the
+// overlap between the two ends with that response. See decisions/0018.
 //
-// A hold that was whole when the primary went is not degraded: others on other hosts may
-// wait for it to end, and it ends when its lease does.
+// A full hold does not become degraded when the primary fails. It ends when its lease expires,
+// because other hosts may be waiting for that.
 //
 // # Fences
 //
-// Both stores draw fences from clocks, and each grant raises the local one to what the
-// primary gave: on one host they grow, through both. Between hosts they do as long as the
-// hosts' clocks agree better than the holds are apart.
+// Both stores derive fences from clocks, and each grant raises the local fence to the primary's.
+// Fences therefore increase on one host, across both stores. Across hosts, they increase if the
+// clock skew is less than the time between holds.
 package degrade
 
 import (
@@ -53,57 +51,56 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Options say how long to wait. The zero value is the default.
+// Options configures a Store. The zero value selects the defaults.
 type Options struct {
-	Patience time.Duration // with the primary, for an acquire; default: 1 s
+	Patience time.Duration // how long to wait for the primary; the default is 1s
 }
 
-// Store is a [driver.Store] made of two.
+// Store is a [driver.Store] that combines a primary store with a local fallback.
 type Store struct {
 	driver.Notices
 
 	primary, local driver.Store
 	o              Options
 
-	ctx  context.Context // ends with Close
+	ctx  context.Context // canceled by Close
 	stop context.CancelFunc
 	work sync.WaitGroup
 
 	mu      sync.Mutex
 	closed  bool
 	breaker vote.Breaker
-	last    error // why the primary did not answer when it was last asked
-	claims  map[place]*claim
+	last    error // the last error that showed the primary to be unavailable
+	claims  map[claimKey]*claim
 }
 
-// place names a claim.
-type place struct{ name, id string }
+type claimKey struct{ name, id string }
 
-// claim is one that was joined here and has not left. Its fields are Store.mu's, but for
-// turn.
+// claim is a claim that this Store has joined and not left. All fields except turn are guarded by
+// Store.mu.
 type claim struct {
-	turn chan struct{} // capacity 1: one question at a time
+	turn chan struct{} // a mutex that allows one operation at a time
 
-	c       lease.Claim
-	here    uint64             // its ticket in the local store
-	hereRev uint64             // and the Rev of the last answer there
-	there   uint64             // and in the primary; 0: it holds nothing there
-	ticket  uint64             // what it is known by: the first of the two that granted it
-	why     error              // not nil: it holds on this host only, or did
-	sent    bool               // something may be on its way to the primary, or there
-	until   lease.Instant      // of what was sent
-	waiting bool               // holds here, and waits for the primary
-	adopted bool               // another process has begun it: whether the primary has it is to be seen
-	reaches context.CancelFunc // it asks the primary in the background; nil: it does not
-	lost    *lease.Standing    // that has found somebody else there
-	last    lease.Standing
-	ends    lease.Instant // its lease is over then at the latest; 0: not known yet
+	c             lease.Claim
+	localTicket   uint64
+	localRev      uint64             // Rev of the last local response
+	primaryTicket uint64             // 0 if the primary has not granted the claim
+	ticket        uint64             // the ticket reported to the caller, set by the first grant
+	cause         error              // non-nil if the hold is or was degraded
+	sent          bool               // a join may have reached the primary, or be in flight
+	until         lease.Instant      // when that join's lease expires
+	waiting       bool               // holds the local lock and waits for the primary
+	adopted       bool               // acquired by another process; its state on the primary is unknown
+	cancelPromote context.CancelFunc // non-nil during a background attempt on the primary
+	lost          *lease.Standing    // set if that attempt found another holder
+	last          lease.Standing
+	expires       lease.Instant // upper bound on the lease's expiry; 0 if unknown
 }
 
 var _ driver.Store = (*Store)(nil)
 
-// New returns a Store that prefers the primary. The local one must exclude all processes of
-// the host: local files. Both are closed with it.
+// New returns a Store that prefers the primary. The local store must exclude all processes on the
+// host, as filestore does. Closing the Store closes both.
 func New(primary, local driver.Store, o Options) (*Store, error) {
 	if driver.Missing(primary) || driver.Missing(local) {
 		return nil, errors.New("a store is nil; check the error of the call that opened it")
@@ -111,21 +108,21 @@ func New(primary, local driver.Store, o Options) (*Store, error) {
 	p, l := primary.Features(), local.Features()
 	switch {
 	case l.ProcessOnly && !p.ProcessOnly:
-		return nil, errors.New("the local store excludes one process only; give one for the whole host, such as files")
+		return nil, errors.New("the local store covers only one process: use a host-wide store, such as filestore")
 	case !slices.Contains(p.Modes, lease.Exclusive) || !slices.Contains(l.Modes, lease.Exclusive):
-		return nil, errors.New("both stores must have exclusive locks")
+		return nil, errors.New("both stores must support exclusive locks")
 	case o.Patience < 0:
-		return nil, fmt.Errorf("a patience of %v is negative; 0 is the default", o.Patience)
+		return nil, fmt.Errorf("Options.Patience %v is negative; use 0 for the default", o.Patience)
 	case o.Patience == 0:
 		o.Patience = time.Second
 	}
-	s := &Store{primary: primary, local: local, o: o, claims: make(map[place]*claim)}
+	s := &Store{primary: primary, local: local, o: o, claims: make(map[claimKey]*claim)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	return s, nil
 }
 
-// Features implements [driver.Store]: exclusive locks, and what both can do beside. HostOnly is the primary's: that it
-// comes to that is what Degraded says.
+// Features implements [driver.Store]. It reports exclusive locks and the features that both stores
+// support. HostOnly is the primary's value, because each hold reports a fallback through Degraded.
 func (s *Store) Features() driver.Features {
 	p, l := s.primary.Features(), s.local.Features()
 	return driver.Features{
@@ -140,42 +137,42 @@ func (s *Store) Notify(f func(driver.Notice)) (stop func()) {
 	return func() { first(); second(); own() }
 }
 
-// Inspect implements [driver.Store]: what the primary says, with those who hold on this host
-// only; or that alone, where the primary does not answer.
+// Inspect implements [driver.Store]. It returns the primary's holders and this host's degraded
+// holders, or only the local state if the primary is unavailable.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	here, err := s.local.Inspect(ctx, name)
+	local, err := s.local.Inspect(ctx, name)
 	if err != nil {
 		return lease.Queue{}, err
 	}
-	q, err := ask(s, ctx, s.patience(ctx), func(ctx context.Context) (lease.Queue, error) { return s.primary.Inspect(ctx, name) })
-	if errors.Is(err, errAway) {
-		q, err = lease.Queue{Now: here.Now, Last: here.Last}, nil
-		q.SetSeal(here.Seal())
+	q, err := callPrimary(s, ctx, s.timeout(ctx), func(ctx context.Context) (lease.Queue, error) { return s.primary.Inspect(ctx, name) })
+	if errors.Is(err, errPrimaryDown) {
+		q, err = lease.Queue{Now: local.Now, Last: local.Last}, nil
+		q.SetSeal(local.Seal())
 	}
 	if err != nil {
 		return lease.Queue{}, err
 	}
 	q.Claims = slices.DeleteFunc(q.Claims, func(e lease.Entry) bool { return !e.Held() })
-	for _, e := range here.Holders() {
-		there := slices.ContainsFunc(q.Claims, func(o lease.Entry) bool { return o.ID == e.ID })
-		known, waits := s.knownBy(name, e.ID)
+	for _, e := range local.Holders() {
+		present := slices.ContainsFunc(q.Claims, func(o lease.Entry) bool { return o.ID == e.ID })
+		known, waits := s.publicTicket(name, e.ID)
 		if known != 0 {
 			e.Ticket = known
 		}
-		if !there && !waits {
+		if !present && !waits {
 			q.Claims = append(q.Claims, e)
 		}
 	}
 	return q, nil
 }
 
-// knownBy is the ticket by which this process knows a claim that holds here; 0: by none. waits
-// says that it holds here only to wait for the primary.
-func (s *Store) knownBy(name, id string) (ticket uint64, waits bool) {
+// publicTicket returns the ticket that this Store has reported for a claim, or 0. waits is true if
+// the claim holds the local lock only to wait for the primary.
+func (s *Store) publicTicket(name, id string) (ticket uint64, waits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	k := s.claims[place{name, id}]
+	k := s.claims[claimKey{name, id}]
 	if k == nil {
 		return 0, false
 	}
@@ -205,7 +202,7 @@ func (s *Store) Node(context.Context) (lease.Node, error) {
 	return lease.Node{}, &driver.Fault{Kind: driver.Refused, Err: errNoVote}
 }
 
-var errNoVote = errors.New("a store that goes on without its primary has no vote in a quorum; give the quorum the primary")
+var errNoVote = errors.New("a store with a local fallback cannot vote in a quorum: use its primary as the member")
 
 // Close implements [driver.Store].
 func (s *Store) Close() error {
@@ -217,51 +214,51 @@ func (s *Store) Close() error {
 	return errors.Join(s.primary.Close(), s.local.Close())
 }
 
-// errAway is the error of a primary that does not answer, or was not asked because it has
-// not for a while.
-var errAway = errors.New("the primary store is away")
+// errPrimaryDown indicates that the primary did not respond, or that the circuit breaker skipped
+// it.
+var errPrimaryDown = errors.New("the primary store is unavailable")
 
-// patience is for how long the primary may be asked, where ctx may end before that: what comes after
-// it takes its time too.
-func (s *Store) patience(ctx context.Context) time.Duration {
+// timeout returns how long to wait for the primary. It leaves part of ctx's time for the fallback.
+func (s *Store) timeout(ctx context.Context) time.Duration {
 	if deadline, ok := ctx.Deadline(); ok {
 		return min(s.o.Patience, time.Until(deadline)*3/4)
 	}
 	return s.o.Patience
 }
 
-// ask calls f, unless the primary has not answered for a while. An error is errAway, or one that
-// the primary stands by, or the end of ctx, which says nothing about the primary.
-func ask[T any](s *Store, ctx context.Context, patience time.Duration, f func(ctx context.Context) (T, error)) (T, error) {
+// callPrimary calls f unless the circuit breaker is open. It returns errPrimaryDown for an outage,
+// and the primary's own error for a rejection. The end of ctx does not count as an outage.
+func callPrimary[T any](s *Store, ctx context.Context, timeout time.Duration, f func(ctx context.Context) (T, error)) (T, error) {
 	var none T
 	now := elapsed.Now()
 	s.mu.Lock()
-	allowed, silent, last := s.breaker.Allow(now), s.breaker.Silent(now), s.last
+	allowed, downFor, last := s.breaker.Allow(now), s.breaker.Silent(now), s.last
 	s.mu.Unlock()
 	if !allowed {
-		return none, fmt.Errorf("%w, it has not answered for %v: %w", errAway, silent.Round(time.Millisecond), last)
+		return none, fmt.Errorf("%w (no response for %v): %w", errPrimaryDown, downFor.Round(time.Millisecond), last)
 	}
-	limited, cancel := context.WithTimeout(ctx, patience)
+	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	answer, err := f(limited)
-	away := err != nil && unavailable(err)
-	if away && over(ctx) {
+	result, err := f(limited)
+	down := err != nil && unavailable(err)
+	if down && expired(ctx) {
 		return none, &driver.Fault{Kind: driver.Unavailable, Err: cmp.Or(ctx.Err(), context.DeadlineExceeded)}
 	}
 	s.mu.Lock()
-	s.breaker.Report(elapsed.Now(), !away)
-	if away {
+	s.breaker.Report(elapsed.Now(), !down)
+	if down {
 		s.last = err
 	}
 	s.mu.Unlock()
-	if away {
-		return none, fmt.Errorf("%w: %w", errAway, err)
+	if down {
+		return none, fmt.Errorf("%w: %w", errPrimaryDown, err)
 	}
-	return answer, err
+	return result, err
 }
 
-// over reports that ctx is. A connection with the same deadline may give up a moment before.
-func over(ctx context.Context) bool {
+// expired reports whether ctx has ended or its deadline has passed. A connection with the same
+// deadline can time out slightly before ctx does.
+func expired(ctx context.Context) bool {
 	end, has := ctx.Deadline()
 	return ctx.Err() != nil || has && !time.Now().Before(end)
 }

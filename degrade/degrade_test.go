@@ -23,10 +23,10 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-var seeds = flag.Int("seeds", 12, "games of hosts whose primary comes and goes")
+var seeds = flag.Int("seeds", 12, "number of simulation runs with random outages of the primary")
 
-// fickle is the primary as one host sees it.
-type fickle struct {
+// faulty is one host's connection to the primary, with fault injection.
+type faulty struct {
 	driver.Store
 	state atomic.Int32
 }
@@ -40,7 +40,7 @@ const (
 
 var errDown = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("connection refused")}
 
-func (f *fickle) answer(ctx context.Context) error {
+func (f *faulty) fault(ctx context.Context) error {
 	switch f.state.Load() {
 	case refuses:
 		return errDown
@@ -53,29 +53,29 @@ func (f *fickle) answer(ctx context.Context) error {
 	return nil
 }
 
-func (f *fickle) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	if err := f.answer(ctx); err != nil {
+func (f *faulty) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	if err := f.fault(ctx); err != nil {
 		return lease.Standing{}, err
 	}
 	return f.Store.Join(ctx, name, c)
 }
 
-func (f *fickle) Leave(ctx context.Context, name, id string, ticket uint64, s lease.Seal) (lease.Standing, error) {
-	if err := f.answer(ctx); err != nil {
+func (f *faulty) Leave(ctx context.Context, name, id string, ticket uint64, s lease.Seal) (lease.Standing, error) {
+	if err := f.fault(ctx); err != nil {
 		return lease.Standing{}, err
 	}
 	return f.Store.Leave(ctx, name, id, ticket, s)
 }
 
-func (f *fickle) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	if err := f.answer(ctx); err != nil {
+func (f *faulty) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	if err := f.fault(ctx); err != nil {
 		return lease.Queue{}, err
 	}
 	return f.Store.Inspect(ctx, name)
 }
 
-func (f *fickle) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
-	if err := f.answer(ctx); err != nil {
+func (f *faulty) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	if err := f.fault(ctx); err != nil {
 		out := make([]driver.Outcome, len(refs))
 		for i := range out {
 			out[i].Err = err
@@ -85,9 +85,9 @@ func (f *fickle) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome 
 	return f.Store.Renew(ctx, refs)
 }
 
-func (f *fickle) Close() error { return nil }
+func (f *faulty) Close() error { return nil }
 
-// shared is a store that several have, of which none may close it.
+// shared is a store that ignores Close, so that several Stores can use it.
 type shared struct{ driver.Store }
 
 func (shared) Close() error { return nil }
@@ -95,15 +95,15 @@ func (shared) Close() error { return nil }
 // host is a machine: its own view of the primary, and its own local store.
 type host struct {
 	t       *testing.T
-	primary *fickle
+	primary *faulty
 	local   *memstore.Store
 }
 
 func newHost(t *testing.T, primary *memstore.Store) *host {
-	return &host{t, &fickle{Store: primary}, memstore.New()}
+	return &host{t, &faulty{Store: primary}, memstore.New()}
 }
 
-// process is one more Locker on the host.
+// process returns a new Locker on the host.
 func (h *host) process(observer redlatch.Observer) *redlatch.Locker {
 	h.t.Helper()
 	s, err := degrade.New(h.primary, shared{h.local}, degrade.Options{})
@@ -133,7 +133,7 @@ func try(t *testing.T, l *redlatch.Locker, want error) *redlatch.Held {
 	return held
 }
 
-func TestAHoldIsWholeWhileThePrimaryAnswers(t *testing.T) {
+func TestHoldIsFullWhilePrimaryResponds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := memstore.New()
 		a, b := newHost(t, primary), newHost(t, primary)
@@ -145,7 +145,7 @@ func TestAHoldIsWholeWhileThePrimaryAnswers(t *testing.T) {
 		try(t, b.process(redlatch.Observer{}), redlatch.ErrHeld)
 		time.Sleep(time.Minute)
 		if !held.Valid() {
-			t.Error("it is not renewed")
+			t.Error("the hold was not renewed")
 		}
 		if err := held.Unlock(); err != nil {
 			t.Fatal(err)
@@ -156,42 +156,42 @@ func TestAHoldIsWholeWhileThePrimaryAnswers(t *testing.T) {
 	})
 }
 
-func TestWithoutThePrimaryItExcludesThisHost(t *testing.T) {
+func TestOutageFallsBackToHostLock(t *testing.T) {
 	for _, how := range []int32{refuses, hangs} {
 		synctest.Test(t, func(t *testing.T) {
 			primary := memstore.New()
 			a, b := newHost(t, primary), newHost(t, primary)
 			a.primary.state.Store(how)
 			b.primary.state.Store(how)
-			var told error
-			one := a.process(redlatch.Observer{Acquired: func(e redlatch.Event) { told = e.Err }})
+			var observed error
+			one := a.process(redlatch.Observer{Acquired: func(e redlatch.Event) { observed = e.Err }})
 			began := time.Now()
 			held := try(t, one, nil)
 			if took := time.Since(began); took > 1100*time.Millisecond {
-				t.Errorf("it took %v", took)
+				t.Errorf("TryLock took %v", took)
 			}
-			if held.Degraded() == nil || told == nil || !strings.Contains(held.Degraded().Error(), "away") {
-				t.Errorf("degraded %v, and the observer is told %v", held.Degraded(), told)
+			if held.Degraded() == nil || observed == nil || !strings.Contains(held.Degraded().Error(), "unavailable") {
+				t.Errorf("Degraded = %v, observer error = %v", held.Degraded(), observed)
 			}
 			try(t, one, redlatch.ErrHeld)
 			try(t, a.process(redlatch.Observer{}), redlatch.ErrHeld)
-			other := try(t, b.process(redlatch.Observer{}), nil) // another host: this is the price
+			other := try(t, b.process(redlatch.Observer{}), nil) // other hosts are not excluded
 			if other.Degraded() == nil {
-				t.Error("the other host's is not marked")
+				t.Error("the other host's hold is not degraded")
 			}
 			time.Sleep(time.Minute)
 			if !held.Valid() || !other.Valid() {
-				t.Error("they are not renewed")
+				t.Error("the holds were not renewed")
 			}
 			last := held.Fence()
 			if err := held.Unlock(); err != nil {
 				t.Error(err)
 			}
-			// A primary that has been away for a while costs nothing.
+			// A long outage adds no further delay.
 			began = time.Now()
 			next := try(t, one, nil)
 			if took := time.Since(began); took > 1100*time.Millisecond || next.Fence() <= last {
-				t.Errorf("the next one: after %v, fence %d after %d", took, next.Fence(), last)
+				t.Errorf("the next acquisition took %v, with fence %d after %d", took, next.Fence(), last)
 			}
 			if err := errors.Join(next.Unlock(), other.Unlock()); err != nil {
 				t.Error(err)
@@ -200,9 +200,9 @@ func TestWithoutThePrimaryItExcludesThisHost(t *testing.T) {
 	}
 }
 
-// A primary that hangs must not cost the others of a batch their renewals, nor an acquire
-// that has less time than the patience its lock.
-func TestManyHoldsOutliveAPrimaryThatHangs(t *testing.T) {
+// A hung primary must not fail a batch of renewals, or an acquisition whose deadline is shorter
+// than Patience.
+func TestHoldsSurviveHungPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newHost(t, memstore.New())
 		a.primary.state.Store(hangs)
@@ -211,21 +211,21 @@ func TestManyHoldsOutliveAPrimaryThatHangs(t *testing.T) {
 		for i := range 20 {
 			held, err := l.Lock(t.Context(), fmt.Sprint("n", i), redlatch.Options{TTL: 3 * time.Second, MaxWait: 500 * time.Millisecond})
 			if err != nil {
-				t.Fatalf("the %d-th: %v", i, err)
+				t.Fatalf("lock %d: %v", i, err)
 			}
 			all = append(all, held)
 		}
 		time.Sleep(time.Minute)
 		for i, held := range all {
 			if !held.Valid() {
-				t.Errorf("the %d-th was lost: %v", i, context.Cause(held.Context()))
+				t.Errorf("lock %d was lost: %v", i, context.Cause(held.Context()))
 			}
 			_ = held.Unlock()
 		}
 	})
 }
 
-func TestAPrimaryThatRefusesIsNotAway(t *testing.T) {
+func TestPermissionErrorDoesNotFallBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newHost(t, memstore.New())
 		a.primary.state.Store(denies)
@@ -240,7 +240,7 @@ func TestAPrimaryThatRefusesIsNotAway(t *testing.T) {
 	})
 }
 
-func TestThePrimaryComesBack(t *testing.T) {
+func TestDegradedHoldIsPromotedAfterRecovery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := memstore.New()
 		a, b := newHost(t, primary), newHost(t, primary)
@@ -264,8 +264,8 @@ func TestThePrimaryComesBack(t *testing.T) {
 	})
 }
 
-// Somebody else got the name at the primary while this host was cut off from it.
-func TestADegradedHoldIsLostToTheOneThatHasTheName(t *testing.T) {
+// Another host acquires the lock on the primary during a partition.
+func TestDegradedHoldIsLostToPrimaryHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := memstore.New()
 		a, b := newHost(t, primary), newHost(t, primary)
@@ -274,13 +274,13 @@ func TestADegradedHoldIsLostToTheOneThatHasTheName(t *testing.T) {
 		other := try(t, b.process(redlatch.Observer{}), nil)
 		time.Sleep(time.Minute)
 		if !held.Valid() || !other.Valid() {
-			t.Fatal("they do not exclude each other while one is cut off, and both go on")
+			t.Fatal("want both holds to be valid during the partition")
 		}
 		a.primary.state.Store(up)
 		time.Sleep(5 * time.Second)
 		lost, ok := errors.AsType[*redlatch.LostError](context.Cause(held.Context()))
 		if !ok || lost.Loss.Why != lease.Taken || !other.Valid() {
-			t.Errorf("the degraded one: %v; the other one is valid: %v", context.Cause(held.Context()), other.Valid())
+			t.Errorf("degraded hold: %v; other hold valid: %v", context.Cause(held.Context()), other.Valid())
 		}
 		_ = held.Unlock()
 		try(t, a.process(redlatch.Observer{}), redlatch.ErrHeld)
@@ -288,9 +288,9 @@ func TestADegradedHoldIsLostToTheOneThatHasTheName(t *testing.T) {
 	})
 }
 
-// A hold that was whole does not go on by itself when the primary goes: others may wait
-// for its lease to end.
-func TestAWholeHoldEndsWithItsLease(t *testing.T) {
+// A full hold must not fall back during an outage, because other hosts may be waiting for its lease
+// to expire.
+func TestFullHoldExpiresDuringOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := memstore.New()
 		a, b := newHost(t, primary), newHost(t, primary)
@@ -298,11 +298,11 @@ func TestAWholeHoldEndsWithItsLease(t *testing.T) {
 		a.primary.state.Store(refuses)
 		time.Sleep(9 * time.Second)
 		if !held.Valid() {
-			t.Error("it has ended before its lease")
+			t.Error("lost before its lease expired")
 		}
 		time.Sleep(2 * time.Second)
 		if held.Valid() {
-			t.Error("it is believed longer than its lease")
+			t.Error("valid after its lease expired")
 		}
 		_ = held.Unlock()
 		other := try(t, b.process(redlatch.Observer{}), nil)
@@ -310,19 +310,19 @@ func TestAWholeHoldEndsWithItsLease(t *testing.T) {
 	})
 }
 
-// What was on its way to the primary when it fell silent does not stay there.
-func TestAnUnansweredClaimIsUndone(t *testing.T) {
+// The primary applies a join, but its response is lost.
+func TestUnacknowledgedJoinIsRolledBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := memstore.New()
 		a, b := newHost(t, primary), newHost(t, primary)
 		l := a.process(redlatch.Observer{})
-		deaf := &deaf{Store: primary}
-		a.primary.Store = deaf
-		deaf.on.Store(true)
+		lossy := &lossy{Store: primary}
+		a.primary.Store = lossy
+		lossy.on.Store(true)
 		held := try(t, l, nil)
-		deaf.on.Store(false)
+		lossy.on.Store(false)
 		if held.Degraded() == nil {
-			t.Fatal("the answer has come")
+			t.Fatal("the hold is not degraded")
 		}
 		if err := held.Unlock(); err != nil {
 			t.Fatal(err)
@@ -333,13 +333,13 @@ func TestAnUnansweredClaimIsUndone(t *testing.T) {
 	})
 }
 
-// deaf carries joins out and does not answer.
-type deaf struct {
+// lossy applies joins but loses their responses.
+type lossy struct {
 	driver.Store
 	on atomic.Bool
 }
 
-func (d *deaf) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+func (d *lossy) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	st, err := d.Store.Join(ctx, name, c)
 	if d.on.Load() {
 		return lease.Standing{}, errDown
@@ -347,12 +347,12 @@ func (d *deaf) Join(ctx context.Context, name string, c lease.Claim) (lease.Stan
 	return st, err
 }
 
-func TestWhatCannotBeIsRefused(t *testing.T) {
+func TestInvalidConfigurationIsRejected(t *testing.T) {
 	if _, err := degrade.New(hostWide{memstore.New()}, memstore.New(), degrade.Options{}); err == nil {
-		t.Error("a local store of one process is taken")
+		t.Error("New accepted a process-only local store")
 	}
 	if _, err := degrade.New(memstore.New(), memstore.New(), degrade.Options{Patience: -1}); err == nil {
-		t.Error("a negative patience is taken")
+		t.Error("New accepted a negative Patience")
 	}
 }
 
@@ -364,12 +364,12 @@ func (h hostWide) Features() driver.Features {
 	return f
 }
 
-// Three hosts with two processes each; the primary comes, goes and hangs, for all of them or
-// for one. Two on one host never hold the name, two whole ones never anywhere; and on one
-// host fences grow.
-func TestGames(t *testing.T) {
+// Three hosts run two processes each, while the primary fails and recovers for one or all of them.
+// Holds on one host must not overlap, full holds must not overlap anywhere, and fences must
+// increase on each host.
+func TestRandomOutages(t *testing.T) {
 	for seed := range uint64(*seeds) {
-		synctest.Test(t, func(t *testing.T) { play(t, seed) })
+		synctest.Test(t, func(t *testing.T) { simulate(t, seed) })
 	}
 }
 
@@ -378,7 +378,7 @@ type holding struct {
 	host int
 }
 
-func play(t *testing.T, seed uint64) {
+func simulate(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	primary := memstore.New()
 	hosts := []*host{newHost(t, primary), newHost(t, primary), newHost(t, primary)}
@@ -386,7 +386,7 @@ func play(t *testing.T, seed uint64) {
 	holds := make(map[*redlatch.Held]holding)
 	fences := make([]uint64, len(hosts))
 	got, degraded := 0, 0
-	begins := func(n int, held *redlatch.Held) {
+	onAcquire := func(n int, held *redlatch.Held) {
 		mu.Lock()
 		defer mu.Unlock()
 		got++
@@ -399,9 +399,9 @@ func play(t *testing.T, seed uint64) {
 			}
 			switch {
 			case o.host == n:
-				t.Errorf("seed %d: two hold it on host %d", seed, n)
+				t.Errorf("seed %d: two holders on host %d", seed, n)
 			case o.held.Degraded() == nil && held.Degraded() == nil:
-				t.Errorf("seed %d: two whole holds, on host %d and %d", seed, o.host, n)
+				t.Errorf("seed %d: two full holds, on hosts %d and %d", seed, o.host, n)
 			}
 		}
 		if held.Fence() <= fences[n] {
@@ -425,7 +425,7 @@ func play(t *testing.T, seed uint64) {
 						if err != nil {
 							continue
 						}
-						begins(n, held)
+						onAcquire(n, held)
 						time.Sleep(time.Duration(mine.IntN(3000)) * time.Millisecond)
 						mu.Lock()
 						delete(holds, held)
@@ -452,12 +452,12 @@ func play(t *testing.T, seed uint64) {
 	}
 	work.Wait()
 	if got < 20 || degraded == 0 || degraded == got {
-		t.Errorf("seed %d: %d holds, %d of them degraded: this game shows little", seed, got, degraded)
+		t.Errorf("seed %d: insufficient coverage: %d holds, %d degraded", seed, got, degraded)
 	}
 }
 
-// The primary has lost the lock, and so closes nothing: nor is the name closed on this host.
-func TestASealThatThePrimaryRefusesIsNoneHere(t *testing.T) {
+// The primary has lost the lock, so neither store may keep the seal.
+func TestSealRejectedByPrimaryIsNotStoredLocally(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := memstore.New()
 		l := newHost(t, primary).process(redlatch.Observer{})
@@ -481,22 +481,22 @@ func TestASealThatThePrimaryRefusesIsNoneHere(t *testing.T) {
 	})
 }
 
-// far is a primary whose answers to joins take their time.
+// far is a primary with slow joins.
 type far struct {
 	driver.Store
-	takes time.Duration
+	latency time.Duration
 }
 
 func (f far) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	if !elapsed.Pause(ctx, f.takes) {
+	if !elapsed.Pause(ctx, f.latency) {
 		return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
 	}
 	return f.Store.Join(ctx, name, c)
 }
 
-// Who waits asks the primary again and again, the last time with hardly any time left. That it
-// does not answer in that is no reason to have the lock beside its holder.
-func TestAWaitThatIsOverIsNoSilenceOfThePrimary(t *testing.T) {
+// A waiter's last poll can time out because little of MaxWait remains. That must not grant a
+// degraded hold.
+func TestWaitTimeoutDoesNotFallBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		primary := memstore.New()
 		a, b := newHost(t, primary), newHost(t, primary)
@@ -506,15 +506,15 @@ func TestAWaitThatIsOverIsNoSilenceOfThePrimary(t *testing.T) {
 		for i := range 200 {
 			held, err := l.Lock(t.Context(), "x", redlatch.Options{MaxWait: time.Second + time.Duration(i)*time.Millisecond})
 			if !errors.Is(err, redlatch.ErrHeld) {
-				t.Fatalf("the %d-th has waited: %v, degraded %v", i, err, held != nil && held.Degraded() != nil)
+				t.Fatalf("attempt %d: %v, degraded %v", i, err, held != nil && held.Degraded() != nil)
 			}
 		}
 		_ = holder.Unlock()
 	})
 }
 
-// Who gives a hold up without a word (a mark, say) must not be remembered for ever.
-func TestWhatIsAbandonedIsForgotten(t *testing.T) {
+// Abandoned holds, such as those of once.Mark, must not leak memory.
+func TestAbandonedHoldsDoNotLeak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newHost(t, memstore.New()).process(redlatch.Observer{})
 		mark := func(n int) (heap int64) {
@@ -534,7 +534,7 @@ func TestWhatIsAbandonedIsForgotten(t *testing.T) {
 		}
 		before := mark(100)
 		if grown := mark(5000) - before; grown > 2<<20 {
-			t.Errorf("after 5000 marks that are over, %d KB more are in use", grown>>10)
+			t.Errorf("5000 expired marks grew the heap by %d KB", grown>>10)
 		}
 	})
 }

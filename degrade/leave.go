@@ -10,53 +10,53 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Leave implements [driver.Store]. The primary first: whoever comes next on this host finds
-// it free there.
+// Leave implements [driver.Store]. It releases on the primary first, so that the next local holder
+// finds the lock free there.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	s.mu.Lock()
-	k := s.claims[place{name, id}]
+	k := s.claims[claimKey{name, id}]
 	s.mu.Unlock()
 	if k == nil {
 		return s.leaveUnknown(ctx, name, id, ticket, seal)
 	}
-	s.note(func() {
-		if k.reaches != nil {
-			k.reaches() // nobody waits for that answer any more
+	s.withLock(func() {
+		if k.cancelPromote != nil {
+			k.cancelPromote()
 		}
 	})
 	if !k.begin(ctx) {
-		return lease.Standing{}, ended(ctx)
+		return lease.Standing{}, contextFault(ctx)
 	}
 	defer k.end()
 
 	s.mu.Lock()
-	there, sent, until, known, waiting := k.there, k.sent, k.until, k.ticket, k.waiting
+	primary, sent, until, known, waiting := k.primaryTicket, k.sent, k.until, k.ticket, k.waiting
 	s.mu.Unlock()
 	if ticket != 0 && ticket != known {
 		return lease.Standing{State: lease.Gone}, nil
 	}
 	if ticket != 0 {
-		ticket = there
+		ticket = primary
 	}
 	var st lease.Standing
-	var undone error // it may come back there, but is over here
-	if there != 0 {
-		st, undone = s.primary.Leave(ctx, name, id, ticket, seal)
-		if undone != nil && !driver.Done(undone) {
-			return lease.Standing{}, undone
+	var unconfirmed error // the primary applied the release, but a failover may undo it
+	if primary != 0 {
+		st, unconfirmed = s.primary.Leave(ctx, name, id, ticket, seal)
+		if unconfirmed != nil && !driver.Done(unconfirmed) {
+			return lease.Standing{}, unconfirmed
 		}
 		st.Ticket = known
 		if st.State != lease.Held && (!st.Seal.Closed() || st.Seal.Victim != seal.Victim) {
-			seal = lease.Seal{} // it is not closed there, and nobody is told that it is
+			seal = lease.Seal{} // the primary did not store the seal, so the local store must not either
 		}
 	}
-	here, err := s.local.Leave(ctx, name, id, 0, seal)
+	local, err := s.local.Leave(ctx, name, id, 0, seal)
 	switch {
-	case there != 0: // if that failed it ends with its lease, and was of no other use
+	case primary != 0: // ignore a local failure: that lock expires with its lease
 	case err != nil:
 		return lease.Standing{}, err
 	default:
-		st = here
+		st = local
 		if known == 0 {
 			st.Ticket = 0
 		}
@@ -64,45 +64,45 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 			st.State = lease.Waiting
 		}
 	}
-	s.strike(name, id)
-	if there == 0 && sent { // mutant: unanswered-claim-left
+	s.removeClaim(name, id)
+	if primary == 0 && sent { // mutant: unanswered-claim-left
 		s.undo(name, id, until)
 	}
-	return st, undone
+	return st, unconfirmed
 }
 
-// leaveUnknown is for a claim of another process: an operator's break, or a join that is
-// still on its way.
+// leaveUnknown removes a claim that this Store does not know: another process's hold that an
+// operator breaks, or a join that is still in flight.
 func (s *Store) leaveUnknown(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	there, err := ask(s, ctx, s.patience(ctx), func(ctx context.Context) (lease.Standing, error) { return s.primary.Leave(ctx, name, id, ticket, seal) })
-	away := errors.Is(err, errAway)
-	var undone error // it may come back there, but is over here
+	primary, err := callPrimary(s, ctx, s.timeout(ctx), func(ctx context.Context) (lease.Standing, error) { return s.primary.Leave(ctx, name, id, ticket, seal) })
+	down := errors.Is(err, errPrimaryDown)
+	var unconfirmed error // the primary applied the release, but a failover may undo it
 	if driver.Done(err) {
-		undone, err = err, nil
+		unconfirmed, err = err, nil
 	}
-	if err != nil && !away {
+	if err != nil && !down {
 		return lease.Standing{}, err
 	}
-	if there.State == lease.Held {
-		ticket = 0 // that of the primary, and the local store knows it by another
+	if primary.State == lease.Held {
+		ticket = 0 // the local ticket differs from the primary's
 	}
-	here, err := s.local.Leave(ctx, name, id, ticket, seal)
+	local, err := s.local.Leave(ctx, name, id, ticket, seal)
 	switch {
-	case there.State == lease.Held:
-		return there, undone
+	case primary.State == lease.Held:
+		return primary, unconfirmed
 	case err != nil:
 		return lease.Standing{}, err
-	case here.State == lease.Held, away:
-		return here, undone
-	case here.State == lease.Waiting:
-		here.State, here.Ticket = lease.Gone, 0 // it is known to whom it was joined through
-		return here, undone
+	case local.State == lease.Held, down:
+		return local, unconfirmed
+	case local.State == lease.Waiting:
+		local.State, local.Ticket = lease.Gone, 0 // a waiter is visible only to the Store that joined it
+		return local, unconfirmed
 	}
-	return there, undone
+	return primary, unconfirmed
 }
 
-// undo takes a claim out at the primary that may have arrived there unanswered, until that
-// is acknowledged or the claim's lease is over.
+// undo removes a claim whose unacknowledged join may have reached the primary. It retries in the
+// background until the primary acknowledges or the lease expires.
 func (s *Store) undo(name, id string, until lease.Instant) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

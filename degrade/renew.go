@@ -13,8 +13,8 @@ import (
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	outcomes := make([]driver.Outcome, len(refs)) // Gone
 	known := make([]*claim, len(refs))
-	var here, there []driver.Ref
-	var atHere, atThere []int // the indices of those
+	var local, primary []driver.Ref
+	var localIndexes, primaryIndexes []int // their indexes in refs
 	for i, ref := range refs {
 		k, err := s.known(ctx, ref)
 		if k == nil {
@@ -22,40 +22,40 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 			continue
 		}
 		s.mu.Lock()
-		if k.ticket == ref.Token.Ticket { // 0: it waits
+		if k.ticket == ref.Token.Ticket { // both are 0 for a waiter
 			known[i] = k
-			ref.Token.Ticket = k.here
+			ref.Token.Ticket = k.localTicket
 			if k.ticket == 0 {
-				ref.Fence = 0 // who waits raises nothing, also where it holds here
+				ref.Fence = 0 // a waiter must not raise the fence, even if it holds the local lock
 			}
-			here, atHere = append(here, ref), append(atHere, i)
+			local, localIndexes = append(local, ref), append(localIndexes, i)
 		}
-		if known[i] != nil && k.there != 0 {
-			ref.Token.Ticket = k.there
-			there, atThere = append(there, ref), append(atThere, i)
+		if known[i] != nil && k.primaryTicket != 0 {
+			ref.Token.Ticket = k.primaryTicket
+			primary, primaryIndexes = append(primary, ref), append(primaryIndexes, i)
 		}
 		s.mu.Unlock()
 	}
-	for n, out := range s.local.Renew(ctx, here) {
-		outcomes[atHere[n]] = out
+	for n, out := range s.local.Renew(ctx, local) {
+		outcomes[localIndexes[n]] = out
 	}
-	for n, out := range s.renewPrimary(ctx, there) {
-		i := atThere[n]
+	for n, out := range s.renewPrimary(ctx, primary) {
+		i := primaryIndexes[n]
 		if out.Err == nil && s.resolveAdopted(known[i], out.Standing) {
 			continue // the local outcome decides
 		}
 		outcomes[i] = both(outcomes[i], out)
 	}
-	for _, i := range atHere {
+	for _, i := range localIndexes {
 		outcomes[i] = s.renewed(refs[i], known[i], outcomes[i])
 	}
 	return outcomes
 }
 
-// known returns what is known of the claim. One that another process of this host has joined
-// is looked up in the local store: a hold that goes on here. nil: there is none.
+// known returns the claim, or nil if it does not exist. A claim that another process on this host
+// joined is adopted from the local store.
 func (s *Store) known(ctx context.Context, ref driver.Ref) (*claim, error) {
-	p := place{ref.Name, ref.Token.ID}
+	p := claimKey{ref.Name, ref.Token.ID}
 	s.mu.Lock()
 	k := s.claims[p]
 	s.mu.Unlock()
@@ -70,9 +70,9 @@ func (s *Store) known(ctx context.Context, ref driver.Ref) (*claim, error) {
 		if e.ID != ref.Token.ID || !e.Held() && ref.Token.Ticket != 0 {
 			continue
 		}
-		k = &claim{turn: make(chan struct{}, 1), c: e.Claim, here: e.Ticket, ticket: ref.Token.Ticket}
+		k = &claim{turn: make(chan struct{}, 1), c: e.Claim, localTicket: e.Ticket, ticket: ref.Token.Ticket}
 		k.c.TTL = ref.TTL
-		k.there, k.adopted = ref.Token.Ticket, true
+		k.primaryTicket, k.adopted = ref.Token.Ticket, true
 		s.mu.Lock()
 		s.claims[p] = k
 		s.mu.Unlock()
@@ -91,7 +91,7 @@ func (s *Store) resolveAdopted(k *claim, primary lease.Standing) (degraded bool)
 	degraded = k.adopted && primary.State == lease.Gone && primary.Holder == nil && !primary.Seal.Closed()
 	k.adopted = false
 	if degraded {
-		k.there, k.why = 0, errAdopted
+		k.primaryTicket, k.cause = 0, errAdopted
 	}
 	return degraded
 }
@@ -102,7 +102,7 @@ func (s *Store) renewPrimary(ctx context.Context, refs []driver.Ref) []driver.Ou
 	if len(refs) == 0 {
 		return nil
 	}
-	outcomes, err := ask(s, ctx, s.patience(ctx), func(ctx context.Context) ([]driver.Outcome, error) {
+	outcomes, err := callPrimary(s, ctx, s.timeout(ctx), func(ctx context.Context) ([]driver.Outcome, error) {
 		all := s.primary.Renew(ctx, refs)
 		for _, out := range all {
 			if out.Err == nil || !unavailable(out.Err) {
@@ -121,82 +121,82 @@ func (s *Store) renewPrimary(ctx context.Context, refs []driver.Ref) []driver.Ou
 	return outcomes
 }
 
-// both is the outcome of a claim that both stores have: it is held as long as both say so.
-func both(here, there driver.Outcome) driver.Outcome {
+// both combines the outcomes of a full hold, which lasts only while both stores have it.
+func both(local, primary driver.Outcome) driver.Outcome {
 	switch {
-	case there.Err != nil || there.State != lease.Held: // mutant: whole-hold-ends
-		return there
-	case here.Err != nil || here.State != lease.Held:
-		return here
+	case primary.Err != nil || primary.State != lease.Held: // mutant: whole-hold-ends
+		return primary
+	case local.Err != nil || local.State != lease.Held:
+		return local
 	}
-	there.Lease, there.Asked = min(here.Lease, there.Lease), min(here.Asked, there.Asked)
-	return there
+	primary.Lease, primary.Asked = min(local.Lease, primary.Lease), min(local.Asked, primary.Asked)
+	return primary
 }
 
-// renewed is the outcome as the caller knows the claim. One that holds on this host only
-// asks the primary once more, and hears of it with its next renewal.
+// renewed converts an outcome to the caller's view of the claim. For a degraded hold, it starts an
+// attempt on the primary, whose result the next renewal reports.
 func (s *Store) renewed(ref driver.Ref, k *claim, out driver.Outcome) driver.Outcome {
 	if out.Err != nil {
 		return out
 	}
 	s.mu.Lock()
-	k.ends = max(k.ends, elapsed.Now().Add(ref.TTL))
-	degraded, waits, why, lost := k.why != nil && k.there == 0, k.ticket == 0, k.why, k.lost
+	k.expires = max(k.expires, elapsed.Now().Add(ref.TTL))
+	degraded, waits, cause, lost := k.cause != nil && k.primaryTicket == 0, k.ticket == 0, k.cause, k.lost
 	s.mu.Unlock()
 	switch {
 	case lost != nil:
-		s.strike(ref.Name, ref.Token.ID)
+		s.removeClaim(ref.Name, ref.Token.ID)
 		return driver.Outcome{Standing: *lost}
 	case waits:
-		// It stands in the local queue, or holds there and waits for the primary.
+		// The claim is in the local queue, or holds the local lock and waits for the primary.
 		out.Ticket, out.Room = 0, 0
 		if out.State == lease.Held {
 			out.State = lease.Waiting
 		}
 		return out
 	case out.State != lease.Held:
-		s.strike(ref.Name, ref.Token.ID)
+		s.removeClaim(ref.Name, ref.Token.ID)
 		return out
 	case degraded:
-		s.reach(ref.Name, k, out.Standing)
+		s.promote(ref.Name, k, out.Standing)
 	}
-	out.Ticket, out.Degraded = ref.Token.Ticket, why
+	out.Ticket, out.Degraded = ref.Token.Ticket, cause
 	return out
 }
 
-// reach asks the primary for a hold of this host in the background: a primary that hangs
-// must not cost a renewal its time. One that refuses is no reason to end what goes on here.
-func (s *Store) reach(name string, k *claim, here lease.Standing) {
+// promote tries to acquire a degraded hold's lock on the primary. It runs in the background so that
+// a hung primary does not delay renewals. An error does not end the hold.
+func (s *Store) promote(name string, k *claim, local lease.Standing) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.closed || k.reaches != nil {
+	if s.closed || k.cancelPromote != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(s.ctx, s.o.Patience)
-	k.reaches = cancel
+	k.cancelPromote = cancel
 	s.work.Go(func() {
 		defer func() {
 			cancel()
-			s.note(func() { k.reaches = nil })
+			s.withLock(func() { k.cancelPromote = nil })
 		}()
 		if !k.begin(ctx) {
 			return
 		}
 		defer k.end()
 
-		st, err := s.joinPrimary(ctx, name, k, k.c, here)
+		st, err := s.joinPrimary(ctx, name, k, k.c, local)
 		if err == nil && (st.State == lease.Gone || st.State == lease.Left) {
 			st.State = lease.Gone
-			s.note(func() { k.lost = &st }) // mutant: loser-keeps-host-lock
-			s.Tell(driver.Notice{})         // so that it is asked for now
+			s.withLock(func() { k.lost = &st }) // mutant: loser-keeps-host-lock
+			s.Tell(driver.Notice{})             // trigger a renewal now
 		}
 	})
 }
 
-func (s *Store) strike(name, id string) {
+func (s *Store) removeClaim(name, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	delete(s.claims, place{name, id})
+	delete(s.claims, claimKey{name, id})
 }
