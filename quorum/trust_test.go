@@ -53,3 +53,20 @@ func TestNoticesOfAMemberAreForwarded(t *testing.T) {
 		})
 	})
 }
+
+// A read can see votes of a round that its own Store has not won, or is about to withdraw.
+func TestWaitGrantsNoLeaseFromARead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := lease.Claim{ID: lease.NewID(), TTL: time.Minute}
+		s := quorumOfFive(t, func() driver.Store {
+			member := memstore.New()
+			if _, err := member.Join(t.Context(), "x", c); err != nil {
+				t.Fatal(err)
+			}
+			return member
+		})
+		if st, err := s.Wait(t.Context(), "x", c.ID, 0); err != nil || st.State != lease.Held || st.Lease != 0 {
+			t.Errorf("Wait = %v for %v, error %v; want held without a lease", st.State, st.Lease, err)
+		}
+	})
+}

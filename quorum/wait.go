@@ -65,7 +65,7 @@ func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, erro
 	sentAt := elapsed.Now()
 	q, err := s.Inspect(ctx, name)
 	st := q.Standing(id, q.Now)
-	st.Lease = 0
+	st.Lease = 0 // mutant: quorum-read-lease
 	return waitlist.Dated(st, sentAt), err
 }
 

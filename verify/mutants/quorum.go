@@ -222,4 +222,9 @@ var quorumMutants = []Mutant{
 		Mark: "no-time-is-no-silence", Old: "	if responded || ctx.Err() == nil {", New: "	if true {",
 		Dir: "quorum", Run: "TestCallerDeadlineDoesNotOpenBreaker",
 	},
+	{
+		Name: "a read of the members proves a lease", Rule: "8 quorum",
+		Mark: "quorum-read-lease", Old: "st.Lease = 0", New: "",
+		Dir: "quorum", Run: "TestWaitGrantsNoLeaseFromARead",
+	},
 }
