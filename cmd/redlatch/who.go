@@ -108,6 +108,9 @@ func whoPage(name string, q *lease.Queue) string {
 		line("holder", "%s", holderLine(e.Owner))
 		line("since", "%s  (%s ago)     lease %s", e.Granted.UTC().Format("2006-01-02 15:04:05 UTC"), duration.Format(q.Now.Sub(e.Granted)), leaseText(e, q.Now))
 		fence := fmt.Sprint(e.Ticket)
+		if e.Room > 0 {
+			fence += fmt.Sprintf("  (its goroutines use %d to %d)", e.Ticket-uint64(e.Room), e.Ticket)
+		}
 		if len(e.Owner.Labels) > 0 {
 			fence += "        labels " + labelsText(e.Owner.Labels)
 		}
