@@ -103,6 +103,7 @@ func (a *attempt) loop(ctx context.Context, cancel context.CancelCauseFunc, st l
 			defer time.AfterFunc(limit, func() { cancel(errMaxWait) }).Stop()
 		}
 		if delay, ok := finalPollDelay(ctx, limit); ok {
+			a.waitContext(ctx) // pollNow may run before the first Wait
 			defer time.AfterFunc(delay, a.pollNow).Stop()
 		}
 		a.reportWaiting(st)
@@ -146,9 +147,18 @@ func (a *attempt) next(ctx context.Context) (lease.Standing, error) {
 			return st, err
 		}
 		a.waitCtx = nil // interrupted by pollNow
-		a.ask.Failed()
+		a.ask.Failed()  // so that the next call is a Join
+		a.ask.Look(elapsed.Now())
+		// A shared claim polls for one waiter, and a failure must not end the wait of the others.
+		if st, err = a.join(ctx); err == nil || !a.shared { // mutant: failed-final-poll
+			return st, err
+		}
 	}
-	if a.shared {
+	return a.join(ctx)
+}
+
+func (a *attempt) join(ctx context.Context) (lease.Standing, error) {
+	if a.queue != nil {
 		a.claim.Age = a.waited() // mutant: line-age
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)

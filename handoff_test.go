@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
 
@@ -200,5 +202,128 @@ func TestLocalWaiterTimesOutWithErrHeldBetweenTwoClaims(t *testing.T) {
 		err := (<-last).err
 		mustBe(t, err, redlatch.ErrHeld)
 		mustNotBe(t, err, redlatch.ErrUnavailable)
+	})
+}
+
+func TestFailedFinalPollDoesNotFailOtherWaiters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, m := pair(t)
+		held := mustLock(t, b, "x", redlatch.Options{})
+		direct := startLock(t.Context(), a, redlatch.Options{})
+		unlimited := startLock(t.Context(), a, redlatch.Options{})
+		limited := startLock(t.Context(), a, redlatch.Options{MaxWait: time.Second})
+		m.set(func(m *meddler) { m.down = true })
+		mustBe(t, (<-limited).err, redlatch.ErrHeld)
+		m.set(func(m *meddler) { m.down = false })
+		mustUnlock(t, held)
+		mustUnlock(t, (<-direct).held)
+		mustBe(t, (<-unlimited).err, nil)
+	})
+}
+
+func TestFinalPollSurvivesASlowObserver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := noWakeups{memstore.New()}
+		held := mustLock(t, locker(t, store, redlatch.Config{}), "x", redlatch.Options{})
+		l := locker(t, store, redlatch.Config{Observer: redlatch.Observer{Waiting: func(redlatch.Event) {
+			mustUnlock(t, held)
+			time.Sleep(950 * time.Millisecond)
+		}}})
+		mustLock(t, l, "x", redlatch.Options{MaxWait: time.Second})
+	})
+}
+
+func TestRetriedClaimKeepsItsPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, b, m := pair(t)
+		a := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait, Owner: redlatch.Owner{Name: "early"}})
+		mustLock(t, b, "x", redlatch.Options{})
+		m.set(func(m *meddler) { m.down = true })
+		startLock(t.Context(), a, redlatch.Options{})
+		time.Sleep(time.Second)
+		startLock(t.Context(), b, redlatch.Options{})
+		m.set(func(m *meddler) { m.down = false })
+		time.Sleep(2 * time.Second)
+		q := must(b.Inspect(t.Context(), "x"))
+		if first := q.Waiters()[0].Owner.Name; first != "early" {
+			t.Errorf("the first waiter is %s, which arrived later", first)
+		}
+	})
+}
+
+func TestResumedFenceWithSeveralLocalWaiters(t *testing.T) {
+	for _, confirm := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b, _ := pair(t)
+			first := mustLock(t, a, "x", redlatch.Options{})
+			got := inLine(t, a, 2, redlatch.Options{Confirm: confirm})
+			mustUnlock(t, first)
+			held := <-got
+			if q := must(b.Inspect(t.Context(), "x")); !q.Holders()[0].HasFence(held.Fence()) {
+				t.Errorf("Inspect shows %+v, which excludes fence %d", q.Holders(), held.Fence())
+			}
+			resumed := must(b.Resume(t.Context(), "x", held.Token(), redlatch.Options{}))
+			resumed.Abandon()
+			mustUnlock(t, held)
+			if f, next := resumed.Fence(), <-got; f < held.Fence() || f >= next.Fence() || confirm && f != held.Fence() {
+				t.Errorf("Confirm %v: fence %d was resumed as %d, and the next is %d", confirm, held.Fence(), f, next.Fence())
+			}
+		})
+	}
+}
+
+// hotLock returns a hold of "x" that follows enough short holds to make the lock hot.
+func hotLock(t *testing.T, l *redlatch.Locker) *redlatch.Held {
+	held := mustLock(t, l, "x", redlatch.Options{})
+	got := inLine(t, l, 20, redlatch.Options{})
+	for range 20 {
+		mustUnlock(t, held)
+		held = <-got
+	}
+	return held
+}
+
+func TestDescriptionOnAHotLock(t *testing.T) {
+	for name, tt := range map[string]struct {
+		o     redlatch.Options
+		delay time.Duration
+		want  string
+	}{
+		"default":                  {},
+		"after a pause":            {delay: time.Second, want: "mine"},
+		"Confirm, as in elect":     {o: redlatch.Options{Confirm: true}, want: "mine"},
+		"SealFail, as in once":     {o: redlatch.Options{OnSeal: lease.SealFail}, want: "mine"},
+		"NoRenew, as in once.Mark": {o: redlatch.Options{NoRenew: true}, want: "mine"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, b, _ := pair(t)
+				held := hotLock(t, a)
+				time.Sleep(tt.delay)
+				tt.o.Note, tt.o.Labels = "mine", map[string]string{"request": "mine"}
+				got := inLine(t, a, 1, tt.o)
+				mustUnlock(t, held)
+				held = <-got
+				q := must(b.Inspect(t.Context(), "x"))
+				for _, o := range []redlatch.Owner{held.Owner(), q.Holders()[0].Owner} {
+					if o.Note != tt.want || o.Labels["request"] != tt.want {
+						t.Errorf("got note %q and labels %v, want %q", o.Note, o.Labels, tt.want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestOversizedDescriptionIsRejectedOnAHotLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, _ := pair(t)
+		hotLock(t, a)
+		long := strings.Repeat("&", lease.MaxOwner/3-2) // fits only before it is escaped
+		for _, o := range []redlatch.Options{{Note: long}, {Labels: map[string]string{"k": long}}, {Labels: map[string]string{long: ""}}} {
+			o.MaxWait = time.Second
+			_, err := a.Lock(t.Context(), "x", o)
+			mustBe(t, err, redlatch.ErrInvalid)
+		}
 	})
 }

@@ -113,6 +113,18 @@ func (qs *localQueues) enter(r *request) (*localQueue, *waiter) {
 	return q, nil
 }
 
+// omitsOwner reports whether enter would omit the request's Note and Labels whatever their values.
+// They then need not be encoded, which costs more than a handoff.
+func (qs *localQueues) omitsOwner(r *request) bool {
+	if !r.canQueueLocally() { // mutant: own-claim-keeps-note
+		return false
+	}
+	qs.mu.Lock()
+	defer qs.mu.Unlock()
+	q := qs.all[queueKey{r.name, "", r.o.TTL, r.o.StopMargin}]
+	return q != nil && q.children == 0 && q.isHot(r.start)
+}
+
 func (qs *localQueues) create(key queueKey) *localQueue {
 	q := &localQueue{queues: qs, key: key}
 	qs.all[key] = q

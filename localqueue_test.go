@@ -318,11 +318,11 @@ func TestTheLastReleaseLeavesNothing(t *testing.T) {
 	}
 }
 
-func must(held *redlatch.Held, err error) *redlatch.Held {
+func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
 	}
-	return held
+	return v
 }
 
 func TestALineHearsWhatTheStoreSays(t *testing.T) {

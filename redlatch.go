@@ -48,7 +48,9 @@ type Locker struct {
 	store    driver.Store
 	features driver.Features
 	cfg      Config
-	ownerErr error // cfg.Owner is too large to store
+
+	ownerSize int   // of cfg.Owner when encoded
+	ownerErr  error // cfg.Owner is too large to store
 
 	renewals      *renewal.Scheduler
 	retrier       releaseRetrier
@@ -87,7 +89,8 @@ func New(store driver.Store, cfg Config) (*Locker, error) {
 	}
 	cfg.Owner = ownerDefaults(cfg.Owner)
 	l := &Locker{
-		store: store, features: f, cfg: cfg, ownerErr: cfg.Owner.CheckSize(),
+		store: store, features: f, cfg: cfg,
+		ownerSize: len(lease.TokenTail(cfg.Owner)), ownerErr: cfg.Owner.CheckSize(),
 		retrier: releaseRetrier{store: store},
 		queues:  localQueues{all: make(map[queueKey]*localQueue)},
 		joins:   cancelSet{calls: make(map[string]context.CancelFunc)},
@@ -145,63 +148,6 @@ func (l *Locker) Do(ctx context.Context, name string, o Options, fn func(ctx con
 		}
 	}()
 	return fn(inner, held)
-}
-
-// Close fails waiting calls with ErrClosed, cancels the contexts of all held locks, and releases
-// the locks unless Config.KeepOnClose is set. It returns once the Locker's goroutines and the
-// Observer's functions have returned. It does not close the store.
-//
-// Close does not wait for work that runs under a lock, so let that finish first. Otherwise the next
-// holder may overlap with it, and its Unlock or Do returns ErrLost and ErrClosed.
-//
-// Background retries of failed releases stop after two seconds without a response, and those locks
-// expire in the store. If ctx ends first, Close returns its error and the shutdown continues; call
-// Close again to wait for it.
-func (l *Locker) Close(ctx context.Context) error {
-	l.mu.Lock()
-	if !l.closed {
-		l.closed = true
-		go l.shutdown()
-	}
-	l.mu.Unlock()
-
-	select {
-	case <-l.done:
-		return l.closeErr
-	case <-ctx.Done():
-		return &Error{Op: "close", Err: context.Cause(ctx)}
-	}
-}
-
-// shutdown stops each component after those that can give it more work.
-func (l *Locker) shutdown() {
-	defer close(l.done)
-	l.cancel(ErrClosed)
-	l.joins.cancelAll()
-	l.calls.Wait()
-	l.closeErr = l.closeHolds()
-	l.releases.Wait() // mutant: close-waits-for-release
-	l.renewals.Close()
-	l.retrier.close()
-	l.events.wait()
-}
-
-func (l *Locker) closeHolds() error {
-	const concurrency = 32
-	holders := l.renewals.Holders()
-	errs := make([]error, len(holders))
-	slots := make(chan struct{}, concurrency)
-	var work sync.WaitGroup
-	for i, holder := range holders {
-		slots <- struct{}{}
-		work.Go(func() {
-			h := holder.(leaseEvents).hold
-			errs[i] = wrap("close", h.name(), h.close())
-			<-slots
-		})
-	}
-	work.Wait()
-	return errors.Join(errs...)
 }
 
 // enter registers a call that Close must wait for. The caller must call l.calls.Done.

@@ -102,34 +102,8 @@ func (h *hold) unref(seal *sealRequest) (done bool, err error) {
 		h.reportReleased(nil)
 		return true, nil
 	}
-	err = h.releaseInStore()
+	err = h.releaseInStore(h.leave)
 	return r.final != nil, err
-}
-
-// close ends the hold for Locker.Close. It does not report a loss that was already known.
-func (h *hold) close() error {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	r := &h.release
-	if r.final != nil {
-		return nil
-	}
-	if h.l.cfg.KeepOnClose {
-		h.stop(ErrClosed)
-		r.final = cmp.Or(h.lostError(), ErrClosed)
-		h.finish(ErrClosed)
-		return nil
-	}
-	knownLost := h.lease().Lost() != nil
-	h.cancel(ErrClosed)
-	err := h.releaseInStore()
-	if errors.Is(r.final, ErrNotHeld) {
-		r.final = releasedByCloseError{}
-	}
-	if knownLost {
-		return nil
-	}
-	return err
 }
 
 // stop ends the hold's renewals and context, and reports whether the lease was still trusted. No
@@ -143,7 +117,8 @@ func (h *hold) stop(cause error) bool {
 	return trusted
 }
 
-func (h *hold) releaseInStore() error {
+// releaseInStore stops the hold and calls leave to remove its claim.
+func (h *hold) releaseInStore(leave func() error) error {
 	r := &h.release
 	var withdrawn <-chan struct{}
 	if !r.started() {
@@ -152,7 +127,7 @@ func (h *hold) releaseInStore() error {
 		r.trusted = h.stop(errReleased)
 		withdrawn = h.queue.releasing(h)
 	}
-	err := h.leave()
+	err := leave()
 	awaitWithdrawal(withdrawn)
 	if lost := h.lostError(); lost != nil {
 		err = lost // more important than a failed release
@@ -206,13 +181,18 @@ func (h *hold) leave() error {
 		if driver.Done(err) { // mutant: done-release-not-repeated
 			return err
 		}
-		end := h.lease().Ends()
-		h.l.retrier.release(h.caller, h.entry.Name, h.entry.ID, seal, end) // mutant: release-error
-		if left := end.Sub(elapsed.Now()); left > 0 {
-			err = fmt.Errorf("it stays locked for up to %v more: %w", left.Round(time.Millisecond), err)
-		}
-		return err
+		return h.retryInBackground(seal, err)
 	}
+}
+
+// retryInBackground passes a release to the retrier, and adds to err how long the lock may remain.
+func (h *hold) retryInBackground(seal sealRequest, err error) error {
+	end := h.lease().Ends()
+	h.l.retrier.release(h.caller, h.entry.Name, h.entry.ID, seal, end) // mutant: release-error
+	if left := end.Sub(elapsed.Now()); left > 0 {
+		err = fmt.Errorf("it stays locked for up to %v more: %w", left.Round(time.Millisecond), err)
+	}
+	return err
 }
 
 // leaveOnce sends one Leave. It returns a *LostError if the response shows a loss, and the store's

@@ -60,7 +60,7 @@ func (l *Locker) callerName(full string) string { return full[len(l.cfg.Prefix):
 // setOwner combines the Locker's Owner with the request's Note and Labels. Requests that have
 // neither share one Owner, which saves memory in a process with many locks.
 func (r *request) setOwner() error {
-	if r.o.Note == "" && len(r.o.Labels) == 0 {
+	if r.o.Note == "" && len(r.o.Labels) == 0 || r.maxOwnerSize() <= lease.MaxOwner && r.l.queues.omitsOwner(r) {
 		r.owner = &r.l.cfg.Owner
 		return r.l.ownerErr
 	}
@@ -77,6 +77,16 @@ func (r *request) setOwner() error {
 		return nil // CheckSize would encode the owner a second time
 	}
 	return owner.CheckSize()
+}
+
+// maxOwnerSize returns an upper bound on the size of the request's encoded owner.
+func (r *request) maxOwnerSize() int {
+	const perByte, perField = len("%FF"), len("&l.=")
+	size := r.l.ownerSize + perField + perByte*len(r.o.Note)
+	for key, value := range r.o.Labels {
+		size += perField + perByte*(len(key)+len(value))
+	}
+	return size
 }
 
 func (r *request) newClaim() lease.Claim {

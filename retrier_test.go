@@ -222,3 +222,51 @@ func TestReleaseCarriesTheCallersContextValues(t *testing.T) {
 		}
 	})
 }
+
+func TestCloseDuringAnOutageIsBoundedForAnyNumberOfLocks(t *testing.T) {
+	for name, tt := range map[string]struct {
+		outage time.Duration // before Close
+		keep   bool
+		want   error
+	}{
+		"held":        {want: redlatch.ErrUnavailable},
+		"renewing":    {outage: 11 * time.Second, want: redlatch.ErrUnavailable},
+		"lost":        {outage: time.Minute},
+		"KeepOnClose": {outage: 11 * time.Second, keep: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := &meddler{Store: memstore.New()}
+				l := must(redlatch.New(m, redlatch.Config{KeepOnClose: tt.keep}))
+				for i := range 1000 {
+					mustLock(t, l, strconv.Itoa(i), redlatch.Options{})
+				}
+				m.set(func(m *meddler) { m.hung = true })
+				time.Sleep(tt.outage)
+				start := time.Now()
+				err := l.Close(t.Context())
+				if took := time.Since(start); !errors.Is(err, tt.want) || took > 10*time.Second {
+					t.Errorf("Close returned %.100v after %v, want %v within 10s", err, took, tt.want)
+				}
+			})
+		})
+	}
+}
+
+func TestCloseReleasesAllLocksIfTheStoreRecovers(t *testing.T) {
+	for outage, want := range map[time.Duration]error{time.Second: nil, 6 * time.Second: redlatch.ErrUnavailable} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &meddler{Store: memstore.New()}
+			l := must(redlatch.New(m, redlatch.Config{}))
+			for i := range 500 {
+				mustLock(t, l, strconv.Itoa(i), redlatch.Options{TTL: time.Hour})
+			}
+			m.set(func(m *meddler) { m.down, m.late = true, 500*time.Millisecond })
+			time.AfterFunc(outage, func() { m.set(func(m *meddler) { m.down = false }) })
+			mustBe(t, l.Close(t.Context()), want)
+			for name := range m.Names(t.Context(), "") {
+				t.Fatalf("after an outage of %v, %s is still locked", outage, name)
+			}
+		})
+	}
+}

@@ -68,15 +68,19 @@ func (s *Scheduler) Add(e *Entry, terms lease.Terms, from lease.Instant, length 
 	e.keeper.Began(now) // mutant: hold-begins-late
 
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if e.Holder != nil {
 		s.held[e] = struct{}{}
 	}
 	if len(s.held) > batchSize { // avoid renewing in one burst what was acquired in one
 		e.keeper.Spread(rand.Float64())
 	}
-	s.schedule(e, e.keeper.Tick(now))
+	lost := s.schedule(e, e.keeper.Tick(now))
 	s.armTimer()
+	s.mu.Unlock()
+
+	if lost { // the process was paused after it accepted the grant // mutant: lost-before-add
+		notifyLost(e)
+	}
 }
 
 // Transfer stops e and continues its lease as next, which is first renewed no later than confirmAt.

@@ -118,4 +118,14 @@ var timeMutants = []Mutant{
 		Mark: "backdated-renewal", Old: "min(sent, cmp.Or(st.Asked, sent))", New: "sent",
 		Dir: ".", Run: "TestRule1",
 	},
+	{
+		Name: "a lease that expired before its hold began is not reported", Rule: "6.1",
+		Mark: "lost-before-add", Old: "if lost", New: "if lost && false",
+		Dir: "internal/renewal", Run: "TestAddReportsAnExpiredLease",
+	},
+	{
+		Name: "Close waits for every lock during an outage", Rule: "6.4",
+		Mark: "close-bounded", Old: " || outage.Load()", New: "",
+		Dir: ".", Run: "TestCloseDuringAnOutage",
+	},
 }

@@ -57,4 +57,14 @@ var turnMutants = []Mutant{
 		Mark: "token-in-flight", Old: "err == nil", New: "true",
 		Dir: ".", Run: "TestWithToken",
 	},
+	{
+		Name: "goroutines: one waiter's failed poll fails the others", Rule: "10",
+		Mark: "failed-final-poll", Old: "!a.shared", New: "true",
+		Dir: ".", Run: "TestFailedFinalPoll",
+	},
+	{
+		Name: "goroutines: a request with its own claim loses its note", Rule: "10",
+		Mark: "own-claim-keeps-note", Old: "!r.canQueueLocally()", New: "false",
+		Dir: ".", Run: "TestDescriptionOnAHotLock",
+	},
 }

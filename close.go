@@ -1,0 +1,118 @@
+package redlatch
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
+)
+
+// Close fails waiting calls with ErrClosed, cancels the contexts of all held locks, and releases
+// the locks unless Config.KeepOnClose is set. It returns once the Locker's goroutines and the
+// Observer's functions have returned. It does not close the store.
+//
+// Close does not wait for work that runs under a lock, so let that finish first. Otherwise the next
+// holder may overlap with it, and its Unlock or Do returns ErrLost and ErrClosed.
+//
+// If the store does not respond, Close gives up after about 8 s however many locks are held, and
+// returns ErrUnavailable for each. They then expire in the store. If ctx ends first, Close returns
+// its error and the shutdown continues; call Close again to wait for it.
+func (l *Locker) Close(ctx context.Context) error {
+	l.mu.Lock()
+	if !l.closed {
+		l.closed = true
+		go l.shutdown()
+	}
+	l.mu.Unlock()
+
+	select {
+	case <-l.done:
+		return l.closeErr
+	case <-ctx.Done():
+		return &Error{Op: "close", Err: context.Cause(ctx)}
+	}
+}
+
+// shutdown stops each component after those that can give it more work.
+func (l *Locker) shutdown() {
+	defer close(l.done)
+	l.cancel(ErrClosed)
+	l.joins.cancelAll()
+	l.calls.Wait()
+	l.closeErr = l.closeHolds()
+	l.releases.Wait() // mutant: close-waits-for-release
+	l.renewals.Close()
+	l.retrier.close()
+	l.events.wait()
+}
+
+// closeHolds ends all holds. Once it has run for as long as one Unlock may, the next release that
+// gets no response makes it pass the remaining ones to the retrier.
+func (l *Locker) closeHolds() error {
+	const concurrency = 32
+	holders, start := l.renewals.Holders(), time.Now()
+	errs := make([]error, len(holders))
+	slots := make(chan struct{}, concurrency)
+	var outage atomic.Bool
+	var work sync.WaitGroup
+	for i, holder := range holders {
+		h := holder.(leaseEvents).hold
+		slots <- struct{}{}
+		if l.cfg.KeepOnClose || outage.Load() { // mutant: close-bounded
+			<-slots // this sends nothing, but may have to wait for a renewal in flight
+			work.Go(func() { errs[i] = h.close(h.leaveLater) })
+			continue
+		}
+		work.Go(func() {
+			errs[i] = h.close(func() error {
+				err := h.leave()
+				if errors.Is(err, ErrUnavailable) && time.Since(start) >= callTimeout {
+					outage.Store(true)
+				}
+				return err
+			})
+			<-slots
+		})
+	}
+	work.Wait()
+	return errors.Join(errs...)
+}
+
+// close ends the hold and, unless KeepOnClose is set, releases it with leave. It does not report a
+// loss that was already known.
+func (h *hold) close(leave func() error) error {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	r := &h.release
+	if r.final != nil {
+		return nil
+	}
+	if h.l.cfg.KeepOnClose {
+		h.stop(ErrClosed)
+		r.final = cmp.Or(h.lostError(), ErrClosed)
+		h.finish(ErrClosed)
+		return nil
+	}
+	knownLost := h.lease().Lost() != nil
+	h.cancel(ErrClosed)
+	err := h.releaseInStore(leave)
+	if errors.Is(r.final, ErrNotHeld) {
+		r.final = releasedByCloseError{}
+	}
+	if knownLost {
+		return nil
+	}
+	return wrap("close", h.name(), err)
+}
+
+var errEarlierReleaseFailed = &kindError{ErrUnavailable, errors.New("the release of another lock timed out")}
+
+// leaveLater is like leave, but passes the claim directly to the retrier.
+func (h *hold) leaveLater() error {
+	h.release.firstSent = cmp.Or(h.release.firstSent, elapsed.Now())
+	return h.retryInBackground(h.releaseSeal(), errEarlierReleaseFailed)
+}
