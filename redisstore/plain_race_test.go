@@ -122,6 +122,7 @@ func TestAPlainRenewalKeepsWhatAnotherHasBought(t *testing.T) {
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
 	p, other := newPlain(t, server, r.Addr()), newStore(t, server.Addr(), Options{})
+	withoutIndex(p.plainStore) // its PEXPIRE would be caught instead of the renewal's
 	c, bystander := claim(long), claim(long)
 	ref := func(name string, c lease.Claim, ttl time.Duration) driver.Ref {
 		st := join(t, p.plainStore, name, c, lease.Held)
