@@ -18,12 +18,12 @@ func (a *app) lockToBreak(ctx context.Context, locks *redlatch.Locker, name stri
 	if err != nil {
 		return inventory.Lock{}, err
 	}
-	if len(s.running) == 0 {
+	if len(s.Running) == 0 {
 		return s.Lock, nil
 	}
 	var names []string
-	for _, job := range s.running {
-		if len(s.running) == 1 || job.Queue.Holders()[0].HasFence(fence) {
+	for _, job := range s.Running {
+		if len(s.Running) == 1 || job.Queue.Holders()[0].HasFence(fence) {
 			return job, nil
 		}
 		names = append(names, quoted(job.Name))

@@ -44,10 +44,6 @@ user's.`,
 			switch {
 			case end:
 				return a.endHold(args[0], &o)
-			case !extend && strings.Contains(args[0], "*"):
-				f := usage("hold takes one lock name, not a pattern: %s would block no matching job", quoted(args[0]))
-				f.next = "reserve each lock separately; if the name really contains *, use redlatch acquire --ttl"
-				return f
 			case o.ttl == 0:
 				f := usage("--for is missing: specify how long to reserve %s", quoted(args[0]))
 				f.next = "redlatch hold " + quoted(args[0]) + " --for 2h"
@@ -83,6 +79,9 @@ func (a *app) hold(name string, o *acquireOptions, extend bool) error {
 			return o.conflicted(err)
 		}
 		defer a.warnOnceNotBlocked(locks, name)
+		if strings.Contains(name, "*") {
+			defer a.warn("%s is one lock name, not a pattern: this reservation does NOT block matching jobs; reserve each lock separately", quoted(name))
+		}
 		if a.json {
 			doc := holdOf(held, o.ttl, store.name)
 			doc.ExpiresAt = reservedUntil(locks, held)
@@ -98,7 +97,8 @@ func (a *app) hold(name string, o *acquireOptions, extend bool) error {
 
 // warnOnceNotBlocked points out that once jobs lock NAME@PERIOD and ignore a reservation of NAME.
 func (a *app) warnOnceNotBlocked(locks *redlatch.Locker, name string) {
-	periods := a.periods(context.Background(), locks, name)
+	periods, err := inventory.Periods(context.Background(), locks, name)
+	a.reportSearchError(name, err)
 	if slices.ContainsFunc(periods, inventory.Lock.IsOnceRecord) || len(inventory.Running(name, periods)) > 0 {
 		a.warn("this reservation does NOT block the once job %s, which uses a separate lock for each period", lease.Printable(name))
 		a.warn("to block one period, reserve %s", quoted(name+"@PERIOD"))

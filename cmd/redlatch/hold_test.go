@@ -77,7 +77,7 @@ func TestHold(t *testing.T) {
 func TestHoldReportsWhatItCannotBlock(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	has(t, start(t, store, "hold", "nightly/*", "--for", "2h").want(codeUsage).err.String(), "not a pattern")
+	has(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(0).err.String(), "not a pattern")
 	has(t, start(t, store, "is-held", "nightly/*").want(codeFree).err.String(), "not a pattern")
 	has(t, start(t, store, "hold", "new", "--for", "2h").want(0).err.String(), "once --per")
 	start(t, store, "once", "--per", "day", "job", "true").want(0)

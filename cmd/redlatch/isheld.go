@@ -42,7 +42,7 @@ The result can be out of date immediately. To act only while a lock is free, acq
 				if a.json {
 					a.document(a.out, a.statusJSON(s, store))
 				}
-				if inventory.State(&s.Queue) == inventory.Free && len(s.running) == 0 {
+				if inventory.State(&s.Queue) == inventory.Free && len(s.Running) == 0 {
 					a.code = codeFree
 				}
 				return nil

@@ -67,9 +67,10 @@ func (a *app) wait(name string, timeout time.Duration, with sharing) error {
 		if err := with.check(locks.Features(), store); err != nil {
 			return err
 		}
-		ctx, stop := untilSignal("waiting")
+		untimed, stop := untilSignal("waiting")
 		defer stop()
-		end := never()
+		ctx := untimed
+		var end <-chan time.Time
 		if timeout != forever {
 			end = time.After(timeout)
 			var cancel context.CancelFunc
@@ -89,9 +90,9 @@ func (a *app) wait(name string, timeout time.Duration, with sharing) error {
 			}
 			return context.Cause(ctx)
 		}
-		poll := a.poller(locks, name, with)
+		poll := a.poller(untimed, ctx, locks, name, with)
 		for pause := firstLook; ; pause = min(2*pause, lastLook) {
-			q, err := poll(ctx)
+			q, err := poll()
 			if end, ok := ctx.Deadline(); ok && err != nil && time.Until(end) < firstLook {
 				<-ctx.Done() // the connection has the same limit, and may find it first
 			}
@@ -131,30 +132,21 @@ func (a *app) wait(name string, timeout time.Duration, with sharing) error {
 }
 
 // poller returns a function that reads the lock, or a once job that is running under its name.
-func (a *app) poller(locks *redlatch.Locker, name string, with sharing) func(context.Context) (lease.Queue, error) {
-	job := "" // remembered so that each poll does not list every period
-	return func(ctx context.Context) (lease.Queue, error) {
-		if with != (sharing{}) {
-			return locks.Inspect(ctx, name)
+// timed is ctx with the deadline of the wait.
+func (a *app) poller(ctx, timed context.Context, locks *redlatch.Locker, name string, with sharing) func() (lease.Queue, error) {
+	if with != (sharing{}) {
+		return func() (lease.Queue, error) { return locks.Inspect(timed, name) }
+	}
+	p := inventory.Poller{Source: locks, Name: name}
+	p.Deadline, _ = timed.Deadline()
+	return func() (lease.Queue, error) {
+		s, err := p.Poll(ctx)
+		if err == nil {
+			a.reportCaveats(&s)
 		}
-		if job != "" {
-			if q, err := locks.Inspect(ctx, job); err != nil || len(q.Holders()) > 0 {
-				return q, err
-			}
-		}
-		s, err := a.lookup(ctx, locks, name)
-		if err != nil {
-			return lease.Queue{}, err
-		}
-		if len(s.running) == 0 {
-			return s.Queue, ctx.Err() // the search for once jobs may have been cut short
-		}
-		job = s.running[0].Name
-		return s.running[0].Queue, nil
+		return s.Queue, err
 	}
 }
-
-func never() <-chan time.Time { return nil }
 
 // busyText says why a lock is not free.
 func busyText(q *lease.Queue) string {

@@ -66,8 +66,8 @@ func (a *app) unread() (all []string) {
 }
 
 // statusPage formats a lock, or the once jobs running under its name, followed by past periods.
-func statusPage(s *lockStatus) string {
-	shown := s.running
+func statusPage(s *inventory.Status) string {
+	shown := s.Running
 	if len(shown) == 0 {
 		shown = []inventory.Lock{s.Lock}
 	}
@@ -75,7 +75,7 @@ func statusPage(s *lockStatus) string {
 	for _, l := range shown {
 		b.WriteString(whoPage(l.Name, &l.Queue))
 	}
-	for _, p := range s.periods {
+	for _, p := range s.Periods {
 		if !slices.ContainsFunc(shown, func(l inventory.Lock) bool { return l.Name == p.Name }) {
 			fmt.Fprintf(&b, "  %-8s %s is %s\n", "once", lease.Printable(p.Name), busyText(&p.Queue))
 		}

@@ -2,10 +2,12 @@ package inventory
 
 import (
 	"context"
+	"errors"
 	"regexp"
 	"slices"
 	"strings"
 
+	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )
@@ -22,7 +24,11 @@ var calendarPeriod = regexp.MustCompile(`^\d{4}-(W\d\d|\d\d(-\d\d(T\d\d(Z|[+-]\d
 
 // Periods returns the locks named name@PERIOD, which once uses instead of name itself.
 func Periods(ctx context.Context, source Source, name string) ([]Lock, error) {
-	found, err := List(ctx, source, Options{Filter: Filter{Prefix: name + "@"}})
+	o := Options{Filter: Filter{Prefix: name + "@"}}
+	found, err := List(ctx, source, o)
+	if errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(err, ErrStalled) {
+		found, err = List(ctx, source, o) // one timeout should not make a running job look free
+	}
 	return slices.DeleteFunc(found.Locks, func(l Lock) bool { return State(&l.Queue) == Free }), err
 }
 

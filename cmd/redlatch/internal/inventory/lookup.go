@@ -1,0 +1,79 @@
+package inventory
+
+import (
+	"context"
+	"time"
+
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Status is a lock together with the once jobs that use its name.
+type Status struct {
+	Lock
+
+	Periods []Lock // every NAME@PERIOD, read only if the lock itself is free
+	Running []Lock // the periods in which a job is running
+
+	// SearchErr is why Periods could not be read. It does not fail the lookup, because listing may
+	// need more servers or permissions than reading one lock.
+	SearchErr error
+}
+
+// Lookup returns the status of name.
+func Lookup(ctx context.Context, source Source, name string) (*Status, error) {
+	q, err := source.Inspect(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return withPeriods(ctx, source, Lock{name, q}), nil
+}
+
+func withPeriods(ctx context.Context, source Source, lock Lock) *Status {
+	s := &Status{Lock: lock}
+	if State(&lock.Queue) == Free {
+		s.Periods, s.SearchErr = Periods(ctx, source, lock.Name)
+		s.Running = Running(lock.Name, s.Periods)
+	}
+	return s
+}
+
+// A Poller repeatedly reads a lock, or a once job that is running under its name.
+type Poller struct {
+	Source Source
+	Name   string
+
+	// Deadline, if set, limits the reading of one lock. It does not limit the search for once jobs,
+	// which can be slow on a healthy store that has many records.
+	Deadline time.Time
+
+	job string // remembered so that each poll does not list every period
+}
+
+// Poll returns the status of a running once job if there is one, and otherwise that of p.Name.
+func (p *Poller) Poll(ctx context.Context) (Status, error) {
+	if p.job != "" {
+		if q, err := p.inspect(ctx, p.job); err != nil || len(q.Holders()) > 0 {
+			return Status{Lock: Lock{p.job, q}}, err
+		}
+		p.job = ""
+	}
+	q, err := p.inspect(ctx, p.Name)
+	if err != nil {
+		return Status{}, err
+	}
+	s := withPeriods(ctx, p.Source, Lock{p.Name, q})
+	if len(s.Running) == 0 {
+		return *s, ctx.Err() // the search may have been canceled
+	}
+	p.job = s.Running[0].Name
+	return Status{Lock: s.Running[0]}, nil
+}
+
+func (p *Poller) inspect(ctx context.Context, name string) (lease.Queue, error) {
+	if !p.Deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, p.Deadline)
+		defer cancel()
+	}
+	return p.Source.Inspect(ctx, name)
+}
