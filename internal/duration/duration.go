@@ -1,4 +1,4 @@
-// Package duration reads lengths of time as people type them: 30s, 1h30m, 2d12h, 0.25.
+// Package duration parses and formats durations such as 30s, 1h30m, 2d12h and 0.25.
 package duration
 
 import (
@@ -17,19 +17,19 @@ const (
 	week = 7 * day
 )
 
-// Parse reads Go's syntax with w and d for weeks and days before it, or a bare number of seconds, as
-// flock and sleep take it. Negative lengths are refused: nothing here has one. The
-// doubt, if not empty, is a warning that the number may be in another unit.
-func Parse(s string) (d time.Duration, doubt string, err error) {
+// Parse accepts Go's duration syntax, optionally preceded by weeks (w) and days (d), or a bare
+// number of seconds as in flock and sleep. It rejects negative durations. The warning is not empty
+// if a bare number was probably meant in another unit.
+func Parse(s string) (d time.Duration, warning string, err error) {
 	if seconds, err := number(s); err == nil {
 		if seconds*float64(time.Second) >= math.MaxInt64 {
 			return 0, "", fmt.Errorf("%q is too long; the maximum is 292 years", s)
 		}
 		d = time.Duration(math.Round(seconds * float64(time.Second)))
 		if seconds > suspect {
-			doubt = fmt.Sprintf("%s is read as seconds (%s); add a unit to be explicit, such as %sms", s, Format(d), s)
+			warning = fmt.Sprintf("%s is read as seconds (%s); add a unit to be explicit, such as %sms", s, Format(d), s)
 		}
-		return d, doubt, nil
+		return d, warning, nil
 	}
 	d, err = withDays(s)
 	if err != nil {
@@ -38,8 +38,8 @@ func Parse(s string) (d time.Duration, doubt string, err error) {
 	return d, "", nil
 }
 
-// number reads digits with at most one point. ParseFloat alone would take 1e9, 0x10
-// and inf too.
+// number parses digits with an optional decimal point. ParseFloat alone would also accept 1e9 and
+// inf.
 func number(s string) (float64, error) {
 	if strings.Trim(s, "0123456789.") != "" {
 		return 0, strconv.ErrSyntax
@@ -48,7 +48,7 @@ func number(s string) (float64, error) {
 }
 
 func withDays(s string) (time.Duration, error) {
-	refused := fmt.Errorf("invalid duration %q: use 250ms, 30s, 10m, 1h30m, 2d, 1w or a number of seconds", s)
+	invalid := fmt.Errorf("invalid duration %q: use 250ms, 30s, 10m, 1h30m, 2d, 1w or a number of seconds", s)
 	var sum time.Duration
 	rest := s
 	for _, unit := range []struct {
@@ -61,7 +61,7 @@ func withDays(s string) (time.Duration, error) {
 		}
 		n, err := number(count)
 		if err != nil {
-			return 0, refused
+			return 0, invalid
 		}
 		if n*float64(unit.length)+float64(sum) >= math.MaxInt64 {
 			return 0, fmt.Errorf("%q is too long; the maximum is 292 years", s)
@@ -73,12 +73,12 @@ func withDays(s string) (time.Duration, error) {
 	}
 	d, err := time.ParseDuration(rest)
 	if err != nil || d < 0 || strings.HasPrefix(rest, "+") || sum+d < 0 {
-		return 0, refused
+		return 0, invalid
 	}
 	return sum + d, nil
 }
 
-// Format is for people: two units at most, no zero ones: 26s, 3m12s, 2h14m, 3d4h.
+// Format rounds d to at most two nonzero units: 26s, 3m12s, 2h14m, 3d4h.
 func Format(d time.Duration) string {
 	switch {
 	case d < 0:
@@ -90,14 +90,14 @@ func Format(d time.Duration) string {
 	case d < time.Minute:
 		return d.Round(time.Second).String()
 	case d < time.Hour:
-		return two(d, time.Minute, "m", time.Second, "s")
+		return twoUnits(d, time.Minute, "m", time.Second, "s")
 	case d < day:
-		return two(d, time.Hour, "h", time.Minute, "m")
+		return twoUnits(d, time.Hour, "h", time.Minute, "m")
 	}
-	return two(d, day, "d", time.Hour, "h")
+	return twoUnits(d, day, "d", time.Hour, "h")
 }
 
-// Exact writes a length of time that is to be typed as it is: Format rounds.
+// Exact is like Format but does not round, so Parse returns d for the result.
 func Exact(d time.Duration) string {
 	text := Format(d)
 	if read, _, err := Parse(text); err == nil && read == d {
@@ -106,7 +106,7 @@ func Exact(d time.Duration) string {
 	return d.String()
 }
 
-func two(d, big time.Duration, bigName string, small time.Duration, smallName string) string {
+func twoUnits(d, big time.Duration, bigName string, small time.Duration, smallName string) string {
 	d = d.Truncate(small)
 	s := strconv.Itoa(int(d/big)) + bigName
 	if rest := d % big / small; rest > 0 {

@@ -21,14 +21,14 @@ func TestParse(t *testing.T) {
 		"1w2d1h": 217 * time.Hour,
 		"0d0.5s": 500 * time.Millisecond,
 	} {
-		got, doubt, err := Parse(in)
-		if err != nil || got != want || doubt != "" {
-			t.Errorf("Parse(%q) = %v, %q, %v; want %v", in, got, doubt, err, want)
+		got, warning, err := Parse(in)
+		if err != nil || got != want || warning != "" {
+			t.Errorf("Parse(%q) = %v, %q, %v; want %v", in, got, warning, err, want)
 		}
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	for _, in := range []string{
 		"", ".", "-1", "-1s", "+1s", "1e3", "0x10", "inf", "NaN", "1.2.3", "5x", "5 s", "d", "1d-1h", "1h1d", "1dd", "1d1w", "w", "1ww", "99999w",
 		"99999999999999", "9999999d", "106751d24h", "30s ", "forever",
@@ -39,10 +39,10 @@ func TestParseRefuses(t *testing.T) {
 	}
 }
 
-func TestABareNumberAboveAnHourIsDoubted(t *testing.T) {
-	got, doubt, err := Parse("5000")
-	if err != nil || got != 5000*time.Second || doubt != "5000 is read as seconds (1h23m); add a unit to be explicit, such as 5000ms" {
-		t.Errorf("Parse(5000) = %v, %q, %v", got, doubt, err)
+func TestLargeBareNumberWarns(t *testing.T) {
+	got, warning, err := Parse("5000")
+	if err != nil || got != 5000*time.Second || warning != "5000 is read as seconds (1h23m); add a unit to be explicit, such as 5000ms" {
+		t.Errorf("Parse(5000) = %v, %q, %v", got, warning, err)
 	}
 }
 

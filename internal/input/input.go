@@ -1,6 +1,6 @@
-// Package input reads values as people and tools write them: Notepad begins a file with a
-// byte-order mark, Windows ends lines with CR LF, an .env file leaves quotes around a value.
-// Read literally, each of them would name another lock or another store.
+// Package input reads configuration files and values, with size limits. It removes what editors and
+// tools add, such as byte-order marks, CR LF and the quotes of an .env file, which would otherwise
+// select a different lock or store.
 package input
 
 import (
@@ -12,8 +12,7 @@ import (
 
 const mark = "\ufeff" // a byte-order mark
 
-// Value is a value without what surrounds it and is part of none: white space, line ends, a
-// byte-order mark, and a pair of quotes.
+// Value trims white space, byte-order marks and one pair of quotes from s.
 func Value(s string) string {
 	s = trim(s)
 	if n := len(s); n > 1 && s[0] == s[n-1] && (s[0] == '"' || s[0] == '\'') {
@@ -37,10 +36,10 @@ func Secret(s string) string {
 	return s
 }
 
-// CheckText refuses what is not UTF-8: UTF-16 without a byte-order mark has zero bytes.
+// CheckText rejects text that is not UTF-8. Zero bytes indicate UTF-16 without a byte-order mark.
 func CheckText(path, text string) error {
 	if strings.ContainsRune(text, 0) {
-		return fmt.Errorf("%s has zero bytes in it; it may be UTF-16: save it as UTF-8", path)
+		return fmt.Errorf("%s contains zero bytes; it may be UTF-16: save it as UTF-8", path)
 	}
 	line := 1
 	for rest := text; rest != ""; {
@@ -56,5 +55,5 @@ func CheckText(path, text string) error {
 	return nil
 }
 
-// Control reports whether a value has a line end or another control character in it.
+// Control reports whether s contains a control character, such as a line ending.
 func Control(s string) bool { return strings.ContainsFunc(s, unicode.IsControl) }

@@ -28,7 +28,7 @@ func TestSecret(t *testing.T) {
 
 func TestFilesInOtherEncodingsAreRefusedByName(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "f")
-	for in, says := range map[string]string{
+	for in, want := range map[string]string{
 		"\xef\xbb\xbfa\r\n": "", "\xff\xfea\x00": "UTF-16", "\xfe\xff\x00a": "UTF-16", "a\x00b\x00": "UTF-16", "a\n\xfc\n": "line 2 is not UTF-8; it may be Latin-1",
 	} {
 		if err := os.WriteFile(path, []byte(in), 0o600); err != nil {
@@ -39,10 +39,10 @@ func TestFilesInOtherEncodingsAreRefusedByName(t *testing.T) {
 			err = CheckText(path, text)
 		}
 		switch {
-		case says == "" && (err != nil || text != "a\r\n"):
+		case want == "" && (err != nil || text != "a\r\n"):
 			t.Errorf("%q is read as %q, %v", in, text, err)
-		case says != "" && (err == nil || !strings.Contains(err.Error(), says)):
-			t.Errorf("%q: %v, want %q in it", in, err, says)
+		case want != "" && (err == nil || !strings.Contains(err.Error(), want)):
+			t.Errorf("%q: %v, want %q in it", in, err, want)
 		}
 	}
 }

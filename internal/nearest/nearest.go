@@ -1,8 +1,7 @@
-// Package nearest finds what a mistyped word was probably meant to be.
+// Package nearest suggests corrections for mistyped words.
 package nearest
 
-// Of returns the candidate that the fewest typing mistakes turn into word, or "" if
-// none is near enough to be worth a suggestion.
+// Of returns the candidate with the smallest edit distance from word, or "" if none is close.
 func Of(word string, candidates []string) string {
 	best, found := max(len(word)/3, 1)+1, ""
 	for _, c := range candidates {
@@ -13,7 +12,7 @@ func Of(word string, candidates []string) string {
 	return found
 }
 
-// distance counts insertions, deletions, replacements and swaps of neighbours.
+// distance counts insertions, deletions, substitutions and transpositions of adjacent bytes.
 func distance(a, b string) int {
 	before, prev, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range prev {

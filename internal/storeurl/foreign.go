@@ -46,7 +46,7 @@ var refused = map[string]string{
 	"verifypeer":       "skip_verify=true accepts any certificate",
 }
 
-// translate turns a parameter of another library into ours; name is "" if it is ignored.
+// translate converts another library's parameter. The name is "" if the parameter is ignored.
 func (u *URL) translate(theirs, value string) (name, ours string, err error) {
 	plain := normalize(theirs)
 	name = translated[plain]
@@ -66,13 +66,13 @@ func (u *URL) translate(theirs, value string) (name, ours string, err error) {
 	return "", "", u.unknown(theirs)
 }
 
-// skipVerify reads ssl_cert_reqs, which is CERT_NONE or none.
+// skipVerify converts a value of ssl_cert_reqs, such as CERT_NONE or none, to one of skip_verify.
 func skipVerify(value string) (string, error) {
 	switch strings.TrimPrefix(strings.ToLower(value), "cert_") {
 	case "none":
 		return "true", nil
-	case "optional", "required": // the same for a client: servers always have a certificate
+	case "optional", "required": // equivalent for a client, because servers always present a certificate
 		return "false", nil
 	}
-	return "", errors.New("it is none, optional or required")
+	return "", errors.New("must be none, optional or required")
 }

@@ -7,8 +7,7 @@ import (
 	"testing"
 )
 
-// FuzzParse: whatever is given, nothing of the password is said, and what was taken can be
-// handed on without it.
+// FuzzParse checks that printing a URL hides the password, and that Bare names the same store.
 func FuzzParse(f *testing.F) {
 	for _, raw := range []string{
 		"", ":", "redis://", "redis://h", "redis://u:pw@[::1]:1/0?prefix=&ttl=1s", "rediss://u%40:p%2fw@h/1?tls_ca=x&password_file=y",
@@ -19,7 +18,7 @@ func FuzzParse(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw string) {
 		u, err := Parse(raw)
 		if err != nil {
-			return // that errors quote no part of a value is TestErrorsKeepTheSecret
+			return // TestErrorsOmitThePassword covers errors
 		}
 		password, err := u.Password()
 		if u.Inline() {
@@ -27,7 +26,8 @@ func FuzzParse(f *testing.F) {
 				t.Fatalf("the password of %q cannot be read: %v", raw, err)
 			}
 			shown := fmt.Sprintf("%v %+v %#v", u, u, u)
-			// A short one, or one that stands elsewhere in the URL too, would be found by chance.
+			// Skip a password that could match by chance: one that is short or occurs elsewhere in
+			// the URL.
 			rest := Bare(raw) + u.User + u.Scheme + "xxxxx"
 			if len(password) > 5 && !strings.Contains(rest, password) && !strings.Contains(url.PathEscape(u.User), password) && strings.Contains(shown, password) {
 				t.Errorf("%q is shown as %q", raw, shown)
@@ -35,10 +35,10 @@ func FuzzParse(f *testing.F) {
 		}
 		bare, err := Parse(Bare(raw))
 		if err != nil {
-			t.Fatalf("%q is taken, and without its password it is not: %q: %v", raw, Bare(raw), err)
+			t.Fatalf("%q is valid, but its bare form %q is not: %v", raw, Bare(raw), err)
 		}
 		if bare.Inline() || bare.Addr != u.Addr || bare.DB != u.DB || bare.User != u.User || bare.Dir != u.Dir || bare.Prefix != u.Prefix || bare.KeyTemplate != u.KeyTemplate {
-			t.Errorf("%q is another store without its password: %q", raw, Bare(raw))
+			t.Errorf("%q and its bare form %q name different stores", raw, Bare(raw))
 		}
 	})
 }

@@ -15,47 +15,47 @@ import (
 	"github.com/redlatch/redlatch/internal/nearest"
 )
 
-// set gives one parameter its value. The errors do not quote it.
-type set func(u *URL, value string) error
+// A setter applies one parameter. Its error must not quote the value.
+type setter func(u *URL, value string) error
 
-var parameters = map[string]set{
+var parameters = map[string]setter{
 	"db":            func(u *URL, v string) error { return u.database(v) },
 	"prefix":        func(u *URL, v string) error { u.Prefix, u.HasPrefix = v, true; return nil },
 	"key_template":  func(u *URL, v string) error { return u.setKeyTemplate(v) },
-	"plain":         func(u *URL, v string) (err error) { u.Plain, err = yesNo(v); return err },
-	"ttl":           func(u *URL, v string) (err error) { u.TTL, err = length(v); return err },
-	"dial_timeout":  func(u *URL, v string) (err error) { u.DialTimeout, err = length(v); return err },
+	"plain":         func(u *URL, v string) (err error) { u.Plain, err = parseBool(v); return err },
+	"ttl":           func(u *URL, v string) (err error) { u.TTL, err = parseDuration(v); return err },
+	"dial_timeout":  func(u *URL, v string) (err error) { u.DialTimeout, err = parseDuration(v); return err },
 	"username":      func(u *URL, v string) error { u.User = v; return nil },
 	"password_file": func(u *URL, v string) error { return u.setPassword(fromFile("password_file", v)) },
 	"replicas":      func(u *URL, v string) (err error) { u.Replicas, err = replicas(v); return err },
-	"master":        func(u *URL, v string) error { return u.ofSentinel(func() error { return u.service(v) }) },
+	"master":        func(u *URL, v string) error { return u.sentinelOnly(func() error { return u.service(v) }) },
 	"sentinel_username": func(u *URL, v string) error {
-		return u.ofSentinel(func() error { u.SentinelUser = v; return nil })
+		return u.sentinelOnly(func() error { u.SentinelUser = v; return nil })
 	},
 	"sentinel_password_file": func(u *URL, v string) error { return u.setSentinelPassword(fromFile("sentinel_password_file", v)) },
 	"sentinel_password_env":  func(u *URL, v string) error { return u.setSentinelPassword(fromEnv("sentinel_password_env", v)) },
 	"password_env":           func(u *URL, v string) error { return u.setPassword(fromEnv("password_env", v)) },
 	"session":                func(u *URL, v string) error { return u.session(v) },
-	"tick":                   func(u *URL, v string) (err error) { u.Tick, err = length(v); return err },
-	"longest_ttl":            func(u *URL, v string) (err error) { u.LongestTTL, err = u.ofRedlock(v); return err },
-	"node_timeout":           func(u *URL, v string) (err error) { u.NodeTimeout, err = u.ofRedlock(v); return err },
+	"tick":                   func(u *URL, v string) (err error) { u.Tick, err = parseDuration(v); return err },
+	"longest_ttl":            func(u *URL, v string) (err error) { u.LongestTTL, err = u.redlockDuration(v); return err },
+	"node_timeout":           func(u *URL, v string) (err error) { u.NodeTimeout, err = u.redlockDuration(v); return err },
 	"tls_ca":                 func(u *URL, v string) error { u.CA = v; return u.needTLS() },
 	"tls_cert":               func(u *URL, v string) error { u.Cert = v; return u.needTLS() },
 	"tls_key":                func(u *URL, v string) error { u.Key = v; return u.needTLS() },
 	"skip_verify": func(u *URL, v string) (err error) {
-		if u.SkipVerify, err = yesNo(v); err != nil {
+		if u.SkipVerify, err = parseBool(v); err != nil {
 			return err
 		}
 		return u.needTLS()
 	},
 }
 
-// parameters reads what follows the '?'. A name that is not known is an error: a
-// mistyped one must not change what is locked where.
+// parameters parses the query. An unknown name is an error, because ignoring a typo could change
+// the location of the locks.
 func (u *URL) parameters(query string) error {
 	seen := make(map[string]bool)
 	for _, pair := range strings.FieldsFunc(query, func(r rune) bool { return r == '&' }) {
-		given, value, ok := strings.Cut(pair, "=") // the name that errors have
+		given, value, ok := strings.Cut(pair, "=") // errors use the name as given
 		name := given
 		if parameters[name] == nil {
 			var err error
@@ -69,11 +69,11 @@ func (u *URL) parameters(query string) error {
 		if !ok {
 			return fmt.Errorf("the parameter %s has no value", given)
 		}
-		if err := u.fitsKind(name); err != nil {
+		if err := u.checkApplies(name); err != nil {
 			return fmt.Errorf("the parameter %s: %w", given, err)
 		}
 		if seen[name] {
-			return fmt.Errorf("the parameter %s stands there twice", name)
+			return fmt.Errorf("the parameter %s is specified twice", name)
 		}
 		seen[name] = true
 		value, err := url.PathUnescape(value)
@@ -88,32 +88,32 @@ func (u *URL) parameters(query string) error {
 		}
 	}
 	if (u.Cert == "") != (u.Key == "") {
-		return errors.New("tls_cert and tls_key go together")
+		return errors.New("tls_cert and tls_key must be specified together")
 	}
 	return nil
 }
 
 func (u *URL) setKeyTemplate(v string) error {
 	if v == "" {
-		return errors.New("it is empty; write the whole key, with {name} where the lock's name stands")
+		return errors.New("must not be empty: specify the whole key, with {name} for the lock's name")
 	}
 	u.KeyTemplate = v
 	return nil
 }
 
-func length(v string) (time.Duration, error) {
+func parseDuration(v string) (time.Duration, error) {
 	d, _, err := duration.Parse(v)
 	if err != nil || d == 0 {
-		return 0, errors.New("it is a length of time, such as 500ms or 10s")
+		return 0, errors.New("must be a positive duration, such as 500ms or 10s")
 	}
 	return d, nil
 }
 
-func (u *URL) ofRedlock(v string) (time.Duration, error) {
-	if u.Kind != Redlock && u.Kind != Redis { // one server may be one of several: see Parse
-		return 0, errors.New("it belongs to redlock://, redlocks:// and several URLs")
+func (u *URL) redlockDuration(v string) (time.Duration, error) {
+	if u.Kind != Redlock && u.Kind != Redis { // a Redis URL may be part of a list, which Parse checks
+		return 0, errors.New("applies only to redlock://, redlocks:// or a list of URLs")
 	}
-	return length(v)
+	return parseDuration(v)
 }
 
 func replicas(v string) (int, error) {
@@ -122,32 +122,32 @@ func replicas(v string) (int, error) {
 	}
 	n, err := strconv.ParseUint(v, 10, 8)
 	if err != nil {
-		return 0, errors.New("it is all, or how many replicas have to have a lock before it counts, up to 255")
+		return 0, errors.New("must be all, or the number of replicas that must acknowledge a lock (at most 255)")
 	}
 	return int(n), nil
 }
 
-func (u *URL) ofSentinel(give func() error) error {
+func (u *URL) sentinelOnly(apply func() error) error {
 	if u.Kind != Sentinel {
-		return errors.New("it belongs to redis+sentinel:// and its kind")
+		return errors.New("applies only to Sentinel URLs, such as redis+sentinel://")
 	}
-	return give()
+	return apply()
 }
 
 func (u *URL) setSentinelPassword(s secret) error {
-	return u.ofSentinel(func() error {
+	return u.sentinelOnly(func() error {
 		if u.sentinelPassword.set() {
-			return errors.New("there is a password for the sentinels already")
+			return errors.New("the Sentinel password is specified twice")
 		}
 		u.sentinelPassword = s
 		return nil
 	})
 }
 
-func yesNo(v string) (bool, error) {
+func parseBool(v string) (bool, error) {
 	yes, err := strconv.ParseBool(v)
 	if err != nil {
-		return false, errors.New("it is true or false")
+		return false, errors.New("must be true or false")
 	}
 	return yes, nil
 }
@@ -155,21 +155,21 @@ func yesNo(v string) (bool, error) {
 // unknown returns the error for an unknown parameter. It quotes the name only if it looks like one,
 // because anything else may be part of a password.
 func (u *URL) unknown(name string) error {
-	what, there := "unknown parameter", "there are"
+	what, intro := "unknown parameter", "valid parameters are"
 	if looksLikeAName(name) {
 		what += " " + name
 	}
 	names := Parameters()
 	if service, ok := services[u.Kind]; ok {
-		names, there = service.takes, u.Scheme+":// takes"
+		names, intro = service.accepted, u.Scheme+":// takes"
 	}
 	if u.Kind == Postgres {
-		names = slices.Concat(names, libpqParameters, secured, []string{"schema", "currentSchema"})
+		names = slices.Concat(names, libpqParameters, tlsParameters, []string{"schema", "currentSchema"})
 	}
 	if near := nearest.Of(name, names); near != "" {
 		return fmt.Errorf("%s; did you mean %s?", what, near)
 	}
-	return fmt.Errorf("%s; %s %s", what, there, strings.Join(names, ", "))
+	return fmt.Errorf("%s; %s %s", what, intro, strings.Join(names, ", "))
 }
 
 func looksLikeAName(text string) bool {
@@ -178,7 +178,7 @@ func looksLikeAName(text string) bool {
 
 func (u *URL) setPassword(s secret) error {
 	if u.password.set() {
-		return errors.New("there is a password already")
+		return errors.New("the password is specified twice")
 	}
 	u.password = s
 	return nil
@@ -191,5 +191,5 @@ func (u *URL) needTLS() error {
 	return nil
 }
 
-// Parameters are the names of what may follow the '?', sorted.
+// Parameters returns the names of redlatch's own URL parameters, sorted.
 func Parameters() []string { return slices.Sorted(maps.Keys(parameters)) }

@@ -75,7 +75,7 @@ func (u *URL) postgres(rest string) error {
 	}
 	var common []string
 	for pair := range strings.FieldsFuncSeq(query, func(r rune) bool { return r == '&' }) {
-		if name, value, _ := strings.Cut(pair, "="); slices.Contains(services[Postgres].takes, name) {
+		if name, value, _ := strings.Cut(pair, "="); slices.Contains(services[Postgres].accepted, name) {
 			common = append(common, pair)
 		} else if err := q.add(name, value); err != nil {
 			return err

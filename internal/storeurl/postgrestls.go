@@ -53,7 +53,7 @@ func (q *postgresQuery) addTLS(name, value string) error {
 	case "tlskey":
 		return q.set("sslkey", name, value)
 	case "skipverify":
-		skip, err := yesNo(value)
+		skip, err := parseBool(value)
 		switch {
 		case err != nil:
 			return fmt.Errorf("the parameter %s: %w", name, err)

@@ -72,7 +72,7 @@ func (u URL) PasswordFiles() []string { return u.sources(func(s secret) string {
 
 func (u URL) sources(field func(secret) string) []string {
 	var names []string
-	for _, server := range append([]URL{u}, u.each...) {
+	for _, server := range append([]URL{u}, u.members...) {
 		for _, s := range []secret{server.password, server.sentinelPassword} {
 			if name := field(s); name != "" && !slices.Contains(names, name) {
 				names = append(names, name)

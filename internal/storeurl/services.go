@@ -13,20 +13,20 @@ import (
 
 // services lists the default port and the accepted parameters of each store other than Redis.
 var services = map[Kind]struct {
-	port  string
-	takes []string
+	port     string
+	accepted []string
 }{
-	Etcd:      {"2379", slices.Concat(login, secured, []string{"ttl"})},
-	ZooKeeper: {"2181", slices.Concat(login, secured, []string{"session", "tick", "ttl"})},
-	Postgres:  {"5432", slices.Concat(login, []string{"dial_timeout", "ttl"})},
+	Etcd:      {"2379", slices.Concat(loginParameters, tlsParameters, []string{"ttl"})},
+	ZooKeeper: {"2181", slices.Concat(loginParameters, tlsParameters, []string{"session", "tick", "ttl"})},
+	Postgres:  {"5432", slices.Concat(loginParameters, []string{"dial_timeout", "ttl"})},
 }
 
 var (
-	login   = []string{"username", "password_file", "password_env"}
-	secured = []string{"tls_ca", "tls_cert", "tls_key", "skip_verify"}
+	loginParameters = []string{"username", "password_file", "password_env"}
+	tlsParameters   = []string{"tls_ca", "tls_cert", "tls_key", "skip_verify"}
 )
 
-// ensemble reads hosts, and behind them the node or key below which all locks are.
+// ensemble parses an etcd or ZooKeeper URL: a list of hosts, then the root of all locks.
 func (u *URL) ensemble(rest string) error {
 	authority, path, query, err := u.parts(rest)
 	if err != nil {
@@ -37,32 +37,32 @@ func (u *URL) ensemble(rest string) error {
 			return err
 		}
 		if slices.Contains(u.Hosts, u.Addr) {
-			return errors.New("a host stands there twice")
+			return errors.New("a host is listed twice")
 		}
 		u.Hosts = append(u.Hosts, u.Addr)
 	}
 	u.Addr = strings.Join(u.Hosts, ",")
 	if u.Root, err = url.PathUnescape(strings.TrimSuffix(path, "/")); err != nil || input.Control(u.Root) {
-		return errors.New("what follows the hosts is not percent-encoded properly")
+		return errors.New("the path is not percent-encoded properly")
 	}
 	return u.parameters(query)
 }
 
-// parts takes a URL apart, and its user and password out.
+// parts splits the text after the scheme, and stores the user and password in u.
 func (u *URL) parts(rest string) (authority, path, query string, err error) {
 	rest, ok := strings.CutPrefix(rest, "//")
 	if !ok {
 		return "", "", "", errors.New("'//' is missing after the scheme")
 	}
 	authority, rest = cutAny(rest, "/?#")
-	// An '@' behind the authority is the end of a password that has one of / ? # in it.
+	// An '@' after the authority ends a password that contains '/', '?' or '#'.
 	if strings.Contains(rest, "@") {
 		return "", "", "", errPassword
 	}
 	path = rest
 	if i := strings.IndexAny(rest, "?#"); i >= 0 {
 		if rest[i] == '#' || strings.Contains(rest, "#") {
-			return "", "", "", errors.New("it has a '#' in it, which nothing in a store's URL uses; percent-encode it if it belongs to the password")
+			return "", "", "", errors.New("unexpected '#': percent-encode it if it is part of the password")
 		}
 		path, query = rest[:i], rest[i+1:]
 	}
@@ -75,19 +75,19 @@ func (u *URL) parts(rest string) (authority, path, query string, err error) {
 	return authority, path, query, nil
 }
 
-// fitsKind refuses a parameter that the service has no use for.
-func (u *URL) fitsKind(name string) error {
+// checkApplies rejects a parameter that does not apply to this kind of store.
+func (u *URL) checkApplies(name string) error {
 	service, ok := services[u.Kind]
 	switch {
-	case ok && !slices.Contains(service.takes, name):
-		return fmt.Errorf("unknown parameter; %s:// takes %s", u.Scheme, strings.Join(service.takes, ", "))
+	case ok && !slices.Contains(service.accepted, name):
+		return fmt.Errorf("unknown parameter; %s:// takes %s", u.Scheme, strings.Join(service.accepted, ", "))
 	case !ok && (name == "session" || name == "tick"):
-		return errors.New("it belongs to zk://")
+		return errors.New("applies only to zk://")
 	}
 	return nil
 }
 
-// IsRedis reports whether the locks are keys of Redis servers.
+// IsRedis reports whether the URL names any Redis topology.
 func (u URL) IsRedis() bool {
 	switch u.Kind {
 	case Redis, Sentinel, Cluster, Redlock:
@@ -97,9 +97,9 @@ func (u URL) IsRedis() bool {
 }
 
 func (u *URL) session(v string) (err error) {
-	u.Session, err = length(v)
+	u.Session, err = parseDuration(v)
 	if err == nil && u.Session < time.Second {
-		err = errors.New("servers take a second at least, and mostly four")
+		err = errors.New("must be at least 1s; most servers require 4s")
 	}
 	return err
 }

@@ -1,11 +1,9 @@
-// Package storeurl reads the URLs that say where the locks are kept, such as
-// redis://user:password@redis-1:6379/0 or file:/var/lock/jobs. It opens nothing.
+// Package storeurl parses store URLs, such as redis://user:password@redis-1:6379/0 or
+// file:/var/lock/jobs. It opens no connections.
 //
-// It does its own splitting. net/url takes a list of hosts apart in the wrong places,
-// and its errors print parts of passwords: parse "redis://user:s3cr/et@h": invalid
-// port ":s3cr" after host. No error of this package quotes anything that may be part
-// of a password: nothing of a user, a host, a path or a value, only schemes, and
-// names of parameters that look like names.
+// It does not use url.Parse, which splits a list of hosts incorrectly and quotes parts of passwords
+// in its errors. Any part of a malformed URL may belong to a password, so parse errors quote only
+// schemes and plausible parameter names.
 package storeurl
 
 import (
@@ -23,69 +21,69 @@ import (
 	"github.com/redlatch/redlatch/internal/input"
 )
 
-// Kind is what sort of store a URL names.
+// Kind is the type of store that a URL names.
 type Kind uint8
 
 const (
 	Redis     Kind = iota // one server
-	Sentinel              // one server, that sentinels choose
+	Sentinel              // the master that Sentinels select
 	Cluster               // a Redis Cluster
-	Redlock               // several, independent ones
+	Redlock               // a quorum of independent servers
 	File                  // a directory on this host
 	Mem                   // this process
-	Etcd                  // a cluster of it
+	Etcd                  // an etcd cluster
 	ZooKeeper             // an ensemble
 	Postgres              // a database
 )
 
-// URL says where locks are kept. Printing one never shows the password.
+// URL is a parsed store URL. Printing it never shows the password.
 type URL struct {
 	Kind   Kind
-	Scheme string // as written
+	Scheme string // in lower case
 
-	// Of a server.
+	// Connection settings.
 	Addr        string   // host:port, or a socket's path
-	Hosts       []string // where there are several: each server's host:port, and Addr has all of them
+	Hosts       []string // each host:port, if the scheme takes a list; Addr then joins them
 	Socket      bool
 	TLS         bool
 	User        string
 	DB          int
-	DialTimeout time.Duration // 0: the client's own
-	CA          string        // files
+	DialTimeout time.Duration // 0 selects the default
+	CA          string        // CA, Cert and Key are file paths
 	Cert, Key   string
 	SkipVerify  bool
 	readTLSFile func(path string) (string, error)
 	password    secret
-	loneUser    bool // the URL of a Redis has one word before its '@', and others take that for a password
+	loneUser    bool // see LoneUser
 
-	Plain bool // no scripts
+	Plain bool // use transactions instead of scripts
 
-	// Replicas is how many replicas are waited for; -1: all.
+	// Replicas is the number of replicas that must acknowledge a lock, or -1 for all.
 	Replicas int
 
-	// Of Sentinel: the name of what is watched, and who asks the sentinels.
+	// The name of the monitored service, and the credentials for the Sentinels.
 	Service          string
 	SentinelUser     string
 	sentinelPassword secret
 
-	Prefix      string // of the keys
-	HasPrefix   bool   // it was given, possibly empty
-	KeyTemplate string // in place of a prefix: the whole key
+	Prefix      string // the key prefix
+	HasPrefix   bool   // Prefix was specified, even if empty
+	KeyTemplate string // the whole key; replaces Prefix
 
-	TTL time.Duration // 0: not given
+	TTL time.Duration // 0 if not specified
 
-	// Of Redlock; 0: not given.
+	// Redlock settings, which are 0 if not specified.
 	LongestTTL  time.Duration
 	NodeTimeout time.Duration
-	each        []URL // its servers, where each has a URL of its own
+	members     []URL // the servers, if each has its own URL
 
-	Dir string // of File
+	Dir string // the directory of a file store
 
-	// Of other services.
-	Root     string        // the node or key below which the locks are
-	Session  time.Duration // of ZooKeeper; 0: not given
+	// Settings for etcd, ZooKeeper and PostgreSQL.
+	Root     string        // the root node or key prefix
+	Session  time.Duration // ZooKeeper's session timeout; 0 if not specified
 	Tick     time.Duration // ZooKeeper's tickTime; 0 if not specified
-	Database string        // of PostgreSQL: the URL for its library, without user and password
+	Database string        // the URL for pgx, without the user and password
 	Schema   SchemaRequest
 }
 
@@ -94,8 +92,8 @@ const (
 	sentinelPort = "26379"
 )
 
-// available are the schemes that can be opened, and what each looks like.
-var available = map[string]form{
+// schemes maps each supported scheme to its kind and syntax.
+var schemes = map[string]form{
 	"redis":            {Redis, "redis://[user:password@]host[:6379][/db]"},
 	"rediss":           {Redis, "rediss://[user:password@]host[:6379][/db]"},
 	"valkey":           {Redis, "valkey://[user:password@]host[:6379][/db]"},
@@ -125,27 +123,23 @@ var available = map[string]form{
 }
 
 type form struct {
-	kind  Kind
-	looks string
+	kind   Kind
+	syntax string
 }
 
-// planned are the schemes that redlatch will have, and what each needs. Saying "not
-// yet" is better than "unknown": the reader knows that the URL is right.
-var planned = map[string]string{
-	"http": "HTTP service", "https": "HTTP service",
-}
-
-// Available is a line that lists what can be opened.
+// Available summarizes the supported URLs in one line.
 const Available = "redis://HOST, rediss://HOST, valkey://HOST, valkeys://HOST, redis+unix:///SOCKET, redis+sentinel://HOST,HOST,HOST/SERVICE, redis+cluster://HOST,HOST, redlock://HOST,HOST,HOST, etcd://HOST, zk://HOST, postgres://HOST/DATABASE, file:/DIR, mem:"
 
 var (
-	errPassword = errors.New("the password (or another part) contains '/', '#', '?', '@' or '%' as it is: percent-encode it, or use ?password_file= or ?password_env=")
-	errControl  = errors.New("it has a line end or another control character in it")
-	errPort     = errors.New("what follows the host's ':' is not a port from 1 to 65535")
+	errPassword = errors.New("the password (or another part) contains an unescaped '/', '#', '?', '@' or '%': percent-encode it, or use ?password_file= or ?password_env=")
+	errControl  = errors.New("contains a line ending or another control character")
+	errPort     = errors.New("the text after the host's ':' is not a port from 1 to 65535")
+
+	errRedlockReplicas = errors.New("replicas is not supported with Redlock, which relies on a majority of servers instead")
 )
 
-// Parse reads a URL, or those of several servers that know nothing of each other, with spaces
-// between them. It looks at no file and at no variable.
+// Parse parses one URL, or the space-separated URLs of a Redlock quorum. It reads no files or
+// environment variables.
 func Parse(raw string) (URL, error) {
 	all := Split(raw)
 	if len(all) > 1 {
@@ -153,33 +147,31 @@ func Parse(raw string) (URL, error) {
 	}
 	u, err := ParseOne(all[0])
 	if err == nil && u.Kind != Redlock && (u.LongestTTL != 0 || u.NodeTimeout != 0) {
-		return URL{}, errors.New("longest_ttl and node_timeout: what is set by them belongs to redlock://, redlocks:// and several URLs")
+		return URL{}, errors.New("longest_ttl and node_timeout apply only to redlock://, redlocks:// or a list of URLs")
 	}
 	return u, err
 }
 
-// ParseOne reads one URL, which may be that of one server of several.
+// ParseOne parses a single URL, which may name one server of a quorum.
 func ParseOne(raw string) (URL, error) {
 	scheme, rest, ok := strings.Cut(raw, ":")
 	scheme = strings.ToLower(scheme)
-	if strings.HasPrefix(scheme, "postgresql+") || scheme == "postgis" { // SQLAlchemy names its driver there, GeoDjango an extension
+	if strings.HasPrefix(scheme, "postgresql+") || scheme == "postgis" { // SQLAlchemy and GeoDjango
 		scheme = "postgresql"
 	}
-	f, known := available[scheme]
+	f, known := schemes[scheme]
 	switch {
 	case raw == "":
-		return URL{}, fmt.Errorf("the store's URL is empty; there are %s", Available)
+		return URL{}, fmt.Errorf("the URL is empty; use one of %s", Available)
 	case input.Control(raw):
 		return URL{}, errControl
 	case scheme == "jdbc":
 		return URL{}, errors.New("remove jdbc: from the start of the URL; JDBC's ssl=true corresponds to sslmode=verify-full")
-	case planned[scheme] != "" && ok:
-		return URL{}, fmt.Errorf("%s:// is not there yet: there is no %s in this release; there are %s", scheme, planned[scheme], Available)
 	case known && ok:
 	case ok && strings.HasPrefix(rest, "//") && looksLikeScheme(scheme):
-		return URL{}, fmt.Errorf("there is no store %s://; there are %s", scheme, Available)
+		return URL{}, fmt.Errorf("unknown scheme %s://; use one of %s", scheme, Available)
 	default:
-		return URL{}, fmt.Errorf("this is not a store's URL, which begins with a scheme; there are %s", Available)
+		return URL{}, fmt.Errorf("the scheme is missing; use one of %s", Available)
 	}
 	u := URL{Kind: f.kind, Scheme: scheme, readTLSFile: new(input.Reloader).File}
 	var err error
@@ -188,7 +180,7 @@ func ParseOne(raw string) (URL, error) {
 		err = u.file(rest)
 	case Mem:
 		if rest != "" && rest != "//" {
-			err = errors.New("mem: takes nothing after it")
+			err = errors.New("unexpected text after mem:")
 		}
 	case Etcd, ZooKeeper:
 		u.TLS = scheme == "etcds" || scheme == "zks"
@@ -199,7 +191,7 @@ func ParseOne(raw string) (URL, error) {
 		err = u.redis(rest)
 	}
 	if err != nil {
-		return URL{}, fmt.Errorf("%w (a %s URL looks like %s)", err, scheme, f.looks)
+		return URL{}, fmt.Errorf("%w (syntax for %s: %s)", err, scheme, f.syntax)
 	}
 	return u, nil
 }
@@ -208,18 +200,18 @@ func looksLikeScheme(s string) bool {
 	return s != "" && len(s) <= 20 && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789+-.") == ""
 }
 
-// file takes file:DIR and file:///DIR. The directory is meant literally.
+// file parses file:DIR and file:///DIR. It does not percent-decode the directory.
 func (u *URL) file(rest string) error {
 	dir := strings.TrimPrefix(rest, "//")
 	switch {
 	case dir == "":
 		return errors.New("the directory is missing")
 	case strings.ContainsAny(dir, "?#"):
-		return errors.New("file: takes no parameters, and its directory no '?' and no '#'")
+		return errors.New("file: takes no parameters, and the directory must not contain '?' or '#'")
 	case dir != rest && dir[0] != '/':
-		return errors.New("file:// is followed by a third '/'; there are no files on other hosts")
+		return errors.New("file:// must be followed by a third '/': remote hosts are not supported")
 	case dir[0] != '/' && !filepath.IsAbs(dir):
-		return errors.New("the directory is relative, and another job's working directory may be another one: give it from the root on")
+		return errors.New("the directory is relative, so it would depend on each job's working directory: use an absolute path")
 	}
 	u.Dir = dir
 	return nil
@@ -259,34 +251,34 @@ func (u *URL) redis(rest string) error {
 		return errors.New("a database in the path is not supported together with master, master_name or sentinelMasterId: " +
 			"write /SERVICE/DB; earlier releases ignored that number, so remove it to keep using existing locks")
 	}
-	return u.fits()
+	return u.validate()
 }
 
-// service takes the name under which sentinels know what they watch.
+// service sets the name under which the Sentinels monitor the master.
 func (u *URL) service(s string) error {
 	name, err := url.PathUnescape(s)
 	if err != nil || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r == 0x7f }) {
-		return errors.New("the service's name has characters that no service has, or its percent-encoding is wrong")
+		return errors.New("the service name contains invalid characters or is not percent-encoded properly")
 	}
 	u.Service = name
 	return nil
 }
 
-// fits finds what belongs together and is not there, or is and does not.
-func (u *URL) fits() error {
+// validate rejects missing and conflicting Redis settings.
+func (u *URL) validate() error {
 	switch {
 	case u.Kind == Sentinel && u.Service == "":
-		return errors.New("the service's name is missing: what the sentinels call the master, as in `sentinel monitor NAME …`, stands behind the hosts' '/'")
+		return errors.New("the service name is missing: put the NAME from `sentinel monitor NAME …` after the hosts and a '/'")
 	case u.Kind == Cluster && u.DB != 0:
-		return errors.New("a cluster has no databases but 0")
+		return errors.New("Redis Cluster supports only database 0")
 	case u.Kind == Cluster && u.Replicas < 0:
-		return errors.New("replicas: in a cluster each master has replicas of its own: give the number that each of them has, not all")
+		return errors.New("replicas=all is not supported on Redis Cluster: specify the number of replicas per master")
 	case u.Kind == Redlock && u.Replicas != 0:
-		return errors.New("replicas: the servers of a redlock have none; their majority is what replicas are for")
+		return errRedlockReplicas
 	case u.KeyTemplate != "" && u.HasPrefix:
-		return errors.New("key_template and prefix exclude each other: the template is the whole key")
+		return errors.New("key_template and prefix are mutually exclusive: the template is the whole key")
 	case u.Plain && u.Replicas != 0:
-		return errors.New("replicas and plain exclude each other: replicas are waited for behind a script")
+		return errors.New("replicas and plain are mutually exclusive: waiting for replicas requires scripts")
 	}
 	return nil
 }
@@ -318,21 +310,21 @@ func (u *URL) userinfo(s string) error {
 
 func (u *URL) socket(authority, path, query string) error {
 	if authority != "" {
-		return errors.New("a socket's path begins with a third '/'")
+		return errors.New("a socket path must begin with a third '/'")
 	}
 	p, err := url.PathUnescape(path)
 	if err != nil || len(p) < 2 || input.Control(p) {
-		return errors.New("the socket's path is missing, or its percent-encoding is wrong")
+		return errors.New("the socket path is missing or is not percent-encoded properly")
 	}
 	u.Addr = p
 	return u.parameters(query)
 }
 
-// addresses takes one host, or for Redlock three and more.
+// addresses parses the hosts of a Redis URL.
 func (u *URL) addresses(s string) error {
 	switch {
 	case u.Kind == Redis && strings.Contains(s, ","):
-		return errors.New("several hosts in one URL are a redlock:// if they know nothing of each other, or redis+sentinel:// or redis+cluster://")
+		return errors.New("several hosts require redis+sentinel://, redis+cluster://, or redlock:// for independent servers")
 	case u.Kind == Redis:
 		return u.address(s, defaultPort)
 	}
@@ -342,14 +334,14 @@ func (u *URL) addresses(s string) error {
 	}
 	hosts := strings.Split(s, ",")
 	if u.Kind == Redlock && len(hosts) < 3 {
-		return errors.New("three hosts or more are needed, each a server of its own, with ',' between them")
+		return errors.New("Redlock requires at least three independent hosts, separated by commas")
 	}
 	for _, host := range hosts {
 		if err := u.address(host, port); err != nil {
 			return err
 		}
 		if slices.Contains(u.Hosts, u.Addr) {
-			return errors.New("a host stands there twice, and a server counts once")
+			return errors.New("a host is listed twice")
 		}
 		u.Hosts = append(u.Hosts, u.Addr)
 	}
@@ -357,21 +349,21 @@ func (u *URL) addresses(s string) error {
 	return nil
 }
 
-// address takes host, host:port, [v6] and [v6]:port.
+// address parses host, host:port, [IPv6] or [IPv6]:port.
 func (u *URL) address(s, port string) error {
 	host, v6 := s, false
 	switch {
 	case strings.HasPrefix(s, "["):
 		inside, after, ok := strings.Cut(s[1:], "]")
 		if !ok || net.ParseIP(strings.SplitN(inside, "%", 2)[0]) == nil || after != "" && after[0] != ':' {
-			return errors.New("what stands in [ ] is not an IPv6 address")
+			return errors.New("the text in brackets is not an IPv6 address")
 		}
 		host, v6 = inside, true
 		if after != "" {
 			port = after[1:]
 		}
 	case strings.Count(s, ":") > 1:
-		return errors.New("an IPv6 address stands in [ ]; or a password lacks its '@'")
+		return errors.New("too many colons: put an IPv6 address in brackets, and an '@' after a password")
 	case strings.Contains(s, ":"):
 		host, port, _ = strings.Cut(s, ":")
 	}
@@ -383,7 +375,7 @@ func (u *URL) address(s, port string) error {
 	case host == "":
 		return errors.New("the host is missing")
 	case !v6 && strings.ContainsAny(host, "%\\\"[] \t\r\n"):
-		return errors.New("the host has characters that no host has")
+		return errors.New("the host contains invalid characters")
 	}
 	u.Addr = net.JoinHostPort(host, strconv.FormatUint(n, 10))
 	return nil
@@ -395,17 +387,17 @@ func (u *URL) database(s string) error {
 	}
 	n, err := strconv.ParseUint(s, 10, 31)
 	if err != nil {
-		return errors.New("what follows the host's '/' is not the number of a database")
+		return errors.New("invalid database number")
 	}
 	u.DB = int(n)
 	return nil
 }
 
-// Redacted is the URL without its password, for messages.
+// Redacted returns the URL without its password, for messages.
 func (u URL) Redacted() string {
-	if len(u.each) > 0 {
+	if len(u.members) > 0 {
 		var all []string
-		for _, one := range u.each {
+		for _, one := range u.members {
 			all = append(all, one.Redacted())
 		}
 		return strings.Join(all, " ")
@@ -432,7 +424,7 @@ func (u URL) Redacted() string {
 		fmt.Fprintf(&b, "?db=%d", u.DB)
 	case u.Kind == Sentinel:
 		fmt.Fprintf(&b, "/%s/%d", url.PathEscape(u.Service), u.DB)
-	case u.Kind == Cluster: // it has one only
+	case u.Kind == Cluster: // has only one database
 	case u.Kind == ZooKeeper || u.Kind == Etcd:
 		b.WriteString((&url.URL{Path: u.Root}).EscapedPath())
 	case u.Kind == Postgres:
@@ -445,13 +437,12 @@ func (u URL) Redacted() string {
 	return b.String()
 }
 
-// Keys reports whether the locks have keys, and whether the URL says what those look like.
-func (u URL) Keys() (has, said bool) {
+// Keys reports whether the locks are Redis keys, and whether the URL specifies their format.
+func (u URL) Keys() (has, specified bool) {
 	return u.IsRedis(), u.HasPrefix || u.KeyTemplate != ""
 }
 
-// WithKeyTemplate is a URL that Parse has taken, or several, with that template in place of what
-// it says of keys.
+// WithKeyTemplate replaces the prefix or key template in raw, which must be valid for Parse.
 func WithKeyTemplate(raw, template string) string {
 	all := Split(raw)
 	for i, one := range all {
@@ -466,8 +457,8 @@ func WithKeyTemplate(raw, template string) string {
 	return strings.Join(all, " ")
 }
 
-// Bare is a URL that Parse has taken, without the password that stands in it: for others,
-// who may have it from elsewhere.
+// Bare removes inline passwords from raw, which must be valid for Parse, so that it can be passed
+// to another process.
 func Bare(raw string) string {
 	all := Split(raw)
 	for i := range all {
@@ -493,9 +484,9 @@ func bareOne(raw string) string {
 	return scheme + "://" + user + authority[i+1:] + rest
 }
 
-// String and GoString are Redacted: no verb of fmt shows the password.
+// String and GoString return Redacted, so that fmt never prints the password.
 func (u URL) String() string   { return u.Redacted() }
 func (u URL) GoString() string { return u.Redacted() }
 
-// Schemes are those that can be opened, sorted.
-func Schemes() []string { return slices.Sorted(maps.Keys(available)) }
+// Schemes returns the supported schemes, sorted.
+func Schemes() []string { return slices.Sorted(maps.Keys(schemes)) }

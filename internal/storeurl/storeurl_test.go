@@ -65,7 +65,7 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// plain loses the String method, and the secret.
+// plain returns u without its String method and secrets, for comparison.
 func plain(u URL) any {
 	type fields URL
 	f := fields(u)
@@ -107,36 +107,36 @@ func TestPasswords(t *testing.T) {
 	}
 }
 
-func TestParseRefuses(t *testing.T) {
+func TestParseErrors(t *testing.T) {
 	for in, want := range map[string]string{
 		"":                                "is empty",
-		"redis-1:6379":                    "not a store's URL",
-		"localhost":                       "not a store's URL",
-		"mysql://h":                       "there is no store mysql://",
-		"redis+sentinel://a,b":            "service's name is missing",
-		"redis+sentinel://a,b/":           "service's name is missing",
-		"redis+sentinel://a/m%20n":        "characters that no service has",
-		"redis+sentinel://a,a:26379/m":    "stands there twice",
+		"redis-1:6379":                    "scheme is missing",
+		"localhost":                       "scheme is missing",
+		"mysql://h":                       "unknown scheme mysql://",
+		"redis+sentinel://a,b":            "service name is missing",
+		"redis+sentinel://a,b/":           "service name is missing",
+		"redis+sentinel://a/m%20n":        "invalid characters",
+		"redis+sentinel://a,a:26379/m":    "listed twice",
 		"redis+sentinel://a/m/x":          "database",
-		"redis+sentinel://a/m?replicas=x": "it is all, or how many",
+		"redis+sentinel://a/m?replicas=x": "must be all, or",
 		"redis+sentinel://a/m?tls_ca=/x":  "rediss+sentinel://",
-		"redis://h?master=m":              "belongs to redis+sentinel://",
-		"redis://h?sentinel_username=m":   "belongs to redis+sentinel://",
-		"redis://h?replicas=-1":           "it is all, or how many",
-		"redis://h?replicas=1&plain=1":    "exclude each other",
-		"redis+cluster://a/1":             "no databases",
-		"redis+cluster://a?replicas=all":  "give the number",
-		"redlock://a,b,c?replicas=all":    "their majority",
-		"redlock://a,b":                   "three hosts or more",
-		"redlock://a,b,a:6379":            "stands there twice",
+		"redis://h?master=m":              "only to Sentinel",
+		"redis://h?sentinel_username=m":   "only to Sentinel",
+		"redis://h?replicas=-1":           "must be all, or",
+		"redis://h?replicas=1&plain=1":    "mutually exclusive",
+		"redis+cluster://a/1":             "only database 0",
+		"redis+cluster://a?replicas=all":  "specify the number",
+		"redlock://a,b,c?replicas=all":    "a majority",
+		"redlock://a,b":                   "at least three",
+		"redlock://a,b,a:6379":            "listed twice",
 		"redlock://a,b,":                  "the host is missing",
-		"redis://a?longest_ttl=1m":        "belongs to redlock://",
-		"https://a":                       "not there yet",
-		"zk://a,a":                        "stands there twice",
+		"redis://a?longest_ttl=1m":        "only to redlock://",
+		"https://a":                       "unknown scheme",
+		"zk://a,a":                        "listed twice",
 		"zk://a?db=1":                     "unknown parameter",
-		"zk://a?session=10ms":             "a second at least",
+		"zk://a?session=10ms":             "at least 1s",
 		"zk://a?tls_ca=/x":                "does not use TLS",
-		"redis://h?session=10s":           "belongs to zk://",
+		"redis://h?session=10s":           "only to zk://",
 		"postgres://u:p@h/d?password=x":   "before the host",
 		"postgres://u:sec/ret@h/d":        "percent-encode it",
 		"redis:h":                         "'//' is missing",
@@ -153,29 +153,29 @@ func TestParseRefuses(t *testing.T) {
 		"redis://h/-1":                    "database",
 		"redis://h/1/2":                   "database",
 		"redis://h?dial_timeot=1":         "unknown parameter dial_timeot; did you mean dial_timeout?",
-		"redis://h?x=1":                   "unknown parameter x; there are",
+		"redis://h?x=1":                   "unknown parameter x; valid parameters are",
 		"redis://h?prefix=a&foo=1&db=2":   "unknown parameter foo;",
-		"redis://h?a%2Fb=1":               "unknown parameter; there are",
+		"redis://h?a%2Fb=1":               "unknown parameter; valid parameters are",
 		"zk://a?foo=1":                    "unknown parameter foo; zk:// takes",
 		"redis://h?db=1&db=2":             "twice",
 		"redis://h?db":                    "no value",
 		"redis://h?tls_ca=/x":             "does not use TLS",
-		"rediss://h?tls_cert=/x":          "go together",
+		"rediss://h?tls_cert=/x":          "specified together",
 		"rediss://h?skip_verify=maybe":    "true or false",
 		"redis://h?plain=maybe":           "true or false",
-		"redis://h?key_template=":         "it is empty",
+		"redis://h?key_template=":         "must not be empty",
 		"redis://h?plain":                 "no value",
-		"redis://:a@h?password_env=X":     "there is a password already",
+		"redis://:a@h?password_env=X":     "password is specified twice",
 		"unix://h/s":                      "third '/'",
 		"unix://":                         "path is missing",
 		"file:":                           "directory is missing",
 		"file://":                         "directory is missing",
-		"file://host/dir":                 "no files on other hosts",
+		"file://host/dir":                 "remote hosts",
 		"file:locks":                      "is relative",
 		"file:./locks":                    "is relative",
-		"http://host":                     "there is no HTTP service in this release",
+		"http://host":                     "unknown scheme",
 		"file:dir?mode=1":                 "takes no parameters",
-		"mem:x":                           "takes nothing",
+		"mem:x":                           "unexpected text",
 		"redis://h#frag":                  "'#'",
 		"redis://user:pa%zz@h":            "percent-encode it",
 		"redis://user:sec/ret@h":          "percent-encode it",
@@ -200,19 +200,18 @@ func TestOtherServices(t *testing.T) {
 	}
 	u, err = Parse("postgresql://ann:s3cret@a:1,b/app?schema=locks&connection_limit=1&sslmode=require&password_env=X")
 	if err == nil {
-		t.Errorf("two passwords: %+v", u)
+		t.Errorf("accepted two passwords: %+v", u)
 	}
 	u, err = Parse("postgresql://ann:s3cret@a:1,b/app?schema=locks&connection_limit=1&sslmode=require")
 	if err != nil || u.Database != "postgres://a:1,b/app?search_path=locks&sslmode=require" || u.User != "ann" || u.Redacted() != "postgresql://ann:xxxxx@a:1,b/app" {
 		t.Errorf("%+v, error %v", u, err)
 	}
 	if has, _ := u.Keys(); has || u.IsRedis() {
-		t.Error("a database has keys")
+		t.Error("a PostgreSQL URL is reported as Redis")
 	}
 }
 
-// The URL of a program is written for its own library, in any language.
-func TestTheURLOfAnotherPostgresLibrary(t *testing.T) {
+func TestPostgresURLsOfOtherLibraries(t *testing.T) {
 	for theirs, want := range map[string]string{
 		"postgresql+psycopg2://a:s3cret@h/d":                                   "postgres://h/d", // SQLAlchemy
 		"postgis://a:s3cret@h/d":                                               "postgres://h/d", // GeoDjango
@@ -222,14 +221,14 @@ func TestTheURLOfAnotherPostgresLibrary(t *testing.T) {
 		"postgres://h/d?sslmode=no-verify":                                     "postgres://h/d?sslmode=require",
 	} {
 		if u, err := Parse(theirs); err != nil || u.Database != want {
-			t.Errorf("Parse(%q) is for the database %q, error %v, want %q", theirs, u.Database, err, want)
+			t.Errorf("Parse(%q).Database = %q, %v; want %q", theirs, u.Database, err, want)
 		}
 	}
 }
 
-// TestErrorsKeepTheSecret puts a password that breaks the URL in every way into every
-// place, and looks for any three characters of it in what is said.
-func TestErrorsKeepTheSecret(t *testing.T) {
+// Puts passwords with special characters in each position of a URL, and checks that no fragment
+// appears in the error or the redacted URL.
+func TestErrorsOmitThePassword(t *testing.T) {
 	for _, pw := range []string{"Q7x/W8y", "Q7x?W8y", "Q7x#W8y", "Q7x%W8y", "Q7x@W8y", "Q7x:W8y", "Q7x&W8y=", "Q7x W8y", "[Q7x]W8y", "Q7x,W8y", "Q7x=W8y", `Q7x\W8y`, "Q7x\nW8y"} {
 		for _, in := range []string{
 			"redis://u:%s@h:6379/0", "redis://:%s@h", "redis://%s@h", "redis://u:%s", "redis://%s", "redis://h/%s", "redis://h?%s",
@@ -238,23 +237,22 @@ func TestErrorsKeepTheSecret(t *testing.T) {
 		} {
 			raw := fmt.Sprintf(in, pw)
 			u, err := Parse(raw)
-			said, pieces := "", []string{"Q7x", "W8y", "q7x", "w8y"}
+			output, pieces := "", []string{"Q7x", "W8y", "q7x", "w8y"}
 			if err != nil {
-				said = err.Error()
+				output = err.Error()
 			} else if u.Inline() {
-				legal, _ := u.Password() // a URL in which only a part of it, or all, is the password
-				said, pieces = u.Redacted(), []string{legal}
+				legal, _ := u.Password() // the URL is valid, so only this part is the password
+				output, pieces = u.Redacted(), []string{legal}
 			}
 			for _, piece := range pieces {
-				if strings.Contains(said, piece) {
-					t.Errorf("Parse(%q) tells %q: %s", raw, piece, said)
+				if strings.Contains(output, piece) {
+					t.Errorf("Parse(%q) reveals %q: %s", raw, piece, output)
 				}
 			}
 		}
 	}
 }
 
-// The URL that a program has for its own client library is a store's.
 func TestParametersOfOtherLibraries(t *testing.T) {
 	for in, want := range map[string]URL{
 		"rediss://h/1?ssl_cert_reqs=required&ssl_ca_certs=/ca.pem&socket_timeout=5&health_check_interval=30&protocol=3": {Scheme: "rediss", Addr: "h:6379", DB: 1, TLS: true, CA: "/ca.pem"},
@@ -298,7 +296,7 @@ func TestBare(t *testing.T) {
 	}
 }
 
-func TestSeveral(t *testing.T) {
+func TestURLList(t *testing.T) {
 	u, err := Parse("redis://a:1 rediss://u:pw@b/3?longest_ttl=2m  valkey://c")
 	if err != nil || u.Kind != Redlock || u.LongestTTL != 2*time.Minute || !u.Inline() || len(u.Servers()) != 3 {
 		t.Fatalf("%v, %+v", err, u)
@@ -312,25 +310,25 @@ func TestSeveral(t *testing.T) {
 	if one, err := Parse("file:/with a space"); err != nil || one.Dir != "/with a space" {
 		t.Errorf("%v, %+v", err, one)
 	}
-	for raw, says := range map[string]string{
-		"redis://a redis://b file:/x":                       "number 3 of 3: of several servers each is one",
-		"redis://a redlock://b,c,d":                         "number 2 of 2: of several servers each is one",
-		"redis://a redis://b?prefix=x":                      "numbers 1 and 2 differ in prefix",
-		"redis://a redis://b?ttl=3s redis://c":              "numbers 1 and 2 differ in prefix, key_template, plain or ttl",
-		"redis://a redis://b?key_template={name}":           "numbers 1 and 2 differ in prefix, key_template",
-		"redis://a?longest_ttl=1m redis://b?longest_ttl=2m": "longest_ttl: it is the same on all servers",
-		"redis://a redis://b?replicas=1":                    "replicas: the servers of a redlock have none",
-		"redis://a redis://u:s3cr/et@b":                     "number 2 of 2: the password",
-		"redis://a redis+sentinel://b/x":                    "of several servers each is one",
-		"redis://a mysql://b":                               "number 2 of 2: there is no store mysql://",
+	for raw, want := range map[string]string{
+		"redis://a redis://b file:/x":                       "URL 3 of 3: each URL in a list",
+		"redis://a redlock://b,c,d":                         "URL 2 of 2: each URL in a list",
+		"redis://a redis://b?prefix=x":                      "URLs 1 and 2 differ in prefix",
+		"redis://a redis://b?ttl=3s redis://c":              "URLs 1 and 2 differ in prefix, key_template, plain or ttl",
+		"redis://a redis://b?key_template={name}":           "URLs 1 and 2 differ in prefix, key_template",
+		"redis://a?longest_ttl=1m redis://b?longest_ttl=2m": "longest_ttl must be the same on all servers",
+		"redis://a redis://b?replicas=1":                    "replicas is not supported",
+		"redis://a redis://u:s3cr/et@b":                     "URL 2 of 2: the password",
+		"redis://a redis+sentinel://b/x":                    "each URL in a list",
+		"redis://a mysql://b":                               "URL 2 of 2: unknown scheme mysql://",
 	} {
-		if _, err := Parse(raw); err == nil || !strings.Contains(err.Error(), says) || strings.Contains(err.Error(), "s3cr") {
-			t.Errorf("Parse(%q): %v, want %q", raw, err, says)
+		if _, err := Parse(raw); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "s3cr") {
+			t.Errorf("Parse(%q): %v, want %q", raw, err, want)
 		}
 	}
 }
 
-func TestAKeyTemplateThatIsAdded(t *testing.T) {
+func TestWithKeyTemplate(t *testing.T) {
 	const template = "a b&c=d+{name}%?#@/é"
 	for _, raw := range []string{
 		"redis://h", "redis://u:pw@h/1", "redis://h?", "redis://h?plain=true", "unix:///s", "redlock://a,b,c?node_timeout=1s", "redis+sentinel://a/m",
@@ -340,14 +338,14 @@ func TestAKeyTemplateThatIsAdded(t *testing.T) {
 		if err != nil || u.KeyTemplate != template {
 			t.Errorf("%q becomes %q: %q, %v", raw, WithKeyTemplate(raw, template), u.KeyTemplate, err)
 		}
-		if has, said := u.Keys(); !has || !said {
-			t.Errorf("%q: it has keys: %v, and says what they look like: %v", raw, has, said)
+		if has, output := u.Keys(); !has || !output {
+			t.Errorf("%q: Keys() = %v, %v; want true, true", raw, has, output)
 		}
 	}
 	if got, want := WithKeyTemplate("redis://h/1?prefix=a&ttl=1m", "b{name}"), "redis://h/1?ttl=1m&key_template=b%7Bname%7D"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if _, err := Parse("redis://h?prefix=&key_template={name}"); err == nil || !strings.Contains(err.Error(), "exclude each other") {
+	if _, err := Parse("redis://h?prefix=&key_template={name}"); err == nil || !strings.Contains(err.Error(), "mutually exclusive") {
 		t.Errorf("a prefix and a template: %v", err)
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/redlatch/redlatch/internal/input"
 )
 
-// Split returns the URLs that stand in a text with spaces between them. A directory's name may
-// have spaces too, so each must begin as one. What surrounds the text is not part of it.
+// Split trims raw and splits it into space-separated URLs. A directory name may contain spaces, so
+// raw is split only if every word begins with a scheme.
 func Split(raw string) []string {
 	raw = input.Value(raw)
 	all := strings.Fields(raw)
@@ -28,28 +28,28 @@ func Split(raw string) []string {
 	return all
 }
 
-// parseEach reads the URLs of a quorum's servers, which differ in more than their address: in
-// the password, TLS or the database. What is the whole quorum's has to be the same in all.
+// parseEach parses a quorum with one URL per server. The servers may differ in password, TLS and
+// database, but must agree on the settings of the quorum as a whole.
 func parseEach(all []string) (URL, error) {
 	u := URL{Kind: Redlock, Scheme: "redlock"}
 	for i, raw := range all {
 		one, err := ParseOne(raw)
 		if err == nil {
-			err = one.alone()
+			err = one.checkMember()
 		}
 		if err != nil {
-			return URL{}, fmt.Errorf("number %d of %d: %w", i+1, len(all), err)
+			return URL{}, fmt.Errorf("URL %d of %d: %w", i+1, len(all), err)
 		}
-		u.each = append(u.each, one)
+		u.members = append(u.members, one)
 		u.Hosts = append(u.Hosts, one.Addr)
 	}
-	first := u.each[0]
-	for i, one := range u.each {
+	first := u.members[0]
+	for i, one := range u.members {
 		if one.keyspace() != first.keyspace() || one.TTL != first.TTL {
-			return URL{}, fmt.Errorf("numbers 1 and %d differ in prefix, key_template, plain or ttl, which are the same on all servers", i+1)
+			return URL{}, fmt.Errorf("URLs 1 and %d differ in prefix, key_template, plain or ttl, which must be the same on all servers", i+1)
 		}
 		u.password.argv = u.password.argv || one.Inline()
-		if err := errors.Join(same("longest_ttl", &u.LongestTTL, one.LongestTTL), same("node_timeout", &u.NodeTimeout, one.NodeTimeout)); err != nil {
+		if err := errors.Join(mergeSetting("longest_ttl", &u.LongestTTL, one.LongestTTL), mergeSetting("node_timeout", &u.NodeTimeout, one.NodeTimeout)); err != nil {
 			return URL{}, err
 		}
 	}
@@ -57,22 +57,22 @@ func parseEach(all []string) (URL, error) {
 	return u, nil
 }
 
-// same takes what the whole quorum has in common from whichever URL says it.
-func same(parameter string, all *time.Duration, one time.Duration) error {
+// mergeSetting takes a quorum-wide setting from whichever URL specifies it.
+func mergeSetting(parameter string, all *time.Duration, one time.Duration) error {
 	if *all != 0 && one != 0 && *all != one {
-		return fmt.Errorf("the parameter %s: it is the same on all servers; say it in one of the URLs", parameter)
+		return fmt.Errorf("the parameter %s must be the same on all servers; specify it in only one URL", parameter)
 	}
 	*all = max(*all, one)
 	return nil
 }
 
-// alone refuses what cannot be one server of several.
-func (u URL) alone() error {
+// checkMember rejects a URL that cannot be a member of a quorum.
+func (u URL) checkMember() error {
 	switch {
 	case u.Kind != Redis:
-		return fmt.Errorf("of several servers each is one: redis://HOST and its kind, not %s:", u.Scheme)
+		return fmt.Errorf("each URL in a list must name a single Redis server, such as redis://HOST; %s: is not allowed", u.Scheme)
 	case u.Replicas != 0:
-		return errors.New("replicas: the servers of a redlock have none; their majority is what replicas are for")
+		return errRedlockReplicas
 	}
 	return nil
 }
@@ -86,10 +86,10 @@ type keyspace struct {
 
 func (u URL) keyspace() keyspace { return keyspace{u.Prefix, u.HasPrefix, u.KeyTemplate, u.Plain} }
 
-// Servers are the URLs of a quorum's servers.
+// Servers returns one URL for each server of a quorum.
 func (u URL) Servers() []URL {
-	if len(u.each) > 0 {
-		return slices.Clone(u.each)
+	if len(u.members) > 0 {
+		return slices.Clone(u.members)
 	}
 	var all []URL
 	for _, host := range u.Hosts {
