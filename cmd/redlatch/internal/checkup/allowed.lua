@@ -1,6 +1,6 @@
--- Whether the user who runs this may make each of the calls in ARGV, of which each has
--- the number of its words before it: yes, no, not with these arguments (then it is the key or
--- the channel that is not theirs), or absent: there is no such command.
+-- Reports whether the current user may run each command in ARGV, where each command is preceded by
+-- its word count. A result is yes, no, arguments (the key or channel is denied) or absent (the
+-- server has no such command).
 if not redis.acl_check_cmd then return {} end
 
 local answers, refused, i = {}, {}, 1
@@ -17,7 +17,8 @@ while ARGV[i] do
   if known and may and (words[1] == 'PUBLISH' or words[1] == 'SUBSCRIBE') then channel = words[2] end
 end
 
--- What is refused with a key that the user may use is refused for its command. Redis 8.8 judges no command without its key.
+-- Retry with a permitted key to tell a denied command from a denied key. Redis 8.8 cannot check a
+-- command without its key.
 for n, words in pairs(refused) do
   local at = string.find(words[1], '^EVAL') and 4 or string.find(words[1], '^PUBSUB') and 3 or 2
   local usable = key

@@ -12,8 +12,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// well is a server of which there is nothing to say.
-func well() *Facts {
+// healthy returns the facts of a server that passes every check.
+func healthy() *Facts {
 	at := time.Now()
 	return &Facts{
 		Requirements: Requirements{TTL: 30 * time.Second},
@@ -26,24 +26,24 @@ func well() *Facts {
 		},
 		Config: fields{"appendfsync": "always", "save": "3600 1", "stop-writes-on-bgsave-error": "yes", "min-replicas-to-write": "0"},
 		Clock:  []reading{{at, at, time.Millisecond}, {at.Add(time.Second), at.Add(time.Second), 2 * time.Millisecond}},
-		PubSub: pubsub{heard: true, received: 1, counted: 1},
+		PubSub: pubsub{delivered: true, received: 1, counted: 1},
 		Grants: grants{User: "app"},
 	}
 }
 
-func ofQuorum(f *Facts) {
+func inQuorum(f *Facts) {
 	f.Requirements.LongestTTL, f.Requirements.NodeTimeout = time.Minute, 250*time.Millisecond
 }
 
-func (f *Facts) tells(pairs ...string) {
+func (f *Facts) setInfo(pairs ...string) {
 	for i := 0; i < len(pairs); i += 2 {
 		f.Info[pairs[i]] = pairs[i+1]
 	}
 }
 
-func TestAServerThatIsWell(t *testing.T) {
-	for _, change := range []func(*Facts){func(*Facts) {}, ofQuorum, func(f *Facts) { f.Requirements.Plain = true }} {
-		f := well()
+func TestHealthyServer(t *testing.T) {
+	for _, change := range []func(*Facts){func(*Facts) {}, inQuorum, func(f *Facts) { f.Requirements.Plain = true }} {
+		f := healthy()
 		change(f)
 		found := Redis(f)
 		if len(found) != len(checks)+1 {
@@ -57,21 +57,20 @@ func TestAServerThatIsWell(t *testing.T) {
 	}
 }
 
-// A setting that is gone with the next restart is none.
-func TestWhatIsToBeSetLasts(t *testing.T) {
+func TestFixesSurviveRestart(t *testing.T) {
 	for file, want := range map[string]string{
 		"/etc/redis/redis.conf": "CONFIG SET appendonly yes; CONFIG SET appendfsync always; CONFIG REWRITE",
-		"":                      "CONFIG SET appendonly yes; CONFIG SET appendfsync always; and in the redis.conf of its next start: appendonly yes, appendfsync always",
+		"":                      "CONFIG SET appendonly yes; CONFIG SET appendfsync always; and in the redis.conf for the next start: appendonly yes, appendfsync always",
 	} {
-		f := well()
-		f.tells("config_file", file, "aof_enabled", "0")
+		f := healthy()
+		f.setInfo("config_file", file, "aof_enabled", "0")
 		if got := checkPersistence(f).Fix; got != want {
 			t.Errorf("with the file %q: %q, want %q", file, got, want)
 		}
-		f.tells("maxmemory_policy", "allkeys-lru", "used_memory", "1073741824", "connected_slaves", "1", "connected_clients", "10000")
+		f.setInfo("maxmemory_policy", "allkeys-lru", "used_memory", "1073741824", "connected_slaves", "1", "connected_clients", "10000")
 		for _, found := range Redis(f) {
 			if strings.Contains(found.Fix, "CONFIG SET") && !strings.Contains(found.Fix, "CONFIG REWRITE") && !strings.Contains(found.Fix, "redis.conf") {
-				t.Errorf("with the file %q %s is lost with a restart: %s", file, found.Check, found.Fix)
+				t.Errorf("config file %q: the fix for %s does not survive a restart: %s", file, found.Check, found.Fix)
 			}
 		}
 	}
@@ -89,99 +88,101 @@ func TestChecks(t *testing.T) {
 		want   Result
 		reason string
 	}{
-		"a server that is silent":           {func(f *Facts) { f.Reach = refusal }, "connect", Fail, "NOPERM"},
-		"old":                               {func(f *Facts) { f.tells("redis_version", "4.0.14") }, "version", Fail, "takes 5.0.0"},
-		"old, and plain":                    {func(f *Facts) { f.tells("redis_version", "4.0.14"); f.Requirements.Plain = true }, "version", Warn, "CVE-2022-24735"},
-		"a hole":                            {func(f *Facts) { f.tells("redis_version", "7.0.15") }, "version", Warn, "CVE-2025-49844"},
-		"a version that nobody knows":       {func(f *Facts) { f.tells("redis_version", "\x1b[31mmine") }, "version", Unknown, `\\x1b[31mmine`},
-		"Valkey":                            {func(f *Facts) { f.tells("redis_version", "7.2.4", "valkey_version", "8.1.4") }, "version", OK, "Valkey 8.1.4"},
-		"a Valkey with a hole":              {func(f *Facts) { f.tells("redis_version", "7.2.4", "valkey_version", "8.1.3") }, "version", Warn, "Valkey 8.1.3"},
-		"another server":                    {func(f *Facts) { f.tells("redis_version", "7.4.0", "dragonfly_version", "df-v1.30.0") }, "version", Unknown, "Dragonfly"},
-		"another server with a number":      {func(f *Facts) { f.tells("dragonfly_version", "1.30.0") }, "version", Unknown, "not tried"},
-		"no INFO, no version":               {func(f *Facts) { f.Info, f.InfoErr = nil, refusal }, "version", Unknown, "NOPERM"},
-		"a Sentinel":                        {func(f *Facts) { f.tells("redis_mode", "sentinel") }, "mode", Fail, "a Sentinel"},
-		"a part of a cluster":               {func(f *Facts) { f.tells("cluster_enabled", "1") }, "mode", Fail, "Cluster"},
-		"a cluster's by its mode":           {func(f *Facts) { f.tells("redis_mode", "cluster") }, "mode", Fail, "Cluster"},
-		"INFO without a mode":               {func(f *Facts) { delete(f.Info, "redis_mode") }, "mode", Unknown, "INFO does not say"},
-		"a replica":                         {func(f *Facts) { f.tells("role", "slave", "master_host", "h", "master_port", "1") }, "role", Fail, "a replica"},
-		"no scripts":                        {func(f *Facts) { f.Scripts = refusal }, "scripts", Fail, "plain mode makes do"},
-		"no scripts and no transactions":    {func(f *Facts) { f.Scripts, f.Transactions = refusal, refusal }, "scripts", Fail, "those too"},
-		"plain, and no transactions":        {func(f *Facts) { f.Requirements.Plain, f.Transactions = true, refusal }, "scripts", Fail, "needs transactions"},
-		"plain, and no scripts":             {func(f *Facts) { f.Requirements.Plain, f.Scripts = true, refusal }, "scripts", OK, ""},
-		"nobody tells of rights":            {func(f *Facts) { f.Grants.Err = refusal }, "rights", Unknown, "user app"},
-		"a message that is not heard":       {func(f *Facts) { f.PubSub.heard = false }, "pubsub", Warn, "not heard"},
-		"others who listen to everything":   {func(f *Facts) { f.PubSub.received = 3 }, "pubsub", OK, ""},
-		"a proxy that hides receivers":      {func(f *Facts) { f.PubSub.received = 0 }, "pubsub", Warn, "PUBLISH says 0"},
-		"a proxy that hides subscribers":    {func(f *Facts) { f.PubSub.counted = 0 }, "pubsub", Warn, "NUMSUB 0"},
-		"another error":                     {func(f *Facts) { f.PubSub.err = errors.New("EOF") }, "pubsub", Warn, "EOF"},
-		"a policy that evicts":              {func(f *Facts) { f.tells("maxmemory_policy", "volatile-lru") }, "maxmemory-policy", Fail, "volatile-lru"},
-		"one that cannot yet":               {func(f *Facts) { f.tells("maxmemory_policy", "allkeys-lfu", "maxmemory", "0") }, "maxmemory-policy", Warn, "as soon as"},
-		"a policy that is not told":         {func(f *Facts) { delete(f.Info, "maxmemory_policy") }, "maxmemory-policy", Unknown, "console"},
-		"one that CONFIG tells":             {func(f *Facts) { delete(f.Info, "maxmemory_policy"); f.Config["maxmemory-policy"] = "allkeys-lru" }, "maxmemory-policy", Fail, "allkeys-lru"},
-		"little memory left":                {func(f *Facts) { f.tells("used_memory", "1000000000") }, "memory", Warn, "953.7 MiB in use of 1024.0 MiB"},
-		"none left":                         {func(f *Facts) { f.tells("used_memory", "1073741824") }, "memory", Fail, "nobody new"},
-		"memory that is not told":           {func(f *Facts) { delete(f.Info, "used_memory") }, "memory", Unknown, ""},
-		"nothing on disk":                   {func(f *Facts) { f.tells("aof_enabled", "0"); f.Config["save"] = "" }, "persistence", Warn, "no appendonly file"},
-		"snapshots":                         {func(f *Facts) { f.tells("aof_enabled", "0") }, "persistence", Warn, "save 3600 1"},
-		"a disk that is late":               {func(f *Facts) { f.Config["appendfsync"] = "everysec" }, "persistence", Warn, "everysec"},
-		"a disk of which nothing is told":   {func(f *Facts) { f.Config = nil }, "persistence", Unknown, "CONFIG GET"},
-		"nothing on disk, in a quorum":      {func(f *Facts) { ofQuorum(f); f.tells("aof_enabled", "0") }, "persistence", OK, "no vote for 1m0s"},
-		"late, in a quorum":                 {func(f *Facts) { ofQuorum(f); f.Config["appendfsync"] = "everysec" }, "persistence", OK, "no vote for 1m0s"},
-		"a file that cannot be written":     {func(f *Facts) { f.tells("aof_last_write_status", "err") }, "disk", Fail, "refuses changes"},
-		"a snapshot that failed":            {func(f *Facts) { f.tells("rdb_last_bgsave_status", "err") }, "disk", Fail, "refuses changes"},
-		"one that nobody waits for":         {func(f *Facts) { f.tells("rdb_last_bgsave_status", "err"); f.Config["save"] = "" }, "disk", Warn, "failed"},
-		"just started":                      {func(f *Facts) { f.Node.Uptime, f.Node.Durable = time.Second, false }, "uptime", Warn, "may have forgotten"},
-		"just started, and forgets nothing": {func(f *Facts) { f.Node.Uptime = time.Second }, "uptime", OK, ""},
-		"started for longer than a lease":   {func(f *Facts) { f.Node.Uptime, f.Node.Durable = 30*time.Second, false }, "uptime", OK, ""},
-		"started for less than the longest": {func(f *Facts) { ofQuorum(f); f.Node.Uptime, f.Node.Durable = 59*time.Second, false }, "uptime", Warn, "no vote"},
-		"started for that long":             {func(f *Facts) { ofQuorum(f); f.Node.Uptime, f.Node.Durable = time.Minute, false }, "uptime", OK, "has a vote"},
-		"in a quorum it must say":           {func(f *Facts) { ofQuorum(f); f.NodeErr = refusal }, "uptime", Fail, "has no vote"},
-		"alone it need not":                 {func(f *Facts) { f.NodeErr = refusal }, "uptime", Unknown, ""},
-		"a replica and no bound":            {func(f *Facts) { f.tells("connected_slaves", "1", "slave0", "state=online") }, "replicas", Warn, "is 0"},
-		"a replica that is late":            {func(f *Facts) { f.tells("connected_slaves", "9223372036854775807", "slave0", "ip=h,state=wait_bgsave") }, "replicas", Warn, "ip=h"},
-		"a replica, and it is wanted":       {func(f *Facts) { f.tells("connected_slaves", "1", "min_slaves_good_slaves", "1") }, "replicas", OK, "can still forget"},
+		"unreachable":                    {func(f *Facts) { f.Reach = refusal }, "connect", Fail, "NOPERM"},
+		"old version":                    {func(f *Facts) { f.setInfo("redis_version", "4.0.14") }, "version", Fail, "requires 5.0.0"},
+		"old version, plain mode":        {func(f *Facts) { f.setInfo("redis_version", "4.0.14"); f.Requirements.Plain = true }, "version", Warn, "CVE-2022-24735"},
+		"vulnerable":                     {func(f *Facts) { f.setInfo("redis_version", "7.0.15") }, "version", Warn, "CVE-2025-49844"},
+		"unrecognized version":           {func(f *Facts) { f.setInfo("redis_version", "\x1b[31mmine") }, "version", Unknown, `\\x1b[31mmine`},
+		"Valkey":                         {func(f *Facts) { f.setInfo("redis_version", "7.2.4", "valkey_version", "8.1.4") }, "version", OK, "Valkey 8.1.4"},
+		"vulnerable Valkey":              {func(f *Facts) { f.setInfo("redis_version", "7.2.4", "valkey_version", "8.1.3") }, "version", Warn, "Valkey 8.1.3"},
+		"other product":                  {func(f *Facts) { f.setInfo("redis_version", "7.4.0", "dragonfly_version", "df-v1.30.0") }, "version", Unknown, "Dragonfly"},
+		"other product, numeric version": {func(f *Facts) { f.setInfo("dragonfly_version", "1.30.0") }, "version", Unknown, "not tested"},
+		"no INFO, no version":            {func(f *Facts) { f.Info, f.InfoErr = nil, refusal }, "version", Unknown, "NOPERM"},
+		"a Sentinel":                     {func(f *Facts) { f.setInfo("redis_mode", "sentinel") }, "mode", Fail, "a Sentinel"},
+		"a part of a cluster":            {func(f *Facts) { f.setInfo("cluster_enabled", "1") }, "mode", Fail, "Cluster"},
+		"cluster mode":                   {func(f *Facts) { f.setInfo("redis_mode", "cluster") }, "mode", Fail, "Cluster"},
+		"INFO without a mode":            {func(f *Facts) { delete(f.Info, "redis_mode") }, "mode", Unknown, "not reported by INFO"},
+		"a replica":                      {func(f *Facts) { f.setInfo("role", "slave", "master_host", "h", "master_port", "1") }, "role", Fail, "a replica"},
+		"no scripts":                     {func(f *Facts) { f.Scripts = refusal }, "scripts", Fail, "plain mode would work"},
+		"no scripts and no transactions": {func(f *Facts) { f.Scripts, f.Transactions = refusal, refusal }, "scripts", Fail, "also rejects"},
+		"plain, and no transactions":     {func(f *Facts) { f.Requirements.Plain, f.Transactions = true, refusal }, "scripts", Fail, "needs transactions"},
+		"plain, and no scripts":          {func(f *Facts) { f.Requirements.Plain, f.Scripts = true, refusal }, "scripts", OK, ""},
+		"permissions unknown":            {func(f *Facts) { f.Grants.Err = refusal }, "rights", Unknown, "user app"},
+		"message not received":           {func(f *Facts) { f.PubSub.delivered = false }, "pubsub", Warn, "not received"},
+		"pattern subscribers":            {func(f *Facts) { f.PubSub.received = 3 }, "pubsub", OK, ""},
+		"a proxy that hides receivers":   {func(f *Facts) { f.PubSub.received = 0 }, "pubsub", Warn, "PUBLISH reports 0"},
+		"a proxy that hides subscribers": {func(f *Facts) { f.PubSub.counted = 0 }, "pubsub", Warn, "NUMSUB 0"},
+		"another error":                  {func(f *Facts) { f.PubSub.err = errors.New("EOF") }, "pubsub", Warn, "EOF"},
+		"a policy that evicts":           {func(f *Facts) { f.setInfo("maxmemory_policy", "volatile-lru") }, "maxmemory-policy", Fail, "volatile-lru"},
+		"eviction without a limit":       {func(f *Facts) { f.setInfo("maxmemory_policy", "allkeys-lfu", "maxmemory", "0") }, "maxmemory-policy", Warn, "as soon as"},
+		"policy unknown":                 {func(f *Facts) { delete(f.Info, "maxmemory_policy") }, "maxmemory-policy", Unknown, "console"},
+		"policy from CONFIG":             {func(f *Facts) { delete(f.Info, "maxmemory_policy"); f.Config["maxmemory-policy"] = "allkeys-lru" }, "maxmemory-policy", Fail, "allkeys-lru"},
+		"little memory left":             {func(f *Facts) { f.setInfo("used_memory", "1000000000") }, "memory", Warn, "953.7 MiB in use of 1024.0 MiB"},
+		"memory full":                    {func(f *Facts) { f.setInfo("used_memory", "1073741824") }, "memory", Fail, "cannot be acquired"},
+		"memory unknown":                 {func(f *Facts) { delete(f.Info, "used_memory") }, "memory", Unknown, ""},
+		"no persistence":                 {func(f *Facts) { f.setInfo("aof_enabled", "0"); f.Config["save"] = "" }, "persistence", Warn, "no appendonly file"},
+		"snapshots":                      {func(f *Facts) { f.setInfo("aof_enabled", "0") }, "persistence", Warn, "save 3600 1"},
+		"delayed fsync":                  {func(f *Facts) { f.Config["appendfsync"] = "everysec" }, "persistence", Warn, "everysec"},
+		"fsync unknown":                  {func(f *Facts) { f.Config = nil }, "persistence", Unknown, "CONFIG GET"},
+		"no persistence, quorum":         {func(f *Facts) { inQuorum(f); f.setInfo("aof_enabled", "0") }, "persistence", OK, "no vote for 1m0s"},
+		"delayed fsync, quorum":          {func(f *Facts) { inQuorum(f); f.Config["appendfsync"] = "everysec" }, "persistence", OK, "no vote for 1m0s"},
+		"AOF write failed":               {func(f *Facts) { f.setInfo("aof_last_write_status", "err") }, "disk", Fail, "rejects writes"},
+		"a snapshot that failed":         {func(f *Facts) { f.setInfo("rdb_last_bgsave_status", "err") }, "disk", Fail, "rejects writes"},
+		"failed optional snapshot":       {func(f *Facts) { f.setInfo("rdb_last_bgsave_status", "err"); f.Config["save"] = "" }, "disk", Warn, "failed"},
+		"just started":                   {func(f *Facts) { f.Node.Uptime, f.Node.Durable = time.Second, false }, "uptime", Warn, "may have lost"},
+		"just started, durable":          {func(f *Facts) { f.Node.Uptime = time.Second }, "uptime", OK, ""},
+		"uptime equals the TTL":          {func(f *Facts) { f.Node.Uptime, f.Node.Durable = 30*time.Second, false }, "uptime", OK, ""},
+		"quorum warming up":              {func(f *Facts) { inQuorum(f); f.Node.Uptime, f.Node.Durable = 59*time.Second, false }, "uptime", Warn, "no vote"},
+		"quorum warmed up":               {func(f *Facts) { inQuorum(f); f.Node.Uptime, f.Node.Durable = time.Minute, false }, "uptime", OK, "has a vote"},
+		"uptime unknown, quorum":         {func(f *Facts) { inQuorum(f); f.NodeErr = refusal }, "uptime", Fail, "has no vote"},
+		"uptime unknown":                 {func(f *Facts) { f.NodeErr = refusal }, "uptime", Unknown, ""},
+		"no minimum of replicas":         {func(f *Facts) { f.setInfo("connected_slaves", "1", "slave0", "state=online") }, "replicas", Warn, "is 0"},
+		"replica syncing": {func(f *Facts) {
+			f.setInfo("connected_slaves", "9223372036854775807", "slave0", "ip=h,state=wait_bgsave")
+		}, "replicas", Warn, "ip=h"},
+		"minimum of replicas met": {func(f *Facts) { f.setInfo("connected_slaves", "1", "min_slaves_good_slaves", "1") }, "replicas", OK, "can still lose"},
 		"too few replicas": {func(f *Facts) {
-			f.tells("connected_slaves", "1", "min_slaves_good_slaves", "1")
+			f.setInfo("connected_slaves", "1", "min_slaves_good_slaves", "1")
 			f.Config["min-replicas-to-write"] = "2"
-		}, "replicas", Fail, "wants 2"},
-		"no replica, and nobody says how few": {func(f *Facts) { f.tells("min_slaves_good_slaves", "0"); f.Config = nil }, "replicas", Fail, "wants 1"},
-		"none to wait for":                    {func(f *Facts) { f.Requirements.Replicas = -1 }, "replicas", Fail, "none is given"},
-		"too few to wait for":                 {func(f *Facts) { f.Requirements.Replicas = 2; f.tells("connected_slaves", "1") }, "replicas", Fail, "wait for 2"},
-		"a replica that nobody waits for":     {func(f *Facts) { f.Requirements.Replicas = 1; f.tells("connected_slaves", "2") }, "replicas", Warn, "2, and locks wait for 1"},
-		"all are waited for":                  {func(f *Facts) { f.Requirements.Replicas = -1; f.tells("connected_slaves", "2") }, "replicas", OK, "all of them"},
-		"a master of a cluster":               {func(f *Facts) { f.Requirements.Cluster = true; f.tells("cluster_enabled", "1") }, "mode", OK, ""},
-		"Sentinels that are asked":            {func(f *Facts) { f.Requirements.Sentinel = true; f.Sentinels = 3 }, "sentinel", OK, ""},
-		"Sentinels":                           {func(f *Facts) { f.Sentinels = 3 }, "sentinel", Warn, "(3)"},
-		"scripts without an answer":           {func(f *Facts) { f.Scripts = io.EOF }, "scripts", Fail, "EOF"},
-		"transactions without an answer":      {func(f *Facts) { f.Requirements.Plain, f.Transactions = true, syscall.EPIPE }, "scripts", Fail, "broken pipe"},
-		"hardly a connection left":            {func(f *Facts) { f.tells("connected_clients", "9000") }, "maxclients", Warn, "9000 of 10000"},
-		"a number that only CONFIG tells":     {func(f *Facts) { delete(f.Info, "maxclients"); f.Config["maxclients"] = "10" }, "maxclients", Warn, "10 of 10"},
-		"a number that nobody tells":          {func(f *Facts) { delete(f.Info, "maxclients") }, "maxclients", Unknown, ""},
-		"far away":                            {func(f *Facts) { f.Clock = []reading{later(0, 0, 11*time.Second)} }, "rtt", Fail, "cannot be renewed in time"},
-		"rather far away":                     {func(f *Facts) { f.Clock = []reading{later(0, 0, 6*time.Second)} }, "rtt", Warn, "one renewal"},
-		"far for a vote":                      {func(f *Facts) { ofQuorum(f); f.Clock = []reading{later(0, 0, 200*time.Millisecond)} }, "rtt", Warn, "node_timeout"},
-		"not at all":                          {func(f *Facts) { f.Clock, f.ClockErr = nil, refusal }, "rtt", Unknown, "NOPERM"},
-		"a clock that is ahead":               {func(f *Facts) { f.Clock = []reading{later(5*time.Second, 0, time.Millisecond)} }, "clock", Warn, "5s ahead of"},
-		"a clock that is behind":              {func(f *Facts) { f.Clock = []reading{later(-5*time.Second, 0, time.Millisecond)} }, "clock", Warn, "5s behind"},
-		"a reading that is not worth much":    {func(f *Facts) { f.Clock = []reading{later(2*time.Second, 0, 4*time.Second)} }, "clock", OK, ""},
-		"a step forward":                      {func(f *Facts) { f.Clock = []reading{later(0, 0, 0), later(2*time.Second, time.Second, 0)} }, "clock", Fail, "moved by 1s more"},
-		"a step back":                         {func(f *Facts) { f.Clock = []reading{later(0, 0, 0), later(-time.Second, time.Second, 0)} }, "clock", Fail, "moved by -2s"},
-		"a step that the drift allows for":    {func(f *Facts) { f.Clock = []reading{later(0, 0, 0), later(1300*time.Millisecond, time.Second, 0)} }, "clock", OK, ""},
-		"one that a slow answer pretends":     {func(f *Facts) { f.Clock = []reading{later(0, 0, 0), later(2*time.Second, time.Second, 2*time.Second)} }, "clock", OK, ""},
-		"a clock that nobody tells":           {func(f *Facts) { f.Clock, f.ClockErr = nil, refusal }, "clock", Unknown, "NOPERM"},
-		"a lock that is not given":            {func(f *Facts) { f.Trial = refusal }, "lock", Fail, "NOPERM"},
+		}, "replicas", Fail, "requires 2"},
+		"no replica, minimum unknown":     {func(f *Facts) { f.setInfo("min_slaves_good_slaves", "0"); f.Config = nil }, "replicas", Fail, "requires 1"},
+		"none to wait for":                {func(f *Facts) { f.Requirements.Replicas = -1 }, "replicas", Fail, "no lock can be"},
+		"too few to wait for":             {func(f *Facts) { f.Requirements.Replicas = 2; f.setInfo("connected_slaves", "1") }, "replicas", Fail, "wait for 2"},
+		"only some replicas required":     {func(f *Facts) { f.Requirements.Replicas = 1; f.setInfo("connected_slaves", "2") }, "replicas", Warn, "2 connected, but locks wait for 1"},
+		"all replicas required":           {func(f *Facts) { f.Requirements.Replicas = -1; f.setInfo("connected_slaves", "2") }, "replicas", OK, "all of them"},
+		"a master of a cluster":           {func(f *Facts) { f.Requirements.Cluster = true; f.setInfo("cluster_enabled", "1") }, "mode", OK, ""},
+		"Sentinel URL":                    {func(f *Facts) { f.Requirements.Sentinel = true; f.Sentinels = 3 }, "sentinel", OK, ""},
+		"Sentinels":                       {func(f *Facts) { f.Sentinels = 3 }, "sentinel", Warn, "(3)"},
+		"no response to scripts":          {func(f *Facts) { f.Scripts = io.EOF }, "scripts", Fail, "EOF"},
+		"no response to transactions":     {func(f *Facts) { f.Requirements.Plain, f.Transactions = true, syscall.EPIPE }, "scripts", Fail, "broken pipe"},
+		"near maxclients":                 {func(f *Facts) { f.setInfo("connected_clients", "9000") }, "maxclients", Warn, "9000 of 10000"},
+		"maxclients from CONFIG":          {func(f *Facts) { delete(f.Info, "maxclients"); f.Config["maxclients"] = "10" }, "maxclients", Warn, "10 of 10"},
+		"maxclients unknown":              {func(f *Facts) { delete(f.Info, "maxclients") }, "maxclients", Unknown, ""},
+		"very high latency":               {func(f *Facts) { f.Clock = []reading{later(0, 0, 11*time.Second)} }, "rtt", Fail, "cannot be renewed in time"},
+		"high latency":                    {func(f *Facts) { f.Clock = []reading{later(0, 0, 6*time.Second)} }, "rtt", Warn, "one failed renewal"},
+		"latency near node_timeout":       {func(f *Facts) { inQuorum(f); f.Clock = []reading{later(0, 0, 200*time.Millisecond)} }, "rtt", Warn, "node_timeout"},
+		"latency unknown":                 {func(f *Facts) { f.Clock, f.ClockErr = nil, refusal }, "rtt", Unknown, "NOPERM"},
+		"a clock that is ahead":           {func(f *Facts) { f.Clock = []reading{later(5*time.Second, 0, time.Millisecond)} }, "clock", Warn, "5s ahead of"},
+		"a clock that is behind":          {func(f *Facts) { f.Clock = []reading{later(-5*time.Second, 0, time.Millisecond)} }, "clock", Warn, "5s behind"},
+		"imprecise reading":               {func(f *Facts) { f.Clock = []reading{later(2*time.Second, 0, 4*time.Second)} }, "clock", OK, ""},
+		"a step forward":                  {func(f *Facts) { f.Clock = []reading{later(0, 0, 0), later(2*time.Second, time.Second, 0)} }, "clock", Fail, "moved by 1s more"},
+		"a step back":                     {func(f *Facts) { f.Clock = []reading{later(0, 0, 0), later(-time.Second, time.Second, 0)} }, "clock", Fail, "moved by -2s"},
+		"step within the drift allowance": {func(f *Facts) { f.Clock = []reading{later(0, 0, 0), later(1300*time.Millisecond, time.Second, 0)} }, "clock", OK, ""},
+		"slow response is not a step":     {func(f *Facts) { f.Clock = []reading{later(0, 0, 0), later(2*time.Second, time.Second, 2*time.Second)} }, "clock", OK, ""},
+		"clock unknown":                   {func(f *Facts) { f.Clock, f.ClockErr = nil, refusal }, "clock", Unknown, "NOPERM"},
+		"trial lock fails":                {func(f *Facts) { f.Trial = refusal }, "lock", Fail, "NOPERM"},
 	} {
-		f := well()
+		f := healthy()
 		c.change(f)
-		one := of(t, Redis(f), c.check)
+		one := findingOf(t, Redis(f), c.check)
 		if one.Result != c.want || !strings.Contains(one.Reason, c.reason) || strings.Contains(one.Reason+one.Fix, "\x1b") {
 			t.Errorf("%s: %+v, want %s and %q", what, one, c.want, c.reason)
 		}
 	}
 }
 
-// of is what a check has found.
-func of(t *testing.T, found []Finding, check string) Finding {
+// findingOf returns the finding of the named check.
+func findingOf(t *testing.T, found []Finding, check string) Finding {
 	t.Helper()
 	i := slices.IndexFunc(found, func(f Finding) bool { return f.Check == check })
 	if i < 0 {

@@ -8,25 +8,24 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// reading is a look at a server's clock and, before and after it, at our own.
+// A reading is one sample of a server's clock.
 type reading struct {
 	theirs time.Time
-	ours   time.Time     // in the middle of the two; its monotonic part too
-	rtt    time.Duration // between them: theirs is known to half of it
+	ours   time.Time     // the local time halfway through the request, with its monotonic reading
+	rtt    time.Duration // the sample is accurate to half of this
 }
 
-func (r reading) offset() time.Duration { return r.theirs.Sub(r.ours.Round(0)) } // of the wall clocks
+func (r reading) offset() time.Duration { return r.theirs.Sub(r.ours.Round(0)) } // compares wall clocks
 
-// least are the readings without which nothing can be said.
-const least = 3
+// minReadings is the smallest useful number of readings.
+const minReadings = 3
 
-// readClock reads a clock again and again for that long: a step of it can be seen only while
-// somebody looks.
+// readClock samples a clock repeatedly for the watch period, in order to detect steps.
 func readClock(ctx context.Context, watch time.Duration, ask func(context.Context) (time.Time, error)) ([]reading, error) {
 	tick := time.NewTicker(max(50*time.Millisecond, watch/1000))
 	defer tick.Stop()
 	var all []reading
-	for began := time.Now(); len(all) < least || time.Since(began) < watch; {
+	for began := time.Now(); len(all) < minReadings || time.Since(began) < watch; {
 		before := time.Now()
 		theirs, err := ask(ctx)
 		if err != nil {
@@ -43,29 +42,28 @@ func readClock(ctx context.Context, watch time.Duration, ask func(context.Contex
 	return all, nil
 }
 
-// closest is the reading that knows most.
+// closest returns the most accurate reading.
 func closest(all []reading) reading {
 	return slices.MinFunc(all, func(a, b reading) int { return int(a.rtt - b.rtt) })
 }
 
-// step is by how much the clock has surely moved otherwise than ours, at the most: for two
-// readings, what is between them there and what is between them here, less what is not
-// known of each.
+// step returns the largest movement of the server's clock relative to the local clock that the
+// round-trip times cannot explain.
 func step(all []reading) time.Duration {
 	first := closest(all)
 	var most time.Duration
 	for _, r := range all {
-		moved := r.theirs.Sub(first.theirs) - r.ours.Sub(first.ours) // by our monotonic clock
-		doubt := (r.rtt + first.rtt) / 2
-		if moved.Abs()-doubt > most.Abs() {
+		moved := r.theirs.Sub(first.theirs) - r.ours.Sub(first.ours) // uses the local monotonic clock
+		uncertainty := (r.rtt + first.rtt) / 2
+		if moved.Abs()-uncertainty > most.Abs() {
 			most = moved
 		}
 	}
 	return most
 }
 
-// Beyond it a clock is wrong, and not only a little late.
-const muchOffset = time.Second
+// maxOffset is the largest clock offset that causes no warning.
+const maxOffset = time.Second
 
 func checkClock(f *Facts) Finding {
 	if len(f.Clock) == 0 {
@@ -74,25 +72,27 @@ func checkClock(f *Facts) Finding {
 	best := closest(f.Clock)
 	over := f.Clock[len(f.Clock)-1].ours.Sub(f.Clock[0].ours)
 	if s := step(f.Clock); s.Abs() > lease.Drift(f.Requirements.TTL) {
-		return fail("let the server's clock be slewed and not stepped: chrony, with makestep for the first updates only",
-			"the server's clock moved by %v more than ours within %v: leases end early or late by that", short(s), short(over))
+		return fail("slew the server's clock instead of stepping it: use chrony, with makestep only for the first updates",
+			"the server's clock moved by %v more than this host's within %v: leases expire early or late by that amount", short(s), short(over))
 	}
 	direction := "ahead of"
 	if best.offset() < 0 {
 		direction = "behind"
 	}
-	if best.offset().Abs()-best.rtt/2 > muchOffset {
-		return warn("keep the clocks of both hosts right (chrony)",
-			"the server's clock is %v %s ours, +-%v: fences follow it, and times in messages are off by that", short(best.offset().Abs()), direction, short(best.rtt/2))
+	if best.offset().Abs()-best.rtt/2 > maxOffset {
+		return warn("synchronize the clocks of both hosts (chrony)",
+			"the server's clock is %v %s this host's, +-%v: this shifts fences and the times in messages", short(best.offset().Abs()), direction, short(best.rtt/2))
 	}
 	if f.ClockErr != nil {
 		return unknown("", "reading the server's clock failed after %v: %v", short(over), f.ClockErr)
 	}
-	return ok("%v %s ours, +-%v; no step within %v", short(best.offset().Abs()), direction, short(best.rtt/2), short(over))
+	return ok("%v %s this host, +-%v; no step within %v", short(best.offset().Abs()), direction, short(best.rtt/2), short(over))
 }
 
-// checkRTT: a lease is renewed when a third of it is over, so a round trip of a sixth leaves
-// room for a few that are lost.
+const fixLatency = "use a longer --ttl, or a closer server"
+
+// checkRTT compares the round-trip time with the TTL. Renewal starts after a third of the TTL, so a
+// round trip of a sixth leaves time for a few retries.
 func checkRTT(f *Facts) Finding {
 	if len(f.Clock) == 0 {
 		return unknown("", "no round trip could be measured: %v", f.ClockErr)
@@ -103,24 +103,24 @@ func checkRTT(f *Facts) Finding {
 	}
 	slices.Sort(all)
 	worst, median := all[len(all)-1], all[len(all)/2]
-	const text = "a round trip takes %v, %v at worst of %d"
+	const text = "median %v, maximum %v in %d round trips"
 	switch ttl := f.Requirements.TTL; {
 	case worst > ttl/3:
-		return fail("use longer leases (--ttl), or a server that is nearer", text+": a lease of %v cannot be renewed in time",
+		return fail(fixLatency, text+": a lease of %v cannot be renewed in time",
 			short(median), short(worst), len(all), ttl)
 	case worst > ttl/6:
-		return warn("use longer leases (--ttl), or a server that is nearer", text+": a lease of %v has room for one renewal that is lost",
+		return warn(fixLatency, text+": a lease of %v survives only one failed renewal",
 			short(median), short(worst), len(all), ttl)
 	case f.Requirements.quorum() && worst > f.Requirements.NodeTimeout/2:
-		return warn("raise ?node_timeout=", text+": more than half of node_timeout, %v, after which this server's vote is missed",
+		return warn("raise ?node_timeout=", text+": more than half of node_timeout (%v), after which this server's vote is not counted",
 			short(median), short(worst), len(all), f.Requirements.NodeTimeout)
 	case f.ClockErr != nil:
 		return unknown("", "round trip %d failed: %v", len(all)+1, f.ClockErr)
 	}
-	return ok(text+"; a lease is %v", short(median), short(worst), len(all), f.Requirements.TTL)
+	return ok(text+"; the TTL is %v", short(median), short(worst), len(all), f.Requirements.TTL)
 }
 
-// short leaves out what nobody can read.
+// short rounds d for display.
 func short(d time.Duration) time.Duration {
 	switch {
 	case d.Abs() > time.Second:

@@ -34,7 +34,7 @@ type etcdFacts struct {
 // cluster is unreachable or denies access.
 func Etcd(ctx context.Context, client *clientv3.Client, store driver.Store) (found []Finding, lost error) {
 	f := etcdFacts{members: make([]member, len(client.Endpoints()))}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	var work sync.WaitGroup
 	for i, addr := range client.Endpoints() {

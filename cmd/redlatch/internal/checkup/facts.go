@@ -17,49 +17,49 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// Requirements are what the locks are wanted for, by which a server is judged.
+// Requirements describe the intended use that a server is checked against.
 type Requirements struct {
-	TTL   time.Duration // of a lease
-	Plain bool          // no scripts are sent
-	Watch time.Duration // for how long to look at the clock
+	TTL   time.Duration // the lease duration
+	Plain bool          // scripts are not used
+	Watch time.Duration // how long to sample the clock
 
-	Replicas int  // that are waited for; redisstore.AllReplicas
-	Sentinel bool // Sentinels are asked which server it is
-	Cluster  bool // it is one of a cluster's masters
+	Replicas int  // how many must acknowledge a lock, or redisstore.AllReplicas
+	Sentinel bool // the master is found through Sentinels
+	Cluster  bool // the server is a master in a cluster
 
-	// Of a quorum's servers; 0: it stands alone.
+	// Quorum settings, which are 0 for other topologies.
 	LongestTTL  time.Duration
 	NodeTimeout time.Duration
 }
 
 func (t Requirements) quorum() bool { return t.LongestTTL > 0 }
 
-// Server is a Redis server that is to be judged.
+// Server is a Redis server to check.
 type Server struct {
 	Name         string
 	Client       *redis.Client
 	Store        driver.Store       // on that server
-	Rights       []redisstore.Right // that the user has to have
+	Rights       []redisstore.Right // the permissions that the user needs
 	Requirements Requirements
 }
 
-// Facts are what is known of a server.
+// Facts holds the data gathered from a Redis server.
 type Facts struct {
 	Requirements Requirements
 
-	Reach error // it does not answer, or not this user: then the rest is empty
+	Reach error // why connecting or logging in failed; if set, the fields below are empty
 
 	Node    lease.Node
 	NodeErr error
 
-	Info    fields // nil: InfoErr says why
+	Info    fields // nil if InfoErr is set
 	InfoErr error
-	Config  fields // what of it is told
+	Config  fields // the settings that could be read
 
 	Clock    []reading
 	ClockErr error
 
-	Scripts      error // why none can be run
+	Scripts      error // why scripts cannot run
 	Transactions error
 
 	PubSub       pubsub
@@ -67,10 +67,10 @@ type Facts struct {
 	SentinelsErr error
 
 	Grants grants
-	Trial  error // of one lock
+	Trial  error // the result of the trial lock
 }
 
-// fields are lines of INFO, or the configuration.
+// fields holds the results of INFO or CONFIG GET.
 type fields map[string]string
 
 func (f fields) number(key string) (n int64, known bool) {
@@ -78,7 +78,7 @@ func (f fields) number(key string) (n int64, known bool) {
 	return n, err == nil
 }
 
-// first is the value of the first of those keys that is there.
+// first returns the value of the first key that is present.
 func (f fields) first(keys ...string) (value string, known bool) {
 	for _, key := range keys {
 		if value, known = f[key]; known {
@@ -99,30 +99,30 @@ func parseInfo(text string) fields {
 }
 
 const (
-	reachTimeout = 5 * time.Second  // as long as a lock waits for an answer
-	askTimeout   = 10 * time.Second // for all that follows
+	reachTimeout  = 5 * time.Second  // equals the timeout of a lock request
+	gatherTimeout = 10 * time.Second // for all requests after the first
 )
 
-// Ask gathers what there is to know of the server. It takes little longer than it is to watch
-// the clock, and never longer than that and both limits together, whatever the server does.
+// Gather collects the facts about a server. It usually takes slightly longer than the watch period,
+// and never longer than that period plus both timeouts.
 func Gather(ctx context.Context, s Server) *Facts {
 	f := &Facts{Requirements: s.Requirements}
 	if f.reach(ctx, s); f.Reach != nil {
 		return f
 	}
-	watching, stop := context.WithTimeout(ctx, askTimeout+s.Requirements.Watch)
+	watching, stop := context.WithTimeout(ctx, gatherTimeout+s.Requirements.Watch)
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	f.info(ctx, s.Client)
-	if hungUp(f.InfoErr) { // a server that is out of connections has taken the Store's, and not this one
+	if disconnected(f.InfoErr) { // a server at its connection limit may have accepted only the Store's connection
 		f.Reach = f.InfoErr
 		return f
 	}
 	f.config(ctx, s.Client)
 	f.methods(ctx, s.Client)
-	f.Grants = askGrants(ctx, s.Client, s.Rights)
-	if !s.Requirements.Cluster { // of which one server has not every name: see Lock and Shards
+	f.Grants = gatherGrants(ctx, s.Client, s.Rights)
+	if !s.Requirements.Cluster { // one master serves only some names; see Lock and Shards
 		f.PubSub = tryPubSub(ctx, s.Client, s.Rights)
 		f.Trial = try(ctx, s.Store)
 	}
@@ -131,8 +131,8 @@ func Gather(ctx context.Context, s Server) *Facts {
 	return f
 }
 
-// reach finds out whether there is a server that knows this user. One that refuses only
-// what it is asked does.
+// reach checks that the server responds and accepts the login. A rejected command counts as
+// success.
 func (f *Facts) reach(ctx context.Context, s Server) {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
@@ -141,22 +141,22 @@ func (f *Facts) reach(ctx context.Context, s Server) {
 	var network net.Error
 	switch {
 	case refused(f.NodeErr):
-	case ctx.Err() != nil, errors.As(f.NodeErr, &network) && network.Timeout(): // ours, or the client's own
+	case ctx.Err() != nil, errors.As(f.NodeErr, &network) && network.Timeout(): // doctor's timeout or the client's
 		f.Reach = fmt.Errorf("no response within %v: %w", time.Since(began).Round(100*time.Millisecond), f.NodeErr)
 	default:
 		f.Reach = proxied(ctx, s.Client, f.NodeErr)
 	}
 }
 
-// refused reports whether the server has understood a command, and will not carry it out.
+// refused reports whether the server rejected a command as denied or unknown.
 func refused(err error) bool {
 	return redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command")
 }
 
-// unanswered reports whether a command has failed without an answer of the server: that is no refusal.
-func unanswered(err error) bool {
+// noResponse reports whether a command failed without a response from the server.
+func noResponse(err error) bool {
 	var network net.Error
-	return hungUp(err) || errors.As(err, &network) || errors.Is(err, context.DeadlineExceeded)
+	return disconnected(err) || errors.As(err, &network) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func (f *Facts) info(ctx context.Context, c *redis.Client) {
@@ -168,8 +168,8 @@ func (f *Facts) info(ctx context.Context, c *redis.Client) {
 	f.Info = parseInfo(text)
 }
 
-// settings are what is asked for, one by one: more than one at a time is new in Redis 7,
-// and the whole has passwords in it.
+// settings are read one at a time: CONFIG GET takes several only since Redis 7, and CONFIG GET *
+// would return passwords.
 var settings = []string{
 	"appendfsync", "save", "stop-writes-on-bgsave-error", "min-replicas-to-write", "maxclients", "maxmemory", "maxmemory-policy",
 }
@@ -179,16 +179,16 @@ func (f *Facts) config(ctx context.Context, c *redis.Client) {
 	for _, name := range settings {
 		got, err := c.ConfigGet(ctx, name).Result()
 		if err != nil {
-			return // the others will not be told either
+			return // the others would fail too
 		}
 		maps.Copy(f.Config, got)
 	}
 }
 
-// methods finds out by which means a lock can be taken.
+// methods checks whether scripts and transactions work.
 func (f *Facts) methods(ctx context.Context, c *redis.Client) {
 	f.Scripts = c.Eval(ctx, "return 1", nil).Err()
-	alone(c, func(c *redis.Client) {
+	withConnection(c, func(c *redis.Client) {
 		pipe := c.Pipeline()
 		multi, exec := pipe.Do(ctx, "multi"), pipe.Do(ctx, "exec")
 		_, _ = pipe.Exec(ctx) // each has its own error
@@ -198,9 +198,8 @@ func (f *Facts) methods(ctx context.Context, c *redis.Client) {
 	})
 }
 
-// alone is for what may leave a connection within a transaction: nobody else gets it, and
-// what was queued is forgotten with it.
-func alone(c *redis.Client, use func(c *redis.Client)) {
+// withConnection calls use with a temporary connection. Closing it discards any open transaction.
+func withConnection(c *redis.Client, use func(c *redis.Client)) {
 	o := *c.Options()
 	o.PoolSize, o.MinIdleConns = 1, 0
 	one := redis.NewClient(&o)

@@ -6,35 +6,34 @@ import (
 	"github.com/redlatch/redlatch/driver"
 )
 
-// Files are what is known of a directory with locks.
+// Files holds the facts about a lock directory.
 type Files struct {
 	Dir  string
-	Open error // it cannot be used, and the store says why
+	Open error // why the store cannot be opened
 
 	System fileSystem
-	Boot   string // "" where that is not known
+	Boot   string // the boot ID; "" if unknown
 	Trial  error
 }
 
-// fileSystem is what a directory is on.
+// fileSystem describes the file system that contains a directory.
 type fileSystem struct {
 	err   error
-	kind  string // "" where nobody here knows its number
-	bytes uint64 // that are free to us
-	files uint64 // likewise; of what counts none, the most there can be
+	kind  string // "" if the type is not recognized
+	bytes uint64 // available to this user
+	files uint64 // free inodes; MaxUint64 if there is no limit
 }
 
-// GatherFiles gathers what there is to know of the directory; err is why its store could not be
-// opened.
+// GatherFiles collects the facts about a directory. err is the error from opening its store.
 func GatherFiles(ctx context.Context, dir string, store driver.Store, err error) *Files {
 	f := &Files{Dir: dir, Open: err, Boot: bootID()}
-	if f.System = lookAt(dir); err == nil {
+	if f.System = statFileSystem(dir); err == nil {
 		f.Trial = try(ctx, store)
 	}
 	return f
 }
 
-// Directory is what is found of it.
+// Directory returns the findings for a lock directory.
 func Directory(f *Files) []Finding {
 	if f.Open != nil {
 		opened := broken(f.Open)
@@ -44,15 +43,15 @@ func Directory(f *Files) []Finding {
 	var found []Finding
 	for _, c := range []struct {
 		name string
-		look func(*Files) Finding
+		run  func(*Files) Finding
 	}{
-		{"directory", func(f *Files) Finding { return ok("%s is this user's alone, and can be written", f.Dir) }},
+		{"directory", func(f *Files) Finding { return ok("%s is writable and private to this user", f.Dir) }},
 		{trial, func(f *Files) Finding { return checkTrial(f.Trial) }},
 		{"file-system", checkFileSystem},
 		{"room", checkRoom},
 		{"boot", checkBoot},
 	} {
-		one := c.look(f)
+		one := c.run(f)
 		one.Check = c.name
 		found = append(found, one)
 	}
@@ -61,42 +60,42 @@ func Directory(f *Files) []Finding {
 
 const overlay = "overlay"
 
-// checkFileSystem is about what the store takes: one that other hosts may see it refuses, as
-// far as it knows it.
+// checkFileSystem covers the file systems that the store accepts. The store itself rejects known
+// network file systems.
 func checkFileSystem(f *Files) Finding {
 	switch s := f.System; {
 	case s.err != nil:
-		return unknown("", "it cannot be looked at: %v", s.err)
+		return unknown("", "cannot examine the file system: %v", s.err)
 	case s.kind == overlay:
-		return warn("mount a directory of the host, or use a server", "an overlay, a container's own: it excludes in this container only")
+		return warn("mount a directory of the host, or use a server", "an overlay file system: locks apply within this container only")
 	case s.kind == "":
-		return unknown("use a directory on a local disk", "of a kind that is not known here: if other hosts see it too, it excludes on this host only")
+		return unknown("use a directory on a local disk", "unrecognized type: even if other hosts mount it, locks apply on this host only")
 	}
-	return ok("%s: its locks are this host's", f.System.kind)
+	return ok("%s, a local file system", f.System.kind)
 }
 
-// What one process with some locks takes, and is left to those who hold locks already.
+// Thresholds for a failure and a warning. The minimum is enough for one process with a few locks.
 const (
-	leastBytes, fewBytes = 1 << 20, 16 << 20
-	leastFiles, fewFiles = 16, 1024
+	minBytes, fewBytes = 1 << 20, 16 << 20
+	minFiles, fewFiles = 16, 1024
 )
 
 func checkRoom(f *Files) Finding {
-	const fix = "make room, in bytes and in files, or use another directory"
+	const fix = "free disk space and inodes, or use another directory"
 	switch s := f.System; {
 	case s.err != nil:
-		return unknown("", "it cannot be looked at: %v", s.err)
-	case s.bytes < leastBytes, s.files < leastFiles:
-		return fail(fix, "%s and %d files are free: nobody new gets a lock soon", size(int64(s.bytes)), s.files)
+		return unknown("", "cannot examine the file system: %v", s.err)
+	case s.bytes < minBytes, s.files < minFiles:
+		return fail(fix, "%s and %d files are free: acquiring locks will soon fail", size(int64(s.bytes)), s.files)
 	case s.bytes < fewBytes, s.files < fewFiles:
-		return warn(fix, "%s and %d files are free: when nothing is left nobody new gets a lock", size(int64(s.bytes)), s.files)
+		return warn(fix, "%s and %d files are free: acquiring locks fails when either runs out", size(int64(s.bytes)), s.files)
 	}
 	return ok("%s are free", size(int64(f.System.bytes)))
 }
 
 func checkBoot(f *Files) Finding {
 	if f.Boot == "" {
-		return ok("this system does not number its boots: leases go by the wall clock, and the end of a process frees its locks without it")
+		return ok("this system has no boot ID: leases use the wall clock, but a process's locks are still released when it exits")
 	}
-	return ok("%s: locks end with it", f.Boot)
+	return ok("boot ID %s: a reboot releases all locks", f.Boot)
 }

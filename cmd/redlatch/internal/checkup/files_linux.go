@@ -8,7 +8,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// kinds are the file systems that are a host's own. One that is not here may be too.
+// kinds lists common local file systems. It is not exhaustive.
 var kinds = map[uint32]string{
 	unix.EXT4_SUPER_MAGIC:      "ext4",
 	unix.XFS_SUPER_MAGIC:       "XFS",
@@ -22,7 +22,7 @@ var kinds = map[uint32]string{
 	0xca451a4e:                 "bcachefs",
 }
 
-func lookAt(dir string) fileSystem {
+func statFileSystem(dir string) fileSystem {
 	var st unix.Statfs_t
 	if err := unix.Statfs(dir, &st); err != nil {
 		return fileSystem{err: os.NewSyscallError("statfs", err)}
@@ -35,6 +35,6 @@ func lookAt(dir string) fileSystem {
 }
 
 func bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // where there is none, it is not known
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // empty if unavailable
 	return strings.TrimSpace(string(id))
 }

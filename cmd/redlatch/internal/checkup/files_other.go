@@ -4,7 +4,7 @@ package checkup
 
 import "errors"
 
-func lookAt(string) fileSystem {
+func statFileSystem(string) fileSystem {
 	return fileSystem{err: errors.ErrUnsupported}
 }
 

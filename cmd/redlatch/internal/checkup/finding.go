@@ -1,8 +1,8 @@
-// Package checkup judges a store: whether what redlatch promises can be kept there, and what
-// to change if not. Facts are gathered first and once; a check is a function of them that
-// asks nobody. What a store does not tell is unknown, and never well.
+// Package checkup checks whether a store is configured for safe locking, and suggests fixes. Facts
+// are gathered once, and each check is a pure function of them. A check whose facts are unavailable
+// reports Unknown, never OK.
 //
-// It changes nothing but a lock of a random name, which it takes and gives back.
+// Its only write is a trial lock with a random name, which it acquires and releases.
 package checkup
 
 import (
@@ -11,25 +11,25 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Result is how a check has come out.
+// Result is the outcome of a check.
 type Result string
 
 const (
 	OK      Result = "ok"
-	Warn    Result = "warn"    // locks work; something can go wrong that need not
-	Fail    Result = "fail"    // locks do not work, or two can hold one
-	Unknown Result = "unknown" // the store does not tell
+	Warn    Result = "warn"    // locking works, with an avoidable risk
+	Fail    Result = "fail"    // locking does not work, or a lock can have two holders
+	Unknown Result = "unknown" // the check could not be completed
 )
 
-// Finding is what a check has found.
+// A Finding is the result of one check, with its explanation.
 type Finding struct {
 	Check  string
-	Server string // of several
+	Server string // set if the store has several servers
 	Result Result
-	Reason string // for people, with what strangers wrote in it made harmless
-	Fix    string // a command, or else what to do; "" where there is nothing
+	Reason string // safe to print: control characters are escaped
+	Fix    string // a command or instruction; "" if there is none
 
-	// Err is what could not be done, where that is all there is to say.
+	// Err is set if the finding only reports a failed operation.
 	Err error
 }
 

@@ -16,11 +16,11 @@ import (
 
 var errSilent = errors.New("silent")
 
-func TestAClockIsWatched(t *testing.T) {
+func TestReadClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began, stepped := time.Now(), time.Duration(0)
 		ask := func(context.Context) (time.Time, error) {
-			time.Sleep(time.Millisecond) // the way there and back
+			time.Sleep(time.Millisecond) // the round trip
 			if time.Since(began) > 500*time.Millisecond {
 				stepped = 3 * time.Second
 			}
@@ -31,34 +31,34 @@ func TestAClockIsWatched(t *testing.T) {
 			t.Errorf("after %v: %v", time.Since(began), err)
 		}
 		if got := step(all); (got - 3*time.Second).Abs() > time.Millisecond {
-			t.Errorf("a step of %v was seen, it was 3s", got)
+			t.Errorf("step = %v, want 3s", got)
 		}
 		stepped, began = 0, time.Now().Add(time.Hour)
-		if all, err := readClock(t.Context(), 0, ask); err != nil || len(all) != least || step(all) != 0 {
-			t.Errorf("of a steady clock there are %d readings, with a step of %v; %v", len(all), step(all), err)
+		if all, err := readClock(t.Context(), 0, ask); err != nil || len(all) != minReadings || step(all) != 0 {
+			t.Errorf("steady clock: %d readings, step %v, error %v", len(all), step(all), err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
 		if all, err := readClock(ctx, time.Hour, ask); err == nil || len(all) == 0 {
-			t.Errorf("cut off it says %v, with %d readings", err, len(all))
+			t.Errorf("after a timeout: error %v, %d readings", err, len(all))
 		}
 	})
 }
 
-// cut is a store whose server keeps times in whole seconds.
-type cut struct{ driver.Store }
+// truncating is a store that rounds TTLs down to whole seconds.
+type truncating struct{ driver.Store }
 
-func (c cut) Join(ctx context.Context, name string, claim lease.Claim) (lease.Standing, error) {
+func (c truncating) Join(ctx context.Context, name string, claim lease.Claim) (lease.Standing, error) {
 	claim.TTL = claim.TTL.Truncate(time.Second)
 	return c.Store.Join(ctx, name, claim)
 }
 
-// forgetful is one that has nothing of what it has given.
+// forgetful is a store that loses every lock that it grants.
 type forgetful struct{ driver.Store }
 
 func (forgetful) Inspect(context.Context, string) (lease.Queue, error) { return lease.Queue{}, nil }
 
-// silent is one that does not answer.
+// silent is a store that does not respond.
 type silent struct{ driver.Store }
 
 func (silent) Join(context.Context, string, lease.Claim) (lease.Standing, error) {
@@ -74,18 +74,18 @@ func TestTrial(t *testing.T) {
 	for name, err := range store.Names(t.Context(), "") {
 		t.Errorf("left behind: %q, %v", name, err)
 	}
-	if err := try(t.Context(), cut{store}); err == nil || !strings.Contains(err.Error(), "to the millisecond") {
-		t.Errorf("of a server that cuts leases it says %v", err)
+	if err := try(t.Context(), truncating{store}); err == nil || !strings.Contains(err.Error(), "to the millisecond") {
+		t.Errorf("truncated TTL: got %v", err)
 	}
 	if err := try(t.Context(), forgetful{store}); err == nil || !strings.Contains(err.Error(), "0 holders") {
-		t.Errorf("of a server that forgets it says %v", err)
+		t.Errorf("lost lock: got %v", err)
 	}
 	if err := try(t.Context(), silent{store}); !errors.Is(err, errSilent) {
-		t.Errorf("of a server that does not answer it says %v", err)
+		t.Errorf("no response: got %v", err)
 	}
 }
 
-// impatient is a client that gives up sooner than doctor does.
+// impatient is a client whose timeout is shorter than doctor's.
 type impatient struct{ driver.Store }
 
 func (impatient) Node(context.Context) (lease.Node, error) {
@@ -93,12 +93,12 @@ func (impatient) Node(context.Context) (lease.Node, error) {
 	return lease.Node{}, &driver.Fault{Kind: driver.Unavailable, Err: os.ErrDeadlineExceeded}
 }
 
-func TestWhoGaveUpMakesNoDifference(t *testing.T) {
+func TestClientTimeoutIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var f Facts
 		f.reach(t.Context(), Server{Store: impatient{}})
 		if f.Reach == nil || !strings.Contains(f.Reach.Error(), "no response within 2s") {
-			t.Errorf("it says %v", f.Reach)
+			t.Errorf("Reach = %v", f.Reach)
 		}
 	})
 }
@@ -106,6 +106,6 @@ func TestWhoGaveUpMakesNoDifference(t *testing.T) {
 func TestInfoIsRead(t *testing.T) {
 	f := parseInfo("# Server\r\nredis_version:7.0.15\r\n\r\nodd\r\n:x\r\nslave0:ip=h,port=1,state=online\r\nexecutable:C:\\redis\r\n")
 	if f["redis_version"] != "7.0.15" || f["slave0"] != "ip=h,port=1,state=online" || f["executable"] != `C:\redis` {
-		t.Errorf("it says %q", f)
+		t.Errorf("parseInfo = %q", f)
 	}
 }

@@ -15,21 +15,22 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// grants are what the user may do.
+// grants describes the user's permissions.
 type grants struct {
 	User    string
 	Missing []redisstore.Right
-	Absent  []redisstore.Right // commands that the server has not
-	Err     error              // nobody tells
+	Absent  []redisstore.Right // commands that the server does not support
+	Err     error              // why the permissions could not be determined
 	wanted  []redisstore.Right
 }
 
-// allDatabases lets a user into each of the server's databases. Only Valkey knows the rule, since 9.1, so it is wanted
-// where it is missing, and no Right of a Store.
+// allDatabases grants access to every database. Only Valkey 9.1 and later have this rule, so it is
+// not among a Store's Rights, and is suggested only when the server denies the database.
 const allDatabases = "alldbs"
 
-// fix is the command that grants what of those is wanted, and what keeps it through a restart; a
-// prefix of a rule stands for it. Without the database no other right is of use.
+// fix returns the commands that grant and persist those of the given rules that the store needs. A
+// one-character rule matches by prefix. allDatabases is included whenever it is missing, because no
+// other permission works without it.
 func (g grants) fix(rules ...string) string {
 	words := []string{"ACL", "SETUSER", g.User}
 	for _, r := range g.wanted {
@@ -42,23 +43,23 @@ func (g grants) fix(rules ...string) string {
 	return strings.Join(words, " ") + ", and ACL SAVE or CONFIG REWRITE"
 }
 
-// verdict is whether the user may make a call.
+// A verdict says whether a command is allowed, or why not.
 type verdict uint8
 
 const (
 	allowed verdict = iota
-	notTheCommand
-	notTheKey
-	notTheChannel
-	notTheDatabase
-	noCommand // the server has none of that name
+	commandDenied
+	keyDenied
+	channelDenied
+	databaseDenied
+	noCommand // the server has no such command
 )
 
-// A way of asking what the user may do. Each takes rights of its own, so that there are
-// several; none carries anything out. An error: this way is closed.
-type way func(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, error)
+// A permissionProbe checks commands without running them, or fails if it cannot be used. There are
+// several probes because each needs different permissions itself.
+type permissionProbe func(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, error)
 
-func askGrants(ctx context.Context, c *redis.Client, rights []redisstore.Right) grants {
+func gatherGrants(ctx context.Context, c *redis.Client, rights []redisstore.Right) grants {
 	g := grants{User: lease.Printable(userOf(c)), wanted: rights}
 	var asked []redisstore.Right
 	var calls [][]string
@@ -67,15 +68,15 @@ func askGrants(ctx context.Context, c *redis.Client, rights []redisstore.Right) 
 			asked, calls = append(asked, r), append(calls, r.Call)
 		}
 	}
-	for _, ask := range []way{dryRun, askScript, queue} {
+	for _, ask := range []permissionProbe{dryRun, probeByScript, probeByTransaction} {
 		verdicts, err := ask(ctx, c, calls)
 		if err != nil {
-			if v, _ := judged(err.Error()); v == notTheDatabase { // which is an answer for all calls
+			if v, _ := parseDenial(err.Error()); v == databaseDenied { // applies to all commands
 				verdicts, err = []verdict{v}, nil
 			}
 		}
 		if g.Err = err; err == nil {
-			g.judge(asked, verdicts)
+			g.record(asked, verdicts)
 			break
 		}
 	}
@@ -84,17 +85,17 @@ func askGrants(ctx context.Context, c *redis.Client, rights []redisstore.Right) 
 
 func userOf(c *redis.Client) string { return cmp.Or(c.Options().Username, "default") }
 
-func (g *grants) judge(asked []redisstore.Right, verdicts []verdict) {
+func (g *grants) record(asked []redisstore.Right, verdicts []verdict) {
 	lacks := make(map[string]bool)
 	for i, v := range verdicts {
 		switch v {
-		case notTheCommand:
+		case commandDenied:
 			lacks[asked[i].Rule] = true
-		case notTheKey:
+		case keyDenied:
 			lacks["~"] = true
-		case notTheChannel:
+		case channelDenied:
 			lacks["&"] = true
-		case notTheDatabase:
+		case databaseDenied:
 			lacks[allDatabases] = true
 		case noCommand:
 			g.Absent = append(g.Absent, asked[i])
@@ -110,25 +111,25 @@ func (g *grants) judge(asked []redisstore.Right, verdicts []verdict) {
 	}
 }
 
-// judged is what the server says to a call that it has not allowed, in a reply or in an error.
-func judged(says string) (v verdict, known bool) {
+// parseDenial classifies the server's message about a denied command.
+func parseDenial(reply string) (v verdict, known bool) {
 	switch {
-	case strings.HasPrefix(says, "ERR Command") && strings.HasSuffix(says, "not found"), strings.HasPrefix(says, "ERR unknown command"),
-		strings.HasPrefix(says, "ERR unknown subcommand"):
+	case strings.HasPrefix(reply, "ERR Command") && strings.HasSuffix(reply, "not found"), strings.HasPrefix(reply, "ERR unknown command"),
+		strings.HasPrefix(reply, "ERR unknown subcommand"):
 		return noCommand, true
-	case !strings.Contains(strings.ToLower(says), "no permissions"):
+	case !strings.Contains(strings.ToLower(reply), "no permissions"):
 		return 0, false
-	case strings.Contains(says, " to run the "):
-		return notTheCommand, true
-	case strings.Contains(says, " access database"):
-		return notTheDatabase, true
-	case strings.HasSuffix(says, "channel"), strings.Contains(says, "the channels"):
-		return notTheChannel, true
+	case strings.Contains(reply, " to run the "):
+		return commandDenied, true
+	case strings.Contains(reply, " access database"):
+		return databaseDenied, true
+	case strings.HasSuffix(reply, "channel"), strings.Contains(reply, "the channels"):
+		return channelDenied, true
 	}
-	return notTheKey, true
+	return keyDenied, true
 }
 
-// dryRun asks ACL DRYRUN, of Redis 7, which is an administrator's right.
+// dryRun uses ACL DRYRUN, which requires Redis 7 and administrative permissions.
 func dryRun(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, error) {
 	pipe := c.Pipeline()
 	var replies []*redis.Cmd
@@ -140,16 +141,16 @@ func dryRun(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, 
 	}
 	verdicts := make([]verdict, len(calls))
 	for i, r := range replies {
-		says, err := r.Text()
+		reply, err := r.Text()
 		if err != nil {
-			says = err.Error()
+			reply = err.Error()
 		}
-		if says == "OK" {
+		if reply == "OK" {
 			continue
 		}
-		v, known := judged(says)
+		v, known := parseDenial(reply)
 		if !known {
-			return nil, errors.New(says)
+			return nil, errors.New(reply)
 		}
 		verdicts[i] = v
 	}
@@ -159,8 +160,8 @@ func dryRun(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, 
 //go:embed allowed.lua
 var allowedText string
 
-// askScript asks in a script, in which since Redis 7 everybody may ask about himself.
-func askScript(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, error) {
+// probeByScript uses redis.acl_check_cmd, which any user's script can call since Redis 7.
+func probeByScript(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, error) {
 	var args []any
 	for _, call := range calls {
 		args = append(args, len(call))
@@ -171,7 +172,7 @@ func askScript(ctx context.Context, c *redis.Client, calls [][]string) ([]verdic
 		return nil, err
 	}
 	if len(answers) != len(calls) {
-		return nil, errors.New("the server's scripts cannot ask what a user may do")
+		return nil, errors.New("the server's scripts cannot check permissions")
 	}
 	verdicts := make([]verdict, len(calls))
 	for i, answer := range answers {
@@ -180,20 +181,20 @@ func askScript(ctx context.Context, c *redis.Client, calls [][]string) ([]verdic
 		case answer == "absent":
 			verdicts[i] = noCommand
 		case answer == "no":
-			verdicts[i] = notTheCommand
+			verdicts[i] = commandDenied
 		case slices.Contains([]string{"PUBLISH", "SUBSCRIBE", "SPUBLISH", "SSUBSCRIBE", "SUNSUBSCRIBE"}, calls[i][0]):
-			verdicts[i] = notTheChannel
+			verdicts[i] = channelDenied
 		default:
-			verdicts[i] = notTheKey
+			verdicts[i] = keyDenied
 		}
 	}
 	return verdicts, nil
 }
 
-// queue queues the calls in a transaction, which judges them, and hangs up instead of having
-// it carried out. What a transaction does not take is asked before there is one.
-func queue(ctx context.Context, c *redis.Client, calls [][]string) (verdicts []verdict, err error) {
-	alone(c, func(c *redis.Client) {
+// probeByTransaction queues the commands in a transaction, which checks their permissions, and then
+// disconnects instead of executing it. Commands that cannot be queued are sent before MULTI.
+func probeByTransaction(ctx context.Context, c *redis.Client, calls [][]string) (verdicts []verdict, err error) {
+	withConnection(c, func(c *redis.Client) {
 		pipe := c.Pipeline()
 		replies := make([]*redis.Cmd, len(calls))
 		ask := func(inside bool) {
@@ -210,8 +211,8 @@ func queue(ctx context.Context, c *redis.Client, calls [][]string) (verdicts []v
 		err = multi.Err()
 		for _, r := range replies {
 			v := allowed
-			if r.Err() != nil { // if it is not about rights, they were given: EXEC without MULTI, MULTI within MULTI
-				v, _ = judged(r.Err().Error())
+			if r.Err() != nil { // other errors, such as EXEC without MULTI, imply permission
+				v, _ = parseDenial(r.Err().Error())
 			}
 			verdicts = append(verdicts, v)
 		}
@@ -230,31 +231,31 @@ func words(first string, more ...string) []any {
 func checkGrants(f *Facts) Finding {
 	g := f.Grants
 	if g.Err != nil {
-		return unknown("ACL SETUSER "+g.User+" +acl|dryrun", "nobody tells what user %s may do: %v", g.User, g.Err)
+		return unknown("ACL SETUSER "+g.User+" +acl|dryrun", "cannot determine the permissions of user %s: %v", g.User, g.Err)
 	}
-	vital := func(r redisstore.Right) bool { return r.Without == "" }
+	required := func(r redisstore.Right) bool { return r.Without == "" }
 	switch {
-	case slices.ContainsFunc(g.Absent, vital):
-		return fail("", "the server has no %s", listed(g.Absent))
+	case slices.ContainsFunc(g.Absent, required):
+		return fail("", "the server has no %s", formatRights(g.Absent))
 	case len(g.Missing) > 0:
-	case len(g.Absent) > 0: // an older server, which does without
-		return ok("user %s may do all that is needed; the server has no %s", g.User, listed(g.Absent))
+	case len(g.Absent) > 0: // optional commands that an older server lacks
+		return ok("user %s has all required permissions; the server has no %s", g.User, formatRights(g.Absent))
 	default:
-		return ok("user %s may do all that is needed", g.User)
+		return ok("user %s has all required permissions", g.User)
 	}
 	var rules []string
 	for _, r := range g.Missing {
 		rules = append(rules, r.Rule)
 	}
 	fix := g.fix(rules...)
-	if slices.ContainsFunc(g.Missing, vital) {
-		return fail(fix, "user %s lacks %s, without which locks cannot be kept", g.User, listed(g.Missing))
+	if slices.ContainsFunc(g.Missing, required) {
+		return fail(fix, "user %s lacks %s, which locking requires", g.User, formatRights(g.Missing))
 	}
-	return warn(fix, "user %s lacks %s", g.User, listed(g.Missing))
+	return warn(fix, "user %s lacks %s", g.User, formatRights(g.Missing))
 }
 
-// listed names rights, and behind those of one kind what there is not without them.
-func listed(rights []redisstore.Right) string {
+// formatRights lists rules, following each group with the consequence of lacking it.
+func formatRights(rights []redisstore.Right) string {
 	var b strings.Builder
 	for i, r := range rights {
 		if b.Len() > 0 {

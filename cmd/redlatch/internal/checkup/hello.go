@@ -16,29 +16,29 @@ var ErrLimitedProxy = errors.New("this is a proxy such as twemproxy, which suppo
 
 // proxied adds ErrLimitedProxy to err if the server responds to PING but disconnects on HELLO.
 func proxied(ctx context.Context, c *redis.Client, err error) error {
-	if !hungUp(err) {
+	if !disconnected(err) {
 		return err
 	}
-	if !answers(ctx, c, "PING") || answers(ctx, c, "HELLO") {
+	if !responds(ctx, c, "PING") || responds(ctx, c, "HELLO") {
 		return err
 	}
 	return fmt.Errorf("%w at HELLO, although PING succeeds: %w", err, ErrLimitedProxy)
 }
 
-// hungUp reports whether the connection was closed in place of an answer.
-func hungUp(err error) bool {
+// disconnected reports whether the server closed the connection instead of responding.
+func disconnected(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// answers reports whether anything is said to a command on a connection of its own.
-func answers(ctx context.Context, c *redis.Client, command string) bool {
+// responds reports whether the server responds to a command on a new connection.
+func responds(ctx context.Context, c *redis.Client, command string) bool {
 	o := c.Options()
 	conn, err := o.Dialer(ctx, o.Network, o.Addr)
 	if err != nil {
 		return false
 	}
 	defer conn.Close()
-	_ = conn.SetDeadline(time.Now().Add(time.Second)) // if that fails, ctx's end is the server's
+	_ = conn.SetDeadline(time.Now().Add(time.Second)) // fails only if the connection is closed
 	if _, err := fmt.Fprintf(conn, "*1\r\n$%d\r\n%s\r\n", len(command), command); err != nil {
 		return false
 	}

@@ -2,11 +2,11 @@ package checkup
 
 import "errors"
 
-// Host is what is known of the machine we run on.
+// Host holds the facts about this host.
 type Host struct {
-	Daemon string // that keeps its clock right; "" where none is known
-	Synced bool   // the kernel says that the clock is kept right
-	Err    error  // it does not
+	Daemon string // the time synchronization daemon; "" if none was found
+	Synced bool   // the kernel reports a synchronized clock
+	Err    error  // why Synced could not be read
 }
 
 const timesyncd = "systemd-timesyncd"

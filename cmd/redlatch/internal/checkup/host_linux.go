@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// daemons are who keeps clocks, and what each has while it runs.
+// daemons lists time synchronization daemons, each with a path that exists while it runs.
 var daemons = []struct{ name, path string }{
 	{"chrony", "/run/chrony/chronyd.pid"},
 	{"chrony", "/run/chronyd.pid"},
@@ -14,7 +14,7 @@ var daemons = []struct{ name, path string }{
 	{timesyncd, "/run/systemd/timesync"},
 }
 
-// GatherHost looks at this machine.
+// GatherHost collects the facts about this host.
 func GatherHost() Host {
 	var h Host
 	for _, d := range daemons {
@@ -23,7 +23,7 @@ func GatherHost() Host {
 			break
 		}
 	}
-	state, err := unix.Adjtimex(&unix.Timex{}) // changes nothing
+	state, err := unix.Adjtimex(&unix.Timex{}) // read-only
 	h.Synced, h.Err = state != unix.TIME_ERROR, err
 	return h
 }

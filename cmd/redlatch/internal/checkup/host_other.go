@@ -4,5 +4,5 @@ package checkup
 
 import "errors"
 
-// GatherHost is not written for this system.
+// GatherHost is not supported on this system.
 func GatherHost() Host { return Host{Err: errors.ErrUnsupported} }

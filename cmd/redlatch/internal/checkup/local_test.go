@@ -13,30 +13,30 @@ func TestDirectories(t *testing.T) {
 		want   Result
 		reason string
 	}{
-		"all is well":              {func(f *Files) {}, "file-system", OK, "ext4"},
-		"it cannot be opened":      {func(f *Files) { f.Open = errSilent }, "directory", Fail, "silent"},
-		"a container's own":        {func(f *Files) { f.System.kind = overlay }, "file-system", Warn, "this container only"},
-		"a kind that is unknown":   {func(f *Files) { f.System.kind = "" }, "file-system", Unknown, "not known"},
-		"it cannot be looked at":   {func(f *Files) { f.System.err = errSilent }, "file-system", Unknown, "silent"},
-		"nor can the room":         {func(f *Files) { f.System.err = errSilent }, "room", Unknown, "silent"},
-		"room":                     {func(f *Files) {}, "room", OK, "64.0 MiB"},
-		"little room":              {func(f *Files) { f.System.bytes = 2 << 20 }, "room", Warn, "2.0 MiB"},
-		"no room":                  {func(f *Files) { f.System.bytes = 1 << 10 }, "room", Fail, "1 KiB"},
-		"few files":                {func(f *Files) { f.System.files = 100 }, "room", Warn, "100 files"},
-		"no files":                 {func(f *Files) { f.System.files = 0 }, "room", Fail, "0 files"},
-		"a boot":                   {func(f *Files) {}, "boot", OK, "b:"},
-		"a system without boots":   {func(f *Files) { f.Boot = "" }, "boot", OK, "wall clock"},
-		"a lock that is not given": {func(f *Files) { f.Trial = errSilent }, "lock", Fail, "silent"},
+		"healthy":            {func(f *Files) {}, "file-system", OK, "ext4"},
+		"open fails":         {func(f *Files) { f.Open = errSilent }, "directory", Fail, "silent"},
+		"overlay":            {func(f *Files) { f.System.kind = overlay }, "file-system", Warn, "this container only"},
+		"unknown type":       {func(f *Files) { f.System.kind = "" }, "file-system", Unknown, "unrecognized"},
+		"statfs fails":       {func(f *Files) { f.System.err = errSilent }, "file-system", Unknown, "silent"},
+		"free space unknown": {func(f *Files) { f.System.err = errSilent }, "room", Unknown, "silent"},
+		"enough space":       {func(f *Files) {}, "room", OK, "64.0 MiB"},
+		"low space":          {func(f *Files) { f.System.bytes = 2 << 20 }, "room", Warn, "2.0 MiB"},
+		"no space":           {func(f *Files) { f.System.bytes = 1 << 10 }, "room", Fail, "1 KiB"},
+		"few files":          {func(f *Files) { f.System.files = 100 }, "room", Warn, "100 files"},
+		"no files":           {func(f *Files) { f.System.files = 0 }, "room", Fail, "0 files"},
+		"boot ID":            {func(f *Files) {}, "boot", OK, "b:"},
+		"no boot ID":         {func(f *Files) { f.Boot = "" }, "boot", OK, "wall clock"},
+		"trial lock fails":   {func(f *Files) { f.Trial = errSilent }, "lock", Fail, "silent"},
 	} {
 		f := &Files{Dir: "/d", System: fileSystem{kind: "ext4", bytes: 64 << 20, files: math.MaxUint64}, Boot: "b"}
 		c.change(f)
-		if got := of(t, Directory(f), c.check); got.Result != c.want || !strings.Contains(got.Reason, c.reason) {
+		if got := findingOf(t, Directory(f), c.check); got.Result != c.want || !strings.Contains(got.Reason, c.reason) {
 			t.Errorf("%s: %+v, want %s and %q", what, got, c.want, c.reason)
 		}
 	}
 }
 
-func TestHostsAreHintedAt(t *testing.T) {
+func TestHostClock(t *testing.T) {
 	for _, c := range []struct {
 		host   Host
 		reason string
@@ -47,18 +47,18 @@ func TestHostsAreHintedAt(t *testing.T) {
 		{Host{Synced: true}, "kernel", false},
 		{Host{}, "no time synchronization", true},
 	} {
-		if got := of(t, Machine(c.host), "host-clock"); got.Result != OK || !strings.Contains(got.Reason, c.reason) || (got.Fix != "") != c.fix {
+		if got := findingOf(t, Machine(c.host), "host-clock"); got.Result != OK || !strings.Contains(got.Reason, c.reason) || (got.Fix != "") != c.fix {
 			t.Errorf("%+v: %+v, want %q", c.host, got, c.reason)
 		}
 	}
 	Machine(GatherHost())
 }
 
-func TestHolesAreRepaired(t *testing.T) {
+func TestFixedVersions(t *testing.T) {
 	for _, c := range []struct {
 		kind    string
 		version version
-		want    version // the zero one: it has none
+		want    version // zero if not affected
 	}{
 		{redisName, version{6, 2, 19}, version{6, 2, 20}},
 		{redisName, version{6, 2, 20}, version{}},
@@ -72,7 +72,7 @@ func TestHolesAreRepaired(t *testing.T) {
 		{valkey, version{9, 0, 0}, version{}},
 		{"Dragonfly", version{1, 0, 0}, version{}},
 	} {
-		if got, is := holes[0].in(c.kind, c.version); got != c.want && is || is != (c.want != version{}) {
+		if got, is := vulnerabilities[0].in(c.kind, c.version); got != c.want && is || is != (c.want != version{}) {
 			t.Errorf("%s %v: %v, %v, want %v", c.kind, c.version, got, is, c.want)
 		}
 	}

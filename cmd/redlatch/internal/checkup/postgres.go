@@ -43,9 +43,9 @@ type Database struct {
 var databaseSQL string
 
 // GatherDatabase gathers the facts. The store should have Options.NoCreate set.
-func GatherDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Store, terms Requirements) *Database {
-	d := &Database{Facts: Facts{Requirements: terms}}
-	limited, cancel := context.WithTimeout(ctx, askTimeout)
+func GatherDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Store, requirements Requirements) *Database {
+	d := &Database{Facts: Facts{Requirements: requirements}}
+	limited, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	d.Reach = pool.QueryRow(limited, databaseSQL).Scan(&d.Standby, &d.Fsync, &d.Unlogged, &d.Schema, &d.OtherSchemas, &d.Standbys, &d.Synchronous,
 		&d.Limit, &d.Allowed, &d.Used, &d.OldestSeconds, &d.HiddenLag, &d.CanCreate, &d.ExplicitPath)
@@ -55,14 +55,14 @@ func GatherDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Stor
 		}
 		return d
 	}
-	watched, stop := context.WithTimeout(ctx, askTimeout+terms.Watch)
+	watched, stop := context.WithTimeout(ctx, gatherTimeout+requirements.Watch)
 	defer stop()
-	d.Facts.Clock, d.Facts.ClockErr = readClock(watched, terms.Watch, func(ctx context.Context) (now time.Time, err error) {
+	d.Facts.Clock, d.Facts.ClockErr = readClock(watched, requirements.Watch, func(ctx context.Context) (now time.Time, err error) {
 		err = pool.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&now)
 		return now, err
 	})
 	pool.Reset() // the store opens its own connection, and only one may be available
-	trying, done := context.WithTimeout(ctx, askTimeout)
+	trying, done := context.WithTimeout(ctx, gatherTimeout)
 	defer done()
 	d.Trial = try(trying, store)
 	d.Messages = store.Listening(trying)

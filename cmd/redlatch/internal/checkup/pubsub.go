@@ -13,18 +13,18 @@ import (
 
 const messages = "pubsub"
 
-// pubsub is what became of one message to ourselves.
+// pubsub is the result of publishing a test message to doctor's own subscription.
 type pubsub struct {
-	err      error // of the command that was refused
-	heard    bool
-	received int64 // by that many, says the server
-	counted  int64 // who are subscribed, says the server
+	err       error // from the first command that failed
+	delivered bool
+	received  int64 // the result of PUBLISH
+	counted   int64 // the result of PUBSUB NUMSUB
 }
 
 func tryPubSub(ctx context.Context, c *redis.Client, rights []redisstore.Right) (p pubsub) {
 	i := slices.IndexFunc(rights, func(r redisstore.Right) bool { return r.Rule == "+subscribe" })
 	if i < 0 {
-		return p // plain mode does without
+		return p // plain mode does not use pub/sub
 	}
 	channel := rights[i].Call[1] + rand.Text()
 	sub := c.Subscribe(ctx)
@@ -32,7 +32,7 @@ func tryPubSub(ctx context.Context, c *redis.Client, rights []redisstore.Right) 
 	if p.err = sub.Subscribe(ctx, channel); p.err != nil {
 		return p
 	}
-	if _, p.err = sub.ReceiveTimeout(ctx, reachTimeout); p.err != nil { // that it is subscribed, or what is against it
+	if _, p.err = sub.ReceiveTimeout(ctx, reachTimeout); p.err != nil { // the confirmation, or an error
 		return p
 	}
 	counts, err := c.PubSubNumSub(ctx, channel).Result()
@@ -44,7 +44,7 @@ func tryPubSub(ctx context.Context, c *redis.Client, rights []redisstore.Right) 
 		return p
 	}
 	got, err := sub.ReceiveTimeout(ctx, reachTimeout)
-	_, p.heard = got.(*redis.Message)
+	_, p.delivered = got.(*redis.Message)
 	if err != nil && !timedOut(err) {
 		p.err = err
 	}
@@ -57,8 +57,8 @@ func timedOut(err error) bool {
 }
 
 const (
-	polling    = "; waiters poll, every 50 to 150 ms"
-	plainPolls = "it is not used: in plain mode waiters poll"
+	polling    = "; waiters poll every 50 to 150 ms"
+	plainPolls = "not used: waiters poll in plain mode"
 )
 
 func checkPubSub(f *Facts) Finding {
@@ -66,43 +66,43 @@ func checkPubSub(f *Facts) Finding {
 	case f.Requirements.Plain:
 		return ok(plainPolls)
 	case f.Requirements.quorum():
-		return ok("it is not used: on several servers waiters poll")
+		return ok("not used: waiters poll on Redlock")
 	case refused(p.err):
-		return warn(f.Grants.fix("&", "+publish", "+subscribe", "+unsubscribe", "+pubsub|numsub"), "the server refuses it%s: %v", polling, p.err)
+		return warn(f.Grants.fix("&", "+publish", "+subscribe", "+unsubscribe", "+pubsub|numsub"), "the server rejects pub/sub%s: %v", polling, p.err)
 	case p.err != nil:
-		return warn("", "it does not work%s: %v", polling, p.err)
-	case !p.heard:
-		return warn("connect to the server itself, and not through a proxy", "a message was published, and not heard within %v%s", reachTimeout, polling)
-	case p.received == 0 || p.counted == 0: // more are others, who listen to all channels
-		return warn("connect to the server itself, and not through a proxy",
-			"of one subscriber PUBLISH says %d and PUBSUB NUMSUB %d: something between us and the server hides it%s", p.received, p.counted, polling)
+		return warn("", "pub/sub failed%s: %v", polling, p.err)
+	case !p.delivered:
+		return warn("connect directly instead of through a proxy", "a published message was not received within %v%s", reachTimeout, polling)
+	case p.received == 0 || p.counted == 0: // pattern subscribers can raise the count above 1
+		return warn("connect directly instead of through a proxy",
+			"with one subscriber, PUBLISH reports %d and PUBSUB NUMSUB %d: a proxy hides subscribers%s", p.received, p.counted, polling)
 	}
-	return ok("a message comes through, and its one subscriber is counted")
+	return ok("a test message was delivered, and its subscriber was counted")
 }
 
-// Shards is what comes of a message through a cluster, where each slot has channels of its own.
+// Shards checks a cluster's sharded pub/sub with a test message.
 func Shards(ctx context.Context, c *redis.ClusterClient, rights []redisstore.Right) Finding {
 	i := slices.IndexFunc(rights, func(r redisstore.Right) bool { return r.Rule == "+ssubscribe" })
 	if i < 0 {
 		return named(messages, ok(plainPolls))
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
-	heard, err := tryShards(ctx, c, rights[i].Call[1]+rand.Text())
+	delivered, err := tryShards(ctx, c, rights[i].Call[1]+rand.Text())
 	switch {
 	case redis.HasErrorPrefix(err, "unknown command"):
 		return named(messages, warn("use Redis 7 or later", "this cluster has no sharded pub/sub%s", polling))
 	case refused(err):
-		return named(messages, warn("grant what redlatch doctor --acl prints", "the cluster refuses it%s: %v", polling, err))
+		return named(messages, warn("grant the permissions that redlatch doctor --acl prints", "the cluster rejects pub/sub%s: %v", polling, err))
 	case err != nil:
-		return named(messages, warn("", "it does not work%s: %v", polling, err))
-	case !heard:
-		return named(messages, warn("", "a message was published, and not heard within %v%s", reachTimeout, polling))
+		return named(messages, warn("", "pub/sub failed%s: %v", polling, err))
+	case !delivered:
+		return named(messages, warn("", "a published message was not received within %v%s", reachTimeout, polling))
 	}
-	return named(messages, ok("a message comes through the channel of a slot"))
+	return named(messages, ok("a test message was delivered on a shard channel"))
 }
 
-func tryShards(ctx context.Context, c *redis.ClusterClient, channel string) (heard bool, err error) {
+func tryShards(ctx context.Context, c *redis.ClusterClient, channel string) (delivered bool, err error) {
 	sub := c.SSubscribe(ctx, channel)
 	defer sub.Close()
 	if _, err := sub.ReceiveTimeout(ctx, reachTimeout); err != nil {
@@ -115,6 +115,6 @@ func tryShards(ctx context.Context, c *redis.ClusterClient, channel string) (hea
 	if timedOut(err) {
 		err = nil
 	}
-	_, heard = got.(*redis.Message)
-	return heard, err
+	_, delivered = got.(*redis.Message)
+	return delivered, err
 }

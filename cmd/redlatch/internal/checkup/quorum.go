@@ -5,33 +5,32 @@ import (
 	"time"
 )
 
-// Node is one server of several.
+// Node is a named server and its facts.
 type Node struct {
 	Name string
 	*Facts
 }
 
-// Quorum is what is found of servers that are to be independent, besides what is found of
-// each.
+// Quorum returns the findings for a quorum as a whole. [Redis] returns those for each server.
 func Quorum(nodes []Node) []Finding {
 	var found []Finding
 	for _, c := range []struct {
 		name string
-		look func([]Node) Finding
+		run  func([]Node) Finding
 	}{
 		{"majority", checkMajority},
 		{"number", checkNumber},
 		{"independent", checkIndependent},
 		{"clocks", checkClocks},
 	} {
-		one := c.look(nodes)
+		one := c.run(nodes)
 		one.Check = c.name
 		found = append(found, one)
 	}
 	return found
 }
 
-// Reachable counts those that answer.
+// Reachable returns the number of reachable nodes.
 func Reachable(nodes []Node) int {
 	n := 0
 	for _, node := range nodes {
@@ -51,20 +50,20 @@ func checkMajority(nodes []Node) Finding {
 	}
 	most := len(nodes)/2 + 1
 	if votes < most {
-		return fail("", "%d of %d servers have a vote, and a lock takes %d", votes, len(nodes), most)
+		return fail("", "%d of %d servers can vote, and a lock requires %d", votes, len(nodes), most)
 	}
-	return ok("%d of %d servers have a vote, and a lock takes %d", votes, len(nodes), most)
+	return ok("%d of %d servers can vote, and a lock requires %d", votes, len(nodes), most)
 }
 
 func checkNumber(nodes []Node) Finding {
 	n := len(nodes)
 	if n%2 == 0 {
-		return warn("leave one out, or add one", "%d servers: no more of them may fail than of %d, and there is one more that can", n, n-1)
+		return warn("add or remove one server", "%d servers tolerate no more failures than %d", n, n-1)
 	}
 	return ok("%d servers, of which %d may fail", n, n/2)
 }
 
-// checkIndependent finds one server under two names, and one that repeats another.
+// checkIndependent detects replicas, and servers that are listed under two names.
 func checkIndependent(nodes []Node) Finding {
 	var silent []string
 	for i, a := range nodes {
@@ -73,8 +72,8 @@ func checkIndependent(nodes []Node) Finding {
 			silent = append(silent, a.Name)
 			continue
 		}
-		if a.Info["role"] == "slave" { // its history may not be its master's yet
-			return fail("REPLICAOF NO ONE, on the replica", "%s is a replica, and repeats its master", a.Name)
+		if a.Info["role"] == "slave" { // its replication ID may not match its master's yet
+			return fail("REPLICAOF NO ONE, on the replica", "%s is a replica, so its vote is not independent", a.Name)
 		}
 		for _, b := range nodes[:i] {
 			history := a.Info["master_replid"]
@@ -82,20 +81,20 @@ func checkIndependent(nodes []Node) Finding {
 			case id == b.Info["run_id"]:
 				return fail("give each server once", "%s and %s are the same server, which would have two votes", b.Name, a.Name)
 			case history != "" && history == b.Info["master_replid"]:
-				return fail("REPLICAOF NO ONE, on the replica", "of %s and %s one is a replica of the other, or both of a third", b.Name, a.Name)
+				return fail("REPLICAOF NO ONE, on the replica", "%s and %s belong to the same replication group", b.Name, a.Name)
 			}
 		}
 	}
 	if len(silent) > 0 {
-		return unknown("", "who %s is, is not known", strings.Join(silent, " and "))
+		return unknown("", "cannot identify %s", strings.Join(silent, " and "))
 	}
-	return ok("each is another server, and none repeats another")
+	return ok("all servers are distinct, and none is a replica")
 }
 
 // checkClocks compares the servers' offsets from the local clock.
 func checkClocks(nodes []Node) Finding {
 	var slow, fast Node
-	var least, most, doubt time.Duration
+	var least, most, uncertainty time.Duration
 	var unread []string
 	for _, n := range nodes {
 		if len(n.Clock) == 0 {
@@ -103,7 +102,7 @@ func checkClocks(nodes []Node) Finding {
 			continue
 		}
 		r := closest(n.Clock)
-		doubt = max(doubt, r.rtt)
+		uncertainty = max(uncertainty, r.rtt)
 		if slow.Facts == nil || r.offset() < least {
 			slow, least = n, r.offset()
 		}
@@ -113,10 +112,10 @@ func checkClocks(nodes []Node) Finding {
 	}
 	apart := most - least
 	switch {
-	case apart-doubt > muchOffset:
-		return warn("keep the clocks of the servers right (chrony)", "%s is %v ahead of %s", fast.Name, short(apart), slow.Name)
+	case apart-uncertainty > maxOffset:
+		return warn("synchronize the servers' clocks (chrony)", "%s is %v ahead of %s", fast.Name, short(apart), slow.Name)
 	case len(unread) > 0:
 		return unknown("", "cannot read the clock of %s", strings.Join(unread, ", "))
 	}
-	return ok("%v apart at most, +-%v", short(apart), short(doubt))
+	return ok("%v apart at most, +-%v", short(apart), short(uncertainty))
 }

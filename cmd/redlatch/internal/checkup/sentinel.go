@@ -11,7 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// SentinelStatus is what one Sentinel says of the master.
+// SentinelStatus is one Sentinel's view of the master.
 type SentinelStatus struct {
 	Name  string
 	About map[string]string
@@ -20,7 +20,7 @@ type SentinelStatus struct {
 
 func (w SentinelStatus) master() string { return net.JoinHostPort(w.About["ip"], w.About["port"]) }
 
-// GatherSentinel asks one.
+// GatherSentinel queries one Sentinel.
 func GatherSentinel(ctx context.Context, name string, c *redis.SentinelClient, service string) SentinelStatus {
 	ctx, cancel := context.WithTimeout(ctx, reachTimeout)
 	defer cancel()
@@ -28,7 +28,7 @@ func GatherSentinel(ctx context.Context, name string, c *redis.SentinelClient, s
 	return SentinelStatus{name, about, err}
 }
 
-// Sentinels is what is found of those that watch a master.
+// Sentinels returns the findings for the Sentinels that monitor a master.
 func Sentinels(all []SentinelStatus, t Requirements) []Finding {
 	var found []Finding
 	var first *SentinelStatus
@@ -36,12 +36,12 @@ func Sentinels(all []SentinelStatus, t Requirements) []Finding {
 		var one Finding
 		switch {
 		case w.Err != nil:
-			one = warn("check the host, the port and the service's name", "it does not name the master: %v", w.Err)
+			one = warn("check the host, the port and the service name", "cannot get the master's address: %v", w.Err)
 		case first == nil:
 			first = &all[i]
 			continue
 		case w.master() != first.master():
-			one = fail("wait until they agree", "it names another master than %s, %s", first.Name, w.master())
+			one = fail("wait until they agree", "disagrees with %s and reports the master %s", first.Name, w.master())
 		default:
 			continue
 		}
@@ -49,7 +49,7 @@ func Sentinels(all []SentinelStatus, t Requirements) []Finding {
 		found = append(found, one)
 	}
 	if first == nil {
-		none := fail("check the hosts, the ports and the service's name", "none names a master")
+		none := fail("check the hosts, the ports and the service name", "no Sentinel reports a master")
 		none.Check = "sentinels"
 		return append(found, none)
 	}
@@ -60,7 +60,7 @@ func Sentinels(all []SentinelStatus, t Requirements) []Finding {
 	}
 	replicas, _ := about.number("num-slaves")
 	return append(found,
-		named("sentinels", checkWatch(about)),
+		named("sentinels", checkSentinelSetup(about)),
 		named("fail-over", failover),
 		named("strict", checkWaits(fmt.Sprintf("there are %d replicas", replicas), t)))
 }
@@ -70,38 +70,37 @@ func named(check string, f Finding) Finding {
 	return f
 }
 
-func checkWatch(about fields) Finding {
+func checkSentinelSetup(about fields) Finding {
 	enough, _ := about.number("quorum")
 	others, _ := about.number("num-other-sentinels")
 	replicas, _ := about.number("num-slaves")
 	switch all := others + 1; {
 	case strings.Contains(about["flags"], "down"):
-		return fail("see the master's log", "they take the master for down (%s)", about["flags"])
+		return fail("see the master's log", "the Sentinels consider the master down (%s)", about["flags"])
 	case replicas == 0:
-		return warn("connect a replica to the master", "the master has no replica: nobody can take its place")
+		return warn("connect a replica to the master", "the master has no replica to promote")
 	case all < 3:
-		return warn("run three, on machines of their own", "%d: with one that fails there is no fail-over", all)
+		return warn("run three Sentinels on separate machines", "only %d: failover is impossible if one of them fails", all)
 	case enough <= all/2:
-		return warn("SENTINEL SET NAME quorum "+strconv.FormatInt(all/2+1, 10), "%d of %d are enough to take the master for down", enough, all)
+		return warn("SENTINEL SET NAME quorum "+strconv.FormatInt(all/2+1, 10), "only %d of %d must agree that the master is down", enough, all)
 	default:
-		return ok("%d, of which %d have to agree before there is a fail-over", all, enough)
+		return ok("%d Sentinels, of which %d must agree on a failover", all, enough)
 	}
 }
 
-// checkFailOver compares how long nobody answers with how long a lease lasts without an
-// answer.
+// checkFailOver compares the estimated duration of a failover with the TTL.
 func checkFailOver(takes time.Duration, t Requirements) Finding {
 	if takes > t.TTL {
-		return warn("use longer leases (--ttl), or let the master be missed sooner", "it takes some %v: leases of %v that are held run out before it ends", takes, t.TTL)
+		return warn("use a longer --ttl, or shorten the failure detection timeout", "a failover takes about %v: leases of %v expire before it completes", takes, t.TTL)
 	}
-	return ok("it takes some %v, and a lease is %v", takes, t.TTL)
+	return ok("a failover takes about %v, and the TTL is %v", takes, t.TTL)
 }
 
-// checkWaits is whether a fail-over can forget a lock.
+// checkWaits warns if a failover can lose a lock because locks do not wait for replicas.
 func checkWaits(what string, t Requirements) Finding {
 	if t.Replicas == 0 {
-		return warn("?replicas=all, in a cluster the number that each master has; or redlock://; or compare fences where it matters",
-			"%s, and locks wait for none: a fail-over can give a lock to two", what)
+		return warn("use ?replicas=all (on a cluster, the number per master), use redlock://, or check fences at the protected resource",
+			"%s, but locks wait for none: after a failover, a lock can have two holders", what)
 	}
 	return ok("%s, and locks wait for them", what)
 }

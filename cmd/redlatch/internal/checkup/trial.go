@@ -59,9 +59,9 @@ func tryLock(ctx context.Context, s driver.Store, ttl, tolerance time.Duration) 
 
 const trial = "lock"
 
-// Lock is what comes of a lock on a store that is more than one server.
+// Lock runs the trial lock on a store that spans several servers.
 func Lock(ctx context.Context, s driver.Store) Finding {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	f := checkTrial(try(ctx, s))
 	f.Check = trial
@@ -78,5 +78,5 @@ func checkTrial(err error) Finding {
 	if err != nil {
 		return broken(err)
 	}
-	return ok("one was taken, looked at, renewed and released")
+	return ok("acquired, inspected, renewed and released a test lock")
 }

@@ -9,7 +9,7 @@ import (
 
 func TestUnverifiedChecksAreNotOK(t *testing.T) {
 	redis := func(change func(*Facts)) []Finding {
-		f := well()
+		f := healthy()
 		change(f)
 		return Redis(f)
 	}
@@ -19,7 +19,7 @@ func TestUnverifiedChecksAreNotOK(t *testing.T) {
 		check string
 		want  Result
 	}{
-		{redis(func(f *Facts) { f.tells("connected_slaves", "1"); f.SentinelsErr = errSilent }), "sentinel", Unknown},
+		{redis(func(f *Facts) { f.setInfo("connected_slaves", "1"); f.SentinelsErr = errSilent }), "sentinel", Unknown},
 		{interrupted, "clock", Unknown},
 		{interrupted, "rtt", Unknown},
 		{Sentinels([]SentinelStatus{{Name: "s"}}, Requirements{TTL: time.Minute}), "fail-over", Unknown},
@@ -29,7 +29,7 @@ func TestUnverifiedChecksAreNotOK(t *testing.T) {
 		{Postgres(&Database{Synchronous: "*"}), "fail-over", Fail},
 		{Postgres(&Database{Fsync: true, Unlogged: true}), "durability", Warn},
 	} {
-		if got := of(t, c.found, c.check); got.Result != c.want {
+		if got := findingOf(t, c.found, c.check); got.Result != c.want {
 			t.Errorf("got %+v, want %s", got, c.want)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 )
 
 // ZooKeeper checks an ensemble. The error is non-nil if the ensemble cannot be used at all.
-func ZooKeeper(ctx context.Context, store *zkstore.Store, terms Requirements) ([]Finding, error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func ZooKeeper(ctx context.Context, store *zkstore.Store, requirements Requirements) ([]Finding, error) {
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	status, err := store.Status(ctx)
 	if err != nil {
@@ -21,7 +21,7 @@ func ZooKeeper(ctx context.Context, store *zkstore.Store, terms Requirements) ([
 		err = tryLock(ctx, store, min(trialTTL, status.MaxTTL), time.Second)
 		lock = checkTrial(err)
 	}
-	return []Finding{named(trial, lock), named("session", checkSession(status, terms.TTL))}, err
+	return []Finding{named(trial, lock), named("session", checkSession(status, requirements.TTL))}, err
 }
 
 func checkSession(status zkstore.Status, ttl time.Duration) Finding {
