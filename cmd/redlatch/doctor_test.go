@@ -454,7 +454,7 @@ func TestDoctorBehindANetwork(t *testing.T) {
 	r := relay.Start(t, server.Addr())
 	store := "redis://" + r.Addr()
 	r.DropMessages(true)
-	has(t, turns(t, store, "pubsub", "warn").reason, "not heard")
+	has(t, turns(t, store, "pubsub", "warn").reason, "not received")
 	r.DropMessages(false)
 	turns(t, store, "pubsub", "ok")
 
@@ -508,7 +508,7 @@ func TestDoctorOfSeveralServers(t *testing.T) {
 		t.Errorf("without one it says %v", found)
 	}
 	servers[1].Kill()
-	has(t, start(t, store, "doctor").want(codeUnavailable).out.String(), "FAIL ", "majority", "1 of 3 servers have a vote, and a lock takes 2")
+	has(t, start(t, store, "doctor").want(codeUnavailable).out.String(), "FAIL ", "majority", "1 of 3 servers can vote, and a lock requires 2")
 }
 
 func TestDoctorCountsVotes(t *testing.T) {

@@ -34,7 +34,7 @@ func TestEtcd(t *testing.T) {
 	start(t, store, "break", "--yes", "--now", "--reason", "it hangs", "jobs/x").want(0)
 
 	p := doctor(t, store).want(0)
-	has(t, p.out.String(), "reachable and has a leader", "no alarm", "one was taken, looked at, renewed and released")
+	has(t, p.out.String(), "reachable and has a leader", "no alarm", "renewed and released a test lock")
 
 	client, err := clientv3.New(clientv3.Config{Endpoints: server.Addrs(), Logger: zap.NewNop()})
 	if err != nil {

@@ -36,7 +36,7 @@ func TestWrongInput(t *testing.T) {
 		{[]string{"run", "--namespace", "", "x", "--", "true"}, "--namespace: the value is empty"},
 		{[]string{"run", "--profile", "", "x", "--", "true"}, "--profile: the value is empty"},
 		{[]string{"run", "--config", "", "x", "--", "true"}, "--config: the value is empty"},
-		{[]string{"run", "--store", "file:here", "x", "--", "true"}, "from the root on"},
+		{[]string{"run", "--store", "file:here", "x", "--", "true"}, "absolute path"},
 	} {
 		has(t, start(t, store, c.args...).want(codeUsage).err.String(), c.says)
 	}

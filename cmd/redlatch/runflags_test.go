@@ -203,7 +203,7 @@ func TestReentrant(t *testing.T) {
 
 func TestTwoStoresAreNoQuorum(t *testing.T) {
 	t.Parallel()
-	for store, says := range map[string]string{"mem:": "number 2 of 2: of several servers each is one", "redis://127.0.0.1:2": "a quorum of 2 tolerates no failure", "": "--store: one of the URLs is empty"} {
+	for store, says := range map[string]string{"mem:": "URL 2 of 2: each URL in a list", "redis://127.0.0.1:2": "a quorum of 2 tolerates no failure", "": "--store: one of the URLs is empty"} {
 		p := startEnv(t, environ(), "--store", "redis://user:pa55word@127.0.0.1:1", "who", "--store", store, "x").want(codeUsage)
 		has(t, p.err.String(), says)
 		if strings.Contains(p.err.String(), "pa55word") {

@@ -140,7 +140,7 @@ func TestAddresses(t *testing.T) {
 		}
 	}
 	for scheme, what := range map[string]string{"http://a": "HTTP", "https://a": "HTTP"} {
-		has(t, start(t, scheme, "who", "x").want(codeUsage).err.String(), what, "not there yet")
+		has(t, start(t, scheme, "who", "x").want(codeUsage).err.String(), what, "unknown scheme")
 	}
 	for _, url := range []string{"redis://[::1]:1", "redis://[::1%25lo]:1", "rediss://[fe80::1%25nowhere]:1"} {
 		p := start(t, url, "who", "x").want(codeUnavailable)
