@@ -139,7 +139,7 @@ func TestAddresses(t *testing.T) {
 			t.Errorf("it says %q", p.err.String())
 		}
 	}
-	for scheme, what := range map[string]string{"http://a": "HTTP", "https://a": "HTTP"} {
+	for scheme, what := range map[string]string{"http://a": "http://", "https://a": "https://"} {
 		has(t, start(t, scheme, "who", "x").want(codeUsage).err.String(), what, "unknown scheme")
 	}
 	for _, url := range []string{"redis://[::1]:1", "redis://[::1%25lo]:1", "rediss://[fe80::1%25nowhere]:1"} {
