@@ -194,6 +194,11 @@ func probeByScript(ctx context.Context, c *redis.Client, calls [][]string) ([]ve
 // probeByTransaction queues the commands in a transaction, which checks their permissions, and then
 // disconnects instead of executing it. Commands that cannot be queued are sent before MULTI.
 func probeByTransaction(ctx context.Context, c *redis.Client, calls [][]string) (verdicts []verdict, err error) {
+	// If the server rejected MULTI, the pipeline below would run the commands on a real lock's keys.
+	withConnection(c, func(c *redis.Client) { err = c.Do(ctx, "multi").Err() }) // mutant: probe-needs-multi
+	if err != nil {
+		return nil, err
+	}
 	withConnection(c, func(c *redis.Client) {
 		pipe := c.Pipeline()
 		replies := make([]*redis.Cmd, len(calls))
