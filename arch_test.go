@@ -69,7 +69,10 @@ var layers = map[string][]string{
 var forTests = []string{"memstore", "drivertest", "internal/servertest", "internal/relay", "internal/redismodel"}
 
 // ownTests are what the tests of single packages may import besides.
-var ownTests = map[string][]string{".": {"degrade", "quorum"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."}}
+var ownTests = map[string][]string{
+	".": {"degrade", "quorum"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
+	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
+}
 
 // A source is what the architecture says something about: one Go file.
 type source struct {

@@ -82,7 +82,7 @@ func (q *postgresQuery) resolveTLS() error {
 			return conflict(q.setBy["sslmode"], q.tls.skipVerify)
 		}
 	case q.tls.verify != "" && q.tls.skipVerify == "":
-		q.settings["sslmode"] = "verify-full"
+		q.settings["sslmode"] = "verify-full" // mutant: url-requires-tls
 	default:
 		q.settings["sslmode"] = "require"
 	}

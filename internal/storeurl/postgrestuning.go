@@ -10,7 +10,7 @@ import (
 func isPostgresTuning(name string) bool {
 	inName := func(word string) bool { return strings.Contains(name, word) }
 	return slices.Contains(tuningNames, name) || strings.HasSuffix(name, "timeout") ||
-		slices.ContainsFunc(tuningWords, inName) && !slices.ContainsFunc(sensitiveWords, inName)
+		slices.ContainsFunc(tuningWords, inName) && !slices.ContainsFunc(sensitiveWords, inName) // mutant: url-tuning-only
 }
 
 // Drivers have hundreds of tuning parameters, so most are recognized by a word in their name, unless

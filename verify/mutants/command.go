@@ -3,6 +3,21 @@ package mutants
 // commandMutants take away what the recipes promise, and the command that runs them.
 var commandMutants = []Mutant{
 	{
+		Name: "doctor runs its permission probes when MULTI is denied", Rule: "cli",
+		Mark: "probe-needs-multi", Old: "err = ", New: "_ = ",
+		Dir: "cmd/redlatch/internal/checkup", Run: "TestProbeRunsNothingIfMultiIsDenied",
+	},
+	{
+		Name: "a PostgreSQL URL with tls_ca allows plaintext", Rule: "cli",
+		Mark: "url-requires-tls", Old: "verify-full", New: "prefer",
+		Dir: "internal/storeurl", Run: "TestPostgresParametersAreHonored",
+	},
+	{
+		Name: "a security parameter is ignored as tuning", Rule: "cli",
+		Mark: "url-tuning-only", Old: " && !slices.ContainsFunc(sensitiveWords, inName)", New: "",
+		Dir: "internal/storeurl", Run: "TestUnsupportedParametersAreRejectedByName",
+	},
+	{
 		Name: "two are told that they lead", Rule: "cli",
 		Mark: "one-leader-told", Old: "		defer notifyEnd()", New: "		defer func() { go notifyEnd() }()",
 		Dir: "elect", Run: "TestResignationIsReportedBeforeNextTerm",

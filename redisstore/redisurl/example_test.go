@@ -1,0 +1,33 @@
+package redisurl_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+
+	"github.com/redlatch/redlatch"
+	_ "github.com/redlatch/redlatch/redisstore/redisurl"
+	"github.com/redlatch/redlatch/stores"
+)
+
+func Example() {
+	ctx := context.Background()
+	store, err := stores.Open(ctx, "redis://localhost:6379/0", stores.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer store.Close()
+	locks, err := redlatch.New(store, redlatch.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = locks.Close(ctx) }()
+
+	err = locks.Do(ctx, "orders/42", redlatch.Options{TTL: store.TTL()}, func(_ context.Context, held *redlatch.Held) error {
+		fmt.Println("acquired", held.Name())
+		return nil
+	})
+	if err != nil {
+		log.Print(err)
+	}
+}

@@ -1,0 +1,42 @@
+//go:build unix
+
+package stores_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/stores"
+)
+
+func ExampleOpen_files() {
+	dir, err := os.MkdirTemp("", "locks")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+
+	ctx := context.Background()
+	store, err := stores.Open(ctx, "file:"+dir, stores.Options{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer store.Close()
+	locks, err := redlatch.New(store, redlatch.Config{})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer func() { _ = locks.Close(ctx) }()
+
+	err = locks.Do(ctx, "orders/42", redlatch.Options{TTL: store.TTL()}, func(_ context.Context, held *redlatch.Held) error {
+		fmt.Println("acquired", held.Name())
+		return nil
+	})
+	if err != nil {
+		log.Print(err)
+	}
+	// Output: acquired orders/42
+}
