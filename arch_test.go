@@ -45,11 +45,11 @@ var layers = map[string][]string{
 	"internal/rpctext":    {},
 	"internal/waitlist":   {"lease", "driver"},
 	"internal/redismodel": {},
-	"internal/sim/...":    {"lease", "internal/lines", "internal/redismodel", "internal/vote"},
+	"verify/sim/...":      {"lease", "internal/lines", "internal/redismodel", "internal/vote"},
 	"internal/servertest": {},
 	"internal/relay":      {},
 	"cmd/redlatch/...":    {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest"},
-	"verify/...":          {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/servertest", "internal/relay", "internal/sim", "internal/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl"},
+	"verify/...":          {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/servertest", "internal/relay", "verify/sim", "verify/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl"},
 	"bench/...":           {".", "once", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/servertest", "internal/relay"},
 
 	// Opening stores by URL.

@@ -1,4 +1,4 @@
-// Package redismodel is a Redis server as far as redisstore's scripts see one, and those scripts as Go functions: what internal/sim plays in
+// Package redismodel is a Redis server as far as redisstore's scripts see one, and those scripts as Go functions: what verify/sim plays in
 // the place of a server. The functions follow the Lua text and say nothing about why; that stands there. The test of redisstore plays both
 // side by side and finds any difference.
 //

@@ -3,7 +3,7 @@
 // leases and safety nets that take minutes are tried in milliseconds, with connections that
 // are late and break.
 //
-// It stands between internal/sim, where the rules alone play millions of games that can be
+// It stands between verify/sim, where the rules alone play millions of games that can be
 // played again, and torture, where nothing is made up. A bubble is not deterministic: a seed
 // makes a failure likely again. What it leaves out: processes, and servers that fail.
 package bubble

@@ -19,7 +19,7 @@ import (
 var sequences = flag.Int("sequences", 150, "sequences of calls that miniredis and the model are compared by")
 
 // What a bubble shows is worth as much as miniredis is like Redis. The duel of redisstore, by
-// which a real server and the model of internal/sim are one, is fought against it too.
+// which a real server and the model of verify/sim are one, is fought against it too.
 func TestMiniredisIsTheModel(t *testing.T) {
 	m := miniredis.RunT(t)
 	shown := time.Now()

@@ -140,32 +140,32 @@ var quorumMutants = []Mutant{
 	{
 		Name: "games of a quorum: half is a majority", Rule: "8 quorum",
 		Mark: "majority", Old: "return n/2 + 1", New: "return (n + 1) / 2",
-		Dir: "internal/sim/redlock", Run: "TestSeeds",
+		Dir: "verify/sim/redlock", Run: "TestSeeds",
 	},
 	{
 		Name: "games of a quorum: a renewal by few is one", Rule: "8 quorum",
 		Mark: "renewal-majority", Old: "	case p.yes >= Majority(p.n):", New: "	case p.yes > 0:",
-		Dir: "internal/sim/redlock", Run: "TestSeeds",
+		Dir: "verify/sim/redlock", Run: "TestSeeds",
 	},
 	{
 		Name: "games of a quorum: a server votes that has just started", Rule: "8 quorum",
 		Mark: "new-server-no-vote", Old: "		if !counts {\n", New: "		if false {\n",
-		Dir: "internal/sim/redlock", Run: "TestSeeds",
+		Dir: "verify/sim/redlock", Run: "TestSeeds",
 	},
 	{
 		Name: "games of a quorum: the proposed fence is taken as it is", Rule: "8 fence",
 		Mark: "fence-raised", Old: "(s.ticket == fence || s.written >= fence)", New: "true",
-		Dir: "internal/sim/redlock", Run: "TestGamesThatWereRare",
+		Dir: "verify/sim/redlock", Run: "TestGamesThatWereRare",
 	},
 	{
 		Name: "games of a quorum: a server counts that was asked to raise its fence and had lost the lock", Rule: "8 fence",
 		Mark: "raised-member-holds", Old: "	if !held {\n", New: "	if false {\n",
-		Dir: "internal/sim/redlock", Run: "TestGamesThatWereRare",
+		Dir: "verify/sim/redlock", Run: "TestGamesThatWereRare",
 	},
 	{
 		Name: "games of a quorum: a server does not raise its fence", Rule: "8 fence",
 		Mark: "model-fence-raise", Old: "if r.Fence > c.counter(c.Last) {", New: "if false {",
-		Dir: "internal/sim/redlock", Run: "TestSeeds",
+		Dir: "verify/sim/redlock", Run: "TestSeeds",
 	},
 	{
 		Name: "who waits for a quorum asks for no hint", Rule: "8 quorum",

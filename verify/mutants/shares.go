@@ -5,7 +5,7 @@ var sharesMutants = []Mutant{
 	{
 		Name: "games: the share of a dead reader does not end", Rule: "7 shares",
 		Mark: "model-dead-share-ends", Old: "	if c.crowd != nil && c.ms() > c.crowd.soonest ||", New: "	if",
-		Dir: "internal/sim", Run: "TestSeedsWithCrowds",
+		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
 		Name: "one answer of two broken readers opens the name", Rule: "7 shares",
@@ -30,17 +30,17 @@ var sharesMutants = []Mutant{
 	{
 		Name: "games: a share that was lost is renewed on the value of others", Rule: "7 shares",
 		Mark: "model-lost-share", Old: "	if before == nil {\n		c.Del(c.Shares)\n	}\n", New: "",
-		Dir: "internal/sim", Run: "TestSeedsWithCrowds",
+		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
 		Name: "games: permits are given without counting", Rule: "7 shares",
 		Mark: "model-count-permits", Old: "&& c.crowd.used+need <= slots", New: "",
-		Dir: "internal/sim", Run: "TestSeedsWithCrowds",
+		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
 		Name: "games: a writer that does not fit loses its place", Rule: "7 shares",
 		Mark: "model-writer-keeps-place", Old: "		case !c.fits(e.Slots, e.Need):\n", New: "		case !c.fits(e.Slots, e.Need):\n			c.remove(first.ID)\n",
-		Dir: "internal/sim", Run: "TestSeedsWithCrowds",
+		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
 		Name: "a dead writer keeps readers out", Rule: "7 shares",
@@ -50,12 +50,12 @@ var sharesMutants = []Mutant{
 	{
 		Name: "games: of several readers one is let in", Rule: "7 shares",
 		Mark: "model-all-readers-in", Old: "c.taken && c.crowd == nil {", New: "c.taken {",
-		Dir: "internal/sim", Run: "TestSeedsWithCrowds",
+		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
 		Name: "games: a permit that is given back is nobody's", Rule: "7 shares",
 		Mark: "model-permit-give-back", Old: "closed := !held &&", New: "closed := c.crowd != nil || !held &&",
-		Dir: "internal/sim", Run: "TestSeedsWithCrowds",
+		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
 		Name: "a dead holder's permit is counted as long as another one lives", Rule: "7 shares",

@@ -103,7 +103,7 @@ func suites(root string) ([]suite, error) {
 			return err
 		}
 		dir, err := filepath.Rel(root, filepath.Dir(path))
-		if err != nil || strings.HasPrefix(dir, "internal/sim") {
+		if err != nil || strings.HasPrefix(dir, "verify/sim") {
 			return err
 		}
 		for _, found := range testName.FindAllStringSubmatch(string(text), -1) {

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/sim"
-	"github.com/redlatch/redlatch/internal/sim/redlock"
 	"github.com/redlatch/redlatch/verify/failover"
+	"github.com/redlatch/redlatch/verify/sim"
+	"github.com/redlatch/redlatch/verify/sim/redlock"
 )
 
 // proofs are all there are.
@@ -75,7 +75,7 @@ func games(name, tries string, first sim.Game) proof {
 
 			sum.Add(r)
 			if r.Failure != "" {
-				o.findings = append(o.findings, finding{r.Failure, fmt.Sprintf("go run ./internal/sim/cmd/sim -seed %d -strict=%v -crowds=%v", seed, g.Strict, g.Crowds)})
+				o.findings = append(o.findings, finding{r.Failure, fmt.Sprintf("go run ./verify/sim/cmd/sim -seed %d -strict=%v -crowds=%v", seed, g.Strict, g.Crowds)})
 			}
 			return r.Failure == ""
 		})
@@ -94,7 +94,7 @@ func quorums(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) 
 
 		played, holds = played+1, holds+r.Holds
 		if r.Failure != "" {
-			o.findings = append(o.findings, finding{r.Failure, fmt.Sprintf("go test ./internal/sim/redlock -run TestSeeds -seed %d -seeds 1", seed)})
+			o.findings = append(o.findings, finding{r.Failure, fmt.Sprintf("go test ./verify/sim/redlock -run TestSeeds -seed %d -seeds 1", seed)})
 		}
 		return r.Failure == ""
 	})

@@ -1,9 +1,9 @@
 // Command sim plays the simulator's games.
 //
-//	go run ./internal/sim/cmd/sim -seed 7                  # one, and says how it went
-//	go run ./internal/sim/cmd/sim -seed 1 -seeds 100000    # many
-//	go run ./internal/sim/cmd/sim -for 10m                 # until the time is over, from a seed by chance
-//	go run ./internal/sim/cmd/sim -seed 7 -calm -without 2,3 -trace 500
+//	go run ./verify/sim/cmd/sim -seed 7                  # one, and says how it went
+//	go run ./verify/sim/cmd/sim -seed 1 -seeds 100000    # many
+//	go run ./verify/sim/cmd/sim -for 10m                 # until the time is over, from a seed by chance
+//	go run ./verify/sim/cmd/sim -seed 7 -calm -without 2,3 -trace 500
 //
 // The first game that breaks an invariant is shrunk and told, and the exit code is 1.
 package main
@@ -19,7 +19,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/sim"
+	"github.com/redlatch/redlatch/verify/sim"
 )
 
 func main() {

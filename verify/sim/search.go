@@ -69,7 +69,7 @@ func (r Result) String() string {
 		return b.String()
 	}
 	fmt.Fprintf(&b, "seed %d: after %.6f s and %d steps: %s\n", r.Game.Seed, r.At.Seconds(), r.Steps, r.Failure)
-	fmt.Fprintf(&b, "again: go run ./internal/sim/cmd/sim -seed %d -strict=%v -crowds=%v -calm=%v -without %q -trace 1000\n", r.Game.Seed, r.Game.Strict, r.Game.Crowds, r.Game.Calm, list(r.Game.Without))
+	fmt.Fprintf(&b, "again: go run ./verify/sim/cmd/sim -seed %d -strict=%v -crowds=%v -calm=%v -without %q -trace 1000\n", r.Game.Seed, r.Game.Strict, r.Game.Crowds, r.Game.Calm, list(r.Game.Without))
 	for i, f := range r.Faults {
 		if !without(r.Game.Without, i) {
 			fmt.Fprintf(&b, "fault %s\n", f)
