@@ -10,8 +10,8 @@ homepage: https://github.com/redlatch/redlatch
 license: Apache-2.0
 description: |
   distributed locks for jobs and scripts
-  redlatch runs a command while it holds a lock, on Redis or in files of this
-  host, so that one host of many runs it, or one process of many.
+  redlatch runs a command while holding a lock in Redis, PostgreSQL, etcd,
+  ZooKeeper or local files, so that only one host or process runs it at a time.
 
 scripts:
   postinstall: packaging/postinstall.sh
