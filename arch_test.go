@@ -50,6 +50,7 @@ var layers = map[string][]string{
 	"internal/relay":      {},
 	"cmd/redlatch/...":    {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest"},
 	"verify/...":          {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/servertest", "internal/relay", "verify/sim", "verify/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl"},
+	"examples/...":        {".", "once", "flight", "fence", "stores", "redisstore", "redisstore/redisurl"},
 	"bench/...":           {".", "once", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/servertest", "internal/relay"},
 
 	// Opening stores by URL.

@@ -1,0 +1,59 @@
+// Nightly shows how three schedulers run a job once a day and all receive its result.
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/once"
+	_ "github.com/redlatch/redlatch/redisstore/redisurl"
+	"github.com/redlatch/redlatch/stores"
+)
+
+func main() {
+	if err := run(context.Background(), cmp.Or(os.Getenv("REDLATCH_URL"), "mem:")); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(ctx context.Context, url string) (err error) {
+	store, err := stores.Open(ctx, url, stores.Options{})
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	locks, err := redlatch.New(store, redlatch.Config{})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, locks.Close(ctx)) }()
+
+	errs := make([]error, 3)
+	var schedulers sync.WaitGroup
+	for i := range errs {
+		schedulers.Go(func() { errs[i] = nightly(ctx, locks) })
+	}
+	schedulers.Wait()
+	return errors.Join(errs...)
+}
+
+// nightly writes the report unless it has succeeded today. If the run fails, a waiting caller
+// takes over.
+func nightly(ctx context.Context, locks *redlatch.Locker) error {
+	result, err := once.Do(ctx, locks, "examples/report", once.Per(once.Day, time.UTC), once.Options{Wait: true},
+		func(context.Context, *redlatch.Held) (string, error) {
+			log.Println("writing the report")
+			return "1200 rows", nil
+		})
+	if err != nil && !errors.Is(err, once.ErrDone) {
+		return err
+	}
+	log.Println("result:", result)
+	return nil
+}

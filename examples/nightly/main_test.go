@@ -1,0 +1,23 @@
+package main
+
+import (
+	"log"
+	"strings"
+	"testing"
+	"testing/synctest"
+)
+
+// Virtual time keeps the three calls on one day.
+func TestReportIsWrittenOnce(t *testing.T) {
+	var out strings.Builder
+	log.SetOutput(&out)
+	log.SetFlags(0)
+	synctest.Test(t, func(t *testing.T) {
+		if err := run(t.Context(), "mem:"); err != nil {
+			t.Error(err)
+		}
+	})
+	if want := "writing the report\n" + strings.Repeat("result: 1200 rows\n", 3); out.String() != want {
+		t.Errorf("output = %q, want %q", out.String(), want)
+	}
+}
