@@ -86,10 +86,14 @@ func (s *authStream) RecvMsg(m any) error {
 	return err
 }
 
-// discardIfRejected reports whether err rejects the token. etcd has not applied such a request.
-func (a *authenticator) discardIfRejected(l *login, err error) bool {
+// tokenRejected reports whether err rejects the auth token. etcd has not applied such a request.
+func tokenRejected(err error) bool {
 	err = rpctypes.Error(err)
-	rejected := errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) || errors.Is(err, rpctypes.ErrUserEmpty)
+	return errors.Is(err, rpctypes.ErrInvalidAuthToken) || errors.Is(err, rpctypes.ErrAuthOldRevision) || errors.Is(err, rpctypes.ErrUserEmpty)
+}
+
+func (a *authenticator) discardIfRejected(l *login, err error) bool {
+	rejected := tokenRejected(err)
 	if rejected {
 		a.discard(l)
 	}

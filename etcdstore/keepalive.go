@@ -16,6 +16,10 @@ import (
 const (
 	maxStreams = 16
 
+	// A group of renewals is sized to occupy a stream for groupTime, within these bounds.
+	minGroup, maxGroup = 8, 64
+	groupTime          = 100 * time.Millisecond
+
 	// streamWait is how long a request waits for a busy stream before it opens another.
 	streamWait = 50 * time.Millisecond
 
@@ -39,6 +43,8 @@ type streamPool struct {
 	slots    chan struct{}          // one element for each stream
 	opening  chan struct{}          // full while a stream is being opened
 	rotated  atomic.Int64           // a lease.Instant
+	latency  atomic.Int64           // see hedge
+	interval atomic.Int64           // recent peak of the time between two responses, a time.Duration
 }
 
 type keepAliveRequest struct {
@@ -63,16 +69,23 @@ func newStreamPool(tasks *taskGroup, client pb.LeaseClient) *streamPool {
 		slots: make(chan struct{}, maxStreams), opening: make(chan struct{}, 1),
 	}
 	p.rotated.Store(int64(elapsed.Now()))
+	p.interval.Store(int64(groupTime / minGroup))
 	return p
 }
 
-// keepAlive restores the full TTL of a few leases.
+// groupSize returns how many claims to renew in one exchange. Large groups save round trips and
+// reads, but would time out on a follower that is far from the leader.
+func (p *streamPool) groupSize() int {
+	return int(min(max(int64(groupTime)/max(p.interval.Load(), 1), minGroup), maxGroup))
+}
+
+// keepAlive restores the full TTL of the leases.
 func (s *Store) keepAlive(ctx context.Context, ids ...clientv3.LeaseID) (leaseAcks, error) {
-	return hedge(ctx, s, func(ctx context.Context) (leaseAcks, error) { return s.keepAlives.send(ctx, ids) })
+	return hedge(ctx, s, &s.keepAlives.latency, func(ctx context.Context) (leaseAcks, error) { return s.keepAlives.send(ctx, ids) })
 }
 
 func (p *streamPool) send(ctx context.Context, ids []clientv3.LeaseID) (leaseAcks, error) {
-	for {
+	for logins := 1; ; {
 		req := &keepAliveRequest{ids: ids, done: make(chan struct{})}
 		reused := p.submit(ctx, req)
 		select {
@@ -82,9 +95,14 @@ func (p *streamPool) send(ctx context.Context, ids []clientv3.LeaseID) (leaseAck
 		case <-p.tasks.ctx.Done():
 			return nil, errClosed
 		}
-		// A reused stream may have broken while it was idle, and only ctx limits the caller's wait.
-		if req.err == nil || !reused && !req.timedOut {
-			return req.acks, req.err
+		switch {
+		case req.err == nil:
+			return req.acks, nil
+		case reused, req.timedOut: // the stream may have broken while idle, and only ctx limits the wait
+		case tokenRejected(req.err) && logins < maxLogins:
+			logins++
+		default:
+			return nil, req.err
 		}
 	}
 }
@@ -146,7 +164,7 @@ func (p *streamPool) serve(req *keepAliveRequest, opened func()) *keepAliveReque
 	for {
 		if req.err = err; err == nil {
 			timeout.Reset(streamTimeout)
-			req.acks, req.err = exchange(stream, req.ids)
+			req.acks, req.err = p.exchange(stream, req.ids)
 		}
 		req.timedOut = !timeout.Stop()
 		close(req.done)
@@ -169,21 +187,28 @@ func (p *streamPool) rotationDue() bool {
 	return now.Sub(lease.Instant(last)) > streamRotation && p.rotated.CompareAndSwap(last, int64(now))
 }
 
-func exchange(stream pb.Lease_LeaseKeepAliveClient, ids []clientv3.LeaseID) (leaseAcks, error) {
+func (p *streamPool) exchange(stream pb.Lease_LeaseKeepAliveClient, ids []clientv3.LeaseID) (leaseAcks, error) {
 	for _, id := range ids {
 		if stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(id)}) != nil {
 			break // Recv returns the cause
 		}
 	}
 	acks := make(leaseAcks, len(ids))
-	for range ids {
+	var first time.Time
+	for i := range ids {
 		resp, err := stream.Recv()
 		if err != nil {
 			return nil, err
 		}
+		if i == 0 {
+			first = time.Now()
+		}
 		if resp.TTL > 0 {
 			acks[clientv3.LeaseID(resp.ID)] = resp.Header.GetRaftTerm()
 		}
+	}
+	if n := int64(len(ids) - 1); n > 0 {
+		p.interval.Store(max(int64(time.Since(first))/n, p.interval.Load()*3/4))
 	}
 	return acks, nil
 }

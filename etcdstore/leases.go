@@ -17,8 +17,9 @@ const (
 	// minRetention is how long the last ticket, tombstones and break notices are kept at least.
 	minRetention = 5 * time.Minute
 
-	// retentionUses limits the claims that share a retention lease: etcd deletes its keys in one step.
-	retentionUses = 1000
+	// retentionUses limits the claims that share a retention lease. With authentication, recent servers
+	// check the permission for every key of a lease on each put and each keep-alive.
+	retentionUses = 32
 
 	// maxReuseAge is how much of its TTL a reused lease may have lost without needing a keep-alive.
 	maxReuseAge = 100 * time.Millisecond
@@ -53,12 +54,19 @@ func (s *Store) leasesFor(ctx context.Context, ttl time.Duration) (claimLeases, 
 			return l, nil
 		}
 		l.sent = now
-		if acks, err := s.keepAlive(ctx, l.id, retention); err != nil || acks.renewed(l, l.term) {
+		if acks, err := s.keepAlive(ctx, l.id, retention); err != nil || acks.renewed(l, l.term) && !mayHaveExpired(g.sent, g.ttl) {
 			return l, err
 		}
 	}
 	g, err := s.grant(ctx, ttl)
 	return claimLeases{g, retention}, err
+}
+
+// mayHaveExpired reports whether a lease that was last renewed at sent may have reached its end. A
+// keep-alive that is acknowledged so late proves nothing: etcd checks for expiry and extends the
+// lease in two steps, and can schedule the revocation between them.
+func mayHaveExpired(sent lease.Instant, ttl time.Duration) bool {
+	return elapsed.Now().Sub(sent) >= ttl-lease.Drift(ttl)
 }
 
 func wholeSeconds(ttl time.Duration) time.Duration {
@@ -115,7 +123,7 @@ type leaseStatus struct {
 func (l leaseStatus) minAge() time.Duration { return max(l.granted-l.left-time.Second, 0) }
 
 func (s *Store) leaseStatus(ctx context.Context, id clientv3.LeaseID) (leaseStatus, error) {
-	resp, err := hedge(ctx, s, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
+	resp, err := hedge(ctx, s, &s.readLatency, func(ctx context.Context) (*clientv3.LeaseTimeToLiveResponse, error) {
 		return s.client.TimeToLive(ctx, id)
 	})
 	if err != nil {

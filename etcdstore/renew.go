@@ -3,9 +3,12 @@ package etcdstore
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
+	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/redlatch/redlatch/driver"
@@ -14,55 +17,73 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// renewalGroup is the number of claims that succeed or fail together. It is small because each
-// keep-alive costs a follower one round trip to the leader.
-const renewalGroup = 8
-
 // Renew implements [driver.Store]. Claims that this Store tracks are renewed without a Raft write
 // and without reading their queues.
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	out := make([]driver.Outcome, len(refs))
-	each((len(refs)+renewalGroup-1)/renewalGroup, func(group int) {
-		from, to := group*renewalGroup, min((group+1)*renewalGroup, len(refs))
-		s.renewGroup(ctx, refs[from:to], out[from:to])
-	})
-	return out
-}
-
-func (s *Store) renewGroup(ctx context.Context, refs []driver.Ref, out []driver.Outcome) {
-	var claims []*claimState
-	var cached, others []int // indexes into refs
+	var cached, others []renewal
 	for i, ref := range refs {
 		if out[i].Err = cmp.Or(checkTTL(ref.TTL), s.checkOpen(ctx)); out[i].Err != nil {
 			continue
 		}
 		if c, ok := s.tracked(s.keyspace(ref.Name), ref.Token.ID); ok && s.refreshSuffices(&c, ref) {
-			cached, claims = append(cached, i), append(claims, &c)
+			cached = append(cached, renewal{ref: &refs[i], out: &out[i], claim: &c})
 		} else {
-			others = append(others, i)
+			others = append(others, renewal{ref: &refs[i], out: &out[i]})
 		}
+	}
+	// A group sends one keep-alive for all of its claims that share a retention lease.
+	slices.SortStableFunc(cached, func(a, b renewal) int { return cmp.Compare(a.claim.Retention, b.claim.Retention) })
+	groups := slices.Collect(slices.Chunk(cached, s.keepAlives.groupSize()))
+	var work sync.WaitGroup
+	work.Go(func() { s.renewEach(ctx, others) })
+	each(len(groups), func(i int) { s.renewGroup(ctx, groups[i]) })
+	work.Wait()
+	return out
+}
+
+// A renewal is one element of a Renew call.
+type renewal struct {
+	ref   *driver.Ref
+	out   *driver.Outcome
+	claim *claimState // nil if the queue must be read
+}
+
+// renewGroup renews tracked claims together.
+func (s *Store) renewGroup(ctx context.Context, group []renewal) {
+	claims := make([]*claimState, len(group))
+	for i, r := range group {
+		claims[i] = r.claim
 	}
 	confirmed, err := s.refresh(ctx, claims...)
-	for n, i := range cached {
+	var unconfirmed []renewal
+	for i, r := range group {
 		switch {
 		case err != nil:
-			out[i].Err = err
-		case confirmed[n]:
-			s.trackRenewal(claims[n])
-			out[i].Standing = claims[n].result()
+			r.out.Err = err
+		case confirmed[i]:
+			s.trackRenewal(r.claim)
+			r.out.Standing = r.claim.result()
 		default:
-			others = append(others, i)
+			unconfirmed = append(unconfirmed, r)
 		}
 	}
-	each(len(others), func(n int) {
-		i := others[n]
-		out[i].Standing, out[i].Err = s.renewStored(ctx, refs[i])
+	s.renewEach(ctx, unconfirmed)
+}
+
+func (s *Store) renewEach(ctx context.Context, renewals []renewal) {
+	each(len(renewals), func(i int) {
+		r := renewals[i]
+		r.out.Standing, r.out.Err = s.renewStored(ctx, *r.ref)
 	})
 }
 
 // refreshSuffices reports whether ref can be renewed without reading the queue. A waiter qualifies
 // while it is in Wait, which reports its grant.
 func (s *Store) refreshSuffices(c *claimState, ref driver.Ref) bool {
+	if mayHaveExpired(c.sent, c.TTL) { // its keep-alive would block the stream until etcd revokes the lease
+		return false
+	}
 	sameTicket := ref.Token.Ticket == 0 || ref.Token.Ticket == c.token.Ticket
 	return sameTicket && ref.TTL <= c.TTL && ref.Fence == 0 && (c.held() || s.inWait(c.keys, c.token.ID))
 }
@@ -74,14 +95,9 @@ func (s *Store) refreshSuffices(c *claimState, ref driver.Ref) bool {
 // claim may have been broken or moved to another lease. So a linearizable read follows, which must
 // find the same term and the liveness key attached to that lease.
 func (s *Store) refresh(ctx context.Context, claims ...*claimState) ([]bool, error) {
-	if len(claims) == 0 {
-		return nil, nil
-	}
 	var ids []clientv3.LeaseID
-	var gets []clientv3.Op
 	for _, c := range claims {
 		ids = append(ids, c.Lease, c.Retention)
-		gets = append(gets, clientv3.OpGet(c.keys.alive(c.token)))
 	}
 	slices.Sort(ids)
 	sent := elapsed.Now()
@@ -89,21 +105,45 @@ func (s *Store) refresh(ctx context.Context, claims ...*claimState) ([]bool, err
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.query(ctx, clientv3.OpTxn(nil, gets, nil))
+	reads, err := s.readLiveness(ctx, claims)
 	if err != nil {
 		return nil, err
 	}
-	read := resp.Txn()
-	s.observeTerm(read.Header)
+	s.observeTerm(reads[0].Header)
 	confirmed := make([]bool, len(claims))
 	for i, c := range claims {
-		kvs := read.Responses[i].GetResponseRange().Kvs
+		kvs := reads[i].Kvs
 		attached := len(kvs) == 1 && kvs[0].Lease == int64(c.Lease) // mutant: renewal-checks-lease
-		if attached && acks.renewed(c.leases(), read.Header.RaftTerm) {
+		timely := !mayHaveExpired(c.sent, c.TTL)                    // mutant: keep-alive-before-expiry
+		if attached && timely && acks.renewed(c.leases(), reads[i].Header.RaftTerm) {
 			confirmed[i], c.sent = true, sent
 		}
 	}
 	return confirmed, nil
+}
+
+// readLiveness reads the claims' liveness keys, in one transaction if possible. Older servers reject
+// even a read-only transaction while they exceed their quota.
+func (s *Store) readLiveness(ctx context.Context, claims []*claimState) ([]*clientv3.GetResponse, error) {
+	gets, reads := make([]clientv3.Op, len(claims)), make([]*clientv3.GetResponse, len(claims))
+	for i, c := range claims {
+		gets[i] = clientv3.OpGet(c.keys.alive(c.token))
+	}
+	resp, err := s.query(ctx, clientv3.OpTxn(nil, gets, nil))
+	if errors.Is(err, rpctypes.ErrNoSpace) {
+		return reads, parallel(len(gets), func(i int) error {
+			resp, err := s.query(ctx, gets[i])
+			reads[i] = resp.Get()
+			return err
+		})
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i, r := range resp.Txn().Responses {
+		reads[i] = &clientv3.GetResponse{Header: resp.Txn().Header, Kvs: r.GetResponseRange().Kvs}
+	}
+	return reads, nil
 }
 
 // renewStored renews one claim from its stored state.
@@ -162,13 +202,33 @@ func (s *Store) extend(ctx context.Context, c claimState, ttl time.Duration) (le
 	if !c.alive || c.revision == 0 || ttl > c.TTL {
 		return s.replaceLeases(ctx, c, ttl)
 	}
-	if confirmed, err := s.refresh(ctx, &c); err != nil || !confirmed[0] {
+	var err error
+	if c.sent, err = s.leaseStart(ctx, &c); err != nil {
 		return lease.Standing{}, false, err
 	}
-	return s.track(c), true, nil
+	confirmed, err := s.refresh(ctx, &c)
+	switch {
+	case err != nil:
+		return lease.Standing{}, false, err
+	case confirmed[0]:
+		return s.track(c), true, nil
+	case mayHaveExpired(c.sent, c.TTL):
+		return s.replaceLeases(ctx, c, ttl)
+	}
+	return lease.Standing{}, false, nil
 }
 
-// replaceLeases is extend for a claim that has lost a key or needs a longer lease.
+// leaseStart returns a time from which the claim's lease lasts at least its TTL.
+func (s *Store) leaseStart(ctx context.Context, c *claimState) (lease.Instant, error) {
+	if own, ok := s.tracked(c.keys, c.token.ID); ok && own.Lease == c.Lease {
+		return own.sent, nil
+	}
+	sent := elapsed.Now()
+	status, err := s.leaseStatus(ctx, c.Lease)
+	return sent.Add(status.left - c.TTL), err
+}
+
+// replaceLeases is extend for a claim that has lost a key, needs a longer lease or is about to expire.
 func (s *Store) replaceLeases(ctx context.Context, c claimState, ttl time.Duration) (lease.Standing, bool, error) {
 	ttl = max(ttl, c.TTL)
 	l, err := s.leasesFor(ctx, ttl)
@@ -177,6 +237,9 @@ func (s *Store) replaceLeases(ctx context.Context, c claimState, ttl time.Durati
 	}
 	var t txn
 	t.require(c.unchanged(c.keys))
+	if c.alive { // older releases grant the next claim as soon as this key expires
+		t.require(exists(c.keys.alive(c.token)))
+	}
 	c.TTL, c.sent = ttl, l.sent
 	c.attach(l)
 	t.do(c.putRecord(c.keys), c.putAlive(c.keys))

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -126,6 +127,21 @@ func TestRenewalKeepsPartialResults(t *testing.T) {
 	}
 }
 
+func TestRenewalWhenQuotaRejectsTransactions(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	s := hookedStore(t, startEtcd(t).Addrs(), func(_ context.Context, req, _ any, send func() error) error {
+		if _, ok := req.(*pb.TxnRequest); ok && full.Load() {
+			return rpctypes.ErrGRPCNoSpace
+		}
+		return send()
+	})
+	c := claim(long)
+	ticket := join(t, s, "n", c, lease.Held).Ticket
+	full.Store(true)
+	renew(t, s, "n", c, ticket, lease.Held)
+}
+
 func TestRenewalsReuseLogins(t *testing.T) {
 	t.Parallel()
 	addrs := startEtcd(t, "--bcrypt-cost=4").Addrs()
@@ -141,4 +157,60 @@ func TestRenewalsReuseLogins(t *testing.T) {
 	if got := rpcs.count("Authenticate"); got > renewals/2 {
 		t.Errorf("%d renewals needed %d logins", renewals, got)
 	}
+}
+
+// etcd acknowledges a keep-alive that arrives as the lease expires, and may still revoke the lease.
+func TestExpiringLeaseIsReplaced(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	s := newStore(t, newClient(t, addrs...))
+	resumer := hookedStore(t, addrs, func(_ context.Context, _, reply any, send func() error) error {
+		err := send()
+		if resp, ok := reply.(*pb.LeaseTimeToLiveResponse); ok {
+			resp.TTL = 0
+		}
+		return err
+	})
+	for name, renewer := range map[string]*Store{"tracked": s, "resumed": resumer} {
+		c := claim(long)
+		ticket := join(t, s, name, c, lease.Held).Ticket
+		state, _ := s.tracked(s.keyspace(name), c.ID)
+		s.mu.Lock()
+		own := s.own[claimID{state.keys, c.ID}]
+		own.TTL = 100 * time.Hour // so that the drift allowance outlasts the test
+		own.sent = own.sent.Add(lease.Drift(own.TTL) - own.TTL)
+		s.mu.Unlock()
+
+		renew(t, renewer, name, c, ticket, lease.Held)
+		_, err := s.client.Revoke(inTime(t), state.Lease)
+		check(t, err)
+		if len(inspect(t, s, name).Holders()) != 1 {
+			t.Errorf("%s: the renewed claim ended with its old lease", name)
+		}
+	}
+}
+
+// An older release grants the next claim without deleting the record of an expired one.
+func TestLongerRenewalDoesNotReviveExpiredClaim(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	s, c := newStore(t, newClient(t, addrs...)), claim(long)
+	ticket := join(t, s, "n", c, lease.Held).Ticket
+	delayed := delayedStore(t, addrs, 1, func() { expireKey(t, s.client, recordKey("n", c, ticket)+aliveKind) })
+	renew(t, delayed, "n", lease.Claim{ID: c.ID, TTL: 2 * long}, ticket, lease.Gone)
+}
+
+// Recent servers check the auth token of a keep-alive, so a new stream may be the first to find
+// that it has expired.
+func TestKeepAliveIsResentAfterRejectedToken(t *testing.T) {
+	t.Parallel()
+	var rejected atomic.Bool
+	s := keepAliveStore(t, startEtcd(t).Addrs(), func(*pb.LeaseKeepAliveResponse) error {
+		if !rejected.Swap(true) {
+			return rpctypes.ErrGRPCInvalidAuthToken
+		}
+		return nil
+	})
+	c := claim(long)
+	renew(t, s, "n", c, join(t, s, "n", c, lease.Held).Ticket, lease.Held)
 }

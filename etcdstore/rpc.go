@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -45,12 +46,13 @@ func call[T any](ctx context.Context, s *Store, rpc func(context.Context) (T, er
 
 // hedge is call for an idempotent request. It sends further copies while there is no response,
 // because a member that is paused, or not yet aware of its isolation, accepts requests and hangs.
-func hedge[T any](ctx context.Context, s *Store, rpc func(context.Context) (T, error)) (T, error) {
+// latency is the moving average for this kind of request, a time.Duration.
+func hedge[T any](ctx context.Context, s *Store, latency *atomic.Int64, rpc func(context.Context) (T, error)) (T, error) {
 	delay := maxHedgeDelay
 	if deadline, ok := ctx.Deadline(); ok {
 		delay = min(delay, time.Until(deadline)/(maxHedges+2))
 	}
-	delay = max(delay, 3*time.Duration(s.latency.Load())) // copies would only add to an overload
+	delay = max(delay, 3*time.Duration(latency.Load())) // copies would only add to an overload
 	var work sync.WaitGroup
 	defer work.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -66,7 +68,7 @@ func hedge[T any](ctx context.Context, s *Store, rpc func(context.Context) (T, e
 			sent := elapsed.Now()
 			resp, err := call(ctx, s, rpc)
 			if err == nil {
-				s.latency.Store((3*s.latency.Load() + int64(elapsed.Now().Sub(sent))) / 4)
+				latency.Store((3*latency.Load() + int64(elapsed.Now().Sub(sent))) / 4)
 			}
 			results <- result{resp, err}
 		})
@@ -115,7 +117,7 @@ func (s *Store) commit(ctx context.Context, t txn) (*clientv3.TxnResponse, error
 
 // query runs a linearizable read.
 func (s *Store) query(ctx context.Context, op clientv3.Op) (clientv3.OpResponse, error) {
-	return hedge(ctx, s, func(ctx context.Context) (clientv3.OpResponse, error) { return s.client.Do(ctx, op) })
+	return hedge(ctx, s, &s.readLatency, func(ctx context.Context) (clientv3.OpResponse, error) { return s.client.Do(ctx, op) })
 }
 
 // observeTerm records the latest term seen and not the highest, because a restored cluster starts

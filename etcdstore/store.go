@@ -35,7 +35,7 @@ type Store struct {
 	tasks  *taskGroup
 
 	term          atomic.Uint64 // Raft term of a recent response
-	latency       atomic.Int64  // moving average for hedged requests, a time.Duration
+	readLatency   atomic.Int64  // see hedge
 	lastReconnect atomic.Int64  // a lease.Instant
 	watchStream   atomic.Int64  // generation of the gRPC stream that new watches use
 

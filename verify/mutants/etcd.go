@@ -38,6 +38,11 @@ var etcdMutants = []Mutant{
 		Dir: "etcdstore", Run: "TestRenewalFollowsReplacedLease",
 	},
 	{
+		Name: "a renewal trusts a keep-alive that raced with expiry", Rule: "etcd",
+		Mark: "keep-alive-before-expiry", Old: "!mayHaveExpired(c.sent, c.TTL)", New: "true",
+		Dir: "etcdstore", Run: "TestExpiringLeaseIsReplaced",
+	},
+	{
 		Name: "the seal of a broken hold ends by the reader's clock", Rule: "etcd",
 		Mark: "broken-seal-by-lease", Old: "s.protectsHolder()", New: "false",
 		Dir: "etcdstore", Run: "TestSealsWithSkewedClocks",
