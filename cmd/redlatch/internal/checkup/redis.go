@@ -136,7 +136,7 @@ func checkScripts(f *Facts) Finding {
 	case f.Requirements.Plain && f.Transactions == nil:
 		return ok("plain mode uses no scripts, and transactions work")
 	case f.Requirements.Plain:
-		return fail(f.Grants.fix("+multi", "+exec", "+watch", "+unwatch"), "plain mode needs transactions, and the server refuses them: %v", f.Transactions)
+		return fail(f.Grants.fix("+multi", "+exec", "+watch", "+unwatch"), "plain mode needs transactions, but the server rejects them: %v", f.Transactions)
 	case f.Scripts == nil:
 		return ok("scripts work")
 	case f.Transactions == nil:
