@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/lease"
@@ -153,13 +151,6 @@ func (s *Store) sendBatch(ctx context.Context, c conn, script script, batch []*r
 	for i, response := range (scripts{c, s.replicas}).runAll(ctx, script, true, calls) {
 		s.setResults(batch[i*size:][:size], response)
 	}
-}
-
-// singleServer reports whether all keys are known to be on one server. A sharding proxy may route
-// a script by its first key without checking the others, so the server must identify itself.
-func (s *Store) singleServer() bool {
-	_, ok := s.client.(*redis.Client)
-	return ok && !s.floor.perSlot.Load() && s.identified()
 }
 
 // setResults distributes a script's response to its requests.

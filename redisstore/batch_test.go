@@ -38,11 +38,14 @@ func TestBatchedConformance(t *testing.T) {
 	})
 }
 
-// batching prepares a Store on a single server to put several names in one script call.
+// batching prepares a Store to send batches. It probes the server once, and the result never expires.
 func batching(t *testing.T, s *Store) *Store {
 	t.Helper()
-	eventually(t, "the server's run_id", warmUp(t, withoutIndex(s)).identified)
-	return s
+	s.topology.nextProbe = time.Now().Add(time.Hour)
+	if single, _ := s.probe(t.Context()); single {
+		s.topology.singleUntil = s.topology.nextProbe
+	}
+	return warmUp(t, withoutIndex(s))
 }
 
 // A member is one claim of a test batch.
@@ -172,7 +175,7 @@ func TestConcurrentCallsShareOneRoundTrip(t *testing.T) {
 		check(t, batching(t, as(t, server, "u", needed(t, Options{})...)), one, members("a", "b", "c"))
 	})
 	t.Run("unidentified server", func(t *testing.T) {
-		check(t, warmUp(t, withoutIndex(as(t, server, "v", "~*", "+@all", "-info"))), three, members("d", "e", "f"))
+		check(t, batching(t, as(t, server, "v", "~*", "+@all", "-info")), three, members("d", "e", "f"))
 	})
 	t.Run("Replicas", func(t *testing.T) {
 		s := newStore(t, server.Addr(), Options{Replicas: 1})
@@ -257,7 +260,7 @@ func TestBatchMembersHaveIndependentResults(t *testing.T) {
 
 func TestDeniedNameDoesNotFailItsBatch(t *testing.T) {
 	t.Parallel()
-	s := batching(t, as(t, serve(t), "u", append(needed(t, Options{}), "resetkeys", "~lock:warm*", "~lock:{lock:warm*")...))
+	s := batching(t, as(t, serve(t), "u", append(needed(t, Options{}), "resetkeys", "~lock:warm*", "~lock:{lock:warm*", "~*\x04p*")...))
 	allowed := members("warm1", "warm2")
 	wantStates(t, joinBatch(t, s, allowed), "held", "held")
 	wantStates(t, leaveBatch(t, s, allowed), "held", "held")

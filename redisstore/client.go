@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"reflect"
+	"strings"
 	"sync"
 	"time"
 
@@ -71,14 +72,31 @@ func sentOnce(client redis.UniversalClient) time.Duration {
 // behindSentinel reports whether the client finds its master through Sentinel.
 func behindSentinel(c *redis.Client) bool { return c.Options().Addr == "FailoverClient" }
 
-// canBorrow reports whether borrow is safe. In go-redis 9.23, a Tx cannot set up a new connection
-// with streaming credentials.
-func canBorrow(c *redis.Client) bool { return c.Options().StreamingCredentialsProvider == nil }
+// canWatch reports whether Watch is safe to call. In older go-redis versions, it panics when it
+// sets up a connection with streaming credentials.
+func canWatch(client any) bool {
+	if v := redis.Version(); !strings.HasPrefix(v, "9.23.") && v != "9.24.0" {
+		return true
+	}
+	switch c := client.(type) {
+	case interface{ Options() *redis.Options }:
+		return c.Options().StreamingCredentialsProvider == nil
+	case interface{ Options() *redis.ClusterOptions }:
+		return c.Options().StreamingCredentialsProvider == nil
+	}
+	return true
+}
+
+// A singleClient is a *redis.Client, or a wrapper that embeds one.
+type singleClient interface {
+	redis.UniversalClient
+	Options() *redis.Options
+}
 
 // borrow takes one connection from the client's pool until release is called. It uses Watch
 // without keys because Client.Conn reads the client's options without their lock, which is a data
 // race while other connections are being set up.
-func borrow(c *redis.Client) (borrowed conn, release func()) {
+func borrow(c singleClient) (borrowed conn, release func()) {
 	ready, stop := make(chan conn), make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {

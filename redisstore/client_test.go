@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -269,4 +270,27 @@ func TestRenewalConnectsWithStreamingCredentials(t *testing.T) {
 	server := servertest.Redis(t, servertest.RedisConfig{Password: "secret"})
 	o := &redis.Options{Addr: server.Addr(), StreamingCredentialsProvider: fixedCredentials("secret")}
 	mustRenew(t, storeWith(t, o, Options{}), acquire(t, storeWith(t, o, Options{}), "n"), lease.Held)
+}
+
+func TestPlainModeDoesNotPanicWithStreamingCredentials(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{Password: "secret"})
+	p, err := NewPlain(clientOf(t, &redis.Options{Addr: server.Addr(), StreamingCredentialsProvider: fixedCredentials("secret")}), Options{})
+	if err != nil {
+		if !strings.Contains(err.Error(), "go-redis 9.24.1") {
+			t.Errorf("the error does not name the required version: %v", err)
+		}
+		return
+	}
+	defer p.Close()
+	acquire(t, p.plainStore, "n")
+}
+
+func TestRestartMarkDoesNotPanicWithStreamingCredentials(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{Password: "secret"})
+	s := storeWith(t, &redis.Options{Addr: server.Addr(), StreamingCredentialsProvider: fixedCredentials("secret")}, Options{})
+	s.keepMark("run")
+	s.work.Wait()
+	acquire(t, s, "n")
 }

@@ -51,7 +51,7 @@ func (s *Store) joinWithFloor(ctx context.Context, keys []string, j joining) (re
 }
 
 // crossSlot matches the error of Redis, and the same complaint in a proxy's own words.
-var crossSlot = regexp.MustCompile(`(?i)cross.?slot|same (slot|shard|node)`)
+var crossSlot = regexp.MustCompile(`(?i)cross.?slot|same (slot|shard|node|server|instance|partition)`)
 
 func isCrossSlot(err error) bool { return err != nil && crossSlot.MatchString(serverCode(err)) }
 

@@ -16,9 +16,8 @@ type identity struct {
 	mu      sync.Mutex
 	node    string // the run_id that answered last; "" before the first
 	looking bool
-	asked   time.Time // when the last query started
-	denied  bool      // this user may not ask: it is done without
-	failed  bool      // the last question was not answered
+	denied  bool // this user may not ask: it is done without
+	failed  bool // the last question was not answered
 }
 
 // missed reports that the server that answers now may be another one, and this process could not ask.
@@ -29,25 +28,13 @@ func (i *identity) missed() bool {
 	return i.failed
 }
 
-// identified reports whether the server has reported a run_id. If not, it queries the server in the
-// background, at most every 10 s.
-func (s *Store) identified() bool {
-	s.identity.mu.Lock()
-	node, asked := s.identity.node, s.identity.asked
-	s.identity.mu.Unlock()
-	if node == "" && time.Since(asked) > 10*time.Second {
-		s.lookWho()
-	}
-	return node != ""
-}
-
 // lookWho queries the server's run_id in the background, unless a query is in flight.
 func (s *Store) lookWho() {
 	s.identity.mu.Lock()
 	defer s.identity.mu.Unlock()
 
 	if !s.identity.looking && !s.identity.denied {
-		s.identity.looking, s.identity.asked = true, time.Now()
+		s.identity.looking = true
 		s.spawn(s.askWho)
 	}
 }

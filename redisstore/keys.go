@@ -181,6 +181,11 @@ func (k keyspace) floor(hashTag string) string {
 	return k.head() + "{" + hashTag + "}\x04f"
 }
 
+// probe returns a process's i-th probe key, which is routed like a lock key; see topology.go.
+func (k keyspace) probe(i int, process string) string {
+	return k.lock("{" + strconv.Itoa(i) + "}\x04p" + process)
+}
+
 // tag is the part of a key that decides its slot; "" means that all of it does.
 func tag(key string) string {
 	_, rest, ok := strings.Cut(key, "{")

@@ -90,15 +90,15 @@ func (s *Store) askNode(ctx context.Context, client interface{ Pipeline() redis.
 
 // keepMark sees to the mark in the background, for the next run of the server after this one.
 func (s *Store) keepMark(run string) {
-	client, ok := s.client.(interface{ Conn() *redis.Conn })
-	if !ok || !s.durability.markDue(run) {
+	client, ok := s.client.(singleClient)
+	if !ok || !canWatch(client) || !s.durability.markDue(run) {
 		return
 	}
 	s.spawn(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), markTime)
 		defer cancel()
-		conn := client.Conn() // a restart ends it: no run is given the mark of the one before
-		defer conn.Close()
+		conn, release := borrow(client) // a restart breaks it, so a new run never gets this run's mark
+		defer release()
 		// Without an answer, or the right to write, the next run waits, as one without a mark does.
 		switch t, err := s.askNode(ctx, conn); {
 		case err != nil || !t.told || t.ID != run:

@@ -65,6 +65,9 @@ func NewPlain(client redis.UniversalClient, o Options) (*Plain, error) {
 	if err != nil {
 		return nil, err
 	}
+	if !canWatch(client) {
+		return nil, errors.New("plain mode with a StreamingCredentialsProvider requires go-redis 9.24.1 or later")
+	}
 	s.moves, s.plain, s.reserve.plain = formats{transactions{client}, client}, true, true
 	return &Plain{s}, nil
 }

@@ -30,6 +30,8 @@ type replicas struct {
 	want  int                                // AllReplicas, or how many
 	known func(context.Context) (int, error) // how many there should be; nil: nobody knows
 
+	readTimeout time.Duration // of the client; a borrowed connection does not expose it
+
 	mu       sync.Mutex
 	most     int // ever seen connected; where others know: connected when it was last seen
 	expected int // as known says
@@ -124,7 +126,7 @@ func (b *behind) add(ctx context.Context, pipe redis.Pipeliner, client conn) {
 	if b == nil {
 		return
 	}
-	b.waited = redis.NewIntCmd(ctx, "wait", b.need, patienceOf(ctx, client).Milliseconds())
+	b.waited = redis.NewIntCmd(ctx, "wait", b.need, b.r.waitTimeout(ctx, client).Milliseconds())
 	_ = pipe.Process(ctx, b.waited) // whatever goes wrong is the command's error
 	if b.r.want == AllReplicas {
 		b.info = pipe.Info(ctx, "replication")
@@ -153,12 +155,15 @@ func (b *behind) confirmed() error {
 	return nil
 }
 
-// patienceOf leaves time for the answer, and for the client's own limit: a WAIT that outlasts
-// it looks like a server that does not answer. 0 would be for ever.
-func patienceOf(ctx context.Context, client conn) time.Duration {
-	d := patience
-	if c, ok := client.(*redis.Client); ok && c.Options().ReadTimeout > 0 {
-		d = min(d, c.Options().ReadTimeout/2)
+// waitTimeout returns the timeout for WAIT. It is shorter than the deadline and the read timeout, so
+// that missing replicas do not look like an unresponsive server. It is never 0, which means forever.
+func (r *replicas) waitTimeout(ctx context.Context, client conn) time.Duration {
+	d, read := patience, r.readTimeout
+	if node, ok := client.(*redis.Client); ok {
+		read = node.Options().ReadTimeout
+	}
+	if read > 0 {
+		d = min(d, read/2)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
 		d = min(d, time.Until(deadline)*3/4)

@@ -251,7 +251,7 @@ func TestAStrictStoreOnAServerWithoutReplicas(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	s := newStore(t, addr, Options{Replicas: 1})
-	if d := patienceOf(ctx, s.client); d > 75*time.Millisecond {
+	if d := s.replicas.waitTimeout(ctx, s.client); d > 75*time.Millisecond {
 		t.Errorf("with 100 ms the server waits for %v", d)
 	}
 	if _, err = s.Join(ctx, "z", claim(long)); err == nil {

@@ -3,6 +3,7 @@ package redisstore
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -23,29 +24,67 @@ type reserve struct {
 	borrowed time.Time
 }
 
+// reservations counts reserved connections, so that Stores that share a pool leave half of it to
+// the application. The key is the server's address, because copies of a client share its pool.
+var reservations = struct {
+	sync.Mutex
+	count map[string]int
+}{count: make(map[string]int)}
+
 // forRenewal returns the connection for a periodic call, and a function to call afterwards.
 //
-// It returns the reserved connection to the pool and borrows one again, which it keeps after the
-// call. This way the pool's health check and ConnMaxLifetime apply before each use.
+// While the pool is mostly idle, it returns the reserved connection and borrows one again, so that
+// the pool's health check and ConnMaxLifetime apply. A busy pool might not lend one again.
 func (r *reserve) forRenewal(ctx context.Context) (conn, func()) {
 	if r.single == nil {
 		return r.client, func() {}
 	}
-	used, limit := r.usage()
-	if used >= limit {
-		return r.fallback(ctx)
+	if used, limit := r.usage(); used >= limit/2 {
+		c, done := r.forRelease(ctx)
+		go r.refresh()
+		return c, done
 	}
-	if !canBorrow(r.single) || !r.tryLock() {
-		return r.client, func() {}
-	}
-	if r.conn == nil && used >= limit/2 { // Stores that share a client leave it half of its pool
+	if r.tryLock() {
+		if r.replace() {
+			return r.conn, r.unlock
+		}
 		r.unlock()
-		return r.client, func() {}
 	}
+	return r.client, func() {}
+}
+
+// refresh waits for a connection from the pool, unless the reserved one still works.
+func (r *reserve) refresh() {
+	if !r.needed() || !r.tryLock() {
+		return
+	}
+	defer r.unlock()
+	ctx := context.Background() // the client's timeouts apply
+	if !r.healthy(ctx) && r.replace() && !r.healthy(ctx) {
+		r.giveBack()
+	}
+}
+
+// replace returns the reserved connection, if any, and reports whether it borrowed another.
+func (r *reserve) replace() bool {
 	r.giveBack()
+	_, limit := r.usage()
+	reservations.Lock()
+	defer reservations.Unlock()
+	addr := r.single.Options().Addr
+	if reservations.count[addr] >= limit/2 || !canWatch(r.single) {
+		return false
+	}
+	reservations.count[addr]++
 	r.conn, r.release = borrow(r.single)
 	r.borrowed = time.Now()
-	return r.conn, r.unlock
+	return true
+}
+
+// healthy reports whether there is a reserved connection that is not too old and responds.
+func (r *reserve) healthy(ctx context.Context) bool {
+	lifetime := r.single.Options().ConnMaxLifetime
+	return r.conn != nil && (lifetime <= 0 || time.Since(r.borrowed) <= lifetime) && r.conn.Ping(ctx).Err() == nil
 }
 
 // forRelease returns the connection for a release, and a function to call afterwards.
@@ -71,8 +110,7 @@ func (r *reserve) fallback(ctx context.Context) (conn, func()) {
 		return r.client, func() {}
 	}
 	// Without the PING, a release sent on a closed connection would look like a lost response.
-	expired := o.ConnMaxLifetime > 0 && time.Since(r.borrowed) > o.ConnMaxLifetime
-	if r.conn != nil && !expired && r.conn.Ping(ctx).Err() == nil {
+	if r.healthy(context.WithoutCancel(ctx)) { // one canceled caller must not cost the connection
 		return r.conn, r.unlock
 	}
 	r.giveBack()
@@ -129,6 +167,9 @@ func (r *reserve) giveBack() {
 	if r.conn != nil {
 		r.release()
 		r.conn = nil
+		reservations.Lock()
+		defer reservations.Unlock()
+		reservations.count[r.single.Options().Addr]--
 	}
 }
 

@@ -76,6 +76,9 @@ func TestExhaustedPoolLosesNoLock(t *testing.T) {
 			}
 			refs := []driver.Ref{acquire(t, withoutIndex(s), ownName()), acquire(t, warmUp(t, s), ownName())}
 			mustRenew(t, s, refs[0], lease.Held)
+			s.reserve.refresh()
+			s.reserve.busy <- struct{}{} // waits for a refresh in the background
+			s.reserve.unlock()
 			exhaust(t, s, tt.pipelines)
 			for _, ref := range refs {
 				mustRenew(t, s, ref, lease.Held)
@@ -171,4 +174,64 @@ func TestRenewalsDoNotDialEachTime(t *testing.T) {
 		work.Wait()
 		return !failed.Load() && connections()-before <= 10
 	})
+}
+
+func TestBusyPoolStillLendsAConnection(t *testing.T) {
+	t.Parallel()
+	s := withoutIndex(storeWith(t, pool(serve(t)), Options{}))
+	ref := acquire(t, s, "n")
+	busy, release := borrow(s.reserve.single)
+	defer release()
+	if err := busy.Ping(t.Context()).Err(); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, "a reserved connection", func() bool {
+		mustRenew(t, s, ref, lease.Held)
+		s.reserve.busy <- struct{}{}
+		defer s.reserve.unlock()
+		return s.reserve.conn != nil
+	})
+	exhaust(t, s, true)
+	mustRenew(t, s, ref, lease.Held)
+}
+
+func TestSimultaneousRenewalsReserveAtMostHalfOfThePool(t *testing.T) {
+	t.Parallel()
+	client := clientOf(t, &redis.Options{Addr: serve(t).Addr(), PoolSize: 4})
+	reserved := 0
+	for range 4 {
+		s, err := New(client.WithTimeout(long), Options{}) // a copy that shares the pool
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		c, done := s.reserve.forRenewal(t.Context())
+		defer done()
+		if c != s.client {
+			reserved++
+		}
+	}
+	if reserved != 2 {
+		t.Errorf("%d of 4 connections are reserved, want 2", reserved)
+	}
+}
+
+func TestWaitOnReservedConnectionEndsBeforeReadTimeout(t *testing.T) {
+	t.Parallel()
+	client := redis.NewClient(&redis.Options{Addr: serve(t).Addr(), ReadTimeout: 200 * time.Millisecond})
+	defer client.Close()
+	var timeout any
+	client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, _ func() error) error {
+		timeout = cmds[len(cmds)-1].Args()[2]
+		return redis.ErrClosed
+	}})
+	s, err := New(client, Options{Replicas: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	s.Renew(t.Context(), []driver.Ref{{Name: "n", TTL: long}})
+	if timeout != int64(100) {
+		t.Errorf("WAIT timeout = %v ms, want 100", timeout)
+	}
 }

@@ -258,6 +258,8 @@ var (
 	batchAcquireText string
 	//go:embed scripts/batch_release.lua
 	batchReleaseText string
+	//go:embed scripts/probe.lua
+	probeText string
 
 	batchAcquireScript = newScript(batchAcquireText)
 	batchReleaseScript = newScript(batchReleaseText)
@@ -269,6 +271,7 @@ var (
 	inspectScript = newScript(preludeText + answerText + sharesText + inspectText)
 	recordScript  = newScript(recordText)
 	sealsScript   = newScript(sealsText)
+	probeScript   = newScript(probeText)
 )
 
 func newScript(text string) script {

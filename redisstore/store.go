@@ -102,6 +102,7 @@ type Store struct {
 	replicas *replicas // nil unless Options.Replicas is set
 	batchers sync.Map  // server address to *batchers
 	floor    floor
+	topology topology
 	moves    moves // scripts, or of a Plain transactions
 	plain    bool  // the server keeps no queue for this process
 	sentinel bool  // the client asks Sentinel which server it is
@@ -169,6 +170,9 @@ func New(client redis.UniversalClient, o Options) (*Store, error) {
 	s.reserve = reserve{client: client, needed: s.hasClaims, busy: make(chan struct{}, 1)}
 	if c, ok := client.(*redis.Client); ok {
 		s.sentinel, s.reserve.single = behindSentinel(c), c
+		if replicas != nil {
+			replicas.readTimeout = c.Options().ReadTimeout
+		}
 	}
 	s.book = lines.Book{Wake: func(k *lines.Claim) { s.waiting.Wake(k.ID) }, Changed: s.index.note, Unsure: replicas != nil}
 	s.floor.perSlot.Store(clusterOf(client) != nil)

@@ -112,7 +112,7 @@ func TestRS04ADrainedConnectionPoolLosesNoLock(t *testing.T) {
 	t.Parallel()
 	server := stateServer(t)
 	var renewals atomic.Int64
-	c := redis.NewClient(&redis.Options{Addr: server.Addr(), PoolSize: 8, PipelinePoolSize: 2})
+	c := redis.NewClient(client.Patient(&redis.Options{Addr: server.Addr(), PoolSize: 2, PipelinePoolSize: 2}))
 	defer c.Close()
 	s, err := redisstore.New(c, redisstore.Options{})
 	if err != nil {
@@ -123,7 +123,7 @@ func TestRS04ADrainedConnectionPoolLosesNoLock(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	held := []*redlatch.Held{stateTake(t, l, "a", redlatch.Options{TTL: kept}), stateTake(t, l, "b", redlatch.Options{TTL: kept})}
-	// The store reserves its connection in the background. A renewal ensures that it has done so.
+	// The store reserves its connection in the background. If a stall made that time out, a renewal repeats it.
 	if err := client.Renew(t.Context(), held[0], 0); err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestRS04ADrainedConnectionPoolLosesNoLock(t *testing.T) {
 
 func TestRS05ALockerForEachRequestLeavesNothing(t *testing.T) {
 	server := stateServer(t) // not parallel: goroutines are counted
-	c := redis.NewClient(client.Patient(&redis.Options{Addr: server.Addr(), PoolSize: 2, PipelinePoolSize: 1}))
+	c := redis.NewClient(client.Patient(&redis.Options{Addr: server.Addr(), PoolSize: 2}))
 	defer c.Close()
 	request := func(i int) {
 		s, err := redisstore.New(c, redisstore.Options{})
@@ -179,12 +179,13 @@ func TestRS05ALockerForEachRequestLeavesNothing(t *testing.T) {
 	connections := func() int { return strings.Count(stateDo(t, server, "CLIENT", "LIST").(string), "\n") }
 	request(0)
 	goroutines := runtime.NumGoroutine()
-	conns := max(connections(), 2+1+1) // the client's two pools, and the connection that counts
 	for i := range 8 * rounds {
 		request(i)
 	}
 	servertest.Eventually(t, stateSoon, "goroutines and connections to end", func() bool {
-		return runtime.NumGoroutine() <= goroutines+2 && connections() <= conns
+		// Every connection is idle in the client's pools, except the one that runs CLIENT LIST.
+		pools := c.PoolStats()
+		return runtime.NumGoroutine() <= goroutines+2 && connections() <= int(pools.IdleConns+pools.PipelineStats.IdleConns)+1
 	})
 	if keys := stateDo(t, server, "EVAL", `local n = 0
 		for _, k in ipairs(redis.call('KEYS', '*')) do if redis.call('PTTL', k) == -1 then n = n + 1 end end

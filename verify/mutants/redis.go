@@ -104,6 +104,11 @@ var redisMutants = []Mutant{
 		Dir: "redisstore", Run: "TestConcurrentCallsShare",
 	},
 	{
+		Name: "a probe accepts keys that are spread over shards", Rule: "7 scripts",
+		Mark: "probe-finds-all-keys", Old: " && found[0] == int64(probeKeys)", New: "",
+		Dir: "redisstore", Run: "TestBatchExcludesBehindShardingProxy",
+	},
+	{
 		Name: "a release uses an exhausted pool", Rule: "7 release",
 		Mark: "release-with-exhausted-pool", Old: "used >= limit", New: "used > limit",
 		Dir: "redisstore", Run: "TestExhaustedPool/MaxActiveConns",
