@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -26,6 +27,9 @@ type RedisCluster struct {
 
 	masters int
 	fail    func(error)
+
+	// MIGRATE blocks its server, so two migrations in opposite directions would deadlock.
+	migrating sync.Mutex
 }
 
 const slots = 16384
@@ -287,6 +291,8 @@ func (s *RedisServer) has(slot int) bool {
 // Migrate moves the slot of the key to another master, as redis-cli does it: slot by slot and key by key, while clients go on. In
 // between is called when the slot is open and no key is moved yet, and once more when half of them are.
 func (c *RedisCluster) Migrate(key string, between func()) {
+	c.migrating.Lock()
+	defer c.migrating.Unlock()
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	if err := c.migrate(ctx, key, between); err != nil {
