@@ -1,8 +1,10 @@
-// Package lines is what one process knows about the claims that it has on a Redis server: where each stands, when a grant that it is told
-// of counts, and when a waiting claim asks again because a message may have been lost.
+// Package lines tracks the claims that one process has on a Redis server. It records their state,
+// decides whether a grant notification can be trusted, and schedules the polls that recover from
+// lost notifications.
 //
-// A [Book] is told what happens, when, and says what is to be done. It has no clock, does no I/O, starts nothing and is not safe for
-// concurrent use: redisstore guards it with a mutex and sleeps in its place, and the simulator plays it on a clock of its own.
+// A [Book] is a state machine driven by timestamped events. It has no clock, does no I/O, starts no
+// goroutines and is not safe for concurrent use. Package redisstore guards it with a mutex and runs
+// its timers; the simulator drives it in virtual time.
 package lines
 
 import (
@@ -16,67 +18,70 @@ import (
 )
 
 const (
-	// Grant is the longest lease of a lock that is handed over; GRANT in line.lua.
+	// Grant is the maximum lease of a lock that is handed off. It matches GRANT in line.lua.
 	Grant = 5 * time.Second
 
-	// net is how long a waiting claim trusts that it is told. A message can be lost, a release may lack the right to send one, and a
-	// process that was silent for too long has lost its places.
-	net = 10 * time.Second
+	// fallbackPoll is how long a waiter relies on notifications before it polls. A message can be
+	// lost, the releasing client may lack permission to publish, and a process that was
+	// unresponsive for too long is removed from the queue.
+	fallbackPoll = 10 * time.Second
 
-	// later is how much later those look who stand one place further behind: one that looks is enough to hand a free lock on.
-	later = 100 * time.Millisecond
+	// pollStagger is the extra delay per queue position. One poll is enough to hand off a free
+	// lock.
+	pollStagger = 100 * time.Millisecond
 )
 
-// Book has the claims that its process has joined and not left, also those that hold: a lock that is handed to any other claim is given
-// back.
+// Book contains the waiting and held claims of a process. A lock that is granted to any other claim
+// must be released.
 type Book struct {
-	// Wake is called when a claim's standing, or the time at which it asks again, has changed.
+	// Wake is called when a claim's state or next poll time changes.
 	Wake func(*Claim)
 
-	// Changed is called when a name gets its first claim, and when it has lost its last one.
+	// Changed is called when a name gains its first claim or loses its last.
 	Changed func(name string)
 
-	// Random draws from [0, n); nil is by chance.
+	// Random returns a number in [0, n). If nil, math/rand/v2 is used.
 	Random func(n int64) int64
 
-	// Unsure: an answer says more than a message can, so a claim that is handed the lock asks.
+	// Unsure makes a claim confirm each grant notification with the server. Set it when a response
+	// guarantees more than a notification, such as replication.
 	Unsure bool
 
-	claims map[string]*Claim // by name, the latest one first
+	claims map[string]*Claim // linked lists by name, newest first
 }
 
-// Claim is one that the process has joined and not left. What only a waiting claim needs is in waiting: a process may hold a hundred thousand
-// locks.
+// Claim is a claim that the process has joined and not yet left. Fields that only waiters need are
+// allocated separately, because a process may hold 100,000 locks.
 type Claim struct {
 	ID, Name string
 	Ticket   uint64
-	Asked    lease.Instant // its standing dates from the call that was sent then
-	Until    lease.Instant // held: the lease is over then at the latest
-	Doubt    bool          // a copy of a join may still be on its way
+	Asked    lease.Instant // send time of the request that reported the current state
+	Until    lease.Instant // if held, the latest time at which the lease expires
+	Doubt    bool          // a duplicate join may still be in flight
 	Batched  bool          // acquired without contention, so a batch can probably release it
-	Gone     bool          // not known any more
+	Gone     bool          // removed from the Book
 
-	state lease.State
-	room  uint8
-	rev   uint64        // of its standing
-	news  lease.Instant // the last message about it, or its name; an answer to an earlier call may be from before that
-	waits *waiting      // nil: the claim does not wait
-	next  *Claim        // of the same name
+	state      lease.State
+	room       uint8
+	rev        uint64        // see revOf
+	notifiedAt lease.Instant // time of the last notification; responses to earlier requests may be stale
+	waits      *waiting      // nil unless the claim is waiting
+	next       *Claim        // next older claim on the same name
 }
 
-// waiting is what is known of a claim that waits.
+// waiting is the state of a waiting claim.
 type waiting struct {
-	claim lease.Claim    // as it was last asked for
-	last  lease.Standing // as last heard
-	told  bool           // the server that gave last can tell this process when it is the claim's turn
-	polls bool           // no message comes: the first claim of the name asks for all of this process
-	look  lease.Instant  // it asks then at the latest
+	claim      lease.Claim    // most recent request
+	last       lease.Standing // most recent response
+	notifiable bool           // the server that sent last can notify this process of a grant
+	polls      bool           // no notification is expected; the oldest claim polls for the whole process
+	pollAt     lease.Instant  // time of the next poll
 }
 
-// Held reports whether the claim has the lock.
+// Held reports whether the claim holds the lock.
 func (k *Claim) Held() bool { return k.state == lease.Held }
 
-// Waits reports whether the claim has a place.
+// Waits reports whether the claim is queued.
 func (k *Claim) Waits() bool { return k.waits != nil }
 
 func (k *Claim) standing() (st lease.Standing) {
@@ -89,18 +94,18 @@ func (k *Claim) standing() (st lease.Standing) {
 	return st
 }
 
-// Answer is what a join was answered, as far as a Book must know it.
+// Answer is the part of a join response that a Book needs.
 type Answer struct {
 	lease.Standing
 
-	Told    bool // the server can tell this process when it is the claim's turn, by the subscription that it has now
-	Foreign bool // the holder sends no message when it goes, or has no end
+	Told    bool // the server can notify this process through its current subscription
+	Foreign bool // the holder publishes nothing on release, or its lock has no expiry
 }
 
 // Used reports whether the name has a claim.
 func (b *Book) Used(name string) bool { return b.claims[name] != nil }
 
-// Empty reports whether no name has one.
+// Empty reports whether the Book has no claims.
 func (b *Book) Empty() bool { return len(b.claims) == 0 }
 
 // Claim returns the claim, or nil.
@@ -113,7 +118,8 @@ func (b *Book) Claim(name, id string) *Claim {
 	return nil
 }
 
-// Enroll notes the claim before its join is sent: a message about it may come before the join's answer.
+// Enroll registers a claim. Call it before sending the join, because a notification may arrive
+// before the response.
 func (b *Book) Enroll(name, id string) *Claim {
 	if k := b.Claim(name, id); k != nil {
 		return k
@@ -129,15 +135,16 @@ func (b *Book) Enroll(name, id string) *Claim {
 	return k
 }
 
-// Sent says of a join that has returned whether a copy of it may still be on its way: if it failed, or took so long that the client may
-// have sent it twice.
+// Sent records the outcome of a join. A duplicate may still be in flight if the join failed or its
+// duration reached once, the time after which the client may have retried.
 func (k *Claim) Sent(failed bool, took, once time.Duration) {
 	if failed || took >= once {
 		k.Doubt = true
 	}
 }
 
-// Arrive lets a claim wait in this process, where the server has no queue. It reports how many wait before it, or that most already do.
+// Arrive queues a claim locally, for servers that keep no queue. It returns the number of waiters
+// ahead of the claim, or reports that c.MaxWaiters has been reached.
 func (b *Book) Arrive(k *Claim, c lease.Claim) (ahead int, full bool) {
 	for o := k.next; o != nil; o = o.next {
 		if o.waits != nil {
@@ -153,23 +160,23 @@ func (b *Book) Arrive(k *Claim, c lease.Claim) (ahead int, full bool) {
 	return ahead, false
 }
 
-// Learn takes in what the join of c has answered and returns the claim's standing.
+// Learn applies the response to a join of c and returns the claim's state.
 func (b *Book) Learn(k *Claim, c lease.Claim, a Answer, now lease.Instant) lease.Standing {
 	st := a.Standing
-	overtaken := st.Asked < k.news
+	overtaken := st.Asked < k.notifiedAt
 	switch {
 	case k.Gone, st.Asked < k.Asked:
-		return st // it has left meanwhile, or a later call was answered before
+		return st // the claim has left, or a newer response was already applied
 	case st.State == lease.Waiting && overtaken && k.Held():
-		return k.standing() // the lock was handed over after this answer
+		return k.standing() // the lock was granted after the server sent this response
 	case st.State != lease.Held && st.State != lease.Waiting:
 		if !k.Held() {
-			b.strike(k)
+			b.remove(k)
 		}
 		return st
 	}
 	if st.Ticket == k.Ticket {
-		st.Room = int(k.room) // the server does not keep it
+		st.Room = int(k.room) // the server does not store it
 	}
 	if st.State == lease.Waiting {
 		if k.waits == nil {
@@ -177,21 +184,22 @@ func (b *Book) Learn(k *Claim, c lease.Claim, a Answer, now lease.Instant) lease
 		}
 		w := k.waits
 		w.claim, w.last = c, st
-		w.told = a.Told && !overtaken && !b.Unsure // mutant: strict-confirms-message
-		in, polls := b.again(a)
+		w.notifiable = a.Told && !overtaken && !b.Unsure // mutant: strict-confirms-message
+		in, polls := b.pollDelay(a)
 		w.polls = polls
 		if !overtaken { // mutant: overtaken-answer
-			w.look = now.Add(in)
+			w.pollAt = now.Add(in)
 		}
 	}
-	b.become(k, st)
+	b.setStanding(k, st)
 	st.Rev = k.rev
 	return st
 }
 
-// again is how long a waiting claim sleeps if it hears nothing: until the lease or the seal is over that it waits for. It polls where no process
-// tells it when the lock is free, or where that is free and kept for others.
-func (b *Book) again(a Answer) (in time.Duration, polls bool) {
+// pollDelay returns how long a waiter sleeps without a notification, normally until the blocking
+// lease or seal expires. It selects frequent polling if no notification is expected, or if the lock
+// is free but reserved for other clients.
+func (b *Book) pollDelay(a Answer) (in time.Duration, polls bool) {
 	left := a.Left
 	if a.Seal.Closed() {
 		left = a.Seal.For
@@ -199,11 +207,11 @@ func (b *Book) again(a Answer) (in time.Duration, polls bool) {
 	if !a.Told || a.Foreign || a.Holder == nil && !a.Seal.Closed() { // mutant: look-after-foreign-holder
 		return b.PollTime(), true
 	}
-	return min(left, net) + time.Duration(max(a.Ahead-1, 0))*later + b.jitter(2*time.Millisecond, 5*time.Millisecond), false // mutant: wake-at-lease-end
+	return min(left, fallbackPoll) + time.Duration(max(a.Ahead-1, 0))*pollStagger + b.jitter(2*time.Millisecond, 5*time.Millisecond), false // mutant: wake-at-lease-end
 }
 
-// become gives the claim a standing.
-func (b *Book) become(k *Claim, st lease.Standing) {
+// setStanding updates the claim's state and wakes its caller if the state changed.
+func (b *Book) setStanding(k *Claim, st lease.Standing) {
 	k.state, k.Ticket, k.room, k.Asked = st.State, st.Ticket, uint8(st.Room), st.Asked
 	if k.Held() {
 		k.Until, k.waits = st.Asked.Add(st.Lease), nil
@@ -211,11 +219,12 @@ func (b *Book) become(k *Claim, st lease.Standing) {
 	if rev := revOf(st); rev != k.rev {
 		k.rev = rev
 		b.Wake(k)
-		b.turn(k.Name) // mutant: next-poller-wakes
+		b.wakePoller(k.Name) // mutant: next-poller-wakes
 	}
 }
 
-// revOf is a digest of what a caller that waits wants to hear about. It is never 0: that is the Rev of a caller that has heard nothing.
+// revOf returns a digest of the fields whose change must wake a waiter. It is never 0, which is the
+// Rev of a caller that has seen no state yet.
 func revOf(st lease.Standing) uint64 {
 	rev := 16*st.Ticket + 2*uint64(st.State) + 1
 	if st.Seal.Closed() {
@@ -224,7 +233,7 @@ func revOf(st lease.Standing) uint64 {
 	return rev
 }
 
-// first is the earliest claim that polls. It does so for all others of the name.
+// first returns the oldest polling claim, which polls for all claims on the name.
 func (b *Book) first(name string) (first *Claim) {
 	for k := b.claims[name]; k != nil; k = k.next {
 		if k.waits != nil && k.waits.polls {
@@ -234,14 +243,14 @@ func (b *Book) first(name string) (first *Claim) {
 	return first
 }
 
-// turn lets the claim see that it is the first, if it is now.
-func (b *Book) turn(name string) {
+// wakePoller wakes the claim that is now responsible for polling.
+func (b *Book) wakePoller(name string) {
 	if k := b.first(name); k != nil {
 		b.Wake(k)
 	}
 }
 
-// Check returns where the claim stands, and when it asks again, with what.
+// Check returns the claim's state, the time of its next poll, and the request to send then.
 func (b *Book) Check(k *Claim) (st lease.Standing, due lease.Instant, c lease.Claim) {
 	switch {
 	case k.Gone:
@@ -249,83 +258,87 @@ func (b *Book) Check(k *Claim) (st lease.Standing, due lease.Instant, c lease.Cl
 	case k.waits == nil:
 		return k.standing(), lease.Never, c
 	case k.waits.polls && b.first(k.Name) != k:
-		return k.standing(), k.waits.look.Add(net), k.waits.claim
+		return k.standing(), k.waits.pollAt.Add(fallbackPoll), k.waits.claim
 	}
-	return k.standing(), k.waits.look, k.waits.claim
+	return k.standing(), k.waits.pollAt, k.waits.claim
 }
 
-// Given takes in the message that the lock is given to a claim of this process. It reports whether the claim is not known here, so that
-// the lock must be given back.
+// Given applies a grant notification. It returns true if the claim is unknown, in which case the
+// caller must release the lock.
 //
-// The lock was given after the server had answered the claim's last join, so its lease counts from when that was sent. That holds only for
-// the ticket of that answer, and only if the message comes from the server that gave it: over a fail-over or a restart, the two belong to
-// different histories. In any other case the claim asks.
-func (b *Book) Given(name, id string, ticket uint64, lasts time.Duration, now lease.Instant) (back bool) {
+// The grant happened after the server processed the claim's last join, so the lease can be measured
+// from that join's send time. This is valid only if the ticket matches the response and both came
+// from the same server; after a failover or restart they may belong to different histories.
+// Otherwise the claim polls the server.
+func (b *Book) Given(name, id string, ticket uint64, ttl time.Duration, now lease.Instant) (release bool) {
 	k := b.Claim(name, id)
 	switch {
 	case k == nil: // mutant: unwanted-grant-dropped
 		return true
-	case k.waits == nil, !k.waits.told, ticket != k.Ticket: // mutant: grant-ticket
-		b.tell(k, 0, now)
+	case k.waits == nil, !k.waits.notifiable, ticket != k.Ticket: // mutant: grant-ticket
+		b.pollWithin(k, 0, now)
 		return false
 	}
-	k.news = now
-	lasts = min(lasts, k.waits.claim.TTL, Grant) // any client with the right to publish can send one
-	st := lease.Standing{State: lease.Held, Ticket: ticket, Room: int(k.room), Lease: lasts}
+	k.notifiedAt = now
+	ttl = min(ttl, k.waits.claim.TTL, Grant) // any client with permission to publish can forge a grant
+	st := lease.Standing{State: lease.Held, Ticket: ticket, Room: int(k.room), Lease: ttl}
 	st.Asked = k.Asked // mutant: grant-date
-	b.become(k, st)
+	b.setStanding(k, st)
 	return false
 }
 
-// News is any other message: the claim asks where it stands, or all of the name do, if it is not known here.
+// News applies any other notification. It schedules a poll for the claim, or for all claims on the
+// name if id is unknown.
 func (b *Book) News(name, id string, now lease.Instant) {
 	if k := b.Claim(name, id); k != nil {
-		b.tell(k, 10*time.Millisecond, now)
+		b.pollWithin(k, 10*time.Millisecond, now)
 		return
 	}
 	for k := b.claims[name]; k != nil; k = k.next {
-		b.tell(k, 100*time.Millisecond, now)
+		b.pollWithin(k, 100*time.Millisecond, now)
 	}
 }
 
-// Subscribed says that messages about those names come by another connection from now on, or that some may have been lost. Each claim asks
-// where it stands, soon, but not all at once: the server may be another.
-func (b *Book) Subscribed(of func(name string) bool, now lease.Instant) {
+// Subscribed records that the subscription for the matching names was replaced or may have lost
+// messages. The server may have changed, so each claim polls soon, with jitter to spread the load.
+func (b *Book) Subscribed(match func(name string) bool, now lease.Instant) {
 	spread := min(20*time.Millisecond+time.Duration(len(b.claims))*100*time.Microsecond, 2*time.Second)
-	for _, name := range slices.Sorted(maps.Keys(b.claims)) { // in one order: a Random that is seeded plays one game
-		if !of(name) {
+	for _, name := range slices.Sorted(maps.Keys(b.claims)) { // sorted to keep simulations deterministic
+		if !match(name) {
 			continue
 		}
 		for k := b.claims[name]; k != nil; k = k.next {
 			if k.waits != nil {
-				k.waits.told = false // mutant: grant-server
+				k.waits.notifiable = false // mutant: grant-server
 			}
-			b.tell(k, spread, now) // mutant: subscription-look
+			b.pollWithin(k, spread, now) // mutant: subscription-look
 		}
 	}
 }
 
-// tell lets the claim ask within that time, also if an answer to an earlier call comes first.
-func (b *Book) tell(k *Claim, within time.Duration, now lease.Instant) {
-	k.news = now
+// pollWithin schedules a poll within the given time. A response to an earlier request does not
+// postpone it.
+func (b *Book) pollWithin(k *Claim, within time.Duration, now lease.Instant) {
+	k.notifiedAt = now
 	if w := k.waits; w != nil {
-		w.look, w.polls = min(w.look, now.Add(b.jitter(0, within))), false
+		w.pollAt, w.polls = min(w.pollAt, now.Add(b.jitter(0, within))), false
 		b.Wake(k)
 	}
 }
 
-// Released says that the lock was given back here: the next one of this process can have it at once, where the server has no queue.
+// Released records a release by this process, so that the next local waiter polls immediately. It
+// is used for servers that keep no queue.
 func (b *Book) Released(name string, now lease.Instant) {
 	if k := b.first(name); k != nil {
-		b.tell(k, 0, now)
+		b.pollWithin(k, 0, now)
 	}
 }
 
-// Renewed takes in what a renewal sent at asked was answered.
+// Renewed applies the response to a renewal that was sent at asked.
 func (b *Book) Renewed(name string, t lease.Token, st lease.Standing, asked lease.Instant) {
 	k := b.Claim(name, t.ID)
 	if k == nil && st.State == lease.Held {
-		// Another process's hold that goes on here. Its joins are not known to this one.
+		// The hold was resumed from another process, whose joins may still be in flight.
 		k = b.Enroll(name, t.ID)
 		k.Doubt, k.state, k.Ticket, k.Asked = true, lease.Held, t.Ticket, asked
 	}
@@ -334,33 +347,34 @@ func (b *Book) Renewed(name string, t lease.Token, st lease.Standing, asked leas
 	case st.State == lease.Held:
 		k.Until = max(k.Until, asked.Add(st.Lease))
 	case st.State == lease.Gone:
-		b.strike(k)
+		b.remove(k)
 	}
 }
 
-// Forget strikes a claim out that leaves, and reports whether it waited. With a ticket it does so only if the claim holds with that one,
-// or was found to: it may have come back with another.
+// Forget removes a claim and reports whether it was waiting. If ticket is nonzero, the claim is
+// removed only if it has that ticket and is held, either locally or according to the server
+// (found). It may have rejoined with another ticket.
 func (b *Book) Forget(name, id string, ticket uint64, found bool) (k *Claim, waited bool) {
 	k = b.Claim(name, id)
 	if k == nil || ticket != 0 && (k.Ticket != ticket || !k.Held() && !found) {
 		return nil, false
 	}
 	waited = k.Waits()
-	b.strike(k)
+	b.remove(k)
 	return k, waited
 }
 
-func (b *Book) strike(k *Claim) {
+func (b *Book) remove(k *Claim) {
 	if b.claims[k.Name] = b.claims[k.Name].without(k); b.claims[k.Name] == nil {
 		delete(b.claims, k.Name)
 		b.Changed(k.Name)
 	}
 	k.Gone, k.waits, k.next = true, nil, nil
 	b.Wake(k)
-	b.turn(k.Name)
+	b.wakePoller(k.Name)
 }
 
-// without returns the list that begins with k, less the claim that is gone.
+// without removes gone from the list that starts at k and returns the new head.
 func (k *Claim) without(gone *Claim) *Claim {
 	if k == gone {
 		return k.next
@@ -369,8 +383,10 @@ func (k *Claim) without(gone *Claim) *Claim {
 	return k
 }
 
-// Remember says what a leave of the claim (nil: one that is not known here) writes for a join that comes later: a copy may be on its way if
-// the claim is another process's, was left before, or is in doubt; else only if the server does not find it.
+// Remember returns the tombstone policy for leaving k, which is nil for an unknown claim. The
+// policy is "always" if a join may still be in flight: the claim belongs to another process, has
+// already left, or has Doubt set. Otherwise it is "absent", which writes a tombstone only if the
+// server does not find the claim.
 func Remember(k *Claim) string {
 	if k != nil && !k.Doubt { // mutant: doubt-leaves-tombstone
 		return "absent"
@@ -380,21 +396,21 @@ func Remember(k *Claim) string {
 
 // Prune removes abandoned claims: holds and failed joins whose lease expired over a minute ago.
 func (b *Book) Prune(now lease.Instant) {
-	var over []*Claim
+	var expired []*Claim
 	for _, k := range b.claims {
 		for ; k != nil; k = k.next {
 			if !k.Waits() && k.Until != 0 && k.Until.Add(time.Minute) < now {
-				over = append(over, k)
+				expired = append(expired, k)
 			}
 		}
 	}
-	slices.SortFunc(over, func(x, y *Claim) int { return cmp.Compare(x.ID, y.ID) })
-	for _, k := range over {
-		b.strike(k)
+	slices.SortFunc(expired, func(x, y *Claim) int { return cmp.Compare(x.ID, y.ID) })
+	for _, k := range expired {
+		b.remove(k)
 	}
 }
 
-// Lasting returns the names that are held here for longer than until, and the end of that lease.
+// Lasting returns the lease expiry of each name that is held beyond until.
 func (b *Book) Lasting(until lease.Instant) map[string]lease.Instant {
 	lasting := make(map[string]lease.Instant)
 	for name, k := range b.claims {
@@ -407,7 +423,7 @@ func (b *Book) Lasting(until lease.Instant) map[string]lease.Instant {
 	return lasting
 }
 
-// Waiters is how many claims of the process wait.
+// Waiters returns the number of waiting claims.
 func (b *Book) Waiters() (n int) {
 	for _, k := range b.claims {
 		for ; k != nil; k = k.next {
@@ -419,7 +435,7 @@ func (b *Book) Waiters() (n int) {
 	return n
 }
 
-// PollTime is the pause of those who are told nothing.
+// PollTime returns a jittered poll interval for waiters that receive no notifications.
 func (b *Book) PollTime() time.Duration { return b.jitter(50*time.Millisecond, 100*time.Millisecond) }
 
 func (b *Book) jitter(least, spread time.Duration) time.Duration {

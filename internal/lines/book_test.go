@@ -14,7 +14,7 @@ func newBook() *lines.Book {
 	return &lines.Book{Wake: func(*lines.Claim) {}, Changed: func(string) {}}
 }
 
-// waiting is the answer to a join that a server has queued.
+// waiting returns the response to a queued join.
 func waiting(ticket uint64, asked lease.Instant) lines.Answer {
 	return lines.Answer{
 		Standing: lease.Standing{State: lease.Waiting, Ticket: ticket, Ahead: 1, Asked: asked, Holder: &lease.Holder{ID: "h"}, Left: 30 * time.Second},
@@ -35,58 +35,57 @@ func due(b *lines.Book, k *lines.Claim) time.Duration {
 	return time.Duration(at)
 }
 
-func TestAGrantDatesFromTheJoin(t *testing.T) {
+func TestGrantLeaseStartsAtJoin(t *testing.T) {
 	b := newBook()
 	a := queued(b, "a", 1, second)
 	if b.Given("n", "a", 1, time.Hour, 10*second) {
-		t.Error("it is to be given back")
+		t.Error("Given = true for a known claim, want false")
 	}
 	if st, _, _ := b.Check(a); st.State != lease.Held || st.Asked != second || st.Lease != lines.Grant {
 		t.Errorf("%+v", st)
 	}
 }
 
-func TestAGrantForNoClaimGoesBack(t *testing.T) {
+func TestGrantForUnknownClaimIsReleased(t *testing.T) {
 	if b := newBook(); !b.Given("n", "a", 1, lines.Grant, second) {
-		t.Error("it is kept")
+		t.Error("Given = false for an unknown claim, want true")
 	}
 }
 
-// What a message says is not enough where it may be of another history than the answer that it would be dated from.
-func TestGrantsThatAreConfirmed(t *testing.T) {
+// A grant must be confirmed if it may come from a different server history than the last response.
+func TestAmbiguousGrantIsConfirmed(t *testing.T) {
 	for what, c := range map[string]struct {
 		ticket uint64
 		before func(b *lines.Book, k *lines.Claim)
 	}{
-		"another ticket":        {1, func(*lines.Book, *lines.Claim) {}},
-		"by a new subscription": {2, func(b *lines.Book, _ *lines.Claim) { b.Subscribed(func(string) bool { return true }, 5*second) }},
+		"another ticket":   {1, func(*lines.Book, *lines.Claim) {}},
+		"new subscription": {2, func(b *lines.Book, _ *lines.Claim) { b.Subscribed(func(string) bool { return true }, 5*second) }},
 		"on a strict store": {2, func(b *lines.Book, k *lines.Claim) {
 			b.Unsure = true
 			b.Learn(k, claim("a"), waiting(2, 3*second), 3*second)
 		}},
-		"answered by a stranger": {2, func(b *lines.Book, k *lines.Claim) {
+		"response from another server": {2, func(b *lines.Book, k *lines.Claim) {
 			a := waiting(2, 3*second)
 			a.Told = false
 			b.Learn(k, claim("a"), a, 3*second)
 		}},
-		"before its answer": {7, func(b *lines.Book, k *lines.Claim) { b.Enroll("n", k.ID) }},
+		"grant before the response": {7, func(b *lines.Book, k *lines.Claim) { b.Enroll("n", k.ID) }},
 	} {
 		b := newBook()
 		k := queued(b, "a", 2, second)
 		c.before(b, k)
 		b.Given("n", "a", c.ticket, lines.Grant, 10*second)
 		if st, at, _ := b.Check(k); st.State != lease.Waiting || at > 11*second {
-			t.Errorf("%s: %v, and it asks at %v", what, st.State, time.Duration(at))
+			t.Errorf("%s: state %v, next poll at %v; want a waiter that polls promptly", what, st.State, time.Duration(at))
 		}
 	}
 }
 
-// The server has put A into its queue, and its answer is on its way. What it then says to all who stand there overtakes that: by another
-// connection.
-func TestWhatOvertakesAnAnswerMakesItsClaimAsk(t *testing.T) {
+// Notifications use a separate connection, so they can arrive before the response to a join.
+func TestNotificationBeforeResponseTriggersPoll(t *testing.T) {
 	for what, happens := range map[string]func(b *lines.Book){
 		"a message about the name": func(b *lines.Book) { b.News("n", "", 10*second) },
-		"the lock":                 func(b *lines.Book) { b.Given("n", "a", 1, lines.Grant, 10*second) },
+		"a grant":                  func(b *lines.Book) { b.Given("n", "a", 1, lines.Grant, 10*second) },
 		"a new subscription":       func(b *lines.Book) { b.Subscribed(func(string) bool { return true }, 10*second) },
 		"":                         func(b *lines.Book) { b.News("other", "", 10*second) },
 	} {
@@ -95,32 +94,32 @@ func TestWhatOvertakesAnAnswerMakesItsClaimAsk(t *testing.T) {
 		happens(b)
 		b.Learn(a, claim("a"), waiting(1, 9*second), 11*second)
 		if at := due(b, a); what != "" && at > 12*time.Second || what == "" && at < 20*time.Second {
-			t.Errorf("%q: it asks at %v", what, at)
+			t.Errorf("%q: unexpected poll time %v", what, at)
 		}
 	}
 }
 
-// The lock was handed to A while it asked once more where it stands.
-func TestAnAnswerFromBeforeAGrantChangesNothing(t *testing.T) {
+// The lock is granted while a poll is in flight.
+func TestResponseOlderThanGrantIsIgnored(t *testing.T) {
 	b := newBook()
 	a := queued(b, "a", 1, second)
 	b.Given("n", "a", 1, lines.Grant, 10*second)
 	if st := b.Learn(a, claim("a"), waiting(1, 9*second), 11*second); st.State != lease.Held || !a.Held() {
-		t.Errorf("it is %v", st.State)
+		t.Errorf("state = %v, want held", st.State)
 	}
 }
 
-// A message can be lost, and a lease can end without one.
-func TestWhenAWaitingClaimAsks(t *testing.T) {
+// Waiters need a timer because notifications can be lost and leases expire without one.
+func TestPollDelay(t *testing.T) {
 	for what, c := range map[string]struct {
 		answer      func(a *lines.Answer)
 		least, most time.Duration
 	}{
-		"the holder's lease ends soon": {func(a *lines.Answer) { a.Left = time.Second }, time.Second, 1010 * time.Millisecond},
-		"it ends in an hour":           {func(a *lines.Answer) { a.Left = time.Hour }, 5 * time.Second, 11 * time.Second},
-		"ten stand before it":          {func(a *lines.Answer) { a.Left, a.Ahead = time.Second, 10 }, time.Second, 3 * time.Second},
-		"the name is closed":           {func(a *lines.Answer) { a.Left, a.Seal.For = 0, time.Second }, time.Second, 1010 * time.Millisecond},
-		"it cannot be told":            {func(a *lines.Answer) { a.Told = false }, 50 * time.Millisecond, 150 * time.Millisecond},
+		"lease expires soon":           {func(a *lines.Answer) { a.Left = time.Second }, time.Second, 1010 * time.Millisecond},
+		"lease expires in an hour":     {func(a *lines.Answer) { a.Left = time.Hour }, 5 * time.Second, 11 * time.Second},
+		"ten claims ahead":             {func(a *lines.Answer) { a.Left, a.Ahead = time.Second, 10 }, time.Second, 3 * time.Second},
+		"sealed":                       {func(a *lines.Answer) { a.Left, a.Seal.For = 0, time.Second }, time.Second, 1010 * time.Millisecond},
+		"no notifications":             {func(a *lines.Answer) { a.Told = false }, 50 * time.Millisecond, 150 * time.Millisecond},
 		"another library has the lock": {func(a *lines.Answer) { a.Foreign = true }, 50 * time.Millisecond, 150 * time.Millisecond},
 		"the lock is free":             {func(a *lines.Answer) { a.Holder, a.Left = nil, 0 }, 50 * time.Millisecond, 150 * time.Millisecond},
 	} {
@@ -130,12 +129,12 @@ func TestWhenAWaitingClaimAsks(t *testing.T) {
 		c.answer(&a)
 		b.Learn(k, claim("a"), a, second)
 		if in := due(b, k) - time.Second; in < c.least || in > c.most {
-			t.Errorf("%s: it asks in %v", what, in)
+			t.Errorf("%s: unexpected poll delay %v", what, in)
 		}
 	}
 }
 
-// Of those that poll, the first does it for all. When it is gone, the next one does.
+// The oldest claim polls for all. When it leaves, the next one takes over.
 func TestOneClaimPollsForAll(t *testing.T) {
 	b := newBook()
 	var all []*lines.Claim
@@ -149,7 +148,7 @@ func TestOneClaimPollsForAll(t *testing.T) {
 	for ; len(all) > 0; all = all[1:] {
 		for i, k := range all {
 			if at := due(b, k); at < 2*time.Second != (i == 0) {
-				t.Errorf("with %d that wait, number %d asks at %v", len(all), i+1, at)
+				t.Errorf("with %d waiters, waiter %d polls at %v", len(all), i+1, at)
 			}
 		}
 		b.Forget("n", all[0].ID, 0, false)

@@ -5,22 +5,22 @@ import (
 	"strings"
 )
 
-// Name is all that is kept of one name, each in the key of that name.
+// Name holds the keys that store the state of one lock.
 type Name struct {
 	s                                        *Server
 	Lock, Queue, About, Last, Sealed, Shares string
 }
 
-// Name returns what is kept under that lock key.
+// Name returns the keys that belong to a lock key.
 func (s *Server) Name(lock string) Name {
 	return Name{s, lock, lock + " queue", lock + " about", lock + " last", lock + " sealed", lock + " shares"}
 }
 
-// Stone is the key that says that the claim has left.
+// Stone returns the key of the claim's tombstone.
 func (n Name) Stone(id string) string { return n.Lock + " left " + id }
 
-// Endless returns a key that has no end, "" if all have one.
-func (n Name) Endless() string {
+// KeyWithoutTTL returns a key that never expires, or "" if there is none.
+func (n Name) KeyWithoutTTL() string {
 	for _, key := range []string{n.Lock, n.Queue, n.About, n.Last, n.Sealed, n.Shares} {
 		if n.s.TTL(key) == -1 {
 			return key
@@ -29,10 +29,10 @@ func (n Name) Endless() string {
 	return ""
 }
 
-// Taken reports whether there is a lock key.
+// Taken reports whether the lock key exists.
 func (n Name) Taken() bool { return n.s.at(n.Lock) != nil }
 
-// Entry is what a hand-over must know about a waiter.
+// Entry is the waiter metadata needed for a handoff.
 type Entry struct {
 	TTL, Room, Slots, Need            int64
 	Mode, Joined, Head, Channel, Tail string
@@ -46,17 +46,18 @@ func parseEntry(text string) (e Entry, ok bool) {
 	return Entry{number(f[1]), number(f[2]), number(f[4]), number(f[5]), f[0], f[3], f[6], f[7], f[8]}, true
 }
 
-// Entry returns that of the claim.
+// Entry returns the metadata of a waiting claim.
 func (n Name) Entry(id string) (Entry, bool) { return parseEntry(n.s.Hash(n.About)[id]) }
 
-// Waiting are the places in the queue, and Rank is that of the claim, -1 where it has none.
+// Waiting returns the queue in order.
 func (n Name) Waiting() []Place { return n.s.Places(n.Queue) }
 
+// Rank returns the position of the claim in the queue, or -1.
 func (n Name) Rank(id string) int {
 	return slices.IndexFunc(n.Waiting(), func(p Place) bool { return p.ID == id })
 }
 
-// Share is what a claim has of a name that several hold.
+// Share is one claim's part of a shared lock or semaphore.
 type Share struct {
 	Ends, Weight, Since int64
 	Channel, Token      string
@@ -74,27 +75,27 @@ func (s Share) String() string {
 	return strings.Join([]string{digits(s.Ends), digits(s.Weight), digits(s.Since), s.Channel, s.Token}, "\n")
 }
 
-// Ticket is that of the share's token.
+// Ticket returns the ticket in the share's token.
 func (s Share) Ticket() uint64 { return uint64(number(ticketOf(s.Token))) }
 
-// crowd is what the lock's value says where several hold the name.
-type crowd struct {
+// group is the parsed lock value of a shared lock or semaphore.
+type group struct {
 	capacity, used, soonest int64
 	token                   string
 }
 
-func parseCrowd(value string) *crowd {
+func parseGroup(value string) *group {
 	f := strings.SplitN(strings.TrimPrefix(value, "*"), ".", 4)
 	if !strings.HasPrefix(value, "*") || len(f) < 4 || f[3] == "" || !isNumber(f[:3]...) {
 		return nil
 	}
-	return &crowd{number(f[0]), number(f[1]), number(f[2]), f[3]}
+	return &group{number(f[0]), number(f[1]), number(f[2]), f[3]}
 }
 
-// Held are those who hold the name together, by claim, and the capacity.
+// Held returns the shares by claim ID, and the capacity.
 func (n Name) Held() (shares map[string]Share, capacity int) {
 	value, _ := n.s.Get(n.Lock)
-	c := parseCrowd(value)
+	c := parseGroup(value)
 	if c == nil {
 		return nil, 0
 	}
@@ -105,12 +106,13 @@ func (n Name) Held() (shares map[string]Share, capacity int) {
 	return shares, int(c.capacity)
 }
 
-// Holder is the ID in the lock's value, "" where no claim holds it, "*" where several do; another library's value is all of it.
+// Holder returns the holder's claim ID and ticket. The ID is "" if the lock is free, "*" if it is
+// shared, and the whole value if another library holds it.
 func (n Name) Holder() (id string, ticket uint64) {
 	const idLen = 22
 	value, _ := n.s.Get(n.Lock)
 	switch {
-	case parseCrowd(value) != nil:
+	case parseGroup(value) != nil:
 		return "*", 0
 	case len(value) <= idLen || value[idLen] != '.':
 		return value, 0
@@ -118,7 +120,7 @@ func (n Name) Holder() (id string, ticket uint64) {
 	return value[:idLen], uint64(number(ticketOf(value)))
 }
 
-// ticketOf is the ticket in a token, "0" where there is none.
+// ticketOf returns the ticket in a token, or "0" if there is none.
 func ticketOf(value string) string {
 	f := strings.SplitN(value, ".", 4)
 	if len(f) < 4 || !isNumber(f[1:3]...) {

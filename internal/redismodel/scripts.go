@@ -11,7 +11,7 @@ import (
 const (
 	hour        = 3600000
 	minute      = 60000
-	coveredLife = 30000 // of a ticket key that the floor covers
+	coveredLife = 30000 // TTL of a ticket key that the floor covers
 	grant       = 5000
 	skips       = 1000
 	polls       = 3000
@@ -22,7 +22,7 @@ const (
 	whole       = 1 << 30
 )
 
-// Reply is what the function answer in answer.lua puts together.
+// Reply is the result of a script.
 type Reply struct {
 	State    string
 	Ticket   uint64
@@ -39,13 +39,13 @@ type Reply struct {
 	Now      int64
 }
 
-// call is one run of a script: what it finds out on the way.
+// call is the state of one script execution.
 type call struct {
 	*Server
 	Name
 	value  string
-	taken  bool // there is a value
-	crowd  *crowd
+	taken  bool // the lock key exists
+	group  *group
 	seal   string
 	sealed bool
 }
@@ -58,15 +58,15 @@ func (s *Server) begin(lock string) *call {
 
 func (c *call) read() {
 	c.value, c.taken = c.Get(c.Lock)
-	c.crowd = parseCrowd(c.value)
+	c.group = parseGroup(c.value)
 }
 
-func (c *call) answer(state string, r Reply) Reply {
+func (c *call) reply(state string, r Reply) Reply {
 	r.State, r.Taken, r.Value, r.Now = state, c.taken, c.value, c.Now
 	switch {
 	case !c.taken || state == "held":
-	case c.crowd != nil:
-		r.Left = max(c.crowd.soonest-c.ms(), 1)
+	case c.group != nil:
+		r.Left = max(c.group.soonest-c.ms(), 1)
 	default:
 		r.Left = c.TTL(c.Lock)
 	}
@@ -76,7 +76,7 @@ func (c *call) answer(state string, r Reply) Reply {
 	return r
 }
 
-func (c *call) keep(ms int64, keys ...string) {
+func (c *call) extendKeys(ms int64, keys ...string) {
 	for _, key := range keys {
 		left := c.TTL(key)
 		covered := key == c.Last && left >= 0 && left <= coveredLife
@@ -89,13 +89,13 @@ func (c *call) keep(ms int64, keys ...string) {
 // shares.lua
 
 func (c *call) write(ms int64) {
-	c.value = "*" + digits(c.crowd.capacity) + "." + digits(c.crowd.used) + "." + digits(c.crowd.soonest) + "." + c.crowd.token
+	c.value = "*" + digits(c.group.capacity) + "." + digits(c.group.used) + "." + digits(c.group.soonest) + "." + c.group.token
 	c.taken = true
 	c.Set(c.Lock, c.value, ms)
 }
 
 func (c *call) holds(id string) (token string, s *Share) {
-	if c.crowd != nil {
+	if c.group != nil {
 		if s, ok := parseShare(c.Hash(c.Shares)[id]); ok && c.ms() <= s.Ends {
 			return s.Token, &s
 		}
@@ -108,7 +108,7 @@ func (c *call) holds(id string) (token string, s *Share) {
 
 func (c *call) holders() int {
 	switch {
-	case c.crowd != nil:
+	case c.group != nil:
 		return len(c.Hash(c.Shares))
 	case c.taken:
 		return 1
@@ -121,7 +121,7 @@ func (c *call) save(id string, s Share, left int64) {
 	c.expire(c.Shares, left+hour)
 }
 
-func (c *call) lasts() int64 {
+func (c *call) remaining() int64 {
 	left := c.TTL(c.Lock)
 	if left < 0 {
 		return hour
@@ -135,11 +135,11 @@ func (c *call) grant(id, token string, slots, need, ms int64, channel string) {
 		c.read()
 		return
 	}
-	before, left := c.crowd, ms
-	c.crowd = &crowd{slots, need, c.ms() + ms, token}
+	before, left := c.group, ms
+	c.group = &group{slots, need, c.ms() + ms, token}
 	if before != nil {
-		left = max(ms, c.lasts())
-		c.crowd.used, c.crowd.soonest = before.used+need, min(before.soonest, c.crowd.soonest)
+		left = max(ms, c.remaining())
+		c.group.used, c.group.soonest = before.used+need, min(before.soonest, c.group.soonest)
 	}
 	c.write(left)
 	if before == nil { // mutant: model-lost-share
@@ -151,7 +151,7 @@ func (c *call) grant(id, token string, slots, need, ms int64, channel string) {
 func (c *call) extend(id string, s *Share, ms int64) int64 {
 	left := c.TTL(c.Lock)
 	if s != nil {
-		left = c.lasts()
+		left = c.remaining()
 		s.Ends, s.Channel = max(s.Ends, c.ms()+ms), ""
 		ms = s.Ends - c.ms()
 	}
@@ -164,8 +164,8 @@ func (c *call) extend(id string, s *Share, ms int64) int64 {
 	return ms
 }
 
-func (c *call) recount() (silent []string) {
-	now, latest := crowd{soonest: math.MaxInt64}, int64(0)
+func (c *call) recount() (unresponsive []string) {
+	now, latest := group{soonest: math.MaxInt64}, int64(0)
 	for _, id := range slices.Sorted(maps.Keys(c.Hash(c.Shares))) {
 		s, _ := parseShare(c.Hash(c.Shares)[id])
 		if c.ms() <= s.Ends {
@@ -173,19 +173,19 @@ func (c *call) recount() (silent []string) {
 			continue
 		}
 		if c.hdel(c.Shares, id); s.Channel != "" {
-			silent = append(silent, s.Channel)
+			unresponsive = append(unresponsive, s.Channel)
 		}
 	}
 	switch {
-	case c.crowd != nil && now.token != "":
-		now.capacity = c.crowd.capacity
-		c.crowd = &now
+	case c.group != nil && now.token != "":
+		now.capacity = c.group.capacity
+		c.group = &now
 		c.write(max(latest-c.ms(), 1))
-	case c.crowd != nil:
+	case c.group != nil:
 		c.Del(c.Lock)
 		c.read()
 	}
-	return silent
+	return unresponsive
 }
 
 func (c *call) free(id string, s *Share) {
@@ -196,14 +196,14 @@ func (c *call) free(id string, s *Share) {
 	case s == nil:
 		c.Del(c.Lock)
 		c.read()
-	case c.crowd.used <= s.Weight:
+	case c.group.used <= s.Weight:
 		c.Del(c.Lock, c.Shares)
 		c.read()
-	case c.crowd.token == s.Token:
+	case c.group.token == s.Token:
 		c.recount()
 	default:
-		c.crowd.used -= s.Weight
-		c.write(c.lasts())
+		c.group.used -= s.Weight
+		c.write(c.remaining())
 	}
 }
 
@@ -214,11 +214,11 @@ func (c *call) remove(id string) {
 	c.hdel(c.About, id)
 }
 
-func (c *call) tell(message string) {
-	told := make(map[string]bool)
-	for _, id := range slices.Sorted(maps.Keys(c.Hash(c.About))) { // in another order than the hash has, which has no effect
-		if e, ok := c.Entry(id); ok && !told[e.Channel] {
-			told[e.Channel] = true
+func (c *call) notify(message string) {
+	notified := make(map[string]bool)
+	for _, id := range slices.Sorted(maps.Keys(c.Hash(c.About))) { // Redis uses another order, which does not affect the result
+		if e, ok := c.Entry(id); ok && !notified[e.Channel] {
+			notified[e.Channel] = true
 			c.Publish(e.Channel, message)
 		}
 	}
@@ -227,26 +227,26 @@ func (c *call) tell(message string) {
 func (c *call) settle(me string) {
 	given := c.Hash(c.About)["!grant"]
 	id, channel, one := strings.Cut(given, " ")
-	over := one && id != me && !strings.HasPrefix(c.value, id+".") || given == "*" && c.crowd == nil
-	var silent []string
-	if c.crowd != nil && c.ms() > c.crowd.soonest || over && !one { // mutant: model-dead-share-ends
-		silent = c.recount()
+	over := one && id != me && !strings.HasPrefix(c.value, id+".") || given == "*" && c.group == nil
+	var unresponsive []string
+	if c.group != nil && c.ms() > c.group.soonest || over && !one { // mutant: model-dead-share-ends
+		unresponsive = c.recount()
 	}
 	if over && one {
-		silent = append(silent, channel)
+		unresponsive = append(unresponsive, channel)
 	}
 	if over {
 		c.hdel(c.About, "!grant")
 	}
 	for _, id := range slices.Sorted(maps.Keys(c.Hash(c.About))) {
-		if e, ok := c.Entry(id); ok && slices.Contains(silent, e.Channel) {
+		if e, ok := c.Entry(id); ok && slices.Contains(unresponsive, e.Channel) {
 			c.remove(id)
 		}
 	}
 }
 
 func (c *call) fits(slots, need int64) bool {
-	return !c.taken || c.crowd != nil && need > 0 && slots == c.crowd.capacity && c.crowd.used+need <= slots // mutant: model-count-permits
+	return !c.taken || c.group != nil && need > 0 && slots == c.group.capacity && c.group.used+need <= slots // mutant: model-count-permits
 }
 
 func (c *call) ahead(field string, most int64) bool {
@@ -254,12 +254,12 @@ func (c *call) ahead(field string, most int64) bool {
 	return left > 0 && left <= most
 }
 
-func (c *call) give(id string, ticket uint64, e Entry) {
+func (c *call) handOff(id string, ticket uint64, e Entry) {
 	ms := min(e.TTL, grant)
 	c.zrem(c.Queue, id)
 	c.grant(id, e.Head+digits(ticket)+e.Tail, e.Slots, e.Need, ms, e.Channel)
-	heard := c.Publish(e.Channel, "g\n"+id+"\n"+digits(ticket)+"\n"+digits(ms)+"\n"+c.Lock)
-	if heard > 0 || c.ahead("!poll "+e.Channel, polls) {
+	receivers := c.Publish(e.Channel, "g\n"+id+"\n"+digits(ticket)+"\n"+digits(ms)+"\n"+c.Lock)
+	if receivers > 0 || c.ahead("!poll "+e.Channel, polls) {
 		given := id + " " + e.Channel
 		if e.Need > 0 {
 			given = "*"
@@ -273,7 +273,8 @@ func (c *call) give(id string, ticket uint64, e Entry) {
 	c.hdel(c.About, id)
 }
 
-// promote returns the caller's own ticket and entry if it is its turn.
+// promote grants the lock to the waiters at the head of the queue. If it reaches the claim me, it
+// returns that claim's ticket and entry instead.
 func (c *call) promote(me string) (ticket uint64, e Entry) {
 	if c.sealed {
 		return 0, Entry{}
@@ -293,7 +294,7 @@ func (c *call) promote(me string) (ticket uint64, e Entry) {
 			c.remove(me)
 			return first.Ticket, e
 		default:
-			if c.give(first.ID, first.Ticket, e); c.taken && c.crowd == nil { // mutant: model-all-readers-in
+			if c.handOff(first.ID, first.Ticket, e); c.taken && c.group == nil { // mutant: model-all-readers-in
 				return 0, Entry{}
 			}
 		}
@@ -301,7 +302,7 @@ func (c *call) promote(me string) (ticket uint64, e Entry) {
 	return 0, Entry{}
 }
 
-// counter is that of prelude.lua.
+// counter returns the ticket stored at key, or 0 if it is missing or invalid.
 func (c *call) counter(key string) uint64 {
 	text, _ := c.Get(key)
 	if n := number(text); isNumber(text) && n < tooHigh {
@@ -313,7 +314,7 @@ func (c *call) counter(key string) uint64 {
 // Floor is the key of the ticket floor, which all names share.
 const Floor = "floor"
 
-// saveTicket is save_ticket in join.lua.
+// saveTicket models save_ticket in join.lua.
 func (c *call) saveTicket(ticket uint64, j Joining) {
 	life := j.TTL + hour
 	if j.Proposed == 0 && ticket == uint64(c.Now) {
@@ -325,7 +326,7 @@ func (c *call) saveTicket(ticket uint64, j Joining) {
 	c.Set(c.Last, digits(ticket), life)
 }
 
-// Joining are the arguments of join.lua.
+// Joining holds the arguments of join.lua.
 type Joining struct {
 	ID, Head, Tail string
 	TTL            int64
@@ -340,27 +341,28 @@ type Joining struct {
 	Age            int64 // in microseconds
 }
 
-// tooFarAhead of the server's clock, in microseconds, tickets leave no room.
+// tooFarAhead is the lead over the server clock, in microseconds, beyond which a ticket no longer
+// reserves a range of fences.
 const tooFarAhead = 100000
 
-// Join is join.lua.
+// Join models join.lua.
 func (s *Server) Join(lock string, j Joining) Reply {
 	c := s.begin(lock)
 	c.settle(j.ID)
 	highest := cmp.Or(c.counter(c.Last), c.counter(Floor))
 	c.seal, c.sealed = c.Get(c.Sealed)
 	if _, left := c.Get(c.Stone(j.ID)); left { // mutant: model-join-after-leave
-		return c.answer("left", Reply{})
+		return c.reply("left", Reply{})
 	}
 	if token, share := c.holds(j.ID); token != "" { // mutant: model-join-knows-claim
 		left := c.extend(j.ID, share, j.TTL)
 		if share == nil {
 			c.hdel(c.About, "!grant")
 		}
-		c.keep(left+hour, c.Queue, c.About, c.Last)
-		return c.answer("held", Reply{Ticket: uint64(number(ticketOf(token))), Lease: left})
+		c.extendKeys(left+hour, c.Queue, c.About, c.Last)
+		return c.reply("held", Reply{Ticket: uint64(number(ticketOf(token))), Lease: left})
 	}
-	draw := func() uint64 {
+	nextTicket := func() uint64 {
 		if int64(highest)-s.Now > tooFarAhead {
 			j.Room = 0
 		}
@@ -375,13 +377,13 @@ func (s *Server) Join(lock string, j Joining) Reply {
 		if room > 0 {
 			c.hset(c.About, "!since", digits(ticket)+" "+digits(c.ms())+" "+digits(room))
 		}
-		if c.crowd != nil {
+		if c.group != nil {
 			c.promote("")
 		}
-		c.keep(j.TTL+hour, c.Queue, c.About, c.Last)
-		return c.answer("held", Reply{Ticket: ticket, Room: room, Prev: prev, Lease: j.TTL})
+		c.extendKeys(j.TTL+hour, c.Queue, c.About, c.Last)
+		return c.reply("held", Reply{Ticket: ticket, Room: room, Prev: prev, Lease: j.TTL})
 	}
-	if (!c.taken || c.crowd != nil) && !c.ahead("!gap", gap) {
+	if (!c.taken || c.group != nil) && !c.ahead("!gap", gap) {
 		if ticket, e := c.promote(j.ID); ticket != 0 { // mutant: model-look-hands-on
 			return take(ticket, int(e.Room), 0)
 		}
@@ -391,7 +393,7 @@ func (s *Server) Join(lock string, j Joining) Reply {
 		if j.Hint {
 			c.hdel(c.About, "!hint "+j.Channel)
 		}
-		ticket := draw()
+		ticket := nextTicket()
 		c.saveTicket(ticket, j)
 		return take(ticket, j.Room, highest)
 	}
@@ -399,7 +401,7 @@ func (s *Server) Join(lock string, j Joining) Reply {
 	if j.Marker != "" {
 		here = s.Subscribers(j.Marker)
 	}
-	told := func() bool {
+	notified := func() bool {
 		if here > 0 {
 			s.Publish(j.Channel+".", "")
 		}
@@ -417,17 +419,17 @@ func (s *Server) Join(lock string, j Joining) Reply {
 		capacity := c.capacity(j.Slots)
 		switch {
 		case capacity != j.Slots:
-			return c.answer("other", Reply{Ahead: capacity})
+			return c.reply("other", Reply{Ahead: capacity})
 		case !j.Wait || j.SealFail && c.sealed:
-			if c.Hash(c.About)["!hint "+j.Channel] == "" && j.Hint && c.taken && told() {
+			if c.Hash(c.About)["!hint "+j.Channel] == "" && j.Hint && c.taken && notified() {
 				c.hset(c.About, "!hint "+j.Channel, digits(c.ms()))
-				c.keep(j.TTL+hour, c.Queue, c.About, c.Last)
+				c.extendKeys(j.TTL+hour, c.Queue, c.About, c.Last)
 			}
-			return c.answer("busy", Reply{Ahead: waiting + c.holders()})
+			return c.reply("busy", Reply{Ahead: waiting + c.holders()})
 		case j.Most > 0 && waiting >= j.Most:
-			return c.answer("full", Reply{Ahead: waiting + c.holders()})
+			return c.reply("full", Reply{Ahead: waiting + c.holders()})
 		}
-		ticket, prev = draw(), highest // mutant: model-new-ticket
+		ticket, prev = nextTicket(), highest // mutant: model-new-ticket
 		c.saveTicket(ticket, j)
 		c.zadd(c.Queue, j.ID, ticket)
 		if j.Age > 0 && j.Proposed == 0 {
@@ -435,28 +437,28 @@ func (s *Server) Join(lock string, j Joining) Reply {
 		}
 	}
 	mode := "p"
-	if told() {
+	if notified() {
 		mode = "c"
 	}
 	c.hset(c.About, j.ID, strings.Join([]string{
 		mode, digits(j.TTL), digits(j.Room), joined, digits(j.Slots), digits(j.Need), j.Head, j.Channel, j.Tail,
 	}, "\n"))
-	c.keep(j.TTL+hour, c.Queue, c.About)
+	c.extendKeys(j.TTL+hour, c.Queue, c.About)
 	if mode == "p" {
 		c.hset(c.About, "!poll "+j.Channel, digits(c.ms()+polls))
 	}
 	rank := c.Rank(j.ID)
 	if i < 0 && j.Age == 0 {
-		rank = waiting // also where the counter was lost, and it got an earlier place
+		rank = waiting // even if a lost counter gave the claim an earlier position
 	}
-	return c.answer("waiting", Reply{Ticket: ticket, Room: j.Room, Prev: prev, Ahead: rank + c.holders(), Here: here})
+	return c.reply("waiting", Reply{Ticket: ticket, Room: j.Room, Prev: prev, Ahead: rank + c.holders(), Here: here})
 }
 
-// capacity is that by which the name is in use.
+// capacity returns the capacity that current holders or waiters use, or slots if there are none.
 func (c *call) capacity(slots int) int {
 	switch {
-	case c.crowd != nil:
-		return int(c.crowd.capacity)
+	case c.group != nil:
+		return int(c.group.capacity)
 	case c.taken:
 		return whole
 	case len(c.Waiting()) > 0:
@@ -479,8 +481,8 @@ func (c *call) place(j *Joining, ticket uint64) uint64 {
 		taken = c.Waiting()[rank-1].Ticket
 	}
 	for i := rank + 1; i <= rank+skips; i++ {
-		free, there := ticket, i < len(c.Waiting())
-		if there {
+		free, exists := ticket, i < len(c.Waiting())
+		if exists {
 			e, _ := c.Entry(c.Waiting()[i].ID)
 			free = c.Waiting()[i].Ticket - uint64(e.Room) - 1
 		}
@@ -489,7 +491,7 @@ func (c *call) place(j *Joining, ticket uint64) uint64 {
 			j.Room = int(min(uint64(j.Room), ticket-taken-1))
 			break
 		}
-		if taken = ticket; there {
+		if taken = ticket; exists {
 			taken = c.Waiting()[i].Ticket
 		}
 	}
@@ -497,7 +499,7 @@ func (c *call) place(j *Joining, ticket uint64) uint64 {
 	return ticket
 }
 
-// Leaving are the arguments of leave.lua.
+// Leaving holds the arguments of leave.lua.
 type Leaving struct {
 	ID       string
 	Only     string
@@ -511,7 +513,7 @@ type Leaving struct {
 	Broken   bool
 }
 
-// Leave is leave.lua.
+// Leave models leave.lua.
 func (s *Server) Leave(lock string, l Leaving) (before Reply) {
 	c := s.begin(lock)
 	token, share := c.holds(l.ID) // mutant: model-release-compares
@@ -523,7 +525,7 @@ func (s *Server) Leave(lock string, l Leaving) (before Reply) {
 		} else if l.SealMS > 0 || l.Broken {
 			left = c.TTL(c.Lock)
 		}
-		before = c.answer("held", Reply{Ticket: uint64(number(ticketOf(token))), Lease: left})
+		before = c.reply("held", Reply{Ticket: uint64(number(ticketOf(token))), Lease: left})
 		c.free(l.ID, share)
 		if l.Victim == l.ID && l.SealMS > 0 {
 			if l.SealMS = left; left < 0 {
@@ -538,10 +540,10 @@ func (s *Server) Leave(lock string, l Leaving) (before Reply) {
 		rank := c.Rank(l.ID)
 		switch {
 		case rank >= 0 && l.Only == "":
-			before = c.answer("waiting", Reply{Ticket: c.Waiting()[rank].Ticket, Ahead: rank + c.holders()})
+			before = c.reply("waiting", Reply{Ticket: c.Waiting()[rank].Ticket, Ahead: rank + c.holders()})
 			c.remove(l.ID)
 		default:
-			before = c.answer("gone", Reply{})
+			before = c.reply("gone", Reply{})
 			if l.Only == "" && !l.Broken && strings.HasPrefix(c.seal, l.ID) {
 				c.Del(c.Sealed)
 				c.sealed = false
@@ -569,16 +571,16 @@ func (s *Server) Leave(lock string, l Leaving) (before Reply) {
 		}
 		c.Set(c.Sealed, l.SealText, l.SealMS)
 		c.seal, c.sealed = l.SealText, true
-		c.tell("s\n" + digits(l.SealMS) + "\n" + lock + "\n" + l.SealText)
+		c.notify("s\n" + digits(l.SealMS) + "\n" + lock + "\n" + l.SealText)
 	}
-	closed := !held && c.ahead("!gap", gap) || held && l.Foreign && c.crowd == nil && len(c.Waiting()) > 0 && c.leaveGap() // mutant: model-permit-give-back
-	if (!c.taken || c.crowd != nil) && !closed {
+	closed := !held && c.ahead("!gap", gap) || held && l.Foreign && c.group == nil && len(c.Waiting()) > 0 && c.leaveGap() // mutant: model-permit-give-back
+	if (!c.taken || c.group != nil) && !closed {
 		c.promote("") // mutant: model-release-hands-over
 	}
 	switch {
 	case c.taken:
 	case len(c.Waiting()) == 0:
-		c.tell("l\n" + lock)
+		c.notify("l\n" + lock)
 		c.hint()
 	case held:
 		c.hdel(c.About, "!grant")
@@ -596,15 +598,15 @@ func (c *call) leaveGap() bool {
 	if due {
 		c.hset(c.About, "!gap", digits(c.ms()+gap))
 		c.hdel(c.About, "!turns")
-		c.tell("p\n\n" + digits(int64(gap)) + "\n" + c.Lock) // mutant: sim-gap-told-to-all
+		c.notify("p\n\n" + digits(int64(gap)) + "\n" + c.Lock) // mutant: sim-gap-told-to-all
 	} else {
 		c.hset(c.About, "!turns", digits(n)+" "+since)
 	}
-	c.keep(hour, c.Queue, c.About, c.Last)
+	c.extendKeys(hour, c.Queue, c.About, c.Last)
 	return due
 }
 
-// hint tells the first process that has asked to be told when the name is free.
+// hint notifies the first process that requested a notification when the lock becomes free.
 func (c *call) hint() {
 	type asked struct {
 		channel string
@@ -631,7 +633,7 @@ func (c *call) hint() {
 	}
 }
 
-// Renewal are the arguments of renew.lua.
+// Renewal holds the arguments of renew.lua.
 type Renewal struct {
 	ID, Token string
 	Ticket    uint64
@@ -639,7 +641,7 @@ type Renewal struct {
 	Fence     uint64
 }
 
-// Renew is renew.lua.
+// Renew models renew.lua.
 func (s *Server) Renew(lock string, r Renewal) Reply {
 	c := s.begin(lock)
 	if token, share := c.holds(r.ID); token == r.Token {
@@ -650,20 +652,20 @@ func (s *Server) Renew(lock string, r Renewal) Reply {
 		if r.Fence > c.counter(c.Last) { // mutant: model-fence-raise
 			c.Set(c.Last, digits(r.Fence), left+hour)
 		}
-		c.keep(left+hour, c.Queue, c.About, c.Last)
-		return c.answer("held", Reply{Ticket: r.Ticket, Lease: left})
+		c.extendKeys(left+hour, c.Queue, c.About, c.Last)
+		return c.reply("held", Reply{Ticket: r.Ticket, Lease: left})
 	}
 	c.seal, c.sealed = c.Get(c.Sealed) // mutant: model-renewal-never-creates
 	if i := c.Rank(r.ID); i >= 0 && c.Waiting()[i].Ticket == r.Ticket {
-		c.keep(r.TTL+hour, c.Queue, c.About, c.Last)
-		return c.answer("waiting", Reply{Ticket: r.Ticket, Ahead: i + c.holders()})
+		c.extendKeys(r.TTL+hour, c.Queue, c.About, c.Last)
+		return c.reply("waiting", Reply{Ticket: r.Ticket, Ahead: i + c.holders()})
 	}
-	return c.answer("gone", Reply{})
+	return c.reply("gone", Reply{})
 }
 
-// Inspect is inspect.lua, but for the lists.
+// Inspect models inspect.lua, without the lists of holders and waiters.
 func (s *Server) Inspect(lock string) Reply {
 	c := s.begin(lock)
 	c.seal, c.sealed = c.Get(c.Sealed)
-	return c.answer("gone", Reply{})
+	return c.reply("gone", Reply{})
 }

@@ -1,8 +1,8 @@
-// Package redismodel is a Redis server as far as redisstore's scripts see one, and those scripts as Go functions: what verify/sim plays in
-// the place of a server. The functions follow the Lua text and say nothing about why; that stands there. The test of redisstore plays both
-// side by side and finds any difference.
+// Package redismodel implements redisstore's Lua scripts, and the Redis commands they use, in Go.
+// It is the server in verify/sim. The functions mirror the scripts; see the Lua source for the
+// rationale. A differential test in redisstore checks that both behave identically.
 //
-// It leaves out what the scripts answer to a user who lacks a right, and to a full memory.
+// Permission errors and out-of-memory errors are not modeled.
 package redismodel
 
 import (
@@ -13,11 +13,12 @@ import (
 	"strings"
 )
 
-// Server is one server. The clock is set from outside, and may step.
+// Server models one Redis server. The caller sets its clock, which may step.
 type Server struct {
-	Now int64 // its clock, in microseconds
+	Now int64 // server clock in microseconds
 
-	// Subscribers is PUBSUB NUMSUB. Publish is PUBLISH: it counts pattern subscribers too.
+	// Subscribers implements PUBSUB NUMSUB. Publish implements PUBLISH, whose result includes
+	// pattern subscribers.
 	Subscribers func(channel string) int
 	Publish     func(channel, message string) int
 
@@ -29,7 +30,7 @@ type key struct {
 	text   string
 	fields map[string]string
 	places []Place
-	end    int64 // in milliseconds of the server's clock; 0: none
+	end    int64 // expiry in milliseconds on the server clock, or 0 for none
 }
 
 // Place is a member of a queue.
@@ -40,7 +41,7 @@ type Place struct {
 
 func (s *Server) ms() int64 { return s.Now / 1000 }
 
-// at returns what is there. What has expired is not.
+// at returns the key, or nil if it is missing or expired.
 func (s *Server) at(name string) *key {
 	k := s.keys[name]
 	if k != nil && k.end != 0 && s.ms() > k.end {
@@ -62,14 +63,15 @@ func (s *Server) make(name string) *key {
 	return k
 }
 
-// Get returns a string key. Set writes one, which lives for px milliseconds; 0: without an end.
-func (s *Server) Get(name string) (text string, there bool) {
+// Get returns the value of a string key.
+func (s *Server) Get(name string) (text string, exists bool) {
 	if k := s.at(name); k != nil {
 		return k.text, true
 	}
 	return "", false
 }
 
+// Set writes a string key that expires after px milliseconds, or never if px is 0.
 func (s *Server) Set(name, text string, px int64) {
 	k := s.make(name)
 	if k.text, k.end = text, 0; px != 0 {
@@ -84,7 +86,7 @@ func (s *Server) Del(names ...string) {
 	}
 }
 
-// TTL is PTTL: -2 where the key is not there, -1 where it has no end.
+// TTL implements PTTL. It returns -2 for a missing key and -1 for a key without expiry.
 func (s *Server) TTL(name string) int64 {
 	switch k := s.at(name); {
 	case k == nil:
@@ -142,8 +144,7 @@ func (s *Server) zrem(name, id string) {
 	}
 }
 
-// Clone is a server that has the same: a replica that is up to date, a file on a disk. Restore makes that all that the server has; nil is
-// nothing.
+// Clone returns a snapshot of the server, like an up-to-date replica or a dump file.
 func (s *Server) Clone() *Server {
 	c := *s
 	c.keys = make(map[string]*key, len(s.keys))
@@ -153,13 +154,14 @@ func (s *Server) Clone() *Server {
 	return &c
 }
 
+// Restore replaces all data with the snapshot c. A nil snapshot empties the server.
 func (s *Server) Restore(c *Server) {
 	if s.keys = nil; c != nil {
 		s.keys = c.keys
 	}
 }
 
-// SetNX is what another library locks with, and DelIf what it releases with.
+// SetNX acquires a lock the way other libraries do.
 func (s *Server) SetNX(lock, value string, ttl int64) bool {
 	_, taken := s.Get(lock)
 	if !taken {
@@ -168,8 +170,9 @@ func (s *Server) SetNX(lock, value string, ttl int64) bool {
 	return !taken
 }
 
+// DelIf deletes the lock if it has the given value.
 func (s *Server) DelIf(lock, value string) {
-	if v, there := s.Get(lock); there && v == value {
+	if v, exists := s.Get(lock); exists && v == value {
 		s.Del(lock)
 	}
 }

@@ -135,7 +135,7 @@ var doubtMutants = []Mutant{
 	},
 	{
 		Name: "no poke when the holder's lease runs out", Rule: "6.9",
-		Mark: "wake-at-lease-end", Old: "	return min(left, net)", New: "	return time.Hour + min(left, net)",
+		Mark: "wake-at-lease-end", Old: "	return min(left, fallbackPoll)", New: "	return time.Hour + min(left, fallbackPoll)",
 		Dir: "redisstore", Run: "TestALostMessage|TestAHolderThatDies",
 	},
 	{

@@ -155,12 +155,12 @@ var quorumMutants = []Mutant{
 	{
 		Name: "games of a quorum: the proposed fence is taken as it is", Rule: "8 fence",
 		Mark: "fence-raised", Old: "(s.ticket == fence || s.written >= fence)", New: "true",
-		Dir: "verify/sim/redlock", Run: "TestGamesThatWereRare",
+		Dir: "verify/sim/redlock", Run: "TestRegressionSeeds",
 	},
 	{
 		Name: "games of a quorum: a server counts that was asked to raise its fence and had lost the lock", Rule: "8 fence",
 		Mark: "raised-member-holds", Old: "	if !held {\n", New: "	if false {\n",
-		Dir: "verify/sim/redlock", Run: "TestGamesThatWereRare",
+		Dir: "verify/sim/redlock", Run: "TestRegressionSeeds",
 	},
 	{
 		Name: "games of a quorum: a server does not raise its fence", Rule: "8 fence",

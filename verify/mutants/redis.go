@@ -210,7 +210,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a grant counts from any server", Rule: "7 subscription",
-		Mark: "grant-server", Old: "told = false", New: "told = k.waits.told",
+		Mark: "grant-server", Old: "told = false", New: "told = k.waits.notifiable",
 		Dir: "redisstore", Run: "TestAGrantByAnotherServer",
 	},
 	{
@@ -301,7 +301,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "nobody looks after a foreign holder", Rule: "7 nets",
 		Mark: "look-after-foreign-holder", Old: "a.Foreign || ", New: "",
-		Dir: "internal/lines", Run: "TestWhenAWaitingClaimAsks",
+		Dir: "internal/lines", Run: "TestPollDelay",
 	},
 	{
 		Name: "who cannot be told waits for the end of the lease", Rule: "7 nets",

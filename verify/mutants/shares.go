@@ -4,7 +4,7 @@ package mutants
 var sharesMutants = []Mutant{
 	{
 		Name: "games: the share of a dead reader does not end", Rule: "7 shares",
-		Mark: "model-dead-share-ends", Old: "	if c.crowd != nil && c.ms() > c.crowd.soonest ||", New: "	if",
+		Mark: "model-dead-share-ends", Old: "	if c.group != nil && c.ms() > c.group.soonest ||", New: "	if",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
@@ -34,7 +34,7 @@ var sharesMutants = []Mutant{
 	},
 	{
 		Name: "games: permits are given without counting", Rule: "7 shares",
-		Mark: "model-count-permits", Old: "&& c.crowd.used+need <= slots", New: "",
+		Mark: "model-count-permits", Old: "&& c.group.used+need <= slots", New: "",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
@@ -49,12 +49,12 @@ var sharesMutants = []Mutant{
 	},
 	{
 		Name: "games: of several readers one is let in", Rule: "7 shares",
-		Mark: "model-all-readers-in", Old: "c.taken && c.crowd == nil {", New: "c.taken {",
+		Mark: "model-all-readers-in", Old: "c.taken && c.group == nil {", New: "c.taken {",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
 		Name: "games: a permit that is given back is nobody's", Rule: "7 shares",
-		Mark: "model-permit-give-back", Old: "closed := !held &&", New: "closed := c.crowd != nil || !held &&",
+		Mark: "model-permit-give-back", Old: "closed := !held &&", New: "closed := c.group != nil || !held &&",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{

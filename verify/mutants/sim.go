@@ -50,7 +50,7 @@ var simMutants = []Mutant{
 	},
 	{
 		Name: "games: nobody looks when the holder's lease is over", Rule: "7 nets",
-		Mark: "wake-at-lease-end", Old: "	return min(left, net)", New: "	return time.Hour + min(left, net)",
+		Mark: "wake-at-lease-end", Old: "	return min(left, fallbackPoll)", New: "	return time.Hour + min(left, fallbackPoll)",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
 	{
@@ -60,13 +60,13 @@ var simMutants = []Mutant{
 	},
 	{
 		Name: "games: nobody looks after a new subscription", Rule: "7 subscription",
-		Mark: "subscription-look", Old: "b.tell(k, spread, now)", New: "_ = spread",
+		Mark: "subscription-look", Old: "b.pollWithin(k, spread, now)", New: "_ = spread",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
 	{
 		Name: "games: whoever queues again keeps its ticket", Rule: "7 ticket",
-		Mark: "model-new-ticket", Old: "		ticket, prev = draw(), highest\n",
-		New: "		ticket, prev = draw(), highest\n		was := s.list(j.ID)\n		if was.end != 0 {\n			ticket = uint64(was.members[\"\"])\n		}\n" +
+		Mark: "model-new-ticket", Old: "		ticket, prev = nextTicket(), highest\n",
+		New: "		ticket, prev = nextTicket(), highest\n		was := s.list(j.ID)\n		if was.end != 0 {\n			ticket = uint64(was.members[\"\"])\n		}\n" +
 			"		was.members[\"\"], was.end = int64(ticket), 1<<62\n",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
@@ -87,7 +87,7 @@ var simMutants = []Mutant{
 	},
 	{
 		Name: "games: a renewal brings back what is gone", Rule: "6.8",
-		Mark: "model-renewal-never-creates", Old: "	c.seal, c.sealed = c.Get(c.Sealed)\n", New: "	if !c.taken {\n		c.Set(c.Lock, r.Token, r.TTL)\n		return c.answer(\"held\", Reply{Ticket: r.Ticket, Lease: r.TTL})\n	}\n	c.seal, c.sealed = c.Get(c.Sealed)\n",
+		Mark: "model-renewal-never-creates", Old: "	c.seal, c.sealed = c.Get(c.Sealed)\n", New: "	if !c.taken {\n		c.Set(c.Lock, r.Token, r.TTL)\n		return c.reply(\"held\", Reply{Ticket: r.Ticket, Lease: r.TTL})\n	}\n	c.seal, c.sealed = c.Get(c.Sealed)\n",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
 	{
@@ -123,17 +123,17 @@ var simMutants = []Mutant{
 	{
 		Name: "an answer that was overtaken by news stands", Rule: "7 nets",
 		Mark: "overtaken-answer", Old: "if !overtaken {", New: "if true {",
-		Dir: "internal/lines", Run: "TestWhatOvertakes",
+		Dir: "internal/lines", Run: "TestNotificationBeforeResponse",
 	},
 	{
 		Name: "games: the next claim to poll is not woken", Rule: "7 nets",
-		Mark: "next-poller-wakes", Old: "		b.turn(k.Name)\n", New: "",
-		Dir: "verify/sim", Run: "TestGamesThatWereLost",
+		Mark: "next-poller-wakes", Old: "		b.wakePoller(k.Name)\n", New: "",
+		Dir: "verify/sim", Run: "TestRegressionSeeds",
 	},
 	{
 		Name: "games: no process is told of a gap", Rule: "7 nets",
-		Mark: "sim-gap-told-to-all", Old: "		c.tell(\"p\\n\\n\" + digits(int64(gap)) + \"\\n\" + c.Lock)\n", New: "",
-		Dir: "verify/sim", Run: "TestGamesThatWereLost",
+		Mark: "sim-gap-told-to-all", Old: "		c.notify(\"p\\n\\n\" + digits(int64(gap)) + \"\\n\" + c.Lock)\n", New: "",
+		Dir: "verify/sim", Run: "TestRegressionSeeds",
 	},
 	{
 		Name: "a lost grant is looked at after its process has queued again", Rule: "7 order",
@@ -152,12 +152,12 @@ var simMutants = []Mutant{
 	},
 	{
 		Name: "games: a lock counts that the replicas do not have", Rule: "8 sentinel",
-		Mark: "sim-join-replicas", Old: "			}\n		})\n		at, has := s.epoch, s.replicas.have(p, got.State == \"held\")", New: "			}\n		})\n		at, has := s.epoch, true",
+		Mark: "sim-join-replicas", Old: "			}\n		})\n		at, has := s.epoch, s.replicas.acked(p, got.State == \"held\")", New: "			}\n		})\n		at, has := s.epoch, true",
 		Dir: "verify/sim", Run: "TestStrictSeeds",
 	},
 	{
 		Name: "games: a renewal counts that the replicas do not have", Rule: "8 sentinel",
-		Mark: "sim-renewal-replicas", Old: "TTL: ttl.Milliseconds()})\n		})\n		at, has := s.epoch, s.replicas.have(p, got.State == \"held\")", New: "TTL: ttl.Milliseconds()})\n		})\n		at, has := s.epoch, true",
+		Mark: "sim-renewal-replicas", Old: "TTL: ttl.Milliseconds()})\n		})\n		at, has := s.epoch, s.replicas.acked(p, got.State == \"held\")", New: "TTL: ttl.Milliseconds()})\n		})\n		at, has := s.epoch, true",
 		Dir: "verify/sim", Run: "TestStrictSeeds",
 	},
 	{

@@ -7,27 +7,27 @@ import (
 	"time"
 )
 
-// plan is what kind of game a seed plays: a few things go wrong in each, not everything in
-// all, or nothing would ever be proved about the rest.
+// plan is the scenario derived from a seed. Each run enables only some faults, because many
+// invariants can be checked only in the absence of others.
 type plan struct {
 	processes, workers, names, foreign int
 
-	delay, jitter time.Duration // of a message
-	lost          float64       // calls of which the request or the reply is lost
-	late          float64       // lost calls of which a copy comes later
-	polls         float64       // processes that have no pub/sub
+	delay, jitter time.Duration // message latency
+	lost          float64       // probability of losing a request or response
+	late          float64       // probability that a lost request is delivered late
+	polls         float64       // probability that a process has no pub/sub
 	ttls          []time.Duration
 	maxTTL        time.Duration
 	gaps          bool // Options.Foreign
-	shares        bool // the store is a lease.Queue: readers and writers, and permits
-	crowds        bool // the same claims, on Redis
+	shares        bool // read-write locks and semaphores on a lease.Queue
+	crowds        bool // read-write locks and semaphores on Redis
 	strict        bool // see strict.go
-	ages          bool // some claims ask for a place in the past
+	ages          bool // some claims are backdated
 
-	lossy     bool // the server may forget, fail over, and put its clock forward
+	lossy     bool // the server may lose data, fail over, or step its clock forward
 	faults    int
 	faultsEnd time.Duration
-	end       time.Duration // nothing is begun any more
+	end       time.Duration // no acquisition starts after this time
 }
 
 func newPlan(r *rand.Rand) plan {
@@ -66,14 +66,14 @@ func newPlan(r *rand.Rand) plan {
 	return p
 }
 
-// fault is something that goes wrong at a time.
+// fault is a scheduled failure.
 type fault struct {
 	at     time.Duration
 	what   string
 	lasts  time.Duration
 	proc   int
 	silent bool
-	happen func(w *world)
+	inject func(w *world)
 }
 
 func (f fault) String() string {
@@ -87,30 +87,30 @@ func newFaults(r *rand.Rand, p plan) []fault {
 			at: time.Duration(r.Int64N(int64(p.faultsEnd - 20*time.Second))), proc: r.IntN(p.processes), silent: r.IntN(2) == 0,
 			lasts: time.Duration(r.Int64N(int64([]time.Duration{time.Second, 6 * time.Second, 20 * time.Second}[r.IntN(3)]))),
 		}
-		// A clock that is put back and a counter that is lost are not survived together.
+		// Fences cannot survive both a backward clock step and a lost counter, so no run has both.
 		kinds := []string{"pause", "pause", "pause", "suspend", "cut", "cut", "subscription dies", "crash", "slow", "restart", "hang at a call", "hang at a renewal"}
 		switch {
 		case p.strict:
-			kinds = append(kinds, "fail over", "fail over", "fail over", "fail over", "replicas cut", "replicas cut")
+			kinds = append(kinds, "failover", "failover", "failover", "failover", "replicas cut", "replicas cut")
 		case !p.lossy:
 			kinds = append(kinds, "clock back")
 		default:
-			kinds = append(kinds, "forget", "clock forward")
+			kinds = append(kinds, "data loss", "clock forward")
 			if !p.shares {
-				kinds = append(kinds, "fail over", "queue evicted", "fail over", "counter evicted")
+				kinds = append(kinds, "failover", "queue evicted", "failover", "counter evicted")
 			}
 		}
 		f.what = kinds[r.IntN(len(kinds))]
-		f.happen = f.deed()
+		f.inject = f.action()
 		all = append(all, f)
 	}
 	slices.SortFunc(all, func(a, b fault) int { return int(a.at - b.at) })
 	return all
 }
 
-func (f fault) deed() func(w *world) {
+func (f fault) action() func(w *world) {
 	return func(w *world) {
-		w.note("FAULT %v", f)
+		w.tracef("FAULT %v", f)
 		p, s := w.procs[f.proc], w.server
 		switch f.what {
 		case "pause":
@@ -124,18 +124,18 @@ func (f fault) deed() func(w *world) {
 		case "crash":
 			p.crash(f.silent)
 		case "hang at a call":
-			p.snare = w.between(0, w.plan.maxTTL)
+			p.stall = w.between(0, w.plan.maxTTL)
 		case "hang at a renewal":
-			p.snareRenewal = w.between(0, w.plan.maxTTL)
+			p.stallRenewal = w.between(0, w.plan.maxTTL)
 		case "slow":
 			p.slow(f.lasts)
 		case "clock back":
 			s.step(-f.lasts / 4)
 		case "restart":
 			s.restart(false, f.lasts/20)
-		case "forget":
+		case "data loss":
 			s.restart(true, f.lasts/20)
-		case "fail over":
+		case "failover":
 			s.failOver(f.lasts/10, f.silent)
 		case "replicas cut":
 			s.replicas.cut(f.lasts / 5)

@@ -12,45 +12,43 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// process is one that uses redlatch: its clock, its network, its one Book, and the loop
-// that keeps its subscription up. The Book is what ships. The loop, and the calls, are
-// played: redisstore's inbox.go (listen, run, missed), join.go (ask, sendJoin, heard),
-// wait.go (Wait) and go-redis' repeating of what failed.
+// process is a simulated client with its own clock, network and Book. The Book is production code.
+// The code around it imitates redisstore's subscriber, Join and Wait, and the retries of go-redis.
 type process struct {
-	w       *world
-	number  int
-	life    int // of how many it is
-	ppm     int64
-	origin  int64
-	slept   int64 // how long Go's timers stood still
-	dead    bool
-	asleep  int64 // it does not run until then
-	polls   bool  // Options.Poll
-	channel string
+	w           *world
+	number      int
+	incarnation int // incremented on each restart
+	ppm         int64
+	origin      int64
+	slept       int64 // total time suspended, during which Go timers do not advance
+	dead        bool
+	asleep      int64 // end of the current pause
+	polls       bool  // Options.Poll
+	channel     string
 
-	cutUntil   int64 // nothing gets in or out
-	strayUntil int64 // it talks to the old master until then
-	slowUntil  int64
-	snare      time.Duration // for so long it hangs with its next call
+	cutUntil       int64 // end of the current partition
+	oldMasterUntil int64 // the process uses the old master until this time
+	slowUntil      int64
+	stall          time.Duration // pause to inject during the next call
 
-	snareRenewal time.Duration // the same with the next renewal
-	hazy         int64         // the last time that anything about it was out of order
+	stallRenewal time.Duration // pause to inject during the next renewal
+	faultyUntil  int64         // last time a fault affected the process
 
 	book    lines.Book
 	waiters map[*lines.Claim]*waiter
 	workers []*worker
 
-	sub     *conn // up
+	sub     *conn // established subscription, or nil
 	dialing bool
 	nextSub uint64
-	onSub   []func() // who waits for the subscription
+	onSub   []func() // callbacks waiting for the subscription
 	dropped int64
 }
 
-func newProcess(w *world, number, life int) *process {
+func newProcess(w *world, number, incarnation int) *process {
 	p := &process{
-		w: w, number: number, life: life, ppm: w.rand.Int64N(8001) - 4000, origin: w.now - w.rand.Int64N(1e12), hazy: w.now,
-		polls: w.chance(w.plan.polls), channel: fmt.Sprintf("c%d.%d", number, life),
+		w: w, number: number, incarnation: incarnation, ppm: w.rand.Int64N(8001) - 4000, origin: w.now - w.rand.Int64N(1e12), faultyUntil: w.now,
+		polls: w.chance(w.plan.polls), channel: fmt.Sprintf("c%d.%d", number, incarnation),
 		waiters: make(map[*lines.Claim]*waiter), dropped: -int64(time.Minute),
 	}
 	p.book = lines.Book{Wake: p.wake, Changed: func(string) {}, Random: w.rand.Int64N, Unsure: w.plan.strict} // mutant: sim-hand-over-replicas
@@ -60,24 +58,23 @@ func newProcess(w *world, number, life int) *process {
 	return p
 }
 
-func (p *process) String() string { return fmt.Sprintf("p%d.%d", p.number, p.life) }
+func (p *process) String() string { return fmt.Sprintf("p%d.%d", p.number, p.incarnation) }
 
-// clock is the process's own: it counts through suspend.
+// clock returns the process's local time, which advances during suspend.
 func (p *process) clock() lease.Instant {
 	t := p.w.now - p.origin
 	return lease.Instant(t + t/1_000_000*p.ppm)
 }
 
-// when is the true time at which the clock shows i.
+// when returns the true time at which the local clock reads i.
 func (p *process) when(i lease.Instant) int64 {
 	t := int64(i)
 	return p.origin + t - t/(1_000_000+p.ppm)*p.ppm
 }
 
-// after is a timer: it stands still while the machine sleeps, and waits while the process
-// does not run.
+// after starts a timer. It does not advance during suspend and cannot fire during a pause.
 func (p *process) after(d time.Duration, do func()) {
-	d -= d / time.Duration(1_000_000+p.ppm) * time.Duration(p.ppm) // it runs on the process's clock
+	d -= d / time.Duration(1_000_000+p.ppm) * time.Duration(p.ppm) // convert local time to true time
 	due := p.w.now - p.slept + int64(d)
 	var ring func()
 	ring = func() {
@@ -94,7 +91,7 @@ func (p *process) after(d time.Duration, do func()) {
 	p.w.at(p.w.now+int64(d), ring)
 }
 
-// receive hands something to the process that comes at t from outside.
+// receive delivers an external event at time t, or when the process next runs.
 func (p *process) receive(t int64, do func()) {
 	var come func()
 	come = func() {
@@ -119,15 +116,15 @@ func (p *process) delay() time.Duration {
 
 func (p *process) isCut() bool { return p.w.now < p.cutUntil }
 
-// disturbed: what is promised to those with whom all is well is not promised to it now.
-func (p *process) disturbed() { p.hazy = max(p.hazy, p.w.now) }
+// disturbed records a fault, which exempts the process from fairness and liveness checks.
+func (p *process) disturbed() { p.faultyUntil = max(p.faultyUntil, p.w.now) }
 
 func (p *process) pause(d time.Duration) {
-	hung := p.hazy > p.w.now // a call that hangs when it falls asleep hangs on for as long after
+	hung := p.faultyUntil > p.w.now // a call that is blocked now may stay blocked after the pause
 	p.asleep = max(p.asleep, p.w.now+int64(d))
-	p.hazy = max(p.hazy, p.asleep)
+	p.faultyUntil = max(p.faultyUntil, p.asleep)
 	if hung {
-		p.hazy = max(p.hazy, p.asleep+int64(readTimeout))
+		p.faultyUntil = max(p.faultyUntil, p.asleep+int64(readTimeout))
 	}
 }
 
@@ -143,7 +140,7 @@ func (p *process) suspend(d time.Duration) {
 
 func (p *process) cut(d time.Duration) {
 	p.cutUntil = max(p.cutUntil, p.w.now+int64(d))
-	p.hazy = max(p.hazy, p.cutUntil)
+	p.faultyUntil = max(p.faultyUntil, p.cutUntil)
 	p.w.at(p.cutUntil, func() {
 		if !p.isCut() {
 			p.w.server.heal()
@@ -153,12 +150,12 @@ func (p *process) cut(d time.Duration) {
 
 func (p *process) slow(d time.Duration) {
 	p.slowUntil = p.w.now + int64(d)
-	// What was sent last takes a second more, and a grant that it answered too late makes the
-	// process seem dead.
-	p.hazy = max(p.hazy, p.slowUntil+int64(time.Second+lines.Grant+time.Second))
+	// The last request may take another second, and a grant that is acknowledged too late makes the
+	// process appear dead.
+	p.faultyUntil = max(p.faultyUntil, p.slowUntil+int64(time.Second+lines.Grant+time.Second))
 }
 
-// crash kills the process; another one comes in its place.
+// crash kills the process and schedules its replacement.
 func (p *process) crash(silently bool) {
 	if p.dead {
 		return
@@ -169,7 +166,7 @@ func (p *process) crash(silently bool) {
 	}
 	w, gone := p.w, p.w.between(0, 5*time.Millisecond)
 	if silently {
-		gone = w.between(0, 10*time.Second) // its machine is gone too, and nobody tells the server
+		gone = w.between(0, 10*time.Second) // the host died too, so its connections are not closed
 	}
 	for _, c := range append([]*conn{}, w.server.conns...) {
 		if c.p == p {
@@ -177,15 +174,15 @@ func (p *process) crash(silently bool) {
 			w.after(gone, func() { w.server.drop(c) })
 		}
 	}
-	w.after(w.between(0, 3*time.Second), func() { w.procs[p.number] = newProcess(w, p.number, p.life+1) })
+	w.after(w.between(0, 3*time.Second), func() { w.procs[p.number] = newProcess(w, p.number, p.incarnation+1) })
 }
 
-// hear takes a message in.
-func (p *process) hear(c *conn, message string, epoch int) {
+// onMessage handles a pub/sub message.
+func (p *process) onMessage(c *conn, message string, epoch int) {
 	if p.sub != c {
 		return
 	}
-	p.w.note("%v hears %q", p, message)
+	p.w.tracef("%v receives %q", p, message)
 	kind, rest, _ := strings.Cut(message, "\n")
 	now := p.clock()
 	switch parts := strings.SplitN(rest, "\n", 4); kind {
@@ -193,7 +190,7 @@ func (p *process) hear(c *conn, message string, epoch int) {
 		id, name := parts[0], parts[3]
 		ticket, _ := strconv.ParseUint(parts[1], 10, 64)
 		ms, _ := strconv.ParseInt(parts[2], 10, 64)
-		p.w.judge.toldEpoch(id, ticket, epoch)
+		p.w.checker.recordGrant(id, ticket, epoch)
 		if p.book.Given(name, id, ticket, time.Duration(ms)*time.Millisecond, now) {
 			p.leave(name, id, parts[1], "no", false, lines.Grant, func(redismodel.Reply, error) {})
 		}
@@ -204,8 +201,7 @@ func (p *process) hear(c *conn, message string, epoch int) {
 	}
 }
 
-// subscribe sees to it that there is a subscription, and goes on when there is, or when it
-// has taken too long.
+// subscribe calls then once a subscription is established, fails or times out.
 func (p *process) subscribe(then func()) {
 	if p.sub != nil {
 		then()
@@ -231,7 +227,7 @@ func (p *process) dial() {
 	p.nextSub++
 	c := &conn{p: p, id: p.nextSub}
 	c.channels = [3]string{p.channel, p.channel + "." + strconv.FormatUint(c.id, 10), "news"}
-	p.after(p.delay(), func() { // the connection
+	p.after(p.delay(), func() { // connect
 		if p.isCut() || p.w.server.down {
 			p.after(p.w.between(25*time.Millisecond, time.Second), func() {
 				p.dialing = false
@@ -240,17 +236,17 @@ func (p *process) dial() {
 			})
 			return
 		}
-		c.there = true
+		c.present = true
 		p.w.server.conns = append(p.w.server.conns, c)
-		p.after(p.delay(), func() { // its answer
+		p.after(p.delay(), func() { // response
 			p.dialing = false
-			if c.broken || !c.there {
+			if c.broken || !c.present {
 				p.settle()
 				p.dial()
 				return
 			}
 			p.sub = c
-			p.w.note("%v is subscribed, number %d", p, c.id)
+			p.w.tracef("%v is subscribed, number %d", p, c.id)
 			p.settle()
 			p.book.Subscribed(anyName, p.clock())
 			p.ping(c, p.clock())
@@ -268,35 +264,35 @@ func (p *process) settle() {
 	}
 }
 
-// ping looks each second whether the connection lives: a silent one is dead after two.
-func (p *process) ping(c *conn, heard lease.Instant) {
+// ping checks the connection every second and drops it after two seconds without a response.
+func (p *process) ping(c *conn, lastPong lease.Instant) {
 	p.after(time.Second, func() {
-		if p.sub != c || p.w.judge.resting {
+		if p.sub != c || p.w.checker.resting {
 			return
 		}
 		now := p.clock()
-		if now.Sub(heard) > 2*time.Second {
-			p.book.Subscribed(anyName, now) // it was the process that did not run
+		if now.Sub(lastPong) > 2*time.Second {
+			p.book.Subscribed(anyName, now) // the process itself was paused
 		}
 		if c.broken || p.isCut() {
 			c.broken = true
-			if now.Sub(heard) >= 2*time.Second {
+			if now.Sub(lastPong) >= 2*time.Second {
 				p.hungUp(c)
 				return
 			}
-			p.ping(c, heard)
+			p.ping(c, lastPong)
 			return
 		}
 		p.ping(c, now)
 	})
 }
 
-// hungUp: the process has noticed that the connection is gone.
+// hungUp handles the loss of a subscription connection.
 func (p *process) hungUp(c *conn) {
 	if p.sub != c {
 		return
 	}
-	p.w.note("%v has lost its subscription", p)
+	p.w.tracef("%v has lost its subscription", p)
 	p.disturbed()
 	p.sub = nil
 	c.broken = true
@@ -314,14 +310,14 @@ func (p *process) killSubscription(silently bool) {
 	}
 	c.broken = true
 	if silently {
-		p.hazy = max(p.hazy, p.w.now+int64(4*time.Second))
+		p.faultyUntil = max(p.faultyUntil, p.w.now+int64(4*time.Second))
 		return
 	}
 	p.w.server.drop(c)
 	p.receive(p.w.now+int64(p.delay()), func() { p.hungUp(c) })
 }
 
-// missed: the server that answered a join does not know the subscription.
+// missed handles a join response from a server that does not have the subscription.
 func (p *process) missed(sub *conn) {
 	if p.polls {
 		return
@@ -334,18 +330,18 @@ func (p *process) missed(sub *conn) {
 }
 
 var (
-	errTimeout   = errors.New("no answer in time")
+	errTimeout   = errors.New("request timed out")
 	errReset     = errors.New("the connection was reset")
 	errCancelled = errors.New("cancelled")
 )
 
-// flight is a call on its way.
+// flight is an in-flight call.
 type flight struct {
 	over bool
 	done func(error)
 }
 
-// end gives the call up, or ends it; what was sent goes its way.
+// end completes or abandons the call. Requests already sent may still be applied.
 func (f *flight) end(err error) {
 	if !f.over {
 		f.over = true
@@ -353,8 +349,8 @@ func (f *flight) end(err error) {
 	}
 }
 
-// call lets do happen at the server, once, never or more often, and then done at the
-// process. What do returns is its reply, carried out where that arrives.
+// call runs do on the server zero or more times, then runs done in the process. The function that
+// do returns runs when the response is delivered.
 func (p *process) call(timeout time.Duration, do func() (reply func()), done func(error)) *flight {
 	f := &flight{done: done}
 	p.after(timeout, func() { f.end(errTimeout) })
@@ -362,27 +358,27 @@ func (p *process) call(timeout time.Duration, do func() (reply func()), done fun
 	return f
 }
 
-// readTimeout is go-redis': a connection that only hangs is given up then.
+// readTimeout is the time after which go-redis abandons an unresponsive connection.
 const readTimeout = 5 * time.Second
 
 func (p *process) send(f *flight, do func() func(), retries int) {
 	w := p.w
-	if d := p.snare; d > 0 {
-		// The worst moment: it hangs while its answer is there, and then cannot say anything.
-		p.snare = 0
+	if d := p.stall; d > 0 {
+		// Worst case: the process pauses while the response is buffered, and resumes partitioned.
+		p.stall = 0
 		p.pause(d)
 		w.after(4*(w.plan.delay+w.plan.jitter), func() { p.cut(d + w.plan.maxTTL) })
 	}
 	lost := w.plan.lost
-	if w.quiet || w.game.Calm {
+	if w.quiet || w.config.Calm {
 		lost = 0
 	}
 	if p.isCut() || w.chance(lost) {
 		if !p.isCut() && w.chance(w.plan.late) {
 			w.after(w.between(0, 8*time.Second), func() {
 				if !w.server.down {
-					w.note("a call of %v comes late", p)
-					p.hazy = max(p.hazy, w.now+int64(lines.Grant+time.Second))
+					w.tracef("a request from %v arrives late", p)
+					p.faultyUntil = max(p.faultyUntil, w.now+int64(lines.Grant+time.Second))
 					do()
 				}
 			})
@@ -396,7 +392,7 @@ func (p *process) send(f *flight, do func() func(), retries int) {
 			return
 		}
 		reply := do()
-		waits := w.server.replicas.patience()
+		waits := w.server.replicas.takeDelay()
 		if w.chance(lost) {
 			p.breaks(f, do, retries)
 			return
@@ -406,7 +402,7 @@ func (p *process) send(f *flight, do func() func(), retries int) {
 				p.breaks(f, do, retries)
 				return
 			}
-			p.receive(w.now, func() { // it may stand in a buffer until the process runs
+			p.receive(w.now, func() { // buffered until the process runs
 				if !f.over {
 					reply()
 					f.end(nil)
@@ -416,16 +412,15 @@ func (p *process) send(f *flight, do func() func(), retries int) {
 	})
 }
 
-// breaks: the connection that the call went out on is reset, or hangs. go-redis sends the
-// call again, after a pause.
+// breaks simulates a reset or unresponsive connection. go-redis retries after a backoff.
 func (p *process) breaks(f *flight, do func() func(), retries int) {
-	p.w.note("a connection of %v breaks", p)
+	p.w.tracef("a connection of %v breaks", p)
 	w, hangs := p.w, readTimeout
 	if w.chance(.5) {
 		hangs = w.between(0, 40*time.Millisecond)
 	}
-	// Until it is answered, and a grant was that it did not answer, the process may seem dead.
-	p.hazy = max(p.hazy, w.now+int64(hangs+lines.Grant+time.Second))
+	// The process may appear dead until the call completes and any unacknowledged grant expires.
+	p.faultyUntil = max(p.faultyUntil, w.now+int64(hangs+lines.Grant+time.Second))
 	if p.dead {
 		return
 	}

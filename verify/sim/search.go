@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Search plays that many games like the first, each with the next seed, some at a time, and hands the results to
-// seen until that says no. A game that fails is shrunk and told with its last events.
-func Search(first Game, seeds, workers int, seen func(Result) bool) {
+// Search runs consecutive seeds in parallel, starting with first, and passes each result to seen
+// until it returns false. Failed runs are shrunk and include a trace.
+func Search(first Config, seeds, workers int, seen func(Result) bool) {
 	var next atomic.Uint64
 	var stop atomic.Bool
 	var mu sync.Mutex
@@ -24,7 +24,7 @@ func Search(first Game, seeds, workers int, seen func(Result) bool) {
 				}
 				g := first
 				g.Seed += n
-				r := Play(g)
+				r := Run(g)
 				if r.Failure != "" {
 					r = Shrink(r)
 				}
@@ -39,13 +39,12 @@ func Search(first Game, seeds, workers int, seen func(Result) bool) {
 	work.Wait()
 }
 
-// Shrink leaves out of a failed game what it fails without, and plays it once more with its
-// last events.
+// Shrink removes the faults that are not needed to reproduce a failure and reruns it with tracing.
 func Shrink(r Result) Result {
-	g := r.Game
+	g := r.Config
 	calm := g
 	calm.Calm = true
-	if Play(calm).Kind == r.Kind {
+	if Run(calm).Kind == r.Kind {
 		g = calm
 	}
 	for i := range r.Faults {
@@ -54,24 +53,24 @@ func Shrink(r Result) Result {
 		}
 		less := g
 		less.Without = append(append([]int{}, g.Without...), i)
-		if Play(less).Kind == r.Kind {
+		if Run(less).Kind == r.Kind {
 			g = less
 		}
 	}
 	g.Trace = 60
-	return Play(g)
+	return Run(g)
 }
 
 func (r Result) String() string {
 	var b strings.Builder
 	if r.Failure == "" {
-		fmt.Fprintf(&b, "seed %d: %d steps, %.0f s, %d holds, %d lost, %d acquires ended without", r.Game.Seed, r.Steps, r.Virtual.Seconds(), r.Holds, r.Lost, r.Gone)
+		fmt.Fprintf(&b, "seed %d: %d steps, %.0f s, %d holds, %d lost, %d failed acquisitions", r.Config.Seed, r.Steps, r.Virtual.Seconds(), r.Holds, r.Lost, r.Gone)
 		return b.String()
 	}
-	fmt.Fprintf(&b, "seed %d: after %.6f s and %d steps: %s\n", r.Game.Seed, r.At.Seconds(), r.Steps, r.Failure)
-	fmt.Fprintf(&b, "again: go run ./verify/sim/cmd/sim -seed %d -strict=%v -crowds=%v -calm=%v -without %q -trace 1000\n", r.Game.Seed, r.Game.Strict, r.Game.Crowds, r.Game.Calm, list(r.Game.Without))
+	fmt.Fprintf(&b, "seed %d: after %.6f s and %d steps: %s\n", r.Config.Seed, r.At.Seconds(), r.Steps, r.Failure)
+	fmt.Fprintf(&b, "reproduce: go run ./verify/sim/cmd/sim -seed %d -strict=%v -crowds=%v -calm=%v -without %q -trace 1000\n", r.Config.Seed, r.Config.Strict, r.Config.Crowds, r.Config.Calm, list(r.Config.Without))
 	for i, f := range r.Faults {
-		if !without(r.Game.Without, i) {
+		if !without(r.Config.Without, i) {
 			fmt.Fprintf(&b, "fault %s\n", f)
 		}
 	}
@@ -83,15 +82,15 @@ func (r Result) String() string {
 
 func list(all []int) string { return strings.Trim(strings.ReplaceAll(fmt.Sprint(all), " ", ","), "[]") }
 
-// Sum is what many games come to.
+// Sum holds the totals of many runs.
 type Sum struct {
-	Games, Steps, Holds, Lost, Gone, Together, Overlaps, Revived int
-	Virtual                                                      time.Duration
+	Runs, Steps, Holds, Lost, Gone, Together, Overlaps, Revived int
+	Virtual                                                     time.Duration
 }
 
-// Add adds a game.
+// Add adds r to the totals.
 func (s *Sum) Add(r Result) {
-	s.Games++
+	s.Runs++
 	s.Steps += r.Steps
 	s.Holds += r.Holds
 	s.Lost += r.Lost
@@ -102,9 +101,9 @@ func (s *Sum) Add(r Result) {
 	s.Virtual += r.Virtual
 }
 
-// In says so, for games that took that long.
-func (s *Sum) In(d time.Duration) string {
-	return fmt.Sprintf("%d seeds in %.1f s: %.1f million steps a minute, %.0f hours of time; %d holds, %d lost, %d acquires without; "+
-		"over losses of data and clocks put forward %d overlaps, %d fences that a fail-over brought back",
-		s.Games, d.Seconds(), float64(s.Steps)/d.Minutes()/1e6, s.Virtual.Hours(), s.Holds, s.Lost, s.Gone, s.Overlaps, s.Revived)
+// Summary formats the totals for runs that took d of real time.
+func (s *Sum) Summary(d time.Duration) string {
+	return fmt.Sprintf("%d seeds in %.1f s: %.1f million steps per minute, %.0f simulated hours; %d holds, %d lost, %d failed acquisitions; "+
+		"%d overlaps after data loss or clock steps, %d stale fences after failover",
+		s.Runs, d.Seconds(), float64(s.Steps)/d.Minutes()/1e6, s.Virtual.Hours(), s.Holds, s.Lost, s.Gone, s.Overlaps, s.Revived)
 }

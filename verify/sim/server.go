@@ -7,35 +7,35 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// server is the Redis server, its clock and the connections that messages go out on. A
-// script is one step of it.
+// server is the simulated Redis server, with its clock and subscriber connections. Each script runs
+// atomically in one step.
 type server struct {
 	w     *world
 	model redismodel.Server
-	ppm   int64 // how much faster its clock runs
-	off   int64 // by how much it was set, in ns
+	ppm   int64 // clock drift in parts per million
+	off   int64 // clock offset in nanoseconds
 	down  bool
 
-	// epoch counts what no lease survives: data lost, a clock put forward. Two holds of one
-	// epoch never overlap; of two, they may.
+	// epoch counts the events that invalidate leases: data loss and forward clock steps.
+	// Conflicting holds may overlap only if their epochs differ.
 	epoch int
 
 	conns []*conn
 
 	replicas replicas
 
-	queues map[string]*lease.Queue // in games with shares
+	queues map[string]*lease.Queue // used if plan.shares is set
 }
 
-// conn is a subscription's connection. To the server it lives until it is told otherwise.
+// conn is a subscriber connection. The server considers it alive until it is dropped.
 type conn struct {
 	p        *process
 	id       uint64
-	channels [3]string // the process's, the marker, the news
-	there    bool      // the server knows it
-	broken   bool      // nothing comes through any more
-	old      bool      // it leads to a server that is the master no more
-	last     int64     // when the last message arrives
+	channels [3]string // process, marker and broadcast channels
+	present  bool      // the server has the subscription
+	broken   bool      // messages are no longer delivered
+	old      bool      // connected to a former master
+	last     int64     // delivery time of the last message
 }
 
 func newServer(w *world) *server {
@@ -46,16 +46,16 @@ func newServer(w *world) *server {
 	return s
 }
 
-// clock is 1 December 2026 and what has passed since, as the server sees it.
+// clock returns the server time in Unix microseconds. Runs start on 1 December 2026.
 func (s *server) clock() int64 {
 	return 1_796_083_200_000_000 + (s.w.now+s.w.now/1_000_000*s.ppm+s.off)/1000
 }
 
-// subscribers are those of the master, or of the old one.
+// subscribers counts a channel's subscribers on the current or the old master.
 func (s *server) subscribers(channel string, old bool) int {
 	n := 0
 	for _, c := range s.conns {
-		if c.there && c.old == old && (c.channels[0] == channel || c.channels[1] == channel || c.channels[2] == channel) {
+		if c.present && c.old == old && (c.channels[0] == channel || c.channels[1] == channel || c.channels[2] == channel) {
 			n++
 		}
 	}
@@ -65,76 +65,74 @@ func (s *server) subscribers(channel string, old bool) int {
 func (s *server) publish(channel, message string, old bool) int {
 	n := 0
 	for _, c := range s.conns {
-		if !c.there || c.old != old || c.channels[0] != channel && c.channels[1] != channel && c.channels[2] != channel {
+		if !c.present || c.old != old || c.channels[0] != channel && c.channels[1] != channel && c.channels[2] != channel {
 			continue
 		}
 		n++
 		if c.broken || c.p.isCut() {
-			c.broken = true // the bytes are lost, and with them the connection
+			c.broken = true // losing data breaks the connection
 			continue
 		}
 		c.last = max(c.last, s.w.now+int64(c.p.delay()))
 		epoch := s.epoch
 		c.p.receive(c.last, func() {
 			if !c.broken {
-				c.p.hear(c, message, epoch)
+				c.p.onMessage(c, message, epoch)
 			}
 		})
 	}
 	return n
 }
 
-// do carries out one call, of a process or of somebody else (nil), and lets the judge see
-// what it has changed.
+// do applies one call and runs the checker. p is nil for clients of other libraries.
 func (s *server) do(p *process, lock string, call func(m *redismodel.Server)) {
-	if old := s.replicas.old; old != nil && p != nil && s.w.now < p.strayUntil {
+	if old := s.replicas.old; old != nil && p != nil && s.w.now < p.oldMasterUntil {
 		old.Now = s.clock()
 		call(old)
 		return
 	}
 	s.model.Now = s.clock()
-	s.w.judge.before(lock)
+	s.w.checker.before(lock)
 	call(&s.model)
-	s.w.judge.after(lock)
+	s.w.checker.after(lock)
 }
 
-// step sets the clock.
+// step moves the server clock.
 func (s *server) step(by time.Duration) {
 	s.off += int64(by)
 	if by > 0 {
 		s.newEpoch(false)
 		return
 	}
-	s.w.judge.stretched += -by // everything lasts longer, and is waited for
+	s.w.checker.stretched += -by // leases and waits last correspondingly longer
 }
 
-// newEpoch: what was promised before does not count any more.
+// newEpoch invalidates all earlier leases.
 func (s *server) newEpoch(restored bool) {
 	s.epoch++
-	s.w.judge.newEpoch(restored)
+	s.w.checker.newEpoch(restored)
 }
 
-// restart: the server is away for a while, and comes back with what it had or with nothing.
-func (s *server) restart(forgets bool, away time.Duration) {
+// restart takes the server down temporarily, optionally discarding its data.
+func (s *server) restart(losesData bool, downtime time.Duration) {
 	if s.down {
 		return
 	}
 	s.down = true
 	s.dropAll(false)
-	s.w.after(away, func() {
+	s.w.after(downtime, func() {
 		s.down = false
-		if forgets {
+		if losesData {
 			s.model.Restore(nil)
 			s.queues = make(map[string]*lease.Queue)
 			s.newEpoch(false)
 		}
-		s.w.note("the server is back")
+		s.w.tracef("server restarted")
 	})
 }
 
-// failOver: what was written in the lag before it is lost; the new master's
-// clock is its own. Linger: subscriptions stay with the old one, which goes on to answer
-// their pings.
+// failOver promotes a replica, which has its own clock and lacks the writes made during lag. If
+// linger is true, subscriptions stay on the old master, which still responds to pings.
 func (s *server) failOver(lag time.Duration, linger bool) {
 	replica := s.model.Clone()
 	s.replicas.cut(lag)
@@ -143,17 +141,17 @@ func (s *server) failOver(lag time.Duration, linger bool) {
 			return
 		}
 		if s.w.plan.strict {
-			s.replicas.leaveOld(linger)
+			s.replicas.keepOldMaster(linger)
 		}
 		s.model.Restore(replica)
 		s.off += int64(s.w.between(0, 5*time.Millisecond))
 		s.dropAll(linger)
 		if s.w.plan.strict {
-			s.w.judge.newEpoch(true) // the same one still: it takes nothing away
+			s.w.checker.newEpoch(true) // the epoch number is unchanged because no acknowledged write is lost
 		} else {
 			s.newEpoch(true)
 		}
-		s.w.note("another server is the master, with what there was %v ago", lag)
+		s.w.tracef("failover to a replica that is %v behind", lag)
 	})
 }
 
@@ -167,10 +165,10 @@ func (s *server) evict(queue bool) {
 			s.model.Del(n.Last)
 		}
 	}
-	s.w.judge.disturbed()
+	s.w.checker.disturbed()
 }
 
-// dropAll ends all subscriptions, or leaves them with a server that is none any more.
+// dropAll closes all subscriptions or, if linger is true, leaves them on the old master.
 func (s *server) dropAll(linger bool) {
 	for _, c := range s.conns {
 		if linger {
@@ -188,9 +186,9 @@ func (s *server) dropAll(linger bool) {
 	}
 }
 
-// drop makes the server forget a connection.
+// drop removes a connection from the server.
 func (s *server) drop(c *conn) {
-	c.there = false
+	c.present = false
 	for i, o := range s.conns {
 		if o == c {
 			s.conns = append(s.conns[:i:i], s.conns[i+1:]...)
@@ -199,7 +197,7 @@ func (s *server) drop(c *conn) {
 	}
 }
 
-// heal: the server notices the connections whose other end is gone.
+// heal drops the connections whose peer is gone.
 func (s *server) heal() {
 	for _, c := range append([]*conn{}, s.conns...) {
 		if c.broken || c.p.dead {

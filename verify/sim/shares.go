@@ -8,13 +8,13 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Readers and writers on one name, permits on another. In games with shares the store is the
-// rule itself, lease.Queue, as memstore and filestore keep it: whoever waits asks again, and
-// that also keeps its place. In games with crowds it is Redis, see crowd.go.
+// One name is a read-write lock and the other a semaphore. With plan.shares, the store is a
+// lease.Queue, as in memstore and filestore, and waiters keep their position by polling. With
+// plan.crowds, the store is Redis; see checker_shares.go.
 
 const permits = 3
 
-// share makes the attempt's claim one of those.
+// share picks the mode of the attempt's claim.
 func (w *world) share(a *attempt) {
 	switch c := &a.claim; {
 	case strings.HasSuffix(a.name, "1"):
@@ -24,7 +24,7 @@ func (w *world) share(a *attempt) {
 	}
 }
 
-// onQueue carries one call out, and looks at what it has made of the queue.
+// onQueue applies one call and checks the queue's invariants.
 func (s *server) onQueue(name string, call func(q *lease.Queue, now time.Time)) {
 	q := s.queues[name]
 	if q == nil {
@@ -35,24 +35,24 @@ func (s *server) onQueue(name string, call func(q *lease.Queue, now time.Time)) 
 	used, waits := 0, uint64(0)
 	for _, e := range q.Claims {
 		switch {
-		case s.w.judge.undo[e.ID]:
-			s.w.fail("%s is on %s, and has left for good", e.ID, name)
+		case s.w.checker.withdrawn[e.ID]:
+			s.w.fail("%s is on %s after its leave was acknowledged", e.ID, name)
 		case e.Expires.IsZero():
-			s.w.fail("%s is on %s without an end", e.ID, name)
+			s.w.fail("%s is on %s without expiry", e.ID, name)
 		case !e.Held():
 			waits = max(waits, 1)
 		case waits > 0:
-			s.w.fail("%s has %s, and somebody before it waits", e.ID, name)
+			s.w.fail("%s holds %s ahead of an earlier waiter", e.ID, name)
 		default:
 			used += e.Weight()
 		}
 		if used > e.Capacity() {
-			s.w.fail("%d of %d are granted on %s", used, e.Capacity(), name)
+			s.w.fail("granted weight %d exceeds capacity %d of %s", used, e.Capacity(), name)
 		}
 	}
 }
 
-func (a *attempt) lookShared(joins bool) {
+func (a *attempt) stepShared(joins bool) {
 	p := a.wk.p
 	ask := func() { a.flight = p.askShared(a.name, a.claim, a.answered) }
 	if joins {
@@ -78,7 +78,7 @@ func (p *process) askShared(name string, c lease.Claim, done func(lease.Standing
 		return func() {
 			st = got
 			st.Asked = asked
-			p.w.judge.toldEpoch(c.ID, st.Ticket, epoch)
+			p.w.checker.recordGrant(c.ID, st.Ticket, epoch)
 		}
 	}, func(err error) { done(st, err) })
 }
@@ -98,9 +98,9 @@ func (p *process) leaveShared(name, id string, timeout time.Duration, done func(
 	return p.call(timeout, func() func() {
 		p.w.server.onQueue(name, func(q *lease.Queue, now time.Time) {
 			q.Leave(id, 0, lease.Seal{}, now)
-			q.Leave(id, 0, lease.Seal{}, now) // a copy of its join may be on its way: see drivertest.Faulty
+			q.Leave(id, 0, lease.Seal{}, now) // a duplicate join may be in flight; see drivertest.Faulty
 		})
-		p.w.judge.leaves[id] = p.w.server.epoch
+		p.w.checker.leaves[id] = p.w.server.epoch
 		return func() {}
 	}, func(err error) { done(redismodel.Reply{}, err) })
 }

@@ -1,15 +1,14 @@
-// Package sim plays redlatch on a clock of its own: processes that pause, sleep and die,
-// clocks that run at different rates and step, a network that delays, loses, repeats and
-// cuts, a Redis server that crashes, forgets and fails over, and clients of other libraries
-// that follow no queue. One seed is one game, always the same.
+// Package sim simulates redlatch deterministically in virtual time. Processes pause, suspend and
+// crash. Clocks drift and step. The network partitions, and delays, drops and duplicates messages.
+// The Redis server crashes, loses data and fails over, and clients of other libraries bypass the
+// queue. A seed always produces the same run.
 //
-// What is played is what ships: how a claim gets to its hold (lease.Ask), how a hold is
-// kept (lease.Keeper, lease.Terms), and what a process knows of its claims on Redis
-// (internal/lines). The server is internal/redismodel, which a test of redisstore keeps
-// the same as the scripts. The loops around them, which sleep and call in the root package
-// and in redisstore, are played by this package: process.go and worker.go say which.
+// The simulator runs the production state machines for acquisition (lease.Ask), renewal
+// (lease.Keeper, lease.Terms) and Redis claim tracking (internal/lines). The server is
+// internal/redismodel, which a redisstore test compares with the Lua scripts. The I/O loops of the
+// root package and redisstore are imitated in worker.go and process.go.
 //
-// It leaves out what is not time and messages: parsing, rights, full memory.
+// Parsing, permissions and memory limits are not simulated.
 package sim
 
 import (
@@ -18,49 +17,50 @@ import (
 	"time"
 )
 
-// Game says what is played.
-type Game struct {
+// Config describes one run.
+type Config struct {
 	Seed    uint64
-	Without []int // of the seed's faults: those that do not happen
-	Calm    bool  // no call is lost, late or repeated
-	Strict  bool  // all replicas are waited for: no fail-over takes anything
-	Crowds  bool  // readers and writers on one name, permits on another
-	Trace   int   // how many of the last events are kept
+	Without []int // indexes of the faults to skip
+	Calm    bool  // no request is lost, late or duplicated
+	Strict  bool  // wait for all replicas, so that failovers lose no lock
+	Crowds  bool  // use read-write locks and semaphores
+	Trace   int   // number of trailing events to keep
 }
 
-// Result is how a game went.
+// Result is the outcome of a run.
 type Result struct {
-	Game     Game
+	Config   Config
 	Steps    int
 	Holds    int
 	Lost     int // holds that were lost
-	Gone     int // acquires that ended without a hold
+	Gone     int // failed acquisitions
 	Faults   []string
-	Failure  string // "": every invariant held
-	Kind     string // of failure: the same of another game
+	Failure  string // empty if all invariants held
+	Kind     string // identifies the violated invariant across runs
 	At       time.Duration
 	Trace    []string
 	Virtual  time.Duration
-	Revived  int // holds by a ticket that a fail-over brought back, below one that was used meanwhile: nothing prevents that yet
-	Together int // holds that began while somebody else rightly had the name too
-	Overlaps int // that no lease can prevent: over a loss of data or a clock put forward
+	Revived  int // holds with a stale fence restored by a failover; a known limitation
+	Together int // permitted overlaps of shared holds
+	Overlaps int // unavoidable overlaps after data loss or a forward clock step
 }
 
-// Play plays a game.
-func Play(g Game) Result {
+// Run runs one simulation.
+func Run(g Config) Result {
 	w := newWorld(g)
 	w.run()
 	r := w.result
-	r.Game, r.Steps, r.Virtual, r.Trace = g, w.steps, time.Duration(w.now), w.trace.lines()
+	r.Config, r.Steps, r.Virtual, r.Trace = g, w.steps, time.Duration(w.now), w.trace.lines()
 	for i, f := range w.faults {
 		r.Faults = append(r.Faults, fmt.Sprintf("%d: %s", i, f))
 	}
 	return r
 }
 
-// world is one game. Times are nanoseconds of true time, which nobody in it knows.
+// world is the state of one run. Times are nanoseconds of true time, which the simulated processes
+// cannot read.
 type world struct {
-	game   Game
+	config Config
 	rand   *rand.Rand
 	now    int64
 	steps  int
@@ -70,23 +70,23 @@ type world struct {
 	result Result
 	over   bool
 
-	plan   plan
-	faults []fault
-	server *server
-	procs  []*process
-	names  []string
-	judge  judge
-	ids    uint64
-	quiet  bool // the faults are over
+	plan    plan
+	faults  []fault
+	server  *server
+	procs   []*process
+	names   []string
+	checker checker
+	ids     uint64
+	quiet   bool // the fault phase has ended
 }
 
-// maxSteps ends a game that runs hot, which is a failure of its own.
+// maxSteps is the limit at which a run fails as a livelock.
 const maxSteps = 2_000_000
 
-func newWorld(g Game) *world {
-	w := &world{game: g, rand: rand.New(rand.NewPCG(g.Seed, 0x5eed)), trace: trace{most: g.Trace}}
+func newWorld(g Config) *world {
+	w := &world{config: g, rand: rand.New(rand.NewPCG(g.Seed, 0x5eed)), trace: trace{most: g.Trace}}
 	w.plan = newPlan(w.rand)
-	w.plan.ages = g.Seed%5 == 4 // drawn from no dice: the other seeds play what they always did
+	w.plan.ages = g.Seed%5 == 4 // uses no random number, so that recorded seeds stay valid
 	if g.Strict {
 		w.plan = w.plan.waitingForReplicas()
 	}
@@ -94,7 +94,7 @@ func newWorld(g Game) *world {
 		w.plan.shares, w.plan.crowds = false, true
 	}
 	w.faults = newFaults(w.rand, w.plan)
-	w.judge.init(w)
+	w.checker.init(w)
 	w.server = newServer(w)
 	for i := range w.plan.names {
 		w.names = append(w.names, fmt.Sprintf("lock:n%d", i))
@@ -103,15 +103,15 @@ func newWorld(g Game) *world {
 		w.procs = append(w.procs, newProcess(w, i, 1))
 	}
 	for i := range w.plan.foreign {
-		newForeigner(w, i)
+		newForeignClient(w, i)
 	}
 	for i, f := range w.faults {
 		if !without(g.Without, i) {
-			w.at(int64(f.at), func() { f.happen(w) })
+			w.at(int64(f.at), func() { f.inject(w) })
 		}
 	}
 	w.at(int64(w.plan.faultsEnd), w.calm)
-	w.at(int64(lookEvery), w.judge.look)
+	w.at(int64(checkInterval), w.checker.checkLiveness)
 	return w
 }
 
@@ -130,17 +130,17 @@ func (w *world) run() {
 		w.now = e.at
 		w.steps++
 		if w.steps > maxSteps {
-			w.fail("it runs hot: %d steps", w.steps)
+			w.fail("livelock: %d steps", w.steps)
 			return
 		}
 		e.do()
 	}
 	if !w.over {
-		w.judge.rest()
+		w.checker.checkIdle()
 	}
 }
 
-// at lets something happen at that time.
+// at schedules do to run at time t.
 func (w *world) at(t int64, do func()) {
 	w.seq++
 	w.queue.push(event{at: max(t, w.now), seq: w.seq, do: do})
@@ -155,10 +155,10 @@ func (w *world) fail(format string, args ...any) {
 	w.over = true
 	w.result.Kind = format
 	w.result.Failure, w.result.At = fmt.Sprintf(format, args...), time.Duration(w.now)
-	w.note("FAILED: %s", w.result.Failure)
+	w.tracef("FAILED: %s", w.result.Failure)
 }
 
-func (w *world) note(format string, args ...any) {
+func (w *world) tracef(format string, args ...any) {
 	if w.trace.most > 0 {
 		w.trace.add(fmt.Sprintf("%12.6f  ", time.Duration(w.now).Seconds()) + fmt.Sprintf(format, args...))
 	}
@@ -173,22 +173,22 @@ func (w *world) between(least, most time.Duration) time.Duration {
 	return least + time.Duration(w.rand.Int64N(int64(most-least)))
 }
 
-// calm ends all faults: from here on everything has to get well.
+// calm ends the fault phase. The system must now recover.
 func (w *world) calm() {
 	w.quiet = true
-	w.note("the faults are over")
+	w.tracef("fault phase ended")
 	for _, p := range w.procs {
-		p.snare, p.snareRenewal = 0, 0
-		stray := p.strayUntil > w.now
-		p.cutUntil, p.hazy = min(p.cutUntil, w.now), max(p.asleep, min(p.hazy, w.now+int64(2*readTimeout)))
+		p.stall, p.stallRenewal = 0, 0
+		stray := p.oldMasterUntil > w.now
+		p.cutUntil, p.faultyUntil = min(p.cutUntil, w.now), max(p.asleep, min(p.faultyUntil, w.now+int64(2*readTimeout)))
 		if stray {
-			p.returns()
+			p.reconnect()
 		}
 	}
 	w.server.heal()
 }
 
-// event is something that happens. Of two at one time the first planned is the first.
+// event is a scheduled action. Simultaneous events run in the order they were scheduled.
 type event struct {
 	at  int64
 	seq uint64

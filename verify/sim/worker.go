@@ -10,10 +10,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// worker is a caller: it gets a lock, holds it for a while, gives it back. How it gets it
-// and how long it may believe that it has it is what ships: lease.Ask and lease.Keeper.
-// Played are the loops around them: acquire.go (get), keep.go (run, renew), held.go
-// (leaveStore) and leave.go of the root package.
+// worker repeatedly acquires, holds and releases a lock. Its decisions come from the production
+// lease.Ask and lease.Keeper. The loops around them imitate acquisition, renewal and release in the
+// root package.
 type worker struct {
 	p      *process
 	number int
@@ -42,18 +41,18 @@ func (wk *worker) think() {
 	})
 }
 
-// die: the process is dead, and so nobody believes anything any more.
+// die ends the worker's hold and attempt when its process crashes.
 func (wk *worker) die() {
 	if wk.hold != nil {
 		wk.hold.over = true
-		wk.p.w.judge.ends(wk.hold)
+		wk.p.w.checker.ends(wk.hold)
 	}
 	if wk.try != nil {
-		wk.p.w.judge.abandoned(wk.try.claim.ID)
+		wk.p.w.checker.abandoned(wk.try.claim.ID)
 	}
 }
 
-// attempt is one acquire.
+// attempt is one acquisition attempt.
 type attempt struct {
 	wk     *worker
 	name   string
@@ -62,7 +61,7 @@ type attempt struct {
 	k      *lines.Claim
 	waits  bool // OnUnavailable: Wait
 	over   bool
-	ended  bool // its ctx
+	ended  bool // its context is done
 	fails  int
 	flight *flight
 	waiter *waiter
@@ -89,17 +88,17 @@ func (wk *worker) begin() {
 	}
 	a.ask = lease.Ask{Terms: terms, Confirm: w.chance(.1)}
 	wk.try = a
-	w.note("%v asks for %s as %s, ttl %v, noWait %v, noRenew %v, margin %v, confirm %v", wk, a.name, a.claim.ID, ttl, a.claim.NoWait, terms.NoRenew, terms.StopMargin, a.ask.Confirm)
-	w.judge.asks(a)
+	w.tracef("%v requests %s as %s, ttl %v, noWait %v, noRenew %v, margin %v, confirm %v", wk, a.name, a.claim.ID, ttl, a.claim.NoWait, terms.NoRenew, terms.StopMargin, a.ask.Confirm)
+	w.checker.asks(a)
 	if w.chance(.3) && !w.quiet {
 		p.after(w.between(0, 2*ttl), a.cancel)
 	}
-	a.look()
+	a.step()
 }
 
 const callTimeout = 5 * time.Second
 
-func (a *attempt) look() {
+func (a *attempt) step() {
 	p := a.wk.p
 	switch {
 	case a.over:
@@ -110,7 +109,7 @@ func (a *attempt) look() {
 	}
 	joins := a.ask.Look(p.clock())
 	if p.w.plan.shares {
-		a.lookShared(joins)
+		a.stepShared(joins)
 		return
 	}
 	if !joins {
@@ -127,7 +126,7 @@ func (a *attempt) cancel() {
 		return
 	}
 	a.ended = true
-	a.wk.p.w.note("%v is cancelled", a.wk)
+	a.wk.p.w.tracef("%v is cancelled", a.wk)
 	switch {
 	case a.flight != nil:
 		a.flight.end(errCancelled)
@@ -145,18 +144,18 @@ func (a *attempt) answered(st lease.Standing, err error) {
 	now, verdict := p.clock(), lease.LookAgain
 	if err == nil {
 		verdict = a.ask.Answered(st, now)
-		w.note("%v: %v with ticket %d, verdict %d", wk, st.State, st.Ticket, verdict)
+		w.tracef("%v: %v with ticket %d, verdict %d", wk, st.State, st.Ticket, verdict)
 	}
 	switch {
 	case a.ended && (err != nil || st.State != lease.Held):
 		a.fail("cancelled")
 		return
-	case err != nil && (!a.waits || errors.Is(err, errOther)):
+	case err != nil && (!a.waits || errors.Is(err, errCapacity)):
 		a.fail(err.Error())
 		return
 	case err != nil:
 		a.fails++
-		p.after(w.between(25*time.Millisecond, 50*time.Millisecond<<min(a.fails, 4)), a.look)
+		p.after(w.between(25*time.Millisecond, 50*time.Millisecond<<min(a.fails, 4)), a.step)
 		return
 	}
 	a.fails = 0
@@ -164,41 +163,41 @@ func (a *attempt) answered(st lease.Standing, err error) {
 	case lease.Holds:
 		a.holds(st)
 	case lease.LookAgain:
-		a.look()
+		a.step()
 	case lease.TooLate, lease.Refused, lease.Overtaken:
 		a.fail("verdict")
 	default:
-		a.look()
+		a.step()
 	}
 }
 
-// fail ends the attempt without a hold. What it may have left behind is taken back.
+// fail ends an unsuccessful attempt and withdraws any claim it may have left on the server.
 func (a *attempt) fail(why string) {
 	wk, w := a.wk, a.wk.p.w
 	a.over = true
 	wk.try = nil
 	w.result.Gone++
-	w.note("%v ends without the lock: %s", wk, why)
-	w.judge.gaveUp(a)
+	w.tracef("%v failed to acquire: %s", wk, why)
+	w.checker.gaveUp(a)
 	if until, owes := a.ask.Owes(wk.p.clock(), a.claim.TTL); owes {
-		wk.p.takeBack(a.name, a.claim.ID, until, 0)
+		wk.p.withdraw(a.name, a.claim.ID, until, 0)
 	}
 	wk.think()
 }
 
-// takeBack leaves again and again until that is acknowledged, or the lease is over anyway.
-// Until lasting, a leave that a fail-over may undo is none (leaveStore in held.go); after it,
-// it is one that nobody relies on.
-func (p *process) takeBack(name, id string, until, lasting lease.Instant) {
+// withdraw retries a leave until it is acknowledged or the lease expires. Like the root package, it
+// retries an unreplicated leave only until the time durable. After that, the leave may be undone by
+// a failover.
+func (p *process) withdraw(name, id string, until, durable lease.Instant) {
 	k, _ := p.book.Forget(name, id, 0, false)
 	ended := func(_ redismodel.Reply, err error) {
 		switch {
 		case err == nil:
-			p.w.judge.undone(name, id, lasting != 0)
-		case p.clock() >= until, errors.Is(err, errTooFew) && p.clock() >= lasting:
-			p.w.judge.abandoned(id)
+			p.w.checker.leaveAcked(name, id, durable != 0)
+		case p.clock() >= until, errors.Is(err, errTooFew) && p.clock() >= durable:
+			p.w.checker.abandoned(id)
 		default:
-			p.after(p.w.between(25*time.Millisecond, 100*time.Millisecond), func() { p.takeBack(name, id, until, lasting) })
+			p.after(p.w.between(25*time.Millisecond, 100*time.Millisecond), func() { p.withdraw(name, id, until, durable) })
 		}
 	}
 	if p.w.plan.shares {
@@ -208,22 +207,22 @@ func (p *process) takeBack(name, id string, until, lasting lease.Instant) {
 	p.leave(name, id, "", lines.Remember(k), k == nil || k.Held(), time.Second, ended) // mutant: sim-release-replicas
 }
 
-// hold is a lock that was got.
+// hold is an acquired lock.
 type hold struct {
-	wk     *worker
-	name   string
-	id     string
-	ticket uint64
-	keeper *lease.Keeper
-	over   bool // released, lost, or its process is dead
-	flying bool
-	landed func() // what waits for the renewal on its way
-	timer  int
+	wk           *worker
+	name         string
+	id           string
+	ticket       uint64
+	keeper       *lease.Keeper
+	over         bool // released, lost, or its process is dead
+	renewing     bool
+	afterRenewal func() // called when the in-flight renewal completes
+	timer        int
 
 	weight, capacity int
 
-	// What the judge knows.
-	until int64 // true time at which its trust ends
+	// Checker state.
+	until int64 // end of validity in true time
 	epoch int
 }
 
@@ -235,18 +234,19 @@ func (a *attempt) holds(st lease.Standing) {
 	h.weight, h.capacity = a.claim.Weight(), a.claim.Capacity()
 	wk.hold = h
 	w.result.Holds++
-	w.note("%v HOLDS %s with ticket %d until %.6f", wk, h.name, h.ticket, float64(p.when(h.keeper.Until()))/1e9)
-	w.judge.begins(a, h)
+	w.tracef("%v HOLDS %s with ticket %d until %.6f", wk, h.name, h.ticket, float64(p.when(h.keeper.Until()))/1e9)
+	w.checker.begins(a, h)
 	lasts := w.between(0, 50*time.Millisecond)
 	if w.chance(.25) && !w.quiet {
 		lasts = w.between(0, 2*a.claim.TTL)
 	}
 	p.after(lasts, h.release)
-	h.obey(h.keeper.Tick(p.clock()))
+	h.apply(h.keeper.Tick(p.clock()))
 }
 
-// obey does what the keeper wants next. Timers are not trusted for longer than a second.
-func (h *hold) obey(o lease.Order) {
+// apply executes the keeper's next order. It rereads the clock at least once a second, because
+// timers stop during suspend.
+func (h *hold) apply(o lease.Order) {
 	p := h.wk.p
 	switch {
 	case h.over:
@@ -256,7 +256,7 @@ func (h *hold) obey(o lease.Order) {
 		return
 	}
 	now := p.clock()
-	if o.Renew <= now && !h.flying {
+	if o.Renew <= now && !h.renewing {
 		h.renew()
 		return
 	}
@@ -264,7 +264,7 @@ func (h *hold) obey(o lease.Order) {
 	timer := h.timer
 	p.after(max(min(min(o.Renew, o.Stop).Sub(now), time.Second), 0), func() {
 		if timer == h.timer && !h.over {
-			h.obey(h.keeper.Tick(p.clock()))
+			h.apply(h.keeper.Tick(p.clock()))
 		}
 	})
 }
@@ -272,18 +272,18 @@ func (h *hold) obey(o lease.Order) {
 func (h *hold) renew() {
 	p := h.wk.p
 	sent, ttl := p.clock(), h.keeper.TTL()
-	h.flying = true
-	p.snare, p.snareRenewal = max(p.snare, p.snareRenewal), 0
+	h.renewing = true
+	p.stall, p.stallRenewal = max(p.stall, p.stallRenewal), 0
 	o := h.keeper.Sent(sent)
 	renew := p.renew
 	if p.w.plan.shares {
 		renew = p.renewShared
 	}
 	renew(h.name, h.id, h.ticket, ttl, lease.AttemptTimeout(ttl), func(st lease.Standing, epoch int, err error) {
-		h.flying = false
+		h.renewing = false
 		if h.over {
-			if h.landed != nil {
-				h.landed()
+			if h.afterRenewal != nil {
+				h.afterRenewal()
 			}
 			return
 		}
@@ -299,23 +299,23 @@ func (h *hold) renew() {
 			o = h.keeper.Renewed(now, sent, ttl)
 			if o.Lost == nil && h.keeper.Until() > before {
 				h.epoch = epoch
-				p.w.judge.trusts(h)
+				p.w.checker.extended(h)
 			}
 		}
-		h.obey(o)
+		h.apply(o)
 	})
-	h.obey(o)
+	h.apply(o)
 }
 
 func (h *hold) lose(loss *lease.Loss) {
 	w := h.wk.p.w
 	w.result.Lost++
-	w.note("%v has lost %s: %v", h.wk, h.name, loss)
-	w.judge.lost(h, loss)
+	w.tracef("%v has lost %s: %v", h.wk, h.name, loss)
+	w.checker.lost(h, loss)
 	h.release()
 }
 
-// release ends the renewals, and leaves until it is answered.
+// release stops renewing and withdraws the claim.
 func (h *hold) release() {
 	if h.over {
 		return
@@ -325,30 +325,31 @@ func (h *hold) release() {
 	h.keeper.Tick(p.clock())
 	h.keeper.Released()
 	wk.hold = nil
-	p.w.note("%v releases %s", wk, h.name)
-	p.w.judge.ends(h)
-	h.landed = func() {
-		p.takeBack(h.name, h.id, h.keeper.Ends(), p.clock().Add(callTimeout))
+	p.w.tracef("%v releases %s", wk, h.name)
+	p.w.checker.ends(h)
+	h.afterRenewal = func() {
+		p.withdraw(h.name, h.id, h.keeper.Ends(), p.clock().Add(callTimeout))
 	}
-	if !h.flying {
-		h.landed()
+	if !h.renewing {
+		h.afterRenewal()
 	}
 	wk.think()
 }
 
-// foreigner is a client that follows no queue: SET NX, and DEL if the value is its own.
-type foreigner struct {
+// foreignClient is a client of another library. It bypasses the queue, using SET NX and
+// compare-and-delete.
+type foreignClient struct {
 	w     *world
 	value string
 	turn  int
 }
 
-func newForeigner(w *world, number int) {
-	f := &foreigner{w: w, value: fmt.Sprintf("foreign%d", number)}
+func newForeignClient(w *world, number int) {
+	f := &foreignClient{w: w, value: fmt.Sprintf("foreign%d", number)}
 	f.think()
 }
 
-func (f *foreigner) think() {
+func (f *foreignClient) think() {
 	f.w.after(f.w.between(0, 10*time.Second), func() {
 		if f.w.now < int64(f.w.plan.end) {
 			f.poll(f.w.names[f.w.rand.IntN(len(f.w.names))], 40)
@@ -356,8 +357,9 @@ func (f *foreigner) think() {
 	})
 }
 
-// poll tries every 50 ms. Its clock is true, and its lease has the same drift taken off.
-func (f *foreigner) poll(name string, tries int) {
+// poll tries to acquire every 50 ms. The client has an exact clock and uses the same drift
+// allowance.
+func (f *foreignClient) poll(name string, tries int) {
 	if tries == 0 {
 		f.think()
 		return
@@ -376,9 +378,9 @@ func (f *foreigner) poll(name string, tries int) {
 		f.turn++
 		h := &hold{name: name, id: value, until: asked + int64(ttl-lease.Drift(ttl)), epoch: w.server.epoch}
 		h.weight, h.capacity = lease.Whole, lease.Whole
-		w.judge.add(h)
+		w.checker.add(h)
 		w.after(w.between(0, ttl*5/4), func() {
-			w.judge.ends(h)
+			w.checker.ends(h)
 			w.after(w.plan.delay, func() {
 				if !w.server.down {
 					w.server.do(nil, name, func(m *redismodel.Server) { m.DelIf(name, value) })

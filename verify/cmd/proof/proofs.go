@@ -18,9 +18,9 @@ import (
 // proofs are all there are.
 func proofs() []proof {
 	all := []proof{
-		games("games", "Games on a clock of their own: processes pause and die, clocks step, the network loses and repeats, Redis crashes and forgets", sim.Game{}),
-		games("games/strict", "The same where a lock waits for all replicas, and masters fail over", sim.Game{Strict: true}),
-		games("games/crowds", "The same with readers, writers and semaphores", sim.Game{Crowds: true}),
+		games("games", "Games on a clock of their own: processes pause and die, clocks step, the network loses and repeats, Redis crashes and forgets", sim.Config{}),
+		games("games/strict", "The same where a lock waits for all replicas, and masters fail over", sim.Config{Strict: true}),
+		games("games/crowds", "The same with readers, writers and semaphores", sim.Config{Crowds: true}),
 		{"games/quorum", "The same with locks that a majority of independent servers must grant", "two holders, or a fence that does not grow", 3, quorums},
 	}
 	all = append(all, tortureProofs()...)
@@ -59,14 +59,14 @@ func each(ctx context.Context, lasts time.Duration, from uint64, play func(seed 
 	work.Wait()
 }
 
-func games(name, tries string, first sim.Game) proof {
+func games(name, tries string, first sim.Config) proof {
 	return proof{name, tries, "two holders, a fence that does not grow, a lock that is never free again", 3, func(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) {
 		var mu sync.Mutex
 		var sum sim.Sum
 		each(ctx, lasts, seed, func(seed uint64) bool {
 			g := first
 			g.Seed = seed
-			r := sim.Play(g)
+			r := sim.Run(g)
 			if r.Failure != "" {
 				r = sim.Shrink(r)
 			}
@@ -79,7 +79,7 @@ func games(name, tries string, first sim.Game) proof {
 			}
 			return r.Failure == ""
 		})
-		o.much = fmt.Sprintf("%d games, %.0f hours in them, %d times a lock was held", sum.Games, sum.Virtual.Hours(), sum.Holds)
+		o.much = fmt.Sprintf("%d games, %.0f hours in them, %d times a lock was held", sum.Runs, sum.Virtual.Hours(), sum.Holds)
 		return o
 	}}
 }
@@ -88,7 +88,7 @@ func quorums(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) 
 	var mu sync.Mutex
 	played, holds := 0, 0
 	each(ctx, lasts, seed, func(seed uint64) bool {
-		r := redlock.Play(seed)
+		r := redlock.Run(seed)
 		mu.Lock()
 		defer mu.Unlock()
 

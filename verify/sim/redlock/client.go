@@ -10,34 +10,34 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// client gets the lock, keeps it for a while and gives it back, again and again.
+// client repeatedly acquires, holds and releases the lock.
 type client struct {
 	w      *world
 	number int
-	rate   float64         // of its elapsed time
-	wall   time.Duration   // by which its wall clock is ahead
-	paused time.Duration   // until then
-	cut    []time.Duration // from each server, until then
-	known  uint64          // the highest fence it has heard of
+	rate   float64         // speed of the monotonic clock
+	wall   time.Duration   // offset of the wall clock
+	paused time.Duration   // end of the current pause
+	cut    []time.Duration // end of the partition from each server
+	known  uint64          // highest fence seen
 	tries  int
-	hold   *hold // the last it tried for
+	hold   *hold // most recent attempt
 }
 
-// hold is one claim, from its round on.
+// hold is one claim, from its first request to its release.
 type hold struct {
 	c       *client
 	id      string
-	floor   uint64 // the highest fence that was completed before it began
+	floor   uint64 // highest fence issued before the attempt began
 	round   *vote.Acquire
-	tickets []uint64 // by server, 0: not known
+	tickets []uint64 // by server; 0 if unknown
 	missed  []bool
 	asked   time.Duration
 	fence   uint64
-	until   time.Duration // it is trusted to be the only one until then
+	until   time.Duration // the client considers the hold valid until this time
 	ended   bool
 }
 
-// awake does something when the client is not paused.
+// awake runs do as soon as the client is not paused.
 func (c *client) awake(do func()) {
 	if c.w.now < c.paused {
 		c.w.in(c.paused-c.w.now, func() { c.awake(do) })
@@ -46,7 +46,7 @@ func (c *client) awake(do func()) {
 	do()
 }
 
-// trusted is for how long an answer is trusted to a question that was sent then.
+// trusted returns the end of validity of a lease that was requested at asked.
 func (c *client) trusted(asked time.Duration) time.Duration {
 	return asked + time.Duration(float64(ttl-lease.Drift(ttl))/c.rate)
 }
@@ -66,11 +66,11 @@ func (c *client) begin() {
 	h.round = vote.NewAcquire(len(w.servers), proposed)
 	for i := range w.servers {
 		call(c, i, func(s *server) voted { return h.join(s, proposed) },
-			func(v voted, ok bool) { h.heard(i, v, ok) })
+			func(v voted, ok bool) { h.applyReply(i, v, ok) })
 	}
 }
 
-// voted is an answer with what tells whether it counts.
+// voted is a reply and whether its server is eligible to vote.
 type voted struct {
 	redismodel.Reply
 	counts bool
@@ -84,11 +84,12 @@ func (h *hold) join(s *server, fence uint64) voted {
 	}), counts}
 }
 
-// heard takes an answer of the round in. The claim's end takes out what comes later.
-func (h *hold) heard(i int, v voted, ok bool) {
+// applyReply handles a join reply. Grants that arrive after the claim has ended are removed by its
+// release.
+func (h *hold) applyReply(i int, v voted, ok bool) {
 	if h.ended || h.fence != 0 {
 		if ok && v.State == "held" && !h.ended {
-			h.tickets[i] = v.Ticket // a part of the hold, though late
+			h.tickets[i] = v.Ticket // a late grant still becomes part of the hold
 		}
 		return
 	}
@@ -137,20 +138,20 @@ func (h *hold) renew(s *server, ticket, fence uint64) redismodel.Reply {
 	return s.Renew(lockKey, redismodel.Renewal{ID: h.id, Token: token, Ticket: ticket, TTL: ttl.Milliseconds(), Fence: fence})
 }
 
-// won is the end of a round that got the lock: it is judged here.
+// won checks the invariants after a successful acquisition.
 func (h *hold) won() {
 	c, w := h.c, h.c.w
 	h.fence, h.until = h.round.Fence(), c.trusted(h.asked)
 	w.Holds++
-	w.tell("client %d has %s with fence %d, trusted until %v", c.number, h.id, h.fence, h.until)
+	w.tracef("client %d acquired %s with fence %d, valid until %v", c.number, h.id, h.fence, h.until)
 	if h.round.SecondRound() {
 		w.SecondRounds++
 	}
 	switch {
 	case w.fences[h.fence]:
-		w.fail("client %d has fence %d, which another had", c.number, h.fence)
+		w.fail("client %d got duplicate fence %d", c.number, h.fence)
 	case h.fence <= h.floor:
-		w.fail("client %d has fence %d, and %d was given before it began", c.number, h.fence, h.floor)
+		w.fail("client %d got fence %d, but %d was issued before its attempt began", c.number, h.fence, h.floor)
 	}
 	w.fences[h.fence] = true
 	w.highest = max(w.highest, h.fence)
@@ -162,7 +163,7 @@ func (h *hold) won() {
 		if o != c && o.hold != nil && !o.hold.ended && o.hold.fence != 0 && o.hold.until > w.now {
 			w.Overlaps++
 			if !w.Durable {
-				w.fail("clients %d and %d hold", c.number, o.number)
+				w.fail("clients %d and %d both hold the lock", c.number, o.number)
 			}
 		}
 	}
@@ -170,11 +171,11 @@ func (h *hold) won() {
 		w.after++
 	}
 	w.in(w.upTo(3*ttl), func() { c.awake(h.end) })
-	w.in(ttl/3, func() { c.awake(h.keep) })
+	w.in(ttl/3, func() { c.awake(h.keepAlive) })
 }
 
-// keep renews.
-func (h *hold) keep() {
+// keepAlive renews the hold periodically.
+func (h *hold) keepAlive() {
 	c, w := h.c, h.c.w
 	switch {
 	case h.ended:
@@ -213,14 +214,14 @@ func (h *hold) keep() {
 					return
 				}
 				h.until = max(h.until, c.trusted(asked))
-				h.putBack()
+				h.repair()
 			})
 	}
-	w.in(ttl/3, func() { c.awake(h.keep) })
+	w.in(ttl/3, func() { c.awake(h.keepAlive) })
 }
 
-// putBack gives the hold to the servers that miss it.
-func (h *hold) putBack() {
+// repair restores the hold on servers that do not have it.
+func (h *hold) repair() {
 	for i := range h.missed {
 		if !h.missed[i] {
 			continue
@@ -235,8 +236,7 @@ func (h *hold) putBack() {
 	}
 }
 
-// end gives the claim back everywhere, and goes on until each server has heard of it or has
-// forgotten it by itself.
+// end releases the claim on all servers, retrying until each responds or the lease expires.
 func (h *hold) end() {
 	if h.ended {
 		return
@@ -244,7 +244,7 @@ func (h *hold) end() {
 	h.ended = true
 	c, w := h.c, h.c.w
 	if h.fence != 0 {
-		w.tell("client %d gives %s back", c.number, h.id)
+		w.tracef("client %d releases %s", c.number, h.id)
 	}
 	stop := w.now + longest
 	for i := range w.servers {

@@ -10,7 +10,7 @@ import (
 
 var (
 	from  = flag.Uint64("seed", 1, "the first seed")
-	seeds = flag.Uint64("seeds", usual, "how many")
+	seeds = flag.Uint64("seeds", defaultSeeds, "number of seeds")
 )
 
 func TestSeeds(t *testing.T) {
@@ -18,7 +18,7 @@ func TestSeeds(t *testing.T) {
 	next.Store(*from)
 	var mu sync.Mutex
 	var work sync.WaitGroup
-	var forget, step Result // the sums of each kind of games
+	var volatile, step Result // totals per scenario
 	for range runtime.GOMAXPROCS(0) {
 		work.Go(func() {
 			for {
@@ -26,12 +26,12 @@ func TestSeeds(t *testing.T) {
 				if seed >= *from+*seeds {
 					return
 				}
-				r := Play(seed)
+				r := Run(seed)
 				mu.Lock()
 				if r.Failure != "" && !t.Failed() {
 					t.Errorf("%s\n%s", r.Failure, r.Trace)
 				}
-				s := &forget
+				s := &volatile
 				if r.Durable {
 					s = &step
 				}
@@ -42,28 +42,27 @@ func TestSeeds(t *testing.T) {
 		})
 	}
 	work.Wait()
-	t.Logf("servers forget: %v", forget)
+	t.Logf("servers lose data: %v", volatile)
 	t.Logf("clocks step: %v", step)
-	if *seeds > 100 && (forget.Lost == 0 || forget.Restarts == 0 || step.Overlaps == 0 || step.SecondRounds == 0) {
-		t.Error("the games are too tame to prove anything")
+	if *seeds > 100 && (volatile.Lost == 0 || volatile.Restarts == 0 || step.Overlaps == 0 || step.SecondRounds == 0) {
+		t.Error("insufficient coverage: want losses, restarts, overlaps and second rounds")
 	}
 }
 
-// Two mistakes that a quorum can make come to light in one game of some thousand: that a fence
-// stands though a majority has not raised theirs to it, and that a server counts as one that
-// has, which had lost the lock. These are games in which they do.
-func TestGamesThatWereRare(t *testing.T) {
+// These seeds expose two bugs that only one run in thousands detects: accepting a fence that no
+// majority has stored, and counting a second-round reply from a server that has lost the lock.
+func TestRegressionSeeds(t *testing.T) {
 	for _, seed := range []uint64{1022, 1938} {
-		if r := Play(seed); r.Failure != "" {
+		if r := Run(seed); r.Failure != "" {
 			t.Errorf("%s\n%s", r.Failure, r.Trace)
 		}
 	}
 }
 
-func TestASeedIsOneGame(t *testing.T) {
+func TestRunIsDeterministic(t *testing.T) {
 	for seed := *from; seed < *from+3; seed++ {
-		if a, b := Play(seed), Play(seed); a != b {
-			t.Errorf("%+v, and then %+v", a, b)
+		if a, b := Run(seed), Run(seed); a != b {
+			t.Errorf("same seed, different results: %+v and %+v", a, b)
 		}
 	}
 }

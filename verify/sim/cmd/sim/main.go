@@ -1,11 +1,11 @@
-// Command sim plays the simulator's games.
+// Command sim runs the deterministic simulator.
 //
-//	go run ./verify/sim/cmd/sim -seed 7                  # one, and says how it went
-//	go run ./verify/sim/cmd/sim -seed 1 -seeds 100000    # many
-//	go run ./verify/sim/cmd/sim -for 10m                 # until the time is over, from a seed by chance
+//	go run ./verify/sim/cmd/sim -seed 7                  # one seed
+//	go run ./verify/sim/cmd/sim -seed 1 -seeds 100000    # a range of seeds
+//	go run ./verify/sim/cmd/sim -for 10m                 # for ten minutes, from a random seed
 //	go run ./verify/sim/cmd/sim -seed 7 -calm -without 2,3 -trace 500
 //
-// The first game that breaks an invariant is shrunk and told, and the exit code is 1.
+// If a run violates an invariant, sim shrinks it, prints it and exits with status 1.
 package main
 
 import (
@@ -23,28 +23,28 @@ import (
 )
 
 func main() {
-	seed := flag.Uint64("seed", 0, "the first seed; 0: by chance")
-	seeds := flag.Int("seeds", 1, "how many")
-	lasts := flag.Duration("for", 0, "go on with seeds until then")
-	without := flag.String("without", "", "of one seed's faults, those that do not happen: 0,3")
-	calm := flag.Bool("calm", false, "of one seed: no call is lost, late or repeated")
-	strict := flag.Bool("strict", false, "all replicas are waited for, and no fail-over is an excuse")
-	crowds := flag.Bool("crowds", false, "readers and writers on one name, permits on another")
-	trace := flag.Int("trace", 0, "of one seed: tell the last so many events")
-	workers := flag.Int("workers", runtime.GOMAXPROCS(0), "games at a time")
+	seed := flag.Uint64("seed", 0, "first seed; 0 picks a random one")
+	seeds := flag.Int("seeds", 1, "number of seeds")
+	lasts := flag.Duration("for", 0, "keep running seeds for this long")
+	without := flag.String("without", "", "run one seed without these faults, such as 0,3")
+	calm := flag.Bool("calm", false, "run one seed without lost, late or duplicate requests")
+	strict := flag.Bool("strict", false, "wait for all replicas and require safety across failovers")
+	crowds := flag.Bool("crowds", false, "use read-write locks and semaphores")
+	trace := flag.Int("trace", 0, "run one seed and print this many of its last events")
+	workers := flag.Int("workers", runtime.GOMAXPROCS(0), "number of parallel runs")
 	flag.Parse()
 	if *seed == 0 {
 		*seed = rand.Uint64() / 2
 		fmt.Println("from seed", *seed)
 	}
 	if *without != "" || *calm || *trace > 0 {
-		one(sim.Game{Seed: *seed, Strict: *strict, Crowds: *crowds, Calm: *calm, Trace: *trace, Without: numbers(*without)})
+		one(sim.Config{Seed: *seed, Strict: *strict, Crowds: *crowds, Calm: *calm, Trace: *trace, Without: numbers(*without)})
 		return
 	}
 	if *lasts > 0 {
 		*seeds = math.MaxInt
 	}
-	many(sim.Game{Seed: *seed, Strict: *strict, Crowds: *crowds}, *seeds, *workers, *lasts)
+	many(sim.Config{Seed: *seed, Strict: *strict, Crowds: *crowds}, *seeds, *workers, *lasts)
 }
 
 func numbers(text string) []int {
@@ -52,7 +52,7 @@ func numbers(text string) []int {
 	for _, part := range strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' }) {
 		n, err := strconv.Atoi(part)
 		if err != nil {
-			fmt.Fprintf(os.Stderr, "sim: -without %q: a list of numbers is wanted, such as 0,3\n", text)
+			fmt.Fprintf(os.Stderr, "sim: invalid -without %q: want a list of numbers, such as 0,3\n", text)
 			os.Exit(2)
 		}
 		all = append(all, n)
@@ -60,8 +60,8 @@ func numbers(text string) []int {
 	return all
 }
 
-func one(g sim.Game) {
-	r := sim.Play(g)
+func one(g sim.Config) {
+	r := sim.Run(g)
 	if r.Failure == "" {
 		for _, line := range r.Trace {
 			fmt.Println(line)
@@ -73,7 +73,7 @@ func one(g sim.Game) {
 	}
 }
 
-func many(first sim.Game, seeds, workers int, lasts time.Duration) {
+func many(first sim.Config, seeds, workers int, lasts time.Duration) {
 	began := time.Now()
 	var sum sim.Sum
 	failed := false
@@ -86,7 +86,7 @@ func many(first sim.Game, seeds, workers int, lasts time.Duration) {
 		}
 		return lasts == 0 || time.Since(began) < lasts
 	})
-	fmt.Println(sum.In(time.Since(began)))
+	fmt.Println(sum.Summary(time.Since(began)))
 	if failed {
 		os.Exit(1)
 	}

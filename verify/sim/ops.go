@@ -10,11 +10,11 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// once is how quickly an answered call has surely been sent only once: go-redis' pause.
+// once is the minimum retry backoff of go-redis. A call that returns sooner was sent only once.
 const once = 8 * time.Millisecond
 
-// ask sends the join, as redisstore's ask does: without a subscription first one that does
-// not wait. The answer's epoch is the server's when it carried the join out.
+// ask joins the way redisstore does: without a subscription, it first tries a non-waiting join and
+// subscribes only if the lock is busy.
 func (p *process) ask(k *lines.Claim, c lease.Claim, timeout time.Duration, done func(lease.Standing, error)) *flight {
 	whole := &flight{}
 	var inner *flight
@@ -25,7 +25,7 @@ func (p *process) ask(k *lines.Claim, c lease.Claim, timeout time.Duration, done
 			done(st, err)
 		}
 	}
-	whole.done = func(err error) { // it is given up
+	whole.done = func(err error) { // the caller abandoned the call
 		if inner != nil {
 			inner.end(err)
 		}
@@ -40,7 +40,7 @@ func (p *process) ask(k *lines.Claim, c lease.Claim, timeout time.Duration, done
 			case busy != nil && r.State == "busy":
 				busy()
 			default:
-				finish(p.heard(k, c, asked, r, sub), nil)
+				finish(p.applyReply(k, c, asked, r, sub), nil)
 			}
 		})
 	}
@@ -81,29 +81,29 @@ func (p *process) join(k *lines.Claim, c lease.Claim, sub *conn, timeout time.Du
 		s.do(p, k.Name, func(m *redismodel.Server) {
 			got = m.Join(k.Name, j)
 			if m == &s.model {
-				p.w.judge.joined(p, k.Name, c, got)
+				p.w.checker.joined(p, k.Name, c, got)
 			} // mutant: sim-join-replicas
 		})
-		at, has := s.epoch, s.replicas.have(p, got.State == "held")
+		at, has := s.epoch, s.replicas.acked(p, got.State == "held")
 		return func() { r, epoch, lasts = got, at, has }
 	}, func(err error) {
 		if err == nil && !lasts {
 			err = errTooFew
 		}
 		if err == nil && r.State == "other" {
-			err = errOther
+			err = errCapacity
 			p.book.Forget(k.Name, k.ID, 0, false)
 		}
 		k.Sent(err != nil, p.clock().Sub(asked), once)
 		if err == nil && r.State == "held" {
-			p.w.judge.toldEpoch(c.ID, r.Ticket, epoch)
+			p.w.checker.recordGrant(c.ID, r.Ticket, epoch)
 		}
 		done(asked, r, err)
 	})
 }
 
-// heard is redisstore's: what an answer means, and that the Book learns it.
-func (p *process) heard(k *lines.Claim, c lease.Claim, asked lease.Instant, r redismodel.Reply, sub *conn) lease.Standing {
+// applyReply converts a join reply and passes it to the Book, as redisstore does.
+func (p *process) applyReply(k *lines.Claim, c lease.Claim, asked lease.Instant, r redismodel.Reply, sub *conn) lease.Standing {
 	if r.State == "waiting" && r.Here == 0 {
 		p.missed(sub)
 	}
@@ -128,18 +128,18 @@ func foreign(r redismodel.Reply) bool {
 	return r.Taken && (len(r.Value) < 22 || r.Left < 0)
 }
 
-// errOther: the name is in use by another capacity.
-var errOther = errors.New("other slots")
+// errCapacity means that the lock is in use with a different capacity.
+var errCapacity = errors.New("capacity mismatch")
 
-// tail is that of every token here: nobody asks for owners.
+// tail is the suffix of every token. The simulation does not inspect owners.
 const tail = ".u=sim"
 
 func token(id string, ticket uint64) string {
 	return lease.TokenHead(id) + strconv.FormatUint(ticket, 10) + tail
 }
 
-// leave leaves; with lasting it fails with errTooFew where a fail-over may undo it.
-func (p *process) leave(name, id, only, remember string, lasting bool, timeout time.Duration, done func(redismodel.Reply, error)) *flight {
+// leave sends a leave. If durable is true, it fails with errTooFew when a failover could undo it.
+func (p *process) leave(name, id, only, remember string, durable bool, timeout time.Duration, done func(redismodel.Reply, error)) *flight {
 	s := p.w.server
 	l := redismodel.Leaving{
 		ID: id, Only: only, Remember: remember, StoneMS: lease.Tombstone.Milliseconds(), Foreign: p.w.plan.gaps, News: "news",
@@ -151,10 +151,10 @@ func (p *process) leave(name, id, only, remember string, lasting bool, timeout t
 		s.do(p, name, func(m *redismodel.Server) {
 			got = m.Leave(name, l)
 			if m == &s.model {
-				p.w.judge.left(name, id, only)
+				p.w.checker.left(name, id, only)
 			}
 		})
-		has := s.replicas.have(p, lasting)
+		has := s.replicas.acked(p, durable)
 		return func() { r, lasts = got, has }
 	}, func(err error) {
 		if err == nil && !lasts {
@@ -174,7 +174,7 @@ func (p *process) renew(name, id string, ticket uint64, ttl, timeout time.Durati
 		s.do(p, name, func(m *redismodel.Server) {
 			got = m.Renew(name, redismodel.Renewal{ID: id, Token: token(id, ticket), Ticket: ticket, TTL: ttl.Milliseconds()}) // mutant: sim-renewal-replicas
 		})
-		at, has := s.epoch, s.replicas.have(p, got.State == "held")
+		at, has := s.epoch, s.replicas.acked(p, got.State == "held")
 		return func() { r, epoch, lasts = got, at, has }
 	}, func(err error) {
 		if err == nil && !lasts {
@@ -198,30 +198,30 @@ type waiter struct {
 	rev   uint64
 	done  func(lease.Standing, error)
 	over  bool
-	woken bool // a look is under way
-	timer int  // the one that counts
+	woken bool // a check is already scheduled
+	timer int  // generation of the current timer
 	began int64
-	poke  *flight
+	poll  *flight
 }
 
 func (p *process) wait(k *lines.Claim, c lease.Claim, rev uint64, done func(lease.Standing, error)) *waiter {
 	wt := &waiter{p: p, k: k, claim: c, rev: rev, done: done, began: p.w.now}
 	p.waiters[k] = wt
-	wt.look()
+	wt.step()
 	return wt
 }
 
-// wake is the Book's: the claim's caller looks as soon as it runs.
+// wake implements Book.Wake. The waiter checks its state as soon as its process runs.
 func (p *process) wake(k *lines.Claim) {
 	if wt := p.waiters[k]; wt != nil && !wt.woken {
 		wt.woken = true
-		p.after(0, wt.look)
+		p.after(0, wt.step)
 	}
 }
 
-func (wt *waiter) look() {
+func (wt *waiter) step() {
 	wt.woken = false
-	if wt.over || wt.poke != nil {
+	if wt.over || wt.poll != nil {
 		return
 	}
 	p := wt.p
@@ -232,13 +232,13 @@ func (wt *waiter) look() {
 	}
 	now := p.clock()
 	if due <= now {
-		wt.poke = p.ask(wt.k, wt.claim, 2*time.Minute, func(_ lease.Standing, err error) {
-			wt.poke = nil
+		wt.poll = p.ask(wt.k, wt.claim, 2*time.Minute, func(_ lease.Standing, err error) {
+			wt.poll = nil
 			if err != nil {
 				wt.end(lease.Standing{}, err)
 				return
 			}
-			wt.look()
+			wt.step()
 		})
 		return
 	}
@@ -246,7 +246,7 @@ func (wt *waiter) look() {
 	timer := wt.timer
 	p.after(min(due.Sub(now), time.Minute), func() {
 		if timer == wt.timer {
-			wt.look()
+			wt.step()
 		}
 	})
 }
@@ -257,10 +257,10 @@ func (wt *waiter) end(st lease.Standing, err error) {
 	}
 	wt.over = true
 	delete(wt.p.waiters, wt.k)
-	if wt.poke != nil {
-		poke := wt.poke
-		wt.poke = nil
-		poke.end(errCancelled)
+	if wt.poll != nil {
+		poll := wt.poll
+		wt.poll = nil
+		poll.end(errCancelled)
 	}
 	wt.done(st, err)
 }

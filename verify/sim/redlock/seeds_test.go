@@ -2,4 +2,4 @@
 
 package redlock
 
-const usual = 12
+const defaultSeeds = 12

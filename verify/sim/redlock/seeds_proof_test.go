@@ -2,4 +2,4 @@
 
 package redlock
 
-const usual = 200
+const defaultSeeds = 200

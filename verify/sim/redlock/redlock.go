@@ -1,18 +1,14 @@
-// Package redlock plays quorums on a clock of its own: independent Redis servers that crash,
-// forget, and whose clocks run at different rates and step; clients that pause and whose
-// wall clocks are wrong; a network that delays, loses, and delivers twice. One seed is one
-// game, always the same.
+// Package redlock simulates quorum locks deterministically in virtual time. Independent Redis
+// servers crash and lose data, and their clocks drift and step. Clients pause and have skewed wall
+// clocks. The network delays, drops and duplicates messages. A seed always produces the same run.
 //
-// What is played is what ships: which answers make a lock, a fence, a kept or a lost hold
-// (internal/vote), by the rules of internal/redismodel, which a test of redisstore keeps the
-// same as the scripts. The calls around that are package quorum's to make, and are made
-// here as it does: client.go.
+// Votes and fences are decided by the production code in internal/vote. The servers are
+// internal/redismodel, and client.go imitates the calls that package quorum makes.
 //
-// Two kinds of games ask for what a quorum promises in each. Where servers keep what they
-// have acknowledged, all clocks step, and fences grow all the same, also where the steps
-// let two hold at once. Where they forget with a restart and no clock steps, nobody
-// ever holds beside another, and fences grow as long as clients' clocks differ by less than
-// the longest lease.
+// There are two scenarios. With durable servers, clocks step, and fences must increase even if a
+// step allows two holders. With servers that lose data on restart, server clocks do not step: holds
+// must never overlap, and fences must increase as long as client clock skew is below the maximum
+// lease.
 package redlock
 
 import (
@@ -27,25 +23,25 @@ import (
 
 const (
 	ttl         = 10 * time.Second
-	longest     = 20 * time.Second // of all leases
+	longest     = 20 * time.Second // maximum lease
 	nodeTimeout = 250 * time.Millisecond
-	faults      = 3 * time.Minute // for so long things go wrong
-	calm        = 2 * time.Minute // and then no more
-	pause       = time.Second     // at most, between two rounds of a client
-	traced      = 30              // events that a failure tells
+	faults      = 3 * time.Minute // duration of the fault phase
+	calm        = 2 * time.Minute // duration of the recovery phase
+	pause       = time.Second     // maximum delay between a client's attempts
+	traced      = 30              // number of events reported on failure
 	lockKey     = "lock:x"
 )
 
-// Result is how a game went.
+// Result is the outcome of a run.
 type Result struct {
 	Seed         uint64
-	Durable      bool // servers keep what they have acknowledged, and clocks step
+	Durable      bool // servers persist acknowledged writes, and clocks step
 	Failure      string
-	Trace        string // of a Failure: what happened last
+	Trace        string // last events before the failure
 	Steps        int
 	Holds        int
 	Lost         int
-	Overlaps     int // where clocks step; where they do not it is a Failure
+	Overlaps     int // allowed only if clocks step
 	SecondRounds int
 	Restarts     int
 }
@@ -55,7 +51,7 @@ func (r Result) String() string {
 		r.Holds, r.Lost, r.Overlaps, r.SecondRounds, 100*float64(r.SecondRounds)/float64(max(r.Holds, 1)), r.Restarts)
 }
 
-// world is one game. Times are those of true time, which nobody in it knows.
+// world is the state of one run. Times are in true time, which clients and servers cannot read.
 type world struct {
 	Result
 	rand    *rand.Rand
@@ -65,10 +61,10 @@ type world struct {
 	servers []*server
 	clients []*client
 
-	fences  map[uint64]bool // of the acquisitions that were completed
-	highest uint64          // of these
+	fences  map[uint64]bool // fences of completed acquisitions
+	highest uint64          // highest of those fences
 	after   int             // acquisitions since the faults ended
-	told    []string
+	log     []string
 }
 
 type server struct {
@@ -77,11 +73,11 @@ type server struct {
 	rate   float64
 	ahead  time.Duration
 	booted time.Duration
-	down   time.Duration // until then
+	down   time.Duration // end of the current outage
 }
 
-// Play plays a game.
-func Play(seed uint64) Result {
+// Run runs the simulation for one seed.
+func Run(seed uint64) Result {
 	w := &world{rand: rand.New(rand.NewPCG(seed, 1)), fences: make(map[uint64]bool)}
 	w.Seed, w.Durable = seed, seed%2 == 0
 	for number := range []int{3, 3, 3, 5, 4}[w.rand.IntN(5)] {
@@ -95,14 +91,14 @@ func Play(seed uint64) Result {
 		w.clients = append(w.clients, c)
 		w.in(w.upTo(time.Second), c.begin)
 	}
-	w.trouble()
+	w.injectFaults()
 	for w.Failure == "" && len(w.events) > 0 {
 		e := heap.Pop(&w.events).(event)
 		w.now = e.at
 		w.Steps++
 		e.do()
 	}
-	w.rest()
+	w.checkIdle()
 	return w.Result
 }
 
@@ -110,8 +106,8 @@ func (w *world) upTo(d time.Duration) time.Duration { return time.Duration(w.ran
 func (w *world) chance(percent float64) bool        { return w.rand.Float64()*100 < percent }
 func (w *world) rate() float64                      { return 0.996 + 0.008*w.rand.Float64() }
 
-// skew is how wrong a client's wall clock is: by less than the longest lease where servers
-// forget, and by anything else.
+// skew returns a random offset for a client's wall clock. It is below the maximum lease unless
+// servers are durable.
 func (w *world) skew() time.Duration {
 	if w.Durable {
 		return w.upTo(20*time.Minute) - 10*time.Minute
@@ -122,18 +118,18 @@ func (w *world) skew() time.Duration {
 func (w *world) fail(format string, args ...any) {
 	if w.Failure == "" {
 		w.Failure = fmt.Sprintf("seed %d, after %v: ", w.Seed, w.now) + fmt.Sprintf(format, args...)
-		w.Trace = strings.Join(w.told[max(0, len(w.told)-traced):], "\n")
+		w.Trace = strings.Join(w.log[max(0, len(w.log)-traced):], "\n")
 	}
 }
 
-func (w *world) tell(format string, args ...any) {
-	w.told = append(w.told, fmt.Sprintf("%12v  ", w.now.Round(time.Microsecond))+fmt.Sprintf(format, args...))
+func (w *world) tracef(format string, args ...any) {
+	w.log = append(w.log, fmt.Sprintf("%12v  ", w.now.Round(time.Microsecond))+fmt.Sprintf(format, args...))
 }
 
 func (w *world) quiet() bool { return w.now > faults }
 
-// trouble lets servers crash and clocks step until the faults are over.
-func (w *world) trouble() {
+// injectFaults injects random faults until the fault phase ends.
+func (w *world) injectFaults() {
 	if w.quiet() {
 		return
 	}
@@ -147,39 +143,39 @@ func (w *world) trouble() {
 		if !w.Durable {
 			s.Restore(nil)
 		}
-		w.tell("server %d is down until %v", s.number, s.down)
+		w.tracef("server %d is down until %v", s.number, s.down)
 	case 1:
 		c.paused = w.now + w.upTo(2*ttl)
-		w.tell("client %d stands still until %v", c.number, c.paused)
+		w.tracef("client %d is paused until %v", c.number, c.paused)
 	case 2:
 		if w.Durable {
 			s.ahead += w.upTo(4*ttl) - 2*ttl
-			w.tell("the clock of server %d steps: now %v ahead", s.number, s.ahead)
+			w.tracef("the clock of server %d steps: now %v ahead", s.number, s.ahead)
 		}
 	case 3:
 		c.wall = w.skew()
 	case 4:
 		c.cut[s.number] = w.now + w.upTo(4*ttl)
-		w.tell("client %d does not reach server %d until %v", c.number, s.number, c.cut[s.number])
+		w.tracef("client %d is partitioned from server %d until %v", c.number, s.number, c.cut[s.number])
 	}
-	w.in(time.Second+w.upTo(8*time.Second), w.trouble)
+	w.in(time.Second+w.upTo(8*time.Second), w.injectFaults)
 }
 
-// rest is when nobody does anything any more.
-func (w *world) rest() {
+// checkIdle checks the final state after all activity has stopped.
+func (w *world) checkIdle() {
 	if w.Failure != "" {
 		return
 	}
-	// Who of those that wait is next is chance: a quorum has no queue. That nobody gets
-	// anything would be a lock that is stuck.
+	// A quorum has no queue, so no particular client is guaranteed the lock. If none acquired it,
+	// the lock is stuck.
 	if w.after == 0 {
-		w.fail("nobody has had anything since the faults ended")
+		w.fail("no client acquired the lock after the faults ended")
 	}
 	w.now += 2 * ttl
 	for i, s := range w.servers {
 		s.tick(w.now)
 		if id, _ := s.Name(lockKey).Holder(); id != "" {
-			w.fail("server %d keeps the lock for nobody", i)
+			w.fail("server %d has a leaked lock", i)
 		}
 	}
 }
@@ -189,8 +185,8 @@ func (s *server) tick(now time.Duration) {
 	s.Now = 1_800_000_000_000_000 + time.Duration(float64(now)*s.rate+float64(s.ahead)).Microseconds()
 }
 
-// call sends f to a server, and its answer back; ok is false where none comes in time. A call
-// may be carried out twice, late, or without an answer.
+// call runs f on server i and passes the result to answer, with ok false on timeout. A request may
+// be applied twice or late, and its response may be lost.
 func call[T any](c *client, i int, f func(s *server) T, answer func(st T, ok bool)) {
 	w, s := c.w, c.w.servers[i]
 	trip := func() time.Duration {
@@ -227,7 +223,7 @@ func call[T any](c *client, i int, f func(s *server) T, answer func(st T, ok boo
 			w.in(trip(), arrive)
 		}
 		if !w.quiet() && w.now >= c.cut[i] && w.chance(1) {
-			w.in(trip()+w.upTo(time.Second), arrive) // once more
+			w.in(trip()+w.upTo(time.Second), arrive) // duplicate
 		}
 	})
 	w.in(nodeTimeout, func() {
@@ -241,7 +237,7 @@ func call[T any](c *client, i int, f func(s *server) T, answer func(st T, ok boo
 	})
 }
 
-// in does something after that time.
+// in schedules do to run after d.
 func (w *world) in(d time.Duration, do func()) {
 	w.order++
 	heap.Push(&w.events, event{w.now + d, w.order, do})

@@ -2,4 +2,4 @@
 
 package sim
 
-const usual = 1000
+const defaultSeeds = 1000
