@@ -12,41 +12,41 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-const usual = 30
+const defaultSeeds = 30
 
-// TestTheGamesFindWhatIsBroken, or they prove nothing.
+// The checks must detect deliberately broken stores.
 func TestTheGamesFindWhatIsBroken(t *testing.T) {
 	client.Silence()
-	for name, break_ := range map[string]func(driver.Store) driver.Store{
-		"trusts for twice the lease": func(s driver.Store) driver.Store { return generous{s} },
-		"does not release":           func(s driver.Store) driver.Store { return keeping{s} },
+	for name, wrap := range map[string]func(driver.Store) driver.Store{
+		"overstates the lease": func(s driver.Store) driver.Store { return shortLeaseStore{s} },
+		"does not release":     func(s driver.Store) driver.Store { return noReleaseStore{s} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(30) {
 				found := 0
 				synctest.Test(t, func(t *testing.T) {
-					g := &game{t: t, seed: seed, quiet: true}
-					g.play(break_)
-					found = g.faults
+					sc := &scenario{t: t, seed: seed, quiet: true}
+					sc.run(wrap)
+					found = sc.faults
 				})
 				if found > 0 {
 					return
 				}
 			}
-			t.Error("30 games have found nothing")
+			t.Error("30 runs did not detect the broken store")
 		})
 	}
 }
 
-// generous tells of a lease that is longer than the one that was asked for.
-type generous struct{ driver.Store }
+// shortLeaseStore requests a shorter lease than the caller expects and only pretends to renew it.
+type shortLeaseStore struct{ driver.Store }
 
-func (g generous) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+func (sc shortLeaseStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	c.TTL /= 4
-	return g.Store.Join(ctx, name, c)
+	return sc.Store.Join(ctx, name, c)
 }
 
-func (g generous) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+func (sc shortLeaseStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	outcomes := make([]driver.Outcome, len(refs))
 	for i := range outcomes {
 		outcomes[i].State = lease.Held
@@ -54,9 +54,9 @@ func (g generous) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome
 	return outcomes
 }
 
-// keeping says that it has released.
-type keeping struct{ driver.Store }
+// noReleaseStore reports success without releasing.
+type noReleaseStore struct{ driver.Store }
 
-func (keeping) Leave(context.Context, string, string, uint64, lease.Seal) (lease.Standing, error) {
+func (noReleaseStore) Leave(context.Context, string, string, uint64, lease.Seal) (lease.Standing, error) {
 	return lease.Standing{State: lease.Held}, nil
 }

@@ -23,19 +23,19 @@ import (
 )
 
 var (
-	seeds = flag.Int("seeds", usual, "how many games")
-	first = flag.Uint64("first", 1, "seed of the first game; 0: a new one")
+	seeds = flag.Int("seeds", defaultSeeds, "number of runs")
+	first = flag.Uint64("first", 1, "first seed; 0 picks a random one")
 )
 
 const (
 	processes  = 3
-	goroutines = 3 // in each
+	goroutines = 3 // per process
 	names      = 2
 	ttl        = 3 * time.Second
-	turns      = 8 // calls of each goroutine
+	turns      = 8 // acquisitions per goroutine
 
-	// A name may be free with a waiter for so long: a lease runs out, a grant that nobody took
-	// runs out, and the connections that the client makes again take their time.
+	// bound is how long a lock may go unused while it has a waiter. It allows for one expiring
+	// lease, one expiring unclaimed grant, and reconnection.
 	bound = 2*ttl + 3*time.Second
 )
 
@@ -49,14 +49,14 @@ func TestTheDriverInVirtualTime(t *testing.T) {
 	for i := range *seeds {
 		seed := from + uint64(i)
 		synctest.Test(t, func(t *testing.T) {
-			g := &game{t: t, seed: seed}
-			g.play(nil)
-			all.add(g)
+			sc := &scenario{t: t, seed: seed}
+			sc.run(nil)
+			all.add(sc)
 		})
 	}
-	t.Logf("%d games from seed %d: %d calls, %d holds, %d lost, %d connections broken, %v of time", *seeds, from, all.calls, all.holds, all.lost, all.broken, all.time.Round(time.Second))
+	t.Logf("%d runs from seed %d: %d calls, %d holds, %d lost, %d connections broken, %v of virtual time", *seeds, from, all.calls, all.holds, all.lost, all.broken, all.time.Round(time.Second))
 	if all.holds < *seeds*10 || all.broken < *seeds || *seeds >= 10 && all.lost == 0 {
-		t.Errorf("this proves little: %+v", all)
+		t.Errorf("insufficient coverage: %+v", all)
 	}
 }
 
@@ -65,16 +65,16 @@ type tally struct {
 	time                       time.Duration
 }
 
-func (a *tally) add(g *game) {
-	a.calls, a.holds, a.lost, a.broken = a.calls+g.calls, a.holds+g.holds, a.lost+g.lost, a.broken+g.broken
-	a.time += time.Since(g.began)
+func (a *tally) add(sc *scenario) {
+	a.calls, a.holds, a.lost, a.broken = a.calls+sc.calls, a.holds+sc.holds, a.lost+sc.lost, a.broken+sc.broken
+	a.time += time.Since(sc.began)
 }
 
-// game is one bubble.
-type game struct {
+// scenario is one run in a synctest bubble.
+type scenario struct {
 	t     *testing.T
 	seed  uint64
-	quiet bool // what is wrong is counted only
+	quiet bool // count violations without failing the test
 	began time.Time
 
 	server *miniredis.Miniredis
@@ -84,34 +84,34 @@ type game struct {
 	conns  []*conn
 	held   map[string]map[*redlatch.Held]bool
 	fences map[string]uint64
-	freed  map[string]time.Time // since when nobody holds it
+	freed  map[string]time.Time // when each lock became free
 	waits  map[string]int
 	tally
 	faults int
 }
 
-func (g *game) wrong(format string, args ...any) {
-	g.faults++
-	if !g.quiet {
-		g.t.Errorf("seed %d, after %v: %s", g.seed, time.Since(g.began), fmt.Sprintf(format, args...))
+func (sc *scenario) errorf(format string, args ...any) {
+	sc.faults++
+	if !sc.quiet {
+		sc.t.Errorf("seed %d, after %v: %s", sc.seed, time.Since(sc.began), fmt.Sprintf(format, args...))
 	}
 }
 
-func (g *game) play(wrap func(driver.Store) driver.Store) {
-	g.began, g.random = time.Now(), rand.New(rand.NewPCG(g.seed, 0))
-	g.held, g.fences = make(map[string]map[*redlatch.Held]bool), make(map[string]uint64)
-	g.freed, g.waits = make(map[string]time.Time), make(map[string]int)
-	g.server = miniredis.NewMiniRedis()
-	g.server.ClockTTL(true)
-	var players, process sync.WaitGroup
-	over := make(chan struct{})
+func (sc *scenario) run(wrap func(driver.Store) driver.Store) {
+	sc.began, sc.random = time.Now(), rand.New(rand.NewPCG(sc.seed, 0))
+	sc.held, sc.fences = make(map[string]map[*redlatch.Held]bool), make(map[string]uint64)
+	sc.freed, sc.waits = make(map[string]time.Time), make(map[string]int)
+	sc.server = miniredis.NewMiniRedis()
+	sc.server.ClockTTL(true)
+	var workers, process sync.WaitGroup
+	done := make(chan struct{})
 	for p := range processes {
-		// Each command has a connection of its own at hand: with fewer, a timer of the client's
-		// passes from one bubble to the next.
-		c := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", PoolSize: 50, Dialer: g.dial, MaxRetries: p - 1})
+		// The pool is large enough that no command waits for a connection. Otherwise go-redis
+		// reuses a pooled timer across bubbles.
+		c := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1", PoolSize: 50, Dialer: sc.dial, MaxRetries: p - 1})
 		store, err := redisstore.New(c, redisstore.Options{})
 		if err != nil {
-			g.t.Fatal(err)
+			sc.t.Fatal(err)
 		}
 		var s driver.Store = store
 		if wrap != nil {
@@ -119,224 +119,225 @@ func (g *game) play(wrap func(driver.Store) driver.Store) {
 		}
 		locks, err := redlatch.New(s, redlatch.Config{Owner: redlatch.Owner{Name: fmt.Sprint(p)}, OnUnavailable: redlatch.Wait})
 		if err != nil {
-			g.t.Fatal(err)
+			sc.t.Fatal(err)
 		}
 		for n := range goroutines {
-			random := rand.New(rand.NewPCG(g.seed, uint64(1+p*goroutines+n)))
-			players.Go(func() {
+			random := rand.New(rand.NewPCG(sc.seed, uint64(1+p*goroutines+n)))
+			workers.Go(func() {
 				for range turns {
-					g.turn(locks, random)
+					sc.turn(locks, random)
 				}
 			})
 		}
 		process.Go(func() {
-			<-over
+			<-done
 			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 			defer cancel()
 			if err := errors.Join(locks.Close(ctx), store.Close(), c.Close()); err != nil && wrap == nil {
-				g.t.Errorf("seed %d: closing: %v", g.seed, err)
+				sc.t.Errorf("seed %d: closing: %v", sc.seed, err)
 			}
 		})
 	}
-	process.Go(func() { g.breakConnections(over) })
-	players.Wait()
-	close(over)
+	process.Go(func() { sc.breakConnections(done) })
+	workers.Wait()
+	close(done)
 	process.Wait()
-	g.server.Close()
-	time.Sleep(5 * time.Second) // what the client library does in the background ends
+	sc.server.Close()
+	time.Sleep(5 * time.Second) // let go-redis's background goroutines exit
 }
 
-// turn is one call and what comes of it.
-func (g *game) turn(locks *redlatch.Locker, random *rand.Rand) {
+// turn acquires, holds and releases a lock once.
+func (sc *scenario) turn(locks *redlatch.Locker, random *rand.Rand) {
 	name := fmt.Sprint("n", random.IntN(names))
 	length := func(most time.Duration) time.Duration { return time.Duration(random.Int64N(int64(most))) }
 	o := redlatch.Options{TTL: ttl, NoRenew: random.IntN(3) == 0, Confirm: random.IntN(3) == 0}
 	ctx, cancel := context.WithTimeout(context.Background(), length(20*ttl))
 	defer cancel()
-	g.begin(name)
+	sc.begin(name)
 	held, err := locks.Lock(ctx, name, o)
-	g.got(name, held)
+	sc.acquired(name, held)
 	if err != nil {
 		time.Sleep(length(ttl))
 		return
 	}
 	end := time.NewTimer(length(3 * ttl))
 	defer end.Stop()
-	again := time.NewTicker(ttl / 10)
-	defer again.Stop()
+	ticker := time.NewTicker(ttl / 10)
+	defer ticker.Stop()
 	for on := true; on; {
-		g.look(name)
+		sc.check(name)
 		select {
-		case <-again.C:
+		case <-ticker.C:
 			continue
 		case <-held.Context().Done():
 		case <-end.C:
 		}
 		on = false
 	}
-	g.gone(name, held)
+	sc.released(name, held)
 	if err := held.Unlock(); errors.Is(err, redlatch.ErrLost) {
-		g.mu.Lock()
-		g.lost++
-		g.mu.Unlock()
+		sc.mu.Lock()
+		sc.lost++
+		sc.mu.Unlock()
 	}
 }
 
-func (g *game) begin(name string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (sc *scenario) begin(name string) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	g.calls++
-	if g.waits[name]++; g.waits[name] == 1 {
-		g.freed[name] = time.Now() // nobody was there to be kept waiting
+	sc.calls++
+	if sc.waits[name]++; sc.waits[name] == 1 {
+		sc.freed[name] = time.Now() // idle time counts only while there is a waiter
 	}
 }
 
-// got looks at a grant: it is the only one that is trusted, its fence is the highest, and
-// nobody waited for too long while nobody held the name.
-func (g *game) got(name string, held *redlatch.Held) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// acquired checks that a new hold is the only valid one, has the highest fence, and was granted
+// without excessive delay.
+func (sc *scenario) acquired(name string, held *redlatch.Held) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	if g.waits[name]--; held == nil {
+	if sc.waits[name]--; held == nil {
 		return
 	}
-	g.holds++
-	if fence := held.Fence(); held.Valid() && fence <= g.fences[name] {
-		g.wrong("%s: the fence %d after %d", name, fence, g.fences[name])
+	sc.holds++
+	if fence := held.Fence(); held.Valid() && fence <= sc.fences[name] {
+		sc.errorf("%s: fence %d follows %d", name, fence, sc.fences[name])
 	}
-	g.fences[name] = max(g.fences[name], held.Fence())
-	if len(g.held[name]) == 0 && time.Since(g.freed[name]) > bound {
-		g.wrong("%s: nobody held it for %v, and it was waited for", name, time.Since(g.freed[name]))
+	sc.fences[name] = max(sc.fences[name], held.Fence())
+	if len(sc.held[name]) == 0 && time.Since(sc.freed[name]) > bound {
+		sc.errorf("%s: free for %v despite a waiter", name, time.Since(sc.freed[name]))
 	}
-	if g.held[name] == nil {
-		g.held[name] = make(map[*redlatch.Held]bool)
+	if sc.held[name] == nil {
+		sc.held[name] = make(map[*redlatch.Held]bool)
 	}
-	g.held[name][held] = true
-	g.overlap(name)
+	sc.held[name][held] = true
+	sc.overlap(name)
 }
 
-func (g *game) gone(name string, held *redlatch.Held) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (sc *scenario) released(name string, held *redlatch.Held) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	delete(g.held[name], held)
-	g.freed[name] = time.Now()
+	delete(sc.held[name], held)
+	sc.freed[name] = time.Now()
 }
 
-func (g *game) look(name string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (sc *scenario) check(name string) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	g.overlap(name)
+	sc.overlap(name)
 }
 
-func (g *game) overlap(name string) {
+func (sc *scenario) overlap(name string) {
 	trusted := 0
-	for held := range g.held[name] {
+	for held := range sc.held[name] {
 		if held.Valid() {
 			trusted++
 		}
 	}
 	if trusted > 1 {
-		g.wrong("%s: %d hold it at one time", name, trusted)
+		sc.errorf("%s: %d simultaneous holders", name, trusted)
 	}
 }
 
-// breakConnections breaks one now and then, and makes others late for a while.
-func (g *game) breakConnections(over <-chan struct{}) {
+// breakConnections randomly closes connections and delays responses.
+func (sc *scenario) breakConnections(done <-chan struct{}) {
 	for {
 		select {
-		case <-over:
-			g.late(0)
+		case <-done:
+			sc.late(0)
 			return
-		case <-time.After(g.upTo(ttl)):
+		case <-time.After(sc.upTo(ttl)):
 		}
-		switch g.pick(4) {
+		switch sc.pick(4) {
 		case 0:
-			g.late(g.upTo(ttl / 3))
+			sc.late(sc.upTo(ttl / 3))
 		case 1:
-			g.late(0)
+			sc.late(0)
 		default:
-			g.cut()
+			sc.cut()
 		}
 	}
 }
 
-func (g *game) pick(n int) int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (sc *scenario) pick(n int) int {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	return g.random.IntN(n)
+	return sc.random.IntN(n)
 }
 
-func (g *game) upTo(most time.Duration) time.Duration { return time.Duration(g.pick(int(most))) }
+func (sc *scenario) upTo(most time.Duration) time.Duration { return time.Duration(sc.pick(int(most))) }
 
-func (g *game) cut() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (sc *scenario) cut() {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	if len(g.conns) == 0 {
+	if len(sc.conns) == 0 {
 		return
 	}
-	i := g.random.IntN(len(g.conns))
-	c := g.conns[i]
-	g.conns = append(g.conns[:i], g.conns[i+1:]...)
-	g.broken++
+	i := sc.random.IntN(len(sc.conns))
+	c := sc.conns[i]
+	sc.conns = append(sc.conns[:i], sc.conns[i+1:]...)
+	sc.broken++
 	c.cut()
 }
 
-func (g *game) late(by time.Duration) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
+func (sc *scenario) late(by time.Duration) {
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	for _, c := range g.conns {
+	for _, c := range sc.conns {
 		c.late = by
 	}
 }
 
-// conn is a connection through which answers can be late: the commands were carried out in
-// time. Nobody waits with a mutex for somebody who sleeps, which would stop the bubble's
-// clock: what comes is taken at once and kept. New connections are in time, since the client
-// library makes a subscription's with a mutex.
+// conn is a connection that can delay responses. Requests are not delayed.
+//
+// The bubble's clock stops if a goroutine waits for a mutex whose owner sleeps, so responses are
+// read immediately and buffered. For the same reason, new connections have no delay: go-redis holds
+// a mutex while it subscribes.
 type conn struct {
-	g      *game
+	sc     *scenario
 	client net.Conn
 	server net.Conn
 	late   time.Duration // guarded by g.mu
 }
 
-// piece is what arrives at a time.
-type piece struct {
+// chunk is response data and its delivery time.
+type chunk struct {
 	bytes []byte
 	at    time.Time
 }
 
-func (g *game) dial(context.Context, string, string) (net.Conn, error) {
-	server, err := g.server.Dial()
+func (sc *scenario) dial(context.Context, string, string) (net.Conn, error) {
+	server, err := sc.server.Dial()
 	if err != nil {
 		return nil, err
 	}
 	mine, ours := net.Pipe()
-	c := &conn{g: g, client: ours, server: server}
-	pieces := make(chan piece, 10_000)
+	c := &conn{sc: sc, client: ours, server: server}
+	chunks := make(chan chunk, 10_000)
 	go func() {
 		_, _ = io.Copy(server, ours)
 		c.cut()
 	}()
 	go func() {
-		defer close(pieces)
+		defer close(chunks)
 		for {
 			b := make([]byte, 4096)
 			n, err := server.Read(b)
 			if err != nil {
 				return
 			}
-			pieces <- piece{b[:n], time.Now().Add(c.delay())}
+			chunks <- chunk{b[:n], time.Now().Add(c.delay())}
 		}
 	}()
 	go func() {
-		for p := range pieces {
+		for p := range chunks {
 			time.Sleep(time.Until(p.at))
 			if _, err := ours.Write(p.bytes); err != nil {
 				break
@@ -344,16 +345,16 @@ func (g *game) dial(context.Context, string, string) (net.Conn, error) {
 		}
 		c.cut()
 	}()
-	g.mu.Lock()
-	defer g.mu.Unlock()
+	sc.mu.Lock()
+	defer sc.mu.Unlock()
 
-	g.conns = append(g.conns, c)
+	sc.conns = append(sc.conns, c)
 	return mine, nil
 }
 
 func (c *conn) delay() time.Duration {
-	c.g.mu.Lock()
-	defer c.g.mu.Unlock()
+	c.sc.mu.Lock()
+	defer c.sc.mu.Unlock()
 
 	return c.late
 }

@@ -1,9 +1,8 @@
-// Package bubble has the production code of redisstore and its client library play with a
-// Redis in Go (miniredis, which runs the same Lua) in virtual time, inside testing/synctest:
-// leases and safety nets that take minutes are tried in milliseconds, with connections that
-// are late and break.
+// Package bubble runs redisstore and go-redis against miniredis, which executes the real Lua
+// scripts, in the virtual time of testing/synctest. Leases and fallback timers that last minutes
+// are tested in milliseconds, over slow and failing connections.
 //
-// It stands between verify/sim, where the rules alone play millions of games that can be
-// played again, and torture, where nothing is made up. A bubble is not deterministic: a seed
-// makes a failure likely again. What it leaves out: processes, and servers that fail.
+// It covers more production code than verify/sim and is faster than verify/torture, which uses real
+// servers. It is not deterministic: reusing a seed only makes a failure likely to recur. Process
+// and server failures are not covered.
 package bubble

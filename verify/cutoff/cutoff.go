@@ -1,15 +1,13 @@
 //go:build unix
 
-// Package cutoff cuts the holder of a lock off from its Redis server and measures by how
-// much the end of its context comes before somebody else can have the lock. The server
-// and the other client stay well: it is the network that is broken, in a relay.
+// Package cutoff partitions a lock holder from its Redis server and measures how long before the
+// next acquisition its context is canceled. A relay injects the fault; the server and the other
+// client stay healthy.
 //
-// Two things are looked at. When the other client's call returns with the lock, the
-// holder's Valid must say no: that is the promise, and no scheduling can excuse a yes. And
-// a goroutine that only waits for the context's end notes when it heard of it; from there
-// to the moment at which the other one has the lock is the margin. It has in it the drift
-// that trust is shortened by (1 % of the TTL and 2 ms), and what a waiter takes to notice
-// that the lease is over.
+// When the other client acquires the lock, the first holder's Valid must return false, regardless
+// of scheduling. The margin is the time from when a goroutine observes the cancellation to that
+// acquisition. It consists of the drift allowance (1% of the TTL plus 2 ms) and the time a waiter
+// takes to notice the expiry.
 package cutoff
 
 import (
@@ -28,23 +26,24 @@ import (
 	"github.com/redlatch/redlatch/verify/quantile"
 )
 
-// Config is the size of a run.
+// Config configures a run.
 type Config struct {
 	Rounds int
-	Lanes  int           // rounds at one time, each with a relay and a name of its own
-	TTL    time.Duration // the shortest; the longest is 5/3 of it
+	Lanes  int           // concurrent rounds, each with its own relay and lock name
+	TTL    time.Duration // minimum TTL; the maximum is 5/3 of it
 	Seed   uint64
 
-	wrap func(driver.Store) driver.Store // breaks the product on purpose; nil: not
+	wrap func(driver.Store) driver.Store // if set, injects a bug
 }
 
-// Result is what came of a run.
+// Result is the outcome of a run.
 type Result struct {
-	Margins quantile.Spread // from the context's end to the other one's lock; where the machine is busy it may be negative
+	Margins quantile.Spread // from cancellation to the next acquisition; may be negative on a busy machine
 	Faults  []string
 }
 
-// Run runs the rounds. The error says that a round did not work, whatever it was to show.
+// Run runs the rounds. An error means that a round could not be completed. Violations are reported
+// in the Result.
 func Run(ctx context.Context, cfg Config) (Result, error) {
 	server, err := servertest.StartRedis(ctx, servertest.RedisConfig{})
 	if err != nil {
@@ -60,7 +59,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	var work sync.WaitGroup
 	for i := range cfg.Lanes {
 		work.Go(func() {
-			err := lap(ctx, server.Addr(), i, cfg, func(round int, margin time.Duration, faults []string) {
+			err := runLane(ctx, server.Addr(), i, cfg, func(round int, margin time.Duration, faults []string) {
 				mu.Lock()
 				defer mu.Unlock()
 				margins = append(margins, margin)
@@ -78,8 +77,8 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	return result, errors.Join(errs...)
 }
 
-// lap runs the rounds of one lane and tells what came of each.
-func lap(ctx context.Context, addr string, number int, cfg Config, tell func(round int, margin time.Duration, faults []string)) error {
+// runLane runs the rounds of one lane and reports each result.
+func runLane(ctx context.Context, addr string, number int, cfg Config, report func(round int, margin time.Duration, faults []string)) error {
 	l, err := newLane(addr, number, cfg)
 	if err != nil {
 		return err
@@ -90,19 +89,19 @@ func lap(ctx context.Context, addr string, number int, cfg Config, tell func(rou
 		if err != nil {
 			return fmt.Errorf("round %d: %w", round, err)
 		}
-		tell(round, margin, faults)
+		report(round, margin, faults)
 	}
 	return nil
 }
 
 // lane is a pair of clients, one of them behind a relay.
 type lane struct {
-	name   string
-	ttl    time.Duration
-	random *rand.Rand
-	relay  *relay.Relay
-	cut    *client.Client // the holder that is cut off
-	well   *client.Client // the other one
+	name    string
+	ttl     time.Duration
+	random  *rand.Rand
+	relay   *relay.Relay
+	cut     *client.Client // partitioned holder
+	healthy *client.Client // competing client
 }
 
 func newLane(addr string, number int, cfg Config) (*lane, error) {
@@ -110,25 +109,25 @@ func newLane(addr string, number int, cfg Config) (*lane, error) {
 		name: fmt.Sprint("lane-", number), ttl: cfg.TTL, random: rand.New(rand.NewPCG(cfg.Seed, uint64(number))),
 	}
 	var err error
-	// A relay that does not understand something cuts that connection, which the round sees.
+	// On a protocol error the relay closes the connection, which the round detects.
 	if l.relay, err = relay.New(addr, func(error) {}); err != nil {
 		return nil, err
 	}
 	if l.cut, err = client.New(l.relay.Addr(), "cut off", cfg.wrap); err != nil {
 		return nil, err
 	}
-	l.well, err = client.New(addr, "well", nil)
+	l.healthy, err = client.New(addr, "well", nil)
 	return l, err
 }
 
 func (l *lane) close() {
 	l.relay.Close()
 	l.cut.Close()
-	l.well.Close()
+	l.healthy.Close()
 }
 
-// round cuts the holder off at some moment of its lease, or just while a renewal is under
-// way, in one direction or both, with or without somebody who waits for the lock already.
+// round partitions the holder in one or both directions, either at a random time or during a
+// renewal. The other client starts waiting before or after the partition.
 func (l *lane) round(ctx context.Context) (margin time.Duration, faults []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*servertest.Patience)
 	defer cancel()
@@ -138,21 +137,21 @@ func (l *lane) round(ctx context.Context) (margin time.Duration, faults []string
 		return 0, nil, err
 	}
 	ended := make(chan time.Time, 1)
-	go func() { // it ends with the hold, at its Unlock at the latest
+	go func() { // exits on Unlock at the latest
 		<-held.Context().Done()
 		ended <- time.Now()
 	}()
-	others := make(chan got, 1)
+	others := make(chan lockResult, 1)
 	other := func() {
-		held, err := client.Lock(ctx, l.well.Locks, l.name, redlatch.Options{TTL: time.Hour}) // whatever it loses, it is not for want of a renewal
-		others <- got{held, err, time.Now()}
+		held, err := client.Lock(ctx, l.healthy.Locks, l.name, redlatch.Options{TTL: time.Hour}) // long enough to need no renewal
+		others <- lockResult{held, err, time.Now()}
 	}
 	waits := l.random.IntN(2) == 0
 	if waits {
 		go other()
 	}
 	way := []relay.Direction{relay.Requests, relay.Replies, relay.Both}[l.random.IntN(3)]
-	if err := l.moment(ctx, held, o.TTL); err != nil {
+	if err := l.awaitCutTime(ctx, held, o.TTL); err != nil {
 		return 0, nil, err
 	}
 	l.relay.Freeze(way)
@@ -167,26 +166,25 @@ func (l *lane) round(ctx context.Context) (margin time.Duration, faults []string
 		return 0, nil, fmt.Errorf("the other client: %w", errors.Join(g.err, client.Unlock(held)))
 	}
 	if stillValid {
-		faults = append(faults, fmt.Sprintf("the holder's Valid says yes when the other one has the lock: %v, frozen %v", o.TTL, way))
+		faults = append(faults, fmt.Sprintf("hold is still valid after another client acquired the lock: TTL %v, frozen %v", o.TTL, way))
 	} else {
-		margin = g.at.Sub(<-ended) // its context ends with Valid
+		margin = g.at.Sub(<-ended) // an invalid hold has a canceled context
 	}
 	if g.held.Fence() <= held.Fence() {
 		faults = append(faults, fmt.Sprintf("fence %d after %d", g.held.Fence(), held.Fence()))
 	}
-	return margin, append(faults, l.comeBack(held, g.held)...), nil
+	return margin, append(faults, l.heal(held, g.held)...), nil
 }
 
-// got is what the other one's call returned.
-type got struct {
+// lockResult is the result of the other client's Lock call.
+type lockResult struct {
 	held *redlatch.Held
 	err  error
 	at   time.Time
 }
 
-// moment returns at some moment of the lease, or when the next renewal has gone through
-// and its answer is under way.
-func (l *lane) moment(ctx context.Context, held *redlatch.Held, ttl time.Duration) error {
+// awaitCutTime returns at a random point in the lease, or just after the next renewal is sent.
+func (l *lane) awaitCutTime(ctx context.Context, held *redlatch.Held, ttl time.Duration) error {
 	if l.random.IntN(2) == 0 {
 		return client.Pause(ctx, time.Duration(l.random.Int64N(int64(ttl))))
 	}
@@ -199,18 +197,18 @@ func (l *lane) moment(ctx context.Context, held *redlatch.Held, ttl time.Duratio
 	return nil
 }
 
-// comeBack lets the network be well again. What the one who was cut off has sent
-// meanwhile arrives now, and must not hurt the other one; its release tells of the loss.
-func (l *lane) comeBack(lost, held *redlatch.Held) (faults []string) {
+// heal ends the partition. The old holder's delayed requests must not affect the new holder, and
+// its Unlock must report the loss.
+func (l *lane) heal(lost, held *redlatch.Held) (faults []string) {
 	l.relay.Thaw()
 	if err := client.Unlock(lost); !errors.Is(err, redlatch.ErrLost) {
-		faults = append(faults, fmt.Sprintf("the release of the lost hold says: %v", err))
+		faults = append(faults, fmt.Sprintf("Unlock of the lost hold = %v, want ErrLost", err))
 	}
 	if valid, cause := held.Valid(), context.Cause(held.Context()); !valid && !client.Outslept(cause) {
-		faults = append(faults, fmt.Sprintf("the other one lost the lock when the first came back: %v", cause))
+		faults = append(faults, fmt.Sprintf("new holder lost the lock when the partition healed: %v", cause))
 	}
 	if err := client.Unlock(held); err != nil && !client.Outslept(err) {
-		faults = append(faults, fmt.Sprintf("the other one's release: %v", err))
+		faults = append(faults, fmt.Sprintf("new holder's Unlock: %v", err))
 	}
 	return faults
 }

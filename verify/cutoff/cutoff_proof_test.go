@@ -20,17 +20,17 @@ func TestTheContextEndsBeforeTheNextOneBegins(t *testing.T) {
 	}
 	t.Logf("seed %d: %v", cfg.Seed, r.Margins)
 	if least := r.Margins.At(0); least <= 0 {
-		t.Errorf("seed %d: a context ended %v after the other one had the lock", cfg.Seed, -least)
+		t.Errorf("seed %d: context canceled %v after the next acquisition", cfg.Seed, -least)
 	}
 	for _, f := range r.Faults {
 		t.Errorf("seed %d: %s", cfg.Seed, f)
 	}
 }
 
-// hopeful takes a renewal without an answer for one that was carried out.
-type hopeful struct{ driver.Store }
+// optimisticStore treats failed renewals as successful.
+type optimisticStore struct{ driver.Store }
 
-func (h hopeful) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+func (h optimisticStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	outs := h.Store.Renew(ctx, refs)
 	for i, out := range outs {
 		if out.Err != nil {
@@ -43,7 +43,7 @@ func (h hopeful) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome 
 func TestAHolderThatTrustsTooLongIsFoundOut(t *testing.T) {
 	cfg := Config{
 		Rounds: 8, Lanes: 8, TTL: 300 * time.Millisecond, Seed: rand.Uint64(),
-		wrap: func(s driver.Store) driver.Store { return hopeful{s} },
+		wrap: func(s driver.Store) driver.Store { return optimisticStore{s} },
 	}
 	r, err := Run(t.Context(), cfg)
 	if err != nil {

@@ -28,11 +28,12 @@ import (
 
 const (
 	serviceTTL = 4 * time.Second
-	nextTTL    = 10 * time.Minute // whatever the next holder loses, it is not for want of a renewal
+	nextTTL    = 10 * time.Minute // long enough to need no renewal
 	tick       = 500 * time.Millisecond
 )
 
-// services decide by themselves when a lease is over. open makes the store of one process, whose locks have that TTL.
+// services lists the stores other than Redis that expire leases on the server. open creates one
+// process's store for locks with the given TTL.
 var services = []struct {
 	name  string
 	start func(t *testing.T) (addr string)
@@ -78,17 +79,17 @@ func openZooKeeper(t *testing.T, addr string, ttl time.Duration) (driver.Store, 
 	return s, s.Close
 }
 
-// A hundred holders on each service, ten of them in each of ten processes, which are cut off one by one.
+// For each store, ten processes with ten holds each are partitioned independently.
 func TestHoldersOfOtherServicesEndBeforeTheNextOnesBegin(t *testing.T) {
 	for _, s := range services {
 		t.Run(s.name, func(t *testing.T) {
 			addr := s.start(t)
-			well := locker(t, s.open, addr, nextTTL, nil)
+			healthy := locker(t, s.open, addr, nextTTL, nil)
 			var sum tally
-			for sum.rounds() < 100 { // a hold that was lost before its process was cut off, on a machine that stood still, is no round
-				sum.play(t, 10, 10, well, func(w *wire) *redlatch.Locker { return locker(t, s.open, w.addr(), serviceTTL, nil) }, addr)
+			for sum.rounds() < 100 { // holds lost to a machine stall before the partition do not count
+				sum.run(t, 10, 10, healthy, func(w *proxy) *redlatch.Locker { return locker(t, s.open, w.addr(), serviceTTL, nil) }, addr)
 			}
-			t.Logf("%d rounds, %d overlaps; from the end of the context to the next one's lock: min %v, median %v",
+			t.Logf("%d rounds, %d overlaps; margin from cancellation to next acquisition: min %v, median %v",
 				sum.rounds(), len(sum.overlaps), sum.spread().At(0).Round(time.Millisecond), sum.spread().At(0.5).Round(time.Millisecond))
 			for _, fault := range append(sum.overlaps, sum.faults...) {
 				t.Error(fault)
@@ -102,10 +103,10 @@ func TestHoldersOfOtherServicesThatTrustTooLongAreFoundOut(t *testing.T) {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
 			addr := s.start(t)
-			well := locker(t, s.open, addr, nextTTL, nil)
+			healthy := locker(t, s.open, addr, nextTTL, nil)
 			var sum tally
-			sum.play(t, 2, 4, well, func(w *wire) *redlatch.Locker {
-				return locker(t, s.open, w.addr(), serviceTTL, func(s driver.Store) driver.Store { return hopeful{s} })
+			sum.run(t, 2, 4, healthy, func(w *proxy) *redlatch.Locker {
+				return locker(t, s.open, w.addr(), serviceTTL, func(s driver.Store) driver.Store { return optimisticStore{s} })
 			}, addr)
 			if len(sum.overlaps) == 0 {
 				t.Errorf("no overlap in %d rounds", sum.rounds())
@@ -129,16 +130,16 @@ func locker(t *testing.T, open func(*testing.T, string, time.Duration) (driver.S
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = l.Close(ctx) // what is left the test has reported
+		_ = l.Close(ctx) // the test has already reported failed releases
 		_ = end()
 	})
 	return l
 }
 
-// tally is what came of the rounds.
+// tally accumulates the results of the rounds.
 type tally struct {
 	mu       sync.Mutex
-	played   int // names so far
+	names    int // number of lock names used
 	margins  []time.Duration
 	overlaps []string
 	faults   []string
@@ -147,47 +148,48 @@ type tally struct {
 func (s *tally) rounds() int             { return len(s.margins) + len(s.overlaps) }
 func (s *tally) spread() quantile.Spread { return quantile.Of(s.margins) }
 
-// play cuts off that many processes, each with that many holds.
-func (s *tally) play(t *testing.T, processes, holds int, well *redlatch.Locker, start func(*wire) *redlatch.Locker, addr string) {
+// run partitions the given number of processes, each with the given number of holds.
+func (s *tally) run(t *testing.T, processes, holds int, healthy *redlatch.Locker, start func(*proxy) *redlatch.Locker, addr string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*servertest.Patience)
 	defer cancel()
 	var work sync.WaitGroup
 	defer work.Wait()
 	for range processes {
-		w := newWire(t, addr)
+		w := newProxy(t, addr)
 		cut := start(w)
-		first := s.played
-		s.played += holds
+		first := s.names
+		s.names += holds
 		work.Go(func() {
-			if err := s.process(ctx, w, cut, well, first, holds); err != nil {
+			if err := s.process(ctx, w, cut, healthy, first, holds); err != nil {
 				t.Error(err)
 			}
 		})
 	}
 }
 
-// process takes the locks, is cut off at some moment of their leases, and comes back when others have them.
-func (s *tally) process(ctx context.Context, w *wire, cut, well *redlatch.Locker, first, holds int) error {
+// process acquires the locks, is partitioned at a random time, and reconnects after another client
+// has acquired them.
+func (s *tally) process(ctx context.Context, w *proxy, cut, healthy *redlatch.Locker, first, holds int) error {
 	all := make([]*redlatch.Held, holds)
 	ended := make([]chan time.Time, holds)
-	others := make([]chan got, holds)
+	others := make([]chan lockResult, holds)
 	next := func(i int) {
-		held, err := client.Lock(ctx, well, all[i].Name(), redlatch.Options{TTL: nextTTL})
+		held, err := client.Lock(ctx, healthy, all[i].Name(), redlatch.Options{TTL: nextTTL})
 		at := time.Now()
 		if err == nil && all[i].Valid() {
 			s.note(&s.overlaps, "%q has two holders", all[i].Name())
 		}
-		others[i] <- got{held, err, at}
+		others[i] <- lockResult{held, err, at}
 	}
 	for i := range all {
 		held, err := client.Lock(ctx, cut, fmt.Sprint("n", first+i), redlatch.Options{TTL: serviceTTL})
 		if err != nil {
 			return err
 		}
-		all[i], ended[i], others[i] = held, make(chan time.Time, 1), make(chan got, 1)
+		all[i], ended[i], others[i] = held, make(chan time.Time, 1), make(chan lockResult, 1)
 		context.AfterFunc(held.Context(), func() { ended[i] <- time.Now() })
-		if i%2 == 0 { // the others come when the holder is away
+		if i%2 == 0 { // the remaining waiters start after the partition
 			go next(i)
 		}
 	}
@@ -195,8 +197,8 @@ func (s *tally) process(ctx context.Context, w *wire, cut, well *redlatch.Locker
 		return err
 	}
 	w.cut()
-	mend := sync.OnceFunc(w.mend)
-	defer mend()
+	heal := sync.OnceFunc(w.heal)
+	defer heal()
 	lostBefore := make([]bool, holds)
 	for i, held := range all {
 		lostBefore[i] = !held.Valid()
@@ -215,16 +217,16 @@ func (s *tally) process(ctx context.Context, w *wire, cut, well *redlatch.Locker
 			s.margin(g.at.Sub(<-ended[i]))
 		}
 	}
-	mend()
+	heal()
 	for i, held := range all {
 		if err := client.Unlock(held); !errors.Is(err, redlatch.ErrLost) {
-			s.note(&s.faults, "the release of %q, which was lost, says: %v", held.Name(), err)
+			s.note(&s.faults, "Unlock of lost hold %q = %v, want ErrLost", held.Name(), err)
 		}
 		if !taken[i].Valid() {
-			s.note(&s.faults, "%q was lost again when its first holder came back: %v", held.Name(), context.Cause(taken[i].Context()))
+			s.note(&s.faults, "new holder lost %q when the partition healed: %v", held.Name(), context.Cause(taken[i].Context()))
 		}
 		if err := client.Unlock(taken[i]); err != nil {
-			s.note(&s.faults, "the next one's release of %q: %v", held.Name(), err)
+			s.note(&s.faults, "new holder's Unlock of %q: %v", held.Name(), err)
 		}
 	}
 	return nil
@@ -244,22 +246,22 @@ func (s *tally) note(to *[]string, format string, args ...any) {
 	*to = append(*to, fmt.Sprintf(format, args...))
 }
 
-// A wire carries connections of any protocol to a server. Between cut and mend nothing goes through, not even the end of a connection, and
-// nothing says so; it arrives later.
-type wire struct {
+// A proxy forwards TCP connections to a server. Between cut and heal it silently holds back all
+// traffic, including connection closes.
+type proxy struct {
 	listener net.Listener
 	to       string
 	running  sync.WaitGroup
-	whole    sync.RWMutex
+	gate     sync.RWMutex
 }
 
-func newWire(t *testing.T, to string) *wire {
+func newProxy(t *testing.T, to string) *proxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	w := &wire{listener: l, to: to}
+	w := &proxy{listener: l, to: to}
 	w.running.Go(w.accept)
 	t.Cleanup(func() { // its client has been closed
 		l.Close()
@@ -268,11 +270,11 @@ func newWire(t *testing.T, to string) *wire {
 	return w
 }
 
-func (w *wire) addr() string { return w.listener.Addr().String() }
-func (w *wire) cut()         { w.whole.Lock() }
-func (w *wire) mend()        { w.whole.Unlock() }
+func (w *proxy) addr() string { return w.listener.Addr().String() }
+func (w *proxy) cut()         { w.gate.Lock() }
+func (w *proxy) heal()        { w.gate.Unlock() }
 
-func (w *wire) accept() {
+func (w *proxy) accept() {
 	for {
 		from, err := w.listener.Accept()
 		if err != nil {
@@ -283,16 +285,16 @@ func (w *wire) accept() {
 			from.Close()
 			continue
 		}
-		w.running.Go(func() { w.carry(from, to) })
-		w.running.Go(func() { w.carry(to, from) })
+		w.running.Go(func() { w.forward(from, to) })
+		w.running.Go(func() { w.forward(to, from) })
 	}
 }
 
-func (w *wire) carry(from, to net.Conn) {
+func (w *proxy) forward(from, to net.Conn) {
 	buffer := make([]byte, 64<<10)
 	for {
 		n, err := from.Read(buffer)
-		w.whole.RLock()
+		w.gate.RLock()
 		if err == nil {
 			_, err = to.Write(buffer[:n])
 		}
@@ -300,7 +302,7 @@ func (w *wire) carry(from, to net.Conn) {
 			from.Close()
 			to.Close()
 		}
-		w.whole.RUnlock()
+		w.gate.RUnlock()
 		if err != nil {
 			return
 		}

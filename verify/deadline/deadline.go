@@ -1,11 +1,10 @@
 //go:build unix
 
-// Package deadline stops a Redis server (SIGSTOP) and measures when calls with a deadline
-// return, and what is left of them on the server once it goes on.
+// Package deadline pauses a Redis server with SIGSTOP, measures when calls with a deadline return,
+// and checks what they leak once the server resumes.
 //
-// Left of a call is a lock that it holds, or a place in a queue. What a lock's name leaves
-// behind by design is not meant: the highest ticket, and for a while the IDs of claims that
-// have left, so that a late copy of their join finds out.
+// A leak is a held lock or a queue entry. The highest ticket and the tombstones that reject late
+// joins are kept by design.
 package deadline
 
 import (
@@ -27,32 +26,32 @@ import (
 	"github.com/redlatch/redlatch/verify/quantile"
 )
 
-// Config is the size of a run.
+// Config configures a run.
 type Config struct {
-	Calls  int // with a deadline, of all kinds together
+	Calls  int // total number of calls
 	Seed   uint64
-	Within time.Duration // the server has nothing left of the calls so soon after it went on; default: [Clear]
+	Within time.Duration // time allowed for cleanup after the server resumes; default [Clear]
 
-	wrap func(driver.Store) driver.Store // breaks the product on purpose; nil: not
+	wrap func(driver.Store) driver.Store // if set, injects a bug
 }
 
 const (
-	// Deadline is that of every call.
+	// Deadline is the timeout of every call.
 	Deadline = 100 * time.Millisecond
 
-	// Clear is within what time of its going on the server has nothing left of the calls.
+	// Clear is the default time allowed for cleanup after the server resumes.
 	Clear = 200 * time.Millisecond
 
-	watched = 2 * Clear // so long is looked whether something comes back
+	watched = 2 * Clear // how long to watch for a leak to reappear
 
-	ttl = time.Hour // of all locks: none is gone because its lease is over
+	ttl = time.Hour // long enough that expiry cannot hide a leak
 )
 
-// Result is what came of a run.
+// Result is the outcome of a run.
 type Result struct {
 	Took   map[string]quantile.Spread // by kind of call
 	All    quantile.Spread
-	Gone   quantile.Spread // from when the server went on to when it was last seen to have something left
+	Gone   quantile.Spread // from resuming the server to the last observed leak
 	Faults []string
 }
 
@@ -62,7 +61,7 @@ func (r Result) String() string {
 	for _, kind := range slices.Sorted(maps.Keys(r.Took)) {
 		fmt.Fprintf(&b, "  %-18s %v\n", kind, r.Took[kind])
 	}
-	fmt.Fprintf(&b, "nothing is left of a stop's calls after: %v\n", r.Gone)
+	fmt.Fprintf(&b, "cleanup time: %v\n", r.Gone)
 	fmt.Fprintf(&b, "%d faults\n", len(r.Faults))
 	for _, f := range r.Faults {
 		fmt.Fprintln(&b, f)
@@ -70,17 +69,17 @@ func (r Result) String() string {
 	return b.String()
 }
 
-// run is one run on its way.
+// run is the state of a run.
 type run struct {
 	server *servertest.RedisServer
 	within time.Duration
 	wrap   func(driver.Store) driver.Store
 	random *rand.Rand
-	holder *client.Client // has the names that others want
-	warm   *client.Client // has connections and a subscription when the server stops
+	holder *client.Client // holds the contended locks
+	warm   *client.Client // already connected and subscribed when the server stops
 
 	names int
-	keys  map[string]any // lock key -> value that it must have
+	keys  map[string]any // expected value of each lock key
 
 	mu     sync.Mutex
 	took   map[string][]time.Duration
@@ -88,7 +87,7 @@ type run struct {
 	faults []string
 }
 
-// Run stops the server again and again, each time under one call of every kind.
+// Run stops the server repeatedly, making one call of each kind per stop.
 func Run(ctx context.Context, cfg Config) (Result, error) {
 	server, err := servertest.StartRedis(ctx, servertest.RedisConfig{})
 	if err != nil {
@@ -125,7 +124,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	return res, nil
 }
 
-// call is one kind of call, on a client of its own choice.
+// call is one kind of call, bound to a client.
 type call struct {
 	kind string
 	f    func(ctx context.Context) error
@@ -139,8 +138,7 @@ func (c call) within(ctx context.Context, limit time.Duration) (time.Duration, e
 	return time.Since(began), err
 }
 
-// stop stops the server under one call of each kind, lets it go on when they have
-// returned, and looks at what is left.
+// stop pauses the server, makes one call of each kind, resumes the server and checks for leaks.
 func (r *run) stop(ctx context.Context) (int, error) {
 	clear(r.keys)
 	cold, err := client.New(r.server.Addr(), "cold", r.wrap)
@@ -158,20 +156,20 @@ func (r *run) stop(ctx context.Context) (int, error) {
 		work.Go(func() { r.measure(ctx, c) })
 	}
 	work.Wait()
-	// Some stops are over before the first release of a given up claim has timed out.
+	// Some pauses end before the first attempt to withdraw an abandoned claim times out.
 	rest := []time.Duration{0, 150 * time.Millisecond, 1300 * time.Millisecond}[r.random.IntN(3)]
 	err = client.Pause(ctx, rest)
 	r.server.Continue()
 	if err != nil {
 		return 0, err
 	}
-	if err := r.look(ctx, rest); err != nil {
+	if err := r.watchLeaks(ctx, rest); err != nil {
 		return 0, err
 	}
 	return len(calls), cleanup()
 }
 
-// calls prepares a stop: it takes the locks that are wanted or kept in it.
+// calls acquires the locks needed for one stop and returns the calls and a cleanup function.
 func (r *run) calls(ctx context.Context, cold *client.Client) ([]call, func() error, error) {
 	var helds []*redlatch.Held
 	taken := func(c *client.Client) (string, *redlatch.Held, error) {
@@ -254,7 +252,7 @@ func (r *run) name() string {
 func (r *run) measure(ctx context.Context, c call) {
 	took, err := c.within(ctx, Deadline)
 	for tries := 1; tries < 5 && err != nil && !errors.Is(err, redlatch.ErrUnavailable) && errors.Is(err, context.DeadlineExceeded); tries++ {
-		took, err = c.within(ctx, Deadline) // this process did not run until the deadline was over: then nothing is asked
+		took, err = c.within(ctx, Deadline) // a stall consumed the deadline before the request was sent
 	}
 
 	r.mu.Lock()
@@ -262,13 +260,12 @@ func (r *run) measure(ctx context.Context, c call) {
 
 	r.took[c.kind] = append(r.took[c.kind], took)
 	if !errors.Is(err, redlatch.ErrUnavailable) {
-		r.faults = append(r.faults, fmt.Sprintf("%s on a stopped server says: %v", c.kind, err))
+		r.faults = append(r.faults, fmt.Sprintf("%s on a stopped server = %v, want ErrUnavailable", c.kind, err))
 	}
 }
 
-// look watches the server from its going on, and notes when it was last seen to have
-// something left.
-func (r *run) look(ctx context.Context, stopped time.Duration) error {
+// watchLeaks polls the resumed server and records when it last had a leak.
+func (r *run) watchLeaks(ctx context.Context, stopped time.Duration) error {
 	began := time.Now()
 	var dirty time.Duration
 	var what string
@@ -286,13 +283,13 @@ func (r *run) look(ctx context.Context, stopped time.Duration) error {
 	}
 	r.gone = append(r.gone, dirty)
 	if dirty > r.within {
-		r.faults = append(r.faults, fmt.Sprintf("%v after a server that was stopped for %v more went on it has still %s",
+		r.faults = append(r.faults, fmt.Sprintf("leak %v after the server resumed (extra pause %v): %s",
 			dirty.Round(time.Millisecond), stopped, what))
 	}
 	return nil
 }
 
-// left is what the server has of the calls.
+// left describes one leaked lock or queue entry, or returns "".
 func (r *run) left() (string, error) {
 	reply, err := r.server.Do("KEYS", "lock:*")
 	if err != nil {

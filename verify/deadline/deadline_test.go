@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// No lease ends meanwhile: what is gone from the server was taken back.
+// No lease expires during the test, so claims disappear only if they are withdrawn.
 func TestCallsToAStoppedServerReturnAndLeaveNothing(t *testing.T) {
 	cfg := Config{Calls: 1, Seed: rand.Uint64(), Within: servertest.Patience}
 	r, err := Run(t.Context(), cfg)
@@ -27,8 +27,8 @@ func TestCallsToAStoppedServerReturnAndLeaveNothing(t *testing.T) {
 	}
 }
 
-// Unlock and Close have no deadline, or only one of their own: they end all the same, say
-// that there was no answer, and the lock is given back once there is one.
+// Unlock and Close return an error while the server is unresponsive, and the locks are released
+// once it resumes.
 func TestUnlockAndCloseOnAStoppedServer(t *testing.T) {
 	client.Silence()
 	server := servertest.Redis(t, servertest.RedisConfig{})
@@ -66,12 +66,12 @@ func TestUnlockAndCloseOnAStoppedServer(t *testing.T) {
 
 	late := make(chan error, 1)
 	go func() { late <- client.Unlock(replayed) }()
-	servertest.Eventually(t, servertest.Patience, "the release ends the hold", func() bool { return replayed.Context().Err() != nil })
+	servertest.Eventually(t, servertest.Patience, "Unlock to end the hold", func() bool { return replayed.Context().Err() != nil })
 	server.Continue()
 	if err := <-late; err != nil {
-		t.Errorf("Unlock while the server goes on: %v", err)
+		t.Errorf("Unlock while the server resumes: %v", err)
 	}
-	servertest.Eventually(t, servertest.Patience, "all locks given back", func() bool {
+	servertest.Eventually(t, servertest.Patience, "all locks to be released", func() bool {
 		n, err := server.Do("EXISTS", "lock:unlocked", "lock:replayed", "lock:closed")
 		return err == nil && n == int64(0)
 	})

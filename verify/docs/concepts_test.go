@@ -9,7 +9,7 @@ import (
 	"github.com/redlatch/redlatch"
 )
 
-// The example of docs/concepts.md, and what it calls.
+// The example in docs/concepts.md and its stubs.
 var (
 	_ = tryReport
 

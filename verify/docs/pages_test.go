@@ -1,5 +1,5 @@
-// Package docs holds README.md and the pages of docs to the truth: their links lead somewhere, their Go examples are parts of this
-// package's files, and their commands use verbs and flags that redlatch has.
+// Package docs tests README.md and the pages in docs. Links must resolve, Go examples must appear
+// in this package, and shell examples must use existing commands and flags.
 package docs
 
 import (
@@ -13,7 +13,7 @@ import (
 
 const root = "../.."
 
-// pages returns the text of each page by its path from the root.
+// pages returns the text of each page, keyed by its path relative to the repository root.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
@@ -36,7 +36,7 @@ var (
 	link  = regexp.MustCompile(`\]\(([^)\s]+)\)`)
 )
 
-// blocks returns what stands in the page's code blocks of that language.
+// blocks returns the contents of the page's code blocks in the given language.
 func blocks(page, language string) []string {
 	var found []string
 	for _, m := range fence.FindAllStringSubmatch(page, -1) {
@@ -79,9 +79,9 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// The files and directories that ARCHITECTURE.md names exist; one that it names alone may be in any package.
+// Every path in ARCHITECTURE.md must exist. A bare file name may be in any package.
 func TestTheMapIsTrue(t *testing.T) {
-	files := make(map[string]bool) // each also by the ends of its path
+	files := make(map[string]bool) // every path and its suffixes
 	err := filepath.WalkDir(root, func(path string, _ os.DirEntry, err error) error {
 		path = strings.TrimPrefix(filepath.ToSlash(path), root+"/")
 		for files[path] = true; strings.Contains(path, "/"); files[path] = true {
@@ -97,7 +97,7 @@ func TestTheMapIsTrue(t *testing.T) {
 	for _, m := range regexp.MustCompile(`(?m)[\w./-]+\.(?:go|golden|md)\b|^[\w/]+/ |\b(?:internal|cmd|verify)/\w+`).FindAllString(text, -1) {
 		seen++
 		if name := strings.TrimSuffix(strings.TrimSpace(m), "/"); !files[name] {
-			t.Errorf("there is no %s", name)
+			t.Errorf("%s does not exist", name)
 		}
 	}
 	if seen < 40 {
@@ -105,7 +105,8 @@ func TestTheMapIsTrue(t *testing.T) {
 	}
 }
 
-// anchors are the names of a page's headings in links: small letters, a - for a space, and no punctuation.
+// anchors returns the link fragments of a page's headings: lowercase, with hyphens for spaces and
+// no punctuation.
 func anchors(page string) map[string]bool {
 	names := make(map[string]bool)
 	for line := range strings.Lines(fence.ReplaceAllString(page, "")) {
@@ -117,7 +118,7 @@ func anchors(page string) map[string]bool {
 	return names
 }
 
-// An example compiles because it stands in a file here, word for word.
+// Each example must appear verbatim in this package, which ensures that it compiles.
 func TestGoExamplesCompile(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	if err != nil {
@@ -129,7 +130,7 @@ func TestGoExamplesCompile(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		code.WriteString(flush(string(text)))
+		code.WriteString(dedent(string(text)))
 	}
 	seen := 0
 	for page, text := range pages(t) {
@@ -138,8 +139,8 @@ func TestGoExamplesCompile(t *testing.T) {
 				continue // TestTheReadmesProgramBuilds
 			}
 			seen++
-			if !strings.Contains(code.String(), "\n"+flush(example)) {
-				t.Errorf("%s: this example is in no file of verify/docs:\n%s", page, example)
+			if !strings.Contains(code.String(), "\n"+dedent(example)) {
+				t.Errorf("%s: example not found in verify/docs:\n%s", page, example)
 			}
 		}
 	}
@@ -148,15 +149,16 @@ func TestGoExamplesCompile(t *testing.T) {
 	}
 }
 
-// flush takes the indentation away.
-func flush(code string) string { return regexp.MustCompile(`(?m)^\t+`).ReplaceAllString(code, "") }
+// dedent removes leading tabs.
+func dedent(code string) string { return regexp.MustCompile(`(?m)^\t+`).ReplaceAllString(code, "") }
 
-// The README's program builds in a module of its own, with the lines of docs/install.md for a clone beside it.
+// The README's program must build in a separate module that uses a local clone as docs/install.md
+// describes.
 func TestTheReadmesProgramBuilds(t *testing.T) {
 	texts := pages(t)
 	programs := blocks(texts["README.md"], "go")
 	if len(programs) != 1 {
-		t.Fatalf("README.md has %d Go programs, not one", len(programs))
+		t.Fatalf("README.md has %d Go programs, want 1", len(programs))
 	}
 	var replace string
 	for _, lines := range blocks(texts["docs/install.md"], "sh") {
@@ -175,7 +177,7 @@ func TestTheReadmesProgramBuilds(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(programs[0]), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	sums, err := os.ReadFile(filepath.Join(root, "redisstore", "go.sum")) // so that Go asks no host for them
+	sums, err := os.ReadFile(filepath.Join(root, "redisstore", "go.sum")) // avoids querying the checksum database
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,7 +192,7 @@ func TestTheReadmesProgramBuilds(t *testing.T) {
 	}
 }
 
-// Each command on a page is one that redlatch has, with flags that its help has.
+// Each documented command must exist, and its help must list the flags used.
 func TestCommandsExist(t *testing.T) {
 	var (
 		command = regexp.MustCompile(`redlatch ([a-z][a-z-]+)((?: [^ \n` + "`" + `|)&;#]+)*)`)
@@ -214,11 +216,11 @@ func TestCommandsExist(t *testing.T) {
 			}
 			for _, word := range strings.Fields(m[2]) {
 				if word == "--" {
-					break // what follows is the command's own
+					break // the remaining arguments belong to the child command
 				}
 				name := flag.FindString(word)
 				if name != "" && !regexp.MustCompile(`(?m)(^|[ ,])`+regexp.QuoteMeta(name)+`([ ,=]|$)`).Match(help) {
-					t.Errorf("%s: %s: the help of %s has no %s", page, m[0], m[1], name)
+					t.Errorf("%s: %s: help for %s does not list %s", page, m[0], m[1], name)
 				}
 			}
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/redlatch/redlatch/pgstore"
 )
 
-// The examples of docs/stores.md about PostgreSQL.
+// The PostgreSQL examples in the manual.
 var _ = []any{inPostgres, guarded}
 
 func inPostgres(pool *pgxpool.Pool) (*redlatch.Locker, error) {

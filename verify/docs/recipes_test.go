@@ -13,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// The examples of docs/recipes.md, and what they call.
+// The examples in docs/recipes.md and their stubs.
 var (
 	_ = []any{nightly, deliver, lead, top10, sell}
 

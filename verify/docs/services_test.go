@@ -12,7 +12,7 @@ import (
 	"github.com/redlatch/redlatch/zkstore"
 )
 
-// The examples of docs/stores.md on etcd and ZooKeeper.
+// The etcd and ZooKeeper examples in the manual.
 var _ = []any{onEtcd, guardedOnEtcd, onZooKeeper}
 
 func onEtcd() (driver.Store, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// The examples of docs/stores.md.
+// The Sentinel, Redlock and fallback examples in the manual.
 var _ = []any{behindSentinel, redlock, degraded}
 
 func behindSentinel(sentinels []string) (driver.Store, error) {

@@ -13,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// The examples of docs/testing.md.
+// The examples in docs/testing.md.
 
 func TestOneReportAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

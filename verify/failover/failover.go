@@ -1,15 +1,14 @@
 //go:build unix
 
-// Package failover forces Sentinel to choose another master while locks are held, with the
-// replication cut just before, and counts how often two hold one lock then.
+// Package failover interrupts replication, forces a Sentinel failover while locks are held, and
+// counts the locks that end up with two holders.
 //
-// Each round has three holders that trust what they have when the replicas are cut off:
-// one that the replicas know of; one that comes after the cut, if the store lets it; and one
-// that goes on speaking to the old master, as a client does that is cut off together with
-// it. Then another client takes what it can get from the new master.
+// Each round has three holds: one that was replicated, one acquired after replication stopped (if
+// the store allows it), and one whose client keeps using the old master, as if partitioned with it.
+// Another client then tries to acquire all three on the new master.
 //
-// Without waiting for replicas that gives two holders of one lock in every round: a round
-// that did not would prove nothing about the mode that waits.
+// Without waiting for replicas, every round produces two holders. This control shows that the
+// scenario is a real test of strict mode.
 package failover
 
 import (
@@ -25,55 +24,55 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// Options say what is played.
+// Options configures a run.
 type Options struct {
 	Rounds int
-	Strict bool // replicas are waited for
+	Strict bool // wait for all replicas
 	Log    func(format string, args ...any)
 }
 
-// Summary is what came of it.
+// Summary is the outcome of a run.
 type Summary struct {
-	Rounds  int           // that had a trusted hold at the moment of the cut
-	Refused int           // of them: those where the one that came after the cut got no lock
-	Doubles int           // locks that two trusted to have at one time
-	Longest time.Duration // for how long, up to 5 s
+	Rounds  int           // rounds whose holds were valid when replication stopped
+	Refused int           // rounds in which the unreplicated acquisition was rejected
+	Doubles int           // locks with two valid holders
+	Longest time.Duration // longest overlap, capped at 5 s
 }
 
 func (s Summary) String() string {
-	return fmt.Sprintf("%d fail-overs, each with a trusted hold; %d acquires after the cut were refused; %d locks had two holders, for %v at the longest",
+	return fmt.Sprintf("%d failovers with valid holds; %d unreplicated acquisitions rejected; %d locks had two holders, for at most %v",
 		s.Rounds, s.Refused, s.Doubles, s.Longest.Round(time.Millisecond))
 }
 
 const (
-	ttl    = 3 * time.Second // of those who come to the sentinels
-	pinned = 2 * time.Second // of the one that stays with the old master
+	ttl    = 3 * time.Second // TTL for clients that use Sentinel
+	pinned = 2 * time.Second // TTL for the client that stays on the old master
 )
 
-// Run plays the rounds on servers that it starts.
+// Run starts the servers and runs the rounds.
 func Run(ctx context.Context, o Options) (Summary, error) {
 	servers, err := servertest.StartReplicated(ctx, servertest.ReplicatedConfig{})
 	if err != nil {
 		return Summary{}, err
 	}
 	defer servers.Close()
-	g := &game{Options: o, servers: servers}
+	sc := &scenario{Options: o, servers: servers}
 	for round := range o.Rounds {
-		if err := g.round(ctx, round); err != nil {
-			return g.sum, fmt.Errorf("round %d: %w", round, err)
+		if err := sc.round(ctx, round); err != nil {
+			return sc.sum, fmt.Errorf("round %d: %w", round, err)
 		}
 	}
-	return g.sum, ctx.Err()
+	return sc.sum, ctx.Err()
 }
 
-type game struct {
+type scenario struct {
 	Options
 
 	servers *servertest.Replicated
 	sum     Summary
 }
 
-// party is a program of its own: a client, a store and a locker.
+// party is an independent client with its own connections, store and Locker.
 type party struct {
 	*redlatch.Locker
 
@@ -87,11 +86,11 @@ func (p party) close() {
 	_ = p.client.Close()
 }
 
-func (g *game) party(client redis.UniversalClient) (party, error) {
+func (sc *scenario) party(client redis.UniversalClient) (party, error) {
 	o := redisstore.Options{}
-	if g.Strict {
+	if sc.Strict {
 		o.Replicas = redisstore.AllReplicas
-		o.KnownReplicas = func(context.Context) (int, error) { return len(g.servers.Nodes) - 1, nil }
+		o.KnownReplicas = func(context.Context) (int, error) { return len(sc.servers.Nodes) - 1, nil }
 	}
 	store, err := redisstore.New(client, o)
 	if err != nil {
@@ -101,25 +100,25 @@ func (g *game) party(client redis.UniversalClient) (party, error) {
 	return party{l, client}, err
 }
 
-func (g *game) throughSentinels() (party, error) {
-	return g.party(redis.NewFailoverClient(&redis.FailoverOptions{
-		MasterName: servertest.Service, SentinelAddrs: g.servers.SentinelAddrs(), MaxRetries: -1, ContextTimeoutEnabled: true,
+func (sc *scenario) throughSentinels() (party, error) {
+	return sc.party(redis.NewFailoverClient(&redis.FailoverOptions{
+		MasterName: servertest.Service, SentinelAddrs: sc.servers.SentinelAddrs(), MaxRetries: -1, ContextTimeoutEnabled: true,
 	}))
 }
 
-func (g *game) round(ctx context.Context, round int) error {
-	master := g.servers.Master()
-	a, err := g.throughSentinels()
+func (sc *scenario) round(ctx context.Context, round int) error {
+	master := sc.servers.Master()
+	a, err := sc.throughSentinels()
 	if err != nil {
 		return err
 	}
 	defer a.close()
-	b, err := g.throughSentinels()
+	b, err := sc.throughSentinels()
 	if err != nil {
 		return err
 	}
 	defer b.close()
-	p, err := g.party(redis.NewClient(&redis.Options{Addr: master.Addr(), MaxRetries: -1, ContextTimeoutEnabled: true}))
+	p, err := sc.party(redis.NewClient(&redis.Options{Addr: master.Addr(), MaxRetries: -1, ContextTimeoutEnabled: true}))
 	if err != nil {
 		return err
 	}
@@ -137,38 +136,38 @@ func (g *game) round(ctx context.Context, round int) error {
 	if err := errors.Join(take(a, "kept", ttl), take(p, "pinned", pinned)); err != nil {
 		return err
 	}
-	g.servers.Copied()
-	g.servers.Cut(master)
+	sc.servers.Copied()
+	sc.servers.Cut(master)
 	switch err := take(a, "late", ttl); {
 	case errors.Is(err, redlatch.ErrUnavailable):
-		g.sum.Refused++
+		sc.sum.Refused++
 	case err != nil:
 		return err
 	}
 	if !held[name("kept")].Valid() || !held[name("pinned")].Valid() {
-		g.Log("round %d does not count: what was held before the cut is not trusted any more", round)
+		sc.Log("round %d not counted: a hold was lost before the failover", round)
 	} else {
-		g.sum.Rounds++
+		sc.sum.Rounds++
 	}
 	if round%2 == 0 {
-		g.servers.FailOver() // the old one goes on
+		sc.servers.FailOver() // the old master keeps running
 	} else {
 		master.Kill()
-		g.servers.Moved(master)
+		sc.servers.Moved(master)
 	}
-	g.watch(ctx, b, held)
+	sc.watch(ctx, b, held)
 	for _, h := range held {
 		_ = h.Unlock()
 	}
 	if round%2 == 1 {
 		master.Restart()
 	}
-	g.servers.Mend()
+	sc.servers.Mend()
 	return nil
 }
 
-// watch takes whatever can be had of what others hold, and counts where they still trust it.
-func (g *game) watch(ctx context.Context, b party, held map[string]*redlatch.Held) {
+// watch tries to acquire each held lock as b and counts those whose first hold is still valid.
+func (sc *scenario) watch(ctx context.Context, b party, held map[string]*redlatch.Held) {
 	open := make(map[string]bool)
 	for name := range held {
 		open[name] = true
@@ -191,9 +190,9 @@ func (g *game) watch(ctx context.Context, b party, held map[string]*redlatch.Hel
 			case <-mine.Context().Done():
 			case <-time.After(5 * time.Second):
 			}
-			g.sum.Doubles++
-			g.sum.Longest = max(g.sum.Longest, time.Since(from))
-			g.Log("two hold %s", name)
+			sc.sum.Doubles++
+			sc.sum.Longest = max(sc.sum.Longest, time.Since(from))
+			sc.Log("two holders of %s", name)
 			_ = mine.Unlock()
 		}
 		select {

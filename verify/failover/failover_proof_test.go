@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var rounds = flag.Int("rounds", 4, "fail-overs in each mode")
+var rounds = flag.Int("rounds", 4, "failovers per mode")
 
 func TestNobodyHoldsTwiceWhereReplicasAreWaitedFor(t *testing.T) {
 	t.Parallel()
@@ -20,14 +20,14 @@ func TestNobodyHoldsTwiceWhereReplicasAreWaitedFor(t *testing.T) {
 		t.Errorf("%d locks had two holders", sum.Doubles)
 	}
 	if sum.Refused < sum.Rounds {
-		t.Errorf("%d of %d acquires were refused after the cut", sum.Refused, sum.Rounds)
+		t.Errorf("only %d of %d unreplicated acquisitions were rejected", sum.Refused, sum.Rounds)
 	}
 	if sum.Rounds == 0 {
-		t.Error("no round counts")
+		t.Error("no valid round")
 	}
 }
 
-// The same without waiting, which shows that the rounds can do harm.
+// The control: without waiting for replicas, the same scenario produces two holders.
 func TestTwoHoldWhereNobodyWaits(t *testing.T) {
 	t.Parallel()
 	sum, err := Run(t.Context(), Options{Rounds: *rounds, Log: t.Logf})
@@ -36,6 +36,6 @@ func TestTwoHoldWhereNobodyWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	if sum.Doubles == 0 {
-		t.Error("no lock had two holders: these rounds prove nothing")
+		t.Error("no lock had two holders; the scenario is ineffective")
 	}
 }

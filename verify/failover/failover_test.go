@@ -15,7 +15,7 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// quiet keeps the client from reporting each failed dial: failing is what the rounds make it do.
+// quiet discards go-redis's log messages about the expected dial failures.
 type quiet struct{}
 
 func (quiet) Printf(context.Context, string, ...any) {}
@@ -25,14 +25,14 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// One fail-over, with replicas that were cut off before. The sentinels choose another master only when they are asked to, and no lease
-// ends: a machine that stands still changes nothing.
+// One failover to a stale replica. It is triggered manually and no lease expires, so a machine
+// stall cannot affect the result.
 func TestAFailOverTakesNothingWhereReplicasAreWaitedFor(t *testing.T) {
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: time.Hour})
-	g := &game{Options: Options{Strict: true, Log: t.Logf}, servers: servers}
+	sc := &scenario{Options: Options{Strict: true, Log: t.Logf}, servers: servers}
 	var parties [2]party
 	for i := range parties {
-		p, err := g.throughSentinels()
+		p, err := sc.throughSentinels()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -43,21 +43,21 @@ func TestAFailOverTakesNothingWhereReplicasAreWaitedFor(t *testing.T) {
 	lock := func(p party, name string) (*redlatch.Held, error) {
 		return p.TryLock(t.Context(), name, redlatch.Options{TTL: time.Hour})
 	}
-	gets := func(p party, name string) (held *redlatch.Held) {
+	acquire := func(p party, name string) (held *redlatch.Held) {
 		t.Helper()
-		servertest.Eventually(t, servertest.Patience, name+" to be had", func() bool {
+		servertest.Eventually(t, servertest.Patience, name+" to be acquired", func() bool {
 			var err error
 			held, err = lock(p, name)
 			return err == nil
 		})
 		return held
 	}
-	kept, released := gets(a, "kept"), gets(a, "released")
+	kept, released := acquire(a, "kept"), acquire(a, "released")
 
 	old := servers.Master()
 	servers.Cut(old)
 	if _, err := lock(a, "late"); !errors.Is(err, redlatch.ErrUnavailable) {
-		t.Errorf("a lock that no replica has: %v, want it refused", err)
+		t.Errorf("unreplicated TryLock = %v, want ErrUnavailable", err)
 	}
 	unlocked := make(chan error, 1)
 	go func() {
@@ -67,28 +67,28 @@ func TestAFailOverTakesNothingWhereReplicasAreWaitedFor(t *testing.T) {
 		}
 		unlocked <- err
 	}()
-	servertest.Eventually(t, servertest.Patience, "the old master to have released it", func() bool {
+	servertest.Eventually(t, servertest.Patience, "the release on the old master", func() bool {
 		n, err := old.Do("EXISTS", "lock:released")
 		return n == int64(0) && err == nil
 	})
 	servers.FailOver()
 	servers.Mend()
 
-	servertest.Eventually(t, servertest.Patience, "an answer of the new master", func() bool {
+	servertest.Eventually(t, servertest.Patience, "a response from the new master", func() bool {
 		_, err := lock(b, "kept")
 		if err == nil {
-			t.Fatal("two hold it")
+			t.Fatal("lock has two holders")
 		}
 		return errors.Is(err, redlatch.ErrHeld)
 	})
 	if !kept.Valid() {
-		t.Error("it was lost")
+		t.Error("replicated hold was lost")
 	}
 	if err := <-unlocked; err != nil {
 		t.Fatal(err)
 	}
 	if n, err := servers.Master().Do("EXISTS", "lock:released"); n != int64(0) || err != nil {
-		t.Errorf("it was told to be released, and is locked at the new master: %v, %v", n, err)
+		t.Errorf("Unlock succeeded but the lock exists on the new master: %v, %v", n, err)
 	}
-	gets(b, "late")
+	acquire(b, "late")
 }

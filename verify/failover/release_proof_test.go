@@ -10,17 +10,17 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// A lock is released when the replicas have just been cut off, and one of them becomes the
-// master. Who waits for none is told that it is free, and it is locked again for its whole
-// lease. Who waits goes on releasing until the new master has carried it out.
+// A lock is released after replication stops, and a replica is then promoted. Without waiting for
+// replicas, Unlock succeeds but the lock reappears for the rest of its lease. In strict mode,
+// Unlock succeeds only after the new master has applied it.
 func TestAReleaseIsNotUndoneWhereReplicasAreWaitedFor(t *testing.T) {
 	t.Parallel()
 	for name, strict := range map[string]bool{"waiting for all replicas": true, "waiting for none": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			servers := servertest.Sentinel(t, servertest.ReplicatedConfig{})
-			g := &game{Options: Options{Strict: strict, Log: t.Logf}, servers: servers}
-			p, err := g.throughSentinels()
+			sc := &scenario{Options: Options{Strict: strict, Log: t.Logf}, servers: servers}
+			p, err := sc.throughSentinels()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -36,12 +36,12 @@ func TestAReleaseIsNotUndoneWhereReplicasAreWaitedFor(t *testing.T) {
 			go func() {
 				err := held.Unlock()
 				for end := time.Now().Add(time.Minute); err != nil && time.Now().Before(end); {
-					t.Log("tried once more: ", err)
+					t.Log("retrying: ", err)
 					err = held.Unlock()
 				}
 				released <- err
 			}()
-			servertest.Eventually(t, 5*time.Second, "the old master to have released it", func() bool {
+			servertest.Eventually(t, 5*time.Second, "the release on the old master", func() bool {
 				n, err := master.Do("EXISTS", "lock:x")
 				return n == int64(0) && err == nil
 			})
@@ -54,9 +54,9 @@ func TestAReleaseIsNotUndoneWhereReplicasAreWaitedFor(t *testing.T) {
 			case err != nil:
 				t.Fatal(err)
 			case strict && back != int64(0):
-				t.Error("it was told to be released, and is locked at the new master")
+				t.Error("Unlock succeeded but the lock exists on the new master")
 			case !strict && back != int64(1):
-				t.Error("the new master does not have it: this proves nothing")
+				t.Error("the lock did not reappear; the scenario is ineffective")
 			}
 		})
 	}

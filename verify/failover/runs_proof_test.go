@@ -15,21 +15,21 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// The runs by which it was measured what a fail-over does to a lock, and what waiting for
-// replicas is worth. The one that is missing, of min-replicas-to-write alone, is S5 for as
-// long as the server believes that its replica is there.
+// These tests show the effect of a failover with and without waiting for replicas. Using only
+// min-replicas-to-write is not tested: while the master considers its replica connected, it behaves
+// as in TestHolderOnOldMasterMissesLoss.
 
-// run is a service whose master is going to fail, with two who want the same lock.
+// run is a Sentinel deployment with two clients that compete for one lock.
 type run struct {
-	t    *testing.T
-	game *game
-	a, b party
+	t        *testing.T
+	scenario *scenario
+	a, b     party
 }
 
-// newRun has a wait for replicas as o says. b waits for none: the last of a chain of
-// fail-overs has nobody to wait for.
+// newRun configures client a with o. Client b does not wait for replicas, because the last
+// surviving server has none.
 func newRun(t *testing.T, o redisstore.Options) *run {
-	r := &run{t: t, game: &game{Options: Options{Log: t.Logf}, servers: servertest.Sentinel(t, servertest.ReplicatedConfig{})}}
+	r := &run{t: t, scenario: &scenario{Options: Options{Log: t.Logf}, servers: servertest.Sentinel(t, servertest.ReplicatedConfig{})}}
 	r.a = r.party(r.sentinels(), o)
 	r.b = r.party(r.sentinels(), redisstore.Options{})
 	return r
@@ -37,7 +37,7 @@ func newRun(t *testing.T, o redisstore.Options) *run {
 
 func (r *run) sentinels() redis.UniversalClient {
 	return redis.NewFailoverClient(&redis.FailoverOptions{
-		MasterName: servertest.Service, SentinelAddrs: r.game.servers.SentinelAddrs(), MaxRetries: -1, ContextTimeoutEnabled: true,
+		MasterName: servertest.Service, SentinelAddrs: r.scenario.servers.SentinelAddrs(), MaxRetries: -1, ContextTimeoutEnabled: true,
 	})
 }
 
@@ -65,10 +65,10 @@ func (r *run) take(p party, ttl time.Duration) *redlatch.Held {
 	return held
 }
 
-// takes gets the lock as soon as it is to be had.
-func (r *run) takes(p party, within time.Duration) (held *redlatch.Held) {
+// takeEventually retries until it acquires the lock.
+func (r *run) takeEventually(p party, within time.Duration) (held *redlatch.Held) {
 	r.t.Helper()
-	servertest.Eventually(r.t, within, "the other to get the lock", func() (got bool) {
+	servertest.Eventually(r.t, within, "the other client to acquire the lock", func() (got bool) {
 		var err error
 		held, err = p.TryLock(r.t.Context(), "x", redlatch.Options{TTL: time.Minute})
 		return err == nil
@@ -76,26 +76,26 @@ func (r *run) takes(p party, within time.Duration) (held *redlatch.Held) {
 	return held
 }
 
-// refused asks for a lock that too few replicas would have.
-func (r *run) refused(p party) {
+// wantTooFewReplicas checks that an acquisition fails for lack of replicas.
+func (r *run) wantTooFewReplicas(p party) {
 	r.t.Helper()
 	_, err := p.TryLock(r.t.Context(), "x", redlatch.Options{TTL: time.Minute})
 	if !errors.Is(err, redlatch.ErrUnavailable) || !strings.Contains(err.Error(), "replicas that are waited for") {
-		r.t.Fatalf("%v, want it refused because of the replicas", err)
+		r.t.Fatalf("TryLock = %v, want too few replicas", err)
 	}
 }
 
 func (r *run) kill(master *servertest.RedisServer) {
 	master.Kill()
-	r.game.servers.Moved(master)
+	r.scenario.servers.Moved(master)
 }
 
-// cutOne cuts one replica off, while the other goes on.
+// cutOne stops replication to one of the two replicas.
 func (r *run) cutOne(master, replica *servertest.RedisServer) {
 	r.t.Helper()
-	r.game.servers.Tell(replica, "CONFIG", "SET", "masterauth", "another")
-	r.game.servers.Tell(master, "CLIENT", "KILL", "TYPE", "replica")
-	servertest.Eventually(r.t, 10*time.Second, "the other one to be back", func() bool {
+	r.scenario.servers.Tell(replica, "CONFIG", "SET", "masterauth", "another")
+	r.scenario.servers.Tell(master, "CLIENT", "KILL", "TYPE", "replica")
+	servertest.Eventually(r.t, 10*time.Second, "the other replica to reconnect", func() bool {
 		n, err := master.Do("WAIT", "1", "100")
 		return err == nil && n == int64(1) && master.Info("replication")["connected_slaves"] == "1"
 	})
@@ -105,11 +105,11 @@ var all = redisstore.Options{Replicas: redisstore.AllReplicas}
 
 func TestS1ALockThatNoReplicaHasIsHeldTwice(t *testing.T) {
 	r := newRun(t, redisstore.Options{})
-	master := r.game.servers.Master()
-	r.game.servers.Cut(master)
+	master := r.scenario.servers.Master()
+	r.scenario.servers.Cut(master)
 	first := r.take(r.a, time.Minute)
 	r.kill(master)
-	second := r.takes(r.b, 10*time.Second)
+	second := r.takeEventually(r.b, 10*time.Second)
 	if second.Fence() <= first.Fence() {
 		t.Errorf("fence %d after %d", second.Fence(), first.Fence())
 	}
@@ -117,31 +117,31 @@ func TestS1ALockThatNoReplicaHasIsHeldTwice(t *testing.T) {
 
 func TestS2ALockThatNoReplicaHasIsNotGiven(t *testing.T) {
 	r := newRun(t, all)
-	r.take(r.a, time.Minute).Unlock() //nolint:errcheck // it counts the replicas
-	master := r.game.servers.Master()
-	r.game.servers.Cut(master)
-	r.refused(r.a)
+	r.take(r.a, time.Minute).Unlock() //nolint:errcheck // only lets the store count the replicas
+	master := r.scenario.servers.Master()
+	r.scenario.servers.Cut(master)
+	r.wantTooFewReplicas(r.a)
 	r.kill(master)
-	r.takes(r.b, 10*time.Second)
+	r.takeEventually(r.b, 10*time.Second)
 }
 
 func TestS3ALockThatAllReplicasHaveOutlivesTheMaster(t *testing.T) {
 	r := newRun(t, all)
 	first := r.take(r.a, time.Minute)
-	r.kill(r.game.servers.Master())
-	servertest.Eventually(t, 10*time.Second, "an answer of the new master", func() bool {
+	r.kill(r.scenario.servers.Master())
+	servertest.Eventually(t, 10*time.Second, "a response from the new master", func() bool {
 		_, err := r.b.TryLock(t.Context(), "x", redlatch.Options{})
 		if err == nil {
-			t.Fatal("two hold it")
+			t.Fatal("lock has two holders")
 		}
 		return errors.Is(err, redlatch.ErrHeld)
 	})
 	if !first.Valid() {
-		t.Error("it was lost")
+		t.Error("replicated hold was lost")
 	}
 }
 
-// The replica that has it dies together with the master.
+// The only replica that has the lock dies with the master.
 func TestS4OneOfTwoReplicasIsNotEnough(t *testing.T) {
 	for name, c := range map[string]struct {
 		o     redisstore.Options
@@ -152,10 +152,10 @@ func TestS4OneOfTwoReplicasIsNotEnough(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRun(t, c.o)
-			r.take(r.a, time.Minute).Unlock() //nolint:errcheck // it counts the replicas
-			master := r.game.servers.Master()
+			r.take(r.a, time.Minute).Unlock() //nolint:errcheck // only lets the store count the replicas
+			master := r.scenario.servers.Master()
 			var replicas []*servertest.RedisServer
-			for _, s := range r.game.servers.Nodes {
+			for _, s := range r.scenario.servers.Nodes {
 				if s != master {
 					replicas = append(replicas, s)
 				}
@@ -165,44 +165,44 @@ func TestS4OneOfTwoReplicasIsNotEnough(t *testing.T) {
 			if c.given {
 				first = r.take(r.a, time.Minute)
 			} else {
-				r.refused(r.a)
+				r.wantTooFewReplicas(r.a)
 			}
 			replicas[0].Kill()
 			r.kill(master)
-			r.takes(r.b, 10*time.Second)
+			r.takeEventually(r.b, 10*time.Second)
 			if c.given && !first.Valid() {
-				t.Error("it knows that it has lost the lock: this proves nothing")
+				t.Error("the first holder detected the loss; the scenario is ineffective")
 			}
 		})
 	}
 }
 
-// The holder is cut off together with the old master, and goes on renewing there.
+// The holder is partitioned with the old master and keeps renewing there.
 func TestS5AHolderThatStaysWithTheOldMasterIsNeverTold(t *testing.T) {
 	r := newRun(t, redisstore.Options{})
-	first, second := r.stays(redisstore.Options{})
+	first, second := r.splitBrain(redisstore.Options{})
 	time.Sleep(2 * pinned)
 	if !first.Valid() || !second.Valid() {
-		t.Error("one of the two was told: this proves nothing about waiting")
+		t.Error("a holder detected the loss; the scenario is ineffective")
 	}
 }
 
 func TestS6AHolderThatStaysWithTheOldMasterStopsInTime(t *testing.T) {
 	r := newRun(t, redisstore.Options{})
-	if first, _ := r.stays(redisstore.Options{Replicas: redisstore.AllReplicas}); first.Valid() {
-		t.Error("two hold it")
+	if first, _ := r.splitBrain(redisstore.Options{Replicas: redisstore.AllReplicas}); first.Valid() {
+		t.Error("lock has two holders")
 	}
 }
 
-// stays gives the lock to somebody who speaks to the master alone, has another one chosen, and
-// returns the hold of the first, and that of another client as soon as there is one.
-func (r *run) stays(o redisstore.Options) (first, second *redlatch.Held) {
+// splitBrain acquires the lock through a direct connection to the master, forces a failover, and
+// acquires it again on the new master. It returns both holds.
+func (r *run) splitBrain(o redisstore.Options) (first, second *redlatch.Held) {
 	r.t.Helper()
-	master := r.game.servers.Master()
+	master := r.scenario.servers.Master()
 	p := r.party(redis.NewClient(&redis.Options{Addr: master.Addr(), MaxRetries: -1, ContextTimeoutEnabled: true}), o)
 	first = r.take(p, pinned)
-	r.game.servers.Copied()
-	r.game.servers.Cut(master)
-	r.game.servers.FailOver()
-	return first, r.takes(r.b, 20*time.Second)
+	r.scenario.servers.Copied()
+	r.scenario.servers.Cut(master)
+	r.scenario.servers.FailOver()
+	return first, r.takeEventually(r.b, 20*time.Second)
 }

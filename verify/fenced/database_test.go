@@ -14,10 +14,10 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// postgres is the server of all tests: to make one takes longer than most of them.
+// postgres is shared by all tests, because starting a server takes longer than most of them.
 var postgres *servertest.PostgresServer
 
-// database is one of the server's, for one test.
+// database is a per-test database on the shared server.
 type database struct {
 	t         *testing.T
 	url, name string
@@ -32,16 +32,16 @@ func newDatabase(t *testing.T) database {
 	return database{t, at(postgres.URL(), name), name}
 }
 
-// at is the address of another database of the same server.
+// at returns the URL of another database on the same server.
 func at(url, name string) string { return strings.Replace(url, "/postgres?", "/"+name+"?", 1) }
 
-// replica is the same database on a server that follows this one.
+// replica returns the same database on a replica.
 func (d database) replica() database {
 	d.t.Helper()
 	return database{d.t, at(postgres.Replica().URL(), d.name), d.name}
 }
 
-// Query carries out a text of SQL, and returns the rows as lines, with | between the columns.
+// Query executes sql and returns one line per row, with columns separated by "|".
 func (d database) Query(sql string) string {
 	d.t.Helper()
 	conn, err := pgconn.Connect(d.t.Context(), d.url)

@@ -1,7 +1,7 @@
 //go:build unix
 
-// Package fenced lets late holders write to a PostgreSQL table that docs/fencing.md has made, and package fence: in a text of that page, or
-// in a transaction of fence.GuardTx.
+// Package fenced checks that PostgreSQL rejects writes from stale holders, using both the SQL in
+// docs/fencing.md and fence.GuardTx.
 package fenced
 
 import (
@@ -32,14 +32,15 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// A write is one way to write a row of reports with the token of a lock. The error is ErrStale where that was refused.
+// A write updates a row of the reports table under a fencing token. It returns ErrStale if the
+// token is rejected.
 type write func(ctx context.Context, db *sql.DB, id, body string, token fence.Token) error
 
-// page is the SQL of docs/fencing.md.
+// page holds the SQL statements in docs/fencing.md.
 type page struct {
-	columns        string // what makes them
+	columns        string // adds the fencing columns
 	update, insert string // the two ways to write one row
-	arrived        string // asks a replica whether it has a fence
+	arrived        string // checks whether a replica has received a fence
 }
 
 func read() (page, error) {
@@ -49,13 +50,13 @@ func read() (page, error) {
 	}
 	all := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
 	if len(all) != 4 {
-		return page{}, fmt.Errorf("docs/fencing.md shows %d statements, not four", len(all))
+		return page{}, fmt.Errorf("docs/fencing.md has %d SQL blocks, want 4", len(all))
 	}
 	return page{all[0][1], all[1][1], all[2][1], all[3][1]}, nil
 }
 
-// ways are those that the page tells of.
-func ways() (map[string]write, error) {
+// methods returns the documented ways to make a fenced write.
+func methods() (map[string]write, error) {
 	p, err := read()
 	return map[string]write{
 		"update":       statement(p.update),
@@ -96,33 +97,33 @@ func transaction(level sql.IsolationLevel) write {
 	return func(ctx context.Context, db *sql.DB, id, body string, token fence.Token) error {
 		for {
 			err := once(ctx, db, id, body, token)
-			if said, ok := errors.AsType[*pgconn.PgError](err); !ok || said.Code != "40001" {
+			if pgErr, ok := errors.AsType[*pgconn.PgError](err); !ok || pgErr.Code != "40001" {
 				return err
-			} // that level answers so where somebody else came between, and means: once more
+			} // retry serialization failures
 		}
 	}
 }
 
-// reports are the table, with a row for each way, and the log of all that was ever in a row, which the server writes.
+// reports creates the reports table, with a row per method, and a trigger that logs every write.
 func reports(t *testing.T, server database) (*sql.DB, map[string]write) {
 	t.Helper()
 	p, err := read()
 	if err != nil {
 		t.Fatal(err)
 	}
-	ways, err := ways()
+	methods, err := methods()
 	if err != nil {
 		t.Fatal(err)
 	}
 	server.Query("CREATE TABLE reports (id text PRIMARY KEY, body text NOT NULL)")
 	server.Query("INSERT INTO reports VALUES ('update', ''), ('transaction', ''), ('serializable', '')")
 	server.Query(p.columns)
-	server.Query(fence.Schema + fence.Schema) // the second time it does nothing
+	server.Query(fence.Schema + fence.Schema) // the schema is idempotent
 	server.Query(`CREATE TABLE log (n serial, id text, fence bigint, holder text, body text);
 		CREATE FUNCTION log() RETURNS trigger LANGUAGE plpgsql AS $$
 			BEGIN INSERT INTO log (id, fence, holder, body) VALUES (new.id, new.fence, new.holder, new.body); RETURN NULL; END $$;
 		CREATE TRIGGER log AFTER INSERT OR UPDATE ON reports FOR EACH ROW EXECUTE FUNCTION log()`)
-	return open(t, server.url), ways
+	return open(t, server.url), methods
 }
 
 func open(t *testing.T, url string) *sql.DB {
@@ -135,16 +136,16 @@ func open(t *testing.T, url string) *sql.DB {
 	return db
 }
 
-// eachWay plays on one server, as each way.
-func eachWay(t *testing.T, play func(t *testing.T, server database, db *sql.DB, id string, write write)) {
+// eachMethod runs a subtest for each write method on one database.
+func eachMethod(t *testing.T, test func(t *testing.T, server database, db *sql.DB, id string, write write)) {
 	t.Helper()
 	t.Parallel()
 	server := newDatabase(t)
-	db, ways := reports(t, server)
-	for id, write := range ways {
+	db, methods := reports(t, server)
+	for id, write := range methods {
 		t.Run(id, func(t *testing.T) {
 			t.Parallel()
-			play(t, server, db, id, write)
+			test(t, server, db, id, write)
 		})
 	}
 }
@@ -153,13 +154,13 @@ func token(n uint64, holder int) fence.Token {
 	return fence.Token{Fence: n, Holder: fmt.Sprintf("%016x", holder)}
 }
 
-// part is what the holder does that is stopped: another process.
-type part struct{ Redis, Postgres, Way string }
+// childConfig configures the holder subprocess that the test pauses.
+type childConfig struct{ Redis, Postgres, Method string }
 
-const partVariable = "REDLATCH_FENCED_PART"
+const childEnv = "REDLATCH_FENCED_PART"
 
 func TestMain(m *testing.M) {
-	if text, ok := os.LookupEnv(partVariable); ok {
+	if text, ok := os.LookupEnv(childEnv); ok {
 		if err := hold(text); err != nil {
 			fmt.Println("error:", err)
 			os.Exit(1)
@@ -177,13 +178,14 @@ func locker(addr string) (*redlatch.Locker, error) {
 	return c.Locks, nil
 }
 
-// hold takes the lock, writes, and writes again without a look at its lease. Between the two it is stopped.
+// hold acquires the lock and writes twice without checking its lease. The test pauses it between
+// the writes.
 func hold(text string) error {
-	var p part
+	var p childConfig
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
 		return err
 	}
-	ways, err := ways()
+	methods, err := methods()
 	if err != nil {
 		return err
 	}
@@ -195,23 +197,23 @@ func hold(text string) error {
 	if err != nil {
 		return err
 	}
-	held, err := client.Lock(context.Background(), locks, p.Way, redlatch.Options{TTL: 3 * time.Second})
+	held, err := client.Lock(context.Background(), locks, p.Method, redlatch.Options{TTL: 3 * time.Second})
 	if err != nil {
 		return err
 	}
-	fmt.Println("first", ways[p.Way](context.Background(), db, p.Way, "first", fence.Of(held)))
+	fmt.Println("first", methods[p.Method](context.Background(), db, p.Method, "first", fence.Of(held)))
 	if _, err := bufio.NewReader(os.Stdin).ReadString('\n'); err != nil {
 		return err
 	}
-	err = ways[p.Way](context.Background(), db, p.Way, "late", fence.Of(held))
+	err = methods[p.Method](context.Background(), db, p.Method, "late", fence.Of(held))
 	fmt.Println("late", errors.Is(err, fence.ErrStale), err)
 	return nil
 }
 
 func TestAHolderThatWakesUpLateIsRefused(t *testing.T) {
 	redisServer := servertest.Redis(t, servertest.RedisConfig{})
-	eachWay(t, func(t *testing.T, server database, db *sql.DB, id string, write write) {
-		text, err := json.Marshal(part{redisServer.Addr(), server.url, id})
+	eachMethod(t, func(t *testing.T, server database, db *sql.DB, id string, write write) {
+		text, err := json.Marshal(childConfig{redisServer.Addr(), server.url, id})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -221,7 +223,7 @@ func TestAHolderThatWakesUpLateIsRefused(t *testing.T) {
 		}
 		defer group.End()
 		holder := exec.Command(os.Args[0])
-		holder.Env = append(os.Environ(), partVariable+"="+string(text))
+		holder.Env = append(os.Environ(), childEnv+"="+string(text))
 		holder.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: group.ID()}
 		in, err := holder.StdinPipe()
 		if err != nil {
@@ -236,7 +238,7 @@ func TestAHolderThatWakesUpLateIsRefused(t *testing.T) {
 		}
 		lines := bufio.NewScanner(out)
 		if lines.Scan(); lines.Text() != "first <nil>" {
-			t.Fatalf("the first holder says %q", lines.Text())
+			t.Fatalf("first holder printed %q", lines.Text())
 		}
 		if err := servertest.Signal(holder.Process, syscall.SIGSTOP); err != nil {
 			t.Fatal(err)
@@ -257,7 +259,7 @@ func TestAHolderThatWakesUpLateIsRefused(t *testing.T) {
 				return err
 			}
 			if lines.Scan(); !strings.HasPrefix(lines.Text(), "late true ") {
-				t.Errorf("the one that woke up says %q", lines.Text())
+				t.Errorf("resumed holder printed %q", lines.Text())
 			}
 			return nil
 		})
@@ -268,13 +270,13 @@ func TestAHolderThatWakesUpLateIsRefused(t *testing.T) {
 			t.Error(err)
 		}
 		if got := server.Query("SELECT body FROM log WHERE id = '" + id + "' ORDER BY n"); got != "first\nsecond" {
-			t.Errorf("written was %q", got)
+			t.Errorf("unexpected writes: %q", got)
 		}
 	})
 }
 
 func TestOfTwoWithOneFenceOneWrites(t *testing.T) {
-	eachWay(t, func(t *testing.T, _ database, db *sql.DB, id string, write write) {
+	eachMethod(t, func(t *testing.T, _ database, db *sql.DB, id string, write write) {
 		for i, step := range []struct {
 			by   fence.Token
 			want error
@@ -305,18 +307,18 @@ func TestWhoIsRefusedInATransactionLearnsByWhom(t *testing.T) {
 	}
 	err := transaction(sql.LevelDefault)(t.Context(), db, "x", "", late)
 	if stale, ok := errors.AsType[*fence.StaleError](err); !ok || stale.Got != late || stale.Last != next {
-		t.Errorf("it was told %v", err)
+		t.Errorf("err = %v, want a StaleError with both tokens", err)
 	}
-	// What the column cannot keep is an error, and no small number.
+	// A fence that overflows the column must fail instead of wrapping around.
 	if err := transaction(sql.LevelDefault)(t.Context(), db, "x", "", token(1<<63, 1)); err == nil || errors.Is(err, fence.ErrStale) {
 		t.Errorf("a fence that is too large: %v", err)
 	}
 }
 
-// Writers of neighbouring fences, two of each, write at once, and each of them now and then with one that is older than all. Whatever was
-// accepted is in the log, nothing else is, and it never goes back.
+// Concurrent writers use adjacent fences, two writers per fence, and sometimes a very old one. The
+// log must contain exactly the accepted writes, in fence order.
 func TestWhatIsStoredNeverGoesBack(t *testing.T) {
-	eachWay(t, func(t *testing.T, server database, db *sql.DB, id string, write write) {
+	eachMethod(t, func(t *testing.T, server database, db *sql.DB, id string, write write) {
 		const writers, each, oldest = 12, 12, 1
 		var now atomic.Uint64
 		var refused atomic.Int64
@@ -353,25 +355,25 @@ func TestWhatIsStoredNeverGoesBack(t *testing.T) {
 			}
 			next := fence.Token{Fence: n, Holder: fields[1]}
 			if next.Fence < last.Fence || next.Fence == last.Fence && next.Holder != last.Holder {
-				t.Errorf("%v is written over %v", next, last)
+				t.Errorf("%v overwrote %v", next, last)
 			}
 			if _, ok := accepted.Load(fields[2]); !ok {
-				t.Errorf("%v was written, and its writer does not know", next)
+				t.Errorf("write by %v was stored but reported as rejected", next)
 			}
 			last = next
 			written++
 		}
 		if n := writers*each - int(refused.Load()); written != n || written == 0 || refused.Load() < writers*each/4 {
-			t.Errorf("%d writes were accepted and %d refused; %d are in the log", n, refused.Load(), written)
+			t.Errorf("%d writes accepted, %d rejected, %d logged", n, refused.Load(), written)
 		}
 	})
 }
 
-// It is not parallel, so it has the server for itself.
+// This test is not parallel because it restarts the shared server.
 func TestTheTableRemembersOverACrash(t *testing.T) {
 	server := newDatabase(t)
-	db, ways := reports(t, server)
-	for id, write := range ways {
+	db, methods := reports(t, server)
+	for id, write := range methods {
 		if err := write(t.Context(), db, id, "x", token(5, 1)); err != nil {
 			t.Fatal(err)
 		}
@@ -379,17 +381,18 @@ func TestTheTableRemembersOverACrash(t *testing.T) {
 	postgres.Kill()
 	postgres.Restart()
 	db = open(t, server.url)
-	for id, write := range ways {
+	for id, write := range methods {
 		if err := write(t.Context(), db, id, "x", token(4, 2)); !errors.Is(err, fence.ErrStale) {
-			t.Errorf("%s: the late one is told %v", id, err)
+			t.Errorf("%s: stale write = %v, want ErrStale", id, err)
 		}
 		if err := write(t.Context(), db, id, "x", token(5, 1)); err != nil {
-			t.Errorf("%s: the last one is told %v", id, err)
+			t.Errorf("%s: write with the current token: %v", id, err)
 		}
 	}
 }
 
-// A holder is paused in the middle of its transaction. The next one waits for it, as long as the server lets it.
+// A holder pauses during its transaction. The next holder waits until the server aborts that
+// transaction.
 func TestATransactionThatIsPausedIsEnded(t *testing.T) {
 	t.Parallel()
 	server := newDatabase(t)
@@ -404,7 +407,7 @@ func TestATransactionThatIsPausedIsEnded(t *testing.T) {
 	}
 	for _, statement := range []string{
 		"UPDATE reports SET body = 'paused' WHERE id = 'transaction'",
-		"SET LOCAL idle_in_transaction_session_timeout = '1s'", // else set for the database
+		"SET LOCAL idle_in_transaction_session_timeout = '1s'", // normally set for the whole database
 	} {
 		if _, err := paused.ExecContext(t.Context(), statement); err != nil {
 			t.Fatal(err)
@@ -413,17 +416,18 @@ func TestATransactionThatIsPausedIsEnded(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
 	defer cancel()
 	if err := transaction(sql.LevelDefault)(ctx, db, "transaction", "next", token(2, 2)); err != nil {
-		t.Errorf("the next one: %v", err)
+		t.Errorf("next holder: %v", err)
 	}
 	if err := paused.Commit(); err == nil {
-		t.Error("the transaction that was paused is committed")
+		t.Error("paused transaction committed")
 	}
 	if got := server.Query("SELECT body FROM log"); got != "next" {
-		t.Errorf("written was %q", got)
+		t.Errorf("unexpected writes: %q", got)
 	}
 }
 
-// The first holder releases the lock before its commit, and the next one reads what was there before. With the guard it reads what it should.
+// The first holder releases the lock before it commits. The next holder reads stale data unless it
+// uses the guard.
 func TestDS01TheNextHolderWaitsForTheCommit(t *testing.T) {
 	t.Parallel()
 	server := newDatabase(t)
@@ -440,7 +444,7 @@ func TestDS01TheNextHolderWaitsForTheCommit(t *testing.T) {
 			if err != nil {
 				return nil, err
 			}
-			defer func() { _ = held.Unlock() }() // the mistake
+			defer func() { _ = held.Unlock() }() // the bug: unlocks before the commit
 			tx, err := db.BeginTx(t.Context(), nil)
 			if err == nil && guarded {
 				err = fence.GuardTx(t.Context(), tx, "invoices", fence.Of(held))
@@ -462,7 +466,7 @@ func TestDS01TheNextHolderWaitsForTheCommit(t *testing.T) {
 			}
 			second <- err
 		}()
-		servertest.Eventually(t, servertest.Patience, "the second one to wait for the first", func() bool {
+		servertest.Eventually(t, servertest.Patience, "the second transaction to block", func() bool {
 			return server.Query("SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() AND wait_event_type = 'Lock'") == "1"
 		})
 		if err := first.Commit(); err != nil {
@@ -470,13 +474,13 @@ func TestDS01TheNextHolderWaitsForTheCommit(t *testing.T) {
 		}
 		err = <-second
 		if twice, ok := errors.AsType[*pgconn.PgError](err); guarded && err != nil || !guarded && (!ok || twice.Code != "23505") {
-			t.Errorf("guarded: %v; the second one is told %v", guarded, err)
+			t.Errorf("guarded = %v: second transaction returned %v", guarded, err)
 		}
 	}
 }
 
-// The next holder asks a replica that is behind, and reads what was there before. When the replica has the holder's own fence, it has all
-// that came before it.
+// A lagging replica returns stale data. Once it has the holder's own fence, it also has all earlier
+// writes.
 func TestDS02AReplicaThatHasOnesFenceHasWhatCameBefore(t *testing.T) {
 	t.Parallel()
 	server := newDatabase(t)
@@ -485,7 +489,7 @@ func TestDS02AReplicaThatHasOnesFenceHasWhatCameBefore(t *testing.T) {
 	first, next := token(1, 1), token(2, 2)
 	write := transaction(sql.LevelDefault)
 	replica.Query("SELECT pg_wal_replay_pause()")
-	servertest.Eventually(t, servertest.Patience, "the replica to stand still", func() bool {
+	servertest.Eventually(t, servertest.Patience, "the replica to pause", func() bool {
 		return replica.Query("SELECT pg_get_wal_replay_pause_state()") == "paused"
 	})
 	if err := write(t.Context(), db, "transaction", "first", first); err != nil {
@@ -503,19 +507,19 @@ func TestDS02AReplicaThatHasOnesFenceHasWhatCameBefore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	there := open(t, replica.url)
-	look := func() (body string, mine bool) {
-		if err := there.QueryRowContext(t.Context(), p.arrived, "transaction", next.Fence).Scan(&mine); err != nil {
+	replicaDB := open(t, replica.url)
+	query := func() (body string, mine bool) {
+		if err := replicaDB.QueryRowContext(t.Context(), p.arrived, "transaction", next.Fence).Scan(&mine); err != nil {
 			t.Fatal(err)
 		}
 		return replica.Query("SELECT body FROM reports WHERE id = 'transaction'"), mine
 	}
-	if body, mine := look(); body != "" || mine {
-		t.Errorf("the replica stands still and has %q, %v", body, mine)
+	if body, mine := query(); body != "" || mine {
+		t.Errorf("paused replica has body %q, fence present = %v", body, mine)
 	}
 	replica.Query("SELECT pg_wal_replay_resume()")
-	servertest.Eventually(t, servertest.Patience, "the replica to have the fence", func() bool { _, mine := look(); return mine })
-	if body, _ := look(); body != "first" {
-		t.Errorf("the replica has the fence, and %q", body)
+	servertest.Eventually(t, servertest.Patience, "the replica to have the fence", func() bool { _, mine := query(); return mine })
+	if body, _ := query(); body != "first" {
+		t.Errorf("replica has the fence but stale body %q", body)
 	}
 }

@@ -1,5 +1,5 @@
-// Package growth tells whether a long run left more behind the longer it ran: goroutines,
-// memory, files, connections, keys.
+// Package growth detects resources that leak during a long run, such as goroutines, memory, files,
+// connections and keys.
 package growth
 
 import (
@@ -8,17 +8,17 @@ import (
 	"strings"
 )
 
-// Sample is how much there is of everything at one moment.
+// Sample is the usage of each resource at one time.
 type Sample map[string]float64
 
-// Slack is how much more of one thing there may be at the end: a part of what there was, and
-// something for chance.
+// Slack is the growth allowed for a resource: the fraction Part of its earlier usage or the
+// absolute amount Least, whichever is greater.
 type Slack struct {
 	Part  float64
 	Least float64
 }
 
-// Grown is one thing of which there is more.
+// Grown describes a resource that exceeded its Slack.
 type Grown struct {
 	What         string
 	Before, Then float64
@@ -28,12 +28,12 @@ func (g Grown) String() string {
 	return fmt.Sprintf("%s grew from %.0f to %.0f", g.What, g.Before, g.Then)
 }
 
-// Judge compares the middle third of the samples with the last, by their medians: the first
-// third is the warm-up.
-func Judge(samples []Sample, slacks map[string]Slack) ([]Grown, error) {
+// Check compares the medians of the middle and last thirds of the samples. The first third is the
+// warm-up.
+func Check(samples []Sample, slacks map[string]Slack) ([]Grown, error) {
 	third := len(samples) / 3
 	if third < 3 {
-		return nil, fmt.Errorf("%d samples are too few to judge by, 9 are the least: run it for longer", len(samples))
+		return nil, fmt.Errorf("got %d samples, need at least 9: run for longer", len(samples))
 	}
 	var grown []Grown
 	for what, slack := range slacks {

@@ -1,12 +1,10 @@
 //go:build unix
 
-// Package herd restarts a Redis server that many processes wait on, or that one process
-// has many holds on, and measures what comes down on it when it is back: commands and
-// connections, at their peak and for each of them, and how long it takes until everybody
-// knows where he stands.
+// Package herd measures the load on a Redis server that restarts with many waiters or many holds:
+// total and peak commands and connections, and the time until all clients have recovered.
 //
-// The processes are Stores with a client and connections of their own in this one
-// process: what the server sees is the same. It judges nothing.
+// Each simulated process is a Store with its own client and connections, which looks the same to
+// the server. The package only measures; callers apply the limits.
 package herd
 
 import (
@@ -27,29 +25,29 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// Config says how many of what. One of Waiters and Holds is set.
+// Config configures a run. Set either Waiters or Holds.
 type Config struct {
-	Waiters int           // processes, each with one that waits
-	Names   int           // that they wait for; default 10
-	Holds   int           // in one process
-	TTL     time.Duration // of the holds; default 30 s
-	Away    time.Duration // how long the server is; 0: it is back at once
-	Cut     bool          // only the connections are cut: the server stays
+	Waiters int           // processes with one waiter each
+	Names   int           // number of contended locks; default 10
+	Holds   int           // locks held by a single process
+	TTL     time.Duration // default 30 s
+	Away    time.Duration // server downtime
+	Cut     bool          // close the connections instead of restarting the server
 }
 
-// Result is what the server saw from its return until all was settled.
+// Result is the server load from the restart until all clients have recovered.
 type Result struct {
-	Settled     time.Duration // until every waiter is queued again, or every hold has its verdict
-	Commands    int           // in that time
-	Peak        int           // commands, in the second that had most of them
-	Connections int           // that were made
-	PeakOpen    int           // connections that were open at one time
-	Twice       int           // holds with more than one verdict
-	Failed      int           // waiters that gave up, or holds that could not be taken
+	Settled     time.Duration // until every waiter is requeued or every hold is reported lost
+	Commands    int           // total commands
+	Peak        int           // commands in the busiest second
+	Connections int           // total new connections
+	PeakOpen    int           // maximum open connections
+	Twice       int           // duplicate loss events
+	Failed      int           // failed waits and acquisitions
 }
 
 func (r Result) String() string {
-	return fmt.Sprintf("settled after %v: %d commands, %d in the worst second; %d connections made, %d open at one time; %d verdicts too many, %d failed",
+	return fmt.Sprintf("settled after %v: %d commands, peak %d per second; %d connections, peak %d open; %d duplicate loss events, %d failed",
 		r.Settled.Round(10*time.Millisecond), r.Commands, r.Peak, r.Connections, r.PeakOpen, r.Twice, r.Failed)
 }
 
@@ -62,7 +60,7 @@ type herd struct {
 	twice  int
 	lost   map[string]int
 	failed atomic.Int64
-	queued func() (bool, error) // whether all is settled
+	queued func() (bool, error) // reports whether all clients have recovered
 }
 
 // Run measures once.
@@ -82,7 +80,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	h := &herd{cfg: cfg, server: server, lost: make(map[string]int)}
 	defer func() {
 		cancel()
-		server.Close() // nobody is to be released one by one
+		server.Close() // avoids releasing each lock
 		h.close()
 	}()
 	if cfg.Holds > 0 {
@@ -96,7 +94,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	return h.measure(ctx)
 }
 
-// process is one with a client of its own.
+// process returns a Locker with its own client.
 func (h *herd) process(pool int, cfg redlatch.Config) (*redlatch.Locker, error) {
 	c := redis.NewClient(&redis.Options{Addr: h.server.Addr(), PoolSize: pool, DisableIdentity: true})
 	s, err := redisstore.New(c, redisstore.Options{})
@@ -166,7 +164,7 @@ func (h *herd) wait(ctx context.Context) error {
 			return err
 		}
 		go func() {
-			// Who gets the lock keeps it: the others are queued behind.
+			// The winner keeps the lock, so the others stay queued.
 			if _, err := l.Lock(ctx, name(i), redlatch.Options{TTL: time.Hour}); err != nil && ctx.Err() == nil {
 				h.failed.Add(1)
 			}
@@ -186,13 +184,13 @@ func (h *herd) wait(ctx context.Context) error {
 			}
 			n += int(waiting + held.(int64))
 		}
-		// After a restart one waiter a name has become the holder.
+		// After a restart, one waiter per name becomes the holder.
 		return n+int(h.failed.Load()) >= h.cfg.Waiters, nil
 	}
 	if err := h.settle(ctx, func() {}); err != nil {
 		return err
 	}
-	// Each looks once more when its subscription is up.
+	// Each waiter polls once more after subscribing.
 	return client.Pause(ctx, 3*time.Second)
 }
 
@@ -225,7 +223,7 @@ func (h *herd) measure(ctx context.Context) (Result, error) {
 		if err := client.Pause(ctx, h.cfg.Away); err != nil {
 			return Result{}, err
 		}
-		h.forget()
+		h.disconnect()
 		h.server.Restart()
 	}
 	var r Result
@@ -234,8 +232,8 @@ func (h *herd) measure(ctx context.Context) (Result, error) {
 		at time.Time
 		n  int
 	}
-	points := []point{{began, 0}} // the server counts from then
-	ours := 0                     // commands of the measuring itself
+	points := []point{{began, 0}} // the server's counters start at zero
+	ours := 0                     // commands sent by the measurement itself
 	sample := func() {
 		stats, err := h.info("stats", "total_commands_processed", "total_connections_received")
 		clients, err2 := h.info("clients", "connected_clients")
@@ -247,11 +245,11 @@ func (h *herd) measure(ctx context.Context) (Result, error) {
 		r.Commands, r.Connections, r.PeakOpen = max(0, stats[0]-ours), stats[1], max(r.PeakOpen, clients[0])
 		first := len(points) - 1
 		for first > 0 && time.Since(points[first].at) < time.Second {
-			first-- // the last one before that second: a busy server is late with its numbers
+			first-- // include the last sample before the window, because a busy server responds late
 		}
 		r.Peak = max(r.Peak, stats[0]-points[first].n)
 	}
-	// Cut connections leave everybody in the queue; what comes is over when nothing comes.
+	// Closing connections leaves the queues intact, so wait for the traffic to subside instead.
 	if h.cfg.Cut {
 		for last := -1; r.Commands > last || time.Since(began) < 3*time.Second; {
 			last = r.Commands + h.cfg.Waiters/100
@@ -272,7 +270,7 @@ func (h *herd) measure(ctx context.Context) (Result, error) {
 	return r, nil
 }
 
-// do sends a command over one connection of the measuring's own.
+// do sends a command on the dedicated measurement connection.
 func (h *herd) do(args ...string) (any, error) {
 	if h.watch == nil {
 		var err error
@@ -282,12 +280,12 @@ func (h *herd) do(args ...string) (any, error) {
 	}
 	reply, err := h.watch.Do(args...)
 	if err != nil {
-		h.forget()
+		h.disconnect()
 	}
 	return reply, err
 }
 
-func (h *herd) forget() {
+func (h *herd) disconnect() {
 	if h.watch != nil {
 		h.watch.Close()
 		h.watch = nil

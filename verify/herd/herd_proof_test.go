@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// What each waiter does when the server is back does not depend on how many there are:
-// connect twice, subscribe, join, and look once when the subscription is up.
+// The cost per waiter is constant: two connections, a subscription, a join, and one poll after
+// subscribing.
 func TestWaitersComeBackWithAFewCommandsEach(t *testing.T) {
 	const waiters, most = 100, 60
 	r, err := Run(t.Context(), Config{Waiters: waiters, Names: 5, TTL: time.Hour})
@@ -17,13 +17,13 @@ func TestWaitersComeBackWithAFewCommandsEach(t *testing.T) {
 	}
 	t.Log(r)
 	if r.Failed > 0 {
-		t.Errorf("%d gave up", r.Failed)
+		t.Errorf("%d waiters failed", r.Failed)
 	}
 	if r.Commands > most*waiters {
-		t.Errorf("%d commands of %d waiters", r.Commands, waiters)
+		t.Errorf("too many commands: %d for %d waiters", r.Commands, waiters)
 	}
 	if r.PeakOpen > 3*waiters+20 {
-		t.Errorf("%d connections of %d waiters", r.PeakOpen, waiters)
+		t.Errorf("too many connections: %d for %d waiters", r.PeakOpen, waiters)
 	}
 }
 
@@ -35,12 +35,12 @@ func TestEachHoldHasOneVerdictAndFewCommands(t *testing.T) {
 	}
 	t.Log(r)
 	if r.Twice > 0 || r.Failed > 0 {
-		t.Errorf("%d verdicts too many, %d failed", r.Twice, r.Failed)
+		t.Errorf("%d duplicate loss events, %d failed acquisitions", r.Twice, r.Failed)
 	}
-	if r.Commands > 20*holds { // counted inside the script, too: about six each
-		t.Errorf("%d commands about %d holds", r.Commands, holds)
+	if r.Commands > 20*holds { // about six per hold, including commands run by scripts
+		t.Errorf("too many commands: %d for %d holds", r.Commands, holds)
 	}
 	if r.PeakOpen > 30 {
-		t.Errorf("%d connections of one process", r.PeakOpen)
+		t.Errorf("too many connections: %d for one process", r.PeakOpen)
 	}
 }

@@ -11,7 +11,7 @@ import (
 
 func init() { client.Silence() }
 
-// Run returns when all of them are in the queue of the server that has forgotten them.
+// Run returns once every waiter has rejoined the queue on the restarted server.
 func TestAllWaitersComeBack(t *testing.T) {
 	t.Parallel()
 	r, err := Run(t.Context(), Config{Waiters: 20, Names: 5, TTL: time.Hour})
@@ -20,7 +20,7 @@ func TestAllWaitersComeBack(t *testing.T) {
 	}
 	t.Log(r)
 	if r.Failed > 0 {
-		t.Errorf("%d gave up", r.Failed)
+		t.Errorf("%d waiters failed", r.Failed)
 	}
 }
 
@@ -32,6 +32,6 @@ func TestEachHoldHasOneVerdict(t *testing.T) {
 	}
 	t.Log(r)
 	if r.Twice > 0 {
-		t.Errorf("%d verdicts too many", r.Twice)
+		t.Errorf("%d duplicate loss events", r.Twice)
 	}
 }

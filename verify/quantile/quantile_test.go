@@ -11,15 +11,15 @@ func TestAt(t *testing.T) {
 		times = append(times, time.Duration(200-i))
 	}
 	s := Of(times)
-	for part, want := range map[float64]time.Duration{0: 1, 0.01: 2, 0.5: 100, 0.99: 198, 0.995: 199, 1: 200} {
-		if got := s.At(part); got != want {
-			t.Errorf("At(%v) = %d, want %d", part, got, want)
+	for q, want := range map[float64]time.Duration{0: 1, 0.01: 2, 0.5: 100, 0.99: 198, 0.995: 199, 1: 200} {
+		if got := s.At(q); got != want {
+			t.Errorf("At(%v) = %d, want %d", q, got, want)
 		}
 	}
 	if times[0] != 200 {
-		t.Error("the caller's times were sorted")
+		t.Error("Of modified its argument")
 	}
 	if got := Of(nil).At(0.5); got != 0 {
-		t.Errorf("At of nothing = %d", got)
+		t.Errorf("At on an empty Spread = %d, want 0", got)
 	}
 }

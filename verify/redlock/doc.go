@@ -1,3 +1,2 @@
-// Package redlock tests package quorum on real Redis servers, and beside another library's
-// Redlock.
+// Package redlock tests package quorum on real Redis servers.
 package redlock

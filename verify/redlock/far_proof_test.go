@@ -12,8 +12,9 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// Servers so far away that a new connection, the join and the question whether a server is durable do not fit into one call's time together:
-// that is six journeys or more. package quorum has the same in virtual time; this asks the real client.
+// Connecting, joining and checking durability take at least six trips, which at this latency exceed
+// the timeout of one call. Package quorum tests this in virtual time; this test uses the real
+// client.
 func TestFarServersAreConnectedTo(t *testing.T) {
 	var far []*relay.Relay
 	for _, server := range servers(t, 3) {

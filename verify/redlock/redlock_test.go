@@ -17,7 +17,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// servers starts n that keep what they have acknowledged, so that they vote at once.
+// servers starts n durable servers, which may vote immediately.
 func servers(t *testing.T, n int) []*servertest.RedisServer {
 	t.Helper()
 	var all []*servertest.RedisServer
@@ -27,8 +27,8 @@ func servers(t *testing.T, n int) []*servertest.RedisServer {
 	return all
 }
 
-// over is a quorum of them, or of what stands before them, as one process has it.
-func over[S interface{ Addr() string }](t *testing.T, servers []S, o quorum.Options) *quorum.Store {
+// newQuorum returns one process's quorum store over servers or their relays.
+func newQuorum[S interface{ Addr() string }](t *testing.T, servers []S, o quorum.Options) *quorum.Store {
 	t.Helper()
 	client.Silence()
 	var members []quorum.Member
@@ -53,7 +53,7 @@ func over[S interface{ Addr() string }](t *testing.T, servers []S, o quorum.Opti
 
 func locker[S interface{ Addr() string }](t *testing.T, servers []S, o quorum.Options) *redlatch.Locker {
 	t.Helper()
-	s := over(t, servers, o)
+	s := newQuorum(t, servers, o)
 	l, err := redlatch.New(client.Unhurried(s), redlatch.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -69,13 +69,14 @@ func TestConformance(t *testing.T) {
 	drivertest.Run(t, "quorum/redis", func(t *testing.T) func() driver.Store {
 		all := servers(t, 3)
 		return func() driver.Store {
-			return over(t, all, quorum.Options{LongestTTL: time.Hour, NodeTimeout: servertest.Patience})
+			return newQuorum(t, all, quorum.Options{LongestTTL: time.Hour, NodeTimeout: servertest.Patience})
 		}
 	})
 }
 
-// Lock and Unlock on five servers, with one that refuses and one that hangs: the others are enough, and nothing is left of the lock
-// anywhere. The one that hangs has ten minutes for its answer, so a call that waited for it would not end.
+// With one of five servers down and one unresponsive, Lock and Unlock succeed and leak nothing. The
+// node timeout is ten minutes, so a call that waited for the unresponsive server would fail the
+// test.
 func TestOneRefusesAndOneHangs(t *testing.T) {
 	all := servers(t, 5)
 	l := locker(t, all, quorum.Options{NodeTimeout: 10 * time.Minute, LongestTTL: time.Hour})
@@ -101,10 +102,10 @@ func TestOneRefusesAndOneHangs(t *testing.T) {
 	released(t, all[1:])
 }
 
-// released waits until none of the servers has the lock any more: Unlock returns when a majority has released it.
+// released waits until no server has the lock. Unlock waits only for a majority.
 func released(t *testing.T, all []*servertest.RedisServer) {
 	t.Helper()
-	servertest.Eventually(t, servertest.Patience, "nothing to be left of the lock", func() bool {
+	servertest.Eventually(t, servertest.Patience, "all servers to release the lock", func() bool {
 		for _, s := range all {
 			if n, err := s.Do("EXISTS", "lock:x"); err != nil || n != int64(0) {
 				return false
@@ -114,7 +115,7 @@ func released(t *testing.T, all []*servertest.RedisServer) {
 	})
 }
 
-// A majority that is away: the error says of each server what it said.
+// If a majority is unavailable, the error includes each failed server's error.
 func TestNoQuorum(t *testing.T) {
 	all := servers(t, 3)
 	l := locker(t, all, quorum.Options{NodeTimeout: servertest.Patience})
@@ -132,25 +133,25 @@ func TestNoQuorum(t *testing.T) {
 	}
 }
 
-// A server that may have forgotten locks with its restart does not vote for as long as a lease may last.
+// A server that may have lost locks in a restart does not vote until the maximum TTL has passed.
 func TestARestartedServerDoesNotVote(t *testing.T) {
 	all := servers(t, 3)
 	try := func(longest time.Duration) error {
 		l := locker(t, all, quorum.Options{LongestTTL: longest, NodeTimeout: servertest.Patience})
 		held, err := l.TryLock(t.Context(), "x", redlatch.Options{TTL: longest})
 		if err == nil {
-			_ = held.Unlock() // it may be over by now
+			_ = held.Unlock() // the lease may have expired
 		}
 		return err
 	}
 	if err := try(time.Hour); err != nil {
-		t.Errorf("servers that keep what they say: %v", err)
+		t.Errorf("TryLock on durable servers: %v", err)
 	}
-	released(t, all) // a server that is killed before would start with the lock, and call it held
+	released(t, all) // otherwise a server could restart with the lock still held
 	all[0].Restart("--appendfsync", "everysec")
 	all[1].Restart("--appendfsync", "everysec")
 	if err := try(time.Hour); !errors.Is(err, redlatch.ErrUnavailable) {
-		t.Errorf("two of three were restarted: %v", err)
+		t.Errorf("TryLock after two of three servers restarted = %v, want ErrUnavailable", err)
 	}
-	servertest.Eventually(t, servertest.Patience, "their votes", func() bool { return try(2*time.Second) == nil })
+	servertest.Eventually(t, servertest.Patience, "the restarted servers to vote", func() bool { return try(2*time.Second) == nil })
 }

@@ -14,20 +14,20 @@ import (
 
 const modulePath = "github.com/redlatch/redlatch"
 
-// mayGrow are the interfaces that may get more methods, because callers do not write types for them. All others may not: a store
-// of a caller's own would not compile any more.
+// mayGrow lists the interfaces that may gain methods because users do not implement them. Adding a
+// method to any other interface would break code such as a user's own store.
 var mayGrow = map[string]string{
-	"drivertest.T": "it is a part of *testing.T, and that is what callers pass",
+	"drivertest.T": "callers pass a *testing.T",
 }
 
-// API is what the packages that others can import export.
+// API is the exported API of the public packages.
 type API struct {
 	Lines   []string
-	renamed map[string]string // "lease.Old": the type that it is an alias of
+	renamed map[string]string // maps an alias, such as "lease.Old", to its target
 }
 
-// ReadAPI lists the API of a source tree, one feature a line, as Go's own api/go1.txt does. The compiler's export data is read, which
-// a build has left in the cache.
+// ReadAPI lists the API of a source tree with one feature per line, like Go's api/go1.txt. It reads
+// the compiler's export data from the build cache.
 func ReadAPI(root string) (*API, error) {
 	args := []string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}", "./..."}
 	for _, module := range storeModules(root) {
@@ -61,12 +61,12 @@ func ReadAPI(root string) (*API, error) {
 	return api, nil
 }
 
-// Gone returns the promises that the API does not keep. A type that has got another name and keeps the old one as an alias is the
-// same type, wherever it is mentioned.
-func (a *API) Gone(promised []string) []string {
+// Missing returns the promised features that the API lacks. A renamed type still matches if its old
+// name remains as an alias.
+func (a *API) Missing(promised []string) []string {
 	return slices.DeleteFunc(slices.Clone(promised), func(line string) bool {
-		_, there := slices.BinarySearch(a.Lines, a.current(line))
-		return there
+		_, found := slices.BinarySearch(a.Lines, a.current(line))
+		return found
 	})
 }
 
@@ -75,7 +75,7 @@ var typeName = regexp.MustCompile(`[\w./-]+\.[A-Z]\w*`)
 func (a *API) current(line string) string {
 	pkg, feature, _ := strings.Cut(line, ", ")
 	return pkg + ", " + typeName.ReplaceAllStringFunc(feature, func(name string) string {
-		dots := name[:len(name)-len(strings.TrimLeft(name, "."))] // of "...lease.Token"
+		dots := name[:len(name)-len(strings.TrimLeft(name, "."))] // variadic prefix, as in "...lease.Token"
 		name = name[len(dots):]
 		if now, ok := a.renamed[name]; ok {
 			name = now
@@ -90,50 +90,50 @@ func (a *API) add(p *types.Package) {
 		if !o.Exported() {
 			continue
 		}
-		say := func(format string, args ...any) {
+		emit := func(format string, args ...any) {
 			a.Lines = append(a.Lines, "pkg "+p.Path()+", "+fmt.Sprintf(format, args...))
 		}
 		switch o := o.(type) {
 		case *types.Const:
-			say("const %s %s = %s", name, text(o.Type()), o.Val().ExactString())
+			emit("const %s %s = %s", name, text(o.Type()), o.Val().ExactString())
 		case *types.Var:
-			say("var %s %s", name, text(o.Type()))
+			emit("var %s %s", name, text(o.Type()))
 		case *types.Func:
-			say("func %s%s", name, signature(o))
+			emit("func %s%s", name, signature(o))
 		case *types.TypeName:
 			if t, ok := types.Unalias(o.Type()).(*types.Named); ok && t.Obj() != o {
 				a.renamed[shortPath(p)+"."+name] = text(t)
 			}
-			addType(say, shortPath(p)+"."+name, o)
+			addType(emit, shortPath(p)+"."+name, o)
 		}
 	}
 }
 
-// addType lists a type under the name that is exported, which may be an alias.
-func addType(say func(format string, args ...any), full string, o *types.TypeName) {
+// addType lists a type under its exported name, which may be an alias.
+func addType(emit func(format string, args ...any), full string, o *types.TypeName) {
 	name, t := o.Name(), types.Unalias(o.Type())
 	switch under := t.Underlying().(type) {
 	case *types.Struct:
-		say("type %s struct", name)
+		emit("type %s struct", name)
 		if types.Comparable(t) {
-			say("type %s struct, comparable", name)
+			emit("type %s struct, comparable", name)
 		}
-		addFields(say, name, under)
+		addFields(emit, name, under)
 	case *types.Interface:
-		say("type %s interface", name)
+		emit("type %s interface", name)
 		var all []string
 		for m := range under.Methods() {
 			all = append(all, m.Name())
 			if m.Exported() {
-				say("type %s interface, %s%s", name, m.Name(), signature(m))
+				emit("type %s interface, %s%s", name, m.Name(), signature(m))
 			}
 		}
 		if mayGrow[full] == "" {
-			say("type %s interface, and no method besides %s", name, strings.Join(all, ", "))
+			emit("type %s interface, and no method besides %s", name, strings.Join(all, ", "))
 		}
 		return
 	default:
-		say("type %s %s", name, text(under))
+		emit("type %s %s", name, text(under))
 	}
 	byValue := types.NewMethodSet(t)
 	for m := range types.NewMethodSet(types.NewPointer(t)).Methods() {
@@ -144,21 +144,21 @@ func addType(say func(format string, args ...any), full string, o *types.TypeNam
 		if byValue.Lookup(m.Obj().Pkg(), m.Obj().Name()) != nil {
 			star = ""
 		}
-		say("method (%s%s) %s%s", star, name, m.Obj().Name(), signature(m.Obj().(*types.Func)))
+		emit("method (%s%s) %s%s", star, name, m.Obj().Name(), signature(m.Obj().(*types.Func)))
 	}
 }
 
-// addFields lists the fields that can be named, also those that come from an embedded struct that cannot.
-func addFields(say func(format string, args ...any), name string, s *types.Struct) {
+// addFields lists the exported fields, including those promoted from unexported embedded structs.
+func addFields(emit func(format string, args ...any), name string, s *types.Struct) {
 	for f := range s.Fields() {
 		inner, isStruct := f.Type().Underlying().(*types.Struct)
 		switch {
 		case f.Exported() && f.Embedded():
-			say("type %s struct, embedded %s", name, text(f.Type()))
+			emit("type %s struct, embedded %s", name, text(f.Type()))
 		case f.Exported():
-			say("type %s struct, %s %s", name, f.Name(), text(f.Type()))
+			emit("type %s struct, %s %s", name, f.Name(), text(f.Type()))
 		case f.Embedded() && isStruct:
-			addFields(say, name, inner)
+			addFields(emit, name, inner)
 		}
 	}
 }
@@ -167,10 +167,10 @@ func signature(f *types.Func) string {
 	return strings.TrimPrefix(text(f.Type()), "func")
 }
 
-// text is a type without the names of parameters, which may change, and with aliases resolved.
+// text formats a type with aliases resolved and without parameter names, which may change.
 func text(t types.Type) string { return types.TypeString(plain(t), shortPath) }
 
-// shortPath tells packages apart: "lease" and "redlatch" are ours.
+// shortPath returns the import path of p, without the module prefix for this project's packages.
 func shortPath(p *types.Package) string {
 	if p.Path() == modulePath {
 		return "redlatch"

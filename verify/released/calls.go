@@ -23,27 +23,31 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// Answers runs the command in known states, on files and on that server, and lists what scripts can see: exit codes, the fields of JSON
-// documents with their types, and the variables that it reads and sets.
+// Answers runs the command in known states, on a file store and on server, and lists what scripts
+// can observe: exit codes, JSON fields and their types, and environment variables.
+//
+// The state labels and line formats in this file are keys in testdata/answers.txt. Do not reword
+// them.
 func Answers(ctx context.Context, binary string, server *servertest.RedisServer) (lines []string, err error) {
 	s, err := newScript(ctx, binary, "")
 	if err != nil {
 		return nil, err
 	}
 	defer s.close()
-	vain := s.waitInVain()
+	recordTimeouts := s.startTimeouts()
 	for _, part := range []func(){s.misuse, s.holds, s.queries, s.runs, s.onces, s.elections, s.breaks, s.flocks, s.settings} {
 		part()
 	}
 	s.servers(server)
-	vain()
+	recordTimeouts()
 	if err := context.Cause(s.ctx); err != nil {
 		return nil, err
 	}
 	return Merge(s.lines, nil), nil
 }
 
-// script is a series of calls. After one that cannot be made the context is over, and the rest does nothing.
+// script is a series of invocations. If one cannot be started, the context is canceled and the rest
+// do nothing.
 type script struct {
 	binary, dir string
 	env         []string
@@ -53,7 +57,8 @@ type script struct {
 	lines       []string
 }
 
-// newScript has a directory and an environment of its own. Without a store's URL its locks are files there.
+// newScript returns a script with its own directory and environment. If url is empty, it uses a
+// file store in that directory.
 func newScript(ctx context.Context, binary, url string) (*script, error) {
 	dir, err := os.MkdirTemp("", "redlatch-script-")
 	if err != nil {
@@ -79,18 +84,18 @@ func (s *script) close() {
 	os.RemoveAll(s.dir)
 }
 
-func (s *script) say(format string, args ...any) {
+func (s *script) emit(format string, args ...any) {
 	s.lines = append(s.lines, fmt.Sprintf(format, args...))
 }
 
-// answer is what one call has printed.
-type answer struct {
+// result is the exit code and output of one invocation.
+type result struct {
 	code int
-	text string // both streams
+	text string // stdout and stderr
 }
 
-// field is one of the last document that has it.
-func (a answer) field(name string) string {
+// field returns the named field of the last JSON document that contains it.
+func (a result) field(name string) string {
 	value := ""
 	for line := range strings.Lines(a.text) {
 		var doc map[string]any
@@ -112,8 +117,9 @@ func (s *script) command(env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// ask makes a call that is not listed. A server that stood still for too long is asked again; one that is away is away then, too.
-func (s *script) ask(env []string, args ...string) answer {
+// invoke runs the command without recording the result. It retries if the store is unavailable,
+// which tolerates a machine stall but still reports a server that is down.
+func (s *script) invoke(env []string, args ...string) result {
 	const unavailable = 69
 	a := s.try(env, args...)
 	for tries := 1; a.code == unavailable && tries < 3; tries++ {
@@ -122,23 +128,24 @@ func (s *script) ask(env []string, args ...string) answer {
 	return a
 }
 
-func (s *script) try(env []string, args ...string) answer {
+func (s *script) try(env []string, args ...string) result {
 	var text bytes.Buffer
 	cmd := s.command(env, args...)
 	cmd.Stdout, cmd.Stderr = &text, &text
 	if err := cmd.Run(); cmd.ProcessState == nil {
 		s.end(fmt.Errorf("%q: %w", args, err))
-		return answer{}
+		return result{}
 	}
-	return answer{cmd.ProcessState.ExitCode(), text.String()}
+	return result{cmd.ProcessState.ExitCode(), text.String()}
 }
 
-// call lists how a call ends and what its documents say. state is the lock's, or what else the exit code depends on.
-func (s *script) call(state string, args ...string) answer { return s.callWith(nil, state, args...) }
+// call runs the command and records its exit code and JSON fields. state labels the condition that
+// determines the exit code.
+func (s *script) call(state string, args ...string) result { return s.callWith(nil, state, args...) }
 
-func (s *script) callWith(env []string, state string, args ...string) answer {
-	a := s.ask(env, args...)
-	s.say("redlatch %s: %s: exit code %d", args[0], state, a.code)
+func (s *script) callWith(env []string, state string, args ...string) result {
+	a := s.invoke(env, args...)
+	s.emit("redlatch %s: %s: exit code %d", args[0], state, a.code)
 	s.documents(args[0], a.text)
 	return a
 }
@@ -152,17 +159,17 @@ func (s *script) documents(verb, text string) {
 			case !ok:
 				verb, schema = "any verb", "a message with REDLATCH_LOG=json"
 			case doc["error"] != nil && len(doc) == 2:
-				verb = "any verb" // which error has a hint is nobody's concern
+				verb = "any verb" // which errors have hints is not part of the contract
 			}
 			s.fields(fmt.Sprintf("redlatch %s: %s: ", verb, schema), doc)
 		}
 	}
 }
 
-// words are the fields whose values programs compare.
-var words = regexp.MustCompile(`\.(state|outcome|mode|code)$`)
+// enumFields matches the fields whose values programs compare.
+var enumFields = regexp.MustCompile(`\.(state|outcome|mode|code)$`)
 
-// fields lists what is known: of what is null nothing can be relied on.
+// fields records the path and type of each non-null field.
 func (s *script) fields(where string, v any) {
 	switch v := v.(type) {
 	case map[string]any:
@@ -170,26 +177,28 @@ func (s *script) fields(where string, v any) {
 			s.fields(where+"."+name, value)
 		}
 	case []any:
-		s.say("%s[] list", where)
+		s.emit("%s[] list", where)
 		for _, one := range v {
 			s.fields(where+"[]", one)
 		}
 	case string:
-		s.say("%s string", where)
-		if words.MatchString(where) {
-			s.say("%s is %s", where, v)
+		s.emit("%s string", where)
+		if enumFields.MatchString(where) {
+			s.emit("%s is %s", where, v)
 		}
 	case float64:
-		s.say("%s number", where)
+		s.emit("%s number", where)
 	case bool:
-		s.say("%s boolean", where)
+		s.emit("%s boolean", where)
 	}
 }
 
-// begun is what commands under a lock print first. No message of redlatch has it, and may come before it.
+// begun is printed by child commands when they start. It appears in none of redlatch's own
+// messages, which may precede it.
 const begun = "BEGUN"
 
-// during runs a command beside f, from when it has printed a text until f is done. It is what the command has printed by then.
+// during starts a command, waits for it to print text, calls f with the output so far, and then
+// terminates it.
 func (s *script) during(text string, args []string, f func(printed string)) {
 	printed := &printed{}
 	cmd := s.command(nil, args...)
@@ -199,14 +208,14 @@ func (s *script) during(text string, args []string, f func(printed string)) {
 		return
 	}
 	over := make(chan struct{})
-	s.background.Go(func() { _ = cmd.Wait(); close(over) }) // that it is told to end is no fault
+	s.background.Go(func() { _ = cmd.Wait(); close(over) }) // termination is expected
 	s.until(fmt.Sprintf("%q from %q", text, args), func() bool { return strings.Contains(printed.String(), text) })
 	f(printed.String())
 	_ = cmd.Process.Signal(syscall.SIGTERM)
 	<-over
 }
 
-// until waits for what other processes do.
+// until polls done until it returns true or times out.
 func (s *script) until(what string, done func() bool) {
 	pause := 10 * time.Millisecond
 	for limit := time.Now().Add(servertest.Patience); s.ctx.Err() == nil && !done(); pause = min(2*pause, 200*time.Millisecond) {
@@ -217,7 +226,7 @@ func (s *script) until(what string, done func() bool) {
 	}
 }
 
-// printed is read while it is written.
+// printed is an output buffer that is safe for concurrent use.
 type printed struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -235,24 +244,25 @@ func (p *printed) String() string {
 	return p.text.String()
 }
 
-// waitInVain makes calls that take as long as they may wait, which is also as long as the store may take to answer. What it returns
-// lists how they have ended.
-func (s *script) waitInVain() (list func()) {
-	s.ask(nil, "acquire", "busy")
+// startTimeouts starts calls that time out waiting for a lock. They run in the background because
+// their timeout also limits store responses and so cannot be short. The returned function records
+// their results.
+func (s *script) startTimeouts() (list func()) {
+	s.invoke(nil, "acquire", "busy")
 	calls := [][]string{
 		{"acquire", "--json", "-w", "4", "busy"},
 		{"run", "--json", "-w", "4", "busy", "--", "true"},
 		{"wait", "--json", "--timeout", "4", "busy"},
 	}
-	answers := make([]answer, len(calls))
+	answers := make([]result, len(calls))
 	var all sync.WaitGroup
 	for i, args := range calls {
-		all.Go(func() { answers[i] = s.ask(nil, args...) })
+		all.Go(func() { answers[i] = s.invoke(nil, args...) })
 	}
 	return func() {
 		all.Wait()
 		for i, a := range answers {
-			s.say("redlatch %s: the wait is in vain: exit code %d", calls[i][0], a.code)
+			s.emit("redlatch %s: the wait is in vain: exit code %d", calls[i][0], a.code)
 			s.documents(calls[i][0], a.text)
 		}
 	}
@@ -279,14 +289,14 @@ func (s *script) holds() {
 	s.call("released before", "renew", "--json", "deploy", token)
 	for variable := range strings.FieldsSeq(s.call("free, --export", "acquire", "--export", "exported").text) {
 		if name, _, ok := strings.Cut(variable, "="); ok {
-			s.say("redlatch acquire: --export sets %s", name)
+			s.emit("redlatch acquire: --export sets %s", name)
 		}
 	}
 	s.during(begun, []string{"run", "other", "--", "sh", "-c", "echo BEGUN; exec sleep 3600"}, func(string) {
-		pid := s.ask(nil, "who", "--json", "other").pid()
+		pid := s.invoke(nil, "who", "--json", "other").pid()
 		s.call("free, --for-pid", "acquire", "--json", "--for-pid", pid, "kept")
 	})
-	s.until("the lock of a process that has ended", func() bool { return s.ask(nil, "is-held", "kept").code == 1 })
+	s.until("the release of an exited process's lock", func() bool { return s.invoke(nil, "is-held", "kept").code == 1 })
 
 	s.call("free", "hold", "--json", "--for", "1h", "window")
 	s.call("reserved", "hold", "--json", "--for", "1h", "window")
@@ -296,8 +306,8 @@ func (s *script) holds() {
 	s.call("free, --end", "hold", "--json", "--end", "window")
 }
 
-// pid is the process of the first holder.
-func (a answer) pid() string {
+// pid returns the process ID of the first holder.
+func (a result) pid() string {
 	var doc struct{ Holders []struct{ PID int } }
 	if json.Unmarshal([]byte(a.text), &doc) != nil || len(doc.Holders) == 0 {
 		return ""
@@ -306,15 +316,15 @@ func (a answer) pid() string {
 }
 
 func (s *script) queries() {
-	s.ask(nil, "acquire", "--owner", "ann", "--label", "k=v", "--note", "n", "asked")
-	s.ask(nil, "acquire", "--slots", "3", "slots")
+	s.invoke(nil, "acquire", "--owner", "ann", "--label", "k=v", "--note", "n", "asked")
+	s.invoke(nil, "acquire", "--slots", "3", "slots")
 	waiting := exec.CommandContext(s.ctx, s.binary, "run", "-w", "forever", "asked", "--", "true")
 	waiting.Env = s.env
 	if err := waiting.Start(); err != nil {
 		s.end(err)
 		return
 	}
-	s.until("a waiter", func() bool { return strings.Contains(s.ask(nil, "who", "--json", "asked").text, `"position":1`) })
+	s.until("a waiter", func() bool { return strings.Contains(s.invoke(nil, "who", "--json", "asked").text, `"position":1`) })
 	s.call("held", "who", "--json", "asked")
 	s.call("held", "show", "asked")
 	s.call("always", "ls", "--json")
@@ -338,19 +348,19 @@ func (s *script) runs() {
 	s.call("--max-runtime is over", "run", "--json", "--max-runtime", "0.1", "job", "--", "sleep", "3600")
 	s.call("no such program", "run", "--json", "job", "--", "no-such-program")
 	s.call("no program", "run", "--json", "job", "--", s.dir)
-	s.ask(nil, "run", "--result-file", s.dir+"/result", "job", "--", "true")
+	s.invoke(nil, "run", "--result-file", s.dir+"/result", "job", "--", "true")
 	result, err := os.ReadFile(s.dir + "/result")
 	if err != nil {
 		s.end(err)
 	}
 	s.documents("run --result-file", string(result))
-	for line := range strings.Lines(s.ask([]string{"REDLATCH_NAMESPACE=ns"}, "run", "job", "--", "env").text) {
-		if name, _, _ := strings.Cut(line, "="); strings.HasPrefix(name, "REDLATCH_") && name != "REDLATCH_TTL" { // that is ours
-			s.say("redlatch run: the command has %s", name)
+	for line := range strings.Lines(s.invoke([]string{"REDLATCH_NAMESPACE=ns"}, "run", "job", "--", "env").text) {
+		if name, _, _ := strings.Cut(line, "="); strings.HasPrefix(name, "REDLATCH_") && name != "REDLATCH_TTL" { // set by newScript
+			s.emit("redlatch run: the command has %s", name)
 		}
 	}
 	s.callWith([]string{"REDLATCH_LOG=json"}, "REDLATCH_LOG is json", "run", "-v", "job", "--", "true")
-	s.ask(nil, "run", "--hold-at-least", "1h", "closed", "--", "true")
+	s.invoke(nil, "run", "--hold-at-least", "1h", "closed", "--", "true")
 	s.call("closed", "run", "--json", "closed", "--", "true")
 	s.call("closed", "who", "--json", "closed")
 	s.during(begun, []string{"run", "outer", "--", "sh", "-c", "echo BEGUN; exec " + s.binary + " run --reentrant --result-file " + s.dir + "/inner outer -- sleep 3600"}, func(string) {
@@ -397,7 +407,7 @@ func (s *script) elections() {
 		if err != nil {
 			s.end(err)
 		}
-		s.say("redlatch elect: --http answers %d", reply.StatusCode)
+		s.emit("redlatch elect: --http answers %d", reply.StatusCode)
 		s.documents("elect --http", string(text))
 		s.during("{", []string{"elect", "--json", "--observe", "boss"}, func(line string) { s.documents("elect --observe", line) })
 		s.call("led", "resign", "--json", "boss")
@@ -409,7 +419,7 @@ func (s *script) elections() {
 
 func (s *script) breaks() {
 	log := "--audit-log=" + s.dir + "/audit"
-	fence := s.ask(nil, "acquire", "--json", "stuck").field("fence")
+	fence := s.invoke(nil, "acquire", "--json", "stuck").field("fence")
 	s.call("held, --dry-run", "break", "--json", "--dry-run", "stuck")
 	s.call("held, not confirmed", "break", "--json", "stuck")
 	s.call("held by another fence", "break", "--json", "--fence", "1", "--reason", "r", "stuck")
@@ -419,20 +429,20 @@ func (s *script) breaks() {
 	s.call("one was broken", "audit", "--json", log)
 	s.call("no log is named", "audit", "--json")
 
-	lost := make(chan answer, 1)
+	lost := make(chan result, 1)
 	s.background.Go(func() {
-		lost <- s.ask(nil, "run", "--json", "robbed", "--", "sh", "-c", "touch "+s.dir+"/robbed; exec sleep 3600")
+		lost <- s.invoke(nil, "run", "--json", "robbed", "--", "sh", "-c", "touch "+s.dir+"/robbed; exec sleep 3600")
 	})
 	s.until("a command under a lock", func() bool { _, err := os.Stat(s.dir + "/robbed"); return err == nil })
-	s.ask(nil, "break", "--yes", "--now", "--reason", "r", "robbed")
+	s.invoke(nil, "break", "--yes", "--now", "--reason", "r", "robbed")
 	a := <-lost
-	s.say("redlatch run: the lock is lost: exit code %d", a.code)
+	s.emit("redlatch run: the lock is lost: exit code %d", a.code)
 	s.documents("run", a.text)
 }
 
 func (s *script) flocks() {
 	free, held := s.dir+"/free", s.dir+"/held"
-	s.ask(nil, "acquire", strings.TrimPrefix(held, "/"))
+	s.invoke(nil, "acquire", strings.TrimPrefix(held, "/"))
 	for _, options := range []string{
 		"-n -x -o -F -E 9", "-w 3600 -e --verbose", "-s --nb --close --conflict-exit-code 9", "--shared --wait 3600 --no-fork",
 		"--exclusive --nonblock", "--timeout 3600",
@@ -446,7 +456,7 @@ func (s *script) flocks() {
 	})
 }
 
-// settings are what files and variables can say.
+// settings records the effect of configuration files and environment variables.
 func (s *script) settings() {
 	file := filepath.Join(s.dir, "config.toml")
 	text := "namespace = 'a'\n[defaults]\nnote = 'b'\n[locks.'x*']\nnote = 'c'\n[profile.p]\nnamespace = 'd'\n[profile.p.defaults]\nnote = 'e'\n"
@@ -467,27 +477,28 @@ func (s *script) settings() {
 	s.call("for one lock", "config", "show", "--json", "x")
 }
 
-// configured lists what is set in that environment, by default or by what the program says; source is what names a file.
+// configured records the effective settings in env and their origins. source is the variable that
+// selects a file or profile, if any.
 func (s *script) configured(source string, env ...string) {
 	var doc struct {
 		Values []struct{ Key, Value, Origin string }
 	}
-	a := s.ask(env, "config", "show", "--json")
+	a := s.invoke(env, "config", "show", "--json")
 	if err := json.Unmarshal([]byte(a.text), &doc); err != nil {
 		s.end(fmt.Errorf("config show: %w in %q", err, a.text))
 	}
 	for _, v := range doc.Values {
 		switch {
-		case v.Key == "store", v.Key == "ttl" && v.Value != "1h": // those are ours
+		case v.Key == "store", v.Key == "ttl" && v.Value != "1h": // set by newScript
 		case v.Origin == "default" && len(env) == 0, strings.HasPrefix(v.Origin, "REDLATCH_") && len(env) > 0:
-			s.say("setting %s = %q by %s", v.Key, v.Value, v.Origin)
+			s.emit("setting %s = %q by %s", v.Key, v.Value, v.Origin)
 		case v.Origin != "default" && source != "":
-			s.say("setting %s = %q by %s", v.Key, v.Value, source)
+			s.emit("setting %s = %q by %s", v.Key, v.Value, source)
 		}
 	}
 }
 
-// servers is what only a server can show.
+// servers records the behavior that requires a Redis server.
 func (s *script) servers(server *servertest.RedisServer) {
 	url := server.URL()
 	for _, command := range [][]string{

@@ -13,7 +13,7 @@ import (
 //go:embed testdata/list/list.go
 var listing []byte
 
-// Build makes the command of a source tree, which can also list its own verbs and flags.
+// Build builds the command in a source tree, adding a hook that lists its subcommands and flags.
 func Build(root, binary string) error {
 	own := binary + "-list.go"
 	if err := os.WriteFile(own, listing, 0o600); err != nil {
@@ -22,8 +22,8 @@ func Build(root, binary string) error {
 	return buildWith(root, binary, "cmd/redlatch", own)
 }
 
-// buildWith makes the program of a directory in a source tree, with one more file. Where there is no such directory, the file is all
-// of the program.
+// buildWith builds the program in dir with one extra file. If dir does not exist, that file is the
+// whole program.
 func buildWith(root, binary, dir, file string) error {
 	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, dir, "released_here.go"): file}})
 	if err != nil {
@@ -36,14 +36,14 @@ func buildWith(root, binary, dir, file string) error {
 	return err
 }
 
-// Verbs lists the verbs of a command that Build has made, with their flags and exit codes. hidden are those that work and that no help
-// page shows.
+// Verbs lists the subcommands, flags and exit codes of a binary made by Build. Hidden entries work
+// but do not appear in the help.
 func Verbs(binary string) (shown, hidden []string, err error) {
 	cmd := exec.Command(binary)
 	cmd.Env = []string{"REDLATCH_LIST=1"}
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, nil, fmt.Errorf("listing the verbs: %w", err)
+		return nil, nil, fmt.Errorf("listing subcommands: %w", err)
 	}
 	for line := range strings.Lines(string(out)) {
 		line = strings.TrimSuffix(line, "\n")

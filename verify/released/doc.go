@@ -1,8 +1,8 @@
-// Package released keeps what released versions promise: the exported Go API, the command line, and what is stored. The lists
-// and the data in testdata come from the releases themselves; the tests compare today's source with them. README.md says how
-// the next release is added.
+// Package released checks compatibility with released versions: the exported Go API, the command
+// line and stored data. The tests compare the current source with lists and data in testdata that
+// were recorded from the releases. See README.md for how to add a release.
 //
-// It leaves out how the product behaves: that is what all other tests are for.
+// Other behavior is covered by the rest of the test suite.
 package released
 
 import (
@@ -15,14 +15,14 @@ import (
 	"strings"
 )
 
-// Merge returns all lines of both lists, sorted, each once.
+// Merge returns the sorted union of a and b.
 func Merge(a, b []string) []string {
 	all := slices.Concat(a, b)
 	slices.Sort(all)
 	return slices.Compact(all)
 }
 
-// ReadList returns the lines of a list; none where there is no file yet.
+// ReadList returns the non-empty lines of file, or nil if it does not exist.
 func ReadList(file string) ([]string, error) {
 	text, err := os.ReadFile(file)
 	if err != nil && !os.IsNotExist(err) {
@@ -37,16 +37,16 @@ func ReadList(file string) ([]string, error) {
 	return lines, nil
 }
 
-// goTool runs the go command in a source tree, whose path is absolute, for the workspace that the tree has.
+// goTool runs the go command in the workspace at root, which must be an absolute path.
 func goTool(root string, args ...string) ([]byte, error) {
 	cmd := exec.Command("go", args...)
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), "GOWORK="+root+"/go.work")
-	var said strings.Builder
-	cmd.Stderr = &said
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return nil, fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, said.String())
+		return nil, fmt.Errorf("go %s: %w\n%s", strings.Join(args, " "), err, stderr.String())
 	}
 	return out, nil
 }

@@ -88,9 +88,9 @@ func newCaller(t *testing.T, binary, url, namespace string) caller {
 	return caller{s, t}
 }
 
-func (c caller) want(code int, args ...string) answer {
+func (c caller) want(code int, args ...string) result {
 	c.t.Helper()
-	a := c.ask(nil, args...)
+	a := c.invoke(nil, args...)
 	if err := context.Cause(c.ctx); err != nil {
 		c.t.Errorf("%q: %v", args, err)
 	}

@@ -11,11 +11,12 @@ import (
 	"strings"
 )
 
-// Checkout writes the source of a commit of the clone at root into a directory. Git keeps no note of it, as it would of a worktree.
+// Checkout extracts a commit of the repository at root into dir. Unlike a worktree, it leaves no
+// record in the repository.
 func Checkout(root, commit, dir string) error {
 	git := exec.Command("git", "-C", root, "archive", "--format=tar", commit)
-	var said strings.Builder
-	git.Stderr = &said
+	var stderr strings.Builder
+	git.Stderr = &stderr
 	out, err := git.StdoutPipe()
 	if err != nil {
 		return err
@@ -24,9 +25,9 @@ func Checkout(root, commit, dir string) error {
 		return err
 	}
 	unpacked := unpack(out, dir)
-	_, _ = io.Copy(io.Discard, out) // or git would wait for its reader
+	_, _ = io.Copy(io.Discard, out) // drain the pipe so that git can exit
 	if err := git.Wait(); err != nil {
-		return fmt.Errorf("the source of %s is not in this clone's history (a shallow clone has none: git fetch --unshallow): %w: %s", commit, err, said.String())
+		return fmt.Errorf("commit %s is not in this clone (if it is shallow, run git fetch --unshallow): %w: %s", commit, err, stderr.String())
 	}
 	return unpacked
 }

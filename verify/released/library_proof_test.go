@@ -19,32 +19,31 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// TestOldAndNewProgramsLockTogether lets programs with the released library and programs with today's take turns on one lock. A
-// program may hand the lock on among its goroutines, but the others must get their turns too. Leases are long: a waiter that is not
-// told of a free lock fails.
+// Programs built with the released and current libraries contend for one lock. Local handoffs must
+// not starve other processes. Leases are long, so a waiter that misses a release fails the test.
 func TestOldAndNewProgramsLockTogether(t *testing.T) {
-	today := worker(t, top(t))
+	current := worker(t, top(t))
 	for _, r := range releases {
-		t.Run(r.commit, func(t *testing.T) { mixPrograms(t, worker(t, r.source(t)), today) })
+		t.Run(r.commit, func(t *testing.T) { mixPrograms(t, worker(t, r.source(t)), current) })
 	}
 }
 
-func mixPrograms(t *testing.T, old, today string) {
-	for _, game := range []struct {
-		says  string
-		crews []crew
+func mixPrograms(t *testing.T, old, current string) {
+	for _, tc := range []struct {
+		name   string
+		fleets []fleet
 	}{
-		{"many beside many", []crew{{old, 2, 8}, {today, 2, 8}}},
-		{"an old one beside many of today", []crew{{old, 1, 1}, {today, 3, 8}}},
-		{"one of today beside many old ones", []crew{{old, 3, 8}, {today, 1, 1}}},
-		{"a process for each", []crew{{old, 4, 1}, {today, 4, 1}}},
+		{"many old, many new", []fleet{{old, 2, 8}, {current, 2, 8}}},
+		{"one old, many new", []fleet{{old, 1, 1}, {current, 3, 8}}},
+		{"many old, one new", []fleet{{old, 3, 8}, {current, 1, 1}}},
+		{"one goroutine per process", []fleet{{old, 4, 1}, {current, 4, 1}}},
 	} {
-		t.Run(game.says, func(t *testing.T) { playCrews(t, game.crews) })
+		t.Run(tc.name, func(t *testing.T) { runFleets(t, tc.fleets) })
 	}
 }
 
-// crew are the processes of one program.
-type crew struct {
+// fleet is a set of processes that run the same binary.
+type fleet struct {
 	binary                string
 	processes, goroutines int
 }
@@ -59,25 +58,25 @@ func worker(t *testing.T, source string) string {
 	return binary
 }
 
-// playCrews goes on until every goroutine has had its turns.
-func playCrews(t *testing.T, crews []crew) {
+// runFleets runs until every goroutine has acquired the lock the required number of times.
+func runFleets(t *testing.T, fleets []fleet) {
 	server := servertest.Redis(t, servertest.RedisConfig{})
-	said, says := pipe(t)
-	goesOn, ends := pipe(t) // the programs stop when it is closed
+	out, stdout := pipe(t)
+	stdin, stop := pipe(t) // closing it stops the programs
 	var all sync.WaitGroup
-	missing := make(map[string]int) // turns of each goroutine
-	for release, c := range crews {
+	missing := make(map[string]int) // remaining acquisitions per goroutine
+	for release, c := range fleets {
 		for p := range c.processes {
 			name := fmt.Sprintf("%d/%d", release, p)
 			cmd := exec.Command(c.binary, server.URL(), name, strconv.Itoa(c.goroutines))
-			cmd.Stdin, cmd.Stdout, cmd.Stderr = goesOn, says, os.Stderr
+			cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, stdout, os.Stderr
 			if err := cmd.Start(); err != nil {
 				t.Fatal(err)
 			}
 			all.Go(func() {
 				if err := cmd.Wait(); err != nil {
 					t.Errorf("program %s: %v", name, err)
-					ends.Close()
+					stop.Close()
 				}
 			})
 			for i := range c.goroutines {
@@ -85,11 +84,11 @@ func playCrews(t *testing.T, crews []crew) {
 			}
 		}
 	}
-	says.Close()
+	stdout.Close()
 
 	var last uint64
 	holder, count := "", make(map[string]int)
-	for lines := bufio.NewScanner(said); lines.Scan(); {
+	for lines := bufio.NewScanner(out); lines.Scan(); {
 		var verb, who string
 		var fence uint64
 		if _, err := fmt.Sscan(lines.Text(), &verb, &who, &fence); err != nil {
@@ -100,7 +99,7 @@ func playCrews(t *testing.T, crews []crew) {
 			continue
 		}
 		if holder != "" || fence <= last {
-			t.Errorf("%s has the lock with fence %d, after %d; it was held by %q", who, fence, last, holder)
+			t.Errorf("%s acquired with fence %d; previous fence %d, current holder %q", who, fence, last, holder)
 		}
 		holder, last = who, fence
 		count[who[:1]]++
@@ -108,17 +107,17 @@ func playCrews(t *testing.T, crews []crew) {
 			delete(missing, who)
 		}
 		if len(missing) == 0 {
-			ends.Close()
+			stop.Close()
 		}
 	}
 	all.Wait()
-	t.Logf("turns of each release: %v", count)
+	t.Logf("acquisitions per release: %v", count)
 	if len(missing) > 0 {
-		t.Errorf("turns that were still to come: %v", missing)
+		t.Errorf("missing acquisitions: %v", missing)
 	}
 	q := inspect(t, server)
 	if len(q.Claims) > 0 {
-		t.Errorf("this is left in the queue: %+v", q.Claims)
+		t.Errorf("leaked claims: %+v", q.Claims)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 const root = "../.."
 
-// TestMain keeps the command that is built once for all tests.
+// TestMain provides the directory for the binary that all tests share.
 func TestMain(m *testing.M) {
 	dir, err := os.MkdirTemp("", "redlatch-released-")
 	if err != nil {
@@ -67,8 +67,8 @@ func TestTheExportedAPIIsStillThere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, line := range api.Gone(list(t, "api.txt")) {
-		t.Errorf("programs that use it do not compile any more: %s", line)
+	for _, line := range api.Missing(list(t, "api.txt")) {
+		t.Errorf("released API is missing: %s", line)
 	}
 }
 
@@ -80,7 +80,7 @@ func TestVerbsAndFlagsAreStillThere(t *testing.T) {
 	}
 	for _, line := range list(t, "verbs.txt") {
 		if !slices.Contains(shown, line) && !slices.Contains(hidden, line) {
-			t.Errorf("scripts rely on it: %s", line)
+			t.Errorf("released command, flag or exit code is missing: %s", line)
 		}
 	}
 }
@@ -96,7 +96,7 @@ func TestURLsOfStoresAreStillTaken(t *testing.T) {
 	}
 	for _, url := range urls {
 		if ok, err := Accepted(binary, url); !ok {
-			t.Errorf("it is no store's URL any more: %s (%v)", url, err)
+			t.Errorf("released URL is no longer accepted: %s (%v)", url, err)
 		}
 	}
 }
@@ -109,7 +109,7 @@ func TestScriptsStillGetTheSameAnswers(t *testing.T) {
 	}
 	for _, line := range list(t, "answers.txt") {
 		if !slices.Contains(answers, line) {
-			t.Errorf("scripts rely on it: %s", line)
+			t.Errorf("released behavior changed: %s", line)
 		}
 	}
 }

@@ -17,24 +17,25 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// Stored is what a release leaves in a store, with the clock that its times are of.
+// Stored is a snapshot of the data that a release wrote to a store.
 type Stored struct {
-	Tokens map[string]string `json:"tokens"` // by name: what those who left their locks there have kept
+	Tokens map[string]string `json:"tokens"` // tokens of detached holds, by label
 	Fences map[string]uint64 `json:"fences"`
 
-	Time     int64      `json:"time,omitempty"`     // of a server when it was asked, in microseconds since 1970
-	Commands [][]string `json:"commands,omitempty"` // what makes a server's data again, with times to live in milliseconds
+	Time     int64      `json:"time,omitempty"`     // server time of the snapshot, in Unix microseconds
+	Commands [][]string `json:"commands,omitempty"` // Redis commands that recreate the data, with TTLs in milliseconds
 
-	Files map[string]string `json:"files,omitempty"` // of a directory: what they say, by path
+	Files map[string]string `json:"files,omitempty"` // file contents by path
 }
 
-const day = "24h" // the leases: time stands still between the recording and the test, so any length does
+const day = "24h" // lease length; tests resume from the recorded time, so it never expires
 
-// use leaves locks of all kinds in a store. Behind some of them are processes, which live until f has returned.
-func (s *script) use(stored *Stored, f func()) {
+// populate creates every kind of lock in the store and calls f while the processes that own some of
+// them are still running.
+func (s *script) populate(stored *Stored, f func()) {
 	stored.Tokens, stored.Fences = make(map[string]string), make(map[string]uint64)
 	keep := func(as string, args ...string) {
-		a := s.ask(nil, slices.Concat([]string{"acquire", "--json", "--ttl", day, "--owner", "ann"}, args)...)
+		a := s.invoke(nil, slices.Concat([]string{"acquire", "--json", "--ttl", day, "--owner", "ann"}, args)...)
 		stored.Tokens[as] = a.field("token")
 		if _, err := fmt.Sscan(a.field("fence"), new(uint64)); err != nil {
 			s.end(fmt.Errorf("acquire %q: %s", args, a.text))
@@ -46,21 +47,23 @@ func (s *script) use(stored *Stored, f func()) {
 	keep("permit 1", "--slots", "3", "--weight", "2", "permits")
 	keep("permit 2", "--slots", "3", "permits")
 	keep("waited for", "waited-for")
-	s.ask(nil, "run", "--hold-at-least", day, "closed", "--", "true")
-	s.ask(nil, "acquire", "taken")
-	s.ask(nil, "break", "--yes", "--reason", "a reason", "--owner", "ann", "--take", "--for", day, "taken")
-	s.ask(nil, "once", "--slot", "today", "--attempts", "3", "job", "--", "true")
+	s.invoke(nil, "run", "--hold-at-least", day, "closed", "--", "true")
+	s.invoke(nil, "acquire", "taken")
+	s.invoke(nil, "break", "--yes", "--reason", "a reason", "--owner", "ann", "--take", "--for", day, "taken")
+	s.invoke(nil, "once", "--slot", "today", "--attempts", "3", "job", "--", "true")
 
 	waiter := s.command(nil, "run", "--ttl", day, "-w", "forever", "waited-for", "--", "true")
 	if err := waiter.Start(); err != nil {
 		s.end(err)
 		return
 	}
-	s.until("a waiter", func() bool { return strings.Contains(s.ask(nil, "who", "--json", "waited-for").text, `"position":1`) })
+	s.until("a waiter", func() bool {
+		return strings.Contains(s.invoke(nil, "who", "--json", "waited-for").text, `"position":1`)
+	})
 	s.during(begun, []string{"run", "--ttl", day, "crashed", "--", "sh", "-c", "echo BEGUN; exec sleep 3600"}, func(string) {
 		for _, name := range []string{"kept", "readers", "permits", "waited-for", "closed", "taken", "crashed"} {
 			var doc struct{ Fence uint64 }
-			if err := json.Unmarshal([]byte(s.ask(nil, "who", "--json", name).text), &doc); err != nil {
+			if err := json.Unmarshal([]byte(s.invoke(nil, "who", "--json", name).text), &doc); err != nil {
 				s.end(err)
 			}
 			stored.Fences[name] = doc.Fence
@@ -71,7 +74,7 @@ func (s *script) use(stored *Stored, f func()) {
 	_ = waiter.Wait()
 }
 
-// StoreOnServer lets a release use an empty server, and returns what is there then.
+// StoreOnServer runs a release against an empty server and returns the resulting data.
 func StoreOnServer(ctx context.Context, binary string, server *servertest.RedisServer) (*Stored, error) {
 	s, err := newScript(ctx, binary, server.URL())
 	if err != nil {
@@ -79,7 +82,7 @@ func StoreOnServer(ctx context.Context, binary string, server *servertest.RedisS
 	}
 	defer s.close()
 	stored := &Stored{}
-	s.use(stored, func() {
+	s.populate(stored, func() {
 		if err := stored.dump(server); err != nil {
 			s.end(err)
 		}
@@ -87,7 +90,7 @@ func StoreOnServer(ctx context.Context, binary string, server *servertest.RedisS
 	return stored, context.Cause(s.ctx)
 }
 
-// dump reads the data as the commands that write them. DUMP has a format of the server's release, which older ones do not read.
+// dump records the data as commands. It avoids DUMP, whose format older servers cannot read.
 func (d *Stored) dump(server *servertest.RedisServer) error {
 	now, err := server.Do("TIME")
 	if err != nil {
@@ -124,7 +127,7 @@ func (d *Stored) dump(server *servertest.RedisServer) error {
 		}
 		content := texts(value)
 		if kind == "zset" {
-			for i := 0; i < len(content); i += 2 { // it is written the other way round
+			for i := 0; i < len(content); i += 2 { // ZADD takes the score first
 				content[i], content[i+1] = content[i+1], content[i]
 			}
 		}
@@ -136,7 +139,7 @@ func (d *Stored) dump(server *servertest.RedisServer) error {
 	}
 	for _, word := range slices.Concat(d.Commands...) {
 		if !utf8.ValidString(word) {
-			return fmt.Errorf("%q is no text: JSON would change it", word)
+			return fmt.Errorf("%q is not valid UTF-8 and cannot be stored as JSON", word)
 		}
 	}
 	return nil
@@ -154,7 +157,7 @@ func texts(reply any) []string {
 	return words
 }
 
-// StoreInFiles lets a release use a new directory.
+// StoreInFiles runs a release against a new directory and returns the resulting files.
 func StoreInFiles(ctx context.Context, binary string) (*Stored, error) {
 	s, err := newScript(ctx, binary, "")
 	if err != nil {
@@ -162,10 +165,10 @@ func StoreInFiles(ctx context.Context, binary string) (*Stored, error) {
 	}
 	defer s.close()
 	stored := &Stored{Files: make(map[string]string)}
-	s.use(stored, func() {
+	s.populate(stored, func() {
 		dir := filepath.Join(s.dir, "locks")
 		err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-			if err != nil || !d.Type().IsRegular() || d.Name() == "spare" { // that is only room
+			if err != nil || !d.Type().IsRegular() || d.Name() == "spare" { // spare only reserves disk space
 				return err
 			}
 			text, err := os.ReadFile(path)
@@ -173,7 +176,7 @@ func StoreInFiles(ctx context.Context, binary string) (*Stored, error) {
 				return nil
 			}
 			if !utf8.Valid(text) {
-				err = errors.Join(err, fmt.Errorf("%s is no text: JSON would change it", path))
+				err = errors.Join(err, fmt.Errorf("%s is not valid UTF-8 and cannot be stored as JSON", path))
 			}
 			name, _ := filepath.Rel(dir, path)
 			stored.Files[name] = string(text)

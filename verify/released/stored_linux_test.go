@@ -16,7 +16,7 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// TestWhatAServerHasIsCarriedOn puts the data of each release on a server whose clock goes on from when they were recorded.
+// Each release's data is restored on a server whose clock resumes from the time of recording.
 func TestWhatAServerHasIsCarriedOn(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, "redis", func(t *testing.T, stored *Stored) {
@@ -27,12 +27,12 @@ func TestWhatAServerHasIsCarriedOn(t *testing.T) {
 				t.Fatalf("%q: %v", command, err)
 			}
 		}
-		carryOn(t, server.URL(), stored, 75) // a server does not know that a process has crashed
+		checkUpgrade(t, server.URL(), stored, 75) // Redis cannot detect that a holder crashed
 	})
 }
 
-// TestWhatADirectoryHasIsCarriedOn makes the directory of each release again, as if it had been used in this boot until just now: claims
-// end with their boot.
+// Claims do not survive a reboot, so each release's directory is restored as if it had just been
+// written in the current boot.
 func TestWhatADirectoryHasIsCarriedOn(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, "files", func(t *testing.T, stored *Stored) {
@@ -46,14 +46,14 @@ func TestWhatADirectoryHasIsCarriedOn(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		carryOn(t, "file:"+dir, stored, 0) // the kernel does
+		checkUpgrade(t, "file:"+dir, stored, 0) // the kernel releases a crashed holder's lock
 	})
 }
 
 func eachRelease(t *testing.T, kind string, test func(t *testing.T, stored *Stored)) {
 	files, err := filepath.Glob("testdata/" + kind + "-*.json")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("nothing is recorded of %s (%v)", kind, err)
+		t.Fatalf("no recorded data for %s (%v)", kind, err)
 	}
 	for _, file := range files {
 		t.Run(filepath.Base(file), func(t *testing.T) {
@@ -75,8 +75,8 @@ var (
 	anchor = regexp.MustCompile(`"anchor":\d+`)
 )
 
-// inThisBoot changes what a file says of the boot: its name, and what time it was when it began. The first line has the time of the last
-// change, from which the name's clock goes on, and a checksum over that and the rest.
+// inThisBoot rewrites the boot ID and boot time in a lock file. The header line holds the time of
+// the last change, from which the lock's clock resumes, and a checksum of that time and the body.
 func inThisBoot(t *testing.T, text string) string {
 	t.Helper()
 	id, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
@@ -87,7 +87,7 @@ func inThisBoot(t *testing.T, text string) string {
 	head, body, _ := strings.Cut(text, "\n")
 	fields := strings.Fields(head)
 	if len(fields) != 4 || fields[0] != "redlatch-queue" {
-		return text // it has no times
+		return text // no timestamps
 	}
 	changed, err := strconv.ParseInt(fields[2], 10, 64)
 	if err != nil {
@@ -97,7 +97,7 @@ func inThisBoot(t *testing.T, text string) string {
 	return fmt.Sprintf("%s %s %s %08x\n%s", fields[0], fields[1], fields[2], crc32.ChecksumIEEE([]byte(body+fields[2])), body)
 }
 
-// uptime is the boot clock as stores of files read it.
+// uptime returns the boot clock as filestore reads it.
 func uptime(t *testing.T) time.Duration {
 	t.Helper()
 	s, err := filestore.New(filepath.Join(t.TempDir(), "any"), filestore.Options{})
@@ -112,23 +112,24 @@ func uptime(t *testing.T) time.Duration {
 	return node.Uptime
 }
 
-// carryOn uses what a release has left with today's command: who has a token renews and releases, others are kept out until then, and
-// fences go on growing. crashed is how an acquire ends of a lock whose process has crashed.
-func carryOn(t *testing.T, url string, stored *Stored, crashed int) {
+// checkUpgrade uses a release's data with the current command. Tokens must still renew and release,
+// holds must exclude other clients, and fences must keep increasing. crashed is the expected exit
+// code for acquiring a lock whose holder crashed.
+func checkUpgrade(t *testing.T, url string, stored *Stored, crashed int) {
 	s, err := newScript(t.Context(), command(t), url)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
-	want := func(code int, args ...string) answer {
+	want := func(code int, args ...string) result {
 		t.Helper()
-		a := s.ask(nil, args...)
+		a := s.invoke(nil, args...)
 		if a.code != code {
 			t.Errorf("%q: exit code %d, want %d: %s", args, a.code, code, a.text)
 		}
 		return a
 	}
-	has := func(a answer, parts ...string) {
+	has := func(a result, parts ...string) {
 		t.Helper()
 		for _, part := range parts {
 			if !strings.Contains(a.text, part) {
@@ -152,7 +153,7 @@ func carryOn(t *testing.T, url string, stored *Stored, crashed int) {
 
 	want(75, "acquire", "waited-for")
 	want(0, "release", "waited-for", stored.Tokens["waited for"])
-	next("waited-for", "-w", servertest.Patience.String()) // behind a waiter that is dead
+	next("waited-for", "-w", servertest.Patience.String()) // queued behind a dead waiter
 
 	want(0, "release", "readers", stored.Tokens["reader 1"])
 	want(75, "acquire", "readers")
@@ -174,7 +175,7 @@ func carryOn(t *testing.T, url string, stored *Stored, crashed int) {
 	next("taken")
 
 	has(want(0, "once", "--slot", "today", "--status", "--json", "job"), `"state":"done"`, `"attempts":[{`)
-	want(0, "once", "--slot", "today", "job", "--", "false") // it is not run
+	want(0, "once", "--slot", "today", "job", "--", "false") // skipped, so it cannot fail
 
 	if crashed != 0 {
 		want(crashed, "acquire", "crashed")

@@ -28,7 +28,7 @@ func takeTurns(t *testing.T, binaries []string, url string) {
 	if err := os.WriteFile(log, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	const each = 2 // processes of a release
+	const each = 2 // processes per release
 	var all sync.WaitGroup
 	for release, binary := range binaries {
 		s, err := newScript(t.Context(), binary, url)
@@ -39,9 +39,9 @@ func takeTurns(t *testing.T, binaries []string, url string) {
 		for range each {
 			all.Go(func() {
 				for range *turns {
-					a := s.ask(nil, "run", "-w", "forever", "turns", "--", "sh", "-c", turn, log, strconv.Itoa(release))
+					a := s.invoke(nil, "run", "-w", "forever", "turns", "--", "sh", "-c", turn, log, strconv.Itoa(release))
 					if a.code != 0 {
-						t.Errorf("release %d: exit code %d (3: it was not alone): %s", release, a.code, a.text)
+						t.Errorf("release %d: exit code %d (3 means overlap): %s", release, a.code, a.text)
 					}
 				}
 			})
@@ -74,6 +74,6 @@ func takeTurns(t *testing.T, binaries []string, url string) {
 		t.Errorf("%d turns, want %d", len(whose), want)
 	}
 	if changes < 2 || !slices.Contains(whose, "0") || !slices.Contains(whose, "1") {
-		t.Errorf("the releases have not taken turns: %v", whose)
+		t.Errorf("the releases did not alternate: %v", whose)
 	}
 }

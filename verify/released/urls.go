@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Accepted reports whether the command takes all of these for URLs of stores. Nothing is opened.
+// Accepted reports whether the command accepts all the store URLs. It does not connect.
 func Accepted(binary string, urls ...string) (bool, error) {
 	cmd := exec.Command(binary, "config", "show", "--json")
 	cmd.Env = []string{"REDLATCH_URL=" + strings.Join(urls, " ")}
@@ -33,7 +33,7 @@ var (
 	schemeIn    = regexp.MustCompile(`\b[a-z][a-z+-]*:`)
 	parameterIn = regexp.MustCompile(`(?m)^ +([a-z_]+)=(\w+)`)
 
-	// values are examples for what the help calls them; a word stands for itself.
+	// values maps the placeholders in the help to examples. Other values are used literally.
 	values = map[string]string{"N": "1", "DUR": "5s", "FILE": "/f", "NAME": "X", "TEXT": "{name}"}
 
 	// bases are the URLs with which every parameter in the help is tried.
@@ -53,7 +53,8 @@ var (
 	}
 )
 
-// URLs returns an example of each form, with each parameter, that the help has and the command takes.
+// URLs returns an example of each URL form and parameter that the help lists and the command
+// accepts.
 func URLs(binary string) ([]string, error) {
 	help, err := exec.Command(binary, "help", "store").Output()
 	if err != nil {

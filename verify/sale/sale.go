@@ -1,9 +1,9 @@
-// Package sale is a flash sale as it should be done: many buyers in several processes want
-// one of few articles, and exactly so many are sold, whatever happens to the lock.
+// Package sale implements a correct flash sale. Buyers in several processes compete for limited
+// stock, and exactly that many items are sold even if the lock is lost.
 //
-// The stock is not protected by the lock. It is by the script, which checks and subtracts in
-// one step and keeps each request's answer, so that it can be sent again. The lock makes the
-// buyers come one by one; the guard sees to it that who has lost it does nothing.
+// The stock is protected by a script that checks and decrements it atomically and stores each
+// request's result, which makes retries safe. The lock serializes buyers, and the guard rejects a
+// buyer that has lost it.
 package sale
 
 import (
@@ -17,13 +17,13 @@ import (
 )
 
 const (
-	lock   = "sale/{42}" // one slot in a cluster
+	lock   = "sale/{42}" // the hash tag keeps all keys in one cluster slot
 	Stock  = "stock:{42}"
 	Orders = "orders:{42}"
 )
 
-// deduct takes one article for the request ARGV[1]. It answers how many are left, and -1 if
-// there was none; and the same again to whoever asks again.
+// deduct sells one item for the request ARGV[1] and returns the remaining stock, or -1 if sold out.
+// Repeating a request returns the same result.
 const deduct = `
 local before = redis.call('HGET', KEYS[2], ARGV[1])
 if before then return tonumber(before) end
@@ -32,16 +32,16 @@ if left >= 0 then redis.call('SET', KEYS[1], left) else left = -1 end
 redis.call('HSET', KEYS[2], ARGV[1], left)
 return left`
 
-// Shop is where one process buys.
+// Shop is one process's client for the sale.
 type Shop struct {
 	c     *client.Client
 	guard *redisstore.Guard
 
-	// Unguarded reads the stock and writes it back under the lock, as it must not be done.
+	// Unguarded selects an unsafe read-modify-write that relies only on the lock.
 	Unguarded bool
 }
 
-// Open sends nothing.
+// Open returns a Shop without contacting the server.
 func Open(addr string) (*Shop, error) {
 	c, err := client.New(addr, "shop", nil)
 	if err != nil {
@@ -50,11 +50,11 @@ func Open(addr string) (*Shop, error) {
 	return &Shop{c: c, guard: c.Store.NewGuard(deduct)}, nil
 }
 
-// Close ends the process's connections.
+// Close closes the Shop's connections.
 func (s *Shop) Close() { s.c.Close() }
 
-// Buy takes one article for that request, and reports whether there was one. It goes on
-// until it knows, or ctx ends.
+// Buy buys one item for the request and reports whether one was available. It retries until the
+// outcome is known or ctx is done.
 func (s *Shop) Buy(ctx context.Context, request string) (bought bool, err error) {
 	for ctx.Err() == nil {
 		bought, err = s.try(ctx, request)
@@ -69,7 +69,7 @@ func (s *Shop) Buy(ctx context.Context, request string) (bought bool, err error)
 func (s *Shop) try(ctx context.Context, request string) (bought bool, err error) {
 	err = s.c.Locks.Do(ctx, lock, redlatch.Options{TTL: 2 * time.Second}, func(ctx context.Context, held *redlatch.Held) error {
 		if s.Unguarded {
-			bought, err = s.careless(ctx, request)
+			bought, err = s.buyUnguarded(ctx, request)
 			return err
 		}
 		left, err := s.guard.Run(ctx, held, []string{Stock, Orders}, request)
@@ -80,7 +80,7 @@ func (s *Shop) try(ctx context.Context, request string) (bought bool, err error)
 	return bought, err
 }
 
-func (s *Shop) careless(ctx context.Context, request string) (bought bool, err error) {
+func (s *Shop) buyUnguarded(ctx context.Context, request string) (bought bool, err error) {
 	left, err := s.c.Redis.Get(ctx, Stock).Int()
 	if err != nil || left == 0 {
 		return false, err

@@ -10,46 +10,45 @@ import (
 )
 
 const (
-	usual     = 2000
-	articles  = 100
-	processes = 8
+	defaultBuyers = 2000
+	items         = 100
+	processes     = 8
 )
 
 func TestNothingDisturbsTheSale(t *testing.T) {
 	t.Parallel()
 	left, sold := sell(t, "guarded", nil)
-	exactly(t, left, sold)
+	wantSoldOut(t, left, sold)
 }
 
 func TestShopsAreKilled(t *testing.T) {
 	t.Parallel()
 	left, sold := sell(t, "guarded", func(server *servertest.RedisServer, shops []*exec.Cmd) {
 		for n, shop := range shops[:4] {
-			until(t, server, articles*(n+1)/5)
+			until(t, server, items*(n+1)/5)
 			_ = shop.Process.Kill()
 		}
 	})
-	exactly(t, left, sold)
+	wantSoldOut(t, left, sold)
 }
 
 func TestTheLockIsLostOnPurpose(t *testing.T) {
 	t.Parallel()
 	left, sold := sell(t, "guarded", losing(t))
-	exactly(t, left, sold)
+	wantSoldOut(t, left, sold)
 }
 
-// The same without the guard: more are sold than there are, or fewer, where a buyer who was
-// not answered pays twice.
+// Without the guard, the sale oversells, or undersells when a retried request is deducted twice.
 func TestWithoutTheGuardTheSumIsWrong(t *testing.T) {
 	t.Parallel()
 	left, sold := sell(t, "unguarded", losing(t))
-	if sold == articles {
-		t.Error("the disturbance does not disturb")
+	if sold == items {
+		t.Error("the total is correct; the injected fault is ineffective")
 	}
-	t.Logf("%d sold and %d left of %d", sold, left, articles)
+	t.Logf("%d sold and %d left of %d", sold, left, items)
 }
 
-// losing takes the lock from whoever has it, again and again, until all is sold.
+// losing returns a fault that repeatedly deletes the lock until the stock is sold out.
 func losing(t *testing.T) func(*servertest.RedisServer, []*exec.Cmd) {
 	return func(server *servertest.RedisServer, _ []*exec.Cmd) {
 		for do(t, server, "GET", Stock) != "0" {

@@ -18,9 +18,9 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-var buyers = flag.Int("buyers", usual, "how many")
+var buyers = flag.Int("buyers", defaultBuyers, "number of buyers")
 
-const shop = "REDLATCH_TEST_SHOP" // this process is one: its address, first and last buyer, and how it buys
+const shop = "REDLATCH_TEST_SHOP" // set in subprocesses: server address, range of buyers, and mode
 
 func TestMain(m *testing.M) {
 	if os.Getenv(shop) != "" {
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve lets its share of the buyers buy, eight at a time.
+// serve runs a range of buyers, eight at a time.
 func serve(order string) error {
 	client.Silence()
 	var addr, how string
@@ -79,11 +79,11 @@ func serve(order string) error {
 	}
 }
 
-// sell runs the sale, and meanwhile what disturbs it.
+// sell runs the sale while disturb injects faults.
 func sell(t *testing.T, how string, disturb func(server *servertest.RedisServer, shops []*exec.Cmd)) (left, sold int) {
 	t.Helper()
 	server := servertest.Redis(t, servertest.RedisConfig{})
-	do(t, server, "SET", Stock, strconv.Itoa(articles))
+	do(t, server, "SET", Stock, strconv.Itoa(items))
 	var shops []*exec.Cmd
 	var ended sync.WaitGroup
 	open := func(n int) *exec.Cmd {
@@ -99,7 +99,7 @@ func sell(t *testing.T, how string, disturb func(server *servertest.RedisServer,
 		c := open(n)
 		shops = append(shops, c)
 		ended.Go(func() {
-			// One that was killed is opened again, and its buyers ask again.
+			// Restart a killed shop. Its buyers repeat their requests.
 			for err := c.Wait(); err != nil; err = c.Wait() {
 				var exit *exec.ExitError
 				if !errors.As(err, &exit) || exit.Exited() {
@@ -125,7 +125,7 @@ func sell(t *testing.T, how string, disturb func(server *servertest.RedisServer,
 		}
 	}
 	if how == "guarded" && len(answers) != *buyers {
-		t.Errorf("%d of %d buyers have an answer", len(answers), *buyers)
+		t.Errorf("only %d of %d buyers have a result", len(answers), *buyers)
 	}
 	return left, sold
 }
@@ -139,32 +139,32 @@ func do(t *testing.T, server *servertest.RedisServer, args ...string) any {
 	return reply
 }
 
-func exactly(t *testing.T, left, sold int) {
+func wantSoldOut(t *testing.T, left, sold int) {
 	t.Helper()
-	if left != 0 || sold != articles {
-		t.Errorf("%d sold and %d left of %d", sold, left, articles)
+	if left != 0 || sold != items {
+		t.Errorf("%d sold and %d left of %d", sold, left, items)
 	}
 }
 
 func TestExactlyWhatThereIsIsSold(t *testing.T) {
 	left, sold := sell(t, "guarded", func(server *servertest.RedisServer, shops []*exec.Cmd) {
 		for n, shop := range shops {
-			until(t, server, articles*(n+1)/(processes+1))
-			do(t, server, "DEL", "lock:"+lock) // its holder does not know
+			until(t, server, items*(n+1)/(processes+1))
+			do(t, server, "DEL", "lock:"+lock) // the holder is not notified
 			if n > 0 {
 				_ = shop.Process.Kill()
 			}
 		}
 	})
-	exactly(t, left, sold)
+	wantSoldOut(t, left, sold)
 }
 
-// until waits until so many have been sold.
+// until waits until the given number of items is sold.
 func until(t *testing.T, server *servertest.RedisServer, sold int) {
 	t.Helper()
 	servertest.Eventually(t, servertest.Patience, strconv.Itoa(sold)+" to be sold", func() bool {
 		left, _ := do(t, server, "GET", Stock).(string)
 		n, err := strconv.Atoi(left)
-		return err == nil && n <= articles-sold
+		return err == nil && n <= items-sold
 	})
 }

@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package stampede lets many processes want a value that nobody has, on a real server.
+// Package stampede tests a cache stampede from many processes on a real server.
 package stampede
 
 import (
@@ -20,7 +20,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-const member = "REDLATCH_TEST_CALLERS" // this process is one of them: the server's address
+const member = "REDLATCH_TEST_CALLERS" // set in subprocesses to the server address
 
 func TestMain(m *testing.M) {
 	if addr := os.Getenv(member); addr != "" {
@@ -33,8 +33,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// serve lets all its callers want the value at once, for each line that it reads, and writes
-// what they got.
+// serve requests the value from many goroutines for each input line and prints their results.
 func serve(addr string, in io.Reader, out io.Writer) error {
 	c, err := client.NewUnhurried(addr, "callers")
 	if err != nil {
@@ -48,7 +47,7 @@ func serve(addr string, in io.Reader, out io.Writer) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 
-	// The value takes until everybody has asked for it: so all of them find it missing.
+	// The load blocks until every caller has started, so that all of them miss the cache.
 	load := func(ctx context.Context) (string, error) {
 		round, err := c.Redis.Incr(ctx, "loads").Result()
 		for err == nil {

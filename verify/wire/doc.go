@@ -1,5 +1,4 @@
-// Package wire has no code of its own: its tests let redlatch and the real clients of other
-// libraries lock the same names on one Redis server, and on the same servers of a quorum,
-// and look who is kept out. Those of JavaScript stand in node/, and npm installs them for the
-// tests, outside of this directory.
+// Package wire tests that redlatch and other lock libraries exclude each other, on one Redis server
+// and on a quorum. The JavaScript clients are defined in node/, and the tests install them with npm
+// in a temporary directory.
 package wire

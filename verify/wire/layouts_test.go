@@ -15,13 +15,13 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// layouts are the keys and values of libraries that do not run here, as their sources have
-// them. All of these set a key that is absent, with an end, and compare the value before they
-// delete it. docs/interop.md has the same list.
+// layouts lists the key and value formats of libraries that the tests do not run, taken from their
+// source. All use SET NX with an expiry and compare the value before deleting. Keep the list in
+// sync with docs/interop.md.
 var layouts = []struct{ library, template, key, value string }{
 	{"redlock-py", "lock:{name}", "lock:orders/1", "hT7xQ0aZk3LmPw9sVb2RcY"},
 	{"redlock-rb", "lock:{name}", "lock:orders/1", "0d9f2c1e-5b7a-4c3d-8e6f-1a2b3c4d5e6f"},
-	{"rslock", "lock:{name}", "lock:orders/1", "\x00\xff\x1b[31m\r\n\x80abcdefghi"}, // 20 bytes of any kind
+	{"rslock", "lock:{name}", "lock:orders/1", "\x00\xff\x1b[31m\r\n\x80abcdefghi"}, // 20 arbitrary bytes
 	{"python-redis-lock", "lock:{name}", "lock:orders/1", "c2VjcmV0IG9mIDE4IGJ5dGVz"},
 	{"DistributedLock.Redis", "lock:{name}", "lock:orders/1", "web-1_4711_0d9f2c1e5b7a4c3d8e6f1a2b3c4d5e6f"},
 	{"RedLock.net", "redlock:{name}", "redlock:orders/1", "0d9f2c1e-5b7a-4c3d-8e6f-1a2b3c4d5e6f"},
@@ -52,28 +52,28 @@ func TestTheKeysOfLibrariesThatDoNotRunHere(t *testing.T) {
 				t.Fatal(err)
 			}
 			if take() {
-				t.Fatal("the other takes what redlatch holds")
+				t.Fatal("other library acquired a lock held by redlatch")
 			}
 			if err := held.Unlock(); err != nil {
 				t.Fatal(err)
 			}
 			if !take() {
-				t.Fatal("the other cannot take what redlatch has released")
+				t.Fatal("other library cannot acquire a released lock")
 			}
 			_, err = locks.TryLock(t.Context(), "orders/1", redlatch.Options{})
 			var refused *redlatch.HeldError
 			if !errors.As(err, &refused) || refused.Holder == nil || refused.Holder.Foreign != l.value {
-				t.Fatalf("the other holds it, and redlatch says %v", err)
+				t.Fatalf("TryLock = %v, want a HeldError with the foreign value", err)
 			}
 			if strings.ContainsAny(err.Error(), "\x00\x1b\r\n") {
-				t.Errorf("its value is printed as it is: %q", err)
+				t.Errorf("foreign value is not escaped: %q", err)
 			}
 		})
 	}
 }
 
-// Redisson keeps a lock in a hash. Nobody has a key together with it, but who comes second is
-// told by an error, and does not wait.
+// Redisson stores a lock as a hash. The libraries exclude each other, but the second client gets an
+// error instead of waiting.
 func TestRedissonAndRedlatchRefuseEachOthersKeys(t *testing.T) {
 	const thread = "8f14e45f-ceea-467f-a1d2-0c5b6e7a9b3c:42"
 	server := servertest.Redis(t, servertest.RedisConfig{})
@@ -83,7 +83,7 @@ func TestRedissonAndRedlatchRefuseEachOthersKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := theirs.HIncrBy(t.Context(), "lock:orders/1", thread, 1).Err(); !redis.HasErrorPrefix(err, "WRONGTYPE") {
-		t.Errorf("Redisson takes what redlatch holds: %v", err)
+		t.Errorf("Redisson's acquire = %v, want WRONGTYPE", err)
 	}
 	if err := held.Unlock(); err != nil {
 		t.Fatal(err)
@@ -91,6 +91,6 @@ func TestRedissonAndRedlatchRefuseEachOthersKeys(t *testing.T) {
 	theirs.HIncrBy(t.Context(), "lock:orders/1", thread, 1)
 	theirs.PExpire(t.Context(), "lock:orders/1", time.Hour)
 	if _, err := locks.TryLock(t.Context(), "orders/1", redlatch.Options{}); !errors.Is(err, redlatch.ErrConflict) || !strings.Contains(err.Error(), "held by Redisson") {
-		t.Errorf("Redisson holds it, and redlatch says %v", err)
+		t.Errorf("TryLock = %v, want ErrConflict naming Redisson", err)
 	}
 }

@@ -21,12 +21,12 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// What locks in JavaScript, and the versions of it, which package-lock.json fixes with their hashes.
+// The JavaScript client. package-lock.json pins the versions and hashes of its libraries.
 //
 //go:embed node/lock.js node/package.json node/package-lock.json
 var javascript embed.FS
 
-// scratch is where the libraries are while the tests run.
+// scratch is the temporary directory in which the libraries are installed.
 var scratch string
 
 func TestMain(m *testing.M) {
@@ -41,13 +41,12 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// installed installs the libraries once for all tests. Two minutes are enough for a slow
-// registry: it is a megabyte, and npm keeps what it has had.
+// installed installs the libraries once for all tests. Two minutes is enough for a slow registry:
+// the download is one megabyte, and npm caches it.
 var installed = sync.OnceValue(func() error { return npmInstall(scratch, 2*time.Minute) })
 
-// npmInstall puts what package-lock.json lists beside lock.js. It ends within the limit, with
-// all that npm has started, and its error says that it was npm: a test that hangs, or that
-// cannot find a module, would say nothing.
+// npmInstall installs lock.js and its dependencies in dir. On timeout it kills npm and its
+// children. Errors name npm, so that they are not mistaken for a failure of the lock.
 func npmInstall(dir string, limit time.Duration, flags ...string) error {
 	files, err := fs.Sub(javascript, "node")
 	if err != nil {
@@ -66,7 +65,7 @@ func npmInstall(dir string, limit time.Duration, flags ...string) error {
 	cmd := exec.Command("npm", append([]string{"ci", "--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"}, flags...)...)
 	cmd.Dir = dir
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: group.ID()}
-	said, err := cmd.CombinedOutput()
+	output, err := cmd.CombinedOutput()
 	if stop() {
 		group.End()
 	}
@@ -74,27 +73,28 @@ func npmInstall(dir string, limit time.Duration, flags ...string) error {
 	case errors.Is(err, exec.ErrNotFound):
 		return fmt.Errorf("%w: .ci/deps installs it", err)
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("npm ci was not done after %v: the registry is slow or out of reach, which is no fault of a lock; it says: %s", limit, said)
+		return fmt.Errorf("npm ci timed out after %v: the registry is slow or unreachable; output: %s", limit, output)
 	case err != nil:
-		return fmt.Errorf("npm ci: %w, it says: %s", err, said)
+		return fmt.Errorf("npm ci: %w; output: %s", err, output)
 	}
 	return nil
 }
 
 func TestARegistryThatIsSilentIsNamed(t *testing.T) {
 	t.Parallel()
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // it takes connections, and nobody answers
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections but never responds
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer silent.Close()
 	err = npmInstall(t.TempDir(), 3*time.Second, "--registry=http://"+silent.Addr().String(), "--cache="+t.TempDir())
-	if err == nil || !strings.Contains(err.Error(), "npm ci was not done after 3s") {
-		t.Errorf("a registry that does not answer: %v", err)
+	if err == nil || !strings.Contains(err.Error(), "npm ci timed out after 3s") {
+		t.Errorf("npmInstall = %v, want a timeout", err)
 	}
 }
 
-// takeNode takes a lock with one of the libraries that lock.js knows, on one server or several.
+// takeNode returns a function that acquires a lock on one or more servers with a library in
+// lock.js.
 func takeNode(library string) func(t *testing.T, key string, addrs ...string) func() {
 	return func(t *testing.T, key string, addrs ...string) func() {
 		if err := installed(); err != nil {
@@ -109,5 +109,5 @@ func init() {
 		other{"node-redlock 5", "lock:", takeNode("redlock")},
 		other{"node-redlock 4", "lock:", takeNode("redlock4")},
 		other{"ioredis", "lock:", takeNode("ioredis")})
-	ofQuorums["node-redlock 5"], ofQuorums["node-redlock 4"] = takeNode("redlock"), takeNode("redlock4")
+	redlockClients["node-redlock 5"], redlockClients["node-redlock 4"] = takeNode("redlock"), takeNode("redlock4")
 }

@@ -28,17 +28,18 @@ import (
 	programs "github.com/redlatch/redlatch/verify/client"
 )
 
-// take takes the lock of that key with another library, without waiting, and returns what
-// gives it back; nil if it is somebody else's. Only Redlock's libraries take several servers.
+// take tries to acquire key with another library. It returns a release function, or nil if the lock
+// is held. Only Redlock libraries accept several servers.
 type take func(t *testing.T, key string, addrs ...string) (release func())
 
 type other struct {
 	name   string
-	prefix string // what redlatch's keys must begin with for the library to use the same
+	prefix string // key prefix that makes redlatch use the library's keys
 	take   take
 }
 
-// others are the libraries that need no more than what is installed here; those of JavaScript are added by node_proof_test.go.
+// others lists the libraries that need no extra installation. node_proof_test.go adds the
+// JavaScript ones.
 var others = []other{
 	{"redis-py", "lock:", takeRedisPy},
 	{"redsync", "lock:", takeRedsync},
@@ -60,32 +61,32 @@ func TestEachKeepsTheOtherOut(t *testing.T) {
 				locks := locker(t, open(t, server.Addr(), redisstore.Options{Prefix: o.prefix}, plain))
 				key := o.prefix + "orders/1"
 
-				// Ours keeps the other out, and it gets the lock when ours is released.
+				// Our lock excludes the other library until it is released.
 				held, err := locks.TryLock(t.Context(), "orders/1", redlatch.Options{TTL: time.Hour})
 				if err != nil {
 					t.Fatal(err)
 				}
 				if o.take(t, key, server.Addr()) != nil {
-					t.Fatal("the other takes what redlatch holds")
+					t.Fatal("other library acquired a lock held by redlatch")
 				}
 				if err := programs.Renew(t.Context(), held, time.Hour); err != nil {
-					t.Fatalf("after the other was refused: %v", err)
+					t.Fatalf("Renew after the other library's attempt: %v", err)
 				}
 				if err := held.Unlock(); err != nil {
 					t.Fatal(err)
 				}
 				release := o.take(t, key, server.Addr())
 				if release == nil {
-					t.Fatal("the other cannot take what redlatch has released")
+					t.Fatal("other library cannot acquire a released lock")
 				}
 
-				// The other's keeps us out, who say that it is one.
+				// Its lock excludes us and is reported as foreign.
 				_, err = locks.TryLock(t.Context(), "orders/1", redlatch.Options{})
 				var refused *redlatch.HeldError
 				if !errors.As(err, &refused) || refused.Holder == nil || refused.Holder.Foreign == "" {
-					t.Fatalf("the other holds it, and redlatch says %v", err)
+					t.Fatalf("TryLock = %v, want a HeldError with a foreign holder", err)
 				}
-				// Who waits for it gets it without being told.
+				// A waiter acquires the lock even though no notification is sent.
 				got := make(chan error, 1)
 				go func() {
 					ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
@@ -98,30 +99,30 @@ func TestEachKeepsTheOtherOut(t *testing.T) {
 				}()
 				release()
 				if err := <-got; err != nil {
-					t.Errorf("the other has released it, and redlatch says %v", err)
+					t.Errorf("Lock after the other library's release: %v", err)
 				}
 			})
 		}
 	}
 }
 
-// ofQuorums are those that speak Redlock.
-var ofQuorums = map[string]take{"redsync": takeRedsync}
+// redlockClients lists the libraries that implement Redlock.
+var redlockClients = map[string]take{"redsync": takeRedsync}
 
-// Who speaks Redlock and a quorum of the same servers exclude each other.
+// A Redlock client and a quorum store on the same servers exclude each other.
 func TestOthersAndAQuorumKeepEachOtherOut(t *testing.T) {
-	for name, take := range ofQuorums {
+	for name, take := range redlockClients {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var members []quorum.Member
 			var addrs []string
 			for range 3 {
-				// They vote at once, because they keep what they acknowledge.
+				// Durable servers may vote immediately.
 				s := servertest.Redis(t, servertest.RedisConfig{Remembers: true})
 				members = append(members, quorum.Member{Name: s.Addr(), Store: open(t, s.Addr(), redisstore.Options{}, false)})
 				addrs = append(addrs, s.Addr())
 			}
-			// A busy machine is not what this is about.
+			// Use a long timeout to tolerate a busy machine.
 			store, err := quorum.New(members, quorum.Options{NodeTimeout: servertest.Patience})
 			if err != nil {
 				t.Fatal(err)
@@ -134,22 +135,22 @@ func TestOthersAndAQuorumKeepEachOtherOut(t *testing.T) {
 				t.Fatal(err)
 			}
 			if take(t, "lock:n", addrs...) != nil {
-				t.Fatal("the other takes what the quorum holds")
+				t.Fatal("other library acquired a lock held by the quorum")
 			}
 			if err := held.Unlock(); err != nil {
 				t.Fatal(err)
 			}
 			release := take(t, "lock:n", addrs...)
 			if release == nil {
-				t.Fatal("the other cannot take what the quorum has released")
+				t.Fatal("other library cannot acquire a released lock")
 			}
 			if _, err := locks.TryLock(t.Context(), "n", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
-				t.Fatalf("the other holds it, and the quorum says %v", err)
+				t.Fatalf("TryLock = %v, want ErrHeld", err)
 			}
 			release()
 			held, err = locks.TryLock(t.Context(), "n", redlatch.Options{})
 			if err != nil {
-				t.Fatalf("the other has released it, and the quorum says %v", err)
+				t.Fatalf("TryLock after the other library's release: %v", err)
 			}
 			if err := held.Unlock(); err != nil {
 				t.Fatal(err)
@@ -180,7 +181,7 @@ func locker(t *testing.T, store driver.Store) *redlatch.Locker {
 	return program(t, programs.Unhurried(store))
 }
 
-// program gives up on a silent server as programs do.
+// program returns a Locker with the default timeouts.
 func program(t *testing.T, store driver.Store) *redlatch.Locker {
 	t.Helper()
 	l, err := redlatch.New(store, redlatch.Config{})
@@ -198,7 +199,7 @@ func program(t *testing.T, store driver.Store) *redlatch.Locker {
 }
 
 func client(t *testing.T, addr string) *redis.Client {
-	c := redis.NewClient(programs.Patient(&redis.Options{Addr: addr, MaxRetries: -1})) // a SETNX that is sent again finds its own key
+	c := redis.NewClient(programs.Patient(&redis.Options{Addr: addr, MaxRetries: -1})) // a retried SETNX would fail on its own key
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -252,7 +253,7 @@ func takeRueidislock(t *testing.T, key string, addrs ...string) func() {
 			InitAddress: addrs, ConnWriteTimeout: servertest.Patience, Dialer: net.Dialer{Timeout: servertest.Patience},
 		},
 		KeyMajority: 1, KeyValidity: time.Hour,
-		TryNextAfter: servertest.Patience, // its own 20 ms are for machines that are not busy
+		TryNextAfter: servertest.Patience, // the default of 20 ms is too short for a busy machine
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -280,13 +281,13 @@ if lock.acquire(blocking=False):
 else:
     print("refused", flush=True)
 `
-	// Debian's python3, which has Debian's python3-redis; another one in PATH has not.
+	// Use Debian's python3, because another one in PATH may lack python3-redis.
 	return takeProcess(t, "redis-py", exec.Command("/usr/bin/python3", "-c", script, key, addrs[0]))
 }
 
-// takeProcess takes a lock in a process of its own, which says whether it was "taken" or
-// "refused", and gives it back when its input ends. It is killed when that takes minutes, for
-// a client may try for ever to connect.
+// takeProcess acquires a lock in a subprocess, which prints "taken" or "refused" and releases the
+// lock when its input is closed. The process is killed after a timeout, because a client may retry
+// connecting forever.
 func takeProcess(t *testing.T, library string, cmd *exec.Cmd) func() {
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -296,8 +297,8 @@ func takeProcess(t *testing.T, library string, cmd *exec.Cmd) func() {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var said strings.Builder
-	cmd.Stderr = &said
+	var output strings.Builder
+	cmd.Stderr = &output
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -307,7 +308,7 @@ func takeProcess(t *testing.T, library string, cmd *exec.Cmd) func() {
 		defer late.Stop()
 		in.Close()
 		if err := cmd.Wait(); err != nil {
-			t.Errorf("%s: %v, it says %s", library, err, said.String())
+			t.Errorf("%s: %v; stderr: %s", library, err, output.String())
 		}
 	}
 	switch line {
@@ -318,6 +319,6 @@ func takeProcess(t *testing.T, library string, cmd *exec.Cmd) func() {
 		return nil
 	}
 	end()
-	t.Fatalf("%s says %q", library, line+said.String())
+	t.Fatalf("%s: unexpected output %q", library, line+output.String())
 	return nil
 }

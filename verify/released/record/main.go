@@ -1,11 +1,11 @@
 //go:build unix
 
-// Command record adds what a release promises to the lists and data of verify/released:
+// Command record adds a release's API, command line and stored data to verify/released/testdata:
 //
 //	go run ./verify/released/record COMMIT
 //
-// It builds that commit's source, which must be in the history of the clone that it is called in. Nothing that is promised
-// already goes.
+// It builds the commit, which must be in the history of the current clone. It never removes a line
+// from the lists.
 package main
 
 import (
@@ -22,7 +22,7 @@ import (
 
 func main() {
 	if len(os.Args) != 2 {
-		fmt.Fprintln(os.Stderr, "usage, in the repository's top directory: go run ./verify/released/record COMMIT")
+		fmt.Fprintln(os.Stderr, "usage (from the repository root): go run ./verify/released/record COMMIT")
 		os.Exit(64)
 	}
 	if err := record(os.Args[1]); err != nil {
@@ -82,7 +82,7 @@ func record(commit string) error {
 	return store(commit, binary)
 }
 
-// store keeps what the release stores.
+// store records the data that the release writes to Redis and to files.
 func store(commit, binary string) error {
 	server, err := servertest.StartRedis(context.Background(), servertest.RedisConfig{})
 	if err != nil {
@@ -109,7 +109,7 @@ func store(commit, binary string) error {
 	return nil
 }
 
-// add puts the lines of a release into a list.
+// add merges lines into a list file.
 func add(list string, lines []string) error {
 	file := filepath.Join(lists, list)
 	before, err := released.ReadList(file)

@@ -1,4 +1,5 @@
-// Takes a lock with one of the libraries, says "taken" or "refused", and gives it back when a line comes.
+// Acquires a lock with the given library, prints "taken" or "refused", and releases it on the next
+// input line.
 //
 //   node lock.js LIBRARY KEY HOST:PORT…
 "use strict";
@@ -10,23 +11,25 @@ const [library, key, ...servers] = process.argv.slice(2);
 const clients = servers.map((server) => new Redis(`redis://${server}`));
 const ttl = 60_000;
 
-// Each returns what gives the lock back, or nothing if it is somebody else's. What is not known to be that is thrown.
+// Each function returns a release function, or undefined if the lock is held. Other errors are
+// thrown.
 const libraries = {
-  // What programs write with the client alone.
+  // A hand-written lock that uses only the client.
   async ioredis() {
     const [client] = clients;
     const value = randomUUID();
     if ((await client.set(key, value, "PX", ttl, "NX")) !== "OK") return undefined;
     const release = "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end return redis.call('del', KEYS[1])";
     return async () => {
-      if ((await client.eval(release, 1, key, value)) !== 1) throw new Error("the key is not ours any more");
+      if ((await client.eval(release, 1, key, value)) !== 1) throw new Error("lock was lost");
     };
   },
-  // It answers when a majority has, and the others' votes come later: who does not wait for them cuts them off.
+  // This library returns once a majority has voted. Wait for the other votes so that disconnecting
+  // does not abort them.
   async redlock() {
     const { default: Redlock, ExecutionError, ResourceLockedError } = require("redlock");
     const redlock = new Redlock(clients, { retryCount: 0 });
-    redlock.on("error", () => {}); // they stand beside the votes too
+    redlock.on("error", () => {}); // errors are also reported with the votes
     try {
       const lock = await redlock.acquire([key], ttl);
       await Promise.all(lock.attempts);

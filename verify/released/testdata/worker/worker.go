@@ -1,9 +1,9 @@
-// Worker is a program of a user: its goroutines take turns on one lock until stdin ends.
+// Worker is a sample user program. Its goroutines contend for one lock until stdin is closed.
 //
 //	worker SERVER NAME GOROUTINES
 //
-// It says on stdout when a goroutine has the lock, with which fence, and just before it gives it back. All who take part share one
-// pipe, so that these lines stand in it as they were written.
+// It prints a line with the fence after each acquisition and before each release. All workers share
+// one pipe, which preserves the order of these lines.
 package main
 
 import (
@@ -23,10 +23,10 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// A lease runs out long after a caller has lost its patience: no caller gets the lock because of that.
+// The TTL far exceeds the timeout, so a caller never acquires the lock through expiry.
 const (
-	patience = time.Minute
-	ttl      = 10 * time.Minute
+	timeout = time.Minute
+	ttl     = 10 * time.Minute
 )
 
 func main() {
@@ -57,7 +57,7 @@ func main() {
 }
 
 func takeTurn(locks *redlatch.Locker, who string, long bool) {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	held, err := locks.Lock(ctx, "turns", redlatch.Options{TTL: ttl})
 	check(err)

@@ -4,6 +4,6 @@ package stampede
 
 const (
 	processes = 8
-	callers   = 100 // in each
+	callers   = 100 // per process
 	rounds    = 5
 )

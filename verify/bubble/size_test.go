@@ -2,4 +2,4 @@
 
 package bubble
 
-const usual = 3
+const defaultSeeds = 3

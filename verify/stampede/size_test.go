@@ -4,6 +4,6 @@ package stampede
 
 const (
 	processes = 4
-	callers   = 30 // in each
+	callers   = 30 // per process
 	rounds    = 2
 )

@@ -15,11 +15,11 @@ import (
 	"github.com/alicebob/miniredis/v2/server"
 )
 
-// go test ./verify/bubble -run TestMiniredisIsTheModel -sequences 100000 -timeout 2h is the long form.
-var sequences = flag.Int("sequences", 150, "sequences of calls that miniredis and the model are compared by")
+// For a long run, pass -sequences 100000 -timeout 2h.
+var sequences = flag.Int("sequences", 150, "number of call sequences to compare between miniredis and the model")
 
-// What a bubble shows is worth as much as miniredis is like Redis. The duel of redisstore, by
-// which a real server and the model of verify/sim are one, is fought against it too.
+// These tests are valid only if miniredis behaves like Redis. Run redisstore's differential test,
+// which compares a server with internal/redismodel, against miniredis.
 func TestMiniredisIsTheModel(t *testing.T) {
 	m := miniredis.RunT(t)
 	shown := time.Now()
@@ -29,7 +29,7 @@ func TestMiniredisIsTheModel(t *testing.T) {
 			c.WriteError(err.Error())
 			return
 		}
-		// Redis keeps an end as a time in milliseconds, miniredis as what is left.
+		// Redis stores an absolute expiry in milliseconds; miniredis stores the remaining TTL.
 		m.FastForward(time.Duration(us/1000-shown.UnixMilli()) * time.Millisecond)
 		shown = time.UnixMicro(us)
 		m.SetTime(shown)
@@ -44,6 +44,6 @@ func TestMiniredisIsTheModel(t *testing.T) {
 		t.Fatalf("%v:\n%s", err, out)
 	}
 	if !strings.Contains(string(out), fmt.Sprintf(": %d sequences: ", *sequences)) {
-		t.Errorf("the duel was not fought:\n%s", out)
+		t.Errorf("the differential test did not run:\n%s", out)
 	}
 }
