@@ -15,7 +15,7 @@ import (
 const defaultSeeds = 30
 
 // The checks must detect deliberately broken stores.
-func TestTheGamesFindWhatIsBroken(t *testing.T) {
+func TestBrokenStoresAreDetected(t *testing.T) {
 	client.Silence()
 	for name, wrap := range map[string]func(driver.Store) driver.Store{
 		"overstates the lease": func(s driver.Store) driver.Store { return shortLeaseStore{s} },

@@ -39,7 +39,7 @@ const (
 	bound = 2*ttl + 3*time.Second
 )
 
-func TestTheDriverInVirtualTime(t *testing.T) {
+func TestDriverInVirtualTime(t *testing.T) {
 	client.Silence()
 	from := *first
 	if from == 0 {

@@ -20,7 +20,7 @@ var sequences = flag.Int("sequences", 150, "number of call sequences to compare 
 
 // These tests are valid only if miniredis behaves like Redis. Run redisstore's differential test,
 // which compares a server with internal/redismodel, against miniredis.
-func TestMiniredisIsTheModel(t *testing.T) {
+func TestMiniredisMatchesModel(t *testing.T) {
 	m := miniredis.RunT(t)
 	shown := time.Now()
 	err := m.Server().Register("CLOCK", func(c *server.Peer, _ string, args []string) {

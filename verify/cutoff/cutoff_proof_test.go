@@ -12,7 +12,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func TestTheContextEndsBeforeTheNextOneBegins(t *testing.T) {
+func TestContextCanceledBeforeNextAcquisition(t *testing.T) {
 	cfg := Config{Rounds: 40, Lanes: 8, TTL: 300 * time.Millisecond, Seed: rand.Uint64()}
 	r, err := Run(t.Context(), cfg)
 	if err != nil {
@@ -40,7 +40,7 @@ func (h optimisticStore) Renew(ctx context.Context, refs []driver.Ref) []driver.
 	return outs
 }
 
-func TestAHolderThatTrustsTooLongIsFoundOut(t *testing.T) {
+func TestOverstatedLeaseIsDetected(t *testing.T) {
 	cfg := Config{
 		Rounds: 8, Lanes: 8, TTL: 300 * time.Millisecond, Seed: rand.Uint64(),
 		wrap: func(s driver.Store) driver.Store { return optimisticStore{s} },

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestAHolderThatIsCutOffStopsBeforeTheNextOneBegins(t *testing.T) {
+func TestPartitionedHolderStopsBeforeNextAcquisition(t *testing.T) {
 	cfg := Config{Rounds: 8, Lanes: 8, TTL: time.Second, Seed: rand.Uint64()}
 	r, err := Run(t.Context(), cfg)
 	if err != nil {

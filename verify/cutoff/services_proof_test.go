@@ -80,7 +80,7 @@ func openZooKeeper(t *testing.T, addr string, ttl time.Duration) (driver.Store, 
 }
 
 // For each store, ten processes with ten holds each are partitioned independently.
-func TestHoldersOfOtherServicesEndBeforeTheNextOnesBegin(t *testing.T) {
+func TestOtherStoresStopPartitionedHolders(t *testing.T) {
 	for _, s := range services {
 		t.Run(s.name, func(t *testing.T) {
 			addr := s.start(t)
@@ -98,7 +98,7 @@ func TestHoldersOfOtherServicesEndBeforeTheNextOnesBegin(t *testing.T) {
 	}
 }
 
-func TestHoldersOfOtherServicesThatTrustTooLongAreFoundOut(t *testing.T) {
+func TestOtherStoresOverstatedLeaseIsDetected(t *testing.T) {
 	for _, s := range services {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()

@@ -38,7 +38,7 @@ func (noReleaseStore) Leave(context.Context, string, string, uint64, lease.Seal)
 	return lease.Standing{}, nil
 }
 
-func TestWhatIsLeftIsFoundOut(t *testing.T) {
+func TestLeakedClaimsAreDetected(t *testing.T) {
 	cfg := Config{Calls: 1, Seed: rand.Uint64(), wrap: func(s driver.Store) driver.Store { return noReleaseStore{s} }}
 	r, err := Run(t.Context(), cfg)
 	if err != nil {

@@ -47,7 +47,7 @@ func blocks(page, language string) []string {
 	return found
 }
 
-func TestLinksLeadSomewhere(t *testing.T) {
+func TestLinksResolve(t *testing.T) {
 	texts := pages(t)
 	seen := 0
 	for page, text := range texts {
@@ -80,7 +80,7 @@ func TestLinksLeadSomewhere(t *testing.T) {
 }
 
 // Every path in ARCHITECTURE.md must exist. A bare file name may be in any package.
-func TestTheMapIsTrue(t *testing.T) {
+func TestArchitecturePathsExist(t *testing.T) {
 	files := make(map[string]bool) // every path and its suffixes
 	err := filepath.WalkDir(root, func(path string, _ os.DirEntry, err error) error {
 		path = strings.TrimPrefix(filepath.ToSlash(path), root+"/")
@@ -136,7 +136,7 @@ func TestGoExamplesCompile(t *testing.T) {
 	for page, text := range pages(t) {
 		for _, example := range blocks(text, "go") {
 			if strings.HasPrefix(example, "package main") {
-				continue // TestTheReadmesProgramBuilds
+				continue // TestReadmeProgramBuilds
 			}
 			seen++
 			if !strings.Contains(code.String(), "\n"+dedent(example)) {
@@ -154,7 +154,7 @@ func dedent(code string) string { return regexp.MustCompile(`(?m)^\t+`).ReplaceA
 
 // The README's program must build in a separate module that uses a local clone as docs/install.md
 // describes.
-func TestTheReadmesProgramBuilds(t *testing.T) {
+func TestReadmeProgramBuilds(t *testing.T) {
 	texts := pages(t)
 	programs := blocks(texts["README.md"], "go")
 	if len(programs) != 1 {

@@ -9,7 +9,7 @@ import (
 
 var rounds = flag.Int("rounds", 4, "failovers per mode")
 
-func TestNobodyHoldsTwiceWhereReplicasAreWaitedFor(t *testing.T) {
+func TestStrictFailoverPreservesExclusion(t *testing.T) {
 	t.Parallel()
 	sum, err := Run(t.Context(), Options{Rounds: *rounds, Strict: true, Log: t.Logf})
 	t.Log("waiting for all replicas: ", sum)
@@ -28,7 +28,7 @@ func TestNobodyHoldsTwiceWhereReplicasAreWaitedFor(t *testing.T) {
 }
 
 // The control: without waiting for replicas, the same scenario produces two holders.
-func TestTwoHoldWhereNobodyWaits(t *testing.T) {
+func TestAsyncFailoverAllowsTwoHolders(t *testing.T) {
 	t.Parallel()
 	sum, err := Run(t.Context(), Options{Rounds: *rounds, Log: t.Logf})
 	t.Log("waiting for none: ", sum)

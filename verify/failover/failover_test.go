@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 
 // One failover to a stale replica. It is triggered manually and no lease expires, so a machine
 // stall cannot affect the result.
-func TestAFailOverTakesNothingWhereReplicasAreWaitedFor(t *testing.T) {
+func TestStrictFailoverPreservesState(t *testing.T) {
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: time.Hour})
 	sc := &scenario{Options: Options{Strict: true, Log: t.Logf}, servers: servers}
 	var parties [2]party

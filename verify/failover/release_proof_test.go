@@ -13,7 +13,7 @@ import (
 // A lock is released after replication stops, and a replica is then promoted. Without waiting for
 // replicas, Unlock succeeds but the lock reappears for the rest of its lease. In strict mode,
 // Unlock succeeds only after the new master has applied it.
-func TestAReleaseIsNotUndoneWhereReplicasAreWaitedFor(t *testing.T) {
+func TestStrictReleaseSurvivesFailover(t *testing.T) {
 	t.Parallel()
 	for name, strict := range map[string]bool{"waiting for all replicas": true, "waiting for none": false} {
 		t.Run(name, func(t *testing.T) {

@@ -103,7 +103,7 @@ func (r *run) cutOne(master, replica *servertest.RedisServer) {
 
 var all = redisstore.Options{Replicas: redisstore.AllReplicas}
 
-func TestS1ALockThatNoReplicaHasIsHeldTwice(t *testing.T) {
+func TestUnreplicatedLockIsAcquiredTwice(t *testing.T) {
 	r := newRun(t, redisstore.Options{})
 	master := r.scenario.servers.Master()
 	r.scenario.servers.Cut(master)
@@ -115,7 +115,7 @@ func TestS1ALockThatNoReplicaHasIsHeldTwice(t *testing.T) {
 	}
 }
 
-func TestS2ALockThatNoReplicaHasIsNotGiven(t *testing.T) {
+func TestStrictRejectsUnreplicatedLock(t *testing.T) {
 	r := newRun(t, all)
 	r.take(r.a, time.Minute).Unlock() //nolint:errcheck // only lets the store count the replicas
 	master := r.scenario.servers.Master()
@@ -125,7 +125,7 @@ func TestS2ALockThatNoReplicaHasIsNotGiven(t *testing.T) {
 	r.takeEventually(r.b, 10*time.Second)
 }
 
-func TestS3ALockThatAllReplicasHaveOutlivesTheMaster(t *testing.T) {
+func TestReplicatedLockSurvivesMasterCrash(t *testing.T) {
 	r := newRun(t, all)
 	first := r.take(r.a, time.Minute)
 	r.kill(r.scenario.servers.Master())
@@ -142,7 +142,7 @@ func TestS3ALockThatAllReplicasHaveOutlivesTheMaster(t *testing.T) {
 }
 
 // The only replica that has the lock dies with the master.
-func TestS4OneOfTwoReplicasIsNotEnough(t *testing.T) {
+func TestOneOfTwoReplicasIsNotEnough(t *testing.T) {
 	for name, c := range map[string]struct {
 		o     redisstore.Options
 		given bool
@@ -178,7 +178,7 @@ func TestS4OneOfTwoReplicasIsNotEnough(t *testing.T) {
 }
 
 // The holder is partitioned with the old master and keeps renewing there.
-func TestS5AHolderThatStaysWithTheOldMasterIsNeverTold(t *testing.T) {
+func TestHolderOnOldMasterMissesLoss(t *testing.T) {
 	r := newRun(t, redisstore.Options{})
 	first, second := r.splitBrain(redisstore.Options{})
 	time.Sleep(2 * pinned)
@@ -187,7 +187,7 @@ func TestS5AHolderThatStaysWithTheOldMasterIsNeverTold(t *testing.T) {
 	}
 }
 
-func TestS6AHolderThatStaysWithTheOldMasterStopsInTime(t *testing.T) {
+func TestStrictHolderOnOldMasterStopsInTime(t *testing.T) {
 	r := newRun(t, redisstore.Options{})
 	if first, _ := r.splitBrain(redisstore.Options{Replicas: redisstore.AllReplicas}); first.Valid() {
 		t.Error("lock has two holders")

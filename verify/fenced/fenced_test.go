@@ -210,7 +210,7 @@ func hold(text string) error {
 	return nil
 }
 
-func TestAHolderThatWakesUpLateIsRefused(t *testing.T) {
+func TestPausedHolderWriteIsRejected(t *testing.T) {
 	redisServer := servertest.Redis(t, servertest.RedisConfig{})
 	eachMethod(t, func(t *testing.T, server database, db *sql.DB, id string, write write) {
 		text, err := json.Marshal(childConfig{redisServer.Addr(), server.url, id})
@@ -275,7 +275,7 @@ func TestAHolderThatWakesUpLateIsRefused(t *testing.T) {
 	})
 }
 
-func TestOfTwoWithOneFenceOneWrites(t *testing.T) {
+func TestDuplicateFenceAdmitsOneHolder(t *testing.T) {
 	eachMethod(t, func(t *testing.T, _ database, db *sql.DB, id string, write write) {
 		for i, step := range []struct {
 			by   fence.Token
@@ -297,7 +297,7 @@ func TestOfTwoWithOneFenceOneWrites(t *testing.T) {
 	})
 }
 
-func TestWhoIsRefusedInATransactionLearnsByWhom(t *testing.T) {
+func TestStaleErrorReportsLatestToken(t *testing.T) {
 	t.Parallel()
 	server := newDatabase(t)
 	db, _ := reports(t, server)
@@ -317,7 +317,7 @@ func TestWhoIsRefusedInATransactionLearnsByWhom(t *testing.T) {
 
 // Concurrent writers use adjacent fences, two writers per fence, and sometimes a very old one. The
 // log must contain exactly the accepted writes, in fence order.
-func TestWhatIsStoredNeverGoesBack(t *testing.T) {
+func TestStoredFenceNeverDecreases(t *testing.T) {
 	eachMethod(t, func(t *testing.T, server database, db *sql.DB, id string, write write) {
 		const writers, each, oldest = 12, 12, 1
 		var now atomic.Uint64
@@ -370,7 +370,7 @@ func TestWhatIsStoredNeverGoesBack(t *testing.T) {
 }
 
 // This test is not parallel because it restarts the shared server.
-func TestTheTableRemembersOverACrash(t *testing.T) {
+func TestFenceSurvivesDatabaseCrash(t *testing.T) {
 	server := newDatabase(t)
 	db, methods := reports(t, server)
 	for id, write := range methods {
@@ -393,7 +393,7 @@ func TestTheTableRemembersOverACrash(t *testing.T) {
 
 // A holder pauses during its transaction. The next holder waits until the server aborts that
 // transaction.
-func TestATransactionThatIsPausedIsEnded(t *testing.T) {
+func TestPausedTransactionIsAborted(t *testing.T) {
 	t.Parallel()
 	server := newDatabase(t)
 	db, _ := reports(t, server)
@@ -481,7 +481,7 @@ func TestDS01TheNextHolderWaitsForTheCommit(t *testing.T) {
 
 // A lagging replica returns stale data. Once it has the holder's own fence, it also has all earlier
 // writes.
-func TestDS02AReplicaThatHasOnesFenceHasWhatCameBefore(t *testing.T) {
+func TestDS02ReplicaWithFenceHasEarlierWrites(t *testing.T) {
 	t.Parallel()
 	server := newDatabase(t)
 	db, _ := reports(t, server)

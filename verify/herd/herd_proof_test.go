@@ -9,7 +9,7 @@ import (
 
 // The cost per waiter is constant: two connections, a subscription, a join, and one poll after
 // subscribing.
-func TestWaitersComeBackWithAFewCommandsEach(t *testing.T) {
+func TestWaiterRecoveryLoadIsBounded(t *testing.T) {
 	const waiters, most = 100, 60
 	r, err := Run(t.Context(), Config{Waiters: waiters, Names: 5, TTL: time.Hour})
 	if err != nil {
@@ -27,7 +27,7 @@ func TestWaitersComeBackWithAFewCommandsEach(t *testing.T) {
 	}
 }
 
-func TestEachHoldHasOneVerdictAndFewCommands(t *testing.T) {
+func TestHoldLossLoadIsBounded(t *testing.T) {
 	const holds = 1000
 	r, err := Run(t.Context(), Config{Holds: holds, TTL: 9 * time.Second})
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 func init() { client.Silence() }
 
 // Run returns once every waiter has rejoined the queue on the restarted server.
-func TestAllWaitersComeBack(t *testing.T) {
+func TestAllWaitersRejoinAfterRestart(t *testing.T) {
 	t.Parallel()
 	r, err := Run(t.Context(), Config{Waiters: 20, Names: 5, TTL: time.Hour})
 	if err != nil {
@@ -24,7 +24,7 @@ func TestAllWaitersComeBack(t *testing.T) {
 	}
 }
 
-func TestEachHoldHasOneVerdict(t *testing.T) {
+func TestEachLossIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	r, err := Run(t.Context(), Config{Holds: 100, TTL: 9 * time.Second})
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // What docs/safety.md lets a reader run is there to be run.
-func TestTheDocsNameWhatExists(t *testing.T) {
+func TestSafetyPageReferencesExist(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "docs", "safety.md"))
 	if err != nil {
 		t.Fatal(err)

@@ -5,16 +5,16 @@ var fenceMutants = []Mutant{
 	{
 		Name: "a late holder's transaction goes on", Rule: "9 guard",
 		Mark: "sql-fence-compares", Old: "last.fence < excluded.fence OR", New: "last.fence <> excluded.fence OR",
-		Dir: "verify/fenced", Run: "TestAHolderThatWakesUpLate",
+		Dir: "verify/fenced", Run: "TestPausedHolderWriteIsRejected",
 	},
 	{
 		Name: "of two with one fence both write", Rule: "9 guard",
 		Mark: "sql-fence-compares", Old: " AND last.holder = excluded.holder", New: "",
-		Dir: "verify/fenced", Run: "TestOfTwoWithOneFence",
+		Dir: "verify/fenced", Run: "TestDuplicateFenceAdmitsOneHolder",
 	},
 	{
 		Name: "a guard does not look whether anything was changed", Rule: "9 guard",
 		Mark: "sql-rows-checked", Old: "changed == 1", New: "changed <= 1",
-		Dir: "verify/fenced", Run: "TestWhoIsRefusedInATransaction",
+		Dir: "verify/fenced", Run: "TestStaleErrorReportsLatestToken",
 	},
 }

@@ -13,7 +13,7 @@ import (
 const root = "../.."
 
 // A protection that was rewritten takes its mutant along, or this test says so.
-func TestEveryMutantCanBeCarriedOut(t *testing.T) {
+func TestEveryMutantApplies(t *testing.T) {
 	tree, err := Open(root)
 	if err != nil {
 		t.Fatal(err)

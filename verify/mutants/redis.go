@@ -210,7 +210,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a grant counts from any server", Rule: "7 subscription",
-		Mark: "grant-server", Old: "told = false", New: "told = k.waits.notifiable",
+		Mark: "grant-server", Old: "notifiable = false", New: "notifiable = k.waits.notifiable",
 		Dir: "redisstore", Run: "TestAGrantByAnotherServer",
 	},
 	{

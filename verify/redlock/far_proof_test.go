@@ -15,7 +15,7 @@ import (
 // Connecting, joining and checking durability take at least six trips, which at this latency exceed
 // the timeout of one call. Package quorum tests this in virtual time; this test uses the real
 // client.
-func TestFarServersAreConnectedTo(t *testing.T) {
+func TestHighLatencyServers(t *testing.T) {
 	var far []*relay.Relay
 	for _, server := range servers(t, 3) {
 		r := relay.Start(t, server.Addr())

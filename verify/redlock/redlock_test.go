@@ -77,7 +77,7 @@ func TestConformance(t *testing.T) {
 // With one of five servers down and one unresponsive, Lock and Unlock succeed and leak nothing. The
 // node timeout is ten minutes, so a call that waited for the unresponsive server would fail the
 // test.
-func TestOneRefusesAndOneHangs(t *testing.T) {
+func TestOneServerDownAndOneUnresponsive(t *testing.T) {
 	all := servers(t, 5)
 	l := locker(t, all, quorum.Options{NodeTimeout: 10 * time.Minute, LongestTTL: time.Hour})
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)

@@ -57,7 +57,7 @@ func list(t *testing.T, file string) []string {
 	return lines
 }
 
-func TestTheExportedAPIIsStillThere(t *testing.T) {
+func TestAPICompatibility(t *testing.T) {
 	t.Parallel()
 	top, err := filepath.Abs(root)
 	if err != nil {
@@ -72,7 +72,7 @@ func TestTheExportedAPIIsStillThere(t *testing.T) {
 	}
 }
 
-func TestVerbsAndFlagsAreStillThere(t *testing.T) {
+func TestCommandLineCompatibility(t *testing.T) {
 	t.Parallel()
 	shown, hidden, err := Verbs(command(t))
 	if err != nil {
@@ -85,7 +85,7 @@ func TestVerbsAndFlagsAreStillThere(t *testing.T) {
 	}
 }
 
-func TestURLsOfStoresAreStillTaken(t *testing.T) {
+func TestStoreURLCompatibility(t *testing.T) {
 	t.Parallel()
 	binary, urls := command(t), list(t, "urls.txt")
 	if ok, err := Accepted(binary, urls...); ok || err != nil {
@@ -101,7 +101,7 @@ func TestURLsOfStoresAreStillTaken(t *testing.T) {
 	}
 }
 
-func TestScriptsStillGetTheSameAnswers(t *testing.T) {
+func TestOutputCompatibility(t *testing.T) {
 	t.Parallel()
 	answers, err := Answers(t.Context(), command(t), servertest.Redis(t, servertest.RedisConfig{}))
 	if err != nil {

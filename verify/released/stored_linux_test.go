@@ -17,7 +17,7 @@ import (
 )
 
 // Each release's data is restored on a server whose clock resumes from the time of recording.
-func TestWhatAServerHasIsCarriedOn(t *testing.T) {
+func TestRedisDataCompatibility(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, "redis", func(t *testing.T, stored *Stored) {
 		server := servertest.Redis(t, servertest.RedisConfig{Clock: true})
@@ -33,7 +33,7 @@ func TestWhatAServerHasIsCarriedOn(t *testing.T) {
 
 // Claims do not survive a reboot, so each release's directory is restored as if it had just been
 // written in the current boot.
-func TestWhatADirectoryHasIsCarriedOn(t *testing.T) {
+func TestFileDataCompatibility(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, "files", func(t *testing.T, stored *Stored) {
 		dir := filepath.Join(t.TempDir(), "locks")

@@ -15,7 +15,7 @@ const (
 	processes     = 8
 )
 
-func TestNothingDisturbsTheSale(t *testing.T) {
+func TestSaleWithoutFaults(t *testing.T) {
 	t.Parallel()
 	left, sold := sell(t, "guarded", nil)
 	wantSoldOut(t, left, sold)
@@ -32,14 +32,14 @@ func TestShopsAreKilled(t *testing.T) {
 	wantSoldOut(t, left, sold)
 }
 
-func TestTheLockIsLostOnPurpose(t *testing.T) {
+func TestSaleSurvivesLockLoss(t *testing.T) {
 	t.Parallel()
 	left, sold := sell(t, "guarded", losing(t))
 	wantSoldOut(t, left, sold)
 }
 
 // Without the guard, the sale oversells, or undersells when a retried request is deducted twice.
-func TestWithoutTheGuardTheSumIsWrong(t *testing.T) {
+func TestUnguardedSaleMiscounts(t *testing.T) {
 	t.Parallel()
 	left, sold := sell(t, "unguarded", losing(t))
 	if sold == items {

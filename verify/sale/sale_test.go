@@ -146,7 +146,7 @@ func wantSoldOut(t *testing.T, left, sold int) {
 	}
 }
 
-func TestExactlyWhatThereIsIsSold(t *testing.T) {
+func TestSaleSellsExactStock(t *testing.T) {
 	left, sold := sell(t, "guarded", func(server *servertest.RedisServer, shops []*exec.Cmd) {
 		for n, shop := range shops {
 			until(t, server, items*(n+1)/(processes+1))

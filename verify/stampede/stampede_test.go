@@ -85,7 +85,7 @@ func serve(addr string, in io.Reader, out io.Writer) error {
 	return nil
 }
 
-func TestOneOfAllProcessesLoads(t *testing.T) {
+func TestOnlyOneProcessLoads(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	ins, outs := make([]io.WriteCloser, processes), make([]*bufio.Scanner, processes)

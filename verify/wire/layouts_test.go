@@ -31,7 +31,7 @@ var layouts = []struct{ library, template, key, value string }{
 	{"a program's own", "app:{name}:lock", "app:orders/1:lock", "1"},
 }
 
-func TestTheKeysOfLibrariesThatDoNotRunHere(t *testing.T) {
+func TestForeignKeyLayouts(t *testing.T) {
 	for _, l := range layouts {
 		t.Run(l.library, func(t *testing.T) {
 			t.Parallel()

@@ -80,7 +80,7 @@ func npmInstall(dir string, limit time.Duration, flags ...string) error {
 	return nil
 }
 
-func TestARegistryThatIsSilentIsNamed(t *testing.T) {
+func TestUnresponsiveRegistryIsReported(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections but never responds
 	if err != nil {

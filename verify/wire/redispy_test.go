@@ -389,7 +389,7 @@ var redisPy = []struct {
 	}},
 }
 
-func TestWhatRedisPyTestsOfItsLock(t *testing.T) {
+func TestRedisPyLockBehaviors(t *testing.T) {
 	ids := make(map[string]bool)
 	for _, row := range redisPy {
 		ids[row.id] = true

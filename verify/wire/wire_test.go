@@ -48,7 +48,7 @@ var others = []other{
 	{"SET NX PX", "lock:", takeRaw},
 }
 
-func TestEachKeepsTheOtherOut(t *testing.T) {
+func TestExclusionWithOtherLibraries(t *testing.T) {
 	for _, plain := range []bool{false, true} {
 		for _, o := range others {
 			name := o.name
@@ -110,7 +110,7 @@ func TestEachKeepsTheOtherOut(t *testing.T) {
 var redlockClients = map[string]take{"redsync": takeRedsync}
 
 // A Redlock client and a quorum store on the same servers exclude each other.
-func TestOthersAndAQuorumKeepEachOtherOut(t *testing.T) {
+func TestQuorumExclusionWithOtherLibraries(t *testing.T) {
 	for name, take := range redlockClients {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -194,7 +194,7 @@ func run(length, every time.Duration, kind string, leak bool) ([]growth.Grown, e
 		fmt.Println("close:", err)
 	}
 	fmt.Printf("%d uses of %d names in %v\n", uses.Load(), names, length)
-	return growth.Judge(samples, slacks)
+	return growth.Check(samples, slacks)
 }
 
 func name() string { return "n" + strconv.Itoa(rand.IntN(names)) }

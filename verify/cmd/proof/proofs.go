@@ -111,7 +111,7 @@ func failovers(ctx context.Context, lasts time.Duration, _ uint64) outcome {
 	}
 	o := outcome{much: fmt.Sprintf("%d fail-overs", sum.Rounds), err: err}
 	if sum.Doubles > 0 {
-		o.findings = append(o.findings, finding{sum.String(), "go test -tags proof ./verify/failover -run TestNobodyHoldsTwice -rounds 50 -timeout 30m"})
+		o.findings = append(o.findings, finding{sum.String(), "go test -tags proof ./verify/failover -run TestStrictFailoverPreservesExclusion -rounds 50 -timeout 30m"})
 	}
 	return o
 }
