@@ -1,6 +1,6 @@
 package mutants
 
-// commandMutants take away what the recipes promise, and the command that runs them.
+// commandMutants remove protections from the recipes and the command.
 var commandMutants = []Mutant{
 	{
 		Name: "doctor runs its permission probes when MULTI is denied", Rule: "cli",

@@ -1,6 +1,6 @@
 package mutants
 
-// degradeMutants take away what a store that goes on without its primary promises.
+// degradeMutants remove protections from the fallback store.
 var degradeMutants = []Mutant{
 	{
 		Name: "a degraded hold goes on beside the one that has the name", Rule: "8 degrade",

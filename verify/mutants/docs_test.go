@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// What docs/safety.md lets a reader run is there to be run.
+// The mutants and tests cited in docs/safety.md must exist.
 func TestSafetyPageReferencesExist(t *testing.T) {
 	text, err := os.ReadFile(filepath.Join(root, "docs", "safety.md"))
 	if err != nil {
@@ -23,7 +23,7 @@ func TestSafetyPageReferencesExist(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !slices.ContainsFunc(All(), func(m Mutant) bool { return pattern.MatchString(m.Name) }) {
-			t.Errorf("there is no mutant %q", m[1])
+			t.Errorf("no mutant matches %q", m[1])
 		}
 	}
 	for _, m := range regexp.MustCompile("`(Test\\w+)` in `([^`]+)`").FindAllStringSubmatch(string(text), -1) {
@@ -33,6 +33,6 @@ func TestSafetyPageReferencesExist(t *testing.T) {
 		}
 	}
 	if rows := strings.Count(string(text), "| `"); shown < 25 || rows < 20 {
-		t.Errorf("only %d commands were found: the table has another form", shown)
+		t.Errorf("found only %d commands; has the table format changed?", shown)
 	}
 }

@@ -1,7 +1,6 @@
 package mutants
 
-// doubtMutants break the rules about calls whose answer is lost, and about what is said
-// to the caller.
+// doubtMutants break the handling of lost responses and the errors reported to callers.
 var doubtMutants = []Mutant{
 	{
 		Name: "several locks are taken in the caller's order", Rule: "5 all or none",

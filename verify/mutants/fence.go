@@ -1,6 +1,6 @@
 package mutants
 
-// fenceMutants let a late holder write to a table.
+// fenceMutants let a stale holder write to a table.
 var fenceMutants = []Mutant{
 	{
 		Name: "a late holder's transaction goes on", Rule: "9 guard",

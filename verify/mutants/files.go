@@ -1,6 +1,6 @@
 package mutants
 
-// fileMutants break what the file store promises.
+// fileMutants remove protections from the file store.
 var fileMutants = []Mutant{
 	{
 		Name: "a symbolic link is followed", Rule: "files",

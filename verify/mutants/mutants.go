@@ -1,6 +1,6 @@
-// Package mutants is the list of redlatch's protections, each with a change that takes it
-// out: the suite named beside it must then fail. The command cmd/mutants carries them out
-// on a copy of the tree; the shipped code knows only the marks of the lines they change.
+// Package mutants defines redlatch's mutation tests. Each mutant removes one protection and names
+// the tests that must then fail. verify/cmd/mutants applies them to a copy of the repository.
+// Production code contains only comments that mark the affected lines.
 package mutants
 
 import (
@@ -13,16 +13,16 @@ import (
 	"strings"
 )
 
-// Mutant is one protection taken out.
+// Mutant is a source change that removes one protection.
 type Mutant struct {
-	Name string // what the broken program does, as a sentence
-	Rule string // where the protection is asked for: a section of the design, or "wire", "files", "etcd", "cli"
+	Name string // describes the resulting bug
+	Rule string // the violated design rule, or an area such as "files" or "etcd"
 
 	Mark     string // of the line that changes: it ends in the comment "mutant: MARK"
-	Old, New string // Old begins on that line; marks are no part of it
+	Old, New string // Old starts on the marked line and is matched with marks removed
 
 	Dir string // the package whose tests must fail
-	Run string // which of them, as for go test -run
+	Run string // pattern for go test -run
 }
 
 // All returns every mutant.
@@ -37,10 +37,10 @@ func All() []Mutant {
 	return all
 }
 
-// Tree is a copy of the repository in which mutants are carried out.
+// Tree is a copy of the repository to which mutants are applied.
 type Tree struct {
 	root  string
-	files map[string]string // by mark, from the root
+	files map[string]string // file path by mark
 }
 
 var mark = regexp.MustCompile(`(?m)[ \t]*(?://|--) mutant: ([a-z0-9-]+)$`)
@@ -80,7 +80,7 @@ func Open(root string) (*Tree, error) {
 	})
 }
 
-// Marks returns the file of each mark, from the root.
+// Marks returns the file that contains each mark, relative to the root.
 func (t *Tree) Marks() map[string]string {
 	marks := make(map[string]string, len(t.files))
 	for name, path := range t.files {
@@ -89,7 +89,7 @@ func (t *Tree) Marks() map[string]string {
 	return marks
 }
 
-// Apply changes the marked line, and returns what changes it back.
+// Apply applies m and returns a function that reverts it.
 func (t *Tree) Apply(m Mutant) (undo func() error, err error) {
 	changed, err := t.mutate(m)
 	if err != nil {
@@ -106,7 +106,7 @@ func (t *Tree) Apply(m Mutant) (undo func() error, err error) {
 	return func() error { return os.WriteFile(path, text, 0o600) }, nil
 }
 
-// mutate returns what the marked file becomes.
+// mutate returns the mutated contents of the marked file.
 func (t *Tree) mutate(m Mutant) (string, error) {
 	path, ok := t.files[m.Mark]
 	if !ok {
@@ -123,7 +123,7 @@ func (t *Tree) mutate(m Mutant) (string, error) {
 	return changed, nil
 }
 
-// change returns the text of the marked file without its marks, and with New in the place of Old.
+// change removes the marks from text and replaces Old with New.
 func (m Mutant) change(text string) (string, error) {
 	if m.Old == m.New {
 		return "", errors.New("the mutant changes nothing")

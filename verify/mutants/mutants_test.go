@@ -12,7 +12,7 @@ import (
 
 const root = "../.."
 
-// A protection that was rewritten takes its mutant along, or this test says so.
+// A change to marked code must also update its mutants.
 func TestEveryMutantApplies(t *testing.T) {
 	tree, err := Open(root)
 	if err != nil {
@@ -23,7 +23,7 @@ func TestEveryMutantApplies(t *testing.T) {
 	for _, m := range All() {
 		used[m.Mark] = true
 		if names[m.Name] {
-			t.Errorf("%q stands twice", m.Name)
+			t.Errorf("duplicate mutant name %q", m.Name)
 		}
 		names[m.Name] = true
 		if _, err := tree.mutate(m); err != nil {
@@ -40,7 +40,7 @@ func TestEveryMutantApplies(t *testing.T) {
 	}
 }
 
-// A mutant follows its line, and says so when the line is another one.
+// A mutant applies only at its marked line.
 func TestAMutantFindsItsLine(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "lock.go")
@@ -58,7 +58,7 @@ func TestAMutantFindsItsLine(t *testing.T) {
 	m := Mutant{Mark: "b", Old: "if free {\n\treturn", New: "if true {\n\treturn"}
 	tree := write("if free {\n\treturn // mutant: a\n}\nif free { // why // mutant: b\n\treturn\n}\n")
 	if _, err := tree.Apply(m); err == nil {
-		t.Error("the comment is between the two lines, and yet they are found")
+		t.Error("Old matched across an ordinary comment")
 	}
 	const text = "if free {\n\treturn // mutant: a\n}\nif free { // mutant: b\n\treturn\n}\n"
 	tree = write(text)
@@ -76,14 +76,14 @@ func TestAMutantFindsItsLine(t *testing.T) {
 		t.Errorf("changed back to %q", got)
 	}
 	if _, err := tree.Apply(Mutant{Mark: "a", Old: "if free", New: "if true"}); err == nil {
-		t.Error("a change of another line than the marked one is carried out")
+		t.Error("mutant was applied to an unmarked line")
 	}
 	if _, err := tree.Apply(Mutant{Mark: "c", Old: "if free", New: "if true"}); err == nil {
-		t.Error("a mark that no line has is found")
+		t.Error("Apply accepted an unknown mark")
 	}
 }
 
-// hasTest reports a Run that matches no test of the package, in any of its alternatives.
+// hasTest returns an error if any alternative in m.Run matches no test in m.Dir.
 func hasTest(m Mutant) error {
 	tests, err := testsOf(m.Dir)
 	if err != nil {
@@ -104,7 +104,7 @@ func hasTest(m Mutant) error {
 
 var (
 	testFunc = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w+)\(`)
-	known    = make(map[string][]string) // the tests of each package that was asked for
+	known    = make(map[string][]string) // cached test names by package
 )
 
 func testsOf(dir string) ([]string, error) {
@@ -129,7 +129,7 @@ func testsOf(dir string) ([]string, error) {
 	return tests, nil
 }
 
-// The rules that stand in the design: one without a mutant is not known to be needed.
+// Each design rule needs a mutant to show that it is necessary.
 func TestEveryRuleHasAMutant(t *testing.T) {
 	rules := []string{
 		"6.1", "6.2", "6.3", "6.4", "6.5", "6.6", "6.7", "6.8", "6.9", "6.10",

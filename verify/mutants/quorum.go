@@ -1,6 +1,6 @@
 package mutants
 
-// quorumMutants break what a quorum promises.
+// quorumMutants remove protections from the quorum store.
 var quorumMutants = []Mutant{
 	{
 		Name: "half of the servers are a majority", Rule: "8 quorum",

@@ -1,7 +1,6 @@
 package mutants
 
-// redisMutants break the scripts' compares, the order of a hand-over, and what a process
-// believes of the messages it gets.
+// redisMutants break ownership checks, handoff order and notification handling in the Redis store.
 var redisMutants = []Mutant{
 	{
 		Name: "a release does not compare", Rule: "7 release",

@@ -1,6 +1,6 @@
 package mutants
 
-// sharesMutants are killed by games of readers, writers and permits on Redis.
+// sharesMutants break read-write locks and semaphores on Redis.
 var sharesMutants = []Mutant{
 	{
 		Name: "games: the share of a dead reader does not end", Rule: "7 shares",

@@ -1,7 +1,6 @@
 package mutants
 
-// simMutants are killed by the simulator: what ships is broken, or the model of the server,
-// which the test of redisstore's scripts keeps the same as they are.
+// simMutants break the production code that the simulator runs, or its model of the Redis scripts.
 var simMutants = []Mutant{
 	{
 		Name: "games: trust counts from the reply", Rule: "6.1",
@@ -66,8 +65,7 @@ var simMutants = []Mutant{
 	{
 		Name: "games: whoever queues again keeps its ticket", Rule: "7 ticket",
 		Mark: "model-new-ticket", Old: "		ticket, prev = nextTicket(), highest\n",
-		New: "		ticket, prev = nextTicket(), highest\n		was := s.list(j.ID)\n		if was.end != 0 {\n			ticket = uint64(was.members[\"\"])\n		}\n" +
-			"		was.members[\"\"], was.end = int64(ticket), 1<<62\n",
+		New: "		ticket, prev = nextTicket(), highest\n		if was := c.counter(j.ID); was != 0 {\n			ticket = was\n		}\n		c.Set(j.ID, digits(ticket), hour)\n",
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
 	{

@@ -1,6 +1,6 @@
 package mutants
 
-// strictMutants take away what a store that waits for replicas stands on.
+// strictMutants remove protections from a store that waits for replicas.
 var strictMutants = []Mutant{
 	{
 		Name: "a yes counts that too few replicas have", Rule: "8 strict",

@@ -1,6 +1,6 @@
 package mutants
 
-// timeMutants break the rules of time: when trust begins, ends, and is renewed.
+// timeMutants break the rules for when a hold's validity starts, ends and is extended.
 var timeMutants = []Mutant{
 	{
 		Name: "trust counts from the reply", Rule: "6.1",

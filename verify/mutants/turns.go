@@ -1,6 +1,6 @@
 package mutants
 
-// turnMutants break what lets the goroutines of one process hand a lock on.
+// turnMutants break handoffs between the goroutines of one process.
 var turnMutants = []Mutant{
 	{
 		Name: "goroutines: two holds of a turn have one fence", Rule: "10",
