@@ -3,32 +3,32 @@ package mutants
 // degradeMutants remove protections from the fallback store.
 var degradeMutants = []Mutant{
 	{
-		Name: "a degraded hold goes on beside the one that has the name", Rule: "8 degrade",
+		Name: "a degraded hold continues despite a holder on the primary", Rule: "8 degrade",
 		Mark: "degraded-hold-ends", Old: "		return lostTo(primary), nil\n", New: "		return s.grantDegraded(ctx, name, k, local, request.Fence, errPrimaryDown), nil\n",
 		Dir: "degrade", Run: "TestDegradedHoldIsLostToPrimaryHolder",
 	},
 	{
-		Name: "who has lost the name frees it for others of the host before it knows", Rule: "8 degrade",
+		Name: "a lost hold frees the host lock before its holder is notified", Rule: "8 degrade",
 		Mark: "loser-keeps-host-lock", Old: "			s.withLock(func() { k.lost = &st })\n", New: "			s.withLock(func() { k.lost = &st })\n			_, _ = s.local.Leave(ctx, name, k.c.ID, 0, lease.Seal{})\n",
 		Dir: "degrade", Run: "TestRandomOutages",
 	},
 	{
-		Name: "a primary that refuses is taken for one that is away", Rule: "8 degrade",
+		Name: "a rejection by the primary is treated as an outage", Rule: "8 degrade",
 		Mark: "refusal-is-no-outage", Old: "f != nil && f.Kind == driver.Unavailable", New: "f != nil",
 		Dir: "degrade", Run: "TestPermissionErrorDoesNotFallBack",
 	},
 	{
-		Name: "a whole hold goes on without the primary", Rule: "8 degrade",
+		Name: "a full hold is renewed without the primary", Rule: "8 degrade",
 		Mark: "whole-hold-ends", Old: "	case primary.Err != nil || primary.State != lease.Held:\n", New: "	case primary.Err != nil:\n		return local\n	case primary.State != lease.Held:\n",
 		Dir: "degrade", Run: "TestFullHoldExpiresDuringOutage|TestRandomOutages",
 	},
 	{
-		Name: "what was unanswered stays at the primary", Rule: "8 degrade",
+		Name: "an unacknowledged claim is left on the primary", Rule: "8 degrade",
 		Mark: "unanswered-claim-left", Old: "	if primary == 0 && sent {\n", New: "	if false && sent {\n",
 		Dir: "degrade", Run: "TestUnacknowledgedJoinIsRolledBack",
 	},
 	{
-		Name: "a degraded hold has the fence of its place", Rule: "8 degrade",
+		Name: "a degraded hold uses its local ticket as the fence", Rule: "8 degrade",
 		Mark: "degraded-fence", Old: "		k.ticket = fence\n", New: "		k.ticket = local.Ticket\n",
 		Dir: "degrade", Run: "TestRandomOutages",
 	},
@@ -38,12 +38,12 @@ var degradeMutants = []Mutant{
 		Dir: "degrade", Run: "TestOutageFallsBackToHostLock|TestRandomOutages",
 	},
 	{
-		Name: "a wait that ends takes the primary for silent", Rule: "8 degrade",
+		Name: "a wait timeout is treated as an outage", Rule: "8 degrade",
 		Mark: "ended-wait-no-outage", Old: "			timeout = s.o.Patience\n", New: "",
 		Dir: "degrade", Run: "TestWaitTimeoutDoesNotFallBack",
 	},
 	{
-		Name: "a hold that was given up without a word is never forgotten", Rule: "8 degrade",
+		Name: "an abandoned hold is never removed", Rule: "8 degrade",
 		Mark: "silent-hold-forgotten", Old: "		s.sweep()\n", New: "",
 		Dir: "degrade", Run: "TestAbandonedHoldsDoNotLeak",
 	},

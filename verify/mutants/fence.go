@@ -3,17 +3,17 @@ package mutants
 // fenceMutants let a stale holder write to a table.
 var fenceMutants = []Mutant{
 	{
-		Name: "a late holder's transaction goes on", Rule: "9 guard",
+		Name: "a stale holder's transaction is accepted", Rule: "9 guard",
 		Mark: "sql-fence-compares", Old: "last.fence < excluded.fence OR", New: "last.fence <> excluded.fence OR",
 		Dir: "verify/fenced", Run: "TestPausedHolderWriteIsRejected",
 	},
 	{
-		Name: "of two with one fence both write", Rule: "9 guard",
+		Name: "two holders with the same fence both write", Rule: "9 guard",
 		Mark: "sql-fence-compares", Old: " AND last.holder = excluded.holder", New: "",
 		Dir: "verify/fenced", Run: "TestDuplicateFenceAdmitsOneHolder",
 	},
 	{
-		Name: "a guard does not look whether anything was changed", Rule: "9 guard",
+		Name: "a guard ignores the number of affected rows", Rule: "9 guard",
 		Mark: "sql-rows-checked", Old: "changed == 1", New: "changed <= 1",
 		Dir: "verify/fenced", Run: "TestStaleErrorReportsLatestToken",
 	},

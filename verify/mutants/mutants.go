@@ -18,7 +18,7 @@ type Mutant struct {
 	Name string // describes the resulting bug
 	Rule string // the violated design rule, or an area such as "files" or "etcd"
 
-	Mark     string // of the line that changes: it ends in the comment "mutant: MARK"
+	Mark     string // identifies the line that ends with the comment "mutant: MARK"
 	Old, New string // Old starts on the marked line and is matched with marks removed
 
 	Dir string // the package whose tests must fail

@@ -133,7 +133,7 @@ func testsOf(dir string) ([]string, error) {
 func TestEveryRuleHasAMutant(t *testing.T) {
 	rules := []string{
 		"6.1", "6.2", "6.3", "6.4", "6.5", "6.6", "6.7", "6.8", "6.9", "6.10",
-		"7 keys", "7 join", "7 release", "7 order", "7 subscription", "7 ticket", "7 grant", "7 nets", "7 break", "7 scripts",
+		"7 keys", "7 join", "7 release", "7 order", "7 subscription", "7 ticket", "7 grant", "7 polls", "7 break", "7 scripts",
 		"8 quorum", "8 fence", "8 strict", "8 cluster", "8 degrade", "9 guard", "files",
 	}
 	for _, rule := range rules {

@@ -3,12 +3,12 @@ package mutants
 // sharesMutants break read-write locks and semaphores on Redis.
 var sharesMutants = []Mutant{
 	{
-		Name: "games: the share of a dead reader does not end", Rule: "7 shares",
+		Name: "simulation: a dead reader's share never expires", Rule: "7 shares",
 		Mark: "model-dead-share-ends", Old: "	if c.group != nil && c.ms() > c.group.soonest ||", New: "	if",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
-		Name: "one answer of two broken readers opens the name", Rule: "7 shares",
+		Name: "one of two broken readers lifts the seal alone", Rule: "7 shares",
 		Mark: "both-broken-readers-answer", Old: "    seal_text = string.sub(seal, 1, 11) .. string.sub(seal_text, 12, 22) .. string", New: "    seal_text = string.sub(seal_text, 1, 22) .. string",
 		Dir: "redisstore", Run: "TestConformance$",
 	},
@@ -18,27 +18,27 @@ var sharesMutants = []Mutant{
 		Dir: "lease", Run: "TestQueue",
 	},
 	{
-		Name: "a break of a lease that is nearly over closes nothing", Rule: "7 shares",
+		Name: "breaking a nearly expired lease writes no seal", Rule: "7 shares",
 		Mark: "late-break-seals", Old: "		seal.For = max(seal.For, time.Millisecond)", New: "		_ = time.Millisecond",
 		Dir: "redisstore", Run: "TestConformance$",
 	},
 	{
-		Name: "a share that is over is renewed as long as another one lives", Rule: "7 shares",
+		Name: "an expired share is renewed while another share is live", Rule: "7 shares",
 		Mark: "ended-share", Old: " and now_ms <= tonumber(ends) then", New: " then",
 		Dir: "redisstore", Run: "TestConformance$",
 	},
 	{
-		Name: "games: a share that was lost is renewed on the value of others", Rule: "7 shares",
+		Name: "simulation: a lost share is renewed under a new group of holders", Rule: "7 shares",
 		Mark: "model-lost-share", Old: "	if before == nil {\n		c.Del(c.Shares)\n	}\n", New: "",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
-		Name: "games: permits are given without counting", Rule: "7 shares",
+		Name: "simulation: permits are granted beyond the capacity", Rule: "7 shares",
 		Mark: "model-count-permits", Old: "&& c.group.used+need <= slots", New: "",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
-		Name: "games: a writer that does not fit loses its place", Rule: "7 shares",
+		Name: "simulation: a blocked writer loses its queue position", Rule: "7 shares",
 		Mark: "model-writer-keeps-place", Old: "		case !c.fits(e.Slots, e.Need):\n", New: "		case !c.fits(e.Slots, e.Need):\n			c.remove(first.ID)\n",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
@@ -48,22 +48,22 @@ var sharesMutants = []Mutant{
 		Dir: "redisstore", Run: "TestADeadWriter",
 	},
 	{
-		Name: "games: of several readers one is let in", Rule: "7 shares",
+		Name: "simulation: only one of several waiting readers is granted", Rule: "7 shares",
 		Mark: "model-all-readers-in", Old: "c.taken && c.group == nil {", New: "c.taken {",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
-		Name: "games: a permit that is given back is nobody's", Rule: "7 shares",
+		Name: "simulation: a released permit is not handed off", Rule: "7 shares",
 		Mark: "model-permit-give-back", Old: "closed := !held &&", New: "closed := c.group != nil || !held &&",
 		Dir: "verify/sim", Run: "TestSeedsWithCrowds",
 	},
 	{
-		Name: "a dead holder's permit is counted as long as another one lives", Rule: "7 shares",
+		Name: "a dead holder's permit is counted while another permit is live", Rule: "7 shares",
 		Mark: "dead-permit-dropped", Old: "    if now_ms <= ends then\n", New: "    if ends > 0 then\n",
 		Dir: "redisstore", Run: "TestADeadHoldersPermit",
 	},
 	{
-		Name: "the lock's key ends before a share does", Rule: "7 shares",
+		Name: "the lock key expires before one of its shares", Rule: "7 shares",
 		Mark: "longest-share-expiry", Old: "    left = math.max(ms, lasts())\n", New: "",
 		Dir: "redisstore", Run: "TestTheScriptsAreTheModel",
 	},

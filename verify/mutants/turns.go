@@ -3,32 +3,32 @@ package mutants
 // turnMutants break handoffs between the goroutines of one process.
 var turnMutants = []Mutant{
 	{
-		Name: "goroutines: two holds of a turn have one fence", Rule: "10",
+		Name: "goroutines: two holds in a turn share a fence", Rule: "10",
 		Mark: "turn-fence", Old: "h.fence + 1", New: "h.fence",
 		Dir: ".", Run: "TestGoroutinesHandTheLockOn",
 	},
 	{
-		Name: "goroutines: a token that was given away proves the next hold", Rule: "10",
+		Name: "goroutines: an exported token is valid for the next hold", Rule: "10",
 		Mark: "turn-token", Old: "t.tokenUses > 0 || ", New: "",
 		Dir: ".", Run: "TestATokenProvesOneHold",
 	},
 	{
-		Name: "goroutines: a turn has no end", Rule: "10",
+		Name: "goroutines: a turn never ends", Rule: "10",
 		Mark: "turn-end", Old: "elapsed.Now().Add(turnTime)", New: "elapsed.Now().Add(1000 * turnTime)",
 		Dir: ".", Run: "TestATurnEnds",
 	},
 	{
-		Name: "goroutines: a hold that was handed on is not looked after", Rule: "10",
+		Name: "goroutines: a hold is not confirmed after a handoff", Rule: "10",
 		Mark: "turn-look", Old: "e.confirmAt != 0", New: "false",
 		Dir: ".", Run: "TestALossIsHeardOfWithinATurn",
 	},
 	{
-		Name: "goroutines: their claim comes after strangers who came later", Rule: "10",
+		Name: "goroutines: the shared claim queues behind later arrivals", Rule: "10",
 		Mark: "line-age", Old: "a.claim.Age = a.waited()", New: "a.claim.Age = 0",
 		Dir: ".", Run: "TestABusyProcessGetsItsShare",
 	},
 	{
-		Name: "goroutines: the last one leaves a claim that no goroutine waits for", Rule: "10",
+		Name: "goroutines: the shared claim remains after the last waiter leaves", Rule: "10",
 		Mark: "line-last-out", Old: "q.withdrawIfUnneeded()", New: "nil",
 		Dir: ".", Run: "TestTheLastReleaseLeavesNothing",
 	},
