@@ -2,43 +2,41 @@ package lease
 
 import "time"
 
-// Ask is the way of one claim to its hold. It is told of each look at the store and its
-// answer, and says whether the next look joins or waits, whether a grant may be taken as
-// it is, and whether a claim that is given up has to leave.
+// Ask is the state machine of one acquisition. Given each call to the store and its response, it
+// decides whether the next call is Join or Wait, whether a grant needs confirmation, and whether an
+// abandoned claim must be withdrawn.
 //
-// However often it asks, it asks under one claim ID, so that a lost reply costs nothing
-// and one leave undoes all of it.
+// All calls use the same claim ID, so a lost response is harmless and one Leave undoes them all.
 type Ask struct {
 	Terms   Terms
-	Confirm bool // a grant that comes without being asked for is always confirmed
+	Confirm bool // always confirm a grant that Wait returns
 
-	Looks int
-	Last  Standing // as last heard; Gone: nothing yet, or nothing that counts any more
-	Sent  Instant  // when the last join was sent; 0: none was
+	Looks int      // calls so far
+	Last  Standing // the latest response; Gone if there is none or it is obsolete
+	Sent  Instant  // when the latest Join was sent, or 0
 
-	joined  bool // the last look was a join: its answer is as fresh as it can be
-	failed  bool // the last look had no answer
-	refused bool // the store has said that it keeps nothing of the claim
+	joined  bool // the latest call was a Join, so its response is fresh
+	failed  bool // the latest call got no response
+	refused bool // the store is known not to have the claim
 }
 
-// Verdict is what an answer means for the one who asks.
+// Verdict is the meaning of a response for the acquisition.
 type Verdict uint8
 
 const (
-	Holds     Verdict = iota // the claim has the lock
-	LookAgain                // look again at once
-	Queued                   // it waits
-	Refused                  // somebody else has the name
-	TooLate                  // the answer took so long that nothing would be left of the lease
-	Overtaken                // the store takes the claim for one that has left
+	Holds     Verdict = iota // the lock is acquired
+	LookAgain                // call the store again immediately
+	Queued                   // the claim is waiting
+	Refused                  // the lock is busy and the claim was not queued
+	TooLate                  // the response arrived too late to use the lease
+	Overtaken                // the store considers the claim withdrawn
 )
 
-// sentOnce is shorter than any client library waits before it sends a call again.
+// sentOnce is shorter than any client library's delay before a retry.
 const sentOnce = 5 * time.Millisecond
 
-// Look begins the next look and reports whether it is a join: a waiting claim waits for
-// news, any other one joins. After a look without an answer a waiting claim joins too: a
-// wait would not tell that the store answers again.
+// Look starts the next call and reports whether it must be Join rather than Wait. Only a queued
+// claim waits, and not after a failure: Wait would not reveal that the store has recovered.
 func (a *Ask) Look(now Instant) (joins bool) {
 	a.Looks++
 	a.joined = a.Last.State != Waiting || a.failed
@@ -49,11 +47,11 @@ func (a *Ask) Look(now Instant) (joins bool) {
 	return a.joined
 }
 
-// Failed says that the look had no answer.
+// Failed records that the call got no response.
 func (a *Ask) Failed() { a.failed = true }
 
-// Answered takes in what the look was answered. A grant of which too little is left is
-// confirmed by joining once more, which also queues again if it is lost.
+// Answered records the call's response. A grant with too little time left must be confirmed by
+// another Join, which also queues the claim again if the grant has expired.
 func (a *Ask) Answered(st Standing, now Instant) Verdict {
 	a.Last = st
 	switch st.State {
@@ -63,7 +61,7 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 		case a.joined && !enough: // mutant: late-answer
 			return TooLate
 		case !a.joined && (!enough || a.Confirm): // mutant: old-grant-confirmed
-			a.Last.State = Gone // so that the next look joins
+			a.Last.State = Gone // so that the next call is a Join
 			return LookAgain
 		}
 		return Holds
@@ -76,11 +74,10 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 	return Queued
 }
 
-// Owes reports whether a claim that was given up now must leave, and until when: any of its
-// joins may have been carried out, or may still be; and what has waited was kept until now, by
-// renewals or by looks. Not so where the only one was answered
-// with a refusal, and surely sent once: the store says so, or the answer came so quickly that
-// no client library underneath can have sent it again.
+// Owes reports whether a claim abandoned at now must be withdrawn, and until when to retry that.
+// Any Join may have been applied or still be in flight, and a waiting claim may have been extended
+// until now. The exception is a single Join that returned Busy and was sent only once: either the
+// store confirms that, or the response came too quickly for a client library to have retried.
 func (a *Ask) Owes(now Instant, ttl time.Duration) (until Instant, owes bool) {
 	last := a.Sent
 	if a.Looks > 1 { // mutant: long-wait-leave

@@ -12,19 +12,19 @@ import (
 // weight of an exclusive claim. It is large enough that readers never fill it.
 const Whole = 1 << 30
 
-// RoomLimit bounds how many further tickets one claim may ask for (see [Claim.Room]).
+// RoomLimit is the maximum for [Claim.Room].
 const RoomLimit = 128
 
-// MaxRoom is less than a claim may ask for today.
+// MaxRoom is the former maximum for [Claim.Room].
 //
 // Deprecated: use [RoomLimit].
 const MaxRoom = 64
 
-// MaxTicket is the highest ticket: the highest number that scripts and JSON count to in
-// steps of one. Drawn from a clock in microseconds, tickets get there in the year 2255.
+// MaxTicket is the highest ticket: the largest integer that is safe in Lua and JSON. Tickets follow
+// a microsecond clock and reach it in the year 2255.
 const MaxTicket = 1<<53 - 1
 
-// Mode is what kind of claim stands on a name. The zero value is Exclusive.
+// Mode is the kind of a claim. The zero value is Exclusive.
 type Mode uint8
 
 const (
@@ -45,16 +45,15 @@ func (m Mode) String() string {
 	return fmt.Sprintf("mode(%d)", uint8(m))
 }
 
-// OnSeal says what a claim does that meets a sealed name.
+// OnSeal selects what a claim does if the name is sealed.
 type OnSeal uint8
 
 const (
-	SealWait OnSeal = iota // keep the place, look again when the seal ends
+	SealWait OnSeal = iota // wait in the queue until the seal ends
 	SealFail               // do not queue
 )
 
-// Claim is one party's wish for a name. Its ID is its identity: whoever asks twice
-// under one ID asks once.
+// Claim is a request for a lock. Requests with the same ID are the same claim.
 type Claim struct {
 	ID    string
 	Mode  Mode
@@ -63,42 +62,41 @@ type Claim struct {
 	Owner Owner
 	TTL   time.Duration
 
-	// NoWait asks for the lock now or not at all. It does not pass those who wait.
+	// NoWait makes the claim fail instead of queueing. It does not overtake waiters.
 	NoWait bool
 
-	// Hint asks, with NoWait, to be told when the name is free next: the store then sends a
-	// notice (driver.Notice.Free), to one process at a time, those first that asked first.
-	// It may not, and it may be too late. For a quorum, which waits in no queue.
+	// Hint, with NoWait, requests a notice (driver.Notice.Free) when the lock next becomes free.
+	// The store notifies one process at a time, in request order, and a notice may be late or lost.
+	// Quorums use it because they have no queue.
 	Hint bool
 
 	OnSeal OnSeal
 
-	// MaxWaiters refuses the claim when that many already wait; 0 is no bound.
+	// MaxWaiters rejects the claim if this many are already waiting; 0 is no limit.
 	MaxWaiters int
 
-	// Fence is a proposed ticket, for a quorum that must agree on one over several
-	// stores. 0: the store draws it from its clock. Of a holder that Locker.Inspect shows
-	// it is the fence that the hold has.
+	// Fence proposes a ticket, so that the members of a quorum can agree on one. If it is 0, the
+	// store derives the ticket from its clock. In the result of Locker.Inspect, it is a holder's
+	// fence.
 	Fence uint64
 
-	// Room asks for that many more tickets below the claim's own, all of them its
-	// own: a process hands the lock on among its goroutines with a growing fence
-	// and no further call. At most RoomLimit; a store may give less.
+	// Room reserves this many additional tickets below the claim's own, so that a process can hand
+	// the lock between its goroutines with increasing fences and no further calls. The maximum is
+	// RoomLimit, and a store may reserve fewer.
 	Room int
 
-	// Age is for how long the party that the claim stands for has waited already. The claim
-	// gets the place that it would have if it had joined then, as far as that is possible.
-	// 0: the end of the line. A store may ignore it.
+	// Age is how long the requester has already waited. If possible, the claim is placed as if it
+	// had joined then; 0 places it last. A store may ignore Age.
 	Age time.Duration
 
-	// Vote asks the store to answer with its identity and uptime (Standing.Node)
-	// taken in the same step: a quorum does not count a server that restarted. Longest is
-	// the longest lease that any claim of such a quorum may have.
+	// Vote makes the store report its identity and uptime (Standing.Node) atomically with the
+	// result, so that a quorum can ignore a server that restarted. Longest is that quorum's maximum
+	// TTL.
 	Vote    bool
 	Longest time.Duration
 }
 
-// Weight is how much of the capacity the claim takes.
+// Weight returns how much of the capacity the claim uses.
 func (c Claim) Weight() int {
 	switch c.Mode {
 	case Shared:
@@ -109,7 +107,7 @@ func (c Claim) Weight() int {
 	return Whole
 }
 
-// Capacity is the capacity that the claim expects the name to have.
+// Capacity returns the capacity that the claim expects the lock to have.
 func (c Claim) Capacity() int {
 	if c.Mode == Permit {
 		return c.Slots
@@ -117,7 +115,7 @@ func (c Claim) Capacity() int {
 	return Whole
 }
 
-// Check reports the first thing about the claim that no store could honour.
+// Check returns an error if the claim is invalid in every store.
 func (c Claim) Check() error {
 	switch {
 	case !validID(c.ID):
@@ -125,31 +123,30 @@ func (c Claim) Check() error {
 	case c.Mode > Permit:
 		return fmt.Errorf("unknown mode %d", c.Mode)
 	case c.TTL <= 0:
-		return fmt.Errorf("a TTL of %v is not positive", c.TTL)
+		return fmt.Errorf("TTL %v is not positive", c.TTL)
 	case c.Mode == Permit && (c.Slots < 1 || c.Slots >= Whole):
-		return fmt.Errorf("%d slots: a semaphore has 1 to %d", c.Slots, Whole-1)
+		return fmt.Errorf("%d slots: a semaphore must have between 1 and %d", c.Slots, Whole-1)
 	case c.Mode == Permit && (c.Need < 0 || c.Need > c.Slots):
-		return fmt.Errorf("%d of %d slots can never be had", c.Need, c.Slots)
+		return fmt.Errorf("cannot acquire %d of %d slots", c.Need, c.Slots)
 	case c.Mode != Permit && (c.Slots != 0 || c.Need != 0):
-		return fmt.Errorf("slots belong to a semaphore, not to a claim that is %v", c.Mode)
+		return fmt.Errorf("slots require a semaphore, but the claim is %v", c.Mode)
 	case c.Room < 0 || c.Room > RoomLimit:
-		return fmt.Errorf("room for %d tickets: at most %d", c.Room, RoomLimit)
+		return fmt.Errorf("room %d must be between 0 and %d", c.Room, RoomLimit)
 	case c.Age < 0:
-		return fmt.Errorf("an age of %v is negative", c.Age)
+		return fmt.Errorf("age %v is negative", c.Age)
 	case c.Fence > MaxTicket:
-		return fmt.Errorf("a proposed ticket of %d: at most %d", c.Fence, uint64(MaxTicket))
+		return fmt.Errorf("proposed ticket %d exceeds the maximum of %d", c.Fence, uint64(MaxTicket))
 	case c.MaxWaiters < 0:
-		return fmt.Errorf("a bound of %d waiters is negative", c.MaxWaiters)
+		return fmt.Errorf("waiter limit %d is negative", c.MaxWaiters)
 	}
 	return nil
 }
 
 const idLen = 22
 
-// NewID draws a claim ID: nearly 132 random bits as 22 URL-safe characters. The length is
-// fixed so that no ID is the beginning of another (some libraries compare only as
-// many bytes as their own token has). It does not begin with a "-": a token is an
-// argument in scripts, and would be taken for a flag.
+// NewID returns a claim ID: almost 132 random bits as 22 URL-safe characters. The length is fixed
+// so that no ID is a prefix of another, because some libraries compare only prefixes. An ID never
+// starts with "-", which would make a token look like a flag on a command line.
 func NewID() string {
 	var b [17]byte
 	var id [idLen + 1]byte
@@ -177,22 +174,21 @@ func validID(id string) bool {
 	return true
 }
 
-// ErrLost means that a claim which was held is not any more, and was not given back.
+// ErrLost means that a hold ended without being released.
 var ErrLost = errors.New("lock lost")
 
-// ErrQueueFull refuses a claim because its MaxWaiters already wait.
+// ErrQueueFull means that a claim's MaxWaiters limit is reached.
 var ErrQueueFull = errors.New("too many waiters")
 
-// ModeError refuses a claim on a name that is in use with another capacity: a
-// mutex is not a semaphore, and a semaphore of 3 is not one of 5. Exclusive and Shared are
-// one kind: where Have is not Permit it may be either.
+// ModeError reports that a lock is in use with a different capacity, for example as a mutex instead
+// of a semaphore. Exclusive and Shared have the same capacity, so Have does not distinguish them.
 type ModeError struct {
 	Want, Have          Mode
 	WantSlots, HasSlots int
 }
 
 func (e *ModeError) Error() string {
-	return fmt.Sprintf("wanted as %s, in use as %s", kind(e.Want, e.WantSlots), kind(e.Have, e.HasSlots))
+	return fmt.Sprintf("requested as %s, in use as %s", kind(e.Want, e.WantSlots), kind(e.Have, e.HasSlots))
 }
 
 func kind(m Mode, slots int) string {

@@ -1,14 +1,11 @@
-// Package lease holds the rules of redlatch, and nothing that moves.
+// Package lease implements redlatch's locking rules as pure state machines.
 //
-// There are two of them. A [Queue] says who holds a name: claims with weights
-// stand in ticket order, and a claim is held when it and all claims ahead of it
-// fit into the capacity. A [Keeper] says how long one holder may believe that it
-// still holds: when to renew, until when trust lasts, when the hold is lost and
-// why.
+// A [Queue] decides who holds a lock. Weighted claims are ordered by ticket, and a claim is granted
+// when it and all claims ahead of it fit within the capacity. A [Keeper] decides how long a holder
+// may trust its lease, when to renew it, and when and why it is lost.
 //
-// The package reads no clock, does no I/O and starts no goroutine: it is told the
-// time. A queue is told the store's time, a keeper the holder's own; the two have
-// different types ([time.Time] and [Instant]) because comparing them is the classic
-// fault of lease libraries. Production, the in-memory store, the conformance suite
-// and the simulator all run this code.
+// The package reads no clock, performs no I/O and starts no goroutines. Callers pass the store's
+// time to a Queue and the holder's time to a Keeper. These have different types, [time.Time] and
+// [Instant], so that they cannot be compared by mistake. The stores, the conformance suite and the
+// simulator all use this code.
 package lease

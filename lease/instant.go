@@ -5,9 +5,9 @@ import (
 	"time"
 )
 
-// Instant is a point on one process's own clock, which never steps and goes on
-// while the machine sleeps: nanoseconds since an origin that is the process's own.
-// It has nothing to do with a store's time, and two processes cannot compare theirs.
+// Instant is a reading of a process's monotonic clock, in nanoseconds since an arbitrary origin.
+// The clock advances while the machine is suspended. An Instant cannot be compared with a store's
+// time or with another process's Instant.
 type Instant int64
 
 // Never is later than every other Instant.

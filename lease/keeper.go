@@ -8,82 +8,76 @@ import (
 // Terms are the conditions of one hold.
 type Terms struct {
 	TTL        time.Duration
-	StopMargin time.Duration // the holder is told that much before trust ends
-	MaxHold    time.Duration // the hold ends then; 0 is no bound
-	Drift      time.Duration // trust ends that much earlier still, beside [Drift]
+	StopMargin time.Duration // notify the holder this long before trust ends
+	MaxHold    time.Duration // the longest hold; 0 is no limit
+	Drift      time.Duration // allowance for clock drift, in addition to [Drift]
 	NoRenew    bool
 }
 
-// Drift is what a lease of ttl is shortened by on the holder's side, because its
-// clock and the store's run at different rates: 1 % and 2 ms. Clocks that step are
-// another matter; they are not covered.
+// Drift returns how much a holder subtracts from a lease of ttl because its clock and the store's
+// run at different rates: 1% plus 2 ms. It does not cover clock steps.
 func Drift(ttl time.Duration) time.Duration { return ttl/100 + 2*time.Millisecond } // mutant: drift
 
-// AttemptTimeout is how long one renewal of a lease of ttl may take before it
-// counts as failed and is tried again.
+// AttemptTimeout returns the timeout for one renewal of a lease of ttl.
 func AttemptTimeout(ttl time.Duration) time.Duration {
 	return min(max(ttl/6, 5*time.Millisecond), time.Second)
 }
 
-// Keeper keeps one hold. It is fed with what happens and when, and says in its
-// [Order] when to renew, until when trust lasts, and when and why the hold is lost.
+// Keeper tracks the lease of one hold. It receives timed events and returns an [Order]: when to
+// renew, how long to trust the lease, and whether the hold is lost.
 //
-// Trust counts from the moment the last acknowledged call was sent: the store
-// cannot have started the lease before it got the call. It never counts from a
-// reply, which may have been a long time on its way, nor from a call without one.
-// (This is also how river's elector and Redlock's validity count; rueidislock
-// counts from calls that were not acknowledged, and a partitioned holder learns of
-// its loss seconds after another one got the lock.)
+// Trust starts when the latest acknowledged call was sent, because the store cannot have started
+// the lease earlier. It never starts from a response, which may have been delayed, or from an
+// unacknowledged call, which would let a partitioned holder overlap with the next one.
 //
-// Trust only grows: stores never shorten a lease, so an answer that comes late or
-// out of order takes nothing away, and an old one adds nothing.
+// Trust never shrinks. Stores never shorten a lease, so a late or reordered response is harmless.
 type Keeper struct {
 	terms Terms
-	start Instant // when its holder got it
-	acked Instant // when the last one of those that were acknowledged was sent
-	until Instant // trust
-	ends  Instant // the store may have the hold until then, if all that was sent was carried out
+	start Instant // when the hold began
+	acked Instant // when the latest acknowledged call was sent
+	until Instant // when trust ends
+	ends  Instant // when the lease expires if every call sent was applied
 	next  Instant // the next renewal
-	plan  Instant // the same, unless one has failed
+	plan  Instant // next, ignoring retries
 
-	cause error // what the last call that failed has said
+	cause error // of the latest failed call
 	loss  *Loss
 
-	busy    bool // a renewal is on its way
-	failing bool // since the last acknowledged call
+	busy    bool // a renewal is in flight
+	failing bool // a call has failed since the latest acknowledged one
 	done    bool
 }
 
-// Order is what a Keeper wants done next.
+// Order lists the next actions for a Keeper's caller.
 type Order struct {
-	Renew Instant // send a renewal then; Never: none
-	Stop  Instant // tell the holder then that it is over, if nothing comes before
-	Until Instant // trust ends then
-	Lost  *Loss   // not nil: it is over
+	Renew Instant // when to send a renewal, or Never
+	Stop  Instant // when to stop the holder, unless a renewal succeeds first
+	Until Instant // when trust ends
+	Lost  *Loss   // not nil if the hold is lost
 }
 
-// Keep starts a keeper for a hold that was got by a call sent at asked, for lease.
-// A lease shorter than the TTL (a grant) is renewed soon.
+// Keep returns a Keeper for a lease acquired by a call sent at asked. A lease shorter than the TTL
+// is renewed correspondingly sooner.
 func Keep(t Terms, asked Instant, lease time.Duration) *Keeper {
 	k := &Keeper{terms: t, start: asked, acked: asked, until: asked, plan: asked}
 	k.trust(asked, lease)
 	return k
 }
 
-// Began says that the holder has the lock since now. The lease may be older, and what the holder has asked for is counted from now.
+// Began records that the hold began at now, which may be later than its lease. MaxHold counts from
+// then.
 func (k *Keeper) Began(now Instant) { k.start = now }
 
-// Spread moves the first renewal forward by that share of the time until then, from 0 to 1. Holds that were taken together are renewed
-// apart when each has another share.
+// Spread advances the first renewal by the given fraction, from 0 to 1, of its delay. Random
+// fractions spread out the renewals of locks that were acquired together.
 func (k *Keeper) Spread(share float64) {
 	k.next -= Instant(share * float64(k.next.Sub(k.acked)))
 	k.plan = k.next
 }
 
-// Sufficient reports whether a grant that dates from asked may be taken at now as it
-// is. If not, the claim confirms it with a renewal first: when less than half of the
-// grant or less than the margin would be left, and when no renewal will follow that
-// could make the short grant long.
+// Sufficient reports whether a lease that started at asked can be used at now without confirmation.
+// More than StopMargin must remain. If the lease is shorter than the TTL, half of it must remain
+// and renewal must be enabled.
 func (t Terms) Sufficient(asked Instant, lease time.Duration, now Instant) bool {
 	left := asked.Add(t.usable(lease)).Sub(now)
 	if lease < t.TTL && (t.NoRenew || left < lease/2) {
@@ -94,30 +88,30 @@ func (t Terms) Sufficient(asked Instant, lease time.Duration, now Instant) bool 
 
 func (t Terms) usable(lease time.Duration) time.Duration { return lease - Drift(lease) - t.Drift }
 
-// Asked says that a call is sent which may buy a lease of ttl, also if it gets no answer.
+// Asked records a call that may extend the lease by ttl, even if it gets no response.
 func (k *Keeper) Asked(now Instant, ttl time.Duration) {
 	k.ends = max(k.ends, now.Add(ttl+Drift(ttl))) // mutant: release-until-lease-end
 }
 
-// Sent says that a renewal has been sent.
+// Sent records that a renewal was sent.
 func (k *Keeper) Sent(now Instant) Order {
 	k.Asked(now, k.terms.TTL)
 	k.busy = true
 	return k.Tick(now)
 }
 
-// Renewed says that a call sent at sent was acknowledged and bought lease.
+// Renewed records that the call sent at sent was acknowledged with the given lease.
 func (k *Keeper) Renewed(now, sent Instant, lease time.Duration) Order {
 	k.busy = false
 	if o := k.Tick(now); o.Lost != nil || k.done {
-		return o // an answer after the end changes nothing: the holder has been told
+		return o // a late response cannot revive the hold
 	}
 	k.trust(sent, lease) // mutant: ask-trust-from-send
 	return k.Tick(now)
 }
 
-// Failed says that the renewal sent at sent got no answer, or one that says nothing
-// about the lock. It is tried again until trust ends.
+// Failed records that the renewal sent at sent had no conclusive result. It is retried until trust
+// ends.
 func (k *Keeper) Failed(now, sent Instant, cause error) Order {
 	k.busy = false
 	if sent < k.acked {
@@ -128,7 +122,7 @@ func (k *Keeper) Failed(now, sent Instant, cause error) Order {
 	return k.Tick(now)
 }
 
-// Gone says that the store does not have the hold any more, and why.
+// Gone records that the store no longer has the hold.
 func (k *Keeper) Gone(now Instant, why Loss) Order {
 	k.busy = false
 	if o := k.Tick(now); o.Lost != nil || k.done {
@@ -139,11 +133,11 @@ func (k *Keeper) Gone(now Instant, why Loss) Order {
 	return k.order()
 }
 
-// Raise says that from now on renewals ask for ttl. What is trusted already stays.
+// Raise sets the TTL of future renewals. It does not change the current trust.
 func (k *Keeper) Raise(ttl time.Duration) { k.terms.TTL = ttl }
 
-// Next returns the keeper of the same lease for the next holder in this process, to which the present one hands it on. It is nil if the
-// lease is not fresh enough for that: a renewal is due, on its way or failing, or too little is left for those terms.
+// Next returns a Keeper that continues the lease after a local handoff. It returns nil if a renewal
+// is due, in flight or failing, or if too little time remains for the new terms.
 func (k *Keeper) Next(t Terms, now Instant) *Keeper {
 	if k.Tick(now).Lost != nil || k.done || k.busy || k.failing || now >= k.next {
 		return nil
@@ -156,16 +150,16 @@ func (k *Keeper) Next(t Terms, now Instant) *Keeper {
 	return &next
 }
 
-// Released says that the holder gives the lock back: nothing more is renewed.
+// Released records the release, which ends renewals.
 func (k *Keeper) Released() { k.done = true }
 
-// Tick says what time it is.
+// Tick advances the Keeper to now.
 func (k *Keeper) Tick(now Instant) Order {
 	if k.loss != nil || k.done {
 		return k.order()
 	}
 	switch {
-	case now >= k.maxHold() && k.maxHold() <= k.stop(): // whatever came first, however late this is
+	case now >= k.maxHold() && k.maxHold() <= k.stop(): // report whichever limit was reached first
 		k.loss = &Loss{Why: HeldTooLong, At: now, After: k.terms.MaxHold}
 	case now >= k.stop() && k.failing: // mutant: trust-end-told
 		k.loss = &Loss{Why: Unreachable, At: now, After: now.Sub(k.acked), Cause: k.cause}
@@ -175,9 +169,8 @@ func (k *Keeper) Tick(now Instant) Order {
 	return k.order()
 }
 
-// Late reports that renewals are: of the time that the last acknowledged call bought,
-// less than a third is left. One that is tried in time and answered leaves two thirds,
-// and one more that failed before it half.
+// Late reports whether less than a third of the latest acknowledged lease remains. A timely renewal
+// completes with two thirds remaining, or about half after one retry.
 func (k *Keeper) Late(now Instant) bool {
 	if k.terms.NoRenew || k.loss != nil || k.done {
 		return false
@@ -185,23 +178,23 @@ func (k *Keeper) Late(now Instant) bool {
 	return k.stop().Sub(now) < k.stop().Sub(k.acked)/3
 }
 
-// Until is when trust ends.
+// Until returns when trust ends.
 func (k *Keeper) Until() Instant { return k.until }
 
-// Ends is when the store has the hold no more, whatever became of the calls without an answer.
-// A release need not be tried for longer.
+// Ends returns when the lease expires in the store at the latest, even if unacknowledged calls were
+// applied. A release need not be retried after that.
 func (k *Keeper) Ends() Instant { return max(k.ends, k.until.Add(Drift(k.terms.TTL))) }
 
-// Start is when the holder got the lock: when the call for it was sent, unless [Keeper.Began] has said another time.
+// Start returns when the hold began: the time passed to [Keeper.Began], or else to [Keep].
 func (k *Keeper) Start() Instant { return k.start }
 
-// TTL is what renewals ask for.
+// TTL returns the lease length that renewals request.
 func (k *Keeper) TTL() time.Duration { return k.terms.TTL }
 
-// Terms are the conditions of the hold, with that TTL.
+// Terms returns the hold's terms, with the current TTL.
 func (k *Keeper) Terms() Terms { return k.terms }
 
-// Lost is how the hold ended before it was released; nil if it did not.
+// Lost returns how the hold was lost, or nil.
 func (k *Keeper) Lost() *Loss { return k.loss }
 
 func (k *Keeper) order() Order {
@@ -215,15 +208,14 @@ func (k *Keeper) order() Order {
 	return o
 }
 
-// trust counts lease from the call sent at asked and plans the next renewal for
-// when a third of what can be used of it has passed: two more tries fit in. That counts
-// from when this one was planned, so that holds which were renewed together, because the
-// server was late or to share a call, do not stay together.
+// trust records a lease that starts at asked, and schedules the next renewal after a third of its
+// usable time, which leaves room for two retries. The schedule keeps its original phase, so holds
+// that were renewed together, after a stall or to share a call, spread out again.
 func (k *Keeper) trust(asked Instant, lease time.Duration) {
 	usable := k.terms.usable(lease)
 	k.until = max(k.until, asked.Add(usable))
 	if asked < k.acked {
-		return // an answer out of order: what was planned after the later one stands
+		return // a reordered response does not change the schedule
 	}
 	k.acked, k.failing = asked, false
 	third := max(usable-k.terms.StopMargin, 0) / 3
@@ -243,37 +235,37 @@ func (k *Keeper) maxHold() Instant {
 	if end := k.start.Add(k.terms.MaxHold); end > k.start {
 		return end
 	}
-	return Never // so far off that it cannot be counted
+	return Never // overflow
 }
 
-// Why is the reason of a loss.
+// Why is the reason for a loss.
 type Why uint8
 
 const (
-	Expired     Why = iota // the lease ran out: not renewed, by wish or because the process did not run
-	Unreachable            // the lease ran out while the store did not answer
-	Taken                  // the store says that somebody else has it
-	Vanished               // the store has no such lock: deleted, evicted, or a fail-over lost it
+	Expired     Why = iota // the lease expired because renewal was disabled or the process was paused
+	Unreachable            // the lease expired while the store did not respond
+	Taken                  // the store reports another holder
+	Vanished               // the lock was deleted, evicted, or lost in a failover
 	Broken                 // an operator broke it
-	HeldTooLong            // MaxHold is over
-	Unsealed               // held to the end, and released too late for the seal or HoldAtLeast that was to keep others out after it
+	HeldTooLong            // MaxHold was reached
+	Unsealed               // the hold was valid, but its release arrived too late to apply a seal or HoldAtLeast
 )
 
-// Loss says how a hold ended that was not released. It never means that the work
-// may be repeated: part of it may be done, and somebody else may be doing it.
+// Loss describes how a hold ended without a release. It does not imply that the work can be
+// repeated: part of it may be done, and another holder may be running.
 type Loss struct {
 	Why    Why
 	At     Instant
-	After  time.Duration // Expired, HeldTooLong: how long it was held; Unreachable, Unsealed: for how long nothing was heard
+	After  time.Duration // Expired, HeldTooLong: the hold's duration; Unreachable, Unsealed: the time without a response
 	By     string        // Taken: the holder; Broken: who broke it
 	Reason string        // Broken: the given reason
-	Cause  error         // Unreachable, Unsealed: what the last renewal or release said
+	Cause  error         // Unreachable, Unsealed: the error of the latest renewal or release
 }
 
 func (l *Loss) String() string {
 	switch l.Why {
 	case Expired:
-		return fmt.Sprintf("the lease ran out without a renewal, %v after the lock was got", l.After.Round(time.Millisecond))
+		return fmt.Sprintf("the lease expired without a renewal, %v after the lock was acquired", l.After.Round(time.Millisecond))
 	case Unreachable:
 		return fmt.Sprintf("no renewal for %v: %v", l.After.Round(time.Millisecond), l.Cause)
 	case Taken:
@@ -284,9 +276,9 @@ func (l *Loss) String() string {
 		}
 		return fmt.Sprintf("broken by %s: %s", Printable(l.By), Printable(l.Reason))
 	case Unsealed:
-		return fmt.Sprintf("its release closed nothing, it was heard after %v: %v", l.After.Round(time.Millisecond), l.Cause)
+		return fmt.Sprintf("the release took %v, too long to seal the lock: %v", l.After.Round(time.Millisecond), l.Cause)
 	case HeldTooLong:
-		return fmt.Sprintf("held for the longest time allowed, %v", l.After)
+		return fmt.Sprintf("reached the maximum hold time of %v", l.After)
 	}
-	return "the store does not have it any more (deleted, evicted, or lost in a fail-over)"
+	return "the store no longer has it (deleted, evicted, or lost in a failover)"
 }

@@ -22,7 +22,7 @@ func TestTrustCountsFromWhenTheCallWasSent(t *testing.T) {
 	k.Sent(at(3 * time.Second))
 	o := k.Renewed(at(8*time.Second), at(3*time.Second), tenSeconds) // a slow reply
 	if want := end.Add(3 * time.Second); o.Until != want {
-		t.Errorf("renewed by a call sent at 3s that was answered at 8s: trust ends at %v, want %v", o.Until.Sub(at(0)), want.Sub(at(0)))
+		t.Errorf("after a renewal sent at 3s and acknowledged at 8s, trust ends at %v, want %v", o.Until.Sub(at(0)), want.Sub(at(0)))
 	}
 }
 
@@ -45,52 +45,52 @@ func TestWhyAHoldIsLost(t *testing.T) {
 	down := errors.New("connection refused")
 	terms := Terms{TTL: tenSeconds}
 	tests := []struct {
-		says  string
-		terms Terms
-		play  func(k *Keeper)
-		at    time.Duration // ticked then
-		want  string        // the loss in words; "" none
+		says      string
+		terms     Terms
+		runScript func(k *Keeper)
+		at        time.Duration // time of the final Tick
+		want      string        // the loss, or "" for none
 	}{
 		{"nothing yet", terms, func(*Keeper) {}, 5 * time.Second, ""},
-		{"not renewed", terms, func(*Keeper) {}, 9900 * time.Millisecond, "the lease ran out without a renewal, 9.9s after the lock was got"},
-		{"no answer", terms, func(k *Keeper) {
+		{"not renewed", terms, func(*Keeper) {}, 9900 * time.Millisecond, "the lease expired without a renewal, 9.9s after the lock was acquired"},
+		{"no response", terms, func(k *Keeper) {
 			k.Failed(at(4*time.Second), at(3*time.Second), down)
 			k.Failed(at(6*time.Second), at(5*time.Second), down)
 		}, 9900 * time.Millisecond, "no renewal for 9.9s: connection refused"},
-		{"no answer, and then one", terms, func(k *Keeper) {
+		{"a failure, then a success", terms, func(k *Keeper) {
 			k.Failed(at(4*time.Second), at(3*time.Second), down)
 			k.Renewed(at(6*time.Second), at(5*time.Second), tenSeconds)
-		}, 14900 * time.Millisecond, "the lease ran out without a renewal, 14.9s after the lock was got"},
+		}, 14900 * time.Millisecond, "the lease expired without a renewal, 14.9s after the lock was acquired"},
 		{"an old failure comes after a new success", terms, func(k *Keeper) {
 			k.Renewed(at(6*time.Second), at(5*time.Second), tenSeconds)
 			k.Failed(at(7*time.Second), at(3*time.Second), down)
-		}, 14900 * time.Millisecond, "the lease ran out without a renewal, 14.9s after the lock was got"},
+		}, 14900 * time.Millisecond, "the lease expired without a renewal, 14.9s after the lock was acquired"},
 		{"an old success comes after a new failure", terms, func(k *Keeper) {
 			k.Renewed(at(2*time.Second), at(2*time.Second), tenSeconds)
 			k.Failed(at(6*time.Second), at(5*time.Second), down)
 			k.Renewed(at(7*time.Second), at(1*time.Second), tenSeconds)
 		}, 11900 * time.Millisecond, "no renewal for 9.9s: connection refused"},
-		{"the store says so", terms, func(k *Keeper) { k.Gone(at(3*time.Second), Loss{Why: Taken, By: "bob"}) },
+		{"reported by the store", terms, func(k *Keeper) { k.Gone(at(3*time.Second), Loss{Why: Taken, By: "bob"}) },
 			4 * time.Second, "taken by bob"},
-		{"the store says so too late", terms, func(k *Keeper) { k.Gone(at(12*time.Second), Loss{Why: Taken, By: "bob"}) },
-			12 * time.Second, "the lease ran out without a renewal, 12s after the lock was got"},
+		{"reported by the store after expiry", terms, func(k *Keeper) { k.Gone(at(12*time.Second), Loss{Why: Taken, By: "bob"}) },
+			12 * time.Second, "the lease expired without a renewal, 12s after the lock was acquired"},
 		{"an operator", terms, func(k *Keeper) {
 			k.Gone(at(3*time.Second), Loss{Why: Broken, By: "ops\x1b[2J", Reason: "it\nhangs"})
 		}, 4 * time.Second, `broken by ops\x1b[2J: it\nhangs`},
 		{"held for too long", Terms{TTL: tenSeconds, MaxHold: 5 * time.Second}, func(*Keeper) {},
-			5 * time.Second, "held for the longest time allowed, 5s"},
-		{"held for too long, seen late, when the lease was over too", Terms{TTL: tenSeconds, MaxHold: 5 * time.Second}, func(*Keeper) {},
-			time.Minute, "held for the longest time allowed, 5s"},
-		{"the lease ended before the longest time, and that was seen late", Terms{TTL: tenSeconds, MaxHold: 20 * time.Second}, func(*Keeper) {},
-			time.Minute, "the lease ran out without a renewal, 1m0s after the lock was got"},
+			5 * time.Second, "reached the maximum hold time of 5s"},
+		{"MaxHold before expiry, detected after both", Terms{TTL: tenSeconds, MaxHold: 5 * time.Second}, func(*Keeper) {},
+			time.Minute, "reached the maximum hold time of 5s"},
+		{"expiry before MaxHold, detected after both", Terms{TTL: tenSeconds, MaxHold: 20 * time.Second}, func(*Keeper) {},
+			time.Minute, "the lease expired without a renewal, 1m0s after the lock was acquired"},
 		{"released in time", terms, func(k *Keeper) { k.Released() }, time.Minute, ""},
 		{"released after the loss", terms, func(k *Keeper) { k.Gone(at(time.Second), Loss{Why: Vanished}); k.Released() },
-			time.Minute, "the store does not have it any more (deleted, evicted, or lost in a fail-over)"},
+			time.Minute, "the store no longer has it (deleted, evicted, or lost in a failover)"},
 	}
 	for _, test := range tests {
 		t.Run(test.says, func(t *testing.T) {
 			k := Keep(test.terms, at(0), tenSeconds)
-			test.play(k)
+			test.runScript(k)
 			got := ""
 			if o := k.Tick(at(test.at)); o.Lost != nil {
 				got = o.Lost.String()
@@ -102,20 +102,20 @@ func TestWhyAHoldIsLost(t *testing.T) {
 	}
 }
 
-// Holds whose renewals waited for one server are renewed by calls of one moment. The next ones are as far apart as before.
+// A renewal that is early or late keeps the original schedule, so that holds stay spread out.
 func TestARenewalKeepsItsPlace(t *testing.T) {
 	terms := Terms{TTL: tenSeconds}
 	third := (tenSeconds - Drift(tenSeconds)) / 3
 	for late, want := range map[time.Duration]time.Duration{
 		0: third, time.Second: third - time.Second, third + time.Second: third - time.Second,
 		-200 * time.Millisecond: third + 200*time.Millisecond, // to share a call
-		-2 * time.Second:        third,                        // its holder has asked for it
+		-2 * time.Second:        third,                        // an explicit renewal
 	} {
 		k := Keep(terms, at(0), tenSeconds)
 		sent := k.Tick(at(0)).Renew.Add(late)
 		k.Failed(sent, sent, errors.New("no"))
 		if next := k.Renewed(sent, sent, tenSeconds).Renew.Sub(sent); next != want {
-			t.Errorf("after a renewal %v after its time comes one in %v, want %v", late, next, want)
+			t.Errorf("after a renewal %v late, the next is in %v, want %v", late, next, want)
 		}
 	}
 }
@@ -124,7 +124,7 @@ func TestAnOldAnswerChangesNoPlan(t *testing.T) {
 	k := Keep(Terms{TTL: tenSeconds}, at(0), tenSeconds)
 	planned := k.Renewed(at(6*time.Second), at(6*time.Second), tenSeconds)
 	if after := k.Renewed(at(7*time.Second), at(3*time.Second), tenSeconds); after != planned {
-		t.Errorf("the plan was %+v, after an answer out of order %+v", planned, after)
+		t.Errorf("a reordered response changed the order from %+v to %+v", planned, after)
 	}
 }
 
@@ -137,14 +137,14 @@ func TestWhenAGrantIsEnough(t *testing.T) {
 		want   bool
 	}{
 		{"fresh", Terms{TTL: time.Minute}, 5 * time.Second, 0, true},
-		{"half of it is over", Terms{TTL: time.Minute}, 5 * time.Second, 2500 * time.Millisecond, false},
-		{"nearly half of it is over", Terms{TTL: time.Minute}, 5 * time.Second, 2400 * time.Millisecond, true},
-		{"nothing will make it longer", Terms{TTL: time.Minute, NoRenew: true}, 5 * time.Second, 0, false},
-		{"the whole TTL, which nothing will make longer", Terms{TTL: time.Minute, NoRenew: true}, time.Minute, 0, true},
-		{"the whole TTL, nearly over", Terms{TTL: time.Minute}, time.Minute, 59 * time.Second, true},
-		{"the whole TTL, over", Terms{TTL: time.Minute}, time.Minute, time.Minute, false},
+		{"half elapsed", Terms{TTL: time.Minute}, 5 * time.Second, 2500 * time.Millisecond, false},
+		{"almost half elapsed", Terms{TTL: time.Minute}, 5 * time.Second, 2400 * time.Millisecond, true},
+		{"short grant with NoRenew", Terms{TTL: time.Minute, NoRenew: true}, 5 * time.Second, 0, false},
+		{"full TTL with NoRenew", Terms{TTL: time.Minute, NoRenew: true}, time.Minute, 0, true},
+		{"full TTL, almost expired", Terms{TTL: time.Minute}, time.Minute, 59 * time.Second, true},
+		{"full TTL, expired", Terms{TTL: time.Minute}, time.Minute, time.Minute, false},
 		{"less than the margin is left", Terms{TTL: time.Minute, StopMargin: 3 * time.Second}, 5 * time.Second, 2 * time.Second, false},
-		{"the margin is left and a little more", Terms{TTL: time.Minute, StopMargin: 2 * time.Second}, 5 * time.Second, 2 * time.Second, true},
+		{"slightly more than the margin is left", Terms{TTL: time.Minute, StopMargin: 2 * time.Second}, 5 * time.Second, 2 * time.Second, true},
 	}
 	for _, test := range tests {
 		t.Run(test.says, func(t *testing.T) {
@@ -176,9 +176,8 @@ func TestRenewalsAreTriedAgainUntilTrustEnds(t *testing.T) {
 	}
 }
 
-// The prose: trust counts from the last acknowledged call's sending; it only grows; the
-// holder is told StopMargin before it ends, once, and for good; after that, and after the
-// release, nothing is renewed.
+// Trust starts when the latest acknowledged call was sent and never shrinks. The hold is
+// permanently lost StopMargin before trust ends. Nothing is renewed after a loss or a release.
 func TestKeeperKeepsItsWord(t *testing.T) {
 	for range 1000 {
 		keepAndCheck(t, rand.Uint64())
@@ -205,7 +204,7 @@ func keepAndCheck(t *testing.T, seed uint64) {
 	bought := func(sent Instant, lease time.Duration) Instant {
 		return sent + Instant(lease-lease/100-2*time.Millisecond-terms.Drift)
 	}
-	// The clock's origin is anywhere: in a bubble of testing/synctest all instants are negative.
+	// The clock's origin is arbitrary; under testing/synctest, instants are negative.
 	now := at(time.Duration(r.IntN(1000)) * time.Millisecond)
 	if r.IntN(2) == 0 {
 		now -= Instant(30 * 365 * 24 * time.Hour)
@@ -213,7 +212,7 @@ func keepAndCheck(t *testing.T, seed uint64) {
 	start := now
 	k := Keep(terms, now, terms.TTL)
 	trust := bought(now, terms.TTL)
-	var flying []Instant // sent, not answered
+	var inFlight []Instant // send times
 	var lost *Loss
 	var released bool
 	failed, lastAcked := Never, now // the first failure since the last acknowledged call
@@ -229,17 +228,17 @@ func keepAndCheck(t *testing.T, seed uint64) {
 		var o Order
 		var move string
 		pick := func() Instant {
-			i := r.IntN(len(flying)) // also out of order
-			sent := flying[i]
-			flying = append(flying[:i], flying[i+1:]...)
+			i := r.IntN(len(inFlight)) // also out of order
+			sent := inFlight[i]
+			inFlight = append(inFlight[:i], inFlight[i+1:]...)
 			return sent
 		}
 		var gone *Loss
 		switch dice := r.IntN(20); {
 		case dice < 6:
-			flying = append(flying, now)
+			inFlight = append(inFlight, now)
 			move, o = "sent", k.Sent(now)
-		case dice < 11 && len(flying) > 0:
+		case dice < 11 && len(inFlight) > 0:
 			sent := pick()
 			lease := terms.TTL
 			if r.IntN(4) == 0 {
@@ -252,7 +251,7 @@ func keepAndCheck(t *testing.T, seed uint64) {
 					lastAcked, failed = sent, Never
 				}
 			}
-		case dice < 15 && len(flying) > 0:
+		case dice < 15 && len(inFlight) > 0:
 			sent := pick()
 			move, o = fmt.Sprintf("failed the call of %v", sent.Sub(start)), k.Failed(now, sent, errors.New("down"))
 			if failed == Never && sent >= lastAcked {
@@ -275,13 +274,13 @@ func keepAndCheck(t *testing.T, seed uint64) {
 			o.Renew.Sub(start), o.Stop.Sub(start), o.Until.Sub(start), o.Lost))
 
 		if o.Until > trust {
-			failf("trust until %v, bought was until %v", o.Until.Sub(start), trust.Sub(start))
+			failf("trusted until %v, acknowledged until %v", o.Until.Sub(start), trust.Sub(start))
 		}
 		if !overBefore && !released && o.Lost == nil && o.Until != trust {
-			failf("trust until %v, bought was until %v", o.Until.Sub(start), trust.Sub(start))
+			failf("trusted until %v, acknowledged until %v", o.Until.Sub(start), trust.Sub(start))
 		}
 		if lost != nil && o.Lost != lost {
-			failf("the loss was %v and is %v", lost, o.Lost)
+			failf("the loss changed from %v to %v", lost, o.Lost)
 		}
 		if released && lost == nil && o.Lost != nil {
 			failf("lost after the release: %v", o.Lost)
@@ -289,7 +288,7 @@ func keepAndCheck(t *testing.T, seed uint64) {
 		if !overBefore && !released {
 			mustBeLost := now >= due || gone != nil
 			if (o.Lost != nil) != mustBeLost {
-				failf("lost %v, want that: %v (due %v)", o.Lost, mustBeLost, due.Sub(start))
+				failf("loss %v, want a loss: %v (due %v)", o.Lost, mustBeLost, due.Sub(start))
 			}
 			if o.Lost != nil {
 				want := Expired
@@ -305,7 +304,7 @@ func keepAndCheck(t *testing.T, seed uint64) {
 					failf("lost because %v at %v, want %v", o.Lost.Why, o.Lost.At.Sub(start), want)
 				}
 				if want == Unreachable && o.Lost.After != now.Sub(lastAcked) {
-					failf("nothing heard for %v, want %v", o.Lost.After, now.Sub(lastAcked))
+					failf("no response for %v, want %v", o.Lost.After, now.Sub(lastAcked))
 				}
 			}
 		}
@@ -320,7 +319,7 @@ func keepAndCheck(t *testing.T, seed uint64) {
 			failf("the stop is ordered too late")
 		}
 		if move == "sent" && o.Renew != Never {
-			failf("a renewal is ordered while one is on its way")
+			failf("a renewal is ordered while one is in flight")
 		}
 		lost = o.Lost
 	}

@@ -45,11 +45,11 @@ func FuzzCheckName(f *testing.F) {
 			return
 		}
 		if name == "" || len(name) > MaxName || !utf8.ValidString(name) || name != strings.Trim(name, " /") {
-			t.Errorf("%q is let through", name)
+			t.Errorf("%q was accepted", name)
 		}
 		for _, r := range name {
 			if !unicode.IsPrint(r) {
-				t.Errorf("%q is let through with %U", name, r)
+				t.Errorf("%q was accepted with %U", name, r)
 			}
 		}
 	})
@@ -62,25 +62,25 @@ func TestClaimsThatNoStoreCouldHonour(t *testing.T) {
 		change func(c *Claim)
 		want   string
 	}{
-		{"a plain one", func(*Claim) {}, ""},
+		{"the default", func(*Claim) {}, ""},
 		{"a permit", func(c *Claim) { c.Mode, c.Slots, c.Need = Permit, 3, 3 }, ""},
-		{"the most room", func(c *Claim) { c.Room = RoomLimit }, ""},
+		{"maximum room", func(c *Claim) { c.Room = RoomLimit }, ""},
 		{"the highest ticket", func(c *Claim) { c.Fence = MaxTicket }, ""},
 		{"no ID", func(c *Claim) { c.ID = "" }, "claim ID"},
 		{"an ID with a dot", func(c *Claim) { c.ID = "." + c.ID[1:] }, "claim ID"},
 		{"an unknown mode", func(c *Claim) { c.Mode = 3 }, "unknown mode"},
 		{"no TTL", func(c *Claim) { c.TTL = 0 }, "not positive"},
 		{"a TTL below zero", func(c *Claim) { c.TTL = -1 }, "not positive"},
-		{"a semaphore of none", func(c *Claim) { c.Mode = Permit }, "0 slots"},
-		{"a semaphore of too many", func(c *Claim) { c.Mode, c.Slots = Permit, Whole }, "a semaphore has"},
-		{"more than all", func(c *Claim) { c.Mode, c.Slots, c.Need = Permit, 3, 4 }, "never be had"},
-		{"less than none", func(c *Claim) { c.Mode, c.Slots, c.Need = Permit, 3, -1 }, "never be had"},
-		{"a mutex with slots", func(c *Claim) { c.Slots = 1 }, "slots belong"},
-		{"too much room", func(c *Claim) { c.Room = RoomLimit + 1 }, "room for"},
-		{"less room than none", func(c *Claim) { c.Room = -1 }, "room for"},
+		{"zero slots", func(c *Claim) { c.Mode = Permit }, "0 slots"},
+		{"too many slots", func(c *Claim) { c.Mode, c.Slots = Permit, Whole }, "a semaphore must have"},
+		{"weight above capacity", func(c *Claim) { c.Mode, c.Slots, c.Need = Permit, 3, 4 }, "cannot acquire"},
+		{"negative weight", func(c *Claim) { c.Mode, c.Slots, c.Need = Permit, 3, -1 }, "cannot acquire"},
+		{"a mutex with slots", func(c *Claim) { c.Slots = 1 }, "slots require"},
+		{"too much room", func(c *Claim) { c.Room = RoomLimit + 1 }, "room 129"},
+		{"negative room", func(c *Claim) { c.Room = -1 }, "room -1"},
 		{"a ticket too high", func(c *Claim) { c.Fence = MaxTicket + 1 }, "proposed ticket"},
-		{"an age below zero", func(c *Claim) { c.Age = -1 }, "an age of"},
-		{"fewer waiters than none", func(c *Claim) { c.MaxWaiters = -1 }, "negative"},
+		{"negative age", func(c *Claim) { c.Age = -1 }, "age -1ns"},
+		{"negative MaxWaiters", func(c *Claim) { c.MaxWaiters = -1 }, "negative"},
 	}
 	for _, test := range tests {
 		t.Run(test.says, func(t *testing.T) {
@@ -99,10 +99,10 @@ func TestIDsAreOfOneLengthAndNeverTheSame(t *testing.T) {
 	for range 10_000 {
 		id := NewID()
 		if id[0] == '-' {
-			t.Fatalf("%s would be a flag in a script", id)
+			t.Fatalf("%s looks like a flag", id)
 		}
 		if !validID(id) || ids[id] {
-			t.Fatalf("%q is wrong or not new", id)
+			t.Fatalf("%q is invalid or a duplicate", id)
 		}
 		ids[id] = true
 	}

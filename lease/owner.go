@@ -8,27 +8,27 @@ import (
 	"sync/atomic"
 )
 
-// MaxOwner bounds an owner's text form, in bytes: it stands in the lock's value.
+// MaxOwner is the maximum size in bytes of an encoded owner, which is part of the lock's value.
 const MaxOwner = 1024
 
-// Owner says to people who claims. It decides nothing: identity is the claim's ID.
+// Owner describes a claim's requester for people. Only the claim's ID determines ownership.
 type Owner struct {
-	Name    string // who: "deploy@web-3"
+	Name    string // for example "deploy@web-3"
 	Host    string
 	PID     int
 	Command string // the program's or the child's name, without its arguments
-	Runner  string // whose PID it is, where that is not Command's: "redlatch" has started that
+	Runner  string // the program that PID refers to if it is not Command, for example "redlatch"
 	Note    string
 	Labels  map[string]string
 }
 
-// String is for messages: deploy@web-3 (pid 4711, "report.sh"). What it prints was
-// written by somebody else, so control and direction characters come out quoted.
+// String formats the owner for messages: deploy@web-3 (pid 4711, "report.sh"). The fields are
+// untrusted, so control and bidirectional characters are escaped.
 func (o Owner) String() string {
 	name := o.Name
 	switch {
 	case name == "" && o.Host == "" && o.PID == 0 && o.Command == "":
-		name = "another program" // other libraries do not say who they are
+		name = "another program" // other libraries store no owner
 	case name == "":
 		name = "unknown"
 	}
@@ -45,7 +45,7 @@ func (o Owner) String() string {
 	return fmt.Sprintf("%s (%s)", Printable(name), strings.Join(about, ", "))
 }
 
-// Process is the process ID, and whose it is if it is not that of Command: pid 4711 of redlatch.
+// Process formats PID and Runner: pid 4711 of redlatch.
 func (o Owner) Process() string {
 	text := "pid " + strconv.Itoa(o.PID)
 	if o.Runner != "" {
@@ -54,8 +54,8 @@ func (o Owner) Process() string {
 	return text
 }
 
-// Printable returns s with everything escaped that could move a cursor, change a
-// line's direction or pretend to be another line.
+// Printable escapes the characters of s that could move the cursor, change the text direction or
+// start a new line.
 func Printable(s string) string {
 	q := strconv.QuoteToGraphic(s)
 	if q[1:len(q)-1] == s {
@@ -64,8 +64,7 @@ func Printable(s string) string {
 	return strings.ReplaceAll(q[1:len(q)-1], `\"`, `"`)
 }
 
-// Abridged shows enough of a token to recognise it by, and not enough to release its
-// lock with: whoever has another library's value can do that.
+// Abridged returns enough of a token to recognize it, but not enough to release its lock.
 func Abridged(token string) string {
 	const enough = 8
 	if len(token) <= enough {
@@ -74,8 +73,8 @@ func Abridged(token string) string {
 	return Printable(token[:enough]) + "..."
 }
 
-// text is the owner in printable ASCII, one line, the form in which it stands in a
-// [Token]. Unknown keys are skipped when it is read, so that a newer release may add some.
+// text encodes the owner for a [Token], as one line of printable ASCII. The parser ignores unknown
+// keys, so later releases can add some.
 func (o Owner) text() string {
 	if len(o.Labels) > 0 {
 		return o.encode()
@@ -89,7 +88,8 @@ func (o Owner) text() string {
 	return text
 }
 
-// lastOwner keeps the text that was encoded last: nearly all claims of a process have one owner, and each needs its text several times.
+// lastOwner caches the latest encoding. Most claims of a process have the same owner, and each
+// needs it several times.
 var lastOwner atomic.Pointer[ownerText]
 
 type ownerText struct {
@@ -97,7 +97,7 @@ type ownerText struct {
 	text string
 }
 
-// plainOwner is an owner without labels, which can be compared.
+// plainOwner is an Owner without labels, which makes it comparable.
 type plainOwner struct {
 	name, host, command, runner, note string
 	pid                               int
@@ -124,10 +124,10 @@ func (o Owner) encode() string {
 	return v.Encode()
 }
 
-// CheckSize reports an owner that is too long to stand in a lock's value.
+// CheckSize returns an error if the encoded owner exceeds [MaxOwner].
 func (o Owner) CheckSize() error {
 	if n := len(o.text()); n > MaxOwner {
-		return fmt.Errorf("owner, labels and note take %d bytes, %d is the most", n, MaxOwner)
+		return fmt.Errorf("owner, labels and note take %d bytes, but the limit is %d", n, MaxOwner)
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// The text of the last owner is kept. No owner may get that of another one.
+// The cache must never return another owner's encoding.
 func TestEachOwnerHasItsOwnText(t *testing.T) {
 	owners := map[string]lease.Owner{
 		".":                        {},

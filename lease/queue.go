@@ -5,23 +5,22 @@ import (
 	"time"
 )
 
-// Queue is everything about one name: the claims in ticket order, the last ticket
-// and the seal. The zero Queue is a free name.
+// Queue is the state of one lock: its claims in ticket order, its last ticket and its seal. The
+// zero value is a free lock.
 //
-// One rule grants: a claim is held when it and all claims ahead of it fit into the
-// capacity. It gives a mutex, a read-write lock and a semaphore; and since nothing
-// is ever put in front of a claim, a grant is not taken back by somebody else's
-// move, and a writer does not starve behind readers who come later.
+// A claim is granted when it and all claims ahead of it fit within the capacity. This one rule
+// implements a mutex, a read-write lock and a semaphore. A claim never overtakes a holder or an
+// earlier request, so it cannot revoke a grant, and later readers cannot starve a writer.
 //
 // All times are the store's. A Queue is not safe for concurrent use.
 type Queue struct {
-	Now    time.Time // the store's time of the last move
-	Last   uint64    // the highest ticket ever drawn
+	Now    time.Time // the store's time at the latest operation
+	Last   uint64    // the highest ticket ever assigned
 	Claims []Entry   // in ticket order, none expired at Now
 
 	seal  Seal
 	until time.Time            // the seal's end
-	left  map[string]time.Time // IDs that left before they joined, and until when that is remembered
+	left  map[string]time.Time // tombstones: IDs that left before they joined, with their expiry
 }
 
 // Entry is a claim that has joined.
@@ -30,12 +29,11 @@ type Entry struct {
 	Ticket  uint64
 	Room    int
 	Joined  time.Time
-	Granted time.Time // zero: it waits
+	Granted time.Time // zero while the claim waits
 	Expires time.Time
 
-	// Foreign is the raw value of a holder that does not use redlatch, as found in a
-	// service that others lock in too. Such an entry has no ID, and no Expires where
-	// that holder has no lease. An entry without Expires does not fall out.
+	// Foreign is the raw value of a lock held by another library. Such an entry has no ID. If it
+	// has no lease, Expires is zero and it never expires.
 	Foreign string
 }
 
@@ -48,24 +46,23 @@ func (e Entry) HasFence(fence uint64) bool {
 	return fence <= e.Ticket && e.Ticket-fence <= uint64(e.Room)
 }
 
-// Token is what proves the claim's hold.
+// Token returns the claim's token.
 func (e Entry) Token() Token { return Token{ID: e.ID, Ticket: e.Ticket, Owner: e.Owner} }
 
-// Holder is the entry as others see it.
+// Holder returns the entry as other claims see it.
 func (e Entry) Holder() *Holder {
 	return &Holder{ID: e.ID, Ticket: e.Ticket, Owner: e.Owner, Foreign: e.Foreign}
 }
 
-// Tombstone is how long a leave is remembered that came before its join.
+// Tombstone is how long a Queue remembers a Leave that arrived before its Join.
 const Tombstone = time.Minute
 
-// maxAhead is how far the tickets may run ahead of the store's clock before claims
-// get no room any more. A counter that is hours ahead would protect nothing when it
-// is lost and drawn from the clock again.
+// maxAhead is how far tickets may run ahead of the store's clock before claims stop getting room.
+// If a counter far ahead of the clock were lost, new tickets would be lower than old ones.
 const maxAhead = 100 * time.Millisecond
 
-// Advance tells the queue the time: what has expired falls out, what fits now is
-// granted. A clock that steps back changes nothing.
+// Advance moves the queue to now: it removes expired claims and grants those that then fit. The
+// queue's time never moves backward.
 func (q *Queue) Advance(now time.Time) {
 	if now.After(q.Now) {
 		q.Now = now
@@ -82,7 +79,7 @@ func (q *Queue) Advance(now time.Time) {
 	q.grant()
 }
 
-// grant walks the claims in ticket order as long as they fit.
+// grant grants claims in ticket order until one does not fit.
 func (q *Queue) grant() {
 	used := 0
 	for i := range q.Claims {
@@ -101,9 +98,8 @@ func (q *Queue) grant() {
 	}
 }
 
-// Join asks for the name and returns where the claim stands. The same ID again is
-// the same claim; its expiry is pushed to now + TTL, never pulled back. An ID that
-// was here and fell out joins as new, with a new ticket.
+// Join adds a claim and returns its standing. Repeating it extends the claim to now + TTL and never
+// shortens it. A claim that has expired joins again with a new ticket.
 func (q *Queue) Join(c Claim, now time.Time) (Standing, error) {
 	q.Advance(now)
 	if _, ok := q.left[c.ID]; ok {
@@ -135,12 +131,11 @@ func (q *Queue) Join(c Claim, now time.Time) (Standing, error) {
 	return st, nil
 }
 
-// place returns where in the line a new claim stands, and gives it the numbers for that. It
-// comes with the last ticket. One with an age gets the first free numbers from the time on at
-// which its waiting began.
+// place returns the position of a new claim, which has the highest ticket. If the claim has an Age,
+// place gives it the first unused tickets from the time when it began to wait.
 //
-// Numbers are free only above the ticket of the present holder: the claim's ticket will be its
-// fence. Of several holders, or another library's value, none says how high fences are.
+// The ticket becomes a fence, so it must exceed the current holder's. With shared or foreign
+// holders the highest fence is unknown, and the claim goes last.
 func (q *Queue) place(e *Entry) int {
 	end := len(q.Claims)
 	if e.Age == 0 || e.Fence != 0 || end == 0 || !q.Claims[0].excludes() {
@@ -160,20 +155,19 @@ func (q *Queue) place(e *Entry) int {
 	return end
 }
 
-// excludes reports whether the entry holds the name for itself, with a ticket.
+// excludes reports whether the entry is an exclusive holder with a ticket.
 func (e Entry) excludes() bool { return e.Held() && e.Mode == Exclusive && e.Foreign == "" }
 
-// between gives the claim the ticket at, or the next one above it that leaves its room free.
-// Both lie above taken, and not above free.
+// between assigns the ticket closest to at such that it and its room lie in (taken, free]. It
+// reduces the room if necessary.
 func (e *Entry) between(taken, free, at uint64) {
 	e.Ticket = min(max(at, taken+1+uint64(e.Room)), free)
 	e.Room = int(min(uint64(e.Room), e.Ticket-taken-1))
 }
 
-// NextTicket is the ticket after last for a claim with that much room: it grows by
-// one and the room at least, and follows the clock (or the proposal of a quorum)
-// where that is ahead. A hybrid logical clock: if last is lost, the clock alone
-// still puts the new ticket above the old ones.
+// NextTicket returns the ticket that follows last for a claim with the given room. It is at least
+// last + 1 + room, and at least the proposed ticket or, without one, the time in microseconds. As
+// in a hybrid logical clock, tickets keep increasing even if last is lost.
 func NextTicket(last uint64, room int, proposed uint64, now time.Time) uint64 {
 	floor := proposed
 	if floor == 0 {
@@ -189,7 +183,7 @@ func (q *Queue) room(c Claim) int {
 	return c.Room
 }
 
-// admits refuses a claim that counts by another capacity than those who are here.
+// admits rejects a claim whose capacity differs from that of the existing claims.
 func (q *Queue) admits(c Claim) error {
 	for _, e := range q.Claims {
 		if e.Capacity() != c.Capacity() {
@@ -199,8 +193,7 @@ func (q *Queue) admits(c Claim) error {
 	return nil
 }
 
-// Fits reports whether the claim would be granted if it came now. The error is the *ModeError
-// by which it would be refused.
+// Fits reports whether the claim would be granted immediately. The error is a *ModeError.
 func (q *Queue) Fits(c Claim) (bool, error) {
 	if err := q.admits(c); err != nil {
 		return false, err
@@ -226,10 +219,9 @@ func (q *Queue) waiting() int {
 	return n
 }
 
-// Renew keeps a claim, waiting or held, until now + ttl at least, and answers where
-// it stands. It never brings back one that is gone. ticket, if not 0, must be the
-// claim's: a hold that was lost must not live on the ticket of its ID's next claim.
-// fence, if higher than any ticket so far, becomes the last one.
+// Renew extends a waiting or held claim to at least now + ttl and returns its standing. It never
+// revives a claim. A nonzero ticket must match, so that a lost hold cannot renew a later claim with
+// the same ID. If the claim is held, Last is raised to fence.
 func (q *Queue) Renew(id string, ticket uint64, ttl time.Duration, fence uint64, now time.Time) Standing {
 	q.Advance(now)
 	i := q.find(id)
@@ -238,7 +230,7 @@ func (q *Queue) Renew(id string, ticket uint64, ttl time.Duration, fence uint64,
 	}
 	q.extend(i, ttl)
 	if q.Claims[i].Held() {
-		q.Last = max(q.Last, min(fence, MaxTicket)) // above it tickets would begin again at 0
+		q.Last = max(q.Last, min(fence, MaxTicket)) // the limit prevents overflow
 	}
 	return q.standing(i)
 }
@@ -248,23 +240,23 @@ func (q *Queue) extend(i int, ttl time.Duration) {
 	if until := q.Now.Add(ttl); until.After(e.Expires) {
 		e.Expires = until
 		if e.Held() {
-			e.TTL = ttl // by which others see when it was renewed
+			e.TTL = ttl // lets observers compute the time of the renewal
 		}
 	}
 }
 
-// Leave takes a claim out and, if the seal says so, closes the name. It answers
-// where the claim stood. Leaving twice, or without having joined, is no error; it is
-// remembered, because the join may still be on its way.
+// Leave removes a claim, applies the seal if there is one, and returns the claim's previous
+// standing. An unknown ID is not an error. It gets a tombstone, because its Join may still be in
+// flight.
 //
-// A seal is taken only with a claim that was held. One that names the claim as its
-// victim lasts for what is left of the lease at this moment: the one who breaks cannot
-// know it, a renewal may have come in between. The victim's own leave ends it, unless another
-// one of several holders has left a seal too. If it leaves with a seal of an operator that has a
-// Value and the same victim, that one takes the place of the seal, for no longer than it would have
-// lasted: the holder has stopped, and the operator keeps the name closed for a while.
+// Only a held claim can leave a seal. If the seal names that claim as its Victim, it lasts for the
+// rest of the claim's lease, which the caller cannot know because of concurrent renewals.
 //
-// With a ticket only the hold with that ticket leaves; else nothing happens at all.
+// A later Leave by the Victim removes the seal, unless it was merged with another holder's. If that
+// Leave carries a seal for which [Seal.Follows] is true, it replaces the old one but cannot extend
+// it. This lets an operator keep the lock sealed after the holder has stopped.
+//
+// If ticket is not 0, Leave has no effect unless the claim is held with that ticket.
 func (q *Queue) Leave(id string, ticket uint64, s Seal, now time.Time) Standing {
 	q.Advance(now)
 	i := q.find(id)
@@ -272,7 +264,7 @@ func (q *Queue) Leave(id string, ticket uint64, s Seal, now time.Time) Standing 
 		return q.gone()
 	}
 	if i < 0 {
-		st := q.gone()                      // with the seal that this may lift: a broken holder learns from it who broke it
+		st := q.gone()                      // includes the old seal, which tells a broken holder who broke it
 		q.SetLeft(id, q.Now.Add(Tombstone)) // mutant: early-leave-remembered
 		if q.seal.Victim == id && s.By == "" {
 			q.seal, q.until = Seal{}, time.Time{}
@@ -290,13 +282,13 @@ func (q *Queue) Leave(id string, ticket uint64, s Seal, now time.Time) Standing 
 		s.For = st.Lease
 	}
 	if s.Closed() && st.State == Held {
-		q.SetSeal(q.Seal().and(s))
+		q.SetSeal(q.Seal().merge(s))
 	}
 	q.grant()
 	return st
 }
 
-// Standing says where a claim stands.
+// Standing returns the standing of a claim.
 func (q *Queue) Standing(id string, now time.Time) Standing {
 	q.Advance(now)
 	if i := q.find(id); i >= 0 {
@@ -305,7 +297,7 @@ func (q *Queue) Standing(id string, now time.Time) Standing {
 	return q.gone()
 }
 
-// Seal returns the seal with the time that it still lasts.
+// Seal returns the seal, with For set to its remaining time.
 func (q *Queue) Seal() Seal {
 	if !q.seal.Closed() {
 		return Seal{}
@@ -315,10 +307,10 @@ func (q *Queue) Seal() Seal {
 	return s
 }
 
-// SetSeal is for a store that rebuilds a queue from what it stores.
+// SetSeal sets the seal. Stores use it to restore a queue.
 func (q *Queue) SetSeal(s Seal) { q.seal, q.until = s, q.Now.Add(s.For) }
 
-// SetLeft is for the same: until then the queue knows that the claim left before it joined.
+// SetLeft adds a tombstone for id. Stores use it to restore a queue.
 func (q *Queue) SetLeft(id string, until time.Time) {
 	if q.left == nil {
 		q.left = make(map[string]time.Time)
@@ -326,8 +318,7 @@ func (q *Queue) SetLeft(id string, until time.Time) {
 	q.left[id] = until
 }
 
-// Holders returns the claims that are held, Waiters those that are not, both in
-// ticket order.
+// Holders returns the granted claims and Waiters the others, both in ticket order.
 func (q *Queue) Holders() []Entry { return q.pick(true) }
 func (q *Queue) Waiters() []Entry { return q.pick(false) }
 
@@ -341,7 +332,7 @@ func (q *Queue) pick(held bool) []Entry {
 	return out
 }
 
-// Due returns when the first lease, or the seal, ends; zero: there is neither.
+// Due returns when the next lease or the seal expires, or the zero time if none will.
 func (q *Queue) Due() time.Time {
 	var due time.Time
 	sooner := func(t time.Time) {
@@ -356,10 +347,10 @@ func (q *Queue) Due() time.Time {
 	return due
 }
 
-// Used reports whether a claim holds the name or waits for it, or a seal closes it.
+// Used reports whether the lock has a claim or a seal.
 func (q *Queue) Used() bool { return len(q.Claims) > 0 || q.seal.Closed() }
 
-// Idle reports whether nothing about the name needs to be kept.
+// Idle reports whether the queue can be discarded.
 func (q *Queue) Idle() bool { return !q.Used() && len(q.left) == 0 }
 
 func (q *Queue) find(id string) int {
@@ -373,24 +364,24 @@ func (q *Queue) standing(i int) Standing {
 		st.State, st.Lease, st.Ahead = Held, e.Expires.Sub(q.Now), 0
 		return st
 	}
-	q.name(&st)
+	q.describeHolder(&st)
 	return st
 }
 
 func (q *Queue) gone() Standing {
 	st := Standing{State: Gone, Seal: q.Seal()}
-	q.name(&st)
+	q.describeHolder(&st)
 	return st
 }
 
 func (q *Queue) busy() Standing {
 	st := Standing{State: Busy, Ahead: len(q.Claims), Seal: q.Seal()}
-	q.name(&st)
+	q.describeHolder(&st)
 	return st
 }
 
-// name says who is in the way: the first holder, and when the first lease ends.
-func (q *Queue) name(st *Standing) {
+// describeHolder sets st.Holder to the first holder and st.Left to the shortest remaining lease.
+func (q *Queue) describeHolder(st *Standing) {
 	for _, e := range q.Claims {
 		if !e.Held() {
 			continue

@@ -35,12 +35,12 @@ func permit(need, slots int) func(c *Claim) {
 	return func(c *Claim) { c.Mode, c.Need, c.Slots = Permit, need, slots }
 }
 
-// play tells a story: one move a line, and what is to be seen after it. A move begins
-// with the second at which it happens.
+// runScript runs one operation per line and checks the resulting state. Each line begins with the
+// time in seconds.
 //
 //	0 join a            a held
 //	3 leave a           b held, c waits
-func play(t *testing.T, story string, claims map[string]Claim) {
+func runScript(t *testing.T, story string, claims map[string]Claim) {
 	t.Helper()
 	var q Queue
 	for line := range strings.Lines(story) {
@@ -81,16 +81,16 @@ func play(t *testing.T, story string, claims map[string]Claim) {
 		case "look":
 			q.Advance(now)
 		default:
-			t.Fatalf("%q: no such move", move)
+			t.Fatalf("%q: unknown operation", move)
 		}
-		if got, want := said+picture(&q), strings.Join(strings.Fields(want), " "); got != want {
+		if got, want := said+formatQueue(&q), strings.Join(strings.Fields(want), " "); got != want {
 			t.Fatalf("after %q: %s, want %s", strings.TrimSpace(move), got, want)
 		}
 	}
 }
 
-// picture is the holders, a slash, the waiters, and a ! for a seal.
-func picture(q *Queue) string {
+// formatQueue returns the holders, a slash, the waiters, and "!" if there is a seal.
+func formatQueue(q *Queue) string {
 	var b strings.Builder
 	for _, e := range q.Holders() {
 		b.WriteString(nameOf(e.ID) + " ")
@@ -115,7 +115,7 @@ func TestQueue(t *testing.T) {
 		"q1": claim("q1", permit(0, 3)), "other": claim("other", permit(1, 4)),
 	}
 	tests := []struct{ says, story string }{
-		{"one holds, the next one follows", `
+		{"waiters acquire in order", `
 			0 join a  | a /
 			1 join b  | a / b
 			1 join c  | a / b c
@@ -128,7 +128,7 @@ func TestQueue(t *testing.T) {
 			0 join c  | a / b c
 			1 leave b | a / c
 			1 leave a | c /`},
-		{"who does not wait is not queued", `
+		{"NoWait is not queued", `
 			0 join a     | a /
 			0 join hasty | busy a /
 			1 leave a    | /
@@ -151,7 +151,7 @@ func TestQueue(t *testing.T) {
 		{"a renewal revives nothing", `
 			0 join short  | short /
 			5 renew short | gone /`},
-		{"a waiting claim falls out", `
+		{"a waiting claim expires", `
 			0 join a      | a /
 			0 join short  | a / short
 			0 join c      | a / short c
@@ -169,13 +169,13 @@ func TestQueue(t *testing.T) {
 			0 join hr  | busy r1 / a r2
 			0 leave r1 | a / r2
 			0 leave a  | r2 /`},
-		{"readers behind a writer that withdraws hold at once", `
+		{"readers are granted when the writer ahead withdraws", `
 			0 join r1 | r1 /
 			0 join a  | r1 / a
 			0 join r2 | r1 / a r2
 			0 join r3 | r1 / a r2 r3
 			0 leave a | r1 r2 r3 /`},
-		{"permits are given as long as they fit", `
+		{"permits are granted while they fit", `
 			0 join p1  | p1 /
 			0 join p2  | p1 p2 /
 			0 join q1  | p1 p2 / q1
@@ -185,21 +185,21 @@ func TestQueue(t *testing.T) {
 			0 join p3  | p1 / p3
 			0 join q1  | p1 / p3 q1
 			0 leave p1 | p3 / q1`},
-		{"a mutex is no semaphore, and one of 3 is none of 4", `
+		{"a different capacity is rejected", `
 			0 join a     | a /
 			0 join p1    | refused a /
 			0 leave a    | /
 			0 join p1    | p1 /
 			0 join other | refused p1 /
 			0 join b     | refused p1 /`},
-		{"one waiter is enough for who says so", `
+		{"MaxWaiters limits the queue", `
 			0 join a   | a /
 			0 join one | a / one
 			0 join one | a / one
 			0 leave one | a /
 			0 join c   | a / c
 			0 join one | refused a / c`},
-		{"a seal closes the name until it ends", `
+		{"a seal blocks the lock until it ends", `
 			0 join a      | a /
 			0 join b      | a / b
 			0 seal a      | / b !
@@ -207,38 +207,38 @@ func TestQueue(t *testing.T) {
 			1 join c      | / b c !
 			9.9 look b    | / b c !
 			10 look b     | b / c`},
-		{"who fails at a seal is not queued behind one", `
+		{"SealFail is not queued behind a seal", `
 			0 join a      | a /
 			0 seal a      | / !
 			0 join fails  | busy / !
 			10 join fails | fails /`},
-		{"only who holds can seal", `
+		{"only a holder can seal", `
 			0 join a  | a /
 			0 join b  | a / b
 			0 seal b  | a /
 			0 seal c  | a /`},
-		{"a seal is nothing to those who still hold", `
+		{"a seal does not affect remaining holders", `
 			0 join r1 | r1 /
 			0 join r2 | r1 r2 /
 			0 seal r1 | r2 / !
 			0 renew r2 | r2 / !
 			0 join r3 | r2 / r3 !
 			10 look x | r2 r3 /`},
-		{"a broken hold is closed for what is left of its lease", `
+		{"a break seals the lock for the rest of the lease", `
 			0 join short  | short /
 			1 join b      | short / b
 			2 break short | / b !
 			3 break short | / b !
 			4.9 look b    | / b !
 			5 look b      | b /`},
-		{"a broken hold is open when its holder has answered", `
+		{"the victim's acknowledgement removes the seal", `
 			0 join short  | short /
 			1 join b      | short / b
 			2 break short | / b !
 			3 leave b     | / !
 			3 join c      | / c !
 			3 leave short | c /`},
-		{"of two broken readers one has answered, and the other one may still read", `
+		{"one of two broken readers cannot remove the seal", `
 			0 join r1  | r1 /
 			0 join r2  | r1 r2 /
 			1 join w   | r1 r2 / w
@@ -248,21 +248,21 @@ func TestQueue(t *testing.T) {
 			3 leave r1 | / w !
 			59 look w  | / w !
 			60 look w  | w /`},
-		{"a reader's shorter seal leaves a longer one be", `
+		{"a shorter seal does not replace a longer one", `
 			0 join r1  | r1 /
 			0 join r2  | r1 r2 /
 			0 break r1 | r2 / !
 			1 seal r2  | / !
 			11 join w  | / w !
 			60 look w  | w /`},
-		{"a claim that has left before it joins is not let in", `
+		{"a join after its own leave is rejected", `
 			0 leave a  | /
 			59 join a  | left /
 			59 join b  | b /`},
-		{"that is forgotten after a while", `
+		{"a tombstone expires", `
 			0 leave a  | /
 			60 join a  | a /`},
-		{"a claim with an age stands where its waiting began", `
+		{"a claim is placed by its age", `
 			0 join a  | a /
 			1 join b  | a / b
 			5 join c  | a / b c
@@ -270,16 +270,16 @@ func TestQueue(t *testing.T) {
 			7 join 9s | a / 9s b 3s c
 			8 leave a | 9s / b 3s c
 			8 join d  | 9s / b 3s c d`},
-		{"ages keep their order among themselves", `
+		{"claims with ages stay in order", `
 			0 join a   | a /
 			12 join 3s | a / 3s
 			13 join 9s | a / 9s 3s`},
-		{"behind readers the end of the line is the only place", `
+		{"age is ignored behind readers", `
 			0 join r1  | r1 /
 			1 join a   | r1 / a
 			2 join r3s | r1 / a r3s
 			3 join 3s  | r1 / a r3s 3s`},
-		{"a claim with an age finds a free name like any other", `
+		{"age has no effect on a free lock", `
 			0 join 3s | 3s /`},
 		{"a clock that steps back changes nothing", `
 			100 join a      | a /
@@ -289,7 +289,7 @@ func TestQueue(t *testing.T) {
 			105 look a      | a /`},
 	}
 	for _, test := range tests {
-		t.Run(test.says, func(t *testing.T) { play(t, test.story, claims) })
+		t.Run(test.says, func(t *testing.T) { runScript(t, test.story, claims) })
 	}
 }
 
@@ -305,12 +305,12 @@ func TestTickets(t *testing.T) {
 		{"the first is the time", 0, 0, 0, micro},
 		{"room does not move it", 0, 5, 0, micro},
 		{"it follows the time", micro - 1, 0, 0, micro},
-		{"it grows where the time does not", micro, 0, 0, micro + 1},
+		{"it increases if the clock stalls", micro, 0, 0, micro + 1},
 		{"it grows by the room too", micro, 5, 0, micro + 6},
-		{"also just before", micro - 3, 5, 0, micro + 3},
-		{"it grows where the time is behind", micro + 1000, 0, 0, micro + 1001},
-		{"a proposal is taken", micro - 100, 0, micro - 50, micro - 50},
-		{"a proposal that is too low is not", micro, 2, micro + 2, micro + 3},
+		{"room applies when the clock is barely ahead", micro - 3, 5, 0, micro + 3},
+		{"it increases if the clock is behind", micro + 1000, 0, 0, micro + 1001},
+		{"a proposal is accepted", micro - 100, 0, micro - 50, micro - 50},
+		{"a low proposal is ignored", micro, 2, micro + 2, micro + 3},
 	}
 	for _, test := range tests {
 		t.Run(test.says, func(t *testing.T) {
@@ -337,7 +337,7 @@ func TestNoRoomFarAheadOfTheClock(t *testing.T) {
 		q.Leave(c.ID, 0, Seal{}, noon)
 	}
 	if ahead := int64(q.Last) - noon.UnixMicro(); ahead > maxAhead.Microseconds()+RoomLimit+10_000 {
-		t.Errorf("ten thousand joins at once run the tickets %d µs ahead of the clock", ahead)
+		t.Errorf("10,000 simultaneous joins put tickets %d µs ahead of the clock", ahead)
 	}
 	if given < int(maxAhead.Microseconds())/(RoomLimit+1) {
 		t.Errorf("only %d claims got room", given)
@@ -356,7 +356,7 @@ func TestRaisingTheLastTicket(t *testing.T) {
 		{"the holder may not lower it", "a", false, 0, false},
 		{"a waiting claim may not", "b", false, 1000, false},
 		{"an old hold of the holder may not", "a", true, 1000, false},
-		{"a stranger may not", "c", false, 1000, false},
+		{"an unknown claim may not", "c", false, 1000, false},
 	}
 	for _, test := range tests {
 		t.Run(test.says, func(t *testing.T) {
@@ -370,7 +370,7 @@ func TestRaisingTheLastTicket(t *testing.T) {
 			last := q.Last
 			q.Renew(id(test.who), ticket, time.Minute, first.Ticket+test.by, noon)
 			if (q.Last != last) != test.changes {
-				t.Errorf("the last ticket was %d and is %d", last, q.Last)
+				t.Errorf("the last ticket went from %d to %d", last, q.Last)
 			}
 		})
 	}
@@ -378,7 +378,7 @@ func TestRaisingTheLastTicket(t *testing.T) {
 	st, _ := q.Join(claim("a"), noon)
 	q.Renew(id("a"), st.Ticket, time.Minute, 1<<64-1, noon)
 	if next, _ := q.Join(claim("b"), noon); next.Ticket <= st.Ticket {
-		t.Errorf("ticket %d after %d: they have run over", next.Ticket, st.Ticket)
+		t.Errorf("ticket %d after %d: overflow", next.Ticket, st.Ticket)
 	}
 }
 
@@ -391,11 +391,11 @@ func TestStandingNamesWhoIsInTheWay(t *testing.T) {
 		t.Fatalf("%v behind %d, error %v", st.State, st.Ahead, err)
 	}
 	if st.Holder == nil || st.Holder.ID != id("r1") || st.Left != 9*time.Second {
-		t.Errorf("in the way is %v for %v, want r1, and the first lease ends in 9s", st.Holder, st.Left)
+		t.Errorf("the holder is %v for %v, want r1 for 9s", st.Holder, st.Left)
 	}
 }
 
-// A queue read from a service can have a holder without end: another library's lock.
+// Another library's lock may have no expiry.
 func TestAnEntryWithoutEndStays(t *testing.T) {
 	q := Queue{Now: noon, Claims: []Entry{{Foreign: "raw", Granted: noon}}}
 	st, err := q.Join(claim("a"), noon.Add(time.Hour))
@@ -403,7 +403,7 @@ func TestAnEntryWithoutEndStays(t *testing.T) {
 		t.Fatalf("%v, error %v, want it waiting", st.State, err)
 	}
 	if st.Holder == nil || st.Holder.Foreign != "raw" || st.Left != 0 {
-		t.Errorf("the holder is %v with %v left, want the foreign one, without end", st.Holder, st.Left)
+		t.Errorf("the holder is %v with %v left, want the foreign one without expiry", st.Holder, st.Left)
 	}
 }
 
@@ -415,7 +415,7 @@ func TestErrorsOfJoin(t *testing.T) {
 	if !errors.As(err, &conflict) || *conflict != (ModeError{Want: Exclusive, Have: Permit, HasSlots: 3}) {
 		t.Errorf("error %v", err)
 	}
-	if got, want := err.Error(), "wanted as a mutex or read-write lock, in use as a semaphore of 3"; got != want {
+	if got, want := err.Error(), "requested as a mutex or read-write lock, in use as a semaphore of 3"; got != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

@@ -8,26 +8,25 @@ import (
 	"time"
 )
 
-// seen is what an onlooker has noted about a claim that joined. He knows the rules in
-// words and none of the queue's code.
+// seen is the checker's record of a claim. The checker shares no code with Queue.
 type seen struct {
 	claim   Claim
 	ticket  uint64
 	room    int
 	held    bool
-	expires time.Time // the latest of what its calls have bought
+	expires time.Time // the latest expiry that any call requested
 	ahead   int       // claims with lower tickets when last counted
 }
 
-// onlooker holds a queue against the words:
+// checker verifies these invariants of a queue:
 //
 //	A claim is held when it and all claims ahead of it fit into the capacity.
-//	A grant is never taken back by somebody else's move. Writers do not starve.
+//	Another claim never revokes a grant. Writers do not starve.
 //	Grants happen in ticket order, so the ticket is the fence: it and the room below it lie
-//	above those of every earlier grant. A claim with an age passes only those who came after
-//	its waiting began. TryLock is a claim that does not wait. A dead waiter falls out. A seal
-//	keeps the resource closed for a while.
-type onlooker struct {
+//	above those of every earlier grant. A claim with an age overtakes only later requests.
+//	A NoWait claim is never queued. A waiter that is not renewed expires.
+//	A seal blocks all grants until it ends.
+type checker struct {
 	t    *testing.T
 	seed uint64
 	q    *Queue
@@ -37,17 +36,17 @@ type onlooker struct {
 	high uint64 // the highest that was granted
 	move string
 
-	sealed time.Time // nobody is granted before
+	sealed time.Time // no grants before this
 	victim string
 }
 
-func (o *onlooker) failf(format string, args ...any) {
+func (o *checker) failf(format string, args ...any) {
 	o.t.Helper()
-	o.t.Fatalf("%s: %s\n%s (seed %d)", o.move, fmt.Sprintf(format, args...), picture(o.q), o.seed)
+	o.t.Fatalf("%s: %s\n%s (seed %d)", o.move, fmt.Sprintf(format, args...), formatQueue(o.q), o.seed)
 }
 
-// expire forgets what is over by the onlooker's own books.
-func (o *onlooker) expire() {
+// expire removes expired claims from the checker's records.
+func (o *checker) expire() {
 	for id, s := range o.here {
 		if !s.expires.After(o.now) {
 			delete(o.here, id)
@@ -58,11 +57,11 @@ func (o *onlooker) expire() {
 	}
 }
 
-func (o *onlooker) joined(c Claim, st Standing) {
+func (o *checker) joined(c Claim, st Standing) {
 	o.t.Helper()
 	if s := o.here[c.ID]; s != nil {
 		if st.Ticket != s.ticket || st.Room != s.room {
-			o.failf("asked again: ticket %d and room %d, had %d and %d", st.Ticket, st.Room, s.ticket, s.room)
+			o.failf("repeated join: ticket %d and room %d, want %d and %d", st.Ticket, st.Room, s.ticket, s.room)
 		}
 		s.expires = later(s.expires, o.now.Add(c.TTL))
 		return
@@ -71,7 +70,7 @@ func (o *onlooker) joined(c Claim, st Standing) {
 		o.failf("tickets %d to %d after %d", low, st.Ticket, o.last)
 	}
 	if st.Prev != o.last {
-		o.failf("the ticket before was %d, it says %d", o.last, st.Prev)
+		o.failf("the previous ticket was %d, but Prev is %d", o.last, st.Prev)
 	}
 	if st.Room > c.Room || c.Fence > st.Ticket {
 		o.failf("room %d of %d, ticket %d of a proposed %d", st.Room, c.Room, st.Ticket, c.Fence)
@@ -79,19 +78,19 @@ func (o *onlooker) joined(c Claim, st Standing) {
 	o.last = max(o.last, st.Ticket)
 	if c.Age > 0 {
 		o.passes(st.Ticket, uint64(o.now.Add(-c.Age).UnixMicro()))
-		o.last = max(o.last, o.q.Last) // it may have drawn one and got an earlier one
+		o.last = max(o.last, o.q.Last) // a claim with an age consumes a ticket but gets a lower one
 	}
 	o.here[c.ID] = &seen{claim: c, ticket: st.Ticket, room: st.Room, expires: o.now.Add(c.TTL), ahead: 1 << 30}
 }
 
-// passes takes in that a claim has come with that ticket, which waits since then.
-func (o *onlooker) passes(ticket, since uint64) {
+// passes checks and records which waiters a claim with an age overtakes.
+func (o *checker) passes(ticket, since uint64) {
 	o.t.Helper()
 	for id, s := range o.here {
 		switch {
 		case s.ticket < ticket:
 		case s.held || s.ticket < since:
-			o.failf("ticket %d passes %s with %d, and waits since %d", ticket, id, s.ticket, since)
+			o.failf("ticket %d overtakes %s with %d, but has waited only since %d", ticket, id, s.ticket, since)
 		default:
 			s.ahead++
 		}
@@ -105,16 +104,16 @@ func later(a, b time.Time) time.Time {
 	return a
 }
 
-// check looks at everything after a move.
-func (o *onlooker) check() {
+// check verifies all invariants after an operation.
+func (o *checker) check() {
 	o.t.Helper()
 	entries := o.q.Claims
 	if len(entries) != len(o.here) {
-		o.failf("%d claims are here, want %d", len(entries), len(o.here))
+		o.failf("got %d claims, want %d", len(entries), len(o.here))
 	}
 	for i := range entries[min(1, len(entries)):] {
 		if before, e := entries[i], entries[i+1]; e.Ticket-uint64(e.Room) <= before.Ticket {
-			o.failf("ticket %d with room %d stands after %d", e.Ticket, e.Room, before.Ticket)
+			o.failf("ticket %d with room %d follows %d", e.Ticket, e.Room, before.Ticket)
 		}
 	}
 	capacity, used, waits := Whole, 0, false
@@ -122,7 +121,7 @@ func (o *onlooker) check() {
 	for i, e := range entries {
 		s := o.here[e.ID]
 		if s == nil {
-			o.failf("%s is here and should have gone", e.ID)
+			o.failf("%s should have been removed", e.ID)
 		}
 		capacity = s.claim.Capacity()
 		if e.Ticket != s.ticket || !e.Expires.Equal(s.expires) {
@@ -136,7 +135,7 @@ func (o *onlooker) check() {
 		case e.Held() && waits:
 			o.failf("%s holds behind one that waits", e.ID)
 		case s.held && !e.Held():
-			o.failf("%s has lost its grant by another's move", e.ID)
+			o.failf("the grant of %s was revoked", e.ID)
 		case e.Held() && !s.held && closed:
 			o.failf("%s was granted on a sealed name", e.ID)
 		case !e.Held() && !waits && !closed && used+s.claim.Weight() <= capacity:
@@ -183,8 +182,8 @@ func TestQueueKeepsItsWord(t *testing.T) {
 
 func watch(t *testing.T, seed uint64, mode func(*rand.Rand, *Claim)) {
 	r := rand.New(rand.NewPCG(seed, 0))
-	o := &onlooker{t: t, seed: seed, q: new(Queue), now: noon, here: make(map[string]*seen)}
-	left := make(map[string]time.Time) // who has left without having been here, and when that is forgotten
+	o := &checker{t: t, seed: seed, q: new(Queue), now: noon, here: make(map[string]*seen)}
+	left := make(map[string]time.Time) // tombstones and their expiry
 	var ids []string
 	for step := range 200 {
 		unit := []time.Duration{time.Second, 30 * time.Microsecond}[r.IntN(2)]
@@ -219,7 +218,7 @@ func watch(t *testing.T, seed uint64, mode func(*rand.Rand, *Claim)) {
 	}
 }
 
-func (o *onlooker) join(c Claim, before *seen, left map[string]time.Time) {
+func (o *checker) join(c Claim, before *seen, left map[string]time.Time) {
 	o.move = fmt.Sprintf("join %s noWait %v onSeal %d max %d age %v", c.ID, c.NoWait, c.OnSeal, c.MaxWaiters, c.Age)
 	waiters := 0
 	for _, s := range o.here {
@@ -241,9 +240,9 @@ func (o *onlooker) join(c Claim, before *seen, left map[string]time.Time) {
 		o.failf("error %v", err)
 	case st.State == Busy:
 		if before != nil || !c.NoWait && !(c.OnSeal == SealFail && o.sealed.After(o.now)) {
-			o.failf("busy, and it may wait")
+			o.failf("got Busy for a claim that may wait")
 		}
-		// That it could not have been granted is what check sees: it would fit.
+		// check verifies that it could not have been granted.
 		o.wouldNotFit(c)
 	case st.State == Held || st.State == Waiting:
 		if before == nil && st.State == Waiting && (c.NoWait || c.MaxWaiters > 0 && waiters >= c.MaxWaiters) {
@@ -251,21 +250,21 @@ func (o *onlooker) join(c Claim, before *seen, left map[string]time.Time) {
 		}
 		o.joined(c, st)
 	default:
-		o.failf("it is %v", st.State)
+		o.failf("unexpected state %v", st.State)
 	}
 }
 
-func (o *onlooker) wouldNotFit(c Claim) {
+func (o *checker) wouldNotFit(c Claim) {
 	used := c.Weight()
 	for _, s := range o.here {
 		used += s.claim.Weight()
 	}
 	if used <= c.Capacity() && !o.sealed.After(o.now) {
-		o.failf("busy, and it fits")
+		o.failf("got Busy for a claim that fits")
 	}
 }
 
-func (o *onlooker) renew(r *rand.Rand, c Claim, before *seen) {
+func (o *checker) renew(r *rand.Rand, c Claim, before *seen) {
 	ticket := uint64(0)
 	if before != nil && r.IntN(2) == 0 {
 		ticket = before.ticket
@@ -278,7 +277,7 @@ func (o *onlooker) renew(r *rand.Rand, c Claim, before *seen) {
 	raise := o.last + uint64(r.IntN(100))
 	st := o.q.Renew(c.ID, ticket, c.TTL, raise, o.now)
 	if (st.State == Gone) != (before == nil || stale) {
-		o.failf("it is %v", st.State)
+		o.failf("unexpected state %v", st.State)
 	}
 	if st.State == Gone {
 		return
@@ -292,11 +291,11 @@ func (o *onlooker) renew(r *rand.Rand, c Claim, before *seen) {
 	}
 }
 
-func (o *onlooker) leave(r *rand.Rand, c Claim, before *seen, left map[string]time.Time) {
+func (o *checker) leave(r *rand.Rand, c Claim, before *seen, left map[string]time.Time) {
 	var s Seal
 	switch r.IntN(5) {
 	case 2:
-		s = Seal{Victim: c.ID, By: "ops"} // told, and the name is not closed
+		s = Seal{Victim: c.ID, By: "ops"} // notifies without sealing
 	case 0:
 		s = Seal{For: time.Duration(1+r.IntN(9)) * time.Second, Value: "v", Victim: NewID()}
 	case 1:
@@ -307,7 +306,7 @@ func (o *onlooker) leave(r *rand.Rand, c Claim, before *seen, left map[string]ti
 	st := o.q.Leave(c.ID, 0, s, o.now)
 	switch {
 	case before == nil && st.State != Gone, before != nil && (st.State == Gone || (st.State == Held) != held):
-		o.failf("it was %v", st.State)
+		o.failf("unexpected previous state %v", st.State)
 	case before == nil:
 		left[c.ID] = o.now.Add(Tombstone)
 		if o.victim == c.ID && s.By == "" {
@@ -322,8 +321,8 @@ func (o *onlooker) leave(r *rand.Rand, c Claim, before *seen, left map[string]ti
 	delete(o.here, c.ID)
 }
 
-// seal notes a seal. Beside another one neither ends before its time.
-func (o *onlooker) seal(until time.Time, victim string) {
+// seal records a seal. Neither of two merged seals ends early.
+func (o *checker) seal(until time.Time, victim string) {
 	if o.sealed.After(o.now) {
 		until, victim = later(o.sealed, until), ""
 	}

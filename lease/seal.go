@@ -2,41 +2,38 @@ package lease
 
 import "time"
 
-// MaxSealValue bounds the value of a seal, in bytes. A seal carries a result or a
-// pointer to one, not the data.
+// MaxSealValue is the maximum size of a seal's value in bytes. Store larger results elsewhere.
 const MaxSealValue = 4096
 
-// Seal keeps a name closed for a while after a claim has left it: nobody is granted
-// until it ends, and everybody can read its value. The zero Seal is no seal.
+// Seal blocks a lock for some time after a release. Until it ends, no claim is granted and any
+// client can read its value. The zero value is no seal.
 type Seal struct {
-	For   time.Duration // how long from the moment the store takes it; when read back, how long it still lasts
+	For   time.Duration // counted from when the store applies it; in a response, the remaining time
 	Value string
 
-	// Victim is the ID of a claim that is broken. Whatever For says, the store sets it to
-	// what is left of that claim's lease; the seal also ends when the claim itself leaves:
-	// its holder has answered, nobody can overlap with it. With a For of 0 the name is not
-	// closed at all, and the victim is told nevertheless.
+	// Victim is the ID of a broken claim. The store replaces a positive For with the rest of that
+	// claim's lease, and removes the seal early if the claim acknowledges the break by leaving. If
+	// For is 0, the victim is notified but the lock is not blocked.
 	//
-	// Where several of those who held it together have left a seal, it stands for all of them:
-	// see [Broke].
+	// If several concurrent holders left seals, Victim is derived from their IDs; see [Broke].
 	Victim string
-	By     string // who broke it; "": nobody, the claim's own process seals
-	Reason string // why
+	By     string // who broke the hold; empty if the holder set the seal
+	Reason string // why it was broken
 }
 
 // Closed reports whether there is a seal.
 func (s Seal) Closed() bool { return s.For > 0 }
 
-// Follows reports whether the seal takes the place of one whose victim is that ID, and leaves with it: see [Queue.Leave].
+// Follows reports whether a Leave by id with s replaces a seal whose Victim is id; see
+// [Queue.Leave].
 func (s Seal) Follows(id string) bool {
 	return s.Closed() && s.Victim == id && s.By != "" && s.Value != ""
 }
 
-// and is the seal of a name that one of several holders closes with t when another one has
-// closed it with s: the one that lasts longer. What ends it is no victim's answer any more, for
-// the other victim may still be at work, but a key of both: half of each. Whoever has read the
-// seal can end it with that.
-func (s Seal) and(t Seal) Seal {
+// merge combines the seals of two concurrent holders and keeps the longer. Neither victim may
+// remove the result, because the other may still be running. Its Victim is therefore made of half
+// of each ID, which a client that has read the seal can use to remove it.
+func (s Seal) merge(t Seal) Seal {
 	if !s.Closed() {
 		return t
 	}
@@ -44,18 +41,19 @@ func (s Seal) and(t Seal) Seal {
 	if s.For > t.For { // mutant: longest-seal
 		t = s
 	}
-	if t.Victim = key; key == nobody {
+	if t.Victim = key; key == noVictim {
 		t.Victim = ""
 	}
 	return t
 }
 
-// nobody is as long as an ID, and none.
-const nobody = "----------------------"
+// noVictim is a placeholder with the length of an ID.
+const noVictim = "----------------------"
 
-func padded(victim string) string { return (victim + nobody)[:max(len(victim), idLen)] }
+func padded(victim string) string { return (victim + noVictim)[:max(len(victim), idLen)] }
 
-// Broke reports whether victim, a [Seal.Victim], stands for a claim: alone, or as one of several.
+// Broke reports whether victim, a [Seal.Victim], refers to the claim id, alone or merged with
+// another.
 func Broke(victim, id string) bool {
 	const half = idLen / 2
 	return victim == id || len(victim) == idLen && len(id) == idLen && (victim[:half] == id[:half] || victim[half:] == id[half:])

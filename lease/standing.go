@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// State is where a claim stands.
+// State is the state of a claim.
 type State uint8
 
 const (
-	Gone    State = iota // no such claim here: never joined, expired, dropped or broken
+	Gone    State = iota // unknown to the store: never joined, expired, dropped or broken
 	Waiting              // queued
 	Held                 // granted
-	Busy                 // asked not to wait (or not behind a seal) and could not be granted: not queued
-	Left                 // it has left already: this join came after its own leave
+	Busy                 // neither granted nor queued, because of NoWait or SealFail
+	Left                 // rejected because its Leave arrived before this Join
 )
 
 func (s State) String() string {
@@ -24,60 +24,57 @@ func (s State) String() string {
 	return names[s]
 }
 
-// Standing is a store's answer about one claim.
+// Standing is a store's response about one claim.
 type Standing struct {
 	State State
 
-	// Ticket is the claim's place in line and, once held, its fence. The claim owns
-	// the Room numbers below it too. Prev is the highest ticket of the name before it.
+	// Ticket is the claim's position in the queue and, once it is held, its fence. The claim also
+	// owns the Room numbers below it. Prev is the lock's highest ticket before the claim joined.
 	Ticket uint64
 	Room   int
 	Prev   uint64
 
-	// Asked is the caller's own time just before the call was sent that this answer
-	// dates from; Lease is how long the store keeps a held claim at least, counted
-	// from then. A store that grants without being asked again dates the grant from
-	// the last answered call that came before it, and may grant for less than the TTL.
+	// Asked is the caller's time just before it sent the call on which this response is based. The
+	// store keeps a held claim for at least Lease from then. A grant that arrives as a notification
+	// is dated from the latest acknowledged call before it, and may be shorter than the TTL.
 	Asked Instant
 	Lease time.Duration
 
-	// Ahead is how many claims stand before a waiting one, holders included.
+	// Ahead is the number of claims ahead of a waiting one, including holders.
 	Ahead int
 
-	// Holder is who has the name, where the claim does not, or one of several who have; Left
-	// is how long their first lease still runs by the store's clock (0: unknown or without end).
+	// Holder is one of the lock's holders, if this claim is not held. Left is the shortest
+	// remaining lease of a holder on the store's clock, or 0 if that is unknown or unlimited.
 	Holder *Holder
 	Left   time.Duration
 
-	Seal Seal // closed: why nobody is granted
-	Node Node // with Claim.Vote: who answered
+	Seal Seal // the lock's seal, if any
+	Node Node // the responding server, if Claim.Vote was set
 
-	// Degraded, if not nil, says why a held claim excludes less than the store does at other
-	// times: see package degrade.
+	// Degraded, if not nil, is why a held claim is less exclusive than usual; see package degrade.
 	Degraded error
 
-	// Once says that the call was surely carried out one time only. A claim that a Leave did
-	// not find had not been released by an earlier copy of it; one that a Join found no room
-	// for is not queued by a later copy.
+	// Once guarantees that the call was applied only once. No earlier copy of a Leave removed the
+	// claim, and no later copy of a Join will add it.
 	Once bool
 
-	// Rev is for Wait: it returns when the standing may differ from this one's.
+	// Rev is the revision to pass to Wait, which returns when the standing may have changed.
 	Rev uint64
 }
 
-// Holder is somebody who holds a name, as others see it.
+// Holder describes a lock's holder to other clients.
 type Holder struct {
-	ID     string // "" where the holder does not use redlatch
+	ID     string // empty if the holder does not use redlatch
 	Ticket uint64
 	Owner  Owner
 
-	Foreign string // the holder's raw value where it does not use redlatch: another library's lock
+	Foreign string // the raw value of another library's lock
 }
 
-// Node is what a quorum must know about the server that answered.
+// Node describes a server to a quorum.
 type Node struct {
 	ID      string        // changes with every start of the server (Redis: run_id)
 	Uptime  time.Duration // since that start
-	Durable bool          // it has what it acknowledged before that start; in a vote false may mean that it was not asked
-	Clock   time.Time     // its clock
+	Durable bool          // acknowledged writes survive a restart; in a vote, false may mean unknown
+	Clock   time.Time     // the server's time
 }

@@ -7,30 +7,27 @@ import (
 	"strings"
 )
 
-// ErrNewer means that a lock was written by a release of redlatch that this one
-// cannot read. It is never misread: upgrade.
+// ErrNewer means that a lock was written in a newer format. Upgrade redlatch to read it.
 var ErrNewer = errors.New("written by a newer redlatch")
 
 // ErrForeign means that a lock was not written by redlatch.
 var ErrForeign = errors.New("not a redlatch token")
 
-// version is that of the token's form below.
+// version is the token's format version.
 const version = 1
 
-// Token is what proves a hold: the claim, its ticket and its owner. Its text is the
-// value that a Redis lock key holds, byte for byte, and it does not change while
-// the hold lasts, so that scripts can compare it whole:
+// Token is the proof of a hold: its claim ID, ticket and owner. Its text is exactly the value of
+// the Redis lock key. It does not change during the hold, so scripts can compare it as a whole:
 //
 //	k3Jw…x9.1.1764551336123456.c=report.sh&h=web-3&p=4711&u=deploy%40web-3
-//	ID      form  ticket        owner
+//	ID   version  ticket        owner
 type Token struct {
 	ID     string
 	Ticket uint64
 	Owner  Owner
 
-	// text is the token as it was read. A newer release may have written more about the
-	// owner than this one knows; put together again from the fields above it would not
-	// be the value that is stored, and the hold would seem to be another's.
+	// text is the token as it was parsed. A newer release may add owner fields that this one
+	// ignores, so encoding the fields again might not reproduce the stored value.
 	text string
 }
 
@@ -41,16 +38,15 @@ func (t Token) String() string {
 	return TokenHead(t.ID) + strconv.FormatUint(t.Ticket, 10) + "." + t.Owner.text()
 }
 
-// TokenHead is how every token of the claim begins, whatever its ticket; with
-// [TokenTail], which is how it ends, a server-side script that draws the ticket puts
-// the token together.
+// TokenHead returns the part of a token that precedes the ticket. A server-side script that assigns
+// the ticket builds the token from it and [TokenTail].
 func TokenHead(id string) string { return id + "." + strconv.Itoa(version) + "." }
 
-// TokenTail is what follows the ticket in a token.
+// TokenTail returns the part of a token that follows the ticket.
 func TokenTail(o Owner) string { return "." + o.text() }
 
-// ParseToken reads a token's text. The error is [ErrForeign] or [ErrNewer]. What was
-// read comes out of String again byte for byte, whatever fields are changed.
+// ParseToken parses a token. The error is [ErrForeign] or [ErrNewer]. The result's String method
+// returns text unchanged, even if its fields are modified.
 func ParseToken(text string) (Token, error) {
 	id, rest, ok := strings.Cut(text, ".")
 	if !ok || !validID(id) || strings.ContainsFunc(rest, func(r rune) bool { return r <= ' ' || r > '~' }) {
@@ -62,7 +58,7 @@ func ParseToken(text string) (Token, error) {
 		return Token{}, ErrForeign
 	}
 	if n > version {
-		return Token{}, fmt.Errorf("%w (form %d, this release reads up to %d)", ErrNewer, n, version)
+		return Token{}, fmt.Errorf("%w (format version %d; this release supports up to %d)", ErrNewer, n, version)
 	}
 	digits, rest, ok := strings.Cut(rest, ".")
 	ticket, err := strconv.ParseUint(digits, 10, 64)

@@ -23,19 +23,19 @@ func TestTokensThatAreNotOurs(t *testing.T) {
 		{"no owner", id + ".1.7", ErrForeign},
 		{"an ID that is too short", id[1:] + ".1.7.", ErrForeign},
 		{"an ID that is too long", "a" + id + ".1.7.", ErrForeign},
-		{"a character that no ID has", "." + id[1:] + ".1.7.", ErrForeign},
-		{"form 0", id + ".0.7.", ErrForeign},
-		{"form 01", id + ".01.7.", ErrForeign},
+		{"an invalid character in the ID", "." + id[1:] + ".1.7.", ErrForeign},
+		{"version 0", id + ".0.7.", ErrForeign},
+		{"version 01", id + ".01.7.", ErrForeign},
 		{"form +1", id + ".+1.7.", ErrForeign},
 		{"ticket 07", id + ".1.07.", ErrForeign},
 		{"a negative ticket", id + ".1.-7.", ErrForeign},
 		{"a ticket too high", id + ".1.18446744073709551616.", ErrForeign},
-		{"an owner that is no form", id + ".1.7.u=%zz", ErrForeign},
-		{"a line's end", id + ".1.7.u=a\n", ErrForeign},
-		{"a newer form", id + ".2.whatever follows", ErrForeign},
-		{"a newer form in print", id + ".2.whatever", ErrNewer},
+		{"a malformed owner", id + ".1.7.u=%zz", ErrForeign},
+		{"a trailing newline", id + ".1.7.u=a\n", ErrForeign},
+		{"a newer version with a space", id + ".2.whatever follows", ErrForeign},
+		{"a newer version", id + ".2.whatever", ErrNewer},
 		{"ours", id + ".1.7.", nil},
-		{"ours, with what a newer release added", id + ".1.7.u=a&zz=new", nil},
+		{"an unknown owner field", id + ".1.7.u=a&zz=new", nil},
 	}
 	for _, test := range tests {
 		t.Run(test.says, func(t *testing.T) {
@@ -58,17 +58,17 @@ func FuzzParseToken(f *testing.F) {
 		token, err := ParseToken(text)
 		if err != nil {
 			if !errors.Is(err, ErrForeign) && !errors.Is(err, ErrNewer) {
-				t.Errorf("ParseToken(%q): error %v is neither", text, err)
+				t.Errorf("ParseToken(%q): unexpected error %v", text, err)
 			}
 			return
 		}
-		// Scripts compare it whole.
+		// Scripts compare the whole text.
 		if got := token.String(); got != text {
-			t.Errorf("%q was read and comes out as %q", text, got)
+			t.Errorf("%q round-trips as %q", text, got)
 		}
 		rebuilt, err := ParseToken(Token{ID: token.ID, Ticket: token.Ticket, Owner: token.Owner}.String())
 		if err != nil || rebuilt.ID != token.ID || rebuilt.Ticket != token.Ticket || !sameOwner(rebuilt.Owner, token.Owner) {
-			t.Errorf("%q, put together again, reads as %+v, error %v", text, rebuilt, err)
+			t.Errorf("%q, encoded again, parses as %+v, error %v", text, rebuilt, err)
 		}
 	})
 }
@@ -90,7 +90,7 @@ func FuzzOwner(f *testing.F) {
 		text := token.String()
 		for i := range len(text) {
 			if text[i] <= ' ' || text[i] > '~' {
-				t.Errorf("%q has a byte that does not print", text)
+				t.Errorf("%q has an unprintable byte", text)
 			}
 		}
 		if text != TokenHead(token.ID)+strings.TrimSuffix(strings.TrimPrefix(text, TokenHead(token.ID)), TokenTail(o))+TokenTail(o) {
@@ -107,7 +107,7 @@ func FuzzOwner(f *testing.F) {
 	})
 }
 
-// checkPrints: nothing in s moves a cursor, ends a line or turns its direction.
+// checkPrints checks that s has no control or bidirectional characters.
 func checkPrints(t *testing.T, s string) {
 	t.Helper()
 	if !utf8.ValidString(s) {
@@ -132,7 +132,7 @@ func FuzzPrintable(f *testing.F) {
 			plain = plain && r != '\\' && r != utf8.RuneError && unicode.IsGraphic(r)
 		}
 		if plain && p != s {
-			t.Errorf("%q needs no escape and comes out as %q", s, p)
+			t.Errorf("%q was needlessly escaped as %q", s, p)
 		}
 	})
 }
