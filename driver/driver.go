@@ -1,9 +1,8 @@
-// Package driver is the wall between redlatch and the services that keep its locks:
-// [Store] is what a store implements, [Features] what it can do.
+// Package driver defines the interface between redlatch and the services that store its locks. A
+// backend implements [Store] and describes its capabilities with [Features].
 //
-// The interface is small and has no optional parts: quorums, fault injection, tracing
-// and the simulator all wrap stores, and wrapping loses optional interfaces. Programs
-// that use locks need the root package, not this one.
+// There are no optional interfaces, because wrappers for quorums, fault injection and tracing would
+// hide them. Programs that only use locks need the root package, not this one.
 package driver
 
 import (
@@ -16,113 +15,102 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Store keeps queues of claims by name. package drivertest is its specification in
-// code; what follows is what both sides may rely on.
+// Store keeps a queue of claims for each lock name. Package drivertest checks this contract.
 //
-// Every call may be lost after it took effect, so every call may be made again with
-// the same arguments, by the caller or by a client library underneath, one after the
-// other or both at once, and the second one changes nothing.
+// Every call must be idempotent. A response can be lost after the call took effect, so the caller
+// or a client library may repeat the call, even concurrently.
 //
-// A call returns when its ctx ends, also where the client library underneath would
-// not; what it was about may then still happen. A store does not retry: the caller
-// knows how much time is left.
+// A call returns when its context ends, even if the client library would not. It may still take
+// effect afterward. A store does not retry, because only the caller knows how much time remains.
 //
-// Errors are what the service said, untouched, inside a [*Fault] where the store knows
-// what kind it is. An error never means "held by somebody": that is a Standing.
+// Errors are the service's own, wrapped in a [*Fault] if the store can classify them. A lock that
+// has another holder is reported in a Standing, never as an error.
 //
-// Names have passed [lease.CheckName] and claims [lease.Claim.Check]; the store refuses
-// a TTL below its MinTTL and modes that it does not have.
+// Callers validate names with [lease.CheckName] and claims with [lease.Claim.Check]. The store
+// rejects unsupported modes and a TTL below its MinTTL.
 type Store interface {
-	// Join asks for the name. The same claim ID again is the same claim while it is
-	// queued or held, also after a lost reply: same ticket, expiry pushed to TTL from
-	// now and never pulled back. A claim that was granted and lost, skipped or expired
-	// draws a new ticket. One whose leave has overtaken it is refused (lease.Left), for
-	// a minute at least; one that joined, left and joins again may be taken as new.
+	// Join requests the lock. Repeating it for a queued or held claim keeps the ticket and extends
+	// the claim to TTL from now, but never shortens it. A claim that was lost, skipped or expired
+	// gets a new ticket. If the claim's Leave arrived first, Join returns lease.Left for at least a
+	// minute. A claim that joined, left and joins again may be treated as new.
 	//
-	// A claim with NoWait, or with SealFail before a seal, is never queued. Errors
-	// besides the service's: *lease.ModeError, lease.ErrQueueFull.
+	// A claim with NoWait, or with SealFail on a sealed lock, is never queued. Join can also return
+	// a *lease.ModeError or lease.ErrQueueFull.
 	Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error)
 
-	// Renew keeps many claims, held or (where Features.WaitersExpire) waiting, in one
-	// call, each to TTL from now at least. It never revives a claim that is gone and
-	// never shortens. There is one answer per ref, in order; trouble with one is not
-	// the others' trouble.
+	// Renew extends each claim to at least its TTL from now. The claims are held or, with
+	// Features.WaitersExpire, waiting. Renew never revives or shortens a claim. It returns one
+	// outcome per ref, in order, and the failure of one must not affect the others.
 	//
 	// The caller trusts a renewed hold from the earlier of its send time and Standing.Asked, for
 	// the shorter of TTL and Standing.Lease. It ignores either field if it is zero.
 	Renew(ctx context.Context, refs []Ref) []Outcome
 
-	// Leave releases, withdraws or, by an operator, breaks: after it the claim is not
-	// here, and if it had not joined yet, its late join finds that out. A seal of a
-	// held claim closes the name in the same step. The answer is where the claim stood
-	// before; lease.Gone is not an error.
+	// Leave releases, withdraws or breaks a claim. If the claim has not joined yet, its late Join
+	// is rejected. If it is held, the seal is applied atomically. Leave returns the claim's
+	// previous standing; lease.Gone is not an error.
 	//
-	// A ticket other than 0 means only the hold with that ticket: anything else stays as
-	// it is, and nothing is remembered, so that a late copy of the call does no harm to a
-	// claim that has left and joined again.
+	// A nonzero ticket restricts Leave to the hold with that ticket and leaves no tombstone, so a
+	// delayed copy of the call cannot affect a claim that has joined again.
 	Leave(ctx context.Context, name, id string, ticket uint64, s lease.Seal) (lease.Standing, error)
 
-	// Wait returns when the claim's standing may have changed since the standing that
-	// had this Rev: granted, gone, sealed, or about to be worth another look. It may
-	// return early and may not miss: a change between the call that answered rev and
-	// this one must end it at once, so a store subscribes first, looks second and
-	// sleeps third. Under every wake-up it has a timer of its own, so that a lost
-	// message costs a bounded delay.
+	// Wait returns when the claim's standing may have changed since revision rev: it was granted,
+	// removed or sealed, or a poll is due. Wait may return early but must not miss a change, even
+	// one that preceded the call, so a store subscribes before it checks. It must also poll, so
+	// that a lost notification causes only a bounded delay.
 	Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error)
 
-	// Notify calls f for claims that were broken through another Store, until stop is
-	// called: the holder then need not wait for its next renewal to learn it. It is a
-	// hint and no proof, and the next renewal is what says the truth: a store without
-	// Push has no such news, and any other may lose some. f may hear of claims that are
-	// not its business; it must return at once, and not call the Store. When stop has
-	// returned, f is not running and will not be called again.
+	// Notify calls f for claims broken through another Store, so that holders find out before their
+	// next renewal. Notices are hints that a renewal must confirm. A store may lose them, and sends
+	// none without Features.Push.
+	//
+	// f may receive notices about other callers' claims. It must not block or call the Store. Once
+	// stop returns, f is not running and is not called again.
 	Notify(f func(Notice)) (stop func())
 
-	// Inspect returns a copy of everything about the name, by the store's clock. A name
-	// that nobody uses is a zero Queue with the time in Now. Holders that do not use
-	// redlatch are entries without an ID, and with Foreign.
+	// Inspect returns a snapshot of the lock, with times on the store's clock. For an unused name,
+	// only Now is set. Holders that do not use redlatch have Foreign set and no ID.
 	Inspect(ctx context.Context, name string) (lease.Queue, error)
 
-	// Names lists names in use that begin with prefix, for people: it may miss holds
-	// shorter than a second, and its cost does not grow with what else the service
-	// stores. An error stands for names that could not be read, and others may follow it.
+	// Names lists the names in use that begin with prefix. It is meant for people and may omit
+	// holds shorter than a second. Its cost must not depend on other data in the service. An error
+	// represents names that could not be read; the sequence may continue after it.
 	Names(ctx context.Context, prefix string) iter.Seq2[string, error]
 
-	// Node says who answers. See also lease.Claim.Vote.
+	// Node describes the server. See also lease.Claim.Vote.
 	Node(ctx context.Context) (lease.Node, error)
 
 	Features() Features
 
-	// Close frees what the store itself has started. It leaves the claims alone, and a
-	// client that the user gave open.
+	// Close frees the store's own resources. It neither releases claims nor closes a client that
+	// the user provided.
 	Close() error
 }
 
 // Ref is one claim in a Renew.
 type Ref struct {
 	Name  string
-	Token lease.Token // of a waiting claim too: its ID and ticket say which claim is meant
+	Token lease.Token // its ID and ticket identify the claim, held or waiting
 	TTL   time.Duration
-	Fence uint64 // of a quorum, to its members. Not 0: the name's last ticket becomes at least that, if the claim is held
+	Fence uint64 // if the claim is held, raises the lock's last ticket to at least this; used by quorums
 }
 
-// Outcome answers a Ref. Where Err is nil, Standing.State is Held, Waiting or Gone.
-// Gone says why as far as is known: Standing.Holder has it now, or Standing.Seal was
-// set by whoever broke it (Seal.Victim is the claim's ID).
+// Outcome is the result for one Ref. If Err is nil, State is Held, Waiting or Gone. For Gone,
+// Holder is the current holder if known, and Seal.Victim is the claim's ID if it was broken.
 type Outcome struct {
 	lease.Standing
 
 	Err error
 }
 
-// Kind says what sort of trouble an error of a store is.
+// Kind classifies a store's error.
 type Kind uint8
 
 const (
-	Unavailable Kind = iota // no answer, or one that says "not now"; the call may have been carried out
-	Denied                  // credentials, or rights
-	Misplaced               // the name's data belong to something else; the message says what
-	Refused                 // the store cannot do what was asked, whenever it is asked
+	Unavailable Kind = iota // no response or a temporary failure; the call may have taken effect
+	Denied                  // wrong credentials or missing permissions
+	Misplaced               // the lock's location contains other data, which the message describes
+	Refused                 // the store does not support the request; a retry cannot succeed
 )
 
 // Fault is an error with its kind. Its text is the service's own.
@@ -130,30 +118,30 @@ type Fault struct {
 	Kind Kind
 	Err  error
 
-	// Done says of a Leave that it was carried out, by a server whose fail-over may undo it.
+	// Done means that a Leave was applied, but a failover may undo it.
 	Done bool
 
-	// Crowded says of a call that it was not made: until its ctx ended others had their turns,
-	// and the service is well. The call can be made again.
+	// Crowded means that the call's context ended while it was queued behind other calls to a
+	// healthy service. It can be retried. Like any call that timed out, it may still take effect.
 	Crowded bool
 }
 
 func (f *Fault) Error() string { return f.Err.Error() }
 func (f *Fault) Unwrap() error { return f.Err }
 
-// Crowded reports whether the error is a [Fault] of a call that did not get its turn.
+// Crowded reports whether err is a [Fault] with Crowded set.
 func Crowded(err error) bool {
 	var f *Fault
 	return errors.As(err, &f) && f.Crowded
 }
 
-// Done reports whether the error is a [Fault] of a Leave that was carried out.
+// Done reports whether err is a [Fault] with Done set.
 func Done(err error) bool {
 	var f *Fault
 	return errors.As(err, &f) && f.Done
 }
 
-// Missing reports whether there is no store: nil, or the nil pointer that a constructor returns beside its error.
+// Missing reports whether s is nil or a nil pointer, such as a failed constructor returns.
 func Missing(s Store) bool {
 	v := reflect.ValueOf(s)
 	return !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil()

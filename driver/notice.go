@@ -6,20 +6,18 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Notice says that a claim was broken, and in its Seal by whom and why. The zero value
-// says that another server answers now, or the same one started anew, and that any claim
-// may be gone.
+// Notice reports that a claim was broken; its Seal records by whom and why. The zero value reports
+// a restart or failover, after which any claim may be gone.
 type Notice struct {
 	Name, ID string
 	Seal     lease.Seal
 
-	// Free: no claim was broken; the name is free for whoever asked for a hint
-	// (lease.Claim.Hint), if it comes soon.
+	// Free means that nothing was broken, and that the lock has become free for a claim that set
+	// lease.Claim.Hint.
 	Free bool
 }
 
-// Notices is the Notify of a Store: embed it, and Tell it what is heard. The zero value
-// is ready.
+// Notices implements the Notify method for a Store that embeds it. The zero value is ready to use.
 type Notices struct {
 	mu        sync.RWMutex
 	listeners map[*func(Notice)]struct{}
@@ -42,7 +40,7 @@ func (n *Notices) Notify(f func(Notice)) (stop func()) {
 	}
 }
 
-// Tell calls everybody who listens.
+// Tell passes the notice to all subscribers.
 func (n *Notices) Tell(notice Notice) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
@@ -52,7 +50,7 @@ func (n *Notices) Tell(notice Notice) {
 	}
 }
 
-// Wanted reports whether anybody listens.
+// Wanted reports whether there are any subscribers.
 func (n *Notices) Wanted() bool {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
