@@ -12,19 +12,19 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// MaxAttempts is the most that [Options].Attempts can be.
+// MaxAttempts is the maximum for [Options].Attempts.
 const MaxAttempts = 20
 
-// ErrSpent is what Do answers where as many runs have begun as may, as *SpentError.
-var ErrSpent = errors.New("tried as often as it may be")
+// ErrSpent means that the window's attempts are used up. See [SpentError].
+var ErrSpent = errors.New("no attempts remain in this window")
 
-// Attempt is a run that has begun.
+// Attempt describes a run that was started.
 type Attempt struct {
-	By string    // who
-	At time.Time // when, by their clock
+	By string    // the owner's name
+	At time.Time // on the owner's clock
 }
 
-// SpentError says who has tried. It is ErrSpent.
+// SpentError lists the earlier attempts. It matches ErrSpent.
 type SpentError struct {
 	Name     string // of the lock
 	Attempts []Attempt
@@ -35,21 +35,20 @@ func (e *SpentError) Error() string {
 	for _, a := range e.Attempts {
 		who = append(who, "by "+lease.Printable(a.By)+" at "+a.At.UTC().Format(time.RFC3339))
 	}
-	return fmt.Sprintf("%q was tried %d times, and may not be again: %s", e.Name, len(e.Attempts), strings.Join(who, ", "))
+	return fmt.Sprintf("%q has used all %d attempts: %s", e.Name, len(e.Attempts), strings.Join(who, ", "))
 }
 
 func (e *SpentError) Is(target error) bool { return target == ErrSpent }
 
-// Begin counts a run that is about to begin under a lock that [Take] got, or refuses it with
-// ErrSpent because n have begun in the window that it was when the lock was asked for. After any
-// other error it may be counted, and must not begin.
+// Begin counts a run that is about to start under a lock from [Take]. It returns ErrSpent if n runs
+// have already started in the window that contains asked, the time of the request. After any other
+// error the run must not start, although it may have been counted.
 //
-// Each run is a name of its own beside the lock's, closed for the window. So it is counted in
-// one step, before it begins, and what becomes of it and of its host changes nothing. A number
-// in one place would have to be opened to be changed, and be gone if that is cut off.
+// Each attempt seals a separate name for the window, so it is counted atomically and survives a
+// crash. A single counter would have to be unsealed for each update, and a crash could lose it.
 func Begin(ctx context.Context, locks *redlatch.Locker, held *redlatch.Held, w Window, n int, asked time.Time) error {
 	if n < 1 || n > MaxAttempts {
-		return invalid("%d attempts; there can be 1 to %d", n, MaxAttempts)
+		return invalid("Attempts is %d, but must be between 1 and %d", n, MaxAttempts)
 	}
 	spent := &SpentError{Name: held.Name()}
 	for i := range n {
@@ -62,7 +61,7 @@ func Begin(ctx context.Context, locks *redlatch.Locker, held *redlatch.Held, w W
 				spent.Attempts = append(spent.Attempts, *a)
 			}
 			continue
-		case counting: // by one who has lost this lock, and may begin yet // mutant: attempt-taken-once
+		case counting: // by a run that lost the job's lock but may still start // mutant: attempt-taken-once
 			if taken.Holder != nil {
 				spent.Attempts = append(spent.Attempts, Attempt{By: taken.Holder.Owner.Name, At: time.Now()})
 			}
@@ -71,14 +70,14 @@ func Begin(ctx context.Context, locks *redlatch.Locker, held *redlatch.Held, w W
 			return err
 		}
 		now := time.Now()
-		text, _ := json.Marshal(attemptText{held.Owner().Name, now.UnixMilli()}) // a string and a number
-		return place.Seal(w.closes(asked, now, now), string(text))               // mutant: started-attempt-counted
+		text, _ := json.Marshal(attemptText{held.Owner().Name, now.UnixMilli()}) // cannot fail
+		return place.Seal(w.sealTime(asked, now, now), string(text))             // mutant: started-attempt-counted
 	}
 	return spent
 }
 
-// attempt is the name of one place of those that a window has. Beside the longest names there
-// is no room for one, and so nothing that was counted.
+// attempt returns the name that records attempt i. If that name is too long to be valid, no attempt
+// can have been recorded.
 func attempt(name string, i int) string { return fmt.Sprintf("%s#%d", name, i+1) }
 
 type attemptText struct {
@@ -86,7 +85,7 @@ type attemptText struct {
 	Begun int64  `json:"begun"` // ms
 }
 
-// Attempted is what a seal says of a run that has begun, or nil: it is about something else.
+// Attempted returns the attempt that s records, or nil if it is another kind of seal.
 func Attempted(s lease.Seal) *Attempt {
 	var t attemptText
 	if !s.Closed() || s.By != "" || json.Unmarshal([]byte(s.Value), &t) != nil || t.Begun == 0 {
@@ -95,7 +94,7 @@ func Attempted(s lease.Seal) *Attempt {
 	return &Attempt{By: t.By, At: time.UnixMilli(t.Begun)}
 }
 
-// Attempts says which runs were counted in the window that it is at that time.
+// Attempts returns the attempts counted in the window that contains at.
 func Attempts(ctx context.Context, locks *redlatch.Locker, key string, w Window, at time.Time) ([]Attempt, error) {
 	if err := w.check(); err != nil {
 		return nil, err
@@ -116,8 +115,8 @@ func Attempts(ctx context.Context, locks *redlatch.Locker, key string, w Window,
 	return all, nil
 }
 
-// forgetAttempts opens all places of a window, and reports whether one was taken.
-func forgetAttempts(ctx context.Context, locks *redlatch.Locker, name string) (was bool, err error) {
+// clearAttempts removes a window's attempts and reports whether there were any.
+func clearAttempts(ctx context.Context, locks *redlatch.Locker, name string) (was bool, err error) {
 	for i := range MaxAttempts {
 		switch err := locks.Unseal(ctx, attempt(name, i)); {
 		case err == nil:

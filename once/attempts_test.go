@@ -15,7 +15,7 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// However many hosts try, and whatever becomes of each run, no more begin than may.
+// The limit holds for any number of hosts, whether their runs fail or crash.
 func TestNoMoreRunsBeginThanMay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -28,14 +28,14 @@ func TestNoMoreRunsBeginThanMay(t *testing.T) {
 			work.Go(func() {
 				_, err := once.Do(t.Context(), h, "x", w, o, func(ctx context.Context, held *redlatch.Held) (string, error) {
 					if runs.Add(1) == 2 {
-						held.Abandon() // dies
+						held.Abandon() // simulates a crash
 					}
 					time.Sleep(time.Second)
 					return "", broken
 				})
 				if spent, ok := errors.AsType[*once.SpentError](err); ok {
 					if len(spent.Attempts) != 3 || !errors.Is(err, once.ErrSpent) {
-						t.Errorf("it is spent by %v", spent)
+						t.Errorf("wrong attempts in %v", spent)
 					}
 				} else {
 					must(t, err, broken)
@@ -44,7 +44,7 @@ func TestNoMoreRunsBeginThanMay(t *testing.T) {
 		}
 		work.Wait()
 		if n := runs.Load(); n != 3 {
-			t.Errorf("%d runs have begun, 3 may", n)
+			t.Errorf("%d runs started, want 3", n)
 		}
 		h := host(t, &store, "other")
 		tried, err := once.Attempts(t.Context(), h, "x", w, time.Now())
@@ -59,7 +59,7 @@ func TestNoMoreRunsBeginThanMay(t *testing.T) {
 	})
 }
 
-// In a window that goes with the runs each attempt counts from its own beginning.
+// In a rolling window, each attempt expires relative to its own start.
 func TestAttemptsOfAWindowWithoutACalendar(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -79,7 +79,7 @@ func TestAttemptsOfAWindowWithoutACalendar(t *testing.T) {
 		time.Sleep(time.Hour + time.Second)
 		_, err := once.Do(t.Context(), a, "x", once.Every(time.Hour), o, value("v"))
 		must(t, err, nil)
-		time.Sleep(time.Hour + time.Second) // one that succeeded keeps nobody out of the next window
+		time.Sleep(time.Hour + time.Second) // a successful attempt does not count against the next window
 		_, err = once.Do(t.Context(), a, "x", once.Every(time.Hour), once.Options{Attempts: 1}, value("v"))
 		must(t, err, nil)
 		o.Attempts = once.MaxAttempts + 1
@@ -89,7 +89,7 @@ func TestAttemptsOfAWindowWithoutACalendar(t *testing.T) {
 	})
 }
 
-// One that has lost the lock on its way to begin: its place is nobody else's.
+// A run that lost its lock while it was being counted still uses up an attempt.
 func TestWhoHasLostTheLockMayBeginYet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store

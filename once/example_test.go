@@ -14,7 +14,7 @@ import (
 // The nightly report, started on every host at the same time.
 func ExampleDo() {
 	ctx := context.Background()
-	locks, err := redlatch.New(memstore.New(), redlatch.Config{}) // in real life a store that all hosts share
+	locks, err := redlatch.New(memstore.New(), redlatch.Config{}) // in production, use a store that all hosts share
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -27,9 +27,9 @@ func ExampleDo() {
 			})
 		switch {
 		case errors.Is(err, once.ErrDone):
-			fmt.Println("was done:", rows)
+			fmt.Println("already done:", rows)
 		case errors.Is(err, redlatch.ErrHeld):
-			fmt.Println("runs elsewhere")
+			fmt.Println("running elsewhere")
 		case err != nil:
 			fmt.Println(err)
 		default:
@@ -38,8 +38,8 @@ func ExampleDo() {
 	}
 	// Output:
 	// done here: 1234 rows
-	// was done: 1234 rows
-	// was done: 1234 rows
+	// already done: 1234 rows
+	// already done: 1234 rows
 }
 
 // A message that may be delivered twice within half an hour.

@@ -1,18 +1,16 @@
-// Package once does a thing once in a window, on whichever host comes first: the nightly
-// report, a message that is delivered twice, a mail that must not go out again.
+// Package once runs a job once per time window, on the first host that attempts it. Use it for a
+// nightly report, or to ignore a message that is delivered twice.
 //
-// It promises at most one successful run for each key and window, for as long as the store
-// keeps what it was told: not exactly one. A run that is cut off (its process dies, its
-// lock is lost) may be repeated by the next one who comes, and part of it may have been
-// done; what must not happen twice at all needs a unique constraint where it happens.
+// It guarantees at most one successful run per key and window, as long as the store keeps its data.
+// This is not exactly-once execution: if a run crashes or loses its lock after doing part of its
+// work, the next caller may repeat it. Protect effects that must never repeat with a unique
+// constraint at the resource.
 //
-// While a run goes on the key is a lock, renewed as any: a run that dies frees it when the
-// lease is over. One that succeeds closes the name for the rest of the window, in the step
-// that releases it, with a short value that others can read. One that fails frees it, or
-// closes it too, with [Options].KeepFailed.
+// During a run the key is an ordinary lock, which expires if the process dies. A successful run
+// atomically releases the lock and seals it for the rest of the window, with a short value that
+// other callers can read. A failed run only releases it, unless [Options].KeepFailed is set.
 //
-// [Mark] is the plain form: one command and no run, the key other libraries know as
-// SET key value NX PX window.
+// [Mark] records a key without running anything, like Redis's SET key value NX PX window.
 package once
 
 import (
@@ -26,64 +24,63 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Options say how it is done. The zero value is the default.
+// Options configure a run. The zero value is valid.
 type Options struct {
-	// Lock is how the lock is held while it runs: TTL, Note, Labels, MaxHold, StopMargin.
-	// What it says of waiting, reentrancy, readers, slots and HoldAtLeast means nothing here.
+	// Lock sets the TTL, Note, Labels, MaxHold and StopMargin of the run's lock. Its options for
+	// waiting, reentrancy, sharing, slots and HoldAtLeast are ignored.
 	Lock redlatch.Options
 
-	// Wait waits, as long as ctx allows, for a run that goes on: for its result, or to try
-	// it ourselves where it fails. Without, that is ErrHeld at once.
+	// Wait makes the caller wait for a run in progress, until ctx ends. The caller receives that
+	// run's result, or runs the job itself if that run fails. Without Wait, it gets ErrHeld.
 	Wait bool
 
-	// KeepFailed lets a run that fails, or panics, count for the window too.
+	// KeepFailed makes a run that fails or panics count as the window's run.
 	KeepFailed bool
 
-	// FailedFor is for how long such a run counts, where that is less than the window; 0:
-	// for the window.
+	// FailedFor limits how long such a run counts; 0 means the whole window.
 	FailedFor time.Duration
 
-	// Fingerprint says what is done, in up to 128 bytes, such as a hash of the request, for
-	// keys that may come with something else by mistake: that is ErrConflict, and not ErrDone.
+	// Fingerprint identifies the work in up to 128 bytes, for example as a hash of the request.
+	// Reusing the key with a different fingerprint returns ErrConflict instead of ErrDone.
 	Fingerprint string
 
-	// Attempts is how many runs may begin in a window, until one succeeds: the others are
-	// ErrSpent. One that is cut off counts like one that fails, and so does one that was
-	// about to begin when the store fell silent. 0: no bound.
+	// Attempts limits how many runs may start in a window; further calls return ErrSpent. An
+	// interrupted run counts, and so may one that a store outage kept from starting. 0 is no limit.
 	Attempts int
 }
 
-// ErrDone is what Do answers where it was done before in this window, as *DoneError.
+// ErrDone means that the job already ran in this window. See [DoneError].
 var ErrDone = errors.New("done in this window")
 
-// Done is what is kept of a run.
+// Done is the stored record of a run.
 type Done struct {
-	By     string        // who
-	At     time.Time     // when it was over, by their clock
-	Took   time.Duration // for how long it ran
-	Value  string        // what it has returned
-	Failed bool          // with KeepFailed: it did not succeed, and Value is its error
+	By     string        // the owner's name
+	At     time.Time     // when the run ended, on the owner's clock
+	Took   time.Duration // how long it ran
+	Value  string        // what it returned
+	Failed bool          // the run failed and Value is its error; see Options.KeepFailed
 
-	Fingerprint string // that of its Options
+	Fingerprint string // from the run's Options
 }
 
-// DoneError says who has done it. It is ErrDone, or ErrConflict where that was something else.
+// DoneError describes the earlier run. It matches ErrDone, or ErrConflict if the fingerprints
+// differ.
 type DoneError struct {
 	Name string // of the lock
 	Done
-	Left time.Duration // for how long it counts
-	Else bool          // it had another fingerprint
+	Left time.Duration // how long the record remains valid
+	Else bool          // the earlier run had a different fingerprint
 }
 
 func (e *DoneError) Error() string {
 	what := "done"
 	if e.Failed {
-		what = "tried, and failed,"
+		what = "attempted unsuccessfully"
 	}
 	if e.Else {
-		what += " with another fingerprint"
+		what += " with a different fingerprint"
 	}
-	return fmt.Sprintf("%q was %s by %s at %s (took %v), which counts for %v more", e.Name, what, lease.Printable(e.By),
+	return fmt.Sprintf("%q was %s by %s at %s (took %v); the record expires in %v", e.Name, what, lease.Printable(e.By),
 		e.At.UTC().Format(time.RFC3339), e.Took.Round(time.Millisecond), e.Left.Round(time.Second))
 }
 
@@ -94,15 +91,17 @@ func (e *DoneError) Is(target error) bool {
 	return target == ErrDone
 }
 
-// Do runs f unless it was done in this window, and returns its value, or that of the run
-// which has done it: then with ErrDone. ErrHeld means that it runs now.
+// Do calls f and returns its value, unless the job already ran in this window. In that case it
+// returns the earlier run's value and ErrDone. ErrHeld means that a run is in progress.
 //
-// f is given a ctx that ends with the lock or with ours, and the lock. It must return soon
-// after ctx has ended. The value is for others to read, up to [MaxValue] bytes: one that is longer
-// is an error, and it is done without a value then. Its error is returned
-// as it is; the key is free then. Where the lock was lost meanwhile the error is ErrLost
-// too, and nothing is kept: somebody else may have begun. Where the release got no answer
-// it is [redlatch.ErrNotReleased] too: f has run, and the store may not have that on record.
+// f's context ends when ctx does or the lock is lost, and f must then return promptly. Its value is
+// stored for other callers. If the value exceeds [MaxValue] bytes, Do records the run without it
+// and returns an error.
+//
+// If f fails, Do returns its error and, without KeepFailed, frees the key. If the lock was lost,
+// the error also matches ErrLost and nothing is recorded: another run may have started. If the
+// release got no response, it matches [redlatch.ErrNotReleased]: f ran, but the store may have no
+// record of that.
 func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Options, f func(ctx context.Context, held *redlatch.Held) (value string, err error)) (string, error) {
 	if err := w.check(); err != nil {
 		return "", err
@@ -118,7 +117,7 @@ func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Opt
 	}
 	if o.Attempts != 0 {
 		if err := Begin(ctx, locks, held, w, o.Attempts, asked); err != nil {
-			return "", both(err, held.Unlock())
+			return "", joinErrors(err, held.Unlock())
 		}
 	}
 	work, end := held.ContextWith(ctx)
@@ -127,21 +126,21 @@ func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Opt
 	returned := false
 	defer func() {
 		if !returned {
-			_ = r.over("", errPanic) // which goes on, and says more
+			_ = r.finish("", errPanic) // the panic continues, and matters more than this error
 		}
 	}()
 	value, err := f(work, held)
 	returned = true
 	if err == nil && len(value) > MaxValue {
-		err = invalid("it is done, and its value of %d bytes is not kept, for that is longer than %d; keep it elsewhere, and its address here", len(value), MaxValue)
-		return value, both(err, r.over("", nil))
+		err = invalid("the run succeeded, but its value of %d bytes exceeds the limit of %d and was not stored; return a reference to it instead", len(value), MaxValue)
+		return value, joinErrors(err, r.finish("", nil))
 	}
-	return value, both(err, r.over(value, err))
+	return value, joinErrors(err, r.finish(value, err))
 }
 
-var errPanic = errors.New("it has panicked")
+var errPanic = errors.New("the run panicked")
 
-// run is one that has begun.
+// run is a run in progress.
 type run struct {
 	held         *redlatch.Held
 	o            Options
@@ -149,24 +148,25 @@ type run struct {
 	asked, start time.Time
 }
 
-// over releases the lock, and keeps what came of the run if that counts.
-func (r run) over(value string, failed error) error {
+// finish releases the lock, and records the result if the run counts for the window.
+func (r run) finish(value string, failed error) error {
 	if failed != nil && !r.o.KeepFailed {
-		return unanswered(r.held.Unlock())
+		return releaseError(r.held.Unlock())
 	}
-	closes := r.window.closes(r.asked, r.start, time.Now())
+	sealTime := r.window.sealTime(r.asked, r.start, time.Now())
 	if failed != nil && r.o.FailedFor > 0 {
-		closes = min(closes, r.o.FailedFor)
+		sealTime = min(sealTime, r.o.FailedFor)
 	}
 	d := Record(r.held, r.start, value, failed)
 	d.Fingerprint = r.o.Fingerprint
-	return unanswered(keep(r.held, d, closes))
+	return releaseError(keep(r.held, d, sealTime))
 }
 
-// unanswered makes of a release without an answer what it is to the caller of Do, whose f has run: no reason to run it again.
-func unanswered(err error) error {
+// releaseError converts ErrUnavailable to ErrNotReleased, so that the caller does not repeat the
+// job.
+func releaseError(err error) error {
 	if errors.Is(err, redlatch.ErrUnavailable) {
-		return fmt.Errorf("%w: %v", redlatch.ErrNotReleased, err) //nolint:errorlint // it shall not be found to be ErrUnavailable
+		return fmt.Errorf("%w: %v", redlatch.ErrNotReleased, err) //nolint:errorlint // must not match ErrUnavailable
 	}
 	return err
 }
@@ -175,9 +175,8 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{redlatch.ErrInvalid}, args...)...)
 }
 
-// both is what came of a run and of the release behind it, where f's own error stays what
-// it is if there is no other.
-func both(run, release error) error {
+// joinErrors is like errors.Join, but does not wrap the run's error if the release succeeded.
+func joinErrors(run, release error) error {
 	if release == nil {
 		return run
 	}
@@ -186,10 +185,10 @@ func both(run, release error) error {
 
 func take(ctx context.Context, locks *redlatch.Locker, name string, o Options) (*redlatch.Held, error) {
 	if len(o.Fingerprint) > maxFingerprint {
-		return nil, invalid("a fingerprint of %d bytes is longer than %d; take a hash", len(o.Fingerprint), maxFingerprint)
+		return nil, invalid("a fingerprint of %d bytes exceeds the limit of %d; use a hash", len(o.Fingerprint), maxFingerprint)
 	}
 	if !locks.Features().Seal {
-		return nil, fmt.Errorf("%w: the store cannot keep a name closed, and so not what was done", redlatch.ErrUnsupported)
+		return nil, fmt.Errorf("%w: recording a run requires a store with seals", redlatch.ErrUnsupported)
 	}
 	l := o.Lock
 	l.OnSeal, l.HoldAtLeast, l.Reentrant, l.Shared, l.Slots, l.Weight, l.MaxWait, l.MaxAttempts = lease.SealFail, 0, false, false, 0, 0, 0, 0
@@ -206,9 +205,8 @@ func take(ctx context.Context, locks *redlatch.Locker, name string, o Options) (
 	return held, err
 }
 
-// Lock is the Locker's, for the lock of a window: it waits for as long as somebody has the name,
-// or keeps it closed, but for a run that is done. Who waits for a run whose lock an operator
-// breaks gets it when the broken one has stopped.
+// Lock acquires a window's lock. It waits while the lock is held or sealed, but fails if the seal
+// records a completed run. If an operator breaks a run, Lock succeeds once that run has stopped.
 func Lock(ctx context.Context, locks *redlatch.Locker, name string, l redlatch.Options) (*redlatch.Held, error) {
 	l.OnSeal = lease.SealFail
 	for end := elapsed.Now().Add(l.MaxWait); ; {
@@ -217,7 +215,7 @@ func Lock(ctx context.Context, locks *redlatch.Locker, name string, l redlatch.O
 		if !ok || Recorded(sealed.Seal) != nil {
 			return held, err
 		}
-		// Such a name may open before its time.
+		// Poll, because this kind of seal can be removed early.
 		pause := min(sealed.Seal.For, time.Second)
 		if l.MaxWait > 0 {
 			if l.MaxWait = end.Sub(elapsed.Now()); l.MaxWait <= 0 {
@@ -231,11 +229,11 @@ func Lock(ctx context.Context, locks *redlatch.Locker, name string, l redlatch.O
 
 const maxFingerprint = 128
 
-// MaxValue bounds the value, in bytes: what is kept of a run has to fit into a seal.
+// MaxValue is the maximum size of a value in bytes. A run's record must fit in a seal.
 const MaxValue = 2048
 
-// Record is what will be kept of a run that began at start. Where it has failed, that is
-// its error.
+// Record returns the record of a run that began at start. If failed is not nil, its text replaces
+// value.
 func Record(held *redlatch.Held, start time.Time, value string, failed error) Done {
 	d := Done{By: held.Owner().Name, At: time.Now(), Took: time.Since(start), Value: value}
 	if failed != nil {
@@ -245,21 +243,21 @@ func Record(held *redlatch.Held, start time.Time, value string, failed error) Do
 	return d
 }
 
-// Keep releases a lock that [Take] got, and closes its name for the rest of the window that
-// it was when it was asked for. It is for those who run something else than a function.
+// Keep releases a lock from [Take] and stores d for the rest of the window that contains asked, the
+// time of the request. Use Take and Keep for a job that is not a function.
 func Keep(held *redlatch.Held, w Window, d Done, asked time.Time) error {
-	return keep(held, d, w.closes(asked, d.At.Add(-d.Took), time.Now()))
+	return keep(held, d, w.sealTime(asked, d.At.Add(-d.Took), time.Now()))
 }
 
-func keep(held *redlatch.Held, d Done, closes time.Duration) error {
-	if closes <= 0 {
-		return held.Unlock() // it took longer than the window is long
+func keep(held *redlatch.Held, d Done, sealTime time.Duration) error {
+	if sealTime <= 0 {
+		return held.Unlock() // the run outlasted the window
 	}
-	return held.Seal(closes, d.text())
+	return held.Seal(sealTime, d.text())
 }
 
-// Take gets the lock of the window that it is now, as Do does: its error is ErrDone, ErrHeld
-// or any of TryLock's.
+// Take acquires the current window's lock, as Do does. It returns ErrDone, ErrHeld or another error
+// of TryLock.
 func Take(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Options) (*redlatch.Held, error) {
 	if err := w.check(); err != nil {
 		return nil, err
@@ -267,10 +265,10 @@ func Take(ctx context.Context, locks *redlatch.Locker, key string, w Window, o O
 	return take(ctx, locks, w.Lock(key, time.Now()), o)
 }
 
-// doneOf is the run that kept us out, or the [Mark], or nil if it was neither.
+// doneOf returns the completed run or [Mark] that caused err, or nil.
 func doneOf(name string, err error) *DoneError {
 	if held, ok := errors.AsType[*redlatch.HeldError](err); ok && held.Holder != nil && held.Holder.Owner.Labels[markLabel] != "" {
-		// It has the time as its ticket, as whoever comes first has.
+		// The ticket of an uncontended claim is the time of its grant.
 		return &DoneError{Name: name, Done: Done{By: held.Holder.Owner.Name, At: time.UnixMicro(int64(held.Holder.Ticket))}, Left: held.Left}
 	}
 	sealed, ok := errors.AsType[*redlatch.SealedError](err)

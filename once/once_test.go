@@ -18,7 +18,7 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// host is a program of its own on the same store.
+// host returns a Locker that represents another process.
 func host(t *testing.T, store *memstore.Store, name string) *redlatch.Locker {
 	t.Helper()
 	l, err := redlatch.New(store, redlatch.Config{Owner: redlatch.Owner{Name: name}})
@@ -48,7 +48,7 @@ func must(t *testing.T, err, want error) {
 	}
 }
 
-// A window of five minutes is five minutes, also if the job is over in one second.
+// The window lasts five minutes even if the job takes one second.
 func TestDD03AWindowLastsHoweverShortTheRunIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -88,12 +88,12 @@ func TestDD02AFailedRunFreesTheKeyOrKeepsIt(t *testing.T) {
 		got, err := once.Do(t.Context(), a, "x", w, once.Options{}, value("v"))
 		done, ok := errors.AsType[*once.DoneError](err)
 		if !ok || !done.Failed || got != "no paper" || done.Left > time.Hour || done.Left < 59*time.Minute {
-			t.Errorf("after a failure that is kept: %q, %v", got, err)
+			t.Errorf("after a recorded failure: %q, %v", got, err)
 		}
 		if done != nil && !strings.Contains(done.Error(), "failed") {
 			t.Errorf("says %q", done)
 		}
-		time.Sleep(time.Hour + time.Second) // it cannot block for ever
+		time.Sleep(time.Hour + time.Second) // the failure expires with the window
 		_, err = once.Do(t.Context(), a, "x", w, once.Options{}, value("v"))
 		must(t, err, nil)
 	})
@@ -111,9 +111,9 @@ func TestDD07AProcessThatDiesFreesTheKeyWithItsLease(t *testing.T) {
 		_, err = once.Do(t.Context(), b, "x", w, once.Options{}, value("v"))
 		must(t, err, redlatch.ErrHeld)
 		if running, ok := errors.AsType[*redlatch.HeldError](err); !ok || running.Holder.Owner.Name != "a" {
-			t.Errorf("who runs it is not said: %v", err)
+			t.Errorf("the error does not name the holder: %v", err)
 		}
-		held.Abandon() // dies
+		held.Abandon() // simulates a crash
 		time.Sleep(9 * time.Second)
 		_, err = once.Do(t.Context(), b, "x", w, once.Options{}, value("v"))
 		must(t, err, redlatch.ErrHeld)
@@ -123,8 +123,8 @@ func TestDD07AProcessThatDiesFreesTheKeyWithItsLease(t *testing.T) {
 	})
 }
 
-// A run of a minute under a lease of ten seconds is renewed; one that loses the lock is
-// told, and does not write over what the next one has done.
+// A run that outlasts its TTL is renewed. A run that loses its lock gets an error and does not
+// overwrite the next run's result.
 func TestDD12ARunKeepsTheKeyAndALostOneLeavesIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -150,7 +150,7 @@ func TestDD12ARunKeepsTheKeyAndALostOneLeavesIt(t *testing.T) {
 		must(t, second, nil)
 		got, err := once.Do(t.Context(), a, "y", w, o, value("third"))
 		if must(t, err, once.ErrDone); got != "b's" {
-			t.Errorf("kept is %q", got)
+			t.Errorf("the stored value is %q", got)
 		}
 	})
 }
@@ -189,7 +189,7 @@ func TestWhoWaitsGetsTheResultOrTriesItself(t *testing.T) {
 			}
 		}
 		if runs != 1 || done != 2 {
-			t.Errorf("%d runs, and %d were told of it", runs, done)
+			t.Errorf("%d runs, and %d callers got ErrDone", runs, done)
 		}
 		if _, _, runs = run("b", "y", true); runs != 2 {
 			t.Errorf("the first one fails: %d runs", runs)
@@ -197,7 +197,7 @@ func TestWhoWaitsGetsTheResultOrTriesItself(t *testing.T) {
 	})
 }
 
-// Somebody who has only locked it, and keeps others out for a while, has done nothing.
+// A seal that does not record a run must not be reported as done.
 func TestAnotherSealIsNoRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -217,7 +217,7 @@ func TestAnotherSealIsNoRun(t *testing.T) {
 	})
 }
 
-// The window counts from the start of the run, and not from when somebody began to wait.
+// The window counts from the start of the run, not of the wait.
 func TestWhoHasWaitedKeepsTheWholeWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -233,12 +233,12 @@ func TestWhoHasWaitedKeepsTheWholeWindow(t *testing.T) {
 		}
 		s, err := once.Look(t.Context(), a, "x", w, time.Now())
 		if err != nil || s.Done == nil || s.Left < 59*time.Minute {
-			t.Errorf("%+v, %v: it counts for less than the window", s, err)
+			t.Errorf("%+v, %v: the record expires before the window ends", s, err)
 		}
 	})
 }
 
-// A panic is a run that fails.
+// A panic counts as a failure.
 func TestAPanicFreesTheKeyOrKeepsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -246,7 +246,7 @@ func TestAPanicFreesTheKeyOrKeepsIt(t *testing.T) {
 		panics := func(o once.Options) {
 			defer func() {
 				if recover() != "oh" {
-					t.Error("the panic did not go on")
+					t.Error("the panic did not propagate")
 				}
 			}()
 			_, _ = once.Do(t.Context(), a, "x", once.Every(time.Hour), o, func(context.Context, *redlatch.Held) (string, error) { panic("oh") })
@@ -256,7 +256,7 @@ func TestAPanicFreesTheKeyOrKeepsIt(t *testing.T) {
 		_, err := once.Do(t.Context(), a, "x", once.Every(time.Hour), once.Options{}, value("v"))
 		must(t, err, once.ErrDone)
 		if done, ok := errors.AsType[*once.DoneError](err); !ok || !done.Failed {
-			t.Errorf("it was kept as %+v", done)
+			t.Errorf("recorded as %+v", done)
 		}
 	})
 }
@@ -278,7 +278,7 @@ func TestDD01WhatWasDoneCanBeForgotten(t *testing.T) {
 			t.Errorf("never done: %+v", s)
 		}
 		if was, err := once.Reset(t.Context(), a, "x", w, time.Now()); was || err != nil {
-			t.Errorf("reset of nothing: %v, %v", was, err)
+			t.Errorf("reset of an unused key: %v, %v", was, err)
 		}
 		_, err := once.Do(t.Context(), a, "x", w, once.Options{}, func(context.Context, *redlatch.Held) (string, error) {
 			if s := look(); len(s.Running) != 1 || s.Done != nil {
@@ -315,7 +315,7 @@ func TestAMarkIsThereForTheWindow(t *testing.T) {
 		marks(a, true)
 		marks(a, false)
 		marks(b, false)
-		if err := a.Close(t.Context()); err != nil { // its process ends in order
+		if err := a.Close(t.Context()); err != nil { // a clean shutdown
 			t.Fatal(err)
 		}
 		time.Sleep(29 * time.Minute)
@@ -325,7 +325,7 @@ func TestAMarkIsThereForTheWindow(t *testing.T) {
 	})
 }
 
-// A host begins with a date that is years off, and is told the right one while the run goes on.
+// The host's clock is years off at the start of the run and is corrected during it.
 func TestADateThatJumpsBackKeepsNoLock(t *testing.T) {
 	var store memstore.Store
 	a := host(t, &store, "a")
@@ -336,23 +336,23 @@ func TestADateThatJumpsBackKeepsNoLock(t *testing.T) {
 	}
 	must(t, once.Keep(held, w, once.Record(held, time.Now(), "v", nil), asked), nil)
 	if held.Valid() {
-		t.Error("the run is over, and its lock is renewed")
+		t.Error("the lock is still renewed after the run")
 	}
 }
 
-// lonely is a store that goes on with files of this host, because its server is away.
-type lonely struct{ *memstore.Store }
+// degradedStore reports every hold as degraded.
+type degradedStore struct{ *memstore.Store }
 
-func (l lonely) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+func (l degradedStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	st, err := l.Store.Join(ctx, name, c)
 	st.Degraded = errors.New("away")
 	return st, err
 }
 
-// A lock in files ends with its process, and the next one of this host would be the first again.
+// A degraded lock ends with its process, so the mark must be a seal.
 func TestAMarkOfThisHostOnlyOutlivesItsProcess(t *testing.T) {
 	var store memstore.Store
-	a, err := redlatch.New(lonely{&store}, redlatch.Config{})
+	a, err := redlatch.New(degradedStore{&store}, redlatch.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -381,13 +381,13 @@ func TestBadInputIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		t.Errorf("a value that is too long: %v", err)
 	}
 	if got, err := once.Do(t.Context(), a, "x", once.Every(time.Hour), once.Options{}, value("again")); got != "" || !errors.Is(err, once.ErrDone) {
-		t.Errorf("after it: %q, error %v; want that it is done", got, err)
+		t.Errorf("the next call returned %q, %v; want ErrDone", got, err)
 	}
 	_, err = once.Do(t.Context(), a, strings.Repeat("x", 199), once.Per(once.Day, nil), once.Options{}, value("v"))
 	must(t, err, redlatch.ErrInvalid)
 }
 
-// What others read is what was written, whatever it is: a page, a picture, a bare hash.
+// Values may contain arbitrary bytes.
 func TestAValueIsKeptByteForByte(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -400,20 +400,20 @@ func TestAValueIsKeptByteForByte(t *testing.T) {
 			}
 			got, err := once.Do(t.Context(), a, key, w, o, value("again"))
 			if must(t, err, once.ErrDone); got != want {
-				t.Errorf("of %d times %q others read %d bytes: %.20q", len(want), c, len(got), got)
+				t.Errorf("%d copies of %q were read back as %d bytes: %.20q", len(want), c, len(got), got)
 			}
 		}
 	})
 }
 
-// What cannot be kept is refused before it runs: else it would run again, and the name stay locked.
+// An oversized window must be rejected before the run, because its result could not be recorded.
 func TestAWindowThatCannotBeKeptIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a := host(t, &store, "a")
 		for _, w := range []once.Window{once.Every(once.MaxWindow + 1), once.Slot("2026", once.MaxWindow+1)} {
 			_, err := once.Do(t.Context(), a, "x", w, once.Options{}, func(context.Context, *redlatch.Held) (string, error) {
-				t.Error("it runs")
+				t.Error("the job ran")
 				return "", nil
 			})
 			_, marked := once.Mark(t.Context(), a, "x", w)
@@ -426,8 +426,8 @@ func TestAWindowThatCannotBeKeptIsRefused(t *testing.T) {
 	})
 }
 
-// Who waits for a run whose lock is broken gets it when the broken one has stopped, and not an
-// error. One that would wait for longer than it may is told who keeps the name closed.
+// A waiter acquires the lock once a broken run has stopped. If it times out first, the error
+// describes the seal.
 func TestWhoWaitsForABrokenRunTriesItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -436,7 +436,7 @@ func TestWhoWaitsForABrokenRunTriesItself(t *testing.T) {
 		work.Go(func() {
 			_, err := once.Do(t.Context(), a, "x", once.Every(time.Hour), once.Options{}, func(ctx context.Context, _ *redlatch.Held) (string, error) {
 				<-ctx.Done()
-				time.Sleep(5 * time.Second) // it tidies up
+				time.Sleep(5 * time.Second) // cleanup
 				return "", nil
 			})
 			must(t, err, redlatch.ErrLost)
@@ -456,7 +456,7 @@ func TestWhoWaitsForABrokenRunTriesItself(t *testing.T) {
 		_, err := once.Lock(t.Context(), b, "x", redlatch.Options{MaxWait: 3 * time.Second})
 		must(t, err, redlatch.ErrSealed)
 		if took := time.Since(began); took != 3*time.Second {
-			t.Errorf("it has waited for %v", took)
+			t.Errorf("waited for %v", took)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -466,7 +466,7 @@ func TestWhoWaitsForABrokenRunTriesItself(t *testing.T) {
 	})
 }
 
-// The longest names can be done, looked at and forgotten as any other.
+// Names of the maximum length can be run, inspected and reset.
 func TestTheLongestNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -479,13 +479,13 @@ func TestTheLongestNames(t *testing.T) {
 				t.Errorf("%d bytes: attempts are %v, %v", n, tried, err)
 			}
 			if was, err := once.Reset(t.Context(), a, key, w, time.Now()); !was || err != nil {
-				t.Errorf("%d bytes: forgotten is %v, %v", n, was, err)
+				t.Errorf("%d bytes: Reset = %v, %v", n, was, err)
 			}
 		}
 	})
 }
 
-// A program that is told to end does not have to wait for its job, and another one can do it.
+// Canceling the caller stops the job and frees the key for another process.
 func TestARunEndsWithItsCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -502,21 +502,21 @@ func TestARunEndsWithItsCaller(t *testing.T) {
 			}
 		})
 		if must(t, err, context.DeadlineExceeded); time.Since(began) != time.Minute {
-			t.Errorf("it ends after %v", time.Since(began))
+			t.Errorf("returned after %v", time.Since(began))
 		}
 		_, err = once.Do(t.Context(), a, "x", w, once.Options{}, value("v"))
 		must(t, err, nil)
 	})
 }
 
-// mute is a store that hears nothing of a release.
+// mute is a store that drops every release.
 type mute struct{ driver.Store }
 
 func (mute) Leave(context.Context, string, string, uint64, lease.Seal) (lease.Standing, error) {
-	return lease.Standing{}, errors.New("no answer")
+	return lease.Standing{}, errors.New("no response")
 }
 
-// The run is done. A caller who heard "unavailable" would do it again.
+// The run is done, and a caller that saw ErrUnavailable would repeat it.
 func TestARunWhoseReleaseGetsNoAnswerIsDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, err := redlatch.New(mute{memstore.New()}, redlatch.Config{})
@@ -531,7 +531,7 @@ func TestARunWhoseReleaseGetsNoAnswerIsDone(t *testing.T) {
 	})
 }
 
-// What is marked is done, also to who would run it: there is nothing to wait for.
+// Do treats a marked key as done and does not wait for it.
 func TestWhatIsMarkedIsNotRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -551,8 +551,7 @@ func TestWhatIsMarkedIsNotRun(t *testing.T) {
 	})
 }
 
-// What is being done may fail yet: whoever took it for done would drop a message that nobody has
-// dealt with.
+// A run in progress may still fail. Treating it as done could drop an unprocessed message.
 func TestARunThatGoesOnIsNoMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store

@@ -44,7 +44,7 @@ func Reset(ctx context.Context, locks *redlatch.Locker, key string, w Window, at
 		return false, err
 	}
 	name := w.Lock(key, at)
-	tried, err := forgetAttempts(ctx, locks, name)
+	tried, err := clearAttempts(ctx, locks, name)
 	if err != nil {
 		return tried, err
 	}
@@ -88,8 +88,8 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 		return false, err
 	}
 	now := time.Now()
-	closes := w.closes(now, now, now)
-	o := redlatch.Options{TTL: closes, NoRenew: true, Labels: map[string]string{markLabel: "yes"}}
+	sealTime := w.sealTime(now, now, now)
+	o := redlatch.Options{TTL: sealTime, NoRenew: true, Labels: map[string]string{markLabel: "yes"}}
 	features := locks.Features()
 	seal := features.ProcessBound || features.LeasesRestart
 	if seal {
@@ -104,7 +104,7 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 	}
 	if seal || held.Degraded() != nil { // mutant: mark-is-detached
 		// A degraded hold is stored in files and, like a process-bound one, ends with this process.
-		err := keep(held, Record(held, now, "", nil), closes)
+		err := keep(held, Record(held, now, "", nil), sealTime)
 		return err == nil, err
 	}
 	held.Abandon()

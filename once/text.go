@@ -8,19 +8,19 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// text is what is kept of a run: fields for programs, which others may write.
+// text is the stored JSON form of [Done]. Other programs may write it too.
 type text struct {
 	By     string `json:"by"`
 	At     int64  `json:"at"`   // ms
 	Took   int64  `json:"took"` // ms
 	Value  exact  `json:"value,omitempty"`
 	Failed bool   `json:"failed,omitempty"`
-	Of     exact  `json:"of,omitempty"` // its fingerprint
+	Of     exact  `json:"of,omitempty"` // the fingerprint
 }
 
 func (d Done) text() string {
 	t := text{d.By, d.At.UnixMilli(), d.Took.Milliseconds(), exact(d.Value), d.Failed, exact(d.Fingerprint)}
-	b, _ := json.Marshal(t) // strings and numbers
+	b, _ := json.Marshal(t) // cannot fail
 	if len(b) > lease.MaxSealValue {
 		t.By = t.By[:min(len(t.By), shortBy)]
 		b, _ = json.Marshal(t)
@@ -28,12 +28,12 @@ func (d Done) text() string {
 	return string(b)
 }
 
-// shortBy is so much of a name as has room beside the longest value and fingerprint, whatever is in it.
+// shortBy is the length of an owner's name that always fits beside the longest value and
+// fingerprint.
 const shortBy = 160
 
-// exact is a string that is read as it was written, byte for byte, and takes a third more at
-// most. JSON's own strings are UTF-8, with six bytes for a "<": such a one is an object, with
-// its bytes in base64.
+// exact is a string that survives JSON encoding byte for byte and grows by at most a third. If it
+// is not valid UTF-8 or needs too many escapes, it is encoded as an object with a base64 field.
 type exact string
 
 type exactJSON struct {
@@ -58,8 +58,8 @@ func (e *exact) UnmarshalJSON(b []byte) error {
 	return err
 }
 
-// Recorded is what a seal says of a run that is done, or nil: nothing is closed, or it is by
-// somebody else (an operator, HoldAtLeast).
+// Recorded returns the completed run that s records. It returns nil if there is no seal or it is of
+// another kind, such as an operator's or that of HoldAtLeast.
 func Recorded(s lease.Seal) *Done {
 	var t text
 	if !s.Closed() || s.By != "" || json.Unmarshal([]byte(s.Value), &t) != nil || t.At == 0 {

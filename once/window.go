@@ -7,17 +7,17 @@ import (
 	"github.com/redlatch/redlatch"
 )
 
-// Window says what "once" means: how often a key may be done.
+// Window defines the period within which a job runs only once.
 type Window struct {
-	every time.Duration // not 0: from the start of the run on, or with after from its end
+	every time.Duration // if not 0, counted from the run's start, or from its end if after is set
 	after bool
-	unit  Unit // else a part of the calendar
+	unit  Unit // for a calendar window
 	in    *time.Location
-	key   string // or a name that the caller gives
+	key   string // for a named window
 	keep  time.Duration
 }
 
-// Unit is a part of the calendar.
+// Unit is a calendar period.
 type Unit uint8
 
 const (
@@ -27,28 +27,26 @@ const (
 	Month
 )
 
-// Skew is how far the clocks of those who do the same work may be apart: a slot's name
-// stays closed for that long after its end.
+// Skew is the tolerated clock difference between hosts. A calendar window stays sealed for this
+// long after it ends.
 const Skew = time.Hour
 
-// MaxWindow is the longest that a window can be, and that a slot can be kept: a name is closed
-// for no longer.
+// MaxWindow is the longest window, and the longest time for which a [Slot] is kept.
 const MaxWindow = redlatch.MaxTTL
 
-// Every is a window of d from the start of a run that succeeds. The store counts it, so the
-// callers' clocks do not matter.
+// Every returns a window that lasts for d from the start of a successful run. The store measures
+// it, so the callers' clocks do not matter.
 func Every(d time.Duration) Window { return Window{every: d} }
 
-// After is a window of d from the end of a run that succeeds, however long that takes.
+// After returns a window that lasts for d from the end of a successful run.
 func After(d time.Duration) Window { return Window{every: d, after: true} }
 
-// Per is a part of the calendar of that place (nil: UTC): once in each hour, day, week or
-// month. The caller's clock says which one it is, and its name is part of the lock's:
-// whoever comes with a clock that is late or ahead, by up to [Skew], finds it done. A clock
-// that is further off does it again.
+// Per returns a calendar window in the given location, or in UTC if that is nil. The caller's clock
+// selects the period, whose name becomes part of the lock's name. A host whose clock is off by more
+// than [Skew] may repeat the job.
 //
-// Days begin at midnight and are 23 or 25 hours long where the clocks change. An hour that
-// is there twice on such a day is two hours: they differ in their distance from UTC.
+// Days begin at midnight, and last 23 or 25 hours when daylight saving time changes. An hour that
+// occurs twice counts as two windows, which differ in their UTC offset.
 func Per(u Unit, in *time.Location) Window {
 	if in == nil {
 		in = time.UTC
@@ -56,12 +54,11 @@ func Per(u Unit, in *time.Location) Window {
 	return Window{unit: u, in: in}
 }
 
-// Slot is a window with a name of the caller's own, such as the date of the data that a run
-// is about: once ever, as long as the store keeps that it was done, which is for keep.
+// Slot returns a window that the caller names, for example after the date of the data to process. A
+// successful run is remembered for keep.
 func Slot(key string, keep time.Duration) Window { return Window{key: key, keep: keep} }
 
-// slot is one window: what is added to the key, and when the next one begins (zero: nobody
-// knows).
+// slot is one occurrence of a window: the key's suffix, and when the next begins (zero if unknown).
 type slot struct {
 	name string
 	next time.Time
@@ -78,10 +75,10 @@ func (w Window) slot(now time.Time) slot {
 	year, month, day := now.Date()
 	switch w.unit {
 	case Hour:
-		// Where the clocks change within an hour, or by half of one, what follows has another
-		// distance from UTC, and so another name.
+		// A zone change within the hour changes the UTC offset, and so starts a window with a new
+		// name.
 		const hour = "2006-01-02T15Z07:00"
-		name, next := now.Format(hour), shows(now, time.Date(year, month, day, now.Hour()+1, 0, 0, 0, time.UTC))
+		name, next := now.Format(hour), whenClockReaches(now, time.Date(year, month, day, now.Hour()+1, 0, 0, 0, time.UTC))
 		if _, change := now.ZoneBounds(); change.Before(next) && change.Format(hour) != name && !change.IsZero() {
 			next = change
 		}
@@ -96,16 +93,15 @@ func (w Window) slot(now time.Time) slot {
 	return slot{now.Format("2006-01-02"), midnight(now, year, month, day+1)}
 }
 
-// midnight is when that day begins, from now on.
+// midnight returns the start of the given future day in now's location.
 func midnight(now time.Time, year int, month time.Month, day int) time.Time {
-	return shows(now, time.Date(year, month, day, 0, 0, 0, 0, time.UTC))
+	return whenClockReaches(now, time.Date(year, month, day, 0, 0, 0, 0, time.UTC))
 }
 
-// shows is when the clocks of now's place first show what clock reads, or go past it: in
-// Chile and elsewhere some days begin at 01:00, and a place that moved to the other side of the
-// date line has left out a whole one. For such a time time.Date may answer with one an hour
-// before, which is the day before.
-func shows(now, clock time.Time) time.Time {
+// whenClockReaches returns when the wall clock in now's location first reaches or passes clock.
+// Some times never occur: days in Chile can begin at 01:00, and Samoa skipped a whole day. For
+// those, time.Date may return a time on the previous day.
+func whenClockReaches(now, clock time.Time) time.Time {
 	for {
 		_, east := now.Zone()
 		left := clock.Sub(now.Add(time.Duration(east) * time.Second))
@@ -117,13 +113,14 @@ func shows(now, clock time.Time) time.Time {
 	}
 }
 
-// Name is that of the window at now, such as 2026-11-30 of Per(Day, …); "" of Every.
+// Name returns the name of the window that contains now, such as 2026-11-30 for a day. It is empty
+// for Every and After.
 func (w Window) Name(now time.Time) string { return w.slot(now).name }
 
-// Next is when the next window begins; zero where that is not known.
+// Next returns when the next window begins, or the zero time if that is unknown.
 func (w Window) Next(now time.Time) time.Time { return w.slot(now).next }
 
-// Lock is the name of the lock of that key.
+// Lock returns the name of key's lock in the window that contains now.
 func (w Window) Lock(key string, now time.Time) string {
 	if s := w.slot(now); s.name != "" {
 		return key + "@" + s.name
@@ -131,9 +128,9 @@ func (w Window) Lock(key string, now time.Time) string {
 	return key
 }
 
-// closes is for how long the name stays closed when a run is done that was asked for then
-// and began at start: it may have had to wait.
-func (w Window) closes(asked, start, now time.Time) time.Duration {
+// sealTime returns how long to seal the lock after a run that was requested at asked and, possibly
+// after a wait, began at start.
+func (w Window) sealTime(asked, start, now time.Time) time.Duration {
 	if w.after {
 		return w.every
 	}
@@ -143,23 +140,23 @@ func (w Window) closes(asked, start, now time.Time) time.Duration {
 	if w.key != "" {
 		return w.keep
 	}
-	// The run was for the window that gave its lock the name, which a date that was set right since
-	// may have put years away.
+	// The run belongs to the window in the lock's name. If the clock has been corrected since, that
+	// window may be years away.
 	return min(max(w.slot(asked).next.Sub(now), 0)+Skew, MaxWindow) // mutant: date-checked
 }
 
 func (w Window) check() error {
 	switch {
 	case w == Window{}:
-		return invalid("the window is empty; give one of Every, After, Per and Slot")
+		return invalid("the window is empty; use Every, After, Per or Slot")
 	case w.every < 0, w.key == "" && w.every == 0 && w.in == nil:
-		return invalid("a window of %v; give one that is longer than nothing", w.every)
+		return invalid("window %v must be positive", w.every)
 	case w.in != nil && (w.unit < Hour || w.unit > Month):
-		return invalid("there is no unit %d; there are Hour, Day, Week and Month", w.unit)
+		return invalid("unknown unit %d; use Hour, Day, Week or Month", w.unit)
 	case w.key != "" && w.keep <= 0:
-		return invalid("that the slot is done is kept for %v; give how long", w.keep)
+		return invalid("the slot's retention time %v must be positive", w.keep)
 	case max(w.every, w.keep) > MaxWindow:
-		return invalid("a window of %v: %v is the longest", max(w.every, w.keep), MaxWindow)
+		return invalid("window %v exceeds the maximum of %v", max(w.every, w.keep), MaxWindow)
 	}
 	return nil
 }

@@ -3,7 +3,7 @@ package once
 import (
 	"testing"
 	"time"
-	_ "time/tzdata" // the machine may have none
+	_ "time/tzdata" // the machine may have no zone database
 )
 
 func place(t *testing.T, name string) *time.Location {
@@ -18,20 +18,20 @@ func place(t *testing.T, name string) *time.Location {
 func TestWindowsOfTheCalendar(t *testing.T) {
 	berlin, kolkata, apia := place(t, "Europe/Berlin"), place(t, "Asia/Kolkata"), place(t, "Pacific/Apia")
 	for _, c := range []struct {
-		unit     Unit
-		in       *time.Location
-		at       string // UTC
-		want     string
-		nextInTh time.Duration // from then on
+		unit      Unit
+		in        *time.Location
+		at        string // UTC
+		want      string
+		untilNext time.Duration // from at
 	}{
 		{Day, nil, "2026-11-30T23:59:59Z", "2026-11-30", time.Second},
 		{Day, berlin, "2026-11-30T23:59:59Z", "2026-12-01", 23*time.Hour + time.Second},
 		{Day, berlin, "2026-03-28T23:00:00Z", "2026-03-29", 23 * time.Hour}, // the clocks go forward
 		{Day, berlin, "2026-10-24T22:00:00Z", "2026-10-25", 25 * time.Hour}, // and back
 		{Hour, berlin, "2026-10-25T00:30:00Z", "2026-10-25T02+02:00", 30 * time.Minute},
-		{Hour, berlin, "2026-10-25T01:30:00Z", "2026-10-25T02+01:00", 30 * time.Minute}, // the same hour once more
+		{Hour, berlin, "2026-10-25T01:30:00Z", "2026-10-25T02+01:00", 30 * time.Minute}, // the repeated hour
 		{Hour, berlin, "2026-03-29T00:59:00Z", "2026-03-29T01+01:00", time.Minute},
-		{Hour, berlin, "2026-03-29T01:00:00Z", "2026-03-29T03+02:00", time.Hour}, // there is no second hour
+		{Hour, berlin, "2026-03-29T01:00:00Z", "2026-03-29T03+02:00", time.Hour}, // 02:00 is skipped
 		{Hour, kolkata, "2026-01-01T00:29:59Z", "2026-01-01T05+05:30", time.Second},
 		{Hour, nil, "2026-01-01T00:00:00Z", "2026-01-01T00Z", time.Hour},
 		{Week, nil, "2026-12-31T12:00:00Z", "2026-W53", 3*24*time.Hour + 12*time.Hour},
@@ -52,8 +52,8 @@ func TestWindowsOfTheCalendar(t *testing.T) {
 		if got := w.Name(at); got != c.want {
 			t.Errorf("%s: %s, want %s", c.at, got, c.want)
 		}
-		if next := w.Next(at); next.Sub(at) != c.nextInTh {
-			t.Errorf("%s (%s): the next one begins in %v, want %v", c.at, c.want, next.Sub(at), c.nextInTh)
+		if next := w.Next(at); next.Sub(at) != c.untilNext {
+			t.Errorf("%s (%s): the next one begins in %v, want %v", c.at, c.want, next.Sub(at), c.untilNext)
 		}
 		if before, after := w.Name(w.Next(at).Add(-1)), w.Name(w.Next(at)); before != c.want || after == c.want {
 			t.Errorf("%s: %s just before the next one, and then %s", c.at, before, after)
@@ -61,8 +61,7 @@ func TestWindowsOfTheCalendar(t *testing.T) {
 	}
 }
 
-// Clocks change at midnight in some places, and by half an hour in others. At every change and
-// around it, a window lasts until the next one begins.
+// Some zones change at midnight or by half an hour. Windows must be contiguous around every change.
 func TestAWindowLastsUntilTheNextOneBegins(t *testing.T) {
 	for _, zone := range []string{
 		"Africa/Cairo", "America/Asuncion", "America/Caracas", "America/Havana", "America/Nuuk", "America/Santiago", "America/Sao_Paulo",
@@ -83,27 +82,26 @@ func TestAWindowLastsUntilTheNextOneBegins(t *testing.T) {
 	}
 }
 
-// A job of two seconds, at midnight, on hosts whose clocks differ: whoever's clock is late
-// or ahead names a window that was done, for as long as Skew covers it.
+// A host whose clock is off by up to Skew must find a midnight job already done.
 func TestClocksThatDifferNameOneWindow(t *testing.T) {
 	w := Per(Day, nil)
 	midnight := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 	for _, off := range []time.Duration{-50 * time.Minute, -2 * time.Second, 2 * time.Second, 50 * time.Minute} {
-		// It runs for the day that has just begun, at a host with the right clock. The other
-		// one's clock shows the same time later, or has shown it before.
+		// The job runs on a host with a correct clock. The other host reaches midnight earlier or
+		// later.
 		start := midnight.Add(time.Second)
 		done := start.Add(2 * time.Second)
-		closed := done.Add(w.closes(start, start, done))
+		closed := done.Add(w.sealTime(start, start, done))
 		if there := midnight.Add(24*time.Hour - time.Second).Add(-off); w.Lock("x", there.Add(off)) == w.Lock("x", start) && there.After(closed) {
-			t.Errorf("a host that is %v off does it again at %v", off, there)
+			t.Errorf("a host that is %v off repeats the job at %v", off, there)
 		}
 		if closed.After(midnight.Add(48 * time.Hour)) {
-			t.Errorf("closed until %v", closed)
+			t.Errorf("sealed until %v", closed)
 		}
 	}
-	// A run that goes on past midnight was for the day that it began in.
+	// A run that continues past midnight belongs to the day on which it began.
 	late := midnight.Add(-time.Minute)
-	if got := w.closes(late, late, midnight.Add(time.Hour)); got != Skew {
-		t.Errorf("closed for %v", got)
+	if got := w.sealTime(late, late, midnight.Add(time.Hour)); got != Skew {
+		t.Errorf("sealed for %v", got)
 	}
 }
