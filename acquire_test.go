@@ -43,11 +43,11 @@ func TestWaitersGetTheLockInOrderAndFencesGrow(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			synctest.Wait() // it stands in line
+			synctest.Wait() // until it is queued
 		}
 		mustUnlock(t, held)
 		all.Wait()
-		last := [2]int{-1, -1} // of each process; between them the order is exact to one turn
+		last := [2]int{-1, -1} // per process; across processes, the order can be off by one turn
 		for range 20 {
 			i := <-order
 			if i < last[i%2] {
@@ -61,7 +61,7 @@ func TestWaitersGetTheLockInOrderAndFencesGrow(t *testing.T) {
 func TestRule1AnAnswerThatComesTooLateIsNoLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
-		m.set(func(m *meddler) { m.late = 600 * time.Millisecond })
+		m.set(func(m *faultyStore) { m.late = 600 * time.Millisecond })
 		_, err := a.Lock(t.Context(), "x", redlatch.Options{TTL: 500 * time.Millisecond})
 		mustBe(t, err, redlatch.ErrUnavailable)
 		mustNotBe(t, err, redlatch.ErrHeld)
@@ -73,7 +73,7 @@ func TestRule1AnAnswerThatComesTooLateIsNoLock(t *testing.T) {
 func TestRule2ASuspendInsideTheAcquireCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
-		m.set(func(m *meddler) {
+		m.set(func(m *faultyStore) {
 			m.before = func(_ context.Context, verb string) {
 				if verb == "join" {
 					elapsed.Sleep(time.Hour)
@@ -86,7 +86,7 @@ func TestRule2ASuspendInsideTheAcquireCounts(t *testing.T) {
 	})
 }
 
-// slowJoin sleeps through every join with the whole machine, after it was sent.
+// slowJoin suspends the machine after each Join is sent.
 type slowJoin struct{ driver.Store }
 
 func (s slowJoin) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
@@ -121,7 +121,7 @@ func TestRule3TheAcquireContextBoundsTheWaitOnly(t *testing.T) {
 		mustBe(t, err, redlatch.ErrHeld)
 		mustUnlock(t, held)
 		if held.Context().Err() == nil {
-			t.Error("the hold's context lives on after its release")
+			t.Error("the hold's context was not canceled by the release")
 		}
 	})
 }
@@ -129,7 +129,7 @@ func TestRule3TheAcquireContextBoundsTheWaitOnly(t *testing.T) {
 func TestRule6ACallReturnsAtItsDeadlineWhenTheStoreHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
-		m.set(func(m *meddler) { m.hung = true })
+		m.set(func(m *faultyStore) { m.hung = true })
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 		defer cancel()
 		start := time.Now()
@@ -138,7 +138,7 @@ func TestRule6ACallReturnsAtItsDeadlineWhenTheStoreHangs(t *testing.T) {
 		if took := time.Since(start); took > 150*time.Millisecond {
 			t.Errorf("a call with a deadline of 100ms took %v", took)
 		}
-		m.set(func(m *meddler) { m.hung = false })
+		m.set(func(m *faultyStore) { m.hung = false })
 	})
 }
 
@@ -150,7 +150,7 @@ func TestAWaitLongerThanTheTTLIsFine(t *testing.T) {
 		start := time.Now()
 		other := mustLock(t, b, "x", redlatch.Options{TTL: ttl, MaxWait: time.Hour})
 		if waited := time.Since(start); waited < 20*ttl || waited > 20*ttl+time.Second {
-			t.Errorf("got it after %v, it was free after %v", waited, 20*ttl)
+			t.Errorf("acquired after %v, but the lock was free after %v", waited, 20*ttl)
 		}
 		mustUnlock(t, other)
 	})
@@ -169,7 +169,7 @@ func TestMaxWaitEndsTheWaitAndNamesTheHolder(t *testing.T) {
 		mustNotBe(t, err, context.DeadlineExceeded, redlatch.ErrUnavailable)
 		var busy *redlatch.HeldError
 		if !errors.As(err, &busy) || busy.Holder == nil || busy.Holder.Owner.Name != "alice" || busy.Holder.Ticket != held.Fence() || busy.Waited == 0 {
-			t.Errorf("%v (%+v) does not say who holds it", err, busy)
+			t.Errorf("%v (%+v) does not name the holder", err, busy)
 		}
 		if got := err.Error(); !strings.Contains(got, `lock "x": held by alice (pid 1`) {
 			t.Errorf("message %q", got)
@@ -178,7 +178,7 @@ func TestMaxWaitEndsTheWaitAndNamesTheHolder(t *testing.T) {
 	})
 }
 
-// What is left of the holder's lease is that of the end of the wait, and not of the store's last answer.
+// The remaining lease is computed at the end of the wait, not at the store's last response.
 func TestALongWaitSaysWhatIsLeftNow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -186,21 +186,21 @@ func TestALongWaitSaysWhatIsLeftNow(t *testing.T) {
 		var held *redlatch.HeldError
 		_, err := b.Lock(t.Context(), "x", redlatch.Options{MaxWait: 20 * time.Second})
 		if !errors.As(err, &held) || held.Left > 40*time.Second || held.Left < 39*time.Second {
-			t.Errorf("of a lease of a minute after 20 s: %v", err)
+			t.Errorf("wrong remaining time for a 1m lease after 20s: %v", err)
 		}
 		mustLock(t, a, "y", redlatch.Options{})
-		_, err = a.Lock(t.Context(), "y", redlatch.Options{MaxWait: 5 * time.Second}) // stands in line in the process
+		_, err = a.Lock(t.Context(), "y", redlatch.Options{MaxWait: 5 * time.Second}) // waits in the local queue
 		if !errors.As(err, &held) || held.Left <= 0 {
-			t.Errorf("of a lease that is renewed here: %v", err)
+			t.Errorf("wrong remaining time for a locally renewed lease: %v", err)
 		}
 	})
 }
 
-// However short MaxWait is, there is one try, and it gets an answer.
+// However short MaxWait is, the first call has time to complete.
 func TestAShortMaxWaitIsOneTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
-		m.set(func(m *meddler) { m.late = 50 * time.Millisecond })
+		m.set(func(m *faultyStore) { m.late = 50 * time.Millisecond })
 		for _, wait := range []time.Duration{1, time.Millisecond} {
 			held, err := a.Lock(t.Context(), "free", redlatch.Options{MaxWait: wait})
 			if err != nil {
@@ -212,14 +212,14 @@ func TestAShortMaxWaitIsOneTry(t *testing.T) {
 			mustNotBe(t, err, redlatch.ErrUnavailable)
 			mustUnlock(t, held)
 		}
-		m.set(func(m *meddler) { m.hung = true })
+		m.set(func(m *faultyStore) { m.hung = true })
 		start := time.Now()
 		_, err := a.Lock(t.Context(), "free", redlatch.Options{MaxWait: time.Millisecond})
 		mustBe(t, err, redlatch.ErrUnavailable)
 		if took := time.Since(start); took > 1100*time.Millisecond {
-			t.Errorf("a store that hangs was waited for %v", took)
+			t.Errorf("waited %v for a hung store", took)
 		}
-		m.set(func(m *meddler) { m.hung = false })
+		m.set(func(m *faultyStore) { m.hung = false })
 		mustUnlock(t, mustLock(t, b, "free", redlatch.Options{}))
 	})
 }
@@ -245,18 +245,18 @@ func TestMaxAttempts(t *testing.T) {
 		mustUnlock(t, held)
 
 		w := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait})
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		m.joins.Store(0)
 		_, err = w.Lock(t.Context(), "x", redlatch.Options{MaxAttempts: 4})
 		mustBe(t, err, redlatch.ErrUnavailable)
 		if n := m.joins.Load(); n != 4 {
 			t.Errorf("%d joins, want 4", n)
 		}
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 	})
 }
 
-// The holder renews for as long as it likes: a number of tries is a number of times to wait, and not of news from the store.
+// MaxAttempts must end the wait even if the store never sends a notification.
 func TestMaxAttemptsEndTheWaitForAHolderThatRenews(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -321,49 +321,49 @@ func TestOnUnavailableWaitSurvivesAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, _, m := pair(t)
 		l := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait})
-		m.set(func(m *meddler) { m.down = true })
-		time.AfterFunc(10*time.Second, func() { m.set(func(m *meddler) { m.down = false }) })
+		m.set(func(m *faultyStore) { m.down = true })
+		time.AfterFunc(10*time.Second, func() { m.set(func(m *faultyStore) { m.down = false }) })
 		start := time.Now()
 		held := mustLock(t, l, "x", redlatch.Options{})
 		if took := time.Since(start); took < 10*time.Second || took > 12*time.Second {
-			t.Errorf("got it after %v, the store was back after 10s", took)
+			t.Errorf("acquired after %v, but the store recovered after 10s", took)
 		}
 		mustUnlock(t, held)
 
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		_, err := l.Lock(t.Context(), "x", redlatch.Options{MaxWait: 3 * time.Second})
 		mustBe(t, err, redlatch.ErrUnavailable)
 		mustNotBe(t, err, redlatch.ErrHeld)
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 	})
 }
 
 func TestOnUnavailableWaitAsksAgainAfterALateAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &meddler{Store: memstore.New(), late: 2 * time.Second}
+		m := &faultyStore{Store: memstore.New(), late: 2 * time.Second}
 		l := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait})
-		time.AfterFunc(5*time.Second, func() { m.set(func(m *meddler) { m.late = 0 }) })
+		time.AfterFunc(5*time.Second, func() { m.set(func(m *faultyStore) { m.late = 0 }) })
 		held, err := l.Lock(t.Context(), "x", redlatch.Options{TTL: time.Second})
 		if err != nil {
 			t.Fatal(err)
 		}
 		mustUnlock(t, held)
-		m.set(func(m *meddler) { m.late = 2 * time.Second })
+		m.set(func(m *faultyStore) { m.late = 2 * time.Second })
 		_, err = l.Lock(t.Context(), "x", redlatch.Options{TTL: time.Second, MaxAttempts: 2})
 		mustBe(t, err, redlatch.ErrUnavailable)
-		m.set(func(m *meddler) { m.late = 0 })
+		m.set(func(m *faultyStore) { m.late = 0 })
 	})
 }
 
-// Who has the lock was true when it was heard; what is known since is that nothing is.
+// A holder that was seen before the outage may be gone by now.
 func TestAWaitForASilentStoreEndsAsUnavailable(t *testing.T) {
-	for _, heard := range []bool{false, true} {
-		t.Run(fmt.Sprintf("a holder was heard of: %v", heard), func(t *testing.T) {
+	for _, holderSeen := range []bool{false, true} {
+		t.Run(fmt.Sprintf("holder seen: %v", holderSeen), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				store := memstore.New()
-				m := &meddler{Store: store, down: !heard}
-				a := locker(t, unheard{m}, redlatch.Config{OnUnavailable: redlatch.Wait, Observer: redlatch.Observer{
-					Waiting: func(redlatch.Event) { m.set(func(m *meddler) { m.down = true }) },
+				m := &faultyStore{Store: store, down: !holderSeen}
+				a := locker(t, failingWaits{m}, redlatch.Config{OnUnavailable: redlatch.Wait, Observer: redlatch.Observer{
+					Waiting: func(redlatch.Event) { m.set(func(m *faultyStore) { m.down = true }) },
 				}})
 				b := locker(t, store, redlatch.Config{})
 				held := mustLock(t, b, "x", redlatch.Options{})
@@ -373,17 +373,17 @@ func TestAWaitForASilentStoreEndsAsUnavailable(t *testing.T) {
 
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
-				m.set(func(m *meddler) { m.down = !heard })
+				m.set(func(m *faultyStore) { m.down = !holderSeen })
 				_, err = a.Lock(ctx, "x", redlatch.Options{})
 				mustBe(t, err, redlatch.ErrUnavailable, errDown, context.DeadlineExceeded)
-				m.set(func(m *meddler) { m.down = false })
+				m.set(func(m *faultyStore) { m.down = false })
 				mustUnlock(t, held)
 			})
 		})
 	}
 }
 
-// After an outage the store answers again, though nothing changes for the waiter: what ends the wait is the holder.
+// The waiter must notice that the store has recovered, even though its standing is unchanged.
 func TestAWaitThatOutlastsAnOutageEndsAsHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
@@ -411,21 +411,20 @@ func (s *interrupted) Wait(ctx context.Context, name, id string, rev uint64) (le
 	return s.Store.Wait(ctx, name, id, rev)
 }
 
-// unheard is a store whose waiting claims learn within a second that it is down.
-type unheard struct{ *meddler }
+// failingWaits is a store whose waiters detect an outage within a second.
+type failingWaits struct{ *faultyStore }
 
-func (u unheard) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+func (u failingWaits) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	short, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	st, err := u.Store.Wait(short, name, id, rev)
-	if lost := u.meddle(ctx, "wait", func() {}); lost != nil {
+	if lost := u.inject(ctx, "wait", func() {}); lost != nil {
 		return lease.Standing{}, lost
 	}
 	return st, err
 }
 
-// The network knows the deadline too, and its timer rings first: the last call before it
-// fails, and the lock is held all the same.
+// The connection has the same deadline as the context and may time out first.
 func TestACallThatFailsAtTheDeadlineLeavesErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
@@ -459,8 +458,7 @@ func TestACallThatFailsAtTheDeadlineLeavesErrHeld(t *testing.T) {
 	})
 }
 
-// slowEnd is a context that says a moment after its deadline that it is over, as one may
-// whose timer and goroutines wait for a processor.
+// slowEnd is a context that is canceled shortly after its deadline, as on a busy machine.
 type slowEnd struct {
 	context.Context
 
@@ -469,7 +467,7 @@ type slowEnd struct {
 
 func (c slowEnd) Deadline() (time.Time, bool) { return c.end, true }
 
-// waitsUntil is a store whose connection fails at that time.
+// waitsUntil is a store whose connection fails at the given time.
 type waitsUntil struct {
 	driver.Store
 
@@ -487,21 +485,21 @@ func TestAGrantThatIsOldIsConfirmedByAJoin(t *testing.T) {
 		waits   time.Duration
 		o       redlatch.Options
 		joins   int64
-		trusted time.Duration // from when the lock was got
+		trusted time.Duration // from the acquisition
 	}{
-		{"a fresh grant is taken as it is", time.Second, redlatch.Options{TTL: time.Minute}, 1, 5*time.Second - lease.Drift(5*time.Second) - time.Second},
-		{"one of which less than half is left is not", 3 * time.Second, redlatch.Options{TTL: time.Minute}, 2, trustOf(time.Minute)},
-		{"one that is over is not", time.Hour, redlatch.Options{TTL: time.Minute}, 2, trustOf(time.Minute)},
-		{"one that is over, as long as the TTL", time.Hour, redlatch.Options{TTL: 5 * time.Second}, 2, trustOf(5 * time.Second)},
-		{"no renewal would follow", time.Second, redlatch.Options{TTL: time.Minute, NoRenew: true}, 2, trustOf(time.Minute)},
+		{"fresh grant", time.Second, redlatch.Options{TTL: time.Minute}, 1, 5*time.Second - lease.Drift(5*time.Second) - time.Second},
+		{"less than half remains", 3 * time.Second, redlatch.Options{TTL: time.Minute}, 2, trustOf(time.Minute)},
+		{"expired grant", time.Hour, redlatch.Options{TTL: time.Minute}, 2, trustOf(time.Minute)},
+		{"expired grant for the full TTL", time.Hour, redlatch.Options{TTL: 5 * time.Second}, 2, trustOf(5 * time.Second)},
+		{"NoRenew", time.Second, redlatch.Options{TTL: time.Minute, NoRenew: true}, 2, trustOf(time.Minute)},
 		{"a margin longer than the grant", time.Second, redlatch.Options{TTL: time.Minute, StopMargin: 6 * time.Second}, 2, trustOf(time.Minute)},
-		{"confirmation is asked for", time.Second, redlatch.Options{TTL: time.Minute, Confirm: true}, 2, trustOf(time.Minute)},
+		{"Confirm", time.Second, redlatch.Options{TTL: time.Minute, Confirm: true}, 2, trustOf(time.Minute)},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				store := memstore.New()
-				m := &meddler{Store: store}
-				a := locker(t, &handsOver{Store: m, grant: 5 * time.Second}, redlatch.Config{})
+				m := &faultyStore{Store: store}
+				a := locker(t, &pushedGrants{Store: m, grant: 5 * time.Second}, redlatch.Config{})
 				b := locker(t, store, redlatch.Config{})
 				held := mustLock(t, b, "x", redlatch.Options{})
 				time.AfterFunc(tt.waits, func() { mustUnlock(t, held) })
@@ -518,22 +516,22 @@ func TestAGrantThatIsOldIsConfirmedByAJoin(t *testing.T) {
 	}
 }
 
-// handsOver dates grants as a store does that grants without being asked again: from
-// the claim's last join, and for no longer than grant.
-type handsOver struct {
+// pushedGrants imitates a store that sends grant notifications: they are dated from the claim's
+// last Join and last no longer than grant.
+type pushedGrants struct {
 	driver.Store
 
 	grant time.Duration
 	asked sync.Map
 }
 
-func (h *handsOver) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+func (h *pushedGrants) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	st, err := h.Store.Join(ctx, name, c)
 	h.asked.Store(c.ID, st.Asked)
 	return st, err
 }
 
-func (h *handsOver) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+func (h *pushedGrants) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	st, err := h.Store.Wait(ctx, name, id, rev)
 	if st.State == lease.Held {
 		asked, _ := h.asked.Load(id)
@@ -542,7 +540,7 @@ func (h *handsOver) Wait(ctx context.Context, name, id string, rev uint64) (leas
 	return st, err
 }
 
-// crowded is a store at which the first calls do not get their turn.
+// crowded is a store whose first calls time out behind other calls.
 type crowded struct {
 	driver.Store
 	left int

@@ -36,12 +36,12 @@ func TestLockAllTakesAllOrNone(t *testing.T) {
 		_, err = a.LockAll(t.Context(), []string{"a", "b", "c"}, redlatch.Options{MaxWait: time.Second})
 		mustBe(t, err, redlatch.ErrHeld)
 		if took := time.Since(start); took > 1100*time.Millisecond {
-			t.Errorf("MaxWait is for all together, took %v", took)
+			t.Errorf("took %v, but MaxWait limits the total", took)
 		}
 		for _, name := range []string{"a", "c"} {
 			free, err := b.TryLock(t.Context(), name, redlatch.Options{})
 			if err != nil {
-				t.Errorf("%s was kept: %v", name, err)
+				t.Errorf("%s was not released: %v", name, err)
 				continue
 			}
 			mustUnlock(t, free)
@@ -50,7 +50,7 @@ func TestLockAllTakesAllOrNone(t *testing.T) {
 	})
 }
 
-// All or none: what was got in vain is not kept from others.
+// HoldAtLeast must not seal locks that were acquired but never used.
 func TestLockAllThatFailsClosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -80,7 +80,7 @@ func TestLockAllIsReentrantInEachName(t *testing.T) {
 		}
 		for _, held := range all.Each() {
 			if _, err := a.Lock(all.Context(), held.Name(), redlatch.Options{}); err == nil || !strings.Contains(err.Error(), "Reentrant") {
-				t.Errorf("waits for itself: %v", err)
+				t.Errorf("reentry failed: %v", err)
 			}
 			again, err := a.Lock(all.Context(), held.Name(), redlatch.Options{Reentrant: true})
 			if err != nil {
@@ -136,7 +136,7 @@ func TestLockAllEndsWhenOneIsLost(t *testing.T) {
 	})
 }
 
-// The second Unlock is about what the first one could not release.
+// The second Unlock retries only the releases that failed.
 func TestLockAllCanBeUnlockedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
@@ -144,21 +144,21 @@ func TestLockAllCanBeUnlockedAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		m.set(func(m *meddler) {
-			m.before = func(context.Context, string) { // y is released, and then the store is gone
+		m.set(func(m *faultyStore) {
+			m.before = func(context.Context, string) { // the store fails after y is released
 				if m.leaves.Load() == 2 {
-					m.set(func(m *meddler) { m.down = true })
+					m.set(func(m *faultyStore) { m.down = true })
 				}
 			}
 		})
 		mustBe(t, all.Unlock(), redlatch.ErrUnavailable)
-		m.set(func(m *meddler) { m.down, m.before = false, nil })
+		m.set(func(m *faultyStore) { m.down, m.before = false, nil })
 		mustUnlock(t, all)
 		mustBe(t, all.Unlock(), redlatch.ErrNotHeld)
 	})
 }
 
-// An outer hold may last for weeks, and be one of several that are taken together each second.
+// A long-lived outer hold must not retain every HeldAll that reenters it.
 func TestWhatWasTakenTogetherIsForgotten(t *testing.T) {
 	l := locker(t, memstore.New(), redlatch.Config{})
 	outer := mustLock(t, l, "x", redlatch.Options{})
@@ -172,7 +172,7 @@ func TestWhatWasTakenTogetherIsForgotten(t *testing.T) {
 		runtime.AddCleanup(all, func(c chan struct{}) { close(c) }, forgotten)
 		mustUnlock(t, all)
 	}()
-	for began := time.Now(); time.Since(began) < patience; { // what ends in the background may have it for a moment
+	for began := time.Now(); time.Since(began) < hangTimeout; { // background goroutines may reference it briefly
 		runtime.GC()
 		select {
 		case <-forgotten:
@@ -180,5 +180,5 @@ func TestWhatWasTakenTogetherIsForgotten(t *testing.T) {
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
-	t.Error("the outer hold keeps it")
+	t.Error("the outer hold retains the HeldAll")
 }

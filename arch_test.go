@@ -17,8 +17,9 @@ import (
 
 const modulePath = "github.com/redlatch/redlatch"
 
-// layers says which of our packages each package may import. Imports point one way: lease ← driver ← stores and root ← recipes ←
-// commands. A store never knows the root or another store. A name that ends in /... stands for the package and all below it.
+// layers lists the packages of this repository that each package may import. Imports point one way:
+// lease ← driver ← stores and root ← recipes ← commands. A store never imports the root or another
+// store. A name that ends in /... includes subpackages.
 var layers = map[string][]string{
 	".":                   {"lease", "driver", "internal/elapsed", "internal/renewal"},
 	"internal/renewal":    {"lease", "driver", "internal/elapsed"},
@@ -66,16 +67,16 @@ var layers = map[string][]string{
 	"internal/nearest":    {},
 }
 
-// forTests may be imported by every test besides.
+// forTests lists additional packages that any test may import.
 var forTests = []string{"memstore", "drivertest", "internal/servertest", "internal/relay", "internal/redismodel"}
 
-// ownTests are what the tests of single packages may import besides.
+// ownTests lists additional imports for the tests of specific packages.
 var ownTests = map[string][]string{
 	".": {"degrade", "quorum"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }
 
-// A source is what the architecture says something about: one Go file.
+// A source describes one Go file.
 type source struct {
 	dir        string // from the root of the repository, with slashes
 	file       string
@@ -97,11 +98,11 @@ func TestImportsPointOneWay(t *testing.T) {
 		t.Fatal(err)
 	}
 	if requires(string(gomod)) {
-		t.Error("go.mod: the root module requires something; it needs the standard library only")
+		t.Error("go.mod: the root module must depend only on the standard library")
 	}
 }
 
-// The rules themselves: each must be able to fail.
+// Each rule must be able to fail.
 func TestWrongArchitectureIsFound(t *testing.T) {
 	ours := func(dir string) string { return path.Join(modulePath, dir) }
 	tests := []struct {
@@ -109,25 +110,25 @@ func TestWrongArchitectureIsFound(t *testing.T) {
 		source source
 		want   string
 	}{
-		{"all is well", source{dir: "driver", imports: []string{"fmt", "net/http", ours("lease")}}, ""},
+		{"valid imports", source{dir: "driver", imports: []string{"fmt", "net/http", ours("lease")}}, ""},
 		{"the root imports a store", source{dir: ".", imports: []string{ours("memstore")}}, "may not import memstore"},
 		{"a store imports the root", source{dir: "memstore", imports: []string{ours(".")}}, `may not import "."`},
 		{"a store imports another", source{dir: "redisstore", imports: []string{ours("memstore")}}, "may not import memstore"},
-		{"the rules import a package", source{dir: "lease", imports: []string{ours("driver")}}, "may not import driver"},
-		{"a command knows stores", source{dir: "cmd/redlatch/internal/x", imports: []string{ours("redisstore")}}, ""},
-		{"a command shares with its parent", source{dir: "cmd/redlatch", imports: []string{ours("cmd/redlatch/internal/x")}}, ""},
-		{"a store knows a command", source{dir: "redisstore", imports: []string{ours("cmd/redlatch")}}, "may not import cmd/redlatch"},
-		{"a test uses what is for tests", source{dir: "lease", file: "x_test.go", imports: []string{ours("memstore"), ours("lease")}}, ""},
-		{"a test uses what its package may not", source{dir: "lease", file: "x_test.go", imports: []string{ours("driver")}}, "may not import driver"},
-		{"code uses what is for tests", source{dir: "redisstore", imports: []string{ours("internal/relay")}}, "may not import internal/relay"},
-		{"a package nobody placed", source{dir: "util"}, "not in the table"},
-		{"a package below one that was placed alone", source{dir: "lease/util"}, "not in the table"},
+		{"lease imports another package", source{dir: "lease", imports: []string{ours("driver")}}, "may not import driver"},
+		{"a command knows stores", source{dir: "a command imports a store", imports: []string{ours("redisstore")}}, ""},
+		{"a command imports its subpackage", source{dir: "cmd/redlatch", imports: []string{ours("cmd/redlatch/internal/x")}}, ""},
+		{"a store knows a command", source{dir: "redisstore", imports: []string{ours("cmd/redlatch")}}, "a store imports a command"},
+		{"a test imports a test helper", source{dir: "lease", file: "x_test.go", imports: []string{ours("memstore"), ours("lease")}}, ""},
+		{"a test imports a forbidden package", source{dir: "lease", file: "x_test.go", imports: []string{ours("driver")}}, "may not import driver"},
+		{"code uses what is for tests", source{dir: "redisstore", imports: []string{ours("internal/relay")}}, "production code imports a test helper"},
+		{"an unlisted package", source{dir: "util"}, "not in the table"},
+		{"an unlisted subpackage", source{dir: "lease/util"}, "not in the table"},
 		{"no package comment", source{dir: "lease", file: "undocumented.go"}, "no doc comment"},
 		{"only tests, no package comment", source{dir: "lease", file: "x_test.go"}, ""},
-		{"the root module leans on others", source{dir: "driver", rootModule: true, imports: []string{"golang.org/x/sys/unix"}}, "standard library"},
-		{"its tests too", source{dir: "driver", file: "x_test.go", rootModule: true, imports: []string{"golang.org/x/sys/unix"}}, "standard library"},
-		{"another module leans on others", source{dir: "redisstore", imports: []string{"github.com/redis/go-redis/v9"}}, ""},
-		{"somebody else's package that begins like ours", source{dir: "redisstore", imports: []string{modulePath + "x/lease"}}, ""},
+		{"the root module has a dependency", source{dir: "driver", rootModule: true, imports: []string{"golang.org/x/sys/unix"}}, "standard library"},
+		{"a root module test has a dependency", source{dir: "driver", file: "x_test.go", rootModule: true, imports: []string{"golang.org/x/sys/unix"}}, "standard library"},
+		{"another module has a dependency", source{dir: "redisstore", imports: []string{"github.com/redis/go-redis/v9"}}, ""},
+		{"an external package with our path as a prefix", source{dir: "redisstore", imports: []string{modulePath + "x/lease"}}, ""},
 	}
 	for _, test := range tests {
 		t.Run(test.what, func(t *testing.T) {
@@ -165,7 +166,7 @@ func faults(sources []source) []string {
 			continue
 		}
 		for _, imported := range s.imports {
-			if fault := s.judge(key, imported); fault != "" {
+			if fault := s.checkImport(key, imported); fault != "" {
 				found = append(found, s.name()+": "+fault)
 			}
 		}
@@ -179,8 +180,8 @@ func faults(sources []source) []string {
 	return found
 }
 
-// judge says what is wrong with an import; nothing is "".
-func (s source) judge(key, imported string) string {
+// checkImport returns why an import is forbidden, or "".
+func (s source) checkImport(key, imported string) string {
 	dir, ours := strings.CutPrefix(imported+"/", modulePath+"/")
 	if !ours {
 		if domain, _, _ := strings.Cut(imported, "/"); s.rootModule && strings.Contains(domain, ".") {
@@ -206,7 +207,7 @@ func (s source) isTest() bool { return strings.HasSuffix(s.file, "_test.go") }
 
 func (s source) name() string { return path.Join(s.dir, s.file) }
 
-// place finds the line of the table that a directory falls under.
+// place returns the table row for a directory.
 func place(dir string) (key string, ok bool) {
 	if _, ok := layers[dir]; ok {
 		return dir, true
@@ -228,7 +229,7 @@ func requires(gomod string) bool {
 	return false
 }
 
-// readSources reads every Go file of the workspace, whatever system it is for: build constraints hide no import from this test.
+// readSources reads every Go file in the workspace, ignoring build constraints.
 func readSources(t *testing.T, root string) []source {
 	t.Helper()
 	var sources []source
@@ -274,8 +275,8 @@ func readSources(t *testing.T, root string) []source {
 	return sources
 }
 
-// pure are the packages of rules: step machines that are told the time and what was answered,
-// so that the simulator plays what ships.
+// pure lists the packages of state machines. They receive the time and the responses as arguments,
+// so that the simulator can run the production code.
 var pure = []string{"lease", "internal/vote", "internal/lines"}
 
 func TestRulesHaveNoClockNoGoroutineNoChannel(t *testing.T) {
@@ -294,7 +295,7 @@ func TestRulesHaveNoClockNoGoroutineNoChannel(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, fault := range impure(parsed) {
-				t.Errorf("%s: %s; the package is told the time, and has no goroutine and no channel", fset.Position(fault.pos), fault.what)
+				t.Errorf("%s: %s; the package must not use clocks, goroutines or channels", fset.Position(fault.pos), fault.what)
 			}
 		}
 	}
@@ -305,7 +306,7 @@ type impurity struct {
 	what string
 }
 
-// impure lists what a step machine must not have.
+// impure returns the uses of clocks, goroutines and channels.
 func impure(file *ast.File) []impurity {
 	var found []impurity
 	ast.Inspect(file, func(n ast.Node) bool {

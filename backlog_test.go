@@ -16,16 +16,16 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// slowServer carries renewals out one after the other, and also those whose callers have given up: they were sent.
+// slowServer applies renewals sequentially, including those whose callers have timed out.
 type slowServer struct {
 	driver.Store
 
 	each time.Duration     // for one claim
-	sent func(name string) // nil: is not called
+	sent func(name string) // may be nil
 
 	mu    sync.Mutex
-	free  time.Time // when it has done all that was sent
-	stuck bool      // those of names that begin with "stuck" get no answer, and hold up the rest of their batch
+	free  time.Time // when all received renewals are done
+	stuck bool      // names that begin with "stuck" get no response and delay their batch
 }
 
 func (s *slowServer) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
@@ -64,7 +64,7 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
-// stop lets the server do nothing for so long.
+// stop stalls the server.
 func (s *slowServer) stop(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -72,8 +72,8 @@ func (s *slowServer) stop(d time.Duration) {
 	s.free = later(s.free, time.Now()).Add(d)
 }
 
-// When a server has stood still, most renewals are due at once. Were all of them sent, it would answer hardly any in time, and again the
-// next time.
+// After a stall, most renewals are due together. If all were sent, few would complete in time, and
+// the retries would overload the server again.
 func TestRule8ManyHoldsOutliveAServerThatStoodStill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slowServer{Store: memstore.New(), each: 400 * time.Microsecond}
@@ -89,7 +89,7 @@ func TestRule8ManyHoldsOutliveAServerThatStoodStill(t *testing.T) {
 	})
 }
 
-// One master of a cluster that hangs takes the whole time of each batch that it has a part in.
+// One hung master of a cluster makes every batch that involves it run until its timeout.
 func TestRule8AServerThatHangsIsNotTheTroubleOfTheOthers(t *testing.T) {
 	for _, hangs := range []struct {
 		name  string
@@ -115,20 +115,20 @@ func TestRule8AServerThatHangsIsNotTheTroubleOfTheOthers(t *testing.T) {
 				s.mu.Unlock()
 				time.Sleep(12 * time.Second)
 				mustAllBeValid(t, holds)
-				if loss := lostWhy(t, stuck[0]); loss.Why != lease.Unreachable {
-					t.Errorf("without an answer one was lost because %v", &loss)
+				if loss := awaitLoss(t, stuck[0]); loss.Why != lease.Unreachable {
+					t.Errorf("a hold on the hung master was lost for the wrong reason: %v", &loss)
 				}
 			})
 		})
 	}
 }
 
-// Neither holds that were taken together nor those that have waited for the server together are renewed together from then on.
+// Renewals must spread out after a burst of acquisitions and after a stall.
 func TestRenewalsAreSpreadEvenly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var slots [10]atomic.Int64
 		var began atomic.Pointer[time.Time]
-		const window = 10 * time.Second // as long as it takes to renew all
+		const window = 10 * time.Second // one renewal period
 		s := &slowServer{Store: memstore.New(), each: 40 * time.Microsecond, sent: func(string) {
 			if start := began.Load(); start != nil && time.Since(*start) < window {
 				slots[time.Since(*start)*time.Duration(len(slots))/window].Add(1)
@@ -139,7 +139,7 @@ func TestRenewalsAreSpreadEvenly(t *testing.T) {
 		for i := range 10_000 {
 			holds = append(holds, mustLock(t, l, fmt.Sprint("n", i), redlatch.Options{TTL: 30 * time.Second}))
 		}
-		for _, after := range []string{"being taken", "a standstill"} {
+		for _, after := range []string{"acquisition", "a stall"} {
 			time.Sleep(30 * time.Second)
 			now := time.Now()
 			began.Store(&now)
@@ -158,10 +158,10 @@ func TestRenewalsAreSpreadEvenly(t *testing.T) {
 	})
 }
 
-// What only waits to be sent is not waited for, and is not sent any more.
+// Unlock drops a queued renewal instead of waiting for it.
 func TestUnlockWaitsForNoRenewalInTheBacklog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const n, flying = 2000, 1000
+		const n, inFlight = 2000, 1000
 		var unlocked sync.Map
 		s := &slowServer{Store: memstore.New(), sent: func(name string) {
 			if _, ok := unlocked.Load(name); ok {
@@ -188,8 +188,8 @@ func TestUnlockWaitsForNoRenewalInTheBacklog(t *testing.T) {
 			})
 		}
 		work.Wait()
-		if got := atOnce.Load(); got < n-flying || got == n {
-			t.Errorf("%d of %d were unlocked at once, with %d renewals on their way", got, n, flying)
+		if got := atOnce.Load(); got < n-inFlight || got == n {
+			t.Errorf("%d of %d unlocks returned immediately, with %d renewals in flight", got, n, inFlight)
 		}
 		time.Sleep(10 * time.Second)
 	})

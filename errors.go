@@ -13,7 +13,7 @@ import (
 
 // Errors to compare with [errors.Is].
 var (
-	ErrHeld        = errors.New("held by somebody else")       // see HeldError
+	ErrHeld        = errors.New("held by another owner")       // see HeldError
 	ErrSealed      = errors.New("temporarily sealed")          // see SealedError
 	ErrLost        = lease.ErrLost                             // see LostError
 	ErrUnavailable = errors.New("the store is unavailable")    // no response; the call may have taken effect
@@ -94,7 +94,7 @@ func (e *HeldError) Error() string {
 	var b strings.Builder
 	switch {
 	case e.Holder == nil:
-		b.WriteString("held by somebody else")
+		b.WriteString("held by another owner")
 	case e.Holder.ID == "":
 		fmt.Fprintf(&b, "held by another program (value %s)", lease.Abridged(e.Holder.Foreign))
 	default:
@@ -128,12 +128,12 @@ func (e *SealedError) Error() string {
 		by += " (" + lease.Printable(e.Seal.Reason) + ")"
 	}
 	if Taken(e.Seal) {
-		return fmt.Sprintf("closed for %v more by %s, who has broken its last hold", left, by)
+		return fmt.Sprintf("sealed for another %v by %s, who broke the last hold", left, by)
 	}
 	if e.Seal.By != "" {
-		return fmt.Sprintf("closed for %v more: broken by %s, its last holder may still run", left, by)
+		return fmt.Sprintf("sealed for another %v: broken by %s, and the last holder may still be running", left, by)
 	}
-	return fmt.Sprintf("closed for %v more by its last holder", left)
+	return fmt.Sprintf("sealed for another %v by its last holder", left)
 }
 
 func (e *SealedError) Is(target error) bool { return target == ErrSealed }
@@ -166,7 +166,7 @@ func (k *kindError) Error() string   { return k.kind.Error() + ": " + k.err.Erro
 func (k *kindError) Unwrap() []error { return []error{k.kind, k.err} }
 
 // errCallTimeout is the cause of a context that callTimeout ended.
-var errCallTimeout = errors.New("no answer in time")
+var errCallTimeout = errors.New("no response in time")
 
 // timeoutError is a timeout of this package or of the store's client. It does not match
 // context.DeadlineExceeded, because the caller's own context has not expired.

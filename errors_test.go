@@ -14,13 +14,14 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// A store that hangs ends a call at the Locker's own limit. The caller's context lives, and its deadline is not what ended the call.
+// When the Locker's own timeout ends a call, the error must not suggest that the caller's context
+// expired.
 func TestSilenceIsNotTheCallersDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Hour})
 		token := mustLock(t, a, "y", redlatch.Options{TTL: time.Hour}).Token()
-		m.set(func(m *meddler) { m.hung = true })
+		m.set(func(m *faultyStore) { m.hung = true })
 		for what, call := range map[string]func(ctx context.Context) error{
 			"lock":    func(ctx context.Context) error { _, err := a.Lock(ctx, "z", redlatch.Options{}); return err },
 			"try":     func(ctx context.Context) error { _, err := a.TryLock(ctx, "z", redlatch.Options{}); return err },
@@ -31,7 +32,7 @@ func TestSilenceIsNotTheCallersDeadline(t *testing.T) {
 		} {
 			err := call(t.Context())
 			mustBe(t, err, redlatch.ErrUnavailable)
-			if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no answer") {
+			if errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no response") {
 				t.Errorf("%s without a deadline: %v", what, err)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -45,14 +46,14 @@ func TestSilenceIsNotTheCallersDeadline(t *testing.T) {
 		if errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("unlock: %v", err)
 		}
-		m.set(func(m *meddler) { m.hung = false })
+		m.set(func(m *faultyStore) { m.hung = false })
 	})
 }
 
 func TestRule6NoAnswerIsNotHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		for _, call := range map[string]func() error{
 			"lock":    func() error { _, err := a.Lock(t.Context(), "x", redlatch.Options{}); return err },
 			"try":     func() error { _, err := a.TryLock(t.Context(), "x", redlatch.Options{}); return err },
@@ -73,7 +74,7 @@ func TestRule6DeniedIsNotUnavailable(t *testing.T) {
 	mustNotBe(t, err, redlatch.ErrUnavailable, redlatch.ErrHeld)
 }
 
-// failing answers every join with the same error.
+// failing returns the same error from every Join.
 type failing struct {
 	driver.Store
 
@@ -84,7 +85,7 @@ func (f failing) Join(context.Context, string, lease.Claim) (lease.Standing, err
 	return lease.Standing{}, f.err
 }
 
-// Another library's value releases that library's lock: no message may carry it whole.
+// Another library's value is enough to release its lock, so messages must abridge it.
 func TestAForeignTokenIsNotInAnyMessage(t *testing.T) {
 	const token = "3f2504e0-4f89-11d3-9a0c-0305e82c3301"
 	held := &redlatch.HeldError{Holder: &lease.Holder{Foreign: token}}
@@ -123,7 +124,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 			t.Errorf("%d bytes about a name that is too long: %.300q", len(text), text)
 		}
 
-		// fn's error is about another lock than Do's.
+		// fn's error concerns a different lock.
 		inner := mustLock(t, b, "inner", redlatch.Options{})
 		err = a.Do(t.Context(), "outer", redlatch.Options{}, func(ctx context.Context, _ *redlatch.Held) error {
 			_, err := a.TryLock(ctx, "inner", redlatch.Options{})
@@ -146,7 +147,7 @@ func TestErrorsSayWhatToDo(t *testing.T) {
 			}
 		}
 		if name := (lease.Owner{}).String(); name != "another program" {
-			t.Errorf("a holder who does not say who it is: %q", name)
+			t.Errorf("an empty owner is shown as %q", name)
 		}
 	})
 }

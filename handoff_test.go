@@ -34,7 +34,7 @@ func startLock(ctx context.Context, l *redlatch.Locker, o redlatch.Options) <-ch
 func TestLocalWaiterTimesOutWithErrHeld(t *testing.T) {
 	for _, latency := range []time.Duration{0, time.Millisecond, 20 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
-			store := &meddler{Store: memstore.New(), late: latency}
+			store := &faultyStore{Store: memstore.New(), late: latency}
 			var lockers []*redlatch.Locker
 			for range 4 {
 				lockers = append(lockers, locker(t, store, redlatch.Config{}))
@@ -62,7 +62,7 @@ func TestLocalWaiterTimesOutWithErrHeld(t *testing.T) {
 func TestLocalWaiterOnHungStoreTimesOutWithErrUnavailable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
-		m.set(func(m *meddler) { m.hung = true })
+		m.set(func(m *faultyStore) { m.hung = true })
 		o := redlatch.Options{MaxWait: 300 * time.Millisecond}
 		for _, result := range []<-chan lockResult{startLock(t.Context(), a, o), startLock(t.Context(), a, o)} {
 			err := (<-result).err
@@ -76,7 +76,7 @@ func TestSoleLocalWaiterHasTheFenceThatOthersSee(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
-		got := inLine(t, a, 1, redlatch.Options{})
+		got := startWaiters(t, a, 1, redlatch.Options{})
 		mustUnlock(t, first)
 		held := <-got
 		if q, err := b.Inspect(t.Context(), "x"); err != nil || q.Holders()[0].Fence != held.Fence() {
@@ -94,7 +94,7 @@ func TestBreakAcceptsTheFenceOfAHandedOffHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
-		got := inLine(t, a, 2, redlatch.Options{})
+		got := startWaiters(t, a, 2, redlatch.Options{})
 		mustUnlock(t, first)
 		mustUnlock(t, <-got)
 		held := <-got
@@ -164,7 +164,7 @@ func TestWithTokenAllowsHandoffOnlyAfterSuccess(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, _, _ := pair(t)
 				first := mustLock(t, a, "x", redlatch.Options{})
-				got := inLine(t, a, 2, redlatch.Options{})
+				got := startWaiters(t, a, 2, redlatch.Options{})
 				mustUnlock(t, first)
 				held := <-got
 				var used string
@@ -187,10 +187,10 @@ func TestLocalWaiterTimesOutWithErrHeldBetweenTwoClaims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
-		got := inLine(t, a, 1, redlatch.Options{})
+		got := startWaiters(t, a, 1, redlatch.Options{})
 		last := startLock(t.Context(), a, redlatch.Options{MaxWait: time.Second})
 		time.Sleep(time.Second - 5*time.Millisecond)
-		m.set(func(m *meddler) {
+		m.set(func(m *faultyStore) {
 			m.before = func(_ context.Context, verb string) {
 				if verb == "join" {
 					time.Sleep(10 * time.Millisecond)
@@ -212,9 +212,9 @@ func TestFailedFinalPollDoesNotFailOtherWaiters(t *testing.T) {
 		direct := startLock(t.Context(), a, redlatch.Options{})
 		unlimited := startLock(t.Context(), a, redlatch.Options{})
 		limited := startLock(t.Context(), a, redlatch.Options{MaxWait: time.Second})
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		mustBe(t, (<-limited).err, redlatch.ErrHeld)
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		mustUnlock(t, held)
 		mustUnlock(t, (<-direct).held)
 		mustBe(t, (<-unlimited).err, nil)
@@ -238,11 +238,11 @@ func TestRetriedClaimKeepsItsPlace(t *testing.T) {
 		_, b, m := pair(t)
 		a := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait, Owner: redlatch.Owner{Name: "early"}})
 		mustLock(t, b, "x", redlatch.Options{})
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		startLock(t.Context(), a, redlatch.Options{})
 		time.Sleep(time.Second)
 		startLock(t.Context(), b, redlatch.Options{})
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		time.Sleep(2 * time.Second)
 		q := must(b.Inspect(t.Context(), "x"))
 		if first := q.Waiters()[0].Owner.Name; first != "early" {
@@ -256,7 +256,7 @@ func TestResumedFenceWithSeveralLocalWaiters(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, _ := pair(t)
 			first := mustLock(t, a, "x", redlatch.Options{})
-			got := inLine(t, a, 2, redlatch.Options{Confirm: confirm})
+			got := startWaiters(t, a, 2, redlatch.Options{Confirm: confirm})
 			mustUnlock(t, first)
 			held := <-got
 			if q := must(b.Inspect(t.Context(), "x")); !q.Holders()[0].HasFence(held.Fence()) {
@@ -275,7 +275,7 @@ func TestResumedFenceWithSeveralLocalWaiters(t *testing.T) {
 // hotLock returns a hold of "x" that follows enough short holds to make the lock hot.
 func hotLock(t *testing.T, l *redlatch.Locker) *redlatch.Held {
 	held := mustLock(t, l, "x", redlatch.Options{})
-	got := inLine(t, l, 20, redlatch.Options{})
+	got := startWaiters(t, l, 20, redlatch.Options{})
 	for range 20 {
 		mustUnlock(t, held)
 		held = <-got
@@ -301,7 +301,7 @@ func TestDescriptionOnAHotLock(t *testing.T) {
 				held := hotLock(t, a)
 				time.Sleep(tt.delay)
 				tt.o.Note, tt.o.Labels = "mine", map[string]string{"request": "mine"}
-				got := inLine(t, a, 1, tt.o)
+				got := startWaiters(t, a, 1, tt.o)
 				mustUnlock(t, held)
 				held = <-got
 				q := must(b.Inspect(t.Context(), "x"))

@@ -21,7 +21,7 @@ func TestRule4AReleaseThatFailsIsSeenAndCanBeRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		start := time.Now()
 		err := held.Unlock()
 		mustBe(t, err, redlatch.ErrUnavailable)
@@ -30,9 +30,9 @@ func TestRule4AReleaseThatFailsIsSeenAndCanBeRepeated(t *testing.T) {
 			t.Errorf("the release took %v", took)
 		}
 		if held.Valid() {
-			t.Error("valid after a release that may have been carried out")
+			t.Error("valid after a release that may have been applied")
 		}
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		if err := held.Unlock(); err != nil {
 			t.Errorf("repeated: %v", err)
 		}
@@ -45,8 +45,8 @@ func TestRule4TheReleaseOfALostHoldTakesNoTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
-		m.set(func(m *meddler) { m.down = true })
-		lostWhy(t, held)
+		m.set(func(m *faultyStore) { m.down = true })
+		awaitLoss(t, held)
 		start := time.Now()
 		mustBe(t, held.Unlock(), redlatch.ErrLost)
 		if took := time.Since(start); took > time.Second {
@@ -59,10 +59,10 @@ func TestRule5AReplayedReleaseIsSuccessWhileTrustLasts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
-		m.set(func(m *meddler) { m.mute = true })
-		time.AfterFunc(500*time.Millisecond, func() { m.set(func(m *meddler) { m.mute = false }) })
+		m.set(func(m *faultyStore) { m.mute = true })
+		time.AfterFunc(500*time.Millisecond, func() { m.set(func(m *faultyStore) { m.mute = false }) })
 		if err := held.Unlock(); err != nil {
-			t.Errorf("the first reply was lost, the second one said not there: %v", err)
+			t.Errorf("retry after a lost response: %v", err)
 		}
 	})
 }
@@ -78,16 +78,16 @@ func TestRule5AReleaseThatFindsAnotherHolderIsALoss(t *testing.T) {
 		err := held.Unlock()
 		mustBe(t, err, redlatch.ErrLost)
 		if err == nil || !strings.Contains(err.Error(), "bob") {
-			t.Errorf("%v does not say who has it", err)
+			t.Errorf("%v does not name the holder", err)
 		}
 		if !other.Valid() {
-			t.Error("the release of a lost lock took the next one's")
+			t.Error("releasing a lost lock released the next holder's")
 		}
 		mustUnlock(t, other)
 	})
 }
 
-// Somebody has deleted the key, and who took the lock meanwhile has gone again.
+// The key was deleted, and any holder since then has released it.
 func TestRule5AReleaseThatFindsNothingAtFirstSightIsALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
@@ -139,14 +139,13 @@ func TestUnlockTwiceFromAnotherGoroutineAndAfterClose(t *testing.T) {
 	})
 }
 
-// A release takes as long as the store lets it. Whoever asks the hold meanwhile, or asks for its
-// name with little time, does not wait for that.
+// A slow release must not block the hold's methods or a short acquisition of the same name.
 func TestCallsDoNotWaitForARelease(t *testing.T) {
-	m := &meddler{Store: memstore.New()}
+	m := &faultyStore{Store: memstore.New()}
 	l := locker(t, m, redlatch.Config{})
 	held := mustLock(t, l, "x", redlatch.Options{})
 	leaving, answer := make(chan struct{}), make(chan struct{})
-	m.set(func(m *meddler) {
+	m.set(func(m *faultyStore) {
 		m.before = func(_ context.Context, verb string) {
 			if verb == "leave" {
 				leaving <- struct{}{}
@@ -161,26 +160,26 @@ func TestCallsDoNotWaitForARelease(t *testing.T) {
 	go func() {
 		defer close(asked)
 		if held.Valid() {
-			t.Error("it is valid while it is released")
+			t.Error("valid during the release")
 		}
 		if _, err := l.TryLock(held.Context(), "x", redlatch.Options{}); err == nil {
-			t.Error("got while it is released")
+			t.Error("acquired during the release")
 		}
 		ctx := context.WithoutCancel(held.Context()) // it has the hold's values
 		if _, err := l.TryLock(ctx, "x", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
-			t.Errorf("while it is released: %v", err)
+			t.Errorf("during the release: %v", err)
 		}
 	}()
 	select {
 	case <-asked:
-	case <-time.After(patience):
-		t.Error("a call waits for the release")
+	case <-time.After(hangTimeout):
+		t.Error("a call is blocked by the release")
 	}
-	m.set(func(m *meddler) { m.before = nil })
+	m.set(func(m *faultyStore) { m.before = nil })
 	close(answer)
 	<-asked
 	err := <-unlocked
-	if errors.Is(err, redlatch.ErrUnavailable) { // all of this has taken longer than a release waits
+	if errors.Is(err, redlatch.ErrUnavailable) { // the release timed out on a slow machine
 		err = held.Unlock()
 	}
 	if err != nil {
@@ -188,13 +187,13 @@ func TestCallsDoNotWaitForARelease(t *testing.T) {
 	}
 }
 
-// Nor for a renewal that the release waits for.
+// The context is canceled before the release waits for a renewal in flight.
 func TestTheContextEndsWhileTheReleaseWaitsForARenewal(t *testing.T) {
-	m := &meddler{Store: memstore.New()}
+	m := &faultyStore{Store: memstore.New()}
 	l := locker(t, m, redlatch.Config{})
-	held := mustLock(t, l, "x", redlatch.Options{TTL: time.Hour}) // no other renewal comes
+	held := mustLock(t, l, "x", redlatch.Options{TTL: time.Hour}) // no automatic renewal is due
 	renewing, answer := make(chan struct{}), make(chan struct{})
-	m.set(func(m *meddler) {
+	m.set(func(m *faultyStore) {
 		m.before = func(_ context.Context, verb string) {
 			if verb == "renew" {
 				close(renewing)
@@ -204,7 +203,7 @@ func TestTheContextEndsWhileTheReleaseWaitsForARenewal(t *testing.T) {
 	})
 	var calls sync.WaitGroup
 	calls.Go(func() {
-		if err := held.Renew(t.Context(), 0); !errors.Is(err, redlatch.ErrUnavailable) { // which it is after 5 s
+		if err := held.Renew(t.Context(), 0); !errors.Is(err, redlatch.ErrUnavailable) { // it times out after 5 s
 			mustBe(t, err, redlatch.ErrNotHeld)
 		}
 	})
@@ -216,20 +215,19 @@ func TestTheContextEndsWhileTheReleaseWaitsForARenewal(t *testing.T) {
 	})
 	select {
 	case <-held.Context().Done():
-	case <-time.After(patience):
-		t.Error("the context goes on until the renewal is answered")
+	case <-time.After(hangTimeout):
+		t.Error("the context was not canceled while the renewal was in flight")
 	}
 	close(answer)
 	calls.Wait()
 }
 
-// A renewal by hand has all the time that its caller gives it, and a server that hangs
-// takes it. Who unlocks beside it waits for neither.
+// An explicit renewal can block for its whole timeout on a hung server.
 func TestUnlockDoesNotWaitForARenewalByHand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
-		m.set(func(m *meddler) { m.hung = true })
+		m.set(func(m *faultyStore) { m.hung = true })
 		renewed := make(chan error, 1)
 		go func() { renewed <- held.Renew(t.Context(), 0) }()
 		synctest.Wait()
@@ -239,7 +237,7 @@ func TestUnlockDoesNotWaitForARenewalByHand(t *testing.T) {
 			t.Errorf("Unlock took %v", took)
 		}
 		mustBe(t, <-renewed, redlatch.ErrNotHeld)
-		m.set(func(m *meddler) { m.hung = false })
+		m.set(func(m *faultyStore) { m.hung = false })
 	})
 }
 
@@ -249,21 +247,20 @@ func TestAReleaseIsTriedUntilItIsForGood(t *testing.T) {
 		held := mustLock(t, locker(t, u, redlatch.Config{}), "x", redlatch.Options{})
 		mustUnlock(t, held)
 		if left := time.Until(u.until); left > 0 {
-			t.Errorf("it was told to be released %v too early", left)
+			t.Errorf("Unlock returned %v before the release was replicated", left)
 		}
 	})
 }
 
-// A release that cannot be made good in time is told so, and is not tried in the background
-// as one is that nobody has heard of: the lock is not held there.
+// An unreplicated release is reported but not retried in the background, because it was applied.
 func TestAReleaseThatIsNotForGoodIsAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := &undoable{Store: memstore.New(), until: time.Now().Add(time.Hour)}
 		held := mustLock(t, locker(t, u, redlatch.Config{}), "x", redlatch.Options{TTL: time.Minute})
 		err := held.Unlock()
-		mustBe(t, err, redlatch.ErrUnavailable, errNotForGood)
+		mustBe(t, err, redlatch.ErrUnavailable, errUnreplicated)
 		if strings.Contains(err.Error(), "stays locked") {
-			t.Errorf("it is said to be locked still: %v", err)
+			t.Errorf("the error claims that the lock is still held: %v", err)
 		}
 		leaves := u.leaves.Load()
 		time.Sleep(10 * time.Second)
@@ -276,7 +273,7 @@ func TestAReleaseThatIsNotForGoodIsAnError(t *testing.T) {
 	})
 }
 
-// What the first answer says of a lock that is lost counts, though it is not for good.
+// A loss in the first response counts, even if that release was not replicated.
 func TestALostHoldIsToldThoughItsReleaseIsNotForGood(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := &undoable{Store: memstore.New(), until: time.Now().Add(time.Hour)}
@@ -285,7 +282,7 @@ func TestALostHoldIsToldThoughItsReleaseIsNotForGood(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := u.Store.Leave(t.Context(), "x", q.Holders()[0].ID, 0, lease.Seal{}); err != nil { // no notice: it is a release
+		if _, err := u.Store.Leave(t.Context(), "x", q.Holders()[0].ID, 0, lease.Seal{}); err != nil { // a release sends no notice
 			t.Fatal(err)
 		}
 		other := mustLock(t, locker(t, u.Store, redlatch.Config{}), "x", redlatch.Options{})
@@ -294,7 +291,7 @@ func TestALostHoldIsToldThoughItsReleaseIsNotForGood(t *testing.T) {
 	})
 }
 
-// undoable is a store whose leaves are carried out, and for a while not for good.
+// undoable is a store that applies releases but temporarily cannot replicate them.
 type undoable struct {
 	driver.Store
 
@@ -306,12 +303,12 @@ func (u *undoable) Leave(ctx context.Context, name, id string, ticket uint64, s 
 	u.leaves.Add(1)
 	st, err := u.Store.Leave(ctx, name, id, ticket, s)
 	if err == nil && time.Now().Before(u.until) {
-		err = &driver.Fault{Kind: driver.Unavailable, Err: errNotForGood, Done: true}
+		err = &driver.Fault{Kind: driver.Unavailable, Err: errUnreplicated, Done: true}
 	}
 	return st, err
 }
 
-var errNotForGood = errors.New("only 1 of 2 replicas have it")
+var errUnreplicated = errors.New("only 1 of 2 replicas have it")
 
 func TestRenewByHand(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -323,7 +320,7 @@ func TestRenewByHand(t *testing.T) {
 		}
 		time.Sleep(9 * ttl)
 		if !held.Valid() {
-			t.Error("lost before the renewed lease was over")
+			t.Error("lost before the renewed lease expired")
 		}
 		if err := held.Renew(t.Context(), time.Nanosecond); !errors.Is(err, redlatch.ErrInvalid) {
 			t.Errorf("a TTL of a nanosecond: %v", err)
@@ -332,7 +329,7 @@ func TestRenewByHand(t *testing.T) {
 		mustBe(t, held.Renew(t.Context(), 0), redlatch.ErrNotHeld)
 
 		held = mustLock(t, b, "x", redlatch.Options{TTL: ttl})
-		if err := held.Renew(t.Context(), 100*ttl); err != nil { // for good
+		if err := held.Renew(t.Context(), 100*ttl); err != nil { // also sets the TTL of later renewals
 			t.Fatal(err)
 		}
 		if err := held.Renew(t.Context(), time.Second); err != nil { // does not shorten
@@ -342,8 +339,8 @@ func TestRenewByHand(t *testing.T) {
 			t.Errorf("a shorter renewal left %v", left)
 		}
 		mustUnlock(t, held)
-		m.set(func(m *meddler) { m.down = true })
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = false })
 	})
 }
 
@@ -355,13 +352,13 @@ func TestARenewalThatIsRefusedChangesNothing(t *testing.T) {
 		mustBe(t, held.Renew(t.Context(), 100*time.Millisecond), redlatch.ErrInvalid)
 		time.Sleep(5 * ttl)
 		if !held.Valid() {
-			t.Errorf("it is not renewed as before: %v", context.Cause(held.Context()))
+			t.Errorf("automatic renewal stopped: %v", context.Cause(held.Context()))
 		}
 		mustUnlock(t, held)
 	})
 }
 
-// capped refuses leases that are longer than it has.
+// capped is a store that rejects long leases.
 type capped struct{ driver.Store }
 
 func (c capped) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
@@ -371,7 +368,7 @@ func (c capped) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	return c.Store.Renew(ctx, refs)
 }
 
-// Whatever context the work was given looks at the clock when it is asked.
+// Every context derived for a hold checks the clock in Err.
 func TestRule2EveryContextOfAHoldEndsAcrossASuspend(t *testing.T) {
 	for name, work := range map[string]func(l *redlatch.Locker, ctx context.Context, f func(context.Context)) error{
 		"Do": func(l *redlatch.Locker, ctx context.Context, f func(context.Context)) error {
@@ -403,7 +400,7 @@ func TestRule2EveryContextOfAHoldEndsAcrossASuspend(t *testing.T) {
 				defer cancel()
 				err := work(a, ctx, func(ctx context.Context) {
 					if ctx.Err() != nil {
-						t.Errorf("it begins with %v", ctx.Err())
+						t.Errorf("initial error: %v", ctx.Err())
 					}
 					synctest.Wait()
 					elapsed.Sleep(time.Hour)
@@ -417,7 +414,7 @@ func TestRule2EveryContextOfAHoldEndsAcrossASuspend(t *testing.T) {
 	}
 }
 
-// early is a store whose leases are older than the holds: it has them in stock, or its answer has waited for a message.
+// early is a store whose leases start before their holds, as with pooled leases or delayed grants.
 type early struct{ driver.Store }
 
 func (e early) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
@@ -426,14 +423,14 @@ func (e early) Join(ctx context.Context, name string, c lease.Claim) (lease.Stan
 	return st, err
 }
 
-// What is counted from the beginning of a hold does not begin with its lease.
+// MaxHold and HoldAtLeast count from the start of the hold, not of its lease.
 func TestAHoldBeginsWhenTheLockIsGot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		a, b := locker(t, early{store}, redlatch.Config{}), locker(t, store, redlatch.Config{})
 		began := time.Now()
 		held := mustLock(t, a, "most", redlatch.Options{MaxHold: 10 * time.Second})
-		if loss := lostWhy(t, held); loss.Why != lease.HeldTooLong || time.Since(began) != 10*time.Second {
+		if loss := awaitLoss(t, held); loss.Why != lease.HeldTooLong || time.Since(began) != 10*time.Second {
 			t.Errorf("a MaxHold of 10s ended after %v: %+v", time.Since(began), loss)
 		}
 		mustBe(t, held.Unlock(), redlatch.ErrLost)
@@ -442,7 +439,7 @@ func TestAHoldBeginsWhenTheLockIsGot(t *testing.T) {
 		mustUnlock(t, mustLock(t, a, "least", redlatch.Options{HoldAtLeast: 10 * time.Second}))
 		mustUnlock(t, mustLock(t, b, "least", redlatch.Options{}))
 		if took := time.Since(began); took < 10*time.Second {
-			t.Errorf("a HoldAtLeast of 10s let the next one in after %v", took)
+			t.Errorf("a HoldAtLeast of 10s ended after %v", took)
 		}
 	})
 }

@@ -14,58 +14,57 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// patience is for tests outside of a bubble: only a hang reaches it, however busy the machine is.
-const patience = time.Minute
+// hangTimeout is for tests in real time. It is long enough that only a hang reaches it.
+const hangTimeout = time.Minute
 
 var errDown = errors.New("connection refused")
 
-// meddler is a store whose calls can be delayed, lost before they take effect, or
-// robbed of their reply. The zero meddler of a store changes nothing.
-type meddler struct {
+// faultyStore can delay calls, drop them, or drop their responses. By default it does nothing.
+type faultyStore struct {
 	driver.Store
 
-	mu     sync.Mutex
-	down   bool                                   // calls fail before they reach the store
-	mute   bool                                   // calls reach the store, their replies are lost
-	hung   bool                                   // calls wait for their ctx to end and do nothing
-	deaf   bool                                   // a Locker that is made now hears no notices
-	before func(ctx context.Context, verb string) // runs ahead of a call
-	late   time.Duration                          // replies take that long
-	again  bool                                   // a call may be sent again by itself, and come later
-	renews atomic.Int64
-	refs   atomic.Int64
-	joins  atomic.Int64
-	leaves atomic.Int64
+	mu        sync.Mutex
+	down      bool                                   // calls fail before they reach the store
+	mute      bool                                   // calls are applied, but their responses are lost
+	hung      bool                                   // calls block until their context ends
+	noNotices bool                                   // new Lockers receive no notices
+	before    func(ctx context.Context, verb string) // runs before each call
+	late      time.Duration                          // response delay
+	again     bool                                   // the client may send duplicate calls
+	renews    atomic.Int64
+	refs      atomic.Int64
+	joins     atomic.Int64
+	leaves    atomic.Int64
 }
 
-func (m *meddler) Join(ctx context.Context, name string, c lease.Claim) (st lease.Standing, err error) {
+func (m *faultyStore) Join(ctx context.Context, name string, c lease.Claim) (st lease.Standing, err error) {
 	m.joins.Add(1)
-	if lost := m.meddle(ctx, "join", func() { st, err = m.Store.Join(ctx, name, c) }); lost != nil {
+	if lost := m.inject(ctx, "join", func() { st, err = m.Store.Join(ctx, name, c) }); lost != nil {
 		return lease.Standing{}, lost
 	}
 	st.Once = st.Once && !m.again
 	return st, err
 }
 
-func (m *meddler) Leave(ctx context.Context, name, id string, ticket uint64, s lease.Seal) (st lease.Standing, err error) {
+func (m *faultyStore) Leave(ctx context.Context, name, id string, ticket uint64, s lease.Seal) (st lease.Standing, err error) {
 	m.leaves.Add(1)
-	if lost := m.meddle(ctx, "leave", func() { st, err = m.Store.Leave(ctx, name, id, ticket, s) }); lost != nil {
+	if lost := m.inject(ctx, "leave", func() { st, err = m.Store.Leave(ctx, name, id, ticket, s) }); lost != nil {
 		return lease.Standing{}, lost
 	}
 	return st, err
 }
 
-func (m *meddler) Notify(f func(driver.Notice)) (stop func()) {
-	if m.deaf {
+func (m *faultyStore) Notify(f func(driver.Notice)) (stop func()) {
+	if m.noNotices {
 		return func() {}
 	}
 	return m.Store.Notify(f)
 }
 
-func (m *meddler) Renew(ctx context.Context, refs []driver.Ref) (outs []driver.Outcome) {
+func (m *faultyStore) Renew(ctx context.Context, refs []driver.Ref) (outs []driver.Outcome) {
 	m.renews.Add(1)
 	m.refs.Add(int64(len(refs)))
-	if lost := m.meddle(ctx, "renew", func() { outs = m.Store.Renew(ctx, refs) }); lost != nil {
+	if lost := m.inject(ctx, "renew", func() { outs = m.Store.Renew(ctx, refs) }); lost != nil {
 		outs = make([]driver.Outcome, len(refs))
 		for i := range outs {
 			outs[i].Err = lost
@@ -74,8 +73,8 @@ func (m *meddler) Renew(ctx context.Context, refs []driver.Ref) (outs []driver.O
 	return outs
 }
 
-// meddle does what is set for a call around op.
-func (m *meddler) meddle(ctx context.Context, verb string, op func()) error {
+// inject runs op with the configured faults.
+func (m *faultyStore) inject(ctx context.Context, verb string, op func()) error {
 	m.mu.Lock()
 	before := m.before
 	m.mu.Unlock()
@@ -106,7 +105,7 @@ func (m *meddler) meddle(ctx context.Context, verb string, op func()) error {
 	return nil
 }
 
-func (m *meddler) set(change func(m *meddler)) {
+func (m *faultyStore) set(change func(m *faultyStore)) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	change(m)
@@ -127,18 +126,17 @@ func locker(t *testing.T, store driver.Store, cfg redlatch.Config) *redlatch.Loc
 	return l
 }
 
-// pair is two lockers of two processes on one store; the first one's calls can be
-// meddled with.
-func pair(t *testing.T) (a, b *redlatch.Locker, m *meddler) {
+// pair returns two Lockers on one store. Faults affect only the first.
+func pair(t *testing.T) (a, b *redlatch.Locker, m *faultyStore) {
 	t.Helper()
 	store := memstore.New()
-	m = &meddler{Store: store}
+	m = &faultyStore{Store: store}
 	a = locker(t, m, redlatch.Config{Owner: redlatch.Owner{Name: "alice", PID: 1}})
 	b = locker(t, store, redlatch.Config{Owner: redlatch.Owner{Name: "bob", PID: 2}})
 	return a, b, m
 }
 
-// A lease short enough for its end to be played, in virtual time.
+// ttl is a short lease for tests in virtual time.
 const ttl = 3 * time.Second
 
 func trustOf(ttl time.Duration) time.Duration { return ttl - lease.Drift(ttl) }
@@ -168,12 +166,12 @@ func mustUnlock(t *testing.T, held interface{ Unlock() error }) {
 	}
 }
 
-// mustBe checks that err is each of the targets.
+// mustBe checks that err matches all targets.
 func mustBe(t *testing.T, err error, targets ...error) {
 	t.Helper()
 	for _, target := range targets {
 		if !errors.Is(err, target) {
-			t.Errorf("error is %v, want one that is %v", err, target)
+			t.Errorf("got error %v, want %v", err, target)
 		}
 	}
 }
@@ -182,12 +180,12 @@ func mustNotBe(t *testing.T, err error, targets ...error) {
 	t.Helper()
 	for _, target := range targets {
 		if errors.Is(err, target) {
-			t.Errorf("error is %v, must not be %v", err, target)
+			t.Errorf("got error %v, which must not match %v", err, target)
 		}
 	}
 }
 
-// mustEnd waits for the end of a context, in a bubble, whose time costs nothing.
+// mustEnd waits in virtual time for ctx to end.
 func mustEnd(t *testing.T, ctx context.Context) {
 	t.Helper()
 	select {
@@ -197,8 +195,8 @@ func mustEnd(t *testing.T, ctx context.Context) {
 	}
 }
 
-// lostWhy waits until held's context ends and says why.
-func lostWhy(t *testing.T, held *redlatch.Held) lease.Loss {
+// awaitLoss waits for held's context to end and returns the loss.
+func awaitLoss(t *testing.T, held *redlatch.Held) lease.Loss {
 	t.Helper()
 	mustEnd(t, held.Context())
 	var lost *redlatch.LostError
@@ -208,12 +206,12 @@ func lostWhy(t *testing.T, held *redlatch.Held) lease.Loss {
 	return lost.Loss
 }
 
-// mustBeFreeSoon is for a store that has just begun to answer again: what was to be taken out is gone.
+// mustBeFreeSoon checks that stale claims are removed promptly after the store recovers.
 func mustBeFreeSoon(t *testing.T, l *redlatch.Locker, name string) {
 	t.Helper()
 	healed := time.Now()
 	mustUnlock(t, mustLock(t, l, name, redlatch.Options{}))
 	if took := time.Since(healed); took > 200*time.Millisecond {
-		t.Errorf("something was left there for %v after the store answered again", took)
+		t.Errorf("a stale claim remained for %v after the store recovered", took)
 	}
 }

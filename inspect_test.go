@@ -18,9 +18,9 @@ func TestBreakKeepsTheNameClosedUntilTheHolderStops(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
 		_, err := b.Break(t.Context(), "x", redlatch.BreakOptions{Fence: held.Fence() + 1})
-		mustBe(t, err, redlatch.ErrHeld) // compare-and-break: another hold was meant
+		mustBe(t, err, redlatch.ErrHeld) // the fence does not match
 		if !held.Valid() {
-			t.Error("a break of another hold hit this one")
+			t.Error("a break with another fence ended this hold")
 		}
 		start := time.Now()
 		if _, err := b.Break(t.Context(), "x", redlatch.BreakOptions{Fence: held.Fence(), Reason: "r"}); err != nil {
@@ -29,36 +29,36 @@ func TestBreakKeepsTheNameClosedUntilTheHolderStops(t *testing.T) {
 		_, err = b.TryLock(t.Context(), "x", redlatch.Options{})
 		mustBe(t, err, redlatch.ErrSealed)
 
-		lostWhy(t, held)
-		mustBe(t, held.Unlock(), redlatch.ErrLost) // the answer: the name opens
+		awaitLoss(t, held)
+		mustBe(t, held.Unlock(), redlatch.ErrLost) // acknowledges the break and removes the seal
 		other, err := b.TryLock(t.Context(), "x", redlatch.Options{})
 		if err != nil {
-			t.Fatalf("closed though the victim has answered: %v", err)
+			t.Fatalf("still sealed after the victim's acknowledgement: %v", err)
 		}
 		if took := time.Since(start); took > 30*time.Second {
-			t.Errorf("the holder was told after %v", took)
+			t.Errorf("the holder was notified after %v", took)
 		}
 		mustUnlock(t, other)
 
 		held = mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
-		m.set(func(m *meddler) { m.down = true }) // the victim hears nothing
+		m.set(func(m *faultyStore) { m.down = true }) // the victim is partitioned
 		start = time.Now()
 		if _, err := b.Break(t.Context(), "x", redlatch.BreakOptions{}); err != nil {
 			t.Fatal(err)
 		}
 		other = mustLock(t, b, "x", redlatch.Options{})
 		if held.Valid() {
-			t.Errorf("two hold it %v after the break", time.Since(start))
+			t.Errorf("two holders %v after the break", time.Since(start))
 		}
 		mustUnlock(t, other)
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		_, err = b.Break(t.Context(), "x", redlatch.BreakOptions{})
 		mustBe(t, err, redlatch.ErrNotHeld)
 	})
 }
 
-// Nothing but the message ends these holds: no renewal is due, and the second one is
-// never renewed at all, also not by the question whether it is still there.
+// Only the notice can end these holds: no renewal is due. The second has NoRenew, so the check
+// after the notice must not extend it.
 func TestABrokenHoldEndsAtOnceAndKnowsWhy(t *testing.T) {
 	for _, o := range []redlatch.BreakOptions{{}, {Now: true}, {Take: time.Minute}} {
 		for _, noRenew := range []bool{false, true} {
@@ -70,20 +70,20 @@ func TestABrokenHoldEndsAtOnceAndKnowsWhy(t *testing.T) {
 				if _, err := b.Break(t.Context(), "x", o); err != nil {
 					t.Fatal(err)
 				}
-				loss := lostWhy(t, held)
+				loss := awaitLoss(t, held)
 				if loss.Why != lease.Broken || loss.By != "carol" || loss.Reason != "deploy stuck" {
 					t.Errorf("now %v: lost because %v, want broken by carol", o.Now, &loss)
 				}
 				if took := time.Since(start); took != 0 {
-					t.Errorf("now %v: told after %v", o.Now, took)
+					t.Errorf("now %v: notified after %v", o.Now, took)
 				}
 				other, err := b.TryLock(t.Context(), "x", redlatch.Options{})
 				if got := err == nil; got != o.Now {
-					t.Errorf("now %v: the name is free before the holder has answered: %v", o.Now, err)
+					t.Errorf("now %v: the lock is free before the holder's acknowledgement: %v", o.Now, err)
 				} else if got {
 					mustUnlock(t, other)
 				}
-				_ = held.Unlock() // the answer
+				_ = held.Unlock() // acknowledges the break
 			})
 		}
 	}
@@ -107,7 +107,7 @@ func TestBreakNowOpensWhatABreakHasClosed(t *testing.T) {
 	})
 }
 
-// What --take closes for an hour may be open to a holder that stops within a minute.
+// The result must report the victim's remaining lease, not the duration of Take.
 func TestBreakNowOfATakenNameKnowsItsHolder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -147,18 +147,18 @@ func TestBreakWithTakeKeepsTheNameClosed(t *testing.T) {
 		if err != nil || broken.Ticket != held.Fence() || broken.Left <= 0 || broken.Left > time.Minute {
 			t.Fatalf("broken %+v, %v", broken, err)
 		}
-		mustBe(t, b.Reopen(t.Context(), "x", "ops"), redlatch.ErrSealed) // its holder may still be at work
-		if loss := lostWhy(t, held); loss.Why != lease.Broken || loss.By != "ops" || loss.Reason != "r" {
-			t.Errorf("the holder is told %+v", loss)
+		mustBe(t, b.Reopen(t.Context(), "x", "ops"), redlatch.ErrSealed) // the victim may still be running
+		if loss := awaitLoss(t, held); loss.Why != lease.Broken || loss.By != "ops" || loss.Reason != "r" {
+			t.Errorf("the holder's loss is %+v", loss)
 		}
 		mustBe(t, held.Unlock(), redlatch.ErrLost)
 		time.Sleep(2 * time.Minute)
 		_, err = a.TryLock(t.Context(), "x", redlatch.Options{})
 		mustBe(t, err, redlatch.ErrSealed)
-		mustBe(t, b.Reopen(t.Context(), "x", "somebody else"), redlatch.ErrSealed)
+		mustBe(t, b.Reopen(t.Context(), "x", "another operator"), redlatch.ErrSealed)
 		select {
 		case <-waits:
-			t.Fatalf("somebody who waited got it %v after it was taken", time.Since(start))
+			t.Fatalf("a waiter acquired the lock %v after the takeover", time.Since(start))
 		default:
 		}
 		if err := b.Reopen(t.Context(), "x", "ops"); err != nil {
@@ -173,11 +173,11 @@ func TestBreakWithTakeKeepsTheNameClosed(t *testing.T) {
 		if _, err := b.Break(t.Context(), "x", redlatch.BreakOptions{Take: time.Second}); err != nil {
 			t.Fatal(err)
 		}
-		lostWhy(t, held)
+		awaitLoss(t, held)
 		start = time.Now()
 		mustUnlock(t, mustLock(t, b, "x", redlatch.Options{}))
 		if !held.Until().Before(time.Now()) {
-			t.Errorf("it opens %v after the break, while its holder's lease runs", time.Since(start))
+			t.Errorf("reopened %v after the break, before the victim's lease expired", time.Since(start))
 		}
 	})
 }
@@ -192,7 +192,7 @@ func TestABreakOfAHoldThatWasSeenHitsNoLaterOne(t *testing.T) {
 		}
 		seen := q.Holders()[0]
 		if seen.Fence != held.Fence() {
-			t.Errorf("its fence is %d, and %d is seen", held.Fence(), seen.Fence)
+			t.Errorf("the fence is %d, but Inspect shows %d", held.Fence(), seen.Fence)
 		}
 		mustUnlock(t, held)
 		later := mustLock(t, a, "x", redlatch.Options{})
@@ -202,16 +202,17 @@ func TestABreakOfAHoldThatWasSeenHitsNoLaterOne(t *testing.T) {
 	})
 }
 
-// What was taken opens when the time is over and the holder has answered, or its lease is over.
+// The lock reopens once Take has passed and the victim has acknowledged the break or its lease has
+// expired.
 func TestWhatWasTakenOpensWhenItsHolderHasAnswered(t *testing.T) {
 	for _, c := range []struct {
-		take, answers, opens time.Duration // after the break
+		take, acks, opens time.Duration // after the break
 	}{
-		{take: 5 * time.Second, answers: time.Second, opens: 5 * time.Second},
-		{take: 5 * time.Second, answers: 20 * time.Second, opens: 20 * time.Second},
-		{take: 5 * time.Second, answers: 2 * time.Minute, opens: time.Minute},
-		{take: 10 * time.Minute, answers: time.Second, opens: 10 * time.Minute},
-		{take: 10 * time.Minute, answers: 11 * time.Minute, opens: 10 * time.Minute},
+		{take: 5 * time.Second, acks: time.Second, opens: 5 * time.Second},
+		{take: 5 * time.Second, acks: 20 * time.Second, opens: 20 * time.Second},
+		{take: 5 * time.Second, acks: 2 * time.Minute, opens: time.Minute},
+		{take: 10 * time.Minute, acks: time.Second, opens: 10 * time.Minute},
+		{take: 10 * time.Minute, acks: 11 * time.Minute, opens: 10 * time.Minute},
 	} {
 		for _, how := range []string{"unlocks", "releases"} {
 			synctest.Test(t, func(t *testing.T) {
@@ -222,7 +223,7 @@ func TestWhatWasTakenOpensWhenItsHolderHasAnswered(t *testing.T) {
 					t.Fatal(err)
 				}
 				ctx := t.Context()
-				answered := time.AfterFunc(c.answers, func() {
+				answered := time.AfterFunc(c.acks, func() {
 					if how == "unlocks" {
 						_ = held.Unlock()
 					} else {
@@ -231,7 +232,7 @@ func TestWhatWasTakenOpensWhenItsHolderHasAnswered(t *testing.T) {
 				})
 				next := mustLock(t, b, "x", redlatch.Options{})
 				if took := time.Since(start); took < c.opens || took > c.opens+time.Second {
-					t.Errorf("taken for %v from a holder that %s after %v: open after %v, want %v", c.take, how, c.answers, took, c.opens)
+					t.Errorf("taken for %v from a holder that %s after %v: open after %v, want %v", c.take, how, c.acks, took, c.opens)
 				}
 				mustUnlock(t, next)
 				answered.Stop()
@@ -276,7 +277,7 @@ func TestABreakThatIsSentTwiceIsOne(t *testing.T) {
 	})
 }
 
-// twice is a store whose client sends a leave again when its answer is lost.
+// twice is a store whose client repeats a Leave, as after a lost response.
 type twice struct{ driver.Store }
 
 func (s twice) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
@@ -298,7 +299,7 @@ func TestReleaseByToken(t *testing.T) {
 			t.Fatal(err)
 		}
 		mustBe(t, b.Release(t.Context(), "x", token), redlatch.ErrNotHeld)
-		mustBe(t, held.Unlock(), redlatch.ErrLost) // its own process is told
+		mustBe(t, held.Unlock(), redlatch.ErrLost) // the original holder sees a loss
 		other := mustLock(t, b, "x", redlatch.Options{TTL: time.Minute})
 		mustBe(t, b.Release(t.Context(), "x", token), redlatch.ErrHeld)
 		if !other.Valid() || other.Renew(t.Context(), 0) != nil {
@@ -309,21 +310,21 @@ func TestReleaseByToken(t *testing.T) {
 		}
 		_, err := a.TryLock(t.Context(), "x", redlatch.Options{})
 		mustBe(t, err, redlatch.ErrSealed)
-		mustBe(t, a.Release(t.Context(), "x", other.Token()), redlatch.ErrNotHeld) // that was the answer
+		mustBe(t, a.Release(t.Context(), "x", other.Token()), redlatch.ErrNotHeld) // acknowledges the break
 		mustBe(t, other.Unlock(), redlatch.ErrLost)
 		mustUnlock(t, mustLock(t, a, "x", redlatch.Options{}))
 	})
 }
 
-// A script may have cut the token's end off, or have another lock's ticket in it.
+// A script may truncate a token or combine it with another lock's ticket.
 func TestATokenCountsWhole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
 		other := tokenOf(t, held)
 		other = lease.Token{ID: other.ID, Ticket: other.Ticket + 1, Owner: other.Owner}
-		for says, token := range map[string]string{"its end is cut off": held.Token()[:len(held.Token())-1], "another ticket": other.String()} {
-			t.Log(says)
+		for desc, token := range map[string]string{"truncated": held.Token()[:len(held.Token())-1], "another ticket": other.String()} {
+			t.Log(desc)
 			mustBe(t, b.Release(t.Context(), "x", token), redlatch.ErrHeld)
 			_, err := b.Resume(t.Context(), "x", token, redlatch.Options{})
 			mustBe(t, err, redlatch.ErrLost)
@@ -336,17 +337,17 @@ func TestATokenCountsWhole(t *testing.T) {
 }
 
 func TestReleasingAShareAgainIsHarmless(t *testing.T) {
-	for says, o := range map[string]redlatch.Options{"a reader": {Shared: true}, "a permit": {Slots: 3}} {
+	for desc, o := range map[string]redlatch.Options{"a reader": {Shared: true}, "a permit": {Slots: 3}} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, _ := pair(t)
 			before, share, after := mustLock(t, a, "x", o), mustLock(t, a, "x", o), mustLock(t, a, "x", o)
 			if err := b.Release(t.Context(), "x", share.Token()); err != nil {
-				t.Fatalf("%s: %v", says, err)
+				t.Fatalf("%s: %v", desc, err)
 			}
 			mustBe(t, b.Release(t.Context(), "x", share.Token()), redlatch.ErrNotHeld)
 			_, err := b.Resume(t.Context(), "x", share.Token(), redlatch.Options{})
 			if lost := new(redlatch.LostError); !errors.As(err, &lost) || lost.Loss.Why != lease.Vanished {
-				t.Errorf("%s that was released is taken up again: %v", says, err)
+				t.Errorf("resuming %s after its release: %v", desc, err)
 			}
 			mustBe(t, share.Unlock(), redlatch.ErrLost)
 			mustUnlock(t, before)
@@ -391,7 +392,7 @@ func TestResumeTakesAHoldUp(t *testing.T) {
 	})
 }
 
-// A renewal never shortens a lease: a hold that is resumed lasts as long as the lease does.
+// A renewal never shortens a lease, so a resumed hold can outlast its own TTL.
 func TestResumeTrustsTheLeaseThatThereIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -405,22 +406,22 @@ func TestResumeTrustsTheLeaseThatThereIs(t *testing.T) {
 		}
 		time.Sleep(30 * time.Minute)
 		if !again.Valid() {
-			t.Errorf("it has ended after half of its lease: %v", context.Cause(again.Context()))
+			t.Errorf("the hold ended halfway through its lease: %v", context.Cause(again.Context()))
 		}
 		mustUnlock(t, again)
 		mustBe(t, held.Unlock(), redlatch.ErrLost)
 	})
 }
 
-// As with Lock: somebody else may have had the name when the answer came.
+// As with Lock, the lock may have another holder by the time the response arrives.
 func TestResumeByAnAnswerThatComesTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, b, "x", redlatch.Options{TTL: ttl})
-		m.set(func(m *meddler) { m.late = 2 * time.Second })
+		m.set(func(m *faultyStore) { m.late = 2 * time.Second })
 		_, err := a.Resume(t.Context(), "x", held.Token(), redlatch.Options{TTL: time.Second})
 		mustBe(t, err, redlatch.ErrUnavailable)
-		m.set(func(m *meddler) { m.late = 0 })
+		m.set(func(m *faultyStore) { m.late = 0 })
 		mustUnlock(t, held)
 	})
 }

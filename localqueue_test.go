@@ -18,10 +18,10 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-var lineGames = flag.Int("line-games", 50, "how many games of lines are played")
+var queueRuns = flag.Int("queue-runs", 50, "number of randomized local queue runs")
 
-// inLine lets so many goroutines ask for the lock, one after the other, and returns where the holds arrive.
-func inLine(t *testing.T, l *redlatch.Locker, n int, o redlatch.Options) <-chan *redlatch.Held {
+// startWaiters queues n goroutines for the lock in order and returns a channel of their holds.
+func startWaiters(t *testing.T, l *redlatch.Locker, n int, o redlatch.Options) <-chan *redlatch.Held {
 	t.Helper()
 	got := make(chan *redlatch.Held, n)
 	for range n {
@@ -37,7 +37,7 @@ func inLine(t *testing.T, l *redlatch.Locker, n int, o redlatch.Options) <-chan 
 	return got
 }
 
-// mustBeIdle checks that the store has nothing of the lock any more.
+// mustBeIdle checks that the store has no state for the lock.
 func mustBeIdle(t *testing.T, l *redlatch.Locker, name string) {
 	t.Helper()
 	q, err := l.Inspect(t.Context(), name)
@@ -51,7 +51,7 @@ func TestGoroutinesHandTheLockOn(t *testing.T) {
 		a, b, m := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
 		fence := first.Fence()
-		got := inLine(t, a, 50, redlatch.Options{})
+		got := startWaiters(t, a, 50, redlatch.Options{})
 		if q, err := b.Inspect(t.Context(), "x"); err != nil || len(q.Waiters()) != 1 {
 			t.Errorf("%d claims wait in the store for 50 goroutines, %v", len(q.Waiters()), err)
 		}
@@ -68,7 +68,7 @@ func TestGoroutinesHandTheLockOn(t *testing.T) {
 			}
 			mustUnlock(t, held)
 			if held.Context().Err() == nil {
-				t.Error("the context of a hold that was handed on has not ended")
+				t.Error("the context was not canceled by the handoff")
 			}
 		}
 		if n := m.joins.Load() - joins; n > 5 {
@@ -78,7 +78,7 @@ func TestGoroutinesHandTheLockOn(t *testing.T) {
 	})
 }
 
-// Others wait no longer than a turn and the hold that it ends with.
+// Other processes wait for at most one turn plus its last hold.
 func TestATurnEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -98,7 +98,7 @@ func TestATurnEnds(t *testing.T) {
 		synctest.Wait()
 		all.Go(func() {
 			if waited := use(b); waited > 12*time.Millisecond {
-				t.Errorf("the other process has waited for %v", waited)
+				t.Errorf("the other process waited for %v", waited)
 			}
 		})
 		synctest.Wait()
@@ -107,8 +107,8 @@ func TestATurnEnds(t *testing.T) {
 	})
 }
 
-// As long as the line is next in the store, the lock stays in the process. Another one that comes has it before those who come after it, but
-// for the turn that is under way.
+// The lock stays in the process while its shared claim is next in the store. Another process
+// precedes all later requests, except for those of the current turn.
 func TestALineThatIsNextGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
@@ -128,17 +128,17 @@ func TestALineThatIsNextGoesOn(t *testing.T) {
 				time.Sleep(time.Millisecond)
 				mustUnlock(t, held)
 			})
-			time.Sleep(time.Millisecond) // it has come before the next one
+			time.Sleep(time.Millisecond) // give each a distinct arrival time
 		}
 		for range 100 {
 			use(a, func() { before.Add(1) })
 		}
 		use(b, func() {
 			if n := before.Load(); n < 90 || n > 125 {
-				t.Errorf("%d holds were before that of another process, which 100 goroutines had come before", n)
+				t.Errorf("%d holds preceded the other process, which arrived after 100 goroutines", n)
 			}
 			if len(claims) > 3 {
-				t.Errorf("they were %d claims", len(claims))
+				t.Errorf("the holds used %d claims", len(claims))
 			}
 		})
 		for range 100 {
@@ -149,7 +149,7 @@ func TestALineThatIsNextGoesOn(t *testing.T) {
 	})
 }
 
-// Of several processes none may go before one that has waited for longer, but for the rest of a turn.
+// A process may overtake an earlier waiter only for the rest of a turn.
 func TestABusyProcessGetsItsShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
@@ -188,35 +188,35 @@ func TestALossFreesTheLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
-		got := inLine(t, a, 2, redlatch.Options{})
+		got := startWaiters(t, a, 2, redlatch.Options{})
 		mustUnlock(t, first)
 		lost := <-got
 		if _, err := b.Break(t.Context(), "x", redlatch.BreakOptions{Now: true}); err != nil {
 			t.Fatal(err)
 		}
-		held := <-got // though the one before has not answered
-		if loss := lostWhy(t, lost); loss.Why != lease.Broken {
-			t.Errorf("it was lost because of %v", &loss)
+		held := <-got // although the previous holder has not released
+		if loss := awaitLoss(t, lost); loss.Why != lease.Broken {
+			t.Errorf("wrong loss: %v", &loss)
 		}
 		mustBe(t, lost.Unlock(), redlatch.ErrLost)
 		if !held.Valid() {
-			t.Error("that release has taken the next one's hold")
+			t.Error("the late release ended the next hold")
 		}
 		mustUnlock(t, held)
 		mustBeIdle(t, b, "x")
 	})
 }
 
-// A fail-over may forget a hold without a word. Within a turn no call goes to the store.
+// A failover can lose a hold without notice, and a handoff makes no call to the store.
 func TestALossIsHeardOfWithinATurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		a, b := locker(t, store, redlatch.Config{}), locker(t, store, redlatch.Config{})
 		first := mustLock(t, a, "x", redlatch.Options{})
-		got := inLine(t, a, 2, redlatch.Options{})
+		got := startWaiters(t, a, 2, redlatch.Options{})
 		mustUnlock(t, first)
 		one := <-got
-		synctest.Wait() // the next one's claim is in the store
+		synctest.Wait() // until the next claim is in the store
 		q, err := b.Inspect(t.Context(), "x")
 		if err != nil {
 			t.Fatal(err)
@@ -224,7 +224,7 @@ func TestALossIsHeardOfWithinATurn(t *testing.T) {
 		other := make(chan *redlatch.Held)
 		go func() { other <- mustLock(t, b, "x", redlatch.Options{}) }()
 		synctest.Wait()
-		for _, e := range q.Claims { // the one that holds, and the one that waits behind it, which does not get the lock in between
+		for _, e := range q.Claims { // remove both the holder and the claim behind it
 			if _, err := store.Leave(t.Context(), "x", e.ID, 0, lease.Seal{For: time.Millisecond}); err != nil {
 				t.Fatal(err)
 			}
@@ -232,20 +232,21 @@ func TestALossIsHeardOfWithinATurn(t *testing.T) {
 		held := <-other
 		mustUnlock(t, one)
 		began, two := time.Now(), <-got
-		if loss := lostWhy(t, two); loss.Why != lease.Taken || time.Since(began) > 20*time.Millisecond {
-			t.Errorf("after %v it is lost because of %v", time.Since(began), &loss)
+		if loss := awaitLoss(t, two); loss.Why != lease.Taken || time.Since(began) > 20*time.Millisecond {
+			t.Errorf("lost after %v: %v", time.Since(began), &loss)
 		}
 		mustBe(t, two.Unlock(), redlatch.ErrLost)
 		mustUnlock(t, held)
 	})
 }
 
-// The store has one value for all holds of a turn. What proves one must not prove the next.
+// All holds of a turn have one value in the store, but one hold's token must not be valid for the
+// next.
 func TestATokenProvesOneHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
-		got := inLine(t, a, 3, redlatch.Options{})
+		got := startWaiters(t, a, 3, redlatch.Options{})
 		mustUnlock(t, first)
 
 		one := <-got
@@ -253,20 +254,20 @@ func TestATokenProvesOneHold(t *testing.T) {
 		two := <-got
 		mustBe(t, b.Release(t.Context(), "x", one.Token()), redlatch.ErrHeld)
 		if q, err := b.Inspect(t.Context(), "x"); err != nil || len(q.Holders()) != 1 {
-			t.Errorf("the token of a hold that was over has released the next one: %v", err)
+			t.Errorf("a released hold's token released the next hold: %v", err)
 		}
 
 		proof := tokenOf(t, two)
 		mustUnlock(t, two)
 		three := <-got
 		if tokenOf(t, three).ID == proof.ID {
-			t.Error("what has proven one hold proves the next one")
+			t.Error("two holds have the same token")
 		}
 		mustUnlock(t, three)
 	})
 }
 
-// One that gives up leaves the others their place, and the last one leaves nothing.
+// A canceled waiter does not cost the others their place, and the last one withdraws the claim.
 func TestWaitersOfALineGiveUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -298,19 +299,19 @@ func TestWaitersOfALineGiveUp(t *testing.T) {
 	})
 }
 
-// The claim that has waited for those who come next is gone when the last hold is.
+// The last release also withdraws the lingering shared claim.
 func TestTheLastReleaseLeavesNothing(t *testing.T) {
 	for _, hold := range []time.Duration{0, 5 * time.Millisecond, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
 			a, b, _ := pair(t)
 			first := mustLock(t, a, "x", redlatch.Options{})
-			got := inLine(t, a, 2, redlatch.Options{})
+			got := startWaiters(t, a, 2, redlatch.Options{})
 			mustUnlock(t, first)
 			mustUnlock(t, <-got)
 			last := <-got
 			time.Sleep(hold)
 			if q, err := b.Inspect(t.Context(), "x"); hold > time.Second && len(q.Waiters()) > 0 {
-				t.Errorf("%d claims wait for no goroutine, %v", len(q.Waiters()), err)
+				t.Errorf("%d claims remain without a waiter, error %v", len(q.Waiters()), err)
 			}
 			mustUnlock(t, last)
 			mustUnlock(t, must(b.TryLock(t.Context(), "x", redlatch.Options{})))
@@ -329,7 +330,7 @@ func TestALineHearsWhatTheStoreSays(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{})
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		errs := make(chan error)
 		for range 3 {
 			go func() { _, err := a.Lock(t.Context(), "x", redlatch.Options{}); errs <- err }()
@@ -339,7 +340,7 @@ func TestALineHearsWhatTheStoreSays(t *testing.T) {
 			mustBe(t, err, redlatch.ErrUnavailable)
 			mustNotBe(t, err, redlatch.ErrHeld)
 		}
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		mustUnlock(t, held)
 	})
 }
@@ -365,12 +366,12 @@ func TestCloseEndsALine(t *testing.T) {
 	})
 }
 
-// A hold has the terms of its own Lock, not those of the hold before it.
+// A hold uses the options of its own Lock call, not the previous hold's.
 func TestAHoldThatIsHandedOnHasItsOwnTerms(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
-		got := inLine(t, a, 1, redlatch.Options{})
+		got := startWaiters(t, a, 1, redlatch.Options{})
 		type key struct{}
 		bounded := make(chan *redlatch.Held)
 		go func() {
@@ -382,21 +383,21 @@ func TestAHoldThatIsHandedOnHasItsOwnTerms(t *testing.T) {
 		mustUnlock(t, <-got)
 		held := <-bounded
 		if held.Context().Value(key{}) != "its own" {
-			t.Error("its context has not the caller's values")
+			t.Error("the context lacks the caller's values")
 		}
 		began := time.Now()
-		if loss := lostWhy(t, held); loss.Why != lease.HeldTooLong || time.Since(began) != time.Minute {
-			t.Errorf("after %v it ends because of %v", time.Since(began), &loss)
+		if loss := awaitLoss(t, held); loss.Why != lease.HeldTooLong || time.Since(began) != time.Minute {
+			t.Errorf("lost after %v: %v", time.Since(began), &loss)
 		}
 		mustBe(t, held.Unlock(), redlatch.ErrLost)
 	})
 }
 
-// Games by chance: processes with many goroutines each, on a store whose answers are lost now and then, with holders who ask for tokens,
-// renew, stay too long or are broken. At no time two have the lock, each fence is above the last one, and in the end all had their turn
-// and nothing is left.
+// Several processes with many goroutines use a store that sometimes loses responses. Holders
+// randomly read tokens, renew, overstay or are broken. Holds must not overlap, fences must
+// increase, every goroutine must finish, and no claim may remain.
 func TestGamesOfLines(t *testing.T) {
-	for range *lineGames {
+	for range *queueRuns {
 		seed := rand.Uint64()
 		synctest.Test(t, func(t *testing.T) { playLines(t, seed) })
 		if t.Failed() {
@@ -408,11 +409,11 @@ func TestGamesOfLines(t *testing.T) {
 func playLines(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	store := memstore.New()
-	var game lineGame
+	var game queueRun
 	var all sync.WaitGroup
-	var bad []*meddler
+	var bad []*faultyStore
 	for p := range 1 + random.IntN(3) {
-		m := &meddler{Store: store}
+		m := &faultyStore{Store: store}
 		bad = append(bad, m)
 		l := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait, Owner: redlatch.Owner{Name: fmt.Sprint(p)}})
 		for range 1 + random.IntN(12) {
@@ -430,29 +431,29 @@ func playLines(t *testing.T, seed uint64) {
 		time.Sleep(time.Duration(random.IntN(300)) * time.Millisecond)
 		m := bad[random.IntN(len(bad))]
 		down := random.IntN(2) == 0
-		m.set(func(m *meddler) { m.down, m.mute = down, !down })
+		m.set(func(m *faultyStore) { m.down, m.mute = down, !down })
 		time.Sleep(time.Duration(random.IntN(100)) * time.Millisecond)
-		m.set(func(m *meddler) { m.down, m.mute = false, false })
+		m.set(func(m *faultyStore) { m.down, m.mute = false, false })
 	}
 	select {
 	case <-ended:
 	case <-time.After(time.Hour):
-		t.Fatal("after an hour not all have had their turns")
+		t.Fatal("some goroutines are still waiting after an hour")
 	}
-	time.Sleep(time.Minute) // what could not be told to the store runs out
+	time.Sleep(time.Minute) // let claims expire whose release failed
 	if q, err := driver.Store(store).Inspect(t.Context(), "x"); err != nil || len(q.Claims) > 0 {
 		t.Errorf("%d claims are left, %v", len(q.Claims), err)
 	}
 }
 
-// lineGame is what happens to the lock.
-type lineGame struct {
+// queueRun is the state of one randomized run.
+type queueRun struct {
 	mu     sync.Mutex
 	fence  uint64
 	holder *redlatch.Held
 }
 
-func (g *lineGame) turn(t *testing.T, l *redlatch.Locker, random *rand.Rand) {
+func (g *queueRun) turn(t *testing.T, l *redlatch.Locker, random *rand.Rand) {
 	time.Sleep(time.Duration(random.IntN(5)) * time.Millisecond)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -477,7 +478,7 @@ func (g *lineGame) turn(t *testing.T, l *redlatch.Locker, random *rand.Rand) {
 	}
 	g.mu.Lock()
 	if g.holder != nil && g.holder.Valid() {
-		t.Errorf("fences %d and %d hold it", g.holder.Fence(), held.Fence())
+		t.Errorf("two holders, with fences %d and %d", g.holder.Fence(), held.Fence())
 	}
 	if held.Fence() <= g.fence {
 		t.Errorf("fence %d after %d", held.Fence(), g.fence)

@@ -60,7 +60,7 @@ type lossScenario struct {
 	waiter  <-chan lockResult
 	other   *redlatch.Locker // another process
 	servers []*flushable
-	links   []*meddler // between the holder and the servers
+	links   []*faultyStore // between the holder and the servers
 }
 
 // takeOver erases the servers' data and lets the other process acquire the lock.
@@ -106,14 +106,14 @@ func (p lockPath) start(t *testing.T) *lossScenario {
 	var direct, linked []driver.Store
 	for range p.servers {
 		server := newFlushable()
-		link := &meddler{Store: server}
+		link := &faultyStore{Store: server}
 		s.servers, s.links = append(s.servers, server), append(s.links, link)
 		direct, linked = append(direct, server), append(linked, link)
 	}
 	l := p.locker(t, linked)
 	s.other = p.locker(t, direct)
 	s.held = mustLock(t, l, "x", redlatch.Options{})
-	next := inLine(t, l, p.earlier, redlatch.Options{})
+	next := startWaiters(t, l, p.earlier, redlatch.Options{})
 	s.waiter = startLock(t.Context(), l, redlatch.Options{MaxWait: time.Minute})
 	for range p.earlier {
 		mustUnlock(t, s.held)
@@ -134,7 +134,7 @@ func onEveryPath(t *testing.T, test func(*testing.T, *lossScenario)) {
 func mustLoseWithin(t *testing.T, held *redlatch.Held, limit time.Duration, why lease.Why) {
 	t.Helper()
 	start := time.Now()
-	if loss := lostWhy(t, held); loss.Why != why || time.Since(start) > limit {
+	if loss := awaitLoss(t, held); loss.Why != why || time.Since(start) > limit {
 		t.Errorf("lost after %v (%v), want reason %d within %v", time.Since(start), &loss, why, limit)
 	}
 	mustBe(t, held.Unlock(), redlatch.ErrLost)
@@ -186,7 +186,7 @@ func TestBreakEndsTheHoldOnEveryPath(t *testing.T) {
 func TestPartitionEndsTheHoldOnEveryPath(t *testing.T) {
 	onEveryPath(t, func(t *testing.T, s *lossScenario) {
 		for _, link := range s.links {
-			link.set(func(m *meddler) { m.down = true })
+			link.set(func(m *faultyStore) { m.down = true })
 		}
 		mustLoseWithin(t, s.held, trustOf(redlatch.DefaultTTL), lease.Unreachable)
 	})

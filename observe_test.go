@@ -15,7 +15,7 @@ import (
 
 func TestTheObserverIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var told, later []string // later: in a goroutine of their own
+		var reported, later []string // later holds the asynchronous events
 		var mu sync.Mutex
 		note := func(what string, check func(e redlatch.Event) bool) func(redlatch.Event) {
 			return func(e redlatch.Event) {
@@ -24,7 +24,7 @@ func TestTheObserverIsTold(t *testing.T) {
 				if e.Name != "x" || !check(e) {
 					t.Errorf("%s: %+v", what, e)
 				}
-				all := &told
+				all := &reported
 				if what == "lost" || what == "released" {
 					all = &later
 				}
@@ -33,7 +33,7 @@ func TestTheObserverIsTold(t *testing.T) {
 				}
 			}
 		}
-		m := &meddler{Store: memstore.New()}
+		m := &faultyStore{Store: memstore.New()}
 		l := locker(t, m, redlatch.Config{Observer: redlatch.Observer{
 			Waiting:  note("waiting", func(e redlatch.Event) bool { return e.Holder != nil && e.Ahead == 1 }),
 			Waited:   note("waited", func(e redlatch.Event) bool { return e.Waited == time.Second/2 && e.Err == nil }),
@@ -46,23 +46,23 @@ func TestTheObserverIsTold(t *testing.T) {
 		time.AfterFunc(time.Second/2, func() { mustUnlock(t, held) })
 		held2 := mustLock(t, l, "x", redlatch.Options{TTL: ttl})
 		time.Sleep(2 * ttl)
-		m.set(func(m *meddler) { m.down = true })
-		lostWhy(t, held2)
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = true })
+		awaitLoss(t, held2)
+		m.set(func(m *faultyStore) { m.down = false })
 		mustBe(t, held2.Unlock(), redlatch.ErrLost)
 		synctest.Wait()
 		mu.Lock()
 		defer mu.Unlock()
-		if got := strings.Join(told, " "); got != "acquired waiting waited acquired renewed" {
+		if got := strings.Join(reported, " "); got != "acquired waiting waited acquired renewed" {
 			t.Errorf("told: %s", got)
 		}
 		if got := strings.Join(later, " "); got != "released lost" {
-			t.Errorf("told later: %s", got)
+			t.Errorf("asynchronous events: %s", got)
 		}
 	})
 }
 
-// Gauges and counts are built on it: every acquire ends once, and so does every hold.
+// Metrics rely on exactly one final event per acquisition and per hold.
 func TestEachBeginningHasOneEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
@@ -78,7 +78,7 @@ func TestEachBeginningHasOneEnd(t *testing.T) {
 				}
 			}
 		}
-		m := &meddler{Store: memstore.New()}
+		m := &faultyStore{Store: memstore.New()}
 		l, err := redlatch.New(m, redlatch.Config{KeepOnClose: true, Observer: redlatch.Observer{
 			Waiting: note("waiting"), Waited: note("waited"), Acquired: note("acquired"), Refused: note("refused"),
 			Lost: note("ended"), Released: note("ended"),
@@ -94,21 +94,21 @@ func TestEachBeginningHasOneEnd(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			if n := count["ended"] - before; n != 1 {
-				t.Errorf("%s: told of %d ends", how, n)
+				t.Errorf("%s: %d final events", how, n)
 			}
 		}
 		ends("unlocked", func(h *redlatch.Held) { mustUnlock(t, h) })
 		ends("abandoned", (*redlatch.Held).Abandon)
 		ends("lost, and then unlocked", func(h *redlatch.Held) {
-			m.set(func(m *meddler) { m.down = true })
+			m.set(func(m *faultyStore) { m.down = true })
 			mustEnd(t, h.Context())
 			_ = h.Unlock()
-			m.set(func(m *meddler) { m.down = false })
+			m.set(func(m *faultyStore) { m.down = false })
 		})
-		ends("unlocked again, for the store was silent", func(h *redlatch.Held) {
-			m.set(func(m *meddler) { m.mute = true })
+		ends("unlocked again after a timeout", func(h *redlatch.Held) {
+			m.set(func(m *faultyStore) { m.mute = true })
 			mustBe(t, h.Unlock(), redlatch.ErrUnavailable)
-			m.set(func(m *meddler) { m.mute = false })
+			m.set(func(m *faultyStore) { m.mute = false })
 			_ = h.Unlock()
 		})
 		mustLock(t, l, "kept at Close", redlatch.Options{TTL: ttl})
@@ -119,13 +119,13 @@ func TestEachBeginningHasOneEnd(t *testing.T) {
 			}
 		}
 		if _, err := l.TryLock(t.Context(), "x", redlatch.Options{}); err == nil {
-			t.Error("no error of TryLock")
+			t.Error("TryLock succeeded")
 		}
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		if _, err := l.TryLock(t.Context(), "y", redlatch.Options{}); err == nil {
-			t.Error("no error without a store")
+			t.Error("no error during an outage")
 		}
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		mustUnlock(t, held)
 		if err := l.Close(t.Context()); err != nil {
 			t.Fatal(err)
@@ -151,7 +151,7 @@ func TestTheObserverIsToldOnceThatRenewalsAreLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var late []redlatch.Event
 		renewed := make(chan struct{}, 1)
-		m := &meddler{Store: memstore.New()}
+		m := &faultyStore{Store: memstore.New()}
 		l := locker(t, m, redlatch.Config{Observer: redlatch.Observer{
 			Late: func(e redlatch.Event) { late = append(late, e) },
 			Renewed: func(redlatch.Event) {
@@ -171,34 +171,34 @@ func TestTheObserverIsToldOnceThatRenewalsAreLate(t *testing.T) {
 				default:
 				}
 				<-renewed
-				m.set(func(m *meddler) { m.down = true })
+				m.set(func(m *faultyStore) { m.down = true })
 				time.Sleep(d)
-				m.set(func(m *meddler) { m.down = false })
+				m.set(func(m *faultyStore) { m.down = false })
 			}
 			failFor(trust / 2)
 			<-renewed
 			synctest.Wait()
 			if len(late) != 0 {
-				t.Errorf("%s: told though half was left: %+v", what, late)
+				t.Errorf("%s: Late was reported with half of the lease remaining: %+v", what, late)
 			}
 			failFor(trust * 3 / 4)
 			<-renewed
 			time.Sleep(2 * ttl)
 			synctest.Wait()
 			if len(late) != 1 || late[0].Name != "x" || late[0].Fence != held.Fence() || late[0].Slack < o.StopMargin || late[0].Slack > o.StopMargin+trust/3 {
-				t.Errorf("%s: told of a renewal that was late, and of those after it: %+v", what, late)
+				t.Errorf("%s: events after one late renewal: %+v", what, late)
 			}
 			late = nil
 			synctest.Wait()
-			m.set(func(m *meddler) { m.down = true })
+			m.set(func(m *faultyStore) { m.down = true })
 			mustEnd(t, held.Context())
 			synctest.Wait()
 			if len(late) != 1 || !errors.Is(late[0].Err, errDown) {
-				t.Errorf("%s: told of renewals that fail: %+v", what, late)
+				t.Errorf("%s: events after failed renewals: %+v", what, late)
 			}
 			late = nil
 			synctest.Wait()
-			m.set(func(m *meddler) { m.down = false })
+			m.set(func(m *faultyStore) { m.down = false })
 			mustBe(t, held.Unlock(), redlatch.ErrLost)
 		}
 	})
@@ -221,12 +221,12 @@ func TestAnObserverMayAskTheHold(t *testing.T) {
 		<-asked
 		synctest.Wait()
 
-		// Unlock itself finds the loss: the process has not run since.
+		// Unlock itself detects the loss, because the process was paused.
 		held = mustLock(t, l, "x", redlatch.Options{TTL: ttl, NoRenew: true})
 		asks.Store(held)
 		synctest.Wait()
 		time.Sleep(trustOf(ttl))
-		_ = held.Unlock() // the observer's own may have come first
+		_ = held.Unlock() // the Observer may have unlocked it first
 		<-asked
 	})
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestRule7WhatCannotBeIsRefusedBeforeAnythingIsSent(t *testing.T) {
-	m := &meddler{Store: memstore.New()}
+	m := &faultyStore{Store: memstore.New()}
 	l := locker(t, m, redlatch.Config{})
 	for _, tt := range []struct {
 		name string
@@ -23,22 +23,22 @@ func TestRule7WhatCannotBeIsRefusedBeforeAnythingIsSent(t *testing.T) {
 	}{
 		{"a negative TTL", "x", redlatch.Options{TTL: -time.Second}},
 		{"a TTL of a nanosecond", "x", redlatch.Options{TTL: 1}},
-		{"a TTL under the store's smallest", "x", redlatch.Options{TTL: 5 * time.Millisecond}},
+		{"a TTL below the store's minimum", "x", redlatch.Options{TTL: 5 * time.Millisecond}},
 		{"a TTL of centuries", "x", redlatch.Options{TTL: 1 << 62}},
 		{"a margin of most of the TTL", "x", redlatch.Options{TTL: time.Second, StopMargin: 600 * time.Millisecond}},
 		{"a negative wait", "x", redlatch.Options{MaxWait: -1}},
-		{"at least longer than at most", "x", redlatch.Options{HoldAtLeast: 10 * time.Minute, MaxHold: 5 * time.Minute}},
+		{"HoldAtLeast above MaxHold", "x", redlatch.Options{HoldAtLeast: 10 * time.Minute, MaxHold: 5 * time.Minute}},
 		{"more weight than slots", "x", redlatch.Options{Slots: 2, Weight: 3}},
 		{"weight without slots", "x", redlatch.Options{Weight: 1}},
-		{"a reader's semaphore", "x", redlatch.Options{Shared: true, Slots: 2}},
-		{"a reader who keeps all others out", "x", redlatch.Options{Shared: true, HoldAtLeast: time.Second}},
-		{"a permit that keeps all others out", "x", redlatch.Options{Slots: 2, HoldAtLeast: time.Second}},
+		{"Shared with Slots", "x", redlatch.Options{Shared: true, Slots: 2}},
+		{"Shared with HoldAtLeast", "x", redlatch.Options{Shared: true, HoldAtLeast: time.Second}},
+		{"Slots with HoldAtLeast", "x", redlatch.Options{Slots: 2, HoldAtLeast: time.Second}},
 		{"no name", "", redlatch.Options{}},
 		{"a control character", "a\nb", redlatch.Options{}},
 		{"a direction mark", "a\u202eb", redlatch.Options{}},
-		{"broken UTF-8", "a\xff", redlatch.Options{}},
-		{"an endless name", strings.Repeat("n", 201), redlatch.Options{}},
-		{"an endless note", "x", redlatch.Options{Note: strings.Repeat("n", 2000)}},
+		{"invalid UTF-8", "a\xff", redlatch.Options{}},
+		{"an oversized name", strings.Repeat("n", 201), redlatch.Options{}},
+		{"an oversized note", "x", redlatch.Options{Note: strings.Repeat("n", 2000)}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			for op, try := range map[string]func() error{
@@ -59,10 +59,10 @@ func TestRule7WhatCannotBeIsRefusedBeforeAnythingIsSent(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := l.Lock(ctx, "x", redlatch.Options{}); !errors.Is(err, context.Canceled) {
-		t.Errorf("with a ctx that has ended: %v", err)
+		t.Errorf("with a canceled context: %v", err)
 	}
 	if n := m.joins.Load(); n != 0 {
-		t.Errorf("%d joins were sent for a ctx that had ended", n)
+		t.Errorf("%d joins were sent with a canceled context", n)
 	}
 }
 
@@ -83,17 +83,17 @@ func TestRule7PartsOfAMillisecondCountAsAWholeOne(t *testing.T) {
 
 func TestATTLThatDriftUsesUpIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &meddler{Store: memstore.New()}
+		m := &faultyStore{Store: memstore.New()}
 		l := locker(t, m, redlatch.Config{Drift: time.Second})
 		_, err := l.Lock(t.Context(), "x", redlatch.Options{TTL: time.Second})
 		mustBe(t, err, redlatch.ErrInvalid)
 		if m.joins.Load() != 0 {
-			t.Error("it was sent")
+			t.Error("the claim was sent")
 		}
 	})
 }
 
-// A constructor that has failed returns a nil pointer, which is no nil interface.
+// A failed constructor returns a nil pointer, which is not a nil interface.
 func TestAStoreThatIsNotThereIsRefused(t *testing.T) {
 	var none *memstore.Store
 	for _, store := range []driver.Store{nil, none} {

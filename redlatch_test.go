@@ -19,7 +19,7 @@ import (
 func TestNewRefusesAStoreWithoutRequiredFeatures(t *testing.T) {
 	_, err := redlatch.New(weak{memstore.New()}, redlatch.Config{Require: driver.Features{Fence: true, FIFO: true}})
 	mustBe(t, err, redlatch.ErrUnsupported)
-	if !strings.Contains(err.Error(), "fencing tokens, first come, first served") {
+	if !strings.Contains(err.Error(), "fencing tokens, FIFO ordering") {
 		t.Errorf("message: %v", err)
 	}
 	l := locker(t, weak{memstore.New()}, redlatch.Config{})
@@ -56,7 +56,7 @@ func TestDoReturnsTheErrorOfFn(t *testing.T) {
 	mine := errors.New("mine")
 	err := a.Do(t.Context(), "x", redlatch.Options{}, func(context.Context, *redlatch.Held) error { return mine })
 	if err != mine { //nolint:errorlint // the very same, not wrapped
-		t.Errorf("got %v, want fn's error as it was", err)
+		t.Errorf("got %v, want fn's error unwrapped", err)
 	}
 }
 
@@ -69,18 +69,18 @@ func TestRule3DoEndsWithWhicheverIsFirst(t *testing.T) {
 			cancel(stop)
 			mustEnd(t, inner)
 			if !held.Valid() {
-				t.Error("the caller's end ended the hold too")
+				t.Error("canceling the caller's context ended the hold")
 			}
 			return context.Cause(inner)
 		})
 		mustBe(t, err, stop)
 		mustNotBe(t, err, redlatch.ErrLost)
 
-		for _, returned := range []error{nil, errors.New("fn's own")} { // nil: as if nothing had happened
+		for _, returned := range []error{nil, errors.New("fn's own")} { // nil means that fn ignores the loss
 			err = a.Do(t.Context(), "x", redlatch.Options{TTL: ttl}, func(inner context.Context, _ *redlatch.Held) error {
-				m.set(func(m *meddler) { m.down = true })
+				m.set(func(m *faultyStore) { m.down = true })
 				mustEnd(t, inner)
-				m.set(func(m *meddler) { m.down = false })
+				m.set(func(m *faultyStore) { m.down = false })
 				return returned
 			})
 			mustBe(t, err, redlatch.ErrLost)
@@ -111,7 +111,7 @@ func TestRule4ReleaseRunsOnItsOwnTime(t *testing.T) {
 			return nil
 		})
 		if err != nil {
-			t.Errorf("a release after the caller's end: %v", err)
+			t.Errorf("release after the caller's context ended: %v", err)
 		}
 		held, err := b.TryLock(t.Context(), "x", redlatch.Options{})
 		if err != nil {
@@ -121,24 +121,23 @@ func TestRule4ReleaseRunsOnItsOwnTime(t *testing.T) {
 	})
 }
 
-// Others may have had the lock before fn was done; that the Locker was closed then changes nothing.
-// The work is done. A caller who heard "unavailable" would do it again.
+// The work is done, and a caller that saw ErrUnavailable would repeat it.
 func TestDoSaysThatOnlyTheReleaseGotNoAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		failed := errors.New("fn")
 		for _, fails := range []error{nil, failed} {
 			err := a.Do(t.Context(), "x", redlatch.Options{}, func(context.Context, *redlatch.Held) error {
-				m.set(func(m *meddler) { m.mute = true })
+				m.set(func(m *faultyStore) { m.mute = true })
 				return fails
 			})
-			m.set(func(m *meddler) { m.mute = false })
+			m.set(func(m *faultyStore) { m.mute = false })
 			mustBe(t, err, redlatch.ErrNotReleased)
 			mustNotBe(t, err, redlatch.ErrUnavailable, redlatch.ErrHeld, redlatch.ErrLost)
 			if errors.Is(err, failed) != (fails != nil) {
 				t.Errorf("%v, and fn returned %v", err, fails)
 			}
-			mustUnlock(t, mustLock(t, a, "x", redlatch.Options{})) // given back in the background
+			mustUnlock(t, mustLock(t, a, "x", redlatch.Options{})) // released in the background
 		}
 	})
 }
@@ -146,12 +145,12 @@ func TestDoSaysThatOnlyTheReleaseGotNoAnswer(t *testing.T) {
 func TestDoReturnsTheLossAlsoAfterClose(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			m := &meddler{Store: memstore.New()}
+			m := &faultyStore{Store: memstore.New()}
 			l := locker(t, m, redlatch.Config{KeepOnClose: keep})
 			err := l.Do(t.Context(), "x", redlatch.Options{TTL: ttl}, func(ctx context.Context, _ *redlatch.Held) error {
-				m.set(func(m *meddler) { m.down = true })
+				m.set(func(m *faultyStore) { m.down = true })
 				mustEnd(t, ctx)
-				m.set(func(m *meddler) { m.down = false })
+				m.set(func(m *faultyStore) { m.down = false })
 				return l.Close(context.WithoutCancel(ctx))
 			})
 			mustBe(t, err, redlatch.ErrLost)
@@ -210,7 +209,7 @@ func TestCloseEndsWaitersAndReleases(t *testing.T) {
 		mustBe(t, <-waits, redlatch.ErrClosed)
 		for _, held := range holds {
 			if held.Context().Err() == nil {
-				t.Errorf("%s lives on", held.Name())
+				t.Errorf("%s is still valid", held.Name())
 			}
 			free, err := other.TryLock(t.Context(), held.Name(), redlatch.Options{})
 			if err != nil {
@@ -230,7 +229,7 @@ func TestCloseEndsWaitersAndReleases(t *testing.T) {
 	})
 }
 
-// Work goes on for a moment after its lock was released: that another may have begun is no news of less weight than after any other loss.
+// Work can continue briefly after Close releases its lock, so it must be reported as a loss.
 func TestWorkUnderALockThatCloseReleasesIsToldOfIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
@@ -261,7 +260,7 @@ func TestCloseReleasesWhatMaxHoldHasEnded(t *testing.T) {
 		store := memstore.New()
 		l := locker(t, store, redlatch.Config{})
 		held := mustLock(t, l, "x", redlatch.Options{TTL: time.Minute, MaxHold: time.Second})
-		if loss := lostWhy(t, held); loss.Why != lease.HeldTooLong {
+		if loss := awaitLoss(t, held); loss.Why != lease.HeldTooLong {
 			t.Errorf("lost because %v", &loss)
 		}
 		if err := l.Close(t.Context()); err != nil {
@@ -273,12 +272,12 @@ func TestCloseReleasesWhatMaxHoldHasEnded(t *testing.T) {
 	})
 }
 
-// A program ends when Close has returned: a release that is still on its way would not arrive.
+// A program may exit when Close returns, which would drop a release in flight.
 func TestCloseWaitsForAnUnlockThatIsOnItsWay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{})
-		m.set(func(m *meddler) {
+		m.set(func(m *faultyStore) {
 			m.before = func(ctx context.Context, verb string) {
 				if verb == "leave" {
 					time.Sleep(500 * time.Millisecond)
@@ -293,7 +292,7 @@ func TestCloseWaitsForAnUnlockThatIsOnItsWay(t *testing.T) {
 		}
 		free, err := b.TryLock(t.Context(), "x", redlatch.Options{})
 		if err != nil {
-			t.Errorf("closed, and the lock is still there: %v", err)
+			t.Errorf("the lock is still held after Close: %v", err)
 		} else {
 			mustUnlock(t, free)
 		}
@@ -305,13 +304,13 @@ func TestCloseWaitsForAnUnlockThatIsOnItsWay(t *testing.T) {
 
 func TestCloseIsBoundedByItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &meddler{Store: memstore.New()}
+		m := &faultyStore{Store: memstore.New()}
 		l, err := redlatch.New(m, redlatch.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		mustLock(t, l, "x", redlatch.Options{TTL: time.Minute})
-		m.set(func(m *meddler) { m.hung = true })
+		m.set(func(m *faultyStore) { m.hung = true })
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		start := time.Now()
@@ -319,7 +318,7 @@ func TestCloseIsBoundedByItsContext(t *testing.T) {
 		if took := time.Since(start); took > 1100*time.Millisecond {
 			t.Errorf("took %v", took)
 		}
-		m.set(func(m *meddler) { m.hung = false })
+		m.set(func(m *faultyStore) { m.hung = false })
 		_ = l.Close(t.Context())
 	})
 }

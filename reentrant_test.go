@@ -17,7 +17,7 @@ func TestReentrancyThroughTheContext(t *testing.T) {
 		outer := mustLock(t, a, "x", redlatch.Options{})
 
 		_, err := a.Lock(outer.Context(), "x", redlatch.Options{})
-		mustBe(t, err, redlatch.ErrHeld) // at once: it would wait for itself
+		mustBe(t, err, redlatch.ErrHeld) // fails immediately instead of deadlocking
 		inner, err := a.Lock(outer.Context(), "x", re)
 		if err != nil {
 			t.Fatal(err)
@@ -40,7 +40,7 @@ func TestReentrancyThroughTheContext(t *testing.T) {
 		_, err = b.TryLock(outer.Context(), "x", re) // not this Locker's
 		mustBe(t, err, redlatch.ErrHeld)
 
-		mustUnlock(t, outer) // the count decides, not the order
+		mustUnlock(t, outer) // the order of releases does not matter
 		mustUnlock(t, inner)
 		mustBe(t, inner.Unlock(), redlatch.ErrNotHeld)
 		if !inmost.Valid() {
@@ -57,9 +57,9 @@ func TestReentrancyEndsWithALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		outer := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
-		m.set(func(m *meddler) { m.down = true })
-		lostWhy(t, outer)
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = true })
+		awaitLoss(t, outer)
+		m.set(func(m *faultyStore) { m.down = false })
 		_, err := a.Lock(outer.Context(), "x", redlatch.Options{Reentrant: true})
 		mustBe(t, err, redlatch.ErrLost)
 		mustBe(t, outer.Unlock(), redlatch.ErrLost)
@@ -68,24 +68,24 @@ func TestReentrancyEndsWithALoss(t *testing.T) {
 
 func TestReentrantInsideAHoldThatIsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &meddler{Store: memstore.New()}
+		m := &faultyStore{Store: memstore.New()}
 		a := locker(t, m, redlatch.Config{KeepOnClose: true})
 		inside := redlatch.Options{Reentrant: true, MaxWait: time.Second}
 
 		held := mustLock(t, a, "x", redlatch.Options{})
 		ctx := held.Context()
-		m.set(func(m *meddler) { m.mute = true })
+		m.set(func(m *faultyStore) { m.mute = true })
 		mustBe(t, held.Unlock(), redlatch.ErrUnavailable)
-		m.set(func(m *meddler) { m.mute = false })
+		m.set(func(m *faultyStore) { m.mute = false })
 		if _, err := a.Lock(ctx, "x", inside); err == nil {
-			t.Error("locked inside a hold whose release was tried")
+			t.Error("reentered a hold whose release had started")
 		}
 		cancelled, cancel := context.WithCancel(t.Context())
 		outer := mustLock(t, a, "y", redlatch.Options{})
 		ctx = context.WithValue(outer.Context(), struct{ k int }{}, nil)
 		cancel()
 		if _, err := a.Lock(cancelled, "y", inside); err == nil {
-			t.Error("locked with a context that is over")
+			t.Error("locked with a canceled context")
 		}
 		if err := a.Close(t.Context()); err != nil {
 			t.Fatal(err)
@@ -99,29 +99,29 @@ func TestReentrantAsksForNoMoreThanThereIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, _ := pair(t)
 		for _, test := range []struct {
-			says         string
+			desc         string
 			outer, inner redlatch.Options
 			refused      error
 		}{
 			{"the same slots", redlatch.Options{Slots: 3, Weight: 2}, redlatch.Options{Slots: 3}, nil},
 			{"more slots", redlatch.Options{Slots: 3}, redlatch.Options{Slots: 3, Weight: 3}, redlatch.ErrConflict},
-			{"of another size", redlatch.Options{Slots: 3}, redlatch.Options{Slots: 7}, redlatch.ErrConflict},
+			{"a different size", redlatch.Options{Slots: 3}, redlatch.Options{Slots: 7}, redlatch.ErrConflict},
 			{"a writer inside a reader", redlatch.Options{Shared: true}, redlatch.Options{}, redlatch.ErrConflict},
 			{"a reader inside a writer", redlatch.Options{}, redlatch.Options{Shared: true}, nil},
 			{"slots inside a writer", redlatch.Options{}, redlatch.Options{Slots: 2}, redlatch.ErrConflict},
-			{"held for longer", redlatch.Options{HoldAtLeast: time.Second}, redlatch.Options{HoldAtLeast: time.Minute}, redlatch.ErrInvalid},
-			{"held for as long", redlatch.Options{HoldAtLeast: time.Second}, redlatch.Options{HoldAtLeast: time.Second}, nil},
-			{"bounded inside an unbounded one", redlatch.Options{}, redlatch.Options{MaxHold: time.Minute}, redlatch.ErrInvalid},
+			{"a longer HoldAtLeast", redlatch.Options{HoldAtLeast: time.Second}, redlatch.Options{HoldAtLeast: time.Minute}, redlatch.ErrInvalid},
+			{"the same HoldAtLeast", redlatch.Options{HoldAtLeast: time.Second}, redlatch.Options{HoldAtLeast: time.Second}, nil},
+			{"MaxHold inside an unlimited hold", redlatch.Options{}, redlatch.Options{MaxHold: time.Minute}, redlatch.ErrInvalid},
 			{"with a longer margin", redlatch.Options{}, redlatch.Options{StopMargin: time.Second}, redlatch.ErrInvalid},
 			{"with another lease", redlatch.Options{}, redlatch.Options{TTL: time.Minute}, nil},
 		} {
-			held := mustLock(t, a, test.says, test.outer)
+			held := mustLock(t, a, test.desc, test.outer)
 			test.inner.Reentrant = true
-			inner, err := a.Lock(held.Context(), test.says, test.inner)
+			inner, err := a.Lock(held.Context(), test.desc, test.inner)
 			if test.refused != nil {
 				mustBe(t, err, test.refused)
 			} else if err != nil {
-				t.Errorf("%s: %v", test.says, err)
+				t.Errorf("%s: %v", test.desc, err)
 			} else {
 				mustUnlock(t, inner)
 			}

@@ -23,10 +23,10 @@ import (
 func TestRule1TrustEndsBeforeTheLeaseWhenTheStoreFallsSilent(t *testing.T) {
 	for _, how := range []struct {
 		name string
-		set  func(m *meddler)
+		set  func(m *faultyStore)
 	}{
-		{"the calls do not get there", func(m *meddler) { m.down = true }},
-		{"the calls hang", func(m *meddler) { m.hung = true }},
+		{"the calls fail", func(m *faultyStore) { m.down = true }},
+		{"the calls hang", func(m *faultyStore) { m.hung = true }},
 	} {
 		t.Run(how.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -41,12 +41,12 @@ func TestRule1TrustEndsBeforeTheLeaseWhenTheStoreFallsSilent(t *testing.T) {
 					got <- time.Since(start)
 					mustUnlock(t, other)
 				}()
-				loss := lostWhy(t, held)
+				loss := awaitLoss(t, held)
 				if ended := time.Since(start); ended != trustOf(ttl) {
 					t.Errorf("the context ended after %v, want %v", ended, trustOf(ttl))
 				}
 				if after := <-got; after < ttl {
-					t.Errorf("the other one got it after %v", after)
+					t.Errorf("the other process acquired the lock after %v", after)
 				}
 				if loss.Why != lease.Unreachable || loss.Cause == nil {
 					t.Errorf("lost because %v, want unreachable with a cause", &loss)
@@ -62,12 +62,12 @@ func TestRule1ARenewalWhoseReplyIsLostBuysNothing(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
 		start := time.Now()
-		m.set(func(m *meddler) { m.mute = true })
-		lostWhy(t, held)
+		m.set(func(m *faultyStore) { m.mute = true })
+		awaitLoss(t, held)
 		if ended := time.Since(start); ended != trustOf(ttl) {
 			t.Errorf("the context ended after %v, want %v: only acknowledged renewals count", ended, trustOf(ttl))
 		}
-		m.set(func(m *meddler) { m.mute = false })
+		m.set(func(m *faultyStore) { m.mute = false })
 		mustBe(t, held.Unlock(), redlatch.ErrLost)
 	})
 }
@@ -75,13 +75,13 @@ func TestRule1ARenewalWhoseReplyIsLostBuysNothing(t *testing.T) {
 func TestRule1TrustCountsFromTheSendNotFromTheReply(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
-		m.set(func(m *meddler) { m.late = 400 * time.Millisecond })
+		m.set(func(m *faultyStore) { m.late = 400 * time.Millisecond })
 		sent := time.Now()
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl, NoRenew: true})
 		if until := held.Until().Sub(sent); until != trustOf(ttl) {
 			t.Errorf("trusted until %v after the send, want %v", until, trustOf(ttl))
 		}
-		lostWhy(t, held)
+		awaitLoss(t, held)
 		if ended := time.Since(sent); ended != trustOf(ttl) {
 			t.Errorf("the context ended %v after the send, want %v", ended, trustOf(ttl))
 		}
@@ -89,7 +89,7 @@ func TestRule1TrustCountsFromTheSendNotFromTheReply(t *testing.T) {
 
 		held = mustLock(t, a, "y", redlatch.Options{TTL: ttl})
 		renewal := make(chan time.Time, 1)
-		m.set(func(m *meddler) {
+		m.set(func(m *faultyStore) {
 			m.before = func(_ context.Context, verb string) {
 				if verb == "renew" {
 					renewal <- time.Now()
@@ -100,7 +100,7 @@ func TestRule1TrustCountsFromTheSendNotFromTheReply(t *testing.T) {
 		sent = <-renewal
 		time.Sleep(399 * time.Millisecond)
 		if until := held.Until(); until != before {
-			t.Errorf("trusted for %v longer before the renewal was answered", until.Sub(before))
+			t.Errorf("trust grew by %v before the renewal was acknowledged", until.Sub(before))
 		}
 		time.Sleep(2 * time.Millisecond)
 		synctest.Wait()
@@ -111,8 +111,8 @@ func TestRule1TrustCountsFromTheSendNotFromTheReply(t *testing.T) {
 	})
 }
 
-// The goroutine that finds a loss may not run between finding it and ending the context, and an observer may be slow. Meanwhile no hold
-// that is over is valid, and renewals go on.
+// While an Observer is blocked, expired holds must still become invalid and others must still be
+// renewed.
 func TestRule1ASlowObserverDelaysNoLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		block := make(chan struct{})
@@ -155,7 +155,7 @@ func TestRule2TheHoldEndsAcrossASuspend(t *testing.T) {
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Hour})
 		quiet := mustLock(t, a, "y", redlatch.Options{TTL: time.Hour})
 		synctest.Wait()              // all timers are set
-		elapsed.Sleep(2 * time.Hour) // and none has moved
+		elapsed.Sleep(2 * time.Hour) // timers do not advance during a suspend
 		if held.Valid() {
 			t.Error("still valid after the machine slept through the lease")
 		}
@@ -163,11 +163,11 @@ func TestRule2TheHoldEndsAcrossASuspend(t *testing.T) {
 			t.Error("Err is nil after the machine slept through the lease")
 		}
 		woke := time.Now()
-		if loss := lostWhy(t, quiet); loss.Why != lease.Expired { // nobody asks this one
+		if loss := awaitLoss(t, quiet); loss.Why != lease.Expired { // only the timer can detect this one
 			t.Errorf("lost because %v, want expired", &loss)
 		}
 		if took := time.Since(woke); took > time.Second {
-			t.Errorf("told %v after the machine woke, want a second at most", took)
+			t.Errorf("notified %v after the machine resumed, want at most 1s", took)
 		}
 	})
 }
@@ -177,13 +177,13 @@ func TestRule8RenewalGoesOnThroughErrors(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
 		for range 10 {
-			m.set(func(m *meddler) { m.down = true })
+			m.set(func(m *faultyStore) { m.down = true })
 			time.Sleep(ttl * 6 / 10)
-			m.set(func(m *meddler) { m.down = false })
+			m.set(func(m *faultyStore) { m.down = false })
 			time.Sleep(ttl * 4 / 10)
 		}
 		if !held.Valid() {
-			t.Errorf("lost though the store came back in time each time: %v", context.Cause(held.Context()))
+			t.Errorf("lost although the store always recovered in time: %v", context.Cause(held.Context()))
 		}
 		mustUnlock(t, held)
 	})
@@ -196,7 +196,7 @@ func TestRule8ARenewalNeverBringsBackALostHold(t *testing.T) {
 		if _, err := m.Store.Leave(t.Context(), "x", tokenOf(t, held).ID, 0, lease.Seal{}); err != nil { // as an eviction does
 			t.Fatal(err)
 		}
-		if loss := lostWhy(t, held); loss.Why != lease.Vanished {
+		if loss := awaitLoss(t, held); loss.Why != lease.Vanished {
 			t.Errorf("lost because %v, want vanished", &loss)
 		}
 		mustUnlock(t, mustLock(t, b, "x", redlatch.Options{MaxWait: time.Millisecond}))
@@ -227,8 +227,8 @@ func TestRule8OneLocksTroubleIsNotTheOthers(t *testing.T) {
 	})
 }
 
-// stuckName hangs every renewal batch that has name in it, as long as it is the only
-// one there, and answers for it with an error otherwise: like one slot of a cluster.
+// stuckName imitates one failed slot of a cluster. A renewal of name hangs if it is alone in its
+// batch, and fails otherwise.
 type stuckName struct {
 	driver.Store
 
@@ -251,7 +251,7 @@ func (s *stuckName) Renew(ctx context.Context, refs []driver.Ref) []driver.Outco
 func TestRule8NoRenewalAfterUnlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
-		m.set(func(m *meddler) { m.late = 20 * time.Millisecond })
+		m.set(func(m *faultyStore) { m.late = 20 * time.Millisecond })
 		for i := range 200 {
 			held := mustLock(t, a, "x", redlatch.Options{TTL: 300 * time.Millisecond})
 			time.Sleep(time.Duration(i) * time.Millisecond)
@@ -273,40 +273,40 @@ func TestRule10ALossSaysWhy(t *testing.T) {
 			t.Fatal(err)
 		}
 		other := mustLock(t, b, "taken", redlatch.Options{})
-		if loss := lostWhy(t, held); loss.Why != lease.Taken || !strings.Contains(loss.By, "bob") {
+		if loss := awaitLoss(t, held); loss.Why != lease.Taken || !strings.Contains(loss.By, "bob") {
 			t.Errorf("lost because %v, want taken by bob", &loss)
 		}
 		mustUnlock(t, other)
 
-		held = mustLock(t, locker(t, &meddler{Store: m.Store, deaf: true}, redlatch.Config{}), "broken", redlatch.Options{TTL: ttl})
+		held = mustLock(t, locker(t, &faultyStore{Store: m.Store, noNotices: true}, redlatch.Config{}), "broken", redlatch.Options{TTL: ttl})
 		if _, err := b.Break(t.Context(), "broken", redlatch.BreakOptions{Reason: "deploy stuck", By: "carol"}); err != nil {
 			t.Fatal(err)
 		}
-		if loss := lostWhy(t, held); loss.Why != lease.Broken || loss.By != "carol" || loss.Reason != "deploy stuck" {
+		if loss := awaitLoss(t, held); loss.Why != lease.Broken || loss.By != "carol" || loss.Reason != "deploy stuck" {
 			t.Errorf("lost because %v, want broken by carol", &loss)
 		}
 
 		held = mustLock(t, a, "expired", redlatch.Options{TTL: ttl, NoRenew: true})
-		if loss := lostWhy(t, held); loss.Why != lease.Expired {
+		if loss := awaitLoss(t, held); loss.Why != lease.Expired {
 			t.Errorf("lost because %v, want expired", &loss)
 		}
 
 		held = mustLock(t, a, "long", redlatch.Options{TTL: ttl, MaxHold: time.Minute})
 		start := time.Now()
-		if loss := lostWhy(t, held); loss.Why != lease.HeldTooLong || time.Since(start) != time.Minute {
+		if loss := awaitLoss(t, held); loss.Why != lease.HeldTooLong || time.Since(start) != time.Minute {
 			t.Errorf("lost because %v after %v, want held too long after a minute", &loss, time.Since(start))
 		}
 	})
 }
 
-// One seal stands for all of them, and has no room for who they were.
+// One seal covers all broken readers, but cannot name them all.
 func TestRule10EachBrokenReaderIsToldByWhom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, b, m := pair(t)
-		deaf := locker(t, &meddler{Store: m.Store, deaf: true}, redlatch.Config{})
+		noNotices := locker(t, &faultyStore{Store: m.Store, noNotices: true}, redlatch.Config{})
 		var readers []*redlatch.Held
 		for range 5 {
-			readers = append(readers, mustLock(t, deaf, "x", redlatch.Options{TTL: ttl, Shared: true}))
+			readers = append(readers, mustLock(t, noNotices, "x", redlatch.Options{TTL: ttl, Shared: true}))
 		}
 		for _, held := range readers {
 			if _, err := b.Break(t.Context(), "x", redlatch.BreakOptions{Fence: held.Fence(), By: "carol", Reason: "room for a writer"}); err != nil {
@@ -314,7 +314,7 @@ func TestRule10EachBrokenReaderIsToldByWhom(t *testing.T) {
 			}
 		}
 		for i, held := range readers {
-			if loss := lostWhy(t, held); loss.Why != lease.Broken || loss.By != "carol" {
+			if loss := awaitLoss(t, held); loss.Why != lease.Broken || loss.By != "carol" {
 				t.Errorf("reader %d of 5: %v", i, &loss)
 			}
 			mustBe(t, held.Unlock(), redlatch.ErrLost)
@@ -327,12 +327,12 @@ func TestStopMarginEndsTheContextThatMuchEarlier(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl, StopMargin: time.Second})
 		start := time.Now()
-		m.set(func(m *meddler) { m.down = true })
-		lostWhy(t, held)
+		m.set(func(m *faultyStore) { m.down = true })
+		awaitLoss(t, held)
 		if ended := time.Since(start); ended != trustOf(ttl)-time.Second {
 			t.Errorf("ended after %v, want %v", ended, trustOf(ttl)-time.Second)
 		}
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		mustBe(t, held.Unlock(), redlatch.ErrLost)
 
 		held = mustLock(t, a, "x", redlatch.Options{TTL: ttl, StopMargin: ttl / 2})
@@ -358,7 +358,7 @@ func TestAMaxHoldThatCannotBeCountedIsNone(t *testing.T) {
 	})
 }
 
-// A notice may be wrong, or about a hold that was got anew: the store has the say.
+// A notice may be wrong or outdated, so the store's response decides.
 func TestANoticeIsNoProof(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -376,17 +376,16 @@ func TestANoticeIsNoProof(t *testing.T) {
 		store.Tell(driver.Notice{Name: "x", ID: tokenOf(t, held).ID})
 		synctest.Wait()
 		if !held.Valid() {
-			t.Error("a hold ended because of a message")
+			t.Error("a notice alone ended the hold")
 		}
 		if after := expires(); !after.Equal(before) {
-			t.Errorf("a hold that is not to be renewed was, by %v", after.Sub(before))
+			t.Errorf("a NoRenew hold was extended by %v", after.Sub(before))
 		}
 		mustUnlock(t, held)
 	})
 }
 
-// A store that answers from another server, or from one that was started anew, may have
-// lost everything: all is asked for at once, and not renewal by renewal.
+// After a restart or failover, all holds are checked immediately instead of at their next renewal.
 func TestAnEmptyNoticeAsksForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -400,58 +399,58 @@ func TestAnEmptyNoticeAsksForAll(t *testing.T) {
 		mustUnlock(t, unlocked)
 		synctest.Wait()
 		if !gone.Valid() {
-			t.Fatal("it is known already: this test shows nothing")
+			t.Fatal("the loss was detected before the notice")
 		}
 		store.Tell(driver.Notice{})
 		synctest.Wait()
 		if !kept.Valid() {
-			t.Error("a hold that the store still has was given up")
+			t.Error("a hold that the store still has was lost")
 		}
-		if loss := lostWhy(t, gone); loss.Why != lease.Vanished {
-			t.Errorf("the one that is gone was lost as %+v", loss)
+		if loss := awaitLoss(t, gone); loss.Why != lease.Vanished {
+			t.Errorf("the deleted hold's loss is %+v", loss)
 		}
 		mustUnlock(t, kept)
 	})
 }
 
-// A server that has just become the master may not answer yet.
+// A newly promoted server may not respond yet.
 func TestANoticeIsAskedAboutUntilThereIsAnAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		m := &meddler{Store: &store}
+		m := &faultyStore{Store: &store}
 		l := locker(t, m, redlatch.Config{})
 		kept := mustLock(t, l, "kept", redlatch.Options{TTL: time.Hour, NoRenew: true})
 		gone := mustLock(t, l, "gone", redlatch.Options{TTL: time.Hour})
 		if _, err := store.Leave(t.Context(), "gone", tokenOf(t, gone).ID, 0, lease.Seal{}); err != nil {
 			t.Fatal(err)
 		}
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		store.Tell(driver.Notice{})
 		time.Sleep(5 * time.Second)
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		back := time.Now()
-		if loss := lostWhy(t, gone); loss.Why != lease.Vanished || time.Since(back) > time.Second {
-			t.Errorf("lost as %v, %v after the store was back", &loss, time.Since(back))
+		if loss := awaitLoss(t, gone); loss.Why != lease.Vanished || time.Since(back) > time.Second {
+			t.Errorf("got loss %v, %v after the store recovered", &loss, time.Since(back))
 		}
 		asked := m.renews.Load()
 		time.Sleep(time.Minute)
 		if more := m.renews.Load() - asked; more > 1 || !kept.Valid() {
-			t.Errorf("%d more questions after the answer; the other hold is valid: %v", more, kept.Valid())
+			t.Errorf("%d more checks after the response; the other hold is valid: %v", more, kept.Valid())
 		}
 		mustUnlock(t, kept)
 	})
 }
 
-// After Unlock nothing is sent, also not the question that a notice led to.
+// No call may follow Unlock, including the check that a notice triggers.
 func TestUnlockWaitsForTheQuestionOfANotice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
-		m := &meddler{Store: &store}
+		m := &faultyStore{Store: &store}
 		l := locker(t, m, redlatch.Config{})
 		held := mustLock(t, l, "x", redlatch.Options{TTL: time.Minute})
 		asked := make(chan struct{})
 		var late atomic.Bool
-		m.set(func(m *meddler) {
+		m.set(func(m *faultyStore) {
 			m.before = func(_ context.Context, verb string) {
 				if verb == "renew" {
 					close(asked)
@@ -464,7 +463,7 @@ func TestUnlockWaitsForTheQuestionOfANotice(t *testing.T) {
 		<-asked
 		mustUnlock(t, held)
 		if !late.Load() {
-			t.Error("unlocked while a renewal was on its way")
+			t.Error("Unlock returned while a renewal was in flight")
 		}
 	})
 }
@@ -475,7 +474,7 @@ func TestManyHoldsCostOneGoroutine(t *testing.T) { holdMany(t, 1000) }
 func holdMany(t *testing.T, n int) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		m := &meddler{Store: memstore.New()}
+		m := &faultyStore{Store: memstore.New()}
 		l := locker(t, m, redlatch.Config{})
 		base := goroutines()
 		holds := make([]*redlatch.Held, n)
@@ -491,7 +490,8 @@ func holdMany(t *testing.T, n int) {
 				t.Fatalf("%s was lost: %v", held.Name(), context.Cause(held.Context()))
 			}
 		}
-		// 10 s between renewals: 60 rounds, in batches of 500, at a hundred moments of each round.
+		// With 10 s between renewals there are 60 rounds, each with 100 time slots and batches of
+		// up to 500.
 		if calls, refs := m.renews.Load(), m.refs.Load(); refs < 50*int64(n) || calls > 70*(int64(n)/500+100) {
 			t.Errorf("%d renewals in %d calls", refs, calls)
 		}
@@ -513,7 +513,7 @@ func TestAnIdleLockerRunsNoGoroutine(t *testing.T) {
 
 var bubble = regexp.MustCompile(`^goroutine \d+ \[.*(synctest bubble \d+)`)
 
-// goroutines counts those of the caller's bubble: the process has others, which come and go.
+// goroutines counts the goroutines in the caller's synctest bubble.
 func goroutines() int {
 	stacks := make([]byte, 1<<16)
 	for n := len(stacks); n == len(stacks); n = runtime.Stack(stacks, true) {
@@ -523,8 +523,8 @@ func goroutines() int {
 	return bytes.Count(stacks, append([]byte(", "), append(own[1], ']')...))
 }
 
-// endsWith sees to it that no more than that many goroutines are left. One that has told
-// others that it is done counts until the scheduler has buried it.
+// endsWith waits for the number of goroutines to fall to the limit. A goroutine still counts
+// briefly after it signals completion.
 func endsWith(t *testing.T, most int) {
 	t.Helper()
 	left := 0

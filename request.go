@@ -135,7 +135,7 @@ func (r *request) waitError(p progress, cause error) error {
 	case p.last.State != lease.Gone:
 		return r.heldError(p, cause)
 	case timedOut:
-		err := timeoutError{fmt.Errorf("no answer within %v", r.waited().Round(time.Millisecond))}
+		err := timeoutError{fmt.Errorf("no response within %v", r.waited().Round(time.Millisecond))}
 		return &kindError{ErrUnavailable, joinCause(err, cause)} // mutant: silence-is-not-held
 	}
 	return cause

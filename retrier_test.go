@@ -16,15 +16,15 @@ import (
 func TestRule5AFailedAcquireLeavesNothingBehind(t *testing.T) {
 	for _, how := range []struct {
 		name string
-		set  func(m *meddler)
+		set  func(m *faultyStore)
 	}{
-		{"the join's reply is lost", func(m *meddler) { m.mute = true }},
-		{"the join hangs until the caller gives up", func(m *meddler) { m.late = 10 * time.Second }},
-		{"after the join nothing gets there any more", func(m *meddler) {
+		{"the join's reply is lost", func(m *faultyStore) { m.mute = true }},
+		{"the join hangs until the caller gives up", func(m *faultyStore) { m.late = 10 * time.Second }},
+		{"the store fails after the join", func(m *faultyStore) {
 			m.mute = true
 			m.before = func(_ context.Context, verb string) {
 				if verb == "leave" {
-					m.set(func(m *meddler) { m.down = true })
+					m.set(func(m *faultyStore) { m.down = true })
 				}
 			}
 		}},
@@ -45,7 +45,7 @@ func TestRule5AFailedAcquireLeavesNothingBehind(t *testing.T) {
 				if m.before != nil {
 					time.Sleep(20 * time.Second)
 				}
-				m.set(func(m *meddler) { m.mute, m.late, m.down, m.before = false, 0, false, nil })
+				m.set(func(m *faultyStore) { m.mute, m.late, m.down, m.before = false, 0, false, nil })
 				mustBeFreeSoon(t, b, "x")
 			})
 		})
@@ -68,12 +68,12 @@ func TestRule5ACancelledWaitLeavesNoClaimInTheQueue(t *testing.T) {
 	})
 }
 
-// A try that was refused must leave where a copy of it may still be on its way. A store that sends none says so, however long its answer
-// took: on a busy host each needless leave would make the next answer later.
+// A rejected TryLock must be withdrawn only if a duplicate may be in flight. Unnecessary Leave
+// calls would add load to a host that is already slow.
 func TestRule5ARefusalNeedsNoLeaveWhereNothingIsSentTwice(t *testing.T) {
 	for _, sendsAgain := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			m := &meddler{Store: memstore.New(), late: 10 * time.Millisecond, again: sendsAgain}
+			m := &faultyStore{Store: memstore.New(), late: 10 * time.Millisecond, again: sendsAgain}
 			a, b := locker(t, m, redlatch.Config{}), locker(t, m, redlatch.Config{})
 			held := mustLock(t, a, "x", redlatch.Options{})
 			if _, err := b.TryLock(t.Context(), "x", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
@@ -83,27 +83,27 @@ func TestRule5ARefusalNeedsNoLeaveWhereNothingIsSentTwice(t *testing.T) {
 				t.Error(err)
 			}
 			if left := m.leaves.Load() > 0; left != sendsAgain {
-				t.Errorf("sends again: %v; it has left: %v", sendsAgain, left)
+				t.Errorf("duplicates possible: %v; withdrawn: %v", sendsAgain, left)
 			}
 			mustUnlock(t, held)
 		})
 	}
 }
 
-// Who has waited for long has been renewed since, and its place lasts from then on.
+// A waiting claim is renewed, so its withdrawal must be retried for a TTL from the end of the wait.
 func TestALongWaitThatIsGivenUpLeavesNothingBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, b, "x", redlatch.Options{})
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(2*time.Minute, func() {
-			m.set(func(m *meddler) { m.down = true })
+			m.set(func(m *faultyStore) { m.down = true })
 			cancel()
 		})
 		_, err := a.Lock(ctx, "x", redlatch.Options{TTL: time.Minute})
 		mustBe(t, err, context.Canceled)
 		time.Sleep(time.Second)
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		mustUnlock(t, held)
 		mustBeFreeSoon(t, b, "x")
 	})
@@ -113,51 +113,50 @@ func TestRule4AFailedReleaseGoesOnInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		mustBe(t, held.Unlock(), redlatch.ErrUnavailable)
-		time.Sleep(20 * time.Second) // as long as that it is not given up
-		m.set(func(m *meddler) { m.down = false })
+		time.Sleep(20 * time.Second) // the retries must continue throughout
+		m.set(func(m *faultyStore) { m.down = false })
 		mustUnlock(t, mustLock(t, b, "x", redlatch.Options{MaxWait: 200 * time.Millisecond}))
 	})
 }
 
-// Renewals that got no answer may have been carried out: the lock lasts for longer than it was trusted.
+// Unacknowledged renewals may have been applied, so the lock can outlast its trust.
 func TestAReleaseGoesOnForAsLongAsTheStoreMayHaveTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
-		m.set(func(m *meddler) { m.mute = true })
+		m.set(func(m *faultyStore) { m.mute = true })
 		time.Sleep(50 * time.Second)
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		mustBe(t, held.Unlock(), redlatch.ErrUnavailable)
 		time.Sleep(20 * time.Second)
-		m.set(func(m *meddler) { m.down, m.mute = false, false })
+		m.set(func(m *faultyStore) { m.down, m.mute = false, false })
 		mustBeFreeSoon(t, b, "x")
 	})
 }
 
-// The release that got no answer goes on in the background: a renewal between its tries
-// would keep the lock for a holder who has given it up.
+// A renewal between the retries of a release would extend a lock that has no holder.
 func TestAFailedReleaseIsNotFollowedByARenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
-		m.set(func(m *meddler) { m.down = true })
+		m.set(func(m *faultyStore) { m.down = true })
 		mustBe(t, held.Unlock(), redlatch.ErrUnavailable)
 		before := m.refs.Load()
 		mustBe(t, held.Renew(t.Context(), 0), redlatch.ErrNotHeld)
 		mustBe(t, held.Renew(t.Context(), 2*time.Minute), redlatch.ErrNotHeld)
 		if after := m.refs.Load(); after != before {
-			t.Errorf("%d renewals of a hold that was given back", after-before)
+			t.Errorf("%d renewals after Unlock", after-before)
 		}
-		m.set(func(m *meddler) { m.down = false })
+		m.set(func(m *faultyStore) { m.down = false })
 		mustUnlock(t, held)
 	})
 }
 
 // failAcquires makes n acquisitions fail against a hung store.
-func failAcquires(t *testing.T, l *redlatch.Locker, m *meddler, n int, ttl time.Duration) {
-	m.set(func(m *meddler) { m.hung = true })
+func failAcquires(t *testing.T, l *redlatch.Locker, m *faultyStore, n int, ttl time.Duration) {
+	m.set(func(m *faultyStore) { m.hung = true })
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() {
@@ -196,7 +195,7 @@ func TestCloseFinishesPendingReleasesOnASlowStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		failAcquires(t, a, m, 200, time.Minute)
-		m.set(func(m *meddler) { m.hung, m.late = false, 500*time.Millisecond })
+		m.set(func(m *faultyStore) { m.hung, m.late = false, 500*time.Millisecond })
 		before := m.leaves.Load()
 		if err := a.Close(t.Context()); err != nil || m.leaves.Load()-before != 200 {
 			t.Errorf("Close returned %v after %d of 200 releases", err, m.leaves.Load()-before)
@@ -213,7 +212,7 @@ func TestReleaseCarriesTheCallersContextValues(t *testing.T) {
 		cancel()
 		var value any
 		var cause error
-		m.set(func(m *meddler) {
+		m.set(func(m *faultyStore) {
 			m.before = func(ctx context.Context, _ string) { value, cause = ctx.Value(key{}), context.Cause(ctx) }
 		})
 		mustUnlock(t, held)
@@ -236,12 +235,12 @@ func TestCloseDuringAnOutageIsBoundedForAnyNumberOfLocks(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				m := &meddler{Store: memstore.New()}
+				m := &faultyStore{Store: memstore.New()}
 				l := must(redlatch.New(m, redlatch.Config{KeepOnClose: tt.keep}))
 				for i := range 1000 {
 					mustLock(t, l, strconv.Itoa(i), redlatch.Options{})
 				}
-				m.set(func(m *meddler) { m.hung = true })
+				m.set(func(m *faultyStore) { m.hung = true })
 				time.Sleep(tt.outage)
 				start := time.Now()
 				err := l.Close(t.Context())
@@ -256,13 +255,13 @@ func TestCloseDuringAnOutageIsBoundedForAnyNumberOfLocks(t *testing.T) {
 func TestCloseReleasesAllLocksIfTheStoreRecovers(t *testing.T) {
 	for outage, want := range map[time.Duration]error{time.Second: nil, 6 * time.Second: redlatch.ErrUnavailable} {
 		synctest.Test(t, func(t *testing.T) {
-			m := &meddler{Store: memstore.New()}
+			m := &faultyStore{Store: memstore.New()}
 			l := must(redlatch.New(m, redlatch.Config{}))
 			for i := range 500 {
 				mustLock(t, l, strconv.Itoa(i), redlatch.Options{TTL: time.Hour})
 			}
-			m.set(func(m *meddler) { m.down, m.late = true, 500*time.Millisecond })
-			time.AfterFunc(outage, func() { m.set(func(m *meddler) { m.down = false }) })
+			m.set(func(m *faultyStore) { m.down, m.late = true, 500*time.Millisecond })
+			time.AfterFunc(outage, func() { m.set(func(m *faultyStore) { m.down = false }) })
 			mustBe(t, l.Close(t.Context()), want)
 			for name := range m.Names(t.Context(), "") {
 				t.Fatalf("after an outage of %v, %s is still locked", outage, name)

@@ -26,7 +26,7 @@ func TestHoldAtLeastKeepsTheNameClosed(t *testing.T) {
 		mustBe(t, err, redlatch.ErrSealed)
 		held := mustLock(t, b, "x", redlatch.Options{})
 		if after := time.Since(start); after < time.Minute || after > time.Minute+time.Second {
-			t.Errorf("the next one got it after %v", after)
+			t.Errorf("the next holder acquired the lock after %v", after)
 		}
 		mustUnlock(t, held)
 		mustUnlock(t, mustLock(t, b, "x", redlatch.Options{}))
@@ -39,12 +39,12 @@ func TestHoldAtLeastCountsFromTheStartAlsoIfTheReleaseIsLate(t *testing.T) {
 		for _, outage := range []time.Duration{2 * time.Second, 8 * time.Second} {
 			start := time.Now()
 			held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute, HoldAtLeast: 10 * time.Second})
-			m.set(func(m *meddler) { m.down = true })
-			time.AfterFunc(outage, func() { m.set(func(m *meddler) { m.down = false }) })
+			m.set(func(m *faultyStore) { m.down = true })
+			time.AfterFunc(outage, func() { m.set(func(m *faultyStore) { m.down = false }) })
 			_ = held.Unlock()
 			other := mustLock(t, b, "x", redlatch.Options{})
 			if took := time.Since(start); took < 10*time.Second || took > 10*time.Second+200*time.Millisecond {
-				t.Errorf("released %v late, it was closed for %v, want 10s from the start", outage, took)
+				t.Errorf("released %v late: sealed for %v, want 10s from the start", outage, took)
 			}
 			mustUnlock(t, other)
 		}
@@ -86,7 +86,7 @@ func TestASealClosesTheNameAndIsOpenedAgain(t *testing.T) {
 			mustBe(t, bad, redlatch.ErrInvalid)
 		}
 		if !held.Valid() {
-			t.Fatal("a seal that was refused has released the lock")
+			t.Fatal("a rejected seal released the lock")
 		}
 		if err := held.Seal(time.Hour, "done"); err != nil {
 			t.Fatal(err)
@@ -98,7 +98,7 @@ func TestASealClosesTheNameAndIsOpenedAgain(t *testing.T) {
 			t.Errorf("after the seal: %v", err)
 		}
 		if strings.Contains(err.Error(), "broken") {
-			t.Errorf("nobody has broken anything: %v", err)
+			t.Errorf("the error mentions a break: %v", err)
 		}
 		if err := b.Unseal(t.Context(), "x"); err != nil {
 			t.Fatal(err)
@@ -108,7 +108,7 @@ func TestASealClosesTheNameAndIsOpenedAgain(t *testing.T) {
 	})
 }
 
-// A HoldAtLeast is a promise to others, and an operator's closing is his own.
+// Unseal must not remove the seal of HoldAtLeast or of an operator.
 func TestUnsealOpensOnlyWhatSealHasClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -120,14 +120,14 @@ func TestUnsealOpensOnlyWhatSealHasClosed(t *testing.T) {
 		}
 		_, err := b.TryLock(t.Context(), "y", redlatch.Options{})
 		if sealed, ok := asSealed(err); !ok || sealed.Seal.For < 59*time.Minute {
-			t.Errorf("the longer of the two stays: %v", err)
+			t.Errorf("the longer seal must remain: %v", err)
 		}
 		broken := mustLock(t, a, "z", redlatch.Options{TTL: time.Minute})
 		if _, err := b.Break(t.Context(), "z", redlatch.BreakOptions{By: "ops", Reason: "r", Take: time.Hour}); err != nil {
 			t.Fatal(err)
 		}
 		mustBe(t, b.Unseal(t.Context(), "z"), redlatch.ErrSealed)
-		<-broken.Context().Done() // it is told
+		<-broken.Context().Done() // wait for the notice
 		mustBe(t, broken.Unlock(), redlatch.ErrLost)
 	})
 }
@@ -158,15 +158,15 @@ func TestTheLastOfAReentrantLockSeals(t *testing.T) {
 					t.Fatal(err)
 				}
 				if _, err := l.TryLock(t.Context(), "x", redlatch.Options{}); errors.Is(err, redlatch.ErrSealed) != c.closed {
-					t.Errorf("the next one's error is %v", err)
+					t.Errorf("the next acquisition returned %v", err)
 				}
 			})
 		})
 	}
 }
 
-// A release that reaches the store after the lease closes nothing, and whoever believed it did
-// would say of a job that it is on record.
+// A release that arrives after the lease expired leaves no seal. Reporting success would make the
+// caller believe that its job was recorded.
 func TestASealIsThereOrLost(t *testing.T) {
 	for _, c := range []struct {
 		name        string
@@ -175,15 +175,15 @@ func TestASealIsThereOrLost(t *testing.T) {
 		ends        func(*redlatch.Held) error
 		lost        bool
 	}{
-		{"a seal that was not heard", mute{}, 0, sealed(time.Hour), true},
-		{"a seal that was heard late", mute{hangs: true}, 0, sealed(time.Hour), true},
-		{"a seal whose answer was lost", mute{hears: true}, 0, sealed(time.Hour), false},
-		{"a seal that is over by then", mute{hears: true}, 0, sealed(time.Second), false},
-		{"a HoldAtLeast that was not heard", mute{}, time.Hour, (*redlatch.Held).Unlock, true},
-		{"a HoldAtLeast that was heard late", mute{hangs: true}, time.Hour, (*redlatch.Held).Unlock, true},
-		{"a HoldAtLeast whose answer was lost", mute{hears: true}, time.Hour, (*redlatch.Held).Unlock, false},
-		{"a release that was not heard", mute{}, 0, (*redlatch.Held).Unlock, false},
-		{"a release that was heard late", mute{hangs: true}, 0, (*redlatch.Held).Unlock, false},
+		{"seal dropped", mute{}, 0, sealed(time.Hour), true},
+		{"seal delayed", mute{hangs: true}, 0, sealed(time.Hour), true},
+		{"seal with a lost response", mute{applies: true}, 0, sealed(time.Hour), false},
+		{"seal expired before the retry", mute{applies: true}, 0, sealed(time.Second), false},
+		{"HoldAtLeast dropped", mute{}, time.Hour, (*redlatch.Held).Unlock, true},
+		{"HoldAtLeast delayed", mute{hangs: true}, time.Hour, (*redlatch.Held).Unlock, true},
+		{"HoldAtLeast with a lost response", mute{applies: true}, time.Hour, (*redlatch.Held).Unlock, false},
+		{"release dropped", mute{}, 0, (*redlatch.Held).Unlock, false},
+		{"release delayed", mute{hangs: true}, 0, (*redlatch.Held).Unlock, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -194,7 +194,7 @@ func TestASealIsThereOrLost(t *testing.T) {
 				if c.lost {
 					lost, ok := errors.AsType[*redlatch.LostError](err)
 					if !ok || lost.Loss.Why != lease.Unsealed || lost.Loss.Cause == nil {
-						t.Errorf("the error is %v, want that the release came too late", err)
+						t.Errorf("got %v, want an Unsealed loss", err)
 					}
 					mustBe(t, held.Unlock(), redlatch.ErrNotHeld)
 				} else if err != nil {
@@ -205,13 +205,13 @@ func TestASealIsThereOrLost(t *testing.T) {
 	}
 }
 
-// mute is a store that does not answer leaves for a while.
+// mute is a store that temporarily does not respond to Leave.
 type mute struct {
 	driver.Store
 
-	until time.Time
-	hears bool // it carries them out
-	hangs bool // it answers then
+	until   time.Time
+	applies bool // the calls are applied
+	hangs   bool // the calls complete after the outage
 }
 
 func (m *mute) Leave(ctx context.Context, name, id string, ticket uint64, s lease.Seal) (st lease.Standing, err error) {
@@ -219,11 +219,11 @@ func (m *mute) Leave(ctx context.Context, name, id string, ticket uint64, s leas
 		time.Sleep(time.Until(m.until))
 	}
 	silent := time.Now().Before(m.until)
-	if !silent || m.hears {
+	if !silent || m.applies {
 		st, err = m.Store.Leave(ctx, name, id, ticket, s)
 	}
 	if silent {
-		return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("no answer")}
+		return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("no response")}
 	}
 	return st, err
 }
@@ -240,15 +240,15 @@ func TestASealOfAHoldThatWasLostClosesNothing(t *testing.T) {
 		other := mustLock(t, b, "x", redlatch.Options{})
 		mustBe(t, held.Seal(time.Hour, "late"), redlatch.ErrLost)
 		if !other.Valid() {
-			t.Error("the other holder has lost it")
+			t.Error("the other holder lost the lock")
 		}
 		mustUnlock(t, other)
 		mustUnlock(t, mustLock(t, a, "x", redlatch.Options{}))
 	})
 }
 
-// A hold ends here before it does in the store. Who is told that it was lost may undo what was
-// done, and nobody must read then that it is.
+// Trust ends before the stored lease does. A holder that gets ErrLost may undo its work, so the
+// work must not be recorded as done.
 func TestASealBetweenTheTwoEndsOfALeaseClosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -261,7 +261,7 @@ func TestASealBetweenTheTwoEndsOfALeaseClosesNothing(t *testing.T) {
 	})
 }
 
-// Who broke the lock meanwhile has closed it, and nobody else.
+// A seal that a later holder set does not prove that this release was applied.
 func TestASealOfAnotherHolderIsNotOurs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &mute{Store: memstore.New(), until: time.Now().Add(2 * time.Second)}
@@ -276,7 +276,8 @@ func TestASealOfAnotherHolderIsNotOurs(t *testing.T) {
 	})
 }
 
-// Others have it as soon as the lease is over. That is not why the name was not closed.
+// Another holder acquires the lock after the lease expires, but the late release is the cause of
+// the loss.
 func TestASealThatWasNotHeardBeforeAnotherCame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &mute{Store: memstore.New(), until: time.Now().Add(2 * time.Second)}
@@ -285,12 +286,12 @@ func TestASealThatWasNotHeardBeforeAnotherCame(t *testing.T) {
 		time.AfterFunc(1500*time.Millisecond, func() { mustLock(t, other, "x", redlatch.Options{}) })
 		lost, ok := errors.AsType[*redlatch.LostError](held.Seal(time.Hour, "done"))
 		if !ok || lost.Loss.Why != lease.Unsealed {
-			t.Errorf("the error is %v, want that the release came too late", lost)
+			t.Errorf("got %v, want an Unsealed loss", lost)
 		}
 	})
 }
 
-// A release that got no answer is repeated, but with a seal.
+// A failed Unlock is retried as Seal.
 func TestASealAfterAnUnlock(t *testing.T) {
 	for _, back := range []time.Duration{5100 * time.Millisecond, 7 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
@@ -300,13 +301,13 @@ func TestASealAfterAnUnlock(t *testing.T) {
 			err := held.Seal(time.Hour, "done")
 			_, closed := locker(t, m.Store, redlatch.Config{}).TryLock(t.Context(), "x", redlatch.Options{})
 			if (err == nil) != errors.Is(closed, redlatch.ErrSealed) {
-				t.Errorf("the seal's error is %v, and then another one's %v", err, closed)
+				t.Errorf("Seal returned %v, and the next acquisition %v", err, closed)
 			}
 		})
 	}
 }
 
-// What an operator has closed until the broken holder answers opens with any answer of his.
+// Seal acknowledges a break, as Unlock does.
 func TestASealOfABrokenHoldIsAnAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
@@ -324,10 +325,10 @@ func TestASealOfABrokenHoldIsAnAnswer(t *testing.T) {
 	})
 }
 
-// One seal stands for all who held the name together, and its key for two of them.
+// The merged seal covers all readers, but its key identifies only two.
 func TestASealOfManyReadersIsEachOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &mute{Store: memstore.New(), until: time.Now().Add(900 * time.Millisecond), hears: true}
+		m := &mute{Store: memstore.New(), until: time.Now().Add(900 * time.Millisecond), applies: true}
 		shared := redlatch.Options{Shared: true, TTL: time.Minute}
 		others := locker(t, m.Store, redlatch.Config{})
 		first, last := mustLock(t, others, "x", shared), mustLock(t, others, "x", shared)
@@ -341,12 +342,12 @@ func TestASealOfManyReadersIsEachOnes(t *testing.T) {
 			}
 		})
 		if err := held.Seal(time.Minute, "done"); err != nil {
-			t.Errorf("the name is closed, and the error is %v", err)
+			t.Errorf("the lock is sealed, but Seal returned %v", err)
 		}
 	})
 }
 
-// Who is broken while his release is on its way hears it also from a later try: the name is open then.
+// A retry of the release must report and acknowledge a break that happened in between.
 func TestAReleaseThatWasBrokenBeforeItWasHeard(t *testing.T) {
 	for _, holdAtLeast := range []time.Duration{0, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
@@ -360,10 +361,10 @@ func TestAReleaseThatWasBrokenBeforeItWasHeard(t *testing.T) {
 			})
 			lost, ok := errors.AsType[*redlatch.LostError](held.Unlock())
 			if !ok || lost.Loss.Why != lease.Broken || lost.Loss.By != "ops" {
-				t.Errorf("with a HoldAtLeast of %v: %v, want that ops has broken it", holdAtLeast, lost)
+				t.Errorf("with a HoldAtLeast of %v: got %v, want broken by ops", holdAtLeast, lost)
 			}
 			if _, err := other.TryLock(t.Context(), "x", redlatch.Options{}); err != nil {
-				t.Errorf("it has answered: %v", err)
+				t.Errorf("after the acknowledgement: %v", err)
 			}
 		})
 	}
@@ -379,11 +380,11 @@ func TestAnAbandonedHoldEndsWithItsLease(t *testing.T) {
 		held.Abandon()
 		mustBe(t, held.Unlock(), redlatch.ErrNotHeld)
 		if held.Context().Err() == nil {
-			t.Error("its context goes on")
+			t.Error("the context was not canceled")
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if err := a.Close(ctx); err != nil { // which releases what is held, and this is not
+		if err := a.Close(ctx); err != nil { // must not release the abandoned lock
 			t.Fatal(err)
 		}
 		began := time.Now()
@@ -394,7 +395,7 @@ func TestAnAbandonedHoldEndsWithItsLease(t *testing.T) {
 	})
 }
 
-// One of several Helds of a reentrant lock goes, and the others still have it.
+// Abandoning one Held of a reentrant lock does not affect the others.
 func TestAbandonOfOneOfSeveralIsThatOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
@@ -406,7 +407,7 @@ func TestAbandonOfOneOfSeveralIsThatOnes(t *testing.T) {
 		}
 		inner.Abandon()
 		if !outer.Valid() {
-			t.Errorf("the outer one is over: %v", context.Cause(outer.Context()))
+			t.Errorf("the outer hold ended: %v", context.Cause(outer.Context()))
 		}
 		mustUnlock(t, outer)
 	})

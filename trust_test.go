@@ -61,9 +61,9 @@ func TestRule1TrustIsLimitedToWhatTheRenewalProves(t *testing.T) {
 func TestRule1RenewalsThatProveNothingNewEndTheHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
-		m := &meddler{Store: editedRenewals{memstore.New(), func(o *driver.Outcome) { o.Asked = o.Asked.Add(-time.Since(start)) }}}
+		m := &faultyStore{Store: editedRenewals{memstore.New(), func(o *driver.Outcome) { o.Asked = o.Asked.Add(-time.Since(start)) }}}
 		held := mustLock(t, locker(t, m, redlatch.Config{}), "x", redlatch.Options{TTL: ttl})
-		lostWhy(t, held)
+		awaitLoss(t, held)
 		if got := time.Since(start); got != trustOf(ttl) || m.renews.Load() > 20 {
 			t.Errorf("lost after %v and %d renewals, want %v and at most 20", got, m.renews.Load(), trustOf(ttl))
 		}
