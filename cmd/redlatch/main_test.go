@@ -121,7 +121,7 @@ const alive = "10m"
 const brief = "5"
 
 // timeoutMessage matches the messages for a store that did not respond in time.
-var timeoutMessage = regexp.MustCompile(`no answer|no response|timed out|i/o timeout`)
+var timeoutMessage = regexp.MustCompile(`no response|timed out|i/o timeout`)
 
 // output is what a process prints, to be read while it does.
 type output struct {

@@ -86,10 +86,10 @@ func TestSlotsThatDoNotAgree(t *testing.T) {
 		start(t, store, "wait", "--slots", "3", "x").want(0)
 		start(t, store, "wait", "--slots", "3", "--weight", "2", "--timeout", brief, "x").want(codeHeld)
 		for _, c := range []struct{ args, says string }{
-			{"run --slots 5 -w 1h x -- true", "wanted as a semaphore of 5, in use as a semaphore of 3"},
-			{"run --skip-ok x -- true", "wanted as a mutex or read-write lock, in use as a semaphore of 3"},
+			{"run --slots 5 -w 1h x -- true", "requested as a semaphore of 5, in use as a semaphore of 3"},
+			{"run --skip-ok x -- true", "requested as a mutex or read-write lock, in use as a semaphore of 3"},
 			{"acquire --slots 5 x", "in use as a semaphore of 3"},
-			{"wait --slots 5 x", "wanted as a semaphore of 5, in use as a semaphore of 3"},
+			{"wait --slots 5 x", "requested as a semaphore of 5, in use as a semaphore of 3"},
 		} {
 			has(t, start(t, store, strings.Fields(c.args)...).want(codeUsage).err.String(), "x: ", c.says, "the same --slots")
 		}

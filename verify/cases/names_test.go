@@ -37,7 +37,7 @@ func TestNM01LongNamesWorkOrAreRefusedWithTheLimit(t *testing.T) {
 		}
 		for _, n := range []int{lease.MaxName + 1, 255, 256, 4096, 65536, 1 << 20} {
 			_, err := a.TryLock(t.Context(), strings.Repeat("x", n), redlatch.Options{})
-			stateIs(t, err, redlatch.ErrInvalid, fmt.Sprintf("has %d bytes, %d is the most", n, lease.MaxName))
+			stateIs(t, err, redlatch.ErrInvalid, fmt.Sprintf("has %d bytes, but the limit is %d", n, lease.MaxName))
 		}
 		for name, err := range a.Names(t.Context(), "") {
 			t.Errorf("left behind: %q, %v", name, err)

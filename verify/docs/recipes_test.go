@@ -27,7 +27,7 @@ func nightly(ctx context.Context, locks *redlatch.Locker) (string, error) {
 			return writeReport(ctx) // the returned text is kept for later callers
 		})
 	if errors.Is(err, once.ErrDone) {
-		log.Print(err) // "nightly/report@2026-11-30" was done by web-2 at 2026-11-30T02:00:41Z (took 38s), which counts for …
+		log.Print(err) // "nightly/report@2026-11-30" was done by web-2 at 2026-11-30T02:00:41Z (took 38s); the record expires in …
 		return rows, nil
 	}
 	return rows, err

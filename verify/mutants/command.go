@@ -54,12 +54,12 @@ var commandMutants = []Mutant{
 	},
 	{
 		Name: "a starting run is not counted as an attempt", Rule: "cli",
-		Mark: "started-attempt-counted", Old: "		return place.Seal(w.closes(asked, now, now), string(text))\n", New: "		_ = text\n		return place.Unlock()\n",
+		Mark: "started-attempt-counted", Old: "		return place.Seal(w.sealTime(asked, now, now), string(text))\n", New: "		_ = text\n		return place.Unlock()\n",
 		Dir: "once", Run: "TestNoMoreRunsBeginThanMay",
 	},
 	{
 		Name: "two runs share one attempt", Rule: "cli",
-		Mark: "attempt-taken-once", Old: "		case counting: // by one who has lost this lock, and may begin yet\n", New: "		case counting:\n			return nil\n",
+		Mark: "attempt-taken-once", Old: "		case counting: // by a run that lost the job's lock but may still start\n", New: "		case counting:\n			return nil\n",
 		Dir: "once", Run: "TestWhoHasLostTheLockMayBeginYet",
 	},
 	{
