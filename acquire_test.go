@@ -19,7 +19,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestWaitersGetTheLockInOrderAndFencesGrow(t *testing.T) {
+func TestWaitersAcquireInOrderWithIncreasingFences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{})
@@ -58,7 +58,7 @@ func TestWaitersGetTheLockInOrderAndFencesGrow(t *testing.T) {
 	})
 }
 
-func TestRule1AnAnswerThatComesTooLateIsNoLock(t *testing.T) {
+func TestRule1LateGrantIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		m.set(func(m *faultyStore) { m.late = 600 * time.Millisecond })
@@ -142,7 +142,7 @@ func TestRule6ACallReturnsAtItsDeadlineWhenTheStoreHangs(t *testing.T) {
 	})
 }
 
-func TestAWaitLongerThanTheTTLIsFine(t *testing.T) {
+func TestWaitCanOutlastTheTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
@@ -179,7 +179,7 @@ func TestMaxWaitEndsTheWaitAndNamesTheHolder(t *testing.T) {
 }
 
 // The remaining lease is computed at the end of the wait, not at the store's last response.
-func TestALongWaitSaysWhatIsLeftNow(t *testing.T) {
+func TestHeldErrorReportsTheCurrentRemainingLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		mustLock(t, a, "x", redlatch.Options{TTL: time.Minute, NoRenew: true})
@@ -197,7 +197,7 @@ func TestALongWaitSaysWhatIsLeftNow(t *testing.T) {
 }
 
 // However short MaxWait is, the first call has time to complete.
-func TestAShortMaxWaitIsOneTry(t *testing.T) {
+func TestShortMaxWaitAllowsOneCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		m.set(func(m *faultyStore) { m.late = 50 * time.Millisecond })
@@ -224,7 +224,7 @@ func TestAShortMaxWaitIsOneTry(t *testing.T) {
 	})
 }
 
-func TestADeadlineWhileWaitingIsBothHeldAndTheDeadline(t *testing.T) {
+func TestDeadlineWhileWaitingMatchesErrHeldAndDeadlineExceeded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{})
@@ -338,7 +338,7 @@ func TestOnUnavailableWaitSurvivesAnOutage(t *testing.T) {
 	})
 }
 
-func TestOnUnavailableWaitAsksAgainAfterALateAnswer(t *testing.T) {
+func TestOnUnavailableWaitRetriesAfterALateResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &faultyStore{Store: memstore.New(), late: 2 * time.Second}
 		l := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait})
@@ -356,7 +356,7 @@ func TestOnUnavailableWaitAsksAgainAfterALateAnswer(t *testing.T) {
 }
 
 // A holder that was seen before the outage may be gone by now.
-func TestAWaitForASilentStoreEndsAsUnavailable(t *testing.T) {
+func TestWaitOnUnresponsiveStoreReturnsErrUnavailable(t *testing.T) {
 	for _, holderSeen := range []bool{false, true} {
 		t.Run(fmt.Sprintf("holder seen: %v", holderSeen), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -384,7 +384,7 @@ func TestAWaitForASilentStoreEndsAsUnavailable(t *testing.T) {
 }
 
 // The waiter must notice that the store has recovered, even though its standing is unchanged.
-func TestAWaitThatOutlastsAnOutageEndsAsHeld(t *testing.T) {
+func TestWaitThatOutlastsAnOutageReturnsErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		a := locker(t, &interrupted{Store: store}, redlatch.Config{OnUnavailable: redlatch.Wait})
@@ -425,7 +425,7 @@ func (u failingWaits) Wait(ctx context.Context, name, id string, rev uint64) (le
 }
 
 // The connection has the same deadline as the context and may time out first.
-func TestACallThatFailsAtTheDeadlineLeavesErrHeld(t *testing.T) {
+func TestFailureAtTheDeadlineReturnsErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		a, err := redlatch.New(store, redlatch.Config{})
@@ -479,7 +479,7 @@ func (s waitsUntil) Wait(context.Context, string, string, uint64) (lease.Standin
 	return lease.Standing{}, errDown
 }
 
-func TestAGrantThatIsOldIsConfirmedByAJoin(t *testing.T) {
+func TestOldGrantIsConfirmed(t *testing.T) {
 	for _, tt := range []struct {
 		name    string
 		waits   time.Duration
@@ -553,7 +553,7 @@ func (c *crowded) Join(ctx context.Context, name string, claim lease.Claim) (lea
 	return c.Store.Join(ctx, name, claim)
 }
 
-func TestATurnThatIsYetToComeIsWaitedFor(t *testing.T) {
+func TestCrowdedCallIsRetried(t *testing.T) {
 	l := locker(t, &crowded{memstore.New(), 3}, redlatch.Config{})
 	mustUnlock(t, mustLock(t, l, "n", redlatch.Options{}))
 }

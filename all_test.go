@@ -51,7 +51,7 @@ func TestLockAllTakesAllOrNone(t *testing.T) {
 }
 
 // HoldAtLeast must not seal locks that were acquired but never used.
-func TestLockAllThatFailsClosesNothing(t *testing.T) {
+func TestFailedLockAllLeavesNoSeals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, b, "y", redlatch.Options{})
@@ -159,7 +159,7 @@ func TestLockAllCanBeUnlockedAgain(t *testing.T) {
 }
 
 // A long-lived outer hold must not retain every HeldAll that reenters it.
-func TestWhatWasTakenTogetherIsForgotten(t *testing.T) {
+func TestOuterHoldDoesNotRetainHeldAll(t *testing.T) {
 	l := locker(t, memstore.New(), redlatch.Config{})
 	outer := mustLock(t, l, "x", redlatch.Options{})
 	defer mustUnlock(t, outer)

@@ -103,7 +103,7 @@ func TestImportsPointOneWay(t *testing.T) {
 }
 
 // Each rule must be able to fail.
-func TestWrongArchitectureIsFound(t *testing.T) {
+func TestImportViolationsAreDetected(t *testing.T) {
 	ours := func(dir string) string { return path.Join(modulePath, dir) }
 	tests := []struct {
 		what   string
@@ -328,7 +328,7 @@ func impure(file *ast.File) []impurity {
 	return found
 }
 
-func TestAnImpureRuleIsFound(t *testing.T) {
+func TestImpureCodeIsDetected(t *testing.T) {
 	for source, want := range map[string]int{
 		"func f(d time.Duration) time.Duration { return 2 * d }": 0,
 		"func f() time.Time { return time.Now() }":               1,

@@ -74,7 +74,7 @@ func (s *slowServer) stop(d time.Duration) {
 
 // After a stall, most renewals are due together. If all were sent, few would complete in time, and
 // the retries would overload the server again.
-func TestRule8ManyHoldsOutliveAServerThatStoodStill(t *testing.T) {
+func TestRule8ManyHoldsSurviveAServerStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &slowServer{Store: memstore.New(), each: 400 * time.Microsecond}
 		l := locker(t, s, redlatch.Config{})
@@ -90,7 +90,7 @@ func TestRule8ManyHoldsOutliveAServerThatStoodStill(t *testing.T) {
 }
 
 // One hung master of a cluster makes every batch that involves it run until its timeout.
-func TestRule8AServerThatHangsIsNotTheTroubleOfTheOthers(t *testing.T) {
+func TestRule8HungServerDoesNotAffectOthers(t *testing.T) {
 	for _, hangs := range []struct {
 		name  string
 		after time.Duration
@@ -159,7 +159,7 @@ func TestRenewalsAreSpreadEvenly(t *testing.T) {
 }
 
 // Unlock drops a queued renewal instead of waiting for it.
-func TestUnlockWaitsForNoRenewalInTheBacklog(t *testing.T) {
+func TestUnlockDropsAQueuedRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n, inFlight = 2000, 1000
 		var unlocked sync.Map

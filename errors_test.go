@@ -16,7 +16,7 @@ import (
 
 // When the Locker's own timeout ends a call, the error must not suggest that the caller's context
 // expired.
-func TestSilenceIsNotTheCallersDeadline(t *testing.T) {
+func TestStoreTimeoutIsNotTheCallersDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Hour})
@@ -50,7 +50,7 @@ func TestSilenceIsNotTheCallersDeadline(t *testing.T) {
 	})
 }
 
-func TestRule6NoAnswerIsNotHeld(t *testing.T) {
+func TestRule6OutageIsNotErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		m.set(func(m *faultyStore) { m.down = true })
@@ -86,7 +86,7 @@ func (f failing) Join(context.Context, string, lease.Claim) (lease.Standing, err
 }
 
 // Another library's value is enough to release its lock, so messages must abridge it.
-func TestAForeignTokenIsNotInAnyMessage(t *testing.T) {
+func TestForeignTokenIsAbridged(t *testing.T) {
 	const token = "3f2504e0-4f89-11d3-9a0c-0305e82c3301"
 	held := &redlatch.HeldError{Holder: &lease.Holder{Foreign: token}}
 	l := locker(t, foreignHolder{memstore.New(), token}, redlatch.Config{})
@@ -108,7 +108,7 @@ func (f foreignHolder) Inspect(context.Context, string) (lease.Queue, error) {
 	return lease.Queue{Claims: []lease.Entry{{Foreign: f.token, Granted: time.Now()}}}, nil
 }
 
-func TestErrorsSayWhatToDo(t *testing.T) {
+func TestErrorMessagesAreActionable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, err := redlatch.New(nil, redlatch.Config{})
 		mustBe(t, err, redlatch.ErrInvalid)

@@ -17,7 +17,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestRule4AReleaseThatFailsIsSeenAndCanBeRepeated(t *testing.T) {
+func TestRule4FailedReleaseIsReportedAndRetryable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -41,7 +41,7 @@ func TestRule4AReleaseThatFailsIsSeenAndCanBeRepeated(t *testing.T) {
 	})
 }
 
-func TestRule4TheReleaseOfALostHoldTakesNoTime(t *testing.T) {
+func TestRule4ReleaseOfALostHoldReturnsQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
@@ -88,7 +88,7 @@ func TestRule5AReleaseThatFindsAnotherHolderIsALoss(t *testing.T) {
 }
 
 // The key was deleted, and any holder since then has released it.
-func TestRule5AReleaseThatFindsNothingAtFirstSightIsALoss(t *testing.T) {
+func TestRule5FirstReleaseOfAMissingClaimIsALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -223,7 +223,7 @@ func TestTheContextEndsWhileTheReleaseWaitsForARenewal(t *testing.T) {
 }
 
 // An explicit renewal can block for its whole timeout on a hung server.
-func TestUnlockDoesNotWaitForARenewalByHand(t *testing.T) {
+func TestUnlockCancelsAnExplicitRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -241,7 +241,7 @@ func TestUnlockDoesNotWaitForARenewalByHand(t *testing.T) {
 	})
 }
 
-func TestAReleaseIsTriedUntilItIsForGood(t *testing.T) {
+func TestReleaseIsRetriedUntilReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := &undoable{Store: memstore.New(), until: time.Now().Add(2 * time.Second)}
 		held := mustLock(t, locker(t, u, redlatch.Config{}), "x", redlatch.Options{})
@@ -253,7 +253,7 @@ func TestAReleaseIsTriedUntilItIsForGood(t *testing.T) {
 }
 
 // An unreplicated release is reported but not retried in the background, because it was applied.
-func TestAReleaseThatIsNotForGoodIsAnError(t *testing.T) {
+func TestUnreplicatedReleaseIsAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := &undoable{Store: memstore.New(), until: time.Now().Add(time.Hour)}
 		held := mustLock(t, locker(t, u, redlatch.Config{}), "x", redlatch.Options{TTL: time.Minute})
@@ -274,7 +274,7 @@ func TestAReleaseThatIsNotForGoodIsAnError(t *testing.T) {
 }
 
 // A loss in the first response counts, even if that release was not replicated.
-func TestALostHoldIsToldThoughItsReleaseIsNotForGood(t *testing.T) {
+func TestUnreplicatedReleaseReportsALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := &undoable{Store: memstore.New(), until: time.Now().Add(time.Hour)}
 		held := mustLock(t, locker(t, u, redlatch.Config{}), "x", redlatch.Options{TTL: time.Minute})
@@ -310,7 +310,7 @@ func (u *undoable) Leave(ctx context.Context, name, id string, ticket uint64, s 
 
 var errUnreplicated = errors.New("only 1 of 2 replicas have it")
 
-func TestRenewByHand(t *testing.T) {
+func TestExplicitRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl, NoRenew: true})
@@ -344,7 +344,7 @@ func TestRenewByHand(t *testing.T) {
 	})
 }
 
-func TestARenewalThatIsRefusedChangesNothing(t *testing.T) {
+func TestRejectedRenewalChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := locker(t, capped{memstore.New()}, redlatch.Config{Drift: 100 * time.Millisecond})
 		held := mustLock(t, l, "x", redlatch.Options{TTL: ttl})
@@ -424,7 +424,7 @@ func (e early) Join(ctx context.Context, name string, c lease.Claim) (lease.Stan
 }
 
 // MaxHold and HoldAtLeast count from the start of the hold, not of its lease.
-func TestAHoldBeginsWhenTheLockIsGot(t *testing.T) {
+func TestHoldLimitsCountFromAcquisition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		a, b := locker(t, early{store}, redlatch.Config{}), locker(t, store, redlatch.Config{})

@@ -13,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestBreakKeepsTheNameClosedUntilTheHolderStops(t *testing.T) {
+func TestBreakSealsUntilTheHolderStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -59,7 +59,7 @@ func TestBreakKeepsTheNameClosedUntilTheHolderStops(t *testing.T) {
 
 // Only the notice can end these holds: no renewal is due. The second has NoRenew, so the check
 // after the notice must not extend it.
-func TestABrokenHoldEndsAtOnceAndKnowsWhy(t *testing.T) {
+func TestBrokenHoldEndsImmediatelyWithTheReason(t *testing.T) {
 	for _, o := range []redlatch.BreakOptions{{}, {Now: true}, {Take: time.Minute}} {
 		for _, noRenew := range []bool{false, true} {
 			synctest.Test(t, func(t *testing.T) {
@@ -89,7 +89,7 @@ func TestABrokenHoldEndsAtOnceAndKnowsWhy(t *testing.T) {
 	}
 }
 
-func TestBreakNowOpensWhatABreakHasClosed(t *testing.T) {
+func TestBreakNowRemovesAnEarlierBreaksSeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Hour})
@@ -108,7 +108,7 @@ func TestBreakNowOpensWhatABreakHasClosed(t *testing.T) {
 }
 
 // The result must report the victim's remaining lease, not the duration of Take.
-func TestBreakNowOfATakenNameKnowsItsHolder(t *testing.T) {
+func TestBreakNowAfterTakeReportsTheVictim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		for _, rests := range []time.Duration{0, 2 * time.Minute} {
@@ -126,7 +126,7 @@ func TestBreakNowOfATakenNameKnowsItsHolder(t *testing.T) {
 	})
 }
 
-func TestBreakWithTakeKeepsTheNameClosed(t *testing.T) {
+func TestBreakWithTakeBlocksNewHolders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -182,7 +182,7 @@ func TestBreakWithTakeKeepsTheNameClosed(t *testing.T) {
 	})
 }
 
-func TestABreakOfAHoldThatWasSeenHitsNoLaterOne(t *testing.T) {
+func TestBreakByFenceSparesALaterHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{})
@@ -204,7 +204,7 @@ func TestABreakOfAHoldThatWasSeenHitsNoLaterOne(t *testing.T) {
 
 // The lock reopens once Take has passed and the victim has acknowledged the break or its lease has
 // expired.
-func TestWhatWasTakenOpensWhenItsHolderHasAnswered(t *testing.T) {
+func TestTakeEndsAfterTheVictimAcknowledges(t *testing.T) {
 	for _, c := range []struct {
 		take, acks, opens time.Duration // after the break
 	}{
@@ -242,7 +242,7 @@ func TestWhatWasTakenOpensWhenItsHolderHasAnswered(t *testing.T) {
 	}
 }
 
-func TestAHolderThatHasAnsweredKeepsNothingClosed(t *testing.T) {
+func TestAcknowledgedBreakDoesNotBlockReopening(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -260,7 +260,7 @@ func TestAHolderThatHasAnsweredKeepsNothingClosed(t *testing.T) {
 	})
 }
 
-func TestABreakThatIsSentTwiceIsOne(t *testing.T) {
+func TestBreakIsIdempotent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		operator := locker(t, twice{m.Store}, redlatch.Config{})
@@ -317,7 +317,7 @@ func TestReleaseByToken(t *testing.T) {
 }
 
 // A script may truncate a token or combine it with another lock's ticket.
-func TestATokenCountsWhole(t *testing.T) {
+func TestAlteredTokenIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -356,7 +356,7 @@ func TestReleasingAShareAgainIsHarmless(t *testing.T) {
 	}
 }
 
-func TestResumeTakesAHoldUp(t *testing.T) {
+func TestResumeContinuesAHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		first := locker(t, store, redlatch.Config{KeepOnClose: true})
@@ -393,7 +393,7 @@ func TestResumeTakesAHoldUp(t *testing.T) {
 }
 
 // A renewal never shortens a lease, so a resumed hold can outlast its own TTL.
-func TestResumeTrustsTheLeaseThatThereIs(t *testing.T) {
+func TestResumeTrustsTheExistingLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Hour, NoRenew: true})
@@ -414,7 +414,7 @@ func TestResumeTrustsTheLeaseThatThereIs(t *testing.T) {
 }
 
 // As with Lock, the lock may have another holder by the time the response arrives.
-func TestResumeByAnAnswerThatComesTooLate(t *testing.T) {
+func TestResumeRejectsALateResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, b, "x", redlatch.Options{TTL: ttl})

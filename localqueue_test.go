@@ -46,7 +46,7 @@ func mustBeIdle(t *testing.T, l *redlatch.Locker, name string) {
 	}
 }
 
-func TestGoroutinesHandTheLockOn(t *testing.T) {
+func TestGoroutinesHandOffTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
@@ -79,7 +79,7 @@ func TestGoroutinesHandTheLockOn(t *testing.T) {
 }
 
 // Other processes wait for at most one turn plus its last hold.
-func TestATurnEnds(t *testing.T) {
+func TestTurnIsTimeLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
@@ -109,7 +109,7 @@ func TestATurnEnds(t *testing.T) {
 
 // The lock stays in the process while its shared claim is next in the store. Another process
 // precedes all later requests, except for those of the current turn.
-func TestALineThatIsNextGoesOn(t *testing.T) {
+func TestHandoffContinuesWhileTheQueueIsNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
@@ -184,7 +184,7 @@ func TestABusyProcessGetsItsShare(t *testing.T) {
 	})
 }
 
-func TestALossFreesTheLine(t *testing.T) {
+func TestLossUnblocksTheLocalQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
@@ -208,7 +208,7 @@ func TestALossFreesTheLine(t *testing.T) {
 }
 
 // A failover can lose a hold without notice, and a handoff makes no call to the store.
-func TestALossIsHeardOfWithinATurn(t *testing.T) {
+func TestLossIsDetectedWithinATurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		a, b := locker(t, store, redlatch.Config{}), locker(t, store, redlatch.Config{})
@@ -242,7 +242,7 @@ func TestALossIsHeardOfWithinATurn(t *testing.T) {
 
 // All holds of a turn have one value in the store, but one hold's token must not be valid for the
 // next.
-func TestATokenProvesOneHold(t *testing.T) {
+func TestTokenIsValidForOneHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
@@ -268,7 +268,7 @@ func TestATokenProvesOneHold(t *testing.T) {
 }
 
 // A canceled waiter does not cost the others their place, and the last one withdraws the claim.
-func TestWaitersOfALineGiveUp(t *testing.T) {
+func TestLocalWaitersCancelIndependently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, b, "x", redlatch.Options{})
@@ -326,7 +326,7 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-func TestALineHearsWhatTheStoreSays(t *testing.T) {
+func TestLocalWaitersReceiveStoreErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{})
@@ -345,7 +345,7 @@ func TestALineHearsWhatTheStoreSays(t *testing.T) {
 	})
 }
 
-func TestCloseEndsALine(t *testing.T) {
+func TestCloseFailsLocalWaiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		mustLock(t, a, "x", redlatch.Options{})
@@ -367,7 +367,7 @@ func TestCloseEndsALine(t *testing.T) {
 }
 
 // A hold uses the options of its own Lock call, not the previous hold's.
-func TestAHoldThatIsHandedOnHasItsOwnTerms(t *testing.T) {
+func TestHandedOffHoldHasItsOwnOptions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, _ := pair(t)
 		first := mustLock(t, a, "x", redlatch.Options{})
@@ -396,7 +396,7 @@ func TestAHoldThatIsHandedOnHasItsOwnTerms(t *testing.T) {
 // Several processes with many goroutines use a store that sometimes loses responses. Holders
 // randomly read tokens, renew, overstay or are broken. Holds must not overlap, fences must
 // increase, every goroutine must finish, and no claim may remain.
-func TestGamesOfLines(t *testing.T) {
+func TestLocalQueuesRandomized(t *testing.T) {
 	for range *queueRuns {
 		seed := rand.Uint64()
 		synctest.Test(t, func(t *testing.T) { playLines(t, seed) })

@@ -13,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestTheObserverIsTold(t *testing.T) {
+func TestObserverReceivesEvents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var reported, later []string // later holds the asynchronous events
 		var mu sync.Mutex
@@ -63,7 +63,7 @@ func TestTheObserverIsTold(t *testing.T) {
 }
 
 // Metrics rely on exactly one final event per acquisition and per hold.
-func TestEachBeginningHasOneEnd(t *testing.T) {
+func TestObserverEventsArePaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
 		count := make(map[string]int)
@@ -147,7 +147,7 @@ func TestEachBeginningHasOneEnd(t *testing.T) {
 	})
 }
 
-func TestTheObserverIsToldOnceThatRenewalsAreLate(t *testing.T) {
+func TestLateRenewalIsReportedOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var late []redlatch.Event
 		renewed := make(chan struct{}, 1)
@@ -204,7 +204,7 @@ func TestTheObserverIsToldOnceThatRenewalsAreLate(t *testing.T) {
 	})
 }
 
-func TestAnObserverMayAskTheHold(t *testing.T) {
+func TestObserverMayCallTheHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asks atomic.Pointer[redlatch.Held]
 		asked := make(chan struct{}, 8)

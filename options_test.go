@@ -13,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestRule7WhatCannotBeIsRefusedBeforeAnythingIsSent(t *testing.T) {
+func TestRule7InvalidInputIsRejectedLocally(t *testing.T) {
 	m := &faultyStore{Store: memstore.New()}
 	l := locker(t, m, redlatch.Config{})
 	for _, tt := range []struct {
@@ -66,7 +66,7 @@ func TestRule7WhatCannotBeIsRefusedBeforeAnythingIsSent(t *testing.T) {
 	}
 }
 
-func TestRule7PartsOfAMillisecondCountAsAWholeOne(t *testing.T) {
+func TestRule7TTLIsRoundedUpToAMillisecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: 100*time.Millisecond + time.Nanosecond})
@@ -81,7 +81,7 @@ func TestRule7PartsOfAMillisecondCountAsAWholeOne(t *testing.T) {
 	})
 }
 
-func TestATTLThatDriftUsesUpIsRefused(t *testing.T) {
+func TestTTLShorterThanDriftIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &faultyStore{Store: memstore.New()}
 		l := locker(t, m, redlatch.Config{Drift: time.Second})
@@ -94,7 +94,7 @@ func TestATTLThatDriftUsesUpIsRefused(t *testing.T) {
 }
 
 // A failed constructor returns a nil pointer, which is not a nil interface.
-func TestAStoreThatIsNotThereIsRefused(t *testing.T) {
+func TestNilStoreIsRejected(t *testing.T) {
 	var none *memstore.Store
 	for _, store := range []driver.Store{nil, none} {
 		_, err := redlatch.New(store, redlatch.Config{})

@@ -16,7 +16,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestNewRefusesAStoreWithoutRequiredFeatures(t *testing.T) {
+func TestNewRejectsAStoreWithoutRequiredFeatures(t *testing.T) {
 	_, err := redlatch.New(weak{memstore.New()}, redlatch.Config{Require: driver.Features{Fence: true, FIFO: true}})
 	mustBe(t, err, redlatch.ErrUnsupported)
 	if !strings.Contains(err.Error(), "fencing tokens, FIFO ordering") {
@@ -33,7 +33,7 @@ type weak struct{ driver.Store }
 
 func (weak) Features() driver.Features { return driver.Features{Modes: []lease.Mode{lease.Exclusive}} }
 
-func TestThePrefixStandsBeforeEveryName(t *testing.T) {
+func TestPrefixAppliesToEveryName(t *testing.T) {
 	store := memstore.New()
 	a := locker(t, store, redlatch.Config{Prefix: "prod/"})
 	b := locker(t, store, redlatch.Config{})
@@ -60,7 +60,7 @@ func TestDoReturnsTheErrorOfFn(t *testing.T) {
 	}
 }
 
-func TestRule3DoEndsWithWhicheverIsFirst(t *testing.T) {
+func TestRule3DoContextEndsWithCallerOrHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		stop := errors.New("stop")
@@ -102,7 +102,7 @@ func TestRule3DoEndsWithWhicheverIsFirst(t *testing.T) {
 	})
 }
 
-func TestRule4ReleaseRunsOnItsOwnTime(t *testing.T) {
+func TestRule4ReleaseOutlivesTheCallersContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		ctx, cancel := context.WithCancel(t.Context())
@@ -122,7 +122,7 @@ func TestRule4ReleaseRunsOnItsOwnTime(t *testing.T) {
 }
 
 // The work is done, and a caller that saw ErrUnavailable would repeat it.
-func TestDoSaysThatOnlyTheReleaseGotNoAnswer(t *testing.T) {
+func TestDoReturnsErrNotReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		failed := errors.New("fn")
@@ -142,7 +142,7 @@ func TestDoSaysThatOnlyTheReleaseGotNoAnswer(t *testing.T) {
 	})
 }
 
-func TestDoReturnsTheLossAlsoAfterClose(t *testing.T) {
+func TestDoReportsALossAfterClose(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			m := &faultyStore{Store: memstore.New()}
@@ -158,7 +158,7 @@ func TestDoReturnsTheLossAlsoAfterClose(t *testing.T) {
 	}
 }
 
-func TestDoReleasesOnPanicAndPanicsOn(t *testing.T) {
+func TestDoReleasesAndPropagatesAPanic(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		func() {
@@ -230,7 +230,7 @@ func TestCloseEndsWaitersAndReleases(t *testing.T) {
 }
 
 // Work can continue briefly after Close releases its lock, so it must be reported as a loss.
-func TestWorkUnderALockThatCloseReleasesIsToldOfIt(t *testing.T) {
+func TestDoReportsAReleaseByClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		l := locker(t, store, redlatch.Config{})
@@ -255,7 +255,7 @@ func TestWorkUnderALockThatCloseReleasesIsToldOfIt(t *testing.T) {
 	})
 }
 
-func TestCloseReleasesWhatMaxHoldHasEnded(t *testing.T) {
+func TestCloseReleasesAHoldPastMaxHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := memstore.New()
 		l := locker(t, store, redlatch.Config{})
@@ -273,7 +273,7 @@ func TestCloseReleasesWhatMaxHoldHasEnded(t *testing.T) {
 }
 
 // A program may exit when Close returns, which would drop a release in flight.
-func TestCloseWaitsForAnUnlockThatIsOnItsWay(t *testing.T) {
+func TestCloseWaitsForAnUnlockInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{})

@@ -66,7 +66,7 @@ func TestReentrancyEndsWithALoss(t *testing.T) {
 	})
 }
 
-func TestReentrantInsideAHoldThatIsOver(t *testing.T) {
+func TestEndedHoldCannotBeReentered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &faultyStore{Store: memstore.New()}
 		a := locker(t, m, redlatch.Config{KeepOnClose: true})
@@ -95,7 +95,7 @@ func TestReentrantInsideAHoldThatIsOver(t *testing.T) {
 	})
 }
 
-func TestReentrantAsksForNoMoreThanThereIs(t *testing.T) {
+func TestReentryCannotExceedTheOuterHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, _ := pair(t)
 		for _, test := range []struct {

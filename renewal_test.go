@@ -20,7 +20,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestRule1TrustEndsBeforeTheLeaseWhenTheStoreFallsSilent(t *testing.T) {
+func TestRule1TrustEndsBeforeTheLeaseDuringAnOutage(t *testing.T) {
 	for _, how := range []struct {
 		name string
 		set  func(m *faultyStore)
@@ -57,7 +57,7 @@ func TestRule1TrustEndsBeforeTheLeaseWhenTheStoreFallsSilent(t *testing.T) {
 	}
 }
 
-func TestRule1ARenewalWhoseReplyIsLostBuysNothing(t *testing.T) {
+func TestRule1UnacknowledgedRenewalExtendsNoTrust(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
@@ -172,7 +172,7 @@ func TestRule2TheHoldEndsAcrossASuspend(t *testing.T) {
 	})
 }
 
-func TestRule8RenewalGoesOnThroughErrors(t *testing.T) {
+func TestRule8RenewalContinuesAfterErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
@@ -189,7 +189,7 @@ func TestRule8RenewalGoesOnThroughErrors(t *testing.T) {
 	})
 }
 
-func TestRule8ARenewalNeverBringsBackALostHold(t *testing.T) {
+func TestRule8RenewalNeverRevivesALostHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl})
@@ -205,7 +205,7 @@ func TestRule8ARenewalNeverBringsBackALostHold(t *testing.T) {
 	})
 }
 
-func TestRule8OneLocksTroubleIsNotTheOthers(t *testing.T) {
+func TestRule8RenewalFailuresAreIsolated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := &stuckName{Store: memstore.New(), name: "stuck"}
 		l := locker(t, store, redlatch.Config{})
@@ -265,7 +265,7 @@ func TestRule8NoRenewalAfterUnlock(t *testing.T) {
 	})
 }
 
-func TestRule10ALossSaysWhy(t *testing.T) {
+func TestRule10LossReportsItsReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "taken", redlatch.Options{TTL: ttl})
@@ -300,7 +300,7 @@ func TestRule10ALossSaysWhy(t *testing.T) {
 }
 
 // One seal covers all broken readers, but cannot name them all.
-func TestRule10EachBrokenReaderIsToldByWhom(t *testing.T) {
+func TestRule10EachBrokenReaderSeesTheOperator(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, b, m := pair(t)
 		noNotices := locker(t, &faultyStore{Store: m.Store, noNotices: true}, redlatch.Config{})
@@ -322,7 +322,7 @@ func TestRule10EachBrokenReaderIsToldByWhom(t *testing.T) {
 	})
 }
 
-func TestStopMarginEndsTheContextThatMuchEarlier(t *testing.T) {
+func TestStopMarginCancelsTheContextEarly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: ttl, StopMargin: time.Second})
@@ -344,7 +344,7 @@ func TestStopMarginEndsTheContextThatMuchEarlier(t *testing.T) {
 	})
 }
 
-func TestAMaxHoldThatCannotBeCountedIsNone(t *testing.T) {
+func TestOverflowingMaxHoldIsUnlimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{MaxHold: math.MaxInt64})
@@ -359,7 +359,7 @@ func TestAMaxHoldThatCannotBeCountedIsNone(t *testing.T) {
 }
 
 // A notice may be wrong or outdated, so the store's response decides.
-func TestANoticeIsNoProof(t *testing.T) {
+func TestNoticeAloneDoesNotEndAHold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		l := locker(t, &store, redlatch.Config{})
@@ -386,7 +386,7 @@ func TestANoticeIsNoProof(t *testing.T) {
 }
 
 // After a restart or failover, all holds are checked immediately instead of at their next renewal.
-func TestAnEmptyNoticeAsksForAll(t *testing.T) {
+func TestRestartNoticeRevalidatesAllHolds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		l := locker(t, &store, redlatch.Config{})
@@ -414,7 +414,7 @@ func TestAnEmptyNoticeAsksForAll(t *testing.T) {
 }
 
 // A newly promoted server may not respond yet.
-func TestANoticeIsAskedAboutUntilThereIsAnAnswer(t *testing.T) {
+func TestRevalidationIsRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		m := &faultyStore{Store: &store}
@@ -442,7 +442,7 @@ func TestANoticeIsAskedAboutUntilThereIsAnAnswer(t *testing.T) {
 }
 
 // No call may follow Unlock, including the check that a notice triggers.
-func TestUnlockWaitsForTheQuestionOfANotice(t *testing.T) {
+func TestUnlockWaitsForARevalidation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		m := &faultyStore{Store: &store}

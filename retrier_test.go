@@ -70,7 +70,7 @@ func TestRule5ACancelledWaitLeavesNoClaimInTheQueue(t *testing.T) {
 
 // A rejected TryLock must be withdrawn only if a duplicate may be in flight. Unnecessary Leave
 // calls would add load to a host that is already slow.
-func TestRule5ARefusalNeedsNoLeaveWhereNothingIsSentTwice(t *testing.T) {
+func TestRule5BusyClaimIsWithdrawnOnlyIfDuplicatesArePossible(t *testing.T) {
 	for _, sendsAgain := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			m := &faultyStore{Store: memstore.New(), late: 10 * time.Millisecond, again: sendsAgain}
@@ -91,7 +91,7 @@ func TestRule5ARefusalNeedsNoLeaveWhereNothingIsSentTwice(t *testing.T) {
 }
 
 // A waiting claim is renewed, so its withdrawal must be retried for a TTL from the end of the wait.
-func TestALongWaitThatIsGivenUpLeavesNothingBehind(t *testing.T) {
+func TestCanceledLongWaitLeavesNoClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, b, "x", redlatch.Options{})
@@ -109,7 +109,7 @@ func TestALongWaitThatIsGivenUpLeavesNothingBehind(t *testing.T) {
 	})
 }
 
-func TestRule4AFailedReleaseGoesOnInTheBackground(t *testing.T) {
+func TestRule4FailedReleaseIsRetriedInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -122,7 +122,7 @@ func TestRule4AFailedReleaseGoesOnInTheBackground(t *testing.T) {
 }
 
 // Unacknowledged renewals may have been applied, so the lock can outlast its trust.
-func TestAReleaseGoesOnForAsLongAsTheStoreMayHaveTheLock(t *testing.T) {
+func TestReleaseIsRetriedWhileTheLeaseMayExist(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})

@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestHoldAtLeastKeepsTheNameClosed(t *testing.T) {
+func TestHoldAtLeastSealsTheLock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		start := time.Now()
@@ -33,7 +33,7 @@ func TestHoldAtLeastKeepsTheNameClosed(t *testing.T) {
 	})
 }
 
-func TestHoldAtLeastCountsFromTheStartAlsoIfTheReleaseIsLate(t *testing.T) {
+func TestLateReleaseDoesNotExtendHoldAtLeast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, m := pair(t)
 		for _, outage := range []time.Duration{2 * time.Second, 8 * time.Second} {
@@ -51,7 +51,7 @@ func TestHoldAtLeastCountsFromTheStartAlsoIfTheReleaseIsLate(t *testing.T) {
 	})
 }
 
-func TestAHoldAtLeastIsNotKeptByAShorterSeal(t *testing.T) {
+func TestShorterSealDoesNotSatisfyHoldAtLeast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &mute{Store: memstore.New(), until: time.Now().Add(2 * time.Second)}
 		held := mustLock(t, locker(t, m, redlatch.Config{}), "x", redlatch.Options{TTL: time.Second, HoldAtLeast: time.Hour})
@@ -63,7 +63,7 @@ func TestAHoldAtLeastIsNotKeptByAShorterSeal(t *testing.T) {
 	})
 }
 
-func TestASealTellsWaitersWhoDoNotWantToWaitForIt(t *testing.T) {
+func TestSealEndsTheWaitWithSealFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{HoldAtLeast: time.Hour})
@@ -78,7 +78,7 @@ func TestASealTellsWaitersWhoDoNotWantToWaitForIt(t *testing.T) {
 	})
 }
 
-func TestASealClosesTheNameAndIsOpenedAgain(t *testing.T) {
+func TestSealAndUnseal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{})
@@ -109,7 +109,7 @@ func TestASealClosesTheNameAndIsOpenedAgain(t *testing.T) {
 }
 
 // Unseal must not remove the seal of HoldAtLeast or of an operator.
-func TestUnsealOpensOnlyWhatSealHasClosed(t *testing.T) {
+func TestUnsealRejectsOtherKindsOfSeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		mustUnlock(t, mustLock(t, a, "x", redlatch.Options{HoldAtLeast: time.Hour}))
@@ -132,7 +132,7 @@ func TestUnsealOpensOnlyWhatSealHasClosed(t *testing.T) {
 	})
 }
 
-func TestTheLastOfAReentrantLockSeals(t *testing.T) {
+func TestOnlyTheLastReentrantReleaseSeals(t *testing.T) {
 	for _, c := range []struct {
 		name         string
 		inner, outer func(*redlatch.Held) error
@@ -167,7 +167,7 @@ func TestTheLastOfAReentrantLockSeals(t *testing.T) {
 
 // A release that arrives after the lease expired leaves no seal. Reporting success would make the
 // caller believe that its job was recorded.
-func TestASealIsThereOrLost(t *testing.T) {
+func TestSealIsAppliedOrReportsALoss(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		store       mute
@@ -232,7 +232,7 @@ func sealed(d time.Duration) func(*redlatch.Held) error {
 	return func(h *redlatch.Held) error { return h.Seal(d, "done") }
 }
 
-func TestASealOfAHoldThatWasLostClosesNothing(t *testing.T) {
+func TestLostHoldCannotSeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Second, NoRenew: true})
@@ -249,7 +249,7 @@ func TestASealOfAHoldThatWasLostClosesNothing(t *testing.T) {
 
 // Trust ends before the stored lease does. A holder that gets ErrLost may undo its work, so the
 // work must not be recorded as done.
-func TestASealBetweenTheTwoEndsOfALeaseClosesNothing(t *testing.T) {
+func TestHoldCannotSealAfterTrustEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: 10 * time.Second, NoRenew: true, StopMargin: 4 * time.Second})
@@ -262,7 +262,7 @@ func TestASealBetweenTheTwoEndsOfALeaseClosesNothing(t *testing.T) {
 }
 
 // A seal that a later holder set does not prove that this release was applied.
-func TestASealOfAnotherHolderIsNotOurs(t *testing.T) {
+func TestAnotherHoldersSealIsNotSuccess(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &mute{Store: memstore.New(), until: time.Now().Add(2 * time.Second)}
 		held := mustLock(t, locker(t, m, redlatch.Config{}), "x", redlatch.Options{TTL: time.Second})
@@ -278,7 +278,7 @@ func TestASealOfAnotherHolderIsNotOurs(t *testing.T) {
 
 // Another holder acquires the lock after the lease expires, but the late release is the cause of
 // the loss.
-func TestASealThatWasNotHeardBeforeAnotherCame(t *testing.T) {
+func TestLateSealAfterTakeoverReportsUnsealed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &mute{Store: memstore.New(), until: time.Now().Add(2 * time.Second)}
 		held := mustLock(t, locker(t, m, redlatch.Config{}), "x", redlatch.Options{TTL: time.Second})
@@ -292,7 +292,7 @@ func TestASealThatWasNotHeardBeforeAnotherCame(t *testing.T) {
 }
 
 // A failed Unlock is retried as Seal.
-func TestASealAfterAnUnlock(t *testing.T) {
+func TestSealAfterAFailedUnlock(t *testing.T) {
 	for _, back := range []time.Duration{5100 * time.Millisecond, 7 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			m := &mute{Store: memstore.New(), until: time.Now().Add(back)}
@@ -308,7 +308,7 @@ func TestASealAfterAnUnlock(t *testing.T) {
 }
 
 // Seal acknowledges a break, as Unlock does.
-func TestASealOfABrokenHoldIsAnAnswer(t *testing.T) {
+func TestSealAcknowledgesABreak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b, _ := pair(t)
 		held := mustLock(t, a, "x", redlatch.Options{TTL: time.Minute})
@@ -326,7 +326,7 @@ func TestASealOfABrokenHoldIsAnAnswer(t *testing.T) {
 }
 
 // The merged seal covers all readers, but its key identifies only two.
-func TestASealOfManyReadersIsEachOnes(t *testing.T) {
+func TestMergedSealCountsForEveryReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &mute{Store: memstore.New(), until: time.Now().Add(900 * time.Millisecond), applies: true}
 		shared := redlatch.Options{Shared: true, TTL: time.Minute}
@@ -348,7 +348,7 @@ func TestASealOfManyReadersIsEachOnes(t *testing.T) {
 }
 
 // A retry of the release must report and acknowledge a break that happened in between.
-func TestAReleaseThatWasBrokenBeforeItWasHeard(t *testing.T) {
+func TestRetriedReleaseReportsABreak(t *testing.T) {
 	for _, holdAtLeast := range []time.Duration{0, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			m := &mute{Store: memstore.New(), until: time.Now().Add(900 * time.Millisecond)}
@@ -396,7 +396,7 @@ func TestAnAbandonedHoldEndsWithItsLease(t *testing.T) {
 }
 
 // Abandoning one Held of a reentrant lock does not affect the others.
-func TestAbandonOfOneOfSeveralIsThatOnes(t *testing.T) {
+func TestAbandonAffectsOneReentrantHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		l := locker(t, &store, redlatch.Config{})

@@ -41,7 +41,7 @@ func TestDrift(t *testing.T) {
 	}
 }
 
-func TestWhyAHoldIsLost(t *testing.T) {
+func TestLossReasons(t *testing.T) {
 	down := errors.New("connection refused")
 	terms := Terms{TTL: tenSeconds}
 	tests := []struct {
@@ -103,7 +103,7 @@ func TestWhyAHoldIsLost(t *testing.T) {
 }
 
 // A renewal that is early or late keeps the original schedule, so that holds stay spread out.
-func TestARenewalKeepsItsPlace(t *testing.T) {
+func TestRenewalScheduleKeepsItsPhase(t *testing.T) {
 	terms := Terms{TTL: tenSeconds}
 	third := (tenSeconds - Drift(tenSeconds)) / 3
 	for late, want := range map[time.Duration]time.Duration{
@@ -120,7 +120,7 @@ func TestARenewalKeepsItsPlace(t *testing.T) {
 	}
 }
 
-func TestAnOldAnswerChangesNoPlan(t *testing.T) {
+func TestReorderedResponseKeepsTheSchedule(t *testing.T) {
 	k := Keep(Terms{TTL: tenSeconds}, at(0), tenSeconds)
 	planned := k.Renewed(at(6*time.Second), at(6*time.Second), tenSeconds)
 	if after := k.Renewed(at(7*time.Second), at(3*time.Second), tenSeconds); after != planned {
@@ -128,7 +128,7 @@ func TestAnOldAnswerChangesNoPlan(t *testing.T) {
 	}
 }
 
-func TestWhenAGrantIsEnough(t *testing.T) {
+func TestSufficient(t *testing.T) {
 	tests := []struct {
 		says   string
 		terms  Terms
@@ -155,7 +155,7 @@ func TestWhenAGrantIsEnough(t *testing.T) {
 	}
 }
 
-func TestRenewalsAreTriedAgainUntilTrustEnds(t *testing.T) {
+func TestRenewalsAreRetriedUntilTrustEnds(t *testing.T) {
 	for _, ttl := range []time.Duration{100 * time.Millisecond, time.Second, 30 * time.Second, 10 * time.Hour} {
 		k := Keep(Terms{TTL: ttl}, 0, ttl)
 		o := k.Tick(0)
@@ -178,7 +178,7 @@ func TestRenewalsAreTriedAgainUntilTrustEnds(t *testing.T) {
 
 // Trust starts when the latest acknowledged call was sent and never shrinks. The hold is
 // permanently lost StopMargin before trust ends. Nothing is renewed after a loss or a release.
-func TestKeeperKeepsItsWord(t *testing.T) {
+func TestKeeperInvariants(t *testing.T) {
 	for range 1000 {
 		keepAndCheck(t, rand.Uint64())
 	}

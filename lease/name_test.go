@@ -55,7 +55,7 @@ func FuzzCheckName(f *testing.F) {
 	})
 }
 
-func TestClaimsThatNoStoreCouldHonour(t *testing.T) {
+func TestClaimCheck(t *testing.T) {
 	ok := Claim{ID: NewID(), TTL: time.Second}
 	tests := []struct {
 		says   string
@@ -94,7 +94,7 @@ func TestClaimsThatNoStoreCouldHonour(t *testing.T) {
 	}
 }
 
-func TestIDsAreOfOneLengthAndNeverTheSame(t *testing.T) {
+func TestIDsAreUniqueAndFixedLength(t *testing.T) {
 	ids := make(map[string]bool)
 	for range 10_000 {
 		id := NewID()

@@ -382,7 +382,7 @@ func TestRaisingTheLastTicket(t *testing.T) {
 	}
 }
 
-func TestStandingNamesWhoIsInTheWay(t *testing.T) {
+func TestStandingReportsTheHolder(t *testing.T) {
 	var q Queue
 	mustJoin(t, &q, claim("r1", reader, lasts(30*time.Second)))
 	mustJoin(t, &q, claim("r2", reader, lasts(10*time.Second)))
@@ -396,7 +396,7 @@ func TestStandingNamesWhoIsInTheWay(t *testing.T) {
 }
 
 // Another library's lock may have no expiry.
-func TestAnEntryWithoutEndStays(t *testing.T) {
+func TestEntryWithoutExpiryRemains(t *testing.T) {
 	q := Queue{Now: noon, Claims: []Entry{{Foreign: "raw", Granted: noon}}}
 	st, err := q.Join(claim("a"), noon.Add(time.Hour))
 	if err != nil || st.State != Waiting {
@@ -407,7 +407,7 @@ func TestAnEntryWithoutEndStays(t *testing.T) {
 	}
 }
 
-func TestErrorsOfJoin(t *testing.T) {
+func TestJoinErrors(t *testing.T) {
 	var q Queue
 	mustJoin(t, &q, claim("a", permit(1, 3)))
 	_, err := q.Join(claim("b"), noon)

@@ -164,7 +164,7 @@ func (o *checker) check() {
 	}
 }
 
-func TestQueueKeepsItsWord(t *testing.T) {
+func TestQueueInvariants(t *testing.T) {
 	modes := map[string]func(*rand.Rand, *Claim){
 		"mutex":            func(*rand.Rand, *Claim) {},
 		"read-write lock":  func(r *rand.Rand, c *Claim) { c.Mode = Mode(r.IntN(2)) },

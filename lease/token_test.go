@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestTokensThatAreNotOurs(t *testing.T) {
+func TestParseTokenErrors(t *testing.T) {
 	id := strings.Repeat("a", idLen)
 	tests := []struct {
 		says, text string

@@ -16,7 +16,7 @@ import (
 )
 
 // The limit holds for any number of hosts, whether their runs fail or crash.
-func TestNoMoreRunsBeginThanMay(t *testing.T) {
+func TestAttemptLimitIsEnforced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		var runs atomic.Int32
@@ -60,7 +60,7 @@ func TestNoMoreRunsBeginThanMay(t *testing.T) {
 }
 
 // In a rolling window, each attempt expires relative to its own start.
-func TestAttemptsOfAWindowWithoutACalendar(t *testing.T) {
+func TestAttemptsInARollingWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a := host(t, &store, "a")
@@ -90,7 +90,7 @@ func TestAttemptsOfAWindowWithoutACalendar(t *testing.T) {
 }
 
 // A run that lost its lock while it was being counted still uses up an attempt.
-func TestWhoHasLostTheLockMayBeginYet(t *testing.T) {
+func TestAttemptOfALostRunCounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		slow, next := host(t, &store, "slow"), host(t, &store, "next")

@@ -125,7 +125,7 @@ func TestDD07AProcessThatDiesFreesTheKeyWithItsLease(t *testing.T) {
 
 // A run that outlasts its TTL is renewed. A run that loses its lock gets an error and does not
 // overwrite the next run's result.
-func TestDD12ARunKeepsTheKeyAndALostOneLeavesIt(t *testing.T) {
+func TestDD12RunIsRenewedAndLostRunIsNotRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b := host(t, &store, "a"), host(t, &store, "b")
@@ -155,7 +155,7 @@ func TestDD12ARunKeepsTheKeyAndALostOneLeavesIt(t *testing.T) {
 	})
 }
 
-func TestWhoWaitsGetsTheResultOrTriesItself(t *testing.T) {
+func TestWaiterGetsTheResultOrRuns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		w := once.Every(time.Hour)
@@ -198,7 +198,7 @@ func TestWhoWaitsGetsTheResultOrTriesItself(t *testing.T) {
 }
 
 // A seal that does not record a run must not be reported as done.
-func TestAnotherSealIsNoRun(t *testing.T) {
+func TestUnrelatedSealIsNotDone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a := host(t, &store, "a")
@@ -218,7 +218,7 @@ func TestAnotherSealIsNoRun(t *testing.T) {
 }
 
 // The window counts from the start of the run, not of the wait.
-func TestWhoHasWaitedKeepsTheWholeWindow(t *testing.T) {
+func TestWaitDoesNotShortenTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b := host(t, &store, "a"), host(t, &store, "b")
@@ -239,7 +239,7 @@ func TestWhoHasWaitedKeepsTheWholeWindow(t *testing.T) {
 }
 
 // A panic counts as a failure.
-func TestAPanicFreesTheKeyOrKeepsIt(t *testing.T) {
+func TestPanicCountsAsAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a := host(t, &store, "a")
@@ -261,7 +261,7 @@ func TestAPanicFreesTheKeyOrKeepsIt(t *testing.T) {
 	})
 }
 
-func TestDD01WhatWasDoneCanBeForgotten(t *testing.T) {
+func TestDD01ResetClearsARun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a := host(t, &store, "a")
@@ -301,7 +301,7 @@ func TestDD01WhatWasDoneCanBeForgotten(t *testing.T) {
 	})
 }
 
-func TestAMarkIsThereForTheWindow(t *testing.T) {
+func TestMarkLastsForTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b := host(t, &store, "a"), host(t, &store, "b")
@@ -326,7 +326,7 @@ func TestAMarkIsThereForTheWindow(t *testing.T) {
 }
 
 // The host's clock is years off at the start of the run and is corrected during it.
-func TestADateThatJumpsBackKeepsNoLock(t *testing.T) {
+func TestClockStepDoesNotLeakTheLock(t *testing.T) {
 	var store memstore.Store
 	a := host(t, &store, "a")
 	asked, w := time.Now().AddDate(4, 0, 0), once.Per(once.Day, nil)
@@ -350,7 +350,7 @@ func (l degradedStore) Join(ctx context.Context, name string, c lease.Claim) (le
 }
 
 // A degraded lock ends with its process, so the mark must be a seal.
-func TestAMarkOfThisHostOnlyOutlivesItsProcess(t *testing.T) {
+func TestDegradedMarkOutlivesItsProcess(t *testing.T) {
 	var store memstore.Store
 	a, err := redlatch.New(degradedStore{&store}, redlatch.Config{})
 	if err != nil {
@@ -365,7 +365,7 @@ func TestAMarkOfThisHostOnlyOutlivesItsProcess(t *testing.T) {
 	}
 }
 
-func TestBadInputIsRefusedBeforeAnythingIsSent(t *testing.T) {
+func TestInvalidWindowOrValueIsRejected(t *testing.T) {
 	var store memstore.Store
 	a := host(t, &store, "a")
 	for _, w := range []once.Window{{}, once.Every(0), once.Every(-time.Second), once.Per(0, nil), once.Per(9, nil), once.Slot("", time.Hour), once.Slot("k", 0)} {
@@ -407,7 +407,7 @@ func TestAValueIsKeptByteForByte(t *testing.T) {
 }
 
 // An oversized window must be rejected before the run, because its result could not be recorded.
-func TestAWindowThatCannotBeKeptIsRefused(t *testing.T) {
+func TestOversizedWindowIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a := host(t, &store, "a")
@@ -428,7 +428,7 @@ func TestAWindowThatCannotBeKeptIsRefused(t *testing.T) {
 
 // A waiter acquires the lock once a broken run has stopped. If it times out first, the error
 // describes the seal.
-func TestWhoWaitsForABrokenRunTriesItself(t *testing.T) {
+func TestWaiterRunsAfterABreak(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b := host(t, &store, "a"), host(t, &store, "b")
@@ -517,7 +517,7 @@ func (mute) Leave(context.Context, string, string, uint64, lease.Seal) (lease.St
 }
 
 // The run is done, and a caller that saw ErrUnavailable would repeat it.
-func TestARunWhoseReleaseGetsNoAnswerIsDone(t *testing.T) {
+func TestFailedReleaseReturnsErrNotReleased(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, err := redlatch.New(mute{memstore.New()}, redlatch.Config{})
 		if err != nil {
@@ -532,7 +532,7 @@ func TestARunWhoseReleaseGetsNoAnswerIsDone(t *testing.T) {
 }
 
 // Do treats a marked key as done and does not wait for it.
-func TestWhatIsMarkedIsNotRun(t *testing.T) {
+func TestMarkedKeyIsNotRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b, w := host(t, &store, "a"), host(t, &store, "b"), once.Every(time.Hour)
@@ -552,7 +552,7 @@ func TestWhatIsMarkedIsNotRun(t *testing.T) {
 }
 
 // A run in progress may still fail. Treating it as done could drop an unprocessed message.
-func TestARunThatGoesOnIsNoMark(t *testing.T) {
+func TestMarkDuringARunReturnsErrHeld(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b, w := host(t, &store, "a"), host(t, &store, "b"), once.Every(time.Hour)

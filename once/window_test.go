@@ -15,7 +15,7 @@ func place(t *testing.T, name string) *time.Location {
 	return in
 }
 
-func TestWindowsOfTheCalendar(t *testing.T) {
+func TestCalendarWindows(t *testing.T) {
 	berlin, kolkata, apia := place(t, "Europe/Berlin"), place(t, "Asia/Kolkata"), place(t, "Pacific/Apia")
 	for _, c := range []struct {
 		unit      Unit
@@ -83,7 +83,7 @@ func TestAWindowLastsUntilTheNextOneBegins(t *testing.T) {
 }
 
 // A host whose clock is off by up to Skew must find a midnight job already done.
-func TestClocksThatDifferNameOneWindow(t *testing.T) {
+func TestSkewedClocksShareAWindow(t *testing.T) {
 	w := Per(Day, nil)
 	midnight := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 	for _, off := range []time.Duration{-50 * time.Minute, -2 * time.Second, 2 * time.Second, 50 * time.Minute} {

@@ -25,12 +25,12 @@ var commandMutants = []Mutant{
 	{
 		Name: "a degraded mark ends with its process", Rule: "cli",
 		Mark: "mark-is-detached", Old: " || held.Degraded() != nil {", New: " {",
-		Dir: "once", Run: "TestAMarkOfThisHost",
+		Dir: "once", Run: "TestDegradedMarkOutlivesItsProcess",
 	},
 	{
 		Name: "a wrong date seals a lock beyond the maximum window", Rule: "cli",
 		Mark: "date-checked", Old: "+Skew, MaxWindow)", New: "+Skew, 2*MaxWindow)",
-		Dir: "once", Run: "TestADateThatJumps",
+		Dir: "once", Run: "TestClockStepDoesNotLeakTheLock",
 	},
 	{
 		Name: "a leader's loss is reported only after it stops", Rule: "cli",
@@ -50,17 +50,17 @@ var commandMutants = []Mutant{
 	{
 		Name: "a run in progress is treated as done", Rule: "cli",
 		Mark: "running-is-not-done", Old: "	if marks(err) {\n", New: "	if marks(err) || errors.Is(err, redlatch.ErrHeld) {\n",
-		Dir: "once", Run: "TestARunThatGoesOn",
+		Dir: "once", Run: "TestMarkDuringARunReturnsErrHeld",
 	},
 	{
 		Name: "a starting run is not counted as an attempt", Rule: "cli",
 		Mark: "started-attempt-counted", Old: "		return place.Seal(w.sealTime(asked, now, now), string(text))\n", New: "		_ = text\n		return place.Unlock()\n",
-		Dir: "once", Run: "TestNoMoreRunsBeginThanMay",
+		Dir: "once", Run: "TestAttemptLimitIsEnforced",
 	},
 	{
 		Name: "two runs share one attempt", Rule: "cli",
 		Mark: "attempt-taken-once", Old: "		case counting: // by a run that lost the job's lock but may still start\n", New: "		case counting:\n			return nil\n",
-		Dir: "once", Run: "TestWhoHasLostTheLockMayBeginYet",
+		Dir: "once", Run: "TestAttemptOfALostRunCounts",
 	},
 	{
 		Name: "a running reaper does not track the next command", Rule: "cli",

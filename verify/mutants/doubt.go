@@ -20,12 +20,12 @@ var doubtMutants = []Mutant{
 	{
 		Name: "a seal that arrived too late is reported as applied", Rule: "6.4",
 		Mark: "seal-result", Old: "!h.sealApplied(seal, st.Seal)", New: "false",
-		Dir: ".", Run: "TestASeal",
+		Dir: ".", Run: "TestSealEndsTheWaitWithSealFail|TestSealAndUnseal|TestSealIsAppliedOrReportsALoss|TestLostHoldCannotSeal|TestHoldCannotSealAfterTrustEnds|TestAnotherHoldersSealIsNotSuccess|TestLateSealAfterTakeoverReportsUnsealed|TestSealAfterAFailedUnlock|TestSealAcknowledgesABreak|TestMergedSealCountsForEveryReader",
 	},
 	{
 		Name: "a release that outlasts the lease is reported as a loss", Rule: "6.4",
 		Mark: "release-result", Old: "(late || !first ||", New: "(late && false || !first ||",
-		Dir: ".", Run: "TestASeal",
+		Dir: ".", Run: "TestSealEndsTheWaitWithSealFail|TestSealAndUnseal|TestSealIsAppliedOrReportsALoss|TestLostHoldCannotSeal|TestHoldCannotSealAfterTrustEnds|TestAnotherHoldersSealIsNotSuccess|TestLateSealAfterTakeoverReportsUnsealed|TestSealAfterAFailedUnlock|TestSealAcknowledgesABreak|TestMergedSealCountsForEveryReader",
 	},
 	{
 		Name: "only two of many broken readers learn who broke the lock", Rule: "6.10",
@@ -35,17 +35,17 @@ var doubtMutants = []Mutant{
 	{
 		Name: "a lost hold seals the lock", Rule: "6.4",
 		Mark: "lost-hold-no-seal", Old: " && h.release.trusted", New: "",
-		Dir: ".", Run: "TestASeal",
+		Dir: ".", Run: "TestSealEndsTheWaitWithSealFail|TestSealAndUnseal|TestSealIsAppliedOrReportsALoss|TestLostHoldCannotSeal|TestHoldCannotSealAfterTrustEnds|TestAnotherHoldersSealIsNotSuccess|TestLateSealAfterTakeoverReportsUnsealed|TestSealAfterAFailedUnlock|TestSealAcknowledgesABreak|TestMergedSealCountsForEveryReader",
 	},
 	{
 		Name: "a failed LockAll seals some locks", Rule: "5 all or none",
 		Mark: "all-seals-undone", Old: "requested.unused", New: "false",
-		Dir: ".", Run: "TestLockAll",
+		Dir: ".", Run: "TestLockAllTakesAllOrNone|TestFailedLockAllLeavesNoSeals|TestLockAllIsReentrantInEachName|TestLockAllCannotDeadlock|TestLockAllEndsWhenOneIsLost|TestLockAllCanBeUnlockedAgain",
 	},
 	{
 		Name: "a hold's start time is taken from its lease", Rule: "6.1",
 		Mark: "hold-begins-late", Old: "e.keeper.Began(now)", New: "_ = now",
-		Dir: ".", Run: "TestAHoldBegins",
+		Dir: ".", Run: "TestHoldLimitsCountFromAcquisition",
 	},
 	{
 		Name: "a release runs on the cancelled context", Rule: "6.4",
@@ -55,7 +55,7 @@ var doubtMutants = []Mutant{
 	{
 		Name: "a slow rejection causes a leave although no duplicate is possible", Rule: "6.5",
 		Mark: "refused-late-leave", Old: "(st.Once || now.Sub(a.Sent) < sentOnce)", New: "now.Sub(a.Sent) < sentOnce",
-		Dir: ".", Run: "TestRule5ARefusal",
+		Dir: ".", Run: "TestRule5BusyClaimIsWithdrawnOnlyIfDuplicatesArePossible",
 	},
 	{
 		Name: "a failed acquire leaves its claim behind", Rule: "6.5",
@@ -105,17 +105,17 @@ var doubtMutants = []Mutant{
 	{
 		Name: "a notice ends a hold without confirmation", Rule: "6.10",
 		Mark: "notice-is-no-proof", Old: "out.State != lease.Held", New: "true",
-		Dir: ".", Run: "TestANotice",
+		Dir: ".", Run: "TestNoticeAloneDoesNotEndAHold|TestRevalidationIsRetried",
 	},
 	{
 		Name: "a notice extends the lease", Rule: "6.8",
 		Mark: "notice-no-renewal", Old: "s.minTTL", New: "e.keeper.TTL()",
-		Dir: ".", Run: "TestANotice",
+		Dir: ".", Run: "TestNoticeAloneDoesNotEndAHold|TestRevalidationIsRetried",
 	},
 	{
 		Name: "a broken holder does not receive the reason", Rule: "6.10",
 		Mark: "break-reason", Old: "if loss.Why != lease.Broken && by != nil && by.By != \"\" {", New: "if false {",
-		Dir: ".", Run: "TestABrokenHold",
+		Dir: ".", Run: "TestBrokenHoldEndsImmediatelyWithTheReason",
 	},
 	{
 		Name: "a loss has no reason", Rule: "6.10",
@@ -140,7 +140,7 @@ var doubtMutants = []Mutant{
 	{
 		Name: "a connection error at the deadline is reported as an outage", Rule: "6.7",
 		Mark: "cancelled-wait", Old: "	if end, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(end) {\n", New: "	if false {\n\t\t_ = err\n",
-		Dir: ".", Run: "TestACallThatFailsAtTheDeadline",
+		Dir: ".", Run: "TestFailureAtTheDeadlineReturnsErrHeld",
 	},
 	{
 		Name: "Close does not wait for an in-flight release", Rule: "6.4",
@@ -150,22 +150,22 @@ var doubtMutants = []Mutant{
 	{
 		Name: "release retries ignore unacknowledged renewals", Rule: "6.5",
 		Mark: "release-until-lease-end", Old: "	k.ends = max(", New: "	_ = max(",
-		Dir: ".", Run: "TestAReleaseGoesOn",
+		Dir: ".", Run: "TestReleaseIsRetriedWhileTheLeaseMayExist",
 	},
 	{
 		Name: "withdrawal after a long wait stops one lease after the join", Rule: "6.5",
 		Mark: "long-wait-leave", Old: "	if a.Looks > 1 {", New: "		if false {",
-		Dir: ".", Run: "TestALongWaitThatIsGivenUp",
+		Dir: ".", Run: "TestCanceledLongWaitLeavesNoClaim",
 	},
 	{
 		Name: "a rejected TTL is requested by every later renewal", Rule: "6.8",
 		Mark: "refused-renewal-once", Old: "Asked(sent, ttl)", New: "Raise(ttl)",
-		Dir: ".", Run: "TestARenewalThatIsRefused",
+		Dir: ".", Run: "TestRejectedRenewalChangesNothing",
 	},
 	{
 		Name: "Resume accepts a late response", Rule: "6.1",
 		Mark: "late-resume", Old: "!terms.Sufficient(st.Asked, terms.TTL, now)", New: "false",
-		Dir: ".", Run: "TestResumeByAnAnswer",
+		Dir: ".", Run: "TestResumeRejectsALateResponse",
 	},
 	{
 		Name: "a waiter times out without a final poll", Rule: "6.9",

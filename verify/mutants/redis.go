@@ -225,7 +225,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "an old grant is not confirmed", Rule: "7 grant",
 		Mark: "old-grant-confirmed", Old: "case !a.joined && (!enough || a.Confirm):", New: "case false:",
-		Dir: ".", Run: "TestAGrantThatIsOld",
+		Dir: ".", Run: "TestOldGrantIsConfirmed",
 	},
 	{
 		Name: "an unwanted grant is kept", Rule: "7 grant",

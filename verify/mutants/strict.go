@@ -25,12 +25,12 @@ var strictMutants = []Mutant{
 	{
 		Name: "an unreplicated release is not retried", Rule: "8 strict",
 		Mark: "undone-release-retried", Old: "err == nil ||", New: "err == nil || driver.Done(err) ||",
-		Dir: ".", Run: "TestAReleaseIsTriedUntil",
+		Dir: ".", Run: "TestReleaseIsRetriedUntilReplicated",
 	},
 	{
 		Name: "an applied release is repeated in the background", Rule: "8 strict",
 		Mark: "done-release-not-repeated", Old: "		if driver.Done(err) {\n			return err\n		}\n", New: "",
-		Dir: ".", Run: "TestAReleaseThatIsNotForGood",
+		Dir: ".", Run: "TestUnreplicatedReleaseIsAnError",
 	},
 	{
 		Name: "withdrawing a waiter requires all replicas", Rule: "8 strict",

@@ -85,7 +85,7 @@ var timeMutants = []Mutant{
 	{
 		Name: "a renewal is sent after Unlock", Rule: "6.8",
 		Mark: "no-renewal-after-unlock", Old: "idle != nil", New: "false",
-		Dir: ".", Run: "TestRule8|TestUnlockWaits",
+		Dir: ".", Run: "TestRule8|TestUnlockDropsAQueuedRenewal|TestUnlockWaitsForARevalidation",
 	},
 	{
 		Name: "one lock's error fails its whole renewal batch", Rule: "6.8",
@@ -101,7 +101,7 @@ var timeMutants = []Mutant{
 	{
 		Name: "delayed renewals stay synchronized", Rule: "6.8",
 		Mark: "renewals-apart", Old: "late > -third/10 && third > 0", New: "false",
-		Dir: "lease", Run: "TestARenewalKeeps",
+		Dir: "lease", Run: "TestRenewalScheduleKeepsItsPhase",
 	},
 	{
 		Name: "the renewal window does not adapt to a slow store", Rule: "6.8",
@@ -111,7 +111,7 @@ var timeMutants = []Mutant{
 	{
 		Name: "partly unresponsive batches block other renewals", Rule: "6.8",
 		Mark: "renewals-beside-hanging", Old: "b.window + responses", New: "b.window",
-		Dir: ".", Run: "TestRule8AServer",
+		Dir: ".", Run: "TestRule8HungServerDoesNotAffectOthers",
 	},
 	{
 		Name: "the store's earlier date for a renewal is ignored", Rule: "6.1",

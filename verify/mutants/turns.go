@@ -5,22 +5,22 @@ var turnMutants = []Mutant{
 	{
 		Name: "goroutines: two holds in a turn share a fence", Rule: "10",
 		Mark: "turn-fence", Old: "h.fence + 1", New: "h.fence",
-		Dir: ".", Run: "TestGoroutinesHandTheLockOn",
+		Dir: ".", Run: "TestGoroutinesHandOffTheLock",
 	},
 	{
 		Name: "goroutines: an exported token is valid for the next hold", Rule: "10",
 		Mark: "turn-token", Old: "t.tokenUses > 0 || ", New: "",
-		Dir: ".", Run: "TestATokenProvesOneHold",
+		Dir: ".", Run: "TestTokenIsValidForOneHold",
 	},
 	{
 		Name: "goroutines: a turn never ends", Rule: "10",
 		Mark: "turn-end", Old: "elapsed.Now().Add(turnTime)", New: "elapsed.Now().Add(1000 * turnTime)",
-		Dir: ".", Run: "TestATurnEnds",
+		Dir: ".", Run: "TestTurnIsTimeLimited",
 	},
 	{
 		Name: "goroutines: a hold is not confirmed after a handoff", Rule: "10",
 		Mark: "turn-look", Old: "e.confirmAt != 0", New: "false",
-		Dir: ".", Run: "TestALossIsHeardOfWithinATurn",
+		Dir: ".", Run: "TestLossIsDetectedWithinATurn",
 	},
 	{
 		Name: "goroutines: the shared claim queues behind later arrivals", Rule: "10",
