@@ -54,7 +54,7 @@ func TestObserverReceivesEvents(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if got := strings.Join(reported, " "); got != "acquired waiting waited acquired renewed" {
-			t.Errorf("told: %s", got)
+			t.Errorf("events: %s", got)
 		}
 		if got := strings.Join(later, " "); got != "released lost" {
 			t.Errorf("asynchronous events: %s", got)
@@ -133,7 +133,7 @@ func TestObserverEventsArePaired(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		if count["acquired"] != 6 || count["ended"] != 6 || count["waiting"] != 1 || count["waited"] != 1 {
-			t.Errorf("told: %v", count)
+			t.Errorf("events: %v", count)
 		}
 		want := []error{redlatch.ErrHeld, redlatch.ErrHeld, redlatch.ErrInvalid, redlatch.ErrHeld, redlatch.ErrUnavailable}
 		if len(refusals) != len(want) {

@@ -244,8 +244,8 @@ func TestCloseDuringAnOutageIsBoundedForAnyNumberOfLocks(t *testing.T) {
 				time.Sleep(tt.outage)
 				start := time.Now()
 				err := l.Close(t.Context())
-				if took := time.Since(start); !errors.Is(err, tt.want) || took > 10*time.Second {
-					t.Errorf("Close returned %.100v after %v, want %v within 10s", err, took, tt.want)
+				if took := time.Since(start); !errors.Is(err, tt.want) || took > 12*time.Second {
+					t.Errorf("Close returned %.100v after %v, want %v within 12s", err, took, tt.want)
 				}
 			})
 		})

@@ -75,7 +75,7 @@ type DoneError struct {
 func (e *DoneError) Error() string {
 	what := "done"
 	if e.Failed {
-		what = "attempted unsuccessfully"
+		what = "run (and failed)"
 	}
 	if e.Else {
 		what += " with a different fingerprint"

@@ -91,7 +91,7 @@ func TestDD02AFailedRunFreesTheKeyOrKeepsIt(t *testing.T) {
 			t.Errorf("after a recorded failure: %q, %v", got, err)
 		}
 		if done != nil && !strings.Contains(done.Error(), "failed") {
-			t.Errorf("says %q", done)
+			t.Errorf("the message %q omits the failure", done)
 		}
 		time.Sleep(time.Hour + time.Second) // the failure expires with the window
 		_, err = once.Do(t.Context(), a, "x", w, once.Options{}, value("v"))
