@@ -62,7 +62,7 @@ func top10(ctx context.Context, locks *redlatch.Locker) (string, error) {
 func sell(ctx context.Context, store *redisstore.Store, held *redlatch.Held, request string) (any, error) {
 	deduct := store.NewGuard(`
 		local before = redis.call('HGET', KEYS[2], ARGV[1])
-		if before then return tonumber(before) end -- asked again: the same answer
+		if before then return tonumber(before) end -- a retry returns the same result
 		local left = tonumber(redis.call('GET', KEYS[1]) or '0') - 1
 		if left < 0 then return -1 end
 		redis.call('SET', KEYS[1], left)

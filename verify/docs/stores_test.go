@@ -18,15 +18,15 @@ var _ = []any{behindSentinel, redlock, degraded}
 func behindSentinel(sentinels []string) (driver.Store, error) {
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "locks", SentinelAddrs: sentinels,
-		DialTimeout: time.Second, ReadTimeout: time.Second, MaxRetries: -1, // a server that hangs is left for another one
+		DialTimeout: time.Second, ReadTimeout: time.Second, MaxRetries: -1, // give up quickly on an unresponsive server
 	})
-	var asked []*redis.SentinelClient
+	var monitors []*redis.SentinelClient
 	for _, addr := range sentinels {
-		asked = append(asked, redis.NewSentinelClient(&redis.Options{Addr: addr, DialTimeout: time.Second, ReadTimeout: time.Second}))
+		monitors = append(monitors, redis.NewSentinelClient(&redis.Options{Addr: addr, DialTimeout: time.Second, ReadTimeout: time.Second}))
 	}
 	store, err := redisstore.New(client, redisstore.Options{
 		Replicas:      redisstore.AllReplicas,
-		KnownReplicas: redisstore.SentinelReplicas("locks", asked...),
+		KnownReplicas: redisstore.SentinelReplicas("locks", monitors...),
 	})
 	return store, err
 }

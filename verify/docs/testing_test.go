@@ -38,7 +38,7 @@ func TestOneReportAtATime(t *testing.T) {
 	})
 }
 
-func TestAStoreThatDoesNotAnswer(t *testing.T) {
+func TestUnresponsiveStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := drivertest.NewFaulty(memstore.New(), 1, drivertest.Faults{})
 		locks := locker(t, store)
@@ -46,10 +46,10 @@ func TestAStoreThatDoesNotAnswer(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		store.Set(drivertest.Faults{LoseRequest: 1}) // from now on nothing arrives
+		store.Set(drivertest.Faults{LoseRequest: 1}) // drop all further requests
 		<-held.Context().Done()
 		if cause := context.Cause(held.Context()); !errors.Is(cause, redlatch.ErrLost) {
-			t.Errorf("the work ends with %v, want ErrLost", cause)
+			t.Errorf("cause = %v, want ErrLost", cause)
 		}
 		store.Set(drivertest.Faults{})
 	})
