@@ -11,14 +11,10 @@ package main
 
 import (
 	"os"
-	_ "time/tzdata" // for once --tz: Windows and small images have no time zones
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/cli"
 )
 
 func main() {
-	if os.Args[0] == child.GuardName {
-		os.Exit(child.Guard(os.Args[1:]))
-	}
-	os.Exit(newApp(os.Stdout, os.Stderr).main(os.Args[1:]))
+	os.Exit(cli.Main())
 }

@@ -1,7 +1,7 @@
 package released
 
 import (
-	_ "embed"
+	"embed"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -10,22 +10,35 @@ import (
 	"strings"
 )
 
-//go:embed testdata/list/list.go
-var listing []byte
+//go:embed testdata/list
+var listing embed.FS
 
 // Build builds the command in a source tree, adding a hook that lists its subcommands and flags.
 func Build(root, binary string) error {
-	own := binary + "-list.go"
-	if err := os.WriteFile(own, listing, 0o600); err != nil {
+	adapter := "root.go"
+	if _, err := os.Stat(filepath.Join(root, "cmd/redlatch/internal/cli")); err != nil {
+		adapter = "root_legacy.go"
+	}
+	dir, err := os.MkdirTemp("", "redlatch-list-")
+	if err != nil {
 		return err
 	}
-	return buildWith(root, binary, "cmd/redlatch", own)
+	defer os.RemoveAll(dir)
+	if err := os.CopyFS(dir, listing); err != nil {
+		return err
+	}
+	list := filepath.Join(dir, "testdata/list")
+	return buildWith(root, binary, "cmd/redlatch", filepath.Join(list, "list.go"), filepath.Join(list, adapter))
 }
 
-// buildWith builds the program in dir with one extra file. If dir does not exist, that file is the
-// whole program.
-func buildWith(root, binary, dir, file string) error {
-	overlay, err := json.Marshal(map[string]any{"Replace": map[string]string{filepath.Join(root, dir, "released_here.go"): file}})
+// buildWith builds the program in a directory of a source tree, with files added to it. If the
+// directory does not exist, files are the whole program.
+func buildWith(root, binary, dir string, files ...string) error {
+	replace := make(map[string]string)
+	for i, file := range files {
+		replace[filepath.Join(root, dir, fmt.Sprintf("released%d.go", i))] = file
+	}
+	overlay, err := json.Marshal(map[string]any{"Replace": replace})
 	if err != nil {
 		return err
 	}

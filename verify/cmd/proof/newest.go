@@ -79,7 +79,7 @@ func tryRedis(ctx context.Context, programs string) (version, said string, err e
 		return "", "", err
 	}
 	defer restore()
-	said, err = goTool(ctx, "test", "-count=1", "-timeout=20m", "-run=^(TestConformance|TestCluster|TestDoctor)", "./redisstore", "./cmd/redlatch")
+	said, err = goTool(ctx, "test", "-count=1", "-timeout=20m", "-run=^(TestConformance|TestCluster|TestDoctor)", "./redisstore", "./cmd/redlatch/e2e")
 	return version, said, err
 }
 

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"os"
 	"regexp"
 	"strings"
@@ -19,7 +18,7 @@ func init() {
 		return
 	}
 	var help bytes.Buffer
-	listVerb(newApp(&help, io.Discard).root(), &help, "", "")
+	listVerb(rootCommand(&help), &help, "", "")
 	os.Exit(0)
 }
 

@@ -1,4 +1,0 @@
-package main
-
-// systemLog: the event log wants a source that an installer has registered.
-func systemLog(string) {}

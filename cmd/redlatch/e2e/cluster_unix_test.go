@@ -1,0 +1,31 @@
+//go:build unix
+
+package e2e
+
+import (
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+// Any server may be asked where a name is kept. One that hangs must not cost the names of the
+// others.
+func TestAClusterWhereOneServerHangs(t *testing.T) {
+	t.Parallel()
+	c := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute})
+	store := "redis+cluster://" + strings.Join(c.Addrs(), ",")
+	var names []string
+	for i := 0; len(names) < 8; i++ {
+		if name := "n" + strconv.Itoa(i); c.Master("lock:"+name) != c.Nodes[0] {
+			names = append(names, name)
+		}
+	}
+	c.Nodes[0].Stop()
+	defer c.Nodes[0].Continue()
+	for _, name := range names {
+		start(t, store, "run", "--retry-start", "40", name, "--", "true").want(0)
+	}
+}

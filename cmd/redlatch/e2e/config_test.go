@@ -1,0 +1,397 @@
+//go:build unix
+
+package e2e
+
+import (
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+// configured is an environment with the user's configuration.
+func configured(t *testing.T, text string, more ...string) []string {
+	t.Helper()
+	dir := t.TempDir()
+	path := filepath.Join(dir, "redlatch", "config.toml")
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return environ(append([]string{"XDG_CONFIG_HOME=" + dir}, more...)...)
+}
+
+func userFile(env []string) string {
+	for _, e := range env {
+		if dir, ok := strings.CutPrefix(e, "XDG_CONFIG_HOME="); ok {
+			return filepath.Join(dir, "redlatch", "config.toml")
+		}
+	}
+	return ""
+}
+
+// set is what config show says about a key.
+func set(t *testing.T, env []string, key string, args ...string) (value, origin string) {
+	t.Helper()
+	doc := document(t, startEnv(t, env, append([]string{"config", "show", "--json"}, args...)...).want(0).out.String())
+	for _, v := range doc["values"].([]any) {
+		if v := v.(map[string]any); v["key"] == key {
+			return v["value"].(string), v["origin"].(string)
+		}
+	}
+	t.Fatalf("config show has no %s: %v", key, doc)
+	return "", ""
+}
+
+func TestWhatStandsAboveWhat(t *testing.T) {
+	t.Parallel()
+	text := `
+		store = "file:/file"
+		namespace = "prod"
+		[defaults]
+		ttl = "40s"
+		grace = 2
+		label = ["a=b", "c=d"]
+		[locks."*"]
+		ttl = "45s"
+		[locks."nightly/*"]
+		ttl = "49s"
+		hold_at_least = "2m"
+		[locks."nightly/?"]
+		ttl = "50s"
+		[profile.staging]
+		store = "file:/staging"
+		[profile.staging.defaults]
+		wait = "10m"`
+	env := configured(t, text)
+	file := userFile(env)
+	more := filepath.Join(t.TempDir(), "more.toml")
+	if err := os.WriteFile(more, []byte(`namespace = "more"`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		env                []string
+		args               []string
+		key, value, origin string
+	}{
+		{nil, nil, "store", "file:/file", file},
+		{nil, nil, "namespace", "prod", file},
+		{nil, nil, "ttl", "40s", file},
+		{nil, nil, "grace", "2", file},
+		{nil, nil, "label", "a=b,c=d", file},
+		{nil, nil, "wait", "", "default"},
+		{nil, nil, "conflict_exit_code", "75", "default"},
+		{nil, []string{"nightly/x"}, "ttl", "50s", file},
+		{nil, []string{"nightly/x"}, "hold_at_least", "2m", file},
+		{nil, []string{"other"}, "ttl", "45s", file},
+		{nil, []string{"--profile", "staging"}, "store", "file:/staging", "profile staging in " + file},
+		{nil, []string{"--profile", "staging"}, "wait", "10m", "profile staging in " + file},
+		{nil, []string{"--profile", "staging"}, "namespace", "prod", file},
+		{[]string{profileVariable + "=staging"}, nil, "store", "file:/staging", "profile staging in " + file},
+		{[]string{"REDLATCH_TTL=60s"}, []string{"nightly/x"}, "ttl", "60s", "REDLATCH_TTL"},
+		{[]string{urlVariable + "=file:/env"}, []string{"--profile", "staging"}, "store", "file:/env", urlVariable},
+		{[]string{urlVariable + "=file:/env"}, []string{"--store", "file:/flag"}, "store", "file:/flag", "--store"},
+		{[]string{urlVariable + "=redis://u:Sw0rdfish@h"}, nil, "store", "redis://u:xxxxx@h:6379/0", urlVariable},
+		{[]string{urlVariable + "=redis://u:Sw0rd/fish@h"}, nil, "store", "(not a store's URL)", urlVariable},
+		{nil, []string{"--config", more}, "namespace", "more", more},
+		{[]string{configVariable + "=" + more}, nil, "namespace", "more", more},
+		{[]string{configVariable + "=" + more}, []string{"--namespace", "flag"}, "namespace", "flag", "--namespace"},
+	} {
+		if value, origin := set(t, append(env, c.env...), c.key, c.args...); value != c.value || origin != c.origin {
+			t.Errorf("%q, %q: %s is %q from %s, want %q from %s", c.env, c.args, c.key, value, origin, c.value, c.origin)
+		}
+	}
+	table := startEnv(t, env, "config", "show", "--origin").want(0).out.String()
+	has(t, table, "namespace ", "prod", file, "default")
+	if plain := startEnv(t, env, "config", "show").want(0).out.String(); strings.Contains(plain, file) {
+		t.Errorf("without --origin it prints origins: %q", plain)
+	}
+}
+
+func TestTheConfigurationDecides(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	store := "file:" + dir
+	text := `store = "` + store + `"
+		namespace = "prod"
+		[defaults]
+		conflict_exit_code = 3
+		owner = "conf"
+		[locks."a*"]
+		wait = "5"
+		ttl = "77m"
+		[locks."long"]
+		hold_at_least = "1h"`
+	env := configured(t, text)
+	token := strings.TrimSpace(startEnv(t, env, "acquire", "abc").want(0).out.String())
+	// The namespace is part of the name in the store, and of no message.
+	has(t, start(t, store, "who", "prod/abc").want(0).out.String(), "holder   conf")
+	p := startEnv(t, env, "run", "abc", "--", "true").want(3)
+	has(t, p.err.String(), "abc is held by conf", "gave up after 5s")
+	if strings.Contains(p.err.String(), "prod/abc") {
+		t.Errorf("it says %q", p.err.String())
+	}
+	startEnv(t, env, "run", "-n", "abc", "--", "true").want(3)
+	startEnv(t, env, "run", "-n", "-E", "9", "abc", "--", "true").want(9)
+	startEnv(t, env, "run", "-n", "--skip-ok", "abc", "--", "true").want(0)
+	startEnv(t, env, "run", "--namespace", "other", "abc", "--", "true").want(0)
+	start(t, store, "run", "abc", "--", "true").want(0)
+	doc := document(t, startEnv(t, env, "who", "--json", "abc").want(0).out.String())
+	if ttl := doc["holders"].([]any)[0].(map[string]any)["ttl_ms"]; ttl != 77*60_000.0 {
+		t.Errorf("the TTL is %v", ttl)
+	}
+	has(t, doc["store"].(string), "ns=prod")
+	has(t, startEnv(t, env, "ls").want(0).out.String(), "\nabc ")
+	has(t, startEnv(t, env, "__complete", "who", "a").want(0).out.String(), "abc\n")
+	has(t, startEnv(t, env, "keys", "abc").want(0).out.String(), "prod%2fabc")
+	startEnv(t, env, "release", "abc", token).want(0)
+	startEnv(t, env, "run", "long", "--", "true").want(0)
+	startEnv(t, env, "is-held", "long").want(0)
+}
+
+// Flags stand above the configuration, also those that exclude what it says.
+func TestAFlagOfAnotherKindOfLock(t *testing.T) {
+	t.Parallel()
+	env := configured(t, "[locks.sem]\nslots = 3\nweight = 2\n[locks.rw]\nshared = true", urlVariable+"="+redisURL(t))
+	has(t, startEnv(t, env, "run", "--shared", "sem", "--", binary, "who", "--json", "sem").want(0).out.String(), `"mode":"shared"`)
+	has(t, startEnv(t, env, "run", "--slots", "2", "rw", "--", binary, "who", "--json", "rw").want(0).out.String(), `"slots":2`)
+}
+
+// A redlatch that the command runs finds the lock that the command has.
+func TestTheCommandHasTheNamespaceToo(t *testing.T) {
+	t.Parallel()
+	store := redisURL(t)
+	conf := configured(t, `namespace = "prod"`, urlVariable+"="+store)
+	for _, verb := range [][]string{{"run"}, {"elect", "--once"}} {
+		inner := []string{"x", "--", binary, "run", "x", "--", "true"}
+		start(t, store, slices.Concat(verb, []string{"--namespace", "prod"}, inner)...).want(codeHeld)
+		startEnv(t, conf, slices.Concat(verb, []string{"--namespace", "other"}, inner)...).want(codeHeld)
+	}
+	start(t, store, "run", "--namespace", "prod", "x", "--", "sh", "-c", "exec "+binary+" renew $REDLATCH_LOCK").want(0)
+}
+
+func TestANamespaceOnRedis(t *testing.T) {
+	t.Parallel()
+	store := redisURL(t)
+	env := environ(urlVariable+"="+store, "REDLATCH_NAMESPACE=prod")
+	holder := startEnv(t, env, "run", "--ttl", "1h", "x", "--", "sh", "-c", "echo started; exec sleep 100")
+	holder.says(&holder.out, "started")
+	waiter := startEnv(t, env, "run", "-w", "1m", "x", "--", "true")
+	waiter.says(&waiter.err, "waiting for x")
+	start(t, store, "is-held", "prod/x").want(0)
+	start(t, store, "is-held", "x").want(codeFree)
+	servertest.Eventually(t, patience, "the name in the list", func() bool {
+		return strings.Contains(startEnv(t, env, "ls").want(0).out.String(), "\nx ")
+	})
+	breakHeld(t, store, 2, "--namespace", "prod")
+	holder.want(codeLost) // told at once: its next renewal is in twenty minutes
+	waiter.want(0)
+}
+
+func TestABadConfiguration(t *testing.T) {
+	t.Parallel()
+	for text, says := range map[string]string{
+		`stor = "mem:"`:                                  "did you mean store?",
+		`store = 3`:                                      "store is a text",
+		`store = ["a", "b"]`:                             "store is a text",
+		`require = "much"`:                               `require is "distributed" or nothing`,
+		`namespace = "/x"`:                               "namespace",
+		"[defaults]\nttl = \"soon\"":                     "invalid duration",
+		"[defaults]\nchronic = \"yes\"":                  "neither true nor false",
+		"[defaults]\ntttl = 3":                           "did you mean defaults.ttl?",
+		"[defaults]\ncommand = \"rm\"":                   "there is no setting defaults.command",
+		"[defaults]\nfor_pid = 3":                        "there is no setting defaults.for_pid",
+		"[defaults]\nconflict_exit_code = 600":           "from 0 to 255",
+		"[locks.\"a[\"]\nttl = 3":                        "no pattern",
+		"[locks.a]\nx = 3":                               "there is no setting",
+		"[profile.p]\nlocks = 3":                         "there is no setting",
+		"[profile.p.defaults]\nttl = \"x\"":              "invalid duration",
+		"defaults = 3":                                   "[defaults]",
+		"store = \"redis://u:Sw0rdfish@h":                "line 1",
+		"store = redis://u:Sw0rdfish@h":                  "line 1",
+		"store = \"x\"\nnamespace = \"redis:Sw0rdfish":   "line 2",
+		"store = \"redis://u:Sw0rdfish\\x@h\"":           "line 1",
+		"store = \"mem:\"\n[[store]]":                    "line",
+		"\x00":                                           "UTF-16",
+		"\xff\xfes\x00t\x00":                             "is UTF-16; save it as UTF-8",
+		"store = \"redis://u:Sw0rdfish@h\"\n# gr\xfcn\n": "line 2 is not UTF-8; it may be Latin-1",
+	} {
+		file := userFile(configured(t, text))
+		with := func(args ...string) *proc { return startHere(t, "", append([]string{"--config", file}, args...)) }
+		for _, args := range [][]string{{"who", "x"}, {"run", "x", "--", "true"}, {"config", "show"}} {
+			p := with(args...).want(codeConfig)
+			has(t, p.err.String(), says, file)
+			if strings.Contains(p.err.String(), "Sw0rd") {
+				t.Errorf("it prints the password: %q", p.err.String())
+			}
+		}
+		with("--help").want(0)
+		with("version").want(0)
+		has(t, with("config", "path").want(0).out.String(), file)
+		doc := document(t, with("who", "--json", "x").want(codeConfig).err.String())
+		if e := doc["error"].(map[string]any); e["code"] != "config" {
+			t.Errorf("%q: %v", text, doc)
+		}
+	}
+	startEnv(t, configured(t, "\ufeffstore = \"mem:\"\r\n"), "run", "x", "--", "true").want(0)
+	startEnv(t, environ(), "--config", "/nowhere/x", "who", "x").want(codeConfig)
+	startEnv(t, configured(t, "defaults = 3"), "run", "x", "--", "true").want(codeConfig)
+	has(t, startEnv(t, environ(), "--profile", "x", "who", "x").want(codeConfig).err.String(), `no profile "x"`)
+	has(t, startEnv(t, environ("REDLATCH_TTL=soon"), "who", "x").want(codeConfig).err.String(), "REDLATCH_TTL", "invalid duration")
+	startEnv(t, environ(urlVariable+"=mem:"), "--namespace", "a//b", "who", "x").want(codeUsage)
+}
+
+func TestRequireDistributed(t *testing.T) {
+	t.Parallel()
+	env := configured(t, `require = "distributed"`)
+	has(t, startEnv(t, env, "run", "x", "--", "true").want(codeConfig).err.String(), "no store is configured")
+	has(t, startEnv(t, env, "--store", "file:"+t.TempDir(), "run", "x", "--", "true").want(codeConfig).err.String(), "on this host only")
+	startEnv(t, env, "--store", redisURL(t), "run", "x", "--", "true").want(0)
+}
+
+func TestAPasswordThatEverybodyCanRead(t *testing.T) {
+	t.Parallel()
+	env := configured(t, `store = "redis://u:Sw0rdfish@127.0.0.1:1"`)
+	if said := startEnv(t, env, "who", "x").want(codeUnavailable).err.String(); strings.Contains(said, "chmod") || strings.Contains(said, "Sw0rd") {
+		t.Errorf("it says %q", said)
+	}
+	if err := os.Chmod(userFile(env), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	has(t, startEnv(t, env, "who", "x").want(codeUnavailable).err.String(), "chmod 600")
+}
+
+func TestConfigInit(t *testing.T) {
+	t.Parallel()
+	env := environ("XDG_CONFIG_HOME=" + t.TempDir())
+	path := strings.TrimSpace(startEnv(t, env, "config", "init").want(0).out.String())
+	if path != userFile(env) {
+		t.Errorf("it writes %q", path)
+	}
+	// What it writes works, and excludes those who have no configuration yet.
+	name := "init-" + strconv.Itoa(os.Getpid())
+	if said := startEnv(t, env, "run", name, "--", binary, "is-held", name).want(0).err.String(); said != "" {
+		t.Errorf("with the new file it says %q", said)
+	}
+	startEnv(t, env, "run", name, "--", "env", "-u", urlVariable, "-u", "XDG_CONFIG_HOME", binary, "run", name, "true").want(codeHeld)
+	has(t, startEnv(t, env, "config", "init").want(codeConfig).err.String(), "is there already", "edit it")
+	other := filepath.Join(t.TempDir(), "shared.toml") // says where locks are kept, as the file of the system may
+	if err := os.WriteFile(other, []byte(`store = "redis://shared"`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	env = environ("XDG_CONFIG_HOME="+t.TempDir(), configVariable+"="+other)
+	if p := startEnv(t, env, "config", "init").want(0); p.err.String() != "" {
+		t.Errorf("beside a file that has a store it says %q", p.err.String())
+	}
+	if store, _ := set(t, slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, configVariable) }), "store"); store != "" {
+		t.Errorf("beside a file that has a store the new one has %q", store)
+	}
+	env = environ("XDG_CONFIG_HOME=" + t.TempDir())
+	startEnv(t, env, "config", "init", "--store", "redis://h").want(0)
+	if store, _ := set(t, env, "store"); store != "redis://h:6379/0" {
+		t.Errorf("with --store the store is %q", store)
+	}
+	another := filepath.Join(t.TempDir(), "another.toml")
+	startEnv(t, env, "config", "init", "--config", another).want(0)
+	if store, _ := set(t, env, "store", "--config", another); store != "redis://h:6379/0" {
+		t.Errorf("with a file of --config above the user's the store is %q", store)
+	}
+	startEnv(t, environ("XDG_CONFIG_HOME="+t.TempDir()), "config", "init", "--store", "h").want(codeUsage)
+	env = environ("XDG_CONFIG_HOME=" + t.TempDir())
+	doc := document(t, startEnv(t, env, "config", "init", "--json").want(0).out.String())
+	if files := doc["files"].([]any); len(files) != 1 || files[0].(map[string]any)["path"] != userFile(env) {
+		t.Errorf("config init --json prints %v", doc)
+	}
+	startEnv(t, env, "config").want(codeUsage)
+	startEnv(t, env, "config", "shw").want(codeUsage)
+}
+
+// A process that has given up its rights has the HOME of root still.
+func TestAConfigurationInAnotherUsersHome(t *testing.T) {
+	t.Parallel()
+	public, err := os.MkdirTemp("", "redlatch-home-")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(public) })
+	home, program := filepath.Join(public, "home"), filepath.Join(public, "redlatch")
+	mode := os.FileMode(0o700)
+	if os.Geteuid() != 0 {
+		mode = 0 // this user cannot become another one
+	}
+	if err := errors.Join(os.Chmod(public, 0o755), os.Mkdir(home, mode), os.Link(binary, program), os.Chmod(program, 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	as := func(args ...string) *proc {
+		p := &proc{t: t, cmd: exec.Command(program, args...), ended: make(chan struct{})}
+		p.cmd.Env, p.cmd.Dir = []string{"HOME=" + home, "PATH=" + os.Getenv("PATH")}, "/"
+		if os.Geteuid() == 0 {
+			p.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 54321, Gid: 54321}}
+		}
+		p.run()
+		return p
+	}
+	refused := as("ls").want(codeConfig).err.String()
+	has(t, refused, "permission denied")
+	if os.Geteuid() == 0 {
+		has(t, refused, "belongs to user 0, and this is user 54321", "set HOME")
+	}
+	has(t, as("config", "show", "--origin").want(0).err.String(), "permission denied")
+	has(t, as("config", "path").want(0).out.String(), "(may not be read)")
+}
+
+func TestTheAuditLogOfTheConfiguration(t *testing.T) {
+	t.Parallel()
+	log := filepath.Join(t.TempDir(), "audit")
+	env := configured(t, `store = "file:`+t.TempDir()+`"
+		audit_log = "`+log+`"`)
+	startEnv(t, env, "acquire", "x").want(0)
+	startEnv(t, env, "break", "--yes", "--now", "--reason", "r", "x").want(0)
+	text, err := os.ReadFile(log)
+	if err != nil {
+		t.Fatal(err)
+	}
+	document(t, string(text))
+}
+
+func TestTheURLsTTL(t *testing.T) {
+	t.Parallel()
+	url := redisURL(t, "ttl=5m")
+	doc := document(t, start(t, url, "acquire", "--json", "x").want(0).out.String())
+	if doc["ttl_ms"] != 300_000.0 {
+		t.Errorf("acquire says %v", doc)
+	}
+	doc = document(t, startEnv(t, environ(urlVariable+"="+url, "REDLATCH_TTL=1m"), "acquire", "--json", "y").want(0).out.String())
+	if doc["ttl_ms"] != 60_000.0 {
+		t.Errorf("acquire says %v", doc)
+	}
+}
+
+// A crontab's jobs may take it for success that another host is at work. A script that goes on with a token may not.
+func TestNoFileMakesAcquireSucceedWithoutTheLock(t *testing.T) {
+	t.Parallel()
+	env := configured(t, `store = "file:`+t.TempDir()+`"
+		[defaults]
+		conflict_exit_code = 0`)
+	startEnv(t, env, "acquire", "x").want(0)
+	startEnv(t, env, "run", "x", "--", "true").want(0)
+	startEnv(t, env, "acquire", "x").want(codeHeld)
+	startEnv(t, env, "hold", "--for", "1h", "x").want(codeHeld)
+	has(t, startEnv(t, env, "acquire", "--export", "x").want(codeHeld).out.String(), "(exit 75)")
+}
+
+// A store's URL may stand in any of several files.
+func TestAWrongStoreInAFileNamesTheFile(t *testing.T) {
+	t.Parallel()
+	p := startEnv(t, configured(t, `store = "reds://x"`), "run", "x", "--", "true").want(codeConfig)
+	has(t, p.err.String(), ".toml: ", "reds://")
+}

@@ -1,0 +1,80 @@
+//go:build unix
+
+package e2e
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+// The server goes: jobs of this host still exclude each other, and are told what that is
+// worth. It comes back: so does the whole lock.
+func TestOnUnavailableLocal(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	patient := "10m" // while the server answers
+	local := func(args ...string) *proc {
+		t.Helper()
+		return start(t, server.URL(), append([]string{"run", "--on-unavailable", "local", "--retry-start", patient}, args...)...)
+	}
+	p := local("x", "--", "sh", "-c", "echo ${REDLATCH_DEGRADED-whole}").want(0)
+	if p.out.String() != "whole\n" || strings.Contains(p.err.String(), "THIS HOST") {
+		t.Errorf("while the server answers: %q, %q", p.out.String(), p.err.String())
+	}
+	held := local("x", "--", "sh", "-c", "echo started; exec sleep 100")
+	held.says(&held.out, "started")
+	start(t, server.URL(), "run", "x", "--", "true").want(codeHeld) // somewhere else
+	local("x", "--", "true").want(codeHeld)
+	held.signal(os.Interrupt)
+	held.code()
+
+	server.Kill()
+	patient = "0.5"
+	file := filepath.Join(t.TempDir(), "result")
+	held = local("--result-file", file, "x", "--", "sh", "-c", "echo started ${REDLATCH_DEGRADED-whole}; until [ -e "+file+".go ]; do sleep 0.05; done; exit 5")
+	held.says(&held.out, "started 1")
+	held.says(&held.err, "THIS HOST ONLY")
+	local("x", "--", "true").want(codeHeld)
+	start(t, server.URL(), "run", "--retry-start", "0", "x", "--", "true").want(codeUnavailable)
+	if err := os.WriteFile(file+".go", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	held.want(5)
+	text, err := os.ReadFile(file)
+	if doc := document(t, string(text)); err != nil || doc["outcome"] != "ran" || doc["degraded"] == nil || doc["degraded"] == "" {
+		t.Errorf("the result is %q, %v", text, err)
+	}
+
+	server.Restart()
+	patient = "10m"
+	p = local("x", "--", "sh", "-c", "echo ${REDLATCH_DEGRADED-whole}").want(0)
+	if p.out.String() != "whole\n" {
+		t.Errorf("when it is back: %q, %q", p.out.String(), p.err.String())
+	}
+	local("x", "--", "true").want(0)
+	start(t, "file:"+t.TempDir(), "run", "--on-unavailable", "local", "x", "--", "true").want(codeUsage)
+	denied := servertest.Redis(t, servertest.RedisConfig{Password: "right"})
+	start(t, "redis://:wrong@"+denied.Addr(), "run", "--on-unavailable", "local", "x", "--", "true").want(codeDenied)
+}
+
+// Earlier releases use these file names, and must still be excluded during an outage.
+func TestFallbackFileNamesOmitNamespace(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	store, flags := server.URL(), []string{"--on-unavailable", "local", "--namespace", "prod"}
+	holding(t, store, flags...)
+	name := document(t, start(t, store, "keys", "--json", "--namespace", "prod", "x").want(0).out.String())["store"].(string)
+	dir, err := config.LocalDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	sum := sha256.Sum256([]byte(name))
+	start(t, "file:"+filepath.Join(dir, fmt.Sprintf("beside-%x", sum[:8])), "is-held", "x").want(0)
+}

@@ -1,0 +1,116 @@
+//go:build unix
+
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+// TestTheKeeperEndsWithTheProcess: it releases at once when the process has ended, however that was.
+func TestTheKeeperEndsWithTheProcess(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		user := exec.Command("sleep", "1000")
+		if err := user.Start(); err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = user.Process.Kill() }()
+		pid := strconv.Itoa(user.Process.Pid)
+		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", pid, "--ttl", alive, "x").want(0).out.String())
+		keeper := int(doc["keeper_pid"].(float64))
+		defer func() {
+			if stillRuns(keeper) {
+				_ = syscall.Kill(keeper, syscall.SIGKILL)
+			}
+		}()
+		args, err := exec.Command("ps", "-ww", "-o", "args=", "-p", strconv.Itoa(keeper)).Output()
+		if err != nil || strings.Contains(string(args), doc["token"].(string)[:22]) || !strings.Contains(string(args), "keep") {
+			t.Errorf("ps shows %q, %v", args, err)
+		}
+		has(t, start(t, store, "who", "x").want(0).out.String(), "pid "+pid)
+		_ = user.Process.Kill()
+		_, _ = user.Process.Wait()
+		servertest.Eventually(t, patience, "the lock to be free", func() bool { return start(t, store, "is-held", "x").code() == codeFree })
+		servertest.Eventually(t, patience, "the keeper to end", func() bool { return !stillRuns(keeper) })
+	})
+}
+
+// TestTheKeeperRenews: the lease of half a minute is renewed after a third of it.
+func TestTheKeeperRenews(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	start(t, store, "acquire", "--for-pid", strconv.Itoa(os.Getpid()), "x").want(0)
+	renewed := func() any {
+		return document(t, start(t, store, "who", "--json", "x").want(0).out.String())["holders"].([]any)[0].(map[string]any)["renewed_at"]
+	}
+	first := renewed()
+	servertest.Eventually(t, patience, "a renewal", func() bool { return renewed() != first })
+	start(t, store, "break", "--now", "--yes", "--reason", "the test is over", "x").want(0) // and the keeper ends
+}
+
+// stillRuns reports whether a process runs; one that nobody has waited for does not.
+func stillRuns(pid int) bool {
+	stat, err := exec.Command("ps", "-o", "stat=", "-p", strconv.Itoa(pid)).Output()
+	return err == nil && !strings.HasPrefix(strings.TrimSpace(string(stat)), "Z")
+}
+
+func TestTheKeeperEndsWhenTheLockIsReleased(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", strconv.Itoa(os.Getpid()), "x").want(0).out.String())
+		keeper := int(doc["keeper_pid"].(float64))
+		withToken(t, store, doc["token"].(string), "release", "x").want(0)
+		servertest.Eventually(t, patience, "the keeper to end", func() bool { return !stillRuns(keeper) })
+		start(t, store, "is-held", "x").want(codeFree)
+	})
+}
+
+func TestAKilledKeeperLeavesTheLockToItsTTL(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", strconv.Itoa(os.Getpid()), "--ttl", alive, "x").want(0).out.String())
+		if err := syscall.Kill(int(doc["keeper_pid"].(float64)), syscall.SIGKILL); err != nil {
+			t.Fatal(err)
+		}
+		start(t, store, "acquire", "x").want(codeHeld)
+	})
+}
+
+// TestCommandSubstitutionDoesNotWaitForTheKeeper: it has neither of its pipes.
+func TestCommandSubstitutionDoesNotWaitForTheKeeper(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	out := shellRun(t, store, `
+		eval "$("$REDLATCH" acquire --for-pid $$ --export x 2>&1)" || exit
+		"$REDLATCH" is-held x && echo held
+		"$REDLATCH" who x | grep -c "pid $$"`)
+	if out != "held\n1\n" {
+		t.Errorf("it prints %q", out)
+	}
+	servertest.Eventually(t, patience, "the lock to be free", func() bool { return start(t, store, "is-held", "x").code() == codeFree })
+}
+
+// TestTheKeeperShowsNoPassword: it is a process of ours for as long as the lock is held.
+func TestTheKeeperShowsNoPassword(t *testing.T) {
+	t.Parallel()
+	const password = "Sw0rdfish-78"
+	server := servertest.Redis(t, servertest.RedisConfig{Password: password})
+	user := exec.Command("sleep", "1000")
+	if err := user.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = user.Process.Kill(); _, _ = user.Process.Wait() }()
+	doc := document(t, start(t, server.URL(), "acquire", "--json", "--for-pid", fmt.Sprint(user.Process.Pid), "x").want(0).out.String())
+	list, err := exec.Command("ps", "-ww", "-o", "args=", "-p", fmt.Sprint(doc["keeper_pid"])).Output()
+	if err != nil || strings.Contains(string(list), password) || strings.Contains(string(list), server.Addr()) {
+		t.Errorf("ps shows %q, %v", list, err)
+	}
+}

@@ -1,0 +1,376 @@
+//go:build unix
+
+// Package e2e tests the redlatch command from its command line, against real servers.
+package e2e
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/cli"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+// binary is redlatch as users have it: this very program, under that name.
+var binary string
+
+// shared is the server of all tests that do nothing to one.
+var shared *servertest.RedisServer
+
+func TestMain(m *testing.M) {
+	if name := filepath.Base(os.Args[0]); name == "redlatch" || name == child.GuardName {
+		os.Exit(cli.Main())
+	}
+	flag.Parse()
+	clearEnvironment()
+	waitTogether()
+	ownSignals()
+	code, err := withBoth(func() int {
+		return servertest.ForAll(m, func(t testing.TB) {
+			database = sync.OnceValue(func() *servertest.PostgresServer { return servertest.Postgres(t) })
+		})
+	})
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	}
+	os.Exit(code)
+}
+
+// clearEnvironment keeps what the developer has configured from what runs in this process; see environ for the others.
+func clearEnvironment() {
+	for _, entry := range os.Environ() {
+		if key, _, _ := strings.Cut(entry, "="); strings.HasPrefix(key, "RED") {
+			_ = os.Unsetenv(key)
+		}
+	}
+	_ = os.Setenv("XDG_CONFIG_HOME", "/nowhere")
+}
+
+// waitTogether runs more tests at a time than there are processors, unless -parallel says how many: most of them wait for a process
+// or a lease.
+func waitTogether() {
+	given := false
+	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
+	if !given {
+		_ = flag.Set("test.parallel", "8")
+	}
+}
+
+// withBoth has the program and the server for as long as run runs.
+func withBoth(run func() int) (code int, err error) {
+	dir, err := os.MkdirTemp("", "redlatch-test-")
+	if err != nil {
+		return 1, err
+	}
+	defer os.RemoveAll(dir)
+	self, err := os.Executable()
+	if err != nil {
+		return 1, err
+	}
+	program, err := os.ReadFile(self)
+	if err != nil {
+		return 1, err
+	}
+	binary = filepath.Join(dir, "redlatch")
+	if err := os.WriteFile(binary, program, 0o700); err != nil {
+		return 1, err
+	}
+	if shared, err = servertest.StartRedis(context.Background(), servertest.RedisConfig{}); err != nil {
+		return 1, err
+	}
+	defer shared.Close()
+	return run(), nil
+}
+
+// ownSignals makes what the tests start deaf to nothing. Signals that are ignored where a
+// program starts stay ignored in what it runs: under nohup, or in the background of a
+// script, redlatch would rightly not pass them on. A signal that this process handles
+// is its children's own again.
+func ownSignals() {
+	end := make(chan os.Signal, 1)
+	signal.Notify(end, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT)
+	go func() {
+		<-end
+		os.Exit(1)
+	}()
+}
+
+// patience is for what another process does by itself, in its own time.
+const patience = servertest.Patience
+
+// alive is the lease of a lock that has to outlive whatever a slow machine does meanwhile.
+const alive = "10m"
+
+// brief is a wait that is to be over. A store that answers no sooner than that is one that does not answer.
+const brief = "5"
+
+// timeoutMessage matches the messages for a store that did not respond in time.
+var timeoutMessage = regexp.MustCompile(`no response|timed out|i/o timeout`)
+
+// output is what a process prints, to be read while it does.
+type output struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (o *output) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.b.Write(p)
+}
+
+func (o *output) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.b.String()
+}
+
+func (o *output) reset() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.b.Reset()
+}
+
+// proc is one redlatch.
+type proc struct {
+	t        *testing.T
+	cmd      *exec.Cmd // nil: it runs in this process
+	args     []string
+	out, err output
+	ended    chan struct{}
+	exit     int // once it has ended
+}
+
+// environ is a clean environment, with more.
+func environ(more ...string) []string {
+	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=/nowhere", "TZ=UTC", "TMPDIR=" + os.TempDir()}
+	if race, ok := os.LookupEnv("GORACE"); ok {
+		env = append(env, "GORACE="+race)
+	}
+	return append(env, more...)
+}
+
+// start starts redlatch on the store: in a process of its own if it makes a difference.
+func start(t *testing.T, store string, args ...string) *proc {
+	t.Helper()
+	if asksOnly(store, args) {
+		return startHere(t, store, args)
+	}
+	var env []string
+	if store != "" {
+		env = []string{urlVariable + "=" + store}
+	}
+	return startEnv(t, environ(env...), args...)
+}
+
+// asksOnly reports whether a command line does the same in this process: it starts no process, waits for no signal, and reads no
+// variable but the store's. Starting processes is what these tests would spend their time on.
+func asksOnly(store string, args []string) bool {
+	if len(args) > 2 && args[0] == "--store" && !strings.HasPrefix(args[1], "env:") {
+		store, args = args[1], args[2:]
+	}
+	told := func(words ...string) bool {
+		return slices.ContainsFunc(args, func(arg string) bool { return slices.Contains(words, arg) })
+	}
+	switch {
+	case len(args) == 0, told("--config", "--profile"):
+		return false
+	case slices.Contains([]string{"help", "version", "completion", "--help"}, args[0]):
+		return true
+	case store == "":
+		return told("--help")
+	case args[0] == "acquire":
+		return !told("--for-pid", "forever")
+	case args[0] == "wait":
+		return told("--timeout")
+	case args[0] == "once":
+		return told("--status", "--reset")
+	}
+	return slices.Contains([]string{"who", "show", "ls", "is-held", "keys", "renew", "release", "hold", "resign", "break", "audit", "doctor", "bench"}, args[0])
+}
+
+// startHere runs a command line in this process, and again where a store that is there did not answer: one that stands still for longer than
+// it has time is no fault of what is tested. One that is away stays so.
+func startHere(t *testing.T, store string, args []string) *proc {
+	p := &proc{t: t, args: args, ended: make(chan struct{})}
+	run := func() int {
+		p.out.reset()
+		p.err.reset()
+		a := cli.NewApp(&p.out, &p.err)
+		if store != "" {
+			a.Settings = &config.Settings{Values: map[string]config.Setting{config.KeyStore: {Values: []string{store}, Origin: urlVariable}}}
+		}
+		return cli.Execute(a, args)
+	}
+	go func() {
+		defer close(p.ended)
+		p.exit = run()
+		for tries := 1; p.exit == codeUnavailable && tries < 3 && timeoutMessage.MatchString(p.out.String()+p.err.String()); tries++ {
+			p.exit = run()
+		}
+	}()
+	t.Cleanup(func() { <-p.ended })
+	return p
+}
+
+func startEnv(t *testing.T, env []string, args ...string) *proc {
+	t.Helper()
+	p := &proc{t: t, cmd: exec.Command(binary, args...), ended: make(chan struct{})}
+	p.cmd.Env = env
+	p.run()
+	return p
+}
+
+func (p *proc) run() {
+	t := p.t
+	t.Helper()
+	p.args = p.cmd.Args[1:]
+	p.cmd.Stdout, p.cmd.Stderr = &p.out, &p.err
+	p.cmd.WaitDelay = patience / 3 // for those who hold our pipes open
+	if err := p.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		defer close(p.ended)
+		_ = p.cmd.Wait() // ProcessState says it
+		p.exit = p.cmd.ProcessState.ExitCode()
+	}()
+	t.Cleanup(func() {
+		_ = p.cmd.Process.Signal(syscall.SIGTERM)
+		select {
+		case <-p.ended:
+		case <-time.After(patience):
+			_ = p.cmd.Process.Kill()
+			t.Errorf("%q does not end when it is told to", p.args)
+		}
+	})
+}
+
+// code waits for the end and is the exit code.
+func (p *proc) code() int {
+	p.t.Helper()
+	select {
+	case <-p.ended:
+	case <-time.After(2 * patience): // a lease may have to end first
+		p.t.Fatalf("%q still runs; stdout %q, stderr %q", p.args, p.out.String(), p.err.String())
+	}
+	return p.exit
+}
+
+// want waits for the end and compares the exit code.
+func (p *proc) want(code int) *proc {
+	p.t.Helper()
+	if got := p.code(); got != code {
+		p.t.Errorf("%q: exit code %d, want %d; stdout %q, stderr %q", p.args, got, code, p.out.String(), p.err.String())
+	}
+	return p
+}
+
+// says waits until the process has printed the text.
+func (p *proc) says(o *output, text string) *proc {
+	p.t.Helper()
+	servertest.Eventually(p.t, patience, fmt.Sprintf("%q from %q", text, p.args), func() bool {
+		return strings.Contains(o.String(), text)
+	})
+	return p
+}
+
+func (p *proc) signal(sig os.Signal) {
+	p.t.Helper()
+	if err := servertest.Signal(p.cmd.Process, sig); err != nil {
+		p.t.Fatal(err)
+	}
+}
+
+// has fails unless the text has all parts.
+func has(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q is not in %q", part, text)
+		}
+	}
+}
+
+// document parses the last line of a text as JSON.
+func document(t *testing.T, text string) map[string]any {
+	t.Helper()
+	lines := strings.Split(strings.TrimSpace(text), "\n")
+	var doc map[string]any
+	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &doc); err != nil {
+		t.Fatalf("%v in %q", err, text)
+	}
+	return doc
+}
+
+// groupGone reports whether nobody of a process group runs any more. One who has ended
+// and whose parent has not looked yet does not run.
+func groupGone(t *testing.T, group int) bool {
+	t.Helper()
+	list, err := exec.Command("ps", "-A", "-o", "pgid=,stat=").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(list)) {
+		if f := strings.Fields(line); len(f) == 2 && f[0] == strconv.Itoa(group) && f[1][0] != 'Z' {
+			return false
+		}
+	}
+	return true
+}
+
+// redisURL is a store on the shared server that has nothing in it. Parameters are more of its URL.
+func redisURL(t *testing.T, parameters ...string) string {
+	t.Helper()
+	prefix := fmt.Sprintf("prefix=t%d:", storeCount.Add(1))
+	return shared.URL() + "?" + strings.Join(append([]string{prefix}, parameters...), "&")
+}
+
+var storeCount atomic.Int64
+
+// database is the PostgreSQL server of all tests, which starts when the first one needs it.
+var database func() *servertest.PostgresServer
+
+// postgresURL is a schema of its own, as redisURL has a prefix.
+func postgresURL(t *testing.T) string {
+	t.Helper()
+	schema := fmt.Sprintf("t%d", storeCount.Add(1))
+	database().Query("CREATE SCHEMA " + schema)
+	return database().URL() + "&schema=" + schema
+}
+
+// further are stores that the proofs alone run all tests on: what differs in them is little, and tested by itself.
+var further = map[string]func(*testing.T) string{}
+
+// eachStore runs a test on every store that several processes can share.
+func eachStore(t *testing.T, test func(t *testing.T, store string)) {
+	eachQueue(t, test)
+	t.Run("plain", func(t *testing.T) { t.Parallel(); test(t, redisURL(t, "plain=true")) })
+}
+
+// eachQueue runs a test on those whose waiters others can see.
+func eachQueue(t *testing.T, test func(t *testing.T, store string)) {
+	t.Run("redis", func(t *testing.T) { t.Parallel(); test(t, redisURL(t)) })
+	t.Run("file", func(t *testing.T) { t.Parallel(); test(t, "file:"+t.TempDir()) })
+	for name, url := range further {
+		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, url(t)) })
+	}
+}

@@ -1,0 +1,275 @@
+//go:build unix
+
+package e2e
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+// prints waits for the end, which must be a good one, and compares what was printed.
+func (p *proc) prints(line string) {
+	p.t.Helper()
+	if p.want(0); p.out.String() != line+"\n" {
+		p.t.Errorf("%q prints %q, want %q; stderr %q", p.args, p.out.String(), line, p.err.String())
+	}
+}
+
+// The period of these tests is a month: a day may end while they run.
+func TestOnce(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		status := func(args ...string) map[string]any {
+			t.Helper()
+			return document(t, start(t, store, append(append([]string{"once"}, args...), "--status", "--json", "x")...).want(0).out.String())
+		}
+		month := []string{"once", "--per", "month", "x", "--"}
+		run := func(code int, words ...string) *proc {
+			t.Helper()
+			return start(t, store, append(append([]string(nil), month...), words...)...).want(code)
+		}
+		if doc := status("--per", "month"); doc["state"] != "never" || doc["next_slot_at"] == nil {
+			t.Errorf("never: %v", doc)
+		}
+		run(3, "sh", "-c", "exit 3")
+		if doc := status("--per", "month"); doc["state"] != "never" {
+			t.Errorf("after a failure: %v", doc)
+		}
+
+		ready := filepath.Join(t.TempDir(), "ready")
+		// Two at once: one runs, and for the other that is no failure.
+		first := start(t, store, append(append([]string(nil), month...), "sh", "-c", "echo started; until [ -e "+ready+" ]; do sleep 0.05; done")...)
+		first.says(&first.out, "started")
+		p := run(0, "echo", "ran")
+		if strings.Contains(p.out.String(), "ran") {
+			t.Error("it runs twice")
+		}
+		has(t, p.err.String(), "held by")
+		start(t, store, "once", "--per", "month", "-E", "9", "x", "--", "true").want(9)
+		if doc := status("--per", "month"); doc["state"] != "running" || doc["running_by"] == nil {
+			t.Errorf("running: %v", doc)
+		}
+		has(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "running: ")
+		start(t, store, "once", "--per", "month", "--status", "-E", "4", "--done-exit-code", "3", "x").want(4)
+		if err := os.WriteFile(ready, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		first.want(0)
+
+		p = run(0, "echo", "ran")
+		if p.out.String() != "" {
+			t.Errorf("a second run prints %q", p.out.String())
+		}
+		has(t, p.err.String(), "x for "+time.Now().UTC().Format("2006-01"), " was already completed by ", "nothing was run")
+		start(t, store, "once", "--per", "month", "--done-exit-code", "8", "x", "--", "true").want(8)
+		if p := start(t, store, "once", "-q", "--per", "month", "x", "--", "true").want(0); p.err.String() != "" {
+			t.Errorf("with -q: %q", p.err.String())
+		}
+		start(t, store, "once", "--per", "month", "--status", "--done-exit-code", "3", "x").want(3)
+		if doc := status("--per", "month"); doc["state"] != "done" || doc["done"].(map[string]any)["by"] == "" {
+			t.Errorf("done: %v", doc)
+		}
+		start(t, store, "once", "--per", "day", "x", "--", "true").want(0) // another period
+		start(t, store, "once", "--slot", "2026-11-30", "x", "--", "echo", "slot").prints("slot")
+
+		start(t, store, "once", "--per", "month", "--reset", "x").want(codeUsage)
+		has(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "reset; the job can run again")
+		has(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "has not completed")
+		run(0, "echo", "again").prints("again")
+
+		start(t, store, "once", "--every", "1h", "--keep-failed", "y", "--", "sh", "-c", "exit 4").want(4)
+		has(t, start(t, store, "once", "--every", "1h", "y", "--", "true").want(0).err.String(), "marked as failed (exit code 4)", "--reset")
+
+		// One whose lock an operator breaks has done nothing, and who waits for it goes on waiting.
+		broken := start(t, store, "once", "--every", "1h", "b", "--", "sh", "-c", "trap 'sleep 1; exit 1' TERM; echo started; while :; do sleep 1; done")
+		broken.says(&broken.out, "started")
+		next := start(t, store, "once", "-w", "forever", "--every", "1h", "b", "--", "echo", "instead")
+		next.says(&next.err, "waiting")
+		start(t, store, "break", "--yes", "--reason", "test", "b").want(0)
+		broken.want(codeLost)
+		next.prints("instead")
+	})
+}
+
+// One that is killed has done nothing, and the next one runs it: when its lease is over, or at once where the system tells of its end.
+func TestOnceThatIsKilled(t *testing.T) {
+	t.Parallel()
+	for store, ttl := range map[string]string{"file:" + t.TempDir(): alive, redisURL(t): "30s"} {
+		killed := start(t, store, "once", "--ttl", ttl, "--every", "1h", "x", "--", "sh", "-c", "echo started; exec sleep 100")
+		killed.says(&killed.out, "started").signal(syscall.SIGKILL)
+		start(t, store, "once", "-w", "forever", "--every", "1h", "x", "--", "echo", "instead").prints("instead")
+	}
+}
+
+// The server is away when the command ends. It comes back before the lock is over, and hears
+// that it was done.
+func TestOnceIsPutOnRecordWhenTheServerIsBack(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	marks := t.TempDir()
+	again := func() *proc {
+		return start(t, server.URL(), "once", "--per", "month", "--ttl", alive, "x", "--", "sh", "-c", "echo ran; until [ -e "+marks+"/go ]; do sleep 0.05; done")
+	}
+	p := again()
+	p.says(&p.out, "ran")
+	server.Stop()
+	if err := os.WriteFile(marks+"/go", nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p.says(&p.err, "to record the result")
+	server.Continue()
+	p.want(0)
+	if second := again().want(0); second.out.String() != "" {
+		t.Errorf("it runs again: %q", second.err.String())
+	}
+}
+
+func TestOnceResetPrintsADocument(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		once := func(args ...string) *proc {
+			return start(t, store, append([]string{"once", "--slot", "a"}, args...)...).want(0)
+		}
+		once("x", "--", "true")
+		for _, forgotten := range []bool{true, false} {
+			doc := document(t, once("--reset", "--yes", "--json", "x").out.String())
+			if doc["schema"] != "redlatch.once/v1" || doc["name"] != "x" || doc["slot"] != "a" || doc["state"] != "never" || doc["forgotten"] != forgotten {
+				t.Errorf("it prints %v, want forgotten: %v", doc, forgotten)
+			}
+		}
+		doc := document(t, once("--status", "--json", "x").out.String())
+		if _, there := doc["forgotten"]; there || doc["state"] != "never" {
+			t.Errorf("--status prints %v", doc)
+		}
+	})
+}
+
+// The server is back without the lock, so that nothing is left that could be closed.
+func TestOnceThatIsNotOnRecord(t *testing.T) {
+	t.Parallel()
+	for exit, how := range map[int]string{0: " completed", 3: " failed"} {
+		server := servertest.Redis(t, servertest.RedisConfig{})
+		end := filepath.Join(t.TempDir(), "end")
+		run := func() *proc {
+			return start(t, server.URL(), "once", "--per", "month", "--keep-failed", "--ttl", alive, "x", "--",
+				"sh", "-c", fmt.Sprintf("echo ran; until [ -e %s ]; do sleep 0.05; done; exit %d", end, exit))
+		}
+		p := run()
+		p.says(&p.out, "ran")
+		server.Kill()
+		if err := os.WriteFile(end, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		p.says(&p.err, "to record the result")
+		server.Restart()
+		p.want(exit)
+		has(t, p.err.String(), how+"; trying for ", how+", but the result was NOT RECORDED: ")
+		has(t, run().want(exit).out.String(), "ran")
+	}
+}
+
+// The server has it on record, and its replica is away.
+func TestOnceThatAFailOverMayForget(t *testing.T) {
+	t.Parallel()
+	server, replica := servertest.Redis(t, servertest.RedisConfig{}), servertest.Redis(t, servertest.RedisConfig{})
+	host, port, _ := net.SplitHostPort(server.Addr())
+	if _, err := replica.Do("REPLICAOF", host, port); err != nil {
+		t.Fatal(err)
+	}
+	servertest.Eventually(t, patience, "the replica to be there", func() bool { return replica.Info("replication")["master_link_status"] == "up" })
+	end := filepath.Join(t.TempDir(), "end")
+	p := start(t, server.URL()+"?replicas=1", "once", "--per", "month", "--ttl", "30s", "x", "--", "sh", "-c", "echo ran; until [ -e "+end+" ]; do sleep 0.05; done")
+	p.says(&p.out, "ran")
+	replica.Kill()
+	if err := os.WriteFile(end, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	p.want(0)
+	has(t, p.err.String(), "completed, but a failover may lose the record: ")
+	if second := start(t, server.URL(), "once", "--per", "month", "x", "--", "echo", "ran").want(0); second.out.String() != "" {
+		t.Errorf("it runs again: %q", second.err.String())
+	}
+}
+
+func TestWhoShowsTheLocksOfPeriods(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		start(t, store, "once", "--slot", "a", "x", "--", "true").want(0)
+		has(t, start(t, store, "who", "x").want(0).out.String(), "x is free", "x@a is completed by")
+		has(t, start(t, store, "who", "--json", "x").want(0).out.String(), `"state":"free"`, `"once":[{`, `"name":"x@a"`)
+	})
+}
+
+// TestOnceAndNoMoreAttempts: however many hosts come, and however their runs end.
+func TestOnceAndNoMoreAttempts(t *testing.T) {
+	t.Parallel()
+	eachQueue(t, func(t *testing.T, store string) {
+		log := filepath.Join(t.TempDir(), "log")
+		try := func(script string, more ...string) *proc {
+			args := append([]string{"once", "--per", "month", "--attempts", "3", "-w", "forever"}, more...)
+			return start(t, store, append(args, "x", "--", "sh", "-c", "echo ran >>"+log+"; "+script)...)
+		}
+		killed := try("echo started; exec sleep 100")
+		killed.says(&killed.out, "started")
+		killed.signal(syscall.SIGKILL)
+		var all []*proc
+		for range 5 {
+			all = append(all, try("exit 3", "--done-exit-code", "8"))
+		}
+		codes := map[int]int{}
+		for _, p := range all {
+			codes[p.code()]++
+		}
+		if codes[3] != 2 || codes[8] != 3 || len(written(t, log)) != 3 {
+			t.Errorf("3 runs may begin, and one was killed: %q, and the others' exit codes are %v", written(t, log), codes)
+		}
+		p := try("true", "--json", "--done-exit-code", "75").want(75)
+		if doc := document(t, p.err.String()); doc["outcome"] != "spent" {
+			t.Errorf("the result is %v", doc)
+		}
+		has(t, try("true").want(0).err.String(), "x for 20", "has no attempts left: 3 runs started, by ", "--reset")
+		doc := document(t, start(t, store, "once", "--per", "month", "--status", "--json", "x").want(0).out.String())
+		if tries, ok := doc["attempts"].([]any); !ok || len(tries) != 3 || doc["state"] != "never" {
+			t.Errorf("the status is %v", doc)
+		}
+		has(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "not done; ", "3 runs started, by ")
+		start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0)
+		try("exit 0").want(0)
+	})
+}
+
+func TestOnceRefusesWhatMeansNothing(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	for want, line := range map[string]string{
+		"specify exactly one of --per":     "x -- true",
+		"specify exactly one of":           "--per day --every 1h x -- true",
+		"must be hour":                     "--per year x -- true",
+		"unknown time zone":                "--per day --tz Nowhere/There x -- true",
+		"--tz requires":                    "--every 1h --tz UTC x -- true",
+		"--keep requires":                  "--every 1h --keep 1h x -- true",
+		"greater than 0":                   "--every 0 x -- true",
+		"exceeds the maximum":              "--every 400d x -- true",
+		"at most 365d":                     "--slot 2026 --keep 400d x -- true",
+		"must be from 1 to 20":             "--per day --attempts 0 x -- true",
+		"the command is missing":           "--per day x",
+		"the lock name":                    "--per day --status",
+		"do not take a command, got true":  "--per day --status x true",
+		"do not take a command, got false": "--per day --status x -- false",
+		"mutually exclusive":               "--per day --status --reset x",
+		"--yes requires":                   "--per day --yes x -- true",
+		"must come before the lock name":   "x --per day true",
+		"after adding the period":          "--per day " + strings.Repeat("x", 195) + " -- true",
+	} {
+		p := start(t, store, append([]string{"once"}, strings.Fields(line)...)...).want(codeUsage)
+		has(t, p.err.String(), want)
+	}
+}

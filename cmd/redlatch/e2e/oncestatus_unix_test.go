@@ -1,0 +1,100 @@
+//go:build unix
+
+package e2e
+
+import (
+	"strings"
+	"testing"
+)
+
+// runningOnce starts a once job that runs until it is stopped.
+func runningOnce(t *testing.T, store string, args ...string) *proc {
+	t.Helper()
+	p := start(t, store, append([]string{"once", "--ttl", alive, "-c", "echo started; exec sleep 1000"}, args...)...)
+	return p.says(&p.out, "started")
+}
+
+func TestRunningOnceJobIsNotReportedFree(t *testing.T) {
+	t.Parallel()
+	for _, period := range []string{"--per=day", "--slot=batch-7"} {
+		t.Run(period, func(t *testing.T) {
+			t.Parallel()
+			eachQueue(t, func(t *testing.T, store string) {
+				runningOnce(t, store, period, "job")
+				full := listedNames(t, store, 1)[0]
+				if doc := document(t, start(t, store, "is-held", "--json", "job").want(0).out.String()); doc["once_running"] != true {
+					t.Errorf("is-held --json = %v, want once_running", doc)
+				}
+				if out := start(t, store, "who", "job").want(0).out.String(); !strings.HasPrefix(out, full+" is HELD") {
+					t.Errorf("who printed %q, want the running job first", out)
+				}
+				waiter := start(t, store, "wait", "job")
+				waiter.says(&waiter.err, "waiting for job")
+				has(t, start(t, store, "break", "job", "--now", "--yes", "--reason", "stuck").want(0).err.String(), "broken: "+full)
+				waiter.want(0)
+				start(t, store, "is-held", "job").want(codeFree)
+			})
+		})
+	}
+}
+
+func TestBreakDoesNotChooseBetweenOnceJobs(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	runningOnce(t, store, "--slot=a", "job")
+	runningOnce(t, store, "--slot=b", "job")
+	has(t, start(t, store, "break", "job", "--yes", "--reason", "stuck").want(codeUsage).err.String(), "job@a", "job@b")
+}
+
+func TestNameWithAtSignIsNotAOnceJob(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	acquired(t, store, "--ttl", alive, "ann@example.com")
+	start(t, store, "is-held", "ann").want(codeFree)
+	has(t, start(t, store, "break", "ann", "--yes", "--reason", "typo").want(0).err.String(), "already free")
+}
+
+func TestOnceStatusReportsFailedRun(t *testing.T) {
+	t.Parallel()
+	eachStore(t, func(t *testing.T, store string) {
+		once := func(args ...string) *proc { return start(t, store, append([]string{"once", "--slot=s"}, args...)...) }
+		status := func() map[string]any { return document(t, once("--status", "--json", "job").want(0).out.String()) }
+
+		has(t, once("--status", "job").want(0).out.String(), "no run recorded")
+		once("-c", "exit 3", "job").want(3)
+		once("--owner", "ann", "-c", "exit 4", "job").want(4)
+		has(t, once("--status", "job").want(0).out.String(), "failed (exit code 4)", "ann")
+		if doc := status(); doc["state"] != "never" || doc["last_failure"] == nil {
+			t.Errorf("status after a failure = %v", doc)
+		}
+		once("--status", "--require-success", "job").want(1)
+
+		once("--reset", "--yes", "job").want(0)
+		if doc := status(); doc["last_failure"] != nil {
+			t.Errorf("status after a reset = %v", doc)
+		}
+		once("-c", "exit 5", "job").want(5)
+		once("-c", "true", "job").want(0)
+		has(t, once("--status", "--require-success", "job").want(0).out.String(), "completed by")
+	})
+}
+
+func TestOnceWarnsWhenHostIsNotOnUTC(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		zone, flags string
+		warns       bool
+	}{
+		{"Europe/Helsinki", "-q --per day", true},
+		{"Europe/London", "--per week", true}, // also in winter
+		{"Europe/Helsinki", "--per day --tz UTC", false},
+		{"Europe/Helsinki", "--per day --json", false},
+		{"Europe/Helsinki", "--per hour", false},
+		{"UTC", "--per day", false},
+	} {
+		p := startEnv(t, environ(urlVariable+"=file:"+t.TempDir(), "TZ="+c.zone), strings.Fields("once "+c.flags+" job true")...).want(0)
+		if got := p.err.String(); strings.Contains(got, "--tz") != c.warns {
+			t.Errorf("TZ=%s once %s: stderr = %q, want a warning: %v", c.zone, c.flags, got, c.warns)
+		}
+	}
+}

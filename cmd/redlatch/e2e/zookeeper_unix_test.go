@@ -1,0 +1,33 @@
+//go:build unix
+
+package e2e
+
+import (
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/servertest"
+)
+
+func TestZooKeeperConnection(t *testing.T) {
+	t.Parallel()
+	certs := freshCerts(t)
+	server := servertest.ZooKeeper(t, servertest.ZooKeeperConfig{MaxSession: 30 * time.Second, TLS: &certs})
+
+	t.Run("CA is reloaded", func(t *testing.T) {
+		ca := freshCerts(t).CA
+		checkReload(t, "zks://"+server.TLSAddrs()[0]+"/tls?tls_ca="+ca, map[string]string{ca: contentsOf(t, certs.CA)})
+	})
+	t.Run("doctor checks the session and creates nothing", func(t *testing.T) {
+		found := examine(t, "zk://admin:secret@"+server.Addr(0))
+		if found["session"].result != "fail" || found["lock"].result != "ok" {
+			t.Errorf("with the default TTL and no root: %+v", found)
+		}
+		app := "zk://app:secret@" + server.Addr(0) + "?ttl=28s&tick=1s"
+		start(t, app, "run", "x", "--", "true").want(0)
+		if found := examine(t, app); found["session"].result != "ok" || found["lock"].result != "ok" {
+			t.Errorf("with a TTL that fits: %+v", found)
+		}
+		doctor(t, "zk://admin:secret@"+server.Addr(0)+"/redlatch/new/root").want(codeDenied) // below the root that app owns
+	})
+}

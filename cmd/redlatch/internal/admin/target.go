@@ -1,0 +1,104 @@
+package admin
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
+)
+
+// A Target is the holder that a break removes, with the snapshot of the lock it was selected from.
+type Target struct {
+	inventory.Lock
+
+	Holder lease.Entry
+}
+
+// SelectTarget returns the holder that o selects, or nil if the lock is already free. It does not
+// change the store, so the caller can ask for confirmation before calling Break.
+func SelectTarget(s *inventory.Status, o *BreakOptions) (*Target, error) {
+	lock, err := lockToBreak(s, o.Fence)
+	if err != nil {
+		return nil, err
+	}
+	holder, err := holderToBreak(lock.Name, &lock.Queue, o)
+	if err != nil || holder == nil {
+		return nil, err
+	}
+	return &Target{lock, *holder}, nil
+}
+
+// lockToBreak returns the named lock or, if that is free, the once job running under its name.
+func lockToBreak(s *inventory.Status, fence uint64) (inventory.Lock, error) {
+	if len(s.Running) == 0 {
+		return s.Lock, nil
+	}
+	var names []string
+	for _, job := range s.Running {
+		if len(s.Running) == 1 || job.Queue.Holders()[0].HasFence(fence) {
+			return job, nil
+		}
+		names = append(names, view.Quote(job.Name))
+	}
+	f := exit.Usagef("%d once jobs are running under %s", len(names), lease.Printable(s.Name))
+	f.Hint = "specify one of " + strings.Join(names, ", ")
+	return inventory.Lock{}, f
+}
+
+// holderToBreak returns the holder that the options select, or nil if there is nothing to do.
+func holderToBreak(name string, q *lease.Queue, o *BreakOptions) (*lease.Entry, error) {
+	holders := q.Holders()
+	switch {
+	case len(holders) == 0 && q.Seal().By != "" && o.Now && o.Fence == 0:
+		return &lease.Entry{Claim: lease.Claim{ID: q.Seal().Victim}}, nil // what an earlier break has closed
+	case len(holders) == 0 && q.Seal().Closed():
+		f := &exit.Error{
+			Code: exit.Held, Kind: "held", Message: fmt.Sprintf("%s is not held; it is %s", lease.Printable(name), view.SealText(q.Seal())),
+			Hint: "nothing was changed",
+		}
+		if q.Seal().By != "" {
+			f.Hint += "; if the previous holder has stopped, run redlatch break --now " + view.Quote(name)
+		}
+		if once.Recorded(q.Seal()) != nil {
+			f.Hint += "; use redlatch once --reset to run the job again"
+		}
+		return nil, f
+	case len(holders) == 0 && o.Take:
+		// Whoever asked for it goes on in the belief that nobody gets in.
+		return nil, &exit.Error{
+			Code: exit.Held, Kind: "held", Message: lease.Printable(name) + " is not held, so --take did not block it; use hold instead",
+			Hint: "redlatch hold " + view.Quote(name) + " --for " + duration.Format(o.TakeFor),
+		}
+	case len(holders) == 0:
+		return nil, nil
+	case holders[0].ID == "":
+		return nil, &exit.Error{
+			Code: exit.Usage, Kind: "conflict", Message: fmt.Sprintf("%s is held by %s, which cannot be notified", lease.Printable(name), view.OwnerText(holders[0].Owner, holders[0].Foreign)),
+			Hint: view.BreakHint(name, holders[0]),
+		}
+	case o.Fence == 0 && len(holders) > 1:
+		var fences []string
+		for _, e := range holders {
+			fences = append(fences, fmt.Sprintf("--fence %d (%s)", e.Ticket, lease.Printable(e.Owner.Name)))
+		}
+		f := exit.Usagef("there are %d holders of %s: select one with --fence", len(holders), lease.Printable(name))
+		f.Hint = strings.Join(fences, ", ")
+		return nil, f
+	case o.Fence == 0:
+		return &holders[0], nil
+	}
+	for _, e := range holders {
+		if e.HasFence(o.Fence) {
+			return &e, nil
+		}
+	}
+	return nil, &exit.Error{
+		Code: exit.Held, Kind: "held", Message: fmt.Sprintf("no holder of %s has fence %d; now held by %s", lease.Printable(name), o.Fence, view.HoldersText(holders, q.Now)),
+		Hint: "nothing was changed",
+	}
+}

@@ -1,0 +1,259 @@
+package admincmd
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/lease"
+)
+
+type breakFlags struct {
+	admin.BreakOptions
+
+	yes      bool
+	dryRun   bool
+	owner    string
+	auditLog string
+	warnings []string
+}
+
+func Break(a *app.App) *cobra.Command {
+	o := breakFlags{BreakOptions: admin.BreakOptions{TakeFor: 30 * time.Minute, Via: "cli"}}
+	cmd := &cobra.Command{
+		Use:   "break NAME",
+		Short: "force the release of a lock",
+		Example: `redlatch break deploy                       show the holder and ask for confirmation
+redlatch break deploy --fence 1764551336123456 --reason "dead NFS mount"
+redlatch break deploy --take --for 1h       also block new holders during repairs
+redlatch break deploy --dry-run`,
+		Long: `Revoke the lock from the holder that is shown, or that --fence identifies. If the lock
+has changed hands, nothing happens. If NAME is free but a once job is running as
+NAME@PERIOD, that job's lock is broken.
+
+The holder is notified immediately if the store supports notifications, and otherwise at
+its next renewal. The lock stays blocked until the holder stops or its lease expires.
+--now skips that wait and reports how long two holders may overlap; it also unblocks a
+lock after an earlier break. --take blocks all new holders, including current waiters,
+until --for elapses or you run redlatch hold --end.
+
+Without a terminal, break requires --reason and either --fence or --yes. Each break is
+recorded in the system log, if there is one, and as a line of JSON in --audit-log.`,
+		Annotations: map[string]string{help.ExitCodesKey: `  0  the lock was broken, or was already free
+ 64  invalid flag, name or store URL, or not confirmed
+ 69  the store is unavailable; the outcome is unknown
+ 70  internal error
+ 75  nothing was changed: the lock has a new holder, is blocked, or (with --take) is free
+ 77  the store denied access
+ 78  the configuration is invalid`},
+		Args:              flags.NameOrPath,
+		ValidArgsFunction: a.CompleteNames,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if cmd.Flags().Changed("for") && !o.Take {
+				return exit.Usagef("--for requires --take")
+			}
+			return breakLock(a, args[0], &o)
+		},
+	}
+	f := cmd.Flags()
+	f.Uint64Var(&o.Fence, "fence", 0, "break the lock only if its holder has fence `N`")
+	f.StringVar(&o.Reason, "reason", "", "give `TEXT` as the reason to the holder and the audit log")
+	f.BoolVarP(&o.yes, "yes", "y", false, "do not ask for confirmation")
+	f.BoolVar(&o.dryRun, "dry-run", false, "show what would be broken")
+	f.BoolVar(&o.Now, "now", false, "free the lock immediately, even if the holder is still running")
+	f.BoolVar(&o.Take, "take", false, "block new holders for the duration set by --for")
+	f.Var(flags.Duration{Value: &o.TakeFor, Warnings: &o.warnings}, "for", "with --take, block for `DUR` (default 30m)")
+	f.StringVar(&o.owner, "owner", "", "identify yourself as `WHO` (default user@host)")
+	help.Group(f, "Lease", "fence", "reason", "yes", "dry-run", "now", "take", "for", "owner")
+	f.StringVar(&o.auditLog, "audit-log", "", "append a line of JSON to `FILE`")
+	help.Group(f, "Output", "audit-log")
+	return cmd
+}
+
+func (o *breakFlags) check(interactive bool) error {
+	example := `for example: --fence N --reason "job is stuck" (redlatch who shows the fence)`
+	switch {
+	case o.Now && o.Take:
+		return exit.Usagef("--now and --take are mutually exclusive")
+	case o.Take && o.TakeFor == 0:
+		return exit.Usagef("--for must be greater than 0")
+	case len(o.Reason) > admin.MaxReason:
+		return exit.Usagef("--reason is %d bytes long; the limit is %d", len(o.Reason), admin.MaxReason)
+	case interactive || o.dryRun:
+		return nil
+	case !o.yes && o.Fence == 0:
+		f := exit.Usagef("--fence or --yes is required in non-interactive mode")
+		f.Hint = example
+		return f
+	case o.Reason == "":
+		f := exit.Usagef("--reason is required in non-interactive mode")
+		f.Hint = example
+		return f
+	}
+	return nil
+}
+
+func breakLock(a *app.App, name string, o *breakFlags) error {
+	interactive := console.IsTerminal(os.Stdin) && console.IsTerminal(os.Stderr) && !a.JSON && !a.Quiet
+	if err := o.check(interactive); err != nil {
+		return err
+	}
+	for _, warning := range o.warnings {
+		a.Warnf("%s", warning)
+	}
+	log, err := admin.OpenAuditLog(o.auditLog) // before anything is done that it must have
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	return a.WithLocker(redlatch.Config{Owner: redlatch.Owner{Name: o.owner}}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		status, err := a.Lookup(ctx, locks, name)
+		if err != nil {
+			return err
+		}
+		target, err := admin.SelectTarget(status, &o.BreakOptions)
+		if err != nil {
+			return err
+		}
+		if target == nil {
+			a.Infof("%s is already free", lease.Printable(name))
+			if a.JSON {
+				a.PrintJSON(a.Stdout, admin.AlreadyFree(locks.Owner(), name))
+			}
+			return nil
+		}
+		if interactive || o.dryRun && !a.JSON && !a.Quiet {
+			previewBreak(a, target.Name, target.Holder, &target.Queue, o)
+		}
+		if interactive && !o.dryRun {
+			if err := confirm(a, target.Name, o); err != nil {
+				return err
+			}
+		}
+		if o.dryRun {
+			reportBreak(a, admin.DryRun(locks.Owner(), store, target, &o.BreakOptions), o)
+			return nil
+		}
+		record, err := admin.Break(ctx, locks, store, target, &o.BreakOptions)
+		if err != nil {
+			return err
+		}
+		logErr := log.Write(record)
+		reportBreak(a, record, o)
+		if logErr != nil {
+			return &exit.Error{Code: exit.Internal, Kind: "internal", Message: "the lock is broken, but the audit log could not be written: " + logErr.Error()}
+		}
+		return nil
+	})
+}
+
+// previewBreak says what it is that is about to be broken, and what follows from it.
+func previewBreak(a *app.App, name string, e lease.Entry, q *lease.Queue, o *breakFlags) {
+	if len(q.Holders()) == 0 {
+		a.Warnf("%s is %s; it will be unblocked immediately", lease.Printable(name), view.SealText(q.Seal()))
+		return
+	}
+	alive := ""
+	if at := inventory.RenewedAt(e, q.Now); !at.IsZero() && !inventory.IsExpiring(e, q.Now) && !inventory.IsReservation(e.Owner) {
+		alive = " - THE HOLDER LOOKS ALIVE"
+	}
+	a.Warnf("%s is held by %s%s", lease.Printable(name), view.HoldersText([]lease.Entry{e}, q.Now), alive)
+	left := "when it is notified"
+	if !e.Expires.IsZero() {
+		left = "within " + duration.Format(e.Expires.Sub(q.Now))
+	}
+	if !inventory.IsReservation(e.Owner) {
+		a.Warnf("breaking the lock does not kill the holder: if it uses redlatch, it stops itself %s; the protected resource must reject writes with fence %d", left, e.Ticket)
+	}
+	waiters := q.Waiters()
+	switch {
+	case o.Take:
+		a.Warnf("the lock will be blocked for %s (%s queued)", duration.Format(o.TakeFor), view.Count(len(waiters), "waiter"))
+	case len(waiters) == 0:
+	case inventory.IsReservation(e.Owner):
+		a.Warnf("%s; %s acquires the lock immediately", view.Count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
+	case o.Now:
+		a.Warnf("%s; %s acquires the lock immediately, while the holder may still be running", view.Count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
+	default:
+		a.Warnf("%s; %s acquires the lock when the holder stops; use --take to block it instead", view.Count(len(waiters), "waiter"), lease.Printable(waiters[0].Owner.Name))
+	}
+}
+
+// confirm has the name typed: a habit of pressing y breaks the wrong lock some day.
+func confirm(a *app.App, name string, o *breakFlags) error {
+	in := bufio.NewReader(os.Stdin)
+	ask := func(question string) string {
+		fmt.Fprint(a.Stderr, question+": ")
+		line, err := in.ReadString('\n')
+		if err != nil {
+			fmt.Fprintln(a.Stderr) // nobody has typed the end of the line
+		}
+		return line
+	}
+	if !o.yes {
+		if line := ask("Type the lock name to break it"); strings.TrimRight(line, "\r\n") != name {
+			f := exit.Usagef("the name does not match; nothing was changed")
+			f.Kind = "not_confirmed"
+			return f
+		}
+	}
+	if o.Reason == "" {
+		o.Reason = strings.TrimSpace(ask("Reason (for the holder and the audit log)"))
+		if o.Reason == "" || len(o.Reason) > admin.MaxReason {
+			f := exit.Usagef("a reason of 1 to %d bytes is required; nothing was changed", admin.MaxReason)
+			f.Hint = "specify it with --reason"
+			f.Kind = "not_confirmed"
+			return f
+		}
+	}
+	return nil
+}
+
+func reportBreak(a *app.App, r admin.AuditRecord, o *breakFlags) {
+	if a.JSON {
+		a.PrintJSON(a.Stdout, r)
+		return
+	}
+	left := time.Duration(r.MayWorkMS) * time.Millisecond
+	name := lease.Printable(r.Name)
+	switch {
+	case r.Outcome == "dry_run" && r.Fence == nil:
+		a.Infof("%s would be unblocked; nothing was changed (--dry-run)", name)
+		return
+	case r.Outcome == "dry_run":
+		a.Infof("%s, fence %d, would be broken; nothing was changed (--dry-run)", name, *r.Fence)
+		return
+	case r.Fence == nil:
+		a.Infof("unblocked: %s, audit %s", name, r.ID)
+	default:
+		a.Infof("broken: %s, fence %d, audit %s", name, *r.Fence, r.ID)
+	}
+	if r.Mode == admin.ModeNow && left == 0 {
+		return // no holder can still be running
+	}
+	if r.Mode == admin.ModeNow {
+		a.Warnf("possible overlap: the previous holder may keep running for %s alongside the next holder of %s", duration.Format(left), name)
+		return
+	}
+	if r.Mode == admin.ModeTake {
+		a.Infof("%s is blocked for %s; to unblock it sooner, run redlatch hold --end %s after the holder stops", name, duration.Format(o.TakeFor), view.Quote(r.Name))
+	}
+	if left > 0 {
+		a.Infof("the holder has up to %s to stop; %s stays blocked until then", duration.Format(left), name)
+	}
+}

@@ -1,0 +1,228 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flock"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// lsOptions are the flags of ls.
+type lsOptions struct {
+	inventory.Options
+
+	sort   string
+	format string
+}
+
+const (
+	formatTable  = "table"
+	formatWide   = "wide"
+	formatName   = "name"
+	formatJSON   = "json"
+	formatNDJSON = "ndjson"
+)
+
+var sortOrders = map[string]inventory.Order{"name": inventory.ByName, "age": inventory.ByAge, "wait": inventory.ByWaiters}
+
+func List(a *app.App) *cobra.Command {
+	var o lsOptions
+	var warnings []string
+	cmd := &cobra.Command{
+		Use:   "ls [PREFIX|PATTERN]",
+		Short: "list locks",
+		Example: `redlatch ls
+redlatch ls nightly/
+redlatch ls '*/report'
+redlatch ls --older-than 1h --sort age        find stuck jobs
+redlatch ls --scan                            include other libraries' Redis locks
+redlatch ls --json | jq -r '.locks[].name'`,
+		Long: `List the locks whose names start with PREFIX or match PATTERN (*, ? and [a-z]). A lock
+is shown only if it matches every filter.
+
+The states are ` + strings.Join(inventory.States, ", ") + `. Records of past once
+runs appear as sealed. For a command run by redlatch, PID is the redlatch process. Long
+names are shortened unless you use -o wide or -o name.
+
+A lock acquired within the last second may be missing. Redis locks taken by other
+libraries are listed only with --scan, which treats every string key under the lock
+prefix as a lock. redlatch who NAME shows both kinds.`,
+		Annotations: map[string]string{help.ExitCodesKey: help.QueryCodes},
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 1 {
+				return exit.Usagef("expected one prefix, got %d", len(args))
+			}
+			return nil
+		},
+		RunE: func(_ *cobra.Command, args []string) error {
+			for _, warning := range warnings {
+				a.Warnf("%s", warning)
+			}
+			o.Prefix, o.Glob = flock.Prefix(strings.Join(args, "")), true
+			if err := checkLS(a, &o); err != nil {
+				return err
+			}
+			a.ReadOnly = true
+			return a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+				return ls(a, ctx, locks, store, &o)
+			})
+		},
+		ValidArgsFunction: a.CompleteNames,
+	}
+	f := cmd.Flags()
+	f.StringSliceVar(&o.States, "state", nil, "show only locks in `STATE`; separate several states with commas")
+	f.StringVar(&o.Owner, "owner", "", "show only locks that `WHO` holds or waits for")
+	f.StringVar(&o.Host, "host", "", "show only locks with a holder or waiter on `HOST`")
+	f.Var(flags.Duration{Value: &o.OlderThan, Warnings: &warnings}, "older-than", "show only locks held for at least `DUR`")
+	f.BoolVar(&a.Scan, "scan", false, "also find other libraries' locks by scanning all Redis keys")
+	f.StringVar(&o.sort, "sort", "name", "sort by `FIELD`: name, age (oldest first) or wait (most waiters first)")
+	f.StringVarP(&o.format, "output", "o", formatTable, "print as `FORMAT`: table, wide, name, json or ndjson (one lock per line)")
+	f.IntVar(&o.Limit, "limit", 500, "show at most `N` locks (default 500)")
+	help.Group(f, "Output", "state", "owner", "host", "older-than", "scan", "sort", "output", "limit")
+	return cmd
+}
+
+// checkLS validates the flags and completes o.
+func checkLS(a *app.App, o *lsOptions) error {
+	for _, state := range o.States {
+		if !slices.Contains(inventory.States, state) {
+			return exit.Usagef("--state %s: must be one of %s", view.Quote(state), strings.Join(inventory.States, ", "))
+		}
+	}
+	formats := []string{formatTable, formatWide, formatName, formatJSON, formatNDJSON}
+	order, ok := sortOrders[o.sort]
+	switch {
+	case !ok:
+		return exit.Usagef("--sort %s: must be name, age or wait", view.Quote(o.sort))
+	case !slices.Contains(formats, o.format):
+		return exit.Usagef("--output %s: must be one of %s", view.Quote(o.format), strings.Join(formats, ", "))
+	case a.JSON && o.format != formatTable && o.format != formatJSON:
+		return exit.Usagef("--json and --output %s are mutually exclusive", o.format)
+	case o.Limit < 1:
+		return exit.Usagef("--limit %d is not positive", o.Limit)
+	}
+	o.Order, o.SlowStart = order, a.Scan
+	if o.format == formatJSON {
+		a.JSON = true
+	}
+	return nil
+}
+
+func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o *lsOptions) error {
+	if a.Scan && !a.IsRedis {
+		return exit.Usagef("--scan requires a Redis store")
+	}
+	began := time.Now()
+	found, err := list(a, ctx, locks, o.Options)
+	if err != nil {
+		return err
+	}
+	switch {
+	case a.JSON:
+		doc := listJSON{
+			Schema: "redlatch.locks/v1", Locks: []view.Lock{}, More: found.More, Partial: len(found.Unread) > 0, Unread: []string{},
+			Store: store, ObservedAt: view.Time{Time: time.Now()},
+		}
+		for _, l := range found.Locks {
+			doc.Locks = append(doc.Locks, view.NewLock(l.Name, store, &l.Queue))
+		}
+		for _, err := range found.Unread {
+			doc.Unread = append(doc.Unread, unreadText(err))
+		}
+		a.PrintJSON(a.Stdout, doc)
+		return nil
+	case o.format == formatNDJSON:
+		for _, l := range found.Locks {
+			a.PrintJSON(a.Stdout, view.NewLock(l.Name, store, &l.Queue))
+		}
+	case o.format == formatName:
+		for _, l := range found.Locks {
+			fmt.Fprintln(a.Stdout, lease.Printable(l.Name))
+		}
+	case len(found.Locks) == 0:
+		a.Infof("%s on %s", o.emptyText(len(found.Unread) > 0), store)
+		if a.IsRedis && !a.Scan {
+			a.Infof("locks taken by other libraries are not listed; use --scan to find them")
+		}
+	default:
+		printTable(a, found.Locks, o.format == formatWide, locks)
+		a.Infof("%s   %s   read in %s", totals(found.Locks, locks), store, duration.Format(time.Since(began)))
+	}
+	if found.More {
+		a.Infof("the list is truncated; raise --limit to see more")
+	}
+	for _, err := range found.Unread {
+		a.Warnf("not in the list: %s", unreadText(err))
+	}
+	return nil
+}
+
+func list(a *app.App, ctx context.Context, locks *redlatch.Locker, o inventory.Options) (inventory.Result, error) {
+	if a.Stderr == os.Stderr && console.IsTerminal(os.Stderr) && a.WantsLiveOutput() {
+		update, erase := a.ShowProgress()
+		defer erase()
+		o.Progress = update
+	}
+	found, err := inventory.List(ctx, locks, o)
+	if errors.Is(err, inventory.ErrStalled) {
+		err = diagnose.NoResponse(inventory.StallTimeout)
+	}
+	return found, err
+}
+
+// emptyText describes an empty result, naming the filters that were used.
+func (o *lsOptions) emptyText(someUnread bool) string {
+	text := "no locks"
+	if someUnread {
+		text = "no readable locks"
+	}
+	if o.OlderThan > 0 {
+		text += " older than " + duration.Format(o.OlderThan)
+	}
+	for _, filter := range [][2]string{
+		{" under ", o.Prefix}, {" in state ", strings.Join(o.States, " or ")}, {" with owner ", o.Owner}, {" from host ", o.Host},
+	} {
+		if filter[1] != "" {
+			text += filter[0] + lease.Printable(filter[1])
+		}
+	}
+	return text
+}
+
+// unreadText explains why part of the list is missing.
+func unreadText(err error) string {
+	var fault *driver.Fault
+	if errors.As(err, &fault) && (fault.Kind == driver.Unavailable || inventory.IsMinority(err)) {
+		return fault.Error() // only some servers failed, so do not call the store unavailable
+	}
+	return diagnose.Explain(err).Message
+}
+
+type listJSON struct {
+	Schema     string      `json:"schema"`
+	Locks      []view.Lock `json:"locks"`
+	More       bool        `json:"more"`    // --limit left some out
+	Partial    bool        `json:"partial"` // some could not be read
+	Unread     []string    `json:"unread"`  // why
+	Store      string      `json:"store"`
+	ObservedAt view.Time   `json:"observed_at"`
+}

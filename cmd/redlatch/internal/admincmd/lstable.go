@@ -1,0 +1,137 @@
+package admincmd
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/lease"
+)
+
+func printTable(a *app.App, found []inventory.Lock, wide bool, locks *redlatch.Locker) {
+	var b strings.Builder
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	head := "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tNOTE"
+	if wide {
+		head = "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tHOST\tCOMMAND\tLABELS\tNOTE"
+	}
+	fmt.Fprintln(w, head)
+	for _, l := range found {
+		cells := append(row(l), "-")
+		if n, known := queued(locks, l); known {
+			cells[len(cells)-1] = strconv.Itoa(n)
+		}
+		if !wide {
+			cells[0] = shorten(cells[0])
+		}
+		if wide {
+			cells = append(cells, wideCells(&l.Queue)...)
+		}
+		fmt.Fprintln(w, strings.Join(append(cells, note(&l.Queue)), "\t"))
+	}
+	_ = w.Flush() // into a string
+	for line := range strings.Lines(b.String()) {
+		fmt.Fprintln(a.Stdout, strings.TrimRight(line, " \n"))
+	}
+}
+
+// shorten elides the middle of a long name so that the other columns stay on screen.
+func shorten(name string) string {
+	const limit, end = 60, 20
+	runes := []rune(name)
+	if len(runes) <= limit {
+		return name
+	}
+	return string(runes[:limit-end-3]) + "..." + string(runes[len(runes)-end:])
+}
+
+// wideCells returns the columns that -o wide adds: host, command and labels.
+func wideCells(q *lease.Queue) []string {
+	holders := q.Holders()
+	if len(holders) != 1 || holders[0].Foreign != "" {
+		return []string{"-", "-", "-"}
+	}
+	o := holders[0].Owner
+	return []string{view.OrDash(lease.Printable(o.Host)), view.OrDash(lease.Printable(o.Command)), view.OrDash(view.LabelsText(o.Labels))}
+}
+
+// row returns the first seven columns.
+func row(l inventory.Lock) []string {
+	holders, now := l.Queue.Holders(), l.Queue.Now
+	cells := []string{lease.Printable(l.Name), inventory.State(&l.Queue), "-", "-", "-", "-", "-"}
+	if s := l.Queue.Seal(); len(holders) == 0 && s.Closed() {
+		cells[5] = duration.Format(s.For)
+	}
+	if len(holders) == 0 {
+		return cells
+	}
+	e := holders[0]
+	if e.Mode == lease.Permit {
+		cells[1] = fmt.Sprintf("%d/%d", inventory.SlotsUsed(holders), e.Slots)
+	}
+	if !e.Expires.IsZero() {
+		cells[5] = duration.Format(e.Expires.Sub(now))
+		if inventory.IsExpiring(e, now) {
+			cells[5] += " !"
+		}
+	}
+	switch {
+	case e.Foreign != "":
+		cells[2] = "(not redlatch)"
+		return cells
+	case len(holders) > 1:
+		cells[2] = view.Count(len(holders), "holder")
+	default:
+		cells[2], cells[6] = lease.Printable(e.Owner.Name), strconv.FormatUint(e.Ticket, 10)
+		if e.Owner.PID != 0 {
+			cells[3] = strconv.Itoa(e.Owner.PID)
+		}
+	}
+	cells[4] = duration.Format(now.Sub(e.Granted))
+	return cells
+}
+
+func note(q *lease.Queue) string {
+	holders := q.Holders()
+	switch {
+	case len(holders) == 0 && q.Seal().Closed():
+		return view.SealText(q.Seal())
+	case len(holders) == 0:
+		return ""
+	case inventory.State(q) == inventory.Expiring:
+		return "no renewal for " + duration.Format(q.Now.Sub(inventory.RenewedAt(holders[0], q.Now)))
+	}
+	return lease.Printable(holders[0].Owner.Note)
+}
+
+// queued returns the number of waiters. Zero is unknown on a store that keeps no queue.
+func queued(locks *redlatch.Locker, some ...inventory.Lock) (n int, known bool) {
+	for _, l := range some {
+		n += len(l.Queue.Waiters())
+	}
+	return n, n > 0 || locks.Features().FIFO
+}
+
+// totals summarizes a table. Records of past once runs are not counted as locks.
+func totals(found []inventory.Lock, locks *redlatch.Locker) string {
+	records := 0
+	for _, l := range found {
+		if l.IsOnceRecord() {
+			records++
+		}
+	}
+	text := view.Count(len(found)-records, "lock")
+	if records > 0 {
+		text += ", " + view.Count(records, "once record")
+	}
+	if n, known := queued(locks, found...); known {
+		text += ", " + view.Count(n, "waiter")
+	}
+	return text
+}

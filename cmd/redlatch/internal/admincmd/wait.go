@@ -1,0 +1,156 @@
+package admincmd
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/lease"
+)
+
+func Wait(a *app.App) *cobra.Command {
+	timeout, warnings := flags.Forever, []string(nil)
+	var with flags.Sharing
+	cmd := &cobra.Command{
+		Use:   "wait NAME",
+		Short: "wait until a lock is free, without acquiring it",
+		Example: `redlatch wait deploy && echo free
+redlatch wait --timeout 10m deploy || echo "still busy"`,
+		Long: `Poll the lock, backing off to once per second, until it is free and no once job is
+running as NAME@PERIOD. With --shared or --slots, wait until redlatch run could acquire
+the lock with the same flags.
+
+Another process may acquire the lock immediately afterward. To act only while it is free,
+use redlatch run -w.`,
+		Annotations: map[string]string{help.ExitCodesKey: `  0  the lock is free
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable
+ 70  internal error
+ 75  the wait timed out
+ 77  the store denied access
+ 78  the configuration is invalid
+128+n  interrupted by signal n`},
+		Args:              flags.NameOrPath,
+		ValidArgsFunction: a.CompleteNames,
+		RunE: func(_ *cobra.Command, args []string) error {
+			for _, warning := range warnings {
+				a.Warnf("%s", warning)
+			}
+			return wait(a, args[0], timeout, with)
+		},
+	}
+	cmd.Flags().VarP(flags.Timeout{Duration: flags.Duration{Value: &timeout, Warnings: &warnings}}, "timeout", "w", "wait up to `DUR` (default forever)")
+	help.Group(cmd.Flags(), "Waiting", "timeout")
+	with.AddFlags(cmd.Flags())
+	for flag, usage := range map[string]string{
+		"shared": "wait until a shared lock is available", "slots": "wait until one of `N` slots is free", "weight": "with --slots, wait until `K` slots are free (default 1)",
+	} {
+		cmd.Flags().Lookup(flag).Usage = usage
+	}
+	return cmd
+}
+
+// Looks at the lock come closer together than a second only at the beginning.
+const (
+	minPollInterval = 20 * time.Millisecond
+	maxPollInterval = time.Second
+)
+
+func wait(a *app.App, name string, timeout time.Duration, with flags.Sharing) error {
+	a.ReadOnly = true
+	return a.Query(app.QueryTimeout, func(_ context.Context, locks *redlatch.Locker, store string) error {
+		if err := with.Check(locks.Features(), store); err != nil {
+			return err
+		}
+		untimed, stop := process.SignalContext("waiting")
+		defer stop()
+		ctx := untimed
+		var end <-chan time.Time
+		if timeout != flags.Forever {
+			end = time.After(timeout)
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeoutCause(ctx, timeout+maxPollInterval, diagnose.NoResponse(timeout+maxPollInterval))
+			defer cancel()
+		}
+		responded, busy := time.Now(), "" // why it was not free at the last answer
+		gaveUp := func() error {
+			return &exit.Error{
+				Code: exit.Held, Kind: "wait_timeout", Message: lease.Printable(name) + " is " + busy,
+				Hint: "gave up after " + duration.Format(timeout) + " (redlatch who " + view.Quote(name) + ")",
+			}
+		}
+		ended := func() error {
+			if busy != "" && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				return gaveUp() // the store was silent at the very end, or this process stood still
+			}
+			return context.Cause(ctx)
+		}
+		poll := poller(a, untimed, ctx, locks, name, with)
+		for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
+			q, err := poll()
+			if end, ok := ctx.Deadline(); ok && err != nil && time.Until(end) < minPollInterval {
+				<-ctx.Done() // the connection has the same limit, and may find it first
+			}
+			free := inventory.State(&q) == inventory.Free
+			if err == nil && with != (flags.Sharing{}) {
+				if free, err = q.Fits(with.Claim()); err != nil {
+					err = &redlatch.Error{Op: "wait", Name: name, Err: err}
+				}
+			}
+			switch {
+			case err != nil && ctx.Err() != nil:
+				return ended()
+			case errors.Is(err, redlatch.ErrUnavailable) && busy != "" && time.Since(responded) < app.QueryTimeout:
+				// A server that restarts is no reason to give a long wait up.
+			case err != nil:
+				return err
+			case free:
+				if a.JSON {
+					a.PrintJSON(a.Stdout, view.NewLock(name, store, &q))
+				}
+				return nil
+			default:
+				if busy == "" {
+					a.Infof("waiting for %s - %s", lease.Printable(name), view.BusyText(&q))
+				}
+				responded, busy = time.Now(), view.BusyText(&q)
+			}
+			select {
+			case <-end:
+				return gaveUp()
+			case <-ctx.Done():
+				return ended()
+			case <-time.After(pause):
+			}
+		}
+	})
+}
+
+// poller returns a function that reads the lock, or a once job that is running under its name.
+// timed is ctx with the deadline of the wait.
+func poller(a *app.App, ctx, timed context.Context, locks *redlatch.Locker, name string, with flags.Sharing) func() (lease.Queue, error) {
+	if with != (flags.Sharing{}) {
+		return func() (lease.Queue, error) { return locks.Inspect(timed, name) }
+	}
+	p := inventory.Poller{Source: locks, Name: name}
+	p.Deadline, _ = timed.Deadline()
+	return func() (lease.Queue, error) {
+		s, err := p.Poll(ctx)
+		if err == nil {
+			a.ReportCaveats(&s)
+		}
+		return s.Queue, err
+	}
+}

@@ -1,0 +1,64 @@
+// Package admincmd defines the commands that inspect and break locks: who, ls, is-held, wait, keys,
+// break and audit.
+package admincmd
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+)
+
+func Who(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "who NAME",
+		Aliases: []string{"show"},
+		Short:   "show a lock's holders and waiters",
+		Example: `redlatch who nightly/report
+redlatch who --json nightly/report`,
+		Long: `If NAME is free, also show the once jobs that lock NAME@PERIOD. A NAME that starts with /
+refers to the FILE of redlatch flock.
+
+For a command run by redlatch, the process ID is that of redlatch. Less is known about
+holders that use another library. Redis reports when a lease expires, but not its TTL or
+last renewal. Control characters in names and notes are escaped.`,
+		Annotations:       map[string]string{help.ExitCodesKey: help.QueryCodes},
+		Args:              flags.NameOrPath,
+		ValidArgsFunction: a.CompleteNames,
+		RunE: func(_ *cobra.Command, args []string) error {
+			a.ReadOnly = true
+			return a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+				s, err := a.Lookup(ctx, locks, args[0])
+				if err != nil {
+					return err
+				}
+				if a.JSON {
+					a.PrintJSON(a.Stdout, statusJSON(a, s, store))
+					return nil
+				}
+				fmt.Fprint(a.Stdout, view.StatusPage(s))
+				for _, why := range a.UnresponsiveServers() {
+					a.Warnf("no response from %s", why)
+				}
+				return nil
+			})
+		},
+	}
+}
+
+// statusJSON returns the document that who and is-held print.
+func statusJSON(a *app.App, s *inventory.Status, store string) view.Lock {
+	doc := view.NewLock(s.Name, store, &s.Queue)
+	doc.Unread, doc.OnceRunning = a.UnresponsiveServers(), len(s.Running) > 0
+	for _, p := range s.Periods {
+		doc.Once = append(doc.Once, view.NewLock(p.Name, store, &p.Queue))
+	}
+	return doc
+}

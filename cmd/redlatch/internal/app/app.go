@@ -1,0 +1,40 @@
+// Package app holds the state that all commands share and opens the configured store.
+package app
+
+import (
+	"github.com/spf13/pflag"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/quorum"
+)
+
+// App is the state of one invocation.
+type App struct {
+	*console.Console
+
+	// Global flags.
+	StoreFlag, NamespaceFlag, TemplateFlag, ConfigFlag, ProfileFlag string
+	StoreFlagSet                                                    bool // --store was specified, even if empty
+
+	// ConfigFlags returns a new copy of the flags that the configuration can set, by key.
+	ConfigFlags   func() map[string]*pflag.Flag
+	Settings      *config.Settings // nil until loaded
+	TTLConfigured bool             // the configuration sets the TTL
+
+	// Options that a command sets before it opens the store.
+	LocalByDefault bool // do not warn about using local files when no store is configured
+	AllowMemory    bool // accept mem:, which other processes cannot see
+	ReadOnly       bool // do not create the lock directory
+	Detached       bool // locks outlive this process
+	NoHandoffGap   bool // leave no gap between holders for clients that poll
+	Scan           bool // also list other libraries' Redis locks
+
+	// Set when the store is opened.
+	StoreURL     storeurl.URL
+	IsRedis      bool
+	unresponsive func() *quorum.NoQuorumError // reports unresponsive servers; nil unless the store is a quorum
+
+	ExitCode int // used if the command returns no error
+}

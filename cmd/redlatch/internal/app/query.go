@@ -1,0 +1,62 @@
+package app
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+)
+
+// QueryTimeout bounds a short exchange with the store.
+const QueryTimeout = 10 * time.Second
+
+// LockerFunc uses a Locker. store is the redacted URL, for messages.
+type LockerFunc func(ctx context.Context, locks *redlatch.Locker, store string) error
+
+// Query is like withLocker with the default configuration and an overall timeout.
+func (a *App) Query(timeout time.Duration, f LockerFunc) error {
+	return a.QueryWith(redlatch.Config{}, timeout, f)
+}
+
+func (a *App) QueryWith(cfg redlatch.Config, timeout time.Duration, f LockerFunc) error {
+	return a.WithLocker(cfg, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		err := f(ctx, locks, store)
+		if ctx.Err() != nil && errors.Is(err, context.DeadlineExceeded) {
+			return diagnose.NoResponse(timeout)
+		}
+		return err
+	})
+}
+
+// WithLocker opens the store, calls f and adds the store's name to any error. The context has no
+// deadline; the Locker and package inventory apply their own timeouts.
+func (a *App) WithLocker(cfg redlatch.Config, f LockerFunc) error {
+	store, err := a.Open()
+	if err != nil {
+		return err
+	}
+	defer store.Shutdown()
+	locks, err := store.Locker(cfg)
+	if err != nil {
+		return err
+	}
+	return a.StoreError(f(context.Background(), locks, store.Name), store.Name)
+}
+
+// StoreError says which store was asked, where that is part of the trouble.
+func (a *App) StoreError(err error, store string) error {
+	if err == nil {
+		return nil
+	}
+	f := diagnose.Explain(err)
+	if f.Code == exit.Unavailable || f.Code == exit.Denied {
+		f.Message = store + ": " + f.Message
+		diagnose.RefineHint(f, a.StoreURL)
+	}
+	return f
+}

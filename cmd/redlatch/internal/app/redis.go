@@ -1,0 +1,58 @@
+package app
+
+import (
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/redisstore"
+)
+
+// RedisStore is a Redis store, with or without scripts.
+type RedisStore interface {
+	driver.Store
+	Keys(name string) []redisstore.Key
+	Rights() []redisstore.Right
+}
+
+// RedisConn is a Redis client and the store that uses it, for diagnostics.
+type RedisConn struct {
+	redis.UniversalClient
+
+	Store     RedisStore
+	options   redisstore.Options
+	Sentinels []*redis.SentinelClient
+	Shutdown  func()
+}
+
+// ConnectRedis opens u without dialing. For Redlock, u must be one of storeurl.URL.Servers.
+func (a *App) ConnectRedis(u storeurl.URL) (*RedisConn, error) {
+	if u.Kind == storeurl.Redlock {
+		u.Kind, u.Hosts = storeurl.Redis, nil
+	}
+	c := new(RedisConn)
+	conn, err := a.Connect(u, func(options any) { c.options = *options.(*redisstore.Options) })
+	if err != nil {
+		return nil, err
+	}
+	c.UniversalClient, c.Store = conn.Client.(redis.UniversalClient), conn.Store.(RedisStore)
+	c.Sentinels, c.Shutdown = conn.Sentinels.([]*redis.SentinelClient), func() { _ = conn.Close() }
+	return c, nil
+}
+
+// ConnectAnyRedis is like connectRedis, but picks one server of a Redlock URL. All of them use the
+// same keys and permissions.
+func (a *App) ConnectAnyRedis(u storeurl.URL) (*RedisConn, error) {
+	if u.Kind == storeurl.Redlock {
+		u = u.Servers()[0]
+	}
+	return a.ConnectRedis(u)
+}
+
+// StoreOn returns a store like c.store on one node of a cluster.
+func (c *RedisConn) StoreOn(node *redis.Client) (RedisStore, error) {
+	if _, plain := c.Store.(*redisstore.Plain); plain {
+		return redisstore.NewPlain(node, c.options)
+	}
+	return redisstore.New(node, c.options)
+}

@@ -1,0 +1,92 @@
+// Package cli assembles the command tree and executes a command line.
+package cli
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/jobcmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/lockcmd"
+	"github.com/redlatch/redlatch/internal/input"
+)
+
+// Main runs the process's command line and returns the exit code. The guard is the same executable,
+// started under another name.
+func Main() int {
+	if os.Args[0] == child.GuardName {
+		return child.Guard(os.Args[1:])
+	}
+	return Execute(NewApp(os.Stdout, os.Stderr), os.Args[1:])
+}
+
+// NewApp returns the state for an invocation that writes to stdout and stderr.
+func NewApp(stdout, stderr io.Writer) *app.App {
+	return &app.App{Console: console.New(stdout, stderr), ConfigFlags: configFlags}
+}
+
+// Execute carries out one command line and returns the exit code.
+func Execute(a *app.App, args []string) int {
+	root := Root(a)
+	root.SetArgs(args)
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		prepareCompletion(root)
+	}
+	err := a.SetLogFormat(input.Value(os.Getenv(console.EnvLog)))
+	if err == nil {
+		err = root.Execute()
+	}
+	if written := a.Stdout.Err; err == nil && written != nil {
+		err = exit.Internalf("cannot write the output: %v", written)
+	}
+	if err == nil {
+		return a.ExitCode
+	}
+	f := diagnose.Explain(err)
+	if isExport(root, args) {
+		fmt.Fprintf(a.Stdout, "(exit %d)\n", f.Code) // eval of nothing would be success
+	}
+	if f.Code == exit.Denied && (f.Hint == "" || f.Hint == diagnose.HintLogin || f.Hint == diagnose.HintLoneUser) && a.PasswordRemoved() {
+		f.Hint = hintPasswordRemoved
+	}
+	a.PrintError(f)
+	return f.Code
+}
+
+// hintPasswordRemoved is what to do about that.
+const hintPasswordRemoved = "the enclosing run removes the password from the environment: use --store env:NAME with a variable that contains the full URL"
+
+// isExport reports whether a shell evaluates what the command line prints. It is for those that
+// fail, and they may fail before their flags are read, or at the word acquire.
+func isExport(root *cobra.Command, args []string) bool {
+	cmd, _, _ := root.Find(args)
+	export := func(word string) bool { return strings.HasPrefix(word, "--export") }
+	return (cmd == root || cmd.Name() == "acquire") && slices.ContainsFunc(args, export)
+}
+
+// configFlags are the flags of run and acquire that have a meaning in a file.
+func configFlags() map[string]*pflag.Flag {
+	scratch := NewApp(io.Discard, io.Discard)
+	flags := make(map[string]*pflag.Flag)
+	for _, cmd := range []*cobra.Command{lockcmd.Acquire(scratch), jobcmd.Run(scratch)} {
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			of := f.Annotations[help.GroupKey]
+			if len(of) == 0 || of[0] == "Output" || slices.Contains([]string{"nonblock", "command", "for-pid"}, f.Name) {
+				return
+			}
+			flags[strings.ReplaceAll(f.Name, "-", "_")] = f
+		})
+	}
+	return flags
+}

@@ -1,0 +1,81 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flock"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+)
+
+func flockCommand(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:   "flock",
+		Short: "run a command under a lock, using flock(1) syntax",
+		Example: `redlatch flock -n /var/lock/job ./report.sh
+redlatch flock -w 10 -E 75 /var/lock/job -c './fetch && ./load'
+redlatch flock --store redis://redis-1 /var/lock/job ./report.sh    lock across hosts`,
+		Long: `Replace flock(1) in an existing crontab or script. Like flock, it waits by default and
+exits with 1 if it cannot acquire the lock. Without a store it uses local files.
+
+  -s, --shared              acquire a shared lock, if the store supports it
+  -x, -e, --exclusive       acquire an exclusive lock (default)
+  -n, --nb, --nonblock      do not wait, even with -w; also --nonblocking
+  -w, --wait, --timeout S   wait up to S seconds; fractions are allowed
+  -E, --conflict-exit-code N
+                            exit with N if the lock is held (default 1)
+  -o, --close               ignored: the command never inherits a lock descriptor
+  -F, --no-fork             ignored: redlatch stays to renew the lock and forward signals
+      --fcntl               ignored
+      --verbose             log progress to standard error
+  -c, --command STRING      after FILE: run STRING with $SHELL or /bin/sh
+
+Differences from flock(1):
+  - FILE is only a name. It is not created or opened, and programs that lock the file
+    itself are not excluded.
+  - Processes that the command leaves in its process group are stopped when it exits.
+  - If the lock is lost, the command is stopped and the exit code is 79.
+  - File descriptor locks (flock 9, -u) are not supported. In a script, use
+    redlatch acquire --for-pid $$.`,
+		Annotations: map[string]string{
+			help.UsageKey: "redlatch flock [options] FILE|DIR COMMAND [ARG...]\nredlatch flock [options] FILE|DIR -c STRING",
+			help.ExitCodesKey: `  1  the lock is held, or the wait timed out (see -E)
+ 64  invalid option or store URL
+ 69  the store is unavailable; nothing was run
+ 77  the store denied access
+ 78  the configuration is invalid
+ 79  the lock was lost and the command was stopped
+126  the command cannot be run; 127: it was not found
+other codes come from the command; 128+n: it was terminated by signal n`,
+			app.NoConfigKey: "delegates to run, which reads the configuration",
+		},
+		DisableFlagParsing: true,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			o := flock.NewOptions()
+			rest, err := o.Parse(args)
+			switch {
+			case err != nil:
+				return err
+			case o.Help:
+				return cmd.Help()
+			case o.Version:
+				return printVersion(a)
+			}
+			words, err := o.RunArgs(rest)
+			if err != nil {
+				return err
+			}
+			a.LocalByDefault = true
+			root := Root(a)
+			root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
+				f := diagnose.Explain(flags.Error(cmd, err))
+				f.Hint = "redlatch flock --help lists the options" // and not those of run
+				return f
+			})
+			root.SetArgs(words)
+			return root.Execute()
+		},
+	}
+}

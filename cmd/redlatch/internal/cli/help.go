@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/internal/nearest"
+)
+
+// helpCommand stands in for cobra's, which takes an unknown word for no word at all.
+func helpCommand(a *app.App, root *cobra.Command) *cobra.Command {
+	return &cobra.Command{
+		Use:         "help [COMMAND|TOPIC]",
+		Short:       "print what --help prints, or the page of a topic",
+		Example:     "redlatch help run\nredlatch help store",
+		Annotations: map[string]string{help.ExitCodesKey: "  0  printed\n 64  there is no such command or topic", app.NoConfigKey: "it needs nothing"},
+		Args:        cobra.ArbitraryArgs,
+		RunE: func(_ *cobra.Command, args []string) error {
+			if len(args) == 1 {
+				if t, ok := help.FindTopic(args[0]); ok {
+					fmt.Fprint(a.Stdout, t.Page())
+					return nil
+				}
+			}
+			page, err := findCommand(root, args)
+			if err != nil {
+				return unknownTopic(err, args[len(args)-1])
+			}
+			fmt.Fprint(a.Stdout, help.Page(page))
+			return nil
+		},
+		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+			if len(args) > 0 {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			var words []string
+			for _, c := range root.Commands() {
+				if c.IsAvailableCommand() {
+					words = append(words, c.Name())
+				}
+			}
+			for _, t := range help.Topics {
+				words = append(words, t.Name)
+			}
+			return words, cobra.ShellCompDirectiveNoFileComp
+		},
+	}
+}
+
+// unknownTopic adds to the error for an unknown command what topic may be meant.
+func unknownTopic(err error, word string) error {
+	var names []string
+	for _, t := range help.Topics {
+		names = append(names, t.Name)
+	}
+	f := diagnose.Explain(err)
+	f.Message = fmt.Sprintf("there is no command and no topic %q", word)
+	if near := nearest.Of(word, names); near != "" {
+		f.Hint = "did you mean redlatch help " + near + "?"
+	}
+	return f
+}
+
+// findCommand finds the command that words name.
+func findCommand(root *cobra.Command, words []string) (*cobra.Command, error) {
+	cmd := root
+	for _, word := range words {
+		var found *cobra.Command
+		for _, c := range cmd.Commands() {
+			if c.IsAvailableCommand() && (c.Name() == word || c.HasAlias(word)) {
+				found = c
+			}
+		}
+		if found == nil {
+			return nil, unknownCommand(cmd, word)
+		}
+		cmd = found
+	}
+	return cmd, nil
+}

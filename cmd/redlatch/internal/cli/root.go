@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admincmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/benchcmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/configcmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/doctorcmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/jobcmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/lockcmd"
+	"github.com/redlatch/redlatch/internal/nearest"
+)
+
+func Root(a *app.App) *cobra.Command {
+	var version bool
+	cmd := &cobra.Command{
+		Use:   "redlatch COMMAND",
+		Short: "distributed locks for jobs and scripts",
+		Example: `redlatch run nightly -- ./report.sh          run a job unless it is running on any host
+redlatch run -w 10m deploy -- ./deploy.sh    wait up to ten minutes for the lock
+redlatch who nightly                         show the holder and the waiters
+redlatch ls                                  list all locks
+token=$(redlatch acquire deploy) || exit     acquire a lock in a script`,
+		Long:              help.PlatformText,
+		Annotations:       map[string]string{help.ExitCodesKey: help.AllCodes},
+		SilenceErrors:     true,
+		SilenceUsage:      true,
+		Args:              cobra.ArbitraryArgs, // or cobra answers for us
+		PersistentPreRunE: a.Configure,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case version:
+				return printVersion(a)
+			case len(args) > 0:
+				return unknownCommand(cmd, args[0])
+			}
+			fmt.Fprint(a.Stderr, help.Page(cmd))
+			return &exit.Error{Code: exit.Usage, Kind: "usage", Message: "the command is missing", Reported: true}
+		},
+	}
+	cmd.SetOut(a.Stdout)
+	cmd.SetErr(a.Stderr)
+	cmd.CompletionOptions.DisableDefaultCmd = true
+	cmd.SetHelpCommand(helpCommand(a, cmd))
+	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { fmt.Fprint(a.Stdout, help.Page(cmd)) })
+	cmd.SetUsageFunc(func(cmd *cobra.Command) error { fmt.Fprint(a.Stderr, help.Page(cmd)); return nil })
+	cmd.SetFlagErrorFunc(flags.Error)
+
+	f := cmd.PersistentFlags()
+	f.Var(&flags.Stores{Value: &a.StoreFlag}, "store", "use the store at `URL`, or env:NAME to read it from a variable; specify\nthree or more to lock on a majority of servers")
+	f.Var(flags.NonEmpty{Value: &a.NamespaceFlag}, "namespace", "prefix every lock name with `NS`/")
+	f.Var(flags.NonEmpty{Value: &a.TemplateFlag}, "key-template", "build Redis keys from the template `KEY`, such as app:{name}:lock, to\nshare locks with another program")
+	f.Var(flags.NonEmpty{Value: &a.ConfigFlag}, "config", "read `FILE` after the system and user configuration files")
+	f.Var(flags.NonEmpty{Value: &a.ProfileFlag}, "profile", "use the configuration profile `NAME`")
+	f.BoolVar(&a.JSON, "json", false, "print one JSON document")
+	f.BoolVarP(&a.Quiet, "quiet", "q", false, "print errors only")
+	f.BoolVarP(&a.Verbose, "verbose", "v", false, "log each step")
+	help.Group(f, "Store", "store", "namespace", "key-template", "config", "profile")
+	help.Group(f, "Output", "json", "quiet", "verbose")
+	cmd.Flags().BoolVar(&version, "version", false, "print the version")
+	help.Group(cmd.Flags(), "Output", "version")
+
+	cmd.AddCommand(
+		jobcmd.Run(a), jobcmd.Once(a), jobcmd.Elect(a), jobcmd.Resign(a), flockCommand(a),
+		lockcmd.Acquire(a), lockcmd.Renew(a), lockcmd.Release(a), lockcmd.Hold(a), admincmd.Break(a), admincmd.Audit(a), lockcmd.Keep(a),
+		admincmd.Who(a), admincmd.List(a), admincmd.IsHeld(a), admincmd.Wait(a), admincmd.Keys(a), doctorcmd.New(a), benchcmd.New(a),
+		configcmd.New(a), completionCommand(a, cmd), manCommand(a, cmd), versionCommand(a),
+	)
+	return cmd
+}
+
+// synonyms are commands by the names that they have elsewhere.
+var synonyms = map[string]string{"unlock": "release", "lock": "acquire", "exec": "run", "list": "ls", "status": "who", "steal": "break"}
+
+func unknownCommand(root *cobra.Command, word string) error {
+	var names []string
+	for _, c := range root.Commands() {
+		if c.Hidden {
+			continue
+		}
+		names = append(append(names, c.Name()), c.Aliases...)
+	}
+	f := exit.Usagef("unknown command %q", word)
+	f.Hint = root.CommandPath() + " --help lists the commands"
+	if near := cmp.Or(synonyms[word], nearest.Of(word, names)); near != "" {
+		f.Hint = "did you mean redlatch " + near + "?"
+	}
+	return f
+}

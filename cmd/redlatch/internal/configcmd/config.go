@@ -1,0 +1,279 @@
+// Package configcmd defines the config command.
+package configcmd
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/lease"
+)
+
+func New(a *app.App) *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "config show|path|init",
+		Short: "show, locate or create the configuration",
+		Example: `redlatch config show --origin               values and their sources
+redlatch config show --origin nightly/x     for that lock
+redlatch config init                        write a starter file`,
+		Long: `Precedence, from highest to lowest: flags, the environment, matching [locks] tables, the
+profile, the --config file, the user's file, the system's file. A file (up to 1 MiB):
+
+  store     = "redis://redis-1:6379/0?password_file=/etc/redlatch/pw"
+  namespace = "prod"             # prefix every lock name with prod/
+  key_template = "app:{name}:lock"  # Redis keys, unless the URL specifies them
+  require   = "distributed"      # reject stores that lock on this host only
+  audit_log = "/var/log/redlatch-audit"
+  [defaults]                     # flags of run and acquire, with _ for -
+  ttl = "30s"
+  [locks."nightly/*"]            # for matching locks; the last match wins
+  hold_at_least = "2m"
+  [profile.staging]              # with --profile staging
+  store = "redis://staging:6379/2"
+
+Variables: REDLATCH_URL, REDLATCH_NAMESPACE, REDLATCH_KEY_TEMPLATE, REDLATCH_TTL,
+REDLATCH_WAIT, REDLATCH_OWNER, REDLATCH_LABELS (a=b,c=d), REDLATCH_AUDIT_LOG,
+REDLATCH_CONFIG, REDLATCH_PROFILE and REDLATCH_LOG (debug is -v; json prints each message
+as a line of JSON).`,
+		Annotations: map[string]string{
+			help.ExitCodesKey: "  0  printed, or written\n 64  usage: a flag\n 70  internal error\n 78  the configuration is invalid",
+		},
+		Args: cobra.ArbitraryArgs,
+		RunE: func(*cobra.Command, []string) error {
+			f := exit.Usagef("say what of the configuration: show, path or init")
+			f.Hint = "redlatch config show --origin"
+			return f
+		},
+	}
+	var origin bool
+	show := &cobra.Command{
+		Use: "show [NAME]", Short: "print what is set", Example: "redlatch config show --origin nightly/report",
+		Annotations: map[string]string{help.ExitCodesKey: cmd.Annotations[help.ExitCodesKey], app.NoConfigKey: "it says which file cannot be read"},
+		Long:        "Passwords are not shown. With NAME, print the settings for that lock.",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return nil
+			}
+			return flags.OneName(cmd, args)
+		},
+		RunE: func(_ *cobra.Command, args []string) error { return showConfig(a, strings.Join(args, ""), origin) },
+	}
+	show.Flags().BoolVar(&origin, "origin", false, "print where each value comes from")
+	help.Group(show.Flags(), "Output", "origin")
+	path := &cobra.Command{
+		Use: "path", Short: "print which files are read", Example: "redlatch config path", Args: flags.NoArgs,
+		Annotations: map[string]string{help.ExitCodesKey: "  0  printed\n 64  usage: a flag", app.NoConfigKey: "a file that is wrong must be found"},
+		RunE:        func(*cobra.Command, []string) error { return configPaths(a) },
+	}
+	init := &cobra.Command{
+		Use: "init", Short: "write a starter file", Example: "redlatch config init --store redis://redis-1\nredlatch config init --config /etc/redlatch/config.toml", Args: flags.NoArgs,
+		Long:        "Writes the user's file, or the --config file, with the URL from --store. Without --store,\nlocks stay in files on this host. An existing file is not overwritten.",
+		Annotations: map[string]string{help.ExitCodesKey: "  0  written\n 64  usage: a flag\n 78  the file exists or cannot be written", app.NoConfigKey: "there is none yet"},
+		RunE:        func(*cobra.Command, []string) error { return initConfig(a) },
+	}
+	cmd.AddCommand(show, path, init)
+	return cmd
+}
+
+// configJSON is the configuration, redlatch.config/v1.
+type configJSON struct {
+	Schema string              `json:"schema"`
+	Name   string              `json:"name,omitempty"`
+	Files  []config.File       `json:"files"`
+	Values []configuredSetting `json:"values"`
+}
+
+type configuredSetting struct {
+	Key    string `json:"key"`
+	Value  string `json:"value"`
+	Origin string `json:"origin"`
+}
+
+func showConfig(a *app.App, name string, origin bool) error {
+	o := a.ConfigOptions()
+	o.SkipUnreadable = true
+	s, err := config.Load(o)
+	if err != nil {
+		return err
+	}
+	doc := configJSON{Schema: "redlatch.config/v1", Name: name, Files: s.Files, Values: effective(a, s, name)}
+	if a.JSON {
+		a.PrintJSON(a.Stdout, doc)
+		return nil
+	}
+	var b strings.Builder
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	for _, v := range doc.Values {
+		line := v.Key + "\t" + view.OrDash(lease.Printable(v.Value))
+		if origin {
+			line += "\t" + lease.Printable(v.Origin)
+		}
+		fmt.Fprintln(w, line)
+	}
+	_ = w.Flush() // into a string
+	fmt.Fprint(a.Stdout, b.String())
+	return nil
+}
+
+// effective is everything that can be set, as it holds for that name.
+func effective(a *app.App, s *config.Settings, name string) []configuredSetting {
+	changed := map[string]string{config.KeyStore: a.StoreFlag, config.KeyNamespace: a.NamespaceFlag, config.KeyTemplate: a.TemplateFlag}
+	flags := a.ConfigFlags()
+	keys := append(slices.Clone(config.GlobalKeys), slices.Sorted(maps.Keys(flags))...)
+	var out []configuredSetting
+	for _, key := range keys {
+		v := configuredSetting{Key: key, Origin: "default"}
+		if flag := flags[key]; flag != nil {
+			v.Value = flag.DefValue
+		}
+		set, ok := s.Lookup(key, name)
+		switch {
+		case changed[key] != "":
+			v.Value, v.Origin = changed[key], "--"+strings.ReplaceAll(key, "_", "-")
+		case ok:
+			v.Value, v.Origin = set.Text(), set.Origin
+		}
+		if key == config.KeyStore {
+			v.Value = redacted(v.Value)
+		}
+		out = append(out, v)
+	}
+	return out
+}
+
+const notAURL = "(not a store's URL)"
+
+// redacted is a store as it may be shown, each by itself where there are several.
+func redacted(raw string) string {
+	all := storeurl.Split(raw)
+	for i, one := range all {
+		if one == "" || strings.HasPrefix(one, "env:") {
+			continue
+		}
+		u, err := storeurl.ParseOne(one)
+		if err != nil {
+			return notAURL
+		}
+		all[i] = u.Redacted()
+	}
+	return strings.Join(all, " ")
+}
+
+func configPaths(a *app.App) error {
+	files := config.Files(a.ConfigFlag)
+	for i := range files {
+		_, err := os.Stat(files[i].Path)
+		files[i].Found = err == nil
+	}
+	if a.JSON {
+		a.PrintJSON(a.Stdout, configJSON{Schema: "redlatch.config/v1", Files: files, Values: []configuredSetting{}})
+		return nil
+	}
+	for _, f := range files {
+		line := f.Path
+		if _, err := os.Stat(f.Path); errors.Is(err, fs.ErrPermission) {
+			line += "  (may not be read)"
+		} else if !f.Found {
+			line += "  (not there)"
+		}
+		fmt.Fprintln(a.Stdout, line)
+	}
+	return nil
+}
+
+const starterConfig = `# The configuration of redlatch: redlatch config --help says what can stand here,
+# redlatch config show --origin what is read.
+
+%s
+# namespace = "prod"
+# require = "distributed"
+
+[defaults]
+# ttl = "30s"
+`
+
+// starterStoreLine is the line of the first configuration that says where locks are kept. Where nothing
+// says it yet, it is where they are now.
+func starterStoreLine(a *app.App) (string, error) {
+	const example = `# store = "redis://redis-1:6379/0?password_file=/etc/redlatch/pw"`
+	if a.StoreFlagSet {
+		if shown := redacted(a.StoreFlag); a.StoreFlag == "" || shown == notAURL {
+			return "", exit.Usagef("--store is not a store's URL; redlatch help store lists them")
+		}
+		return fmt.Sprintf("store = %q", a.StoreFlag), nil
+	}
+	if storeConfigured(a) {
+		return example, nil
+	}
+	if dir, err := config.LocalDir(); err == nil && os.Getenv(config.EnvURL) == "" {
+		a.Infof("locks are kept in files in %s, which exclude this user's jobs on this host only: change store for others", dir)
+		return example + fmt.Sprintf("\nstore = %q  # files of this user, on this host only", "file:"+dir), nil
+	}
+	return example, nil
+}
+
+// storeConfigured reports whether the environment or a file says where locks are kept, but for the file of --config, which is to be written.
+func storeConfigured(a *app.App) bool {
+	o := a.ConfigOptions()
+	o.File = ""
+	s, err := config.Load(o)
+	if err != nil {
+		return false // the next command says what is wrong
+	}
+	_, reply := s.Lookup(config.KeyStore, "")
+	return reply
+}
+
+func initConfig(a *app.App) error {
+	path := a.ConfigFlag
+	if path == "" {
+		path = config.UserFile()
+	}
+	if path == "" {
+		return exit.Configf("there is no directory for the user's configuration; name a file with --config")
+	}
+	store, err := starterStoreLine(a)
+	if err != nil {
+		return err
+	}
+	err = os.MkdirAll(filepath.Dir(path), 0o700)
+	var f *os.File
+	if err == nil {
+		f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	}
+	if errors.Is(err, fs.ErrExist) {
+		f := exit.Configf("%s is there already", path)
+		f.Hint = "edit it: store = \"URL\" says where locks are kept"
+		return f
+	}
+	if err == nil {
+		_, err = fmt.Fprintf(f, starterConfig, store)
+		if closed := f.Close(); err == nil {
+			err = closed
+		}
+	}
+	if err != nil {
+		return exit.Configf("%v", err)
+	}
+	if a.JSON {
+		a.PrintJSON(a.Stdout, configJSON{Schema: "redlatch.config/v1", Files: []config.File{{Path: path, Found: true}}, Values: []configuredSetting{}})
+		return nil
+	}
+	fmt.Fprintln(a.Stdout, path)
+	return nil
+}

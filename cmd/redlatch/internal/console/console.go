@@ -1,0 +1,149 @@
+// Package console writes data to standard output and messages to standard error, and redacts
+// secrets.
+package console
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Console is where things are said: data on stdout, messages on stderr.
+type Console struct {
+	Stdout  *Output
+	Stderr  io.Writer
+	JSON    bool
+	Quiet   bool
+	Verbose bool
+	jsonLog bool // messages are lines of JSON
+
+	mu sync.Mutex // serializes messages
+
+	hiddenMu sync.Mutex
+	hidden   []string // pairs of a secret and its replacement
+}
+
+// New returns a Console with default settings.
+func New(stdout, stderr io.Writer) *Console {
+	return &Console{Stdout: &Output{w: stdout}, Stderr: stderr}
+}
+
+// EnvLog says how messages are printed: debug is -v, json is a line of JSON each.
+const EnvLog = "REDLATCH_LOG"
+
+func (c *Console) SetLogFormat(text string) error {
+	for word := range strings.SplitSeq(text, ",") {
+		switch word {
+		case "":
+		case "debug":
+			c.Verbose = true
+		case "json":
+			c.jsonLog = true
+		default:
+			f := exit.Configf("%s=%s: must be debug, json, or debug,json", EnvLog, view.Quote(lease.Printable(text)))
+			f.Hint = "unset " + EnvLog + " or set it to one of those values"
+			return f
+		}
+	}
+	return nil
+}
+
+// Infof is for what is good to know. Neither -q nor --json wants it.
+func (c *Console) Infof(format string, args ...any) { c.logUnlessQuiet("info", format, args...) }
+
+// Debugf is what -v adds.
+func (c *Console) Debugf(format string, args ...any) {
+	if c.Verbose {
+		c.logUnlessQuiet("debug", format, args...)
+	}
+}
+
+func (c *Console) logUnlessQuiet(level, format string, args ...any) {
+	if !c.Quiet && !c.JSON {
+		c.Log(level, fmt.Sprintf(format, args...))
+	}
+}
+
+// Warnf is for what must be known.
+func (c *Console) Warnf(format string, args ...any) { c.Log("warn", fmt.Sprintf(format, args...)) }
+
+func (c *Console) Log(level, text string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	text = c.Redact(text)
+	if c.jsonLog {
+		fmt.Fprintln(c.Stderr, view.JSON(logLine{view.Time{Time: time.Now()}, level, text}))
+		return
+	}
+	fmt.Fprintln(c.Stderr, "redlatch: "+text)
+}
+
+type logLine struct {
+	Time  view.Time `json:"time"`
+	Level string    `json:"level"` // debug, info, warn, error
+	Msg   string    `json:"msg"`
+}
+
+// PrintError says why the program did not do what it was asked for.
+func (c *Console) PrintError(f *exit.Error) {
+	switch {
+	case f.Reported:
+	case c.JSON:
+		c.PrintJSON(c.Stderr, struct {
+			Schema string         `json:"schema"`
+			Error  exit.ErrorJSON `json:"error"`
+		}{"redlatch.error/v1", f.JSON()})
+	case c.Quiet && f.Code == exit.Held:
+	default:
+		c.Log("error", f.Message)
+		if f.Hint != "" {
+			c.Log("error", f.Hint)
+		}
+	}
+}
+
+// PrintJSON prints one line of JSON.
+func (c *Console) PrintJSON(w io.Writer, doc any) {
+	text := view.JSON(doc)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	fmt.Fprintln(w, c.Redact(text))
+}
+
+// HideToken redacts a lock's token from all later messages, in case a client library's error quotes it.
+func (c *Console) HideToken(token string) {
+	if len(token) >= len(lease.NewID()) { // anything shorter may be an ordinary word
+		c.addSecret(token, "xxxxx")
+	}
+}
+
+// HidePassword redacts a password where it appears in a URL or in a command that a server quotes.
+// Redacting it everywhere would reveal a password that is also an ordinary word.
+func (c *Console) HidePassword(password string) {
+	if password != "" {
+		c.addSecret(":"+password+"@", ":xxxxx@")
+		c.addSecret("'"+password+"'", "'xxxxx'")
+		c.addSecret("`"+password+"`", "`xxxxx`")
+	}
+}
+
+func (c *Console) addSecret(secret, replacement string) {
+	c.hiddenMu.Lock()
+	defer c.hiddenMu.Unlock()
+	if !slices.Contains(c.hidden, secret) {
+		c.hidden = append(c.hidden, secret, replacement)
+	}
+}
+
+func (c *Console) Redact(s string) string {
+	c.hiddenMu.Lock()
+	defer c.hiddenMu.Unlock()
+	return strings.NewReplacer(c.hidden...).Replace(s)
+}

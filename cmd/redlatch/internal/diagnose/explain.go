@@ -1,0 +1,108 @@
+// Package diagnose converts errors from stores into messages, hints and exit codes.
+package diagnose
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/pgstore"
+)
+
+// NoResponse is the failure for a store that did not respond within timeout.
+func NoResponse(timeout time.Duration) *exit.Error {
+	f := exit.Unavailablef("no response within %s", duration.Format(timeout))
+	f.Hint, f.Cause = hintUnreachable, context.DeadlineExceeded
+	return f
+}
+
+// Explain converts err to a failure with an exit code and a hint.
+func Explain(err error) *exit.Error {
+	if known, ok := errors.AsType[*exit.Error](err); ok {
+		return known
+	}
+	cause := err
+	op, hasOp := errors.AsType[*redlatch.Error](err)
+	if hasOp {
+		cause = op.Err // the caller names the operation and the lock
+	}
+	var cannot *child.CannotRunError
+	var mode *lease.ModeError
+	f := &exit.Error{Code: exit.Internal, Kind: "internal", Message: errorMessage(cause), Cause: cause}
+	switch {
+	case errors.As(err, &cannot):
+		f.Code, f.Kind = cannot.Code, "not_found"
+	case errors.Is(err, redlatch.ErrInvalid):
+		f.Code, f.Kind = exit.Usage, "usage"
+	case errors.Is(err, redlatch.ErrUnsupported), noSuchRedisDB(cause):
+		f.Code, f.Kind, f.Hint = exit.Usage, "usage", hintFor(cause, "")
+	case errors.As(err, &mode):
+		f.Code, f.Kind, f.Message = exit.Usage, "conflict", mode.Error()
+		if hasOp {
+			f.Message = lease.Printable(op.Name) + ": " + f.Message
+		}
+		f.Hint = "all concurrent users of a name must specify the same --slots, or none"
+	case errors.Is(err, redlatch.ErrConflict):
+		f.Code, f.Kind = exit.Usage, "conflict"
+		f.Hint = "use another name or --namespace, or on Redis another prefix in the store's URL (?prefix=)"
+	case errors.Is(err, redlatch.ErrDenied):
+		f.Code, f.Kind, f.Hint = exit.Denied, "denied", HintLogin
+	case errors.Is(err, redlatch.ErrHeld), errors.Is(err, redlatch.ErrSealed), errors.Is(err, redlatch.ErrQueueFull):
+		f.Code, f.Kind = exit.Held, "held"
+	case errors.Is(err, redlatch.ErrLost):
+		f.Code, f.Kind = exit.Lost, "lost"
+	case errors.Is(err, redlatch.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
+		f.Code, f.Kind, f.Hint = exit.Unavailable, "unavailable", hintFor(cause, hintUnreachable)
+	}
+	return f
+}
+
+var (
+	// scriptLocation matches the suffix that Redis and Valkey add to an error from a script.
+	scriptLocation = regexp.MustCompile(`\.? script: ([0-9a-f]{40}, )?on @user_script:\d+\.?`)
+
+	// goTimeout matches the timeout messages of the standard library and pgx.
+	goTimeout = regexp.MustCompile(`(timeout: )?(context deadline exceeded|i/o timeout)(: context deadline exceeded)*`)
+)
+
+// errorMessage formats err as one line, without details that mean nothing to a user.
+func errorMessage(err error) string {
+	text := err.Error()
+	if errors.Is(err, pgstore.ErrNoTable) {
+		text, _, _ = strings.Cut(text, "\n") // the hint contains the SQL that follows
+		text = strings.TrimSuffix(text, ":")
+	}
+	text = scriptLocation.ReplaceAllString(text, "")
+	return OneLine(goTimeout.ReplaceAllString(text, "timed out"))
+}
+
+// OneLine joins the distinct lines of text. pgx reports each address twice, with and without TLS.
+func OneLine(text string) string {
+	var kept []string
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line != "" && !slices.Contains(kept, line) {
+			kept = append(kept, line)
+		}
+	}
+	return strings.ReplaceAll(strings.Join(kept, "; "), ":; ", ": ")
+}
+
+// ExplainDriver explains an error that comes from a store, past the library.
+func ExplainDriver(err error) *exit.Error {
+	kind := redlatch.ErrUnavailable
+	var fault *driver.Fault
+	if errors.As(err, &fault) && fault.Kind == driver.Denied {
+		kind = redlatch.ErrDenied
+	}
+	return Explain(opener.WithKind(err, kind))
+}

@@ -1,0 +1,217 @@
+package diagnose
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/pgstore"
+	"github.com/redlatch/redlatch/quorum"
+	"github.com/redlatch/redlatch/redisstore"
+)
+
+// Default hints, for errors that no rule matches.
+const (
+	HintLogin       = "check the user and the password in the store's URL, and that user's permissions"
+	hintUnreachable = "check that the server is running and reachable from this host"
+)
+
+const (
+	HintLoneUser   = "a single word before the '@' in the store's URL is a user name; if it is the password, write redis://:PASSWORD@HOST"
+	hintClientCert = "the server rejected the TLS connection; it may require a client certificate signed by its CA (?tls_cert=FILE&tls_key=FILE)"
+	hintNoDatabase = "create that database, or correct the name after the last / in the store's URL"
+)
+
+// A hintRule gives the remedy for the errors that it matches.
+type hintRule struct {
+	matches func(error) bool
+	hint    string // empty if the error already states the remedy
+}
+
+// hintRules are tried in order. Errors from redlatch's own packages are matched by type, so
+// rewording one cannot change its hint.
+var hintRules = []hintRule{
+	{HasType[*quorum.WarmupError], "wait until then; a server with appendonly yes and appendfsync always can vote immediately after a restart"},
+
+	// TLS.
+	{HasType[x509.HostnameError], "use a host name that is listed in the server's certificate"},
+	{certificateExpired, "renew the server's certificate, or correct this host's clock"},
+	{untrustedCertificate, "if this is the right server, specify the CA that signed its certificate with ?tls_ca=FILE"},
+	{HasType[tls.RecordHeaderError], "this port does not use TLS: use the server's TLS port, or a scheme without TLS (redis://, etcd://, zk://)"},
+	{opener.IsTLSAlert, hintClientCert},
+
+	// Redis.
+	{noSuchRedisDB, "the store's URL selects a database that this server does not have"},
+	{externalText("unknown command 'sentinel'"), "these hosts are not Sentinels, which usually listen on port 26379; use redis:// for a single server"},
+	{externalText("OOM "), "the server is out of memory: free some or raise maxmemory; held locks can still be renewed and released"},
+	{externalText("READONLY "), "this server is a replica: use the master's address"},
+	{externalText("MISCONF "), "the server rejects writes because it cannot write to its disk: see its log"},
+	{externalText("BUSY "), "a script is blocking the server: stop it with SCRIPT KILL"},
+	{externalText("LOADING "), "the server is loading its data: try again when it has finished"},
+	{externalText("MOVED "), "this server is part of a Redis Cluster: use redis+cluster://"},
+	{externalText("cluster support disabled"), "this server is not part of a Redis Cluster: use redis://"},
+	{externalText("TRYAGAIN "), "the cluster is migrating this lock's slot: try again when the migration has finished"},
+	{externalText("CLUSTERDOWN "), "no server owns this lock's slot: see CLUSTER INFO and CLUSTER NODES"},
+	{externalText("NOREPLICAS "), "fewer replicas are connected than min-replicas-to-write requires"},
+	{externalText("MASTERDOWN "), "this server is a replica that has lost its master: use the master's address"},
+	{externalText("max number of clients reached"), "the server is at its connection limit: raise maxclients"},
+	{noReplica, "connect a replica, or remove replicas= from the URL"},
+	{HasType[*redisstore.TooFewReplicasError], "find the missing replicas with INFO replication, or require fewer (replicas= in the URL)"},
+	{externalText("all sentinels specified in configuration are unreachable"), "check the sentinels' hosts and ports, and the service's name, in the store's URL"},
+	{wraps(checkup.ErrLimitedProxy), "connect directly to the server"},
+
+	// PostgreSQL. pgbouncer uses SQLSTATE 08P01 for all of its errors.
+	{sqlState("25006", "53100", "53300"), ""},
+	{sqlState("3D000"), hintNoDatabase},
+	{sqlState("3F000"), "create that schema, or correct its name in the store's URL (schema= or search_path=)"},
+	{externalText("no such database"), hintNoDatabase},
+	{externalText("does not exist (SQLSTATE 08P01)"), hintNoDatabase},
+	{externalText("unsupported startup parameter"), "pgbouncer rejects that parameter: remove it from the store's URL; to select a schema, use ALTER ROLE … SET search_path"},
+	{tlsRequiredButRefused, "the URL requires TLS, but the server does not support it: enable ssl on the server, or use sslmode=disable"},
+
+	// etcd.
+	{wraps(rpctypes.ErrNoSpace), ""},
+
+	// Network. gRPC keeps only the text of these errors.
+	{externalText("no such host"), "check the host name in the store's URL"},
+	{externalText("connection refused"), "check the host and the port in the store's URL, and that the server is running"},
+}
+
+// hintFor returns the remedy for err, or fallback if no rule matches.
+func hintFor(err error, fallback string) string {
+	for _, rule := range hintRules {
+		if rule.matches(err) {
+			return rule.hint
+		}
+	}
+	return fallback
+}
+
+func HasType[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
+}
+
+func wraps(target error) func(error) bool {
+	return func(err error) bool { return errors.Is(err, target) }
+}
+
+// externalText matches a message from a server or client library that has no error type.
+func externalText(text string) func(error) bool {
+	return func(err error) bool { return strings.Contains(err.Error(), text) }
+}
+
+func sqlState(codes ...string) func(error) bool {
+	return func(err error) bool {
+		e, ok := errors.AsType[*pgconn.PgError](err)
+		return ok && slices.Contains(codes, e.Code)
+	}
+}
+
+var noSuchRedisDB = externalText("DB index is out of range")
+
+func noReplica(err error) bool {
+	e, ok := errors.AsType[*redisstore.TooFewReplicasError](err)
+	return ok && e.Need == 0
+}
+
+func certificateExpired(err error) bool {
+	e, ok := errors.AsType[x509.CertificateInvalidError](err)
+	return ok && e.Reason == x509.Expired
+}
+
+func untrustedCertificate(err error) bool {
+	return HasType[*tls.CertificateVerificationError](err) || HasType[x509.UnknownAuthorityError](err)
+}
+
+// tlsRequiredButRefused looks only at pgx's last attempt. With sslmode=prefer, a refusal is followed
+// by an attempt without TLS, whose error is the real cause.
+func tlsRequiredButRefused(err error) bool {
+	return strings.HasSuffix(err.Error(), "server refused TLS connection")
+}
+
+func closedByPeer(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+}
+
+// RefineHint adapts the hint of an unavailable or denied failure to the store in use. It may connect
+// to the servers to find a cause that the client library does not report.
+func RefineHint(f *exit.Error, u storeurl.URL) {
+	switch {
+	case u.Kind == storeurl.File:
+		f.Hint = "" // filestore's errors state their remedy
+	case f.Cause == nil:
+	case f.Hint == HintLogin:
+		f.Hint = deniedHint(u, f.Cause)
+	case f.Hint == hintUnreachable:
+		f.Hint = unreachableHint(u, f.Cause)
+	}
+}
+
+func deniedHint(u storeurl.URL, err error) string {
+	const verbatim = "; spaces and quotes count as part of the password"
+	switch files, envs := u.PasswordFiles(), u.PasswordEnvs(); {
+	case opener.IsTLSAlert(err):
+		return hintClientCert
+	case errors.Is(err, rpctypes.ErrPermissionDenied):
+		return "then grant that role to the user: etcdctl user grant-role USER ROLE"
+	case errors.Is(err, pgstore.ErrNoTable):
+		return "run this SQL as the schema's owner:\n" + strings.TrimSpace(pgstore.Schema) + "\n" + grantSQL(u)
+	case sqlState("42501")(err) && !HasType[*pgconn.ConnectError](err):
+		return "run this SQL as the table's owner:\n" + grantSQL(u)
+	case externalText("WRONGPASS")(err) && slices.ContainsFunc(append(u.Servers(), u), storeurl.URL.LoneUser):
+		return HintLoneUser
+	case len(files) > 0:
+		return "check the user, its permissions, and the password in the file " + strings.Join(files, " or ") + verbatim
+	case len(envs) > 0:
+		return "check the user, its permissions, and the password in the variable " + strings.Join(envs, " or ") + verbatim
+	}
+	return HintLogin
+}
+
+// grantSQL returns the statement that lets the URL's role use the lock table.
+func grantSQL(u storeurl.URL) string {
+	role := u.User
+	if role == "" {
+		if config, err := pgx.ParseConfig(u.Database); err == nil {
+			role = config.User // from the environment
+		}
+	}
+	return "GRANT SELECT, INSERT, UPDATE, DELETE ON redlatch_locks TO " + pgx.Identifier{cmp.Or(role, "ROLE")}.Sanitize() + ";"
+}
+
+func unreachableHint(u storeurl.URL, err error) string {
+	switch {
+	case u.Kind == storeurl.Etcd, u.Kind == storeurl.ZooKeeper:
+		return probeHosts(u)
+	case u.IsRedis() && closedByPeer(err):
+		if greeting := redisGreeting(u); greeting != "" {
+			return fmt.Sprintf("the server reports %q: %s", greeting, hintFor(errors.New(greeting), hintUnreachable))
+		}
+		return "the connection was closed: the server is shutting down, requires TLS (rediss://), or is behind an unsupported proxy such as twemproxy"
+	case u.IsRedis() && u.TLS && (IsTimeout(err) || errors.Is(err, context.DeadlineExceeded)):
+		return hintUnreachable + "; a port without TLS also times out (use redis:// for it)"
+	}
+	return hintUnreachable
+}
+
+func IsTimeout(err error) bool {
+	network, ok := errors.AsType[net.Error](err)
+	return ok && network.Timeout()
+}

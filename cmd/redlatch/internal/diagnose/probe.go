@@ -1,0 +1,89 @@
+package diagnose
+
+import (
+	"bufio"
+	"crypto/tls"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// probeTimeout bounds each step of a diagnostic connection.
+const probeTimeout = time.Second
+
+// redisGreeting returns the error that a Redis server sends before it closes a new connection, or
+// "" if there is none. The client library discards that error.
+func redisGreeting(u storeurl.URL) string {
+	if u.Kind != storeurl.Redis || u.TLS {
+		return ""
+	}
+	network := "tcp"
+	if u.Socket {
+		network = "unix"
+	}
+	conn, err := net.DialTimeout(network, u.Addr, probeTimeout)
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	_ = conn.SetReadDeadline(time.Now().Add(probeTimeout))
+	line, _ := bufio.NewReader(io.LimitReader(conn, 1024)).ReadString('\n')
+	message, ok := strings.CutPrefix(strings.TrimSpace(line), "-")
+	if !ok {
+		return ""
+	}
+	return lease.Printable(message)
+}
+
+// probeHosts returns a hint for an etcd cluster or ZooKeeper ensemble that does not respond, based on
+// the first host that accepts a connection.
+func probeHosts(u storeurl.URL) string {
+	hint := hintUnreachable
+	for _, host := range u.Hosts {
+		conn, err := net.DialTimeout("tcp", host, probeTimeout)
+		if err != nil {
+			hint = err.Error() + ": " + hintFor(err, hintUnreachable)
+			continue
+		}
+		_ = conn.SetDeadline(time.Now().Add(probeTimeout))
+		hint = probeConn(u, host, conn)
+		_ = conn.Close()
+		break
+	}
+	return hint
+}
+
+func probeConn(u storeurl.URL, host string, conn net.Conn) string {
+	const causes = "the server is unresponsive, has no quorum, or is another service"
+	if !u.TLS {
+		return fmt.Sprintf("%s accepts connections: %s; if it requires TLS, use %ss://", host, causes, u.Scheme)
+	}
+	for _, path := range []string{u.CA, u.Cert, u.Key} {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			return hintUnreachable // the store has already consumed the pipe
+		}
+	}
+	config, err := u.TLSConfig()
+	if err != nil {
+		return err.Error()
+	}
+	config.ServerName = storeurl.ServerName(host)
+	client := tls.Client(conn, config)
+	if err = client.Handshake(); err == nil {
+		// In TLS 1.3, the rejection of a client certificate arrives after the handshake.
+		if _, err = client.Read(make([]byte, 1)); !opener.IsTLSAlert(err) {
+			return fmt.Sprintf("%s accepts TLS connections: %s", host, causes)
+		}
+	}
+	if hint := hintFor(err, ""); hint != "" {
+		return fmt.Sprintf("%s: %s: %s", host, lease.Printable(err.Error()), hint)
+	}
+	return fmt.Sprintf("%s accepts connections: %s; if it does not use TLS, use %s://", host, causes, strings.TrimSuffix(u.Scheme, "s"))
+}

@@ -1,0 +1,221 @@
+// Package doctorcmd defines the doctor command, which runs the checks of package checkup.
+package doctorcmd
+
+import (
+	"cmp"
+	"context"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/filestore"
+	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/quorum"
+)
+
+// What the doctor alone ends with.
+const (
+	codeWarnings = 1 // with --strict
+	codeFailed   = 2
+)
+
+type doctorOptions struct {
+	ttl      time.Duration
+	ttlGiven bool
+	watch    time.Duration
+	strict   bool
+	acl      bool
+}
+
+func New(a *app.App) *cobra.Command {
+	o := doctorOptions{ttl: redlatch.DefaultTTL, watch: time.Second}
+	var warnings []string
+	cmd := &cobra.Command{
+		Use:   "doctor",
+		Short: "check that the store is configured for safe locking",
+		Example: `redlatch doctor
+redlatch doctor --strict                          also fail on warn and unknown
+redlatch doctor --json | jq '.checks[] | select(.result != "ok")'
+redlatch doctor --acl                             print a minimal ACL for redis-cli`,
+		Long: `Checks the store's servers or directory, and this host. Each check reports ok, warn, FAIL
+or unknown (it could not be checked), with a reason and a fix. It takes a few seconds.
+
+It acquires and releases one lock with a random name under doctor/. It does not create
+the PostgreSQL table or the ZooKeeper root node. On Redis it also sends INFO, CONFIG GET,
+ACL DRYRUN and PUBSUB; without permission for these, more results are unknown.`,
+		Annotations: map[string]string{help.ExitCodesKey: `  0  no check failed
+  1  with --strict: a result is warn or unknown
+  2  a check failed: locking does not work, or a lock can have two holders
+ 64  invalid flag or store URL
+ 69  the store is unavailable
+ 70  internal error
+ 77  the store denied access
+ 78  the configuration is invalid`},
+		Args: flags.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			for _, warning := range warnings {
+				a.Warnf("%s", warning)
+			}
+			o.ttlGiven = cmd.Flags().Changed("ttl") || a.TTLConfigured
+			return run(a, &o)
+		},
+	}
+	f := cmd.Flags()
+	f.Var(flags.TTL{Duration: flags.Duration{Value: &o.ttl, Warnings: &warnings}}, "ttl", "check against a TTL of `DUR` (30s)")
+	help.Group(f, "Lease", "ttl")
+	f.Var(flags.Duration{Value: &o.watch, Warnings: &warnings}, "watch", "watch the servers' clocks for steps during `DUR` (1s)")
+	f.BoolVar(&o.strict, "strict", false, "exit 1 if a result is warn or unknown")
+	f.BoolVar(&o.acl, "acl", false, "print a minimal Redis ACL without connecting")
+	help.Group(f, "Output", "watch", "strict", "acl")
+	return cmd
+}
+
+func run(a *app.App, o *doctorOptions) error {
+	conf, err := a.LoadSettings()
+	if err != nil {
+		return err
+	}
+	raw, _, err := a.ResolveURL(conf)
+	if err != nil {
+		return err
+	}
+	if raw == "" && !o.acl {
+		return examineLocal(a, conf, o)
+	}
+	var u storeurl.URL // the zero value is Redis with default settings
+	if raw != "" {
+		if u, err = storeurl.Parse(raw); err != nil {
+			return exit.Usagef("invalid store URL: %v", err)
+		}
+	}
+	a.StoreURL = u
+	a.WarnInlinePassword()
+	if u.TTL != 0 && !o.ttlGiven {
+		o.ttl = u.TTL
+	}
+	switch {
+	case u.Kind == storeurl.Mem:
+		return a.CheckUsable(u)
+	case !u.IsRedis() && o.acl:
+		return exit.Usagef("--acl: it is for Redis, not for %s", u.Redacted())
+	case o.acl:
+		return printACL(a, u)
+	case u.Kind == storeurl.File:
+		if err := conf.CheckLocal(u.Redacted() + " excludes on this host only"); err != nil {
+			return err
+		}
+		return examineFiles(a, u.Dir, o)
+	case !u.IsRedis():
+		return examineService(a, u, o)
+	}
+	return examineServers(a, u, o)
+}
+
+// diagnosis is what was found of a store.
+type diagnosis struct {
+	store    string
+	findings []checkup.Finding
+	code     int // why there is nothing to judge, as an exit code; 0: there is
+}
+
+func examineServers(a *app.App, u storeurl.URL, o *doctorOptions) error {
+	required := checkup.Requirements{TTL: o.ttl, Plain: u.Plain, Watch: o.watch, Replicas: u.Replicas}
+	minimum := 1 // who have to answer
+	if u.Kind == storeurl.Redlock {
+		required.LongestTTL, required.NodeTimeout = cmp.Or(u.LongestTTL, quorum.DefaultLongestTTL), cmp.Or(u.NodeTimeout, quorum.DefaultNodeTimeout)
+		minimum = len(u.Hosts)/2 + 1
+	}
+	found, servers, done, err := findServers(a, u, required)
+	if err != nil {
+		return err
+	}
+	defer done()
+	nodes := make([]checkup.Node, len(servers))
+	var work sync.WaitGroup
+	for i, s := range servers {
+		work.Go(func() { nodes[i] = checkup.Node{Name: s.Name, Facts: checkup.Gather(context.Background(), s)} })
+	}
+	work.Wait()
+
+	d := diagnosis{store: u.Redacted()}
+	for _, n := range nodes {
+		for _, f := range checkup.Redis(n.Facts) {
+			if len(nodes) > 1 {
+				f.Server = n.Name
+			}
+			d.findings = append(d.findings, f)
+		}
+	}
+	if u.Kind == storeurl.Redlock {
+		d.findings = append(d.findings, checkup.Quorum(nodes)...)
+	}
+	d.findings = append(d.findings, found...)
+	if checkup.Reachable(nodes) < minimum {
+		for _, n := range nodes {
+			d.recordUnreachable(n.Reach)
+		}
+	}
+	if len(nodes) == 0 {
+		for _, f := range found {
+			d.recordUnreachable(f.Err)
+		}
+	}
+	return report(a, &d, o)
+}
+
+// recordUnreachable notes that there is a server that nothing is known of, if err says so.
+func (d *diagnosis) recordUnreachable(err error) {
+	if err == nil {
+		return
+	}
+	code := diagnose.ExplainDriver(err).Code
+	if d.code != 0 && d.code != code {
+		code = exit.Unavailable // of several reasons the one that may go by itself
+	}
+	d.code = code
+}
+
+func examineFiles(a *app.App, dir string, o *doctorOptions) error {
+	d := diagnosis{store: "file:" + dir}
+	d.checkFiles(dir)
+	return report(a, &d, o)
+}
+
+// examineLocal is for a machine on which nobody has set up anything.
+func examineLocal(a *app.App, conf *config.Settings, o *doctorOptions) error {
+	if err := conf.CheckLocal("no store is configured"); err != nil {
+		return err
+	}
+	a.StoreURL = storeurl.URL{Kind: storeurl.File}
+	dir, err := config.LocalDir()
+	if err != nil {
+		return exit.Unavailablef("no store is configured, and local files cannot be used: %v", err)
+	}
+	d := diagnosis{store: "file:" + dir, findings: []checkup.Finding{{
+		Check: "store", Result: checkup.Warn,
+		Reason: "none is configured: local files exclude this user's jobs on this host only",
+		Fix:    "use --store or " + config.EnvURL + ", or redlatch config init",
+	}}}
+	d.checkFiles(dir)
+	return report(a, &d, o)
+}
+
+func (d *diagnosis) checkFiles(dir string) {
+	store, err := filestore.New(dir, filestore.Options{})
+	if err == nil {
+		defer store.Close()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
+	defer cancel()
+	d.findings = append(d.findings, checkup.Directory(checkup.GatherFiles(ctx, dir, store, err))...)
+	d.recordUnreachable(err)
+}

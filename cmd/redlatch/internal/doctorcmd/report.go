@@ -1,0 +1,118 @@
+package doctorcmd
+
+import (
+	"fmt"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// report prints what was found, of the store and of this host, and sets the exit code.
+func report(a *app.App, d *diagnosis, o *doctorOptions) error {
+	d.findings = append(d.findings, checkup.Machine(checkup.GatherHost())...)
+	counts := make(map[checkup.Result]int)
+	for i := range d.findings {
+		f := &d.findings[i]
+		counts[f.Result]++
+		if f.Err != nil && f.Fix == "" {
+			why := diagnose.ExplainDriver(f.Err)
+			diagnose.RefineHint(why, a.StoreURL)
+			f.Reason, f.Fix = lease.Printable(why.Message), why.Hint
+		}
+	}
+	switch {
+	case d.code != 0:
+		a.ExitCode = d.code
+	case counts[checkup.Fail] > 0:
+		a.ExitCode = codeFailed
+	case o.strict && counts[checkup.Warn]+counts[checkup.Unknown] > 0:
+		a.ExitCode = codeWarnings
+	}
+	if a.JSON {
+		a.PrintJSON(a.Stdout, d.json(counts))
+		return nil
+	}
+	fmt.Fprint(a.Stdout, d.page(a.Quiet))
+	a.Infof("%s: %d ok, %d warn, %d FAIL, %d unknown", d.store, counts[checkup.OK], counts[checkup.Warn], counts[checkup.Fail], counts[checkup.Unknown])
+	return nil
+}
+
+// doctorJSON is what was found, redlatch.doctor/v1.
+type doctorJSON struct {
+	Schema     string      `json:"schema"`
+	Result     string      `json:"result"` // the worst of all
+	Checks     []checkJSON `json:"checks"`
+	Counts     countsJSON  `json:"counts"`
+	Store      string      `json:"store"`
+	ObservedAt view.Time   `json:"observed_at"`
+}
+
+type checkJSON struct {
+	Check  string  `json:"check"`
+	Server *string `json:"server"` // null: the store as a whole, or this host
+	Result string  `json:"result"` // ok, warn, fail, unknown
+	Reason string  `json:"reason"`
+	Fix    string  `json:"fix,omitempty"`
+}
+
+type countsJSON struct {
+	OK      int `json:"ok"`
+	Warn    int `json:"warn"`
+	Fail    int `json:"fail"`
+	Unknown int `json:"unknown"`
+}
+
+func (d *diagnosis) json(counts map[checkup.Result]int) doctorJSON {
+	doc := doctorJSON{
+		Schema: "redlatch.doctor/v1", Store: d.store, ObservedAt: view.Time{Time: time.Now()},
+		Counts: countsJSON{counts[checkup.OK], counts[checkup.Warn], counts[checkup.Fail], counts[checkup.Unknown]},
+	}
+	for _, r := range []checkup.Result{checkup.OK, checkup.Unknown, checkup.Warn, checkup.Fail} {
+		if counts[r] > 0 {
+			doc.Result = string(r)
+		}
+	}
+	for _, f := range d.findings {
+		one := checkJSON{Check: f.Check, Result: string(f.Result), Reason: f.Reason, Fix: f.Fix}
+		if f.Server != "" {
+			one.Server = new(f.Server)
+		}
+		doc.Checks = append(doc.Checks, one)
+	}
+	return doc
+}
+
+// page is what was found, or what is wrong of it, for people: a line for each check, and one below it for what to do.
+func (d *diagnosis) page(quiet bool) string {
+	var b strings.Builder
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	for _, f := range d.findings {
+		if quiet && f.Result == checkup.OK {
+			continue
+		}
+		result := string(f.Result)
+		if f.Result == checkup.Fail {
+			result = strings.ToUpper(result)
+		}
+		name := f.Check
+		if f.Server != "" {
+			name += " of " + f.Server
+		}
+		fmt.Fprintf(w, "%s\t%s\t%s\n", result, name, f.Reason)
+		if f.Fix != "" {
+			kind := "fix"
+			if f.Result == checkup.OK {
+				kind = "better" // as it is will do
+			}
+			fmt.Fprintf(w, "\t\t%s: %s\n", kind, f.Fix)
+		}
+	}
+	_ = w.Flush() // into a string
+	return b.String()
+}

@@ -1,0 +1,162 @@
+package doctorcmd
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/redisstore"
+)
+
+// findServers are those that keep the locks of a URL, each to be examined by itself, and what is
+// found of those that stand before them, or of all of them together.
+func findServers(a *app.App, u storeurl.URL, required checkup.Requirements) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
+	switch u.Kind {
+	case storeurl.Redlock:
+		return redlockServers(a, u, required)
+	case storeurl.Sentinel:
+		return sentinelServers(a, u, required)
+	case storeurl.Cluster:
+		return clusterServers(a, u, required)
+	}
+	c, err := a.ConnectRedis(u)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	return nil, []checkup.Server{server(u.Addr, c, required)}, c.Shutdown, nil
+}
+
+func server(name string, c *app.RedisConn, required checkup.Requirements) checkup.Server {
+	client, _ := c.UniversalClient.(*redis.Client) // of all but a cluster
+	return checkup.Server{Name: name, Client: client, Store: c.Store, Rights: c.Store.Rights(), Requirements: required}
+}
+
+func redlockServers(a *app.App, u storeurl.URL, required checkup.Requirements) (_ []checkup.Finding, all []checkup.Server, done func(), err error) {
+	var closes []func()
+	done = func() {
+		for _, f := range closes {
+			f()
+		}
+	}
+	for _, one := range u.Servers() {
+		c, err := a.ConnectRedis(one)
+		if err != nil {
+			done()
+			return nil, nil, nil, err
+		}
+		closes = append(closes, c.Shutdown)
+		all = append(all, server(one.Addr, c, required))
+	}
+	return nil, all, done, nil
+}
+
+// sentinelServers is the master that Sentinels name, and what each of them says of it.
+func sentinelServers(a *app.App, u storeurl.URL, required checkup.Requirements) ([]checkup.Finding, []checkup.Server, func(), error) {
+	every := u
+	every.Replicas = redisstore.AllReplicas // for which the Sentinels are asked one by one
+	asked, err := a.ConnectRedis(every)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	defer asked.Shutdown()
+	c, err := a.ConnectRedis(u)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	watchers := make([]checkup.SentinelStatus, len(asked.Sentinels))
+	for i, s := range asked.Sentinels {
+		watchers[i] = checkup.GatherSentinel(context.Background(), u.Hosts[i], s, u.Service)
+	}
+	required.Sentinel = true
+	return checkup.Sentinels(watchers, required), []checkup.Server{server(u.Service, c, required)}, c.Shutdown, nil
+}
+
+// clusterServers are those of a cluster, and what one of them says of the whole.
+func clusterServers(a *app.App, u storeurl.URL, required checkup.Requirements) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
+	c, err := a.ConnectRedis(u)
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	var closes []func() error
+	done = func() {
+		for _, f := range closes {
+			_ = f()
+		}
+		c.Shutdown()
+	}
+	cluster, ok := c.UniversalClient.(*redis.ClusterClient)
+	if !ok {
+		done()
+		return nil, nil, nil, exit.Internalf("the client of a cluster is a %T", c.UniversalClient)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
+	defer cancel()
+	clients, err := mastersOf(ctx, cluster)
+	if err != nil {
+		if _, known := c.Store.Inspect(ctx, "doctor"); known != nil {
+			err = known // with its kind, which the client does not tell
+		}
+		return []checkup.Finding{{Check: "cluster", Result: checkup.Fail, Err: err}}, nil, done, nil
+	}
+	required.Cluster = true
+	for _, client := range clients {
+		// A store on that server alone, to ask who it is; its keys are spread over all of them.
+		one, err := c.StoreOn(client)
+		if err != nil {
+			done()
+			return nil, nil, nil, exit.Usagef("%s: %v", u.Redacted(), err)
+		}
+		closes = append(closes, one.Close)
+		all = append(all, checkup.Server{Name: client.Options().Addr, Client: client, Store: one, Rights: c.Store.Rights(), Requirements: required})
+	}
+	info, after, err := clusterInfo(ctx, clients)
+	return append(checkup.Cluster(info, err, after, required), checkup.Lock(ctx, c.Store), checkup.Shards(ctx, cluster, c.Store.Rights())), all, done, nil
+}
+
+// clusterInfo is what the first master that answers says of all: CLUSTER INFO, and how long a
+// master is silent until a replica takes its place; 0: it is not told.
+func clusterInfo(ctx context.Context, masters []*redis.Client) (info string, silence time.Duration, err error) {
+	for _, c := range masters {
+		one, cancel := context.WithTimeout(ctx, time.Second)
+		defer cancel()
+		if info, err = c.ClusterInfo(one).Result(); err != nil {
+			continue
+		}
+		timeout := c.ConfigGet(one, "cluster-node-timeout").Val()["cluster-node-timeout"]
+		silence, _ = time.ParseDuration(timeout + "ms")
+		return info, silence, nil
+	}
+	return "", 0, err
+}
+
+func mastersOf(ctx context.Context, c *redis.ClusterClient) ([]*redis.Client, error) {
+	each := make(chan *redis.Client)
+	failed := make(chan error, 1)
+	go func() {
+		failed <- c.ForEachMaster(ctx, func(_ context.Context, one *redis.Client) error {
+			each <- one
+			return nil
+		})
+		close(each)
+	}()
+	var all []*redis.Client
+	for one := range each {
+		all = append(all, one)
+	}
+	if err := <-failed; err != nil {
+		return nil, err
+	}
+	if len(all) == 0 {
+		return nil, errors.New("the cluster has no masters")
+	}
+	slices.SortFunc(all, func(x, y *redis.Client) int { return strings.Compare(x.Options().Addr, y.Options().Addr) })
+	return all, nil
+}

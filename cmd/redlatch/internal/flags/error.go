@@ -1,0 +1,51 @@
+package flags
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/internal/nearest"
+)
+
+// Error adds to what pflag says about a flag. It never has the value of --store in
+// it: that is text to pflag, and read later.
+func Error(cmd *cobra.Command, err error) error {
+	f := exit.Usagef("%v", err)
+	f.Hint = cmd.CommandPath() + " --help lists the flags"
+	var wrong *pflag.InvalidValueError
+	if errors.As(err, &wrong) {
+		f.Message = fmt.Sprintf("--%s: %v", wrong.GetFlag().Name, ValueError(wrong.GetFlag(), wrong.GetValue(), errors.Unwrap(wrong)))
+		return f
+	}
+	var unknown *pflag.NotExistError
+	if !errors.As(err, &unknown) {
+		return f
+	}
+	f.Message = "unknown flag --" + unknown.GetSpecifiedName()
+	if short := unknown.GetSpecifiedShortnames(); short != "" {
+		f.Message = "unknown flag -" + unknown.GetSpecifiedName()
+		return f
+	}
+	var names []string
+	cmd.Flags().VisitAll(func(flag *pflag.Flag) { names = append(names, flag.Name) })
+	if near := nearest.Of(unknown.GetSpecifiedName(), names); near != "" {
+		f.Hint = "did you mean --" + near + "?"
+	}
+	return f
+}
+
+// ValueError says what is wrong with a flag's value where the error is that of strconv.
+func ValueError(flag *pflag.Flag, value string, err error) error {
+	switch {
+	case !errors.Is(err, strconv.ErrSyntax) && !errors.Is(err, strconv.ErrRange):
+		return err
+	case flag.Value.Type() == "bool":
+		return fmt.Errorf("%q is neither true nor false", value)
+	}
+	return fmt.Errorf("%q is not an integer", value)
+}

@@ -1,0 +1,205 @@
+// Package flags provides the flag types and argument validators that commands share.
+package flags
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/input"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Duration is a flag whose value is a length of time. doubts collects what is
+// worth a warning.
+type Duration struct {
+	Value    *time.Duration
+	Warnings *[]string
+}
+
+func (v Duration) String() string {
+	if v.Value == nil || *v.Value == 0 {
+		return ""
+	}
+	return duration.Format(*v.Value)
+}
+
+func (v Duration) Type() string { return "DUR" }
+
+func (v Duration) Set(s string) error {
+	d, warning, err := duration.Parse(s)
+	if err != nil {
+		return err
+	}
+	if warning != "" {
+		*v.Warnings = append(*v.Warnings, warning)
+	}
+	*v.Value = d
+	return nil
+}
+
+// TrackedDuration records that a duration was set. Unlike pflag's Changed, this includes values from
+// the configuration.
+type TrackedDuration struct {
+	Duration
+
+	Changed *bool
+}
+
+func (v TrackedDuration) Set(s string) error {
+	*v.Changed = true
+	return v.Duration.Set(s)
+}
+
+// TTL is how long a lease is, which is never 0.
+type TTL struct{ Duration }
+
+func (v TTL) Set(s string) error {
+	var d time.Duration
+	if err := (Duration{&d, v.Warnings}).Set(s); err != nil {
+		return err
+	}
+	if d == 0 {
+		return errors.New("the TTL must be greater than 0; omit it to use the default")
+	}
+	*v.Value = d
+	return nil
+}
+
+// Forever is a wait without end.
+const Forever time.Duration = -1
+
+// Timeout is a length of time, or forever.
+type Timeout struct{ Duration }
+
+func (v Timeout) Set(s string) error {
+	if s == "forever" {
+		*v.Value = Forever
+		return nil
+	}
+	if err := v.Duration.Set(s); err != nil {
+		return fmt.Errorf("%w, or forever", err)
+	}
+	return nil
+}
+
+func (v Timeout) String() string {
+	if v.Value != nil && *v.Value == Forever {
+		return "forever"
+	}
+	return v.Duration.String()
+}
+
+// ExitCode is an exit code. 600 is refused and not cut down to 88.
+type ExitCode struct{ Value *int }
+
+func (v ExitCode) Type() string { return "N" }
+
+func (v ExitCode) String() string {
+	if v.Value == nil {
+		return ""
+	}
+	return strconv.Itoa(*v.Value)
+}
+
+func (v ExitCode) Set(s string) error {
+	n, err := strconv.ParseUint(s, 10, 8)
+	if err != nil {
+		return fmt.Errorf("invalid exit code %q: use a number from 0 to 255", s)
+	}
+	*v.Value = int(n)
+	return nil
+}
+
+// Labels is key=value, more than once.
+type Labels struct{ Value *map[string]string }
+
+func (v Labels) Type() string   { return "KEY=VALUE" }
+func (v Labels) String() string { return "" }
+
+func (v Labels) Set(s string) error {
+	key, value, ok := strings.Cut(s, "=")
+	if !ok || key == "" {
+		return fmt.Errorf("invalid label %q: use key=value", s)
+	}
+	if *v.Value == nil {
+		*v.Value = make(map[string]string)
+	}
+	(*v.Value)[key] = value
+	return nil
+}
+
+// Stores is a store's URL, or those of several servers, each given by a flag of its own.
+type Stores struct {
+	Value *string
+	count int
+}
+
+func (v *Stores) Type() string { return "string" }
+
+func (v *Stores) String() string {
+	if v.Value == nil {
+		return ""
+	}
+	return *v.Value
+}
+
+func (v *Stores) Set(s string) error {
+	s = input.Value(s)
+	if v.count++; v.count == 1 {
+		*v.Value = s
+		return nil
+	}
+	if s == "" || *v.Value == "" {
+		return errors.New("one of the URLs is empty")
+	}
+	*v.Value += " " + s
+	return nil
+}
+
+// NonEmpty says where a lock is, beside its name. An empty one would be the default's place,
+// which is not what a script means whose variable is not set.
+type NonEmpty struct{ Value *string }
+
+func (v NonEmpty) Type() string { return "string" }
+
+func (v NonEmpty) String() string {
+	if v.Value == nil {
+		return ""
+	}
+	return *v.Value
+}
+
+func (v NonEmpty) Set(s string) error {
+	s = input.Value(s)
+	if s == "" {
+		return errors.New("the value is empty; specify one or omit the flag")
+	}
+	*v.Value = s
+	return nil
+}
+
+// countValue is a number of slots. 0 is refused: a script whose own number is missing would
+// take another lock than it means.
+type countValue struct{ n *int }
+
+func (v countValue) Type() string { return "N" }
+
+func (v countValue) String() string {
+	if v.n == nil || *v.n == 0 {
+		return ""
+	}
+	return strconv.Itoa(*v.n)
+}
+
+func (v countValue) Set(s string) error {
+	n, err := strconv.Atoi(s)
+	if err != nil || n < 1 || n >= lease.Whole {
+		return fmt.Errorf("invalid number of slots %q: use a number from 1 to %d", s, lease.Whole-1)
+	}
+	*v.n = n
+	return nil
+}

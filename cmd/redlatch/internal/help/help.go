@@ -1,0 +1,141 @@
+// Package help renders help pages, help topics and man pages.
+//
+// It avoids cobra's templates because text/template uses reflection in a way that makes the linker
+// keep every method, which doubles the size of the binary.
+package help
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Help is rendered here because cobra's templates pull in text/template, whose use of
+// reflection makes the linker keep every method of every type: twice the binary.
+
+// groups are the headings that flags stand under, in this order.
+var groups = []string{"Period", "Waiting", "Lease", "Child", "Output", "Store"}
+
+const (
+	GroupKey     = "group" // annotation of a flag
+	ExitCodesKey = "exit"  // annotation of a command: what stands at the end of its help
+	UsageKey     = "usage" // annotation of a command: its usage lines
+)
+
+func Group(f *pflag.FlagSet, name string, flags ...string) {
+	for _, flag := range flags {
+		if err := f.SetAnnotation(flag, GroupKey, []string{name}); err != nil {
+			panic(err) // there is no such flag
+		}
+	}
+}
+
+// Page is what --help prints: what for, examples, flags, exit codes.
+func Page(cmd *cobra.Command) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s - %s\n\n", cmd.CommandPath(), cmd.Short)
+	writeIndented(&b, cmd.Example)
+	b.WriteString("\nUsage:\n")
+	writeIndented(&b, usageLines(cmd))
+	if len(cmd.Aliases) > 0 {
+		fmt.Fprintf(&b, "\nAliases: %s\n", strings.Join(cmd.Aliases, ", "))
+	}
+	if cmd.Long != "" {
+		fmt.Fprintf(&b, "\n%s\n", cmd.Long)
+	}
+	if cmd.HasSubCommands() {
+		b.WriteString("\nCommands:\n")
+		for _, c := range cmd.Commands() {
+			if c.IsAvailableCommand() {
+				fmt.Fprintf(&b, "  %-12s %s\n", c.Name(), c.Short)
+			}
+		}
+	}
+	if !cmd.HasParent() {
+		b.WriteString("\nTopics (redlatch help TOPIC):\n" + topicList())
+	}
+	for _, name := range groups {
+		writeFlagGroup(&b, cmd, name)
+	}
+	if codes := cmd.Annotations[ExitCodesKey]; codes != "" {
+		b.WriteString("\nExit codes:\n")
+		writeIndented(&b, codes)
+	}
+	return b.String()
+}
+
+func usageLines(cmd *cobra.Command) string {
+	if lines := cmd.Annotations[UsageKey]; lines != "" {
+		return lines
+	}
+	// UseLine knows the flags of all commands only once a command line was read.
+	return strings.TrimSuffix(cmd.UseLine(), " [flags]") + " [flags]"
+}
+
+func writeIndented(b *strings.Builder, lines string) {
+	for line := range strings.Lines(lines) {
+		b.WriteString("  " + line)
+	}
+	b.WriteString("\n")
+}
+
+func writeFlagGroup(b *strings.Builder, cmd *cobra.Command, name string) {
+	head := "\n" + name + ":\n"
+	eachFlag(cmd, name, func(f *pflag.Flag) {
+		b.WriteString(head)
+		head = ""
+		value, about := pflag.UnquoteUsage(f)
+		left := "      --" + f.Name
+		if f.Shorthand != "" {
+			left = "  -" + f.Shorthand + ", --" + f.Name
+		}
+		if value != "" {
+			left += " " + value
+		}
+		for line := range strings.Lines(about) {
+			fmt.Fprintf(b, "%-31s %s\n", left, strings.TrimSuffix(line, "\n"))
+			left = ""
+		}
+	})
+}
+
+// eachFlag visits the flags under one heading. A command that reads its arguments
+// itself knows none of ours but those that say where the locks are.
+func eachFlag(cmd *cobra.Command, heading string, visit func(f *pflag.Flag)) {
+	if cmd.DisableFlagParsing && heading != "Store" {
+		return
+	}
+	see := func(f *pflag.Flag) {
+		if of := f.Annotations[GroupKey]; !f.Hidden && len(of) > 0 && of[0] == heading {
+			visit(f)
+		}
+	}
+	all := pflag.NewFlagSet("", pflag.ContinueOnError)
+	all.AddFlagSet(cmd.LocalFlags())
+	all.AddFlagSet(cmd.InheritedFlags()) // which are there only once a command line was read
+	all.VisitAll(see)
+}
+
+// What stands at the end of each help page.
+const (
+	QueryCodes = `  0  success
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable
+ 70  internal error
+ 77  the store denied access
+ 78  the configuration is invalid`
+
+	AllCodes = `  0  success; codes not listed here come from the command
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable; nothing was run
+ 70  internal error
+ 75  the lock is held, or the wait timed out (see -E)
+ 77  the store denied access
+ 78  the configuration is invalid
+ 79  the lock was lost; the command was stopped if it was still running
+124  --max-runtime was exceeded
+126  the command cannot be run; 127: it was not found (the lock is not acquired)
+128+n  signal n terminated the command or interrupted the wait`
+)

@@ -1,0 +1,6 @@
+//go:build unix
+
+package help
+
+// PlatformText is what this system lacks.
+const PlatformText = ""

@@ -1,0 +1,202 @@
+package jobcmd
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	_ "time/tzdata" // for --tz: Windows and minimal images have no time zone database
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/runner"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/once"
+)
+
+// onceOptions are the flags of once, beside those of run.
+type onceOptions struct {
+	runner.Options
+
+	per, zone, slot    string
+	every, keep        time.Duration
+	status, reset, yes bool
+	doneCode           int
+	keepFailed         bool
+	requireSuccess     bool
+	attempts           int
+}
+
+func Once(a *app.App) *cobra.Command {
+	o := onceOptions{Options: runner.NewOptions(), keep: 30 * 24 * time.Hour}
+	o.Subcommand, o.ConflictCode = "once", 0
+	cmd := &cobra.Command{
+		Use:   "once",
+		Short: "run a command once per hour, day or other period",
+		Example: `redlatch once --per day --tz UTC nightly/report -- ./report.sh    the first host runs it
+redlatch once -q --chronic -w 2h --per day --tz Europe/Berlin nightly/report -- ./report.sh
+             for every host's crontab: on failure, cron sends mail and another host retries
+redlatch once --every 30m warm-up -- ./warm-up.sh
+redlatch once --slot 2026-11-30 import -- ./import.sh 2026-11-30
+redlatch once --per day --tz UTC --status --require-success nightly/report`,
+		Long: `Allow at most one successful run (exit code 0) per period, provided that the store keeps
+its data. After a failed or interrupted run, the next invocation tries again, unless you
+use --keep-failed. If the job has already completed or is running elsewhere, once exits
+with 0.
+
+--attempts N limits the runs started in a period across all hosts. Each run is counted
+before it starts, so a run that is killed counts too.
+
+--per uses this host's clock and tolerates up to an hour of skew between hosts. Periods
+are in UTC by default, but cron uses local time: set --tz to cron's time zone, and use
+the same zone on every host. Days follow daylight saving time and weeks start on Monday.
+Schedule the job well inside the period: a start after midnight counts for the next day.
+--every counts from the start of the last successful run, on the store's clock.
+--slot uses a key that you choose, such as the date of the data.
+
+With --per and --slot, each period has its own lock, NAME@PERIOD. It is not blocked by
+redlatch run NAME, by redlatch hold NAME or by another period's run.
+
+--status also shows the latest failure, unless redlatch was killed or could not reach the
+store. It exits with --done-exit-code if the job is done, with -E if it is running, and
+with 0 otherwise. For monitoring, add --require-success.`,
+		Annotations: map[string]string{
+			help.UsageKey: "redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) [flags] NAME [--] COMMAND [ARG...]\n" +
+				"redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) (--status | --reset --yes) NAME",
+			help.ExitCodesKey: "  0  the job succeeded, was already done or is running elsewhere (--done-exit-code, -E)\n  1  --require-success: the job has not succeeded in this period\n" + withoutFirst(help.AllCodes),
+		},
+		Args:              runner.NameAndCommand,
+		ValidArgsFunction: a.CompleteNames,
+		RunE:              func(cmd *cobra.Command, args []string) error { return runOnce(a, args, &o, cmd.Flags().Changed) },
+	}
+	f := cmd.Flags()
+	o.AddSelectedFlags(f, func(flag string) bool {
+		return !slices.Contains([]string{"hold-at-least", "shared", "slots", "weight"}, flag) // the period says who is kept out, and for how long
+	})
+	f.Lookup("conflict-exit-code").Usage = "exit with `N` if the job is still running elsewhere (default 0)"
+	f.StringVar(&o.per, "per", "", "run once per `UNIT`: hour, day, week or month")
+	f.StringVar(&o.zone, "tz", "", "use time zone `ZONE` for --per, such as Europe/Berlin (default UTC)")
+	f.Var(flags.Duration{Value: &o.every, Warnings: &o.Warnings}, "every", "run at most once every `DUR`")
+	f.StringVar(&o.slot, "slot", "", "run once for `KEY`")
+	f.Var(flags.Duration{Value: &o.keep, Warnings: &o.Warnings}, "keep", "with --slot, keep the record for `DUR` (default 30d)")
+	f.BoolVar(&o.keepFailed, "keep-failed", false, "do not retry a failed run in the same period")
+	f.IntVar(&o.attempts, "attempts", 0, fmt.Sprintf("start at most `N` runs per period, from 1 to %d (default unlimited)", once.MaxAttempts))
+	f.Var(flags.ExitCode{Value: &o.doneCode}, "done-exit-code", "exit with `N` if the job is already done or has no attempts left\n(default 0)")
+	f.BoolVar(&o.status, "status", false, "show the job's status in this period without running it")
+	f.BoolVar(&o.requireSuccess, "require-success", false, "with --status, exit 0 if the job succeeded in this period and 1 otherwise")
+	f.BoolVar(&o.reset, "reset", false, "clear this period's records so that the job can run again")
+	f.BoolVar(&o.yes, "yes", false, "confirm --reset")
+	help.Group(f, "Period", "per", "tz", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "require-success", "reset", "yes")
+	return cmd
+}
+
+// withoutFirst is a list of exit codes without that of success.
+func withoutFirst(codes string) string {
+	_, rest, _ := strings.Cut(codes, "\n")
+	return rest
+}
+
+func runOnce(a *app.App, args []string, o *onceOptions, changed func(flag string) bool) error {
+	for _, warning := range o.Warnings {
+		a.Warnf("%s", warning)
+	}
+	_, args = runner.SplitFlags(args)
+	if len(args) > 1 && strings.HasPrefix(args[1], "-") && args[1] != "--" {
+		return runner.MisplacedFlagError("once", args[0], args[1], " -- COMMAND")
+	}
+	p, err := o.parsePeriod(changed)
+	if err != nil {
+		return err
+	}
+	if o.status || o.reset {
+		return onceStatus(a, args, o, p)
+	}
+	name, argv, err := o.ParseArgs(args)
+	if err != nil {
+		return err
+	}
+	full, err := p.LockName(name)
+	if err != nil {
+		return err
+	}
+	if o.slot != "" {
+		_ = flags.Labels{Value: &o.Labels}.Set(inventory.SlotLabel + "=yes") // well formed
+	}
+	// With --json, standard error carries the result document.
+	if o.per != "" && o.per != "hour" && o.zone == "" && !a.JSON && !alwaysUTC(p.Now) {
+		a.Warnf("--per %s uses UTC but this host does not, so a run scheduled in local time may be skipped; pass --tz ZONE on every host, or --tz UTC to keep UTC", o.per)
+	}
+	return runner.Run(a, full, argv, &o.Options, p, changed)
+}
+
+// alwaysUTC reports whether now's time zone matches UTC throughout the coming year.
+func alwaysUTC(now time.Time) bool {
+	for month := range 12 {
+		if _, offset := now.AddDate(0, month, 0).Zone(); offset != 0 {
+			return false
+		}
+	}
+	return true
+}
+
+// parsePeriod reads which one is meant.
+func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Period, error) {
+	p := &period.Period{Now: time.Now(), DoneCode: o.doneCode, KeepFailed: o.keepFailed, Attempts: o.attempts}
+	kinds := 0
+	for _, flag := range []string{"per", "every", "slot"} {
+		if changed(flag) {
+			kinds++
+		}
+	}
+	switch {
+	case kinds != 1:
+		f := exit.Usagef("specify exactly one of --per, --every or --slot")
+		f.Hint = "for example: redlatch once --per day --tz UTC nightly/report -- ./report.sh"
+		return nil, f
+	case o.zone != "" && o.per == "":
+		return nil, exit.Usagef("--tz requires --per")
+	case changed("keep") && o.slot == "":
+		return nil, exit.Usagef("--keep requires --slot")
+	case changed("every") && o.every <= 0:
+		return nil, exit.Usagef("--every must be greater than 0")
+	case o.every > once.MaxWindow:
+		return nil, exit.Usagef("--every %s exceeds the maximum of %s", duration.Format(o.every), duration.Format(once.MaxWindow))
+	case changed("keep") && (o.keep <= 0 || o.keep > once.MaxWindow):
+		return nil, exit.Usagef("--keep must be greater than 0 and at most %s", duration.Format(once.MaxWindow))
+	case changed("slot") && o.slot == "":
+		return nil, exit.Usagef("--slot is empty; specify a key, such as the date of the data")
+	case changed("attempts") && (o.attempts < 1 || o.attempts > once.MaxAttempts):
+		return nil, exit.Usagef("--attempts %d: must be from 1 to %d", o.attempts, once.MaxAttempts)
+	case o.status && o.reset:
+		return nil, exit.Usagef("--status and --reset are mutually exclusive")
+	case o.requireSuccess && !o.status:
+		return nil, exit.Usagef("--require-success requires --status")
+	case o.yes && !o.reset:
+		return nil, exit.Usagef("--yes requires --reset")
+	case o.every > 0:
+		p.Window = once.Every(o.every)
+		return p, nil
+	case o.slot != "":
+		p.Window = once.Slot(o.slot, o.keep)
+		return p, nil
+	}
+	unit, ok := map[string]once.Unit{"hour": once.Hour, "day": once.Day, "week": once.Week, "month": once.Month}[o.per]
+	if !ok {
+		return nil, exit.Usagef("--per %q: must be hour, day, week or month; use --every for other periods", o.per)
+	}
+	zone, err := time.LoadLocation(cmp.Or(o.zone, "UTC"))
+	if err != nil {
+		f := exit.Usagef("--tz: unknown time zone %q", o.zone)
+		f.Hint = "use a name such as Europe/Berlin, UTC or Local"
+		return nil, f
+	}
+	p.Window = once.Per(unit, zone)
+	return p, nil
+}

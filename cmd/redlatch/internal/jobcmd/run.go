@@ -1,0 +1,63 @@
+// Package jobcmd defines the commands for jobs and elections: run, once, elect and resign.
+package jobcmd
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/runner"
+)
+
+func Run(a *app.App) *cobra.Command {
+	o := runner.NewOptions()
+	cmd := &cobra.Command{
+		Use:   "run",
+		Short: "hold a lock while a command runs",
+		Example: `redlatch run nightly -- ./report.sh                      fail if the lock is held
+redlatch run --skip-ok nightly -- ./report.sh            exit 0 if the lock is held
+redlatch run -w 10m deploy -- ./deploy.sh prod           wait up to ten minutes
+redlatch run -c './fetch && ./load' import               run both under the lock
+redlatch run --slots 3 -w 1h encode -- ./encode.sh       allow three at a time across all hosts
+redlatch run --max-runtime 1h --grace 30s --ttl 2m backup -- ./backup.sh`,
+		Long: strings.TrimSpace(runText + flags.SharingHelp + "\n" + runPlatform),
+		Annotations: map[string]string{
+			help.UsageKey:     "redlatch run [flags] NAME [--] COMMAND [ARG...]\nredlatch run [flags] -c STRING NAME",
+			help.ExitCodesKey: help.AllCodes,
+		},
+		Args: runner.NameAndCommand,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			for _, warning := range o.Warnings {
+				a.Warnf("%s", warning)
+			}
+			name, argv, err := o.ParseArgs(args)
+			if err != nil {
+				return err
+			}
+			return runner.Run(a, name, argv, &o, nil, cmd.Flags().Changed)
+		},
+		ValidArgsFunction: a.CompleteNames,
+	}
+	o.AddFlags(cmd.Flags())
+	return cmd
+}
+
+const runText = `The command inherits standard input and output. redlatch itself normally prints nothing
+unless it has to wait. It removes variables that contain the store's password and sets:
+
+  REDLATCH_HELD        1
+  REDLATCH_LOCK        the lock name
+  REDLATCH_FENCE       the fencing token, which increases with each holder
+  REDLATCH_LEASE       the token for redlatch renew and redlatch release
+  REDLATCH_OWNER       the holder's name
+  REDLATCH_TTL_MS      the TTL in milliseconds
+  REDLATCH_URL         the store URL without its password
+  REDLATCH_NAMESPACE   the namespace, if any
+  REDLATCH_DEGRADED    1 if --on-unavailable=local fell back to a local lock
+
+Put flags before NAME, or between NAME and --.
+Write durations as 30s, 10m, 1h30m or 2d. A plain number means seconds: -w 0.25.
+`

@@ -1,0 +1,264 @@
+// Package lockcmd defines the commands for locks that outlive the redlatch process: acquire, renew,
+// release and hold.
+package lockcmd
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/runner"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// acquireOptions are the flags of acquire, and of hold.
+type acquireOptions struct {
+	nonblock     bool
+	wait         time.Duration // 0: do not; forever
+	conflictCode int           // exit code
+	ttl          time.Duration
+	owner        string
+	labels       map[string]string
+	note         string
+	command      string // as others see it
+	forPID       int
+	export       bool
+	warnings     []string
+	changed      func(flag string) bool
+
+	flags.Sharing
+}
+
+func (o *acquireOptions) durationFlag(d *time.Duration) flags.Duration {
+	return flags.Duration{Value: d, Warnings: &o.warnings}
+}
+
+// addFlags are those that acquire and hold share.
+func (o *acquireOptions) addFlags(f *pflag.FlagSet) {
+	o.changed = f.Changed
+	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "do not wait for the lock (default)")
+	f.VarP(flags.Timeout{Duration: o.durationFlag(&o.wait)}, "wait", "w", "wait up to `DUR` for the lock, or forever")
+	f.VarP(flags.ExitCode{Value: &o.conflictCode}, "conflict-exit-code", "E", "exit with `N` if the lock is held (default 75)")
+	help.Group(f, "Waiting", "nonblock", "wait", "conflict-exit-code")
+	f.StringVar(&o.owner, "owner", "", "identify the holder as `WHO` (default user@host)")
+	f.Var(flags.Labels{Value: &o.labels}, "label", "attach the label `KEY=VALUE`; may be repeated")
+	f.StringVar(&o.note, "note", "", "attach `TEXT` as a note for other users")
+	help.Group(f, "Lease", "owner", "label", "note")
+}
+
+func Acquire(a *app.App) *cobra.Command {
+	o := acquireOptions{conflictCode: exit.Held, ttl: redlatch.DefaultTTL, command: process.ParentName()}
+	cmd := &cobra.Command{
+		Use:   "acquire NAME",
+		Short: "acquire a lock that the caller renews and releases",
+		Example: `token=$(redlatch acquire --ttl 10m deploy) || exit
+redlatch release deploy "$token"
+lock=$(redlatch acquire --for-pid $$ --export deploy) || exit; eval "$lock"     hold until this shell exits
+redlatch acquire -w 5m --json deploy | jq -r .token`,
+		Long: `Print a token, the secret that redlatch renew and redlatch release require. The lock
+expires after --ttl unless you renew it. With --for-pid, a background process renews
+the lock until that process exits and then releases it. Unlike redlatch run, acquire
+does not stop your work if the lock is lost.
+
+--export prints shell commands that set REDLATCH_LOCK, REDLATCH_LEASE (the token),
+REDLATCH_FENCE, REDLATCH_OWNER and REDLATCH_TTL_MS, or that fail if the lock was not
+acquired. Check the exit code before eval, as shown above: if redlatch is missing or is
+killed, it prints nothing and eval succeeds.
+` + flags.SharingHelp,
+		Annotations:       map[string]string{help.ExitCodesKey: acquireCodes},
+		Args:              flags.OneName,
+		ValidArgsFunction: a.CompleteNames,
+		RunE:              func(_ *cobra.Command, args []string) error { return runAcquire(a, args[0], &o) },
+	}
+	f := cmd.Flags()
+	o.addFlags(f)
+	f.Var(flags.TTL{Duration: o.durationFlag(&o.ttl)}, "ttl", "expire the lock after `DUR` unless it is renewed (default 30s)")
+	f.IntVar(&o.forPID, "for-pid", 0, "renew the lock until process `PID` exits, then release it")
+	help.Group(f, "Lease", "ttl", "for-pid")
+	o.Sharing.AddFlags(f)
+	f.BoolVar(&o.export, "export", false, "print commands for a shell to evaluate")
+	help.Group(f, "Output", "export")
+	return cmd
+}
+
+const acquireCodes = `  0  the lock was acquired
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable
+ 70  internal error
+ 75  the lock is held, or the wait timed out (see -E)
+ 77  the store denied access
+ 78  the configuration is invalid
+128+n  interrupted by signal n`
+
+// runAcquire takes the lock and leaves it in the store.
+func runAcquire(a *app.App, name string, o *acquireOptions) error {
+	if err := o.check(); err != nil {
+		return err
+	}
+	if a.JSON && o.export {
+		return exit.Usagef("--json and --export are mutually exclusive")
+	}
+	if o.changed("for-pid") {
+		if err := process.Check(o.forPID); err != nil {
+			return err
+		}
+	}
+	return withDetachedLocker(a, redlatch.Config{Owner: o.holder()}, func(locks *redlatch.Locker, store *app.Store) error {
+		o.useStoreTTL(store)
+		if err := o.Sharing.Check(locks.Features(), store.Name); err != nil {
+			return err
+		}
+		began := time.Now()
+		held, err := acquireLock(a, locks, store, name, o)
+		if err != nil {
+			return o.withConflictCode(err)
+		}
+		doc := holdOf(held, o.ttl, store.Name)
+		doc.WaitMS = time.Since(began).Milliseconds()
+		if o.changed("for-pid") {
+			if doc.KeeperPID, err = startKeeper(a, store, held, o); err != nil {
+				_ = held.Unlock() // or it ends with its lease
+				return err
+			}
+		}
+		if err := printToken(a, doc, o); err != nil {
+			_ = held.Unlock() // nobody has the token
+			return &exit.Error{Code: exit.Internal, Kind: "internal", Message: "cannot print the token: " + err.Error()}
+		}
+		return nil
+	})
+}
+
+func (o *acquireOptions) check() error {
+	switch {
+	case o.nonblock && o.wait != 0:
+		return exit.Usagef("--nonblock and --wait are mutually exclusive")
+	case o.conflictCode == 0 && o.changed("conflict-exit-code"):
+		return exit.Usagef("-E 0 would report success without the lock: use a nonzero exit code")
+	case o.conflictCode == 0:
+		o.conflictCode = exit.Held // a file says so for run, which does not go on without the lock
+	}
+	return nil
+}
+
+// holder is who holds what is acquired: not this process, which ends.
+func (o *acquireOptions) holder() redlatch.Owner {
+	pid := o.forPID
+	if pid == 0 {
+		pid = os.Getppid()
+	}
+	return redlatch.Owner{Name: o.owner, PID: pid, Command: o.command}
+}
+
+// useStoreTTL goes by what the store's URL says if nothing else is said.
+func (o *acquireOptions) useStoreTTL(store *app.Store) {
+	if store.TTL != 0 && !o.changed("ttl") {
+		o.ttl = store.TTL
+	}
+}
+
+// withConflictCode gives "held by somebody else" the exit code that was asked for.
+func (o *acquireOptions) withConflictCode(err error) error {
+	f := diagnose.Explain(err)
+	if f.Kind == "held" || f.Kind == "wait_timeout" {
+		f.Code = o.conflictCode
+	}
+	return f
+}
+
+// withDetachedLocker opens the store for locks that outlive this process.
+func withDetachedLocker(a *app.App, cfg redlatch.Config, f func(locks *redlatch.Locker, store *app.Store) error) error {
+	a.Detached = true
+	store, err := a.Open()
+	if err != nil {
+		return err
+	}
+	defer store.Shutdown()
+	cfg.KeepOnClose = true
+	locks, err := store.Locker(cfg)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = locks.Close(ctx) // what could not be withdrawn ends with its lease
+	}()
+	return a.StoreError(f(locks, store), store.Name)
+}
+
+// acquireLock waits for the lock as long as it may. A signal withdraws the claim.
+func acquireLock(a *app.App, locks *redlatch.Locker, store *app.Store, name string, o *acquireOptions) (*redlatch.Held, error) {
+	for _, warning := range o.warnings {
+		a.Warnf("%s", warning)
+	}
+	return runner.AcquireDetached(a, locks, store, name, &runner.Options{Wait: o.wait, TTL: o.ttl, Labels: o.labels, Note: o.note, Sharing: o.Sharing})
+}
+
+// holdJSON is a hold for whoever is to renew and release it, redlatch.hold/v1.
+type holdJSON struct {
+	Schema    string    `json:"schema"`
+	Name      string    `json:"name"`
+	Token     string    `json:"token,omitempty"`
+	Fence     uint64    `json:"fence"`
+	Owner     string    `json:"owner"`
+	TTLMS     int64     `json:"ttl_ms"`
+	ExpiresAt view.Time `json:"expires_at"` // by this host's clock
+	WaitMS    int64     `json:"wait_ms"`
+	KeeperPID int       `json:"keeper_pid,omitempty"`
+	Store     string    `json:"store"`
+}
+
+func holdOf(held *redlatch.Held, ttl time.Duration, store string) holdJSON {
+	return holdJSON{
+		Schema: "redlatch.hold/v1", Name: held.Name(), Token: held.Token(), Fence: held.Fence(), Owner: view.TokenOwner(held.Token()),
+		TTLMS: ttl.Milliseconds(), ExpiresAt: view.Time{Time: held.Until()}, Store: store,
+	}
+}
+
+// printToken prints the hold. That must not fail unseen: the token is nowhere else.
+func printToken(a *app.App, doc holdJSON, o *acquireOptions) error {
+	text := doc.Token
+	switch {
+	case a.JSON:
+		text = view.JSON(doc)
+	case o.export:
+		text = doc.exports()
+	}
+	if _, err := fmt.Fprintln(a.Stdout, text); err != nil {
+		return err
+	}
+	a.Debugf("acquired %s, fence %d, until %s unless renewed", lease.Printable(doc.Name), doc.Fence, doc.ExpiresAt.UTC().Format("15:04:05 UTC"))
+	return nil
+}
+
+// exports are the variables that the command of run has too.
+func (doc holdJSON) exports() string {
+	text := "export REDLATCH_HELD=1"
+	for _, v := range [][2]string{
+		{"LOCK", doc.Name}, {"FENCE", strconv.FormatUint(doc.Fence, 10)}, {"LEASE", doc.Token},
+		{"OWNER", doc.Owner}, {"TTL_MS", strconv.FormatInt(doc.TTLMS, 10)},
+	} {
+		text += " REDLATCH_" + v[0] + "=" + view.Quote(v[1])
+	}
+	return text
+}
+
+// expiryText says when a hold ends that nobody renews.
+func expiryText(d time.Duration) string {
+	return "it expires in " + duration.Format(d) + " unless renewed"
+}

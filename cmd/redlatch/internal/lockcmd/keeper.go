@@ -1,0 +1,154 @@
+package lockcmd
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// keeperRequest is what a keeper is told on its standard input: arguments and variables
+// can be seen by others.
+type keeperRequest struct {
+	Store     string
+	Namespace string
+	Name      string
+	Token     string
+	TTL       time.Duration
+	PID       int
+}
+
+// ready is what a keeper answers when it renews; anything else is why it does not.
+const ready = "ready"
+
+// startKeeper starts the process that renews a hold until another one has ended, and
+// returns when it does.
+func startKeeper(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOptions) (pid int, err error) {
+	order, err := json.Marshal(keeperRequest{
+		Store: store.URL, Namespace: strings.TrimSuffix(store.Namespace, "/"), Name: held.Name(), Token: held.Token(), TTL: o.ttl, PID: o.forPID,
+	})
+	if err != nil {
+		return 0, err
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return 0, keeperFailed(err)
+	}
+	cmd := exec.Command(self, "keep")
+	cmd.Stdin = strings.NewReader(string(order))
+	if console.IsTerminal(os.Stderr) { // a pipe would not end before the keeper does
+		cmd.Stderr = os.Stderr
+	}
+	cmd.SysProcAttr = process.DetachAttr()
+	response, childEnd, err := os.Pipe()
+	if err != nil {
+		return 0, keeperFailed(err)
+	}
+	defer response.Close()
+	cmd.Stdout = childEnd
+	err = cmd.Start()
+	_ = childEnd.Close()
+	if err != nil {
+		return 0, keeperFailed(err)
+	}
+	_ = response.SetReadDeadline(time.Now().Add(app.QueryTimeout))
+	reply, err := io.ReadAll(io.LimitReader(response, 1<<12))
+	if string(reply) == ready && err == nil {
+		pid = cmd.Process.Pid
+		return pid, cmd.Process.Release()
+	}
+	_ = cmd.Process.Kill()
+	_ = cmd.Wait()
+	if err == nil {
+		err = errors.New(string(reply))
+	}
+	return 0, keeperFailed(err)
+}
+
+func keeperFailed(err error) *exit.Error {
+	return &exit.Error{Code: exit.Internal, Kind: "internal", Message: "the background renewal process failed to start: " + err.Error()}
+}
+
+// Keep is the keeper.
+func Keep(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:         "keep",
+		Hidden:      true,
+		Short:       "renew a lock on behalf of redlatch acquire --for-pid",
+		Args:        flags.NoArgs,
+		Annotations: map[string]string{app.NoConfigKey: "receives its settings on standard input"},
+		RunE: func(*cobra.Command, []string) error {
+			var order keeperRequest
+			if err := json.NewDecoder(os.Stdin).Decode(&order); err != nil {
+				return exit.Usagef("keep is an internal command, started by acquire --for-pid")
+			}
+			return keep(a, order)
+		},
+	}
+}
+
+func keep(a *app.App, order keeperRequest) error {
+	a.Detached = true
+	a.HideToken(order.Token)
+	err := renewUntilExit(a, order)
+	if err != nil {
+		f := diagnose.Explain(err)
+		_, _ = os.Stdout.WriteString(a.Redact(f.Message)) // nobody reads it once we are ready
+	}
+	return err
+}
+
+func renewUntilExit(a *app.App, order keeperRequest) error {
+	ended, err := process.Watch(order.PID)
+	if err != nil {
+		return err
+	}
+	store, err := a.OpenURL(order.Store, order.Namespace)
+	if err != nil {
+		return err
+	}
+	defer store.Shutdown()
+	locks, err := store.Locker(redlatch.Config{})
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
+	defer cancel()
+	held, err := locks.Resume(ctx, order.Name, order.Token, redlatch.Options{TTL: order.TTL})
+	if err != nil {
+		return err
+	}
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, process.FatalSignals...) // whoever ends us wants the lock to be released
+	if _, err := os.Stdout.WriteString(ready); err != nil {
+		return held.Unlock()
+	}
+	_ = os.Stdout.Close() // the end of the answer
+	select {
+	case <-ended:
+	case <-signals:
+	case <-held.Context().Done():
+		var lost *redlatch.LostError
+		if errors.As(context.Cause(held.Context()), &lost) {
+			a.Warnf("%s is no longer held for process %d: %s", lease.Printable(order.Name), order.PID, lost.Loss.String())
+		}
+		return nil // released by its user, most likely
+	}
+	return held.Unlock()
+}

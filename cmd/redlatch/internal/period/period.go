@@ -1,0 +1,94 @@
+// Package period reads and writes the records of a once job for one period.
+package period
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
+)
+
+// Period is the window of a run, and when it was asked for: a run belongs to the window
+// that it was asked for in.
+type Period struct {
+	Window     once.Window
+	Name       string // the lock's, without the window's
+	Now        time.Time
+	DoneCode   int // exit code
+	KeepFailed bool
+	Attempts   int // 0: no bound
+}
+
+// LockName is the name of the lock in this period.
+func (p *Period) LockName(name string) (string, error) {
+	if err := lease.CheckName(name); err != nil {
+		return "", exit.Usagef("%v", err)
+	}
+	p.Name = name
+	full := p.Window.Lock(name, p.Now)
+	if err := lease.CheckName(full); err != nil {
+		return "", exit.Usagef("invalid name after adding the period, %s: %v", lease.Printable(full), err)
+	}
+	return full, nil
+}
+
+// DisplayName is the name for people.
+func (p *Period) DisplayName() string {
+	if slot := p.Window.Name(p.Now); slot != "" {
+		return lease.Printable(p.Name) + " for " + lease.Printable(slot)
+	}
+	return lease.Printable(p.Name)
+}
+
+// SkipError is what is said where it was done before, or tried too often, or nil.
+func (p *Period) SkipError(err error) *exit.Error {
+	if p == nil {
+		return nil
+	}
+	if spent, ok := errors.AsType[*once.SpentError](err); ok {
+		return &exit.Error{
+			Code: p.DoneCode, Kind: "spent", Message: p.DisplayName() + " has no attempts left: " + view.AttemptsText(spent.Attempts) + "; nothing was run",
+			Hint: "use --reset to allow another run",
+		}
+	}
+	sealed, ok := errors.AsType[*redlatch.SealedError](err)
+	if !ok {
+		return nil
+	}
+	done := once.Recorded(sealed.Seal)
+	if done == nil {
+		return nil // an operator has closed it
+	}
+	f := &exit.Error{Code: p.DoneCode, Kind: "done", Message: p.DisplayName() + " was already " + view.DoneText(*done, sealed.Seal.For) + "; nothing was run"}
+	if done.Failed {
+		f.Hint = "use --reset to allow another run"
+	}
+	return f
+}
+
+// Begin counts the run that is about to begin, or says why it may not.
+func (p *Period) Begin(ctx context.Context, locks *redlatch.Locker, held *redlatch.Held) error {
+	if p == nil || p.Attempts == 0 {
+		return nil
+	}
+	return once.Begin(ctx, locks, held, p.Window, p.Attempts, p.Now)
+}
+
+// Record is what is kept of a run that ended with that code, or nil: it may be tried again.
+func (p *Period) Record(held *redlatch.Held, began time.Time, code int, stopped bool) *once.Done {
+	if p == nil || held == nil || (code != 0 || stopped) && !p.KeepFailed {
+		return nil
+	}
+	var failed error
+	if code != 0 || stopped {
+		failed = fmt.Errorf("exit code %d", code)
+	}
+	d := once.Record(held, began, "", failed)
+	return &d
+}

@@ -1,0 +1,104 @@
+package period
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
+)
+
+// Status is everything the store records about one period.
+type Status struct {
+	once.State
+
+	Attempts []once.Attempt
+	failure  once.State
+}
+
+func (p *Period) Status(ctx context.Context, locks *redlatch.Locker) (s Status, err error) {
+	if s.State, err = once.Look(ctx, locks, p.Name, p.Window, p.Now); err != nil {
+		return s, err
+	}
+	if s.Attempts, err = once.Attempts(ctx, locks, p.Name, p.Window, p.Now); err != nil {
+		return s, err
+	}
+	s.failure, err = p.lastFailure(ctx, locks)
+	return s, err
+}
+
+func (s *Status) Text() string {
+	text := "not done"
+	switch failed := s.failure.Done; {
+	case len(s.Running) > 0:
+		text = "running: " + view.HoldersText(s.Running, time.Now())
+	case s.Done != nil:
+		text = view.DoneText(*s.Done, s.Left)
+	case failed != nil:
+		text += fmt.Sprintf("; the last run, by %s, failed (%s) at %s",
+			lease.Printable(failed.By), lease.Printable(failed.Value), failed.At.UTC().Format("2006-01-02 15:04:05 UTC"))
+	case len(s.Attempts) == 0:
+		text = "no run recorded"
+	}
+	if len(s.Attempts) > 0 {
+		text += "; " + view.AttemptsText(s.Attempts)
+	}
+	return text
+}
+
+func (s *Status) JSON(p *Period, store string, cleared *bool) StatusJSON {
+	doc := StatusJSON{
+		Schema: "redlatch.once/v1", Name: p.Name, Slot: view.Optional(p.Window.Name(p.Now)), State: "never",
+		LastFailure: doneOf(s.failure), Next: view.OptionalTime(p.Window.Next(p.Now)), Cleared: cleared, Store: store,
+	}
+	switch {
+	case len(s.Running) > 0:
+		doc.State, doc.By = "running", new(view.NewHolder(s.Running[0], time.Now()))
+	case s.Done != nil && s.Done.Failed:
+		doc.State, doc.Done = "failed", doneOf(s.State)
+	case s.Done != nil:
+		doc.State, doc.Done = "done", doneOf(s.State)
+	}
+	for _, attempt := range s.Attempts {
+		doc.Attempts = append(doc.Attempts, attemptJSON{attempt.By, view.Time{Time: attempt.At}})
+	}
+	return doc
+}
+
+// StatusJSON is the status of a job in one period, redlatch.once/v1.
+type StatusJSON struct {
+	Schema      string        `json:"schema"`
+	Name        string        `json:"name"`
+	Slot        *string       `json:"slot"`
+	State       string        `json:"state"` // never, running, done, failed
+	By          *view.Holder  `json:"running_by"`
+	Done        *doneJSON     `json:"done"`
+	LastFailure *doneJSON     `json:"last_failure,omitempty"` // the latest failure that allowed a retry
+	Attempts    []attemptJSON `json:"attempts,omitempty"`     // with --attempts: the runs that were started
+	Next        *view.Time    `json:"next_slot_at"`
+	Cleared     *bool         `json:"forgotten,omitempty"` // with --reset: whether a record that blocked runs was cleared
+	Store       string        `json:"store"`
+}
+
+type doneJSON struct {
+	By     string    `json:"by"`
+	At     view.Time `json:"at"`
+	TookMS int64     `json:"took_ms"`
+	LeftMS int64     `json:"left_ms"`
+	Value  string    `json:"value,omitempty"`
+}
+
+type attemptJSON struct {
+	By string    `json:"by"`
+	At view.Time `json:"at"`
+}
+
+func doneOf(s once.State) *doneJSON {
+	if s.Done == nil {
+		return nil
+	}
+	return &doneJSON{s.Done.By, view.Time{Time: s.Done.At}, s.Done.Took.Milliseconds(), s.Left.Milliseconds(), s.Done.Value}
+}

@@ -1,0 +1,4 @@
+package process
+
+// Shell is how -c runs its string.
+func Shell(command string, _ bool) []string { return []string{"cmd.exe", "/c", command} }

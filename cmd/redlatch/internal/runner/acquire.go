@@ -1,0 +1,114 @@
+package runner
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
+	"github.com/redlatch/redlatch/elect"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
+)
+
+// acquire waits for the lock as long as it may. A signal withdraws the claim and ends
+// the program as it would end any other.
+func (r *job) acquire() (*redlatch.Held, error) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	lock := r.locks.TryLock
+	options := redlatch.Options{
+		TTL: r.o.TTL, HoldAtLeast: r.o.holdAtLeast, StopMargin: r.o.grace + r.o.margin(),
+		Confirm: true, Labels: r.o.Labels, Note: r.o.Note,
+	}
+	r.o.Sharing.Apply(&options)
+	if r.period != nil {
+		options.OnSeal = lease.SealFail
+	}
+	if r.o.Wait != 0 {
+		lock = r.locks.Lock
+		options.MaxWait = max(r.o.Wait, 0)
+	}
+	if r.o.Wait != 0 && r.period != nil {
+		lock = func(ctx context.Context, name string, o redlatch.Options) (*redlatch.Held, error) {
+			return once.Lock(ctx, r.locks, name, o)
+		}
+	}
+	fatal := process.FatalSignals
+	if r.candidate {
+		options, fatal = elect.Candidacy(options), process.ResignSignals
+	}
+	type response struct {
+		held *redlatch.Held
+		err  error
+	}
+	responded := make(chan response, 1)
+	go func() {
+		held, err := lock(ctx, r.name, options)
+		responded <- response{held, err}
+	}()
+
+	if r.nested() && r.o.Wait != 0 {
+		r.Warnf("%s appears to be held by the enclosing run, so waiting may deadlock; use --reentrant", r.name)
+	}
+	w := r.waiter
+	w.begin()
+	defer w.end()
+	var ended error // why it is given up
+	for {
+		select {
+		case got := <-responded:
+			w.end()
+			if ended == nil {
+				return got.held, r.acquireError(got.err)
+			}
+			if got.held != nil {
+				_ = got.held.Unlock() // it ends with its lease if this does not reach the store
+			}
+			return nil, ended
+		case sig := <-r.signals:
+			if slices.Contains(fatal, sig) {
+				ended = process.Interrupted(sig, "waiting")
+				cancel()
+			}
+		case <-w.store.changed:
+			w.onStoreChange()
+		case <-w.giveUp.C:
+			if ended == nil {
+				ended = r.acquireError(w.unavailable())
+				cancel()
+			}
+		case <-w.nextReport.C:
+			w.progress()
+		}
+	}
+}
+
+// AcquireDetached acquires a lock without renewing it or running a command, and reports progress
+// and conflicts as Run does. A signal cancels the wait.
+func AcquireDetached(a *app.App, locks *redlatch.Locker, store *app.Store, name string, o *Options) (*redlatch.Held, error) {
+	ctx, stop := process.SignalContext("waiting")
+	defer stop()
+	options := redlatch.Options{TTL: o.TTL, NoRenew: true, Confirm: true, Labels: o.Labels, Note: o.Note}
+	o.Sharing.Apply(&options)
+	r := &job{App: a, o: o, name: name, store: store, locks: locks}
+	lock := locks.TryLock
+	if o.Wait != 0 {
+		lock = locks.Lock
+		options.MaxWait = max(o.Wait, 0)
+		report := time.AfterFunc(console.ProgressDelay, func() { r.progress() })
+		defer report.Stop()
+	}
+	held, err := lock(ctx, name, options)
+	if err == nil {
+		return held, nil
+	}
+	if f := diagnose.Explain(err); f.Kind != "held" {
+		return nil, f
+	}
+	return nil, r.acquireError(err)
+}

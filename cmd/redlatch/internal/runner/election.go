@@ -1,0 +1,208 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
+	"github.com/redlatch/redlatch/internal/duration"
+)
+
+// ElectOptions are the flags of elect, beside those that it shares with run.
+type ElectOptions struct {
+	Options
+
+	Once      bool
+	OnElected string
+	OnTermEnd string
+	HTTPAddr  string
+	Observe   bool
+}
+
+func Elect(a *app.App, args []string, o *ElectOptions, changed func(flag string) bool) error {
+	for _, warning := range o.Warnings {
+		a.Warnf("%s", warning)
+	}
+	name, argv, err := o.parseCandidateArgs(args)
+	if err != nil {
+		return err
+	}
+	e := &election{job: newJob(a, name, argv, &o.Options), o: o}
+	e.candidate = true
+	return e.finish(e.campaign(changed))
+}
+
+// election is one redlatch elect: terms, one after the other.
+type election struct {
+	*job
+
+	o    *ElectOptions
+	held atomic.Pointer[redlatch.Held] // nil: we do not
+}
+
+// campaign campaigns and leads until it is told to end, or there is nothing left to lead for.
+func (e *election) campaign(changed func(flag string) bool) error {
+	if err := e.prepare(changed); err != nil {
+		return err
+	}
+	if e.o.HTTPAddr != "" {
+		stop, err := e.serve()
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
+	for fails := 0; ; {
+		e.result = resultJSON{Schema: runSchema, Name: e.name, Store: &e.store.Name}
+		e.renewals.Store(0)
+		e.ExitCode = 0
+		process.ResetStop()
+		held, err := e.acquire()
+		if err != nil && !retryable(err) {
+			return err
+		}
+		if err == nil {
+			began := time.Now()
+			if err = e.term(held); e.isLastTerm(err) {
+				return err
+			}
+			if time.Since(began) > e.o.TTL {
+				fails = 0
+			}
+		}
+		fails++
+		if err := e.pause(err, backoff(fails)); err != nil {
+			return err
+		}
+	}
+}
+
+// retryable reports whether it is of use to ask again.
+func retryable(err error) bool {
+	f := diagnose.Explain(err)
+	return f.Code == exit.Unavailable || f.Code == exit.Held || f.Code == exit.Lost
+}
+
+// isLastTerm reports whether a term was the last. A command that was ended by INT and its kind was
+// ended by somebody who meant it: what is typed at a terminal goes to the command alone.
+func (e *election) isLastTerm(err error) bool {
+	done := func(sig os.Signal) bool { return e.ExitCode == 128+process.SignalNumber(sig) }
+	worked := err == nil && (e.ExitCode == 0 || slices.ContainsFunc(process.ResignSignals, done))
+	return e.resigning.Load() || e.o.Once || worked
+}
+
+// term is one leadership, from the election on.
+func (e *election) term(held *redlatch.Held) error {
+	e.Infof("elected leader of %s, fence %d", e.name, held.Fence())
+	err := e.lead(held)
+	if e.o.OnTermEnd != "" {
+		if err := e.hook("--on-lost", e.o.OnTermEnd, nil); err != nil {
+			e.Warnf("%s", diagnose.Explain(err).Message)
+		}
+	}
+	return err
+}
+
+// lead prepares, runs the command, and gives the lock back.
+func (e *election) lead(held *redlatch.Held) error {
+	if e.o.OnElected != "" {
+		if err := e.hook("--on-elected", e.o.OnElected, held); err != nil || e.resigning.Load() {
+			_ = e.release(held, nil) // a loss is in err
+			return err
+		}
+	}
+	e.held.Store(held)
+	defer e.held.Store(nil)
+	if len(e.command.Args) == 0 || !held.Valid() { // lost just now: nothing is started for that
+		return e.leadIdle(held)
+	}
+	return e.runAndRelease(held)
+}
+
+// hook runs what a flag says. With held it is stopped when that is lost.
+func (e *election) hook(flag, script string, held *redlatch.Held) error {
+	own := e.command
+	defer func() { e.command = own }()
+	argv := process.Shell(script, false)
+	path, err := child.Look(argv[0])
+	if err != nil {
+		return err
+	}
+	e.command = child.Command{Path: path, Args: argv, Env: e.environment(held)}
+	s, err := e.supervise(held)
+	if err == nil && s.code != 0 {
+		return &exit.Error{Code: s.code, Kind: "hook_failed", Message: fmt.Sprintf("%s exited with code %d", flag, s.code)}
+	}
+	return err
+}
+
+// leadIdle leads without a command.
+func (e *election) leadIdle(held *redlatch.Held) error {
+	began := time.Now()
+	for {
+		select {
+		case <-held.Context().Done():
+			var lost *redlatch.LostError
+			errors.As(context.Cause(held.Context()), &lost)
+			e.Warnf("LOST %s after %s: %s (%s)", e.name, duration.Format(time.Since(began)), &lost.Loss, e.store.Name)
+			_ = e.release(held, nil)
+			return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + e.name}
+		case <-e.waiter.store.changed:
+			e.reportRenewal(held)
+		case sig := <-e.signals:
+			if slices.Contains(process.ResignSignals, sig) {
+				e.resigning.Store(true)
+				_ = e.release(held, nil)
+				return &exit.Error{Code: 128 + process.SignalNumber(sig), Kind: "interrupted", Message: "resigned from " + e.name + ": interrupted by " + process.SignalName(sig)}
+			}
+		}
+	}
+}
+
+// pause says why a term is over and waits before the next campaign. The error is that it was
+// told to end.
+func (e *election) pause(why error, d time.Duration) error {
+	var f *exit.Error
+	var text string
+	if why != nil {
+		f = diagnose.Explain(why)
+		text = f.Message
+	} else {
+		text = fmt.Sprintf("%s exited with code %d", e.command.Args[0], e.ExitCode)
+	}
+	e.result.Renewals = e.renewals.Load()
+	e.result.setOutcome(f)
+	if e.JSON {
+		e.PrintJSON(e.Stderr, e.result)
+	}
+	e.Warnf("%s; campaigning for %s again in %s", text, e.name, duration.Format(d.Round(100*time.Millisecond)))
+	end := time.After(d)
+	for {
+		select {
+		case <-end:
+			return nil
+		case sig := <-e.signals:
+			if slices.Contains(process.ResignSignals, sig) {
+				return process.Interrupted(sig, "waiting")
+			}
+		}
+	}
+}
+
+// backoff grows from a second to a minute, with jitter: others shall lead where this one
+// cannot, and a command that always fails shall not keep the machine busy.
+func backoff(fails int) time.Duration {
+	d := min(time.Second<<min(fails-1, 6), time.Minute)
+	return d/2 + rand.N(d/2)
+}

@@ -1,0 +1,52 @@
+package runner
+
+import (
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/storeurl"
+)
+
+// environment is what the command sees: ours, less what opens the store, and what it
+// may want to know about its lock, if it has one.
+func (r *job) environment(held *redlatch.Held) []string {
+	set := map[string]string{}
+	if !r.o.noEnv && held != nil {
+		set = map[string]string{
+			config.EnvHeld:    "1",
+			"REDLATCH_LOCK":   r.name,
+			"REDLATCH_FENCE":  strconv.FormatUint(held.Fence(), 10),
+			"REDLATCH_LEASE":  held.Token(),
+			"REDLATCH_OWNER":  view.TokenOwner(held.Token()),
+			"REDLATCH_TTL_MS": strconv.FormatInt(r.o.TTL.Milliseconds(), 10),
+		}
+	}
+	if !r.o.noEnv && held != nil && held.Degraded() != nil {
+		set["REDLATCH_DEGRADED"] = "1"
+	}
+	// A redlatch that the command runs must not lock in another place than we do because the
+	// password was kept from it: then it is refused, and says so.
+	if !r.o.noEnv && !r.store.IsDefault {
+		set[config.EnvURL] = storeurl.Bare(r.store.URL)
+	}
+	if own, there := os.LookupEnv(config.EnvURL); r.o.noEnv && there {
+		set[config.EnvURL] = storeurl.Bare(own)
+	}
+	if !r.o.noEnv && r.store.Namespace != "" {
+		set[config.EnvNames[config.KeyNamespace]] = strings.TrimSuffix(r.store.Namespace, "/")
+	}
+	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
+		key, _, _ := strings.Cut(entry, "=")
+		_, replaced := set[key]
+		return replaced || slices.Contains(r.store.SecretEnv, key)
+	})
+	for key, value := range set {
+		env = append(env, key+"="+value)
+	}
+	return env
+}

@@ -1,0 +1,115 @@
+package runner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// monitor is a store that remembers since when it does not answer the calls by which a
+// lock is got.
+type monitor struct {
+	driver.Store
+
+	changed chan struct{} // capacity 1
+
+	mu       sync.Mutex
+	since    time.Time
+	err      error
+	renewErr error           // why the last renewal failed; nil: it did not
+	ids      map[string]bool // of our claims
+}
+
+// Renew notes whether renewals reach the store.
+func (s *monitor) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	out := s.Store.Renew(ctx, refs)
+	var err error
+	for _, o := range out {
+		err = cmp.Or(err, o.Err)
+	}
+	s.mu.Lock()
+	s.renewErr = err
+	s.mu.Unlock()
+	s.notify()
+	return out
+}
+
+func (s *monitor) lastRenewalError() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.renewErr
+}
+
+func (s *monitor) Join(ctx context.Context, name string, claim lease.Claim) (lease.Standing, error) {
+	s.mu.Lock()
+	if s.ids == nil {
+		s.ids = make(map[string]bool)
+	}
+	s.ids[claim.ID] = true
+	s.mu.Unlock()
+	sent := time.Now()
+	st, err := s.Store.Join(ctx, name, claim)
+	s.record(sent, err)
+	return st, err
+}
+
+// Wait may rightly take its time: a silence begins with its end.
+func (s *monitor) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+	st, err := s.Store.Wait(ctx, name, id, rev)
+	s.record(time.Now(), err)
+	return st, err
+}
+
+func (s *monitor) record(since time.Time, err error) {
+	s.mu.Lock()
+	if s.err == nil {
+		s.since = since
+	}
+	s.err = nil
+	if isOutage(err) {
+		s.err = err
+	} else {
+		s.renewErr = nil // that was another claim's: this one begins with an answer
+	}
+	s.mu.Unlock()
+	s.notify()
+}
+
+func (s *monitor) notify() {
+	select {
+	case s.changed <- struct{}{}:
+	default:
+	}
+}
+
+// ownsClaim reports whether the claim with that ID is one of ours.
+func (s *monitor) ownsClaim(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.ids[id]
+}
+
+func (s *monitor) outage() (since time.Time, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.since, s.err
+}
+
+// isOutage reports whether an error says that there was no answer, or none for now.
+// After any other there is nothing to try again for.
+func isOutage(err error) bool {
+	var fault *driver.Fault
+	var mode *lease.ModeError
+	switch {
+	case err == nil, errors.Is(err, lease.ErrQueueFull), errors.As(err, &mode):
+		return false
+	case errors.As(err, &fault):
+		return fault.Kind == driver.Unavailable
+	}
+	return true
+}

@@ -1,0 +1,110 @@
+package runner
+
+import (
+	"os"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/internal/duration"
+)
+
+// Options are the flags of run.
+type Options struct {
+	Subcommand   string // which command they are of
+	nonblock     bool
+	Wait         time.Duration // 0: do not; forever
+	ConflictCode int           // exit code
+	skipOK       bool
+
+	flags.Sharing
+	TTL         time.Duration
+	holdAtLeast time.Duration
+	Owner       string
+	Labels      map[string]string
+	Note        string
+	showCommand bool
+
+	script     string // -c
+	grace      time.Duration
+	graceSet   bool // by a flag or by the configuration
+	maxRuntime time.Duration
+	onLost     lostAction
+	lostCode   int
+	signalMap  map[os.Signal]os.Signal
+	stdin      stdinSource
+	shell      bool
+	chronic    bool
+	reentrant  bool
+	noEnv      bool
+	noGuard    bool
+
+	retryStart    time.Duration
+	OnUnavailable UnavailableAction
+
+	progress   progressInterval
+	resultFile string
+	Warnings   []string
+}
+
+func NewOptions() Options {
+	o := Options{Subcommand: "run", ConflictCode: exit.Held, TTL: redlatch.DefaultTTL, grace: 5 * time.Second, retryStart: 10 * time.Second, lostCode: exit.Lost}
+	if err := o.onLost.Set("term"); err != nil {
+		panic(err)
+	}
+	return o
+}
+
+// minMargin is kept between the command's end and the lease's, beyond the grace: at least
+// that, and more of a longer lease. A machine under load takes its time to end a process.
+const minMargin = time.Second
+
+// margin is what this run keeps. The two renewals that may fail have their time before it.
+func (o *Options) margin() time.Duration {
+	return max(minMargin, min(o.TTL/10, o.TTL/3-o.grace))
+}
+
+// killMargin is what is left of the lease, at least, when the command is killed.
+func (o *Options) killMargin() time.Duration { return o.margin() / 2 }
+
+// validate refuses what cannot go together. given tells which flags are set.
+func (o *Options) validate(changed func(flag string) bool) error {
+	switch {
+	case o.nonblock && o.Wait != 0:
+		return exit.Usagef("--nonblock and --wait are mutually exclusive")
+	case o.skipOK && changed("conflict-exit-code") && o.ConflictCode != 0:
+		return exit.Usagef("--skip-ok and --conflict-exit-code %d are mutually exclusive", o.ConflictCode)
+	case o.holdAtLeast > 0 && (o.Shared || o.Slots > 0):
+		return exit.Usagef("--hold-at-least blocks all holders, so it cannot be used with --shared or --slots")
+	}
+	if o.skipOK {
+		o.ConflictCode = 0
+	}
+	return o.fitGrace()
+}
+
+// fitGrace ensures that two renewals can fail and the grace period still ends before the lease
+// does. It shrinks the default grace period and rejects an explicit one that does not fit.
+func (o *Options) fitGrace() error {
+	longest := (o.TTL/3 - minMargin).Truncate(time.Millisecond)
+	if !o.graceSet {
+		if o.TTL < 3*minMargin {
+			return exit.Usagef("--ttl %s is too short: use at least %s", duration.Exact(o.TTL), duration.Exact(3*minMargin))
+		}
+		o.grace = min(o.grace, longest)
+	}
+	if minimum := 3 * (o.grace + minMargin); o.TTL < minimum {
+		f := exit.Usagef("--ttl %s is too short for --grace %s: stopping the command in time after two failed renewals requires 3 x (%s + %s) = %s",
+			duration.Exact(o.TTL), duration.Exact(o.grace), duration.Exact(o.grace), duration.Exact(minMargin), duration.Exact(minimum))
+		f.Hint = "raise --ttl to " + duration.Exact(minimum) + " or more"
+		switch {
+		case longest > 0:
+			f.Hint += ", or lower --grace to " + duration.Exact(longest) + " or less"
+		case o.TTL >= 3*minMargin:
+			f.Hint += ", or lower --grace to 0s"
+		}
+		return f
+	}
+	return nil
+}

@@ -1,0 +1,122 @@
+package runner
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+)
+
+const runSchema = "redlatch.run/v1"
+
+// resultJSON is what became of a run, redlatch.run/v1. What is not known is null.
+type resultJSON struct {
+	Schema     string          `json:"schema"`
+	Name       string          `json:"name"`
+	Outcome    string          `json:"outcome"` // ran, held, wait_timeout, done, spent, lost, max_runtime, unavailable, unlocked_run, exec_failed, interrupted, failed
+	ExitCode   *int            `json:"exit_code"`
+	Signal     *string         `json:"signal"`
+	WaitMS     int64           `json:"wait_ms"`
+	HeldMS     int64           `json:"held_ms"`
+	Fence      *uint64         `json:"fence"`
+	Degraded   *string         `json:"degraded,omitempty"` // why it was locked on this host only
+	StartedAt  *view.Time      `json:"started_at"`
+	FinishedAt *view.Time      `json:"finished_at"`
+	Renewals   int64           `json:"renewals"`
+	Holder     *view.Holder    `json:"holder"`
+	Store      *string         `json:"store"`
+	Error      *exit.ErrorJSON `json:"error"`
+}
+
+// setOutcome fills in the outcome.
+func (r *resultJSON) setOutcome(f *exit.Error) {
+	if f == nil {
+		r.Holder = nil
+		if r.Outcome == "" {
+			r.Outcome = "ran"
+		}
+		return
+	}
+	e := f.JSON()
+	r.Error = &e
+	switch f.Kind {
+	case "held", "wait_timeout", "done", "spent", "lost", "max_runtime", "unavailable", "interrupted":
+		r.Outcome = f.Kind
+	case "not_found":
+		r.Outcome = "exec_failed"
+	default:
+		r.Outcome = "failed"
+	}
+	if f.Kind != "held" && f.Kind != "wait_timeout" {
+		r.Holder = nil
+	}
+}
+
+// resultFile is where the result goes: a file that is replaced in one step, so that who reads
+// it sees all of it or the one before; or what is no ordinary file (/dev/stderr, a FIFO),
+// which is written to.
+type resultFile struct {
+	path    string // links followed
+	special bool
+}
+
+// checkResultFile sees whether the result can be written there, before anything is run.
+func checkResultFile(path string) (resultFile, error) {
+	f := resultFile{path: path}
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		f.path = target
+	}
+	info, err := os.Stat(f.path)
+	switch {
+	case err == nil && info.IsDir():
+		return f, fmt.Errorf("%s is a directory", path)
+	case err == nil && (!info.Mode().IsRegular() || strings.HasPrefix(path, "/dev/")): // /dev/stderr is a file, behind 2>
+		f.path, f.special = path, true
+		return f, nil
+	}
+	probe, err := os.CreateTemp(filepath.Dir(f.path), ".redlatch-*")
+	if err != nil {
+		return f, err
+	}
+	_ = probe.Close()
+	return f, os.Remove(probe.Name())
+}
+
+func (f resultFile) write(r *resultJSON) error {
+	if f.special {
+		return f.writeSpecial(view.JSON(r) + "\n")
+	}
+	t, err := os.CreateTemp(filepath.Dir(f.path), ".redlatch-*")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(t.Name()) // not there any more if all goes well
+	_, err = t.WriteString(view.JSON(r) + "\n")
+	if closed := t.Close(); err == nil {
+		err = closed
+	}
+	if err != nil {
+		return err
+	}
+	return os.Rename(t.Name(), f.path)
+}
+
+// fifoTimeout is how long a FIFO may be full. The lock is released by then, and nothing else waits.
+const fifoTimeout = 5 * time.Second
+
+// writeSpecial writes to what may have no reader: that is an error, and nothing to wait for.
+func (f resultFile) writeSpecial(text string) error {
+	w, err := os.OpenFile(f.path, os.O_WRONLY|process.OpenNonblocking, 0)
+	if err != nil {
+		return err
+	}
+	defer w.Close()
+	_ = w.SetWriteDeadline(time.Now().Add(fifoTimeout)) // what cannot wait needs no deadline
+	_, err = w.WriteString(text)
+	return err
+}

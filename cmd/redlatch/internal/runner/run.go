@@ -1,0 +1,332 @@
+// Package runner acquires a lock, supervises a command while the lock is held, and releases it.
+package runner
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
+)
+
+// Run is one redlatch run, from the checks to the exit code.
+func Run(a *app.App, name string, argv []string, o *Options, p *period.Period, changed func(flag string) bool) error {
+	r := newJob(a, name, argv, o)
+	r.period = p
+	return r.finish(r.run(changed))
+}
+
+func newJob(a *app.App, name string, argv []string, o *Options) *job {
+	r := &job{
+		terminal: a.Stderr == os.Stderr && child.IsTerminal(2),
+		App:      a, o: o, name: name, signals: make(chan os.Signal, 32), renewed: make(chan struct{}, 1),
+		command: child.Command{Args: argv},
+		result:  resultJSON{Schema: runSchema, Name: name},
+	}
+	a.AllowMemory = true
+	a.UseAsyncStderr()
+	return r
+}
+
+// job is one redlatch run on its way.
+type job struct {
+	*app.App
+
+	terminal bool // messages go to one
+
+	period    *period.Period // once in it; nil: whenever
+	candidate bool           // it is a candidate of an election
+	resigning atomic.Bool    // which was told to end
+	o         *Options
+	name      string
+	store     *app.Store
+	locks     *redlatch.Locker
+	command   child.Command
+	signals   chan os.Signal
+
+	renewals atomic.Int64
+	renewed  chan struct{} // capacity 1
+	waiter   *waiter
+	outage   bool // it was told that the lock is not renewed
+	result   resultJSON
+	resultTo resultFile // no path: nowhere
+}
+
+// run checks everything that can be checked before, gets the lock, runs the command and
+// releases the lock.
+func (r *job) run(changed func(flag string) bool) error {
+	if err := r.prepare(changed); err != nil {
+		return err
+	}
+	inside, err := r.canReenter()
+	switch {
+	case err != nil:
+		return err
+	case inside:
+		r.Debugf("the enclosing run holds %s; not acquiring it again (--reentrant)", r.name)
+		return r.runAndRelease(nil)
+	}
+	return r.runLocked()
+}
+
+// prepare checks everything and opens the store.
+func (r *job) prepare(changed func(flag string) bool) error {
+	var err error
+	command := "redlatch " + r.o.Subcommand
+	if len(r.command.Args) > 0 {
+		if r.command.Path, err = child.Look(r.command.Args[0]); err != nil {
+			return err
+		}
+		command = filepath.Base(r.command.Args[0])
+	}
+	if r.o.resultFile != "" {
+		to, err := checkResultFile(r.o.resultFile)
+		if err != nil {
+			return exit.Usagef("--result-file: %v; nothing was run", err)
+		}
+		r.resultTo = to
+	}
+	if r.store, err = r.Open(); err != nil {
+		return err
+	}
+	r.result.Store = &r.store.Name
+	if r.store.TTL != 0 && !changed("ttl") {
+		r.o.TTL = r.store.TTL
+	}
+	if err := r.o.validate(changed); err != nil {
+		return err
+	}
+	if err := r.o.Sharing.Check(r.store.Features(), r.store.Name); err != nil {
+		return err
+	}
+	if r.o.OnUnavailable == UnavailableLocal {
+		if err := r.enableFallback(); err != nil {
+			return err
+		}
+	}
+	process.Notify(r.signals)
+	r.waiter = newWaiter(r)
+	if r.o.showCommand {
+		command = commandText(r.command.Args)
+	}
+	r.locks, err = redlatch.New(r.waiter.store, redlatch.Config{
+		Prefix:        r.store.Namespace,
+		Owner:         redlatch.Owner{Name: r.o.Owner, Command: command, Runner: r.runner()},
+		Observer:      redlatch.Observer{Renewed: r.onRenewal},
+		OnUnavailable: redlatch.Wait, // for how long is ours to say
+	})
+	return err
+}
+
+// runner is whose process ID others see beside the command's name: the lock is got before the
+// command has one.
+func (r *job) runner() string {
+	if len(r.command.Args) == 0 {
+		return ""
+	}
+	return "redlatch"
+}
+
+// onRenewal delays the renewals of nobody.
+func (r *job) onRenewal(redlatch.Event) {
+	r.renewals.Add(1)
+	select {
+	case r.renewed <- struct{}{}:
+	default:
+	}
+}
+
+// runLocked gets the lock, runs the command and releases the lock.
+func (r *job) runLocked() error {
+	began := time.Now()
+	held, err := r.acquire()
+	r.result.WaitMS = time.Since(began).Milliseconds()
+	if err != nil {
+		var f *exit.Error
+		if r.o.OnUnavailable == UnavailableRun && errors.As(err, &f) && f.Code == exit.Unavailable {
+			return r.runUnlocked(f)
+		}
+		return err
+	}
+	if r.waiter.reported {
+		r.Infof("acquired %s after %s, fence %d", r.name, duration.Format(time.Since(began)), held.Fence())
+	} else {
+		r.Debugf("acquired %s, fence %d", r.name, held.Fence())
+	}
+	r.warnDegraded(held)
+	ctx, cancel := context.WithTimeout(held.Context(), app.QueryTimeout)
+	defer cancel()
+	if err := r.period.Begin(ctx, r.locks, held); err != nil {
+		_ = r.release(held, nil) // nothing has run under it
+		return r.acquireError(err)
+	}
+	return r.runAndRelease(held)
+}
+
+// runUnlocked runs the command although there is no lock, as was asked for.
+func (r *job) runUnlocked(why *exit.Error) error {
+	r.Warnf("%s; running WITHOUT THE LOCK, so the job may also run elsewhere (--on-unavailable=run)", why.Message)
+	r.result.Outcome = "unlocked_run"
+	return r.runAndRelease(nil)
+}
+
+// runAndRelease runs the command under the lock and gives the lock back. held is nil if it runs
+// without.
+func (r *job) runAndRelease(held *redlatch.Held) (err error) {
+	r.command.Env = r.environment(held)
+	shown, err := r.redirectStdio()
+	if err != nil {
+		_ = r.release(held, nil)
+		return err
+	}
+	defer func() {
+		shown(err != nil || r.ExitCode != 0)
+		if r.o.chronic && err == nil && r.ExitCode != 0 && !r.JSON {
+			r.Log("error", r.exitText()) // it may have printed nothing, and cron mails what is printed
+		}
+	}()
+	if held != nil {
+		r.result.Fence = new(held.Fence())
+	}
+	began := time.Now()
+	r.result.StartedAt = &view.Time{Time: began}
+	s, err := r.supervise(held)
+	if s == nil {
+		_ = r.release(held, nil) // nothing has run under it
+		return err
+	}
+	code := s.code
+	if !s.abandoned {
+		if code != child.CodeUnknown {
+			r.result.ExitCode = &code
+		}
+		if s.signal != "" {
+			r.result.Signal = &s.signal
+		}
+	}
+	r.result.FinishedAt = &view.Time{Time: time.Now()}
+	record := r.period.Record(held, began, code, err != nil || s.abandoned)
+	lost := r.release(held, record)
+	if !s.warned {
+		r.result.HeldMS = time.Since(began).Milliseconds()
+	}
+	if record == nil {
+		r.recordFailure(held, began, code, err)
+	}
+	switch {
+	case err != nil:
+		return err
+	case lost != nil && !s.warned:
+		// Found only now: the command has ended by itself, but somebody else may have
+		// worked beside it.
+		return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + r.name + ": " + lost.Loss.String() +
+			"; detected at release, after the command exited with code " + strconv.Itoa(code)}
+	case code == child.CodeUnknown:
+		return exit.Internalf("the guard was killed as the command exited, so the exit code is unknown")
+	}
+	r.ExitCode = code
+	return nil
+}
+
+// supervise runs the command and returns when nobody of it is alive. The error says why it was
+// stopped; without a supervisor, why it was not started.
+func (r *job) supervise(held *redlatch.Held) (*supervisor, error) {
+	began := time.Now()
+	c, err := r.start(held)
+	if err != nil {
+		return nil, err
+	}
+	process.NotifyStop(r.signals)
+	r.Debugf("started pid %d", c.PID())
+	s := &supervisor{job: r, held: held, child: c, began: began}
+	err = s.wait()
+	c.Close()
+	if !s.abandoned {
+		s.code, s.signal = c.Code()
+	}
+	return s, err
+}
+
+// start starts the command, and the guard between it and us.
+func (r *job) start(held *redlatch.Held) (*child.Child, error) {
+	if r.o.noGuard || !child.HasGuard {
+		return child.Start(r.command)
+	}
+	r.command.Guard = &child.Orders{Grace: r.o.grace, Signal: r.o.onLost.stopSignal()}
+	if held != nil && !r.o.onLost.warn {
+		r.command.Guard.Left = func() time.Duration { return time.Until(held.Until()) - r.o.killMargin() }
+	}
+	if r.store.Files != nil && held != nil {
+		keep, err := r.store.Files.Lifeline()
+		if err != nil {
+			return nil, exit.Internalf("cannot pass the lock file to the guard: %v; nothing was run", err)
+		}
+		defer keep.Close()
+		r.command.Guard.Keep = keep
+	}
+	c, err := child.Start(r.command)
+	var cannot *child.CannotRunError
+	if err != nil && !errors.As(err, &cannot) {
+		f := exit.Internalf("%v; nothing was run", err)
+		f.Hint = "use --no-guard to run without the guard"
+		return nil, f
+	}
+	return c, err
+}
+
+// finish ends what goes on in the background, such as the withdrawal of a claim, and
+// writes the result. It does not wait long: a store that is away must not keep a
+// program that was told to end, and the claim ends with its lease.
+func (r *job) finish(err error) error {
+	if r.locks != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		_ = r.locks.Close(ctx) // what is left of it then is said above
+	}
+	if r.store != nil {
+		r.store.Shutdown()
+	}
+	var f *exit.Error
+	if err != nil {
+		f = diagnose.Explain(err)
+	}
+	r.result.Renewals = r.renewals.Load()
+	r.result.setOutcome(f)
+	if r.resultTo.path != "" {
+		if err := r.resultTo.write(&r.result); err != nil {
+			r.Warnf("--result-file: %v", err)
+		}
+	}
+	if f == nil {
+		if r.JSON {
+			r.PrintJSON(r.Stderr, r.result)
+		}
+		return nil
+	}
+	if r.JSON {
+		r.PrintJSON(r.Stderr, r.result)
+		f.Reported = true
+	}
+	if f.Kind == "lost" {
+		f.Code = r.o.lostCode
+	}
+	if f.Kind == "done" || f.Kind == "spent" {
+		f.Reported = f.Reported || r.Quiet
+	}
+	if f.Kind == "held" || f.Kind == "wait_timeout" {
+		f = &exit.Error{Code: r.o.ConflictCode, Kind: f.Kind, Message: f.Message, Hint: f.Hint, Reported: f.Reported || r.Quiet}
+	}
+	return f
+}

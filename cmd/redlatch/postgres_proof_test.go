@@ -1,5 +1,0 @@
-//go:build unix && proof
-
-package main
-
-func init() { further["postgres"] = postgresURL }
