@@ -1,5 +1,5 @@
-// Package drivertest is the specification of [driver.Store] in code. Every store runs
-// it, on a real service:
+// Package drivertest is the conformance suite for [driver.Store]. Every store runs it against a
+// real server:
 //
 //	func TestConformance(t *testing.T) {
 //		drivertest.Run(t, "redisstore", func(t *testing.T) func() driver.Store {
@@ -8,19 +8,19 @@
 //		})
 //	}
 //
-// A store in memory uses [RunInBubble], where leases end in no time.
+// An in-memory store uses [RunInBubble], which runs in virtual time.
 //
-// A store has no say in what is asked of it but through its Features, which stand in a
-// table here: what a store cannot do it refuses, and that is tested instead.
+// A store's Features select the tests that apply to it, and must match testdata/features.golden.
+// The suite checks that the store rejects requests for features that it lacks.
 //
-// No subject judges the speed of the machine or of the service. A hold that must live has a
-// lease of minutes. Where a lease is to end, its subject knows when it was sent: if the machine
-// stood still for longer than that, the subject is played again with a longer one. So is one that
-// finds something wrong while the machine or the service stood still for seconds, up to three times.
+// No test depends on the speed of the machine or the server. Holds that must survive have leases of
+// several minutes. If the machine stalls for the whole of a short lease, the test is repeated with
+// a longer one. A test that fails while the machine or the server is stalled is repeated up to
+// three times.
 //
 // A store that wraps another one also runs [CheckWrapper].
 //
-// For tests of what lies above stores there is [Faulty].
+// To test code that uses a store, see [Faulty].
 package drivertest
 
 import (
@@ -38,45 +38,43 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Run holds a store against the specification.
+// Run runs the conformance suite.
 //
-// name is the store's line in the table of features. service is called once, with the
-// outer test; it starts the service and returns a function that opens one more client
-// process's view of it, which is called often and from several goroutines. Run closes
-// the Stores, service cleans up the rest with t.Cleanup. The service may have other
-// users: every test uses names of its own.
+// name selects the store's row in the feature table. service is called once, with the outer test,
+// to start the server. It returns a function that opens a Store as a separate client process would,
+// and that must be safe for concurrent use. Run closes the Stores; service releases everything else
+// with t.Cleanup. The server may be shared, because every test uses unique lock names.
 //
-// The environment variable DRIVERTEST_SEED repeats the random parts of a run.
+// Set the environment variable DRIVERTEST_SEED to reproduce the random choices of a run.
 func Run(t *testing.T, name string, service func(t *testing.T) func() driver.Store) {
 	open := service(t)
-	run(t, name, open, func(t *testing.T, play func(T, func() driver.Store)) {
-		playAwake(t, func(t T) { play(t, open) })
+	run(t, name, open, func(t *testing.T, body func(T, func() driver.Store)) {
+		retryAfterStall(t, func(t T) { body(t, open) })
 	})
 }
 
-// RunInBubble is Run for a store that needs no process and no network: each subject plays in a
-// bubble of testing/synctest, where waiting takes no time and a busy machine changes nothing.
-// service is called in each bubble, and once outside; what it starts must end when the Stores
-// are closed.
+// RunInBubble is like [Run], for a store that needs no other process and no network. Each test runs
+// in virtual time, in a [testing/synctest] bubble. service is called in each bubble and once
+// outside. Any goroutines that it starts must exit when the Stores are closed.
 func RunInBubble(t *testing.T, name string, service func(t *testing.T) func() driver.Store) {
-	run(t, name, service(t), func(t *testing.T, play func(T, func() driver.Store)) {
-		synctest.Test(t, func(t *testing.T) { play(t, service(t)) })
+	run(t, name, service(t), func(t *testing.T, body func(T, func() driver.Store)) {
+		synctest.Test(t, func(t *testing.T) { body(t, service(t)) })
 	})
 }
 
-// run plays each subject as within does, which is given the function that plays it.
-func run(t *testing.T, name string, open func() driver.Store, within func(t *testing.T, play func(T, func() driver.Store))) {
+// run starts a subtest for each applicable test case and passes its body to within.
+func run(t *testing.T, name string, open func() driver.Store, within func(t *testing.T, body func(T, func() driver.Store))) {
 	store := open()
 	features := store.Features()
 	if err := store.Close(); err != nil {
 		t.Errorf("close: %v", err)
 	}
-	t.Run("features/are those of the table", func(t *testing.T) { checkTable(t, name, features) })
+	t.Run("features/match the table", func(t *testing.T) { checkTable(t, name, features) })
 	seed := newSeed(t)
-	for _, s := range subjects(features) {
-		t.Run(s.file+"/"+s.says, func(t *testing.T) {
+	for _, s := range testCases(features) {
+		t.Run(s.file+"/"+s.title, func(t *testing.T) {
 			t.Parallel()
-			within(t, func(t T, open func() driver.Store) { s.play(newWorld(t, open, features, seed)) })
+			within(t, func(t T, open func() driver.Store) { s.run(newFixture(t, open, features, seed)) })
 		})
 	}
 }
@@ -93,8 +91,8 @@ func newSeed(t *testing.T) uint64 {
 	return seed
 }
 
-// T is what a subject needs of a *testing.T. It is that narrow so that this package's
-// own tests can stand in for it and see that a broken store fails.
+// T is the subset of [testing.T] that the suite uses. This package's own tests implement it to
+// check that defective stores fail.
 type T interface {
 	Helper()
 	Cleanup(f func())
@@ -103,19 +101,19 @@ type T interface {
 	Fatalf(format string, args ...any)
 }
 
-// subject is one thing that is said about stores.
-type subject struct {
+// A testCase checks one requirement.
+type testCase struct {
 	file  string
-	says  string // a sentence
-	play  func(w *world)
-	needs func(f driver.Features) bool // nil: every store
+	title string
+	run   func(w *fixture)
+	needs func(f driver.Features) bool // nil if the case applies to every store
 }
 
-// subjects returns those that apply.
-func subjects(f driver.Features) []subject {
-	all := slices.Concat(queueSubjects, waitSubjects, expirySubjects, fenceSubjects, sealSubjects,
-		cancelSubjects, shareSubjects, inspectSubjects, faultSubjects, modelSubjects)
-	return slices.DeleteFunc(all, func(s subject) bool { return s.needs != nil && !s.needs(f) })
+// testCases returns the cases that apply to a store with the given features.
+func testCases(f driver.Features) []testCase {
+	all := slices.Concat(queueCases, waitCases, expiryCases, fenceCases, sealCases,
+		cancelCases, shareCases, inspectCases, faultCases, modelCases)
+	return slices.DeleteFunc(all, func(s testCase) bool { return s.needs != nil && !s.needs(f) })
 }
 
 func has(modes ...lease.Mode) func(driver.Features) bool {
@@ -132,58 +130,59 @@ func seals(f driver.Features) bool  { return f.Seal }
 func queues(f driver.Features) bool { return f.FIFO }
 
 const (
-	// long outlasts every test, also on a machine that stands still for minutes.
+	// long is a TTL that outlasts every test, even if the machine stalls for minutes.
 	long = 10 * time.Minute
 
-	// short is a lease that a test sees end, where the store grants one that short: see [world.short].
+	// short is a TTL whose expiry a test waits for. See [fixture.short].
 	short = 400 * time.Millisecond
 
-	// patience is how long a test waits for what should happen at once. Only a hang reaches it.
-	patience = time.Minute
+	// hangTimeout limits the wait for an event that should be immediate.
+	hangTimeout = time.Minute
 )
 
-// world is one subject's own: its names, its processes, its dice.
-type world struct {
+// A fixture holds the lock names, clients and random source of one test case.
+type fixture struct {
 	T
 	features driver.Features
 	seed     uint64
 	rand     *rand.Rand
 	open     func() driver.Store
-	tag      string // in every name of this world
+	tag      string // part of every lock name
 
-	// short is a lease that a test sees end. No test needs it alive: see [world.outlast].
+	// short is at least the store's minimum TTL. No test relies on such a lease surviving: see
+	// [fixture.withShortTTL].
 	short time.Duration
 
-	took func(time.Duration) // is told how long a call has taken
+	took func(time.Duration) // records the duration of a call
 }
 
-func newWorld(t T, open func() driver.Store, f driver.Features, seed uint64) *world {
-	w := &world{
+func newFixture(t T, open func() driver.Store, f driver.Features, seed uint64) *fixture {
+	w := &fixture{
 		T: t, features: f, seed: seed, rand: rand.New(rand.NewPCG(seed, 0)), open: open,
 		tag: lease.NewID()[:8], short: max(short, f.MinTTL), took: func(time.Duration) {},
 	}
-	if s, ok := t.(*stage); ok {
+	if s, ok := t.(*attempt); ok {
 		w.took = s.took
 	}
 	return w
 }
 
-func (w *world) Errorf(format string, args ...any) {
+func (w *fixture) Errorf(format string, args ...any) {
 	w.Helper()
 	w.T.Errorf("%s (seed %d)", fmt.Sprintf(format, args...), w.seed)
 }
 
-func (w *world) Fatalf(format string, args ...any) {
+func (w *fixture) Fatalf(format string, args ...any) {
 	w.Helper()
 	w.T.Fatalf("%s (seed %d)", fmt.Sprintf(format, args...), w.seed)
 }
 
-// name is the lock's that most subjects are about.
-func (w *world) name() string { return "test/" + w.tag }
+// name returns the test's main lock name.
+func (w *fixture) name() string { return "test/" + w.tag }
 
-// claim is a new claim. The IDs are no part of what a seed repeats: a service may
-// remember those of the run before.
-func (w *world) claim(changes ...func(c *lease.Claim)) lease.Claim {
+// claim returns a new claim. Its ID does not depend on the seed, because the server may still have
+// the IDs of a previous run.
+func (w *fixture) claim(changes ...func(c *lease.Claim)) lease.Claim {
 	c := lease.Claim{ID: lease.NewID(), TTL: long, Owner: lease.Owner{Name: "drivertest", PID: 42}}
 	for _, change := range changes {
 		change(&c)
@@ -199,33 +198,33 @@ func permits(need, slots int) func(*lease.Claim) {
 	return func(c *lease.Claim) { c.Mode, c.Need, c.Slots = lease.Permit, need, slots }
 }
 
-// outlast plays f, which sees a lease of that length end. f reports false if the machine stood
-// still for the whole lease, so that nothing was seen: then it is played again with twice the
-// length, on other names.
-func (w *world) outlast(lasting time.Duration, f func(lasting time.Duration) (seen bool)) {
-	for !f(lasting) {
-		lasting *= 2
+// withShortTTL calls f, which observes the expiry of a lease with the given TTL. f returns false if
+// the machine stalled for the whole lease, and is then called again with twice the TTL and new
+// names.
+func (w *fixture) withShortTTL(duration time.Duration, f func(duration time.Duration) (seen bool)) {
+	for !f(duration) {
+		duration *= 2
 		w.tag = lease.NewID()[:8]
 	}
 }
 
-// eventually looks until f is content, and fails with what f last found wrong.
-func (w *world) eventually(f func() error) {
+// eventually polls f until it returns nil. On timeout, it fails the test with the last error.
+func (w *fixture) eventually(f func() error) {
 	w.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(hangTimeout)
 	for {
 		err := f()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			w.Fatalf("after %v still: %v", patience, err)
+			w.Fatalf("timed out after %v: %v", hangTimeout, err)
 		}
 		pause(w.Context(), 5*time.Millisecond)
 	}
 }
 
-// pause is the time between two looks.
+// pause sleeps for d or until ctx is done.
 func pause(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -235,12 +234,12 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// all runs the functions at once and returns when they have.
+// all runs the functions concurrently and waits for them.
 func all(fs ...func()) {
 	done := make(chan struct{}, len(fs))
 	for _, f := range fs {
 		go func() {
-			defer func() { done <- struct{}{} }() // also after a Fatalf in it
+			defer func() { done <- struct{}{} }() // runs even if f calls Fatalf
 			f()
 		}()
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// recorder stands in for a *testing.T. It is used by one subject, which runs in a
-// goroutine of its own.
+// A recorder is a T that collects the failures of one test case, which must run in its own
+// goroutine.
 type recorder struct {
 	ctx context.Context
 
@@ -49,9 +49,9 @@ func (r *recorder) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// verdict runs the suite, or the subjects of one file, and returns what it finds wrong,
-// by subject. They run all at once in a bubble, so that their waiting takes no time.
-func verdict(t *testing.T, seed uint64, file string, open func() driver.Store) map[string][]string {
+// runSuite runs all test cases, or those of one file, concurrently in virtual time. It returns the
+// failures by test case.
+func runSuite(t *testing.T, seed uint64, file string, open func() driver.Store) map[string][]string {
 	t.Helper()
 	found := make(map[string][]string)
 	synctest.Test(t, func(t *testing.T) {
@@ -60,20 +60,20 @@ func verdict(t *testing.T, seed uint64, file string, open func() driver.Store) m
 		defer cancel()
 		var mu sync.Mutex
 		var work sync.WaitGroup
-		for _, s := range subjects(features) {
+		for _, s := range testCases(features) {
 			if file != "" && s.file != file {
 				continue
 			}
 			work.Go(func() {
 				r := &recorder{ctx: ctx}
-				all(func() { s.play(newWorld(r, open, features, seed)) })
+				all(func() { s.run(newFixture(r, open, features, seed)) })
 				for i := len(r.cleanup) - 1; i >= 0; i-- {
 					all(r.cleanup[i])
 				}
 				mu.Lock()
 				defer mu.Unlock()
 				if len(r.faults) > 0 {
-					found[s.file+": "+s.says] = r.faults
+					found[s.file+": "+s.title] = r.faults
 				}
 			})
 		}
@@ -82,40 +82,40 @@ func verdict(t *testing.T, seed uint64, file string, open func() driver.Store) m
 	return found
 }
 
-// toy is a store over lease.Queue that polls. Each of its rules can be broken.
-type toy struct {
+// A fakeStore is a polling store built on lease.Queue, with optional defects.
+type fakeStore struct {
 	driver.Notices
 
-	mu     sync.Mutex
-	names  map[string]*lease.Queue
-	breaks breaks
-	born   time.Time
-	nodeID string
+	mu      sync.Mutex
+	names   map[string]*lease.Queue
+	defects defects
+	started time.Time
+	nodeID  string
 }
 
-// breaks is how a toy is wrong. A nil func is right.
-type breaks struct {
-	name  func(name string) string
-	join  func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error)
-	renew func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing
-	leave func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing
-	look  func(q *lease.Queue, now time.Time) // before each move
-	after func(q *lease.Queue, st *lease.Standing)
-	wait  func(ctx context.Context, changed bool) bool // reports whether to answer
-	list  func(names []string) []string
-	out   func(out []driver.Outcome)
-	min   time.Duration
-	mute  bool // tells nobody of a break
-	node  func(n *lease.Node)
+// defects overrides parts of a fakeStore. The zero value is a correct store.
+type defects struct {
+	name   func(name string) string
+	join   func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error)
+	renew  func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing
+	leave  func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing
+	before func(q *lease.Queue, now time.Time) // called before each operation
+	after  func(q *lease.Queue, st *lease.Standing)
+	wait   func(ctx context.Context, changed bool) bool // reports whether Wait returns
+	list   func(names []string) []string
+	out    func(out []driver.Outcome)
+	min    time.Duration
+	mute   bool // sends no break notices
+	node   func(n *lease.Node)
 }
 
-func newToy(b breaks) *toy {
-	return &toy{names: make(map[string]*lease.Queue), breaks: b, nodeID: lease.NewID()}
+func newFakeStore(b defects) *fakeStore {
+	return &fakeStore{names: make(map[string]*lease.Queue), defects: b, nodeID: lease.NewID()}
 }
 
-func (s *toy) queue(name string) (*lease.Queue, time.Time) {
-	if s.breaks.name != nil {
-		name = s.breaks.name(name)
+func (s *fakeStore) queue(name string) (*lease.Queue, time.Time) {
+	if s.defects.name != nil {
+		name = s.defects.name(name)
 	}
 	q := s.names[name]
 	if q == nil {
@@ -123,18 +123,18 @@ func (s *toy) queue(name string) (*lease.Queue, time.Time) {
 		s.names[name] = q
 	}
 	now := time.Now()
-	if s.born.IsZero() {
-		s.born = now
+	if s.started.IsZero() {
+		s.started = now
 	}
-	if s.breaks.look != nil {
-		s.breaks.look(q, now)
+	if s.defects.before != nil {
+		s.defects.before(q, now)
 	}
 	return q, now
 }
 
-func (s *toy) date(q *lease.Queue, st lease.Standing, asked time.Time) lease.Standing {
-	if s.breaks.after != nil {
-		s.breaks.after(q, &st)
+func (s *fakeStore) date(q *lease.Queue, st lease.Standing, asked time.Time) lease.Standing {
+	if s.defects.after != nil {
+		s.defects.after(q, &st)
 	}
 	st.Asked = lease.Instant(asked.UnixNano())
 	st.Rev = st.Ticket<<4 | uint64(st.State)<<1 | 1
@@ -144,12 +144,12 @@ func (s *toy) date(q *lease.Queue, st lease.Standing, asked time.Time) lease.Sta
 	return st
 }
 
-func (s *toy) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+func (s *fakeStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	asked := time.Now()
 	if ctx.Err() != nil {
 		return lease.Standing{}, ctx.Err()
 	}
-	if c.TTL < 10*time.Millisecond-s.breaks.min {
+	if c.TTL < 10*time.Millisecond-s.defects.min {
 		return lease.Standing{}, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("too short")}
 	}
 	s.mu.Lock()
@@ -157,8 +157,8 @@ func (s *toy) Join(ctx context.Context, name string, c lease.Claim) (lease.Stand
 
 	q, now := s.queue(name)
 	join := (*lease.Queue).Join
-	if s.breaks.join != nil {
-		join = s.breaks.join
+	if s.defects.join != nil {
+		join = s.defects.join
 	}
 	st, err := join(q, c, now)
 	if err != nil {
@@ -170,7 +170,7 @@ func (s *toy) Join(ctx context.Context, name string, c lease.Claim) (lease.Stand
 	return s.date(q, st, asked), nil
 }
 
-func (s *toy) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+func (s *fakeStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	asked := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -182,20 +182,20 @@ func (s *toy) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 		}
 		q, now := s.queue(r.Name)
 		var st lease.Standing
-		if s.breaks.renew != nil {
-			st = s.breaks.renew(q, r, now)
+		if s.defects.renew != nil {
+			st = s.defects.renew(q, r, now)
 		} else {
 			st = q.Renew(r.Token.ID, r.Token.Ticket, r.TTL, r.Fence, now)
 		}
 		out[i].Standing = s.date(q, st, asked)
 	}
-	if s.breaks.out != nil {
-		s.breaks.out(out)
+	if s.defects.out != nil {
+		s.defects.out(out)
 	}
 	return out
 }
 
-func (s *toy) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+func (s *fakeStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	asked := time.Now()
 	if ctx.Err() != nil {
 		return lease.Standing{}, ctx.Err()
@@ -205,20 +205,20 @@ func (s *toy) Leave(ctx context.Context, name, id string, ticket uint64, seal le
 
 	q, now := s.queue(name)
 	leave := (*lease.Queue).Leave
-	if s.breaks.leave != nil {
-		leave = s.breaks.leave
+	if s.defects.leave != nil {
+		leave = s.defects.leave
 	}
 	st := leave(q, id, ticket, seal, now)
-	if st.State == lease.Held && seal.By != "" && !s.breaks.mute {
+	if st.State == lease.Held && seal.By != "" && !s.defects.mute {
 		s.Tell(driver.Notice{Name: name, ID: id, Seal: seal})
 	}
 	return s.date(q, st, asked), nil
 }
 
-func (s *toy) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+func (s *fakeStore) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	answer := func(_ context.Context, changed bool) bool { return changed }
-	if s.breaks.wait != nil {
-		answer = s.breaks.wait
+	if s.defects.wait != nil {
+		answer = s.defects.wait
 	}
 	for ctx.Err() == nil {
 		st := s.standing(name, id)
@@ -230,7 +230,7 @@ func (s *toy) Wait(ctx context.Context, name, id string, rev uint64) (lease.Stan
 	return lease.Standing{}, ctx.Err()
 }
 
-func (s *toy) standing(name, id string) lease.Standing {
+func (s *fakeStore) standing(name, id string) lease.Standing {
 	asked := time.Now()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -239,7 +239,7 @@ func (s *toy) standing(name, id string) lease.Standing {
 	return s.date(q, q.Standing(id, now), asked)
 }
 
-func (s *toy) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+func (s *fakeStore) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if ctx.Err() != nil {
 		return lease.Queue{}, ctx.Err()
 	}
@@ -253,7 +253,7 @@ func (s *toy) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	return c, nil
 }
 
-func (s *toy) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
+func (s *fakeStore) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		s.mu.Lock()
 		var names []string
@@ -263,8 +263,8 @@ func (s *toy) Names(ctx context.Context, prefix string) iter.Seq2[string, error]
 			}
 		}
 		s.mu.Unlock()
-		if s.breaks.list != nil {
-			names = s.breaks.list(names)
+		if s.defects.list != nil {
+			names = s.defects.list(names)
 		}
 		if ctx.Err() != nil {
 			yield("", ctx.Err())
@@ -278,7 +278,7 @@ func (s *toy) Names(ctx context.Context, prefix string) iter.Seq2[string, error]
 	}
 }
 
-func (s *toy) Node(context.Context) (lease.Node, error) {
+func (s *fakeStore) Node(context.Context) (lease.Node, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -286,51 +286,51 @@ func (s *toy) Node(context.Context) (lease.Node, error) {
 	return s.self(now), nil
 }
 
-func (s *toy) self(now time.Time) lease.Node {
-	n := lease.Node{ID: s.nodeID, Uptime: now.Sub(s.born), Clock: now}
-	if s.breaks.node != nil {
-		s.breaks.node(&n)
+func (s *fakeStore) self(now time.Time) lease.Node {
+	n := lease.Node{ID: s.nodeID, Uptime: now.Sub(s.started), Clock: now}
+	if s.defects.node != nil {
+		s.defects.node(&n)
 	}
 	return n
 }
 
-// Features says Push also for the toy's waiters: it polls as fast as others push.
-func (s *toy) Features() driver.Features { return memstore.New().Features() }
+// Features reports Push, because the store polls fast enough to pass those tests.
+func (s *fakeStore) Features() driver.Features { return memstore.New().Features() }
 
-func (s *toy) Close() error { return nil }
+func (s *fakeStore) Close() error { return nil }
 
 func TestARightStorePasses(t *testing.T) {
 	const seed = 7
 	mem := new(memstore.Store)
 	for name, open := range map[string]func() driver.Store{
 		"memstore": func() driver.Store { return mem },
-		"the toy":  opener(newToy(breaks{})),
+		"fake":     opener(newFakeStore(defects{})),
 	} {
-		for subject, faults := range verdict(t, seed, "", open) {
-			t.Errorf("%s (seed %d), %s:\n%s", name, seed, subject, strings.Join(faults, "\n"))
+		for title, faults := range runSuite(t, seed, "", open) {
+			t.Errorf("%s (seed %d), %s:\n%s", name, seed, title, strings.Join(faults, "\n"))
 		}
 	}
 }
 
 func opener(s driver.Store) func() driver.Store { return func() driver.Store { return s } }
 
-// Each of these stores breaks one rule, as some lock library does, and must not pass.
-// by is the file whose subjects must notice, whoever else would.
+// Each store has one defect that occurs in some lock library. The test cases in the named file must
+// detect it.
 func TestABrokenStoreIsFound(t *testing.T) {
-	unnoticed := make(map[turn]bool) // tickets that were last answered as waiting
+	unnoticed := make(map[turn]bool) // tickets that were last reported as waiting
 	tests := []struct {
 		store string
 		by    string
-		b     breaks
+		b     defects
 	}{
-		{"grants whoever asks last", "queue", breaks{after: func(q *lease.Queue, _ *lease.Standing) {
-			for i := 1; i+1 < len(q.Claims); i++ { // the waiters, backwards
+		{"grants in reverse order", "queue", defects{after: func(q *lease.Queue, _ *lease.Standing) {
+			for i := 1; i+1 < len(q.Claims); i++ { // reverse the waiters
 				if q.Claims[i].Ticket < q.Claims[i+1].Ticket && !q.Claims[i].Held() {
 					q.Claims[i], q.Claims[i+1] = q.Claims[i+1], q.Claims[i]
 				}
 			}
 		}}},
-		{"lets those who do not wait steal", "queue", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"lets NoWait claims steal the lock", "queue", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			st, err := q.Join(c, now)
 			if st.State == lease.Busy && c.NoWait && st.Holder != nil {
 				q.Leave(st.Holder.ID, 0, lease.Seal{}, now)
@@ -339,7 +339,7 @@ func TestABrokenStoreIsFound(t *testing.T) {
 			}
 			return st, err
 		}}},
-		{"lets readers pass a writer that waits", "share", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"lets readers pass a writer that waits", "share", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			st, err := q.Join(c, now)
 			if hs := q.Holders(); c.Mode == lease.Shared && st.State == lease.Waiting && len(hs) > 0 && hs[0].Mode == lease.Shared {
 				last := len(q.Claims) - 1
@@ -350,11 +350,11 @@ func TestABrokenStoreIsFound(t *testing.T) {
 			}
 			return st, err
 		}}},
-		{"queues those who do not wait", "queue", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"queues NoWait claims", "queue", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			c.NoWait = false
 			return q.Join(c, now)
 		}}},
-		{"takes each join for a new claim", "queue", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"treats a repeated join as a new claim", "queue", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			q.Advance(now)
 			for i, e := range q.Claims {
 				if e.ID == c.ID {
@@ -364,57 +364,57 @@ func TestABrokenStoreIsFound(t *testing.T) {
 			}
 			return q.Join(c, now)
 		}}},
-		{"counts no waiters", "queue", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"ignores MaxWaiters", "queue", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			c.MaxWaiters = 0
 			return q.Join(c, now)
 		}}},
-		{"cuts names at a brace", "queue", breaks{name: func(name string) string { return strings.NewReplacer("{", "", "}", "").Replace(name) }}},
-		{"does not tell capital letters from small ones", "queue", breaks{name: strings.ToLower}},
-		{"names nobody", "queue", breaks{after: func(_ *lease.Queue, st *lease.Standing) { st.Holder = nil }}},
-		{"sleeps through a change", "wait", breaks{wait: func(ctx context.Context, changed bool) bool {
+		{"strips braces from names", "queue", defects{name: func(name string) string { return strings.NewReplacer("{", "", "}", "").Replace(name) }}},
+		{"ignores the case of names", "queue", defects{name: strings.ToLower}},
+		{"omits the holder", "queue", defects{after: func(_ *lease.Queue, st *lease.Standing) { st.Holder = nil }}},
+		{"misses wake-ups", "wait", defects{wait: func(ctx context.Context, changed bool) bool {
 			if !changed {
 				pause(ctx, time.Hour)
 			}
 			return changed
 		}}},
-		{"answers all the time", "wait", breaks{wait: func(ctx context.Context, _ bool) bool {
-			pause(ctx, time.Millisecond) // or time in the bubble stands still
+		{"returns from Wait without a change", "wait", defects{wait: func(ctx context.Context, _ bool) bool {
+			pause(ctx, time.Millisecond) // lets virtual time advance
 			return true
 		}}},
-		{"does not look at its ctx", "wait", breaks{wait: func(ctx context.Context, changed bool) bool {
+		{"ignores cancellation", "wait", defects{wait: func(ctx context.Context, changed bool) bool {
 			if !changed {
 				pause(context.Background(), time.Hour)
 			}
 			return changed
 		}}},
-		{"ends a lease early", "expiry", breaks{look: func(q *lease.Queue, now time.Time) {
+		{"ends a lease early", "expiry", defects{before: func(q *lease.Queue, now time.Time) {
 			q.Claims = slices.DeleteFunc(q.Claims, func(e lease.Entry) bool { return e.Expires.Sub(now) < short/10 })
 		}}},
-		{"never ends a lease", "expiry", breaks{look: func(q *lease.Queue, _ time.Time) {
+		{"never ends a lease", "expiry", defects{before: func(q *lease.Queue, _ time.Time) {
 			for i := range q.Claims {
 				q.Claims[i].Expires = q.Claims[i].Expires.Add(time.Hour)
 			}
 		}}},
-		{"revives what is gone", "expiry", breaks{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
+		{"revives expired claims", "expiry", defects{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
 			st := q.Renew(r.Token.ID, r.Token.Ticket, r.TTL, r.Fence, now)
 			if st.State == lease.Gone && len(q.Claims) == 0 {
 				st, _ = q.Join(lease.Claim{ID: r.Token.ID, TTL: r.TTL}, now)
 			}
 			return st
 		}}},
-		{"renews without comparing tickets", "expiry", breaks{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
+		{"renews without comparing tickets", "expiry", defects{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
 			return q.Renew(r.Token.ID, 0, r.TTL, r.Fence, now)
 		}}},
-		{"renews whoever holds", "expiry", breaks{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
+		{"renews any holder", "expiry", defects{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
 			if q.Advance(now); len(q.Claims) > 0 {
 				return q.Renew(q.Claims[0].ID, 0, r.TTL, r.Fence, now)
 			}
 			return lease.Standing{}
 		}}},
-		{"does not renew", "expiry", breaks{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
+		{"does not renew", "expiry", defects{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
 			return q.Renew(r.Token.ID, r.Token.Ticket, 0, r.Fence, now)
 		}}},
-		{"shortens by a renewal", "expiry", breaks{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
+		{"shortens the lease on renewal", "expiry", defects{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
 			q.Renew(r.Token.ID, r.Token.Ticket, 0, r.Fence, now)
 			for i, e := range q.Claims {
 				if e.ID == r.Token.ID && e.Ticket == r.Token.Ticket {
@@ -423,7 +423,7 @@ func TestABrokenStoreIsFound(t *testing.T) {
 			}
 			return q.Renew(r.Token.ID, r.Token.Ticket, r.TTL, r.Fence, now)
 		}}},
-		{"shortens by a second join", "expiry", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"shortens the lease on a repeated join", "expiry", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			q.Advance(now)
 			for i, e := range q.Claims {
 				if e.ID == c.ID {
@@ -432,13 +432,13 @@ func TestABrokenStoreIsFound(t *testing.T) {
 			}
 			return q.Join(c, now)
 		}}},
-		{"takes any TTL", "expiry", breaks{min: time.Minute}},
-		{"answers renewals out of order", "expiry", breaks{out: func(out []driver.Outcome) {
+		{"accepts any TTL", "expiry", defects{min: time.Minute}},
+		{"returns renewal outcomes out of order", "expiry", defects{out: func(out []driver.Outcome) {
 			for i := 0; i+1 < len(out); i += 2 {
 				out[i], out[i+1] = out[i+1], out[i]
 			}
 		}}},
-		{"draws the same ticket again", "fence", breaks{after: func(q *lease.Queue, _ *lease.Standing) {
+		{"reuses tickets", "fence", defects{after: func(q *lease.Queue, _ *lease.Standing) {
 			if len(q.Claims) == 0 {
 				q.Last = 0
 			}
@@ -448,31 +448,31 @@ func TestABrokenStoreIsFound(t *testing.T) {
 			}
 			return q.Join(c, now)
 		}}},
-		{"takes no proposed tickets", "fence", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"ignores proposed tickets", "fence", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			c.Fence = 0
 			return q.Join(c, now)
 		}}},
-		{"takes any proposed ticket", "fence", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"accepts any proposed ticket", "fence", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			if c.Fence != 0 {
 				q.Last = 0
 			}
 			return q.Join(c, now)
 		}}},
-		{"lets anybody raise the last ticket", "fence", breaks{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
+		{"lets any claim raise the last ticket", "fence", defects{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
 			q.Last = max(q.Last, r.Fence)
 			return q.Renew(r.Token.ID, r.Token.Ticket, r.TTL, r.Fence, now)
 		}}},
-		{"never raises the last ticket", "fence", breaks{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
+		{"never raises the last ticket", "fence", defects{renew: func(q *lease.Queue, r driver.Ref, now time.Time) lease.Standing {
 			return q.Renew(r.Token.ID, r.Token.Ticket, r.TTL, 0, now)
 		}}},
-		{"forgets the room", "fence", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"does not reserve Room", "fence", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			asked := c.Room
 			c.Room = 0
 			st, err := q.Join(c, now)
 			st.Room = asked
 			return st, err
 		}}},
-		{"gives tickets by age", "fence", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"derives tickets from age", "fence", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			st, err := q.Join(c, now)
 			if i := len(q.Claims) - 1; c.Age > 0 && st.State == lease.Waiting {
 				st.Ticket = uint64(now.Add(-c.Age).UnixMicro())
@@ -480,69 +480,69 @@ func TestABrokenStoreIsFound(t *testing.T) {
 			}
 			return st, err
 		}}},
-		{"does not know the ticket before", "fence", breaks{after: func(_ *lease.Queue, st *lease.Standing) { st.Prev = 0 }}},
-		{"does not seal", "seal", breaks{leave: func(q *lease.Queue, id string, ticket uint64, _ lease.Seal, now time.Time) lease.Standing {
+		{"omits the previous ticket", "fence", defects{after: func(_ *lease.Queue, st *lease.Standing) { st.Prev = 0 }}},
+		{"does not seal", "seal", defects{leave: func(q *lease.Queue, id string, ticket uint64, _ lease.Seal, now time.Time) lease.Standing {
 			return q.Leave(id, ticket, lease.Seal{}, now)
 		}}},
-		{"seals for anybody", "seal", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"lets any claim seal", "seal", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			st := q.Leave(id, ticket, s, now)
 			if s.Closed() && !q.Seal().Closed() && s.Victim == "" {
 				q.SetSeal(s)
 			}
 			return st
 		}}},
-		{"lifts a seal with any leave", "seal", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"lifts a seal with any leave", "seal", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			if st := q.Standing(id, now); st.State == lease.Gone && s.Victim == "" {
 				q.SetSeal(lease.Seal{})
 			}
 			return q.Leave(id, ticket, s, now)
 		}}},
-		{"breaks without a seal", "seal", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"breaks without a seal", "seal", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			if s.Victim != "" {
 				s = lease.Seal{}
 			}
 			return q.Leave(id, ticket, s, now)
 		}}},
-		{"does not tell the victim", "seal", breaks{mute: true}},
-		{"closes the name of a break that is not to wait", "seal", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"does not notify the victim", "seal", defects{mute: true}},
+		{"seals on an immediate break", "seal", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			if s.Victim != "" {
 				s.For = 1
 			}
 			return q.Leave(id, ticket, s, now)
 		}}},
-		{"does not hear the victim", "seal", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"ignores the victim's acknowledgement", "seal", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			if q.Advance(now); q.Seal().Victim == id && s.Victim == "" {
 				return lease.Standing{}
 			}
 			return q.Leave(id, ticket, s, now)
 		}}},
-		{"does not say who broke it", "seal", breaks{after: func(_ *lease.Queue, st *lease.Standing) { st.Seal.By, st.Seal.Reason = "", "" }}},
-		{"loses a seal's value", "seal", breaks{after: func(_ *lease.Queue, st *lease.Standing) {
+		{"omits who broke the lock", "seal", defects{after: func(_ *lease.Queue, st *lease.Standing) { st.Seal.By, st.Seal.Reason = "", "" }}},
+		{"loses a seal's value", "seal", defects{after: func(_ *lease.Queue, st *lease.Standing) {
 			st.Seal.Value = strings.ToValidUTF8(st.Seal.Value, "?")
 		}}},
-		{"keeps waiters in the dark about a seal", "seal", breaks{after: func(_ *lease.Queue, st *lease.Standing) {
+		{"hides seals from waiters", "seal", defects{after: func(_ *lease.Queue, st *lease.Standing) {
 			if st.State == lease.Waiting {
 				st.Seal = lease.Seal{}
 			}
 		}}},
-		{"unlocks without comparing", "cancel", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"unlocks without comparing", "cancel", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			st := q.Leave(id, ticket, s, now)
 			if hs := q.Holders(); st.State == lease.Gone && len(hs) > 0 {
 				q.Leave(hs[0].ID, 0, s, now)
 			}
 			return st
 		}}},
-		{"leaves with any ticket", "cancel", breaks{leave: func(q *lease.Queue, id string, _ uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"leaves with any ticket", "cancel", defects{leave: func(q *lease.Queue, id string, _ uint64, s lease.Seal, now time.Time) lease.Standing {
 			return q.Leave(id, 0, s, now)
 		}}},
-		{"remembers a leave that was for one ticket", "cancel", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"writes a tombstone for a leave with a ticket", "cancel", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			st := q.Leave(id, ticket, s, now)
 			if st.State == lease.Gone {
 				q.Leave(id, 0, s, now)
 			}
 			return st
 		}}},
-		{"forgets who has left", "cancel", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"writes no tombstones", "cancel", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			st := q.Leave(id, ticket, s, now)
 			if st.State != lease.Gone {
 				return st
@@ -552,49 +552,49 @@ func TestABrokenStoreIsFound(t *testing.T) {
 			*q = fresh
 			return st
 		}}},
-		{"keeps a turn that nobody noticed", "cancel", breaks{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
+		{"does not release an unobserved grant", "cancel", defects{leave: func(q *lease.Queue, id string, ticket uint64, s lease.Seal, now time.Time) lease.Standing {
 			if st := q.Standing(id, now); st.State == lease.Held && unnoticed[turn{q, st.Ticket}] && len(q.Claims) > 1 {
 				return st
 			}
 			return q.Leave(id, ticket, s, now)
 		}, after: func(q *lease.Queue, st *lease.Standing) { unnoticed[turn{q, st.Ticket}] = st.State == lease.Waiting }}},
-		{"takes a mutex for a semaphore", "queue", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"ignores mode conflicts", "queue", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			st, err := q.Join(c, now)
 			if err != nil && c.MaxWaiters == 0 {
 				return lease.Standing{State: lease.Busy}, nil
 			}
 			return st, err
 		}}},
-		{"gives one permit too many", "share", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"gives one permit too many", "share", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			if c.Mode == lease.Permit {
 				c.Slots++
 			}
 			return q.Join(c, now)
 		}}},
-		{"counts each permit as one", "share", breaks{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
+		{"counts each permit as one", "share", defects{join: func(q *lease.Queue, c lease.Claim, now time.Time) (lease.Standing, error) {
 			if c.Mode == lease.Permit {
 				c.Need = 1
 			}
 			return q.Join(c, now)
 		}}},
-		{"lists all names whatever the prefix", "inspect", breaks{list: func(names []string) []string { return append(names, "other") }}},
-		{"lists no sealed names", "seal", breaks{list: func(names []string) []string {
+		{"lists all names whatever the prefix", "inspect", defects{list: func(names []string) []string { return append(names, "other") }}},
+		{"lists no sealed names", "seal", defects{list: func(names []string) []string {
 			return slices.DeleteFunc(names, func(name string) bool { return strings.HasSuffix(name, "/left") })
 		}}},
-		{"lists no names", "inspect", breaks{list: func([]string) []string { return nil }}},
-		{"is another node each time", "inspect", breaks{node: func(n *lease.Node) { n.ID = lease.NewID() }}},
+		{"lists no names", "inspect", defects{list: func([]string) []string { return nil }}},
+		{"changes its node ID", "inspect", defects{node: func(n *lease.Node) { n.ID = lease.NewID() }}},
 	}
 	for _, test := range tests {
 		t.Run(test.store, func(t *testing.T) {
 			const seed = 11
-			if found := verdict(t, seed, test.by, opener(newToy(test.b))); len(found) == 0 {
-				t.Errorf("no subject in %s.go has noticed (seed %d)", test.by, seed)
+			if found := runSuite(t, seed, test.by, opener(newFakeStore(test.b))); len(found) == 0 {
+				t.Errorf("no test case in %s.go detected the defect (seed %d)", test.by, seed)
 			}
 		})
 	}
 }
 
-// turn is a ticket of one name: in a bubble many names draw theirs at one instant.
+// A turn identifies a ticket of one lock. In virtual time, many locks issue the same ticket.
 type turn struct {
 	q      *lease.Queue
 	ticket uint64

@@ -8,71 +8,71 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-var expirySubjects = []subject{
-	{file: "expiry", says: "a lease lasts for its TTL and then ends", play: lasts},
-	{file: "expiry", says: "renewals make a lease last", play: renewalsLast},
-	{file: "expiry", says: "nothing shortens a lease", play: nothingShortens},
-	{file: "expiry", says: "a renewal revives nothing", play: revivesNothing},
-	{file: "expiry", says: "a claim that lost its lease comes back as a new one, and its old ticket renews nothing", play: comesBackAsNew},
-	{file: "expiry", says: "the late leave of one holder is nothing to the next", play: lateLeave},
-	{file: "expiry", says: "a TTL below the shortest is refused", play: belowMinTTL},
-	{file: "expiry", says: "one renewal of many answers for each", play: renewsMany},
-	{file: "expiry", says: "a hold goes on in another process", play: goesOnElsewhere},
-	{file: "expiry", says: "waiting claims that expire are renewed or fall out", play: waitersExpire,
+var expiryCases = []testCase{
+	{file: "expiry", title: "a lease expires after its TTL", run: lasts},
+	{file: "expiry", title: "renewals extend a lease", run: renewalsLast},
+	{file: "expiry", title: "nothing shortens a lease", run: nothingShortens},
+	{file: "expiry", title: "a renewal revives nothing", run: revivesNothing},
+	{file: "expiry", title: "an expired claim rejoins with a new ticket and cannot renew the old one", run: rejoinAfterExpiry},
+	{file: "expiry", title: "a late release does not affect the next holder", run: lateLeave},
+	{file: "expiry", title: "a TTL below the minimum is rejected", run: belowMinTTL},
+	{file: "expiry", title: "a batch renewal returns an outcome for each claim", run: renewsMany},
+	{file: "expiry", title: "another process can resume a hold", run: resumeElsewhere},
+	{file: "expiry", title: "waiters expire unless they are renewed", run: waitersExpire,
 		needs: func(f driver.Features) bool { return f.WaitersExpire }},
-	{file: "expiry", says: "waiting claims that do not expire keep their place", play: waitersStay,
+	{file: "expiry", title: "waiting claims that do not expire keep their place", run: waitersStay,
 		needs: func(f driver.Features) bool { return !f.WaitersExpire }},
 }
 
-// untilFree asks again and again until the lock is given to another claim.
+// untilFree polls until a new claim acquires the lock.
 func (p *process) untilFree(name string) {
 	p.w.Helper()
 	c := p.w.claim(noWait)
 	p.w.eventually(func() error {
 		if st := p.join(name, c); st.State != lease.Held {
-			return fmt.Errorf("%q is %v to others", name, st.State)
+			return fmt.Errorf("a new claim on %q is %v", name, st.State)
 		}
 		return nil
 	})
 }
 
-func lasts(w *world) {
-	w.outlast(w.short, func(lasting time.Duration) bool {
+func lasts(w *fixture) {
+	w.withShortTTL(w.short, func(duration time.Duration) bool {
 		a, b := w.process(), w.process()
-		_, sent, ok := a.holdsUntil(w.name(), w.claim(ttl(lasting)))
+		_, sent, ok := a.holdsUntil(w.name(), w.claim(ttl(duration)))
 		b.untilFree(w.name())
-		w.endsNotBefore(sent, lasting, "a lease")
+		w.endsNotBefore(sent, duration, "a lease")
 		return ok
 	})
 }
 
-func renewalsLast(w *world) {
-	w.outlast(w.short, func(lasting time.Duration) bool {
+func renewalsLast(w *fixture) {
+	w.withShortTTL(w.short, func(duration time.Duration) bool {
 		a, b := w.process(), w.process()
-		mine := w.claim(ttl(lasting))
+		mine := w.claim(ttl(duration))
 		held, sent, ok := a.holdsUntil(w.name(), mine)
 		for range 4 {
 			if !ok {
 				return false
 			}
-			pause(w.Context(), lasting/2)
+			pause(w.Context(), duration/2)
 			renewed := time.Now()
-			st := a.renew(w.name(), mine, held.Ticket, lasting)
-			if ok = st.State != lease.Gone || !over(sent, lasting); !ok {
+			st := a.renew(w.name(), mine, held.Ticket, duration)
+			if ok = st.State != lease.Gone || !over(sent, duration); !ok {
 				return false
 			}
 			if st.State != lease.Held || st.Ticket != held.Ticket || st.Lease <= 0 {
-				w.Fatalf("the renewal says %v with ticket %d for %v", st.State, st.Ticket, st.Lease)
+				w.Fatalf("Renew returned %v with ticket %d for %v", st.State, st.Ticket, st.Lease)
 			}
 			sent = renewed
 		}
 		b.untilFree(w.name())
-		w.endsNotBefore(sent, lasting, "a renewed lease")
+		w.endsNotBefore(sent, duration, "a renewed lease")
 		return true
 	})
 }
 
-func nothingShortens(w *world) {
+func nothingShortens(w *fixture) {
 	a := w.process()
 	mine := w.claim()
 	held := a.holds(w.name(), mine)
@@ -81,7 +81,7 @@ func nothingShortens(w *world) {
 		if hs := q.Holders(); len(hs) == 1 && hs[0].ID == mine.ID {
 			return hs[0].Expires.Sub(q.Now)
 		}
-		w.Fatalf("the holder is lost; %s", a.picture(w.name()))
+		w.Fatalf("the holder is lost; %s", a.describe(w.name()))
 		return 0
 	}
 	const least = long / 2
@@ -109,93 +109,93 @@ func nothingShortens(w *world) {
 	}
 }
 
-// expires waits until nobody is on the name any more.
-func (p *process) expires(name string) {
+// awaitEmpty waits until the lock has no claims.
+func (p *process) awaitEmpty(name string) {
 	p.w.Helper()
 	p.w.eventually(func() error {
 		if q := p.inspect(name); len(q.Claims) > 0 {
-			return fmt.Errorf("%q has %s", name, sketch(q.Holders(), q.Waiters()))
+			return fmt.Errorf("%q has %s", name, formatQueue(q.Holders(), q.Waiters()))
 		}
 		return nil
 	})
 }
 
-func revivesNothing(w *world) {
+func revivesNothing(w *fixture) {
 	a := w.process()
-	w.outlast(w.short, func(lasting time.Duration) bool {
-		mine := w.claim(ttl(lasting))
+	w.withShortTTL(w.short, func(duration time.Duration) bool {
+		mine := w.claim(ttl(duration))
 		held, _, ok := a.holdsUntil(w.name(), mine)
-		a.expires(w.name())
+		a.awaitEmpty(w.name())
 		for range 2 {
 			if st := a.renew(w.name(), mine, held.Ticket, long); st.State != lease.Gone {
-				w.Errorf("a lease that was over is %v when it is renewed", st.State)
+				w.Errorf("Renew of an expired claim returned %v", st.State)
 			}
-			a.finds(w.name(), nil, nil)
+			a.checkQueue(w.name(), nil, nil)
 		}
 		return ok
 	})
-	// One that has left, and one that never was.
+	// A released claim and an unknown claim.
 	again := w.claim()
 	held := a.holds(w.name(), again)
 	a.leaves(w.name(), again, lease.Held)
 	for _, c := range []lease.Claim{again, w.claim()} {
 		if st := a.renew(w.name(), c, held.Ticket, long); st.State != lease.Gone {
-			w.Errorf("a claim that is not there is %v when it is renewed", st.State)
+			w.Errorf("Renew of an absent claim returned %v", st.State)
 		}
-		a.finds(w.name(), nil, nil)
+		a.checkQueue(w.name(), nil, nil)
 	}
 }
 
-func comesBackAsNew(w *world) {
+func rejoinAfterExpiry(w *fixture) {
 	a, b := w.process(), w.process()
-	mine, lost := a.loses()
+	mine, lost := a.expiredClaim()
 	again := a.holds(w.name(), mine)
 	if again.Ticket <= lost.Ticket {
-		w.Errorf("lost with ticket %d, back with %d", lost.Ticket, again.Ticket)
+		w.Errorf("expired with ticket %d, rejoined with %d", lost.Ticket, again.Ticket)
 	}
 	if st := a.renew(w.name(), mine, lost.Ticket, 3*long); st.State != lease.Gone {
-		w.Errorf("renewed with the ticket of a lease that was lost: %v", st.State)
+		w.Errorf("Renew with an expired ticket returned %v", st.State)
 	}
 	q := a.inspect(w.name())
 	if hs := q.Holders(); len(hs) != 1 || hs[0].Expires.Sub(q.Now) > 2*long {
-		w.Errorf("the old ticket has bought something: %+v at %v", hs, q.Now)
+		w.Errorf("the old ticket extended the lease: %+v at %v", hs, q.Now)
 	}
 	a.leaves(w.name(), mine, lease.Held)
 	b.holds(w.name(), w.claim())
 	if st := a.renew(w.name(), mine, again.Ticket, long); st.State != lease.Gone {
-		w.Errorf("renewed after another one got the lock: %v", st.State)
+		w.Errorf("Renew after another claim acquired the lock returned %v", st.State)
 	}
 }
 
-// loses returns a claim that has held the world's name and lost it by the end of its lease. Its
-// TTL is long now.
-func (p *process) loses() (c lease.Claim, held lease.Standing) {
+// expiredClaim returns a claim that held the test's lock until it expired, with its TTL reset to
+// long.
+func (p *process) expiredClaim() (c lease.Claim, held lease.Standing) {
 	p.w.Helper()
-	p.w.outlast(p.w.short, func(lasting time.Duration) (ok bool) {
-		c = p.w.claim(ttl(lasting))
+	p.w.withShortTTL(p.w.short, func(duration time.Duration) (ok bool) {
+		c = p.w.claim(ttl(duration))
 		held, _, ok = p.holdsUntil(p.w.name(), c)
-		p.expires(p.w.name())
+		p.awaitEmpty(p.w.name())
 		return ok
 	})
 	c.TTL = long
 	return c, held
 }
 
-func lateLeave(w *world) {
+func lateLeave(w *fixture) {
 	a, b := w.process(), w.process()
-	mine, held := a.loses()
+	mine, held := a.expiredClaim()
 	other := w.claim()
 	b.holds(w.name(), other)
 	out := a.renew(w.name(), mine, held.Ticket, long)
 	if out.State != lease.Gone || out.Holder == nil || out.Holder.ID != other.ID {
-		w.Errorf("the late renewal says %v and names %v, want it gone, and %s", out.State, out.Holder, other.ID)
+		w.Errorf("a late Renew returned %v with holder %v, want gone with holder %s", out.State, out.Holder, other.ID)
 	}
 	a.leaves(w.name(), mine, lease.Gone)
-	a.finds(w.name(), claims(other), nil)
+	a.checkQueue(w.name(), claims(other), nil)
 	b.holds(w.name(), other)
 }
 
-func belowMinTTL(w *world) {
+func belowMinTTL(w *fixture) {
 	a := w.process()
 	for _, d := range []time.Duration{w.features.MinTTL - 1, w.features.MinTTL / 2, 1} {
 		c := w.claim(ttl(d))
@@ -203,34 +203,34 @@ func belowMinTTL(w *world) {
 		defer cancel()
 		_, err := a.Join(ctx, w.name(), c)
 		w.refused(err, fmt.Sprintf("join for %v", d))
-		a.finds(w.name(), nil, nil)
+		a.checkQueue(w.name(), nil, nil)
 	}
-	w.outlast(w.features.MinTTL, func(lasting time.Duration) bool {
-		_, _, ok := a.holdsUntil(w.name()+"/shortest", w.claim(ttl(lasting)))
+	w.withShortTTL(w.features.MinTTL, func(duration time.Duration) bool {
+		_, _, ok := a.holdsUntil(w.name()+"/shortest", w.claim(ttl(duration)))
 		return ok
 	})
-	// Renewing for less than the shortest is refused or harmless.
+	// A renewal below the minimum TTL is either rejected or harmless.
 	mine := w.claim()
 	held := a.holds(w.name(), mine)
 	out := a.renewAll(ref(w.name(), mine, held.Ticket, w.features.MinTTL-1, 0))[0]
 	if out.Err == nil && (out.State != lease.Held || out.Lease < long/2) {
-		w.Errorf("renewed for less than the shortest: %v for %v", out.State, out.Lease)
+		w.Errorf("Renew below the minimum TTL returned %v for %v", out.State, out.Lease)
 	}
 	if out.Err != nil {
-		w.refused(out.Err, "renewal for less than the shortest")
+		w.refused(out.Err, "renewal below the minimum TTL")
 	}
-	a.finds(w.name(), claims(mine), nil)
+	a.checkQueue(w.name(), claims(mine), nil)
 }
 
 const anyState = lease.State(255)
 
-func renewsMany(w *world) {
+func renewsMany(w *fixture) {
 	a, b := w.process(), w.process()
 	var refs []driver.Ref
 	var want []lease.State
 	waiting := lease.Waiting
 	if !w.features.WaitersExpire {
-		waiting = anyState // it need not be renewed, so what it is told is not said
+		waiting = anyState // unspecified, because such waiters need no renewal
 	}
 	for i := range 40 {
 		name := fmt.Sprintf("%s/%d", w.name(), i)
@@ -260,59 +260,59 @@ func renewsMany(w *world) {
 	}
 	for i, out := range a.renewAll(refs...) {
 		if out.Err != nil || out.State != want[i] && want[i] != anyState || out.State == lease.Held && out.Lease < long/2 {
-			w.Fatalf("answer %d of %d is %v for %v, error %v, want %v", i, len(refs), out.State, out.Lease, out.Err, want[i])
+			w.Fatalf("outcome %d of %d is %v for %v, error %v, want %v", i, len(refs), out.State, out.Lease, out.Err, want[i])
 		}
 	}
 	if out := a.renewAll(); len(out) != 0 {
-		w.Errorf("%d answers to no question", len(out))
+		w.Errorf("%d outcomes for an empty batch", len(out))
 	}
 }
 
-func goesOnElsewhere(w *world) {
+func resumeElsewhere(w *fixture) {
 	a, b, c := w.process(), w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	held := a.holds(w.name(), mine)
 	waits := c.queues(w.name(), other)
 	if st := b.renew(w.name(), mine, held.Ticket, long); st.State != lease.Held || st.Ticket != held.Ticket {
-		w.Errorf("another process renews: %v with ticket %d, want it held with %d", st.State, st.Ticket, held.Ticket)
+		w.Errorf("Renew in another process returned %v with ticket %d, want held with %d", st.State, st.Ticket, held.Ticket)
 	}
-	c.soonAfter(func() { b.leaves(w.name(), mine, lease.Held) }, w.name(), other, waits)
+	c.grantedAfter(func() { b.leaves(w.name(), mine, lease.Held) }, w.name(), other, waits)
 	a.leaves(w.name(), mine, lease.Gone)
 }
 
-func waitersExpire(w *world) {
-	w.outlast(w.short, func(lasting time.Duration) bool {
+func waitersExpire(w *fixture) {
+	w.withShortTTL(w.short, func(duration time.Duration) bool {
 		a, b := w.process(), w.process()
-		holder, silent, loud := w.claim(), w.claim(ttl(lasting)), w.claim(ttl(lasting))
+		holder, silent, renewed := w.claim(), w.claim(ttl(duration)), w.claim(ttl(duration))
 		a.holds(w.name(), holder)
 		lost := b.queues(w.name(), silent)
 		sent := time.Now()
-		st := b.queues(w.name(), loud)
+		st := b.queues(w.name(), renewed)
 		for range 4 {
-			pause(w.Context(), lasting/3)
+			pause(w.Context(), duration/3)
 			at := time.Now()
-			out := b.renew(w.name(), loud, st.Ticket, lasting)
-			if out.State == lease.Gone && over(sent, lasting) {
+			out := b.renew(w.name(), renewed, st.Ticket, duration)
+			if out.State == lease.Gone && over(sent, duration) {
 				return false
 			}
 			if out.State != lease.Waiting || out.Ticket != st.Ticket {
-				w.Fatalf("a waiting claim that is renewed is %v with ticket %d, want it waiting with %d", out.State, out.Ticket, st.Ticket)
+				w.Fatalf("Renew of a waiter returned %v with ticket %d, want waiting with %d", out.State, out.Ticket, st.Ticket)
 			}
 			sent = at
 		}
 		gone := func(st lease.Standing) bool { return st.State == lease.Gone }
-		b.awaits(w.name(), silent, lost, gone, "its end")
-		b.awaits(w.name(), loud, st, gone, "its end")
-		w.endsNotBefore(sent, lasting, "a waiting claim's renewed lease")
+		b.awaits(w.name(), silent, lost, gone, "expiry")
+		b.awaits(w.name(), renewed, st, gone, "expiry")
+		w.endsNotBefore(sent, duration, "a waiting claim's renewed lease")
 		silent.TTL = long
-		if again := b.queues(w.name(), silent); w.features.FIFO && again.Ticket <= st.Ticket { // without a queue there are no places
-			w.Errorf("fell out with ticket %d, back with %d though %d was given since", lost.Ticket, again.Ticket, st.Ticket)
+		if again := b.queues(w.name(), silent); w.features.FIFO && again.Ticket <= st.Ticket { // without a queue, waiters have no tickets
+			w.Errorf("expired with ticket %d and rejoined with %d, want more than %d", lost.Ticket, again.Ticket, st.Ticket)
 		}
 		return true
 	})
 }
 
-func waitersStay(w *world) {
+func waitersStay(w *fixture) {
 	a, b := w.process(), w.process()
 	holder, other := w.claim(), w.claim(ttl(w.short))
 	a.holds(w.name(), holder)
@@ -321,11 +321,11 @@ func waitersStay(w *world) {
 	ctx, cancel := b.call()
 	defer cancel()
 	if now, err := b.Wait(ctx, w.name(), other.ID, 0); err != nil || now.State != lease.Waiting {
-		w.Fatalf("%v after its TTL the claim that waits is %v, error %v", w.short, now.State, err)
+		w.Fatalf("%v after its TTL the waiter is %v, error %v", w.short, now.State, err)
 	}
-	other.TTL = long // or it might lose the lock before it sees that it has it
+	other.TTL = long // otherwise the grant could expire before it is observed
 	if again := b.queues(w.name(), other); again.Ticket != st.Ticket {
-		w.Errorf("it waits with ticket %d, and did with %d", again.Ticket, st.Ticket)
+		w.Errorf("the waiter has ticket %d, want %d", again.Ticket, st.Ticket)
 	}
 	a.leaves(w.name(), holder, lease.Held)
 	b.granted(w.name(), other, st)

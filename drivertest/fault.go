@@ -8,16 +8,16 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-var faultSubjects = []subject{
-	{file: "fault", says: "a join whose reply is lost is repeated", play: joinReplyLost},
-	{file: "fault", says: "a join that queues and whose reply is lost keeps its place", play: queuedReplyLost, needs: queues},
-	{file: "fault", says: "a leave whose reply is lost is repeated", play: leaveReplyLost},
-	{file: "fault", says: "a join that comes after its leave takes nothing", play: lateJoin},
-	{file: "fault", says: "who gives up on a bad network leaves nothing behind", play: giveUpOnBadNetwork},
+var faultCases = []testCase{
+	{file: "fault", title: "a join whose reply is lost is repeated", run: joinReplyLost},
+	{file: "fault", title: "a waiter whose reply is lost keeps its position", run: queuedReplyLost, needs: queues},
+	{file: "fault", title: "a leave whose reply is lost is repeated", run: leaveReplyLost},
+	{file: "fault", title: "a join that arrives after its leave acquires nothing", run: lateJoin},
+	{file: "fault", title: "withdrawing on a faulty network leaves nothing behind", run: giveUpOnBadNetwork},
 }
 
-// faulty is a process on a bad network.
-func (w *world) faulty(f Faults) (*process, *Faulty) {
+// faulty returns a process on an unreliable network.
+func (w *fixture) faulty(f Faults) (*process, *Faulty) {
 	w.Helper()
 	bad := NewFaulty(w.open(), w.rand.Uint64(), f)
 	w.Cleanup(func() {
@@ -33,11 +33,11 @@ func (p *process) losesJoin(name string, c lease.Claim) {
 	ctx, cancel := p.call()
 	defer cancel()
 	if st, err := p.Join(ctx, name, c); !errors.Is(err, ErrLost) {
-		p.w.Fatalf("the test's own fault did not happen: %v, error %v", st.State, err)
+		p.w.Fatalf("the fault was not injected: %v, error %v", st.State, err)
 	}
 }
 
-func joinReplyLost(w *world) {
+func joinReplyLost(w *fixture) {
 	a, bad := w.faulty(Faults{LoseReply: 1})
 	b := w.process()
 	mine, other := w.claim(noWait), w.claim()
@@ -46,12 +46,12 @@ func joinReplyLost(w *world) {
 	a.losesJoin(w.name(), mine)
 	bad.Set(Faults{Twice: 1})
 	if st := a.holds(w.name(), mine); held == nil || held.ID != mine.ID || held.Ticket != st.Ticket {
-		w.Errorf("joined with a lost reply, others saw %v, then ticket %d", held, st.Ticket)
+		w.Errorf("after a lost reply the holder was %v, but the retry returned ticket %d", held, st.Ticket)
 	}
-	b.finds(w.name(), claims(mine), claims(other))
+	b.checkQueue(w.name(), claims(mine), claims(other))
 }
 
-func queuedReplyLost(w *world) {
+func queuedReplyLost(w *fixture) {
 	a, bad := w.faulty(Faults{LoseReply: 1})
 	b := w.process()
 	mine, other, third := w.claim(), w.claim(), w.claim()
@@ -62,12 +62,12 @@ func queuedReplyLost(w *world) {
 	before := q.Waiters()
 	bad.Set(Faults{})
 	if st := a.queues(w.name(), third); len(before) != 2 || before[1].Ticket != st.Ticket {
-		w.Errorf("queued with a lost reply as one of %d, then with ticket %d", len(before), st.Ticket)
+		w.Errorf("after a lost reply there were %d waiters, and the retry returned ticket %d", len(before), st.Ticket)
 	}
-	b.finds(w.name(), claims(mine), claims(other, third))
+	b.checkQueue(w.name(), claims(mine), claims(other, third))
 }
 
-func leaveReplyLost(w *world) {
+func leaveReplyLost(w *fixture) {
 	a, bad := w.faulty(Faults{})
 	b := w.process()
 	mine, other := w.claim(), w.claim()
@@ -78,29 +78,29 @@ func leaveReplyLost(w *world) {
 	defer cancel()
 	for range 2 {
 		if _, err := a.Leave(ctx, w.name(), mine.ID, 0, lease.Seal{}); !errors.Is(err, ErrLost) {
-			w.Fatalf("the test's own fault did not happen: %v", err)
+			w.Fatalf("the fault was not injected: %v", err)
 		}
 	}
 	b.granted(w.name(), other, st)
 	bad.Set(Faults{Twice: 1})
 	a.leaves(w.name(), mine, lease.Gone)
-	b.finds(w.name(), claims(other), nil)
+	b.checkQueue(w.name(), claims(other), nil)
 }
 
-// lateJoin holds back the join only; the leave overtakes it.
-func lateJoin(w *world) {
+// lateJoin delays only the join, so that the leave overtakes it.
+func lateJoin(w *fixture) {
 	a, bad := w.faulty(Faults{Late: 1, Lag: 50 * time.Millisecond})
 	b := w.process()
 	mine := w.claim()
 	a.losesJoin(w.name(), mine)
 	bad.Set(Faults{})
-	a.seals(w.name(), mine, lease.Seal{}) // mostly it comes first; if not, it finds the claim
+	a.leaveWithSeal(w.name(), mine, lease.Seal{}) // usually arrives first; otherwise it removes the claim
 	bad.Settle()
-	b.finds(w.name(), nil, nil)
+	b.checkQueue(w.name(), nil, nil)
 	b.holds(w.name(), w.claim(noWait))
 }
 
-func giveUpOnBadNetwork(w *world) {
+func giveUpOnBadNetwork(w *fixture) {
 	a, bad := w.faulty(Faults{LoseRequest: .2, LoseReply: .2, Late: .2, Twice: .2, Delay: 2 * time.Millisecond, Lag: 10 * time.Millisecond})
 	b := w.process()
 	for range 20 {
@@ -111,7 +111,7 @@ func giveUpOnBadNetwork(w *world) {
 			b.holds(w.name(), blocker)
 		}
 		for range 1 + w.rand.IntN(3) {
-			ctx, cancel := context.WithTimeout(w.Context(), patience)
+			ctx, cancel := context.WithTimeout(w.Context(), hangTimeout)
 			_, err := a.Join(ctx, w.name(), mine)
 			cancel()
 			if err != nil && !errors.Is(err, ErrLost) {
@@ -121,14 +121,14 @@ func giveUpOnBadNetwork(w *world) {
 		if blocked {
 			b.leaves(w.name(), blocker, lease.Held)
 		}
-		a.leavesAtLast(w.name(), mine, lease.Seal{})
+		a.leaveWithRetry(w.name(), mine, lease.Seal{})
 		bad.Settle()
-		b.finds(w.name(), nil, nil)
+		b.checkQueue(w.name(), nil, nil)
 	}
 }
 
-// leavesAtLast leaves until it is acknowledged.
-func (p *process) leavesAtLast(name string, c lease.Claim, s lease.Seal) lease.Standing {
+// leaveWithRetry repeats Leave until it is acknowledged.
+func (p *process) leaveWithRetry(name string, c lease.Claim, s lease.Seal) lease.Standing {
 	p.w.Helper()
 	for range 1000 {
 		ctx, cancel := p.call()

@@ -12,53 +12,53 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// ErrLost is what a [Faulty] answers instead of a reply, inside a *driver.Fault that
-// says Unavailable.
+// ErrLost is the error of a call that a [Faulty] drops. It is wrapped in a [driver.Fault] of kind
+// Unavailable.
 var ErrLost = errors.New("the call was lost")
 
-// Faults are the chances, of 1, of what a [Faulty] does to a call; the first three
-// exclude each other.
+// Faults configures a [Faulty]. The first four fields are probabilities from 0 to 1, and the first
+// three are mutually exclusive.
 type Faults struct {
-	LoseRequest float64 // it does not reach the service
-	LoseReply   float64 // it takes effect, and the caller does not learn it
-	Late        float64 // the caller is told that it is lost, and then it takes effect
-	Twice       float64 // it is carried out twice, and the second reply counts
+	LoseRequest float64 // the call does not reach the store
+	LoseReply   float64 // the call is applied but returns ErrLost
+	Late        float64 // the call returns ErrLost and is applied later
+	Twice       float64 // the call is applied twice and returns the second response
 
-	Delay time.Duration // each call takes up to that much longer
-	Lag   time.Duration // how late a late one is, at most
+	Delay time.Duration // maximum latency added to each call
+	Lag   time.Duration // maximum delay of a late call
 }
 
-// Faulty is a Store on a bad network: it loses, delays and repeats the calls of the
-// Store within. Names and Features are left alone. It is safe for concurrent use; of
-// calls at once, chance and not the seed decides which one is hit.
+// Faulty wraps a Store to simulate an unreliable network: it drops, delays and duplicates calls,
+// except Names and Features. It is safe for concurrent use, but the seed does not determine which
+// of several concurrent calls fails.
 //
-// It does what any store must do on such a network: if a join of a claim got no answer,
-// a copy of it may come even after a second one was answered and the claim has left.
+// Like any store on such a network, Faulty must handle a join that got no response and arrives
+// after the claim has been retried and released:
 //
 //	join   ------------ late ------------------.
 //	join   -> held                              |
 //	leave  -> was held                          v
-//	                            the lock is taken, and nobody knows
+//	                            the lock is held by an abandoned claim
 //
-// The service cannot know of the copy. So Leave is then carried out again until it finds
-// nothing, which is remembered: with two copies under way the second leave may find what
-// the first copy took, and the other copy is still to come.
+// The server cannot know that a join is in flight. Faulty therefore repeats Leave until it finds no
+// claim, which writes a tombstone. One repetition is not enough: with two joins in flight, it may
+// remove the first while the second is still to arrive.
 type Faulty struct {
 	driver.Store
 
 	mu     sync.Mutex
 	faults Faults
 	rand   *rand.Rand
-	doubt  map[string]bool // by claim ID: a join of it was not answered
+	doubt  map[string]bool // IDs of claims with an unacknowledged join
 	late   sync.WaitGroup
 }
 
-// NewFaulty returns a Faulty that takes its dice from the seed.
+// NewFaulty returns a Faulty that wraps s and derives its random choices from seed.
 func NewFaulty(s driver.Store, seed uint64, f Faults) *Faulty {
 	return &Faulty{Store: s, faults: f, rand: rand.New(rand.NewPCG(seed, 1)), doubt: make(map[string]bool)}
 }
 
-// Set changes the faults from the next call on.
+// Set changes the faults for subsequent calls.
 func (f *Faulty) Set(faults Faults) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -66,11 +66,10 @@ func (f *Faulty) Set(faults Faults) {
 	f.faults = faults
 }
 
-// Settle returns when every late call has been carried out. No call may be begun
-// meanwhile.
+// Settle waits until all late calls have been applied. No call may start until it returns.
 func (f *Faulty) Settle() { f.late.Wait() }
 
-// Close settles and closes the Store within.
+// Close calls Settle and closes the wrapped Store.
 func (f *Faulty) Close() error {
 	f.Settle()
 	return f.Store.Close()
@@ -81,15 +80,16 @@ func (f *Faulty) Join(ctx context.Context, name string, c lease.Claim) (lease.St
 	var err error
 	fault := f.call(ctx, func(ctx context.Context) { st, err = f.Store.Join(ctx, name, c) })
 	if fault != nil {
-		f.doubts(c.ID, true)
+		f.inDoubt(c.ID, true)
 		return lease.Standing{}, fault
 	}
 	st.Once = false
 	return st, err
 }
 
-// doubts reports whether a join of the claim was left unanswered, or is now.
-func (f *Faulty) doubts(id string, now bool) bool {
+// inDoubt reports whether the claim has an unacknowledged join. If now is true, it records one
+// first.
+func (f *Faulty) inDoubt(id string, now bool) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -99,7 +99,7 @@ func (f *Faulty) doubts(id string, now bool) bool {
 
 func (f *Faulty) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	var out []driver.Outcome
-	refs = slices.Clone(refs) // the caller's again when this returns
+	refs = slices.Clone(refs) // a late call outlives the caller's slice
 	fault := f.call(ctx, func(ctx context.Context) { out = f.Store.Renew(ctx, refs) })
 	if fault == nil {
 		return out
@@ -114,13 +114,13 @@ func (f *Faulty) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome 
 func (f *Faulty) Leave(ctx context.Context, name, id string, ticket uint64, s lease.Seal) (lease.Standing, error) {
 	var st lease.Standing
 	var err error
-	again := ticket == 0 && f.doubts(id, false)
+	again := ticket == 0 && f.inDoubt(id, false)
 	fault := f.call(ctx, func(ctx context.Context) {
 		st, err = f.Store.Leave(ctx, name, id, ticket, s)
 		for found := again; found && err == nil; {
-			var there lease.Standing
-			there, err = f.Store.Leave(ctx, name, id, ticket, s)
-			found = there.State == lease.Held || there.State == lease.Waiting
+			var repeated lease.Standing
+			repeated, err = f.Store.Leave(ctx, name, id, ticket, s)
+			found = repeated.State == lease.Held || repeated.State == lease.Waiting
 		}
 	})
 	if fault != nil {
@@ -154,20 +154,20 @@ func (f *Faulty) Node(ctx context.Context) (n lease.Node, err error) {
 	return n, err
 }
 
-// once is for calls that change nothing: when they come, or how often, is nobody's matter.
+// once injects faults into a read, for which late delivery and duplication have no effect.
 func (f *Faulty) once(ctx context.Context, do func(context.Context)) error {
-	return f.play(ctx, do, func(n *Faults) { n.LoseRequest, n.Late, n.Twice = n.LoseRequest+n.Late, 0, 0 })
+	return f.inject(ctx, do, func(n *Faults) { n.LoseRequest, n.Late, n.Twice = n.LoseRequest+n.Late, 0, 0 })
 }
 
 func (f *Faulty) call(ctx context.Context, do func(context.Context)) error {
-	return f.play(ctx, do, func(*Faults) {})
+	return f.inject(ctx, do, func(*Faults) {})
 }
 
-func (f *Faulty) play(ctx context.Context, do func(context.Context), change func(*Faults)) error {
+func (f *Faulty) inject(ctx context.Context, do func(context.Context), change func(*Faults)) error {
 	f.mu.Lock()
 	odds := f.faults
 	change(&odds)
-	dice, twice := f.rand.Float64(), f.rand.Float64() < odds.Twice
+	roll, twice := f.rand.Float64(), f.rand.Float64() < odds.Twice
 	delay, lag := f.below(odds.Delay), f.below(odds.Lag)
 	f.mu.Unlock()
 
@@ -176,12 +176,12 @@ func (f *Faulty) play(ctx context.Context, do func(context.Context), change func
 		pause(ctx, delay)
 	}
 	switch {
-	case dice < odds.LoseRequest:
+	case roll < odds.LoseRequest:
 		return lost
-	case dice < odds.LoseRequest+odds.Late:
-		// Its caller has gone on, and what it writes its answer to is nobody's any more.
+	case roll < odds.LoseRequest+odds.Late:
+		// The caller does not read the results that do stores.
 		f.late.Go(func() {
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), hangTimeout)
 			defer cancel()
 			pause(ctx, lag)
 			do(ctx)
@@ -192,7 +192,7 @@ func (f *Faulty) play(ctx context.Context, do func(context.Context), change func
 	if twice {
 		do(ctx)
 	}
-	if dice < odds.LoseRequest+odds.Late+odds.LoseReply {
+	if roll < odds.LoseRequest+odds.Late+odds.LoseReply {
 		return lost
 	}
 	return nil

@@ -13,18 +13,18 @@ import (
 
 func TestFaultyDoesWhatItSays(t *testing.T) {
 	tests := []struct {
-		what   string
-		faults Faults
-		lost   bool // the caller gets no answer
-		there  bool // the join took effect at once
-		later  bool // or when it has settled
+		what    string
+		faults  Faults
+		lost    bool // the call returns ErrLost
+		applied bool // the join is applied immediately
+		later   bool // the join is applied after Settle
 	}{
 		{"no faults", Faults{}, false, true, true},
 		{"the request is lost", Faults{LoseRequest: 1}, true, false, false},
 		{"the reply is lost", Faults{LoseReply: 1}, true, true, true},
 		{"the call is late", Faults{Late: 1, Lag: time.Second}, true, false, true},
-		{"the call comes twice", Faults{Twice: 1}, false, true, true},
-		{"the call takes long", Faults{Delay: time.Second}, false, true, true},
+		{"the call is duplicated", Faults{Twice: 1}, false, true, true},
+		{"the call is slow", Faults{Delay: time.Second}, false, true, true},
 	}
 	for _, test := range tests {
 		t.Run(test.what, func(t *testing.T) {
@@ -39,25 +39,25 @@ func TestFaultyDoesWhatItSays(t *testing.T) {
 				}
 				var fault *driver.Fault
 				if test.lost && (!errors.As(err, &fault) || fault.Kind != driver.Unavailable) {
-					t.Errorf("the error %v does not say Unavailable (seed %d)", err, seed)
+					t.Errorf("error %v, want kind Unavailable (seed %d)", err, seed)
 				}
-				there := func() bool {
+				applied := func() bool {
 					q, _ := store.Inspect(t.Context(), "x")
 					return len(q.Claims) == 1
 				}
-				if there() != test.there {
-					t.Errorf("it took effect: %v (seed %d)", there(), seed)
+				if applied() != test.applied {
+					t.Errorf("applied: %v (seed %d)", applied(), seed)
 				}
 				f.Settle()
-				if there() != test.later {
-					t.Errorf("in the end it took effect: %v (seed %d)", there(), seed)
+				if applied() != test.later {
+					t.Errorf("applied after Settle: %v (seed %d)", applied(), seed)
 				}
 			})
 		})
 	}
 }
 
-// The trace that stands in Faulty's comment.
+// This is the sequence shown in Faulty's doc comment.
 func TestFaultyLeavesNothingAfterALateJoin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const seed = 3
@@ -70,7 +70,7 @@ func TestFaultyLeavesNothingAfterALateJoin(t *testing.T) {
 			t.Fatalf("%v, error %v (seed %d)", st.State, err, seed)
 		}
 		if st, err := f.Leave(t.Context(), "x", c.ID, 0, lease.Seal{}); st.State != lease.Held || err != nil {
-			t.Errorf("it left as %v, error %v (seed %d)", st.State, err, seed)
+			t.Errorf("Leave returned %v, error %v (seed %d)", st.State, err, seed)
 		}
 		f.Settle()
 		if q, _ := store.Inspect(t.Context(), "x"); len(q.Claims) != 0 {

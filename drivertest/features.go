@@ -15,13 +15,12 @@ import (
 //go:embed testdata/features.golden
 var table string
 
-// UpdateTable is the environment variable that, if not empty, makes [Run] write the
-// store's line of testdata/features.golden anew:
+// UpdateTable names an environment variable. If it is not empty, [Run] rewrites the store's row in
+// testdata/features.golden:
 //
 //	DRIVERTEST_UPDATE=1 go test -run Conformance ./...
 //
-// What a store can do is a promise. A change that takes something away needs a page in
-// decisions/.
+// Features are part of a store's API. Removing one requires a page in decisions/.
 const UpdateTable = "DRIVERTEST_UPDATE"
 
 func checkTable(t T, name string, f driver.Features) {
@@ -38,15 +37,15 @@ func checkTable(t T, name string, f driver.Features) {
 			continue
 		}
 		if old != line {
-			t.Errorf("the store's features are not those of testdata/features.golden\n store: %s table: %s"+
-				"if this is meant, run with %s=1", line, old, UpdateTable)
+			t.Errorf("the store's features do not match testdata/features.golden\n store: %s table: %s"+
+				"if this is intended, run with %s=1", line, old, UpdateTable)
 		}
 		return
 	}
 	t.Errorf("%s has no line in testdata/features.golden; run with %s=1", name, UpdateTable)
 }
 
-// tableLine says a store's features in words.
+// tableLine formats a store's row of the feature table.
 func tableLine(name string, f driver.Features) string {
 	words := []string{fmt.Sprintf("%-14s", name)}
 	word := func(has bool, w string) {

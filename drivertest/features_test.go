@@ -20,10 +20,10 @@ func TestFeaturesAreComparedWithTheTable(t *testing.T) {
 		features   driver.Features
 		want       string
 	}{
-		{"the store is as promised", "memstore", memstore.New().Features(), ""},
-		{"it can do less", "memstore", weaker, "are not those"},
-		{"it has fewer modes", "memstore", other, "are not those"},
-		{"nobody knows it", "nostore", weaker, "no line"},
+		{"matching features", "memstore", memstore.New().Features(), ""},
+		{"missing feature", "memstore", weaker, "do not match"},
+		{"fewer modes", "memstore", other, "do not match"},
+		{"unknown store", "nostore", weaker, "no line"},
 	}
 	for _, test := range tests {
 		t.Run(test.what, func(t *testing.T) {
@@ -43,25 +43,25 @@ func TestTheTableIsSorted(t *testing.T) {
 	}
 }
 
-// What a store cannot do is left out, and that it refuses is put in.
+// For a missing feature, the suite tests that the store rejects it.
 func TestSubjectsFollowTheFeatures(t *testing.T) {
-	says := func(f driver.Features) string {
+	title := func(f driver.Features) string {
 		var all []string
-		for _, s := range subjects(f) {
-			all = append(all, s.says)
+		for _, s := range testCases(f) {
+			all = append(all, s.title)
 		}
 		return strings.Join(all, "\n")
 	}
-	everything := says(memstore.New().Features())
-	plain := says(driver.Features{Modes: []lease.Mode{lease.Exclusive}})
-	for _, refusal := range []string{"without a vote refuses", "without shared claims refuses", "without permits refuses", "without seals refuses"} {
+	everything := title(memstore.New().Features())
+	plain := title(driver.Features{Modes: []lease.Mode{lease.Exclusive}})
+	for _, refusal := range []string{"without voting rejects", "without shared claims rejects", "without permits rejects", "without seals rejects"} {
 		if strings.Contains(everything, refusal) || !strings.Contains(plain, refusal) {
-			t.Errorf("%q is asked of the wrong stores", refusal)
+			t.Errorf("%q is selected for the wrong stores", refusal)
 		}
 	}
-	for _, ability := range []string{"a node says who", "readers hold together", "permits are given", "a seal closes", "tickets grow", "in the order of their tickets"} {
+	for _, ability := range []string{"a node reports", "readers hold together", "permits are granted", "a seal blocks", "tickets increase", "in the order of their tickets"} {
 		if !strings.Contains(everything, ability) || strings.Contains(plain, ability) {
-			t.Errorf("%q is asked of the wrong stores", ability)
+			t.Errorf("%q is selected for the wrong stores", ability)
 		}
 	}
 }

@@ -8,20 +8,20 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-var fenceSubjects = []subject{
-	{file: "fence", says: "tickets grow over releases, expiries, withdrawals and processes", play: ticketsGrow, needs: fences},
-	{file: "fence", says: "the first tickets that a process draws follow the clock", play: firstTickets, needs: fences},
-	{file: "fence", says: "a new ticket comes with the one before it", play: prevTicket, needs: fences},
-	{file: "fence", says: "a place in the queue comes with the ticket before it", play: prevTicketQueued, needs: func(f driver.Features) bool { return f.Fence && f.FIFO }},
-	{file: "fence", says: "a proposed ticket is taken if it is higher", play: proposedTicket, needs: fences},
-	{file: "fence", says: "a renewal of a held claim can raise the last ticket", play: renewalRaises, needs: fences},
-	{file: "fence", says: "a claim that is older than the holder gets a higher ticket", play: olderThanTheHolder, needs: fences},
-	{file: "fence", says: "the room below a ticket is nobody else's", play: room, needs: fences},
+var fenceCases = []testCase{
+	{file: "fence", title: "tickets increase across releases, expiries, withdrawals and processes", run: ticketsGrow, needs: fences},
+	{file: "fence", title: "the first tickets of a process follow the clock", run: firstTickets, needs: fences},
+	{file: "fence", title: "a grant reports the previous ticket", run: prevTicket, needs: fences},
+	{file: "fence", title: "a queued join reports the previous ticket", run: prevTicketQueued, needs: func(f driver.Features) bool { return f.Fence && f.FIFO }},
+	{file: "fence", title: "a proposed ticket is accepted if it is higher", run: proposedTicket, needs: fences},
+	{file: "fence", title: "a renewal of a held claim can raise the last ticket", run: renewalRaises, needs: fences},
+	{file: "fence", title: "a claim that is older than the holder gets a higher ticket", run: olderThanTheHolder, needs: fences},
+	{file: "fence", title: "reserved ticket ranges do not overlap", run: room, needs: fences},
 }
 
 func fences(f driver.Features) bool { return f.Fence }
 
-func ticketsGrow(w *world) {
+func ticketsGrow(w *fixture) {
 	ps := []*process{w.process(), w.process()}
 	var last uint64
 	grows := func(st lease.Standing, how string) {
@@ -49,15 +49,15 @@ func ticketsGrow(w *world) {
 	if st, _, ok := ps[0].holdsUntil(w.name(), w.claim(ttl(w.short))); ok {
 		grows(st, "before an expiry")
 	}
-	ps[0].expires(w.name())
+	ps[0].awaitEmpty(w.name())
 	grows(ps[1].holds(w.name(), w.claim()), "after an expiry")
 	if q := ps[0].inspect(w.name()); q.Last != last {
 		w.Errorf("the name's last ticket is %d, want %d", q.Last, last)
 	}
 }
 
-// firstTickets has many goroutines ask a Store that was opened just now, so that some come while it still connects.
-func firstTickets(w *world) {
+// firstTickets joins concurrently on a new Store, so that some calls arrive while it is connecting.
+func firstTickets(w *fixture) {
 	p := w.process()
 	least := uint64(time.Now().Add(-time.Hour).UnixMicro())
 	var joins []func()
@@ -65,7 +65,7 @@ func firstTickets(w *world) {
 		joins = append(joins, func() {
 			name, c := fmt.Sprint(w.name(), i), w.claim()
 			if st := p.holds(name, c); st.Ticket < least {
-				w.Errorf("the first ticket of a name is %d, an hour ago it would have been %d", st.Ticket, least)
+				w.Errorf("the first ticket is %d, want at least %d (one hour ago)", st.Ticket, least)
 			}
 			p.leaves(name, c, lease.Held)
 		})
@@ -73,40 +73,40 @@ func firstTickets(w *world) {
 	all(joins...)
 }
 
-func prevTicket(w *world) {
+func prevTicket(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	first := a.holds(w.name(), mine)
 	if first.Prev >= first.Ticket {
-		w.Errorf("the first ticket is %d, the one before it %d", first.Ticket, first.Prev)
+		w.Errorf("the first ticket is %d, with Prev %d", first.Ticket, first.Prev)
 	}
 	a.leaves(w.name(), mine, lease.Held)
 	w.follows(b.holds(w.name(), other), first)
 }
 
-func prevTicketQueued(w *world) {
+func prevTicketQueued(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	first := a.holds(w.name(), mine)
 	queued := b.queues(w.name(), other)
 	if queued.Prev != first.Ticket {
-		w.Errorf("the ticket before is %d, want %d", queued.Prev, first.Ticket)
+		w.Errorf("Prev = %d, want %d", queued.Prev, first.Ticket)
 	}
 	b.leaves(w.name(), other, lease.Waiting)
 	a.leaves(w.name(), mine, lease.Held)
 	w.follows(b.holds(w.name(), w.claim()), queued)
 }
 
-// follows: a name that nobody uses may be forgotten as long as its tickets go on growing.
-// Then the one before is not known (0), or only that it was not higher than this.
-func (w *world) follows(st, before lease.Standing) {
+// follows checks st against the preceding standing. A store may discard an unused lock as long as
+// tickets keep increasing, so Prev may be 0 or an upper bound.
+func (w *fixture) follows(st, before lease.Standing) {
 	w.Helper()
 	if st.Prev < before.Ticket && st.Prev != 0 || st.Prev >= st.Ticket || st.Ticket <= before.Ticket {
-		w.Errorf("ticket %d, the one before is %d, want %d", st.Ticket, st.Prev, before.Ticket)
+		w.Errorf("ticket %d has Prev %d, want %d", st.Ticket, st.Prev, before.Ticket)
 	}
 }
 
-func proposedTicket(w *world) {
+func proposedTicket(w *fixture) {
 	a := w.process()
 	mine := w.claim()
 	natural := a.holds(w.name(), mine)
@@ -115,24 +115,24 @@ func proposedTicket(w *world) {
 	propose := func(f uint64) func(*lease.Claim) { return func(c *lease.Claim) { c.Fence = f } }
 	const second = 1_000_000 // tickets follow the clock, in microseconds
 
-	// A name that was free for a while may be forgotten; what it gave may not be given again.
+	// A store may discard an idle lock, but must not reissue its tickets.
 	pause(w.Context(), 20*time.Millisecond)
 	late := w.claim(propose(natural.Ticket - second))
 	st := a.holds(w.name(), late)
 	if st.Ticket <= natural.Ticket {
-		w.Errorf("ticket %d, proposed was %d after %d", st.Ticket, natural.Ticket-second, natural.Ticket)
+		w.Errorf("got ticket %d for proposal %d after ticket %d", st.Ticket, natural.Ticket-second, natural.Ticket)
 	}
 	a.leaves(w.name(), late, lease.Held)
 
 	high := natural.Ticket + 3600*second
 	c := w.claim(propose(high))
 	if st := a.holds(w.name(), c); st.Ticket != high {
-		w.Errorf("ticket %d, proposed was %d after %d", st.Ticket, high, natural.Ticket)
+		w.Errorf("got ticket %d for proposal %d after ticket %d", st.Ticket, high, natural.Ticket)
 	}
 	a.leaves(w.name(), c, lease.Held)
 	low := w.claim(propose(natural.Ticket))
 	if st := a.holds(w.name(), low); st.Ticket <= high {
-		w.Errorf("ticket %d, proposed was %d after %d: tickets grow", st.Ticket, natural.Ticket, high)
+		w.Errorf("got ticket %d for proposal %d, want more than %d", st.Ticket, natural.Ticket, high)
 	}
 	a.leaves(w.name(), low, lease.Held)
 	if st := a.holds(w.name(), w.claim()); st.Ticket <= high+1 {
@@ -140,7 +140,7 @@ func proposedTicket(w *world) {
 	}
 }
 
-func renewalRaises(w *world) {
+func renewalRaises(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, waits := w.claim(), w.claim()
 	held := a.holds(w.name(), mine)
@@ -149,17 +149,17 @@ func renewalRaises(w *world) {
 	high := held.Ticket + hour
 
 	if st := a.raise(w.name(), mine, held.Ticket, long, high); st.State != lease.Held || st.Ticket != held.Ticket {
-		w.Errorf("raised while held: %v with ticket %d, want it held with %d", st.State, st.Ticket, held.Ticket)
+		w.Errorf("raised while held: %v with ticket %d, want held with %d", st.State, st.Ticket, held.Ticket)
 	}
 	if st := a.raise(w.name(), mine, held.Ticket, long, held.Ticket+1); st.State != lease.Held {
-		w.Errorf("raised to less: %v", st.State)
+		w.Errorf("Renew with a lower fence returned %v", st.State)
 	}
 	// Neither a waiting claim nor one that is gone may raise it.
 	b.raise(w.name(), waits, queued.Ticket, long, high+2*hour)
 	b.raise(w.name(), w.claim(), held.Ticket, long, high+2*hour)
 	a.raise(w.name(), mine, held.Ticket-1, long, high+2*hour)
 	if q := a.inspect(w.name()); q.Last != high {
-		w.Errorf("the last ticket is %d, want it raised to %d", q.Last, high)
+		w.Errorf("the last ticket is %d, want raised to %d", q.Last, high)
 	}
 	a.leaves(w.name(), mine, lease.Held)
 	b.granted(w.name(), waits, queued)
@@ -169,9 +169,8 @@ func renewalRaises(w *world) {
 	}
 }
 
-// olderThanTheHolder: a store that gives claims their places by age must not give them fences of
-// the past. One that does not is as good.
-func olderThanTheHolder(w *world) {
+// A store may order claims by age, but fences must still increase.
+func olderThanTheHolder(w *fixture) {
 	ps := []*process{w.process(), w.process()}
 	older := func(c *lease.Claim) {
 		c.Age, c.Room = time.Duration(w.rand.Int64N(int64(time.Hour))), w.rand.IntN(lease.RoomLimit+1)
@@ -195,7 +194,7 @@ func olderThanTheHolder(w *world) {
 	}
 }
 
-func room(w *world) {
+func room(w *fixture) {
 	a, b := w.process(), w.process()
 	asks := func(n int) func(*lease.Claim) { return func(c *lease.Claim) { c.Room = n } }
 	var last uint64
@@ -203,19 +202,19 @@ func room(w *world) {
 	check := func(c lease.Claim, st lease.Standing) {
 		w.Helper()
 		if st.Room < 0 || st.Room > c.Room {
-			w.Errorf("asked for room for %d, got %d", c.Room, st.Room)
+			w.Errorf("requested Room %d, got %d", c.Room, st.Room)
 		}
 		if low := st.Ticket - uint64(max(st.Room, 0)); low <= last {
-			w.Errorf("tickets %d to %d are one claim's, %s", low, st.Ticket, owned)
+			w.Errorf("tickets %d to %d do not follow %s", low, st.Ticket, owned)
 		}
-		last, owned = st.Ticket, fmt.Sprintf("%d to %d another's", st.Ticket-uint64(max(st.Room, 0)), st.Ticket)
+		last, owned = st.Ticket, fmt.Sprintf("the previous claim's %d to %d", st.Ticket-uint64(max(st.Room, 0)), st.Ticket)
 	}
 	for i := range 60 {
 		c := w.claim(asks([]int{0, lease.RoomLimit, 1, 17}[w.rand.IntN(4)]))
 		st := a.holds(w.name(), c)
 		check(c, st)
 		if again := a.holds(w.name(), c); again.Room != st.Room || again.Ticket != st.Ticket {
-			w.Errorf("ticket %d with room %d, asked again %d with %d", st.Ticket, st.Room, again.Ticket, again.Room)
+			w.Errorf("ticket %d with room %d became %d with %d on a repeated join", st.Ticket, st.Room, again.Ticket, again.Room)
 		}
 		if i%10 != 0 {
 			a.leaves(w.name(), c, lease.Held)

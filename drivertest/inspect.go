@@ -10,20 +10,20 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-var inspectSubjects = []subject{
-	{file: "inspect", says: "everything about a name is there to see", play: inspectShows},
-	{file: "inspect", says: "a name that nobody uses is empty and has the time", play: inspectFree},
-	{file: "inspect", says: "what was inspected is the caller's own", play: inspectCopies},
-	{file: "inspect", says: "names in use are listed, and no others", play: namesListed},
-	{file: "inspect", says: "a list of names can be left half-way", play: namesLeft},
-	{file: "inspect", says: "a node says who it is", play: nodeSays, needs: votes},
-	{file: "inspect", says: "a store without a vote refuses to vote", play: voteRefused, needs: func(f driver.Features) bool { return !f.Votes }},
-	{file: "inspect", says: "a store that is closed leaves its claims alone", play: closeLeavesClaims},
+var inspectCases = []testCase{
+	{file: "inspect", title: "Inspect reports holders, waiters and tickets", run: inspectShows},
+	{file: "inspect", title: "an unused lock is empty and reports the time", run: inspectFree},
+	{file: "inspect", title: "Inspect returns a copy", run: inspectCopies},
+	{file: "inspect", title: "names in use are listed, and no others", run: namesListed},
+	{file: "inspect", title: "iteration over names can stop early", run: namesStopEarly},
+	{file: "inspect", title: "a node reports its identity", run: nodeIdentity, needs: votes},
+	{file: "inspect", title: "a store without voting rejects votes", run: voteRefused, needs: func(f driver.Features) bool { return !f.Votes }},
+	{file: "inspect", title: "Close does not release claims", run: closeLeavesClaims},
 }
 
 func votes(f driver.Features) bool { return f.Votes }
 
-func inspectShows(w *world) {
+func inspectShows(w *fixture) {
 	a, b := w.process(), w.process()
 	owner := func(note string) func(*lease.Claim) {
 		return func(c *lease.Claim) {
@@ -40,7 +40,7 @@ func inspectShows(w *world) {
 		waiters, last = nil, held.Ticket
 	}
 	if len(hs) != 1 || len(ws) != len(waiters) {
-		w.Fatalf("inspect finds %s", sketch(hs, ws))
+		w.Fatalf("Inspect returned %s", formatQueue(hs, ws))
 	}
 	h := hs[0]
 	if h.Token().String() != (lease.Token{ID: mine.ID, Ticket: held.Ticket, Owner: mine.Owner}).String() {
@@ -62,13 +62,13 @@ func inspectShows(w *world) {
 	}
 }
 
-func inspectFree(w *world) {
+func inspectFree(w *fixture) {
 	a := w.process()
 	check := func() {
 		w.Helper()
 		q := a.inspect(w.name())
 		if len(q.Claims) != 0 || q.Seal().Closed() || q.Now.IsZero() {
-			w.Errorf("%s, sealed %v, the time is %v", sketch(q.Holders(), q.Waiters()), q.Seal().Closed(), q.Now)
+			w.Errorf("%s, sealed %v, the time is %v", formatQueue(q.Holders(), q.Waiters()), q.Seal().Closed(), q.Now)
 		}
 	}
 	check()
@@ -78,7 +78,7 @@ func inspectFree(w *world) {
 	check()
 }
 
-func inspectCopies(w *world) {
+func inspectCopies(w *fixture) {
 	a := w.process()
 	mine, other := w.claim(), w.claim()
 	held := a.holds(w.name(), mine)
@@ -89,9 +89,9 @@ func inspectCopies(w *world) {
 	}
 	q.Claims = append(q.Claims[:0], q.Claims[1:]...)
 	if st := a.holds(w.name(), mine); st.Ticket != held.Ticket {
-		w.Errorf("ticket %d was %d", st.Ticket, held.Ticket)
+		w.Errorf("ticket %d, want %d", st.Ticket, held.Ticket)
 	}
-	a.finds(w.name(), claims(mine), claims(other))
+	a.checkQueue(w.name(), claims(mine), claims(other))
 }
 
 func (p *process) list(prefix string) []string {
@@ -109,8 +109,8 @@ func (p *process) list(prefix string) []string {
 	return names
 }
 
-// lists looks until the names are there: a store may be late with that list.
-func (p *process) lists(prefix string, want ...string) {
+// awaitNames polls until Names returns want. A store may update its index asynchronously.
+func (p *process) awaitNames(prefix string, want ...string) {
 	p.w.Helper()
 	want = slices.Sorted(slices.Values(want))
 	p.w.eventually(func() error {
@@ -121,7 +121,7 @@ func (p *process) lists(prefix string, want ...string) {
 	})
 }
 
-func namesListed(w *world) {
+func namesListed(w *fixture) {
 	a, b := w.process(), w.process()
 	root := w.name() + "*?[x]{}%ü"
 	names := []string{root + "/a", root + "/a/b", root + "/b", root + " c", root + "/{a}"}
@@ -131,23 +131,23 @@ func namesListed(w *world) {
 		[]*process{a, b}[i%2].holds(name, cs[i])
 	}
 	waits := w.claim()
-	b.queues(names[0], waits) // no second entry
-	b.lists(root, names...)
-	a.lists(root+"/a", names[0], names[1])
-	a.lists(root+"/a/b", names[1])
-	a.lists(w.name()+"*?[x]{}%", names...)
-	a.lists(w.name() + "**")
-	a.lists(w.name() + "?")
+	b.queues(names[0], waits) // must not list the name twice
+	b.awaitNames(root, names...)
+	a.awaitNames(root+"/a", names[0], names[1])
+	a.awaitNames(root+"/a/b", names[1])
+	a.awaitNames(w.name()+"*?[x]{}%", names...)
+	a.awaitNames(w.name() + "**")
+	a.awaitNames(w.name() + "?")
 	for i := range names[1:] {
 		[]*process{a, b}[(i+1)%2].leaves(names[i+1], cs[i+1], lease.Held)
 	}
-	b.lists(root, names[0])
+	b.awaitNames(root, names[0])
 	if all := a.list(""); !slices.Contains(all, names[0]) {
 		w.Errorf("all names: %q is not among %d", names[0], len(all))
 	}
 }
 
-func namesLeft(w *world) {
+func namesStopEarly(w *fixture) {
 	a := w.process()
 	for i := range 5 {
 		a.holds(fmt.Sprintf("%s/%d", w.name(), i), w.claim())
@@ -172,14 +172,14 @@ func namesLeft(w *world) {
 	cancel()
 	for _, err := range a.Names(ctx, w.name()) {
 		if err == nil {
-			w.Errorf("names with a ctx that has ended: no error")
+			w.Errorf("Names with a canceled context succeeded")
 		}
 		return
 	}
-	w.Errorf("names with a ctx that has ended: neither a name nor an error")
+	w.Errorf("Names with a canceled context yielded nothing, want an error")
 }
 
-func nodeSays(w *world) {
+func nodeIdentity(w *fixture) {
 	a, b := w.process(), w.process()
 	ctx, cancel := a.call()
 	defer cancel()
@@ -189,32 +189,32 @@ func nodeSays(w *world) {
 		w.Fatalf("node: %v", err)
 	}
 	if first.ID == "" || first.ID != second.ID {
-		w.Errorf("one service is the nodes %q and %q", first.ID, second.ID)
+		w.Errorf("one server reports the node IDs %q and %q", first.ID, second.ID)
 	}
 	if first.Uptime < 0 || second.Clock.Before(first.Clock) {
 		w.Errorf("up for %v, at %v and then %v", first.Uptime, first.Clock, second.Clock)
 	}
 	c := w.claim(func(c *lease.Claim) { c.Vote = true })
 	if st := a.holds(w.name(), c); st.Node.ID != first.ID || st.Node.Clock.IsZero() || st.Node.Uptime < 0 || st.Node.Durable && !first.Durable {
-		w.Errorf("a vote is from %+v, the node says %+v", st.Node, first)
+		w.Errorf("the vote reports node %+v, want %+v", st.Node, first)
 	}
 	if st := a.holds(w.name()+"/silent", w.claim()); st.Node != (lease.Node{}) {
-		w.Errorf("a claim that asked for no vote got %+v", st.Node)
+		w.Errorf("a claim without Vote reports node %+v", st.Node)
 	}
 }
 
-func voteRefused(w *world) {
+func voteRefused(w *fixture) {
 	a := w.process()
 	ctx, cancel := a.call()
 	defer cancel()
 	_, err := a.Node(ctx)
-	w.refused(err, "who it is")
+	w.refused(err, "Node")
 	_, err = a.Join(ctx, w.name(), w.claim(func(c *lease.Claim) { c.Vote = true }))
 	w.refused(err, "a vote")
 	a.joins(w.name(), w.claim(), lease.Held)
 }
 
-func closeLeavesClaims(w *world) {
+func closeLeavesClaims(w *fixture) {
 	a, b := w.process(), w.process()
 	mine := w.claim()
 	a.holds(w.name(), mine)
@@ -223,7 +223,7 @@ func closeLeavesClaims(w *world) {
 			w.Errorf("close: %v", err)
 		}
 	}
-	b.finds(w.name(), claims(mine), nil)
+	b.checkQueue(w.name(), claims(mine), nil)
 	b.joins(w.name(), w.claim(noWait), lease.Busy)
 	b.leaves(w.name(), mine, lease.Held)
 }

@@ -11,64 +11,66 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-var modelSubjects = []subject{
-	{file: "model", says: "exclusive claims stand as in the model", play: game(exclusiveOnly, Faults{}), needs: has(lease.Exclusive)},
-	{file: "model", says: "readers and writers stand as in the model", play: game(readersAndWriters, Faults{}), needs: has(lease.Exclusive, lease.Shared)},
-	{file: "model", says: "permits stand as in the model", play: game(permitsOf3, Faults{}), needs: has(lease.Permit)},
-	{file: "model", says: "exclusive claims stand as in the model on a bad network", play: game(exclusiveOnly, badNetwork), needs: has(lease.Exclusive)},
-	{file: "model", says: "readers and writers stand as in the model on a bad network", play: game(readersAndWriters, badNetwork), needs: has(lease.Exclusive, lease.Shared)},
-	{file: "model", says: "short leases never overlap", play: shortLeases, needs: has(lease.Exclusive)},
+var modelCases = []testCase{
+	{file: "model", title: "exclusive claims match the model", run: compareWithModel(exclusiveOnly, Faults{}), needs: has(lease.Exclusive)},
+	{file: "model", title: "readers and writers match the model", run: compareWithModel(readersAndWriters, Faults{}), needs: has(lease.Exclusive, lease.Shared)},
+	{file: "model", title: "permits match the model", run: compareWithModel(permitsOf3, Faults{}), needs: has(lease.Permit)},
+	{file: "model", title: "exclusive claims match the model on a faulty network", run: compareWithModel(exclusiveOnly, badNetwork), needs: has(lease.Exclusive)},
+	{file: "model", title: "readers and writers match the model on a faulty network", run: compareWithModel(readersAndWriters, badNetwork), needs: has(lease.Exclusive, lease.Shared)},
+	{file: "model", title: "short leases never overlap", run: shortLeases, needs: has(lease.Exclusive)},
 }
 
 var badNetwork = Faults{LoseRequest: .1, LoseReply: .1, Late: .1, Twice: .1, Lag: 2 * time.Millisecond}
 
 const (
-	gameSteps  = 600 // of one game: a few thousand calls
-	nameSteps  = 80  // then the game goes on with another name
-	sealedFor  = 8   // so many steps a game stays on a name that is sealed for good
-	gameClaims = 6   // it leaves more often than it joins when so many are there
+	modelSteps   = 600 // steps per test, a few thousand calls
+	nameSteps    = 80  // steps per lock name
+	sealedFor    = 8   // steps on a permanently sealed lock
+	targetClaims = 6   // with this many claims, leaves outnumber joins
 )
 
-// player is a claim in the game, and the process that it belongs to.
-type player struct {
+// A modelClaim is a claim and the process that owns it.
+type modelClaim struct {
 	claim lease.Claim
 	p     *process
-	st    lease.Standing // as its process last heard
+	st    lease.Standing // the last response
 }
 
-// table is one name, in the store and in the model beside it.
+// A modelRun applies random operations to one lock in both the store and the model.
 //
-// Time stands still in the model, and the leases in the store are long. The model's
-// tickets are the store's, proposed: it accepts them only if they grow as they should.
-type gameTable struct {
-	w       *world
-	name    string
-	mode    func(w *world, c *lease.Claim)
-	ps      []*process
-	settle  func()
-	sure    *process
-	model   lease.Queue
-	players []*player
-	victim  *player // broken, and has not answered yet
-	log     []string
+// The model's clock is fixed, and the store's leases are long. The store's tickets are proposed to
+// the model, which accepts them only if they increase.
+type modelRun struct {
+	w        *fixture
+	name     string
+	mode     func(w *fixture, c *lease.Claim)
+	ps       []*process
+	settle   func()
+	reliable *process
+	model    lease.Queue
+	claims   []*modelClaim
+	victim   *modelClaim // broken, and has not acknowledged it yet
+	log      []string
 }
 
-// modelNow is later than any ticket, so that the model never has to give less room.
+// modelNow is later than any ticket, so that the model never reduces Room.
 var modelNow = time.UnixMicro(1 << 53)
 
-func exclusiveOnly(*world, *lease.Claim) {}
+func exclusiveOnly(*fixture, *lease.Claim) {}
 
-func readersAndWriters(w *world, c *lease.Claim) {
+func readersAndWriters(w *fixture, c *lease.Claim) {
 	if w.rand.IntN(3) > 0 {
 		c.Mode = lease.Shared
 	}
 }
 
-func permitsOf3(w *world, c *lease.Claim) { c.Mode, c.Slots, c.Need = lease.Permit, 3, w.rand.IntN(4) }
+func permitsOf3(w *fixture, c *lease.Claim) {
+	c.Mode, c.Slots, c.Need = lease.Permit, 3, w.rand.IntN(4)
+}
 
-func game(mode func(*world, *lease.Claim), faults Faults) func(w *world) {
-	return func(w *world) {
-		sure := w.process()
+func compareWithModel(mode func(*fixture, *lease.Claim), faults Faults) func(w *fixture) {
+	return func(w *fixture) {
+		reliable := w.process()
 		var ps []*process
 		var bads []*Faulty
 		for range 3 {
@@ -80,8 +82,8 @@ func game(mode func(*world, *lease.Claim), faults Faults) func(w *world) {
 				bad.Settle()
 			}
 		}
-		for round, steps := 0, 0; steps < gameSteps; round++ {
-			g := &gameTable{w: w, name: fmt.Sprintf("%s/%d", w.name(), round), mode: mode, ps: ps, settle: settle, sure: sure}
+		for round, steps := 0, 0; steps < modelSteps; round++ {
+			g := &modelRun{w: w, name: fmt.Sprintf("%s/%d", w.name(), round), mode: mode, ps: ps, settle: settle, reliable: reliable}
 			for left := nameSteps; left > 0; left-- {
 				g.step()
 				steps++
@@ -93,32 +95,32 @@ func game(mode func(*world, *lease.Claim), faults Faults) func(w *world) {
 	}
 }
 
-func (g *gameTable) note(format string, args ...any) {
+func (g *modelRun) note(format string, args ...any) {
 	g.log = append(g.log, fmt.Sprintf(format, args...))
 }
 
-func (g *gameTable) failf(format string, args ...any) {
+func (g *modelRun) failf(format string, args ...any) {
 	g.w.Helper()
-	g.w.Fatalf("%s\nafter %q\n%s", fmt.Sprintf(format, args...), g.log[max(0, len(g.log)-12):], g.sure.picture(g.name))
+	g.w.Fatalf("%s\nafter %q\n%s", fmt.Sprintf(format, args...), g.log[max(0, len(g.log)-12):], g.reliable.describe(g.name))
 }
 
-func (g *gameTable) step() {
-	dice := g.w.rand.IntN(100)
+func (g *modelRun) step() {
+	roll := g.w.rand.IntN(100)
 	switch {
-	case len(g.players) == 0 || dice < 40 && len(g.players) < gameClaims || dice < 15:
+	case len(g.claims) == 0 || roll < 40 && len(g.claims) < targetClaims || roll < 15:
 		g.joinNew()
-	case dice < 55:
+	case roll < 55:
 		g.joinAgain(g.any())
-	case dice < 65:
+	case roll < 65:
 		g.renew(g.any())
-	case dice < 70:
+	case roll < 70:
 		g.leaveEarly()
-	case dice < 73 && g.victim != nil:
-		g.answer()
-	case dice < 75 && g.w.features.Seal && g.victim == nil:
+	case roll < 73 && g.victim != nil:
+		g.ackBreak()
+	case roll < 75 && g.w.features.Seal && g.victim == nil:
 		g.breakOne(g.any())
-	case dice < 76 && g.w.features.Seal && g.victim == nil:
-		g.leave(g.any(), lease.Seal{For: long, Value: fmt.Sprint("v", dice)})
+	case roll < 76 && g.w.features.Seal && g.victim == nil:
+		g.leave(g.any(), lease.Seal{For: long, Value: fmt.Sprint("v", roll)})
 	default:
 		g.leave(g.any(), lease.Seal{})
 	}
@@ -127,9 +129,9 @@ func (g *gameTable) step() {
 	g.compare()
 }
 
-func (g *gameTable) any() *player { return g.players[g.w.rand.IntN(len(g.players))] }
+func (g *modelRun) any() *modelClaim { return g.claims[g.w.rand.IntN(len(g.claims))] }
 
-func (g *gameTable) joinNew() {
+func (g *modelRun) joinNew() {
 	w := g.w
 	c := w.claim()
 	g.mode(w, &c)
@@ -142,64 +144,64 @@ func (g *gameTable) joinNew() {
 	if w.rand.IntN(8) == 0 && g.model.Last != 0 {
 		c.Fence = g.model.Last + uint64(w.rand.IntN(200))
 	}
-	c.NoWait = w.rand.IntN(4) == 0 || !w.features.FIFO // without a queue nobody can say whose turn it is
+	c.NoWait = w.rand.IntN(4) == 0 || !w.features.FIFO // without a queue, the order of grants is unspecified
 	c.OnSeal = lease.OnSeal(w.rand.IntN(2))
 	if w.rand.IntN(20) == 0 && len(w.features.Modes) == 3 {
 		permits(1, 7)(&c)
 	}
-	pl := &player{claim: c, p: g.ps[w.rand.IntN(len(g.ps))]}
+	pl := &modelClaim{claim: c, p: g.ps[w.rand.IntN(len(g.ps))]}
 	g.note("join %s %v need %d noWait %v onSeal %d max %d fence %d", c.ID[:6], c.Mode, c.Need, c.NoWait, c.OnSeal, c.MaxWaiters, c.Fence)
 	if g.join(pl) {
-		g.players = append(g.players, pl)
+		g.claims = append(g.claims, pl)
 	}
 }
 
-func (g *gameTable) joinAgain(pl *player) {
+func (g *modelRun) joinAgain(pl *modelClaim) {
 	g.note("join %s again", pl.claim.ID[:6])
 	if !g.join(pl) {
-		g.failf("a claim that was here is not when it asks again")
+		g.failf("a repeated join lost the claim")
 	}
 }
 
-// join asks both and reports whether the claim is there now.
-func (g *gameTable) join(pl *player) bool {
+// join joins in both the store and the model, and reports whether the claim was added.
+func (g *modelRun) join(pl *modelClaim) bool {
 	g.w.Helper()
 	st, err := g.joinStore(pl)
 	asked := pl.claim
 	if st.Ticket != 0 {
 		if asked.Fence > st.Ticket && pl.st.Ticket == 0 {
-			g.failf("ticket %d, proposed was %d", st.Ticket, asked.Fence)
+			g.failf("ticket %d is below the proposed %d", st.Ticket, asked.Fence)
 		}
 		if st.Room > asked.Room {
-			g.failf("room for %d, asked for %d", st.Room, asked.Room)
+			g.failf("got Room %d, requested %d", st.Room, asked.Room)
 		}
 		asked.Fence, asked.Room = st.Ticket, st.Room
 	}
 	want, wantErr := g.model.Join(asked, modelNow)
 	if !sameError(err, wantErr) {
-		g.failf("join: error %v, the model says %v", err, wantErr)
+		g.failf("join: error %v, want %v", err, wantErr)
 	}
 	if err != nil {
 		return false
 	}
 	if st.State != want.State || st.Ticket != want.Ticket {
-		g.failf("join: %v with ticket %d, the model says %v with %d", st.State, st.Ticket, want.State, want.Ticket)
+		g.failf("join: %v with ticket %d, want %v with %d", st.State, st.Ticket, want.State, want.Ticket)
 	}
 	if st.State == lease.Waiting && st.Ahead != want.Ahead {
-		g.failf("join: %d are ahead, the model says %d", st.Ahead, want.Ahead)
+		g.failf("join: %d are ahead, want %d", st.Ahead, want.Ahead)
 	}
 	if h := want.Holder; h != nil && !g.holds(st.Holder) {
-		g.failf("join: the holder is %v, the model says %s", st.Holder, h.ID)
+		g.failf("join: the holder is %v, want %s", st.Holder, h.ID)
 	}
-	if waits := st.State == lease.Waiting || st.State == lease.Busy; waits && sealSketch(st.Seal) != sealSketch(want.Seal) {
-		g.failf("join: the seal is %s, the model says %s", sealSketch(st.Seal), sealSketch(want.Seal))
+	if waits := st.State == lease.Waiting || st.State == lease.Busy; waits && formatSeal(st.Seal) != formatSeal(want.Seal) {
+		g.failf("join: the seal is %s, want %s", formatSeal(st.Seal), formatSeal(want.Seal))
 	}
 	pl.st = st
 	return st.State == lease.Held || st.State == lease.Waiting
 }
 
-// joinStore asks until it is answered.
-func (g *gameTable) joinStore(pl *player) (st lease.Standing, err error) {
+// joinStore repeats Join until it gets a response.
+func (g *modelRun) joinStore(pl *modelClaim) (st lease.Standing, err error) {
 	g.w.Helper()
 	for range 1000 {
 		ctx, cancel := pl.p.call()
@@ -218,24 +220,24 @@ func sameError(a, b error) bool {
 	case errors.Is(b, lease.ErrQueueFull):
 		return errors.Is(a, lease.ErrQueueFull)
 	case errors.As(b, &bm):
-		return errors.As(a, &am) && am.Error() == bm.Error() // a mutex and a read-write lock are in use alike
+		return errors.As(a, &am) && am.Error() == bm.Error() // the message does not distinguish exclusive from shared use
 	}
 	return a == nil && b == nil
 }
 
-func sealSketch(s lease.Seal) string {
+func formatSeal(s lease.Seal) string {
 	if !s.Closed() {
 		return "none"
 	}
 	return fmt.Sprintf("%q victim %q by %q", s.Value, s.Victim, s.By)
 }
 
-func (g *gameTable) renew(pl *player) {
+func (g *modelRun) renew(pl *modelClaim) {
 	ticket, fence := pl.st.Ticket, uint64(0)
-	switch dice := g.w.rand.IntN(4); {
-	case dice == 0:
+	switch roll := g.w.rand.IntN(4); {
+	case roll == 0:
 		ticket--
-	case dice == 1 && g.w.features.FIFO: // a store without a queue may be several servers: see quorum's Inspect
+	case roll == 1 && g.w.features.FIFO: // a store without a queue may be several servers: see quorum's Inspect
 		fence = g.model.Last + uint64(g.w.rand.IntN(100))
 	}
 	if pl.st.State != lease.Held && !g.w.features.WaitersExpire {
@@ -254,70 +256,70 @@ func (g *gameTable) renew(pl *player) {
 	}
 	want := g.model.Renew(pl.claim.ID, ticket, long, fence, modelNow)
 	if st.State != want.State {
-		g.failf("renew: %v, the model says %v", st.State, want.State)
+		g.failf("renew: %v, want %v", st.State, want.State)
 	}
 }
 
-func (g *gameTable) leaveEarly() {
+func (g *modelRun) leaveEarly() {
 	c := g.w.claim()
 	g.mode(g.w, &c)
-	pl := &player{claim: c, p: g.ps[g.w.rand.IntN(len(g.ps))]}
+	pl := &modelClaim{claim: c, p: g.ps[g.w.rand.IntN(len(g.ps))]}
 	g.note("leave %s before it joins, and join", c.ID[:6])
-	pl.p.leavesAtLast(g.name, c, lease.Seal{})
+	pl.p.leaveWithRetry(g.name, c, lease.Seal{})
 	g.model.Leave(c.ID, 0, lease.Seal{}, modelNow)
 	g.settle()
 	if g.join(pl) {
-		g.failf("a claim that has left is let in")
+		g.failf("a join succeeded after its leave")
 	}
 }
 
-// holds reports whether that is who holds the name, or one of several who do.
-func (g *gameTable) holds(h *lease.Holder) bool {
+// holds reports whether h is a holder in the model.
+func (g *modelRun) holds(h *lease.Holder) bool {
 	return h != nil && slices.ContainsFunc(g.model.Holders(), func(e lease.Entry) bool { return e.ID == h.ID })
 }
 
-func (g *gameTable) leave(pl *player, s lease.Seal) {
+func (g *modelRun) leave(pl *modelClaim, s lease.Seal) {
 	p := pl.p
 	if !s.Closed() && g.w.rand.IntN(6) == 0 && pl.st.State == lease.Held {
-		p = g.sure // an operator
+		p = g.reliable // an operator
 	}
 	g.note("leave %s, seal %v", pl.claim.ID[:6], s.Closed())
-	st := p.leavesAtLast(g.name, pl.claim, s)
+	st := p.leaveWithRetry(g.name, pl.claim, s)
 	want := g.model.Leave(pl.claim.ID, 0, s, modelNow)
 	// Gone: an earlier leave took effect, and its reply was lost.
-	if st.State != want.State && (st.State != lease.Gone || p == g.sure) {
-		g.failf("leave: it was %v, the model says %v", st.State, want.State)
+	if st.State != want.State && (st.State != lease.Gone || p == g.reliable) {
+		g.failf("leave: it was %v, want %v", st.State, want.State)
 	}
 	g.drop(pl)
 }
 
-func (g *gameTable) drop(pl *player) {
-	g.players = slices.DeleteFunc(g.players, func(o *player) bool { return o == pl })
+func (g *modelRun) drop(pl *modelClaim) {
+	g.claims = slices.DeleteFunc(g.claims, func(o *modelClaim) bool { return o == pl })
 }
 
-// breakOne makes a holder leave; its seal lasts until it answers.
-func (g *gameTable) breakOne(pl *player) {
+// breakOne breaks a hold. The seal lasts until the holder acknowledges the break.
+func (g *modelRun) breakOne(pl *modelClaim) {
 	if pl.st.State != lease.Held || g.model.Seal().Closed() {
 		return
 	}
 	g.note("break %s", pl.claim.ID[:6])
 	s := lease.Seal{For: long, Victim: pl.claim.ID, By: "ops", Reason: "why not"}
-	g.sure.leavesAtLast(g.name, pl.claim, s)
+	g.reliable.leaveWithRetry(g.name, pl.claim, s)
 	g.model.Leave(pl.claim.ID, 0, s, modelNow)
 	g.drop(pl)
 	g.victim = pl
 }
 
-func (g *gameTable) answer() {
-	g.note("%s answers that it is broken", g.victim.claim.ID[:6])
-	g.victim.p.leavesAtLast(g.name, g.victim.claim, lease.Seal{})
+func (g *modelRun) ackBreak() {
+	g.note("%s acknowledges the break", g.victim.claim.ID[:6])
+	g.victim.p.leaveWithRetry(g.name, g.victim.claim, lease.Seal{})
 	g.model.Leave(g.victim.claim.ID, 0, lease.Seal{}, modelNow)
 	g.victim = nil
 }
 
-// confirm lets whoever has got its turn find that out, and make the grant a whole lease.
-func (g *gameTable) confirm() {
-	for _, pl := range g.players {
+// confirm makes newly granted claims observe their grants and renew them for the full TTL.
+func (g *modelRun) confirm() {
+	for _, pl := range g.claims {
 		if pl.st.State != lease.Waiting || g.model.Standing(pl.claim.ID, modelNow).State != lease.Held {
 			continue
 		}
@@ -327,13 +329,13 @@ func (g *gameTable) confirm() {
 		if pl.st.Ticket != ticket {
 			g.failf("granted with ticket %d, queued with %d", pl.st.Ticket, ticket)
 		}
-		if st := g.sureRenew(pl); st.State != lease.Held {
-			g.failf("a new grant is %v when it is renewed", st.State)
+		if st := g.renewWithRetry(pl); st.State != lease.Held {
+			g.failf("Renew of a new grant returned %v", st.State)
 		}
 	}
 }
 
-func (g *gameTable) waitHeld(pl *player) lease.Standing {
+func (g *modelRun) waitHeld(pl *modelClaim) lease.Standing {
 	ctx, cancel := pl.p.call()
 	defer cancel()
 	st := pl.st
@@ -343,16 +345,16 @@ func (g *gameTable) waitHeld(pl *player) lease.Standing {
 		case errors.Is(err, ErrLost):
 			continue
 		case err != nil:
-			g.failf("wait for %s, which the model says is held: %v", pl.claim.ID[:6], err)
+			g.failf("wait for %s, which is held in the model: %v", pl.claim.ID[:6], err)
 		case next.State != lease.Held && next.State != lease.Waiting:
-			g.failf("wait for %s, which the model says is held: %v", pl.claim.ID[:6], next.State)
+			g.failf("wait for %s, which is held in the model: %v", pl.claim.ID[:6], next.State)
 		}
 		st = next
 	}
 	return st
 }
 
-func (g *gameTable) sureRenew(pl *player) lease.Standing {
+func (g *modelRun) renewWithRetry(pl *modelClaim) lease.Standing {
 	for range 1000 {
 		out := pl.p.renewAll(ref(g.name, pl.claim, pl.st.Ticket, long, 0))[0]
 		if out.Err == nil {
@@ -365,9 +367,9 @@ func (g *gameTable) sureRenew(pl *player) lease.Standing {
 	return lease.Standing{}
 }
 
-func (g *gameTable) compare() {
-	q := g.sure.inspect(g.name)
-	picture := func(q *lease.Queue) string {
+func (g *modelRun) compare() {
+	q := g.reliable.inspect(g.name)
+	describe := func(q *lease.Queue) string {
 		text := ""
 		for _, e := range q.Claims {
 			state := "waits"
@@ -376,25 +378,25 @@ func (g *gameTable) compare() {
 			}
 			text += fmt.Sprintf("%s %s with %d; ", e.ID[:6], state, e.Ticket)
 		}
-		return text + "seal " + sealSketch(q.Seal())
+		return text + "seal " + formatSeal(q.Seal())
 	}
-	if got, want := picture(&q), picture(&g.model); got != want {
+	if got, want := describe(&q), describe(&g.model); got != want {
 		g.failf("the store has\n %s\nthe model\n %s", got, want)
 	}
-	// What the store forgets of a name that nobody uses is its own matter.
+	// A store may discard the last ticket of an unused lock.
 	if q.Last != g.model.Last && len(q.Claims) > 0 {
-		g.failf("the last ticket is %d, the model says %d", q.Last, g.model.Last)
+		g.failf("the last ticket is %d, want %d", q.Last, g.model.Last)
 	}
 }
 
-// shortLeases lets holders die, and looks for anybody who gets the lock before a lease
-// is over. It is true on a machine of any speed: a hold counts from when its last
-// acknowledged call was sent, and ends by its TTL less what clocks may differ.
-func shortLeases(w *world) {
-	lasting := max(60*time.Millisecond, w.features.MinTTL)
-	rounds := max(1, min(8, int(2*time.Second/lasting)))
+// shortLeases abandons holds and checks that the lock is not granted before their leases expire. It
+// does not depend on machine speed: a hold lasts from the send time of its last acknowledged call
+// for its TTL minus the drift allowance.
+func shortLeases(w *fixture) {
+	duration := max(60*time.Millisecond, w.features.MinTTL)
+	rounds := max(1, min(8, int(2*time.Second/duration)))
 	var mu sync.Mutex
-	var closedUntil time.Time // by the last hold; zero: it has left
+	var closedUntil time.Time // end of the last hold; zero if it was released
 	var last uint64
 	var fs []func()
 	for range 3 {
@@ -403,30 +405,30 @@ func shortLeases(w *world) {
 			seed := w.rand.Uint64()
 			fs = append(fs, func() {
 				for i := range rounds {
-					c := w.claim(ttl(lasting))
-					hold, ok := p.getsShort(w.name(), c)
+					c := w.claim(ttl(duration))
+					hold, ok := p.acquireShort(w.name(), c)
 					now := time.Now()
 					if !ok {
 						continue
 					}
 					mu.Lock()
 					if now.Before(closedUntil) {
-						w.Errorf("got the lock %v before the lease of %v before it was over", closedUntil.Sub(now), lasting)
+						w.Errorf("acquired the lock %v before the previous lease of %v expired", closedUntil.Sub(now), duration)
 					}
 					if hold.ticket > last {
 						last = hold.ticket
-						closedUntil = hold.sent.Add(lasting - tolerance(lasting))
+						closedUntil = hold.sent.Add(duration - tolerance(duration))
 					}
 					mu.Unlock()
 					if (seed>>i)&1 == 0 {
-						continue // it dies
+						continue // abandon the hold
 					}
 					mu.Lock()
 					if last == hold.ticket {
 						closedUntil = time.Time{}
 					}
 					mu.Unlock()
-					p.seals(w.name(), c, lease.Seal{})
+					p.leaveWithSeal(w.name(), c, lease.Seal{})
 				}
 			})
 		}
@@ -439,13 +441,13 @@ type shortHold struct {
 	sent   time.Time
 }
 
-// getsShort waits for the lock with a short lease, keeping its place alive, and confirms
-// it. It reports false if the lease was over before it knew: that happens.
-func (p *process) getsShort(name string, c lease.Claim) (shortHold, bool) {
-	deadline := time.Now().Add(2 * patience)
+// acquireShort waits for the lock with a short lease and confirms the grant with another join. The
+// lease may already have expired when it returns.
+func (p *process) acquireShort(name string, c lease.Claim) (shortHold, bool) {
+	deadline := time.Now().Add(2 * hangTimeout)
 	for {
 		if time.Now().After(deadline) {
-			p.w.Fatalf("no turn within %v; %s", 2*patience, p.picture(name))
+			p.w.Fatalf("not granted within %v; %s", 2*hangTimeout, p.describe(name))
 		}
 		sent := time.Now()
 		st := p.join(name, c)
@@ -453,13 +455,13 @@ func (p *process) getsShort(name string, c lease.Claim) (shortHold, bool) {
 			return shortHold{st.Ticket, sent}, true
 		}
 		if st.State != lease.Waiting {
-			p.w.Fatalf("a claim that waits is %v", st.State)
+			p.w.Fatalf("a blocking join returned %v", st.State)
 		}
 		for st.State == lease.Waiting {
 			ctx, cancel := p.call()
 			if p.w.features.WaitersExpire {
 				cancel()
-				// Looking again by a join keeps the place.
+				// Repeating the join renews the waiter.
 				ctx, cancel = context.WithTimeout(p.w.Context(), c.TTL/4)
 			}
 			next, err := p.Wait(ctx, name, c.ID, st.Rev)

@@ -10,13 +10,13 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// process is one client process in a play: a Store, and calls that must not fail.
+// A process is one client of the store. Its methods fail the test on an error.
 type process struct {
 	driver.Store
-	w *world
+	w *fixture
 }
 
-func (w *world) process() *process {
+func (w *fixture) process() *process {
 	w.Helper()
 	p := &process{Store: w.open(), w: w}
 	w.Cleanup(func() {
@@ -27,10 +27,10 @@ func (w *world) process() *process {
 	return p
 }
 
-// call is the time that one call may take.
+// call returns the context for one call.
 func (p *process) call() (context.Context, context.CancelFunc) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(p.w.Context(), patience)
+	ctx, cancel := context.WithTimeout(p.w.Context(), hangTimeout)
 	return ctx, func() {
 		cancel()
 		p.w.took(time.Since(began))
@@ -52,49 +52,49 @@ func (p *process) joins(name string, c lease.Claim, want lease.State) lease.Stan
 	p.w.Helper()
 	st := p.join(name, c)
 	if st.State != want {
-		p.w.Fatalf("join %q: %v, want it %v; %s", name, st.State, want, p.picture(name))
+		p.w.Fatalf("join %q: %v, want %v; %s", name, st.State, want, p.describe(name))
 	}
 	return st
 }
 
-// holds joins and must be granted.
+// holds joins and expects a grant.
 func (p *process) holds(name string, c lease.Claim) lease.Standing {
 	p.w.Helper()
 	return p.joins(name, c, lease.Held)
 }
 
-// holdsUntil is holds for a lease that is to end: a machine that stands still lets it end before
-// the answer comes, and then it reports false. sent is when the lease can have begun.
+// holdsUntil is like holds, for a short lease. It reports false if the machine stalled and the
+// lease expired before the response. sent is the earliest possible start of the lease.
 func (p *process) holdsUntil(name string, c lease.Claim) (st lease.Standing, sent time.Time, ok bool) {
 	p.w.Helper()
 	sent = time.Now()
 	st = p.join(name, c)
 	if st.State != lease.Held && !over(sent, c.TTL) {
-		p.w.Fatalf("join %q: %v, want it held; %s", name, st.State, p.picture(name))
+		p.w.Fatalf("join %q: %v, want held; %s", name, st.State, p.describe(name))
 	}
 	return st, sent, st.State == lease.Held
 }
 
-// over reports that a lease which was asked for at sent may have ended.
-func over(sent time.Time, lasting time.Duration) bool {
-	return time.Since(sent) >= lasting-tolerance(lasting)
+// over reports whether a lease requested at sent may have expired.
+func over(sent time.Time, duration time.Duration) bool {
+	return time.Since(sent) >= duration-tolerance(duration)
 }
 
-// endsNotBefore checks that whatever has just been seen to end was not over before its time.
-func (w *world) endsNotBefore(sent time.Time, lasting time.Duration, what string) {
+// endsNotBefore checks that an expiry that was just observed was not early.
+func (w *fixture) endsNotBefore(sent time.Time, duration time.Duration, what string) {
 	w.Helper()
-	if !over(sent, lasting) {
-		w.Errorf("%s of %v was over after %v", what, lasting, time.Since(sent))
+	if !over(sent, duration) {
+		w.Errorf("%s of %v expired after %v", what, duration, time.Since(sent))
 	}
 }
 
-// queues joins and must wait.
+// queues joins and expects to wait.
 func (p *process) queues(name string, c lease.Claim) lease.Standing {
 	p.w.Helper()
 	return p.joins(name, c, lease.Waiting)
 }
 
-func (p *process) seals(name string, c lease.Claim, s lease.Seal) lease.Standing {
+func (p *process) leaveWithSeal(name string, c lease.Claim, s lease.Seal) lease.Standing {
 	p.w.Helper()
 	ctx, cancel := p.call()
 	defer cancel()
@@ -107,14 +107,13 @@ func (p *process) seals(name string, c lease.Claim, s lease.Seal) lease.Standing
 
 func (p *process) leaves(name string, c lease.Claim, want lease.State) lease.Standing {
 	p.w.Helper()
-	st := p.seals(name, c, lease.Seal{})
+	st := p.leaveWithSeal(name, c, lease.Seal{})
 	if st.State != want {
-		p.w.Fatalf("leave %q: it was %v, want %v; %s", name, st.State, want, p.picture(name))
+		p.w.Fatalf("leave %q: %v, want %v; %s", name, st.State, want, p.describe(name))
 	}
 	return st
 }
 
-// renew asks for ttl and returns the answer.
 func (p *process) renew(name string, c lease.Claim, ticket uint64, ttl time.Duration) lease.Standing {
 	p.w.Helper()
 	return p.raise(name, c, ticket, ttl, 0)
@@ -139,53 +138,53 @@ func (p *process) renewAll(refs ...driver.Ref) []driver.Outcome {
 	defer cancel()
 	out := p.Renew(ctx, refs)
 	if len(out) != len(refs) {
-		p.w.Fatalf("%d answers to a renewal of %d", len(out), len(refs))
+		p.w.Fatalf("%d outcomes for %d renewals", len(out), len(refs))
 	}
 	return out
 }
 
-// awaits waits until the claim stands as wanted; what it stood at before is st.
+// awaits waits until want accepts the claim's standing. st is its last known standing.
 func (p *process) awaits(name string, c lease.Claim, st lease.Standing, want func(lease.Standing) bool, what string) lease.Standing {
 	p.w.Helper()
-	limit := patience
+	limit := hangTimeout
 	if !p.w.features.FIFO {
-		limit *= 4 // chance says who is next, and may forget one for a while
+		limit *= 4 // the order is random, so a waiter may be passed over for a while
 	}
 	ctx, cancel := context.WithTimeout(p.w.Context(), limit)
 	defer cancel()
 	for {
 		next, err := p.Wait(ctx, name, c.ID, st.Rev)
 		if err != nil {
-			p.w.Fatalf("wait %q for %s: %v; it was %v; %s", name, what, err, st.State, p.picture(name))
+			p.w.Fatalf("wait %q for %s: %v; it was %v; %s", name, what, err, st.State, p.describe(name))
 		}
 		st = next
 		if want(st) {
 			return st
 		}
-		// A claim that is gone cannot come back, and a store may answer that at once each time.
+		// Any other state is final, and Wait may return it immediately on every call.
 		if st.State != lease.Waiting {
-			p.w.Fatalf("wait %q for %s: it is %v; %s", name, what, st.State, p.picture(name))
+			p.w.Fatalf("wait %q for %s: it is %v; %s", name, what, st.State, p.describe(name))
 		}
 	}
 }
 
-// granted waits for the lock and makes the grant as long as the TTL, as a holder does.
+// granted waits for the lock and then renews it for the full TTL, as a Locker does.
 func (p *process) granted(name string, c lease.Claim, st lease.Standing) lease.Standing {
 	p.w.Helper()
 	got := p.awaits(name, c, st, func(st lease.Standing) bool { return st.State == lease.Held }, "the lock")
 	p.w.sameTicket(st, got)
 	if got.Lease <= 0 || got.Lease > c.TTL {
-		p.w.Errorf("a grant for %v of a TTL of %v", got.Lease, c.TTL)
+		p.w.Errorf("granted for %v with a TTL of %v", got.Lease, c.TTL)
 	}
 	if sure := p.renew(name, c, got.Ticket, c.TTL); sure.State != lease.Held {
-		p.w.Fatalf("the grant of %q is %v when it is renewed; %s", name, sure.State, p.picture(name))
+		p.w.Fatalf("Renew of the grant of %q returned %v; %s", name, sure.State, p.describe(name))
 	}
 	return got
 }
 
-// sameTicket: the place in line is the fence. Where there is no line, a claim has no ticket
-// while it waits, and is granted with one.
-func (w *world) sameTicket(queued, granted lease.Standing) {
+// sameTicket checks that a waiter's ticket becomes its fence. Without a queue, a claim gets its
+// ticket only when it is granted.
+func (w *fixture) sameTicket(queued, granted lease.Standing) {
 	w.Helper()
 	if w.features.FIFO {
 		if granted.Ticket != queued.Ticket {
@@ -194,7 +193,7 @@ func (w *world) sameTicket(queued, granted lease.Standing) {
 		return
 	}
 	if queued.State == lease.Waiting && queued.Ticket != 0 || granted.Ticket == 0 {
-		w.Errorf("granted with ticket %d, it waited with %d in no queue", granted.Ticket, queued.Ticket)
+		w.Errorf("granted with ticket %d after waiting with %d in a store without a queue", granted.Ticket, queued.Ticket)
 	}
 }
 
@@ -209,31 +208,31 @@ func (p *process) inspect(name string) lease.Queue {
 	return q
 }
 
-// finds checks who holds and, where there is a queue, who waits in it.
-func (p *process) finds(name string, holders, waiters []lease.Claim) {
+// checkQueue checks the holders and, if the store has a queue, the waiters.
+func (p *process) checkQueue(name string, holders, waiters []lease.Claim) {
 	p.w.Helper()
 	if !p.w.features.FIFO {
 		waiters = nil
 	}
 	q := p.inspect(name)
-	if got, want := sketch(q.Holders(), q.Waiters()), sketchClaims(holders, waiters); got != want {
+	if got, want := formatQueue(q.Holders(), q.Waiters()), formatClaims(holders, waiters); got != want {
 		p.w.Fatalf("%q has %s, want %s", name, got, want)
 	}
 }
 
 func claims(cs ...lease.Claim) []lease.Claim { return cs }
 
-func sketchClaims(holders, waiters []lease.Claim) string {
+func formatClaims(holders, waiters []lease.Claim) string {
 	entries := func(cs []lease.Claim) (es []lease.Entry) {
 		for _, c := range cs {
 			es = append(es, lease.Entry{Claim: c})
 		}
 		return es
 	}
-	return sketch(entries(holders), entries(waiters))
+	return formatQueue(entries(holders), entries(waiters))
 }
 
-func sketch(holders, waiters []lease.Entry) string {
+func formatQueue(holders, waiters []lease.Entry) string {
 	ids := func(es []lease.Entry) []string {
 		out := []string{}
 		for _, e := range es {
@@ -244,26 +243,26 @@ func sketch(holders, waiters []lease.Entry) string {
 	return fmt.Sprintf("holders %v, waiters %v", ids(holders), ids(waiters))
 }
 
-// picture is for messages: it must not fail in its turn.
-func (p *process) picture(name string) string {
+// describe formats a lock's state for a failure message. It never fails the test.
+func (p *process) describe(name string) string {
 	ctx, cancel := p.call()
 	defer cancel()
 	q, err := p.Inspect(ctx, name)
 	if err != nil {
 		return fmt.Sprintf("inspect: %v", err)
 	}
-	text := sketch(q.Holders(), q.Waiters())
+	text := formatQueue(q.Holders(), q.Waiters())
 	if s := q.Seal(); s.Closed() {
 		text += fmt.Sprintf(", sealed for %v", s.For)
 	}
 	return text
 }
 
-// refused checks that err says the store never does that.
-func (w *world) refused(err error, what string) {
+// refused checks that err reports an unsupported request.
+func (w *fixture) refused(err error, what string) {
 	w.Helper()
 	var fault *driver.Fault
 	if !errors.As(err, &fault) || fault.Kind != driver.Refused {
-		w.Errorf("%s: error %v, want a *driver.Fault that says Refused", what, err)
+		w.Errorf("%s: error %v, want a *driver.Fault of kind Refused", what, err)
 	}
 }

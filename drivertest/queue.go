@@ -7,36 +7,36 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-var queueSubjects = []subject{
-	{file: "queue", says: "one holds and the others wait", play: oneHolds},
-	{file: "queue", says: "claims are granted in the order of their tickets", play: inOrder, needs: queues},
-	{file: "queue", says: "a claim that does not wait is never queued", play: noWaitIsNotQueued},
-	{file: "queue", says: "a claim that does not wait passes no queue", play: noWaitPassesNobody, needs: queues},
-	{file: "queue", says: "the same join again is the same claim", play: sameAgain},
-	{file: "queue", says: "the same join many times at once is one claim", play: sameAtOnce},
-	{file: "queue", says: "a claim ID means nothing on another name", play: idsByName},
-	{file: "queue", says: "who withdraws from the middle holds nobody up", play: withdrawInTheMiddle},
-	{file: "queue", says: "a bound of waiters is kept", play: boundOfWaiters},
-	{file: "queue", says: "a mutex is no semaphore", play: modeConflict, needs: has(lease.Permit)},
-	{file: "queue", says: "an answer names the holder", play: namesTheHolder},
-	{file: "queue", says: "every legal name is a lock of its own", play: oddNames},
+var queueCases = []testCase{
+	{file: "queue", title: "one claim holds and the others wait", run: oneHolds},
+	{file: "queue", title: "claims are granted in the order of their tickets", run: inOrder, needs: queues},
+	{file: "queue", title: "a NoWait claim is never queued", run: noWaitIsNotQueued},
+	{file: "queue", title: "a NoWait claim does not overtake waiters", run: noWaitDoesNotOvertake, needs: queues},
+	{file: "queue", title: "join is idempotent", run: repeatedJoin},
+	{file: "queue", title: "concurrent duplicate joins create one claim", run: concurrentDuplicateJoins},
+	{file: "queue", title: "claim IDs are scoped to a name", run: idsByName},
+	{file: "queue", title: "a withdrawn waiter does not block the queue", run: withdrawInTheMiddle},
+	{file: "queue", title: "MaxWaiters is enforced", run: maxWaiters},
+	{file: "queue", title: "conflicting modes are rejected", run: modeConflict, needs: has(lease.Permit)},
+	{file: "queue", title: "a response identifies the holder", run: namesTheHolder},
+	{file: "queue", title: "every valid name is a separate lock", run: oddNames},
 }
 
-func oneHolds(w *world) {
+func oneHolds(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	st := a.holds(w.name(), mine)
 	if st.Ticket == 0 || st.Lease <= 0 || st.Lease > mine.TTL {
-		w.Errorf("held with ticket %d for %v of a TTL of %v", st.Ticket, st.Lease, mine.TTL)
+		w.Errorf("held with ticket %d for %v with a TTL of %v", st.Ticket, st.Lease, mine.TTL)
 	}
 	b.queues(w.name(), other)
-	b.finds(w.name(), claims(mine), claims(other))
+	b.checkQueue(w.name(), claims(mine), claims(other))
 	if got := a.leaves(w.name(), mine, lease.Held); got.Ticket != st.Ticket {
 		w.Errorf("left with ticket %d, held with %d", got.Ticket, st.Ticket)
 	}
 }
 
-func inOrder(w *world) {
+func inOrder(w *fixture) {
 	ps := []*process{w.process(), w.process(), w.process()}
 	holder := w.claim()
 	first := ps[0].holds(w.name(), holder)
@@ -56,36 +56,36 @@ func inOrder(w *world) {
 	for i := 1; i < len(line); i++ {
 		ps[(i-1)%3].leaves(w.name(), line[i-1], lease.Held)
 		ps[i%3].granted(w.name(), line[i], standings[i])
-		ps[0].finds(w.name(), line[i:i+1], line[i+1:])
+		ps[0].checkQueue(w.name(), line[i:i+1], line[i+1:])
 	}
 }
 
-func noWaitIsNotQueued(w *world) {
+func noWaitIsNotQueued(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim(noWait)
 	a.holds(w.name(), mine)
 	b.joins(w.name(), other, lease.Busy)
 	b.joins(w.name(), other, lease.Busy)
-	a.finds(w.name(), claims(mine), nil)
+	a.checkQueue(w.name(), claims(mine), nil)
 	a.leaves(w.name(), mine, lease.Held)
-	a.finds(w.name(), nil, nil)
+	a.checkQueue(w.name(), nil, nil)
 	b.holds(w.name(), other)
 }
 
-func noWaitPassesNobody(w *world) {
+func noWaitDoesNotOvertake(w *fixture) {
 	a, b, c := w.process(), w.process(), w.process()
 	mine, next, hasty := w.claim(), w.claim(), w.claim(noWait)
 	a.holds(w.name(), mine)
 	st := b.queues(w.name(), next)
 	c.joins(w.name(), hasty, lease.Busy)
 	a.leaves(w.name(), mine, lease.Held)
-	c.joins(w.name(), hasty, lease.Busy) // nobody has told next yet that it is its turn
+	c.joins(w.name(), hasty, lease.Busy) // next has not observed its grant yet
 	b.granted(w.name(), next, st)
 	c.joins(w.name(), hasty, lease.Busy)
-	b.finds(w.name(), claims(next), nil)
+	b.checkQueue(w.name(), claims(next), nil)
 }
 
-func sameAgain(w *world) {
+func repeatedJoin(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other, last := w.claim(), w.claim(), w.claim()
 	held := a.holds(w.name(), mine)
@@ -93,20 +93,20 @@ func sameAgain(w *world) {
 	a.queues(w.name(), last)
 	for range 3 {
 		if st := a.holds(w.name(), mine); st.Ticket != held.Ticket || st.Room != held.Room {
-			w.Errorf("held with ticket %d and room %d, asked again %d and %d", held.Ticket, held.Room, st.Ticket, st.Room)
+			w.Errorf("ticket %d and room %d became %d and %d on a repeated join", held.Ticket, held.Room, st.Ticket, st.Room)
 		}
 		if st := b.queues(w.name(), other); st.Ticket != waits.Ticket || st.Ahead != waits.Ahead {
-			w.Errorf("queued with ticket %d behind %d, asked again %d behind %d", waits.Ticket, waits.Ahead, st.Ticket, st.Ahead)
+			w.Errorf("ticket %d behind %d became %d behind %d on a repeated join", waits.Ticket, waits.Ahead, st.Ticket, st.Ahead)
 		}
 	}
-	// Another process can know the ID too: the same hold goes on there.
+	// Another process that joins with the same ID resumes the hold.
 	if st := b.holds(w.name(), mine); st.Ticket != held.Ticket {
 		w.Errorf("held with ticket %d, in another process %d", held.Ticket, st.Ticket)
 	}
-	a.finds(w.name(), claims(mine), claims(other, last))
+	a.checkQueue(w.name(), claims(mine), claims(other, last))
 }
 
-func sameAtOnce(w *world) {
+func concurrentDuplicateJoins(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	for _, c := range []struct {
@@ -132,21 +132,21 @@ func sameAtOnce(w *world) {
 			}
 		}
 	}
-	a.finds(w.name(), claims(mine), claims(other))
+	a.checkQueue(w.name(), claims(mine), claims(other))
 }
 
-func idsByName(w *world) {
+func idsByName(w *fixture) {
 	a := w.process()
 	mine := w.claim()
 	a.holds(w.name()+"/a", mine)
 	a.holds(w.name()+"/b", mine)
 	a.leaves(w.name()+"/a", mine, lease.Held)
-	a.finds(w.name()+"/b", claims(mine), nil)
+	a.checkQueue(w.name()+"/b", claims(mine), nil)
 	a.leaves(w.name()+"/c", mine, lease.Gone)
 	a.holds(w.name()+"/b", mine)
 }
 
-func withdrawInTheMiddle(w *world) {
+func withdrawInTheMiddle(w *fixture) {
 	a, b, c := w.process(), w.process(), w.process()
 	holder, first, middle, last := w.claim(), w.claim(), w.claim(), w.claim()
 	a.holds(w.name(), holder)
@@ -156,15 +156,15 @@ func withdrawInTheMiddle(w *world) {
 	if st := b.leaves(w.name(), middle, lease.Waiting); st.Ticket != middleSt.Ticket {
 		w.Errorf("withdrew ticket %d, queued with %d", st.Ticket, middleSt.Ticket)
 	}
-	a.finds(w.name(), claims(holder), claims(first, last))
+	a.checkQueue(w.name(), claims(holder), claims(first, last))
 	a.leaves(w.name(), holder, lease.Held)
 	a.granted(w.name(), first, firstSt)
 	a.leaves(w.name(), first, lease.Held)
 	c.granted(w.name(), last, lastSt)
-	a.finds(w.name(), claims(last), nil)
+	a.checkQueue(w.name(), claims(last), nil)
 }
 
-func boundOfWaiters(w *world) {
+func maxWaiters(w *fixture) {
 	a, b := w.process(), w.process()
 	atMost := func(n int) func(*lease.Claim) { return func(c *lease.Claim) { c.MaxWaiters = n } }
 	holder, first, second, third := w.claim(atMost(2)), w.claim(atMost(2)), w.claim(atMost(2)), w.claim(atMost(2))
@@ -174,16 +174,16 @@ func boundOfWaiters(w *world) {
 	ctx, cancel := b.call()
 	defer cancel()
 	if st, err := b.Join(ctx, w.name(), third); !errors.Is(err, lease.ErrQueueFull) {
-		w.Errorf("the third of two waiters: %v, error %v, want lease.ErrQueueFull", st.State, err)
+		w.Errorf("third waiter with MaxWaiters 2: %v, error %v, want lease.ErrQueueFull", st.State, err)
 	}
-	a.finds(w.name(), claims(holder), claims(first, second))
-	b.queues(w.name(), second) // it is in already
+	a.checkQueue(w.name(), claims(holder), claims(first, second))
+	b.queues(w.name(), second) // already queued
 	b.leaves(w.name(), first, lease.Waiting)
 	b.queues(w.name(), third)
-	a.finds(w.name(), claims(holder), claims(second, third))
+	a.checkQueue(w.name(), claims(holder), claims(second, third))
 }
 
-func modeConflict(w *world) {
+func modeConflict(w *fixture) {
 	a, b := w.process(), w.process()
 	for i, tt := range []struct{ have, want func(*lease.Claim) }{
 		{permits(1, 3), func(*lease.Claim) {}},
@@ -201,15 +201,15 @@ func modeConflict(w *world) {
 			w.Errorf("%v of %d on a name in use as %v of %d: %v, error %v, want a *lease.ModeError",
 				other.Mode, other.Slots, mine.Mode, mine.Slots, st.State, err)
 		} else if conflict.Have != mine.Mode || conflict.Want != other.Mode || conflict.HasSlots != mine.Slots || conflict.WantSlots != other.Slots {
-			w.Errorf("the error says %+v", *conflict)
+			w.Errorf("unexpected ModeError %+v", *conflict)
 		}
-		a.finds(name, claims(mine), nil)
+		a.checkQueue(name, claims(mine), nil)
 		a.leaves(name, mine, lease.Held)
-		b.holds(name, other) // once it is free it can become the other
+		b.holds(name, other) // a free lock can change its mode
 	}
 }
 
-func namesTheHolder(w *world) {
+func namesTheHolder(w *fixture) {
 	a, b := w.process(), w.process()
 	owner := lease.Owner{
 		Name: "deploy@web-3", Host: "web-3 ü", PID: 4711, Command: "a b.sh", Note: "50 % of \"x\" & y\n= \x00{}",
@@ -220,22 +220,22 @@ func namesTheHolder(w *world) {
 	for _, other := range []lease.Claim{w.claim(noWait), w.claim()} {
 		st := b.join(w.name(), other)
 		if st.Holder == nil {
-			w.Fatalf("%v, and nobody is named", st.State)
+			w.Fatalf("Join returned %v without a holder", st.State)
 		}
 		h := st.Holder
 		if h.ID != mine.ID || h.Ticket != held.Ticket || h.Foreign != "" || ownerText(h.Owner) != ownerText(owner) {
 			w.Errorf("the holder is %+v, want %s with ticket %d: %+v", *h, mine.ID, held.Ticket, owner)
 		}
 		if st.Left <= long/2 || st.Left > long {
-			w.Errorf("the holder's lease of %v still has %v", long, st.Left)
+			w.Errorf("the holder's lease of %v has %v left", long, st.Left)
 		}
 	}
 }
 
-// ownerText is a form of the owner that can be compared.
+// ownerText returns a comparable form of o.
 func ownerText(o lease.Owner) string { return lease.TokenTail(o) }
 
-func oddNames(w *world) {
+func oddNames(w *fixture) {
 	a, b := w.process(), w.process()
 	names := []string{
 		"{}" + w.tag, w.tag + "{}", "{" + w.tag + "}", "{" + w.tag, w.tag + "}", "a{}b" + w.tag, "{a" + w.tag, "a}b" + w.tag,
@@ -248,7 +248,7 @@ func oddNames(w *world) {
 	mine := make([]lease.Claim, len(names))
 	for i, name := range names {
 		if err := lease.CheckName(name); err != nil {
-			w.Fatalf("the test's own name: %v", err)
+			w.Fatalf("invalid test name: %v", err)
 		}
 		mine[i] = w.claim(noWait)
 		a.holds(name, mine[i])
@@ -262,6 +262,6 @@ func oddNames(w *world) {
 		a.leaves(name, mine[i], lease.Held)
 		b.granted(name, other, st)
 		b.leaves(name, other, lease.Held)
-		a.finds(name, nil, nil)
+		a.checkQueue(name, nil, nil)
 	}
 }

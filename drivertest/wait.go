@@ -10,74 +10,74 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-var waitSubjects = []subject{
-	{file: "wait", says: "a release wakes the next one", play: wokenByRelease},
-	{file: "wait", says: "a lease that ends wakes the next one", play: wokenByExpiry},
-	{file: "wait", says: "a withdrawal wakes whoever has its turn by it", play: wokenByWithdrawal},
-	{file: "wait", says: "no change is missed between join and wait", play: noChangeMissed},
-	{file: "wait", says: "an old Rev is answered at once", play: oldRevAtOnce},
-	{file: "wait", says: "who was told once is told of the next change only", play: toldOnce},
-	{file: "wait", says: "a claim that leaves ends its wait", play: leaveEndsWait},
-	{file: "wait", says: "an unknown claim is gone", play: unknownIsGone},
-	{file: "wait", says: "a wait ends with its ctx and leaves the claim in its place", play: waitEndsWithCtx},
-	{file: "wait", says: "no call outlives its ctx", play: callsEndWithCtx},
-	{file: "wait", says: "a grant dates from before it was asked for", play: grantIsDated},
-	{file: "wait", says: "many who come and go exclude each other and all get their turn", play: crowd},
+var waitCases = []testCase{
+	{file: "wait", title: "a release wakes the next waiter", run: wokenByRelease},
+	{file: "wait", title: "an expiry wakes the next waiter", run: wokenByExpiry},
+	{file: "wait", title: "a withdrawal wakes the next waiter", run: wokenByWithdrawal},
+	{file: "wait", title: "no change is missed between join and wait", run: noChangeMissed},
+	{file: "wait", title: "Wait with an old Rev returns immediately", run: waitWithOldRev},
+	{file: "wait", title: "Wait blocks until the next change", run: waitBlocks},
+	{file: "wait", title: "a claim that leaves ends its wait", run: leaveEndsWait},
+	{file: "wait", title: "an unknown claim is gone", run: unknownIsGone},
+	{file: "wait", title: "a canceled wait keeps the claim's position", run: waitEndsWithCtx},
+	{file: "wait", title: "calls fail with a canceled context", run: callsEndWithCtx},
+	{file: "wait", title: "a grant is dated between its join and its response", run: grantIsDated},
+	{file: "wait", title: "contending claims exclude each other and are all granted", run: contention},
 }
 
-// soonAfter does f while the claim waits, and returns where the claim stands then.
-func (p *process) soonAfter(f func(), name string, c lease.Claim, st lease.Standing) (got lease.Standing) {
+// grantedAfter calls f while the claim waits, and returns the resulting grant.
+func (p *process) grantedAfter(f func(), name string, c lease.Claim, st lease.Standing) (got lease.Standing) {
 	p.w.Helper()
 	all(
 		func() { got = p.granted(name, c, st) },
 		func() {
-			pause(p.w.Context(), 30*time.Millisecond) // the others sleep by then; if not, the test is only easier
+			pause(p.w.Context(), 30*time.Millisecond) // lets Wait block first; the test also passes if it does not
 			f()
 		},
 	)
 	return got
 }
 
-func wokenByRelease(w *world) {
+func wokenByRelease(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	for range 3 {
 		a.holds(w.name(), mine)
 		st := b.queues(w.name(), other)
-		b.soonAfter(func() { a.leaves(w.name(), mine, lease.Held) }, w.name(), other, st)
+		b.grantedAfter(func() { a.leaves(w.name(), mine, lease.Held) }, w.name(), other, st)
 		b.leaves(w.name(), other, lease.Held)
 		mine, other = w.claim(), w.claim()
 	}
 }
 
-func wokenByExpiry(w *world) {
-	w.outlast(w.short, func(lasting time.Duration) bool {
+func wokenByExpiry(w *fixture) {
+	w.withShortTTL(w.short, func(duration time.Duration) bool {
 		a, b := w.process(), w.process()
 		other := w.claim()
-		_, sent, ok := a.holdsUntil(w.name(), w.claim(ttl(lasting)))
+		_, sent, ok := a.holdsUntil(w.name(), w.claim(ttl(duration)))
 		st := b.join(w.name(), other)
 		if ok = ok && st.State == lease.Waiting; ok {
 			b.granted(w.name(), other, st)
 		}
-		w.endsNotBefore(sent, lasting, "a lease that another waits for")
+		w.endsNotBefore(sent, duration, "a contended lease")
 		return ok
 	})
 }
 
-// wokenByWithdrawal: next has its turn but has not noticed when it withdraws.
-func wokenByWithdrawal(w *world) {
+// The next waiter withdraws before it has observed its grant.
+func wokenByWithdrawal(w *fixture) {
 	a, b, c := w.process(), w.process(), w.process()
 	mine, next, last := w.claim(), w.claim(), w.claim()
 	a.holds(w.name(), mine)
 	b.queues(w.name(), next)
 	st := c.queues(w.name(), last)
-	c.soonAfter(func() {
+	c.grantedAfter(func() {
 		a.leaves(w.name(), mine, lease.Held)
-		b.seals(w.name(), next, lease.Seal{}) // it may be gone: its process has seen that nobody waits any more
+		b.leaveWithSeal(w.name(), next, lease.Seal{}) // the store may already have dropped it, because it is not in Wait
 	}, w.name(), last, st)
 }
 
-func noChangeMissed(w *world) {
+func noChangeMissed(w *fixture) {
 	a, b := w.process(), w.process()
 	for range 10 {
 		mine, other := w.claim(), w.claim()
@@ -89,7 +89,7 @@ func noChangeMissed(w *world) {
 	}
 }
 
-func oldRevAtOnce(w *world) {
+func waitWithOldRev(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	a.holds(w.name(), mine)
@@ -101,42 +101,41 @@ func oldRevAtOnce(w *world) {
 		w.Fatalf("wait: %v", err)
 	}
 	if st.State != lease.Waiting || st.Ticket != queued.Ticket || st.Rev == 0 {
-		w.Errorf("%v with ticket %d and Rev %d, want it waiting with ticket %d", st.State, st.Ticket, st.Rev, queued.Ticket)
+		w.Errorf("%v with ticket %d and Rev %d, want waiting with ticket %d", st.State, st.Ticket, st.Rev, queued.Ticket)
 	}
 	if st.Holder == nil || st.Holder.ID != mine.ID {
 		w.Errorf("the holder is %v, want %s", st.Holder, mine.ID)
 	}
 }
 
-// toldOnce bounds early returns: a waiter that is told nothing new all the time is a
-// busy loop in the caller.
-func toldOnce(w *world) {
+// waitBlocks limits spurious returns from Wait, which would make the caller spin.
+func waitBlocks(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	a.holds(w.name(), mine)
 	st := b.queues(w.name(), other)
 	ctx, cancel := context.WithTimeout(w.Context(), 300*time.Millisecond)
 	defer cancel()
-	for looks := 0; ; looks++ {
+	for returns := 0; ; returns++ {
 		next, err := b.Wait(ctx, w.name(), other.ID, st.Rev)
 		if err != nil {
 			return
 		}
-		if looks == 20 {
-			w.Fatalf("wait has returned %d times within 300 ms and nothing has changed", looks)
+		if returns == 20 {
+			w.Fatalf("Wait returned %d times within 300 ms without a change", returns)
 		}
 		st = next
 	}
 }
 
-func leaveEndsWait(w *world) {
+func leaveEndsWait(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	a.holds(w.name(), mine)
 	st := b.queues(w.name(), other)
 	all(
 		func() {
-			b.awaits(w.name(), other, st, func(st lease.Standing) bool { return st.State == lease.Gone }, "its end")
+			b.awaits(w.name(), other, st, func(st lease.Standing) bool { return st.State == lease.Gone }, "removal")
 		},
 		func() {
 			pause(w.Context(), 30*time.Millisecond)
@@ -145,17 +144,17 @@ func leaveEndsWait(w *world) {
 	)
 }
 
-func unknownIsGone(w *world) {
+func unknownIsGone(w *fixture) {
 	a := w.process()
 	ctx, cancel := a.call()
 	defer cancel()
 	st, err := a.Wait(ctx, w.name(), lease.NewID(), 0)
 	if err != nil || st.State != lease.Gone {
-		w.Errorf("%v, error %v, want it gone", st.State, err)
+		w.Errorf("%v, error %v, want gone", st.State, err)
 	}
 }
 
-func waitEndsWithCtx(w *world) {
+func waitEndsWithCtx(w *fixture) {
 	a, b := w.process(), w.process()
 	mine, other := w.claim(), w.claim()
 	a.holds(w.name(), mine)
@@ -174,7 +173,7 @@ func waitEndsWithCtx(w *world) {
 		for ctx.Err() == nil {
 			_, err := b.Wait(ctx, w.name(), other.ID, st.Rev)
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled) {
-				w.Errorf("the wait ended with %v, want its ctx's error", err)
+				w.Errorf("Wait returned %v, want the context's error", err)
 			}
 			if err == nil && ctx.Err() == nil {
 				pause(ctx, time.Millisecond) // an early return
@@ -182,15 +181,15 @@ func waitEndsWithCtx(w *world) {
 		}
 		cancel()
 	}
-	a.finds(w.name(), claims(mine), claims(other))
+	a.checkQueue(w.name(), claims(mine), claims(other))
 	if again := b.queues(w.name(), other); again.Ticket != st.Ticket {
-		w.Errorf("ticket %d, after a wait that ended %d", st.Ticket, again.Ticket)
+		w.Errorf("ticket %d became %d after a canceled wait", st.Ticket, again.Ticket)
 	}
 	a.leaves(w.name(), mine, lease.Held)
 	b.granted(w.name(), other, st)
 }
 
-func callsEndWithCtx(w *world) {
+func callsEndWithCtx(w *fixture) {
 	a, b := w.process(), w.process()
 	mine := w.claim()
 	held := a.holds(w.name(), mine)
@@ -198,34 +197,34 @@ func callsEndWithCtx(w *world) {
 	cancel()
 	began := time.Now()
 	if _, err := b.Join(ctx, w.name(), w.claim()); err == nil {
-		w.Errorf("join with a ctx that has ended: no error")
+		w.Errorf("Join with a canceled context succeeded")
 	}
 	if _, err := b.Wait(ctx, w.name(), mine.ID, held.Rev); err == nil {
-		w.Errorf("wait with a ctx that has ended: no error")
+		w.Errorf("Wait with a canceled context succeeded")
 	}
 	for _, out := range b.Renew(ctx, []driver.Ref{ref(w.name(), mine, held.Ticket, mine.TTL, 0), ref(w.name(), mine, 1, mine.TTL, 0)}) {
 		if out.Err == nil {
-			w.Errorf("renew with a ctx that has ended: no error")
+			w.Errorf("Renew with a canceled context succeeded")
 		}
 	}
 	if _, err := b.Leave(ctx, w.name(), lease.NewID(), 0, lease.Seal{}); err == nil {
-		w.Errorf("leave with a ctx that has ended: no error")
+		w.Errorf("Leave with a canceled context succeeded")
 	}
 	if _, err := b.Inspect(ctx, w.name()); err == nil {
-		w.Errorf("inspect with a ctx that has ended: no error")
+		w.Errorf("Inspect with a canceled context succeeded")
 	}
-	if took := time.Since(began); took > patience {
-		w.Errorf("calls whose ctx has ended took %v", took)
+	if took := time.Since(began); took > hangTimeout {
+		w.Errorf("calls with a canceled context took %v", took)
 	}
 	if st := a.renew(w.name(), mine, held.Ticket, mine.TTL); st.State != lease.Held {
-		w.Errorf("the holder is %v after all that", st.State)
+		w.Errorf("the holder is %v after the canceled calls", st.State)
 	}
 }
 
-// grantIsDated checks Asked and Lease together: no call may promise a lease that runs
-// for longer than TTL from when the store can have given it. The clock of Asked is the
-// process's own, so only differences say something.
-func grantIsDated(w *world) {
+// grantIsDated checks Asked and Lease together: a lease must not extend more than its TTL past the
+// time at which the store can have granted it. Asked is on the process's monotonic clock, so only
+// differences are meaningful.
+func grantIsDated(w *fixture) {
 	a, b := w.process(), w.process()
 	ref := w.claim()
 	before := time.Now()
@@ -240,7 +239,7 @@ func grantIsDated(w *world) {
 	a.leaves(w.name(), mine, lease.Held)
 	got := b.granted(w.name(), other, st)
 	now := time.Now()
-	// first was asked for between before and after, so this one between earliest and latest.
+	// The first join was sent between before and after, which bounds the difference.
 	since := got.Asked.Sub(first.Asked)
 	earliest, latest := asked.Sub(after)-time.Millisecond, now.Sub(before)+time.Millisecond
 	if since < earliest || since > latest {
@@ -248,9 +247,9 @@ func grantIsDated(w *world) {
 	}
 }
 
-// crowd lets claims come, wait, give up and leave, and looks for two that hold at once
-// and for one that is forgotten.
-func crowd(w *world) {
+// contention runs concurrent claims that acquire, withdraw and release. It checks for overlapping
+// holders and lost wake-ups.
+func contention(w *fixture) {
 	const rounds, each = 12, 3
 	var inside, turns atomic.Int64
 	var fence atomic.Uint64
@@ -263,13 +262,13 @@ func crowd(w *world) {
 				for i := range rounds {
 					c := w.claim()
 					if (seed>>i)&3 == 0 {
-						// One that gives up, perhaps just when it is its turn.
+						// Withdraw, possibly at the moment of the grant.
 						ctx, cancel := context.WithTimeout(w.Context(), time.Duration(seed>>32%7)*time.Millisecond)
 						if st, err := p.Join(ctx, w.name(), c); err == nil && st.State == lease.Waiting {
 							_, _ = p.Wait(ctx, w.name(), c.ID, st.Rev)
 						}
 						cancel()
-						p.seals(w.name(), c, lease.Seal{})
+						p.leaveWithSeal(w.name(), c, lease.Seal{})
 						continue
 					}
 					st := p.join(w.name(), c)
@@ -277,10 +276,10 @@ func crowd(w *world) {
 						st = p.granted(w.name(), c, st)
 					}
 					if st.State != lease.Held {
-						w.Fatalf("a claim that waits is %v", st.State)
+						w.Fatalf("a blocking join returned %v", st.State)
 					}
 					if n := inside.Add(1); n != 1 {
-						w.Errorf("%d hold at once", n)
+						w.Errorf("%d concurrent holders", n)
 					}
 					if last := fence.Swap(st.Ticket); st.Ticket <= last {
 						w.Errorf("fence %d after %d", st.Ticket, last)
@@ -294,10 +293,10 @@ func crowd(w *world) {
 	}
 	all(fs...)
 	if turns.Load() == 0 {
-		w.Errorf("nobody ever held it")
+		w.Errorf("the lock was never acquired")
 	}
-	w.process().finds(w.name(), nil, nil)
+	w.process().checkQueue(w.name(), nil, nil)
 }
 
-// tolerance is by how much a clock of the service may run faster than ours.
+// tolerance returns how much the server's clock may gain on the client's during d.
 func tolerance(d time.Duration) time.Duration { return d/100 + 2*time.Millisecond }
