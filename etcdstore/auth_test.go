@@ -30,15 +30,15 @@ func TestPasswordAuthReplacesRejectedToken(t *testing.T) {
 	}
 	awaitWatch("before")
 
-	_, err := s.client.UserChangePassword(inTime(t), "root", "rotated") // invalidates the token
+	_, err := s.client.UserChangePassword(testContext(t), "root", "rotated") // invalidates the token
 	check(t, err)
-	_, err = s.Inspect(inTime(t), "n")
+	_, err = s.Inspect(testContext(t), "n")
 	if kind, _ := faultKind(err); kind != driver.Denied {
-		t.Errorf("with the old password: error %v, want it denied", err)
+		t.Errorf("with the old password: error %v, want denied", err)
 	}
 	password.Store("rotated")
 	servertest.Eventually(t, servertest.Patience, "logins with the old password to finish", func() bool {
-		_, err := s.Inspect(inTime(t), "n")
+		_, err := s.Inspect(testContext(t), "n")
 		return err == nil
 	})
 	renew(t, s, "n", c, ticket, lease.Held)

@@ -13,13 +13,13 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// What users of other locks on etcd have reported.
+// These cases come from bug reports against other etcd lock libraries.
 func TestCases(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
 	s := newStore(t, client)
 
-	t.Run("a name that others begin with is free", func(t *testing.T) {
+	t.Run("a prefix of a held name is free", func(t *testing.T) {
 		for _, name := range []string{"path/1", "path2", "pathology", "path", "pat"} {
 			c := claim(long)
 			c.NoWait = true
@@ -34,15 +34,15 @@ func TestCases(t *testing.T) {
 		leave(t, s, "late", old, lease.Gone)
 		renew(t, s, "late", next, st.Ticket, lease.Held)
 	})
-	t.Run("a key without a lease is named", func(t *testing.T) {
+	t.Run("a foreign key is reported", func(t *testing.T) {
 		key := string(s.keyspace("stray")) + claimKind + "test"
-		if _, err := client.Put(inTime(t), key, "1"); err != nil {
+		if _, err := client.Put(testContext(t), key, "1"); err != nil {
 			t.Fatal(err)
 		}
-		_, err := s.Join(inTime(t), "stray", claim(long))
+		_, err := s.Join(testContext(t), "stray", claim(long))
 		kind, known := faultKind(err)
 		if !known || kind != driver.Misplaced || !strings.Contains(err.Error(), `"redlatch/stray\x00ctest", which has no lease`) {
-			t.Errorf("error %v, want one that names the key and says that it has no lease", err)
+			t.Errorf("error %v, want one that reports the key and its missing lease", err)
 		}
 	})
 	t.Run("two handles on one client exclude each other", func(t *testing.T) {
@@ -55,7 +55,8 @@ func TestCases(t *testing.T) {
 	})
 }
 
-// The server does not answer for longer than the lease. It can't have told the holder, who learns of its loss from its own clock.
+// The server is unresponsive for longer than the TTL, so the holder must detect the loss by its own
+// clock.
 func TestAHolderThatIsCutOff(t *testing.T) {
 	t.Parallel()
 	server := servertest.Etcd(t, servertest.EtcdConfig{})
@@ -63,20 +64,20 @@ func TestAHolderThatIsCutOff(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	held, err := locks.Lock(inTime(t), "x", redlatch.Options{TTL: 3 * time.Second})
+	held, err := locks.Lock(testContext(t), "x", redlatch.Options{TTL: 3 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
 	server.Members[0].Pause()
 	select {
 	case <-held.Context().Done():
-	case <-inTime(t).Done():
-		t.Error("the holder is not told that its lease is over")
+	case <-testContext(t).Done():
+		t.Error("the hold did not end when its lease expired")
 	}
 	server.Members[0].Resume()
-	again, err := locks.Lock(inTime(t), "x", redlatch.Options{})
+	again, err := locks.Lock(testContext(t), "x", redlatch.Options{})
 	if err != nil {
-		t.Fatalf("after the server has come back: %v", err)
+		t.Fatalf("after the server resumed: %v", err)
 	}
 	if err := again.Unlock(); err != nil {
 		t.Error(err)

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// The server's clock may end a call before ours does.
+// The server may observe a deadline before the client does.
 func TestACallThatTheServerEndsFirst(t *testing.T) {
 	for err, want := range map[error]error{
 		status.Error(codes.Unknown, "context deadline exceeded"): context.DeadlineExceeded,

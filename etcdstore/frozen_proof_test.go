@@ -17,8 +17,8 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// A leader that was frozen for longer than a lease revokes leases when it wakes up, which the next leader has renewed. None of these locks may
-// have a second holder, and none may be lost if the others have a leader in time: its holder reaches a majority all the time.
+// A leader that resumes after a pause longer than the TTL revokes leases that its successor has
+// renewed. No lock may get a second holder, and none may be lost if the election finishes in time.
 func TestNothingOverlapsWhenAFrozenLeaderWakesUp(t *testing.T) {
 	const rounds, locks, ttl = 4, 40, 10 * time.Second // an election takes up to 2.5 s
 	cluster := servertest.Etcd(t, servertest.EtcdConfig{Members: 3})
@@ -32,7 +32,7 @@ func TestNothingOverlapsWhenAFrozenLeaderWakesUp(t *testing.T) {
 			}
 		}
 		holders, waiters := newLocker(t, others), newLocker(t, others)
-		ctx, stop := context.WithCancel(inTime(t))
+		ctx, stop := context.WithCancel(testContext(t))
 		var work sync.WaitGroup
 		all, ids := make([]*redlatch.Held, locks), make(map[string]bool)
 		for i := range all {
@@ -56,7 +56,7 @@ func TestNothingOverlapsWhenAFrozenLeaderWakesUp(t *testing.T) {
 			})
 		}
 		watcher := newClient(t, others...)
-		var gone atomic.Int64 // leases of holders
+		var gone atomic.Int64 // holders' leases that were revoked
 		work.Go(func() {
 			for resp := range watcher.Watch(ctx, fmt.Sprintf("redlatch/%d/", round), clientv3.WithPrefix(), clientv3.WithFilterPut()) {
 				for _, e := range resp.Events {
@@ -67,13 +67,13 @@ func TestNothingOverlapsWhenAFrozenLeaderWakesUp(t *testing.T) {
 				}
 			}
 		})
-		var away atomic.Int64 // for how long the others were without a leader, as another client sees it
+		var leaderless atomic.Int64 // time without a leader, as seen by another client
 		work.Go(func() {
 			for last := time.Now(); ctx.Err() == nil; {
 				limit, cancel := context.WithTimeout(ctx, 500*time.Millisecond)
 				_, err := watcher.Put(limit, "beat", "")
 				cancel()
-				away.Store(max(away.Load(), int64(time.Since(last))))
+				leaderless.Store(max(leaderless.Load(), int64(time.Since(last))))
 				if err == nil {
 					last = time.Now()
 				}
@@ -88,21 +88,21 @@ func TestNothingOverlapsWhenAFrozenLeaderWakesUp(t *testing.T) {
 		leader.Resume()
 		time.Sleep(3 * time.Second)
 		for _, held := range all {
-			switch without := time.Duration(away.Load()); {
+			switch without := time.Duration(leaderless.Load()); {
 			case held.Valid():
 			case without > ttl/2:
 				t.Logf("%q was lost; there was no leader for %v", held.Name(), without)
 			default:
-				t.Errorf("%q was lost, though there was no leader for %v only: %v", held.Name(), without, context.Cause(held.Context()))
+				t.Errorf("%q was lost after only %v without a leader: %v", held.Name(), without, context.Cause(held.Context()))
 			}
 		}
 		revoked += gone.Load()
 		stop()
 		work.Wait()
-		if err := holders.Close(inTime(t)); err != nil {
+		if err := holders.Close(testContext(t)); err != nil {
 			t.Error(err)
 		}
-		if err := waiters.Close(inTime(t)); err != nil {
+		if err := waiters.Close(testContext(t)); err != nil {
 			t.Error(err)
 		}
 	}

@@ -33,7 +33,7 @@ func newStore(t *testing.T, client *clientv3.Client) *Store {
 	return s
 }
 
-func inTime(t *testing.T) context.Context {
+func testContext(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
 	t.Cleanup(cancel)
 	return ctx
@@ -45,33 +45,33 @@ func claim(ttl time.Duration) lease.Claim { return lease.Claim{ID: lease.NewID()
 
 func join(t *testing.T, s *Store, name string, c lease.Claim, want lease.State) lease.Standing {
 	t.Helper()
-	st, err := s.Join(inTime(t), name, c)
+	st, err := s.Join(testContext(t), name, c)
 	if err != nil || st.State != want {
-		t.Fatalf("join %q: %v, error %v, want it %v", name, st.State, err, want)
+		t.Fatalf("join %q: %v, error %v, want %v", name, st.State, err, want)
 	}
 	return st
 }
 
 func leave(t *testing.T, s *Store, name string, c lease.Claim, want lease.State) {
 	t.Helper()
-	st, err := s.Leave(inTime(t), name, c.ID, 0, lease.Seal{})
+	st, err := s.Leave(testContext(t), name, c.ID, 0, lease.Seal{})
 	if err != nil || st.State != want {
-		t.Fatalf("leave %q: it was %v, error %v, want %v", name, st.State, err, want)
+		t.Fatalf("leave %q: %v, error %v, want %v", name, st.State, err, want)
 	}
 }
 
 func renew(t *testing.T, s *Store, name string, c lease.Claim, ticket uint64, want lease.State) {
 	t.Helper()
-	out := s.Renew(inTime(t), []driver.Ref{{Name: name, Token: lease.Token{ID: c.ID, Ticket: ticket}, TTL: c.TTL}})[0]
+	out := s.Renew(testContext(t), []driver.Ref{{Name: name, Token: lease.Token{ID: c.ID, Ticket: ticket}, TTL: c.TTL}})[0]
 	if out.Err != nil || out.State != want {
-		t.Fatalf("renew %q: %v, error %v, want it %v", name, out.State, out.Err, want)
+		t.Fatalf("renew %q: %v, error %v, want %v", name, out.State, out.Err, want)
 	}
 }
 
 // granted waits until the claim is held.
 func granted(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standing) lease.Standing {
 	t.Helper()
-	ctx := inTime(t)
+	ctx := testContext(t)
 	for st.State == lease.Waiting {
 		var err error
 		if st, err = s.Wait(ctx, name, c.ID, st.Rev); err != nil {
@@ -103,7 +103,7 @@ func check(t *testing.T, err error) {
 
 func inspect(t *testing.T, s *Store, name string) *lease.Queue {
 	t.Helper()
-	q, err := s.Inspect(inTime(t), name)
+	q, err := s.Inspect(testContext(t), name)
 	check(t, err)
 	return &q
 }
@@ -114,7 +114,7 @@ func recordKey(name string, c lease.Claim, ticket uint64) string {
 
 func getKey(t *testing.T, client *clientv3.Client, key string) *mvccpb.KeyValue {
 	t.Helper()
-	resp, err := client.Get(inTime(t), key)
+	resp, err := client.Get(testContext(t), key)
 	if err != nil || len(resp.Kvs) != 1 {
 		t.Fatalf("key %q not found, error %v", key, err)
 	}
@@ -123,7 +123,7 @@ func getKey(t *testing.T, client *clientv3.Client, key string) *mvccpb.KeyValue 
 
 func deleteKey(t *testing.T, client *clientv3.Client, key string) {
 	t.Helper()
-	if resp, err := client.Delete(inTime(t), key); err != nil || resp.Deleted != 1 {
+	if resp, err := client.Delete(testContext(t), key); err != nil || resp.Deleted != 1 {
 		t.Fatalf("key %q not deleted, error %v", key, err)
 	}
 }
@@ -131,7 +131,7 @@ func deleteKey(t *testing.T, client *clientv3.Client, key string) {
 // expireKey revokes the lease that a key is attached to.
 func expireKey(t *testing.T, client *clientv3.Client, key string) {
 	t.Helper()
-	_, err := client.Revoke(inTime(t), clientv3.LeaseID(getKey(t, client, key).Lease))
+	_, err := client.Revoke(testContext(t), clientv3.LeaseID(getKey(t, client, key).Lease))
 	check(t, err)
 }
 
@@ -189,10 +189,10 @@ func (c *rpcCounter) count(method string) int {
 func enableAuth(t *testing.T, addrs []string) {
 	t.Helper()
 	client := newClient(t, addrs...)
-	_, err := client.UserAdd(inTime(t), "root", "secret")
+	_, err := client.UserAdd(testContext(t), "root", "secret")
 	check(t, err)
-	_, err = client.UserGrantRole(inTime(t), "root", "root")
+	_, err = client.UserGrantRole(testContext(t), "root", "root")
 	check(t, err)
-	_, err = client.AuthEnable(inTime(t))
+	_, err = client.AuthEnable(testContext(t))
 	check(t, err)
 }

@@ -85,7 +85,7 @@ func TestAgedClaimIsVisibleToOtherClients(t *testing.T) {
 		inspect(t, s, "n")
 	})
 	aged := agedClaim()
-	st, err := delayed.Join(inTime(t), "n", aged)
+	st, err := delayed.Join(testContext(t), "n", aged)
 	check(t, err)
 	granted(t, delayed, "n", aged, st)
 	join(t, s, "n", claim(long), lease.Waiting)
@@ -102,7 +102,7 @@ func TestAgedClaimOfOlderReleaseIsVisible(t *testing.T) {
 	leave(t, s, "n", holder, lease.Held)
 	inspect(t, s, "n")
 	key := recordKey("n", aged, token.Ticket)
-	_, err := s.client.Txn(inTime(t)).Then(
+	_, err := s.client.Txn(testContext(t)).Then(
 		clientv3.OpPut(key, encode(record{Token: token.String(), TTL: long})),
 		clientv3.OpPut(key+aliveKind, token.String()),
 		clientv3.OpPut(Options{}.Keys("n")+ticketKind, ticketText(token.Ticket)),
@@ -164,7 +164,7 @@ func TestConcurrentJoinsDoNotConflict(t *testing.T) {
 	var work sync.WaitGroup
 	for range readers {
 		work.Go(func() {
-			if st, err := s.Join(inTime(t), "n", lease.Claim{ID: lease.NewID(), TTL: long, Mode: lease.Shared}); err != nil || st.State != lease.Held {
+			if st, err := s.Join(testContext(t), "n", lease.Claim{ID: lease.NewID(), TTL: long, Mode: lease.Shared}); err != nil || st.State != lease.Held {
 				t.Errorf("a reader is %v, error %v", st.State, err)
 			}
 		})

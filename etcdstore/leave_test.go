@@ -26,7 +26,7 @@ func shiftSeal(t *testing.T, client *clientv3.Client, name string, d time.Durati
 	r.Until += d.Microseconds()
 	value, err := json.Marshal(r)
 	check(t, err)
-	_, err = client.Put(inTime(t), key, string(value), clientv3.WithIgnoreLease())
+	_, err = client.Put(testContext(t), key, string(value), clientv3.WithIgnoreLease())
 	check(t, err)
 }
 
@@ -37,7 +37,7 @@ func TestSealsWithSkewedClocks(t *testing.T) {
 	for name, by := range map[string]string{"done": "", "taken": "ops"} {
 		c := claim(long)
 		join(t, s, name, c, lease.Held)
-		_, err := s.Leave(inTime(t), name, c.ID, 0, lease.Seal{For: long, Value: name, Victim: lease.NewID(), By: by})
+		_, err := s.Leave(testContext(t), name, c.ID, 0, lease.Seal{For: long, Value: name, Victim: lease.NewID(), By: by})
 		check(t, err)
 		for _, shift := range []time.Duration{time.Hour, -2 * time.Hour} {
 			shiftSeal(t, s.client, name, shift)
@@ -57,10 +57,10 @@ func TestMarkIsNotExtendedByLeaderChange(t *testing.T) {
 		t.Helper()
 		locks, err := redlatch.New(newStore(t, newClient(t, server.Addrs()...)), redlatch.Config{OnUnavailable: redlatch.Wait})
 		check(t, err)
-		if first, err := once.Mark(inTime(t), locks, "n", once.Every(time.Hour)); first != want || err != nil {
+		if first, err := once.Mark(testContext(t), locks, "n", once.Every(time.Hour)); first != want || err != nil {
 			t.Fatalf("Mark = %v, %v, want %v", first, err, want)
 		}
-		check(t, locks.Close(inTime(t)))
+		check(t, locks.Close(testContext(t)))
 	}
 	mark(true)
 	server.Members[0].Restart()
@@ -90,9 +90,9 @@ func TestBreakOutlastsConcurrentRenewal(t *testing.T) {
 			}
 			return err
 		})
-		_, err := breaker.Leave(inTime(t), name, c.ID, 0, lease.Seal{For: 1, Victim: c.ID, By: "ops"})
+		_, err := breaker.Leave(testContext(t), name, c.ID, 0, lease.Seal{For: 1, Victim: c.ID, By: "ops"})
 		check(t, err)
-		resp, err := s.client.TimeToLive(inTime(t), clientv3.LeaseID(getKey(t, s.client, Options{}.Keys(name)+sealKind).Lease))
+		resp, err := s.client.TimeToLive(testContext(t), clientv3.LeaseID(getKey(t, s.client, Options{}.Keys(name)+sealKind).Lease))
 		check(t, err)
 		if got := time.Duration(resp.GrantedTTL) * time.Second; got < leftAfter || got > leftAfter+time.Second {
 			t.Errorf("%s: the seal lasts %v, and the holder's lease %v", name, got, leftAfter)
@@ -110,7 +110,7 @@ func TestSealWithManyReaders(t *testing.T) {
 		join(t, s, "n", c, lease.Held)
 	}
 	join(t, s, "n", claim(long), lease.Waiting)
-	_, err := s.Leave(inTime(t), "n", c.ID, 0, lease.Seal{For: long})
+	_, err := s.Leave(testContext(t), "n", c.ID, 0, lease.Seal{For: long})
 	check(t, err)
 	if q := inspect(t, s, "n"); !q.Seal().Closed() || len(q.Holders()) != readers-1 {
 		t.Errorf("sealed for %v with %d holders, want a seal and %d", q.Seal().For, len(q.Holders()), readers-1)

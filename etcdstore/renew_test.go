@@ -61,7 +61,7 @@ func TestRenewalFollowsReplacedLease(t *testing.T) {
 
 func TestKeepAliveOfDeposedLeaderIsNotTrusted(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithCancel(inTime(t))
+	ctx, cancel := context.WithCancel(testContext(t))
 	defer cancel()
 	var responses atomic.Int64
 	s := keepAliveStore(t, startEtcd(t).Addrs(), func(resp *pb.LeaseKeepAliveResponse) error {
@@ -84,7 +84,7 @@ func TestClaimBrokenDuringRenewalIsGone(t *testing.T) {
 	s, c := newStore(t, newClient(t, addrs...)), claim(long)
 	ticket := join(t, s, "n", c, lease.Held).Ticket
 	renewer := keepAliveStore(t, addrs, func(*pb.LeaseKeepAliveResponse) error {
-		_, err := s.Leave(inTime(t), "n", c.ID, 0, lease.Seal{})
+		_, err := s.Leave(testContext(t), "n", c.ID, 0, lease.Seal{})
 		return err
 	})
 	renew(t, renewer, "n", c, ticket, lease.Gone)
@@ -121,7 +121,7 @@ func TestRenewalKeepsPartialResults(t *testing.T) {
 		refs[i] = driver.Ref{Name: name, Token: lease.Token{ID: c.ID}, TTL: long}
 		failing.Store(getKey(t, s.client, recordKey(name, c, ticket)+aliveKind).Lease)
 	}
-	out := s.Renew(inTime(t), refs)
+	out := s.Renew(testContext(t), refs)
 	if first, last := out[0], out[len(out)-1]; first.State != lease.Held || last.Err == nil {
 		t.Errorf("errors %v and %v, want only the last renewal to fail", first.Err, last.Err)
 	}
@@ -182,7 +182,7 @@ func TestExpiringLeaseIsReplaced(t *testing.T) {
 		s.mu.Unlock()
 
 		renew(t, renewer, name, c, ticket, lease.Held)
-		_, err := s.client.Revoke(inTime(t), state.Lease)
+		_, err := s.client.Revoke(testContext(t), state.Lease)
 		check(t, err)
 		if len(inspect(t, s, name).Holders()) != 1 {
 			t.Errorf("%s: the renewed claim ended with its old lease", name)

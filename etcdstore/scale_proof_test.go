@@ -90,7 +90,7 @@ func TestExpiredMarksLeaveNothingRunning(t *testing.T) {
 		return err == nil && watchers == 0 && runtime.NumGoroutine() < before+100
 	})
 	servertest.Eventually(t, servertest.Patience, "all keys but the leased last tickets to expire", func() bool {
-		resp, err := s.client.Get(inTime(t), defaultPrefix, clientv3.WithPrefix())
+		resp, err := s.client.Get(testContext(t), defaultPrefix, clientv3.WithPrefix())
 		check(t, err)
 		for _, kv := range resp.Kvs {
 			if kv.Lease == 0 || !strings.HasSuffix(string(kv.Key), endOfName+ticketKind) {
@@ -119,7 +119,7 @@ func TestHoldsSurviveImpairedFollower(t *testing.T) {
 			for i := range holds {
 				work.Go(func() {
 					var err error
-					if holds[i], err = locks.Lock(inTime(t), fmt.Sprint(i), redlatch.Options{TTL: ttl}); err != nil {
+					if holds[i], err = locks.Lock(testContext(t), fmt.Sprint(i), redlatch.Options{TTL: ttl}); err != nil {
 						t.Error(err)
 					}
 				})

@@ -17,34 +17,34 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// A leader that stood still revokes leases which the next one has renewed. Here the leases are revoked by hand, after another leader was
-// elected.
+// A leader that resumes after a pause revokes leases that its successor has renewed. The test
+// simulates this by revoking them after an election.
 func TestALeaseThatWasRevokedTooEarly(t *testing.T) {
 	t.Parallel()
-	for lasting := minTTL; !revokesTooEarly(t, lasting); lasting *= 2 {
+	for ttl := minTTL; !revokesTooEarly(t, ttl); ttl *= 2 {
 	}
 }
 
-// revokesTooEarly reports false if a lease of that length has ended by itself before it could be revoked.
-func revokesTooEarly(t *testing.T, lasting time.Duration) bool {
+// revokesTooEarly reports false if a lease expired before the test could revoke it.
+func revokesTooEarly(t *testing.T, ttl time.Duration) bool {
 	t.Helper()
 	server := servertest.Etcd(t, servertest.EtcdConfig{})
 	client := newClient(t, server.Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
-	healthy, dead, alone := claim(long), claim(lasting), claim(lasting)
+	healthy, dead, alone := claim(long), claim(ttl), claim(ttl)
 	held := join(t, a, "healthy", healthy, lease.Held)
 	join(t, a, "dead", dead, lease.Held)
 	join(t, a, "alone", alone, lease.Held)
 	revoke := func(name string, c lease.Claim) bool {
 		t.Helper()
-		v, err := b.read(inTime(t), b.keyspace(name))
+		v, err := b.read(testContext(t), b.keyspace(name))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if v.claims[c.ID] == nil {
 			return false
 		}
-		_, err = client.Revoke(inTime(t), v.claims[c.ID].Lease)
+		_, err = client.Revoke(testContext(t), v.claims[c.ID].Lease)
 		if err != nil && !errors.Is(err, rpctypes.ErrLeaseNotFound) {
 			t.Fatal(err)
 		}
@@ -60,24 +60,24 @@ func revokesTooEarly(t *testing.T, lasting time.Duration) bool {
 	next := claim(long)
 	st := join(t, b, "healthy", next, lease.Waiting)
 	renew(t, a, "healthy", healthy, held.Ticket, lease.Held)
-	if q, err := b.Inspect(inTime(t), "healthy"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != healthy.ID {
+	if q, err := b.Inspect(testContext(t), "healthy"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != healthy.ID {
 		t.Errorf("the holders are %v, error %v, want the one whose lease was revoked and renewed", q.Holders(), err)
 	}
 	leave(t, a, "healthy", healthy, lease.Held)
 	granted(t, b, "healthy", next, st)
 
 	next = claim(long)
-	st, err := b.Join(inTime(t), "dead", next)
+	st, err := b.Join(testContext(t), "dead", next)
 	if err != nil {
 		t.Fatal(err)
 	}
 	granted(t, b, "dead", next, st)
-	if after := time.Since(at); after < lasting {
-		t.Errorf("a lock was handed on %v after its lease of %v was revoked: its holder trusts it still", after, lasting)
+	if after := time.Since(at); after < ttl {
+		t.Errorf("the lock was granted %v after a lease of %v was revoked, while its holder still trusted it", after, ttl)
 	}
 	renew(t, a, "dead", dead, 0, lease.Gone)
-	servertest.Eventually(t, servertest.Patience, "a dead holder to go that only people look at", func() bool {
-		q, err := b.Inspect(inTime(t), "alone")
+	servertest.Eventually(t, servertest.Patience, "Inspect alone to expire a dead holder", func() bool {
+		q, err := b.Inspect(testContext(t), "alone")
 		return err == nil && len(q.Claims) == 0
 	})
 	return true
@@ -91,16 +91,16 @@ func TestAnEtcdWithoutSpace(t *testing.T) {
 	mine := claim(long)
 	held := join(t, s, "x", mine, lease.Held)
 	for {
-		if _, err := client.Put(inTime(t), "filler", strings.Repeat("x", 200_000)); err != nil {
+		if _, err := client.Put(testContext(t), "filler", strings.Repeat("x", 200_000)); err != nil {
 			break
 		}
 	}
 	renew(t, s, "x", mine, held.Ticket, lease.Held)
 	leave(t, s, "x", mine, lease.Held)
 	leave(t, s, "x", mine, lease.Gone)
-	_, err := s.Join(inTime(t), "x", claim(long))
+	_, err := s.Join(testContext(t), "x", claim(long))
 	if kind, known := faultKind(err); !known || kind != driver.Unavailable || !strings.Contains(err.Error(), "alarm disarm") {
-		t.Errorf("join: error %v, want one that says what to do", err)
+		t.Errorf("join: error %v, want recovery instructions", err)
 	}
 }
 
@@ -108,7 +108,7 @@ func TestRights(t *testing.T) {
 	t.Parallel()
 	server := servertest.Etcd(t, servertest.EtcdConfig{})
 	root := newClient(t, server.Addrs()...)
-	ctx := inTime(t)
+	ctx := testContext(t)
 	for _, do := range []func() error{
 		func() error { _, err := root.UserAdd(ctx, "root", "top secret"); return err },
 		func() error { _, err := root.UserGrantRole(ctx, "root", "root"); return err },
@@ -137,11 +137,11 @@ func TestRights(t *testing.T) {
 
 	_, err := s.Join(ctx, "invoices/1", claim(long))
 	if kind, known := faultKind(err); !known || kind != driver.Denied || !strings.Contains(err.Error(), "grant-permission") || strings.Contains(err.Error(), "secret") {
-		t.Errorf("a name without rights: error %v, want one that says which are needed", err)
+		t.Errorf("without permission: error %v, want one that names the required permission", err)
 	}
 	_, err = newStore(t, root).Join(ctx, "orders/42", claim(long))
 	if kind, known := faultKind(err); !known || kind != driver.Denied {
-		t.Errorf("without a user: error %v, want it denied", err)
+		t.Errorf("without a user: error %v, want denied", err)
 	}
 }
 
@@ -160,7 +160,7 @@ func TestTLS(t *testing.T) {
 	granted(t, s, "x", next, st)
 }
 
-// The client knows one member only, and that one loses the others for a while.
+// The client's only endpoint temporarily loses its quorum.
 func TestAMemberThatIsCutOff(t *testing.T) {
 	t.Parallel()
 	server := servertest.Etcd(t, servertest.EtcdConfig{Members: 3})
@@ -175,7 +175,7 @@ func TestAMemberThatIsCutOff(t *testing.T) {
 	defer cancel()
 	_, err := s.Join(ctx, "y", claim(long))
 	if kind, known := faultKind(err); !known || kind != driver.Unavailable {
-		t.Errorf("join without a majority: error %v, want it unavailable", err)
+		t.Errorf("join without a majority: error %v, want unavailable", err)
 	}
 	for _, out := range s.Renew(ctx, []driver.Ref{{Name: "x", Token: lease.Token{ID: mine.ID, Ticket: held.Ticket}, TTL: long}}) {
 		if out.Err == nil {
@@ -186,16 +186,16 @@ func TestAMemberThatIsCutOff(t *testing.T) {
 		m.Resume()
 	}
 	servertest.Eventually(t, servertest.Patience, "the release", func() bool {
-		st, err := s.Leave(inTime(t), "x", mine.ID, 0, lease.Seal{})
+		st, err := s.Leave(testContext(t), "x", mine.ID, 0, lease.Seal{})
 		return err == nil && (st.State == lease.Held || st.State == lease.Gone)
 	})
-	servertest.Eventually(t, servertest.Patience, "the next one's turn", func() bool {
-		next, err := s.Wait(inTime(t), "x", next.ID, st.Rev)
+	servertest.Eventually(t, servertest.Patience, "the next grant", func() bool {
+		next, err := s.Wait(testContext(t), "x", next.ID, st.Rev)
 		return err == nil && next.State == lease.Held
 	})
 }
 
-// Everything that was seen is compacted away, and then the server is gone for a moment, while a claim waits.
+// The history is compacted and the server restarts while a claim waits.
 func TestAWaiterSurvivesCompactionAndRestart(t *testing.T) {
 	t.Parallel()
 	server := servertest.Etcd(t, servertest.EtcdConfig{})
@@ -216,11 +216,11 @@ func TestAWaiterSurvivesCompactionAndRestart(t *testing.T) {
 			}
 		}
 	}()
-	resp, err := client.Put(inTime(t), "other", "")
+	resp, err := client.Put(testContext(t), "other", "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := client.Compact(inTime(t), resp.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
+	if _, err := client.Compact(testContext(t), resp.Header.Revision, clientv3.WithCompactPhysical()); err != nil {
 		t.Fatal(err)
 	}
 	server.Members[0].Restart()
@@ -230,7 +230,7 @@ func TestAWaiterSurvivesCompactionAndRestart(t *testing.T) {
 	}
 }
 
-// A cluster that was made anew has none of the leases that the Store has in stock.
+// A recreated cluster has none of the Store's pooled leases.
 func TestLeasesThatAreGone(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, startEtcd(t).Addrs()...)
@@ -238,12 +238,12 @@ func TestLeasesThatAreGone(t *testing.T) {
 	mine := claim(long)
 	join(t, s, "x", mine, lease.Held)
 	leave(t, s, "x", mine, lease.Held)
-	all, err := client.Leases(inTime(t))
+	all, err := client.Leases(testContext(t))
 	if err != nil || len(all.Leases) == 0 {
 		t.Fatalf("%d leases, error %v", len(all.Leases), err)
 	}
 	for _, l := range all.Leases {
-		if _, err := client.Revoke(inTime(t), l.ID); err != nil {
+		if _, err := client.Revoke(testContext(t), l.ID); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -262,7 +262,7 @@ func TestGuard(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, held := range []bool{true, false} {
-		resp, err := client.Txn(inTime(t)).If(guard).Then(clientv3.OpPut("order", "shipped")).Commit()
+		resp, err := client.Txn(testContext(t)).If(guard).Then(clientv3.OpPut("order", "shipped")).Commit()
 		if err != nil || resp.Succeeded != held {
 			t.Errorf("held: %v, written: %v, error %v", held, resp.Succeeded, err)
 		}
@@ -272,57 +272,58 @@ func TestGuard(t *testing.T) {
 		}
 	}
 	if _, err := s.Guard("x", "nonsense"); err == nil {
-		t.Error("a token that is none: no error")
+		t.Error("Guard accepted a malformed token")
 	}
 }
 
-// A claim that had to wait is granted without a write. What others see of it comes later.
+// A waiter is granted without a write. Its grant time is recorded, and its watch started, later.
 func TestAHoldThatWaitedIsKnownAndHears(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
-	told := make(chan driver.Notice, 10)
-	defer b.Notify(func(n driver.Notice) { told <- n })()
+	notices := make(chan driver.Notice, 10)
+	defer b.Notify(func(n driver.Notice) { notices <- n })()
 	mine, next := claim(long), claim(long)
 	join(t, a, "x", mine, lease.Held)
 	st := join(t, b, "x", next, lease.Waiting)
 	leave(t, a, "x", mine, lease.Held)
 	granted(t, b, "x", next, st)
 	since := func() time.Time {
-		q, err := a.Inspect(inTime(t), "x")
+		q, err := a.Inspect(testContext(t), "x")
 		if err != nil || len(q.Holders()) != 1 {
 			t.Fatalf("%d holders, error %v", len(q.Holders()), err)
 		}
 		return q.Holders()[0].Granted
 	}
-	servertest.Eventually(t, servertest.Patience, "the time of the grant to stand still", func() bool { return since().Equal(since()) })
-	servertest.Eventually(t, servertest.Patience, "the name to be watched for its holder", func() bool {
+	servertest.Eventually(t, servertest.Patience, "the grant time to be recorded", func() bool { return since().Equal(since()) })
+	servertest.Eventually(t, servertest.Patience, "the holder's watch", func() bool {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		h := b.own[claimID{b.keyspace("x"), next.ID}]
 		return h.watch != nil
 	})
-	if _, err := a.Leave(inTime(t), "x", next.ID, 0, lease.Seal{Victim: next.ID, By: "ops"}); err != nil {
+	if _, err := a.Leave(testContext(t), "x", next.ID, 0, lease.Seal{Victim: next.ID, By: "ops"}); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case n := <-told:
+	case n := <-notices:
 		if n.ID != next.ID || n.Seal.By != "ops" {
-			t.Errorf("told of %q, broken by %q", n.ID, n.Seal.By)
+			t.Errorf("got a notice for %q, broken by %q", n.ID, n.Seal.By)
 		}
-	case <-inTime(t).Done():
-		t.Error("the holder is not told")
+	case <-testContext(t).Done():
+		t.Error("the holder was not notified")
 	}
 }
 
-// A name whose last ticket is forgotten can get claims with lower ones. A Store that knows the name from before must see them.
+// Once the ticket key is gone, new claims can get lower tickets. A Store with a cached span must
+// still see them.
 func TestTicketsThatBeganAnew(t *testing.T) {
 	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
-	for _, looks := range []func(){
+	for _, read := range []func(){
 		func() { join(t, a, "n", claim(long), lease.Waiting) },
 		func() {
-			q, err := a.Inspect(inTime(t), "n")
+			q, err := a.Inspect(testContext(t), "n")
 			if err != nil || len(q.Holders()) != 1 {
 				t.Errorf("%d holders, error %v", len(q.Holders()), err)
 			}
@@ -331,21 +332,22 @@ func TestTicketsThatBeganAnew(t *testing.T) {
 		first, low := claim(long), claim(long)
 		join(t, a, "n", first, lease.Held)
 		leave(t, a, "n", first, lease.Held)
-		if _, err := client.Delete(inTime(t), a.keyspace("n").ticket()); err != nil {
+		if _, err := client.Delete(testContext(t), a.keyspace("n").ticket()); err != nil {
 			t.Fatal(err)
 		}
 		low.Fence = 1000
 		if st := join(t, b, "n", low, lease.Held); st.Ticket != low.Fence {
 			t.Errorf("ticket %d, want %d", st.Ticket, low.Fence)
 		}
-		looks()
-		if _, err := client.Delete(inTime(t), string(a.keyspace("n")), clientv3.WithPrefix()); err != nil {
+		read()
+		if _, err := client.Delete(testContext(t), string(a.keyspace("n")), clientv3.WithPrefix()); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-// etcd walks over the keys of earlier claims until it is compacted, so they must lie before what a lock reads.
+// etcd scans deleted keys until it is compacted, so reads must start after those of released
+// claims.
 func TestEarlierLocksAreNotRead(t *testing.T) {
 	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
@@ -353,29 +355,29 @@ func TestEarlierLocksAreNotRead(t *testing.T) {
 		s, c := []*Store{a, b}[i%2], claim(long)
 		st := join(t, s, "n", c, lease.Held)
 		if at := s.spans.get(s.keyspace("n")); at.created == 0 || at.ticket != st.Ticket {
-			t.Errorf("from ticket %d, want %d", at.ticket, st.Ticket)
+			t.Errorf("the span starts at ticket %d, want %d", at.ticket, st.Ticket)
 		}
 		leave(t, s, "n", c, lease.Held)
 	}
 }
 
-// A holder that is broken before its name is watched hears of that when the watch begins.
+// A break that precedes the watch is reported when the watch starts.
 func TestABreakRightAfterTheLockIsTold(t *testing.T) {
 	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
-	told := make(chan driver.Notice, 100)
-	defer a.Notify(func(n driver.Notice) { told <- n })()
+	notices := make(chan driver.Notice, 100)
+	defer a.Notify(func(n driver.Notice) { notices <- n })()
 	mine := claim(long)
 	join(t, a, "n", mine, lease.Held)
-	if _, err := b.Leave(inTime(t), "n", mine.ID, 0, lease.Seal{By: "ops", Victim: mine.ID}); err != nil {
+	if _, err := b.Leave(testContext(t), "n", mine.ID, 0, lease.Seal{By: "ops", Victim: mine.ID}); err != nil {
 		t.Fatal(err)
 	}
 	select {
-	case n := <-told:
+	case n := <-notices:
 		if n.ID != mine.ID || n.Seal.By != "ops" {
-			t.Errorf("told %+v", n)
+			t.Errorf("unexpected notice %+v", n)
 		}
-	case <-inTime(t).Done():
-		t.Error("it is not told")
+	case <-testContext(t).Done():
+		t.Error("the holder was not notified")
 	}
 }
