@@ -22,7 +22,7 @@ import (
 )
 
 func TestCX01AReleaseDoesNotNeedTheCallersContext(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		ctx, cancel := context.WithCancel(t.Context())
 		held, err := l.Lock(ctx, "cx01", redlatch.Options{TTL: long})
@@ -31,9 +31,9 @@ func TestCX01AReleaseDoesNotNeedTheCallersContext(t *testing.T) {
 		}
 		cancel()
 		if !held.Valid() {
-			t.Errorf("the caller's end has ended the hold: %v", context.Cause(held.Context()))
+			t.Errorf("canceling the caller's context ended the hold: %v", context.Cause(held.Context()))
 		}
-		giveBack(t, held)
+		mustUnlock(t, held)
 		free(t, l, "cx01")
 
 		ctx, cancel = context.WithCancel(t.Context())
@@ -44,7 +44,7 @@ func TestCX01AReleaseDoesNotNeedTheCallersContext(t *testing.T) {
 			return ctx.Err()
 		})
 		if !errors.Is(err, context.Canceled) || errors.Is(err, redlatch.ErrLost) {
-			t.Errorf("a body that ends with its caller: %v", err)
+			t.Errorf("Do with a canceled context: %v", err)
 		}
 		free(t, l, "cx01")
 	})
@@ -53,7 +53,7 @@ func TestCX01AReleaseDoesNotNeedTheCallersContext(t *testing.T) {
 func TestCX02AReleaseWithoutAnAnswerIsRepeatable(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]func(*relay.Relay, relay.Match) *relay.Trap{
-		"the reply is lost": (*relay.Relay).DropReply, "the connection ends instead": (*relay.Relay).CutReply,
+		"the reply is lost": (*relay.Relay).DropReply, "the connection is closed": (*relay.Relay).CutReply,
 		"the request is late": (*relay.Relay).Hold,
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -61,24 +61,24 @@ func TestCX02AReleaseWithoutAnAnswerIsRepeatable(t *testing.T) {
 			p := onRedis(t)
 			r := relay.Start(t, p.server.Addr())
 			l, b := processAt(t, r.Addr(), "a"), p.process(t, "b")
-			held := take(t, l, "cx02", redlatch.Options{TTL: long})
+			held := mustLock(t, l, "cx02", redlatch.Options{TTL: long})
 			release := set(r, calls("cx02"))
 			unlocked := make(chan error, 1)
 			go func() { unlocked <- unlock(held) }()
 			caught(t, release)
-			ends(t, patience, "the release", unlocked) // it asks again, and knows its own release
-			next := take(t, b, "cx02", redlatch.Options{TTL: long, NoRenew: true})
+			awaitDone(t, testTimeout, "the release", unlocked) // the retry recognizes its own release
+			next := mustLock(t, b, "cx02", redlatch.Options{TTL: long, NoRenew: true})
 			mustBe(t, held.Unlock(), redlatch.ErrNotHeld)
 
 			m := watch(t, p.server)
 			release.Release()
 			if name == "the request is late" {
-				servertest.Eventually(t, patience, "the late release", func() bool { return len(m.seen(`"EVAL`, claimID(held))) > 0 })
+				servertest.Eventually(t, testTimeout, "the late release", func() bool { return len(m.seen(`"EVAL`, claimID(held))) > 0 })
 			}
 			if v := p.value(t, "cx02"); v != next.Token() {
 				t.Errorf("the next holder's key has %q", v)
 			}
-			giveBack(t, next)
+			mustUnlock(t, next)
 		})
 	}
 }
@@ -86,9 +86,9 @@ func TestCX02AReleaseWithoutAnAnswerIsRepeatable(t *testing.T) {
 func TestCX03AFailedReleaseCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
-	l := program(t, p.store(t), patient("a"))
-	held := take(t, l, "cx03", redlatch.Options{TTL: long})
-	replayed := take(t, l, "cx03-replayed", redlatch.Options{TTL: long})
+	l := plainLocker(t, p.store(t), retryConfig("a"))
+	held := mustLock(t, l, "cx03", redlatch.Options{TTL: long})
+	replayed := mustLock(t, l, "cx03-replayed", redlatch.Options{TTL: long})
 	p.server.Stop()
 	var releases sync.WaitGroup
 	for _, h := range []*redlatch.Held{held, replayed} {
@@ -96,16 +96,16 @@ func TestCX03AFailedReleaseCanBeRepeated(t *testing.T) {
 	}
 	releases.Wait()
 	if held.Valid() {
-		t.Error("valid after a release that may have been carried out")
+		t.Error("valid after a release that may have been applied")
 	}
 	p.server.Continue()
-	// The lock has been given back: no renewal may keep it, whatever came of that.
+	// After Unlock, no renewal may extend the lock, even if the release failed.
 	mustBe(t, client.Renew(t.Context(), held, 0), redlatch.ErrNotHeld)
-	giveBack(t, held)
+	mustUnlock(t, held)
 	mustBe(t, held.Unlock(), redlatch.ErrNotHeld)
-	// Also by itself, in the background; that is then no loss.
+	// The release is also retried in the background, which does not count as a loss.
 	free(t, l, "cx03-replayed")
-	giveBack(t, replayed)
+	mustUnlock(t, replayed)
 	if n := p.do(t, "EXISTS", "lock:cx03", "lock:cx03-replayed"); n != int64(0) {
 		t.Errorf("%d keys are left", n)
 	}
@@ -115,11 +115,11 @@ func TestCX04AFailedAcquireDoesNotBlockTheNext(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	r := relay.Start(t, p.server.Addr())
-	l := locker(t, redisAt(t, &redis.Options{Addr: r.Addr()}), patient("a")) // a call stays on its way until it is cancelled
+	l := locker(t, redisAt(t, &redis.Options{Addr: r.Addr()}), retryConfig("a")) // a call stays in flight until it is canceled
 	b := p.process(t, "b")
-	giveBack(t, take(t, l, "warm", redlatch.Options{}))
+	mustUnlock(t, mustLock(t, l, "warm", redlatch.Options{}))
 	for try, get := range map[string]func(context.Context, string, redlatch.Options) (*redlatch.Held, error){"lock": l.Lock, "try": l.TryLock} {
-		// The join is carried out, its reply is cut off, and the client library sends it again.
+		// The join is applied, its reply is lost, and the client library resends it.
 		name := "cx04-cut-" + try
 		join := r.CutReply(calls(name))
 		held, err := get(t.Context(), name, redlatch.Options{TTL: long})
@@ -130,15 +130,15 @@ func TestCX04AFailedAcquireDoesNotBlockTheNext(t *testing.T) {
 		if v := p.value(t, name); v != held.Token() {
 			t.Errorf("the key has %q, the holder %q", v, held.Token())
 		}
-		giveBack(t, held)
+		mustUnlock(t, held)
 
-		// It is carried out and nobody hears of it; or it comes after it was given up.
+		// The join is applied without a response, or arrives after the caller has given up.
 		for how, set := range map[string]func(*relay.Relay, relay.Match) *relay.Trap{"lost": (*relay.Relay).DropReply, "late": (*relay.Relay).Hold} {
 			name := "cx04-" + how + "-" + try
 			join, m := set(r, calls(name)), watch(t, p.server)
 			arrived := func(n int) {
 				t.Helper()
-				servertest.Eventually(t, patience, fmt.Sprint("call ", n, " about ", name), func() bool {
+				servertest.Eventually(t, testTimeout, fmt.Sprint("call ", n, " about ", name), func() bool {
 					return len(m.seen(`"EVAL`, `"lock:`+name+`"`)) >= n
 				})
 			}
@@ -154,7 +154,7 @@ func TestCX04AFailedAcquireDoesNotBlockTheNext(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 			if how == "late" {
-				arrived(1) // its leave, which has overtaken it
+				arrived(1) // the leave, which overtook the join
 				join.Release()
 				arrived(2)
 			} else {
@@ -167,7 +167,7 @@ func TestCX04AFailedAcquireDoesNotBlockTheNext(t *testing.T) {
 			if err != nil {
 				t.Fatalf("the next try: %v", err)
 			}
-			giveBack(t, held)
+			mustUnlock(t, held)
 		}
 	}
 }
@@ -192,22 +192,22 @@ func TestCX06AHangingRenewalDoesNotKeepTheLock(t *testing.T) {
 		t.Errorf("released while a renewal hung: %v", err)
 	}
 	free(t, b, "cx06")
-	next := take(t, b, "cx06", redlatch.Options{TTL: long, NoRenew: true})
+	next := mustLock(t, b, "cx06", redlatch.Options{TTL: long, NoRenew: true})
 	m, expires := watch(t, p.server), p.expires(t, "cx06")
 	renewal.Release()
-	servertest.Eventually(t, patience, "the late renewal", func() bool {
+	servertest.Eventually(t, testTimeout, "the late renewal", func() bool {
 		id, _, _ := strings.Cut(token, ".")
 		return len(m.seen(`"EVAL`, id)) > 0
 	})
 	if v, end := p.value(t, "cx06"), p.expires(t, "cx06"); v != next.Token() || end != expires {
 		t.Errorf("the late renewal has changed the next holder's key: %q until %d, was until %d", v, end, expires)
 	}
-	giveBack(t, next)
+	mustUnlock(t, next)
 }
 
 func TestCX07DoReturnsBothErrors(t *testing.T) {
 	t.Parallel()
-	own := errors.New("the body's own")
+	own := errors.New("callback failed")
 	p := onRedis(t)
 	l := p.process(t, "a")
 	ctx, cancel := context.WithCancel(t.Context())
@@ -231,9 +231,9 @@ func TestCX07DoReturnsBothErrors(t *testing.T) {
 			}
 			switch {
 			case name == "cx07-own" && (!errors.Is(err, own) || !strings.HasPrefix(err.Error(), own.Error())):
-				t.Errorf("%s: %v does not begin with the body's error", name, err)
+				t.Errorf("%s: %v does not begin with the callback's error", name, err)
 			case name == "cx07-ends" && !errors.Is(err, context.Canceled):
-				t.Errorf("%s: %v is not the end of the caller's ctx", name, err)
+				t.Errorf("%s: %v does not wrap context.Canceled", name, err)
 			case name == "cx07-nil" && (errors.Is(err, own) || errors.Is(err, context.Canceled)):
 				t.Errorf("%s: %v", name, err)
 			}
@@ -249,13 +249,13 @@ func TestCX07DoReturnsBothErrors(t *testing.T) {
 func TestCX09TheErrorNamesTheHolder(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
-	c := start(t, part{Do: "hold", Redis: p.server.Addr(), Name: "cx09", TTL: 3 * time.Hour, NoRenew: true})
-	c.says("held")
+	c := start(t, childTask{Do: "hold", Redis: p.server.Addr(), Name: "cx09", TTL: 3 * time.Hour, NoRenew: true})
+	c.expect("held")
 	c.signal(syscall.SIGKILL)
 	l := p.process(t, "b")
 	for range 2 {
 		err := l.Do(t.Context(), "cx09", redlatch.Options{MaxAttempts: 1}, func(context.Context, *redlatch.Held) error {
-			t.Error("two run at once")
+			t.Error("two concurrent holders")
 			return nil
 		})
 		mustBe(t, err, redlatch.ErrHeld)
@@ -264,23 +264,23 @@ func TestCX09TheErrorNamesTheHolder(t *testing.T) {
 			t.Fatalf("the error does not name the holder: %v", err)
 		}
 		if by.Left < 2*time.Hour || by.Left > 3*time.Hour {
-			t.Errorf("the lease of the dead holder is said to last %v", by.Left)
+			t.Errorf("the dead holder's lease has %v left", by.Left)
 		}
 		if text := err.Error(); !strings.Contains(text, "child") || !strings.Contains(text, "2h5") {
-			t.Errorf("the message does not say who and how long: %s", text)
+			t.Errorf("the message lacks the holder or the remaining time: %s", text)
 		}
 	}
 }
 
 func TestCX10ACancelDuringTheGrantLeavesNoClaim(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		var work sync.WaitGroup
 		for lane := range 4 {
 			work.Go(func() {
 				name := fmt.Sprint("cx10-", lane)
 				for range 4 * rounds {
-					first := take(t, a, name, redlatch.Options{TTL: long})
+					first := mustLock(t, a, name, redlatch.Options{TTL: long})
 					ctx, cancel := context.WithCancel(t.Context())
 					got := make(chan *redlatch.Held, 1)
 					go func() {
@@ -289,8 +289,8 @@ func TestCX10ACancelDuringTheGrantLeavesNoClaim(t *testing.T) {
 					}()
 					queued(t, a, name, 1)
 					var both sync.WaitGroup
-					both.Go(func() { time.Sleep(rand.N(time.Millisecond)); cancel() }) // where it hits is what is tried out
-					giveBack(t, first)
+					both.Go(func() { time.Sleep(rand.N(time.Millisecond)); cancel() }) // varies the moment of cancellation
+					mustUnlock(t, first)
 					both.Wait()
 					held := <-got
 					if held == nil {
@@ -301,14 +301,14 @@ func TestCX10ACancelDuringTheGrantLeavesNoClaim(t *testing.T) {
 					if p.server != nil {
 						key = p.value(t, name)
 					}
-					valid := held.Valid() // later than the key was read
+					valid := held.Valid() // must be checked after reading the key
 					switch cause := context.Cause(held.Context()); {
 					case !valid && !client.Outslept(cause):
-						t.Errorf("a hold was returned that is over: %v", cause)
+						t.Errorf("Lock returned a hold that has ended: %v", cause)
 					case valid && key != held.Token():
 						t.Errorf("the key has %q, the holder %q", key, held.Token())
 					}
-					giveBack(t, held)
+					mustUnlock(t, held)
 				}
 			})
 		}

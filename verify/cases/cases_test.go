@@ -1,8 +1,8 @@
 //go:build unix
 
-// Package cases plays what has gone wrong in other lock libraries, as their users have
-// reported it, on this one: against real servers, or on every store where the case is not
-// one of Redis. README.md says which test plays which case, and which cases cannot be.
+// Package cases checks redlatch against bugs reported for other lock libraries. Redis cases run on
+// real servers, and general cases on several stores. README.md maps each case to its test, or
+// explains why it has none.
 package cases
 
 import (
@@ -39,70 +39,70 @@ import (
 )
 
 const (
-	patience = servertest.Patience
-	long     = 10 * time.Minute // a lease that cannot be the reason why something happens within patience
-	kept     = 30 * time.Second // a lease that lives for as long as it is renewed, also on a busy machine: every 10 s
+	testTimeout = servertest.Patience
+	long        = 10 * time.Minute // outlasts every test timeout
+	renewedTTL  = 30 * time.Second // renewed every 10 s, which is enough on a busy machine
 )
 
 func TestMain(m *testing.M) {
 	client.Silence()
-	if text, ok := os.LookupEnv(partVariable); ok {
-		if err := play(text); err != nil {
+	if text, ok := os.LookupEnv(childTaskEnv); ok {
+		if err := runChild(text); err != nil {
 			fmt.Println("error:", err)
 			os.Exit(1)
 		}
 		os.Exit(0)
 	}
 	flag.Parse()
-	atOnce := "16" // most cases wait, and need no processor for it
+	parallelism := "16" // most tests wait and use little CPU
 	flag.Visit(func(f *flag.Flag) {
 		if f.Name == "test.parallel" {
-			atOnce = f.Value.String()
+			parallelism = f.Value.String()
 		}
 	})
-	_ = flag.Set("test.parallel", atOnce)
+	_ = flag.Set("test.parallel", parallelism)
 	os.Exit(m.Run())
 }
 
-// place is where the processes of a case keep their locks.
-type place struct {
-	server *servertest.RedisServer // nil where it is not Redis
-	dir    string                  // filestore's
+// A backend is the storage that the clients of a test share.
+type backend struct {
+	server *servertest.RedisServer // nil unless the backend is Redis
+	dir    string                  // for filestore
 	memory *memstore.Store
 }
 
-// everywhere plays the case on each store.
-func everywhere(t *testing.T, play func(t *testing.T, p place)) {
+// forEachStore runs the test on Redis, files and memory.
+func forEachStore(t *testing.T, run func(t *testing.T, p backend)) {
 	t.Parallel()
-	t.Run("redisstore", func(t *testing.T) { t.Parallel(); play(t, onRedis(t)) })
-	t.Run("filestore", func(t *testing.T) { t.Parallel(); play(t, place{dir: t.TempDir()}) })
-	t.Run("memstore", func(t *testing.T) { t.Parallel(); inMemory(t, play) })
+	t.Run("redisstore", func(t *testing.T) { t.Parallel(); run(t, onRedis(t)) })
+	t.Run("filestore", func(t *testing.T) { t.Parallel(); run(t, backend{dir: t.TempDir()}) })
+	t.Run("memstore", func(t *testing.T) { t.Parallel(); inMemory(t, run) })
 }
 
-// inMemory plays the case in virtual time: what waits there costs nothing, and no machine is too slow for it.
-func inMemory(t *testing.T, play func(t *testing.T, p place)) {
+// inMemory runs the test on memstore in virtual time.
+func inMemory(t *testing.T, run func(t *testing.T, p backend)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { play(t, place{memory: memstore.New()}) })
+	synctest.Test(t, func(t *testing.T) { run(t, backend{memory: memstore.New()}) })
 }
 
-func onRedis(t *testing.T, args ...string) place {
+func onRedis(t *testing.T, args ...string) backend {
 	t.Helper()
-	return place{server: servertest.Redis(t, servertest.RedisConfig{Args: args})}
+	return backend{server: servertest.Redis(t, servertest.RedisConfig{Args: args})}
 }
 
-// onTimedRedis is a server whose clock a case can set.
-func onTimedRedis(t *testing.T) place {
+// onTimedRedis starts a server whose clock the test can set.
+func onTimedRedis(t *testing.T) backend {
 	t.Helper()
-	return place{server: servertest.Redis(t, servertest.RedisConfig{Clock: true})}
+	return backend{server: servertest.Redis(t, servertest.RedisConfig{Clock: true})}
 }
 
-// store is the place as one more process sees it.
-func (p place) store(t *testing.T) driver.Store {
+// store opens the backend as a separate client.
+func (p backend) store(t *testing.T) driver.Store {
 	t.Helper()
 	switch {
 	case p.server != nil:
-		// A client that sends a release again by itself, because a busy machine was slow to answer, may find the next holder there: that
-		// looks like a loss.
+		// Disable retries: a release that is resent after a slow response may find the next holder
+		// and report a loss.
 		return redisAt(t, &redis.Options{Addr: p.server.Addr(), MaxRetries: -1})
 	case p.dir != "":
 		s, err := filestore.New(p.dir, filestore.Options{})
@@ -115,31 +115,33 @@ func (p place) store(t *testing.T) driver.Store {
 	return p.memory
 }
 
-// part is what another process does there.
-func (p place) part(do, name string, ttl time.Duration) part {
-	w := part{Do: do, Dir: p.dir, Name: name, TTL: ttl}
+// childTask returns a task for a child process that uses this backend.
+func (p backend) childTask(do, name string, ttl time.Duration) childTask {
+	w := childTask{Do: do, Dir: p.dir, Name: name, TTL: ttl}
 	if p.server != nil {
 		w.Redis = p.server.Addr()
 	}
 	return w
 }
 
-// patient is a process that asks again where a call got no answer: one on a machine that
-// has too much to do is not what most cases are about.
-func patient(name string) redlatch.Config {
+// retryConfig returns a Config that retries unavailable stores, so that a busy machine does not
+// fail the test.
+func retryConfig(name string) redlatch.Config {
 	return redlatch.Config{Owner: redlatch.Owner{Name: name}, OnUnavailable: redlatch.Wait}
 }
 
-// process is one more process at the place. It has time for each answer: see client.Unhurried.
-func (p place) process(t *testing.T, name string) *redlatch.Locker {
+// process returns a Locker that acts as a separate process, with the long timeouts of
+// client.Unhurried.
+func (p backend) process(t *testing.T, name string) *redlatch.Locker {
 	t.Helper()
-	return locker(t, p.store(t), patient(name))
+	return locker(t, p.store(t), retryConfig(name))
 }
 
-// crowd is a process whose goroutines each wait in the store for themselves: it counts the waiters there.
-func (p place) crowd(t *testing.T, name string) *redlatch.Locker {
+// unsharedProcess is like process, but sets MaxWaiters so that each goroutine has its own claim in
+// the store.
+func (p backend) unsharedProcess(t *testing.T, name string) *redlatch.Locker {
 	t.Helper()
-	cfg := patient(name)
+	cfg := retryConfig(name)
 	cfg.MaxWaiters = manyWaiters
 	return locker(t, p.store(t), cfg)
 }
@@ -164,21 +166,20 @@ func storeOn(t *testing.T, c redis.UniversalClient) *redisstore.Store {
 	return s
 }
 
-// processAt is a process that reaches its Redis server at addr, which may be a relay's. It finds that the server is silent when a
-// program does.
+// processAt returns a Locker with production timeouts for the Redis server or relay at addr.
 func processAt(t *testing.T, addr, name string) *redlatch.Locker {
 	t.Helper()
-	return program(t, storeOn(t, redis.NewClient(&redis.Options{Addr: addr})), patient(name))
+	return plainLocker(t, storeOn(t, redis.NewClient(&redis.Options{Addr: addr})), retryConfig(name))
 }
 
-// locker is for all cases but those of a silent server.
+// locker returns a Locker with long timeouts. It is unsuitable for tests of an unresponsive server.
 func locker(t *testing.T, s driver.Store, cfg redlatch.Config) *redlatch.Locker {
 	t.Helper()
-	return program(t, client.Unhurried(s), cfg)
+	return plainLocker(t, client.Unhurried(s), cfg)
 }
 
-// program is a Locker as a program has it.
-func program(t *testing.T, s driver.Store, cfg redlatch.Config) *redlatch.Locker {
+// plainLocker returns a Locker with production timeouts.
+func plainLocker(t *testing.T, s driver.Store, cfg redlatch.Config) *redlatch.Locker {
 	t.Helper()
 	l, err := redlatch.New(s, cfg)
 	if err != nil {
@@ -187,16 +188,16 @@ func program(t *testing.T, s driver.Store, cfg redlatch.Config) *redlatch.Locker
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = l.Close(ctx) // what a case has broken cannot be released
+		_ = l.Close(ctx) // fails if the test has broken the store
 	})
 	return l
 }
 
-// take gets the lock. On a busy machine an answer may take longer than a short lease, so
-// it asks again then.
-func take(t *testing.T, l *redlatch.Locker, name string, o redlatch.Options) *redlatch.Held {
+// mustLock acquires the lock. It retries on ErrUnavailable, because on a busy machine a response
+// may take longer than a short lease.
+func mustLock(t *testing.T, l *redlatch.Locker, name string, o redlatch.Options) *redlatch.Held {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for {
 		held, err := l.Lock(ctx, name, o)
@@ -209,14 +210,14 @@ func take(t *testing.T, l *redlatch.Locker, name string, o redlatch.Options) *re
 	}
 }
 
-func giveBack(t *testing.T, held interface{ Unlock() error }) {
+func mustUnlock(t *testing.T, held interface{ Unlock() error }) {
 	t.Helper()
 	if err := unlock(held); err != nil {
 		t.Errorf("unlock: %v", err)
 	}
 }
 
-// unlock asks again where there was no answer. That the machine has outslept a lock is no fault.
+// unlock retries a release that gets no response, and ignores a loss caused by a machine stall.
 func unlock(held interface{ Unlock() error }) error {
 	if err := client.Unlock(held); !client.Outslept(err) {
 		return err
@@ -224,66 +225,67 @@ func unlock(held interface{ Unlock() error }) error {
 	return nil
 }
 
-// saying calls f until its error says that. A machine that stood still until there was no time left for an answer says something else.
-func saying(what string, f func() error) error {
+// untilErrorContains calls f until it succeeds or its error contains what. A machine stall can
+// cause a timeout error instead.
+func untilErrorContains(what string, f func() error) error {
 	err := f()
-	for began := time.Now(); err != nil && !strings.Contains(err.Error(), what) && time.Since(began) < patience; {
+	for began := time.Now(); err != nil && !strings.Contains(err.Error(), what) && time.Since(began) < testTimeout; {
 		err = f()
 	}
 	return err
 }
 
-// kinds are the errors that must not be taken for one another.
+// kinds lists the mutually exclusive error kinds.
 var kinds = []error{
 	redlatch.ErrHeld, redlatch.ErrSealed, redlatch.ErrLost, redlatch.ErrUnavailable, redlatch.ErrDenied, redlatch.ErrNotHeld,
 	redlatch.ErrUnsupported, redlatch.ErrInvalid, redlatch.ErrConflict, redlatch.ErrClosed,
 }
 
-// mustBe checks that err is of that kind and of no other.
+// mustBe checks that err matches want and no other kind.
 func mustBe(t *testing.T, err, want error) {
 	t.Helper()
 	for _, kind := range kinds {
 		if is := errors.Is(err, kind); is != errors.Is(want, kind) {
-			t.Errorf("%v: it is %q: %v; wanted %q only", err, kind, is, want)
+			t.Errorf("errors.Is(%v, %q) = %v, want only %q", err, kind, is, want)
 		}
 	}
 }
 
-// lostWhy waits until the hold is lost.
-func lostWhy(t *testing.T, held *redlatch.Held) lease.Loss {
+// awaitLoss waits until the hold is lost and returns the cause.
+func awaitLoss(t *testing.T, held *redlatch.Held) lease.Loss {
 	t.Helper()
 	select {
 	case <-held.Context().Done():
-	case <-time.After(patience):
-		t.Fatalf("the hold of %q has not ended after %v", held.Name(), patience)
+	case <-time.After(testTimeout):
+		t.Fatalf("the hold of %q has not ended after %v", held.Name(), testTimeout)
 	}
 	lost, ok := errors.AsType[*redlatch.LostError](context.Cause(held.Context()))
 	if !ok {
-		t.Fatalf("the hold ended with %v, not as lost", context.Cause(held.Context()))
+		t.Fatalf("the hold ended with %v, want a *LostError", context.Cause(held.Context()))
 	}
 	return lost.Loss
 }
 
-// queued waits until so many wait for the name.
+// queued waits until the lock has n waiters.
 func queued(t *testing.T, l *redlatch.Locker, name string, n int) {
 	t.Helper()
-	servertest.Eventually(t, patience, fmt.Sprintf("%d waiters for %q", n, name), func() bool {
+	servertest.Eventually(t, testTimeout, fmt.Sprintf("%d waiters for %q", n, name), func() bool {
 		q, err := l.Inspect(t.Context(), name)
 		return err == nil && len(q.Waiters()) == n
 	})
 }
 
-// free waits until nobody holds the name and nobody waits.
+// free waits until the lock has no claims.
 func free(t *testing.T, l *redlatch.Locker, name string) {
 	t.Helper()
-	servertest.Eventually(t, patience, fmt.Sprintf("%q to be free", name), func() bool {
+	servertest.Eventually(t, testTimeout, fmt.Sprintf("%q to be free", name), func() bool {
 		q, err := l.Inspect(t.Context(), name)
 		return err == nil && len(q.Claims) == 0
 	})
 }
 
-// do sends a command to the server of p, past everything that a case breaks.
-func (p place) do(t *testing.T, args ...string) any {
+// do sends a command directly to the Redis server, bypassing any relay.
+func (p backend) do(t *testing.T, args ...string) any {
 	t.Helper()
 	reply, err := p.server.Do(args...)
 	if err != nil {
@@ -292,30 +294,30 @@ func (p place) do(t *testing.T, args ...string) any {
 	return reply
 }
 
-// value is what the name's lock key has; "" if there is none.
-func (p place) value(t *testing.T, name string) string {
+// value returns the value of the lock key, or "" if it does not exist.
+func (p backend) value(t *testing.T, name string) string {
 	t.Helper()
 	v, _ := p.do(t, "GET", "lock:"+name).(string)
 	return v
 }
 
-// expires is when the name's lock key ends, in milliseconds of the server's clock: -2 if
-// there is none, -1 if it never does.
-func (p place) expires(t *testing.T, name string) int64 {
+// expires returns the lock key's expiry in Unix milliseconds on the server's clock: -2 if the key
+// does not exist, and -1 if it has no expiry.
+func (p backend) expires(t *testing.T, name string) int64 {
 	t.Helper()
 	at, _ := p.do(t, "PEXPIRETIME", "lock:"+name).(int64)
 	return at
 }
 
-// endless are the keys without an expiry. The server looks at all of them at one instant.
-func (p place) endless(t *testing.T) []any {
+// persistentKeys atomically lists the keys that have no expiry.
+func (p backend) persistentKeys(t *testing.T) []any {
 	t.Helper()
 	return p.do(t, "EVAL", `local bad = {}
 		for _, k in ipairs(redis.call('KEYS', '*')) do if redis.call('PTTL', k) == -1 then bad[#bad + 1] = k end end
 		return bad`, "0").([]any)
 }
 
-// calls matches the scripts that are called for a name.
+// calls matches script calls for the named lock.
 func calls(name string) func(args []string) bool {
 	return func(args []string) bool {
 		return strings.HasPrefix(strings.ToUpper(args[0]), "EVAL") && len(args) > 3 && args[3] == "lock:"+name
@@ -327,12 +329,12 @@ func caught(t *testing.T, trap *relay.Trap) {
 	t.Helper()
 	select {
 	case <-trap.Caught():
-	case <-time.After(patience):
-		t.Fatal("the call that is waited for was not made")
+	case <-time.After(testTimeout):
+		t.Fatal("the expected request was not sent")
 	}
 }
 
-// monitor writes down what a server carries out, inside scripts too.
+// A monitor records the commands that a server executes, including those in scripts.
 type monitor struct {
 	t      *testing.T
 	server *servertest.RedisServer
@@ -371,8 +373,7 @@ func watch(t *testing.T, server *servertest.RedisServer) *monitor {
 	return m
 }
 
-// seen is all that the server has carried out before this call and that has all the words,
-// in any case: clients differ in how they write a command.
+// seen returns the commands executed so far that contain all the words, ignoring case.
 func (m *monitor) seen(words ...string) []string {
 	m.t.Helper()
 	m.mu.Lock()
@@ -383,7 +384,7 @@ func (m *monitor) seen(words ...string) []string {
 		m.t.Fatal(err)
 	}
 	var found []string
-	servertest.Eventually(m.t, patience, "the monitor's "+mark, func() bool {
+	servertest.Eventually(m.t, testTimeout, "the monitor's "+mark, func() bool {
 		m.mu.Lock()
 		defer m.mu.Unlock()
 
@@ -401,17 +402,17 @@ func (m *monitor) seen(words ...string) []string {
 	return found
 }
 
-// tally counts the renewals that a process sends, by claim, and can be asked at any time.
-type tally struct {
+// A countingStore counts renewals by claim. It is safe for concurrent use.
+type countingStore struct {
 	driver.Store
 
 	mu     sync.Mutex
-	counts map[string]int // by the claim's ID
-	leaves map[string]int // by the claim's ID, answered
-	late   []string       // IDs that were renewed after their leave was answered
+	counts map[string]int // renewals by claim ID
+	leaves map[string]int // acknowledged leaves by claim ID
+	late   []string       // IDs that were renewed after an acknowledged leave
 }
 
-func (s *tally) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+func (s *countingStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	s.mu.Lock()
 	for _, ref := range refs {
 		s.counts[ref.Token.ID]++
@@ -423,7 +424,7 @@ func (s *tally) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	return s.Store.Renew(ctx, refs)
 }
 
-func (s *tally) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+func (s *countingStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	st, err := s.Store.Leave(ctx, name, id, ticket, seal)
 	if err == nil {
 		s.mu.Lock()
@@ -433,32 +434,31 @@ func (s *tally) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	return st, err
 }
 
-func tallied(s driver.Store) *tally {
-	return &tally{Store: s, counts: make(map[string]int), leaves: make(map[string]int)}
+func newCountingStore(s driver.Store) *countingStore {
+	return &countingStore{Store: s, counts: make(map[string]int), leaves: make(map[string]int)}
 }
 
-// afterLeave is the IDs that were renewed though they had left.
-func (s *tally) afterLeave() []string {
+// afterLeave returns the IDs of claims that were renewed after they left.
+func (s *countingStore) afterLeave() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	return slices.Clone(s.late)
 }
 
-func (s *tally) renewals(id string) int {
+func (s *countingStore) renewals(id string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	return s.counts[id]
 }
 
-// renewed waits until the hold has been renewed n more times: the one clock here that runs
-// with the product's.
-func (s *tally) renewed(t *testing.T, held *redlatch.Held, n int) {
+// renewed waits for n more renewals of the hold, which measures time at the Locker's own pace.
+func (s *countingStore) renewed(t *testing.T, held *redlatch.Held, n int) {
 	t.Helper()
 	id := claimID(held)
 	want := s.renewals(id) + n
-	servertest.Eventually(t, time.Duration(n)*patience, fmt.Sprintf("%d renewals of %q", n, held.Name()), func() bool {
+	servertest.Eventually(t, time.Duration(n)*testTimeout, fmt.Sprintf("%d renewals of %q", n, held.Name()), func() bool {
 		if !held.Valid() {
 			t.Fatalf("the hold of %q ended: %v", held.Name(), context.Cause(held.Context()))
 		}
@@ -471,11 +471,11 @@ func claimID(held *redlatch.Held) string {
 	return id
 }
 
-// partVariable tells a process that it is one of a case, and what to do.
-const partVariable = "REDLATCH_CASES_PART"
+// childTaskEnv is the environment variable that passes a childTask to a child process.
+const childTaskEnv = "REDLATCH_CASES_PART"
 
-// part is what another process does.
-type part struct {
+// A childTask describes the work of a child process.
+type childTask struct {
 	Do      string // hold, spin, churn, draw, mark, all, sit
 	Redis   string // the server's address, or
 	Dir     string // filestore's directory
@@ -483,18 +483,18 @@ type part struct {
 	TTL     time.Duration
 	NoRenew bool
 	Slots   int    // of a semaphore
-	Seats   string // a directory with a file for each of them
+	Seats   string // a directory with one file per slot
 }
 
-// play is one of the other processes. It ends with its standard input at the latest, so
-// that none outlives the test.
-func play(text string) error {
-	var p part
+// runChild is the main function of a child process. The process exits when its standard input is
+// closed, so it cannot outlive the test.
+func runChild(text string) error {
+	var p childTask
 	if err := json.Unmarshal([]byte(text), &p); err != nil {
 		return err
 	}
 	if p.Do == "draw" {
-		for range drawn {
+		for range idsPerChild {
 			fmt.Println(lease.NewID())
 		}
 		return nil
@@ -503,7 +503,7 @@ func play(text string) error {
 	if err != nil {
 		return err
 	}
-	locks, err := redlatch.New(client.Unhurried(store), patient("child"))
+	locks, err := redlatch.New(client.Unhurried(store), retryConfig("child"))
 	if err != nil {
 		return err
 	}
@@ -538,21 +538,21 @@ func play(text string) error {
 	select {}
 }
 
-func (p part) store() (driver.Store, error) {
+func (p childTask) store() (driver.Store, error) {
 	if p.Dir != "" {
 		return filestore.New(p.Dir, filestore.Options{})
 	}
 	return redisstore.New(redis.NewClient(client.Patient(&redis.Options{Addr: p.Redis})), redisstore.Options{})
 }
 
-// A child is another process of a case.
+// A child is a process started by a test.
 type child struct {
 	t     *testing.T
 	cmd   *exec.Cmd
 	lines chan string
 }
 
-func start(t *testing.T, p part, env ...string) *child {
+func start(t *testing.T, p childTask, env ...string) *child {
 	t.Helper()
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -563,7 +563,7 @@ func start(t *testing.T, p part, env ...string) *child {
 		t.Fatal(err)
 	}
 	c := &child{t: t, cmd: exec.Command(os.Args[0]), lines: make(chan string, 1<<20)}
-	c.cmd.Env = append(os.Environ(), append(env, partVariable+"="+string(text))...)
+	c.cmd.Env = append(os.Environ(), append(env, childTaskEnv+"="+string(text))...)
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: group.ID()}
 	c.cmd.Stderr = os.Stderr
 	if _, err := c.cmd.StdinPipe(); err != nil {
@@ -591,18 +591,18 @@ func start(t *testing.T, p part, env ...string) *child {
 	return c
 }
 
-// says waits for the child's next line, which has to begin like that, and returns the rest.
-func (c *child) says(begin string) string {
+// expect reads the child's next line, which must have the given prefix, and returns the rest.
+func (c *child) expect(begin string) string {
 	c.t.Helper()
 	select {
 	case line, ok := <-c.lines:
 		rest, is := strings.CutPrefix(line, begin)
 		if !is {
-			c.t.Fatalf("the other process says %q (%v), wanted %q", line, ok, begin)
+			c.t.Fatalf("the child printed %q (%v), want %q", line, ok, begin)
 		}
 		return strings.TrimSpace(rest)
-	case <-time.After(patience):
-		c.t.Fatalf("the other process does not say %q", begin)
+	case <-time.After(testTimeout):
+		c.t.Fatalf("the child did not print %q", begin)
 	}
 	return ""
 }

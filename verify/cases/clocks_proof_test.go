@@ -4,10 +4,10 @@ package cases
 
 import "testing"
 
-// On a machine that stands still for two seconds, the second holder comes too late to show it.
+// This is a proof test because a two-second machine stall hides the overlap.
 func TestWithoutDriftTwoHoldWhenAReplicasClockIsAhead(t *testing.T) {
 	t.Parallel()
 	if early := overlap(t, 0); early <= 0 {
-		t.Errorf("the second came %v after the first stopped: this proves nothing", -early)
+		t.Errorf("the second hold began %v after the first ended, want an overlap", -early)
 	}
 }

@@ -14,152 +14,151 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// What a step of the server's clock does to a lock is done to it: the clock itself is
-// the whole machine's. An hour forwards is the end of every lease; an hour back leaves
-// the lease an hour longer than anybody asked for.
+// The test simulates clock steps by changing the key's expiry. A step forward by an hour expires
+// every lease, and a step back extends it by an hour.
 func TestCK01AServerClockThatSteps(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	l := stateProcess(t, server)
-	held := stateTake(t, l, "forwards", redlatch.Options{TTL: kept})
-	stateDo(t, server, "PEXPIRE", "lock:forwards", "1")
-	if lost := stateLost(t, held); lost.Loss.Why != lease.Vanished {
+	server := startRedis(t)
+	l := defaultLocker(t, server)
+	held := mustLock(t, l, "forwards", redlatch.Options{TTL: renewedTTL})
+	redisDo(t, server, "PEXPIRE", "lock:forwards", "1")
+	if lost := awaitLostError(t, held); lost.Loss.Why != lease.Vanished {
 		t.Errorf("lost: %v", lost)
 	}
-	dead := stateTake(t, l, "back", redlatch.Options{TTL: time.Minute, NoRenew: true})
-	stateDo(t, server, "PEXPIRE", "lock:back", "3660000")
-	_, err := stateProcess(t, server).TryLock(t.Context(), "back", redlatch.Options{})
+	dead := mustLock(t, l, "back", redlatch.Options{TTL: time.Minute, NoRenew: true})
+	redisDo(t, server, "PEXPIRE", "lock:back", "3660000")
+	_, err := defaultLocker(t, server).TryLock(t.Context(), "back", redlatch.Options{})
 	var taken *redlatch.HeldError
 	if !errors.As(err, &taken) || taken.Left < time.Hour || !strings.Contains(err.Error(), "lease ends in 1h") {
-		t.Errorf("who asks does not see how long it would last: %v", err)
+		t.Errorf("the error does not report the extended lease: %v", err)
 	}
-	stateUnlock(t, dead)
-	stateUnlock(t, stateTake(t, l, "back", redlatch.Options{}))
+	mustUnlock(t, dead)
+	mustUnlock(t, mustLock(t, l, "back", redlatch.Options{}))
 }
 
-// steppers are voters whose clocks can be set.
-func steppers(t *testing.T, n int) []place {
+// timedVoters starts quorum members whose clocks can be set.
+func timedVoters(t *testing.T, n int) []backend {
 	t.Helper()
-	var all []place
+	var all []backend
 	for range n {
-		all = append(all, place{server: servertest.Redis(t, servertest.RedisConfig{
+		all = append(all, backend{server: servertest.Redis(t, servertest.RedisConfig{
 			Clock: true, Remembers: true,
 		})})
 	}
 	return all
 }
 
-// The clock of one server of three steps, by seconds and by minutes, both ways. Ahead, the
-// server forgets the lock before its time, which is what a majority is for; back, it keeps
-// it for longer, which keeps nobody out.
+// The clock of one of three servers steps by seconds or minutes. A step forward expires its copy
+// early, but the majority keeps the lock. A step back keeps its copy longer, which blocks no one.
 func TestTheClockOfOneServerSteps(t *testing.T) {
 	t.Parallel()
-	all := steppers(t, 3)
-	a := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), patient("a"))
+	all := timedVoters(t, 3)
+	a := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("a"))
 	b := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), redlatch.Config{})
 	var last uint64
 	for _, step := range []time.Duration{5 * time.Second, -5 * time.Second, 5 * time.Minute, -5 * time.Minute} {
-		held := take(t, a, "clock", redlatch.Options{TTL: time.Minute})
+		held := mustLock(t, a, "clock", redlatch.Options{TTL: time.Minute})
 		if held.Fence() <= last {
 			t.Errorf("%v: fence %d after %d", step, held.Fence(), last)
 		}
 		last = held.Fence()
-		for _, p := range all { // a majority has it: the last one's join may still be on its way
+		for _, p := range all { // the last server's join may still be in flight
 			eventually(t, "the server to have the lock", func() bool { return strings.Contains(p.value(t, "clock"), claimID(held)) })
 		}
 		all[0].server.ClockAhead(step)
 		eventually(t, "the server to have the lock after "+step.String(), func() bool {
 			if _, err := b.TryLock(t.Context(), "clock", redlatch.Options{}); err == nil {
-				t.Fatalf("%v: another has it too", step)
+				t.Fatalf("%v: two concurrent holders", step)
 			}
-			_ = held.Renew(t.Context(), 0) // puts it back
+			_ = held.Renew(t.Context(), 0) // restores the copy
 			return strings.Contains(all[0].value(t, "clock"), claimID(held))
 		})
 		if !held.Valid() {
 			t.Errorf("%v: the hold is lost", step)
 		}
-		giveBack(t, held)
-		next := take(t, b, "clock", redlatch.Options{})
+		mustUnlock(t, held)
+		next := mustLock(t, b, "clock", redlatch.Options{})
 		if next.Fence() <= last {
 			t.Errorf("%v: fence %d after %d", step, next.Fence(), last)
 		}
 		last = next.Fence()
-		giveBack(t, next)
+		mustUnlock(t, next)
 		all[0].server.ClockAhead(0)
 	}
 }
 
-// When a majority's clocks step ahead, two hold, and no majority can keep that from being.
-// Fences grow all the same, and the first one is told.
+// If a majority of the clocks steps forward, two holders are unavoidable. Fences still increase,
+// and the first holder detects the loss.
 func TestTheClocksOfAMajorityStepAhead(t *testing.T) {
 	t.Parallel()
-	all := steppers(t, 3)
-	a := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), patient("a"))
-	b := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), patient("b"))
-	first := take(t, a, "clock", redlatch.Options{TTL: kept})
-	for _, p := range all { // a join that arrives after the step would have a lease by the new time
+	all := timedVoters(t, 3)
+	a := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("a"))
+	b := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("b"))
+	first := mustLock(t, a, "clock", redlatch.Options{TTL: renewedTTL})
+	for _, p := range all { // a join that arrived after the step would get a full lease
 		eventually(t, "the server to have the lock", func() bool { return strings.Contains(p.value(t, "clock"), claimID(first)) })
 	}
 	for _, p := range all[:2] {
 		p.server.ClockAhead(time.Minute)
 	}
-	second := take(t, b, "clock", redlatch.Options{TTL: kept})
+	second := mustLock(t, b, "clock", redlatch.Options{TTL: renewedTTL})
 	if second.Fence() <= first.Fence() {
 		t.Errorf("fence %d after %d", second.Fence(), first.Fence())
 	}
-	lostWhy(t, first)
-	giveBack(t, second)
+	awaitLoss(t, first)
+	mustUnlock(t, second)
 }
 
-// The new master's clock is ahead, so it takes the lock to be over: its holder is told at its
-// next renewal at the latest, and the next one has a higher fence.
+// The new master's clock is ahead, so it expires the lock. The holder detects this by its next
+// renewal, and the next holder gets a higher fence.
 func TestAReplicaWhoseClockIsAhead(t *testing.T) {
 	t.Parallel()
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, DownAfter: long, Redis: servertest.RedisConfig{Clock: true}})
-	a, b := behindSentinels(t, servers, patient("a")), behindSentinels(t, servers, patient("b"))
+	a, b := behindSentinels(t, servers, retryConfig("a")), behindSentinels(t, servers, retryConfig("b"))
 	master := servers.Master()
 	for _, node := range servers.Nodes {
 		if node != master {
 			node.ClockAhead(2 * long)
 		}
 	}
-	first := take(t, a, "clock", redlatch.Options{TTL: kept})
+	first := mustLock(t, a, "clock", redlatch.Options{TTL: renewedTTL})
 	servers.Moved(servers.FailOver())
-	lostWhy(t, first)
-	second := take(t, b, "clock", redlatch.Options{TTL: long})
+	awaitLoss(t, first)
+	second := mustLock(t, b, "clock", redlatch.Options{TTL: long})
 	if second.Fence() <= first.Fence() {
 		t.Errorf("fence %d after %d", second.Fence(), first.Fence())
 	}
-	giveBack(t, second)
+	mustUnlock(t, second)
 }
 
-// Config.Drift is what allows for a replica's clock that is ahead: a holder then stops
-// trusting its lock before that clock, once its server is the master, takes it to be over.
+// With Config.Drift, a holder stops trusting its lock before a promoted replica with a fast clock
+// expires it.
 func TestDriftAllowsForAReplicaWhoseClockIsAhead(t *testing.T) {
 	t.Parallel()
 	if early := overlap(t, 2*time.Second); early > 0 {
-		t.Errorf("the second holds %v before the first stopped", early)
+		t.Errorf("the holds overlap by %v", early)
 	}
 }
 
-// overlap is how long two hold when a replica whose clock is two seconds ahead becomes the master, with that Config.Drift.
+// overlap promotes a replica whose clock is two seconds ahead, and returns how long two holds
+// overlap with the given Config.Drift.
 func overlap(t *testing.T, drift time.Duration) time.Duration {
 	t.Helper()
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, DownAfter: long, Redis: servertest.RedisConfig{Clock: true}})
-	cfg := patient("a")
+	cfg := retryConfig("a")
 	cfg.Drift = drift
-	a, b := behindSentinels(t, servers, cfg), behindSentinels(t, servers, patient("b"))
+	a, b := behindSentinels(t, servers, cfg), behindSentinels(t, servers, retryConfig("b"))
 	master := servers.Master()
 	for _, node := range servers.Nodes {
 		if node != master {
 			node.ClockAhead(2 * time.Second)
 		}
 	}
-	first := take(t, a, "clock", redlatch.Options{TTL: 8 * time.Second, NoRenew: true})
+	first := mustLock(t, a, "clock", redlatch.Options{TTL: 8 * time.Second, NoRenew: true})
 	servers.Copied()
 	servers.Moved(servers.FailOver())
-	second := take(t, b, "clock", redlatch.Options{TTL: kept})
+	second := mustLock(t, b, "clock", redlatch.Options{TTL: renewedTTL})
 	early := time.Until(first.Until())
-	giveBack(t, second)
+	mustUnlock(t, second)
 	return early
 }

@@ -15,19 +15,19 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// onCluster is one more process on the cluster.
+// onCluster returns a Locker with its own cluster client.
 func onCluster(t *testing.T, cluster *servertest.RedisCluster, cfg redlatch.Config) *redlatch.Locker {
 	t.Helper()
 	c := redis.NewClusterClient(&redis.ClusterOptions{
-		Addrs: cluster.Addrs(), ContextTimeoutEnabled: true, DialTimeout: patience, ReadTimeout: patience, PoolTimeout: patience,
+		Addrs: cluster.Addrs(), ContextTimeoutEnabled: true, DialTimeout: testTimeout, ReadTimeout: testTimeout, PoolTimeout: testTimeout,
 	})
 	return locker(t, storeOn(t, c), cfg)
 }
 
 func TestCL01SeveralLocksOfDifferentSlots(t *testing.T) {
 	t.Parallel()
-	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: long}) // a busy node is not taken for dead
-	l, other := onCluster(t, cluster, patient("a")), onCluster(t, cluster, redlatch.Config{})
+	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: long}) // so that a busy node is not marked as failed
+	l, other := onCluster(t, cluster, retryConfig("a")), onCluster(t, cluster, redlatch.Config{})
 	for _, names := range [][]string{{"a", "b", "c", "d"}, {"{x}a", "{x}b"}} {
 		all, err := l.LockAll(t.Context(), names, redlatch.Options{TTL: long})
 		if err != nil {
@@ -37,23 +37,23 @@ func TestCL01SeveralLocksOfDifferentSlots(t *testing.T) {
 			_, err := other.TryLock(t.Context(), name, redlatch.Options{})
 			mustBe(t, err, redlatch.ErrHeld)
 		}
-		giveBack(t, all)
+		mustUnlock(t, all)
 	}
-	held := take(t, l, "c", redlatch.Options{TTL: long})
+	held := mustLock(t, l, "c", redlatch.Options{TTL: long})
 	_, err := other.LockAll(t.Context(), []string{"a", "b", "c", "d"}, redlatch.Options{TTL: long, MaxAttempts: 1})
 	mustBe(t, err, redlatch.ErrHeld)
 	for _, name := range []string{"a", "b", "d"} {
 		free(t, l, name)
 	}
-	giveBack(t, held)
+	mustUnlock(t, held)
 }
 
-// Names with braces, which say the slot of a key: each works, two are never one, and waiting
-// works too, which takes keys of its own.
+// Braces determine a key's slot. Names that contain them must be distinct locks and support
+// waiting, which uses additional keys.
 func TestCL03NamesWithBraces(t *testing.T) {
 	t.Parallel()
-	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: long}) // a busy node is not taken for dead
-	l, other := onCluster(t, cluster, patient("a")), onCluster(t, cluster, patient("b"))
+	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: long}) // so that a busy node is not marked as failed
+	l, other := onCluster(t, cluster, retryConfig("a")), onCluster(t, cluster, retryConfig("b"))
 	names := []string{"{a}", "a{b}c", "{{Test}:x}:key", "}{", "{", "}", "{}", "{}x", "{}y", "x{}y{z}", "x{}y{w}"}
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 15 * rounds {
@@ -66,24 +66,24 @@ func TestCL03NamesWithBraces(t *testing.T) {
 	all := make(map[string]*redlatch.Held)
 	for _, name := range names {
 		if all[name] == nil {
-			all[name] = take(t, l, name, redlatch.Options{TTL: long}) // while all before it are held
+			all[name] = mustLock(t, l, name, redlatch.Options{TTL: long}) // all previous names are still held
 		}
 	}
 	var work sync.WaitGroup
 	for name, held := range all {
 		work.Go(func() {
 			got := make(chan *redlatch.Held, 1)
-			go func() { got <- take(t, other, name, redlatch.Options{TTL: long}) }()
+			go func() { got <- mustLock(t, other, name, redlatch.Options{TTL: long}) }()
 			queued(t, l, name, 1)
-			giveBack(t, held)
-			giveBack(t, <-got)
+			mustUnlock(t, held)
+			mustUnlock(t, <-got)
 		})
 	}
 	work.Wait()
 }
 
-// A cluster that has lost a master and its slots: these are unavailable, and no others, unless
-// it is told to stop altogether.
+// When a master fails, only its slots become unavailable, unless the cluster requires full
+// coverage.
 func TestCL05ALostMasterTakesItsSlotsOnly(t *testing.T) {
 	t.Parallel()
 	for coverage, others := range map[string]bool{"yes": false, "no": true} {
@@ -101,10 +101,10 @@ func TestCL05ALostMasterTakesItsSlotsOnly(t *testing.T) {
 				}
 			}
 			dead, alive := name(cluster.Nodes[0]), name(cluster.Nodes[1])
-			held := take(t, l, alive, redlatch.Options{TTL: long})
-			giveBack(t, held)
+			held := mustLock(t, l, alive, redlatch.Options{TTL: long})
+			mustUnlock(t, held)
 			cluster.Nodes[0].Kill()
-			eventually(t, "the others to know it", func() bool {
+			eventually(t, "the cluster to detect the failure", func() bool {
 				return strings.Contains(fmt.Sprint(cluster.Nodes[1].Do("CLUSTER", "INFO")), "cluster_state:fail") ||
 					others && strings.Contains(fmt.Sprint(cluster.Nodes[1].Do("CLUSTER", "NODES")), "fail")
 			})
@@ -118,7 +118,7 @@ func TestCL05ALostMasterTakesItsSlotsOnly(t *testing.T) {
 				}
 				return
 			}
-			giveBack(t, take(t, l, alive, redlatch.Options{}))
+			mustUnlock(t, mustLock(t, l, alive, redlatch.Options{}))
 		})
 	}
 }

@@ -14,29 +14,29 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// A mark is there for its window, also when the process that made it is gone.
+// A mark lasts for its window even after its process exits.
 func TestDD03AMarkOutlivesItsProcess(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		if p.memory != nil {
-			return // which ends with the process
+			return // memstore does not outlive its process
 		}
 		for _, first := range []string{"true", "false"} {
-			c := start(t, p.part("mark", "dd03", time.Hour))
-			if got := c.says("marked"); got != first+" <nil>" {
-				t.Errorf("it says %q, want %s", got, first)
+			c := start(t, p.childTask("mark", "dd03", time.Hour))
+			if got := c.expect("marked"); got != first+" <nil>" {
+				t.Errorf("the child printed %q, want %s", got, first)
 			}
 			if err := c.cmd.Wait(); err != nil {
 				t.Error(err)
 			}
 		}
 		if first, err := once.Mark(t.Context(), p.process(t, "b"), "dd03", once.Every(time.Hour)); first || err != nil {
-			t.Errorf("done again: %v, %v", first, err)
+			t.Errorf("repeated Mark = %v, %v", first, err)
 		}
 	})
 }
 
 func TestDD01AMarkIsForgotten(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		w := once.Every(time.Hour)
 		forget := func(want bool) {
@@ -51,8 +51,8 @@ func TestDD01AMarkIsForgotten(t *testing.T) {
 				t.Errorf("marked: %v, %v", first, err)
 			}
 			s, err := once.Look(t.Context(), b, "dd01", w, time.Now())
-			if err != nil || len(s.Running) != 0 || s.Done == nil || s.Done.By != "a" || time.Since(s.Done.At).Abs() > patience || s.Left > time.Hour || s.Left < time.Hour-patience {
-				t.Errorf("it stands at %+v, %v", s, err)
+			if err != nil || len(s.Running) != 0 || s.Done == nil || s.Done.By != "a" || time.Since(s.Done.At).Abs() > testTimeout || s.Left > time.Hour || s.Left < time.Hour-testTimeout {
+				t.Errorf("Look = %+v, %v", s, err)
 			}
 			forget(true)
 		}
@@ -61,7 +61,7 @@ func TestDD01AMarkIsForgotten(t *testing.T) {
 }
 
 func TestDD13OneKeyForTwoRequestsIsAConflict(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		pay := func(l *redlatch.Locker, amount string) (string, error) {
 			return once.Do(t.Context(), l, "dd13", once.Every(time.Hour), once.Options{Fingerprint: amount}, func(context.Context, *redlatch.Held) (string, error) {
@@ -69,13 +69,13 @@ func TestDD13OneKeyForTwoRequestsIsAConflict(t *testing.T) {
 			})
 		}
 		if got, err := pay(a, "10"); got != "paid 10" || err != nil {
-			t.Errorf("the first time: %q, %v", got, err)
+			t.Errorf("first request: %q, %v", got, err)
 		}
 		if got, err := pay(b, "10"); got != "paid 10" || !errors.Is(err, once.ErrDone) {
-			t.Errorf("the same once more: %q, %v", got, err)
+			t.Errorf("repeated request: %q, %v", got, err)
 		}
 		if got, err := pay(b, "99"); got != "" || !errors.Is(err, redlatch.ErrConflict) || errors.Is(err, once.ErrDone) {
-			t.Errorf("another thing under the same key: %q, %v", got, err)
+			t.Errorf("different request with the same key: %q, %v", got, err)
 		}
 		if got, err := pay(a, ""); got != "paid 10" || !errors.Is(err, once.ErrDone) {
 			t.Errorf("without a fingerprint: %q, %v", got, err)
@@ -83,9 +83,9 @@ func TestDD13OneKeyForTwoRequestsIsAConflict(t *testing.T) {
 	})
 }
 
-// Whatever tidies up, of this process or of others that come and go, leaves what counts.
+// Cleanup by any process must preserve live markers and holds.
 func TestDD04TidyingUpAndDD10StartingRemoveNoMarker(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		w, a := once.Every(time.Hour), p.process(t, "a")
 		nothing := func(context.Context, *redlatch.Held) (string, error) { return "", nil }
 		if _, err := once.Do(t.Context(), a, "done", w, once.Options{}, nothing); err != nil {
@@ -94,11 +94,11 @@ func TestDD04TidyingUpAndDD10StartingRemoveNoMarker(t *testing.T) {
 		if first, err := once.Mark(t.Context(), a, "marked", w); !first || err != nil {
 			t.Fatal(first, err)
 		}
-		running := take(t, a, "running", redlatch.Options{TTL: long})
+		running := mustLock(t, a, "running", redlatch.Options{TTL: long})
 		for i := range 2 * rounds {
-			b := p.process(t, "b") // begins, works, looks around and ends
+			b := p.process(t, "b") // a short-lived process
 			for n := range 10 {
-				giveBack(t, take(t, b, fmt.Sprint("other/", i, "/", n), redlatch.Options{}))
+				mustUnlock(t, mustLock(t, b, fmt.Sprint("other/", i, "/", n), redlatch.Options{}))
 			}
 			for _, err := range b.Names(t.Context(), "") {
 				if err != nil {
@@ -110,16 +110,17 @@ func TestDD04TidyingUpAndDD10StartingRemoveNoMarker(t *testing.T) {
 			}
 		}
 		if _, err := once.Do(t.Context(), p.process(t, "c"), "done", w, once.Options{}, nothing); !errors.Is(err, once.ErrDone) {
-			t.Errorf("what was done is %v", err)
+			t.Errorf("repeated Do returned %v, want ErrDone", err)
 		}
 		if first, err := once.Mark(t.Context(), p.process(t, "c"), "marked", w); first || err != nil {
-			t.Errorf("marked once more: %v, %v", first, err)
+			t.Errorf("repeated Mark = %v, %v", first, err)
 		}
-		giveBack(t, running)
+		mustUnlock(t, running)
 	})
 }
 
-// A million markers are the report's number. What stays of one shows with some, when the server's clock has passed their end.
+// The report used a million markers. A few suffice to show a leak once the server's clock has
+// passed their expiry.
 func TestDD06MarkersLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
 	p := onTimedRedis(t)
@@ -139,19 +140,19 @@ func TestDD06MarkersLeaveNothingBehind(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if bad := p.endless(t); len(bad) != 0 {
+	if bad := p.persistentKeys(t); len(bad) != 0 {
 		t.Errorf("without an expiry: %v", bad)
 	}
 	p.server.ClockAhead(2 * time.Hour)
-	servertest.Eventually(t, patience, "all keys to be gone", func() bool {
-		return p.do(t, "DBSIZE").(int64) <= 2 // the list of processes and ours in it, which live as long as we do
+	servertest.Eventually(t, testTimeout, "all keys to be gone", func() bool {
+		return p.do(t, "DBSIZE").(int64) <= 2 // the process index and this process's entry remain
 	})
 }
 
-// A queue of jobs marks what is submitted, and hands the mark to whoever does it. Until when it is there is the queue's choice: it is its
-// token that frees it, and an old one frees nothing.
+// A job queue marks each submitted job and passes the token to a worker, which releases it when the
+// job starts or ends. A stale token releases nothing.
 func TestDD09AMarkLastsUntilItsOwnTokenEndsIt(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		queue, worker := p.process(t, "queue"), p.process(t, "worker")
 		submit := func(name string) (token string, accepted bool) {
 			t.Helper()
@@ -167,32 +168,32 @@ func TestDD09AMarkLastsUntilItsOwnTokenEndsIt(t *testing.T) {
 			t.Helper()
 			token, ok := submit(name)
 			if !ok {
-				t.Fatalf("%s: nothing is pending, and it is refused", name)
+				t.Fatalf("%s: rejected although no job is pending", name)
 			}
 			return token
 		}
 		refused := func(name, when string) {
 			t.Helper()
 			if _, ok := submit(name); ok {
-				t.Errorf("%s: a second one is accepted %s", name, when)
+				t.Errorf("%s: a duplicate was accepted %s", name, when)
 			}
 		}
 
-		// Until it starts.
+		// Deduplicate until the job starts.
 		job := submitted("start")
 		refused("start", "while the first one is queued")
 		if err := worker.Release(t.Context(), "start", job); err != nil {
 			t.Error(err)
 		}
 		next := submitted("start") // while the first one runs
-		// The first one fails, is queued again and started again: the mark is the next one's.
+		// The first job fails and is retried, but the mark now belongs to the next job.
 		mustBe(t, worker.Release(t.Context(), "start", job), redlatch.ErrHeld)
-		refused("start", "after an old one was tried again")
+		refused("start", "after an old job was retried")
 		if err := worker.Release(t.Context(), "start", next); err != nil {
 			t.Error(err)
 		}
 
-		// Until it ends.
+		// Deduplicate until the job ends.
 		job = submitted("end")
 		for _, when := range []string{"while it runs", "while it runs again"} {
 			held, err := worker.Resume(t.Context(), "end", job, redlatch.Options{TTL: time.Hour})
@@ -201,16 +202,16 @@ func TestDD09AMarkLastsUntilItsOwnTokenEndsIt(t *testing.T) {
 			}
 			refused("end", when)
 			if when == "while it runs" {
-				held.Abandon() // handed back to the queue
+				held.Abandon() // requeued
 				refused("end", "while it is queued again")
 				continue
 			}
-			giveBack(t, held)
+			mustUnlock(t, held)
 		}
 		next = submitted("end")
 		_, err := worker.Resume(t.Context(), "end", job, redlatch.Options{})
 		mustBe(t, err, redlatch.ErrLost)
-		refused("end", "after an old one was tried again")
+		refused("end", "after an old job was retried")
 		if err := worker.Release(t.Context(), "end", next); err != nil {
 			t.Error(err)
 		}

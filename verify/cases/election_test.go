@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// term is one leadership, as the process that leads sees it.
+// A term is one period of leadership.
 type term struct {
 	held  *redlatch.Held
 	ended <-chan struct{}
@@ -48,8 +48,8 @@ func within[T any](t *testing.T, c <-chan T, what string) T {
 	select {
 	case v := <-c:
 		return v
-	case <-time.After(patience):
-		t.Fatalf("still waiting after %v for: %s", patience, what)
+	case <-time.After(testTimeout):
+		t.Fatalf("still waiting after %v for: %s", testTimeout, what)
 	}
 	var none T
 	return none
@@ -58,10 +58,10 @@ func within[T any](t *testing.T, c <-chan T, what string) T {
 func TestLE02ALeaderStepsDownWhenItsServerHangs(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
-	terms := campaign(t, program(t, p.store(t), patient("a")), "le02", 3*time.Second)
+	terms := campaign(t, plainLocker(t, p.store(t), retryConfig("a")), "le02", 3*time.Second)
 	first := within(t, terms, "a leader")
 	p.server.Stop()
-	within(t, first.ended, "the leader to step down") // the server accepts what it sends, and answers nothing
+	within(t, first.ended, "the leader to step down") // the server accepts requests but does not respond
 	if cause := context.Cause(first.held.Context()); !errors.Is(cause, redlatch.ErrLost) {
 		t.Errorf("it stepped down for %v", cause)
 	}
@@ -74,9 +74,9 @@ func TestLE02ALeaderStepsDownWhenItsServerHangs(t *testing.T) {
 func TestLE05ALeaderWhoseKeyWasDeletedStepsDown(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
-	a := campaign(t, p.process(t, "a"), "le05", kept)
+	a := campaign(t, p.process(t, "a"), "le05", renewedTTL)
 	first := within(t, a, "a leader")
-	b := campaign(t, p.process(t, "b"), "le05", kept)
+	b := campaign(t, p.process(t, "b"), "le05", renewedTTL)
 	follower := p.process(t, "follower")
 	seen := make(chan elect.Leader, 100)
 	ctx, stop := context.WithCancel(t.Context())
@@ -99,8 +99,8 @@ func TestLE05ALeaderWhoseKeyWasDeletedStepsDown(t *testing.T) {
 	select {
 	case next = <-a:
 	case next = <-b:
-	case <-time.After(patience):
-		t.Fatal("nobody leads")
+	case <-time.After(testTimeout):
+		t.Fatal("no leader was elected")
 	}
 	if leader := within(t, seen, "the follower to see the next one"); leader.Fence != next.held.Fence() || leader.Fence <= first.held.Fence() {
 		t.Errorf("the follower sees %+v, and the fences are %d and %d", leader, first.held.Fence(), next.held.Fence())
@@ -109,9 +109,9 @@ func TestLE05ALeaderWhoseKeyWasDeletedStepsDown(t *testing.T) {
 
 // Three instances have the same schedule, and a job takes longer than its lease.
 func TestLE07AJobThatTakesLongerThanItsLeaseRunsAlone(t *testing.T) {
-	whereLeasesRun(t, func(t *testing.T, p place) {
-		s := tallied(p.store(t))
-		held := take(t, locker(t, s, patient("a")), "le07", redlatch.Options{TTL: kept})
+	withTimelyRenewals(t, func(t *testing.T, p backend) {
+		s := newCountingStore(p.store(t))
+		held := mustLock(t, locker(t, s, retryConfig("a")), "le07", redlatch.Options{TTL: renewedTTL})
 		ctx, done := context.WithCancel(t.Context())
 		defer done()
 		var ticking sync.WaitGroup
@@ -120,15 +120,15 @@ func TestLE07AJobThatTakesLongerThanItsLeaseRunsAlone(t *testing.T) {
 			ticking.Go(func() {
 				for client.Pause(ctx, time.Second) == nil {
 					if _, err := l.TryLock(t.Context(), "le07", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
-						t.Errorf("%s, beside the first one: %v", name, err)
+						t.Errorf("%s: TryLock during the job returned %v", name, err)
 						return
 					}
 				}
 			})
 		}
-		s.renewed(t, held, 5) // one each third of the lease
+		s.renewed(t, held, 5) // one renewal per third of the TTL
 		done()
 		ticking.Wait()
-		giveBack(t, held)
+		mustUnlock(t, held)
 	})
 }

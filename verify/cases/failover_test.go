@@ -19,31 +19,31 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// behindSentinels is one more process on servers of which Sentinel says who the master is.
+// behindSentinels returns a Locker that finds the master through Sentinel.
 func behindSentinels(t *testing.T, r *servertest.Replicated, cfg redlatch.Config) *redlatch.Locker {
 	t.Helper()
 	c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: servertest.Service, SentinelAddrs: r.SentinelAddrs(), ContextTimeoutEnabled: true})
-	return program(t, storeOn(t, c), cfg) // a call that waits for a master that is gone must end, so that the next one finds the new one
+	return plainLocker(t, storeOn(t, c), cfg) // calls to a failed master must time out, so that a retry finds the new one
 }
 
-// The lock is lost with a fail-over that lost it, which the documents say of servers that
-// are not waited for. Its holder hears of it, and the next one has a higher fence.
+// Without replica acknowledgements, a failover can lose a lock. The holder detects the loss, and
+// the next holder gets a higher fence.
 func TestHA01AHolderHearsThatAFailOverLostItsLock(t *testing.T) {
 	t.Parallel()
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, DownAfter: long})
-	a, b := behindSentinels(t, servers, patient("a")), behindSentinels(t, servers, patient("b"))
-	giveBack(t, take(t, a, "ha01", redlatch.Options{TTL: long})) // so that the replica knows of the name
+	a, b := behindSentinels(t, servers, retryConfig("a")), behindSentinels(t, servers, retryConfig("b"))
+	mustUnlock(t, mustLock(t, a, "ha01", redlatch.Options{TTL: long})) // replicates the last ticket
 	servers.Cut(servers.Master())
-	// It mostly hears of it at once. A connection that was being made to the old master may answer instead: then it is told by its next
-	// renewal, in 40 s.
-	first := take(t, a, "ha01", redlatch.Options{TTL: 2 * time.Minute})
+	// The holder is usually notified immediately. If its check reaches the old master instead, it
+	// detects the loss at its next renewal, after 40 s.
+	first := mustLock(t, a, "ha01", redlatch.Options{TTL: 2 * time.Minute})
 	servers.Moved(servers.FailOver())
-	second := take(t, b, "ha01", redlatch.Options{TTL: long})
-	lostWhy(t, first)
+	second := mustLock(t, b, "ha01", redlatch.Options{TTL: long})
+	awaitLoss(t, first)
 	if second.Fence() <= first.Fence() {
 		t.Errorf("fence %d after %d", second.Fence(), first.Fence())
 	}
-	giveBack(t, second)
+	mustUnlock(t, second)
 }
 
 func TestHA02ClientsGoOnAfterAFailOver(t *testing.T) {
@@ -53,27 +53,27 @@ func TestHA02ClientsGoOnAfterAFailOver(t *testing.T) {
 	var work sync.WaitGroup
 	var turns [2]atomic.Int64
 	for i, name := range []string{"a", "b"} {
-		l := behindSentinels(t, servers, patient(name))
+		l := behindSentinels(t, servers, retryConfig(name))
 		work.Go(func() {
 			for ctx.Err() == nil {
 				held, err := l.Lock(ctx, "ha02", redlatch.Options{TTL: 3 * time.Second})
 				if err != nil {
-					continue // the one call that the fail-over has cut, or the end
+					continue // interrupted by the failover or the end of the test
 				}
 				turns[i].Add(1)
 				_ = held.Unlock()
 			}
 		})
 	}
-	goOn := func(when string) {
+	awaitProgress := func(when string) {
 		t.Helper()
 		a, b := turns[0].Load(), turns[1].Load()
-		eventually(t, "turns of both "+when, func() bool { return turns[0].Load() > a+5 && turns[1].Load() > b+5 })
+		eventually(t, "both clients to acquire the lock "+when, func() bool { return turns[0].Load() > a+5 && turns[1].Load() > b+5 })
 	}
-	goOn("before")
+	awaitProgress("before")
 	old := servers.FailOver()
 	servers.Moved(old)
-	goOn("after the fail-over")
+	awaitProgress("after the failover")
 	stop()
 	work.Wait()
 }
@@ -84,7 +84,7 @@ func TestHA04AReplicaIsNamedAndNotCounted(t *testing.T) {
 	master, replica := all[0], all[1]
 	_, port, _ := strings.Cut(master.server.Addr(), ":")
 	replica.do(t, "REPLICAOF", "127.0.0.1", port)
-	eventually(t, "the replica to be one", func() bool { return replica.server.Info("replication")["master_link_status"] == "up" })
+	eventually(t, "replication to start", func() bool { return replica.server.Info("replication")["master_link_status"] == "up" })
 
 	_, err := locker(t, replica.store(t), redlatch.Config{}).TryLock(t.Context(), "ha04", redlatch.Options{})
 	mustBe(t, err, redlatch.ErrUnavailable)
@@ -93,7 +93,7 @@ func TestHA04AReplicaIsNamedAndNotCounted(t *testing.T) {
 	}
 
 	l := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), redlatch.Config{})
-	giveBack(t, take(t, l, "ha04", redlatch.Options{})) // of two that are whole
+	mustUnlock(t, mustLock(t, l, "ha04", redlatch.Options{})) // two healthy servers are a majority
 	all[2].server.Kill()
 	_, err = l.TryLock(t.Context(), "ha04", redlatch.Options{})
 	mustBe(t, err, redlatch.ErrUnavailable)
@@ -103,8 +103,7 @@ func TestHA04AReplicaIsNamedAndNotCounted(t *testing.T) {
 	}
 }
 
-// A client that sends reads to replicas is refused, before anything is asked: they do not
-// know yet who holds a lock.
+// New rejects a client that reads from replicas, because they may report a stale holder.
 func TestHA05ClientsThatReadFromReplicasAreRefused(t *testing.T) {
 	t.Parallel()
 	for name, o := range map[string]*redis.ClusterOptions{
@@ -123,7 +122,7 @@ func TestHA10WaitsForSentinelsEndAtTheirDeadline(t *testing.T) {
 	t.Parallel()
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1})
 	l := behindSentinels(t, servers, redlatch.Config{OnUnavailable: redlatch.Wait})
-	_ = take(t, l, "ha10", redlatch.Options{}).Unlock() // a busy master may have been replaced meanwhile
+	_ = mustLock(t, l, "ha10", redlatch.Options{}).Unlock() // a busy master may have been replaced meanwhile
 	master := servers.Master()
 	servers.Sentinels[0].Stop()
 	t.Cleanup(servers.Sentinels[0].Continue)
@@ -148,7 +147,7 @@ func TestHA10WaitsForSentinelsEndAtTheirDeadline(t *testing.T) {
 		})
 	}
 	work.Wait()
-	if took := time.Duration(longest.Load()); took > limit+patience {
-		t.Errorf("one took %v of %v", took, limit)
+	if took := time.Duration(longest.Load()); took > limit+testTimeout {
+		t.Errorf("a call took %v with a timeout of %v", took, limit)
 	}
 }

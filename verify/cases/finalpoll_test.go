@@ -33,8 +33,8 @@ func (s noRegularPolls) Wait(ctx context.Context, name, id string, rev uint64) (
 
 func TestFinalPollFindsAReleaseThatWasNotPublished(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	held := stateTake(t, stateUser(t, server, "u", "", "~*", "+@all", "resetchannels"), "n", redlatch.Options{TTL: long})
+	server := startRedis(t)
+	held := mustLock(t, userLocker(t, server, "u", "", "~*", "+@all", "resetchannels"), "n", redlatch.Options{TTL: long})
 	conn := redis.NewClient(&redis.Options{Addr: server.Addr()})
 	defer conn.Close()
 	store, err := redisstore.New(conn, redisstore.Options{})
@@ -45,7 +45,7 @@ func TestFinalPollFindsAReleaseThatWasNotPublished(t *testing.T) {
 	locks, err := redlatch.New(noRegularPolls{store}, redlatch.Config{
 		OnUnavailable: redlatch.Wait,
 		KeepOnClose:   true,
-		Observer:      redlatch.Observer{Waiting: func(redlatch.Event) { stateUnlock(t, held) }},
+		Observer:      redlatch.Observer{Waiting: func(redlatch.Event) { mustUnlock(t, held) }},
 	})
 	if err != nil {
 		t.Fatal(err)

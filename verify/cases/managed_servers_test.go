@@ -17,13 +17,13 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// A server that does not know WAIT: only who wants replicas to be waited for hears of it.
+// A server without WAIT causes an error only if replica acknowledgements are required.
 func TestMG01WaitIsSentOnlyForReplicas(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t, "--rename-command", "WAIT", "")
-	giveBack(t, take(t, p.process(t, "a"), "mg01", redlatch.Options{}))
+	mustUnlock(t, mustLock(t, p.process(t, "a"), "mg01", redlatch.Options{}))
 
-	strict := stateStore(t, &redis.Options{Addr: p.server.Addr(), MaxRetries: -1}, redisstore.Options{Replicas: 1})
+	strict := newRedisStore(t, &redis.Options{Addr: p.server.Addr(), MaxRetries: -1}, redisstore.Options{Replicas: 1})
 	_, err := locker(t, strict, redlatch.Config{}).TryLock(t.Context(), "mg01", redlatch.Options{})
 	mustBe(t, err, redlatch.ErrUnsupported)
 	if err == nil || !strings.Contains(err.Error(), "unknown command 'wait'") {
@@ -38,24 +38,23 @@ var (
 	words    = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
 )
 
-// Every key that a script touches is among those that it was called with: there are servers
-// that know a script's keys by that only.
+// Scripts must declare every key that they access, because some servers rely on the declaration.
 func TestMG02ScriptsTouchOnlyDeclaredKeys(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	m := watch(t, p.server)
 	a, b := p.process(t, "a"), p.process(t, "b")
 	for range 20 { // enough to reach the batch scripts
-		giveBack(t, take(t, a, "mg02", redlatch.Options{TTL: long}))
+		mustUnlock(t, mustLock(t, a, "mg02", redlatch.Options{TTL: long}))
 	}
-	held := take(t, a, "mg02", redlatch.Options{TTL: long})
+	held := mustLock(t, a, "mg02", redlatch.Options{TTL: long})
 	got := make(chan *redlatch.Held, 1)
-	go func() { got <- take(t, b, "mg02", redlatch.Options{TTL: long, Confirm: true}) }()
+	go func() { got <- mustLock(t, b, "mg02", redlatch.Options{TTL: long, Confirm: true}) }()
 	queued(t, a, "mg02", 1)
 	if err := client.Renew(t.Context(), held, long); err != nil {
 		t.Error(err)
 	}
-	giveBack(t, held)
+	mustUnlock(t, held)
 	held = <-got
 	if err := held.Seal(time.Second, "done"); err != nil {
 		t.Error(err)
@@ -72,7 +71,7 @@ func TestMG02ScriptsTouchOnlyDeclaredKeys(t *testing.T) {
 		t.Log(err)
 	}
 
-	var keys []string // of the script that runs
+	var keys []string // declared by the current script
 	checked := 0
 	for _, line := range m.seen() {
 		if call := ofScript.FindStringSubmatch(line); call != nil {
@@ -121,17 +120,17 @@ func unquoted(text string) []string {
 	return args
 }
 
-// A proxy that refuses SELECT: database 0 does not need it, and another is never taken for it.
+// Behind a proxy that rejects SELECT, database 0 works, and other databases do not fall back to it.
 func TestMG05SelectIsSentOnlyForOtherDatabases(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t, "--rename-command", "SELECT", "")
-	giveBack(t, take(t, p.process(t, "a"), "mg05", redlatch.Options{}))
+	mustUnlock(t, mustLock(t, p.process(t, "a"), "mg05", redlatch.Options{}))
 	third := locker(t, redisAt(t, &redis.Options{Addr: p.server.Addr(), DB: 3, MaxRetries: -1}), redlatch.Config{})
 	_, err := third.TryLock(t.Context(), "mg05", redlatch.Options{})
 	if err == nil || !strings.Contains(err.Error(), "select") {
 		t.Errorf("database 3: %v", err)
 	}
 	if v := p.value(t, "mg05"); v != "" {
-		t.Errorf("database 0 has it: %s", v)
+		t.Errorf("the lock was written to database 0: %s", v)
 	}
 }

@@ -29,7 +29,7 @@ type service struct {
 	open func(t *testing.T) driver.Store
 }
 
-// services are one of each kind.
+// services starts one server of each kind.
 func services(t *testing.T) []service {
 	redis, postgres := onRedis(t), servertest.Postgres(t)
 	etcd, zookeeper := servertest.Etcd(t, servertest.EtcdConfig{}), servertest.ZooKeeper(t, servertest.ZooKeeperConfig{})
@@ -51,22 +51,22 @@ func services(t *testing.T) []service {
 			}
 			return store
 		}},
-		{"files", place{dir: t.TempDir()}.store},
+		{"files", backend{dir: t.TempDir()}.store},
 	}
 }
 
-// A mark is there also when its process is gone, and for longer than a lock can be held in ZooKeeper.
+// A mark outlives its process, and can last longer than a ZooKeeper session.
 func TestAMarkOutlivesItsProcessInEachStore(t *testing.T) {
 	t.Parallel()
 	for _, s := range services(t) {
 		for _, want := range []bool{true, false} {
 			store := s.open(t)
-			locks, err := redlatch.New(store, patient("a"))
+			locks, err := redlatch.New(store, retryConfig("a"))
 			if err != nil {
 				t.Fatal(err)
 			}
 			if first, err := once.Mark(t.Context(), locks, "report", once.Every(24*time.Hour)); first != want || err != nil {
-				t.Errorf("%s: the first is %v, error %v, want %v", s.name, first, err, want)
+				t.Errorf("%s: Mark = %v, %v, want %v", s.name, first, err, want)
 			}
 			if err := errors.Join(locks.Close(t.Context()), store.Close()); err != nil {
 				t.Errorf("%s: close: %v", s.name, err)
@@ -75,7 +75,7 @@ func TestAMarkOutlivesItsProcessInEachStore(t *testing.T) {
 	}
 }
 
-// A table that is fenced by the tickets of one store takes the first holder on the next one.
+// A resource fenced with one store's tickets accepts the first holder from the next store.
 func TestFencesGrowFromStoreToStore(t *testing.T) {
 	t.Parallel()
 	all := services(t)
@@ -83,8 +83,8 @@ func TestFencesGrowFromStoreToStore(t *testing.T) {
 	var way []string
 	for _, s := range append(all, all[0]) {
 		way = append(way, s.name)
-		locks := locker(t, s.open(t), patient(s.name))
-		held, err := locks.Lock(t.Context(), "orders", redlatch.Options{TTL: kept})
+		locks := locker(t, s.open(t), retryConfig(s.name))
+		held, err := locks.Lock(t.Context(), "orders", redlatch.Options{TTL: renewedTTL})
 		if err != nil {
 			t.Fatalf("%s: %v", s.name, err)
 		}
@@ -92,7 +92,7 @@ func TestFencesGrowFromStoreToStore(t *testing.T) {
 			t.Errorf("%s: fence %d after %d", strings.Join(way, ", "), held.Fence(), last)
 		}
 		last = held.Fence()
-		giveBack(t, held)
+		mustUnlock(t, held)
 	}
 }
 
@@ -111,14 +111,14 @@ func onPostgres(t *testing.T, server *servertest.PostgresServer) driver.Store {
 	return store
 }
 
-// Three releases of a program, of which two run at a time: the first one locks on Redis, the second one there and on PostgreSQL, the third
-// one on PostgreSQL.
+// A migration takes three releases of a program, two of which run at a time. They lock on Redis, on
+// both Redis and PostgreSQL, and on PostgreSQL.
 func TestALockMovesToAnotherStoreWithoutAGap(t *testing.T) {
 	t.Parallel()
 	redis, postgres := onRedis(t), servertest.Postgres(t)
 	onlyOld := func(t *testing.T) []*redlatch.Locker { return []*redlatch.Locker{redis.process(t, "old")} }
 	onlyNew := func(t *testing.T) []*redlatch.Locker {
-		return []*redlatch.Locker{locker(t, onPostgres(t, postgres), patient("new"))}
+		return []*redlatch.Locker{locker(t, onPostgres(t, postgres), retryConfig("new"))}
 	}
 	both := func(t *testing.T) []*redlatch.Locker { return append(onlyOld(t), onlyNew(t)...) }
 	for _, running := range [][]func(*testing.T) []*redlatch.Locker{{onlyOld, both}, {both, onlyNew}} {
@@ -131,10 +131,10 @@ func TestALockMovesToAnotherStoreWithoutAGap(t *testing.T) {
 					for range 10 {
 						if err := underAll(t.Context(), stores, func() {
 							if inside.Add(1) > 1 {
-								t.Error("two are at work")
+								t.Error("two concurrent holders")
 							}
 							inside.Add(-1)
-						}); err != nil && !errors.Is(err, redlatch.ErrLost) { // a lock that was handed over is lost by a process that stands still for 5 s
+						}); err != nil && !errors.Is(err, redlatch.ErrLost) { // a 5 s stall loses a lock that was just handed off
 							t.Error(err)
 						}
 					}
@@ -145,13 +145,13 @@ func TestALockMovesToAnotherStoreWithoutAGap(t *testing.T) {
 	}
 }
 
-// underAll works while it holds the lock in each of the stores, which it takes in their order.
+// underAll acquires the lock in each store in order and then calls work.
 func underAll(ctx context.Context, stores []*redlatch.Locker, work func()) error {
 	if len(stores) == 0 {
 		work()
 		return nil
 	}
-	return stores[0].Do(ctx, "orders", redlatch.Options{TTL: kept}, func(ctx context.Context, _ *redlatch.Held) error {
+	return stores[0].Do(ctx, "orders", redlatch.Options{TTL: renewedTTL}, func(ctx context.Context, _ *redlatch.Held) error {
 		return errors.Join(ctx.Err(), underAll(ctx, stores[1:], work))
 	})
 }

@@ -10,28 +10,28 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// One processor, and more goroutines than it that never let go of it.
+// The child has one processor and several spinning goroutines.
 func TestABusyProcessRenewsAndReportsItsSlack(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	c := stateStart(t, server.Addr(), 6*time.Second, "GOMAXPROCS=1", "REDLATCH_STATE_SPIN=xxxx")
-	c.says("held")
+	server := startRedis(t)
+	c := startHolder(t, server.Addr(), 6*time.Second, "GOMAXPROCS=1", "REDLATCH_STATE_SPIN=xxxx")
+	c.expect("held")
 	for range 2 {
-		slack, err := time.ParseDuration(c.says("renewed"))
+		slack, err := time.ParseDuration(c.expect("renewed"))
 		if err != nil || slack <= 0 || slack > 6*time.Second {
 			t.Errorf("slack %v, %v", slack, err)
 		}
 	}
 }
 
-// What a cgroup does to a process that has used up its share: it runs for 20 ms in 200,
-// and then once for so long that two thirds of its lease pass: that is told.
+// The test simulates cgroup throttling: the child runs for 20 ms of every 200. It is then paused
+// for more than two thirds of its lease, which must be reported as a late renewal.
 func TestAThrottledProcessIsWarnedBeforeItLosesItsLock(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
+	server := startRedis(t)
 	const ttl = 6 * time.Second
-	c := stateStart(t, server.Addr(), ttl)
-	c.says("held")
+	c := startHolder(t, server.Addr(), ttl)
+	c.expect("held")
 	stop, throttled := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(throttled)
@@ -47,17 +47,17 @@ func TestAThrottledProcessIsWarnedBeforeItLosesItsLock(t *testing.T) {
 			time.Sleep(20 * time.Millisecond)
 		}
 	}()
-	c.says("renewed")
+	c.expect("renewed")
 	close(stop)
 	<-throttled
-	c.says("renewed")
+	c.expect("renewed")
 	c.signal(syscall.SIGSTOP)
-	servertest.Eventually(t, stateSoon, "a quarter of the lease to be left", func() bool {
-		left, ok := stateDo(t, server, "PTTL", "lock:n").(int64)
+	servertest.Eventually(t, testTimeout, "a quarter of the lease to be left", func() bool {
+		left, ok := redisDo(t, server, "PTTL", "lock:n").(int64)
 		return ok && time.Duration(left)*time.Millisecond < ttl/4
 	})
 	c.signal(syscall.SIGCONT)
-	slack, err := time.ParseDuration(c.says("late"))
+	slack, err := time.ParseDuration(c.expect("late"))
 	if err != nil || slack > ttl/3 {
 		t.Errorf("slack %v, %v", slack, err)
 	}

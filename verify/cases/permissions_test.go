@@ -19,20 +19,20 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// stateUser is a process of a user with those rights.
-func stateUser(t *testing.T, server *servertest.RedisServer, user, prefix string, rights ...string) *redlatch.Locker {
+// userLocker creates a user with the given ACL rules and returns a Locker for it.
+func userLocker(t *testing.T, server *servertest.RedisServer, user, prefix string, rules ...string) *redlatch.Locker {
 	t.Helper()
-	stateDo(t, server, append([]string{"ACL", "SETUSER", user, "reset", "on", ">secret"}, rights...)...)
+	redisDo(t, server, append([]string{"ACL", "SETUSER", user, "reset", "on", ">secret"}, rules...)...)
 	o := &redis.Options{Addr: server.Addr(), Username: user, Password: "secret"}
-	return stateLocker(t, stateStore(t, o, redisstore.Options{Prefix: prefix}), redlatch.Config{})
+	return locker(t, newRedisStore(t, o, redisstore.Options{Prefix: prefix}), redlatch.Config{})
 }
 
-// stateDenials is what users were denied but for what the client library tries when it
-// connects, and does without.
-func stateDenials(t *testing.T, server *servertest.RedisServer) []string {
+// deniedCommands returns the ACL log's denials, except for the client library's optional handshake
+// commands.
+func deniedCommands(t *testing.T, server *servertest.RedisServer) []string {
 	t.Helper()
 	var denials []string
-	for _, entry := range stateDo(t, server, "ACL", "LOG").([]any) {
+	for _, entry := range redisDo(t, server, "ACL", "LOG").([]any) {
 		fields := entry.([]any)
 		what, _ := fields[7].(string)
 		if !strings.HasPrefix(what, "client") && !strings.HasPrefix(what, "hello") && !strings.HasPrefix(what, "config") {
@@ -42,19 +42,19 @@ func stateDenials(t *testing.T, server *servertest.RedisServer) []string {
 	return denials
 }
 
-// stateAll does with the lock of a name whatever can be done, in two processes.
-func stateAll(t *testing.T, a, b *redlatch.Locker, name string) {
+// exerciseLock runs every lock operation, using two Lockers.
+func exerciseLock(t *testing.T, a, b *redlatch.Locker, name string) {
 	t.Helper()
-	held := stateTake(t, a, name, redlatch.Options{TTL: long, HoldAtLeast: time.Millisecond})
+	held := mustLock(t, a, name, redlatch.Options{TTL: long, HoldAtLeast: time.Millisecond})
 	if _, err := b.TryLock(t.Context(), name, redlatch.Options{}); err == nil {
 		t.Error("held twice")
 	}
-	next := stateAsk(t.Context(), b, name, redlatch.Options{Confirm: true})
-	stateQueued(t, b, name, 2)
+	next := lockAsync(t.Context(), b, name, redlatch.Options{Confirm: true})
+	awaitClaims(t, b, name, 2)
 	if err := client.Renew(t.Context(), held, 0); err != nil {
 		t.Error(err)
 	}
-	servertest.Eventually(t, stateSoon, "the list to have it", func() bool {
+	servertest.Eventually(t, testTimeout, "the name to be listed", func() bool {
 		for listed, err := range b.Names(t.Context(), name) {
 			if err != nil {
 				t.Fatal(err)
@@ -65,16 +65,16 @@ func stateAll(t *testing.T, a, b *redlatch.Locker, name string) {
 		}
 		return false
 	})
-	stateUnlock(t, held)
-	held = stateWait(t, next)
+	mustUnlock(t, held)
+	held = awaitLock(t, next)
 	if err := client.Renew(t.Context(), held, 0); err != nil {
 		t.Error(err)
 	}
 	if _, err := a.Break(t.Context(), name, redlatch.BreakOptions{Reason: "test"}); err != nil {
 		t.Error(err)
 	}
-	stateLeaveBroken(t, held)
-	held = stateTake(t, b, name, redlatch.Options{HoldAtLeast: 500 * time.Millisecond})
+	unlockBroken(t, held)
+	held = mustLock(t, b, name, redlatch.Options{HoldAtLeast: 500 * time.Millisecond})
 	if err := a.Release(t.Context(), name, held.Token()); err != nil {
 		t.Error(err)
 	}
@@ -82,29 +82,29 @@ func stateAll(t *testing.T, a, b *redlatch.Locker, name string) {
 
 func TestACL01EveryKeyAndChannelHasThePrefix(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	rights := []string{"~app:*", "&app:*", "+@all"}
-	a, b := stateUser(t, server, "a", "app:", rights...), stateUser(t, server, "b", "app:", rights...)
+	server := startRedis(t)
+	rules := []string{"~app:*", "&app:*", "+@all"}
+	a, b := userLocker(t, server, "a", "app:", rules...), userLocker(t, server, "b", "app:", rules...)
 	for _, name := range []string{"orders/42", "{}x", "a{b", "a}b", "{tag}y"} {
-		stateAll(t, a, b, name)
+		exerciseLock(t, a, b, name)
 	}
-	if denied := stateDenials(t, server); len(denied) > 0 {
+	if denied := deniedCommands(t, server); len(denied) > 0 {
 		t.Errorf("denied: %q", denied)
 	}
-	for _, key := range stateDo(t, server, "KEYS", "*").([]any) {
+	for _, key := range redisDo(t, server, "KEYS", "*").([]any) {
 		if !strings.HasPrefix(key.(string), "app:") {
-			t.Errorf("a key %q", key)
+			t.Errorf("key %q lacks the prefix", key)
 		}
 	}
 }
 
 func TestACL02NoDangerousCommandIsNeeded(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	rights := []string{"~*", "&*", "+@all", "-@dangerous", "-config", "-client", "-role", "-keys", "-scan"}
-	stateAll(t, stateUser(t, server, "a", "", rights...), stateUser(t, server, "b", "", rights...), "n")
-	// INFO counts as dangerous. Each process tries once whether it may ask who the server is.
-	denied := slices.DeleteFunc(stateDenials(t, server), func(command string) bool { return command == "info" })
+	server := startRedis(t)
+	rules := []string{"~*", "&*", "+@all", "-@dangerous", "-config", "-client", "-role", "-keys", "-scan"}
+	exerciseLock(t, userLocker(t, server, "a", "", rules...), userLocker(t, server, "b", "", rules...), "n")
+	// INFO is in @dangerous. Each process tries it once to identify the server.
+	denied := slices.DeleteFunc(deniedCommands(t, server), func(command string) bool { return command == "info" })
 	if len(denied) > 0 {
 		t.Errorf("denied: %q", denied)
 	}
@@ -113,45 +113,45 @@ func TestACL02NoDangerousCommandIsNeeded(t *testing.T) {
 func TestACL03WithoutScriptsNoLockIsTaken(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
-		args, rights []string
-		kind         error
-		says         string
+		args, rules []string
+		kind        error
+		message     string
 	}{
-		"denied":  {rights: []string{"~*", "&*", "+@all", "-eval", "-evalsha", "-script"}, kind: redlatch.ErrDenied, says: "evalsha"},
-		"renamed": {args: []string{"--rename-command", "EVALSHA", "", "--rename-command", "EVAL", ""}, rights: []string{"~*", "&*", "+@all"}, kind: redlatch.ErrUnsupported, says: "unknown command"},
+		"denied":  {rules: []string{"~*", "&*", "+@all", "-eval", "-evalsha", "-script"}, kind: redlatch.ErrDenied, message: "evalsha"},
+		"renamed": {args: []string{"--rename-command", "EVALSHA", "", "--rename-command", "EVAL", ""}, rules: []string{"~*", "&*", "+@all"}, kind: redlatch.ErrUnsupported, message: "unknown command"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			server := stateServer(t, tt.args...)
-			l := stateUser(t, server, "u", "", tt.rights...)
+			server := startRedis(t, tt.args...)
+			l := userLocker(t, server, "u", "", tt.rules...)
 			_, err := l.Lock(t.Context(), "n", redlatch.Options{})
-			stateIs(t, err, tt.kind, tt.says)
+			checkError(t, err, tt.kind, tt.message)
 			_, err = l.TryLock(t.Context(), "n", redlatch.Options{})
-			stateIs(t, err, tt.kind, tt.says)
-			if keys := stateDo(t, server, "KEYS", "*").([]any); len(keys) > 0 {
+			checkError(t, err, tt.kind, tt.message)
+			if keys := redisDo(t, server, "KEYS", "*").([]any); len(keys) > 0 {
 				t.Errorf("left behind: %q", keys)
 			}
 		})
 	}
 }
 
-// Rights that are taken away while the lock is held: the release is denied inside the
-// script, and says so; it does not say that the lock is free.
+// A permission is revoked while the lock is held. The release fails inside the script, and must
+// report the denial.
 func TestACL04ADeniedReleaseIsErrDenied(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	l := stateUser(t, server, "u", "", "~*", "&*", "+@all")
-	held := stateTake(t, l, "n", redlatch.Options{})
-	stateDo(t, server, "ACL", "SETUSER", "u", "-del")
-	stateIs(t, held.Unlock(), redlatch.ErrDenied, "stays locked")
-	if v := stateDo(t, server, "GET", "lock:n"); v == nil {
+	server := startRedis(t)
+	l := userLocker(t, server, "u", "", "~*", "&*", "+@all")
+	held := mustLock(t, l, "n", redlatch.Options{})
+	redisDo(t, server, "ACL", "SETUSER", "u", "-del")
+	checkError(t, held.Unlock(), redlatch.ErrDenied, "stays locked")
+	if v := redisDo(t, server, "GET", "lock:n"); v == nil {
 		t.Error("the release was denied, and the key is gone")
 	}
-	_, err := stateProcess(t, server).TryLock(t.Context(), "n", redlatch.Options{})
-	stateIs(t, err, redlatch.ErrHeld, "held by")
-	stateDo(t, server, "ACL", "SETUSER", "u", "+del")
-	stateUnlock(t, held) // can be repeated
-	if v := stateDo(t, server, "GET", "lock:n"); v != nil {
+	_, err := defaultLocker(t, server).TryLock(t.Context(), "n", redlatch.Options{})
+	checkError(t, err, redlatch.ErrHeld, "held by")
+	redisDo(t, server, "ACL", "SETUSER", "u", "+del")
+	mustUnlock(t, held) // can be repeated
+	if v := redisDo(t, server, "GET", "lock:n"); v != nil {
 		t.Errorf("released, and the key is %v", v)
 	}
 }
@@ -161,84 +161,84 @@ func TestACL04ADeniedMessageDoesNotUndoTheRelease(t *testing.T) {
 	for name, taken := range map[string][]string{"no publish": {"-publish"}, "no channel": {"resetchannels"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			server := stateServer(t)
-			l, other := stateUser(t, server, "u", "", "~*", "&*", "+@all"), stateProcess(t, server)
-			held := stateTake(t, l, "n", redlatch.Options{TTL: 3 * time.Second}) // without a message a waiter looks at its end
-			next := stateAsk(t.Context(), other, "n", redlatch.Options{})
-			servertest.Eventually(t, stateSoon, "the waiter", func() bool {
+			server := startRedis(t)
+			l, other := userLocker(t, server, "u", "", "~*", "&*", "+@all"), defaultLocker(t, server)
+			held := mustLock(t, l, "n", redlatch.Options{TTL: 3 * time.Second}) // without a notification, the waiter polls at expiry
+			next := lockAsync(t.Context(), other, "n", redlatch.Options{})
+			servertest.Eventually(t, testTimeout, "the waiter", func() bool {
 				q, err := other.Inspect(t.Context(), "n")
-				return err == nil && len(q.Waiters()) == 1 || len(next) == 1 // on a busy machine the lease may be over
+				return err == nil && len(q.Waiters()) == 1 || len(next) == 1 // the lease may expire on a busy machine
 			})
-			stateDo(t, server, append([]string{"ACL", "SETUSER", "u"}, taken...)...)
+			redisDo(t, server, append([]string{"ACL", "SETUSER", "u"}, taken...)...)
 			if err := held.Unlock(); err != nil && !errors.Is(err, redlatch.ErrLost) {
 				t.Error(err)
 			}
-			servertest.Eventually(t, stateSoon, "the waiter to find it free", func() bool { return len(next) == 1 })
-			stateUnlock(t, stateWait(t, next))
+			servertest.Eventually(t, testTimeout, "the waiter to acquire the lock", func() bool { return len(next) == 1 })
+			mustUnlock(t, awaitLock(t, next))
 		})
 	}
 }
 
-// The renewal is denied: the hold goes on for as long as it is trusted, is back when the
-// right is, and names the denial when it is not.
+// While renewals are denied, a hold lasts until its lease ends. It recovers if the permission is
+// restored in time, and otherwise reports the denial.
 func TestACL04ADeniedRenewalIsTriedUntilTrustEnds(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	l := stateUser(t, server, "u", "", "~*", "&*", "+@all")
-	short, lasting := stateTake(t, l, "short", redlatch.Options{TTL: kept}), stateTake(t, l, "lasting", redlatch.Options{TTL: long})
-	stateDo(t, server, "ACL", "SETUSER", "u", "-pexpire")
+	server := startRedis(t)
+	l := userLocker(t, server, "u", "", "~*", "&*", "+@all")
+	short, lasting := mustLock(t, l, "short", redlatch.Options{TTL: renewedTTL}), mustLock(t, l, "lasting", redlatch.Options{TTL: long})
+	redisDo(t, server, "ACL", "SETUSER", "u", "-pexpire")
 	for _, held := range []*redlatch.Held{short, lasting} {
-		stateIs(t, client.Renew(t.Context(), held, 0), redlatch.ErrDenied, "the server refuses this user")
+		checkError(t, client.Renew(t.Context(), held, 0), redlatch.ErrDenied, "the server refuses this user")
 	}
-	lost := stateLost(t, short)
+	lost := awaitLostError(t, short)
 	if !strings.Contains(lost.Error(), "the server refuses this user") {
 		t.Errorf("lost: %v", lost)
 	}
 	if !lasting.Valid() {
-		t.Error("a hold was given up before its time")
+		t.Error("a hold ended early")
 	}
-	stateDo(t, server, "ACL", "SETUSER", "u", "+pexpire")
+	redisDo(t, server, "ACL", "SETUSER", "u", "+pexpire")
 	if err := client.Renew(t.Context(), lasting, 0); err != nil {
 		t.Error(err)
 	}
-	stateUnlock(t, lasting)
+	mustUnlock(t, lasting)
 }
 
 func TestACL06ServersAndProxiesWithoutHello(t *testing.T) {
 	t.Parallel()
 	round := func(t *testing.T, l *redlatch.Locker) {
-		held := stateTake(t, l, "n", redlatch.Options{})
+		held := mustLock(t, l, "n", redlatch.Options{})
 		if err := client.Renew(t.Context(), held, 0); err != nil {
 			t.Error(err)
 		}
-		stateUnlock(t, held)
+		mustUnlock(t, held)
 	}
 	t.Run("denied", func(t *testing.T) {
 		t.Parallel()
-		round(t, stateUser(t, stateServer(t), "u", "", "~*", "&*", "+@all", "-hello"))
+		round(t, userLocker(t, startRedis(t), "u", "", "~*", "&*", "+@all", "-hello"))
 	})
 	t.Run("unknown", func(t *testing.T) {
 		t.Parallel()
-		round(t, stateProcess(t, stateServer(t, "--rename-command", "HELLO", "")))
+		round(t, defaultLocker(t, startRedis(t, "--rename-command", "HELLO", "")))
 	})
 	t.Run("RESP2", func(t *testing.T) {
 		t.Parallel()
-		server := stateServer(t)
-		a := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr(), Protocol: 2}, redisstore.Options{}), redlatch.Config{})
-		b := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr(), Protocol: 2}, redisstore.Options{}), redlatch.Config{})
-		stateAll(t, a, b, "n")
+		server := startRedis(t)
+		a := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr(), Protocol: 2}, redisstore.Options{}), redlatch.Config{})
+		b := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr(), Protocol: 2}, redisstore.Options{}), redlatch.Config{})
+		exerciseLock(t, a, b, "n")
 	})
 	t.Run("cut", func(t *testing.T) {
 		t.Parallel()
-		server := stateServer(t)
+		server := startRedis(t)
 		r := relay.Start(t, server.Addr())
-		first := r.CutReply(relay.Command("HELLO")) // a trap catches once, and the client tries some times
+		first := r.CutReply(relay.Command("HELLO")) // each trap fires once, and the client retries
 		for range 63 {
 			r.CutReply(relay.Command("HELLO"))
 		}
-		l := stateLocker(t, stateStore(t, &redis.Options{Addr: r.Addr(), DialerRetries: 1}, redisstore.Options{}), redlatch.Config{})
+		l := locker(t, newRedisStore(t, &redis.Options{Addr: r.Addr(), DialerRetries: 1}, redisstore.Options{}), redlatch.Config{})
 		_, err := l.TryLock(t.Context(), "n", redlatch.Options{})
-		stateIs(t, err, redlatch.ErrUnavailable, "")
+		checkError(t, err, redlatch.ErrUnavailable, "")
 		select {
 		case <-first.Caught():
 		default:
@@ -247,12 +247,12 @@ func TestACL06ServersAndProxiesWithoutHello(t *testing.T) {
 	})
 }
 
-// redis-server 7.0 knows no CLIENT SETINFO; a user may have no CLIENT at all.
+// Redis 7.0 has no CLIENT SETINFO, and a user may lack permission for CLIENT altogether.
 func TestACL07TheClientCommandIsNotNeeded(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	rights := []string{"~*", "&*", "+@all", "-client"}
-	stateAll(t, stateUser(t, server, "a", "", rights...), stateUser(t, server, "b", "", rights...), "n")
+	server := startRedis(t)
+	rules := []string{"~*", "&*", "+@all", "-client"}
+	exerciseLock(t, userLocker(t, server, "a", "", rules...), userLocker(t, server, "b", "", rules...), "n")
 }
 
 func TestACL09ACertificateErrorSaysWhatIsWrong(t *testing.T) {
@@ -265,21 +265,21 @@ func TestACL09ACertificateErrorSaysWhatIsWrong(t *testing.T) {
 	with := func(change func(c *tls.Config)) *redlatch.Locker {
 		c := right.Clone()
 		change(c)
-		return stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr(), TLSConfig: c, DialerRetries: 1}, redisstore.Options{}), redlatch.Config{})
+		return locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr(), TLSConfig: c, DialerRetries: 1}, redisstore.Options{}), redlatch.Config{})
 	}
 	_, err = with(func(c *tls.Config) { c.ServerName = "redis.example.com" }).TryLock(t.Context(), "n", redlatch.Options{})
-	stateIs(t, err, redlatch.ErrUnavailable, "certificate is valid for localhost, not redis.example.com")
+	checkError(t, err, redlatch.ErrUnavailable, "certificate is valid for localhost, not redis.example.com")
 	_, err = with(func(c *tls.Config) { c.RootCAs = nil }).TryLock(t.Context(), "n", redlatch.Options{})
-	stateIs(t, err, redlatch.ErrUnavailable, "certificate signed by unknown authority")
-	// The server's reset may come before what it says is read; then the next try says it.
+	checkError(t, err, redlatch.ErrUnavailable, "certificate signed by unknown authority")
+	// The connection may be reset before the TLS alert is read, so retry.
 	anonymous := with(func(c *tls.Config) { c.Certificates = nil })
-	servertest.Eventually(t, stateSoon, "the server to say what it lacks", func() bool {
+	servertest.Eventually(t, testTimeout, "the server's TLS alert", func() bool {
 		_, err := anonymous.TryLock(t.Context(), "n", redlatch.Options{})
 		if !errors.Is(err, redlatch.ErrDenied) {
-			stateIs(t, err, redlatch.ErrUnavailable, "")
+			checkError(t, err, redlatch.ErrUnavailable, "")
 			return false
 		}
 		return strings.Contains(err.Error(), "certificate required")
 	})
-	stateAll(t, with(func(*tls.Config) {}), with(func(*tls.Config) {}), "n")
+	exerciseLock(t, with(func(*tls.Config) {}), with(func(*tls.Config) {}), "n")
 }

@@ -19,29 +19,31 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// whereShared plays the case on each store that has readers and semaphores. The clock of the Redis server can be set.
-func whereShared(t *testing.T, play func(t *testing.T, p place)) {
+// forEachSharedStore runs a test of readers or semaphores on Redis, files and memory. The Redis
+// server's clock can be set.
+func forEachSharedStore(t *testing.T, run func(t *testing.T, p backend)) {
 	t.Parallel()
-	t.Run("redisstore", func(t *testing.T) { t.Parallel(); play(t, onTimedRedis(t)) })
-	t.Run("filestore", func(t *testing.T) { t.Parallel(); play(t, place{dir: t.TempDir()}) })
-	t.Run("memstore", func(t *testing.T) { t.Parallel(); inMemory(t, play) })
+	t.Run("redisstore", func(t *testing.T) { t.Parallel(); run(t, onTimedRedis(t)) })
+	t.Run("filestore", func(t *testing.T) { t.Parallel(); run(t, backend{dir: t.TempDir()}) })
+	t.Run("memstore", func(t *testing.T) { t.Parallel(); inMemory(t, run) })
 }
 
 var reader = redlatch.Options{Shared: true, TTL: long}
 
-// Who reads and wants to write waits for itself. Of two such readers each waits for the other one, too.
+// A reader that requests the write lock would deadlock with itself, and two such readers with each
+// other.
 func TestRW01AReaderThatAsksToWriteIsRefusedAndRW02TwoAreToo(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
-		readers := map[*redlatch.Locker]*redlatch.Held{a: take(t, a, "rw01", reader), b: take(t, b, "rw01", reader)}
+		readers := map[*redlatch.Locker]*redlatch.Held{a: mustLock(t, a, "rw01", reader), b: mustLock(t, b, "rw01", reader)}
 		for _, o := range []redlatch.Options{{}, {MaxWait: time.Hour}, {Reentrant: true}} {
 			want := redlatch.ErrHeld
 			if o.Reentrant {
-				want = redlatch.ErrConflict // it cannot be shared either
+				want = redlatch.ErrConflict // a shared hold cannot be reentered exclusively
 			}
 			var asking sync.WaitGroup
 			for l, held := range readers {
-				asking.Go(func() { // with no deadline: the answer must come by itself
+				asking.Go(func() { // must return without a deadline
 					_, err := l.Lock(held.Context(), "rw01", o)
 					mustBe(t, err, want)
 				})
@@ -50,17 +52,17 @@ func TestRW01AReaderThatAsksToWriteIsRefusedAndRW02TwoAreToo(t *testing.T) {
 		}
 		queued(t, a, "rw01", 0)
 		for _, held := range readers {
-			giveBack(t, held)
+			mustUnlock(t, held)
 		}
-		giveBack(t, take(t, a, "rw01", redlatch.Options{}))
+		mustUnlock(t, mustLock(t, a, "rw01", redlatch.Options{}))
 	})
 }
 
 func TestRW04WaitingReadersAreGrantedTogether(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		const readers = 10
 		writer := p.process(t, "writer")
-		held := take(t, writer, "rw04", redlatch.Options{TTL: long})
+		held := mustLock(t, writer, "rw04", redlatch.Options{TTL: long})
 		var reading, done sync.WaitGroup
 		reading.Add(readers)
 		for i := range readers {
@@ -72,19 +74,19 @@ func TestRW04WaitingReadersAreGrantedTogether(t *testing.T) {
 					t.Error(err)
 					return
 				}
-				reading.Wait() // for all the others: one after the other they would wait for ever
-				giveBack(t, held)
+				reading.Wait() // deadlocks unless all readers hold the lock together
+				mustUnlock(t, held)
 			})
 		}
 		queued(t, writer, "rw04", readers)
-		giveBack(t, held)
+		mustUnlock(t, held)
 		done.Wait()
 	})
 }
 
-// The lease is so long that a missed turn is noticed.
+// The lease is long, so a lost wake-up causes a timeout.
 func TestRW05TwoThatAskAtOnceBothGetTheirTurn(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		processes := []*redlatch.Locker{p.process(t, "a"), p.process(t, "b")}
 		ctx, cancel := context.WithTimeout(t.Context(), long/2)
 		defer cancel()
@@ -98,7 +100,7 @@ func TestRW05TwoThatAskAtOnceBothGetTheirTurn(t *testing.T) {
 						t.Errorf("round %d, %d: %v", round, i, err)
 						return
 					}
-					giveBack(t, held)
+					mustUnlock(t, held)
 				})
 			}
 			if both.Wait(); t.Failed() {
@@ -108,14 +110,14 @@ func TestRW05TwoThatAskAtOnceBothGetTheirTurn(t *testing.T) {
 	})
 }
 
-// Readers come without end. A writer waits for those who were there before it, and for nobody who came later.
+// Readers arrive continuously. A writer waits only for those that arrived before it.
 func TestAWriterDoesNotStarve(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		processes := []*redlatch.Locker{p.process(t, "a"), p.process(t, "b")}
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		var stream sync.WaitGroup
-		var last atomic.Uint64 // of those who read, or have read: the place in the queue is the fence
+		var last atomic.Uint64 // highest fence of a reader; fences follow queue order
 		next := make(chan struct{})
 		for i := range 6 {
 			stream.Go(func() {
@@ -127,31 +129,32 @@ func TestAWriterDoesNotStarve(t *testing.T) {
 					}
 					for n := last.Load(); n < held.Fence() && !last.CompareAndSwap(n, held.Fence()); n = last.Load() {
 					}
-					select { // Two go together, so that there is always one, unless a writer keeps the others out.
+					select { // Readers release in pairs, so the lock stays held unless a writer blocks new ones.
 					case next <- struct{}{}:
 					case <-next:
 					case <-time.After(20 * time.Millisecond):
 					}
-					giveBack(t, held)
+					mustUnlock(t, held)
 				}
 			})
 		}
 		writer := p.process(t, "writer")
 		for range 5 * rounds {
-			held := take(t, writer, "w", redlatch.Options{TTL: long})
+			held := mustLock(t, writer, "w", redlatch.Options{TTL: long})
 			if n := last.Load(); n > held.Fence() {
-				t.Errorf("a reader with the fence %d has passed the writer with %d", n, held.Fence())
+				t.Errorf("a reader with fence %d overtook the writer with %d", n, held.Fence())
 			}
-			giveBack(t, held)
+			mustUnlock(t, held)
 		}
 		stop()
 		stream.Wait()
 	})
 }
 
-// Readers and writers of five of ten names each, in any order, some of whom give up: all get on, nobody overlaps, and nothing is left.
+// Readers and writers each lock five of ten names in random order, and some time out. There must be
+// no deadlock, overlap or leftover claim.
 func TestRW07ManyLocksAtOnceNeverDeadlock(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		const workers, turns, writing = 12, 4 * rounds, 1 << 20
 		processes := []*redlatch.Locker{p.process(t, "a"), p.process(t, "b"), p.process(t, "c")}
 		var names [10]string
@@ -160,7 +163,7 @@ func TestRW07ManyLocksAtOnceNeverDeadlock(t *testing.T) {
 			names[i] = fmt.Sprint("rw07/", i)
 		}
 		seed := rand.Uint64()
-		ctx, cancel := context.WithTimeout(t.Context(), 4*rounds*patience) // each lock is one of five, behind eleven others
+		ctx, cancel := context.WithTimeout(t.Context(), 4*rounds*testTimeout) // each of five locks may have eleven claims ahead
 		defer cancel()
 		var got atomic.Int64
 		var work sync.WaitGroup
@@ -179,7 +182,7 @@ func TestRW07ManyLocksAtOnceNeverDeadlock(t *testing.T) {
 					}
 					all, err := processes[w%len(processes)].LockAll(ctx, want, o)
 					if err != nil {
-						// On a busy machine there may be no answer at all in so little time.
+						// On a busy machine, the store may not respond within so short a MaxWait.
 						if !client.Outslept(err) && (o.MaxWait == 0 || !errors.Is(err, redlatch.ErrHeld) && !errors.Is(err, redlatch.ErrUnavailable)) {
 							t.Errorf("seed %d, MaxWait %v: %v", seed, o.MaxWait, err)
 							return
@@ -199,13 +202,13 @@ func TestRW07ManyLocksAtOnceNeverDeadlock(t *testing.T) {
 						inside[i].Add(-weight)
 					}
 					got.Add(1)
-					giveBack(t, all)
+					mustUnlock(t, all)
 				}
 			})
 		}
 		work.Wait()
 		if got.Load() == 0 {
-			t.Errorf("seed %d: none of %d got all", seed, workers*turns)
+			t.Errorf("seed %d: none of %d LockAll calls succeeded", seed, workers*turns)
 		}
 		if t.Failed() {
 			return
@@ -216,36 +219,36 @@ func TestRW07ManyLocksAtOnceNeverDeadlock(t *testing.T) {
 	})
 }
 
-// A process that is killed with a part of its locks leaves that part for a lease, and is in nobody's way afterwards.
+// A process that is killed during LockAll blocks the locks it has acquired for at most one lease.
 func TestAKilledProcessLeavesNoPartOfItsLocks(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		if p.memory != nil {
 			return // one process
 		}
 		names := strings.Fields("all/a all/b all/c all/d")
 		blocker, l := p.process(t, "blocker"), p.process(t, "l")
 		for i, last := range names[1:] {
-			held := take(t, blocker, last, redlatch.Options{TTL: long})
-			w := p.part("all", strings.Join(names, " "), kept)
+			held := mustLock(t, blocker, last, redlatch.Options{TTL: long})
+			w := p.childTask("all", strings.Join(names, " "), renewedTTL)
 			c := start(t, w)
-			queued(t, l, last, 1) // it has all that come before, and waits for this one
+			queued(t, l, last, 1) // the child holds the preceding names and waits for this one
 			for _, name := range names[:slices.Index(names, last)] {
 				if _, err := l.TryLock(t.Context(), name, redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
 					t.Errorf("%s, while the other one waits for %s: %v", name, last, err)
 				}
 			}
 			c.signal(syscall.SIGKILL)
-			giveBack(t, held)
-			if p.server != nil { // in files, what a dead process had is free at once
-				p.server.ClockAhead(time.Duration(i+1) * 2 * kept)
+			mustUnlock(t, held)
+			if p.server != nil { // filestore frees a dead process's locks immediately
+				p.server.ClockAhead(time.Duration(i+1) * 2 * renewedTTL)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			all, err := l.LockAll(ctx, names, redlatch.Options{})
 			cancel()
 			if err != nil {
 				t.Fatalf("after it was killed waiting for %s: %v", last, err)
 			}
-			giveBack(t, all)
+			mustUnlock(t, all)
 			for _, name := range names {
 				free(t, l, name)
 			}
@@ -253,11 +256,11 @@ func TestAKilledProcessLeavesNoPartOfItsLocks(t *testing.T) {
 	})
 }
 
-// What the store has of a reader is gone. It is told so, and can read again.
+// A reader whose claim is removed gets ErrLost and can acquire the lock again.
 func TestRW08AReaderWhoseClaimIsGoneIsTold(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
-		first, other := take(t, a, "rw08", reader), take(t, b, "rw08", reader)
+		first, other := mustLock(t, a, "rw08", reader), mustLock(t, b, "rw08", reader)
 		if _, err := b.Break(t.Context(), "rw08", redlatch.BreakOptions{Fence: first.Fence(), Now: true}); err != nil {
 			t.Fatal(err)
 		}
@@ -266,8 +269,8 @@ func TestRW08AReaderWhoseClaimIsGoneIsTold(t *testing.T) {
 		if !other.Valid() || client.Renew(t.Context(), other, 0) != nil {
 			t.Error("the other reader has lost it too")
 		}
-		giveBack(t, take(t, a, "rw08", reader))
-		giveBack(t, other)
+		mustUnlock(t, mustLock(t, a, "rw08", reader))
+		mustUnlock(t, other)
 		free(t, a, "rw08")
 	})
 }

@@ -19,17 +19,17 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// voters are servers that keep what they have acknowledged, and vote at once therefore.
-func voters(t *testing.T, n int) []place {
+// voters starts durable servers, which may vote immediately after starting.
+func voters(t *testing.T, n int) []backend {
 	t.Helper()
-	var all []place
+	var all []backend
 	for range n {
-		all = append(all, place{server: servertest.Redis(t, servertest.RedisConfig{Remembers: true})})
+		all = append(all, backend{server: servertest.Redis(t, servertest.RedisConfig{Remembers: true})})
 	}
 	return all
 }
 
-func addrs(all []place) []string {
+func addrs(all []backend) []string {
 	var list []string
 	for _, p := range all {
 		list = append(list, p.server.Addr())
@@ -37,10 +37,10 @@ func addrs(all []place) []string {
 	return list
 }
 
-// quorumAt is a quorum as one process has it, which reaches its servers at these addresses. It has time for each answer.
+// quorumAt returns a quorum of the servers at addrs, with long timeouts.
 func quorumAt(t *testing.T, o quorum.Options, addrs ...string) *quorum.Store {
 	t.Helper()
-	o.NodeTimeout = patience
+	o.NodeTimeout = testTimeout
 	var members []quorum.Member
 	for _, addr := range addrs {
 		members = append(members, quorum.Member{Name: addr, Store: redisAt(t, &redis.Options{Addr: addr, MaxRetries: -1})})
@@ -55,16 +55,16 @@ func quorumAt(t *testing.T, o quorum.Options, addrs ...string) *quorum.Store {
 
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	servertest.Eventually(t, patience, what, ok)
+	servertest.Eventually(t, testTimeout, what, ok)
 }
 
 func TestRQ01ARenewalPutsALostCopyBack(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 3)
-	held := take(t, locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), patient("a")), "rq01", redlatch.Options{TTL: time.Minute})
-	for _, p := range []place{all[2], all[1]} {
+	held := mustLock(t, locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("a")), "rq01", redlatch.Options{TTL: time.Minute})
+	for _, p := range []backend{all[2], all[1]} {
 		p.do(t, "FLUSHALL")
-		eventually(t, "the lost copy to be back", func() bool {
+		eventually(t, "the lost copy to be restored", func() bool {
 			_ = held.Renew(t.Context(), 0)
 			return strings.Contains(p.value(t, "rq01"), claimID(held))
 		})
@@ -72,13 +72,14 @@ func TestRQ01ARenewalPutsALostCopyBack(t *testing.T) {
 	if !held.Valid() {
 		t.Errorf("it was lost: %v", context.Cause(held.Context()))
 	}
-	giveBack(t, held)
+	mustUnlock(t, held)
 }
 
-// A has three of five; one of these restarts empty. With its vote, and the two that A never had, another would hold too.
+// A holds the lock on three of five servers, and one of them restarts empty. Its vote and the other
+// two would make a second holder.
 func TestRQ02ARestartedServerDoesNotVote(t *testing.T) {
 	t.Parallel()
-	var all []place
+	var all []backend
 	for range 5 {
 		all = append(all, onRedis(t))
 	}
@@ -99,16 +100,16 @@ func TestRQ02ARestartedServerDoesNotVote(t *testing.T) {
 		return err == nil
 	})
 	if _, err := b.TryLock(t.Context(), "rq02", redlatch.Options{TTL: longest}); err == nil && held.Valid() {
-		t.Error("two hold before anything happened")
+		t.Error("two concurrent holders before the restart")
 	}
 	all[2].server.Restart()
 	if n := all[2].do(t, "EXISTS", "lock:rq02"); n != int64(0) {
-		t.Fatal("it has kept the lock")
+		t.Fatal("the restarted server still has the lock")
 	}
 	if _, err := b.TryLock(t.Context(), "rq02", redlatch.Options{TTL: longest}); err == nil && held.Valid() {
-		t.Error("two hold")
+		t.Error("two concurrent holders")
 	}
-	if err := unlock(held); err != nil && !errors.Is(err, redlatch.ErrLost) { // on a busy machine it may be over
+	if err := unlock(held); err != nil && !errors.Is(err, redlatch.ErrLost) { // the lease may expire on a busy machine
 		t.Error(err)
 	}
 }
@@ -116,12 +117,12 @@ func TestRQ02ARestartedServerDoesNotVote(t *testing.T) {
 func TestRQ03ALostAnswerLeavesNoCopy(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 5)
-	deaf := relay.Start(t, all[2].server.Addr())
-	l := locker(t, quorumAt(t, quorum.Options{}, all[0].server.Addr(), all[1].server.Addr(), deaf.Addr(), all[3].server.Addr(), all[4].server.Addr()), redlatch.Config{})
-	giveBack(t, take(t, l, "before", redlatch.Options{})) // all are connected
+	lossy := relay.Start(t, all[2].server.Addr())
+	l := locker(t, quorumAt(t, quorum.Options{}, all[0].server.Addr(), all[1].server.Addr(), lossy.Addr(), all[3].server.Addr(), all[4].server.Addr()), redlatch.Config{})
+	mustUnlock(t, mustLock(t, l, "before", redlatch.Options{})) // connects to all servers
 	all[3].server.Kill()
 	all[4].server.Kill()
-	trap := deaf.CutReply(calls("rq03"))
+	trap := lossy.CutReply(calls("rq03"))
 	_, err := l.TryLock(t.Context(), "rq03", redlatch.Options{TTL: time.Minute})
 	mustBe(t, err, redlatch.ErrUnavailable)
 	caught(t, trap)
@@ -139,31 +140,31 @@ func TestRQ06TheSameServerTwiceIsNoQuorum(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, options := range map[string][]*redis.Options{
-		"the same address twice":       {{Addr: one}, {Addr: other}, {Addr: one}},
-		"a host name and its address":  {{Addr: one}, {Addr: net.JoinHostPort("localhost", port)}, {Addr: other}},
-		"three databases of one":       {{Addr: one}, {Addr: one, DB: 1}, {Addr: one, DB: 2}},
-		"a socket and its own address": {{Addr: other}, {Addr: one}, {Network: "unix", Addr: all[0].server.Socket()}},
+		"the same address twice":        {{Addr: one}, {Addr: other}, {Addr: one}},
+		"a host name and its address":   {{Addr: one}, {Addr: net.JoinHostPort("localhost", port)}, {Addr: other}},
+		"three databases of one server": {{Addr: one}, {Addr: one, DB: 1}, {Addr: one, DB: 2}},
+		"a socket and its own address":  {{Addr: other}, {Addr: one}, {Network: "unix", Addr: all[0].server.Socket()}},
 	} {
 		var members []quorum.Member
 		for _, o := range options {
 			members = append(members, quorum.Member{Name: o.Addr, Store: redisAt(t, o)})
 		}
-		s, err := quorum.New(members, quorum.Options{NodeTimeout: patience})
+		s, err := quorum.New(members, quorum.Options{NodeTimeout: testTimeout})
 		if err != nil && strings.Contains(err.Error(), "listed twice") {
 			continue
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "Check to tell of "+name, func() bool { // who does not answer in time is not known
+		eventually(t, "Check to report "+name, func() bool { // a slow server is not identified
 			err := s.Check(t.Context())
 			return err != nil && strings.Contains(err.Error(), "same server")
 		})
 		l := locker(t, s, redlatch.Config{})
-		eventually(t, "both of its names to be heard", func() bool { // a majority without one of them is one
+		eventually(t, "both aliases to respond", func() bool { // a majority with only one of them is valid
 			held, err := l.TryLock(t.Context(), "rq06", redlatch.Options{})
 			if err == nil {
-				_ = held.Unlock() // what one name of the server has given back, the other has not any more
+				_ = held.Unlock() // may fail, because both aliases release the same key
 			}
 			return err != nil && strings.Contains(err.Error(), "same server")
 		})
@@ -177,7 +178,7 @@ func TestRQ07NodesOfOneClusterAreNoQuorum(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: long})
 	l := locker(t, quorumAt(t, quorum.Options{}, cluster.Addrs()...), redlatch.Config{})
-	eventually(t, "the nodes to say MOVED", func() bool { // a busy one may not answer in time
+	eventually(t, "a MOVED error", func() bool { // a busy node may time out
 		_, err := l.TryLock(t.Context(), "rq07", redlatch.Options{})
 		if err == nil || errors.Is(err, redlatch.ErrHeld) {
 			t.Fatalf("nodes of a cluster count as a quorum: %v", err)
@@ -189,24 +190,24 @@ func TestRQ07NodesOfOneClusterAreNoQuorum(t *testing.T) {
 func TestRQ09AFailedTryDoesNotBlockTheNext(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 3)
-	deaf := relay.Start(t, all[0].server.Addr())
-	l := locker(t, quorumAt(t, quorum.Options{}, deaf.Addr(), all[1].server.Addr(), all[2].server.Addr()), redlatch.Config{})
-	giveBack(t, take(t, l, "before", redlatch.Options{}))
+	lossy := relay.Start(t, all[0].server.Addr())
+	l := locker(t, quorumAt(t, quorum.Options{}, lossy.Addr(), all[1].server.Addr(), all[2].server.Addr()), redlatch.Config{})
+	mustUnlock(t, mustLock(t, l, "before", redlatch.Options{}))
 	all[1].server.Kill()
-	trap := deaf.CutReply(calls("rq09"))
+	trap := lossy.CutReply(calls("rq09"))
 	_, err := l.TryLock(t.Context(), "rq09", redlatch.Options{TTL: time.Minute})
 	mustBe(t, err, redlatch.ErrUnavailable)
 	caught(t, trap)
 	all[1].server.Restart()
-	eventually(t, "the lock, long before the leftover ends", func() bool {
+	eventually(t, "the lock, before the leftover claim expires", func() bool {
 		held, err := l.TryLock(t.Context(), "rq09", redlatch.Options{TTL: time.Minute})
 		if err != nil {
 			if errors.Is(err, redlatch.ErrHeld) {
-				t.Errorf("its own leftover has it: %v", err)
+				t.Errorf("blocked by its own leftover claim: %v", err)
 			}
 			return false
 		}
-		giveBack(t, held)
+		mustUnlock(t, held)
 		return true
 	})
 }
@@ -214,30 +215,30 @@ func TestRQ09AFailedTryDoesNotBlockTheNext(t *testing.T) {
 func TestRQ10ALeaseBeginsWithTheTryThatGotIt(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 3)
-	a, b := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), patient("a")), locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), patient("b"))
+	a, b := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("a")), locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("b"))
 	const ttl, waits = time.Minute, 10 * time.Second
 	wait := func() (held *redlatch.Held, left time.Duration) {
-		first := take(t, a, "rq10", redlatch.Options{TTL: time.Minute})
+		first := mustLock(t, a, "rq10", redlatch.Options{TTL: time.Minute})
 		got := make(chan *redlatch.Held)
 		began := time.Now()
-		go func() { got <- take(t, b, "rq10", redlatch.Options{TTL: ttl}) }()
+		go func() { got <- mustLock(t, b, "rq10", redlatch.Options{TTL: ttl}) }()
 		eventually(t, "a wait of ten seconds", func() bool { return time.Since(began) > waits })
 		free := time.Now()
-		giveBack(t, first)
+		mustUnlock(t, first)
 		held = <-got
 		return held, held.Until().Sub(free)
 	}
 	held, left := wait()
-	const least = ttl - waits*3/4 // the try that got it may have been on its way already, for a call's time
-	if left < least {             // or for as long as the machine stood still
-		giveBack(t, held)
+	const least = ttl - waits*3/4 // the successful attempt may already have been in flight
+	if left < least {             // the machine may have stalled
+		mustUnlock(t, held)
 		held, left = wait()
 	}
 	if left < least {
 		t.Errorf("the lease ends %v after the lock was free, and is %v long", left, ttl)
 	}
 	eventually(t, "a renewal", func() bool { return held.Renew(t.Context(), time.Minute) == nil }) // servers may be slow
-	giveBack(t, held)
+	mustUnlock(t, held)
 	if err := client.Renew(t.Context(), held, time.Minute); !errors.Is(err, redlatch.ErrNotHeld) {
 		t.Errorf("renewed after the release: %v", err)
 	}

@@ -17,23 +17,23 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// forged is a token of nobody's.
+// forged returns a well-formed token that matches no hold.
 func forged() string {
 	return lease.Token{ID: lease.NewID(), Ticket: 7, Owner: lease.Owner{Name: "nobody"}}.String()
 }
 
 func TestREL01ALateReleaseChangesNothing(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		a, b, c := p.process(t, "a"), p.process(t, "b"), p.process(t, "c")
-		first := take(t, a, "rel01", redlatch.Options{TTL: time.Second, NoRenew: true})
-		second := take(t, b, "rel01", redlatch.Options{TTL: long, Confirm: true})
+		first := mustLock(t, a, "rel01", redlatch.Options{TTL: time.Second, NoRenew: true})
+		second := mustLock(t, b, "rel01", redlatch.Options{TTL: long, Confirm: true})
 		mustBe(t, first.Unlock(), redlatch.ErrLost)
 		mustBe(t, first.Unlock(), redlatch.ErrNotHeld)
 		if err := a.Release(t.Context(), "rel01", first.Token()); !errors.Is(err, redlatch.ErrHeld) {
-			t.Errorf("released by its token once more: %v", err)
+			t.Errorf("Release with the stale token: %v", err)
 		}
 		if _, err := c.TryLock(t.Context(), "rel01", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
-			t.Errorf("a third one gets %v", err)
+			t.Errorf("a third client got %v", err)
 		}
 		if !second.Valid() {
 			t.Error("the next holder has lost it")
@@ -41,18 +41,18 @@ func TestREL01ALateReleaseChangesNothing(t *testing.T) {
 		if p.server != nil && p.value(t, "rel01") != second.Token() {
 			t.Errorf("the key has %q", p.value(t, "rel01"))
 		}
-		giveBack(t, second)
+		mustUnlock(t, second)
 	})
 }
 
 func TestREL02ReleasingAFreeLockIsErrNotHeld(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		for range 2 {
 			mustBe(t, l.Release(t.Context(), "rel02", forged()), redlatch.ErrNotHeld)
 		}
-		held := take(t, l, "rel02", redlatch.Options{})
-		giveBack(t, held)
+		held := mustLock(t, l, "rel02", redlatch.Options{})
+		mustUnlock(t, held)
 		mustBe(t, held.Unlock(), redlatch.ErrNotHeld)
 		mustBe(t, l.Release(t.Context(), "rel02", held.Token()), redlatch.ErrNotHeld)
 		free(t, l, "rel02")
@@ -60,10 +60,10 @@ func TestREL02ReleasingAFreeLockIsErrNotHeld(t *testing.T) {
 }
 
 func TestREL04AnyGoroutineMayRelease(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		for range 3 * rounds {
-			held := take(t, l, "rel04", redlatch.Options{TTL: long})
+			held := mustLock(t, l, "rel04", redlatch.Options{TTL: long})
 			results := make(chan error, 10)
 			for i := range cap(results) {
 				go func() {
@@ -84,7 +84,7 @@ func TestREL04AnyGoroutineMayRelease(t *testing.T) {
 				}
 			}
 			if done != 1 {
-				t.Errorf("%d of 10 releases did it", done)
+				t.Errorf("%d of 10 releases succeeded, want 1", done)
 			}
 			free(t, l, "rel04")
 		}
@@ -92,23 +92,23 @@ func TestREL04AnyGoroutineMayRelease(t *testing.T) {
 }
 
 func TestREL05ReleasingAnotherHoldersLockIsErrHeld(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		mustBe(t, b.Release(t.Context(), "rel05", forged()), redlatch.ErrNotHeld)
-		held := take(t, a, "rel05", redlatch.Options{TTL: long})
+		held := mustLock(t, a, "rel05", redlatch.Options{TTL: long})
 		token := forged()
 		err := b.Release(t.Context(), "rel05", token)
 		mustBe(t, err, redlatch.ErrHeld)
 		by, ok := errors.AsType[*redlatch.HeldError](err)
 		if !ok || by.Holder == nil || by.Holder.Owner.Name != "a" {
-			t.Errorf("it does not say whose it is: %v", err)
+			t.Errorf("the error does not identify the holder: %v", err)
 		}
 		_, err = b.Resume(t.Context(), "rel05", token, redlatch.Options{})
 		mustBe(t, err, redlatch.ErrLost)
 		if err := client.Renew(t.Context(), held, 0); err != nil {
 			t.Errorf("the holder: %v", err)
 		}
-		giveBack(t, held)
+		mustUnlock(t, held)
 	})
 }
 
@@ -116,58 +116,58 @@ func TestREL07OldHoldsDoNotDisturbTheNext(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := p.process(t, "a")
-	first := take(t, l, "rel07", redlatch.Options{TTL: long, NoRenew: true})
+	first := mustLock(t, l, "rel07", redlatch.Options{TTL: long, NoRenew: true})
 	p.do(t, "DEL", "lock:rel07")
-	second := take(t, l, "rel07", redlatch.Options{TTL: long})
+	second := mustLock(t, l, "rel07", redlatch.Options{TTL: long})
 	mustBe(t, first.Unlock(), redlatch.ErrLost)
 	p.server.Kill()
 	mustBe(t, second.Unlock(), redlatch.ErrUnavailable)
 	p.server.Restart() // empty
-	third := take(t, l, "rel07", redlatch.Options{TTL: long})
+	third := mustLock(t, l, "rel07", redlatch.Options{TTL: long})
 	if err := second.Unlock(); err != nil && !errors.Is(err, redlatch.ErrNotHeld) {
-		t.Errorf("a release that failed, made again: %v", err)
+		t.Errorf("retry of a failed release: %v", err)
 	}
 	if !third.Valid() || p.value(t, "rel07") != third.Token() {
 		t.Errorf("valid: %v; the key has %q", third.Valid(), p.value(t, "rel07"))
 	}
-	giveBack(t, third)
+	mustUnlock(t, third)
 }
 
 func TestREL08GoroutinesOfOneLockerExcludeEachOther(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		var inside atomic.Int32
 		var work sync.WaitGroup
 		for range 4 {
 			work.Go(func() {
 				for range 3 * rounds {
-					held := take(t, l, "rel08", redlatch.Options{TTL: long, Reentrant: true})
+					held := mustLock(t, l, "rel08", redlatch.Options{TTL: long, Reentrant: true})
 					if n := inside.Add(1); n != 1 {
-						t.Errorf("%d hold it", n)
+						t.Errorf("%d concurrent holders", n)
 					}
 					inside.Add(-1)
-					giveBack(t, held)
+					mustUnlock(t, held)
 				}
 			})
 		}
 		work.Wait()
 
-		held := take(t, l, "rel08", redlatch.Options{TTL: long})
+		held := mustLock(t, l, "rel08", redlatch.Options{TTL: long})
 		_, err := l.TryLock(t.Context(), "rel08", redlatch.Options{Reentrant: true})
-		mustBe(t, err, redlatch.ErrHeld) // the same client and goroutine, but not under the hold
+		mustBe(t, err, redlatch.ErrHeld) // same Locker and goroutine, but not the hold's context
 		_, err = l.Lock(held.Context(), "rel08", redlatch.Options{})
-		mustBe(t, err, redlatch.ErrHeld) // under it, but not asked for
+		mustBe(t, err, redlatch.ErrHeld) // the hold's context, but without Reentrant
 		inner, err := l.Lock(held.Context(), "rel08", redlatch.Options{Reentrant: true})
 		if err != nil {
-			t.Fatalf("under the hold: %v", err)
+			t.Fatalf("reentrant Lock: %v", err)
 		}
-		giveBack(t, inner)
-		giveBack(t, held)
+		mustUnlock(t, inner)
+		mustUnlock(t, held)
 	})
 }
 
 func TestREL09AReentrantLockIsFreeAfterItsLastRelease(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		l, b := p.process(t, "a"), p.process(t, "b")
 		held := func() bool {
 			q, err := b.Inspect(t.Context(), "rel09")
@@ -183,7 +183,7 @@ func TestREL09AReentrantLockIsFreeAfterItsLastRelease(t *testing.T) {
 			}
 			return q.Holders()[0].Expires
 		}
-		outer := take(t, l, "rel09", redlatch.Options{TTL: time.Hour})
+		outer := mustLock(t, l, "rel09", redlatch.Options{TTL: time.Hour})
 		until := ends()
 		var inner []*redlatch.Held
 		for range 2 {
@@ -193,7 +193,7 @@ func TestREL09AReentrantLockIsFreeAfterItsLastRelease(t *testing.T) {
 			}
 			inner = append(inner, h)
 		}
-		// Redis tells an end by how long is left: each time anew, and a little off.
+		// Redis reports the remaining time, so the computed expiry varies slightly.
 		if now := ends(); now.Before(until.Add(-time.Minute)) {
 			t.Errorf("the inner lease has shortened the outer one from %v to %v", until, now)
 		}
@@ -208,9 +208,9 @@ func TestREL09AReentrantLockIsFreeAfterItsLastRelease(t *testing.T) {
 				t.Fatalf("gone after release %d of 3", i+1)
 			}
 		}
-		giveBack(t, inner[1])
+		mustUnlock(t, inner[1])
 		if held() {
-			t.Error("still there after the third release")
+			t.Error("still held after the third release")
 		}
 		for _, h := range append(inner, outer) {
 			mustBe(t, h.Unlock(), redlatch.ErrNotHeld)
@@ -219,22 +219,22 @@ func TestREL09AReentrantLockIsFreeAfterItsLastRelease(t *testing.T) {
 }
 
 func TestREL11AnOperatorBreaksALock(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		holder, operator := p.process(t, "holder"), p.process(t, "operator")
 
 		_, err := operator.Break(t.Context(), "rel11", redlatch.BreakOptions{Now: true})
-		mustBe(t, err, redlatch.ErrNotHeld) // a free one
+		mustBe(t, err, redlatch.ErrNotHeld) // the lock is free
 
-		live := take(t, holder, "rel11", redlatch.Options{TTL: kept})
+		live := mustLock(t, holder, "rel11", redlatch.Options{TTL: renewedTTL})
 		was, err := operator.Break(t.Context(), "rel11", redlatch.BreakOptions{Now: true, By: "ops", Reason: "hangs"})
 		if err != nil || was.ID != claimID(live) || was.Owner.Name != "holder" {
 			t.Fatalf("broke %+v, %v", was, err)
 		}
-		if loss := lostWhy(t, live); loss.Why == lease.Expired || loss.Why == lease.Unreachable {
-			t.Errorf("the holder of a broken lock is told: %v", &loss)
+		if loss := awaitLoss(t, live); loss.Why == lease.Expired || loss.Why == lease.Unreachable {
+			t.Errorf("wrong loss for a broken lock: %v", &loss)
 		}
 		mustBe(t, client.Renew(t.Context(), live, 0), redlatch.ErrLost)
-		free(t, operator, "rel11") // it does not bring it back
+		free(t, operator, "rel11") // the renewal did not restore it
 		mustBe(t, live.Unlock(), redlatch.ErrLost)
 	})
 }
@@ -242,26 +242,26 @@ func TestREL11AnOperatorBreaksALock(t *testing.T) {
 func TestREL11AnOperatorBreaksADeadHoldersLock(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
-	c := start(t, part{Do: "hold", Redis: p.server.Addr(), Name: "rel11", TTL: time.Hour})
-	token := c.says("held")
+	c := start(t, childTask{Do: "hold", Redis: p.server.Addr(), Name: "rel11", TTL: time.Hour})
+	token := c.expect("held")
 	c.signal(syscall.SIGKILL)
 	operator := p.process(t, "operator")
 	was, err := operator.Break(t.Context(), "rel11", redlatch.BreakOptions{Now: true})
 	if err != nil || was.Owner.PID != c.cmd.Process.Pid {
 		t.Errorf("broke %+v of %q, %v", was, token, err)
 	}
-	giveBack(t, take(t, operator, "rel11", redlatch.Options{}))
+	mustUnlock(t, mustLock(t, operator, "rel11", redlatch.Options{}))
 }
 
 func TestREL14OwnerTextsAreReadAsWritten(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		odd := "\x00\x1b[31m\xff\xfe ü \u202e\r\n'\"&=%+.{}"
 		owner := redlatch.Owner{Name: odd, Host: odd, PID: 1, Command: odd}
 		tokens := make(map[string]bool)
 		b := p.process(t, "b")
 		for range 3 {
 			l := locker(t, p.store(t), redlatch.Config{Owner: owner, OnUnavailable: redlatch.Wait})
-			held := take(t, l, "rel14", redlatch.Options{TTL: long, Note: odd, Labels: map[string]string{"app": odd, odd: "x"}})
+			held := mustLock(t, l, "rel14", redlatch.Options{TTL: long, Note: odd, Labels: map[string]string{"app": odd, odd: "x"}})
 			q, err := b.Inspect(t.Context(), "rel14")
 			if err != nil || len(q.Holders()) != 1 {
 				t.Fatalf("inspect: %+v, %v", q, err)
@@ -277,7 +277,7 @@ func TestREL14OwnerTextsAreReadAsWritten(t *testing.T) {
 				}
 			}
 			if tokens[claimID(held)] {
-				t.Error("an ID was drawn twice")
+				t.Error("duplicate claim ID")
 			}
 			tokens[claimID(held)] = true
 			_, err = b.TryLock(t.Context(), "rel14", redlatch.Options{})
@@ -287,13 +287,13 @@ func TestREL14OwnerTextsAreReadAsWritten(t *testing.T) {
 					t.Errorf("the message has %q in it: %q", c, err)
 				}
 			}
-			giveBack(t, held)
+			mustUnlock(t, held)
 		}
 	})
 }
 
 func TestREL17DoRunsNothingWithoutTheLock(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		var mu sync.Mutex
 		ran, skipped := 0, 0
 		var others, all sync.WaitGroup

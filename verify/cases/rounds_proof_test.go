@@ -6,4 +6,4 @@ import "testing"
 
 const rounds = 20
 
-func whereLeasesRun(t *testing.T, play func(t *testing.T, p place)) { everywhere(t, play) }
+func withTimelyRenewals(t *testing.T, run func(t *testing.T, p backend)) { forEachStore(t, run) }

@@ -4,11 +4,12 @@ package cases
 
 import "testing"
 
-// rounds is by how much the cases that try something out by chance are longer in `make proof`.
+// rounds multiplies the iterations of randomized tests. It is larger in `make proof`.
 const rounds = 1
 
-// whereLeasesRun plays a case of leases that must be renewed in time: in virtual time. `make proof` plays it on real stores too.
-func whereLeasesRun(t *testing.T, play func(t *testing.T, p place)) {
+// withTimelyRenewals runs a test that depends on punctual renewals in virtual time. `make proof`
+// also runs it on real stores.
+func withTimelyRenewals(t *testing.T, run func(t *testing.T, p backend)) {
 	t.Parallel()
-	inMemory(t, play)
+	inMemory(t, run)
 }

@@ -25,20 +25,20 @@ import (
 
 func TestSC01AFlushedScriptCacheIsHarmless(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	a, b := stateProcess(t, server), stateProcess(t, server)
-	flush := func() { stateDo(t, server, "SCRIPT", "FLUSH") }
+	server := startRedis(t)
+	a, b := defaultLocker(t, server), defaultLocker(t, server)
+	flush := func() { redisDo(t, server, "SCRIPT", "FLUSH") }
 	flush()
-	held := stateTake(t, a, "n", redlatch.Options{HoldAtLeast: time.Millisecond})
+	held := mustLock(t, a, "n", redlatch.Options{HoldAtLeast: time.Millisecond})
 	flush()
 	if err := client.Renew(t.Context(), held, 0); err != nil {
 		t.Error(err)
 	}
-	next := stateAsk(t.Context(), b, "n", redlatch.Options{Confirm: true})
-	stateQueued(t, a, "n", 2)
+	next := lockAsync(t.Context(), b, "n", redlatch.Options{Confirm: true})
+	awaitClaims(t, a, "n", 2)
 	flush()
-	stateUnlock(t, held) // hands over
-	got := stateWait(t, next)
+	mustUnlock(t, held) // hands off the lock
+	got := awaitLock(t, next)
 	flush()
 	if err := client.Renew(t.Context(), got, 0); err != nil {
 		t.Error(err)
@@ -48,21 +48,21 @@ func TestSC01AFlushedScriptCacheIsHarmless(t *testing.T) {
 		t.Error(err)
 	}
 	flush()
-	stateLeaveBroken(t, got)
+	unlockBroken(t, got)
 	flush()
-	stateUnlock(t, stateTake(t, b, "n", redlatch.Options{}))
-	if v := stateDo(t, server, "GET", "lock:n"); v != nil {
+	mustUnlock(t, mustLock(t, b, "n", redlatch.Options{}))
+	if v := redisDo(t, server, "GET", "lock:n"); v != nil {
 		t.Errorf("it is still locked: %v", v)
 	}
 }
 
-// A wrapping hook, as tracing libraries have them: errors come out inside others.
-type stateTracer struct {
+// A tracingHook records and wraps errors, as tracing libraries do.
+type tracingHook struct {
 	mu   sync.Mutex
 	errs []error
 }
 
-func (s *stateTracer) wrap(cmd redis.Cmder, err error) error {
+func (s *tracingHook) wrap(cmd redis.Cmder, err error) error {
 	if err == nil || errors.Is(err, redis.Nil) {
 		return err
 	}
@@ -73,15 +73,15 @@ func (s *stateTracer) wrap(cmd redis.Cmder, err error) error {
 	return fmt.Errorf("span %s: %w", cmd.Name(), err)
 }
 
-func (s *stateTracer) DialHook(next redis.DialHook) redis.DialHook { return next }
+func (s *tracingHook) DialHook(next redis.DialHook) redis.DialHook { return next }
 
-func (s *stateTracer) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
+func (s *tracingHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
 	return func(ctx context.Context, cmd redis.Cmder) error {
 		return s.wrap(cmd, next(ctx, cmd))
 	}
 }
 
-func (s *stateTracer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (s *tracingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
 		err := next(ctx, cmds)
 		for _, cmd := range cmds {
@@ -91,16 +91,16 @@ func (s *stateTracer) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.
 	}
 }
 
-// stateWrapper is a client of a type that nobody but its author knows.
-type stateWrapper struct{ redis.UniversalClient }
+// A clientWrapper is a client of a type that redisstore does not know.
+type clientWrapper struct{ redis.UniversalClient }
 
 func TestSC02AMissingScriptIsNoticedThroughClientWrappers(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
+	server := startRedis(t)
 	for name, wrap := range map[string]func(*redis.Client) redis.UniversalClient{
-		"hook":            func(c *redis.Client) redis.UniversalClient { c.AddHook(&stateTracer{}); return c },
-		"type":            func(c *redis.Client) redis.UniversalClient { return stateWrapper{c} },
-		"hook under type": func(c *redis.Client) redis.UniversalClient { c.AddHook(&stateTracer{}); return stateWrapper{c} },
+		"hook":            func(c *redis.Client) redis.UniversalClient { c.AddHook(&tracingHook{}); return c },
+		"type":            func(c *redis.Client) redis.UniversalClient { return clientWrapper{c} },
+		"hook under type": func(c *redis.Client) redis.UniversalClient { c.AddHook(&tracingHook{}); return clientWrapper{c} },
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := redis.NewClient(&redis.Options{Addr: server.Addr()})
@@ -110,22 +110,22 @@ func TestSC02AMissingScriptIsNoticedThroughClientWrappers(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer s.Close()
-			l := stateLocker(t, s, redlatch.Config{})
-			flush := func() { stateDo(t, server, "SCRIPT", "FLUSH") }
+			l := locker(t, s, redlatch.Config{})
+			flush := func() { redisDo(t, server, "SCRIPT", "FLUSH") }
 			flush()
-			held := stateTake(t, l, name, redlatch.Options{})
+			held := mustLock(t, l, name, redlatch.Options{})
 			flush()
 			if err := client.Renew(t.Context(), held, 0); err != nil {
 				t.Error(err)
 			}
 			flush()
-			stateUnlock(t, held)
+			mustUnlock(t, held)
 		})
 	}
 }
 
-// stateScripts returns what Redis is sent to run.
-func stateScripts(t *testing.T) map[string]string {
+// scriptSources returns the Lua scripts by file name, without comments.
+func scriptSources(t *testing.T) map[string]string {
 	t.Helper()
 	files, err := filepath.Glob("../../redisstore/scripts/*.lua")
 	if err != nil || len(files) < 5 {
@@ -142,21 +142,21 @@ func stateScripts(t *testing.T) map[string]string {
 	return texts
 }
 
-// Redis 8.8 refuses to say whether a user may do what is no whole command.
+// Redis 8.8 rejects a permission check for a command with the wrong number of arguments.
 func TestScriptsAskForRightsToWholeCommands(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	asks := regexp.MustCompile(`acl_check_cmd\('([A-Z]+)'([^()]*)\)`)
-	for file, text := range stateScripts(t) {
-		all := asks.FindAllStringSubmatch(text, -1)
+	server := startRedis(t)
+	checks := regexp.MustCompile(`acl_check_cmd\('([A-Z]+)'([^()]*)\)`)
+	for file, text := range scriptSources(t) {
+		all := checks.FindAllStringSubmatch(text, -1)
 		if n := strings.Count(text, "acl_check_cmd("); n != len(all) {
-			t.Errorf("%s: %d of %d questions can be read", file, len(all), n)
+			t.Errorf("%s: parsed only %d of %d permission checks", file, len(all), n)
 		}
 		for _, asked := range all {
 			words := int64(1 + strings.Count(asked[2], ","))
-			arity := stateDo(t, server, "COMMAND", "INFO", asked[1]).([]any)[0].([]any)[1].(int64)
+			arity := redisDo(t, server, "COMMAND", "INFO", asked[1]).([]any)[0].([]any)[1].(int64)
 			if words != arity && (arity > 0 || words < -arity) {
-				t.Errorf("%s: %s is no whole command: it has %d words, and takes %d", file, asked[0], words, arity)
+				t.Errorf("%s: %s has %d arguments, but the command's arity is %d", file, asked[0], words, arity)
 			}
 		}
 	}
@@ -165,38 +165,38 @@ func TestScriptsAskForRightsToWholeCommands(t *testing.T) {
 func TestSC04ScriptsUseOldCommandsOnly(t *testing.T) {
 	t.Parallel()
 	forbidden := regexp.MustCompile(`#!|replicate_commands|set_repl|redis\.(log|sha1hex|setresp|breakpoint)|\bserver\.|loadstring|\bos\.|\bio\.|cjson|cmsgpack|struct\.|\bgoto\b|//`)
-	// Commands of Redis 4, and only those: with the keys that the call declares.
+	// Scripts may use only Redis 4 commands, on declared keys.
 	known := strings.Fields("GET MGET SET DEL EXISTS PEXPIRE PTTL TIME ZADD ZREM ZSCORE ZCARD ZRANK ZRANGE ZREMRANGEBYSCORE HGET HSET HDEL HLEN HKEYS HEXISTS HGETALL PUBLISH SPUBLISH PUBSUB SADD SREM")
 	call := regexp.MustCompile(`redis\.p?call\(\s*'([A-Z]+)'\s*(?:,\s*([^,)]+))?`)
 	declared := regexp.MustCompile(`^(lock|queue|about|last|sealed|stone|shares|index|record|floor_key|KEYS\[[^]]+\]|unpack\((KEYS|locks)|e\.channel|channel|channel \.\. '\.'|news|seals|'NUMSUB'|'SHARDNUMSUB'|)$`)
 	asked := regexp.MustCompile(`if not redis\.acl_check_cmd then return|redis\.acl_check_cmd and `)
 	assigned := regexp.MustCompile(`(?m)^\s*([a-z_]+)(?:, [a-z_]+)* = `)
-	for file, text := range stateScripts(t) {
+	for file, text := range scriptSources(t) {
 		if strings.Contains(text, "acl_check_cmd(") && !asked.MatchString(text) {
-			t.Errorf("%s uses acl_check_cmd, which Redis 7.0 brought, without asking for it", file)
+			t.Errorf("%s uses acl_check_cmd (Redis 7.0) without checking that it exists", file)
 		}
-		// Redis 7 brought sharded channels: only a process that is subscribed to one has one.
+		// Sharded channels need Redis 7, and may be used only for a process that subscribed to one.
 		if strings.Count(text, "SPUBLISH") != strings.Count(text, "if sharded(channel) then return redis.pcall('SPUBLISH', channel, message) end") ||
 			strings.Count(text, "SHARDNUMSUB") != strings.Count(text, "sharded(channel) and redis.pcall('PUBSUB', 'SHARDNUMSUB', channel) or") {
-			t.Errorf("%s uses sharded channels where there may be none", file)
+			t.Errorf("%s uses sharded channels unconditionally", file)
 		}
 		if found := forbidden.FindString(text); found != "" {
 			t.Errorf("%s uses %q", file, found)
 		}
 		calls := call.FindAllStringSubmatch(text, -1)
 		if n := strings.Count(text, "redis.call(") + strings.Count(text, "redis.pcall("); n != len(calls) {
-			t.Errorf("%s: %d of %d calls can be read", file, len(calls), n)
+			t.Errorf("%s: parsed only %d of %d calls", file, len(calls), n)
 		}
 		for _, c := range calls {
 			if !strings.Contains(" "+strings.Join(known, " ")+" ", " "+c[1]+" ") {
 				t.Errorf("%s calls %s", file, c[1])
 			}
 			if !declared.MatchString(strings.TrimSpace(c[2])) {
-				t.Errorf("%s: %s of %q, which is no declared key", file, c[1], c[2])
+				t.Errorf("%s: %s uses the undeclared key %q", file, c[1], c[2])
 			}
 		}
 		for _, a := range assigned.FindAllStringSubmatch(text, -1) {
-			texts := stateScripts(t)
+			texts := scriptSources(t)
 			whole := texts["prelude.lua"] + texts["acquire.lua"] + texts["release.lua"] + texts["answer.lua"] + text
 			if !regexp.MustCompile(`(?m)(local (\w+, )*|function \w*\([^)]*)\b` + a[1] + `\b`).MatchString(whole) {
 				t.Errorf("%s assigns the global %s", file, a[1])
@@ -205,11 +205,11 @@ func TestSC04ScriptsUseOldCommandsOnly(t *testing.T) {
 	}
 }
 
-// The bound of the report is 300 bytes a try, for a SET. Ours carries seven keys and its
-// owner, and a busy machine may send more beside it: what must not be in it is the script.
+// The report's limit is 300 bytes per attempt, for a plain SET. An attempt here includes several
+// keys and the owner, so the test checks only that the script text is not sent.
 func TestSC05CallsSendNoScriptTexts(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
+	server := startRedis(t)
 	received := func() int {
 		n, err := strconv.Atoi(server.Info("stats")["total_net_input_bytes"])
 		if err != nil {
@@ -217,9 +217,9 @@ func TestSC05CallsSendNoScriptTexts(t *testing.T) {
 		}
 		return n
 	}
-	script := len(stateScripts(t)["join.lua"]) // which is sent with some others before it
-	a, b := stateProcess(t, server), stateProcess(t, server)
-	held := stateTake(t, a, "n", redlatch.Options{})
+	script := len(scriptSources(t)["join.lua"]) // a lower bound: the full script includes other files
+	a, b := defaultLocker(t, server), defaultLocker(t, server)
+	held := mustLock(t, a, "n", redlatch.Options{})
 	try := func() {
 		if _, err := b.TryLock(t.Context(), "n", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
 			t.Fatal(err)
@@ -232,28 +232,28 @@ func TestSC05CallsSendNoScriptTexts(t *testing.T) {
 		try()
 	}
 	if each := (received() - before) / tries; each > script {
-		t.Errorf("a try sends %d bytes", each)
+		t.Errorf("an attempt sends %d bytes", each)
 	}
-	// Those who poll because they can be told nothing.
-	deaf := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{Poll: true}), redlatch.Config{MaxWaiters: manyWaiters})
+	// Waiters that poll because they get no notifications.
+	poller := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{Poll: true}), redlatch.Config{MaxWaiters: manyWaiters})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	const waiters = 50
 	for range waiters {
-		stateAsk(ctx, deaf, "n", redlatch.Options{})
+		lockAsync(ctx, poller, "n", redlatch.Options{})
 	}
-	stateQueued(t, a, "n", 1+waiters)
-	stateDo(t, server, "CONFIG", "RESETSTAT")
+	awaitClaims(t, a, "n", 1+waiters)
+	redisDo(t, server, "CONFIG", "RESETSTAT")
 	var bytes, polls, asked int
-	servertest.Eventually(t, stateSoon, "ten polls", func() bool {
-		bytes, asked = received(), asked+1 // before the polls are counted: there may be more of them meanwhile, and no bytes without one
+	servertest.Eventually(t, testTimeout, "ten polls", func() bool {
+		bytes, asked = received(), asked+1 // read before the polls are counted, so that the count covers all bytes
 		polls = server.CommandStats()["evalsha"]
 		return polls >= 10
 	})
-	const info = 100 // bytes that this test sends itself each time, generously
+	const info = 100 // upper bound on the bytes of the test's own INFO calls
 	if each := (bytes - asked*info) / polls; each > script {
 		t.Errorf("a poll of a process with %d waiters sends %d bytes", waiters, each)
 	}
 	cancel()
-	stateUnlock(t, held)
+	mustUnlock(t, held)
 }

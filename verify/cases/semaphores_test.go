@@ -21,24 +21,24 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// permit is one of so many.
+// permit returns the options for one permit of a semaphore.
 func permit(slots int) redlatch.Options { return redlatch.Options{Slots: slots, TTL: long} }
 
 func TestSEM01PermitsOfDeadProcessesComeBack(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a := p.process(t, "a")
-		stays := take(t, a, "sem01", permit(3))
+		stays := mustLock(t, a, "sem01", permit(3))
 		var kill []func()
 		for range 2 {
-			if p.memory != nil { // no other process could have it: one that says nothing any more
-				held := take(t, p.process(t, "child"), "sem01", redlatch.Options{Slots: 3, TTL: time.Second})
+			if p.memory != nil { // memstore has no other processes, so abandon a hold instead
+				held := mustLock(t, p.process(t, "child"), "sem01", redlatch.Options{Slots: 3, TTL: time.Second})
 				kill = append(kill, held.Abandon)
 				continue
 			}
-			w := p.part("hold", "sem01", kept)
+			w := p.childTask("hold", "sem01", renewedTTL)
 			w.Slots = 3
 			c := start(t, w)
-			c.says("held")
+			c.expect("held")
 			kill = append(kill, func() { c.signal(syscall.SIGKILL) })
 		}
 		_, err := a.TryLock(t.Context(), "sem01", permit(3))
@@ -46,28 +46,29 @@ func TestSEM01PermitsOfDeadProcessesComeBack(t *testing.T) {
 		for _, f := range kill {
 			f()
 		}
-		if p.server != nil { // in files, what a dead process had is free at once
-			p.server.ClockAhead(2 * kept)
+		if p.server != nil { // filestore frees a dead process's locks immediately
+			p.server.ClockAhead(2 * renewedTTL)
 		}
-		next := []*redlatch.Held{take(t, a, "sem01", permit(3)), take(t, a, "sem01", permit(3))}
+		next := []*redlatch.Held{mustLock(t, a, "sem01", permit(3)), mustLock(t, a, "sem01", permit(3))}
 		_, err = a.TryLock(t.Context(), "sem01", permit(3))
 		mustBe(t, err, redlatch.ErrHeld)
 		for _, held := range append(next, stays) {
-			giveBack(t, held)
+			mustUnlock(t, held)
 		}
 		free(t, a, "sem01")
 	})
 }
 
-// kept counts what the place has of names that nobody uses any more, when their time is over.
-func (p place) kept(t *testing.T) int {
+// leftovers counts the keys, names and files that remain of expired semaphores.
+func (p backend) leftovers(t *testing.T) int {
 	t.Helper()
-	if p.server != nil { // of onTimedRedis
+	if p.server != nil { // started by onTimedRedis
 		p.server.ClockAhead(3 * time.Hour)
 		return len(p.do(t, "KEYS", "*sem02*").([]any))
 	}
 	if p.dir != "" {
-		// Each Store tidies up in the background when it begins, unless that was done within the last minute: this file says when.
+		// A new Store cleans up in the background, unless this file was modified within the last
+		// minute.
 		ago := time.Now().Add(-time.Hour)
 		if err := os.Chtimes(filepath.Join(p.dir, "swept"), ago, ago); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			t.Fatal(err)
@@ -90,36 +91,36 @@ func (p place) kept(t *testing.T) int {
 	return n
 }
 
-// A hundred thousand semaphores are the report's number. What stays of one shows with some.
+// The report used 100,000 semaphores. A few suffice to show a leak.
 func TestSEM02SemaphoresLeaveNothingBehind(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		for i := range 60 * rounds {
-			held := take(t, l, fmt.Sprint("sem02/", i), redlatch.Options{Slots: 1 + i%7, TTL: time.Second, NoRenew: true})
+			held := mustLock(t, l, fmt.Sprint("sem02/", i), redlatch.Options{Slots: 1 + i%7, TTL: time.Second, NoRenew: true})
 			if i%2 == 0 {
-				held.Abandon() // runs out
+				held.Abandon() // left to expire
 			} else if err := held.Unlock(); err != nil && !errors.Is(err, redlatch.ErrLost) {
 				t.Error(err)
 			}
 		}
-		servertest.Eventually(t, patience, "nothing to be left", func() bool { return p.kept(t) == 0 })
+		servertest.Eventually(t, testTimeout, "nothing to be left", func() bool { return p.leftovers(t) == 0 })
 	})
 }
 
 func TestSEM04AnExpiredPermitIsNotRenewed(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
-		stays := take(t, a, "sem04", permit(2))
-		late := take(t, a, "sem04", redlatch.Options{Slots: 2, TTL: time.Second, NoRenew: true})
+		stays := mustLock(t, a, "sem04", permit(2))
+		late := mustLock(t, a, "sem04", redlatch.Options{Slots: 2, TTL: time.Second, NoRenew: true})
 		o := permit(2)
 		o.Confirm = true
-		next := take(t, b, "sem04", o) // when that one has run out
+		next := mustLock(t, b, "sem04", o) // granted when late expires
 		mustBe(t, client.Renew(t.Context(), late, time.Minute), redlatch.ErrLost)
 		_, err := b.Resume(t.Context(), "sem04", late.Token(), permit(2))
 		mustBe(t, err, redlatch.ErrLost)
 		for _, held := range []*redlatch.Held{stays, next} {
 			if err := client.Renew(t.Context(), held, 0); err != nil {
-				t.Errorf("another one's permit: %v", err)
+				t.Errorf("renewal of another permit: %v", err)
 			}
 		}
 		q, err := b.Inspect(t.Context(), "sem04")
@@ -127,15 +128,15 @@ func TestSEM04AnExpiredPermitIsNotRenewed(t *testing.T) {
 			t.Errorf("it is held by %+v, %v", q.Claims, err)
 		}
 		mustBe(t, late.Unlock(), redlatch.ErrLost)
-		giveBack(t, stays)
-		giveBack(t, next)
+		mustUnlock(t, stays)
+		mustUnlock(t, next)
 	})
 }
 
 func TestSEM05OfManyTriesAtOnceOneGetsTheLastPermit(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		processes := []*redlatch.Locker{p.process(t, "a"), p.process(t, "b"), p.process(t, "c"), p.process(t, "d")}
-		stays := take(t, processes[0], "sem05", permit(2))
+		stays := mustLock(t, processes[0], "sem05", permit(2))
 		for round := range 5 * rounds {
 			got := make(chan *redlatch.Held, 3*len(processes))
 			var tries sync.WaitGroup
@@ -153,42 +154,43 @@ func TestSEM05OfManyTriesAtOnceOneGetsTheLastPermit(t *testing.T) {
 			if len(got) != 1 {
 				t.Fatalf("round %d: %d of %d got the one permit", round, len(got), cap(got))
 			}
-			giveBack(t, <-got)
+			mustUnlock(t, <-got)
 		}
-		giveBack(t, stays)
+		mustUnlock(t, stays)
 		free(t, processes[0], "sem05")
 	})
 }
 
 func TestSEM07AnotherSizeIsRefused(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
-		held := take(t, a, "sem07", permit(1))
+		held := mustLock(t, a, "sem07", permit(1))
 		for _, ask := range []func(context.Context, string, redlatch.Options) (*redlatch.Held, error){b.Lock, b.TryLock} {
 			_, err := ask(t.Context(), "sem07", permit(5))
 			if mustBe(t, err, redlatch.ErrConflict); err == nil || !strings.Contains(err.Error(), "semaphore of 5") || !strings.Contains(err.Error(), "semaphore of 1") {
-				t.Errorf("it does not name both sizes: %v", err)
+				t.Errorf("the error does not report both sizes: %v", err)
 			}
 			_, err = ask(t.Context(), "sem07", redlatch.Options{})
 			mustBe(t, err, redlatch.ErrConflict)
 		}
 		if err := b.Release(t.Context(), "sem07", forged()); err == nil {
-			t.Error("nobody's permit is released")
+			t.Error("Release with a forged token succeeded")
 		}
 		_, err := b.TryLock(t.Context(), "sem07", permit(1))
 		mustBe(t, err, redlatch.ErrHeld)
-		giveBack(t, held)
-		giveBack(t, take(t, b, "sem07", permit(5))) // nobody has any: then there may be another number
+		mustUnlock(t, held)
+		mustUnlock(t, mustLock(t, b, "sem07", permit(5))) // an unused semaphore can change its size
 	})
 }
 
-// Permits of different weight are asked for, given up and given back by many, and there are never more out than there are.
+// Workers acquire, withdraw and release permits of different weights. The total held never exceeds
+// the slots.
 func TestWeightedPermitsNeverExceedTheSlots(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		const slots, workers, turns = 5, 10, 6 * rounds
 		processes := []*redlatch.Locker{p.process(t, "a"), p.process(t, "b"), p.process(t, "c")}
 		lock := func(w int, o redlatch.Options) (*redlatch.Held, error) {
-			ctx, cancel := context.WithTimeout(t.Context(), patience) // each time: how fast all of it goes is not asked
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout) // per call, so that total run time does not matter
 			defer cancel()
 			return processes[w%len(processes)].Lock(ctx, "permits", o)
 		}
@@ -211,29 +213,30 @@ func TestWeightedPermitsNeverExceedTheSlots(t *testing.T) {
 						continue
 					}
 					if n := out.Add(int64(o.Weight)); n > slots {
-						t.Errorf("%d of %d permits are out", n, slots)
+						t.Errorf("%d of %d permits are held", n, slots)
 					}
 					out.Add(-int64(o.Weight))
-					giveBack(t, held)
+					mustUnlock(t, held)
 				}
 			})
 		}
 		work.Wait()
 		all := permit(slots)
 		all.Weight = slots
-		giveBack(t, take(t, processes[0], "permits", all))
+		mustUnlock(t, mustLock(t, processes[0], "permits", all))
 	})
 }
 
-// Processes that have permits are killed. Who has one must find a free seat, which the kernel frees when a process dies.
+// Permit holders are killed. Each holder must find a free seat: a file lock, which the kernel
+// releases when a process dies.
 func TestKilledProcessesNeverExceedTheSlots(t *testing.T) {
-	whereShared(t, func(t *testing.T, p place) {
+	forEachSharedStore(t, func(t *testing.T, p backend) {
 		if p.memory != nil {
 			return // one process
 		}
 		const slots, kills = 3, 2 * rounds
 		seats := t.TempDir()
-		w := p.part("sit", "seats", kept) // so long that a stopped process cannot outlive its permit in its seat
+		w := p.childTask("sit", "seats", renewedTTL) // long enough that a stalled process does not lose its permit while seated
 		w.Slots, w.Seats = slots, seats
 		var children []*child
 		for range slots + 1 {
@@ -241,12 +244,12 @@ func TestKilledProcessesNeverExceedTheSlots(t *testing.T) {
 		}
 		for i := range kills {
 			c := children[i]
-			c.says("sat") // it works, and is somewhere between two of its calls
+			c.expect("sat") // the child is somewhere in its loop
 			c.signal(syscall.SIGKILL)
 			children = append(children, start(t, w))
 		}
 		for _, c := range children[kills:] {
-			c.says("sat")
+			c.expect("sat")
 			c.signal(syscall.SIGKILL)
 		}
 		for _, c := range children {
@@ -258,13 +261,13 @@ func TestKilledProcessesNeverExceedTheSlots(t *testing.T) {
 		}
 		l := p.process(t, "l")
 		for range slots {
-			defer giveBack(t, take(t, l, "seats", permit(slots)))
+			defer mustUnlock(t, mustLock(t, l, "seats", permit(slots)))
 		}
 	})
 }
 
-// sit takes a permit and a seat, again and again. A seat is a file that is locked while somebody has it.
-func sit(locks *redlatch.Locker, p part) error {
+// sit repeatedly acquires a permit and locks one of the seat files.
+func sit(locks *redlatch.Locker, p childTask) error {
 	var seats []*os.File
 	for i := range p.Slots {
 		f, err := os.OpenFile(filepath.Join(p.Seats, fmt.Sprint(i)), os.O_CREATE|os.O_RDWR, 0o600)

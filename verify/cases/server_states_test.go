@@ -22,29 +22,29 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// stateTrouble is a server that answers, and says no: how it gets there and back.
-type stateTrouble struct {
+// An errorState is a state in which a server rejects requests.
+type errorState struct {
 	code   string
 	args   []string
 	enter  func(t *testing.T, server *servertest.RedisServer)
 	leave  func(t *testing.T, server *servertest.RedisServer)
-	writes bool // renewals and releases go through all the same
+	writes bool // renewals and releases still succeed
 }
 
-func stateSetting(name, on, off string) (enter, leave func(t *testing.T, server *servertest.RedisServer)) {
+func configToggle(name, on, off string) (enter, leave func(t *testing.T, server *servertest.RedisServer)) {
 	set := func(value string) func(*testing.T, *servertest.RedisServer) {
-		return func(t *testing.T, server *servertest.RedisServer) { stateDo(t, server, "CONFIG", "SET", name, value) }
+		return func(t *testing.T, server *servertest.RedisServer) { redisDo(t, server, "CONFIG", "SET", name, value) }
 	}
 	return set(on), set(off)
 }
 
-func stateTroubles() map[string]stateTrouble {
-	replica := func(t *testing.T, server *servertest.RedisServer) { stateDo(t, server, "REPLICAOF", "127.0.0.1", "1") }
-	master := func(t *testing.T, server *servertest.RedisServer) { stateDo(t, server, "REPLICAOF", "NO", "ONE") }
-	fewOn, fewOff := stateSetting("min-replicas-to-write", "1", "0")
-	fullOn, fullOff := stateSetting("maxmemory", "1kb", "0")
-	staleOff, staleOn := stateSetting("replica-serve-stale-data", "no", "yes")
-	return map[string]stateTrouble{
+func errorStates() map[string]errorState {
+	replica := func(t *testing.T, server *servertest.RedisServer) { redisDo(t, server, "REPLICAOF", "127.0.0.1", "1") }
+	master := func(t *testing.T, server *servertest.RedisServer) { redisDo(t, server, "REPLICAOF", "NO", "ONE") }
+	fewOn, fewOff := configToggle("min-replicas-to-write", "1", "0")
+	fullOn, fullOff := configToggle("maxmemory", "1kb", "0")
+	staleOff, staleOn := configToggle("replica-serve-stale-data", "no", "yes")
+	return map[string]errorState{
 		"READONLY":   {code: "READONLY", enter: replica, leave: master},
 		"NOREPLICAS": {code: "NOREPLICAS", enter: fewOn, leave: fewOff},
 		"OOM":        {code: "OOM", enter: fullOn, leave: fullOff, writes: true},
@@ -56,81 +56,80 @@ func stateTroubles() map[string]stateTrouble {
 		"MISCONF": {
 			code: "MISCONF", args: []string{"--save", "3600 1"},
 			enter: func(t *testing.T, server *servertest.RedisServer) {
-				dump := filepath.Join(server.Dir(), "dump.rdb") // a directory that is not empty: no file can be renamed to it
+				dump := filepath.Join(server.Dir(), "dump.rdb") // a non-empty directory makes the rename fail
 				if err := errors.Join(os.Mkdir(dump, 0o700), os.WriteFile(filepath.Join(dump, "x"), nil, 0o600)); err != nil {
 					t.Fatal(err)
 				}
-				stateDo(t, server, "BGSAVE")
-				servertest.Eventually(t, stateSoon, "the save to fail", func() bool {
+				redisDo(t, server, "BGSAVE")
+				servertest.Eventually(t, testTimeout, "the save to fail", func() bool {
 					return server.Info("persistence")["rdb_last_bgsave_status"] == "err"
 				})
 			},
-			leave: func(t *testing.T, server *servertest.RedisServer) { stateDo(t, server, "CONFIG", "SET", "save", "") },
+			leave: func(t *testing.T, server *servertest.RedisServer) { redisDo(t, server, "CONFIG", "SET", "save", "") },
 		},
 		"BUSY": {
 			code: "BUSY", args: []string{"--busy-reply-threshold", "50"},
 			enter: func(t *testing.T, server *servertest.RedisServer) {
 				go func() { _, _ = server.Do("EVAL", "while true do end", "0") }()
-				servertest.Eventually(t, stateSoon, "the server to be busy", func() bool {
+				servertest.Eventually(t, testTimeout, "the server to be busy", func() bool {
 					_, err := server.Do("GET", "x")
 					return err != nil && strings.HasPrefix(err.Error(), "BUSY")
 				})
 			},
-			leave: func(t *testing.T, server *servertest.RedisServer) { stateDo(t, server, "SCRIPT", "KILL") },
+			leave: func(t *testing.T, server *servertest.RedisServer) { redisDo(t, server, "SCRIPT", "KILL") },
 		},
 	}
 }
 
-// In each of these states: a new lock is refused as unavailable, with the server's own
-// word, and never as held; a hold lives on and is renewed when the state is over; one
-// whose trust ends before is lost, and says by what; a release says that the name stays
-// locked; and nothing is left of what was refused.
+// In each state, acquisitions and releases fail as unavailable, with the server's error code. A
+// hold survives if the state ends before its lease does, and otherwise reports the cause. Rejected
+// requests leave nothing behind.
 func TestSRV01AServerThatRefusesIsUnavailable(t *testing.T) {
 	t.Parallel()
-	for name, trouble := range stateTroubles() {
+	for name, state := range errorStates() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			server := stateServer(t, trouble.args...)
-			l := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, redisstore.Options{}), redlatch.Config{})
-			other := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, redisstore.Options{}), redlatch.Config{})
-			short := stateTake(t, l, "short", redlatch.Options{TTL: kept})
-			lasting := stateTake(t, l, "lasting", redlatch.Options{TTL: long})
-			given := stateTake(t, l, "given", redlatch.Options{TTL: long})
+			server := startRedis(t, state.args...)
+			l := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, redisstore.Options{}), redlatch.Config{})
+			other := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, redisstore.Options{}), redlatch.Config{})
+			short := mustLock(t, l, "short", redlatch.Options{TTL: renewedTTL})
+			lasting := mustLock(t, l, "lasting", redlatch.Options{TTL: long})
+			given := mustLock(t, l, "given", redlatch.Options{TTL: long})
 
-			trouble.enter(t, server)
+			state.enter(t, server)
 			_, err := other.TryLock(t.Context(), "free", redlatch.Options{})
-			stateIs(t, err, redlatch.ErrUnavailable, trouble.code)
+			checkError(t, err, redlatch.ErrUnavailable, state.code)
 			_, err = other.Lock(t.Context(), "free", redlatch.Options{})
-			stateIs(t, err, redlatch.ErrUnavailable, trouble.code)
+			checkError(t, err, redlatch.ErrUnavailable, state.code)
 			if _, err = other.TryLock(t.Context(), "lasting", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {
-				stateIs(t, err, redlatch.ErrUnavailable, trouble.code)
+				checkError(t, err, redlatch.ErrUnavailable, state.code)
 			}
-			if trouble.writes {
+			if state.writes {
 				for _, held := range []*redlatch.Held{lasting, short} {
 					if err := client.Renew(t.Context(), held, 0); err != nil {
 						t.Error(err)
 					}
 				}
-				stateUnlock(t, given)
-				stateUnlock(t, short)
+				mustUnlock(t, given)
+				mustUnlock(t, short)
 			} else {
 				for _, held := range []*redlatch.Held{short, lasting} {
-					err := saying(trouble.code, func() error { return held.Renew(t.Context(), 0) })
-					stateIs(t, err, redlatch.ErrUnavailable, trouble.code)
+					err := untilErrorContains(state.code, func() error { return held.Renew(t.Context(), 0) })
+					checkError(t, err, redlatch.ErrUnavailable, state.code)
 				}
-				stateIs(t, saying(trouble.code, given.Unlock), redlatch.ErrUnavailable, trouble.code)
-				lost := stateLost(t, short)
-				if lost.Loss.Why != lease.Unreachable || !strings.Contains(lost.Error(), trouble.code) && !errors.Is(lost, context.DeadlineExceeded) { // the last try may get no answer
+				checkError(t, untilErrorContains(state.code, given.Unlock), redlatch.ErrUnavailable, state.code)
+				lost := awaitLostError(t, short)
+				if lost.Loss.Why != lease.Unreachable || !strings.Contains(lost.Error(), state.code) && !errors.Is(lost, context.DeadlineExceeded) { // the last attempt may time out
 					t.Errorf("lost: %v", lost)
 				}
 			}
 			if !lasting.Valid() {
-				t.Fatalf("lost before its time: %v", context.Cause(lasting.Context()))
+				t.Fatalf("lost early: %v", context.Cause(lasting.Context()))
 			}
-			trouble.leave(t, server)
-			servertest.Eventually(t, stateSoon, "a renewal when the server is back", func() bool { return lasting.Renew(t.Context(), 0) == nil })
-			stateUnlock(t, lasting)
-			servertest.Eventually(t, stateSoon, "what was refused or released to be gone", func() bool {
+			state.leave(t, server)
+			servertest.Eventually(t, testTimeout, "a renewal when the server is back", func() bool { return lasting.Renew(t.Context(), 0) == nil })
+			mustUnlock(t, lasting)
+			servertest.Eventually(t, testTimeout, "rejected and released claims to be removed", func() bool {
 				for _, name := range []string{"free", "given", "short", "lasting"} {
 					q, err := other.Inspect(t.Context(), name)
 					if err != nil || len(q.Claims) > 0 {
@@ -145,197 +144,196 @@ func TestSRV01AServerThatRefusesIsUnavailable(t *testing.T) {
 
 func TestSRV01ARefusedReleaseSaysThatTheNameStaysLocked(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	l := stateProcess(t, server)
-	held := stateTake(t, l, "n", redlatch.Options{TTL: time.Minute})
-	stateDo(t, server, "CONFIG", "SET", "min-replicas-to-write", "1")
-	stateIs(t, held.Unlock(), redlatch.ErrUnavailable, "it stays locked for up to")
-	if v := stateDo(t, server, "GET", "lock:n"); v != held.Token() {
+	server := startRedis(t)
+	l := defaultLocker(t, server)
+	held := mustLock(t, l, "n", redlatch.Options{TTL: time.Minute})
+	redisDo(t, server, "CONFIG", "SET", "min-replicas-to-write", "1")
+	checkError(t, held.Unlock(), redlatch.ErrUnavailable, "it stays locked for up to")
+	if v := redisDo(t, server, "GET", "lock:n"); v != held.Token() {
 		t.Errorf("the key has %v", v)
 	}
-	stateDo(t, server, "CONFIG", "SET", "min-replicas-to-write", "0")
-	stateUnlock(t, held)
+	redisDo(t, server, "CONFIG", "SET", "min-replicas-to-write", "0")
+	mustUnlock(t, held)
 }
 
-// A server that reads its file answers LOADING. Whoever waits goes on waiting; what was
-// held is still held afterwards, because it was in the file.
+// A server replies LOADING while it reads its snapshot. Waiters keep waiting, and holds in the
+// snapshot survive.
 func TestSRV01ALoadingServerIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{WhileLoading: true})
-	s := stateStore(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, redisstore.Options{})
-	l := stateLocker(t, s, redlatch.Config{})
-	patient := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{}), redlatch.Config{OnUnavailable: redlatch.Wait})
-	held := stateTake(t, l, "n", redlatch.Options{TTL: time.Minute})
-	stateDo(t, server, "EVAL", "for i = 1, 2000 do redis.call('SET', 'k' .. i, string.rep('x', 100), 'PX', 600000) end", "0")
-	stateDo(t, server, "SAVE")
+	s := newRedisStore(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, redisstore.Options{})
+	l := locker(t, s, redlatch.Config{})
+	retrying := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{}), redlatch.Config{OnUnavailable: redlatch.Wait})
+	held := mustLock(t, l, "n", redlatch.Options{TTL: time.Minute})
+	redisDo(t, server, "EVAL", "for i = 1, 2000 do redis.call('SET', 'k' .. i, string.rep('x', 100), 'PX', 600000) end", "0")
+	redisDo(t, server, "SAVE")
 	server.Restart("--key-load-delay", "20000", "--loading-process-events-interval-bytes", "1024") // 20 ms a key: it would take 40 s
 	if _, err := server.Do("GET", "x"); err == nil || !strings.HasPrefix(err.Error(), "LOADING") {
 		t.Fatalf("it is not loading: %v", err)
 	}
 	_, err := l.TryLock(t.Context(), "free", redlatch.Options{})
-	stateIs(t, err, redlatch.ErrUnavailable, "")
-	next := stateAsk(t.Context(), patient, "free", redlatch.Options{})
-	stateDo(t, server, "CONFIG", "SET", "key-load-delay", "0")
-	stateUnlock(t, stateWait(t, next))
+	checkError(t, err, redlatch.ErrUnavailable, "")
+	next := lockAsync(t.Context(), retrying, "free", redlatch.Options{})
+	redisDo(t, server, "CONFIG", "SET", "key-load-delay", "0")
+	mustUnlock(t, awaitLock(t, next))
 	if err := client.Renew(t.Context(), held, 0); err != nil {
 		t.Error(err)
 	}
-	stateUnlock(t, held)
+	mustUnlock(t, held)
 }
 
-// A key of another kind under a lock's name: taken for what it is by whoever asks, renews
-// or releases, and left alone.
+// A key of another type under a lock's name is reported by acquire, renew and release, and is not
+// modified.
 func TestSRV01AnotherKindOfKeyIsAConflict(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	l := stateProcess(t, server)
-	held, fine := stateTake(t, l, "n", redlatch.Options{TTL: kept}), stateTake(t, l, "fine", redlatch.Options{TTL: kept})
-	stateDo(t, server, "RPUSH", "other", "theirs")
-	stateDo(t, server, "RENAME", "other", "lock:n") // in one step: a renewal must not find the name free
+	server := startRedis(t)
+	l := defaultLocker(t, server)
+	held, fine := mustLock(t, l, "n", redlatch.Options{TTL: renewedTTL}), mustLock(t, l, "fine", redlatch.Options{TTL: renewedTTL})
+	redisDo(t, server, "RPUSH", "other", "theirs")
+	redisDo(t, server, "RENAME", "other", "lock:n") // in one step: a renewal must not find the name free
 	for _, err := range []error{
 		func() error { _, err := l.TryLock(t.Context(), "n", redlatch.Options{}); return err }(),
 		func() error { _, err := l.Lock(t.Context(), "n", redlatch.Options{}); return err }(),
 		func() error { _, err := l.Inspect(t.Context(), "n"); return err }(),
 	} {
-		stateIs(t, err, redlatch.ErrConflict, "another lock format")
+		checkError(t, err, redlatch.ErrConflict, "another lock format")
 	}
-	if lost := stateLost(t, held); !strings.Contains(lost.Error(), "another program") {
+	if lost := awaitLostError(t, held); !strings.Contains(lost.Error(), "another program") {
 		t.Errorf("lost: %v", lost)
 	}
 	if err := held.Unlock(); err == nil {
-		t.Error("a release of what is another's succeeds")
+		t.Error("Unlock of a foreign key succeeded")
 	}
-	if n := stateDo(t, server, "LLEN", "lock:n"); n != int64(1) {
-		t.Errorf("their list has %v entries", n)
+	if n := redisDo(t, server, "LLEN", "lock:n"); n != int64(1) {
+		t.Errorf("the foreign list has %v entries", n)
 	}
 	if !fine.Valid() {
 		t.Errorf("another lock was lost with it: %v", context.Cause(fine.Context()))
 	}
-	stateUnlock(t, fine)
+	mustUnlock(t, fine)
 }
 
 func TestSRV02AnEvictedHoldIsLostAtItsNextRenewal(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	l := stateProcess(t, server)
-	held := stateTake(t, l, "n", redlatch.Options{TTL: kept})
-	blind := stateTake(t, l, "blind", redlatch.Options{TTL: long, NoRenew: true})
-	stateDo(t, server, "CONFIG", "SET", "maxmemory-policy", "allkeys-random")
-	stateDo(t, server, "CONFIG", "SET", "maxmemory", "1mb")
-	servertest.Eventually(t, stateSoon, "the locks to be evicted", func() bool {
+	server := startRedis(t)
+	l := defaultLocker(t, server)
+	held := mustLock(t, l, "n", redlatch.Options{TTL: renewedTTL})
+	blind := mustLock(t, l, "blind", redlatch.Options{TTL: long, NoRenew: true})
+	redisDo(t, server, "CONFIG", "SET", "maxmemory-policy", "allkeys-random")
+	redisDo(t, server, "CONFIG", "SET", "maxmemory", "1mb")
+	servertest.Eventually(t, testTimeout, "the locks to be evicted", func() bool {
 		_, _ = server.Do("EVAL", "for i = 1, 50 do redis.pcall('SET', 'k' .. math.random(1e9), string.rep('x', 20000)) end", "0")
 		n, err := server.Do("EXISTS", "lock:n", "lock:blind")
 		return err == nil && n == int64(0)
 	})
-	lost := stateLost(t, held)
+	lost := awaitLostError(t, held)
 	if lost.Loss.Why != lease.Vanished || !strings.Contains(lost.Error(), "evicted") {
 		t.Errorf("lost: %v", lost)
 	}
-	stateDo(t, server, "CONFIG", "SET", "maxmemory", "0")
-	stateIs(t, client.Renew(t.Context(), blind, 0), redlatch.ErrLost, "evicted")
+	redisDo(t, server, "CONFIG", "SET", "maxmemory", "0")
+	checkError(t, client.Renew(t.Context(), blind, 0), redlatch.ErrLost, "evicted")
 }
 
-// Nothing that a renewal or a release does needs memory; a lock does.
+// Only acquisitions need memory; renewals and releases do not.
 func TestSRV03FullMemoryRefusesNewLocksOnly(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	l, other := stateProcess(t, server), stateProcess(t, server)
-	play := func() error {
-		stateDo(t, server, "CONFIG", "SET", "maxmemory", "0")
-		held := stateTake(t, l, "n", redlatch.Options{})
-		next := stateAsk(t.Context(), other, "n", redlatch.Options{})
-		stateQueued(t, l, "n", 2)
-		stateDo(t, server, "CONFIG", "SET", "maxmemory", "1kb")
+	server := startRedis(t)
+	l, other := defaultLocker(t, server), defaultLocker(t, server)
+	run := func() error {
+		redisDo(t, server, "CONFIG", "SET", "maxmemory", "0")
+		held := mustLock(t, l, "n", redlatch.Options{})
+		next := lockAsync(t.Context(), other, "n", redlatch.Options{})
+		awaitClaims(t, l, "n", 2)
+		redisDo(t, server, "CONFIG", "SET", "maxmemory", "1kb")
 		_, err := l.TryLock(t.Context(), "free", redlatch.Options{})
-		stateIs(t, err, redlatch.ErrUnavailable, "OOM")
+		checkError(t, err, redlatch.ErrUnavailable, "OOM")
 		if err := client.Renew(t.Context(), held, 0); err != nil {
 			t.Error(err)
 		}
-		stateUnlock(t, held)
-		got := within(t, next, "the next one's turn")
+		mustUnlock(t, held)
+		got := within(t, next, "the next grant")
 		if got.err != nil {
 			return got.err
 		}
 		if err := client.Renew(t.Context(), got.held, 0); err != nil && !client.Outslept(err) {
 			t.Error(err)
 		}
-		stateUnlock(t, got.held)
+		mustUnlock(t, got.held)
 		return nil
 	}
-	err := play()
-	if errors.Is(err, redlatch.ErrUnavailable) { // the turn was over when the server went on, and to ask for another one takes memory
-		err = play()
+	err := run()
+	if errors.Is(err, redlatch.ErrUnavailable) { // the grant expired during a stall, and rejoining needs memory
+		err = run()
 	}
 	if err != nil {
 		t.Error(err)
 	}
-	if v := stateDo(t, server, "GET", "lock:n"); v != nil {
+	if v := redisDo(t, server, "GET", "lock:n"); v != nil {
 		t.Errorf("released, and the key has %v", v)
 	}
 }
 
 func TestSRV04AServerThatTakesNoMoreClientsIsUnavailable(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
-	operate := stateOperator(t, server)
-	l := stateProcess(t, server)
-	held := stateTake(t, l, "n", redlatch.Options{TTL: long})
+	server := startRedis(t)
+	operate := adminConn(t, server)
+	l := defaultLocker(t, server)
+	held := mustLock(t, l, "n", redlatch.Options{TTL: long})
 	operate("CONFIG", "SET", "maxclients", "2") // the operator's and the holder's
-	late := stateProcess(t, server)
+	late := defaultLocker(t, server)
 	_, err := late.TryLock(t.Context(), "free", redlatch.Options{})
-	stateIs(t, err, redlatch.ErrUnavailable, "")
+	checkError(t, err, redlatch.ErrUnavailable, "")
 	if err := client.Renew(t.Context(), held, 0); err != nil {
-		t.Errorf("the holder's own connection is there: %v", err)
+		t.Errorf("renewal on an existing connection: %v", err)
 	}
-	// A waiter that is refused does not come back without a pause.
-	patient := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{}), redlatch.Config{OnUnavailable: redlatch.Wait})
+	// A rejected waiter backs off.
+	retrying := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{}), redlatch.Config{OnUnavailable: redlatch.Wait})
 	refused := 0
 	var counted time.Time
-	for began := time.Now(); refused == 0 && time.Since(began) < patience; { // a busy machine may not get to it in a second
+	for began := time.Now(); refused == 0 && time.Since(began) < testTimeout; { // a busy machine may not connect within a second
 		operate("CONFIG", "SET", "maxclients", "2")
 		counted = time.Now()
 		operate("CONFIG", "RESETSTAT")
-		_, err := patient.Lock(t.Context(), "free", redlatch.Options{MaxWait: time.Second})
-		stateIs(t, err, redlatch.ErrUnavailable, "")
+		_, err := retrying.Lock(t.Context(), "free", redlatch.Options{MaxWait: time.Second})
+		checkError(t, err, redlatch.ErrUnavailable, "")
 		operate("CONFIG", "SET", "maxclients", "1000")
 		refused, _ = strconv.Atoi(server.Info("stats")["rejected_connections"])
 	}
-	if took := time.Since(counted); refused == 0 || float64(refused) > 100*took.Seconds() { // a second, or longer where the machine stood still
+	if took := time.Since(counted); refused == 0 || float64(refused) > 100*took.Seconds() { // a second, unless the machine stalled
 		t.Errorf("%d connections were refused in %v", refused, took)
 	}
-	stateUnlock(t, held)
+	mustUnlock(t, held)
 }
 
-// However many wait: one connection for commands at a time, one for the messages, one for
-// renewals, and those that the program's own pool has had to open for a burst.
+// The number of connections does not depend on the number of waiters.
 func TestSRV04WaitersCostNoConnections(t *testing.T) {
 	t.Parallel()
-	server := stateServer(t)
+	server := startRedis(t)
 	const processes, waiters, pool = 5, 30, 1
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	holder := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr(), PoolSize: pool, ClientName: "holder"}, redisstore.Options{}), redlatch.Config{})
-	held := stateTake(t, holder, "n", redlatch.Options{TTL: time.Minute})
+	holder := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr(), PoolSize: pool, ClientName: "holder"}, redisstore.Options{}), redlatch.Config{})
+	held := mustLock(t, holder, "n", redlatch.Options{TTL: time.Minute})
 	for p := range processes {
-		l := stateLocker(t, stateStore(t, &redis.Options{Addr: server.Addr(), PoolSize: pool, ClientName: fmt.Sprint("waiter", p)}, redisstore.Options{}), redlatch.Config{
+		l := locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr(), PoolSize: pool, ClientName: fmt.Sprint("waiter", p)}, redisstore.Options{}), redlatch.Config{
 			MaxWaiters:    manyWaiters,
-			OnUnavailable: redlatch.Wait, // many that ask through one connection may wait long for their turn
+			OnUnavailable: redlatch.Wait, // calls may time out while they queue for the single connection
 		})
-		own := stateTake(t, l, fmt.Sprint("own", p), redlatch.Options{})
+		own := mustLock(t, l, fmt.Sprint("own", p), redlatch.Options{})
 		if err := client.Renew(t.Context(), own, 0); err != nil {
 			t.Error(err)
 		}
 		for range waiters {
-			stateAsk(ctx, l, "n", redlatch.Options{})
+			lockAsync(ctx, l, "n", redlatch.Options{})
 		}
 	}
-	stateQueued(t, holder, "n", 1+processes*waiters)
+	awaitClaims(t, holder, "n", 1+processes*waiters)
 	for _, name := range append([]string{"holder"}, "waiter0", "waiter1", "waiter2", "waiter3", "waiter4") {
-		servertest.Eventually(t, stateSoon, name+" to have four connections at most", func() bool {
-			n := strings.Count(stateDo(t, server, "CLIENT", "LIST").(string), "name="+name+" ")
-			return n > 0 && n <= pool+3 // for messages, for renewals, and one that many calls share
+		servertest.Eventually(t, testTimeout, name+" to have four connections at most", func() bool {
+			n := strings.Count(redisDo(t, server, "CLIENT", "LIST").(string), "name="+name+" ")
+			return n > 0 && n <= pool+3 // one each for notifications, renewals and batches
 		})
 	}
 	cancel()
-	stateUnlock(t, held)
+	mustUnlock(t, held)
 }

@@ -17,8 +17,7 @@ var (
 	cased = regexp.MustCompile(`^Test[A-Z]+\d\d`)
 )
 
-// collected are the cases of our collection, by section. It skips numbers; sections of what
-// is not built yet are missing.
+// collected lists the case numbers by section. The numbering has gaps.
 const collected = `TTL 01 02 04 05 07 08 09 11 12 14 15
 WD 01 02 03 04 06 07 09 10 12 13 15 16
 WK 01 02 03 05 06 08 09 11 12 14 15 17 18 20
@@ -54,15 +53,15 @@ func TestTheTableNamesTestsThatExist(t *testing.T) {
 	for _, section := range strings.Split(string(text), "\n## ") {
 		title, _, _ := strings.Cut(section, "\n")
 		for _, r := range row.FindAllStringSubmatch(section, -1) {
-			id, says := r[1]+"-"+r[2], r[3]
+			id, cell := r[1]+"-"+r[2], r[3]
 			if rows[id] {
-				t.Errorf("%s stands there twice", id)
+				t.Errorf("%s is listed twice", id)
 			}
 			rows[id] = true
-			if strings.TrimSpace(says) == "" {
+			if strings.TrimSpace(cell) == "" {
 				t.Errorf("%s has neither a test nor a reason", id)
 			}
-			for _, n := range named.FindAllStringSubmatch(says, -1) {
+			for _, n := range named.FindAllStringSubmatch(cell, -1) {
 				dir, name := n[1], n[2]
 				if dir != "" {
 					if tests(t, filepath.Join("..", "..", dir))[name] == "" {
@@ -75,7 +74,7 @@ func TestTheTableNamesTestsThatExist(t *testing.T) {
 				case here[name] == "":
 					t.Errorf("%s names %s, which does not exist", id, name)
 				case cased.MatchString(name) && !strings.Contains(name, r[1]+r[2]):
-					t.Errorf("%s names %s, whose case is another one", id, name)
+					t.Errorf("%s names %s, which belongs to another case", id, name)
 				case !strings.Contains(section, "("+here[name]+")"):
 					t.Errorf("%s names %s of %s, a file that %q does not name", id, name, here[name], title)
 				}
@@ -84,7 +83,7 @@ func TestTheTableNamesTestsThatExist(t *testing.T) {
 	}
 	for name := range here {
 		if cased.MatchString(name) && !listed[name] {
-			t.Errorf("%s plays a case and is not in the table", name)
+			t.Errorf("%s has a case number but is not in the table", name)
 		}
 	}
 	for _, section := range strings.Split(collected, "\n") {
@@ -97,10 +96,10 @@ func TestTheTableNamesTestsThatExist(t *testing.T) {
 	}
 }
 
-// parsed is what tests has read.
+// parsed caches the results of tests.
 var parsed = make(map[string]map[string]string)
 
-// tests are the tests in a directory, each with its file.
+// tests maps the names of the tests in dir to their files.
 func tests(t *testing.T, dir string) map[string]string {
 	t.Helper()
 	if names := parsed[dir]; names != nil {
@@ -126,7 +125,7 @@ func tests(t *testing.T, dir string) map[string]string {
 	return names
 }
 
-// docs/guarantees.md names a test in each row, and none that is not there.
+// Every row of docs/guarantees.md cites at least one test, and every cited test exists.
 func TestTheGuaranteesNameTestsThatExist(t *testing.T) {
 	text, err := os.ReadFile("../../docs/guarantees.md")
 	if err != nil {
@@ -149,6 +148,6 @@ func TestTheGuaranteesNameTestsThatExist(t *testing.T) {
 		}
 	}
 	if rows < 30 {
-		t.Errorf("only %d rows were understood", rows)
+		t.Errorf("parsed only %d rows", rows)
 	}
 }

@@ -23,7 +23,7 @@ func TestTK01TheTokenIsTheSameForEveryProtocol(t *testing.T) {
 			name := fmt.Sprint("tk01-", protocol)
 			store := redisAt(t, &redis.Options{Addr: p.server.Addr(), Protocol: protocol})
 			l := locker(t, store, redlatch.Config{Owner: redlatch.Owner{Name: "é\x00\xff\r\n\"'"}, OnUnavailable: redlatch.Wait})
-			held := take(t, l, name, redlatch.Options{TTL: long})
+			held := mustLock(t, l, name, redlatch.Options{TTL: long})
 			if v := p.value(t, name); v != held.Token() {
 				t.Errorf("the key has %q, the holder %q", v, held.Token())
 			}
@@ -34,10 +34,10 @@ func TestTK01TheTokenIsTheSameForEveryProtocol(t *testing.T) {
 			if err := client.Renew(t.Context(), held, 0); err != nil {
 				t.Errorf("renew: %v", err)
 			}
-			// A wait, a hand-over and its message go the same way.
-			got := lined(t, l, name, 1, redlatch.Options{TTL: long}, nil)
-			giveBack(t, held)
-			ends(t, patience, "the waiter", got)
+			// Waiting and handoff also work with both protocols.
+			got := startWaiter(t, l, name, 1, redlatch.Options{TTL: long}, nil)
+			mustUnlock(t, held)
+			awaitDone(t, testTimeout, "the waiter", got)
 			free(t, l, name)
 		})
 	}
@@ -47,7 +47,7 @@ func TestTK01MalformedTokensAreRefused(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := p.process(t, "a")
-	held := take(t, l, "tk01", redlatch.Options{TTL: long})
+	held := mustLock(t, l, "tk01", redlatch.Options{TTL: long})
 	good := held.Token()
 	odd := []string{
 		"", "x", "\x00", "\xff", good + "\x00", good + "\r\n", good + "\xff", " " + good, good + " ", `"` + good + `"`,
@@ -62,7 +62,7 @@ func TestTK01MalformedTokensAreRefused(t *testing.T) {
 	if sent := m.seen("tk01-odd"); len(sent) > 0 {
 		t.Errorf("sent: %.200q", sent)
 	}
-	giveBack(t, held)
+	mustUnlock(t, held)
 }
 
 func TestTK02AForeignValueIsAnotherHolder(t *testing.T) {
@@ -84,7 +84,7 @@ func TestTK02AForeignValueIsAnotherHolder(t *testing.T) {
 			}
 		}
 		if len(value) > 8 && strings.Contains(err.Error(), value) {
-			t.Errorf("the message has the whole of a token that is not ours: %v", err)
+			t.Errorf("the message contains the entire foreign token: %v", err)
 		}
 		_, err = l.Lock(t.Context(), name, redlatch.Options{MaxAttempts: 1})
 		mustBe(t, err, redlatch.ErrHeld)
@@ -98,27 +98,27 @@ func TestTK02AForeignValueIsAnotherHolder(t *testing.T) {
 		if v, exists := p.value(t, name), p.do(t, "EXISTS", "lock:"+name); v != value || exists != int64(1) {
 			t.Errorf("%.80q is %.80q now", value, v)
 		}
-		// It is free when they say so.
+		// The lock is free once the other client deletes its key.
 		p.do(t, "DEL", "lock:"+name)
-		giveBack(t, take(t, l, name, redlatch.Options{}))
+		mustUnlock(t, mustLock(t, l, name, redlatch.Options{}))
 	}
 }
 
-// drawn is how many IDs each process draws.
-const drawn = 1000 * rounds
+// idsPerChild is the number of IDs that each child generates.
+const idsPerChild = 1000 * rounds
 
 func TestTK04ProcessesDrawDifferentIDs(t *testing.T) {
 	t.Parallel()
-	seen := make(map[string]int, 4*drawn)
+	seen := make(map[string]int, 4*idsPerChild)
 	var children []*child
 	for range 4 {
-		children = append(children, start(t, part{Do: "draw"}))
+		children = append(children, start(t, childTask{Do: "draw"}))
 	}
 	for i, c := range children {
-		for range drawn {
-			id := c.says("")
+		for range idsPerChild {
+			id := c.expect("")
 			if other, ok := seen[id]; ok || len(id) != 22 {
-				t.Fatalf("processes %d and %d have both drawn %q", other, i, id)
+				t.Fatalf("processes %d and %d both generated %q", other, i, id)
 			}
 			seen[id] = i
 		}
@@ -126,23 +126,23 @@ func TestTK04ProcessesDrawDifferentIDs(t *testing.T) {
 }
 
 func TestTK05EqualOwnersAreDifferentHolders(t *testing.T) {
-	everywhere(t, func(t *testing.T, p place) {
+	forEachStore(t, func(t *testing.T, p backend) {
 		same := redlatch.Config{Owner: redlatch.Owner{Name: "x", Host: "h", PID: 1, Command: "c"}, OnUnavailable: redlatch.Wait}
 		a, b := locker(t, p.store(t), same), locker(t, p.store(t), same)
-		held := take(t, a, "tk05", redlatch.Options{TTL: long})
+		held := mustLock(t, a, "tk05", redlatch.Options{TTL: long})
 		for _, l := range []*redlatch.Locker{a, b} {
 			_, err := l.TryLock(t.Context(), "tk05", redlatch.Options{})
 			mustBe(t, err, redlatch.ErrHeld)
 		}
-		giveBack(t, held)
-		again := take(t, a, "tk05", redlatch.Options{TTL: long})
+		mustUnlock(t, held)
+		again := mustLock(t, a, "tk05", redlatch.Options{TTL: long})
 		if again.Token() == held.Token() || claimID(again) == claimID(held) {
-			t.Error("two holds have one token")
+			t.Error("two holds have the same token")
 		}
 		mustBe(t, held.Unlock(), redlatch.ErrNotHeld)
 		if !again.Valid() {
-			t.Error("the old hold's release was taken for the new one's")
+			t.Error("releasing the old hold ended the new one")
 		}
-		giveBack(t, again)
+		mustUnlock(t, again)
 	})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
-// However many want one lock of files, each gets it in the end.
+// Every waiter eventually acquires a heavily contended file lock.
 func TestACrowdAtOneName(t *testing.T) {
 	for _, n := range []int{800, 2000} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
@@ -38,7 +38,8 @@ func TestACrowdAtOneName(t *testing.T) {
 	}
 }
 
-// A process that holds many files renews them all, also beside other work. In memory: see docs/stores.md for what a disk costs.
+// A process renews all of its many file locks in time. The files are in memory; see docs/stores.md
+// for the cost of a disk.
 func TestTenThousandHoldsOfFiles(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "redlatch-holds-")
 	if err != nil {
