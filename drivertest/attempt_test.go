@@ -7,7 +7,7 @@ import (
 )
 
 // A failure during a stall is reported only on the last attempt.
-func TestASubjectIsPlayedAgainWhenTheMachineStoodStill(t *testing.T) {
+func TestRetryAfterStall(t *testing.T) {
 	for _, test := range []struct {
 		what     string
 		took     time.Duration // duration of a call

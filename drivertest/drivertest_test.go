@@ -299,7 +299,7 @@ func (s *fakeStore) Features() driver.Features { return memstore.New().Features(
 
 func (s *fakeStore) Close() error { return nil }
 
-func TestARightStorePasses(t *testing.T) {
+func TestCorrectStorePasses(t *testing.T) {
 	const seed = 7
 	mem := new(memstore.Store)
 	for name, open := range map[string]func() driver.Store{
@@ -316,7 +316,7 @@ func opener(s driver.Store) func() driver.Store { return func() driver.Store { r
 
 // Each store has one defect that occurs in some lock library. The test cases in the named file must
 // detect it.
-func TestABrokenStoreIsFound(t *testing.T) {
+func TestDefectiveStoreFails(t *testing.T) {
 	unnoticed := make(map[turn]bool) // tickets that were last reported as waiting
 	tests := []struct {
 		store string

@@ -11,7 +11,7 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-func TestFaultyDoesWhatItSays(t *testing.T) {
+func TestFaultyInjectsFaults(t *testing.T) {
 	tests := []struct {
 		what    string
 		faults  Faults

@@ -37,14 +37,14 @@ func TestFeaturesAreComparedWithTheTable(t *testing.T) {
 	}
 }
 
-func TestTheTableIsSorted(t *testing.T) {
+func TestFeatureTableIsSorted(t *testing.T) {
 	if lines := slices.Collect(strings.Lines(table)); !slices.IsSorted(lines) {
 		t.Error("testdata/features.golden is not sorted")
 	}
 }
 
 // For a missing feature, the suite tests that the store rejects it.
-func TestSubjectsFollowTheFeatures(t *testing.T) {
+func TestFeaturesSelectTestCases(t *testing.T) {
 	title := func(f driver.Features) string {
 		var all []string
 		for _, s := range testCases(f) {

@@ -57,7 +57,7 @@ func TestCases(t *testing.T) {
 
 // The server is unresponsive for longer than the TTL, so the holder must detect the loss by its own
 // clock.
-func TestAHolderThatIsCutOff(t *testing.T) {
+func TestHolderDetectsUnresponsiveServer(t *testing.T) {
 	t.Parallel()
 	server := servertest.Etcd(t, servertest.EtcdConfig{})
 	locks, err := redlatch.New(newStore(t, newClient(t, server.Addrs()...)), redlatch.Config{OnUnavailable: redlatch.Wait})

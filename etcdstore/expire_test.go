@@ -64,7 +64,7 @@ func TestGracePeriodCountsFromLastRenewal(t *testing.T) {
 	}
 }
 
-func TestAbandonedHoldsAreForgotten(t *testing.T) {
+func TestAbandonedHoldsAreDropped(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, newClient(t, startEtcd(t).Addrs()...))
 	defer s.Notify(func(driver.Notice) {})()

@@ -10,7 +10,7 @@ import (
 )
 
 // The server may observe a deadline before the client does.
-func TestACallThatTheServerEndsFirst(t *testing.T) {
+func TestServerSideContextErrors(t *testing.T) {
 	for err, want := range map[error]error{
 		status.Error(codes.Unknown, "context deadline exceeded"): context.DeadlineExceeded,
 		status.Error(codes.DeadlineExceeded, "late"):             context.DeadlineExceeded,

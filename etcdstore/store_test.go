@@ -19,7 +19,7 @@ import (
 
 // A leader that resumes after a pause revokes leases that its successor has renewed. The test
 // simulates this by revoking them after an election.
-func TestALeaseThatWasRevokedTooEarly(t *testing.T) {
+func TestPrematureRevocationKeepsClaim(t *testing.T) {
 	t.Parallel()
 	for ttl := minTTL; !revokesTooEarly(t, ttl); ttl *= 2 {
 	}
@@ -83,7 +83,7 @@ func revokesTooEarly(t *testing.T, ttl time.Duration) bool {
 	return true
 }
 
-func TestAnEtcdWithoutSpace(t *testing.T) {
+func TestEtcdQuotaExceeded(t *testing.T) {
 	t.Parallel()
 	server := servertest.Etcd(t, servertest.EtcdConfig{Args: []string{"--quota-backend-bytes", "1000000"}})
 	client := newClient(t, server.Addrs()...)
@@ -104,7 +104,7 @@ func TestAnEtcdWithoutSpace(t *testing.T) {
 	}
 }
 
-func TestRights(t *testing.T) {
+func TestPrefixPermissions(t *testing.T) {
 	t.Parallel()
 	server := servertest.Etcd(t, servertest.EtcdConfig{})
 	root := newClient(t, server.Addrs()...)
@@ -161,7 +161,7 @@ func TestTLS(t *testing.T) {
 }
 
 // The client's only endpoint temporarily loses its quorum.
-func TestAMemberThatIsCutOff(t *testing.T) {
+func TestMemberWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	server := servertest.Etcd(t, servertest.EtcdConfig{Members: 3})
 	s := newStore(t, newClient(t, server.Members[0].Addr()))
@@ -231,7 +231,7 @@ func TestAWaiterSurvivesCompactionAndRestart(t *testing.T) {
 }
 
 // A recreated cluster has none of the Store's pooled leases.
-func TestLeasesThatAreGone(t *testing.T) {
+func TestRevokedPooledLeasesAreReplaced(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, startEtcd(t).Addrs()...)
 	s := newStore(t, client)
@@ -277,7 +277,7 @@ func TestGuard(t *testing.T) {
 }
 
 // A waiter is granted without a write. Its grant time is recorded, and its watch started, later.
-func TestAHoldThatWaitedIsKnownAndHears(t *testing.T) {
+func TestGrantedWaiterIsRecordedAndWatched(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
@@ -317,7 +317,7 @@ func TestAHoldThatWaitedIsKnownAndHears(t *testing.T) {
 
 // Once the ticket key is gone, new claims can get lower tickets. A Store with a cached span must
 // still see them.
-func TestTicketsThatBeganAnew(t *testing.T) {
+func TestRecreatedTicketKeyInvalidatesSpan(t *testing.T) {
 	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
 	for _, read := range []func(){
@@ -362,7 +362,7 @@ func TestEarlierLocksAreNotRead(t *testing.T) {
 }
 
 // A break that precedes the watch is reported when the watch starts.
-func TestABreakRightAfterTheLockIsTold(t *testing.T) {
+func TestBreakBeforeWatchIsNotified(t *testing.T) {
 	client := newClient(t, startEtcd(t).Addrs()...)
 	a, b := newStore(t, client), newStore(t, client)
 	notices := make(chan driver.Notice, 100)

@@ -21,7 +21,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-func TestCX01AReleaseDoesNotNeedTheCallersContext(t *testing.T) {
+func TestCX01ReleaseDoesNotNeedTheCallersContext(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		ctx, cancel := context.WithCancel(t.Context())
@@ -50,7 +50,7 @@ func TestCX01AReleaseDoesNotNeedTheCallersContext(t *testing.T) {
 	})
 }
 
-func TestCX02AReleaseWithoutAnAnswerIsRepeatable(t *testing.T) {
+func TestCX02UnacknowledgedReleaseIsRetried(t *testing.T) {
 	t.Parallel()
 	for name, set := range map[string]func(*relay.Relay, relay.Match) *relay.Trap{
 		"the reply is lost": (*relay.Relay).DropReply, "the connection is closed": (*relay.Relay).CutReply,
@@ -83,7 +83,7 @@ func TestCX02AReleaseWithoutAnAnswerIsRepeatable(t *testing.T) {
 	}
 }
 
-func TestCX03AFailedReleaseCanBeRepeated(t *testing.T) {
+func TestCX03FailedReleaseCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := plainLocker(t, p.store(t), retryConfig("a"))
@@ -111,7 +111,7 @@ func TestCX03AFailedReleaseCanBeRepeated(t *testing.T) {
 	}
 }
 
-func TestCX04AFailedAcquireDoesNotBlockTheNext(t *testing.T) {
+func TestCX04FailedAcquireDoesNotBlockTheNext(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	r := relay.Start(t, p.server.Addr())
@@ -172,7 +172,7 @@ func TestCX04AFailedAcquireDoesNotBlockTheNext(t *testing.T) {
 	}
 }
 
-func TestCX06AHangingRenewalDoesNotKeepTheLock(t *testing.T) {
+func TestCX06HangingRenewalDoesNotKeepTheLock(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	r := relay.Start(t, p.server.Addr())
@@ -246,7 +246,7 @@ func TestCX07DoReturnsBothErrors(t *testing.T) {
 	both.Wait()
 }
 
-func TestCX09TheErrorNamesTheHolder(t *testing.T) {
+func TestCX09ErrorNamesTheHolder(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	c := start(t, childTask{Do: "hold", Redis: p.server.Addr(), Name: "cx09", TTL: 3 * time.Hour, NoRenew: true})
@@ -272,7 +272,7 @@ func TestCX09TheErrorNamesTheHolder(t *testing.T) {
 	}
 }
 
-func TestCX10ACancelDuringTheGrantLeavesNoClaim(t *testing.T) {
+func TestCX10CancelDuringTheGrantLeavesNoClaim(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		var work sync.WaitGroup

@@ -16,7 +16,7 @@ import (
 
 // The test simulates clock steps by changing the key's expiry. A step forward by an hour expires
 // every lease, and a step back extends it by an hour.
-func TestCK01AServerClockThatSteps(t *testing.T) {
+func TestCK01ServerClockStep(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	l := defaultLocker(t, server)

@@ -84,7 +84,7 @@ func TestCL03NamesWithBraces(t *testing.T) {
 
 // When a master fails, only its slots become unavailable, unless the cluster requires full
 // coverage.
-func TestCL05ALostMasterTakesItsSlotsOnly(t *testing.T) {
+func TestCL05FailedMasterAffectsOnlyItsSlots(t *testing.T) {
 	t.Parallel()
 	for coverage, others := range map[string]bool{"yes": false, "no": true} {
 		t.Run("full coverage "+coverage, func(t *testing.T) {

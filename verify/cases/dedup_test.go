@@ -15,7 +15,7 @@ import (
 )
 
 // A mark lasts for its window even after its process exits.
-func TestDD03AMarkOutlivesItsProcess(t *testing.T) {
+func TestDD03MarkOutlivesItsProcess(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		if p.memory != nil {
 			return // memstore does not outlive its process
@@ -35,7 +35,7 @@ func TestDD03AMarkOutlivesItsProcess(t *testing.T) {
 	})
 }
 
-func TestDD01AMarkIsForgotten(t *testing.T) {
+func TestDD01ResetRemovesMark(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		w := once.Every(time.Hour)
@@ -84,7 +84,7 @@ func TestDD13OneKeyForTwoRequestsIsAConflict(t *testing.T) {
 }
 
 // Cleanup by any process must preserve live markers and holds.
-func TestDD04TidyingUpAndDD10StartingRemoveNoMarker(t *testing.T) {
+func TestDD04CleanupAndDD10StartupKeepMarkers(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		w, a := once.Every(time.Hour), p.process(t, "a")
 		nothing := func(context.Context, *redlatch.Held) (string, error) { return "", nil }
@@ -151,7 +151,7 @@ func TestDD06MarkersLeaveNothingBehind(t *testing.T) {
 
 // A job queue marks each submitted job and passes the token to a worker, which releases it when the
 // job starts or ends. A stale token releases nothing.
-func TestDD09AMarkLastsUntilItsOwnTokenEndsIt(t *testing.T) {
+func TestDD09MarkLastsUntilItsOwnTokenEndsIt(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		queue, worker := p.process(t, "queue"), p.process(t, "worker")
 		submit := func(name string) (token string, accepted bool) {

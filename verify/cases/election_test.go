@@ -55,7 +55,7 @@ func within[T any](t *testing.T, c <-chan T, what string) T {
 	return none
 }
 
-func TestLE02ALeaderStepsDownWhenItsServerHangs(t *testing.T) {
+func TestLE02LeaderStepsDownWhenItsServerHangs(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	terms := campaign(t, plainLocker(t, p.store(t), retryConfig("a")), "le02", 3*time.Second)
@@ -71,7 +71,7 @@ func TestLE02ALeaderStepsDownWhenItsServerHangs(t *testing.T) {
 	}
 }
 
-func TestLE05ALeaderWhoseKeyWasDeletedStepsDown(t *testing.T) {
+func TestLE05LeaderWhoseKeyWasDeletedStepsDown(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	a := campaign(t, p.process(t, "a"), "le05", renewedTTL)
@@ -108,7 +108,7 @@ func TestLE05ALeaderWhoseKeyWasDeletedStepsDown(t *testing.T) {
 }
 
 // Three instances have the same schedule, and a job takes longer than its lease.
-func TestLE07AJobThatTakesLongerThanItsLeaseRunsAlone(t *testing.T) {
+func TestLE07JobThatTakesLongerThanItsLeaseRunsAlone(t *testing.T) {
 	withTimelyRenewals(t, func(t *testing.T, p backend) {
 		s := newCountingStore(p.store(t))
 		held := mustLock(t, locker(t, s, retryConfig("a")), "le07", redlatch.Options{TTL: renewedTTL})

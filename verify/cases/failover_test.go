@@ -28,7 +28,7 @@ func behindSentinels(t *testing.T, r *servertest.Replicated, cfg redlatch.Config
 
 // Without replica acknowledgements, a failover can lose a lock. The holder detects the loss, and
 // the next holder gets a higher fence.
-func TestHA01AHolderHearsThatAFailOverLostItsLock(t *testing.T) {
+func TestHA01HolderDetectsLossAfterFailover(t *testing.T) {
 	t.Parallel()
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, DownAfter: long})
 	a, b := behindSentinels(t, servers, retryConfig("a")), behindSentinels(t, servers, retryConfig("b"))
@@ -46,7 +46,7 @@ func TestHA01AHolderHearsThatAFailOverLostItsLock(t *testing.T) {
 	mustUnlock(t, second)
 }
 
-func TestHA02ClientsGoOnAfterAFailOver(t *testing.T) {
+func TestHA02ClientsContinueAfterFailover(t *testing.T) {
 	t.Parallel()
 	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, DownAfter: long})
 	ctx, stop := context.WithCancel(t.Context())
@@ -78,7 +78,7 @@ func TestHA02ClientsGoOnAfterAFailOver(t *testing.T) {
 	work.Wait()
 }
 
-func TestHA04AReplicaIsNamedAndNotCounted(t *testing.T) {
+func TestHA04ReplicaIsReportedAndDoesNotVote(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 3)
 	master, replica := all[0], all[1]
@@ -104,7 +104,7 @@ func TestHA04AReplicaIsNamedAndNotCounted(t *testing.T) {
 }
 
 // New rejects a client that reads from replicas, because they may report a stale holder.
-func TestHA05ClientsThatReadFromReplicasAreRefused(t *testing.T) {
+func TestHA05ClientsThatReadFromReplicasAreRejected(t *testing.T) {
 	t.Parallel()
 	for name, o := range map[string]*redis.ClusterOptions{
 		"ReadOnly": {ReadOnly: true}, "RouteByLatency": {RouteByLatency: true}, "RouteRandomly": {RouteRandomly: true},

@@ -20,7 +20,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-func TestTTL01TheStoredLeaseIsTheAskedOne(t *testing.T) {
+func TestTTL01StoredLeaseMatchesTTL(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		for _, ttl := range []time.Duration{renewedTTL, renewedTTL + 200*time.Millisecond, renewedTTL + 999*time.Millisecond} {
@@ -61,7 +61,7 @@ func storeTime(t *testing.T, l *redlatch.Locker) time.Time {
 	return q.Now
 }
 
-func TestTTL01TheNextHolderComesAfterTheLease(t *testing.T) {
+func TestTTL01NextGrantFollowsExpiry(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		for _, ttl := range []time.Duration{500 * time.Millisecond, 501 * time.Millisecond} {
@@ -81,7 +81,7 @@ func TestTTL01TheNextHolderComesAfterTheLease(t *testing.T) {
 	})
 }
 
-func TestTTL02ATooShortLeaseIsRefusedBeforeAnythingIsSent(t *testing.T) {
+func TestTTL02TooShortLeaseIsRejectedBeforeAnythingIsSent(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := p.process(t, "a")
@@ -131,7 +131,7 @@ func TestTTL05NoTTLMeansTheDefault(t *testing.T) {
 	})
 }
 
-func TestTTL07AnExpiredHoldIsNeverReturned(t *testing.T) {
+func TestTTL07ExpiredHoldIsNeverReturned(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	r := relay.Start(t, p.server.Addr())
@@ -188,7 +188,7 @@ func TestTTL08HeldDeniedInvalidAndUnavailableAreFourErrors(t *testing.T) {
 	try(right, redlatch.Options{}, redlatch.ErrUnavailable)
 }
 
-func TestTTL09AWaitMayBeLongerThanTheLease(t *testing.T) {
+func TestTTL09WaitMayBeLongerThanTheLease(t *testing.T) {
 	withTimelyRenewals(t, func(t *testing.T, p backend) {
 		s := newCountingStore(p.store(t))
 		a, b := locker(t, s, retryConfig("a")), p.process(t, "b")
@@ -222,7 +222,7 @@ func TestTTL09AWaitMayBeLongerThanTheLease(t *testing.T) {
 	})
 }
 
-func TestTTL11NoTimeToWaitIsOneTry(t *testing.T) {
+func TestTTL11ZeroWaitMakesOneAttempt(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		held, err := a.TryLock(t.Context(), "ttl11", redlatch.Options{TTL: long})
@@ -266,7 +266,7 @@ func TestTTL11NoTimeToWaitIsOneTry(t *testing.T) {
 	})
 }
 
-func TestTTL11AnEndedContextSendsNothing(t *testing.T) {
+func TestTTL11EndedContextSendsNothing(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := p.process(t, "a")

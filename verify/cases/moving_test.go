@@ -76,7 +76,7 @@ func TestAMarkOutlivesItsProcessInEachStore(t *testing.T) {
 }
 
 // A resource fenced with one store's tickets accepts the first holder from the next store.
-func TestFencesGrowFromStoreToStore(t *testing.T) {
+func TestFencesIncreaseAcrossStores(t *testing.T) {
 	t.Parallel()
 	all := services(t)
 	var last uint64

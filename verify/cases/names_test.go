@@ -18,7 +18,7 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-func TestNM01LongNamesWorkOrAreRefusedWithTheLimit(t *testing.T) {
+func TestNM01LongNamesWorkOrAreRejectedWithTheLimit(t *testing.T) {
 	t.Parallel()
 	forEachFactory(t, func(t *testing.T, process func() *redlatch.Locker) {
 		a, b := process(), process()
@@ -113,7 +113,7 @@ func TestNM05OrdinaryNamesAreAccepted(t *testing.T) {
 	}
 }
 
-func TestNM06AnEmptyNameIsRefused(t *testing.T) {
+func TestNM06EmptyNameIsRejected(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	s := newRedisStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{NoPrefix: true})
@@ -138,7 +138,7 @@ func TestNM06AnEmptyNameIsRefused(t *testing.T) {
 	}
 }
 
-func TestNM08EveryVerbUsesTheSameKeys(t *testing.T) {
+func TestNM08AllOperationsUseTheSameKeys(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	process := func(prefix string) *redlatch.Locker {

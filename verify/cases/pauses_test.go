@@ -26,7 +26,7 @@ import (
 
 // A lease counts from the send time. A request that is delayed for longer than the TTL acquires
 // nothing, and its claim is withdrawn.
-func TestCK02AStuckCallIsNoLock(t *testing.T) {
+func TestCK02DelayedRequestAcquiresNothing(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	r := relay.Start(t, server.Addr())
@@ -166,7 +166,7 @@ func (c *holderProcess) signal(s syscall.Signal) {
 
 // During a suspend, every clock advances except Go's monotonic one. The hold must be invalid at its
 // first use, without a call to the store, and the lock can be acquired again.
-func TestCK05AHoldDoesNotOutliveASuspend(t *testing.T) {
+func TestCK05HoldDoesNotOutliveASuspend(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	c := startHolder(t, server.Addr(), long)
@@ -188,7 +188,7 @@ func TestCK05AHoldDoesNotOutliveASuspend(t *testing.T) {
 }
 
 // The process is stopped for longer than its lease.
-func TestCK05AStoppedHolderFindsItsLossAtFirstUse(t *testing.T) {
+func TestCK05PausedHolderDetectsLossAtFirstUse(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	c := startHolder(t, server.Addr(), 2*time.Second)
@@ -211,7 +211,7 @@ func TestCK05AStoppedHolderFindsItsLossAtFirstUse(t *testing.T) {
 }
 
 // The response is delayed until another client holds the lock.
-func TestCK06AnAnswerThatIsReadTooLateIsNoLock(t *testing.T) {
+func TestCK06LateResponseAcquiresNothing(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	r := relay.Start(t, server.Addr())

@@ -137,7 +137,7 @@ func TestACL03WithoutScriptsNoLockIsTaken(t *testing.T) {
 
 // A permission is revoked while the lock is held. The release fails inside the script, and must
 // report the denial.
-func TestACL04ADeniedReleaseIsErrDenied(t *testing.T) {
+func TestACL04DeniedReleaseIsErrDenied(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	l := userLocker(t, server, "u", "", "~*", "&*", "+@all")
@@ -156,7 +156,7 @@ func TestACL04ADeniedReleaseIsErrDenied(t *testing.T) {
 	}
 }
 
-func TestACL04ADeniedMessageDoesNotUndoTheRelease(t *testing.T) {
+func TestACL04DeniedMessageDoesNotUndoTheRelease(t *testing.T) {
 	t.Parallel()
 	for name, taken := range map[string][]string{"no publish": {"-publish"}, "no channel": {"resetchannels"}} {
 		t.Run(name, func(t *testing.T) {
@@ -181,7 +181,7 @@ func TestACL04ADeniedMessageDoesNotUndoTheRelease(t *testing.T) {
 
 // While renewals are denied, a hold lasts until its lease ends. It recovers if the permission is
 // restored in time, and otherwise reports the denial.
-func TestACL04ADeniedRenewalIsTriedUntilTrustEnds(t *testing.T) {
+func TestACL04DeniedRenewalIsTriedUntilTrustEnds(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	l := userLocker(t, server, "u", "", "~*", "&*", "+@all")
@@ -248,14 +248,14 @@ func TestACL06ServersAndProxiesWithoutHello(t *testing.T) {
 }
 
 // Redis 7.0 has no CLIENT SETINFO, and a user may lack permission for CLIENT altogether.
-func TestACL07TheClientCommandIsNotNeeded(t *testing.T) {
+func TestACL07ClientCommandIsNotNeeded(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	rules := []string{"~*", "&*", "+@all", "-client"}
 	exerciseLock(t, userLocker(t, server, "a", "", rules...), userLocker(t, server, "b", "", rules...), "n")
 }
 
-func TestACL09ACertificateErrorSaysWhatIsWrong(t *testing.T) {
+func TestACL09CertificateErrorsReportTheCause(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{TLS: true})
 	right, err := server.Certs().ClientConfig()

@@ -32,7 +32,7 @@ var reader = redlatch.Options{Shared: true, TTL: long}
 
 // A reader that requests the write lock would deadlock with itself, and two such readers with each
 // other.
-func TestRW01AReaderThatAsksToWriteIsRefusedAndRW02TwoAreToo(t *testing.T) {
+func TestRW01UpgradeAndRW02ConcurrentUpgradesAreRejected(t *testing.T) {
 	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		readers := map[*redlatch.Locker]*redlatch.Held{a: mustLock(t, a, "rw01", reader), b: mustLock(t, b, "rw01", reader)}
@@ -85,7 +85,7 @@ func TestRW04WaitingReadersAreGrantedTogether(t *testing.T) {
 }
 
 // The lease is long, so a lost wake-up causes a timeout.
-func TestRW05TwoThatAskAtOnceBothGetTheirTurn(t *testing.T) {
+func TestRW05ConcurrentClaimsAreBothGranted(t *testing.T) {
 	forEachSharedStore(t, func(t *testing.T, p backend) {
 		processes := []*redlatch.Locker{p.process(t, "a"), p.process(t, "b")}
 		ctx, cancel := context.WithTimeout(t.Context(), long/2)
@@ -153,7 +153,7 @@ func TestAWriterDoesNotStarve(t *testing.T) {
 
 // Readers and writers each lock five of ten names in random order, and some time out. There must be
 // no deadlock, overlap or leftover claim.
-func TestRW07ManyLocksAtOnceNeverDeadlock(t *testing.T) {
+func TestRW07LockAllNeverDeadlocks(t *testing.T) {
 	forEachSharedStore(t, func(t *testing.T, p backend) {
 		const workers, turns, writing = 12, 4 * rounds, 1 << 20
 		processes := []*redlatch.Locker{p.process(t, "a"), p.process(t, "b"), p.process(t, "c")}
@@ -257,7 +257,7 @@ func TestAKilledProcessLeavesNoPartOfItsLocks(t *testing.T) {
 }
 
 // A reader whose claim is removed gets ErrLost and can acquire the lock again.
-func TestRW08AReaderWhoseClaimIsGoneIsTold(t *testing.T) {
+func TestRW08RemovedReaderDetectsLoss(t *testing.T) {
 	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		first, other := mustLock(t, a, "rw08", reader), mustLock(t, b, "rw08", reader)

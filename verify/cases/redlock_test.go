@@ -58,7 +58,7 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	servertest.Eventually(t, testTimeout, what, ok)
 }
 
-func TestRQ01ARenewalPutsALostCopyBack(t *testing.T) {
+func TestRQ01RenewalRestoresLostCopy(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 3)
 	held := mustLock(t, locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("a")), "rq01", redlatch.Options{TTL: time.Minute})
@@ -77,7 +77,7 @@ func TestRQ01ARenewalPutsALostCopyBack(t *testing.T) {
 
 // A holds the lock on three of five servers, and one of them restarts empty. Its vote and the other
 // two would make a second holder.
-func TestRQ02ARestartedServerDoesNotVote(t *testing.T) {
+func TestRQ02RestartedServerDoesNotVote(t *testing.T) {
 	t.Parallel()
 	var all []backend
 	for range 5 {
@@ -114,7 +114,7 @@ func TestRQ02ARestartedServerDoesNotVote(t *testing.T) {
 	}
 }
 
-func TestRQ03ALostAnswerLeavesNoCopy(t *testing.T) {
+func TestRQ03LostResponseLeavesNoCopy(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 5)
 	lossy := relay.Start(t, all[2].server.Addr())
@@ -131,7 +131,7 @@ func TestRQ03ALostAnswerLeavesNoCopy(t *testing.T) {
 	}
 }
 
-func TestRQ06TheSameServerTwiceIsNoQuorum(t *testing.T) {
+func TestRQ06DuplicateServersAreRejected(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 2)
 	one, other := all[0].server.Addr(), all[1].server.Addr()
@@ -174,7 +174,7 @@ func TestRQ06TheSameServerTwiceIsNoQuorum(t *testing.T) {
 	}
 }
 
-func TestRQ07NodesOfOneClusterAreNoQuorum(t *testing.T) {
+func TestRQ07ClusterNodesAreRejected(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: long})
 	l := locker(t, quorumAt(t, quorum.Options{}, cluster.Addrs()...), redlatch.Config{})
@@ -187,7 +187,7 @@ func TestRQ07NodesOfOneClusterAreNoQuorum(t *testing.T) {
 	})
 }
 
-func TestRQ09AFailedTryDoesNotBlockTheNext(t *testing.T) {
+func TestRQ09FailedAttemptDoesNotBlockTheNext(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 3)
 	lossy := relay.Start(t, all[0].server.Addr())
@@ -212,7 +212,7 @@ func TestRQ09AFailedTryDoesNotBlockTheNext(t *testing.T) {
 	})
 }
 
-func TestRQ10ALeaseBeginsWithTheTryThatGotIt(t *testing.T) {
+func TestRQ10LeaseStartsWithSuccessfulAttempt(t *testing.T) {
 	t.Parallel()
 	all := voters(t, 3)
 	a, b := locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("a")), locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("b"))

@@ -22,7 +22,7 @@ func forged() string {
 	return lease.Token{ID: lease.NewID(), Ticket: 7, Owner: lease.Owner{Name: "nobody"}}.String()
 }
 
-func TestREL01ALateReleaseChangesNothing(t *testing.T) {
+func TestREL01LateReleaseChangesNothing(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		a, b, c := p.process(t, "a"), p.process(t, "b"), p.process(t, "c")
 		first := mustLock(t, a, "rel01", redlatch.Options{TTL: time.Second, NoRenew: true})
@@ -166,7 +166,7 @@ func TestREL08GoroutinesOfOneLockerExcludeEachOther(t *testing.T) {
 	})
 }
 
-func TestREL09AReentrantLockIsFreeAfterItsLastRelease(t *testing.T) {
+func TestREL09ReentrantLockIsFreeAfterItsLastRelease(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		l, b := p.process(t, "a"), p.process(t, "b")
 		held := func() bool {
@@ -218,7 +218,7 @@ func TestREL09AReentrantLockIsFreeAfterItsLastRelease(t *testing.T) {
 	})
 }
 
-func TestREL11AnOperatorBreaksALock(t *testing.T) {
+func TestREL11OperatorBreaksALock(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		holder, operator := p.process(t, "holder"), p.process(t, "operator")
 
@@ -239,7 +239,7 @@ func TestREL11AnOperatorBreaksALock(t *testing.T) {
 	})
 }
 
-func TestREL11AnOperatorBreaksADeadHoldersLock(t *testing.T) {
+func TestREL11OperatorBreaksADeadHoldersLock(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	c := start(t, childTask{Do: "hold", Redis: p.server.Addr(), Name: "rel11", TTL: time.Hour})
@@ -253,7 +253,7 @@ func TestREL11AnOperatorBreaksADeadHoldersLock(t *testing.T) {
 	mustUnlock(t, mustLock(t, operator, "rel11", redlatch.Options{}))
 }
 
-func TestREL14OwnerTextsAreReadAsWritten(t *testing.T) {
+func TestREL14OwnerFieldsRoundTrip(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		odd := "\x00\x1b[31m\xff\xfe ü \u202e\r\n'\"&=%+.{}"
 		owner := redlatch.Owner{Name: odd, Host: odd, PID: 1, Command: odd}

@@ -37,7 +37,7 @@ func (s *joinRecorder) Join(ctx context.Context, name string, c lease.Claim) (le
 	return s.countingStore.Join(ctx, name, c)
 }
 
-func TestWD01AFailedAcquireIsNotRenewed(t *testing.T) {
+func TestWD01FailedAcquireIsNotRenewed(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		s := &joinRecorder{countingStore: newCountingStore(p.store(t)), ids: make(map[string]string)}
 		l := locker(t, s, retryConfig("a"))
@@ -116,7 +116,7 @@ func TestWD02NoRenewalAfterTheLastRelease(t *testing.T) {
 	mustUnlock(t, clock)
 }
 
-func TestWD03TheNextHoldIsRenewedAfterANetworkLoss(t *testing.T) {
+func TestWD03NextHoldIsRenewedAfterANetworkLoss(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	r := relay.Start(t, p.server.Addr())
@@ -137,7 +137,7 @@ func TestWD03TheNextHoldIsRenewedAfterANetworkLoss(t *testing.T) {
 	mustUnlock(t, second)
 }
 
-func TestWD04TheNextHoldIsRenewedAfterADeletedKey(t *testing.T) {
+func TestWD04NextHoldIsRenewedAfterADeletedKey(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	s := newCountingStore(p.store(t))
@@ -158,7 +158,7 @@ func TestWD04TheNextHoldIsRenewedAfterADeletedKey(t *testing.T) {
 	mustUnlock(t, second)
 }
 
-func TestWD06AHolderIsToldOfItsLoss(t *testing.T) {
+func TestWD06HolderDetectsLoss(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := p.process(t, "a")
@@ -180,7 +180,7 @@ func TestWD06AHolderIsToldOfItsLoss(t *testing.T) {
 	}
 }
 
-func TestWD07AHolderThatSleptDoesNotTakeTheLockBack(t *testing.T) {
+func TestWD07PausedHolderDoesNotReacquire(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	c := start(t, childTask{Do: "hold", Redis: p.server.Addr(), Name: "wd07", TTL: 2 * time.Second})
@@ -202,7 +202,7 @@ func TestWD07AHolderThatSleptDoesNotTakeTheLockBack(t *testing.T) {
 	}
 }
 
-func TestWD09ALateRenewalLeavesTheNextHolderAlone(t *testing.T) {
+func TestWD09LateRenewalLeavesTheNextHolderAlone(t *testing.T) {
 	t.Parallel()
 	p := onTimedRedis(t)
 	r := relay.Start(t, p.server.Addr())
@@ -234,7 +234,7 @@ func TestWD09ALateRenewalLeavesTheNextHolderAlone(t *testing.T) {
 }
 
 // The renewal schedule allows for slow responses.
-func TestWD10SlowAnswersLoseNoLock(t *testing.T) {
+func TestWD10SlowResponsesLoseNoLock(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	r := relay.Start(t, p.server.Addr())
@@ -272,7 +272,7 @@ func spin(held *redlatch.Held, p childTask) error {
 	return nil
 }
 
-func TestWD12ABusyProcessorDoesNotMakeTwoHolders(t *testing.T) {
+func TestWD12BusyProcessorDoesNotMakeTwoHolders(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	c := start(t, childTask{Do: "spin", Redis: p.server.Addr(), Name: "wd12", TTL: time.Second}, "GOMAXPROCS=1")
@@ -294,7 +294,7 @@ func TestWD12ABusyProcessorDoesNotMakeTwoHolders(t *testing.T) {
 	<-waited
 }
 
-func TestWD13AForgottenHoldLivesAsLongAsItsLocker(t *testing.T) {
+func TestWD13LeakedHoldLastsUntilClose(t *testing.T) {
 	withTimelyRenewals(t, func(t *testing.T, p backend) {
 		s := newCountingStore(p.store(t))
 		var lost bool
@@ -328,7 +328,7 @@ func TestWD13AForgottenHoldLivesAsLongAsItsLocker(t *testing.T) {
 	})
 }
 
-func TestWD15ARenewalAfterTheReleaseReturnsErrNotHeld(t *testing.T) {
+func TestWD15RenewalAfterTheReleaseReturnsErrNotHeld(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		s := newCountingStore(p.store(t))
 		l := locker(t, s, retryConfig("a"))
@@ -366,7 +366,7 @@ func TestWD15ARenewalAfterTheReleaseReturnsErrNotHeld(t *testing.T) {
 	})
 }
 
-func TestWD16DoTellsItsFunctionOfALossAndReturnsIt(t *testing.T) {
+func TestWD16DoCancelsCallbackAndReturnsLoss(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := p.process(t, "a")

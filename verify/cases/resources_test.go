@@ -67,7 +67,7 @@ func TestRS01NamesLeaveNothingBehind(t *testing.T) {
 	}
 }
 
-func TestRS02HoldsAreNeverForgotten(t *testing.T) {
+func TestRS02HoldsAreNeverEvicted(t *testing.T) {
 	t.Parallel()
 	forEachFactory(t, func(t *testing.T, process func() *redlatch.Locker) {
 		const holds = 50 // any number will do: there is no cache that could evict a hold
@@ -108,7 +108,7 @@ func drainPools(t *testing.T, c *redis.Client) {
 	})
 }
 
-func TestRS04ADrainedConnectionPoolLosesNoLock(t *testing.T) {
+func TestRS04DrainedConnectionPoolLosesNoLock(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	var renewals atomic.Int64
@@ -150,7 +150,7 @@ func TestRS04ADrainedConnectionPoolLosesNoLock(t *testing.T) {
 	cancel()
 }
 
-func TestRS05ALockerForEachRequestLeavesNothing(t *testing.T) {
+func TestRS05LockerForEachRequestLeavesNothing(t *testing.T) {
 	server := startRedis(t) // not parallel: goroutines are counted
 	c := redis.NewClient(client.Patient(&redis.Options{Addr: server.Addr(), PoolSize: 2}))
 	defer c.Close()

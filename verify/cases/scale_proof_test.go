@@ -16,7 +16,7 @@ import (
 )
 
 // Every waiter eventually acquires a heavily contended file lock.
-func TestACrowdAtOneName(t *testing.T) {
+func TestThousandsOfWaitersOnOneFile(t *testing.T) {
 	for _, n := range []int{800, 2000} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
 			s, err := filestore.New(t.TempDir(), filestore.Options{})
@@ -40,7 +40,7 @@ func TestACrowdAtOneName(t *testing.T) {
 
 // A process renews all of its many file locks in time. The files are in memory; see docs/stores.md
 // for the cost of a disk.
-func TestTenThousandHoldsOfFiles(t *testing.T) {
+func TestTenThousandFileLocks(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "redlatch-holds-")
 	if err != nil {
 		t.Fatal(err)

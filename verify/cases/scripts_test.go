@@ -23,7 +23,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-func TestSC01AFlushedScriptCacheIsHarmless(t *testing.T) {
+func TestSC01FlushedScriptCacheIsHarmless(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	a, b := defaultLocker(t, server), defaultLocker(t, server)
@@ -94,7 +94,7 @@ func (s *tracingHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.
 // A clientWrapper is a client of a type that redisstore does not know.
 type clientWrapper struct{ redis.UniversalClient }
 
-func TestSC02AMissingScriptIsNoticedThroughClientWrappers(t *testing.T) {
+func TestSC02MissingScriptIsNoticedThroughClientWrappers(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	for name, wrap := range map[string]func(*redis.Client) redis.UniversalClient{
@@ -143,7 +143,7 @@ func scriptSources(t *testing.T) map[string]string {
 }
 
 // Redis 8.8 rejects a permission check for a command with the wrong number of arguments.
-func TestScriptsAskForRightsToWholeCommands(t *testing.T) {
+func TestScriptPermissionChecksHaveValidArity(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	checks := regexp.MustCompile(`acl_check_cmd\('([A-Z]+)'([^()]*)\)`)

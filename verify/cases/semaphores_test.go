@@ -24,7 +24,7 @@ import (
 // permit returns the options for one permit of a semaphore.
 func permit(slots int) redlatch.Options { return redlatch.Options{Slots: slots, TTL: long} }
 
-func TestSEM01PermitsOfDeadProcessesComeBack(t *testing.T) {
+func TestSEM01PermitsOfDeadProcessesAreFreed(t *testing.T) {
 	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a := p.process(t, "a")
 		stays := mustLock(t, a, "sem01", permit(3))
@@ -107,7 +107,7 @@ func TestSEM02SemaphoresLeaveNothingBehind(t *testing.T) {
 	})
 }
 
-func TestSEM04AnExpiredPermitIsNotRenewed(t *testing.T) {
+func TestSEM04ExpiredPermitIsNotRenewed(t *testing.T) {
 	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		stays := mustLock(t, a, "sem04", permit(2))
@@ -133,7 +133,7 @@ func TestSEM04AnExpiredPermitIsNotRenewed(t *testing.T) {
 	})
 }
 
-func TestSEM05OfManyTriesAtOnceOneGetsTheLastPermit(t *testing.T) {
+func TestSEM05OneConcurrentAttemptGetsLastPermit(t *testing.T) {
 	forEachSharedStore(t, func(t *testing.T, p backend) {
 		processes := []*redlatch.Locker{p.process(t, "a"), p.process(t, "b"), p.process(t, "c"), p.process(t, "d")}
 		stays := mustLock(t, processes[0], "sem05", permit(2))
@@ -161,7 +161,7 @@ func TestSEM05OfManyTriesAtOnceOneGetsTheLastPermit(t *testing.T) {
 	})
 }
 
-func TestSEM07AnotherSizeIsRefused(t *testing.T) {
+func TestSEM07AnotherSizeIsRejected(t *testing.T) {
 	forEachSharedStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		held := mustLock(t, a, "sem07", permit(1))

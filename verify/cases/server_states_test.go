@@ -84,7 +84,7 @@ func errorStates() map[string]errorState {
 // In each state, acquisitions and releases fail as unavailable, with the server's error code. A
 // hold survives if the state ends before its lease does, and otherwise reports the cause. Rejected
 // requests leave nothing behind.
-func TestSRV01AServerThatRefusesIsUnavailable(t *testing.T) {
+func TestSRV01ServerErrorsAreUnavailable(t *testing.T) {
 	t.Parallel()
 	for name, state := range errorStates() {
 		t.Run(name, func(t *testing.T) {
@@ -142,7 +142,7 @@ func TestSRV01AServerThatRefusesIsUnavailable(t *testing.T) {
 	}
 }
 
-func TestSRV01ARefusedReleaseSaysThatTheNameStaysLocked(t *testing.T) {
+func TestSRV01RejectedReleaseReportsLockStillHeld(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	l := defaultLocker(t, server)
@@ -158,7 +158,7 @@ func TestSRV01ARefusedReleaseSaysThatTheNameStaysLocked(t *testing.T) {
 
 // A server replies LOADING while it reads its snapshot. Waiters keep waiting, and holds in the
 // snapshot survive.
-func TestSRV01ALoadingServerIsWaitedFor(t *testing.T) {
+func TestSRV01LoadingServerIsWaitedFor(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{WhileLoading: true})
 	s := newRedisStore(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, redisstore.Options{})
@@ -184,7 +184,7 @@ func TestSRV01ALoadingServerIsWaitedFor(t *testing.T) {
 
 // A key of another type under a lock's name is reported by acquire, renew and release, and is not
 // modified.
-func TestSRV01AnotherKindOfKeyIsAConflict(t *testing.T) {
+func TestSRV01WrongKeyTypeIsAConflict(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	l := defaultLocker(t, server)
@@ -213,7 +213,7 @@ func TestSRV01AnotherKindOfKeyIsAConflict(t *testing.T) {
 	mustUnlock(t, fine)
 }
 
-func TestSRV02AnEvictedHoldIsLostAtItsNextRenewal(t *testing.T) {
+func TestSRV02EvictedHoldIsLostAtItsNextRenewal(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	l := defaultLocker(t, server)
@@ -235,7 +235,7 @@ func TestSRV02AnEvictedHoldIsLostAtItsNextRenewal(t *testing.T) {
 }
 
 // Only acquisitions need memory; renewals and releases do not.
-func TestSRV03FullMemoryRefusesNewLocksOnly(t *testing.T) {
+func TestSRV03FullMemoryRejectsNewLocksOnly(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	l, other := defaultLocker(t, server), defaultLocker(t, server)
@@ -273,7 +273,7 @@ func TestSRV03FullMemoryRefusesNewLocksOnly(t *testing.T) {
 	}
 }
 
-func TestSRV04AServerThatTakesNoMoreClientsIsUnavailable(t *testing.T) {
+func TestSRV04MaxClientsIsUnavailable(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
 	operate := adminConn(t, server)

@@ -42,7 +42,7 @@ DS 01 02 04
 RW 01 02 04 05 07 08
 SEM 01 02 04 05 07`
 
-func TestTheTableNamesTestsThatExist(t *testing.T) {
+func TestCaseTableMatchesTests(t *testing.T) {
 	text, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)

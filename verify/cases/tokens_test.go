@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-func TestTK01TheTokenIsTheSameForEveryProtocol(t *testing.T) {
+func TestTK01TokenIsTheSameForEveryProtocol(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	for _, protocol := range []int{2, 3} {
@@ -43,7 +43,7 @@ func TestTK01TheTokenIsTheSameForEveryProtocol(t *testing.T) {
 	}
 }
 
-func TestTK01MalformedTokensAreRefused(t *testing.T) {
+func TestTK01MalformedTokensAreRejected(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := p.process(t, "a")
@@ -65,7 +65,7 @@ func TestTK01MalformedTokensAreRefused(t *testing.T) {
 	mustUnlock(t, held)
 }
 
-func TestTK02AForeignValueIsAnotherHolder(t *testing.T) {
+func TestTK02ForeignValueIsAnotherHolder(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l := p.process(t, "a")
@@ -107,7 +107,7 @@ func TestTK02AForeignValueIsAnotherHolder(t *testing.T) {
 // idsPerChild is the number of IDs that each child generates.
 const idsPerChild = 1000 * rounds
 
-func TestTK04ProcessesDrawDifferentIDs(t *testing.T) {
+func TestTK04ProcessesGenerateDistinctIDs(t *testing.T) {
 	t.Parallel()
 	seen := make(map[string]int, 4*idsPerChild)
 	var children []*child

@@ -57,7 +57,7 @@ func awaitDone(t *testing.T, within time.Duration, what string, done <-chan erro
 	}
 }
 
-func TestWK01AReleaseBeforeTheSubscriptionIsNotMissed(t *testing.T) {
+func TestWK01ReleaseBeforeTheSubscriptionIsNotMissed(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	a := p.process(t, "a")
@@ -87,7 +87,7 @@ func TestWK01AReleaseBeforeTheSubscriptionIsNotMissed(t *testing.T) {
 	}
 }
 
-func TestWK01ManyNamesAreWaitedForAtOnce(t *testing.T) {
+func TestWK01ConcurrentWaitsOnManyNames(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	a, b := p.process(t, "a"), p.process(t, "b")
@@ -117,7 +117,7 @@ func TestWK01ManyNamesAreWaitedForAtOnce(t *testing.T) {
 	work.Wait()
 }
 
-func TestWK02AReleaseReachesEveryWaiterInTurn(t *testing.T) {
+func TestWK02ReleaseReachesEveryWaiterInTurn(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		waiters := 30
@@ -146,7 +146,7 @@ func TestWK02AReleaseReachesEveryWaiterInTurn(t *testing.T) {
 	})
 }
 
-func TestWK03TheSubscriptionOutlivesShortWaits(t *testing.T) {
+func TestWK03SubscriptionOutlivesShortWaits(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	store := redisAt(t, &redis.Options{Addr: p.server.Addr(), PoolSize: 3})
@@ -191,7 +191,7 @@ func TestWK03TheSubscriptionOutlivesShortWaits(t *testing.T) {
 	})
 }
 
-func TestWK05AWaiterFollowsADeadHolder(t *testing.T) {
+func TestWK05WaiterFollowsADeadHolder(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t, "--notify-keyspace-events", "")
 	c := start(t, childTask{Do: "hold", Redis: p.server.Addr(), Name: "wk05", TTL: 3 * time.Second})
@@ -236,7 +236,7 @@ func TestWK06CancelledWaitersOnADeadConnectionReturn(t *testing.T) {
 	free(t, b, "wk06")
 }
 
-func TestWK08AFreeLockIsNeverATimeout(t *testing.T) {
+func TestWK08FreeLockIsNeverATimeout(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		l := p.process(t, "a")
 		var work sync.WaitGroup
@@ -259,7 +259,7 @@ func TestWK08AFreeLockIsNeverATimeout(t *testing.T) {
 	})
 }
 
-func TestWK09NoAnswerIsNotHeld(t *testing.T) {
+func TestWK09TimeoutIsNotErrHeld(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	r := relay.Start(t, p.server.Addr())
@@ -361,7 +361,7 @@ func TestWK11WaitersSendNothingAndWK18AReleaseWakesOne(t *testing.T) {
 	}
 }
 
-func TestWK12AReadOnlyServerIsUnavailable(t *testing.T) {
+func TestWK12ReadOnlyServerIsUnavailable(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	store := p.store(t)
@@ -420,7 +420,7 @@ func TestWK14LiveWaitersKeepTheirPlaces(t *testing.T) {
 	})
 }
 
-func TestWK15AWaiterFollowsAnExpiredLease(t *testing.T) {
+func TestWK15WaiterFollowsAnExpiredLease(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		a, b := p.process(t, "a"), p.process(t, "b")
 		first := mustLock(t, a, "wk15", redlatch.Options{TTL: time.Second, NoRenew: true})
@@ -477,7 +477,7 @@ func TestWK17WaitersFinishAfterTheirQueueWasDeleted(t *testing.T) {
 	}
 }
 
-func TestWK20HundredsOfWaitersCanGiveUpAtOnce(t *testing.T) {
+func TestWK20HundredsOfWaitersCancelTogether(t *testing.T) {
 	forEachStore(t, func(t *testing.T, p backend) {
 		waiters := 200
 		if p.dir != "" {

@@ -5,12 +5,12 @@ var etcdMutants = []Mutant{
 	{
 		Name: "a lease revoked by a deposed leader counts as expired", Rule: "etcd",
 		Mark: "early-revocation", Old: "c.Term == v.term", New: "c.Term <= v.term",
-		Dir: "etcdstore", Run: "TestALeaseThatWasRevokedTooEarly",
+		Dir: "etcdstore", Run: "TestPrematureRevocationKeepsClaim",
 	},
 	{
 		Name: "a span is used after its ticket key was recreated", Rule: "etcd",
 		Mark: "tickets-began-anew", Old: "if at.created != 0 && at.created != v.ticketCreated {", New: "if false {",
-		Dir: "etcdstore", Run: "TestTicketsThatBeganAnew",
+		Dir: "etcdstore", Run: "TestRecreatedTicketKeyInvalidatesSpan",
 	},
 	{
 		Name: "the last ticket ignores the tickets of live claims", Rule: "etcd",

@@ -28,7 +28,7 @@ import (
 
 func main() { etcdmain.Main(os.Args) }
 `
-	etcdTests = "^(TestConformance|TestALeaseThatWasRevokedTooEarly|TestNothingOverlapsWhenAFrozenLeaderWakesUp)$"
+	etcdTests = "^(TestConformance|TestPrematureRevocationKeepsClaim|TestNoOverlapWhenPausedLeaderResumes)$"
 )
 
 // buildEtcd makes the program etcd in dir, and says which release it is. The module is made there too: none of ours has to require a server.
