@@ -14,7 +14,7 @@ import (
 // it is known whether the machine stalled.
 //
 // A stall of a few seconds can expire the initial lease of a handoff, a session or a subscription.
-// That is no defect of the store, so the test case is run again.
+// That is not a defect of the store, so the test case is run again.
 type attempt struct {
 	T
 

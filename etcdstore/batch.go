@@ -77,7 +77,7 @@ func (b *batcher[K, Req, Res]) do(ctx context.Context, key K, req Req) (res Res,
 		return res, errClosed
 	case <-ctx.Done():
 	}
-	// A request that spent its time behind successful batches is no sign of an outage.
+	// A request that spent its time behind successful batches does not indicate an outage.
 	fault := noResponse(ctx.Err())
 	fault.Crowded = errors.Is(ctx.Err(), context.DeadlineExceeded) && q.succeeded.Load() > before
 	return res, fault

@@ -20,10 +20,11 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// startEtcd starts a single member that elects itself quickly.
+// startEtcd starts a single member that elects itself quickly. A shorter election timeout would
+// leave little room for stalls: etcd fails a request after 5 s plus two election timeouts.
 func startEtcd(t *testing.T, args ...string) *servertest.EtcdCluster {
 	t.Helper()
-	return servertest.Etcd(t, servertest.EtcdConfig{Args: append(args, "--heartbeat-interval=20", "--election-timeout=100")})
+	return servertest.Etcd(t, servertest.EtcdConfig{Args: append(args, "--heartbeat-interval=50", "--election-timeout=500")})
 }
 
 func newStore(t *testing.T, client *clientv3.Client) *Store {
