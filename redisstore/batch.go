@@ -107,7 +107,7 @@ func (s *Store) acquireCall(group []*request) call {
 	lastChange := 0
 	for i, r := range group {
 		c.keys[i], c.keys[4*n+i], c.args[i] = r.keys[lockKey], r.keys[lastKey], lease.TokenHead(r.id)
-		copy(c.keys[n+3*i:], []string{r.keys[queueKey], r.keys[sealedKey], r.keys[stoneKey]})
+		copy(c.keys[n+3*i:], []string{r.keys[queueKey], r.keys[sealedKey], r.keys[tombstoneKey]})
 		if r.ttl != group[lastChange].ttl || r.tail != group[lastChange].tail {
 			lastChange = i
 		}
@@ -126,7 +126,7 @@ func releaseCall(group []*request) call {
 	n := len(group)
 	c := call{keys: make([]string, 2*n), args: make([]any, n)}
 	for i, r := range group {
-		c.keys[i], c.keys[n+i], c.args[i] = r.keys[lockKey], r.keys[aboutKey], r.id
+		c.keys[i], c.keys[n+i], c.args[i] = r.keys[lockKey], r.keys[waitersKey], r.id
 	}
 	return c
 }

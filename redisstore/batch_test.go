@@ -196,7 +196,7 @@ func TestConcurrentCallsShareOneRoundTrip(t *testing.T) {
 		check(t, batching(t, s), one, members("a", "b", "c"))
 	})
 	t.Run("Cluster", func(t *testing.T) {
-		cluster := calmCluster(t)
+		cluster := sharedCluster(t)
 		var names []string
 		for len(names) < 3 {
 			if name := ownName(); cluster.Master("lock:"+name) == cluster.Nodes[0] {
@@ -276,7 +276,7 @@ func TestLostBatchResponse(t *testing.T) {
 	wantStates(t, joinBatch(t, s, all), "held", "held")
 	for _, m := range all {
 		leave(t, s, m.name, m.ID)
-		if mustDo(t, server, "EXISTS", s.keys.keys(m.name, m.ID)[stoneKey]) != int64(1) {
+		if mustDo(t, server, "EXISTS", s.keys.keys(m.name, m.ID)[tombstoneKey]) != int64(1) {
 			t.Errorf("%s: no tombstone stops a delayed copy of the acquire", m.name)
 		}
 	}

@@ -17,11 +17,10 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Everything at once: connections are cut at random moments, messages and scripts are
-// lost, callers give up. Nobody holds the lock together with somebody else, fences
-// grow from holder to holder, every key has an expiry at every moment, and in the end
-// the name is free and everybody can have it.
-func TestNothingOverlapsWhileEverythingBreaks(t *testing.T) {
+// Connections are cut at random, messages and scripts are lost, and callers cancel. Holders must
+// never overlap, fences must increase, every key must always have an expiry, and the name must be
+// free at the end.
+func TestMutualExclusionUnderChaos(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -82,7 +81,7 @@ func TestNothingOverlapsWhileEverythingBreaks(t *testing.T) {
 	stop()
 	work.Wait()
 	t.Logf("%d acquisitions", got.Load())
-	if got.Load() < 10 { // a machine that has much else to do makes few
+	if got.Load() < 10 { // a busy machine completes few
 		t.Errorf("seed %d: only %d acquisitions", seed, got.Load())
 	}
 	s := newStore(t, server.Addr(), Options{})
@@ -99,10 +98,9 @@ func joinAny(t *testing.T, s *Store, c lease.Claim) lease.Standing {
 	return st
 }
 
-// Scripts, transactions and clients that know neither, on a network that breaks. Nobody
-// holds the lock together with somebody else, fences grow from one to the next whatever
-// its kind, and every key has an expiry at every moment.
-func TestModesExcludeEachOtherWhileEverythingBreaks(t *testing.T) {
+// Scripts, transactions and foreign clients compete on a failing network. Holders must never
+// overlap, fences must increase across modes, and every key must always have an expiry.
+func TestModesExcludeEachOtherUnderChaos(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -160,7 +158,7 @@ func TestModesExcludeEachOtherWhileEverythingBreaks(t *testing.T) {
 				continue
 			}
 			enter("foreign", 0, 2*time.Millisecond)
-			_, _ = server.Do("DEL", "lock:n") // its 400 ms cannot be over yet: it would fail above
+			_, _ = server.Do("DEL", "lock:n") // its 400 ms have not passed, or the check above would fail
 		}
 	})
 	for ctx.Err() == nil && (time.Since(began) < 5*time.Second || !enough()) {

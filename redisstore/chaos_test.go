@@ -19,9 +19,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Everything at once, on a server whose clock stands: no lease ends there, so two who hold the lock are a fault however slow the machine is.
-// With leases that end, and with transactions and other programs among them, it is played in chaos_proof_test.go.
-func TestNothingOverlapsWhileConnectionsBreak(t *testing.T) {
+// The server's clock is frozen, so no lease expires and two holders are a bug on any machine.
+// chaos_proof_test.go adds expiry, transactions and foreign clients.
+func TestMutualExclusionWhileConnectionsBreak(t *testing.T) {
 	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	random := rand.New(rand.NewPCG(seed, 0))
@@ -50,7 +50,7 @@ func TestNothingOverlapsWhileConnectionsBreak(t *testing.T) {
 						inside.Add(-1)
 						got.Add(1)
 					})
-					for { // it would have the lock for ever
+					for { // or it would hold the lock forever
 						if _, err := s.Leave(t.Context(), "n", c.ID, 0, lease.Seal{}); err == nil || t.Context().Err() != nil {
 							break
 						}
@@ -83,8 +83,8 @@ func TestNothingOverlapsWhileConnectionsBreak(t *testing.T) {
 	}
 }
 
-// visit does what the root does: it waits for the lock under limit, confirms what is
-// not enough, calls f if it has the lock, and leaves whatever came of it.
+// visit imitates a Locker: it waits for the lock within limit, confirms the grant if needed, calls
+// f if it holds the lock, and always leaves.
 func visit(ctx context.Context, s *Store, c lease.Claim, limit time.Duration, f func(fence uint64)) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()

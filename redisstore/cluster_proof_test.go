@@ -15,13 +15,12 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// A slot moves key by key, and a master dies, while many want one lock. Nobody holds it
-// together with somebody else, fences grow, and in the end everybody can have it.
+// A slot migrates and a master dies while a lock is contended. Holders must never overlap, fences
+// must increase, and the lock must remain available.
 //
-// Each move of a slot is answered with MOVED, ASK and TRYAGAIN on the way. The fail-over
-// follows once the replica has what the master has: what it costs when it has not, and what
-// Options.Replicas is for, is shown in verify/failover.
-func TestAClusterThatMovesKeepsALock(t *testing.T) {
+// Migration produces MOVED, ASK and TRYAGAIN. The failover happens after the replica has caught up;
+// verify/failover covers a lagging replica.
+func TestLockSurvivesMigrationAndFailover(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, servertest.ClusterConfig{})
 	var inside atomic.Int32
@@ -53,13 +52,13 @@ func TestAClusterThatMovesKeepsALock(t *testing.T) {
 	goesOn := func(what string) {
 		t.Helper()
 		from := got.Load()
-		eventually(t, "the lock to go on from hand to hand "+what, func() bool { return got.Load() > from+5 })
+		eventually(t, "handoffs to continue "+what, func() bool { return got.Load() > from+5 })
 	}
 	goesOn("at the start")
 	for range 3 {
 		cluster.Migrate("lock:n", func() {
-			before := halfWay(cluster)
-			eventually(t, "a call that met the slot half here and half there", func() bool { return halfWay(cluster) > before })
+			before := migrationErrors(cluster)
+			eventually(t, "a call during the migration", func() bool { return migrationErrors(cluster) > before })
 		})
 		goesOn("after its slot has moved")
 	}
@@ -67,28 +66,27 @@ func TestAClusterThatMovesKeepsALock(t *testing.T) {
 	dead := cluster.Master("lock:n")
 	dead.Kill()
 	eventually(t, "another master", func() bool { return cluster.Has("lock:n") })
-	dead.Restart() // as the new one's replica, for which is waited
+	dead.Restart() // as the new master's replica, which the stores wait for
 	goesOn("after its master has died")
 	stop()
 	work.Wait()
 	t.Logf("%d acquisitions", got.Load())
 }
 
-// A message that the new master sends reaches whoever waits.
-func TestAClusterTellsWhoseTurnItIsAfterAFailOver(t *testing.T) {
+func TestClusterNotifiesWaitersAfterFailover(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, servertest.ClusterConfig{})
 	a, b := clusterStore(t, cluster, Options{}), clusterStore(t, cluster, Options{})
-	passOn(t, cluster, a, b, "n", "at first")
+	checkHandoff(t, cluster, a, b, "n", "at first")
 	cluster.Settled()
 	dead := cluster.Master("lock:n")
 	dead.Kill()
 	eventually(t, "another master", func() bool { return cluster.Has("lock:n") })
-	passOn(t, cluster, a, b, "n", "after its master has died")
+	checkHandoff(t, cluster, a, b, "n", "after its master has died")
 }
 
-// go-redis may ask the one that hangs first, and more than once, where all the slots are.
-func TestNamesOfAClusterWhoseMasterHangs(t *testing.T) {
+// go-redis may query the hung master for the slot map, even repeatedly.
+func TestNamesWithHungClusterMaster(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, quiet(servertest.RedisConfig{Args: []string{"--cluster-require-full-coverage", "no"}}))
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: cluster.Addrs(), ContextTimeoutEnabled: true})

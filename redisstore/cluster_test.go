@@ -19,9 +19,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// calm is the cluster of all tests that do not hurt one: it takes seconds to start. They use names of their own. Once it stands, time does
-// not pass on it, as on the server of serve.
-var calm = sync.OnceValues(func() (*servertest.RedisCluster, error) {
+// startSharedCluster is the cluster that nondestructive tests share, because starting one takes seconds. Tests
+// use unique names. Its clocks are frozen, as in serve.
+var startSharedCluster = sync.OnceValues(func() (*servertest.RedisCluster, error) {
 	c, err := servertest.StartCluster(context.Background(), quiet(servertest.RedisConfig{Clock: true}))
 	if err != nil {
 		return nil, err
@@ -33,21 +33,21 @@ var calm = sync.OnceValues(func() (*servertest.RedisCluster, error) {
 	return c, nil
 })
 
-// quiet is a cluster in which nobody is taken for dead only because the machine is slow.
+// quiet configures a cluster that does not fail over on a slow machine.
 func quiet(node servertest.RedisConfig) servertest.ClusterConfig {
 	return servertest.ClusterConfig{Replicas: -1, NodeTimeout: servertest.Patience, Redis: node}
 }
 
-func calmCluster(t *testing.T) *servertest.RedisCluster {
+func sharedCluster(t *testing.T) *servertest.RedisCluster {
 	t.Helper()
-	c, err := calm()
+	c, err := startSharedCluster()
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-// ownName is that of a lock on a server that others use too.
+// ownName returns a unique name for use on a shared server.
 func ownName() string { return "n" + lease.NewID() }
 
 func clusterStore(t *testing.T, c *servertest.RedisCluster, o Options) *Store {
@@ -75,10 +75,10 @@ func clusterClient(t *testing.T, c *servertest.RedisCluster, user, password stri
 	return client
 }
 
-// Turns come by messages that name the lock's key, in the channel of its slot.
-func TestALockWithAnotherProgramsKeyIsHandedOver(t *testing.T) {
+// A grant contains the lock key and is published on its slot's channel.
+func TestHandoffWithKeyTemplate(t *testing.T) {
 	t.Parallel()
-	cluster := calmCluster(t)
+	cluster := sharedCluster(t)
 	for _, text := range []string{"app:{name}:lock", "app:{{name}}:lock"} {
 		a, b := clusterStore(t, cluster, Options{KeyTemplate: text}), clusterStore(t, cluster, Options{KeyTemplate: text})
 		for _, name := range []string{"nightly", "}odd{", "a{b}c"} {
@@ -89,7 +89,7 @@ func TestALockWithAnotherProgramsKeyIsHandedOver(t *testing.T) {
 				t.Errorf("another program takes %q: %v", key, client)
 			}
 			st := join(t, b, name, second, lease.Waiting)
-			if !toldOfTurn(t, cluster, b, name, second.ID) {
+			if !markedForNotification(t, cluster, b, name, second.ID) {
 				t.Errorf("the waiter for %q polls", key)
 			}
 			leave(t, a, name, first.ID)
@@ -100,49 +100,51 @@ func TestALockWithAnotherProgramsKeyIsHandedOver(t *testing.T) {
 	}
 }
 
-// listensAt reports whether the master of the name's slot knows the Store's subscription.
+// listensAt reports whether the name's master sees the Store's subscription.
 func listensAt(t *testing.T, cluster *servertest.RedisCluster, s *Store, name string) bool {
 	t.Helper()
 	master, err := cluster.Find(s.keys.lock(name))
 	if err != nil {
-		return false // there is none just now
+		return false // not subscribed now
 	}
-	n, _ := mustDo(t, master, "PUBSUB", "SHARDNUMSUB", s.inboxOf(name).channel).([]any)
+	n, _ := mustDo(t, master, "PUBSUB", "SHARDNUMSUB", s.subscriberFor(name).channel).([]any)
 	return len(n) == 2 && n[1] == int64(1)
 }
 
-// toldOfTurn reports whether the queue says of the claim that its process is told when it is its turn.
-func toldOfTurn(t *testing.T, cluster *servertest.RedisCluster, s *Store, name, id string) bool {
+// markedForNotification reports whether the claim's queue entry is marked for notification.
+func markedForNotification(t *testing.T, cluster *servertest.RedisCluster, s *Store, name, id string) bool {
 	t.Helper()
 	master, err := cluster.Find(s.keys.lock(name))
 	if err != nil {
 		return false
 	}
-	entry, _ := mustDo(t, master, "HGET", s.keys.keys(name, "")[aboutKey], id).(string)
+	entry, _ := mustDo(t, master, "HGET", s.keys.keys(name, "")[waitersKey], id).(string)
 	return strings.HasPrefix(entry, "c\n")
 }
 
-// Waiters in a cluster are told, and ask for nothing meanwhile; wherever the slot goes.
-func TestAClusterTellsWhoseTurnItIs(t *testing.T) {
+// Waiters are notified without polling, also after the slot migrates.
+func TestClusterNotifiesWaiters(t *testing.T) {
 	t.Parallel()
-	cluster := calmCluster(t)
+	cluster := sharedCluster(t)
 	a, b, name := clusterStore(t, cluster, Options{}), clusterStore(t, cluster, Options{}), ownName()
-	passOn(t, cluster, a, b, name, "at first")
+	checkHandoff(t, cluster, a, b, name, "at first")
 	cluster.Migrate("lock:"+name, func() {})
-	passOn(t, cluster, a, b, name, "after its slot has moved")
+	checkHandoff(t, cluster, a, b, name, "after its slot has moved")
 }
 
-// passOn lets a have the name, and b when a releases it: by a message.
-func passOn(t *testing.T, cluster *servertest.RedisCluster, a, b *Store, name, when string) {
+// checkHandoff acquires the name with a and checks that b is notified of the handoff.
+func checkHandoff(t *testing.T, cluster *servertest.RedisCluster, a, b *Store, name, when string) {
 	t.Helper()
 	for _, s := range []*Store{a, b} {
-		eventually(t, "an answer "+when, func() bool { _, err := s.Inspect(t.Context(), name); return err == nil })
+		eventually(t, "a response "+when, func() bool { _, err := s.Inspect(t.Context(), name); return err == nil })
 	}
 	first, second := claim(long), claim(long)
 	held := join(t, a, name, first, lease.Held)
 	st := join(t, b, name, second, lease.Waiting)
 	news := awaits(t, b, name, second, st)
-	eventually(t, "the waiter to be subscribed "+when, func() bool { return listensAt(t, cluster, b, name) && toldOfTurn(t, cluster, b, name, second.ID) })
+	eventually(t, "the waiter to be subscribed "+when, func() bool {
+		return listensAt(t, cluster, b, name) && markedForNotification(t, cluster, b, name, second.ID)
+	})
 	leaveHeld(t, a, name, first, held)
 	if st := <-news; st.State != lease.Held || st.Ticket <= held.Ticket {
 		t.Fatalf("%s: told %+v", when, st)
@@ -150,7 +152,7 @@ func passOn(t *testing.T, cluster *servertest.RedisCluster, a, b *Store, name, w
 	leaveHeld(t, b, name, second, st)
 }
 
-// awaits waits for the lock in the background, and tells where the claim stands then.
+// awaits waits for the lock in the background and delivers the result.
 func awaits(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standing) <-chan lease.Standing {
 	news := make(chan lease.Standing, 1)
 	go func() {
@@ -166,7 +168,7 @@ func awaits(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standin
 	return news
 }
 
-// leaveHeld releases the very hold of that standing.
+// leaveHeld releases the lock that the standing describes.
 func leaveHeld(t *testing.T, s *Store, name string, c lease.Claim, held lease.Standing) {
 	t.Helper()
 	if _, err := s.Leave(t.Context(), name, c.ID, held.Ticket, lease.Seal{}); err != nil {
@@ -174,8 +176,8 @@ func leaveHeld(t *testing.T, s *Store, name string, c lease.Claim, held lease.St
 	}
 }
 
-// halfWay is how many calls have found a slot between two nodes.
-func halfWay(cluster *servertest.RedisCluster) int {
+// migrationErrors counts the calls that were rejected because of a migration.
+func migrationErrors(cluster *servertest.RedisCluster) int {
 	sum := 0
 	for _, node := range cluster.Nodes {
 		for name, value := range node.Info("errorstats") {
@@ -188,13 +190,12 @@ func halfWay(cluster *servertest.RedisCluster) int {
 	return sum
 }
 
-// A slot is open for as long as its keys are moved, and longer where that is interrupted. Who holds a lock in it goes on holding it, and who
-// asks for one gets it when the slot has arrived.
-func TestASlotThatIsOpen(t *testing.T) {
+// During a migration, holders can renew, and an acquire succeeds once the slot has moved.
+func TestLocksInMigratingSlot(t *testing.T) {
 	t.Parallel()
-	cluster := calmCluster(t)
+	cluster := sharedCluster(t)
 	s, base := clusterStore(t, cluster, Options{}), ownName()
-	s.slotPatience = servertest.Patience
+	s.migrationTimeout = servertest.Patience
 	alone, together, asks := claim(long), permit(long, 1, 2), claim(long)
 	names := []string{"{" + base + "}alone", "{" + base + "}together", "{" + base + "}asks"}
 	held := []lease.Standing{join(t, s, names[0], alone, lease.Held), join(t, s, names[1], together, lease.Held)}
@@ -203,7 +204,7 @@ func TestASlotThatIsOpen(t *testing.T) {
 	cluster.Migrate("lock:"+names[0], func() {
 		for i, c := range []lease.Claim{alone, together} {
 			if asked && i == 1 {
-				break // what several hold has two keys, which may be on two servers now
+				break // a shared lock has two keys, which may now be on different servers
 			}
 			ref := driver.Ref{Name: names[i], Token: lease.Token{ID: c.ID, Ticket: held[i].Ticket, Owner: c.Owner}, TTL: 2 * long}
 			if out := s.Renew(t.Context(), []driver.Ref{ref})[0]; out.Err != nil || out.State != lease.Held || out.Lease < 2*long {
@@ -218,7 +219,7 @@ func TestASlotThatIsOpen(t *testing.T) {
 			return
 		}
 		asked = true
-		before := halfWay(cluster)
+		before := migrationErrors(cluster)
 		go func() {
 			st, err := s.Join(t.Context(), names[2], asks)
 			if err == nil && st.State != lease.Held {
@@ -226,20 +227,20 @@ func TestASlotThatIsOpen(t *testing.T) {
 			}
 			got <- err
 		}()
-		eventually(t, "more refusals than the client library waits out, or an answer", func() bool { return halfWay(cluster) > before+12 || len(got) > 0 })
+		eventually(t, "more rejections than go-redis retries, or a result", func() bool { return migrationErrors(cluster) > before+12 || len(got) > 0 })
 	})
 	if err := <-got; err != nil {
 		t.Error(err)
 	}
 }
 
-// The connections that a process may subscribe with are used up: further names are waited for
-// all the same. When nobody waits in a slot any more, its connection is free for another.
+// Waiting still works at the subscription limit. A slot without waiters frees its connection for
+// another.
 func TestWaitersInManySlots(t *testing.T) {
 	t.Parallel()
-	cluster := calmCluster(t)
+	cluster := sharedCluster(t)
 	a, b := clusterStore(t, cluster, Options{}), clusterStore(t, cluster, Options{})
-	b.shards.most, b.inbox.idle = 1, 100*time.Millisecond
+	b.shards.most, b.subscriber.idle = 1, 100*time.Millisecond
 	one, two := ownName(), ownName()
 	wait := func(name string) (release func()) {
 		t.Helper()
@@ -251,7 +252,7 @@ func TestWaitersInManySlots(t *testing.T) {
 			leaveHeld(t, a, name, first, held)
 			st := <-news
 			if st.State != lease.Held {
-				t.Fatalf("%s: the waiter is told %+v", name, st)
+				t.Fatalf("%s: the waiter got %+v", name, st)
 			}
 			leaveHeld(t, b, name, second, st)
 		}
@@ -260,26 +261,26 @@ func TestWaitersInManySlots(t *testing.T) {
 	eventually(t, "the first slot to have a subscription", func() bool { return listensAt(t, cluster, b, one) })
 	other := wait(two)
 	if listensAt(t, cluster, b, two) {
-		t.Error("a second connection, and one is allowed")
+		t.Error("got a second connection, want at most one")
 	}
 	other()
 	release()
-	eventually(t, "the first slot's end", func() bool { return !listensAt(t, cluster, b, one) })
+	eventually(t, "the first slot to unsubscribe", func() bool { return !listensAt(t, cluster, b, one) })
 	release = wait(two)
-	eventually(t, "the second slot to have it", func() bool { return listensAt(t, cluster, b, two) })
+	eventually(t, "the second slot to subscribe", func() bool { return listensAt(t, cluster, b, two) })
 	release()
 }
 
-// A holder in a cluster learns at once that it was broken, on whichever node.
-func TestABreakInAClusterIsTold(t *testing.T) {
+// A holder is notified of a break on any node.
+func TestClusterNotifiesHolderOfBreak(t *testing.T) {
 	t.Parallel()
-	cluster := calmCluster(t)
+	cluster := sharedCluster(t)
 	a, b, name := clusterStore(t, cluster, Options{}), clusterStore(t, cluster, Options{}), ownName()
 	notices := make(chan driver.Notice, 10)
 	defer a.Notify(func(n driver.Notice) { notices <- n })()
 	c := claim(long)
 	held := join(t, a, name, c, lease.Held)
-	eventually(t, "the holder listens", func() bool { return a.inbox.subscription().id != 0 })
+	eventually(t, "the holder to subscribe", func() bool { return a.subscriber.subscription().id != 0 })
 	if _, err := b.Leave(t.Context(), name, c.ID, held.Ticket, lease.Seal{Victim: c.ID, By: "an operator", For: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
@@ -293,27 +294,27 @@ func TestABreakInAClusterIsTold(t *testing.T) {
 	}
 }
 
-// A cluster before Redis 7 has no sharded channels: its waiters poll, and get the lock.
-func TestAClusterWithoutShardedChannels(t *testing.T) {
+// Before Redis 7, a cluster has no sharded channels and waiters poll.
+func TestClusterWithoutShardedChannels(t *testing.T) {
 	t.Parallel()
 	config := quiet(servertest.RedisConfig{Args: []string{"--rename-command", "SSUBSCRIBE", "", "--rename-command", "SPUBLISH", ""}})
 	config.Masters = 1
 	cluster := servertest.Cluster(t, config)
 	a, b := clusterStore(t, cluster, Options{}), clusterStore(t, cluster, Options{})
-	for range 2 { // the second time it is known that there is no subscription to be had
+	for range 2 { // the second time, subscribing is known to fail
 		first, second := claim(long), claim(long)
 		held := join(t, a, "n", first, lease.Held)
 		st := join(t, b, "n", second, lease.Waiting)
-		if toldOfTurn(t, cluster, b, "n", second.ID) {
-			t.Error("the queue says that the waiter is told")
+		if markedForNotification(t, cluster, b, "n", second.ID) {
+			t.Error("the waiter is marked for notification")
 		}
 		leaveHeld(t, a, "n", first, held)
 		leaveHeld(t, b, "n", second, gets(t, b, "n", second, st))
 	}
 }
 
-// The names of the other servers are known, and that there may be more.
-func TestNamesOfAClusterThatHasLostAMaster(t *testing.T) {
+// Names lists the other servers' names and reports an error.
+func TestNamesWithDeadClusterMaster(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, quiet(servertest.RedisConfig{Args: []string{"--cluster-require-full-coverage", "no"}}))
 	s := clusterStore(t, cluster, Options{})
@@ -323,7 +324,7 @@ func TestNamesOfAClusterThatHasLostAMaster(t *testing.T) {
 	listed(t, s, left)
 }
 
-// spread takes locks on all servers of the cluster. left are the names that do not go with the server lost.
+// spread acquires locks on every master. left are the names that are not on the server lost.
 func spread(t *testing.T, cluster *servertest.RedisCluster, s *Store) (all, left []string, lost *servertest.RedisServer) {
 	t.Helper()
 	index := cluster.Master(s.keys.index())
@@ -344,10 +345,10 @@ func spread(t *testing.T, cluster *servertest.RedisCluster, s *Store) (all, left
 	return all, left, lost
 }
 
-// listed fails the test unless a list has those names, and says that there may be more.
+// listed checks that Names yields the given names and an error.
 func listed(t *testing.T, s *Store, want []string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("a list of %q", want), func() bool { // the others may stand still for longer than a list waits
+	eventually(t, fmt.Sprintf("a list of %q", want), func() bool { // the other servers may stall beyond the timeout
 		var got []string
 		var trouble error
 		for name, err := range s.Names(t.Context(), "") {
@@ -358,14 +359,13 @@ func listed(t *testing.T, s *Store, want []string) {
 			got = append(got, name)
 		}
 		if trouble == nil {
-			t.Fatalf("without one of three servers there are %q, and no error", got)
+			t.Fatalf("with one of three servers down: got %q and no error", got)
 		}
 		return slices.Equal(got, want)
 	})
 }
 
-// Renewals go out for all holds of a process together, and each server answers for its own.
-func TestAMasterThatHangsCostsTheOthersHoldsNothing(t *testing.T) {
+func TestHungMasterDoesNotDelayOtherRenewals(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, quiet(servertest.RedisConfig{Args: []string{"--cluster-require-full-coverage", "no"}}))
 	s := clusterStore(t, cluster, Options{})
@@ -384,7 +384,7 @@ func TestAMasterThatHangsCostsTheOthersHoldsNothing(t *testing.T) {
 	defer cancel()
 	renewed := make(chan []driver.Outcome, 1)
 	go func() { renewed <- s.Renew(ctx, refs) }()
-	eventually(t, "the others' answers", func() bool {
+	eventually(t, "responses from the other servers", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
@@ -395,7 +395,7 @@ func TestAMasterThatHangsCostsTheOthersHoldsNothing(t *testing.T) {
 		}
 		return true
 	})
-	cancel() // the one that hangs costs all of the time
+	cancel() // the hung server uses the whole timeout
 	others := 0
 	for i, out := range <-renewed {
 		switch {
@@ -404,7 +404,7 @@ func TestAMasterThatHangsCostsTheOthersHoldsNothing(t *testing.T) {
 		case at[i] != hangs:
 			others++
 			if out.Err != nil || out.State != lease.Held {
-				t.Errorf("%s, which another server has: %v, %v", refs[i].Name, out.State, out.Err)
+				t.Errorf("%s, on another server: %v, %v", refs[i].Name, out.State, out.Err)
 			}
 		}
 	}
@@ -413,10 +413,10 @@ func TestAMasterThatHangsCostsTheOthersHoldsNothing(t *testing.T) {
 	}
 }
 
-// go-redis watches nothing in a cluster without being told where.
+// On a cluster, WATCH must be routed to the right node.
 func TestPlainOnACluster(t *testing.T) {
 	t.Parallel()
-	cluster := calmCluster(t)
+	cluster := sharedCluster(t)
 	p, other, name := plainOnCluster(t, cluster), clusterStore(t, cluster, Options{}), ownName()
 	c := claim(long)
 	held := join(t, p.plainStore, name, c, lease.Held)

@@ -18,7 +18,7 @@ func TestConformanceOnACluster(t *testing.T) {
 	})
 }
 
-func TestConformanceOnAClusterThatReplicates(t *testing.T) {
+func TestConformanceOnClusterWithReplicas(t *testing.T) {
 	t.Parallel()
 	c := servertest.Cluster(t, servertest.ClusterConfig{})
 	drivertest.Run(t, "redisstore/cluster", func(t *testing.T) func() driver.Store {
@@ -34,7 +34,7 @@ func TestPlainConformanceOnACluster(t *testing.T) {
 	})
 }
 
-func TestConformanceOfAStrictStore(t *testing.T) {
+func TestConformanceWithReplicas(t *testing.T) {
 	t.Parallel()
 	r := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1})
 	drivertest.Run(t, "redisstore", func(t *testing.T) func() driver.Store {

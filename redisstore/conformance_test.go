@@ -11,8 +11,8 @@ import (
 	"github.com/redlatch/redlatch/drivertest"
 )
 
-// Each way to move, scripts and transactions, is held against the specification on one server. On clusters and with replicas the same
-// code runs, and what is different there has tests of its own; the whole product is in conformance_proof_test.go.
+// Scripts and transactions run the conformance suite on one server. conformance_proof_test.go
+// covers clusters and replicas.
 
 func TestConformance(t *testing.T) {
 	t.Parallel()

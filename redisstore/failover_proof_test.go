@@ -12,8 +12,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// The old master goes on, and the subscription with it: only the client has moved.
-func TestAFailOverIsToldToAllWhoHold(t *testing.T) {
+// The old master keeps running and keeps the subscription. Only the client fails over.
+func TestFailoverNotifiesAllHolders(t *testing.T) {
 	t.Parallel()
 	r := servertest.Sentinel(t, servertest.ReplicatedConfig{})
 	s := sentinelStore(t, r, Options{})
@@ -25,9 +25,9 @@ func TestAFailOverIsToldToAllWhoHold(t *testing.T) {
 	r.Cut(r.Master())
 	join(t, s, "lost", claim(time.Hour), lease.Held)
 	r.FailOver()
-	mustHear(t, all, "another server was chosen")
+	mustReceive(t, all, "a replica was promoted")
 	join(t, s, "kept", c, lease.Held)
-	join(t, s, "lost", claim(time.Hour), lease.Held) // what a fail-over can do; see Options.Replicas
+	join(t, s, "lost", claim(time.Hour), lease.Held) // a failover can lose a lock; see Options.Replicas
 }
 
 func sentinelStore(t *testing.T, r *servertest.Replicated, o Options) *Store {

@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// told returns a channel that hears when any claim of the store may be gone.
+// told returns a channel that receives a value when any of the store's claims may be lost.
 func told(t *testing.T, s *Store) <-chan struct{} {
 	t.Helper()
 	all := make(chan struct{}, 1)
@@ -29,37 +29,37 @@ func told(t *testing.T, s *Store) <-chan struct{} {
 	return all
 }
 
-// known waits until the store has noted who answers.
+// known waits until the store has recorded the server's run_id.
 func known(t *testing.T, s *Store) {
 	t.Helper()
-	eventually(t, "the store to know who answers", func() bool {
+	eventually(t, "the server's run_id", func() bool {
 		s.identity.mu.Lock()
 		defer s.identity.mu.Unlock()
 		return s.identity.node != ""
 	})
 }
 
-func mustHear(t *testing.T, all <-chan struct{}, what string) {
+func mustReceive(t *testing.T, all <-chan struct{}, what string) {
 	t.Helper()
 	select {
 	case <-all:
 	case <-time.After(servertest.Patience):
-		t.Errorf("%s, and nobody is told", what)
+		t.Errorf("%s, but no notice was sent", what)
 	}
 }
 
-// The server is busy when it is asked, for longer than the question waits.
-func TestWhoAnswersIsAskedUntilItIsKnown(t *testing.T) {
+// The first query times out.
+func TestRunIDQueryIsRetried(t *testing.T) {
 	t.Parallel()
 	r := relay.Start(t, serve(t).Addr())
 	s := newStore(t, r.Addr(), Options{})
-	question := r.Hold(relay.Command("info")) // for ever; the next one comes through
-	s.inbox.start()
+	question := r.Hold(relay.Command("info")) // forever; the next one passes
+	s.subscriber.start()
 	<-question.Caught()
 	known(t, s)
 }
 
-func TestAnotherServerIsToldToAllWhoHold(t *testing.T) {
+func TestRestartNotifiesAllHolders(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := newStore(t, server.Addr(), Options{})
@@ -67,31 +67,30 @@ func TestAnotherServerIsToldToAllWhoHold(t *testing.T) {
 	join(t, s, "x", claim(time.Hour), lease.Held)
 	known(t, s)
 	mustDo(t, server, "CLIENT", "KILL", "TYPE", "pubsub")
-	eventually(t, "a new subscription", func() bool { return s.inbox.subscription().id > 1 })
+	eventually(t, "a new subscription", func() bool { return s.subscriber.subscription().id > 1 })
 	select {
 	case <-all:
-		t.Error("a connection broke, and all holds are asked for")
+		t.Error("a broken connection triggered a check of all locks")
 	default:
 	}
 	server.Restart()
-	mustHear(t, all, "the server was started anew")
+	mustReceive(t, all, "the server restarted")
 }
 
-// The subscription's connection is to a server that the commands do not go to any more,
-// as after a fail-over that it did not notice.
-func TestASubscriptionOnAnotherServerIsMadeAnew(t *testing.T) {
+// The subscription and the commands reach different servers, as after an unnoticed failover.
+func TestSubscriptionOnAnotherServerIsReplaced(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
-	b.inbox.open(t.Context())
-	before := b.inbox.subscription()
-	b.inbox.mu.Lock()
-	b.inbox.now.marker += "elsewhere" // the server that answers does not know it
-	b.inbox.mu.Unlock()
+	b.subscriber.open(t.Context())
+	before := b.subscriber.subscription()
+	b.subscriber.mu.Lock()
+	b.subscriber.now.marker += "elsewhere" // the server does not know this marker
+	b.subscriber.mu.Unlock()
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)
-	eventually(t, "another subscription", func() bool { return b.inbox.subscription().id > before.id })
+	eventually(t, "another subscription", func() bool { return b.subscriber.subscription().id > before.id })
 	leave(t, a, "n", holder.ID)
 	gets(t, b, "n", c, st)
 }

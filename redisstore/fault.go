@@ -13,17 +13,14 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// fault says what sort of trouble an error is. Redis says it in the first word of its
-// answer (codes); what is only ERR says it in words, which differ from server to server
-// (wordings). What is not an answer of the server at all is a network that failed or a time
-// that ran out.
+// fault classifies an error by the first word of the server's message (codes) or, if that is ERR,
+// by its text (wordings).
 //
-// Whatever is not known is Unavailable: READONLY, OOM, MISCONF, BUSY, LOADING,
-// NOREPLICAS, MASTERDOWN, CLUSTERDOWN, too many clients. All of them say "not now",
-// and none of them that nothing happened: a script can fail half way, and a client
-// library may report the second of two tries.
+// Any other error is Unavailable: network errors, timeouts, READONLY, OOM, MISCONF, BUSY, LOADING,
+// NOREPLICAS, MASTERDOWN, CLUSTERDOWN and too many clients. None of them proves that nothing was
+// applied: a script can fail halfway, and the client may report the second of two attempts.
 //
-// What is no trouble, but why a claim is refused, stays as it is.
+// Errors that reject a claim, such as a full queue, are returned unchanged.
 func fault(err error) error {
 	if err == nil {
 		return nil
@@ -40,8 +37,8 @@ func kindOf(err error) driver.Kind {
 	if errors.Is(err, lease.ErrNewer) {
 		return driver.Misplaced
 	}
-	// An alert of TLS: the other side knows us, and does not want us. Tried again it may look
-	// like a connection that broke.
+	// A TLS alert means that the peer rejects this client. A retry might report only a broken
+	// connection.
 	var alert *net.OpError
 	if errors.As(err, &alert) && alert.Op == "remote error" {
 		return driver.Denied
@@ -58,33 +55,32 @@ func kindOf(err error) driver.Kind {
 	return driver.Unavailable
 }
 
-// codes are the first words of answers that will be the same the next time.
+// codes lists the error codes that a retry would get again.
 var codes = map[string]driver.Kind{
 	"NOPERM":    driver.Denied,
 	"NOAUTH":    driver.Denied,
 	"WRONGPASS": driver.Denied,
-	"DENIED":    driver.Denied, // protected mode, to a client on another host
+	"DENIED":    driver.Denied, // protected mode rejects clients on other hosts
 	"WRONGTYPE": driver.Misplaced,
 }
 
-// wordings are such answers whose first word is only ERR, with the servers that give them.
-// fault_test.go has them whole. A server's own name is no part of what it means: Valkey puts
-// another one there, or none.
+// wordings lists permanent errors whose code is only ERR; fault_test.go has the full messages. The
+// patterns omit the server's name, which Valkey changes or drops.
 var wordings = []struct {
 	text *regexp.Regexp
 	kind driver.Kind
 }{
-	{regexp.MustCompile(`^` + protocolError + `: unauthenticated`), driver.Denied},        // to a long command before the login
+	{regexp.MustCompile(`^` + protocolError + `: unauthenticated`), driver.Denied},        // a long command before AUTH
 	{regexp.MustCompile(`^ERR AUTH <password> called without `), driver.Denied},           // Redis 6 and later, Valkey
 	{regexp.MustCompile(`^ERR (invalid password|Client sent AUTH)`), driver.Denied},       // Redis 5
-	{regexp.MustCompile(`^` + unknownCommand), driver.Refused},                            // renamed away, or a proxy does not have it
+	{regexp.MustCompile(`^` + unknownCommand), driver.Refused},                            // renamed, or unsupported by a proxy
 	{regexp.MustCompile(`^ERR Unknown (\w+ )?command called from `), driver.Refused},      // the same in a script
 	{regexp.MustCompile(`^ERR This (\w+ )?command is not allowed from `), driver.Refused}, // in a script
 	{regexp.MustCompile(`^ERR (DB index is out of range|SELECT is not allowed)`), driver.Refused},
 }
 
-// serverCode is the code that a server's error begins with; the whole text, if that
-// is only ERR; "" if the error is not an answer of the server.
+// serverCode returns the first word of a server error, or the whole message if that word is ERR. It
+// returns "" for errors that are not from the server.
 func serverCode(err error) string {
 	if err == nil {
 		return ""
@@ -93,15 +89,15 @@ func serverCode(err error) string {
 	if !errors.As(err, &answer) {
 		return ""
 	}
-	text := strings.TrimPrefix(answer.Error(), "EXECABORT Transaction discarded because of: ") // EXEC itself was refused
-	if at := scriptPlace.FindStringIndex(text); at != nil {
+	text := strings.TrimPrefix(answer.Error(), "EXECABORT Transaction discarded because of: ") // EXEC itself was rejected
+	if at := scriptLocation.FindStringIndex(text); at != nil {
 		text = text[at[1]:]
 		if word, _, _ := strings.Cut(text, " "); word != strings.ToUpper(word) {
-			text = "ERR " + text // as later servers say it
+			text = "ERR " + text // as in later versions
 		}
 	}
 	if deniedInside.MatchString(text) {
-		return "NOPERM" // as it is outside of a script
+		return "NOPERM" // as outside a script
 	}
 	code, _, _ := strings.Cut(text, " ")
 	if code == "ERR" {
@@ -110,21 +106,19 @@ func serverCode(err error) string {
 	return code
 }
 
-// deniedInside is how a command is denied inside a script: by Redis 7.2 and later and Valkey,
-// and by Redis 6 and 7.0.
+// deniedInside matches a permission error inside a script, as worded by Redis 7.2 and Valkey, and
+// by Redis 6 and 7.0.
 var deniedInside = regexp.MustCompile(`^ERR (ACL failure in script: |The user executing the script can't )`)
 
-// scriptPlace is what servers up to Redis 6.2 put before an error from inside a script: where
-// it was, once or twice, and not what it is.
-var scriptPlace = regexp.MustCompile(`^(ERR Error running script \(call to \w+\): )?(@user_script: ?\d+: )+-?`)
+// scriptLocation matches the location that Redis 6.2 and earlier prepend to a script error.
+var scriptLocation = regexp.MustCompile(`^(ERR Error running script \(call to \w+\): )?(@user_script: ?\d+: )+-?`)
 
 const (
 	unknownCommand = "ERR unknown command"
 	protocolError  = "ERR Protocol error"
 )
 
-// refusedCommand reports that the server refuses one of those commands as such, whatever
-// it would have been about. Which one it is stands in the text only.
+// refusedCommand reports whether err means that one of the commands is denied or unknown.
 func refusedCommand(err error, commands ...string) bool {
 	code := serverCode(err)
 	if code != "NOPERM" && !strings.HasPrefix(code, unknownCommand) {
@@ -138,8 +132,8 @@ func refusedCommand(err error, commands ...string) bool {
 	return false
 }
 
-// deniedRule names the right that a denied user lacks as ACL SETUSER takes it, for keys and
-// channels that begin with that pattern; "" where the server does not say which it is.
+// deniedRule returns the ACL rule that would fix a permission error, using pattern for keys and
+// channels. It returns "" if the error does not identify the permission.
 func deniedRule(err error, pattern string) string {
 	text := err.Error()
 	if command := deniedCommand.FindStringSubmatch(text); command != nil {
@@ -147,7 +141,7 @@ func deniedRule(err error, pattern string) string {
 	}
 	switch of := deniedAccess.FindStringSubmatch(text); {
 	case strings.Contains(text, "permissions to access database"): // Valkey 9.1
-		return "alldbs, or this database too in db="
+		return "alldbs, or add this database to db="
 	case of == nil:
 		return ""
 	case of[1] == "key":
@@ -161,19 +155,19 @@ var (
 	deniedAccess  = regexp.MustCompile(`(?:permissions to|can't) access (?:a|one of the|at least one of the|the '.*') (key|channel)`)
 )
 
-// refusal says of commands that are refused what they are for, and what to do.
+// A refusal describes what the server denied and how to fix it.
 type refusal struct {
 	what, remedy string
 	err          error
 }
 
 func (e *refusal) Error() string {
-	return "the server refuses " + e.what + " (" + e.err.Error() + "): " + e.remedy
+	return "the server denies " + e.what + " (" + e.err.Error() + "): " + e.remedy
 }
 
 func (e *refusal) Unwrap() error { return e.err }
 
-// otherFormat names what was found under a lock key that is not a string.
+// otherFormat is the error for a lock key that is not a string.
 type otherFormat struct {
 	key string
 	err error

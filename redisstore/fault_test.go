@@ -10,8 +10,8 @@ import (
 	"github.com/redlatch/redlatch/driver"
 )
 
-// recorded are refusals as servers word them: the same trouble, said in another way by almost
-// every version. says is what the error must tell its reader to do.
+// recorded lists real errors, whose wording differs between server versions. says is the remedy
+// that our error must contain.
 var recorded = []struct {
 	server, answer string
 	kind           driver.Kind
@@ -53,19 +53,19 @@ const (
 	place = " script: 5ca1ab1e, on @user_script:69."                       // since Redis 7
 )
 
-func TestWhatServersSayHasTheSameKindOnAll(t *testing.T) {
+func TestServerErrorsAreClassifiedAcrossVersions(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, "127.0.0.1:1", Options{})
 	for _, r := range recorded {
 		err := s.explain("n", reported(r.answer))
 		if kind := kindOf(err); kind != r.kind || !strings.Contains(err.Error(), r.says) {
-			t.Errorf("%s: %s: kind %d, want %d; it says %q, want %q", r.server, r.answer, kind, r.kind, err, r.says)
+			t.Errorf("%s: %s: kind %d, want %d; message %q, want %q", r.server, r.answer, kind, r.kind, err, r.says)
 		}
 	}
 }
 
-// twemproxy closes the connection at a command that it does not know, and the client library begins with HELLO.
-func TestAProxyWithoutHelloIsNamed(t *testing.T) {
+// twemproxy closes the connection on an unknown command, and go-redis starts with HELLO.
+func TestProxyWithoutHelloIsDiagnosed(t *testing.T) {
 	t.Parallel()
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

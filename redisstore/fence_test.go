@@ -15,7 +15,7 @@ import (
 func TestFencesGrowWhenTheCounterIsLost(t *testing.T) {
 	t.Parallel()
 	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
-		server.ClockStands(0) // it goes: from what it shows come the fences after a loss
+		server.ClockStands(0) // run the clock, which provides the fences after a loss
 		last := uint64(0)
 		for i := range 50 {
 			c := claim(long)
@@ -33,7 +33,7 @@ func TestFencesGrowWhenTheCounterIsLost(t *testing.T) {
 	})
 }
 
-// Somebody has written over the counter. It is as if it were lost, and only once.
+// An overwritten counter counts as lost and is repaired.
 func TestFencesGrowWhenTheCounterIsDamaged(t *testing.T) {
 	t.Parallel()
 	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
@@ -106,7 +106,7 @@ func TestFencesGrowWhenTheServersClockIsBehindThem(t *testing.T) {
 	})
 }
 
-func TestAClaimWithAnAgeStandsWhereItsWaitingBegan(t *testing.T) {
+func TestAgedClaimIsQueuedByWaitStart(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := newStore(t, server.Addr(), Options{})
@@ -129,7 +129,7 @@ func TestAClaimWithAnAgeStandsWhereItsWaitingBegan(t *testing.T) {
 	fifth := waits(0, 2)
 	fourth := waits(15*time.Millisecond, 2)
 	first := waits(time.Hour, 1)
-	second := waits(40*time.Millisecond+5*time.Microsecond, 2) // amid the room of the third
+	second := waits(40*time.Millisecond+5*time.Microsecond, 2) // within the third claim's room
 	fence := held.Ticket
 	for _, next := range []lease.Claim{first, second, third, fourth, fifth} {
 		leave(t, s, "n", holder.ID)
@@ -141,9 +141,8 @@ func TestAClaimWithAnAgeStandsWhereItsWaitingBegan(t *testing.T) {
 	}
 }
 
-// Room below a ticket is for hand-overs inside the process. With room for each of many
-// joins a second, tickets would run hours ahead of the clock that protects them when the
-// counter is lost.
+// Room below a ticket serves local handoffs. If every join got room, tickets could run hours ahead
+// of the clock, which protects them when the counter is lost.
 func TestNoRoomFarAheadOfTheClock(t *testing.T) {
 	t.Parallel()
 	server := serve(t)

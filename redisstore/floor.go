@@ -31,19 +31,19 @@ func (s *Store) floorKey(lock string) string {
 }
 
 // joinWithFloor sends a join with the floor as its last key, and adapts if the server rejects that.
-func (s *Store) joinWithFloor(ctx context.Context, keys []string, j joining) (reply, error) {
+func (s *Store) joinWithFloor(ctx context.Context, keys []string, j joinRequest) (reply, error) {
 	key := s.floorKey(keys[lockKey])
 	if key == "" {
-		return s.moves.join(ctx, keys, j)
+		return s.operations.join(ctx, keys, j)
 	}
-	r, err := s.moves.join(ctx, append(keys, key), j)
+	r, err := s.operations.join(ctx, append(keys, key), j)
 	if isCrossSlot(err) {
 		s.floor.perSlot.Store(true)
-		r, err = s.moves.join(ctx, append(keys, s.keys.floor(slotTag(slot(keys[lockKey])))), j)
+		r, err = s.operations.join(ctx, append(keys, s.keys.floor(slotTag(slot(keys[lockKey])))), j)
 	}
 	if isKeyDenied(err) {
 		// If the join fails again, the name itself is denied.
-		if r, err = s.moves.join(ctx, keys, j); err == nil {
+		if r, err = s.operations.join(ctx, keys, j); err == nil {
 			s.floor.denied.Store(true)
 		}
 	}

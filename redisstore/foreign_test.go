@@ -25,7 +25,7 @@ func TestForeignHolders(t *testing.T) {
 	mine := claim(long)
 	join(t, s, "mine", mine, lease.Held)
 	if q, err := s.Inspect(t.Context(), "mine"); err != nil || q.Claims[0].TTL != 0 || q.Claims[0].Expires.Sub(q.Now).Round(time.Millisecond) != mine.TTL {
-		t.Errorf("how long the lease is was not kept: %+v, %v", q, err)
+		t.Errorf("the lease duration was not preserved: %+v, %v", q, err)
 	}
 	q, err := s.Inspect(t.Context(), "endless")
 	if err != nil || len(q.Claims) != 2 || q.Claims[0].Foreign != "\x00theirs" || !q.Claims[0].Held() || !q.Claims[0].Expires.IsZero() {
@@ -35,7 +35,7 @@ func TestForeignHolders(t *testing.T) {
 		t.Errorf("left: %+v", st)
 	}
 	go func() {
-		_, _ = server.Do("DEL", "lock:endless") // they tell nobody
+		_, _ = server.Do("DEL", "lock:endless") // without a notification
 	}()
 	gets(t, s, "endless", c, st)
 	if v, _ := server.Do("SET", "lock:endless", "x", "NX"); v != nil {
@@ -43,7 +43,7 @@ func TestForeignHolders(t *testing.T) {
 	}
 }
 
-// SET lock:n "" is another program's lock as much as any.
+// An empty value is also a foreign lock.
 func TestAnEmptyValueIsAHolder(t *testing.T) {
 	t.Parallel()
 	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
@@ -79,7 +79,7 @@ func TestAnEmptyValueIsAHolder(t *testing.T) {
 			t.Fatalf("inspect: %+v, %v", q, err)
 		}
 		other("inspect", q.Holders()[0].Holder(), q.Holders()[0].Expires.Sub(q.Now))
-		mustDo(t, server, "DEL", "lock:n") // they tell nobody
+		mustDo(t, server, "DEL", "lock:n") // without a notification
 		gets(t, s, "n", waits, st)
 		leave(t, s, "n", waits.ID)
 		if q, err := s.Inspect(t.Context(), "n"); err != nil || len(q.Claims) != 0 {
@@ -88,14 +88,14 @@ func TestAnEmptyValueIsAHolder(t *testing.T) {
 	})
 }
 
-func TestAForeignHolderWithALeaseIsLookedAfterToo(t *testing.T) {
+func TestForeignHolderWithExpiryIsPolled(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := newStore(t, server.Addr(), Options{})
 	mustDo(t, server, "SET", "lock:n", "theirs", "PX", "30000")
 	c := claim(long)
 	st := join(t, s, "n", c, lease.Waiting)
-	mustDo(t, server, "DEL", "lock:n") // they tell nobody
+	mustDo(t, server, "DEL", "lock:n") // without a notification
 	gets(t, s, "n", c, st)
 }
 
@@ -134,18 +134,17 @@ func TestForeignClientsGetAGap(t *testing.T) {
 	t.Error("a foreign client never got the lock")
 }
 
-// The first in line hangs: it looks subscribed, and hears nothing. Whoever looks after a gap
-// instead makes its turn pass.
-func TestAGapEndsThoughTheFirstProcessHangs(t *testing.T) {
+// The first waiter is subscribed but hung. Another waiter's poll after the gap makes progress.
+func TestGapEndsDespiteHungFirstWaiter(t *testing.T) {
 	t.Parallel()
 	server := serveInTime(t)
 	o := Options{Foreign: true}
 	a, b, c := newStore(t, server.Addr(), o), newStore(t, server.Addr(), o), newStore(t, server.Addr(), o)
 	holder, hangs, waits := claim(long), claim(500*time.Millisecond), claim(long)
 	join(t, a, "n", holder, lease.Held)
-	join(t, b, "n", hangs, lease.Waiting) // and nobody waits for it
+	join(t, b, "n", hangs, lease.Waiting) // Wait is never called
 	st := join(t, c, "n", waits, lease.Waiting)
-	mustDo(t, server, "HSET", a.keys.keys("n", "")[aboutKey], "!turns", fmt.Sprintf("15 %d", time.Now().UnixMilli()))
+	mustDo(t, server, "HSET", a.keys.keys("n", "")[waitersKey], "!turns", fmt.Sprintf("15 %d", time.Now().UnixMilli()))
 	leave(t, a, "n", holder.ID)
 	if v := mustDo(t, server, "GET", "lock:n"); v != nil {
 		t.Fatalf("no gap: the key has %v", v)

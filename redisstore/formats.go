@@ -12,25 +12,25 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// formats are moves that name who holds a lock key which is no string: another library, whose
-// locks and ours cannot wait for each other. It is looked at where a move has failed for it.
+// formats wraps operations to identify the holder after a WRONGTYPE error. A lock key that is not a
+// string belongs to a library that cannot share locks with redlatch.
 type formats struct {
-	moves
+	operations
 
 	client conn
 }
 
-func (f formats) over(client conn) moves {
-	return formats{f.moves.over(client), client}
+func (f formats) over(client conn) operations {
+	return formats{f.operations.over(client), client}
 }
 
-func (f formats) join(ctx context.Context, keys []string, j joining) (reply, error) {
-	r, err := f.moves.join(ctx, keys, j)
+func (f formats) join(ctx context.Context, keys []string, j joinRequest) (reply, error) {
+	r, err := f.operations.join(ctx, keys, j)
 	return r, f.named(ctx, keys, err)
 }
 
-func (f formats) leave(ctx context.Context, keys []string, l leaving) (reply, error) {
-	r, err := f.moves.leave(ctx, keys, l)
+func (f formats) leave(ctx context.Context, keys []string, l leaveRequest) (reply, error) {
+	r, err := f.operations.leave(ctx, keys, l)
 	if l.own() {
 		return f.lostIfOverwritten(ctx, keys, r, err)
 	}
@@ -38,7 +38,7 @@ func (f formats) leave(ctx context.Context, keys []string, l leaving) (reply, er
 }
 
 func (f formats) renew(ctx context.Context, all []renewal) ([]reply, []error) {
-	replies, errs := f.moves.renew(ctx, all)
+	replies, errs := f.operations.renew(ctx, all)
 	for i, err := range errs {
 		replies[i], errs[i] = f.lostIfOverwritten(ctx, all[i].keys, replies[i], err)
 	}
@@ -46,7 +46,7 @@ func (f formats) renew(ctx context.Context, all []renewal) ([]reply, []error) {
 }
 
 func (f formats) inspect(ctx context.Context, keys []string) (lease.Queue, error) {
-	q, err := f.moves.inspect(ctx, keys)
+	q, err := f.operations.inspect(ctx, keys)
 	return q, f.named(ctx, keys, err)
 }
 
@@ -63,13 +63,12 @@ func (f formats) lostIfOverwritten(ctx context.Context, keys []string, r reply, 
 	return r, nil
 }
 
-// named is the error with the holder's name, if it is about a key of a format that is known.
+// named adds the holder to a WRONGTYPE error if the key has a known lock format.
 func (f formats) named(ctx context.Context, keys []string, err error) error {
 	if serverCode(err) != "WRONGTYPE" {
 		return err
 	}
-	// Not HGETALL: it may be a hash of a million fields that is nobody's lock. A lock is small,
-	// and the server has all of it in the first answer.
+	// Avoid HGETALL: the key may be a huge, unrelated hash. A lock fits in the first HSCAN page.
 	pipe := f.client.Pipeline()
 	scan, left := pipe.HScan(ctx, keys[lockKey], 0, "", 10), pipe.PTTL(ctx, keys[lockKey])
 	if _, failed := pipe.Exec(ctx); failed != nil {
@@ -84,12 +83,12 @@ func (f formats) named(ctx context.Context, keys []string, err error) error {
 
 func during(left time.Duration) string {
 	if left < 0 {
-		return ", without an end"
+		return ", with no expiry"
 	}
 	return " for another " + left.Round(time.Second).String()
 }
 
-// heldElsewhere is who holds a key of another format.
+// heldElsewhere describes the holder of a lock in another format.
 type heldElsewhere struct {
 	holder string
 	err    error
@@ -98,11 +97,11 @@ type heldElsewhere struct {
 func (e *heldElsewhere) Error() string { return e.holder }
 func (e *heldElsewhere) Unwrap() error { return e.err }
 
-// redissonHolder is a field of a Redisson lock: a client and its thread, which has taken the
-// lock as often as the value says. Of a read-write lock there is also the field "mode".
+// redissonHolder matches a field of a Redisson lock: a client and a thread. Its value is the
+// reentrancy count. A read-write lock also has the field "mode".
 var redissonHolder = regexp.MustCompile(`^([0-9a-f-]{32,36}):([0-9]+)(:write)?$`)
 
-// redisson is who holds a lock of Redisson's, "" if the fields and their values are none.
+// redisson describes the holders of a Redisson lock. It returns "" for any other hash.
 func redisson(fields []string) string {
 	purpose := ""
 	var holders []string

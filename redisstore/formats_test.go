@@ -14,8 +14,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Keys as Redisson writes them, by whoever meets one.
-func TestALockOfRedissonIsNamed(t *testing.T) {
+// Every operation identifies a key in Redisson's format.
+func TestRedissonLockIsIdentified(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	const client, other = "8f14e45f-ceea-467f-a1d2-0c5b6e7a9b3c", "c9f0f895-fb98-4b91-99d9-1c2d3e4f5a6b"
@@ -26,8 +26,8 @@ func TestALockOfRedissonIsNamed(t *testing.T) {
 		says   string
 	}{
 		{"a lock", []string{client + ":42", "1"}, "60000", "held by Redisson (thread 42 of client " + client + ") for another 1m0s"},
-		{"one that its thread has taken again", []string{client + ":42", "3"}, "60000", "thread 42 of client " + client + ", reentrant 3)"},
-		{"one without an end", []string{client + ":42", "1"}, "", "client " + client + "), without an end"},
+		{"reentrant", []string{client + ":42", "3"}, "60000", "thread 42 of client " + client + ", reentrant 3)"},
+		{"no expiry", []string{client + ":42", "1"}, "", "client " + client + "), with no expiry"},
 		{"a writer", []string{"mode", "write", client + ":7:write", "1"}, "60000", "held by Redisson for writing (thread 7 of client " + client + ")"},
 		{"readers", []string{"mode", "read", client + ":7", "1", other + ":8", "2"}, "60000", "held by Redisson for reading (thread 7 of client " + client + ", and 1 more)"},
 	} {
@@ -62,8 +62,8 @@ func TestALockOfRedissonIsNamed(t *testing.T) {
 	}
 }
 
-// What is under a lock's key by mistake can be large, and is not read for the sake of an error.
-func TestAHashThatIsNoLockIsNotReadWhole(t *testing.T) {
+// An unrelated hash at the lock key can be large and must not be read just for an error message.
+func TestUnrelatedHashIsNotReadWhole(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	words := []string{"HSET", "lock:n"}
@@ -74,9 +74,9 @@ func TestAHashThatIsNoLockIsNotReadWhole(t *testing.T) {
 	mustDo(t, server, "PEXPIRE", "lock:n", "60000")
 	_, err := newStore(t, server.Addr(), Options{}).Join(t.Context(), "n", claim(long))
 	if err == nil || !strings.Contains(err.Error(), "WRONGTYPE") || strings.Contains(err.Error(), "Redisson") {
-		t.Errorf("a hash of somebody's: %v", err)
+		t.Errorf("unrelated hash: %v", err)
 	}
 	if calls := server.CommandStats(); calls["hscan"] != 1 || calls["hgetall"] != 0 {
-		t.Errorf("to say so it takes %v", calls)
+		t.Errorf("the error cost %v", calls)
 	}
 }

@@ -11,36 +11,32 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Hold is what a [Guard] must know of a hold. A *redlatch.Held is one.
+// Hold identifies an acquired lock to a [Guard]. *redlatch.Held implements it.
 type Hold interface {
 	StoreName() string
 	Token() string
 }
 
-// A Guard runs a script of the caller's in the same step as it sees that a lock is still
-// held. No pause between the check and the change can come between, as it can with
-// Held.Valid: who has lost the lock changes nothing.
+// A Guard atomically checks that a lock is still held and runs the caller's script. Unlike with
+// Held.Valid, a pause cannot separate the check from the write, so a process that has lost the lock
+// changes nothing.
 //
-// It is for who holds the lock alone: of two readers, or two who have permits, neither keeps the
-// other one out.
+// The lock must be exclusive, because readers and permit holders do not exclude each other.
 //
-// It guards what is kept on the same server as the lock. What lies elsewhere is guarded by
-// the fence, compared where it lies.
+// A Guard protects only data on the lock's server. Protect other data with the fence.
 type Guard struct {
 	s      *Store
 	script script
 }
 
-// NewGuard takes the Lua text of a script as EVAL does: it has its KEYS and ARGV, and what
-// it returns is what [Guard.Run] returns. It does not connect: a fault of the text is told
-// by the first Run.
+// NewGuard returns a Guard for a Lua script, which uses KEYS and ARGV as with EVAL. It does not
+// contact the server, so the first [Guard.Run] reports any syntax error.
 //
-// Stock that is counted on the same server is checked and subtracted like this, by nobody who
-// has lost the lock, and once for each request however often it is sent:
+// This script deducts stock only while the lock is held, and only once per request:
 //
 //	deduct := store.NewGuard(`
 //		local before = redis.call('HGET', KEYS[2], ARGV[1])
-//		if before then return tonumber(before) end -- asked again: the same answer
+//		if before then return tonumber(before) end -- a retry gets the same result
 //		local left = tonumber(redis.call('GET', KEYS[1]) or '0') - 1
 //		if left < 0 then return -1 end
 //		redis.call('SET', KEYS[1], left)
@@ -48,16 +44,14 @@ type Guard struct {
 //		return left`)
 //	left, err := deduct.Run(ctx, held, []string{"stock:{42}", "orders:{42}"}, request)
 //
-// For that alone a plain EVAL is enough: the lock is for what goes with it, one buyer at a time.
+// The deduction alone would need only EVAL. The lock serializes the work around it.
 func (s *Store) NewGuard(text string) *Guard {
 	return &Guard{s: s, script: newScript(guardHead + text + guardTail)}
 }
 
-// The caller's first line stays the first line, as messages of the server count them. Its
-// KEYS and ARGV are without what the guard has added behind. A lock key that has become
-// something else than a string is lost; one that may not be read is not; and who has a share of
-// it (scripts/shares.lua) has not lost it either. That a lock is lost is not believed of a replica,
-// which stale in scripts/answer.lua tells.
+// guardHead has no newline, so line numbers in server errors match the caller's script. It removes
+// the guard's own entries from KEYS and ARGV. A lock key of another type counts as a loss. A denied
+// read, a shared lock (scripts/shares.lua) and a mismatch on a replica, which may be stale, do not.
 const (
 	guardHead = "local guard = { redis.pcall('GET', KEYS[#KEYS - 1]), ARGV[#ARGV], KEYS[#KEYS] } KEYS[#KEYS] = nil KEYS[#KEYS] = nil ARGV[#ARGV] = nil " +
 		"if type(guard[1]) == 'table' and not string.find(guard[1].err, '^WRONGTYPE') then return guard[1] end " +
@@ -68,24 +62,22 @@ const (
 	guardTail = "\nend\nlocal reply = guarded()\nif type(reply) == 'table' and reply.err then return reply end\nreturn { 1, reply }\n"
 )
 
-// Run runs the script if h still has the lock, both in one step, and returns what the
-// script returns; nil for nothing. An error that is [lease.ErrLost] says that h has lost it, or
-// given it back: nothing was done. An answer of the server that is an error comes as it is,
-// the script's own as well as READONLY or NOPERM; what the script had written before stays,
-// as with EVAL.
+// Run runs the script if h still holds the lock, and returns the script's result, or nil if it has
+// none. If the lock was lost or released, the script does not run and the error matches
+// [lease.ErrLost]. Server errors, including the script's own, are returned unchanged. As with EVAL,
+// writes that precede an error are not rolled back.
 //
-// The call is sent once. If no answer comes it may have been carried out, and the error is a
-// [driver.Fault], Unavailable. A script that keeps what it has done under an ID of the request
-// can be sent again, see [Store.NewGuard].
+// The call is sent once. Without a response, the error is a [driver.Fault] of kind Unavailable and
+// the script may have run. A retry is safe if the script deduplicates requests; see
+// [Store.NewGuard].
 //
-// In a Redis Cluster the keys must be in the lock's slot, or nothing is sent: give the name
-// and the keys the same hash tag, such as sale/{42} and stock:{42}.
+// On a Cluster, the keys must be in the lock's slot. Give the name and the keys the same hash tag,
+// such as sale/{42} and stock:{42}.
 //
-// An ACL user needs the rights to what the script does beside those of the Store. A [Plain]
-// has guards too, where its server runs scripts at all.
+// An ACL user also needs permission for the script's commands. A [Plain] supports guards if its
+// server allows scripts.
 //
-// The server that answers is asked, and no other: what Options.Replicas promises of locks a
-// Guard does not promise of what its script writes.
+// Run does not wait for replicas, even with Options.Replicas.
 func (g *Guard) Run(ctx context.Context, h Hold, keys []string, args ...any) (result any, err error) {
 	lender, ok := h.(tokenLender)
 	if !ok {
@@ -106,10 +98,10 @@ type tokenLender interface {
 
 func (g *Guard) run(ctx context.Context, name, token string, keys []string, args []any) (any, error) {
 	lock := g.s.keys.lock(name)
-	if err := g.refuses(lock, keys); err != nil {
+	if err := g.validate(lock, keys); err != nil {
 		return nil, &driver.Fault{Kind: driver.Refused, Err: err}
 	}
-	all := append(append(make([]string, 0, len(keys)+2), keys...), lock, g.s.keys.further(name)("h"))
+	all := append(append(make([]string, 0, len(keys)+2), keys...), lock, g.s.keys.auxKey(name)("h"))
 	with := append(append(make([]any, 0, len(args)+1), args...), token)
 	reply, err := bound.Call(ctx, func() ([]any, error) { return g.script.runOnce(ctx, g.s.client, all, with...) }) // mutant: guard-sent-once
 	switch {
@@ -118,24 +110,24 @@ func (g *Guard) run(ctx context.Context, name, token string, keys []string, args
 	case err != nil:
 		return nil, fault(err)
 	case len(reply) == 0:
-		return nil, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("an empty answer")}
+		return nil, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("empty response")}
 	case reply[0] == int64(0):
-		return nil, fmt.Errorf("%w: the server does not have %s for this hold any more; nothing was done", lease.ErrLost, lease.Printable(lock))
+		return nil, fmt.Errorf("%w: %s is no longer held with this token; the script was not run", lease.ErrLost, lease.Printable(lock))
 	case reply[0] == int64(2):
-		return nil, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("%s is held together with others (readers, or a semaphore's): a Guard is for who holds it alone; nothing was done", lease.Printable(lock))}
+		return nil, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("%s is a read lock or a semaphore, but a Guard requires an exclusive lock; the script was not run", lease.Printable(lock))}
 	case len(reply) == 1:
 		return nil, nil
 	}
 	return reply[1], nil
 }
 
-func (g *Guard) refuses(lock string, keys []string) error {
+func (g *Guard) validate(lock string, keys []string) error {
 	if clusterOf(g.s.client) == nil {
 		return nil
 	}
 	for _, key := range keys {
 		if slot(key) != slot(lock) { // mutant: guard-keys-slot
-			return fmt.Errorf("the key %s is in slot %s, and the lock %s in %s: in a cluster they must share one; give both the same hash tag, such as {42}",
+			return fmt.Errorf("key %s is in slot %s, but lock %s is in slot %s: on a cluster, give both the same hash tag, such as {42}",
 				lease.Printable(key), strconv.Itoa(int(slot(key))), lease.Printable(lock), strconv.Itoa(int(slot(lock))))
 		}
 	}

@@ -14,25 +14,25 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// grip is a hold as a Guard sees it.
-type grip struct{ name, token string }
+// testHold is a minimal Hold.
+type testHold struct{ name, token string }
 
-func (g grip) StoreName() string { return g.name }
-func (g grip) Token() string     { return g.token }
+func (g testHold) StoreName() string { return g.name }
+func (g testHold) Token() string     { return g.token }
 
-// gripped gets the lock.
-func gripped(t *testing.T, s *Store, name string) (grip, lease.Claim, lease.Standing) {
+// acquireHold acquires the lock.
+func acquireHold(t *testing.T, s *Store, name string) (testHold, lease.Claim, lease.Standing) {
 	t.Helper()
 	c := claim(long)
 	st := join(t, s, name, c, lease.Held)
-	return grip{name, lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}.String()}, c, st
+	return testHold{name, lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}.String()}, c, st
 }
 
-func TestAGuardSeesWhatTheScriptReturns(t *testing.T) {
+func TestGuardReturnsScriptResult(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	s := newStore(t, server.Addr(), Options{})
-	h, _, _ := gripped(t, s, "n")
+	h, _, _ := acquireHold(t, s, "n")
 	for text, want := range map[string]any{
 		"return redis.call('INCRBY', KEYS[1], ARGV[1])": int64(3),
 		"return #KEYS .. ' ' .. #ARGV":                  "1 1",
@@ -52,30 +52,29 @@ func TestAGuardSeesWhatTheScriptReturns(t *testing.T) {
 	}
 }
 
-func TestAScriptsOwnErrorsAreNotTheLocks(t *testing.T) {
+func TestGuardReturnsScriptErrorsUnchanged(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	s := newStore(t, server.Addr(), Options{})
-	h, _, _ := gripped(t, s, "n")
+	h, _, _ := acquireHold(t, s, "n")
 	mustDo(t, server, "SET", "stock", "many")
 	for text, want := range map[string]string{
 		"return redis.error_reply('SOLD out')":    "SOLD out",
 		"return redis.call('INCRBY', KEYS[1], 1)": "not an integer",
 		"return redis.call('HGET', KEYS[1], 'x')": "WRONGTYPE",
 		"return 1 +":              "compiling",
-		"\n\nthis_is_not_there()": ":3:", // the line of the caller's text
+		"\n\nthis_is_not_there()": ":3:", // the line in the caller's script
 		"return redis.call('SET', 'x', 'y', 'EX', 0)": "invalid expire",
 	} {
 		_, err := s.NewGuard(text).Run(t.Context(), h, []string{"stock"})
 		var f *driver.Fault
 		if err == nil || errors.Is(err, lease.ErrLost) || errors.As(err, &f) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%q: %v, want %q as the server says it", text, err, want)
+			t.Errorf("%q: %v, want the server's error %q", text, err, want)
 		}
 	}
 }
 
-// Whatever has become of the hold, nothing is done if the lock is not its any more.
-func TestWhoHasLostTheLockChangesNothing(t *testing.T) {
+func TestGuardDoesNotRunAfterLoss(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	s := newStore(t, server.Addr(), Options{})
@@ -101,7 +100,7 @@ func TestWhoHasLostTheLockChangesNothing(t *testing.T) {
 		},
 	} {
 		mustDo(t, server, "DEL", "lock:n")
-		h, c, st := gripped(t, s, "n")
+		h, c, st := acquireHold(t, s, "n")
 		if _, err := g.Run(t.Context(), h, []string{"stock"}); err != nil {
 			t.Errorf("%s: while held: %v", what, err)
 		}
@@ -116,25 +115,25 @@ func TestWhoHasLostTheLockChangesNothing(t *testing.T) {
 	}
 }
 
-// A share of the lock is not lost, and guards nothing.
-func TestAGuardIsForWhoHoldsAlone(t *testing.T) {
+// A shared lock is rejected, not reported as lost.
+func TestGuardRequiresExclusiveLock(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	s := newStore(t, server.Addr(), Options{})
 	g := s.NewGuard("return redis.call('INCR', KEYS[1])")
 	for _, c := range []lease.Claim{{Mode: lease.Shared}, {Mode: lease.Permit, Slots: 2}} {
-		var shares []grip
+		var shares []testHold
 		name := c.Mode.String()
 		for range 2 {
 			c.ID, c.TTL = lease.NewID(), time.Minute
 			st := join(t, s, name, c, lease.Held)
-			shares = append(shares, grip{name, lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}.String()})
+			shares = append(shares, testHold{name, lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}.String()})
 		}
 		for _, h := range shares {
 			_, err := g.Run(t.Context(), h, []string{"stock"})
 			var f *driver.Fault
 			if !errors.As(err, &f) || f.Kind != driver.Refused || errors.Is(err, lease.ErrLost) {
-				t.Errorf("%s: %v, want it refused, and not lost", name, err)
+				t.Errorf("%s: %v, want a rejection, not a loss", name, err)
 			}
 		}
 		if _, err := s.Leave(t.Context(), name, c.ID, 0, lease.Seal{}); err != nil {
@@ -149,28 +148,28 @@ func TestAGuardIsForWhoHoldsAlone(t *testing.T) {
 	}
 }
 
-// Who may not look has not lost anything.
-func TestAGuardThatMayNotLookSaysSo(t *testing.T) {
+// A denied read is not a loss.
+func TestGuardReportsDeniedRead(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
-	h, _, _ := gripped(t, newStore(t, server.Addr(), Options{}), "n")
+	h, _, _ := acquireHold(t, newStore(t, server.Addr(), Options{}), "n")
 	blind := as(t, server, "blind", "+@all", "-get", "~*", "&*")
 	_, err := blind.NewGuard("return redis.call('INCR', KEYS[1])").Run(t.Context(), h, []string{"stock"})
 	if err == nil || errors.Is(err, lease.ErrLost) || serverCode(err) != "NOPERM" {
-		t.Errorf("%v, want what the server says", err)
+		t.Errorf("%v, want the server's error", err)
 	}
 	if v := mustDo(t, server, "GET", "stock"); v != nil {
 		t.Errorf("the stock is %v", v)
 	}
 }
 
-// Without an answer nobody knows whether it was done, and the client does not do it again.
+// Without a response the script may have run, so the client must not retry it.
 func TestAGuardIsSentOnce(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	r := relay.Start(t, server.Addr())
 	s := newStore(t, r.Addr(), Options{})
-	h, _, _ := gripped(t, s, "n")
+	h, _, _ := acquireHold(t, s, "n")
 	g := s.NewGuard("return redis.call('INCR', KEYS[1])")
 	if _, err := g.Run(t.Context(), h, []string{"stock"}); err != nil {
 		t.Fatal(err)
@@ -186,10 +185,10 @@ func TestAGuardIsSentOnce(t *testing.T) {
 	}
 }
 
-func TestAGuardsKeysAreInTheLocksSlot(t *testing.T) {
+func TestGuardKeysMustShareTheLockSlot(t *testing.T) {
 	t.Parallel()
-	s, tag := clusterStore(t, calmCluster(t), Options{}), "{"+ownName()+"}"
-	h, _, _ := gripped(t, s, "sale/"+tag)
+	s, tag := clusterStore(t, sharedCluster(t), Options{}), "{"+ownName()+"}"
+	h, _, _ := acquireHold(t, s, "sale/"+tag)
 	g := s.NewGuard("return redis.call('INCR', KEYS[1])")
 	if n, err := g.Run(t.Context(), h, []string{"stock:" + tag}); n != int64(1) || err != nil {
 		t.Errorf("%v (%v)", n, err)
@@ -197,7 +196,7 @@ func TestAGuardsKeysAreInTheLocksSlot(t *testing.T) {
 	_, err := g.Run(t.Context(), h, []string{"stock:" + tag, "stock:43"})
 	var f *driver.Fault
 	if !errors.As(err, &f) || f.Kind != driver.Refused || !strings.Contains(err.Error(), "stock:43") || !strings.Contains(err.Error(), "hash tag") {
-		t.Errorf("%v, want it refused before it is sent", err)
+		t.Errorf("%v, want a rejection before sending", err)
 	}
 }
 
@@ -217,8 +216,8 @@ func (l *lender) WithToken(fn func(string) error) error {
 func TestGuardBorrowsTheToken(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, servertest.Redis(t, servertest.RedisConfig{}).Addr(), Options{})
-	held, _, _ := gripped(t, s, "n")
-	for h, want := range map[*lender]error{{Hold: held}: nil, {Hold: grip{"n", "stale"}}: lease.ErrLost} {
+	held, _, _ := acquireHold(t, s, "n")
+	for h, want := range map[*lender]error{{Hold: held}: nil, {Hold: testHold{"n", "stale"}}: lease.ErrLost} {
 		_, err := s.NewGuard("return 1").Run(t.Context(), h, nil)
 		if !errors.Is(err, want) || len(h.results) != 1 || !errors.Is(h.results[0], want) {
 			t.Errorf("Run returned %v and WithToken %v, want %v from both", err, h.results, want)

@@ -9,7 +9,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// hearing is a Store that hears when names are free.
+// hearing is a Store that records hints.
 type hearing struct {
 	*Store
 	free chan string
@@ -25,22 +25,21 @@ func newHearing(t *testing.T, addr string) hearing {
 	return h
 }
 
-// wants asks for the name until the Store is subscribed and has asked for a hint.
+// wants requests the name until the Store is subscribed and its hint request is stored.
 func (h hearing) wants(t *testing.T, server *servertest.RedisServer, name string) {
 	t.Helper()
-	eventually(t, "a hint to be asked for", func() bool {
+	eventually(t, "a stored hint request", func() bool {
 		c := claim(long)
 		c.NoWait, c.Hint = true, true
 		st, err := h.Join(t.Context(), name, c)
 		if err != nil || st.State != lease.Busy {
 			t.Fatalf("%v, %v, want it busy", st.State, err)
 		}
-		return mustDo(t, server, "HEXISTS", keyspace{prefix: "lock:"}.keys(name, "")[aboutKey], "!hint "+h.inbox.channel) == int64(1)
+		return mustDo(t, server, "HEXISTS", keyspace{prefix: "lock:"}.keys(name, "")[waitersKey], "!hint "+h.subscriber.channel) == int64(1)
 	})
 }
 
-// A name that is released is told to one of those who asked for a hint: to the one that asked
-// first, if it is there, and then to the next. What is kept for it has an end.
+// Each release notifies only the earliest live requester. Stored requests expire.
 func TestHintsGoToTheFirst(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
@@ -68,37 +67,37 @@ func TestHintsGoToTheFirst(t *testing.T) {
 
 	release()
 	heard(t, first)
-	if n := mustDo(t, server, "HEXISTS", keyspace{prefix: "lock:"}.keys("x", "")[aboutKey], "!hint "+second.inbox.channel); n != int64(1) {
-		t.Error("the second was told too")
+	if n := mustDo(t, server, "HEXISTS", keyspace{prefix: "lock:"}.keys("x", "")[waitersKey], "!hint "+second.subscriber.channel); n != int64(1) {
+		t.Error("the second requester was notified too")
 	}
 	release = hold()
 	allExpire(t, server)
 	release()
 	heard(t, second)
-	if n := mustDo(t, server, "EXISTS", keyspace{prefix: "lock:"}.keys("x", "")[aboutKey]); n != int64(0) {
-		t.Error("hints are kept that were told")
+	if n := mustDo(t, server, "EXISTS", keyspace{prefix: "lock:"}.keys("x", "")[waitersKey]); n != int64(0) {
+		t.Error("delivered hints are still stored")
 	}
 }
 
-// Who has got the name, or has only looked, is not told of it.
-func TestHintsThatAreNotWanted(t *testing.T) {
+// Neither the holder nor a claim without Hint gets a hint.
+func TestNoUnwantedHints(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	h := newHearing(t, server.Addr())
-	about := keyspace{prefix: "lock:"}.keys("x", "")[aboutKey]
+	about := keyspace{prefix: "lock:"}.keys("x", "")[waitersKey]
 	holder, c := newStore(t, server.Addr(), Options{}), claim(long)
 	if st, err := holder.Join(t.Context(), "x", c); err != nil || st.State != lease.Held {
 		t.Fatal(st.State, err)
 	}
 	h.wants(t, server, "x")
-	mustDo(t, server, "DEL", "lock:x") // by somebody who tells nobody
+	mustDo(t, server, "DEL", "lock:x") // without a notification
 	mine := claim(long)
 	mine.NoWait, mine.Hint = true, true
 	if st, err := h.Join(t.Context(), "x", mine); err != nil || st.State != lease.Held {
 		t.Fatal(st.State, err)
 	}
 	if n := mustDo(t, server, "EXISTS", about); n != int64(0) {
-		t.Error("it has the name, and shall be told when it is free")
+		t.Error("the holder still has a hint request")
 	}
 	other := claim(long)
 	other.NoWait = true
@@ -106,7 +105,7 @@ func TestHintsThatAreNotWanted(t *testing.T) {
 		t.Fatal(st.State, err)
 	}
 	if n := mustDo(t, server, "EXISTS", about); n != int64(0) {
-		t.Error("it did not ask, and shall be told when the name is free")
+		t.Error("a hint request was stored without Hint")
 	}
 }
 
@@ -115,9 +114,9 @@ func heard(t *testing.T, h hearing) {
 	select {
 	case name := <-h.free:
 		if name != "x" {
-			t.Errorf("it heard of %q", name)
+			t.Errorf("got a hint for %q", name)
 		}
 	case <-time.After(servertest.Patience):
-		t.Fatal("it was not told that the name is free")
+		t.Fatal("no hint that the name is free")
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// scripted answers in the place of a server: each command that a client sends gets the
-// next answer, whatever it asked, and when there is none any more an error.
+// scripted is a fake server. Each command gets the next canned response, or an error when none
+// remain.
 type scripted struct {
 	mu      sync.Mutex
 	answers []any
@@ -29,7 +29,7 @@ func (s *scripted) next() (any, error) {
 	defer s.mu.Unlock()
 
 	if len(s.answers) == 0 {
-		return nil, errors.New("no more answers")
+		return nil, errors.New("no more responses")
 	}
 	answer := s.answers[0]
 	s.answers = s.answers[1:]
@@ -86,8 +86,8 @@ func (s *scripted) ProcessPipelineHook(redis.ProcessPipelineHook) redis.ProcessP
 	}
 }
 
-// values reads what a server may answer, one value a line: a text in quotes, an integer,
-// "[" and "]" around a list, anything else is a null.
+// values parses responses, one value per line: a quoted string, an integer, or "[" and "]" around a
+// list. Anything else is null.
 func values(text string) []any {
 	stack := [][]any{nil}
 	push := func(v any) { stack[len(stack)-1] = append(stack[len(stack)-1], v) }
@@ -125,16 +125,15 @@ func values(text string) []any {
 const (
 	mallory = "mmmmmmmmmmmmmmmmmmmmmm"
 
-	// What a server answers that means well, and what none would.
+	// Valid and invalid responses.
 	heldAnswer    = "[\n\"held\"\n\"7\"\n\"0\"\n\"0\"\n0\n30000\n\"" + mallory + ".1.7.h=x\"\n30000\n\"\"\n0\n1\n0\n1\n\"1764551336123456\"\n]\n"
 	waitingAnswer = "[\n\"waiting\"\n\"8\"\n\"0\"\n\"7\"\n1\n0\n\"" + mallory + ".1.7.h=x\"\n30000\n\"\"\n0\n1\n0\n1\n\"1764551336123456\"\n]\n"
 	ticketless    = "[\n\"waiting\"\n\"0\"\n\"0\"\n\"0\"\n1\n0\n\"\"\n0\n\"\"\n0\n1\n0\n1\n\"0\"\n]\n"
 	endless       = "[\n\"waiting\"\n\"8\"\n\"0\"\n\"7\"\n1\n0\n\"" + mallory + ".1.7.h=x\"\n9223372036854775807\n\"" + noVictim + "v=1\"\n9223372036854775807\n1\n0\n1\n\"18446744073709551615\"\n]\n"
 )
 
-// FuzzHostileServer lets a server answer what it likes, and others publish what they
-// like. Nothing may panic or run hot, and nobody may come to trust a lock for longer than
-// what was handed over is good for.
+// FuzzHostileServer feeds arbitrary responses and messages to a Store. It must not panic, spin, or
+// trust a grant beyond its lease.
 func FuzzHostileServer(f *testing.F) {
 	grant := "g\n" + mallory + "\n8\n5000\nlock:n"
 	f.Add(heldAnswer+heldAnswer+heldAnswer, grant, false)
@@ -162,7 +161,7 @@ func FuzzHostileServer(f *testing.F) {
 		c := lease.Claim{ID: mallory, TTL: 30 * time.Second, NoWait: try}
 		st, err := s.Join(ctx, "n", c)
 		if err == nil && try && st.State == lease.Waiting {
-			t.Errorf("a claim that does not wait is told to: %+v", st)
+			t.Errorf("a NoWait claim is waiting: %+v", st)
 		}
 		asked := st.Asked
 		s.deliver(message)
@@ -174,7 +173,7 @@ func FuzzHostileServer(f *testing.F) {
 		}
 		if k := s.book.Claim("n", mallory); k != nil {
 			if _, due, _ := s.book.Check(k); due < 0 {
-				t.Errorf("it is due at %v, which is always", due)
+				t.Errorf("the next poll is due at %v, so it would spin", due)
 			}
 		}
 		s.mu.Unlock()
@@ -189,12 +188,12 @@ func FuzzHostileServer(f *testing.F) {
 		_, _ = s.Node(ctx)
 		_, _ = s.Leave(ctx, "n", mallory, 0, lease.Seal{})
 		if ctx.Err() != nil {
-			t.Error("it does not end")
+			t.Error("timed out")
 		}
 	})
 }
 
-// FuzzAnswer reads one answer as each thing that an answer can be.
+// FuzzAnswer passes one response to every parser.
 func FuzzAnswer(f *testing.F) {
 	for _, answer := range []string{heldAnswer, waitingAnswer, ticketless, endless} {
 		f.Add(answer)
@@ -212,7 +211,7 @@ func FuzzAnswer(f *testing.F) {
 				_ = r.foreign()
 				st, err := r.standing(mallory, 0)
 				if err == nil && (st.Ticket >= 1<<53 || st.Left < 0 || st.Seal.For < 0 || st.Room < 0) {
-					t.Errorf("a standing that cannot be: %+v", st)
+					t.Errorf("invalid standing: %+v", st)
 				}
 			}
 			q, err := parseQueue(fields)
@@ -221,14 +220,14 @@ func FuzzAnswer(f *testing.F) {
 			}
 			for _, e := range q.Claims {
 				if !e.Held() && e.Ticket >= 1<<53 || e.TTL < 0 || e.Room < 0 {
-					t.Errorf("a claim that cannot be: %+v", e)
+					t.Errorf("invalid claim: %+v", e)
 				}
 			}
 		}
 	})
 }
 
-// FuzzSeal reads a seal's text, and takes one that is written for what it says.
+// FuzzSeal parses arbitrary seals and checks that valid ones round-trip.
 func FuzzSeal(f *testing.F) {
 	f.Add(noVictim+"v=done", "value", "by", "reason")
 	f.Add(mallory+"b=%zz&;", "\x00\xff", "", "\n")
@@ -243,7 +242,7 @@ func FuzzSeal(f *testing.F) {
 	})
 }
 
-// FuzzInfo reads who a server says it is.
+// FuzzInfo parses arbitrary INFO output.
 func FuzzInfo(f *testing.F) {
 	f.Add("# Server\r\nrun_id:0123456789abcdef\r\nuptime_in_seconds:42\r\n")
 	f.Add("uptime_in_seconds:9223372036854775807\nrun_id:")

@@ -9,18 +9,17 @@ import (
 	"github.com/redlatch/redlatch/internal/bound"
 )
 
-// identity notices that another server answers, or the same one started anew. What was held
-// and waited for may be gone then, and whoever holds it shall not learn that with his next
-// renewal only.
+// identity detects a restart or failover, so that holders and waiters check their claims without
+// waiting for the next renewal.
 type identity struct {
 	mu      sync.Mutex
-	node    string // the run_id that answered last; "" before the first
+	node    string // the last run_id seen, or ""
 	looking bool
-	denied  bool // this user may not ask: it is done without
-	failed  bool // the last question was not answered
+	denied  bool // the user has no permission for INFO
+	failed  bool // the last query failed
 }
 
-// missed reports that the server that answers now may be another one, and this process could not ask.
+// missed reports whether the last query failed, so that a change may have gone unnoticed.
 func (i *identity) missed() bool {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -28,40 +27,40 @@ func (i *identity) missed() bool {
 	return i.failed
 }
 
-// lookWho queries the server's run_id in the background, unless a query is in flight.
-func (s *Store) lookWho() {
+// checkIdentity queries the server's run_id in the background, unless a query is in flight.
+func (s *Store) checkIdentity() {
 	s.identity.mu.Lock()
 	defer s.identity.mu.Unlock()
 
 	if !s.identity.looking && !s.identity.denied {
 		s.identity.looking = true
-		s.spawn(s.askWho)
+		s.spawn(s.queryRunID)
 	}
 }
 
-func (s *Store) askWho() {
+func (s *Store) queryRunID() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	// Without an answer there is no run_id either.
+	// On error, info is empty.
 	info, err := bound.Call(ctx, func() (string, error) { return s.client.Info(ctx, "server").Result() })
 	s.identity.mu.Lock()
 	s.identity.denied, s.identity.failed = serverCode(err) == "NOPERM", err != nil
 	s.identity.mu.Unlock()
-	if !s.answers(infoField(info, "run_id")) {
+	if !s.recordRunID(infoField(info, "run_id")) {
 		return
 	}
 	s.Tell(driver.Notice{}) // mutant: server-identity
-	s.inbox.lookEverywhere()
+	s.subscriber.pollAll()
 }
 
-// answers notes who does, and reports whether that is another one than before.
-func (s *Store) answers(node string) (other bool) {
+// recordRunID records the run_id and reports whether it changed.
+func (s *Store) recordRunID(node string) (other bool) {
 	s.identity.mu.Lock()
 	defer s.identity.mu.Unlock()
 
 	s.identity.looking = false
 	if node == "" {
-		return false // a proxy that does not say, or no right to ask
+		return false // hidden by a proxy, or denied
 	}
 	before := s.identity.node
 	s.identity.node = node

@@ -13,21 +13,20 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Inspect implements [driver.Store]. A waiter's entry has no Expires: a place in this
-// queue lasts for as long as its process can be told. A holder's Joined is its ticket
-// read as a time, which a ticket nearly is; its Granted is that too, unless the lock
-// was handed to it later. Its TTL is 0: the server knows what is left of a lease, and not
-// how long it was.
+// Inspect implements [driver.Store]. A waiter has no Expires, because it stays queued as long as
+// its process is reachable. A holder's Joined is estimated from its ticket, and so is Granted
+// unless the lock was handed off later. Its TTL is 0, because the server stores only the time
+// remaining.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	for began := elapsed.Now(); ; {
-		q, err := bound.Call(ctx, func() (lease.Queue, error) { return s.moves.inspect(ctx, s.keys.keys(name, "")) })
-		if s.passes(ctx, began, err) {
+		q, err := bound.Call(ctx, func() (lease.Queue, error) { return s.operations.inspect(ctx, s.keys.keys(name, "")) })
+		if s.retryMigration(ctx, began, err) {
 			continue
 		}
 		if err != nil {
 			return lease.Queue{}, fault(s.explain(name, err))
 		}
-		s.spoke.Store(true)
+		s.responded.Store(true)
 		return q, nil
 	}
 }
@@ -36,7 +35,7 @@ func parseQueue(fields []any) (lease.Queue, error) {
 	p := parser{fields: fields}
 	head, ok := p.next().([]any)
 	if !ok {
-		return lease.Queue{}, fmt.Errorf("an answer without its head")
+		return lease.Queue{}, fmt.Errorf("response has no header")
 	}
 	r, err := parseReply(head)
 	if err != nil {
@@ -50,18 +49,18 @@ func parseQueue(fields []any) (lease.Queue, error) {
 	for _, pair := range places {
 		score, err := strconv.ParseFloat(pair[1], 64)
 		if err != nil {
-			return lease.Queue{}, fmt.Errorf("a place %q in the queue", pair[1])
+			return lease.Queue{}, fmt.Errorf("invalid ticket %q in the queue", pair[1])
 		}
 		waiting = append(waiting, redis.Z{Member: pair[0], Score: score})
 	}
 	return queue(r, last, waiting, about, shares)
 }
 
-// queue puts together what is kept of a name. about is the hash that goes with the places,
-// shares are those of several holders.
+// queue builds a name's state. about is the hash of waiter entries, and shares is the hash of
+// readers or permit holders.
 func queue(r reply, last uint64, waiting []redis.Z, about, shares map[string]string) (lease.Queue, error) {
 	q := lease.Queue{Now: r.now, Last: last}
-	if c, several := crowdOf(r.value); several {
+	if c, several := parseSharedLock(r.value); several {
 		q.Claims = shareEntries(r, c, shares)
 	} else if r.taken {
 		e, err := holderEntry(r, about)
@@ -93,7 +92,7 @@ func holderEntry(r reply, about map[string]string) (lease.Entry, error) {
 		e.Expires = r.now.Add(r.left)
 	}
 	if h.ID == "" {
-		e.Joined, e.Granted = r.now, r.now // since when is not known
+		e.Joined, e.Granted = r.now, r.now // the real times are unknown
 		return e, nil
 	}
 	e.Joined = time.UnixMicro(int64(h.Ticket))
@@ -107,7 +106,7 @@ func holderEntry(r reply, about map[string]string) (lease.Entry, error) {
 	return e, nil
 }
 
-// waiterEntry reads what function pack in scripts/line.lua writes.
+// waiterEntry parses a waiter's entry; see entry in scripts/line.lua.
 func waiterEntry(id string, ticket float64, text string) (lease.Entry, bool) {
 	parts, ok := cutAll(text, 9)
 	if !ok {

@@ -16,7 +16,7 @@ import (
 
 // Join implements [driver.Store].
 func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	if err := s.refuses(c); err != nil {
+	if err := s.validate(c); err != nil {
 		return lease.Standing{}, &driver.Fault{Kind: driver.Refused, Err: err}
 	}
 	k, batch := s.enroll(name, c)
@@ -62,32 +62,30 @@ func (s *Store) learn(k *lines.Claim, c lease.Claim, a lines.Answer) lease.Stand
 	return s.book.Learn(k, c, a, elapsed.Now())
 }
 
-func (s *Store) refuses(c lease.Claim) error {
+func (s *Store) validate(c lease.Claim) error {
 	switch {
 	case c.Vote && clusterOf(s.client) != nil:
 		return errManyServers
 	case c.Mode != lease.Exclusive && s.plain:
-		return fmt.Errorf("plain mode has no %v claims: those take a store with scripts", c.Mode)
+		return fmt.Errorf("plain mode does not support %v claims; use a store with scripts", c.Mode)
 	case c.TTL < minTTL:
-		return fmt.Errorf("a TTL of %v is below the shortest, %v", c.TTL, minTTL)
+		return fmt.Errorf("TTL %v is below the minimum of %v", c.TTL, minTTL)
 	case c.Fence >= 1<<53:
-		return fmt.Errorf("a proposed fence of %d is not below 2^53", c.Fence)
+		return fmt.Errorf("proposed fence %d is not below 2^53", c.Fence)
 	}
 	return nil
 }
 
-// ask sends the join: the first one, one more to see where the claim stands, or the
-// one that confirms a grant.
+// ask sends a join. The same call makes the first request, polls and confirms a grant.
 //
-// A claim may only be queued while the process is subscribed: else the first hand-over
-// finds nobody, and the place is lost. But most claims never wait, and their processes
-// shall not need a second connection. So without a subscription a claim first asks
-// without waiting; if the lock is taken, the process subscribes, once.
+// The process must subscribe before a claim is queued, or a handoff would remove the claim as dead.
+// Most claims never wait and should not need a second connection, so ask first tries without
+// queuing and subscribes only if the lock is held.
 func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.Standing, error) {
-	in := s.inboxOf(k.Name)
+	in := s.subscriberFor(k.Name)
 	sub := in.subscription()
 	if c.Hint && sub.id == 0 && !s.opts.Poll {
-		in.start() // a hint is not worth a wait; the next time it can be asked for
+		in.start() // do not wait for it; a later join can request the hint
 	}
 	if sub.id == 0 && !c.NoWait && !s.opts.Poll {
 		first := c
@@ -97,7 +95,7 @@ func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.S
 			return lease.Standing{}, err
 		}
 		if r.state != "busy" || c.OnSeal == lease.SealFail && r.sealText != "" {
-			return s.heard(ctx, k, c, asked, r, sub)
+			return s.handleJoinReply(ctx, k, c, asked, r, sub)
 		}
 		sub = in.open(ctx) // mutant: subscribe-before-queue
 	}
@@ -105,32 +103,32 @@ func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.S
 	if err != nil {
 		return lease.Standing{}, err
 	}
-	return s.heard(ctx, k, c, asked, r, sub)
+	return s.handleJoinReply(ctx, k, c, asked, r, sub)
 }
 
 // sendJoin returns the time at which the successful call was sent, and its response.
 func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub subscription) (lease.Instant, reply, error) {
 	keys := s.keys.keys(k.Name, c.ID)
-	j := joining{Claim: c, channel: sub.in.channel, marker: sub.marker, taken: s.taken.Load()}
+	j := joinRequest{Claim: c, channel: sub.in.channel, marker: sub.marker, taken: s.taken.Load()}
 	for began := elapsed.Now(); ; {
 		asked := elapsed.Now()
 		r, err := bound.Call(ctx, func() (reply, error) { return s.joinWithFloor(ctx, keys, j) })
 		s.mu.Lock()
 		k.Sent(err != nil, elapsed.Now().Sub(asked), s.once)
 		s.mu.Unlock()
-		if s.passes(ctx, began, err) {
+		if s.retryMigration(ctx, began, err) {
 			continue
 		}
 		if err != nil {
 			return 0, reply{}, s.explain(k.Name, err)
 		}
-		s.spoke.Store(true)
+		s.responded.Store(true)
 		return asked, r, nil
 	}
 }
 
-func (s *Store) heard(ctx context.Context, k *lines.Claim, c lease.Claim, asked lease.Instant, r reply, sub subscription) (lease.Standing, error) {
-	s.waitHere(k, c, &r)
+func (s *Store) handleJoinReply(ctx context.Context, k *lines.Claim, c lease.Claim, asked lease.Instant, r reply, sub subscription) (lease.Standing, error) {
+	s.queueLocally(k, c, &r)
 	if err := r.refusal(c); err != nil {
 		s.forget(k.Name, k.ID)
 		return lease.Standing{}, err
@@ -140,7 +138,7 @@ func (s *Store) heard(ctx context.Context, k *lines.Claim, c lease.Claim, asked 
 		return lease.Standing{}, err
 	}
 	if st.State == lease.Waiting && c.NoWait {
-		return lease.Standing{}, fmt.Errorf("an answer %q to a claim that does not wait", r.state)
+		return lease.Standing{}, fmt.Errorf("unexpected response %q to a claim that does not wait", r.state)
 	}
 	if st.State == lease.Waiting {
 		sub.in.queued(sub, r.here != 0)
@@ -149,7 +147,7 @@ func (s *Store) heard(ctx context.Context, k *lines.Claim, c lease.Claim, asked 
 	if c.Vote {
 		st.Node = parseNode(r.info)
 		st.Node.Clock = r.now
-		// To ask now would take another journey in the time of this one.
+		// Use the cached value to avoid another round trip.
 		st.Node.Durable = s.durability.of(st.Node.ID)
 		if c.Longest > 0 && st.Node.Uptime >= c.Longest { // mutant: young-run-no-mark
 			s.keepMark(st.Node.ID)
@@ -158,26 +156,25 @@ func (s *Store) heard(ctx context.Context, k *lines.Claim, c lease.Claim, asked 
 	return st, nil
 }
 
-// explain makes a WRONGTYPE at the lock's key readable, and says what to do about a server
-// that refuses whoever asks, or what every move is made of.
+// explain adds a cause or remedy to errors about key types, authentication and permissions.
 func (s *Store) explain(name string, err error) error {
 	switch code := serverCode(err); {
-	case errors.Is(err, io.EOF) && !s.spoke.Load():
-		return fmt.Errorf("the connection was closed before the first answer (%w): a proxy does that which knows no HELLO (twemproxy), or whose server is away; give the server's own address", err)
+	case errors.Is(err, io.EOF) && !s.responded.Load():
+		return fmt.Errorf("the connection was closed before the first response (%w): this may be a proxy that does not support HELLO (twemproxy) or whose server is down; connect to the server directly", err)
 	case code == "NOAUTH", strings.HasPrefix(code, protocolError+": unauthenticated"):
-		return &refusal{"who has not logged in", "give the client a password, and a user if there is one (in a URL: redis://USER:PASSWORD@host)", err}
+		return &refusal{"unauthenticated clients", "set a password, and a user if needed (in a URL: redis://USER:PASSWORD@host)", err}
 	case code == "WRONGTYPE":
 		return &otherFormat{key: s.keys.lock(name), err: err}
 	case !s.plain && refusedCommand(err, "evalsha", "eval"):
-		return &refusal{"scripts", "grant +eval and +evalsha, or use redisstore.NewPlain (in a URL: ?plain=true), which needs none", err}
+		return &refusal{"scripts", "grant +eval and +evalsha, or use redisstore.NewPlain (in a URL: ?plain=true), which needs no scripts", err}
 	case s.plain && refusedCommand(err, transactional...):
-		return &refusal{"transactions", "grant +multi, +exec, +watch and +unwatch, which plain mode cannot do without", err}
+		return &refusal{"transactions", "grant +multi, +exec, +watch and +unwatch, which plain mode requires", err}
 	case code == "NOPERM":
-		remedy := "grant what redlatch doctor --acl lists (in a program: Store.Rights)"
+		remedy := "grant the permissions that redlatch doctor --acl lists (in Go: Store.Rights)"
 		if rule := deniedRule(err, s.keys.pattern()); rule != "" {
 			remedy = "grant " + rule
 		}
-		return &refusal{"this user something that locks need", remedy, err}
+		return &refusal{"this user a required permission", remedy, err}
 	}
 	return err
 }

@@ -7,42 +7,40 @@ import (
 	"sync"
 )
 
-// keyspace says under which keys a name lives. Names are printable, so they have no
-// control characters, and neither may the rest of a lock key: one with any is never a lock's.
+// keyspace maps names to keys. Names, prefixes and suffixes contain no control characters, so a key
+// that contains one is never a lock key.
 //
-// The lock key is the name between a prefix and a suffix, a plain string that clients of
-// other libraries lock too. What else belongs to the name must be in the same slot of a
-// Redis Cluster, for every legal name, and begin as all keys do, so that one ACL pattern
-// covers all of it. A slot is that of the whole key, or, if the key has a "{" and a "}"
-// behind it with something between the first ones, of what is between. With K the lock key,
-// H what all keys begin with, and x saying what is kept there:
+// The lock key is prefix + name + suffix, a string key that other libraries can lock too. A name's
+// auxiliary keys must be in the same cluster slot, and share a prefix so that one ACL pattern
+// covers them. A key's slot depends on its hash tag, the nonempty text between the first "{" and
+// the next "}", or else on the whole key. Below, K is the lock key, H the common prefix and x the
+// key's purpose:
 //
-//	lock key                        further keys            slot
+//	lock key                        auxiliary keys          slot
 //	lock:a{42}b  has a tag          K \x01 x                of the same tag, 42
 //	lock:a{b     no tag, no "}"     H {K} \x02 x            K is the tag
 //	lock:a{}b    no tag, but a "}"  H {n} \x03 x \x03 K     n is a number with the slot of K
 //
-// In the third case K cannot stand between braces, for the tag would end at its "}".
-// The first control character says which case it is, and K can be read back from
-// each, so no two names share a key.
+// In the third case K cannot be the tag, which would end at its "}". The first control character
+// identifies the case and K can be recovered from each, so no two names share a key.
 type keyspace struct {
 	prefix, suffix string
 }
 
-// placeholder is where the name stands in a template.
+// placeholder marks the name's position in a template.
 const placeholder = "{name}"
 
-// keyspaceOf reads what the Options say of keys.
+// keyspaceOf validates the key options.
 func keyspaceOf(o Options) (keyspace, error) {
 	k := keyspace{prefix: o.Prefix}
 	switch {
 	case o.NoPrefix && o.Prefix != "":
-		return keyspace{}, fmt.Errorf("the prefix %q and NoPrefix exclude each other", o.Prefix)
+		return keyspace{}, fmt.Errorf("prefix %q and NoPrefix are mutually exclusive", o.Prefix)
 	case o.KeyTemplate != "" && (o.NoPrefix || o.Prefix != ""):
-		return keyspace{}, fmt.Errorf("the template %q says all of a key: leave the prefix out", o.KeyTemplate)
+		return keyspace{}, fmt.Errorf("template %q defines the whole key and cannot be combined with a prefix", o.KeyTemplate)
 	case o.KeyTemplate != "":
 		if n := strings.Count(o.KeyTemplate, placeholder); n != 1 {
-			return keyspace{}, fmt.Errorf("the template %q has %s %d times in it; it needs it once, or names would share a key", o.KeyTemplate, placeholder, n)
+			return keyspace{}, fmt.Errorf("template %q contains %s %d times; it must appear exactly once, or names could share a key", o.KeyTemplate, placeholder, n)
 		}
 		k.prefix, k.suffix, _ = strings.Cut(o.KeyTemplate, placeholder)
 	case o.Prefix == "" && !o.NoPrefix:
@@ -51,25 +49,25 @@ func keyspaceOf(o Options) (keyspace, error) {
 	for _, part := range []string{k.prefix, k.suffix} {
 		for i := range len(part) {
 			if part[i] < ' ' || part[i] == 0x7f {
-				return keyspace{}, fmt.Errorf("what is to stand in keys, %q, has a control character at byte %d", part, i)
+				return keyspace{}, fmt.Errorf("key prefix or suffix %q has a control character at byte %d", part, i)
 			}
 		}
 	}
 	return k, nil
 }
 
-// lock is the name's lock key.
+// lock returns the name's lock key.
 func (k keyspace) lock(name string) string { return k.prefix + name + k.suffix }
 
-// name is what lock was called with.
+// name is the inverse of lock.
 func (k keyspace) name(key string) (string, bool) {
 	behind, ok := strings.CutPrefix(key, k.prefix)
 	name, ok2 := strings.CutSuffix(behind, k.suffix)
 	return name, ok && ok2
 }
 
-// head is what all keys and channels begin with: the prefix, but for a "{" in it that begins
-// no tag by itself. Behind that one no other could begin one.
+// head returns the common prefix of all keys and channels. It stops before a "{" that does not
+// start a complete hash tag, because that brace would disable any later tag.
 func (k keyspace) head() string {
 	if tag(k.prefix) != "" {
 		return k.prefix
@@ -78,23 +76,22 @@ func (k keyspace) head() string {
 	return head
 }
 
-// furtherKeys is what is kept of a name beside its lock, in the order of scripts/prelude.lua.
-var furtherKeys = [...]string{"q", "w", "t", "s", "x", "h"}
+// auxKeys identifies a name's auxiliary keys, in the order of scripts/prelude.lua.
+var auxKeys = [...]string{"q", "w", "t", "s", "x", "h"}
 
-// keys are all keys of a call about one claim of the name, in the order of
-// scripts/prelude.lua.
+// keys returns the keys for a call about one claim, in the order of scripts/prelude.lua.
 func (k keyspace) keys(name, id string) []string {
 	lock := k.lock(name)
 	before, behind := k.around(lock)
-	keys := make([]string, 1+len(furtherKeys))
+	keys := make([]string, 1+len(auxKeys))
 	keys[lockKey] = lock
-	var all strings.Builder // they are cut from one text: a lock is taken often
+	var all strings.Builder // one allocation for all keys
 	all.Grow((len(before)+len(behind)+1)*(len(keys)-1) + len(id))
-	for i, what := range furtherKeys {
+	for i, what := range auxKeys {
 		begin := all.Len()
 		all.WriteString(before)
 		all.WriteString(what)
-		if i+1 == stoneKey {
+		if i+1 == tombstoneKey {
 			all.WriteString(id)
 		}
 		all.WriteString(behind)
@@ -103,35 +100,34 @@ func (k keyspace) keys(name, id string) []string {
 	return keys
 }
 
-// Key is one of the keys that keep a name.
+// Key describes one of a name's Redis keys.
 type Key struct {
 	Key  string
-	Type string // as the server has it
-	What string // is in it
+	Type string // the Redis data type
+	What string // a description of its contents
 }
 
-// Keys are the keys under which the server keeps that name, for people who look with
-// other tools. Each is there only while it is needed. What a claim that left leaves
-// behind for a minute is not listed.
+// Keys returns a name's Redis keys, for inspection with other tools. Each exists only while it is
+// needed. The one-minute tombstones of removed claims are not listed.
 func (s *Store) Keys(name string) []Key {
 	keys := s.keys.keys(name, "")
 	return []Key{
 		{keys[0], "string", "the lock: its holder's token, with the lease as its time to live"},
-		{keys[1], "zset", "who waits, by ticket"},
-		{keys[2], "hash", "about those who wait, by claim"},
+		{keys[1], "zset", "the waiters, by ticket"},
+		{keys[2], "hash", "waiter details, by claim"},
 		{keys[3], "string", "the last ticket"},
-		{keys[4], "string", "the seal: closed though nobody holds it"},
-		{keys[6], "hash", "who has a share, by claim, where several hold it"},
+		{keys[4], "string", "the seal, which blocks new holders"},
+		{keys[6], "hash", "readers or permit holders, by claim"},
 	}
 }
 
-// further returns the naming of the keys that belong to the name.
-func (k keyspace) further(name string) func(what string) string {
+// auxKey returns a function that builds the name's auxiliary keys.
+func (k keyspace) auxKey(name string) func(what string) string {
 	before, behind := k.around(k.lock(name))
 	return func(what string) string { return before + what + behind }
 }
 
-// around is what stands before and behind x in the further keys of that lock key.
+// around returns the text before and after x in a lock key's auxiliary keys.
 func (k keyspace) around(key string) (before, behind string) {
 	switch {
 	case tag(key) != "":
@@ -142,35 +138,33 @@ func (k keyspace) around(key string) (before, behind string) {
 	return k.head() + "{" + slotTag(slot(key)) + "}\x03", "\x03" + key
 }
 
-// channel is that of one process. Channels know no database numbers; the process's
-// random name keeps programs in two databases apart.
+// channel returns a process's channel. Channels span databases, but process names are random.
 func (k keyspace) channel(process string) string { return k.head() + "\x04c" + process }
 
-// shardChannel is that of one process in one slot of a cluster.
+// shardChannel returns a process's channel in one cluster slot.
 func (k keyspace) shardChannel(slot uint16, process string) string {
 	if tag(k.prefix) != "" {
-		return k.prefix + "\x04s" + process // no name has another slot
+		return k.prefix + "\x04s" + process // all names share one slot
 	}
 	return k.head() + "{" + slotTag(slot) + "}\x04s" + process
 }
 
-// sharded reports whether the channel is one of a slot, as the function of that name in
-// line.lua does: nothing else in a key has such a character.
+// sharded reports whether the channel belongs to a slot, like sharded in line.lua.
 func sharded(channel string) bool { return strings.Contains(channel, "\x04s") }
 
-// news is the channel of all processes: what each of them may have to know.
+// news returns the channel to which all processes subscribe.
 func (k keyspace) news() string { return k.head() + "\x04b" }
 
-// index is the key that lists the processes which keep records of what they hold, and
-// record one process's. They share a slot: a script writes both.
+// index returns the key that lists processes, and record the key that lists one process's names.
+// They share a slot because one script writes both.
 func (k keyspace) index() string                { return k.head() + "{\x04names}" }
 func (k keyspace) record(process string) string { return k.index() + process }
 
-// seals is the key that lists the names which are closed, and those whose holder's process
-// has ended. No process has so short a name.
+// seals returns the key that lists names that are sealed or have outlived their process. It cannot
+// collide with a record, because process names are longer.
 func (k keyspace) seals() string { return k.index() + "s" }
 
-// mark is the key by which a server shows that it remembers: see node.go.
+// mark returns the key that shows that a server kept its data across a restart; see node.go.
 func (k keyspace) mark() string { return k.index() + "r" }
 
 // floor is the key of the ticket floor in the slot of hashTag; see floor.go.
@@ -186,7 +180,7 @@ func (k keyspace) probe(i int, process string) string {
 	return k.lock("{" + strconv.Itoa(i) + "}\x04p" + process)
 }
 
-// tag is the part of a key that decides its slot; "" means that all of it does.
+// tag returns a key's hash tag, or "" if it has none.
 func tag(key string) string {
 	_, rest, ok := strings.Cut(key, "{")
 	if !ok {
@@ -201,7 +195,7 @@ func tag(key string) string {
 
 const slots = 16384
 
-// slot is the key's slot in a Redis Cluster.
+// slot returns the key's cluster slot.
 func slot(key string) uint16 {
 	if t := tag(key); t != "" {
 		key = t
@@ -225,7 +219,7 @@ func crc16(s string) uint16 {
 	return crc
 }
 
-// slotTag is the smallest number whose text has that slot.
+// slotTag returns the smallest decimal number that hashes to the slot.
 func slotTag(slot uint16) string { return strconv.Itoa(slotTags()[slot]) }
 
 var slotTags = sync.OnceValue(func() *[slots]int {

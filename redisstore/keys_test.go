@@ -31,7 +31,7 @@ func template(t testing.TB, text string) keyspace {
 	return k
 }
 
-// checkKeys asks a real server whether all keys of the name have one slot.
+// checkKeys checks with a real server that all of a name's keys share a slot.
 func checkKeys(t *testing.T, conn *servertest.Conn, k keyspace, name string) {
 	t.Helper()
 	keys := k.keys(name, "k3Jw0000000000000000x9")
@@ -46,10 +46,10 @@ func checkKeys(t *testing.T, conn *servertest.Conn, k keyspace, name string) {
 			want = got
 		}
 		if got != want || got != int(slot(key)) {
-			t.Errorf("name %q in %+v: %q has slot %d, the lock key %d, we say %d", name, k, key, got, want, slot(key))
+			t.Errorf("name %q in %+v: %q has slot %d, the lock key %d, computed %d", name, k, key, got, want, slot(key))
 		}
 		if !strings.HasPrefix(key, k.head()) {
-			t.Errorf("%q does not begin with %q, as the rights have it", key, k.head())
+			t.Errorf("%q lacks the ACL prefix %q", key, k.head())
 		}
 	}
 	if back, ok := k.name(keys[0]); !ok || back != name {
@@ -62,7 +62,7 @@ func checkKeys(t *testing.T, conn *servertest.Conn, k keyspace, name string) {
 	}
 }
 
-// braces are names that differ in where their braces are.
+// braces are names with braces in different positions.
 func braces(n int) []string {
 	random := rand.New(rand.NewPCG(1, 2))
 	names := make(map[string]bool)
@@ -135,7 +135,7 @@ func FuzzKeys(f *testing.F) {
 	})
 }
 
-func TestAKeyOfAnotherProgramIsNoName(t *testing.T) {
+func TestUnrelatedKeyHasNoName(t *testing.T) {
 	t.Parallel()
 	k := template(t, "app:{name}:app:")
 	for key, want := range map[string]string{"app:a:app:": "a", "app:a": "", "a:app:": "", "app:": "", "": "", "lock:a": ""} {
@@ -145,7 +145,7 @@ func TestAKeyOfAnotherProgramIsNoName(t *testing.T) {
 	}
 }
 
-func TestKeysThatAreRefused(t *testing.T) {
+func TestInvalidKeyOptionsAreRejected(t *testing.T) {
 	t.Parallel()
 	for _, o := range []Options{
 		{Prefix: "a\x01"}, {Prefix: "\n"},
@@ -154,7 +154,7 @@ func TestKeysThatAreRefused(t *testing.T) {
 		{KeyTemplate: "{name}", Prefix: "a"},
 		{KeyTemplate: "nightly"},       // all names would have one key
 		{KeyTemplate: "{Name}"},        // likewise
-		{KeyTemplate: "{name}:{name}"}, // what is between could be in either
+		{KeyTemplate: "{name}:{name}"}, // ambiguous
 		{KeyTemplate: "{name}\x7f"},
 	} {
 		if _, err := keyspaceOf(o); err == nil {

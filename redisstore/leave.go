@@ -23,8 +23,8 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	}
 	st, waited, err := s.leaveAs(ctx, name, id, ticket, seal)
 	if err == nil || driver.Done(err) {
-		s.leftHere(name, waited, &st)
-		s.noteSeal(ctx, name, st, leaving{id: id, seal: seal}) // mutant: sealed-name-listed
+		s.leaveLocally(name, waited, &st)
+		s.noteSeal(ctx, name, st, leaveRequest{id: id, seal: seal}) // mutant: sealed-name-listed
 	}
 	return st, err
 }
@@ -32,7 +32,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 // leaveAs removes the claim. With a ticket it removes only that hold, because the claim may have
 // rejoined with another ticket.
 func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (st lease.Standing, waited bool, err error) {
-	l := leaving{id: id, remember: "no", seal: seal}
+	l := leaveRequest{id: id, remember: "no", seal: seal}
 	if ticket == 0 {
 		k, waited := s.forget(name, id)
 		if k != nil && k.Batched && !k.Doubt && seal == (lease.Seal{}) && ctx.Err() == nil {
@@ -53,11 +53,10 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 	return st, false, err
 }
 
-// noteSeal lets a name be listed that a leave has closed, and that nobody may have in his
-// record any more. It is for people: if it fails, the name is closed all the same.
+// noteSeal makes Names list a name that a leave has sealed. A failure does not affect the seal.
 //
-// A leave that is repeated finds what the first one has done: the server had no time to say so.
-func (s *Store) noteSeal(ctx context.Context, name string, st lease.Standing, l leaving) {
+// A retried leave finds the seal that its first attempt wrote.
+func (s *Store) noteSeal(ctx context.Context, name string, st lease.Standing, l leaveRequest) {
 	life := l.closes(st.Lease)
 	switch {
 	case !l.seal.Closed():
@@ -70,12 +69,12 @@ func (s *Store) noteSeal(ctx context.Context, name string, st lease.Standing, l 
 	_ = s.list(ctx, name, life)
 }
 
-// list lets a name be listed for that long that no process may have in its record.
+// list makes Names include the name for the given time, even if it is in no process's record.
 func (s *Store) list(ctx context.Context, name string, life time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_, err := bound.Call(ctx, func() (struct{}, error) {
-		return struct{}{}, s.moves.noteSeal(ctx, s.keys.seals(), name, life)
+		return struct{}{}, s.operations.noteSeal(ctx, s.keys.seals(), name, life)
 	})
 	return err
 }
@@ -93,7 +92,7 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 }
 
 // leave runs the full leave operation. The standing is also valid with a [driver.Done] error.
-func (s *Store) leave(ctx context.Context, name string, l leaving) (lease.Standing, error) {
+func (s *Store) leave(ctx context.Context, name string, l leaveRequest) (lease.Standing, error) {
 	l.foreign, l.news = s.opts.Foreign, s.keys.news()
 	keys := s.keys.keys(name, l.id)
 	for began := elapsed.Now(); ; {
@@ -101,9 +100,9 @@ func (s *Store) leave(ctx context.Context, name string, l leaving) (lease.Standi
 		r, undone := bound.Call(ctx, func() (reply, error) {
 			c, done := s.reserve.forRelease(ctx)
 			defer done()
-			return s.moves.over(c).leave(ctx, keys, l)
+			return s.operations.over(c).leave(ctx, keys, l)
 		})
-		if s.passes(ctx, began, undone) {
+		if s.retryMigration(ctx, began, undone) {
 			continue
 		}
 		if undone != nil && !driver.Done(undone) {

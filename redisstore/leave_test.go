@@ -12,8 +12,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// TestAReleaseIsSentOnce: a copy that the client library sends by itself would find the next
-// holder, as if the lock had been lost.
+// A retry by go-redis would find the next holder and report the lock as lost.
 func TestAReleaseIsSentOnce(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
@@ -26,7 +25,7 @@ func TestAReleaseIsSentOnce(t *testing.T) {
 	st := join(t, b, "n", c, lease.Waiting)
 	r.CutReply(isScript(leaveScript))
 	if st, err := a.Leave(t.Context(), "n", holder.ID, 0, lease.Seal{}); err == nil {
-		t.Errorf("a release whose answer was lost is answered: %v, once: %v", st.State, st.Once)
+		t.Errorf("a release with a lost response succeeded: %v, once: %v", st.State, st.Once)
 	}
 	gets(t, b, "n", c, st)
 	if v := mustDo(t, server, "GET", "lock:n"); !strings.HasPrefix(fmt.Sprint(v), c.ID) {
@@ -37,7 +36,7 @@ func TestAReleaseIsSentOnce(t *testing.T) {
 	}
 }
 
-func TestALeaveOfAClaimThatWasAnsweredAtOnceLeavesNoStone(t *testing.T) {
+func TestLeaveAfterPromptJoinWritesNoTombstone(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := newStore(t, server.Addr(), Options{})
@@ -46,14 +45,14 @@ func TestALeaveOfAClaimThatWasAnsweredAtOnceLeavesNoStone(t *testing.T) {
 	join(t, s, "n", c, lease.Held)
 	leave(t, s, "n", c.ID)
 	if n := mustDo(t, server, "EXISTS", s.keys.keys("n", c.ID)[5]); n != int64(0) {
-		t.Errorf("a stone for a join that nobody can repeat")
+		t.Errorf("got a tombstone for a join that was sent only once")
 	}
 }
 
-// Every move repairs a lock whose holder died: here nobody looks but those who leave.
-func TestALeaveHandsOnALockWhoseLeaseRanOut(t *testing.T) {
+// Any operation hands off an expired lock. Here no waiter polls, so the leave must.
+func TestLeaveHandsOffExpiredLock(t *testing.T) {
 	t.Parallel()
-	for _, who := range []string{"the first waiter", "somebody who is not there"} {
+	for _, who := range []string{"the first waiter", "an unknown claim"} {
 		t.Run(who, func(t *testing.T) {
 			server := serve(t)
 			a, b, c := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -76,9 +75,8 @@ func TestALeaveHandsOnALockWhoseLeaseRanOut(t *testing.T) {
 	}
 }
 
-// The server has closed the name and was cut off before it said so. Whoever has left it asks
-// again, and only then can note it for lists.
-func TestANameThatWasClosedWithoutAnAnswerIsListed(t *testing.T) {
+// The server sealed the name but its response was lost. The retry must list the name.
+func TestSealIsListedAfterLostResponse(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := newStore(t, server.Addr(), Options{})
@@ -88,7 +86,7 @@ func TestANameThatWasClosedWithoutAnAnswerIsListed(t *testing.T) {
 		if _, err := s.Leave(t.Context(), "n", c.ID, 0, seal); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "its name to be listed", func() bool { return mustDo(t, server, "ZSCORE", s.keys.seals(), "n") != nil }) // for which no leave waits long
-		mustDo(t, server, "DEL", s.keys.seals())                                                                               // as if the first answer had not come
+		eventually(t, "its name to be listed", func() bool { return mustDo(t, server, "ZSCORE", s.keys.seals(), "n") != nil }) // listing has a short timeout
+		mustDo(t, server, "DEL", s.keys.seals())                                                                               // as if the first response were lost
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// silence keeps the client from reporting each failed dial: failing is what tests make it do.
+// silence discards go-redis's log of the dial failures that tests provoke.
 type silence struct{}
 
 func (silence) Printf(context.Context, string, ...any) {}
 
 func TestMain(m *testing.M) {
 	redis.SetLogger(silence{})
-	waitTogether()
+	setParallelism()
 	code := m.Run()
 	for _, end := range closers {
 		end()
@@ -30,7 +30,7 @@ var (
 	closers   []func()
 )
 
-// afterAll ends what all tests share.
+// afterAll registers the cleanup of a shared resource.
 func afterAll(end func()) {
 	closersMu.Lock()
 	defer closersMu.Unlock()
@@ -38,8 +38,8 @@ func afterAll(end func()) {
 	closers = append(closers, end)
 }
 
-// waitTogether runs eight tests at a time, unless -parallel says otherwise: most of them wait for a server, and few of them compute.
-func waitTogether() {
+// setParallelism sets the default of -parallel to eight, because most tests only wait for a server.
+func setParallelism() {
 	flags.Parse()
 	given := false
 	flags.Visit(func(f *flags.Flag) { given = given || f.Name == "test.parallel" })

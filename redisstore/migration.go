@@ -46,6 +46,6 @@ func (s scripts) renewImporting(ctx context.Context, node *redis.Client, keys []
 	cmd := pipe.Eval(ctx, aloneScript.text, keys, args...)
 	wait.add(ctx, pipe, node)
 	_, err = pipe.Exec(ctx)
-	fields, err := answer(cmd, err)
+	fields, err := pipelineResult(cmd, err)
 	return ran{fields, err, wait}
 }

@@ -19,13 +19,13 @@ import (
 )
 
 var (
-	sequences    = flags.Int("sequences", 200, "sequences of calls that are played against the model; 100000 is the long form")
-	sequenceSeed = flags.Uint64("sequence-seed", 0, "play only the sequence of that seed")
-	against      = flags.String("against", "", "host:port of what takes the place of a Redis server and its clock; verify/bubble plays against miniredis so")
+	sequences    = flags.Int("sequences", 200, "number of call sequences to compare with the model; use 100000 for a long run")
+	sequenceSeed = flags.Uint64("sequence-seed", 0, "run only the sequence with this seed")
+	against      = flags.String("against", "", "host:port of a substitute server; verify/bubble uses it for miniredis")
 )
 
-// The rules of the scripts exist twice, in Lua and in Go for the simulator. Here both are
-// played side by side, on a clock that jumps, and must answer, keep and publish the same.
+// The scripts have a Go model for the simulator. Given the same calls and clock jumps, both must
+// return, store and publish the same.
 func TestTheScriptsAreTheModel(t *testing.T) {
 	t.Parallel()
 	d := newDuel(t)
@@ -39,7 +39,7 @@ func TestTheScriptsAreTheModel(t *testing.T) {
 		}
 		d.play(seed)
 	}
-	mustDo(t, d.server, "FLUSHDB") // other libraries' locks without an end are among what was played
+	mustDo(t, d.server, "FLUSHDB") // the sequences include foreign locks without an expiry
 	var counts []string
 	for _, verb := range slices.Sorted(maps.Keys(d.calls)) {
 		counts = append(counts, fmt.Sprintf("%s %d", verb, d.calls[verb]))
@@ -47,44 +47,44 @@ func TestTheScriptsAreTheModel(t *testing.T) {
 	t.Logf("%d sequences: %s", to-from+1, strings.Join(counts, ", "))
 	for _, state := range []string{"held", "waiting", "busy", "left", "gone", "full", "other", "given", "hinted", "together"} {
 		if d.states[state] == 0 && to-from >= 199 {
-			t.Errorf("no call was answered %q: the game is too tame to prove anything", state)
+			t.Errorf("no call returned %q: the sequences cover too little", state)
 		}
 	}
 }
 
-// duel is the scripts on a real server on one side, and the model on the other.
-type duel struct {
+// comparison compares the scripts on a real server with the model.
+type comparison struct {
 	t       *testing.T
 	server  arena
 	client  *redis.Client
 	scripts scripts
 	ears    *servertest.Conn // the subscriptions of all processes
-	monitor *servertest.Conn // listens to everything by a pattern
+	monitor *servertest.Conn // subscribes to all channels by pattern
 	keys    keyspace
 
 	calls, states map[string]int
 
-	// Of one sequence:
+	// Per sequence:
 	seed      uint64
 	rand      *rand.Rand
 	model     redismodel.Server
 	name      string
-	claims    []*duelist
+	claims    []*modelClaim
 	channels  map[string]bool // that have a subscriber
 	monitored bool
-	said      []string // by the model, in one call
+	said      []string // published by the model in one call
 	log       []string
 }
 
-// duelist is a claim that takes part.
-type duelist struct {
+// modelClaim is a claim in a sequence.
+type modelClaim struct {
 	claim  lease.Claim
 	number int // of its process
 	ticket uint64
 }
 
-func newDuel(t *testing.T) *duel {
-	d := &duel{t: t, keys: keyspace{prefix: "lock:"}, calls: make(map[string]int), states: make(map[string]int), channels: make(map[string]bool)}
+func newDuel(t *testing.T) *comparison {
+	d := &comparison{t: t, keys: keyspace{prefix: "lock:"}, calls: make(map[string]int), states: make(map[string]int), channels: make(map[string]bool)}
 	network, addr := d.enter()
 	d.setClock(time.Now().UnixMicro())
 	t.Cleanup(func() { allExpire(t, d.server) })
@@ -116,14 +116,14 @@ func newDuel(t *testing.T) *duel {
 	return d
 }
 
-// arena is the server that plays.
+// arena is the server under test.
 type arena interface {
-	talker
+	commander
 	ClockStands(us int64)
 }
 
-// enter returns where the server is.
-func (d *duel) enter() (network, addr string) {
+// enter returns the server's address.
+func (d *comparison) enter() (network, addr string) {
 	if *against != "" {
 		conn, err := servertest.Dial(*against)
 		if err != nil {
@@ -134,13 +134,13 @@ func (d *duel) enter() (network, addr string) {
 		return "tcp", *against
 	}
 	server := servertest.Redis(d.t, servertest.RedisConfig{Clock: true})
-	// A key must go when it is looked at, in both, and not sooner.
+	// On both sides, keys must expire only when they are accessed.
 	mustDo(d.t, server, "DEBUG", "SET-ACTIVE-EXPIRE", "0")
 	d.server = server
 	return "unix", server.Socket()
 }
 
-// stand is a server that is not Redis, whose clock is set with CLOCK.
+// stand is a substitute server whose clock is set with CLOCK.
 type stand struct {
 	t *testing.T
 	*servertest.Conn
@@ -148,32 +148,34 @@ type stand struct {
 
 func (s stand) ClockStands(us int64) { mustDo(s.t, s, "CLOCK", strconv.FormatInt(us, 10)) }
 
-func (d *duel) setClock(us int64) {
+func (d *comparison) setClock(us int64) {
 	d.server.ClockStands(us)
 	d.model.Now = us
 }
 
-func (d *duel) failf(format string, args ...any) {
+func (d *comparison) failf(format string, args ...any) {
 	d.t.Helper()
 	d.t.Fatalf("sequence %d (again: -run TestTheScriptsAreTheModel -sequence-seed %d): %s\nafter\n%s",
 		d.seed, d.seed, fmt.Sprintf(format, args...), strings.Join(d.log, "\n"))
 }
 
-func (d *duel) note(format string, args ...any) { d.log = append(d.log, fmt.Sprintf(format, args...)) }
+func (d *comparison) note(format string, args ...any) {
+	d.log = append(d.log, fmt.Sprintf(format, args...))
+}
 
-func (d *duel) channel(process int) string { return fmt.Sprintf("c%d", process) }
-func (d *duel) marker(process int) string  { return fmt.Sprintf("m%d", process) }
+func (d *comparison) channel(process int) string { return fmt.Sprintf("c%d", process) }
+func (d *comparison) marker(process int) string  { return fmt.Sprintf("m%d", process) }
 
-// play plays one sequence, on a name of its own.
-func (d *duel) play(seed uint64) {
+// play runs one sequence on a unique name.
+func (d *comparison) play(seed uint64) {
 	d.seed, d.rand, d.log = seed, rand.New(rand.NewPCG(seed, 17)), nil
 	d.name = "n" + strconv.FormatUint(seed, 10)
 	d.setClock(time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC).UnixMicro() + d.rand.Int64N(1e12))
 	d.model.Restore(nil)
 	d.claims = nil
-	kind := d.rand.IntN(3) // a mutex, readers and writers, a semaphore; seldom one among the others
+	kind := d.rand.IntN(3) // mutex, read-write lock or semaphore; rarely mixed
 	for i := range 5 {
-		d.claims = append(d.claims, &duelist{number: i % 3, claim: lease.Claim{
+		d.claims = append(d.claims, &modelClaim{number: i % 3, claim: lease.Claim{
 			ID:    fmt.Sprintf("%022d", d.rand.Uint64()),
 			Owner: lease.Owner{Name: fmt.Sprint("p", i%3)},
 			TTL:   d.pick(50, 1000, 4000, 30000),
@@ -200,27 +202,27 @@ func (d *duel) play(seed uint64) {
 	}
 }
 
-func (d *duel) pick(ms ...int) time.Duration {
+func (d *comparison) pick(ms ...int) time.Duration {
 	return time.Duration(ms[d.rand.IntN(len(ms))]) * time.Millisecond
 }
 
-func (d *duel) one(text ...string) string { return text[d.rand.IntN(len(text))] }
+func (d *comparison) one(text ...string) string { return text[d.rand.IntN(len(text))] }
 
-// pass lets time pass, or sets the clock back.
-func (d *duel) pass() {
+// pass moves the clock forward or back.
+func (d *comparison) pass() {
 	by := d.pick(1, 10, 49, 50, 51, 100, 999, 1001, 2999, 3001, 5000, 5001, 30001, 3600000, 3700000, -1, -1000, -100000)
 	by += time.Duration(d.rand.IntN(1000)) * time.Microsecond
 	now := d.model.Now + by.Microseconds()
 	for *against != "" && d.ends(now) {
-		now += 1000 // Redis has a key for the millisecond in which it ends, and others do not
+		now += 1000 // unlike other servers, Redis keeps a key during its last millisecond
 	}
 	d.note("%v pass, or a little more", by)
 	d.setClock(now)
 	d.compare()
 }
 
-// listen begins or ends the subscription of a channel.
-func (d *duel) listen(channel string, on bool) {
+// listen subscribes to a channel or unsubscribes.
+func (d *comparison) listen(channel string, on bool) {
 	if d.channels[channel] == on {
 		return
 	}
@@ -232,8 +234,8 @@ func (d *duel) listen(channel string, on bool) {
 	d.note("%s %s", verb, channel)
 }
 
-// watched lets somebody listen to all channels by a pattern, or nobody.
-func (d *duel) watched(on bool) {
+// watched adds or removes a pattern subscriber for all channels.
+func (d *comparison) watched(on bool) {
 	if d.monitored == on {
 		return
 	}
@@ -245,8 +247,8 @@ func (d *duel) watched(on bool) {
 	d.monitored = on
 }
 
-// hear returns what the connection has been sent.
-func (d *duel) hear(conn *servertest.Conn) []string {
+// hear returns the messages that the connection has received.
+func (d *comparison) hear(conn *servertest.Conn) []string {
 	if err := conn.Send("PING", "over"); err != nil {
 		d.failf("%v", err)
 	}
@@ -266,12 +268,12 @@ func (d *duel) hear(conn *servertest.Conn) []string {
 	}
 }
 
-func (d *duel) step() {
+func (d *comparison) step() {
 	c := d.claims[d.rand.IntN(len(d.claims))]
 	d.said = nil
 	switch dice := d.rand.IntN(100); {
 	case dice < 42:
-		d.join(c, d.joining(c))
+		d.join(c, d.joinRequest(c))
 	case dice < 62:
 		d.leave(c)
 	case dice < 74:
@@ -288,8 +290,8 @@ func (d *duel) step() {
 	}
 }
 
-func (d *duel) joining(c *duelist) joining {
-	j := joining{Claim: c.claim, channel: d.channel(c.number), marker: d.marker(c.number)}
+func (d *comparison) joinRequest(c *modelClaim) joinRequest {
+	j := joinRequest{Claim: c.claim, channel: d.channel(c.number), marker: d.marker(c.number)}
 	if d.rand.IntN(6) == 0 {
 		j.marker = ""
 	}
@@ -302,7 +304,7 @@ func (d *duel) joining(c *duelist) joining {
 	if d.rand.IntN(6) == 0 {
 		j.Room = d.rand.IntN(lease.RoomLimit + 1)
 	}
-	if ages := rand.New(rand.NewPCG(d.seed, uint64(d.model.Now))); ages.IntN(3) == 0 { // dice of their own: the seeds play what they did
+	if ages := rand.New(rand.NewPCG(d.seed, uint64(d.model.Now))); ages.IntN(3) == 0 { // a separate source keeps existing seeds reproducible
 		j.Age = time.Duration(ages.Int64N(int64(time.Millisecond) << ages.IntN(16)))
 	}
 	if d.rand.IntN(10) == 0 {
@@ -311,7 +313,7 @@ func (d *duel) joining(c *duelist) joining {
 	return j
 }
 
-func (d *duel) join(c *duelist, j joining) {
+func (d *comparison) join(c *modelClaim, j joinRequest) {
 	d.note("join %s (%v %d/%d) of process %d: ttl %v noWait %v onSeal %d most %d fence %d room %d age %v marker %q hint %v",
 		c.claim.ID, c.claim.Mode, c.claim.Need, c.claim.Slots, c.number, j.TTL, j.NoWait, j.OnSeal, j.MaxWaiters, j.Fence, j.Room, j.Age, j.marker, j.Hint)
 	want := d.model.Join(d.keys.lock(d.name), redismodel.Joining{
@@ -326,8 +328,8 @@ func (d *duel) join(c *duelist, j joining) {
 	}
 }
 
-func (d *duel) leave(c *duelist) {
-	l := leaving{id: c.claim.ID, remember: d.one("no", "absent", "absent", "always"), foreign: d.rand.IntN(3) == 0, news: "news"}
+func (d *comparison) leave(c *modelClaim) {
+	l := leaveRequest{id: c.claim.ID, remember: d.one("no", "absent", "absent", "always"), foreign: d.rand.IntN(3) == 0, news: "news"}
 	switch d.rand.IntN(8) {
 	case 0:
 		l.seal = lease.Seal{For: d.pick(50, 5000, 30000), Value: "v", Victim: d.one("", "a-key-of-22-characters")}
@@ -344,14 +346,14 @@ func (d *duel) leave(c *duelist) {
 		SealText: l.sealText(), Victim: l.seal.Victim, Foreign: l.foreign, News: l.news, Broken: l.broken(),
 	})
 	got, err := d.scripts.leave(d.t.Context(), d.keys.keys(d.name, l.id), l)
-	got.once = false // no part of the answer
+	got.once = false // not part of the response
 	if !l.seal.Closed() && !l.broken() {
-		got.lease, want.Lease = 0, 0 // only a seal needs to know what was left
+		got.lease, want.Lease = 0, 0 // only a seal needs the remaining lease
 	}
 	d.same("leave", got, err, want)
 }
 
-func (d *duel) renew(c *duelist) {
+func (d *comparison) renew(c *modelClaim) {
 	token := lease.Token{ID: c.claim.ID, Ticket: c.ticket - uint64(d.rand.IntN(5)/4), Owner: c.claim.Owner}
 	if c.ticket == 0 {
 		token.Ticket = 1
@@ -368,26 +370,26 @@ func (d *duel) renew(c *duelist) {
 	d.same("renew", got[0], errs[0], want)
 }
 
-func (d *duel) inspect() {
+func (d *comparison) inspect() {
 	d.note("inspect")
 	want := d.model.Inspect(d.keys.lock(d.name))
 	fields, err := inspectScript.run(d.t.Context(), d.client, d.keys.keys(d.name, ""))
 	if err != nil {
 		d.failf("inspect: %v", err)
 	}
-	got, err := answered(fields[0].([]any), nil)
+	got, err := parseResult(fields[0].([]any), nil)
 	d.same("inspect", got, err, want)
 }
 
-// foreign is a client that knows no queue.
-func (d *duel) foreign() {
+// foreign acts as another library's client.
+func (d *comparison) foreign() {
 	lock, ttl := d.keys.lock(d.name), d.pick(50, 3000, 30000).Milliseconds()
 	switch d.rand.IntN(4) {
 	case 0:
 		d.note("SET NX by another library for %d ms", ttl)
 		want := d.model.SetNX(lock, "theirs", ttl)
 		if got := mustDo(d.t, d.server, "SET", lock, "theirs", "NX", "PX", strconv.FormatInt(ttl, 10)) != nil; got != want {
-			d.failf("another library got the lock: %v; the model says %v", got, want)
+			d.failf("another library got the lock: %v; model: %v", got, want)
 		}
 	case 1:
 		d.note("SET without an end")
@@ -402,14 +404,14 @@ func (d *duel) foreign() {
 	d.compare()
 }
 
-// lose takes something away, or writes over it.
-func (d *duel) lose() {
+// lose deletes or overwrites a key.
+func (d *comparison) lose() {
 	n, keys := d.model.Name(d.keys.lock(d.name)), d.keys.keys(d.name, "")
 	switch d.rand.IntN(3) {
 	case 0:
 		d.note("the queue is lost")
 		d.model.Del(n.Queue, n.About)
-		mustDo(d.t, d.server, "DEL", keys[queueKey], keys[aboutKey])
+		mustDo(d.t, d.server, "DEL", keys[queueKey], keys[waitersKey])
 	case 1:
 		d.note("the counter is lost")
 		d.model.Del(n.Last)
@@ -423,7 +425,7 @@ func (d *duel) lose() {
 	d.compare()
 }
 
-func (d *duel) same(verb string, got reply, err error, want redismodel.Reply) {
+func (d *comparison) same(verb string, got reply, err error, want redismodel.Reply) {
 	d.t.Helper()
 	d.calls[verb]++
 	d.states[want.State]++
@@ -438,15 +440,15 @@ func (d *duel) same(verb string, got reply, err error, want redismodel.Reply) {
 	if got.state == "held" && !got.taken {
 		r.taken, r.value, r.left = false, "", 0 // the claim knows its own token
 		if got.now.IsZero() {
-			r.now = got.now // a release need not tell the time
+			r.now = got.now // a release need not report the time
 		}
 	}
 	if got != r {
-		d.failf("%s: the script says\n %+v\nthe model\n %+v", verb, got, r)
+		d.failf("%s: script:\n %+v\nmodel:\n %+v", verb, got, r)
 	}
 	heard := d.hear(d.ears)
 	for soon := time.Now().Add(5 * time.Second); *against != "" && len(heard) < len(d.said) && time.Now().Before(soon); {
-		heard = append(heard, d.hear(d.ears)...) // others than Redis may answer a PING before what was published earlier
+		heard = append(heard, d.hear(d.ears)...) // other servers may send the pong before earlier messages
 	}
 	for _, message := range d.said {
 		if strings.Contains(message, ": g\n") {
@@ -459,13 +461,13 @@ func (d *duel) same(verb string, got reply, err error, want redismodel.Reply) {
 	slices.Sort(heard)
 	slices.Sort(d.said)
 	if !slices.Equal(heard, d.said) {
-		d.failf("%s: published was\n %q\nthe model says\n %q", verb, heard, d.said)
+		d.failf("%s: published:\n %q\nmodel:\n %q", verb, heard, d.said)
 	}
 	d.said = nil
 	d.compare()
 }
 
-// kept shows what is kept of a name; the hash is a list of fields and values.
+// kept formats a name's stored state. The hash is a list of fields and values.
 var kept = newScript(`
 local seen = {}
 for i, key in ipairs(KEYS) do
@@ -478,12 +480,12 @@ for i, key in ipairs(KEYS) do
 end
 return seen`)
 
-// compare looks at everything that both keep of the name.
-func (d *duel) compare() {
+// compare checks that the server and the model store the same state.
+func (d *comparison) compare() {
 	d.t.Helper()
-	keys := d.keys.keys(d.name, "")[:stoneKey]
+	keys := d.keys.keys(d.name, "")[:tombstoneKey]
 	for _, c := range d.claims {
-		keys = append(keys, d.keys.keys(d.name, c.claim.ID)[stoneKey])
+		keys = append(keys, d.keys.keys(d.name, c.claim.ID)[tombstoneKey])
 	}
 	keys = append(keys, d.keys.floor(d.name), d.keys.keys(d.name, "")[sharesKey])
 	seen, err := kept.run(d.t.Context(), d.client, keys)
@@ -498,7 +500,7 @@ func (d *duel) compare() {
 			continue
 		}
 		value := fmt.Sprint(parts[1])
-		if fields, ok := parts[1].([]any); ok && (i == aboutKey || i == len(seen)-1) {
+		if fields, ok := parts[1].([]any); ok && (i == waitersKey || i == len(seen)-1) {
 			value = fmt.Sprint(hashText(fields))
 		}
 		got = append(got, fmt.Sprintf("%v ms: %s", parts[0], value))
@@ -509,8 +511,8 @@ func (d *duel) compare() {
 	}
 }
 
-// expected is what the server must have.
-func (d *duel) expected() (want []string) {
+// expected returns the model's state.
+func (d *comparison) expected() (want []string) {
 	n := d.model.Name(d.keys.lock(d.name))
 	keys := []string{n.Lock, n.Queue, n.About, n.Last, n.Sealed}
 	for _, c := range d.claims {
@@ -539,8 +541,8 @@ func (d *duel) expected() (want []string) {
 	return want
 }
 
-// ends reports whether something ends in the very millisecond that a clock shows which stands like that.
-func (d *duel) ends(us int64) bool {
+// ends reports whether anything expires in the given millisecond.
+func (d *comparison) ends(us int64) bool {
 	d.model.Now = us
 	return slices.ContainsFunc(d.expected(), func(text string) bool { return strings.HasPrefix(text, "0 ms") })
 }

@@ -18,19 +18,17 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// index is the record of what this process holds and waits for: a set on the server
-// that only it writes: the first change at once, later ones in one batch within half a second,
-// so that a lock costs nothing for it. Its fields are Store.mu's. A hold that is over sooner is
-// never seen there.
+// index maintains the process's record: a set on the server with the names that it holds or waits
+// for. The first change is written immediately and later ones in batches within half a second, so
+// short-lived locks cost nothing and never appear. Store.mu guards the fields.
 //
-// The set expires by itself when the process does not renew it. Names reads the sets of
-// all processes, and never SCAN, whose cost is that of all keys of the server. Who has
-// sealed a name has left it, and who closes its Store renews no record: the names that are
-// in use after that stand in a list that all processes write.
+// The record expires unless it is refreshed. Names reads all records instead of using SCAN, whose
+// cost grows with the database. Names that are sealed, or still held after their Store is closed,
+// go in a list that all processes share.
 type index struct {
 	s            *Store
 	written      map[string]struct{} // the names that are in the record
-	changed      map[string]struct{} // names that came into use, or went out of it, since the last batch
+	changed      map[string]struct{} // names whose use began or ended since the last batch
 	running      bool
 	clientClosed bool
 	first        sync.Once
@@ -39,11 +37,11 @@ type index struct {
 }
 
 const (
-	indexPause   = 400 * time.Millisecond // a batch may take the rest of the half second
+	indexPause   = 400 * time.Millisecond // leaves 100 ms for the write
 	indexLife    = time.Minute
 	indexRefresh = 20 * time.Second
 	indexBatch   = 1000
-	indexPart    = 3 * time.Second // for a server of a cluster to answer about its names
+	listTimeout  = 3 * time.Second // timeout for checking which names are in use
 )
 
 func (x *index) init(s *Store) {
@@ -52,7 +50,7 @@ func (x *index) init(s *Store) {
 	x.wake = make(chan struct{}, 1)
 }
 
-// note is told of a name that has come into use, or gone out of it.
+// note records that the use of a name began or ended.
 func (x *index) note(name string) {
 	x.changed[name] = struct{}{}
 	if !x.running && !x.s.closed {
@@ -83,7 +81,7 @@ func (x *index) run() {
 			}
 			x.write(false)
 			if x.inUse() {
-				x.s.inbox.hear() // also where the record could not be written
+				x.s.subscriber.watchBreaks() // even if the write failed
 			}
 		case <-refresh.C:
 			x.s.prune()
@@ -127,7 +125,7 @@ func (x *index) write(refresh bool) {
 	defer cancel()
 	there, err := x.send(ctx, add, remove)
 	if err == nil && !there {
-		if all := x.all(); len(all) > len(add) { // the record had expired, or another server answers: all of it again
+		if all := x.all(); len(all) > len(add) { // the record expired or the server changed, so rewrite it
 			_, err = x.send(ctx, all, nil)
 		}
 	}
@@ -154,8 +152,8 @@ func (x *index) forget(err error) {
 	clear(x.written)
 }
 
-// leave lists what stays held for longer than the record lasts: redlatch acquire and hold end
-// at once, and what they have taken is to be seen until it is over.
+// leave lists the locks that will outlive the record, such as those of redlatch acquire and hold,
+// which exit immediately.
 func (x *index) leave() {
 	now := elapsed.Now()
 	x.s.mu.Lock()
@@ -163,12 +161,12 @@ func (x *index) leave() {
 	x.s.mu.Unlock()
 	for name, until := range held {
 		if x.s.list(context.Background(), name, until.Sub(now)) != nil {
-			return // a server that is away for one is away for all
+			return // the remaining calls would fail too
 		}
 	}
 }
 
-// diff takes the changes and notes them as written.
+// diff returns the pending changes and marks them as written.
 func (x *index) diff() (add, remove []string) {
 	x.s.mu.Lock()
 	defer x.s.mu.Unlock()
@@ -184,7 +182,7 @@ func (x *index) diff() (add, remove []string) {
 			delete(x.written, name)
 		}
 	}
-	x.changed = make(map[string]struct{}) // an emptied one keeps its memory
+	x.changed = make(map[string]struct{}) // clear would keep the memory
 	return add, remove
 }
 
@@ -197,7 +195,7 @@ func (x *index) send(ctx context.Context, add, remove []string) (there bool, err
 		was, err := bound.Call(ctx, func() (bool, error) {
 			c, done := x.s.reserve.forRenewal(ctx)
 			defer done()
-			return x.s.moves.over(c).record(ctx, x.s.keys.index(), x.s.keys.record(x.s.process), e)
+			return x.s.operations.over(c).record(ctx, x.s.keys.index(), x.s.keys.record(x.s.process), e)
 		})
 		if err != nil {
 			return false, err
@@ -207,7 +205,7 @@ func (x *index) send(ctx context.Context, add, remove []string) (there bool, err
 	return there, nil
 }
 
-// prune strikes out held claims whose lease was over long ago and that nobody left.
+// prune discards claims that expired long ago without being released.
 func (s *Store) prune() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,7 +221,9 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 			names, err = s.scan(ctx, prefix, names)
 		}
 		if err == nil {
-			_, err = bound.Call(ctx, func() (struct{}, error) { return struct{}{}, stale(s.client.Del(ctx, s.keys.index()+noKey).Err()) })
+			_, err = bound.Call(ctx, func() (struct{}, error) {
+				return struct{}{}, replicaError(s.client.Del(ctx, s.keys.index()+noKey).Err())
+			})
 		}
 		if err != nil {
 			yield("", fault(err))
@@ -243,9 +243,9 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 	}
 }
 
-// recorded returns what the records of all processes list, and what was sealed, sorted.
+// recorded returns the sorted names from all records and the shared list.
 func (s *Store) recorded(ctx context.Context, prefix string) (names []string, err error) {
-	defer func() { moved(ctx, s.client, err) }()
+	defer func() { reloadSlots(ctx, s.client, err) }()
 	return bound.Call(ctx, func() ([]string, error) {
 		clock, err := s.client.Time(ctx).Result()
 		if err != nil {
@@ -269,7 +269,7 @@ func (s *Store) recorded(ctx context.Context, prefix string) (names []string, er
 		for _, process := range processes {
 			each := s.client.SScan(ctx, s.keys.record(process), 0, "", indexBatch).Iterator()
 			for each.Next(ctx) {
-				// Who may write a record can write anything there.
+				// A record is untrusted input.
 				if strings.HasPrefix(each.Val(), prefix) && lease.CheckName(each.Val()) == nil {
 					all[each.Val()] = struct{}{}
 				}
@@ -284,20 +284,20 @@ func (s *Store) recorded(ctx context.Context, prefix string) (names []string, er
 	})
 }
 
-// used returns those names that something is kept for now. With an error these are the names
-// of a cluster's other servers.
+// used returns the names that have a holder, waiter or seal. On error, it still returns those from
+// a cluster's other servers.
 func (s *Store) used(ctx context.Context, names []string) (some []string, err error) {
-	defer func() { moved(ctx, s.client, err) }()
+	defer func() { reloadSlots(ctx, s.client, err) }()
 	return bound.Call(ctx, func() ([]string, error) {
 		pipe := s.client.Pipeline()
 		cmds := make([]*redis.IntCmd, len(names))
 		for i, name := range names {
-			further := s.keys.further(name)
-			cmds[i] = pipe.Exists(ctx, s.keys.lock(name), further("q"), further("s"))
+			auxKey := s.keys.auxKey(name)
+			cmds[i] = pipe.Exists(ctx, s.keys.lock(name), auxKey("q"), auxKey("s"))
 		}
-		patience, cancel := context.WithTimeout(ctx, indexPart) // one that hangs takes not all of the time
+		limited, cancel := context.WithTimeout(ctx, listTimeout) // one hung server must not use up the deadline
 		defer cancel()
-		_, err := pipe.Exec(patience)
+		_, err := pipe.Exec(limited)
 		var used []string
 		for i, name := range names {
 			if cmds[i].Val() > 0 {

@@ -9,9 +9,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// What a list costs does not grow with what else the server keeps: the keyspace is never
-// looked through, which would take a call of SCAN for every ten keys.
-func TestListsCostTheSameBesideManyOtherKeys(t *testing.T) {
+// Names must not scan the keyspace.
+func TestNamesCostIsIndependentOfOtherKeys(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{Lines: []string{"enable-debug-command yes"}})
 	s := newStore(t, server.Addr(), Options{})
@@ -39,7 +38,7 @@ func TestListsCostTheSameBesideManyOtherKeys(t *testing.T) {
 		})
 		return server.CommandStats()
 	}
-	list() // the scripts are there
+	list() // loads the scripts
 	before := list()
 	mustDo(t, server, "DEBUG", "POPULATE", strconv.Itoa(others), "other", "16")
 	after := list()
@@ -49,7 +48,7 @@ func TestListsCostTheSameBesideManyOtherKeys(t *testing.T) {
 		}
 	}
 	for command, n := range after {
-		if n > before[command]+20 { // renewals and the process's own record go on meanwhile
+		if n > before[command]+20 { // allow for background renewals and record updates
 			t.Errorf("%s was called %d times, without the other keys %d times", command, n, before[command])
 		}
 	}

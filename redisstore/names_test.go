@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func TestNamesListsWhatIsHeldAndAwaited(t *testing.T) {
+func TestNamesListsHeldAndAwaitedNames(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -38,12 +38,12 @@ func TestNamesListsWhatIsHeldAndAwaited(t *testing.T) {
 	until("")
 }
 
-// redlatch run has one lock, and its command may ask at once what is locked.
-func TestTheFirstHoldIsListedAtOnce(t *testing.T) {
+// The command of redlatch run may list locks as soon as it starts.
+func TestFirstLockIsListedImmediately(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
-	a.index.pause = time.Hour // so that only the first batch can be it
+	a.index.pause = time.Hour // so that only the first batch can list it
 	join(t, a, "n", claim(long), lease.Held)
 	eventually(t, "its name", func() bool { return slices.Equal(names(t, b, ""), []string{"n"}) })
 }
@@ -52,7 +52,7 @@ func names(t *testing.T, s *Store, prefix string) (all []string) {
 	t.Helper()
 	for name, err := range s.Names(t.Context(), prefix) {
 		if errors.Is(err, context.DeadlineExceeded) {
-			return []string{err.Error()} // a cluster's server stands still for longer than a list waits
+			return []string{err.Error()} // a cluster node stalled beyond the timeout
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -62,7 +62,7 @@ func names(t *testing.T, s *Store, prefix string) (all []string) {
 	return all
 }
 
-func TestAHoldThatGoesOnHereIsListed(t *testing.T) {
+func TestResumedLockIsListed(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -74,7 +74,7 @@ func TestAHoldThatGoesOnHereIsListed(t *testing.T) {
 	eventually(t, "its name", func() bool { return slices.Equal(names(t, a, ""), []string{"n"}) })
 }
 
-// redlatch acquire and hold end when they have the lock, and nobody keeps their record.
+// redlatch acquire and hold exit after acquiring, so their record expires.
 func TestAHoldThatOutlivesItsStoreIsListed(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
@@ -85,13 +85,13 @@ func TestAHoldThatOutlivesItsStoreIsListed(t *testing.T) {
 	ref := driver.Ref{Name: "left", Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: 2 * time.Hour}
 	look := func(after string, s *Store) {
 		t.Helper()
-		mustDo(t, server, "DEL", s.keys.record(s.process))                    // as a minute later
+		mustDo(t, server, "DEL", s.keys.record(s.process))                    // as if a minute had passed
 		eventually(t, "the name to be listed after the "+after, func() bool { // Close does not wait for a slow server
 			return slices.Equal(names(t, watcher, ""), []string{"left"})
 		})
 	}
 	look("join", a)
-	mustDo(t, server, "DEL", a.keys.seals()) // as an hour later
+	mustDo(t, server, "DEL", a.keys.seals()) // as if an hour had passed
 	if out := b.Renew(t.Context(), []driver.Ref{ref}); out[0].Err != nil || out[0].State != lease.Held {
 		t.Fatalf("renewed: %+v", out[0])
 	}

@@ -15,18 +15,18 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// durability remembers of one run of a server whether it has what it acknowledged before.
+// durability caches whether a server instance kept the data of its previous run.
 type durability struct {
 	mu      sync.Mutex
 	node    string
 	at      time.Time
 	durable bool
 
-	marked   string // the run that was last asked to keep the mark, and when
+	marked   string // the run whose mark was last updated
 	markedAt time.Time
 }
 
-// durableFor is how long it is believed: both settings can be changed while it runs.
+// durableFor is how long the result is cached. Persistence settings can change at run time.
 const durableFor = 10 * time.Second
 
 // Node implements [driver.Store].
@@ -34,7 +34,7 @@ func (s *Store) Node(ctx context.Context) (lease.Node, error) {
 	if clusterOf(s.client) != nil {
 		return lease.Node{}, &driver.Fault{Kind: driver.Refused, Err: errManyServers}
 	}
-	t, err := bound.Call(ctx, func() (testimony, error) { return s.askNode(ctx, s.client) })
+	t, err := bound.Call(ctx, func() (nodeInfo, error) { return s.queryNode(ctx, s.client) })
 	if err != nil {
 		return lease.Node{}, fault(err)
 	}
@@ -42,44 +42,42 @@ func (s *Store) Node(ctx context.Context) (lease.Node, error) {
 	return t.Node, nil
 }
 
-// The mark is a key with the run_id of the run of the server that wrote it. A server that has the
-// mark of another run has loaded what an earlier run acknowledged. Its settings alone do not show
-// that: a server with an empty directory has the same, and so has one whose appendonly file was
-// switched on with this start. Nor do other keys: they do not say which run wrote them, and
-// their times are a clock's, which may have stepped since.
+// The mark is a key that contains the run_id of the server that wrote it. A server that has another
+// run's mark has loaded that run's data. Settings do not prove this: the directory may be empty, or
+// appendonly may have just been enabled. Nor do other keys, which name no run and whose timestamps
+// depend on a clock that may have stepped.
 //
-// A run is marked when it has been up for longer than any lease: before that it may itself have
-// forgotten locks that last, and the next run would vouch for them. It must write to disk before it
-// answers; when that ends, the mark is deleted. The mark expires, so data from long ago (an old
-// appendonly file that is in use again) has none.
+// A run is marked only after it has been up for longer than any lease. Until then it may itself be
+// missing live locks. It must also sync every write before responding; if it stops, the mark is
+// deleted. The mark expires, so a restored old append-only file has none.
 const (
-	markLife  = time.Hour
-	markEvery = 10 * time.Minute // how often a Store that votes sees to the mark
-	markTime  = 10 * time.Second // the time to do so: nothing waits for it
+	markLife    = time.Hour
+	markEvery   = 10 * time.Minute // how often a voting Store refreshes the mark
+	markTimeout = 10 * time.Second // timeout for that background call
 )
 
-// testimony is what a server says of itself.
-type testimony struct {
+// nodeInfo is a server's identity and persistence state.
+type nodeInfo struct {
 	lease.Node
-	told  bool   // whether it keeps what it acknowledges; a user without the right to CONFIG does not hear it
-	keeps bool   // each write is on disk before it is answered
-	mark  string // the run that wrote the mark; "" without one
+	told  bool   // the persistence settings are known, which can require CONFIG
+	keeps bool   // every write is synced before its response
+	mark  string // the run that wrote the mark, or ""
 }
 
-// askNode asks everything in one journey, and so of one run of one server.
-func (s *Store) askNode(ctx context.Context, client interface{ Pipeline() redis.Pipeliner }) (testimony, error) {
+// queryNode uses one pipeline, so that all results come from the same server instance.
+func (s *Store) queryNode(ctx context.Context, client interface{ Pipeline() redis.Pipeliner }) (nodeInfo, error) {
 	pipe := client.Pipeline()
 	server, clock := pipe.Info(ctx, "server"), pipe.Time(ctx)
 	persistence, fsync := pipe.Info(ctx, "persistence"), pipe.ConfigGet(ctx, "appendfsync")
 	mark := pipe.Get(ctx, s.keys.mark())
 	_, err := pipe.Exec(ctx)
 	if server.Val() != "" {
-		err = cmp.Or(server.Err(), clock.Err()) // the others may be refused
+		err = cmp.Or(server.Err(), clock.Err()) // the other commands may be denied
 	}
 	if err != nil {
-		return testimony{}, err // a connection that is refused the password leaves the commands without an error
+		return nodeInfo{}, err // if authentication fails, only the pipeline has an error
 	}
-	t := testimony{Node: parseNode(server.Val()), mark: mark.Val()}
+	t := nodeInfo{Node: parseNode(server.Val()), mark: mark.Val()}
 	t.Clock = clock.Val()
 	aof := infoField(persistence.Val(), "aof_enabled")
 	t.told = aof == "0" || aof == "1" && fsync.Err() == nil
@@ -88,19 +86,19 @@ func (s *Store) askNode(ctx context.Context, client interface{ Pipeline() redis.
 	return t, nil
 }
 
-// keepMark sees to the mark in the background, for the next run of the server after this one.
+// keepMark updates the mark in the background, for the server's next run.
 func (s *Store) keepMark(run string) {
 	client, ok := s.client.(singleClient)
 	if !ok || !canWatch(client) || !s.durability.markDue(run) {
 		return
 	}
 	s.spawn(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), markTime)
+		ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
 		defer cancel()
 		conn, release := borrow(client) // a restart breaks it, so a new run never gets this run's mark
 		defer release()
-		// Without an answer, or the right to write, the next run waits, as one without a mark does.
-		switch t, err := s.askNode(ctx, conn); {
+		// If this fails, the next run has no mark and waits before it votes.
+		switch t, err := s.queryNode(ctx, conn); {
 		case err != nil || !t.told || t.ID != run:
 		case !t.keeps && t.mark != "":
 			conn.Del(ctx, s.keys.mark())
@@ -126,8 +124,7 @@ func infoField(info, key string) string {
 	return ""
 }
 
-// of returns what was last said about that run of the server, false if that is not known or was
-// long ago.
+// of returns the cached result for a run, or false if it is missing or too old.
 func (d *durability) of(node string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -142,7 +139,7 @@ func (d *durability) learn(node string, durable bool) {
 	d.node, d.at, d.durable = node, time.Now(), durable
 }
 
-// markDue reports whether it is time to see to the mark, and notes that this is done now.
+// markDue reports whether the mark needs updating, and if so records the attempt.
 func (d *durability) markDue(run string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()

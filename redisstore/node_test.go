@@ -9,8 +9,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// The settings of a server do not show that it remembers: those of one with an empty directory are the same.
-func TestAServerRemembersWhatAnEarlierRunWrote(t *testing.T) {
+// Settings do not prove durability: a server with an empty directory has the same ones.
+func TestDurabilityRequiresAnEarlierRunsMark(t *testing.T) {
 	t.Parallel()
 	disk := []string{"--appendonly", "yes", "--appendfsync", "always"}
 	server := serve(t)
@@ -34,10 +34,10 @@ func TestAServerRemembersWhatAnEarlierRunWrote(t *testing.T) {
 	}
 
 	server.Restart(disk...)
-	remembers("appendonly was switched on with this start", false)
+	remembers("appendonly was just enabled", false)
 	vote()
 	server.Restart(disk...)
-	remembers("the run before had just started, and may have forgotten locks itself", false)
+	remembers("the previous run had just started and may have lost locks", false)
 
 	pass(t, server, time.Minute)
 	vote()
@@ -49,19 +49,19 @@ func TestAServerRemembersWhatAnEarlierRunWrote(t *testing.T) {
 	remembers("one more", true)
 
 	server.Restart("--appendonly", "yes", "--appendfsync", "everysec")
-	remembers("a disk that is late", false)
+	remembers("delayed fsync", false)
 	pass(t, server, time.Minute)
 	vote()
 	marked(0)
-	server.Shutdown() // a kill would take what is not on disk yet
+	server.Shutdown() // a kill would lose unsynced writes
 	server.Restart(disk...)
-	remembers("the run before was late with its disk", false)
+	remembers("the previous run had delayed fsync", false)
 
 	pass(t, server, time.Minute)
 	vote()
 	marked(1)
 	server.Kill()
-	for _, file := range []string{"appendonlydir", "appendonly.aof"} { // of Redis 7, and before
+	for _, file := range []string{"appendonlydir", "appendonly.aof"} { // Redis 7, and earlier versions
 		if err := os.RemoveAll(server.Dir() + "/" + file); err != nil {
 			t.Fatal(err)
 		}
@@ -70,7 +70,7 @@ func TestAServerRemembersWhatAnEarlierRunWrote(t *testing.T) {
 	remembers("a restart without the data", false)
 }
 
-func TestServersOfTestsRemember(t *testing.T) {
+func TestTestServersAreDurable(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, start(t, servertest.RedisConfig{Remembers: true}).Addr(), Options{})
 	if node, err := s.Node(t.Context()); err != nil || !node.Durable {

@@ -11,24 +11,20 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Plain is a [driver.Store] for a server that refuses scripts, by its rights or because a
-// proxy stands before it. It uses SET, and WATCH, MULTI and EXEC, on the same keys and
-// with the same values as a [Store], so that the two exclude each other and clients of
-// other libraries, fences grow from one to the other, and each respects the other's seals.
+// Plain is a [driver.Store] for a server or proxy that denies scripts. It uses SET, WATCH, MULTI
+// and EXEC on the same keys and values as a [Store]. The two exclude each other and other
+// libraries' clients, and share fences and seals.
 //
-// What it has not is the queue on the server. Whoever waits looks again every 50 to 150 ms,
-// one for each process and name, and who comes first is chance; within one process it is
-// the order of coming, and a release wakes the next one here at once. [lease.Claim].MaxWaiters
-// counts those of this Store: what a bound is for, the pile that waits, is nowhere else.
-// A Store's waiters on the same name are told of a release, where publishing is allowed,
-// but not waited for: a Plain can pass them, and then they queue anew, for their tickets
-// must not be below its fence.
+// Plain has no queue on the server. One waiter per process and name polls every 50 to 150 ms, so
+// the order among processes is arbitrary. Within a process, waiters are served in order and a
+// release wakes the next one immediately. [lease.Claim].MaxWaiters counts only local waiters. A
+// Plain notifies a Store's waiters of a release if it may publish, but it can overtake them. They
+// then rejoin the queue, because their tickets must exceed its fence.
 //
-// Where the server's memory is full it refuses transactions, whatever they are about: then
-// nothing can be renewed or released either, and locks free themselves when their leases
-// are over. A [Store] goes on renewing and releasing.
+// A server that is out of memory rejects all transactions. A Plain then cannot renew or release,
+// and its locks expire. A [Store] can still do both.
 //
-// The least that an ACL user needs, for the default prefix:
+// These are the minimum permissions for the default prefix:
 //
 //	ACL SETUSER plain reset on >PASSWORD ~lock:*
 //	    +multi +exec +watch +unwatch +get +set +del +exists +pexpire +pttl +time
@@ -37,28 +33,24 @@ import (
 //	    +sadd +srem +sscan +zadd +zrangebyscore +zremrangebyscore
 //	    +hscan
 //
-// The last line is to name a lock of Redisson's that is in the way, the one before it for
-// Names, and the one before that for Inspect. To tell a Store's waiters of releases it takes
-// +zrange +hmget +hdel +publish &lock:*.
+// The last three lines serve Inspect, Names and the identification of a conflicting Redisson lock,
+// in that order. Notifying a Store's waiters requires +zrange +hmget +hdel +publish &lock:*.
 type Plain struct {
 	*plainStore
 }
 
-// plainStore hides what a Plain is made of: it has all that a Store has, but makes its
-// moves in another way.
+// plainStore lets Plain embed Store without exporting the field.
 type plainStore = Store
 
 var _ driver.Store = (*Plain)(nil)
 
-// NewPlain returns a Plain on the server of that client. What is said of [New] goes for it
-// too. Of the Options, Poll and Foreign mean nothing: it polls always, and leaves gaps
-// always.
+// NewPlain is like [New] but returns a Plain. It ignores Options.Poll and Options.Foreign, because
+// a Plain always polls and always leaves gaps.
 //
-// No [Store] becomes a Plain by itself where scripts turn out to be refused: a program
-// that was promised first come, first served would not get it, and nobody would say so.
+// A [Store] never falls back to plain mode, because that would silently give up FIFO order.
 func NewPlain(client redis.UniversalClient, o Options) (*Plain, error) {
 	if o.Replicas != 0 {
-		return nil, errors.New("a Plain store waits for no replicas; leave Replicas out, or use New")
+		return nil, errors.New("plain mode cannot wait for replicas; unset Replicas, or use New")
 	}
 	o.Poll = true
 	s, err := New(client, o)
@@ -68,7 +60,7 @@ func NewPlain(client redis.UniversalClient, o Options) (*Plain, error) {
 	if !canWatch(client) {
 		return nil, errors.New("plain mode with a StreamingCredentialsProvider requires go-redis 9.24.1 or later")
 	}
-	s.moves, s.plain, s.reserve.plain = formats{transactions{client}, client}, true, true
+	s.operations, s.plain, s.reserve.plain = formats{transactions{client}, client}, true, true
 	return &Plain{s}, nil
 }
 
@@ -79,9 +71,8 @@ func (p *Plain) Features() driver.Features {
 	return f
 }
 
-// waitHere gives a claim that may wait a place in the line of this process, where the
-// server has no queue: r says busy then, and now waiting; or full.
-func (s *Store) waitHere(k *lines.Claim, c lease.Claim, r *reply) {
+// queueLocally queues a claim locally in plain mode. It changes a busy reply to waiting or full.
+func (s *Store) queueLocally(k *lines.Claim, c lease.Claim, r *reply) {
 	if !s.plain || r.state != "busy" || c.NoWait {
 		return
 	}
@@ -102,9 +93,9 @@ func (s *Store) waitHere(k *lines.Claim, c lease.Claim, r *reply) {
 	}
 }
 
-// leftHere makes the answer to a leave say what only this process knows: that the claim
-// waited. And whoever waits here can have the lock that was released.
-func (s *Store) leftHere(name string, waited bool, st *lease.Standing) {
+// leaveLocally completes a leave in plain mode. It reports a locally queued claim as waiting, and wakes
+// the next local waiter after a release.
+func (s *Store) leaveLocally(name string, waited bool, st *lease.Standing) {
 	if !s.plain {
 		return
 	}

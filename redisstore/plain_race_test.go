@@ -17,10 +17,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// What a plain client has looked at is changed before it writes. Each of these holds its
-// writes back, and lets somebody else come between.
+// These tests delay a plain client's writes and change the keys that it has read.
 
-func TestPlainDoesNotDeleteAnothersLock(t *testing.T) {
+func TestPlainDoesNotDeleteAnotherHoldersLock(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
@@ -28,7 +27,7 @@ func TestPlainDoesNotDeleteAnothersLock(t *testing.T) {
 	mine, theirs := claim(long), claim(long)
 	join(t, p.plainStore, "n", mine, lease.Held)
 	left := between(t, r, "del", func() lease.Standing { return leave(t, p.plainStore, "n", mine.ID) }, func() {
-		mustDo(t, server, "DEL", "lock:n") // as if its lease had ended
+		mustDo(t, server, "DEL", "lock:n") // as if its lease had expired
 		join(t, other, "n", theirs, lease.Held)
 	})
 	if left.State != lease.Gone || left.Holder == nil || left.Holder.ID != theirs.ID {
@@ -37,7 +36,7 @@ func TestPlainDoesNotDeleteAnothersLock(t *testing.T) {
 	join(t, other, "n", theirs, lease.Held)
 	leave(t, other, "n", theirs.ID)
 
-	// Nor one of a client that touches nothing but the lock.
+	// The same for a client that writes only the lock key.
 	mine = claim(long)
 	join(t, p.plainStore, "n", mine, lease.Held)
 	left = between(t, r, "del", func() lease.Standing { return leave(t, p.plainStore, "n", mine.ID) }, func() {
@@ -48,15 +47,15 @@ func TestPlainDoesNotDeleteAnothersLock(t *testing.T) {
 	}
 }
 
-// quicker changes a name each time before a transaction of the client is sent, as long as turns are left.
-type quicker struct {
+// conflictHook makes a limited number of the client's transactions conflict.
+type conflictHook struct {
 	change func()
 	turns  int
 }
 
-func (*quicker) DialHook(next redis.DialHook) redis.DialHook          { return next }
-func (*quicker) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
-func (q *quicker) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+func (*conflictHook) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (*conflictHook) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+func (q *conflictHook) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []redis.Cmder) error {
 		if writes := slices.ContainsFunc(cmds, func(c redis.Cmder) bool { return c.Name() == "del" }); writes && q.turns > 0 {
 			q.turns--
@@ -66,23 +65,23 @@ func (q *quicker) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Proc
 	}
 }
 
-func TestAPlainReleaseIsMadeHoweverOftenOthersAreQuicker(t *testing.T) {
+func TestPlainReleaseRetriesEveryConflict(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	p := newPlain(t, server, server.Addr())
 	c := claim(long)
 	join(t, p.plainStore, "n", c, lease.Held)
-	others := &quicker{turns: 3 * tries, change: func() { mustDo(t, server, "PEXPIRE", "lock:n", "600000") }}
+	others := &conflictHook{turns: 3 * tries, change: func() { mustDo(t, server, "PEXPIRE", "lock:n", "600000") }}
 	p.client.AddHook(others)
 	if st := leave(t, p.plainStore, "n", c.ID); st.State != lease.Held || others.turns != 0 {
-		t.Errorf("left: %+v, and others could have been quicker %d times more", st, others.turns)
+		t.Errorf("Leave = %+v with %d conflicts remaining", st, others.turns)
 	}
 	if v := mustDo(t, server, "GET", "lock:n"); v != nil {
 		t.Errorf("the key has %v", v)
 	}
 }
 
-func TestPlainSeesWhatChangedBeforeItTakesALock(t *testing.T) {
+func TestPlainAcquireDetectsConcurrentChanges(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
@@ -117,7 +116,7 @@ func TestPlainSeesWhatChangedBeforeItTakesALock(t *testing.T) {
 	}
 }
 
-func TestAPlainRenewalKeepsWhatAnotherHasBought(t *testing.T) {
+func TestPlainRenewalKeepsConcurrentExtension(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
@@ -140,12 +139,12 @@ func TestAPlainRenewalKeepsWhatAnotherHasBought(t *testing.T) {
 		}
 	}
 	if left := mustDo(t, server, "PTTL", "lock:n").(int64); left < 9*60_000 || out[1].Lease < 9*time.Minute {
-		t.Errorf("a lease of 10 minutes has %d ms left, and the renewal says %v", left, out[1].Lease)
+		t.Errorf("a lease of 10 minutes has %d ms left, and the renewal reports %v", left, out[1].Lease)
 	}
 	if left := mustDo(t, server, "PTTL", "lock:b").(int64); left < 50_000 {
-		t.Errorf("the other one of the batch has %d ms", left)
+		t.Errorf("the other lock in the batch has %d ms", left)
 	}
-	// Also where nothing but the lock, or nothing but the highest ticket, was changed.
+	// The same when only the lock or only the ticket key changes.
 	between(t, r, "pexpire", func() []driver.Outcome { return p.Renew(t.Context(), refs) }, func() {
 		mustDo(t, server, "PEXPIRE", "lock:n", "1200000")
 	})
@@ -160,14 +159,14 @@ func TestAPlainRenewalKeepsWhatAnotherHasBought(t *testing.T) {
 	if q, err := p.Inspect(t.Context(), "b"); err != nil || q.Last != high {
 		t.Errorf("the highest ticket was %d and is %d, %v", high, q.Last, err)
 	}
-	// And one of another hold: the next ticket of the same ID.
+	// The same ID acquires the lock again with a new ticket.
 	out = between(t, r, "pexpire", func() []driver.Outcome { return p.Renew(t.Context(), []driver.Ref{long}) }, func() {
 		mustDo(t, server, "DEL", "lock:n")
 		c.TTL = time.Minute
 		join(t, other, "n", c, lease.Held)
 	})
 	if left := mustDo(t, server, "PTTL", "lock:n").(int64); out[0].State != lease.Gone || left > 60_000 {
-		t.Errorf("renewed is %+v; the next hold of the claim has %d ms", out[0], left)
+		t.Errorf("Renew = %+v; the claim's next lock has %d ms", out[0], left)
 	}
 }
 
@@ -195,7 +194,7 @@ func TestPlainRenewsOneLockTwiceInABatch(t *testing.T) {
 	}
 }
 
-// between lets f send that command, has do done before it arrives, and returns f's answer.
+// between delays the command that f sends until do has run, and returns f's result.
 func between[T any](t *testing.T, r *relay.Relay, command string, f func() T, do func()) T {
 	t.Helper()
 	trap := r.Hold(relay.Command(command))
@@ -217,8 +216,8 @@ func TestPlainCallsWhoseReplyIsLostAreRepeated(t *testing.T) {
 	r := relay.Start(t, server.Addr())
 	newPlain(t, server, r.Addr())
 	p := plainWith(t, &redis.Options{Addr: r.Addr(), Username: "plain", Password: "secret"})
-	p.index.running = true         // no transaction but those that are asked for
-	second := func() relay.Match { // the first one is the trial
+	p.index.running = true         // no background transactions
+	second := func() relay.Match { // the first is the permission check
 		n := 0
 		return func(args []string) bool {
 			if relay.Command("exec")(args) {
@@ -249,7 +248,7 @@ func TestPlainCallsWhoseReplyIsLostAreRepeated(t *testing.T) {
 	if st := leave(t, p.plainStore, "n", c.ID); st.State != lease.Gone || st.Holder == nil || st.Holder.ID != next.ID {
 		t.Errorf("left again: %+v", st)
 	}
-	// The stone is there: a copy of the first join that comes now takes nothing.
+	// The tombstone stops a delayed copy of the first join.
 	leave(t, p.plainStore, "n", next.ID)
 	join(t, newPlain(t, server, server.Addr()).plainStore, "n", c, lease.Left)
 }

@@ -18,12 +18,12 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// plainRights are those that a Plain asks for; they have no script, and nothing of pub/sub.
+// plainRights returns a Plain's permissions, which include neither scripts nor pub/sub.
 func plainRights(t *testing.T) []string {
 	return rules(plainWith(t, &redis.Options{}).Rights())
 }
 
-// newPlain is a Plain of a user who has the documented rights and those besides.
+// newPlain returns a Plain whose user has the documented permissions and the given ones.
 func newPlain(t *testing.T, server *servertest.RedisServer, addr string, more ...string) *Plain {
 	t.Helper()
 	mustDo(t, server, append(append([]string{"ACL", "SETUSER", "plain", "reset", "on", ">secret"}, plainRights(t)...), more...)...)
@@ -40,8 +40,7 @@ func plainWith(t *testing.T, options *redis.Options) *Plain {
 	return p
 }
 
-// eachMode is for what is to be seen on the server and is the same for scripts and for
-// transactions.
+// eachMode runs a test with scripts and with transactions.
 func eachMode(t *testing.T, test func(t *testing.T, server *servertest.RedisServer, s *Store)) {
 	t.Run("scripts", func(t *testing.T) {
 		server := serve(t)
@@ -53,13 +52,13 @@ func eachMode(t *testing.T, test func(t *testing.T, server *servertest.RedisServ
 	})
 }
 
-// favours are the rights with which a Plain tells a Store's waiters what happens.
-var favours = []string{"+zrange", "+hmget", "+hdel", "+publish", "&lock:*"}
+// notifyRights are the permissions that a Plain needs to notify a Store's waiters.
+var notifyRights = []string{"+zrange", "+hmget", "+hdel", "+publish", "&lock:*"}
 
-func TestAPlainReleaseIsToldToTheQueueOfTheScripts(t *testing.T) {
+func TestPlainReleaseNotifiesQueuedWaiters(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
-	p, s, other := newPlain(t, server, server.Addr(), favours...), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
+	p, s, other := newPlain(t, server, server.Addr(), notifyRights...), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	holder, first, second := claim(long), claim(long), claim(long)
 	join(t, p.plainStore, "n", holder, lease.Held)
 	st, st2 := join(t, s, "n", first, lease.Waiting), join(t, other, "n", second, lease.Waiting)
@@ -88,11 +87,11 @@ func TestAPlainReleaseIsToldToTheQueueOfTheScripts(t *testing.T) {
 	q, _ = s.Inspect(ctx, "n")
 	told, err := s.Wait(ctx, "n", q.Waiters()[0].ID, last.Rev)
 	if err != nil || told.Seal.Value != "done" {
-		t.Errorf("told of the seal: %+v, %v", told, err)
+		t.Errorf("seal notification: %+v, %v", told, err)
 	}
 }
 
-func TestAPlainReleaseNeedsNoRightToTell(t *testing.T) {
+func TestPlainReleaseNeedsNoPublishPermission(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	for _, without := range [][]string{nil, {"-zrange"}} {
@@ -108,17 +107,16 @@ func TestAPlainReleaseNeedsNoRightToTell(t *testing.T) {
 	}
 }
 
-// A waiter of the scripts has its ticket since it queued. Whoever passes it has a higher
-// one, so it must not get the lock with that afterwards.
-func TestWhoIsPassedByAPlainQueuesAnew(t *testing.T) {
+// A Plain that overtakes a waiter has a higher ticket, so the waiter must get a new one.
+func TestWaiterOvertakenByPlainRejoins(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
-	p, s := newPlain(t, server, server.Addr(), favours...), newStore(t, server.Addr(), Options{})
-	holder, passes, c := claim(long), claim(long), claim(long)
+	p, s := newPlain(t, server, server.Addr(), notifyRights...), newStore(t, server.Addr(), Options{})
+	holder, retryMigration, c := claim(long), claim(long), claim(long)
 	join(t, p.plainStore, "n", holder, lease.Held)
 	st := join(t, s, "n", c, lease.Waiting)
-	mustDo(t, server, "DEL", "lock:n") // nobody is told
-	passed := join(t, p.plainStore, "n", passes, lease.Held)
+	mustDo(t, server, "DEL", "lock:n") // without a notification
+	passed := join(t, p.plainStore, "n", retryMigration, lease.Held)
 	eventually(t, "a new place", func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
@@ -127,7 +125,7 @@ func TestWhoIsPassedByAPlainQueuesAnew(t *testing.T) {
 		}
 		return st.Ticket > passed.Ticket
 	})
-	leave(t, p.plainStore, "n", passes.ID)
+	leave(t, p.plainStore, "n", retryMigration.ID)
 	if got := gets(t, s, "n", c, st); got.Ticket <= passed.Ticket {
 		t.Errorf("fence %d after %d", got.Ticket, passed.Ticket)
 	}
@@ -160,7 +158,7 @@ func TestModesAndForeignClientsExcludeEachOther(t *testing.T) {
 		if got := mustDo(t, server, "GET", "lock:n"); got != (lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}).String() {
 			t.Errorf("the key has %q", got)
 		}
-		// A hold can go on, and end, in the other mode.
+		// The other mode can renew and release the lock.
 		ref := driver.Ref{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: time.Minute}
 		if o := out.Renew(t.Context(), []driver.Ref{ref})[0]; o.Err != nil || o.State != lease.Held {
 			t.Errorf("renewed: %+v", o)
@@ -179,13 +177,12 @@ func TestModesAndForeignClientsExcludeEachOther(t *testing.T) {
 		if foreign != "" && (st.Holder == nil || st.Holder.Foreign != foreign) {
 			t.Errorf("held by %+v", st.Holder)
 		}
-		mustDo(t, server, "DEL", "lock:n") // they tell nobody
+		mustDo(t, server, "DEL", "lock:n") // without a notification
 		gets(t, p.plainStore, "n", c, st)
 		leave(t, p.plainStore, "n", c.ID)
 	}
 }
 
-// Whoever waits in one process is looked after by one of them.
 func TestPlainWaitersOfAProcessCostOnePoller(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
@@ -206,14 +203,14 @@ func TestPlainWaitersOfAProcessCostOnePoller(t *testing.T) {
 	}
 	began, before := time.Now(), r.Requests()["WATCH"]
 	polls := 0
-	eventually(t, "the process to look", func() bool { polls = r.Requests()["WATCH"] - before; return polls >= 5 })
-	most := int(time.Since(began)/(50*time.Millisecond)) + 2 // it pauses for as long at least
+	eventually(t, "the process to poll", func() bool { polls = r.Requests()["WATCH"] - before; return polls >= 5 })
+	most := int(time.Since(began)/(50*time.Millisecond)) + 2 // the shortest poll interval
 	cancel()
 	for range waiters {
 		<-done
 	}
 	if polls > most {
-		t.Errorf("%d waiters have looked %d times, want %d at most", waiters, polls, most)
+		t.Errorf("%d waiters polled %d times, want at most %d", waiters, polls, most)
 	}
 }
 
@@ -221,7 +218,7 @@ func TestAPlainReleaseWakesTheNextOneInTheProcess(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	p := newPlain(t, server, server.Addr())
-	p.book.Random = func(int64) int64 { return int64(long) } // until a waiter looks by itself
+	p.book.Random = func(int64) int64 { return int64(long) } // the time until a waiter polls
 	const turns = 40
 	claims := make([]lease.Claim, turns)
 	sts := make([]lease.Standing, turns)
@@ -277,19 +274,19 @@ func TestWithoutTransactionsPlainTouchesNothing(t *testing.T) {
 		if left := mustDo(t, server, "PTTL", key).(int64); left > long.Milliseconds() {
 			t.Errorf("without %s the lease was renewed: %d ms", right, left)
 		}
-		// What was begun on a connection is not left open for the next one who gets it.
+		// No open transaction is left on a pooled connection.
 		mustDo(t, server, "ACL", "SETUSER", "plain", "+"+right)
 		for range 20 {
 			if got, err := p.client.Get(t.Context(), key).Result(); err != nil || got != value {
 				t.Errorf("the program's own GET: %q, %v", got, err)
 			}
 		}
-		mustDo(t, server, "PEXPIRE", key, "600000") // a WATCH that was left would make the next transaction fail
+		mustDo(t, server, "PEXPIRE", key, "600000") // a leftover WATCH would fail the next transaction
 		leave(t, p.plainStore, right, c.ID)
 	}
 }
 
-func TestAStoreWhoseScriptsAreRefusedSaysWhatToDo(t *testing.T) {
+func TestDeniedScriptsErrorHasRemedy(t *testing.T) {
 	t.Parallel()
 	denied := serve(t)
 	renamed := servertest.Redis(t, servertest.RedisConfig{Lines: []string{`rename-command EVALSHA ""`, `rename-command EVAL ""`}})
@@ -297,9 +294,9 @@ func TestAStoreWhoseScriptsAreRefusedSaysWhatToDo(t *testing.T) {
 		s    *Store
 		kind driver.Kind
 	}{
-		"no right to EVALSHA": {as(t, denied, "a", "~*", "&*", "+@all", "-evalsha"), driver.Denied},
-		"no right to EVAL":    {as(t, denied, "b", "~*", "&*", "+@all", "-eval"), driver.Denied},
-		"no EVALSHA":          {newStore(t, renamed.Addr(), Options{}), driver.Refused},
+		"EVALSHA denied": {as(t, denied, "a", "~*", "&*", "+@all", "-evalsha"), driver.Denied},
+		"EVAL denied":    {as(t, denied, "b", "~*", "&*", "+@all", "-eval"), driver.Denied},
+		"no EVALSHA":     {newStore(t, renamed.Addr(), Options{}), driver.Refused},
 	} {
 		_, err := test.s.Join(t.Context(), "n", claim(time.Second))
 		var f *driver.Fault
@@ -308,7 +305,7 @@ func TestAStoreWhoseScriptsAreRefusedSaysWhatToDo(t *testing.T) {
 		}
 		mustDo(t, denied, "SCRIPT", "FLUSH")
 	}
-	// A key that may not be used is another matter.
+	// A denied key gets a different error.
 	if _, err := as(t, denied, "c", "~other:*", "+@all").Join(t.Context(), "n", claim(time.Second)); err == nil || strings.Contains(err.Error(), "NewPlain") {
 		t.Errorf("no such key: %v", err)
 	}
@@ -316,9 +313,9 @@ func TestAStoreWhoseScriptsAreRefusedSaysWhatToDo(t *testing.T) {
 	join(t, p.plainStore, "n", claim(time.Second), lease.Held)
 }
 
-// The server takes nothing into a transaction then. That must look like no answer, and not
-// like a lock that is lost or was released.
-func TestPlainWhereMemoryIsFull(t *testing.T) {
+// The server rejects all transactions. That must be reported as unavailable, not as a loss or a
+// release.
+func TestPlainWhenOutOfMemory(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	p := newPlain(t, server, server.Addr())
@@ -333,7 +330,7 @@ func TestPlainWhereMemoryIsFull(t *testing.T) {
 		}
 	}
 	token := lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}
-	if err := p.Renew(t.Context(), []driver.Ref{{Name: "n", Token: token, TTL: time.Minute}})[0].Err; err != nil { // Redis 8 takes it
+	if err := p.Renew(t.Context(), []driver.Ref{{Name: "n", Token: token, TTL: time.Minute}})[0].Err; err != nil { // Redis 8 accepts it
 		full(err)
 	}
 	_, err := p.Join(t.Context(), "m", claim(long))
@@ -350,9 +347,9 @@ func TestPlainWhereMemoryIsFull(t *testing.T) {
 	}
 }
 
-// The seal of a break lasts for what is left of the victim's lease, whoever breaks it and
-// whatever he asks for, or until the victim answers.
-func TestAPlainBreakClosesTheNameForTheLeaseThatIsLeft(t *testing.T) {
+// A break's seal lasts for the victim's remaining lease, regardless of the requested duration, or
+// until the victim releases.
+func TestPlainBreakSealsForRemainingLease(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	p, op, s := newPlain(t, server, server.Addr()), newPlain(t, server, server.Addr()), newStore(t, server.Addr(), Options{})
@@ -365,18 +362,18 @@ func TestAPlainBreakClosesTheNameForTheLeaseThatIsLeft(t *testing.T) {
 		}
 		for _, s := range []*Store{s, op.plainStore} {
 			if st := join(t, s, "n", other, lease.Busy); st.Seal.For != victim.TTL || st.Seal.Victim != victim.ID {
-				t.Errorf("asked for %v, sealed: %+v", asked, st.Seal)
+				t.Errorf("requested %v, got seal %+v", asked, st.Seal)
 			}
 		}
 		if st := leave(t, p.plainStore, "n", victim.ID); st.State != lease.Gone || st.Seal.By != "ops" {
-			t.Errorf("the victim has answered: %+v", st)
+			t.Errorf("after the victim released: %+v", st)
 		}
 		join(t, s, "n", other, lease.Held)
 		leave(t, s, "n", other.ID)
 	}
 }
 
-func TestPlainGivesAnEndToALockThatLostIt(t *testing.T) {
+func TestPlainRestoresMissingExpiry(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	p := newPlain(t, server, server.Addr())
@@ -407,6 +404,6 @@ func TestPlainFeatures(t *testing.T) {
 		t.Error(err)
 	}
 	if err := f.Covers(driver.Features{FIFO: true}); err == nil {
-		t.Error("first come, first served is promised")
+		t.Error("plain mode reports FIFO")
 	}
 }

@@ -10,24 +10,23 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// renewBatch is how many claims go in one pipeline: a call of some milliseconds, behind
-// which other commands of the same connection do not wait for long.
+// renewBatch is the number of renewals per pipeline, which keeps a call to a few milliseconds.
 const renewBatch = 500
 
 // Renew implements [driver.Store].
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	if clusterOf(s.client) != nil { // mutant: masters-renew-apart
-		return s.renewApart(ctx, refs)
+		return s.renewPerMaster(ctx, refs)
 	}
 	return s.renewAll(ctx, refs)
 }
 
-// renewApart renews what each server of a cluster has by itself. The client answers for a
-// pipeline when all servers have, and one that hangs would use up the time of all holds.
-func (s *Store) renewApart(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+// renewPerMaster renews on each cluster master separately. A cluster pipeline waits for all masters, so
+// one that hangs would time out every renewal.
+func (s *Store) renewPerMaster(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	of := make(map[conn][]int)
 	for i, ref := range refs {
-		server, _ := serverOf(ctx, s.client, s.keys.lock(ref.Name)) // who is not known is asked for once more
+		server, _ := serverOf(ctx, s.client, s.keys.lock(ref.Name)) // on error, the renewal repeats the lookup
 		of[server] = append(of[server], i)
 	}
 	outcomes := make([]driver.Outcome, len(refs))
@@ -70,7 +69,7 @@ func (s *Store) renewSome(ctx context.Context, refs []driver.Ref) []driver.Outco
 	got, err := bound.Call(ctx, func() (answers, error) {
 		c, done := s.reserve.forRenewal(ctx)
 		defer done()
-		replies, errs := s.moves.over(c).renew(ctx, all)
+		replies, errs := s.operations.over(c).renew(ctx, all)
 		return answers{replies, errs}, nil
 	})
 	outcomes := make([]driver.Outcome, len(refs))
@@ -88,7 +87,7 @@ func (s *Store) renewSome(ctx context.Context, refs []driver.Ref) []driver.Outco
 }
 
 func (s *Store) renewed(ref driver.Ref, r reply, asked lease.Instant) driver.Outcome {
-	s.spoke.Store(true)
+	s.responded.Store(true)
 	st, err := r.standing(ref.Token.ID, asked)
 	if err != nil {
 		return driver.Outcome{Err: fault(err)}

@@ -27,7 +27,7 @@ func TestARenewalNeverShortensAndNeverRevives(t *testing.T) {
 		if st := join(t, s, "n", short, lease.Held); st.Lease != c.TTL {
 			t.Errorf("shortened by a join: %+v", st)
 		}
-		// What belongs to the name lives an hour longer than the lock, and is pushed with it.
+		// The auxiliary keys outlive the lock by an hour and are extended with it.
 		outlives := func(lock time.Duration) {
 			t.Helper()
 			if ms := mustDo(t, server, "PTTL", s.keys.keys("n", "")[lastKey]).(int64); ms < (time.Hour + lock).Milliseconds() {
@@ -54,19 +54,19 @@ func TestARenewalNeverShortensAndNeverRevives(t *testing.T) {
 	})
 }
 
-// The server has renewed it, and nobody heard so. The next renewal finds the hold as it was.
-func TestARenewalThatIsLostCostsNoHold(t *testing.T) {
+// The renewal is applied but its response is lost. The next renewal succeeds.
+func TestLostRenewalResponseKeepsLock(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
 	s := newStore(t, r.Addr(), Options{})
 	c := claim(long)
 	st := join(t, s, "n", c, lease.Held)
-	renewed(t, s, "n", c, st.Ticket) // the script is there
+	renewed(t, s, "n", c, st.Ticket) // loads the script
 	r.CutReply(isScript(renewScript))
 	ref := driver.Ref{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: 2 * long}
 	if out := s.Renew(t.Context(), []driver.Ref{ref})[0]; out.Err == nil {
-		t.Errorf("a renewal whose answer was lost is answered: %+v", out)
+		t.Errorf("a renewal with a lost response succeeded: %+v", out)
 	}
 	if again := renewed(t, s, "n", c, st.Ticket); again.State != lease.Held || again.Lease != ref.TTL {
 		t.Errorf("the next one: %+v", again)

@@ -12,55 +12,52 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// AllReplicas, as [Options].Replicas, is every replica that the server has.
+// AllReplicas is the value of [Options].Replicas that waits for every replica.
 const AllReplicas = -1
 
-// replicas are what a strict Store waits for: what it is told about a lock counts only when
-// the server's replicas have it too.
+// replicas implements Options.Replicas: a write counts only after replicas acknowledge it.
 //
-// The wait is a WAIT behind the move, in the same pipeline, so on the same connection: it is
-// about what that connection has written. It stands outside of scripts and MULTI, where it
-// waits for nothing, and the script's own answer is looked at first. Since Redis 7.2 WAIT
-// says yes to a connection that has written nothing; so a move that says "yours" always
-// writes (raise in scripts/answer.lua).
+// WAIT covers the writes of its connection, so it follows the script in the same pipeline. It does
+// not block inside a script or MULTI. Since Redis 7.2 it succeeds on a connection that has written
+// nothing, so a script that reports "held" always writes; see extend in scripts/shares.lua.
 //
-// Waiting for one of two replicas is not enough, for the other one may be chosen. Measured,
-// and others have been bitten: the master and the one that had the lock die, and two hold it.
+// Waiting for one of two replicas is not enough: a failover may promote the other, which allows two
+// holders.
 type replicas struct {
-	want  int                                // AllReplicas, or how many
-	known func(context.Context) (int, error) // how many there should be; nil: nobody knows
+	want  int                                // AllReplicas or a count
+	known func(context.Context) (int, error) // Options.KnownReplicas; may be nil
 
 	readTimeout time.Duration // of the client; a borrowed connection does not expose it
 
 	mu       sync.Mutex
-	most     int // ever seen connected; where others know: connected when it was last seen
-	expected int // as known says
+	most     int // the most ever connected; if known is set, the number last connected
+	expected int // the last result of known
 	counted  time.Time
 }
 
 const (
-	countEvery = 10 * time.Second // replicas that Sentinel knows: rarely one more
-	patience   = time.Second      // with replicas, in one call
+	countEvery     = 10 * time.Second // how often known is called
+	maxReplicaWait = time.Second      // the longest wait for replicas in one call
 )
 
-// newReplicas returns nil for a Store that waits for none.
+// newReplicas returns nil if o.Replicas is 0.
 func newReplicas(o Options) (*replicas, error) {
 	switch {
 	case o.Replicas < AllReplicas:
-		return nil, fmt.Errorf("%d replicas to wait for; give a number, or AllReplicas", o.Replicas)
+		return nil, fmt.Errorf("invalid Replicas %d; use a non-negative number or AllReplicas", o.Replicas)
 	case o.Replicas != AllReplicas && o.KnownReplicas != nil:
-		return nil, fmt.Errorf("KnownReplicas is for Replicas: AllReplicas, and %d are waited for; leave one of the two out", o.Replicas)
+		return nil, fmt.Errorf("KnownReplicas requires Replicas to be AllReplicas, not %d", o.Replicas)
 	case o.Replicas == 0:
 		return nil, nil
 	}
 	return &replicas{want: o.Replicas, known: o.KnownReplicas}, nil
 }
 
-// SentinelReplicas counts the replicas of a service for [Options].KnownReplicas: those that
-// a sentinel knows of, also the ones that are down. It asks all and believes the highest. When
-// one has answered, the others have another second: one that hangs must not cost the lock.
+// SentinelReplicas returns a function for [Options].KnownReplicas that counts a service's replicas,
+// including those that are down. It queries all sentinels and uses the highest count. After the
+// first response it waits at most a second for the others.
 //
-// Sentinels never forget a replica by themselves. After one was taken away for good, tell each of them:
+// Sentinels remember removed replicas. After removing one, run this on each sentinel:
 //
 //	SENTINEL RESET SERVICE
 func SentinelReplicas(service string, sentinels ...*redis.SentinelClient) func(context.Context) (int, error) {
@@ -75,7 +72,7 @@ func SentinelReplicas(service string, sentinels ...*redis.SentinelClient) func(c
 				all, err := s.Replicas(ctx, service).Result()
 				n := 0
 				for _, about := range all {
-					if about["port"] != "0" { // that one copies the data, and cannot take over
+					if about["port"] != "0" { // port 0 is a backup, which cannot be promoted
 						n++
 					}
 				}
@@ -92,7 +89,7 @@ func SentinelReplicas(service string, sentinels ...*redis.SentinelClient) func(c
 				return most, nil
 			}
 			if most > 0 && late == nil {
-				late = time.After(patience)
+				late = time.After(maxReplicaWait)
 			}
 		}
 		if most == 0 {
@@ -102,8 +99,8 @@ func SentinelReplicas(service string, sentinels ...*redis.SentinelClient) func(c
 	}
 }
 
-// behind is the wait that stands behind a move, in its pipeline. nil: there is none.
-type behind struct {
+// replicaWait is the WAIT that follows a script in its pipeline. A nil value does nothing.
+type replicaWait struct {
 	r    *replicas
 	need int
 
@@ -111,31 +108,31 @@ type behind struct {
 	info   *redis.StringCmd
 }
 
-// wait returns what is to stand behind the next move.
-func (r *replicas) wait(ctx context.Context, client conn) (*behind, error) {
+// wait prepares the WAIT for the next script.
+func (r *replicas) wait(ctx context.Context, client conn) (*replicaWait, error) {
 	if r == nil {
 		return nil, nil
 	}
 	if err := r.count(ctx, client); err != nil {
 		return nil, err
 	}
-	return &behind{r: r, need: r.needed()}, nil
+	return &replicaWait{r: r, need: r.needed()}, nil
 }
 
-func (b *behind) add(ctx context.Context, pipe redis.Pipeliner, client conn) {
+func (b *replicaWait) add(ctx context.Context, pipe redis.Pipeliner, client conn) {
 	if b == nil {
 		return
 	}
 	b.waited = redis.NewIntCmd(ctx, "wait", b.need, b.r.waitTimeout(ctx, client).Milliseconds())
-	_ = pipe.Process(ctx, b.waited) // whatever goes wrong is the command's error
+	_ = pipe.Process(ctx, b.waited) // the command records any error
 	if b.r.want == AllReplicas {
 		b.info = pipe.Info(ctx, "replication")
 	}
 }
 
-// confirmed is nil if enough replicas have what was written. How many there are is asked
-// once more: one may have come since.
-func (b *behind) confirmed() error {
+// confirmed returns nil if enough replicas acknowledged the write. It recounts them, because one
+// may have been added.
+func (b *replicaWait) confirmed() error {
 	if b == nil {
 		return nil
 	}
@@ -158,7 +155,7 @@ func (b *behind) confirmed() error {
 // waitTimeout returns the timeout for WAIT. It is shorter than the deadline and the read timeout, so
 // that missing replicas do not look like an unresponsive server. It is never 0, which means forever.
 func (r *replicas) waitTimeout(ctx context.Context, client conn) time.Duration {
-	d, read := patience, r.readTimeout
+	d, read := maxReplicaWait, r.readTimeout
 	if node, ok := client.(*redis.Client); ok {
 		read = node.Options().ReadTimeout
 	}
@@ -171,8 +168,8 @@ func (r *replicas) waitTimeout(ctx context.Context, client conn) time.Duration {
 	return max(d, time.Millisecond)
 }
 
-// count brings up to date how many there are, where all are waited for. Only the first call
-// waits for the sentinels: one that hangs must cost no renewal.
+// count updates the replica count for AllReplicas. Only the first call waits for the sentinels, so
+// that a hung sentinel cannot delay renewals.
 func (r *replicas) count(ctx context.Context, client conn) error {
 	if r.want != AllReplicas {
 		return nil
@@ -185,14 +182,14 @@ func (r *replicas) count(ctx context.Context, client conn) error {
 	r.mu.Unlock()
 	if !first {
 		if due && r.known != nil {
-			go r.countAgain(context.WithoutCancel(ctx)) // mutant: hanging-sentinel
+			go r.recount(context.WithoutCancel(ctx)) // mutant: hanging-sentinel
 		}
 		return nil
 	}
 	if r.known != nil {
 		n, err := r.known(ctx)
 		if err != nil {
-			return fmt.Errorf("how many replicas there are cannot be found out: %w", err)
+			return fmt.Errorf("cannot count the replicas: %w", err)
 		}
 		r.expect(n)
 	}
@@ -204,8 +201,8 @@ func (r *replicas) count(ctx context.Context, client conn) error {
 	return nil
 }
 
-// countAgain runs in the background: no caller waits for it.
-func (r *replicas) countAgain(ctx context.Context) {
+// recount runs in the background.
+func (r *replicas) recount(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, countEvery)
 	defer cancel()
 	if n, err := r.known(ctx); err == nil {
@@ -213,7 +210,7 @@ func (r *replicas) countAgain(ctx context.Context) {
 	}
 }
 
-// expect takes over how many there should be, also where that are fewer than before: one was taken away for good.
+// expect sets the expected count, which decreases when a replica is removed.
 func (r *replicas) expect(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -221,8 +218,8 @@ func (r *replicas) expect(n int) {
 	r.expected = n // mutant: away-replicas-awaited
 }
 
-// saw takes in INFO replication. A replica that is not connected now may come back as the master: it counts for as long as nothing else
-// says how many there are.
+// saw records the output of INFO replication. Without KnownReplicas, a disconnected replica still
+// counts, because it may return as the master.
 func (r *replicas) saw(info string) {
 	n := connected(info)
 	r.mu.Lock()
@@ -234,7 +231,8 @@ func (r *replicas) saw(info string) {
 	r.most = n
 }
 
-// connected counts the replicas in INFO replication that can take over. A backup (redis-cli --rdb) stands there too, with port=0.
+// connected counts the replicas in INFO replication. It skips backups (redis-cli --rdb), which have
+// port=0.
 func connected(info string) (n int) {
 	for line := range strings.Lines(info) {
 		name, about, _ := strings.Cut(strings.TrimSpace(line), ":")
@@ -248,7 +246,8 @@ func connected(info string) (n int) {
 	return n
 }
 
-// needed is how many have to have a write. 0 is no number to wait for: WAIT 0 is always true.
+// needed returns how many replicas must acknowledge a write. Callers must treat 0 as a failure,
+// because WAIT 0 always succeeds.
 func (r *replicas) needed() int {
 	if r.want != AllReplicas {
 		return r.want
@@ -259,22 +258,22 @@ func (r *replicas) needed() int {
 	return max(r.most, r.expected)
 }
 
-// TooFewReplicasError is a yes of the server that does not count, because not enough
-// replicas have it. It has happened on the server, and may be lost with it.
+// TooFewReplicasError reports a write that too few replicas acknowledged. The master has applied
+// it, but a failover may lose it.
 type TooFewReplicasError struct {
 	Have int
-	Need int // 0: all are waited for, and there is none
+	Need int // 0 if AllReplicas is set and the server has no replicas
 
-	sentinel bool // who knows how many there are never forgets one
+	sentinel bool // the count may include removed replicas
 }
 
 func (e *TooFewReplicasError) Error() string {
 	if e.Need == 0 {
-		return "the server has no replica, and all of them are waited for"
+		return "acknowledgment by all replicas is required, but the server has no replicas"
 	}
-	text := fmt.Sprintf("only %d of the %d replicas that are waited for have it", e.Have, e.Need)
+	text := fmt.Sprintf("only %d of %d required replicas acknowledged the write", e.Have, e.Need)
 	if e.sentinel {
-		text += "; if one was taken away for good, say SENTINEL RESET to each sentinel"
+		text += "; if one was removed permanently, run SENTINEL RESET on each sentinel"
 	}
 	return text
 }

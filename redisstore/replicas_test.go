@@ -18,8 +18,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// replicated starts a master with replicas, of which none is taken for dead because the machine is slow. Its clock stands, so that a WAIT
-// lasts until they have answered; a test in which they do not lets it go.
+// replicated starts a master and replicas that do not fail over on a slow machine. The clock is
+// frozen, so WAIT never times out; a test that needs the timeout must restart the clock.
 func replicated(t *testing.T, replicas int) (*servertest.Replicated, *servertest.RedisServer) {
 	t.Helper()
 	r := servertest.Sentinel(t, servertest.ReplicatedConfig{
@@ -33,7 +33,7 @@ func replicated(t *testing.T, replicas int) (*servertest.Replicated, *servertest
 func stands(server *servertest.RedisServer) { server.ClockStands(time.Now().UnixMicro()) }
 func goesOn(server *servertest.RedisServer) { server.ClockStands(0) }
 
-func TestAStrictStoreCountsWhatAllReplicasHave(t *testing.T) {
+func TestAllReplicasMustAcknowledge(t *testing.T) {
 	t.Parallel()
 	r, master := replicated(t, 2)
 	s := newStore(t, master.Addr(), Options{Replicas: AllReplicas})
@@ -42,7 +42,7 @@ func TestAStrictStoreCountsWhatAllReplicasHave(t *testing.T) {
 	st := join(t, s, "before", before, lease.Held)
 	for _, node := range r.Nodes {
 		if got := mustDo(t, node, "GET", "lock:before"); got == nil {
-			t.Errorf("%s does not have the lock though it counts", node.Addr())
+			t.Errorf("%s lacks the acknowledged lock", node.Addr())
 		}
 	}
 	waits := claim(long)
@@ -56,13 +56,13 @@ func TestAStrictStoreCountsWhatAllReplicasHave(t *testing.T) {
 	_, err := s.Join(t.Context(), "after", after)
 	tooFew(t, "a join", err)
 	_, err = s.Join(t.Context(), "after", after)
-	tooFew(t, "the same join once more, which the server answers with yes", err)
+	tooFew(t, "a repeated join that the master accepts", err)
 
-	// What nobody was told to hold is left without them.
+	// Withdrawing a claim that was never reported as held needs no replicas.
 	leave(t, s, "after", after.ID)
 
-	// What was waiting is handed over on the master alone, and nobody may believe it.
-	for _, found := range []lease.State{lease.Held, lease.Gone} { // twice: what it may have become is no release either
+	// The handoff happens only on the master and must not be trusted.
+	for _, found := range []lease.State{lease.Held, lease.Gone} { // the retry is not acknowledged either
 		st, err := s.Leave(t.Context(), "before", before.ID, 0, lease.Seal{})
 		tooFew(t, "a release", err)
 		if !driver.Done(err) || st.State != found {
@@ -73,32 +73,32 @@ func TestAStrictStoreCountsWhatAllReplicasHave(t *testing.T) {
 	defer cancel()
 	got, err := s.Wait(ctx, "before", waits.ID, 1)
 	if err == nil && got.State == lease.Held {
-		t.Error("a lock that was handed over counts though no replica has it")
+		t.Error("a handoff was accepted although no replica has it")
 	}
 
 	r.Mend()
 	stands(master)
 	if _, err := s.Leave(t.Context(), "before", before.ID, 0, lease.Seal{}); err != nil {
-		t.Errorf("released after the link was mended: %v", err)
+		t.Errorf("release after replication resumed: %v", err)
 	}
 	after = claim(long)
 	join(t, s, "after", after, lease.Held)
 	join(t, s, "before", waits, lease.Held)
 	ref = driver.Ref{Name: "before", Token: lease.Token{ID: waits.ID, Ticket: join(t, s, "before", waits, lease.Held).Ticket, Owner: waits.Owner}, TTL: time.Minute}
 	if out := s.Renew(t.Context(), []driver.Ref{ref})[0]; out.Err != nil || out.State != lease.Held {
-		t.Errorf("renewed after the link was mended: %+v", out)
+		t.Errorf("renewal after replication resumed: %+v", out)
 	}
 }
 
-// WAIT is about what the connection has written, and since Redis 7.2 it says yes to one that
-// has written nothing. This server is an older one; so look at what it replicates.
-func TestEachYesIsAWrite(t *testing.T) {
+// Since Redis 7.2, WAIT succeeds on a connection that has written nothing. The test server may be
+// older, so check the replication stream.
+func TestEveryHeldResponseWrites(t *testing.T) {
 	t.Parallel()
 	_, master := replicated(t, 1)
 	s := newStore(t, master.Addr(), Options{})
 	c := claim(long)
 	token := lease.Token{ID: c.ID, Ticket: join(t, s, "x", c, lease.Held).Ticket, Owner: c.Owner}
-	// Pings to replicas count too, so the command itself is looked for.
+	// The stream also has pings, so search for the command.
 	pexpires := func() int { return master.CommandStats()["pexpire"] }
 	writes := func(what string, f func()) {
 		t.Helper()
@@ -118,7 +118,7 @@ func TestEachYesIsAWrite(t *testing.T) {
 	}
 }
 
-func TestReplicasThatAreAwayAreWaitedForToo(t *testing.T) {
+func TestDisconnectedReplicasAreRequired(t *testing.T) {
 	t.Parallel()
 	r, master := replicated(t, 2)
 	var sentinels []*redis.SentinelClient
@@ -144,7 +144,7 @@ func TestReplicasThatAreAwayAreWaitedForToo(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
 	defer cancel()
 	if n, err := SentinelReplicas(servertest.Service, append(sentinels, hangs)...)(ctx); n != 2 || err != nil || ctx.Err() != nil {
-		t.Errorf("where one sentinel hangs %d replicas are known, %v, %v", n, err, ctx.Err())
+		t.Errorf("with one hung sentinel, %d replicas are known, %v, %v", n, err, ctx.Err())
 	}
 	r.Nodes[2].Kill()
 	eventually(t, "the master to see that one is gone", func() bool {
@@ -155,13 +155,13 @@ func TestReplicasThatAreAwayAreWaitedForToo(t *testing.T) {
 	join(t, newStore(t, addr, Options{Replicas: 1}), "b", claim(long), lease.Held)
 	goesOn(master)
 	_, err = newStore(t, addr, Options{Replicas: AllReplicas, KnownReplicas: known}).Join(t.Context(), "c", claim(long))
-	tooFew(t, "one of two is away", err)
+	tooFew(t, "one of two is down", err)
 	_, err = newStore(t, addr, Options{Replicas: 2}).Join(t.Context(), "d", claim(long))
-	tooFew(t, "two are asked for", err)
+	tooFew(t, "two are required", err)
 }
 
-// A backup connects as a replica does. It cannot take over, and goes away when it is done.
-func TestABackupIsNoReplica(t *testing.T) {
+// A backup connects like a replica but cannot be promoted.
+func TestBackupIsNotCountedAsReplica(t *testing.T) {
 	t.Parallel()
 	_, master := replicated(t, 2)
 	backup, err := servertest.Dial(master.Addr())
@@ -181,8 +181,8 @@ func TestABackupIsNoReplica(t *testing.T) {
 	join(t, s, "after", claim(long), lease.Held)
 }
 
-// Sentinels forget a replica when they are told to, and a program that runs takes that over.
-func TestAReplicaThatWasTakenAwayIsForgotten(t *testing.T) {
+// A running Store picks up the lower count after SENTINEL RESET.
+func TestRemovedReplicaIsNoLongerRequired(t *testing.T) {
 	t.Parallel()
 	r, master := replicated(t, 2)
 	var expected atomic.Int64
@@ -194,13 +194,13 @@ func TestAReplicaThatWasTakenAwayIsForgotten(t *testing.T) {
 	goesOn(master)
 	r.Nodes[2].Kill()
 	_, err := s.Join(t.Context(), "away", claim(long))
-	tooFew(t, "one of two is away", err)
+	tooFew(t, "one of two is down", err)
 	if !strings.Contains(err.Error(), "SENTINEL RESET") {
-		t.Errorf("no word of what to do: %v", err)
+		t.Errorf("the error has no remedy: %v", err)
 	}
 	expected.Store(1)
-	eventually(t, "the store to ask how many there are", func() bool {
-		known := s.moves.(formats).moves.(scripts).replicas
+	eventually(t, "the store to recount the replicas", func() bool {
+		known := s.operations.(formats).operations.(scripts).replicas
 		known.mu.Lock()
 		known.counted = time.Time{}
 		known.mu.Unlock()
@@ -209,7 +209,7 @@ func TestAReplicaThatWasTakenAwayIsForgotten(t *testing.T) {
 	})
 }
 
-func TestASentinelThatHangsCostsNoRenewal(t *testing.T) {
+func TestHungSentinelDoesNotDelayRenewal(t *testing.T) {
 	t.Parallel()
 	_, master := replicated(t, 2)
 	asked := make(chan struct{}, 1)
@@ -225,7 +225,7 @@ func TestASentinelThatHangsCostsNoRenewal(t *testing.T) {
 	c := claim(long)
 	st := join(t, s, "n", c, lease.Held)
 	hangs = true
-	known := s.moves.(formats).moves.(scripts).replicas
+	known := s.operations.(formats).operations.(scripts).replicas
 	known.mu.Lock()
 	known.counted = time.Now().Add(-countEvery)
 	known.mu.Unlock()
@@ -238,7 +238,7 @@ func TestASentinelThatHangsCostsNoRenewal(t *testing.T) {
 	<-asked
 }
 
-func TestAStrictStoreOnAServerWithoutReplicas(t *testing.T) {
+func TestReplicasOptionWithoutReplicas(t *testing.T) {
 	t.Parallel()
 	addr := serveInTime(t).Addr()
 	_, err := newStore(t, addr, Options{Replicas: AllReplicas}).Join(t.Context(), "x", claim(long))
@@ -259,7 +259,7 @@ func TestAStrictStoreOnAServerWithoutReplicas(t *testing.T) {
 	}
 }
 
-func TestReplicasAreCheckedAtTheDoor(t *testing.T) {
+func TestReplicaOptionsAreValidated(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: "127.0.0.1:1"})
 	defer client.Close()
@@ -270,7 +270,7 @@ func TestReplicasAreCheckedAtTheDoor(t *testing.T) {
 		}
 	}
 	if _, err := NewPlain(client, Options{Replicas: 1}); err == nil {
-		t.Error("a Plain store was taken that waits for replicas")
+		t.Error("NewPlain accepted Replicas")
 	}
 }
 
@@ -279,7 +279,7 @@ func tooFew(t *testing.T, what string, err error) {
 	var few *TooFewReplicasError
 	var f *driver.Fault
 	if !errors.As(err, &few) || !errors.As(err, &f) || f.Kind != driver.Unavailable {
-		t.Errorf("%s: %v, want that too few replicas have it", what, err)
+		t.Errorf("%s: %v, want TooFewReplicasError", what, err)
 	}
 }
 

@@ -14,8 +14,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// reply is what the function answer in scripts/answer.lua puts together, or, where a name has
-// nothing else to it, acquire.lua and release.lua.
+// reply is a parsed response of answer.lua, or of the fast paths in acquire.lua and release.lua.
 type reply struct {
 	state    string
 	ticket   uint64
@@ -23,20 +22,20 @@ type reply struct {
 	prev     uint64
 	ahead    int
 	lease    time.Duration
-	taken    bool   // there is a lock key, or a claim whose turn it is
+	taken    bool   // the lock key exists, or a waiter is due to acquire it
 	value    string // of the lock key; another library's may be empty
 	left     time.Duration
 	sealText string
 	sealLeft time.Duration
-	here     int // > 0: the server that answered knows this process's subscription; < 0: so it does, but this user may not publish
+	here     int // nonzero if the server sees the subscription; negative if the user may not publish
 	now      time.Time
 
-	once bool   // the call was surely sent one time only
-	info string // INFO server, taken in the same step where the claim votes
+	once bool   // the call is known to have been sent only once
+	info string // for a vote: INFO server, from the same connection
 }
 
-// answered reads what a script has answered.
-func answered(fields []any, err error) (reply, error) {
+// parseResult parses a script's result.
+func parseResult(fields []any, err error) (reply, error) {
 	if err != nil {
 		return reply{}, err
 	}
@@ -50,7 +49,7 @@ func parseReply(fields []any) (reply, error) {
 	}
 	r := reply{
 		state: p.text(), ticket: p.number(), room: int(p.number()), prev: p.number(), ahead: int(p.int()), lease: p.millis(),
-		taken: p.there(), value: p.text(), left: p.millis(), sealText: p.text(), sealLeft: p.millis(),
+		taken: p.exists(), value: p.text(), left: p.millis(), sealText: p.text(), sealLeft: p.millis(),
 		here: int(p.int()), now: p.micros(),
 	}
 	if p.err == nil && r.ticket == 0 && (r.state == "held" || r.state == "waiting") {
@@ -59,11 +58,11 @@ func parseReply(fields []any) (reply, error) {
 	return r, p.err
 }
 
-// parseShort reads what acquire.lua and release.lua answer: the claim holds, or has released it.
+// parseShort parses the response of acquire.lua or release.lua.
 func parseShort(p parser) (reply, error) {
 	r := reply{state: "held"}
 	if len(p.fields) != 2 {
-		return reply{}, fmt.Errorf("an answer of %d fields", len(p.fields))
+		return reply{}, fmt.Errorf("unexpected response with %d fields", len(p.fields))
 	}
 	if _, released := p.fields[0].(string); released {
 		r.ticket, r.lease = p.number(), p.millis()
@@ -77,19 +76,18 @@ func parseShort(p parser) (reply, error) {
 	return r, p.err
 }
 
-// of adds what acquire.lua leaves out: the lease that the join has asked for.
-func (r reply) of(j joining) reply {
+// of fills in the lease, which acquire.lua omits.
+func (r reply) of(j joinRequest) reply {
 	if r.state == "held" && !r.taken {
 		r.lease = time.Duration(j.TTL.Milliseconds()) * time.Millisecond
 	}
 	return r
 }
 
-func errNoTicket(state string) error { return fmt.Errorf("an answer %q without a ticket", state) }
+func errNoTicket(state string) error { return fmt.Errorf("response %q has no ticket", state) }
 
-// standing reads the reply for the claim with that ID. A holder that a newer release
-// wrote is one that cannot be read: whoever leaves or is gone must learn that, and not
-// that its own call failed.
+// standing converts the reply for a claim. A holder in a newer release's format is reported as
+// foreign, so that a claim that left or was lost learns its state instead of getting an error.
 func (r reply) standing(id string, asked lease.Instant) (lease.Standing, error) {
 	st := lease.Standing{
 		Ticket: r.ticket, Room: r.room, Prev: r.prev, Asked: asked, Ahead: r.ahead, Lease: r.lease,
@@ -109,7 +107,7 @@ func (r reply) standing(id string, asked lease.Instant) (lease.Standing, error) 
 	case "gone":
 		st.State = lease.Gone
 	default:
-		return lease.Standing{}, fmt.Errorf("an answer %q", r.state)
+		return lease.Standing{}, fmt.Errorf("unexpected response %q", r.state)
 	}
 	if r.taken {
 		h, err := parseHolder(r.value)
@@ -121,7 +119,7 @@ func (r reply) standing(id string, asked lease.Instant) (lease.Standing, error) 
 	return st, nil
 }
 
-// refusal is why the claim can neither have the name nor wait for it as things are.
+// refusal returns an error if the claim can neither acquire the name nor wait for it.
 func (r reply) refusal(c lease.Claim) error {
 	switch r.state {
 	case "full":
@@ -132,8 +130,8 @@ func (r reply) refusal(c lease.Claim) error {
 	return nil
 }
 
-// newer is the error of a claim that asks for what a newer release holds: it must not wait
-// for that by rules which may not be that release's.
+// newer returns an error if a newer release holds the name. The claim must not wait, because that
+// release may use a different protocol.
 func (r reply) newer() error {
 	if !r.taken || r.state == "held" || r.state == "left" {
 		return nil
@@ -142,8 +140,8 @@ func (r reply) newer() error {
 	return err
 }
 
-// foreign reports a holder whose end cannot be known: it may go at any time and tells
-// nobody (another library), or it has no end.
+// foreign reports whether waiters must poll for the holder's release: it uses another library, or
+// its lock has no expiry.
 func (r reply) foreign() bool {
 	if !r.taken {
 		return false
@@ -152,8 +150,8 @@ func (r reply) foreign() bool {
 	return err != nil || r.left < 0
 }
 
-// parseHolder reads a lock key's value. What was written by a newer release is an
-// error: it must not be taken for another library's.
+// parseHolder parses a lock key's value. A newer release's value is an error, so that it is not
+// mistaken for another library's.
 func parseHolder(value string) (lease.Holder, error) {
 	t, err := lease.ParseToken(tokenOf(value))
 	switch {
@@ -165,12 +163,11 @@ func parseHolder(value string) (lease.Holder, error) {
 	return lease.Holder{Foreign: cmp.Or(value, noValue)}, nil
 }
 
-// noValue is shown for another program's value that is empty, for a holder with neither
-// an ID nor a value would look like nobody.
+// noValue represents another program's empty value, which would otherwise look like no holder.
 const noValue = `""`
 
-// A seal's text is its victim's ID, or as many dashes, for scripts to compare, and
-// behind it what only programs read.
+// A stored seal starts with its victim's ID, or noVictim, for scripts to compare. URL-encoded
+// fields follow.
 const noVictim = "----------------------"
 
 func sealText(s lease.Seal) string {
@@ -201,15 +198,15 @@ func parseSeal(text string, left time.Duration) lease.Seal {
 	return s
 }
 
-// farOff is longer than anybody waits, and short enough to be added to a time. Redis takes
-// an expiry in a hundred million years, and says so when it is asked.
-const farOff = 100 * 365 * 24 * time.Hour
+// maxDuration caps durations so that adding one to a time cannot overflow. Redis accepts expiries of
+// millions of years.
+const maxDuration = 100 * 365 * 24 * time.Hour
 
 func millis(n int64) time.Duration {
-	return time.Duration(max(-1, min(n, farOff.Milliseconds()))) * time.Millisecond
+	return time.Duration(max(-1, min(n, maxDuration.Milliseconds()))) * time.Millisecond
 }
 
-// parser takes one field of an answer after the other and keeps the first error.
+// parser consumes the fields of a response and keeps the first error.
 type parser struct {
 	fields []any
 	err    error
@@ -227,12 +224,12 @@ func (p *parser) next() any {
 
 func (p *parser) fail(what string) {
 	if p.err == nil {
-		p.err = fmt.Errorf("a field of the answer %s", what)
+		p.err = fmt.Errorf("a response field %s", what)
 	}
 }
 
-// there reports whether the next field is.
-func (p *parser) there() bool { return len(p.fields) > 0 && p.fields[0] != nil } // mutant: empty-value-holder
+// exists reports whether the next field is present and non-nil.
+func (p *parser) exists() bool { return len(p.fields) > 0 && p.fields[0] != nil } // mutant: empty-value-holder
 
 func (p *parser) text() string {
 	switch f := p.next().(type) {
@@ -241,14 +238,14 @@ func (p *parser) text() string {
 	case nil:
 		return ""
 	}
-	p.fail("is no text")
+	p.fail("is not a string")
 	return ""
 }
 
 func (p *parser) int() int64 {
 	n, ok := p.next().(int64)
 	if !ok {
-		p.fail("is no integer")
+		p.fail("is not an integer")
 	}
 	return n
 }
@@ -261,12 +258,11 @@ func (p *parser) count() uint64 {
 	return uint64(n)
 }
 
-// number reads a ticket: text, because a script's numbers lose digits on their way. It is
-// below 2^53: what is not, no script has written.
+// number parses a ticket, which is below 2^53. Scripts send it as a string to keep all digits.
 func (p *parser) number() uint64 {
 	n, err := strconv.ParseUint(p.text(), 10, 53)
 	if err != nil {
-		p.fail("is no number")
+		p.fail("is not a number")
 		return 0
 	}
 	return n
@@ -276,11 +272,11 @@ func (p *parser) millis() time.Duration { return millis(p.int()) }
 
 func (p *parser) micros() time.Time { return time.UnixMicro(int64(p.number())) }
 
-// pairs reads a list of which two and two belong together.
+// pairs parses a flat list of pairs.
 func (p *parser) pairs() [][]string {
 	list := p.list()
 	if len(list)%2 != 0 {
-		p.fail("is a list of an odd length")
+		p.fail("is a list of odd length")
 	}
 	if p.err != nil {
 		return nil
@@ -300,20 +296,20 @@ func (p *parser) hash() map[string]string {
 func (p *parser) list() []string {
 	fields, ok := p.next().([]any)
 	if !ok {
-		p.fail("is no list")
+		p.fail("is not a list")
 	}
 	list := make([]string, len(fields))
 	for i, f := range fields {
 		text, ok := f.(string)
 		if !ok {
-			p.fail("is no list of texts")
+			p.fail("is not a list of strings")
 		}
 		list[i] = text
 	}
 	return list
 }
 
-// cutAll takes n texts off that are separated by newlines; the last one may have more.
+// cutAll splits text at newlines into n parts. The last part may contain newlines.
 func cutAll(text string, n int) ([]string, bool) {
 	parts := strings.SplitN(text, "\n", n)
 	return parts, len(parts) == n

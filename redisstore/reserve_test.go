@@ -90,8 +90,8 @@ func TestExhaustedPoolLosesNoLock(t *testing.T) {
 	}
 }
 
-// A connection takes more round trips than a renewal has time for.
-func TestARenewalOnASlowNetworkFindsItsConnectionMade(t *testing.T) {
+// Connecting takes more round trips than one renewal has time for.
+func TestRenewalConnectsOnSlowNetwork(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
@@ -158,7 +158,7 @@ func TestRenewalsDoNotDialEachTime(t *testing.T) {
 		}
 		return n
 	}
-	eventually(t, "400 renewals over the same connections", func() bool { // one that waits for a second goes another way
+	eventually(t, "400 renewals over the same connections", func() bool { // a stall can cause extra dials
 		before := connections()
 		var failed atomic.Bool
 		var work sync.WaitGroup

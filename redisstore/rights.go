@@ -8,20 +8,20 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// Right is one thing that a user of the server must be allowed to do.
+// Right is an ACL permission that a store needs.
 type Right struct {
-	Rule    string   // as ACL SETUSER takes it: "+get", "~lock:*", "&lock:*"
-	Without string   // what there is not without it; "" means that it is the locks themselves
-	Call    []string // a call that it takes this right for, to ask about and not to make; nil of a pattern
+	Rule    string   // in ACL SETUSER syntax: "+get", "~lock:*", "&lock:*"
+	Without string   // the consequence of denying it; "" if it is required
+	Call    []string // a sample command for ACL DRYRUN, not to be executed; nil for a pattern
 }
 
-// need is some commands and what there is not without them.
+// need is a group of rules and the consequence of denying them.
 type need struct{ without, rules string }
 
 const (
-	withoutPush  = "waiters poll"
-	withoutNames = "Names lists nothing"
-	withoutWhose = "a lock of Redisson's that is in the way is not named"
+	withoutPush     = "waiters poll"
+	withoutNames    = "Names lists nothing"
+	withoutRedisson = "a conflicting Redisson lock is not identified"
 )
 
 var (
@@ -30,24 +30,24 @@ var (
 		{"", "+zadd +zrem +zscore +zcard +zrank +zrange +hget +hset +hdel +hkeys +hlen +hgetall"},
 		{withoutPush, "+publish +subscribe +unsubscribe +pubsub|numsub"},
 		{"", "+ping"},
-		{"connections speak an older protocol", "+hello"},
-		{"another server, or one started anew, is noticed late, and a quorum gives it no vote", "+info"},
+		{"connections use an older protocol", "+hello"},
+		{"restarts and failovers are detected late, batches are slower, and the server cannot vote in a quorum", "+info"},
 		{withoutNames, "+sadd +srem +sscan +zrangebyscore +zremrangebyscore"},
-		{withoutWhose, "+hscan"},
+		{withoutRedisson, "+hscan"},
 	}
 	plainNeeds = []need{
 		{"", "+multi +exec +watch +unwatch +get +set +del +exists +pexpire +pttl +time"},
 		{"", "+ping"},
-		{"connections speak an older protocol", "+hello"},
-		{"a quorum gives the server no vote", "+info"},
-		{"Inspect says nothing", "+zrange +hgetall"},
+		{"connections use an older protocol", "+hello"},
+		{"the server cannot vote in a quorum", "+info"},
+		{"Inspect fails", "+zrange +hgetall"},
 		{withoutNames, "+sadd +srem +sscan +zadd +zrangebyscore +zremrangebyscore"},
-		{withoutWhose, "+hscan"},
+		{withoutRedisson, "+hscan"},
 	}
 )
 
-// calls has for each command a call of it as it is made here. What stands in capitals behind
-// the command is a key of a name, of all of them, or a channel.
+// calls has a sample call of each command. Store.call replaces the placeholders for keys and
+// channels.
 var calls = map[string]string{
 	"+eval":               "EVAL return(1) 1 LOCK",
 	"+evalsha":            "EVALSHA 0000000000000000000000000000000000000000 1 LOCK",
@@ -94,18 +94,17 @@ var calls = map[string]string{
 	"+unwatch":            "UNWATCH",
 }
 
-// Rights are the least that an ACL user of the server needs to do all that a Store does, in
-// the order in which an ACL rule has them.
+// Rights returns the minimum permissions for all of the Store's features, in ACL rule order.
 func (s *Store) Rights() []Right { return s.rights(scriptNeeds, true) }
 
-// Rights are the least that an ACL user of the server needs to do all that a Plain does.
+// Rights returns the minimum permissions for all of the Plain's features.
 func (p *Plain) Rights() []Right { return p.rights(plainNeeds, false) }
 
 func (s *Store) rights(needs []need, channels bool) []Right {
 	pattern := s.keys.pattern()
 	all := []Right{{Rule: "~" + pattern}}
 	if channels {
-		// Redis 6.2 and 7 give a user that was reset all channels, and 6.2 takes no pattern beside that one.
+		// A reset user may have all channels, and Redis 6.2 then rejects further patterns.
 		all = append(all, Right{Rule: "resetchannels", Without: withoutPush}, Right{Rule: "&" + pattern, Without: withoutPush})
 	}
 	if channels && clusterOf(s.client) != nil {
@@ -122,7 +121,7 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 	if s.opts.Replicas != 0 {
 		all = append(all, Right{Rule: "+wait", Call: []string{"WAIT", "1", "1"}})
 	}
-	if s.opts.Replicas == AllReplicas { // which INFO counts
+	if s.opts.Replicas == AllReplicas { // INFO counts the replicas
 		for i := range all {
 			if all[i].Rule == "+info" {
 				all[i].Without = ""
@@ -144,8 +143,8 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 	return all
 }
 
-// call is the call that a right is for, on the keys of a name whose further keys are not
-// where the pattern of a longer prefix would let them be.
+// call returns the sample call for a rule. Its name has no hash tag, so its auxiliary keys also
+// reveal a key pattern that is too narrow.
 func (s *Store) call(rule string) []string {
 	keys := s.keys.keys("n", "")
 	words := strings.Fields(calls[rule])
@@ -156,7 +155,7 @@ func (s *Store) call(rule string) []string {
 		case "QUEUE":
 			word = keys[queueKey]
 		case "ABOUT":
-			word = keys[aboutKey]
+			word = keys[waitersKey]
 		case "INDEX":
 			word = s.keys.index()
 		case "RECORD":
@@ -171,11 +170,11 @@ func (s *Store) call(rule string) []string {
 	return words
 }
 
-// pattern fits all keys and channels.
-func (k keyspace) pattern() string { return globbed(k.head()) + "*" }
+// pattern returns an ACL pattern that matches all keys and channels.
+func (k keyspace) pattern() string { return escapeGlob(k.head()) + "*" }
 
-// globbed is what keys begin with as an ACL pattern that fits it. A pattern cannot have spaces
-// in it, and a quote would be the client's where the rule is typed: those fit any character.
-func globbed(head string) string {
+// escapeGlob escapes a key prefix for use in a pattern. Spaces, which ACL patterns cannot contain, and
+// quotes, which a command line would interpret, become wildcards.
+func escapeGlob(head string) string {
 	return strings.NewReplacer(`\`, `\\`, "*", `\*`, "?", `\?`, "[", `\[`, " ", "?", `"`, "?", "'", "?").Replace(head)
 }

@@ -26,7 +26,7 @@ func as(t *testing.T, server *servertest.RedisServer, user string, rights ...str
 	return storeWith(t, &redis.Options{Addr: server.Addr(), Username: user, Password: "secret"}, Options{})
 }
 
-// needed are the rules of the rights that a Store with those options asks for.
+// needed returns the ACL rules for a Store with the options.
 func needed(t *testing.T, o Options) []string {
 	t.Helper()
 	s, err := New(clientOf(t, &redis.Options{}), o)
@@ -37,8 +37,8 @@ func needed(t *testing.T, o Options) []string {
 	return rules(s.Rights())
 }
 
-// neededOnACluster is what is needed beyond that there.
-func neededOnACluster(t *testing.T) (further []string) {
+// neededOnACluster returns the additional rules for a cluster.
+func neededOnACluster(t *testing.T) (auxKey []string) {
 	t.Helper()
 	client := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}})
 	defer client.Close()
@@ -59,7 +59,7 @@ func rules(rights []Right) []string {
 	return rules
 }
 
-func TestTheRightsAreDocumented(t *testing.T) {
+func TestPermissionsAreDocumented(t *testing.T) {
 	t.Parallel()
 	for _, d := range []struct {
 		file, user string
@@ -72,33 +72,33 @@ func TestTheRightsAreDocumented(t *testing.T) {
 		_, rest, _ := strings.Cut(string(text), "ACL SETUSER "+d.user+" reset on >PASSWORD ")
 		list, _, _ := strings.Cut(rest, "//\n")
 		if got := strings.Fields(strings.ReplaceAll(list, "//", "")); !slices.Equal(got, d.rules) {
-			t.Errorf("%s says %q, it takes %q", d.file, got, d.rules)
+			t.Errorf("%s documents %q, want %q", d.file, got, d.rules)
 		}
 	}
 }
 
-// Redis 6.2 gives a new user all channels, and then refuses a pattern for some of them.
-func TestTheRightsWhereAUserBeginsWithAllChannels(t *testing.T) {
+// Redis 6.2 gives a new user all channels and then rejects channel patterns.
+func TestPermissionsWithAllChannelsByDefault(t *testing.T) {
 	t.Parallel()
 	s := as(t, serve(t, "--acl-pubsub-default", "allchannels"), "locker", needed(t, Options{})...)
 	join(t, s, "n", claim(long), lease.Held)
 }
 
-func TestTheRightsOnAClusterAreDocumented(t *testing.T) {
+func TestClusterPermissionsAreDocumented(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("store.go")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if said := "// " + strings.Join(neededOnACluster(t), " ") + ".\n"; !strings.Contains(string(text), said) {
-		t.Errorf("store.go does not say %q", said)
+		t.Errorf("store.go does not mention %q", said)
 	}
 }
 
-// With them a waiter in a cluster is told when it is its turn.
-func TestTheRightsOnAClusterAreEnough(t *testing.T) {
+// They include the permissions for notifications.
+func TestClusterPermissionsSuffice(t *testing.T) {
 	t.Parallel()
-	cluster := calmCluster(t)
+	cluster := sharedCluster(t)
 	name := ownName()
 	for _, node := range cluster.Nodes {
 		as(t, node, "locker", append(needed(t, Options{}), neededOnACluster(t)...)...)
@@ -107,7 +107,7 @@ func TestTheRightsOnAClusterAreEnough(t *testing.T) {
 	first, second := claim(long), claim(long)
 	held := join(t, s, name, first, lease.Held)
 	join(t, s, name, second, lease.Waiting)
-	if !toldOfTurn(t, cluster, s, name, second.ID) {
+	if !markedForNotification(t, cluster, s, name, second.ID) {
 		t.Error("the waiter polls")
 	}
 	if _, err := s.Leave(t.Context(), name, first.ID, held.Ticket, lease.Seal{}); err != nil {
@@ -122,9 +122,8 @@ func TestTheRightsOnAClusterAreEnough(t *testing.T) {
 	}
 }
 
-// Whatever keys begin with: the user can do with them what the Store does, and nothing with the
-// keys beside them.
-func TestTheRightsOfAnyKeys(t *testing.T) {
+// For any prefix, the rules allow the Store's keys and deny others.
+func TestPermissionsForAnyPrefix(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	for _, text := range []string{
@@ -139,22 +138,22 @@ func TestTheRightsOfAnyKeys(t *testing.T) {
 		leave(t, s, "n", c.ID)
 		mustDo(t, server, "SET", "beside", "x", "PX", "60000")
 		if err := s.client.Get(t.Context(), "beside").Err(); text != "{name}" && !redis.HasErrorPrefix(err, "NOPERM") {
-			t.Errorf("%q: a key beside it: %v", text, err)
+			t.Errorf("%q: unrelated key: %v", text, err)
 		}
 	}
 	if rights := rules(storeWith(t, &redis.Options{Addr: server.Addr(), DB: 3}, Options{}).Rights()); !slices.Contains(rights, "+select") {
-		t.Errorf("for another database than 0 it takes %q", rights)
+		t.Errorf("rules for a nonzero database: %q", rights)
 	}
 }
 
-// A call is refused to whoever lacks the right that it is for, and to nobody else.
-func TestACallNeedsItsRight(t *testing.T) {
+// A sample call is denied exactly when its permission is missing.
+func TestSampleCallNeedsItsPermission(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	o := &redis.Options{Addr: server.Addr()}
 	for _, rights := range [][]Right{storeWith(t, o, Options{}).Rights(), plainWith(t, o).Rights()} {
 		for _, r := range rights {
-			if r.Call == nil || r.Rule == "+hello" { // which a server that knows ACLs refuses to nobody
+			if r.Call == nil || r.Rule == "+hello" { // HELLO is never denied
 				continue
 			}
 			for less, want := range map[string]string{"": "OK", r.Rule: " has no permissions to run the "} {
@@ -168,8 +167,8 @@ func TestACallNeedsItsRight(t *testing.T) {
 	}
 }
 
-// A strict store needs one command more.
-func TestTheRightsOfAStoreThatWaitsForReplicas(t *testing.T) {
+// Replicas requires WAIT.
+func TestPermissionsWithReplicas(t *testing.T) {
 	t.Parallel()
 	_, master := replicated(t, 1)
 	o := Options{Replicas: AllReplicas}
@@ -182,7 +181,7 @@ func TestTheRightsOfAStoreThatWaitsForReplicas(t *testing.T) {
 	}
 }
 
-// Every branch of a script takes a test of its own to be run; what it calls can be read.
+// Reading the source covers branches that no single test runs.
 func TestEveryCommandOfTheScriptsIsDocumented(t *testing.T) {
 	t.Parallel()
 	rights := append(needed(t, Options{}), neededOnACluster(t)...)
@@ -197,7 +196,7 @@ func TestEveryCommandOfTheScriptsIsDocumented(t *testing.T) {
 				command += "|" + strings.ToLower(call[2])
 			}
 			if !slices.Contains(rights, command) {
-				t.Errorf("%s calls %s, which is not in the documented rights", name, command)
+				t.Errorf("%s calls %s, which is not in the documented permissions", name, command)
 			}
 		}
 	}
@@ -210,8 +209,8 @@ func allScripts() map[string]string {
 	}
 }
 
-// Whatever a server's user lacks of the channels, or the program does not want of them.
-func TestTheDocumentedRightsAreEnough(t *testing.T) {
+// Also without channel permissions, and with Poll.
+func TestDocumentedPermissionsSuffice(t *testing.T) {
 	t.Parallel()
 	rights := needed(t, Options{})
 	mute := slices.DeleteFunc(slices.Clone(rights), func(right string) bool { return strings.HasPrefix(right, "&") })
@@ -227,13 +226,13 @@ func TestTheDocumentedRightsAreEnough(t *testing.T) {
 		"no channels":          {rights: append(mute, "resetchannels"), denied: true},
 		"no channels, polling": {rights: append(mute, "resetchannels"), options: Options{Poll: true}, denied: true},
 	} {
-		t.Run(what, func(t *testing.T) { playsUnder(t, test.rights, test.options, test.denied) })
+		t.Run(what, func(t *testing.T) { runAllOperations(t, test.rights, test.options, test.denied) })
 	}
 }
 
-// playsUnder makes all moves with those rights. denied says whether the server may have had
-// to deny something, which was done without then.
-func playsUnder(t *testing.T, rights []string, o Options, denied bool) {
+// runAllOperations runs every operation with the permissions. denied allows the server to deny optional
+// commands.
+func runAllOperations(t *testing.T, rights []string, o Options, denied bool) {
 	server := serve(t)
 	user := func(name string) *Store {
 		as(t, server, name, rights...)
@@ -249,7 +248,7 @@ func playsUnder(t *testing.T, rights []string, o Options, denied bool) {
 		behind := claim(long)
 		last := join(t, third, name, behind, lease.Waiting)
 		leave(t, a, name, holder.ID)
-		join(t, third, name, behind, lease.Waiting) // looks, and finds that it is not its turn
+		join(t, third, name, behind, lease.Waiting) // polls and keeps waiting
 		got := gets(t, b, name, c, st)
 		out := b.Renew(t.Context(), []driver.Ref{{Name: name, Token: lease.Token{ID: c.ID, Ticket: got.Ticket, Owner: c.Owner}, TTL: c.TTL}})
 		if out[0].Err != nil || out[0].State != lease.Held {
@@ -269,7 +268,7 @@ func playsUnder(t *testing.T, rights []string, o Options, denied bool) {
 				t.Error(err)
 			}
 		}
-		leave(t, third, name, behind.ID) // answers the break
+		leave(t, third, name, behind.ID) // acknowledges the break
 	}
 	for _, err := range a.Names(t.Context(), "") {
 		if err != nil {
@@ -287,7 +286,7 @@ func playsUnder(t *testing.T, rights []string, o Options, denied bool) {
 	}
 }
 
-func TestWithoutTheRightToPublishALockIsNotLost(t *testing.T) {
+func TestLockIsNotLostWithoutPublishPermission(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	mute := as(t, server, "mute", "~*", "+@all", "resetchannels")
@@ -297,15 +296,15 @@ func TestWithoutTheRightToPublishALockIsNotLost(t *testing.T) {
 	st := join(t, b, "n", c, lease.Waiting)
 	leave(t, mute, "n", holder.ID)
 	if v := mustDo(t, server, "GET", "lock:n"); v != nil {
-		t.Errorf("a lock that nobody was told of: %v", v)
+		t.Errorf("a lock was granted without notification: %v", v)
 	}
 	if got := gets(t, b, "n", c, st); got.Ticket != st.Ticket {
 		t.Errorf("ticket %d, was %d", got.Ticket, st.Ticket)
 	}
 }
 
-// The process is subscribed and well, but no release can tell it anything.
-func TestWhereNobodyMayPublishWaitersPoll(t *testing.T) {
+// The process is subscribed, but no release may notify it.
+func TestWaitersPollWithoutPublishPermission(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	rights := slices.DeleteFunc(needed(t, Options{}), func(right string) bool { return right == "+publish" })
@@ -313,7 +312,7 @@ func TestWhereNobodyMayPublishWaitersPoll(t *testing.T) {
 	holder, first, second := claim(long), claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	st, st2 := join(t, b, "n", first, lease.Waiting), join(t, c, "n", second, lease.Waiting)
-	if b.inbox.subscription().id == 0 {
+	if b.subscriber.subscription().id == 0 {
 		t.Error("it is not subscribed")
 	}
 	stays(t, 300*time.Millisecond, b, "n", first, st.Rev)
@@ -328,9 +327,8 @@ func TestWhereNobodyMayPublishWaitersPoll(t *testing.T) {
 	}
 }
 
-// A process that is subscribed and hangs looks alive for ever, and cannot be told that it is
-// its turn; it does not poll either.
-func TestWhereNobodyMayPublishAFrozenProcessCostsOneTurn(t *testing.T) {
+// A hung process stays subscribed, but it cannot be notified and does not poll.
+func TestFrozenProcessCostsOneGrantWithoutPublish(t *testing.T) {
 	t.Parallel()
 	server := serveInTime(t)
 	rights := slices.DeleteFunc(needed(t, Options{}), func(right string) bool { return right == "+publish" })
@@ -345,8 +343,8 @@ func TestWhereNobodyMayPublishAFrozenProcessCostsOneTurn(t *testing.T) {
 	gets(t, c, "n", next, st)
 }
 
-// The same, where it stands still long before it is its turn.
-func TestWhereNobodyMayPublishAPollerThatHasStoppedCostsNothing(t *testing.T) {
+// The same, but the process stops long before its turn.
+func TestStoppedPollerIsSkippedWithoutPublish(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	rights := slices.DeleteFunc(needed(t, Options{}), func(right string) bool { return right == "+publish" })
@@ -362,7 +360,7 @@ func TestWhereNobodyMayPublishAPollerThatHasStoppedCostsNothing(t *testing.T) {
 	gets(t, c, "n", next, st)
 }
 
-func TestAReleaseByAUserWhoMayNotPublishIsFound(t *testing.T) {
+func TestReleaseWithoutPublishPermissionIsDetected(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	mute, plain := as(t, server, "mute", "~*", "&*", "+@all", "-publish"), newPlain(t, server, server.Addr()).plainStore
@@ -370,7 +368,7 @@ func TestAReleaseByAUserWhoMayNotPublishIsFound(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			s := newStore(t, server.Addr(), Options{})
-			holder, c := claim(time.Hour), claim(time.Hour) // no lease ends here
+			holder, c := claim(time.Hour), claim(time.Hour) // no lease expires
 			join(t, holds, name, holder, lease.Held)
 			st := join(t, s, name, c, lease.Waiting)
 			leave(t, holds, name, holder.ID)
@@ -391,13 +389,12 @@ func TestWithoutChannelsWaitersPoll(t *testing.T) {
 	gets(t, b, "n", c, st)
 }
 
-// A user has all documented rights but one. Whatever that breaks: what is not granted must
-// not be there either, and nothing stays for ever.
-func TestLessOneRightNothingStays(t *testing.T) {
+// With any one permission missing, a failed acquire must leave no lock, and every key must expire.
+func TestMissingPermissionLeaksNothing(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	for _, s := range []script{joinScript, leaveScript, renewScript, inspectScript, recordScript, sealsScript} {
-		mustDo(t, server, "SCRIPT", "LOAD", s.text) // else it is chance which of them a user without EVAL can run
+		mustDo(t, server, "SCRIPT", "LOAD", s.text) // so that a user without EVAL can run every script
 	}
 	rights := needed(t, Options{})
 	for _, less := range append(rights[2:], "nothing") {
@@ -416,11 +413,11 @@ func TestLessOneRightNothingStays(t *testing.T) {
 					t.Errorf("without %s: %+v, %v; the key has %v", less, st, err, v)
 				}
 			} else if _, err := a.Leave(t.Context(), "try", try.ID, 0, lease.Seal{For: time.Minute}); err != nil && mustDo(t, server, "EXISTS", "lock:try") != int64(0) {
-				t.Errorf("without %s a lock can be taken and not released: %v", less, err)
+				t.Errorf("without %s a lock can be acquired but not released: %v", less, err)
 			}
 			st, err := a.Join(t.Context(), "n", holder)
 			if err != nil {
-				// There may be others, who have all rights.
+				// Other clients may have all permissions.
 				st = join(t, newStore(t, server.Addr(), Options{}), "n", holder, lease.Held)
 			}
 			_, _ = b.Join(t.Context(), "n", waits)
@@ -437,19 +434,18 @@ func TestLessOneRightNothingStays(t *testing.T) {
 	}
 }
 
-// locked is a server with a password.
+// locked starts a server that requires a password.
 func locked(t *testing.T) *servertest.RedisServer {
 	return servertest.Redis(t, servertest.RedisConfig{Password: "Sw0rdfish-77"})
 }
 
-// reported is an answer of a server that cannot be brought to give it here: tests connect
-// from its own host.
+// reported is a fake server error, for errors that a local server cannot produce.
 type reported string
 
 func (a reported) Error() string { return string(a) }
 func (a reported) RedisError()   {}
 
-func TestKindsOfTrouble(t *testing.T) {
+func TestErrorKinds(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	kind := func(err error) driver.Kind {
@@ -549,8 +545,8 @@ func TestKindsOfTrouble(t *testing.T) {
 	}
 }
 
-// What the connection itself is refused is seen by whatever is asked first.
-func TestKindsOfTroubleOfAConnection(t *testing.T) {
+// Every operation reports a rejected connection.
+func TestConnectionErrorKinds(t *testing.T) {
 	t.Parallel()
 	open, closed := serve(t), locked(t)
 	clustered := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--cluster-enabled", "yes"}})
@@ -575,7 +571,7 @@ func TestKindsOfTroubleOfAConnection(t *testing.T) {
 			}
 			votes := claim(time.Second)
 			votes.Vote = true
-			for range 3 { // the pool has a connection or not
+			for range 3 { // with and without a pooled connection
 				_, err := o.Join(t.Context(), "n", claim(time.Second))
 				check("join", err)
 				_, err = o.Join(t.Context(), "n", votes)
@@ -598,7 +594,7 @@ func TestKindsOfTroubleOfAConnection(t *testing.T) {
 	}
 }
 
-func TestClientsThatAreRefused(t *testing.T) {
+func TestUnsupportedClientsAreRejected(t *testing.T) {
 	t.Parallel()
 	ring := redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": "127.0.0.1:1"}})
 	defer ring.Close()
@@ -612,13 +608,12 @@ func TestClientsThatAreRefused(t *testing.T) {
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}})
 	defer cluster.Close()
 	if _, err := New(cluster, Options{Replicas: AllReplicas}); err == nil {
-		t.Error("all replicas of a cluster are waited for, and nobody knows how many they are")
+		t.Error("New accepted AllReplicas on a cluster")
 	}
 }
 
-// Who may not ask for subscribers goes by the number that heard the message, and takes
-// the lock back if that is none.
-func TestWithoutTheRightToAskForSubscribersTheDeadAreSkipped(t *testing.T) {
+// Without PUBSUB NUMSUB, the script undoes a grant that PUBLISH delivered to no subscriber.
+func TestDeadWaitersAreSkippedWithoutNumsubPermission(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a := as(t, server, "blind", "~*", "&*", "+@all", "-pubsub|numsub")
@@ -632,8 +627,8 @@ func TestWithoutTheRightToAskForSubscribersTheDeadAreSkipped(t *testing.T) {
 	gets(t, b, "n", c, st)
 }
 
-// A server that refuses our certificate says so once, and its next answer may be a reset.
-func TestATLSAlertIsNoServerThatIsAway(t *testing.T) {
+// A server that rejects our certificate sends one alert. A retry may see only a reset.
+func TestTLSAlertIsDenied(t *testing.T) {
 	t.Parallel()
 	alert := &net.OpError{Op: "remote error", Err: errors.New("tls: unknown certificate authority")}
 	for err, want := range map[error]driver.Kind{

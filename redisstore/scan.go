@@ -14,7 +14,7 @@ import (
 
 // scan adds to names every name with the prefix whose lock key is a string, and sorts the result.
 func (s *Store) scan(ctx context.Context, prefix string, names []string) ([]string, error) {
-	pattern := globbed(s.keys.prefix+prefix) + "*" + globbed(s.keys.suffix)
+	pattern := escapeGlob(s.keys.prefix+prefix) + "*" + escapeGlob(s.keys.suffix)
 	var mu sync.Mutex
 	scanServer := func(server redis.Cmdable) error {
 		keys := server.ScanType(ctx, 0, pattern, indexBatch, "string").Iterator()

@@ -18,7 +18,7 @@ func TestScanListsOtherLibrariesLocks(t *testing.T) {
 	for kind, s := range map[string]*Store{
 		"least privilege": storeWith(t, &redis.Options{Addr: server.Addr(), Username: "scanner", Password: "secret"}, o),
 		"template":        newStore(t, server.Addr(), Options{Scan: true, KeyTemplate: "app:{name}:lock"}),
-		"cluster":         clusterStore(t, calmCluster(t), o),
+		"cluster":         clusterStore(t, sharedCluster(t), o),
 	} {
 		base := ownName()
 		prefix := base + "[*] "

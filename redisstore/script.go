@@ -16,18 +16,18 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// scripts are the moves as Lua, one round trip each.
+// scripts implements the operations in Lua, with one round trip each.
 type scripts struct {
 	client   conn
-	replicas *replicas // nil: none is waited for
+	replicas *replicas // nil unless Options.Replicas is set
 }
 
-func (s scripts) over(client conn) moves { return scripts{client, s.replicas} }
+func (s scripts) over(client conn) operations { return scripts{client, s.replicas} }
 
-func (s scripts) join(ctx context.Context, keys []string, j joining) (reply, error) {
+func (s scripts) join(ctx context.Context, keys []string, j joinRequest) (reply, error) {
 	args := forClient(j.args())
 	if !j.Vote && s.replicas == nil {
-		r, err := answered(joinScript.run(ctx, s.client, keys, args...))
+		r, err := parseResult(joinScript.run(ctx, s.client, keys, args...))
 		return r.of(j), err
 	}
 	behind, err := s.replicas.wait(ctx, s.client)
@@ -39,13 +39,13 @@ func (s scripts) join(ctx context.Context, keys []string, j joining) (reply, err
 		return reply{}, err
 	}
 	var info *redis.StringCmd
-	r, err := answered(joinScript.runThen(ctx, server, false, func(pipe redis.Pipeliner) {
+	r, err := parseResult(joinScript.runThen(ctx, server, false, func(pipe redis.Pipeliner) {
 		behind.add(ctx, pipe, server)
 		if j.Vote {
 			info = pipe.Info(ctx, "server")
 		}
 	}, keys, args...))
-	moved(ctx, s.client, err)
+	reloadSlots(ctx, s.client, err)
 	if err == nil && r.state == "held" {
 		err = behind.confirmed()
 	}
@@ -55,22 +55,22 @@ func (s scripts) join(ctx context.Context, keys []string, j joining) (reply, err
 	return r.of(j), err
 }
 
-func (s scripts) leave(ctx context.Context, keys []string, l leaving) (reply, error) {
+func (s scripts) leave(ctx context.Context, keys []string, l leaveRequest) (reply, error) {
 	args := forClient(l.args())
 	if s.replicas != nil && l.lasting {
-		return s.leaveForGood(ctx, keys, l, args)
+		return s.leaveReplicated(ctx, keys, l, args)
 	}
 	run := leaveScript.run
 	if l.own() {
 		run = leaveScript.runOnce // mutant: release-sent-once
 	}
-	r, err := answered(run(ctx, s.client, keys, args...))
+	r, err := parseResult(run(ctx, s.client, keys, args...))
 	r.once = l.own()
 	return r, err
 }
 
-// args are those of join.lua and leave.lua.
-func (j joining) args() []string {
+// args returns the arguments of join.lua.
+func (j joinRequest) args() []string {
 	return []string{
 		lease.TokenHead(j.ID), lease.TokenTail(j.Owner), decimal(j.TTL.Milliseconds()), flag(j.plain()),
 		flag(!j.NoWait), flag(j.OnSeal == lease.SealFail), strconv.Itoa(j.MaxWaiters), strconv.FormatUint(j.Fence, 10), strconv.Itoa(j.Room),
@@ -78,7 +78,7 @@ func (j joining) args() []string {
 	}
 }
 
-func (l leaving) args() []string {
+func (l leaveRequest) args() []string {
 	return []string{
 		l.id, l.only, l.remember, tombstoneText, decimal(l.seal.For.Milliseconds()), l.sealText(), l.seal.Victim, flag(l.foreign),
 		l.news, flag(l.broken()),
@@ -89,7 +89,7 @@ var tombstoneText = decimal(lease.Tombstone.Milliseconds())
 
 func decimal(n int64) string { return strconv.FormatInt(n, 10) }
 
-// forClient returns arguments as go-redis takes them.
+// forClient converts arguments for go-redis.
 func forClient(args []string) []any {
 	all := make([]any, len(args))
 	for i, arg := range args {
@@ -98,9 +98,9 @@ func forClient(args []string) []any {
 	return all
 }
 
-// leaveForGood leaves, and waits until no fail-over brings the claim back. The reply is that
-// of the server also where too few replicas have it.
-func (s scripts) leaveForGood(ctx context.Context, keys []string, l leaving, args []any) (reply, error) {
+// leaveReplicated removes a claim and waits for replicas. The reply is valid even if too few
+// acknowledge it.
+func (s scripts) leaveReplicated(ctx context.Context, keys []string, l leaveRequest, args []any) (reply, error) {
 	behind, err := s.replicas.wait(ctx, s.client)
 	if err != nil {
 		return reply{}, err
@@ -109,8 +109,8 @@ func (s scripts) leaveForGood(ctx context.Context, keys []string, l leaving, arg
 	if err != nil {
 		return reply{}, err
 	}
-	r, err := answered(leaveScript.runThen(ctx, server, l.own(), func(pipe redis.Pipeliner) { behind.add(ctx, pipe, server) }, keys, args...))
-	moved(ctx, s.client, err)
+	r, err := parseResult(leaveScript.runThen(ctx, server, l.own(), func(pipe redis.Pipeliner) { behind.add(ctx, pipe, server) }, keys, args...))
+	reloadSlots(ctx, s.client, err)
 	r.once = l.own()
 	if err == nil {
 		err = undone(behind.confirmed()) // mutant: release-replicas
@@ -118,12 +118,12 @@ func (s scripts) leaveForGood(ctx context.Context, keys []string, l leaving, arg
 	return r, err
 }
 
-// undone is the error of a leave that the server has carried out, and a fail-over may undo.
+// undone wraps the error of a leave that was applied but not replicated.
 func undone(err error) error {
 	if err == nil {
 		return nil
 	}
-	return &driver.Fault{Kind: driver.Unavailable, Done: true, Err: fmt.Errorf("the server has released it, and a fail-over may bring it back: %w", err)}
+	return &driver.Fault{Kind: driver.Unavailable, Done: true, Err: fmt.Errorf("the lock was released, but a failover may restore it: %w", err)}
 }
 
 func (s scripts) renew(ctx context.Context, all []renewal) ([]reply, []error) {
@@ -138,7 +138,7 @@ func (s scripts) renew(ctx context.Context, all []renewal) ([]reply, []error) {
 		if isMigrating(s.client, ran.err) {
 			ran = s.renewMigrating(ctx, all[i])
 		}
-		replies[i], errs[i] = answered(ran.fields, ran.err)
+		replies[i], errs[i] = parseResult(ran.fields, ran.err)
 		if errs[i] == nil && replies[i].state == "held" {
 			errs[i] = ran.behind.confirmed() // mutant: renewal-replicas
 		}
@@ -169,7 +169,7 @@ func (s scripts) runAll(ctx context.Context, script script, once bool, calls []c
 		}
 		for n, ran := range script.runAll(ctx, server, s.replicas, once, its) {
 			all[some[n]] = ran
-			moved(ctx, s.client, ran.err)
+			reloadSlots(ctx, s.client, ran.err)
 		}
 	}
 	return all
@@ -202,7 +202,7 @@ func (s scripts) noteSeal(ctx context.Context, key, name string, life time.Durat
 	return err
 }
 
-// share is what the claim takes of the capacity beside others; 0: there are no others.
+// share returns the claim's weight, or 0 if it is exclusive.
 func share(c lease.Claim) int {
 	if c.Mode == lease.Exclusive {
 		return 0
@@ -217,11 +217,10 @@ func flag(on bool) string {
 	return "0"
 }
 
-// A script is sent by its hash. A server that does not know it (it was restarted, or
-// its script cache was flushed) says so before it does anything, and gets the text.
+// A script is called by its hash. After a restart or SCRIPT FLUSH, the server responds with
+// NOSCRIPT and the call is repeated with the source.
 //
-// There is no shebang line: with one, Redis 7 refuses the whole script when its memory
-// is full, where a release must work.
+// Scripts have no shebang line. With one, Redis 7 would reject releases when it is out of memory.
 type script struct {
 	text, sha string
 }
@@ -296,7 +295,7 @@ func (s script) exec(ctx context.Context, c conn, once bool, keys []string, args
 	if unknownScript(err) {
 		fields, err = process(ctx, c, once, evalOf(ctx, "eval", s.text, keys, args)).Slice()
 	}
-	moved(ctx, c, err)
+	reloadSlots(ctx, c, err)
 	return fields, err
 }
 
@@ -316,18 +315,18 @@ func evalOf(ctx context.Context, command, script string, keys []string, args []a
 		all = append(all, key)
 	}
 	cmd := redis.NewCmd(ctx, append(all, args...)...)
-	cmd.SetFirstKeyPos(3) // a cluster's client goes by it
+	cmd.SetFirstKeyPos(3) // for cluster routing
 	return cmd
 }
 
-// onceOnly is a command that the client does not repeat when the connection fails.
+// onceOnly is a command that go-redis does not retry.
 type onceOnly struct{ *redis.Cmd }
 
 func (onceOnly) NoRetry() bool { return true }
 
-// answer is that of one command in a pipeline. Each has its own error, but for one thing:
-// if the connection could not be set up, as with a wrong password, only the pipeline has.
-func answer(cmd *redis.Cmd, pipeline error) ([]any, error) {
+// pipelineResult returns the result of one command in a pipeline. If connection setup failed, for example
+// with a wrong password, only the pipeline has an error.
+func pipelineResult(cmd *redis.Cmd, pipeline error) ([]any, error) {
 	if cmd.Err() == nil && cmd.Val() == nil && pipeline != nil {
 		return nil, pipeline
 	}
@@ -342,7 +341,7 @@ func (s script) runThen(ctx context.Context, c conn, once bool, then func(redis.
 		cmd := process(ctx, pipe, once, evalOf(ctx, command, script, keys, args))
 		then(pipe)
 		_, failed := pipe.Exec(ctx)
-		return answer(cmd, failed)
+		return pipelineResult(cmd, failed)
 	}
 	fields, err := send("evalsha", s.sha)
 	if unknownScript(err) {
@@ -351,7 +350,7 @@ func (s script) runThen(ctx context.Context, c conn, once bool, then func(redis.
 	return fields, err
 }
 
-// call is one run of a script in a batch, and ran what came of it.
+// call is one script invocation in a pipeline.
 type call struct {
 	keys []string
 	args []any
@@ -360,7 +359,7 @@ type call struct {
 type ran struct {
 	fields []any
 	err    error
-	behind *behind // what stood behind it
+	behind *replicaWait // the WAIT that followed it
 }
 
 // runAll runs the script for each call in one pipeline and returns a result per call. If the server
@@ -389,12 +388,12 @@ func (s script) runAll(ctx context.Context, c conn, r *replicas, once bool, call
 		}
 		var again []int
 		for n, i := range todo {
-			fields, err := answer(cmds[n], err)
+			fields, err := pipelineResult(cmds[n], err)
 			all[i] = ran{fields, err, behind}
 			if err != nil && strings.HasPrefix(serverCode(all[todo[0]].err), protocolError) {
-				all[i].err = all[todo[0]].err // with that the server has closed the connection
+				all[i].err = all[todo[0]].err // the server closed the connection after that error
 			}
-			moved(ctx, c, all[i].err)
+			reloadSlots(ctx, c, all[i].err)
 			if unknownScript(err) {
 				again = append(again, i)
 			}

@@ -13,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func TestASealTellsEverybodyAndClosesTheName(t *testing.T) {
+func TestSealNotifiesWaitersAndBlocksName(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -41,7 +41,7 @@ func TestASealTellsEverybodyAndClosesTheName(t *testing.T) {
 	gets(t, b, "n", c, told)
 }
 
-func TestABreakKeepsTheNameClosedUntilTheVictimAnswers(t *testing.T) {
+func TestBreakSealsUntilVictimReleases(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b, op := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -58,7 +58,7 @@ func TestABreakKeepsTheNameClosedUntilTheVictimAnswers(t *testing.T) {
 		o.Seal.For != victim.TTL {
 		t.Errorf("the victim renews: %+v", o)
 	}
-	// The same break again is no answer of the victim.
+	// Repeating the break does not count as the victim's release.
 	if _, err := op.Leave(t.Context(), "n", victim.ID, 0, seal); err != nil {
 		t.Fatal(err)
 	}
@@ -67,7 +67,7 @@ func TestABreakKeepsTheNameClosedUntilTheVictimAnswers(t *testing.T) {
 	gets(t, b, "n", c, st)
 }
 
-func TestAWaiterThatIsBrokenLearnsItAtOnce(t *testing.T) {
+func TestBrokenWaiterIsNotifiedImmediately(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b, op := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -91,45 +91,45 @@ func TestAWaiterThatIsBrokenLearnsItAtOnce(t *testing.T) {
 			t.Error(err)
 		}
 	case <-time.After(servertest.Patience):
-		t.Error("it waits on")
+		t.Error("the claim is still waiting")
 	}
 }
 
-func TestAHolderListensThoughItsRecordIsNotWritten(t *testing.T) {
+func TestHolderSubscribesEvenIfRecordFails(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := as(t, server, "u", append(needed(t, Options{}), "-sadd")...)
 	defer s.Notify(func(driver.Notice) {})()
 	join(t, s, "n", claim(long), lease.Held)
-	eventually(t, "the holder to listen", func() bool { return s.inbox.subscription().id != 0 })
+	eventually(t, "the holder to subscribe", func() bool { return s.subscriber.subscription().id != 0 })
 }
 
-// A process that holds something for a while listens, and hears that it was broken; who
-// holds for a moment needs no second connection.
+// A long-lived holder subscribes and is notified of a break. A short-lived one opens no second
+// connection.
 func TestAHolderListensForABreak(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, op := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	told := make(chan driver.Notice, 1)
 	defer a.Notify(func(n driver.Notice) { told <- n })()
-	eventually(t, "a hold of a moment", func() bool {
+	eventually(t, "a short-lived lock", func() bool {
 		brief, short := newStore(t, server.Addr(), Options{}), claim(long)
 		defer brief.Notify(func(driver.Notice) {})()
 		began := time.Now()
 		join(t, brief, "short", short, lease.Held)
 		leave(t, brief, "short", short.ID)
 		if time.Since(began) >= indexPause {
-			return false // it was no moment
+			return false // held for too long
 		}
-		time.Sleep(indexPause + 100*time.Millisecond) // for as long, nothing happens
-		if brief.inbox.subscription().id != 0 {
-			t.Error("a hold of a moment has made the process subscribe")
+		time.Sleep(indexPause + 100*time.Millisecond) // nothing must happen in this time
+		if brief.subscriber.subscription().id != 0 {
+			t.Error("a short-lived lock caused a subscription")
 		}
 		return true
 	})
 	c := claim(long)
 	join(t, a, "n", c, lease.Held)
-	eventually(t, "the holder listens", func() bool { return a.inbox.subscription().id != 0 })
+	eventually(t, "the holder to subscribe", func() bool { return a.subscriber.subscription().id != 0 })
 	if _, err := op.Leave(t.Context(), "n", c.ID, 0, lease.Seal{Victim: c.ID, By: "ops", Reason: "why"}); err != nil {
 		t.Fatal(err)
 	}

@@ -51,18 +51,18 @@ func TestScriptsAreSentAgainToAServerThatLostThem(t *testing.T) {
 	}
 }
 
-// A replica answers questions also when it has lost its master, and knows nothing of what has happened since.
-func TestAReplicaIsNotBelieved(t *testing.T) {
+// A replica that has lost its master still serves stale reads.
+func TestReplicaIsNotTrusted(t *testing.T) {
 	t.Parallel()
 	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
 		held := claim(long)
 		join(t, s, "held", held, lease.Held)
 		waits := claim(long)
 		join(t, s, "held", waits, lease.Waiting)
-		join(t, s, "held", waits, lease.Waiting) // writes nothing that is not there already
+		join(t, s, "held", waits, lease.Waiting) // writes nothing new
 		mustDo(t, server, "REPLICAOF", "127.0.0.1", "1")
 		if _, err := s.Join(t.Context(), "held", waits); serverCode(err) != "READONLY" || kindOf(err) != driver.Unavailable {
-			t.Errorf("a claim that waits is told %v", err)
+			t.Errorf("a waiting claim got %v", err)
 		}
 		for _, name := range []string{"held", "free"} {
 			ref := driver.Ref{Name: name, Token: lease.Token{ID: lease.NewID(), Ticket: 1}, TTL: long}
@@ -72,7 +72,7 @@ func TestAReplicaIsNotBelieved(t *testing.T) {
 			_, guarded := s.NewGuard("return 1").Run(t.Context(), anotherHold{name, ref.Token}, nil)
 			for call, err := range map[string]error{"join": joined, "leave": left, "inspect": inspected, "renew": s.Renew(t.Context(), []driver.Ref{ref})[0].Err, "guard": guarded} {
 				if plain := s.plain && call == "guard"; !plain && (serverCode(err) != "READONLY" || kindOf(err) != driver.Unavailable) {
-					t.Errorf("%s of a name that it takes for %s: %v", call, name, err)
+					t.Errorf("%s of a name that the replica sees as %s: %v", call, name, err)
 				}
 			}
 		}
@@ -105,7 +105,7 @@ func TestACallToAStoppedServerEndsWithItsContext(t *testing.T) {
 			defer cancel()
 			began := time.Now()
 			err := f(ctx)
-			if took := time.Since(began); took >= servertest.Patience || err == nil { // the client library alone waits for that long; figures are for verify/cmd/bounds
+			if took := time.Since(began); took >= servertest.Patience || err == nil { // go-redis alone would wait that long; verify/cmd/bounds measures the delay
 				t.Errorf("%s: %v after %v", what, err, took)
 			}
 		}
@@ -143,8 +143,8 @@ func TestACallToAStoppedServerEndsWithItsContext(t *testing.T) {
 	})
 }
 
-// A vote is one question: to ask also whether the server keeps what it says would take a second journey in the time of the first.
-func TestAVoteIsOneQuestion(t *testing.T) {
+// A vote must not spend a second round trip on the persistence settings.
+func TestVoteTakesOneRoundTrip(t *testing.T) {
 	t.Parallel()
 	network := relay.Start(t, serve(t).Addr())
 	s := newStore(t, network.Addr(), Options{})
@@ -156,9 +156,8 @@ func TestAVoteIsOneQuestion(t *testing.T) {
 	}
 }
 
-// A hold that a newer release has overwritten is gone, and its holder is told at once: the
-// lock is somebody's whom this release cannot read, and not out of reach.
-func TestAHoldThatANewerReleaseTookIsGone(t *testing.T) {
+// If a newer release has overwritten the lock, the holder must see a loss, not an outage.
+func TestLockOverwrittenByNewerReleaseIsLost(t *testing.T) {
 	t.Parallel()
 	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
 		c := claim(long)
@@ -232,7 +231,7 @@ func TestANodeIsOneRunOfAServer(t *testing.T) {
 	}
 }
 
-func TestANodeThatRefusesThePassword(t *testing.T) {
+func TestNodeReportsWrongPassword(t *testing.T) {
 	t.Parallel()
 	client := redis.NewClient(&redis.Options{Addr: serve(t, "--requirepass", "right").Addr(), Password: "wrong"})
 	defer client.Close()
@@ -246,7 +245,7 @@ func TestANodeThatRefusesThePassword(t *testing.T) {
 	}
 }
 
-func TestTheSameJoinAgainIsTheSameClaim(t *testing.T) {
+func TestJoinIsIdempotent(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -269,7 +268,7 @@ func TestTheSameJoinAgainIsTheSameClaim(t *testing.T) {
 	}
 }
 
-func TestWhoIsInTheWayIsNamedWhileAPollerIsOnItsWay(t *testing.T) {
+func TestPollingGranteeIsReportedAsHolder(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{Poll: true})
@@ -279,7 +278,7 @@ func TestWhoIsInTheWayIsNamedWhileAPollerIsOnItsWay(t *testing.T) {
 	join(t, b, "n", d, lease.Waiting)
 	leave(t, a, "n", c.ID)
 	if st := join(t, a, "n", e, lease.Busy); st.Holder == nil || st.Holder.ID != d.ID {
-		t.Errorf("in the way: %+v", st.Holder)
+		t.Errorf("holder: %+v", st.Holder)
 	}
 }
 

@@ -2,40 +2,37 @@ package redisstore
 
 import "sync"
 
-// shards are the inboxes of a cluster. A message to a channel of a slot goes to those who
-// have subscribed at the slot's master, and only there can a script ask how many these are.
-// So each slot in which somebody here waits has a subscription of its own, on its own
-// connection; more of them at a time than most are not made, and the others' waiters poll.
+// shards holds a cluster's subscribers. A script can count only the subscribers on its own master,
+// so each slot with local waiters needs its own connection. Beyond the limit, waiters poll.
 //
-// Sharded channels are of Redis 7. On an older server the subscription fails, and waiters
-// poll too.
+// Sharded channels require Redis 7. On older servers the subscription fails and waiters poll.
 type shards struct {
-	mu      sync.Mutex
-	boxes   map[uint16]*inbox
-	running int
-	most    int
+	mu          sync.Mutex
+	subscribers map[uint16]*subscriber
+	running     int
+	most        int
 }
 
-const mostShards = 64 // connections
+const maxShards = 64 // connections
 
-// inboxOf is the inbox that the name's grants come to.
-func (s *Store) inboxOf(name string) *inbox {
+// subscriberFor returns the subscriber that receives the name's grants.
+func (s *Store) subscriberFor(name string) *subscriber {
 	if clusterOf(s.client) == nil {
-		return &s.inbox
+		return &s.subscriber
 	}
 	s.shards.mu.Lock()
 	defer s.shards.mu.Unlock()
 
 	at := slot(s.keys.lock(name))
-	in := s.shards.boxes[at]
+	in := s.shards.subscribers[at]
 	if in == nil {
-		in = &inbox{s: s, idle: s.inbox.idle, silence: s.inbox.silence, channel: s.keys.shardChannel(at, s.process), sharded: true, slot: at}
-		s.shards.boxes[at] = in
+		in = &subscriber{s: s, idle: s.subscriber.idle, silence: s.subscriber.silence, channel: s.keys.shardChannel(at, s.process), sharded: true, slot: at}
+		s.shards.subscribers[at] = in
 	}
 	return in
 }
 
-// begin reports whether one more subscription may be made.
+// begin counts a new subscription. It returns false at the limit.
 func (h *shards) begin() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,13 +53,13 @@ func (h *shards) end() {
 
 func (h *shards) close() {
 	h.mu.Lock()
-	boxes := make([]*inbox, 0, len(h.boxes))
-	for _, in := range h.boxes {
-		boxes = append(boxes, in)
+	subscribers := make([]*subscriber, 0, len(h.subscribers))
+	for _, in := range h.subscribers {
+		subscribers = append(subscribers, in)
 	}
 	h.mu.Unlock()
 
-	for _, in := range boxes {
+	for _, in := range subscribers {
 		in.close()
 	}
 }

@@ -12,32 +12,31 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// crowd is what the lock's value says where several hold the name: scripts/shares.lua has it
-// in full.
-type crowd struct {
+// sharedLock is the parsed value of a read lock or semaphore; see scripts/shares.lua.
+type sharedLock struct {
 	capacity int
-	token    string // of one of them
+	token    string // of one holder
 }
 
-func crowdOf(value string) (crowd, bool) {
+func parseSharedLock(value string) (sharedLock, bool) {
 	rest, ok := strings.CutPrefix(value, "*")
 	parts := strings.SplitN(rest, ".", 4)
 	if !ok || len(parts) != 4 {
-		return crowd{}, false
+		return sharedLock{}, false
 	}
 	capacity, err := strconv.ParseUint(parts[0], 10, 31)
-	return crowd{int(capacity), parts[3]}, err == nil
+	return sharedLock{int(capacity), parts[3]}, err == nil
 }
 
-// tokenOf is the token in a lock's value, or what another library has written.
+// tokenOf returns the token in a lock's value. Another library's value is returned unchanged.
 func tokenOf(value string) string {
-	if c, ok := crowdOf(value); ok {
+	if c, ok := parseSharedLock(value); ok {
 		return c.token
 	}
 	return value
 }
 
-// otherMode says that the name is in use by another capacity than the claim expects.
+// otherMode returns the error for a name that is in use with a different capacity.
 func otherMode(c lease.Claim, capacity int) error {
 	e := &lease.ModeError{Want: c.Mode, WantSlots: c.Slots}
 	if capacity != lease.Whole {
@@ -46,8 +45,8 @@ func otherMode(c lease.Claim, capacity int) error {
 	return e
 }
 
-// shareEntries are those who hold the name together, by ticket. What has ended is left out.
-func shareEntries(r reply, c crowd, shares map[string]string) []lease.Entry {
+// shareEntries returns the unexpired shares, ordered by ticket.
+func shareEntries(r reply, c sharedLock, shares map[string]string) []lease.Entry {
 	var all []lease.Entry
 	for id, text := range shares {
 		if e, ok := shareEntry(id, text, c.capacity); ok && !e.Expires.Before(r.now) {
@@ -58,7 +57,7 @@ func shareEntries(r reply, c crowd, shares map[string]string) []lease.Entry {
 	return all
 }
 
-// shareEntry reads what function pack_share in scripts/shares.lua writes.
+// shareEntry parses a share; see save in scripts/shares.lua.
 func shareEntry(id, text string, capacity int) (lease.Entry, bool) {
 	parts, ok := cutAll(text, 5)
 	if !ok {
@@ -78,7 +77,7 @@ func shareEntry(id, text string, capacity int) (lease.Entry, bool) {
 	}, true
 }
 
-// claimOf is a claim as the server keeps it: with a need of 0 it wants the name for itself.
+// claimOf builds a claim from its stored fields. A need of 0 means exclusive.
 func claimOf(id string, owner lease.Owner, capacity, need int) lease.Claim {
 	c := lease.Claim{ID: id, Owner: owner}
 	switch {
@@ -91,8 +90,7 @@ func claimOf(id string, owner lease.Owner, capacity, need int) lease.Claim {
 	return c
 }
 
-// errShares is why a Plain breaks no share.
 var errShares = &driver.Fault{
 	Kind: driver.Refused,
-	Err:  errors.New("several hold this name, and only scripts can take a share of it away: use a store that is not plain"),
+	Err:  errors.New("plain mode cannot break a read lock or a permit; use a store with scripts"),
 }

@@ -33,9 +33,9 @@ func renewed(t *testing.T, s *Store, name string, c lease.Claim, ticket uint64) 
 	return out[0].Standing
 }
 
-// One of two readers dies. The other one's renewals do not keep its share alive, and a writer
-// that waits notices by itself: nobody tells it.
-func TestADeadReadersShareEndsAlone(t *testing.T) {
+// One of two readers dies. The other's renewals do not extend its share, and a waiting writer
+// detects the expiry by polling.
+func TestDeadReadersShareExpiresIndependently(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -55,13 +55,12 @@ func TestADeadReadersShareEndsAlone(t *testing.T) {
 	pass(t, server, 2*time.Millisecond)
 	gets(t, b, "n", writer, st)
 	if st := renewed(t, a, "n", dead, held.Ticket-1); st.State != lease.Gone {
-		t.Errorf("a share that is over: %v", st.State)
+		t.Errorf("expired share: %v", st.State)
 	}
 }
 
-// Two permits, and one of those who have them dies. The other one lives on, and so does the key
-// that says how much is used.
-func TestADeadHoldersPermitIsGivenOn(t *testing.T) {
+// One of two permit holders dies while the other keeps the lock key alive.
+func TestDeadHoldersPermitIsHandedOff(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -74,13 +73,12 @@ func TestADeadHoldersPermitIsGivenOn(t *testing.T) {
 	gets(t, b, "n", next, st)
 	join(t, b, "n", unwilling(permit(time.Second, 1, 2)), lease.Busy)
 	if st := renewed(t, a, "n", lives, held.Ticket); st.State != lease.Held {
-		t.Errorf("the one who lives: %v", st.State)
+		t.Errorf("the surviving holder: %v", st.State)
 	}
 }
 
-// The writer is at the head of the line, and its process is gone. Readers who come later would
-// fit beside those who read.
-func TestADeadWriterKeepsNoReadersOut(t *testing.T) {
+// The first waiter is a dead writer. Later readers are compatible with the current ones.
+func TestDeadWriterDoesNotBlockReaders(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b, dying := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -97,8 +95,8 @@ func unwilling(c lease.Claim) lease.Claim {
 	return c
 }
 
-// With full memory nothing new is taken, and what is there is given back, and on.
-func TestSharesUnderFullMemory(t *testing.T) {
+// Acquires fail, but releases and handoffs work.
+func TestSharesWhenOutOfMemory(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -111,7 +109,7 @@ func TestSharesUnderFullMemory(t *testing.T) {
 		t.Errorf("a new share: %v", err)
 	}
 	if v := mustDo(t, server, "EXISTS", "lock:m"); v != int64(0) {
-		t.Error("and it has left something")
+		t.Error("the failed join left state behind")
 	}
 	if st := renewed(t, a, "n", second, held.Ticket); st.State != lease.Held {
 		t.Errorf("renewed: %+v", st)
@@ -122,8 +120,8 @@ func TestSharesUnderFullMemory(t *testing.T) {
 	mustDo(t, server, "CONFIG", "SET", "maxmemory", "0")
 }
 
-// A mutex is no semaphore, and one of three permits is none of five, whoever asks.
-func TestOtherSlotsAreRefusedByName(t *testing.T) {
+// All claims of a name must agree on its capacity, in both modes.
+func TestCapacityMismatchIsRejected(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s, plain := newStore(t, server.Addr(), Options{}), newPlain(t, server, server.Addr())
@@ -151,11 +149,11 @@ func TestOtherSlotsAreRefusedByName(t *testing.T) {
 		}
 	}
 	leave(t, s, "permits", three.ID)
-	join(t, s, "permits", permit(time.Second, 1, 5), lease.Held) // nobody has it any more
+	join(t, s, "permits", permit(time.Second, 1, 5), lease.Held) // the name is free again
 }
 
-// Readers keep a plain client and other libraries out, and a plain one sees them. To take a
-// share away it would have to change two keys that belong together, and says so.
+// Readers exclude plain clients and other libraries. A plain client can inspect shares but not
+// break them.
 func TestReadersKeepPlainClientsOut(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
@@ -168,7 +166,7 @@ func TestReadersKeepPlainClientsOut(t *testing.T) {
 		t.Errorf("the holder is %+v", st.Holder)
 	}
 	if v := mustDo(t, server, "SET", "lock:n", "theirs", "NX", "PX", "1000"); v != nil {
-		t.Error("another library gets it")
+		t.Error("another library acquired the lock")
 	}
 	if _, err := plain.Join(t.Context(), "n", reader(time.Second)); kindOfFault(err) != driver.Refused {
 		t.Errorf("a reader without scripts: %v", err)
@@ -185,7 +183,7 @@ func TestReadersKeepPlainClientsOut(t *testing.T) {
 	leave(t, s, "n", r1.ID)
 	leave(t, s, "n", r2.ID)
 	if v := mustDo(t, server, "SET", "lock:n", "theirs", "NX", "PX", "1000"); v != "OK" {
-		t.Errorf("given back, and another library does not get it: %v", v)
+		t.Errorf("another library cannot acquire the released lock: %v", v)
 	}
 }
 
@@ -197,7 +195,7 @@ func kindOfFault(err error) driver.Kind {
 	return f.Kind
 }
 
-// More readers wait for a writer than one call lets in.
+// More readers are waiting than one call can promote.
 func TestAllReadersGetInTogether(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
@@ -220,12 +218,12 @@ func TestAllReadersGetInTogether(t *testing.T) {
 	}
 }
 
-// Somebody takes the end of the lock's key away. Shares have their own, and the key gets one.
-func TestSharesWhoseKeyHasNoEnd(t *testing.T) {
+// If the lock key loses its expiry, shares keep theirs and the key gets a new one.
+func TestSharesRestoreMissingExpiry(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := newStore(t, server.Addr(), Options{})
-	s.once = long // however slow the machine is: a claim that left comes back here
+	s.once = long // no tombstone even on a slow machine, because a claim rejoins here
 	r1, r2 := reader(long), reader(2*time.Second)
 	for i, touch := range []func(){
 		func() { renewed(t, s, "n", r2, join(t, s, "n", r2, lease.Held).Ticket) },

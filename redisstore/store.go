@@ -41,46 +41,41 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Options say how a Store differs from the default.
+// Options configures a Store. The zero value selects the defaults.
 type Options struct {
-	// Prefix stands before the lock's name in the key. "" means "lock:"; for no prefix
-	// set NoPrefix. Programs that share locks share the prefix.
+	// Prefix precedes the name in a lock's key. The default is "lock:"; set NoPrefix for none.
+	// Programs that share locks must use the same prefix.
 	Prefix   string
 	NoPrefix bool
 
-	// KeyTemplate is the whole key of a lock, in place of a prefix, with {name} where the
-	// name stands: "app:{name}:lock". It is for locks that are shared with a program which
-	// has its own way of naming them. Programs that share locks share the template.
+	// KeyTemplate replaces Prefix with a pattern for the whole key, such as "app:{name}:lock". Use
+	// it to share locks with a program that has its own naming scheme. Programs that share locks
+	// must use the same template.
 	KeyTemplate string
 
-	// Foreign leaves gaps for clients of other libraries that poll: while waiters of
-	// redlatch hand the lock on among them it is never free. With this it is, for
-	// 100 ms, after 16 turns or 1 s.
+	// Foreign leaves a contended lock free for 100 ms after 16 handoffs or 1 s, so that other
+	// libraries' clients can acquire it by polling. Otherwise the lock is never free while redlatch
+	// clients are waiting.
 	Foreign bool
 
-	// Replicas makes the Store strict, for a server whose place a replica takes when it
-	// fails: a lock counts as taken, and as renewed, only when that many replicas have it
-	// too. With fewer, acquires are answered with an error (ErrUnavailable), and holds run
-	// out. A hold that counts is then on every server that can be chosen, if it is
-	// AllReplicas that are waited for, and if no replica's clock is ahead of the master's by
-	// more than the drift: leases are replicated as points in time, and what the clocks may
-	// differ by belongs into redlatch.Config.Drift. Any smaller number promises nothing. 0
-	// waits for none.
+	// Replicas is the number of replicas that must acknowledge an acquire or renewal. The default
+	// is 0. With too few, acquires fail with ErrUnavailable and held locks expire. Only AllReplicas
+	// guarantees that a lock survives a failover. Expiries are replicated as absolute times, so
+	// redlatch.Config.Drift must cover the clock difference between the master and its replicas.
 	//
-	// Releases wait too, with the seals that they leave (HoldAtLeast, package once), and so do
-	// breaks: else a fail-over brings the lock back, or opens the name, and nobody hears of
-	// it. While replicas are away the server is free of the lock at once all the same, and the
-	// release goes on for as long as it would without an answer; its error then says so.
+	// Releases, their seals (HoldAtLeast, package once) and breaks also wait, because a failover
+	// could silently undo them. If replicas are down, the master still releases the lock
+	// immediately. The release is retried as if it had no response, and its error reports that it
+	// was applied.
 	Replicas int
 
-	// KnownReplicas says how many replicas there should be, also those that are not
-	// connected now, for AllReplicas: see [SentinelReplicas]. nil: as many as this Store has
-	// ever seen connected, which misses the ones that were away from the beginning.
+	// KnownReplicas returns the number of replicas for AllReplicas, including disconnected ones;
+	// see [SentinelReplicas]. If it is nil, the Store uses the most that it has seen connected,
+	// which misses replicas that were down from the start.
 	KnownReplicas func(context.Context) (int, error)
 
-	// Poll says that the server has no pub/sub for this client. Waiters then look again
-	// every 50 to 150 ms, one for each process and name. Without it they do so where
-	// pub/sub turns out not to work.
+	// Poll disables pub/sub. One waiter per process and name then polls every 50 to 150 ms. Waiters
+	// also fall back to polling if pub/sub fails.
 	Poll bool
 
 	// Scan makes [Store.Names] also list other libraries' locks: every string key that matches
@@ -89,45 +84,45 @@ type Options struct {
 	Scan bool
 }
 
-// MinTTL is the shortest lease: expiry on the server is in milliseconds, and the
-// holder takes 1 % and 2 ms off.
+// minTTL is the shortest lease. Expiry has millisecond resolution, and the holder subtracts 1% and
+// 2 ms.
 const minTTL = 10 * time.Millisecond
 
-// Store is a [driver.Store] on one Redis server.
+// Store is a [driver.Store] backed by Redis.
 type Store struct {
 	driver.Notices
 
-	client   redis.UniversalClient
-	reserve  reserve
-	replicas *replicas // nil unless Options.Replicas is set
-	batchers sync.Map  // server address to *batchers
-	floor    floor
-	topology topology
-	moves    moves // scripts, or of a Plain transactions
-	plain    bool  // the server keeps no queue for this process
-	sentinel bool  // the client asks Sentinel which server it is
-	keys     keyspace
-	opts     Options
-	process  string // random: names this Store among all that use the server
-	once     time.Duration
-	direct   bool
+	client     redis.UniversalClient
+	reserve    reserve
+	replicas   *replicas // nil unless Options.Replicas is set
+	batchers   sync.Map  // server address to *batchers
+	floor      floor
+	topology   topology
+	operations operations // scripts, or transactions in plain mode
+	plain      bool       // waiters do not queue on the server
+	sentinel   bool       // the client finds its master through Sentinel
+	keys       keyspace
+	opts       Options
+	process    string // a random ID for this Store
+	once       time.Duration
+	direct     bool
 
-	inbox    inbox
-	shards   shards
-	identity identity
-	work     sync.WaitGroup
-	quit     chan struct{}
+	subscriber subscriber
+	shards     shards
+	identity   identity
+	work       sync.WaitGroup
+	quit       chan struct{}
 
 	durability durability
 	waiting    waitlist.List
 
-	slotPatience time.Duration
-	spoke        atomic.Bool // the server has answered something
-	taken        atomic.Bool // the name that was last asked for
+	migrationTimeout time.Duration
+	responded        atomic.Bool // the server has responded at least once
+	taken            atomic.Bool // the last name requested was held
 
 	mu        sync.Mutex
 	closed    bool
-	hinted    lease.Instant // when a hint was last asked for
+	hinted    lease.Instant // when a hint was last requested
 	book      lines.Book
 	freeScore int // see batchScore
 
@@ -163,9 +158,9 @@ func New(client redis.UniversalClient, o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		client: client, moves: formats{scripts{client, replicas}, client}, keys: keys, opts: o, process: rand.Text(), once: sentOnce(client), direct: isDirect(client),
+		client: client, operations: formats{scripts{client, replicas}, client}, keys: keys, opts: o, process: rand.Text(), once: sentOnce(client), direct: isDirect(client),
 		quit: make(chan struct{}), replicas: replicas,
-		shards: shards{boxes: make(map[uint16]*inbox), most: mostShards}, slotPatience: slotPatience,
+		shards: shards{subscribers: make(map[uint16]*subscriber), most: maxShards}, migrationTimeout: migrationTimeout,
 	}
 	s.reserve = reserve{client: client, needed: s.hasClaims, busy: make(chan struct{}, 1)}
 	if c, ok := client.(*redis.Client); ok {
@@ -176,7 +171,7 @@ func New(client redis.UniversalClient, o Options) (*Store, error) {
 	}
 	s.book = lines.Book{Wake: func(k *lines.Claim) { s.waiting.Wake(k.ID) }, Changed: s.index.note, Unsure: replicas != nil}
 	s.floor.perSlot.Store(clusterOf(client) != nil)
-	s.inbox.init(s)
+	s.subscriber.init(s)
 	s.index.init(s)
 	return s, nil
 }
@@ -189,18 +184,17 @@ func (s *Store) hasClaims() bool {
 	return !s.closed && !s.index.clientClosed && !s.book.Empty()
 }
 
-// Features implements [driver.Store]. A claim keeps its place through a lost message or
-// a subscription that died, because its grant outlasts the 2 s until that is noticed: with
-// a TTL below that the order is best effort. Push is what the Store tries; see
-// [Options].Poll.
+// Features implements [driver.Store]. A waiter keeps its position after a lost message or
+// subscription, because its grant outlasts the 2 s that detection takes. With a shorter TTL, the
+// order is best effort. Push is also best effort; see [Options].Poll.
 func (s *Store) Features() driver.Features {
 	return driver.Features{
 		Fence: true, FIFO: true, Modes: []lease.Mode{lease.Exclusive, lease.Shared, lease.Permit}, Seal: true, Push: !s.opts.Poll, Votes: clusterOf(s.client) == nil, MinTTL: minTTL,
 	}
 }
 
-// closeTime is how long Close waits for a server that does not answer.
-const closeTime = 250 * time.Millisecond
+// closeTimeout is how long Close waits for an unresponsive server.
+const closeTimeout = 250 * time.Millisecond
 
 // Close stops the Store's subscriptions and goroutines and returns its reserved connection. It does
 // not release locks or close the client. Close waits only briefly for calls to an unresponsive
@@ -215,8 +209,8 @@ func (s *Store) Close() error {
 	close(s.quit)
 	s.mu.Unlock()
 
-	bound.Close(closeTime, func() {
-		s.inbox.close() // the client closes no subscription while it connects it
+	bound.Close(closeTimeout, func() {
+		s.subscriber.close() // blocks while go-redis is connecting the subscription
 		s.shards.close()
 		s.reserve.close()
 		s.work.Wait()

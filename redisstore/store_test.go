@@ -17,12 +17,11 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// long is a lease that outlives the patience of every test: what happens within that happens because somebody said so, and not because
-// a lease ran out.
+// long is a lease that exceeds every test timeout, so that no test passes because of an expiry.
 const long = 10 * time.Minute
 
-// serve starts a server whose clock stands still. So no lease ends there however slow the machine is, also not the short one of a lock
-// that is handed over. In the end every key on it must have an expiry.
+// serve starts a server with a frozen clock, so that no lease or grant expires on a slow machine.
+// At the end of the test, every key must have an expiry.
 func serve(t *testing.T, args ...string) *servertest.RedisServer {
 	t.Helper()
 	server := start(t, servertest.RedisConfig{Args: args, Clock: true})
@@ -30,13 +29,13 @@ func serve(t *testing.T, args ...string) *servertest.RedisServer {
 	return server
 }
 
-// pass lets time pass on a server whose clock stands.
+// pass advances a frozen clock.
 func pass(t *testing.T, server *servertest.RedisServer, d time.Duration) {
 	t.Helper()
 	server.ClockStands(clock(t, server) + d.Microseconds())
 }
 
-// clock is the server's, in microseconds since 1970.
+// clock returns the server's time in Unix microseconds.
 func clock(t *testing.T, server *servertest.RedisServer) int64 {
 	t.Helper()
 	parts, ok := mustDo(t, server, "TIME").([]any)
@@ -51,7 +50,7 @@ func clock(t *testing.T, server *servertest.RedisServer) int64 {
 	return seconds*1e6 + micros
 }
 
-// serveInTime starts a server on which time passes, for tests that see a lease end.
+// serveInTime starts a server with a running clock.
 func serveInTime(t *testing.T, args ...string) *servertest.RedisServer {
 	t.Helper()
 	return start(t, servertest.RedisConfig{Args: args})
@@ -64,7 +63,7 @@ func start(t *testing.T, config servertest.RedisConfig) *servertest.RedisServer 
 	return server
 }
 
-func allExpire(t *testing.T, server talker) {
+func allExpire(t *testing.T, server commander) {
 	t.Helper()
 	reply, err := server.Do("EVAL", `local bad = {}
 		for _, k in ipairs(redis.call('KEYS', '*')) do if redis.call('PTTL', k) == -1 then bad[#bad + 1] = k end end
@@ -94,9 +93,9 @@ func storeWith(t *testing.T, options *redis.Options, o Options) *Store {
 	return steady(s)
 }
 
-// steady lets the Store keep its subscription while the server stands still for some seconds: with it go the places of its claims.
+// steady keeps the Store's subscription, and so its queue entries, when the server stalls.
 func steady(s *Store) *Store {
-	s.inbox.silence = servertest.Patience
+	s.subscriber.silence = servertest.Patience
 	return s
 }
 
@@ -106,7 +105,7 @@ func clientOf(t *testing.T, options *redis.Options) *redis.Client {
 	return client
 }
 
-// patient lets the client wait for as long as a test does, where the test says nothing else.
+// patient sets the client's unset timeouts to the test timeout.
 func patient(o *redis.Options) *redis.Options {
 	for _, limit := range []*time.Duration{&o.DialTimeout, &o.ReadTimeout, &o.WriteTimeout, &o.PoolTimeout} {
 		if *limit == 0 {
@@ -116,12 +115,12 @@ func patient(o *redis.Options) *redis.Options {
 	return o
 }
 
-// talker takes one command.
-type talker interface {
+// commander runs one command.
+type commander interface {
 	Do(args ...string) (any, error)
 }
 
-func mustDo(t *testing.T, server talker, args ...string) any {
+func mustDo(t *testing.T, server commander, args ...string) any {
 	t.Helper()
 	reply, err := server.Do(args...)
 	if err != nil {
@@ -134,15 +133,15 @@ func claim(ttl time.Duration) lease.Claim {
 	return lease.Claim{ID: lease.NewID(), TTL: ttl, Owner: lease.Owner{Name: "test@host", PID: 7}}
 }
 
-// join fails the test unless the claim is in that state then. Before it waits the Store has subscribed, or knows that it cannot: on a slow
-// machine it would else begin to poll.
+// join sends a join and checks the resulting state. If the claim is to wait, it subscribes first,
+// so that it does not fall back to polling on a slow machine.
 func join(t *testing.T, s *Store, name string, c lease.Claim, want lease.State) lease.Standing {
 	t.Helper()
 	if want == lease.Waiting && !s.opts.Poll && !s.plain {
 		select {
-		case <-s.inboxOf(name).start():
+		case <-s.subscriberFor(name).start():
 		case <-time.After(servertest.Patience):
-			t.Fatal("it does not subscribe")
+			t.Fatal("timed out subscribing")
 		}
 	}
 	st, err := s.Join(t.Context(), name, c)
@@ -164,7 +163,7 @@ func leave(t *testing.T, s *Store, name, id string) lease.Standing {
 	return st
 }
 
-// gets waits until the claim holds the lock and returns how it got there.
+// gets waits until the claim holds the lock and returns its standing.
 func gets(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standing) lease.Standing {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
@@ -172,13 +171,13 @@ func gets(t *testing.T, s *Store, name string, c lease.Claim, st lease.Standing)
 	for st.State != lease.Held {
 		var err error
 		if st, err = s.Wait(ctx, name, c.ID, st.Rev); err != nil {
-			t.Fatalf("it does not get the lock: %v", err)
+			t.Fatalf("the lock was not acquired: %v", err)
 		}
 	}
 	return st
 }
 
-// stays fails the test if the claim is not waiting any more within that time.
+// stays checks that the claim keeps waiting for the given time.
 func stays(t *testing.T, d time.Duration, s *Store, name string, c lease.Claim, rev uint64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
@@ -195,14 +194,14 @@ func stays(t *testing.T, d time.Duration, s *Store, name string, c lease.Claim, 
 	}
 }
 
-// dies ends the Store as the death of its process would, and returns when the server knows.
+// dies simulates the death of the Store's process and waits until the server notices.
 func dies(t *testing.T, server *servertest.RedisServer, s *Store) {
 	t.Helper()
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "the end of its subscription", func() bool {
-		return mustDo(t, server, "PUBSUB", "NUMSUB", s.inbox.channel).([]any)[1] == int64(0)
+		return mustDo(t, server, "PUBSUB", "NUMSUB", s.subscriber.channel).([]any)[1] == int64(0)
 	})
 }
 
@@ -211,7 +210,7 @@ func eventually(t *testing.T, what string, condition func() bool) {
 	servertest.Eventually(t, servertest.Patience, what, condition)
 }
 
-func TestAReleaseHandsTheLockOver(t *testing.T) {
+func TestReleaseHandsOffLock(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -229,7 +228,7 @@ func TestAReleaseHandsTheLockOver(t *testing.T) {
 	}
 	got := gets(t, b, "n", second, st)
 	if got.Ticket != st.Ticket || got.Lease != lines.Grant || got.Asked != st.Asked {
-		t.Errorf("handed over: %+v, was %+v", got, st)
+		t.Errorf("after the handoff: %+v, was %+v", got, st)
 	}
 	token := lease.Token{ID: second.ID, Ticket: got.Ticket, Owner: second.Owner}
 	if v, err := server.Do("GET", "lock:n"); v != token.String() {

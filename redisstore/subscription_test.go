@@ -21,8 +21,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// ears are the connections of one client, of which those that subscribe can be made
-// deaf: alive for the server, and silent for the client.
+// ears tracks a client's connections. It can drop incoming data on its subscriptions while the
+// server still sees them as alive.
 type ears struct {
 	mu    sync.Mutex
 	conns []*ear
@@ -49,7 +49,7 @@ func (e *ears) dial(ctx context.Context, network, addr string) (net.Conn, error)
 	return conn, nil
 }
 
-// silence makes the subscriptions of now deaf; later ones hear.
+// silence drops incoming data on the current subscriptions, but not on later ones.
 func (e *ears) silence() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -61,7 +61,7 @@ func (e *ears) silence() {
 	}
 }
 
-// tire ends the client's patience with all connections of now: it waits no longer for what they answer.
+// tire makes reads on all current connections time out.
 func (e *ears) tire() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -110,26 +110,27 @@ func (c *ear) Read(b []byte) (int, error) {
 	}
 }
 
-func TestASubscriptionThatDiesSilentlyCostsNoPlace(t *testing.T) {
+func TestDeadSubscriptionKeepsQueuePosition(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	var e ears
 	a := newStore(t, server.Addr(), Options{})
 	b := storeWith(t, &redis.Options{Addr: server.Addr(), Dialer: e.dial}, Options{})
-	b.inbox.silence = silent
+	b.subscriber.silence = silent
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)
 	e.silence()
 	leave(t, a, "n", holder.ID)
-	// Dead after 2 s, a new one, a look: all within the grant's 5 s.
+	// The 2 s timeout, the reconnect and the poll all fit in the 5 s grant.
 	if got := gets(t, b, "n", c, st); got.Ticket != st.Ticket || got.Lease != c.TTL {
 		t.Errorf("got %+v, was %+v", got, st)
 	}
 }
 
-// What was published before the new one is lost. The claim has so many before it that it would not ask by itself in this test's time.
-func TestANewSubscriptionMakesWaitersAsk(t *testing.T) {
+// Messages published before the reconnect are lost. The claim is too far back in the queue to poll
+// on its own during the test.
+func TestNewSubscriptionMakesWaitersPoll(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -168,13 +169,13 @@ func TestALostMessageCostsABoundedDelay(t *testing.T) {
 	st := join(t, b, "n", c, lease.Waiting)
 	r.DropMessages(true)
 	leave(t, a, "n", holder.ID)
-	// It looks when the holder's lease would have run out, and finds that it has the lock.
+	// The waiter polls when the holder's lease would have expired, and finds its grant.
 	if got := gets(t, b, "n", c, st); got.Ticket != st.Ticket {
 		t.Errorf("got %+v, was %+v", got, st)
 	}
 }
 
-func TestAHolderThatDiesIsNoticedWhenItsLeaseRunsOut(t *testing.T) {
+func TestDeadHolderIsDetectedAtExpiry(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b, c := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -188,20 +189,19 @@ func TestAHolderThatDiesIsNoticedWhenItsLeaseRunsOut(t *testing.T) {
 	pass(t, server, first.TTL+time.Millisecond)
 	gets(t, c, "n", second, st2) // the first one dies too
 	if calls := server.CommandStats()["evalsha"]; calls > 12 {
-		t.Errorf("%d commands to wait for two leases to run out", calls)
+		t.Errorf("%d commands to wait for two leases to expire", calls)
 	}
 }
 
-// All keys of the queue are lost, or only that of the places, while ten wait in two
-// processes. The first one to look finds the lock free: it gets it with a new ticket, and
-// nobody is behind it.
-func TestAQueueThatWasLostCostsPlacesAndNoTime(t *testing.T) {
+// The queue is lost, with or without its hash, while ten claims wait in two processes. The first to
+// poll acquires the lock with a new ticket and an empty queue.
+func TestWaitersRecoverPromptlyFromLostQueue(t *testing.T) {
 	t.Parallel()
 	for what, lose := range map[string]func(s *Store) []string{
 		"everything":  func(*Store) []string { return []string{"FLUSHALL"} },
 		"the queue":   func(s *Store) []string { return append([]string{"DEL"}, s.keys.keys("n", "")[queueKey:sealedKey]...) },
 		"the places":  func(s *Store) []string { return []string{"DEL", s.keys.keys("n", "")[queueKey]} },
-		"the entries": func(s *Store) []string { return []string{"DEL", s.keys.keys("n", "")[aboutKey]} },
+		"the entries": func(s *Store) []string { return []string{"DEL", s.keys.keys("n", "")[waitersKey]} },
 	} {
 		t.Run(what, func(t *testing.T) {
 			server := serve(t)
@@ -224,8 +224,8 @@ func TestAQueueThatWasLostCostsPlacesAndNoTime(t *testing.T) {
 	}
 }
 
-// Where something is left of the queue, the release tells its waiters.
-func TestAReleaseTellsThoseWhosePlacesWereLost(t *testing.T) {
+// The waiter hash survives, so the release can notify them.
+func TestReleaseNotifiesWaitersOfLostQueue(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	h, a := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -252,14 +252,14 @@ func TestAProcessThatNeverWaitsHasNoSubscription(t *testing.T) {
 	}
 }
 
-func TestPollersKeepTheirOrderAndTheirDeadFallOut(t *testing.T) {
+func TestPollersKeepOrderAndDeadOnesAreRemoved(t *testing.T) {
 	t.Parallel()
 	server := serveInTime(t)
 	o := Options{Poll: true}
 	a, dead, b := newStore(t, server.Addr(), o), newStore(t, server.Addr(), o), newStore(t, server.Addr(), o)
 	holder, c, d := claim(long), claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
-	join(t, dead, "n", claim(long), lease.Waiting) // never looks again
+	join(t, dead, "n", claim(long), lease.Waiting) // never polls
 	st := join(t, b, "n", c, lease.Waiting)
 	std := join(t, b, "n", d, lease.Waiting)
 	leave(t, a, "n", holder.ID)
@@ -270,15 +270,15 @@ func TestPollersKeepTheirOrderAndTheirDeadFallOut(t *testing.T) {
 		t.Errorf("subscribed: %v", channels)
 	}
 	if a.Features().Push {
-		t.Error("a Store that polls says that it pushes")
+		t.Error("a polling Store reports Push")
 	}
 }
 
-func TestASubscriptionEndsWhenNobodyHasWaitedForAWhile(t *testing.T) {
+func TestIdleSubscriptionEnds(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
-	b.inbox.idle = 100 * time.Millisecond
+	b.subscriber.idle = 100 * time.Millisecond
 	for range 2 {
 		holder, c := claim(long), claim(long)
 		join(t, a, "n", holder, lease.Held)
@@ -290,18 +290,17 @@ func TestASubscriptionEndsWhenNobodyHasWaitedForAWhile(t *testing.T) {
 	}
 }
 
-// A process that did not run for a while cannot know what became of its places, though
-// its subscription looks well: the pings that it missed are answered at once.
-func TestAProcessThatSleptLooksAfterItsPlaces(t *testing.T) {
+// A process that stalled may have lost its queue entries, although its subscription still responds.
+func TestStalledProcessPolls(t *testing.T) {
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
-	b.inbox.silence = silent
+	b.subscriber.silence = silent
 	c := claim(long)
 	join(t, a, "n", claim(long), lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)
 	mustDo(t, server, "DEL", b.keys.keys("n", "")[1], b.keys.keys("n", "")[2])
 	elapsed.Sleep(10 * time.Second)
-	mustDo(t, server, "PUBLISH", b.inbox.channel, "whatever")
+	mustDo(t, server, "PUBLISH", b.subscriber.channel, "whatever")
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
 	defer cancel()
 	if again, err := b.Wait(ctx, "n", c.ID, st.Rev); err != nil || again.Ticket <= st.Ticket {
@@ -309,24 +308,24 @@ func TestAProcessThatSleptLooksAfterItsPlaces(t *testing.T) {
 	}
 }
 
-// Its subscription is asked before it is given up: a release meanwhile would find nobody, and cost the place.
-func TestAProcessThatSleptKeepsItsSubscription(t *testing.T) {
+// It pings before reconnecting, because a release during a reconnect would remove its waiter.
+func TestStalledProcessKeepsItsSubscription(t *testing.T) {
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
-	b.inbox.silence = silent
+	b.subscriber.silence = silent
 	c := claim(long)
 	join(t, a, "n", claim(long), lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)
-	before := b.inbox.subscription()
-	mustDo(t, server, "DEL", b.keys.keys("n", "")[queueKey], b.keys.keys("n", "")[aboutKey])
+	before := b.subscriber.subscription()
+	mustDo(t, server, "DEL", b.keys.keys("n", "")[queueKey], b.keys.keys("n", "")[waitersKey])
 	elapsed.Sleep(10 * time.Second)
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
 	defer cancel()
 	if again, err := b.Wait(ctx, "n", c.ID, st.Rev); err != nil || again.Ticket <= st.Ticket {
 		t.Errorf("%+v, was %+v, %v", again, st, err)
 	}
-	if now := b.inbox.subscription(); now != before {
-		t.Errorf("the subscription %d was given up for %d", before.id, now.id)
+	if now := b.subscriber.subscription(); now != before {
+		t.Errorf("subscription %d was replaced by %d", before.id, now.id)
 	}
 }
 
@@ -334,24 +333,23 @@ func TestAConnectionThatTheClientReplacedIsANewSubscription(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	b := newStore(t, server.Addr(), Options{})
-	before := b.inbox.open(t.Context())
-	b.inbox.mu.Lock()
-	err := b.inbox.pubsub.Subscribe(t.Context(), "lock:more") // acknowledged like a subscription made again
-	b.inbox.mu.Unlock()
+	before := b.subscriber.open(t.Context())
+	b.subscriber.mu.Lock()
+	err := b.subscriber.pubsub.Subscribe(t.Context(), "lock:more") // acknowledged like a resubscription
+	b.subscriber.mu.Unlock()
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "another subscription", func() bool { return b.inbox.subscription().id > before.id })
+	eventually(t, "another subscription", func() bool { return b.subscriber.subscription().id > before.id })
 }
 
-// A command that could not have its lock is over, also where the server hangs that it
-// wanted to subscribe at, and to tell what it holds.
+// A command that failed to acquire must be able to exit while background calls hang.
 func TestCloseDoesNotWaitForAServerThatHangs(t *testing.T) {
 	t.Parallel()
 	for name, hang := range map[string]func(s *Store){
-		"while it subscribes":       func(s *Store) { s.inbox.start() },
-		"while it writes its names": func(s *Store) { s.mu.Lock(); defer s.mu.Unlock(); s.book.Enroll("n", "c") },
-		"while it asks who answers": func(s *Store) { s.lookWho() },
+		"while it subscribes":         func(s *Store) { s.subscriber.start() },
+		"while it writes its names":   func(s *Store) { s.mu.Lock(); defer s.mu.Unlock(); s.book.Enroll("n", "c") },
+		"while it queries the run_id": func(s *Store) { s.checkIdentity() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			server := serve(t)

@@ -13,73 +13,69 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// transactions are the moves without scripts: WATCH the keys, look at them, and write in
-// MULTI and EXEC, which the server carries out only if nobody has changed any of the keys
-// meanwhile. Two round trips, and one more where nothing is written.
+// transactions implements the operations without scripts. It watches and reads the keys, then
+// writes with MULTI and EXEC, which fails if a key has changed. That takes two round trips.
 //
-// All of it goes over one connection, and nothing of it is sent twice: go-redis gives a
-// transaction up with its connection. Were it to send MULTI and EXEC again on another one,
-// they would be carried out without the WATCH.
+// A transaction uses one connection, and go-redis does not retry it. On another connection, MULTI
+// and EXEC would run without the WATCH.
 //
-// They know the queue of the scripts only so far that they show it and tell its waiters
-// what happens. Nobody is queued, and nobody in the queue is waited for. Who passes it
-// empties it: the tickets in it were drawn before, and are below the fence of whoever has
-// the lock now.
+// Transactions read the scripts' queue and notify its waiters, but neither join nor respect it. An
+// acquire deletes the queue, because its tickets are below the new fence. Otherwise this could
+// happen:
 //
 //	script  join -> waiting with ticket 10
-//	plain   release; another one joins -> held with ticket 11
+//	plain   release; another client joins -> held with ticket 11
 //	plain   release
-//	script  looks -> held with ticket 10: a resource that has seen 11 refuses it
+//	script  poll -> held with ticket 10, which a resource that has seen 11 rejects
 //
-// So it looks, finds that its place is gone, and queues again with a new ticket.
+// Instead, the waiter finds its entry gone and rejoins with a new ticket.
 type transactions struct {
 	client conn
 }
 
-func (transactions) over(client conn) moves { return transactions{client} }
+func (transactions) over(client conn) operations { return transactions{client} }
 
-// transactional are the commands without which there is no transaction at all.
+// transactional lists the commands that every transaction needs.
 var transactional = []string{"multi", "exec", "watch", "unwatch"}
 
-// tries bounds how often a transaction is made anew because somebody else's came first.
-// That one has taken the lock or left it: progress has been made each time, and whoever
-// has not got the lock after ten of them is told that it is taken.
+// tries limits the attempts of a transaction that conflicts. Each conflict means that another
+// client made progress. A join that runs out of attempts reports the lock as busy.
 const tries = 10
 
-// after is how long what belongs to a name lives after its lock; HOUR in prelude.lua.
-const after = time.Hour
+// auxKeyLife is how long a name's auxiliary keys outlive its lock; see HOUR in prelude.lua.
+const auxKeyLife = time.Hour
 
-// maxAhead is AHEAD in acquire.lua: tickets further than this before the clock leave no room.
+// maxAhead is AHEAD in join.lua: a ticket further ahead of the clock gets no room.
 const maxAhead = 100 * time.Millisecond
 
-// The places of the keys in keyspace.keys.
+// Indexes into the result of keyspace.keys.
 const (
 	lockKey = iota
 	queueKey
-	aboutKey
+	waitersKey
 	lastKey
 	sealedKey
-	stoneKey
+	tombstoneKey
 	sharesKey
 	floorKey // joins only, and optional
 )
 
-// optimist is a transaction: look puts the questions into a pipeline, and decide says from
-// the answers what is to be written: nil is nothing.
-type optimist struct {
+// optimisticTx is an optimistic transaction. read queues the reads. decide returns a function that
+// queues the writes, or nil if there are none.
+type optimisticTx struct {
 	watch  []string
-	look   func(pipe redis.Pipeliner)
+	read   func(pipe redis.Pipeliner)
 	decide func() (write func(pipe redis.Pipeliner), err error)
 }
 
-// run carries a transaction out, on the server that has the keys. The error is
-// redis.TxFailedErr if a key was changed.
+// run executes a transaction on the server that has its keys. It returns redis.TxFailedErr if a key
+// changed.
 //
-// The look begins with an empty MULTI and EXEC, to be sure of the right to them. They are
-// sent together with what they enclose: where MULTI alone is refused, the rest would be
-// carried out as it stands, and a DEL would delete whatever is there by then.
-func (t transactions) run(ctx context.Context, o optimist) (err error) {
-	defer func() { moved(ctx, t.client, err) }()
+// The reads start with an empty MULTI and EXEC to check permission for them. The writes are
+// pipelined, so if MULTI were denied they would run unconditionally and could delete another
+// holder's lock.
+func (t transactions) run(ctx context.Context, o optimisticTx) (err error) {
+	defer func() { reloadSlots(ctx, t.client, err) }()
 	server, err := serverOf(ctx, t.client, o.watch[0])
 	if err != nil {
 		return err
@@ -88,33 +84,33 @@ func (t transactions) run(ctx context.Context, o optimist) (err error) {
 		pipe := tx.Pipeline()
 		multi, exec := pipe.Do(ctx, "multi"), pipe.Do(ctx, "exec")
 		watch := pipe.Do(ctx, append([]any{"watch"}, anys(o.watch)...)...)
-		o.look(pipe)
-		// Each has its own error, but if the connection could not be set up only the pipeline
-		// has: then nothing was looked at, and nothing must be read from that.
+		o.read(pipe)
+		// If connection setup failed, only the pipeline has an error and the empty results mean
+		// nothing.
 		if _, failed := pipe.Exec(ctx); failed != nil && multi.Err() == nil && multi.Val() == nil { // mutant: plain-refused-connection
 			return failed
 		}
 		if multi.Err() == nil && exec.Err() != nil && !redis.IsExecAbortError(exec.Err()) {
-			// It is still open, and must not meet the next one who is given this connection.
+			// The transaction is still open, so the connection must not be reused.
 			_ = tx.Process(context.WithoutCancel(ctx), redis.NewCmd(ctx, "quit"))
 		}
 		if err := firstError(multi.Err(), exec.Err(), watch.Err()); err != nil {
 			if watch.Err() == nil {
-				_ = tx.Process(context.WithoutCancel(ctx), redis.NewCmd(ctx, "unwatch")) // as below: the next one's transaction would fail by it
+				_ = tx.Process(context.WithoutCancel(ctx), redis.NewCmd(ctx, "unwatch")) // or the connection's next transaction could fail
 			}
 			return err
 		}
 		write, err := o.decide()
 		if err == nil && write != nil {
-			err = ctx.Err() // whoever asked has gone: better nothing than something that nobody knows of
+			err = ctx.Err() // do not write for a caller that has gone
 		}
 		if err != nil || write == nil {
 			ctx := context.WithoutCancel(ctx)
 			end := tx.Pipeline()
 			none := end.Del(ctx, o.watch[0]+noKey)
-			end.Do(ctx, "unwatch") // go-redis does not know of this WATCH
+			end.Do(ctx, "unwatch") // go-redis does not track this WATCH
 			_, _ = end.Exec(ctx)
-			return firstError(err, stale(none.Err()))
+			return firstError(err, replicaError(none.Err()))
 		}
 		changes := tx.TxPipeline()
 		write(changes)
@@ -131,20 +127,19 @@ func withConnection(ctx context.Context, c conn, f func(conn) error) error {
 	return f(c)
 }
 
-// noKey makes a key that never exists of one that may.
+// noKey is a suffix that no existing key has.
 const noKey = "\x01!"
 
-// stale is the error of a replica to a change of nothing. It may know nothing of who holds a lock
-// now, and answers questions all the same. Any other trouble with the change is none.
-func stale(err error) error {
+// replicaError takes the error of a no-op write and returns it only if the server is a replica, whose
+// reads may be out of date.
+func replicaError(err error) error {
 	if serverCode(err) == "READONLY" {
 		return err
 	}
 	return nil
 }
 
-// cause is why a transaction was not carried out: a command that was refused when it was
-// queued, rather than EXEC's "because of previous errors".
+// cause replaces EXECABORT with the error of the command that was rejected.
 func cause(cmds []redis.Cmder, err error) error {
 	if serverCode(err) != "EXECABORT" {
 		return err
@@ -174,29 +169,28 @@ func anys(texts []string) []any {
 	return all
 }
 
-// stringLook is a key that is looked at, and how long it will live.
-type stringLook struct {
+// stringRead is a pipelined read of a string key and its TTL.
+type stringRead struct {
 	value *redis.StringCmd
 	left  *redis.DurationCmd
 }
 
-func lookAt(ctx context.Context, pipe redis.Cmdable, key string) stringLook {
-	return stringLook{pipe.Get(ctx, key), pipe.PTTL(ctx, key)}
+func readString(ctx context.Context, pipe redis.Cmdable, key string) stringRead {
+	return stringRead{pipe.Get(ctx, key), pipe.PTTL(ctx, key)}
 }
 
-// read returns the value, and how long it lives: negative if it has no end, or is not
-// there at all.
-func (l stringLook) read() (value string, left time.Duration, err error) {
+// read returns the value and its TTL, which is negative if the key is missing or has no expiry.
+func (l stringRead) read() (value string, left time.Duration, err error) {
 	if err := firstError(absent(l.value.Err()), l.left.Err()); err != nil {
 		return "", 0, err
 	}
 	return l.value.Val(), l.left.Val(), nil
 }
 
-// there reports whether the key is. Its value may be empty: another library's.
-func (l stringLook) there() bool { return l.value.Err() == nil }
+// exists reports whether the key exists. Another library's value may be empty.
+func (l stringRead) exists() bool { return l.value.Err() == nil }
 
-// absent is no error.
+// absent returns err, or nil if err means a missing key.
 func absent(err error) error {
 	if errors.Is(err, redis.Nil) {
 		return nil
@@ -204,44 +198,44 @@ func absent(err error) error {
 	return err
 }
 
-// nameLook is a look at all that decides about a name.
-type nameLook struct {
-	lock, last, sealed stringLook
+// nameRead is a pipelined read of a name's state.
+type nameRead struct {
+	lock, last, sealed stringRead
 	stone              *redis.IntCmd
 	clock              *redis.TimeCmd
 }
 
-func lookAtName(ctx context.Context, pipe redis.Cmdable, keys []string) *nameLook {
-	return &nameLook{
-		lock: lookAt(ctx, pipe, keys[lockKey]), last: lookAt(ctx, pipe, keys[lastKey]), sealed: lookAt(ctx, pipe, keys[sealedKey]),
-		stone: pipe.Exists(ctx, keys[stoneKey]), clock: pipe.Time(ctx),
+func readName(ctx context.Context, pipe redis.Cmdable, keys []string) *nameRead {
+	return &nameRead{
+		lock: readString(ctx, pipe, keys[lockKey]), last: readString(ctx, pipe, keys[lastKey]), sealed: readString(ctx, pipe, keys[sealedKey]),
+		stone: pipe.Exists(ctx, keys[tombstoneKey]), clock: pipe.Time(ctx),
 	}
 }
 
-// seen is what a look found.
-type seen struct {
-	reply // value, left, seal and time, as every move answers them
+// nameState is the state of a name as read by a transaction.
+type nameState struct {
+	reply // the lock's value and TTL, the seal and the time
 
 	last     uint64
 	lastLeft time.Duration
 	stone    bool
 }
 
-func (l *nameLook) read() (seen, error) {
-	s := seen{reply: reply{now: l.clock.Val(), state: "gone", taken: l.lock.there()}, stone: l.stone.Val() > 0}
+func (l *nameRead) read() (nameState, error) {
+	s := nameState{reply: reply{now: l.clock.Val(), state: "gone", taken: l.lock.exists()}, stone: l.stone.Val() > 0}
 	var err, err2, err3 error
 	var last string
 	s.value, s.left, err = l.lock.read()
 	last, s.lastLeft, err2 = l.last.read()
 	s.sealText, s.sealLeft, err3 = l.sealed.read()
 	if err := firstError(err, err2, err3, l.stone.Err(), l.clock.Err()); err != nil {
-		return seen{}, err
+		return nameState{}, err
 	}
 	s.last = counter(last)
 	return s, nil
 }
 
-// counter is that of prelude.lua, which says why.
+// counter parses a ticket key like counter in prelude.lua.
 func counter(text string) uint64 {
 	n, err := strconv.ParseUint(text, 10, 64)
 	if err != nil || n >= lease.MaxTicket-lease.RoomLimit-1 {
@@ -250,19 +244,19 @@ func counter(text string) uint64 {
 	return n
 }
 
-// holds reports whether the claim has the lock. IDs have one length, so none is the
-// beginning of another.
-func (s seen) holds(id string) bool {
+// holds reports whether the claim holds the lock. All IDs have the same length, so none is a prefix
+// of another.
+func (s nameState) holds(id string) bool {
 	return len(s.value) > len(id) && s.value[:len(id)] == id && s.value[len(id)] == '.'
 }
 
-// watchedKeys are those of a name that a transaction about one claim reads and writes.
+// watchedKeys returns the keys that a transaction for one claim reads and writes.
 func watchedKeys(keys []string) []string {
-	return []string{keys[lockKey], keys[lastKey], keys[sealedKey], keys[stoneKey]}
+	return []string{keys[lockKey], keys[lastKey], keys[sealedKey], keys[tombstoneKey]}
 }
 
-// again calls f until it is not in anybody's way any more, a limited number of times.
-func again(f func() error) (err error) {
+// retryConflicts retries f after a conflict, a limited number of times.
+func retryConflicts(f func() error) (err error) {
 	for range tries {
 		if err = f(); !errors.Is(err, redis.TxFailedErr) {
 			return err
@@ -271,7 +265,7 @@ func again(f func() error) (err error) {
 	return err
 }
 
-// persist calls f until it is not in anybody's way any more, or ctx ends: each time that it was, another's call was carried out.
+// persist retries f after a conflict until ctx ends.
 func persist(ctx context.Context, f func() error) error {
 	for {
 		if err := f(); !errors.Is(err, redis.TxFailedErr) || ctx.Err() != nil {
@@ -281,32 +275,32 @@ func persist(ctx context.Context, f func() error) error {
 }
 
 // join reports busy if the lock is unavailable. The caller decides whether the claim waits.
-func (t transactions) join(ctx context.Context, keys []string, j joining) (r reply, err error) {
-	err = again(func() error {
+func (t transactions) join(ctx context.Context, keys []string, j joinRequest) (r reply, err error) {
+	err = retryConflicts(func() error {
 		r, err = t.joinOnce(ctx, keys, j)
 		return err
 	})
 	// Every attempt conflicted. The last read can report the lock as busy, but only a write can
 	// prove that the claim holds it.
-	if errors.Is(err, redis.TxFailedErr) && !(seen{reply: r}).holds(j.ID) {
+	if errors.Is(err, redis.TxFailedErr) && !(nameState{reply: r}).holds(j.ID) {
 		err = nil
 	}
 	return r, err
 }
 
 // joinOnce makes one attempt. After a conflict it also returns the state that it read.
-func (t transactions) joinOnce(ctx context.Context, keys []string, j joining) (r reply, err error) {
-	var l *nameLook
-	var s seen
+func (t transactions) joinOnce(ctx context.Context, keys []string, j joinRequest) (r reply, err error) {
+	var l *nameRead
+	var s nameState
 	var wrote *redis.BoolCmd
 	var passed *redis.StringSliceCmd
 	took := false
 	info, floor := redis.NewStringResult("", nil), redis.NewStringResult("", nil)
-	err = t.run(ctx, optimist{
+	err = t.run(ctx, optimisticTx{
 		watch: watchedKeys(keys),
-		look: func(pipe redis.Pipeliner) {
-			l = lookAtName(ctx, pipe, keys)
-			passed = pipe.ZRange(ctx, keys[queueKey], 0, toldMost) // for tell, which may be denied it
+		read: func(pipe redis.Pipeliner) {
+			l = readName(ctx, pipe, keys)
+			passed = pipe.ZRange(ctx, keys[queueKey], 0, maxNotified) // only for notifications, so it may be denied
 			if len(keys) > floorKey {
 				floor = pipe.Get(ctx, keys[floorKey]) // it only increases, so it need not be watched
 			}
@@ -332,38 +326,38 @@ func (t transactions) joinOnce(ctx context.Context, keys []string, j joining) (r
 			took = true
 			return func(pipe redis.Pipeliner) {
 				wrote = pipe.SetNX(ctx, keys[lockKey], r.value, j.TTL)
-				pipe.Set(ctx, keys[lastKey], r.ticket, j.TTL+after)
+				pipe.Set(ctx, keys[lastKey], r.ticket, j.TTL+auxKeyLife)
 				pipe.Del(ctx, keys[queueKey])
 			}, nil
 		},
 	})
 	if err == nil && wrote != nil && !wrote.Val() {
-		err = redis.TxFailedErr // up to Redis 6.0 a key that ends by itself does not count as changed
+		err = redis.TxFailedErr // up to Redis 6.0, WATCH ignores expiry
 	}
 	if errors.Is(err, redis.TxFailedErr) {
 		r = s.reply
 		r.state = "busy"
 	}
 	if err == nil && took {
-		t.tell(ctx, keys, passed.Val(), news{all: true})
+		t.notify(ctx, keys, passed.Val(), news{all: true})
 	}
 	r.info = info.Val()
 	return r, err
 }
 
-// joined is what becomes of a join if nobody comes between.
-func (s seen) joined(j joining) reply {
+// joined returns the result of a join, assuming no conflict.
+func (s nameState) joined(j joinRequest) reply {
 	r := s.reply
 	switch {
 	case s.stone:
-		r.state = "left" // this call was overtaken by its own leave
+		r.state = "left" // the claim's leave arrived first
 		return r
 	case s.holds(j.ID):
 		r.state, r.ticket, r.lease = "held", s.ticket(), max(s.left, j.TTL)
 		return r
 	case s.taken, s.sealText != "":
 		r.state = "busy"
-		if c, several := crowdOf(s.value); several && c.capacity != j.Capacity() {
+		if c, several := parseSharedLock(s.value); several && c.capacity != j.Capacity() {
 			r.state, r.ahead = "other", c.capacity
 		}
 		return r
@@ -378,22 +372,23 @@ func (s seen) joined(j joining) reply {
 	return r
 }
 
-// ticket is that of the claim that has the lock.
-func (s seen) ticket() uint64 {
+// ticket returns the holder's ticket.
+func (s nameState) ticket() uint64 {
 	token, _ := lease.ParseToken(s.value)
 	return token.Ticket
 }
 
-// keep pushes the ends of the lock and of what belongs to it, and never pulls them back.
-// It writes also where that changes nothing, as raise in answer.lua does.
-func (s seen) keep(ctx context.Context, pipe redis.Cmdable, keys []string, lasts time.Duration) *redis.BoolCmd {
+// keep extends the lock and its ticket key. Like extend in shares.lua, it never shortens them and
+// always writes.
+func (s nameState) keep(ctx context.Context, pipe redis.Cmdable, keys []string, lasts time.Duration) *redis.BoolCmd {
 	wrote := pipe.PExpire(ctx, keys[lockKey], lasts)
-	pipe.PExpire(ctx, keys[lastKey], max(s.lastLeft, lasts+after))
+	pipe.PExpire(ctx, keys[lastKey], max(s.lastLeft, lasts+auxKeyLife))
 	return wrote
 }
 
-// leave is leave.lua but for what concerns a queue. Unlike a join it has no answer for a name that others are quicker to change.
-func (t transactions) leave(ctx context.Context, keys []string, l leaving) (r reply, err error) {
+// leave is leave.lua without the queue. Unlike join, it has no valid result after a conflict, so it
+// keeps retrying.
+func (t transactions) leave(ctx context.Context, keys []string, l leaveRequest) (r reply, err error) {
 	err = persist(ctx, func() error {
 		r, err = t.leaveOnce(ctx, keys, l)
 		return err
@@ -401,23 +396,23 @@ func (t transactions) leave(ctx context.Context, keys []string, l leaving) (r re
 	return r, err
 }
 
-func (t transactions) leaveOnce(ctx context.Context, keys []string, l leaving) (r reply, err error) {
-	var look *nameLook
+func (t transactions) leaveOnce(ctx context.Context, keys []string, l leaveRequest) (r reply, err error) {
+	var read *nameRead
 	var queue *redis.StringSliceCmd
 	var opens bool
 	var closes time.Duration
-	err = t.run(ctx, optimist{
+	err = t.run(ctx, optimisticTx{
 		watch: watchedKeys(keys),
-		look: func(pipe redis.Pipeliner) {
-			look = lookAtName(ctx, pipe, keys)
-			queue = pipe.ZRange(ctx, keys[queueKey], 0, toldMost) // for tell, which may be denied it
+		read: func(pipe redis.Pipeliner) {
+			read = readName(ctx, pipe, keys)
+			queue = pipe.ZRange(ctx, keys[queueKey], 0, maxNotified) // only for notifications, so it may be denied
 		},
 		decide: func() (func(redis.Pipeliner), error) {
-			s, err := look.read()
+			s, err := read.read()
 			if err != nil {
 				return nil, err
 			}
-			if _, several := crowdOf(s.value); several && l.broken() {
+			if _, several := parseSharedLock(s.value); several && l.broken() {
 				return nil, errShares
 			}
 			r = s.reply
@@ -434,7 +429,7 @@ func (t transactions) leaveOnce(ctx context.Context, keys []string, l leaving) (
 				r.taken, r.value, r.left = false, "", 0
 			}
 			if held {
-				r.sealText = "" // of another time: it was held
+				r.sealText = "" // any seal predates this holder
 			}
 			if !opens && l.only != "" {
 				return nil, nil
@@ -450,45 +445,43 @@ func (t transactions) leaveOnce(ctx context.Context, keys []string, l leaving) (
 					pipe.Set(ctx, keys[sealedKey], l.sealText(), closes)
 				}
 				if l.remember == "always" || l.remember == "absent" && !held {
-					pipe.Set(ctx, keys[stoneKey], "1", lease.Tombstone)
+					pipe.Set(ctx, keys[tombstoneKey], "1", lease.Tombstone)
 				}
 			}, nil
 		},
 	})
 	if err == nil && l.broken() && r.state == "held" {
-		// A favour too: those who hold by scripts hear it.
+		// Notify a holder that uses scripts. This is best effort.
 		_ = t.client.Publish(ctx, l.news, brokenMessage(l.id, keys[lockKey], l.sealText())).Err()
 	}
 	if err == nil && opens {
-		t.tell(ctx, keys, queue.Val(), news{all: closes > 0, sealed: closes, text: l.sealText()})
+		t.notify(ctx, keys, queue.Val(), news{all: closes > 0, sealed: closes, text: l.sealText()})
 	}
 	return r, err
 }
 
-// closes is for how long the seal of a claim that holds closes the name, if its lease
-// lasts that long.
-func (l leaving) closes(left time.Duration) time.Duration {
+// closes returns the seal's duration, given the holder's remaining lease.
+func (l leaveRequest) closes(left time.Duration) time.Duration {
 	switch {
 	case l.seal.Victim != l.id, !l.seal.Closed():
 		return l.seal.For
 	case left < 0:
-		return after // somebody took the lock's end away: no end to wait for
+		return auxKeyLife // the lock has no expiry
 	}
 	return left
 }
 
-// toldMost is how many of the first waiters are looked at (as ZRANGE counts, so one more),
-// and toldProcesses how many processes are told that the name is open: the first may be
-// dead, and each that looks makes the server give the lock to whoever is the first.
+// maxNotified is the ZRANGE index of the last waiter considered for notification. notifiedProcesses is how
+// many processes are notified of a release, since the first may be dead. A poll by any of them
+// grants the lock to the first live waiter.
 const (
-	toldMost      = 63
-	toldProcesses = 3
+	maxNotified       = 63
+	notifiedProcesses = 3
 )
 
-// news is what those are told who wait in the queue of the scripts: to look, or that the
-// name was sealed.
+// news is a message to waiters in the scripts' queue: a request to poll, or a new seal.
 type news struct {
-	all    bool // not only the first few processes
+	all    bool // notify every process, not just the first few
 	sealed time.Duration
 	text   string
 }
@@ -500,36 +493,35 @@ func (n news) message(id, lock string) string {
 	return "p\n" + id + "\n0\n" + lock
 }
 
-// brokenMessage is what tell_victim in leave.lua says.
+// brokenMessage returns the break notification in the format of leave.lua.
 func brokenMessage(id, lock, seal string) string { return "b\n" + id + "\n" + lock + "\n" + seal }
 
-// tell is a favour: without the right to it they notice when they look, which the next in line
-// does every few seconds.
-func (t transactions) tell(ctx context.Context, keys []string, ids []string, n news) {
+// notify notifies waiters. It is best effort, because the first waiter also polls every few seconds.
+func (t transactions) notify(ctx context.Context, keys []string, ids []string, n news) {
 	if len(ids) == 0 {
 		return
 	}
 	pipe := t.client.Pipeline()
-	pipe.HDel(ctx, keys[aboutKey], "!grant") // as leave.lua does: the process to which it was handed lives
-	about := pipe.HMGet(ctx, keys[aboutKey], ids...)
+	pipe.HDel(ctx, keys[waitersKey], "!grant") // as in leave.lua: the grantee is alive
+	about := pipe.HMGet(ctx, keys[waitersKey], ids...)
 	_, _ = pipe.Exec(ctx)
 
 	pipe = t.client.Pipeline()
-	told := make(map[string]bool)
+	notified := make(map[string]bool)
 	for i, entry := range about.Val() {
 		entry, _ := entry.(string)
-		parts, ok := cutAll(entry, 9) // as function pack in line.lua writes it
-		if !ok || parts[0] != "c" || told[parts[7]] || !n.all && len(told) == toldProcesses {
+		parts, ok := cutAll(entry, 9) // see entry in line.lua
+		if !ok || parts[0] != "c" || notified[parts[7]] || !n.all && len(notified) == notifiedProcesses {
 			continue
 		}
-		told[parts[7]] = true
+		notified[parts[7]] = true
 		publish := pipe.Publish
 		if sharded(parts[7]) {
 			publish = pipe.SPublish
 		}
 		publish(ctx, parts[7], n.message(ids[i], keys[lockKey]))
 	}
-	if len(told) > 0 {
+	if len(notified) > 0 {
 		_, _ = pipe.Exec(ctx)
 	}
 }
@@ -539,14 +531,14 @@ func (t transactions) inspect(ctx context.Context, keys []string) (lease.Queue, 
 	if err != nil {
 		return lease.Queue{}, err
 	}
-	return q, stale(t.client.Del(ctx, keys[lockKey]+noKey).Err())
+	return q, replicaError(t.client.Del(ctx, keys[lockKey]+noKey).Err())
 }
 
 // readQueue reads a name's state with single-key commands.
 func readQueue(ctx context.Context, pipe redis.Pipeliner, keys []string) (lease.Queue, error) {
-	l := lookAtName(ctx, pipe, keys)
+	l := readName(ctx, pipe, keys)
 	waiting := pipe.ZRangeWithScores(ctx, keys[queueKey], 0, -1)
-	about, shares := pipe.HGetAll(ctx, keys[aboutKey]), pipe.HGetAll(ctx, keys[sharesKey])
+	about, shares := pipe.HGetAll(ctx, keys[waitersKey]), pipe.HGetAll(ctx, keys[sharesKey])
 	if cmds, err := pipe.Exec(ctx); absent(err) != nil {
 		return lease.Queue{}, cause(cmds, err)
 	}
@@ -557,14 +549,14 @@ func readQueue(ctx context.Context, pipe redis.Pipeliner, keys []string) (lease.
 	return queue(s.reply, s.last, waiting.Val(), about.Val(), shares.Val())
 }
 
-// record is record.lua. The list is written by its own process only, so nobody comes
-// between.
+// record is the equivalent of record.lua. Only one process writes the set, so there are no
+// conflicts.
 func (t transactions) record(ctx context.Context, index, record string, e entries) (bool, error) {
 	var there *redis.IntCmd
 	var clock *redis.TimeCmd
-	err := t.run(ctx, optimist{
+	err := t.run(ctx, optimisticTx{
 		watch: []string{record},
-		look:  func(pipe redis.Pipeliner) { there, clock = pipe.Exists(ctx, record), pipe.Time(ctx) },
+		read:  func(pipe redis.Pipeliner) { there, clock = pipe.Exists(ctx, record), pipe.Time(ctx) },
 		decide: func() (func(redis.Pipeliner), error) {
 			now := clock.Val()
 			return func(pipe redis.Pipeliner) {
@@ -584,14 +576,14 @@ func (t transactions) record(ctx context.Context, index, record string, e entrie
 	return err == nil && there.Val() > 0, err
 }
 
-// noteSeal is seals.lua.
+// noteSeal is the equivalent of seals.lua.
 func (t transactions) noteSeal(ctx context.Context, key, name string, life time.Duration) error {
 	var left *redis.DurationCmd
 	var clock *redis.TimeCmd
-	return again(func() error {
-		return t.run(ctx, optimist{
+	return retryConflicts(func() error {
+		return t.run(ctx, optimisticTx{
 			watch: []string{key},
-			look:  func(pipe redis.Pipeliner) { left, clock = pipe.PTTL(ctx, key), pipe.Time(ctx) },
+			read:  func(pipe redis.Pipeliner) { left, clock = pipe.PTTL(ctx, key), pipe.Time(ctx) },
 			decide: func() (func(redis.Pipeliner), error) {
 				now := clock.Val()
 				return func(pipe redis.Pipeliner) {

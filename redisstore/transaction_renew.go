@@ -8,11 +8,11 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// transactionBatch is how many renewals go in one transaction. It fails as a whole when
-// one lock of it is changed meanwhile, so fewer than in a pipeline of scripts.
+// transactionBatch is the number of renewals per transaction. It is below renewBatch because a
+// change to one lock fails the whole transaction.
 const transactionBatch = 100
 
-// renew pushes the ends of leases, and never brings back one that is gone.
+// renew extends leases. It never recreates a lost lock.
 func (t transactions) renew(ctx context.Context, all []renewal) ([]reply, []error) {
 	replies, errs := make([]reply, len(all)), make([]error, len(all))
 	for from := 0; from < len(all); from += transactionBatch {
@@ -22,12 +22,12 @@ func (t transactions) renew(ctx context.Context, all []renewal) ([]reply, []erro
 	return replies, errs
 }
 
-// renewSome halves the batch where the server refuses it, or somebody has changed one of
-// its locks, until whatever it was concerns one lock only: its trouble is not the others'.
+// renewSome splits the batch after a conflict or server error until the failure affects only one
+// lock.
 func (t transactions) renewSome(ctx context.Context, some []renewal, replies []reply, errs []error) {
 	err := t.renewOnce(ctx, some, replies, errs)
 	if len(some) == 1 && errors.Is(err, redis.TxFailedErr) {
-		err = again(func() error { return t.renewOnce(ctx, some, replies, errs) })
+		err = retryConflicts(func() error { return t.renewOnce(ctx, some, replies, errs) })
 	}
 	switch half := len(some) / 2; {
 	case err == nil:
@@ -41,15 +41,15 @@ func (t transactions) renewSome(ctx context.Context, some []renewal, replies []r
 	}
 }
 
-// renewLook is what is looked at for one renewal.
-type renewLook struct {
-	lock     stringLook
+// renewRead holds the reads for one renewal.
+type renewRead struct {
+	lock     stringRead
 	last     *redis.StringCmd // only if the fence may have to be raised
 	lastLeft *redis.DurationCmd
 }
 
-// ends are until when keys are to live, and the highest ticket of each name. One batch may
-// have several renewals of one lock: none of them shortens what another has bought.
+// ends collects each key's new TTL and each name's highest ticket. A batch may renew one lock
+// several times, and the longest TTL wins.
 type ends struct {
 	lasts map[string]time.Duration
 	last  map[string]uint64
@@ -61,26 +61,26 @@ func (e ends) push(key string, lasts time.Duration) time.Duration {
 }
 
 func (t transactions) renewOnce(ctx context.Context, some []renewal, replies []reply, errs []error) error {
-	looks := make([]renewLook, len(some))
+	reads := make([]renewRead, len(some))
 	var wrote []*redis.BoolCmd
 	var watch []string
 	for _, r := range some {
 		watch = append(watch, r.keys[lockKey], r.keys[lastKey])
 	}
-	err := t.run(ctx, optimist{
+	err := t.run(ctx, optimisticTx{
 		watch: watch,
-		look: func(pipe redis.Pipeliner) {
+		read: func(pipe redis.Pipeliner) {
 			for i, r := range some {
-				looks[i] = renewLook{lock: lookAt(ctx, pipe, r.keys[lockKey]), lastLeft: pipe.PTTL(ctx, r.keys[lastKey])}
+				reads[i] = renewRead{lock: readString(ctx, pipe, r.keys[lockKey]), lastLeft: pipe.PTTL(ctx, r.keys[lastKey])}
 				if r.fence > 0 {
-					looks[i].last = pipe.Get(ctx, r.keys[lastKey])
+					reads[i].last = pipe.Get(ctx, r.keys[lastKey])
 				}
 			}
 		},
 		decide: func() (func(redis.Pipeliner), error) {
 			e := ends{make(map[string]time.Duration), make(map[string]uint64)}
 			for i, r := range some {
-				replies[i], errs[i] = looks[i].renewed(r, e)
+				replies[i], errs[i] = reads[i].renewed(r, e)
 			}
 			if len(e.lasts) == 0 {
 				return nil, nil
@@ -99,14 +99,14 @@ func (t transactions) renewOnce(ctx context.Context, some []renewal, replies []r
 	return t.explainGone(ctx, some, replies)
 }
 
-func (l renewLook) renewed(r renewal, e ends) (reply, error) {
+func (l renewRead) renewed(r renewal, e ends) (reply, error) {
 	value, left, err := l.lock.read()
 	if err := firstError(err, l.lastLeft.Err()); err != nil {
 		return reply{}, err
 	}
-	// The whole token: a hold that was lost must not live on the next ticket of its ID.
+	// Compare the whole token: the same ID may have acquired the lock again with another ticket.
 	if value != r.token.String() {
-		return reply{state: "gone", taken: l.lock.there(), value: value, left: left}, nil
+		return reply{state: "gone", taken: l.lock.exists(), value: value, left: left}, nil
 	}
 	if l.last != nil {
 		last := uint64(0)
@@ -120,7 +120,7 @@ func (l renewLook) renewed(r renewal, e ends) (reply, error) {
 		}
 	}
 	lasts := e.push(r.keys[lockKey], max(left, r.ttl))
-	e.push(r.keys[lastKey], max(l.lastLeft.Val(), lasts+after))
+	e.push(r.keys[lastKey], max(l.lastLeft.Val(), lasts+auxKeyLife))
 	return reply{state: "held", ticket: r.token.Ticket, lease: max(left, r.ttl)}, nil
 }
 
@@ -141,14 +141,14 @@ func (e ends) write(ctx context.Context, pipe redis.Cmdable, some []renewal, rep
 	return locks
 }
 
-// explainGone looks for seals on the names of those that are gone: whoever was broken
-// learns by whom. They are looked at behind the transaction, for they are few.
+// explainGone reads the seals of lost locks, so that their holders learn who broke them. Losses are
+// rare, so it runs after the transaction.
 func (t transactions) explainGone(ctx context.Context, some []renewal, replies []reply) error {
-	seals := make(map[int]stringLook)
+	seals := make(map[int]stringRead)
 	pipe := t.client.Pipeline()
 	for i, r := range some {
 		if replies[i].state == "gone" {
-			seals[i] = lookAt(ctx, pipe, r.keys[sealedKey])
+			seals[i] = readString(ctx, pipe, r.keys[sealedKey])
 		}
 	}
 	if len(seals) == 0 {
@@ -156,7 +156,7 @@ func (t transactions) explainGone(ctx context.Context, some []renewal, replies [
 	}
 	_, _ = pipe.Exec(ctx)
 	for i, l := range seals {
-		// A seal that cannot be read explains nothing; that the lock is gone is sure.
+		// The lock is lost even if the seal cannot be read.
 		replies[i].sealText, replies[i].sealLeft, _ = l.read()
 	}
 	return nil

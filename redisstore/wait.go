@@ -11,7 +11,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Wait implements [driver.Store]. The caller sleeps until a message wakes it, or it is time to ask where the claim stands.
+// Wait implements [driver.Store]. It blocks until a notification arrives or a poll finds a change.
 func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	s.mu.Lock()
 	k := s.book.Claim(name, id)
@@ -32,7 +32,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	})
 }
 
-// check returns where the claim stands, and when it asks again.
+// check returns the claim's state and the time of its next poll.
 func (s *Store) check(k *lines.Claim) (st lease.Standing, due lease.Instant, c lease.Claim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

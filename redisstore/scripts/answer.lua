@@ -1,12 +1,12 @@
--- What a move finds out, how long the keys live for it, and what it answers.
+-- State, key expiry and the response format that the operations share.
 local value = false -- the lock's value
-local crowd = nil   -- what it says where several hold the name: see shares.lua
-local seal = false  -- the seal
+local crowd = nil   -- the parsed value of a read lock or semaphore; see shares.lua
+local seal = false  -- the seal's value
 
 local MINUTE = 60000
 
--- keep sees to it that what belongs to the name lives for ms or hardly less, and no key without an end: one that was made just now goes
--- again, where this user may not give it an end. Missing keys are left missing. With waiters the counter is left out.
+-- keep extends the name's existing auxiliary keys to about ms. If PEXPIRE is denied, it deletes a
+-- new key instead of leaving it without an expiry. If waiters is set, it skips the ticket key.
 local function keep(ms, waiters)
   for i = 2, waiters and 3 or 4 do
     local left = redis.call('PTTL', KEYS[i])
@@ -15,18 +15,17 @@ local function keep(ms, waiters)
       local set = redis.pcall('PEXPIRE', KEYS[i], ms)
       if type(set) == 'table' then
         if left == -1 then redis.pcall('DEL', KEYS[i]) end
-        redis.call('PEXPIRE', KEYS[i], ms) -- says why
+        redis.call('PEXPIRE', KEYS[i], ms) -- raises the error
       end
     end
   end
 end
 
--- answer is what every move answers. f.lease is how long the claim's own lease lasts; f.left what is left of the lock, if that is known; a
--- field that does not apply is left out. A replica
--- may know nothing of who holds the lock now, and answers all the same: what it refuses is a change of nothing.
+-- answer builds the response. The fields of f are optional: f.lease is the claim's lease, and
+-- f.left the lock's TTL, if known. A no-op write detects a replica, whose data may be stale.
 --
--- If there is no holder, that field is false, for another program's value may be empty. Of several holders, what is left is what the first
--- of them has to end.
+-- Without a holder the value is false, because another program's value may be empty. With several
+-- holders, left is the time until the first expires.
 local function answer(state, f)
   local stale = state ~= 'held' and state ~= 'waiting' and about and redis.pcall('HDEL', about, '!') -- mutant: replica-not-believed
   if type(stale) == 'table' and string.find(stale.err, 'READONLY', 1, true) then return stale end

@@ -1,4 +1,4 @@
--- inspect shows everything about the name. It changes nothing.
+-- Returns the name's whole state without changing it.
 read(redis.call('GET', lock))
 seal = redis.call('GET', sealed)
 local head = answer('gone')

@@ -1,20 +1,20 @@
--- join asks for the name. It is one call for a first ask, the same ask again after a lost reply, a look at where the claim stands, and the
--- confirmation of a grant.
+-- Acquires the name or queues for it. The same call serves as a retry, a poll and the confirmation
+-- of a grant.
 local id = string.match(head, '^[^.]*')
 local wait = ARGV[5] == '1'       -- may be queued
-local seal_fail = ARGV[6] == '1'  -- is not queued behind a seal
-local most = tonumber(ARGV[7])    -- waiters; 0: any number
+local seal_fail = ARGV[6] == '1'  -- fail instead of waiting for a seal
+local most = tonumber(ARGV[7])    -- the limit on waiters, or 0
 local proposed, room = tonumber(ARGV[8]), tonumber(ARGV[9])
 local channel, marker = ARGV[10], ARGV[11]
-local hint = ARGV[12] == '1'      -- who does not wait wants to be told when the name is free
-local age = tonumber(ARGV[15])    -- microseconds for which the claim's party has waited already
-local claim = { slots = tonumber(ARGV[13]), need = tonumber(ARGV[14]) } -- the capacity that the name has for it, and what it wants; 0: all
+local hint = ARGV[12] == '1'      -- without queuing, request a notification when the name is free
+local age = tonumber(ARGV[15])    -- microseconds that the caller has already waited
+local claim = { slots = tonumber(ARGV[13]), need = tonumber(ARGV[14]) } -- capacity and weight; a weight of 0 is exclusive
 
-local WHOLE = 1073741824          -- the capacity of a name that is no semaphore
-local AHEAD = 100000              -- microseconds; tickets further than this before the clock leave no room
+local WHOLE = 1073741824          -- the capacity of a name that is not a semaphore
+local AHEAD = 100000              -- microseconds; a ticket further ahead of the clock gets no room
 
--- The ticket is a hybrid clock: it grows by one and the room, and follows the server's time where that is ahead. If the counter is lost the
--- time alone puts the next ticket above all earlier ones.
+-- Tickets form a hybrid clock: each exceeds the last by 1 + room and is at least the server's time.
+-- If the counter is lost, the time keeps them increasing.
 local function draw(highest)
   if highest - now > AHEAD then room = 0 end -- mutant: ticket-not-ahead
   local least = proposed
@@ -22,8 +22,8 @@ local function draw(highest)
   return math.max(highest + 1 + room, least) -- mutant: ticket-above-last
 end
 
--- refused returns the error of a user who could not release or not renew what it takes, before anything is written. Up to Redis 6.2 that
--- cannot be asked.
+-- refused returns an error if the user could not release or renew the lock. The check requires
+-- Redis 7.
 local function refused()
   if not redis.acl_check_cmd then return nil end
   local command = not redis.acl_check_cmd('DEL', lock) and 'del' or not redis.acl_check_cmd('PEXPIRE', lock, '0') and 'pexpire'
@@ -31,8 +31,8 @@ local function refused()
 end
 
 ttl = tonumber(ttl)
-local lock_left = redis.call('PTTL', lock) -- a release takes it and GET too: they must not be denied then
-read(redis.call('GET', lock)) -- not in the MGET: that takes another format's key for a free one -- mutant: other-format
+local lock_left = redis.call('PTTL', lock) -- also checks permission: a release needs PTTL and GET
+read(redis.call('GET', lock)) -- MGET would report a key of another type as missing -- mutant: other-format
 settle(id) -- mutant: lost-grant-look
 local strings = redis.call('MGET', last, sealed, stone, unpack(KEYS, 8))
 local highest, floor = counter(strings[1]), counter(strings[4])
@@ -48,23 +48,23 @@ local function save_ticket(ticket)
   return life
 end
 
-if strings[3] then return answer('left') end -- this call was overtaken by its own leave -- mutant: join-after-leave
+if strings[3] then return answer('left') end -- the claim's leave arrived first -- mutant: join-after-leave
 
 local token, share = holds(id)
 if token then -- mutant: join-knows-claim
   local left = extend(id, share, ttl)
-  if not share then redis.call('HDEL', about, '!grant') end -- the process lives
+  if not share then redis.call('HDEL', about, '!grant') end -- the grantee is alive
   keep(left + HOUR)
   return answer('held', { ticket = ticket_of(token), lease = left })
 end
 
--- take is for a claim whose turn it is.
+-- take makes the claim a holder.
 local function take(ticket, spare, prev)
   local failed = refused() or grant(id, head .. ticket .. tail, claim, ttl, '')
   if failed then return failed end
   if prev then save_ticket(ticket) end
   if spare ~= '0' then redis.pcall('HSET', about, '!since', ticket .. ' ' .. digits(now_ms) .. ' ' .. spare) end -- for Inspect
-  if crowd then promote() end -- those behind it may fit too
+  if crowd then promote() end -- later waiters may fit too
   keep(ttl + HOUR)
   return answer('held', { ticket = ticket, room = spare, prev = prev, lease = ttl })
 end
@@ -79,20 +79,21 @@ if waiting == 0 and not seal and fits(claim) then -- mutant: join-keeps-order
   return take(digits(draw(highest)), digits(room), digits(highest))
 end
 
--- The marker is a channel that only this very subscription of the process listens to. If this server knows it, the process will hear this
--- server, and it knows that both are one and the same. Where this user may not publish, those who release as the same user cannot tell the
--- process either.
+-- Only the process's current subscription listens to the marker. If this server sees it, the
+-- process receives this server's messages. If this user may not publish, releases by the same user
+-- cannot notify it either.
 local here = marker ~= '' and subscribers(marker) or 0
 local function told()
   if here == 0 then return false end
   if redis.acl_check_cmd and not sharded(channel) then return redis.acl_check_cmd('PUBLISH', channel, '') end
-  return type(publish(channel .. '.', '')) ~= 'table' -- to which no process listens
+  return type(publish(channel .. '.', '')) ~= 'table' -- a channel without subscribers
 end
 
--- place moves a claim from the end of the line to the first free numbers from the time on at which its waiting began, and returns its ticket.
+-- place moves a claim from the end of the queue to the first free tickets after the time at which
+-- it began to wait, and returns its ticket.
 --
--- Numbers are free only above the ticket of the present holder: the claim's ticket will be its fence. Of several holders, or another
--- library's value, none says how high fences are.
+-- The ticket becomes the fence, so it must exceed the current holder's. With several holders or
+-- another library's value, that bound is unknown and the claim does not move.
 local function place(ticket)
   local known = value and not crowd and string.sub(value, #id + 1, #id + 1) == '.' -- mutant: age-known-holder
   local taken = known and tonumber(ticket_of(value)) or 0
@@ -123,13 +124,13 @@ local prev
 local had = ticket and redis.call('HGET', about, id)
 local e = entry(had)
 if not ticket then
-  -- A mutex is no semaphore, and one of three permits is none of five.
+  -- All claims of a name must agree on its capacity.
   local first = not value and entry(redis.call('HGET', about, redis.call('ZRANGE', queue, 0, 0)[1] or ''))
   local capacity = crowd and crowd.capacity or value and WHOLE or first and first.slots or claim.slots
   if capacity ~= claim.slots then return answer('other', { ahead = capacity }) end
   if not wait or seal_fail and seal then
-    if hint and value and not redis.call('HGET', about, '!hint ' .. channel) and told() then -- it is no place: it is told once, to one process
-      redis.pcall('HSET', about, '!hint ' .. channel, digits(now_ms)) -- under full memory there is none
+    if hint and value and not redis.call('HGET', about, '!hint ' .. channel) and told() then -- a hint notifies one process, once
+      redis.pcall('HSET', about, '!hint ' .. channel, digits(now_ms)) -- fails when out of memory
       keep(ttl + HOUR) -- mutant: hint-expiry
     end
     return answer('busy', { ahead = waiting + holders() })
@@ -139,11 +140,11 @@ if not ticket then
   if denied then return denied end
   ticket, prev = draw(highest), digits(highest)
   local life = save_ticket(digits(ticket))
-  if not redis.acl_check_cmd then redis.call('PEXPIRE', last, life) end -- where nothing can be given an end, nothing else is written
+  if not redis.acl_check_cmd then redis.call('PEXPIRE', last, life) end -- if this is denied, fail before creating the queue
   redis.call('ZADD', queue, digits(ticket), id)
   if age > 0 and proposed == 0 then ticket = place(ticket) end
 else
-  room = e and tonumber(e.room) or 0 -- what it had may be less than it asks for
+  room = e and tonumber(e.room) or 0 -- may be less than requested
 end
 ticket = digits(tonumber(ticket))
 
@@ -154,11 +155,11 @@ local text = table.concat({
 if had ~= text then -- mutant: look-needs-no-memory
   redis.call('HSET', about, id, text)
 else
-  redis.call('HDEL', about, '!') -- a look needs no memory, but a replica refuses it
+  redis.call('HDEL', about, '!') -- allowed when out of memory, but fails on a replica
 end
 keep(ttl + HOUR, true)
-if not hears then -- it asks all the time, and its place lasts as long as it does so
-  redis.call('HDEL', about, '!poll ' .. channel) -- allowed under full memory, and lets the next line be
+if not hears then -- the claim stays queued as long as its process polls
+  redis.call('HDEL', about, '!poll ' .. channel) -- allowed when out of memory, and permits further writes
   redis.call('HSET', about, '!poll ' .. channel, digits(now_ms + POLLS))
 end
 local rank = prev and age == 0 and waiting or redis.call('ZRANK', queue, id)

@@ -1,23 +1,23 @@
--- leave takes a claim out: it releases, withdraws, breaks, or gives a grant back whose claim has gone. Then the lock goes to the next one in
--- line, in this same step.
+-- Removes a claim: a release, withdrawal, break or unwanted grant. Then hands the lock off to the
+-- next waiter.
 local seal_text, victim = ARGV[6], ARGV[7]
-local foreign = ARGV[8] == '1'    -- leave gaps for clients that know no queue
-local news = ARGV[9]              -- the channel on which holders learn that they were broken
+local foreign = ARGV[8] == '1'    -- leave gaps for clients that poll
+local news = ARGV[9]              -- the channel for break notifications
 
-local TURNS = 16      -- hand-overs in a row before foreign clients get a gap,
-local TURNS_MS = 1000 -- or that much time
+local TURNS = 16      -- a gap follows this many consecutive handoffs,
+local TURNS_MS = 1000 -- or this much time
 
 read(redis.call('GET', lock))
 local token, share = holds(id) -- mutant: release-compares
 if token and only ~= '' and ticket_of(token) ~= only then token = nil end -- mutant: give-back-compares
-local before -- the answer is how it was
+local before -- the response describes the state before the call
 local follows = false
 if token then
   local lease = share and share.ends - now_ms or (seal_ms > 0 or broken) and redis.call('PTTL', lock) or 0
   before = answer('held', { ticket = ticket_of(token), lease = lease })
   free(id, share)
   if victim == id and seal_ms > 0 then -- mutant: break-seals
-    seal_ms = lease < 0 and HOUR or lease -- another program took the lock's end away: no end to wait for
+    seal_ms = lease < 0 and HOUR or lease -- another program may have removed the expiry
   end
 end
 settle(id)
@@ -29,25 +29,25 @@ if not token then
   if place then
     remove(id)
   elseif only == '' and seal and not broken and string.sub(seal, 1, #id) == id then -- mutant: broken-holder-answers
-    redis.call('DEL', sealed) -- the broken holder has answered: no new holder can overlap with it any more
+    redis.call('DEL', sealed) -- the broken holder has stopped, so it cannot overlap with a new one
     seal = false
   elseif only == '' and seal and victim == id and seal_ms > 0 and string.sub(seal, 1, #id) == id and string.find(seal_text, '&v=', 1, true) then
-    seal_ms = math.min(seal_ms, redis.call('PTTL', sealed)) -- the holder has stopped, and the operator goes on for a while
+    seal_ms = math.min(seal_ms, redis.call('PTTL', sealed)) -- the holder has stopped, but the operator keeps the name
     seal, follows = false, true
   end
   if not follows then seal_ms = 0 end
 end
 if remember == 'always' or remember == 'absent' and before[1] == 'gone' then
-  redis.call('DEL', stone) -- allowed under full memory, and lets the next line be
+  redis.call('DEL', stone) -- allowed when out of memory, and permits further writes
   redis.call('SET', stone, '1', 'PX', stone_ms) -- mutant: model-twin
 end
-if broken and before[1] ~= 'gone' then -- other processes hold and wait; which of them this claim is one's, stands nowhere
+if broken and before[1] ~= 'gone' then -- broadcast, because a holder's channel is not stored
   redis.pcall('PUBLISH', news, 'b\n' .. id .. '\n' .. lock .. '\n' .. seal_text) -- mutant: break-tells
 end
 if seal_ms > 0 then
   if seal then
-    -- Another of several holders has left one before: the one that lasts longer counts. No victim's answer ends it, for the other one may
-    -- still be at work, but a key of both.
+    -- Another of several holders already has a seal. Keep the longer one. Combine the victims' IDs,
+    -- so that neither can lift the seal while the other may still be running.
     local left = redis.call('PTTL', sealed)
     seal_text = string.sub(seal, 1, 11) .. string.sub(seal_text, 12, 22) .. string.sub(left > seal_ms and seal or seal_text, 23) -- mutant: both-broken-readers-answer
     seal_ms = math.max(left, seal_ms)
@@ -57,8 +57,8 @@ if seal_ms > 0 then
   tell('s\n' .. digits(seal_ms) .. '\n' .. lock .. '\n' .. seal)
 end
 
--- With foreign clients about, a lock that goes from hand to hand is never free for them. Every so often it is: for as long as the gap lasts
--- no claim is promoted, and then all who wait look after it. gap reports whether it begins now.
+-- gap reports whether a gap for other libraries' clients starts now. Handoffs never leave the lock
+-- free, so during a gap no waiter is promoted. All waiters poll afterwards.
 local function gap()
   local turns, since = string.match(redis.call('HGET', about, '!turns') or '', '^(%d+) (%d+)$')
   turns, since = tonumber(turns or '0') + 1, tonumber(since or digits(now_ms))
@@ -70,7 +70,7 @@ local function gap()
   else
     redis.call('HSET', about, '!turns', turns .. ' ' .. digits(since))
   end
-  keep(HOUR) -- it may be all that is known of the name
+  keep(HOUR) -- the hash may be new
   return due
 end
 
@@ -78,12 +78,12 @@ local closed = not token and ahead('!gap', GAP) or token and foreign and not cro
 if (not value or crowd) and not closed then promote() end -- mutant: release-hands-over
 if value then return before end
 if redis.call('ZCARD', queue) > 0 then
-  if token then redis.call('HDEL', about, '!grant') end -- the process has answered
+  if token then redis.call('HDEL', about, '!grant') end -- the grantee is alive
   return before
 end
 
--- No claim waits, or is known to wait and has no place any more. What is kept of a free name are the hints that were asked for: the process
--- that asked first and hears this server is told, if the name is not closed.
+-- The queue is empty. Notify waiters whose entries were lost from it. Only hint requests remain:
+-- unless the name is sealed, notify the earliest requester that is still subscribed.
 local all, hints = redis.call('HGETALL', about), {}
 tell('l\n' .. lock, all) -- mutant: release-wakes-placeless
 for i = 1, #all, 2 do

@@ -1,12 +1,12 @@
--- Who waits, and how the name goes to the next one. This text stands behind shares.lua, in the scripts of the moves that can hand it over.
+-- The queue and handoffs. This file follows shares.lua in the join and leave scripts.
 
-local GRANT = 5000   -- a lock that is given without being asked for is a short lease
-local SKIPS = 1000   -- waiters passed in one call, which takes some milliseconds; behind more that are dead, the next look goes on
-local POLLS = 3000   -- a process that cannot be told anything, and has not asked for that long, is dead
-local GAP = 100      -- how long a free name is left to clients that know no queue
+local GRANT = 5000   -- the lease of a grant that the waiter has not confirmed
+local SKIPS = 1000   -- waiters examined per call; the next poll continues
+local POLLS = 3000   -- a polling process counts as dead after this long without a poll
+local GAP = 100      -- how long the lock stays free for other libraries' clients
 
--- entry is what a hand-over must know about a waiter. need is its share of the slots; 0: it wants the name for itself. The letter in front
--- is c where the process could be told something when the claim last asked, p where it polls.
+-- entry parses a waiter's entry. need is its number of slots, or 0 if it is exclusive. The first
+-- letter is c if the process could be notified at its last join, and p if it polls.
 local function entry(text)
   local letter, ttl, room, joined, slots, need, head, channel, tail =
     string.match(text or '', '^(%a)\n(%d+)\n(%d+)\n(%d+)\n(%d+)\n(%d+)\n([^\n]*)\n([^\n]*)\n(.*)$')
@@ -20,7 +20,7 @@ local function remove(id)
   redis.call('HDEL', about, id)
 end
 
--- A cluster's channels belong to slots, and have commands of their own.
+-- A cluster's sharded channels have their own commands.
 local function sharded(channel) return string.find(channel, '\4s', 1, true) end
 
 local function publish(channel, message)
@@ -28,14 +28,14 @@ local function publish(channel, message)
   return redis.pcall('PUBLISH', channel, message)
 end
 
--- subscribers counts those who listen to the channel itself. PUBLISH's own answer counts pattern subscribers too: one monitor with
--- PSUBSCRIBE * makes every dead process look alive. nil: no right to ask.
+-- subscribers counts the channel's direct subscribers, or returns nil if that is denied. PUBLISH
+-- also counts patterns, so a monitor with PSUBSCRIBE * would make dead processes look alive.
 local function subscribers(channel)
   local n = sharded(channel) and redis.pcall('PUBSUB', 'SHARDNUMSUB', channel) or redis.pcall('PUBSUB', 'NUMSUB', channel)
   return not n.err and tonumber(n[2]) or nil
 end
 
--- tell sends a message to every process that waits here. all is what HGETALL says of them, if that is known.
+-- tell sends a message to every waiting process. all is the waiter hash, if already read.
 local function tell(message, all)
   all = all or redis.call('HGETALL', about)
   local told = {}
@@ -48,11 +48,12 @@ local function tell(message, all)
   end
 end
 
--- settle sees what became of the last hand-over. If another claim was given the name, and let it run out without a word, its process hangs,
--- though it looks subscribed: all its places go, so that it costs the name one grant, not one for each of its waiters. If it comes back, they
--- join again with new tickets. No claim is queued before this was called: one that loses its place was queued when the grant ran out.
+-- settle checks the last handoff. If another claim's grant expired unconfirmed, its process is
+-- subscribed but hung. All of its waiters are removed, so that it wastes only one grant; they
+-- rejoin if it recovers. settle runs before any claim is queued, so it never removes a later
+-- arrival.
 local function settle(me)
-  local given = redis.call('HGET', about, '!grant') -- to whom: ID and channel; *: a share, which has the channel itself -- mutant: granted-commands-only
+  local given = redis.call('HGET', about, '!grant') -- ID and channel, or * for a share -- mutant: granted-commands-only
   local id, channel = string.match(given or '', '^(%S+) (.*)$')
   local over = id and id ~= me and not mine(value, id) or given == '*' and not crowd
   local silent = (crowd and now_ms > crowd.soonest or over and not id) and recount() or {}
@@ -67,25 +68,25 @@ local function settle(me)
   end
 end
 
--- fits reports whether the claim can have the name beside those who have it.
+-- fits reports whether the claim is compatible with the current holders.
 local function fits(claim)
   return not value or crowd and claim.need > 0 and claim.slots == crowd.capacity and crowd.used + claim.need <= crowd.capacity
 end
 
--- ahead reports whether the time in that field is to come. One further ahead than it was ever set means that the server's clock was put back,
--- and does not count: else the name would be closed for that long.
+-- ahead reports whether the time in the field is in the future. It ignores a time that is too far
+-- ahead, which means that the clock stepped back and would block the name.
 local function ahead(field, most)
   local left = tonumber(redis.call('HGET', about, field) or '0') - now_ms
   return left > 0 and left <= most
 end
 
--- give hands the name to a waiter for a short lease, and tells it. The order binds. Something that is allowed under full memory is written
--- first (ZREM): from then on the server lets the script write. Then the lock, for a message about a key that could not be written would be a
--- lie. Then PUBLISH. A process that does not hear it may ask all the time, and finds out; otherwise the lock is taken back. The waiter's
--- entry goes last: with it the hash could be gone, and a new one would have no end.
+-- give grants the lock to a waiter for a short lease and notifies it. The order matters. ZREM is
+-- first because it is allowed when out of memory and permits further writes. The lock is written
+-- before PUBLISH announces it. If the process neither receives the message nor polls, the grant is
+-- undone. The entry is deleted last, or the hash could be recreated without an expiry.
 --
--- It reports whether the waiter has no place any more. If it has, this user may not tell it, or not write. One that this user may not tell
--- is dead if it used to poll.
+-- It reports whether the waiter left the queue. The waiter stays if this user may not write or
+-- publish, unless it used to poll and has stopped.
 local function give(id, ticket, e)
   local ms = math.min(e.ttl, GRANT)
   redis.call('ZREM', queue, id)
@@ -110,8 +111,9 @@ local function give(id, ticket, e)
   return true
 end
 
--- promote gives the name, if it is free, to the first waiter that lives, and to those behind it who fit beside it. If it is the turn of the
--- caller itself, it returns that claim's ticket and entry. Who does not fit keeps out those behind it only as long as it lives.
+-- promote grants the lock to the first live waiter and to compatible waiters after it. When it
+-- reaches the caller's own claim, it returns that ticket and entry. A live waiter that does not fit
+-- blocks those after it.
 local function promote(me)
   if seal then return end -- mutant: seal-closes
   for _ = 1, SKIPS do

@@ -1,13 +1,13 @@
--- renew pushes the end of a claim's lease, and never brings back one that is gone.
+-- Extends a claim's lease. Never recreates a lost lock.
 local id, token, ticket = ARGV[1], ARGV[2], ARGV[3]
 local ttl = tonumber(ARGV[4])
-local fence = tonumber(ARGV[5]) -- the highest ticket becomes at least that, if the claim is held
+local fence = tonumber(ARGV[5]) -- if the claim is held, raise the last ticket to at least this
 
 read(redis.call('GET', lock))
 local held, share = holds(id) -- mutant: renewal-never-creates
-if held == token then -- all of it: a hold that was lost must not live on the next ticket of its ID -- mutant: renewal-whole-id
+if held == token then -- the ID may have rejoined with another ticket -- mutant: renewal-whole-id
   local left = extend(id, share, ttl)
-  if not share then redis.call('HDEL', about, '!grant') end -- the process lives -- mutant: answered-process-keeps-places
+  if not share then redis.call('HDEL', about, '!grant') end -- the grantee is alive -- mutant: answered-process-keeps-places
   if fence > 0 and fence > counter(redis.call('MGET', last)[1]) then
     redis.call('SET', last, digits(fence), 'PX', left + HOUR)
   end

@@ -1,21 +1,20 @@
--- Who holds the name: one claim, or several at once, which are readers, or have permits of a semaphore.
+-- The holders of a name: one exclusive claim, or several readers or permit holders.
 --
--- For several the lock's value is *CAPACITY.USED.SOONEST.TOKEN, which is no token, for no ID begins with a "*". So the name is taken for
--- all others, also for programs that know nothing of shares, and one GET says by whom: TOKEN is one of theirs, mostly the last. No share
--- ends before SOONEST, in milliseconds, so no process needs to look before that for one that has.
+-- A shared lock's value is *CAPACITY.USED.SOONEST.TOKEN. No ID starts with "*", so this is not a
+-- token, and programs that do not know shares see the name as held. TOKEN belongs to one holder,
+-- usually the latest. No share expires before SOONEST, in milliseconds.
 --
--- Each share is a field of a hash and has an end of its own: ENDS WEIGHT SINCE CHANNEL TOKEN, one a line. The channel stands there as long
--- as its holder has not been heard of since it was given the share. Shares count only with the value that is there now: one that was lost,
--- or written over, has taken all of them along.
+-- Each share is a hash field with the lines ENDS, WEIGHT, SINCE, CHANNEL and TOKEN. CHANNEL is set
+-- until the holder confirms its grant. If the lock key is lost or overwritten, so are all shares.
 
--- read takes in the lock's value.
+-- read parses the lock's value.
 local function read(v)
   value, crowd = v, nil
   local capacity, used, soonest, token = string.match(v or '', '^%*(%d+)%.(%d+)%.(%d+)%.(.+)$')
   if token then crowd = { capacity = tonumber(capacity), used = tonumber(used), soonest = tonumber(soonest), token = token } end
 end
 
--- write changes the value with what is known of the crowd.
+-- write stores crowd as the lock's value.
 local function write(ms)
   local v = '*' .. table.concat({ digits(crowd.capacity), digits(crowd.used), digits(crowd.soonest), crowd.token }, '.')
   local set = redis.pcall('SET', lock, v, 'PX', ms)
@@ -23,7 +22,7 @@ local function write(ms)
   value = v
 end
 
--- holds returns the token by which the claim has the name, and its share, if others may have it too.
+-- holds returns the claim's token if it is a holder, and its share if it has one.
 local function holds(id)
   local text = crowd and redis.call('HGET', shares, id)
   local ends, weight, since, token = string.match(text or '', '^(%d+)\n(%d+)\n(%d+)\n[^\n]*\n(.*)$')
@@ -33,7 +32,7 @@ local function holds(id)
   return mine(value, id) and value
 end
 
--- holders is how many have the name.
+-- holders returns the number of holders.
 local function holders() return crowd and redis.call('HLEN', shares) or value and 1 or 0 end
 
 local function save(id, s, channel, left)
@@ -41,13 +40,14 @@ local function save(id, s, channel, left)
   redis.call('PEXPIRE', shares, left + HOUR)
 end
 
--- lasts is how long the lock's key does. If another program took its end away, it gets one again that ends no hold early.
+-- lasts returns the lock key's TTL, or an hour if another program removed the expiry.
 local function lasts()
   local left = redis.call('PTTL', lock)
   return left < 0 and HOUR or math.max(left, 1)
 end
 
--- grant lets the claim have the name, or a share of it. It returns the error of a server that refused it, before anything was written.
+-- grant gives the claim the lock or a share. If the server rejects the first write, it returns the
+-- error.
 local function grant(id, token, claim, ms, channel)
   if claim.need == 0 then
     local set = redis.pcall('SET', lock, token, 'PX', ms)
@@ -66,12 +66,12 @@ local function grant(id, token, claim, ms, channel)
     crowd = before
     return refused
   end
-  if not before then redis.call('DEL', shares) end -- what others had, long ago
+  if not before then redis.call('DEL', shares) end -- left over from earlier holders
   save(id, { ends = now_ms + ms, weight = claim.need, since = digits(now_ms), token = token }, channel, left)
 end
 
--- extend pushes the end of a hold to ms from now, and never pulls it back. It writes also where that changes nothing: WAIT after a call that
--- wrote nothing answers for an older write, and says yes to one that no replica has.
+-- extend makes a lease last at least ms from now. It always writes: after a call without a write,
+-- WAIT could succeed although no replica has the lock.
 local function extend(id, s, ms)
   local left = s and lasts() or redis.call('PTTL', lock)
   if s then
@@ -79,18 +79,18 @@ local function extend(id, s, ms)
     ms = s.ends - now_ms
   end
   if left < ms then left = ms end -- mutant: renewal-never-shortens
-  redis.call('PEXPIRE', lock, left) -- first: it is allowed under full memory, and lets the rest be -- mutant: yes-is-written
+  redis.call('PEXPIRE', lock, left) -- first, because it is allowed when out of memory -- mutant: yes-is-written
   if not s then return left end
   save(id, s, '', left)
   return ms
 end
 
--- recount strikes out the shares that have ended, and frees the name if there is no other. It returns the channels of processes that were
--- given one and never said a word.
+-- recount removes expired shares and frees the name if none remain. It returns the channels of
+-- processes that never confirmed their grants.
 local function recount()
   local all, silent = redis.call('HGETALL', shares), {}
   local used, soonest, latest, one = 0, math.huge, 0, ''
-  for i = 1, #all, 2 do -- there may be thousands: nothing is taken apart that need not be
+  for i = 1, #all, 2 do -- there may be thousands, so parse as little as possible
     local ends, weight = string.match(all[i + 1], '^(%d+)\n(%d+)\n')
     ends = tonumber(ends or 0)
     if now_ms <= ends then -- mutant: dead-permit-dropped
@@ -111,7 +111,8 @@ local function recount()
   return silent
 end
 
--- free takes a hold back. What it does first is allowed under full memory, and lets the rest be.
+-- free removes a holder. Its first command is allowed when out of memory and permits further
+-- writes.
 local function free(id, s)
   if s then redis.call('HDEL', shares, id) end
   if not s or crowd.used <= s.weight then

@@ -188,10 +188,10 @@ func TestACL04DeniedRenewalIsTriedUntilTrustEnds(t *testing.T) {
 	short, lasting := mustLock(t, l, "short", redlatch.Options{TTL: renewedTTL}), mustLock(t, l, "lasting", redlatch.Options{TTL: long})
 	redisDo(t, server, "ACL", "SETUSER", "u", "-pexpire")
 	for _, held := range []*redlatch.Held{short, lasting} {
-		checkError(t, client.Renew(t.Context(), held, 0), redlatch.ErrDenied, "the server refuses this user")
+		checkError(t, client.Renew(t.Context(), held, 0), redlatch.ErrDenied, "the server denies this user")
 	}
 	lost := awaitLostError(t, short)
-	if !strings.Contains(lost.Error(), "the server refuses this user") {
+	if !strings.Contains(lost.Error(), "the server denies this user") {
 		t.Errorf("lost: %v", lost)
 	}
 	if !lasting.Valid() {

@@ -80,7 +80,7 @@ func (r *run) takeEventually(p party, within time.Duration) (held *redlatch.Held
 func (r *run) wantTooFewReplicas(p party) {
 	r.t.Helper()
 	_, err := p.TryLock(r.t.Context(), "x", redlatch.Options{TTL: time.Minute})
-	if !errors.Is(err, redlatch.ErrUnavailable) || !strings.Contains(err.Error(), "replicas that are waited for") {
+	if !errors.Is(err, redlatch.ErrUnavailable) || !strings.Contains(err.Error(), "required replicas") {
 		r.t.Fatalf("TryLock = %v, want too few replicas", err)
 	}
 }

@@ -135,7 +135,7 @@ var doubtMutants = []Mutant{
 	{
 		Name: "a waiter does not poll when the holder's lease expires", Rule: "6.9",
 		Mark: "wake-at-lease-end", Old: "	return min(left, fallbackPoll)", New: "	return time.Hour + min(left, fallbackPoll)",
-		Dir: "redisstore", Run: "TestALostMessage|TestAHolderThatDies",
+		Dir: "redisstore", Run: "TestALostMessage|TestDeadHolderIsDetectedAtExpiry",
 	},
 	{
 		Name: "a connection error at the deadline is reported as an outage", Rule: "6.7",

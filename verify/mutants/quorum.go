@@ -45,12 +45,12 @@ var quorumMutants = []Mutant{
 	{
 		Name: "a server with an empty directory is considered durable", Rule: "8 quorum",
 		Mark: "empty-server-no-vote", Old: `t.keeps && t.mark != "" && t.mark != t.ID`, New: "t.keeps",
-		Dir: "redisstore", Run: "TestAServerRemembersWhatAnEarlierRunWrote",
+		Dir: "redisstore", Run: "TestDurabilityRequiresAnEarlierRunsMark",
 	},
 	{
 		Name: "a recently started server writes the durability marker", Rule: "8 quorum",
 		Mark: "young-run-no-mark", Old: "st.Node.Uptime >= c.Longest", New: "true",
-		Dir: "redisstore", Run: "TestAServerRemembersWhatAnEarlierRunWrote",
+		Dir: "redisstore", Run: "TestDurabilityRequiresAnEarlierRunsMark",
 	},
 	{
 		Name: "one server votes twice", Rule: "8 quorum",
@@ -200,7 +200,7 @@ var quorumMutants = []Mutant{
 	{
 		Name: "a hint request remains after the acquisition", Rule: "8 quorum",
 		Mark: "holder-needs-no-hint", Old: "  if hint then redis.call('HDEL', about, '!hint ' .. channel) end\n", New: "",
-		Dir: "redisstore", Run: "TestHintsThatAreNotWanted",
+		Dir: "redisstore", Run: "TestNoUnwantedHints",
 	},
 	{
 		Name: "a hint request never expires", Rule: "7 keys",

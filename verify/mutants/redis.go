@@ -15,17 +15,17 @@ var redisMutants = []Mutant{
 	{
 		Name: "a response from a replica is trusted", Rule: "7 answer",
 		Mark: "replica-not-believed", Old: " and about and redis.pcall('HDEL', about, '!')", New: " and false",
-		Dir: "redisstore", Run: "TestAReplicaIsNotBelieved",
+		Dir: "redisstore", Run: "TestReplicaIsNotTrusted",
 	},
 	{
 		Name: "returning a grant does not check the ticket", Rule: "7 grant",
 		Mark: "give-back-compares", Old: " and ticket_of(token) ~= only then", New: " and false then",
-		Dir: "redisstore", Run: "TestOnlyTheGrant",
+		Dir: "redisstore", Run: "TestUnwantedGrantReleasesOnlyItsTicket",
 	},
 	{
 		Name: "returning a grant does not skip dead waiters", Rule: "7 grant",
 		Mark: "give-back-skips-dead", Old: "  local place = only == '' and", New: "  if only ~= '' then return answer('gone') end\n  local place =",
-		Dir: "redisstore", Run: "TestAGrantIsGivenBackPast",
+		Dir: "redisstore", Run: "TestUnwantedGrantSkipsDeadWaiters",
 	},
 	{
 		Name: "a renewal does not compare the whole token", Rule: "7 keys",
@@ -35,12 +35,12 @@ var redisMutants = []Mutant{
 	{
 		Name: "a release does not hand off the lock", Rule: "7 release",
 		Mark: "release-hands-over", Old: "and not closed then", New: "and false then",
-		Dir: "redisstore", Run: "TestHandOversCost|TestAReleaseHands",
+		Dir: "redisstore", Run: "TestHandoffsCostTwoCommandsEach|TestReleaseHandsOffLock",
 	},
 	{
 		Name: "a repeated join does not recognize its own hold", Rule: "7 join",
 		Mark: "join-knows-claim", Old: "if token then", New: "if false then",
-		Dir: "redisstore", Run: "TestTheSameJoin|TestConformance",
+		Dir: "redisstore", Run: "TestJoinIsIdempotent|TestConformance",
 	},
 	{
 		Name: "a batched call ignores its context", Rule: "6.6",
@@ -120,7 +120,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "an uncontended release omits a required tombstone", Rule: "6.5",
 		Mark: "plain-release", Old: " and remember ~= 'always'", New: "",
-		Dir: "redisstore", Run: "TestACopyOfAJoin",
+		Dir: "redisstore", Run: "TestDelayedDuplicateJoinAcquiresNothing",
 	},
 	{
 		Name: "an uncontended release omits the seal", Rule: "7 release",
@@ -135,42 +135,42 @@ var redisMutants = []Mutant{
 	{
 		Name: "an uncontended join ignores its tombstone", Rule: "6.5",
 		Mark: "free-name-is-free", Old: "KEYS[3], KEYS[5], KEYS[6])", New: "KEYS[3], KEYS[5])",
-		Dir: "redisstore", Run: "TestAJoinThatComesAfter",
+		Dir: "redisstore", Run: "TestJoinAfterItsLeaveAcquiresNothing",
 	},
 	{
 		Name: "a join bypasses the queue", Rule: "7 join",
 		Mark: "join-keeps-order", Old: "if waiting == 0 and not seal and fits(claim) then", New: "if not seal and fits(claim) then",
-		Dir: "redisstore", Run: "TestWhoIsInTheWay",
+		Dir: "redisstore", Run: "TestPollingGranteeIsReportedAsHolder",
 	},
 	{
 		Name: "a join ignores its tombstone", Rule: "6.5",
 		Mark: "join-after-leave", Old: "if strings[3] then return answer('left') end", New: "",
-		Dir: "redisstore", Run: "TestAJoinThatComesAfter|TestConformance",
+		Dir: "redisstore", Run: "TestJoinAfterItsLeaveAcquiresNothing|TestConformance",
 	},
 	{
 		Name: "a claim with a join in flight leaves no tombstone", Rule: "6.5",
 		Mark: "doubt-leaves-tombstone", Old: "if k != nil && !k.Doubt {", New: "if k != nil {",
-		Dir: "redisstore", Run: "TestACopyOfAJoin",
+		Dir: "redisstore", Run: "TestDelayedDuplicateJoinAcquiresNothing",
 	},
 	{
 		Name: "a release starts with a write that fails when memory is full", Rule: "7 order",
 		Mark: "full-memory-order", Old: "    redis.call('DEL', lock)\n", New: "    redis.call('SET', stone or last, '1', 'PX', 1)\n    redis.call('DEL', lock)\n",
-		Dir: "redisstore", Run: "TestALockIsHandedOverUnderFullMemory",
+		Dir: "redisstore", Run: "TestHandoffWhenOutOfMemory",
 	},
 	{
 		Name: "a grant that no subscriber receives is kept", Rule: "7 order",
 		Mark: "untold-grant", Old: "if not refused and heard > 0 or", New: "if not refused or",
-		Dir: "redisstore", Run: "TestWithoutTheRightToAsk",
+		Dir: "redisstore", Run: "TestDeadWaitersAreSkippedWithoutNumsubPermission",
 	},
 	{
 		Name: "a grant is kept without permission to publish", Rule: "7 order",
 		Mark: "untold-grant", Old: "if not refused and heard > 0 or", New: "if refused or heard > 0 or",
-		Dir: "redisstore", Run: "TestWithoutTheRightToPublish",
+		Dir: "redisstore", Run: "TestLockIsNotLostWithoutPublishPermission",
 	},
 	{
 		Name: "a pattern subscription counts as a live waiter", Rule: "7 order",
 		Mark: "subscriber-not-monitor", Old: "if not e or id ~= me and subscribers(e.channel) == 0 and", New: "if not e or false and",
-		Dir: "redisstore", Run: "TestAWaiterOfADeadProcess",
+		Dir: "redisstore", Run: "TestDeadWaiterIsSkippedDespitePatternSubscriber",
 	},
 	{
 		Name: "a frozen process is granted once for each of its waiters", Rule: "7 order",
@@ -180,27 +180,27 @@ var redisMutants = []Mutant{
 	{
 		Name: "a responsive process loses its queue positions", Rule: "7 order",
 		Mark: "answered-process-keeps-places", Old: "  if not share then redis.call('HDEL', about, '!grant') end", New: "",
-		Dir: "redisstore", Run: "TestAProcessThatAnswered|TestTheGrantsOfALiving",
+		Dir: "redisstore", Run: "TestResponsiveProcessKeepsItsOtherWaiters|TestLiveProcessKeepsItsQueuePositions",
 	},
 	{
 		Name: "a claim is queued before the subscription is established", Rule: "7 subscription",
 		Mark: "subscribe-before-queue", Old: "		sub = in.open(ctx)\n", New: "		in.start()\n",
-		Dir: "redisstore", Run: "TestAReleaseHands|TestHandOversCost",
+		Dir: "redisstore", Run: "TestReleaseHandsOffLock|TestHandoffsCostTwoCommandsEach",
 	},
 	{
 		Name: "an unresponsive subscription is trusted", Rule: "7 subscription",
 		Mark: "silent-subscription", Old: "if asked && ", New: "if false && asked && ",
-		Dir: "redisstore", Run: "TestASubscriptionThatDiesSilently",
+		Dir: "redisstore", Run: "TestDeadSubscriptionKeepsQueuePosition",
 	},
 	{
 		Name: "a waiter's poll allocates server memory", Rule: "7 subscription",
 		Mark: "look-needs-no-memory", Old: "if had ~= text then", New: "if true then",
-		Dir: "redisstore", Run: "TestALockIsHandedOverUnderFullMemory",
+		Dir: "redisstore", Run: "TestHandoffWhenOutOfMemory",
 	},
 	{
 		Name: "waiters do not poll after a new subscription", Rule: "7 subscription",
-		Mark: "look-after-subscribe", Old: "	in.now = sub\n	in.mu.Unlock()\n	in.lookEverywhere()\n", New: "	in.now = sub\n	in.mu.Unlock()\n",
-		Dir: "redisstore", Run: "TestANewSubscription",
+		Mark: "look-after-subscribe", Old: "	in.now = sub\n	in.mu.Unlock()\n	in.pollAll()\n", New: "	in.now = sub\n	in.mu.Unlock()\n",
+		Dir: "redisstore", Run: "TestNewSubscriptionMakesWaitersPoll",
 	},
 	{
 		Name: "a reconnect by the client library goes unnoticed", Rule: "7 subscription",
@@ -210,17 +210,17 @@ var redisMutants = []Mutant{
 	{
 		Name: "a grant from any server is accepted", Rule: "7 subscription",
 		Mark: "grant-server", Old: "notifiable = false", New: "notifiable = k.waits.notifiable",
-		Dir: "redisstore", Run: "TestAGrantByAnotherServer",
+		Dir: "redisstore", Run: "TestGrantOnNewerSubscriptionIsConfirmed",
 	},
 	{
 		Name: "a grant with any ticket is accepted", Rule: "7 grant",
 		Mark: "grant-ticket", Old: ", ticket != k.Ticket:", New: ":",
-		Dir: "redisstore", Run: "TestAGrantThatWasStuck",
+		Dir: "redisstore", Run: "TestDelayedGrantIsIgnoredAfterRejoin",
 	},
 	{
 		Name: "a grant is dated from its receipt", Rule: "7 grant",
 		Mark: "grant-date", Old: "st.Asked = k.Asked", New: "st.Asked = now",
-		Dir: "redisstore", Run: "TestAReleaseHands|TestConformance|TestAGrantThatComesBefore|TestHandOvers",
+		Dir: "redisstore", Run: "TestReleaseHandsOffLock|TestConformance|TestGrantBeforeJoinResponseIsAccepted|TestHandoffsCostTwoCommandsEach",
 	},
 	{
 		Name: "an old grant is not confirmed", Rule: "7 grant",
@@ -229,8 +229,8 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "an unwanted grant is kept", Rule: "7 grant",
-		Mark: "unwanted-grant-returned", Old: "			_, _ = s.leave(ctx, name, leaving{id: id, only: ticket, remember: \"no\"})\n", New: "			_ = ctx\n",
-		Dir: "redisstore", Run: "TestAGrantThatNobody",
+		Mark: "unwanted-grant-returned", Old: "			_, _ = s.leave(ctx, name, leaveRequest{id: id, only: ticket, remember: \"no\"})\n", New: "			_ = ctx\n",
+		Dir: "redisstore", Run: "TestUnwantedGrantIsReleasedImmediately",
 	},
 	{
 		Name: "tickets ignore the clock", Rule: "7 ticket",
@@ -250,7 +250,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "a backdated claim uses another claim's reserved fences", Rule: "7 ticket",
 		Mark: "age-leaves-room", Old: "next[2] - (e and e.room or 0) - 1", New: "next[2] - 1",
-		Dir: "redisstore", Run: "TestAClaimWithAnAge",
+		Dir: "redisstore", Run: "TestAgedClaimIsQueuedByWaitStart",
 	},
 	{
 		Name: "tickets run ahead of the clock", Rule: "7 ticket",
@@ -285,7 +285,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "the queue never expires", Rule: "7 keys",
 		Mark: "queue-limit", Old: "    if left ~= -2 and left < ms - MINUTE and not covered then\n", New: "    if false then\n",
-		Dir: "redisstore", Run: "TestNothingOverlaps|TestConformance",
+		Dir: "redisstore", Run: "TestMutualExclusionWhileConnectionsBreak|TestMutualExclusionUnderChaos|TestConformance",
 	},
 	{
 		Name: "a key lands in another slot", Rule: "7 keys",
@@ -305,12 +305,12 @@ var redisMutants = []Mutant{
 	{
 		Name: "a waiter without notifications sleeps until the lease expires", Rule: "7 polls",
 		Mark: "untold-waiter-looks", Old: "local hears = told()", New: "local hears = here > 0",
-		Dir: "redisstore", Run: "TestWhereNobodyMayPublish",
+		Dir: "redisstore", Run: "TestFrozenProcessCostsOneGrantWithoutPublish|TestStoppedPollerIsSkippedWithoutPublish|TestWaitersPollWithoutPublishPermission",
 	},
 	{
 		Name: "a release does not notify waiters that lost their queue positions", Rule: "7 polls",
 		Mark: "release-wakes-placeless", Old: "tell('l\\n' .. lock, all)\n", New: "",
-		Dir: "redisstore", Run: "TestAReleaseTellsThose",
+		Dir: "redisstore", Run: "TestReleaseNotifiesWaitersOfLostQueue",
 	},
 	{
 		Name: "foreign clients starve", Rule: "7 polls",
@@ -320,12 +320,12 @@ var redisMutants = []Mutant{
 	{
 		Name: "a break does not seal the lock", Rule: "7 break",
 		Mark: "break-seals", Old: "  if victim == id and seal_ms > 0 then\n    seal_ms = lease", New: "  if victim == id and seal_ms > 0 then\n    seal_ms = 0",
-		Dir: "redisstore", Run: "TestABreakKeeps",
+		Dir: "redisstore", Run: "TestBreakSealsUntilVictimReleases",
 	},
 	{
 		Name: "a break sends no notification", Rule: "7 break",
 		Mark: "break-tells", Old: "  redis.pcall('PUBLISH', news,", New: "  local _ = (string.format)('%s',",
-		Dir: "redisstore", Run: "TestAHolderListens|TestAWaiterThatIsBroken",
+		Dir: "redisstore", Run: "TestAHolderListens|TestHolderSubscribesEvenIfRecordFails|TestBrokenWaiterIsNotifiedImmediately",
 	},
 	{
 		Name: "a sealing release does not acknowledge a break", Rule: "7 scripts",
@@ -335,12 +335,12 @@ var redisMutants = []Mutant{
 	{
 		Name: "a script uses a command outside the documented permissions", Rule: "7 scripts",
 		Mark: "granted-commands-only", Old: "redis.call('HGET', about, '!grant')", New: "redis.call('HMGET', about, '!grant')[1]",
-		Dir: "redisstore", Run: "TestEveryCommand|TestTheDocumented",
+		Dir: "redisstore", Run: "TestEveryCommand|TestDocumentedPermissionsSuffice",
 	},
 	{
 		Name: "a handoff ignores the seal", Rule: "7 scripts",
 		Mark: "seal-closes", Old: "  if seal then return end\n", New: "",
-		Dir: "redisstore", Run: "TestASealTells",
+		Dir: "redisstore", Run: "TestSealNotifiesWaitersAndBlocksName",
 	},
 	{
 		Name: "scripts are not reloaded after NOSCRIPT", Rule: "7 scripts",
@@ -350,7 +350,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "a key of another type is treated as free", Rule: "7 scripts",
 		Mark: "other-format", Old: "read(redis.call('GET', lock))", New: "read(redis.call('MGET', lock)[1])",
-		Dir: "redisstore", Run: "TestKindsOfTrouble",
+		Dir: "redisstore", Run: "TestErrorKinds|TestConnectionErrorKinds",
 	},
 	{
 		Name: "a key with an empty value is treated as free", Rule: "7 keys",
@@ -360,52 +360,52 @@ var redisMutants = []Mutant{
 	{
 		Name: "a hold written by a newer version causes an error for every operation", Rule: "7 scripts",
 		Mark: "newer-release-hold", Old: "			h = lease.Holder{Foreign: r.value,", New: "			return lease.Standing{}, err\n			h = lease.Holder{Foreign: r.value,",
-		Dir: "redisstore", Run: "TestAHoldThatANewer",
+		Dir: "redisstore", Run: "TestLockOverwrittenByNewerReleaseIsLost",
 	},
 	{
 		Name: "a client waits for a hold written by a newer version", Rule: "7 scripts",
 		Mark: "newer-release-own-hold", Old: "firstError(err, r.newer())", New: "firstError(err)",
-		Dir: "redisstore", Run: "TestAHoldThatANewer|TestKindsOfTrouble",
+		Dir: "redisstore", Run: "TestLockOverwrittenByNewerReleaseIsLost|TestErrorKinds|TestConnectionErrorKinds",
 	},
 	{
 		Name: "plain mode reports a refused connection as a held lock", Rule: "6.6",
 		Mark: "plain-refused-connection", Old: "failed != nil && multi.Err() == nil && multi.Val() == nil {", New: "false && failed != nil {",
-		Dir: "redisstore", Run: "TestKindsOfTroubleOfAConnection",
+		Dir: "redisstore", Run: "TestConnectionErrorKinds",
 	},
 	{
 		Name: "a sealed name is not listed", Rule: "7 keys",
-		Mark: "sealed-name-listed", Old: "		s.noteSeal(ctx, name, st, leaving{id: id, seal: seal})\n", New: "",
+		Mark: "sealed-name-listed", Old: "		s.noteSeal(ctx, name, st, leaveRequest{id: id, seal: seal})\n", New: "",
 		Dir: "redisstore", Run: "TestConformance",
 	},
 	{
 		Name: "a lock is acquired without permission to release it", Rule: "6.7",
 		Mark: "releasable-only", Old: "redis.acl_check_cmd and not (", New: "false and (",
-		Dir: "redisstore", Run: "TestLessOneRight",
+		Dir: "redisstore", Run: "TestMissingPermissionLeaksNothing",
 	},
 	{
 		Name: "a key is kept when its expiry cannot be set", Rule: "6.7",
-		Mark: "record-expiry", Old: "-- Where the end cannot be set, nothing is: there may be nothing yet that could have one.\nredis.call('PEXPIRE', record, life)\n", New: "",
-		Dir: "redisstore", Run: "TestLessOneRight",
+		Mark: "record-expiry", Old: "-- If PEXPIRE is denied, fail before creating a key.\nredis.call('PEXPIRE', record, life)\n", New: "",
+		Dir: "redisstore", Run: "TestMissingPermissionLeaksNothing",
 	},
 	{
 		Name: "a Ring is accepted", Rule: "7 scripts",
 		Mark: "no-ring", Old: "	case interface{ Options() *redis.RingOptions }:\n", New: "	case interface{ never() }:\n",
-		Dir: "redisstore", Run: "TestClientsThatAreRefused",
+		Dir: "redisstore", Run: "TestUnsupportedClientsAreRejected",
 	},
 	{
 		Name: "requests keep going to a dead cluster master", Rule: "8 cluster",
 		Mark: "dead-master-backoff", Old: "case \"\", \"MOVED\"", New: "case \"MOVED\"",
-		Dir: "redisstore", Run: "TestAClusterTells",
+		Dir: "redisstore", Run: "TestClusterNotifiesWaiters|TestClusterNotifiesWaitersAfterFailover",
 	},
 	{
 		Name: "one unresponsive master blocks all renewals", Rule: "8 cluster",
 		Mark: "masters-renew-apart", Old: "	if clusterOf(s.client) != nil {\n", New: "	if false {\n",
-		Dir: "redisstore", Run: "TestAMasterThatHangs",
+		Dir: "redisstore", Run: "TestHungMasterDoesNotDelayOtherRenewals",
 	},
 	{
 		Name: "cluster grants are published outside the shard channel", Rule: "8 cluster",
 		Mark: "grant-slot-channel", Old: "return redis.pcall('SPUBLISH', channel, message)", New: "return redis.pcall('PUBLISH', channel, message)",
-		Dir: "redisstore", Run: "TestAClusterTells",
+		Dir: "redisstore", Run: "TestClusterNotifiesWaiters|TestClusterNotifiesWaitersAfterFailover",
 	},
 	{
 		Name: "the number of slot subscriptions is unlimited", Rule: "8 cluster",
@@ -440,7 +440,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "a guard does not check the holder", Rule: "9 guard",
 		Mark: "guard-compares", Old: "if guard[1] ~= guard[2] then", New: "if false then",
-		Dir: "redisstore", Run: "TestWhoHasLostTheLockChangesNothing",
+		Dir: "redisstore", Run: "TestGuardDoesNotRunAfterLoss",
 	},
 	{
 		Name: "a guard is sent again by the client", Rule: "9 guard",
@@ -450,6 +450,6 @@ var redisMutants = []Mutant{
 	{
 		Name: "a guard's keys may be anywhere in a cluster", Rule: "9 guard",
 		Mark: "guard-keys-slot", Old: "		if slot(key) != slot(lock) {\n", New: "		if false {\n",
-		Dir: "redisstore", Run: "TestAGuardsKeys",
+		Dir: "redisstore", Run: "TestGuardKeysMustShareTheLockSlot",
 	},
 }

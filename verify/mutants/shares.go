@@ -45,7 +45,7 @@ var sharesMutants = []Mutant{
 	{
 		Name: "a dead writer keeps readers out", Rule: "7 shares",
 		Mark: "subscriber-not-monitor", Old: "if not e or id ~= me and", New: "if not e or fits(e) and id ~= me and",
-		Dir: "redisstore", Run: "TestADeadWriter",
+		Dir: "redisstore", Run: "TestDeadWriterDoesNotBlockReaders",
 	},
 	{
 		Name: "simulation: only one of several waiting readers is granted", Rule: "7 shares",
@@ -60,7 +60,7 @@ var sharesMutants = []Mutant{
 	{
 		Name: "a dead holder's permit is counted while another permit is live", Rule: "7 shares",
 		Mark: "dead-permit-dropped", Old: "    if now_ms <= ends then\n", New: "    if ends > 0 then\n",
-		Dir: "redisstore", Run: "TestADeadHoldersPermit",
+		Dir: "redisstore", Run: "TestDeadHoldersPermitIsHandedOff",
 	},
 	{
 		Name: "the lock key expires before one of its shares", Rule: "7 shares",

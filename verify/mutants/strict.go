@@ -5,22 +5,22 @@ var strictMutants = []Mutant{
 	{
 		Name: "an acquisition succeeds with too few replicas", Rule: "8 strict",
 		Mark: "enough-replicas", Old: "need == 0 || have < need {", New: "need == 0 {",
-		Dir: "redisstore", Run: "TestAStrictStore|TestReplicasThatAreAway",
+		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge|TestReplicasOptionWithoutReplicas|TestDisconnectedReplicasAreRequired",
 	},
 	{
 		Name: "strict mode accepts a server without replicas", Rule: "8 strict",
 		Mark: "enough-replicas", Old: "need == 0 || have < need {", New: "have < need {",
-		Dir: "redisstore", Run: "TestAStrictStoreOnAServer",
+		Dir: "redisstore", Run: "TestReplicasOptionWithoutReplicas",
 	},
 	{
 		Name: "a renewal succeeds with too few replicas", Rule: "8 strict",
 		Mark: "renewal-replicas", Old: "			errs[i] = ran.behind.confirmed()\n", New: "",
-		Dir: "redisstore", Run: "TestAStrictStoreCounts",
+		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge",
 	},
 	{
 		Name: "a release succeeds with too few replicas", Rule: "8 strict",
 		Mark: "release-replicas", Old: "err = undone(behind.confirmed())", New: "err = nil",
-		Dir: "redisstore", Run: "TestAStrictStoreCounts",
+		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge",
 	},
 	{
 		Name: "an unreplicated release is not retried", Rule: "8 strict",
@@ -35,31 +35,31 @@ var strictMutants = []Mutant{
 	{
 		Name: "withdrawing a waiter requires all replicas", Rule: "8 strict",
 		Mark: "unheld-leave-no-replicas", Old: "k == nil || k.Held()", New: "true",
-		Dir: "redisstore", Run: "TestAStrictStoreCounts",
+		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge",
 	},
 	{
 		Name: "strict mode trusts a grant notification", Rule: "8 strict",
 		Mark: "strict-confirms-message", Old: " && !b.Unsure", New: "",
-		Dir: "redisstore", Run: "TestAStrictStoreCounts",
+		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge",
 	},
 	{
 		Name: "disconnected replicas are not required", Rule: "8 strict",
 		Mark: "away-replicas-awaited", Old: "	r.expected = n\n", New: "	r.expected = 0 * n\n",
-		Dir: "redisstore", Run: "TestReplicasThatAreAway",
+		Dir: "redisstore", Run: "TestDisconnectedReplicasAreRequired",
 	},
 	{
 		Name: "an unresponsive sentinel blocks a renewal", Rule: "8 strict",
-		Mark: "hanging-sentinel", Old: "			go r.countAgain(", New: "			r.countAgain(",
-		Dir: "redisstore", Run: "TestASentinelThatHangs",
+		Mark: "hanging-sentinel", Old: "			go r.recount(", New: "			r.recount(",
+		Dir: "redisstore", Run: "TestHungSentinelDoesNotDelayRenewal",
 	},
 	{
 		Name: "an unchanged lease is confirmed without a write", Rule: "8 strict",
 		Mark: "yes-is-written", Old: "  redis.call('PEXPIRE', lock, left)", New: "  if redis.call('PTTL', lock) ~= left then redis.call('PEXPIRE', lock, left) end",
-		Dir: "redisstore", Run: "TestEachYesIsAWrite",
+		Dir: "redisstore", Run: "TestEveryHeldResponseWrites",
 	},
 	{
 		Name: "a change of server goes unnoticed", Rule: "8 fail-over",
 		Mark: "server-identity", Old: "	s.Tell(driver.Notice{})\n", New: "	_ = driver.Notice{}\n",
-		Dir: "redisstore", Run: "TestAnotherServer",
+		Dir: "redisstore", Run: "TestRestartNotifiesAllHolders",
 	},
 }

@@ -148,7 +148,7 @@ func TestDoctorSeesWhatIsWrong(t *testing.T) {
 func TestDoctorOfAServerWithoutWhatIsOptional(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--rename-command", "HELLO", ""}})
-	has(t, turns(t, server.URL(), "rights", "ok").reason, "the server has no +hello (without: connections speak an older protocol)")
+	has(t, turns(t, server.URL(), "rights", "ok").reason, "the server has no +hello (without: connections use an older protocol)")
 	turns(t, server.URL(), "lock", "ok")
 }
 

@@ -210,7 +210,7 @@ func TestWhoPollsGetsInBetweenCommands(t *testing.T) {
 	}
 }
 
-// A server that refuses scripts: the message says both ways out, and the one that lies
+// A server that denies scripts: the message says both ways out, and the one that lies
 // with the caller is one parameter.
 func TestAServerThatRefusesScripts(t *testing.T) {
 	t.Parallel()
@@ -219,7 +219,7 @@ func TestAServerThatRefusesScripts(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := start(t, server.URL(), "run", "x", "--", "true").want(codeDenied)
-	has(t, p.err.String(), "refuses scripts", "+eval and +evalsha", "?plain=true")
+	has(t, p.err.String(), "denies scripts", "+eval and +evalsha", "?plain=true")
 	start(t, server.URL()+"?plain=true", "run", "x", "--", "true").want(0)
 	start(t, server.URL()+"?plain=true", "is-held", "x").want(1)
 }

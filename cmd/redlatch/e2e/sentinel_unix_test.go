@@ -63,7 +63,7 @@ func TestSentinel(t *testing.T) {
 	})
 	servertest.Eventually(t, patience, "to be told of the missing one", func() bool { // and not of a connection
 		p = start(t, store+"?replicas=all", "run", "--retry-start", "0", "y", "--", "true").want(codeUnavailable)
-		return strings.Contains(p.err.String(), "of the 2 replicas")
+		return strings.Contains(p.err.String(), "of 2 required replicas")
 	})
 	has(t, p.err.String(), "nothing was run", "INFO replication")
 	start(t, store+"?replicas=1", "run", "y", "--", "true").want(0)

@@ -17,37 +17,38 @@ import (
 	"github.com/redlatch/redlatch/internal/lines"
 )
 
-// inbox is the one subscription of the process; on a cluster that of a slot, see shards, and one more for what all processes may have to know.
-// It begins when a claim has to wait for the first time, or is held for more than a moment, and ends when none has for a while.
+// subscriber maintains the Store's subscription. A cluster has one per slot (see shards) and one for
+// broadcasts. It starts when a claim first waits or is held for more than a moment, and stops when
+// idle.
 //
-// The receiving loop is our own. The client's channel helper connects again behind its user's back, and what was published in between is
-// lost without a word. Here each connection is a subscription of its own, and after each new one every waiting claim asks where it stands.
+// It has its own receive loop, because PubSub.Channel reconnects silently and loses the messages
+// published in between. Here each connection is a new subscription, after which every waiter polls.
 //
-// A subscription has three channels. Messages go to the process's channel, which stays the same, so that a waiter that was queued before a
-// reconnect is still found. Breaks are told to all processes: a holder's channel stands nowhere. The marker is only this subscription's:
-// the join script asks the server whether it knows it. If so, the server that answers the join is the one that this subscription is
-// connected to, in the same run. That costs 2 µs in the one join that queues; the server's run_id costs 8.
-type inbox struct {
+// A subscription has three channels. The process's channel never changes, so waiters stay reachable
+// after a reconnect. The broadcast channel carries breaks, because a holder's channel is not
+// stored. The marker is unique to the subscription: if the join script sees it, the join and the
+// subscription reach the same server instance. That check costs 2 µs; reading the run_id costs 8.
+type subscriber struct {
 	s       *Store
 	channel string
-	sharded bool   // it is that of a cluster's slot
-	slot    uint16 // which
+	sharded bool   // serves one cluster slot
+	slot    uint16 // if sharded
 
 	mu      sync.Mutex
 	now     subscription
 	next    uint64
 	running bool
-	settled chan struct{} // closed when the loop has subscribed, or failed to, for the first time
+	settled chan struct{} // closed when the first attempt to subscribe has finished
 	pubsub  *redis.PubSub
-	dropped time.Time // when queued last ended a subscription
+	dropped time.Time // when queued last closed a subscription
 
-	idle    time.Duration // without a waiter for that long there is no subscription
-	silence time.Duration // nothing heard for that long: it is dead
+	idle    time.Duration // unsubscribe after this long without waiters
+	silence time.Duration // reconnect after this long without a message
 }
 
-// subscription is one connection that messages come on; with an id of 0 there is none.
+// subscription identifies one pub/sub connection. An id of 0 means none.
 type subscription struct {
-	in     *inbox
+	in     *subscriber
 	id     uint64
 	marker string
 }
@@ -59,20 +60,20 @@ const (
 )
 
 var (
-	errSilent       = errors.New("the subscription is silent")
+	errPingTimeout  = errors.New("the subscription timed out")
 	errReplaced     = errors.New("the client has replaced the subscription's connection")
 	errClientClosed = errors.New("the client is closed")
-	errIdle         = errors.New("nobody waits or holds")
+	errIdle         = errors.New("no waiters or holders")
 )
 
-func (in *inbox) init(s *Store) {
+func (in *subscriber) init(s *Store) {
 	in.s = s
 	in.channel = s.keys.channel(s.process)
 	in.idle, in.silence = time.Minute, silent
 }
 
-// subscription returns the one that is up.
-func (in *inbox) subscription() subscription {
+// subscription returns the current subscription.
+func (in *subscriber) subscription() subscription {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
@@ -81,9 +82,9 @@ func (in *inbox) subscription() subscription {
 	return sub
 }
 
-// open returns a subscription that the server has acknowledged. If there is none in
-// time it returns none, and the claim polls; the loop goes on trying.
-func (in *inbox) open(ctx context.Context) subscription {
+// open waits for the server to acknowledge a subscription. After a timeout it returns none, and the
+// claim polls while the loop keeps trying.
+func (in *subscriber) open(ctx context.Context) subscription {
 	settled := in.start()
 	t := time.NewTimer(time.Second)
 	defer t.Stop()
@@ -95,7 +96,7 @@ func (in *inbox) open(ctx context.Context) subscription {
 	return in.subscription()
 }
 
-func (in *inbox) start() <-chan struct{} {
+func (in *subscriber) start() <-chan struct{} {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
@@ -104,7 +105,7 @@ func (in *inbox) start() <-chan struct{} {
 	}
 	in.settled = make(chan struct{})
 	if in.sharded && !in.s.shards.begin() {
-		close(in.settled) // too many already: who waits here polls
+		close(in.settled) // at the limit, so these waiters poll
 		return in.settled
 	}
 	in.running = true
@@ -112,14 +113,14 @@ func (in *inbox) start() <-chan struct{} {
 	return in.settled
 }
 
-// queued is told of a claim that waits, and whether the server that queued it knows the subscription. If not, there is none yet; or it is
-// on another server than the commands, after a fail-over that it did not notice, and is made anew. If that does not help, a proxy hides the
-// subscribers, and waiters poll.
-func (in *inbox) queued(sub subscription, known bool) {
+// queued is called when a claim was queued. known reports whether that server saw the subscription.
+// If not, the subscription may have missed a failover, so queued replaces it. If a proxy hides
+// subscribers, that does not help and waiters poll.
+func (in *subscriber) queued(sub subscription, known bool) {
 	if in.s.opts.Poll {
 		return
 	}
-	in.start() // it may have ended meanwhile, because no claim waited
+	in.start() // it may have stopped while idle
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
@@ -129,14 +130,14 @@ func (in *inbox) queued(sub subscription, known bool) {
 	}
 }
 
-// run keeps a subscription up for as long as somebody waits.
-func (in *inbox) run() {
+// run maintains a subscription while one is needed.
+func (in *subscriber) run() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	for fails := 0; ; fails++ {
 		began := time.Now()
 		err := in.listen(ctx)
-		moved(ctx, in.s.client, err)
+		reloadSlots(ctx, in.s.client, err)
 		pause := min(50*time.Millisecond<<min(fails, 5), time.Second)
 		if time.Since(began) > pingEvery {
 			fails, pause = 0, 0
@@ -155,8 +156,8 @@ func (in *inbox) run() {
 	}
 }
 
-// down ends a subscription and reports whether the loop is over.
-func (in *inbox) down(err error) (over bool) {
+// down clears the subscription and reports whether the loop must stop.
+func (in *subscriber) down(err error) (over bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
@@ -170,7 +171,7 @@ func (in *inbox) down(err error) (over bool) {
 	return over
 }
 
-func (in *inbox) settle() {
+func (in *subscriber) settle() {
 	select {
 	case <-in.settled:
 	default:
@@ -179,7 +180,7 @@ func (in *inbox) settle() {
 }
 
 // listen subscribes and receives until the connection fails.
-func (in *inbox) listen(ctx context.Context) error {
+func (in *subscriber) listen(ctx context.Context) error {
 	pubsub, sub, err := in.dial()
 	if err != nil {
 		return err
@@ -193,7 +194,7 @@ func (in *inbox) listen(ctx context.Context) error {
 		return err
 	}
 	heard, idle := elapsed.Now(), elapsed.Now()
-	asked := false // since something was heard
+	asked := false // a ping was sent since the last message
 	for acks := 0; ; {
 		message, err := pubsub.ReceiveTimeout(ctx, pingEvery)
 		now := elapsed.Now()
@@ -202,12 +203,12 @@ func (in *inbox) listen(ctx context.Context) error {
 			return errIdle
 		case err != nil && isTimeout(err):
 			if asked && now.Sub(heard) >= in.silence { // mutant: silent-subscription
-				return errSilent // else it may be this process that did not run
+				return errPingTimeout // without a ping, this process itself may have stalled
 			}
 			asked = true
 			if acks == channels {
 				if in.s.sentinel || in.s.identity.missed() {
-					in.s.lookWho() // the client may have moved on, and this connection not
+					in.s.checkIdentity() // the client may have failed over without this connection
 				}
 				if in.listens() {
 					idle = now
@@ -222,10 +223,10 @@ func (in *inbox) listen(ctx context.Context) error {
 		case err != nil:
 			return err
 		}
-		// The pings come each second. If nothing was received for much longer it was this
-		// process that did not run, and what its places have come to is unknown.
+		// Pongs arrive every second. After a much longer gap, this process has stalled and its
+		// waiters may have been removed.
 		if acks == channels && now.Sub(heard) > in.silence {
-			in.lookEverywhere()
+			in.pollAll()
 		}
 		heard, asked = now, false
 		switch m := message.(type) {
@@ -242,7 +243,7 @@ func (in *inbox) listen(ctx context.Context) error {
 	}
 }
 
-func (in *inbox) dial() (*redis.PubSub, subscription, error) {
+func (in *subscriber) dial() (*redis.PubSub, subscription, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
@@ -255,45 +256,45 @@ func (in *inbox) dial() (*redis.PubSub, subscription, error) {
 	return in.pubsub, sub, nil
 }
 
-// up makes the subscription the one that joins name, and lets every claim that waits
-// look where it stands: messages may have been lost, the server may be another.
-func (in *inbox) up(sub subscription) {
+// up makes joins use the subscription. Every waiter then polls, because messages may have been lost
+// or the server replaced.
+func (in *subscriber) up(sub subscription) {
 	in.mu.Lock()
 	in.now = sub // mutant: look-after-subscribe
 	in.mu.Unlock()
-	in.lookEverywhere()
+	in.pollAll()
 
 	in.mu.Lock()
-	in.settle() // after that: who begins to wait now has no reason to look twice
+	in.settle() // last, so that new waiters do not poll twice
 	in.mu.Unlock()
 	if clusterOf(in.s.client) == nil {
-		in.s.lookWho()
+		in.s.checkIdentity()
 	}
 }
 
 // subscribe returns how many channels the server will acknowledge.
-func (in *inbox) subscribe(ctx context.Context, pubsub *redis.PubSub, sub subscription) (channels int, err error) {
+func (in *subscriber) subscribe(ctx context.Context, pubsub *redis.PubSub, sub subscription) (channels int, err error) {
 	if in.sharded {
 		return 2, pubsub.SSubscribe(ctx, in.channel, sub.marker)
 	}
 	return 3, pubsub.Subscribe(ctx, in.channel, sub.marker, in.s.keys.news())
 }
 
-// concerns reports whether the name's grants come here.
-func (in *inbox) concerns(name string) bool {
+// concerns reports whether this subscriber receives the name's grants.
+func (in *subscriber) concerns(name string) bool {
 	return clusterOf(in.s.client) == nil || in.sharded && slot(in.s.keys.lock(name)) == in.slot
 }
 
-// lookEverywhere lets every claim that waits here ask where it stands.
-func (in *inbox) lookEverywhere() {
+// pollAll makes all of this subscriber's waiters poll.
+func (in *subscriber) pollAll() {
 	in.s.mu.Lock()
 	defer in.s.mu.Unlock()
 
 	in.s.book.Subscribed(in.concerns, elapsed.Now())
 }
 
-// listens reports whether this process has something to be told here: that it is its turn, or that what it holds was broken.
-func (in *inbox) listens() bool {
+// listens reports whether this subscriber can expect a grant, a hint or a break.
+func (in *subscriber) listens() bool {
 	if slices.ContainsFunc(in.s.waiting.Names(), in.concerns) {
 		return true
 	}
@@ -303,12 +304,12 @@ func (in *inbox) listens() bool {
 	return elapsed.Now().Sub(in.s.hinted) < silent || !in.sharded && !in.s.book.Empty() && in.s.Wanted()
 }
 
-func (in *inbox) close() {
+func (in *subscriber) close() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
 	if in.pubsub != nil {
-		_ = in.pubsub.Close() // ends the receive
+		_ = in.pubsub.Close() // interrupts the receive
 	}
 }
 
@@ -317,17 +318,17 @@ func isTimeout(err error) bool {
 	return errors.As(err, &t) && t.Timeout()
 }
 
-// messages says how many fields each kind of message has, and which of them are the claim's ID and the lock's key.
+// messages gives each message kind's field count and the positions of the claim ID and lock key.
 var messages = map[string]struct{ fields, id, key int }{
-	"g": {4, 0, 3},  // id, ticket, lease, key: the lock is given to that claim
-	"p": {3, 0, 2},  // id, time, key: the lock is free, and no claim is given it for so long
-	"s": {3, -1, 1}, // time, key, seal: the name was closed
+	"g": {4, 0, 3},  // id, ticket, lease, key: the lock was granted to the claim
+	"p": {3, 0, 2},  // id, time, key: the lock is free and will not be granted for that time
+	"s": {3, -1, 1}, // time, key, seal: the name was sealed
 	"l": {1, -1, 0}, // key: the queue was lost
-	"b": {3, 0, 1},  // id, key, seal: an operator has broken that hold, of whatever process
-	"f": {1, -1, 0}, // key: the name is free, for a process that has asked for a hint
+	"b": {3, 0, 1},  // id, key, seal: an operator broke the lock (broadcast)
+	"f": {1, -1, 0}, // key: the name is free (a requested hint)
 }
 
-// deliver takes a message in.
+// deliver handles one message.
 func (s *Store) deliver(payload string) {
 	kind, rest, _ := strings.Cut(payload, "\n")
 	m, known := messages[kind]
@@ -352,13 +353,13 @@ func (s *Store) deliver(payload string) {
 		s.mu.Unlock()
 		if kind == "b" {
 			seal := parseSeal(parts[2], 1)
-			seal.For = 0 // how long it lasts is not part of it
+			seal.For = 0 // the message has no duration
 			s.Tell(driver.Notice{Name: name, ID: id, Seal: seal})
 		}
 	}
 }
 
-// given hands the lock to a claim of this process, or gives it back.
+// given passes a grant to its claim, or releases it if the claim has left.
 func (s *Store) given(name, id, ticket, lasts string) {
 	n, err := strconv.ParseUint(ticket, 10, 64)
 	ms, err2 := strconv.ParseInt(lasts, 10, 64)
@@ -372,13 +373,13 @@ func (s *Store) given(name, id, ticket, lasts string) {
 		s.spawnLocked(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), lines.Grant)
 			defer cancel()
-			_, _ = s.leave(ctx, name, leaving{id: id, only: ticket, remember: "no"}) // mutant: unwanted-grant-returned
+			_, _ = s.leave(ctx, name, leaveRequest{id: id, only: ticket, remember: "no"}) // mutant: unwanted-grant-returned
 		})
 	}
 }
 
-// hear subscribes to break notifications. It is called only for locks held longer than indexPause.
-func (in *inbox) hear() {
+// watchBreaks subscribes to break notifications. It is called only for locks held longer than indexPause.
+func (in *subscriber) watchBreaks() {
 	if in.s.Wanted() && !in.s.opts.Poll {
 		in.start()
 	}
@@ -393,7 +394,7 @@ func (s *Store) quitting() bool {
 	}
 }
 
-// spawn starts a goroutine that Close waits for, unless it is too late for that.
+// spawn starts a goroutine that Close waits for. It does nothing after Close.
 func (s *Store) spawn(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -20,14 +20,14 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func TestAGrantThatWasStuckDoesNotReviveAClaimThatQueuedAgain(t *testing.T) {
+func TestDelayedGrantIsIgnoredAfterRejoin(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	first := join(t, b, "n", c, lease.Waiting)
-	// Its place goes, as that of a claim whose grant ran out, and it takes a new one.
+	// The claim loses its entry, as if its grant had expired, and rejoins.
 	mustDo(t, server, "DEL", b.keys.keys("n", "")[1], b.keys.keys("n", "")[2])
 	second := join(t, b, "n", c, lease.Waiting)
 	if second.Ticket <= first.Ticket {
@@ -37,15 +37,16 @@ func TestAGrantThatWasStuckDoesNotReviveAClaimThatQueuedAgain(t *testing.T) {
 	stays(t, 300*time.Millisecond, b, "n", c, second.Rev)
 }
 
-// The message comes by a subscription that is newer than the answer which would date it.
-func TestAGrantByAnotherServerThanTheOneThatDatedItIsConfirmed(t *testing.T) {
+// The grant arrives on a subscription that is newer than the response from which its lease would be
+// timed.
+func TestGrantOnNewerSubscriptionIsConfirmed(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)
-	b.inbox.lookEverywhere()
+	b.subscriber.pollAll()
 	released := elapsed.Now()
 	leave(t, a, "n", holder.ID)
 	b.deliver(fmt.Sprintf("g\n%s\n%d\n5000\nlock:n", c.ID, st.Ticket))
@@ -55,9 +56,8 @@ func TestAGrantByAnotherServerThanTheOneThatDatedItIsConfirmed(t *testing.T) {
 	}
 }
 
-// watch returns a function that returns when the server has begun a command from then
-// on that has all the words in it. It serves one command at a time: what the next one
-// sees is after it.
+// watch returns a function that waits until the server starts a command that contains all the
+// words. Commands run serially, so any later command sees its effect.
 func watch(t *testing.T, server *servertest.RedisServer, words ...string) func() {
 	t.Helper()
 	c, err := servertest.Dial(server.Addr())
@@ -83,7 +83,7 @@ func watch(t *testing.T, server *servertest.RedisServer, words ...string) func()
 	}
 }
 
-func TestAJoinThatComesAfterItsOwnLeaveTakesNothing(t *testing.T) {
+func TestJoinAfterItsLeaveAcquiresNothing(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
@@ -111,8 +111,8 @@ func TestAJoinThatComesAfterItsOwnLeaveTakesNothing(t *testing.T) {
 	join(t, s, "n", c, lease.Left)
 }
 
-// The client library sends the join twice, and the first copy arrives last.
-func TestACopyOfAJoinThatTheClientSentTwiceTakesNothingLater(t *testing.T) {
+// go-redis sends the join twice, and the first copy arrives last.
+func TestDelayedDuplicateJoinAcquiresNothing(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
@@ -142,9 +142,9 @@ func isScript(s script) relay.Match {
 	return func(args []string) bool { return strings.EqualFold(args[0], "evalsha") && args[1] == s.sha }
 }
 
-func TestALockIsHandedOverUnderFullMemory(t *testing.T) {
+func TestHandoffWhenOutOfMemory(t *testing.T) {
 	t.Parallel()
-	for _, foreign := range []bool{false, true} { // with gaps for other libraries a release writes more
+	for _, foreign := range []bool{false, true} { // with Foreign, a release writes more
 		t.Run(fmt.Sprint("foreign ", foreign), func(t *testing.T) {
 			t.Parallel()
 			server := serve(t)
@@ -153,13 +153,13 @@ func TestALockIsHandedOverUnderFullMemory(t *testing.T) {
 			join(t, a, "n", holder, lease.Held)
 			join(t, b, "n", c, lease.Waiting)
 			mustDo(t, server, "CONFIG", "SET", "maxmemory", "1")
-			st := join(t, b, "n", c, lease.Waiting) // a new connection makes it look again
+			st := join(t, b, "n", c, lease.Waiting) // a new connection triggers a poll
 			leave(t, a, "n", holder.ID)
 			gets(t, b, "n", c, st)
 			if _, err := a.Join(t.Context(), "other", claim(time.Second)); serverCode(err) != "OOM" {
-				t.Errorf("a join under full memory: %v", err)
+				t.Errorf("join when out of memory: %v", err)
 			}
-			// A leave before its join needs to write, and may.
+			// A leave that precedes its join can still write the tombstone.
 			leave(t, a, "other", lease.NewID())
 			leave(t, b, "n", c.ID)
 			if v := mustDo(t, server, "GET", "lock:n"); v != nil {
@@ -169,7 +169,7 @@ func TestALockIsHandedOverUnderFullMemory(t *testing.T) {
 	}
 }
 
-func TestAWaiterOfADeadProcessIsSkippedThoughAMonitorHearsEverything(t *testing.T) {
+func TestDeadWaiterIsSkippedDespitePatternSubscriber(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	monitor := clientOf(t, &redis.Options{Addr: server.Addr()})
@@ -181,7 +181,7 @@ func TestAWaiterOfADeadProcessIsSkippedThoughAMonitorHearsEverything(t *testing.
 	a, dead, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
-	for range 200 { // as many as it had
+	for range 200 { // however many waiters it had
 		join(t, dead, "n", claim(long), lease.Waiting)
 	}
 	st := join(t, b, "n", c, lease.Waiting)
@@ -190,7 +190,7 @@ func TestAWaiterOfADeadProcessIsSkippedThoughAMonitorHearsEverything(t *testing.
 	gets(t, b, "n", c, st)
 }
 
-// A frozen process keeps its subscription. What it has in the queue costs one grant.
+// A frozen process stays subscribed. All its waiters together waste one grant.
 func TestAFrozenProcessCostsOneGrant(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
@@ -201,7 +201,7 @@ func TestAFrozenProcessCostsOneGrant(t *testing.T) {
 	for range 250 {
 		join(t, frozen, "n", claim(time.Second), lease.Waiting) // a grant is not longer than the TTL
 	}
-	mustDo(t, server, "PEXPIRE", "lock:n", "1000") // the next one looks then
+	mustDo(t, server, "PEXPIRE", "lock:n", "1000") // the next waiter polls then
 	st := join(t, b, "n", c, lease.Waiting)
 	r.Freeze(relay.Requests | relay.Replies)
 	leave(t, a, "n", holder.ID)
@@ -210,7 +210,7 @@ func TestAFrozenProcessCostsOneGrant(t *testing.T) {
 	r.Thaw()
 }
 
-func TestTheGrantsOfALivingProcessDoNotCostItItsPlaces(t *testing.T) {
+func TestLiveProcessKeepsItsQueuePositions(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -231,9 +231,9 @@ func TestTheGrantsOfALivingProcessDoNotCostItItsPlaces(t *testing.T) {
 	}
 }
 
-// A grant that was released, renewed or confirmed has shown that its process lives,
-// however it ends then.
-func TestAProcessThatAnsweredKeepsItsOtherPlaces(t *testing.T) {
+// Releasing, renewing or confirming a grant proves that the process is alive, even if the lock
+// expires later.
+func TestResponsiveProcessKeepsItsOtherWaiters(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(t *testing.T, s *Store, c lease.Claim, st lease.Standing){
 		"released with a seal": func(t *testing.T, s *Store, c lease.Claim, st lease.Standing) {
@@ -260,23 +260,24 @@ func TestAProcessThatAnsweredKeepsItsOtherPlaces(t *testing.T) {
 			leave(t, a, "n", holder.ID)
 			end(t, b, first, gets(t, b, "n", first, st1))
 			pass(t, server, first.TTL+time.Millisecond)
-			// Somebody else's join settles what became of the grant.
+			// Another client's join settles the grant.
 			other := claim(long)
 			join(t, a, "n", other, lease.Waiting)
 			if got := gets(t, b, "n", second, st2); got.Ticket != st2.Ticket {
-				t.Errorf("a new place: ticket %d, was %d", got.Ticket, st2.Ticket)
+				t.Errorf("requeued: ticket %d, was %d", got.Ticket, st2.Ticket)
 			}
 		})
 	}
 }
 
-func TestAGrantThatNobodyWaitsForIsGivenBackAtOnce(t *testing.T) { givenBackPast(t, 0) }
+func TestUnwantedGrantIsReleasedImmediately(t *testing.T) { checkUnwantedGrant(t, 0) }
 
-// As many as a crashed process may leave.
-func TestAGrantIsGivenBackPastAnyNumberOfTheDead(t *testing.T) { givenBackPast(t, 150) }
+// A crashed process can leave many waiters.
+func TestUnwantedGrantSkipsDeadWaiters(t *testing.T) { checkUnwantedGrant(t, 150) }
 
-// givenBackPast gives the lock to a claim that nobody knows any more, with so many dead ones behind it.
-func givenBackPast(t *testing.T, dead int) {
+// checkUnwantedGrant grants the lock to an abandoned claim that is followed by the given number of dead
+// waiters.
+func checkUnwantedGrant(t *testing.T, dead int) {
 	server := serve(t)
 	a, b, c, gone := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	holder, lost, last := claim(long), claim(long), claim(long)
@@ -289,14 +290,14 @@ func givenBackPast(t *testing.T, dead int) {
 	join(t, c, "n", last, lease.Waiting)
 	b.forget("n", lost.ID) // its leave was lost
 	leave(t, a, "n", holder.ID)
-	eventually(t, "the next one to be given the lock, though it does not ask", func() bool {
+	eventually(t, "the next waiter to get the lock without polling", func() bool {
 		return strings.HasPrefix(fmt.Sprint(mustDo(t, server, "GET", "lock:n")), last.ID)
 	})
 }
 
-// A message that was stuck says of a claim that is not known here any more that it holds.
-// It does, under another ticket, and somewhere else: that hold is not to be given back.
-func TestOnlyTheGrantThatIsMeantIsGivenBack(t *testing.T) {
+// A delayed grant names a claim that this Store no longer tracks. The claim now holds the lock
+// elsewhere with another ticket, and must keep it.
+func TestUnwantedGrantReleasesOnlyItsTicket(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -304,7 +305,7 @@ func TestOnlyTheGrantThatIsMeantIsGivenBack(t *testing.T) {
 	first := join(t, a, "n", c, lease.Held)
 	mustDo(t, server, "DEL", "lock:n")
 	join(t, b, "n", c, lease.Held)
-	if _, err := a.leave(t.Context(), "n", leaving{id: c.ID, only: fmt.Sprint(first.Ticket), remember: "no"}); err != nil {
+	if _, err := a.leave(t.Context(), "n", leaveRequest{id: c.ID, only: fmt.Sprint(first.Ticket), remember: "no"}); err != nil {
 		t.Fatal(err)
 	}
 	if v := mustDo(t, server, "GET", "lock:n"); !strings.HasPrefix(fmt.Sprint(v), c.ID) {
@@ -312,9 +313,8 @@ func TestOnlyTheGrantThatIsMeantIsGivenBack(t *testing.T) {
 	}
 }
 
-// A lease that runs out is nobody's release: the join that finds it skips all the dead
-// behind it.
-func TestAJoinSkipsAnyNumberOfTheDead(t *testing.T) {
+// An expiry triggers no handoff, so the next join must skip all dead waiters.
+func TestJoinSkipsDeadWaiters(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -324,13 +324,13 @@ func TestAJoinSkipsAnyNumberOfTheDead(t *testing.T) {
 		join(t, b, "n", claim(long), lease.Waiting)
 	}
 	dies(t, server, b)
-	pass(t, server, holder.TTL+5*time.Second) // also for those that polled, because the machine was too slow for their subscription
+	pass(t, server, holder.TTL+5*time.Second) // also expires waiters that polled because subscribing was slow
 	c := claim(long)
 	c.NoWait = true
 	join(t, a, "n", c, lease.Held)
 }
 
-func TestHandOversCostTwoCommandsEach(t *testing.T) {
+func TestHandoffsCostTwoCommandsEach(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	const stores, each = 5, 20
@@ -338,16 +338,16 @@ func TestHandOversCostTwoCommandsEach(t *testing.T) {
 	for range stores {
 		s := newStore(t, server.Addr(), Options{})
 		leave(t, s, "warm", lease.NewID())
-		s.inbox.open(t.Context())
+		s.subscriber.open(t.Context())
 		all = append(all, s)
 	}
-	// A process that did not run for two seconds looks after all its places: then it is no measure.
+	// After a stall of two seconds all waiters poll, which invalidates the count.
 	eventually(t, "two commands for each acquisition", func() bool {
 		mustDo(t, server, "CONFIG", "RESETSTAT")
 		var work sync.WaitGroup
 		for i := range stores * each {
 			s := all[i%stores]
-			work.Go(func() { comeAndGo(t, s) })
+			work.Go(func() { acquireAndRelease(t, s) })
 		}
 		work.Wait()
 		calls := server.CommandStats()["evalsha"]
@@ -356,8 +356,8 @@ func TestHandOversCostTwoCommandsEach(t *testing.T) {
 	})
 }
 
-// comeAndGo waits for the lock and releases it.
-func comeAndGo(t *testing.T, s *Store) {
+// acquireAndRelease waits for the lock and releases it.
+func acquireAndRelease(t *testing.T, s *Store) {
 	c := claim(long)
 	st, err := s.Join(t.Context(), "n", c)
 	for err == nil && st.State != lease.Held {
@@ -371,29 +371,28 @@ func comeAndGo(t *testing.T, s *Store) {
 	}
 }
 
-func TestAServerClockThatWasPutBackClosesNoName(t *testing.T) {
+func TestBackwardClockStepDoesNotBlockName(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	holder, polled, c := claim(long), claim(long), claim(long)
 	poller := newStore(t, server.Addr(), Options{Poll: true})
 	join(t, a, "n", holder, lease.Held)
-	join(t, poller, "n", polled, lease.Waiting) // and never looks again
+	join(t, poller, "n", polled, lease.Waiting) // and never polls
 	st := join(t, b, "n", c, lease.Waiting)
 	later := fmt.Sprint(time.Now().Add(time.Hour).UnixMilli())
-	mustDo(t, server, "HSET", a.keys.keys("n", "")[2], "!gap", later, "!poll "+poller.inbox.channel, later)
+	mustDo(t, server, "HSET", a.keys.keys("n", "")[2], "!gap", later, "!poll "+poller.subscriber.channel, later)
 	leave(t, a, "n", holder.ID)
 	gets(t, b, "n", c, st)
 }
 
-// The message that gives the lock overtakes the answer that says "wait".
-func TestAGrantThatComesBeforeTheAnswerOfItsJoinCounts(t *testing.T) {
+func TestGrantBeforeJoinResponseIsAccepted(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
-	sub := b.inbox.open(t.Context())
+	sub := b.subscriber.open(t.Context())
 	k, _ := b.enroll("n", c)
 	asked, r, err := b.sendJoin(t.Context(), k, c, sub)
 	if err != nil || r.state != "waiting" {
@@ -401,7 +400,7 @@ func TestAGrantThatComesBeforeTheAnswerOfItsJoinCounts(t *testing.T) {
 	}
 	leave(t, a, "n", holder.ID)
 	b.deliver(fmt.Sprintf("g\n%s\n%d\n5000\nlock:n", c.ID, r.ticket))
-	st, err := b.heard(t.Context(), k, c, asked, r, sub)
+	st, err := b.handleJoinReply(t.Context(), k, c, asked, r, sub)
 	if err != nil || st.State != lease.Waiting {
 		t.Fatalf("%+v, %v", st, err)
 	}
@@ -410,13 +409,13 @@ func TestAGrantThatComesBeforeTheAnswerOfItsJoinCounts(t *testing.T) {
 	}
 }
 
-func TestAnAnswerThatComesAfterALaterOneChangesNothing(t *testing.T) {
+func TestOutOfOrderResponseIsIgnored(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
-	sub := b.inbox.open(t.Context())
+	sub := b.subscriber.open(t.Context())
 	k, _ := b.enroll("n", c)
 	early, r, err := b.sendJoin(t.Context(), k, c, sub)
 	if err != nil {
@@ -424,19 +423,19 @@ func TestAnAnswerThatComesAfterALaterOneChangesNothing(t *testing.T) {
 	}
 	leave(t, a, "n", holder.ID)
 	held := join(t, b, "n", c, lease.Held)
-	if _, err := b.heard(t.Context(), k, c, early, r, sub); err != nil {
+	if _, err := b.handleJoinReply(t.Context(), k, c, early, r, sub); err != nil {
 		t.Fatal(err)
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 
 	if !k.Held() || k.Asked != held.Asked {
-		t.Errorf("after the late answer: %+v", k)
+		t.Errorf("after the late response: %+v", k)
 	}
 }
 
-// A place can be lost without a message: the claim asks all the same, in time.
-func TestALostPlaceIsNoticed(t *testing.T) {
+// A queue entry can be lost without a message, so the claim must poll eventually.
+func TestLostQueueEntryIsDetected(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -453,9 +452,9 @@ func TestALostPlaceIsNoticed(t *testing.T) {
 	}
 }
 
-// B hangs and loses its grant, and there is nobody else in the queue. Then it comes back and
-// queues again: what it gets now is a place like any other.
-func TestWhoComesBackAfterALostGrantKeepsItsNewPlace(t *testing.T) {
+// B, the only waiter, hangs and loses its grant. When it rejoins, the old grant must not cost it
+// the new entry.
+func TestRejoinAfterLostGrantKeepsPosition(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, b, c := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
@@ -463,7 +462,7 @@ func TestWhoComesBackAfterALostGrantKeepsItsNewPlace(t *testing.T) {
 	join(t, a, "n", holder, lease.Held)
 	join(t, b, "n", hangs, lease.Waiting)
 	leave(t, a, "n", holder.ID)
-	eventually(t, "its process to hear that it has the lock", func() bool { // a message that came later would be news
+	eventually(t, "its process to hear that it has the lock", func() bool { // a later message would trigger a poll
 		b.mu.Lock()
 		defer b.mu.Unlock()
 
