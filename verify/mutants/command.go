@@ -69,7 +69,7 @@ var commandMutants = []Mutant{
 	},
 	{
 		Name: "a resigning leader waits for its command without a limit", Rule: "cli",
-		Mark: "resign-grace", Old: "	case resigns: // and others wait for that\n", New: "	case false:\n",
+		Mark: "resign-grace", Old: "	case resigns: // other candidates are waiting\n", New: "	case false:\n",
 		Dir: "cmd/redlatch/e2e", Run: "TestSignalsOfALeader",
 	},
 }

@@ -15,8 +15,7 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// acquire waits for the lock as long as it may. A signal withdraws the claim and ends
-// the program as it would end any other.
+// acquire acquires the lock, waiting as the options allow. A fatal signal withdraws the claim.
 func (r *job) acquire() (*redlatch.Held, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -46,10 +45,10 @@ func (r *job) acquire() (*redlatch.Held, error) {
 		held *redlatch.Held
 		err  error
 	}
-	responded := make(chan response, 1)
+	results := make(chan response, 1)
 	go func() {
 		held, err := lock(ctx, r.name, options)
-		responded <- response{held, err}
+		results <- response{held, err}
 	}()
 
 	if r.nested() && r.o.Wait != 0 {
@@ -58,28 +57,28 @@ func (r *job) acquire() (*redlatch.Held, error) {
 	w := r.waiter
 	w.begin()
 	defer w.end()
-	var ended error // why it is given up
+	var canceled error // why the attempt was canceled
 	for {
 		select {
-		case got := <-responded:
+		case got := <-results:
 			w.end()
-			if ended == nil {
+			if canceled == nil {
 				return got.held, r.acquireError(got.err)
 			}
 			if got.held != nil {
-				_ = got.held.Unlock() // it ends with its lease if this does not reach the store
+				_ = got.held.Unlock() // if this fails, the lease expires
 			}
-			return nil, ended
+			return nil, canceled
 		case sig := <-r.signals:
 			if slices.Contains(fatal, sig) {
-				ended = process.Interrupted(sig, "waiting")
+				canceled = process.Interrupted(sig, "waiting")
 				cancel()
 			}
 		case <-w.store.changed:
 			w.onStoreChange()
 		case <-w.giveUp.C:
-			if ended == nil {
-				ended = r.acquireError(w.unavailable())
+			if canceled == nil {
+				canceled = r.acquireError(w.unavailable())
 				cancel()
 			}
 		case <-w.nextReport.C:

@@ -10,11 +10,11 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 )
 
-// lostAction is what happens to the command when its lock is lost.
+// lostAction is the value of --on-lost.
 type lostAction struct {
-	warn bool      // it goes on
-	kill bool      // at once
-	sig  os.Signal // asked with that, killed later
+	warn bool      // keep the command running
+	kill bool      // kill it immediately
+	sig  os.Signal // send this signal, then kill after the grace period
 }
 
 func (l *lostAction) Type() string { return "ACTION" }
@@ -47,8 +47,8 @@ func (l *lostAction) Set(s string) error {
 	return nil
 }
 
-// stopSignal is the signal that asks the command to end, 0 if it is not asked. One that is let
-// run on without its lock is not let run on without us.
+// stopSignal returns the signal that the guard sends first, or 0 to kill immediately. Even with
+// warn, the command must stop if redlatch dies.
 func (l *lostAction) stopSignal() syscall.Signal {
 	switch sig, ok := l.sig.(syscall.Signal); {
 	case ok:
@@ -59,7 +59,7 @@ func (l *lostAction) stopSignal() syscall.Signal {
 	return 0
 }
 
-// UnavailableAction is what happens when the store does not answer.
+// UnavailableAction is the value of --on-unavailable.
 type UnavailableAction string
 
 const (

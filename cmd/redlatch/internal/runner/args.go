@@ -13,8 +13,8 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 )
 
-// NameAndCommand is the Args of commands that run one under a lock. It reads the flags between the
-// name and "--", which can be none of the command's.
+// NameAndCommand validates the arguments of run, once and elect. It also parses any flags between
+// the name and "--".
 func NameAndCommand(cmd *cobra.Command, args []string) error {
 	if cmd.ArgsLenAtDash() == 0 && len(args) > 1 && args[1] != "--" {
 		f := exit.Usagef("the lock name is missing before --")
@@ -37,7 +37,7 @@ func NameAndCommand(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// SplitFlags takes NAME FLAG... -- COMMAND apart; rest has no flags of ours.
+// SplitFlags separates the flags in NAME FLAG... -- COMMAND from the other arguments.
 func SplitFlags(args []string) (flags, rest []string) {
 	dashes := slices.Index(args, "--")
 	if dashes < 2 || !strings.HasPrefix(args[1], "-") {
@@ -46,7 +46,7 @@ func SplitFlags(args []string) (flags, rest []string) {
 	return args[1:dashes], slices.Concat(args[:1], args[dashes:])
 }
 
-// ParseArgs takes NAME [--] COMMAND apart.
+// ParseArgs parses NAME [--] COMMAND.
 func (o *Options) ParseArgs(args []string) (name string, argv []string, err error) {
 	_, args = SplitFlags(args)
 	example := "for example: redlatch " + o.Subcommand + " nightly/report -- ./report.sh"
@@ -81,14 +81,14 @@ func (o *Options) ParseArgs(args []string) (name string, argv []string, err erro
 	return name, argv, nil
 }
 
-// MisplacedFlagError refuses a flag where a command is expected.
+// MisplacedFlagError returns the error for a flag in the position of the command.
 func MisplacedFlagError(verb, name, flag, rest string) *exit.Error {
 	f := exit.Usagef("%s must come before the lock name", flag)
 	f.Hint = "redlatch " + verb + " " + flag + " ... " + view.Quote(name) + rest
 	return f
 }
 
-// parseCandidateArgs takes NAME and what may stand behind it apart.
+// parseCandidateArgs is like ParseArgs, but the command is optional.
 func (o *ElectOptions) parseCandidateArgs(args []string) (name string, argv []string, err error) {
 	if len(args) != 1 || o.script != "" {
 		return o.ParseArgs(args)

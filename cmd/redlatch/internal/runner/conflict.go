@@ -15,8 +15,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// acquireError turns what the library says about a failed acquire into what a person
-// wants to know: who has it, since when, and what can be done.
+// acquireError explains a failed acquisition: who holds the lock, since when, and what to do.
 func (r *job) acquireError(err error) error {
 	if err == nil {
 		return nil
@@ -32,11 +31,11 @@ func (r *job) acquireError(err error) error {
 	default:
 		return f
 	}
-	q, unknown := r.inspect()
-	if r.o.Wait != 0 && errors.Is(unknown, redlatch.ErrUnavailable) && !diagnose.IsTimeout(unknown) { // it was held when the store last said something
-		return r.storeFailure(diagnose.Explain(unknown))
+	q, inspectErr := r.inspect()
+	if r.o.Wait != 0 && errors.Is(inspectErr, redlatch.ErrUnavailable) && !diagnose.IsTimeout(inspectErr) { // the store failed during the wait
+		return r.storeFailure(diagnose.Explain(inspectErr))
 	}
-	f.Message = r.name + " is " + r.describeBlocker(q, unknown, err)
+	f.Message = r.name + " is " + r.describeBlocker(q, inspectErr, err)
 	who := "redlatch who " + view.Quote(r.name)
 	f.Hint = "not waiting (use -w 10m to wait; " + who + ")"
 	if r.o.Wait != 0 {
@@ -45,7 +44,7 @@ func (r *job) acquireError(err error) error {
 	}
 	if r.nested() {
 		f.Hint = r.name + " appears to be held by the enclosing run"
-		if r.o.Subcommand != "" { // what runs a command
+		if r.o.Subcommand != "" { // acquire and hold have no --reentrant
 			f.Hint += ": use --reentrant to run inside it"
 		}
 		f.Hint += " (" + who + ")"
@@ -63,7 +62,7 @@ func (r *job) storeFailure(f *exit.Error) *exit.Error {
 	return f
 }
 
-// nowFree is said of a lock that no other claim has or waits for: it is ours by now, or will be at once.
+// nowFree describes a lock with no other holder or waiter, which this process is about to acquire.
 const nowFree = "now free"
 
 func (r *job) inspect() (lease.Queue, error) {
@@ -72,14 +71,14 @@ func (r *job) inspect() (lease.Queue, error) {
 	return r.locks.Inspect(ctx, r.name)
 }
 
-// currentBlocker says the same while we wait.
+// currentBlocker reads the lock and describes what blocks it.
 func (r *job) currentBlocker() string {
 	q, err := r.inspect()
 	return r.describeBlocker(q, err, nil)
 }
 
-// describeBlocker says who or what keeps us from the lock, by a look at the store, which knows since when. If the store did not tell, or it is over
-// by now, what the refusal said must do.
+// describeBlocker describes what blocks the lock. It prefers the snapshot q, which has more detail,
+// and uses acquireErr if reading q failed with err or the conflict has ended.
 func (r *job) describeBlocker(q lease.Queue, err, acquireErr error) string {
 	if err == nil {
 		all := len(q.Claims)
@@ -113,7 +112,7 @@ func (r *job) describeBlocker(q lease.Queue, err, acquireErr error) string {
 			Claim: lease.Claim{Owner: held.Holder.Owner}, Ticket: held.Holder.Ticket, Foreign: held.Holder.Foreign,
 		}, time.Time{}))
 		text := "held by " + view.OwnerText(held.Holder.Owner, held.Holder.Foreign)
-		if held.Holder.Ticket > 0 { // a store draws it from its clock when the claim comes
+		if held.Holder.Ticket > 0 { // a ticket is the store's time when the claim arrived
 			text += ", requested at " + time.UnixMicro(int64(held.Holder.Ticket)).UTC().Format("2006-01-02 15:04:05 UTC")
 		}
 		if held.Left > 0 {

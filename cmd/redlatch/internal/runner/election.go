@@ -19,7 +19,7 @@ import (
 	"github.com/redlatch/redlatch/internal/duration"
 )
 
-// ElectOptions are the flags of elect, beside those that it shares with run.
+// ElectOptions configures Elect.
 type ElectOptions struct {
 	Options
 
@@ -30,6 +30,7 @@ type ElectOptions struct {
 	Observe   bool
 }
 
+// Elect campaigns for leadership and runs the command during each term.
 func Elect(a *app.App, args []string, o *ElectOptions, changed func(flag string) bool) error {
 	for _, warning := range o.Warnings {
 		a.Warnf("%s", warning)
@@ -43,15 +44,15 @@ func Elect(a *app.App, args []string, o *ElectOptions, changed func(flag string)
 	return e.finish(e.campaign(changed))
 }
 
-// election is one redlatch elect: terms, one after the other.
+// election is a job that runs once per term.
 type election struct {
 	*job
 
 	o    *ElectOptions
-	held atomic.Pointer[redlatch.Held] // nil: we do not
+	held atomic.Pointer[redlatch.Held] // nil unless this process is the leader
 }
 
-// campaign campaigns and leads until it is told to end, or there is nothing left to lead for.
+// campaign runs successive terms until a signal arrives or the work is complete.
 func (e *election) campaign(changed func(flag string) bool) error {
 	if err := e.prepare(changed); err != nil {
 		return err
@@ -88,21 +89,21 @@ func (e *election) campaign(changed func(flag string) bool) error {
 	}
 }
 
-// retryable reports whether it is of use to ask again.
+// retryable reports whether another campaign could succeed.
 func retryable(err error) bool {
 	f := diagnose.Explain(err)
 	return f.Code == exit.Unavailable || f.Code == exit.Held || f.Code == exit.Lost
 }
 
-// isLastTerm reports whether a term was the last. A command that was ended by INT and its kind was
-// ended by somebody who meant it: what is typed at a terminal goes to the command alone.
+// isLastTerm reports whether to stop campaigning. A command that died from a signal such as SIGINT
+// counts as a resignation, because the terminal sends Ctrl-C only to the command.
 func (e *election) isLastTerm(err error) bool {
 	done := func(sig os.Signal) bool { return e.ExitCode == 128+process.SignalNumber(sig) }
 	worked := err == nil && (e.ExitCode == 0 || slices.ContainsFunc(process.ResignSignals, done))
 	return e.resigning.Load() || e.o.Once || worked
 }
 
-// term is one leadership, from the election on.
+// term runs one term, followed by the --on-lost hook.
 func (e *election) term(held *redlatch.Held) error {
 	e.Infof("elected leader of %s, fence %d", e.name, held.Fence())
 	err := e.lead(held)
@@ -114,23 +115,23 @@ func (e *election) term(held *redlatch.Held) error {
 	return err
 }
 
-// lead prepares, runs the command, and gives the lock back.
+// lead runs the --on-elected hook and the command, then releases the lock.
 func (e *election) lead(held *redlatch.Held) error {
 	if e.o.OnElected != "" {
 		if err := e.hook("--on-elected", e.o.OnElected, held); err != nil || e.resigning.Load() {
-			_ = e.release(held, nil) // a loss is in err
+			_ = e.release(held, nil) // err already reports any loss
 			return err
 		}
 	}
 	e.held.Store(held)
 	defer e.held.Store(nil)
-	if len(e.command.Args) == 0 || !held.Valid() { // lost just now: nothing is started for that
+	if len(e.command.Args) == 0 || !held.Valid() { // do not start the command if the lock was just lost
 		return e.leadIdle(held)
 	}
 	return e.runAndRelease(held)
 }
 
-// hook runs what a flag says. With held it is stopped when that is lost.
+// hook runs a hook script. If held is not nil, losing it stops the script.
 func (e *election) hook(flag, script string, held *redlatch.Held) error {
 	own := e.command
 	defer func() { e.command = own }()
@@ -147,7 +148,7 @@ func (e *election) hook(flag, script string, held *redlatch.Held) error {
 	return err
 }
 
-// leadIdle leads without a command.
+// leadIdle holds the lock without running a command.
 func (e *election) leadIdle(held *redlatch.Held) error {
 	began := time.Now()
 	for {
@@ -170,8 +171,8 @@ func (e *election) leadIdle(held *redlatch.Held) error {
 	}
 }
 
-// pause says why a term is over and waits before the next campaign. The error is that it was
-// told to end.
+// pause reports why a term ended and waits before the next campaign. It returns an error if it is
+// interrupted.
 func (e *election) pause(why error, d time.Duration) error {
 	var f *exit.Error
 	var text string
@@ -200,8 +201,8 @@ func (e *election) pause(why error, d time.Duration) error {
 	}
 }
 
-// backoff grows from a second to a minute, with jitter: others shall lead where this one
-// cannot, and a command that always fails shall not keep the machine busy.
+// backoff grows from a second to a minute, with jitter, so that other candidates can take over and
+// a failing command does not restart in a tight loop.
 func backoff(fails int) time.Duration {
 	d := min(time.Second<<min(fails-1, 6), time.Minute)
 	return d/2 + rand.N(d/2)

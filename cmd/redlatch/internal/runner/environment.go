@@ -12,8 +12,8 @@ import (
 	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
-// environment is what the command sees: ours, less what opens the store, and what it
-// may want to know about its lock, if it has one.
+// environment returns the command's environment, with the store's credentials removed and the
+// lock's details added.
 func (r *job) environment(held *redlatch.Held) []string {
 	set := map[string]string{}
 	if !r.o.noEnv && held != nil {
@@ -29,8 +29,8 @@ func (r *job) environment(held *redlatch.Held) []string {
 	if !r.o.noEnv && held != nil && held.Degraded() != nil {
 		set["REDLATCH_DEGRADED"] = "1"
 	}
-	// A redlatch that the command runs must not lock in another place than we do because the
-	// password was kept from it: then it is refused, and says so.
+	// Keep the URL without its password, so that a nested redlatch is denied instead of silently
+	// using a different store.
 	if !r.o.noEnv && !r.store.IsDefault {
 		set[config.EnvURL] = storeurl.Bare(r.store.URL)
 	}

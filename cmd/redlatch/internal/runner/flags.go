@@ -15,9 +15,9 @@ import (
 	"github.com/redlatch/redlatch/internal/duration"
 )
 
-// AddFlags are those of everything that runs a command under a lock.
+// AddFlags defines the flags of run.
 func (o *Options) AddFlags(f *pflag.FlagSet) {
-	f.SetInterspersed(false) // what follows the name is the command's
+	f.SetInterspersed(false) // later flags belong to the command
 	length := func(d *time.Duration) flags.Duration { return flags.Duration{Value: d, Warnings: &o.Warnings} }
 
 	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "do not wait for the lock (default)")
@@ -60,7 +60,7 @@ func (o *Options) AddFlags(f *pflag.FlagSet) {
 	help.Group(f, "Output", "progress", "result-file")
 }
 
-// AddSelectedFlags takes those of run's flags over that have a meaning for another command.
+// AddSelectedFlags defines the flags of run for which takes returns true.
 func (o *Options) AddSelectedFlags(f *pflag.FlagSet, takes func(flag string) bool) {
 	all := pflag.NewFlagSet("", pflag.ContinueOnError)
 	o.AddFlags(all)
@@ -72,7 +72,7 @@ func (o *Options) AddSelectedFlags(f *pflag.FlagSet, takes func(flag string) boo
 	f.SetInterspersed(false)
 }
 
-// signalMapValue is FROM=TO, more than once.
+// signalMapValue is a repeatable FROM=TO flag.
 type signalMapValue struct{ m *map[os.Signal]os.Signal }
 
 func (v signalMapValue) Type() string   { return "FROM=TO" }
@@ -98,7 +98,7 @@ func (v signalMapValue) Set(s string) error {
 	return nil
 }
 
-// stdinSource is where the command's standard input comes from.
+// stdinSource is the value of --stdin.
 type stdinSource struct{ null bool }
 
 func (v *stdinSource) Type() string { return "SOURCE" }
@@ -118,10 +118,10 @@ func (v *stdinSource) Set(s string) error {
 	return nil
 }
 
-// progressInterval is how often a wait is told.
+// progressInterval is the value of --progress.
 type progressInterval struct {
 	never bool
-	every time.Duration // 0: as is best
+	every time.Duration // 0 means auto
 }
 
 func (v *progressInterval) Type() string { return "DUR" }

@@ -17,20 +17,21 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// LeaderStatus is who leads, redlatch.leader/v1.
+// LeaderStatus is the redlatch.leader/v1 document.
 type LeaderStatus struct {
 	Schema     string          `json:"schema"`
 	Lock       string          `json:"lock"`
-	Name       string          `json:"name"` // who leads; "": nobody, or not known. Programs ask sidecars for this field
+	Name       string          `json:"name"` // empty if there is no known leader; sidecar clients expect this field name
 	Advertise  *string         `json:"advertise"`
 	Fence      *uint64         `json:"fence"`
-	Here       bool            `json:"here"`  // it is the process that answers
-	Until      *view.Time      `json:"until"` // here: it leads until then, unless its lease is renewed
+	Here       bool            `json:"here"`  // this process is the leader
+	Until      *view.Time      `json:"until"` // if Here, when leadership ends unless renewed
 	Store      string          `json:"store"`
 	ObservedAt view.Time       `json:"observed_at"`
-	Error      *exit.ErrorJSON `json:"error,omitempty"` // why it is not known; who led may lead on
+	Error      *exit.ErrorJSON `json:"error,omitempty"` // why the leader is unknown; the previous one may still be active
 }
 
+// NewLeaderStatus returns the document for one result of [elect.Observe].
 func NewLeaderStatus(lock, store string, who elect.Leader, err error) LeaderStatus {
 	doc := LeaderStatus{
 		Schema: "redlatch.leader/v1", Lock: lock, Name: who.Name, Advertise: view.Optional(who.Value), Fence: view.Optional(who.Fence),
@@ -59,7 +60,7 @@ func (doc LeaderStatus) String() string {
 	return text
 }
 
-// serve answers HTTP requests for who leads until stop is called.
+// serve serves the leader status over HTTP until stop is called.
 func (e *election) serve() (stop func(), err error) {
 	listener, err := net.Listen("tcp", listenAddr(e.o.HTTPAddr))
 	if err != nil {
@@ -106,7 +107,7 @@ func (e *election) serve() (stop func(), err error) {
 		fmt.Fprintln(w, "this one leads")
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: app.QueryTimeout, IdleTimeout: time.Minute}
-	work.Go(func() { _ = server.Serve(listener) }) // it ends with Close
+	work.Go(func() { _ = server.Serve(listener) }) // returns on Close
 	return func() {
 		cancel()
 		_ = server.Close()
@@ -114,7 +115,7 @@ func (e *election) serve() (stop func(), err error) {
 	}, nil
 }
 
-// localStatus is what this process knows without asking anybody, if it leads.
+// localStatus returns the status if this process is the leader, without querying the store.
 func (e *election) localStatus() (LeaderStatus, bool) {
 	held := e.held.Load()
 	if held == nil || !held.Valid() || e.resigning.Load() {
@@ -126,7 +127,7 @@ func (e *election) localStatus() (LeaderStatus, bool) {
 	return doc, true
 }
 
-// listenAddr is one of this host alone where only a port is given.
+// listenAddr binds a bare port to the loopback address.
 func listenAddr(text string) string {
 	if port := strings.TrimPrefix(text, ":"); port != "" && strings.Trim(port, "0123456789") == "" {
 		return net.JoinHostPort("127.0.0.1", port)

@@ -11,8 +11,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// monitor is a store that remembers since when it does not answer the calls by which a
-// lock is got.
+// monitor wraps a store to track outages during acquisition and renewal.
 type monitor struct {
 	driver.Store
 
@@ -21,11 +20,11 @@ type monitor struct {
 	mu       sync.Mutex
 	since    time.Time
 	err      error
-	renewErr error           // why the last renewal failed; nil: it did not
-	ids      map[string]bool // of our claims
+	renewErr error           // the result of the last renewal
+	ids      map[string]bool // this process's claims
 }
 
-// Renew notes whether renewals reach the store.
+// Renew records whether renewals reach the store.
 func (s *monitor) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	out := s.Store.Renew(ctx, refs)
 	var err error
@@ -58,7 +57,7 @@ func (s *monitor) Join(ctx context.Context, name string, claim lease.Claim) (lea
 	return st, err
 }
 
-// Wait may rightly take its time: a silence begins with its end.
+// Wait is expected to block, so an outage is dated from when it returns.
 func (s *monitor) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	st, err := s.Store.Wait(ctx, name, id, rev)
 	s.record(time.Now(), err)
@@ -74,7 +73,7 @@ func (s *monitor) record(since time.Time, err error) {
 	if isOutage(err) {
 		s.err = err
 	} else {
-		s.renewErr = nil // that was another claim's: this one begins with an answer
+		s.renewErr = nil // any earlier error belonged to a previous claim
 	}
 	s.mu.Unlock()
 	s.notify()
@@ -100,8 +99,8 @@ func (s *monitor) outage() (since time.Time, err error) {
 	return s.since, s.err
 }
 
-// isOutage reports whether an error says that there was no answer, or none for now.
-// After any other there is nothing to try again for.
+// isOutage reports whether err means that the store is temporarily unavailable. Other errors are
+// not worth retrying.
 func isOutage(err error) bool {
 	var fault *driver.Fault
 	var mode *lease.ModeError

@@ -10,12 +10,12 @@ import (
 	"github.com/redlatch/redlatch/internal/duration"
 )
 
-// Options are the flags of run.
+// Options configures Run. Use [Options.AddFlags] to set it from a command line.
 type Options struct {
-	Subcommand   string // which command they are of
+	Subcommand   string // run, once or elect
 	nonblock     bool
-	Wait         time.Duration // 0: do not; forever
-	ConflictCode int           // exit code
+	Wait         time.Duration // 0, a timeout, or flags.Forever
+	ConflictCode int
 	skipOK       bool
 
 	flags.Sharing
@@ -48,6 +48,7 @@ type Options struct {
 	Warnings   []string
 }
 
+// NewOptions returns the defaults.
 func NewOptions() Options {
 	o := Options{Subcommand: "run", ConflictCode: exit.Held, TTL: redlatch.DefaultTTL, grace: 5 * time.Second, retryStart: 10 * time.Second, lostCode: exit.Lost}
 	if err := o.onLost.Set("term"); err != nil {
@@ -56,19 +57,19 @@ func NewOptions() Options {
 	return o
 }
 
-// minMargin is kept between the command's end and the lease's, beyond the grace: at least
-// that, and more of a longer lease. A machine under load takes its time to end a process.
+// minMargin is the minimum time between the end of the grace period and the lease's expiry. A
+// loaded machine can be slow to terminate a process.
 const minMargin = time.Second
 
-// margin is what this run keeps. The two renewals that may fail have their time before it.
+// margin grows with the TTL, but leaves time for two failed renewals.
 func (o *Options) margin() time.Duration {
 	return max(minMargin, min(o.TTL/10, o.TTL/3-o.grace))
 }
 
-// killMargin is what is left of the lease, at least, when the command is killed.
+// killMargin is the minimum lease time that remains when the command is killed.
 func (o *Options) killMargin() time.Duration { return o.margin() / 2 }
 
-// validate refuses what cannot go together. given tells which flags are set.
+// validate rejects conflicting flags. changed reports whether a flag was specified.
 func (o *Options) validate(changed func(flag string) bool) error {
 	switch {
 	case o.nonblock && o.Wait != 0:

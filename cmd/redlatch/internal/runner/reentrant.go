@@ -9,13 +9,12 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// nested reports whether the environment says that a redlatch run above us has this lock. That
-// may be over, or of another store.
+// nested reports whether the environment names this lock as held by an enclosing run. That lock may
+// have been released, or may be in another store.
 func (r *job) nested() bool { return os.Getenv("REDLATCH_LOCK") == r.name }
 
-// canReenter reports whether this run is part of the command of one that holds the lock now, and
-// may pass. The environment is not believed: the store is asked. If it is not so any more the
-// lock is taken like any other.
+// canReenter reports whether --reentrant is set and the store confirms that an enclosing run still
+// holds the lock. Otherwise the lock must be acquired as usual.
 func (r *job) canReenter() (bool, error) {
 	if !r.o.reentrant || !r.nested() {
 		return false, nil

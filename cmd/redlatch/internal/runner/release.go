@@ -18,17 +18,17 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// release gives the lock back. A release that does not reach the store is told, but
-// the command has done its work: its exit code stands.
+// release releases the lock and reports whether it had been lost. Other failures are only warnings,
+// because the command has already done its work.
 //
-// done is what is to be kept of it for the rest of the period; nil: nothing.
+// If done is not nil, it is stored for the rest of the period.
 func (r *job) release(held *redlatch.Held, done *once.Done) *redlatch.LostError {
 	if held == nil {
 		return nil
 	}
 	err := r.unlock(held, done)
 	lost, isLost := errors.AsType[*redlatch.LostError](err)
-	late := isLost && lost.Loss.Why == lease.Unsealed // the command had ended by then
+	late := isLost && lost.Loss.Why == lease.Unsealed // the lease expired after the command exited
 	switch {
 	case err == nil:
 	case done != nil && driver.Done(err):
@@ -54,21 +54,21 @@ func outcomeText(d *once.Done) string {
 	return "completed"
 }
 
-// unlock is one release. Where it says that something was done it goes on for as long as the
-// lock keeps others out: a server that comes back in time hears of it, and nobody does it again.
+// unlock releases the lock. With a record to store, it retries until the lease expires, so that a
+// brief outage does not cause the job to run again.
 func (r *job) unlock(held *redlatch.Held, done *once.Done) error {
 	if done == nil {
 		return held.Unlock()
 	}
 	reported := false
-	var recorded error // the store has it, on fewer servers than it should
+	var recorded error // set if the record was stored on too few servers
 	for {
 		err := once.Keep(held, r.period.Window, *done, r.period.Now)
 		switch {
 		case driver.Done(err):
 			recorded = err
 		case recorded != nil && errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(err, redlatch.ErrLost):
-			err = recorded // silence takes nothing back
+			err = recorded // a later timeout does not undo the write
 		}
 		left := time.Until(held.Until())
 		if !errors.Is(err, redlatch.ErrUnavailable) || errors.Is(err, redlatch.ErrLost) || left <= 0 {

@@ -14,7 +14,7 @@ import (
 
 const runSchema = "redlatch.run/v1"
 
-// resultJSON is what became of a run, redlatch.run/v1. What is not known is null.
+// resultJSON is the redlatch.run/v1 document. Unknown values are null.
 type resultJSON struct {
 	Schema     string          `json:"schema"`
 	Name       string          `json:"name"`
@@ -57,15 +57,14 @@ func (r *resultJSON) setOutcome(f *exit.Error) {
 	}
 }
 
-// resultFile is where the result goes: a file that is replaced in one step, so that who reads
-// it sees all of it or the one before; or what is no ordinary file (/dev/stderr, a FIFO),
-// which is written to.
+// resultFile is the destination of --result-file. A regular file is replaced atomically. A special
+// file, such as /dev/stderr or a FIFO, is written directly.
 type resultFile struct {
-	path    string // links followed
+	path    string // with symbolic links resolved
 	special bool
 }
 
-// checkResultFile sees whether the result can be written there, before anything is run.
+// checkResultFile verifies that path is writable before the command runs.
 func checkResultFile(path string) (resultFile, error) {
 	f := resultFile{path: path}
 	if target, err := filepath.EvalSymlinks(path); err == nil {
@@ -75,7 +74,7 @@ func checkResultFile(path string) (resultFile, error) {
 	switch {
 	case err == nil && info.IsDir():
 		return f, fmt.Errorf("%s is a directory", path)
-	case err == nil && (!info.Mode().IsRegular() || strings.HasPrefix(path, "/dev/")): // /dev/stderr is a file, behind 2>
+	case err == nil && (!info.Mode().IsRegular() || strings.HasPrefix(path, "/dev/")): // a redirected /dev/stderr looks like a regular file
 		f.path, f.special = path, true
 		return f, nil
 	}
@@ -95,7 +94,7 @@ func (f resultFile) write(r *resultJSON) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(t.Name()) // not there any more if all goes well
+	defer os.Remove(t.Name()) // in case it is not renamed
 	_, err = t.WriteString(view.JSON(r) + "\n")
 	if closed := t.Close(); err == nil {
 		err = closed
@@ -106,17 +105,17 @@ func (f resultFile) write(r *resultJSON) error {
 	return os.Rename(t.Name(), f.path)
 }
 
-// fifoTimeout is how long a FIFO may be full. The lock is released by then, and nothing else waits.
+// fifoTimeout limits a write to a full FIFO. The lock has already been released by then.
 const fifoTimeout = 5 * time.Second
 
-// writeSpecial writes to what may have no reader: that is an error, and nothing to wait for.
+// writeSpecial writes to a special file. It fails instead of waiting if a FIFO has no reader.
 func (f resultFile) writeSpecial(text string) error {
 	w, err := os.OpenFile(f.path, os.O_WRONLY|process.OpenNonblocking, 0)
 	if err != nil {
 		return err
 	}
 	defer w.Close()
-	_ = w.SetWriteDeadline(time.Now().Add(fifoTimeout)) // what cannot wait needs no deadline
+	_ = w.SetWriteDeadline(time.Now().Add(fifoTimeout)) // files that do not support deadlines do not block
 	_, err = w.WriteString(text)
 	return err
 }

@@ -21,7 +21,8 @@ import (
 	"github.com/redlatch/redlatch/internal/duration"
 )
 
-// Run is one redlatch run, from the checks to the exit code.
+// Run runs argv while holding the named lock, and sets a.ExitCode. If p is not nil, the command
+// runs once in that period. changed reports whether a flag was specified.
 func Run(a *app.App, name string, argv []string, o *Options, p *period.Period, changed func(flag string) bool) error {
 	r := newJob(a, name, argv, o)
 	r.period = p
@@ -40,15 +41,15 @@ func newJob(a *app.App, name string, argv []string, o *Options) *job {
 	return r
 }
 
-// job is one redlatch run on its way.
+// job is the state of one Run.
 type job struct {
 	*app.App
 
-	terminal bool // messages go to one
+	terminal bool // standard error is a terminal
 
-	period    *period.Period // once in it; nil: whenever
-	candidate bool           // it is a candidate of an election
-	resigning atomic.Bool    // which was told to end
+	period    *period.Period // nil except for once
+	candidate bool           // the job is an election candidate
+	resigning atomic.Bool    // the candidate was signaled to resign
 	o         *Options
 	name      string
 	store     *app.Store
@@ -59,13 +60,12 @@ type job struct {
 	renewals atomic.Int64
 	renewed  chan struct{} // capacity 1
 	waiter   *waiter
-	outage   bool // it was told that the lock is not renewed
+	outage   bool // a renewal failure has been reported
 	result   resultJSON
-	resultTo resultFile // no path: nowhere
+	resultTo resultFile // zero without --result-file
 }
 
-// run checks everything that can be checked before, gets the lock, runs the command and
-// releases the lock.
+// run runs the command under the lock, which an enclosing run may already hold.
 func (r *job) run(changed func(flag string) bool) error {
 	if err := r.prepare(changed); err != nil {
 		return err
@@ -81,7 +81,7 @@ func (r *job) run(changed func(flag string) bool) error {
 	return r.runLocked()
 }
 
-// prepare checks everything and opens the store.
+// prepare validates the options and opens the store.
 func (r *job) prepare(changed func(flag string) bool) error {
 	var err error
 	command := "redlatch " + r.o.Subcommand
@@ -125,13 +125,13 @@ func (r *job) prepare(changed func(flag string) bool) error {
 		Prefix:        r.store.Namespace,
 		Owner:         redlatch.Owner{Name: r.o.Owner, Command: command, Runner: r.runner()},
 		Observer:      redlatch.Observer{Renewed: r.onRenewal},
-		OnUnavailable: redlatch.Wait, // for how long is ours to say
+		OnUnavailable: redlatch.Wait, // the waiter enforces the timeout
 	})
 	return err
 }
 
-// runner is whose process ID others see beside the command's name: the lock is got before the
-// command has one.
+// runner returns the program whose PID is published. The lock is acquired before the command has a
+// PID.
 func (r *job) runner() string {
 	if len(r.command.Args) == 0 {
 		return ""
@@ -139,7 +139,7 @@ func (r *job) runner() string {
 	return "redlatch"
 }
 
-// onRenewal delays the renewals of nobody.
+// onRenewal must not block, because that would delay renewals.
 func (r *job) onRenewal(redlatch.Event) {
 	r.renewals.Add(1)
 	select {
@@ -148,7 +148,7 @@ func (r *job) onRenewal(redlatch.Event) {
 	}
 }
 
-// runLocked gets the lock, runs the command and releases the lock.
+// runLocked acquires the lock, runs the command and releases the lock.
 func (r *job) runLocked() error {
 	began := time.Now()
 	held, err := r.acquire()
@@ -169,32 +169,31 @@ func (r *job) runLocked() error {
 	ctx, cancel := context.WithTimeout(held.Context(), app.QueryTimeout)
 	defer cancel()
 	if err := r.period.Begin(ctx, r.locks, held); err != nil {
-		_ = r.release(held, nil) // nothing has run under it
+		_ = r.release(held, nil) // the command did not start
 		return r.acquireError(err)
 	}
 	return r.runAndRelease(held)
 }
 
-// runUnlocked runs the command although there is no lock, as was asked for.
+// runUnlocked implements --on-unavailable=run.
 func (r *job) runUnlocked(why *exit.Error) error {
 	r.Warnf("%s; running WITHOUT THE LOCK, so the job may also run elsewhere (--on-unavailable=run)", why.Message)
 	r.result.Outcome = "unlocked_run"
 	return r.runAndRelease(nil)
 }
 
-// runAndRelease runs the command under the lock and gives the lock back. held is nil if it runs
-// without.
+// runAndRelease runs the command and then releases held, which may be nil.
 func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	r.command.Env = r.environment(held)
-	shown, err := r.redirectStdio()
+	finish, err := r.redirectStdio()
 	if err != nil {
 		_ = r.release(held, nil)
 		return err
 	}
 	defer func() {
-		shown(err != nil || r.ExitCode != 0)
+		finish(err != nil || r.ExitCode != 0)
 		if r.o.chronic && err == nil && r.ExitCode != 0 && !r.JSON {
-			r.Log("error", r.exitText()) // it may have printed nothing, and cron mails what is printed
+			r.Log("error", r.exitText()) // cron sends mail only if there is output
 		}
 	}()
 	if held != nil {
@@ -204,7 +203,7 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	r.result.StartedAt = &view.Time{Time: began}
 	s, err := r.supervise(held)
 	if s == nil {
-		_ = r.release(held, nil) // nothing has run under it
+		_ = r.release(held, nil) // the command did not start
 		return err
 	}
 	code := s.code
@@ -229,8 +228,7 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	case err != nil:
 		return err
 	case lost != nil && !s.warned:
-		// Found only now: the command has ended by itself, but somebody else may have
-		// worked beside it.
+		// The command exited on its own, but may have overlapped with another holder.
 		return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + r.name + ": " + lost.Loss.String() +
 			"; detected at release, after the command exited with code " + strconv.Itoa(code)}
 	case code == child.CodeUnknown:
@@ -240,8 +238,8 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	return nil
 }
 
-// supervise runs the command and returns when nobody of it is alive. The error says why it was
-// stopped; without a supervisor, why it was not started.
+// supervise runs the command until all its processes have exited. The error is why it was stopped
+// or, if the supervisor is nil, why it did not start.
 func (r *job) supervise(held *redlatch.Held) (*supervisor, error) {
 	began := time.Now()
 	c, err := r.start(held)
@@ -259,7 +257,7 @@ func (r *job) supervise(held *redlatch.Held) (*supervisor, error) {
 	return s, err
 }
 
-// start starts the command, and the guard between it and us.
+// start starts the command, under the guard if that is enabled.
 func (r *job) start(held *redlatch.Held) (*child.Child, error) {
 	if r.o.noGuard || !child.HasGuard {
 		return child.Start(r.command)
@@ -286,14 +284,13 @@ func (r *job) start(held *redlatch.Held) (*child.Child, error) {
 	return c, err
 }
 
-// finish ends what goes on in the background, such as the withdrawal of a claim, and
-// writes the result. It does not wait long: a store that is away must not keep a
-// program that was told to end, and the claim ends with its lease.
+// finish waits briefly for background work, such as withdrawing a claim, and writes the result. An
+// unavailable store must not delay the exit; the claim expires anyway.
 func (r *job) finish(err error) error {
 	if r.locks != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = r.locks.Close(ctx) // what is left of it then is said above
+		_ = r.locks.Close(ctx) // remaining claims expire
 	}
 	if r.store != nil {
 		r.store.Shutdown()

@@ -14,9 +14,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// redirectStdio says what the command has for its standard input, output and error, where
-// they are not ours. The function that it returns shows what was kept back, if it failed.
-func (r *job) redirectStdio() (shown func(failed bool), err error) {
+// redirectStdio implements --stdin and --chronic. The returned function prints the captured output
+// if the command failed.
+func (r *job) redirectStdio() (finish func(failed bool), err error) {
 	if r.o.stdin.null {
 		if r.command.In, err = os.Open(os.DevNull); err != nil {
 			return nil, exit.Internalf("%v; nothing was run", err)
@@ -50,7 +50,7 @@ func (r *job) redirectStdio() (shown func(failed bool), err error) {
 	}, nil
 }
 
-// exitText says how a command has failed.
+// exitText describes how the command failed.
 func (r *job) exitText() string {
 	text := r.name + ": " + lease.Printable(filepath.Base(r.command.Args[0]))
 	if r.result.Signal != nil {
@@ -69,17 +69,17 @@ func replay(to io.Writer, from *os.File) error {
 
 func removeTemp(f *os.File) {
 	_ = f.Close()
-	_ = os.Remove(f.Name()) // in the directory for such files
+	_ = os.Remove(f.Name())
 }
 
-// commandText is the command as it could be typed, cut where the owner's text may not be longer.
+// commandText quotes args for a shell and truncates them to fit in the owner record.
 func commandText(args []string) string {
 	words := make([]string, len(args))
 	for i, arg := range args {
 		words[i] = view.Quote(arg)
 	}
 	text := strings.Join(words, " ")
-	const limit = lease.MaxOwner / 4 // the text form escapes what is not plain: three bytes for one
+	const limit = lease.MaxOwner / 4 // escaping can triple the size
 	if len(text) <= limit {
 		return text
 	}

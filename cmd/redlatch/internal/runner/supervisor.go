@@ -19,19 +19,18 @@ import (
 )
 
 const (
-	// drainTimeout is how long the group may live on when the command has ended by itself. A
-	// "| tee log" of the command's own sees the end of its input then, and ends. The pauses
-	// between two looks are added up: a moment in which the machine stands still is one of them.
+	// drainTimeout is how long the process group may outlive the command, so that a process such as
+	// "| tee log" can finish. It is measured as the sum of the poll intervals, so a machine stall
+	// counts as only one interval.
 	drainTimeout = 500 * time.Millisecond
 
-	// killTimeout is when we stop waiting for a group to end that was killed, where the
-	// lock is lost anyhow: a process that hangs in the kernel may never end.
+	// killTimeout limits the wait for a killed group after the lock is lost. A process that is
+	// blocked in the kernel may never exit.
 	killTimeout = 10 * time.Second
 )
 
-// supervisor decides what happens to the command while it runs. One rule is above all:
-// nobody of its group is alive when the lock can be somebody else's, and the lock is
-// not released before that.
+// supervisor controls a running command. Every process in the command's group must exit before the
+// lock is released or can pass to another holder.
 type supervisor struct {
 	*job
 
@@ -39,22 +38,22 @@ type supervisor struct {
 	child *child.Child
 	began time.Time
 
-	exited    bool        // the command itself has
-	cause     *exit.Error // why it is stopped
-	signaled  bool        // the group was asked to end
+	exited    bool        // the command's main process has exited
+	cause     *exit.Error // why the command is being stopped
+	signaled  bool        // the group was signaled to stop
 	killed    bool
-	warned    bool   // the lock is lost and the command runs on, as --on-lost=warn has it
-	abandoned bool   // somebody of the group is still alive
-	code      int    // the command's, when all is over
-	signal    string // that ended it
+	warned    bool   // the lock was lost with --on-lost=warn
+	abandoned bool   // the command did not exit after being killed
+	code      int    // the command's exit code
+	signal    string // the signal that terminated the command
 
 	kill   <-chan time.Time // when to kill the group
-	killAt time.Time        // the same
+	killAt time.Time        // when kill fires
 	giveUp <-chan time.Time
 	remind <-chan time.Time
 }
 
-// wait returns when the whole group is gone: nil if the command ended by itself.
+// wait waits for the whole group to exit. It returns nil if the command exited on its own.
 func (s *supervisor) wait() error {
 	var lost <-chan struct{}
 	var limit <-chan time.Time
@@ -77,13 +76,13 @@ func (s *supervisor) wait() error {
 			poll.Reset(0)
 		case <-poll.C:
 			if !s.child.Alive() {
-				if s.child.Overtaken() { // which may not have been heard yet
+				if s.child.Overtaken() { // the guard's notification may still be pending
 					s.onGuardTimeout()
 				}
 				return s.stopError()
 			}
 			if s.killed {
-				s.child.Kill() // also those who were being started meanwhile
+				s.child.Kill() // including processes started since the last kill
 			}
 			if drained >= drainTimeout {
 				s.stopLeftovers()
@@ -127,25 +126,25 @@ func (s *supervisor) wait() error {
 
 func (s *supervisor) stopError() error {
 	if s.cause == nil {
-		return nil // a nil *failure would not be a nil error
+		return nil // a nil *exit.Error would not be a nil error
 	}
 	return s.cause
 }
 
-// loss is why the lock is lost; nil: it is not.
+// loss returns why the lock was lost, or nil.
 func (s *supervisor) loss() *redlatch.LostError {
-	if s.held == nil || s.held.Context().Err() == nil { // which looks at the clock
+	if s.held == nil || s.held.Context().Err() == nil { // Err checks the clock
 		return nil
 	}
 	lost, _ := errors.AsType[*redlatch.LostError](context.Cause(s.held.Context()))
 	return lost
 }
 
-// onLoss is what to do when the lock is lost, or will be before its next renewal.
+// onLoss handles a lock that is lost or about to expire.
 func (s *supervisor) onLoss() {
 	lost := s.loss()
 	if lost == nil || s.cause != nil && s.cause.Code == exit.Lost {
-		return // it was told
+		return // not lost, or already handled
 	}
 	held := duration.Format(time.Since(s.began))
 	if s.o.onLost.warn {
@@ -156,7 +155,7 @@ func (s *supervisor) onLoss() {
 		s.remind = time.After(time.Minute)
 		return
 	}
-	// The lease's end is the limit, however long the grace is.
+	// The grace period must not outlast the lease.
 	grace := max(min(s.o.grace, time.Until(s.held.Until())-s.o.killMargin()), 0)
 	how := fmt.Sprintf("%s, KILL in %s", signalText(s.o.onLost.sig), duration.Format(grace))
 	if s.o.onLost.kill || grace == 0 {
@@ -166,16 +165,15 @@ func (s *supervisor) onLoss() {
 	s.stop(&exit.Error{
 		Code: exit.Lost, Kind: "lost", Message: "lost lock " + s.name + ": the command was stopped",
 	}, s.o.onLost.sig, grace)
-	// Said after it is done: nobody may read what we say, and a full pipe would hold us up.
+	// Log after stopping the command, because a full pipe could block.
 	s.Warnf("LOST %s after %s: %s (%s); stopping pid %d (%s)", s.name, held, &lost.Loss, s.store.Name, s.child.PID(), how)
 }
 
-// forwardRenewals tells the guard of every renewal. That has a goroutine of its own: whatever
-// else holds us up, a command whose lock is renewed is not to be stopped. The function that
-// it returns ends it.
+// forwardRenewals notifies the guard of each renewal until the returned function is called. It uses
+// its own goroutine so that a delay in the main loop cannot make the guard stop the command.
 func (s *supervisor) forwardRenewals() func() {
 	if s.o.onLost.warn {
-		return func() {} // the guard knows of no limit
+		return func() {} // the guard has no deadline
 	}
 	end := make(chan struct{})
 	var work sync.WaitGroup
@@ -192,15 +190,14 @@ func (s *supervisor) forwardRenewals() func() {
 	return func() { close(end); work.Wait() }
 }
 
-// onGuardTimeout is told that the guard ends the command: we did not when it was time to,
-// because we were stopped or got no turn. That is a lock lost, whatever the store says
-// by now.
+// onGuardTimeout handles the guard stopping the command because this process was suspended or
+// starved of CPU. The lock counts as lost regardless of its state in the store.
 func (s *supervisor) onGuardTimeout() {
 	if s.cause != nil || s.signaled || s.killed {
-		return // we have, and it only does the same
+		return // already stopping
 	}
 	if lost := s.loss(); lost != nil && lost.Loss.Why != lease.Expired {
-		s.onLoss() // it was only the first to see that
+		s.onLoss() // the guard only noticed the loss first
 		return
 	}
 	why := &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + s.name + ": the command was stopped"}
@@ -213,8 +210,8 @@ func (s *supervisor) onGuardTimeout() {
 	s.Warnf("LOST %s after %s: redlatch was suspended or starved of CPU for too long; the guard is stopping pid %d", s.name, duration.Format(time.Since(s.began)), s.child.PID())
 }
 
-// onGuardExit is told that the guard is dead. Where its children are ours now, we go on
-// without it; where they are nobody's there is no telling any more what the command does.
+// onGuardExit handles the death of the guard. If this process inherited its children, the command
+// continues. Otherwise the command cannot be supervised and is stopped.
 func (s *supervisor) onGuardExit() {
 	if !s.child.Orphaned() {
 		s.Warnf("the guard was killed; pid %d continues, but will not be stopped if redlatch is killed too", s.child.PID())
@@ -234,8 +231,8 @@ func signalText(sig os.Signal) string {
 	return name
 }
 
-// stop asks the group to end and plans to kill it. The first reason stands; a later
-// one can only bring the end forward. Without one the command's exit code says how it ended.
+// stop signals the group and schedules a kill. Later calls can only make the kill earlier, and
+// replace the cause only with a lost lock. Without a cause, the command's exit code is used.
 func (s *supervisor) stop(why *exit.Error, sig os.Signal, grace time.Duration) {
 	if s.cause == nil || why != nil && why.Code == exit.Lost {
 		s.cause = why
@@ -248,7 +245,7 @@ func (s *supervisor) stop(why *exit.Error, sig os.Signal, grace time.Duration) {
 	if !s.signaled {
 		s.signaled = true
 		s.child.Signal(sig)
-		s.child.Continue() // one that is stopped would not hear it
+		s.child.Continue() // a suspended process cannot handle the signal
 	}
 	s.killIn(grace)
 }
@@ -265,8 +262,8 @@ func (s *supervisor) killNow() {
 	s.child.Kill()
 }
 
-// stopLeftovers ends those who stayed in the group when the command ended by itself: the
-// lock is held for as long as they work under it, and that may be for ever.
+// stopLeftovers stops processes that outlive the command in its group. They would otherwise keep
+// the lock held indefinitely.
 func (s *supervisor) stopLeftovers() {
 	if s.signaled || s.killed || s.warned {
 		return
@@ -278,7 +275,7 @@ func (s *supervisor) stopLeftovers() {
 	s.Infof("%s exited and left processes in its process group; stopping them (use setsid for processes that must outlive the lock)", s.command.Args[0])
 }
 
-// forward hands a signal on to the group.
+// forward forwards a signal to the group.
 func (s *supervisor) forward(sig os.Signal) {
 	resigns := s.candidate && slices.Contains(process.ResignSignals, sig)
 	twice := s.resigning.Load() || s.cause != nil
@@ -289,21 +286,21 @@ func (s *supervisor) forward(sig os.Signal) {
 	case process.IsStop(sig):
 		s.suspend()
 	case process.IsContinue(sig):
-		// Nothing was renewed while we were stopped. If the lock has gone meanwhile the
-		// command does not run on for a moment.
+		// Renewals paused while this process was suspended. Do not resume the command if the lock
+		// has expired.
 		if s.held == nil || s.held.Valid() || s.o.onLost.warn {
 			s.child.Continue()
 		}
 	case s.signaled && slices.Contains(process.FatalSignals, sig) && twice:
-		s.killNow() // whoever asks twice means it
-	case resigns: // and others wait for that // mutant: resign-grace
+		s.killNow() // a second signal skips the grace period
+	case resigns: // other candidates are waiting // mutant: resign-grace
 		s.stop(nil, s.mapped(sig), s.o.grace)
 	default:
 		s.child.Signal(s.mapped(sig))
 	}
 }
 
-// mapped is what a signal is passed on as.
+// mapped applies --signal-map.
 func (s *supervisor) mapped(sig os.Signal) os.Signal {
 	if to, ok := s.o.signalMap[sig]; ok {
 		return to
@@ -311,7 +308,7 @@ func (s *supervisor) mapped(sig os.Signal) os.Signal {
 	return sig
 }
 
-// onStop is told that the command was stopped.
+// onStop handles the command being suspended by sig.
 func (s *supervisor) onStop(sig syscall.Signal) {
 	switch {
 	case s.signaled, s.killed:
@@ -324,6 +321,6 @@ func (s *supervisor) onStop(sig syscall.Signal) {
 
 func (s *supervisor) suspend() {
 	if !s.child.Suspend() {
-		s.child.Continue() // there is no shell that could continue us
+		s.child.Continue() // no shell could resume this process
 	}
 }

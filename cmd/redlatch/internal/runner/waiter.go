@@ -14,21 +14,20 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// waiter is what a person is told while we wait, and how long we wait for a store that
-// does not answer.
+// waiter reports progress during acquisition and limits the wait for an unavailable store.
 type waiter struct {
 	r     *job
 	began time.Time
 
 	nextReport *time.Timer
 	reported   bool
-	lines      int  // of a log
-	live       bool // there is a line on the terminal that is written anew
+	lines      int  // progress messages logged so far
+	live       bool // a progress line is on the terminal
 
 	store          *monitor
-	outage         error       // not nil: it does not answer
-	outageReported bool        // that it does not
-	giveUp         *time.Timer // runs while it does not
+	outage         error // nil while the store responds
+	outageReported bool
+	giveUp         *time.Timer // runs during an outage
 }
 
 func newWaiter(r *job) *waiter {
@@ -41,24 +40,24 @@ func (w *waiter) begin() {
 	w.nextReport = time.NewTimer(console.ProgressDelay)
 	w.giveUp = time.NewTimer(w.r.o.retryStart)
 	switch {
-	case w.r.o.retryStart == 0, // the first call has its time, and is the only one
-		w.r.o.OnUnavailable == UnavailableWait, w.r.o.OnUnavailable == UnavailableLocal: // nothing is given up
+	case w.r.o.retryStart == 0, // one attempt, with its own timeout
+		w.r.o.OnUnavailable == UnavailableWait, w.r.o.OnUnavailable == UnavailableLocal: // an outage is not fatal
 		w.giveUp.Stop()
 	}
 }
 
-// progress tells that we wait and for whom: on a terminal in one line that is written
-// anew each second, in a log at first, after 10 s, after a minute, and then every five.
+// progress reports what blocks the lock. On a terminal it updates one line every second. Otherwise
+// it logs at the start, at 10s, at 1m and then every 5m.
 func (w *waiter) progress() {
 	switch {
 	case w.outage != nil:
-		w.reportOutage() // and there is nobody to ask
+		w.reportOutage() // the holder cannot be queried
 		return
 	case w.r.o.Wait == 0, w.r.o.progress.never:
 		return
 	}
 	who := w.r.currentBlocker()
-	if who == nowFree { // which is no news of a wait
+	if who == nowFree { // nothing to report
 		w.nextReport.Reset(console.ProgressDelay)
 		return
 	}
@@ -72,7 +71,7 @@ func (w *waiter) progress() {
 	}
 	w.r.Infof("waiting for %s - %s, %s", w.r.name, who, w.r.timeoutText())
 	if w.r.candidate {
-		return // for days, where all is well
+		return // candidates normally wait for days
 	}
 	if w.r.o.progress.every > 0 {
 		w.nextReport.Reset(w.r.o.progress.every)
@@ -83,7 +82,7 @@ func (w *waiter) progress() {
 	w.lines++
 }
 
-// progress tells once that we wait, and for whom.
+// progress reports once what blocks the lock.
 func (r *job) progress() {
 	r.Infof("waiting for %s - %s, %s", r.name, r.currentBlocker(), r.timeoutText())
 }
@@ -109,7 +108,7 @@ func (w *waiter) end() {
 	w.giveUp.Stop()
 }
 
-// onStoreChange looks whether the store answers.
+// onStoreChange updates the timers when an outage starts or ends.
 func (w *waiter) onStoreChange() {
 	since, err := w.store.outage()
 	before := w.outage
@@ -147,19 +146,20 @@ func (w *waiter) reportOutage() {
 	w.r.Infof("%s: %v; %s", w.r.store.Name, diagnose.Explain(w.unavailable()).Message, how)
 }
 
-// unavailable is the error of a store that has not answered for too long.
+// unavailable returns the error for an outage that lasted too long.
 func (w *waiter) unavailable() error {
-	var some *quorum.NoQuorumError // says who did not answer
+	var some *quorum.NoQuorumError // lists the unresponsive servers
 	if w.outage == nil || errors.Is(w.outage, context.DeadlineExceeded) && !errors.As(w.outage, &some) {
 		return fmt.Errorf("%w: %w", redlatch.ErrUnavailable, context.DeadlineExceeded)
 	}
 	return fmt.Errorf("%w: %w", redlatch.ErrUnavailable, w.outage)
 }
 
-// reportRenewal says that the lock is not renewed, and how long it is still held, and then that it is renewed again.
+// reportRenewal reports when renewals start failing, with the time remaining, and when they
+// recover.
 func (r *job) reportRenewal(held *redlatch.Held) {
 	if held == nil || !held.Valid() {
-		return // the loss is told
+		return // a loss is reported separately
 	}
 	switch err := r.waiter.store.lastRenewalError(); {
 	case err != nil && !r.outage:

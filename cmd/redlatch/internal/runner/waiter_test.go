@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -19,69 +20,71 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// unrenewed is a store that grants locks and renews none.
-type unrenewed struct{ driver.Store }
+// failingRenewals is a store that grants locks and renews none.
+type failingRenewals struct{ driver.Store }
 
-func (unrenewed) Renew(_ context.Context, refs []driver.Ref) []driver.Outcome {
+func (failingRenewals) Renew(_ context.Context, refs []driver.Ref) []driver.Outcome {
 	return slices.Repeat([]driver.Outcome{{Err: errors.New("connection refused")}}, len(refs))
 }
 
-// TestAnOutageEndsWithTheClaimThatHadIt: a leader that lost its lock in an outage is not told of that one when it leads again.
-func TestAnOutageEndsWithTheClaimThatHadIt(t *testing.T) {
+// A leader that is re-elected after an outage must not report the old renewal error.
+func TestNewClaimClearsRenewalError(t *testing.T) {
 	t.Parallel()
-	store := &monitor{Store: unrenewed{memstore.New()}, changed: make(chan struct{}, 1)}
+	store := &monitor{Store: failingRenewals{memstore.New()}, changed: make(chan struct{}, 1)}
 	store.Renew(t.Context(), []driver.Ref{{Name: "x"}})
 	if store.lastRenewalError() == nil {
-		t.Error("a renewal that failed is not noted")
+		t.Error("the failed renewal was not recorded")
 	}
 	if _, err := store.Join(t.Context(), "x", lease.Claim{ID: "next", TTL: time.Minute}); err != nil {
 		t.Fatal(err)
 	}
 	if err := store.lastRenewalError(); err != nil {
-		t.Errorf("the next claim is told %q", err)
+		t.Errorf("lastRenewalError after Join = %q, want nil", err)
 	}
 }
 
-// A server that comes back after an outage may have granted the lock before it is asked who has it.
-func TestNoWaiterWaitsForItself(t *testing.T) {
+// After an outage, the lock may be granted before the progress report reads its holder.
+func TestProgressIgnoresOwnClaim(t *testing.T) {
 	t.Parallel()
-	var reply bytes.Buffer
-	r := &job{App: &app.App{Console: console.New(io.Discard, &reply)}, o: &Options{Wait: time.Hour}, name: "n", store: &app.Store{Store: memstore.New()}}
-	r.waiter = newWaiter(r)
-	ours, err := redlatch.New(r.waiter.store, redlatch.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = ours.Close(t.Context()) }()
-	r.locks = ours
-	held, err := ours.TryLock(t.Context(), "n", redlatch.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.waiter.begin()
-	r.waiter.progress()
-	if reply.Len() > 0 {
-		t.Errorf("it says %q", &reply)
-	}
-	if err := held.Unlock(); err != nil {
-		t.Fatal(err)
-	}
-	r.waiter.progress()
-	if reply.Len() > 0 {
-		t.Errorf("of a lock that is free it says %q", &reply)
-	}
-	childEnd, err := redlatch.New(r.store.Store, redlatch.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = childEnd.Close(t.Context()) }()
-	if _, err := childEnd.TryLock(t.Context(), "n", redlatch.Options{}); err != nil {
-		t.Fatal(err)
-	}
-	r.waiter.progress()
-	if got, want := reply.String(), "waiting for n - held by "; !strings.Contains(got, want) {
-		t.Errorf("stderr = %q, want it to contain %q", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var stderr bytes.Buffer
+		r := &job{App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{Wait: time.Hour}, name: "n", store: &app.Store{Store: memstore.New()}}
+		r.waiter = newWaiter(r)
+		ours, err := redlatch.New(r.waiter.store, redlatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = ours.Close(t.Context()) }()
+		r.locks = ours
+		held, err := ours.TryLock(t.Context(), "n", redlatch.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.waiter.begin()
+		r.waiter.progress()
+		if stderr.Len() > 0 {
+			t.Errorf("printed %q for its own claim", &stderr)
+		}
+		if err := held.Unlock(); err != nil {
+			t.Fatal(err)
+		}
+		r.waiter.progress()
+		if stderr.Len() > 0 {
+			t.Errorf("printed %q for a free lock", &stderr)
+		}
+		other, err := redlatch.New(r.store.Store, redlatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = other.Close(t.Context()) }()
+		if _, err := other.TryLock(t.Context(), "n", redlatch.Options{}); err != nil {
+			t.Fatal(err)
+		}
+		r.waiter.progress()
+		if got, want := stderr.String(), "waiting for n - held by "; !strings.Contains(got, want) {
+			t.Errorf("stderr = %q, want it to contain %q", got, want)
+		}
+	})
 }
 
 func TestQuorumWarmupIsReportedOnce(t *testing.T) {

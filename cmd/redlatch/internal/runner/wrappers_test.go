@@ -25,7 +25,7 @@ var wrappers = []struct {
 	wrap     func(t *testing.T, store, local driver.Store) driver.Store
 }{
 	{"namespace only", "memstore", func(_ *testing.T, store, _ driver.Store) driver.Store { return store }},
-	{"watched", "memstore", func(_ *testing.T, store, _ driver.Store) driver.Store {
+	{"monitor", "memstore", func(_ *testing.T, store, _ driver.Store) driver.Store {
 		return newWaiter(&job{store: &app.Store{Store: store}}).store
 	}},
 	{"unprefixed", "memstore", func(_ *testing.T, store, _ driver.Store) driver.Store {
