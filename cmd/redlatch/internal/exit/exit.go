@@ -29,27 +29,32 @@ type Error struct {
 
 func (f *Error) Error() string { return f.Message }
 
-// ErrorJSON is a failure for programs.
+// ErrorJSON is the JSON form of an Error.
 type ErrorJSON struct {
 	Code    string `json:"code"`
 	Message string `json:"message"`
 	Hint    string `json:"hint,omitempty"`
 }
 
+// JSON returns the JSON form of f.
 func (f *Error) JSON() ErrorJSON { return ErrorJSON{f.Kind, f.Message, f.Hint} }
 
+// Usagef returns an error for an invalid command line.
 func Usagef(format string, args ...any) *Error {
 	return &Error{Code: Usage, Kind: "usage", Message: fmt.Sprintf(format, args...)}
 }
 
+// Configf returns an error for an invalid configuration.
 func Configf(format string, args ...any) *Error {
 	return &Error{Code: Config, Kind: "config", Message: fmt.Sprintf(format, args...), Hint: "redlatch config path lists the files that are read"}
 }
 
+// Internalf returns an error for an unexpected failure.
 func Internalf(format string, args ...any) *Error {
 	return &Error{Code: Internal, Kind: "internal", Message: fmt.Sprintf(format, args...)}
 }
 
+// Unavailablef returns an error for a store that cannot be used.
 func Unavailablef(format string, args ...any) *Error {
 	return &Error{Code: Unavailable, Kind: "unavailable", Message: fmt.Sprintf(format, args...)}
 }
