@@ -97,7 +97,7 @@ func OneLine(text string) string {
 	return strings.ReplaceAll(strings.Join(kept, "; "), ":; ", ": ")
 }
 
-// ExplainDriver explains an error that comes from a store, past the library.
+// ExplainDriver is like Explain for an error that came directly from a store, not from a Locker.
 func ExplainDriver(err error) *exit.Error {
 	kind := redlatch.ErrUnavailable
 	var fault *driver.Fault

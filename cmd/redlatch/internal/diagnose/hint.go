@@ -103,6 +103,7 @@ func hintFor(err error, fallback string) string {
 	return fallback
 }
 
+// HasType reports whether err wraps an error of type E.
 func HasType[E error](err error) bool {
 	_, ok := errors.AsType[E](err)
 	return ok
@@ -211,6 +212,7 @@ func unreachableHint(u storeurl.URL, err error) string {
 	return hintUnreachable
 }
 
+// IsTimeout reports whether err is a network timeout.
 func IsTimeout(err error) bool {
 	network, ok := errors.AsType[net.Error](err)
 	return ok && network.Timeout()

@@ -137,14 +137,14 @@ func TestProbeReportsTheTLSFailure(t *testing.T) {
 }
 
 // Where in a script a command failed means nothing to a user, and servers say it in two ways.
-func TestTheLineOfAScriptIsNotTold(t *testing.T) {
+func TestExplainOmitsScriptLocation(t *testing.T) {
 	t.Parallel()
-	const says = "OOM command not allowed when used memory > 'maxmemory'"
-	for server, adds := range map[string]string{
+	const message = "OOM command not allowed when used memory > 'maxmemory'"
+	for server, suffix := range map[string]string{
 		"Redis 7 to 8.8": ". script: beef354d82996a708aa0deac229a63225ff0dd9c, on @user_script:1.",
 		"Valkey 9.1":     ". script: on @user_script:19.",
 	} {
-		if msg := Explain(errors.New(says + adds)).Message; msg != says {
+		if msg := Explain(errors.New(message + suffix)).Message; msg != message {
 			t.Errorf("%s: %q", server, msg)
 		}
 	}
