@@ -10,8 +10,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 )
 
-// SignalContext is a context that ends, with a *failure as its cause, when the program is
-// told to. doing is what it does until then.
+// SignalContext returns a context that a fatal signal cancels, with the cause from [Interrupted].
 func SignalContext(activity string) (context.Context, func()) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	signals := make(chan os.Signal, 32)
@@ -31,7 +30,7 @@ func SignalContext(activity string) (context.Context, func()) {
 	return ctx, func() { cancel(nil) }
 }
 
-// Interrupted is the end by a signal. doing is what the program did.
+// Interrupted returns the error for a signal received during an activity such as "waiting".
 func Interrupted(sig os.Signal, activity string) *exit.Error {
 	return &exit.Error{Code: 128 + SignalNumber(sig), Kind: "interrupted", Message: "interrupted by " + SignalName(sig) + " while " + activity}
 }

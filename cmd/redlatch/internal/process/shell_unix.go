@@ -7,7 +7,7 @@ import (
 	"os"
 )
 
-// Shell is how -c runs its string: with sh, or with the shell of whoever calls.
+// Shell returns the arguments that run command with /bin/sh, or with $SHELL if own is set.
 func Shell(command string, own bool) []string {
 	name := "/bin/sh"
 	if own {

@@ -1,4 +1,4 @@
 package process
 
-// Shell is how -c runs its string.
+// Shell returns the arguments that run command with cmd.exe.
 func Shell(command string, _ bool) []string { return []string{"cmd.exe", "/c", command} }

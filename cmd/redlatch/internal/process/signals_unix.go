@@ -11,30 +11,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// forwarded are the signals that go on to the command's group.
+// forwarded lists the signals that are forwarded to the command's process group.
 var forwarded = []os.Signal{
 	syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT,
 	syscall.SIGUSR1, syscall.SIGUSR2,
-	// What a program gets for a fault of its own, and from others who want it to dump core.
+	// These usually indicate a fault, but can also be sent to request a core dump.
 	syscall.SIGABRT, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGSEGV, syscall.SIGSYS,
 	syscall.SIGWINCH, syscall.SIGCONT,
 }
 
-// OpenNonblocking is for opening what may have no reader.
+// OpenNonblocking is the flag for opening a FIFO that may have no reader.
 const OpenNonblocking = syscall.O_NONBLOCK
 
-// FatalSignals are those that end redlatch while it waits for the lock.
+// FatalSignals terminate redlatch while it waits for a lock.
 var FatalSignals = forwarded[:13]
 
-// ResignSignals are those that end a candidate. Others are for the command of a leader, and others'
-// commands must not mind them.
+// ResignSignals terminate an election candidate. A leader forwards other signals to its command,
+// and a waiting candidate ignores them.
 var ResignSignals = forwarded[:4]
 
-// Notify begins to receive them, except what whoever started us wants ignored (nohup):
-// to ask for it would undo that, for the command too.
+// Notify relays the forwarded signals to signals. It skips those that the parent ignored, as nohup
+// does, because handling them would also re-enable them for the command.
 //
-// SIGPIPE is caught so that a message that nobody reads any more does not end us and
-// leave the command alone.
+// SIGPIPE is caught so that writing to a closed pipe does not leave the command unsupervised.
 func Notify(signals chan<- os.Signal) {
 	for _, sig := range forwarded {
 		if !signal.Ignored(sig) {
@@ -44,22 +43,25 @@ func Notify(signals chan<- os.Signal) {
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 }
 
-// NotifyStop receives the terminal's stop too. It waits until there is a command:
-// before, stopping is harmless.
+// NotifyStop also relays SIGTSTP. It is needed only while a command is running.
 func NotifyStop(signals chan<- os.Signal) { signal.Notify(signals, syscall.SIGTSTP) }
 
-// ResetStop leaves it to the system again, when there is no command any more.
+// ResetStop restores the default handling of SIGTSTP.
 func ResetStop() { signal.Reset(syscall.SIGTSTP) }
 
-func IsStop(sig os.Signal) bool     { return sig == syscall.SIGTSTP }
+// IsStop reports whether sig is SIGTSTP.
+func IsStop(sig os.Signal) bool { return sig == syscall.SIGTSTP }
+
+// IsContinue reports whether sig is SIGCONT.
 func IsContinue(sig os.Signal) bool { return sig == syscall.SIGCONT }
 
-// IsJobControlStop reports whether a command that was stopped by sig was meant to be suspended
-// at the terminal. SIGSTOP is somebody's who means that process.
+// IsJobControlStop reports whether sig is a terminal's request to suspend the whole job. SIGSTOP is
+// not, because it targets one process.
 func IsJobControlStop(sig syscall.Signal) bool {
 	return sig == syscall.SIGTSTP || sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
 }
 
+// ParseSignal looks up a signal name, with or without the SIG prefix. It rejects SIGSTOP.
 func ParseSignal(word string) (os.Signal, bool) {
 	if !strings.HasPrefix(word, "SIG") {
 		word = "SIG" + word
@@ -68,11 +70,13 @@ func ParseSignal(word string) (os.Signal, bool) {
 	return sig, sig != 0 && sig != syscall.SIGSTOP
 }
 
+// SignalNumber returns the number of sig.
 func SignalNumber(sig os.Signal) int {
 	n, _ := sig.(syscall.Signal)
 	return int(n)
 }
 
+// SignalName returns a name such as SIGTERM.
 func SignalName(sig os.Signal) string {
 	n, _ := sig.(syscall.Signal)
 	return unix.SignalName(n)

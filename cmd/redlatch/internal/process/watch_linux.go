@@ -2,8 +2,8 @@ package process
 
 import "golang.org/x/sys/unix"
 
-// waitProcess returns what waits for a process's end, and reports whether it could.
-// Asked for while the process lives, it means that process and no later one.
+// waitProcess returns a function that waits for the process to exit and reports whether waiting
+// succeeded. It uses a pidfd, so PID reuse cannot affect it.
 func waitProcess(pid int) func() bool {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {

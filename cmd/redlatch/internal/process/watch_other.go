@@ -2,6 +2,6 @@
 
 package process
 
-// waitProcess: the kernel has nothing that works for processes that are not our own
-// children, on all of these systems.
+// waitProcess returns nil because there is no portable way to wait for a process that is not a
+// child.
 func waitProcess(int) func() bool { return nil }

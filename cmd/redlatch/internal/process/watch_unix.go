@@ -14,11 +14,10 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 )
 
-// DetachAttr takes a process out of the session: what the terminal or the shell does to its
-// jobs does not reach it.
+// DetachAttr returns attributes that start a process in a new session, outside job control.
 func DetachAttr() *syscall.SysProcAttr { return &syscall.SysProcAttr{Setsid: true} }
 
-// Check refuses what is no process.
+// Check returns a usage error if the process does not exist.
 func Check(pid int) error {
 	if pid < 1 {
 		return exit.Usagef("--for-pid %d: invalid process ID", pid)
@@ -36,11 +35,11 @@ func exists(pid int) bool {
 	return err == nil || errors.Is(err, syscall.EPERM)
 }
 
-// pollInterval is how often a process is looked at where the kernel does not tell of its end.
-// Its number is not given to another one within that: they go round in turn.
+// pollInterval applies if the kernel cannot report a process's exit. PIDs are assigned cyclically,
+// so one is not reused this quickly.
 const pollInterval = 100 * time.Millisecond
 
-// Watch is closed when the process has ended.
+// Watch returns a channel that is closed when the process exits.
 func Watch(pid int) (<-chan struct{}, error) {
 	if err := Check(pid); err != nil {
 		return nil, err
@@ -59,8 +58,7 @@ func Watch(pid int) (<-chan struct{}, error) {
 	return ended, nil
 }
 
-// ParentName is the name of the program that has started us: the one that holds what
-// acquire leaves.
+// ParentName returns the name of the parent process, or "" if it is unknown.
 func ParentName() string {
 	text, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(os.Getppid()), "comm"))
 	if err != nil {

@@ -24,7 +24,7 @@ func openProcess(pid int) (windows.Handle, error) {
 	return windows.OpenProcess(windows.SYNCHRONIZE, false, uint32(pid))
 }
 
-// Watch is closed when the process has ended.
+// Watch returns a channel that is closed when the process exits.
 func Watch(pid int) (<-chan struct{}, error) {
 	h, err := openProcess(pid)
 	if err != nil {
@@ -33,7 +33,7 @@ func Watch(pid int) (<-chan struct{}, error) {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		_, _ = windows.WaitForSingleObject(h, windows.INFINITE) // a failure frees the lock, which is the lesser evil
+		_, _ = windows.WaitForSingleObject(h, windows.INFINITE) // on failure, release the lock instead of holding it forever
 		_ = windows.CloseHandle(h)
 	}()
 	return ended, nil
