@@ -7,6 +7,7 @@ import (
 	"time"
 )
 
+// JSON encodes doc as one line.
 func JSON(doc any) string {
 	var b strings.Builder
 	e := json.NewEncoder(&b)
@@ -17,14 +18,14 @@ func JSON(doc any) string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// Time is a time as JSON has it here: RFC 3339 in UTC, to the millisecond.
+// Time encodes as RFC 3339 in UTC, with millisecond precision.
 type Time struct{ time.Time }
 
 func (s Time) MarshalJSON() ([]byte, error) {
 	return []byte(s.UTC().Format(`"2006-01-02T15:04:05.000Z"`)), nil
 }
 
-// OptionalTime is the stamp of a time, nil if it is not known.
+// OptionalTime returns nil for the zero time.
 func OptionalTime(t time.Time) *Time {
 	if t.IsZero() {
 		return nil
@@ -32,7 +33,7 @@ func OptionalTime(t time.Time) *Time {
 	return &Time{t}
 }
 
-// Optional is a value for programs, nil if it is the zero one, which stands for what is not known.
+// Optional returns nil for the zero value, so that an unknown value encodes as null.
 func Optional[T comparable](v T) *T {
 	var none T
 	if v == none {

@@ -7,45 +7,45 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Lock is one lock as ls, who and is-held show it to programs, redlatch.lock/v1.
-// Times are the store's.
+// Lock is the redlatch.lock/v1 document. Its times come from the store's clock.
 type Lock struct {
 	Schema      string   `json:"schema"`
 	Name        string   `json:"name"`
 	State       string   `json:"state"`
-	Mode        *string  `json:"mode"`  // null: nobody uses it
-	Slots       *int     `json:"slots"` // null: no bound
+	Mode        *string  `json:"mode"`  // null if unused
+	Slots       *int     `json:"slots"` // null if unlimited
 	SlotsUsed   int      `json:"slots_used"`
 	Holders     []Holder `json:"holders"`
 	Waiters     []Waiter `json:"waiters"`
-	Fence       *uint64  `json:"fence"` // null: none was given yet
+	Fence       *uint64  `json:"fence"` // null if none has been issued
 	Seal        *Seal    `json:"seal"`
 	Once        []Lock   `json:"once,omitempty"`         // for a free name, the locks of its once jobs
 	OnceRunning bool     `json:"once_running,omitempty"` // one of those jobs is running
 	Store       string   `json:"store"`
-	Unread      []string `json:"unread,omitempty"` // of several servers, those that did not answer, and why
+	Unread      []string `json:"unread,omitempty"` // unresponsive servers and their errors
 	ObservedAt  *Time    `json:"observed_at"`
 }
 
-// Holder is a holder. Of one that does not use redlatch little is known: null.
+// Holder describes a holder. Most fields are null if it does not use redlatch.
 type Holder struct {
 	Owner      *string           `json:"owner"`
 	Host       *string           `json:"host"`
 	PID        *int              `json:"pid"`
 	Command    *string           `json:"command"`
-	Runner     string            `json:"runner,omitempty"` // whose the pid is, if not the command's
+	Runner     string            `json:"runner,omitempty"` // the program that PID identifies, if not Command
 	Note       string            `json:"note,omitempty"`
 	Labels     map[string]string `json:"labels,omitempty"`
 	Foreign    bool              `json:"foreign,omitempty"` // it does not use redlatch
 	AcquiredAt *Time             `json:"acquired_at"`
 	AgeMS      *int64            `json:"age_ms"`
 	RenewedAt  *Time             `json:"renewed_at"`
-	ExpiresAt  *Time             `json:"expires_at"` // null: never
+	ExpiresAt  *Time             `json:"expires_at"` // null if the lease never expires
 	TTLLeftMS  *int64            `json:"ttl_left_ms"`
 	TTLMS      *int64            `json:"ttl_ms"`
 	Fence      *uint64           `json:"fence"`
 }
 
+// Waiter describes a queued client.
 type Waiter struct {
 	Owner    *string `json:"owner"`
 	Host     *string `json:"host"`
@@ -56,6 +56,7 @@ type Waiter struct {
 	Position int     `json:"position"`
 }
 
+// Seal describes why a lock that has no holder is blocked.
 type Seal struct {
 	LeftMS int64   `json:"left_ms"`
 	Value  *string `json:"value"`
@@ -63,6 +64,7 @@ type Seal struct {
 	Reason *string `json:"reason"`
 }
 
+// NewLock returns the document for a lock. store is the redacted URL.
 func NewLock(name, store string, q *lease.Queue) Lock {
 	doc := Lock{
 		Schema: "redlatch.lock/v1", Name: name, State: inventory.State(q), Fence: Optional(q.Last), Store: store, ObservedAt: OptionalTime(q.Now),
@@ -93,7 +95,7 @@ func NewLock(name, store string, q *lease.Queue) Lock {
 	return doc
 }
 
-// NewHolder is one holder. now is the store's time; zero if that is not known.
+// NewHolder describes e. now is the store's time, or zero if unknown.
 func NewHolder(e lease.Entry, now time.Time) Holder {
 	h := Holder{
 		Owner: Optional(e.Owner.Name), Host: Optional(e.Owner.Host), PID: Optional(e.Owner.PID), Command: Optional(e.Owner.Command),
@@ -101,7 +103,7 @@ func NewHolder(e lease.Entry, now time.Time) Holder {
 		AcquiredAt: OptionalTime(e.Granted), RenewedAt: OptionalTime(inventory.RenewedAt(e, now)), ExpiresAt: OptionalTime(e.Expires),
 	}
 	if e.Foreign != "" {
-		h.AcquiredAt = nil // a store cannot know it
+		h.AcquiredAt = nil // not recorded by other libraries
 	}
 	if h.AcquiredAt != nil && !now.IsZero() {
 		h.AgeMS = new(now.Sub(e.Granted).Milliseconds())

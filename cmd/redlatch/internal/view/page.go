@@ -89,7 +89,7 @@ func holderLine(o lease.Owner) string {
 	return strings.Join(parts, "  ")
 }
 
-// leaseText is how long a lease is and how much of it is left.
+// leaseText describes a lease's TTL and remaining time.
 func leaseText(e lease.Entry, now time.Time) string {
 	if e.Expires.IsZero() {
 		return "never expires"

@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// Quote is a word as it is typed into a shell.
+// Quote quotes s for a shell, if necessary.
 func Quote(s string) string {
 	safe := "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:@%+=,"
 	if s != "" && strings.Trim(s, safe) == "" {
@@ -23,6 +23,7 @@ func Quote(s string) string {
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
+// Count formats a number with a singular or plural noun.
 func Count(n int, what string) string {
 	if n == 1 {
 		return "1 " + what
@@ -30,6 +31,7 @@ func Count(n int, what string) string {
 	return strconv.Itoa(n) + " " + what + "s"
 }
 
+// OrDash returns s, or "-" if s is empty.
 func OrDash(s string) string {
 	if s == "" {
 		return "-"
@@ -37,6 +39,7 @@ func OrDash(s string) string {
 	return s
 }
 
+// TokenOwner returns the owner's name in a token, or "" if the token is invalid.
 func TokenOwner(token string) string {
 	t, err := lease.ParseToken(token)
 	if err != nil {
@@ -45,6 +48,7 @@ func TokenOwner(token string) string {
 	return t.Owner.Name
 }
 
+// SealText explains why a lock is blocked and for how long.
 func SealText(s lease.Seal) string {
 	left, by := duration.Format(s.For), lease.Printable(s.By)
 	if s.Reason != "" {
@@ -65,7 +69,7 @@ func SealText(s lease.Seal) string {
 	return "blocked for another " + left + " by its last holder (--hold-at-least)"
 }
 
-// HoldersText is the first holder, and how many others there are.
+// HoldersText describes the first holder and counts the others.
 func HoldersText(holders []lease.Entry, now time.Time) string {
 	e := holders[0]
 	if inventory.IsReservation(e.Owner) {
@@ -93,7 +97,7 @@ func HoldersText(holders []lease.Entry, now time.Time) string {
 	return b.String()
 }
 
-// noteText is what a holder says of himself to those whom he keeps waiting.
+// noteText returns the owner's note in parentheses, if there is one.
 func noteText(o lease.Owner) string {
 	if o.Note == "" {
 		return ""
@@ -101,7 +105,7 @@ func noteText(o lease.Owner) string {
 	return " (" + lease.Printable(o.Note) + ")"
 }
 
-// OwnerText names a holder. All of it was written by somebody else.
+// OwnerText identifies a holder. The values come from another client, so they are escaped.
 func OwnerText(o lease.Owner, foreign string) string {
 	if foreign != "" {
 		return "a program that does not use redlatch (value " + lease.Abridged(foreign) + ")"
@@ -113,7 +117,7 @@ func OwnerText(o lease.Owner, foreign string) string {
 	return o.String()
 }
 
-// sharedText says how a lock is held, if not by one alone.
+// sharedText describes the mode of a shared lock or semaphore.
 func sharedText(holders []lease.Entry) string {
 	switch holders[0].Mode {
 	case lease.Shared:
@@ -124,7 +128,7 @@ func sharedText(holders []lease.Entry) string {
 	return ""
 }
 
-// BusyText says why a lock is not free.
+// BusyText explains why a lock is not free.
 func BusyText(q *lease.Queue) string {
 	if holders := q.Holders(); len(holders) > 0 {
 		return "held by " + HoldersText(holders, q.Now)
@@ -135,7 +139,8 @@ func BusyText(q *lease.Queue) string {
 	return "being handed to a waiter"
 }
 
-// BreakHint is how a lock is taken from that holder. One that does not use redlatch cannot be told.
+// BreakHint explains how to take the lock from holder. A holder that does not use redlatch cannot
+// be notified.
 func BreakHint(name string, holder lease.Entry) string {
 	if holder.ID == "" {
 		return "stop that program and delete its key manually: redlatch keys " + Quote(name)
@@ -143,6 +148,7 @@ func BreakHint(name string, holder lease.Entry) string {
 	return "redlatch break " + Quote(name) + " forces its release"
 }
 
+// LabelsText formats labels as sorted key=value pairs.
 func LabelsText(labels map[string]string) string {
 	var texts []string
 	for k, v := range labels {
@@ -162,6 +168,7 @@ func DoneText(d once.Done, left time.Duration) string {
 	return text + "; the record expires in " + duration.Format(left)
 }
 
+// AttemptsText lists who started each run and when.
 func AttemptsText(all []once.Attempt) string {
 	var who []string
 	for _, a := range all {
