@@ -6,23 +6,21 @@ import (
 	"time"
 )
 
-// writeTimeout is how long a message may take to be read before we go on without it.
+// writeTimeout is how long Write waits before leaving a message to the background goroutine.
 const writeTimeout = 200 * time.Millisecond
 
-// asyncWriter is where the messages of a run go. Whoever should read them may have stopped
-// reading: a pager, a terminal after Ctrl-S, a log collector that hangs. That must keep no
-// command running and no lock held, so a message that is not taken is written later, by a
-// goroutine, and lost if we end before.
+// asyncWriter is a writer that blocks only briefly. A stalled reader, such as a pager, a terminal
+// after Ctrl-S or a hung log collector, must not delay stopping a command or releasing a lock.
+// Messages still queued at exit are lost.
 type asyncWriter struct {
 	w io.Writer
 
 	mu    sync.Mutex
 	queue [][]byte
-	done  chan struct{} // closed when all is written; nil: nothing is to be
+	done  chan struct{} // closed when the queue is drained; nil when idle
 }
 
-// maxQueued is how many messages wait for a reader. What comes then is lost: the first ones say
-// what happened.
+// maxQueued limits the queue. Later messages are dropped, because the first ones explain the cause.
 const maxQueued = 100
 
 // UseAsyncStderr keeps later messages from blocking if standard error is not being read.
@@ -31,9 +29,9 @@ func (c *Console) UseAsyncStderr() { c.Stderr = &asyncWriter{w: c.Stderr} }
 func (p *asyncWriter) Write(text []byte) (int, error) {
 	done, queued := p.add(text)
 	if queued {
-		return len(text), nil // nobody has read the one before
+		return len(text), nil // the previous message is still blocked
 	}
-	for range 10 { // a moment in which this process stands still is one of them
+	for range 10 { // wait in steps, so that a process stall uses up only one
 		select {
 		case <-done:
 			return len(text), nil
@@ -43,7 +41,7 @@ func (p *asyncWriter) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// add reports whether there are others before it.
+// add queues text and reports whether earlier messages are pending.
 func (p *asyncWriter) add(text []byte) (done <-chan struct{}, queued bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,6 +68,6 @@ func (p *asyncWriter) write() {
 		next := p.queue[0]
 		p.queue = p.queue[1:]
 		p.mu.Unlock()
-		_, _ = p.w.Write(next) // whether anybody reads it is not our business
+		_, _ = p.w.Write(next) // there is nowhere to report an error
 	}
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Console is where things are said: data on stdout, messages on stderr.
+// Console is the output of one invocation.
 type Console struct {
 	Stdout  *Output
 	Stderr  io.Writer
@@ -35,9 +35,10 @@ func New(stdout, stderr io.Writer) *Console {
 	return &Console{Stdout: &Output{w: stdout}, Stderr: stderr}
 }
 
-// EnvLog says how messages are printed: debug is -v, json is a line of JSON each.
+// EnvLog configures messages: debug is the same as -v, and json prints each as a line of JSON.
 const EnvLog = "REDLATCH_LOG"
 
+// SetLogFormat applies a value of [EnvLog].
 func (c *Console) SetLogFormat(text string) error {
 	for word := range strings.SplitSeq(text, ",") {
 		switch word {
@@ -55,10 +56,10 @@ func (c *Console) SetLogFormat(text string) error {
 	return nil
 }
 
-// Infof is for what is good to know. Neither -q nor --json wants it.
+// Infof prints a message unless -q or --json is set.
 func (c *Console) Infof(format string, args ...any) { c.logUnlessQuiet("info", format, args...) }
 
-// Debugf is what -v adds.
+// Debugf is like Infof, but also requires -v.
 func (c *Console) Debugf(format string, args ...any) {
 	if c.Verbose {
 		c.logUnlessQuiet("debug", format, args...)
@@ -71,9 +72,10 @@ func (c *Console) logUnlessQuiet(level, format string, args ...any) {
 	}
 }
 
-// Warnf is for what must be known.
+// Warnf prints a message even with -q or --json.
 func (c *Console) Warnf(format string, args ...any) { c.Log("warn", fmt.Sprintf(format, args...)) }
 
+// Log prints a message unconditionally.
 func (c *Console) Log(level, text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,7 +93,7 @@ type logLine struct {
 	Msg   string    `json:"msg"`
 }
 
-// PrintError says why the program did not do what it was asked for.
+// PrintError reports the error that ended the command.
 func (c *Console) PrintError(f *exit.Error) {
 	switch {
 	case f.Reported:
@@ -142,6 +144,7 @@ func (c *Console) addSecret(secret, replacement string) {
 	}
 }
 
+// Redact replaces the known secrets in s.
 func (c *Console) Redact(s string) string {
 	c.hiddenMu.Lock()
 	defer c.hiddenMu.Unlock()

@@ -7,24 +7,24 @@ import (
 	"time"
 )
 
-// What client libraries say may have a password in it.
-func TestAPasswordInAnError(t *testing.T) {
+// Errors from client libraries may contain the password.
+func TestRedactPassword(t *testing.T) {
 	t.Parallel()
 	var c Console
 	c.HidePassword("word")
-	for reply, want := range map[string]string{
+	for text, want := range map[string]string{
 		`parse "redis://word:word@h": bad port`:                      `parse "redis://word:xxxxx@h": bad port`,
 		"unknown command `AUTH`, with args beginning with: `word`, ": "unknown command `AUTH`, with args beginning with: `xxxxx`, ",
 		"unknown command 'AUTH', with args beginning with: 'word' ":  "unknown command 'AUTH', with args beginning with: 'xxxxx' ",
 		"no password is given for my/word":                           "no password is given for my/word",
 	} {
-		if got := c.Redact(reply); got != want {
-			t.Errorf("%q becomes %q, want %q", reply, got, want)
+		if got := c.Redact(text); got != want {
+			t.Errorf("%q becomes %q, want %q", text, got, want)
 		}
 	}
 }
 
-func TestLsProgressIsThrottledAndErased(t *testing.T) {
+func TestProgressIsThrottledAndErased(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var stdout, stderr strings.Builder

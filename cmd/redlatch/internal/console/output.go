@@ -2,11 +2,11 @@ package console
 
 import "io"
 
-// Output is where data go. Verbs print it in many places, and the program must not say that
-// all went well if it could not be written: a full disk behind "redlatch ls > file".
+// Output remembers write errors, so that a command such as "redlatch ls > file" fails on a full
+// disk without checking every write.
 type Output struct {
 	w   io.Writer
-	Err error // the first
+	Err error // the first write error
 }
 
 func (o *Output) Write(text []byte) (int, error) {

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// ProgressDelay is when a wait is first told: a shorter one is not worth a line.
+// ProgressDelay is how long an operation runs before it reports progress.
 const ProgressDelay = 300 * time.Millisecond
 
 // EraseLine clears the terminal's current line.
