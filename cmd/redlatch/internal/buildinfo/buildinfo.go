@@ -8,11 +8,10 @@ import (
 	"strings"
 )
 
-// Both are set where packages are built: -ldflags -X. Elsewhere they are empty, and
-// Go's build information has them.
+// Release builds set these with -ldflags -X. Other builds use Go's build information.
 var release, revision string
 
-// Version tells the version that this program was built from, or "dev", and its commit.
+// Version returns the version, or "dev" if it is unknown, and the commit.
 func Version() (version, commit string) {
 	version, commit = release, revision
 	if info, ok := debug.ReadBuildInfo(); ok && version == "" {
@@ -21,11 +20,11 @@ func Version() (version, commit string) {
 	return cmp.Or(version, "dev"), commit
 }
 
-// pseudoVersion is how Go names a commit that has no tag: its time and the start of its hash stand last.
+// pseudoVersion matches the timestamp and commit hash at the end of a Go pseudo-version.
 var pseudoVersion = regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})(\+|$)`)
 
-// fromBuildInfo tells the version and the commit that a program was built from; each is empty where Go did not record it. `go install` with a
-// version records the module's, a build in a clone also what git says.
+// fromBuildInfo returns the version and commit that Go recorded; either may be empty. go install
+// records only the module version, while a build in a clone also records the revision.
 func fromBuildInfo(info *debug.BuildInfo) (version, commit string) {
 	if info.Main.Version != "(devel)" {
 		version = strings.TrimPrefix(info.Main.Version, "v")

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOrigin(t *testing.T) {
+func TestFromBuildInfo(t *testing.T) {
 	const hash = "cce07802498db7a58204453faa7608e2d9ee92ed"
 	for name, test := range map[string]struct {
 		module, revision string
@@ -17,7 +17,7 @@ func TestOrigin(t *testing.T) {
 		"a clone":                           {"v0.0.0-20261221061820-cce07802498d", hash, "0.0.0-20261221061820-cce07802498d", "cce07802498d"},
 		"a clone with changes":              {"v0.0.0-20261221061820-cce07802498d+dirty", hash, "0.0.0-20261221061820-cce07802498d+dirty", "cce07802498d"},
 		"a clone at a release":              {"v1.2.3", hash, "1.2.3", "cce07802498d"},
-		"a clone, and git was not asked":    {"(devel)", "", "", ""},
+		"a clone without VCS stamping":      {"(devel)", "", "", ""},
 	} {
 		info := &debug.BuildInfo{Main: debug.Module{Version: test.module}}
 		if test.revision != "" {
