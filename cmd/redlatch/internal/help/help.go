@@ -12,18 +12,16 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Help is rendered here because cobra's templates pull in text/template, whose use of
-// reflection makes the linker keep every method of every type: twice the binary.
-
-// groups are the headings that flags stand under, in this order.
+// groups lists the flag headings in display order.
 var groups = []string{"Period", "Waiting", "Lease", "Child", "Output", "Store"}
 
 const (
-	GroupKey     = "group" // annotation of a flag
-	ExitCodesKey = "exit"  // annotation of a command: what stands at the end of its help
-	UsageKey     = "usage" // annotation of a command: its usage lines
+	GroupKey     = "group" // flag annotation: its heading
+	ExitCodesKey = "exit"  // command annotation: its exit codes
+	UsageKey     = "usage" // command annotation: its usage lines
 )
 
+// Group lists flags under the heading name.
 func Group(f *pflag.FlagSet, name string, flags ...string) {
 	for _, flag := range flags {
 		if err := f.SetAnnotation(flag, GroupKey, []string{name}); err != nil {
@@ -32,7 +30,7 @@ func Group(f *pflag.FlagSet, name string, flags ...string) {
 	}
 }
 
-// Page is what --help prints: what for, examples, flags, exit codes.
+// Page returns the --help text for cmd.
 func Page(cmd *cobra.Command) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s - %s\n\n", cmd.CommandPath(), cmd.Short)
@@ -70,7 +68,7 @@ func usageLines(cmd *cobra.Command) string {
 	if lines := cmd.Annotations[UsageKey]; lines != "" {
 		return lines
 	}
-	// UseLine knows the flags of all commands only once a command line was read.
+	// UseLine includes inherited flags only after parsing.
 	return strings.TrimSuffix(cmd.UseLine(), " [flags]") + " [flags]"
 }
 
@@ -101,8 +99,8 @@ func writeFlagGroup(b *strings.Builder, cmd *cobra.Command, name string) {
 	})
 }
 
-// eachFlag visits the flags under one heading. A command that reads its arguments
-// itself knows none of ours but those that say where the locks are.
+// eachFlag visits the flags under one heading. A command that parses its own arguments accepts only
+// the Store flags.
 func eachFlag(cmd *cobra.Command, heading string, visit func(f *pflag.Flag)) {
 	if cmd.DisableFlagParsing && heading != "Store" {
 		return
@@ -114,11 +112,11 @@ func eachFlag(cmd *cobra.Command, heading string, visit func(f *pflag.Flag)) {
 	}
 	all := pflag.NewFlagSet("", pflag.ContinueOnError)
 	all.AddFlagSet(cmd.LocalFlags())
-	all.AddFlagSet(cmd.InheritedFlags()) // which are there only once a command line was read
+	all.AddFlagSet(cmd.InheritedFlags()) // cobra merges these only during parsing
 	all.VisitAll(see)
 }
 
-// What stands at the end of each help page.
+// Exit code lists that several commands share.
 const (
 	QueryCodes = `  0  success
  64  invalid flag, name or store URL

@@ -12,6 +12,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/buildinfo"
 )
 
+// WriteManPages writes the pages for cmd and its subcommands to dir.
 func WriteManPages(cmd *cobra.Command, dir string) error {
 	path := filepath.Join(dir, strings.ReplaceAll(cmd.CommandPath(), " ", "-")+".1")
 	if err := os.WriteFile(path, []byte(ManPage(cmd)), 0o644); err != nil {
@@ -28,8 +29,8 @@ func WriteManPages(cmd *cobra.Command, dir string) error {
 	return nil
 }
 
-// ManPage is a command's page in roff. It is the help page's text: cobra's generator
-// knows nothing of our examples, groups and exit codes, and reads Markdown for it.
+// ManPage renders the help for cmd in roff. cobra's generator expects Markdown and does not support
+// our examples, flag groups and exit codes.
 func ManPage(cmd *cobra.Command) string {
 	var b strings.Builder
 	name := strings.ReplaceAll(cmd.CommandPath(), " ", "-")
@@ -42,7 +43,7 @@ func ManPage(cmd *cobra.Command) string {
 	verbatim(&b, cmd.Example)
 	if cmd.Long != "" {
 		b.WriteString(".SH DESCRIPTION\n")
-		verbatim(&b, cmd.Long) // its lines are set by hand
+		verbatim(&b, cmd.Long) // already wrapped
 	}
 	if cmd.HasAvailableSubCommands() {
 		b.WriteString(".SH COMMANDS\n")
@@ -90,7 +91,7 @@ func writeManFlags(b *strings.Builder, cmd *cobra.Command, name string) {
 	})
 }
 
-// verbatim keeps lines as they are.
+// verbatim writes text without filling lines.
 func verbatim(b *strings.Builder, text string) {
 	b.WriteString(".nf\n")
 	for line := range strings.Lines(text) {
@@ -99,8 +100,8 @@ func verbatim(b *strings.Builder, text string) {
 	b.WriteString(".fi\n")
 }
 
-// escape keeps text from being taken for a request, and hyphens from being typeset: what
-// is copied from a page must work when it is pasted.
+// escape keeps roff from interpreting s or typesetting its hyphens and quotes, so that commands
+// copied from a page work.
 func escape(s string) string {
 	s = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`).Replace(s)
 	if strings.HasPrefix(s, ".") {

@@ -2,5 +2,5 @@
 
 package help
 
-// PlatformText is what this system lacks.
+// PlatformText describes the limitations of this platform.
 const PlatformText = ""

@@ -1,5 +1,5 @@
 package help
 
-// PlatformText is what this system lacks.
-const PlatformText = `On Windows there are no locks in files: name a server with --store or REDLATCH_URL.
-redlatch break writes to no system log there, only to --audit-log.`
+// PlatformText describes the limitations of this platform.
+const PlatformText = `File locks are not supported on Windows: specify a server with --store or REDLATCH_URL.
+redlatch break writes only to --audit-log, not to a system log.`

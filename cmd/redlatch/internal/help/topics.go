@@ -5,9 +5,10 @@ import (
 	"strings"
 )
 
-// Topic is a page about what no one command is about.
+// A Topic is a help page that does not belong to one command.
 type Topic struct{ Name, short, Text string }
 
+// Topics lists the topics in display order.
 var Topics = []Topic{
 	{"store", "where locks are kept: URLs and their parameters", `Processes exclude each other when they lock the same name in the same store:
 
@@ -146,10 +147,12 @@ Times are RFC 3339 in UTC; those of locks come from the store's clock. Fields th
 in _ms are whole milliseconds. A fence is less than 2^53.`},
 }
 
+// Page returns the topic's text with its heading.
 func (t Topic) Page() string {
 	return fmt.Sprintf("redlatch help %s - %s\n\n%s\n", t.Name, t.short, t.Text)
 }
 
+// FindTopic looks up a topic by name.
 func FindTopic(name string) (Topic, bool) {
 	for _, t := range Topics {
 		if t.Name == name {
