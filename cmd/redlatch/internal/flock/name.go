@@ -12,13 +12,14 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Name is the lock's name for a file: its path, or a hash of one that is no name.
+// Name returns the lock name for a file. It contains the path, or its hash if the path is not a
+// valid name.
 func Name(file string) (string, error) {
 	path, err := filepath.Abs(file)
 	if err != nil {
 		return "", exit.Usagef("%s: %v", view.Quote(file), err)
 	}
-	path = realPath(path) // two names of one file are one lock
+	path = realPath(path) // a symbolic link and its target share one lock
 	name := "flock/" + strings.Trim(filepath.ToSlash(path), "/")
 	if lease.CheckName(name) != nil {
 		sum := sha256.Sum256([]byte(path))
@@ -27,7 +28,8 @@ func Name(file string) (string, error) {
 	return name, nil
 }
 
-// realPath follows symbolic links, also to where no file is yet: flock(1) may make it at any time.
+// realPath resolves symbolic links even if the file does not exist, because flock(1) may create it
+// at any time.
 func realPath(path string) string {
 	if real, err := filepath.EvalSymlinks(path); err == nil {
 		return real

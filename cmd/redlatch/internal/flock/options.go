@@ -15,7 +15,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Options are flock's own, and what says where the locks are.
+// Options holds the options of flock(1) and the store flags.
 type Options struct {
 	shared, nonblock, verbose, Help, Version bool
 
@@ -27,7 +27,7 @@ func NewOptions() *Options {
 	return &Options{flags: []string{"--wait=forever", "--conflict-exit-code=1"}}
 }
 
-// longOptions are its options; true: with a value.
+// longOptions maps each option to whether it takes a value.
 var longOptions = map[string]bool{
 	"shared": false, "exclusive": false, "nb": false, "nonblock": false, "nonblocking": false, "fcntl": false, "close": false, "no-fork": false, "verbose": false,
 	"help": false, "version": false, "unlock": false, "wait": true, "timeout": true, "conflict-exit-code": true,
@@ -39,7 +39,7 @@ var shortOptions = map[byte]string{
 	'u': "unlock", 'w': "wait", 'E': "conflict-exit-code",
 }
 
-// Parse takes the options off, up to the first word that is none.
+// Parse consumes the leading options and returns the remaining arguments.
 func (o *Options) Parse(args []string) (rest []string, err error) {
 	for len(args) > 0 {
 		word := args[0]
@@ -110,7 +110,8 @@ func expandOption(word string) string {
 	return word
 }
 
-// parseShort takes letters that stand together; what follows one that takes a value is it.
+// parseShort parses a group of short options. An option with a value consumes the rest of the
+// group.
 func (o *Options) parseShort(letters string, args []string) ([]string, error) {
 	for i := range len(letters) {
 		word, known := shortOptions[letters[i]]
@@ -170,7 +171,7 @@ func descriptorError() error {
 	return f
 }
 
-// RunArgs is the command line of redlatch run that does what was asked for.
+// RunArgs returns the equivalent redlatch run command line.
 func (o *Options) RunArgs(rest []string) ([]string, error) {
 	example := "for example: redlatch flock -n /var/lock/job ./report.sh"
 	switch {
