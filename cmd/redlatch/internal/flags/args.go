@@ -10,21 +10,21 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// NoArgs is the Args of commands that take none.
+// NoArgs rejects all arguments.
 func NoArgs(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return exit.Usagef("%s takes no arguments, there is %q", cmd.CommandPath(), args[0])
+		return exit.Usagef("%s takes no arguments, got %q", cmd.CommandPath(), args[0])
 	}
 	return nil
 }
 
-// OneName is the Args of commands that are about one lock.
+// OneName requires exactly one valid lock name.
 func OneName(cmd *cobra.Command, args []string) error {
 	switch {
 	case len(args) == 0:
 		f := exit.Usagef("the lock name is missing")
 		example, _, _ := strings.Cut(cmd.Example, "\n")
-		example, _, _ = strings.Cut(example, "  ") // what it does stands behind it
+		example, _, _ = strings.Cut(example, "  ") // drop the description
 		f.Hint = "for example: " + example
 		return f
 	case len(args) > 1:
@@ -33,8 +33,8 @@ func OneName(cmd *cobra.Command, args []string) error {
 	return CheckName(args[0])
 }
 
-// NameOrPath is the Args of commands that look at a lock which there is. Since no name begins with
-// a "/", one that does is a file's, as redlatch flock locks it.
+// NameOrPath is like OneName, but replaces an absolute path with the name that redlatch flock uses
+// for it. No lock name starts with "/".
 func NameOrPath(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 && strings.HasPrefix(args[0], "/") {
 		name, err := flock.Name(args[0])

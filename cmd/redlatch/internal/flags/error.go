@@ -12,8 +12,8 @@ import (
 	"github.com/redlatch/redlatch/internal/nearest"
 )
 
-// Error adds to what pflag says about a flag. It never has the value of --store in
-// it: that is text to pflag, and read later.
+// Error converts a pflag error to a usage error with a hint. It cannot leak the URL in --store,
+// which is parsed later.
 func Error(cmd *cobra.Command, err error) error {
 	f := exit.Usagef("%v", err)
 	f.Hint = cmd.CommandPath() + " --help lists the flags"
@@ -39,7 +39,7 @@ func Error(cmd *cobra.Command, err error) error {
 	return f
 }
 
-// ValueError says what is wrong with a flag's value where the error is that of strconv.
+// ValueError replaces a strconv error with a readable message.
 func ValueError(flag *pflag.Flag, value string, err error) error {
 	switch {
 	case !errors.Is(err, strconv.ErrSyntax) && !errors.Is(err, strconv.ErrRange):

@@ -13,19 +13,20 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Sharing says with how many others a lock is held: none, as a rule.
+// Sharing holds the flags that select a lock mode. The zero value is exclusive.
 type Sharing struct {
 	Shared        bool
 	Slots, weight int
 }
 
-// SharingHelp is a part of the help of those who take a lock.
+// SharingHelp describes those flags.
 const SharingHelp = `
 --shared allows any number of shared holders and excludes exclusive ones. --slots N
 allows N holders at a time. All users of a name must specify the same N; a mismatch is a
 usage error (exit code 64) while the name is in use. For both kinds of lock, the fence
 gives only the order of arrival and cannot protect a resource.`
 
+// AddFlags defines --shared, --slots and --weight.
 func (s *Sharing) AddFlags(f *pflag.FlagSet) {
 	f.BoolVarP(&s.Shared, "shared", "s", false, "acquire a shared (reader) lock")
 	f.Var(countValue{&s.Slots}, "slots", "use the lock as a semaphore with `N` slots")
@@ -33,12 +34,12 @@ func (s *Sharing) AddFlags(f *pflag.FlagSet) {
 	help.Group(f, "Lease", "shared", "slots", "weight")
 }
 
-// Apply puts it into those of the library.
+// Apply sets the mode in o.
 func (s Sharing) Apply(o *redlatch.Options) {
 	o.Shared, o.Slots, o.Weight = s.Shared, s.Slots, s.weight
 }
 
-// Claim is what a lock like that is asked for with.
+// Claim returns a claim with the selected mode.
 func (s Sharing) Claim() lease.Claim {
 	switch {
 	case s.Slots > 0:
@@ -49,8 +50,8 @@ func (s Sharing) Claim() lease.Claim {
 	return lease.Claim{}
 }
 
-// Check refuses what cannot be, and what the store does not have.
-func (s Sharing) Check(can driver.Features, store string) error {
+// Check rejects conflicting flags and modes that the store does not support.
+func (s Sharing) Check(features driver.Features, store string) error {
 	switch {
 	case s.Shared && s.Slots > 0:
 		return exit.Usagef("--shared and --slots are mutually exclusive")
@@ -60,7 +61,7 @@ func (s Sharing) Check(can driver.Features, store string) error {
 		return exit.Usagef("--weight %d exceeds --slots %d", s.weight, s.Slots)
 	}
 	mode := s.Claim().Mode
-	if slices.Contains(can.Modes, mode) {
+	if slices.Contains(features.Modes, mode) {
 		return nil
 	}
 	what := map[lease.Mode]string{lease.Exclusive: "exclusive locks", lease.Shared: "shared locks (--shared)", lease.Permit: "semaphores (--slots)"}
@@ -69,7 +70,7 @@ func (s Sharing) Check(can driver.Features, store string) error {
 	return f
 }
 
-// FitsWith reports whether it would be granted if nobody but these had asked.
+// FitsWith reports whether the lock could be granted alongside holders, ignoring waiters.
 func (s Sharing) FitsWith(holders []lease.Entry) bool {
 	c := s.Claim()
 	return inventory.SlotsUsed(holders)+c.Weight() <= c.Capacity()

@@ -13,8 +13,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Duration is a flag whose value is a length of time. doubts collects what is
-// worth a warning.
+// Duration is a duration flag. Set appends to Warnings if a value looks like a mistake.
 type Duration struct {
 	Value    *time.Duration
 	Warnings *[]string
@@ -54,7 +53,7 @@ func (v TrackedDuration) Set(s string) error {
 	return v.Duration.Set(s)
 }
 
-// TTL is how long a lease is, which is never 0.
+// TTL is a Duration that must not be zero.
 type TTL struct{ Duration }
 
 func (v TTL) Set(s string) error {
@@ -69,10 +68,10 @@ func (v TTL) Set(s string) error {
 	return nil
 }
 
-// Forever is a wait without end.
+// Forever is the value of an unlimited Timeout.
 const Forever time.Duration = -1
 
-// Timeout is a length of time, or forever.
+// Timeout is a Duration that also accepts "forever".
 type Timeout struct{ Duration }
 
 func (v Timeout) Set(s string) error {
@@ -93,7 +92,7 @@ func (v Timeout) String() string {
 	return v.Duration.String()
 }
 
-// ExitCode is an exit code. 600 is refused and not cut down to 88.
+// ExitCode is an exit code flag. Values above 255 are rejected, not truncated.
 type ExitCode struct{ Value *int }
 
 func (v ExitCode) Type() string { return "N" }
@@ -114,7 +113,7 @@ func (v ExitCode) Set(s string) error {
 	return nil
 }
 
-// Labels is key=value, more than once.
+// Labels is a repeatable key=value flag.
 type Labels struct{ Value *map[string]string }
 
 func (v Labels) Type() string   { return "KEY=VALUE" }
@@ -132,7 +131,7 @@ func (v Labels) Set(s string) error {
 	return nil
 }
 
-// Stores is a store's URL, or those of several servers, each given by a flag of its own.
+// Stores is a repeatable store URL flag. It joins the URLs with spaces.
 type Stores struct {
 	Value *string
 	count int
@@ -160,8 +159,8 @@ func (v *Stores) Set(s string) error {
 	return nil
 }
 
-// NonEmpty says where a lock is, beside its name. An empty one would be the default's place,
-// which is not what a script means whose variable is not set.
+// NonEmpty is a string flag that rejects "". Otherwise an unset shell variable would select the
+// default, and therefore a different lock.
 type NonEmpty struct{ Value *string }
 
 func (v NonEmpty) Type() string { return "string" }
@@ -182,8 +181,7 @@ func (v NonEmpty) Set(s string) error {
 	return nil
 }
 
-// countValue is a number of slots. 0 is refused: a script whose own number is missing would
-// take another lock than it means.
+// countValue is a number of slots. It rejects 0, which would silently select a different lock mode.
 type countValue struct{ n *int }
 
 func (v countValue) Type() string { return "N" }
