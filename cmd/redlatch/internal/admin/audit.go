@@ -13,14 +13,14 @@ import (
 
 const auditSchema = "redlatch.audit/v1"
 
-// How a hold was broken.
+// Break modes, as they appear in audit records.
 const (
-	ModeAcknowledge = "answer" // the name opens when the holder has answered, or its lease is over
+	ModeAcknowledge = "answer" // blocked until the holder acknowledges or its lease expires
 	ModeNow         = "now"
 	ModeTake        = "take"
 )
 
-// AuditRecord is what somebody has done to a lock that was not his.
+// AuditRecord is the redlatch.audit/v1 document, which describes one break.
 type AuditRecord struct {
 	Schema    string       `json:"schema"`
 	ID        string       `json:"id,omitempty"`
@@ -29,15 +29,16 @@ type AuditRecord struct {
 	Name      string       `json:"name"`
 	By        Actor        `json:"by"`
 	Old       *view.Holder `json:"old"`
-	Fence     *uint64      `json:"fence"` // of what was broken
+	Fence     *uint64      `json:"fence"` // of the previous holder
 	Reason    string       `json:"reason,omitempty"`
 	Mode      string       `json:"mode,omitempty"`
 	TakeMS    int64        `json:"take_ms,omitempty"`
-	MayWorkMS int64        `json:"may_work_ms"` // for how long the old holder may still be at work
+	MayWorkMS int64        `json:"may_work_ms"` // how long the previous holder may keep running
 	Via       string       `json:"via,omitempty"`
 	Store     string       `json:"store,omitempty"`
 }
 
+// Actor identifies who broke a lock.
 type Actor struct {
 	User string `json:"user"`
 	Host string `json:"host"`
@@ -60,11 +61,11 @@ func newAuditRecord(name, store string, e lease.Entry, q *lease.Queue, me redlat
 	return r
 }
 
-// AuditLog is where such records go.
+// AuditLog writes records to the system log and, optionally, to a file.
 type AuditLog struct{ file *os.File }
 
-// OpenAuditLog opens the log before anything is done: what cannot be written down is not
-// done at all.
+// OpenAuditLog opens the log; path may be empty. Call it before Break, so that an unwritable log
+// prevents the break.
 func OpenAuditLog(path string) (*AuditLog, error) {
 	if path == "" {
 		return &AuditLog{}, nil
@@ -78,10 +79,10 @@ func OpenAuditLog(path string) (*AuditLog, error) {
 	return &AuditLog{f}, nil
 }
 
-// Write appends the record in one call: two who write at once do not mix their lines.
+// Write appends r with a single write, so that concurrent writers do not interleave.
 func (l *AuditLog) Write(r AuditRecord) error {
 	line := view.JSON(r)
-	systemLog(line) // if there is one
+	systemLog(line)
 	if l.file == nil {
 		return nil
 	}
@@ -91,8 +92,9 @@ func (l *AuditLog) Write(r AuditRecord) error {
 	return l.file.Sync()
 }
 
+// Close closes the file.
 func (l *AuditLog) Close() {
 	if l.file != nil {
-		_ = l.file.Close() // what was written is synced
+		_ = l.file.Close() // Write has already synced it
 	}
 }

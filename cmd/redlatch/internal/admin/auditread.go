@@ -12,14 +12,14 @@ import (
 	"strings"
 )
 
-// AuditQuery are the flags of audit.
+// AuditQuery selects records from an audit log. An empty Name matches every lock.
 type AuditQuery struct {
 	Name  string
 	Path  string
 	Limit int
 }
 
-// AuditEntry is a record as it was read. A newer release may have written more into the line.
+// AuditEntry is a parsed record. Line preserves any fields that a newer release added.
 type AuditEntry struct {
 	Line json.RawMessage
 	auditFields
@@ -70,7 +70,7 @@ func ReadAudit(o *AuditQuery) (records []AuditEntry, damaged int, err error) {
 		if err != nil {
 			break
 		}
-		if len(records) > 2*o.Limit { // however long the log is
+		if len(records) > 2*o.Limit { // bound memory use
 			records = slices.Delete(records, 0, len(records)-o.Limit)
 		}
 	}

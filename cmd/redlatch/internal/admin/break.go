@@ -30,12 +30,12 @@ func (o *BreakOptions) lockerOptions(e lease.Entry, by string) redlatch.BreakOpt
 	case o.Take:
 		how.Take = o.TakeFor
 	case o.Now, inventory.IsReservation(e.Owner):
-		how.Now = true // no process works under a person's reservation
+		how.Now = true // a reservation has no process to wait for
 	}
 	return how
 }
 
-// MaxReason keeps the reason within what every store keeps of a seal.
+// MaxReason is the longest reason, in bytes, that fits in a seal on every store.
 const MaxReason = 1000
 
 // Break revokes the lock from t, unless it has changed hands, and returns a record for the audit
@@ -68,7 +68,7 @@ func AlreadyFree(by redlatch.Owner, name string) AuditRecord {
 	return AuditRecord{Schema: auditSchema, Outcome: "already_free", Name: name, By: Actor{by.Name, by.Host}}
 }
 
-// ExplainBreakError says that the hold which was meant is not there any more.
+// ExplainBreakError describes a break that failed because the lock was released or changed hands.
 func ExplainBreakError(name string, err error) error {
 	var held *redlatch.HeldError
 	switch {

@@ -1,4 +1,4 @@
 package admin
 
-// systemLog: the event log wants a source that an installer has registered.
+// systemLog does nothing, because the event log requires a source registered by an installer.
 func systemLog(string) {}

@@ -55,7 +55,7 @@ func holderToBreak(name string, q *lease.Queue, o *BreakOptions) (*lease.Entry, 
 	holders := q.Holders()
 	switch {
 	case len(holders) == 0 && q.Seal().By != "" && o.Now && o.Fence == 0:
-		return &lease.Entry{Claim: lease.Claim{ID: q.Seal().Victim}}, nil // what an earlier break has closed
+		return &lease.Entry{Claim: lease.Claim{ID: q.Seal().Victim}}, nil // blocked by an earlier break
 	case len(holders) == 0 && q.Seal().Closed():
 		f := &exit.Error{
 			Code: exit.Held, Kind: "held", Message: fmt.Sprintf("%s is not held; it is %s", lease.Printable(name), view.SealText(q.Seal())),
@@ -69,7 +69,7 @@ func holderToBreak(name string, q *lease.Queue, o *BreakOptions) (*lease.Entry, 
 		}
 		return nil, f
 	case len(holders) == 0 && o.Take:
-		// Whoever asked for it goes on in the belief that nobody gets in.
+		// Success would imply that the lock is now blocked.
 		return nil, &exit.Error{
 			Code: exit.Held, Kind: "held", Message: lease.Printable(name) + " is not held, so --take did not block it; use hold instead",
 			Hint: "redlatch hold " + view.Quote(name) + " --for " + duration.Format(o.TakeFor),
