@@ -14,6 +14,7 @@ import (
 // suffix has no failure record.
 func (p *Period) failureName() string { return p.Window.Lock(p.Name, p.Now) + "#failed" }
 
+// SaveFailure replaces the period's failure record.
 func (p *Period) SaveFailure(ctx context.Context, locks *redlatch.Locker, run once.Done, ttl time.Duration) error {
 	if err := p.ClearFailure(ctx, locks); err != nil {
 		return err
@@ -34,6 +35,7 @@ func (p *Period) lastFailure(ctx context.Context, locks *redlatch.Locker) (once.
 	return once.State{Done: once.Recorded(q.Seal()), Left: q.Seal().For}, nil
 }
 
+// ClearFailure removes the period's failure record, if any.
 func (p *Period) ClearFailure(ctx context.Context, locks *redlatch.Locker) error {
 	err := locks.Unseal(ctx, p.failureName())
 	if errors.Is(err, redlatch.ErrNotHeld) || errors.Is(err, redlatch.ErrInvalid) {

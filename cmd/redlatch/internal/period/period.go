@@ -14,18 +14,18 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// Period is the window of a run, and when it was asked for: a run belongs to the window
-// that it was asked for in.
+// Period is the period that contains Now, the time at which a run was requested. SkipError, Begin
+// and Record do nothing on a nil Period.
 type Period struct {
 	Window     once.Window
-	Name       string // the lock's, without the window's
+	Name       string // without the period suffix
 	Now        time.Time
-	DoneCode   int // exit code
+	DoneCode   int // exit code for a skipped run
 	KeepFailed bool
-	Attempts   int // 0: no bound
+	Attempts   int // 0 means unlimited
 }
 
-// LockName is the name of the lock in this period.
+// LockName sets p.Name and returns the name of the lock for this period.
 func (p *Period) LockName(name string) (string, error) {
 	if err := lease.CheckName(name); err != nil {
 		return "", exit.Usagef("%v", err)
@@ -38,7 +38,7 @@ func (p *Period) LockName(name string) (string, error) {
 	return full, nil
 }
 
-// DisplayName is the name for people.
+// DisplayName returns the job and period for use in messages.
 func (p *Period) DisplayName() string {
 	if slot := p.Window.Name(p.Now); slot != "" {
 		return lease.Printable(p.Name) + " for " + lease.Printable(slot)
@@ -46,7 +46,8 @@ func (p *Period) DisplayName() string {
 	return lease.Printable(p.Name)
 }
 
-// SkipError is what is said where it was done before, or tried too often, or nil.
+// SkipError explains an error that means the job is already done or has no attempts left. It
+// returns nil for other errors.
 func (p *Period) SkipError(err error) *exit.Error {
 	if p == nil {
 		return nil
@@ -63,7 +64,7 @@ func (p *Period) SkipError(err error) *exit.Error {
 	}
 	done := once.Recorded(sealed.Seal)
 	if done == nil {
-		return nil // an operator has closed it
+		return nil // blocked by an operator
 	}
 	f := &exit.Error{Code: p.DoneCode, Kind: "done", Message: p.DisplayName() + " was already " + view.DoneText(*done, sealed.Seal.For) + "; nothing was run"}
 	if done.Failed {
@@ -72,7 +73,7 @@ func (p *Period) SkipError(err error) *exit.Error {
 	return f
 }
 
-// Begin counts the run that is about to begin, or says why it may not.
+// Begin records an attempt, or returns an error if none are left.
 func (p *Period) Begin(ctx context.Context, locks *redlatch.Locker, held *redlatch.Held) error {
 	if p == nil || p.Attempts == 0 {
 		return nil
@@ -80,7 +81,7 @@ func (p *Period) Begin(ctx context.Context, locks *redlatch.Locker, held *redlat
 	return once.Begin(ctx, locks, held, p.Window, p.Attempts, p.Now)
 }
 
-// Record is what is kept of a run that ended with that code, or nil: it may be tried again.
+// Record returns the record to store for a finished run, or nil if the job may be retried.
 func (p *Period) Record(held *redlatch.Held, began time.Time, code int, stopped bool) *once.Done {
 	if p == nil || held == nil || (code != 0 || stopped) && !p.KeepFailed {
 		return nil

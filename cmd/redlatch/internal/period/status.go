@@ -19,6 +19,7 @@ type Status struct {
 	failure  once.State
 }
 
+// Status reads the period's records.
 func (p *Period) Status(ctx context.Context, locks *redlatch.Locker) (s Status, err error) {
 	if s.State, err = once.Look(ctx, locks, p.Name, p.Window, p.Now); err != nil {
 		return s, err
@@ -30,6 +31,7 @@ func (p *Period) Status(ctx context.Context, locks *redlatch.Locker) (s Status, 
 	return s, err
 }
 
+// Text summarizes s in one line.
 func (s *Status) Text() string {
 	text := "not done"
 	switch failed := s.failure.Done; {
@@ -49,6 +51,7 @@ func (s *Status) Text() string {
 	return text
 }
 
+// JSON returns the document for s. cleared is the result of --reset, or nil.
 func (s *Status) JSON(p *Period, store string, cleared *bool) StatusJSON {
 	doc := StatusJSON{
 		Schema: "redlatch.once/v1", Name: p.Name, Slot: view.Optional(p.Window.Name(p.Now)), State: "never",
