@@ -17,6 +17,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Audit returns the audit command.
 func Audit(a *app.App) *cobra.Command {
 	o := admin.AuditQuery{Limit: 50}
 	cmd := &cobra.Command{
@@ -101,7 +102,7 @@ func auditTable(records []admin.AuditEntry) string {
 		}
 		fmt.Fprintln(w, strings.Join(cells, "\t"))
 	}
-	_ = w.Flush() // into a string
+	_ = w.Flush() // a strings.Builder cannot fail
 	var out strings.Builder
 	for line := range strings.Lines(b.String()) {
 		out.WriteString(strings.TrimRight(line, " \n") + "\n")

@@ -33,6 +33,7 @@ type breakFlags struct {
 	warnings []string
 }
 
+// Break returns the break command.
 func Break(a *app.App) *cobra.Command {
 	o := breakFlags{BreakOptions: admin.BreakOptions{TakeFor: 30 * time.Minute, Via: "cli"}}
 	cmd := &cobra.Command{
@@ -116,7 +117,7 @@ func breakLock(a *app.App, name string, o *breakFlags) error {
 	for _, warning := range o.warnings {
 		a.Warnf("%s", warning)
 	}
-	log, err := admin.OpenAuditLog(o.auditLog) // before anything is done that it must have
+	log, err := admin.OpenAuditLog(o.auditLog) // fail before changing anything
 	if err != nil {
 		return err
 	}
@@ -162,7 +163,7 @@ func breakLock(a *app.App, name string, o *breakFlags) error {
 	})
 }
 
-// previewBreak says what it is that is about to be broken, and what follows from it.
+// previewBreak describes the holder and the consequences of breaking its lock.
 func previewBreak(a *app.App, name string, e lease.Entry, q *lease.Queue, o *breakFlags) {
 	if len(q.Holders()) == 0 {
 		a.Warnf("%s is %s; it will be unblocked immediately", lease.Printable(name), view.SealText(q.Seal()))
@@ -194,14 +195,14 @@ func previewBreak(a *app.App, name string, e lease.Entry, q *lease.Queue, o *bre
 	}
 }
 
-// confirm has the name typed: a habit of pressing y breaks the wrong lock some day.
+// confirm makes the user type the lock name, because answering y becomes a habit.
 func confirm(a *app.App, name string, o *breakFlags) error {
 	in := bufio.NewReader(os.Stdin)
 	ask := func(question string) string {
 		fmt.Fprint(a.Stderr, question+": ")
 		line, err := in.ReadString('\n')
 		if err != nil {
-			fmt.Fprintln(a.Stderr) // nobody has typed the end of the line
+			fmt.Fprintln(a.Stderr) // the input ended without a newline
 		}
 		return line
 	}

@@ -14,6 +14,7 @@ import (
 
 const codeFree = 1
 
+// IsHeld returns the is-held command.
 func IsHeld(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "is-held NAME",

@@ -19,6 +19,7 @@ import (
 	"github.com/redlatch/redlatch/zkstore"
 )
 
+// Keys returns the keys command.
 func Keys(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "keys NAME",
@@ -38,7 +39,7 @@ which notifies the holder and waits for it to stop.`,
 	}
 }
 
-// keysJSON is where a lock is kept, redlatch.keys/v1.
+// keysJSON is the redlatch.keys/v1 document.
 type keysJSON struct {
 	Schema string    `json:"schema"`
 	Name   string    `json:"name"`
@@ -74,7 +75,7 @@ func printKeys(a *app.App, name string) error {
 		doc.Keys = append(doc.Keys, keyJSON{full, "row", "the lock's holders and waiters, in the table redlatch_locks"})
 	case storeurl.ZooKeeper:
 		doc.Keys = append(doc.Keys, keyJSON{zkstore.Options{Root: u.Root}.Path(full), "node", "the lock's holders and waiters"})
-	case storeurl.Redis, storeurl.Sentinel, storeurl.Cluster, storeurl.Redlock: // where there are several, each has the same
+	case storeurl.Redis, storeurl.Sentinel, storeurl.Cluster, storeurl.Redlock: // all servers use the same keys
 		c, err := a.ConnectAnyRedis(u)
 		if err != nil {
 			return err
@@ -102,7 +103,7 @@ func printKeys(a *app.App, name string) error {
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\n", shown, k.Type, k.What)
 	}
-	_ = w.Flush() // into a string
+	_ = w.Flush() // a strings.Builder cannot fail
 	fmt.Fprint(a.Stdout, b.String())
 	return nil
 }

@@ -44,6 +44,7 @@ const (
 
 var sortOrders = map[string]inventory.Order{"name": inventory.ByName, "age": inventory.ByAge, "wait": inventory.ByWaiters}
 
+// List returns the ls command.
 func List(a *app.App) *cobra.Command {
 	var o lsOptions
 	var warnings []string
@@ -222,7 +223,7 @@ type listJSON struct {
 	Locks      []view.Lock `json:"locks"`
 	More       bool        `json:"more"`    // --limit left some out
 	Partial    bool        `json:"partial"` // some could not be read
-	Unread     []string    `json:"unread"`  // why
+	Unread     []string    `json:"unread"`  // the read errors
 	Store      string      `json:"store"`
 	ObservedAt view.Time   `json:"observed_at"`
 }

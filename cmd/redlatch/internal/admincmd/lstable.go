@@ -35,7 +35,7 @@ func printTable(a *app.App, found []inventory.Lock, wide bool, locks *redlatch.L
 		}
 		fmt.Fprintln(w, strings.Join(append(cells, note(&l.Queue)), "\t"))
 	}
-	_ = w.Flush() // into a string
+	_ = w.Flush() // a strings.Builder cannot fail
 	for line := range strings.Lines(b.String()) {
 		fmt.Fprintln(a.Stdout, strings.TrimRight(line, " \n"))
 	}

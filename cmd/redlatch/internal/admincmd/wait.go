@@ -20,9 +20,10 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Wait returns the wait command.
 func Wait(a *app.App) *cobra.Command {
 	timeout, warnings := flags.Forever, []string(nil)
-	var with flags.Sharing
+	var sharing flags.Sharing
 	cmd := &cobra.Command{
 		Use:   "wait NAME",
 		Short: "wait until a lock is free, without acquiring it",
@@ -48,12 +49,12 @@ use redlatch run -w.`,
 			for _, warning := range warnings {
 				a.Warnf("%s", warning)
 			}
-			return wait(a, args[0], timeout, with)
+			return wait(a, args[0], timeout, sharing)
 		},
 	}
 	cmd.Flags().VarP(flags.Timeout{Duration: flags.Duration{Value: &timeout, Warnings: &warnings}}, "timeout", "w", "wait up to `DUR` (default forever)")
 	help.Group(cmd.Flags(), "Waiting", "timeout")
-	with.AddFlags(cmd.Flags())
+	sharing.AddFlags(cmd.Flags())
 	for flag, usage := range map[string]string{
 		"shared": "wait until a shared lock is available", "slots": "wait until one of `N` slots is free", "weight": "with --slots, wait until `K` slots are free (default 1)",
 	} {
@@ -62,16 +63,16 @@ use redlatch run -w.`,
 	return cmd
 }
 
-// Looks at the lock come closer together than a second only at the beginning.
+// The poll interval doubles from the minimum to the maximum.
 const (
 	minPollInterval = 20 * time.Millisecond
 	maxPollInterval = time.Second
 )
 
-func wait(a *app.App, name string, timeout time.Duration, with flags.Sharing) error {
+func wait(a *app.App, name string, timeout time.Duration, sharing flags.Sharing) error {
 	a.ReadOnly = true
 	return a.Query(app.QueryTimeout, func(_ context.Context, locks *redlatch.Locker, store string) error {
-		if err := with.Check(locks.Features(), store); err != nil {
+		if err := sharing.Check(locks.Features(), store); err != nil {
 			return err
 		}
 		untimed, stop := process.SignalContext("waiting")
@@ -84,7 +85,7 @@ func wait(a *app.App, name string, timeout time.Duration, with flags.Sharing) er
 			ctx, cancel = context.WithTimeoutCause(ctx, timeout+maxPollInterval, diagnose.NoResponse(timeout+maxPollInterval))
 			defer cancel()
 		}
-		responded, busy := time.Now(), "" // why it was not free at the last answer
+		responded, busy := time.Now(), "" // busy describes the last response
 		gaveUp := func() error {
 			return &exit.Error{
 				Code: exit.Held, Kind: "wait_timeout", Message: lease.Printable(name) + " is " + busy,
@@ -93,19 +94,19 @@ func wait(a *app.App, name string, timeout time.Duration, with flags.Sharing) er
 		}
 		ended := func() error {
 			if busy != "" && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return gaveUp() // the store was silent at the very end, or this process stood still
+				return gaveUp() // the last poll timed out, so use the previous result
 			}
 			return context.Cause(ctx)
 		}
-		poll := poller(a, untimed, ctx, locks, name, with)
+		poll := poller(a, untimed, ctx, locks, name, sharing)
 		for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
 			q, err := poll()
 			if end, ok := ctx.Deadline(); ok && err != nil && time.Until(end) < minPollInterval {
-				<-ctx.Done() // the connection has the same limit, and may find it first
+				<-ctx.Done() // the request has the same deadline and may reach it first
 			}
 			free := inventory.State(&q) == inventory.Free
-			if err == nil && with != (flags.Sharing{}) {
-				if free, err = q.Fits(with.Claim()); err != nil {
+			if err == nil && sharing != (flags.Sharing{}) {
+				if free, err = q.Fits(sharing.Claim()); err != nil {
 					err = &redlatch.Error{Op: "wait", Name: name, Err: err}
 				}
 			}
@@ -113,7 +114,7 @@ func wait(a *app.App, name string, timeout time.Duration, with flags.Sharing) er
 			case err != nil && ctx.Err() != nil:
 				return ended()
 			case errors.Is(err, redlatch.ErrUnavailable) && busy != "" && time.Since(responded) < app.QueryTimeout:
-				// A server that restarts is no reason to give a long wait up.
+				// Keep waiting through a server restart.
 			case err != nil:
 				return err
 			case free:
@@ -140,8 +141,8 @@ func wait(a *app.App, name string, timeout time.Duration, with flags.Sharing) er
 
 // poller returns a function that reads the lock, or a once job that is running under its name.
 // timed is ctx with the deadline of the wait.
-func poller(a *app.App, ctx, timed context.Context, locks *redlatch.Locker, name string, with flags.Sharing) func() (lease.Queue, error) {
-	if with != (flags.Sharing{}) {
+func poller(a *app.App, ctx, timed context.Context, locks *redlatch.Locker, name string, sharing flags.Sharing) func() (lease.Queue, error) {
+	if sharing != (flags.Sharing{}) {
 		return func() (lease.Queue, error) { return locks.Inspect(timed, name) }
 	}
 	p := inventory.Poller{Source: locks, Name: name}

@@ -16,6 +16,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 )
 
+// Who returns the who command.
 func Who(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:     "who NAME",
