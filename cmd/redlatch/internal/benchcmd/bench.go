@@ -27,6 +27,7 @@ import (
 	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
+// New returns the bench command.
 func New(a *app.App) *cobra.Command {
 	total, warnings := 8*time.Second, []string(nil)
 	cmd := &cobra.Command{
@@ -61,10 +62,10 @@ them afterward, even if it is interrupted.`,
 }
 
 const (
-	parallelLocks    = 32 // goroutines with a lock of their own each
-	contenders       = 4  // clients that want one lock
+	parallelLocks    = 32 // goroutines, each with its own lock
+	contenders       = 4  // clients that compete for one lock
 	maxPhase         = 250 * time.Millisecond
-	slowStoreTimeout = time.Minute // for a server that answers, but slowly
+	slowStoreTimeout = time.Minute
 )
 
 func run(a *app.App, total time.Duration) error {
@@ -101,25 +102,25 @@ func run(a *app.App, total time.Duration) error {
 	return nil
 }
 
-// bench is one measurement.
+// bench is the state of one benchmark.
 type bench struct {
 	*app.App
 
 	store   *app.Store
-	phase   time.Duration // turn of its parts
-	name    string        // what the names of its locks begin with
+	phase   time.Duration // duration of each phase
+	name    string        // prefix of the lock names
 	servers []*app.RedisConn
 	others  []*app.Store
-	lockers []*redlatch.Locker // the first is that of store
+	lockers []*redlatch.Locker // the first one uses store
 }
 
-// connect makes the clients. That dials nothing yet.
+// connect creates the clients without dialing.
 func (b *bench) connect() error {
 	u, err := storeurl.Parse(b.store.URL)
 	if err != nil {
 		return exit.Usagef("invalid store URL: %v", err)
 	}
-	var urls []storeurl.URL // of Redis servers, which bare commands are measured on
+	var urls []storeurl.URL // Redis servers, for the baseline and cleanup
 	switch {
 	case u.Kind == storeurl.Redlock:
 		urls = u.Servers()
@@ -159,7 +160,8 @@ func (b *bench) close() {
 	}
 }
 
-// clean removes what the store keeps of names that were locked, for fences to go on growing. No other process uses these names.
+// clean deletes the keys that Redis retains to keep fences increasing. No other process uses these
+// names.
 func (b *bench) clean() error {
 	ctx, cancel := context.WithTimeout(context.Background(), slowStoreTimeout)
 	defer cancel()
@@ -178,11 +180,11 @@ func (b *bench) clean() error {
 
 func (b *bench) lockName(i int) string { return fmt.Sprintf("%s/%d", b.name, i) }
 
-// benchJSON is how quick a store is, redlatch.bench/v1.
+// benchJSON is the redlatch.bench/v1 document.
 type benchJSON struct {
 	Schema             string       `json:"schema"`
-	Bare               *latencyJSON `json:"bare"` // SET and DEL; null: the store is not one Redis server
-	Lock               latencyJSON  `json:"lock"` // and release
+	Bare               *latencyJSON `json:"bare"` // SET and DEL; null unless the store is a single Redis server
+	Lock               latencyJSON  `json:"lock"` // acquire and release
 	LocksPerSecond     int          `json:"locks_per_second"`
 	Handover           latencyJSON  `json:"handover"` // from the release to the next holder
 	HandoversPerSecond int          `json:"handovers_per_second"`
@@ -195,7 +197,7 @@ type latencyJSON struct {
 	P99    int64 `json:"p99_us"`
 }
 
-// measure does all parts in turns, so that what else the server does meets all of them.
+// measure interleaves the phases so that other load on the server affects them equally.
 func (b *bench) measure(ctx context.Context, total time.Duration) (found benchJSON, err error) {
 	var bare, alone, idle []time.Duration
 	var locks int
@@ -235,9 +237,10 @@ func (b *bench) measure(ctx context.Context, total time.Duration) (found benchJS
 	return found, nil
 }
 
-// baseline is the least that a lock costs on a Redis server. It uses the key of a lock: a user may have no right to others.
+// baseline runs SET and DEL, the minimum cost of a Redis lock. It uses a lock key because the user
+// may lack permission for others.
 func (b *bench) baseline() error {
-	ctx := context.Background() // the client has its own time limits
+	ctx := context.Background() // the client has its own timeouts
 	key := b.servers[0].Store.Keys(b.store.FullName(b.lockName(0)))[0].Key
 	if err := b.servers[0].SetArgs(ctx, key, "bench", redis.SetArgs{Mode: "NX", TTL: redlatch.DefaultTTL}).Err(); err != nil {
 		return diagnose.ExplainDriver(err)
@@ -248,7 +251,7 @@ func (b *bench) baseline() error {
 	return nil
 }
 
-// lock does not end when it is interrupted: a claim that is withdrawn leaves a trace on the server.
+// lock ignores interrupts, because a withdrawn claim leaves data on the server.
 func (b *bench) lock(locks *redlatch.Locker, name string, held func()) error {
 	h, err := locks.Lock(context.Background(), name, redlatch.Options{MaxWait: slowStoreTimeout})
 	if err != nil {
@@ -258,7 +261,7 @@ func (b *bench) lock(locks *redlatch.Locker, name string, held func()) error {
 	return h.Unlock()
 }
 
-// throughput counts the locks that one process gets.
+// throughput counts the uncontended locks acquired in one phase.
 func (b *bench) throughput(ctx context.Context) (int, error) {
 	var all atomic.Int64
 	err := parallel(parallelLocks, func(i int) error {
@@ -269,9 +272,9 @@ func (b *bench) throughput(ctx context.Context) (int, error) {
 	return int(all.Load()), err
 }
 
-// handoff has several clients want one lock, and returns how long it takes from a release until another one has it.
+// handoff measures the time from one client's release to another client's acquisition.
 func (b *bench) handoff(ctx context.Context) (idle []time.Duration, err error) {
-	var mu sync.Mutex // The race detector does not see that the lock excludes.
+	var mu sync.Mutex // the race detector cannot see the distributed lock
 	last, released := -1, time.Time{}
 	err = parallel(len(b.lockers), func(i int) error {
 		_, err := b.repeat(ctx, func() error {
@@ -301,13 +304,13 @@ func parallel(n int, f func(i int) error) error {
 	work.Wait()
 	for _, err := range errs {
 		if err != nil {
-			return err // the others mostly say the same
+			return err // the other errors are usually the same
 		}
 	}
 	return nil
 }
 
-// repeat calls f once at least, and until its time is over or ctx ends.
+// repeat calls f at least once, until the phase ends or ctx is done.
 func (b *bench) repeat(ctx context.Context, f func() error) (took []time.Duration, err error) {
 	for end := time.Now().Add(b.phase); len(took) == 0 || time.Now().Before(end) && ctx.Err() == nil; {
 		began := time.Now()
@@ -331,7 +334,7 @@ func perSecond(n int, d time.Duration) int {
 	return int(float64(n) / d.Seconds())
 }
 
-// page is what was found for people: the times, and what they mean.
+// page formats the results as text.
 func (f *benchJSON) page() string {
 	var b strings.Builder
 	row := func(what string, t latencyJSON) {
@@ -352,7 +355,7 @@ func (f *benchJSON) page() string {
 	return b.String()
 }
 
-// microseconds writes a time with two digits or three.
+// microseconds formats n microseconds with two or three significant digits.
 func microseconds(n int64) string {
 	d := time.Duration(n) * time.Microsecond
 	switch {
