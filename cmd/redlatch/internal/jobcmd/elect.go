@@ -20,10 +20,11 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// electFlags are those of run that mean the same for a leader. --id and --advertise are its
-// --owner and --note.
+// electFlags are the flags that elect shares with run. --id and --advertise replace --owner and
+// --note.
 var electFlags = []string{"ttl", "label", "show-command", "command", "shell", "grace", "signal-map", "stdin", "no-env", "no-guard"}
 
+// Elect returns the elect command.
 func Elect(a *app.App) *cobra.Command {
 	o := runner.ElectOptions{Options: runner.NewOptions()}
 	o.Subcommand, o.Wait, o.OnUnavailable = "elect", flags.Forever, runner.UnavailableWait
@@ -95,7 +96,7 @@ other codes come from the command, with --once or after a signal`,
 	f.BoolVar(&o.Observe, "observe", false, "print the leader and each change, without campaigning")
 	help.Group(f, "Output", "http", "observe")
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if name == "owner" { // as files and variables call it
+		if name == "owner" { // the name used in the configuration
 			name = "id"
 		}
 		return pflag.NormalizedName(name)
@@ -103,7 +104,7 @@ other codes come from the command, with --once or after a signal`,
 	return cmd
 }
 
-// observe prints who leads, and each change, until it is told to end.
+// observe prints the leader and each change until it is interrupted.
 func observe(a *app.App, name string) error {
 	return a.Query(app.QueryTimeout, func(_ context.Context, locks *redlatch.Locker, store string) error {
 		ctx, stop := process.SignalContext("observing")
@@ -121,7 +122,7 @@ func observe(a *app.App, name string) error {
 				fmt.Fprintf(a.Stdout, "%s  %s: %s\n", doc.ObservedAt.UTC().Format("2006-01-02 15:04:05 UTC"), lease.Printable(name), doc)
 			}
 			if errors.Is(a.Stdout.Err, syscall.EPIPE) {
-				a.Stdout.Err = nil // whoever read it has seen enough
+				a.Stdout.Err = nil // the reader has exited, which is not a failure
 				return nil
 			}
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// onceOptions are the flags of once, beside those of run.
+// onceOptions holds the flags of once.
 type onceOptions struct {
 	runner.Options
 
@@ -34,6 +34,7 @@ type onceOptions struct {
 	attempts           int
 }
 
+// Once returns the once command.
 func Once(a *app.App) *cobra.Command {
 	o := onceOptions{Options: runner.NewOptions(), keep: 30 * 24 * time.Hour}
 	o.Subcommand, o.ConflictCode = "once", 0
@@ -78,7 +79,7 @@ with 0 otherwise. For monitoring, add --require-success.`,
 	}
 	f := cmd.Flags()
 	o.AddSelectedFlags(f, func(flag string) bool {
-		return !slices.Contains([]string{"hold-at-least", "shared", "slots", "weight"}, flag) // the period says who is kept out, and for how long
+		return !slices.Contains([]string{"hold-at-least", "shared", "slots", "weight"}, flag) // the period determines the mode and duration
 	})
 	f.Lookup("conflict-exit-code").Usage = "exit with `N` if the job is still running elsewhere (default 0)"
 	f.StringVar(&o.per, "per", "", "run once per `UNIT`: hour, day, week or month")
@@ -97,7 +98,7 @@ with 0 otherwise. For monitoring, add --require-success.`,
 	return cmd
 }
 
-// withoutFirst is a list of exit codes without that of success.
+// withoutFirst removes the first line, for success, from a list of exit codes.
 func withoutFirst(codes string) string {
 	_, rest, _ := strings.Cut(codes, "\n")
 	return rest
@@ -146,7 +147,7 @@ func alwaysUTC(now time.Time) bool {
 	return true
 }
 
-// parsePeriod reads which one is meant.
+// parsePeriod validates the flags and returns the current period.
 func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Period, error) {
 	p := &period.Period{Now: time.Now(), DoneCode: o.doneCode, KeepFailed: o.keepFailed, Attempts: o.attempts}
 	kinds := 0

@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Resign returns the resign command.
 func Resign(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "resign NAME",
@@ -75,7 +76,7 @@ func resign(a *app.App, name string) error {
 	})
 }
 
-// printLeader prints who leads, or did, for programs.
+// printLeader prints doc if --json is set.
 func printLeader(a *app.App, doc runner.LeaderStatus) {
 	if a.JSON {
 		a.PrintJSON(a.Stdout, doc)

@@ -12,6 +12,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/runner"
 )
 
+// Run returns the run command.
 func Run(a *app.App) *cobra.Command {
 	o := runner.NewOptions()
 	cmd := &cobra.Command{

@@ -2,7 +2,7 @@
 
 package jobcmd
 
-// runPlatform is what run does and does not do on this system.
+// runPlatform is the platform-specific help for run.
 const runPlatform = `
 The command runs in its own process group. redlatch forwards TERM, INT, HUP, QUIT, ABRT,
 USR1, USR2, WINCH, CONT, ILL, TRAP, BUS, FPE, SEGV, SYS and, on a terminal, TSTP. To stop

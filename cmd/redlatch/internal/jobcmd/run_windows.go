@@ -1,6 +1,6 @@
 package jobcmd
 
-// runPlatform is what run does and does not do on this system.
+// runPlatform is the platform-specific help for run.
 const runPlatform = `
 On Windows, redlatch stops the command by sending Ctrl-Break and then terminating it. The
 command's children keep running. --on-lost accepts only term, kill and warn. There is no
