@@ -25,16 +25,16 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// acquireOptions are the flags of acquire, and of hold.
+// acquireOptions holds the flags of acquire, renew and hold.
 type acquireOptions struct {
 	nonblock     bool
-	wait         time.Duration // 0: do not; forever
-	conflictCode int           // exit code
+	wait         time.Duration // 0, a timeout, or flags.Forever
+	conflictCode int
 	ttl          time.Duration
 	owner        string
 	labels       map[string]string
 	note         string
-	command      string // as others see it
+	command      string // published as the holder's command
 	forPID       int
 	export       bool
 	warnings     []string
@@ -47,7 +47,7 @@ func (o *acquireOptions) durationFlag(d *time.Duration) flags.Duration {
 	return flags.Duration{Value: d, Warnings: &o.warnings}
 }
 
-// addFlags are those that acquire and hold share.
+// addFlags defines the flags that acquire and hold share.
 func (o *acquireOptions) addFlags(f *pflag.FlagSet) {
 	o.changed = f.Changed
 	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "do not wait for the lock (default)")
@@ -60,6 +60,7 @@ func (o *acquireOptions) addFlags(f *pflag.FlagSet) {
 	help.Group(f, "Lease", "owner", "label", "note")
 }
 
+// Acquire returns the acquire command.
 func Acquire(a *app.App) *cobra.Command {
 	o := acquireOptions{conflictCode: exit.Held, ttl: redlatch.DefaultTTL, command: process.ParentName()}
 	cmd := &cobra.Command{
@@ -104,7 +105,7 @@ const acquireCodes = `  0  the lock was acquired
  78  the configuration is invalid
 128+n  interrupted by signal n`
 
-// runAcquire takes the lock and leaves it in the store.
+// runAcquire acquires a lock that stays held after this process exits.
 func runAcquire(a *app.App, name string, o *acquireOptions) error {
 	if err := o.check(); err != nil {
 		return err
@@ -131,12 +132,12 @@ func runAcquire(a *app.App, name string, o *acquireOptions) error {
 		doc.WaitMS = time.Since(began).Milliseconds()
 		if o.changed("for-pid") {
 			if doc.KeeperPID, err = startKeeper(a, store, held, o); err != nil {
-				_ = held.Unlock() // or it ends with its lease
+				_ = held.Unlock() // if this fails, the lease expires
 				return err
 			}
 		}
 		if err := printToken(a, doc, o); err != nil {
-			_ = held.Unlock() // nobody has the token
+			_ = held.Unlock() // the caller has no token to release it with
 			return &exit.Error{Code: exit.Internal, Kind: "internal", Message: "cannot print the token: " + err.Error()}
 		}
 		return nil
@@ -150,12 +151,12 @@ func (o *acquireOptions) check() error {
 	case o.conflictCode == 0 && o.changed("conflict-exit-code"):
 		return exit.Usagef("-E 0 would report success without the lock: use a nonzero exit code")
 	case o.conflictCode == 0:
-		o.conflictCode = exit.Held // a file says so for run, which does not go on without the lock
+		o.conflictCode = exit.Held // a configured 0 is meant for run; a script would continue without the lock
 	}
 	return nil
 }
 
-// holder is who holds what is acquired: not this process, which ends.
+// holder identifies the --for-pid process or the parent, because this process is about to exit.
 func (o *acquireOptions) holder() redlatch.Owner {
 	pid := o.forPID
 	if pid == 0 {
@@ -164,14 +165,14 @@ func (o *acquireOptions) holder() redlatch.Owner {
 	return redlatch.Owner{Name: o.owner, PID: pid, Command: o.command}
 }
 
-// useStoreTTL goes by what the store's URL says if nothing else is said.
+// useStoreTTL applies the TTL in the store URL unless --ttl is set.
 func (o *acquireOptions) useStoreTTL(store *app.Store) {
 	if store.TTL != 0 && !o.changed("ttl") {
 		o.ttl = store.TTL
 	}
 }
 
-// withConflictCode gives "held by somebody else" the exit code that was asked for.
+// withConflictCode applies --conflict-exit-code to err.
 func (o *acquireOptions) withConflictCode(err error) error {
 	f := diagnose.Explain(err)
 	if f.Kind == "held" || f.Kind == "wait_timeout" {
@@ -196,12 +197,12 @@ func withDetachedLocker(a *app.App, cfg redlatch.Config, f func(locks *redlatch.
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_ = locks.Close(ctx) // what could not be withdrawn ends with its lease
+		_ = locks.Close(ctx) // remaining claims expire
 	}()
 	return a.StoreError(f(locks, store), store.Name)
 }
 
-// acquireLock waits for the lock as long as it may. A signal withdraws the claim.
+// acquireLock acquires the lock, waiting as the flags allow.
 func acquireLock(a *app.App, locks *redlatch.Locker, store *app.Store, name string, o *acquireOptions) (*redlatch.Held, error) {
 	for _, warning := range o.warnings {
 		a.Warnf("%s", warning)
@@ -209,7 +210,7 @@ func acquireLock(a *app.App, locks *redlatch.Locker, store *app.Store, name stri
 	return runner.AcquireDetached(a, locks, store, name, &runner.Options{Wait: o.wait, TTL: o.ttl, Labels: o.labels, Note: o.note, Sharing: o.Sharing})
 }
 
-// holdJSON is a hold for whoever is to renew and release it, redlatch.hold/v1.
+// holdJSON is the redlatch.hold/v1 document.
 type holdJSON struct {
 	Schema    string    `json:"schema"`
 	Name      string    `json:"name"`
@@ -230,7 +231,8 @@ func holdOf(held *redlatch.Held, ttl time.Duration, store string) holdJSON {
 	}
 }
 
-// printToken prints the hold. That must not fail unseen: the token is nowhere else.
+// printToken prints the token in the selected format. It is the only copy, so a write error must be
+// reported.
 func printToken(a *app.App, doc holdJSON, o *acquireOptions) error {
 	text := doc.Token
 	switch {
@@ -246,7 +248,7 @@ func printToken(a *app.App, doc holdJSON, o *acquireOptions) error {
 	return nil
 }
 
-// exports are the variables that the command of run has too.
+// exports returns a shell command that sets the same variables as run.
 func (doc holdJSON) exports() string {
 	text := "export REDLATCH_HELD=1"
 	for _, v := range [][2]string{
@@ -258,7 +260,7 @@ func (doc holdJSON) exports() string {
 	return text
 }
 
-// expiryText says when a hold ends that nobody renews.
+// expiryText describes a lease that expires after d.
 func expiryText(d time.Duration) string {
 	return "it expires in " + duration.Format(d) + " unless renewed"
 }

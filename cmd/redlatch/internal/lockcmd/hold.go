@@ -21,6 +21,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Hold returns the hold command.
 func Hold(a *app.App) *cobra.Command {
 	o := acquireOptions{conflictCode: exit.Held, command: inventory.ReservationCommand}
 	var end, extend bool
@@ -109,8 +110,8 @@ func warnOnceNotBlocked(a *app.App, locks *redlatch.Locker, name string) {
 	}
 }
 
-// reservedUntil is when others can have the lock. Until is earlier: it is when work must have
-// ended, by the slowest clock.
+// reservedUntil returns when the reservation expires in the store. Held.Until is earlier because it
+// allows for clock drift.
 func reservedUntil(locks *redlatch.Locker, held *redlatch.Held) view.Time {
 	ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
 	defer cancel()
@@ -124,7 +125,7 @@ func reservedUntil(locks *redlatch.Locker, held *redlatch.Held) view.Time {
 	return view.Time{Time: held.Until()}
 }
 
-// extendHold renews a reservation. As with its end, who he is must do for a token.
+// extendHold renews a reservation. Like endHold, it checks the owner's name instead of a token.
 func extendHold(a *app.App, locks *redlatch.Locker, _ *app.Store, name string, o *acquireOptions) (*redlatch.Held, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
 	defer cancel()
@@ -145,7 +146,7 @@ func extendHold(a *app.App, locks *redlatch.Locker, _ *app.Store, name string, o
 	return locks.Resume(ctx, name, holders[0].Token().String(), redlatch.Options{TTL: o.ttl, NoRenew: true})
 }
 
-// checkReservedBy refuses a lock that is no reservation of that owner.
+// checkReservedBy returns an error unless the lock is a reservation by me.
 func checkReservedBy(me, name string, holders []lease.Entry, now time.Time) error {
 	if inventory.IsReservation(holders[0].Owner) && holders[0].Owner.Name == me {
 		return nil
@@ -157,8 +158,8 @@ func checkReservedBy(me, name string, holders []lease.Entry, now time.Time) erro
 	}
 }
 
-// endHold ends a reservation. The one who made it has no token: who he is must do, which
-// keeps colleagues from a mistake and nobody from more.
+// endHold ends a reservation. Its owner has no token, so only the name is checked. That prevents
+// mistakes but is not access control.
 func endHold(a *app.App, name string, o *acquireOptions) error {
 	if o.ttl != 0 {
 		return exit.Usagef("--end and --for are mutually exclusive")
@@ -175,7 +176,7 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 			err = locks.Reopen(ctx, name, me)
 		case len(holders) == 0:
 			err = redlatch.ErrNotHeld
-		default: // nobody works under it who could overlap
+		default: // a reservation has no process that could overlap
 			if err := checkReservedBy(me, name, holders, q.Now); err != nil {
 				return err
 			}

@@ -23,8 +23,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// keeperRequest is what a keeper is told on its standard input: arguments and variables
-// can be seen by others.
+// keeperRequest configures a keeper, the background process that renews a lock for acquire
+// --for-pid. It is sent on standard input because other processes can see arguments and variables.
 type keeperRequest struct {
 	Store     string
 	Namespace string
@@ -34,11 +34,10 @@ type keeperRequest struct {
 	PID       int
 }
 
-// ready is what a keeper answers when it renews; anything else is why it does not.
+// ready is the keeper's response on success. Any other response is an error message.
 const ready = "ready"
 
-// startKeeper starts the process that renews a hold until another one has ended, and
-// returns when it does.
+// startKeeper starts a keeper and waits until it is renewing the lock.
 func startKeeper(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOptions) (pid int, err error) {
 	order, err := json.Marshal(keeperRequest{
 		Store: store.URL, Namespace: strings.TrimSuffix(store.Namespace, "/"), Name: held.Name(), Token: held.Token(), TTL: o.ttl, PID: o.forPID,
@@ -52,7 +51,7 @@ func startKeeper(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOp
 	}
 	cmd := exec.Command(self, "keep")
 	cmd.Stdin = strings.NewReader(string(order))
-	if console.IsTerminal(os.Stderr) { // a pipe would not end before the keeper does
+	if console.IsTerminal(os.Stderr) { // an inherited pipe would stay open until the keeper exits
 		cmd.Stderr = os.Stderr
 	}
 	cmd.SysProcAttr = process.DetachAttr()
@@ -85,7 +84,7 @@ func keeperFailed(err error) *exit.Error {
 	return &exit.Error{Code: exit.Internal, Kind: "internal", Message: "the background renewal process failed to start: " + err.Error()}
 }
 
-// Keep is the keeper.
+// Keep returns the hidden command that runs a keeper.
 func Keep(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:         "keep",
@@ -109,7 +108,7 @@ func keep(a *app.App, order keeperRequest) error {
 	err := renewUntilExit(a, order)
 	if err != nil {
 		f := diagnose.Explain(err)
-		_, _ = os.Stdout.WriteString(a.Redact(f.Message)) // nobody reads it once we are ready
+		_, _ = os.Stdout.WriteString(a.Redact(f.Message)) // read only during startup
 	}
 	return err
 }
@@ -135,11 +134,11 @@ func renewUntilExit(a *app.App, order keeperRequest) error {
 		return err
 	}
 	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, process.FatalSignals...) // whoever ends us wants the lock to be released
+	signal.Notify(signals, process.FatalSignals...) // release the lock on termination
 	if _, err := os.Stdout.WriteString(ready); err != nil {
 		return held.Unlock()
 	}
-	_ = os.Stdout.Close() // the end of the answer
+	_ = os.Stdout.Close() // ends the response
 	select {
 	case <-ended:
 	case <-signals:

@@ -14,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Release returns the release command.
 func Release(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "release NAME [TOKEN]",
@@ -37,7 +38,7 @@ shared, but release reports it, because another process may have held it in the 
 	}
 }
 
-// releaseJSON is what became of a release, redlatch.release/v1.
+// releaseJSON is the redlatch.release/v1 document.
 type releaseJSON struct {
 	Schema  string `json:"schema"`
 	Name    string `json:"name"`

@@ -17,6 +17,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Renew returns the renew command.
 func Renew(a *app.App) *cobra.Command {
 	o := acquireOptions{ttl: redlatch.DefaultTTL}
 	cmd := &cobra.Command{
@@ -65,7 +66,7 @@ func renew(a *app.App, args []string, o *acquireOptions) error {
 		}
 		if a.JSON {
 			doc := holdOf(held, o.ttl, store.Name)
-			doc.Token = "" // whoever renews has it
+			doc.Token = "" // the caller already has it
 			a.PrintJSON(a.Stdout, doc)
 			return nil
 		}
@@ -74,7 +75,7 @@ func renew(a *app.App, args []string, o *acquireOptions) error {
 	})
 }
 
-// explainLoss says which lock was lost, which explain leaves to who called.
+// explainLoss is like diagnose.Explain, but names the lock that was lost.
 func explainLoss(name string, err error) error {
 	f := diagnose.Explain(err)
 	var lost *redlatch.LostError

@@ -25,7 +25,7 @@ fallback is REDLATCH_LEASE, which redlatch run and acquire --export set.
 `
 )
 
-// nameAndToken is the Args of commands that are about one hold.
+// nameAndToken requires a lock name and accepts an optional token.
 func nameAndToken(cmd *cobra.Command, args []string) error {
 	if len(args) > 2 {
 		return exit.Usagef("expected a name and a token, got %d arguments", len(args))
@@ -33,7 +33,8 @@ func nameAndToken(cmd *cobra.Command, args []string) error {
 	return flags.OneName(cmd, args[:min(len(args), 1)])
 }
 
-// readToken is the hold's token, from where it was given. No message has it.
+// readToken returns the token from the arguments, standard input or the environment, and redacts it
+// from later messages.
 func readToken(a *app.App, args []string) (string, error) {
 	token, err := findToken(a, args)
 	if err != nil {
@@ -68,7 +69,7 @@ func findToken(a *app.App, args []string) (string, error) {
 		f.Hint = "put the token printed by redlatch acquire in " + envToken + ", or pass - to read it from standard input"
 		return "", f
 	}
-	// Another lock's token would look like a lost one.
+	// With another lock's token, this lock would appear to be lost.
 	if lock, ok := os.LookupEnv(config.EnvLock); ok && lock != args[0] {
 		f := exit.Usagef("%s contains the token for %s, not for %s", config.EnvLease, view.Quote(lock), view.Quote(args[0]))
 		f.Hint = "put the correct token in " + envToken
