@@ -2,11 +2,10 @@
 //
 //	redlatch run nightly/report -- ./report.sh
 //
-// runs the command on one host at a time, stops it before its lock can pass on to
-// somebody else, and exits with the command's own exit code. See redlatch --help.
+// runs the command on one host at a time, stops it before the lock can pass to another holder, and
+// exits with the command's exit code. See redlatch --help.
 //
-// What the guarantees are and who gives them is told by package redlatch; this
-// command adds the life of the process that a lock is held for.
+// Package redlatch documents the locking guarantees. This command adds process supervision.
 package main
 
 import (

@@ -201,19 +201,19 @@ func TestABadConfiguration(t *testing.T) {
 	t.Parallel()
 	for text, says := range map[string]string{
 		`stor = "mem:"`:                                  "did you mean store?",
-		`store = 3`:                                      "store is a text",
-		`store = ["a", "b"]`:                             "store is a text",
-		`require = "much"`:                               `require is "distributed" or nothing`,
+		`store = 3`:                                      "store must be a quoted string",
+		`store = ["a", "b"]`:                             "store must be a quoted string",
+		`require = "much"`:                               `require must be "distributed" or empty`,
 		`namespace = "/x"`:                               "namespace",
 		"[defaults]\nttl = \"soon\"":                     "invalid duration",
 		"[defaults]\nchronic = \"yes\"":                  "neither true nor false",
 		"[defaults]\ntttl = 3":                           "did you mean defaults.ttl?",
-		"[defaults]\ncommand = \"rm\"":                   "there is no setting defaults.command",
-		"[defaults]\nfor_pid = 3":                        "there is no setting defaults.for_pid",
+		"[defaults]\ncommand = \"rm\"":                   "unknown setting defaults.command",
+		"[defaults]\nfor_pid = 3":                        "unknown setting defaults.for_pid",
 		"[defaults]\nconflict_exit_code = 600":           "from 0 to 255",
-		"[locks.\"a[\"]\nttl = 3":                        "no pattern",
-		"[locks.a]\nx = 3":                               "there is no setting",
-		"[profile.p]\nlocks = 3":                         "there is no setting",
+		"[locks.\"a[\"]\nttl = 3":                        "invalid pattern",
+		"[locks.a]\nx = 3":                               "unknown setting",
+		"[profile.p]\nlocks = 3":                         "unknown setting",
 		"[profile.p.defaults]\nttl = \"x\"":              "invalid duration",
 		"defaults = 3":                                   "[defaults]",
 		"store = \"redis://u:Sw0rdfish@h":                "line 1",
@@ -283,7 +283,7 @@ func TestConfigInit(t *testing.T) {
 		t.Errorf("with the new file it says %q", said)
 	}
 	startEnv(t, env, "run", name, "--", "env", "-u", urlVariable, "-u", "XDG_CONFIG_HOME", binary, "run", name, "true").want(codeHeld)
-	has(t, startEnv(t, env, "config", "init").want(codeConfig).err.String(), "is there already", "edit it")
+	has(t, startEnv(t, env, "config", "init").want(codeConfig).err.String(), "already exists", "edit it")
 	other := filepath.Join(t.TempDir(), "shared.toml") // says where locks are kept, as the file of the system may
 	if err := os.WriteFile(other, []byte(`store = "redis://shared"`), 0o600); err != nil {
 		t.Fatal(err)
@@ -346,7 +346,7 @@ func TestAConfigurationInAnotherUsersHome(t *testing.T) {
 		has(t, refused, "belongs to user 0, and this is user 54321", "set HOME")
 	}
 	has(t, as("config", "show", "--origin").want(0).err.String(), "permission denied")
-	has(t, as("config", "path").want(0).out.String(), "(may not be read)")
+	has(t, as("config", "path").want(0).out.String(), "(permission denied)")
 }
 
 func TestTheAuditLogOfTheConfiguration(t *testing.T) {

@@ -39,7 +39,7 @@ func TestWrongInput(t *testing.T) {
 	} {
 		has(t, start(t, store, c.args...).want(codeUsage).err.String(), c.says)
 	}
-	has(t, startEnv(t, environ(urlVariable+"="), "run", "x", "--", "true").want(codeConfig).err.String(), "is set and empty")
+	has(t, startEnv(t, environ(urlVariable+"="), "run", "x", "--", "true").want(codeConfig).err.String(), "is set but empty")
 	for _, unused := range []string{"", "nonsense"} {
 		startEnv(t, environ(urlVariable+"="+unused), "--store", "file:"+t.TempDir(), "run", "x", "--", "true").want(0)
 	}

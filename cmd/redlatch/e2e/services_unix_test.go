@@ -56,7 +56,7 @@ func TestOtherServices(t *testing.T) {
 			if p := doctor(t, s.url).want(0); !strings.Contains(p.err.String(), "0 FAIL") || strings.Contains(p.out.String()+p.err.String(), "s3cret") {
 				t.Errorf("redlatch doctor says %s%s", p.out.String(), p.err.String())
 			}
-			run(codeUsage, "it is for Redis", "doctor", "--acl")
+			run(codeUsage, "requires a Redis store", "doctor", "--acl")
 			run(0, "KEY ", "keys", "jobs/a")
 			run(codeUsage, "prefix", "run", "--namespace", "prod", strings.Repeat("x", 200), "--", "true")
 

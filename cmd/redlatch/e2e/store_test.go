@@ -180,7 +180,7 @@ func TestThePasswordIsNeverPrinted(t *testing.T) {
 		}
 	}
 	p := start(t, "", "--store", "redis://:"+good+"@"+server.Addr(), "who", "x").want(0)
-	has(t, p.err.String(), "can be seen by everybody on this host")
+	has(t, p.err.String(), "visible to all users of this host")
 	start(t, "redis://"+server.Addr(), "who", "x").want(codeDenied)
 	inner := start(t, "redis://:"+good+"@"+server.Addr(), "run", "x", "--", binary, "run", "y", "--", "true").want(codeDenied)
 	has(t, inner.err.String(), "--store env:NAME")

@@ -46,7 +46,7 @@ func TestHelpOfNothing(t *testing.T) {
 	t.Parallel()
 	for _, words := range [][]string{{"nosuch"}, {"run", "nosuch"}, {"config", "shaw"}, {"store", "nosuch"}, {""}} {
 		p := start(t, "", append([]string{"help"}, words...)...).want(codeUsage)
-		if p.out.String() != "" || !strings.Contains(p.err.String(), "there is no command and no topic") {
+		if p.out.String() != "" || !strings.Contains(p.err.String(), "unknown command or topic") {
 			t.Errorf("help %q prints %q on stdout, %q on stderr", words, p.out.String(), p.err.String())
 		}
 	}

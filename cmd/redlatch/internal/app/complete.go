@@ -12,11 +12,10 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 )
 
-// completionTimeout is what somebody who pressed the tab key waits for.
+// completionTimeout limits how long tab completion waits for the store.
 const completionTimeout = 300 * time.Millisecond
 
-// CompleteNames offers the names of locks that are in use. It is silent when the store
-// is: whoever types has not asked for an error.
+// CompleteNames completes the names of locks in use. It prints no errors.
 func (a *App) CompleteNames(_ *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveDefault

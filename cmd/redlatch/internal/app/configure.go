@@ -8,15 +8,15 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 )
 
-// NoConfigKey marks commands that no file and no variable says anything to.
+// NoConfigKey annotates commands that skip Configure. Its value is the reason.
 const NoConfigKey = "unconfigured"
 
-// Configure reads the settings and gives them to the flags that were not set.
+// Configure loads the settings and applies them to the flags that were not specified.
 func (a *App) Configure(cmd *cobra.Command, args []string) error {
 	a.StoreFlagSet = cmd.Flags().Changed("store")
 	switch {
 	case !cmd.HasParent(), cmd.Annotations[help.ExitCodesKey] == "", cmd.Annotations[NoConfigKey] != "":
-		return nil // help, completion: whatever is wrong with a file must not be in their way
+		return nil // an invalid file must not break help or completion
 	}
 	s, err := a.LoadSettings()
 	if err != nil {
@@ -26,7 +26,7 @@ func (a *App) Configure(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		name = args[0]
 	}
-	taken := func(flag string) bool { return cmd.Flags().Changed(flag) }
+	changed := func(flag string) bool { return cmd.Flags().Changed(flag) }
 	for key, flag := range a.ConfigFlags() {
 		target := cmd.Flags().Lookup(flag.Name)
 		v, ok := s.Lookup(key, name)
@@ -34,10 +34,10 @@ func (a *App) Configure(cmd *cobra.Command, args []string) error {
 		case !ok, target == nil, target.Changed, target.Annotations[help.GroupKey] == nil:
 			continue
 		case target.Value.Type() != flag.Value.Type(), target.Annotations[help.GroupKey][0] != flag.Annotations[help.GroupKey][0]:
-			continue // another one of that name: the --owner of ls is no owner to be, but one to look for
-		case key == "wait" && taken("nonblock"), key == "conflict_exit_code" && taken("skip-ok"), key == "skip_ok" && taken("conflict-exit-code"):
-			continue // the command line has decided otherwise in other words
-		case key == "shared" && taken("slots"), (key == "slots" || key == "weight") && taken("shared"):
+			continue // a different flag with the same name, such as the --owner filter of ls
+		case key == "wait" && changed("nonblock"), key == "conflict_exit_code" && changed("skip-ok"), key == "skip_ok" && changed("conflict-exit-code"):
+			continue // overridden by a related flag
+		case key == "shared" && changed("slots"), (key == "slots" || key == "weight") && changed("shared"):
 			continue
 		}
 		a.TTLConfigured = a.TTLConfigured || key == "ttl"
@@ -55,6 +55,7 @@ func (a *App) Configure(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
+// LoadSettings returns the settings, loading them on first use.
 func (a *App) LoadSettings() (*config.Settings, error) {
 	if a.Settings == nil {
 		s, err := config.Load(a.ConfigOptions())

@@ -16,11 +16,12 @@ const QueryTimeout = 10 * time.Second
 // LockerFunc uses a Locker. store is the redacted URL, for messages.
 type LockerFunc func(ctx context.Context, locks *redlatch.Locker, store string) error
 
-// Query is like withLocker with the default configuration and an overall timeout.
+// Query is like WithLocker with the default configuration and an overall timeout.
 func (a *App) Query(timeout time.Duration, f LockerFunc) error {
 	return a.QueryWith(redlatch.Config{}, timeout, f)
 }
 
+// QueryWith is like Query with a custom configuration.
 func (a *App) QueryWith(cfg redlatch.Config, timeout time.Duration, f LockerFunc) error {
 	return a.WithLocker(cfg, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -48,7 +49,7 @@ func (a *App) WithLocker(cfg redlatch.Config, f LockerFunc) error {
 	return a.StoreError(f(context.Background(), locks, store.Name), store.Name)
 }
 
-// StoreError says which store was asked, where that is part of the trouble.
+// StoreError adds the store's name and a specific hint to an unavailable or denied error.
 func (a *App) StoreError(err error, store string) error {
 	if err == nil {
 		return nil

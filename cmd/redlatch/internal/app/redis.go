@@ -40,7 +40,7 @@ func (a *App) ConnectRedis(u storeurl.URL) (*RedisConn, error) {
 	return c, nil
 }
 
-// ConnectAnyRedis is like connectRedis, but picks one server of a Redlock URL. All of them use the
+// ConnectAnyRedis is like ConnectRedis, but picks one server of a Redlock URL. All of them use the
 // same keys and permissions.
 func (a *App) ConnectAnyRedis(u storeurl.URL) (*RedisConn, error) {
 	if u.Kind == storeurl.Redlock {
@@ -49,7 +49,7 @@ func (a *App) ConnectAnyRedis(u storeurl.URL) (*RedisConn, error) {
 	return a.ConnectRedis(u)
 }
 
-// StoreOn returns a store like c.store on one node of a cluster.
+// StoreOn returns a store like c.Store on one node of a cluster.
 func (c *RedisConn) StoreOn(node *redis.Client) (RedisStore, error) {
 	if _, plain := c.Store.(*redisstore.Plain); plain {
 		return redisstore.NewPlain(node, c.options)

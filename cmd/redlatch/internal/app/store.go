@@ -17,14 +17,14 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// Store is the store of one command.
+// Store is an open store and the settings it was opened with.
 type Store struct {
 	driver.Store
 
-	URL       string // its URL
+	URL       string // may contain a password
 	Namespace string
 	Name      string           // the URL without the password, for messages
-	TTL       time.Duration    // what the URL says, or 0
+	TTL       time.Duration    // from the URL, or 0
 	SecretEnv []string         // variables that the command must not see
 	IsDefault bool             // nothing was configured
 	Files     *filestore.Store // the local files that hold the locks, if any
@@ -36,13 +36,13 @@ func (o *Store) Locker(cfg redlatch.Config) (*redlatch.Locker, error) {
 	return redlatch.New(o.Store, cfg)
 }
 
-// FullName is the name as the store knows it.
+// FullName returns name with the namespace prefix.
 func (o *Store) FullName(name string) string { return o.Namespace + name }
 
 // Shutdown closes the store. The command is about to exit, so it ignores any error.
 func (o *Store) Shutdown() { _ = o.Store.Close() }
 
-// Open opens the store that is configured, or the files on this host.
+// Open opens the configured store, or local files if there is none.
 func (a *App) Open() (*Store, error) {
 	conf, err := a.LoadSettings()
 	if err != nil {
@@ -68,28 +68,29 @@ func (a *App) Open() (*Store, error) {
 	}
 	o, err := a.OpenURL(raw, namespace)
 	if f, ok := errors.AsType[*exit.Error](err); ok && f.Code == exit.Usage && a.StoreFlag == "" && conf.Values[config.KeyStore].Origin != config.EnvURL {
-		return nil, exit.Configf("%s: %s", conf.Values[config.KeyStore].Origin, f.Message) // a file, which may be long
+		return nil, exit.Configf("%s: %s", conf.Values[config.KeyStore].Origin, f.Message) // name the file that contains the URL
 	}
 	if err != nil {
 		return nil, err
 	}
 	if f := o.Features(); f.HostOnly || f.ProcessOnly {
-		if err := conf.CheckLocal(o.Name + " excludes on this host only"); err != nil {
+		if err := conf.CheckLocal(o.Name + " locks only on this host"); err != nil {
 			o.Shutdown()
 			return nil, err
 		}
 	}
 	a.WarnInlinePassword()
 	if a.TTLConfigured {
-		o.TTL = 0 // what is said about this program stands above what the URL says about the store
+		o.TTL = 0 // the configured TTL overrides the URL's
 	}
 	o.SecretEnv = append(o.SecretEnv, hidden...)
 	return o, nil
 }
 
+// WarnInlinePassword reports a password on the command line.
 func (a *App) WarnInlinePassword() {
 	if u, err := storeurl.Parse(a.StoreFlag); err == nil && u.Inline() {
-		a.Infof("the password in --store can be seen by everybody on this host; put the URL into %s, or the password into a file (?password_file=)", config.EnvURL)
+		a.Infof("the password in --store is visible to all users of this host; put the URL in %s, or the password in a file (?password_file=)", config.EnvURL)
 	}
 }
 
@@ -102,7 +103,7 @@ func (o *Store) SetNamespace(namespace string) {
 	o.Name += " ns=" + lease.Printable(namespace)
 }
 
-// OpenURL opens the store of a URL.
+// OpenURL opens a store without consulting the configuration.
 func (a *App) OpenURL(raw, namespace string) (*Store, error) {
 	u, err := storeurl.Parse(raw)
 	if err != nil {
@@ -120,8 +121,8 @@ func (a *App) OpenURL(raw, namespace string) (*Store, error) {
 	return o, nil
 }
 
-// ResolveURL is the URL that is asked for, "" if none is, and the variable it is in. What is
-// said elsewhere about keys stands in it too: whoever is given the URL locks the same.
+// ResolveURL returns the configured URL, or "", and the variables it was read from. The URL
+// includes the key template, so a process that inherits it uses the same keys.
 func (a *App) ResolveURL(conf *config.Settings) (raw string, hidden []string, err error) {
 	raw, hidden, err = a.expandURL(conf)
 	if err == nil {
@@ -130,22 +131,22 @@ func (a *App) ResolveURL(conf *config.Settings) (raw string, hidden []string, er
 	return raw, hidden, err
 }
 
-// withKeyTemplate adds the template of the keys to a store's URL. The flag stands above what the URL
-// says of keys: a script that gives it may run below another redlatch, and have its URL. The
-// configuration's is for stores that have keys, and whose URL says nothing of them.
+// withKeyTemplate adds the key template to a URL. The flag overrides the URL, which may be
+// inherited from an enclosing run. The configured template applies only to a Redis URL with no key
+// settings.
 func (a *App) withKeyTemplate(raw, template string) (string, error) {
 	u, err := storeurl.Parse(raw)
 	if err != nil && raw != "" {
-		return raw, nil // that is told when it is opened
+		return raw, nil // reported when the store is opened
 	}
-	has, reply := u.Keys()
+	has, inURL := u.Keys()
 	has = has && raw != ""
 	switch {
 	case a.TemplateFlag != "" && !has:
-		return "", exit.Usagef("--key-template is for a store on Redis: give its URL with --store")
+		return "", exit.Usagef("--key-template requires a Redis store: specify its URL with --store")
 	case a.TemplateFlag != "":
 		template = a.TemplateFlag
-	case reply || !has || template == "":
+	case inURL || !has || template == "":
 		return raw, nil
 	}
 	return storeurl.WithKeyTemplate(raw, template), nil
@@ -154,7 +155,7 @@ func (a *App) withKeyTemplate(raw, template string) (string, error) {
 func (a *App) expandURL(conf *config.Settings) (raw string, hidden []string, err error) {
 	raw, from := a.StoreFlag, "--store"
 	if a.StoreFlagSet && raw == "" {
-		return "", nil, exit.Usagef("--store is empty; give a store's URL, or leave --store out")
+		return "", nil, exit.Usagef("--store is empty; specify a store URL or omit the flag")
 	}
 	if raw == "" {
 		raw, from = conf.Global(config.KeyStore), conf.Values[config.KeyStore].Origin+":"
@@ -165,8 +166,8 @@ func (a *App) expandURL(conf *config.Settings) (raw string, hidden []string, err
 	return raw, hidden, nil
 }
 
-// openLocal is for a machine on which nobody has set up anything. It says what that
-// is worth, unless -q is given: nobody shall believe that it excludes other hosts.
+// openLocal opens the default lock directory. Unless -q is set, it warns that the locks do not
+// exclude other hosts.
 func (a *App) openLocal(namespace string) (*Store, error) {
 	a.StoreURL = storeurl.URL{Kind: storeurl.File}
 	dir, err := config.LocalDir()
@@ -187,11 +188,11 @@ func (a *App) openLocal(namespace string) (*Store, error) {
 
 func (a *App) warnLocal(dir string) {
 	if a.Quiet {
-		return // cron mails each line, and each run would have this one
+		return // cron would send mail for every run
 	}
-	a.Warnf("no store configured - using local files in %s; this excludes this user's jobs on THIS HOST only (use --store or %s, or redlatch config init)", dir, config.EnvURL)
+	a.Warnf("no store configured - using local files in %s; locks apply to this user on THIS HOST only (use --store or %s, or redlatch config init)", dir, config.EnvURL)
 	if os.Getenv("REDIS_URL") != "" {
-		// Taking it unasked would put locks into a cache that may evict them.
+		// Using it automatically could put locks in a cache that evicts them.
 		a.Infof("hint: REDIS_URL is set; use --store env:REDIS_URL if the locks belong there")
 	}
 }
@@ -207,7 +208,8 @@ func (o *Store) CheckReservationLength(length time.Duration) error {
 	return nil
 }
 
-// PasswordRemoved reports whether the store's URL comes from a run around this one, without a password.
+// PasswordRemoved reports whether the store URL was inherited from an enclosing run and has no
+// password.
 func (a *App) PasswordRemoved() bool {
 	u, err := storeurl.Parse(os.Getenv(config.EnvURL))
 	if err != nil || a.StoreFlag != "" || os.Getenv(config.EnvHeld) == "" {
@@ -217,7 +219,7 @@ func (a *App) PasswordRemoved() bool {
 	return err == nil && password == ""
 }
 
-// UnresponsiveServers is which servers of several did not answer, and why.
+// UnresponsiveServers lists the servers of a quorum that did not respond, with their errors.
 func (a *App) UnresponsiveServers() (all []string) {
 	if a.unresponsive == nil {
 		return nil

@@ -36,7 +36,7 @@ func NewApp(stdout, stderr io.Writer) *app.App {
 	return &app.App{Console: console.New(stdout, stderr), ConfigFlags: configFlags}
 }
 
-// Execute carries out one command line and returns the exit code.
+// Execute runs one command line and returns the exit code.
 func Execute(a *app.App, args []string) int {
 	root := Root(a)
 	root.SetArgs(args)
@@ -55,7 +55,7 @@ func Execute(a *app.App, args []string) int {
 	}
 	f := diagnose.Explain(err)
 	if isExport(root, args) {
-		fmt.Fprintf(a.Stdout, "(exit %d)\n", f.Code) // eval of nothing would be success
+		fmt.Fprintf(a.Stdout, "(exit %d)\n", f.Code) // eval of empty output would succeed
 	}
 	if f.Code == exit.Denied && (f.Hint == "" || f.Hint == diagnose.HintLogin || f.Hint == diagnose.HintLoneUser) && a.PasswordRemoved() {
 		f.Hint = hintPasswordRemoved
@@ -64,18 +64,17 @@ func Execute(a *app.App, args []string) int {
 	return f.Code
 }
 
-// hintPasswordRemoved is what to do about that.
 const hintPasswordRemoved = "the enclosing run removes the password from the environment: use --store env:NAME with a variable that contains the full URL"
 
-// isExport reports whether a shell evaluates what the command line prints. It is for those that
-// fail, and they may fail before their flags are read, or at the word acquire.
+// isExport reports whether a shell will evaluate the output. It inspects the raw arguments because
+// the flags or the command name may have failed to parse.
 func isExport(root *cobra.Command, args []string) bool {
 	cmd, _, _ := root.Find(args)
 	export := func(word string) bool { return strings.HasPrefix(word, "--export") }
 	return (cmd == root || cmd.Name() == "acquire") && slices.ContainsFunc(args, export)
 }
 
-// configFlags are the flags of run and acquire that have a meaning in a file.
+// configFlags returns the flags of run and acquire that the configuration can set, by key.
 func configFlags() map[string]*pflag.Flag {
 	scratch := NewApp(io.Discard, io.Discard)
 	flags := make(map[string]*pflag.Flag)

@@ -39,7 +39,8 @@ redlatch completion powershell | Out-String | Invoke-Expression`,
 	}
 }
 
-// prepareCompletion makes the flags ready to be completed: the shells get the first line of a flag's text, as it stands.
+// prepareCompletion flattens flag descriptions, because shells show the first line verbatim, and
+// registers value completions.
 func prepareCompletion(cmd *cobra.Command) {
 	for _, flags := range []*pflag.FlagSet{cmd.PersistentFlags(), cmd.Flags()} {
 		flags.VisitAll(func(flag *pflag.Flag) {

@@ -71,7 +71,7 @@ other codes come from the command; 128+n: it was terminated by signal n`,
 			root := Root(a)
 			root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 				f := diagnose.Explain(flags.Error(cmd, err))
-				f.Hint = "redlatch flock --help lists the options" // and not those of run
+				f.Hint = "redlatch flock --help lists the options" // instead of the hint for run
 				return f
 			})
 			root.SetArgs(words)

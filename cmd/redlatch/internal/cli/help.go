@@ -11,13 +11,13 @@ import (
 	"github.com/redlatch/redlatch/internal/nearest"
 )
 
-// helpCommand stands in for cobra's, which takes an unknown word for no word at all.
+// helpCommand replaces cobra's help command, which ignores unknown arguments.
 func helpCommand(a *app.App, root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:         "help [COMMAND|TOPIC]",
-		Short:       "print what --help prints, or the page of a topic",
+		Short:       "show help for a command or topic",
 		Example:     "redlatch help run\nredlatch help store",
-		Annotations: map[string]string{help.ExitCodesKey: "  0  printed\n 64  there is no such command or topic", app.NoConfigKey: "it needs nothing"},
+		Annotations: map[string]string{help.ExitCodesKey: "  0  success\n 64  unknown command or topic", app.NoConfigKey: "uses no configuration"},
 		Args:        cobra.ArbitraryArgs,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -51,21 +51,21 @@ func helpCommand(a *app.App, root *cobra.Command) *cobra.Command {
 	}
 }
 
-// unknownTopic adds to the error for an unknown command what topic may be meant.
+// unknownTopic extends an unknown command error to suggest a similar topic.
 func unknownTopic(err error, word string) error {
 	var names []string
 	for _, t := range help.Topics {
 		names = append(names, t.Name)
 	}
 	f := diagnose.Explain(err)
-	f.Message = fmt.Sprintf("there is no command and no topic %q", word)
+	f.Message = fmt.Sprintf("unknown command or topic %q", word)
 	if near := nearest.Of(word, names); near != "" {
 		f.Hint = "did you mean redlatch help " + near + "?"
 	}
 	return f
 }
 
-// findCommand finds the command that words name.
+// findCommand returns the subcommand at the path words.
 func findCommand(root *cobra.Command, words []string) (*cobra.Command, error) {
 	cmd := root
 	for _, word := range words {

@@ -48,7 +48,7 @@ redlatch man                                 read the manual on a terminal`,
 	return cmd
 }
 
-// showManPage shows a page to somebody who sits there. Not every system's man reads its input.
+// showManPage displays a page with man(1). It fails if man cannot read standard input.
 func showManPage(page string) error {
 	man := exec.Command("man", "-l", "-")
 	man.Stdin, man.Stdout = strings.NewReader(page), os.Stdout

@@ -19,6 +19,7 @@ import (
 	"github.com/redlatch/redlatch/internal/nearest"
 )
 
+// Root returns the command tree.
 func Root(a *app.App) *cobra.Command {
 	var version bool
 	cmd := &cobra.Command{
@@ -33,7 +34,7 @@ token=$(redlatch acquire deploy) || exit     acquire a lock in a script`,
 		Annotations:       map[string]string{help.ExitCodesKey: help.AllCodes},
 		SilenceErrors:     true,
 		SilenceUsage:      true,
-		Args:              cobra.ArbitraryArgs, // or cobra answers for us
+		Args:              cobra.ArbitraryArgs, // RunE reports unknown commands
 		PersistentPreRunE: a.Configure,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			switch {
@@ -77,7 +78,7 @@ token=$(redlatch acquire deploy) || exit     acquire a lock in a script`,
 	return cmd
 }
 
-// synonyms are commands by the names that they have elsewhere.
+// synonyms maps other tools' command names to ours, for suggestions.
 var synonyms = map[string]string{"unlock": "release", "lock": "acquire", "exec": "run", "list": "ls", "status": "who", "steal": "break"}
 
 func unknownCommand(root *cobra.Command, word string) error {

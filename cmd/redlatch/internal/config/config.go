@@ -10,8 +10,8 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 )
 
-// What can be set besides the flags of a command, which stand below [defaults] and
-// [locks."PATTERN"] with _ for - in their names.
+// Top-level keys. Command flags are set under [defaults] and [locks."PATTERN"], with _ instead of -
+// in their names.
 const (
 	KeyStore     = "store"
 	KeyNamespace = "namespace"
@@ -20,9 +20,10 @@ const (
 	KeyTemplate  = "key_template"
 )
 
+// GlobalKeys lists the top-level keys in display order.
 var GlobalKeys = []string{KeyStore, KeyNamespace, KeyTemplate, keyRequire, KeyAuditLog}
 
-// EnvNames are the environment's names of what can be set.
+// EnvNames maps keys to their environment variables.
 var EnvNames = map[string]string{
 	KeyStore: EnvURL, KeyNamespace: "REDLATCH_NAMESPACE", KeyTemplate: "REDLATCH_KEY_TEMPLATE", KeyAuditLog: "REDLATCH_AUDIT_LOG",
 	"ttl": "REDLATCH_TTL", "wait": "REDLATCH_WAIT", "owner": "REDLATCH_OWNER", "label": "REDLATCH_LABELS",
@@ -33,15 +34,16 @@ const (
 	envProfile = "REDLATCH_PROFILE"
 )
 
-// Setting is a value and where it comes from. A flag that may be repeated has several.
+// Setting is a value and its origin. A repeatable flag can have several values.
 type Setting struct {
 	Values []string
 	Origin string
 }
 
+// Text returns the values, separated by commas.
 func (s Setting) Text() string { return strings.Join(s.Values, ",") }
 
-// Settings is what the files and the environment say; flags stand above it.
+// Settings is the merged content of the files and the environment. Flags take precedence over it.
 type Settings struct {
 	Values map[string]Setting
 	rules  []rule // in order: the last one that matches wins
@@ -49,17 +51,17 @@ type Settings struct {
 	flags  map[string]*pflag.Flag // used only to validate values
 }
 
-// rule is what a file says about the locks that a pattern matches.
+// rule holds the settings for locks that match a pattern.
 type rule struct {
 	pattern string
 	values  map[string]Setting
 }
 
-// Lookup is what one lock's command is to go by; what all go by, if there is no name.
+// Lookup returns the setting for the named lock, or the default if name is empty.
 func (s *Settings) Lookup(key, name string) (Setting, bool) {
 	v, ok := s.Values[key]
 	if ok && v.Origin == EnvNames[key] {
-		return v, true // the environment stands above the files
+		return v, true // the environment overrides files
 	}
 	for _, r := range s.rules {
 		if hit, err := path.Match(r.pattern, name); err == nil && hit && name != "" {
@@ -71,12 +73,13 @@ func (s *Settings) Lookup(key, name string) (Setting, bool) {
 	return v, ok
 }
 
+// Global returns the value of a top-level key.
 func (s *Settings) Global(key string) string { return s.Values[key].Text() }
 
-// distributed is what require can ask for: a store that excludes other hosts.
+// distributed is the value of require that rejects host-local stores.
 const distributed = "distributed"
 
-// EnvURL says where the locks are kept if --store does not.
+// EnvURL holds the store URL if --store is not set.
 const EnvURL = "REDLATCH_URL"
 
 // Variables that describe a held lock. run and acquire --export set them.
@@ -86,10 +89,10 @@ const (
 	EnvHeld  = "REDLATCH_HELD"
 )
 
-// CheckLocal refuses what does not exclude other hosts, where that is required.
+// CheckLocal returns an error that starts with what if the configuration forbids host-local stores.
 func (s *Settings) CheckLocal(what string) error {
 	if s.Global(keyRequire) != distributed {
 		return nil
 	}
-	return exit.Configf("%s, and %s requires one that excludes other hosts", what, s.Values[keyRequire].Origin)
+	return exit.Configf("%s, but %s requires a distributed store", what, s.Values[keyRequire].Origin)
 }

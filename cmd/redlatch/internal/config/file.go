@@ -18,14 +18,15 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// File is the location of a configuration file.
 type File struct {
 	Path     string `json:"path"`
 	Found    bool   `json:"found"`
-	required bool   // it was named: then it must be there
+	required bool   // specified by the user, so it must exist
 }
 
-// read parses one file. What is not there says nothing, unless it was named. patterns
-// are those of its rules.
+// read parses the file and also returns its lock patterns in order. A missing file counts as empty
+// unless it is required.
 func (f *File) read(o Options) (doc map[string]any, patterns []string, err error) {
 	text, err := input.File(f.Path)
 	if errors.Is(err, fs.ErrNotExist) && !f.required {
@@ -50,12 +51,12 @@ func (f *File) read(o Options) (doc map[string]any, patterns []string, err error
 	var bad toml.ParseError
 	switch {
 	case errors.As(err, &bad) && urlNear(text, bad.Position.Line):
-		// What is wrong with a URL is not shown: it may be the password.
-		return nil, nil, exit.Configf("%s: line %d: this is not TOML; texts stand in quotes", f.Path, bad.Position.Line)
+		// The parser's message could quote a password.
+		return nil, nil, exit.Configf("%s: line %d: invalid TOML; strings must be quoted", f.Path, bad.Position.Line)
 	case errors.As(err, &bad):
 		return nil, nil, exit.Configf("%s: line %d: %s", f.Path, bad.Position.Line, lease.Printable(bad.Message))
 	case err != nil:
-		return nil, nil, exit.Configf("%s is not TOML", f.Path)
+		return nil, nil, exit.Configf("%s: invalid TOML", f.Path)
 	}
 	f.warnExposedPassword(o, doc)
 	for _, key := range about.Keys() { // in the order of the file
@@ -66,7 +67,7 @@ func (f *File) read(o Options) (doc map[string]any, patterns []string, err error
 	return doc, patterns, nil
 }
 
-// warnExposedPassword tells of a password that everybody on the host can read.
+// warnExposedPassword warns if a world-readable file contains a password.
 func (f *File) warnExposedPassword(o Options, doc map[string]any) {
 	info, err := os.Stat(f.Path)
 	if err != nil || info.Mode().Perm()&0o004 == 0 || !hasUnixModes {
@@ -83,13 +84,13 @@ func (f *File) warnExposedPassword(o Options, doc map[string]any) {
 	for _, raw := range raws {
 		text, _ := raw.(string)
 		if u, err := storeurl.Parse(text); err == nil && u.Inline() {
-			o.Warn("%s has a password in it and everybody on this host can read it: chmod 600, or ?password_file=", f.Path)
+			o.Warn("%s contains a password and is readable by all users: use chmod 600 or ?password_file=", f.Path)
 			return
 		}
 	}
 }
 
-// Files are the files that are read, in order; one that was named is the last.
+// Files returns the configuration files in load order. The named file is last.
 func Files(named string) []File {
 	var files []File
 	if dir := systemConfigDir(); dir != "" {
@@ -107,6 +108,7 @@ func Files(named string) []File {
 	return files
 }
 
+// UserFile returns the path of the user's configuration, or "" if there is no directory for it.
 func UserFile() string {
 	dir, err := os.UserConfigDir()
 	if err != nil {
@@ -115,8 +117,8 @@ func UserFile() string {
 	return filepath.Join(dir, "redlatch", "config.toml")
 }
 
-// explainForeignHome adds to a file that this user may not read that HOME is another user's: it stays as it
-// was where a process gives up its rights.
+// explainForeignHome extends a permission error if HOME belongs to another user, as it does after a
+// process drops privileges.
 func explainForeignHome(f *exit.Error, home string) {
 	info, err := os.Stat(home)
 	if err != nil {
@@ -128,7 +130,7 @@ func explainForeignHome(f *exit.Error, home string) {
 	}
 }
 
-// urlNear reports whether a line, or one beside it, has a URL.
+// urlNear reports whether the line or an adjacent one may contain a URL.
 func urlNear(text string, line int) bool {
 	lines := strings.Split(text, "\n")
 	from, to := max(line-2, 0), min(line+1, len(lines))

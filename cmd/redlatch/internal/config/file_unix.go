@@ -9,8 +9,8 @@ import (
 
 func systemConfigDir() string { return "/etc/redlatch" }
 
-// hasUnixModes: the mode of a file says who can read it.
+// hasUnixModes reports whether permission bits determine who can read a file.
 const hasUnixModes = true
 
-// fileOwner is the user whom a file belongs to.
+// fileOwner returns the user ID of the file's owner.
 func fileOwner(info fs.FileInfo) int { return int(info.Sys().(*syscall.Stat_t).Uid) }

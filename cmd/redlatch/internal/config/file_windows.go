@@ -15,5 +15,5 @@ func systemConfigDir() string {
 
 const hasUnixModes = false
 
-// fileOwner says that it is ours: Windows has no numbers for users.
+// fileOwner returns the current user's ID, because Windows has no numeric owners.
 func fileOwner(fs.FileInfo) int { return os.Geteuid() }

@@ -32,7 +32,7 @@ type Options struct {
 	Warn func(format string, args ...any)
 }
 
-// Load reads the files, the profile and the environment, each above the one before.
+// Load reads the files, the profile and the environment, in increasing order of precedence.
 func Load(o Options) (*Settings, error) {
 	s := &Settings{Values: make(map[string]Setting), Files: Files(o.File), flags: o.Flags}
 	profile, wanted := o.Profile, o.Profile != ""
@@ -65,7 +65,7 @@ func Load(o Options) (*Settings, error) {
 			}
 			where := fmt.Sprintf("profile %s in %s", lease.Printable(name), origin)
 			scratch := &Settings{Values: make(map[string]Setting), flags: o.Flags}
-			if err := scratch.merge(p, where, "defaults"); err != nil { // a mistake in the others is one too
+			if err := scratch.merge(p, where, "defaults"); err != nil { // validate unused profiles too
 				return nil, err
 			}
 			if wanted && name == profile {
@@ -92,12 +92,12 @@ func table(doc map[string]any, key, origin string) (map[string]any, error) {
 	}
 	t, ok := v.(map[string]any)
 	if !ok {
-		return nil, exit.Configf("%s: %s is a table: write [%s]", origin, lease.Printable(key), lease.Printable(key))
+		return nil, exit.Configf("%s: %s must be a table: write [%s]", origin, lease.Printable(key), lease.Printable(key))
 	}
 	return t, nil
 }
 
-// merge takes a file's or a profile's values in. tables are the keys that are tables.
+// merge adds the values of a file or profile. tables lists the permitted subtables.
 func (s *Settings) merge(doc map[string]any, origin string, tables ...string) error {
 	for _, key := range slices.Sorted(maps.Keys(doc)) {
 		switch {
@@ -105,7 +105,7 @@ func (s *Settings) merge(doc map[string]any, origin string, tables ...string) er
 		case slices.Contains(GlobalKeys, key):
 			text, ok := doc[key].(string)
 			if !ok {
-				return exit.Configf("%s: %s is a text, in quotes", origin, key)
+				return exit.Configf("%s: %s must be a quoted string", origin, key)
 			}
 			text = input.Value(text)
 			if err := s.check(key, text, origin); err != nil {
@@ -123,7 +123,7 @@ func (s *Settings) merge(doc map[string]any, origin string, tables ...string) er
 	return s.mergeFlags(s.Values, defaults, origin, "defaults")
 }
 
-// mergeRules takes what a file says about certain locks, in the file's order.
+// mergeRules adds a file's per-lock settings in order.
 func (s *Settings) mergeRules(doc map[string]any, patterns []string, origin string) error {
 	rules, err := table(doc, "locks", origin)
 	if err != nil {
@@ -131,7 +131,7 @@ func (s *Settings) mergeRules(doc map[string]any, patterns []string, origin stri
 	}
 	for _, pattern := range patterns {
 		if _, err := path.Match(pattern, ""); err != nil {
-			return exit.Configf("%s: locks.%q is no pattern", origin, pattern)
+			return exit.Configf("%s: locks.%q: invalid pattern", origin, pattern)
 		}
 		t, err := table(rules, pattern, origin)
 		if err != nil {
@@ -146,7 +146,7 @@ func (s *Settings) mergeRules(doc map[string]any, patterns []string, origin stri
 	return nil
 }
 
-// mergeFlags takes values for flags in, each as if it were typed.
+// mergeFlags validates flag settings as if they were on the command line, and stores them in into.
 func (s *Settings) mergeFlags(into map[string]Setting, t map[string]any, origin, where string) error {
 	for _, key := range slices.Sorted(maps.Keys(t)) {
 		flag := s.flags[key]
@@ -176,14 +176,14 @@ func prefixed(prefix string, words []string) []string {
 }
 
 func unknownKey(origin, key string, known []string) error {
-	f := exit.Configf("%s: there is no setting %s", origin, lease.Printable(key))
+	f := exit.Configf("%s: unknown setting %s", origin, lease.Printable(key))
 	if near := nearest.Of(key, known); near != "" {
 		f.Hint = "did you mean " + near + "?"
 	}
 	return f
 }
 
-// flagValues is a value as it would be typed.
+// flagValues converts a TOML value to command-line values.
 func flagValues(v any) ([]string, error) {
 	switch v := v.(type) {
 	case string:
@@ -199,21 +199,21 @@ func flagValues(v any) ([]string, error) {
 		for _, one := range v {
 			text, ok := one.(string)
 			if !ok {
-				return nil, errors.New("a list has texts in it, in quotes")
+				return nil, errors.New("list elements must be quoted strings")
 			}
 			texts = append(texts, text)
 		}
 		return texts, nil
 	}
-	return nil, errors.New("it is a text, a number, true or false, or a list of texts")
+	return nil, errors.New("must be a string, number, boolean or list of strings")
 }
 
-// check refuses what no command could go by. It never quotes a URL.
+// check validates a top-level setting. Its errors never contain a URL.
 func (s *Settings) check(key, text, origin string) error {
 	switch key {
 	case keyRequire:
 		if text != "" && text != distributed {
-			return exit.Configf("%s: require is %q or nothing", origin, distributed)
+			return exit.Configf("%s: require must be %q or empty", origin, distributed)
 		}
 	case KeyNamespace:
 		if text == "" {
@@ -226,7 +226,7 @@ func (s *Settings) check(key, text, origin string) error {
 	return nil
 }
 
-// mergeEnv takes the variables in. That of the store does not count beside --store.
+// mergeEnv adds the environment variables. It ignores the store URL if hasStore is set.
 func (s *Settings) mergeEnv(hasStore bool) error {
 	for key, variable := range EnvNames {
 		text, ok := os.LookupEnv(variable)
@@ -234,8 +234,8 @@ func (s *Settings) mergeEnv(hasStore bool) error {
 		switch {
 		case key == KeyStore && hasStore:
 			continue
-		case ok && text == "" && key == KeyStore: // a script whose own variable was empty would exclude on this host only
-			return exit.Configf("%s is set and empty; unset it, or give it a store's URL", variable)
+		case ok && text == "" && key == KeyStore: // an unset shell variable must not silently select local locks
+			return exit.Configf("%s is set but empty; unset it or specify a store URL", variable)
 		case text == "":
 			continue
 		}

@@ -11,10 +11,9 @@ import (
 	"syscall"
 )
 
-// LocalDir is where the locks are kept when nothing is configured: /run/lock/redlatch
-// for root, and for others a directory of their own in the temporary one that outlives a
-// boot. It is the same from cron, a shell and a service: what the session's variables say
-// (TMPDIR, XDG_RUNTIME_DIR) must not part two runs of one job.
+// LocalDir returns the default lock directory, creating it if necessary. It prefers
+// /run/lock/redlatch for root and a private directory in /var/tmp for other users. It ignores
+// TMPDIR and XDG_RUNTIME_DIR so that cron, shells and services share the same locks.
 func LocalDir() (string, error) {
 	own := "redlatch-" + strconv.Itoa(os.Geteuid())
 	dirs := []string{"/var/tmp/" + own, "/tmp/" + own}
@@ -24,15 +23,14 @@ func LocalDir() (string, error) {
 	var err error
 	for _, dir := range dirs {
 		if err = ensurePrivateDir(dir); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EROFS) {
-			return dir, err // it is there; or it is not ours, and another one would exclude nobody
+			return dir, err // do not skip an unsafe directory: locks elsewhere would not exclude its users
 		}
 	}
 	return "", err
 }
 
-// ensurePrivateDir makes the directory if it is not there, and refuses one that somebody else
-// can write to: in /tmp and /run/lock everybody can make one of that name before us,
-// and whoever can remove lock files can let two in.
+// ensurePrivateDir creates dir if necessary and rejects it if other users can write to it. Any user
+// can create it first in /tmp or /run/lock, and removing a lock file allows a second holder.
 func ensurePrivateDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err

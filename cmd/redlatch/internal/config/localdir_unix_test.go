@@ -8,11 +8,11 @@ import (
 	"testing"
 )
 
-// TestADirectoryOfSomebodyElse is refused: who can remove the files can let two in.
-func TestADirectoryOfSomebodyElse(t *testing.T) {
+// A user who can remove lock files can cause a second holder.
+func TestUnsafeLocalDirIsRejected(t *testing.T) {
 	t.Parallel()
-	for what, make := range map[string]func(dir string) error{
-		"writable for all": func(dir string) error {
+	for what, create := range map[string]func(dir string) error{
+		"world-writable": func(dir string) error {
 			if err := os.Mkdir(dir, 0o700); err != nil {
 				return err
 			}
@@ -22,11 +22,11 @@ func TestADirectoryOfSomebodyElse(t *testing.T) {
 		"a file": func(dir string) error { return os.WriteFile(dir, nil, 0o600) },
 	} {
 		dir := filepath.Join(t.TempDir(), "redlatch")
-		if err := make(dir); err != nil {
+		if err := create(dir); err != nil {
 			t.Fatal(err)
 		}
 		if err := ensurePrivateDir(dir); err == nil {
-			t.Errorf("a directory that is %s is used", what)
+			t.Errorf("accepted a path that is %s", what)
 		}
 	}
 	dir := filepath.Join(t.TempDir(), "redlatch")
@@ -34,6 +34,6 @@ func TestADirectoryOfSomebodyElse(t *testing.T) {
 		t.Error(err)
 	}
 	if err := ensurePrivateDir(dir); err != nil {
-		t.Errorf("the second time: %v", err)
+		t.Errorf("existing directory: %v", err)
 	}
 }

@@ -5,8 +5,7 @@ import (
 	"path/filepath"
 )
 
-// LocalDir is where the locks are kept when nothing is configured: the user's own
-// directory for what need not be kept.
+// LocalDir returns the default lock directory, in the user's cache directory.
 func LocalDir() (string, error) {
 	base, err := os.UserCacheDir()
 	if err != nil {

@@ -24,6 +24,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// New returns the config command.
 func New(a *app.App) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "config show|path|init",
@@ -51,11 +52,11 @@ REDLATCH_WAIT, REDLATCH_OWNER, REDLATCH_LABELS (a=b,c=d), REDLATCH_AUDIT_LOG,
 REDLATCH_CONFIG, REDLATCH_PROFILE and REDLATCH_LOG (debug is -v; json prints each message
 as a line of JSON).`,
 		Annotations: map[string]string{
-			help.ExitCodesKey: "  0  printed, or written\n 64  usage: a flag\n 70  internal error\n 78  the configuration is invalid",
+			help.ExitCodesKey: "  0  success\n 64  invalid flag\n 70  internal error\n 78  the configuration is invalid",
 		},
 		Args: cobra.ArbitraryArgs,
 		RunE: func(*cobra.Command, []string) error {
-			f := exit.Usagef("say what of the configuration: show, path or init")
+			f := exit.Usagef("specify a subcommand: show, path or init")
 			f.Hint = "redlatch config show --origin"
 			return f
 		},
@@ -63,7 +64,7 @@ as a line of JSON).`,
 	var origin bool
 	show := &cobra.Command{
 		Use: "show [NAME]", Short: "print what is set", Example: "redlatch config show --origin nightly/report",
-		Annotations: map[string]string{help.ExitCodesKey: cmd.Annotations[help.ExitCodesKey], app.NoConfigKey: "it says which file cannot be read"},
+		Annotations: map[string]string{help.ExitCodesKey: cmd.Annotations[help.ExitCodesKey], app.NoConfigKey: "tolerates unreadable files"},
 		Long:        "Passwords are not shown. With NAME, print the settings for that lock.",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
@@ -77,20 +78,20 @@ as a line of JSON).`,
 	help.Group(show.Flags(), "Output", "origin")
 	path := &cobra.Command{
 		Use: "path", Short: "print which files are read", Example: "redlatch config path", Args: flags.NoArgs,
-		Annotations: map[string]string{help.ExitCodesKey: "  0  printed\n 64  usage: a flag", app.NoConfigKey: "a file that is wrong must be found"},
+		Annotations: map[string]string{help.ExitCodesKey: "  0  success\n 64  invalid flag", app.NoConfigKey: "must work with an invalid file"},
 		RunE:        func(*cobra.Command, []string) error { return configPaths(a) },
 	}
 	init := &cobra.Command{
 		Use: "init", Short: "write a starter file", Example: "redlatch config init --store redis://redis-1\nredlatch config init --config /etc/redlatch/config.toml", Args: flags.NoArgs,
 		Long:        "Writes the user's file, or the --config file, with the URL from --store. Without --store,\nlocks stay in files on this host. An existing file is not overwritten.",
-		Annotations: map[string]string{help.ExitCodesKey: "  0  written\n 64  usage: a flag\n 78  the file exists or cannot be written", app.NoConfigKey: "there is none yet"},
+		Annotations: map[string]string{help.ExitCodesKey: "  0  success\n 64  invalid flag\n 78  the file exists or cannot be written", app.NoConfigKey: "creates the configuration"},
 		RunE:        func(*cobra.Command, []string) error { return initConfig(a) },
 	}
 	cmd.AddCommand(show, path, init)
 	return cmd
 }
 
-// configJSON is the configuration, redlatch.config/v1.
+// configJSON is the redlatch.config/v1 document.
 type configJSON struct {
 	Schema string              `json:"schema"`
 	Name   string              `json:"name,omitempty"`
@@ -125,12 +126,12 @@ func showConfig(a *app.App, name string, origin bool) error {
 		}
 		fmt.Fprintln(w, line)
 	}
-	_ = w.Flush() // into a string
+	_ = w.Flush() // a strings.Builder cannot fail
 	fmt.Fprint(a.Stdout, b.String())
 	return nil
 }
 
-// effective is everything that can be set, as it holds for that name.
+// effective returns the value of every setting for the named lock.
 func effective(a *app.App, s *config.Settings, name string) []configuredSetting {
 	changed := map[string]string{config.KeyStore: a.StoreFlag, config.KeyNamespace: a.NamespaceFlag, config.KeyTemplate: a.TemplateFlag}
 	flags := a.ConfigFlags()
@@ -158,7 +159,7 @@ func effective(a *app.App, s *config.Settings, name string) []configuredSetting 
 
 const notAURL = "(not a store's URL)"
 
-// redacted is a store as it may be shown, each by itself where there are several.
+// redacted removes the passwords from one or more store URLs.
 func redacted(raw string) string {
 	all := storeurl.Split(raw)
 	for i, one := range all {
@@ -187,17 +188,17 @@ func configPaths(a *app.App) error {
 	for _, f := range files {
 		line := f.Path
 		if _, err := os.Stat(f.Path); errors.Is(err, fs.ErrPermission) {
-			line += "  (may not be read)"
+			line += "  (permission denied)"
 		} else if !f.Found {
-			line += "  (not there)"
+			line += "  (not found)"
 		}
 		fmt.Fprintln(a.Stdout, line)
 	}
 	return nil
 }
 
-const starterConfig = `# The configuration of redlatch: redlatch config --help says what can stand here,
-# redlatch config show --origin what is read.
+const starterConfig = `# redlatch configuration. Run redlatch config --help for the available settings, and
+# redlatch config show --origin for the values in effect.
 
 %s
 # namespace = "prod"
@@ -207,13 +208,13 @@ const starterConfig = `# The configuration of redlatch: redlatch config --help s
 # ttl = "30s"
 `
 
-// starterStoreLine is the line of the first configuration that says where locks are kept. Where nothing
-// says it yet, it is where they are now.
+// starterStoreLine returns the store setting for a new file. If no store is configured, it selects
+// the local directory that is already in use.
 func starterStoreLine(a *app.App) (string, error) {
 	const example = `# store = "redis://redis-1:6379/0?password_file=/etc/redlatch/pw"`
 	if a.StoreFlagSet {
 		if shown := redacted(a.StoreFlag); a.StoreFlag == "" || shown == notAURL {
-			return "", exit.Usagef("--store is not a store's URL; redlatch help store lists them")
+			return "", exit.Usagef("--store is not a valid store URL; see redlatch help store")
 		}
 		return fmt.Sprintf("store = %q", a.StoreFlag), nil
 	}
@@ -221,22 +222,23 @@ func starterStoreLine(a *app.App) (string, error) {
 		return example, nil
 	}
 	if dir, err := config.LocalDir(); err == nil && os.Getenv(config.EnvURL) == "" {
-		a.Infof("locks are kept in files in %s, which exclude this user's jobs on this host only: change store for others", dir)
-		return example + fmt.Sprintf("\nstore = %q  # files of this user, on this host only", "file:"+dir), nil
+		a.Infof("locks are stored in %s and apply to this user on this host only; change store to lock across hosts", dir)
+		return example + fmt.Sprintf("\nstore = %q  # for this user, on this host only", "file:"+dir), nil
 	}
 	return example, nil
 }
 
-// storeConfigured reports whether the environment or a file says where locks are kept, but for the file of --config, which is to be written.
+// storeConfigured reports whether the environment or a file sets the store. It ignores the --config
+// file, which is about to be created.
 func storeConfigured(a *app.App) bool {
 	o := a.ConfigOptions()
 	o.File = ""
 	s, err := config.Load(o)
 	if err != nil {
-		return false // the next command says what is wrong
+		return false // the next command reports the error
 	}
-	_, reply := s.Lookup(config.KeyStore, "")
-	return reply
+	_, ok := s.Lookup(config.KeyStore, "")
+	return ok
 }
 
 func initConfig(a *app.App) error {
@@ -245,7 +247,7 @@ func initConfig(a *app.App) error {
 		path = config.UserFile()
 	}
 	if path == "" {
-		return exit.Configf("there is no directory for the user's configuration; name a file with --config")
+		return exit.Configf("cannot find the user's configuration directory; specify a file with --config")
 	}
 	store, err := starterStoreLine(a)
 	if err != nil {
@@ -257,8 +259,8 @@ func initConfig(a *app.App) error {
 		f, err = os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	}
 	if errors.Is(err, fs.ErrExist) {
-		f := exit.Configf("%s is there already", path)
-		f.Hint = "edit it: store = \"URL\" says where locks are kept"
+		f := exit.Configf("%s already exists", path)
+		f.Hint = "edit it: store = \"URL\" selects the store"
 		return f
 	}
 	if err == nil {

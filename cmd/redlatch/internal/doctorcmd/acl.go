@@ -11,20 +11,20 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// aclJSON is what a user of a Redis server has to be allowed, redlatch.acl/v1.
+// aclJSON is the redlatch.acl/v1 document, which lists the permissions that a Redis user needs.
 type aclJSON struct {
 	Schema string      `json:"schema"`
 	User   string      `json:"user"`
-	Rule   string      `json:"rule"` // the whole command; PASSWORD is to be replaced
+	Rule   string      `json:"rule"` // the full command, with PASSWORD as a placeholder
 	Rights []rightJSON `json:"rights"`
 }
 
 type rightJSON struct {
 	Rule    string `json:"rule"`
-	Without string `json:"without,omitempty"` // what there is not without it; left out: locks
+	Without string `json:"without,omitempty"` // the feature that needs this rule; omitted if locking does
 }
 
-// printACL prints the command that makes a user who may do what redlatch does, and no more.
+// printACL prints the command that creates a least-privilege user.
 func printACL(a *app.App, u storeurl.URL) error {
 	one, err := a.ConnectAnyRedis(u)
 	if err != nil {
@@ -43,19 +43,19 @@ func printACL(a *app.App, u storeurl.URL) error {
 		return nil
 	}
 	fmt.Fprintln(a.Stdout, doc.Rule)
-	a.Infof("put a password in the place of PASSWORD; ACL SAVE, or CONFIG REWRITE, makes it last")
+	a.Infof("replace PASSWORD with a password; run ACL SAVE or CONFIG REWRITE to persist the user")
 	for _, old := range oldServers {
 		if unknown := old.unsupported(doc.Rights); unknown != "" {
-			a.Infof("%s refuses %s: leave that out, redlatch does without it there", old.name, unknown)
+			a.Infof("%s rejects %s: omit those rules, which that version does not need", old.name, unknown)
 		}
 	}
 	return nil
 }
 
-// oldServer is one that takes an ACL, but not all of its rules.
+// oldServer is a Redis version that supports only some ACL rules.
 type oldServer struct {
 	name  string
-	lacks []string // what the rules begin with
+	lacks []string // prefixes of the unsupported rules
 }
 
 var oldServers = []oldServer{

@@ -22,7 +22,7 @@ import (
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// What the doctor alone ends with.
+// Exit codes specific to doctor.
 const (
 	codeWarnings = 1 // with --strict
 	codeFailed   = 2
@@ -36,6 +36,7 @@ type doctorOptions struct {
 	acl      bool
 }
 
+// New returns the doctor command.
 func New(a *app.App) *cobra.Command {
 	o := doctorOptions{ttl: redlatch.DefaultTTL, watch: time.Second}
 	var warnings []string
@@ -106,11 +107,11 @@ func run(a *app.App, o *doctorOptions) error {
 	case u.Kind == storeurl.Mem:
 		return a.CheckUsable(u)
 	case !u.IsRedis() && o.acl:
-		return exit.Usagef("--acl: it is for Redis, not for %s", u.Redacted())
+		return exit.Usagef("--acl requires a Redis store, not %s", u.Redacted())
 	case o.acl:
 		return printACL(a, u)
 	case u.Kind == storeurl.File:
-		if err := conf.CheckLocal(u.Redacted() + " excludes on this host only"); err != nil {
+		if err := conf.CheckLocal(u.Redacted() + " locks only on this host"); err != nil {
 			return err
 		}
 		return examineFiles(a, u.Dir, o)
@@ -120,16 +121,16 @@ func run(a *app.App, o *doctorOptions) error {
 	return examineServers(a, u, o)
 }
 
-// diagnosis is what was found of a store.
+// diagnosis holds the findings for a store.
 type diagnosis struct {
 	store    string
 	findings []checkup.Finding
-	code     int // why there is nothing to judge, as an exit code; 0: there is
+	code     int // the exit code if the store could not be checked, otherwise 0
 }
 
 func examineServers(a *app.App, u storeurl.URL, o *doctorOptions) error {
 	required := checkup.Requirements{TTL: o.ttl, Plain: u.Plain, Watch: o.watch, Replicas: u.Replicas}
-	minimum := 1 // who have to answer
+	minimum := 1 // servers that must respond
 	if u.Kind == storeurl.Redlock {
 		required.LongestTTL, required.NodeTimeout = cmp.Or(u.LongestTTL, quorum.DefaultLongestTTL), cmp.Or(u.NodeTimeout, quorum.DefaultNodeTimeout)
 		minimum = len(u.Hosts)/2 + 1
@@ -172,14 +173,14 @@ func examineServers(a *app.App, u storeurl.URL, o *doctorOptions) error {
 	return report(a, &d, o)
 }
 
-// recordUnreachable notes that there is a server that nothing is known of, if err says so.
+// recordUnreachable sets the exit code if err prevented checking a server.
 func (d *diagnosis) recordUnreachable(err error) {
 	if err == nil {
 		return
 	}
 	code := diagnose.ExplainDriver(err).Code
 	if d.code != 0 && d.code != code {
-		code = exit.Unavailable // of several reasons the one that may go by itself
+		code = exit.Unavailable // if causes differ, prefer the temporary one
 	}
 	d.code = code
 }
@@ -190,7 +191,7 @@ func examineFiles(a *app.App, dir string, o *doctorOptions) error {
 	return report(a, &d, o)
 }
 
-// examineLocal is for a machine on which nobody has set up anything.
+// examineLocal checks the default lock directory.
 func examineLocal(a *app.App, conf *config.Settings, o *doctorOptions) error {
 	if err := conf.CheckLocal("no store is configured"); err != nil {
 		return err
@@ -202,7 +203,7 @@ func examineLocal(a *app.App, conf *config.Settings, o *doctorOptions) error {
 	}
 	d := diagnosis{store: "file:" + dir, findings: []checkup.Finding{{
 		Check: "store", Result: checkup.Warn,
-		Reason: "none is configured: local files exclude this user's jobs on this host only",
+		Reason: "none is configured: locks apply to this user on this host only",
 		Fix:    "use --store or " + config.EnvURL + ", or redlatch config init",
 	}}}
 	d.checkFiles(dir)

@@ -13,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// report prints what was found, of the store and of this host, and sets the exit code.
+// report adds the host checks, prints all findings and sets the exit code.
 func report(a *app.App, d *diagnosis, o *doctorOptions) error {
 	d.findings = append(d.findings, checkup.Machine(checkup.GatherHost())...)
 	counts := make(map[checkup.Result]int)
@@ -43,10 +43,10 @@ func report(a *app.App, d *diagnosis, o *doctorOptions) error {
 	return nil
 }
 
-// doctorJSON is what was found, redlatch.doctor/v1.
+// doctorJSON is the redlatch.doctor/v1 document.
 type doctorJSON struct {
 	Schema     string      `json:"schema"`
-	Result     string      `json:"result"` // the worst of all
+	Result     string      `json:"result"` // the worst result
 	Checks     []checkJSON `json:"checks"`
 	Counts     countsJSON  `json:"counts"`
 	Store      string      `json:"store"`
@@ -55,7 +55,7 @@ type doctorJSON struct {
 
 type checkJSON struct {
 	Check  string  `json:"check"`
-	Server *string `json:"server"` // null: the store as a whole, or this host
+	Server *string `json:"server"` // null for the whole store or this host
 	Result string  `json:"result"` // ok, warn, fail, unknown
 	Reason string  `json:"reason"`
 	Fix    string  `json:"fix,omitempty"`
@@ -88,7 +88,7 @@ func (d *diagnosis) json(counts map[checkup.Result]int) doctorJSON {
 	return doc
 }
 
-// page is what was found, or what is wrong of it, for people: a line for each check, and one below it for what to do.
+// page formats each finding and its fix. If quiet is set, it omits checks that passed.
 func (d *diagnosis) page(quiet bool) string {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
@@ -108,11 +108,11 @@ func (d *diagnosis) page(quiet bool) string {
 		if f.Fix != "" {
 			kind := "fix"
 			if f.Result == checkup.OK {
-				kind = "better" // as it is will do
+				kind = "better" // an optional improvement
 			}
 			fmt.Fprintf(w, "\t\t%s: %s\n", kind, f.Fix)
 		}
 	}
-	_ = w.Flush() // into a string
+	_ = w.Flush() // a strings.Builder cannot fail
 	return b.String()
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// findServers are those that keep the locks of a URL, each to be examined by itself, and what is
-// found of those that stand before them, or of all of them together.
+// findServers returns findings about the topology, the Redis servers to check individually, and a
+// function that closes their clients.
 func findServers(a *app.App, u storeurl.URL, required checkup.Requirements) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
 	switch u.Kind {
 	case storeurl.Redlock:
@@ -35,7 +35,7 @@ func findServers(a *app.App, u storeurl.URL, required checkup.Requirements) (fou
 }
 
 func server(name string, c *app.RedisConn, required checkup.Requirements) checkup.Server {
-	client, _ := c.UniversalClient.(*redis.Client) // of all but a cluster
+	client, _ := c.UniversalClient.(*redis.Client) // never a cluster client
 	return checkup.Server{Name: name, Client: client, Store: c.Store, Rights: c.Store.Rights(), Requirements: required}
 }
 
@@ -58,28 +58,28 @@ func redlockServers(a *app.App, u storeurl.URL, required checkup.Requirements) (
 	return nil, all, done, nil
 }
 
-// sentinelServers is the master that Sentinels name, and what each of them says of it.
+// sentinelServers checks each Sentinel and returns the master.
 func sentinelServers(a *app.App, u storeurl.URL, required checkup.Requirements) ([]checkup.Finding, []checkup.Server, func(), error) {
 	every := u
-	every.Replicas = redisstore.AllReplicas // for which the Sentinels are asked one by one
-	asked, err := a.ConnectRedis(every)
+	every.Replicas = redisstore.AllReplicas // creates a client for each Sentinel
+	direct, err := a.ConnectRedis(every)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	defer asked.Shutdown()
+	defer direct.Shutdown()
 	c, err := a.ConnectRedis(u)
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	watchers := make([]checkup.SentinelStatus, len(asked.Sentinels))
-	for i, s := range asked.Sentinels {
-		watchers[i] = checkup.GatherSentinel(context.Background(), u.Hosts[i], s, u.Service)
+	statuses := make([]checkup.SentinelStatus, len(direct.Sentinels))
+	for i, s := range direct.Sentinels {
+		statuses[i] = checkup.GatherSentinel(context.Background(), u.Hosts[i], s, u.Service)
 	}
 	required.Sentinel = true
-	return checkup.Sentinels(watchers, required), []checkup.Server{server(u.Service, c, required)}, c.Shutdown, nil
+	return checkup.Sentinels(statuses, required), []checkup.Server{server(u.Service, c, required)}, c.Shutdown, nil
 }
 
-// clusterServers are those of a cluster, and what one of them says of the whole.
+// clusterServers checks the cluster and returns its masters.
 func clusterServers(a *app.App, u storeurl.URL, required checkup.Requirements) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
 	c, err := a.ConnectRedis(u)
 	if err != nil {
@@ -95,20 +95,20 @@ func clusterServers(a *app.App, u storeurl.URL, required checkup.Requirements) (
 	cluster, ok := c.UniversalClient.(*redis.ClusterClient)
 	if !ok {
 		done()
-		return nil, nil, nil, exit.Internalf("the client of a cluster is a %T", c.UniversalClient)
+		return nil, nil, nil, exit.Internalf("unexpected cluster client type %T", c.UniversalClient)
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
 	defer cancel()
 	clients, err := mastersOf(ctx, cluster)
 	if err != nil {
 		if _, known := c.Store.Inspect(ctx, "doctor"); known != nil {
-			err = known // with its kind, which the client does not tell
+			err = known // unlike the client's error, this one is classified
 		}
 		return []checkup.Finding{{Check: "cluster", Result: checkup.Fail, Err: err}}, nil, done, nil
 	}
 	required.Cluster = true
 	for _, client := range clients {
-		// A store on that server alone, to ask who it is; its keys are spread over all of them.
+		// This store only identifies the server; lock keys are spread across the cluster.
 		one, err := c.StoreOn(client)
 		if err != nil {
 			done()
@@ -121,9 +121,9 @@ func clusterServers(a *app.App, u storeurl.URL, required checkup.Requirements) (
 	return append(checkup.Cluster(info, err, after, required), checkup.Lock(ctx, c.Store), checkup.Shards(ctx, cluster, c.Store.Rights())), all, done, nil
 }
 
-// clusterInfo is what the first master that answers says of all: CLUSTER INFO, and how long a
-// master is silent until a replica takes its place; 0: it is not told.
-func clusterInfo(ctx context.Context, masters []*redis.Client) (info string, silence time.Duration, err error) {
+// clusterInfo returns CLUSTER INFO and the failover timeout (0 if unknown) from the first master
+// that responds.
+func clusterInfo(ctx context.Context, masters []*redis.Client) (info string, failover time.Duration, err error) {
 	for _, c := range masters {
 		one, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
@@ -131,8 +131,8 @@ func clusterInfo(ctx context.Context, masters []*redis.Client) (info string, sil
 			continue
 		}
 		timeout := c.ConfigGet(one, "cluster-node-timeout").Val()["cluster-node-timeout"]
-		silence, _ = time.ParseDuration(timeout + "ms")
-		return info, silence, nil
+		failover, _ = time.ParseDuration(timeout + "ms")
+		return info, failover, nil
 	}
 	return "", 0, err
 }
