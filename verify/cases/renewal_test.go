@@ -166,7 +166,7 @@ func TestWD06HolderDetectsLoss(t *testing.T) {
 	o := redlatch.Options{TTL: renewedTTL}
 	deleted, taken := mustLock(t, l, "wd06-deleted", o), mustLock(t, l, "wd06-taken", o)
 	p.do(t, "DEL", "lock:wd06-deleted")
-	p.do(t, "SET", "foreign value", "somebody else's", "PX", "60000")
+	p.do(t, "SET", "lock:wd06-taken", "foreign value", "PX", "60000")
 	if loss := awaitLoss(t, deleted); loss.Why != lease.Vanished {
 		t.Errorf("wrong loss for a deleted key: %v", &loss)
 	}
