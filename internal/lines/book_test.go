@@ -154,3 +154,19 @@ func TestOneClaimPollsForAll(t *testing.T) {
 		b.Forget("n", all[0].ID, 0, false)
 	}
 }
+
+// If the polling claim is requeued and stops polling, the next claim must wake to reset its timer.
+func TestRequeuedPollerWakesNextClaim(t *testing.T) {
+	b := newBook()
+	for i, id := range []string{"a", "b"} {
+		answer := waiting(uint64(i+1), second)
+		answer.Told = false
+		b.Learn(b.Enroll("n", id), claim(id), answer, second)
+	}
+	woken := make(map[string]bool)
+	b.Wake = func(k *lines.Claim) { woken[k.ID] = true }
+	queued(b, "a", 3, 2*second)
+	if !woken["b"] {
+		t.Error("the new polling claim was not woken")
+	}
+}

@@ -124,9 +124,9 @@ var simMutants = []Mutant{
 		Dir: "internal/lines", Run: "TestNotificationBeforeResponse",
 	},
 	{
-		Name: "simulation: the next claim to poll is not woken", Rule: "7 polls",
+		Name: "the next claim to poll is not woken", Rule: "7 polls",
 		Mark: "next-poller-wakes", Old: "		b.wakePoller(k.Name)\n", New: "",
-		Dir: "verify/sim", Run: "TestRegressionSeeds",
+		Dir: "internal/lines", Run: "TestRequeuedPollerWakesNextClaim",
 	},
 	{
 		Name: "simulation: no process is notified of a gap", Rule: "7 polls",

@@ -73,8 +73,7 @@ func TestRegressionSeeds(t *testing.T) {
 		crowds bool
 		why    string
 	}{
-		{426, false, false, "the polling claim was requeued and the next claim was not woken"},
-		{86, false, false, "no process was notified of a gap, so the lock stayed free until the next poll"},
+		{82, false, false, "no process was notified of a gap, so the lock stayed free until the next poll"},
 	} {
 		if r := Run(Config{Seed: config.seed, Strict: config.strict, Crowds: config.crowds}); r.Failure != "" {
 			t.Errorf("regression: %s\n%s", config.why, Shrink(r))
