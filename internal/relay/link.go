@@ -11,21 +11,21 @@ import (
 
 const dialTimeout = time.Minute
 
-// A link is one client's connection and the one to the server that goes with it. Each way has a goroutine that reads and one that
-// writes, with a queue between: so a delay is a latency, and a frozen or held way still notices what the sender does.
+// A link pairs a client connection with a server connection. Each direction has a reader and a
+// writer goroutine with a queue between them, so reading continues while delivery is delayed.
 type link struct {
 	relay    *Relay
 	client   *net.TCPConn
 	requests *lane
 	replies  *lane
 	once     sync.Once
-	gone     chan struct{}
+	closed   chan struct{}
 
 	// Guarded by the relay.
 
-	server     conn // nil until there is one
-	unanswered []unanswered
-	subscribed bool // from here on replies are not counted
+	server     conn // nil until connected
+	pending    []pending
+	subscribed bool // replies are no longer matched to requests
 }
 
 type conn interface {
@@ -33,55 +33,55 @@ type conn interface {
 	CloseWrite() error
 }
 
-// An unanswered request is one whose reply has not come.
-type unanswered struct {
+// A pending request has not received its reply.
+type pending struct {
 	trap       *Trap // for the reply
 	subscribes bool
 }
 
-// A lane is what is under way in one direction.
+// A lane holds the messages in flight in one direction.
 type lane struct {
-	way    Direction
-	nudged chan struct{}
-	queue  []frame // guarded by the relay
+	direction Direction
+	wakeup    chan struct{}
+	queue     []frame // guarded by the relay
 }
 
-// A frame is a whole message; or, without bytes, an order to end.
+// A frame is a complete message or, if raw is nil, the end of the stream.
 type frame struct {
 	raw   []byte
 	due   time.Time
 	held  *Trap
-	reset bool // an end that the relay makes, not the sender
+	reset bool // the relay ends the stream, not the sender
 }
 
 func newLink(r *Relay, client *net.TCPConn) *link {
 	return &link{
 		relay:    r,
 		client:   client,
-		requests: &lane{way: Requests, nudged: make(chan struct{}, 1)},
-		replies:  &lane{way: Replies, nudged: make(chan struct{}, 1)},
-		gone:     make(chan struct{}),
+		requests: &lane{direction: Requests, wakeup: make(chan struct{}, 1)},
+		replies:  &lane{direction: Replies, wakeup: make(chan struct{}, 1)},
+		closed:   make(chan struct{}),
 	}
 }
 
 func (l *link) run() {
-	defer l.relay.forget(l)
+	defer l.relay.remove(l)
 	if !l.connect() {
 		l.cut()
 		return
 	}
-	var ways sync.WaitGroup
-	ways.Go(l.readRequests)
-	ways.Go(l.writeRequests)
-	ways.Go(l.readReplies)
-	ways.Go(l.writeReplies)
-	ways.Wait()
+	var wg sync.WaitGroup
+	wg.Go(l.readRequests)
+	wg.Go(l.writeRequests)
+	wg.Go(l.readReplies)
+	wg.Go(l.writeReplies)
+	wg.Wait()
 	l.end(false)
 }
 
-// swallow is the life of a link into a black hole.
-func (l *link) swallow() {
-	defer l.relay.forget(l)
+// discard serves a blackholed connection.
+func (l *link) discard() {
+	defer l.relay.remove(l)
 	_, _ = io.Copy(io.Discard, l.client)
 	l.end(false)
 }
@@ -93,13 +93,13 @@ func (l *link) connect() bool {
 	}
 	server, err := net.DialTimeout(network, l.relay.upstream, dialTimeout)
 	if err != nil {
-		return false // The server is away, which tests do on purpose.
+		return false // tests stop servers deliberately
 	}
 	l.relay.mu.Lock()
 	defer l.relay.mu.Unlock()
 
 	select {
-	case <-l.gone:
+	case <-l.closed:
 		server.Close()
 		return false
 	default:
@@ -109,18 +109,18 @@ func (l *link) connect() bool {
 }
 
 func (l *link) readRequests() {
-	cutter := newCutter(l.client)
+	parser := newParser(l.client)
 	for {
-		raw, args, err := cutter.request()
+		raw, args, err := parser.request()
 		if err != nil {
 			l.ended(l.requests, err)
 			return
 		}
-		l.tookRequest(raw, args)
+		l.queueRequest(raw, args)
 	}
 }
 
-func (l *link) tookRequest(raw []byte, args []string) {
+func (l *link) queueRequest(raw []byte, args []string) {
 	r := l.relay
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -129,9 +129,9 @@ func (l *link) tookRequest(raw []byte, args []string) {
 	if len(args) > 0 {
 		command := strings.ToUpper(args[0])
 		r.requests[command]++
-		u := unanswered{subscribes: command == "SUBSCRIBE" || command == "PSUBSCRIBE" || command == "SSUBSCRIBE"}
-		f.held, u.trap = r.spring(args)
-		l.unanswered = append(l.unanswered, u)
+		u := pending{subscribes: command == "SUBSCRIBE" || command == "PSUBSCRIBE" || command == "SSUBSCRIBE"}
+		f.held, u.trap = r.takeTraps(args)
+		l.pending = append(l.pending, u)
 	}
 	if f.held != nil {
 		close(f.held.caught)
@@ -140,22 +140,22 @@ func (l *link) tookRequest(raw []byte, args []string) {
 }
 
 func (l *link) readReplies() {
-	cutter := newCutter(l.server)
+	parser := newParser(l.server)
 	for {
-		raw, err := cutter.reply()
+		raw, err := parser.reply()
 		if err != nil {
 			l.ended(l.replies, err)
 			return
 		}
-		l.tookReply(raw)
+		l.queueReply(raw)
 	}
 }
 
-func (l *link) tookReply(raw []byte) {
+func (l *link) queueReply(raw []byte) {
 	l.relay.mu.Lock()
 	defer l.relay.mu.Unlock()
 
-	trap, lost := l.answered(raw)
+	trap, lost := l.matchReply(raw)
 	if trap == nil {
 		if !lost {
 			l.push(l.replies, frame{raw: raw})
@@ -164,28 +164,29 @@ func (l *link) tookReply(raw []byte) {
 	}
 	close(trap.caught)
 	if trap.action == cutReply {
-		// In the queue, so that the replies before it arrive.
+		// Queue the reset so that earlier replies are delivered.
 		l.push(l.replies, frame{reset: true})
 	}
 }
 
-// answered finds the request that a reply belongs to and returns the trap set for it, or that the reply is a message to be lost.
-func (l *link) answered(raw []byte) (trap *Trap, lost bool) {
-	if !l.subscribed && len(l.unanswered) > 0 && l.unanswered[0].subscribes {
-		l.subscribed, l.unanswered = true, nil
+// matchReply returns the trap of the request that raw replies to, if any. lost reports whether raw
+// is a pub/sub message to drop.
+func (l *link) matchReply(raw []byte) (trap *Trap, lost bool) {
+	if !l.subscribed && len(l.pending) > 0 && l.pending[0].subscribes {
+		l.subscribed, l.pending = true, nil
 	}
 	if l.subscribed {
 		return nil, l.relay.dropMessages && isMessage(raw)
 	}
-	if isPush(raw) || len(l.unanswered) == 0 {
-		return nil, false // Nobody asked: an invalidation, or why the server hangs up.
+	if isPush(raw) || len(l.pending) == 0 {
+		return nil, false // unsolicited: an invalidation, or an error before a disconnect
 	}
-	trap = l.unanswered[0].trap
-	l.unanswered = l.unanswered[1:]
+	trap = l.pending[0].trap
+	l.pending = l.pending[1:]
 	return trap, false
 }
 
-// ended passes an end on behind what came before it. What of a message came before the end is lost: it was never whole.
+// ended queues the end of the stream. A partial last message is discarded.
 func (l *link) ended(lane *lane, err error) {
 	if errors.Is(err, errProtocol) {
 		l.relay.report(err)
@@ -209,8 +210,8 @@ func (l *link) writeReplies() {
 	l.end(reset)
 }
 
-// write sends what is due until the end. When a peer no longer takes it, the rest is thrown away, and nothing else is done: the client
-// that has gone has perhaps a request in the other lane, held, that shall still arrive.
+// write delivers frames until the stream ends. It ignores write errors, because a held request must
+// still reach the server after its client has disconnected.
 func (l *link) write(lane *lane, to net.Conn) (reset bool) {
 	for {
 		f, ok := l.next(lane)
@@ -221,7 +222,7 @@ func (l *link) write(lane *lane, to net.Conn) (reset bool) {
 	}
 }
 
-// next waits for the next frame that may go. It is false when the link was cut.
+// next waits for the next deliverable frame. It returns false if the link is closed.
 func (l *link) next(lane *lane) (frame, bool) {
 	for {
 		f, ready, wait := l.relay.head(lane)
@@ -233,20 +234,21 @@ func (l *link) next(lane *lane) (frame, bool) {
 			due = time.After(wait)
 		}
 		select {
-		case <-l.gone:
+		case <-l.closed:
 			return frame{}, false
-		case <-lane.nudged:
+		case <-lane.wakeup:
 		case <-due:
 		}
 	}
 }
 
-// head takes the first frame out of a lane if it may go. If only time is missing, it says how much.
+// head dequeues the first frame if it is deliverable. If it is only delayed, head returns the
+// remaining delay.
 func (r *Relay) head(lane *lane) (f frame, ready bool, wait time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if len(lane.queue) == 0 || r.frozen&lane.way != 0 {
+	if len(lane.queue) == 0 || r.frozen&lane.direction != 0 {
 		return frame{}, false, 0
 	}
 	f = lane.queue[0]
@@ -260,32 +262,32 @@ func (r *Relay) head(lane *lane) (f frame, ready bool, wait time.Duration) {
 	return f, true, 0
 }
 
-// push puts a frame into a lane. The caller has the lock.
+// push queues a frame. The caller must hold the relay's mutex.
 func (l *link) push(lane *lane, f frame) {
-	f.due = time.Now().Add(l.relay.delay[lane.way])
+	f.due = time.Now().Add(l.relay.delay[lane.direction])
 	lane.queue = append(lane.queue, f)
-	lane.nudge()
+	lane.notify()
 }
 
 func (l *link) wake() {
-	l.requests.nudge()
-	l.replies.nudge()
+	l.requests.notify()
+	l.replies.notify()
 }
 
-func (l *lane) nudge() {
+func (l *lane) notify() {
 	select {
-	case l.nudged <- struct{}{}:
+	case l.wakeup <- struct{}{}:
 	default:
 	}
 }
 
 func (l *link) cut() { l.end(true) }
 
-// end closes both sides, at once and whatever is under way.
+// end closes both connections and discards the data in flight.
 func (l *link) end(hard bool) {
 	l.once.Do(func() {
 		l.relay.mu.Lock()
-		close(l.gone)
+		close(l.closed)
 		server := l.server
 		l.relay.mu.Unlock()
 
@@ -300,7 +302,7 @@ func (l *link) end(hard bool) {
 	})
 }
 
-// reset closes a connection so that the peer sees a reset and not an orderly end.
+// reset closes a connection with a TCP reset.
 func reset(c *net.TCPConn) {
 	_ = c.SetLinger(0)
 	c.Close()

@@ -1,7 +1,9 @@
-// Package relay is a TCP relay between a Redis client and its server that does on demand what networks do: it delays, freezes, loses and
-// cuts. It cuts the streams in whole requests and replies, so that a test can say "lose the answer to this release" and mean just that.
-// Faults of the server itself (stopped, killed, restarted) are package servertest's. It does not speak TLS, and it does not understand
-// connections that answer otherwise than once per request, except subscribers: no MONITOR, no CLIENT REPLY, no replication.
+// Package relay is a TCP proxy that injects network faults between a Redis client and its server.
+// It parses RESP, so a test can delay or drop a specific request or reply. For server faults, see
+// package servertest.
+//
+// The relay does not support TLS. Except on subscriber connections, it expects one reply per
+// request, which rules out MONITOR, CLIENT REPLY and replication.
 package relay
 
 import (
@@ -15,25 +17,26 @@ import (
 	"time"
 )
 
-// A Direction is one way through the relay, or both.
+// A Direction selects requests, replies or both.
 type Direction int
 
 const (
 	Requests Direction = 1 << iota // from client to server
-	Replies                        // from server to client, messages of pub/sub too
+	Replies                        // from server to client, including pub/sub messages
 
 	Both = Requests | Replies
 )
 
-// A Match chooses a request by its words. It is called under the relay's lock, so it must not call the relay.
+// A Match selects a request by its arguments. It runs with the relay locked and must not call the
+// relay.
 type Match func(args []string) bool
 
-// Command matches a command by its name, in any case.
+// Command matches a command by name, ignoring case.
 func Command(name string) Match {
 	return func(args []string) bool { return strings.EqualFold(args[0], name) }
 }
 
-// A Relay passes connections on to one server. All of its methods may be called at any time from any goroutine.
+// A Relay forwards connections to one server. It is safe for concurrent use.
 type Relay struct {
 	upstream string
 	listener net.Listener
@@ -47,14 +50,14 @@ type Relay struct {
 	dropMessages bool
 	frozen       Direction
 	delay        map[Direction]time.Duration
-	traps        []*Trap // those that have not caught anything yet
+	traps        []*Trap // not yet triggered
 	links        map[*link]struct{}
 	connections  int
 	requests     map[string]int
 }
 
-// Start starts a relay that lives until the test ends. The upstream is a host:port, or the path of a socket. The test fails when
-// something that is not RESP goes through.
+// Start starts a relay that runs until the test ends. upstream is a host:port or a socket path.
+// Invalid RESP fails the test.
 func Start(t testing.TB, upstream string) *Relay {
 	t.Helper()
 	r, err := New(upstream, func(err error) { t.Errorf("relay to %s: %v", upstream, err) })
@@ -65,7 +68,8 @@ func Start(t testing.TB, upstream string) *Relay {
 	return r
 }
 
-// New starts a relay that lives until Close. It reports what it cannot understand, and cuts that connection.
+// New starts a relay that runs until Close. On invalid RESP it calls report and resets the
+// connection.
 func New(upstream string, report func(error)) (*Relay, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -86,7 +90,7 @@ func New(upstream string, report func(error)) (*Relay, error) {
 // Addr is the host:port that clients connect to.
 func (r *Relay) Addr() string { return r.listener.Addr().String() }
 
-// Close cuts everything and returns when the relay's goroutines have ended.
+// Close resets all connections and waits for the relay's goroutines to exit.
 func (r *Relay) Close() {
 	r.mu.Lock()
 	r.closed = true
@@ -96,56 +100,59 @@ func (r *Relay) Close() {
 	r.running.Wait()
 }
 
-// Hold keeps back the next request that matches until the trap is released. What its connection sends later waits behind it, as TCP
-// has it; other connections go on. If the client gives up and closes, the request still reaches the server after the release.
+// Hold delays the next matching request, and later ones on its connection, until the trap is
+// released. The request then reaches the server even if the client has disconnected.
 func (r *Relay) Hold(match Match) *Trap { return r.set(hold, match) }
 
-// DropReply lets the next request that matches through and loses its reply. The connection stays open, and its later replies come
-// through: a client that takes the next reply for the lost one is wrong. A client that gives up in time is what this is for.
+// DropReply forwards the next matching request and drops its reply, to test client timeouts. The
+// connection stays open and later replies are delivered.
 func (r *Relay) DropReply(match Match) *Trap { return r.set(dropReply, match) }
 
-// CutReply lets the next request that matches through and cuts the connection in place of its reply.
+// CutReply forwards the next matching request and resets the connection instead of replying.
 func (r *Relay) CutReply(match Match) *Trap { return r.set(cutReply, match) }
 
-// Freeze keeps everything that goes that way, also the ends of connections, until Thaw. New connections can still be made.
+// Freeze buffers all traffic in direction d, including closes, until Thaw. New connections are
+// still accepted.
 func (r *Relay) Freeze(d Direction) {
 	r.change(func() { r.frozen |= d })
 }
 
-// Thaw ends every Freeze; what was kept goes on in order.
+// Thaw ends every Freeze and delivers the buffered traffic in order.
 func (r *Relay) Thaw() {
 	r.change(func() { r.frozen = 0 })
 }
 
-// Delay makes what arrives from now on take that much longer; zero ends it. It is a latency and not a rate: a pipeline of ten requests
-// is late once.
+// Delay sets the latency of subsequent traffic in direction d. It does not limit throughput: a
+// pipeline is delayed only once.
 func (r *Relay) Delay(d Direction, by time.Duration) {
 	r.change(func() {
-		for _, way := range []Direction{Requests, Replies} {
-			if d&way != 0 {
-				r.delay[way] = by
+		for _, direction := range []Direction{Requests, Replies} {
+			if d&direction != 0 {
+				r.delay[direction] = by
 			}
 		}
 	})
 }
 
-// DropMessages loses the messages of pub/sub, and nothing else, while it is on: a subscription that has died and looks alive.
+// DropMessages sets whether pub/sub messages are dropped, which simulates a silently broken
+// subscription.
 func (r *Relay) DropMessages(on bool) {
 	r.change(func() { r.dropMessages = on })
 }
 
-// Refuse resets new connections at once while it is on. A client sees its dial succeed and its first use fail, as with a proxy that
-// has nothing behind it: to close the port itself would let somebody else have it.
+// Refuse sets whether new connections are reset immediately, as by a proxy without a backend. The
+// port stays open so that no other process can bind it.
 func (r *Relay) Refuse(on bool) {
 	r.change(func() { r.refuse = on })
 }
 
-// Blackhole accepts new connections while it is on and never answers on them. They stay so until they are cut.
+// Blackhole sets whether new connections are accepted and ignored. They stay unresponsive until
+// Cut.
 func (r *Relay) Blackhole(on bool) {
 	r.change(func() { r.blackhole = on })
 }
 
-// Cut resets all connections on both sides. What is in the relay is lost, also what is held or frozen.
+// Cut resets all connections and discards all traffic in flight, including held and frozen traffic.
 func (r *Relay) Cut() {
 	r.mu.Lock()
 	links := slices.Collect(maps.Keys(r.links))
@@ -155,7 +162,7 @@ func (r *Relay) Cut() {
 	}
 }
 
-// Connections counts the connections made so far, refused ones too.
+// Connections returns the total number of connections, including refused ones.
 func (r *Relay) Connections() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -163,7 +170,7 @@ func (r *Relay) Connections() int {
 	return r.connections
 }
 
-// Open counts the connections that exist.
+// Open returns the number of open connections.
 func (r *Relay) Open() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -185,7 +192,7 @@ func (r *Relay) set(what action, match Match) *Trap {
 	return trap
 }
 
-// change applies a change of the rules and lets everything that waits look at them again.
+// change updates the fault rules and wakes all writers.
 func (r *Relay) change(rule func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -222,13 +229,13 @@ func (r *Relay) open(client *net.TCPConn) {
 	l := newLink(r, client)
 	r.links[l] = struct{}{}
 	if r.blackhole {
-		r.running.Go(l.swallow)
+		r.running.Go(l.discard)
 		return
 	}
 	r.running.Go(l.run)
 }
 
-func (r *Relay) forget(l *link) {
+func (r *Relay) remove(l *link) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

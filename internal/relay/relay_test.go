@@ -16,8 +16,9 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// awhile is what the tests wait to see that something does not happen. Too short, it can only miss a fault, not invent one.
-const awhile = 50 * time.Millisecond
+// quietPeriod is how long tests wait to check that nothing happens. A short period can miss a bug
+// but cannot cause a false failure.
+const quietPeriod = 50 * time.Millisecond
 
 func start(t *testing.T) (*servertest.RedisServer, *relay.Relay) {
 	t.Helper()
@@ -42,25 +43,25 @@ func send(t *testing.T, c *servertest.Conn, args ...string) {
 	}
 }
 
-func answers(t *testing.T, c *servertest.Conn, want any) {
+func wantReply(t *testing.T, c *servertest.Conn, want any) {
 	t.Helper()
 	if got, err := c.Receive(servertest.Patience); fmt.Sprint(got) != fmt.Sprint(want) || err != nil {
-		t.Errorf("answer %v, %v; want %v", got, err, want)
+		t.Errorf("got %v, %v; want %v", got, err, want)
 	}
 }
 
-func silent(t *testing.T, c *servertest.Conn) {
+func wantNoReply(t *testing.T, c *servertest.Conn) {
 	t.Helper()
-	if got, err := c.Receive(awhile); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("answer %v, %v; want none", got, err)
+	if got, err := c.Receive(quietPeriod); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Errorf("got %v, %v; want no reply", got, err)
 	}
 }
 
-// broken wants the connection to have ended, and not just to be silent.
-func broken(t *testing.T, c *servertest.Conn) {
+// wantClosed checks that the connection is closed, not merely unresponsive.
+func wantClosed(t *testing.T, c *servertest.Conn) {
 	t.Helper()
 	if got, err := c.Receive(servertest.Patience); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("answer %v, %v; want a broken connection", got, err)
+		t.Errorf("got %v, %v; want a closed connection", got, err)
 	}
 }
 
@@ -82,7 +83,7 @@ func stored(t *testing.T, s *servertest.RedisServer, key string) any {
 	return got
 }
 
-func TestItPassesAndCounts(t *testing.T) {
+func TestForwardsAndCounts(t *testing.T) {
 	s, r := start(t)
 	big := strings.Repeat("x\r\n", 100_000)
 	var clients sync.WaitGroup
@@ -95,10 +96,10 @@ func TestItPassesAndCounts(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			answers(t, c, "OK")
-			answers(t, c, big)
-			answers(t, c, nil)
-			answers(t, c, "[1 [2 a]]")
+			wantReply(t, c, "OK")
+			wantReply(t, c, big)
+			wantReply(t, c, nil)
+			wantReply(t, c, "[1 [2 a]]")
 		})
 	}
 	clients.Wait()
@@ -114,22 +115,22 @@ func TestItPassesAndCounts(t *testing.T) {
 	}
 }
 
-func TestAClosedClientIsForgottenAndSoIsTheServers(t *testing.T) {
+func TestClosedConnectionsAreRemoved(t *testing.T) {
 	s, r := start(t)
 	c := dial(t, r)
 	send(t, c, "PING")
-	answers(t, c, "PONG")
+	wantReply(t, c, "PONG")
 	c.Close()
-	servertest.Eventually(t, servertest.Patience, "the closed connection to be forgotten", func() bool { return r.Open() == 0 })
+	servertest.Eventually(t, servertest.Patience, "the closed connection to be removed", func() bool { return r.Open() == 0 })
 	c = dial(t, r)
 	send(t, c, "PING")
-	answers(t, c, "PONG")
+	wantReply(t, c, "PONG")
 	s.Kill()
-	broken(t, c)
-	servertest.Eventually(t, servertest.Patience, "the dead server's connection to be forgotten", func() bool { return r.Open() == 0 })
+	wantClosed(t, c)
+	servertest.Eventually(t, servertest.Patience, "the dead server's connection to be removed", func() bool { return r.Open() == 0 })
 }
 
-func TestAHeldRequestIsOvertakenByOtherConnections(t *testing.T) {
+func TestHoldBlocksOnlyOneConnection(t *testing.T) {
 	s, r := start(t)
 	join := r.Hold(func(args []string) bool { return slices.Contains(args, "join") })
 	a, b := dial(t, r), dial(t, r)
@@ -137,25 +138,25 @@ func TestAHeldRequestIsOvertakenByOtherConnections(t *testing.T) {
 	send(t, a, "SET", "k", "join")
 	send(t, a, "SET", "after", "1")
 	caught(t, join)
-	answers(t, a, "OK")
+	wantReply(t, a, "OK")
 	send(t, b, "SET", "k", "leave")
-	answers(t, b, "OK")
-	silent(t, a)
+	wantReply(t, b, "OK")
+	wantNoReply(t, a)
 	if got := stored(t, s, "after"); got != nil {
 		t.Errorf("a later request of the same connection overtook the held one")
 	}
 	send(t, b, "SET", "other", "join")
-	answers(t, b, "OK") // A trap catches once.
+	wantReply(t, b, "OK") // a trap triggers only once
 	join.Release()
 	join.Release()
-	answers(t, a, "OK")
-	answers(t, a, "OK")
+	wantReply(t, a, "OK")
+	wantReply(t, a, "OK")
 	if got := stored(t, s, "k"); got != "join" {
 		t.Errorf("after the release the key is %v", got)
 	}
 }
 
-func TestAHeldRequestArrivesThoughItsClientHasGone(t *testing.T) {
+func TestHeldRequestSurvivesDisconnect(t *testing.T) {
 	s, r := start(t)
 	held := r.Hold(relay.Command("set"))
 	c := dial(t, r)
@@ -164,22 +165,22 @@ func TestAHeldRequestArrivesThoughItsClientHasGone(t *testing.T) {
 	c.Close()
 	caught(t, held)
 	if got := stored(t, s, "k"); got != nil {
-		t.Errorf("the held request is carried out: %v", got)
+		t.Errorf("the held request was executed: %v", got)
 	}
 	held.Release()
-	servertest.Eventually(t, servertest.Patience, "the held request to be carried out", func() bool { return stored(t, s, "k") == "late" })
+	servertest.Eventually(t, servertest.Patience, "the held request to be executed", func() bool { return stored(t, s, "k") == "late" })
 	servertest.Eventually(t, servertest.Patience, "the link to end", func() bool { return r.Open() == 0 })
 }
 
-func TestAReleasedTrapCatchesNothing(t *testing.T) {
+func TestReleasedTrapDoesNotTrigger(t *testing.T) {
 	_, r := start(t)
 	r.Hold(relay.Command("PING")).Release()
 	c := dial(t, r)
 	send(t, c, "PING")
-	answers(t, c, "PONG")
+	wantReply(t, c, "PONG")
 }
 
-func TestALostReplyIsTheOneThatWasChosen(t *testing.T) {
+func TestDropReply(t *testing.T) {
 	s, r := start(t)
 	lost := r.DropReply(relay.Command("INCR"))
 	c := dial(t, r)
@@ -187,16 +188,16 @@ func TestALostReplyIsTheOneThatWasChosen(t *testing.T) {
 		send(t, c, "ECHO", word)
 		send(t, c, "INCR", "n")
 	}
-	answers(t, c, "1")
-	answers(t, c, "2")
-	answers(t, c, 2)
+	wantReply(t, c, "1")
+	wantReply(t, c, "2")
+	wantReply(t, c, 2)
 	caught(t, lost)
 	if got := stored(t, s, "n"); got != "2" {
-		t.Errorf("INCR twice made %v", got)
+		t.Errorf("n = %v, want 2", got)
 	}
 }
 
-func TestALostReplyIsTheOneThatWasChosenInRESP3(t *testing.T) {
+func TestDropReplyRESP3(t *testing.T) {
 	_, r := start(t)
 	c := dial(t, r)
 	send(t, c, "HELLO", "3")
@@ -204,40 +205,40 @@ func TestALostReplyIsTheOneThatWasChosenInRESP3(t *testing.T) {
 		t.Fatal(err)
 	}
 	send(t, c, "CLIENT", "TRACKING", "ON")
-	answers(t, c, "OK")
+	wantReply(t, c, "OK")
 	lost := r.DropReply(relay.Command("SET"))
 	send(t, c, "GET", "k")
-	answers(t, c, nil)
-	send(t, c, "SET", "k", "v") // Its own invalidation comes as a push, and is no reply.
+	wantReply(t, c, nil)
+	send(t, c, "SET", "k", "v") // triggers an invalidation push, which is not a reply
 	caught(t, lost)
 	send(t, c, "DEBUG", "PROTOCOL", "attrib")
 	send(t, c, "DEBUG", "PROTOCOL", "map")
-	answers(t, c, "[invalidate [k]]")
-	answers(t, c, "Some real reply following the attribute")
-	answers(t, c, "[0 false 1 true 2 false]")
+	wantReply(t, c, "[invalidate [k]]")
+	wantReply(t, c, "Some real reply following the attribute")
+	wantReply(t, c, "[0 false 1 true 2 false]")
 }
 
-func TestACutReplyIsACarriedOutRequest(t *testing.T) {
+func TestCutReplyExecutesRequest(t *testing.T) {
 	s, r := start(t)
 	cut := r.CutReply(relay.Command("INCR"))
 	c, other := dial(t, r), dial(t, r)
 	send(t, c, "PING")
 	send(t, c, "INCR", "n")
-	answers(t, c, "PONG")
-	broken(t, c)
+	wantReply(t, c, "PONG")
+	wantClosed(t, c)
 	caught(t, cut)
 	if got := stored(t, s, "n"); got != "1" {
 		t.Errorf("n is %v", got)
 	}
 	send(t, other, "PING")
-	answers(t, other, "PONG")
+	wantReply(t, other, "PONG")
 }
 
-func TestFrozenBytesAreKept(t *testing.T) {
+func TestFreezeBuffersTraffic(t *testing.T) {
 	for _, test := range []struct {
-		what       string
-		way        relay.Direction
-		carriedOut bool
+		what      string
+		direction relay.Direction
+		executed  bool
 	}{
 		{"requests", relay.Requests, false},
 		{"replies", relay.Replies, true},
@@ -247,32 +248,32 @@ func TestFrozenBytesAreKept(t *testing.T) {
 			s, r := start(t)
 			c := dial(t, r)
 			send(t, c, "PING")
-			answers(t, c, "PONG")
-			r.Freeze(test.way)
+			wantReply(t, c, "PONG")
+			r.Freeze(test.direction)
 			send(t, c, "SET", "k", "v")
 			send(t, c, "ECHO", "x")
-			silent(t, c)
-			if test.carriedOut {
-				servertest.Eventually(t, servertest.Patience, "the request to be carried out", func() bool { return stored(t, s, "k") != nil })
+			wantNoReply(t, c)
+			if test.executed {
+				servertest.Eventually(t, servertest.Patience, "the request to be executed", func() bool { return stored(t, s, "k") != nil })
 			} else if stored(t, s, "k") != nil {
-				t.Error("carried out while frozen")
+				t.Error("the request was executed while frozen")
 			}
 			r.Thaw()
-			answers(t, c, "OK")
-			answers(t, c, "x")
+			wantReply(t, c, "OK")
+			wantReply(t, c, "x")
 		})
 	}
 }
 
-func TestADelayIsALatency(t *testing.T) {
+func TestDelayDoesNotAccumulate(t *testing.T) {
 	s, r := start(t)
 	c := dial(t, r)
-	for way, delay := range map[relay.Direction]time.Duration{
+	for direction, delay := range map[relay.Direction]time.Duration{
 		relay.Requests: 100 * time.Millisecond, relay.Replies: 100 * time.Millisecond, relay.Both: 2 * time.Second,
 	} {
-		r.Delay(way, delay)
+		r.Delay(direction, delay)
 		least := delay
-		if way == relay.Both {
+		if direction == relay.Both {
 			least *= 2
 		}
 		began := time.Now()
@@ -280,11 +281,11 @@ func TestADelayIsALatency(t *testing.T) {
 			send(t, c, "PING")
 		}
 		for range 20 {
-			answers(t, c, "PONG")
+			wantReply(t, c, "PONG")
 		}
-		// Both ways, twenty delays one after the other would be 80 seconds.
+		// If delays accumulated, 20 round trips would take 80 seconds.
 		if took := time.Since(began); took < least || took > servertest.Patience {
-			t.Errorf("delay on %d: 20 pipelined requests took %v, want %v and little more", way, took, least)
+			t.Errorf("direction %d: 20 pipelined requests took %v, want about %v", direction, took, least)
 		}
 		r.Delay(relay.Both, 0)
 	}
@@ -298,18 +299,18 @@ func TestCutEndsAllConnectionsAndAllowsNewOnes(t *testing.T) {
 	held := r.Hold(relay.Command("SET"))
 	a, b := dial(t, r), dial(t, r)
 	send(t, b, "PING")
-	answers(t, b, "PONG")
+	wantReply(t, b, "PONG")
 	send(t, a, "SET", "k", "v")
 	caught(t, held)
 	r.Cut()
-	broken(t, a)
-	broken(t, b)
+	wantClosed(t, a)
+	wantClosed(t, b)
 	held.Release()
 	c := dial(t, r)
 	send(t, c, "PING")
-	answers(t, c, "PONG")
+	wantReply(t, c, "PONG")
 	if got := stored(t, s, "k"); got != nil {
-		t.Errorf("a request that was cut in the relay was carried out")
+		t.Errorf("a discarded request was executed")
 	}
 }
 
@@ -317,53 +318,53 @@ func TestRefuseIsForNewConnectionsOnly(t *testing.T) {
 	_, r := start(t)
 	old := dial(t, r)
 	send(t, old, "PING")
-	answers(t, old, "PONG")
+	wantReply(t, old, "PONG")
 	r.Refuse(true)
 	if c, err := servertest.Dial(r.Addr()); err == nil {
-		broken(t, c)
+		wantClosed(t, c)
 		c.Close()
 	}
 	send(t, old, "PING")
-	answers(t, old, "PONG")
+	wantReply(t, old, "PONG")
 	r.Refuse(false)
 	c := dial(t, r)
 	send(t, c, "PING")
-	answers(t, c, "PONG")
+	wantReply(t, c, "PONG")
 	if n := r.Connections(); n != 3 {
 		t.Errorf("%d connections counted", n)
 	}
 }
 
-func TestABlackholeNeverAnswers(t *testing.T) {
+func TestBlackholeNeverResponds(t *testing.T) {
 	_, r := start(t)
 	r.Blackhole(true)
 	c := dial(t, r)
 	send(t, c, "PING")
-	silent(t, c)
+	wantNoReply(t, c)
 	servertest.Eventually(t, servertest.Patience, "the connection to be accepted", func() bool { return r.Open() == 1 })
 	r.Blackhole(false)
-	silent(t, c)
+	wantNoReply(t, c)
 	r.Cut()
-	broken(t, c)
+	wantClosed(t, c)
 	c = dial(t, r)
 	send(t, c, "PING")
-	answers(t, c, "PONG")
+	wantReply(t, c, "PONG")
 }
 
-func TestAServerThatIsAwayBreaksTheConnection(t *testing.T) {
+func TestUnavailableServerResetsConnection(t *testing.T) {
 	s, r := start(t)
 	s.Kill()
-	if c, err := servertest.Dial(r.Addr()); err == nil { // else it was broken before Dial could return
-		broken(t, c)
+	if c, err := servertest.Dial(r.Addr()); err == nil { // the reset may also fail Dial
+		wantClosed(t, c)
 		c.Close()
 	}
 	s.Restart()
 	c := dial(t, r)
 	send(t, c, "PING")
-	answers(t, c, "PONG")
+	wantReply(t, c, "PONG")
 }
 
-func TestASubscriptionCanDieSilently(t *testing.T) {
+func TestSubscriptionFaults(t *testing.T) {
 	for _, protocol := range []string{"2", "3"} {
 		t.Run("RESP"+protocol, func(t *testing.T) {
 			s, r := start(t)
@@ -373,18 +374,18 @@ func TestASubscriptionCanDieSilently(t *testing.T) {
 				t.Fatal(err)
 			}
 			send(t, c, "SUBSCRIBE", "a", "b")
-			answers(t, c, "[subscribe a 1]")
-			answers(t, c, "[subscribe b 2]")
+			wantReply(t, c, "[subscribe a 1]")
+			wantReply(t, c, "[subscribe b 2]")
 			send(t, c, "PSUBSCRIBE", "c*")
-			answers(t, c, "[psubscribe c* 3]")
+			wantReply(t, c, "[psubscribe c* 3]")
 			send(t, c, "SSUBSCRIBE", "d")
-			answers(t, c, "[ssubscribe d 1]")
+			wantReply(t, c, "[ssubscribe d 1]")
 			publish(t, s, "PUBLISH", "a", "1")
 			publish(t, s, "PUBLISH", "cc", "2")
 			publish(t, s, "SPUBLISH", "d", "3")
-			answers(t, c, "[message a 1]")
-			answers(t, c, "[pmessage c* cc 2]")
-			answers(t, c, "[smessage d 3]")
+			wantReply(t, c, "[message a 1]")
+			wantReply(t, c, "[pmessage c* cc 2]")
+			wantReply(t, c, "[smessage d 3]")
 
 			r.DropMessages(true)
 			publish(t, s, "PUBLISH", "a", "lost")
@@ -392,21 +393,21 @@ func TestASubscriptionCanDieSilently(t *testing.T) {
 			publish(t, s, "SPUBLISH", "d", "lost")
 			send(t, c, "PING", "alive")
 			if protocol == "2" {
-				answers(t, c, "[pong alive]")
+				wantReply(t, c, "[pong alive]")
 			} else {
-				answers(t, c, "alive")
+				wantReply(t, c, "alive")
 			}
 			r.DropMessages(false)
 			publish(t, s, "PUBLISH", "b", "4")
-			answers(t, c, "[message b 4]")
+			wantReply(t, c, "[message b 4]")
 
 			r.Freeze(relay.Replies)
 			publish(t, s, "PUBLISH", "b", "5")
-			silent(t, c)
+			wantNoReply(t, c)
 			r.Thaw()
-			answers(t, c, "[message b 5]")
+			wantReply(t, c, "[message b 5]")
 			r.Cut()
-			broken(t, c)
+			wantClosed(t, c)
 		})
 	}
 }

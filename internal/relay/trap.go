@@ -10,7 +10,7 @@ const (
 	cutReply
 )
 
-// A Trap waits for one request and catches it once: a client that sends it again gets through, unless another trap is set.
+// A Trap intercepts one request. A retry passes unless another trap is set.
 type Trap struct {
 	relay    *Relay
 	match    Match
@@ -19,11 +19,11 @@ type Trap struct {
 	released bool // guarded by the relay
 }
 
-// Caught is closed when it has happened: for Hold, when the request has reached the relay and the server knows nothing of it; for the
-// replies, when the server has carried the request out and the reply is lost.
+// Caught returns a channel that is closed when the trap triggers: for Hold, when the request
+// reaches the relay; otherwise when the server has executed it and the reply is dropped.
 func (t *Trap) Caught() <-chan struct{} { return t.caught }
 
-// Release lets a held request go, and takes away a trap that has caught nothing. More than once is as good as once.
+// Release forwards a held request, or removes a trap that has not triggered. It is idempotent.
 func (t *Trap) Release() {
 	t.relay.change(func() {
 		t.released = true
@@ -31,9 +31,9 @@ func (t *Trap) Release() {
 	})
 }
 
-// spring returns the traps that this request walks into, at most one that holds it and one for its reply, and takes them away. The
-// caller has the lock.
-func (r *Relay) spring(args []string) (holds, reply *Trap) {
+// takeTraps removes and returns the first matching Hold trap and the first matching reply trap. The
+// caller must hold r.mu.
+func (r *Relay) takeTraps(args []string) (holds, reply *Trap) {
 	r.traps = slices.DeleteFunc(r.traps, func(t *Trap) bool {
 		place := &reply
 		if t.action == hold {

@@ -10,32 +10,34 @@ import (
 	"strings"
 )
 
-// errProtocol marks what is no RESP. It means that the relay lost its place, so nothing after it could be counted.
+// errProtocol marks invalid RESP. After it, message boundaries are unknown.
 var errProtocol = errors.New("not RESP")
 
 const (
 	maxLine  = 1 << 20
-	maxBulk  = 512 << 20 // Redis' own bound.
+	maxBulk  = 512 << 20 // Redis's own limit
 	maxDepth = 64
 )
 
-// A cutter cuts a stream into whole requests or whole replies. What it returns is byte for byte what it read, and the caller's to keep.
-type cutter struct {
+// A parser splits a stream into requests or replies. It returns exactly the bytes that it read, and
+// the caller may retain them.
+type parser struct {
 	r   *bufio.Reader
 	raw []byte
 }
 
-func newCutter(r io.Reader) *cutter { return &cutter{r: bufio.NewReader(r)} }
+func newParser(r io.Reader) *parser { return &parser{r: bufio.NewReader(r)} }
 
-// request returns the next request and its words. No words: the server will not answer it (an empty line, an empty array).
-func (c *cutter) request() (raw []byte, args []string, err error) {
+// request returns the next request and its arguments. The server does not reply to a request
+// without arguments (an empty line or array).
+func (c *parser) request() (raw []byte, args []string, err error) {
 	c.raw = nil
 	line, err := c.line()
 	if err != nil {
 		return nil, nil, err
 	}
 	if line[0] != '*' {
-		return c.raw, strings.Fields(string(line)), nil // Typed by hand; Redis calls it inline.
+		return c.raw, strings.Fields(string(line)), nil // an inline command
 	}
 	n, err := length(line)
 	if err != nil {
@@ -50,7 +52,7 @@ func (c *cutter) request() (raw []byte, args []string, err error) {
 			return nil, nil, err
 		}
 		if line[0] != '$' || size < 0 {
-			return nil, nil, fmt.Errorf("%w: a request with a word of type %q", errProtocol, line)
+			return nil, nil, fmt.Errorf("%w: request argument of type %q", errProtocol, line)
 		}
 		word, err := c.body(size)
 		if err != nil {
@@ -62,7 +64,7 @@ func (c *cutter) request() (raw []byte, args []string, err error) {
 }
 
 // reply returns the next reply or push.
-func (c *cutter) reply() (raw []byte, err error) {
+func (c *parser) reply() (raw []byte, err error) {
 	c.raw = nil
 	if err := c.value(0); err != nil {
 		return nil, err
@@ -70,7 +72,7 @@ func (c *cutter) reply() (raw []byte, err error) {
 	return c.raw, nil
 }
 
-func (c *cutter) value(depth int) error {
+func (c *parser) value(depth int) error {
 	if depth > maxDepth {
 		return fmt.Errorf("%w: nested deeper than %d", errProtocol, maxDepth)
 	}
@@ -96,9 +98,9 @@ func (c *cutter) value(depth int) error {
 		values *= 2
 	case '|':
 		values, err = length(line)
-		values = 2*values + 1 // Attributes stand before the value that they describe, and belong to it.
+		values = 2*values + 1 // attributes are followed by the value that they describe
 	default:
-		return fmt.Errorf("%w: a value that starts %q", errProtocol, line[:min(len(line), 20)])
+		return fmt.Errorf("%w: unexpected value prefix %q", errProtocol, line[:min(len(line), 20)])
 	}
 	if err != nil {
 		return err
@@ -111,8 +113,8 @@ func (c *cutter) value(depth int) error {
 	return nil
 }
 
-// line reads on to the end of the line and returns it with that end.
-func (c *cutter) line() ([]byte, error) {
+// line returns the next line, including its terminator.
+func (c *parser) line() ([]byte, error) {
 	from := len(c.raw)
 	for {
 		part, err := c.r.ReadSlice('\n')
@@ -131,8 +133,9 @@ func (c *cutter) line() ([]byte, error) {
 	}
 }
 
-// body reads that many bytes and the end of the line after them. A length is only a claim: memory grows with what has really come.
-func (c *cutter) body(size int) ([]byte, error) {
+// body reads size bytes and a line terminator. size is untrusted, so the buffer grows only as data
+// arrives.
+func (c *parser) body(size int) ([]byte, error) {
 	from := len(c.raw)
 	buffer := bytes.NewBuffer(c.raw)
 	_, err := io.CopyN(buffer, c.r, int64(size)+2)
@@ -146,16 +149,16 @@ func (c *cutter) body(size int) ([]byte, error) {
 	return c.raw[from : from+size], nil
 }
 
-// length reads the number of a line such as "*3\r\n". It is -1 for a null, and never less.
+// length parses the number in a line such as "*3\r\n". It returns -1 for a null.
 func length(line []byte) (int, error) {
 	n, err := strconv.Atoi(string(bytes.TrimRight(line[1:], "\r\n")))
 	if err != nil || n < -1 || n > maxBulk {
-		return 0, fmt.Errorf("%w: a length of %q", errProtocol, line[:min(len(line), 40)])
+		return 0, fmt.Errorf("%w: invalid length %q", errProtocol, line[:min(len(line), 40)])
 	}
 	return n, nil
 }
 
-// unexpected tells an end in the middle of a message from one between two.
+// unexpected converts io.EOF to io.ErrUnexpectedEOF.
 func unexpected(err error) error {
 	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
@@ -165,7 +168,7 @@ func unexpected(err error) error {
 
 func isPush(raw []byte) bool { return raw[0] == '>' }
 
-// isMessage tells a message of pub/sub from the answer to a (un)subscription.
+// isMessage reports whether raw is a pub/sub message, as opposed to a subscription reply.
 func isMessage(raw []byte) bool {
 	if raw[0] != '*' && raw[0] != '>' {
 		return false
