@@ -61,7 +61,7 @@ func writeCerts(dir string, ips ...net.IP) (Certs, error) {
 	return c, nil
 }
 
-// ClientConfig trusts the authority and shows the client's certificate.
+// ClientConfig returns a configuration that trusts the CA and presents the client certificate.
 func (c Certs) ClientConfig() (*tls.Config, error) {
 	ca, err := os.ReadFile(c.CA)
 	if err != nil {
@@ -88,7 +88,7 @@ func template(serial int64, name string) *x509.Certificate {
 	}
 }
 
-// sign makes a key and its certificate and writes both. Without a signer the certificate vouches for itself.
+// sign generates and writes a key and its certificate, which is self-signed if signer is nil.
 func sign(cert, parent *x509.Certificate, signer *ecdsa.PrivateKey, certFile, keyFile string) (*ecdsa.PrivateKey, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

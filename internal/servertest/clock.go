@@ -16,7 +16,8 @@ import (
 //go:embed testdata/clock.c
 var clockSource []byte
 
-// clock is the compiled clock. One compilation takes longer than the start of a server, so all of a process share it.
+// clock returns the compiled clock shim. It is cached because compiling takes longer than starting
+// a server.
 var clock = sync.OnceValues(func() ([]byte, error) {
 	dir, err := os.MkdirTemp("", "redlatch")
 	if err != nil {
@@ -37,8 +38,9 @@ var clock = sync.OnceValues(func() ([]byte, error) {
 	return os.ReadFile(shim)
 })
 
-// wind makes a wall clock for the server alone, which a test sets. libfaketime hangs redis-server.
-func (s *RedisServer) wind() error {
+// installClock preloads a shim that lets tests set the server's wall clock. libfaketime would hang
+// redis-server.
+func (s *RedisServer) installClock() error {
 	compiled, err := clock()
 	if err != nil {
 		return err
@@ -54,10 +56,12 @@ func (s *RedisServer) wind() error {
 	return nil
 }
 
-// ClockStands lets the server's wall clock stand still at that time, in microseconds since 1970. The server has a Clock.
+// ClockStands freezes the server's wall clock at a Unix time in microseconds. It requires
+// RedisConfig.Clock.
 func (s *RedisServer) ClockStands(us int64) { s.setClock(0, us) }
 
-// ClockAhead puts the server's wall clock that far ahead of this host's; less than 0: behind. The server has a Clock.
+// ClockAhead offsets the server's wall clock by d, which may be negative. It requires
+// RedisConfig.Clock.
 func (s *RedisServer) ClockAhead(d time.Duration) { s.setClock(8, d.Microseconds()) }
 
 func (s *RedisServer) setClock(at int64, us int64) {

@@ -13,15 +13,16 @@ import (
 	"time"
 )
 
-// A ClusterConfig says how a Redis Cluster differs from one of three masters with a replica each.
+// A ClusterConfig configures a Redis Cluster.
 type ClusterConfig struct {
-	Masters     int           // 0: 3
-	Replicas    int           // of each master; 0: 1; -1: none
-	NodeTimeout time.Duration // how long a node is silent until it is taken for failed; 0: 1 s
-	Redis       RedisConfig   // of each node
+	Masters     int           // default 3
+	Replicas    int           // per master; default 1; -1 for none
+	NodeTimeout time.Duration // cluster-node-timeout; default 1s
+	Redis       RedisConfig   // applies to every node
 }
 
-// RedisCluster is a Redis Cluster on this host: nodes 0 to Masters-1 begin as masters, each with its share of the slots.
+// RedisCluster is a local Redis Cluster. The first ClusterConfig.Masters nodes start as masters and
+// share the slots evenly.
 type RedisCluster struct {
 	Nodes []*RedisServer
 
@@ -34,18 +35,18 @@ type RedisCluster struct {
 
 const slots = 16384
 
-// Cluster starts a cluster that lives until the test ends.
+// Cluster starts a cluster that runs until the test ends.
 func Cluster(t testing.TB, config ClusterConfig) *RedisCluster {
 	t.Helper()
 	c, err := StartCluster(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.fail = belongTo(t, c.Nodes...)
+	c.fail = bindToTest(t, c.Nodes...)
 	return c
 }
 
-// StartCluster starts a cluster that lives until Close, or until this process is gone. The context bounds the start only.
+// StartCluster starts a cluster that runs until Close or process exit. ctx applies only to startup.
 func StartCluster(ctx context.Context, config ClusterConfig) (*RedisCluster, error) {
 	if config.Masters == 0 {
 		config.Masters = 3
@@ -70,7 +71,7 @@ func (c *RedisCluster) start(ctx context.Context, config ClusterConfig) error {
 	node.Args = append([]string{
 		"--cluster-node-timeout", strconv.FormatInt(config.NodeTimeout.Milliseconds(), 10),
 		"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1",
-		"--cluster-replica-validity-factor", "0", // else a replica whose voters stood still for ten node timeouts never takes over
+		"--cluster-replica-validity-factor", "0", // allow failover even after a stall of ten node timeouts
 	}, node.Args...)
 	for range config.Masters * (1 + max(config.Replicas, 0)) {
 		s, err := StartRedis(ctx, node)
@@ -85,7 +86,7 @@ func (c *RedisCluster) start(ctx context.Context, config ClusterConfig) error {
 			if _, err := s.Do("CLUSTER", "ADDSLOTSRANGE", strconv.Itoa(from), strconv.Itoa(to)); err != nil {
 				return err
 			}
-			// Else all of them have the epoch 0, and it takes a while until they agree on others. A node that knows another one refuses it.
+			// Distinct epochs speed up convergence. They can be set only before the nodes meet.
 			if _, err := s.Do("CLUSTER", "SET-CONFIG-EPOCH", strconv.Itoa(i+1)); err != nil {
 				return err
 			}
@@ -95,7 +96,7 @@ func (c *RedisCluster) start(ctx context.Context, config ClusterConfig) error {
 		return err
 	}
 	for i, s := range c.Nodes[c.masters:] {
-		err := c.met(ctx, func() error { // it must have heard of its master
+		err := c.awaitMeet(ctx, func() error { // fails until the node has discovered its master
 			_, err := s.Do("CLUSTER", "REPLICATE", c.Nodes[i%c.masters].clusterID())
 			return err
 		})
@@ -103,10 +104,10 @@ func (c *RedisCluster) start(ctx context.Context, config ClusterConfig) error {
 			return err
 		}
 	}
-	return c.met(ctx, c.well)
+	return c.awaitMeet(ctx, c.checkHealth)
 }
 
-// meet makes the nodes known to the first one, and so to each other.
+// meet introduces every node to the first one. Gossip does the rest.
 func (c *RedisCluster) meet() error {
 	first := c.Nodes[0]
 	for _, s := range c.Nodes[1:] {
@@ -117,9 +118,9 @@ func (c *RedisCluster) meet() error {
 	return nil
 }
 
-// met waits until nodes that have met are ready. A node gives another one up that does not answer its first word within the node
-// timeout, which happens on a busy machine, and never tries again: so they meet once more.
-func (c *RedisCluster) met(ctx context.Context, ready func() error) error {
+// awaitMeet waits until ready succeeds. It repeats CLUSTER MEET because nodes never retry a
+// handshake that times out, which happens on a busy machine.
+func (c *RedisCluster) awaitMeet(ctx context.Context, ready func() error) error {
 	for {
 		some, cancel := context.WithTimeout(ctx, 10*time.Second)
 		err := until(some, ready)
@@ -146,7 +147,7 @@ func (c *RedisCluster) Close() {
 	}
 }
 
-// Addrs are the addresses that a client is told.
+// Addrs returns the addresses of all nodes.
 func (c *RedisCluster) Addrs() []string {
 	var addrs []string
 	for _, s := range c.Nodes {
@@ -155,23 +156,23 @@ func (c *RedisCluster) Addrs() []string {
 	return addrs
 }
 
-// Settled returns when all nodes that run agree that all is well, and every replica has what its master has.
+// Settled waits until all running nodes report a healthy cluster and all replicas have caught up.
 func (c *RedisCluster) Settled() {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	err := until(ctx, c.well)
+	err := until(ctx, c.checkHealth)
 	if err == nil {
-		err = copied(ctx, c.Nodes)
+		err = awaitReplication(ctx, c.Nodes)
 	}
 	if err != nil {
 		c.fail(err)
 	}
 }
 
-// well reports what a node still lacks.
-func (c *RedisCluster) well() error {
+// checkHealth returns an error if a running node is unhealthy.
+func (c *RedisCluster) checkHealth() error {
 	for _, s := range c.Nodes {
-		if !s.runs() {
+		if !s.isRunning() {
 			continue
 		}
 		text, err := s.Do("CLUSTER", "INFO")
@@ -180,7 +181,7 @@ func (c *RedisCluster) well() error {
 		}
 		for _, want := range []string{"cluster_state:ok", "cluster_slots_ok:16384", fmt.Sprintf("cluster_known_nodes:%d", len(c.Nodes))} {
 			if !strings.Contains(text.(string), want+"\r\n") {
-				return fmt.Errorf("the node at %s does not say %s", s.Addr(), want)
+				return fmt.Errorf("the node at %s does not report %s", s.Addr(), want)
 			}
 		}
 		info, err := s.info("replication")
@@ -194,7 +195,7 @@ func (c *RedisCluster) well() error {
 	return nil
 }
 
-func (s *RedisServer) runs() bool {
+func (s *RedisServer) isRunning() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -206,18 +207,18 @@ func (s *RedisServer) runs() bool {
 	}
 }
 
-// Slot is that of a key.
+// Slot returns the hash slot of key.
 func (c *RedisCluster) Slot(key string) int {
 	for _, s := range c.Nodes {
 		if n, err := s.Do("CLUSTER", "KEYSLOT", key); err == nil {
 			return int(n.(int64))
 		}
 	}
-	c.fail(errors.New("no node answers"))
+	c.fail(errors.New("no node responds"))
 	return 0
 }
 
-// Master is the node that has the key now.
+// Master returns the node that serves key.
 func (c *RedisCluster) Master(key string) *RedisServer {
 	s, err := c.Find(key)
 	if err != nil {
@@ -226,7 +227,7 @@ func (c *RedisCluster) Master(key string) *RedisServer {
 	return s
 }
 
-// Find is Master for a time in which there may be none.
+// Find is like Master but returns an error if no node serves key.
 func (c *RedisCluster) Find(key string) (*RedisServer, error) {
 	s := c.master(c.Slot(key))
 	if s == nil {
@@ -235,13 +236,13 @@ func (c *RedisCluster) Find(key string) (*RedisServer, error) {
 	return s, nil
 }
 
-// Moved returns when a node that runs has the key.
+// Moved waits until a running node serves key.
 func (c *RedisCluster) Moved(key string) {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
 	err := until(ctx, func() error {
 		if !c.Has(key) {
-			return errors.New("nobody has taken over")
+			return errors.New("no replica has taken over")
 		}
 		return nil
 	})
@@ -250,19 +251,19 @@ func (c *RedisCluster) Moved(key string) {
 	}
 }
 
-// Has reports whether a node that runs has the key.
+// Has reports whether a running node serves key.
 func (c *RedisCluster) Has(key string) bool { return c.master(c.Slot(key)) != nil }
 
 func (c *RedisCluster) master(slot int) *RedisServer {
 	for _, s := range c.Nodes {
-		if s.runs() && s.has(slot) {
+		if s.isRunning() && s.has(slot) {
 			return s
 		}
 	}
 	return nil
 }
 
-// has reports whether the node serves the slot, as it knows itself.
+// has reports whether the node considers itself the master of slot.
 func (s *RedisServer) has(slot int) bool {
 	text, err := s.Do("CLUSTER", "NODES")
 	if err != nil {
@@ -288,8 +289,8 @@ func (s *RedisServer) has(slot int) bool {
 	return false
 }
 
-// Migrate moves the slot of the key to another master, as redis-cli does it: slot by slot and key by key, while clients go on. In
-// between is called when the slot is open and no key is moved yet, and once more when half of them are.
+// Migrate moves the slot of key to another master, one key at a time, as redis-cli does. It calls
+// between before the first key moves and after the second.
 func (c *RedisCluster) Migrate(key string, between func()) {
 	c.migrating.Lock()
 	defer c.migrating.Unlock()
@@ -304,7 +305,7 @@ func (c *RedisCluster) migrate(ctx context.Context, key string, between func()) 
 	from, slot := c.Master(key), strconv.Itoa(c.Slot(key))
 	var to *RedisServer
 	for _, s := range c.Nodes {
-		if s != from && s.runs() && s.Info("replication")["role"] == "master" {
+		if s != from && s.isRunning() && s.Info("replication")["role"] == "master" {
 			to = s
 		}
 	}
@@ -334,7 +335,7 @@ func (c *RedisCluster) migrate(ctx context.Context, key string, between func()) 
 			between()
 		}
 	}
-	// First whoever gets it: else there is a moment when nobody has it.
+	// Update the destination first, so that the slot always has an owner.
 	for _, s := range []*RedisServer{to, from} {
 		if _, err := s.Do("CLUSTER", "SETSLOT", slot, "NODE", to.clusterID()); err != nil {
 			return err

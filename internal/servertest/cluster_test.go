@@ -4,16 +4,16 @@ import (
 	"testing"
 )
 
-func TestAClusterMovesSlotsAndMasters(t *testing.T) {
+func TestClusterMigrationAndFailover(t *testing.T) {
 	t.Parallel()
-	c := Cluster(t, ClusterConfig{NodeTimeout: Patience}) // no node that is busy is taken for dead
+	c := Cluster(t, ClusterConfig{NodeTimeout: Patience}) // prevents spurious failovers
 	first := c.Master("{x}")
 	do(t, first, "MSET", "{x}a", "1", "{x}b", "2", "{x}c", "3")
 	calls := 0
 	c.Migrate("{x}", func() { calls++ })
 	second := c.Master("{x}")
 	if second == first || calls != 2 {
-		t.Fatalf("after %d calls it is at %s, and was at %s", calls, second.Addr(), first.Addr())
+		t.Fatalf("after %d callbacks the master is %s, previously %s", calls, second.Addr(), first.Addr())
 	}
 	if got := do(t, second, "MGET", "{x}a", "{x}b", "{x}c").([]any); got[0] != "1" || got[2] != "3" {
 		t.Errorf("moved: %v", got)

@@ -2,4 +2,4 @@
 
 package servertest
 
-func parent() string { return "" }
+func tempRoot() string { return "" }

@@ -18,10 +18,10 @@ import (
 	"time"
 )
 
-// An EtcdConfig says how a cluster differs from one member without users.
+// An EtcdConfig configures an etcd cluster. The zero value is one member without authentication.
 type EtcdConfig struct {
-	Members int      // 0: 1
-	Args    []string // more of them, for each member
+	Members int      // default 1
+	Args    []string // extra flags for every member
 	TLS     bool     // clients need the certificates of Certs
 
 	// PeerProxy routes the traffic between members through a proxy, for SetPeerLatency and Isolate.
@@ -31,7 +31,8 @@ type EtcdConfig struct {
 	ExtraTLS *Certs
 }
 
-// An EtcdCluster is a running cluster of etcd. Its methods may be called from several goroutines, and fail the test that started it.
+// An EtcdCluster is a running etcd cluster. Its methods are safe for concurrent use and fail the
+// test on error.
 type EtcdCluster struct {
 	Members []*EtcdMember
 	Certs   Certs // with TLS
@@ -42,7 +43,7 @@ type EtcdCluster struct {
 	network *peerNetwork // nil without PeerProxy
 }
 
-// An EtcdMember is one server of a cluster. It survives a Kill.
+// An EtcdMember is one server of a cluster. Its data survives Kill.
 type EtcdMember struct {
 	c                     *EtcdCluster
 	name                  string
@@ -56,11 +57,11 @@ type EtcdMember struct {
 	process *process
 }
 
-// Etcd starts a cluster that lives until the test ends.
+// Etcd starts a cluster that runs until the test ends.
 func Etcd(t testing.TB, config EtcdConfig) *EtcdCluster {
 	t.Helper()
 	if _, err := exec.LookPath("etcd"); err != nil {
-		t.Fatal("etcd is not installed here: run `make deps`")
+		t.Fatal("etcd is not installed: run `make deps`")
 	}
 	for range 10 { // as with Redis, another program may take a port first
 		c := &EtcdCluster{t: t}
@@ -79,7 +80,7 @@ func Etcd(t testing.TB, config EtcdConfig) *EtcdCluster {
 }
 
 func (c *EtcdCluster) start(ctx context.Context, config EtcdConfig) (err error) {
-	if c.dir, err = os.MkdirTemp(parent(), "redlatch"); err != nil {
+	if c.dir, err = os.MkdirTemp(tempRoot(), "redlatch"); err != nil {
 		return err
 	}
 	if c.group, err = NewGroup(c.dir); err != nil {
@@ -149,7 +150,7 @@ func (m *EtcdMember) run() error {
 	return err
 }
 
-// ready returns when the member has a leader and answers.
+// ready waits until the member responds and has a leader.
 func (m *EtcdMember) ready(ctx context.Context) error {
 	for {
 		request, err := http.NewRequestWithContext(ctx, http.MethodGet, fmt.Sprintf("http://127.0.0.1:%d/health", m.metrics), nil)
@@ -164,19 +165,19 @@ func (m *EtcdMember) ready(ctx context.Context) error {
 		}
 		select {
 		case <-m.process.exited:
-			said := m.logTail()
-			if strings.Contains(said, "address already in use") {
+			logged := m.logTail()
+			if strings.Contains(logged, "address already in use") {
 				return errPortTaken
 			}
-			return fmt.Errorf("etcd does not start; it says:\n%s", said)
+			return fmt.Errorf("etcd failed to start:\n%s", logged)
 		case <-ctx.Done():
-			return fmt.Errorf("etcd does not get ready: %w; its log ends:\n%s", context.Cause(ctx), m.logTail())
+			return fmt.Errorf("etcd is not ready: %w; log tail:\n%s", context.Cause(ctx), m.logTail())
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
 
-// Addrs are the addresses of all members, as clients want them.
+// Addrs returns the client addresses of all members.
 func (c *EtcdCluster) Addrs() []string {
 	var all []string
 	for _, m := range c.Members {
@@ -194,13 +195,13 @@ func (c *EtcdCluster) TLSAddrs() []string {
 	return all
 }
 
-// Addr is host and port for clients.
+// Addr returns the client address as host:port.
 func (m *EtcdMember) Addr() string { return fmt.Sprintf("127.0.0.1:%d", m.client) }
 
-// Pause stops the member in the middle of whatever it does (SIGSTOP). It keeps its connections.
+// Pause suspends the member with SIGSTOP. Its connections stay open.
 func (m *EtcdMember) Pause() { m.signal(syscall.SIGSTOP) }
 
-// Resume lets a paused member go on.
+// Resume undoes Pause.
 func (m *EtcdMember) Resume() { m.signal(syscall.SIGCONT) }
 
 func (m *EtcdMember) signal(s syscall.Signal) {
@@ -213,7 +214,7 @@ func (m *EtcdMember) signal(s syscall.Signal) {
 	}
 }
 
-// Kill ends the member at once (SIGKILL).
+// Kill terminates the member with SIGKILL.
 func (m *EtcdMember) Kill() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -221,7 +222,7 @@ func (m *EtcdMember) Kill() {
 	m.process.kill()
 }
 
-// Restart starts the member again with its data, and returns when it answers. One that still runs is killed.
+// Restart kills the member if it is running, starts it with its data, and waits until it is ready.
 func (m *EtcdMember) Restart() {
 	m.c.t.Helper()
 	m.mu.Lock()
@@ -248,7 +249,7 @@ func (m *EtcdMember) Restart() {
 func (c *EtcdCluster) close() {
 	if c.t.Failed() {
 		for _, m := range c.Members {
-			c.t.Logf("the log of etcd at port %d ends:\n%s", m.client, m.logTail())
+			c.t.Logf("log tail of etcd at port %d:\n%s", m.client, m.logTail())
 		}
 	}
 	if c.group != nil {

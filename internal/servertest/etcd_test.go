@@ -2,7 +2,7 @@ package servertest
 
 import "testing"
 
-func TestAnEtcdClusterSurvivesItsMembers(t *testing.T) {
+func TestEtcdMemberRestartAndPause(t *testing.T) {
 	t.Parallel()
 	c := Etcd(t, EtcdConfig{Members: 3})
 	c.Members[0].Kill()

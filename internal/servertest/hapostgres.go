@@ -118,7 +118,7 @@ func (h *HAPostgres) Bouncer() string {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	dir, err := os.MkdirTemp(parent(), "redlatch")
+	dir, err := os.MkdirTemp(tempRoot(), "redlatch")
 	if err != nil {
 		h.t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A Link is a TCP proxy that stands for the network path to a server. It adds latency and can be
+// A Link is a TCP proxy that simulates the network path to a server. It adds latency and can be
 // partitioned. Unlike package relay it does not parse the traffic, so it carries any protocol.
 type Link struct {
 	listener net.Listener

@@ -68,7 +68,8 @@ func (s *PostgresServer) bouncer(t testing.TB, mode string) (int, error) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	// It says so itself. A dial may reach another listener: that of freePort is still open in a child that was forked meanwhile.
+	// Check the log instead of dialing: a recently forked child may still hold freePort's listener
+	// open.
 	up := fmt.Sprintf("[%d] LOG process up", p.cmd.Process.Pid)
 	for {
 		if log, _ := os.ReadFile(s.log()); strings.Contains(string(log), up) {
@@ -77,13 +78,13 @@ func (s *PostgresServer) bouncer(t testing.TB, mode string) (int, error) {
 		}
 		select {
 		case <-p.exited:
-			if said := s.logTail(); !strings.Contains(said, "already in use") {
-				return 0, fmt.Errorf("pgbouncer does not start; it says:\n%s", said)
+			if logged := s.logTail(); !strings.Contains(logged, "already in use") {
+				return 0, fmt.Errorf("pgbouncer failed to start:\n%s", logged)
 			}
 			return 0, errPortTaken
 		case <-ctx.Done():
 			p.kill()
-			return 0, fmt.Errorf("pgbouncer does not get ready; it says:\n%s", s.logTail())
+			return 0, fmt.Errorf("pgbouncer is not ready; output:\n%s", s.logTail())
 		case <-time.After(5 * time.Millisecond):
 		}
 	}

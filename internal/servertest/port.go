@@ -12,13 +12,12 @@ import (
 	"syscall"
 )
 
-// freePort returns a port that is not in use. It is below those that systems choose for outgoing connections (32768 and above): such a
-// connection could take the port of a server that is stopped for a while. So could the server of another test, and answer in its place:
-// a port is this process's until it ends.
+// freePort returns an unused port that stays available while its server is down. The port is below
+// the ephemeral range (32768 and up), and other test processes avoid it until this one exits.
 func freePort() (int, error) {
 	for {
 		port := 10_000 + rand.IntN(20_000)
-		if !claimed(port) {
+		if !reserve(port) {
 			continue
 		}
 		l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
@@ -32,10 +31,11 @@ func freePort() (int, error) {
 	}
 }
 
-var claims sync.Map // by port: what stands for it as long as it is open
+var reservations sync.Map // port to listener; prevents garbage collection from closing it
 
-// claimed claims the port among all processes that run tests. Only Linux has names for that which end with the process.
-func claimed(port int) bool {
+// reserve reserves a port among test processes and reports whether it succeeded. It uses an
+// abstract socket, so it has no effect outside Linux.
+func reserve(port int) bool {
 	if runtime.GOOS != "linux" {
 		return true
 	}
@@ -43,6 +43,6 @@ func claimed(port int) bool {
 	if err != nil {
 		return false
 	}
-	claims.Store(port, l)
+	reservations.Store(port, l)
 	return true
 }

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// The server of another test would answer in the place of one that is down.
-func TestAPortIsNoOtherProcesss(t *testing.T) {
+// Otherwise another test's server could take the port of a stopped server.
+func TestFreePortIsReserved(t *testing.T) {
 	port, err := freePort()
 	if err != nil {
 		t.Fatal(err)
@@ -20,7 +20,7 @@ func TestAPortIsNoOtherProcesss(t *testing.T) {
 		l.Close()
 		t.Errorf("port %d can be claimed twice", port)
 	}
-	if claimed(port) {
+	if reserve(port) {
 		t.Errorf("port %d is claimed twice", port)
 	}
 }

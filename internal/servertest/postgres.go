@@ -19,12 +19,12 @@ import (
 	"time"
 )
 
-// A PostgresServer is a running PostgreSQL server with one database and one user, both called postgres, who needs no password. It
-// survives a Kill, but not a crash of the machine: it syncs nothing. Its methods may be called from several goroutines, and fail the
-// test that started it.
+// A PostgresServer is a running PostgreSQL server with a database and a passwordless user, both
+// named postgres. Its data survives Kill, but fsync is off. Its methods are safe for concurrent use
+// and fail the test on error.
 type PostgresServer struct {
 	t     testing.TB
-	bin   string // where the distribution keeps its programs
+	bin   string // directory of the PostgreSQL binaries
 	dir   string
 	port  int
 	group *Group
@@ -33,19 +33,19 @@ type PostgresServer struct {
 	process *process
 }
 
-// Postgres starts a server that lives until the test ends.
+// Postgres starts a server that runs until the test ends.
 func Postgres(t testing.TB) *PostgresServer {
 	t.Helper()
 	return postgres(t, "initdb", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C")
 }
 
-// Replica starts one more server, which follows this one and can be read from.
+// Replica starts a hot standby of s.
 func (s *PostgresServer) Replica() *PostgresServer {
 	s.t.Helper()
 	return postgres(s.t, "pg_basebackup", "-d", s.URL(), "--write-recovery-conf", "--checkpoint=fast")
 }
 
-// postgres starts a server on the data that a program makes.
+// postgres starts a server on a data directory that program creates.
 func postgres(t testing.TB, program string, args ...string) *PostgresServer {
 	t.Helper()
 	s := &PostgresServer{t: t}
@@ -54,7 +54,7 @@ func postgres(t testing.TB, program string, args ...string) *PostgresServer {
 		t.Fatal(err)
 	}
 	err := errPortTaken
-	for range 10 { // as with Redis, somebody else may take the port first
+	for range 10 { // another process may take the port first
 		if s.port, err = freePort(); err != nil {
 			break
 		}
@@ -68,21 +68,21 @@ func postgres(t testing.TB, program string, args ...string) *PostgresServer {
 	return s
 }
 
-// prepare finds the programs and lets one of them make the data, which takes about a second.
+// prepare locates the binaries and runs program to create the data directory.
 func (s *PostgresServer) prepare(ctx context.Context, program string, args ...string) error {
 	found, err := exec.LookPath("postgres")
 	if err == nil {
-		found, err = filepath.EvalSymlinks(found) // the other programs are beside it
+		found, err = filepath.EvalSymlinks(found) // the other binaries are in the same directory
 	}
-	if err != nil { // Debian has none of them in PATH
+	if err != nil { // Debian does not put them in PATH
 		programs, _ := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
 		if len(programs) == 0 {
-			return errors.New("PostgreSQL is not installed here: run `make deps`")
+			return errors.New("PostgreSQL is not installed: run `make deps`")
 		}
 		found = programs[0]
 	}
 	s.bin = filepath.Dir(found)
-	if s.dir, err = os.MkdirTemp(parent(), "redlatch"); err != nil {
+	if s.dir, err = os.MkdirTemp(tempRoot(), "redlatch"); err != nil {
 		return err
 	}
 	if s.group, err = NewGroup(s.dir); err != nil {
@@ -106,12 +106,12 @@ func (s *PostgresServer) prepare(ctx context.Context, program string, args ...st
 		return context.Cause(ctx)
 	}
 	if !p.cmd.ProcessState.Success() {
-		return fmt.Errorf("%s: %v; it says:\n%s", program, p.cmd.ProcessState, s.logTail())
+		return fmt.Errorf("%s: %v; output:\n%s", program, p.cmd.ProcessState, s.logTail())
 	}
 	return nil
 }
 
-// postgresUser is whom the server runs as where we are root, which it refuses to be: the package's own user.
+// postgresUser returns the postgres system user. The server cannot run as root.
 func postgresUser() (*syscall.Credential, error) {
 	u, err := user.Lookup("postgres")
 	if err != nil {
@@ -122,15 +122,15 @@ func postgresUser() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, errors.Join(err, err2)
 }
 
-// URL is the address as clients write it.
+// URL returns the connection URL.
 func (s *PostgresServer) URL() string {
 	return fmt.Sprintf("postgres://postgres@%s/postgres?sslmode=disable", s.Addr())
 }
 
-// Addr is where the server listens.
+// Addr returns the server's host:port.
 func (s *PostgresServer) Addr() string { return fmt.Sprintf("127.0.0.1:%d", s.port) }
 
-// Query lets psql carry out a text of SQL, and returns the rows as lines, with | between the columns.
+// Query runs sql with psql and returns one line per row, with columns separated by |.
 func (s *PostgresServer) Query(sql string) string {
 	s.t.Helper()
 	out, err := exec.Command(filepath.Join(s.bin, "psql"), "-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1", "-c", sql, s.URL()).CombinedOutput()
@@ -151,7 +151,7 @@ func (s *PostgresServer) Promote() {
 	Eventually(s.t, Patience, "the promotion", func() bool { return s.Query("SELECT pg_is_in_recovery()") == "f" })
 }
 
-// Kill ends the server at once (SIGKILL). Its children see that and end too.
+// Kill terminates the server with SIGKILL. Its child processes then exit.
 func (s *PostgresServer) Kill() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -159,7 +159,7 @@ func (s *PostgresServer) Kill() {
 	s.process.kill()
 }
 
-// Restart starts the server again on the same port and with its data. One that still runs is killed.
+// Restart kills the server if it is running and starts it with the same port and data.
 func (s *PostgresServer) Restart() {
 	s.t.Helper()
 	s.mu.Lock()
@@ -178,9 +178,9 @@ func (s *PostgresServer) Restart() {
 	}
 }
 
-var errChildrenLeft = errors.New("the last run's children have not all ended")
+var errChildrenLeft = errors.New("child processes of the previous server are still running")
 
-// start runs the server and returns when it answers, which it writes into a file beside its data.
+// start starts the server and waits until it is ready.
 func (s *PostgresServer) start(ctx context.Context) error {
 	before, err := os.Stat(s.log())
 	if err != nil {
@@ -197,41 +197,42 @@ func (s *PostgresServer) start(ctx context.Context) error {
 		select {
 		case <-s.process.exited:
 			log, _ := os.ReadFile(s.log())
-			said := string(log[before.Size():])
+			logged := string(log[before.Size():])
 			switch {
-			case strings.Contains(said, "Address already in use"):
+			case strings.Contains(logged, "Address already in use"):
 				return errPortTaken
-			case strings.Contains(said, "shared memory block"):
+			case strings.Contains(logged, "shared memory block"):
 				return errChildrenLeft
 			}
-			return fmt.Errorf("postgres does not start; it says:\n%s", said)
+			return fmt.Errorf("postgres failed to start:\n%s", logged)
 		case <-ctx.Done():
 			s.process.kill()
-			return fmt.Errorf("postgres does not get ready: %w; its log ends:\n%s", context.Cause(ctx), s.logTail())
+			return fmt.Errorf("postgres is not ready: %w; log tail:\n%s", context.Cause(ctx), s.logTail())
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
 	return nil
 }
 
-// ready looks for this run's number in the first line, and for the word in the last one: a killed run leaves its file.
+// ready reads the status from postmaster.pid. It also checks the PID, because a killed server
+// leaves a stale file.
 func (s *PostgresServer) ready() bool {
 	text, _ := os.ReadFile(filepath.Join(s.data(), "postmaster.pid"))
 	lines := strings.Fields(string(text))
 	return len(lines) > 1 && lines[0] == strconv.Itoa(s.process.cmd.Process.Pid) && slices.Contains(lines, "ready")
 }
 
-// close lets the server end by itself, without saving anything: one that is killed leaves a piece of shared memory in the kernel, of
-// which there are only so many.
+// close requests an immediate shutdown. SIGKILL would leak a shared memory segment, and their
+// number is limited.
 func (s *PostgresServer) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if s.process != nil {
 		if s.t.Failed() {
-			s.t.Logf("the log of postgres at port %d ends:\n%s", s.port, s.logTail())
+			s.t.Logf("log tail of postgres at port %d:\n%s", s.port, s.logTail())
 		}
-		_ = s.process.signal(syscall.SIGQUIT) // One that is gone already is left so.
+		_ = s.process.signal(syscall.SIGQUIT) // it may have exited already
 		select {
 		case <-s.process.exited:
 		case <-time.After(startTimeout):

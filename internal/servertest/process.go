@@ -11,22 +11,25 @@ import (
 	"syscall"
 )
 
-// Group is a process group whose members die with this process, however it dies.
+// Group is a process group that is killed when this process exits for any reason.
 //
-// A deferred Close does not run when a test times out, panics or gets SIGKILL. Linux' parent death signal would do, but it is sent when
-// the *thread* that started the child ends, which Go only rules out with one locked thread for each server, and other systems lack it.
-// So the group is led by a shell that reads from a pipe that only we can write to, and never do. When we are gone it reads the end of
-// the file, removes what the servers have stored and kills its whole group. There is no gap: a server joins the group before it is
-// exec'd, and until then it holds the pipe open itself. The shell ignores SIGHUP, which the kernel sends to a group with a stopped member when nobody is left to continue it.
+// Deferred calls do not run after a test timeout or SIGKILL. Linux's parent death signal is not
+// portable, and it follows the parent thread, so it would need a locked thread per server. Instead,
+// the group leader is a shell that reads a pipe from this process. On EOF it removes the servers'
+// files and kills the group.
+//
+// There is no race at startup: a server joins the group before exec, and holds the pipe open until
+// then. The shell ignores SIGHUP, which the kernel sends to an orphaned group with a stopped
+// member.
 type Group struct {
 	leader *exec.Cmd
 	alive  io.Closer
-	as     *syscall.Credential // whom its servers run as; nil: as we do
+	as     *syscall.Credential // user to run servers as; nil for the current user
 }
 
-// NewGroup starts a group that has only its leader. Its members keep their files in dir; "": they have none.
+// NewGroup starts a group leader. dir is the members' data directory, or "" if they have none.
 func NewGroup(dir string) (*Group, error) {
-	// A server that still writes can put a file into a directory just before that is removed, so there is a second try.
+	// Retry rm because a running server may create a file during the removal.
 	leader := exec.Command("/bin/sh", "-c", `trap '' HUP; read _; rm -rf "$1" || rm -rf "$1"; kill -9 0`, "sh", dir)
 	leader.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	alive, err := leader.StdinPipe()
@@ -39,7 +42,7 @@ func NewGroup(dir string) (*Group, error) {
 	return &Group{leader: leader, alive: alive}, nil
 }
 
-// start runs a program in the group, with what it prints going to the file.
+// start runs a program in the group, with stdout and stderr redirected to output.
 func (g *Group) start(output *os.File, dir string, env []string, program string, args ...string) (*process, error) {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = dir, output, output
@@ -51,18 +54,18 @@ func (g *Group) start(output *os.File, dir string, env []string, program string,
 	p := &process{cmd: cmd, exited: make(chan struct{})}
 	p.waiter.Go(func() {
 		defer close(p.exited)
-		_ = cmd.Wait() // How it ended is in its log, which says more than the exit code.
+		_ = cmd.Wait() // the log is more informative than the exit code
 	})
 	return p, nil
 }
 
-// ID is what a member gives as its Pgid, with Setpgid, when it is started.
+// ID returns the process group ID, for SysProcAttr.Pgid.
 func (g *Group) ID() int { return g.leader.Process.Pid }
 
-// End kills whatever is in the group. Until the leader is waited for, its number cannot be given to somebody else's group.
+// End kills the group. Its ID cannot be reused before the leader is reaped.
 func (g *Group) End() {
 	_ = syscall.Kill(-g.ID(), syscall.SIGKILL)
-	_ = g.leader.Wait() // "signal: killed" is what was wanted.
+	_ = g.leader.Wait() // "signal: killed" is expected
 	g.alive.Close()
 }
 
@@ -80,7 +83,7 @@ func (p *process) signal(s os.Signal) error {
 	return nil
 }
 
-// kill returns when the process is gone; one that was gone already is not an error.
+// kill kills the process if it is running and waits for it to exit.
 func (p *process) kill() {
 	_ = p.cmd.Process.Kill()
 	p.waiter.Wait()

@@ -19,36 +19,37 @@ import (
 	"time"
 )
 
-// startTimeout is long because a busy machine is not what these tests are about: there the programs of a server alone can take a minute.
+// startTimeout is long because a server can take a minute to start on a busy machine.
 const startTimeout = 3 * Patience
 
-// A RedisConfig says how a Redis server differs from a plain one in memory. The zero value is that plain one.
+// A RedisConfig configures a Redis server. The zero value is a server without persistence.
 type RedisConfig struct {
-	Args         []string // more flags, as on the command line: "--maxmemory", "1mb"
-	Lines        []string // more lines of the configuration file, for what flags cannot say; flags win
-	Password     string   // of the default user; none
-	TLS          bool     // the port speaks TLS only, and asks clients for a certificate of its own authority
-	Clock        bool     // its wall clock can be set, see ClockAhead
-	Remembers    bool     // it writes to disk before it answers, and has what an earlier run wrote: a quorum counts its vote at once
-	WhileLoading bool     // a start returns as soon as the server answers, also when that is LOADING
+	Args         []string // extra flags, such as "--maxmemory", "1mb"
+	Lines        []string // extra configuration lines; flags take precedence
+	Password     string   // optional password of the default user
+	TLS          bool     // require TLS and a client certificate
+	Clock        bool     // make the wall clock adjustable; see ClockAhead
+	Remembers    bool     // sync every write and add a persistence marker, so the server can vote in a quorum immediately
+	WhileLoading bool     // treat a LOADING reply as ready
 
 	// ExtraTLS, if not nil, adds a TLS port (see TLSAddr) that requires no client certificate.
 	ExtraTLS *Certs
 
-	sentinel bool // it keeps no data but watches others
-	cluster  bool // it is a node of one
+	sentinel bool // run as a sentinel
+	cluster  bool // run as a cluster node
 }
 
-// A RedisServer is a running redis-server. Its methods may be called from several goroutines. Those that return no error fail the test
-// that started it; after StartRedis they panic, because a run whose faults do not happen proves nothing.
+// A RedisServer is a running redis-server. It is safe for concurrent use. On failure, methods
+// without an error result fail the test, or panic if the server came from StartRedis, so that a
+// failed fault injection is never ignored.
 type RedisServer struct {
 	config RedisConfig
 	dir    string
 	port   int
-	bus    int // of a cluster's node: where the others speak to it
+	bus    int // cluster bus port
 	secure int // the port for ExtraTLS
 	certs  Certs
-	env    []string // above this process's own
+	env    []string // extra environment variables
 	group  *Group
 	fail   func(error)
 
@@ -56,19 +57,19 @@ type RedisServer struct {
 	process *process
 }
 
-// Redis starts a server that lives until the test ends.
+// Redis starts a server that runs until the test ends.
 func Redis(t testing.TB, config RedisConfig) *RedisServer {
 	t.Helper()
 	s, err := StartRedis(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	belongTo(t, s)
+	bindToTest(t, s)
 	return s
 }
 
-// belongTo lets servers fail the test and not panic, and live until it ends.
-func belongTo(t testing.TB, servers ...*RedisServer) (fail func(error)) {
+// bindToTest makes the servers report errors to t, and closes them when the test ends.
+func bindToTest(t testing.TB, servers ...*RedisServer) (fail func(error)) {
 	fail = func(err error) {
 		t.Helper()
 		t.Fatal(err)
@@ -79,7 +80,7 @@ func belongTo(t testing.TB, servers ...*RedisServer) (fail func(error)) {
 	t.Cleanup(func() {
 		for _, s := range servers {
 			if t.Failed() {
-				t.Logf("the log of redis-server at %s ends:\n%s", s.Addr(), s.logTail())
+				t.Logf("log tail of redis-server at %s:\n%s", s.Addr(), s.logTail())
 			}
 			s.Close()
 		}
@@ -87,13 +88,13 @@ func belongTo(t testing.TB, servers ...*RedisServer) (fail func(error)) {
 	return fail
 }
 
-// StartRedis starts a server that lives until Close, or until this process is gone. The context bounds the start only.
+// StartRedis starts a server that runs until Close or process exit. ctx applies only to startup.
 func StartRedis(ctx context.Context, config RedisConfig) (*RedisServer, error) {
 	if _, err := exec.LookPath("redis-server"); err != nil {
-		return nil, errors.New("redis-server is not installed here: run `make deps`")
+		return nil, errors.New("redis-server is not installed: run `make deps`")
 	}
-	// Not a test's own directory: its long name would not leave room for a socket's path.
-	dir, err := os.MkdirTemp(parent(), "redlatch")
+	// t.TempDir can be too long for a socket path.
+	dir, err := os.MkdirTemp(tempRoot(), "redlatch")
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +103,7 @@ func StartRedis(ctx context.Context, config RedisConfig) (*RedisServer, error) {
 		os.RemoveAll(dir)
 		return nil, err
 	}
-	// Between choosing a free port and the server's binding it, somebody else may take it: then choose again.
+	// Retry if another process binds the port first.
 	for range 10 {
 		if s.port, err = freePort(); err != nil {
 			break
@@ -120,7 +121,7 @@ func StartRedis(ctx context.Context, config RedisConfig) (*RedisServer, error) {
 		}
 	}
 	if err == nil && config.Remembers {
-		_, err = s.Do("SET", "lock:{\x04names}r", "an earlier run", "EX", "3600") // as redisstore/node.go does it, for the usual prefix
+		_, err = s.Do("SET", "lock:{\x04names}r", "an earlier run", "EX", "3600") // redisstore's persistence marker, with the default prefix
 	}
 	if err != nil {
 		s.Close()
@@ -136,7 +137,7 @@ func (s *RedisServer) prepare() (err error) {
 		}
 	}
 	if s.config.Clock {
-		if err = s.wind(); err != nil {
+		if err = s.installClock(); err != nil {
 			return err
 		}
 	}
@@ -153,16 +154,16 @@ func (s *RedisServer) Addr() string { return net.JoinHostPort("127.0.0.1", strco
 // TLSAddr returns the address for RedisConfig.ExtraTLS, as localhost:port.
 func (s *RedisServer) TLSAddr() string { return fmt.Sprint("localhost:", s.secure) }
 
-// Socket is the path of the server's Unix socket, which is always there.
+// Socket returns the path of the server's Unix socket.
 func (s *RedisServer) Socket() string { return s.file("redis.sock") }
 
 // Dir is the server's working directory, where it keeps its files.
 func (s *RedisServer) Dir() string { return s.dir }
 
-// Certs are the files for TLS, when the server speaks it.
+// Certs returns the certificates for RedisConfig.TLS.
 func (s *RedisServer) Certs() Certs { return s.certs }
 
-// URL is the address as clients write it, with the password if there is one.
+// URL returns the connection URL, including any password.
 func (s *RedisServer) URL() string {
 	u := url.URL{Scheme: "redis", Host: s.Addr()}
 	if s.config.TLS {
@@ -174,8 +175,8 @@ func (s *RedisServer) URL() string {
 	return u.String()
 }
 
-// Do sends one command over a connection of its own and returns the reply as Conn.Receive does. It uses the socket, so it reaches the
-// server past whatever a test does to the port.
+// Do sends a command on a new connection and returns the reply like Conn.Receive. It uses the Unix
+// socket, which bypasses network faults.
 func (s *RedisServer) Do(args ...string) (any, error) {
 	conn, err := Dial(s.Socket())
 	if err != nil {
@@ -214,8 +215,8 @@ func (s *RedisServer) info(section string) (map[string]string, error) {
 	return fields, nil
 }
 
-// CommandStats counts the calls of each command since the server's start or CONFIG RESETSTAT, by its name in lower case ("set",
-// "config|get"). It counts those inside scripts, and those of this package: PING at the start, and INFO.
+// CommandStats returns call counts since startup or CONFIG RESETSTAT, keyed by lowercase name
+// ("set", "config|get"). They include calls from scripts and this package's PING and INFO.
 func (s *RedisServer) CommandStats() map[string]int {
 	calls := make(map[string]int)
 	for key, value := range s.Info("commandstats") {
@@ -228,13 +229,14 @@ func (s *RedisServer) CommandStats() map[string]int {
 	return calls
 }
 
-// Stop freezes the server (SIGSTOP): connections stay, and nothing is answered until Continue. What is sent meanwhile is then carried out.
+// Stop suspends the server with SIGSTOP. Connections stay open, and their requests execute after
+// Continue.
 func (s *RedisServer) Stop() { s.signal(syscall.SIGSTOP) }
 
 // Continue ends a Stop.
 func (s *RedisServer) Continue() { s.signal(syscall.SIGCONT) }
 
-// Kill ends the server at once (SIGKILL) and returns when it is gone. One that is gone already is left so.
+// Kill sends SIGKILL if the server is running and waits for it to exit.
 func (s *RedisServer) Kill() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -242,21 +244,22 @@ func (s *RedisServer) Kill() {
 	s.process.kill()
 }
 
-// Shutdown lets the server end in order, saving what it was told to save, and returns when it is gone.
+// Shutdown stops the server gracefully and waits for it to exit.
 func (s *RedisServer) Shutdown() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	_ = s.process.signal(syscall.SIGTERM) // One that is gone already is left so.
+	_ = s.process.signal(syscall.SIGTERM) // it may have exited already
 	select {
 	case <-s.process.exited:
 	case <-time.After(startTimeout):
 		s.process.kill()
-		s.fail(fmt.Errorf("redis-server at %s did not shut down within %v and was killed; its log ends:\n%s", s.Addr(), startTimeout, s.logTail()))
+		s.fail(fmt.Errorf("redis-server at %s did not shut down within %v and was killed; log tail:\n%s", s.Addr(), startTimeout, s.logTail()))
 	}
 }
 
-// Restart starts the server again on the same port and in the same directory, with more flags if given. One that still runs is killed.
+// Restart kills the server if it is running and starts it with the same port and directory. args
+// are extra flags.
 func (s *RedisServer) Restart(args ...string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -266,7 +269,7 @@ func (s *RedisServer) Restart(args ...string) {
 	defer cancel()
 	err := s.start(ctx, args...)
 	for errors.Is(err, errPortTaken) && ctx.Err() == nil {
-		// An outgoing connection of somebody may have the port for a moment.
+		// An outgoing connection may be using the port briefly.
 		time.Sleep(50 * time.Millisecond)
 		err = s.start(ctx, args...)
 	}
@@ -285,7 +288,7 @@ func (s *RedisServer) Close() {
 	}
 	if s.group != nil {
 		s.group.End()
-		s.group = nil // Its number may soon be somebody else's.
+		s.group = nil // the group ID may be reused
 	}
 	os.RemoveAll(s.dir)
 }
@@ -301,8 +304,8 @@ func (s *RedisServer) signal(sig syscall.Signal) {
 
 var errPortTaken = errors.New("the port is taken")
 
-// start runs the server and returns when it answers. Readiness is asked over the socket, which is in our own directory: on the port
-// it could be somebody else's server that answers.
+// start starts the server and waits until it responds. It polls the Unix socket, because another
+// server could be listening on the port.
 func (s *RedisServer) start(ctx context.Context, more ...string) error {
 	output, err := os.OpenFile(s.file("log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -327,14 +330,14 @@ func (s *RedisServer) start(ctx context.Context, more ...string) error {
 		select {
 		case <-p.exited:
 			log, _ := os.ReadFile(s.file("log"))
-			said := string(log[before.Size():])
-			if strings.Contains(said, "Address already in use") {
+			logged := string(log[before.Size():])
+			if strings.Contains(logged, "Address already in use") {
 				return errPortTaken
 			}
-			return fmt.Errorf("redis-server does not start; it says:\n%s", said)
+			return fmt.Errorf("redis-server failed to start:\n%s", logged)
 		case <-ctx.Done():
 			p.kill()
-			return fmt.Errorf("redis-server at %s does not get ready: %w (last answer: %w); its log ends:\n%s", s.Addr(), context.Cause(ctx), err, s.logTail())
+			return fmt.Errorf("redis-server at %s is not ready: %w (last error: %w); log tail:\n%s", s.Addr(), context.Cause(ctx), err, s.logTail())
 		case <-time.After(2 * time.Millisecond):
 		}
 	}
@@ -342,10 +345,10 @@ func (s *RedisServer) start(ctx context.Context, more ...string) error {
 
 func (s *RedisServer) ping() error {
 	_, err := s.Do("PING")
-	if answer, ok := errors.AsType[ReplyError](err); ok {
-		loading := strings.HasPrefix(string(answer), "LOADING ")
-		// No password, or no right: whoever set that up knows, and the server is there.
-		refused := strings.HasPrefix(string(answer), "NOAUTH ") || strings.HasPrefix(string(answer), "NOPERM ")
+	if reply, ok := errors.AsType[ReplyError](err); ok {
+		loading := strings.HasPrefix(string(reply), "LOADING ")
+		// An authentication or permission error also shows that the server is up.
+		refused := strings.HasPrefix(string(reply), "NOAUTH ") || strings.HasPrefix(string(reply), "NOPERM ")
 		if refused || loading && s.config.WhileLoading {
 			return nil
 		}

@@ -13,42 +13,42 @@ import (
 	"time"
 )
 
-// A ReplicatedConfig says how a master with its replicas differs from one with two, watched by three sentinels.
+// A ReplicatedConfig configures a master, its replicas and their sentinels.
 type ReplicatedConfig struct {
-	Replicas  int           // 0: 2
-	Sentinels int           // 0: 3
-	DownAfter time.Duration // how long a master is silent until a sentinel takes it for down; 0: 500 ms
-	Redis     RedisConfig   // of the master and of each replica, so that each can be the other
+	Replicas  int           // default 2
+	Sentinels int           // default 3
+	DownAfter time.Duration // down-after-milliseconds; default 500ms
+	Redis     RedisConfig   // applies to the master and the replicas
 }
 
-// Replicated is a master, its replicas, and sentinels that choose another master when it does not answer. All nodes answer from the
-// beginning, and the sentinels know all of them.
+// Replicated is a master with replicas and sentinels. After startup, all nodes are online and known
+// to every sentinel.
 type Replicated struct {
-	Nodes     []*RedisServer // the first one begins as the master
+	Nodes     []*RedisServer // the first is the initial master
 	Sentinels []*RedisServer
 
 	fail func(error)
 }
 
-// Service is the name that sentinels know the master by.
+// Service is the master name in the sentinels' configuration.
 const Service = "locks"
 
-// link is the user as which replicas come to their master. It has a password for no other reason than that a user without one could not
-// be told apart from nobody.
-const link, linkPassword = "replica", "link"
+// Replicas connect as a separate user so that Cut can disable them. Without a password they would
+// not authenticate as that user.
+const replicaUser, replicaPassword = "replica", "link"
 
-// Sentinel starts servers that live until the test ends.
+// Sentinel starts servers that run until the test ends.
 func Sentinel(t testing.TB, config ReplicatedConfig) *Replicated {
 	t.Helper()
 	r, err := StartReplicated(t.Context(), config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.fail = belongTo(t, r.all()...)
+	r.fail = bindToTest(t, r.all()...)
 	return r
 }
 
-// StartReplicated starts servers that live until Close, or until this process is gone. The context bounds the start only.
+// StartReplicated starts servers that run until Close or process exit. ctx applies only to startup.
 func StartReplicated(ctx context.Context, config ReplicatedConfig) (*Replicated, error) {
 	if config.Replicas == 0 {
 		config.Replicas = 2
@@ -71,7 +71,7 @@ func StartReplicated(ctx context.Context, config ReplicatedConfig) (*Replicated,
 func (r *Replicated) start(ctx context.Context, config ReplicatedConfig) error {
 	node := config.Redis
 	node.Args = append([]string{
-		"--masteruser", link, "--masterauth", linkPassword,
+		"--masteruser", replicaUser, "--masterauth", replicaPassword,
 		"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1",
 	}, node.Args...)
 	for i := range 1 + config.Replicas {
@@ -80,7 +80,7 @@ func (r *Replicated) start(ctx context.Context, config ReplicatedConfig) error {
 			host, port, _ := net.SplitHostPort(r.Nodes[0].Addr())
 			one.Lines = append([]string{"replicaof " + host + " " + port}, one.Lines...)
 		}
-		one.Lines = append([]string{"user " + link + " on >" + linkPassword + " +@all ~* &*"}, one.Lines...)
+		one.Lines = append([]string{"user " + replicaUser + " on >" + replicaPassword + " +@all ~* &*"}, one.Lines...)
 		s, err := StartRedis(ctx, one)
 		if err != nil {
 			return err
@@ -114,7 +114,7 @@ func (r *Replicated) Close() {
 	}
 }
 
-// SentinelAddrs are the addresses that a client is told.
+// SentinelAddrs returns the addresses of the sentinels.
 func (r *Replicated) SentinelAddrs() []string {
 	var addrs []string
 	for _, s := range r.Sentinels {
@@ -123,7 +123,7 @@ func (r *Replicated) SentinelAddrs() []string {
 	return addrs
 }
 
-// Master is the node that the first sentinel takes for the master.
+// Master returns the master according to the first sentinel.
 func (r *Replicated) Master() *RedisServer {
 	s, err := r.master()
 	if err != nil {
@@ -139,7 +139,7 @@ func (r *Replicated) master() (*RedisServer, error) {
 	}
 	pair, _ := reply.([]any)
 	if len(pair) != 2 {
-		return nil, fmt.Errorf("the sentinel answers %v", reply)
+		return nil, fmt.Errorf("unexpected sentinel reply %v", reply)
 	}
 	port, _ := pair[1].(string)
 	for _, s := range r.Nodes {
@@ -147,29 +147,29 @@ func (r *Replicated) master() (*RedisServer, error) {
 			return s, nil
 		}
 	}
-	return nil, fmt.Errorf("the sentinel names a master that is none of the nodes: %v", reply)
+	return nil, fmt.Errorf("the sentinel reports an unknown master: %v", reply)
 }
 
-// electTimeout is for several elections: sentinels that have not agreed try once more after six seconds.
+// electTimeout allows for several elections. Sentinels retry a failed one after six seconds.
 const electTimeout = 90 * time.Second
 
-// Cut ends what goes from that node to its replicas, and lets nothing more go there, until Mend. Clients see nothing of it. A replica
-// that is stopped instead would lose nothing: what was sent to it waits in its socket.
+// Cut stops replication from master until Mend, without affecting clients. Pausing a replica would
+// not lose writes, because its socket buffers them.
 func (r *Replicated) Cut(master *RedisServer) {
-	r.Tell(master, "ACL", "SETUSER", link, "off")
+	r.Tell(master, "ACL", "SETUSER", replicaUser, "off")
 	r.Tell(master, "CLIENT", "KILL", "TYPE", "replica")
-	// A link that has just been accepted is killed by its user, and one that is being made is refused.
-	r.Tell(master, "CLIENT", "KILL", "USER", link)
+	// Also close connections that have authenticated but are not yet replicating.
+	r.Tell(master, "CLIENT", "KILL", "USER", replicaUser)
 }
 
-// Mend ends all Cuts, and makes replicas of whoever runs and is not the master: the sentinels do that too, some ten seconds later. It
-// returns when all that run have what the master has.
+// Mend undoes all Cuts, points all other nodes at the master, and waits for them to catch up. The
+// sentinels would take about ten seconds to reconfigure them.
 func (r *Replicated) Mend() {
 	ctx, cancel := context.WithTimeout(context.Background(), electTimeout)
 	defer cancel()
 	err := r.mend(ctx)
 	if err == nil {
-		err = copied(ctx, r.Nodes)
+		err = awaitReplication(ctx, r.Nodes)
 	}
 	if err != nil {
 		r.fail(err)
@@ -177,13 +177,13 @@ func (r *Replicated) Mend() {
 }
 
 func (r *Replicated) mend(ctx context.Context) error {
-	return until(ctx, func() error { // the sentinels may choose another master meanwhile
+	return until(ctx, func() error { // another failover may happen meanwhile
 		master, err := r.master()
 		if err != nil {
 			return err
 		}
 		for _, s := range r.Nodes {
-			if _, err := s.Do("ACL", "SETUSER", link, "on"); err != nil {
+			if _, err := s.Do("ACL", "SETUSER", replicaUser, "on"); err != nil {
 				return err
 			}
 			info, err := s.info("replication")
@@ -200,17 +200,18 @@ func (r *Replicated) mend(ctx context.Context) error {
 	})
 }
 
-// Copied returns when all replicas that run have what the master has now.
+// Copied waits until all running replicas have caught up with the master.
 func (r *Replicated) Copied() {
 	ctx, cancel := context.WithTimeout(context.Background(), electTimeout)
 	defer cancel()
-	if err := copied(ctx, r.Nodes); err != nil {
+	if err := awaitReplication(ctx, r.Nodes); err != nil {
 		r.fail(err)
 	}
 }
 
-// copied does not ask with WAIT: that is about what its own connection has written, and so about nothing on a new one.
-func copied(ctx context.Context, nodes []*RedisServer) error {
+// awaitReplication compares replication offsets. WAIT would cover only the writes of its own
+// connection.
+func awaitReplication(ctx context.Context, nodes []*RedisServer) error {
 	written := make(map[string]int) // by the master's port
 	for _, s := range nodes {
 		err := until(ctx, func() error {
@@ -231,7 +232,7 @@ func copied(ctx context.Context, nodes []*RedisServer) error {
 				return err
 			}
 			if has, err := strconv.Atoi(info["slave_repl_offset"]); err != nil || info["master_link_status"] != "up" || has < written[info["master_port"]] {
-				return fmt.Errorf("the replica at %s does not have all that its master has", s.Addr())
+				return fmt.Errorf("the replica at %s is behind its master", s.Addr())
 			}
 			return nil
 		})
@@ -242,16 +243,16 @@ func copied(ctx context.Context, nodes []*RedisServer) error {
 	return nil
 }
 
-// replication is empty where the server does not run.
+// replication returns INFO replication, or nil if the server is not running.
 func (s *RedisServer) replication() (map[string]string, error) {
-	if !s.runs() {
+	if !s.isRunning() {
 		return nil, nil
 	}
 	return s.info("replication")
 }
 
-// FailOver makes the sentinels choose another master at once, while the old one goes on. It returns that old one when the new one is
-// known to the first sentinel and takes writes.
+// FailOver forces a failover and returns the old master, which keeps running. It waits until the
+// first sentinel reports a new, writable master.
 func (r *Replicated) FailOver() (old *RedisServer) {
 	old = r.Master()
 	ctx, cancel := context.WithTimeout(context.Background(), electTimeout)
@@ -262,31 +263,32 @@ func (r *Replicated) FailOver() (old *RedisServer) {
 	return old
 }
 
-// failOver is called until it returns nil. A fail-over can be refused for now, or begin and be given up, so it may have to be asked for
-// again; but if it is asked for when it is over, the old master is the master again:
+// failOver is called until it returns nil. A failover can be rejected or aborted, so the request
+// may need repeating. But repeating it after success would restore the old master:
 //
-//	the sentinel names the old master, or the new one does not answer
-//	the fail-over ends
+//	the sentinel reports the old master, or the new one does not respond
+//	the failover ends
 //	SENTINEL FAILOVER makes the old one the master
 //
-// So one answer of the sentinel says both which master it watches and whether it is replacing it.
+// To avoid that race, the master and the failover state are read from a single reply.
 func (r *Replicated) failOver(old *RedisServer) error {
-	port, goesOn, err := r.watched()
+	port, inProgress, err := r.watched()
 	if err != nil {
 		return err
 	}
 	switch isOld := port == strconv.Itoa(old.port); {
-	case isOld && !goesOn:
+	case isOld && !inProgress:
 		_, err := r.Sentinels[0].Do("SENTINEL", "FAILOVER", Service)
-		return errors.Join(errors.New("the fail-over has only been asked for"), err)
-	case !isOld && goesOn: // the sentinels had chosen another one by themselves just before they were asked
+		return errors.Join(errors.New("failover requested but not complete"), err)
+	case !isOld && inProgress: // an automatic failover happened just before the request
 		return errors.New("the new master is being replaced")
 	}
 	return r.hasMoved(old)
 }
 
-// watched is the port of the master that the first sentinel watches, and whether it is replacing that one.
-func (r *Replicated) watched() (port string, goesOn bool, err error) {
+// watched returns the master's port and whether a failover is in progress, according to the first
+// sentinel.
+func (r *Replicated) watched() (port string, inProgress bool, err error) {
 	reply, err := r.Sentinels[0].Do("SENTINEL", "MASTER", Service)
 	if err != nil {
 		return "", false, err
@@ -297,13 +299,13 @@ func (r *Replicated) watched() (port string, goesOn bool, err error) {
 		case "port":
 			port = value
 		case "flags":
-			goesOn = strings.Contains(value, "failover_in_progress")
+			inProgress = strings.Contains(value, "failover_in_progress")
 		}
 	}
-	return port, goesOn, nil
+	return port, inProgress, nil
 }
 
-// Moved returns when the sentinels have another master than that one.
+// Moved waits until the sentinels have replaced old as the master.
 func (r *Replicated) Moved(old *RedisServer) {
 	ctx, cancel := context.WithTimeout(context.Background(), electTimeout)
 	defer cancel()
@@ -326,25 +328,25 @@ func (r *Replicated) hasMoved(old *RedisServer) error {
 	}
 	info, err := now.info("replication")
 	if err == nil && info["role"] != "master" {
-		return errors.New("the chosen one is not a master yet")
+		return errors.New("the elected node is not a master yet")
 	}
 	return err
 }
 
-// settled returns when every node that is not the master has all of its data, and every sentinel knows every node and sentinel.
+// settled waits until all replicas are online and every sentinel knows every node and sentinel.
 func (r *Replicated) settled(ctx context.Context) error { return until(ctx, r.isSettled) }
 
-// Whole returns nil where the master, as the first sentinel has it, has all replicas, and else what is missing. Sentinels that were not
-// run for long enough choose another master by themselves, and leave the old one as it is for eight seconds more.
+// Whole returns an error unless all replicas of the current master are online. A machine stall can
+// trigger a failover, after which the sentinels take eight seconds to reconfigure the old master.
 func (r *Replicated) Whole() error {
 	master, err := r.master()
 	if err != nil {
 		return err
 	}
-	return r.isWhole(master)
+	return r.checkReplicas(master)
 }
 
-func (r *Replicated) isWhole(master *RedisServer) error {
+func (r *Replicated) checkReplicas(master *RedisServer) error {
 	info, err := master.info("replication")
 	if err != nil {
 		return err
@@ -366,7 +368,7 @@ func (r *Replicated) isSettled() error {
 	if err != nil {
 		return err
 	}
-	if err := r.isWhole(master); err != nil {
+	if err := r.checkReplicas(master); err != nil {
 		return err
 	}
 	for _, s := range r.Sentinels {
@@ -377,20 +379,20 @@ func (r *Replicated) isSettled() error {
 		line := info["master0"]
 		want := fmt.Sprintf("status=ok,address=%s,slaves=%d,sentinels=%d", master.Addr(), len(r.Nodes)-1, len(r.Sentinels))
 		if !strings.HasSuffix(line, want) {
-			return fmt.Errorf("a sentinel knows %q, not %q", line, want)
+			return fmt.Errorf("a sentinel reports %q, want %q", line, want)
 		}
 	}
 	return nil
 }
 
-// Tell sends a command that may be carried out twice, until it is answered: a sentinel that gives a server another part ends all of
-// that server's connections.
+// Tell retries an idempotent command until it gets a reply. Sentinels close all connections of a
+// server when they change its role.
 func (r *Replicated) Tell(s *RedisServer, args ...string) {
 	ctx, cancel := context.WithTimeout(context.Background(), electTimeout)
 	defer cancel()
 	err := until(ctx, func() error {
 		_, err := s.Do(args...)
-		if said := ReplyError(""); errors.As(err, &said) {
+		if replyErr := ReplyError(""); errors.As(err, &replyErr) {
 			r.fail(fmt.Errorf("%v at %s: %w", args, s.Addr(), err))
 			return nil
 		}
@@ -401,7 +403,7 @@ func (r *Replicated) Tell(s *RedisServer, args ...string) {
 	}
 }
 
-// until returns when the condition has no error any more.
+// until polls condition until it returns nil or ctx ends.
 func until(ctx context.Context, condition func() error) error {
 	for {
 		err := condition()

@@ -5,10 +5,9 @@ import (
 	"time"
 )
 
-// What a Cut is for: a write that the old master has taken is not with the new one.
-func TestAFailOverLosesWhatWasCutOff(t *testing.T) {
+func TestFailoverLosesUnreplicatedWrites(t *testing.T) {
 	t.Parallel()
-	r := Sentinel(t, ReplicatedConfig{DownAfter: Patience}) // the sentinels choose only when they are asked
+	r := Sentinel(t, ReplicatedConfig{DownAfter: Patience}) // prevents automatic failovers
 	old := r.Master()
 	do(t, old, "SET", "kept", "1")
 	r.Copied()
@@ -21,7 +20,7 @@ func TestAFailOverLosesWhatWasCutOff(t *testing.T) {
 	if got := do(t, now, "MGET", "kept", "lost").([]any); got[0] != "1" || got[1] != nil {
 		t.Errorf("the new master has %v, want only the first", got)
 	}
-	_, _ = old.Do("SET", "late", "1") // mostly it does not know yet
+	_, _ = old.Do("SET", "late", "1") // usually it has not been demoted yet
 	r.Mend()
 	if got := do(t, old, "MGET", "lost", "late").([]any); got[0] != nil || got[1] != nil {
 		t.Errorf("the old master still has %v", got)
@@ -31,7 +30,7 @@ func TestAFailOverLosesWhatWasCutOff(t *testing.T) {
 	}
 	now.Kill()
 	r.Moved(now)
-	Eventually(t, Patience, "the next master to take a write", func() bool {
+	Eventually(t, Patience, "the next master to accept a write", func() bool {
 		_, err := r.Master().Do("SET", "x", "1")
 		return err == nil
 	})
@@ -46,11 +45,11 @@ func do(t *testing.T, s *RedisServer, args ...string) any {
 	return reply
 }
 
-// The sentinels end all connections of a server that they give another part, so each command may be met by that. A fail-over stays the
-// only one all the same: a second one would make the old master the master again.
-func TestAFailOverWhoseConnectionsAreCut(t *testing.T) {
+// Sentinels close a server's connections when they change its role, so any command can fail. That
+// must not trigger a second failover, which would restore the old master.
+func TestFailoverSurvivesClosedConnections(t *testing.T) {
 	t.Parallel()
-	r := Sentinel(t, ReplicatedConfig{Replicas: 1, DownAfter: Patience}) // the sentinels choose only when they are asked
+	r := Sentinel(t, ReplicatedConfig{Replicas: 1, DownAfter: Patience}) // prevents automatic failovers
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -61,7 +60,7 @@ func TestAFailOverWhoseConnectionsAreCut(t *testing.T) {
 			case <-time.After(100 * time.Microsecond):
 			}
 			for _, s := range r.Nodes {
-				_, _ = s.Do("CLIENT", "KILL", "ADDR", s.Socket()+":0") // those of this package
+				_, _ = s.Do("CLIENT", "KILL", "ADDR", s.Socket()+":0") // this package's connections
 			}
 		}
 	}()
@@ -71,9 +70,9 @@ func TestAFailOverWhoseConnectionsAreCut(t *testing.T) {
 	for range 2 {
 		r.Cut(old)
 		r.FailOver()
-		Eventually(t, Patience, "the fail-over to end", func() bool {
-			_, goesOn, err := r.watched()
-			return err == nil && !goesOn
+		Eventually(t, Patience, "the failover to end", func() bool {
+			_, inProgress, err := r.watched()
+			return err == nil && !inProgress
 		})
 		if r.Master() == old {
 			t.Errorf("%s is the master again", old.Addr())

@@ -11,16 +11,17 @@ import (
 	"time"
 )
 
-// replyTimeout bounds each reply, so that a test against a stopped server says so and does not hang. A busy machine can stand still for
-// ten seconds.
+// replyTimeout keeps a test from hanging on a stopped server. It allows for machine stalls, which
+// can last ten seconds.
 const replyTimeout = 30 * time.Second
 
-// A ReplyError is an error that the server answered, as it wrote it.
+// A ReplyError is an error reply from the server.
 type ReplyError string
 
 func (e ReplyError) Error() string { return string(e) }
 
-// A Conn is one connection to a Redis server. It exists to check on servers and relays; it is not for use by several goroutines.
+// A Conn is a minimal Redis connection for inspecting servers and relays. It is not safe for
+// concurrent use.
 type Conn struct {
 	conn net.Conn
 	r    *bufio.Reader
@@ -47,7 +48,7 @@ func (c *Conn) Do(args ...string) (any, error) {
 	return c.Receive(replyTimeout)
 }
 
-// Send sends one command and does not wait. Several in a row are a pipeline.
+// Send sends a command without waiting for its reply. Consecutive calls form a pipeline.
 func (c *Conn) Send(args ...string) error {
 	request := fmt.Appendf(nil, "*%d\r\n", len(args))
 	for _, arg := range args {
@@ -57,8 +58,9 @@ func (c *Conn) Send(args ...string) error {
 	return err
 }
 
-// Receive returns the next reply: a string, int64, float64, bool, nil or []any of those. RESP3's maps, sets and pushes come as []any
-// too. An error that the server answered is a ReplyError: returned when it is the reply, an element when it stands inside one.
+// Receive returns the next reply as a string, int64, float64, bool, nil or []any. RESP3 maps, sets
+// and pushes are also []any. An error reply is a ReplyError, which is returned as the error unless
+// it is nested in another reply.
 func (c *Conn) Receive(within time.Duration) (any, error) {
 	if err := c.conn.SetReadDeadline(time.Now().Add(within)); err != nil {
 		return nil, err
@@ -67,8 +69,8 @@ func (c *Conn) Receive(within time.Duration) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if said, ok := reply.(ReplyError); ok {
-		return nil, said
+	if replyErr, ok := reply.(ReplyError); ok {
+		return nil, replyErr
 	}
 	return reply, nil
 }
@@ -82,7 +84,7 @@ func (c *Conn) value() (any, error) {
 		return nil, err
 	}
 	if len(line) < 3 {
-		return nil, fmt.Errorf("not a reply: %q", line)
+		return nil, fmt.Errorf("invalid reply: %q", line)
 	}
 	kind, text := line[0], line[1:len(line)-2]
 	switch kind {
@@ -101,7 +103,7 @@ func (c *Conn) value() (any, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil {
-		return nil, fmt.Errorf("not a reply: %q", line)
+		return nil, fmt.Errorf("invalid reply: %q", line)
 	}
 	if n < 0 {
 		return nil, nil
@@ -120,7 +122,7 @@ func (c *Conn) value() (any, error) {
 		n *= 2
 	case '*', '~', '>':
 	default:
-		return nil, fmt.Errorf("not a reply: %q", line)
+		return nil, fmt.Errorf("invalid reply: %q", line)
 	}
 	list := make([]any, n)
 	for i := range list {
@@ -129,7 +131,7 @@ func (c *Conn) value() (any, error) {
 		}
 	}
 	if kind == '|' {
-		return c.value() // Attributes stand before the reply that they describe.
+		return c.value() // attributes precede the reply that they describe
 	}
 	return list, nil
 }

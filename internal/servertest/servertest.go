@@ -1,8 +1,10 @@
 //go:build unix
 
-// Package servertest starts the real servers that tests and soak commands run against, one process each on a free port of the loopback
-// device, with a directory of its own. It knows how to hurt them (stop, kill, restart) and leaves faults of the network to package relay.
-// It speaks just enough of a server's protocol to ask it things, so that what is under test is never what checks it.
+// Package servertest runs real servers for tests and verification commands, each on a free loopback
+// port with its own directory. Servers can be paused, killed and restarted. For network faults, see
+// [Link] and package relay.
+//
+// The package queries servers with its own minimal clients, independently of the code under test.
 package servertest
 
 import (
@@ -10,12 +12,12 @@ import (
 	"time"
 )
 
-// Patience is how long a test waits for what should happen at once. It is no judgement of speed: only a hang reaches it, however busy the
-// machine is.
+// Patience is the timeout for events that should happen immediately. Only a hang should reach it,
+// even on a busy machine.
 const Patience = time.Minute
 
-// Eventually waits until the condition holds, and fails the test when that takes longer than within. It is for what happens in another
-// process: what happens in this one is awaited on a channel, or under testing/synctest.
+// Eventually polls condition and fails the test if it is not true within the given time. Use it for
+// events in other processes; otherwise use a channel or testing/synctest.
 func Eventually(t testing.TB, within time.Duration, what string, condition func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(within)

@@ -18,17 +18,17 @@ import (
 	"time"
 )
 
-func TestAServerAnswersAndCounts(t *testing.T) {
+func TestRedisCommandsAndStats(t *testing.T) {
 	s := Redis(t, RedisConfig{Args: []string{"--maxmemory", "7mb"}, Lines: []string{"maxclients 33"}})
 	if reply, err := s.Do("SET", "k", "v"); reply != "OK" || err != nil {
-		t.Errorf("SET answered %v, %v", reply, err)
+		t.Errorf("SET returned %v, %v", reply, err)
 	}
 	reply, err := s.Do("EVAL", "return {1, redis.call('GET', 'k'), false, redis.error_reply('BAD x')}", "0")
 	if got := fmt.Sprintf("%v %v", reply, err); got != "[1 v <nil> BAD x] <nil>" {
-		t.Errorf("a script answered %s", got)
+		t.Errorf("a script returned %s", got)
 	}
 	if _, err := s.Do("INCR", "k"); !errors.As(err, new(ReplyError)) {
-		t.Errorf("INCR of a word gave error %v", err)
+		t.Errorf("INCR of a non-integer returned error %v", err)
 	}
 	for what, want := range map[string]string{"maxmemory": "7340032", "maxclients": "33", "save": "", "enable-debug-command": "yes"} {
 		reply, err := s.Do("CONFIG", "GET", what)
@@ -44,7 +44,7 @@ func TestAServerAnswersAndCounts(t *testing.T) {
 	}
 }
 
-func TestAStoppedServerKeepsWhatIsSent(t *testing.T) {
+func TestStoppedServerBuffersRequests(t *testing.T) {
 	s := Redis(t, RedisConfig{})
 	c := dial(t, s.Addr())
 	s.Stop()
@@ -52,16 +52,16 @@ func TestAStoppedServerKeepsWhatIsSent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if reply, err := c.Receive(50 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
-		t.Errorf("a stopped server answered %v, %v", reply, err)
+		t.Errorf("a stopped server returned %v, %v", reply, err)
 	}
 	s.Continue()
-	Eventually(t, Patience, "the SET to be carried out", func() bool {
+	Eventually(t, Patience, "the SET to be executed", func() bool {
 		reply, _ := s.Do("GET", "k")
 		return reply == "v"
 	})
 }
 
-func TestAKilledServerComesBackOnItsPortAndDirectory(t *testing.T) {
+func TestRestartKeepsPortAndData(t *testing.T) {
 	s := Redis(t, RedisConfig{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	addr, runID := s.Addr(), s.Info("server")["run_id"]
 	if _, err := s.Do("SET", "k", "v"); err != nil {
@@ -70,7 +70,7 @@ func TestAKilledServerComesBackOnItsPortAndDirectory(t *testing.T) {
 	for what, end := range map[string]func(){"Kill": s.Kill, "Shutdown": s.Shutdown, "Restart alone": func() {}} {
 		end()
 		if _, err := s.Do("PING"); what != "Restart alone" && err == nil {
-			t.Errorf("it answers after %s", what)
+			t.Errorf("the server responds after %s", what)
 		}
 		s.Restart()
 		if reply, err := s.Do("GET", "k"); reply != "v" || err != nil {
@@ -82,20 +82,20 @@ func TestAKilledServerComesBackOnItsPortAndDirectory(t *testing.T) {
 	}
 }
 
-func TestAPasswordIsForEveryone(t *testing.T) {
+func TestRedisRequiresPassword(t *testing.T) {
 	s := Redis(t, RedisConfig{Password: "p w"})
 	if reply, err := s.Do("GET", "k"); reply != nil || err != nil {
-		t.Errorf("GET answered %v, %v", reply, err)
+		t.Errorf("GET returned %v, %v", reply, err)
 	}
 	if _, err := dial(t, s.Addr()).Do("GET", "k"); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
-		t.Errorf("GET without password gave error %v", err)
+		t.Errorf("GET without password returned error %v", err)
 	}
 	if want := "redis://:p%20w@" + s.Addr(); s.URL() != want {
 		t.Errorf("URL %s, want %s", s.URL(), want)
 	}
 }
 
-func TestTLSAsksBothSidesForACertificate(t *testing.T) {
+func TestRedisRequiresMutualTLS(t *testing.T) {
 	s := Redis(t, RedisConfig{TLS: true})
 	config, err := s.Certs().ClientConfig()
 	if err != nil {
@@ -114,17 +114,17 @@ func TestTLSAsksBothSidesForACertificate(t *testing.T) {
 		t.Errorf("with certificates: %v", err)
 	}
 	if ping(&tls.Config{RootCAs: config.RootCAs, ServerName: "localhost"}) == nil {
-		t.Errorf("the server talks to a client without certificate")
+		t.Errorf("the server accepted a client without a certificate")
 	}
 	if ping(&tls.Config{Certificates: config.Certificates, ServerName: "localhost"}) == nil {
-		t.Errorf("a client that does not know the authority talks to the server")
+		t.Errorf("a client without the CA accepted the server")
 	}
 	if !strings.HasPrefix(s.URL(), "rediss://") {
 		t.Errorf("URL %s", s.URL())
 	}
 }
 
-func TestATakenPortIsTold(t *testing.T) {
+func TestRedisReportsPortInUse(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -134,28 +134,28 @@ func TestATakenPortIsTold(t *testing.T) {
 	s.Kill()
 	s.port = l.Addr().(*net.TCPAddr).Port
 	if err := s.start(t.Context()); !errors.Is(err, errPortTaken) {
-		t.Errorf("start on a taken port gave error %v", err)
+		t.Errorf("start on a taken port returned error %v", err)
 	}
 }
 
-func TestAWrongSettingIsToldInTheServersWords(t *testing.T) {
+func TestStartErrorIncludesServerOutput(t *testing.T) {
 	_, err := StartRedis(t.Context(), RedisConfig{Args: []string{"--no-such-thing", "1"}})
 	if err == nil || !strings.Contains(err.Error(), "no-such-thing") {
 		t.Errorf("error %v", err)
 	}
 }
 
-func TestAMissingServerIsToldWithTheCure(t *testing.T) {
+func TestMissingServerSuggestsMakeDeps(t *testing.T) {
 	t.Setenv("PATH", "")
 	if _, err := StartRedis(t.Context(), RedisConfig{}); err == nil || !strings.Contains(err.Error(), "make deps") {
 		t.Errorf("error %v", err)
 	}
 }
 
-// The test runs itself once more, as the process that is killed.
-func TestAServerDiesWithTheProcessThatStartedIt(t *testing.T) {
+// The test re-executes itself as the parent process to kill.
+func TestServerExitsWithParent(t *testing.T) {
 	const victim = "REDLATCH_SERVERTEST_VICTIM"
-	// The hardest case is a stopped server: it can notice nothing by itself.
+	// A suspended server is the hardest case, because it cannot react to anything.
 	servers := map[string]func() (network, addr, dir string){
 		"redis": func() (network, addr, dir string) {
 			s, err := StartRedis(context.Background(), RedisConfig{})
@@ -180,7 +180,7 @@ func TestAServerDiesWithTheProcessThatStartedIt(t *testing.T) {
 	for name := range servers {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			cmd := exec.Command(os.Args[0], "-test.run=^TestAServerDiesWithTheProcessThatStartedIt$")
+			cmd := exec.Command(os.Args[0], "-test.run=^TestServerExitsWithParent$")
 			cmd.Env = append(os.Environ(), victim+"="+name)
 			out, err := cmd.StdoutPipe()
 			if err != nil {
@@ -191,7 +191,7 @@ func TestAServerDiesWithTheProcessThatStartedIt(t *testing.T) {
 			}
 			var network, addr, dir string
 			if _, err := fmt.Fscanln(out, &network, &addr, &dir); err != nil {
-				t.Fatalf("the victim does not say where its server is: %v", err)
+				t.Fatalf("reading the server address from the subprocess: %v", err)
 			}
 			defer os.RemoveAll(dir)
 			conn, err := net.Dial(network, addr)
@@ -207,10 +207,10 @@ func TestAServerDiesWithTheProcessThatStartedIt(t *testing.T) {
 				t.Fatal(err)
 			}
 			if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Error("the server lives on")
+				t.Error("the server is still running")
 			}
 			if _, err := os.Stat(dir); !errors.Is(err, os.ErrNotExist) {
-				t.Errorf("its files are still there: %v", err)
+				t.Errorf("the server directory was not removed: %v", err)
 			}
 		})
 	}

@@ -5,8 +5,8 @@ import (
 	"syscall"
 )
 
-// Signal sends a signal to a child of this process. With SIGSTOP it returns when the child stands: its threads stop when the kernel comes to
-// them, and on a busy machine a server answered several calls before that.
+// Signal sends a signal to a child process. For SIGSTOP it waits until the child has stopped:
+// delivery is asynchronous, and on a busy machine a server can handle several more requests first.
 func Signal(child *os.Process, s os.Signal) error {
 	if err := child.Signal(s); err != nil || s != syscall.SIGSTOP {
 		return err
@@ -17,5 +17,5 @@ func Signal(child *os.Process, s os.Signal) error {
 		_, _, err := syscall.Syscall6(syscall.SYS_WAITID, pid, uintptr(child.Pid), 0, exited|stopped|keep, 0, 0)
 		interrupted = err == syscall.EINTR
 	}
-	return nil // it stands, or has ended
+	return nil // stopped or exited
 }

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestAStoppedProcessStands(t *testing.T) {
+func TestSignalWaitsForStop(t *testing.T) {
 	busy := exec.CommandContext(t.Context(), "sh", "-c", "while :; do :; done")
 	if err := busy.Start(); err != nil {
 		t.Fatal(err)
@@ -25,7 +25,7 @@ func TestAStoppedProcessStands(t *testing.T) {
 			t.Fatal(err)
 		}
 		if !bytes.Contains(state, []byte(") T ")) {
-			t.Fatalf("it does not stand: %s", state)
+			t.Fatalf("the process is not stopped: %s", state)
 		}
 		if err := Signal(busy.Process, syscall.SIGCONT); err != nil {
 			t.Fatal(err)

@@ -18,12 +18,12 @@ import (
 	"time"
 )
 
-// A ZooKeeperConfig says how an ensemble differs from one server. The zero value is that one.
+// A ZooKeeperConfig configures an ensemble. The zero value is a standalone server.
 type ZooKeeperConfig struct {
-	Servers    int           // 0: one
-	Tick       time.Duration // 0: 2 s
-	MaxSession time.Duration // 0: 20 ticks
-	Lines      []string      // more lines of the configuration
+	Servers    int           // default 1
+	Tick       time.Duration // default 2s
+	MaxSession time.Duration // default 20 ticks
+	Lines      []string      // extra configuration lines
 
 	// TLS, if not nil, adds a TLS port to each server (see TLSAddrs). Client certificates are
 	// optional unless Lines has "ssl.clientAuth=need". The plaintext ports stay open.
@@ -36,8 +36,8 @@ type ZooKeeperConfig struct {
 	Latency time.Duration
 }
 
-// A ZooKeeperEnsemble is one running ZooKeeper server, or several that elect a leader. It writes nothing to the disk that must last. Its
-// methods fail the test that started it.
+// A ZooKeeperEnsemble is one or more running ZooKeeper servers, with fsync off. Its methods fail
+// the test on error.
 type ZooKeeperEnsemble struct {
 	t       testing.TB
 	config  ZooKeeperConfig
@@ -54,14 +54,14 @@ type zooKeeper struct {
 	process *process
 }
 
-// Debian's paths. The first jar names the others that it needs, but for a logger.
+// Debian's paths. The manifest of zookeeper.jar lists its dependencies, except for a logger.
 const (
 	zooKeeperJar = "/usr/share/java/zookeeper.jar"
 	logJar       = "/usr/share/java/slf4j-simple.jar"
 	nettyJars    = "/usr/share/java/netty-*.jar" // for TLS
 )
 
-// ZooKeeper starts an ensemble that lives until the test ends.
+// ZooKeeper starts an ensemble that runs until the test ends.
 func ZooKeeper(t testing.TB, config ZooKeeperConfig) *ZooKeeperEnsemble {
 	t.Helper()
 	if config.Servers == 0 {
@@ -71,12 +71,12 @@ func ZooKeeper(t testing.TB, config ZooKeeperConfig) *ZooKeeperEnsemble {
 		config.Tick = 2 * time.Second
 	}
 	if _, err := os.Stat(zooKeeperJar); err != nil {
-		t.Fatal("ZooKeeper is not installed here: run `make deps`")
+		t.Fatal("ZooKeeper is not installed: run `make deps`")
 	}
 	z := &ZooKeeperEnsemble{t: t, config: config}
 	t.Cleanup(z.close)
 	var err error
-	if z.dir, err = os.MkdirTemp(parent(), "redlatch"); err == nil {
+	if z.dir, err = os.MkdirTemp(tempRoot(), "redlatch"); err == nil {
 		z.group, err = NewGroup(z.dir)
 	}
 	if err == nil {
@@ -197,14 +197,14 @@ func zooKeeperTLS(certs Certs, dir string, port int) ([]string, error) {
 	}, os.WriteFile(keyStore, append(key, cert...), 0o600)
 }
 
-// awaitReady returns when the server takes clients.
+// awaitReady waits until the server accepts clients.
 func (z *ZooKeeperEnsemble) awaitReady(i int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	// One that is asked too early may never answer, and a busy one takes long.
+	// An early request may never get a response, but a busy server is slow, so the timeout grows.
 	within := time.Second
-	for m, asked := z.members[i], time.Now(); z.mode(i, within) == "" || !z.tlsReady(i); asked = time.Now() {
-		if time.Since(asked) >= within {
+	for m, sent := z.members[i], time.Now(); z.mode(i, within) == "" || !z.tlsReady(i); sent = time.Now() {
+		if time.Since(sent) >= within {
 			within *= 2
 		}
 		select {
@@ -212,9 +212,9 @@ func (z *ZooKeeperEnsemble) awaitReady(i int) error {
 			if strings.Contains(z.logTail(i), "Address already in use") {
 				return errPortTaken
 			}
-			return fmt.Errorf("zookeeper does not start; it says:\n%s", z.logTail(i))
+			return fmt.Errorf("zookeeper failed to start:\n%s", z.logTail(i))
 		case <-ctx.Done():
-			return fmt.Errorf("zookeeper does not get ready: %w; its log ends:\n%s", context.Cause(ctx), z.logTail(i))
+			return fmt.Errorf("zookeeper is not ready: %w; log tail:\n%s", context.Cause(ctx), z.logTail(i))
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -235,7 +235,8 @@ func (z *ZooKeeperEnsemble) tlsReady(i int) bool {
 	return true
 }
 
-// mode is what a server says that it is: standalone, leader or follower; "" if it takes no clients, or does not say so in time.
+// mode returns "standalone", "leader" or "follower", or "" if the server is not serving or times
+// out.
 func (z *ZooKeeperEnsemble) mode(i int, within time.Duration) string {
 	conn, err := net.DialTimeout("tcp", z.Addr(i), within)
 	if err != nil {
@@ -252,12 +253,12 @@ func (z *ZooKeeperEnsemble) mode(i int, within time.Duration) string {
 	return mode
 }
 
-// Addr is where a server takes clients.
+// Addr returns the client address of server i.
 func (z *ZooKeeperEnsemble) Addr(i int) string {
 	return fmt.Sprintf("127.0.0.1:%d", z.members[i].client)
 }
 
-// Addrs are all of them.
+// Addrs returns the client addresses of all servers.
 func (z *ZooKeeperEnsemble) Addrs() []string {
 	all := make([]string, len(z.members))
 	for i := range all {
@@ -275,7 +276,7 @@ func (z *ZooKeeperEnsemble) TLSAddrs() []string {
 	return all
 }
 
-// Leader waits until there is one, and returns its index.
+// Leader waits for a leader and returns its index.
 func (z *ZooKeeperEnsemble) Leader() (leader int) {
 	z.t.Helper()
 	Eventually(z.t, Patience, "a leader", func() bool {
@@ -290,10 +291,10 @@ func (z *ZooKeeperEnsemble) Leader() (leader int) {
 	return leader
 }
 
-// Freeze stops a server without ending it (SIGSTOP), until Thaw.
+// Freeze suspends server i with SIGSTOP.
 func (z *ZooKeeperEnsemble) Freeze(i int) { z.signal(i, syscall.SIGSTOP) }
 
-// Thaw lets it go on.
+// Thaw undoes Freeze.
 func (z *ZooKeeperEnsemble) Thaw(i int) { z.signal(i, syscall.SIGCONT) }
 
 func (z *ZooKeeperEnsemble) signal(i int, s syscall.Signal) {
@@ -306,7 +307,7 @@ func (z *ZooKeeperEnsemble) signal(i int, s syscall.Signal) {
 	}
 }
 
-// Kill ends a server at once.
+// Kill terminates server i with SIGKILL.
 func (z *ZooKeeperEnsemble) Kill(i int) {
 	m := z.members[i]
 	m.mu.Lock()
@@ -314,7 +315,7 @@ func (z *ZooKeeperEnsemble) Kill(i int) {
 	m.process.kill()
 }
 
-// Restart starts it again on its ports and with its data.
+// Restart restarts server i with the same ports and data.
 func (z *ZooKeeperEnsemble) Restart(i int) {
 	z.t.Helper()
 	z.Kill(i)
@@ -335,7 +336,7 @@ func (z *ZooKeeperEnsemble) close() {
 	if z.group != nil {
 		if z.t.Failed() {
 			for i := range z.members {
-				z.t.Logf("the log of zookeeper at %s ends:\n%s", z.Addr(i), z.logTail(i))
+				z.t.Logf("log tail of zookeeper at %s:\n%s", z.Addr(i), z.logTail(i))
 			}
 		}
 		z.group.End()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestAPortThatIsTakenIsNamed(t *testing.T) {
+func TestZooKeeperReportsPortInUse(t *testing.T) {
 	z := ZooKeeper(t, ZooKeeperConfig{})
 	z.Kill(0)
 	l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", z.members[0].client))
