@@ -67,7 +67,7 @@ func (w *worker) holdBriefly(ctx context.Context, t *turn) {
 		t.lost(context.Cause(held.Context()))
 		err = held.Unlock()
 	}
-	t.ends(ctx, err)
+	t.finish(ctx, err)
 }
 
 // batchRecorder is a go-redis hook that records every successful round trip that runs scripts on

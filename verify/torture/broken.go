@@ -12,28 +12,26 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Broken is a way to break the product on purpose. A judgement that does not find it is
-// worth nothing.
+// Broken selects a deliberate bug, to test that the checker detects it.
 type Broken string
 
 const (
 	Sound Broken = ""
 
-	// PlainDelete releases by DEL, without looking whose lock it is.
+	// PlainDelete releases with DEL, without checking the owner.
 	PlainDelete Broken = "delete"
 
-	// Trusting goes on with a hold whose context has ended.
+	// Trusting keeps using a lock after its context has ended.
 	Trusting Broken = "trust"
 
-	// Deaf waits without ever looking again, and hears nothing.
+	// Deaf makes waiters ignore notifications and never poll.
 	Deaf Broken = "deaf"
 
-	// Unordered gives out fences of another clock in each process.
+	// Unordered uses a per-process counter as the fence.
 	Unordered Broken = "fence"
 )
 
-// wrap returns the store as broken as it is asked for. Trusting and Unordered are the
-// worker's doing.
+// wrap injects the bug into store. The worker implements Trusting and Unordered.
 func (b Broken) wrap(store driver.Store, client *redis.Client) driver.Store {
 	switch b {
 	case PlainDelete:
@@ -44,8 +42,8 @@ func (b Broken) wrap(store driver.Store, client *redis.Client) driver.Store {
 	return store
 }
 
-// plainDelete deletes the lock when a claim leaves that had it once. It takes a holder
-// that comes too late to show the difference, as in real programs.
+// plainDelete deletes the lock when any former holder releases it. The bug shows only when a
+// release is late.
 type plainDelete struct {
 	driver.Store
 

@@ -17,7 +17,7 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// cluster is a Redis Cluster of three masters with a replica each, for which workers wait.
+// cluster is a Redis Cluster of three masters with one replica each. Workers wait for the replica.
 type cluster struct {
 	servers *servertest.RedisCluster
 }
@@ -55,7 +55,7 @@ func (c *cluster) owners(names []string) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		one, err := ownersIn(server.Do("MGET", keyOf(name)))
+		one, err := parseOwners(server.Do("MGET", keyOf(name)))
 		if err != nil {
 			return nil, err
 		}
@@ -67,11 +67,11 @@ func (c *cluster) owners(names []string) ([]string, error) {
 func (c *cluster) nemeses() []Nemesis {
 	some := func(random *rand.Rand) string { return keyOf(namesOf(8)[random.IntN(8)]) }
 	return []Nemesis{
-		{Name: "migration", About: "the slot of a name moves to another master, key by key", breaks: func(random *rand.Rand) (func() error, error) {
+		{Name: "migration", About: "the slot of a name moves to another master, key by key", begin: func(random *rand.Rand) (func() error, error) {
 			c.servers.Migrate(some(random), func() { time.Sleep(30 * time.Millisecond) })
 			return func() error { c.servers.Settled(); return nil }, nil
 		}},
-		{Name: "death", About: "a master is killed, its replica takes over, and it comes back as that one's", breaks: func(random *rand.Rand) (func() error, error) {
+		{Name: "death", About: "a master is killed, replaced by its replica, and restarted as a replica", begin: func(random *rand.Rand) (func() error, error) {
 			key := some(random)
 			dead := c.servers.Master(key)
 			dead.Kill()
@@ -82,15 +82,15 @@ func (c *cluster) nemeses() []Nemesis {
 				return nil
 			}, nil
 		}},
-		{Name: "freeze", About: "a master does not run (SIGSTOP), and goes on", breaks: func(random *rand.Rand) (func() error, error) {
+		{Name: "freeze", About: "a master is paused (SIGSTOP)", begin: func(random *rand.Rand) (func() error, error) {
 			frozen := c.servers.Master(some(random))
 			frozen.Stop()
 			return func() error { frozen.Continue(); c.servers.Settled(); return nil }, nil
 		}},
-		{Name: "scripts", About: "a master forgets its scripts", strikes: func(random *rand.Rand) error {
+		{Name: "scripts", About: "a master's script cache is flushed", trigger: func(random *rand.Rand) error {
 			key := some(random)
 			if !c.servers.Has(key) {
-				return nil // a fail-over goes on, and takes them along
+				return nil // a failover is in progress, which also drops the scripts
 			}
 			server, err := c.servers.Find(key)
 			if err == nil {

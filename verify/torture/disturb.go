@@ -12,23 +12,23 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// The ways to break the workers themselves, in every topology.
+// Worker faults, which every topology supports.
 const (
 	killing  = "kill"
 	stopping = "stop"
 )
 
-// longestStop is for how many times the pace a process is stopped at most.
+// longestStop is the maximum pause of a worker, as a multiple of the pace.
 const longestStop = 3
 
-// processNemeses are those, for lists.
+// processNemeses describes the worker faults.
 var processNemeses = []Nemesis{
-	{Name: killing, About: "a client process is killed (SIGKILL), and another one started later"},
-	{Name: stopping, About: "a client process does not run for 1.1 to 3 TTL (SIGSTOP), and goes on"},
+	{Name: killing, About: "a worker is killed (SIGKILL) and later replaced"},
+	{Name: stopping, About: "a worker is paused for 1.1 to 3 TTLs (SIGSTOP)"},
 }
 
-// chosen are the nemeses of a run.
-func (r *run) chosen() (processes []string, service []Nemesis, err error) {
+// selectNemeses returns the run's worker and service faults.
+func (r *run) selectNemeses() (processes []string, service []Nemesis, err error) {
 	all := slices.Concat(processNemeses, r.service.nemeses())
 	var names []string
 	for _, n := range all {
@@ -40,10 +40,10 @@ func (r *run) chosen() (processes []string, service []Nemesis, err error) {
 		}
 	}
 	for _, n := range all {
-		asked := slices.Contains(r.cfg.Nemeses, n.Name)
+		selected := slices.Contains(r.cfg.Nemeses, n.Name)
 		switch {
-		case !asked && (len(r.cfg.Nemeses) > 0 || n.Forgets):
-		case n.breaks == nil && n.strikes == nil:
+		case !selected && (len(r.cfg.Nemeses) > 0 || n.Forgets):
+		case n.begin == nil && n.trigger == nil:
 			processes = append(processes, n.Name)
 		default:
 			service = append(service, n)
@@ -52,8 +52,8 @@ func (r *run) chosen() (processes []string, service []Nemesis, err error) {
 	return processes, service, nil
 }
 
-// upTo is a length of time between two multiples of the pace.
-func (r *run) upTo(random *rand.Rand, least, most float64) time.Duration {
+// randomDuration returns a duration between two multiples of the pace.
+func (r *run) randomDuration(random *rand.Rand, least, most float64) time.Duration {
 	return time.Duration((least + random.Float64()*(most-least)) * float64(r.cfg.Pace))
 }
 
@@ -62,7 +62,7 @@ func (r *run) disturbProcesses(ctx context.Context, random *rand.Rand, how []str
 	if len(how) == 0 {
 		return nil
 	}
-	for written := 0; pause(ctx, r.upTo(random, 0.1, 1)); {
+	for written := 0; pause(ctx, r.randomDuration(random, 0.1, 1)); {
 		if r.cfg.Least > 0 {
 			if r.register.written() == written {
 				continue
@@ -70,14 +70,14 @@ func (r *run) disturbProcesses(ctx context.Context, random *rand.Rand, how []str
 			written = r.register.written()
 		}
 		s := r.slots[random.IntN(len(r.slots))]
-		// A third are killed, where both happen.
+		// If both faults are enabled, a third of them are kills.
 		what := how[min(random.IntN(3), len(how)-1)]
 		var err error
 		switch {
 		case what == killing:
-			err = s.kill(ctx, r.upTo(random, 0, 1))
-		case r.stopped() < len(r.slots)/2: // at least half of the processes run, so that there are holders to overlap with
-			err = s.stop(ctx, r.upTo(random, 1.1, longestStop))
+			err = s.kill(ctx, r.randomDuration(random, 0, 1))
+		case r.stopped() < len(r.slots)/2: // keep half of the workers running, so that overlaps are possible
+			err = s.stop(ctx, r.randomDuration(random, 1.1, longestStop))
 		}
 		if err != nil {
 			return err
@@ -86,55 +86,54 @@ func (r *run) disturbProcesses(ctx context.Context, random *rand.Rand, how []str
 	return nil
 }
 
-// disturbService breaks the service in one way after the other until ctx ends, and in each way before it repeats one. It leaves it
-// whole.
+// disturbService injects service faults one at a time until ctx ends, using each before it repeats
+// any. It leaves the service healthy.
 func (r *run) disturbService(ctx context.Context, random *rand.Rand, how []Nemesis) error {
 	if len(how) == 0 {
 		return nil
 	}
 	var order []int
-	for pause(ctx, r.upTo(random, 0.3, 3)) {
+	for pause(ctx, r.randomDuration(random, 0.3, 3)) {
 		if len(order) == 0 {
 			order = random.Perm(len(how))
 		}
 		n := how[order[0]]
 		order = order[1:]
 		r.count(n.Name)
-		if err := r.inflict(ctx, n, random); err != nil {
+		if err := r.inject(ctx, n, random); err != nil {
 			return fmt.Errorf("nemesis %s: %w", n.Name, err)
 		}
 	}
 	return nil
 }
 
-// inflict breaks the service and heals it. What is written down of it is never shorter than
-// it was.
-func (r *run) inflict(ctx context.Context, n Nemesis, random *rand.Rand) error {
-	r.breaking.Lock()
-	defer r.breaking.Unlock()
+// inject injects a fault and heals it. The recorded interval covers the whole fault.
+func (r *run) inject(ctx context.Context, n Nemesis, random *rand.Rand) error {
+	r.faultMu.Lock()
+	defer r.faultMu.Unlock()
 
 	before := history.Now()
-	if n.strikes != nil {
+	if n.trigger != nil {
 		r.log.Add(history.Record{Kind: history.Cut, At: before, Note: n.Name})
-		return n.strikes(random)
+		return n.trigger(random)
 	}
 	r.log.Add(history.Record{Kind: history.Broke, At: before, Note: n.Name})
-	heals, err := n.breaks(random)
+	heal, err := n.begin(random)
 	if err != nil {
 		return err
 	}
 	if n.Forgets {
 		r.log.Add(history.Record{Kind: history.Forgot, At: history.Now(), Note: n.Name})
 	}
-	if !n.Forgets { // that is over at once, while those whom it has forgotten go on believing
-		lasts := r.upTo(random, 0.2, 2.5)
+	if !n.Forgets { // after data loss, restart immediately, while holders still trust their locks
+		lasts := r.randomDuration(random, 0.2, 2.5)
 		if n.lasts != nil {
 			least, most := n.lasts(r.cfg.TTL)
 			lasts = least + time.Duration(random.Int64N(int64(most-least)))
 		}
 		pause(ctx, lasts)
 	}
-	if err := heals(); err != nil {
+	if err := heal(); err != nil {
 		return err
 	}
 	r.log.Add(history.Record{Kind: history.Healed, At: history.Now(), Note: n.Name})

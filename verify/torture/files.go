@@ -14,8 +14,8 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// files is a directory on this host. There is no service to break: what goes wrong are the
-// processes, which are killed and stopped also while they have the kernel's locks.
+// files is a local directory. It has only worker faults, which can also hit a process while it
+// holds a file lock.
 type files struct {
 	run   *run
 	dir   string
@@ -45,24 +45,23 @@ func (f *files) owners(names []string) ([]string, error) {
 	return ownersOf(f.store, names, time.Second)
 }
 
-// held is how long a move of others may have a file's lock: more of it means that they do
-// not run.
-const held = 50 * time.Millisecond
+// maxFileLockWait is the wait for a file lock after which its holder is presumed paused.
+const maxFileLockWait = 50 * time.Millisecond
 
-// watch writes down when a name's file is locked by a process that does not run. The kernel
-// keeps that lock until it goes on, or dies, and everybody waits; a lease does not help.
+// watch records an outage while a paused process holds a name's file lock. That blocks all clients,
+// regardless of leases, until the process resumes or dies.
 func (f *files) watch(ctx context.Context) {
 	var work sync.WaitGroup
 	for _, name := range f.run.allNames() {
 		work.Go(func() {
-			for pause(ctx, 2*held) {
+			for pause(ctx, 2*maxFileLockWait) {
 				before := history.Now()
-				// The hold with that ticket is nobody's: nothing is changed.
+				// Releasing an unknown claim takes the file lock but changes nothing.
 				if _, err := f.store.Leave(ctx, name, lease.NewID(), 1, lease.Seal{}); err != nil {
-					continue // ctx has ended, or the judgement is about to say what is wrong
+					continue // ctx has ended, or the checker will report the problem
 				}
-				if after := history.Now(); time.Duration(after-before) > held {
-					f.run.log.Add(history.Record{Kind: history.Broke, Name: name, At: before, Note: "a process that does not run has the file's lock"})
+				if after := history.Now(); time.Duration(after-before) > maxFileLockWait {
+					f.run.log.Add(history.Record{Kind: history.Broke, Name: name, At: before, Note: "a paused process holds the file lock"})
 					f.run.log.Add(history.Record{Kind: history.Healed, Name: name, At: after})
 				}
 			}

@@ -19,11 +19,11 @@ func hardened(newProfile func() profile.Profile, skew time.Duration) topologySpe
 	start := func(_ context.Context, r *run) (topology, error) {
 		t, end := servertest.Alone()
 		p := newProfile()
-		s := &service{name: r.cfg.Topology, endpoints: p.Start(t), servers: end, ways: profileNemeses(p)}
+		s := &service{name: r.cfg.Topology, endpoints: p.Start(t), servers: end, faults: profileNemeses(p)}
 		return s, nil
 	}
 	return topologySpec{
-		start: start, open: openHardened, known: &service{ways: profileNemeses(newProfile())},
+		start: start, open: openHardened, known: &service{faults: profileNemeses(newProfile())},
 		shortest: 3 * time.Second, skew: skew,
 	}
 }
@@ -33,7 +33,7 @@ func profileNemeses(p profile.Profile) []Nemesis {
 	for _, fault := range p.Faults() {
 		all = append(all, Nemesis{
 			Name: fault.Name, About: fault.About,
-			breaks: func(*rand.Rand) (func() error, error) {
+			begin: func(*rand.Rand) (func() error, error) {
 				heal := fault.Inject()
 				return func() error { heal(); return nil }, nil
 			},

@@ -22,9 +22,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Linear is what came of clients whose leases do not end within the run, so that what they
-// saw can be checked for linearizability: there must be an order of all calls, each between
-// its beginning and its end, in which lease.Queue answers what they were answered.
+// Linear is the result of the linearizability check, which uses separate clients whose leases never
+// expire. Their calls must have a sequential order, consistent with real time, in which lease.Queue
+// returns the same results.
 type Linear struct {
 	Names, Calls int
 	Undecided    int // names whose check took too long
@@ -32,30 +32,30 @@ type Linear struct {
 }
 
 func (l Linear) String() string {
-	return fmt.Sprintf("%d calls on %d names, %d names not, %d not decided in time", l.Calls, l.Names, len(l.Wrong), l.Undecided)
+	return fmt.Sprintf("%d calls on %d names, %d violations, %d checks timed out", l.Calls, l.Names, len(l.Wrong), l.Undecided)
 }
 
 const (
 	linearClients = 6
 	linearLease   = 10 * time.Minute       // longer than a name is in use
-	linearCall    = 700 * time.Millisecond // after that a call is given up, and what it did is not known
+	linearCall    = 700 * time.Millisecond // call timeout, after which the outcome is unknown
 
-	// A call of which nothing is known may have happened at any later time: a few of them, and
-	// the orders cannot be tried out any more. Then another name is used.
+	// A call with an unknown outcome may take effect at any later time, so a few of them make the
+	// search intractable. Clients switch to a new name at these limits.
 	linearUnknown = 5
 	linearCalls   = 400
 )
 
-// linear is a run of such clients.
+// linear runs the linearizability clients and collects their calls.
 type linear struct {
 	mu    sync.Mutex
 	names map[string]*linearName
-	turn  atomic.Int64 // counts the names
+	turn  atomic.Int64 // index of the current name
 	began time.Time
 	wrong []string
 
 	enabled bool
-	splits  bool // of the topology
+	splits  bool // see topologySpec.splits
 }
 
 type linearName struct {
@@ -63,21 +63,21 @@ type linearName struct {
 	unknown int
 }
 
-// act is a call: a claim that does not wait, or its end.
-type act struct {
+// operation is a nonblocking acquire or a release.
+type operation struct {
 	id    string
 	leave bool
 }
 
-// outcome is how it ended.
+// outcome is the result of an operation.
 type outcome struct {
 	known bool
 	held  bool
 	fence uint64
 }
 
-// play has clients lock and unlock without waiting until ctx ends. Names change by and by.
-func (l *linear) play(ctx context.Context, r *run) error {
+// runClients acquires and releases locks until ctx ends.
+func (l *linear) runClients(ctx context.Context, r *run) error {
 	l.mu.Lock()
 	l.began, l.names, l.splits = time.Now(), make(map[string]*linearName), topologies[r.cfg.Topology].splits
 	l.mu.Unlock()
@@ -117,11 +117,11 @@ func (l *linear) client(ctx context.Context, place Place, number int, random *ra
 	}
 	limit, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	_ = locks.Close(limit) // what it leaves is over with its lease
+	_ = locks.Close(limit) // unreleased locks expire
 	return end()
 }
 
-// once is one claim and, if it is granted, its end.
+// once tries to acquire a lock and then releases it.
 func (l *linear) once(ctx context.Context, locks *redlatch.Locker, id string, random *rand.Rand) {
 	name := fmt.Sprint("linear/", l.turn.Load())
 	call, cancel := context.WithTimeout(ctx, linearCall)
@@ -130,16 +130,16 @@ func (l *linear) once(ctx context.Context, locks *redlatch.Locker, id string, ra
 	held, err := locks.TryLock(call, name, redlatch.Options{TTL: linearLease})
 	switch {
 	case err == nil:
-		l.note(name, began, act{id: id}, outcome{known: true, held: true, fence: held.Fence()})
+		l.note(name, began, operation{id: id}, outcome{known: true, held: true, fence: held.Fence()})
 	case errors.Is(err, redlatch.ErrHeld) && l.splits:
-		return // no lease.Queue refuses a lock that is free
+		return // the model has no split votes
 	case errors.Is(err, redlatch.ErrHeld):
-		l.note(name, began, act{id: id}, outcome{known: true})
+		l.note(name, began, operation{id: id}, outcome{known: true})
 		return
 	default:
-		// It may have been granted, or may be yet, and is withdrawn in the background.
-		l.note(name, began, act{id: id}, outcome{})
-		l.note(name, began, act{id: id, leave: true}, outcome{})
+		// The claim may be granted now or later, and is withdrawn in the background.
+		l.note(name, began, operation{id: id}, outcome{})
+		l.note(name, began, operation{id: id, leave: true}, outcome{})
 		return
 	}
 	pause(ctx, time.Duration(random.IntN(30))*time.Millisecond)
@@ -149,7 +149,7 @@ func (l *linear) once(ctx context.Context, locks *redlatch.Locker, id string, ra
 		var lost *redlatch.LostError
 		switch {
 		case err == nil:
-			l.note(name, began, act{id: id, leave: true}, outcome{known: true})
+			l.note(name, began, operation{id: id, leave: true}, outcome{known: true})
 			return
 		case errors.As(err, &lost):
 			l.mu.Lock()
@@ -157,7 +157,7 @@ func (l *linear) once(ctx context.Context, locks *redlatch.Locker, id string, ra
 			l.mu.Unlock()
 			return
 		case tries == 20 || ctx.Err() != nil:
-			l.note(name, began, act{id: id, leave: true}, outcome{})
+			l.note(name, began, operation{id: id, leave: true}, outcome{})
 			return
 		}
 		pause(ctx, 100*time.Millisecond)
@@ -166,7 +166,7 @@ func (l *linear) once(ctx context.Context, locks *redlatch.Locker, id string, ra
 
 func (l *linear) now() int64 { return int64(time.Since(l.began)) }
 
-func (l *linear) note(name string, began int64, a act, o outcome) {
+func (l *linear) note(name string, began int64, a operation, o outcome) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -197,8 +197,8 @@ func (l *linear) calls() int {
 	return n
 }
 
-// judge looks for an order of each name's calls.
-func (l *linear) judge() Linear {
+// check searches for a linearization of each name's calls.
+func (l *linear) check() Linear {
 	res := Linear{Wrong: l.wrong}
 	for _, name := range slices.Sorted(maps.Keys(l.names)) {
 		ops := l.names[name].ops
@@ -206,7 +206,7 @@ func (l *linear) judge() Linear {
 		res.Calls += len(ops)
 		switch porcupine.CheckOperationsTimeout(linearModel, ops, 10*time.Second) {
 		case porcupine.Illegal:
-			res.Wrong = append(res.Wrong, fmt.Sprintf("%s: %d calls were answered as no order of them would have it; %s", name, len(ops), dispute(ops)))
+			res.Wrong = append(res.Wrong, fmt.Sprintf("%s: %d calls are not linearizable; %s", name, len(ops), explain(ops)))
 		case porcupine.Unknown:
 			res.Undecided++
 		}
@@ -214,9 +214,8 @@ func (l *linear) judge() Linear {
 	return res
 }
 
-// dispute tells where the longest order of them ends: its last calls, and the first ones that
-// do not follow on it.
-func dispute(ops []porcupine.Operation) string {
+// explain describes the end of the longest partial linearization and the first calls outside it.
+func explain(ops []porcupine.Operation) string {
 	const shown = 8
 	_, info := porcupine.CheckOperationsVerbose(linearModel, ops, 10*time.Second)
 	var order []int
@@ -235,26 +234,26 @@ func dispute(ops []porcupine.Operation) string {
 	}
 	slices.SortFunc(rest, func(a, b int) int { return cmp.Compare(ops[a].Return, ops[b].Return) })
 	var b strings.Builder
-	fmt.Fprintf(&b, "%d of them have one, which ends with", len(order))
+	fmt.Fprintf(&b, "the longest valid order has %d calls and ends with", len(order))
 	for _, i := range order[max(0, len(order)-shown):] {
-		tellOp(&b, ops[i])
+		formatOp(&b, ops[i])
 	}
-	b.WriteString("\n  and then there is")
+	b.WriteString("\n  remaining calls:")
 	for _, i := range rest[:min(len(rest), shown)] {
-		tellOp(&b, ops[i])
+		formatOp(&b, ops[i])
 	}
 	return b.String()
 }
 
-func tellOp(b *strings.Builder, op porcupine.Operation) {
-	a, o := op.Input.(act), op.Output.(outcome)
+func formatOp(b *strings.Builder, op porcupine.Operation) {
+	a, o := op.Input.(operation), op.Output.(outcome)
 	what, how := "lock", "held by another"
 	if a.leave {
 		what, how = "unlock", "done"
 	}
 	switch {
 	case !o.known:
-		how = "not known"
+		how = "unknown"
 	case o.held:
 		how = fmt.Sprint("fence ", o.fence)
 	}
@@ -265,22 +264,22 @@ func tellOp(b *strings.Builder, op porcupine.Operation) {
 	fmt.Fprintf(b, "\n    %v to %s: %s %s: %s", time.Duration(op.Call).Round(time.Microsecond), ended, a.id, what, how)
 }
 
-// linearModel is lease.Queue with a clock that stands still: no lease ends.
+// linearModel is lease.Queue with a frozen clock, so no lease expires.
 var linearModel = (&porcupine.NondeterministicModel{
 	Init: func() []any { return []any{linearState{}} },
 	Step: func(state, input, output any) []any {
-		return linearStep(state.(linearState), input.(act), output.(outcome))
+		return linearStep(state.(linearState), input.(operation), output.(outcome))
 	},
 	Equal: func(a, b any) bool { return a == b },
 }).ToModel()
 
-// linearState is a queue of claims that do not wait: who holds it, and its last fence.
+// linearState is the state of a lock without waiters: its holder and last fence.
 type linearState struct {
 	holder string
 	last   uint64
 }
 
-// queue is the rule itself in that state.
+// queue returns the equivalent lease.Queue.
 func (s linearState) queue() *lease.Queue {
 	q := &lease.Queue{Now: frozen, Last: s.last}
 	if s.holder != "" {
@@ -303,11 +302,11 @@ func stateOf(q *lease.Queue) linearState {
 	return s
 }
 
-func linearStep(s linearState, a act, o outcome) []any {
+func linearStep(s linearState, a operation, o outcome) []any {
 	q := s.queue()
 	if a.leave {
 		if o.known && s.holder != a.id {
-			return nil // a release that was told to have worked had nothing to release
+			return nil // a release succeeded for a claim that was not the holder
 		}
 		q.Leave(a.id, 0, lease.Seal{}, frozen)
 		if after := stateOf(q); o.known || after == s {
@@ -326,7 +325,7 @@ func linearStep(s linearState, a act, o outcome) []any {
 	case o.held != granted:
 		return nil
 	case granted && st.Ticket != o.fence:
-		return nil // it is not above the last one
+		return nil // the fence did not increase
 	}
 	return []any{stateOf(q)}
 }

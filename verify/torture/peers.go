@@ -22,9 +22,9 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// Peers are other libraries that a run can be made with, to see what they do under the same
-// faults. Each is used as its documentation shows, with its default pauses, on one server.
-// Their users believe what each tells them, and that is what is stamped.
+// Peers lists other libraries that can run under the same faults. Each is used as documented, with
+// its default retry delays, on one server. A hold is recorded for as long as the library reports it
+// as valid.
 var Peers = slices.Sorted(maps.Keys(peers))
 
 var peers = map[string]func(addr string, ttl time.Duration) (peer, error){
@@ -34,37 +34,37 @@ var peers = map[string]func(addr string, ttl time.Duration) (peer, error){
 }
 
 type peer interface {
-	// lock waits for the name.
+	// lock blocks until it acquires the lock.
 	lock(ctx context.Context, name string) (peerHold, error)
 	close()
 }
 
-// peerHold is one that was got. It belongs to one goroutine.
+// peerHold is an acquired lock. It is not safe for concurrent use.
 type peerHold interface {
-	// keep is called each third of the TTL, where the library leaves it to the user to renew.
-	keep(ctx context.Context)
+	// renew is called every third of the TTL, for libraries that do not renew automatically.
+	renew(ctx context.Context)
 
-	// valid is whether the user has reason to believe that the lock is his.
+	// valid reports whether the library considers the lock held.
 	valid() bool
 
 	unlock(ctx context.Context) error
 }
 
-// carryOutPeer is the life of a worker that uses another library.
-func (w *worker) carryOutPeer(ctx context.Context, p peer, random *rand.Rand) {
+// peerTurn acquires, holds and releases one lock with another library.
+func (w *worker) peerTurn(ctx context.Context, p peer, random *rand.Rand) {
 	t := w.next(random, w.any(random))
 	t.write(history.Record{Kind: history.Want, At: history.Now()})
 	wait, cancel := context.WithTimeout(ctx, time.Duration(1+random.Float64()*8*float64(w.TTL)))
 	held, err := p.lock(wait, keyOf(t.name))
 	if err != nil {
 		cancel()
-		t.write(history.Record{Kind: history.Gave, At: history.Now(), Note: "not got"})
-		w.rest(ctx, random)
+		t.write(history.Record{Kind: history.Gave, At: history.Now(), Note: "not acquired"})
+		w.backOff(ctx, random)
 		return
 	}
-	defer cancel() // a library may end the hold with the context that it was got with
+	defer cancel() // a library may tie the lock to the acquire context
 	end := time.Now().Add(time.Duration(random.Float64() * 3 * float64(w.TTL)))
-	kept := time.Now()
+	renewed := time.Now()
 	fence := uint64(0)
 	for {
 		at := history.Now()
@@ -72,15 +72,15 @@ func (w *worker) carryOutPeer(ctx context.Context, p peer, random *rand.Rand) {
 			break
 		}
 		if fence == 0 {
-			fence = uint64(at) // it has none
+			fence = uint64(at) // peers have no fences
 		}
 		t.write(history.Record{Kind: history.Hold, Fence: fence, At: at})
 		if time.Now().After(end) || !pause(ctx, w.TTL/40) {
 			break
 		}
-		if time.Since(kept) > w.TTL/3 {
-			held.keep(ctx)
-			kept = time.Now()
+		if time.Since(renewed) > w.TTL/3 {
+			held.renew(ctx)
+			renewed = time.Now()
 		}
 	}
 	note := "released"
@@ -90,13 +90,13 @@ func (w *worker) carryOutPeer(ctx context.Context, p peer, random *rand.Rand) {
 		note = "not released"
 	}
 	if fence == 0 {
-		t.write(history.Record{Kind: history.Gave, At: history.Now(), Note: "over before it was used"})
+		t.write(history.Record{Kind: history.Gave, At: history.Now(), Note: "lost before use"})
 		return
 	}
 	t.write(history.Record{Kind: history.Ended, At: history.Now(), Note: note})
 }
 
-// redsync: a mutex that says until when it is valid, and is extended by its user.
+// redsyncPeer's locks report their expiry and are renewed by the caller.
 type redsyncPeer struct {
 	client *redis.Client
 	sync   *redsync.Redsync
@@ -121,8 +121,8 @@ func (p *redsyncPeer) close() { _ = p.client.Close() }
 
 type redsyncHold struct{ m *redsync.Mutex }
 
-func (h redsyncHold) keep(ctx context.Context) { _, _ = h.m.ExtendContext(ctx) } // Until tells
-func (h redsyncHold) valid() bool              { return time.Now().Before(h.m.Until()) }
+func (h redsyncHold) renew(ctx context.Context) { _, _ = h.m.ExtendContext(ctx) } // Until reflects a failure
+func (h redsyncHold) valid() bool               { return time.Now().Before(h.m.Until()) }
 
 func (h redsyncHold) unlock(ctx context.Context) error {
 	ok, err := h.m.UnlockContext(ctx)
@@ -132,7 +132,7 @@ func (h redsyncHold) unlock(ctx context.Context) error {
 	return err
 }
 
-// redislock: a lock that is refreshed by its user, who believes it until that fails.
+// redislockPeer's locks are renewed by the caller and trusted until a renewal fails.
 type redislockPeer struct {
 	client *redis.Client
 	locks  *redislock.Client
@@ -161,11 +161,11 @@ type redislockHold struct {
 	err error
 }
 
-func (h *redislockHold) keep(ctx context.Context)         { h.err = h.l.Refresh(ctx, h.ttl, nil) }
+func (h *redislockHold) renew(ctx context.Context)        { h.err = h.l.Refresh(ctx, h.ttl, nil) }
 func (h *redislockHold) valid() bool                      { return h.err == nil }
 func (h *redislockHold) unlock(ctx context.Context) error { return h.l.Release(ctx) }
 
-// rueidislock: renews by itself, and ends a context when the lock is lost.
+// rueidislockPeer's locks renew automatically and cancel a context when lost.
 type rueidislockPeer struct{ locks rueidislock.Locker }
 
 func newRueidislock(addr string, ttl time.Duration) (peer, error) {
@@ -193,6 +193,6 @@ type rueidislockHold struct {
 	cancel context.CancelFunc
 }
 
-func (h rueidislockHold) keep(context.Context)         {}
+func (h rueidislockHold) renew(context.Context)        {}
 func (h rueidislockHold) valid() bool                  { return h.ctx.Err() == nil }
 func (h rueidislockHold) unlock(context.Context) error { h.cancel(); return nil }

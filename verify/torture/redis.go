@@ -23,11 +23,10 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// sides are the parts of the workers' network that can be broken one without the other.
+// sides is the number of worker groups whose networks fail independently.
 const sides = 2
 
-// redisServer is one server. It writes to its disk before it answers, so that one that is
-// killed and comes back knows what it knew.
+// redisServer is a single server. It syncs every write, so its data survives a kill.
 type redisServer struct {
 	run    *run
 	server *servertest.RedisServer
@@ -42,7 +41,7 @@ func startRedis(ctx context.Context, r *run) (topology, error) {
 		return nil, err
 	}
 	for range sides {
-		one, err := relay.New(s.server.Addr(), func(err error) { r.fails(fmt.Errorf("the relay: %w", err)) })
+		one, err := relay.New(s.server.Addr(), func(err error) { r.abortOn(fmt.Errorf("the relay: %w", err)) })
 		if err != nil {
 			s.close()
 			return nil, err
@@ -85,24 +84,24 @@ func (s *redisServer) close() {
 
 func (s *redisServer) watch(context.Context) {}
 
-// keyOf is where redisstore keeps a name, with the default prefix.
+// keyOf returns the Redis key of a lock, with the default prefix.
 func keyOf(name string) string { return "lock:" + name }
 
 func (s *redisServer) owners(names []string) ([]string, error) {
-	return ownersIn(s.server.Do(askOwners(names)...))
+	return parseOwners(s.server.Do(ownersCommand(names)...))
 }
 
-// askOwners is the command whose answer ownersIn reads.
-func askOwners(names []string) []string {
-	ask := []string{"MGET"}
+// ownersCommand returns the command whose reply parseOwners parses.
+func ownersCommand(names []string) []string {
+	args := []string{"MGET"}
 	for _, name := range names {
-		ask = append(ask, keyOf(name))
+		args = append(args, keyOf(name))
 	}
-	return ask
+	return args
 }
 
-// ownersIn reads the values of locks.
-func ownersIn(reply any, err error) ([]string, error) {
+// parseOwners returns the owner of each lock in an MGET reply.
+func parseOwners(reply any, err error) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +115,7 @@ func ownersIn(reply any, err error) ([]string, error) {
 	return owners, nil
 }
 
-// ownerOf is who a lock's value says has it: workers are the owners of their locks.
+// ownerOf returns the worker named in a lock's value, or "?".
 func ownerOf(value string) string {
 	token, err := lease.ParseToken(value)
 	if err != nil {
@@ -125,21 +124,21 @@ func ownerOf(value string) string {
 	return token.Owner.Name
 }
 
-// lasting is one that goes on until it is healed.
-func lasting(breaks, heals func() error) func(*rand.Rand) (func() error, error) {
-	return func(*rand.Rand) (func() error, error) { return heals, breaks() }
+// lasting returns a fault that persists until it is healed.
+func lasting(begin, heal func() error) func(*rand.Rand) (func() error, error) {
+	return func(*rand.Rand) (func() error, error) { return heal, begin() }
 }
 
-// onOneSide is one that breaks a side of the network.
-func (s *redisServer) onOneSide(breaks, heals func(r *relay.Relay, random *rand.Rand)) func(*rand.Rand) (func() error, error) {
+// onOneSide returns a fault that affects a random side of the network.
+func (s *redisServer) onOneSide(begin, heal func(r *relay.Relay, random *rand.Rand)) func(*rand.Rand) (func() error, error) {
 	return func(random *rand.Rand) (func() error, error) {
 		one := s.relays[random.IntN(sides)]
-		breaks(one, random)
-		return func() error { heals(one, random); return nil }, nil
+		begin(one, random)
+		return func() error { heal(one, random); return nil }, nil
 	}
 }
 
-// configured is one that is a setting of the server.
+// configured returns a fault that changes a server setting.
 func (s *redisServer) configured(key, broken, sound string) func(*rand.Rand) (func() error, error) {
 	set := func(value string) func() error {
 		return func() error { _, err := s.server.Do("CONFIG", "SET", key, value); return err }
@@ -148,65 +147,66 @@ func (s *redisServer) configured(key, broken, sound string) func(*rand.Rand) (fu
 }
 
 func (s *redisServer) nemeses() []Nemesis {
-	moves := relay.Match(func(args []string) bool { return relay.Command("EVALSHA")(args) || relay.Command("EXEC")(args) })
+	lockCommands := relay.Match(func(args []string) bool { return relay.Command("EVALSHA")(args) || relay.Command("EXEC")(args) })
 	do := func(args ...string) func() error {
 		return func() error { _, err := s.server.Do(args...); return err }
 	}
 	return []Nemesis{
-		{Name: "connection", About: "one connection is cut by the server", strikes: func(random *rand.Rand) error {
+		{Name: "connection", About: "the server closes one connection", trigger: func(random *rand.Rand) error {
 			return s.killConnections(random, func(string) bool { return true })
 		}},
-		{Name: "connections", About: "all connections are cut by the server", strikes: func(*rand.Rand) error {
+		{Name: "connections", About: "the server closes all connections", trigger: func(*rand.Rand) error {
 			return s.killConnections(nil, func(string) bool { return true })
 		}},
-		{Name: "subscriptions", About: "all subscriptions are cut by the server", strikes: func(*rand.Rand) error {
+		{Name: "subscriptions", About: "the server closes all subscriptions", trigger: func(*rand.Rand) error {
 			return s.killConnections(nil, func(fields string) bool { return strings.Contains(fields, " sub=2 ") })
 		}},
-		{Name: "scripts", About: "the server forgets its scripts", strikes: func(*rand.Rand) error { return do("SCRIPT", "FLUSH")() }},
+		{Name: "scripts", About: "the script cache is flushed", trigger: func(*rand.Rand) error { return do("SCRIPT", "FLUSH")() }},
 
-		{Name: "freeze", About: "the server does not run (SIGSTOP), and goes on", breaks: lasting(
+		{Name: "freeze", About: "the server is paused (SIGSTOP)", begin: lasting(
 			func() error { s.server.Stop(); return nil },
 			func() error { s.server.Continue(); return nil })},
-		{Name: "restart", About: "the server is killed and comes back with its data", breaks: lasting(
+		{Name: "restart", About: "the server is killed and restarted with its data", begin: lasting(
 			func() error { s.server.Kill(); return nil },
 			func() error { s.server.Restart(); return nil })},
-		{Name: "forget", About: "the server is killed and comes back empty", Forgets: true, breaks: lasting(
+		{Name: "forget", About: "the server is killed and restarted empty", Forgets: true, begin: lasting(
 			func() error { s.server.Kill(); return os.RemoveAll(filepath.Join(s.server.Dir(), "appendonlydir")) },
 			func() error { s.server.Restart(); return nil })},
 
-		{Name: "cut", About: "half of the clients cannot reach the server: connections are refused", breaks: s.onOneSide(
+		{Name: "cut", About: "half of the clients cannot reach the server: connections are refused", begin: s.onOneSide(
 			func(r *relay.Relay, _ *rand.Rand) { r.Refuse(true); r.Cut() },
 			func(r *relay.Relay, _ *rand.Rand) { r.Refuse(false) })},
-		{Name: "silence", About: "what half of the clients send, or what they are answered, or both, is late by as long as this lasts", breaks: s.onOneSide(
+		{Name: "silence", About: "requests, replies or both are held back for half of the clients", begin: s.onOneSide(
 			func(r *relay.Relay, random *rand.Rand) {
 				r.Freeze([]relay.Direction{relay.Requests, relay.Replies, relay.Both}[random.IntN(3)])
 			},
 			func(r *relay.Relay, _ *rand.Rand) { r.Thaw() })},
-		{Name: "slow", About: "each way takes a tenth of a TTL for half of the clients", breaks: s.onOneSide(
+		{Name: "slow", About: "half of the clients have a one-way latency of a tenth of the TTL", begin: s.onOneSide(
 			func(r *relay.Relay, _ *rand.Rand) { r.Delay(relay.Both, s.run.cfg.Pace/10) },
 			func(r *relay.Relay, _ *rand.Rand) { r.Delay(relay.Both, 0) })},
-		{Name: "replies", About: "a few commands are carried out, and in place of their answers the connections are cut", strikes: func(random *rand.Rand) error {
+		{Name: "replies", About: "a few commands execute, but their connections are reset before the reply", trigger: func(random *rand.Rand) error {
 			for range 1 + random.IntN(5) {
-				s.relays[random.IntN(sides)].CutReply(moves)
+				s.relays[random.IntN(sides)].CutReply(lockCommands)
 			}
 			return nil
 		}},
-		{Name: "messages", About: "half of the clients get no messages, on connections that look alive", breaks: s.onOneSide(
+		{Name: "messages", About: "pub/sub messages to half of the clients are silently dropped", begin: s.onOneSide(
 			func(r *relay.Relay, _ *rand.Rand) { r.DropMessages(true) },
 			func(r *relay.Relay, _ *rand.Rand) { r.DropMessages(false) })},
 
-		{Name: "memory", About: "the server's memory is full (OOM)", breaks: s.configured("maxmemory", "1kb", "0")},
-		{Name: "replicas", About: "replicas that must be there are not (NOREPLICAS)", breaks: s.configured("min-replicas-to-write", "1", "0")},
-		{Name: "replica", About: "the server becomes a replica (READONLY), and a master again", breaks: lasting(
+		{Name: "memory", About: "the server's memory is full (OOM)", begin: s.configured("maxmemory", "1kb", "0")},
+		{Name: "replicas", About: "required replicas are missing (NOREPLICAS)", begin: s.configured("min-replicas-to-write", "1", "0")},
+		{Name: "replica", About: "the server temporarily becomes a replica (READONLY)", begin: lasting(
 			do("REPLICAOF", "127.0.0.1", "1"), do("REPLICAOF", "NO", "ONE"))},
-		{Name: "disk", About: "the server cannot write its disk (MISCONF)", breaks: lasting(s.misconfigure, s.reconfigure)},
-		{Name: "busy", About: "a script hangs on the server (BUSY)", breaks: lasting(s.hang, do("SCRIPT", "KILL"))},
-		{Name: "pause", About: "the server puts all changes off (CLIENT PAUSE)", breaks: lasting(
+		{Name: "disk", About: "the server cannot write to disk (MISCONF)", begin: lasting(s.misconfigure, s.reconfigure)},
+		{Name: "busy", About: "a script hangs on the server (BUSY)", begin: lasting(s.hang, do("SCRIPT", "KILL"))},
+		{Name: "pause", About: "the server suspends writes (CLIENT PAUSE)", begin: lasting(
 			do("CLIENT", "PAUSE", strconv.FormatInt((10*s.run.cfg.Pace).Milliseconds(), 10), "WRITE"), do("CLIENT", "UNPAUSE"))},
 	}
 }
 
-// killConnections cuts the workers' connections that match, or one of them at random. Ours come by the socket.
+// killConnections closes the matching worker connections, or a random one if one is not nil. The
+// harness itself uses the Unix socket.
 func (s *redisServer) killConnections(one *rand.Rand, match func(fields string) bool) error {
 	list, err := s.server.Do("CLIENT", "LIST")
 	if err != nil {
@@ -224,7 +224,7 @@ func (s *redisServer) killConnections(one *rand.Rand, match func(fields string) 
 		ids = []string{ids[one.IntN(len(ids))]}
 	}
 	for _, id := range ids {
-		// An error that the server answers means that this one is gone already.
+		// An error reply means that the connection is already closed.
 		if _, err := s.server.Do("CLIENT", "KILL", "ID", id); err != nil && !isReply(err) {
 			return err
 		}
@@ -237,7 +237,7 @@ func isReply(err error) bool {
 	return ok
 }
 
-// misconfigure makes the server fail to save: a directory stands where its file should be.
+// misconfigure makes saves fail by creating a directory in place of the dump file.
 func (s *redisServer) misconfigure() error {
 	if err := os.MkdirAll(filepath.Join(s.server.Dir(), "dump.rdb", "x"), 0o700); err != nil {
 		return err
@@ -249,7 +249,7 @@ func (s *redisServer) misconfigure() error {
 	}
 	for deadline := time.Now().Add(servertest.Patience); s.server.Info("persistence")["rdb_last_bgsave_status"] != "err"; {
 		if time.Now().After(deadline) {
-			return errors.New("the server saves what it cannot")
+			return errors.New("BGSAVE did not fail")
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
@@ -261,7 +261,7 @@ func (s *redisServer) reconfigure() error {
 	return errors.Join(err, os.RemoveAll(filepath.Join(s.server.Dir(), "dump.rdb")))
 }
 
-// hang has the server run a script that does not end, and returns when it says so.
+// hang starts an endless script and waits until the server replies BUSY.
 func (s *redisServer) hang() error {
 	conn, err := servertest.Dial(s.server.Socket())
 	if err != nil {

@@ -21,8 +21,8 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-// redlock is a quorum of five servers that know nothing of each other. Each is broken in all
-// the ways in which one server alone is: as long as three are well, nobody may notice.
+// redlock is a quorum of five independent servers, each subject to the single-server faults.
+// Clients must be unaffected while three are healthy.
 type redlock struct {
 	run   *run
 	nodes []*redisServer
@@ -85,22 +85,22 @@ func (q *redlock) close() {
 	}
 }
 
-// owners are those whom three servers name. One that does not answer at once names nobody.
+// owners returns the owners that a majority reports. Slow servers are ignored.
 func (q *redlock) owners(names []string) ([]string, error) {
-	said := make([][]string, len(q.nodes))
-	var asking sync.WaitGroup
+	replies := make([][]string, len(q.nodes))
+	var wg sync.WaitGroup
 	for i, node := range q.nodes {
-		asking.Go(func() { said[i] = node.ownersWithin(50*time.Millisecond, names) })
+		wg.Go(func() { replies[i] = node.ownersWithin(50*time.Millisecond, names) })
 	}
-	asking.Wait()
-	said = slices.DeleteFunc(said, func(owners []string) bool { return owners == nil })
-	if len(said) <= quorumOf/2 {
-		return nil, fmt.Errorf("only %d of %d servers answer", len(said), quorumOf)
+	wg.Wait()
+	replies = slices.DeleteFunc(replies, func(owners []string) bool { return owners == nil })
+	if len(replies) <= quorumOf/2 {
+		return nil, fmt.Errorf("only %d of %d servers responded", len(replies), quorumOf)
 	}
 	owners := make([]string, len(names))
 	for i := range names {
 		votes := make(map[string]int)
-		for _, one := range said {
+		for _, one := range replies {
 			if votes[one[i]]++; votes[one[i]] > quorumOf/2 {
 				owners[i] = one[i]
 			}
@@ -109,17 +109,17 @@ func (q *redlock) owners(names []string) ([]string, error) {
 	return owners, nil
 }
 
-// ownersWithin returns nil if the server does not answer in time.
+// ownersWithin returns nil if the server does not respond in time.
 func (s *redisServer) ownersWithin(limit time.Duration, names []string) []string {
 	conn, err := servertest.Dial(s.server.Socket())
 	if err != nil {
 		return nil
 	}
 	defer conn.Close()
-	if err := conn.Send(askOwners(names)...); err != nil {
+	if err := conn.Send(ownersCommand(names)...); err != nil {
 		return nil
 	}
-	owners, err := ownersIn(conn.Receive(limit))
+	owners, err := parseOwners(conn.Receive(limit))
 	if err != nil {
 		return nil
 	}
@@ -128,30 +128,31 @@ func (s *redisServer) ownersWithin(limit time.Duration, names []string) []string
 
 func (q *redlock) nemeses() []Nemesis {
 	return []Nemesis{
-		{Name: "one", About: "one server is broken for a while, in one of the ways that redis has, and the others go on", strikes: q.minority(1)},
-		{Name: "two", About: "the same with two servers at once", strikes: q.minority(2)},
-		{Name: "three", About: "the same with three, which is a majority", breaks: func(random *rand.Rand) (func() error, error) {
-			return q.inflict(random, 3)
+		{Name: "one", About: "one server has a fault of the redis topology", trigger: q.minority(1)},
+		{Name: "two", About: "two servers have such faults", trigger: q.minority(2)},
+		{Name: "three", About: "three servers, a majority, have such faults", begin: func(random *rand.Rand) (func() error, error) {
+			return q.inject(random, 3)
 		}},
 	}
 }
 
-// minority is over when the servers are whole again, and all is expected of the others meanwhile.
+// minority returns a fault that disrupts n servers and heals them. Liveness is still checked
+// meanwhile.
 func (q *redlock) minority(n int) func(*rand.Rand) error {
 	return func(random *rand.Rand) error {
-		heals, err := q.inflict(random, n)
+		heal, err := q.inject(random, n)
 		if err != nil {
 			return err
 		}
-		time.Sleep(q.run.upTo(random, 0.2, 2.5))
-		return heals()
+		time.Sleep(q.run.randomDuration(random, 0.2, 2.5))
+		return heal()
 	}
 }
 
-// inflict breaks so many servers, each in a way of its own.
-func (q *redlock) inflict(random *rand.Rand, n int) (heals func() error, err error) {
+// inject injects a random fault into each of n servers.
+func (q *redlock) inject(random *rand.Rand, n int) (healAll func() error, err error) {
 	var all []func() error
-	heals = func() error {
+	healAll = func() error {
 		var errs []error
 		for _, heal := range all {
 			errs = append(errs, heal())
@@ -159,20 +160,20 @@ func (q *redlock) inflict(random *rand.Rand, n int) (heals func() error, err err
 		return errors.Join(errs...)
 	}
 	for _, i := range random.Perm(quorumOf)[:n] {
-		ways := slices.DeleteFunc(q.nodes[i].nemeses(), func(n Nemesis) bool { return n.Forgets })
-		way := ways[random.IntN(len(ways))]
-		q.run.count(way.Name)
-		if way.strikes != nil {
-			err = way.strikes(random)
+		faults := slices.DeleteFunc(q.nodes[i].nemeses(), func(n Nemesis) bool { return n.Forgets })
+		fault := faults[random.IntN(len(faults))]
+		q.run.count(fault.Name)
+		if fault.trigger != nil {
+			err = fault.trigger(random)
 		} else {
 			var heal func() error
-			if heal, err = way.breaks(random); err == nil {
+			if heal, err = fault.begin(random); err == nil {
 				all = append(all, heal)
 			}
 		}
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("%s: %w", way.Name, err), heals())
+			return nil, errors.Join(fmt.Errorf("%s: %w", fault.Name, err), healAll())
 		}
 	}
-	return heals, nil
+	return healAll, nil
 }

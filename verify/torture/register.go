@@ -13,19 +13,18 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// register is what the locks are to protect: a value a name, kept outside of the product, in
-// the process that directs the run. It takes a write if it has seen no higher fence, as
-// something that is guarded by fences should, and writes down what it did.
+// register is the resource that the locks protect. It runs in the coordinating process, rejects
+// writes with stale fences, and records every attempt.
 type register struct {
 	listener net.Listener
 	log      *history.Log
 
 	mu     sync.Mutex
 	newest map[string]uint64
-	last   map[string]string // who wrote last, with that fence
-	holds  int               // that have written
+	last   map[string]string // the last writer of each name
+	holds  int               // number of holds that have written
 
-	// naive makes it take every write: what happens without fences.
+	// naive disables the fence check.
 	naive bool
 }
 
@@ -52,7 +51,7 @@ func (r *register) serve() {
 		if err != nil {
 			return
 		}
-		go func() { // until the worker is gone
+		go func() { // until the worker disconnects
 			defer conn.Close()
 			for lines := bufio.NewScanner(conn); lines.Scan(); {
 				var w write
@@ -67,22 +66,22 @@ func (r *register) serve() {
 	}
 }
 
-// write is what somebody wants to be written.
+// write is a write request.
 type write struct {
 	Process, Name string
 	Call, Fence   uint64
 }
 
-// write reports whether it was taken. Two holds never have one fence: the same fence from
-// another hold is as late as a lower one.
+// write reports whether w was accepted. Fences are unique, so an equal fence from another hold is
+// also stale.
 func (r *register) write(w write) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	by := fmt.Sprint(w.Process, "/", w.Call)
-	taken := r.naive || w.Fence > r.newest[w.Name] || w.Fence == r.newest[w.Name] && r.last[w.Name] == by
+	accepted := r.naive || w.Fence > r.newest[w.Name] || w.Fence == r.newest[w.Name] && r.last[w.Name] == by
 	kind := history.Refused
-	if taken {
+	if accepted {
 		kind = history.Wrote
 		if r.last[w.Name] != by {
 			r.holds++
@@ -90,10 +89,10 @@ func (r *register) write(w write) bool {
 		r.newest[w.Name], r.last[w.Name] = w.Fence, by
 	}
 	r.log.Add(history.Record{Kind: kind, Process: w.Process, Name: w.Name, Call: w.Call, Fence: w.Fence, At: history.Now()})
-	return taken
+	return accepted
 }
 
-// written is how many holds have changed it.
+// written returns the number of holds that have written.
 func (r *register) written() int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -103,24 +102,24 @@ func (r *register) written() int {
 
 func (r *register) close() error { return errors.Join(r.listener.Close(), r.log.Close()) }
 
-// registered is a worker's connection to the register.
-type registered struct {
+// registerClient is a worker's connection to the register.
+type registerClient struct {
 	mu      sync.Mutex
 	conn    net.Conn
 	replies *bufio.Reader
 }
 
-func dialRegister(dir string) (*registered, error) {
+func dialRegister(dir string) (*registerClient, error) {
 	conn, err := net.Dial("unix", registerPath(dir))
 	if err != nil {
 		return nil, err
 	}
-	return &registered{conn: conn, replies: bufio.NewReader(conn)}, nil
+	return &registerClient{conn: conn, replies: bufio.NewReader(conn)}, nil
 }
 
-// write does not ask whether the hold is still trusted: a program that was stopped between
-// such a question and its write is what fences are for.
-func (r *registered) write(w write) error {
+// write deliberately does not check that the lock is still valid. That simulates a process that
+// pauses between the check and the write.
+func (r *registerClient) write(w write) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 

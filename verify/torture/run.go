@@ -1,12 +1,10 @@
 //go:build unix
 
-// Package torture lets many processes fight for a few names on real servers while those,
-// the network and the processes are broken in every way there is a [Nemesis] for, and judges
-// what was written about it with package history. The processes are this program, started
-// again (see [Worker]).
+// Package torture makes processes contend for locks on real servers while it injects server,
+// network and process faults (see [Nemesis]). Package history checks the recorded events. By
+// default, workers re-execute the current program (see [Worker]).
 //
-// The choice of faults comes from a seed, but what meets what does not: a seed makes a
-// failure likely again, not certain.
+// The seed determines the faults but not the interleaving, so it may not reproduce a failure.
 package torture
 
 import (
@@ -25,21 +23,21 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// Config is the size of a run. Every field must be set, but for those that say what else.
+// Config configures a run. Duration, TTL, Processes, Goroutines and Names are required.
 type Config struct {
 	Duration   time.Duration
-	TTL        time.Duration // of every lock; at least the shortest that the store takes
-	Pace       time.Duration // the measure for holds, pauses and faults; default: the TTL
+	TTL        time.Duration // raised to the store's minimum
+	Pace       time.Duration // time scale of holds, pauses and faults; default: the TTL
 	Processes  int
-	Goroutines int // in each
+	Goroutines int // per process
 	Names      int
 	Seed       uint64
 
 	Topology  string     // default: redis
 	Nemeses   []string   // default: all that lose no data
 	Workloads []Workload // default: all
-	Peer      string     // another library in our place, on redis, with the mutex workload; default: redlatch
-	Naive     bool       // the resource checks no fences
+	Peer      string     // another library to test, on redis with the mutex workload
+	Naive     bool       // the resource ignores fences
 	Bursts    bool       // add bursts of short holds on many names, which make the Redis store batch requests
 
 	// The next three fields build workers with package variant, which needs the repository.
@@ -48,19 +46,19 @@ type Config struct {
 	Mixed   bool          // build only half of the workers from Release
 	Skew    time.Duration // a third of the workers' wall clocks are this far behind, and a third ahead
 
-	Limit  time.Duration // a name with a running waiter may be without a holder for so long; default: TTL + 2 s
-	Broken Broken        // how the product is broken on purpose; default: not
-	Dir    string        // of the record, which is then left there; default: a temporary one
+	Limit  time.Duration // how long a name may have a running waiter but no holder; default: TTL + 2s
+	Broken Broken        // deliberate bug to inject, if any
+	Dir    string        // directory in which to keep the history; default: a temporary one
 
-	Until history.FaultKind // end as soon as the record shows such a fault; default: do not look
+	Until history.FaultKind // if set, stop at the first violation of this kind
 
-	// Least makes a slow machine prove as much as another one: the run goes on after Duration until so many holds have written to the
-	// register, and each kind of fault has hit a process. Between two such faults there is one of these holds at least. It gives up
-	// after servertest.Patience more.
+	// Least sets a minimum of work for slow machines. The run continues past Duration, for up to
+	// servertest.Patience, until this many holds have written to the register and each worker fault
+	// has occurred. At least one such hold separates consecutive worker faults.
 	Least int
 }
 
-// run is one run on its way.
+// run is the state of a run in progress.
 type run struct {
 	cfg      Config
 	dir      string
@@ -75,13 +73,13 @@ type run struct {
 	work     sync.WaitGroup
 	cancel   context.CancelCauseFunc
 
-	breaking sync.Mutex // held while somebody breaks the service, or mends what nobody broke
+	faultMu sync.Mutex // serializes service faults and repairs
 
 	mu   sync.Mutex
 	done map[string]int
 }
 
-var errFound = errors.New("a fault was found")
+var errFound = errors.New("violation found")
 
 // validate rejects a configuration that cannot run.
 func (cfg Config) validate() error {
@@ -125,7 +123,7 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 		return Result{}, err
 	}
 	defer r.service.close()
-	if err := r.choose(); err != nil {
+	if err := r.selectWorkloads(); err != nil {
 		return Result{}, err
 	}
 	if r.group, err = servertest.NewGroup(""); err != nil {
@@ -138,10 +136,10 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	if r.register, err = openRegister(r.dir, cfg.Naive); err != nil {
 		return Result{}, err
 	}
-	if err = errors.Join(r.fight(ctx), r.register.close()); err != nil {
+	if err = errors.Join(r.execute(ctx), r.register.close()); err != nil {
 		return Result{}, err
 	}
-	res, err := r.judge()
+	res, err := r.check()
 	res.Config, res.Took = cfg, time.Since(began)
 	if err == nil && !res.Bad() {
 		err = r.checkCoverage(res.Coverage)
@@ -149,11 +147,11 @@ func Run(ctx context.Context, cfg Config) (Result, error) {
 	return res, err
 }
 
-// choose settles what the clients do.
-func (r *run) choose() error {
+// selectWorkloads validates the workloads and applies the default.
+func (r *run) selectWorkloads() error {
 	if r.cfg.Peer != "" {
 		if peers[r.cfg.Peer] == nil || r.cfg.Topology != "redis" {
-			return fmt.Errorf("the peer %q on %s: there are %q, on redis", r.cfg.Peer, r.cfg.Topology, Peers)
+			return fmt.Errorf("unsupported peer %q on %s: use one of %q on redis", r.cfg.Peer, r.cfg.Topology, Peers)
 		}
 		r.cfg.Workloads = []Workload{Mutex}
 	}
@@ -161,13 +159,13 @@ func (r *run) choose() error {
 	if err != nil {
 		return err
 	}
-	can := possible(features)
+	can := supportedWorkloads(features)
 	if len(r.cfg.Workloads) == 0 {
 		r.cfg.Workloads = can
 	}
 	for _, w := range r.cfg.Workloads {
 		if !slices.Contains(can, w) {
-			return fmt.Errorf("there is no workload %q on %s; there are %q", w, r.cfg.Topology, can)
+			return fmt.Errorf("unsupported workload %q on %s: use one of %q", w, r.cfg.Topology, can)
 		}
 	}
 	return nil
@@ -181,7 +179,7 @@ func namesOf(n int) []string {
 	return names
 }
 
-// allNames are those of all workloads.
+// allNames returns the lock names of all workloads.
 func (r *run) allNames() []string {
 	all := slices.Clone(r.names)
 	for _, name := range r.names {
@@ -195,11 +193,11 @@ func (r *run) allNames() []string {
 	return all
 }
 
-func (r *run) fight(parent context.Context) error {
+func (r *run) execute(parent context.Context) error {
 	ctx, stop := context.WithCancel(parent)
 	defer stop()
 
-	processes, service, err := r.chosen()
+	processes, service, err := r.selectNemeses()
 	if err != nil {
 		return err
 	}
@@ -213,36 +211,36 @@ func (r *run) fight(parent context.Context) error {
 	r.work.Go(func() { r.watch(ctx) })
 	r.work.Go(func() { r.service.watch(ctx) })
 	if r.cfg.Until != "" {
-		r.work.Go(func() { r.fails(r.look(ctx)) })
+		r.work.Go(func() { r.abortOn(r.pollHistory(ctx)) })
 	}
-	r.work.Go(func() { r.fails(r.disturbProcesses(ctx, rand.New(rand.NewPCG(r.cfg.Seed, 0)), processes)) })
+	r.work.Go(func() { r.abortOn(r.disturbProcesses(ctx, rand.New(rand.NewPCG(r.cfg.Seed, 0)), processes)) })
 	// The linearizability clients run the current code, and no valid order exists after data loss.
 	current := r.cfg.Peer == "" && (r.cfg.Release == "" || r.cfg.Mixed)
 	r.linear.enabled = current && !slices.ContainsFunc(service, func(n Nemesis) bool { return n.Forgets })
 	if r.linear.enabled {
-		r.work.Go(func() { r.fails(r.linear.play(ctx, r)) })
+		r.work.Go(func() { r.abortOn(r.linear.runClients(ctx, r)) })
 	}
-	r.work.Go(func() { r.fails(r.disturbService(ctx, rand.New(rand.NewPCG(r.cfg.Seed, 1)), service)) })
-	r.lasts(ctx, processes)
+	r.work.Go(func() { r.abortOn(r.disturbService(ctx, rand.New(rand.NewPCG(r.cfg.Seed, 1)), service)) })
+	r.awaitEnd(ctx, processes)
 	stop()
 	r.work.Wait()
 
 	// Liveness is checked only up to this point.
 	over := history.Now()
 	r.log.Add(history.Record{Kind: history.Over, At: over})
-	r.fails(r.awaitCoverage(parent))
+	r.abortOn(r.awaitCoverage(parent))
 	for _, s := range r.slots {
-		r.work.Go(func() { r.fails(s.end()) })
+		r.work.Go(func() { r.abortOn(s.end()) })
 	}
 	r.work.Wait()
 	if err := context.Cause(parent); err != nil && !errors.Is(err, errFound) && !errors.Is(err, context.Canceled) {
 		return err
 	}
-	return nil // an interrupted run is judged by what there is
+	return nil // an interrupted run is still checked
 }
 
-// lasts returns when the run has taken long enough and done enough, or ctx has ended.
-func (r *run) lasts(ctx context.Context, processes []string) {
+// awaitEnd waits until Config.Duration and Config.Least are satisfied, or ctx ends.
+func (r *run) awaitEnd(ctx context.Context, processes []string) {
 	pause(ctx, r.cfg.Duration)
 	for end := time.Now().Add(servertest.Patience); !r.enough(processes) && time.Now().Before(end); {
 		if !pause(ctx, 20*time.Millisecond) {
@@ -266,15 +264,15 @@ func (r *run) enough(processes []string) bool {
 	return r.register.written() >= r.cfg.Least && (!r.linear.enabled || r.linear.calls() >= r.cfg.Least)
 }
 
-// fails ends the run with an error of the run itself.
-func (r *run) fails(err error) {
+// abortOn aborts the run if err is not nil.
+func (r *run) abortOn(err error) {
 	if err != nil {
 		r.cancel(err)
 	}
 }
 
-// look ends the run once the record shows what is looked for.
-func (r *run) look(ctx context.Context) error {
+// pollHistory returns errFound once the history contains a violation of kind Config.Until.
+func (r *run) pollHistory(ctx context.Context) error {
 	for pause(ctx, time.Second) {
 		at := history.Now() - history.Instant(settled+longestStop*r.cfg.Pace)
 		records, err := history.Read(r.dir)
@@ -292,19 +290,18 @@ func (r *run) look(ctx context.Context) error {
 	return nil
 }
 
-// settled is how old a record is that must be in its file by now, and so must be all before it; unless the process was stopped between
-// the event and the writing.
+// settled is the maximum delay between an event and its record, unless the process is paused in
+// between.
 const settled = 500 * time.Millisecond
 
-// soFar is the history up to then, of records that are still being written. The files are
-// read one after the other, so a later one may tell of what is not in an earlier one yet: a
-// write whose hold is not known looks as if it came from before all others.
+// soFar truncates a history that is still being written. Files are read sequentially, so recent
+// records can be inconsistent: a write whose hold is missing would appear to be late.
 func soFar(records []history.Record, at history.Instant) []history.Record {
 	records = slices.DeleteFunc(records, func(rec history.Record) bool { return rec.At > at })
 	return append(records, history.Record{Kind: history.Over, At: at})
 }
 
-func (r *run) judge() (Result, error) {
+func (r *run) check() (Result, error) {
 	left, err := r.left()
 	if err != nil {
 		return Result{}, err
@@ -320,14 +317,14 @@ func (r *run) judge() (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	res := Result{Verdict: v, Coverage: r.coverage(records), Done: r.done, Ends: make(map[string]int), Left: left, Linear: r.linear.judge()}
+	res := Result{Verdict: v, Coverage: r.coverage(records), Done: r.done, Ends: make(map[string]int), Left: left, Linear: r.linear.check()}
 	forgets := slices.ContainsFunc(records, func(rec history.Record) bool { return rec.Kind == history.Forgot })
 	for _, rec := range records {
 		if rec.Kind == history.Gave || rec.Kind == history.Ended {
 			what, _, _ := strings.Cut(rec.Note, ":")
 			res.Ends[what]++
-			// A service that forgets takes locks away that are trusted.
-			if r.cfg.Peer == "" && (what == lostEarly && !forgets || what == unheardOf) {
+			// After data loss, losing a trusted lock is expected.
+			if r.cfg.Peer == "" && (what == lostEarly && !forgets || what == unexpectedError) {
 				res.Odd = append(res.Odd, rec.Note)
 			}
 		}
@@ -335,7 +332,7 @@ func (r *run) judge() (Result, error) {
 	return res, nil
 }
 
-// left returns the names that are locked still when every lease must be over.
+// left returns the names that are still locked after all leases should have expired.
 func (r *run) left() ([]string, error) {
 	for deadline := time.Now().Add(r.cfg.Limit); ; {
 		var left []string
@@ -353,7 +350,7 @@ func (r *run) left() ([]string, error) {
 	}
 }
 
-// pause reports whether that time passed before ctx ended.
+// pause sleeps for d. It returns false if ctx ends first.
 func pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()

@@ -18,8 +18,8 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// sentinels are a master with two replicas, and three sentinels. The workers wait for both
-// replicas, so that no fail-over takes anything from them.
+// sentinels is a master with two replicas and three sentinels. Workers wait for both replicas, so a
+// failover loses no locks.
 type sentinels struct {
 	run     *run
 	servers *servertest.Replicated
@@ -52,58 +52,57 @@ func (s *sentinels) place(int) Place {
 
 func (s *sentinels) close() { s.servers.Close() }
 
-// watch mends what nobody broke, and writes down for how long it was so: on a machine that stands still for half a second the sentinels
-// choose another master.
+// watch repairs and records unplanned failovers, which a machine stall of half a second can cause.
 func (s *sentinels) watch(ctx context.Context) {
 	for pause(ctx, 50*time.Millisecond) {
-		s.look()
+		s.repair()
 	}
 }
 
-func (s *sentinels) look() {
-	s.run.breaking.Lock()
-	defer s.run.breaking.Unlock()
+func (s *sentinels) repair() {
+	s.run.faultMu.Lock()
+	defer s.run.faultMu.Unlock()
 
 	at := history.Now()
-	wrong := s.servers.Whole()
-	if wrong == nil {
+	err := s.servers.Whole()
+	if err == nil {
 		return
 	}
-	s.run.log.Add(history.Record{Kind: history.Broke, At: at, Note: "by itself: " + wrong.Error()})
+	s.run.log.Add(history.Record{Kind: history.Broke, At: at, Note: "unplanned: " + err.Error()})
 	s.servers.Mend()
 	s.run.log.Add(history.Record{Kind: history.Healed, At: history.Now()})
 }
 
 func (s *sentinels) owners(names []string) ([]string, error) {
-	return ownersIn(s.servers.Master().Do(askOwners(names)...))
+	return parseOwners(s.servers.Master().Do(ownersCommand(names)...))
 }
 
 func (s *sentinels) nemeses() []Nemesis {
 	mend := func() error { s.servers.Mend(); return nil }
 	return []Nemesis{
-		{Name: "failover", About: "another master is chosen, and the old one goes on until it is told", breaks: lasting(
+		{Name: "failover", About: "a replica is promoted while the old master keeps running", begin: lasting(
 			func() error { s.servers.FailOver(); return nil }, mend)},
-		{Name: "cut failover", About: "the same, and the replicas are cut off before", breaks: lasting(
+		{Name: "cut failover", About: "replication is cut, and then a replica is promoted", begin: lasting(
 			func() error { s.servers.Cut(s.servers.Master()); s.servers.FailOver(); return nil }, mend)},
-		{Name: "cut", About: "the replicas are cut off from the master", breaks: lasting(
+		{Name: "cut", About: "the replicas are cut off from the master", begin: lasting(
 			func() error { s.servers.Cut(s.servers.Master()); return nil }, mend)},
-		{Name: "death", About: "the master is killed, another one is chosen, and it comes back empty", breaks: func(*rand.Rand) (func() error, error) {
+		{Name: "death", About: "the master is killed, replaced, and restarted empty", begin: func(*rand.Rand) (func() error, error) {
 			dead := s.servers.Master()
 			dead.Kill()
 			s.servers.Moved(dead)
 			return func() error { dead.Restart(); return mend() }, nil
 		}},
-		{Name: "freeze", About: "the master does not run (SIGSTOP) until another one is chosen", breaks: func(*rand.Rand) (func() error, error) {
+		{Name: "freeze", About: "the master is paused (SIGSTOP) until it is replaced", begin: func(*rand.Rand) (func() error, error) {
 			frozen := s.servers.Master()
 			frozen.Stop()
 			s.servers.Moved(frozen)
 			return func() error { frozen.Continue(); return mend() }, nil
 		}},
-		{Name: "connections", About: "all connections to the master are cut by it", strikes: func(*rand.Rand) error {
+		{Name: "connections", About: "the master closes all client connections", trigger: func(*rand.Rand) error {
 			s.servers.Tell(s.servers.Master(), "CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes")
 			return nil
 		}},
-		{Name: "scripts", About: "the master forgets its scripts", strikes: func(*rand.Rand) error {
+		{Name: "scripts", About: "the master's script cache is flushed", trigger: func(*rand.Rand) error {
 			s.servers.Tell(s.servers.Master(), "SCRIPT", "FLUSH")
 			return nil
 		}},

@@ -12,9 +12,9 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// A machine that stands still makes the sentinels choose another master. Locks that wait for all replicas cannot be had until the old
-// one is a replica: that is on record, and does not last for the eight seconds that sentinels take.
-func TestAFailOverThatNobodyMadeIsMended(t *testing.T) {
+// After a failover, locks that wait for all replicas are unavailable until the old master is a
+// replica. The harness must record that outage and repair it in less than Sentinel's eight seconds.
+func TestUnplannedFailoverIsRepaired(t *testing.T) {
 	dir := t.TempDir()
 	log, err := history.OpenLog(dir, "director")
 	if err != nil {
@@ -35,7 +35,7 @@ func TestAFailOverThatNobodyMadeIsMended(t *testing.T) {
 	old.Stop()
 	servers.Moved(old)
 	old.Continue()
-	servertest.Eventually(t, 5*time.Second, "all replicas to be there", func() bool { return servers.Whole() == nil })
+	servertest.Eventually(t, 5*time.Second, "all replicas to be online", func() bool { return servers.Whole() == nil })
 	cancel()
 	r.work.Wait()
 
@@ -45,7 +45,7 @@ func TestAFailOverThatNobodyMadeIsMended(t *testing.T) {
 	}
 	for _, kind := range []history.Kind{history.Broke, history.Healed} {
 		if !slices.ContainsFunc(records, func(rec history.Record) bool { return rec.Kind == kind }) {
-			t.Errorf("nothing %s is on record: %+v", kind, records)
+			t.Errorf("no %s record in %+v", kind, records)
 		}
 	}
 }

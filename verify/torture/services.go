@@ -22,15 +22,15 @@ import (
 	"github.com/redlatch/redlatch/zkstore"
 )
 
-// service is one that decides by itself, alone or by a majority of its servers.
+// service is a topology that is inspected through its driver.Store.
 type service struct {
 	name      string
 	at        string
 	endpoints []profile.Endpoint // replace at in a hardened topology
 	servers   func()
-	store     driver.Store // of the judge
+	store     driver.Store // used by owners
 	end       func() error
-	ways      []Nemesis
+	faults    []Nemesis
 }
 
 func (s *service) place(side int) Place {
@@ -41,7 +41,7 @@ func (s *service) place(side int) Place {
 	return p
 }
 
-func (s *service) nemeses() []Nemesis    { return s.ways }
+func (s *service) nemeses() []Nemesis    { return s.faults }
 func (s *service) watch(context.Context) {}
 
 func (s *service) close() {
@@ -78,10 +78,10 @@ func ownersOf(store driver.Store, names []string, timeout time.Duration) ([]stri
 	return owners, nil
 }
 
-// member is a server that can be broken.
+// member controls one server of a cluster.
 type member struct{ freeze, thaw, kill, restart func() }
 
-// failures are the ways to break one of several servers. leader says which one leads.
+// failures returns the faults of a cluster. leader returns the index of the current leader.
 func failures(all []member, leader func() int) []Nemesis {
 	freeze := func(i int) (func() error, error) {
 		all[i].freeze()
@@ -93,54 +93,56 @@ func failures(all []member, leader func() int) []Nemesis {
 	}
 	return []Nemesis{
 		{
-			Name: "freeze leader", About: "the leader does not run for longer than a lease (SIGSTOP), and goes on",
-			breaks: func(*rand.Rand) (func() error, error) { return freeze(leader()) },
-			lasts:  func(ttl time.Duration) (least, most time.Duration) { return ttl + ttl/5, 3 * ttl },
+			Name: "freeze leader", About: "the leader is paused for longer than a lease (SIGSTOP)",
+			begin: func(*rand.Rand) (func() error, error) { return freeze(leader()) },
+			lasts: func(ttl time.Duration) (least, most time.Duration) { return ttl + ttl/5, 3 * ttl },
 		},
-		{Name: "kill leader", About: "the leader is killed, and started again", breaks: func(*rand.Rand) (func() error, error) { return kill(leader()) }},
-		{Name: "freeze", About: "one server does not run for a while", breaks: func(r *rand.Rand) (func() error, error) { return freeze(r.IntN(len(all))) }},
-		{Name: "kill", About: "one server is killed, and started again", breaks: func(r *rand.Rand) (func() error, error) { return kill(r.IntN(len(all))) }},
+		{Name: "kill leader", About: "the leader is killed and restarted", begin: func(*rand.Rand) (func() error, error) { return kill(leader()) }},
+		{Name: "freeze", About: "one server is paused (SIGSTOP)", begin: func(r *rand.Rand) (func() error, error) { return freeze(r.IntN(len(all))) }},
+		{Name: "kill", About: "one server is killed and restarted", begin: func(r *rand.Rand) (func() error, error) { return kill(r.IntN(len(all))) }},
 	}
 }
 
 func startZooKeeper(_ context.Context, r *run) (topology, error) {
 	t, end := servertest.Alone()
 	z := servertest.ZooKeeper(t, servertest.ZooKeeperConfig{
-		Servers: 3, Tick: zooKeeperTick, MaxSession: time.Hour, Lines: []string{fmt.Sprint("syncLimit=", int(zooKeeperPatience(r.cfg.TTL)/zooKeeperTick))},
+		Servers: 3, Tick: zooKeeperTick, MaxSession: time.Hour, Lines: []string{fmt.Sprint("syncLimit=", int(zooKeeperSyncLimit(r.cfg.TTL)/zooKeeperTick))},
 	})
 	var all []member
 	for i := range z.Addrs() {
 		all = append(all, member{func() { z.Freeze(i) }, func() { z.Thaw(i) }, func() { z.Kill(i) }, func() { z.Restart(i) }})
 	}
-	return &service{name: "zookeeper", at: strings.Join(z.Addrs(), ","), servers: end, ways: zooKeeperFailures(all, z.Leader)}, nil
+	return &service{name: "zookeeper", at: strings.Join(z.Addrs(), ","), servers: end, faults: zooKeeperFailures(all, z.Leader)}, nil
 }
 
 const zooKeeperTick = time.Second
 
-// zooKeeperSession is what a session lasts whose locks have that TTL.
+// zooKeeperSession returns the session timeout for locks with the given TTL.
 func zooKeeperSession(ttl time.Duration) time.Duration {
 	return max(ttl, time.Second) + 2*zooKeeperTick
 }
 
-// zooKeeperPatience is how long followers wait for their leader before they elect another one, in whole ticks. It is longer than a session, so
-// that sessions can end while a leader stands still and stays the leader.
-func zooKeeperPatience(ttl time.Duration) time.Duration {
+// zooKeeperSyncLimit returns how long followers wait before they replace the leader, in whole
+// ticks. It exceeds the session timeout, so sessions can expire while a paused leader keeps its
+// role.
+func zooKeeperSyncLimit(ttl time.Duration) time.Duration {
 	return (zooKeeperSession(ttl) + 3*zooKeeperTick).Truncate(zooKeeperTick)
 }
 
-// zooKeeperFailures has the leader frozen in two ways. One for which the others wait ends sessions as soon as it wakes up.
+// zooKeeperFailures has two kinds of leader pause. A leader that is not replaced expires sessions
+// as soon as it resumes.
 func zooKeeperFailures(all []member, leader func() int) []Nemesis {
-	ways := failures(all, leader)
-	replaced, awaited := ways[0], ways[0]
-	replaced.About = "the leader does not run (SIGSTOP) until the others have elected another one, and goes on"
+	faults := failures(all, leader)
+	replaced, awaited := faults[0], faults[0]
+	replaced.About = "the leader is paused (SIGSTOP) until it is replaced"
 	replaced.lasts = func(ttl time.Duration) (least, most time.Duration) {
-		return zooKeeperPatience(ttl) + zooKeeperTick, zooKeeperPatience(ttl) + 4*zooKeeperTick
+		return zooKeeperSyncLimit(ttl) + zooKeeperTick, zooKeeperSyncLimit(ttl) + 4*zooKeeperTick
 	}
-	awaited.Name, awaited.About = "await leader", "the leader does not run for longer than a session (SIGSTOP), while the others wait for it"
+	awaited.Name, awaited.About = "await leader", "the leader is paused for longer than a session (SIGSTOP), but is not replaced"
 	awaited.lasts = func(ttl time.Duration) (least, most time.Duration) {
-		return zooKeeperSession(ttl) + zooKeeperTick/5, zooKeeperPatience(ttl) - zooKeeperTick
+		return zooKeeperSession(ttl) + zooKeeperTick/5, zooKeeperSyncLimit(ttl) - zooKeeperTick
 	}
-	return append([]Nemesis{replaced, awaited}, ways[1:]...)
+	return append([]Nemesis{replaced, awaited}, faults[1:]...)
 }
 
 func openZooKeeper(p Place) (driver.Store, func() error, error) {
@@ -159,10 +161,10 @@ func startEtcd(context.Context, *run) (topology, error) {
 		all = append(all, member{m.Pause, m.Resume, m.Kill, m.Restart})
 	}
 	leader := func() int { return etcdLeader(e.Addrs()) }
-	return &service{name: "etcd", at: strings.Join(e.Addrs(), ","), servers: end, ways: failures(all, leader)}, nil
+	return &service{name: "etcd", at: strings.Join(e.Addrs(), ","), servers: end, faults: failures(all, leader)}, nil
 }
 
-// etcdLeader is the index of the member that leads; of the first one while an election is on.
+// etcdLeader returns the index of the leader, or 0 during an election.
 func etcdLeader(addrs []string) int {
 	client, err := clientv3.New(clientv3.Config{Endpoints: addrs, Logger: zap.NewNop()})
 	if err != nil {
@@ -172,7 +174,7 @@ func etcdLeader(addrs []string) int {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	for i, addr := range addrs {
-		if said, err := client.Status(ctx, addr); err == nil && said.Leader == said.Header.MemberId {
+		if status, err := client.Status(ctx, addr); err == nil && status.Leader == status.Header.MemberId {
 			return i
 		}
 	}
@@ -193,17 +195,17 @@ func openEtcd(p Place) (driver.Store, func() error, error) {
 func startPostgres(context.Context, *run) (topology, error) {
 	t, end := servertest.Alone()
 	db := servertest.Postgres(t)
-	db.Query(pgstore.Schema) // what breaks the table may come before the first lock
-	return &service{name: "postgres", at: db.URL(), servers: end, ways: []Nemesis{
-		{Name: "restart", About: "the server is killed, and started again with its data", breaks: func(*rand.Rand) (func() error, error) {
+	db.Query(pgstore.Schema) // a fault may use the table before the first lock creates it
+	return &service{name: "postgres", at: db.URL(), servers: end, faults: []Nemesis{
+		{Name: "restart", About: "the server is killed and restarted with its data", begin: func(*rand.Rand) (func() error, error) {
 			db.Kill()
 			return func() error { db.Restart(); return nil }, nil
 		}},
-		{Name: "connections", About: "all connections are ended by the server", strikes: func(*rand.Rand) error {
+		{Name: "connections", About: "the server closes all connections", trigger: func(*rand.Rand) error {
 			db.Query("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'")
 			return nil
 		}},
-		{Name: "locked", About: "an operator has locked the table for a while", strikes: func(r *rand.Rand) error {
+		{Name: "locked", About: "an operator has locked the table for a while", trigger: func(r *rand.Rand) error {
 			db.Query("BEGIN; LOCK TABLE redlatch_locks; SELECT pg_sleep(" + []string{"0.1", "0.3", "0.6"}[r.IntN(3)] + "); COMMIT")
 			return nil
 		}},

@@ -19,16 +19,16 @@ import (
 	"github.com/redlatch/redlatch/verify/variant"
 )
 
-// slot is the place of one process, which is started again after it was killed.
+// A slot runs one worker process and replaces it after a kill.
 type slot struct {
 	run    *run
 	number int
 
 	mu      sync.Mutex
 	starts  int
-	cmd     *exec.Cmd     // nil: killed
-	exited  chan struct{} // closed when it has ended
-	how     error         // it ended so; not read before
+	cmd     *exec.Cmd     // nil after a kill
+	exited  chan struct{} // closed when the process exits
+	exitErr error         // valid once exited is closed
 	stopped bool
 }
 
@@ -45,21 +45,21 @@ func (s *slot) start() error {
 	s.starts++
 	place := s.run.service.place(s.number)
 	place.Broken, place.Longest = s.run.cfg.Broken, s.run.cfg.TTL
-	orders, err := json.Marshal(Orders{
+	config, err := json.Marshal(WorkerConfig{
 		Place: place, Dir: s.run.dir, Process: s.process(), Names: s.run.names, Workloads: s.run.cfg.Workloads, Peer: s.run.cfg.Peer,
 		Goroutines: s.run.cfg.Goroutines, TTL: s.run.cfg.TTL, Pace: s.run.cfg.Pace, Seed: s.run.cfg.Seed, Bursts: s.run.cfg.Bursts,
 	})
 	if err != nil {
 		return err
 	}
-	said, err := os.OpenFile(s.said(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	output, err := os.OpenFile(s.outputPath(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
-	defer said.Close()
+	defer output.Close()
 	cmd := exec.Command(s.run.programOf(s.number).path)
-	cmd.Env = append(os.Environ(), ordersVariable+"="+string(orders), variant.SkewEnv(s.skew()))
-	cmd.Stdout, cmd.Stderr = said, said
+	cmd.Env = append(os.Environ(), workerConfigEnv+"="+string(config), variant.SkewEnv(s.skew()))
+	cmd.Stdout, cmd.Stderr = output, output
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pgid: s.run.group.ID()}
 	if err := cmd.Start(); err != nil {
 		return err
@@ -67,24 +67,26 @@ func (s *slot) start() error {
 	s.note(history.Started, history.Now())
 	s.cmd, s.stopped, s.exited = cmd, false, make(chan struct{})
 	exited := s.exited
-	go func() { // it ends with the process, which ends with the run
-		s.how = cmd.Wait()
+	go func() { // returns when the process exits
+		s.exitErr = cmd.Wait()
 		close(exited)
 	}()
 	return nil
 }
 
-// said is the file with what the slot's processes printed.
-func (s *slot) said() string { return filepath.Join(s.run.dir, fmt.Sprintf("worker-%d.txt", s.number)) }
+// outputPath returns the file with the output of the slot's processes.
+func (s *slot) outputPath() string {
+	return filepath.Join(s.run.dir, fmt.Sprintf("worker-%d.txt", s.number))
+}
 
-// note writes what was done to the process.
+// note records a process event.
 func (s *slot) note(what history.Kind, at history.Instant) {
 	s.run.log.Add(history.Record{Kind: what, Process: s.process(), At: at})
 	s.run.count(string(what))
 }
 
 // kill kills the process, and starts another one after a while.
-func (s *slot) kill(ctx context.Context, rest time.Duration) error {
+func (s *slot) kill(ctx context.Context, delay time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -102,15 +104,15 @@ func (s *slot) kill(ctx context.Context, rest time.Duration) error {
 	s.note(history.Killed, before)
 	s.cmd = nil
 	s.run.work.Go(func() {
-		if pause(ctx, rest) {
-			s.run.fails(s.start())
+		if pause(ctx, delay) {
+			s.run.abortOn(s.start())
 		}
 	})
 	return nil
 }
 
 // stop stops the process for a while.
-func (s *slot) stop(ctx context.Context, rest time.Duration) error {
+func (s *slot) stop(ctx context.Context, delay time.Duration) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -128,12 +130,12 @@ func (s *slot) stop(ctx context.Context, rest time.Duration) error {
 	s.stopped = true
 	cmd := s.cmd
 	s.run.work.Go(func() {
-		pause(ctx, rest)
+		pause(ctx, delay)
 		s.mu.Lock()
 		defer s.mu.Unlock()
 
 		if s.cmd == cmd {
-			s.run.fails(s.resume())
+			s.run.abortOn(s.resume())
 		}
 	})
 	return nil
@@ -155,22 +157,22 @@ func (s *slot) isStopped() bool {
 	return s.stopped && s.cmd != nil
 }
 
-// alive says what is wrong with a process that has ended by itself.
+// alive returns an error if the process has exited unexpectedly.
 func (s *slot) alive() error {
 	select {
 	case <-s.exited:
-		return s.died(s.how)
+		return s.died(s.exitErr)
 	default:
 		return nil
 	}
 }
 
 func (s *slot) died(err error) error {
-	text, _ := os.ReadFile(s.said())
-	return fmt.Errorf("worker %s: %w; it said:\n%s", s.process(), err, text[max(0, len(text)-8000):])
+	text, _ := os.ReadFile(s.outputPath())
+	return fmt.Errorf("worker %s: %w; output:\n%s", s.process(), err, text[max(0, len(text)-8000):])
 }
 
-// end lets the process end in order: it gives its locks back.
+// end shuts the process down gracefully, so that it releases its locks.
 func (s *slot) end() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,15 +185,15 @@ func (s *slot) end() error {
 	}
 	select {
 	case <-s.exited:
-		exit, _ := errors.AsType[*exec.ExitError](s.how)
-		if s.how == nil || exit != nil && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGTERM { // that one had not begun yet
+		exit, _ := errors.AsType[*exec.ExitError](s.exitErr)
+		if s.exitErr == nil || exit != nil && exit.Sys().(syscall.WaitStatus).Signal() == syscall.SIGTERM { // it had no signal handler yet
 			return nil
 		}
-		return s.died(s.how)
+		return s.died(s.exitErr)
 	case <-time.After(2 * servertest.Patience):
-		// What its goroutines do is said by SIGQUIT.
+		// SIGQUIT dumps the goroutine stacks.
 		_ = s.cmd.Process.Signal(syscall.SIGQUIT)
 		<-s.exited
-		return s.died(fmt.Errorf("does not end: %w", s.how))
+		return s.died(fmt.Errorf("shutdown timed out: %w", s.exitErr))
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-func TestARecordThatIsStillBeingWrittenIsNoFault(t *testing.T) {
+func TestPartialHistoryHasNoFalseViolations(t *testing.T) {
 	at := func(ms int) history.Instant { return history.Instant(time.Duration(ms) * time.Millisecond) }
 	records := func() []history.Record {
 		return []history.Record{
@@ -19,7 +19,7 @@ func TestARecordThatIsStillBeingWrittenIsNoFault(t *testing.T) {
 			{Kind: history.Want, At: at(2), Process: "b", Call: 1, Name: "x"},
 			{Kind: history.Hold, At: at(3), Process: "a", Call: 1, Name: "x", Fence: 1},
 			{Kind: history.Wrote, At: at(4), Process: "a", Call: 1, Name: "x", Fence: 1},
-			// b's hold is not in the file yet, for that one was read before.
+			// b's hold is missing because its file was read earlier.
 			{Kind: history.Wrote, At: at(900), Process: "b", Call: 1, Name: "x", Fence: 2},
 		}
 	}
@@ -35,6 +35,6 @@ func TestARecordThatIsStillBeingWrittenIsNoFault(t *testing.T) {
 		t.Errorf("%d late writes", n)
 	}
 	if n := late(soFar(records(), at(1000))); n != 1 {
-		t.Errorf("%d late writes where all is looked at: this proves nothing", n)
+		t.Errorf("%d late writes without truncation, want 1", n)
 	}
 }

@@ -13,17 +13,17 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// Result is what came of a run.
+// Result is the result of a run.
 type Result struct {
 	history.Verdict
 	Coverage
 
 	Config Config
 	Took   time.Duration
-	Done   map[string]int // what was done to processes and service
-	Ends   map[string]int // how holds and calls ended
-	Odd    []string       // those that must not end so
-	Left   []string       // names still locked when all processes had ended and their leases too
+	Done   map[string]int // counts of faults and process events
+	Ends   map[string]int // counts of call outcomes
+	Odd    []string       // unexpected outcomes
+	Left   []string       // names still locked after all workers exited and their leases expired
 	Linear Linear
 }
 
@@ -57,10 +57,10 @@ func (r Result) String() string {
 	}
 	if r.Config.Peer == "" {
 		line("fences", "%d out of order", r.Count(history.Fence))
-		line("late writes", "%d taken, %d refused, of %d", r.Count(history.Late), r.Late, r.Writes+r.Late)
+		line("late writes", "%d accepted, %d rejected, of %d", r.Count(history.Late), r.Late, r.Writes+r.Late)
 	}
-	if jobs := r.Ends["done before"]; jobs > 0 {
-		line("jobs", "%d done again, %d calls found theirs done", r.Count(history.Again), jobs)
+	if jobs := r.Ends["already done"]; jobs > 0 {
+		line("jobs", "%d repeated, %d calls skipped as already done", r.Count(history.Again), jobs)
 	}
 	line("stuck", "%d; longest wait for a name without a holder: %s (limit %s)", r.Count(history.Stuck), r.Longest.Round(time.Millisecond), r.Config.Limit)
 	line("left locked", "%d", len(r.Left))
@@ -98,20 +98,20 @@ func counts(m map[string]int) string {
 	return strings.Join(parts, ", ")
 }
 
-// List is what there is, for those who choose.
+// List describes the topologies, faults and workloads.
 func List() string {
 	var b strings.Builder
 	for _, name := range Topologies() {
-		fmt.Fprintf(&b, "%s can be broken by\n", name)
+		fmt.Fprintf(&b, "faults of %s:\n", name)
 		for _, n := range slices.Concat(processNemeses, topologies[name].known.nemeses()) {
 			about := n.About
 			if n.Forgets {
-				about += "; only if it is asked for: two may then hold a lock"
+				about += "; off by default because it can cause two holders"
 			}
 			fmt.Fprintf(&b, "  %-14s %s\n", n.Name, about)
 		}
 	}
-	b.WriteString("the clients do\n")
+	b.WriteString("workloads:\n")
 	for _, name := range allWorkloads() {
 		fmt.Fprintf(&b, "  %-14s %s\n", name, workloads[name].about)
 	}

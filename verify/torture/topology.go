@@ -18,32 +18,30 @@ import (
 	"github.com/redlatch/redlatch/verify/profile"
 )
 
-// topology is a service that locks are kept in, with its real servers. Adding one is a file
-// that has this, and a line in topologies.
+// A topology is a running deployment of a store. Implementations are registered in topologies.
 type topology interface {
-	// place is what a worker is told of where the locks are. Those of different sides can be
-	// cut off one without the other.
+	// place returns the connection settings for workers on one side of the network.
 	place(side int) Place
 
-	// nemeses are the ways to break it.
+	// nemeses returns the supported faults.
 	nemeses() []Nemesis
 
-	// owners asks it, past everything that is broken, for the owners of the names: the
-	// workers' processes, "?" for another holder and "" for none.
+	// owners returns the holder of each name, bypassing network faults: a worker's process, "?" for
+	// an unknown holder, or "" for none.
 	owners(names []string) ([]string, error)
 
-	// watch writes down what else holds a name up that is nobody's fault, until ctx ends.
+	// watch records unplanned outages until ctx ends.
 	watch(ctx context.Context)
 
 	close()
 }
 
-// Place is where a worker finds the locks.
+// Place holds a worker's store settings.
 type Place struct {
 	Topology string
-	At       string           // an address, a directory
-	Broken   Broken           // how the product is broken on purpose
-	Longest  time.Duration    // the TTL of its locks; 0: not known
+	At       string           // addresses or a directory
+	Broken   Broken           // deliberate bug to inject, if any
+	Longest  time.Duration    // the longest TTL, or 0 if unknown
 	Endpoint profile.Endpoint // replaces At in a hardened topology
 
 	hook redis.Hook // added to Redis clients, if not nil
@@ -67,8 +65,8 @@ var topologies = map[string]topologySpec{
 
 	"sentinel":  {start: startSentinels, open: openSentinels, known: &sentinels{}},
 	"cluster":   {start: startCluster, open: openCluster, known: &cluster{}},
-	"etcd":      {start: startEtcd, open: openEtcd, known: &service{ways: failures(nil, nil)}, shortest: (&etcdstore.Store{}).Features().MinTTL},
-	"zookeeper": {start: startZooKeeper, open: openZooKeeper, known: &service{ways: zooKeeperFailures(nil, nil)}},
+	"etcd":      {start: startEtcd, open: openEtcd, known: &service{faults: failures(nil, nil)}, shortest: (&etcdstore.Store{}).Features().MinTTL},
+	"zookeeper": {start: startZooKeeper, open: openZooKeeper, known: &service{faults: zooKeeperFailures(nil, nil)}},
 	"postgres":  {start: startPostgres, open: openPostgres, known: &service{}},
 	"redlock":   {start: startRedlock, open: openRedlock, known: &redlock{}, splits: true},
 
@@ -82,18 +80,18 @@ var topologies = map[string]topologySpec{
 // DefaultSkew returns the Config.Skew that belongs to a hardened topology, or 0 for any other.
 func DefaultSkew(topology string) time.Duration { return topologies[topology].skew }
 
-// Topologies are their names.
+// Topologies returns the sorted topology names.
 func Topologies() []string { return slices.Sorted(maps.Keys(topologies)) }
 
 func (p Place) open() (driver.Store, func() error, error) {
 	t, ok := topologies[p.Topology]
 	if !ok {
-		return nil, nil, fmt.Errorf("there is no topology %q; there are %s", p.Topology, strings.Join(Topologies(), ", "))
+		return nil, nil, fmt.Errorf("unknown topology %q: use one of %s", p.Topology, strings.Join(Topologies(), ", "))
 	}
 	return t.open(p)
 }
 
-// features are what the locks there can do.
+// features returns the store's features.
 func (p Place) features() (driver.Features, error) {
 	store, end, err := p.open()
 	if err != nil {
@@ -102,21 +100,20 @@ func (p Place) features() (driver.Features, error) {
 	return store.Features(), end()
 }
 
-// Nemesis is one way to break a service.
+// A Nemesis is an injectable fault.
 type Nemesis struct {
 	Name  string
 	About string
 
-	// Forgets is true if the service loses what it was told. That breaks the promise of no
-	// overlap, whatever a client does, so it is not chosen unless it was asked for by name.
+	// Forgets marks a fault that loses data. No client can then prevent overlaps, so the fault must
+	// be selected by name.
 	Forgets bool
 
-	// A service nemesis has one of the two. strikes is over at once: what is expected of the
-	// service stays. breaks breaks it until heals is called, some time later; between the two
-	// nothing is expected.
-	strikes func(random *rand.Rand) error
-	breaks  func(random *rand.Rand) (heals func() error, err error)
+	// A service fault sets one of these. trigger completes before it returns, and liveness is still
+	// checked. begin starts an outage that lasts until heal is called, during which it is not.
+	trigger func(random *rand.Rand) error
+	begin   func(random *rand.Rand) (heal func() error, err error)
 
-	// lasts is for how long it stays broken, where that is the point; nil: for 0.2 to 2.5 times the pace.
+	// lasts returns the range of the outage's duration. The default is 0.2 to 2.5 times the pace.
 	lasts func(ttl time.Duration) (least, most time.Duration)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// Every topology, with leases that end while their holders are stopped.
+// The leases are short enough to expire while their holders are paused.
 func TestShortLeasesUnderAllFaults(t *testing.T) {
 	for _, topology := range Topologies() {
 		t.Run(topology, func(t *testing.T) {
@@ -21,10 +21,10 @@ func TestShortLeasesUnderAllFaults(t *testing.T) {
 				Processes: 4, Goroutines: 12, Names: 8, Seed: rand.Uint64(), Topology: topology, Least: 20,
 			}
 			if topology == "redlock" {
-				cfg.Goroutines = 5 // there are as many servers, and each asks all of them
+				cfg.Goroutines = 5 // each request goes to five servers
 			}
 			if slices.Contains([]string{"etcd", "postgres", "zookeeper"}, topology) {
-				cfg.Limit = 15 * time.Second // they take some seconds to start, and a new leader lets all leases begin anew
+				cfg.Limit = 15 * time.Second // restarts take seconds, and a new leader resets all leases
 			}
 			if strings.HasPrefix(topology, "hardened-") {
 				cfg.Limit, cfg.Skew = time.Minute, DefaultSkew(topology)
@@ -41,8 +41,7 @@ func TestShortLeasesUnderAllFaults(t *testing.T) {
 	}
 }
 
-// A product that is broken must be found out, by what is broken in it.
-func TestABrokenProductIsFoundOut(t *testing.T) {
+func TestInjectedBugsAreDetected(t *testing.T) {
 	for _, c := range []struct {
 		broken  Broken
 		nemeses []string
@@ -69,8 +68,7 @@ func TestABrokenProductIsFoundOut(t *testing.T) {
 	}
 }
 
-// A resource that takes every write gets late ones: this is what fences are for.
-func TestWithoutFencesWritesComeLate(t *testing.T) {
+func TestUnfencedResourceAcceptsLateWrites(t *testing.T) {
 	cfg := Config{
 		Duration: time.Minute, TTL: 300 * time.Millisecond, Processes: 4, Goroutines: 20, Names: 3,
 		Seed: rand.Uint64(), Nemeses: []string{stopping}, Workloads: []Workload{Fenced}, Naive: true, Until: history.Late,
@@ -80,13 +78,12 @@ func TestWithoutFencesWritesComeLate(t *testing.T) {
 		t.Fatalf("seed %d: %v", cfg.Seed, err)
 	}
 	if r.Count(history.Late) == 0 {
-		t.Errorf("seed %d: no late write was taken within %v: %v", cfg.Seed, cfg.Duration, r)
+		t.Errorf("seed %d: no late write was accepted within %v: %v", cfg.Seed, cfg.Duration, r)
 	}
 }
 
-// A server that forgets gives locks twice. The judgement counts that by itself; fences stay
-// in order.
-func TestAServerThatForgetsIsNoFaultOfTheClients(t *testing.T) {
+// Data loss causes overlaps, which are not violations. Fences must still increase.
+func TestDataLossOverlapsAreNotViolations(t *testing.T) {
 	cfg := Config{
 		Duration: 20 * time.Second, TTL: time.Second, Processes: 4, Goroutines: 20, Names: 4,
 		Seed: rand.Uint64(), Nemeses: []string{"forget"}, Workloads: []Workload{Mutex},
@@ -96,13 +93,12 @@ func TestAServerThatForgetsIsNoFaultOfTheClients(t *testing.T) {
 		t.Fatalf("seed %d: %v", cfg.Seed, err)
 	}
 	if r.Bad() || r.Forgotten == 0 {
-		t.Errorf("seed %d: %d overlaps by the loss; %v", cfg.Seed, r.Forgotten, r)
+		t.Errorf("seed %d: %d overlaps after data loss; %v", cfg.Seed, r.Forgotten, r)
 	}
 }
 
-// The model must find what is not linearizable: a release by DEL that is sent twice deletes
-// the next holder's lock.
-func TestWhatIsNotLinearizableIsFoundOut(t *testing.T) {
+// A release by DEL that is sent twice deletes the next holder's lock.
+func TestNonLinearizableHistoryIsDetected(t *testing.T) {
 	cfg := Config{
 		Duration: 15 * time.Second, TTL: time.Second, Processes: 1, Goroutines: 1, Names: 1,
 		Seed: rand.Uint64(), Broken: PlainDelete, Nemeses: []string{"replies"}, Workloads: []Workload{Mutex},
@@ -116,9 +112,8 @@ func TestWhatIsNotLinearizableIsFoundOut(t *testing.T) {
 	}
 }
 
-// What is said of other libraries must come from runs in which they work: each takes and
-// releases locks where nothing is broken, and nobody overlaps.
-func TestThePeersWorkWhereNothingIsBroken(t *testing.T) {
+// Comparisons with other libraries are meaningful only if their adapters work on a healthy server.
+func TestPeersWorkOnHealthyServer(t *testing.T) {
 	for _, peer := range Peers {
 		t.Run(peer, func(t *testing.T) {
 			t.Parallel()

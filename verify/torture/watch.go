@@ -9,9 +9,8 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// watch writes down to whom the service gives the names. It looks so often that what it
-// misses is shorter than what the judgement allows for. A service that does not answer is
-// one that is broken just now.
+// watch polls and records the holder of each name, at an interval well below the checker's
+// tolerance. Errors are expected during faults.
 func (r *run) watch(ctx context.Context) {
 	last := make([]string, len(r.names))
 	for pause(ctx, 10*time.Millisecond) {

@@ -24,11 +24,11 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// ordersVariable tells a process that it is a worker, and what to do.
-const ordersVariable = "REDLATCH_TORTURE_ORDERS"
+// workerConfigEnv holds a worker's configuration as JSON.
+const workerConfigEnv = "REDLATCH_TORTURE_ORDERS"
 
-// Orders are what a worker is told.
-type Orders struct {
+// WorkerConfig configures a worker process.
+type WorkerConfig struct {
 	Place      Place
 	Dir        string
 	Process    string
@@ -39,20 +39,20 @@ type Orders struct {
 	Seed       uint64
 	Workloads  []Workload
 	Bursts     bool
-	Peer       string // another library; "": redlatch
+	Peer       string // another library to test, if any
 }
 
-// Worker makes this process a worker if a run has started it as one, and then does not
-// return. Programs and tests that call [Run] call it first of all.
+// Worker runs the worker and exits if this process was started as one. Otherwise it returns.
+// Programs and tests that use [Run] must call it first.
 func Worker() {
-	text, ok := os.LookupEnv(ordersVariable)
+	text, ok := os.LookupEnv(workerConfigEnv)
 	if !ok {
 		return
 	}
-	var orders Orders
-	err := json.Unmarshal([]byte(text), &orders)
+	var config WorkerConfig
+	err := json.Unmarshal([]byte(text), &config)
 	if err == nil {
-		err = orders.carryOut()
+		err = config.run()
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -61,20 +61,20 @@ func Worker() {
 	os.Exit(0)
 }
 
-// worker is one process that wants locks.
+// A worker is a process that contends for locks.
 type worker struct {
-	Orders
+	WorkerConfig
 
 	log      *history.Log
 	locks    *redlatch.Locker
-	register *registered // nil: nobody writes to it
+	register *registerClient // nil without the Fenced workload
 	calls    atomic.Uint64
 }
 
-func (o Orders) carryOut() (err error) {
+func (o WorkerConfig) run() (err error) {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
-	w := &worker{Orders: o}
+	w := &worker{WorkerConfig: o}
 	if o.Peer != "" {
 		return w.asPeer(ctx)
 	}
@@ -116,13 +116,12 @@ func (o Orders) carryOut() (err error) {
 	return errors.Join(w.locks.Close(limit), end())
 }
 
-// asPeer is the life of a worker that uses another library. What it leaves behind when the
-// library does not end is ended with the process.
+// asPeer runs a worker with another library. It abandons goroutines that the library does not stop.
 func (w *worker) asPeer(ctx context.Context) (err error) {
 	p, failed := peers[w.Peer](w.Place.At, w.TTL)
-	for failed != nil { // one that must reach the server at once
+	for failed != nil { // some libraries connect eagerly
 		if !pause(ctx, 100*time.Millisecond) {
-			return nil // the run was over before it could: it never worked, so it has nothing to tell
+			return nil // the run ended before the worker connected
 		}
 		p, failed = peers[w.Peer](w.Place.At, w.TTL)
 	}
@@ -134,7 +133,7 @@ func (w *worker) asPeer(ctx context.Context) (err error) {
 		random := rand.New(rand.NewPCG(w.Seed, stream(w.Process, i)))
 		work.Go(func() {
 			for ctx.Err() == nil {
-				w.carryOutPeer(ctx, p, random)
+				w.peerTurn(ctx, p, random)
 			}
 		})
 	}
@@ -148,11 +147,11 @@ func (w *worker) asPeer(ctx context.Context) (err error) {
 	return nil
 }
 
-// stream is another one for each goroutine of each process of a run.
+// stream returns a distinct random stream number for each goroutine of a run.
 func stream(process string, goroutine int) uint64 {
 	var number, starts uint64
 	if _, err := fmt.Sscanf(process, "%d.%d", &number, &starts); err != nil {
-		panic(err) // the run has made it up
+		panic(err) // the harness generates process names
 	}
 	return number<<40 | starts<<20 | uint64(goroutine)
 }
@@ -163,8 +162,8 @@ type turn struct {
 	call   uint64
 	random *rand.Rand
 	held   bool
-	writes bool   // to the register
-	early  string // the server had given a trusted lock away
+	writes bool   // write to the register
+	early  string // set if the server dropped the lock while it was trusted
 }
 
 func (t *turn) write(r history.Record) {
@@ -172,15 +171,15 @@ func (t *turn) write(r history.Record) {
 	t.w.log.Add(r)
 }
 
-// hold keeps the lock for 0.1 to 3 times the pace, short ones more often than long ones, as long as
-// it is trusted and the process shall not end, and writes stamps.
+// hold keeps the lock for 0.1 to 3 times the pace, favoring short holds, and writes stamps. It
+// returns early if the lock is lost or ctx ends.
 func (t *turn) hold(ctx context.Context, held *redlatch.Held) {
 	t.held = true
 	most := math.Log(30)
 	end := time.NewTimer(time.Duration(0.1 * math.Exp(t.random.Float64()*most) * float64(t.w.Pace)))
 	defer end.Stop()
-	again := time.NewTicker(t.w.Pace / 40)
-	defer again.Stop()
+	ticker := time.NewTicker(t.w.Pace / 40)
+	defer ticker.Stop()
 	lost := held.Context().Done()
 	if t.w.Place.Broken == Trusting {
 		lost = nil
@@ -188,11 +187,11 @@ func (t *turn) hold(ctx context.Context, held *redlatch.Held) {
 	for t.stamp(held) {
 		t.use(held)
 		select {
-		case <-again.C:
+		case <-ticker.C:
 			continue
 		case <-lost:
 			t.lost(context.Cause(held.Context()))
-			t.use(held) // it may have been in the middle of a write as the lock was lost
+			t.use(held) // simulate a write in flight when the lock was lost
 			return
 		case <-end.C:
 		case <-ctx.Done():
@@ -202,13 +201,13 @@ func (t *turn) hold(ctx context.Context, held *redlatch.Held) {
 	}
 }
 
-// use writes to what the lock protects.
+// use writes to the protected resource.
 func (t *turn) use(held *redlatch.Held) {
 	if !t.writes {
 		return
 	}
 	if err := t.w.register.write(write{t.w.Process, t.name, t.call, t.fence(held)}); err != nil {
-		panic(err) // the run is over, or proves nothing
+		panic(err) // the run cannot continue without the register
 	}
 }
 
@@ -219,8 +218,8 @@ func (t *turn) fence(held *redlatch.Held) uint64 {
 	return held.Fence()
 }
 
-// lost looks at why. Trust ends by the clock before the server can give the lock away; so
-// whoever hears from the server that it is gone, while it is trusted, has been wronged.
+// lost checks the cause of a loss. A holder's own deadline precedes expiry on the server, so a lock
+// that is taken or vanishes first is a violation.
 func (t *turn) lost(err error) {
 	loss, ok := errors.AsType[*redlatch.LostError](err)
 	if ok && (loss.Loss.Why == lease.Taken || loss.Loss.Why == lease.Vanished) {
@@ -228,8 +227,7 @@ func (t *turn) lost(err error) {
 	}
 }
 
-// stamp writes that the hold is trusted, if it is. The time is read first: see package
-// history for why.
+// stamp records the hold if it is valid. It must read the clock first; see package history.
 func (t *turn) stamp(held *redlatch.Held) bool {
 	now := history.Now()
 	if !held.Valid() && t.w.Place.Broken != Trusting {
@@ -239,33 +237,33 @@ func (t *turn) stamp(held *redlatch.Held) bool {
 	return true
 }
 
-// How calls end that must not.
+// Outcomes that are violations.
 const (
-	lostEarly = "lost while trusted"
-	unheardOf = "failed otherwise" // nobody has asked for that
+	lostEarly       = "lost while trusted"
+	unexpectedError = "unexpected error"
 )
 
 var lossKinds = map[lease.Why]string{
 	lease.Expired: "lost, expired", lease.Unreachable: "lost, unreachable", lease.Taken: "lost, taken",
 	lease.Vanished: "lost, vanished", lease.Broken: "lost, broken", lease.HeldTooLong: "lost, held too long",
-	lease.Unsealed: "released too late to close",
+	lease.Unsealed: "released too late to seal",
 }
 
-// ending sorts how a call ended, with the details behind a colon.
-func ending(err error) string {
+// classify returns the category of a call's result, followed by a colon and any details.
+func classify(err error) string {
 	loss, lost := errors.AsType[*redlatch.LostError](err)
 	for _, kind := range []struct {
 		err  error
 		name string
 	}{
 		{redlatch.ErrHeld, "held by others"},
-		{redlatch.ErrNotReleased, "done, and not released yet"},
+		{redlatch.ErrNotReleased, "release pending"},
 		{redlatch.ErrUnavailable, "unavailable"},
 		{redlatch.ErrClosed, "closed"},
 		{context.Canceled, "cancelled"},
-		{context.DeadlineExceeded, "waited long enough"},
-		{once.ErrDone, "done before"},
-		{redlatch.ErrSealed, "closed by an operator"},
+		{context.DeadlineExceeded, "timed out"},
+		{once.ErrDone, "already done"},
+		{redlatch.ErrSealed, "sealed by an operator"},
 		{errJob, "job failed"},
 	} {
 		if errors.Is(err, kind.err) && !lost {
@@ -278,5 +276,5 @@ func ending(err error) string {
 	case lost:
 		return lossKinds[loss.Loss.Why] + ": " + err.Error()
 	}
-	return unheardOf + ": " + err.Error()
+	return unexpectedError + ": " + err.Error()
 }

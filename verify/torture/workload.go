@@ -19,39 +19,39 @@ import (
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// Workload is what workers do with locks.
+// A Workload is a pattern of lock use.
 type Workload string
 
 const (
-	Mutex  Workload = "mutex"  // one lock, by every call there is
-	All    Workload = "all"    // several at once, LockAll
+	Mutex  Workload = "mutex"  // one exclusive lock
+	All    Workload = "all"    // several locks with LockAll
 	Fenced Workload = "fenced" // one lock, and writes to a resource that checks its fence
 
-	Readers Workload = "readers" // a lock of readers and writers
+	Readers Workload = "readers" // a read-write lock
 	Permits Workload = "permits" // a semaphore
-	Once    Workload = "once"    // a job that is done once in a slot of time
+	Once    Workload = "once"    // a job that runs once per time slot
 
 	Breaking Workload = "break" // an operator breaks locks
 )
 
-// workloads are one turn of each: a call for a lock, what comes of it, and what is written
-// down.
+// workloads defines each workload. A turn acquires, uses and releases a lock, and records the
+// events.
 var workloads = map[Workload]struct {
 	about string
 	turn  func(w *worker, ctx context.Context, random *rand.Rand)
-	needs driver.Features // of the store
+	needs driver.Features // required store features
 }{
-	Mutex:   {"one lock, by Lock, TryLock and Do", (*worker).one, driver.Features{}},
-	All:     {"two or three locks at once, by LockAll", (*worker).several, driver.Features{}},
-	Fenced:  {"one lock, and writes to a register outside that refuses old fences", (*worker).fenced, driver.Features{}},
-	Readers: {"one lock, for reading by most, where the store has such", (*worker).reading, driver.Features{Modes: []lease.Mode{lease.Shared}}},
-	Permits: {"one or two of three permits, where the store has such", (*worker).permitted, driver.Features{Modes: []lease.Mode{lease.Permit}}},
-	Once:    {"a job once in a slot of time, a few of which fail, where the store can keep a name closed", (*worker).job, driver.Features{Seal: true}},
+	Mutex:   {"one lock, with Lock, TryLock and Do", (*worker).one, driver.Features{}},
+	All:     {"two or three locks, with LockAll", (*worker).several, driver.Features{}},
+	Fenced:  {"one lock, with writes to a register that rejects stale fences", (*worker).fenced, driver.Features{}},
+	Readers: {"a read-write lock with mostly readers, if the store supports it", (*worker).readWrite, driver.Features{Modes: []lease.Mode{lease.Shared}}},
+	Permits: {"one or two of three permits, if the store supports them", (*worker).semaphore, driver.Features{Modes: []lease.Mode{lease.Permit}}},
+	Once:    {"a job that runs once per time slot and sometimes fails, if the store supports seals", (*worker).job, driver.Features{Seal: true}},
 
-	Breaking: {"an operator breaks a lock, and may keep the name closed for a while", (*worker).operate, driver.Features{Seal: true}},
+	Breaking: {"an operator breaks a lock and sometimes seals the name", (*worker).breakLock, driver.Features{Seal: true}},
 }
 
-// Workloads are their names, and what they are.
+// Workloads returns the description of each workload.
 func Workloads() map[Workload]string {
 	about := make(map[Workload]string)
 	for name, w := range workloads {
@@ -62,8 +62,8 @@ func Workloads() map[Workload]string {
 
 func allWorkloads() []Workload { return slices.Sorted(maps.Keys(workloads)) }
 
-// possible are those that a store of that kind can be used for.
-func possible(f driver.Features) []Workload {
+// supportedWorkloads returns the workloads that a store with features f can run.
+func supportedWorkloads(f driver.Features) []Workload {
 	return slices.DeleteFunc(allWorkloads(), func(w Workload) bool { return f.Covers(workloads[w].needs) != nil })
 }
 
@@ -81,12 +81,12 @@ func (w *worker) options(random *rand.Rand) redlatch.Options {
 	return o
 }
 
-// one takes one lock.
+// one acquires an exclusive lock.
 func (w *worker) one(ctx context.Context, random *rand.Rand) {
 	w.take(ctx, w.next(random, w.any(random)))
 }
 
-// fenced takes one lock and writes to the register.
+// fenced acquires a lock and writes to the register.
 func (w *worker) fenced(ctx context.Context, random *rand.Rand) {
 	t := w.next(random, w.any(random))
 	t.writes = true
@@ -95,8 +95,8 @@ func (w *worker) fenced(ctx context.Context, random *rand.Rand) {
 
 func (w *worker) take(ctx context.Context, t *turn) { w.takeWith(ctx, t, w.options(t.random), "") }
 
-// reading takes a lock that others may read with.
-func (w *worker) reading(ctx context.Context, random *rand.Rand) {
+// readWrite acquires a read-write lock, usually for reading.
+func (w *worker) readWrite(ctx context.Context, random *rand.Rand) {
 	t := w.next(random, readersOf(w.any(random)))
 	o, share := w.options(random), ""
 	if random.IntN(4) > 0 {
@@ -105,8 +105,8 @@ func (w *worker) reading(ctx context.Context, random *rand.Rand) {
 	w.takeWith(ctx, t, o, share)
 }
 
-// permitted takes permits.
-func (w *worker) permitted(ctx context.Context, random *rand.Rand) {
+// semaphore acquires permits.
+func (w *worker) semaphore(ctx context.Context, random *rand.Rand) {
 	const slots = 3
 	t := w.next(random, permitsOf(w.any(random)))
 	o := w.options(random)
@@ -134,28 +134,28 @@ func (w *worker) takeWith(ctx context.Context, t *turn, o redlatch.Options, shar
 		t.hold(ctx, held)
 		err = held.Unlock()
 	}
-	t.ends(ctx, err)
+	t.finish(ctx, err)
 }
 
-// ends writes down how a call ended.
-func (t *turn) ends(ctx context.Context, err error) {
-	end := history.Record{Kind: history.Ended, At: history.Now(), Note: cmp.Or(t.early, ending(err))}
+// finish records the outcome of a call.
+func (t *turn) finish(ctx context.Context, err error) {
+	end := history.Record{Kind: history.Ended, At: history.Now(), Note: cmp.Or(t.early, classify(err))}
 	if t.held {
 		t.write(end)
 		return
 	}
 	end.Kind = history.Gave
 	t.write(end)
-	t.w.rest(ctx, t.random)
+	t.w.backOff(ctx, t.random)
 }
 
-// rest is for who was refused: he does not come back at once, the service has others to serve.
-func (w *worker) rest(ctx context.Context, random *rand.Rand) {
+// backOff sleeps after a failed acquire, to limit server load.
+func (w *worker) backOff(ctx context.Context, random *rand.Rand) {
 	pause(ctx, time.Duration(random.Float64()*float64(w.Pace)/4))
 }
 
-// errJob is how a job fails: the next one who comes may try it.
-var errJob = errors.New("the job has failed")
+// errJob fails a job, so that the next caller may retry it.
+var errJob = errors.New("job failed")
 
 // job runs a job once per slot of four times the pace. The result is kept for an hour, so that it
 // has not expired when a paused or starved process asks for it.
@@ -178,11 +178,11 @@ func (w *worker) job(ctx context.Context, random *rand.Rand) {
 	if err == nil {
 		t.write(history.Record{Kind: history.Did, At: history.Now()})
 	}
-	t.ends(ctx, err)
+	t.finish(ctx, err)
 }
 
-// operate breaks one of those who have a name, and has then seen enough for a while.
-func (w *worker) operate(ctx context.Context, random *rand.Rand) {
+// breakLock breaks the lock of a random holder and then sleeps.
+func (w *worker) breakLock(ctx context.Context, random *rand.Rand) {
 	defer pause(ctx, time.Duration(random.Float64()*8*float64(w.Pace)))
 	name := w.any(random)
 	name = []string{name, setOf(name), readersOf(name), permitsOf(name)}[random.IntN(4)]
@@ -191,30 +191,29 @@ func (w *worker) operate(ctx context.Context, random *rand.Rand) {
 	q, err := w.locks.Inspect(limit, name)
 	holders := q.Holders()
 	if err != nil || len(holders) == 0 {
-		return // there is nothing to break, or nobody to ask
+		return // no holder, or the store is unavailable
 	}
 	o := redlatch.BreakOptions{By: "operator", Reason: "torture", Fence: holders[random.IntN(len(holders))].Ticket}
 	if random.IntN(3) == 0 {
 		o.Take = time.Duration(random.Float64() * float64(w.Pace))
 	}
-	_, _ = w.locks.Break(limit, name, o) // it may have ended meanwhile; what comes of it is judged by what its holder sees
+	_, _ = w.locks.Break(limit, name, o) // the hold may have ended; only the holder's records are checked
 }
 
-// Each kind of claim has names of its own.
+// Each kind of claim uses separate names.
 func setOf(name string) string     { return "sets/" + name }
 func readersOf(name string) string { return "read/" + name }
 func permitsOf(name string) string { return "permits/" + name }
 
-// several takes two or three locks at once. What it has and for what it waits before it has
-// all is not written down, only LockAll knows it; so these names are of their own, and
-// nobody is said to be stuck for one.
+// several acquires two or three locks. LockAll's partial progress is not observable, so these names
+// are separate and are not checked for liveness.
 func (w *worker) several(ctx context.Context, random *rand.Rand) {
 	names := []string{setOf(w.any(random)), setOf(w.any(random)), setOf(w.any(random))}
 	slices.Sort(names)
 	names = slices.Compact(names)
 	held, err := w.locks.LockAll(ctx, names, w.options(random))
 	if err != nil {
-		w.rest(ctx, random)
+		w.backOff(ctx, random)
 		return
 	}
 	var turns []*turn
@@ -227,14 +226,14 @@ func (w *worker) several(ctx context.Context, random *rand.Rand) {
 	}
 	end := time.NewTimer(time.Duration(random.Float64() * float64(w.Pace)))
 	defer end.Stop()
-	again := time.NewTicker(w.Pace / 40)
-	defer again.Stop()
+	ticker := time.NewTicker(w.Pace / 40)
+	defer ticker.Stop()
 	for on := true; on; {
 		for i, t := range turns {
 			t.stamp(holds[i])
 		}
 		select {
-		case <-again.C:
+		case <-ticker.C:
 			continue
 		case <-held.Context().Done():
 			for i, t := range turns {
@@ -247,6 +246,6 @@ func (w *worker) several(ctx context.Context, random *rand.Rand) {
 	}
 	err = held.Unlock()
 	for _, t := range turns {
-		t.write(history.Record{Kind: history.Ended, At: history.Now(), Note: cmp.Or(t.early, ending(err))})
+		t.write(history.Record{Kind: history.Ended, At: history.Now(), Note: cmp.Or(t.early, classify(err))})
 	}
 }
