@@ -12,28 +12,28 @@ import (
 	"time"
 )
 
-// Verdict is what a history shows.
+// Verdict is the result of checking a history.
 type Verdict struct {
 	Faults []Fault
 
-	Calls     int           // for a lock
-	Holds     int           // those that were stamped at least once
-	Processes int           // that were started
-	Longest   time.Duration // that a running call waited for a name that nobody held
+	Calls     int           // acquire calls
+	Holds     int           // calls with at least one stamp
+	Processes int           // processes started
+	Longest   time.Duration // longest wait of a running process for a free name
 
-	Writes    int // to resources that check fences
-	Late      int // refused, because a later holder had written before
-	Forgotten int // overlaps of a hold with one that was given after the service had lost its data
+	Writes    int // writes accepted by a fenced resource
+	Late      int // writes rejected for a stale fence
+	Forgotten int // overlaps explained by data loss
 }
 
-// Fault is something that must not be.
+// A Fault is a violation of a guarantee.
 type Fault struct {
 	Kind FaultKind
 	Name string
 	What string
 }
 
-// FaultKind is which rule was broken.
+// FaultKind identifies the violated guarantee.
 type FaultKind string
 
 const (
@@ -46,7 +46,7 @@ const (
 
 func (f Fault) String() string { return fmt.Sprintf("%s on %q: %s", f.Kind, f.Name, f.What) }
 
-// Count is how many faults of that kind there are.
+// Count returns the number of faults of the given kind.
 func (v Verdict) Count(kind FaultKind) int {
 	n := 0
 	for _, f := range v.Faults {
@@ -57,10 +57,10 @@ func (v Verdict) Count(kind FaultKind) int {
 	return n
 }
 
-// Check judges a whole history. A name with a running waiter may be without a holder
-// for limit. The error says that the history cannot be one.
+// Check checks a complete history. limit is how long a name may have a running waiter but no
+// holder. An error means that the history is malformed.
 func Check(records []Record, limit time.Duration) (Verdict, error) {
-	h, err := arrange(records)
+	h, err := newIndex(records)
 	if err != nil {
 		return Verdict{}, err
 	}
@@ -68,14 +68,14 @@ func Check(records []Record, limit time.Duration) (Verdict, error) {
 	for _, name := range slices.Sorted(maps.Keys(h.names)) {
 		n := h.names[name]
 		v.Holds += len(n.holds)
-		overlapping, forgotten := overlaps(name, n.holds, h.forgot)
+		overlapping, forgotten := overlaps(name, n.holds, h.dataLosses)
 		v.Faults = append(v.Faults, overlapping...)
 		v.Forgotten += forgotten
 		v.Faults = append(v.Faults, n.lateWrites(name)...)
 		v.Writes += len(n.writes)
 		v.Late += n.refused
 		v.Faults = append(v.Faults, fences(name, n.holds)...)
-		v.Faults = append(v.Faults, again(name, n.holds, h.forgot)...)
+		v.Faults = append(v.Faults, repeatedJobs(name, n.holds, h.dataLosses)...)
 		longest, stuck := h.stuck(name, n, limit)
 		v.Longest = max(v.Longest, longest)
 		v.Faults = append(v.Faults, stuck...)
@@ -83,36 +83,36 @@ func Check(records []Record, limit time.Duration) (Verdict, error) {
 	return v, nil
 }
 
-// past is a history by what it is about.
-type past struct {
-	calls     map[place]*call
-	processes map[string]*process
-	names     map[string]*name
-	broken    []span    // when nothing could be expected of the service; the last one may be open
-	forgot    []Instant // when it lost its data
-	over      Instant
+// index is a history grouped by call, process and name.
+type index struct {
+	calls      map[callID]*call
+	processes  map[string]*process
+	names      map[string]*name
+	outages    []span    // service outages; the last may be open
+	dataLosses []Instant // times of data loss
+	over       Instant
 }
 
-type place struct {
+type callID struct {
 	process string
 	call    uint64
 }
 
-// call is one call for a lock and the hold that came of it.
+// call is an acquire call and the resulting hold.
 type call struct {
-	place
+	callID
 
 	name  string
 	share share
 	began Instant
-	ended Instant // the waiting
-	done  bool    // with waiting
+	ended Instant // end of the wait
+	done  bool    // the wait has ended
 
 	fence       uint64
 	stamped     bool
 	first, last Instant // stamps
 	how         string  // how it ended
-	did         bool    // what is to be done once under that name
+	completed   bool    // completed a run-once job
 }
 
 func (c *call) String() string {
@@ -123,15 +123,15 @@ func (c *call) String() string {
 type name struct {
 	calls   []*call
 	holds   []*call // in the order of their first stamps
-	given   []Record
-	writes  []*call // whose writes were taken, in their order
+	grants  []Record
+	writes  []*call // authors of accepted writes, in order
 	refused int
-	broken  []span // as of past, for this name alone
+	outages []span // outages of this name only
 }
 
-func arrange(records []Record) (*past, error) {
-	h := &past{calls: make(map[place]*call), processes: make(map[string]*process), names: make(map[string]*name)}
-	// Each process has written its own in order; the others' order is the clock's.
+func newIndex(records []Record) (*index, error) {
+	h := &index{calls: make(map[callID]*call), processes: make(map[string]*process), names: make(map[string]*name)}
+	// A stable sort preserves each process's order for equal times.
 	records = slices.Clone(records)
 	slices.SortStableFunc(records, func(a, b Record) int { return cmp.Compare(a.At, b.At) })
 	for _, r := range records {
@@ -145,7 +145,7 @@ func arrange(records []Record) (*past, error) {
 	return h, nil
 }
 
-func (h *past) add(r Record) error {
+func (h *index) add(r Record) error {
 	switch r.Kind {
 	case Over:
 		h.over = r.At
@@ -153,47 +153,47 @@ func (h *past) add(r Record) error {
 	case Cut, Batch:
 		return nil
 	case Broke, Healed:
-		spans := &h.broken
+		spans := &h.outages
 		if r.Name != "" {
-			spans = &h.name(r.Name).broken
+			spans = &h.name(r.Name).outages
 		}
-		return breaks(spans, r)
+		return addOutage(spans, r)
 	case Forgot:
-		h.forgot = append(h.forgot, r.At)
+		h.dataLosses = append(h.dataLosses, r.At)
 		return nil
 	case Started, Stopped, Resumed, Killed:
 		return h.processAt(r)
 	case Seen:
-		h.name(r.Name).given = append(h.name(r.Name).given, r)
+		h.name(r.Name).grants = append(h.name(r.Name).grants, r)
 		return nil
 	case Want:
-		c := &call{place: place{r.Process, r.Call}, name: r.Name, began: r.At}
+		c := &call{callID: callID{r.Process, r.Call}, name: r.Name, began: r.At}
 		if err := c.share.read(r.Note); err != nil {
 			return fmt.Errorf("%w: %+v", err, r)
 		}
-		if h.calls[c.place] != nil {
-			return fmt.Errorf("two calls with one number: %+v", r)
+		if h.calls[c.callID] != nil {
+			return fmt.Errorf("duplicate call number: %+v", r)
 		}
-		h.calls[c.place] = c
+		h.calls[c.callID] = c
 		h.name(r.Name).calls = append(h.name(r.Name).calls, c)
 		return nil
 	}
-	c := h.calls[place{r.Process, r.Call}]
+	c := h.calls[callID{r.Process, r.Call}]
 	switch {
 	case c == nil:
-		return fmt.Errorf("no call that this could be about: %+v", r)
+		return fmt.Errorf("record for an unknown call: %+v", r)
 	case c.name != r.Name:
-		return fmt.Errorf("a call for %q: %+v", c.name, r)
+		return fmt.Errorf("record does not match its call's name %q: %+v", c.name, r)
 	}
 	return c.add(h, r)
 }
 
-// breaks takes in that a service, or all that it has of one name, was broken or healed.
-func breaks(spans *[]span, r Record) error {
+// addOutage records the start or end of an outage.
+func addOutage(spans *[]span, r Record) error {
 	open := len(*spans) > 0 && (*spans)[len(*spans)-1].to == 0
 	switch {
 	case (r.Kind == Broke) == open:
-		return fmt.Errorf("broken twice, or healed and not broken: %+v", r)
+		return fmt.Errorf("unbalanced outage record: %+v", r)
 	case open:
 		(*spans)[len(*spans)-1].to = r.At
 	default:
@@ -202,7 +202,7 @@ func breaks(spans *[]span, r Record) error {
 	return nil
 }
 
-func (c *call) add(h *past, r Record) error {
+func (c *call) add(h *index, r Record) error {
 	if !c.done {
 		c.done, c.ended = true, r.At
 	}
@@ -210,7 +210,7 @@ func (c *call) add(h *past, r Record) error {
 	case Gave, Ended:
 		c.how = r.Note
 	case Did:
-		c.did = true
+		c.completed = true
 	case Wrote:
 		h.name(c.name).writes = append(h.name(c.name).writes, c)
 	case Refused:
@@ -221,7 +221,7 @@ func (c *call) add(h *past, r Record) error {
 			h.name(c.name).holds = append(h.name(c.name).holds, c)
 		}
 		if r.Fence != c.fence {
-			return fmt.Errorf("a hold whose fence changes from %d: %+v", c.fence, r)
+			return fmt.Errorf("fence changed from %d during a hold: %+v", c.fence, r)
 		}
 		c.last = r.At
 	default:
@@ -230,7 +230,7 @@ func (c *call) add(h *past, r Record) error {
 	return nil
 }
 
-func (h *past) name(text string) *name {
+func (h *index) name(text string) *name {
 	n := h.names[text]
 	if n == nil {
 		n = &name{}
@@ -239,17 +239,16 @@ func (h *past) name(text string) *name {
 	return n
 }
 
-// overlaps finds holds that were trusted at one time. Each is compared to all that began
-// before it and are not over, so that a long hold which covers many others is found with
-// each of them. Those that a service has made by losing its data are counted and no fault of
-// the product: the earlier holder was known when that was lost, the later one came after it.
-func overlaps(name string, holds []*call, forgot []Instant) (faults []Fault, forgotten int) {
+// overlaps finds conflicting holds that were trusted simultaneously. It compares each hold with all
+// earlier ones that are still open. An overlap is only counted, not reported, if the service lost
+// its data between the two acquisitions.
+func overlaps(name string, holds []*call, dataLosses []Instant) (faults []Fault, forgotten int) {
 	var open []*call
 	for _, b := range holds {
 		open = slices.DeleteFunc(open, func(a *call) bool { return a.last <= b.first })
 		together := b.share.weight
 		for _, a := range open {
-			if slices.ContainsFunc(forgot, func(at Instant) bool { return a.began < at && at < b.first }) {
+			if slices.ContainsFunc(dataLosses, func(at Instant) bool { return a.began < at && at < b.first }) {
 				forgotten++
 				continue
 			}
@@ -258,7 +257,7 @@ func overlaps(name string, holds []*call, forgot []Instant) (faults []Fault, for
 				continue
 			}
 			shared := time.Duration(min(a.last, b.last) - b.first)
-			faults = append(faults, Fault{Overlap, name, fmt.Sprintf("for %v at least: %v; %v", shared, a, b)})
+			faults = append(faults, Fault{Overlap, name, fmt.Sprintf("for at least %v: %v; %v", shared, a, b)})
 		}
 		if b.share.capacity > 0 && together > b.share.capacity {
 			faults = append(faults, Fault{Overlap, name, fmt.Sprintf("%d of %d are held with %v", together, b.share.capacity, b)})
@@ -268,24 +267,23 @@ func overlaps(name string, holds []*call, forgot []Instant) (faults []Fault, for
 	return faults, forgotten
 }
 
-// again finds holds that began after what is to be done once was done.
-func again(name string, holds []*call, forgot []Instant) (faults []Fault) {
+// repeatedJobs finds holds that began after their run-once job had completed.
+func repeatedJobs(name string, holds []*call, dataLosses []Instant) (faults []Fault) {
 	for _, a := range holds {
-		if !a.did {
+		if !a.completed {
 			continue
 		}
 		for _, b := range holds {
-			lost := slices.ContainsFunc(forgot, func(at Instant) bool { return a.began < at && at < b.first })
+			lost := slices.ContainsFunc(dataLosses, func(at Instant) bool { return a.began < at && at < b.first })
 			if a.last < b.first && !lost {
-				faults = append(faults, Fault{Again, name, fmt.Sprintf("%v after %v had done it", b, a)})
+				faults = append(faults, Fault{Again, name, fmt.Sprintf("%v after completion by %v", b, a)})
 			}
 		}
 	}
 	return faults
 }
 
-// lateWrites finds writes that were taken from a holder after those of one whose hold had
-// begun later.
+// lateWrites finds writes that were accepted after a write by a later holder.
 func (n *name) lateWrites(name string) []Fault {
 	var faults []Fault
 	var newest *call
@@ -294,14 +292,14 @@ func (n *name) lateWrites(name string) []Fault {
 		case newest == nil, newest.first <= c.first:
 			newest = c
 		default:
-			faults = append(faults, Fault{Late, name, fmt.Sprintf("%v wrote after %v had", c, newest)})
+			faults = append(faults, Fault{Late, name, fmt.Sprintf("%v wrote after %v", c, newest)})
 		}
 	}
 	return faults
 }
 
-// fences finds holds whose fence is not above those of all that began before. Those that share
-// a name are looked at in no order.
+// fences finds exclusive holds whose fence does not exceed those of all earlier ones. Shared holds
+// are unordered.
 func fences(name string, holds []*call) []Fault {
 	var faults []Fault
 	var highest *call
@@ -324,7 +322,8 @@ func (v Verdict) Summary() string {
 	parts := []string{
 		fmt.Sprintf("%d processes", v.Processes), fmt.Sprintf("%d calls", v.Calls), fmt.Sprintf("%d holds", v.Holds),
 		fmt.Sprintf("%d overlaps", v.Count(Overlap)), fmt.Sprintf("%d fences out of order", v.Count(Fence)),
-		fmt.Sprintf("%d late writes taken (%d refused)", v.Count(Late), v.Late), fmt.Sprintf("%d stuck", v.Count(Stuck)), fmt.Sprintf("longest wait for a name without a holder %v", v.Longest.Round(time.Millisecond)),
+		fmt.Sprintf("%d late writes accepted (%d rejected)", v.Count(Late), v.Late), fmt.Sprintf("%d stuck", v.Count(Stuck)),
+		fmt.Sprintf("longest wait for a name without a holder %v", v.Longest.Round(time.Millisecond)),
 	}
 	return strings.Join(parts, ", ")
 }

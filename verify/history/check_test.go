@@ -15,24 +15,24 @@ const (
 	limit = 2 * time.Second
 )
 
-// told writes a history by hand. Times are in milliseconds.
-type told struct {
+// builder builds a history. Times are in milliseconds.
+type builder struct {
 	records []Record
 	calls   uint64
 }
 
-func (h *told) add(k Kind, process, name string, call, fence uint64, at Instant) {
+func (h *builder) add(k Kind, process, name string, call, fence uint64, at Instant) {
 	h.records = append(h.records, Record{k, process, name, call, fence, at * ms, ""})
 }
 
-func (h *told) want(process, name string, at Instant) uint64 {
+func (h *builder) want(process, name string, at Instant) uint64 {
 	h.calls++
 	h.add(Want, process, name, h.calls, 0, at)
 	return h.calls
 }
 
-// hold is a call that gets the name at once, with a stamp at each time.
-func (h *told) hold(process, name string, fence uint64, stamps ...Instant) {
+// hold adds an immediately granted call with the given stamps.
+func (h *builder) hold(process, name string, fence uint64, stamps ...Instant) {
 	call := h.want(process, name, stamps[0]-1)
 	for _, at := range stamps {
 		h.add(Hold, process, name, call, fence, at)
@@ -40,8 +40,8 @@ func (h *told) hold(process, name string, fence uint64, stamps ...Instant) {
 	h.add(Ended, process, name, call, 0, stamps[len(stamps)-1]+2)
 }
 
-// part is a hold of a part of the name.
-func (h *told) part(process, name string, weight, capacity int, stamps ...Instant) {
+// part adds a shared hold.
+func (h *builder) part(process, name string, weight, capacity int, stamps ...Instant) {
 	call := h.want(process, name, stamps[0]-1)
 	h.records[len(h.records)-1].Note = Share(weight, capacity)
 	for _, at := range stamps {
@@ -50,235 +50,235 @@ func (h *told) part(process, name string, weight, capacity int, stamps ...Instan
 	h.add(Ended, process, name, call, 0, stamps[len(stamps)-1]+2)
 }
 
-func (h *told) event(k Kind, process string, at Instant) { h.add(k, process, "", 0, 0, at) }
+func (h *builder) event(k Kind, process string, at Instant) { h.add(k, process, "", 0, 0, at) }
 
-func (h *told) seen(process, name string, at Instant) { h.add(Seen, process, name, 0, 0, at) }
+func (h *builder) seen(process, name string, at Instant) { h.add(Seen, process, name, 0, 0, at) }
 
 func TestCheck(t *testing.T) {
 	for _, tt := range []struct {
-		name string
-		tell func(h *told)
-		want string // kinds of the faults
+		name  string
+		build func(h *builder)
+		want  string // kinds of the faults
 	}{
-		{"nothing happened", func(h *told) {}, ""},
-		{"one after the other", func(h *told) {
+		{"nothing happened", func(h *builder) {}, ""},
+		{"one after the other", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20, 30)
 			h.hold("b", "x", 2, 40, 50)
 		}, ""},
-		{"a wait while the service is broken", func(h *told) {
+		{"a wait while the service is broken", func(h *builder) {
 			h.want("a", "x", 10)
 			h.event(Broke, "", 100)
 			h.event(Healed, "", 9_000)
 			h.event(Over, "", 10_500)
 		}, ""},
-		{"a wait after the service was healed", func(h *told) {
+		{"a wait after the service was healed", func(h *builder) {
 			h.want("a", "x", 10)
 			h.event(Broke, "", 100)
 			h.event(Healed, "", 5_000)
 			h.event(Over, "", 10_000)
 		}, "stuck"},
-		{"readers", func(h *told) {
+		{"readers", func(h *builder) {
 			h.part("a", "x", 1, 1000, 10, 50)
 			h.part("b", "x", 1, 1000, 20, 60)
 		}, ""},
-		{"a writer among readers", func(h *told) {
+		{"a writer among readers", func(h *builder) {
 			h.part("a", "x", 1, 1000, 10, 50)
 			h.hold("b", "x", 2, 20, 60)
 		}, "overlap"},
-		{"permits, all of them", func(h *told) {
+		{"all permits held", func(h *builder) {
 			h.part("a", "x", 2, 3, 10, 50)
 			h.part("b", "x", 1, 3, 20, 60)
 		}, ""},
-		{"a permit too many", func(h *told) {
+		{"a permit too many", func(h *builder) {
 			h.part("a", "x", 1, 2, 10, 50)
 			h.part("b", "x", 1, 2, 20, 60)
 			h.part("c", "x", 1, 2, 30, 60)
 		}, "overlap"},
-		{"a permit after another", func(h *told) {
+		{"a permit after another", func(h *builder) {
 			h.part("a", "x", 1, 2, 10, 50)
 			h.part("b", "x", 1, 2, 20, 25)
 			h.part("c", "x", 1, 2, 30, 60)
 		}, ""},
-		{"a wait while that name is broken", func(h *told) {
+		{"a wait while that name is broken", func(h *builder) {
 			h.want("a", "x", 10)
 			h.add(Broke, "", "x", 0, 0, 100)
 			h.add(Healed, "", "x", 0, 0, 9_000)
 		}, ""},
-		{"a wait while another name is broken", func(h *told) {
+		{"a wait while another name is broken", func(h *builder) {
 			h.want("a", "x", 10)
 			h.add(Broke, "", "y", 0, 0, 100)
 			h.add(Healed, "", "y", 0, 0, 9_000)
 		}, "stuck"},
-		{"a wait before the service was broken", func(h *told) {
+		{"a wait before the service was broken", func(h *builder) {
 			h.want("a", "x", 10)
 			h.event(Broke, "", 3_000)
 			h.event(Over, "", 3_500)
 		}, "stuck"},
-		{"an overlap after the service has forgotten the first", func(h *told) {
+		{"overlap caused by data loss", func(h *builder) {
 			h.hold("a", "x", 1, 10, 50)
 			h.event(Forgot, "", 20)
 			h.hold("b", "x", 2, 30, 60)
 		}, ""},
-		{"an overlap before the service has forgotten", func(h *told) {
+		{"overlap before data loss", func(h *builder) {
 			h.hold("a", "x", 1, 10, 50)
 			h.hold("b", "x", 2, 30, 60)
 			h.event(Forgot, "", 40)
 		}, "overlap"},
-		{"an overlap of two who came after it", func(h *told) {
+		{"overlap of two holds acquired after data loss", func(h *builder) {
 			h.event(Forgot, "", 5)
 			h.hold("a", "x", 1, 10, 50)
 			h.hold("b", "x", 2, 30, 60)
 		}, "overlap"},
-		{"fences fall after the service has forgotten", func(h *told) {
+		{"fence decreases after data loss", func(h *builder) {
 			h.hold("a", "x", 2, 10, 20)
 			h.event(Forgot, "", 25)
 			h.hold("b", "x", 1, 30, 60)
 		}, "fence"},
-		{"a job that is done again", func(h *told) {
+		{"a job that is done again", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20)
 			h.add(Did, "a", "x", 1, 0, 21)
 			h.hold("b", "x", 2, 30, 40)
 		}, "done again"},
-		{"a job that failed before it was done", func(h *told) {
+		{"a job that failed before it was done", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20)
 			h.hold("b", "x", 2, 30, 40)
 			h.add(Did, "b", "x", 2, 0, 41)
 		}, ""},
-		{"a job that is done again after the service has forgotten", func(h *told) {
+		{"job repeated after data loss", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20)
 			h.add(Did, "a", "x", 1, 0, 21)
 			h.event(Forgot, "", 25)
 			h.hold("b", "x", 2, 30, 40)
 		}, ""},
-		{"a write in its time", func(h *told) {
+		{"timely writes", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20)
 			h.add(Wrote, "a", "x", 1, 1, 15)
 			h.hold("b", "x", 2, 30, 40)
 			h.add(Wrote, "b", "x", 2, 2, 35)
 			h.add(Refused, "a", "x", 1, 1, 36)
 		}, ""},
-		{"a write that comes late, and nobody has written since", func(h *told) {
+		{"late write before the next holder writes", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20)
 			h.hold("b", "x", 2, 30, 40)
 			h.add(Wrote, "a", "x", 1, 1, 35)
 			h.add(Wrote, "b", "x", 2, 2, 36)
 		}, ""},
-		{"a write that comes late", func(h *told) {
+		{"a write that comes late", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20)
 			h.hold("b", "x", 2, 30, 40)
 			h.add(Wrote, "b", "x", 2, 2, 35)
 			h.add(Wrote, "a", "x", 1, 1, 36)
 		}, "late write"},
-		{"two names at one time", func(h *told) {
+		{"two names at one time", func(h *builder) {
 			h.hold("a", "x", 1, 10, 50)
 			h.hold("b", "y", 1, 20, 40)
 		}, ""},
-		{"the next one begins with the last stamp of the one before", func(h *told) {
+		{"adjacent holds", func(h *builder) {
 			h.hold("a", "x", 1, 10, 30)
 			h.hold("b", "x", 2, 30, 40)
 		}, ""},
-		{"lone stamps one after the other", func(h *told) {
+		{"lone stamps one after the other", func(h *builder) {
 			h.hold("a", "x", 1, 10)
 			h.hold("b", "x", 2, 10)
 			h.hold("c", "x", 3, 11)
 		}, ""},
-		{"A, B, A", func(h *told) {
+		{"A, B, A", func(h *builder) {
 			h.hold("a", "x", 1, 10, 30)
 			h.hold("b", "x", 2, 20)
 		}, "overlap"},
-		{"A, B, A, B", func(h *told) {
+		{"A, B, A, B", func(h *builder) {
 			h.hold("a", "x", 1, 10, 30)
 			h.hold("b", "x", 2, 20, 40)
 		}, "overlap"},
-		{"B begins and ends while A is stopped between two stamps, and A goes on", func(h *told) {
+		{"B holds while A is paused, and A still trusts its lock", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20, 900)
 			h.event(Stopped, "a", 25)
 			h.event(Resumed, "a", 890)
 			h.hold("b", "x", 2, 500, 510)
 		}, "overlap"},
-		{"B has it while A is stopped, and A does not believe any more", func(h *told) {
+		{"B holds while A is paused, and A detects the loss", func(h *builder) {
 			h.hold("a", "x", 1, 10, 20)
 			h.event(Stopped, "a", 25)
 			h.event(Resumed, "a", 890)
 			h.hold("b", "x", 2, 500, 510)
 		}, ""},
-		{"one process twice", func(h *told) {
+		{"one process twice", func(h *builder) {
 			h.hold("a", "x", 1, 10, 30)
 			h.hold("a", "x", 2, 20)
 		}, "overlap"},
-		{"a long one over two short ones", func(h *told) {
+		{"a long one over two short ones", func(h *builder) {
 			h.hold("a", "x", 1, 10, 90)
 			h.hold("b", "x", 2, 20, 30)
 			h.hold("c", "x", 3, 40, 50)
 		}, "overlap overlap"},
-		{"three at once", func(h *told) {
+		{"three at once", func(h *builder) {
 			h.hold("a", "x", 1, 10, 50)
 			h.hold("b", "x", 2, 20, 60)
 			h.hold("c", "x", 3, 30, 70)
 		}, "overlap overlap overlap"},
-		{"a fence again", func(h *told) {
+		{"repeated fence", func(h *builder) {
 			h.hold("a", "x", 7, 10)
 			h.hold("b", "x", 7, 20)
 		}, "fence"},
-		{"a fence below the one before the last", func(h *told) {
+		{"a fence below the one before the last", func(h *builder) {
 			h.hold("a", "x", 7, 10)
 			h.hold("b", "x", 9, 20)
 			h.hold("c", "x", 8, 30)
 		}, "fence"},
-		{"one fence for two of one process at once", func(h *told) {
+		{"overlapping holds of one process share a fence", func(h *builder) {
 			h.hold("a", "x", 7, 10, 30)
 			h.hold("a", "x", 7, 20, 40)
 		}, "overlap fence"},
-		{"nobody gets a free name", func(h *told) {
+		{"free name is never acquired", func(h *builder) {
 			h.want("a", "x", 0)
 		}, "stuck"},
-		{"somebody gets it before the limit, time and again", func(h *told) {
+		{"name is repeatedly acquired within the limit", func(h *builder) {
 			h.want("a", "x", 0)
 			for i := range Instant(10) {
 				h.hold("b", "x", uint64(i+1), 1000*i+900)
 			}
 		}, ""},
-		{"a call that gave up in time", func(h *told) {
+		{"a call that gave up in time", func(h *builder) {
 			call := h.want("a", "x", 0)
 			h.add(Gave, "a", "x", call, 0, 1900)
 		}, ""},
-		{"nobody waits", func(h *told) {
+		{"no waiters", func(h *builder) {
 			h.hold("a", "x", 1, 10)
 			h.hold("b", "x", 2, 9000)
 		}, ""},
-		{"a short hold long ago, and a waiter", func(h *told) {
+		{"a short hold long ago, and a waiter", func(h *builder) {
 			h.hold("a", "x", 1, 10)
 			h.want("b", "x", 500)
 			h.hold("a", "x", 2, 5000)
 		}, "stuck stuck"},
-		{"who waits is stopped", func(h *told) {
+		{"paused waiter", func(h *builder) {
 			call := h.want("a", "x", 0)
 			h.event(Stopped, "a", 1000)
 			h.event(Resumed, "a", 8500)
 			h.add(Hold, "a", "x", call, 1, 9990)
 		}, ""},
-		{"who waits was stopped and goes on for long", func(h *told) {
+		{"resumed waiter exceeds the limit", func(h *builder) {
 			call := h.want("a", "x", 0)
 			h.event(Stopped, "a", 1000)
 			h.event(Resumed, "a", 7000)
 			h.add(Hold, "a", "x", call, 1, 9990)
 		}, "stuck"},
-		{"who waits is killed", func(h *told) {
+		{"killed waiter", func(h *builder) {
 			h.want("a", "x", 0)
 			h.event(Killed, "a", 1000)
 		}, ""},
-		{"the lock goes to frozen processes, one after the other", func(h *told) {
+		{"the lock goes to frozen processes, one after the other", func(h *builder) {
 			call := h.want("a", "x", 0)
 			h.event(Stopped, "b", 10)
 			h.event(Killed, "c", 10)
-			h.event(Stopped, "d", 3600) // it is given the lock while it runs, and says nothing
+			h.event(Stopped, "d", 3600) // granted while running, but paused before its first stamp
 			for i, frozen := range []string{"b", "c", "d"} {
 				h.seen(frozen, "x", Instant(20+i*1750))
 			}
 			h.add(Hold, "a", "x", call, 1, 5000)
 			h.add(Hold, "a", "x", call, 1, 9990)
 		}, ""},
-		{"the lock goes to those who run and do not take it", func(h *told) {
+		{"running processes ignore their grants", func(h *builder) {
 			h.want("a", "x", 0)
 			for i := range Instant(9) {
 				h.seen("b", "x", 1000*i)
@@ -286,11 +286,11 @@ func TestCheck(t *testing.T) {
 		}, "stuck"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
-			h := &told{}
+			h := &builder{}
 			for _, p := range []string{"a", "b", "c", "d"} {
 				h.event(Started, p, 0)
 			}
-			tt.tell(h)
+			tt.build(h)
 			h.event(Over, "", 10000)
 			v, err := Check(h.records, limit)
 			if err != nil {
@@ -307,47 +307,46 @@ func TestCheck(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoHistory(t *testing.T) {
-	start := func(h *told) { h.event(Started, "a", 0) }
-	for name, tell := range map[string]func(h *told){
+func TestCheckRejectsMalformedHistory(t *testing.T) {
+	start := func(h *builder) { h.event(Started, "a", 0) }
+	for name, build := range map[string]func(h *builder){
 		"without an end":            nil,
-		"a stamp without a call":    func(h *told) { h.add(Hold, "a", "x", 1, 1, 1) },
-		"a stamp for another name":  func(h *told) { h.add(Hold, "a", "y", h.want("a", "x", 0), 1, 1) },
-		"two calls with one number": func(h *told) { h.want("a", "x", 0); h.calls--; h.want("a", "x", 1) },
-		"a fence that changes": func(h *told) {
+		"a stamp without a call":    func(h *builder) { h.add(Hold, "a", "x", 1, 1, 1) },
+		"a stamp for another name":  func(h *builder) { h.add(Hold, "a", "y", h.want("a", "x", 0), 1, 1) },
+		"two calls with one number": func(h *builder) { h.want("a", "x", 0); h.calls--; h.want("a", "x", 1) },
+		"a fence that changes": func(h *builder) {
 			c := h.want("a", "x", 0)
 			h.add(Hold, "a", "x", c, 1, 1)
 			h.add(Hold, "a", "x", c, 2, 2)
 		},
-		"a process stopped, not begun":  func(h *told) { h.event(Stopped, "b", 1) },
-		"a process that is begun twice": func(h *told) { h.event(Started, "a", 1) },
-		"a kind that is unknown":        func(h *told) { h.add("hm", "a", "x", h.want("a", "x", 0), 0, 1) },
+		"process stopped before it started": func(h *builder) { h.event(Stopped, "b", 1) },
+		"process started twice":             func(h *builder) { h.event(Started, "a", 1) },
+		"unknown kind":                      func(h *builder) { h.add("hm", "a", "x", h.want("a", "x", 0), 0, 1) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			h := &told{}
+			h := &builder{}
 			start(h)
-			if tell != nil {
-				tell(h)
+			if build != nil {
+				build(h)
 			}
 			if name != "without an end" {
 				h.event(Over, "", 10)
 			}
 			if v, err := Check(h.records, limit); err == nil {
-				t.Errorf("taken for a history: %+v", v)
+				t.Errorf("malformed history was accepted: %+v", v)
 			}
 		})
 	}
 }
 
-// The checker says what a slow one says that looks at every instant for every two holds.
-func TestCheckAgreesWithTheSlowWay(t *testing.T) {
+func TestCheckMatchesBruteForce(t *testing.T) {
 	type hold struct {
 		from, to Instant
 		fence    uint64
 	}
 	together := func(a, b hold) bool {
 		for at := a.from; at <= a.to; at++ {
-			// In the middle of one at least: where they only touch, one may follow the other.
+			// Holds that only touch at their endpoints do not overlap.
 			if b.from <= at && at <= b.to && (a.from < at && at < a.to || b.from < at && at < b.to) {
 				return true
 			}
@@ -356,7 +355,7 @@ func TestCheckAgreesWithTheSlowWay(t *testing.T) {
 	}
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 1))
-		h := &told{}
+		h := &builder{}
 		var holds []hold
 		for _, from := range random.Perm(200)[:12] { // no two begin at one instant
 			to, fence := Instant(from+random.IntN(30)), random.Uint64N(50)
@@ -383,12 +382,12 @@ func TestCheckAgreesWithTheSlowWay(t *testing.T) {
 			t.Fatal(err)
 		}
 		if v.Count(Overlap) != overlap || v.Count(Fence) != fence {
-			t.Fatalf("seed %d: %s; the slow way finds %d overlaps and %d fences", seed, v.Summary(), overlap, fence)
+			t.Fatalf("seed %d: %s; brute force finds %d overlaps and %d fences", seed, v.Summary(), overlap, fence)
 		}
 	}
 }
 
-func TestALogIsReadAsItWasWritten(t *testing.T) {
+func TestLogRoundTrip(t *testing.T) {
 	dir := t.TempDir()
 	var want []Record
 	for _, process := range []string{"1.1", "2.1"} {

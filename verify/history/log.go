@@ -9,13 +9,12 @@ import (
 	"strings"
 )
 
-// Log appends the records of one process to a file of its own. Each is one write at the
-// end of the file: what was written is there also when the process is killed next.
+// Log appends the records of one process to a file. Writes are unbuffered, so they survive a kill.
 type Log struct {
 	file *os.File
 }
 
-// OpenLog makes the file NAME.log in a directory.
+// OpenLog creates the file name.log in dir.
 func OpenLog(dir, name string) (*Log, error) {
 	f, err := os.OpenFile(filepath.Join(dir, name+".log"), os.O_CREATE|os.O_EXCL|os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -24,7 +23,7 @@ func OpenLog(dir, name string) (*Log, error) {
 	return &Log{file: f}, nil
 }
 
-// Add appends a record. It panics if it cannot: a run without its record proves nothing.
+// Add appends a record. It panics on error, because an incomplete history invalidates the run.
 func (l *Log) Add(r Record) {
 	if _, err := l.file.Write(append(r.line(), '\n')); err != nil {
 		panic(err)
@@ -34,8 +33,8 @@ func (l *Log) Add(r Record) {
 // Close closes the file.
 func (l *Log) Close() error { return l.file.Close() }
 
-// Read returns the records of all logs in a directory, in no order between the files.
-// A last line without its end is the work of a kill and is left out.
+// Read returns the records of all logs in dir, file by file. It ignores a last line that a kill has
+// truncated.
 func Read(dir string) ([]Record, error) {
 	files, err := filepath.Glob(filepath.Join(dir, "*.log"))
 	if err != nil {

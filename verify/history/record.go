@@ -11,52 +11,52 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Kind says what a [Record] is about.
+// Kind is the type of a [Record].
 type Kind string
 
-// What workers write.
+// Records of workers' calls.
 const (
-	Want  Kind = "want"  // a call for the lock begins
+	Want  Kind = "want"  // an acquire call began
 	Hold  Kind = "hold"  // a stamp: the hold is trusted
-	Gave  Kind = "gave"  // the call ended without a hold; Note says why
-	Ended Kind = "ended" // the hold is over; Note says how
-	Did   Kind = "did"   // what was to be done once is done, and the service has said that it knows
+	Gave  Kind = "gave"  // the acquire failed; Note is the reason
+	Ended Kind = "ended" // the hold ended; Note is the outcome
+	Did   Kind = "did"   // the service acknowledged the completion of a run-once job
 	Batch Kind = "batch" // one call to the server carried several requests; Note is their number
 
-	// What a resource that checks fences writes of a holder's attempt to change it.
+	// Records of writes to a fenced resource.
 	Wrote   Kind = "wrote"
-	Refused Kind = "refused" // its fence is older than one that was seen
+	Refused Kind = "refused" // the fence was stale
 )
 
-// What is written by whoever breaks things, and watches the service.
+// Records written by the coordinating process.
 const (
-	Started Kind = "started" // a process: it runs from then on
+	Started Kind = "started" // a process started
 	Resumed Kind = "resumed"
-	Stopped Kind = "stopped" // it ran until then
+	Stopped Kind = "stopped" // a process was paused
 	Killed  Kind = "killed"
-	Cut     Kind = "cut"  // connections, which ones says Note: for the reader only
-	Seen    Kind = "seen" // the service gives the name to Process; Note is its value
-	Over    Kind = "over" // the run, as far as it is judged
+	Cut     Kind = "cut"  // a transient fault, named in Note; informational
+	Seen    Kind = "seen" // the service shows Process as the holder
+	Over    Kind = "over" // the end of the checked period
 
-	Broke  Kind = "broke"  // the service, or a name if there is one: nothing can be expected until it is healed; Note says why
-	Healed Kind = "healed" // as it was before; Note as with Broke
-	Forgot Kind = "forgot" // the service has lost its data: who held a lock then does not hold it there
+	Broke  Kind = "broke"  // an outage of the service, or only of Name, began; Note is the cause
+	Healed Kind = "healed" // the outage ended
+	Forgot Kind = "forgot" // the service lost its data
 )
 
 // Instant is a time on the clock that all processes of a host share.
 type Instant time.Duration
 
-// Now reads CLOCK_MONOTONIC. Go's own monotonic time has an origin for each process.
+// Now reads CLOCK_MONOTONIC. Go's monotonic time is not comparable between processes.
 func Now() Instant {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &t); err != nil {
-		panic(err) // there is no such system
+		panic(err) // all supported systems have this clock
 	}
 	return Instant(t.Nano())
 }
 
-// Record is one thing that was seen. Process is a worker's number and how often it was
-// started: "3.2". Call counts the process's calls for a lock; a hold has that of its call.
+// A Record is one event. Process is a worker's number and start count, such as "3.2". Call numbers
+// the acquire calls of a process and also identifies the resulting hold.
 type Record struct {
 	Kind    Kind
 	Process string
@@ -67,7 +67,7 @@ type Record struct {
 	Note    string
 }
 
-// line is the record as a line of text, without a line's end.
+// line encodes the record without a trailing newline.
 func (r Record) line() []byte {
 	return fmt.Appendf(nil, "%s\t%s\t%q\t%d\t%d\t%d\t%q",
 		r.Kind, r.Process, r.Name, r.Call, r.Fence, r.At, r.Note)
@@ -76,7 +76,7 @@ func (r Record) line() []byte {
 func parse(line string) (Record, error) {
 	fields := strings.Split(line, "\t")
 	if len(fields) != 7 {
-		return Record{}, fmt.Errorf("not a record: %q", line)
+		return Record{}, fmt.Errorf("invalid record: %q", line)
 	}
 	r := Record{Kind: Kind(fields[0]), Process: fields[1]}
 	var fault error
@@ -98,7 +98,7 @@ func parse(line string) (Record, error) {
 	r.Call, r.Fence = number(fields[3]), number(fields[4])
 	r.At = Instant(number(fields[5]))
 	if fault != nil {
-		return Record{}, fmt.Errorf("not a record: %q: %w", line, fault)
+		return Record{}, fmt.Errorf("invalid record: %q: %w", line, fault)
 	}
 	return r, nil
 }

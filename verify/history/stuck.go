@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// process is when a process ran.
+// process holds the intervals in which a process was running.
 type process struct {
 	runs []span // in order; the last one may be open
 }
 
 type span struct {
-	from, to Instant // to 0: open
+	from, to Instant // to is 0 if the span is open
 }
 
-// processAt takes in that a process was started, stopped, resumed or killed.
-func (h *past) processAt(r Record) error {
+// processAt records that a process was started, stopped, resumed or killed.
+func (h *index) processAt(r Record) error {
 	p := h.processes[r.Process]
 	if (p == nil) != (r.Kind == Started) {
-		return fmt.Errorf("a process that is not started once, first: %+v", r)
+		return fmt.Errorf("missing or duplicate process start: %+v", r)
 	}
 	switch r.Kind {
 	case Started:
@@ -42,13 +42,13 @@ func (p *process) runsThrough(from, to Instant) bool {
 	return p != nil && slices.ContainsFunc(p.runs, func(s span) bool { return s.from <= from && (s.to == 0 || to <= s.to) })
 }
 
-// atOnce is how long a process that is given a lock may take to say so. One that is
-// stopped or killed before that has perhaps not learned of it.
-const atOnce = 250 * time.Millisecond
+// grantDelay is how long a process may take to record a grant. If it is stopped or killed sooner,
+// it may not have seen the grant.
+const grantDelay = 250 * time.Millisecond
 
-// stuck finds calls that waited longer than limit while nobody held the name. It also
-// returns the longest such wait.
-func (h *past) stuck(name string, n *name, limit time.Duration) (time.Duration, []Fault) {
+// stuck finds calls that waited for a free name for longer than limit. It also returns the longest
+// wait.
+func (h *index) stuck(name string, n *name, limit time.Duration) (time.Duration, []Fault) {
 	var longest time.Duration
 	var faults []Fault
 	for _, free := range h.free(n) {
@@ -65,24 +65,24 @@ func (h *past) stuck(name string, n *name, limit time.Duration) (time.Duration, 
 		longest = max(longest, most)
 		if most > limit {
 			faults = append(faults, Fault{Stuck, name, fmt.Sprintf(
-				"nobody held it for %v from %d on while %s/%d waited for it in a running process",
+				"no holder for %v starting at %d, while %s/%d was running and waiting",
 				most.Round(time.Millisecond), free.from, worst.process, worst.call)})
 		}
 	}
 	return longest, faults
 }
 
-// free returns the times in which nobody held the name, less those in which the service was
-// broken, each cut where the service gave the lock to a process that could not take it.
-func (h *past) free(n *name) []span {
-	gaps := slices.Concat(h.broken, n.broken)
+// free returns the intervals in which the name had no holder, excluding outages. They are split at
+// each grant to a process that was not running.
+func (h *index) free(n *name) []span {
+	gaps := slices.Concat(h.outages, n.outages)
 	for i := range gaps {
 		if gaps[i].to == 0 {
 			gaps[i].to = h.over
 		}
 	}
-	for _, r := range n.given {
-		if r.Process != "" && !h.processes[r.Process].runsThrough(r.At, r.At+Instant(atOnce)) {
+	for _, r := range n.grants {
+		if r.Process != "" && !h.processes[r.Process].runsThrough(r.At, r.At+Instant(grantDelay)) {
 			gaps = append(gaps, span{r.At, r.At})
 		}
 	}
@@ -111,8 +111,8 @@ func (h *past) free(n *name) []span {
 	return spans
 }
 
-// waits is how long the call waited without a break within the span, in a running process.
-func (h *past) waits(c *call, within span) time.Duration {
+// waits returns the call's longest continuous wait within the span while its process was running.
+func (h *index) waits(c *call, within span) time.Duration {
 	p := h.processes[c.process]
 	if p == nil {
 		return 0
