@@ -1,6 +1,5 @@
-// Package client is a client of locks on Redis as a program has it: with the client
-// library's own defaults. The checks in verify share it, so that they measure the same
-// thing.
+// Package client provides the Redis lock client that the checks in verify share. It uses the
+// go-redis defaults, as a typical program would.
 package client
 
 import (
@@ -17,19 +16,20 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
-// Client is one process's view of a server.
+// Client is a Locker with its own store and connection pool.
 type Client struct {
 	Redis *redis.Client
 	Store *redisstore.Store
 	Locks *redlatch.Locker
 }
 
-// New sends nothing. wrap, if not nil, breaks the product on purpose.
+// New returns a client without connecting. If wrap is not nil, it wraps the store, for example to
+// inject a bug.
 func New(addr, name string, wrap func(driver.Store) driver.Store) (*Client, error) {
 	return open(&redis.Options{Addr: addr}, name, wrap)
 }
 
-// NewUnhurried is for what has nothing to do with how long an answer takes: see [Unhurried]. It sends no command twice.
+// NewUnhurried returns a client with long timeouts and no go-redis retries. See [Unhurried].
 func NewUnhurried(addr, name string) (*Client, error) {
 	return open(Patient(&redis.Options{Addr: addr, MaxRetries: -1}), name, Unhurried)
 }
@@ -48,16 +48,16 @@ func open(o *redis.Options, name string, wrap func(driver.Store) driver.Store) (
 	return c, err
 }
 
-// Close ends the client within a second; what it could not release runs out.
+// Close closes the client. Locks that it cannot release within a second are left to expire.
 func (c *Client) Close() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_ = c.Locks.Close(ctx) // what is left the check has reported
+	_ = c.Locks.Close(ctx) // the checks report unreleased locks
 	_ = c.Store.Close()
 	_ = c.Redis.Close()
 }
 
-// Lock asks again where the answer took longer than the lease lasts, or did not come: how busy the machine is, is not looked at.
+// Lock acquires a lock, retrying on ErrUnavailable so that a busy machine does not fail the test.
 func Lock(ctx context.Context, l *redlatch.Locker, name string, o redlatch.Options) (*redlatch.Held, error) {
 	for {
 		held, err := l.Lock(ctx, name, o)
@@ -67,7 +67,7 @@ func Lock(ctx context.Context, l *redlatch.Locker, name string, o redlatch.Optio
 	}
 }
 
-// Unlock asks again where there was no answer in time.
+// Unlock releases a lock, retrying on ErrUnavailable.
 func Unlock(held interface{ Unlock() error }) error {
 	err := held.Unlock()
 	for began := time.Now(); errors.Is(err, redlatch.ErrUnavailable) && time.Since(began) < servertest.Patience; {
@@ -76,7 +76,7 @@ func Unlock(held interface{ Unlock() error }) error {
 	return err
 }
 
-// Renew asks again where there was no answer.
+// Renew renews a lock, retrying on ErrUnavailable.
 func Renew(ctx context.Context, held *redlatch.Held, ttl time.Duration) error {
 	err := held.Renew(ctx, ttl)
 	for began := time.Now(); errors.Is(err, redlatch.ErrUnavailable) && time.Since(began) < servertest.Patience; {
@@ -85,22 +85,21 @@ func Renew(ctx context.Context, held *redlatch.Held, ttl time.Duration) error {
 	return err
 }
 
-// Outslept reports whether a lock with a long lease was lost because the machine stood still: one that was handed over has five seconds at
-// most until its first renewal. What needs the lock for longer takes it with Confirm.
+// Outslept reports whether a lock with a long TTL was lost to a machine stall. After a handoff, a
+// lock must be renewed within five seconds. Use Options.Confirm to avoid that limit.
 func Outslept(err error) bool {
 	lost, ok := errors.AsType[*redlatch.LostError](err)
 	return ok && (lost.Loss.Why == lease.Expired || lost.Loss.Why == lease.Unreachable) && lost.Loss.After > 2*time.Second
 }
 
-// Silence keeps the client library of this process from reporting each connection that
-// fails: failing is what they are made to do here.
+// Silence disables go-redis logging in this process, where connection failures are expected.
 func Silence() { redis.SetLogger(silence{}) }
 
 type silence struct{}
 
 func (silence) Printf(context.Context, string, ...any) {}
 
-// Pause sleeps, unless ctx ends: that is the error.
+// Pause sleeps for d. If ctx ends first, it returns the cause.
 func Pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

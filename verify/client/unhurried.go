@@ -13,13 +13,12 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Unhurried is a store that has a minute for each answer, though its caller gives it less: package redlatch takes a store for away after
-// five seconds, and on a machine that has too much to do the best of servers can take longer. So a test sees what the server says, and
-// not how busy the machine is. A call still ends when its ctx is cancelled. A test of what a silent server does to a lock needs the
-// limits that programs have, and uses the store itself.
+// Unhurried replaces the deadlines of store calls with one minute, because a healthy server on a
+// busy machine can exceed redlatch's five-second timeout. Cancellation still applies. Tests of
+// unresponsive servers must use the unwrapped store.
 func Unhurried(s driver.Store) driver.Store { return unhurried{s} }
 
-// Patient gives the client library a minute, too, where the options say nothing else.
+// Patient sets the unset go-redis timeouts to one minute.
 func Patient(o *redis.Options) *redis.Options {
 	for _, limit := range []*time.Duration{&o.DialTimeout, &o.ReadTimeout, &o.WriteTimeout, &o.PoolTimeout} {
 		if *limit == 0 {
@@ -65,7 +64,7 @@ func (s unhurried) Inspect(ctx context.Context, name string) (lease.Queue, error
 	return s.Store.Inspect(ctx, name)
 }
 
-// Names has limits of its own for the servers that it asks, so it is called again where one of these is over.
+// Names retries when one of the store's own per-server timeouts expires.
 func (s unhurried) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	type item struct {
 		name string
