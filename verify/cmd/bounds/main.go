@@ -1,9 +1,9 @@
 //go:build unix
 
-// Command bounds measures by how much a holder that is cut off stops before another one
-// has its lock, and when calls with a deadline to a stopped server return and nothing is
-// left of them: see packages cutoff and deadline. It exits with 1 if one stopped too late,
-// more than one call in 100 took half as long again as its deadline, or something was left.
+// Command bounds measures how early a partitioned holder stops before the next one acquires its
+// lock, and how promptly calls to a paused server return. See packages cutoff and deadline. It
+// exits with 1 if a holder stopped too late, more than 1% of calls exceeded their deadline by half,
+// or a call left state behind.
 package main
 
 import (
@@ -19,16 +19,16 @@ import (
 )
 
 func main() {
-	rounds := flag.Int("rounds", 200, "holders that are cut off, and calls to a stopped server")
-	lanes := flag.Int("lanes", 8, "holders that are cut off at one time")
-	ttl := flag.Duration("ttl", 300*time.Millisecond, "shortest lease of one that is cut off; the longest is 5/3 of it")
-	seed := flag.Uint64("seed", rand.Uint64(), "of the moments")
+	rounds := flag.Int("rounds", 200, "number of partitioned holders, and of calls to a paused server")
+	lanes := flag.Int("lanes", 8, "number of concurrent partitioned holders")
+	ttl := flag.Duration("ttl", 300*time.Millisecond, "minimum TTL of a partitioned holder; the maximum is 5/3 of it")
+	seed := flag.Uint64("seed", rand.Uint64(), "seed for fault timing")
 	flag.Parse()
 
 	fmt.Println("seed", *seed)
 	cut, err := cutoff.Run(context.Background(), cutoff.Config{Rounds: *rounds, Lanes: *lanes, TTL: *ttl, Seed: *seed})
 	check(err)
-	fmt.Printf("cut off: from the end of the context to the other one's lock: %v\n", cut.Margins)
+	fmt.Printf("partition: time from context cancellation to the next acquisition: %v\n", cut.Margins)
 	calls, err := deadline.Run(context.Background(), deadline.Config{Calls: *rounds, Seed: *seed})
 	check(err)
 	fmt.Print(calls)

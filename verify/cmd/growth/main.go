@@ -1,9 +1,8 @@
 //go:build linux
 
-// Command growth uses locks for a long time in all ways, breaks connections and locks
-// meanwhile, and tells whether anything grew: goroutines, memory, files and connections here,
-// connections, keys and memory at the server, files in the directory. It exits with 1 if
-// something did.
+// Command growth is a soak test that uses locks while it breaks connections and locks. It samples
+// the client's goroutines, memory and file descriptors, and the store's connections, keys, memory
+// and files. It exits with 1 if any of them grows.
 //
 //	go run ./verify/cmd/growth -for 10m -store redis
 package main
@@ -35,21 +34,21 @@ import (
 	"github.com/redlatch/redlatch/verify/growth"
 )
 
-// slacks are what chance may do. Of the names there are always as many.
+// slacks are the tolerances for random variation. The number of names is constant.
 var slacks = map[string]growth.Slack{
 	"goroutines": {Part: 0.1, Least: 20}, "heap": {Part: 0.1, Least: 2 << 20}, "rss": {Part: 0.15, Least: 16 << 20},
-	"files here": {Part: 0.1, Least: 10},
+	"open files": {Part: 0.1, Least: 10},
 	"clients":    {Part: 0.1, Least: 10}, "keys": {Part: 0.1, Least: 20}, "server memory": {Part: 0.1, Least: 1 << 20},
-	"files of the store": {Part: 0.1, Least: 20},
+	"store files": {Part: 0.1, Least: 20},
 }
 
 const names = 50
 
 func main() {
-	length := flag.Duration("for", 10*time.Minute, "how long")
-	every := flag.Duration("every", 5*time.Second, "between samples")
-	kind := flag.String("store", "redis", "or files")
-	leak := flag.Bool("leak", false, "leak a goroutine in a while, to see it found")
+	length := flag.Duration("for", 10*time.Minute, "duration of the run")
+	every := flag.Duration("every", 5*time.Second, "sampling interval")
+	kind := flag.String("store", "redis", "store to test: redis or files")
+	leak := flag.Bool("leak", false, "leak goroutines to test the detector")
 	flag.Parse()
 	client.Silence()
 	grown, err := run(*length, *every, *kind, *leak)
@@ -66,25 +65,25 @@ func main() {
 	fmt.Println("nothing grew")
 }
 
-// place is a store, and what to do to it and to count of it.
-type place struct {
+// target is a store with its fault injector and metrics.
+type target struct {
 	store   driver.Store
 	disturb func(name string)
 	count   func(growth.Sample) error
 	close   func()
 }
 
-func open(kind string) (*place, error) {
+func open(kind string) (*target, error) {
 	switch kind {
 	case "redis":
 		return openRedis()
 	case "files":
 		return openFiles()
 	}
-	return nil, fmt.Errorf("there is no store %q: redis or files", kind)
+	return nil, fmt.Errorf("unknown store %q: use redis or files", kind)
 }
 
-func openRedis() (*place, error) {
+func openRedis() (*target, error) {
 	server, err := servertest.StartRedis(context.Background(), servertest.RedisConfig{})
 	if err != nil {
 		return nil, err
@@ -94,7 +93,7 @@ func openRedis() (*place, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &place{
+	return &target{
 		store: store,
 		disturb: func(name string) {
 			_, _ = server.Do("CLIENT", "KILL", "TYPE", [...]string{"normal", "pubsub"}[rand.IntN(2)])
@@ -120,7 +119,7 @@ func openRedis() (*place, error) {
 	}, nil
 }
 
-func openFiles() (*place, error) {
+func openFiles() (*target, error) {
 	dir, err := os.MkdirTemp("", "growth-*")
 	if err != nil {
 		return nil, err
@@ -129,14 +128,14 @@ func openFiles() (*place, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &place{
+	return &target{
 		store:   store,
 		disturb: func(string) {},
 		count: func(s growth.Sample) error {
 			return filepath.WalkDir(dir, func(_ string, _ fs.DirEntry, err error) error {
-				s["files of the store"]++
+				s["store files"]++
 				if errors.Is(err, fs.ErrNotExist) {
-					return nil // it went while we looked
+					return nil // removed during the walk
 				}
 				return err
 			})
@@ -170,7 +169,7 @@ func run(length, every time.Duration, kind string, leak bool) ([]growth.Grown, e
 			}
 		})
 	}
-	var counting sync.Mutex // whoever counts has a connection too, which is not to be killed
+	var counting sync.Mutex // keeps faults from closing the sampler's connection
 	work.Go(func() {
 		for pause(ctx, 2*time.Second) {
 			counting.Lock()
@@ -199,15 +198,14 @@ func run(length, every time.Duration, kind string, leak bool) ([]growth.Grown, e
 
 func name() string { return "n" + strconv.Itoa(rand.IntN(names)) }
 
-// use takes a lock in one of the ways there are; whether it gets it, and whether it loses it,
-// is all the same here.
+// use acquires a lock with a random method and ignores failures.
 func use(ctx context.Context, locks *redlatch.Locker, name string) {
 	o := redlatch.Options{TTL: 2 * time.Second}
 	var held *redlatch.Held
 	switch rand.IntN(4) {
 	case 0:
 		held, _ = locks.TryLock(ctx, name, o)
-	case 1: // given up while it waits, or before
+	case 1: // times out before or while waiting
 		short, cancel := context.WithTimeout(ctx, rand.N(20*time.Millisecond))
 		held, _ = locks.Lock(short, name, o)
 		cancel()
@@ -229,7 +227,7 @@ func use(ctx context.Context, locks *redlatch.Locker, name string) {
 	_ = held.Unlock()
 }
 
-func sample(p *place) (growth.Sample, error) {
+func sample(p *target) (growth.Sample, error) {
 	runtime.GC()
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -248,7 +246,7 @@ func sample(p *place) (growth.Sample, error) {
 	if err != nil {
 		return nil, err
 	}
-	s["files here"] = float64(len(files))
+	s["open files"] = float64(len(files))
 	return s, p.count(s)
 }
 

@@ -1,8 +1,8 @@
 //go:build unix
 
-// Command herd measures what comes down on a Redis server that comes back: see package
-// herd. It needs two files a waiter on either side: mind `ulimit -n`. It exits with 1 if
-// a hold had more than one verdict or somebody gave up.
+// Command herd measures the load on a Redis server after a restart; see package herd. The client
+// and the server each need two file descriptors per waiter, so check `ulimit -n`. It exits with 1
+// if a loss was reported twice or a waiter failed.
 package main
 
 import (
@@ -18,11 +18,11 @@ import (
 
 func main() {
 	cfg := herd.Config{}
-	flag.IntVar(&cfg.Waiters, "waiters", 0, "processes with one waiter each")
-	flag.IntVar(&cfg.Names, "names", 10, "that they wait for")
-	flag.IntVar(&cfg.Holds, "holds", 0, "in one process, instead of waiters")
-	flag.DurationVar(&cfg.TTL, "ttl", time.Hour, "of the holds")
-	flag.DurationVar(&cfg.Away, "away", 0, "how long the server is")
+	flag.IntVar(&cfg.Waiters, "waiters", 0, "number of clients, each with one waiter")
+	flag.IntVar(&cfg.Names, "names", 10, "number of lock names to wait for")
+	flag.IntVar(&cfg.Holds, "holds", 0, "number of locks to hold in one client, instead of waiters")
+	flag.DurationVar(&cfg.TTL, "ttl", time.Hour, "TTL of the locks")
+	flag.DurationVar(&cfg.Away, "away", 0, "server downtime")
 	flag.BoolVar(&cfg.Cut, "cut", false, "cut the connections, and leave the server running")
 	flag.Parse()
 

@@ -1,14 +1,13 @@
 //go:build unix
 
-// Command mutants takes redlatch's protections out one by one, on a copy of the tree, and
-// says which of them the tests miss.
+// Command mutants removes redlatch's safeguards one at a time, in a copy of the tree, and reports
+// the removals that no test detects.
 //
 //	go run ./verify/cmd/mutants                  # all: about half an hour on 2 cores
 //	go run ./verify/cmd/mutants -only 'ticket'   # those whose name or rule matches
 //	go run ./verify/cmd/mutants -list
 //
-// It exits with 1 if a mutant survives. The right program must pass the same tests; the
-// suites see to that.
+// It exits with 1 if a mutant survives. It assumes that the unmodified code passes the tests.
 package main
 
 import (
@@ -32,11 +31,11 @@ import (
 
 func main() {
 	only := flag.String("only", "", "regular expression; only mutants whose name, rule or file matches")
-	list := flag.Bool("list", false, "list them and do nothing")
+	list := flag.Bool("list", false, "list the mutants and exit")
 	workers := flag.Int("workers", 2, "mutants at a time, each on its own copy of the tree")
-	limit := flag.Duration("limit", 2*time.Minute, "time for one mutant's tests")
-	lasts := flag.Duration("for", 0, "begin no more after that; 0: all")
-	seed := flag.Uint64("seed", 0, "of another order, so that a short run has others each time; 0: as they stand")
+	limit := flag.Duration("limit", 2*time.Minute, "test timeout per mutant")
+	budget := flag.Duration("for", 0, "start no more mutants after this time (default: no limit)")
+	seed := flag.Uint64("seed", 0, "shuffle the mutants with this seed (default: listed order)")
 	flag.Parse()
 	pattern, err := regexp.Compile(*only)
 	if err != nil {
@@ -70,10 +69,10 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 	var over <-chan time.Time
-	if *lasts > 0 {
-		over = time.After(*lasts)
+	if *budget > 0 {
+		over = time.After(*budget)
 	}
-	tried, survived := hunt(ctx, over, root, chosen, *workers, *limit)
+	tried, survived := runMutants(ctx, over, root, chosen, *workers, *limit)
 	if survived > 0 {
 		fmt.Printf("%d of %d mutants survived\n", survived, tried)
 		os.Exit(1)
@@ -86,7 +85,7 @@ func fail(err error) {
 	os.Exit(2)
 }
 
-// rootDir is where go.work stands.
+// rootDir returns the directory of go.work.
 func rootDir() (string, error) {
 	out, err := exec.CommandContext(context.Background(), "go", "env", "GOWORK").Output()
 	if err != nil {
@@ -99,9 +98,9 @@ func rootDir() (string, error) {
 	return filepath.Dir(work), nil
 }
 
-// hunt begins mutants until the time is over, and gives those up that it has begun when ctx ends. It returns how many were tried, and how
-// many of them survive or could not be carried out.
-func hunt(ctx context.Context, over <-chan time.Time, root string, chosen []mutants.Mutant, workers int, limit time.Duration) (tried, survived int) {
+// runMutants starts mutants until over fires, and aborts running ones when ctx ends. Mutants that
+// cannot be tested count as survivors.
+func runMutants(ctx context.Context, over <-chan time.Time, root string, chosen []mutants.Mutant, workers int, limit time.Duration) (tried, survived int) {
 	todo := make(chan mutants.Mutant)
 	var mu sync.Mutex
 	var work sync.WaitGroup
@@ -147,7 +146,7 @@ func hunt(ctx context.Context, over <-chan time.Time, root string, chosen []muta
 	return tried, survived
 }
 
-// try carries one out. A mutant that does not compile is not killed: it proves nothing.
+// try tests one mutant. A compile error does not count as a kill.
 func try(ctx context.Context, dir string, tree *mutants.Tree, m mutants.Mutant, limit time.Duration) (verdict string, killed bool) {
 	undo, err := tree.Apply(m)
 	if err != nil {
@@ -158,7 +157,7 @@ func try(ctx context.Context, dir string, tree *mutants.Tree, m mutants.Mutant, 
 			fail(err)
 		}
 	}()
-	ctx, cancel := context.WithTimeout(ctx, limit+time.Minute) // it says itself which test hangs
+	ctx, cancel := context.WithTimeout(ctx, limit+time.Minute) // let go test time out first, because it names the hung test
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "go", "test", "-tags", "proof", "-count=1", "-failfast", "-timeout", limit.String(), "-run", m.Run, ".")
 	cmd.Dir = filepath.Join(dir, filepath.FromSlash(m.Dir))
@@ -171,10 +170,10 @@ func try(ctx context.Context, dir string, tree *mutants.Tree, m mutants.Mutant, 
 	case err == nil:
 		return m.Run + " passes in " + m.Dir, false
 	}
-	if said := firstLine(out, "--- FAIL:"); said != "" {
-		return said, true
+	if output := firstLine(out, "--- FAIL:"); output != "" {
+		return output, true
 	}
-	// A panic, or a test that hangs: Go names the latter behind "running tests:".
+	// A panic or a timeout. Go lists hung tests after "running tests:".
 	return firstLine(out, "panic: ") + " " + firstLine(out, "	Test"), true
 }
 
@@ -187,7 +186,7 @@ func firstLine(out []byte, with string) string {
 	return ""
 }
 
-// copyTree copies what is under version control, or would be.
+// copyTree copies root, without the .git directory, to a temporary directory.
 func copyTree(root string) (string, error) {
 	dir, err := os.MkdirTemp("", "redlatch-mutants")
 	if err != nil {

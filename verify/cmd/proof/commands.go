@@ -20,13 +20,13 @@ import (
 	"time"
 )
 
-func goTool(ctx context.Context, args ...string) (said string, err error) {
+func goTool(ctx context.Context, args ...string) (output string, err error) {
 	return goToolWith(ctx, nil, args...)
 }
 
-// goToolWith runs go in the root of the repository, with these variables besides. When ctx ends, it and all that it has started are
-// interrupted, and killed if that does not end them.
-func goToolWith(ctx context.Context, variables []string, args ...string) (said string, err error) {
+// goToolWith runs go in the repository root with extra environment variables. When ctx ends, it
+// interrupts and then kills the process group.
+func goToolWith(ctx context.Context, variables []string, args ...string) (output string, err error) {
 	where, err := exec.Command("go", "env", "GOWORK").Output()
 	if err != nil {
 		return "", err
@@ -44,54 +44,55 @@ func goToolWith(ctx context.Context, variables []string, args ...string) (said s
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
 	err = cmd.Run()
 	if ctx.Err() != nil && cmd.Process != nil {
-		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // what has not heard of it
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // processes that ignored the interrupt
 	}
 	return out.String(), err
 }
 
-// failure is what `go test` says of what failed, without the rest.
-func failure(said string) string {
+// failure returns an excerpt of go test output, starting at the first failure.
+func failure(output string) string {
 	const most = 3000
-	if at := strings.Index(said, "--- FAIL"); at >= 0 {
-		said = said[at:]
+	if at := strings.Index(output, "--- FAIL"); at >= 0 {
+		output = output[at:]
 	}
-	return said[:min(len(said), most)]
+	return output[:min(len(output), most)]
 }
 
-// failed reports whether tests ran and found a fault.
-func failed(said string, err error) bool {
-	return err != nil && strings.Contains(said, "--- FAIL") || strings.Contains(said, "DATA RACE") || strings.Contains(said, "panic: ")
+// failed reports whether tests ran and failed.
+func failed(output string, err error) bool {
+	return err != nil && strings.Contains(output, "--- FAIL") || strings.Contains(output, "DATA RACE") || strings.Contains(output, "panic: ")
 }
 
-func duel(ctx context.Context, lasts time.Duration, _ uint64) outcome {
+func differential(ctx context.Context, budget time.Duration, _ uint64) outcome {
 	sequences := 200
-	played := 0
-	for end := time.Now().Add(lasts); ctx.Err() == nil; sequences *= 4 {
+	completed := 0
+	for end := time.Now().Add(budget); ctx.Err() == nil; sequences *= 4 {
 		began := time.Now()
 		args := []string{"test", "-count=1", "-timeout=0", "./redisstore", "-run=^TestTheScriptsAreTheModel$", fmt.Sprintf("-sequences=%d", sequences)}
-		said, err := goTool(ctx, args...)
+		output, err := goTool(ctx, args...)
 		switch {
 		case ctx.Err() != nil:
-		case err != nil && strings.Contains(said, "--- FAIL"):
-			return outcome{much: fmt.Sprintf("%d sequences", sequences), findings: []finding{{failure(said), "go " + strings.Join(args, " ")}}}
+		case err != nil && strings.Contains(output, "--- FAIL"):
+			return outcome{coverage: fmt.Sprintf("%d sequences", sequences), findings: []finding{{failure(output), "go " + strings.Join(args, " ")}}}
 		case err != nil:
-			return outcome{err: fmt.Errorf("%w: %s", err, failure(said))}
+			return outcome{err: fmt.Errorf("%w: %s", err, failure(output))}
 		default:
-			played = sequences
+			completed = sequences
 		}
-		if 4*time.Since(began) > time.Until(end) { // the next one takes about so long
+		if 4*time.Since(began) > time.Until(end) { // the next round takes about four times as long
 			break
 		}
 	}
-	return outcome{much: fmt.Sprintf("%d sequences", played)}
+	return outcome{coverage: fmt.Sprintf("%d sequences", completed)}
 }
 
-// suite are a package's tests that are built with -tags proof.
+// A suite selects the long tests of one package.
 type suite struct{ dir, run string }
 
 var testName = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 
-// suites finds them. Where the tag only makes the usual tests longer, it is all of them; the games have proofs of their own.
+// suites finds the proof and conformance tests. If a proof file only lengthens the regular tests,
+// all are selected. Simulations have separate proofs.
 func suites(root string) ([]suite, error) {
 	tests := make(map[string][]string)
 	err := filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
@@ -123,11 +124,12 @@ func suites(root string) ([]suite, error) {
 	return all, err
 }
 
-// unraced measure how soon something happens, or fill the machine by themselves: the race detector would be what they find.
-var unraced = []string{"./verify/cutoff", "./verify/deadline", "./verify/herd", "./verify/profile", "./verify/redlock", "./verify/torture"}
+// withoutRace lists packages that measure latency or saturate the machine. The race detector would
+// distort their results.
+var withoutRace = []string{"./verify/cutoff", "./verify/deadline", "./verify/herd", "./verify/profile", "./verify/redlock", "./verify/torture"}
 
-func tests(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) {
-	ctx, cancel := context.WithTimeout(ctx, lasts)
+func tests(ctx context.Context, budget time.Duration, seed uint64) (o outcome) {
+	ctx, cancel := context.WithTimeout(ctx, budget)
 	defer cancel()
 	root, err := goTool(ctx, "env", "GOWORK")
 	if err != nil {
@@ -138,56 +140,56 @@ func tests(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) {
 		return outcome{err: err}
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
-	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] }) // a short run has others each time
+	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] }) // vary what a short run covers
 	done, cut := 0, ""
 	for _, s := range all {
 		if ctx.Err() != nil {
 			break
 		}
 		args := []string{"test", "-tags=proof", "-count=1", "-timeout=20m", "-run=" + s.run, s.dir}
-		if !slices.Contains(unraced, s.dir) {
+		if !slices.Contains(withoutRace, s.dir) {
 			args = slices.Insert(args, 1, "-race")
 		}
-		said, err := goTool(ctx, args...)
+		output, err := goTool(ctx, args...)
 		switch {
 		case ctx.Err() != nil:
 			cut = s.dir
-		case failed(said, err):
+		case failed(output, err):
 			args[slices.Index(args, "-run="+s.run)] = "-run='" + s.run + "'"
-			o.findings = append(o.findings, finding{failure(said), "go " + strings.Join(args, " ")})
+			o.findings = append(o.findings, finding{failure(output), "go " + strings.Join(args, " ")})
 			done++
 		case err != nil:
-			o.err = errors.Join(o.err, fmt.Errorf("%s: %w: %s", s.dir, err, failure(said)))
+			o.err = errors.Join(o.err, fmt.Errorf("%s: %w: %s", s.dir, err, failure(output)))
 		default:
 			done++
 		}
 	}
 	if done == 0 {
-		o.err = errors.Join(o.err, fmt.Errorf("no package was done in %v, not even %s: give it more time", lasts.Round(time.Second), cut))
+		o.err = errors.Join(o.err, fmt.Errorf("no package finished within %v (interrupted %s): increase -for", budget.Round(time.Second), cut))
 	}
-	o.much = fmt.Sprintf("those of %d packages", done)
+	o.coverage = fmt.Sprintf("%d of %d packages", done, len(all))
 	if done < len(all) {
-		o.much += fmt.Sprintf(" of %d; then the time was over, in %s", len(all), cut)
+		o.coverage += "; time limit reached in " + cut
 	}
 	return o
 }
 
-func mutants(ctx context.Context, lasts time.Duration, seed uint64) outcome {
-	args := []string{"run", "./verify/cmd/mutants", "-for", lasts.String(), "-seed", fmt.Sprint(seed)}
-	said, err := goTool(ctx, args...)
-	tried := strings.Count(said, "\nkilled ") + strings.Count(said, "\nSURVIVED ")
-	if strings.HasPrefix(said, "killed ") || strings.HasPrefix(said, "SURVIVED ") {
+func mutants(ctx context.Context, budget time.Duration, seed uint64) outcome {
+	args := []string{"run", "./verify/cmd/mutants", "-for", budget.String(), "-seed", fmt.Sprint(seed)}
+	output, err := goTool(ctx, args...)
+	tried := strings.Count(output, "\nkilled ") + strings.Count(output, "\nSURVIVED ")
+	if strings.HasPrefix(output, "killed ") || strings.HasPrefix(output, "SURVIVED ") {
 		tried++
 	}
-	o := outcome{much: fmt.Sprintf("%d protections", tried)}
-	for line := range strings.Lines(said) {
+	o := outcome{coverage: fmt.Sprintf("%d mutants", tried)}
+	for line := range strings.Lines(output) {
 		if strings.HasPrefix(line, "SURVIVED") {
 			name, _, _ := strings.Cut(line[strings.Index(line, "] ")+2:], ": ")
 			o.findings = append(o.findings, finding{line, "go run ./verify/cmd/mutants -only '" + regexp.QuoteMeta(name) + "'"})
 		}
 	}
 	if err != nil && ctx.Err() == nil && len(o.findings) == 0 {
-		o.err = fmt.Errorf("%w: %s", err, failure(said))
+		o.err = fmt.Errorf("%w: %s", err, failure(output))
 	}
 	return o
 }

@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// etcdLines are those that users run. Of each the newest release is built; `make test` has the distribution's, which is 3.4.
+// etcdLines lists the release series whose latest patch is tested. `make test` uses the
+// distribution's 3.4.
 var etcdLines = []string{"v3.5", "v3.6", "v3.7"}
 
 const (
@@ -31,7 +32,8 @@ func main() { etcdmain.Main(os.Args) }
 	etcdTests = "^(TestConformance|TestPrematureRevocationKeepsClaim|TestNoOverlapWhenPausedLeaderResumes)$"
 )
 
-// buildEtcd makes the program etcd in dir, and says which release it is. The module is made there too: none of ours has to require a server.
+// buildEtcd builds etcd in dir and returns its version. It uses a temporary module, so that
+// redlatch does not depend on the server.
 func buildEtcd(ctx context.Context, dir, line string) (version string, err error) {
 	if err := os.WriteFile(filepath.Join(dir, "main.go"), []byte(etcdProgram), 0o600); err != nil {
 		return "", err
@@ -39,18 +41,18 @@ func buildEtcd(ctx context.Context, dir, line string) (version string, err error
 	for _, args := range [][]string{
 		{"mod", "init", "etcd"}, {"get", "go.etcd.io/etcd/server/v3/etcdmain@" + line}, {"build", "-o", "etcd", "."},
 	} {
-		if said, err := goToolWith(ctx, []string{"GOWORK=off"}, append([]string{"-C", dir}, args...)...); err != nil {
-			return "", fmt.Errorf("etcd %s: go %s: %w: %s", line, strings.Join(args, " "), err, said[max(0, len(said)-1000):])
+		if output, err := goToolWith(ctx, []string{"GOWORK=off"}, append([]string{"-C", dir}, args...)...); err != nil {
+			return "", fmt.Errorf("etcd %s: go %s: %w: %s", line, strings.Join(args, " "), err, output[max(0, len(output)-1000):])
 		}
 	}
-	said, err := exec.CommandContext(ctx, filepath.Join(dir, "etcd"), "--version").Output()
-	version, _, _ = strings.Cut(strings.TrimPrefix(string(said), "etcd Version: "), "\n")
+	output, err := exec.CommandContext(ctx, filepath.Join(dir, "etcd"), "--version").Output()
+	version, _, _ = strings.Cut(strings.TrimPrefix(string(output), "etcd Version: "), "\n")
 	return version, err
 }
 
-// etcds runs the tests of etcdstore on each line, in another order each time, for a short run has time for one or none.
-func etcds(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) {
-	ctx, cancel := context.WithTimeout(ctx, lasts)
+// etcds tests etcdstore on each series, in random order because a short run may reach only one.
+func etcds(ctx context.Context, budget time.Duration, seed uint64) (o outcome) {
+	ctx, cancel := context.WithTimeout(ctx, budget)
 	defer cancel()
 	var done []string
 	for _, i := range rand.New(rand.NewPCG(seed, 0)).Perm(len(etcdLines)) {
@@ -67,7 +69,7 @@ func etcds(ctx context.Context, lasts time.Duration, seed uint64) (o outcome) {
 			o.findings = append(o.findings, *finding)
 		}
 	}
-	o.much = tried(done, len(etcdLines))
+	o.coverage = tried(done, len(etcdLines))
 	return o
 }
 
@@ -81,12 +83,12 @@ func etcdOf(ctx context.Context, line string) (version string, found *finding, e
 		return "", nil, err
 	}
 	path := "PATH=" + dir + string(os.PathListSeparator) + os.Getenv("PATH")
-	said, err := goToolWith(ctx, []string{path}, "test", "-tags=proof", "-count=1", "-timeout=20m", "-run="+etcdTests, "./etcdstore")
-	if failed(said, err) {
-		return version, &finding{"etcd " + version + ": " + failure(said), "go run ./verify/cmd/proof -only '^etcd$'"}, nil
+	output, err := goToolWith(ctx, []string{path}, "test", "-tags=proof", "-count=1", "-timeout=20m", "-run="+etcdTests, "./etcdstore")
+	if failed(output, err) {
+		return version, &finding{"etcd " + version + ": " + failure(output), "go run ./verify/cmd/proof -only '^etcd$'"}, nil
 	}
 	if err != nil {
-		err = fmt.Errorf("etcd %s: %w: %s", version, err, failure(said))
+		err = fmt.Errorf("etcd %s: %w: %s", version, err, failure(output))
 	}
 	return version, nil, err
 }

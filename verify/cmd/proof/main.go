@@ -1,13 +1,13 @@
 //go:build unix
 
-// Command proof tries for as long as it is given to make locks fail, in every way that this repository knows, and says what came of it.
+// Command proof runs the repository's long checks within a time budget and summarizes the results.
 //
 //	go run ./verify/cmd/proof -for 30m
 //	go run ./verify/cmd/proof -list
 //	go run ./verify/cmd/proof -only 'torture|games' -servers /opt/valkey-9/bin
 //
-// The time is shared out among the proofs; what one leaves over goes to those after it. An interrupt ends it with what there is by then. It
-// exits with 1 if something was seen that must not be, and with 2 if a proof itself did not work.
+// The budget is divided among the proofs, and unused time goes to later ones. An interrupt prints
+// the results so far. The exit code is 1 for a violation and 2 if a proof could not run.
 package main
 
 import (
@@ -33,11 +33,11 @@ func main() {
 }
 
 func run() int {
-	lasts := flag.Duration("for", 10*time.Minute, "how long all of them may take together")
+	budget := flag.Duration("for", 10*time.Minute, "total time budget")
 	only := flag.String("only", "", "regular expression: only proofs whose name matches")
-	list := flag.Bool("list", false, "say what there is, and do nothing")
+	list := flag.Bool("list", false, "list the proofs and exit")
 	servers := flag.String("servers", os.Getenv("REDLATCH_SERVERS"), "directory with another redis-server or valkey-server; also $REDLATCH_SERVERS")
-	seed := flag.Uint64("seed", 0, "of whatever is left to chance; 0: a new one")
+	seed := flag.Uint64("seed", 0, "random seed (default: a new one)")
 	flag.Parse()
 
 	pattern, err := regexp.Compile(*only)
@@ -46,11 +46,11 @@ func run() int {
 	}
 	chosen := slices.DeleteFunc(proofs(), func(p proof) bool { return !pattern.MatchString(p.name) })
 	if len(chosen) == 0 {
-		return fail(fmt.Errorf("no proof is called %q; -list names them", *only))
+		return fail(fmt.Errorf("no proof matches %q: see -list", *only))
 	}
 	if *list {
 		for _, p := range chosen {
-			fmt.Printf("%-26s %s\n", p.name, p.tries)
+			fmt.Printf("%-26s %s\n", p.name, p.description)
 		}
 		return 0
 	}
@@ -64,14 +64,14 @@ func run() int {
 	client.Silence()
 
 	*seed = cmp.Or(*seed, rand.Uint64()>>1)
-	fmt.Printf("%d proofs within %v, seed %d, on %s\n", len(chosen), *lasts, *seed, version)
+	fmt.Printf("%d proofs within %v, seed %d, on %s\n", len(chosen), *budget, *seed, version)
 	s := summary{seed: *seed, server: version, began: time.Now()}
 	for i, p := range chosen {
 		if ctx.Err() != nil {
 			s.left = append(s.left, p.name)
 			continue
 		}
-		r := p.within(ctx, share(*lasts-time.Since(s.began), chosen[i:]), *seed)
+		r := p.within(ctx, share(*budget-time.Since(s.began), chosen[i:]), *seed)
 		fmt.Println(r.line())
 		s.results = append(s.results, r)
 	}
@@ -79,7 +79,8 @@ func run() int {
 	return s.exit()
 }
 
-// share is the first one's part of the time that is left. None has less than ten seconds: in less it could not begin.
+// share returns the first proof's share of the remaining time, at least ten seconds to allow for
+// startup.
 func share(left time.Duration, proofs []proof) time.Duration {
 	all := 0
 	for _, p := range proofs {

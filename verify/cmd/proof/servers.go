@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// tried says which servers of all were tried. That the time was too short for more is no fault.
+// tried describes which servers were tested. Running out of time is not a failure.
 func tried(done []string, all int) string {
 	if len(done) == 0 {
 		return fmt.Sprintf("none of %d servers", all)
@@ -19,8 +19,8 @@ func tried(done []string, all int) string {
 	return fmt.Sprintf("%d of %d servers: %s", len(done), all, strings.Join(done, ", "))
 }
 
-// serversFrom makes all servers that are started those of dir, and says what they are. A valkey-server there is called redis-server, which
-// is what the tests start.
+// serversFrom puts the Redis or Valkey server in dir first in PATH, as redis-server, and returns
+// its version.
 func serversFrom(dir string) (version string, restore func(), err error) {
 	restore = func() {}
 	if dir != "" {
@@ -47,11 +47,11 @@ func serversFrom(dir string) (version string, restore func(), err error) {
 			return "", nil, err
 		}
 	}
-	said, err := exec.Command("redis-server", "--version").Output()
+	output, err := exec.Command("redis-server", "--version").Output()
 	if err != nil {
 		restore()
 		return "", nil, fmt.Errorf("redis-server: %w", err)
 	}
-	version, _, _ = strings.Cut(strings.TrimSpace(string(said)), " sha=") // Redis server v=7.0.15 sha=…
+	version, _, _ = strings.Cut(strings.TrimSpace(string(output)), " sha=") // Redis server v=7.0.15 sha=…
 	return version, restore, nil
 }

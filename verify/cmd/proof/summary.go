@@ -9,23 +9,23 @@ import (
 	"time"
 )
 
-// proof is one way to find a fault.
+// A proof is a long-running check.
 type proof struct {
-	name   string
-	tries  string // what it does, for a reader who does not know the repository
-	never  string // what must never be seen
-	weight int    // its part of the time
-	run    func(ctx context.Context, lasts time.Duration, seed uint64) outcome
+	name        string
+	description string // for readers who are new to the repository
+	detects     string // the violations that it detects
+	weight      int    // relative share of the time budget
+	run         func(ctx context.Context, budget time.Duration, seed uint64) outcome
 }
 
-// outcome is what came of a proof.
+// outcome is the result of a proof.
 type outcome struct {
-	much     string    // of what it has tried
-	findings []finding // what must never be
-	err      error     // the proof itself did not work
+	coverage string    // amount of work done
+	findings []finding // violations found
+	err      error     // the proof could not run
 }
 
-type finding struct{ what, again string } // again is the command that repeats it
+type finding struct{ what, command string } // command reproduces the finding
 
 type result struct {
 	proof
@@ -34,20 +34,20 @@ type result struct {
 	took time.Duration
 }
 
-func (p proof) within(ctx context.Context, lasts time.Duration, seed uint64) result {
+func (p proof) within(ctx context.Context, budget time.Duration, seed uint64) result {
 	began := time.Now()
-	o := p.run(ctx, lasts, seed)
+	o := p.run(ctx, budget, seed)
 	return result{p, o, time.Since(began)}
 }
 
 func (r result) line() string {
 	switch {
 	case r.err != nil:
-		return fmt.Sprintf("%-26s %6s  DID NOT WORK: %v", r.name, r.took.Round(time.Second), r.err)
+		return fmt.Sprintf("%-26s %6s  ERROR: %v", r.name, r.took.Round(time.Second), r.err)
 	case len(r.findings) > 0:
-		return fmt.Sprintf("%-26s %6s  FAULT: %d of %s", r.name, r.took.Round(time.Second), len(r.findings), r.never)
+		return fmt.Sprintf("%-26s %6s  FAULT: %d of %s", r.name, r.took.Round(time.Second), len(r.findings), r.detects)
 	}
-	return fmt.Sprintf("%-26s %6s  ok: %s", r.name, r.took.Round(time.Second), r.much)
+	return fmt.Sprintf("%-26s %6s  ok: %s", r.name, r.took.Round(time.Second), r.coverage)
 }
 
 type summary struct {
@@ -55,29 +55,29 @@ type summary struct {
 	server  string
 	began   time.Time
 	results []result
-	left    []string // that were not begun
+	left    []string // proofs that were not started
 }
 
 func (s summary) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\nWHAT WAS TRIED, in %v, on %s\n", time.Since(s.began).Round(time.Second), s.server)
+	fmt.Fprintf(&b, "\nSummary after %v on %s\n", time.Since(s.began).Round(time.Second), s.server)
 	faults := 0
 	for _, r := range s.results {
-		fmt.Fprintf(&b, "\n%s\n", r.tries)
-		fmt.Fprintf(&b, "    how much    %s, in %v\n", r.much, r.took.Round(time.Second))
-		fmt.Fprintf(&b, "    never       %s: %d\n", r.never, len(r.findings))
+		fmt.Fprintf(&b, "\n%s\n", r.description)
+		fmt.Fprintf(&b, "    coverage    %s, in %v\n", r.coverage, r.took.Round(time.Second))
+		fmt.Fprintf(&b, "    detects     %s: %d\n", r.detects, len(r.findings))
 		if r.err != nil {
-			fmt.Fprintf(&b, "    BUT         it did not work: %v\n", r.err)
+			fmt.Fprintf(&b, "    ERROR       %v\n", r.err)
 		}
 		for _, f := range r.findings {
-			fmt.Fprintf(&b, "    FAULT       %s\n    again       %s\n", strings.ReplaceAll(strings.TrimSpace(f.what), "\n", "\n                "), f.again)
+			fmt.Fprintf(&b, "    FAULT       %s\n    rerun       %s\n", strings.ReplaceAll(strings.TrimSpace(f.what), "\n", "\n                "), f.command)
 		}
 		faults += len(r.findings)
 	}
 	if len(s.left) > 0 {
-		fmt.Fprintf(&b, "\nNot begun: %s\n", strings.Join(s.left, ", "))
+		fmt.Fprintf(&b, "\nNot started: %s\n", strings.Join(s.left, ", "))
 	}
-	fmt.Fprintf(&b, "\nSeen that must never be: %d\n", faults)
+	fmt.Fprintf(&b, "\nViolations: %d\n", faults)
 	return b.String()
 }
 

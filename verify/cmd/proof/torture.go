@@ -54,12 +54,12 @@ func tortureProof(topology, release string) proof {
 	if release != "" {
 		name, workers, weight = "mixed/", "Released and current processes", 1
 	}
-	tries := workers + " contend for locks on " + topologyDescriptions[topology] + " while processes, servers and connections fail"
-	never := "two holders, a decreasing fence, a late write, a job that runs twice, a stuck lock"
-	return proof{name + topology, tries, never, weight, func(ctx context.Context, lasts time.Duration, seed uint64) outcome {
+	description := workers + " contend for locks on " + topologyDescriptions[topology] + " while processes, servers and connections fail"
+	detects := "two holders, a decreasing fence, a late write, a job that runs twice, a stuck lock"
+	return proof{name + topology, description, detects, weight, func(ctx context.Context, budget time.Duration, seed uint64) outcome {
 		const overhead = 5 * time.Second // for starting servers and checking the history
 		cfg := torture.Config{
-			Duration: max(5*time.Second, lasts-overhead), TTL: time.Second, Limit: 15 * time.Second,
+			Duration: max(5*time.Second, budget-overhead), TTL: time.Second, Limit: 15 * time.Second,
 			Processes: 6, Goroutines: 12, Names: 12, Seed: seed, Topology: topology,
 			Release: release, Mixed: release != "",
 			Skew: torture.DefaultSkew(topology), Bursts: slices.Contains(torture.Batching, topology),
@@ -85,17 +85,17 @@ func runTorture(ctx context.Context, cfg torture.Config) outcome {
 			faults += n
 		}
 	}
-	o := outcome{much: fmt.Sprintf("%d holds, %d faults", r.Holds, faults)}
+	o := outcome{coverage: fmt.Sprintf("%d holds, %d faults", r.Holds, faults)}
 	command := fmt.Sprintf("go run ./verify -for 10m -topology %s -seed %d", cfg.Topology, cfg.Seed)
 	if cfg.Bursts {
-		o.much += fmt.Sprintf(", %d batches", r.Batches)
+		o.coverage += fmt.Sprintf(", %d batches", r.Batches)
 		command += " -bursts"
 	}
 	if cfg.Mixed {
 		command += " -mixed -release " + cfg.Release
 	}
 	if r.Bad() {
-		o.findings = append(o.findings, finding{r.String(), command + " (a seed makes it likely, not certain)"})
+		o.findings = append(o.findings, finding{r.String(), command + " (timing varies, so the seed may not reproduce it)"})
 	}
 	return o
 }
