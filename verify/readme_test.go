@@ -10,15 +10,14 @@ import (
 	"testing"
 )
 
-// What the table lets a reader run is there.
-func TestTheReadmeNamesWhatExists(t *testing.T) {
+func TestReadmeCommandsExist(t *testing.T) {
 	text, err := os.ReadFile("README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	commands := regexp.MustCompile(`go (run|test)(?: -tags proof)? (\.\S*?)(?: -run '?(Test\w+|[\w|]+)'?[^\n]*?)?[ `+"`;]").FindAllStringSubmatch(string(text), -1)
 	if len(commands) < 20 {
-		t.Errorf("only %d commands were found: the table has another form", len(commands))
+		t.Errorf("found only %d commands; has the table format changed?", len(commands))
 	}
 	for _, c := range commands {
 		dir := filepath.Join("..", c[2])
@@ -29,7 +28,7 @@ func TestTheReadmeNamesWhatExists(t *testing.T) {
 			continue
 		}
 		if err := exec.Command("grep", "-rqE", "--include=*_test.go", "func Test\\w*("+c[3]+")|func ("+c[3]+")", dir).Run(); err != nil {
-			t.Errorf("no test in %s is called %s", c[2], c[3])
+			t.Errorf("no test in %s matches %s", c[2], c[3])
 		}
 	}
 }
