@@ -11,8 +11,9 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// init makes the program print its verbs, flags and exit codes, and nothing else. The tests of verify/released build it into the
-// command (go build -overlay): only the command knows its flags' kinds and defaults.
+// init prints the subcommands, flags and exit codes, and exits. The tests compile it into the
+// command with go build -overlay, because only the command knows the types and defaults of its
+// flags.
 func init() {
 	if os.Getenv("REDLATCH_LIST") == "" {
 		return
@@ -24,7 +25,8 @@ func init() {
 
 var exitCode = regexp.MustCompile(`(?:^|; )(\d+(?:\+n)?)(?: |: )`)
 
-// listVerb prints a verb under each of its names. What is hidden works and is promised to nobody, unless it was shown before.
+// listVerb prints a subcommand under each of its names. Hidden entries are part of the contract
+// only if an earlier release showed them.
 func listVerb(cmd *cobra.Command, help *bytes.Buffer, above, hidden string) {
 	if cmd.Hidden {
 		hidden = "hidden "
