@@ -209,7 +209,7 @@ func TestCommandsExist(t *testing.T) {
 				continue
 			}
 			seen++
-			help, err := os.ReadFile(filepath.Join(root, "cmd", "redlatch", "testdata", "help", m[1]+".txt"))
+			help, err := os.ReadFile(filepath.Join(root, "cmd", "redlatch", "e2e", "testdata", "help", m[1]+".txt"))
 			if err != nil {
 				t.Errorf("%s: %s: %v", page, m[0], err)
 				continue
