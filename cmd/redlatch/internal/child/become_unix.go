@@ -12,34 +12,35 @@ import (
 	"syscall"
 )
 
-// addressed are the variables by which systemd tells one process that something is for it: the sockets that it has opened, and the
-// watchdog that it keeps. They have that process's ID, and a command that is not that process leaves them alone.
-var addressed = []string{"LISTEN_PID", "WATCHDOG_PID"}
+// pidVariables name the process that systemd's activated sockets and watchdog are meant for. A
+// process with another ID ignores the sockets and the watchdog.
+var pidVariables = []string{"LISTEN_PID", "WATCHDOG_PID"}
 
-// become is the guard's first argument where its program is to become the command.
+// become is the first argument that makes the guard program exec the command.
 const become = "become"
 
-// program is what to start: the command, or, where a variable is addressed to us, ourselves to become the command. Its process ID is
-// known only to the process itself.
+// program returns the program to start. If one of pidVariables names this process, that is our own
+// executable, which updates the variable and execs the command: the new process ID is not known
+// before the fork.
 func (c *Command) program() (path string, args []string) {
 	us := strconv.Itoa(os.Getpid())
-	if !slices.ContainsFunc(addressed, func(key string) bool { return slices.Contains(c.Env, key+"="+us) }) {
+	if !slices.ContainsFunc(pidVariables, func(key string) bool { return slices.Contains(c.Env, key+"="+us) }) {
 		return c.Path, c.Args
 	}
 	return ownProgram, append([]string{GuardName, become, us, c.Path}, c.Args...)
 }
 
-// becomeCommand replaces this process by the command, with what was addressed to the process from addressed to itself. It returns only if
-// that fails.
+// becomeCommand sets the pidVariables that named redlatch to its own process ID and execs the
+// command. It returns only on failure.
 func becomeCommand(args []string) int {
 	if len(args) < 3 {
-		return CodeCannotRun // somebody has typed our name
+		return CodeCannotRun // not invoked by redlatch
 	}
 	from, path, argv := args[0], args[1], args[2:]
 	env := os.Environ()
-	env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, "LISTEN_PIDFDID=") }) // the same of the process before, in another way
+	env = slices.DeleteFunc(env, func(entry string) bool { return strings.HasPrefix(entry, "LISTEN_PIDFDID=") }) // also identifies redlatch
 	for i, entry := range env {
-		if key, value, _ := strings.Cut(entry, "="); value == from && slices.Contains(addressed, key) {
+		if key, value, _ := strings.Cut(entry, "="); value == from && slices.Contains(pidVariables, key) {
 			env[i] = key + "=" + strconv.Itoa(os.Getpid())
 		}
 	}

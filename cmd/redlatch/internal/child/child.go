@@ -1,10 +1,8 @@
-// Package child runs the one command that a lock is held for, and everything that it
-// starts and that stays in its process group: it starts it, passes signals on, stops
-// it, and knows when the last of the group is gone. When to do what is decided by the
-// caller, but for one thing: a guard, which is a process of its own, ends the command
-// when the caller is killed or does not run.
+// Package child starts, signals and waits for the command that runs under a lock, together with its
+// process group. The caller decides when to stop the command. If the caller is killed or stalls, a
+// separate guard process terminates the command instead.
 //
-// What leaves the group (setsid, a daemon that detaches itself) is found on Linux only.
+// Descendants that leave the group, such as daemons that call setsid, are tracked only on Linux.
 package child
 
 import (
@@ -16,40 +14,40 @@ import (
 	"time"
 )
 
-// Command is what to run.
+// Command describes a command to run.
 type Command struct {
 	Path string   // from Look
-	Args []string // with the name as the first
+	Args []string // includes the command name
 	Env  []string
 
-	// Standard input, output and error; nil: our own.
+	// Standard input, output and error. A nil file is inherited from this process.
 	In, Out, Err *os.File
 
-	Guard *Orders // nil: no guard; there is none on Windows
+	Guard *Orders // nil disables the guard; ignored on Windows
 }
 
-// GuardName is what the guard is called in lists of processes. It does not have our own
-// name in it: whoever kills all processes of that name would kill the guard too.
+// GuardName is the guard's process name. It does not contain "redlatch", so that killing redlatch
+// by name leaves the guard running.
 const GuardName = "rl-guard"
 
-// Orders are what the guard goes by. See Child.Extend.
+// Orders configures the guard. See Child.Extend.
 type Orders struct {
-	Left   func() time.Duration // nobody of the command may be alive after that, from now; nil: no limit
-	Grace  time.Duration        // between asking the command to end and killing it
-	Signal syscall.Signal       // what to ask with; 0: kill at once
-	Keep   *os.File             // stays open until nobody is left; Start lets what it starts inherit it
+	Left   func() time.Duration // time until all processes must have exited; nil means no limit
+	Grace  time.Duration        // delay between Signal and SIGKILL
+	Signal syscall.Signal       // termination signal; 0 kills immediately
+	Keep   *os.File             // kept open until all processes exit; Start makes it inheritable
 }
 
-// CodeUnknown is the exit code of a command whose end nobody saw who could tell.
+// CodeUnknown is reported when the command's exit status could not be collected.
 const CodeUnknown = -1
 
-// The shell's exit codes for what cannot be run, which timeout, env and nohup use too.
+// Exit codes for a command that cannot be run, as used by the shell, timeout, env and nohup.
 const (
 	CodeCannotRun = 126
 	CodeNotFound  = 127
 )
 
-// CannotRunError says that there is no running this command, and the exit code for that.
+// CannotRunError reports that a command cannot be run. Code is the exit code to use.
 type CannotRunError struct {
 	Name string
 	Code int
@@ -60,15 +58,14 @@ func (e *CannotRunError) Error() string { return fmt.Sprintf("cannot run %q: %v"
 func (e *CannotRunError) Unwrap() error { return e.Err }
 
 var (
-	errNotFound    = errors.New("command not found in PATH")
-	errNoFile      = errors.New("no such file")
-	errDirectory   = errors.New("it is a directory")
-	errNoExecution = errors.New("it is not executable (try chmod +x)")
+	errNotFound      = errors.New("command not found in PATH")
+	errNoFile        = errors.New("no such file")
+	errDirectory     = errors.New("it is a directory")
+	errNotExecutable = errors.New("it is not executable (try chmod +x)")
 )
 
-// startError sorts what the system said when it refused to start a command that was
-// found before: it has been removed since, its interpreter is missing, it is for
-// another machine.
+// startError classifies a failure to start a command that Look found. The file may have been
+// removed, lack its interpreter, or be built for another architecture.
 func startError(name string, err error) error {
 	code := CodeCannotRun
 	if errors.Is(err, exec.ErrNotFound) || isNotExist(err) {
@@ -77,5 +74,5 @@ func startError(name string, err error) error {
 	return &CannotRunError{Name: name, Code: code, Err: err}
 }
 
-// guardError says that the guard did not come to start the command.
+// guardError wraps a guard failure that occurred before the command started.
 func guardError(err error) error { return fmt.Errorf("the guard cannot be started: %w", err) }

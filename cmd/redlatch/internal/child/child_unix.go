@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Child is a command that was started. It leads a process group of its own, so that
-// signals reach what it has started too. All methods but Extend belong to one goroutine.
+// Child is a started command. It leads its own process group, so signals also reach its
+// descendants. All methods except Extend must be called from one goroutine.
 type Child struct {
 	pid    int
 	exited chan struct{}
@@ -26,39 +26,40 @@ type Child struct {
 
 	once   sync.Once
 	code   int            // valid once exited is closed
-	signal syscall.Signal // 0: it exited
+	signal syscall.Signal // 0 after a normal exit
 
-	overtaken bool // likewise: the guard had begun to end it
+	overtaken bool // the guard began termination first; valid once exited is closed
 
-	guard *watcher // nil: there is none
+	guard *guardHandle // nil without a guard
 }
 
-// watcher is the guard as redlatch sees it.
-type watcher struct {
-	pid   int
-	link  link
-	until func() int64
-	acted chan struct{} // it ends the command by itself
-	heard chan struct{} // all that it has said was heard
-	ended chan struct{} // it has
+// guardHandle is redlatch's handle on the guard process.
+type guardHandle struct {
+	pid     int
+	link    link
+	until   func() int64
+	acted   chan struct{} // closed when the guard begins to terminate the command
+	drained chan struct{} // closed when all of the guard's messages have been read
+	ended   chan struct{} // closed when the guard has exited
 }
 
-// Start runs the command with our standard input, output and error, where it names no others,
-// and nothing else that is open here. The error is a *CannotRunError if it is the command's fault.
+// Start starts the command. It inherits the standard streams that cmd does not set, but no other
+// file that this process opened. If the command itself cannot be run, the error is a
+// *CannotRunError.
 func Start(cmd Command) (*Child, error) {
 	c := &Child{exited: make(chan struct{}), stops: make(chan syscall.Signal, 8), tty: openTerminal()}
-	c.tty.lent(c.tty.wanted())
-	adoptOrphans() // the guard's, should it die
+	c.tty.setLent(c.tty.wanted())
+	adoptOrphans() // in case the guard dies
 	reaper.Lock()
 	defer reaper.Unlock()
 	var err error
 	if cmd.Guard == nil {
-		err = c.alone(cmd)
+		err = c.startDirect(cmd)
 	} else {
-		err = c.guarded(cmd)
+		err = c.startGuarded(cmd)
 	}
 	if err != nil {
-		c.tty.back(0)
+		c.tty.reclaim(0)
 		c.tty.close()
 		return nil, err
 	}
@@ -66,12 +67,12 @@ func Start(cmd Command) (*Child, error) {
 	c.tty.ignoreWriteStops()
 	c.family = family{group: c.pid, root: os.Getpid()}
 	if c.guard != nil {
-		c.family.spare = c.guard.pid
+		c.family.exclude = c.guard.pid
 	}
 	return c, nil
 }
 
-// descriptors are those of the command's standard files: our own numbers, whatever stands behind them.
+// descriptors returns the descriptors of the command's standard streams, by default 0, 1 and 2.
 func (c *Command) descriptors() []uintptr {
 	fds := []uintptr{0, 1, 2}
 	for i, f := range []*os.File{c.In, c.Out, c.Err} {
@@ -82,17 +83,17 @@ func (c *Command) descriptors() []uintptr {
 	return fds
 }
 
-// alone starts the command as our own child.
-func (c *Child) alone(cmd Command) error {
+// startDirect starts the command as a child of this process.
+func (c *Child) startDirect(cmd Command) error {
 	attr := &syscall.ProcAttr{Env: cmd.Env, Files: cmd.descriptors(), Sys: &syscall.SysProcAttr{Setpgid: true}}
-	dieWithUs(attr.Sys)
+	killOnParentDeath(attr.Sys)
 	if c.tty.isLent() {
 		attr.Sys.Foreground, attr.Sys.Ctty = true, c.tty.fd
 	}
 	started := make(chan error, 1)
 	go func() {
-		// The parent death signal is sent when the thread ends that started the child,
-		// so this thread does nothing else until the child has ended.
+		// The parent death signal is sent when the thread that started the child exits, so keep
+		// this thread alive until the child has exited.
 		runtime.LockOSThread()
 		var err error
 		path, args := cmd.program()
@@ -108,19 +109,19 @@ func (c *Child) alone(cmd Command) error {
 	return nil
 }
 
-// guarded starts the guard, and has it start the command.
-func (c *Child) guarded(cmd Command) error {
+// startGuarded starts the guard, which starts the command.
+func (c *Child) startGuarded(cmd Command) error {
 	ours, theirs, err := pair()
 	if err != nil {
 		return guardError(err)
 	}
 	defer theirs.Close()
-	// What else our caller has left open for the command (3<file, a socket of systemd's, the
-	// jobs of make) goes through the guard: its own descriptors take no number of those.
+	// Inherited descriptors (3<file, systemd sockets, make's jobserver) must reach the command. The
+	// guard's own descriptors keep their numbers so that they do not replace any of those.
 	attr := &syscall.ProcAttr{
 		Env:   cmd.Env,
-		Files: cmd.descriptors(),                   // the command's, which it hands on
-		Sys:   &syscall.SysProcAttr{Setpgid: true}, // what is typed at the terminal is not for it
+		Files: cmd.descriptors(),                   // passed on to the command
+		Sys:   &syscall.SysProcAttr{Setpgid: true}, // keeps terminal signals away from the guard
 	}
 	args := []string{GuardName, strconv.Itoa(int(theirs.Fd()))}
 	if keep := cmd.Guard.Keep; keep != nil {
@@ -129,12 +130,12 @@ func (c *Child) guarded(cmd Command) error {
 		}
 		args = append(args, strconv.Itoa(int(keep.Fd())))
 	}
-	g := &watcher{link: ours, until: cmd.Guard.until, acted: make(chan struct{}), heard: make(chan struct{}), ended: make(chan struct{})}
+	g := &guardHandle{link: ours, until: cmd.Guard.until, acted: make(chan struct{}), drained: make(chan struct{}), ended: make(chan struct{})}
 	if g.pid, err = syscall.ForkExec(ownProgram, args, attr); err != nil {
 		_ = ours.f.Close()
 		return guardError(err)
 	}
-	_ = theirs.Close() // or its end would not be told
+	_ = theirs.Close() // otherwise the guard's exit would not cause EOF
 	c.guard = g
 	err = c.startUnder(g, cmd)
 	if err != nil {
@@ -147,37 +148,37 @@ func (c *Child) guarded(cmd Command) error {
 	return nil
 }
 
-func (c *Child) startUnder(g *watcher, cmd Command) error {
+func (c *Child) startUnder(g *guardHandle, cmd Command) error {
 	path, args := cmd.program()
-	err := g.link.sayOrders(orders{
+	err := g.link.sendOrders(orders{
 		path: path, args: args, foreground: c.tty.isLent(),
 		until: g.until(), grace: cmd.Guard.Grace, signal: cmd.Guard.Signal,
 	})
 	if err != nil {
 		return guardError(err)
 	}
-	// The lock is renewed while a command that lies on a slow disk takes its time. Seconds are
-	// counted, and no deadline is set, so that those in which this process stands still count once.
-	for waited := time.Duration(0); !g.link.speaks(time.Second); waited += time.Second {
-		if waited >= startTime {
-			return guardError(fmt.Errorf("no response within %v", startTime))
+	// Starting from a slow disk can take long, so keep forwarding renewals. Count polls instead of
+	// setting a deadline, so that a pause of this process counts as only one second.
+	for waited := time.Duration(0); !g.link.poll(time.Second); waited += time.Second {
+		if waited >= startTimeout {
+			return guardError(fmt.Errorf("no response within %v", startTimeout))
 		}
 		g.extend()
 	}
-	w, n, err := g.link.hear()
+	w, n, err := g.link.receive()
 	switch {
 	case err != nil:
 		return guardError(err)
-	case w == wordRefused:
+	case w == msgStartFailed:
 		return startError(cmd.Args[0], syscall.Errno(n))
-	case w != wordStarted:
+	case w != msgStarted:
 		return guardError(errors.New("unexpected response"))
 	}
 	c.pid = int(n)
 	return nil
 }
 
-// forkExec is execvp: a script without #! is the shell's.
+// forkExec starts a program. Like execvp, it runs a script without #! in the shell.
 func forkExec(path string, args []string, attr *syscall.ProcAttr) (int, error) {
 	pid, err := syscall.ForkExec(path, args, attr)
 	if errors.Is(err, syscall.ENOEXEC) {
@@ -186,26 +187,26 @@ func forkExec(path string, args []string, attr *syscall.ProcAttr) (int, error) {
 	return pid, err
 }
 
-// listen hears what the guard says until it is dead.
+// listen handles the guard's messages until the connection closes.
 func (c *Child) listen() {
-	defer close(c.guard.heard)
+	defer close(c.guard.drained)
 	for {
-		w, n, err := c.guard.link.hear()
+		w, n, err := c.guard.link.receive()
 		if err != nil {
 			return
 		}
 		switch w {
-		case wordStopped:
+		case msgStopped:
 			c.stopped(syscall.Signal(n))
-		case wordExited:
+		case msgExited:
 			c.exit(syscall.WaitStatus(n))
-		case wordActed:
+		case msgActed:
 			select {
-			case <-c.exited: // by itself
+			case <-c.exited: // the command exited first
 			default:
 				c.overtaken = true
 			}
-			close(c.guard.acted) // it says it once
+			close(c.guard.acted) // the message is sent only once
 		}
 	}
 }
@@ -227,7 +228,7 @@ func (c *Child) exit(ws syscall.WaitStatus) {
 	})
 }
 
-// exitUnknown is for a command whose end only the guard has seen, which is dead.
+// exitUnknown records CodeUnknown if the guard died without reporting the exit status.
 func (c *Child) exitUnknown() {
 	c.once.Do(func() {
 		c.code = CodeUnknown
@@ -235,14 +236,14 @@ func (c *Child) exitUnknown() {
 	})
 }
 
-// PID is the command's process ID, and its group's.
+// PID returns the command's process ID, which is also its process group ID.
 func (c *Child) PID() int { return c.pid }
 
-// Exited is closed when the command itself has ended. Others of its group may live on.
+// Exited is closed when the command exits. Other processes in its group may still be running.
 func (c *Child) Exited() <-chan struct{} { return c.exited }
 
-// Code is the command's exit code, 128 and the signal's number if that ended it, and
-// the signal's name then, or CodeUnknown. It is known once Exited is closed.
+// Code returns the command's exit code or CodeUnknown. If a signal terminated the command, it
+// returns 128 plus the signal number, and the signal name. It is valid once Exited is closed.
 func (c *Child) Code() (code int, signal string) {
 	if c.signal != 0 {
 		signal = unix.SignalName(c.signal)
@@ -250,8 +251,8 @@ func (c *Child) Code() (code int, signal string) {
 	return c.code, signal
 }
 
-// Acted is closed when the guard has begun to end the command by itself, because it was
-// time to and nobody else did.
+// Acted is closed when the guard begins to terminate the command because the caller did not do so
+// in time.
 func (c *Child) Acted() <-chan struct{} {
 	if c.guard == nil {
 		return nil
@@ -259,10 +260,11 @@ func (c *Child) Acted() <-chan struct{} {
 	return c.guard.acted
 }
 
-// Overtaken reports whether the guard had begun to end the command before it ended. It is known once Exited is closed.
+// Overtaken reports whether the guard began termination before the command exited. It is valid once
+// Exited is closed.
 func (c *Child) Overtaken() bool { return c.overtaken }
 
-// Unguarded is closed when the guard is dead.
+// Unguarded is closed when the guard has exited.
 func (c *Child) Unguarded() <-chan struct{} {
 	if c.guard == nil {
 		return nil
@@ -270,31 +272,30 @@ func (c *Child) Unguarded() <-chan struct{} {
 	return c.guard.ended
 }
 
-// Orphaned reports whether the command is nobody's child when the guard is dead: then
-// there is no telling how it ends.
-func (c *Child) Orphaned() bool { return !adoptive }
+// Orphaned reports whether the guard's death orphans the command, so that its exit status is lost.
+func (c *Child) Orphaned() bool { return !canAdopt }
 
-// Extend tells the guard how long the command may run by now: see Orders.Left.
+// Extend sends the current deadline to the guard. See Orders.Left.
 func (c *Child) Extend() {
 	if c.guard != nil {
 		c.guard.extend()
 	}
 }
 
-func (g *watcher) extend() { _ = g.link.say(wordUntil, g.until()) } // if it is dead, Unguarded tells
+func (g *guardHandle) extend() { _ = g.link.send(msgUntil, g.until()) } // Unguarded reports a dead guard
 
-// Hunt extends Signal, Kill, Continue and Alive to those who have left the group, where
-// that is possible, and has the guard kill them all if Kill does not come within d.
+// Hunt extends Signal, Kill, Continue and Alive to descendants that left the group, where
+// supported. The guard kills all descendants if Kill is not called within d.
 func (c *Child) Hunt(d time.Duration) {
 	c.family.all = true
 	if c.guard == nil {
 		return
 	}
-	_ = c.guard.link.say(wordAsked, after(d+lead))
+	_ = c.guard.link.send(msgSignaled, after(d+lead))
 	select {
 	case <-c.guard.ended:
 	default:
-		_ = syscall.Kill(c.guard.pid, syscall.SIGCONT) // or it could not tell of the command's end
+		_ = syscall.Kill(c.guard.pid, syscall.SIGCONT) // a stopped guard cannot report the command's exit
 	}
 }
 
@@ -305,10 +306,10 @@ func (c *Child) Signal(sig os.Signal) {
 	}
 }
 
-// Kill ends the whole group.
+// Kill kills the whole group.
 func (c *Child) Kill() { c.Signal(syscall.SIGKILL) }
 
-// Alive reports whether anybody of the group still runs.
+// Alive reports whether any process in the group is still running.
 func (c *Child) Alive() bool {
 	select {
 	case <-c.exited:
@@ -318,16 +319,15 @@ func (c *Child) Alive() bool {
 	}
 }
 
-// Close takes the terminal back that was lent to the group, and sends the guard away
-// unless there is somebody left to kill.
+// Close reclaims the terminal and tells the guard to exit, unless processes remain for it to kill.
 func (c *Child) Close() {
-	c.tty.back(c.pid)
+	c.tty.reclaim(c.pid)
 	c.tty.close()
 	if c.guard == nil {
 		return
 	}
 	if !c.Alive() {
-		_ = c.guard.link.say(wordDone, 0)
+		_ = c.guard.link.send(msgDone, 0)
 		select {
 		case <-c.guard.ended:
 		case <-time.After(time.Second):

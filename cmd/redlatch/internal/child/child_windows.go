@@ -12,8 +12,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// Child is a command that was started. What it starts itself is not followed here: a
-// stop reaches the command alone.
+// Child is a started command. Its descendants are not tracked on Windows.
 type Child struct {
 	cmd    *exec.Cmd
 	exited chan struct{}
@@ -21,17 +20,16 @@ type Child struct {
 	code   int
 }
 
-// HasGuard tells whether there is a guard on this system.
+// HasGuard reports whether this platform supports the guard.
 const HasGuard = false
 
-// Guard is there for main to call.
+// Guard always fails on Windows.
 func Guard([]string) int { return CodeCannotRun }
 
-// IsTerminal reports whether a descriptor is a terminal. Here none is taken for one that
-// a line can be written anew on.
+// IsTerminal always returns false on Windows, so that callers do not redraw lines.
 func IsTerminal(int) bool { return false }
 
-// Look finds the file of a command.
+// Look returns the path of a command's executable.
 func Look(name string) (string, error) {
 	path, err := exec.LookPath(name)
 	switch {
@@ -47,7 +45,7 @@ func Look(name string) (string, error) {
 
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
-// Start runs the command with our standard input, output and error, where it names no others.
+// Start starts the command. It inherits the standard streams that c does not set.
 func Start(c Command) (*Child, error) {
 	cmd := &exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env, Stdin: cmp.Or(c.In, os.Stdin), Stdout: cmp.Or(c.Out, os.Stdout), Stderr: cmp.Or(c.Err, os.Stderr)}
 	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
@@ -56,29 +54,29 @@ func Start(c Command) (*Child, error) {
 	}
 	child := &Child{cmd: cmd, exited: make(chan struct{}), stops: make(chan syscall.Signal)}
 	go func() {
-		_ = cmd.Wait() // says what ProcessState says
+		_ = cmd.Wait() // the result is in ProcessState
 		child.code = cmd.ProcessState.ExitCode()
 		close(child.exited)
 	}()
 	return child, nil
 }
 
-// PID is the command's process ID.
+// PID returns the command's process ID.
 func (c *Child) PID() int { return c.cmd.Process.Pid }
 
-// Exited is closed when the command has ended.
+// Exited is closed when the command exits.
 func (c *Child) Exited() <-chan struct{} { return c.exited }
 
-// Code is the command's exit code. It is known once Exited is closed.
+// Code returns the command's exit code. It is valid once Exited is closed.
 func (c *Child) Code() (code int, signal string) { return c.code, "" }
 
-// Signal sends Ctrl-Break, the one thing that a process here can be asked with.
+// Signal sends Ctrl-Break, the only termination request available on Windows.
 func (c *Child) Signal(os.Signal) {
-	_ = windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, uint32(c.PID())) // without a console: Kill follows
+	_ = windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, uint32(c.PID())) // fails without a console; Kill follows
 }
 
-// Kill ends the command.
-func (c *Child) Kill() { _ = c.cmd.Process.Kill() } // it has ended by itself: Alive tells
+// Kill kills the command.
+func (c *Child) Kill() { _ = c.cmd.Process.Kill() } // fails if it has already exited
 
 // Alive reports whether the command still runs.
 func (c *Child) Alive() bool {
@@ -90,23 +88,23 @@ func (c *Child) Alive() bool {
 	}
 }
 
-// Stops never tells anything: there is no job control here.
+// Stops never delivers a signal: Windows has no job control.
 func (c *Child) Stops() <-chan syscall.Signal { return c.stops }
 
-// NeedsTerminal, Suspend and Continue belong to job control too.
+// NeedsTerminal, Suspend and Continue do nothing without job control.
 func (c *Child) NeedsTerminal(syscall.Signal) bool { return false }
 func (c *Child) Suspend() bool                     { return false }
 func (c *Child) Continue()                         {}
 
-// Hunt finds nobody: whom the command has started is not known.
+// Hunt does nothing, because descendants are not tracked.
 func (c *Child) Hunt(time.Duration) {}
 
-// Acted, Overtaken, Unguarded, Orphaned and Extend belong to the guard.
+// Acted, Overtaken, Unguarded, Orphaned and Extend do nothing without a guard.
 func (c *Child) Acted() <-chan struct{}     { return nil }
 func (c *Child) Overtaken() bool            { return false }
 func (c *Child) Unguarded() <-chan struct{} { return nil }
 func (c *Child) Orphaned() bool             { return false }
 func (c *Child) Extend()                    {}
 
-// Close has nothing to give back.
+// Close does nothing.
 func (c *Child) Close() {}

@@ -11,40 +11,39 @@ import (
 
 const systemClock = unix.CLOCK_BOOTTIME
 
-// ownProgram is the program that runs, also when its file has been replaced since.
+// ownProgram is the running executable, even if its file has been replaced.
 const ownProgram = "/proc/self/exe"
 
-// adoptive tells that adoptOrphans has an effect.
-const adoptive = true
+// canAdopt reports whether adoptOrphans has an effect.
+const canAdopt = true
 
-// adoptOrphans makes this process the parent of those of its descendants who lose theirs.
+// adoptOrphans makes this process the parent of its orphaned descendants.
 func adoptOrphans() {
-	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // a kernel without it is older than Go's oldest
+	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // available in every kernel that Go supports
 }
 
-// nameProcess gives the process another name than its file's.
+// nameProcess sets the name shown in process listings.
 func nameProcess(name string) {
 	_ = os.WriteFile("/proc/self/comm", []byte(name), 0)
 }
 
-// dieWithUs has the kernel kill the command when we are killed. It reaches the command
-// only, not what that has started.
-func dieWithUs(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
+// killOnParentDeath makes the kernel kill the command, but not its descendants, when this process
+// dies.
+func killOnParentDeath(attr *syscall.SysProcAttr) { attr.Pdeathsig = syscall.SIGKILL }
 
 func dup(from, to int) error { return unix.Dup3(from, to, 0) }
 
-// process is one line of what the kernel tells of all.
+// process holds fields of /proc/PID/stat.
 type process struct {
 	pid, parent, group int
 	state              byte
 	started            string
 }
 
-// ended: it only waits for a parent that looks.
+// ended reports whether the process is a zombie or dead.
 func (p process) ended() bool { return p.state == 'Z' || p.state == 'X' }
 
-// processes are all that we may see. There are none if /proc tells of another container:
-// its numbers are not ours.
+// processes lists the visible processes. It returns nil if /proc belongs to another PID namespace.
 func processes() []process {
 	if self, err := os.Readlink("/proc/self"); err != nil || self != strconv.Itoa(os.Getpid()) {
 		return nil
@@ -69,8 +68,8 @@ func processes() []process {
 	return all
 }
 
-// stat reads what stands behind the command's name, which may have any character in
-// it: "4711 (a) b) S 1 4711 …" is state, parent, group; the twentieth is when it started.
+// stat parses the fields after the command name, which may contain any character. In "4711 (a) b) S
+// 1 4711 …" they are state, parent and group; the twentieth is the start time.
 func stat(pid int) (process, bool) {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -85,12 +84,11 @@ func stat(pid int) (process, bool) {
 	return process{pid: pid, parent: parent, group: group, state: fields[0][0], started: string(fields[19])}, err1 == nil && err2 == nil
 }
 
-// onlyZombies reports whether all that is left of the group has ended and merely waits
-// for a parent that does not look: in a container whose first process reaps nobody,
-// waiting for it to go would never end.
+// onlyZombies reports whether the group contains only zombies. Such a group never disappears in a
+// container whose init process does not reap.
 func onlyZombies(group int) bool {
 	if leader, ok := stat(group); ok && leader.group == group && !leader.ended() {
-		return false // as it is for most of the time, and to look at all of them takes milliseconds
+		return false // common case; a full scan takes milliseconds
 	}
 	found := false
 	for _, p := range processes() {
@@ -101,10 +99,10 @@ func onlyZombies(group int) bool {
 			found = true
 		}
 	}
-	return found // if there is nobody, we were not allowed to see them
+	return found // false if the group's processes are hidden from us
 }
 
-// strays are those of the family who run outside of its group.
+// strays returns the running descendants outside the process group.
 func (f *family) strays() []process {
 	all := processes()
 	children := make(map[int][]process)
@@ -117,7 +115,7 @@ func (f *family) strays() []process {
 		next = next[1:]
 		for _, p := range children[parent] {
 			next = append(next, p.pid)
-			if p.pid != f.spare && p.group != f.group && !p.ended() {
+			if p.pid != f.exclude && p.group != f.group && !p.ended() {
 				found = append(found, p)
 			}
 		}
@@ -125,8 +123,8 @@ func (f *family) strays() []process {
 	return found
 }
 
-// signal sends a signal to the process, and not to another one that has its number by
-// now: the handle is one's for good, and if the start is still the same then it is his.
+// signal signals the process unless its PID has been reused. The handle always refers to one
+// process, so comparing the start time after opening it is free of races.
 func (p process) signal(sig syscall.Signal) {
 	handle, err := os.FindProcess(p.pid)
 	if err != nil {

@@ -13,15 +13,14 @@ const systemClock = unix.CLOCK_MONOTONIC
 
 var ownProgram, _ = os.Executable()
 
-// What Linux has and these do not: adopting orphans, a command that the kernel kills
-// with us, other names for processes. Who descends from whom could be asked for, but who
-// has lost his parent descends from nobody.
+// Adopting orphans, the parent death signal and renaming a process are implemented only on Linux.
+// Descendants are not tracked here because orphans cannot be traced to the command.
 
-const adoptive = false
+const canAdopt = false
 
-func adoptOrphans()                  {}
-func nameProcess(string)             {}
-func dieWithUs(*syscall.SysProcAttr) {}
+func adoptOrphans()                          {}
+func nameProcess(string)                     {}
+func killOnParentDeath(*syscall.SysProcAttr) {}
 
 func dup(from, to int) error { return unix.Dup2(from, to) }
 
@@ -31,5 +30,5 @@ func (process) signal(syscall.Signal) {}
 
 func (f *family) strays() []process { return nil }
 
-// onlyZombies cannot be asked for cheaply here.
+// onlyZombies returns false: these platforms have no cheap way to check.
 func onlyZombies(int) bool { return false }

@@ -7,18 +7,17 @@ import (
 	"syscall"
 )
 
-// family is the command and what it has started: its process group and, if all is set,
-// everybody else who descends from root. On systems that do not show who descends from
-// whom it is the group alone.
+// family is the command's process group and, if all is set, every other descendant of root. On
+// platforms that do not track descendants it is only the group.
 type family struct {
-	group int
-	root  int
-	spare int // descends from root and is no relative: the guard
-	all   bool
-	gone  bool // the group has: its number may be somebody else's now
+	group   int
+	root    int
+	exclude int // the guard, which is excluded although it descends from root
+	all     bool
+	gone    bool // the group no longer exists, and its ID may have been reused
 }
 
-// signal sends a signal to all of them. Who cannot be reached is seen by alive.
+// signal signals every process. Errors are ignored; alive detects survivors.
 func (f *family) signal(sig syscall.Signal) {
 	if !f.gone {
 		_ = syscall.Kill(-f.group, sig)
@@ -30,7 +29,7 @@ func (f *family) signal(sig syscall.Signal) {
 	}
 }
 
-// alive reports whether any of them still runs.
+// alive reports whether any of the processes is still running.
 func (f *family) alive() bool {
 	if !f.gone && (errors.Is(syscall.Kill(-f.group, 0), syscall.ESRCH) || onlyZombies(f.group)) {
 		f.gone = true

@@ -13,37 +13,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// HasGuard tells whether there is a guard on this system.
+// HasGuard reports whether this platform supports the guard.
 const HasGuard = true
 
-// lead is how much earlier redlatch asks the command to end than the guard does, if
-// both are well.
+// lead is how long before the guard redlatch normally signals the command.
 const lead = 250 * time.Millisecond
 
-// guard is a process between redlatch and the command. It sees to it that nobody works
-// on under a lock that nobody keeps: when redlatch dies, and when it does not do what is
-// due, because it was stopped or hangs in a write to a full pipe.
+// guard is a process between redlatch and the command. It keeps the command from outliving the lock
+// when redlatch dies, is stopped, or blocks writing to a full pipe.
 //
-// It is the command's parent, and on Linux becomes the parent of all descendants that lose
-// theirs. So it finds them also when they have left the command's group, and after
-// redlatch has died: then they would be init's children if it were only a sibling.
+// The guard is the command's parent and, on Linux, adopts orphaned descendants. It can therefore
+// find processes that left the group even after redlatch has died. If it were the command's
+// sibling, init would adopt them.
 //
-// It says nothing to anybody but redlatch and writes nothing: no full pipe and no full
-// disk can hold it up.
+// It writes only to its connection to redlatch, so a full pipe or disk cannot block it.
 type guard struct {
 	link   link
 	orders orders
 	family family
 
-	asked    bool // redlatch has asked the command to end
-	orphaned bool // redlatch is dead
-	acts     bool // the guard ends the command
-	killAt   int64
+	signaled    bool // redlatch has sent the termination signal
+	orphaned    bool // redlatch is dead
+	terminating bool // the guard is terminating the command
+	killAt      int64
 }
 
-// Guard is the guard's life. Its arguments are the numbers of the descriptors that it
-// inherits beside the command's: the connection, and what is to stay open as long as
-// anybody is left. It returns the exit code, which nobody looks at.
+// Guard is the main function of the guard process and returns its exit code. The arguments are
+// inherited descriptor numbers: the connection to redlatch and, optionally, Orders.Keep.
 func Guard(args []string) int {
 	if len(args) > 0 && args[0] == become {
 		return becomeCommand(args[1:])
@@ -52,9 +48,9 @@ func Guard(args []string) int {
 	for i, arg := range args {
 		n, err := strconv.Atoi(arg)
 		if err != nil || n < 3 {
-			return CodeCannotRun // somebody has typed our name
+			return CodeCannotRun // not invoked by redlatch
 		}
-		unix.CloseOnExec(n) // the command shall not have it
+		unix.CloseOnExec(n) // the command must not inherit it
 		if i == 0 {
 			fd = n
 		}
@@ -62,29 +58,29 @@ func Guard(args []string) int {
 	if kind, err := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_TYPE); err != nil || kind != unix.SOCK_STREAM {
 		return CodeCannotRun
 	}
-	_ = unix.SetNonblock(fd, true) // else a word could wait for ever for one who does not listen
+	_ = unix.SetNonblock(fd, true) // send must not block if redlatch stops reading
 	nameProcess(GuardName)
-	deafen()
+	discardSignals()
 	adoptOrphans()
 	g := &guard{link: link{os.NewFile(uintptr(fd), "redlatch")}, killAt: never}
 	var err error
-	if g.orders, err = g.link.hearOrders(); err != nil {
-		return CodeCannotRun // there is nobody to guard
+	if g.orders, err = g.link.receiveOrders(); err != nil {
+		return CodeCannotRun // no command was started
 	}
 	g.run()
 	return 0
 }
 
-// deafen lets no signal end or stop the guard that can be caught. They are caught, not
-// ignored: the command would inherit that.
-func deafen() {
-	unheard := make(chan os.Signal, 1)
+// discardSignals keeps catchable signals from terminating or stopping the guard. It catches them
+// because the command would inherit ignored signals.
+func discardSignals() {
+	discarded := make(chan os.Signal, 1)
 	for _, sig := range []os.Signal{
 		syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGUSR1, syscall.SIGUSR2, syscall.SIGALRM,
 		syscall.SIGPIPE, syscall.SIGTSTP, syscall.SIGTTIN, syscall.SIGTTOU, syscall.SIGXCPU, syscall.SIGXFSZ, syscall.SIGVTALRM, syscall.SIGPROF,
 	} {
 		if !signal.Ignored(sig) {
-			signal.Notify(unheard, sig)
+			signal.Notify(discarded, sig)
 		}
 	}
 }
@@ -96,55 +92,55 @@ func (g *guard) run() {
 		if !errors.As(err, &errno) {
 			errno = syscall.EINVAL
 		}
-		_ = g.link.say(wordRefused, int64(errno)) // redlatch is dead: nothing runs
+		_ = g.link.send(msgStartFailed, int64(errno)) // nothing to clean up if redlatch is dead
 		return
 	}
 	g.family = family{group: pid, root: os.Getpid(), all: true}
-	_ = g.link.say(wordStarted, int64(pid)) // if redlatch is dead, that is heard below
-	g.letGo()
+	_ = g.link.send(msgStarted, int64(pid)) // watch detects a dead redlatch
+	g.detach()
 	go g.reap(pid)
 	g.watch()
 }
 
-// watch does what is due until all is over.
+// watch enforces the deadlines until the guard is no longer needed.
 func (g *guard) watch() {
 	for {
-		// The clock is read before all that redlatch has said by then. So a guard that has stood
-		// still does nothing that a word on its way to it had put off.
+		// Read the clock before draining the messages, so that after a pause the guard does not
+		// enforce a deadline that a pending message extends.
 		now := clock()
-		for !g.orphaned && g.link.speaks(0) {
-			if g.hear() {
+		for !g.orphaned && g.link.poll(0) {
+			if g.receive() {
 				return
 			}
 		}
-		pause, over := g.look(now)
-		if over {
+		pause, done := g.enforce(now)
+		if done {
 			return
 		}
-		g.rest(pause - time.Duration(clock()-now))
+		g.wait(pause - time.Duration(clock()-now))
 	}
 }
 
-// rest returns when redlatch says something, and after d at the latest.
-func (g *guard) rest(d time.Duration) {
+// wait waits up to d for a message from redlatch.
+func (g *guard) wait(d time.Duration) {
 	if g.orphaned {
 		time.Sleep(d)
 		return
 	}
-	g.link.speaks(d)
+	g.link.poll(d)
 }
 
-// hear takes one word in and reports whether nobody is to be guarded any more.
-func (g *guard) hear() (over bool) {
-	w, n, err := g.link.hear()
+// receive handles one message and reports whether the guard should exit.
+func (g *guard) receive() (done bool) {
+	w, n, err := g.link.receive()
 	switch {
 	case err != nil:
 		g.orphaned = true
-	case w == wordUntil:
+	case w == msgUntil:
 		g.orders.until = max(g.orders.until, n)
-	case w == wordAsked:
-		g.asked, g.killAt = true, min(g.killAt, n)
-	case w == wordDone:
+	case w == msgSignaled:
+		g.signaled, g.killAt = true, min(g.killAt, n)
+	case w == msgDone:
 		return true
 	}
 	return false
@@ -162,9 +158,9 @@ func (g *guard) start() (int, error) {
 	return forkExec(g.orders.path, g.orders.args, attr)
 }
 
-// letGo gives up what is the command's now: whoever reads from our output waits for the end
-// of all who have it open.
-func (g *guard) letGo() {
+// detach releases the standard streams and the working directory. A reader of the command's output
+// sees EOF only after every process has closed it.
+func (g *guard) detach() {
 	null, err := unix.Open(os.DevNull, unix.O_RDWR|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return
@@ -176,7 +172,7 @@ func (g *guard) letGo() {
 	_ = os.Chdir("/")
 }
 
-// reap tells redlatch of the command, and buries whom the command has left.
+// reap reports the command's state changes to redlatch and reaps orphans.
 func (g *guard) reap(pid int) {
 	for {
 		var ws syscall.WaitStatus
@@ -184,32 +180,33 @@ func (g *guard) reap(pid int) {
 		switch {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil:
-			return // nobody is left
+			return // no children remain
 		case who != pid:
 		case ws.Stopped():
-			_ = g.link.say(wordStopped, int64(ws.StopSignal()))
+			_ = g.link.send(msgStopped, int64(ws.StopSignal()))
 		default:
-			_ = g.link.say(wordExited, int64(ws))
+			_ = g.link.send(msgExited, int64(ws))
 		}
 	}
 }
 
-// look does what is due at now and says how long after that to look again, or that all is over.
-func (g *guard) look(now int64) (pause time.Duration, over bool) {
-	if g.orphaned || !g.asked && now >= g.askAt() {
+// enforce sends the signals that are due at now. It returns the delay until the next check and
+// whether the guard should exit.
+func (g *guard) enforce(now int64) (pause time.Duration, done bool) {
+	if g.orphaned || !g.signaled && now >= g.signalAt() {
 		g.act()
 	}
 	kills := now >= min(g.killAt, g.orders.until)
 	if kills {
-		g.say()
+		g.announce()
 		g.family.signal(syscall.SIGKILL)
 	}
 	switch {
-	case !g.acts:
-		// Timers stand still while the machine sleeps: never trust one for longer.
+	case !g.terminating:
+		// Timers do not advance during system suspend, so check at least once a second.
 		due := min(g.killAt, g.orders.until)
-		if !g.asked {
-			due = min(due, g.askAt())
+		if !g.signaled {
+			due = min(due, g.signalAt())
 		}
 		return min(time.Duration(due-now), time.Second), false
 	case g.family.alive() && kills:
@@ -217,37 +214,37 @@ func (g *guard) look(now int64) (pause time.Duration, over bool) {
 	case g.family.alive():
 		return min(time.Duration(min(g.killAt, g.orders.until)-now), 20*time.Millisecond), false
 	}
-	return time.Second, g.orphaned // else redlatch says when it is over
+	return time.Second, g.orphaned // a live redlatch sends msgDone
 }
 
-// askAt is when redlatch must have asked the command to end, or have moved the limit.
-func (g *guard) askAt() int64 {
+// signalAt returns the time by which redlatch must signal the command or extend the deadline.
+func (g *guard) signalAt() int64 {
 	if g.orders.until == never || g.orders.signal == 0 {
 		return g.orders.until
 	}
 	return g.orders.until - int64(g.orders.grace+lead)
 }
 
-// act ends the command because redlatch does not.
+// act begins to terminate the command in place of redlatch.
 func (g *guard) act() {
-	if g.acts {
+	if g.terminating {
 		return
 	}
-	g.say()
+	g.announce()
 	if g.orders.signal == 0 {
 		g.killAt = clock()
 		return
 	}
 	g.killAt = min(g.killAt, after(g.orders.grace))
-	if !g.asked {
+	if !g.signaled {
 		g.family.signal(g.orders.signal)
 		g.family.signal(syscall.SIGCONT)
 	}
 }
 
-func (g *guard) say() {
-	if !g.acts {
-		g.acts = true
-		_ = g.link.say(wordActed, 0) // if redlatch is dead it need not know
+func (g *guard) announce() {
+	if !g.terminating {
+		g.terminating = true
+		_ = g.link.send(msgActed, 0) // redlatch may be dead
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestAGuardThatStoodStillHearsFirst: when the guard goes on, the limit that it knows is over, and the word that moved it has come.
-func TestAGuardThatStoodStillHearsFirst(t *testing.T) {
+// The guard resumes after its deadline has passed, with an extension waiting to be read.
+func TestResumedGuardReadsPendingExtension(t *testing.T) {
 	command := exec.Command("sleep", "1000")
 	command.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := command.Start(); err != nil {
@@ -29,42 +29,42 @@ func TestAGuardThatStoodStillHearsFirst(t *testing.T) {
 			link: link{inherited}, killAt: never, family: family{group: command.Process.Pid},
 			orders: orders{until: clock() - 1, grace: time.Minute, signal: syscall.SIGCONT},
 		}
-		if err := redlatch.say(wordUntil, after(time.Hour)); err != nil {
+		if err := redlatch.send(msgUntil, after(time.Hour)); err != nil {
 			t.Fatal(err)
 		}
-		if err := redlatch.say(wordDone, 0); err != nil {
+		if err := redlatch.send(msgDone, 0); err != nil {
 			t.Fatal(err)
 		}
 		g.watch()
 		_ = inherited.Close()
 		_ = redlatch.f.Close()
-		if g.acts {
-			t.Fatal("the guard ends a command whose lock was renewed in time")
+		if g.terminating {
+			t.Fatal("the guard terminated a command whose lock was renewed in time")
 		}
 	}
 }
 
-// TestAStoppedGuardHoldsUpNothing: what is said to one that does not listen is kept for it, and is refused when that is too much.
-func TestAStoppedGuardHoldsUpNothing(t *testing.T) {
+// Messages to a stopped guard are buffered, and sending fails once the buffer is full.
+func TestStoppedGuardDoesNotBlockSender(t *testing.T) {
 	redlatch, inherited, err := pair()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer inherited.Close()
-	said := int64(0)
-	for redlatch.say(wordUntil, said) == nil {
-		said++
+	sent := int64(0)
+	for redlatch.send(msgUntil, sent) == nil {
+		sent++
 	}
-	if said < 100 {
-		t.Errorf("there is room for %d words only", said)
+	if sent < 100 {
+		t.Errorf("buffered %d messages, want at least 100", sent)
 	}
 	guard := link{inherited}
-	for heard := range said {
-		if w, n, err := guard.hear(); err != nil || w != wordUntil || n != heard {
-			t.Fatalf("word %d of %d is %c %d, %v", heard, said, w, n, err)
+	for i := range sent {
+		if w, n, err := guard.receive(); err != nil || w != msgUntil || n != i {
+			t.Fatalf("message %d of %d = %c %d, %v", i, sent, w, n, err)
 		}
 	}
-	if _, _, err := guard.hear(); err == nil {
-		t.Error("the guard is not told that it has missed something")
+	if _, _, err := guard.receive(); err == nil {
+		t.Error("receive succeeded after a dropped message, want an error")
 	}
 }

@@ -14,16 +14,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Look finds the file of a command as execvp does. It is called before the lock is
-// taken, so that a typing mistake locks nothing; the error is a *CannotRunError.
+// Look finds a command's executable as execvp does. It is called before acquiring the lock, so that
+// a mistyped command locks nothing. The error is a *CannotRunError.
 func Look(name string) (string, error) {
 	if strings.Contains(name, "/") {
 		return name, lookError(name, runnable(name))
 	}
-	refused := errNotFound
+	failure := errNotFound
 	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
 		if dir == "" {
-			dir = "." // as POSIX has it
+			dir = "." // as POSIX specifies
 		}
 		file := filepath.Join(dir, name)
 		if !strings.Contains(file, "/") {
@@ -32,11 +32,11 @@ func Look(name string) (string, error) {
 		switch err := runnable(file); {
 		case err == nil && name != "":
 			return file, nil
-		case errors.Is(err, errNoExecution):
-			refused = err // unless a later directory has one that may be
+		case errors.Is(err, errNotExecutable):
+			failure = err // a later directory may still have an executable
 		}
 	}
-	return "", lookError(name, refused)
+	return "", lookError(name, failure)
 }
 
 func lookError(name string, err error) error {
@@ -63,16 +63,16 @@ func runnable(file string) error {
 	case info.IsDir():
 		return errDirectory
 	case unix.Access(file, unix.X_OK) != nil:
-		return errNoExecution
+		return errNotExecutable
 	}
-	return interpreted(file)
+	return checkInterpreter(file)
 }
 
-// interpreted looks whether the interpreter of a script is there.
-func interpreted(file string) error {
+// checkInterpreter returns an error if file is a script whose interpreter is missing.
+func checkInterpreter(file string) error {
 	f, err := os.Open(file)
 	if err != nil {
-		return nil // one that may be executed and not read
+		return nil // it may be executable but not readable
 	}
 	defer f.Close()
 	head := make([]byte, 256)

@@ -8,21 +8,20 @@ import (
 	"syscall"
 )
 
-// reaper waits for all children of this process: the command, or the guard, and, where that
-// dies before the command does, and where we are a container's first process, all who became
-// orphans. There is one for all commands that are run one after the other: two that wait for
-// anybody would take each other's, as soon as a command has left somebody behind.
+// reaper waits for all children of this process: the command or the guard, and the orphans adopted
+// when the guard dies or this process is PID 1. Successive commands share one reaper, because
+// concurrent wait calls would consume each other's results once a command leaves a process behind.
 //
-// Nobody else in this program has children.
+// No other part of the program may have child processes at the same time.
 var reaper struct {
-	sync.Mutex // held while a command is started: its end cannot be told before it is known
+	sync.Mutex // held during Start, so that a child is registered before its exit is handled
 
-	child *Child // the last that was started; the others are closed
+	child *Child // the most recent child; earlier ones are closed
 	runs  bool
-	more  bool // somebody was started since the reaper last looked
+	more  bool // a child was started since the last check
 }
 
-// expect has the reaper tell c of its end. The reaper is locked.
+// expect registers c with the reaper. The caller must hold the reaper's lock.
 func expect(c *Child) {
 	reaper.child, reaper.more = c, true // mutant: own-children-only
 	if !reaper.runs {
@@ -41,10 +40,10 @@ func reap() {
 			reaper.Lock()
 			reaper.child.reaped(pid, ws)
 			reaper.Unlock()
-		default: // ECHILD: nobody is left
+		default: // ECHILD: no children remain
 			if c := lastReaped(); c != nil {
 				if c.guard != nil {
-					<-c.guard.heard
+					<-c.guard.drained
 				}
 				c.exitUnknown()
 				return
@@ -53,8 +52,8 @@ func reap() {
 	}
 }
 
-// lastReaped ends the reaper and returns whose end it would have told, or nil: it goes on,
-// for somebody who was started meanwhile.
+// lastReaped marks the reaper as stopped and returns the current child. If a child was started
+// since the last check, it returns nil and the reaper must continue.
 func lastReaped() *Child {
 	reaper.Lock()
 	defer reaper.Unlock()
@@ -66,7 +65,7 @@ func lastReaped() *Child {
 	return reaper.child
 }
 
-// reaped is told of a child of this process that has ended, or was stopped.
+// reaped handles a child process that exited or stopped.
 func (c *Child) reaped(pid int, ws syscall.WaitStatus) {
 	switch {
 	case ws.Stopped():

@@ -11,16 +11,15 @@ import (
 
 // terminal is the controlling terminal, nil if there is none.
 //
-// The command has a group of its own, and only one group of a terminal may read from
-// it: the foreground's. If we are alone on the terminal (our input and output are it)
-// the command gets it at once, and Ctrl-C and Ctrl-Z are the command's own affair. In
-// a pipeline such as "redlatch run x -- cmd | less" the others need it too, so the
-// command gets it when it is stopped for touching it; until then Ctrl-C comes to us
-// and is passed on.
+// The command has its own process group, and only the foreground group may read from the terminal.
+// If stdin and stdout are both terminals, the command starts in the foreground and receives Ctrl-C
+// and Ctrl-Z directly. In a pipeline such as "redlatch run x -- cmd | less" other processes need
+// the terminal, so the command gets it only after being stopped for accessing it. Until then
+// redlatch forwards Ctrl-C.
 type terminal struct {
 	fd   int
 	own  int  // our group
-	away bool // it was lent
+	lent bool // the command was given the terminal
 }
 
 func openTerminal() *terminal {
@@ -36,14 +35,14 @@ func (t *terminal) wanted() bool {
 	return t != nil && t.foreground() && IsTerminal(0) && IsTerminal(1)
 }
 
-// lent notes whether the command gets it as it starts.
-func (t *terminal) lent(away bool) {
+// setLent records whether the command starts in the foreground.
+func (t *terminal) setLent(lent bool) {
 	if t != nil {
-		t.away = away
+		t.lent = lent
 	}
 }
 
-func (t *terminal) isLent() bool { return t != nil && t.away }
+func (t *terminal) isLent() bool { return t != nil && t.lent }
 
 // IsTerminal reports whether a descriptor is a terminal.
 func IsTerminal(fd int) bool {
@@ -51,7 +50,7 @@ func IsTerminal(fd int) bool {
 	return err == nil
 }
 
-// foreground reports whether the terminal is our group's.
+// foreground reports whether our process group is in the foreground.
 func (t *terminal) foreground() bool {
 	group, err := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
 	return err == nil && group == t.own
@@ -59,13 +58,13 @@ func (t *terminal) foreground() bool {
 
 func (t *terminal) lend(group int) {
 	if t != nil && t.foreground() {
-		t.away = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group) == nil
+		t.lent = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, group) == nil
 	}
 }
 
-// back takes the terminal from the group, if it still has it; 0 is whoever has it.
-func (t *terminal) back(group int) {
-	if t == nil || !t.away {
+// reclaim takes the terminal back if group still has it. Group 0 matches any group.
+func (t *terminal) reclaim(group int) {
+	if t == nil || !t.lent {
 		return
 	}
 	now, err := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
@@ -75,8 +74,8 @@ func (t *terminal) back(group int) {
 	}
 }
 
-// ignoreWriteStops lets us take the terminal back while another group has it, which
-// otherwise stops us. It waits until the command has started: that would inherit it.
+// ignoreWriteStops ignores SIGTTOU, which would stop this process when it reclaims the terminal.
+// Call it only after starting the command, which would inherit the setting.
 func (t *terminal) ignoreWriteStops() {
 	if t != nil {
 		signal.Ignore(syscall.SIGTTOU)
@@ -89,11 +88,11 @@ func (t *terminal) close() {
 	}
 }
 
-// Stops tells the signals that stop the command itself (not the others of its group).
+// Stops delivers the signals that stop the command, but not other processes in its group.
 func (c *Child) Stops() <-chan syscall.Signal { return c.stops }
 
-// NeedsTerminal hands the terminal to the group if that is what sig stopped it for and
-// we have it, and reports whether that is so. Then Continue is due.
+// NeedsTerminal moves the command to the foreground if sig stopped it for accessing the terminal
+// and we are in the foreground. If it returns true, the caller must call Continue.
 func (c *Child) NeedsTerminal(sig syscall.Signal) bool {
 	if c.tty == nil || sig != syscall.SIGTTIN && sig != syscall.SIGTTOU || !c.tty.foreground() {
 		return false
@@ -102,11 +101,9 @@ func (c *Child) NeedsTerminal(sig syscall.Signal) bool {
 	return true
 }
 
-// Suspend stops us as somebody at the terminal has stopped the command, or wants to
-// stop us, and reports whether that is possible. The group is stopped first, and by a
-// signal that cannot be caught: while we stand still nothing renews the lock, so
-// nothing may work under it. We go on when SIGCONT comes; then Continue is due, if the
-// lock is still held.
+// Suspend stops the command and this process for job control, and reports whether it could. The
+// command's group is stopped first, with SIGSTOP, because the lock is not renewed while this
+// process is stopped. After SIGCONT, the caller must call Continue if the lock is still held.
 func (c *Child) Suspend() bool {
 	if c.tty == nil || !jobControl() {
 		return false
@@ -115,13 +112,13 @@ func (c *Child) Suspend() bool {
 	if now, err := unix.IoctlGetInt(c.tty.fd, unix.TIOCGPGRP); err == nil && now == c.pid {
 		_ = unix.IoctlSetPointerInt(c.tty.fd, unix.TIOCSPGRP, c.tty.own)
 	}
-	// The shell waits for all of its job, so those who share our group stop too.
+	// The shell waits for the whole job, so stop our whole process group.
 	_ = syscall.Kill(0, syscall.SIGSTOP)
 	return true
 }
 
-// jobControl reports whether there is a shell that would notice that we have stopped
-// and could continue us: we are in its session, but not in its group.
+// jobControl reports whether a shell could resume this process: we are in its session but not in
+// its process group.
 func jobControl() bool {
 	session, err := unix.Getsid(0)
 	if err != nil || session == unix.Getpgrp() {
@@ -131,9 +128,9 @@ func jobControl() bool {
 	return err == nil && parents == session
 }
 
-// Continue lets the group go on after a stop, with the terminal if it had it.
+// Continue resumes the group, in the foreground if it was there before.
 func (c *Child) Continue() {
-	if c.tty != nil && c.tty.away {
+	if c.tty != nil && c.tty.lent {
 		c.tty.lend(c.pid)
 	}
 	c.Signal(syscall.SIGCONT)
