@@ -65,11 +65,11 @@ var commandMutants = []Mutant{
 	{
 		Name: "a running reaper does not track the next command", Rule: "cli",
 		Mark: "own-children-only", Old: "	reaper.child, reaper.more = c, true\n	if !reaper.runs {\n", New: "	reaper.more = true\n	if !reaper.runs {\n		reaper.child = c\n",
-		Dir: "cmd/redlatch/e2e", Run: "TestACommandThatFails",
+		Dir: "cmd/redlatch/e2e", Run: "TestElectCampaignsAgainAfterFailure",
 	},
 	{
 		Name: "a resigning leader waits for its command without a limit", Rule: "cli",
 		Mark: "resign-grace", Old: "	case resigns: // other candidates are waiting\n", New: "	case false:\n",
-		Dir: "cmd/redlatch/e2e", Run: "TestSignalsOfALeader",
+		Dir: "cmd/redlatch/e2e", Run: "TestLeaderSignals",
 	},
 }

@@ -16,18 +16,18 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// acquired takes a lock and returns its token.
+// acquired acquires a lock and returns its token.
 func acquired(t *testing.T, store string, args ...string) string {
 	t.Helper()
 	p := start(t, store, append([]string{"acquire"}, args...)...).want(0)
 	token := strings.TrimSuffix(p.out.String(), "\n")
 	if token == "" || strings.ContainsAny(token, " \n") || p.err.String() != "" {
-		t.Fatalf("acquire prints %q and says %q", p.out.String(), p.err.String())
+		t.Fatalf("acquire: stdout %q, stderr %q", p.out.String(), p.err.String())
 	}
 	return token
 }
 
-// withInput runs redlatch with something on its standard input.
+// withInput runs redlatch with the given standard input.
 func withInput(t *testing.T, store, input string, args ...string) *proc {
 	t.Helper()
 	p := &proc{t: t, cmd: exec.Command(binary, args...), ended: make(chan struct{})}
@@ -46,11 +46,11 @@ func TestAcquireRenewRelease(t *testing.T) {
 	eachStore(t, func(t *testing.T, store string) {
 		first := startEnv(t, environ(urlVariable+"="+store), "acquire", "--ttl", "1h", "--owner", "me", "--note", "by hand", "jobs/x").want(0)
 		token := strings.TrimSpace(first.out.String())
-		has(t, start(t, store, "who", "jobs/x").want(0).out.String(), "jobs/x is HELD", "holder   me", "note     by hand", fmt.Sprintf("pid %d", os.Getpid()))
-		has(t, start(t, store, "acquire", "jobs/x").want(codeHeld).err.String(), "jobs/x is held by me", "-w 10m")
+		wantContains(t, start(t, store, "who", "jobs/x").want(0).out.String(), "jobs/x is HELD", "holder   me", "note     by hand", fmt.Sprintf("pid %d", os.Getpid()))
+		wantContains(t, start(t, store, "acquire", "jobs/x").want(codeHeld).err.String(), "jobs/x is held by me", "-w 10m")
 		start(t, store, "acquire", "-E", "3", "jobs/x").want(3)
-		waited := start(t, store, "acquire", "-w", brief, "jobs/x").want(codeHeld)
-		has(t, waited.err.String(), "waiting for jobs/x - held by me", "gave up after 5s")
+		waited := start(t, store, "acquire", "-w", shortWait, "jobs/x").want(codeHeld)
+		wantContains(t, waited.err.String(), "waiting for jobs/x - held by me", "gave up after 5s")
 
 		for _, renew := range []*proc{
 			start(t, store, "renew", "--ttl", "2h", "jobs/x", token),
@@ -58,58 +58,57 @@ func TestAcquireRenewRelease(t *testing.T) {
 			withInput(t, store, token+"\n", "renew", "jobs/x", "-"),
 		} {
 			if renew.want(0); renew.out.String()+renew.err.String() != "" {
-				t.Errorf("renew prints %q and %q", renew.out.String(), renew.err.String())
+				t.Errorf("renew printed %q and %q", renew.out.String(), renew.err.String())
 			}
 		}
 		doc := document(t, start(t, store, "renew", "--json", "--ttl", "30m", "jobs/x", token).want(0).out.String())
 		if doc["schema"] != "redlatch.hold/v1" || doc["name"] != "jobs/x" || doc["owner"] != "me" || doc["token"] != nil || doc["fence"].(float64) < 1e15 {
-			t.Errorf("renew says %v", doc)
+			t.Errorf("renew printed %v", doc)
 		}
 		h := document(t, start(t, store, "who", "--json", "jobs/x").want(0).out.String())["holders"].([]any)[0].(map[string]any)
 		if left := h["ttl_left_ms"].(float64); left < 1.9*3600_000 {
-			t.Errorf("a shorter renewal has shortened the lease to %v ms", left)
+			t.Errorf("a shorter renewal reduced the lease to %v ms", left)
 		}
 
 		if p := start(t, store, "release", "jobs/x", token).want(0); p.out.String()+p.err.String() != "" {
-			t.Errorf("release prints %q and %q", p.out.String(), p.err.String())
+			t.Errorf("release printed %q and %q", p.out.String(), p.err.String())
 		}
 		start(t, store, "is-held", "jobs/x").want(codeFree)
 		again := start(t, store, "release", "jobs/x", token).want(0)
-		has(t, again.err.String(), "was no longer held")
+		wantContains(t, again.err.String(), "was no longer held")
 		doc = document(t, start(t, store, "release", "--json", "jobs/x", token).want(0).out.String())
 		if doc["schema"] != "redlatch.release/v1" || doc["outcome"] != "not_held" {
-			t.Errorf("release says %v", doc)
+			t.Errorf("release printed %v", doc)
 		}
 		lost := start(t, store, "renew", "jobs/x", token).want(codeLost)
-		has(t, lost.err.String(), "is no longer held: it was released, expired, or deleted", "redlatch who jobs/x")
+		wantContains(t, lost.err.String(), "is no longer held: it was released, expired, or deleted", "redlatch who jobs/x")
 
 		other := acquired(t, store, "--owner", "other", "jobs/x")
-		has(t, start(t, store, "renew", "jobs/x", token).want(codeLost).err.String(), "other")
+		wantContains(t, start(t, store, "renew", "jobs/x", token).want(codeLost).err.String(), "other")
 		p := start(t, store, "release", "jobs/x", token).want(codeHeld)
-		has(t, p.err.String(), "not held with this token, but by other", "nothing was released")
+		wantContains(t, p.err.String(), "not held with this token, but by other", "nothing was released")
 		if said := lost.err.String() + p.err.String(); strings.Contains(said, token[:22]) || strings.Contains(said, other[:22]) {
-			t.Errorf("a message has a token: %q", said)
+			t.Errorf("message contains a token: %q", said)
 		}
 		withToken(t, store, other, "release", "jobs/x").want(0)
 		start(t, store, "is-held", "jobs/x").want(codeFree)
 	})
 }
 
-// A script may have lost the token's last characters.
-func TestATokenWithoutItsEndIsNone(t *testing.T) {
+func TestTruncatedTokenIsRejected(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		token := acquired(t, store, "--ttl", "1h", "--owner", "me", "x")
 		cut := token[:len(token)-1]
-		has(t, start(t, store, "renew", "x", cut).want(codeLost).err.String(), "x is not held with this token, but by me")
-		has(t, start(t, store, "release", "x", cut).want(codeHeld).err.String(), "x is not held with this token, but by me", "nothing was released")
+		wantContains(t, start(t, store, "renew", "x", cut).want(codeLost).err.String(), "x is not held with this token, but by me")
+		wantContains(t, start(t, store, "release", "x", cut).want(codeHeld).err.String(), "x is not held with this token, but by me", "nothing was released")
 		start(t, store, "is-held", "x").want(0)
 		start(t, store, "release", "x", token).want(0)
 		start(t, store, "is-held", "x").want(codeFree)
 	})
 }
 
-func TestAShareIsReleasedAgain(t *testing.T) {
+func TestSharedLockReleasedTwice(t *testing.T) {
 	t.Parallel()
 	eachQueue(t, func(t *testing.T, store string) {
 		for i, flags := range [][]string{{"--shared"}, {"--slots", "3"}} {
@@ -119,43 +118,42 @@ func TestAShareIsReleasedAgain(t *testing.T) {
 			token := acquired(t, store, take...)
 			acquired(t, store, take...)
 			start(t, store, "release", name, token).want(0)
-			has(t, start(t, store, "release", name, token).want(0).err.String(), name+" was no longer held")
-			has(t, start(t, store, "renew", name, token).want(codeLost).err.String(), "is no longer held: it was released, expired, or deleted")
+			wantContains(t, start(t, store, "release", name, token).want(0).err.String(), name+" was no longer held")
+			wantContains(t, start(t, store, "renew", name, token).want(codeLost).err.String(), "is no longer held: it was released, expired, or deleted")
 		}
 	})
 }
 
-func TestAnAcquiredLockEndsWithItsTTL(t *testing.T) {
+func TestAcquiredLockExpires(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		const ttl = 700 * time.Millisecond
 		began := time.Now()
 		token := acquired(t, store, "--ttl", ttl.String(), "x")
-		next := acquired(t, store, "-w", "10m", "--ttl", alive, "-q", "x")
+		next := acquired(t, store, "-w", "10m", "--ttl", longTTL, "-q", "x")
 		if early := ttl - time.Since(began); early > 0 {
-			t.Errorf("the next one has the lock %v before the lease is over", early)
+			t.Errorf("the next holder acquired the lock %v before the lease expired", early)
 		}
-		has(t, start(t, store, "renew", "x", token).want(codeLost).err.String(), "x is not held with this token, but by")
+		wantContains(t, start(t, store, "renew", "x", token).want(codeLost).err.String(), "x is not held with this token, but by")
 		withInput(t, store, next, "release", "x", "-").want(0)
 	})
 }
 
-func TestWhoWaitsForAnAcquireAndIsToldToEnd(t *testing.T) {
+func TestSignalInterruptsAcquire(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		token := acquired(t, store, "--ttl", "1h", "x")
 		p := start(t, store, "acquire", "-w", "forever", "x")
-		p.says(&p.err, "waiting for x").signal(syscall.SIGTERM)
+		p.waitFor(&p.err, "waiting for x").signal(syscall.SIGTERM)
 		if p.want(128 + int(syscall.SIGTERM)); p.out.String() != "" {
-			t.Errorf("it prints %q", p.out.String())
+			t.Errorf("output = %q", p.out.String())
 		}
 		start(t, store, "release", "x", token).want(0)
 		start(t, store, "is-held", "x").want(codeFree)
 	})
 }
 
-// TestAShellEvaluatesAcquire is the script that people write.
-func TestAShellEvaluatesAcquire(t *testing.T) {
+func TestAcquireExportInShell(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		script := `
@@ -167,7 +165,7 @@ func TestAShellEvaluatesAcquire(t *testing.T) {
 			"$REDLATCH" release "a b"; echo "released $?"
 			"$REDLATCH" is-held "a b"; echo "held $?"`
 		out := shellRun(t, store, script)
-		has(t, out, "a b|o'brien|1|3600000|", "renewed\n", "other 64\n", "second 75\n", "released 0\n", "held 1\n")
+		wantContains(t, out, "a b|o'brien|1|3600000|", "renewed\n", "other 64\n", "second 75\n", "released 0\n", "held 1\n")
 	})
 }
 
@@ -182,13 +180,13 @@ func shellRun(t *testing.T, store, script string) string {
 	return string(out)
 }
 
-// TestATokenThatCannotBePrintedIsNoHold: nobody could release it.
-func TestATokenThatCannotBePrintedIsNoHold(t *testing.T) {
+// Without the token, the caller could never release the lock.
+func TestAcquireReleasesIfTokenCannotBePrinted(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
-		full, err = os.Open(os.DevNull) // not writable does as well
+		full, err = os.Open(os.DevNull) // a read-only file also fails writes
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -203,8 +201,8 @@ func TestATokenThatCannotBePrintedIsNoHold(t *testing.T) {
 	start(t, store, "is-held", "x").want(codeFree)
 }
 
-// TestTheStoreIsAway: each verb tells "no answer" from "held" and from "refused".
-func TestTheStoreIsAway(t *testing.T) {
+// Each subcommand distinguishes an unavailable store from a held lock and from denied access.
+func TestSubcommandsWithUnavailableStore(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{Password: "Sw0rdfish-77"})
 	token := acquired(t, server.URL(), "x")
@@ -219,7 +217,7 @@ func TestTheStoreIsAway(t *testing.T) {
 		{"file:/dev/null/x", codeUnavailable, "unavailable"},
 	} {
 		for _, args := range [][]string{
-			{"acquire", "x"}, {"acquire", "-w", brief, "x"}, {"renew", "x", token}, {"release", "x", token}, {"wait", "x"},
+			{"acquire", "x"}, {"acquire", "-w", shortWait, "x"}, {"renew", "x", token}, {"release", "x", token}, {"wait", "x"},
 			{"hold", "--for", "1m", "x"}, {"hold", "--end", "x"},
 		} {
 			p := start(t, c.store, append(args, "--json")...).want(c.code)
@@ -227,18 +225,18 @@ func TestTheStoreIsAway(t *testing.T) {
 				t.Errorf("%s, %q: %v", c.store, args, e)
 			}
 			if p.out.String() != "" || strings.Contains(p.err.String(), token[:22]) || strings.Contains(p.err.String(), "Wr0ng") {
-				t.Errorf("%s, %q: it prints %q and says %q", c.store, args, p.out.String(), p.err.String())
+				t.Errorf("%s, %q: stdout %q, stderr %q", c.store, args, p.out.String(), p.err.String())
 			}
 		}
 	}
 }
 
-func TestWhatIsRefusedBeforeAnythingIsSent(t *testing.T) {
+func TestInvalidArgumentsFailBeforeConnecting(t *testing.T) {
 	t.Parallel()
 	store := "file:" + filepath.Join(t.TempDir(), "locks")
 	for _, c := range []struct {
-		args []string
-		says string
+		args    []string
+		message string
 	}{
 		{[]string{"acquire"}, "the lock name is missing"},
 		{[]string{"acquire", "a", "b"}, "expected one name"},
@@ -264,13 +262,13 @@ func TestWhatIsRefusedBeforeAnythingIsSent(t *testing.T) {
 		{[]string{"wait", "--timeout", "x", "a"}, "invalid duration"},
 		{[]string{"aquire", "a"}, "did you mean redlatch acquire?"},
 	} {
-		has(t, start(t, store, c.args...).want(codeUsage).err.String(), c.says)
+		wantContains(t, start(t, store, c.args...).want(codeUsage).err.String(), c.message)
 	}
 }
 
-// What we tell people to write stops a script also where redlatch is not found, as in a crontab with
-// a short PATH, or is killed: then nothing is printed, and eval of nothing is success.
-func TestScriptsEndWhereRedlatchDoesNotRun(t *testing.T) {
+// The documented idiom must stop a script even if redlatch is killed or is not in PATH. Nothing is
+// printed in those cases, and eval of an empty string succeeds.
+func TestDocumentedScriptsFailWithoutRedlatch(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../../docs/command.md")
 	if err != nil {
@@ -282,7 +280,7 @@ func TestScriptsEndWhereRedlatchDoesNotRun(t *testing.T) {
 	} {
 		line := regexp.MustCompile(`[a-z]+[=" ]+\$\(redlatch acquire.*--export .*(exit|"\$lock")`).FindString(text)
 		if line == "" {
-			t.Errorf("%s says nothing of --export", where)
+			t.Errorf("%s does not mention --export", where)
 		}
 		p := exec.Command("/bin/sh", "-c", line+"\necho goes on")
 		p.Env = []string{"PATH=/nowhere"}
@@ -292,9 +290,10 @@ func TestScriptsEndWhereRedlatchDoesNotRun(t *testing.T) {
 	}
 }
 
-// A script that says eval "$(redlatch acquire --export x)" || exit must not go on without the
-// lock, whatever it was that went wrong.
-func TestExportFailsWhereverItFails(t *testing.T) {
+// eval "$(redlatch acquire --export x)"
+//
+// exit must stop the script after any kind of failure.
+func TestExportPropagatesEveryFailure(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	for args, set := range map[string]string{
@@ -304,11 +303,11 @@ func TestExportFailsWhereverItFails(t *testing.T) {
 		p := exec.Command("sh", "-c", `eval "$("$REDLATCH" `+args+`)"`)
 		p.Env = append(environ(urlVariable+"="+store, "REDLATCH="+binary), set)
 		if _ = p.Run(); p.ProcessState.ExitCode() < codeUsage {
-			t.Errorf("%s %s: eval ended with %d", set, args, p.ProcessState.ExitCode())
+			t.Errorf("%s %s: eval exited with %d", set, args, p.ProcessState.ExitCode())
 		}
 	}
-	// What is a command's own is not for a shell.
+	// An --export among the command's own arguments must not produce shell code.
 	if p := start(t, store, "run", "a//b", "--", "acquire", "--export").want(codeUsage); p.out.String() != "" {
-		t.Errorf("run prints %q", p.out.String())
+		t.Errorf("run printed %q", p.out.String())
 	}
 }

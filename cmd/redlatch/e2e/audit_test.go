@@ -15,30 +15,30 @@ func TestAudit(t *testing.T) {
 	t.Parallel()
 	store, log := "file:"+t.TempDir(), filepath.Join(t.TempDir(), "audit")
 	env := environ(urlVariable+"="+store, "REDLATCH_AUDIT_LOG="+log)
-	has(t, startEnv(t, env, "audit").want(0).err.String(), "no records in "+log)
+	wantContains(t, startEnv(t, env, "audit").want(0).err.String(), "no records in "+log)
 	for i, name := range []string{"a", "b", "a"} {
 		acquired(t, store, "--ttl", "1h", "--owner", evil, name)
 		startEnv(t, env, "break", "--yes", "--now", "--reason", fmt.Sprint("why", i, evil), "--owner", "ops", name).want(0)
 	}
-	has(t, startEnv(t, env, "audit", "c").want(0).err.String(), "no records of c")
+	wantContains(t, startEnv(t, env, "audit", "c").want(0).err.String(), "no records of c")
 	p := startEnv(t, env, "audit").want(0)
-	has(t, p.out.String(), "AT", "NAME", "BROKEN BY", "REASON", "why0", "why1", "why2", "ops")
+	wantContains(t, p.out.String(), "AT", "NAME", "BROKEN BY", "REASON", "why0", "why1", "why2", "ops")
 	if strings.ContainsAny(p.out.String(), "\x1b\u202e") || strings.Contains(p.out.String(), "\nroot") {
-		t.Errorf("what a stranger wrote is printed as it is: %q", p.out.String())
+		t.Errorf("untrusted text is not escaped: %q", p.out.String())
 	}
 	for _, c := range []struct {
-		args       []string
-		has, lacks string
+		args                []string
+		wantContains, lacks string
 	}{
 		{[]string{"audit", "a"}, "why2", "why1"},
 		{[]string{"audit", "--limit", "1"}, "why2", "why1"},
 	} {
-		if out := startEnv(t, env, c.args...).want(0).out.String(); !strings.Contains(out, c.has) || strings.Contains(out, c.lacks) {
-			t.Errorf("%q prints %q", c.args, out)
+		if out := startEnv(t, env, c.args...).want(0).out.String(); !strings.Contains(out, c.wantContains) || strings.Contains(out, c.lacks) {
+			t.Errorf("%q printed %q", c.args, out)
 		}
 	}
 
-	// A line that was cut off by a full disk, and one of something else.
+	// Add a line truncated by a full disk, and an unrelated line.
 	f, err := os.OpenFile(log, os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
@@ -48,20 +48,20 @@ func TestAudit(t *testing.T) {
 	}
 	f.Close()
 	p = startEnv(t, env, "audit", "--json").want(0)
-	has(t, p.err.String(), "2 lines of "+log+" that cannot be read")
+	wantContains(t, p.err.String(), "2 lines of "+log+" that cannot be read")
 	lines := strings.Split(strings.TrimSpace(p.out.String()), "\n")
 	if len(lines) != 3 {
-		t.Fatalf("audit --json prints %d lines, want 3: %q", len(lines), lines)
+		t.Fatalf("audit --json printed %d lines, want 3: %q", len(lines), lines)
 	}
 	for _, line := range lines {
 		if doc := document(t, line); doc["schema"] != auditSchema || doc["old"].(map[string]any)["owner"] != evil {
-			t.Errorf("a record is %v", doc)
+			t.Errorf("record = %v", doc)
 		}
 	}
 
-	has(t, start(t, store, "audit").want(codeUsage).err.String(), "REDLATCH_AUDIT_LOG")
-	has(t, start(t, store, "audit", "--audit-log", t.TempDir()).want(codeInternal).err.String(), "cannot be read")
-	has(t, startEnv(t, env, "audit", "--limit", "0").want(codeUsage).err.String(), "is not positive")
+	wantContains(t, start(t, store, "audit").want(codeUsage).err.String(), "REDLATCH_AUDIT_LOG")
+	wantContains(t, start(t, store, "audit", "--audit-log", t.TempDir()).want(codeInternal).err.String(), "cannot be read")
+	wantContains(t, startEnv(t, env, "audit", "--limit", "0").want(codeUsage).err.String(), "is not positive")
 }
 
 func TestMessagesAsJSON(t *testing.T) {
@@ -73,15 +73,15 @@ func TestMessagesAsJSON(t *testing.T) {
 	for _, line := range lines {
 		var l struct{ Level, Msg string }
 		if err := json.Unmarshal([]byte(line), &l); err != nil || l.Level != "error" || l.Msg == "" {
-			t.Errorf("a message is %q (%v)", line, err)
+			t.Errorf("message = %q (%v)", line, err)
 		}
 	}
 	if len(lines) != 2 || !strings.Contains(lines[0], "x is held by") {
-		t.Errorf("the messages are %q", lines)
+		t.Errorf("messages = %q", lines)
 	}
 	p = startEnv(t, environ(urlVariable+"="+store, "REDLATCH_LOG=debug,json"), "run", "y", "--", "true").want(0)
-	has(t, p.err.String(), `"level":"debug"`, "acquired y")
+	wantContains(t, p.err.String(), `"level":"debug"`, "acquired y")
 	p = startEnv(t, environ(urlVariable+"="+store, "REDLATCH_LOG=debug"), "run", "y", "--", "true").want(0)
-	has(t, p.err.String(), "redlatch: acquired y")
-	has(t, startEnv(t, environ(urlVariable+"="+store, "REDLATCH_LOG=loud\x1b"), "run", "y", "--", "true").want(codeConfig).err.String(), "must be debug, json, or debug,json")
+	wantContains(t, p.err.String(), "redlatch: acquired y")
+	wantContains(t, startEnv(t, environ(urlVariable+"="+store, "REDLATCH_LOG=loud\x1b"), "run", "y", "--", "true").want(codeConfig).err.String(), "must be debug, json, or debug,json")
 }

@@ -15,24 +15,24 @@ func TestBench(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		p := start(t, store, "bench", "--for", "0.1").want(0)
-		has(t, p.out.String(), "median", "lock and release", "handoff between holders", "locks per second")
+		wantContains(t, p.out.String(), "median", "lock and release", "handoff between holders", "locks per second")
 		onServer := strings.HasPrefix(store, "redis")
-		if has := strings.Contains(p.out.String(), "SET and DEL"); has != onServer {
-			t.Errorf("%s: it compares with SET and DEL: %v\n%s", store, has, p.out.String())
+		if wantContains := strings.Contains(p.out.String(), "SET and DEL"); wantContains != onServer {
+			t.Errorf("%s: comparison with SET and DEL printed = %v\n%s", store, wantContains, p.out.String())
 		}
 
 		doc := document(t, start(t, store, "bench", "--json", "--for", "0.1").want(0).out.String())
 		if lock, _ := doc["lock"].(map[string]any); lock["median_us"] == nil || doc["locks_per_second"] == nil || doc["schema"] != "redlatch.bench/v1" {
-			t.Errorf("it prints %v", doc)
+			t.Errorf("output = %v", doc)
 		}
 		if bare := doc["bare"] != nil; bare != onServer {
 			t.Errorf("%s: bare commands were measured: %v", store, bare)
 		}
-		nothingLeft(t, store)
+		checkNoBenchData(t, store)
 	})
 }
 
-func TestBenchNamesAServerThatIsAwayOnce(t *testing.T) {
+func TestBenchReportsUnavailableServerOnce(t *testing.T) {
 	t.Parallel()
 	store, servers := redlockURL(t, 3)
 	servers[2].Kill()
@@ -47,17 +47,17 @@ func TestBenchLeavesNothingWhenInterrupted(t *testing.T) {
 	eachStore(t, func(t *testing.T, store string) {
 		for part := range 4 {
 			p := startEnv(t, environ(urlVariable+"="+store), "bench", "--for", "1h")
-			p.says(&p.err, "measuring ")
-			<-time.After(time.Duration(part) * 250 * time.Millisecond) // in each of its parts, where the machine is quick enough
+			p.waitFor(&p.err, "measuring ")
+			<-time.After(time.Duration(part) * 250 * time.Millisecond) // interrupts each phase on a fast enough machine
 			p.signal(syscall.SIGTERM)
-			has(t, p.want(128+int(syscall.SIGTERM)).err.String(), "interrupted by SIGTERM while measuring")
-			nothingLeft(t, store)
+			wantContains(t, p.want(128+int(syscall.SIGTERM)).err.String(), "interrupted by SIGTERM while measuring")
+			checkNoBenchData(t, store)
 		}
 	})
 }
 
-// nothingLeft fails if a store has anything of locks named bench/...
-func nothingLeft(t *testing.T, store string) {
+// checkNoBenchData fails if the store has data for locks named bench/...
+func checkNoBenchData(t *testing.T, store string) {
 	t.Helper()
 	var left []string
 	if dir, ok := strings.CutPrefix(store, "file:"); ok {
@@ -76,7 +76,7 @@ func nothingLeft(t *testing.T, store string) {
 			t.Fatal(err)
 		}
 		for _, key := range reply.([]any) {
-			if !strings.Contains(key.(string), "}\x02x") { // a tombstone, after a release that took long: it ends within a minute
+			if !strings.Contains(key.(string), "}\x02x") { // a slow release leaves a tombstone, which expires within a minute
 				left = append(left, key.(string))
 			}
 		}

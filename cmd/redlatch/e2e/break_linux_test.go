@@ -5,32 +5,32 @@ import (
 	"testing"
 )
 
-func TestBreakAsksAtATerminal(t *testing.T) {
+func TestBreakPromptsAtTerminal(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	holder := start(t, store, "run", "--owner", evil, "jobs/x", "--", "sh", "-c", "echo started; exec sleep 100")
-	holder.says(&holder.out, "started")
+	holder.waitFor(&holder.out, "started")
 
 	person, printed, _ := atTerminal(t, store, `"$REDLATCH" break jobs/x; echo "code $?"; read end`)
-	shows(t, printed, "Type the lock name to break it: ")
+	waitForOutput(t, printed, "Type the lock name to break it: ")
 	for _, part := range []string{"jobs/x is held by me", "THE HOLDER LOOKS ALIVE", "must reject writes with fence"} {
-		shows(t, printed, part)
+		waitForOutput(t, printed, part)
 	}
-	typed(t, person, "y\n")
-	shows(t, printed, "the name does not match; nothing was changed")
-	shows(t, printed, "code 64")
+	typeText(t, person, "y\n")
+	waitForOutput(t, printed, "the name does not match; nothing was changed")
+	waitForOutput(t, printed, "code 64")
 	start(t, store, "is-held", "jobs/x").want(0)
 
 	person, again, _ := atTerminal(t, store, `"$REDLATCH" break jobs/x; echo "code $?"; read end`)
-	shows(t, again, "Type the lock name to break it: ")
-	typed(t, person, "jobs/x\n")
-	shows(t, again, "Reason (for the holder and the audit log): ")
-	typed(t, person, "stuck on a dead mount\n")
-	shows(t, again, "broken: jobs/x, fence ")
-	shows(t, again, "code 0")
+	waitForOutput(t, again, "Type the lock name to break it: ")
+	typeText(t, person, "jobs/x\n")
+	waitForOutput(t, again, "Reason (for the holder and the audit log): ")
+	typeText(t, person, "stuck on a dead mount\n")
+	waitForOutput(t, again, "broken: jobs/x, fence ")
+	waitForOutput(t, again, "code 0")
 	holder.want(codeLost)
-	has(t, holder.err.String(), "stuck on a dead mount")
+	wantContains(t, holder.err.String(), "stuck on a dead mount")
 	if text := printed.String() + again.String(); strings.ContainsAny(text, "\x1b\u202e") {
-		t.Errorf("what a stranger wrote is printed as it is: %q", text)
+		t.Errorf("untrusted text is not escaped: %q", text)
 	}
 }

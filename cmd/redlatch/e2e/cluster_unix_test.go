@@ -11,9 +11,9 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// Any server may be asked where a name is kept. One that hangs must not cost the names of the
+// Any node may be queried for the slot map. An unresponsive node must not affect locks on the
 // others.
-func TestAClusterWhereOneServerHangs(t *testing.T) {
+func TestClusterWithUnresponsiveNode(t *testing.T) {
 	t.Parallel()
 	c := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute})
 	store := "redis+cluster://" + strings.Join(c.Addrs(), ",")

@@ -16,7 +16,7 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// configured is an environment with the user's configuration.
+// configured returns an environment whose user configuration file contains text.
 func configured(t *testing.T, text string, more ...string) []string {
 	t.Helper()
 	dir := t.TempDir()
@@ -39,8 +39,8 @@ func userFile(env []string) string {
 	return ""
 }
 
-// set is what config show says about a key.
-func set(t *testing.T, env []string, key string, args ...string) (value, origin string) {
+// configValue returns the value and origin that config show reports for key.
+func configValue(t *testing.T, env []string, key string, args ...string) (value, origin string) {
 	t.Helper()
 	doc := document(t, startEnv(t, env, append([]string{"config", "show", "--json"}, args...)...).want(0).out.String())
 	for _, v := range doc["values"].([]any) {
@@ -52,7 +52,7 @@ func set(t *testing.T, env []string, key string, args ...string) (value, origin 
 	return "", ""
 }
 
-func TestWhatStandsAboveWhat(t *testing.T) {
+func TestConfigPrecedence(t *testing.T) {
 	t.Parallel()
 	text := `
 		store = "file:/file"
@@ -106,18 +106,18 @@ func TestWhatStandsAboveWhat(t *testing.T) {
 		{[]string{configVariable + "=" + more}, nil, "namespace", "more", more},
 		{[]string{configVariable + "=" + more}, []string{"--namespace", "flag"}, "namespace", "flag", "--namespace"},
 	} {
-		if value, origin := set(t, append(env, c.env...), c.key, c.args...); value != c.value || origin != c.origin {
+		if value, origin := configValue(t, append(env, c.env...), c.key, c.args...); value != c.value || origin != c.origin {
 			t.Errorf("%q, %q: %s is %q from %s, want %q from %s", c.env, c.args, c.key, value, origin, c.value, c.origin)
 		}
 	}
 	table := startEnv(t, env, "config", "show", "--origin").want(0).out.String()
-	has(t, table, "namespace ", "prod", file, "default")
+	wantContains(t, table, "namespace ", "prod", file, "default")
 	if plain := startEnv(t, env, "config", "show").want(0).out.String(); strings.Contains(plain, file) {
-		t.Errorf("without --origin it prints origins: %q", plain)
+		t.Errorf("origins printed without --origin: %q", plain)
 	}
 }
 
-func TestTheConfigurationDecides(t *testing.T) {
+func TestConfigIsApplied(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	store := "file:" + dir
@@ -133,12 +133,12 @@ func TestTheConfigurationDecides(t *testing.T) {
 		hold_at_least = "1h"`
 	env := configured(t, text)
 	token := strings.TrimSpace(startEnv(t, env, "acquire", "abc").want(0).out.String())
-	// The namespace is part of the name in the store, and of no message.
-	has(t, start(t, store, "who", "prod/abc").want(0).out.String(), "holder   conf")
+	// The namespace is part of the stored name but does not appear in messages.
+	wantContains(t, start(t, store, "who", "prod/abc").want(0).out.String(), "holder   conf")
 	p := startEnv(t, env, "run", "abc", "--", "true").want(3)
-	has(t, p.err.String(), "abc is held by conf", "gave up after 5s")
+	wantContains(t, p.err.String(), "abc is held by conf", "gave up after 5s")
 	if strings.Contains(p.err.String(), "prod/abc") {
-		t.Errorf("it says %q", p.err.String())
+		t.Errorf("output = %q", p.err.String())
 	}
 	startEnv(t, env, "run", "-n", "abc", "--", "true").want(3)
 	startEnv(t, env, "run", "-n", "-E", "9", "abc", "--", "true").want(9)
@@ -147,27 +147,27 @@ func TestTheConfigurationDecides(t *testing.T) {
 	start(t, store, "run", "abc", "--", "true").want(0)
 	doc := document(t, startEnv(t, env, "who", "--json", "abc").want(0).out.String())
 	if ttl := doc["holders"].([]any)[0].(map[string]any)["ttl_ms"]; ttl != 77*60_000.0 {
-		t.Errorf("the TTL is %v", ttl)
+		t.Errorf("TTL = %v", ttl)
 	}
-	has(t, doc["store"].(string), "ns=prod")
-	has(t, startEnv(t, env, "ls").want(0).out.String(), "\nabc ")
-	has(t, startEnv(t, env, "__complete", "who", "a").want(0).out.String(), "abc\n")
-	has(t, startEnv(t, env, "keys", "abc").want(0).out.String(), "prod%2fabc")
+	wantContains(t, doc["store"].(string), "ns=prod")
+	wantContains(t, startEnv(t, env, "ls").want(0).out.String(), "\nabc ")
+	wantContains(t, startEnv(t, env, "__complete", "who", "a").want(0).out.String(), "abc\n")
+	wantContains(t, startEnv(t, env, "keys", "abc").want(0).out.String(), "prod%2fabc")
 	startEnv(t, env, "release", "abc", token).want(0)
 	startEnv(t, env, "run", "long", "--", "true").want(0)
 	startEnv(t, env, "is-held", "long").want(0)
 }
 
-// Flags stand above the configuration, also those that exclude what it says.
-func TestAFlagOfAnotherKindOfLock(t *testing.T) {
+// A flag overrides a configured setting that it is incompatible with.
+func TestFlagOverridesConfiguredLockKind(t *testing.T) {
 	t.Parallel()
 	env := configured(t, "[locks.sem]\nslots = 3\nweight = 2\n[locks.rw]\nshared = true", urlVariable+"="+redisURL(t))
-	has(t, startEnv(t, env, "run", "--shared", "sem", "--", binary, "who", "--json", "sem").want(0).out.String(), `"mode":"shared"`)
-	has(t, startEnv(t, env, "run", "--slots", "2", "rw", "--", binary, "who", "--json", "rw").want(0).out.String(), `"slots":2`)
+	wantContains(t, startEnv(t, env, "run", "--shared", "sem", "--", binary, "who", "--json", "sem").want(0).out.String(), `"mode":"shared"`)
+	wantContains(t, startEnv(t, env, "run", "--slots", "2", "rw", "--", binary, "who", "--json", "rw").want(0).out.String(), `"slots":2`)
 }
 
-// A redlatch that the command runs finds the lock that the command has.
-func TestTheCommandHasTheNamespaceToo(t *testing.T) {
+// A nested redlatch must see the outer command's lock.
+func TestCommandInheritsNamespace(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	conf := configured(t, `namespace = "prod"`, urlVariable+"="+store)
@@ -184,22 +184,22 @@ func TestANamespaceOnRedis(t *testing.T) {
 	store := redisURL(t)
 	env := environ(urlVariable+"="+store, "REDLATCH_NAMESPACE=prod")
 	holder := startEnv(t, env, "run", "--ttl", "1h", "x", "--", "sh", "-c", "echo started; exec sleep 100")
-	holder.says(&holder.out, "started")
+	holder.waitFor(&holder.out, "started")
 	waiter := startEnv(t, env, "run", "-w", "1m", "x", "--", "true")
-	waiter.says(&waiter.err, "waiting for x")
+	waiter.waitFor(&waiter.err, "waiting for x")
 	start(t, store, "is-held", "prod/x").want(0)
 	start(t, store, "is-held", "x").want(codeFree)
-	servertest.Eventually(t, patience, "the name in the list", func() bool {
+	servertest.Eventually(t, waitTimeout, "the name in the list", func() bool {
 		return strings.Contains(startEnv(t, env, "ls").want(0).out.String(), "\nx ")
 	})
 	breakHeld(t, store, 2, "--namespace", "prod")
-	holder.want(codeLost) // told at once: its next renewal is in twenty minutes
+	holder.want(codeLost) // requires a notification: the next renewal is in twenty minutes
 	waiter.want(0)
 }
 
 func TestABadConfiguration(t *testing.T) {
 	t.Parallel()
-	for text, says := range map[string]string{
+	for text, message := range map[string]string{
 		`stor = "mem:"`:                                  "did you mean store?",
 		`store = 3`:                                      "store must be a quoted string",
 		`store = ["a", "b"]`:                             "store must be a quoted string",
@@ -226,17 +226,17 @@ func TestABadConfiguration(t *testing.T) {
 		"store = \"redis://u:Sw0rdfish@h\"\n# gr\xfcn\n": "line 2 is not UTF-8; it may be Latin-1",
 	} {
 		file := userFile(configured(t, text))
-		with := func(args ...string) *proc { return startHere(t, "", append([]string{"--config", file}, args...)) }
+		with := func(args ...string) *proc { return startInProcess(t, "", append([]string{"--config", file}, args...)) }
 		for _, args := range [][]string{{"who", "x"}, {"run", "x", "--", "true"}, {"config", "show"}} {
 			p := with(args...).want(codeConfig)
-			has(t, p.err.String(), says, file)
+			wantContains(t, p.err.String(), message, file)
 			if strings.Contains(p.err.String(), "Sw0rd") {
-				t.Errorf("it prints the password: %q", p.err.String())
+				t.Errorf("output contains the password: %q", p.err.String())
 			}
 		}
 		with("--help").want(0)
 		with("version").want(0)
-		has(t, with("config", "path").want(0).out.String(), file)
+		wantContains(t, with("config", "path").want(0).out.String(), file)
 		doc := document(t, with("who", "--json", "x").want(codeConfig).err.String())
 		if e := doc["error"].(map[string]any); e["code"] != "config" {
 			t.Errorf("%q: %v", text, doc)
@@ -245,29 +245,29 @@ func TestABadConfiguration(t *testing.T) {
 	startEnv(t, configured(t, "\ufeffstore = \"mem:\"\r\n"), "run", "x", "--", "true").want(0)
 	startEnv(t, environ(), "--config", "/nowhere/x", "who", "x").want(codeConfig)
 	startEnv(t, configured(t, "defaults = 3"), "run", "x", "--", "true").want(codeConfig)
-	has(t, startEnv(t, environ(), "--profile", "x", "who", "x").want(codeConfig).err.String(), `no profile "x"`)
-	has(t, startEnv(t, environ("REDLATCH_TTL=soon"), "who", "x").want(codeConfig).err.String(), "REDLATCH_TTL", "invalid duration")
+	wantContains(t, startEnv(t, environ(), "--profile", "x", "who", "x").want(codeConfig).err.String(), `no profile "x"`)
+	wantContains(t, startEnv(t, environ("REDLATCH_TTL=soon"), "who", "x").want(codeConfig).err.String(), "REDLATCH_TTL", "invalid duration")
 	startEnv(t, environ(urlVariable+"=mem:"), "--namespace", "a//b", "who", "x").want(codeUsage)
 }
 
 func TestRequireDistributed(t *testing.T) {
 	t.Parallel()
 	env := configured(t, `require = "distributed"`)
-	has(t, startEnv(t, env, "run", "x", "--", "true").want(codeConfig).err.String(), "no store is configured")
-	has(t, startEnv(t, env, "--store", "file:"+t.TempDir(), "run", "x", "--", "true").want(codeConfig).err.String(), "on this host only")
+	wantContains(t, startEnv(t, env, "run", "x", "--", "true").want(codeConfig).err.String(), "no store is configured")
+	wantContains(t, startEnv(t, env, "--store", "file:"+t.TempDir(), "run", "x", "--", "true").want(codeConfig).err.String(), "on this host only")
 	startEnv(t, env, "--store", redisURL(t), "run", "x", "--", "true").want(0)
 }
 
-func TestAPasswordThatEverybodyCanRead(t *testing.T) {
+func TestWorldReadablePassword(t *testing.T) {
 	t.Parallel()
 	env := configured(t, `store = "redis://u:Sw0rdfish@127.0.0.1:1"`)
 	if said := startEnv(t, env, "who", "x").want(codeUnavailable).err.String(); strings.Contains(said, "chmod") || strings.Contains(said, "Sw0rd") {
-		t.Errorf("it says %q", said)
+		t.Errorf("output = %q", said)
 	}
 	if err := os.Chmod(userFile(env), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	has(t, startEnv(t, env, "who", "x").want(codeUnavailable).err.String(), "chmod 600")
+	wantContains(t, startEnv(t, env, "who", "x").want(codeUnavailable).err.String(), "chmod 600")
 }
 
 func TestConfigInit(t *testing.T) {
@@ -277,45 +277,45 @@ func TestConfigInit(t *testing.T) {
 	if path != userFile(env) {
 		t.Errorf("it writes %q", path)
 	}
-	// What it writes works, and excludes those who have no configuration yet.
+	// The generated file is valid and selects the same locks as no configuration.
 	name := "init-" + strconv.Itoa(os.Getpid())
 	if said := startEnv(t, env, "run", name, "--", binary, "is-held", name).want(0).err.String(); said != "" {
-		t.Errorf("with the new file it says %q", said)
+		t.Errorf("with the new file: output = %q", said)
 	}
 	startEnv(t, env, "run", name, "--", "env", "-u", urlVariable, "-u", "XDG_CONFIG_HOME", binary, "run", name, "true").want(codeHeld)
-	has(t, startEnv(t, env, "config", "init").want(codeConfig).err.String(), "already exists", "edit it")
-	other := filepath.Join(t.TempDir(), "shared.toml") // says where locks are kept, as the file of the system may
+	wantContains(t, startEnv(t, env, "config", "init").want(codeConfig).err.String(), "already exists", "edit it")
+	other := filepath.Join(t.TempDir(), "shared.toml") // sets the store, as a system file might
 	if err := os.WriteFile(other, []byte(`store = "redis://shared"`), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	env = environ("XDG_CONFIG_HOME="+t.TempDir(), configVariable+"="+other)
 	if p := startEnv(t, env, "config", "init").want(0); p.err.String() != "" {
-		t.Errorf("beside a file that has a store it says %q", p.err.String())
+		t.Errorf("with a store in another file: output = %q", p.err.String())
 	}
-	if store, _ := set(t, slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, configVariable) }), "store"); store != "" {
-		t.Errorf("beside a file that has a store the new one has %q", store)
+	if store, _ := configValue(t, slices.DeleteFunc(env, func(v string) bool { return strings.HasPrefix(v, configVariable) }), "store"); store != "" {
+		t.Errorf("with a store in another file: generated file = %q", store)
 	}
 	env = environ("XDG_CONFIG_HOME=" + t.TempDir())
 	startEnv(t, env, "config", "init", "--store", "redis://h").want(0)
-	if store, _ := set(t, env, "store"); store != "redis://h:6379/0" {
+	if store, _ := configValue(t, env, "store"); store != "redis://h:6379/0" {
 		t.Errorf("with --store the store is %q", store)
 	}
 	another := filepath.Join(t.TempDir(), "another.toml")
 	startEnv(t, env, "config", "init", "--config", another).want(0)
-	if store, _ := set(t, env, "store", "--config", another); store != "redis://h:6379/0" {
-		t.Errorf("with a file of --config above the user's the store is %q", store)
+	if store, _ := configValue(t, env, "store", "--config", another); store != "redis://h:6379/0" {
+		t.Errorf("with --config overriding the user file: store = %q", store)
 	}
 	startEnv(t, environ("XDG_CONFIG_HOME="+t.TempDir()), "config", "init", "--store", "h").want(codeUsage)
 	env = environ("XDG_CONFIG_HOME=" + t.TempDir())
 	doc := document(t, startEnv(t, env, "config", "init", "--json").want(0).out.String())
 	if files := doc["files"].([]any); len(files) != 1 || files[0].(map[string]any)["path"] != userFile(env) {
-		t.Errorf("config init --json prints %v", doc)
+		t.Errorf("config init --json printed %v", doc)
 	}
 	startEnv(t, env, "config").want(codeUsage)
 	startEnv(t, env, "config", "shw").want(codeUsage)
 }
 
-// A process that has given up its rights has the HOME of root still.
+// A process that dropped its privileges may still have root's HOME.
 func TestAConfigurationInAnotherUsersHome(t *testing.T) {
 	t.Parallel()
 	public, err := os.MkdirTemp("", "redlatch-home-")
@@ -326,7 +326,7 @@ func TestAConfigurationInAnotherUsersHome(t *testing.T) {
 	home, program := filepath.Join(public, "home"), filepath.Join(public, "redlatch")
 	mode := os.FileMode(0o700)
 	if os.Geteuid() != 0 {
-		mode = 0 // this user cannot become another one
+		mode = 0 // cannot switch users without root
 	}
 	if err := errors.Join(os.Chmod(public, 0o755), os.Mkdir(home, mode), os.Link(binary, program), os.Chmod(program, 0o755)); err != nil {
 		t.Fatal(err)
@@ -341,15 +341,15 @@ func TestAConfigurationInAnotherUsersHome(t *testing.T) {
 		return p
 	}
 	refused := as("ls").want(codeConfig).err.String()
-	has(t, refused, "permission denied")
+	wantContains(t, refused, "permission denied")
 	if os.Geteuid() == 0 {
-		has(t, refused, "belongs to user 0, and this is user 54321", "set HOME")
+		wantContains(t, refused, "belongs to user 0, and this is user 54321", "set HOME")
 	}
-	has(t, as("config", "show", "--origin").want(0).err.String(), "permission denied")
-	has(t, as("config", "path").want(0).out.String(), "(permission denied)")
+	wantContains(t, as("config", "show", "--origin").want(0).err.String(), "permission denied")
+	wantContains(t, as("config", "path").want(0).out.String(), "(permission denied)")
 }
 
-func TestTheAuditLogOfTheConfiguration(t *testing.T) {
+func TestConfiguredAuditLog(t *testing.T) {
 	t.Parallel()
 	log := filepath.Join(t.TempDir(), "audit")
 	env := configured(t, `store = "file:`+t.TempDir()+`"
@@ -363,21 +363,21 @@ func TestTheAuditLogOfTheConfiguration(t *testing.T) {
 	document(t, string(text))
 }
 
-func TestTheURLsTTL(t *testing.T) {
+func TestTTLFromURL(t *testing.T) {
 	t.Parallel()
 	url := redisURL(t, "ttl=5m")
 	doc := document(t, start(t, url, "acquire", "--json", "x").want(0).out.String())
 	if doc["ttl_ms"] != 300_000.0 {
-		t.Errorf("acquire says %v", doc)
+		t.Errorf("acquire printed %v", doc)
 	}
 	doc = document(t, startEnv(t, environ(urlVariable+"="+url, "REDLATCH_TTL=1m"), "acquire", "--json", "y").want(0).out.String())
 	if doc["ttl_ms"] != 60_000.0 {
-		t.Errorf("acquire says %v", doc)
+		t.Errorf("acquire printed %v", doc)
 	}
 }
 
-// A crontab's jobs may take it for success that another host is at work. A script that goes on with a token may not.
-func TestNoFileMakesAcquireSucceedWithoutTheLock(t *testing.T) {
+// A cron job may treat a held lock as success. A script that needs a token must not.
+func TestConfigCannotMakeAcquireSucceedWithoutLock(t *testing.T) {
 	t.Parallel()
 	env := configured(t, `store = "file:`+t.TempDir()+`"
 		[defaults]
@@ -386,12 +386,12 @@ func TestNoFileMakesAcquireSucceedWithoutTheLock(t *testing.T) {
 	startEnv(t, env, "run", "x", "--", "true").want(0)
 	startEnv(t, env, "acquire", "x").want(codeHeld)
 	startEnv(t, env, "hold", "--for", "1h", "x").want(codeHeld)
-	has(t, startEnv(t, env, "acquire", "--export", "x").want(codeHeld).out.String(), "(exit 75)")
+	wantContains(t, startEnv(t, env, "acquire", "--export", "x").want(codeHeld).out.String(), "(exit 75)")
 }
 
-// A store's URL may stand in any of several files.
-func TestAWrongStoreInAFileNamesTheFile(t *testing.T) {
+// The store URL can come from any of several files.
+func TestInvalidStoreErrorNamesConfigFile(t *testing.T) {
 	t.Parallel()
 	p := startEnv(t, configured(t, `store = "reds://x"`), "run", "x", "--", "true").want(codeConfig)
-	has(t, p.err.String(), ".toml: ", "reds://")
+	wantContains(t, p.err.String(), ".toml: ", "reds://")
 }

@@ -69,7 +69,7 @@ func checkReload(t *testing.T, url string, current map[string]string) {
 	for path, text := range current {
 		replaceFile(t, path, text)
 	}
-	servertest.Eventually(t, patience, "a connection to "+url, func() bool { return connects(patience) })
+	servertest.Eventually(t, waitTimeout, "a connection to "+url, func() bool { return connects(waitTimeout) })
 }
 
 func TestRedisCredentialsAreReloaded(t *testing.T) {
@@ -114,7 +114,7 @@ func TestClusterPasswordRotation(t *testing.T) {
 			do(t, node, "CLIENT KILL USER app")
 		}
 		for i := range 20 { // enough names to reach every master
-			servertest.Eventually(t, patience, "a request with the "+password+" password", func() bool {
+			servertest.Eventually(t, waitTimeout, "a request with the "+password+" password", func() bool {
 				_, err := store.Inspect(t.Context(), fmt.Sprint("x", i))
 				return err == nil
 			})
@@ -128,7 +128,7 @@ func TestPasswordFileContents(t *testing.T) {
 	start(t, url+fileWith(t, "s3cret\n   \n"), "who", "x").want(0)
 
 	quoted := fileWith(t, `"s3cret"`)
-	has(t, start(t, url+quoted, "who", "--namespace", "prod", "x").want(codeDenied).err.String(), quoted, "quotes")
+	wantContains(t, start(t, url+quoted, "who", "--namespace", "prod", "x").want(codeDenied).err.String(), quoted, "quotes")
 
 	piped := exec.Command(binary, "run", "x", "--", "true")
 	piped.Env, piped.Stdin = environ(urlVariable+"="+url+"/dev/stdin"), strings.NewReader("s3cret\n")
@@ -145,10 +145,10 @@ func TestOversizedFilesAreRejected(t *testing.T) {
 		"postgres://ADDR/d?sslrootcert=", "postgres://ADDR/d?passfile=",
 	} {
 		url = strings.Replace(url, "ADDR", shared.Addr(), 1) + huge
-		has(t, start(t, url, "who", "x").want(codeUsage).err.String(), huge, "limit of 1 MiB")
+		wantContains(t, start(t, url, "who", "x").want(codeUsage).err.String(), huge, "limit of 1 MiB")
 	}
-	has(t, start(t, "", "--config", huge, "config", "show").want(codeConfig).err.String(), "limit of 1 MiB")
+	wantContains(t, start(t, "", "--config", huge, "config", "show").want(codeConfig).err.String(), "limit of 1 MiB")
 	deep := fileWith(t, strings.Repeat("a.", 100)+"a = 1")
-	has(t, start(t, "", "--config", deep, "config", "show").want(codeConfig).err.String(), "line 1: nesting exceeds")
-	has(t, start(t, "", "audit", "--audit-log", huge).want(codeInternal).err.String(), "limit of 4 MiB")
+	wantContains(t, start(t, "", "--config", deep, "config", "show").want(codeConfig).err.String(), "line 1: nesting exceeds")
+	wantContains(t, start(t, "", "audit", "--audit-log", huge).want(codeInternal).err.String(), "limit of 4 MiB")
 }

@@ -23,18 +23,18 @@ func TestEtcd(t *testing.T) {
 	start(t, store, "run", "x", "--", "true").want(0)
 
 	token := strings.TrimSpace(start(t, store, "acquire", "--ttl", "10m", "jobs/x").want(0).out.String())
-	has(t, start(t, store, "ls").want(0).out.String(), "jobs/x", "held")
-	has(t, start(t, store, "who", "jobs/x").want(0).out.String(), "jobs/x is HELD")
-	has(t, start(t, store, "keys", "jobs/x").want(0).out.String(), `"prod/jobs/x\x00"`)
+	wantContains(t, start(t, store, "ls").want(0).out.String(), "jobs/x", "held")
+	wantContains(t, start(t, store, "who", "jobs/x").want(0).out.String(), "jobs/x is HELD")
+	wantContains(t, start(t, store, "keys", "jobs/x").want(0).out.String(), `"prod/jobs/x\x00"`)
 	start(t, store, "run", "-n", "jobs/x", "--", "true").want(codeHeld)
-	start(t, "etcd://"+server.Addrs()[0], "run", "-n", "jobs/x", "--", "true").want(0) // another prefix is another lock
+	start(t, "etcd://"+server.Addrs()[0], "run", "-n", "jobs/x", "--", "true").want(0) // prefixes are independent
 	start(t, store, "release", "jobs/x", token).want(0)
 
 	start(t, store, "acquire", "--ttl", "10m", "jobs/x").want(0)
 	start(t, store, "break", "--yes", "--now", "--reason", "it hangs", "jobs/x").want(0)
 
 	p := doctor(t, store).want(0)
-	has(t, p.out.String(), "reachable and has a leader", "no alarm", "renewed and released a test lock")
+	wantContains(t, p.out.String(), "reachable and has a leader", "no alarm", "renewed and released a test lock")
 
 	client, err := clientv3.New(clientv3.Config{Endpoints: server.Addrs(), Logger: zap.NewNop()})
 	if err != nil {
@@ -50,31 +50,31 @@ func TestEtcd(t *testing.T) {
 	start(t, "etcd://root:s3cret@"+server.Addrs()[0], "run", "x", "--", "true").want(0)
 	p = start(t, "etcd://root:Wr0ng@"+server.Addrs()[0], "run", "x", "--", "true").want(codeDenied)
 	if strings.Contains(p.err.String(), "Wr0ng") {
-		t.Errorf("it says %q", p.err.String())
+		t.Errorf("output = %q", p.err.String())
 	}
 	p = start(t, "etcd://root:Wr0ng@"+server.Addrs()[0], "doctor").want(codeDenied)
-	has(t, p.out.String(), "FAIL", "login", "check the user and the password")
-	has(t, p.err.String(), "etcd://root:xxxxx@"+server.Addrs()[0])
+	wantContains(t, p.out.String(), "FAIL", "login", "check the user and the password")
+	wantContains(t, p.err.String(), "etcd://root:xxxxx@"+server.Addrs()[0])
 	start(t, store, "run", "x", "--", "true").want(codeDenied)
 
 	login := "etcd://root:s3cret@" + server.Addrs()[0]
-	has(t, start(t, login, "run", "x", "--", binary, "who", "x").want(codeDenied).err.String(), "--store env:NAME")
+	wantContains(t, start(t, login, "run", "x", "--", binary, "who", "x").want(codeDenied).err.String(), "--store env:NAME")
 	server.Members[0].Kill()
 	start(t, login, "run", "--retry-start", "100ms", "x", "--", "true").want(codeUnavailable)
 	start(t, login, "run", "--retry-start", "100ms", "--on-unavailable=run", "x", "--", "true").want(0)
 	waits := start(t, login, "run", "--on-unavailable=wait", "-w", "forever", "x", "--", "true")
-	waits.says(&waits.err, "still retrying")
+	waits.waitFor(&waits.err, "still retrying")
 	server.Members[0].Restart()
 	waits.want(0)
-	has(t, start(t, "etcd://worker@"+server.Addrs()[0], "who", "x").want(codeUsage).err.String(), "both a user and a password")
+	wantContains(t, start(t, "etcd://worker@"+server.Addrs()[0], "who", "x").want(codeUsage).err.String(), "both a user and a password")
 }
 
-// The client of etcd waits for a member until the call's time is over, and does not say why there is none.
-func TestAnEtcdThatRefusesConnectionsIsToldAtOnce(t *testing.T) {
+// By itself, the etcd client waits for a member until the deadline and does not report the cause.
+func TestEtcdConnectionRefusedFailsFast(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"etcd://127.0.0.1:1", "etcd://user:Sw0rdfish@127.0.0.1:1"} {
 		for _, verb := range []string{"who", "is-held"} {
-			servertest.Eventually(t, patience, "the reason", func() bool { // on a busy machine the call's time may be over first
+			servertest.Eventually(t, waitTimeout, "the reason", func() bool { // a busy machine may reach the deadline first
 				said := start(t, store, verb, "x").want(codeUnavailable).err.String()
 				return strings.Contains(said, "connection refused") && !strings.Contains(said, "no response")
 			})
@@ -126,12 +126,12 @@ func TestEtcdRereadsCredentialFiles(t *testing.T) {
 	ca, err := os.ReadFile(server.Certs.CA)
 	check(nil, err)
 	check(nil, os.WriteFile(other.CA, ca, 0o600))
-	servertest.Eventually(t, patience, "the new CA to be used", works)
+	servertest.Eventually(t, waitTimeout, "the new CA to be used", works)
 
 	root, err := clientv3.New(clientv3.Config{Endpoints: server.Addrs(), TLS: config, Username: "root", Password: "old", Logger: zap.NewNop()})
 	check(nil, err)
 	defer root.Close()
 	check(root.UserChangePassword(t.Context(), "root", "new"))
 	check(nil, os.WriteFile(password, []byte("new"), 0o600))
-	servertest.Eventually(t, patience, "the new password to be used", works)
+	servertest.Eventually(t, waitTimeout, "the new password to be used", works)
 }

@@ -14,13 +14,13 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// What is given wrongly is said, with what is right, before anything is done.
+// Invalid input is rejected before any action, with a hint at the correct form.
 func TestWrongInput(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	for _, c := range []struct {
-		args []string
-		says string
+		args    []string
+		message string
 	}{
 		{nil, "Usage:"},
 		{[]string{"version", "extra"}, `"extra"`},
@@ -37,26 +37,26 @@ func TestWrongInput(t *testing.T) {
 		{[]string{"run", "--config", "", "x", "--", "true"}, "--config: the value is empty"},
 		{[]string{"run", "--store", "file:here", "x", "--", "true"}, "absolute path"},
 	} {
-		has(t, start(t, store, c.args...).want(codeUsage).err.String(), c.says)
+		wantContains(t, start(t, store, c.args...).want(codeUsage).err.String(), c.message)
 	}
-	has(t, startEnv(t, environ(urlVariable+"="), "run", "x", "--", "true").want(codeConfig).err.String(), "is set but empty")
+	wantContains(t, startEnv(t, environ(urlVariable+"="), "run", "x", "--", "true").want(codeConfig).err.String(), "is set but empty")
 	for _, unused := range []string{"", "nonsense"} {
 		startEnv(t, environ(urlVariable+"="+unused), "--store", "file:"+t.TempDir(), "run", "x", "--", "true").want(0)
 	}
 }
 
-// A user of plain mode needs no right to look at locks.
-func TestAWaitInVainWithoutTheRightToLook(t *testing.T) {
+// Plain mode does not require permission to inspect locks.
+func TestWaitTimeoutWithoutInspectPermission(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	do(t, server, "ACL SETUSER plain on >word ~lock:* &lock:* +multi +exec +watch +unwatch +get +set +del +exists +pexpire +pttl +time +ping +hello +info")
 	store := "redis://plain:word@" + server.Addr() + "?plain=true"
-	start(t, store, "acquire", "--ttl", alive, "x").want(0)
-	start(t, store, "run", "-w", brief, "x", "--", "true").want(codeHeld)
+	start(t, store, "acquire", "--ttl", longTTL, "x").want(0)
+	start(t, store, "run", "-w", shortWait, "x", "--", "true").want(codeHeld)
 }
 
-// crowded is a server that takes so many connections more.
-func crowded(t *testing.T, free int) *servertest.RedisServer {
+// limitedServer returns a server that accepts only free more connections.
+func limitedServer(t *testing.T, free int) *servertest.RedisServer {
 	t.Helper()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	only, err := servertest.Dial(server.Addr())
@@ -70,35 +70,36 @@ func crowded(t *testing.T, free int) *servertest.RedisServer {
 	return server
 }
 
-// Redis says why it takes no more connections before it is asked anything, which its client library does not tell.
-func TestAServerWithoutRoomForConnections(t *testing.T) {
+// Redis reports its connection limit before the first request, and the client library hides that
+// error.
+func TestServerAtConnectionLimit(t *testing.T) {
 	t.Parallel()
-	server := crowded(t, 0)
+	server := limitedServer(t, 0)
 	for _, args := range [][]string{{"run", "--retry-start", "100ms", "x", "--", "true"}, {"who", "x"}} {
-		has(t, start(t, server.URL(), args...).want(codeUnavailable).err.String(), "max number of clients reached", "maxclients")
+		wantContains(t, start(t, server.URL(), args...).want(codeUnavailable).err.String(), "max number of clients reached", "maxclients")
 	}
 }
 
-// What a message tells to do must work for that holder, and that server.
-func TestAdviceThatCanBeTaken(t *testing.T) {
+// A hint must work for the specific holder and server.
+func TestHintsAreApplicable(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	do(t, server, "SET lock:x theirs")
 	for _, args := range [][]string{{"break", "--yes", "--reason", "r", "x"}, {"resign", "x"}, {"hold", "--end", "x"}, {"hold", "--extend", "--for", "1m", "x"}} {
 		p := start(t, server.URL(), args...)
 		p.code()
-		has(t, p.err.String(), "theirs", "delete its key manually")
+		wantContains(t, p.err.String(), "theirs", "delete its key manually")
 	}
-	has(t, start(t, strings.Replace(server.URL(), "redis:", "redis+cluster:", 1), "who", "x").want(codeUnavailable).err.String(), "use redis://")
+	wantContains(t, start(t, strings.Replace(server.URL(), "redis:", "redis+cluster:", 1), "who", "x").want(codeUnavailable).err.String(), "use redis://")
 
 	p := start(t, server.URL(), "run", "--result-file", "/nowhere/x", "y", "--", "true").want(codeUsage)
 	if n := strings.Count(p.err.String(), "/nowhere"); n != 1 {
-		t.Errorf("it is said %d times: %q", n, p.err.String())
+		t.Errorf("message appears %d times: %q", n, p.err.String())
 	}
 }
 
-// A directory has no password, and no server.
-func TestWhatIsWrongWithFiles(t *testing.T) {
+// File store errors must not mention passwords or servers.
+func TestFileStoreErrors(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	store := "file:" + dir
@@ -113,25 +114,25 @@ func TestWhatIsWrongWithFiles(t *testing.T) {
 	for args, code := range map[string]int{"run x -- true": codeDenied, "acquire x": codeDenied, "doctor": codeFailed} {
 		p := start(t, store, strings.Fields(args)...).want(code)
 		text := p.out.String() + p.err.String()
-		has(t, text, "find out who created it")
+		wantContains(t, text, "find out who created it")
 		if strings.Contains(text, "password") || strings.Contains(text, "server") {
 			t.Errorf("%s: %q", args, text)
 		}
 	}
 }
 
-// A data base that the server does not have is in the URL, and comes with no outage.
-func TestADatabaseThatIsNotThere(t *testing.T) {
+// A nonexistent database is an error in the URL, not an outage.
+func TestNonexistentDatabase(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t, "db=99")
 	for _, args := range [][]string{{"run", "x", "--", "true"}, {"who", "x"}, {"acquire", "x"}} {
 		p := start(t, store, args...).want(codeUsage)
-		has(t, p.err.String(), "a database that this server does not have")
+		wantContains(t, p.err.String(), "a database that this server does not have")
 	}
 }
 
-// Whoever reads "done" believes that the output is there.
-func TestOutputThatCannotBeWritten(t *testing.T) {
+// Success must imply that the output was written.
+func TestUnwritableOutput(t *testing.T) {
 	t.Parallel()
 	full, err := os.OpenFile("/dev/full", os.O_WRONLY, 0)
 	if err != nil {
@@ -146,13 +147,13 @@ func TestOutputThatCannotBeWritten(t *testing.T) {
 		p := exec.Command(binary, args...)
 		p.Env, p.Stdout = environ(urlVariable+"="+store), full
 		if _ = p.Run(); p.ProcessState.ExitCode() != codeInternal {
-			t.Errorf("%q > /dev/full ended with %d, want %d", args, p.ProcessState.ExitCode(), codeInternal)
+			t.Errorf("%q > /dev/full exited with %d, want %d", args, p.ProcessState.ExitCode(), codeInternal)
 		}
 	}
 }
 
-// A server that hangs: each command says so in words that an operator knows.
-func TestSilenceIsSaidPlainly(t *testing.T) {
+// Each command reports an unresponsive server in terms that an operator understands.
+func TestTimeoutMessages(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	token := strings.TrimSpace(start(t, server.URL(), "acquire", "--ttl", "10m", "x").want(0).out.String())

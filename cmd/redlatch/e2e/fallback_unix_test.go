@@ -14,23 +14,23 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// The server goes: jobs of this host still exclude each other, and are told what that is
-// worth. It comes back: so does the whole lock.
+// During an outage, jobs on this host still exclude each other and are warned of the weaker
+// guarantee. Distributed locking resumes when the server recovers.
 func TestOnUnavailableLocal(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
-	patient := "10m" // while the server answers
+	patient := "10m" // while the server is up
 	local := func(args ...string) *proc {
 		t.Helper()
 		return start(t, server.URL(), append([]string{"run", "--on-unavailable", "local", "--retry-start", patient}, args...)...)
 	}
 	p := local("x", "--", "sh", "-c", "echo ${REDLATCH_DEGRADED-whole}").want(0)
 	if p.out.String() != "whole\n" || strings.Contains(p.err.String(), "THIS HOST") {
-		t.Errorf("while the server answers: %q, %q", p.out.String(), p.err.String())
+		t.Errorf("before the outage: %q, %q", p.out.String(), p.err.String())
 	}
 	held := local("x", "--", "sh", "-c", "echo started; exec sleep 100")
-	held.says(&held.out, "started")
-	start(t, server.URL(), "run", "x", "--", "true").want(codeHeld) // somewhere else
+	held.waitFor(&held.out, "started")
+	start(t, server.URL(), "run", "x", "--", "true").want(codeHeld) // acts as another host
 	local("x", "--", "true").want(codeHeld)
 	held.signal(os.Interrupt)
 	held.code()
@@ -39,8 +39,8 @@ func TestOnUnavailableLocal(t *testing.T) {
 	patient = "0.5"
 	file := filepath.Join(t.TempDir(), "result")
 	held = local("--result-file", file, "x", "--", "sh", "-c", "echo started ${REDLATCH_DEGRADED-whole}; until [ -e "+file+".go ]; do sleep 0.05; done; exit 5")
-	held.says(&held.out, "started 1")
-	held.says(&held.err, "THIS HOST ONLY")
+	held.waitFor(&held.out, "started 1")
+	held.waitFor(&held.err, "THIS HOST ONLY")
 	local("x", "--", "true").want(codeHeld)
 	start(t, server.URL(), "run", "--retry-start", "0", "x", "--", "true").want(codeUnavailable)
 	if err := os.WriteFile(file+".go", nil, 0o600); err != nil {
@@ -49,14 +49,14 @@ func TestOnUnavailableLocal(t *testing.T) {
 	held.want(5)
 	text, err := os.ReadFile(file)
 	if doc := document(t, string(text)); err != nil || doc["outcome"] != "ran" || doc["degraded"] == nil || doc["degraded"] == "" {
-		t.Errorf("the result is %q, %v", text, err)
+		t.Errorf("result = %q, %v", text, err)
 	}
 
 	server.Restart()
 	patient = "10m"
 	p = local("x", "--", "sh", "-c", "echo ${REDLATCH_DEGRADED-whole}").want(0)
 	if p.out.String() != "whole\n" {
-		t.Errorf("when it is back: %q, %q", p.out.String(), p.err.String())
+		t.Errorf("after the outage: %q, %q", p.out.String(), p.err.String())
 	}
 	local("x", "--", "true").want(0)
 	start(t, "file:"+t.TempDir(), "run", "--on-unavailable", "local", "x", "--", "true").want(codeUsage)

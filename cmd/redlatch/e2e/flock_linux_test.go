@@ -48,7 +48,7 @@ func TestFlockMatchesUtilLinux(t *testing.T) {
 			}
 			p := start(t, store, slices.Concat([]string{"flock"}, args)...).want(reference.ProcessState.ExitCode())
 			if got := p.out.String(); got != string(want) {
-				t.Errorf("output = %q, flock(1) prints %q", got, want)
+				t.Errorf("output = %q, flock(1) printed %q", got, want)
 			}
 		})
 	}

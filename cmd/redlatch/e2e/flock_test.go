@@ -11,17 +11,17 @@ import (
 	"testing"
 )
 
-// What its help lists of the store's flags, it takes.
-func TestFlockTakesTheFlagsOfTheStore(t *testing.T) {
+// flock accepts the store flags that its help lists.
+func TestFlockAcceptsStoreFlags(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
-	has(t, start(t, store, "flock", "--help").want(0).out.String(), "--key-template KEY")
+	wantContains(t, start(t, store, "flock", "--help").want(0).out.String(), "--key-template KEY")
 	start(t, store, "flock", "--key-template", "app:{name}:lock", "job", binary, "flock", "-n", "job", "true").want(1)
-	has(t, start(t, store, "flock", "-w", "soon", "job", "true").want(codeUsage).err.String(), "redlatch flock --help")
+	wantContains(t, start(t, store, "flock", "-w", "soon", "job", "true").want(codeUsage).err.String(), "redlatch flock --help")
 }
 
-// TestSocketActivation: systemd says in LISTEN_PID which process its sockets are for, and in WATCHDOG_PID which one is to report. A
-// process that is not named there leaves them alone.
+// systemd names the recipient of its sockets in LISTEN_PID and of its watchdog in WATCHDOG_PID. Any
+// other process ignores them.
 func TestSocketActivation(t *testing.T) {
 	t.Parallel()
 	for _, verb := range []string{"run", "run --no-guard", "flock -F"} {
@@ -31,9 +31,9 @@ func TestSocketActivation(t *testing.T) {
 		}
 		p := exec.Command("sh", "-c", script, binary, "file:"+t.TempDir(), "sh", `echo "$((LISTEN_PID - $$)) $((WATCHDOG_PID - $$)) $LISTEN_FDS $LISTEN_PIDFDID. $0"; exit 5`)
 		p.Env = environ()
-		out, _ := p.CombinedOutput() // the exit code says it
+		out, _ := p.CombinedOutput() // the exit code is checked below
 		if got := string(out); got != "0 0 1 . an argument\n" || p.ProcessState.ExitCode() != 5 {
-			t.Errorf("%s: the command says %q, exit code %d", verb, got, p.ProcessState.ExitCode())
+			t.Errorf("%s: the command printed %q, exit code %d", verb, got, p.ProcessState.ExitCode())
 		}
 	}
 }
@@ -44,17 +44,17 @@ func TestFlock(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "job")
 		p := start(t, store, "flock", file, "echo", "-n", "hi").want(0)
 		if p.out.String() != "hi" || p.err.String() != "" {
-			t.Errorf("it prints %q and says %q", p.out.String(), p.err.String())
+			t.Errorf("stdout %q, stderr %q", p.out.String(), p.err.String())
 		}
 		if _, err := os.Stat(file); err == nil {
-			t.Error("the file was made")
+			t.Error("the file was created")
 		}
 		start(t, store, "flock", "-x", file, "-c", "exit 7").want(7)
-		has(t, start(t, store, "flock", file, "-c", "echo $REDLATCH_LOCK").want(0).out.String(), "flock/"+strings.TrimPrefix(file, "/"))
+		wantContains(t, start(t, store, "flock", file, "-c", "echo $REDLATCH_LOCK").want(0).out.String(), "flock/"+strings.TrimPrefix(file, "/"))
 		start(t, store, "flock", "-n", file, "/nowhere").want(127)
 
 		holder := start(t, store, "flock", file, "sh", "-c", "echo started; exec sleep 100")
-		holder.says(&holder.out, "started")
+		holder.waitFor(&holder.out, "started")
 		cases := []struct {
 			code int
 			args []string
@@ -65,9 +65,9 @@ func TestFlock(t *testing.T) {
 			{code: 1, args: []string{"--nb", "-F", "-o"}},
 			{code: 1, args: []string{"--nonblocking", "--excl"}},
 			{code: 1, args: []string{"--nonb", "--fcntl"}},
-			{code: 1, args: []string{"-w", brief}},
-			{code: 1, args: []string{"-w" + brief}},
-			{code: 1, args: []string{"--timeout=" + brief}},
+			{code: 1, args: []string{"-w", shortWait}},
+			{code: 1, args: []string{"-w" + shortWait}},
+			{code: 1, args: []string{"--timeout=" + shortWait}},
 			{code: 9, args: []string{"-nE9"}},
 			{code: 0, args: []string{"-n", "--conflict-exit-code", "0"}},
 		}
@@ -76,10 +76,10 @@ func TestFlock(t *testing.T) {
 		}
 		for _, c := range cases {
 			if p := c.proc.want(c.code); p.out.String()+p.err.String() != "" {
-				t.Errorf("%q: it prints %q and says %q", c.args, p.out.String(), p.err.String())
+				t.Errorf("%q: stdout %q, stderr %q", c.args, p.out.String(), p.err.String())
 			}
 		}
-		has(t, start(t, store, "flock", "-n", "--verbose", file, "true").want(1).err.String(), "is held by")
+		wantContains(t, start(t, store, "flock", "-n", "--verbose", file, "true").want(1).err.String(), "is held by")
 		link := filepath.Join(t.TempDir(), "link")
 		if err := os.WriteFile(file, nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -91,12 +91,12 @@ func TestFlock(t *testing.T) {
 		waiter := start(t, store, "flock", file, "echo", "next")
 		_ = holder.cmd.Process.Signal(os.Interrupt)
 		holder.want(130)
-		has(t, waiter.want(0).out.String(), "next")
+		wantContains(t, waiter.want(0).out.String(), "next")
 	})
 }
 
-// /var/lock is a link to /run/lock in most systems, and flock(1) may have made the file or not.
-func TestFlockFollowsLinksToWhatIsNotThere(t *testing.T) {
+// On most systems /var/lock is a symlink to /run/lock, and the lock file may not exist yet.
+func TestFlockResolvesSymlinksToMissingFile(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	if err := errors.Join(os.Mkdir(filepath.Join(dir, "run"), 0o755), os.Symlink("run", filepath.Join(dir, "var"))); err != nil {
@@ -104,7 +104,7 @@ func TestFlockFollowsLinksToWhatIsNotThere(t *testing.T) {
 	}
 	store := "file:" + t.TempDir()
 	holder := start(t, store, "flock", filepath.Join(dir, "var", "job"), "sh", "-c", "echo started; exec sleep 100")
-	holder.says(&holder.out, "started")
+	holder.waitFor(&holder.out, "started")
 	start(t, store, "flock", "-n", filepath.Join(dir, "run", "job"), "true").want(1)
 	if err := os.WriteFile(filepath.Join(dir, "run", "job"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -116,26 +116,26 @@ func TestFlockShared(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	reader := start(t, store, "flock", "-s", "job", "sh", "-c", "echo started; exec sleep 100")
-	reader.says(&reader.out, "started")
+	reader.waitFor(&reader.out, "started")
 	start(t, store, "flock", "-sn", "job", "true").want(0)
 	start(t, store, "flock", "-n", "job", "true").want(1)
-	has(t, start(t, redisURL(t, "plain=true"), "flock", "-s", "job", "true").want(codeUsage).err.String(), "does not support shared locks")
+	wantContains(t, start(t, redisURL(t, "plain=true"), "flock", "-s", "job", "true").want(codeUsage).err.String(), "does not support shared locks")
 }
 
 func TestFlockWithoutAStore(t *testing.T) {
 	t.Parallel()
 	env := environ("TMPDIR="+t.TempDir(), "XDG_RUNTIME_DIR="+t.TempDir())
 	if p := startEnv(t, env, "flock", t.TempDir(), "true").want(0); p.err.String() != "" {
-		t.Errorf("it says %q", p.err.String())
+		t.Errorf("output = %q", p.err.String())
 	}
 	startEnv(t, env, "flock", "--store=file:"+t.TempDir(), "/"+strings.Repeat("long/", 100), "true").want(0)
 }
 
-func TestFlockRefuses(t *testing.T) {
+func TestFlockRejectsInvalidArguments(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
-		args []string
-		says string
+		args    []string
+		message string
 	}{
 		{nil, "the file is missing"},
 		{[]string{"f"}, "the command is missing"},
@@ -153,7 +153,7 @@ func TestFlockRefuses(t *testing.T) {
 		{[]string{"f\r", "true"}, "contains a control character"},
 		{[]string{"f", "-c", "a", "b"}, "one argument"},
 	} {
-		has(t, start(t, "mem:", append([]string{"flock"}, c.args...)...).want(codeUsage).err.String(), c.says)
+		wantContains(t, start(t, "mem:", append([]string{"flock"}, c.args...)...).want(codeUsage).err.String(), c.message)
 	}
-	has(t, start(t, "", "flock", "-V").want(0).out.String(), "redlatch ", "go1.")
+	wantContains(t, start(t, "", "flock", "-V").want(0).out.String(), "redlatch ", "go1.")
 }

@@ -14,10 +14,10 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// clan is a command that does not end on TERM, with relatives of all kinds, who do not
-// either: in its group, in another group, in a session of their own, orphans in a session
-// of their own, and one who is stopped. All write down who they are.
-const clan = `
+// treeScript starts descendants of every kind: in its group, in another group, in their own
+// session, orphaned in their own session, and stopped. All processes ignore SIGTERM and record
+// their PIDs.
+const treeScript = `
 trap "" TERM HUP INT
 stay='trap "" TERM HUP INT; echo $$ >>"$0"; while :; do sleep 9; done'
 sh -c "$stay" "$PIDS" &
@@ -31,24 +31,24 @@ while :; do sleep 9; done`
 
 const clanSize = 7
 
-// relatives are the processes of one clan.
-type relatives struct {
+// processTree holds the processes started by one treeScript.
+type processTree struct {
 	t    *testing.T
 	file string
 	pids []int
 }
 
-// startClan starts redlatch with a clan, and waits until all are there.
-func startClan(t *testing.T, store string, flags ...string) (*proc, *relatives) {
+// startTree runs treeScript under redlatch and waits for all its processes to start.
+func startTree(t *testing.T, store string, flags ...string) (*proc, *processTree) {
 	t.Helper()
-	r := &relatives{t: t, file: filepath.Join(t.TempDir(), "pids")}
-	p := startEnv(t, environ(urlVariable+"="+store, "PIDS="+r.file), append(append([]string{"run"}, flags...), "-c", clan, "x")...)
+	r := &processTree{t: t, file: filepath.Join(t.TempDir(), "pids")}
+	p := startEnv(t, environ(urlVariable+"="+store, "PIDS="+r.file), append(append([]string{"run"}, flags...), "-c", treeScript, "x")...)
 	t.Cleanup(func() {
 		for _, pid := range r.pids {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
 	})
-	servertest.Eventually(t, patience, "the clan", func() bool {
+	servertest.Eventually(t, waitTimeout, "the process tree to start", func() bool {
 		text, _ := os.ReadFile(r.file)
 		r.pids = nil
 		for _, field := range strings.Fields(string(text)) {
@@ -63,7 +63,7 @@ func startClan(t *testing.T, store string, flags ...string) (*proc, *relatives) 
 	return p, r
 }
 
-// state is what the kernel says a process does; 0 if there is none.
+// state returns the kernel's state code for a process, or 0 if it does not exist.
 func state(pid int) byte {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -77,8 +77,8 @@ func runs(pid int) bool {
 	return s != 0 && s != 'Z' && s != 'X'
 }
 
-// alive are those who still run.
-func (r *relatives) alive() []int {
+// alive returns the PIDs that are still running.
+func (r *processTree) alive() []int {
 	var left []int
 	for _, pid := range r.pids {
 		if runs(pid) {
@@ -88,19 +88,19 @@ func (r *relatives) alive() []int {
 	return left
 }
 
-func (r *relatives) gone() {
+func (r *processTree) gone() {
 	r.t.Helper()
-	servertest.Eventually(r.t, patience, "the clan's end", func() bool { return len(r.alive()) == 0 })
+	servertest.Eventually(r.t, waitTimeout, "the process tree to exit", func() bool { return len(r.alive()) == 0 })
 }
 
-func (r *relatives) mustBeGone() {
+func (r *processTree) mustBeGone() {
 	r.t.Helper()
 	if left := r.alive(); len(left) > 0 {
 		r.t.Errorf("%d of %d still run: %v of %v", len(left), clanSize, left, r.pids)
 	}
 }
 
-// children are the processes that somebody has started.
+// children returns the child processes of pid.
 func children(t *testing.T, pid int) map[int]string {
 	t.Helper()
 	list, err := exec.Command("ps", "-A", "-o", "pid=,ppid=,comm=").Output()
@@ -120,7 +120,7 @@ func children(t *testing.T, pid int) map[int]string {
 	return found
 }
 
-// guard is the process ID of the program's guard.
+// guard returns the guard's process ID.
 func (p *proc) guard() int {
 	p.t.Helper()
 	for pid, name := range children(p.t, p.cmd.Process.Pid) {
@@ -132,33 +132,33 @@ func (p *proc) guard() int {
 	return 0
 }
 
-// nobodyElse is a command that fails if anybody of the clan still runs.
-const nobodyElse = `for p in $(cat "$PIDS"); do if grep -qs '^State:.[^ZX]' /proc/$p/status; then echo "$p still runs"; exit 9; fi; done`
+// noSurvivors is a command that fails if any process of the tree is running.
+const noSurvivors = `for p in $(cat "$PIDS"); do if grep -qs '^State:.[^ZX]' /proc/$p/status; then echo "$p still runs"; exit 9; fi; done`
 
-// next waits for the lock and looks whether it is alone.
-func (r *relatives) next(store string) *proc {
-	return startEnv(r.t, environ(urlVariable+"="+store, "PIDS="+r.file), "run", "-w", "forever", "-c", nobodyElse, "x")
+// next starts a command that waits for the lock and checks that the tree has exited.
+func (r *processTree) next(store string) *proc {
+	return startEnv(r.t, environ(urlVariable+"="+store, "PIDS="+r.file), "run", "-w", "forever", "-c", noSurvivors, "x")
 }
 
-// TestTheGuardEndsAllWhenWeAreKilled is also about the lock in files: that is free as soon
-// as its holder is dead, so the guard must keep it until the last of the clan is.
-func TestTheGuardEndsAllWhenWeAreKilled(t *testing.T) {
+// A file lock is released as soon as its holder dies, so the guard must also keep it until the last
+// descendant has exited.
+func TestGuardKillsTreeWhenRedlatchIsKilled(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct{ store, ttl, grace string }{
-		"file":               {"file:" + t.TempDir(), alive, "0.8"},
-		"file without grace": {"file:" + t.TempDir(), alive, "0"},
+		"file":               {"file:" + t.TempDir(), longTTL, "0.8"},
+		"file without grace": {"file:" + t.TempDir(), longTTL, "0"},
 		"redis":              {redisURL(t), "30s", "0.8"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p, clan := startClan(t, c.store, "--ttl", c.ttl, "--grace", c.grace)
+			p, treeScript := startTree(t, c.store, "--ttl", c.ttl, "--grace", c.grace)
 			guard := p.guard()
-			next := clan.next(c.store)
-			next.says(&next.err, "waiting for x")
+			next := treeScript.next(c.store)
+			next.waitFor(&next.err, "waiting for x")
 			p.signal(syscall.SIGKILL)
 			next.want(0)
-			clan.mustBeGone()
-			servertest.Eventually(t, patience, "the guard's end", func() bool { return !runs(guard) })
+			treeScript.mustBeGone()
+			servertest.Eventually(t, waitTimeout, "the guard to exit", func() bool { return !runs(guard) })
 		})
 	}
 }
@@ -173,100 +173,99 @@ func TestGuardKeepsFileLockInNamespace(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			flags := []string{"--namespace", "prod", "--on-unavailable", c.onUnavailable, "--ttl", alive, "--grace", "0.8"}
-			p, clan := startClan(t, c.store, flags...)
-			args := slices.Concat([]string{"run", "-w", "forever", "-c", nobodyElse}, flags, []string{"x"})
-			next := startEnv(t, environ(urlVariable+"="+c.store, "PIDS="+clan.file), args...)
-			next.says(&next.err, "waiting for x")
+			flags := []string{"--namespace", "prod", "--on-unavailable", c.onUnavailable, "--ttl", longTTL, "--grace", "0.8"}
+			p, treeScript := startTree(t, c.store, flags...)
+			args := slices.Concat([]string{"run", "-w", "forever", "-c", noSurvivors}, flags, []string{"x"})
+			next := startEnv(t, environ(urlVariable+"="+c.store, "PIDS="+treeScript.file), args...)
+			next.waitFor(&next.err, "waiting for x")
 			p.signal(syscall.SIGKILL)
 			next.want(0)
 		})
 	}
 }
 
-// TestTheGuardLetsTheCommandCleanUp: it asks first, when we are dead and when we are late.
+// The guard signals the command before killing it, whether redlatch is dead or stalled.
 func TestTheGuardLetsTheCommandCleanUp(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct {
 		signal string
 		flags  []string
-		harm   syscall.Signal
+		fault  syscall.Signal
 	}{
-		{"TERM", []string{"--ttl", alive, "--grace", "2m"}, syscall.SIGKILL},
-		{"USR2", []string{"--ttl", alive, "--grace", "2m", "--on-lost", "usr2"}, syscall.SIGKILL},
+		{"TERM", []string{"--ttl", longTTL, "--grace", "2m"}, syscall.SIGKILL},
+		{"USR2", []string{"--ttl", longTTL, "--grace", "2m", "--on-lost", "usr2"}, syscall.SIGKILL},
 		{"TERM", []string{"--ttl", "48s", "--grace", "15s"}, syscall.SIGSTOP},
 	} {
 		file := filepath.Join(t.TempDir(), "cleaned")
 		p := startEnv(t, environ(urlVariable+"="+redisURL(t), "FILE="+file), append(append([]string{"run"}, c.flags...),
 			"-c", `trap 'echo done >"$FILE"; exit' `+c.signal+`; echo ready; while :; do sleep 1; done`, "x")...)
-		p.says(&p.out, "ready")
-		p.signal(c.harm)
-		servertest.Eventually(t, patience, fmt.Sprintf("the command to clean up on %s after %v", c.signal, c.harm), func() bool {
+		p.waitFor(&p.out, "ready")
+		p.signal(c.fault)
+		servertest.Eventually(t, waitTimeout, fmt.Sprintf("the command to clean up on %s after %v", c.signal, c.fault), func() bool {
 			text, _ := os.ReadFile(file)
 			return string(text) == "done\n"
 		})
-		if c.harm == syscall.SIGSTOP { // the lock may still be ours: what was done in our place is told all the same
+		if c.fault == syscall.SIGSTOP { // the guard's action is reported even if the lock is still held
 			p.signal(syscall.SIGCONT)
-			has(t, p.want(codeLost).err.String(), "LOST x after")
+			wantContains(t, p.want(codeLost).err.String(), "LOST x after")
 		}
 	}
 }
 
-// TestACommandMayOutliveItsFirstLease: the guard is told of the renewals.
+// Renewals extend the guard's deadline.
 func TestACommandMayOutliveItsFirstLease(t *testing.T) {
 	t.Parallel()
-	start(t, redisURL(t), "run", "x", "--", "sh", "-c", "sleep 31; exit 3").want(3) // it may say that a renewal was late
+	start(t, redisURL(t), "run", "x", "--", "sh", "-c", "sleep 31; exit 3").want(3) // may warn of a late renewal
 }
 
-// TestAStoppedCommandIsAskedToo: it hears only when it is continued.
-func TestAStoppedCommandIsAskedToo(t *testing.T) {
+// A stopped command handles the signal only after SIGCONT.
+func TestStoppedCommandReceivesSignal(t *testing.T) {
 	t.Parallel()
 	const command = `trap 'echo cleaned >"$FILE"; exit' TERM; echo $$; kill -STOP $$; while :; do sleep 1; done`
 	for _, who := range []string{"redlatch", "the guard"} {
 		file, store := filepath.Join(t.TempDir(), "cleaned"), redisURL(t)
-		p := startEnv(t, environ(urlVariable+"="+store, "FILE="+file), "run", "--ttl", alive, "--grace", "2m", "-c", command, "x")
-		pid := p.number()
-		servertest.Eventually(t, patience, "the command to stop", func() bool { return state(pid) == 'T' })
+		p := startEnv(t, environ(urlVariable+"="+store, "FILE="+file), "run", "--ttl", longTTL, "--grace", "2m", "-c", command, "x")
+		pid := p.printedPID()
+		servertest.Eventually(t, waitTimeout, "the command to stop", func() bool { return state(pid) == 'T' })
 		if who == "redlatch" {
 			breakHeld(t, store, 1)
 			p.want(codeLost)
 		} else {
 			p.signal(syscall.SIGKILL)
 		}
-		servertest.Eventually(t, patience, who+" to ask the command", func() bool {
+		servertest.Eventually(t, waitTimeout, who+" to ask the command", func() bool {
 			text, _ := os.ReadFile(file)
 			return string(text) == "cleaned\n"
 		})
 	}
 }
 
-// TestTheGuardEndsAllWhenWeDoNotRun stops redlatch, which then renews nothing. A machine that stands still for two seconds at the end of
-// the lease makes the guard late. That does not happen each time.
-func TestTheGuardEndsAllWhenWeDoNotRun(t *testing.T) {
+// A stopped redlatch does not renew. The guard is late if the machine stalls for two seconds at the
+// end of the lease, but that does not happen on every attempt.
+func TestGuardKillsTreeWhenRedlatchIsStopped(t *testing.T) {
 	t.Parallel()
 	eachQueue(t, func(t *testing.T, store string) {
 		for tries := 1; ; tries++ {
-			p, clan := startClan(t, store, "--ttl", "30s", "--grace", "0.5")
-			next := clan.next(store)
-			next.says(&next.err, "waiting for x")
+			p, treeScript := startTree(t, store, "--ttl", "30s", "--grace", "0.5")
+			next := treeScript.next(store)
+			next.waitFor(&next.err, "waiting for x")
 			p.signal(syscall.SIGSTOP)
-			code, left := next.code(), clan.alive()
+			code, left := next.code(), treeScript.alive()
 			p.signal(syscall.SIGCONT)
 			p.want(codeLost)
-			has(t, p.err.String(), "LOST x")
+			wantContains(t, p.err.String(), "LOST x")
 			if code == 0 && len(left) == 0 {
 				return
 			}
 			if tries == 3 {
-				t.Fatalf("the next one ends with %d and says %q, and of %v still run %v", code, next.out.String(), clan.pids, left)
+				t.Fatalf("next holder: exit code %d, output %q; tree %v, still running %v", code, next.out.String(), treeScript.pids, left)
 			}
 		}
 	})
 }
 
-// Nobody reads what redlatch says, and the pipe is full: that keeps nothing from ending, and
-// no lock held. The lease would last for an hour.
-func TestNobodyReadsTheMessages(t *testing.T) {
+// A full stderr pipe must not block termination or the release of the one-hour lease.
+func TestFullStderrPipeDoesNotBlock(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	read, write, err := os.Pipe()
@@ -286,38 +285,37 @@ func TestNobodyReadsTheMessages(t *testing.T) {
 	if err := syscall.SetNonblock(full, false); err != nil {
 		t.Fatal(err)
 	}
-	clan := &relatives{t: t, file: filepath.Join(t.TempDir(), "pids")}
+	treeScript := &processTree{t: t, file: filepath.Join(t.TempDir(), "pids")}
 	p := exec.Command(binary, "run", "--ttl", "1h", "--grace", "0.5", "-c", "echo $$ >$PIDS; exec 2>/dev/null; trap '' TERM; while :; do sleep 1; done", "x")
-	p.Env, p.Stderr = environ(urlVariable+"="+store, "PIDS="+clan.file), write
+	p.Env, p.Stderr = environ(urlVariable+"="+store, "PIDS="+treeScript.file), write
 	if err := p.Start(); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = p.Process.Kill(); _ = p.Wait() })
-	servertest.Eventually(t, patience, "the command", func() bool {
-		text, _ := os.ReadFile(clan.file)
+	servertest.Eventually(t, waitTimeout, "the command", func() bool {
+		text, _ := os.ReadFile(treeScript.file)
 		pid, err := strconv.Atoi(strings.TrimSpace(string(text)))
-		clan.pids = []int{pid}
+		treeScript.pids = []int{pid}
 		return err == nil
 	})
 	breakHeld(t, store, 1)
-	clan.gone()
+	treeScript.gone()
 	if err := p.Wait(); p.ProcessState.ExitCode() != codeLost {
-		t.Errorf("ended with %v, want exit code %d", err, codeLost)
+		t.Errorf("exited with %v, want exit code %d", err, codeLost)
 	}
 	start(t, store, "run", "x", "--", "true").want(0)
 }
 
-// TestTheGuardIsKilled leaves redlatch to itself.
 func TestTheGuardIsKilled(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
-	t.Run("the command goes on", func(t *testing.T) {
+	t.Run("the command continues", func(t *testing.T) {
 		p := start(t, store, "run", "-c", `trap 'exit 5' USR1; echo $$; while :; do sleep 1; done`, "a")
-		p.number()
+		p.printedPID()
 		if err := syscall.Kill(p.guard(), syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
-		p.says(&p.err, "the guard was killed; pid")
+		p.waitFor(&p.err, "the guard was killed; pid")
 		start(t, store, "is-held", "a").want(0)
 		p.signal(syscall.SIGUSR1)
 		p.want(5)
@@ -325,23 +323,22 @@ func TestTheGuardIsKilled(t *testing.T) {
 	})
 	for what, sig := range map[string]syscall.Signal{"all end in time": syscall.SIGKILL, "a guard that is stopped hides nothing": syscall.SIGSTOP} {
 		t.Run(what, func(t *testing.T) {
-			p, clan := startClan(t, store, "--ttl", alive, "--grace", "0.3")
+			p, treeScript := startTree(t, store, "--ttl", longTTL, "--grace", "0.3")
 			if err := syscall.Kill(p.guard(), sig); err != nil {
 				t.Fatal(err)
 			}
 			breakHeld(t, store, 1)
 			p.want(codeLost)
-			clan.mustBeGone()
+			treeScript.mustBeGone()
 		})
 	}
 }
 
-// TestTheGuardIsNotHitByName: those who kill all that is called redlatch, or all that has
-// the command's name in it, do not kill the guard.
-func TestTheGuardIsNotHitByName(t *testing.T) {
+// Killing processes by redlatch's name or the command's must not kill the guard.
+func TestGuardSurvivesKillByName(t *testing.T) {
 	t.Parallel()
 	p := start(t, redisURL(t), "run", "-c", `echo $$; exec sleep 100`, "x")
-	p.number()
+	p.printedPID()
 	for _, file := range []string{"comm", "cmdline"} {
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", p.guard(), file))
 		if err != nil {
@@ -353,33 +350,31 @@ func TestTheGuardIsNotHitByName(t *testing.T) {
 	}
 }
 
-// TestLostMeansAllOfThem has the lock lost under a clan.
-func TestLostMeansAllOfThem(t *testing.T) {
+func TestLostLockKillsTree(t *testing.T) {
 	t.Parallel()
 	for _, guard := range [][]string{nil, {"--no-guard"}} {
 		t.Run(strings.Join(guard, ""), func(t *testing.T) {
 			t.Parallel()
 			store := redisURL(t)
-			p, clan := startClan(t, store, append(slices.Clone(guard), "--ttl", alive, "--grace", "0.3")...)
+			p, treeScript := startTree(t, store, append(slices.Clone(guard), "--ttl", longTTL, "--grace", "0.3")...)
 			breakHeld(t, store, 1)
 			p.want(codeLost)
-			clan.mustBeGone()
+			treeScript.mustBeGone()
 		})
 	}
 }
 
-// TestOrphansAreBuried: whoever starts many short-lived processes that lose their parents
-// does not fill the table of processes.
-func TestOrphansAreBuried(t *testing.T) {
+// Many short-lived orphans must not fill the process table.
+func TestOrphansAreReaped(t *testing.T) {
 	t.Parallel()
 	for _, guard := range [][]string{nil, {"--no-guard"}} {
 		p := start(t, redisURL(t), append(append([]string{"run"}, guard...), "-c", `for i in 1 2 3 4 5; do (setsid sh -c true &); done; echo $$; read x; exec sleep 100`, "x")...)
-		p.number()
+		p.printedPID()
 		parent := p.cmd.Process.Pid
 		if guard == nil {
 			parent = p.guard()
 		}
-		servertest.Eventually(t, patience, "the orphans' burial", func() bool {
+		servertest.Eventually(t, waitTimeout, "the orphans to be reaped", func() bool {
 			for pid := range children(t, parent) {
 				if state(pid) == 'Z' {
 					return false
@@ -390,20 +385,19 @@ func TestOrphansAreBuried(t *testing.T) {
 	}
 }
 
-// TestNobodyIsLeft: neither the guard nor a thread that waits for it.
-func TestNobodyIsLeft(t *testing.T) {
+// Neither the guard nor a thread waiting for it outlives a run.
+func TestRunLeavesNoGuard(t *testing.T) {
 	t.Parallel()
-	servertest.Eventually(t, patience, "a run that leaves no guard", func() bool { // which has a second to end
+	servertest.Eventually(t, waitTimeout, "a run that leaves no guard", func() bool { // the guard has one second to exit
 		p := start(t, "mem:", "run", "-c", `echo $PPID`, "x")
-		guard := p.number()
+		guard := p.printedPID()
 		p.want(0)
 		return !runs(guard)
 	})
 }
 
-// TestWhatIsOpenStaysOpen: what our caller has opened for the command reaches it, and
-// nothing of ours does.
-func TestWhatIsOpenStaysOpen(t *testing.T) {
+// The command inherits the caller's descriptors and none of redlatch's own.
+func TestCommandInheritsDescriptors(t *testing.T) {
 	t.Parallel()
 	for _, guard := range []string{"", "--no-guard"} {
 		for _, store := range []string{redisURL(t), "file:" + t.TempDir()} {
@@ -415,7 +409,7 @@ look='cat <&3; ls /proc/$$/fd'
 open sh -c "$look"; echo; open "$0" run %s x -- sh -c "$look"`, guard)
 			p := exec.Command("sh", "-c", run, binary)
 			p.Env = environ(urlVariable + "=" + store)
-			out, err := p.Output() // stderr may have a line about a server that is late
+			out, err := p.Output() // stderr may warn of a slow server
 			without, with, _ := strings.Cut(string(out), "\n\n")
 			if err != nil || !strings.HasPrefix(with, "kept\n") || strings.TrimSpace(with) != without {
 				t.Errorf("with %q the command sees %q, %v", guard, out, err)
@@ -424,7 +418,7 @@ open sh -c "$look"; echo; open "$0" run %s x -- sh -c "$look"`, guard)
 	}
 }
 
-// What make proof tries all of.
+// These are samples; make proof tests every value.
 var (
 	exitCodesOfCommands = []int{1, 63, codeHeld, codeLost, 127, 128, 137, 255}
 	signalsOfCommands   = []syscall.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGSEGV, syscall.SIGPIPE, syscall.SIGTERM, 34, 64}
@@ -444,8 +438,8 @@ func TestEverySignalThatEndsACommand(t *testing.T) {
 	}
 }
 
-// TestTheFirstProcess runs redlatch as a container does.
-func TestTheFirstProcess(t *testing.T) {
+// In a container, redlatch may be the init process.
+func TestRunAsPID1(t *testing.T) {
 	t.Parallel()
 	for _, guard := range []string{"", "--no-guard"} {
 		p := &proc{t: t, ended: make(chan struct{}), cmd: exec.Command("unshare", "-pf", "--mount-proc", "--kill-child", "sh", "-c", fmt.Sprintf(`exec "$0" run %s -c "$1" x`, guard), binary,
@@ -457,22 +451,21 @@ echo ready
 while :; do sleep 0.02; done`)}
 		p.cmd.Env = environ(urlVariable + "=mem:")
 		p.run()
-		p.says(&p.out, "ready")
+		p.waitFor(&p.out, "ready")
 		for first := range children(t, p.cmd.Process.Pid) {
 			if err := syscall.Kill(first, syscall.SIGTERM); err != nil {
 				t.Fatal(err)
 			}
 		}
 		p.want(9)
-		has(t, p.out.String(), "got TERM")
+		wantContains(t, p.out.String(), "got TERM")
 	}
 }
 
-// TestTheFirstProcessSeesAnotherProc: where /proc shows another container's processes,
-// their numbers mean nothing, and the group is what there is.
-func TestTheFirstProcessSeesAnotherProc(t *testing.T) {
+// If /proc belongs to another PID namespace, only the process group can be tracked.
+func TestRunAsPID1WithForeignProc(t *testing.T) {
 	t.Parallel()
-	p := &proc{t: t, ended: make(chan struct{}), cmd: exec.Command("unshare", "-pf", "--kill-child", binary, "run", "--max-runtime", "0.5", "--grace", "0.2", "-c", stubborn, "x")}
+	p := &proc{t: t, ended: make(chan struct{}), cmd: exec.Command("unshare", "-pf", "--kill-child", binary, "run", "--max-runtime", "0.5", "--grace", "0.2", "-c", ignoresTerm, "x")}
 	p.cmd.Env = environ(urlVariable + "=mem:")
 	p.run()
 	p.want(codeMaxRuntime)

@@ -16,7 +16,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 )
 
-// go test ./cmd/redlatch/e2e -run TestHelp -update writes the pages anew.
+// go test ./cmd/redlatch/e2e -run TestHelp -update regenerates the golden files.
 var update = flag.Bool("update", false, "write testdata/help anew")
 
 func TestHelp(t *testing.T) {
@@ -28,7 +28,7 @@ func TestHelp(t *testing.T) {
 		}
 		p := start(t, "", args...).want(0)
 		if p.err.String() != "" {
-			t.Errorf("%q prints %q on stderr", args, p.err.String())
+			t.Errorf("%q printed %q on stderr", args, p.err.String())
 		}
 		path := filepath.Join("testdata", "help", file+".txt")
 		if *update {
@@ -41,17 +41,17 @@ func TestHelp(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p.out.String() != string(want) {
-			t.Errorf("the help of %q is not what %s has; see what -update changes there", command, path)
+			t.Errorf("help for %q differs from %s; run with -update and review the diff", command, path)
 		}
 		if command != "" {
 			if got := start(t, "", append([]string{"help"}, strings.Fields(command)...)...).want(0).out.String(); got != p.out.String() {
-				t.Errorf("redlatch help %s prints something else: %q", command, got)
+				t.Errorf("redlatch help %s differs: %q", command, got)
 			}
 		}
 	}
 }
 
-// TestTheHelpHasEveryFlag: one under a heading that is not printed would be nobody's.
+// A flag assigned to a heading that is not printed would be undocumented.
 func TestTheHelpHasEveryFlag(t *testing.T) {
 	t.Parallel()
 	for _, cmd := range cli.Root(cli.NewApp(io.Discard, io.Discard)).Commands() {

@@ -11,30 +11,30 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 )
 
-func TestAReservationSaysWhatItIsFor(t *testing.T) {
+func TestReservationShowsReason(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "hold", "--for", "2h", "--owner", "ann", "--note", "db migration", "x").want(0)
-		for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "x"}, {"wait", "--timeout", brief, "x"}} {
-			has(t, start(t, store, args...).want(codeHeld).err.String(), "held by ann, who reserved it (db migration) for 1h59m")
+		for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "x"}, {"wait", "--timeout", shortWait, "x"}} {
+			wantContains(t, start(t, store, args...).want(codeHeld).err.String(), "held by ann, who reserved it (db migration) for 1h59m")
 		}
 	})
 }
 
-// TestOnesOwnReservationSaysHowToEndIt: also to one who waits for it, and not to others.
-func TestOnesOwnReservationSaysHowToEndIt(t *testing.T) {
+// The hint is shown to the owner, even while waiting, but not to other users.
+func TestOwnReservationShowsEndHint(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	start(t, store, "hold", "--for", "2h", "x").want(0)
 	const how = "this is your reservation: redlatch hold --end x ends it"
 	for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "x"}, {"hold", "--for", "1h", "x"}} {
-		has(t, start(t, store, args...).want(codeHeld).err.String(), how)
+		wantContains(t, start(t, store, args...).want(codeHeld).err.String(), how)
 	}
 	if said := start(t, store, "run", "--owner", "ann", "x", "--", "true").want(codeHeld).err.String(); strings.Contains(said, how) {
-		t.Errorf("ann is told %q", said)
+		t.Errorf("output for ann = %q", said)
 	}
 	waiter := start(t, store, "run", "-w", "forever", "x", "--", "true")
-	waiter.says(&waiter.err, how)
+	waiter.waitFor(&waiter.err, how)
 	start(t, store, "hold", "--end", "x").want(0)
 	waiter.want(0)
 }
@@ -43,33 +43,33 @@ func TestHold(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "hold", "x").want(codeUsage)
-		has(t, start(t, store, "hold", "x", "--for", "2h", "--owner", "ann", "--note", "db migration").want(0).err.String(), "x is reserved by ann for 2h")
+		wantContains(t, start(t, store, "hold", "x", "--for", "2h", "--owner", "ann", "--note", "db migration").want(0).err.String(), "x is reserved by ann for 2h")
 		page := start(t, store, "who", "x").want(0).out.String()
-		has(t, page, "x is RESERVED", "holder   ann", "redlatch hold", "note     db migration")
+		wantContains(t, page, "x is RESERVED", "holder   ann", "redlatch hold", "note     db migration")
 		if doc := document(t, start(t, store, "who", "--json", "x").want(0).out.String()); doc["state"] != "reserved" {
-			t.Errorf("who says %v", doc)
+			t.Errorf("who printed %v", doc)
 		}
 		start(t, store, "run", "x", "--", "true").want(codeHeld)
 		start(t, store, "hold", "x", "--for", "1h", "--owner", "bob").want(codeHeld)
-		has(t, start(t, store, "hold", "--end", "--owner", "bob", "x").want(codeHeld).err.String(), "x is not reserved by bob", "ann")
-		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "bob", "x").want(codeHeld).err.String(), "x is not reserved by bob", "ann")
-		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(0).err.String(), "x is reserved by ann for 4h or longer")
-		start(t, store, "hold", "--extend", "--for", "1h", "--owner", "ann", "x").want(0) // and is not shortened
+		wantContains(t, start(t, store, "hold", "--end", "--owner", "bob", "x").want(codeHeld).err.String(), "x is not reserved by bob", "ann")
+		wantContains(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "bob", "x").want(codeHeld).err.String(), "x is not reserved by bob", "ann")
+		wantContains(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(0).err.String(), "x is reserved by ann for 4h or longer")
+		start(t, store, "hold", "--extend", "--for", "1h", "--owner", "ann", "x").want(0) // does not shorten the reservation
 		holder := document(t, start(t, store, "who", "--json", "x").want(0).out.String())["holders"].([]any)[0].(map[string]any)
 		if left := holder["ttl_left_ms"].(float64); left < 3.9*3600_000 {
-			t.Errorf("of the 4 hours %v ms are left", left)
+			t.Errorf("remaining = %v ms, want about 4 hours", left)
 		}
-		has(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(0).err.String(), "no longer reserved")
-		has(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(codeHeld).err.String(), "x is no longer reserved", "redlatch hold x --for 4h")
+		wantContains(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(0).err.String(), "no longer reserved")
+		wantContains(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(codeHeld).err.String(), "x is no longer reserved", "redlatch hold x --for 4h")
 		for _, outcome := range []string{"released", "not_held"} {
 			if outcome == "released" {
 				start(t, store, "hold", "x", "--for", "1h").want(0)
 			}
 			if doc := document(t, start(t, store, "hold", "--end", "--json", "x").want(0).out.String()); doc["schema"] != "redlatch.release/v1" || doc["outcome"] != outcome {
-				t.Errorf("hold --end says %v, want %s", doc, outcome)
+				t.Errorf("hold --end printed %v, want %s", doc, outcome)
 			}
 		}
-		has(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(0).err.String(), "is not reserved")
+		wantContains(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(0).err.String(), "is not reserved")
 		start(t, store, "run", "x", "--", "true").want(0)
 		acquired(t, store, "x")
 		start(t, store, "hold", "--end", "x").want(codeHeld)
@@ -79,11 +79,11 @@ func TestHold(t *testing.T) {
 func TestHoldReportsWhatItCannotBlock(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	has(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(0).err.String(), "not a pattern")
-	has(t, start(t, store, "is-held", "nightly/*").want(codeFree).err.String(), "not a pattern")
-	has(t, start(t, store, "hold", "new", "--for", "2h").want(0).err.String(), "once --per")
+	wantContains(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(0).err.String(), "not a pattern")
+	wantContains(t, start(t, store, "is-held", "nightly/*").want(codeFree).err.String(), "not a pattern")
+	wantContains(t, start(t, store, "hold", "new", "--for", "2h").want(0).err.String(), "once --per")
 	start(t, store, "once", "--per", "day", "job", "true").want(0)
-	has(t, start(t, store, "hold", "-q", "job", "--for", "2h").want(0).err.String(), "does NOT block")
+	wantContains(t, start(t, store, "hold", "-q", "job", "--for", "2h").want(0).err.String(), "does NOT block")
 }
 
 func TestBreakingReservationReportsNoOverlap(t *testing.T) {
@@ -111,5 +111,5 @@ func TestReservationLongerThanRedlockLimitIsRejected(t *testing.T) {
 	if err := store.CheckReservationLength(time.Minute); err != nil {
 		t.Error(err)
 	}
-	has(t, fmt.Sprint(store.CheckReservationLength(2*time.Hour)), "--for 2h exceeds longest_ttl (1m)")
+	wantContains(t, fmt.Sprint(store.CheckReservationLength(2*time.Hour)), "--for 2h exceeds longest_ttl (1m)")
 }

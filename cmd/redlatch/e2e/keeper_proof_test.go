@@ -12,13 +12,13 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// TestAKeeperWithAShortLease renews it in time, and when it is killed the lock is free with its end.
+// The keeper renews in time, and the lock expires after the keeper is killed.
 func TestAKeeperWithAShortLease(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", strconv.Itoa(os.Getpid()), "--ttl", "2s", "x").want(0).out.String())
 		until := time.Now().Add(5 * time.Second)
-		servertest.Eventually(t, patience, "two TTLs to pass", func() bool {
+		servertest.Eventually(t, waitTimeout, "two TTLs to pass", func() bool {
 			start(t, store, "is-held", "x").want(0)
 			return time.Now().After(until)
 		})

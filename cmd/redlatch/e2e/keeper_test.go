@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// TestTheKeeperEndsWithTheProcess: it releases at once when the process has ended, however that was.
+// The keeper releases the lock as soon as the process exits, for any reason.
 func TestTheKeeperEndsWithTheProcess(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
@@ -24,7 +24,7 @@ func TestTheKeeperEndsWithTheProcess(t *testing.T) {
 		}
 		defer func() { _ = user.Process.Kill() }()
 		pid := strconv.Itoa(user.Process.Pid)
-		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", pid, "--ttl", alive, "x").want(0).out.String())
+		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", pid, "--ttl", longTTL, "x").want(0).out.String())
 		keeper := int(doc["keeper_pid"].(float64))
 		defer func() {
 			if stillRuns(keeper) {
@@ -35,15 +35,15 @@ func TestTheKeeperEndsWithTheProcess(t *testing.T) {
 		if err != nil || strings.Contains(string(args), doc["token"].(string)[:22]) || !strings.Contains(string(args), "keep") {
 			t.Errorf("ps shows %q, %v", args, err)
 		}
-		has(t, start(t, store, "who", "x").want(0).out.String(), "pid "+pid)
+		wantContains(t, start(t, store, "who", "x").want(0).out.String(), "pid "+pid)
 		_ = user.Process.Kill()
 		_, _ = user.Process.Wait()
-		servertest.Eventually(t, patience, "the lock to be free", func() bool { return start(t, store, "is-held", "x").code() == codeFree })
-		servertest.Eventually(t, patience, "the keeper to end", func() bool { return !stillRuns(keeper) })
+		servertest.Eventually(t, waitTimeout, "the lock to be free", func() bool { return start(t, store, "is-held", "x").code() == codeFree })
+		servertest.Eventually(t, waitTimeout, "the keeper to end", func() bool { return !stillRuns(keeper) })
 	})
 }
 
-// TestTheKeeperRenews: the lease of half a minute is renewed after a third of it.
+// The 30-second lease is renewed after 10 seconds.
 func TestTheKeeperRenews(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
@@ -52,11 +52,11 @@ func TestTheKeeperRenews(t *testing.T) {
 		return document(t, start(t, store, "who", "--json", "x").want(0).out.String())["holders"].([]any)[0].(map[string]any)["renewed_at"]
 	}
 	first := renewed()
-	servertest.Eventually(t, patience, "a renewal", func() bool { return renewed() != first })
-	start(t, store, "break", "--now", "--yes", "--reason", "the test is over", "x").want(0) // and the keeper ends
+	servertest.Eventually(t, waitTimeout, "a renewal", func() bool { return renewed() != first })
+	start(t, store, "break", "--now", "--yes", "--reason", "the test is over", "x").want(0) // makes the keeper exit
 }
 
-// stillRuns reports whether a process runs; one that nobody has waited for does not.
+// stillRuns reports whether a process exists and is not a zombie.
 func stillRuns(pid int) bool {
 	stat, err := exec.Command("ps", "-o", "stat=", "-p", strconv.Itoa(pid)).Output()
 	return err == nil && !strings.HasPrefix(strings.TrimSpace(string(stat)), "Z")
@@ -68,15 +68,15 @@ func TestTheKeeperEndsWhenTheLockIsReleased(t *testing.T) {
 		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", strconv.Itoa(os.Getpid()), "x").want(0).out.String())
 		keeper := int(doc["keeper_pid"].(float64))
 		withToken(t, store, doc["token"].(string), "release", "x").want(0)
-		servertest.Eventually(t, patience, "the keeper to end", func() bool { return !stillRuns(keeper) })
+		servertest.Eventually(t, waitTimeout, "the keeper to end", func() bool { return !stillRuns(keeper) })
 		start(t, store, "is-held", "x").want(codeFree)
 	})
 }
 
-func TestAKilledKeeperLeavesTheLockToItsTTL(t *testing.T) {
+func TestLockOfKilledKeeperRemainsUntilExpiry(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
-		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", strconv.Itoa(os.Getpid()), "--ttl", alive, "x").want(0).out.String())
+		doc := document(t, start(t, store, "acquire", "--json", "--for-pid", strconv.Itoa(os.Getpid()), "--ttl", longTTL, "x").want(0).out.String())
 		if err := syscall.Kill(int(doc["keeper_pid"].(float64)), syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
@@ -84,7 +84,7 @@ func TestAKilledKeeperLeavesTheLockToItsTTL(t *testing.T) {
 	})
 }
 
-// TestCommandSubstitutionDoesNotWaitForTheKeeper: it has neither of its pipes.
+// The keeper must not inherit the stdout or stderr pipe.
 func TestCommandSubstitutionDoesNotWaitForTheKeeper(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
@@ -93,12 +93,12 @@ func TestCommandSubstitutionDoesNotWaitForTheKeeper(t *testing.T) {
 		"$REDLATCH" is-held x && echo held
 		"$REDLATCH" who x | grep -c "pid $$"`)
 	if out != "held\n1\n" {
-		t.Errorf("it prints %q", out)
+		t.Errorf("output = %q", out)
 	}
-	servertest.Eventually(t, patience, "the lock to be free", func() bool { return start(t, store, "is-held", "x").code() == codeFree })
+	servertest.Eventually(t, waitTimeout, "the lock to be free", func() bool { return start(t, store, "is-held", "x").code() == codeFree })
 }
 
-// TestTheKeeperShowsNoPassword: it is a process of ours for as long as the lock is held.
+// The keeper is visible in process listings for as long as the lock is held.
 func TestTheKeeperShowsNoPassword(t *testing.T) {
 	t.Parallel()
 	const password = "Sw0rdfish-78"

@@ -9,7 +9,7 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// null fails if a field of a document is left out or has a value.
+// null fails unless each field is present and null.
 func null(t *testing.T, doc map[string]any, fields ...string) {
 	t.Helper()
 	for _, field := range fields {
@@ -19,8 +19,8 @@ func null(t *testing.T, doc map[string]any, fields ...string) {
 	}
 }
 
-// A program reads a field without asking first whether it is there.
-func TestWhatIsNotKnownIsNull(t *testing.T) {
+// Consumers can read a field without checking that it exists.
+func TestUnknownFieldsAreNull(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		for _, verb := range []string{"who", "is-held"} {
@@ -35,8 +35,8 @@ func TestWhatIsNotKnownIsNull(t *testing.T) {
 	})
 }
 
-// Another library's lock has a value and an end, and no more.
-func TestWhatIsNotKnownOfAnotherLibrarysHolderIsNull(t *testing.T) {
+// Another library's lock has only a value and an expiry.
+func TestUnknownFieldsOfForeignHolderAreNull(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	do(t, server, "SET lock:x 0123456789abcdef PX 3600000")
@@ -49,14 +49,14 @@ func TestWhatIsNotKnownOfAnotherLibrarysHolderIsNull(t *testing.T) {
 	}
 }
 
-func TestARenewalSaysUntilWhenTheLockLasts(t *testing.T) {
+func TestRenewReportsExpiry(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		token := acquired(t, store, "--ttl", "1h", "x")
-		doc := document(t, start(t, store, "renew", "--json", "--ttl", alive, "x", token).want(0).out.String())
+		doc := document(t, start(t, store, "renew", "--json", "--ttl", longTTL, "x", token).want(0).out.String())
 		end, err := time.Parse(time.RFC3339, doc["expires_at"].(string))
 		if left := time.Until(end); err != nil || left < 50*time.Minute || left > time.Hour {
-			t.Errorf("it ends in %v, error %v: a renewal shortens no lease", left, err)
+			t.Errorf("expires in %v, error %v; renewal must not shorten the lease", left, err)
 		}
 	})
 }

@@ -13,11 +13,11 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// listedNames are those that ls prints, once it lists as many: a store's list may be half a second old.
+// listedNames polls until ls prints n names and returns them. A listing may be half a second stale.
 func listedNames(t *testing.T, store string, n int, args ...string) []string {
 	t.Helper()
 	var names []string
-	servertest.Eventually(t, patience, "the locks in the list", func() bool {
+	servertest.Eventually(t, waitTimeout, "the locks in the list", func() bool {
 		out := start(t, store, append([]string{"ls", "-o", "name"}, args...)...).want(0).out.String()
 		names = strings.Fields(out)
 		return len(names) == n
@@ -25,7 +25,7 @@ func listedNames(t *testing.T, store string, n int, args ...string) []string {
 	return names
 }
 
-func TestLsChooses(t *testing.T) {
+func TestLsFilters(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		acquired(t, store, "--ttl", "1h", "--owner", "ann", "--label", "team=bi", "a")
@@ -56,16 +56,16 @@ func TestLsChooses(t *testing.T) {
 		} {
 			p := start(t, store, append([]string{"ls", "-o", "name"}, strings.Fields(c.args)...)...).want(0)
 			if got := strings.Fields(p.out.String()); !slices.Equal(got, c.want) {
-				t.Errorf("ls %s prints %q, want %q", c.args, got, c.want)
+				t.Errorf("ls %s printed %q, want %q", c.args, got, c.want)
 			}
 		}
-		// A command under a lock has its holder there, and wants to see all.
+		// The holder in a locked command's environment must not act as a filter.
 		p := startEnv(t, environ(urlVariable+"="+store, "REDLATCH_OWNER=bob"), "ls", "-o", "name").want(0)
 		if got := strings.Fields(p.out.String()); len(got) != 4 {
-			t.Errorf("under bob's lock ls prints %q", got)
+			t.Errorf("under bob's lock ls printed %q", got)
 		}
-		has(t, start(t, store, "ls", "--owner", "nobody").want(0).err.String(), "no locks with owner nobody")
-		has(t, start(t, store, "ls", "-o", "wide", "a").want(0).out.String(), "COMMAND", "LABELS", "team=bi", host)
+		wantContains(t, start(t, store, "ls", "--owner", "nobody").want(0).err.String(), "no locks with owner nobody")
+		wantContains(t, start(t, store, "ls", "-o", "wide", "a").want(0).out.String(), "COMMAND", "LABELS", "team=bi", host)
 		lines := strings.Split(strings.TrimSpace(start(t, store, "ls", "-o", "ndjson").want(0).out.String()), "\n")
 		if len(lines) != 4 {
 			t.Fatalf("ndjson has %d lines, want 4: %q", len(lines), lines)
@@ -76,14 +76,14 @@ func TestLsChooses(t *testing.T) {
 			}
 		}
 		if doc := document(t, start(t, store, "ls", "-o", "json", "--limit", "3").want(0).out.String()); len(doc["locks"].([]any)) != 3 || doc["more"] != true {
-			t.Errorf("ls -o json --limit 3 says %v", doc)
+			t.Errorf("ls -o json --limit 3 printed %v", doc)
 		}
 	})
 }
 
-func TestLsRefusesWhatNothingFits(t *testing.T) {
+func TestLsRejectsInvalidFilters(t *testing.T) {
 	t.Parallel()
-	for _, c := range []struct{ args, says string }{
+	for _, c := range []struct{ args, message string }{
 		{"--state helt", "must be one of free, held"},
 		{"--sort size", "must be name, age or wait"},
 		{"-o yaml", "must be one of table, wide, name, json, ndjson"},
@@ -91,11 +91,11 @@ func TestLsRefusesWhatNothingFits(t *testing.T) {
 		{"--limit 0", "is not positive"},
 		{"a b", "expected one prefix"},
 	} {
-		has(t, start(t, "redis://127.0.0.1:1", append([]string{"ls"}, strings.Fields(c.args)...)...).want(codeUsage).err.String(), c.says)
+		wantContains(t, start(t, "redis://127.0.0.1:1", append([]string{"ls"}, strings.Fields(c.args)...)...).want(codeUsage).err.String(), c.message)
 	}
 }
 
-// TestADamagedFileDoesNotHideTheOthers, in the list; its own lock stays closed.
+// The other locks are still listed, and the damaged lock cannot be acquired.
 func TestADamagedFileDoesNotHideTheOthers(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -110,23 +110,23 @@ func TestADamagedFileDoesNotHideTheOthers(t *testing.T) {
 	}
 	spoil("m")
 	p := start(t, store, "ls").want(0)
-	has(t, p.out.String(), "\na ", "\nz ")
-	has(t, p.err.String(), "2 locks", "not in the list: ", filepath.Base(filestore.File(dir, "m")))
+	wantContains(t, p.out.String(), "\na ", "\nz ")
+	wantContains(t, p.err.String(), "2 locks", "not in the list: ", filepath.Base(filestore.File(dir, "m")))
 	doc := document(t, start(t, store, "ls", "--json").want(0).out.String())
 	if doc["partial"] != true || len(doc["locks"].([]any)) != 2 || len(doc["unread"].([]any)) != 1 {
-		t.Errorf("ls --json says %v", doc)
+		t.Errorf("ls --json printed %v", doc)
 	}
 	start(t, store, "run", "m", "--", "true").want(codeUsage)
 
 	spoil("a")
 	spoil("z")
 	if p := start(t, store, "ls").want(0); p.out.String() != "" || strings.Count(p.err.String(), "not in the list: ") != 3 {
-		t.Errorf("nothing can be read, and ls prints %q and says %q", p.out.String(), p.err.String())
+		t.Errorf("ls with no readable lock: stdout %q, stderr %q", p.out.String(), p.err.String())
 	}
 }
 
-// TestAnothersKeyDoesNotHideTheOthers: the same on Redis, where a key became something else.
-func TestAnothersKeyDoesNotHideTheOthers(t *testing.T) {
+// A Redis key is overwritten with unrelated data.
+func TestForeignKeyDoesNotHideOtherLocks(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	for _, name := range []string{"a", "m", "z"} {
@@ -139,7 +139,7 @@ func TestAnothersKeyDoesNotHideTheOthers(t *testing.T) {
 		}
 	}
 	p := start(t, server.URL(), "ls").want(0)
-	has(t, p.out.String(), "\na ", "\nz ")
+	wantContains(t, p.out.String(), "\na ", "\nz ")
 }
 
 func TestLsAcceptsPatterns(t *testing.T) {
@@ -160,7 +160,7 @@ func TestLsAcceptsPatterns(t *testing.T) {
 			t.Errorf("ls %s = %q, want %q", pattern, got, want)
 		}
 	}
-	has(t, start(t, store, "ls").want(0).err.String(), "4 locks, 1 once record")
+	wantContains(t, start(t, store, "ls").want(0).err.String(), "4 locks, 1 once record")
 }
 
 func TestLsScanFindsOtherLibrariesLocks(t *testing.T) {
@@ -169,7 +169,7 @@ func TestLsScanFindsOtherLibrariesLocks(t *testing.T) {
 	if _, err := shared.Do("SET", "scan:prod/py", "token", "PX", "3600000"); err != nil {
 		t.Fatal(err)
 	}
-	has(t, start(t, store, "ls").want(0).err.String(), "no locks", "--scan")
-	has(t, start(t, store, "ls", "--scan", "--namespace", "prod").want(0).out.String(), "\npy ", "(not redlatch)")
+	wantContains(t, start(t, store, "ls").want(0).err.String(), "no locks", "--scan")
+	wantContains(t, start(t, store, "ls", "--scan", "--namespace", "prod").want(0).out.String(), "\npy ", "(not redlatch)")
 	start(t, "file:"+t.TempDir(), "ls", "--scan").want(codeUsage)
 }

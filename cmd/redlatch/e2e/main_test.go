@@ -29,10 +29,10 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// binary is redlatch as users have it: this very program, under that name.
+// binary is the path of the test executable under the name redlatch.
 var binary string
 
-// shared is the server of all tests that do nothing to one.
+// shared is the server for tests that do not reconfigure or stop it.
 var shared *servertest.RedisServer
 
 func TestMain(m *testing.M) {
@@ -41,9 +41,9 @@ func TestMain(m *testing.M) {
 	}
 	flag.Parse()
 	clearEnvironment()
-	waitTogether()
-	ownSignals()
-	code, err := withBoth(func() int {
+	raiseParallelism()
+	resetIgnoredSignals()
+	code, err := withFixtures(func() int {
 		return servertest.ForAll(m, func(t testing.TB) {
 			database = sync.OnceValue(func() *servertest.PostgresServer { return servertest.Postgres(t) })
 		})
@@ -54,7 +54,8 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// clearEnvironment keeps what the developer has configured from what runs in this process; see environ for the others.
+// clearEnvironment hides the developer's configuration from in-process commands. For subprocesses,
+// see environ.
 func clearEnvironment() {
 	for _, entry := range os.Environ() {
 		if key, _, _ := strings.Cut(entry, "="); strings.HasPrefix(key, "RED") {
@@ -64,9 +65,9 @@ func clearEnvironment() {
 	_ = os.Setenv("XDG_CONFIG_HOME", "/nowhere")
 }
 
-// waitTogether runs more tests at a time than there are processors, unless -parallel says how many: most of them wait for a process
-// or a lease.
-func waitTogether() {
+// raiseParallelism raises the default of -parallel above the CPU count, because most tests wait for
+// a process or a lease.
+func raiseParallelism() {
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
 	if !given {
@@ -74,8 +75,8 @@ func waitTogether() {
 	}
 }
 
-// withBoth has the program and the server for as long as run runs.
-func withBoth(run func() int) (code int, err error) {
+// withFixtures sets up the binary and the shared server for the duration of run.
+func withFixtures(run func() int) (code int, err error) {
 	dir, err := os.MkdirTemp("", "redlatch-test-")
 	if err != nil {
 		return 1, err
@@ -100,11 +101,10 @@ func withBoth(run func() int) (code int, err error) {
 	return run(), nil
 }
 
-// ownSignals makes what the tests start deaf to nothing. Signals that are ignored where a
-// program starts stay ignored in what it runs: under nohup, or in the background of a
-// script, redlatch would rightly not pass them on. A signal that this process handles
-// is its children's own again.
-func ownSignals() {
+// resetIgnoredSignals keeps subprocesses from inheriting ignored signals. Under nohup or in a
+// background job, redlatch would correctly not forward them. Handling a signal here restores its
+// default disposition in children.
+func resetIgnoredSignals() {
 	end := make(chan os.Signal, 1)
 	signal.Notify(end, syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT)
 	go func() {
@@ -113,19 +113,20 @@ func ownSignals() {
 	}()
 }
 
-// patience is for what another process does by itself, in its own time.
-const patience = servertest.Patience
+// waitTimeout limits waits for another process.
+const waitTimeout = servertest.Patience
 
-// alive is the lease of a lock that has to outlive whatever a slow machine does meanwhile.
-const alive = "10m"
+// longTTL is a lease that does not expire during a test, even on a slow machine.
+const longTTL = "10m"
 
-// brief is a wait that is to be over. A store that answers no sooner than that is one that does not answer.
-const brief = "5"
+// shortWait is a wait that is expected to time out. A store that takes longer to respond counts as
+// unavailable.
+const shortWait = "5"
 
 // timeoutMessage matches the messages for a store that did not respond in time.
 var timeoutMessage = regexp.MustCompile(`no response|timed out|i/o timeout`)
 
-// output is what a process prints, to be read while it does.
+// output is a buffer that can be read while a process writes to it.
 type output struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -149,17 +150,17 @@ func (o *output) reset() {
 	o.b.Reset()
 }
 
-// proc is one redlatch.
+// proc is one invocation of redlatch.
 type proc struct {
 	t        *testing.T
-	cmd      *exec.Cmd // nil: it runs in this process
+	cmd      *exec.Cmd // nil for an in-process invocation
 	args     []string
 	out, err output
 	ended    chan struct{}
-	exit     int // once it has ended
+	exit     int // valid after exit
 }
 
-// environ is a clean environment, with more.
+// environ returns a clean environment with the given additions.
 func environ(more ...string) []string {
 	env := []string{"PATH=" + os.Getenv("PATH"), "HOME=/nowhere", "TZ=UTC", "TMPDIR=" + os.TempDir()}
 	if race, ok := os.LookupEnv("GORACE"); ok {
@@ -168,11 +169,11 @@ func environ(more ...string) []string {
 	return append(env, more...)
 }
 
-// start starts redlatch on the store: in a process of its own if it makes a difference.
+// start starts redlatch on the store, using a subprocess only if necessary.
 func start(t *testing.T, store string, args ...string) *proc {
 	t.Helper()
-	if asksOnly(store, args) {
-		return startHere(t, store, args)
+	if canRunInProcess(store, args) {
+		return startInProcess(t, store, args)
 	}
 	var env []string
 	if store != "" {
@@ -181,9 +182,9 @@ func start(t *testing.T, store string, args ...string) *proc {
 	return startEnv(t, environ(env...), args...)
 }
 
-// asksOnly reports whether a command line does the same in this process: it starts no process, waits for no signal, and reads no
-// variable but the store's. Starting processes is what these tests would spend their time on.
-func asksOnly(store string, args []string) bool {
+// canRunInProcess reports whether a command line starts no process, waits for no signal, and reads
+// no variable except the store's. Process startup would otherwise dominate the test time.
+func canRunInProcess(store string, args []string) bool {
 	if len(args) > 2 && args[0] == "--store" && !strings.HasPrefix(args[1], "env:") {
 		store, args = args[1], args[2:]
 	}
@@ -207,9 +208,9 @@ func asksOnly(store string, args []string) bool {
 	return slices.Contains([]string{"who", "show", "ls", "is-held", "keys", "renew", "release", "hold", "resign", "break", "audit", "doctor", "bench"}, args[0])
 }
 
-// startHere runs a command line in this process, and again where a store that is there did not answer: one that stands still for longer than
-// it has time is no fault of what is tested. One that is away stays so.
-func startHere(t *testing.T, store string, args []string) *proc {
+// startInProcess runs a command line in this process. It retries after a store timeout, which a
+// stalled machine can cause. A store that is down fails every attempt.
+func startInProcess(t *testing.T, store string, args []string) *proc {
 	p := &proc{t: t, args: args, ended: make(chan struct{})}
 	run := func() int {
 		p.out.reset()
@@ -244,38 +245,38 @@ func (p *proc) run() {
 	t.Helper()
 	p.args = p.cmd.Args[1:]
 	p.cmd.Stdout, p.cmd.Stderr = &p.out, &p.err
-	p.cmd.WaitDelay = patience / 3 // for those who hold our pipes open
+	p.cmd.WaitDelay = waitTimeout / 3 // descendants may keep the pipes open
 	if err := p.cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
 		defer close(p.ended)
-		_ = p.cmd.Wait() // ProcessState says it
+		_ = p.cmd.Wait() // the result is in ProcessState
 		p.exit = p.cmd.ProcessState.ExitCode()
 	}()
 	t.Cleanup(func() {
 		_ = p.cmd.Process.Signal(syscall.SIGTERM)
 		select {
 		case <-p.ended:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			_ = p.cmd.Process.Kill()
-			t.Errorf("%q does not end when it is told to", p.args)
+			t.Errorf("%q did not exit after being signaled", p.args)
 		}
 	})
 }
 
-// code waits for the end and is the exit code.
+// code waits for the process to exit and returns its exit code.
 func (p *proc) code() int {
 	p.t.Helper()
 	select {
 	case <-p.ended:
-	case <-time.After(2 * patience): // a lease may have to end first
+	case <-time.After(2 * waitTimeout): // a lease may have to expire first
 		p.t.Fatalf("%q still runs; stdout %q, stderr %q", p.args, p.out.String(), p.err.String())
 	}
 	return p.exit
 }
 
-// want waits for the end and compares the exit code.
+// want waits for the process to exit and checks its exit code.
 func (p *proc) want(code int) *proc {
 	p.t.Helper()
 	if got := p.code(); got != code {
@@ -284,10 +285,10 @@ func (p *proc) want(code int) *proc {
 	return p
 }
 
-// says waits until the process has printed the text.
-func (p *proc) says(o *output, text string) *proc {
+// waitFor waits until the process has printed the text.
+func (p *proc) waitFor(o *output, text string) *proc {
 	p.t.Helper()
-	servertest.Eventually(p.t, patience, fmt.Sprintf("%q from %q", text, p.args), func() bool {
+	servertest.Eventually(p.t, waitTimeout, fmt.Sprintf("%q from %q", text, p.args), func() bool {
 		return strings.Contains(o.String(), text)
 	})
 	return p
@@ -300,8 +301,8 @@ func (p *proc) signal(sig os.Signal) {
 	}
 }
 
-// has fails unless the text has all parts.
-func has(t *testing.T, text string, parts ...string) {
+// wantContains fails unless text contains every part.
+func wantContains(t *testing.T, text string, parts ...string) {
 	t.Helper()
 	for _, part := range parts {
 		if !strings.Contains(text, part) {
@@ -321,8 +322,7 @@ func document(t *testing.T, text string) map[string]any {
 	return doc
 }
 
-// groupGone reports whether nobody of a process group runs any more. One who has ended
-// and whose parent has not looked yet does not run.
+// groupGone reports whether a process group is empty except for zombies.
 func groupGone(t *testing.T, group int) bool {
 	t.Helper()
 	list, err := exec.Command("ps", "-A", "-o", "pgid=,stat=").Output()
@@ -337,7 +337,7 @@ func groupGone(t *testing.T, group int) bool {
 	return true
 }
 
-// redisURL is a store on the shared server that has nothing in it. Parameters are more of its URL.
+// redisURL returns the URL of an empty store on the shared server, with the given parameters.
 func redisURL(t *testing.T, parameters ...string) string {
 	t.Helper()
 	prefix := fmt.Sprintf("prefix=t%d:", storeCount.Add(1))
@@ -346,10 +346,10 @@ func redisURL(t *testing.T, parameters ...string) string {
 
 var storeCount atomic.Int64
 
-// database is the PostgreSQL server of all tests, which starts when the first one needs it.
+// database returns the shared PostgreSQL server, starting it on first use.
 var database func() *servertest.PostgresServer
 
-// postgresURL is a schema of its own, as redisURL has a prefix.
+// postgresURL returns the URL of an empty store in its own schema.
 func postgresURL(t *testing.T) string {
 	t.Helper()
 	schema := fmt.Sprintf("t%d", storeCount.Add(1))
@@ -357,8 +357,8 @@ func postgresURL(t *testing.T) string {
 	return database().URL() + "&schema=" + schema
 }
 
-// further are stores that the proofs alone run all tests on: what differs in them is little, and tested by itself.
-var further = map[string]func(*testing.T) string{}
+// proofStores are added only under the proof tag. Their few differences have dedicated tests.
+var proofStores = map[string]func(*testing.T) string{}
 
 // eachStore runs a test on every store that several processes can share.
 func eachStore(t *testing.T, test func(t *testing.T, store string)) {
@@ -366,11 +366,11 @@ func eachStore(t *testing.T, test func(t *testing.T, store string)) {
 	t.Run("plain", func(t *testing.T) { t.Parallel(); test(t, redisURL(t, "plain=true")) })
 }
 
-// eachQueue runs a test on those whose waiters others can see.
+// eachQueue runs a test on every store that reports its waiters.
 func eachQueue(t *testing.T, test func(t *testing.T, store string)) {
 	t.Run("redis", func(t *testing.T) { t.Parallel(); test(t, redisURL(t)) })
 	t.Run("file", func(t *testing.T) { t.Parallel(); test(t, "file:"+t.TempDir()) })
-	for name, url := range further {
+	for name, url := range proofStores {
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, url(t)) })
 	}
 }

@@ -10,15 +10,14 @@ import (
 	"testing"
 )
 
-// TestManualsAreWhatManReads formats each page with groff, which warns of what is wrong,
-// and looks for all of the help in it.
-func TestManualsAreWhatManReads(t *testing.T) {
+// Each page must render without groff warnings and contain the whole help text.
+func TestManPagesRender(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	start(t, "", "man", "--dir", dir).want(0)
 	pages, err := filepath.Glob(filepath.Join(dir, "*.1"))
 	if err != nil || len(pages) < 15 {
-		t.Fatalf("the pages are %q, %v", pages, err)
+		t.Fatalf("pages = %q, %v", pages, err)
 	}
 	for _, page := range pages {
 		words := strings.Split(strings.TrimSuffix(filepath.Base(page), ".1"), "-")[1:]
@@ -30,9 +29,9 @@ func TestManualsAreWhatManReads(t *testing.T) {
 			t.Fatal(err)
 		}
 		if printed := start(t, "", append([]string{"man"}, words...)...).want(0).out.String(); printed != string(text) {
-			t.Errorf("redlatch man %q prints something else than %s has", words, page)
+			t.Errorf("redlatch man %q differs from %s", words, page)
 		}
-		read := squeezed(rendered(t, page))
+		read := stripOverstrike(rendered(t, page))
 		for line := range strings.Lines(start(t, "", append(words, "--help")...).want(0).out.String()) {
 			if strings.HasPrefix(line, "  ") && !strings.HasPrefix(line, "      -") && !strings.HasPrefix(line, "  -") {
 				for _, word := range strings.Fields(line) {
@@ -44,11 +43,11 @@ func TestManualsAreWhatManReads(t *testing.T) {
 		}
 	}
 	start(t, "", "man", "nothing").want(codeUsage)
-	has(t, start(t, "", "man", "rnu").want(codeUsage).err.String(), "did you mean")
+	wantContains(t, start(t, "", "man", "rnu").want(codeUsage).err.String(), "did you mean")
 	start(t, "", "man", "--dir", "/nowhere").want(codeInternal)
 }
 
-// rendered is a page as man shows it.
+// rendered returns a page as man displays it.
 func rendered(t *testing.T, page string) string {
 	t.Helper()
 	var out, warned strings.Builder
@@ -60,8 +59,8 @@ func rendered(t *testing.T, page string) string {
 	return out.String()
 }
 
-// squeezed is without the backspaces by which terminals of old printed bold.
-func squeezed(s string) string {
+// stripOverstrike removes the backspace sequences that encode bold text.
+func stripOverstrike(s string) string {
 	var b []rune
 	for _, r := range s {
 		if r == '\b' && len(b) > 0 {

@@ -14,12 +14,11 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// go test -tags proof ./cmd/redlatch -run TestMargin -rounds 100 -v measures.
+// To measure, run go test -tags proof ./cmd/redlatch/e2e -run TestMargin -rounds 100 -v.
 var rounds = flag.Int("rounds", 2, "how often TestMargin does each of its harms")
 
-// TestMargin measures what is left of the lease when the last of a command and its
-// descendants is gone, for each way in which nobody renews it any more. Nothing may be
-// less than nothing.
+// TestMargin measures the lease remaining when the command's last descendant exits, for each way
+// that renewal can stop. The margin must not be negative.
 func TestMargin(t *testing.T) {
 	t.Parallel()
 	const ttl, grace = 15 * time.Second, "0.3"
@@ -58,18 +57,18 @@ func TestMargin(t *testing.T) {
 		t.Logf("%s: %d rounds, lease %v, grace %s s: least %v, median %v, most %v", harms[i].what, len(m), ttl, grace,
 			m[0].Round(time.Millisecond), m[len(m)/2].Round(time.Millisecond), m[len(m)-1].Round(time.Millisecond))
 		if m[0] <= 0 {
-			t.Errorf("%s: some were alive for %v when others could have had the lock (seed %d)", harms[i].what, -m[0], seed)
+			t.Errorf("%s: processes outlived the lease by %v (seed %d)", harms[i].what, -m[0], seed)
 		}
 	}
 }
 
-// margin is one round.
-func margin(t *testing.T, ttl time.Duration, grace string, random *rand.Rand, harm func(*proc, *servertest.RedisServer)) time.Duration {
+// margin measures one round.
+func margin(t *testing.T, ttl time.Duration, grace string, random *rand.Rand, fault func(*proc, *servertest.RedisServer)) time.Duration {
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	defer server.Close()
 	for {
-		p, clan := startClan(t, server.URL(), "--ttl", ttl.String(), "--grace", grace)
-		// At any time between two renewals; what follows is not waited for by this.
+		p, treeScript := startTree(t, server.URL(), "--ttl", ttl.String(), "--grace", grace)
+		// Choose a random point between two renewals. This delay is not for synchronization.
 		<-time.After(time.Duration(random.Int64N(int64(ttl / 4))))
 		asked := time.Now()
 		left, err := leaseLeft(server)
@@ -77,24 +76,24 @@ func margin(t *testing.T, ttl time.Duration, grace string, random *rand.Rand, ha
 			t.Error(err)
 			return 0
 		}
-		harm(p, server)
-		passesOn := asked.Add(left)
-		// When a third of the lease is over it is renewed. If that could have been before
-		// the harm, on a machine under load, it is not known when the lease ends.
+		fault(p, server)
+		expiry := asked.Add(left)
+		// The lease is renewed after a third of its TTL. If a loaded machine may have renewed it
+		// before the fault, its expiry is unknown.
 		known := left-time.Since(asked) > ttl*7/10
-		for len(clan.alive()) > 0 {
-			if time.Since(passesOn) > patience {
-				t.Errorf("%v do not end", clan.alive())
-				return -patience
+		for len(treeScript.alive()) > 0 {
+			if time.Since(expiry) > waitTimeout {
+				t.Errorf("%v did not exit", treeScript.alive())
+				return -waitTimeout
 			}
 			time.Sleep(5 * time.Millisecond)
 		}
 		gone := time.Now()
-		_ = p.cmd.Process.Signal(syscall.SIGCONT) // of a dead one: nothing
+		_ = p.cmd.Process.Signal(syscall.SIGCONT) // no effect if it is dead
 		if known {
-			return passesOn.Sub(gone)
+			return expiry.Sub(gone)
 		}
-		t.Log("a round that tells nothing is done again")
+		t.Log("repeating an inconclusive round")
 		p.code()
 		server.Kill()
 		server.Restart()

@@ -15,15 +15,15 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// prints waits for the end, which must be a good one, and compares what was printed.
-func (p *proc) prints(line string) {
+// wantOutput waits for a successful exit and checks the output.
+func (p *proc) wantOutput(line string) {
 	p.t.Helper()
 	if p.want(0); p.out.String() != line+"\n" {
-		p.t.Errorf("%q prints %q, want %q; stderr %q", p.args, p.out.String(), line, p.err.String())
+		p.t.Errorf("%q printed %q, want %q; stderr %q", p.args, p.out.String(), line, p.err.String())
 	}
 }
 
-// The period of these tests is a month: a day may end while they run.
+// These tests use a monthly period because they may run across midnight.
 func TestOnce(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
@@ -45,19 +45,19 @@ func TestOnce(t *testing.T) {
 		}
 
 		ready := filepath.Join(t.TempDir(), "ready")
-		// Two at once: one runs, and for the other that is no failure.
+		// Of two concurrent invocations, one runs and the other skips without failing.
 		first := start(t, store, append(append([]string(nil), month...), "sh", "-c", "echo started; until [ -e "+ready+" ]; do sleep 0.05; done")...)
-		first.says(&first.out, "started")
+		first.waitFor(&first.out, "started")
 		p := run(0, "echo", "ran")
 		if strings.Contains(p.out.String(), "ran") {
-			t.Error("it runs twice")
+			t.Error("the job ran twice")
 		}
-		has(t, p.err.String(), "held by")
+		wantContains(t, p.err.String(), "held by")
 		start(t, store, "once", "--per", "month", "-E", "9", "x", "--", "true").want(9)
 		if doc := status("--per", "month"); doc["state"] != "running" || doc["running_by"] == nil {
 			t.Errorf("running: %v", doc)
 		}
-		has(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "running: ")
+		wantContains(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "running: ")
 		start(t, store, "once", "--per", "month", "--status", "-E", "4", "--done-exit-code", "3", "x").want(4)
 		if err := os.WriteFile(ready, nil, 0o600); err != nil {
 			t.Fatal(err)
@@ -66,9 +66,9 @@ func TestOnce(t *testing.T) {
 
 		p = run(0, "echo", "ran")
 		if p.out.String() != "" {
-			t.Errorf("a second run prints %q", p.out.String())
+			t.Errorf("a second run printed %q", p.out.String())
 		}
-		has(t, p.err.String(), "x for "+time.Now().UTC().Format("2006-01"), " was already completed by ", "nothing was run")
+		wantContains(t, p.err.String(), "x for "+time.Now().UTC().Format("2006-01"), " was already completed by ", "nothing was run")
 		start(t, store, "once", "--per", "month", "--done-exit-code", "8", "x", "--", "true").want(8)
 		if p := start(t, store, "once", "-q", "--per", "month", "x", "--", "true").want(0); p.err.String() != "" {
 			t.Errorf("with -q: %q", p.err.String())
@@ -78,61 +78,61 @@ func TestOnce(t *testing.T) {
 			t.Errorf("done: %v", doc)
 		}
 		start(t, store, "once", "--per", "day", "x", "--", "true").want(0) // another period
-		start(t, store, "once", "--slot", "2026-11-30", "x", "--", "echo", "slot").prints("slot")
+		start(t, store, "once", "--slot", "2026-11-30", "x", "--", "echo", "slot").wantOutput("slot")
 
 		start(t, store, "once", "--per", "month", "--reset", "x").want(codeUsage)
-		has(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "reset; the job can run again")
-		has(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "has not completed")
-		run(0, "echo", "again").prints("again")
+		wantContains(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "reset; the job can run again")
+		wantContains(t, start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0).err.String(), "has not completed")
+		run(0, "echo", "again").wantOutput("again")
 
 		start(t, store, "once", "--every", "1h", "--keep-failed", "y", "--", "sh", "-c", "exit 4").want(4)
-		has(t, start(t, store, "once", "--every", "1h", "y", "--", "true").want(0).err.String(), "marked as failed (exit code 4)", "--reset")
+		wantContains(t, start(t, store, "once", "--every", "1h", "y", "--", "true").want(0).err.String(), "marked as failed (exit code 4)", "--reset")
 
-		// One whose lock an operator breaks has done nothing, and who waits for it goes on waiting.
+		// A run whose lock is broken does not count as done, and its waiters keep waiting.
 		broken := start(t, store, "once", "--every", "1h", "b", "--", "sh", "-c", "trap 'sleep 1; exit 1' TERM; echo started; while :; do sleep 1; done")
-		broken.says(&broken.out, "started")
+		broken.waitFor(&broken.out, "started")
 		next := start(t, store, "once", "-w", "forever", "--every", "1h", "b", "--", "echo", "instead")
-		next.says(&next.err, "waiting")
+		next.waitFor(&next.err, "waiting")
 		start(t, store, "break", "--yes", "--reason", "test", "b").want(0)
 		broken.want(codeLost)
-		next.prints("instead")
+		next.wantOutput("instead")
 	})
 }
 
-// One that is killed has done nothing, and the next one runs it: when its lease is over, or at once where the system tells of its end.
-func TestOnceThatIsKilled(t *testing.T) {
+// A killed run does not count as done. The next one starts when the lease expires, or immediately
+// if the store detects the holder's death.
+func TestOnceRunsAgainAfterKill(t *testing.T) {
 	t.Parallel()
-	for store, ttl := range map[string]string{"file:" + t.TempDir(): alive, redisURL(t): "30s"} {
+	for store, ttl := range map[string]string{"file:" + t.TempDir(): longTTL, redisURL(t): "30s"} {
 		killed := start(t, store, "once", "--ttl", ttl, "--every", "1h", "x", "--", "sh", "-c", "echo started; exec sleep 100")
-		killed.says(&killed.out, "started").signal(syscall.SIGKILL)
-		start(t, store, "once", "-w", "forever", "--every", "1h", "x", "--", "echo", "instead").prints("instead")
+		killed.waitFor(&killed.out, "started").signal(syscall.SIGKILL)
+		start(t, store, "once", "-w", "forever", "--every", "1h", "x", "--", "echo", "instead").wantOutput("instead")
 	}
 }
 
-// The server is away when the command ends. It comes back before the lock is over, and hears
-// that it was done.
-func TestOnceIsPutOnRecordWhenTheServerIsBack(t *testing.T) {
+// The server is down when the command exits, and recovers before the lease expires.
+func TestOnceRecordsCompletionAfterOutage(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	marks := t.TempDir()
 	again := func() *proc {
-		return start(t, server.URL(), "once", "--per", "month", "--ttl", alive, "x", "--", "sh", "-c", "echo ran; until [ -e "+marks+"/go ]; do sleep 0.05; done")
+		return start(t, server.URL(), "once", "--per", "month", "--ttl", longTTL, "x", "--", "sh", "-c", "echo ran; until [ -e "+marks+"/go ]; do sleep 0.05; done")
 	}
 	p := again()
-	p.says(&p.out, "ran")
+	p.waitFor(&p.out, "ran")
 	server.Stop()
 	if err := os.WriteFile(marks+"/go", nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	p.says(&p.err, "to record the result")
+	p.waitFor(&p.err, "to record the result")
 	server.Continue()
 	p.want(0)
 	if second := again().want(0); second.out.String() != "" {
-		t.Errorf("it runs again: %q", second.err.String())
+		t.Errorf("the job ran again: %q", second.err.String())
 	}
 }
 
-func TestOnceResetPrintsADocument(t *testing.T) {
+func TestOnceResetPrintsJSON(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		once := func(args ...string) *proc {
@@ -142,74 +142,74 @@ func TestOnceResetPrintsADocument(t *testing.T) {
 		for _, forgotten := range []bool{true, false} {
 			doc := document(t, once("--reset", "--yes", "--json", "x").out.String())
 			if doc["schema"] != "redlatch.once/v1" || doc["name"] != "x" || doc["slot"] != "a" || doc["state"] != "never" || doc["forgotten"] != forgotten {
-				t.Errorf("it prints %v, want forgotten: %v", doc, forgotten)
+				t.Errorf("output = %v, want forgotten: %v", doc, forgotten)
 			}
 		}
 		doc := document(t, once("--status", "--json", "x").out.String())
 		if _, there := doc["forgotten"]; there || doc["state"] != "never" {
-			t.Errorf("--status prints %v", doc)
+			t.Errorf("--status printed %v", doc)
 		}
 	})
 }
 
-// The server is back without the lock, so that nothing is left that could be closed.
-func TestOnceThatIsNotOnRecord(t *testing.T) {
+// The server restarts without the lock, so there is nothing to seal.
+func TestOnceCompletionNotRecorded(t *testing.T) {
 	t.Parallel()
 	for exit, how := range map[int]string{0: " completed", 3: " failed"} {
 		server := servertest.Redis(t, servertest.RedisConfig{})
 		end := filepath.Join(t.TempDir(), "end")
 		run := func() *proc {
-			return start(t, server.URL(), "once", "--per", "month", "--keep-failed", "--ttl", alive, "x", "--",
+			return start(t, server.URL(), "once", "--per", "month", "--keep-failed", "--ttl", longTTL, "x", "--",
 				"sh", "-c", fmt.Sprintf("echo ran; until [ -e %s ]; do sleep 0.05; done; exit %d", end, exit))
 		}
 		p := run()
-		p.says(&p.out, "ran")
+		p.waitFor(&p.out, "ran")
 		server.Kill()
 		if err := os.WriteFile(end, nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		p.says(&p.err, "to record the result")
+		p.waitFor(&p.err, "to record the result")
 		server.Restart()
 		p.want(exit)
-		has(t, p.err.String(), how+"; trying for ", how+", but the result was NOT RECORDED: ")
-		has(t, run().want(exit).out.String(), "ran")
+		wantContains(t, p.err.String(), how+"; trying for ", how+", but the result was NOT RECORDED: ")
+		wantContains(t, run().want(exit).out.String(), "ran")
 	}
 }
 
-// The server has it on record, and its replica is away.
-func TestOnceThatAFailOverMayForget(t *testing.T) {
+// The master records the completion while its replica is unavailable.
+func TestOnceCompletionNotReplicated(t *testing.T) {
 	t.Parallel()
 	server, replica := servertest.Redis(t, servertest.RedisConfig{}), servertest.Redis(t, servertest.RedisConfig{})
 	host, port, _ := net.SplitHostPort(server.Addr())
 	if _, err := replica.Do("REPLICAOF", host, port); err != nil {
 		t.Fatal(err)
 	}
-	servertest.Eventually(t, patience, "the replica to be there", func() bool { return replica.Info("replication")["master_link_status"] == "up" })
+	servertest.Eventually(t, waitTimeout, "the replica to connect", func() bool { return replica.Info("replication")["master_link_status"] == "up" })
 	end := filepath.Join(t.TempDir(), "end")
 	p := start(t, server.URL()+"?replicas=1", "once", "--per", "month", "--ttl", "30s", "x", "--", "sh", "-c", "echo ran; until [ -e "+end+" ]; do sleep 0.05; done")
-	p.says(&p.out, "ran")
+	p.waitFor(&p.out, "ran")
 	replica.Kill()
 	if err := os.WriteFile(end, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	p.want(0)
-	has(t, p.err.String(), "completed, but a failover may lose the record: ")
+	wantContains(t, p.err.String(), "completed, but a failover may lose the record: ")
 	if second := start(t, server.URL(), "once", "--per", "month", "x", "--", "echo", "ran").want(0); second.out.String() != "" {
-		t.Errorf("it runs again: %q", second.err.String())
+		t.Errorf("the job ran again: %q", second.err.String())
 	}
 }
 
-func TestWhoShowsTheLocksOfPeriods(t *testing.T) {
+func TestWhoShowsPeriodLocks(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "once", "--slot", "a", "x", "--", "true").want(0)
-		has(t, start(t, store, "who", "x").want(0).out.String(), "x is free", "x@a is completed by")
-		has(t, start(t, store, "who", "--json", "x").want(0).out.String(), `"state":"free"`, `"once":[{`, `"name":"x@a"`)
+		wantContains(t, start(t, store, "who", "x").want(0).out.String(), "x is free", "x@a is completed by")
+		wantContains(t, start(t, store, "who", "--json", "x").want(0).out.String(), `"state":"free"`, `"once":[{`, `"name":"x@a"`)
 	})
 }
 
-// TestOnceAndNoMoreAttempts: however many hosts come, and however their runs end.
-func TestOnceAndNoMoreAttempts(t *testing.T) {
+// The limit applies regardless of the number of hosts and of how their runs end.
+func TestOnceAttemptLimit(t *testing.T) {
 	t.Parallel()
 	eachQueue(t, func(t *testing.T, store string) {
 		log := filepath.Join(t.TempDir(), "log")
@@ -218,7 +218,7 @@ func TestOnceAndNoMoreAttempts(t *testing.T) {
 			return start(t, store, append(args, "x", "--", "sh", "-c", "echo ran >>"+log+"; "+script)...)
 		}
 		killed := try("echo started; exec sleep 100")
-		killed.says(&killed.out, "started")
+		killed.waitFor(&killed.out, "started")
 		killed.signal(syscall.SIGKILL)
 		var all []*proc
 		for range 5 {
@@ -228,25 +228,25 @@ func TestOnceAndNoMoreAttempts(t *testing.T) {
 		for _, p := range all {
 			codes[p.code()]++
 		}
-		if codes[3] != 2 || codes[8] != 3 || len(written(t, log)) != 3 {
-			t.Errorf("3 runs may begin, and one was killed: %q, and the others' exit codes are %v", written(t, log), codes)
+		if codes[3] != 2 || codes[8] != 3 || len(logLines(t, log)) != 3 {
+			t.Errorf("with 3 attempts, one of them killed: runs %q, other exit codes %v", logLines(t, log), codes)
 		}
 		p := try("true", "--json", "--done-exit-code", "75").want(75)
 		if doc := document(t, p.err.String()); doc["outcome"] != "spent" {
-			t.Errorf("the result is %v", doc)
+			t.Errorf("result = %v", doc)
 		}
-		has(t, try("true").want(0).err.String(), "x for 20", "has no attempts left: 3 runs started, by ", "--reset")
+		wantContains(t, try("true").want(0).err.String(), "x for 20", "has no attempts left: 3 runs started, by ", "--reset")
 		doc := document(t, start(t, store, "once", "--per", "month", "--status", "--json", "x").want(0).out.String())
 		if tries, ok := doc["attempts"].([]any); !ok || len(tries) != 3 || doc["state"] != "never" {
-			t.Errorf("the status is %v", doc)
+			t.Errorf("status = %v", doc)
 		}
-		has(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "not done; ", "3 runs started, by ")
+		wantContains(t, start(t, store, "once", "--per", "month", "--status", "x").want(0).out.String(), "not done; ", "3 runs started, by ")
 		start(t, store, "once", "--per", "month", "--reset", "--yes", "x").want(0)
 		try("exit 0").want(0)
 	})
 }
 
-func TestOnceRefusesWhatMeansNothing(t *testing.T) {
+func TestOnceRejectsInvalidArguments(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	for want, line := range map[string]string{
@@ -270,6 +270,6 @@ func TestOnceRefusesWhatMeansNothing(t *testing.T) {
 		"after adding the period":          "--per day " + strings.Repeat("x", 195) + " -- true",
 	} {
 		p := start(t, store, append([]string{"once"}, strings.Fields(line)...)...).want(codeUsage)
-		has(t, p.err.String(), want)
+		wantContains(t, p.err.String(), want)
 	}
 }

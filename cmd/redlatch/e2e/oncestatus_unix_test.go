@@ -10,8 +10,8 @@ import (
 // runningOnce starts a once job that runs until it is stopped.
 func runningOnce(t *testing.T, store string, args ...string) *proc {
 	t.Helper()
-	p := start(t, store, append([]string{"once", "--ttl", alive, "-c", "echo started; exec sleep 1000"}, args...)...)
-	return p.says(&p.out, "started")
+	p := start(t, store, append([]string{"once", "--ttl", longTTL, "-c", "echo started; exec sleep 1000"}, args...)...)
+	return p.waitFor(&p.out, "started")
 }
 
 func TestRunningOnceJobIsNotReportedFree(t *testing.T) {
@@ -29,8 +29,8 @@ func TestRunningOnceJobIsNotReportedFree(t *testing.T) {
 					t.Errorf("who printed %q, want the running job first", out)
 				}
 				waiter := start(t, store, "wait", "job")
-				waiter.says(&waiter.err, "waiting for job")
-				has(t, start(t, store, "break", "job", "--now", "--yes", "--reason", "stuck").want(0).err.String(), "broken: "+full)
+				waiter.waitFor(&waiter.err, "waiting for job")
+				wantContains(t, start(t, store, "break", "job", "--now", "--yes", "--reason", "stuck").want(0).err.String(), "broken: "+full)
 				waiter.want(0)
 				start(t, store, "is-held", "job").want(codeFree)
 			})
@@ -43,15 +43,15 @@ func TestBreakDoesNotChooseBetweenOnceJobs(t *testing.T) {
 	store := "file:" + t.TempDir()
 	runningOnce(t, store, "--slot=a", "job")
 	runningOnce(t, store, "--slot=b", "job")
-	has(t, start(t, store, "break", "job", "--yes", "--reason", "stuck").want(codeUsage).err.String(), "job@a", "job@b")
+	wantContains(t, start(t, store, "break", "job", "--yes", "--reason", "stuck").want(codeUsage).err.String(), "job@a", "job@b")
 }
 
 func TestNameWithAtSignIsNotAOnceJob(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	acquired(t, store, "--ttl", alive, "ann@example.com")
+	acquired(t, store, "--ttl", longTTL, "ann@example.com")
 	start(t, store, "is-held", "ann").want(codeFree)
-	has(t, start(t, store, "break", "ann", "--yes", "--reason", "typo").want(0).err.String(), "already free")
+	wantContains(t, start(t, store, "break", "ann", "--yes", "--reason", "typo").want(0).err.String(), "already free")
 }
 
 func TestOnceStatusReportsFailedRun(t *testing.T) {
@@ -60,10 +60,10 @@ func TestOnceStatusReportsFailedRun(t *testing.T) {
 		once := func(args ...string) *proc { return start(t, store, append([]string{"once", "--slot=s"}, args...)...) }
 		status := func() map[string]any { return document(t, once("--status", "--json", "job").want(0).out.String()) }
 
-		has(t, once("--status", "job").want(0).out.String(), "no run recorded")
+		wantContains(t, once("--status", "job").want(0).out.String(), "no run recorded")
 		once("-c", "exit 3", "job").want(3)
 		once("--owner", "ann", "-c", "exit 4", "job").want(4)
-		has(t, once("--status", "job").want(0).out.String(), "failed (exit code 4)", "ann")
+		wantContains(t, once("--status", "job").want(0).out.String(), "failed (exit code 4)", "ann")
 		if doc := status(); doc["state"] != "never" || doc["last_failure"] == nil {
 			t.Errorf("status after a failure = %v", doc)
 		}
@@ -75,7 +75,7 @@ func TestOnceStatusReportsFailedRun(t *testing.T) {
 		}
 		once("-c", "exit 5", "job").want(5)
 		once("-c", "true", "job").want(0)
-		has(t, once("--status", "--require-success", "job").want(0).out.String(), "completed by")
+		wantContains(t, once("--status", "--require-success", "job").want(0).out.String(), "completed by")
 	})
 }
 

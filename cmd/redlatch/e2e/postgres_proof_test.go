@@ -2,4 +2,4 @@
 
 package e2e
 
-func init() { further["postgres"] = postgresURL }
+func init() { proofStores["postgres"] = postgresURL }

@@ -53,7 +53,7 @@ func execSQL(t *testing.T, conn *pgx.Conn, sql string) {
 func TestPostgresSchemaParametersSelectTheSameLocks(t *testing.T) {
 	t.Parallel()
 	url, conn := newDatabase(t)
-	acquired(t, url+"?currentSchema=jobs", "--ttl", alive, "x")
+	acquired(t, url+"?currentSchema=jobs", "--ttl", longTTL, "x")
 	for _, query := range []string{"search_path=jobs", "schema=jobs", "schema_search_path=jobs", "options=-csearch_path=jobs", "options=-c+search_path%3Djobs"} {
 		start(t, url+"?"+query, "acquire", "x").want(codeHeld)
 	}
@@ -64,10 +64,10 @@ func TestPostgresSchemaParametersSelectTheSameLocks(t *testing.T) {
 func TestPostgresSchemaParameterDoesNotMoveExistingLocks(t *testing.T) {
 	t.Parallel()
 	url, conn := newDatabase(t)
-	acquired(t, url, "--ttl", alive, "x") // where earlier releases put it, despite currentSchema
+	acquired(t, url, "--ttl", longTTL, "x") // where earlier releases put it, despite currentSchema
 	url += "?currentSchema=jobs"
 	const move = "ALTER TABLE public.redlatch_locks SET SCHEMA jobs"
-	has(t, start(t, url, "acquire", "x").want(codeHeld).err.String(), "currentSchema=", move)
+	wantContains(t, start(t, url, "acquire", "x").want(codeHeld).err.String(), "currentSchema=", move)
 
 	execSQL(t, conn, move)
 	if text := start(t, url, "acquire", "x").want(codeHeld).err.String(); strings.Contains(text, "currentSchema") {
@@ -75,14 +75,14 @@ func TestPostgresSchemaParameterDoesNotMoveExistingLocks(t *testing.T) {
 	}
 
 	execSQL(t, conn, pgstore.Schema) // an earlier release creates its table again
-	has(t, start(t, url, "acquire", "y").want(codeUsage).err.String(), "currentSchema=", "search_path=jobs or search_path=public")
-	has(t, turns(t, strings.Replace(url, "currentSchema", "search_path", 1), "schema", "warn").reason, "in schema jobs", "(public)")
+	wantContains(t, start(t, url, "acquire", "y").want(codeUsage).err.String(), "currentSchema=", "search_path=jobs or search_path=public")
+	wantContains(t, waitForCheck(t, strings.Replace(url, "currentSchema", "search_path", 1), "schema", "warn").reason, "in schema jobs", "(public)")
 }
 
 func TestPostgresTLSParameterForbidsPlaintext(t *testing.T) {
 	t.Parallel()
 	url := strings.Replace(postgresURL(t), "sslmode=disable", "tls_ca="+freshCerts(t).CA, 1)
-	has(t, start(t, url, "who", "x").want(codeUnavailable).err.String(), "the URL requires TLS")
+	wantContains(t, start(t, url, "who", "x").want(codeUnavailable).err.String(), "the URL requires TLS")
 }
 
 func TestPostgresSkipsUnresponsiveHost(t *testing.T) {
@@ -141,7 +141,7 @@ func TestPostgresJobKeepsOneConnection(t *testing.T) {
 	}
 	defer o.Shutdown()
 	store := o.Store.(*stores.Store).Store.(*pgstore.Store)
-	servertest.Eventually(t, patience, "locking, renewal and notifications on one connection", func() bool {
+	servertest.Eventually(t, waitTimeout, "locking, renewal and notifications on one connection", func() bool {
 		return checkup.Lock(t.Context(), store).Err == nil && store.Listening(t.Context()) == nil
 	})
 }
@@ -159,14 +159,14 @@ func TestDoctorFailsIfTheTableCannotBeCreated(t *testing.T) {
 	t.Parallel()
 	url, conn := newDatabase(t)
 	execSQL(t, conn, "REVOKE CREATE ON SCHEMA jobs FROM CURRENT_USER")
-	has(t, turns(t, url+"?search_path=jobs", "lock", "fail").fix, "CREATE TABLE")
+	wantContains(t, waitForCheck(t, url+"?search_path=jobs", "lock", "fail").fix, "CREATE TABLE")
 }
 
 func TestDoctorAcceptsDeliberatelySeparateSchemas(t *testing.T) {
 	t.Parallel()
 	url, conn := newDatabase(t)
 	execSQL(t, conn, "CREATE SCHEMA staging; SET search_path = staging; "+pgstore.Schema)
-	has(t, turns(t, url+"?search_path=jobs", "schema", "ok").reason, "staging")
+	wantContains(t, waitForCheck(t, url+"?search_path=jobs", "schema", "ok").reason, "staging")
 }
 
 func TestPostgresServiceDoesNotMoveLocks(t *testing.T) {
@@ -174,7 +174,7 @@ func TestPostgresServiceDoesNotMoveLocks(t *testing.T) {
 	url, _ := newDatabase(t)
 	url += "?servicefile=" + fileWith(t, "[tuned]\nconnect_timeout=30\n[moved]\noptions=-csearch_path=jobs\n")
 	acquired(t, url+"&service=tuned", "x")
-	has(t, start(t, url+"&service=moved", "acquire", "x").want(codeUsage).err.String(), "parameter service")
+	wantContains(t, start(t, url+"&service=moved", "acquire", "x").want(codeUsage).err.String(), "parameter service")
 }
 
 func TestDoctorCountsOtherRolesSessions(t *testing.T) {
@@ -183,8 +183,8 @@ func TestDoctorCountsOtherRolesSessions(t *testing.T) {
 	name := conn.Config().Database
 	execSQL(t, conn, "ALTER DATABASE "+name+" CONNECTION LIMIT 11")
 	execSQL(t, connectSQL(t, strings.Replace(url, name+"@", "postgres@", 1)), "BEGIN; SELECT txid_current()")
-	has(t, turns(t, url, "connections", "warn").reason, "of 11", "more concurrent jobs")
-	turns(t, url, "transactions", "ok")
+	wantContains(t, waitForCheck(t, url, "connections", "warn").reason, "of 11", "more concurrent jobs")
+	waitForCheck(t, url, "transactions", "ok")
 }
 
 func TestDoctorOfADatabase(t *testing.T) {

@@ -14,13 +14,14 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// evil is what somebody may call himself to play tricks on a terminal.
+// evil is an owner name that contains terminal control sequences.
 const evil = "me\x1b[31m\nroot\u202e"
 
-// inLine waits until the store knows that so many wait for the lock. They say so sooner.
-func inLine(t *testing.T, store, name string, n int) {
+// waitForWaiters waits until the store reports n waiters. A process prints that it is waiting
+// before it is queued.
+func waitForWaiters(t *testing.T, store, name string, n int) {
 	t.Helper()
-	servertest.Eventually(t, patience, fmt.Sprintf("%d to wait for %s", n, name), func() bool {
+	servertest.Eventually(t, waitTimeout, fmt.Sprintf("%d to wait for %s", n, name), func() bool {
 		return len(document(t, start(t, store, "who", "--json", name).want(0).out.String())["waiters"].([]any)) == n
 	})
 }
@@ -29,20 +30,20 @@ func TestWhoAndLs(t *testing.T) {
 	t.Parallel()
 	eachQueue(t, func(t *testing.T, store string) {
 		holder := start(t, store, "run", "--owner", evil, "--note", "no\x07te", "--label", "team=bi\x1b", "jobs/x", "--", "sh", "-c", "echo started; exec sleep 100")
-		holder.says(&holder.out, "started")
+		holder.waitFor(&holder.out, "started")
 		waiter := start(t, store, "run", "-w", "forever", "--owner", "second", "jobs/x", "--", "true")
-		inLine(t, store, "jobs/x", 1)
-		waiter.says(&waiter.err, "waiting for jobs/x")
+		waitForWaiters(t, store, "jobs/x", 1)
+		waiter.waitFor(&waiter.err, "waiting for jobs/x")
 
 		page := start(t, store, "who", "jobs/x").want(0)
-		has(t, page.out.String(), "jobs/x is HELD\n", "holder   me", "pid ", "since ", "fence ", "labels team=bi", "note ", "waiting  second (")
+		wantContains(t, page.out.String(), "jobs/x is HELD\n", "holder   me", "pid ", "since ", "fence ", "labels team=bi", "note ", "waiting  second (")
 		doc := document(t, start(t, store, "show", "--json", "jobs/x").want(0).out.String())
 		if doc["schema"] != "redlatch.lock/v1" || doc["state"] != "held" || doc["mode"] != "exclusive" || doc["slots"] != 1.0 || doc["slots_used"] != 1.0 {
-			t.Errorf("who says %v", doc)
+			t.Errorf("who printed %v", doc)
 		}
 		h := doc["holders"].([]any)[0].(map[string]any)
 		if h["owner"] != evil || h["command"] != "sh" || h["labels"].(map[string]any)["team"] != "bi\x1b" {
-			t.Errorf("the holder is %v", h)
+			t.Errorf("holder = %v", h)
 		}
 		for _, field := range []string{"host", "pid", "acquired_at", "age_ms", "renewed_at", "expires_at", "ttl_left_ms", "ttl_ms", "fence"} {
 			if _, ok := h[field]; !ok {
@@ -51,54 +52,53 @@ func TestWhoAndLs(t *testing.T) {
 		}
 		w := doc["waiters"].([]any)[0].(map[string]any)
 		if w["owner"] != "second" || w["position"] != 1.0 || w["since"] == nil {
-			t.Errorf("the waiter is %v", w)
+			t.Errorf("waiter = %v", w)
 		}
 
-		// What a store lists may be half a second old.
+		// A listing may be half a second stale.
 		var table *proc
-		servertest.Eventually(t, patience, "the lock in the list", func() bool {
+		servertest.Eventually(t, waitTimeout, "the lock in the list", func() bool {
 			table = start(t, store, "ls", "jobs/").want(0)
 			return strings.Contains(table.out.String(), "jobs/x")
 		})
-		has(t, table.out.String(), "NAME", "STATE", "HOLDER", "PID", "AGE", "TTL LEFT", "FENCE", "WAIT", "NOTE")
-		has(t, table.err.String(), "1 lock, 1 waiter")
+		wantContains(t, table.out.String(), "NAME", "STATE", "HOLDER", "PID", "AGE", "TTL LEFT", "FENCE", "WAIT", "NOTE")
+		wantContains(t, table.err.String(), "1 lock, 1 waiter")
 		list := document(t, start(t, store, "ls", "--json").want(0).out.String())
 		if list["schema"] != "redlatch.locks/v1" || len(list["locks"].([]any)) != 1 {
-			t.Errorf("ls says %v", list)
+			t.Errorf("ls printed %v", list)
 		}
-		has(t, start(t, store, "ls", "other/").want(0).err.String(), "no locks under other/")
+		wantContains(t, start(t, store, "ls", "other/").want(0).err.String(), "no locks under other/")
 		start(t, store, "is-held", "jobs/x").want(0)
 
 		conflict := start(t, store, "run", "jobs/x", "--", "true").want(codeHeld)
 		for _, text := range []string{page.out.String(), table.out.String(), conflict.err.String(), waiter.err.String()} {
 			if strings.ContainsAny(text, "\x1b\x07\u202e") || strings.Contains(text, "\nroot") {
-				t.Errorf("what a stranger wrote is printed as it is: %q", text)
+				t.Errorf("untrusted text is not escaped: %q", text)
 			}
 		}
 	})
 }
 
-// TestAnswersAreWhatTheClockAndPsSay compares them.
-func TestAnswersAreWhatTheClockAndPsSay(t *testing.T) {
+func TestWhoMatchesClockAndProcess(t *testing.T) {
 	t.Parallel()
 	eachQueue(t, func(t *testing.T, store string) {
 		holder := start(t, store, "run", "x", "--", "sh", "-c", "echo started; exec sleep 100")
-		holder.says(&holder.out, "started")
+		holder.waitFor(&holder.out, "started")
 		h := document(t, start(t, store, "who", "--json", "x").want(0).out.String())["holders"].([]any)[0].(map[string]any)
 		if h["pid"] != float64(holder.cmd.Process.Pid) || h["runner"] != "redlatch" || h["command"] != "sh" {
-			t.Errorf("process %d of redlatch runs sh, who says %v", holder.cmd.Process.Pid, h)
+			t.Errorf("redlatch process %d runs sh, but who reported %v", holder.cmd.Process.Pid, h)
 		}
-		has(t, start(t, store, "who", "x").want(0).out.String(), fmt.Sprintf("pid %d of redlatch  sh", holder.cmd.Process.Pid))
+		wantContains(t, start(t, store, "who", "x").want(0).out.String(), fmt.Sprintf("pid %d of redlatch  sh", holder.cmd.Process.Pid))
 
 		hold := document(t, start(t, store, "hold", "--json", "--for", "100h", "d").want(0).out.String())
 		h = document(t, start(t, store, "who", "--json", "d").want(0).out.String())["holders"].([]any)[0].(map[string]any)
-		if apart := moment(t, hold["expires_at"]).Sub(moment(t, h["expires_at"])).Abs(); apart > patience { // the drift of 100 hours is an hour
-			t.Errorf("hold and who give ends that are %v apart", apart)
+		if apart := parseTime(t, hold["expires_at"]).Sub(parseTime(t, h["expires_at"])).Abs(); apart > waitTimeout { // the drift allowance for 100 hours is one hour
+			t.Errorf("expiry times from hold and who differ by %v", apart)
 		}
 	})
 }
 
-func moment(t *testing.T, text any) time.Time {
+func parseTime(t *testing.T, text any) time.Time {
 	t.Helper()
 	at, err := time.Parse(time.RFC3339, fmt.Sprint(text))
 	if err != nil {
@@ -107,38 +107,38 @@ func moment(t *testing.T, text any) time.Time {
 	return at
 }
 
-// TestALongerRenewalIsSeen: the length of the lease is that of its last renewal.
+// The reported lease is that of the last renewal.
 func TestALongerRenewalIsSeen(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
 	token := acquired(t, store, "--ttl", "1h", "x")
 	start(t, store, "renew", "--ttl", "2h", "x", token).want(0)
 	h := document(t, start(t, store, "who", "--json", "x").want(0).out.String())["holders"].([]any)[0].(map[string]any)
-	if h["ttl_ms"] != 2*3600_000.0 || !moment(t, h["renewed_at"]).After(moment(t, h["acquired_at"])) {
-		t.Errorf("after a renewal for two hours who says %v", h)
+	if h["ttl_ms"] != 2*3600_000.0 || !parseTime(t, h["renewed_at"]).After(parseTime(t, h["acquired_at"])) {
+		t.Errorf("after a renewal for two hours who printed %v", h)
 	}
 }
 
-func TestLsOfWhatOthersHold(t *testing.T) {
+func TestLsShowsOtherHolders(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	if _, err := server.Do("SET", "lock:x", "another library", "PX", "3600000"); err != nil {
 		t.Fatal(err)
 	}
-	has(t, start(t, server.URL(), "ls").want(0).err.String(), "no locks", "locks taken by other libraries are not listed")
+	wantContains(t, start(t, server.URL(), "ls").want(0).err.String(), "no locks", "locks taken by other libraries are not listed")
 }
 
-// TestAFileIsFoundByItsPath: by that redlatch flock was given it.
+// The lock is found by the path given to redlatch flock.
 func TestAFileIsFoundByItsPath(t *testing.T) {
 	t.Parallel()
 	store, dir := "file:"+t.TempDir(), t.TempDir()
 	holder := start(t, store, "flock", dir+"/job", "sh", "-c", "echo started; exec sleep 100")
-	holder.says(&holder.out, "started")
-	has(t, start(t, store, "who", dir+"/job").want(0).out.String(), "/job is HELD")
+	holder.waitFor(&holder.out, "started")
+	wantContains(t, start(t, store, "who", dir+"/job").want(0).out.String(), "/job is HELD")
 	start(t, store, "is-held", dir+"/job").want(0)
 	start(t, store, "wait", "--timeout", "0s", dir+"/job").want(codeHeld)
-	has(t, start(t, store, "ls", dir+"/").want(0).out.String(), "/job")
-	has(t, start(t, store, "keys", dir+"/job").want(0).out.String(), "file")
+	wantContains(t, start(t, store, "ls", dir+"/").want(0).out.String(), "/job")
+	wantContains(t, start(t, store, "keys", dir+"/job").want(0).out.String(), "file")
 	start(t, store, "break", "--yes", "--reason", "r", dir+"/job").want(0)
 	holder.want(codeLost)
 }
@@ -147,23 +147,23 @@ func TestQueriesOfAFreeLock(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		if out := start(t, store, "who", "x").want(0).out.String(); out != "x is free\n" {
-			t.Errorf("who says %q", out)
+			t.Errorf("who printed %q", out)
 		}
 		doc := document(t, start(t, store, "is-held", "--json", "x").want(codeFree).out.String())
 		if doc["state"] != "free" || doc["mode"] != nil || len(doc["holders"].([]any)) != 0 || len(doc["waiters"].([]any)) != 0 {
-			t.Errorf("is-held says %v", doc)
+			t.Errorf("is-held printed %v", doc)
 		}
 		p := start(t, store, "ls").want(0)
 		if p.out.String() != "" {
-			t.Errorf("ls prints %q", p.out.String())
+			t.Errorf("ls printed %q", p.out.String())
 		}
 		if doc := document(t, start(t, store, "ls", "--json").want(0).out.String()); len(doc["locks"].([]any)) != 0 {
-			t.Errorf("ls says %v", doc)
+			t.Errorf("ls printed %v", doc)
 		}
 	})
 }
 
-// TestAForeignHolder has another library hold the lock.
+// Another library holds the lock.
 func TestAForeignHolder(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
@@ -171,34 +171,33 @@ func TestAForeignHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := start(t, server.URL(), "run", "x", "--", "true").want(codeHeld)
-	has(t, p.err.String(), "held by a program that does not use redlatch (value 01234567...)")
+	wantContains(t, p.err.String(), "held by a program that does not use redlatch (value 01234567...)")
 	who := start(t, server.URL(), "who", "x").want(0)
 	doc := document(t, start(t, server.URL(), "who", "--json", "x").want(0).out.String())
 	if h := doc["holders"].([]any)[0].(map[string]any); h["foreign"] != true {
-		t.Errorf("the holder is %v", h)
+		t.Errorf("holder = %v", h)
 	}
 	for _, text := range []string{p.err.String(), who.out.String()} {
 		if strings.Contains(text, "0123456789abcdef") {
-			t.Errorf("it prints the other's token, with which its lock can be released: %q", text)
+			t.Errorf("output contains the holder's token, which can release its lock: %q", text)
 		}
 	}
 }
 
-// Commands hand the lock on among them. A program that polls for it, as other libraries do,
-// has its turn all the same.
-func TestWhoPollsGetsInBetweenCommands(t *testing.T) {
+// Handoffs between commands must not starve a client that polls, as other libraries do.
+func TestPollingClientIsNotStarved(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	over := filepath.Join(t.TempDir(), "over")
 	var scripts []*proc
-	for range 3 { // so that one waits at any time
+	for range 3 { // ensures that there is always a waiter
 		p := &proc{t: t, ended: make(chan struct{}), cmd: exec.Command("sh", "-c", `until [ -e "$1" ]; do "$0" run -q -w forever x -- sleep 0.3; done`, binary, over)}
 		p.cmd.Env = environ(urlVariable + "=" + server.URL())
 		p.run()
 		scripts = append(scripts, p)
 	}
-	inLine(t, server.URL(), "x", 2)
-	servertest.Eventually(t, patience, "a turn", func() bool {
+	waitForWaiters(t, server.URL(), "x", 2)
+	servertest.Eventually(t, waitTimeout, "the polling client to acquire the lock", func() bool {
 		got, err := server.Do("SET", "lock:x", "polls", "NX", "PX", "50")
 		return err == nil && got != nil
 	})
@@ -210,8 +209,7 @@ func TestWhoPollsGetsInBetweenCommands(t *testing.T) {
 	}
 }
 
-// A server that denies scripts: the message says both ways out, and the one that lies
-// with the caller is one parameter.
+// If the server denies scripts, the error offers both fixes. The client-side fix is one parameter.
 func TestAServerThatRefusesScripts(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
@@ -219,7 +217,7 @@ func TestAServerThatRefusesScripts(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := start(t, server.URL(), "run", "x", "--", "true").want(codeDenied)
-	has(t, p.err.String(), "denies scripts", "+eval and +evalsha", "?plain=true")
+	wantContains(t, p.err.String(), "denies scripts", "+eval and +evalsha", "?plain=true")
 	start(t, server.URL()+"?plain=true", "run", "x", "--", "true").want(0)
 	start(t, server.URL()+"?plain=true", "is-held", "x").want(1)
 }

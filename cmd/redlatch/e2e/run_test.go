@@ -17,7 +17,7 @@ import (
 
 func TestExitCodes(t *testing.T) {
 	t.Parallel()
-	store := "file:" + t.TempDir() // a server that is late would be a line on stderr
+	store := "file:" + t.TempDir() // a slow server would cause a warning on stderr
 	dir := t.TempDir()
 	plain := filepath.Join(dir, "plain")
 	if err := os.WriteFile(plain, []byte("exit 5\n"), 0o755); err != nil {
@@ -28,10 +28,10 @@ func TestExitCodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		why  string
-		code int
-		args string
-		says string // on stderr; "" is nothing at all
+		why     string
+		code    int
+		args    string
+		message string // expected on stderr; "" means no output
 	}{
 		{"success", 0, "run a -- true", ""},
 		{"success without dashes", 0, "run a true", ""},
@@ -84,12 +84,12 @@ func TestExitCodes(t *testing.T) {
 		t.Run(c.why, func(t *testing.T) {
 			args := strings.Split(c.args, " ")
 			p := start(t, store, args...).want(c.code)
-			has(t, p.err.String(), c.says)
-			if c.says == "" && p.err.String() != "" {
-				t.Errorf("%q prints %q", c.args, p.err.String())
+			wantContains(t, p.err.String(), c.message)
+			if c.message == "" && p.err.String() != "" {
+				t.Errorf("%q printed %q", c.args, p.err.String())
 			}
 			if p.out.String() != "" {
-				t.Errorf("%q prints %q on stdout", c.args, p.out.String())
+				t.Errorf("%q printed %q on stdout", c.args, p.out.String())
 			}
 		})
 	}
@@ -100,28 +100,28 @@ func TestTheConflictNamesTheHolder(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		holder := start(t, store, "run", "--owner", "ci", "deploy/prod", "--", "sh", "-c", "echo started; exec sleep 100")
-		holder.says(&holder.out, "started")
+		holder.waitFor(&holder.out, "started")
 		host, err := os.Hostname()
 		if err != nil {
 			t.Fatal(err)
 		}
 		p := start(t, store, "run", "deploy/prod", "--", "true").want(codeHeld)
-		has(t, p.err.String(), "deploy/prod is held by ci on "+host, "pid "+strconv.Itoa(holder.cmd.Process.Pid), `"sh"`,
+		wantContains(t, p.err.String(), "deploy/prod is held by ci on "+host, "pid "+strconv.Itoa(holder.cmd.Process.Pid), `"sh"`,
 			" for ", "expires in", "not waiting (use -w 10m to wait; redlatch who deploy/prod)")
 
 		start(t, store, "run", "-E", "3", "deploy/prod", "--", "true").want(3)
 		start(t, store, "run", "--skip-ok", "deploy/prod", "--", "true").want(0)
 		if p := start(t, store, "run", "-q", "deploy/prod", "--", "true").want(codeHeld); p.err.String() != "" {
-			t.Errorf("-q prints %q", p.err.String())
+			t.Errorf("-q printed %q", p.err.String())
 		}
-		p = start(t, store, "run", "-w", brief, "deploy/prod", "--", "true").want(codeHeld)
-		has(t, p.err.String(), "waiting for deploy/prod - held by ci", "gave up after 5s")
+		p = start(t, store, "run", "-w", shortWait, "deploy/prod", "--", "true").want(codeHeld)
+		wantContains(t, p.err.String(), "waiting for deploy/prod - held by ci", "gave up after 5s")
 
 		file := filepath.Join(t.TempDir(), "result")
 		p = start(t, store, "run", "--json", "--result-file", file, "deploy/prod", "--", "true").want(codeHeld)
 		doc := document(t, p.err.String())
 		if doc["schema"] != "redlatch.run/v1" || doc["outcome"] != "held" || doc["exit_code"] != nil {
-			t.Errorf("the result is %v", doc)
+			t.Errorf("result = %v", doc)
 		}
 		if holder, ok := doc["holder"].(map[string]any); !ok || holder["owner"] != "ci" || holder["host"] != host {
 			t.Errorf("the result's holder is %v", doc["holder"])
@@ -136,15 +136,15 @@ func TestTheConflictNamesTheHolder(t *testing.T) {
 	})
 }
 
-func TestTheResultOfARun(t *testing.T) {
+func TestRunResult(t *testing.T) {
 	t.Parallel()
 	p := start(t, redisURL(t), "run", "--json", "a", "--", "sh", "-c", "echo data; exit 4").want(4)
 	if p.out.String() != "data\n" {
-		t.Errorf("stdout is %q: it is the command's", p.out.String())
+		t.Errorf("stdout = %q, want only the command's output", p.out.String())
 	}
 	doc := document(t, p.err.String())
 	if doc["outcome"] != "ran" || doc["exit_code"] != 4.0 || doc["error"] != nil || doc["holder"] != nil {
-		t.Errorf("the result is %v", doc)
+		t.Errorf("result = %v", doc)
 	}
 	for _, field := range []string{"name", "signal", "wait_ms", "held_ms", "fence", "started_at", "finished_at", "renewals", "store"} {
 		if _, ok := doc[field]; !ok {
@@ -158,8 +158,8 @@ func TestTheResultOfARun(t *testing.T) {
 	}
 }
 
-// TestNoTwoAtOnce has each command write when it begins and when it ends.
-func TestNoTwoAtOnce(t *testing.T) {
+// Each command logs its start and end.
+func TestRunsDoNotOverlap(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		log := filepath.Join(t.TempDir(), "log")
@@ -184,42 +184,42 @@ func TestWaitingEndsWithASignal(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		holder := start(t, store, "run", "x", "--", "sh", "-c", "echo started; exec sleep 100")
-		holder.says(&holder.out, "started")
+		holder.waitFor(&holder.out, "started")
 		for sig, code := range map[syscall.Signal]int{syscall.SIGINT: 130, syscall.SIGTERM: 143, syscall.SIGHUP: 129} {
 			p := start(t, store, "run", "-w", "forever", "x", "--", "true")
-			p.says(&p.err, "waiting for x")
+			p.waitFor(&p.err, "waiting for x")
 			p.signal(sig)
 			p.want(code)
 		}
-		inLine(t, store, "x", 0) // their claims go with them
+		waitForWaiters(t, store, "x", 0) // the waiters have left the queue
 	})
 }
 
-// A redlatch inside the command locks where we do, or not at all.
-func TestARunInsideARun(t *testing.T) {
+// A nested redlatch uses the same store or fails.
+func TestNestedRun(t *testing.T) {
 	t.Parallel()
 	open, closed := servertest.Redis(t, servertest.RedisConfig{}), servertest.Redis(t, servertest.RedisConfig{Password: "pass-Word9"})
 	inner := binary + " is-held outer"
 	startEnv(t, environ(), "--store", open.URL(), "run", "outer", "--", "sh", "-c", inner).want(0)
 	p := startEnv(t, environ(urlVariable+"=redis://:pass-Word9@"+closed.Addr()), "run", "outer", "--", "sh", "-c", inner).want(codeDenied)
-	has(t, p.err.String(), "NOAUTH")
+	wantContains(t, p.err.String(), "NOAUTH")
 }
 
-func TestTheCommandsEnvironment(t *testing.T) {
+func TestCommandEnvironment(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{Password: "pass-Word9"})
 	env := environ("MY_PW=pass-Word9", "MY_URL=redis://"+server.Addr()+"?password_env=MY_PW", urlVariable+"=redis://other", "KEPT=1", "REDLATCH_LOCK=old")
 	p := startEnv(t, env, "--store", "env:MY_URL", "run", "--owner", "me", "--ttl", "40s", "a/b", "--", "env").want(0)
 	got := "\n" + p.out.String()
-	has(t, got, "\nKEPT=1\n", "\nREDLATCH_HELD=1\n", "\nREDLATCH_LOCK=a/b\n", "\nREDLATCH_FENCE=", "\nREDLATCH_OWNER=me\n", "\nREDLATCH_TTL_MS=40000\n", "\nREDLATCH_LEASE=")
+	wantContains(t, got, "\nKEPT=1\n", "\nREDLATCH_HELD=1\n", "\nREDLATCH_LOCK=a/b\n", "\nREDLATCH_FENCE=", "\nREDLATCH_OWNER=me\n", "\nREDLATCH_TTL_MS=40000\n", "\nREDLATCH_LEASE=")
 	for _, secret := range []string{"pass-Word9", urlVariable + "=redis://other", "MY_URL=", "MY_PW=", "REDLATCH_LOCK=old"} {
 		if strings.Contains(got, secret) {
 			t.Errorf("the command sees %q: %q", secret, got)
 		}
 	}
-	has(t, got, "\n"+urlVariable+"=redis://"+server.Addr()+"?password_env=MY_PW\n")
+	wantContains(t, got, "\n"+urlVariable+"=redis://"+server.Addr()+"?password_env=MY_PW\n")
 	inner := startEnv(t, environ(urlVariable+"=redis://u:pass-Word9@h"), "--store", "file:"+t.TempDir(), "run", "--no-env", "a/b", "--", "env").want(0)
-	has(t, inner.out.String(), urlVariable+"=redis://u@h") // else a redlatch in it would lock on this host only
+	wantContains(t, inner.out.String(), urlVariable+"=redis://u@h") // otherwise a nested redlatch would lock only on this host
 	p = startEnv(t, env, "--store", "env:MY_URL", "run", "--no-env", "a/b", "--", "env").want(0)
 	if got := p.out.String(); strings.Contains(got, "REDLATCH_HELD") || strings.Contains(got, "MY_PW=") || !strings.Contains(got, "REDLATCH_LOCK=old") {
 		t.Errorf("with --no-env the command sees %q", got)
@@ -231,11 +231,11 @@ func TestHoldAtLeast(t *testing.T) {
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "run", "--hold-at-least", "1h", "x", "--", "true").want(0)
 		p := start(t, store, "run", "x", "--", "true").want(codeHeld)
-		has(t, p.err.String(), "x is blocked for", "--hold-at-least")
-		has(t, start(t, store, "who", "x").want(0).out.String(), "x is blocked for")
+		wantContains(t, p.err.String(), "x is blocked for", "--hold-at-least")
+		wantContains(t, start(t, store, "who", "x").want(0).out.String(), "x is blocked for")
 		start(t, store, "is-held", "x").want(0)
 		if doc := document(t, start(t, store, "who", "--json", "x").want(0).out.String()); doc["state"] != "sealed" || doc["seal"] == nil {
-			t.Errorf("who says %v", doc)
+			t.Errorf("who printed %v", doc)
 		}
 	})
 }
@@ -244,7 +244,7 @@ func TestOddNames(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		for _, name := range []string{"a b", "{", "}", "a{}b", "a%2Fb", "a/b", "é", "é", "..", ".", "*", "[x]", `'"$(id)`, strings.Repeat("n", 200), "日本/語"} {
-			token := acquired(t, store, "--ttl", alive, name)
+			token := acquired(t, store, "--ttl", longTTL, name)
 			start(t, store, "is-held", name).want(0)
 			start(t, store, "release", name, token).want(0)
 			start(t, store, "is-held", name).want(codeFree)
@@ -252,7 +252,7 @@ func TestOddNames(t *testing.T) {
 		for _, name := range []string{"", "/a", "a/", " a", "a\n", "a\x1b[2J", "a\u202eb", "\xff", strings.Repeat("n", 201)} {
 			p := start(t, store, "acquire", name).want(codeUsage)
 			if strings.ContainsAny(p.err.String(), "\x1b\u202e") || !utf8.ValidString(p.err.String()) {
-				t.Errorf("%q is printed as it is: %q", name, p.err.String())
+				t.Errorf("%q is not escaped: %q", name, p.err.String())
 			}
 		}
 	})

@@ -20,7 +20,7 @@ import (
 	"github.com/redlatch/redlatch/pgstore"
 )
 
-// The same commands on each service: what they print, and how they end.
+// The same commands are checked for output and exit code on each service.
 func TestOtherServices(t *testing.T) {
 	t.Parallel()
 	postgres := database()
@@ -41,11 +41,11 @@ func TestOtherServices(t *testing.T) {
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			run := func(code int, says string, args ...string) string {
+			run := func(code int, message string, args ...string) string {
 				t.Helper()
 				p := start(t, s.url, args...)
-				if got := p.code(); got != code || !strings.Contains(p.out.String()+p.err.String(), says) {
-					t.Errorf("redlatch %q: exit code %d, want %d, and %q in what it says: %s%s", args, got, code, says, p.out.String(), p.err.String())
+				if got := p.code(); got != code || !strings.Contains(p.out.String()+p.err.String(), message) {
+					t.Errorf("redlatch %q: exit code %d, want %d and output containing %q: %s%s", args, got, code, message, p.out.String(), p.err.String())
 				}
 				if text := p.out.String() + p.err.String(); strings.Contains(text, "s3cret") {
 					t.Errorf("redlatch %q shows the password: %s", args, text)
@@ -54,20 +54,20 @@ func TestOtherServices(t *testing.T) {
 			}
 			run(0, "hi", "run", "jobs/a", "--", "echo", "hi")
 			if p := doctor(t, s.url).want(0); !strings.Contains(p.err.String(), "0 FAIL") || strings.Contains(p.out.String()+p.err.String(), "s3cret") {
-				t.Errorf("redlatch doctor says %s%s", p.out.String(), p.err.String())
+				t.Errorf("redlatch doctor printed %s%s", p.out.String(), p.err.String())
 			}
 			run(codeUsage, "requires a Redis store", "doctor", "--acl")
 			run(0, "KEY ", "keys", "jobs/a")
 			run(codeUsage, "prefix", "run", "--namespace", "prod", strings.Repeat("x", 200), "--", "true")
 
 			holder := start(t, s.url, "run", "jobs/a", "--", "sh", "-c", "echo holds; exec sleep 600")
-			holder.says(&holder.out, "holds")
+			holder.waitFor(&holder.out, "holds")
 			run(codeHeld, "jobs/a", "run", "-n", "jobs/a", "--", "true")
 			run(0, "jobs/a", "ls")
 			run(0, "jobs/a", "who", "jobs/a")
 			run(0, "", "break", "--reason", "test", "--yes", "jobs/a")
 			if code := holder.code(); code != codeLost {
-				t.Errorf("the holder ends with %d, want %d: %s", code, codeLost, holder.err.String())
+				t.Errorf("the holder exited with %d, want %d: %s", code, codeLost, holder.err.String())
 			}
 			if !s.outlives {
 				run(codeUsage, "ends with the process", "acquire", "jobs/b")
@@ -80,7 +80,7 @@ func TestOtherServices(t *testing.T) {
 	}
 }
 
-// What no second try mends is told at once, with what does.
+// Permanent errors are reported immediately, with a fix.
 func TestADatabaseThatIsNotReadyForLocks(t *testing.T) {
 	t.Parallel()
 	database().Query("CREATE ROLE poor LOGIN; CREATE SCHEMA bare; GRANT USAGE ON SCHEMA bare TO poor;" +
@@ -88,9 +88,9 @@ func TestADatabaseThatIsNotReadyForLocks(t *testing.T) {
 	server := "postgres://poor:any@" + database().Addr()
 	grant := `GRANT SELECT, INSERT, UPDATE, DELETE ON redlatch_locks TO "poor";`
 	for _, c := range []struct {
-		url  string
-		code int
-		says string
+		url     string
+		code    int
+		message string
 	}{
 		{server + "/nowhere", codeUsage, "create that database"},
 		{server + "/postgres?schema=nowhere", codeUsage, "create that schema"},
@@ -99,14 +99,14 @@ func TestADatabaseThatIsNotReadyForLocks(t *testing.T) {
 		{strings.Replace(server, ":any@", "@", 1) + "/postgres?schema=closed", codeDenied, "\n" + grant + "\n"},
 		{strings.Replace(server, "poor:any@", "", 1) + "/postgres?schema=closed&user=poor", codeDenied, "\n" + grant + "\n"},
 	} {
-		has(t, start(t, c.url, "run", "--retry-start", "1h", "x", "--", "true").want(c.code).err.String(), c.says)
+		wantContains(t, start(t, c.url, "run", "--retry-start", "1h", "x", "--", "true").want(c.code).err.String(), c.message)
 	}
-	userless := "postgres://" + database().Addr() + "/postgres?schema=closed" // then the role is that of the environment
-	has(t, startEnv(t, environ(urlVariable+"="+userless, "PGUSER=poor"), "who", "x").want(codeDenied).err.String(), "\n"+grant+"\n")
+	userless := "postgres://" + database().Addr() + "/postgres?schema=closed" // the role comes from the environment
+	wantContains(t, startEnv(t, environ(urlVariable+"="+userless, "PGUSER=poor"), "who", "x").want(codeDenied).err.String(), "\n"+grant+"\n")
 }
 
-// A server that takes connections and hangs is told once, whatever its client library says around that.
-func TestAServerThatHangsIsToldOnce(t *testing.T) {
+// The timeout is reported once, however the client library wraps it.
+func TestUnresponsiveServerIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -128,7 +128,7 @@ func TestAServerThatHangsIsToldOnce(t *testing.T) {
 	work.Wait()
 }
 
-// A service that is away, or refuses the login, is told by its name.
+// Errors name the service that is unavailable or rejects the login.
 func TestTheDoctorNamesAStoreThatItCannotReach(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{
@@ -138,24 +138,24 @@ func TestTheDoctorNamesAStoreThatItCannotReach(t *testing.T) {
 			t.Parallel()
 			doc := document(t, start(t, store, "doctor", "--json").want(codeUnavailable).out.String())
 			if doc["store"] != strings.ReplaceAll(store, "s3cret", "xxxxx") || doc["result"] != "fail" {
-				t.Errorf("doctor --json says %v", doc)
+				t.Errorf("doctor --json printed %v", doc)
 			}
-			has(t, start(t, store, "doctor").want(codeUnavailable).out.String(), "connection refused")
+			wantContains(t, start(t, store, "doctor").want(codeUnavailable).out.String(), "connection refused")
 		})
 	}
 }
 
-// A port may belong to another service, or want TLS. No client library tells.
-func TestAPortThatIsNotTheServices(t *testing.T) {
+// The port may belong to another service or require TLS. The client libraries report neither.
+func TestPortOfAnotherService(t *testing.T) {
 	t.Parallel()
 	redis := servertest.Redis(t, servertest.RedisConfig{})
 	for _, scheme := range []string{"etcd", "zk", "zks"} {
-		has(t, start(t, scheme+"://"+redis.Addr(), "who", "x").want(codeUnavailable).err.String(), redis.Addr()+" accepts connections", "is another service", "TLS")
+		wantContains(t, start(t, scheme+"://"+redis.Addr(), "who", "x").want(codeUnavailable).err.String(), redis.Addr()+" accepts connections", "is another service", "TLS")
 	}
 }
 
-// What is there for a name is not redlatch's. That is no answer about the other names, of which none is locked.
-func TestLsWhereNothingButADamagedLockIs(t *testing.T) {
+// Foreign data under one name must not affect the result for the others, which are all free.
+func TestLsWithOnlyADamagedLock(t *testing.T) {
 	t.Parallel()
 	redis := servertest.Redis(t, servertest.RedisConfig{})
 	etcd := servertest.Etcd(t, servertest.EtcdConfig{})
@@ -188,7 +188,7 @@ func TestLsWhereNothingButADamagedLockIs(t *testing.T) {
 			return nil
 		}},
 		{zookeeper, func() error {
-			start(t, zookeeper+"/names", "run", "x", "--", "true").want(0) // another store among the names of this one
+			start(t, zookeeper+"/names", "run", "x", "--", "true").want(0) // another store nested in this store's names
 			return nil
 		}},
 	} {
@@ -198,9 +198,9 @@ func TestLsWhereNothingButADamagedLockIs(t *testing.T) {
 				t.Fatal(err)
 			}
 			p := start(t, s.store, "ls").want(0)
-			has(t, p.err.String(), "no readable locks", "not in the list: ")
+			wantContains(t, p.err.String(), "no readable locks", "not in the list: ")
 			if doc := document(t, start(t, s.store, "ls", "--json").want(0).out.String()); doc["partial"] != true {
-				t.Errorf("ls --json says %v", doc)
+				t.Errorf("ls --json printed %v", doc)
 			}
 		})
 	}

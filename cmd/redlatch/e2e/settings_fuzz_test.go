@@ -15,8 +15,8 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 )
 
-// FuzzConfig: whatever stands in a file, it is taken or refused with exit code 78 and a message
-// that a terminal shows as it is, and nothing of a password.
+// FuzzConfig checks that any file is either accepted or rejected with exit code 78 and a printable
+// message that contains no password.
 func FuzzConfig(f *testing.F) {
 	for _, text := range []string{
 		"", "store = \"redis://u:pa55word@h\"\n", "[defaults]\nttl = \"30s\"\ngrace = 1\nlabel = [\"a=b\"]\n", "[locks.\"nightly/*\"]\nhold_at_least = \"2m\"\n",
@@ -44,14 +44,14 @@ func FuzzConfig(f *testing.F) {
 		}
 		var refused *exit.Error
 		if !errors.As(err, &refused) || refused.Code != codeConfig {
-			t.Fatalf("refused with %v, which is no configuration error", err)
+			t.Fatalf("error = %v, want a configuration error", err)
 		}
 		for _, said := range []string{refused.Message, refused.Hint} {
 			if i := strings.IndexFunc(said, func(r rune) bool { return !unicode.IsPrint(r) }); i >= 0 {
-				t.Errorf("the message has a character that does not print: %q", said)
+				t.Errorf("message contains an unprintable character: %q", said)
 			}
 			if strings.Contains(said, "pa55word") {
-				t.Errorf("the message tells the password: %q", said)
+				t.Errorf("message contains the password: %q", said)
 			}
 		}
 	})

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// TestEachVerbInEachState: what a script decides on.
+// Scripts depend on these exit codes.
 func TestEachVerbInEachState(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
@@ -26,7 +26,7 @@ func TestEachVerbInEachState(t *testing.T) {
 			{[]string{"hold", "--end", "NAME"}, [3]int{0, codeHeld, 0}},
 			{[]string{"run", "NAME", "--", "true"}, [3]int{0, codeHeld, codeHeld}},
 			{[]string{"resign", "NAME"}, [3]int{0, codeHeld, 0}},
-			{[]string{"wait", "--timeout", brief, "NAME"}, [3]int{0, codeHeld, codeHeld}},
+			{[]string{"wait", "--timeout", shortWait, "NAME"}, [3]int{0, codeHeld, codeHeld}},
 			{[]string{"is-held", "NAME"}, [3]int{codeFree, 0, 0}},
 			{[]string{"who", "NAME"}, [3]int{0, 0, 0}},
 			{[]string{"break", "--dry-run", "NAME"}, [3]int{0, 0, codeHeld}},
@@ -40,7 +40,7 @@ func TestEachVerbInEachState(t *testing.T) {
 			for state := range 3 {
 				n++
 				name, lost, token := "closed", closed, ""
-				if state != sealed { // which none of the verbs changes
+				if state != sealed { // no subcommand here changes a sealed lock
 					name = fmt.Sprintf("x%d", n)
 					lost = acquired(t, store, name)
 					start(t, store, "release", name, lost).want(0)
@@ -54,17 +54,17 @@ func TestEachVerbInEachState(t *testing.T) {
 				}
 				p := start(t, store, args...)
 				if got := p.code(); got != c.codes[state] {
-					t.Errorf("%q in state %d: exit code %d, want %d; it says %q", c.verb, state, got, c.codes[state], p.err.String())
+					t.Errorf("%q in state %d: exit code %d, want %d; output = %q", c.verb, state, got, c.codes[state], p.err.String())
 				}
 				said := p.out.String() + p.err.String()
 				if strings.ContainsAny(said, "\x1b\x07\u202e") || strings.Contains(said, "\nroot") {
-					t.Errorf("%q in state %d: what a stranger wrote is printed as it is: %q", c.verb, state, said)
+					t.Errorf("%q in state %d: untrusted text is not escaped: %q", c.verb, state, said)
 				}
 				if token != "" && strings.Contains(said, token[:22]) || strings.Contains(said, lost[:22]) {
 					t.Errorf("%q in state %d: a token is printed: %q", c.verb, state, said)
 				}
 				if c.codes[state] >= codeUsage && p.err.String() == "" {
-					t.Errorf("%q in state %d: it fails and says nothing", c.verb, state)
+					t.Errorf("%q in state %d: failed without a message", c.verb, state)
 				}
 			}
 		}

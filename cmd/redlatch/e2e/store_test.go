@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// tlsURL is a server that speaks TLS and asks for a client's certificate.
+// tlsURL returns the URL of a TLS server that requires a client certificate.
 func tlsURL(host string, server *servertest.RedisServer, parameters ...string) string {
 	_, port, _ := net.SplitHostPort(server.Addr())
 	return "rediss://" + net.JoinHostPort(host, port) + "?" + strings.Join(parameters, "&")
@@ -37,7 +37,7 @@ func TestTLS(t *testing.T) {
 	for _, c := range []struct {
 		what, url string
 		code      int
-		says      string
+		message   string
 	}{
 		{"all is right", tlsURL("localhost", server, ca, client), 0, ""},
 		{"by its address", tlsURL("127.0.0.1", server, ca, client), 0, ""},
@@ -56,8 +56,8 @@ func TestTLS(t *testing.T) {
 	} {
 		for _, args := range [][]string{{"who", "x"}, {"run", "--retry-start", "0", "x", "--", "true"}} {
 			p := start(t, strings.TrimSuffix(c.url, "?"), args...)
-			if p.code() != c.code || !strings.Contains(p.err.String(), c.says) || (c.code == 0) != (p.err.String() == "") {
-				t.Errorf("%s: exit code %d, want %d; it says %q, want %q in it", c.what, p.code(), c.code, p.err.String(), c.says)
+			if p.code() != c.code || !strings.Contains(p.err.String(), c.message) || (c.code == 0) != (p.err.String() == "") {
+				t.Errorf("%s: exit code %d, want %d; output = %q, want %q in it", c.what, p.code(), c.code, p.err.String(), c.message)
 			}
 		}
 	}
@@ -82,7 +82,7 @@ func TestUsersAndSecrets(t *testing.T) {
 		t.Helper()
 		for _, piece := range []string{password, url.QueryEscape(password), `p/w?`, "%2Fw"} {
 			if said := p.out.String() + p.err.String(); strings.Contains(said, piece) {
-				t.Errorf("%s: it prints %q", what, said)
+				t.Errorf("%s: output = %q", what, said)
 			}
 		}
 	}
@@ -101,7 +101,7 @@ func TestUsersAndSecrets(t *testing.T) {
 		}
 		p := startEnv(t, environ(env...), args...).want(0)
 		quiet(what, p)
-		has(t, p.out.String(), "REDLATCH_LOCK=x\n")
+		wantContains(t, p.out.String(), "REDLATCH_LOCK=x\n")
 		for _, hidden := range []string{"PW=", "ELSEWHERE="} {
 			if strings.Contains("\n"+p.out.String(), "\n"+hidden) {
 				t.Errorf("%s: the command sees %s", what, hidden)
@@ -125,7 +125,7 @@ func TestUsersAndSecrets(t *testing.T) {
 		p := start(t, c.url, "acquire", "x").want(c.code)
 		quiet(what, p)
 		if strings.Contains(p.err.String(), "Wr0ng") {
-			t.Errorf("%s: it says %q", what, p.err.String())
+			t.Errorf("%s: output = %q", what, p.err.String())
 		}
 	}
 }
@@ -134,17 +134,17 @@ func TestAddresses(t *testing.T) {
 	t.Parallel()
 	for _, host := range []string{"h1,h2", "h1:1,h2:2", "[::1]:1,[::2]:2", "u:Sw0rd@h1,h2"} {
 		p := start(t, "redis://"+host+"/0", "who", "x").want(codeUsage)
-		has(t, p.err.String(), "several hosts", "redlock://")
+		wantContains(t, p.err.String(), "several hosts", "redlock://")
 		if strings.Contains(p.err.String(), "Sw0rd") {
-			t.Errorf("it says %q", p.err.String())
+			t.Errorf("output = %q", p.err.String())
 		}
 	}
 	for scheme, what := range map[string]string{"http://a": "http://", "https://a": "https://"} {
-		has(t, start(t, scheme, "who", "x").want(codeUsage).err.String(), what, "unknown scheme")
+		wantContains(t, start(t, scheme, "who", "x").want(codeUsage).err.String(), what, "unknown scheme")
 	}
 	for _, url := range []string{"redis://[::1]:1", "redis://[::1%25lo]:1", "rediss://[fe80::1%25nowhere]:1"} {
 		p := start(t, url, "who", "x").want(codeUnavailable)
-		has(t, p.err.String(), "]:1")
+		wantContains(t, p.err.String(), "]:1")
 	}
 	if server := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--bind", "127.0.0.1", "-::1"}}); true {
 		_, port, _ := net.SplitHostPort(server.Addr())
@@ -155,8 +155,7 @@ func TestAddresses(t *testing.T) {
 	}
 }
 
-// TestThePasswordIsNeverPrinted runs everything with a password that is right, that is
-// wrong, and that breaks the URL, and looks for it in all that is said.
+// Each command runs with a correct password, a wrong one, and one that makes the URL invalid.
 func TestThePasswordIsNeverPrinted(t *testing.T) {
 	t.Parallel()
 	const good = "Sw0rdfish-77"
@@ -171,7 +170,7 @@ func TestThePasswordIsNeverPrinted(t *testing.T) {
 				said := p.want(code).out.String() + p.err.String()
 				for _, piece := range []string{good, "Wr0ng", "Zq9x"} {
 					if strings.Contains(said, piece) {
-						t.Errorf("%q with %q prints %q", args, password, said)
+						t.Errorf("%q with %q printed %q", args, password, said)
 					}
 				}
 			}
@@ -180,44 +179,45 @@ func TestThePasswordIsNeverPrinted(t *testing.T) {
 		}
 	}
 	p := start(t, "", "--store", "redis://:"+good+"@"+server.Addr(), "who", "x").want(0)
-	has(t, p.err.String(), "visible to all users of this host")
+	wantContains(t, p.err.String(), "visible to all users of this host")
 	start(t, "redis://"+server.Addr(), "who", "x").want(codeDenied)
 	inner := start(t, "redis://:"+good+"@"+server.Addr(), "run", "x", "--", binary, "run", "y", "--", "true").want(codeDenied)
-	has(t, inner.err.String(), "--store env:NAME")
-	// redis-cli takes the word before the '@' for the password.
+	wantContains(t, inner.err.String(), "--store env:NAME")
+	// redis-cli treats the word before '@' as the password.
 	for _, args := range [][]string{{"who", "x"}, {"run", "-v", "x", "--", "true"}, {"run", "--json", "x", "--", "true"}, {"doctor", "--watch", "0.1"}} {
 		p := start(t, "redis://"+good+"@"+server.Addr(), args...).want(codeDenied)
 		said := p.out.String() + p.err.String()
-		has(t, said, "redis://:PASSWORD@HOST")
+		wantContains(t, said, "redis://:PASSWORD@HOST")
 		if strings.Contains(said, good) {
-			t.Errorf("%q prints %q", args, said)
+			t.Errorf("%q printed %q", args, said)
 		}
 	}
 }
 
-// A password may be a plain word, which names and the URL have too. That must stay readable, and must not tell what the password is.
+// A password may be a word that also occurs in a name or the URL. Redacting it there would garble
+// the output and reveal the password.
 func TestAPasswordThatIsAPlainWord(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{Password: "redis"})
 	url := "redis://redis:redis@" + server.Addr()
 	do(t, server, "ACL SETUSER redis on >redis ~* &* +@all")
-	start(t, url, "acquire", "--ttl", alive, "--note", "the redis backup", "redis/backup").want(0)
+	start(t, url, "acquire", "--ttl", longTTL, "--note", "the redis backup", "redis/backup").want(0)
 	for _, args := range [][]string{{"who", "redis/backup"}, {"who", "--json", "redis/backup"}, {"ls"}, {"ls", "--json"}} {
-		has(t, start(t, url, args...).want(0).out.String(), "redis/backup", "the redis backup")
+		wantContains(t, start(t, url, args...).want(0).out.String(), "redis/backup", "the redis backup")
 	}
-	has(t, start(t, url, "run", "redis/backup", "--", "true").want(codeHeld).err.String(), "redis/backup is held", "redlatch who redis/backup")
+	wantContains(t, start(t, url, "run", "redis/backup", "--", "true").want(codeHeld).err.String(), "redis/backup is held", "redlatch who redis/backup")
 	server.Close()
-	has(t, start(t, url, "who", "redis/backup").want(codeUnavailable).err.String(), "redis://redis:xxxxx@"+server.Addr())
+	wantContains(t, start(t, url, "who", "redis/backup").want(codeUnavailable).err.String(), "redis://redis:xxxxx@"+server.Addr())
 }
 
-// However a value is written, it names the lock that is held.
-func TestAValueAsToolsWriteItNamesTheSameLock(t *testing.T) {
+// Every spelling of a value selects the same lock.
+func TestValueEncodingsSelectSameLock(t *testing.T) {
 	t.Parallel()
 	files, server := "file:"+t.TempDir(), redisURL(t)
 	server, _, _ = strings.Cut(server, "?")
 	template := t.Name() + ":{name}"
-	start(t, files, "acquire", "--ttl", alive, "--namespace", "prod", "x").want(0)
-	start(t, server, "acquire", "--ttl", alive, "--key-template", template, "x").want(0)
+	start(t, files, "acquire", "--ttl", longTTL, "--namespace", "prod", "x").want(0)
+	start(t, server, "acquire", "--ttl", longTTL, "--key-template", template, "x").want(0)
 	for _, written := range []func(string) string{
 		func(s string) string { return s + "\r\n" },
 		func(s string) string { return "\ufeff" + s },
@@ -241,7 +241,7 @@ func TestAValueAsToolsWriteItNamesTheSameLock(t *testing.T) {
 	start(t, server+"?prefix=a%0D", "who", "x").want(codeUsage)
 }
 
-func TestAPasswordAsToolsWriteIt(t *testing.T) {
+func TestPasswordEncodings(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{Password: "Sw0rdfish"})
 	file := filepath.Join(t.TempDir(), "pw")
@@ -251,13 +251,13 @@ func TestAPasswordAsToolsWriteIt(t *testing.T) {
 		}
 		p := start(t, "redis://"+server.Addr()+"?password_file="+file, "who", "x").want(code)
 		if code != 0 {
-			has(t, p.err.String(), "UTF-16")
+			wantContains(t, p.err.String(), "UTF-16")
 		}
 	}
 	startEnv(t, environ("PW=Sw0rdfish\n", urlVariable+"=redis://"+server.Addr()+"?password_env=PW"), "who", "x").want(0)
 }
 
-// Commands run as the user of the URL, also where that one needs no password.
+// Commands run as the URL's user even if that user has no password.
 func TestAUserWithoutAPassword(t *testing.T) {
 	t.Parallel()
 	for user, code := range map[string]int{"may": 0, "maynot": codeDenied} {

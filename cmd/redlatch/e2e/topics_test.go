@@ -29,11 +29,11 @@ func TestHelpOfATopic(t *testing.T) {
 			t.Fatal(err)
 		}
 		if p.out.String() != string(want) || p.err.String() != "" {
-			t.Errorf("redlatch help %s is not what %s has; see what -update changes there", topic.Name, path)
+			t.Errorf("redlatch help %s differs from %s; run with -update and review the diff", topic.Name, path)
 		}
 		for line := range strings.Lines(p.out.String()) {
 			if len(strings.TrimSpace(line)) > 88 {
-				t.Errorf("redlatch help %s has a line that a terminal of 80 breaks badly: %q", topic.Name, line)
+				t.Errorf("redlatch help %s has a line too long for 80 columns: %q", topic.Name, line)
 			}
 		}
 		if !strings.Contains(root, "  "+topic.Name+" ") {
@@ -42,36 +42,36 @@ func TestHelpOfATopic(t *testing.T) {
 	}
 }
 
-func TestHelpOfNothing(t *testing.T) {
+func TestHelpForUnknownTopic(t *testing.T) {
 	t.Parallel()
 	for _, words := range [][]string{{"nosuch"}, {"run", "nosuch"}, {"config", "shaw"}, {"store", "nosuch"}, {""}} {
 		p := start(t, "", append([]string{"help"}, words...)...).want(codeUsage)
 		if p.out.String() != "" || !strings.Contains(p.err.String(), "unknown command or topic") {
-			t.Errorf("help %q prints %q on stdout, %q on stderr", words, p.out.String(), p.err.String())
+			t.Errorf("help %q printed %q on stdout, %q on stderr", words, p.out.String(), p.err.String())
 		}
 	}
 	if p := start(t, "", "help", "stor").want(codeUsage); !strings.Contains(p.err.String(), "did you mean redlatch help store?") {
-		t.Errorf("a topic that is nearly right: %q", p.err.String())
+		t.Errorf("output for a misspelled topic = %q", p.err.String())
 	}
 }
 
-// TestTheStoreTopicNamesWhatThereIs: a scheme or a parameter that nobody can read of is not there.
-func TestTheStoreTopicNamesWhatThereIs(t *testing.T) {
+// Every scheme and parameter must be documented.
+func TestStoreTopicIsComplete(t *testing.T) {
 	t.Parallel()
 	page, _ := help.FindTopic("store")
 	for _, scheme := range storeurl.Schemes() {
 		if !strings.Contains(page.Text, scheme+":") {
-			t.Errorf("redlatch help store says nothing of %s:", scheme)
+			t.Errorf("redlatch help store does not mention %s:", scheme)
 		}
 	}
 	for _, parameter := range storeurl.Parameters() {
 		if !strings.Contains(page.Text, "\n  "+parameter+"=") {
-			t.Errorf("redlatch help store says nothing of the parameter %s", parameter)
+			t.Errorf("redlatch help store does not mention the parameter %s", parameter)
 		}
 	}
 }
 
-// TestTheJSONTopicNamesEverySchema looks into our own sources.
+// The schemas are collected from the source code.
 func TestTheJSONTopicNamesEverySchema(t *testing.T) {
 	t.Parallel()
 	page, _ := help.FindTopic("json")
@@ -89,7 +89,7 @@ func TestTheJSONTopicNamesEverySchema(t *testing.T) {
 		for _, m := range schema.FindAllStringSubmatch(string(text), -1) {
 			found++
 			if !strings.Contains(page.Text, "  "+m[1]+" ") {
-				t.Errorf("%s writes %s, of which redlatch help json says nothing", file, m[1])
+				t.Errorf("%s writes %s, which redlatch help json does not mention", file, m[1])
 			}
 		}
 	}

@@ -8,9 +8,9 @@ func TestVersion(t *testing.T) {
 	t.Parallel()
 	doc := document(t, start(t, "", "version", "--json").want(0).out.String())
 	if doc["schema"] != "redlatch.version/v1" || doc["version"] == "" || doc["go"] == "" || len(doc["stores"].([]any)) != 9 {
-		t.Errorf("version says %v", doc)
+		t.Errorf("version printed %v", doc)
 	}
 	for _, args := range [][]string{{"version"}, {"--version"}} {
-		has(t, start(t, "", args...).want(0).out.String(), "redlatch "+doc["version"].(string)+" (", "go1.")
+		wantContains(t, start(t, "", args...).want(0).out.String(), "redlatch "+doc["version"].(string)+" (", "go1.")
 	}
 }

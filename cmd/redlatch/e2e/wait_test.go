@@ -15,25 +15,25 @@ func TestWait(t *testing.T) {
 	eachStore(t, func(t *testing.T, store string) {
 		start(t, store, "wait", "x").want(0)
 		token := acquired(t, store, "--ttl", "1h", "--owner", "me", "x")
-		has(t, start(t, store, "wait", "--timeout", brief, "x").want(codeHeld).err.String(), "x is held by me", "gave up after 5s")
-		has(t, start(t, store, "wait", "--json", "--timeout", brief, "x").want(codeHeld).err.String(), `"code":"wait_timeout"`)
+		wantContains(t, start(t, store, "wait", "--timeout", shortWait, "x").want(codeHeld).err.String(), "x is held by me", "gave up after 5s")
+		wantContains(t, start(t, store, "wait", "--json", "--timeout", shortWait, "x").want(codeHeld).err.String(), `"code":"wait_timeout"`)
 		p := start(t, store, "wait", "x")
-		p.says(&p.err, "waiting for x - held by me")
+		p.waitFor(&p.err, "waiting for x - held by me")
 		stopped := start(t, store, "wait", "x")
-		stopped.says(&stopped.err, "waiting for x").signal(syscall.SIGINT)
+		stopped.waitFor(&stopped.err, "waiting for x").signal(syscall.SIGINT)
 		stopped.want(128 + int(syscall.SIGINT))
 		start(t, store, "release", "x", token).want(0)
 		p.want(0)
 		start(t, store, "is-held", "x").want(codeFree)
 
 		start(t, store, "run", "--hold-at-least", "1h", "y", "--", "true").want(0)
-		has(t, start(t, store, "wait", "--timeout", brief, "y").want(codeHeld).err.String(), "y is blocked for")
+		wantContains(t, start(t, store, "wait", "--timeout", shortWait, "y").want(codeHeld).err.String(), "y is blocked for")
 		start(t, store, "run", "--hold-at-least", "1s", "z", "--", "true").want(0)
 		start(t, store, "wait", "z").want(0)
 	})
 }
 
-// A wait is over in its time also where nobody answers.
+// The timeout applies even if the server does not respond.
 func TestAWaitForAServerThatHangs(t *testing.T) {
 	t.Parallel()
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
@@ -41,17 +41,18 @@ func TestAWaitForAServerThatHangs(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	has(t, start(t, "redis://"+silent.Addr().String(), "wait", "--timeout", "0.2", "x").want(codeUnavailable).err.String(), "no response within 1.2s", "check that the server is running")
+	wantContains(t, start(t, "redis://"+silent.Addr().String(), "wait", "--timeout", "0.2", "x").want(codeUnavailable).err.String(), "no response within 1.2s", "check that the server is running")
 }
 
-// The store falls silent only at the end of the wait, or this process stands still then: what it has said of the lock counts.
-func TestAWaitWhoseLastLookIsNotAnswered(t *testing.T) {
+// If the store or this process stalls only at the end of the wait, the last known lock state is
+// reported.
+func TestWaitWhenLastPollTimesOut(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
-	acquired(t, server.URL(), "--ttl", alive, "--owner", "me", "x")
+	acquired(t, server.URL(), "--ttl", longTTL, "--owner", "me", "x")
 	p := start(t, server.URL(), "wait", "--timeout", "2", "x")
-	p.says(&p.err, "waiting for x")
+	p.waitFor(&p.err, "waiting for x")
 	server.Stop()
 	defer server.Continue()
-	has(t, p.want(codeHeld).err.String(), "x is held by me", "gave up after 2s")
+	wantContains(t, p.want(codeHeld).err.String(), "x is held by me", "gave up after 2s")
 }

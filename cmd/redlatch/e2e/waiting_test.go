@@ -10,7 +10,7 @@ import (
 	"github.com/redlatch/redlatch/internal/servertest"
 )
 
-// TestRetryStart has the server come only after the command was asked for.
+// The server starts after redlatch does.
 func TestRetryStart(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
@@ -21,51 +21,51 @@ func TestRetryStart(t *testing.T) {
 		{"--retry-start", "0", "--on-unavailable", "wait", "-w", "10m"},
 	} {
 		p := start(t, server.URL(), append(append([]string{"run"}, flags...), "x", "--", "sh", "-c", "exit 4")...)
-		p.says(&p.err, "trying")
+		p.waitFor(&p.err, "trying")
 		server.Restart()
 		p.want(4)
-		has(t, p.err.String(), "redis://"+server.Addr()+"/0: the store is unavailable: ", "connection refused")
+		wantContains(t, p.err.String(), "redis://"+server.Addr()+"/0: the store is unavailable: ", "connection refused")
 		server.Kill()
 	}
 }
 
-func TestRunWhereTheStoreIsAway(t *testing.T) {
+func TestRunWithUnavailableStore(t *testing.T) {
 	t.Parallel()
 	away := "redis://127.0.0.1:1"
 	p := start(t, away, "run", "--retry-start", "0.7", "x", "--", "echo", "ran").want(codeUnavailable)
-	has(t, p.err.String(), "trying for 700ms", "nothing was run")
+	wantContains(t, p.err.String(), "trying for 700ms", "nothing was run")
 	p = start(t, away, "run", "-w", "0.5", "x", "--", "echo", "ran").want(codeUnavailable)
-	has(t, p.err.String(), "trying for 10s", "nothing was run")
+	wantContains(t, p.err.String(), "trying for 10s", "nothing was run")
 
 	file := filepath.Join(t.TempDir(), "result")
 	p = start(t, away, "run", "--retry-start", "0", "--on-unavailable", "run", "--result-file", file, "-c", `echo "ran ${REDLATCH_HELD-without}"; exit 6`, "x").want(6)
-	has(t, p.out.String(), "ran without")
-	has(t, p.err.String(), "running WITHOUT THE LOCK")
+	wantContains(t, p.out.String(), "ran without")
+	wantContains(t, p.err.String(), "running WITHOUT THE LOCK")
 	text, err := os.ReadFile(file)
 	if doc := document(t, string(text)); err != nil || doc["outcome"] != "unlocked_run" || doc["exit_code"] != 6.0 || doc["error"] != nil {
-		t.Errorf("the result is %q, %v", text, err)
+		t.Errorf("result = %q, %v", text, err)
 	}
 	p = start(t, away, "run", "--retry-start", "0", "--on-unavailable", "panic", "x", "--", "true").want(codeUsage)
-	has(t, p.err.String(), "use fail, wait, local or run")
+	wantContains(t, p.err.String(), "use fail, wait, local or run")
 }
 
-// TestAServerThatHangs does not answer, and does not refuse.
+// The server accepts connections but never responds.
 func TestAServerThatHangs(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	server.Stop()
 	p := start(t, server.URL(), "run", "--retry-start", "1", "x", "--", "echo", "ran").want(codeUnavailable)
-	has(t, p.err.String(), "nothing was run")
+	wantContains(t, p.err.String(), "nothing was run")
 	if p.out.String() != "" {
 		t.Error("it ran")
 	}
 	p = start(t, server.URL(), "run", "--retry-start", "1", "--on-unavailable", "local", "x", "--", "echo", "ran").want(0)
-	has(t, p.err.String(), "on THIS HOST ONLY")
+	wantContains(t, p.err.String(), "on THIS HOST ONLY")
 	server.Continue()
 }
 
-// TestDeniedIsNotAway: a password does not become right by trying.
-func TestDeniedIsNotAway(t *testing.T) {
+// Retrying cannot fix a wrong password.
+func TestDeniedIsNotRetried(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{Password: "right"})
 	for _, action := range []string{"fail", "wait", "run"} {
@@ -76,8 +76,8 @@ func TestDeniedIsNotAway(t *testing.T) {
 	}
 }
 
-// TestWhatCannotRunIsFoundBeforeTheLock: the store is not even asked.
-func TestWhatCannotRunIsFoundBeforeTheLock(t *testing.T) {
+// The store is not contacted.
+func TestUnrunnableCommandFailsBeforeLocking(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	script := filepath.Join(dir, "script")
