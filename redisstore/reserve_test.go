@@ -137,6 +137,9 @@ func TestReservedConnectionsAreLimitedAndReturned(t *testing.T) {
 		return func() bool { used, _ := stores[0].reserve.usage(); return used == want }
 	}
 	eventually(t, "half of the pool to be reserved", inUse(2))
+	for _, s := range stores[2:] {
+		s.Close() // or it could take over a returned connection
+	}
 	leave(t, stores[0], refs[0].Name, refs[0].Token.ID)
 	eventually(t, "the last release to return the connection", inUse(1))
 	stores[1].Close()
