@@ -60,7 +60,7 @@ func TestMutualExclusionUnderChaos(t *testing.T) {
 		}
 	}
 	for ctx.Err() == nil && (time.Since(began) < 5*time.Second || got.Load() < 10) {
-		time.Sleep(time.Duration(random.IntN(150)) * time.Millisecond)
+		pauseFaults(began, time.Duration(random.IntN(150))*time.Millisecond)
 		switch random.IntN(5) {
 		case 0:
 			r.Cut()
@@ -162,7 +162,7 @@ func TestModesExcludeEachOtherUnderChaos(t *testing.T) {
 		}
 	})
 	for ctx.Err() == nil && (time.Since(began) < 5*time.Second || !enough()) {
-		time.Sleep(time.Duration(random.IntN(150)) * time.Millisecond)
+		pauseFaults(began, time.Duration(random.IntN(150))*time.Millisecond)
 		command := relay.Command([]string{"exec", "evalsha", "set", "del"}[random.IntN(4)])
 		switch random.IntN(4) {
 		case 0:

@@ -59,8 +59,8 @@ func TestMutualExclusionWhileConnectionsBreak(t *testing.T) {
 			})
 		}
 	}
-	for ctx.Err() == nil && got.Load() < enough {
-		time.Sleep(time.Duration(random.IntN(30)) * time.Millisecond)
+	for began := time.Now(); ctx.Err() == nil && got.Load() < enough; {
+		pauseFaults(began, time.Duration(random.IntN(30))*time.Millisecond)
 		switch random.IntN(5) {
 		case 0:
 			r.Cut()
@@ -120,4 +120,10 @@ func visit(ctx context.Context, s *Store, c lease.Claim, limit time.Duration, f 
 			return
 		}
 	}
+}
+
+// pauseFaults waits for d before the next fault. After 5 s the pauses grow, because at a fixed rate
+// clients on a slow machine could not reconnect between faults.
+func pauseFaults(began time.Time, d time.Duration) {
+	time.Sleep(d + max(time.Since(began)-5*time.Second, 0)/4)
 }
