@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/relay"
+	"github.com/redlatch/redlatch/internal/testing/relay"
 )
 
 // withLatency runs a scenario over a network with the given round-trip time.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // residualMemory measures the Redis memory still in use settle after n distinct names were each

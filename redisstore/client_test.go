@@ -18,7 +18,7 @@ import (
 	"github.com/redis/go-redis/v9/auth"
 
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/relay"
+	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/lease"
 )
 

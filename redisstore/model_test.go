@@ -13,8 +13,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
-	"github.com/redlatch/redlatch/internal/redismodel"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/redismodel"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 

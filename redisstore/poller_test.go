@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
-	"github.com/redlatch/redlatch/internal/relay"
+	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/lease"
 )
 

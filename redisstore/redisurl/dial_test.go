@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
 	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // The server refuses the certificate, and the connection is reset before anything was written.

@@ -19,7 +19,7 @@ import (
 var sequences = flag.Int("sequences", 150, "number of call sequences to compare between miniredis and the model")
 
 // These tests are valid only if miniredis behaves like Redis. Run redisstore's differential test,
-// which compares a server with internal/redismodel, against miniredis.
+// which compares a server with internal/testing/redismodel, against miniredis.
 func TestMiniredisMatchesModel(t *testing.T) {
 	m := miniredis.RunT(t)
 	shown := time.Now()

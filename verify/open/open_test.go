@@ -18,7 +18,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	_ "github.com/redlatch/redlatch/etcdstore/etcdurl"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	_ "github.com/redlatch/redlatch/pgstore/pgurl"
 	"github.com/redlatch/redlatch/redisstore"
 	_ "github.com/redlatch/redlatch/redisstore/redisurl"

@@ -13,7 +13,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // The file store has no server to harden, but it has namespaces.

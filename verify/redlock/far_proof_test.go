@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/internal/relay"
+	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/quorum"
 )
 

@@ -20,7 +20,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // Answers runs the command in known states, on a file store and on server, and lists what scripts

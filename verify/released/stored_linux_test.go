@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/filestore"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // Each release's data is restored on a server whose clock resumes from the time of recording.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/verify/client"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/internal/lines"
-	"github.com/redlatch/redlatch/internal/redismodel"
+	"github.com/redlatch/redlatch/internal/testing/redismodel"
 	"github.com/redlatch/redlatch/lease"
 )
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/redlatch/redlatch/internal/redismodel"
+	"github.com/redlatch/redlatch/internal/testing/redismodel"
 )
 
 // shareExpiries returns the expiry of each share on the server, by claim ID.

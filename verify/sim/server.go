@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"github.com/redlatch/redlatch/internal/redismodel"
+	"github.com/redlatch/redlatch/internal/testing/redismodel"
 	"github.com/redlatch/redlatch/lease"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/redismodel"
+	"github.com/redlatch/redlatch/internal/testing/redismodel"
 	"github.com/redlatch/redlatch/lease"
 )
 

@@ -5,7 +5,7 @@
 //
 // The simulator runs the production state machines for acquisition (lease.Ask), renewal
 // (lease.Keeper, lease.Terms) and Redis claim tracking (internal/lines). The server is
-// internal/redismodel, which a redisstore test compares with the Lua scripts. The I/O loops of the
+// internal/testing/redismodel, which a redisstore test compares with the Lua scripts. The I/O loops of the
 // root package and redisstore are imitated in worker.go and process.go.
 //
 // Parsing, permissions and memory limits are not simulated.

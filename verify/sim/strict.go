@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/internal/lines"
-	"github.com/redlatch/redlatch/internal/redismodel"
+	"github.com/redlatch/redlatch/internal/testing/redismodel"
 )
 
 // waitingForReplicas returns the plan for strict mode, in which a write succeeds only if all

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/flight"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/verify/client"
 )
 

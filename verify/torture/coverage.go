@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/verify/history"
 )
 

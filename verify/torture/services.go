@@ -16,7 +16,7 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/etcdstore"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/pgstore"
 	"github.com/redlatch/redlatch/verify/profile"
 	"github.com/redlatch/redlatch/zkstore"

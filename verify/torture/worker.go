@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 	"github.com/redlatch/redlatch/verify/history"

@@ -23,7 +23,7 @@ import (
 // harness lists the directories that always come from the working tree, so that a release runs
 // under the current tests. Files that use newer API must be excluded by the build tag "release".
 var harness = []string{
-	"internal/relay", "internal/servertest",
+	"internal/testing/relay", "internal/testing/servertest",
 	"verify/client", "verify/cmd/worker", "verify/history", "verify/profile", "verify/released",
 	"verify/torture", "verify/variant",
 }

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // The JavaScript client. package-lock.json pins the versions and hashes of its libraries.

@@ -22,7 +22,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/quorum"
 	"github.com/redlatch/redlatch/redisstore"
 	programs "github.com/redlatch/redlatch/verify/client"

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // acquired acquires a lock and returns its token.

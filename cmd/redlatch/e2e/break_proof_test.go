@@ -5,7 +5,7 @@ package e2e
 import (
 	"testing"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // The holder never acknowledges the break.

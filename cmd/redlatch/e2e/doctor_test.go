@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/relay"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/relay"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // checkResult is the result of one doctor check.

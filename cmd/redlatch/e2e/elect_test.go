@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/redlatch/redlatch/internal/relay"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/relay"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // leaderScript returns a command that logs its start and end, and is slow to exit. It may be

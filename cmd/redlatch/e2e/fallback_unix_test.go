@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // During an outage, jobs on this host still exclude each other and are warned of the weaker

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/redlatch/redlatch/filestore"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // listedNames polls until ls prints n names and returns them. A listing may be half a second stale.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // To measure, run go test -tags proof ./cmd/redlatch/e2e -run TestMargin -rounds 100 -v.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/cli"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/pgstore"
 	"github.com/redlatch/redlatch/stores"
 )

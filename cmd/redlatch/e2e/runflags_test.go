@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 func TestNullStdin(t *testing.T) {

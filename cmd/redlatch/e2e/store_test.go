@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // tlsURL returns the URL of a TLS server that requires a client certificate.

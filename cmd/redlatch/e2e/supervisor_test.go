@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // ignoresTerm is a command that ignores SIGTERM, as do its children.

@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 func TestWait(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // The server starts after redlatch does.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 func TestZooKeeperConnection(t *testing.T) {

@@ -28,7 +28,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/filestore"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/redisstore"
 	"github.com/redlatch/redlatch/verify/client"
 	"github.com/redlatch/redlatch/verify/growth"

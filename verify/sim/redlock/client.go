@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/redismodel"
+	"github.com/redlatch/redlatch/internal/testing/redismodel"
 	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
 )

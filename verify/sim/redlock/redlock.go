@@ -3,7 +3,7 @@
 // clocks. The network delays, drops and duplicates messages. A seed always produces the same run.
 //
 // Votes and fences are decided by the production code in internal/vote. The servers are
-// internal/redismodel, and client.go imitates the calls that package quorum makes.
+// internal/testing/redismodel, and client.go imitates the calls that package quorum makes.
 //
 // There are two scenarios. With durable servers, clocks step, and fences must increase even if a
 // step allows two holders. With servers that lose data on restart, server clocks do not step: holds
@@ -18,7 +18,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/redismodel"
+	"github.com/redlatch/redlatch/internal/testing/redismodel"
 )
 
 const (

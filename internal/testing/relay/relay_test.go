@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/relay"
-	"github.com/redlatch/redlatch/internal/servertest"
+	"github.com/redlatch/redlatch/internal/testing/relay"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 // quietPeriod is how long tests wait to check that nothing happens. A short period can miss a bug
