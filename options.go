@@ -93,7 +93,7 @@ func (o Options) check(f driver.Features) (Options, error) {
 	case o.Weight != 0 && o.Slots == 0:
 		return o, invalid("Weight %d requires Slots", o.Weight)
 	case !slices.Contains(f.Modes, o.mode()):
-		return o, &kindError{ErrUnsupported, fmt.Errorf("the store has no %v locks", o.mode())}
+		return o, &kindError{ErrUnsupported, fmt.Errorf("the store does not support %v locks", o.mode())}
 	}
 	return o, nil
 }

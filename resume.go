@@ -46,7 +46,7 @@ func (l *Locker) resume(ctx context.Context, name, text string, o Options) (*Hel
 
 	returned := false
 	defer func() {
-		if !returned { // the Observer panicked; the lock still belongs to whoever has the token
+		if !returned { // the Observer panicked; the lock still belongs to the token's owner
 			h.first.Abandon()
 		}
 	}()

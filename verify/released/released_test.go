@@ -88,6 +88,9 @@ func TestCommandLineCompatibility(t *testing.T) {
 func TestStoreURLCompatibility(t *testing.T) {
 	t.Parallel()
 	binary, urls := command(t), list(t, "urls.txt")
+	if ok, err := Accepted(binary, "unknown://h"); ok || err != nil {
+		t.Fatalf("Accepted(invalid URL) = %v, %v; want false, nil", ok, err)
+	}
 	if ok, err := Accepted(binary, urls...); ok || err != nil {
 		if err != nil {
 			t.Fatal(err)

@@ -159,7 +159,7 @@ func try(ctx context.Context, dir string, tree *mutants.Tree, m mutants.Mutant, 
 	}()
 	ctx, cancel := context.WithTimeout(ctx, limit+time.Minute) // let go test time out first, because it names the hung test
 	defer cancel()
-	cmd := exec.CommandContext(ctx, "go", "test", "-tags", "proof", "-count=1", "-failfast", "-timeout", limit.String(), "-run", m.Run, ".")
+	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-tags", "proof", "-count=1", "-failfast", "-timeout", limit.String(), "-run", m.Run, ".")
 	cmd.Dir = filepath.Join(dir, filepath.FromSlash(m.Dir))
 	out, err := cmd.CombinedOutput()
 	switch {
@@ -167,6 +167,8 @@ func try(ctx context.Context, dir string, tree *mutants.Tree, m mutants.Mutant, 
 		return "does not compile: " + firstLine(out, ".go:"), false
 	case bytes.Contains(out, []byte("[no tests to run]")):
 		return "no test matches " + m.Run, false
+	case ctx.Err() != nil:
+		return "timed out before the test finished", false
 	case err == nil:
 		return m.Run + " passes in " + m.Dir, false
 	}
