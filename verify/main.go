@@ -67,8 +67,8 @@ func main() {
 	if skew != nil {
 		cfg.Skew = *skew
 	}
-	cfg.Nemeses = words(nemeses)
-	for _, word := range words(workloads) {
+	cfg.Nemeses = splitList(nemeses)
+	for _, word := range splitList(workloads) {
 		cfg.Workloads = append(cfg.Workloads, torture.Workload(word))
 	}
 	if cfg.Seed == 0 {
@@ -90,6 +90,12 @@ func main() {
 	}
 }
 
-func words(s string) []string {
-	return strings.FieldsFunc(s, func(r rune) bool { return r == ',' || r == ' ' })
+// splitList splits a comma-separated list. Its items may contain spaces, as in "kill leader".
+func splitList(s string) (items []string) {
+	for item := range strings.SplitSeq(s, ",") {
+		if item = strings.TrimSpace(item); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
 }
