@@ -69,5 +69,5 @@ func (s *Store) classify(ctx context.Context, err error) error {
 }
 
 func noResponse(cause error) *driver.Fault {
-	return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("no response from etcd: %w", cause)}
+	return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for etcd: %w", cause)}
 }

@@ -254,7 +254,7 @@ func TestRequireDistributed(t *testing.T) {
 	t.Parallel()
 	env := configured(t, `require = "distributed"`)
 	wantContains(t, startEnv(t, env, "run", "x", "--", "true").want(codeConfig).err.String(), "no store is configured")
-	wantContains(t, startEnv(t, env, "--store", "file:"+t.TempDir(), "run", "x", "--", "true").want(codeConfig).err.String(), "on this host only")
+	wantContains(t, startEnv(t, env, "--store", "file:"+t.TempDir(), "run", "x", "--", "true").want(codeConfig).err.String(), "only on this host")
 	startEnv(t, env, "--store", redisURL(t), "run", "x", "--", "true").want(0)
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 
@@ -86,11 +85,16 @@ func errorMessage(err error) string {
 	return OneLine(goTimeout.ReplaceAllString(text, "timed out"))
 }
 
-// OneLine joins the distinct lines of text. pgx reports each address twice, with and without TLS.
+// OneLine joins the lines of text. pgx reports each address twice, with and without TLS, so a line
+// is dropped if an earlier one has the same subject and cause.
 func OneLine(text string) string {
 	var kept []string
+	seen := make(map[[2]string]bool)
 	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line != "" && !slices.Contains(kept, line) {
+		line = strings.TrimSpace(line)
+		parts := strings.Split(line, ": ")
+		if key := [2]string{parts[0], parts[len(parts)-1]}; line != "" && !seen[key] {
+			seen[key] = true
 			kept = append(kept, line)
 		}
 	}
