@@ -22,8 +22,8 @@ const (
 	sweepEvery  = time.Minute
 	lockTimeout = 5 * time.Second
 
-	// Close lets a sweep examine sweepBatch records, for at most sweepGrace, so that expired records
-	// are removed even if only short-lived processes use the directory.
+	// Close lets a sweep continue until it has found sweepBatch current records or sweepGrace has
+	// passed, so that expired records are removed even if only short-lived processes run.
 	sweepBatch = 128
 	sweepGrace = 250 * time.Millisecond
 )
@@ -110,8 +110,9 @@ func (s *Store) sweepNames(from string) string {
 		return ""
 	}
 	start, _ := slices.BinarySearch(files, from)
+	updated := 0
 	for i, file := range files[start:] {
-		if s.ctx.Err() != nil || i >= sweepBatch && s.closing.Err() != nil {
+		if s.ctx.Err() != nil || i-updated >= sweepBatch && s.closing.Err() != nil {
 			return file
 		}
 		r, body, err := s.read(file, "")
@@ -125,6 +126,7 @@ func (s *Store) sweepNames(from string) string {
 		ctx, cancel := context.WithTimeout(s.ctx, lockTimeout)
 		_ = s.update(ctx, r.Name, func(*record, time.Time, func(string) bool) error { return nil })
 		cancel()
+		updated++
 	}
 	return ""
 }

@@ -16,7 +16,7 @@ import (
 
 // The live records sort first, so a sweep that restarts every time never reaches the expired ones.
 func TestShortLivedStoresRemoveExpiredRecords(t *testing.T) {
-	const live, expired = sweepBatch + 10, sweepBatch + 10
+	const live, expired = sweepBatch + 10, 3 * sweepBatch
 	dir := t.TempDir()
 	s, err := New(dir, Options{Detached: true})
 	must(t, err)
