@@ -102,7 +102,7 @@ func TestCanceledLongWaitLeavesNoClaim(t *testing.T) {
 		})
 		_, err := a.Lock(ctx, "x", redlatch.Options{TTL: time.Minute})
 		mustBe(t, err, context.Canceled)
-		time.Sleep(time.Second)
+		time.Sleep(5 * time.Second) // longer than the minimum that every withdrawal gets
 		m.set(func(m *faultyStore) { m.down = false })
 		mustUnlock(t, held)
 		mustBeFreeSoon(t, b, "x")
