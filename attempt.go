@@ -146,7 +146,8 @@ func (a *attempt) next(ctx context.Context) (lease.Standing, error) {
 		if err == nil || a.waitCtx.Err() == nil || ctx.Err() != nil {
 			return st, err
 		}
-		a.waitCtx = nil // interrupted by pollNow
+		// The wait was interrupted by pollNow.
+		a.waitCtx = nil //nolint:fatcontext // cleared, not nested
 		a.ask.Failed()  // so that the next call is a Join
 		a.ask.Look(elapsed.Now())
 		// A shared claim polls for one waiter, and a failure must not end the wait of the others.

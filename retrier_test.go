@@ -263,8 +263,8 @@ func TestCloseReleasesAllLocksIfTheStoreRecovers(t *testing.T) {
 			m.set(func(m *faultyStore) { m.down, m.late = true, 500*time.Millisecond })
 			time.AfterFunc(outage, func() { m.set(func(m *faultyStore) { m.down = false }) })
 			mustBe(t, l.Close(t.Context()), want)
-			for name := range m.Names(t.Context(), "") {
-				t.Fatalf("after an outage of %v, %s is still locked", outage, name)
+			for name, err := range m.Names(t.Context(), "") {
+				t.Fatalf("after an outage of %v, %s is still locked (error: %v)", outage, name, err)
 			}
 		})
 	}

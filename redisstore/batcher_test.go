@@ -36,10 +36,10 @@ func hungBatcher(t *testing.T) (b *batcher, sizes func() []int) {
 
 func TestLoneRequestIsSentImmediatelyWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var got context.Context
+		sent := make(chan context.Context, 1)
 		start := time.Now()
-		newBatcher(nil, func(ctx context.Context, _ []*request) { got = ctx }).do(&request{ctx: t.Context()})
-		if got != t.Context() || time.Since(start) != 0 {
+		newBatcher(nil, func(ctx context.Context, _ []*request) { sent <- ctx }).do(&request{ctx: t.Context()})
+		if got := <-sent; got != t.Context() || time.Since(start) != 0 {
 			t.Errorf("sent after %v with context %v", time.Since(start), got)
 		}
 		time.Sleep(2 * senderIdle) // synctest fails the test if the idle sender remains

@@ -109,7 +109,7 @@ func TestWrappersReportLoss(t *testing.T) {
 					if err != nil {
 						t.Fatal(err)
 					}
-					defer locks.Close(t.Context())
+					defer func() { _ = locks.Close(t.Context()) }()
 					held, err := locks.Lock(t.Context(), "x", redlatch.Options{TTL: ttl})
 					if err != nil {
 						t.Fatal(err)
