@@ -122,31 +122,6 @@ func (s *Store) bind(r *record, id string, st lease.Standing, dead func(string) 
 	r.Bind(id, s.self.id, dead)
 }
 
-func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	sent := elapsed.Now()
-	if err := s.checkOpen(); err != nil {
-		return lease.Standing{}, err
-	}
-	var st lease.Standing
-	var stores []string
-	err := s.update(ctx, name, func(r *record, now time.Time, _ func(string) bool) error {
-		stores = r.Bound[id]
-		st = r.Leave(id, ticket, seal, now)
-		return nil
-	})
-	if err != nil {
-		return lease.Standing{}, err
-	}
-	if st.State != lease.Gone || ticket == 0 {
-		s.track(id, lease.Standing{}, 0)
-	}
-	st.Once = true
-	if st.State == lease.Held && seal.By != "" { // mutant: file-break-tells
-		s.notifyBroken(driver.Notice{Name: name, ID: id, Seal: seal}, stores)
-	}
-	return waitlist.Dated(st, sent), nil
-}
-
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if err := s.ready(ctx); err != nil {
 		return lease.Queue{}, err

@@ -33,6 +33,8 @@ type shard struct {
 	next  chan struct{} // capacity 1
 	tried atomic.Int64  // the [lease.Instant] of the first attempt since the last unlock, or 0
 
+	leaves leaveQueue
+
 	// Guarded by turn.
 	open *os.File
 	info fs.FileInfo
