@@ -6,18 +6,17 @@ require (
 	github.com/BurntSushi/toml v1.6.0
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redlatch/redlatch v0.0.0-20261223211848-12f1fbb5ec3f
-	github.com/redlatch/redlatch/etcdstore v0.0.0-20261223211850-6410d701cdd5
-	github.com/redlatch/redlatch/pgstore v0.0.0-20261223211850-ec154fc90ddc
-	github.com/redlatch/redlatch/redisstore v0.0.0-20261223211851-0f03e1c5dc6f
-	github.com/redlatch/redlatch/zkstore v0.0.0-20261223211852-993d844fad06
+	github.com/redlatch/redlatch v0.0.0-20261225035224-ef8f13fc2c7b
+	github.com/redlatch/redlatch/etcdstore v0.0.0-20261225035224-ef8f13fc2c7b
+	github.com/redlatch/redlatch/pgstore v0.0.0-20261225035224-ef8f13fc2c7b
+	github.com/redlatch/redlatch/redisstore v0.0.0-20261225035224-ef8f13fc2c7b
+	github.com/redlatch/redlatch/zkstore v0.0.0-20261225035224-ef8f13fc2c7b
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.9
 	go.etcd.io/etcd/api/v3 v3.6.17
 	go.etcd.io/etcd/client/v3 v3.6.17
 	go.uber.org/zap v1.27.0
 	golang.org/x/sys v0.50.0
-	google.golang.org/grpc v1.83.2
 )
 
 require (
@@ -40,5 +39,6 @@ require (
 	golang.org/x/text v0.43.0 // indirect
 	google.golang.org/genproto/googleapis/api v0.0.0-20260803160001-6ac0973c030d // indirect
 	google.golang.org/genproto/googleapis/rpc v0.0.0-20260803160001-6ac0973c030d // indirect
+	google.golang.org/grpc v1.83.2 // indirect
 	google.golang.org/protobuf v1.36.11 // indirect
 )
