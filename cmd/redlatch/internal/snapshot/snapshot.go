@@ -1,0 +1,131 @@
+// Package snapshot keeps a cached view of a store for the dashboard and the metrics.
+//
+// One goroutine reads the store and publishes immutable snapshots, so the load on the store does
+// not depend on the number of readers. A snapshot contains no claim IDs, from which a release token
+// could be built, and no stored values, which may be application data.
+package snapshot
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
+)
+
+// Snapshot is the state of one namespace. It is shared and must not be modified.
+type Snapshot struct {
+	Locks  []Lock              // by name, without the records of past once runs
+	Jobs   []Job               // by name
+	Pauses []Pause             // by pattern
+	Audit  []admin.AuditRecord // the latest events, newest first
+
+	OnceRecords int  // the number of records omitted from Locks
+	HasQueue    bool // the store reports waiters; Redlock and plain Redis do not
+
+	At   time.Time     // when the read ended, on the local clock; zero if none has succeeded
+	Took time.Duration // how long the read took
+
+	// Unread explains why some locks, jobs or events may be missing.
+	Unread []string
+
+	// Down is set if the latest read failed. The other fields are then those of the last read that
+	// succeeded.
+	Down *Outage
+}
+
+// Outage describes why the store cannot be read. It contains no secrets.
+type Outage struct {
+	Since   time.Time
+	Message string
+	Hint    string
+}
+
+// Lock is a lock and its queue. Its times come from the store's clock.
+type Lock struct {
+	Name      string
+	State     string // one of inventory.States
+	Mode      string // a lease.Mode as text; empty if there are no claims
+	Slots     int    // the capacity of a semaphore, or 0
+	SlotsUsed int
+	Holders   []Claim
+	Waiters   []Claim // in queue order
+	Seal      string  // why the lock is blocked, if it is
+
+	Job    string // the recorded job that uses the lock, if any
+	Leader bool   // held by the leader of an election
+
+	// Age is the duration of the oldest hold. It excludes leaders and reservations, which are
+	// meant to last.
+	Age       time.Duration
+	LongAfter time.Duration // the age above which a hold of this lock is unusually long
+}
+
+// Long reports whether the lock has been held for unusually long.
+func (l *Lock) Long() bool { return l.Age > l.LongAfter }
+
+// Claim is a holder or a waiter.
+type Claim struct {
+	Owner, Host, Command, Note string
+	PID                        int
+	Labels                     map[string]string
+	Foreign                    bool // belongs to another library: it has no owner and cannot be broken
+
+	Fence     uint64        // 0 for a waiter
+	Since     time.Time     // when it acquired the lock or joined the queue; zero if unknown
+	Age       time.Duration // the time since then
+	LeaseLeft time.Duration // 0 if the lease never expires
+	TTL       time.Duration // 0 if unknown
+}
+
+// Job is a job that records its history.
+type Job struct {
+	Name        string
+	Runs        []Run // newest first
+	LastSuccess *Run  // nil if there is none; may be older than Runs
+	LastFailure *Run
+
+	Usual    time.Duration // the median duration of the successful runs, or 0
+	Expect   time.Duration // how often the job must succeed, or 0
+	Deadline time.Time     // when the next success is due; zero without Expect
+	Late     bool          // the deadline has passed, whether or not the job is paused
+	Failed   bool          // the last run that ended did not succeed
+	Pause    *Pause        // nil unless the job is paused
+}
+
+// Run is one run of a job.
+type Run struct {
+	Fence    uint64
+	Start    time.Time
+	Duration time.Duration // so far, if it is running
+	Host     string
+	Outcome  string // as redlatch history prints it
+	ExitCode int
+
+	Running, Succeeded bool // a run that is neither has failed
+}
+
+// Pause is an active pause.
+type Pause struct {
+	Pattern    string // a job name, or a prefix that ends in "/"
+	Until      time.Time
+	By, Reason string
+}
+
+// Lock returns the named lock, or nil if it is not in use.
+func (s *Snapshot) Lock(name string) *Lock {
+	i, ok := slices.BinarySearchFunc(s.Locks, name, func(l Lock, name string) int { return strings.Compare(l.Name, name) })
+	if !ok {
+		return nil
+	}
+	return &s.Locks[i]
+}
+
+// Job returns the named job, or nil if it has no history.
+func (s *Snapshot) Job(name string) *Job {
+	i, ok := slices.BinarySearchFunc(s.Jobs, name, func(j Job, name string) int { return strings.Compare(j.Name, name) })
+	if !ok {
+		return nil
+	}
+	return &s.Jobs[i]
+}
