@@ -12,9 +12,11 @@ deps: ## install missing test dependencies
 
 lint: ## run static analysis
 	@.ci/lint
+	@.ci/python lint
 
 fmt:
 	gofmt -w .
+	.ci/python fmt
 
 ci: ## run all required checks
 	@.ci/run

@@ -83,6 +83,9 @@ func TestLinksResolve(t *testing.T) {
 func TestArchitecturePathsExist(t *testing.T) {
 	files := make(map[string]bool) // every path and its suffixes
 	err := filepath.WalkDir(root, func(path string, _ os.DirEntry, err error) error {
+		if filepath.Base(path) == ".venv" { // the Python tests may be creating it
+			return filepath.SkipDir
+		}
 		path = strings.TrimPrefix(filepath.ToSlash(path), root+"/")
 		for files[path] = true; strings.Contains(path, "/"); files[path] = true {
 			_, path, _ = strings.Cut(path, "/")

@@ -53,7 +53,7 @@ func Open(root string) (*Tree, error) {
 			return err
 		}
 		if d.IsDir() {
-			if d.Name() == ".git" || d.Name() == "node_modules" {
+			if d.Name() == ".git" || d.Name() == ".venv" || d.Name() == "node_modules" {
 				return filepath.SkipDir
 			}
 			return nil

@@ -204,7 +204,7 @@ func copyTree(root string) (string, error) {
 		}
 		to := filepath.Join(dir, rel)
 		switch {
-		case d.IsDir() && d.Name() == ".git":
+		case d.IsDir() && (d.Name() == ".git" || rel == "python"): // python has no Go code, but large build outputs
 			return filepath.SkipDir
 		case d.IsDir():
 			return os.MkdirAll(to, 0o700)

@@ -96,6 +96,9 @@ var testName = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 func suites(root string) ([]suite, error) {
 	tests := make(map[string][]string)
 	err := filepath.WalkDir(root, func(path string, _ fs.DirEntry, err error) error {
+		if filepath.Base(path) == ".venv" { // the Python tests may be creating it
+			return filepath.SkipDir
+		}
 		if err != nil || !strings.HasSuffix(path, "_test.go") {
 			return err
 		}

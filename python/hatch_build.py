@@ -1,0 +1,105 @@
+"""Adds the redlatch command to the wheel.
+
+By default the command is built from the enclosing repository, for the running interpreter's
+platform. .ci/dist supplies a finished binary instead:
+
+    REDLATCH_WHEEL_BINARY   its path
+    REDLATCH_WHEEL_TARGET   its GOOS/GOARCH
+    REDLATCH_WHEEL_VERSION  its Go module version, without the v
+"""
+
+import os
+import platform
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+REPOSITORY = Path(__file__).resolve().parent.parent
+BUILDINFO = "github.com/redlatch/redlatch/cmd/redlatch/internal/buildinfo"
+TAG_PREFIX = "cmd/redlatch/v"
+
+# The Linux binary is static, so it runs with any C library. Go 1.26 requires macOS 12.
+PLATFORM_TAGS = {
+    "linux/amd64": "manylinux_2_17_x86_64.musllinux_1_1_x86_64",
+    "linux/arm64": "manylinux_2_17_aarch64.musllinux_1_1_aarch64",
+    "darwin/amd64": "macosx_12_0_x86_64",
+    "darwin/arm64": "macosx_12_0_arm64",
+}
+
+
+class CommandHook(BuildHookInterface):  # type: ignore[type-arg]
+    """Installs the binary as a script, so that the command starts without Python."""
+
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        if self.target_name != "wheel":
+            sys.exit("redlatch: a source distribution would lack the Go sources: build a wheel")
+        target = os.environ.get("REDLATCH_WHEEL_TARGET") or host_target()
+        if target not in PLATFORM_TAGS:
+            sys.exit(f"redlatch: {target} is not supported: use {', '.join(PLATFORM_TAGS)}")
+
+        self._scratch = tempfile.TemporaryDirectory()
+        binary = os.environ.get("REDLATCH_WHEEL_BINARY") or build(target, self._scratch.name)
+        build_data["shared_scripts"][binary] = "redlatch"
+        build_data["pure_python"] = False
+        build_data["tag"] = f"py3-none-{PLATFORM_TAGS[target]}"
+
+    def finalize(self, version: str, build_data: dict[str, Any], artifact_path: str) -> None:
+        self._scratch.cleanup()
+
+
+def host_target() -> str:
+    machine = platform.machine().lower()
+    arch = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
+    return f"{sys.platform}/{arch}"
+
+
+def build(target: str, directory: str) -> str:
+    """Build the command with the same flags as .ci/dist, and return its path."""
+    if not (REPOSITORY / "cmd" / "redlatch").is_dir():
+        sys.exit("redlatch: the Go sources are missing: build in a copy of the whole repository")
+    if not shutil.which("go"):
+        sys.exit("redlatch: go is not in PATH: install Go, or install a wheel from `make dist`")
+
+    binary = os.path.join(directory, "redlatch")
+    system, arch = target.split("/")
+    commit = git("describe", "--always", "--exclude=*", "--abbrev=12", "--dirty")
+    ldflags = f"-s -w -X {BUILDINFO}.release={command_version()} -X {BUILDINFO}.revision={commit}"
+    subprocess.run(
+        ["go", "build", "-trimpath", "-buildvcs=false", f"-ldflags={ldflags}", "-o", binary],
+        cwd=REPOSITORY / "cmd" / "redlatch",
+        env={**os.environ, "GOOS": system, "GOARCH": arch, "CGO_ENABLED": "0", "GOWORK": "auto"},
+        check=True,
+    )
+    return binary
+
+
+def command_version() -> str:
+    """Return the command's release tag or a pseudo-version, or 0.0.0 without Git metadata."""
+    if version := os.environ.get("REDLATCH_WHEEL_VERSION"):
+        return version
+    if tag := git("describe", "--tags", "--exact-match", f"--match={TAG_PREFIX}*"):
+        return tag.removeprefix(TAG_PREFIX)
+    if head := git("log", "-1", "--no-show-signature", "--format=%ct %H"):
+        seconds, commit = head.split()
+        return f"0.0.0-{time.strftime('%Y%m%d%H%M%S', time.gmtime(int(seconds)))}-{commit[:12]}"
+    return "0.0.0"
+
+
+def package_version(version: str) -> str:
+    """Convert a Go module version to PEP 440. A pseudo-version becomes a development release."""
+    return re.sub(r"-(?:.*\.)?(\d{14})-([0-9a-f]{12})$", r".dev\1+g\2", version)
+
+
+def git(*args: str) -> str:
+    """Return the output of a Git command, which is empty if it fails or this is not a clone."""
+    if not (REPOSITORY / ".git").exists() or not shutil.which("git"):
+        return ""
+    result = subprocess.run(["git", *args], cwd=REPOSITORY, capture_output=True, text=True)
+    return result.stdout.strip()

@@ -1,0 +1,50 @@
+"""Fixtures for all tests: the command, an isolated environment and real servers."""
+
+import os
+import uuid
+from collections.abc import Iterator
+
+import pytest
+
+import programs
+
+
+@pytest.fixture(scope="session")
+def binary() -> str:
+    """The path of the command, built from this checkout unless REDLATCH_BIN is set."""
+    return os.environ.get("REDLATCH_BIN") or programs.build("cmd/redlatch")
+
+
+@pytest.fixture(autouse=True)
+def environment(
+    binary: str, monkeypatch: pytest.MonkeyPatch, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    """Replace the user's configuration with an empty one and a private file store."""
+    for variable in list(os.environ):
+        if variable.startswith("REDLATCH_"):
+            monkeypatch.delenv(variable)
+    directory = tmp_path_factory.mktemp("environment")
+    (directory / "config.toml").touch()
+    monkeypatch.setenv("REDLATCH_BIN", binary)
+    monkeypatch.setenv("REDLATCH_CONFIG", str(directory / "config.toml"))
+    monkeypatch.setenv("REDLATCH_URL", (directory / "locks").as_uri())
+
+
+@pytest.fixture
+def name() -> str:
+    """A lock name that no other test uses."""
+    return f"test-{uuid.uuid4().hex}"
+
+
+@pytest.fixture(scope="session")
+def redis_url() -> Iterator[str]:
+    """The URL of a Redis server that all tests share."""
+    with programs.start_store("redis") as url:
+        yield url
+
+
+@pytest.fixture
+def private_redis_url() -> Iterator[str]:
+    """The URL of a Redis server that the test may reconfigure, freeze or kill."""
+    with programs.start_store("redis") as url:
+        yield url

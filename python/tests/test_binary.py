@@ -1,0 +1,42 @@
+"""Locating and running the command. test_install.py covers the installers' layouts."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from redlatch import _binary
+
+
+def test_override_is_made_absolute(binary, monkeypatch):
+    monkeypatch.chdir(os.path.dirname(binary))
+    monkeypatch.setenv("REDLATCH_BIN", os.path.basename(binary))
+    assert _binary.find() == binary
+
+
+@pytest.mark.parametrize("path", ["missing", ".", "text"])
+def test_invalid_override_is_rejected(path, monkeypatch, tmp_path):
+    (tmp_path / "text").touch()
+    monkeypatch.setenv("REDLATCH_BIN", str(tmp_path / path))
+    with pytest.raises(FileNotFoundError, match="REDLATCH_BIN"):
+        _binary.find()
+
+
+def test_unsupported_platform_is_rejected(monkeypatch):
+    with monkeypatch.context() as patch, pytest.raises(OSError, match="Linux or macOS"):
+        patch.setattr(sys, "platform", "win32")
+        _binary.find()
+
+
+def test_module_runs_the_command():
+    args = [sys.executable, "-m", "redlatch", "run", "job", "--", "sh", "-c", "echo hi; exit 7"]
+    result = subprocess.run(args, capture_output=True, text=True)
+    assert (result.returncode, result.stdout) == (7, "hi\n")
+
+
+def test_module_reports_a_missing_command(monkeypatch, tmp_path):
+    monkeypatch.setenv("REDLATCH_BIN", str(tmp_path / "missing"))
+    result = subprocess.run([sys.executable, "-m", "redlatch"], capture_output=True, text=True)
+    assert result.returncode == 127
+    assert result.stderr.startswith("redlatch: REDLATCH_BIN")
