@@ -6,13 +6,13 @@ from collections.abc import Iterator
 
 import pytest
 
-import programs
+import golang
 
 
 @pytest.fixture(scope="session")
 def binary() -> str:
     """The path of the command, built from this checkout unless REDLATCH_BIN is set."""
-    return os.environ.get("REDLATCH_BIN") or programs.build("cmd/redlatch")
+    return os.environ.get("REDLATCH_BIN") or golang.build("cmd/redlatch")
 
 
 @pytest.fixture(autouse=True)
@@ -39,12 +39,12 @@ def name() -> str:
 @pytest.fixture(scope="session")
 def redis_url() -> Iterator[str]:
     """The URL of a Redis server that all tests share."""
-    with programs.start_store("redis") as url:
+    with golang.start_store("redis") as url:
         yield url
 
 
 @pytest.fixture
 def private_redis_url() -> Iterator[str]:
     """The URL of a Redis server that the test may reconfigure, freeze or kill."""
-    with programs.start_store("redis") as url:
+    with golang.start_store("redis") as url:
         yield url
