@@ -49,10 +49,15 @@ var layers = map[string][]string{
 	"verify/sim/...":              {"lease", "internal/lines", "internal/testing/redismodel", "internal/vote"},
 	"internal/testing/servertest": {},
 	"internal/testing/relay":      {},
-	"cmd/redlatch/...":            {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest"},
-	"verify/...":                  {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/testing/servertest", "internal/testing/relay", "verify/sim", "verify/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl"},
-	"examples/...":                {".", "once", "flight", "fence", "stores", "redisstore", "redisstore/redisurl"},
-	"bench/...":                   {".", "once", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/testing/servertest", "internal/testing/relay"},
+	"cmd/redlatch/...":            {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest", "jobs", "internal/jobstate"},
+	"verify/...":                  {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/testing/servertest", "internal/testing/relay", "verify/sim", "verify/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "jobs", "internal/jobstate", "internal/register"},
+	"examples/...":                {".", "once", "flight", "fence", "stores", "redisstore", "redisstore/redisurl", "jobs"},
+	"bench/...":                   {".", "once", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/testing/servertest", "internal/testing/relay", "jobs", "internal/jobstate"},
+
+	// Pauses, job history and the audit trail.
+	"jobs":              {".", "lease", "once", "internal/jobstate"},
+	"internal/jobstate": {".", "lease", "driver", "internal/elapsed", "internal/register"},
+	"internal/register": {"lease", "driver", "internal/elapsed"},
 
 	// Opening stores by URL.
 	"stores":              {".", "driver", "internal/opener", "internal/storeurl"},
@@ -72,6 +77,7 @@ var forTests = []string{"memstore", "drivertest", "internal/testing/servertest",
 
 // ownTests lists additional imports for the tests of specific packages.
 var ownTests = map[string][]string{
+	"jobs": {"driver", "degrade", "quorum"}, "internal/register": {"quorum", "degrade"},
 	".": {"degrade", "quorum"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }

@@ -104,6 +104,9 @@ func New(store driver.Store, cfg Config) (*Locker, error) {
 // Features returns the features of the Locker's store.
 func (l *Locker) Features() driver.Features { return l.features }
 
+// Store returns the Locker's store, and the Config.Prefix of its names there.
+func (l *Locker) Store() (store driver.Store, prefix string) { return l.store, l.cfg.Prefix }
+
 // Owner returns Config.Owner with its defaults applied.
 func (l *Locker) Owner() Owner { return l.cfg.Owner }
 

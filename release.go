@@ -42,6 +42,12 @@ func (r *releaseState) started() bool { return r.firstSent != 0 }
 //     the lease expires or the Locker closes; call Unlock again to learn the result.
 func (h *Held) Unlock() error { return wrap("unlock", h.name(), h.unlock(nil)) }
 
+// UnlockUnused is like [Held.Unlock], but ignores HoldAtLeast. Use it if no work was done under the
+// lock.
+func (h *Held) UnlockUnused() error {
+	return wrap("unlock", h.name(), h.unlock(&sealRequest{unused: true}))
+}
+
 func (h *Held) unlock(seal *sealRequest) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -56,7 +62,7 @@ func (h *Held) unlock(seal *sealRequest) error {
 // discard releases a lock that its caller never received. h may be nil.
 func (h *Held) discard() {
 	if h != nil {
-		_ = h.unlock(&sealRequest{unused: true}) // a failure is retried in the background
+		_ = h.UnlockUnused() // a failure is retried in the background
 	}
 }
 

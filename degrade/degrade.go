@@ -131,6 +131,10 @@ func (s *Store) Features() driver.Features {
 	}
 }
 
+// Primary returns the primary store. Package jobs keeps its records there, because all hosts must
+// see the same ones. A wrapper around a Store should forward this method.
+func (s *Store) Primary() driver.Store { return s.primary }
+
 // Notify implements [driver.Store].
 func (s *Store) Notify(f func(driver.Notice)) (stop func()) {
 	first, second, own := s.primary.Notify(f), s.local.Notify(f), s.Notices.Notify(f)

@@ -47,6 +47,10 @@ type Options struct {
 	// Attempts limits how many runs may start in a window; further calls return ErrSpent. An
 	// interrupted run counts, and so may one that a store outage kept from starting. 0 is no limit.
 	Attempts int
+
+	// Check, if not nil, is called by [Do] after it acquires the lock and before it counts an
+	// attempt. If Check fails, Do releases the lock and returns that error without recording a run.
+	Check func(ctx context.Context, held *redlatch.Held) error
 }
 
 // ErrDone means that the job already ran in this window. See [DoneError].
@@ -115,10 +119,8 @@ func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Opt
 	if err != nil {
 		return "", err
 	}
-	if o.Attempts != 0 {
-		if err := Begin(ctx, locks, held, w, o.Attempts, asked); err != nil {
-			return "", joinErrors(err, held.Unlock())
-		}
+	if err := admit(ctx, locks, held, w, o, asked); err != nil {
+		return "", err
 	}
 	work, end := held.ContextWith(ctx)
 	defer end()
@@ -136,6 +138,24 @@ func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Opt
 		return value, joinErrors(err, r.finish("", nil))
 	}
 	return value, joinErrors(err, r.finish(value, err))
+}
+
+// admit calls o.Check and counts the attempt. It releases the lock unless the run may start.
+func admit(ctx context.Context, locks *redlatch.Locker, held *redlatch.Held, w Window, o Options, asked time.Time) (err error) {
+	admitted := false // stays false if Check panics
+	defer func() {
+		if !admitted {
+			err = joinErrors(err, held.Unlock())
+		}
+	}()
+	if o.Check != nil {
+		err = o.Check(ctx, held)
+	}
+	if err == nil && o.Attempts != 0 { // mutant: check-before-attempt
+		err = Begin(ctx, locks, held, w, o.Attempts, asked)
+	}
+	admitted = err == nil
+	return err
 }
 
 var errPanic = errors.New("the run panicked")

@@ -1,0 +1,90 @@
+package jobstate
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// formatVersion changes only if older clients would misread a record. They ignore unknown fields.
+const formatVersion = 1
+
+// ErrFormat means that a record is damaged or was written in a newer format.
+var ErrFormat = errors.New("unreadable record")
+
+var errNewer = errors.New("it has a newer format: upgrade redlatch")
+
+// Stored times and durations are in milliseconds.
+
+type storedPauses struct {
+	Version int           `json:"v"`
+	Rules   []storedPause `json:"rules,omitempty"`
+}
+
+type storedPause struct {
+	Pattern string `json:"p"`
+	Since   int64  `json:"s"`
+	Until   int64  `json:"u"`
+	By      string `json:"b,omitempty"`
+	Reason  string `json:"r,omitempty"`
+}
+
+type storedHistory struct {
+	Version int         `json:"v"`
+	Job     string      `json:"job"`
+	Expect  int64       `json:"expect,omitempty"`
+	First   int64       `json:"first"`
+	Success *storedRun  `json:"success,omitempty"`
+	Failure *storedRun  `json:"failure,omitempty"`
+	Runs    []storedRun `json:"runs"` // newest first
+}
+
+type storedRun struct {
+	Fence    uint64  `json:"f"`
+	Period   string  `json:"p,omitempty"`
+	Start    int64   `json:"s"`
+	Duration int64   `json:"d,omitempty"`
+	Outcome  Outcome `json:"o"`
+	ExitCode int     `json:"c,omitempty"`
+	Host     string  `json:"h,omitempty"`
+}
+
+// decode parses a register's text. It returns the zero T if the text is empty or unreadable.
+func decode[T any](record, text string) (T, error) {
+	var doc, zero T
+	if text == "" {
+		return zero, nil
+	}
+	var head struct {
+		Version int `json:"v"`
+	}
+	err := json.Unmarshal([]byte(text), &head)
+	if err == nil && head.Version > formatVersion { // mutant: newer-record-kept
+		return zero, fmt.Errorf("%w %q: %w", ErrFormat, Root+record, errNewer)
+	}
+	if err != nil || head.Version != formatVersion || json.Unmarshal([]byte(text), &doc) != nil {
+		return zero, damaged(record)
+	}
+	return doc, nil
+}
+
+func damaged(record string) error { return fmt.Errorf("%w %q: it is damaged", ErrFormat, Root+record) }
+
+// encode returns compact JSON. HTML escapes would take six bytes of a seal for each "<".
+func encode(doc any) string {
+	var b strings.Builder
+	enc := json.NewEncoder(&b)
+	enc.SetEscapeHTML(false)
+	_ = enc.Encode(doc) // cannot fail for the stored types
+	return strings.TrimSuffix(b.String(), "\n")
+}
+
+// truncate shortens s to at most n bytes, and marks the cut.
+func truncate(s string, n int) string {
+	const mark = "..."
+	if len(s) <= n {
+		return s
+	}
+	return strings.ToValidUTF8(s[:n-len(mark)], "") + mark
+}

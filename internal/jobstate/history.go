@@ -1,0 +1,211 @@
+package jobstate
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/register"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Outcome is the state or result of a run. Any other short word is a kind of failure.
+type Outcome string
+
+const (
+	Running   Outcome = "running"
+	Succeeded Outcome = "ok"
+	Failed    Outcome = "failed"
+	Lost      Outcome = "lost" // the lock was lost during the run
+
+	// Abandoned is a run that has no result and no longer holds its lock. A normal run is in that
+	// state briefly, between its release and the write of its result.
+	Abandoned Outcome = "abandoned"
+)
+
+// IsFailure reports whether the run has ended without success.
+func (o Outcome) IsFailure() bool { return o != Running && o != Succeeded }
+
+// Run is one run of a job.
+type Run struct {
+	Fence    uint64
+	Period   string // the window's name, if the lock is JOB@PERIOD
+	Start    time.Time
+	Duration time.Duration // so far if Running; 0 if Abandoned
+	Outcome  Outcome
+	ExitCode int
+	Host     string
+}
+
+// End returns when the run ended.
+func (r Run) End() time.Time { return r.Start.Add(r.Duration) }
+
+// History describes the recent runs of a job.
+type History struct {
+	Job    string
+	Expect time.Duration // how often the job must succeed; 0 if not declared
+	First  time.Time     // the start of the first recorded run
+	Now    time.Time     // when the history was read
+	Runs   []Run         // newest first; never empty
+
+	// LastSuccess and LastFailure may be nil, or older than all Runs.
+	LastSuccess, LastFailure *Run
+}
+
+// Deadline returns when the next success is due, or the zero time if Expect is 0.
+func (h *History) Deadline() time.Time {
+	switch {
+	case h.Expect <= 0:
+		return time.Time{}
+	case h.LastSuccess == nil:
+		return h.First.Add(h.Expect)
+	}
+	return h.LastSuccess.End().Add(h.Expect)
+}
+
+// Late reports whether the deadline had passed when the history was read. It ignores pauses.
+func (h *History) Late() bool { return h.Expect > 0 && h.Now.After(h.Deadline()) }
+
+// Lock returns the name of the lock that a run acquired.
+func (h *History) Lock(r Run) string {
+	if r.Period == "" {
+		return h.Job
+	}
+	return h.Job + "@" + r.Period
+}
+
+const (
+	historyRecords = "runs"
+	namedHistory   = historyRecords + "/"
+	hashedHistory  = historyRecords + "#"
+)
+
+// historyRecord returns the name of a job's record, which is a hash if the job's name does not fit.
+func (s *Store) historyRecord(job string) string {
+	if record := namedHistory + job; len(s.storeName(record)) <= register.MaxName {
+		return record
+	}
+	sum := sha256.Sum256([]byte(job))
+	return hashedHistory + hex.EncodeToString(sum[:16])
+}
+
+// History returns a job's history, or nil if it has none.
+func (s *Store) History(ctx context.Context, job string) (*History, error) {
+	if err := checkName(job); err != nil {
+		return nil, err
+	}
+	return s.readHistory(ctx, s.historyRecord(job))
+}
+
+// Histories returns the histories of the jobs whose names begin with prefix, sorted by name. If some
+// cannot be listed or read, it returns the others together with the joined errors.
+func (s *Store) Histories(ctx context.Context, prefix string) ([]*History, error) {
+	slots, err := s.list(ctx, historyRecords)
+	var records []string
+	for _, slot := range slots {
+		record, ok := register.NameOf(slot)
+		if ok && (strings.HasPrefix(record, namedHistory+prefix) || strings.HasPrefix(record, hashedHistory)) {
+			records = append(records, record)
+		}
+	}
+	slices.Sort(records)
+	var all []*History
+	errs := []error{err}
+	read := func(record string) (*History, error) { return s.readHistory(ctx, record) }
+	readEach(slices.Compact(records), read, func(h *History, err error) bool {
+		if err != nil {
+			errs = append(errs, err)
+		} else if strings.HasPrefix(h.Job, prefix) {
+			all = append(all, h)
+		}
+		return true
+	})
+	slices.SortFunc(all, func(a, b *History) int { return strings.Compare(a.Job, b.Job) })
+	return all, errors.Join(errs...)
+}
+
+func (s *Store) readHistory(ctx context.Context, record string) (*History, error) {
+	v, err := s.read(ctx, s.shared, record)
+	if err != nil || v.Text == "" {
+		return nil, err
+	}
+	doc, err := decode[storedHistory](record, v.Text)
+	if err != nil {
+		return nil, err
+	}
+	if len(doc.Runs) == 0 || s.historyRecord(doc.Job) != record {
+		return nil, damaged(record)
+	}
+	h := &History{
+		Job: doc.Job, Expect: time.Duration(doc.Expect) * time.Millisecond, First: time.UnixMilli(doc.First), Now: v.Now,
+		LastSuccess: doc.Success.run(), LastFailure: doc.Failure.run(),
+	}
+	for _, r := range doc.Runs {
+		h.Runs = append(h.Runs, *r.run())
+	}
+	if err := s.resolveRunning(ctx, h); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+func (r *storedRun) run() *Run {
+	if r == nil {
+		return nil
+	}
+	return &Run{r.Fence, r.Period, time.UnixMilli(r.Start), time.Duration(r.Duration) * time.Millisecond, r.Outcome, r.ExitCode, r.Host}
+}
+
+// resolveRunning checks whether the runs without a result still hold their locks.
+func (s *Store) resolveRunning(ctx context.Context, h *History) (err error) {
+	holders := make(map[string][]lease.Entry)
+	for i := range h.Runs {
+		r := &h.Runs[i]
+		if r.Outcome != Running {
+			continue
+		}
+		if _, known := holders[r.Period]; !known {
+			if holders[r.Period], err = s.holders(ctx, s.prefix+h.Lock(*r)); err != nil {
+				return err
+			}
+		}
+		if slices.ContainsFunc(holders[r.Period], func(e lease.Entry) bool { return e.HasFence(r.Fence) }) { // mutant: abandoned-by-fence
+			r.Duration = max(h.Now.Sub(r.Start), 0)
+			continue
+		}
+		r.Outcome, r.Duration = Abandoned, 0
+		if h.LastFailure == nil || r.Start.After(h.LastFailure.Start) {
+			h.LastFailure = new(*r)
+		}
+	}
+	return nil
+}
+
+func (s *Store) holders(ctx context.Context, name string) ([]lease.Entry, error) {
+	if err := lease.CheckName(name); err != nil {
+		return nil, errors.Join(ErrFormat, err)
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	q, err := s.shared.Inspect(limited, name)
+	return q.Holders(), storeError(ctx, err)
+}
+
+// Forget deletes a job's history and expectation, even if they are unreadable, and reports whether
+// there were any. The job's next recorded run starts a new history.
+func (s *Store) Forget(ctx context.Context, job string) (existed bool, err error) {
+	if err := checkName(job); err != nil {
+		return false, err
+	}
+	record := s.historyRecord(job)
+	if v, err := s.read(ctx, s.shared, record); err != nil || v.Text == "" {
+		return false, err
+	}
+	return true, s.access(ctx, record, func(ctx context.Context, name string) error {
+		return register.Register{Store: s.shared, Name: name}.Delete(ctx)
+	})
+}

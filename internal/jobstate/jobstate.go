@@ -1,0 +1,149 @@
+// Package jobstate stores the pause table, job histories and the audit trail of a namespace.
+//
+// The records are seals on lock names under "~redlatch/", so every store supports them and any
+// client with access to those names can change them. decisions/0035 specifies their formats.
+//
+// Times are on the store's clock. Errors of the store match the root package's ErrUnavailable,
+// ErrDenied, ErrConflict or ErrUnsupported, and invalid arguments match ErrInvalid.
+package jobstate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/register"
+)
+
+const (
+	// Root begins the names of all records in a namespace.
+	Root = "~redlatch/"
+
+	// Retention is how long audit entries and the history of an idle job are kept, at least.
+	Retention = 90 * 24 * time.Hour
+
+	// timeout limits the reading or writing of one record. It outlasts a crashed writer's lease.
+	timeout = 5 * time.Second
+
+	// readers is the number of records that a listing reads concurrently.
+	readers = 16
+)
+
+// IsRecord reports whether a lock name belongs to a record of any namespace.
+func IsRecord(name string) bool { return strings.Contains(name, Root) }
+
+// Store accesses the records of one namespace. It is safe for concurrent use.
+type Store struct {
+	locks  driver.Store // may fall back to a local store
+	shared driver.Store // never does
+	prefix string
+}
+
+// New returns the records of the namespace with the given [redlatch.Config].Prefix. It does not
+// contact the store. With package degrade, records are kept in the primary store only.
+func New(store driver.Store, prefix string) *Store {
+	s := &Store{locks: store, shared: store, prefix: prefix}
+	if fallback, ok := store.(interface{ Primary() driver.Store }); ok {
+		s.shared = fallback.Primary() // mutant: records-on-primary
+	}
+	return s
+}
+
+// Of returns the records of a Locker's namespace.
+func Of(locks *redlatch.Locker) *Store { return New(locks.Store()) }
+
+// storeName returns the full name of a record.
+func (s *Store) storeName(record string) string { return s.prefix + Root + record }
+
+// access calls f with the full name of a record and a timeout, and classifies its error.
+func (s *Store) access(ctx context.Context, record string, f func(ctx context.Context, name string) error) error {
+	name := s.storeName(record)
+	switch {
+	case !s.shared.Features().Seal:
+		return fmt.Errorf("%w: job records require a store with seals", redlatch.ErrUnsupported)
+	case len(name) > register.MaxName:
+		return invalid("the namespace is too long for job records: shorten it by %d bytes", len(name)-register.MaxName)
+	}
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return storeError(ctx, f(limited, name))
+}
+
+func (s *Store) read(ctx context.Context, from driver.Store, record string) (v register.Value, err error) {
+	err = s.access(ctx, record, func(ctx context.Context, name string) error {
+		v, err = register.Register{Store: from, Name: name}.Read(ctx)
+		return err
+	})
+	return v, err
+}
+
+func (s *Store) update(ctx context.Context, record string, edit register.Edit) error {
+	return s.access(ctx, record, func(ctx context.Context, name string) error {
+		return register.Register{Store: s.shared, Name: name}.Update(ctx, edit)
+	})
+}
+
+// list returns the sorted names, relative to Root, that begin with prefix. If the list may be
+// incomplete, it also returns the first error.
+func (s *Store) list(ctx context.Context, prefix string) (names []string, first error) {
+	for name, err := range s.shared.Names(ctx, s.storeName(prefix)) {
+		if err == nil {
+			names = append(names, strings.TrimPrefix(name, s.storeName("")))
+		} else if first == nil {
+			first = storeError(ctx, err)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names), first
+}
+
+// readEach reads records concurrently and yields them in order. It stops after the first
+// ErrUnavailable, so that an outage costs one timeout.
+func readEach[T any](records []string, read func(string) (*T, error), yield func(*T, error) bool) {
+	for page := range slices.Chunk(records, readers) {
+		values, errs := make([]*T, len(page)), make([]error, len(page))
+		var wg sync.WaitGroup
+		for i, record := range page {
+			wg.Go(func() { values[i], errs[i] = read(record) })
+		}
+		wg.Wait()
+		for i, err := range errs {
+			if values[i] == nil && err == nil {
+				continue // expired or deleted since it was listed
+			}
+			if !yield(values[i], err) || errors.Is(err, redlatch.ErrUnavailable) {
+				return
+			}
+		}
+	}
+}
+
+// storeError adds the root package's sentinel to an error of the store. ctx is the caller's.
+func storeError(ctx context.Context, err error) error {
+	if err == nil || errors.Is(err, ErrFormat) || errors.Is(err, redlatch.ErrInvalid) {
+		return err
+	}
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return fmt.Errorf("%w: no response in time", redlatch.ErrUnavailable)
+	}
+	kind := redlatch.ErrUnavailable
+	switch register.KindOf(err) {
+	case driver.Denied:
+		kind = redlatch.ErrDenied
+	case driver.Misplaced:
+		kind = redlatch.ErrConflict
+	case driver.Refused:
+		kind = redlatch.ErrUnsupported
+	}
+	return fmt.Errorf("%w: %w", kind, err)
+}
+
+func invalid(format string, args ...any) error {
+	return fmt.Errorf("%w: %w", redlatch.ErrInvalid, fmt.Errorf(format, args...))
+}

@@ -1,0 +1,148 @@
+package jobstate
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/register"
+	"github.com/redlatch/redlatch/lease"
+)
+
+const (
+	// MaxExpect is the longest expectation. A history is kept for twice as long.
+	MaxExpect = 180 * 24 * time.Hour
+
+	// startDelay is how long a run lasts before its start is recorded. Shorter runs cost one write.
+	startDelay = time.Second
+)
+
+// CheckExpect returns ErrInvalid unless expect is 0 or a valid expectation.
+func CheckExpect(expect time.Duration) error {
+	if expect != 0 && (expect < time.Millisecond || expect > MaxExpect) {
+		return invalid("the expected interval %v must be between 1ms and 180 days", expect)
+	}
+	return nil
+}
+
+// Recorder records one run in its job's history.
+type Recorder struct {
+	store  *Store
+	job    string
+	expect time.Duration
+	run    Run
+	began  lease.Instant
+
+	ctx     context.Context // never canceled
+	timer   *time.Timer
+	started chan struct{} // closed when the timer's write has ended
+}
+
+// Start begins to record a run under held, whose name is job or job@PERIOD. It does not block, and
+// uses only the values of ctx. The caller must call Finish exactly once.
+//
+// An expect of 0 keeps the stored expectation, so that a manual run does not disable an alert.
+func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expect time.Duration) *Recorder {
+	r := &Recorder{
+		store: s, job: job, expect: expect, began: elapsed.Now(),
+		run: Run{Fence: held.Fence(), Outcome: Running, Host: held.Owner().Host},
+		ctx: context.WithoutCancel(ctx), started: make(chan struct{}),
+	}
+	if period, ok := strings.CutPrefix(held.Name(), job+"@"); ok {
+		r.run.Period = period
+	}
+	r.timer = time.AfterFunc(startDelay, func() {
+		defer close(r.started)
+		if held.Degraded() == nil { // other hosts cannot see a degraded hold, so it would look abandoned
+			_ = r.write(r.ctx, r.run) // Finish writes the whole run again, and reports its error
+		}
+	})
+	return r
+}
+
+// Finish records the result. Call it after the release, so that it does not prolong the hold. It
+// gives up after 5 s. Its error is a warning, and must not fail the job. r may be nil.
+func (r *Recorder) Finish(outcome Outcome, exitCode int) error {
+	if r == nil {
+		return nil
+	}
+	run := r.run
+	run.Outcome, run.ExitCode, run.Duration = outcome, exitCode, elapsed.Now().Sub(r.began)
+	ctx, cancel := context.WithTimeout(r.ctx, timeout)
+	defer cancel()
+	if !r.timer.Stop() {
+		<-r.started // mutant: start-before-result
+	}
+	if err := r.write(ctx, run); err != nil {
+		return fmt.Errorf("cannot record the run of %q in its history: %w", r.job, err)
+	}
+	return nil
+}
+
+func (r *Recorder) write(ctx context.Context, run Run) error {
+	return r.store.addRun(ctx, r.job, r.expect, func(now time.Time) Run {
+		run.Start = now.Add(-elapsed.Now().Sub(r.began))
+		return run
+	})
+}
+
+// Record adds a run with a given start time to a job's history.
+func (s *Store) Record(ctx context.Context, job string, expect time.Duration, run Run) error {
+	return s.addRun(ctx, job, expect, func(time.Time) Run { return run })
+}
+
+// addRun stores the run that runAt returns for the store's time. A damaged history counts as empty.
+func (s *Store) addRun(ctx context.Context, job string, expect time.Duration, runAt func(now time.Time) Run) error {
+	if err := cmp.Or(checkName(job), CheckExpect(expect)); err != nil {
+		return err
+	}
+	record := s.historyRecord(job)
+	return s.update(ctx, record, func(v register.Value) (string, time.Duration, error) {
+		h, err := decode[storedHistory](record, v.Text)
+		if errors.Is(err, errNewer) {
+			return "", 0, err
+		}
+		h.Version, h.Job, h.Expect = formatVersion, job, cmp.Or(expect.Milliseconds(), h.Expect)
+		r := runAt(v.Now)
+		h.add(storedRun{r.Fence, r.Period, r.Start.UnixMilli(), r.Duration.Milliseconds(), r.Outcome, r.ExitCode, truncate(r.Host, maxIdentity)})
+		return h.encodeToFit(), max(Retention, 2*time.Duration(h.Expect)*time.Millisecond), nil
+	})
+}
+
+// add inserts a run, or replaces an earlier entry for it. Results can arrive in any order, because
+// they are written after the release.
+func (h *storedHistory) add(run storedRun) {
+	h.Runs = slices.DeleteFunc(h.Runs, func(r storedRun) bool { return r.Fence == run.Fence && r.Period == run.Period }) // mutant: run-recorded-once
+	h.Runs = append(h.Runs, run)
+	slices.SortFunc(h.Runs, func(a, b storedRun) int { return cmp.Or(cmp.Compare(b.Start, a.Start), cmp.Compare(b.Fence, a.Fence)) })
+	h.First = min(cmp.Or(h.First, run.Start), run.Start)
+	switch {
+	case run.Outcome == Succeeded:
+		h.Success = lastToEnd(h.Success, &run)
+	case run.Outcome.IsFailure():
+		h.Failure = lastToEnd(h.Failure, &run)
+	}
+}
+
+func lastToEnd(old, run *storedRun) *storedRun {
+	if old != nil && old.Start+old.Duration > run.Start+run.Duration {
+		return old
+	}
+	return run
+}
+
+// encodeToFit drops the oldest runs until the history fits in a register.
+func (h *storedHistory) encodeToFit() string {
+	for {
+		if text := encode(h); len(text) <= register.MaxText || len(h.Runs) == 1 {
+			return text
+		}
+		h.Runs = h.Runs[:len(h.Runs)-1]
+	}
+}

@@ -1,0 +1,194 @@
+package register
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+const (
+	// writerTTL is how long a writer that crashes can block the others.
+	writerTTL = 2 * time.Second
+
+	// withdrawTimeout limits the cleanup after a failed write.
+	withdrawTimeout = 500 * time.Millisecond
+
+	// maxFailures is the number of attempts that may find the store unavailable.
+	maxFailures = 3
+
+	// outlive is how much later than its predecessor a version expires, at least. Otherwise the
+	// predecessor could become current again. A quorum also uses expiry to tell the two apart.
+	outlive = time.Second
+)
+
+// ErrTooLarge means that a value does not fit in a seal.
+var ErrTooLarge = errors.New("the record is too large")
+
+var errContended = errors.New("another writer is using the record")
+
+// An Edit returns the text that replaces v, and the minimum time to keep it.
+type Edit func(v Value) (text string, keep time.Duration, err error)
+
+// Update replaces the value atomically, normally in six calls. If edit fails, Update returns its
+// error. After an error of the store, the update may have been applied.
+//
+// If a response is lost, edit can be applied to its own result, so it must be idempotent.
+func (r Register) Update(ctx context.Context, edit Edit) error {
+	var editErr error
+	err := retry(ctx, func() error {
+		current, spare, err := r.readSlots(ctx)
+		if err != nil {
+			return err
+		}
+		var seal lease.Seal
+		if seal, editErr = successor(current, edit); editErr == nil {
+			err = r.replace(ctx, current, spare, seal)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return editErr
+}
+
+// successor returns the seal of the version that follows current. Versions follow the clock, as
+// tickets do, so that they keep increasing after a deletion or data loss.
+func successor(current slot, edit Edit) (lease.Seal, error) {
+	text, keep, err := edit(current.Value)
+	if err != nil {
+		return lease.Seal{}, err
+	}
+	if len(text) > MaxText {
+		return lease.Seal{}, ErrTooLarge
+	}
+	keep = max(keep, current.seal.For+outlive) // mutant: register-outlives
+	version := lease.NextTicket(max(current.version, damagedVersion), 0, 0, current.Now)
+	return lease.Seal{For: min(keep, MaxKeep), Victim: lease.NewID(), Value: format(version, text)}, nil
+}
+
+// replace stores seal in the spare slot, provided that current is still current.
+func (r Register) replace(ctx context.Context, current, spare slot, seal lease.Seal) error {
+	if err := r.unseal(ctx, spare); err != nil {
+		return err
+	}
+	return sealIf(ctx, r.Store, r.slotName(spare.index), seal, func() error {
+		again, err := r.readSlot(ctx, current.index)
+		switch {
+		case err != nil:
+			return err
+		case again.seal.Victim != current.seal.Victim: // mutant: register-recheck
+			return errContended
+		case again.locked && !again.seal.Closed(): // mutant: register-expired-under-writer
+			return errContended // that writer's predecessor has expired or been deleted
+		}
+		return nil
+	})
+}
+
+// unseal removes the seal that was read from a slot, if it is still there.
+func (r Register) unseal(ctx context.Context, s slot) error {
+	if !s.seal.Closed() {
+		return nil
+	}
+	if s.seal.Victim == "" {
+		return &driver.Fault{Kind: driver.Misplaced, Err: fmt.Errorf(
+			"%q was used as a lock and is sealed for another %v", r.slotName(s.index), s.seal.For.Round(time.Second))}
+	}
+	_, err := r.Store.Leave(ctx, r.slotName(s.index), s.seal.Victim, 0, lease.Seal{})
+	return err
+}
+
+// Delete empties the register and frees its slots. It first stores an empty value, so that a
+// concurrent update cannot restore the old one.
+func (r Register) Delete(ctx context.Context) error {
+	err := r.Update(ctx, func(Value) (string, time.Duration, error) { return "", 0, nil })
+	if err != nil {
+		return err
+	}
+	return retry(ctx, func() error {
+		current, spare, err := r.readSlots(ctx)
+		if err != nil || current.Text != "" {
+			return err
+		}
+		if err := r.unseal(ctx, spare); err != nil {
+			return err
+		}
+		return r.unseal(ctx, current)
+	})
+}
+
+// Create stores an immutable value as the seal of an unused name, normally in two calls.
+func Create(ctx context.Context, store driver.Store, name, value string, keep time.Duration) error {
+	if len(value) > lease.MaxSealValue {
+		return ErrTooLarge
+	}
+	seal := lease.Seal{For: keep, Victim: lease.NewID(), Value: value}
+	return retry(ctx, func() error { return sealIf(ctx, store, name, seal, func() error { return nil }) })
+}
+
+// sealIf locks name and seals it if check then succeeds.
+func sealIf(ctx context.Context, store driver.Store, name string, seal lease.Seal, check func() error) error {
+	id := lease.NewID()
+	st, err := tryLock(ctx, store, name, id)
+	if err == nil && st.State == lease.Held {
+		if err = st.Degraded; err == nil { // other hosts would not see a degraded write
+			err = check()
+		}
+		if err == nil {
+			st, err = store.Leave(ctx, name, id, 0, seal)
+		}
+	}
+	if err != nil {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), withdrawTimeout)
+		defer cancel()
+		_, _ = store.Leave(ctx, name, id, 0, lease.Seal{}) // on failure, the claim expires
+		return err
+	}
+	// If the seal is there already, an earlier copy of the call stored it.
+	if st.State != lease.Held && st.Seal.Victim != seal.Victim { // mutant: register-expired-writer
+		return errContended
+	}
+	return nil
+}
+
+// tryLock joins without waiting. Features does not report a store's longest lease, such as a
+// quorum's LongestTTL, so tryLock shortens a lease that is refused.
+func tryLock(ctx context.Context, store driver.Store, name, id string) (lease.Standing, error) {
+	shortest := max(store.Features().MinTTL, time.Millisecond)
+	for ttl := writerTTL; ; ttl = (ttl / 2).Truncate(time.Millisecond) {
+		st, err := store.Join(ctx, name, lease.Claim{ID: id, TTL: max(ttl, shortest), NoWait: true, OnSeal: lease.SealFail})
+		if err == nil || KindOf(err) != driver.Refused || ttl <= shortest { // mutant: register-shorter-lease
+			return st, err
+		}
+	}
+}
+
+// retry repeats a contended write until ctx ends, and a failed one up to maxFailures times.
+func retry(ctx context.Context, write func() error) error {
+	for attempt, failures := 1, 0; ; attempt++ {
+		err := write()
+		if !errors.Is(err, errContended) {
+			if failures++; err == nil || KindOf(err) != driver.Unavailable || failures == maxFailures || ctx.Err() != nil {
+				return err
+			}
+		}
+		if !elapsed.Pause(ctx, time.Millisecond+rand.N(time.Duration(min(attempt, 10))*10*time.Millisecond)) {
+			return fmt.Errorf("%w: %w", err, ctx.Err())
+		}
+	}
+}
+
+// KindOf classifies an error of the store.
+func KindOf(err error) driver.Kind {
+	if fault, ok := errors.AsType[*driver.Fault](err); ok {
+		return fault.Kind
+	}
+	return driver.Unavailable
+}
