@@ -39,11 +39,10 @@ func (s *Store) AppendAudit(ctx context.Context, at time.Time, event any) error 
 // sequence may continue after it.
 func (s *Store) Audit(ctx context.Context) iter.Seq2[json.RawMessage, error] {
 	return func(yield func(json.RawMessage, error) bool) {
-		records, err := s.list(ctx, auditRecords)
+		records, err := s.AuditKeys(ctx)
 		if err != nil && !yield(nil, err) {
 			return
 		}
-		slices.Reverse(records)
 		read := func(record string) (*json.RawMessage, error) { return s.readEvent(ctx, record) }
 		readEach(records, read, func(event *json.RawMessage, err error) bool {
 			if err != nil {
@@ -52,6 +51,23 @@ func (s *Store) Audit(ctx context.Context) iter.Seq2[json.RawMessage, error] {
 			return yield(*event, nil)
 		})
 	}
+}
+
+// AuditKeys lists the events, newest first. After an error the list may be incomplete. Events never
+// change, so a caller can cache them by key.
+func (s *Store) AuditKeys(ctx context.Context) ([]string, error) {
+	keys, err := s.list(ctx, auditRecords)
+	slices.Reverse(keys)
+	return keys, err
+}
+
+// AuditEvent returns the event with a key from AuditKeys, or nil if it has expired.
+func (s *Store) AuditEvent(ctx context.Context, key string) (json.RawMessage, error) {
+	event, err := s.readEvent(ctx, key)
+	if event == nil {
+		return nil, err
+	}
+	return *event, nil
 }
 
 func (s *Store) readEvent(ctx context.Context, record string) (event *json.RawMessage, err error) {

@@ -93,6 +93,19 @@ func (s *Store) historyRecord(job string) string {
 	return hashedHistory + hex.EncodeToString(sum[:16])
 }
 
+// Jobs lists the jobs that have a history and begin with prefix, without reading the histories. It
+// omits names that are stored as hashes. After an error the list may be incomplete.
+func (s *Store) Jobs(ctx context.Context, prefix string) (jobs []string, err error) {
+	slots, err := s.list(ctx, namedHistory+prefix)
+	for _, slot := range slots {
+		if job, ok := register.NameOf(strings.TrimPrefix(slot, namedHistory)); ok && strings.HasPrefix(job, prefix) {
+			jobs = append(jobs, job)
+		}
+	}
+	slices.Sort(jobs)
+	return slices.Compact(jobs), err
+}
+
 // History returns a job's history, or nil if it has none.
 func (s *Store) History(ctx context.Context, job string) (*History, error) {
 	if err := checkName(job); err != nil {
