@@ -18,13 +18,7 @@ import (
 // lock. Other processes therefore get the lock in arrival order, not only when this one is idle.
 type localQueues struct {
 	mu  sync.Mutex
-	all map[queueKey]*localQueue
-}
-
-// queueKey is what requests must have in common to use the same claim one after another.
-type queueKey struct {
-	name, owner     string
-	ttl, stopMargin time.Duration
+	all queueIndex
 }
 
 // localQueue exists while a goroutine holds or wants its lock. Its mutable fields are guarded by
@@ -92,14 +86,14 @@ func (qs *localQueues) enter(r *request) (*localQueue, *waiter) {
 	key := queueKey{r.name, r.ownerKey, r.o.TTL, r.o.StopMargin}
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	if q := qs.all[key]; q != nil {
+	if q := qs.all.find(key); q != nil {
 		return q, q.enqueue(r)
 	}
 	var parent *localQueue
 	if key.owner != "" {
 		plain := key
 		plain.owner = ""
-		if parent = qs.all[plain]; parent == nil {
+		if parent = qs.all.find(plain); parent == nil {
 			parent = qs.create(plain)
 		}
 		if parent.isHot(r.start) && r.l.ownerErr == nil {
@@ -121,13 +115,13 @@ func (qs *localQueues) omitsOwner(r *request) bool {
 	}
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	q := qs.all[queueKey{r.name, "", r.o.TTL, r.o.StopMargin}]
+	q := qs.all.find(queueKey{r.name, "", r.o.TTL, r.o.StopMargin})
 	return q != nil && q.children == 0 && q.isHot(r.start)
 }
 
 func (qs *localQueues) create(key queueKey) *localQueue {
 	q := &localQueue{queues: qs, key: key}
-	qs.all[key] = q
+	qs.all.add(q)
 	return q
 }
 
@@ -195,7 +189,7 @@ func (q *localQueue) deleteIfUnused() {
 	if q.contention != nil && q.linger != nil {
 		q.linger.Stop()
 	}
-	delete(q.queues.all, q.key)
+	q.queues.all.remove(q)
 	if q.parent != nil {
 		q.parent.children--
 		q.parent.deleteIfUnused()

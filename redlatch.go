@@ -92,7 +92,7 @@ func New(store driver.Store, cfg Config) (*Locker, error) {
 		store: store, features: f, cfg: cfg,
 		ownerSize: len(lease.TokenTail(cfg.Owner)), ownerErr: cfg.Owner.CheckSize(),
 		retrier: releaseRetrier{store: store},
-		queues:  localQueues{all: make(map[queueKey]*localQueue)},
+		queues:  localQueues{all: newQueueIndex()},
 		joins:   cancelSet{calls: make(map[string]context.CancelFunc)},
 		done:    make(chan struct{}),
 	}

@@ -42,13 +42,19 @@ type Entry struct {
 	pinned       bool // not transferable: a notice put it in doubt, or its holder extended it
 	reportedLate bool // since the last acknowledged renewal
 
+	inFlight int32        // renewals
+	waiters  *callWaiters // nil unless a caller waits for them
+
 	confirmAt lease.Instant // if not 0, the latest time for the next renewal
 	notBefore lease.Instant // the earliest time for it, after a backdated response
 	due       lease.Instant // heap key
 	index     int           // in the heap, or -1
+}
 
-	inFlight int                       // renewals
-	idle     chan struct{}             // if not nil, closed when inFlight reaches 0
+// callWaiters are the callers that wait for an entry's renewals in flight. Most entries never have
+// any, so they are allocated on demand.
+type callWaiters struct {
+	idle     chan struct{}             // closed when inFlight reaches 0
 	explicit []context.CancelCauseFunc // of the Scheduler.Renew calls in flight
 }
 
@@ -79,13 +85,18 @@ func (e *Entry) renewAt(order lease.Order) lease.Instant {
 
 // callReturned records that one renewal is no longer in flight.
 func (e *Entry) callReturned() {
-	if e.inFlight--; e.inFlight > 0 {
-		return
+	if e.inFlight--; e.inFlight == 0 && e.waiters != nil {
+		close(e.waiters.idle)
+		e.waiters = nil
 	}
-	if e.idle != nil {
-		close(e.idle)
+}
+
+// awaitCalls returns the entry's waiters. A renewal must be in flight.
+func (e *Entry) awaitCalls() *callWaiters {
+	if e.waiters == nil {
+		e.waiters = &callWaiters{idle: make(chan struct{})}
 	}
-	e.idle, e.explicit = nil, nil
+	return e.waiters
 }
 
 // dueHeap orders entries by their next deadline.

@@ -26,8 +26,9 @@ func (s *Scheduler) Renew(ctx context.Context, e *Entry, ttl time.Duration) erro
 		return ErrStopped
 	}
 	sent := elapsed.Now()
-	e.explicit = append(e.explicit, cancel)
 	e.inFlight++
+	waiters := e.awaitCalls()
+	waiters.explicit = append(waiters.explicit, cancel)
 	e.pinned = true
 	e.keeper.Asked(sent, ttl) // mutant: refused-renewal-once
 	s.mu.Unlock()

@@ -110,13 +110,13 @@ func (s *Scheduler) Stop(e *Entry) (trusted bool, idle <-chan struct{}) {
 	now := elapsed.Now()
 	order := e.keeper.Tick(now)
 	s.remove(e)
-	for _, cancel := range e.explicit {
-		cancel(ErrStopped)
+	if e.inFlight > 0 {
+		waiters := e.awaitCalls()
+		for _, cancel := range waiters.explicit {
+			cancel(ErrStopped)
+		}
+		idle = waiters.idle
 	}
-	if e.inFlight > 0 && e.idle == nil {
-		e.idle = make(chan struct{})
-	}
-	idle = e.idle
 	s.mu.Unlock()
 
 	if order.Lost != nil {

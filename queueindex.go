@@ -1,0 +1,43 @@
+package redlatch
+
+import "time"
+
+// queueKey is what requests must have in common to use the same claim one after another.
+type queueKey struct {
+	name, owner     string
+	ttl, stopMargin time.Duration
+}
+
+// queueIndex finds local queues by key. Almost every name has only one queue, and indexing that one
+// by its name takes less than half the memory.
+type queueIndex struct {
+	byName map[string]*localQueue
+	others map[queueKey]*localQueue // added while byName had another queue for the name
+}
+
+func newQueueIndex() queueIndex {
+	return queueIndex{make(map[string]*localQueue), make(map[queueKey]*localQueue)}
+}
+
+func (x queueIndex) find(key queueKey) *localQueue {
+	if q := x.byName[key.name]; q != nil && q.key == key {
+		return q
+	}
+	return x.others[key]
+}
+
+func (x queueIndex) add(q *localQueue) {
+	if x.byName[q.key.name] == nil {
+		x.byName[q.key.name] = q
+	} else {
+		x.others[q.key] = q
+	}
+}
+
+func (x queueIndex) remove(q *localQueue) {
+	if x.byName[q.key.name] == q {
+		delete(x.byName, q.key.name)
+	} else {
+		delete(x.others, q.key)
+	}
+}
