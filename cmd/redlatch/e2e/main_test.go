@@ -23,7 +23,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/cli"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
@@ -36,7 +35,7 @@ var binary string
 var shared *servertest.RedisServer
 
 func TestMain(m *testing.M) {
-	if name := filepath.Base(os.Args[0]); name == "redlatch" || name == child.GuardName {
+	if filepath.Base(os.Args[0]) == "redlatch" {
 		os.Exit(cli.Main())
 	}
 	flag.Parse()

@@ -23,9 +23,6 @@ type Child struct {
 // HasGuard reports whether this platform supports the guard.
 const HasGuard = false
 
-// Guard always fails on Windows.
-func Guard([]string) int { return CodeCannotRun }
-
 // IsTerminal always returns false on Windows, so that callers do not redraw lines.
 func IsTerminal(int) bool { return false }
 

@@ -38,9 +38,17 @@ type guard struct {
 	killAt      int64
 }
 
-// Guard is the main function of the guard process and returns its exit code. The arguments are
+// The guard is the same executable, started under another name. It runs from init because the store
+// clients' packages, which it does not need, would otherwise double its startup time.
+func init() {
+	if len(os.Args) > 0 && os.Args[0] == GuardName {
+		os.Exit(runGuard(os.Args[1:]))
+	}
+}
+
+// runGuard is the main function of the guard process and returns its exit code. The arguments are
 // inherited descriptor numbers: the connection to redlatch and, optionally, Orders.Keep.
-func Guard(args []string) int {
+func runGuard(args []string) int {
 	if len(args) > 0 && args[0] == become {
 		return becomeCommand(args[1:])
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
@@ -22,12 +21,8 @@ import (
 	"github.com/redlatch/redlatch/internal/input"
 )
 
-// Main runs the process's command line and returns the exit code. The guard is the same executable,
-// started under another name.
+// Main runs the process's command line and returns the exit code.
 func Main() int {
-	if os.Args[0] == child.GuardName {
-		return child.Guard(os.Args[1:])
-	}
 	return Execute(NewApp(os.Stdout, os.Stderr), os.Args[1:])
 }
 
