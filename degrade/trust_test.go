@@ -63,3 +63,24 @@ func TestWaitGrantsNoLeaseFromARead(t *testing.T) {
 		}
 	})
 }
+
+// The holder may still be running, so the other processes of its host must wait for its release.
+func TestLostDegradedHoldKeepsTheHostLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := memstore.New()
+		h := newHost(t, primary)
+		s := open(t, h.primary, h.local)
+		defer s.Close()
+		h.primary.state.Store(refuses)
+		refs := []driver.Ref{mustJoin(t, s, lease.Held)}
+		mustJoin(t, primary, lease.Held)
+		h.primary.state.Store(up)
+
+		s.Renew(t.Context(), refs) // finds the other holder in the background
+		synctest.Wait()
+		mustJoin(t, h.local, lease.Waiting)
+		if out := s.Renew(t.Context(), refs)[0]; out.Err != nil || out.State != lease.Gone {
+			t.Errorf("Renew = %v, %v; want gone", out.State, out.Err)
+		}
+	})
+}

@@ -313,6 +313,23 @@ func TestUnwantedGrantReleasesOnlyItsTicket(t *testing.T) {
 	}
 }
 
+// An expiry triggers no handoff, so a grant that is returned too late must trigger one.
+func TestReturningExpiredGrantPromotesNextWaiter(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
+	grantee, next := claim(long), claim(long)
+	grant := join(t, a, "n", grantee, lease.Held)
+	join(t, b, "n", next, lease.Waiting)
+	mustDo(t, server, "DEL", "lock:n")
+	if _, err := a.leave(t.Context(), "n", leaveRequest{id: grantee.ID, only: fmt.Sprint(grant.Ticket), remember: "no"}); err != nil {
+		t.Fatal(err)
+	}
+	if v := mustDo(t, server, "GET", "lock:n"); !strings.HasPrefix(fmt.Sprint(v), next.ID) {
+		t.Errorf("the key has %v, want the next waiter's token", v)
+	}
+}
+
 // An expiry triggers no handoff, so the next join must skip all dead waiters.
 func TestJoinSkipsDeadWaiters(t *testing.T) {
 	t.Parallel()

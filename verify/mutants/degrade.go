@@ -10,7 +10,7 @@ var degradeMutants = []Mutant{
 	{
 		Name: "a lost hold frees the host lock before its holder is notified", Rule: "8 degrade",
 		Mark: "loser-keeps-host-lock", Old: "			s.withLock(func() { k.lost = &st })\n", New: "			s.withLock(func() { k.lost = &st })\n			_, _ = s.local.Leave(ctx, name, k.c.ID, 0, lease.Seal{})\n",
-		Dir: "degrade", Run: "TestRandomOutages",
+		Dir: "degrade", Run: "TestLostDegradedHoldKeepsTheHostLock",
 	},
 	{
 		Name: "a rejection by the primary is treated as an outage", Rule: "8 degrade",

@@ -23,9 +23,9 @@ var redisMutants = []Mutant{
 		Dir: "redisstore", Run: "TestUnwantedGrantReleasesOnlyItsTicket",
 	},
 	{
-		Name: "returning a grant does not skip dead waiters", Rule: "7 grant",
+		Name: "returning an expired grant does not promote the next waiter", Rule: "7 grant",
 		Mark: "give-back-skips-dead", Old: "  local place = only == '' and", New: "  if only ~= '' then return answer('gone') end\n  local place =",
-		Dir: "redisstore", Run: "TestUnwantedGrantSkipsDeadWaiters",
+		Dir: "redisstore", Run: "TestReturningExpiredGrantPromotesNextWaiter",
 	},
 	{
 		Name: "a renewal does not compare the whole token", Rule: "7 keys",
