@@ -24,5 +24,5 @@ ci: ## run all required checks
 versions: ## pin sibling modules to HEAD; see .ci/versions
 	@.ci/versions
 
-dist: ## build archives and packages for all platforms in dist/
+dist: ## build archives, packages and wheels for all platforms in dist/
 	@.ci/dist
