@@ -28,8 +28,12 @@ var small = scale{
 
 // Every scenario must produce figures for every client. Their values are not checked.
 func TestEveryScenarioProducesFigures(t *testing.T) {
+	testScenarios(t, scenarios(small))
+}
+
+func testScenarios(t *testing.T, list []scenario) {
 	redis := servertest.Redis(t, servertest.RedisConfig{})
-	for _, s := range scenarios(small) {
+	for _, s := range list {
 		t.Run(s.name, func(t *testing.T) {
 			r, err := s.run(server{RedisServer: redis, addr: redis.Addr()}, 1, 20*time.Millisecond)
 			if err != nil {
@@ -123,7 +127,7 @@ func TestUpdatePageReplacesOnlyMeasuredTables(t *testing.T) {
 
 func TestPageShowsOnlyMeasuredFigures(t *testing.T) {
 	measured := make(map[string][]metric)
-	for _, s := range scenarios(full) {
+	for _, s := range catalog() {
 		measured[s.name] = s.columns
 	}
 	for _, table := range pageTables {

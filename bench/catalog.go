@@ -24,12 +24,33 @@ var full = scale{
 	settle: time.Minute,
 }
 
-// scenarios lists all scenarios and their goals. The titles describe the full scale.
-func scenarios(of scale) []scenario {
-	named := func(name, title string, s scenario, goals ...goal) scenario {
-		s.name, s.title, s.goals = name, title, goals
-		return s
+// catalog lists all scenarios at full scale.
+func catalog() []scenario { return append(scenarios(full), pythonScenarios()...) }
+
+func named(name, title string, s scenario, goals ...goal) scenario {
+	s.name, s.title, s.goals = name, title, goals
+	return s
+}
+
+// pythonScenarios lists the scenarios that need the Python environment, and their goals.
+func pythonScenarios() []scenario {
+	return []scenario{
+		named("python-own", "Python: one process", inPython(pythonLibraries, 1, pythonLoad{}, rate),
+			goal{metric: rate, than: []string{redisPy}, atLeast: 0.5},
+			goal{metric: agentRSS, atMost: 35 << 20}),
+		named("python-handoff", "Python: handoff to one waiting process", inPython(pythonLibraries, 2, pythonHandoff, idleP50),
+			goal{metric: idleP50, than: []string{redisPy}, atMost: 0.1}),
+		named("python-processes", "Python: one name held for 2 ms, 8 processes, 10 ms between requests",
+			inPython(pythonLibraries, 8, pythonLoad{Hold: 2 * time.Millisecond, Pause: 10 * time.Millisecond}, rate),
+			goal{metric: rate, than: []string{redisPy}, atLeast: 1.5}),
+		named("python-tasks", "Python: one name, 5,000 asyncio tasks at once, 1,024 file descriptors",
+			inPython([]string{ours}, 1, pythonLoad{Tasks: 5_000}, rate),
+			goal{metric: failed}),
 	}
+}
+
+// scenarios lists the other scenarios and their goals. The titles describe the full scale.
+func scenarios(of scale) []scenario {
 	quick := func(store string) []goal {
 		return []goal{{client: store, metric: failed}, {client: store, metric: perTurn, atMost: float64(50 * time.Microsecond)}}
 	}

@@ -30,7 +30,7 @@ func (s server) buildCommand() (command, error) {
 // run runs the command on a store and returns its standard output.
 func (c command) run(url string, args ...string) (string, error) {
 	cmd := exec.Command(string(c), args...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(string(c)), "REDLATCH_URL=" + url}
+	cmd.Env = c.environment(url)
 	var stderr strings.Builder
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
@@ -38,4 +38,9 @@ func (c command) run(url string, args ...string) (string, error) {
 		err = fmt.Errorf("redlatch %s: %w: %s", args[0], err, stderr.String())
 	}
 	return string(out), err
+}
+
+// environment selects a store and hides the user's configuration.
+func (c command) environment(url string) []string {
+	return []string{"PATH=" + os.Getenv("PATH"), "HOME=" + filepath.Dir(string(c)), "REDLATCH_URL=" + url}
 }

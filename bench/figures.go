@@ -40,6 +40,8 @@ const (
 	watchesLeft    metric = "watches left"
 	cleanup        metric = "cleanup time"
 	memoryLeft     metric = "server memory left"
+
+	agentRSS metric = "agent RSS" // of the largest agent
 )
 
 // withCost appends the common latency, cost and fairness metrics to a scenario's own.
@@ -68,6 +70,8 @@ func (m metric) text(v float64) string {
 		return fmt.Sprintf("%.1f s", v/1e9)
 	case memoryLeft:
 		return fmt.Sprintf("%.2f MB", v/1e6)
+	case agentRSS:
+		return fmt.Sprintf("%.1f MiB", v/(1<<20))
 	case commands, busiest:
 		return fmt.Sprintf("%.1f", v)
 	case fairness, fairProcesses:

@@ -70,7 +70,7 @@ func (p plan) run() error {
 	}
 	defer redis.Close()
 	r := report{Machine: machine(redis), Run: fmt.Sprintf("%d rounds of %v", p.rounds, p.each)}
-	for _, s := range scenarios(full) {
+	for _, s := range catalog() {
 		if !chosen.MatchString(s.name) {
 			continue
 		}

@@ -57,6 +57,13 @@ var pageTables = []pageTable{
 		{"ZooKeeper: locks/s", "zookeeper-own", rate},
 		{"idle", "zookeeper-handover", idleP50},
 	}},
+	{"python", []column{
+		{"1 process: locks/s", "python-own", rate},
+		{"agent RSS", "python-own", agentRSS},
+		{"handoff", "python-handoff", idleP50},
+		{"8 processes: locks/s", "python-processes", rate},
+		{"longest wait", "python-processes", waitMax},
+	}},
 	{"waiters", []column{
 		{"readers", "scale-readers", duration},
 		{"failed", "scale-readers", failed},

@@ -47,21 +47,29 @@ func processes(n, goroutines int) scenario {
 // runChildren runs one round in all children. It returns the combined sample and each child's hold
 // count.
 func runChildren(children []*child, d time.Duration) (all sample, each []int, err error) {
-	for _, c := range children {
-		if _, err := fmt.Fprintln(c.stdin, int64(d)); err != nil {
-			return sample{}, nil, err
-		}
-	}
-	for _, c := range children {
-		var s sample
-		if err := c.results.Decode(&s); err != nil {
-			return sample{}, nil, fmt.Errorf("reading a child's result: %w", err)
-		}
+	samples, err := runRound[sample](children, d)
+	for _, s := range samples {
 		each = append(each, s.all())
 		all.Workers = append(all.Workers, s.Workers...)
 		all.Stuck += s.Stuck
 	}
-	return all, each, nil
+	return all, each, err
+}
+
+// runRound runs one round in all children at the same time and returns their results.
+func runRound[T any](children []*child, d time.Duration) ([]T, error) {
+	for _, c := range children {
+		if _, err := fmt.Fprintln(c.stdin, int64(d)); err != nil {
+			return nil, err
+		}
+	}
+	results := make([]T, len(children))
+	for i, c := range children {
+		if err := c.results.Decode(&results[i]); err != nil {
+			return nil, fmt.Errorf("reading a child's result: %w", err)
+		}
+	}
+	return results, nil
 }
 
 // childConfigVariable is the environment variable that configures a child process.
@@ -89,8 +97,15 @@ func startChild(o childConfig) (*child, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &child{cmd: exec.Command(self)}
-	c.cmd.Env, c.cmd.Stderr = append(os.Environ(), childConfigVariable+"="+string(text)), os.Stderr
+	cmd := exec.Command(self)
+	cmd.Env = append(os.Environ(), childConfigVariable+"="+string(text))
+	return startWorker(cmd)
+}
+
+// startWorker starts cmd and waits until it is connected.
+func startWorker(cmd *exec.Cmd) (c *child, err error) {
+	c = &child{cmd: cmd}
+	cmd.Stderr = os.Stderr
 	if c.stdin, err = c.cmd.StdinPipe(); err != nil {
 		return nil, err
 	}

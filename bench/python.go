@@ -1,0 +1,174 @@
+//go:build unix
+
+package main
+
+import (
+	"cmp"
+	_ "embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+//go:embed python/worker.py
+var pythonWorker string
+
+const redisPy = "redis-py"
+
+var pythonLibraries = []string{ours, redisPy, "redis-py, 1 ms polls", "python-redis-lock"}
+
+// A pythonLoad configures a Python worker. All workers use the same lock.
+type pythonLoad struct {
+	Library string
+	URL     string
+	Hold    time.Duration
+	Jitter  time.Duration // the maximum random addition to Hold
+	Pause   time.Duration // between a release and the same worker's next request
+	Tasks   int           // if not 0, this many asyncio tasks acquire the lock once each
+}
+
+// pythonHandoff makes two processes alternate. The pause outlasts redis-py's 100 ms polling
+// interval, the hold outlasts the pause, and the jitter spreads releases evenly between polls.
+var pythonHandoff = pythonLoad{Hold: 120 * time.Millisecond, Jitter: 100 * time.Millisecond, Pause: 110 * time.Millisecond}
+
+// inPython runs a load in n Python processes for each library.
+func inPython(libraries []string, n int, l pythonLoad, columns ...metric) scenario {
+	base := ours
+	if slices.Contains(libraries, redisPy) {
+		base = redisPy
+	}
+	return scenario{columns: withCost(append(columns, agentRSS)...), base: base, open: func(s server) (all []contender, err error) {
+		var p pythonRuntime
+		if p.interpreter, err = pythonInterpreter(); err != nil {
+			return nil, err
+		}
+		if p.agent, err = s.buildCommand(); err != nil {
+			return nil, err
+		}
+		for _, library := range libraries {
+			l.Library, l.URL = library, "redis://"+s.addr
+			c, err := p.contender(s, n, l)
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, c)
+		}
+		return all, nil
+	}}
+}
+
+// pythonInterpreter returns the interpreter of the repository's virtual environment.
+func pythonInterpreter() (string, error) {
+	work, err := exec.Command("go", "env", "GOWORK").Output()
+	if err != nil {
+		return "", fmt.Errorf("locating the repository: %w", err)
+	}
+	cmd := exec.Command(filepath.Join(filepath.Dir(string(work)), ".ci", "python"), "run", "-c", "import sys; print(sys.executable)")
+	cmd.Stderr = os.Stderr
+	path, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("creating the Python environment: %w", err)
+	}
+	return strings.TrimSpace(string(path)), nil
+}
+
+// A pythonRuntime has the programs that a worker needs.
+type pythonRuntime struct {
+	interpreter string
+	agent       command
+}
+
+// contender starts n workers for the duration of the scenario.
+func (p pythonRuntime) contender(s server, n int, l pythonLoad) (contender, error) {
+	config, err := json.Marshal(l)
+	if err != nil {
+		return contender{}, err
+	}
+	children := make([]*child, n)
+	for i := range children {
+		cmd := exec.Command(p.interpreter, "-c", pythonWorker, string(config))
+		cmd.Env = append(p.agent.environment(l.URL), "REDLATCH_BIN="+string(p.agent))
+		if children[i], err = startWorker(cmd); err != nil {
+			return contender{}, err
+		}
+		s.atEnd(children[i].end)
+	}
+	return contender{l.Library, func(d time.Duration) (figures, error) {
+		f, err := s.measure(func() (sample, error) {
+			holds, err := runRound[[]pythonHold](children, max(d, 10*l.Hold))
+			if err != nil {
+				return sample{}, err
+			}
+			return pythonSample(holds)
+		})
+		if err != nil || l.Library != ours {
+			return f, err
+		}
+		if f[agentRSS], err = largestRSS(p.agent); err != nil {
+			return nil, err
+		}
+		return f, nil
+	}}, nil
+}
+
+// A pythonHold has the times of one hold, on a clock that all workers share.
+type pythonHold struct {
+	Requested, Acquired, Released time.Duration
+
+	worker *worker
+}
+
+// pythonSample merges the holds of all workers.
+func pythonSample(byWorker [][]pythonHold) (sample, error) {
+	s := sample{Workers: make([]worker, len(byWorker))}
+	var holds []pythonHold
+	for i := range byWorker {
+		for _, h := range byWorker[i] {
+			h.worker = &s.Workers[i]
+			holds = append(holds, h)
+		}
+	}
+	slices.SortFunc(holds, func(a, b pythonHold) int { return cmp.Compare(a.Acquired, b.Acquired) })
+
+	var released time.Duration
+	for _, h := range holds {
+		if h.Acquired < released {
+			return sample{}, errOverlap
+		}
+		w := h.worker
+		w.Turns++
+		w.Last = h.Released - holds[0].Requested
+		w.Waits = append(w.Waits, h.Acquired-h.Requested)
+		if h.Requested < released {
+			w.Idle = append(w.Idle, h.Acquired-released)
+		}
+		released = h.Released
+	}
+	return s, nil
+}
+
+// largestRSS returns the resident memory, in bytes, of the largest process that runs c.
+func largestRSS(c command) (float64, error) {
+	out, err := exec.Command("ps", "-A", "-ww", "-o", "rss=", "-o", "args=").Output()
+	if err != nil {
+		return 0, fmt.Errorf("ps: %w", err)
+	}
+	var largest float64
+	for line := range strings.Lines(string(out)) {
+		rss, args, _ := strings.Cut(strings.TrimSpace(line), " ")
+		if kib, err := strconv.ParseFloat(rss, 64); err == nil && strings.HasPrefix(args, string(c)) {
+			largest = max(largest, kib*1024)
+		}
+	}
+	if largest == 0 {
+		return 0, errors.New("no agent is running")
+	}
+	return largest, nil
+}

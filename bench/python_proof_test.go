@@ -1,0 +1,9 @@
+//go:build unix && proof
+
+package main
+
+import "testing"
+
+func TestPythonScenariosProduceFigures(t *testing.T) {
+	testScenarios(t, pythonScenarios())
+}
