@@ -19,16 +19,16 @@ const (
 
 func (l *Locker) lock(ctx context.Context, op, name string, o Options) (*Held, error) {
 	r := request{l: l, caller: ctx, noWait: op == "try", start: elapsed.Now()}
-	err := l.enter()
+	err := l.beginRequest(ctx)
 	if err == nil {
-		defer l.calls.Done()
+		defer l.endRequest()
 		var held *Held
 		if held, err = r.acquire(name, o); err == nil {
 			return held, nil
 		}
 	}
 	err = wrap(op, name, err)
-	emit(l.cfg.Observer.Refused, Event{Name: name, Waited: r.waited(), Err: err})
+	emit(ctx, l.cfg.Observer.Refused, Event{Name: name, Waited: r.waited(), Err: err})
 	return nil, err
 }
 
@@ -81,7 +81,7 @@ func (r *request) acquireDirect(queue *localQueue) (held *Held, waited bool, err
 		}
 	}
 	h := newHold(r, grantOf(claim.ID, st), queue)
-	r.l.renewals.Add(&h.entry, r.terms(), st.Asked, st.Lease)
+	h.start(r.terms(), st)
 	queue.acquired(h)
 	return &h.first, waited, nil
 }
@@ -101,7 +101,7 @@ func (r *request) firstJoin(claim lease.Claim) (lease.Standing, error) {
 
 // reportWaiting sends the Waiting event.
 func (r *request) reportWaiting(st lease.Standing) {
-	emit(r.l.cfg.Observer.Waiting, Event{Name: r.l.callerName(r.name), Holder: st.Holder, Ahead: st.Ahead})
+	emit(r.caller, r.l.cfg.Observer.Waiting, Event{Name: r.l.callerName(r.name), Holder: st.Holder, Ahead: st.Ahead})
 }
 
 // report sends the Waited and Acquired events. If the Observer panics, the caller never receives
@@ -115,10 +115,10 @@ func (r *request) report(held *Held, waited bool, err error) {
 		}
 	}()
 	if waited && observer.Waited != nil {
-		observer.Waited(Event{Name: name, Waited: r.waited(), Err: err})
+		emit(r.caller, observer.Waited, Event{Name: name, Waited: r.waited(), Err: err})
 	}
 	if err == nil && observer.Acquired != nil {
-		observer.Acquired(Event{Name: name, Fence: held.fence, Waited: r.waited(), Err: held.degraded})
+		emit(r.caller, observer.Acquired, Event{Name: name, Fence: held.fence, Waited: r.waited(), Err: held.degraded})
 	}
 	returned = true
 }

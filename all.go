@@ -76,9 +76,10 @@ func (c allContext) Err() error {
 }
 
 func (c allContext) Value(key any) any {
-	if k, ok := key.(holdKey); ok {
+	switch key.(type) {
+	case holdKey, validHoldKey:
 		for _, held := range c.all.holds {
-			if k == (holdKey{held.l, held.entry.Name}) {
+			if held.matches(key) {
 				return held.hold
 			}
 		}

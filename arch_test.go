@@ -51,13 +51,20 @@ var layers = map[string][]string{
 	"internal/testing/relay":      {},
 	"cmd/redlatch/...":            {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest", "jobs", "internal/jobstate"},
 	"verify/...":                  {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/testing/servertest", "internal/testing/relay", "verify/sim", "verify/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "jobs", "internal/jobstate", "internal/register"},
-	"examples/...":                {".", "once", "flight", "fence", "stores", "redisstore", "redisstore/redisurl", "jobs"},
+	"examples/...":                {".", "once", "flight", "fence", "stores", "redisstore", "redisstore/redisurl", "jobs", "lockslog", "lockprom", "lockotel"},
 	"bench/...":                   {".", "once", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/testing/servertest", "internal/testing/relay", "jobs", "internal/jobstate"},
 
 	// Pauses, job history and the audit trail.
 	"jobs":              {".", "lease", "once", "internal/jobstate"},
 	"internal/jobstate": {".", "lease", "driver", "internal/elapsed", "internal/register"},
 	"internal/register": {"lease", "driver", "internal/elapsed"},
+
+	// Logs, metrics and traces.
+	"internal/testing/scenario": {".", "drivertest", "memstore"},
+	"internal/telemetry":        {".", "lease"},
+	"lockslog":                  {".", "internal/telemetry"},
+	"lockprom":                  {".", "internal/telemetry"},
+	"lockotel":                  {".", "internal/telemetry"},
 
 	// Opening stores by URL.
 	"stores":              {".", "driver", "internal/opener", "internal/storeurl"},
@@ -73,12 +80,12 @@ var layers = map[string][]string{
 }
 
 // forTests lists additional packages that any test may import.
-var forTests = []string{"memstore", "drivertest", "internal/testing/servertest", "internal/testing/relay", "internal/testing/redismodel"}
+var forTests = []string{"internal/testing/scenario", "memstore", "drivertest", "internal/testing/servertest", "internal/testing/relay", "internal/testing/redismodel"}
 
 // ownTests lists additional imports for the tests of specific packages.
 var ownTests = map[string][]string{
 	"jobs": {"driver", "degrade", "quorum"}, "internal/register": {"quorum", "degrade"},
-	".": {"degrade", "quorum"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
+	".": {"degrade", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }
 

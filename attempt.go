@@ -41,8 +41,12 @@ type attempt struct {
 func (a *attempt) await(ctx context.Context, st lease.Standing, err error) (lease.Standing, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(a.l.ctx, func() { cancel(ErrClosed) })()
-	if a.l.ctx.Err() != nil {
+	closing := a.l.ctx
+	if !a.shared { // a shared claim ends with its last waiter // mutant: shutdown-shared-claim
+		closing = a.closing()
+	}
+	defer context.AfterFunc(closing, func() { cancel(ErrClosed) })()
+	if closing.Err() != nil {
 		cancel(ErrClosed) // AfterFunc runs asynchronously
 	}
 	ctx, stop := a.withMaxWait(ctx)

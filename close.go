@@ -15,30 +15,38 @@ import (
 // the locks unless Config.KeepOnClose is set. It returns once the Locker's goroutines and the
 // Observer's functions have returned. It does not close the store.
 //
-// Close does not wait for work that runs under a lock, so let that finish first. Otherwise the next
-// holder may overlap with it, and its Unlock or Do returns ErrLost and ErrClosed.
+// Close does not wait for work that runs under a lock, as [Locker.Shutdown] does. The next holder
+// may overlap with that work, and its Unlock or Do returns ErrLost and ErrClosed.
 //
 // If the store does not respond, Close gives up after about 8 s however many locks are held, and
 // returns ErrUnavailable for each. They then expire in the store. If ctx ends first, Close returns
-// its error and the shutdown continues; call Close again to wait for it.
+// its error and continues in the background; call Close again to wait for it.
 func (l *Locker) Close(ctx context.Context) error {
 	l.mu.Lock()
+	l.beginClose()
+	l.mu.Unlock()
+	return l.awaitClose(ctx, "close")
+}
+
+// beginClose requires l.mu.
+func (l *Locker) beginClose() {
 	if !l.closed {
 		l.closed = true
-		go l.shutdown()
+		go l.stop()
 	}
-	l.mu.Unlock()
+}
 
+func (l *Locker) awaitClose(ctx context.Context, op string) error {
 	select {
 	case <-l.done:
 		return l.closeErr
 	case <-ctx.Done():
-		return &Error{Op: "close", Err: context.Cause(ctx)}
+		return &Error{Op: op, Err: context.Cause(ctx)}
 	}
 }
 
-// shutdown stops each component after those that can give it more work.
-func (l *Locker) shutdown() {
+// stop stops each component after those that can give it more work.
+func (l *Locker) stop() {
 	defer close(l.done)
 	l.cancel(ErrClosed)
 	l.joins.cancelAll()

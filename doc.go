@@ -21,6 +21,11 @@
 // resource reject lower numbers. Protect money and inventory with the database's own transactions
 // and unique constraints; there, the lock only avoids duplicate work.
 //
+// # Services
+//
+// Packages lockslog, lockprom and lockotel provide an [Observer] for logs, metrics and traces.
+// [Locker.Shutdown] cancels waits and lets running holders finish.
+//
 // # Errors
 //
 // [ErrHeld] means that the lock has another holder, [ErrUnavailable] that the store did not

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/memstore"
@@ -44,5 +45,44 @@ func ExampleLocker_TryLock() {
 	fmt.Println(held.Unlock())
 	// Output:
 	// true true deploy@web-3
+	// <nil>
+}
+
+func ExampleLocker_Shutdown() {
+	locks, err := redlatch.New(memstore.New(), redlatch.Config{})
+	if err != nil {
+		panic(err)
+	}
+	held, err := locks.Lock(context.Background(), "orders/42", redlatch.Options{})
+	if err != nil {
+		panic(err)
+	}
+	go func() {
+		fmt.Println("finished under the lock:", held.Valid())
+		if err := held.Unlock(); err != nil {
+			panic(err)
+		}
+	}()
+
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	fmt.Println("shutdown:", locks.Shutdown(ctx))
+	// Output:
+	// finished under the lock: true
+	// shutdown: <nil>
+}
+
+func ExampleObservers() {
+	locks, err := redlatch.New(memstore.New(), redlatch.Config{Observer: redlatch.Observers(
+		redlatch.Observer{Acquired: func(e redlatch.Event) { fmt.Println("log", e.Name) }},
+		redlatch.Observer{Acquired: func(e redlatch.Event) { fmt.Println("count", e.Name) }},
+	)})
+	if err != nil {
+		panic(err)
+	}
+	fmt.Println(locks.Do(context.Background(), "orders/42", redlatch.Options{}, func(context.Context, *redlatch.Held) error { return nil }))
+	// Output:
+	// log orders/42
+	// count orders/42
 	// <nil>
 }

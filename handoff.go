@@ -48,7 +48,7 @@ func (q *localQueue) startTurn(id string, st lease.Standing) bool {
 		g.turn = &turn{until: elapsed.Now().Add(turnTime)} // mutant: turn-end
 	}
 	h := newHold(&w.request, g, q)
-	w.l.renewals.Add(&h.entry, w.terms(), st.Asked, st.Lease)
+	h.start(w.terms(), st)
 	q.users++
 	q.hold, q.last = h, lease.Standing{}
 	q.serve(result{held: &h.first})

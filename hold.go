@@ -13,8 +13,9 @@ import (
 // hold is one acquisition of a lock, shared by all of its reentrant Helds.
 //
 // Lock order: Held.mu, hold.mu, localQueues.mu, then at most one of the renewal scheduler's mutex
-// and hold.ctxMu, then eventQueue.mu. No mutex is acquired under any other in this package. Only
-// the first two are held during calls to the store, and none during calls to the Observer.
+// and hold.ctxMu, then eventQueue.mu or Locker.mu. No mutex is acquired under any other in this
+// package. Only the first two are held during calls to the store, and none during calls to the
+// Observer.
 type hold struct {
 	first Held // allocated together with the hold
 	entry renewal.Entry
@@ -53,7 +54,7 @@ func grantOf(id string, st lease.Standing) grant {
 	return grant{id: id, ticket: st.Ticket, fence: st.Ticket, degraded: st.Degraded}
 }
 
-// newHold returns a hold. The caller must pass its entry to the renewal scheduler.
+// newHold returns a hold. The caller must start it, or transfer another hold's lease to it.
 func newHold(r *request, g grant, queue *localQueue) *hold {
 	h := &hold{
 		entry: renewal.Entry{Name: r.name, ID: g.id, Ticket: g.ticket, Owner: r.owner},
@@ -63,6 +64,12 @@ func newHold(r *request, g grant, queue *localQueue) *hold {
 	}
 	h.first.hold, h.entry.Holder = h, leaseEvents{h}
 	return h
+}
+
+// start begins the renewals and makes Shutdown wait for the hold. A local handoff passes both on.
+func (h *hold) start(terms lease.Terms, st lease.Standing) {
+	h.l.users.Add(1)
+	h.l.renewals.Add(&h.entry, terms, st.Asked, st.Lease)
 }
 
 func (h *hold) name() string { return h.l.callerName(h.entry.Name) }
@@ -142,12 +149,23 @@ func (c *holdContext) Err() error {
 	return c.Context.Err()
 }
 
-// Value exposes the hold to reentrant calls.
+// Value exposes the hold to nested requests.
 func (c *holdContext) Value(key any) any {
-	if k, ok := key.(holdKey); ok && k == (holdKey{c.h.l, c.h.entry.Name}) {
+	if c.h.matches(key) {
 		return c.h
 	}
 	return c.Context.Value(key)
+}
+
+// matches reports whether a context that carries h must return it for key.
+func (h *hold) matches(key any) bool {
+	switch k := key.(type) {
+	case holdKey:
+		return k == holdKey{h.l, h.entry.Name}
+	case validHoldKey:
+		return k.l == h.l && !h.ended() // mutant: shutdown-ended-hold
+	}
+	return false
 }
 
 // leaseEvents implements [renewal.Holder]. It is a separate type because Held would export these
@@ -162,16 +180,16 @@ func (h leaseEvents) Lost(loss lease.Loss) {
 	defer h.ctxMu.Unlock()
 	if !h.reportedLost {
 		h.reportedLost = true
-		h.l.events.push(h.l.cfg.Observer.Lost, event) // mutant: observer-goroutine
+		h.l.events.push(h.caller, h.l.cfg.Observer.Lost, event) // mutant: observer-goroutine
 	}
 }
 
 func (h leaseEvents) Renewed(slack time.Duration) {
-	emit(h.l.cfg.Observer.Renewed, Event{Name: h.name(), Fence: h.fence, Slack: slack})
+	emit(h.caller, h.l.cfg.Observer.Renewed, Event{Name: h.name(), Fence: h.fence, Slack: slack})
 }
 
 func (h leaseEvents) Late(slack time.Duration, err error) {
-	h.l.events.push(h.l.cfg.Observer.Late, Event{Name: h.name(), Fence: h.fence, Slack: slack, Err: err})
+	h.l.events.push(h.caller, h.l.cfg.Observer.Late, Event{Name: h.name(), Fence: h.fence, Slack: slack, Err: err})
 }
 
 func (h leaseEvents) Explain(st lease.Standing, notice *lease.Seal) lease.Loss {

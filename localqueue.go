@@ -224,7 +224,7 @@ func (w *waiter) wait() (*Held, error) {
 	case r = <-w.result:
 	case <-ctx.Done():
 		r = w.cancel(context.Cause(ctx))
-	case <-w.l.ctx.Done():
+	case <-w.closing().Done():
 		r = w.cancel(ErrClosed)
 	}
 	return r.held, r.err

@@ -1,20 +1,23 @@
 package redlatch
 
 import (
+	"context"
 	"sync"
 	"time"
 
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Observer receives the events of a Locker, for metrics and logs. Any function may be nil.
+// Observer receives the events of a Locker, for metrics and logs. Any function may be nil. Packages
+// lockslog, lockprom and lockotel provide observers, and [Observers] combines them.
 //
 // Events are paired, so gauges stay exact: every acquisition ends with Acquired or Refused, every
-// Waiting is followed by one Waited, and every Acquired by one Lost or one Released.
+// Waiting is followed by one Waited, and every Acquired by one Lost or one Released. Reentering a
+// hold causes no event. A loss that only the release discovers is reported in the Err of Released.
 //
-// The functions may call the Locker and its holds, except for Close, which waits for them. Late,
-// Lost and Released are called in order from a separate goroutine, so a slow one delays no renewal,
-// release or cancellation. The others are called from the goroutine in which the event occurs.
+// The functions may call the Locker and its holds, except for Close and Shutdown, which wait for
+// them. Late, Lost and Released are called in order from a separate goroutine, so a slow one delays
+// no renewal, release or cancellation. The others run in the goroutine in which the event occurs.
 //
 // Panics are not recovered. One that unwinds through Lock, TryLock, LockAll or Do releases whatever
 // that call acquired, although its events may then be unpaired.
@@ -29,6 +32,35 @@ type Observer struct {
 	Released func(Event) // Unlock, Abandon or Close ended a hold: Held, and Err if the store may still have it
 }
 
+// Observers returns an Observer that passes each event to all of the given ones, in order.
+func Observers(observers ...Observer) Observer {
+	var all Observer
+	for _, o := range observers {
+		all = Observer{
+			Waiting:  chain(all.Waiting, o.Waiting),
+			Waited:   chain(all.Waited, o.Waited),
+			Refused:  chain(all.Refused, o.Refused),
+			Acquired: chain(all.Acquired, o.Acquired),
+			Renewed:  chain(all.Renewed, o.Renewed),
+			Late:     chain(all.Late, o.Late),
+			Lost:     chain(all.Lost, o.Lost),
+			Released: chain(all.Released, o.Released),
+		}
+	}
+	return all
+}
+
+// chain returns nil if both functions are nil, so that the Locker skips the event.
+func chain(first, second func(Event)) func(Event) {
+	switch {
+	case first == nil:
+		return second
+	case second == nil:
+		return first
+	}
+	return func(e Event) { first(e); second(e) }
+}
+
 // Event describes one event. Name is always set; [Observer] lists the other fields for each kind.
 type Event struct {
 	Name   string
@@ -39,10 +71,36 @@ type Event struct {
 	Held   time.Duration
 	Slack  time.Duration
 	Err    error
+
+	origin *eventOrigin // a pointer, so that comparing or printing an Event never reads the context
 }
 
-func emit(f func(Event), e Event) {
+type eventOrigin struct {
+	ctx  context.Context
+	time time.Time
+}
+
+// Context returns the context of the call that requested the lock, for values such as its trace. It
+// is never nil, but may be done.
+func (e Event) Context() context.Context {
+	if e.origin == nil {
+		return context.Background()
+	}
+	return e.origin.ctx
+}
+
+// Time returns when the event occurred, which can be earlier than its delivery.
+func (e Event) Time() time.Time {
+	if e.origin == nil {
+		return time.Time{}
+	}
+	return e.origin.time
+}
+
+// emit calls f(e). f may be nil.
+func emit(ctx context.Context, f func(Event), e Event) {
 	if f != nil {
+		e.origin = &eventOrigin{ctx, time.Now()}
 		f(e)
 	}
 }
@@ -50,18 +108,24 @@ func emit(f func(Event), e Event) {
 // eventQueue delivers events in order from a goroutine that runs while any are pending.
 type eventQueue struct {
 	mu      sync.Mutex
-	pending []func()
+	pending []pendingEvent
 	drained chan struct{} // closed when the goroutine exits; nil if it is not running
 }
 
+type pendingEvent struct {
+	deliver func(Event)
+	event   Event
+}
+
 // push schedules f(e) without blocking. f may be nil.
-func (q *eventQueue) push(f func(Event), e Event) {
+func (q *eventQueue) push(ctx context.Context, f func(Event), e Event) {
 	if f == nil {
 		return
 	}
+	e.origin = &eventOrigin{ctx, time.Now()}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.pending = append(q.pending, func() { f(e) })
+	q.pending = append(q.pending, pendingEvent{f, e})
 	if q.drained == nil {
 		q.drained = make(chan struct{})
 		go q.run()
@@ -70,14 +134,14 @@ func (q *eventQueue) push(f func(Event), e Event) {
 
 func (q *eventQueue) run() {
 	for batch := q.take(); batch != nil; batch = q.take() {
-		for _, deliver := range batch {
-			deliver()
+		for _, p := range batch {
+			p.deliver(p.event)
 		}
 	}
 }
 
 // take returns the pending events, or nil if the goroutine must exit.
-func (q *eventQueue) take() (batch []func()) {
+func (q *eventQueue) take() (batch []pendingEvent) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if batch, q.pending = q.pending, nil; batch == nil {

@@ -1,7 +1,10 @@
 package redlatch_test
 
 import (
+	"context"
 	"errors"
+	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -261,5 +264,42 @@ func TestRecoveredObserverPanicFreesTheLock(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestObserversForwardEveryEvent(t *testing.T) {
+	for field := range reflect.TypeFor[redlatch.Observer]().Fields() {
+		var calls []int
+		observers := make([]redlatch.Observer, 3)
+		if !reflect.ValueOf(redlatch.Observers(observers...)).IsZero() {
+			t.Fatal("empty observers must combine to an empty one")
+		}
+		for _, i := range []int{0, 2} {
+			record := func(redlatch.Event) { calls = append(calls, i) }
+			reflect.ValueOf(&observers[i]).Elem().FieldByIndex(field.Index).Set(reflect.ValueOf(record))
+		}
+		combined := reflect.ValueOf(redlatch.Observers(observers...)).FieldByIndex(field.Index)
+		combined.Interface().(func(redlatch.Event))(redlatch.Event{})
+		if !slices.Equal(calls, []int{0, 2}) {
+			t.Errorf("%s reached observers %v, want 0 and 2", field.Name, calls)
+		}
+	}
+}
+
+func TestEventIsComparableWithAnyContext(t *testing.T) {
+	type incomparable struct {
+		context.Context
+		_ []int
+	}
+	seen := make(map[redlatch.Event]bool)
+	l := locker(t, memstore.New(), redlatch.Config{Observer: redlatch.Observer{Acquired: func(e redlatch.Event) {
+		_, seen[e] = e.Context().(incomparable)
+		if !seen[e] {
+			t.Errorf("the event's context is a %T, want the caller's", e.Context())
+		}
+	}}})
+	mustUnlock(t, must(l.Lock(incomparable{Context: t.Context()}, "x", redlatch.Options{})))
+	if len(seen) != 1 {
+		t.Errorf("got %d events, want 1", len(seen))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os/user"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -31,7 +32,7 @@ type Config struct {
 	Prefix     string          // prepended to every name, for example "prod/"
 	Owner      Owner           // defaults to user@host, the host, the process ID and the program
 	Drift      time.Duration   // allowance for clock drift, in addition to 1% of the lease plus 2 ms
-	Observer   Observer        // receives events
+	Observer   Observer        // receives events; see Observers
 	MaxWaiters int             // limit per name, across processes if the store has a queue; 0 is no limit
 	Require    driver.Features // New rejects a store that lacks any of these
 
@@ -62,12 +63,16 @@ type Locker struct {
 	ctx    context.Context // canceled when Close begins
 	cancel context.CancelCauseFunc
 
+	draining context.Context // canceled when Shutdown or Close begins
+	drain    context.CancelFunc
+	users    atomic.Int64 // requests in progress plus unreleased holds
+
 	mu       sync.Mutex
 	closed   bool
 	calls    sync.WaitGroup // see enter
 	releases sync.WaitGroup // releases in progress
 
-	done     chan struct{} // closed when the shutdown is complete
+	done     chan struct{} // closed when Close is complete
 	closeErr error         // valid once done is closed
 }
 
@@ -97,6 +102,7 @@ func New(store driver.Store, cfg Config) (*Locker, error) {
 		done:    make(chan struct{}),
 	}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	l.draining, l.drain = context.WithCancel(l.ctx)
 	l.renewals = renewal.New(l.ctx, store)
 	return l, nil
 }

@@ -105,7 +105,7 @@ func (h *hold) unref(seal *sealRequest) (done bool, err error) {
 	r.seal = cmp.Or(r.seal, seal) // a retry keeps the original seal
 	if r.seal == nil && !r.started() && h.handOff() {
 		r.final = ErrNotHeld
-		h.reportReleased(nil)
+		h.reportReleased(nil) // mutant: handoff-reported
 		return true, nil
 	}
 	err = h.releaseInStore(h.leave)
@@ -145,19 +145,20 @@ func (h *hold) releaseInStore(leave func() error) error {
 	return err
 }
 
-// finish notifies the local queue and the Observer, once, that the holder ended the hold.
+// finish notifies the local queue, the Observer and Shutdown, once, that the holder ended the hold.
 func (h *hold) finish(err error) {
 	if !h.release.finished {
 		h.release.finished = true
 		h.queue.leave(h)
 		h.reportReleased(err)
+		h.l.removeUser()
 	}
 }
 
 // reportReleased sends the Released event, unless the hold ended with Lost.
 func (h *hold) reportReleased(err error) {
 	if f := h.l.cfg.Observer.Released; f != nil && h.lostError() == nil {
-		h.l.events.push(f, Event{Name: h.name(), Fence: h.fence, Held: elapsed.Now().Sub(h.lease().Start()), Err: err})
+		h.l.events.push(h.caller, f, Event{Name: h.name(), Fence: h.fence, Held: elapsed.Now().Sub(h.lease().Start()), Err: err})
 	}
 }
 

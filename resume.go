@@ -20,7 +20,11 @@ import (
 // out the original's. Acquire with Options.Confirm if the two must be equal.
 func (l *Locker) Resume(ctx context.Context, name, token string, o Options) (*Held, error) {
 	held, err := l.resume(ctx, name, token, o)
-	return held, wrap("resume", name, err)
+	if err != nil {
+		err = wrap("resume", name, err)
+		emit(ctx, l.cfg.Observer.Refused, Event{Name: name, Err: err})
+	}
+	return held, err
 }
 
 func (l *Locker) resume(ctx context.Context, name, text string, o Options) (*Held, error) {
@@ -32,17 +36,17 @@ func (l *Locker) resume(ctx context.Context, name, text string, o Options) (*Hel
 	if err != nil {
 		return nil, err
 	}
-	if err := l.enter(); err != nil {
+	if err := l.beginRequest(ctx); err != nil {
 		return nil, err
 	}
-	defer l.calls.Done()
+	defer l.endRequest()
 	r := request{l: l, caller: ctx, name: full, o: o, owner: &token.Owner}
 	st, err := r.renewToken(token)
 	if err != nil {
 		return nil, err
 	}
 	h := newHold(&r, grantOf(token.ID, st), nil)
-	l.renewals.Add(&h.entry, r.terms(), st.Asked, st.Lease)
+	h.start(r.terms(), st)
 
 	returned := false
 	defer func() {
@@ -50,7 +54,7 @@ func (l *Locker) resume(ctx context.Context, name, text string, o Options) (*Hel
 			h.first.Abandon()
 		}
 	}()
-	emit(l.cfg.Observer.Acquired, Event{Name: name, Fence: h.fence, Err: h.degraded})
+	emit(ctx, l.cfg.Observer.Acquired, Event{Name: name, Fence: h.fence, Err: h.degraded})
 	returned = true
 	return &h.first, nil
 }

@@ -46,6 +46,9 @@ type Options struct {
 //
 // Run returns the error of ctx or lead, or a permanent error such as ErrDenied or ErrInvalid. It
 // retries an unavailable store until ctx ends.
+//
+// [redlatch.Locker.Shutdown] ends a campaign with ErrClosed, but waits for a term in progress.
+// Cancel ctx to end the term.
 func Run(ctx context.Context, locks *redlatch.Locker, name string, o Options, lead func(ctx context.Context, held *redlatch.Held) error) error {
 	l := Candidacy(o.Lock)
 	for failures := 0; ; {

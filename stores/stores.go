@@ -86,9 +86,9 @@ func Open(ctx context.Context, url string, o Options) (*Store, error) {
 	return &Store{Store: conn.Store, conn: conn, url: u}, nil
 }
 
-// Close closes the store and its connections. It does not release locks, so close the Lockers first.
-// Connections to an unresponsive server finish closing in the background. Calling Close again
-// returns the same result.
+// Close closes the store and its connections. It does not release locks, so call Shutdown or Close on
+// the Lockers first. Connections to an unresponsive server finish closing in the background. Calling
+// Close again returns the same result.
 func (s *Store) Close() error { return s.conn.Close() }
 
 // String returns the URL without its password and parameters.

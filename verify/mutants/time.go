@@ -24,7 +24,7 @@ var timeMutants = []Mutant{
 	},
 	{
 		Name: "observers run on the goroutine that cancels contexts", Rule: "6.1",
-		Mark: "observer-goroutine", Old: "h.l.events.push(h.l.cfg.Observer.Lost, event)", New: "h.ctxMu.Unlock()\nemit(h.l.cfg.Observer.Lost, event)\nh.ctxMu.Lock()",
+		Mark: "observer-goroutine", Old: "h.l.events.push(h.caller, h.l.cfg.Observer.Lost, event)", New: "h.ctxMu.Unlock()\nemit(h.caller, h.l.cfg.Observer.Lost, event)\nh.ctxMu.Lock()",
 		Dir: ".", Run: "TestRule1",
 	},
 	{
