@@ -1,17 +1,35 @@
 package admin
 
 import (
-	"os"
+	"fmt"
+	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/lease"
 )
 
 const auditSchema = "redlatch.audit/v1"
+
+// Outcomes of the actions that are recorded.
+const (
+	Broken   = "broken"
+	Resigned = "resigned"
+	Reset    = "reset"
+	Reserved = "reserved"
+	Extended = "extended"
+	Released = "released"
+	Paused   = "paused"
+	Resumed  = "resumed"
+)
+
+// Outcomes of requests that change nothing. They are not recorded.
+const (
+	AlreadyFree = "already_free"
+	DryRun      = "dry_run"
+	NotPaused   = "not_paused"
+)
 
 // Break modes, as they appear in audit records.
 const (
@@ -20,81 +38,84 @@ const (
 	ModeTake        = "take"
 )
 
-// AuditRecord is the redlatch.audit/v1 document, which describes one break.
+// AuditRecord is the redlatch.audit/v1 document, which describes one action.
 type AuditRecord struct {
 	Schema    string       `json:"schema"`
 	ID        string       `json:"id,omitempty"`
 	At        *view.Time   `json:"at,omitempty"`
-	Outcome   string       `json:"outcome"` // broken, already_free, dry_run
+	Outcome   string       `json:"outcome"`
 	Name      string       `json:"name"`
 	By        Actor        `json:"by"`
 	Old       *view.Holder `json:"old"`
-	Fence     *uint64      `json:"fence"` // of the previous holder
+	Fence     *uint64      `json:"fence"` // of the affected holder
 	Reason    string       `json:"reason,omitempty"`
 	Mode      string       `json:"mode,omitempty"`
 	TakeMS    int64        `json:"take_ms,omitempty"`
-	MayWorkMS int64        `json:"may_work_ms"` // how long the previous holder may keep running
+	ForMS     int64        `json:"for_ms,omitempty"` // the length of a pause or reservation
+	Until     *view.Time   `json:"until,omitempty"`  // the end of a pause
+	MayWorkMS int64        `json:"may_work_ms"`      // how long the previous holder may keep running
 	Via       string       `json:"via,omitempty"`
 	Store     string       `json:"store,omitempty"`
 }
 
-// Actor identifies who broke a lock.
+// Actor identifies who performed an action.
 type Actor struct {
 	User string `json:"user"`
 	Host string `json:"host"`
 }
 
-func newAuditRecord(name, store string, e lease.Entry, q *lease.Queue, me redlatch.Owner, o *BreakOptions) AuditRecord {
-	r := AuditRecord{
-		Schema: auditSchema, ID: lease.NewID(), At: &view.Time{Time: time.Now()}, Outcome: "broken", Name: name, By: Actor{me.Name, me.Host},
-		Old: new(view.NewHolder(e, q.Now)), Fence: view.Optional(e.Ticket), Reason: o.Reason, Mode: ModeAcknowledge, Via: o.Via, Store: store,
+func (a Actor) String() string {
+	if a.Host == "" || strings.HasSuffix(a.User, "@"+a.Host) {
+		return a.User
 	}
-	if !e.Expires.IsZero() && !inventory.IsReservation(e.Owner) {
-		r.MayWorkMS = e.Expires.Sub(q.Now).Milliseconds()
-	}
-	switch {
-	case o.Take:
-		r.Mode, r.TakeMS = ModeTake, o.TakeFor.Milliseconds()
-	case o.Now, inventory.IsReservation(e.Owner):
-		r.Mode = ModeNow
-	}
-	return r
+	return a.User + " on " + a.Host
 }
 
-// AuditLog writes records to the system log and, optionally, to a file.
-type AuditLog struct{ file *os.File }
-
-// OpenAuditLog opens the log; path may be empty. Call it before Break, so that an unwritable log
-// prevents the break.
-func OpenAuditLog(path string) (*AuditLog, error) {
-	if path == "" {
-		return &AuditLog{}, nil
-	}
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
-	if err != nil {
-		f := exit.Usagef("--audit-log: %v", err)
-		f.Hint = "nothing was changed"
-		return nil, f
-	}
-	return &AuditLog{f}, nil
+// SetHolder records the holder that the action removed. now is the store's time.
+func (r *AuditRecord) SetHolder(e lease.Entry, now time.Time) {
+	r.Old, r.Fence = new(view.NewHolder(e, now)), view.Optional(e.Ticket)
 }
 
-// Write appends r with a single write, so that concurrent writers do not interleave.
-func (l *AuditLog) Write(r AuditRecord) error {
-	line := view.JSON(r)
-	systemLog(line)
-	if l.file == nil {
-		return nil
+// Action returns the name of the command that has r's outcome, or else the outcome itself.
+func (r AuditRecord) Action() string {
+	switch r.Outcome {
+	case Broken:
+		return "break"
+	case Resigned:
+		return "resign"
+	case Reserved, Extended, Released:
+		return "hold"
+	case Paused:
+		return "pause"
+	case Resumed:
+		return "resume"
 	}
-	if _, err := l.file.WriteString(line + "\n"); err != nil {
-		return err
-	}
-	return l.file.Sync()
+	return r.Outcome
 }
 
-// Close closes the file.
-func (l *AuditLog) Close() {
-	if l.file != nil {
-		_ = l.file.Close() // Write has already synced it
+// Detail summarizes the fields that depend on the action. The text is not escaped.
+func (r AuditRecord) Detail() string {
+	length := func(ms int64) string { return duration.Format(time.Duration(ms) * time.Millisecond) }
+	switch r.Outcome {
+	case Paused, Reserved:
+		return "for " + length(r.ForMS)
+	case Extended:
+		return "extended for " + length(r.ForMS)
+	case Released:
+		return "ended"
 	}
+	var parts []string
+	if r.Old != nil && r.Old.Owner != nil {
+		parts = append(parts, "held by "+*r.Old.Owner)
+	}
+	if r.Fence != nil {
+		parts = append(parts, fmt.Sprint("fence ", *r.Fence))
+	}
+	switch r.Mode {
+	case ModeNow:
+		parts = append(parts, "freed immediately")
+	case ModeTake:
+		parts = append(parts, "blocked for "+length(r.TakeMS))
+	}
+	return strings.Join(parts, ", ")
 }

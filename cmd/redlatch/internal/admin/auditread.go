@@ -2,6 +2,7 @@ package admin
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,30 +11,37 @@ import (
 	"os"
 	"slices"
 	"strings"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
-// AuditQuery selects records from an audit log. An empty Name matches every lock.
+// AuditQuery selects audit records.
 type AuditQuery struct {
-	Name  string
-	Path  string
+	Name  string // a lock name, or a prefix that ends in "/"; empty matches every record
+	Path  string // the file that ReadAudit reads
 	Limit int
 }
 
-// AuditEntry is a parsed record. Line preserves any fields that a newer release added.
-type AuditEntry struct {
-	Line json.RawMessage
-	auditFields
+// matches reports whether an action on name, which may itself be a prefix, concerns q.Name.
+func (q *AuditQuery) matches(name string) bool {
+	covers := func(pattern, name string) bool { return jobstate.Pause{Pattern: pattern}.Matches(name) }
+	return q.Name == "" || covers(q.Name, name) || covers(name, q.Name) || strings.HasPrefix(name, q.Name+"@")
 }
 
-type auditFields struct {
-	Schema string
-	At     string
-	Name   string
-	By     Actor
-	Old    *struct{ Owner, Host, Command string }
-	Fence  uint64
-	Reason string
-	Mode   string
+// AuditEntry is a parsed record whose At is not nil. Line preserves any fields that a newer release
+// added.
+type AuditEntry struct {
+	AuditRecord
+
+	Line json.RawMessage
+}
+
+func parseEntry(line json.RawMessage) (AuditEntry, bool) {
+	r := AuditEntry{Line: line}
+	err := json.Unmarshal(line, &r.AuditRecord)
+	r.At = cmp.Or(r.At, &view.Time{})
+	return r, err == nil && r.Schema == auditSchema
 }
 
 // maxAuditLine is the size limit of one line of an audit log. The log itself has no limit.
@@ -59,11 +67,10 @@ func ReadAudit(o *AuditQuery) (records []AuditEntry, damaged int, err error) {
 			return nil, 0, err
 		}
 		if text := strings.TrimSpace(string(line)); text != "" {
-			r := AuditEntry{Line: json.RawMessage(text)}
-			switch bad := json.Unmarshal(r.Line, &r.auditFields); {
-			case bad != nil || r.Schema != auditSchema:
+			switch r, ok := parseEntry(json.RawMessage(text)); {
+			case !ok:
 				damaged++
-			case o.Name == "" || r.Name == o.Name:
+			case o.matches(r.Name):
 				records = append(records, r)
 			}
 		}

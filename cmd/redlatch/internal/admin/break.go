@@ -1,10 +1,10 @@
-// Package admin breaks locks and maintains the audit log. It does not prompt or print.
 package admin
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -21,7 +21,6 @@ type BreakOptions struct {
 	Now     bool // free the lock without waiting for the holder to stop
 	Take    bool // block new holders for TakeFor
 	TakeFor time.Duration
-	Via     string // the interface that requested the break, for the audit record
 }
 
 func (o *BreakOptions) lockerOptions(e lease.Entry, by string) redlatch.BreakOptions {
@@ -38,11 +37,36 @@ func (o *BreakOptions) lockerOptions(e lease.Entry, by string) redlatch.BreakOpt
 // MaxReason is the longest reason, in bytes, that fits in a seal on every store.
 const MaxReason = 1000
 
-// Break revokes the lock from t, unless it has changed hands, and returns a record for the audit
-// log. store is the redacted URL.
-func Break(ctx context.Context, locks *redlatch.Locker, store string, t *Target, o *BreakOptions) (AuditRecord, error) {
-	record := newAuditRecord(t.Name, store, t.Holder, &t.Queue, locks.Owner(), o)
-	broken, err := locks.Break(ctx, t.Name, o.lockerOptions(t.Holder, locks.Owner().Name))
+// BreakFence breaks the lock only if its holder has the given fence.
+func (op *Operator) BreakFence(ctx context.Context, name string, fence uint64, reason string) (AuditRecord, error) {
+	switch err := CheckNotRecord(name); {
+	case err != nil:
+		return AuditRecord{}, err
+	case fence == 0:
+		return AuditRecord{}, exit.Usagef("the holder's fence is required")
+	case strings.TrimSpace(reason) == "" || len(reason) > MaxReason:
+		return AuditRecord{}, exit.Usagef("a reason of 1 to %d bytes is required", MaxReason)
+	}
+	status, err := inventory.Lookup(ctx, op.Locks, name)
+	if err != nil {
+		return AuditRecord{}, err
+	}
+	o := &BreakOptions{Fence: fence, Reason: reason}
+	target, err := SelectTarget(status, o)
+	if err != nil {
+		return AuditRecord{}, err
+	}
+	if target == nil {
+		return AuditRecord{}, ExplainBreakError(name, redlatch.ErrNotHeld)
+	}
+	return op.Break(ctx, target, o)
+}
+
+// Break revokes the lock from t, unless it has changed hands, and records that. If the lock is
+// broken but the log file cannot be written, Break returns both the record and an error.
+func (op *Operator) Break(ctx context.Context, t *Target, o *BreakOptions) (AuditRecord, error) {
+	record := op.breakRecord(Broken, t, o)
+	broken, err := op.Locks.Break(ctx, t.Name, o.lockerOptions(t.Holder, record.By.User))
 	if err != nil {
 		return AuditRecord{}, ExplainBreakError(t.Name, err)
 	}
@@ -51,21 +75,35 @@ func Break(ctx context.Context, locks *redlatch.Locker, store string, t *Target,
 	} else if o.Take {
 		// No process will acknowledge the break, so do it here. If this fails, the name stays
 		// blocked until the reservation would have expired.
-		_ = locks.Release(ctx, t.Name, t.Holder.Token().String())
+		_ = op.Locks.Release(ctx, t.Name, t.Holder.Token().String())
+	}
+	err = op.Log.write(record)
+	op.share(ctx, record)
+	if err != nil {
+		return record, exit.Internalf("the lock is broken, but the audit log could not be written: %v", err)
 	}
 	return record, nil
 }
 
-// DryRun returns a record of what Break would do.
-func DryRun(by redlatch.Owner, store string, t *Target, o *BreakOptions) AuditRecord {
-	record := newAuditRecord(t.Name, store, t.Holder, &t.Queue, by, o)
-	record.Outcome = "dry_run"
-	return record
+// PreviewBreak returns a record of what Break would do.
+func (op *Operator) PreviewBreak(t *Target, o *BreakOptions) AuditRecord {
+	return op.breakRecord(DryRun, t, o)
 }
 
-// AlreadyFree returns the record for a lock that had no holder to break.
-func AlreadyFree(by redlatch.Owner, name string) AuditRecord {
-	return AuditRecord{Schema: auditSchema, Outcome: "already_free", Name: name, By: Actor{by.Name, by.Host}}
+func (op *Operator) breakRecord(outcome string, t *Target, o *BreakOptions) AuditRecord {
+	r, e := op.NewRecord(outcome, t.Name), t.Holder
+	r.SetHolder(e, t.Queue.Now)
+	r.Reason, r.Mode = o.Reason, ModeAcknowledge
+	if !e.Expires.IsZero() && !inventory.IsReservation(e.Owner) {
+		r.MayWorkMS = e.Expires.Sub(t.Queue.Now).Milliseconds()
+	}
+	switch {
+	case o.Take:
+		r.Mode, r.TakeMS = ModeTake, o.TakeFor.Milliseconds()
+	case o.Now, inventory.IsReservation(e.Owner):
+		r.Mode = ModeNow
+	}
+	return r
 }
 
 // ExplainBreakError describes a break that failed because the lock was released or changed hands.

@@ -1,15 +1,16 @@
 package admincmd
 
 import (
+	"context"
 	"fmt"
-	"strconv"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
+	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
@@ -19,93 +20,105 @@ import (
 
 // Audit returns the audit command.
 func Audit(a *app.App) *cobra.Command {
-	o := admin.AuditQuery{Limit: 50}
+	q := admin.AuditQuery{Limit: 50}
 	cmd := &cobra.Command{
-		Use:   "audit [NAME]",
-		Short: "show who broke locks and why",
+		Use:   "audit [NAME|PREFIX/]",
+		Short: "show who broke, reserved or paused locks, and why",
 		Example: `redlatch audit
 redlatch audit nightly/report
 redlatch audit --json --limit 1000 | jq .reason`,
-		Long: `Show the most recent records, newest last, from the log that redlatch break writes. Set
-the file with --audit-log, REDLATCH_AUDIT_LOG or audit_log in the configuration. The
-log is local: it does not include locks broken from other hosts. --json prints one
-record per line, as stored.`,
-		Annotations: map[string]string{help.ExitCodesKey: "  0  success, even if the log is empty\n 64  invalid flag, or no log is configured\n 70  the log cannot be read\n 78  the configuration is invalid"},
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return nil
+		Long: `Show the latest uses of break, resign, once --reset, hold, pause and resume on all hosts,
+newest last. NAME also selects its once periods and the pauses of its prefixes. --json
+prints one record per line, as stored.
+
+The store keeps each record for 90 days. A record is missing if the store rejected it or
+an older release acted, and any client of the store can forge or delete one.
+
+If REDLATCH_AUDIT_LOG or audit_log in the configuration names a file, its records are
+shown too, and a store that cannot be read causes only a warning.`,
+		Annotations: map[string]string{help.ExitCodesKey: `  0  success, even if there are no records
+ 64  invalid flag, name or store URL
+ 69  the store is unavailable
+ 70  the log file cannot be read
+ 77  the store denied access
+ 78  the configuration is invalid`},
+		Args:              flags.Optional(flags.NameOrPrefix),
+		ValidArgsFunction: a.CompleteJobs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if q.Limit < 1 {
+				return exit.Usagef("--limit %d is not positive", q.Limit)
 			}
-			return flags.OneName(cmd, args)
-		},
-		RunE: func(_ *cobra.Command, args []string) error {
-			if o.Limit < 1 {
-				return exit.Usagef("--limit %d is not positive", o.Limit)
+			q.Name = strings.Join(args, "")
+			if q.Path != "" {
+				return auditWithFile(a, q, cmd.Flags().Changed("audit-log"))
 			}
-			o.Name = strings.Join(args, "")
-			return audit(a, &o)
+			records, err := readTrail(a, q)
+			if err == nil || len(records) > 0 {
+				printAudit(a, records, q.Name, "the shared audit trail")
+			}
+			return err
 		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&o.Path, "audit-log", "", "read the log from `FILE`")
-	f.IntVar(&o.Limit, "limit", o.Limit, "show the last `N` records")
+	f.StringVar(&q.Path, "audit-log", "", "read only the log in `FILE`, not the store")
+	f.IntVar(&q.Limit, "limit", q.Limit, "show the last `N` records (default 50)")
 	help.Group(f, "Output", "audit-log", "limit")
 	return cmd
 }
 
-func audit(a *app.App, o *admin.AuditQuery) error {
-	if o.Path == "" {
-		f := exit.Usagef("no audit log is configured")
-		f.Hint = "set --audit-log, REDLATCH_AUDIT_LOG or audit_log in the configuration, for both break and audit; break also writes to the system log"
+// auditWithFile shows a log file and, unless fileOnly is set, the shared trail.
+func auditWithFile(a *app.App, q admin.AuditQuery, fileOnly bool) error {
+	records, damaged, err := admin.ReadAudit(&q)
+	if err != nil {
+		f := exit.Internalf("the audit log cannot be read: %v", err)
+		f.Hint = "use --audit-log '' to read only the shared audit trail"
 		return f
 	}
-	records, damaged, err := admin.ReadAudit(o)
-	if err != nil {
-		return exit.Internalf("the audit log cannot be read: %v", err)
+	if damaged > 0 {
+		a.Warnf("skipped %s of %s that cannot be read", view.Count(damaged, "line"), q.Path)
 	}
+	source := q.Path
+	if !fileOnly {
+		trail, err := readTrail(a, q)
+		if err != nil {
+			a.Warnf("records from other hosts may be missing: %s", diagnose.Explain(err).Message)
+		} else {
+			source += " or the shared audit trail"
+		}
+		records = admin.MergeAudit(records, trail, q.Limit)
+	}
+	printAudit(a, records, q.Name, source)
+	return nil
+}
+
+func readTrail(a *app.App, q admin.AuditQuery) (records []admin.AuditEntry, err error) {
+	a.ReadOnly = true
+	damaged := 0
+	err = a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, _ string) error {
+		records, damaged, err = admin.ReadTrail(ctx, locks, q)
+		return err
+	})
+	if damaged > 0 {
+		a.Warnf("skipped %s of the shared audit trail that cannot be read", view.Count(damaged, "record"))
+	}
+	return records, err
+}
+
+func printAudit(a *app.App, records []admin.AuditEntry, name, source string) {
 	switch {
 	case a.JSON:
 		for _, r := range records {
 			fmt.Fprintln(a.Stdout, view.JSON(r.Line))
 		}
-	case len(records) == 0:
-		a.Infof("no records%s in %s", nameSuffix(o.Name), o.Path)
+	case len(records) > 0:
+		var rows [][]string
+		for _, r := range records {
+			rows = append(rows, []string{view.TimeText(r.At.Time), r.Action(), r.Name, r.By.String(), r.Detail(), r.Reason})
+		}
+		fmt.Fprint(a.Stdout, view.Table([]string{"AT", "ACTION", "NAME", "BY", "DETAIL", "REASON"}, rows))
+	case name == "":
+		a.Infof("no records in %s", source)
 	default:
-		fmt.Fprint(a.Stdout, auditTable(records))
+		a.Infof("no records of %s in %s", lease.Printable(name), source)
 	}
-	if damaged > 0 {
-		a.Warnf("skipped %s of %s that cannot be read", view.Count(damaged, "line"), o.Path)
-	}
-	return nil
-}
-
-func nameSuffix(name string) string {
-	if name == "" {
-		return ""
-	}
-	return " of " + lease.Printable(name)
-}
-
-func auditTable(records []admin.AuditEntry) string {
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "AT\tNAME\tBROKEN BY\tHELD BY\tFENCE\tHOW\tREASON")
-	for _, r := range records {
-		holder := "-"
-		if r.Old != nil {
-			holder = view.OrDash(lease.Printable(r.Old.Owner))
-		}
-		cells := []string{
-			r.At, r.Name, r.By.User, holder, strconv.FormatUint(r.Fence, 10), view.OrDash(r.Mode), view.OrDash(r.Reason),
-		}
-		for i := range cells {
-			cells[i] = lease.Printable(cells[i])
-		}
-		fmt.Fprintln(w, strings.Join(cells, "\t"))
-	}
-	_ = w.Flush() // a strings.Builder cannot fail
-	var out strings.Builder
-	for line := range strings.Lines(b.String()) {
-		out.WriteString(strings.TrimRight(line, " \n") + "\n")
-	}
-	return out.String()
 }

@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -29,13 +30,12 @@ type breakFlags struct {
 	yes      bool
 	dryRun   bool
 	owner    string
-	auditLog string
 	warnings []string
 }
 
 // Break returns the break command.
 func Break(a *app.App) *cobra.Command {
-	o := breakFlags{BreakOptions: admin.BreakOptions{TakeFor: 30 * time.Minute, Via: "cli"}}
+	o := breakFlags{BreakOptions: admin.BreakOptions{TakeFor: 30 * time.Minute}}
 	cmd := &cobra.Command{
 		Use:   "break NAME",
 		Short: "force the release of a lock",
@@ -54,7 +54,7 @@ lock after an earlier break. --take blocks all new holders, including current wa
 until --for elapses or you run redlatch hold --end.
 
 Without a terminal, break requires --reason and either --fence or --yes. Each break is
-recorded in the system log, if there is one, and as a line of JSON in --audit-log.`,
+recorded for redlatch audit, in the system log if there is one, and in --audit-log.`,
 		Annotations: map[string]string{help.ExitCodesKey: `  0  the lock was broken, or was already free
  64  invalid flag, name or store URL, or not confirmed
  69  the store is unavailable; the outcome is unknown
@@ -81,8 +81,7 @@ recorded in the system log, if there is one, and as a line of JSON in --audit-lo
 	f.Var(flags.Duration{Value: &o.TakeFor, Warnings: &o.warnings}, "for", "with --take, block for `DUR` (default 30m)")
 	f.StringVar(&o.owner, "owner", "", "identify yourself as `WHO` (default user@host)")
 	help.Group(f, "Lease", "fence", "reason", "yes", "dry-run", "now", "take", "for", "owner")
-	f.StringVar(&o.auditLog, "audit-log", "", "append a line of JSON to `FILE`")
-	help.Group(f, "Output", "audit-log")
+	a.AddAuditLogFlag(f)
 	return cmd
 }
 
@@ -111,13 +110,13 @@ func (o *breakFlags) check(interactive bool) error {
 
 func breakLock(a *app.App, name string, o *breakFlags) error {
 	interactive := console.IsTerminal(os.Stdin) && console.IsTerminal(os.Stderr) && !a.JSON && !a.Quiet
-	if err := o.check(interactive); err != nil {
+	if err := cmp.Or(admin.CheckNotRecord(name), o.check(interactive)); err != nil {
 		return err
 	}
 	for _, warning := range o.warnings {
 		a.Warnf("%s", warning)
 	}
-	log, err := admin.OpenAuditLog(o.auditLog) // fail before changing anything
+	log, err := admin.OpenAuditLog(a.AuditLog) // fail before changing anything
 	if err != nil {
 		return err
 	}
@@ -131,10 +130,11 @@ func breakLock(a *app.App, name string, o *breakFlags) error {
 		if err != nil {
 			return err
 		}
+		op := a.Operator(locks, store)
 		if target == nil {
 			a.Infof("%s is already free", lease.Printable(name))
 			if a.JSON {
-				a.PrintJSON(a.Stdout, admin.AlreadyFree(locks.Owner(), name))
+				a.PrintJSON(a.Stdout, op.Unchanged(admin.AlreadyFree, name))
 			}
 			return nil
 		}
@@ -147,19 +147,14 @@ func breakLock(a *app.App, name string, o *breakFlags) error {
 			}
 		}
 		if o.dryRun {
-			reportBreak(a, admin.DryRun(locks.Owner(), store, target, &o.BreakOptions), o)
+			reportBreak(a, op.PreviewBreak(target, &o.BreakOptions), o)
 			return nil
 		}
-		record, err := admin.Break(ctx, locks, store, target, &o.BreakOptions)
-		if err != nil {
-			return err
+		record, err := op.Break(ctx, target, &o.BreakOptions)
+		if record.Outcome == admin.Broken {
+			reportBreak(a, record, o)
 		}
-		logErr := log.Write(record)
-		reportBreak(a, record, o)
-		if logErr != nil {
-			return &exit.Error{Code: exit.Internal, Kind: "internal", Message: "the lock is broken, but the audit log could not be written: " + logErr.Error()}
-		}
-		return nil
+		return err
 	})
 }
 
@@ -233,10 +228,10 @@ func reportBreak(a *app.App, r admin.AuditRecord, o *breakFlags) {
 	left := time.Duration(r.MayWorkMS) * time.Millisecond
 	name := lease.Printable(r.Name)
 	switch {
-	case r.Outcome == "dry_run" && r.Fence == nil:
+	case r.Outcome == admin.DryRun && r.Fence == nil:
 		a.Infof("%s would be unblocked; nothing was changed (--dry-run)", name)
 		return
-	case r.Outcome == "dry_run":
+	case r.Outcome == admin.DryRun:
 		a.Infof("%s, fence %d, would be broken; nothing was changed (--dry-run)", name, *r.Fence)
 		return
 	case r.Fence == nil:

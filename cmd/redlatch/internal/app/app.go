@@ -18,6 +18,8 @@ type App struct {
 	StoreFlag, NamespaceFlag, TemplateFlag, ConfigFlag, ProfileFlag string
 	StoreFlagSet                                                    bool // --store was specified, even if empty
 
+	AuditLog string // --audit-log, for the commands that record their actions
+
 	// ConfigFlags returns a new copy of the flags that the configuration can set, by key.
 	ConfigFlags   func() map[string]*pflag.Flag
 	Settings      *config.Settings // nil until loaded

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/driver"
@@ -62,6 +63,9 @@ func (a *App) Open() (*Store, error) {
 		namespace = conf.Global(config.KeyNamespace)
 	} else if err := lease.CheckName(namespace); err != nil {
 		return nil, exit.Usagef("--namespace: %v", err)
+	}
+	if err := admin.CheckNotRecord(namespace + "/"); err != nil {
+		return nil, err
 	}
 	if raw == "" {
 		return a.openLocal(namespace)
@@ -202,7 +206,7 @@ func (o *Store) CheckReservationLength(length time.Duration) error {
 	u, err := storeurl.Parse(o.URL)
 	if limit := cmp.Or(u.LongestTTL, quorum.DefaultLongestTTL); err == nil && u.Kind == storeurl.Redlock && length > limit {
 		f := exit.Usagef("--for %s exceeds longest_ttl (%s)", duration.Format(length), duration.Format(limit))
-		f.Hint = "use a shorter reservation, or raise longest_ttl in the store URL of every client"
+		f.Hint = "use redlatch pause or a shorter reservation, or raise longest_ttl in the store URL of every client"
 		return f
 	}
 	return nil

@@ -66,13 +66,8 @@ as a line of JSON).`,
 		Use: "show [NAME]", Short: "print what is set", Example: "redlatch config show --origin nightly/report",
 		Annotations: map[string]string{help.ExitCodesKey: cmd.Annotations[help.ExitCodesKey], app.NoConfigKey: "tolerates unreadable files"},
 		Long:        "Passwords are not shown. With NAME, print the settings for that lock.",
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return nil
-			}
-			return flags.OneName(cmd, args)
-		},
-		RunE: func(_ *cobra.Command, args []string) error { return showConfig(a, strings.Join(args, ""), origin) },
+		Args:        flags.Optional(flags.OneName),
+		RunE:        func(_ *cobra.Command, args []string) error { return showConfig(a, strings.Join(args, ""), origin) },
 	}
 	show.Flags().BoolVar(&origin, "origin", false, "print where each value comes from")
 	help.Group(show.Flags(), "Output", "origin")

@@ -46,6 +46,28 @@ func NameOrPath(cmd *cobra.Command, args []string) error {
 	return OneName(cmd, args)
 }
 
+// NameOrPrefix is like NameOrPath, but also accepts a prefix that ends in "/".
+func NameOrPrefix(cmd *cobra.Command, args []string) error {
+	switch {
+	case len(args) != 1 || !strings.HasSuffix(args[0], "/"):
+		return NameOrPath(cmd, args)
+	case args[0] == "/": // it looks like "everything", but would match only the locks of flock
+		return exit.Usagef("the prefix before / is empty; write, for example, nightly/")
+	}
+	args[0] = flock.Prefix(args[0])
+	return CheckName(strings.TrimSuffix(args[0], "/"))
+}
+
+// Optional accepts no arguments, or those that check accepts.
+func Optional(check cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		return check(cmd, args)
+	}
+}
+
 // CheckName reports an invalid lock name as a usage failure.
 func CheckName(name string) error {
 	if err := lease.CheckName(name); err != nil {

@@ -95,6 +95,8 @@ with 0 otherwise. For monitoring, add --require-success.`,
 	f.BoolVar(&o.reset, "reset", false, "clear this period's records so that the job can run again")
 	f.BoolVar(&o.yes, "yes", false, "confirm --reset")
 	help.Group(f, "Period", "per", "tz", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "require-success", "reset", "yes")
+	a.AddAuditLogFlag(f)
+	f.Lookup("audit-log").Usage = "with --reset, append a line of JSON to `FILE`"
 	return cmd
 }
 

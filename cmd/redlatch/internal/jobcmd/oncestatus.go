@@ -1,10 +1,12 @@
 package jobcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
@@ -27,7 +29,8 @@ func onceStatus(a *app.App, args []string, o *onceOptions, p *period.Period) err
 		}
 		return exit.Usagef("--status and --reset do not take a command, got %s", view.Quote(first))
 	}
-	if _, err := p.LockName(args[0]); err != nil {
+	lock, err := p.LockName(args[0])
+	if err := cmp.Or(err, admin.CheckNotRecord(lock)); err != nil {
 		return err
 	}
 	if o.reset && !o.yes {
@@ -36,10 +39,16 @@ func onceStatus(a *app.App, args []string, o *onceOptions, p *period.Period) err
 		return f
 	}
 	a.ReadOnly = true
-	return a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+	return a.WithLocker(redlatch.Config{Owner: redlatch.Owner{Name: o.Owner}}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 		var cleared *bool
 		if o.reset {
 			was, err := resetPeriod(a, ctx, locks, p)
+			if was {
+				op := a.Operator(locks, store)
+				record := op.NewRecord(admin.Reset, lock)
+				record.Reason = o.Note
+				op.Record(ctx, record)
+			}
 			if err != nil || !a.JSON {
 				return err
 			}

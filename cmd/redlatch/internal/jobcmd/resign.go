@@ -22,7 +22,8 @@ import (
 
 // Resign returns the resign command.
 func Resign(a *app.App) *cobra.Command {
-	return &cobra.Command{
+	var owner string
+	cmd := &cobra.Command{
 		Use:   "resign NAME",
 		Short: "make the leader of an election step down",
 		Example: `redlatch resign scheduler
@@ -40,12 +41,17 @@ redlatch break.`,
  78  the configuration is invalid`},
 		Args:              flags.OneName,
 		ValidArgsFunction: a.CompleteNames,
-		RunE:              func(_ *cobra.Command, args []string) error { return resign(a, args[0]) },
+		RunE:              func(_ *cobra.Command, args []string) error { return resign(a, args[0], owner) },
 	}
+	f := cmd.Flags()
+	f.StringVar(&owner, "owner", "", "identify yourself as `WHO` (default user@host)")
+	help.Group(f, "Lease", "owner")
+	a.AddAuditLogFlag(f)
+	return cmd
 }
 
-func resign(a *app.App, name string) error {
-	return a.Query(app.QueryTimeout, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+func resign(a *app.App, name, owner string) error {
+	return a.QueryWith(redlatch.Config{Owner: redlatch.Owner{Name: owner}}, app.QueryTimeout, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 		q, err := locks.Inspect(ctx, name)
 		if err != nil {
 			return err
@@ -69,6 +75,11 @@ func resign(a *app.App, name string) error {
 		if err != nil {
 			return err
 		}
+		op := a.Operator(locks, store)
+		record := op.NewRecord(admin.Resigned, name)
+		record.SetHolder(holders[0], q.Now)
+		record.MayWorkMS = broken.Left.Milliseconds()
+		op.Record(ctx, record)
 		who := runner.NewLeaderStatus(name, store, elect.Leader{Name: broken.Owner.Name, Value: broken.Owner.Note, Fence: broken.Ticket}, nil)
 		a.Infof("%s: %s; it was told to resign, and another candidate can take over within %s", lease.Printable(name), who, duration.Format(broken.Left.Round(time.Millisecond)))
 		printLeader(a, who)

@@ -1,6 +1,7 @@
 package lockcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
@@ -36,7 +38,8 @@ reservation. Other users see it as reserved, with your note. No process keeps it
 and it may be lost if the store restarts.
 
 NAME is one lock, not a prefix or a pattern. Jobs run by once --per or once --slot lock
-NAME@PERIOD, so reserve that name to block them, for example report@2026-11-30.
+NAME@PERIOD, so reserve that name to block them, for example report@2026-11-30. To stop
+such a job in every period, or all jobs under a prefix, use redlatch pause.
 
 --extend and --end apply only to your own reservation. Use redlatch break to end another
 user's.`,
@@ -61,16 +64,17 @@ user's.`,
 	f.BoolVar(&extend, "extend", false, "extend your reservation to at least --for from now")
 	f.BoolVar(&end, "end", false, "end the reservation")
 	help.Group(f, "Lease", "for", "extend", "end")
+	a.AddAuditLogFlag(f)
 	return cmd
 }
 
 func hold(a *app.App, name string, o *acquireOptions, extend bool) error {
-	if err := o.check(); err != nil {
+	if err := cmp.Or(admin.CheckNotRecord(name), o.check()); err != nil {
 		return err
 	}
-	obtain, length := acquireLock, duration.Format(o.ttl)
+	obtain, outcome, length := acquireLock, admin.Reserved, duration.Format(o.ttl)
 	if extend {
-		obtain, length = extendHold, length+" or longer"
+		obtain, outcome, length = extendHold, admin.Extended, length+" or longer"
 	}
 	return withDetachedLocker(a, redlatch.Config{Owner: o.holder()}, func(locks *redlatch.Locker, store *app.Store) error {
 		if err := store.CheckReservationLength(o.ttl); err != nil {
@@ -81,9 +85,14 @@ func hold(a *app.App, name string, o *acquireOptions, extend bool) error {
 		if err != nil {
 			return o.withConflictCode(err)
 		}
+		op := a.Operator(locks, store.Name)
+		record := op.NewRecord(outcome, name)
+		record.Fence, record.ForMS, record.Reason = new(held.Fence()), o.ttl.Milliseconds(), o.note
+		defer op.Record(context.Background(), record)
 		defer warnOnceNotBlocked(a, locks, name)
 		if strings.Contains(name, "*") {
-			defer a.Warnf("%s is one lock name, not a pattern: this reservation does NOT block matching jobs; reserve each lock separately", view.Quote(name))
+			defer a.Warnf("%s is one lock name, not a pattern: this reservation does NOT block matching jobs; use redlatch pause %s --for %s",
+				view.Quote(name), view.Quote(admin.PrefixOfGlob(name)), duration.Format(o.ttl))
 		}
 		if a.JSON {
 			doc := holdOf(held, o.ttl, store.Name)
@@ -104,9 +113,9 @@ func warnOnceNotBlocked(a *app.App, locks *redlatch.Locker, name string) {
 	a.ReportSearchError(name, err)
 	if slices.ContainsFunc(periods, inventory.Lock.IsOnceRecord) || len(inventory.Running(name, periods)) > 0 {
 		a.Warnf("this reservation does NOT block the once job %s, which uses a separate lock for each period", lease.Printable(name))
-		a.Warnf("to block one period, reserve %s", view.Quote(name+"@PERIOD"))
+		a.Warnf("to stop the job, use redlatch pause %s; to block one period, reserve %s", view.Quote(name), view.Quote(name+"@PERIOD"))
 	} else if !strings.Contains(name, "@") {
-		a.Infof("note: once --per and once --slot jobs lock NAME@PERIOD and are not blocked")
+		a.Infof("note: once --per and once --slot jobs lock NAME@PERIOD and are not blocked; use redlatch pause for them")
 	}
 }
 
@@ -202,6 +211,8 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 		case err != nil:
 			return err
 		default:
+			op := a.Operator(locks, store)
+			op.Record(ctx, op.NewRecord(admin.Released, name))
 			a.Infof("%s is no longer reserved", lease.Printable(name))
 		}
 		if a.JSON {

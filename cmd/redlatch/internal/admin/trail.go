@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/internal/jobstate"
+)
+
+// ReadTrail returns the most recent matching records of the shared trail, oldest first. If part of
+// the trail cannot be read, it returns the rest together with an error.
+func ReadTrail(ctx context.Context, locks *redlatch.Locker, q AuditQuery) (records []AuditEntry, damaged int, err error) {
+	for line, readErr := range jobstate.Of(locks).Audit(ctx) {
+		switch r, ok := parseEntry(line); {
+		case inventory.IsMinority(readErr): // the other servers have every record
+		case readErr != nil && !errors.Is(readErr, jobstate.ErrFormat):
+			err = cmp.Or(err, readErr)
+		case !ok:
+			damaged++
+		case q.matches(r.Name):
+			records = append(records, r)
+		}
+		if q.Limit > 0 && len(records) == q.Limit {
+			break
+		}
+	}
+	slices.Reverse(records)
+	return records, damaged, err
+}
+
+// MergeAudit returns the last limit records of a log and the trail, without duplicates. It prefers
+// the log's copy, which is never truncated.
+func MergeAudit(log, trail []AuditEntry, limit int) []AuditEntry {
+	logged := make(map[string]bool)
+	for _, r := range log {
+		logged[r.ID] = true
+	}
+	all := slices.Clone(log)
+	for _, r := range trail {
+		if !logged[r.ID] {
+			all = append(all, r)
+		}
+	}
+	slices.SortStableFunc(all, func(a, b AuditEntry) int { return a.At.Compare(b.At.Time) })
+	return all[max(len(all)-limit, 0):]
+}
