@@ -1,0 +1,146 @@
+package dashboard
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/access"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+	"github.com/redlatch/redlatch/internal/duration"
+)
+
+func requireWrite(serve func(*page)) func(*page) {
+	return func(p *page) {
+		if !p.Writable() {
+			p.reject(http.StatusForbidden, "The dashboard is read-only", "To make changes, start redlatch serve with --allow-write and a token.")
+			return
+		}
+		if err := p.r.ParseForm(); err != nil {
+			p.reject(http.StatusBadRequest, "Invalid form", "The form is malformed or too large. Nothing was changed.")
+			return
+		}
+		serve(p)
+	}
+}
+
+// submit runs action if the request is a POST. If the action succeeds, submit redirects to next and
+// returns true. Otherwise the caller shows the form, with any error.
+func (p *page) submit(next string, action func(context.Context, Actions) error) bool {
+	if p.r.Method != http.MethodPost {
+		return false
+	}
+	if err := action(p.r.Context(), p.Options.Actions); err != nil {
+		if !errors.As(err, &p.Error) {
+			p.Error = exit.Internalf("the action failed")
+		}
+		p.status = httpStatus(p.Error.Code)
+		return false
+	}
+	access.Redirect(p.w, next)
+	return true
+}
+
+func httpStatus(exitCode int) int {
+	switch exitCode {
+	case exit.Usage:
+		return http.StatusBadRequest
+	case exit.Held:
+		return http.StatusConflict
+	case exit.Denied:
+		return http.StatusForbidden
+	case exit.Unavailable:
+		return http.StatusServiceUnavailable
+	}
+	return http.StatusInternalServerError
+}
+
+func (p *page) field(name string) string { return strings.TrimSpace(p.r.PostFormValue(name)) }
+
+type breakForm struct {
+	Name, Reason string
+	Fence        uint64
+	Holder       *snapshot.Claim // nil if the fence no longer holds the lock
+}
+
+// serveBreak takes the fence from the URL and never from the snapshot, so neither a refresh nor a
+// reload can direct the form at a later holder.
+func serveBreak(p *page) {
+	name, ok := p.require("name")
+	if !ok {
+		return
+	}
+	fence, err := strconv.ParseUint(p.query.Get("fence"), 10, 64)
+	if err != nil || fence == 0 {
+		p.reject(http.StatusBadRequest, "Invalid fence", "Open the lock's page and select the holder to break.")
+		return
+	}
+	form := breakForm{Name: name, Reason: p.field("reason"), Fence: fence}
+	if p.submit("lock?done=break&name="+url.QueryEscape(name), form.apply) {
+		return
+	}
+	if lock := p.Snapshot.Lock(name); lock != nil {
+		form.Holder = find(lock.Holders, func(c snapshot.Claim) bool { return c.Fence == fence })
+	}
+	p.show("break.html", "Break "+name, form)
+}
+
+func (f breakForm) apply(ctx context.Context, actions Actions) error {
+	if f.Reason == "" {
+		return exit.Usagef("a reason is required")
+	}
+	return actions.Break(ctx, f.Name, f.Fence, f.Reason)
+}
+
+type pauseForm struct{ Pattern, For, Reason string }
+
+func servePause(p *page) {
+	form := pauseForm{Pattern: p.query.Get("pattern"), For: "1h"}
+	if p.r.Method == http.MethodPost {
+		form = pauseForm{Pattern: p.field("pattern"), For: p.field("for"), Reason: p.field("reason")}
+	}
+	if !p.submit("jobs?done=pause", form.apply) {
+		p.show("pause.html", "Pause jobs", form)
+	}
+}
+
+func (f pauseForm) apply(ctx context.Context, actions Actions) error {
+	d, _, err := duration.Parse(f.For)
+	// Parse reads a bare number as seconds, which is rarely what a pause means.
+	if err != nil || d <= 0 || !strings.ContainsAny(f.For, "smhdw") {
+		return exit.Usagef("invalid duration %q: use a number and a unit, such as 30m, 2h or 1d", f.For)
+	}
+	return actions.Pause(ctx, f.Pattern, d, f.Reason)
+}
+
+type resumeForm struct {
+	Pattern string
+	Pause   *snapshot.Pause // nil if it has ended
+}
+
+func serveResume(p *page) {
+	pattern, ok := p.require("pattern")
+	if !ok {
+		return
+	}
+	form := resumeForm{pattern, find(p.Snapshot.Pauses, func(pause snapshot.Pause) bool { return pause.Pattern == pattern })}
+	if !p.submit("jobs?done=resume", form.apply) {
+		p.show("resume.html", "Resume "+pattern, form)
+	}
+}
+
+func (f resumeForm) apply(ctx context.Context, actions Actions) error {
+	return actions.Resume(ctx, f.Pattern)
+}
+
+func find[T any](items []T, match func(T) bool) *T {
+	if i := slices.IndexFunc(items, match); i >= 0 {
+		return &items[i]
+	}
+	return nil
+}

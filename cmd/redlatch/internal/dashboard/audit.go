@@ -1,0 +1,25 @@
+package dashboard
+
+import (
+	"slices"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
+)
+
+func showAudit(p *page) {
+	events := newList(p.query, p.Snapshot.Audit, auditSearchText, []filter[admin.AuditRecord]{
+		{Key: "break", Label: "Break, resign", Tone: neutral, match: hasAction("break", "resign")},
+		{Key: "pause", Label: "Pause, resume", Tone: neutral, match: hasAction("pause", "resume")},
+		{Key: "hold", Label: "Hold", Tone: neutral, match: hasAction("hold")},
+		{Key: "reset", Label: "Reset", Tone: neutral, match: hasAction("reset")},
+	})
+	p.show("audit.html", "Audit", events.paginate())
+}
+
+func hasAction(actions ...string) func(*admin.AuditRecord) bool {
+	return func(r *admin.AuditRecord) bool { return slices.Contains(actions, r.Action()) }
+}
+
+func auditSearchText(r *admin.AuditRecord) []string {
+	return []string{r.Name, r.Action(), r.By.User, r.By.Host, r.Reason}
+}

@@ -1,0 +1,275 @@
+package dashboard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"html"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+	"unicode/utf8"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+)
+
+// fakeActions records the last call and returns err.
+type fakeActions struct {
+	call string
+	err  error
+}
+
+func (a *fakeActions) Pause(_ context.Context, pattern string, d time.Duration, reason string) error {
+	a.call = fmt.Sprintf("pause %s %v %s", pattern, d, reason)
+	return a.err
+}
+
+func (a *fakeActions) Resume(_ context.Context, pattern string) error {
+	a.call = "resume " + pattern
+	return a.err
+}
+
+func (a *fakeActions) Break(_ context.Context, name string, fence uint64, reason string) error {
+	a.call = fmt.Sprintf("break %s %d %s", name, fence, reason)
+	return a.err
+}
+
+func handler(s *snapshot.Snapshot, actions Actions) http.Handler {
+	return New(Options{Snapshot: func() *snapshot.Snapshot { return s }, Interval: time.Hour, Actions: actions})
+}
+
+func send(h http.Handler, method, target, form string) *httptest.ResponseRecorder {
+	r := httptest.NewRequest(method, target, strings.NewReader(form))
+	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, r)
+	return w
+}
+
+func get(t testing.TB, h http.Handler, target string) string {
+	t.Helper()
+	w := send(h, "GET", target, "")
+	if w.Code != http.StatusOK {
+		t.Fatalf("GET %s: status %d\n%s", target, w.Code, w.Body)
+	}
+	return w.Body.String()
+}
+
+// captures returns the unescaped first group of every match.
+func captures(pattern, body string) (all []string) {
+	for _, m := range regexp.MustCompile(pattern).FindAllStringSubmatch(body, -1) {
+		all = append(all, html.UnescapeString(m[1]))
+	}
+	return all
+}
+
+func rowKeys(body string) []string { return captures(`<tr data-key="(.*?)"`, body) }
+
+func heldLock(name string, age time.Duration, waiters int) snapshot.Lock {
+	return snapshot.Lock{
+		Name: name, State: inventory.Held, Age: age, LongAfter: time.Hour, Waiters: make([]snapshot.Claim, waiters),
+		Holders: []snapshot.Claim{{Host: "host-" + name, Fence: 7, Since: time.Now(), Age: age, LeaseLeft: time.Second, TTL: time.Minute}},
+	}
+}
+
+func manyLocks(n int) *snapshot.Snapshot {
+	s := &snapshot.Snapshot{At: time.Now(), HasQueue: true}
+	for i := range n {
+		s.Locks = append(s.Locks, heldLock(fmt.Sprintf("%05d", i), time.Duration(i*7919%3600)*time.Second, i%2))
+	}
+	return s
+}
+
+// filledWith returns a snapshot with text in every field that a client controls.
+func filledWith(text string) *snapshot.Snapshot {
+	claim := snapshot.Claim{Owner: text, Host: text, Command: text, Note: text, Labels: map[string]string{text: text}, Fence: 7}
+	run := snapshot.Run{Host: text, Outcome: text}
+	pause := snapshot.Pause{Pattern: text, By: text, Reason: text}
+	return &snapshot.Snapshot{
+		At:     time.Now(),
+		Locks:  []snapshot.Lock{{Name: text, Job: text, Holders: []snapshot.Claim{claim}, Waiters: []snapshot.Claim{claim}}},
+		Jobs:   []snapshot.Job{{Name: text, Runs: []snapshot.Run{run}, LastSuccess: &run, LastFailure: &run, Expect: time.Hour, Pause: &pause}},
+		Pauses: []snapshot.Pause{pause},
+		Audit: []admin.AuditRecord{
+			{ID: text, Name: text, Outcome: text, Reason: text, Via: text, By: admin.Actor{User: text, Host: text}},
+			{Name: text, Outcome: "broken", At: view.OptionalTime(time.Now()), Old: &view.Holder{Owner: &text, Host: &text}},
+		},
+	}
+}
+
+func TestAnyNameStaysTextAndSurvivesLinks(t *testing.T) {
+	for _, name := range []string{`"'><blink>`, "../a/./b", "a&fence=1#c+d %2F?", strings.Repeat("é", 500), "a\xff\u202e\x1b\n"} {
+		actions := &fakeActions{}
+		h, q := handler(filledWith(name), actions), url.QueryEscape(name)
+		for _, target := range []string{"/", "/jobs", "/audit", "/lock?name=" + q, "/job?name=" + q, "/resume?pattern=" + q, "/break?fence=7&name=" + q} {
+			body := get(t, h, target)
+			if strings.Contains(body, "<blink") || strings.ContainsAny(body, "\u202e\x1b") || !utf8.ValidString(body) {
+				t.Errorf("%s contains unescaped text", target)
+			}
+			if absolute := captures(`(?:href|src|action)="((?:/|\w+:).*?)"`, body); absolute != nil {
+				t.Errorf("%s has absolute URLs %q", target, absolute)
+			}
+		}
+		target := "/"
+		for _, link := range []string{`href="(lock\?.*?)"`, `href="(break\?.*?)"`, `action="(break\?.*?)"`} {
+			target = "/" + captures(link, get(t, h, target))[0]
+		}
+		send(h, "POST", target, "reason=stuck")
+		if want := "break " + name + " 7 stuck"; actions.call != want {
+			t.Errorf("called %q, want %q", actions.call, want)
+		}
+	}
+}
+
+func TestSearchFilterAndOrder(t *testing.T) {
+	h := handler(&snapshot.Snapshot{
+		At: time.Now(), HasQueue: true,
+		Locks: []snapshot.Lock{
+			heldLock("a", time.Second, 1), heldLock("b", time.Minute, 2), heldLock("c", 2*time.Hour, 0), heldLock("d", 3*time.Hour, 0),
+			{Name: "e", State: inventory.Sealed},
+		},
+		Jobs: []snapshot.Job{
+			{Name: "a", Pause: &snapshot.Pause{}}, {Name: "b", Late: true}, {Name: "c", Failed: true}, {Name: "d", Runs: []snapshot.Run{{Running: true}}},
+		},
+		Audit: []admin.AuditRecord{{ID: "a", Outcome: "broken"}, {ID: "b", Outcome: "paused", Reason: "upgrade"}},
+	}, nil)
+	for target, want := range map[string]string{
+		"/": "dcabe", "/?filter=x&sort=x&page=x": "dcabe", "/?sort=name": "abcde", "/?sort=age": "dcbae", "/?sort=waiters": "bacde",
+		"/?filter=long": "dc", "/?filter=waiters": "ab", "/?filter=sealed": "e", "/?q=b+HOST": "b", "/?q=b&filter=long": "",
+		"/jobs": "cbad", "/jobs?filter=failed": "c", "/jobs?filter=late": "b", "/jobs?filter=paused": "a", "/jobs?filter=running": "d",
+		"/audit": "ab", "/audit?filter=break": "a", "/audit?filter=pause": "b", "/audit?q=upgrade": "b",
+	} {
+		if got := strings.Join(rowKeys(get(t, h, target)), ""); got != want {
+			t.Errorf("%s lists %q, want %q", target, got, want)
+		}
+	}
+}
+
+func TestPagination(t *testing.T) {
+	s := manyLocks(10_000)
+	s.Locks[1].Waiters = make([]snapshot.Claim, 1000)
+	h := handler(s, nil)
+	next := func(target string) string { return captures(`rel="next" href="(.*?)"`, get(t, h, target))[0] }
+	for target, first := range map[string]string{
+		"/?page=-1":                        "00000",
+		"/?page=99999999999999999999":      "09950",
+		"/" + next("/?filter=waiters"):     "00101",
+		"/lock" + next("/lock?name=00001"): "50/0",
+	} {
+		if rows := rowKeys(get(t, h, target)); len(rows) != pageSize || rows[0] != first {
+			t.Errorf("%s lists %q, want %d rows from %s", target, rows, pageSize, first)
+		}
+	}
+}
+
+func TestStates(t *testing.T) {
+	empty, down := &snapshot.Snapshot{At: time.Now()}, &snapshot.Outage{Message: "connection refused"}
+	old := time.Now().Add(-24 * time.Hour)
+	for _, tt := range []struct {
+		snapshot               *snapshot.Snapshot
+		target, want, unwanted string
+	}{
+		{nil, "/", "No data yet", "No locks"},
+		{nil, "/lock?name=a", "No data yet", "is free"},
+		{empty, "/", "No locks are held", "stale"},
+		{empty, "/?q=%22%3E%3Cblink", "No matching results", "<blink"},
+		{empty, "/jobs", "No jobs", `href="pause`},
+		{empty, "/job?name=a", "No history", "Runs"},
+		{empty, "/audit", "No actions", "<table"},
+		{empty, "/lock?name=a", "is free", "Queue"},
+		{filledWith("a"), "/lock?name=a", "Read-only", `href="break`},
+		{filledWith("a"), "/", "Lease left", "Waiters"},
+		{filledWith("a"), "/jobs", "1 recorded job", `href="resume`},
+		{&snapshot.Snapshot{At: old, Pauses: []snapshot.Pause{{Pattern: "a/"}}}, "/jobs", "matches no recorded job", "<table"},
+		{&snapshot.Snapshot{At: old}, "/", "stale", "unavailable"},
+		{&snapshot.Snapshot{Down: down}, "/jobs", "connection refused", "No jobs"},
+		{&snapshot.Snapshot{At: old, Down: down}, "/lock?name=a", "last known state", "is free"},
+		{&snapshot.Snapshot{At: time.Now(), Unread: []string{"corrupt"}}, "/lock?name=a", "incomplete", "is free"},
+	} {
+		if body := get(t, handler(tt.snapshot, nil), tt.target); !strings.Contains(body, tt.want) || strings.Contains(body, tt.unwanted) {
+			t.Errorf("%s: want %q without %q in\n%s", tt.target, tt.want, tt.unwanted, body)
+		}
+	}
+}
+
+func TestRequestsAreValidated(t *testing.T) {
+	for _, tt := range []struct {
+		method, target, form string
+		status               int
+		call                 string
+	}{
+		{"POST", "/pause", "pattern=a/&for=1d&reason=r", 303, "pause a/ 24h0m0s r"},
+		{"POST", "/resume?pattern=a/", "", 303, "resume a/"},
+		{"POST", "/break?name=a&fence=6", "reason=r", 303, "break a 6 r"}, // not the current fence, 7
+		{"POST", "/break?name=a&fence=0", "reason=r", 400, ""},
+		{"POST", "/break?name=a", "reason=r", 400, ""},
+		{"POST", "/break?name=a&fence=7", "reason=+", 400, ""},
+		{"POST", "/pause", "pattern=a&for=2&reason=r", 400, ""},
+		{"POST", "/pause", "pattern=a&for=soon&reason=r", 400, ""},
+		{"POST", "/resume?pattern=a", "%", 400, ""},
+		{"GET", "/break?name=a&fence=7&reason=r", "", 200, ""},
+		{"GET", "/resume?pattern=a", "", 200, ""},
+		{"GET", "/lock", "", 400, ""},
+		{"GET", "/missing", "", 404, ""},
+		{"GET", "/static/..%2Ftemplates%2Flock.html", "", 404, ""},
+	} {
+		actions := &fakeActions{}
+		if w := send(handler(filledWith("a"), actions), tt.method, tt.target, tt.form); w.Code != tt.status || actions.call != tt.call {
+			t.Errorf("%+v: status %d, call %q", tt, w.Code, actions.call)
+		}
+		if w := send(handler(nil, nil), tt.method, tt.target, tt.form); tt.method == "POST" && w.Code != http.StatusForbidden {
+			t.Errorf("%+v: status %d when read-only", tt, w.Code)
+		}
+	}
+}
+
+func TestFailedActionKeepsTheForm(t *testing.T) {
+	for status, err := range map[int]error{
+		http.StatusConflict:            &exit.Error{Code: exit.Held, Message: "the action failed", Cause: errors.New("secret")},
+		http.StatusInternalServerError: errors.New("secret"),
+	} {
+		w := send(handler(filledWith("a"), &fakeActions{err: err}), "POST", "/break?name=a&fence=6", "reason=stuck")
+		if w.Code != status || strings.Contains(w.Body.String(), "secret") {
+			t.Errorf("status %d, want %d and no secret in\n%s", w.Code, status, w.Body)
+		}
+		for _, want := range []string{"the action failed", `value="stuck"`, `fence=6"`, "no longer holds"} {
+			if !strings.Contains(w.Body.String(), want) {
+				t.Errorf("status %d: the page lacks %q", status, want)
+			}
+		}
+	}
+}
+
+func TestChartScalesBarsWithNewestOnTheRight(t *testing.T) {
+	c := newChart([]snapshot.Run{{Duration: 90 * time.Second, Succeeded: true}, {}})
+	got := fmt.Sprint(c.Top)
+	for _, b := range c.Bars {
+		got += fmt.Sprintf(", %s %s at %s", b.Tone, b.Height, b.Center)
+	}
+	if want := "2m0s, good 75.00% at 97.50%, danger 6.25% at 92.50%"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func BenchmarkPages(b *testing.B) {
+	s := manyLocks(10_000)
+	for i := range 200 {
+		s.Jobs = append(s.Jobs, snapshot.Job{Name: s.Locks[i].Name, Runs: make([]snapshot.Run, 50)})
+	}
+	h := handler(s, nil)
+	for name, target := range map[string]string{"locks": "/", "search": "/?q=host&sort=age", "jobs": "/jobs"} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				get(b, h, target)
+			}
+		})
+	}
+}

@@ -1,0 +1,60 @@
+package dashboard
+
+import (
+	"html/template"
+	"strconv"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/lease"
+)
+
+func templateFuncs() template.FuncMap {
+	return template.FuncMap{
+		// html/template escapes markup; text also escapes control and bidirectional characters.
+		"text":      lease.Printable,
+		"count":     view.Count,
+		"labels":    view.LabelsText,
+		"duration":  duration.Format,
+		"seconds":   formatSeconds,
+		"number":    formatNumber,
+		"percent":   percent[time.Duration],
+		"ago":       ago,
+		"until":     func(t time.Time) string { return formatSeconds(time.Until(t)) },
+		"timestamp": timestamp,
+		"rfc3339":   func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+		"runTone":   runTone,
+		"isRunning": isRunning,
+		"sparkline": newSparkline,
+		"chart":     newChart,
+	}
+}
+
+// formatSeconds omits fractions of a second, which are noise in a value that changes constantly.
+func formatSeconds(d time.Duration) string {
+	return duration.Format(d.Round(time.Second))
+}
+
+func timestamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05 UTC") }
+
+func ago(t time.Time) string {
+	if d := time.Since(t); d >= time.Second {
+		return formatSeconds(d) + " ago"
+	}
+	return "just now"
+}
+
+// formatNumber separates the thousands of a count.
+func formatNumber(n int) string {
+	s := strconv.Itoa(n)
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return s
+}
+
+// percent returns part/whole as an SVG length from 0% to 100%. whole must be positive.
+func percent[T ~int64 | float64](part, whole T) string {
+	return strconv.FormatFloat(100*min(max(float64(part)/float64(whole), 0), 1), 'f', 2, 64) + "%"
+}

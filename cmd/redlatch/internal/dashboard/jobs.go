@@ -1,0 +1,62 @@
+package dashboard
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+	"github.com/redlatch/redlatch/internal/jobstate"
+)
+
+func showJobs(p *page) {
+	jobs := newList(p.query, p.Snapshot.Jobs, jobSearchText, []filter[snapshot.Job]{
+		{Key: "failed", Label: "Failed", Tone: danger, match: func(j *snapshot.Job) bool { return j.Failed }},
+		{Key: "late", Label: "Late", Tone: warning, match: func(j *snapshot.Job) bool { return j.Late }},
+		{Key: "paused", Label: "Paused", Tone: neutral, match: func(j *snapshot.Job) bool { return j.Pause != nil }},
+		{Key: "running", Label: "Running", Tone: info, match: isRunning},
+	})
+	if p.query.Get("sort") != "name" {
+		slices.SortStableFunc(jobs.Rows, func(a, b *snapshot.Job) int {
+			return cmp.Or(trueFirst(a.Failed, b.Failed), trueFirst(a.Late, b.Late))
+		})
+	}
+	p.show("jobs.html", "Jobs", jobs.paginate())
+}
+
+func isRunning(j *snapshot.Job) bool {
+	return slices.ContainsFunc(j.Runs, func(r snapshot.Run) bool { return r.Running })
+}
+
+func jobSearchText(j *snapshot.Job) []string {
+	if len(j.Runs) == 0 {
+		return []string{j.Name}
+	}
+	return []string{j.Name, j.Runs[0].Host}
+}
+
+func showJob(p *page) {
+	if name, ok := p.require("name"); ok {
+		p.show("job.html", name, p.Snapshot.Job(name))
+	}
+}
+
+func runTone(r snapshot.Run) tone {
+	switch {
+	case r.Running:
+		return info
+	case r.Succeeded:
+		return good
+	}
+	return danger
+}
+
+// JobsMatching counts the recorded jobs that a pause covers, which exposes a mistyped pattern.
+func (p *page) JobsMatching(pattern string) int {
+	pause, n := jobstate.Pause{Pattern: pattern}, 0
+	for i := range p.Snapshot.Jobs {
+		if pause.Matches(p.Snapshot.Jobs[i].Name) {
+			n++
+		}
+	}
+	return n
+}

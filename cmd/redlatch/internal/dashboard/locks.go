@@ -1,0 +1,96 @@
+package dashboard
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+)
+
+func showLocks(p *page) {
+	locks := newList(p.query, p.Snapshot.Locks, lockSearchText, lockFilters(p.Snapshot.HasQueue))
+	order := p.query.Get("sort")
+	slices.SortFunc(locks.Rows, func(a, b *snapshot.Lock) int {
+		return cmp.Or(compareLocks(order, a, b), strings.Compare(a.Name, b.Name))
+	})
+	p.show("locks.html", "Locks", locks.paginate())
+}
+
+func lockFilters(hasQueue bool) []filter[snapshot.Lock] {
+	type lockFilter = filter[snapshot.Lock]
+	filters := []lockFilter{
+		{Key: "long", Label: "Long holds", Tone: warning, match: (*snapshot.Lock).Long},
+		{Key: "expiring", Label: "Expiring", Tone: danger, match: func(l *snapshot.Lock) bool { return l.State == inventory.Expiring }},
+		{Key: "sealed", Label: "Sealed", Tone: neutral, match: func(l *snapshot.Lock) bool { return l.State == inventory.Sealed }},
+	}
+	if !hasQueue {
+		return filters
+	}
+	return slices.Insert(filters, 1,
+		lockFilter{Key: "waiters", Label: "With waiters", Tone: info, match: func(l *snapshot.Lock) bool { return len(l.Waiters) > 0 }})
+}
+
+func lockSearchText(l *snapshot.Lock) []string {
+	text := []string{l.Name}
+	for _, c := range l.Holders {
+		text = append(text, c.Owner, c.Host, c.Command, c.Note)
+	}
+	return text
+}
+
+func compareLocks(order string, a, b *snapshot.Lock) int {
+	switch order {
+	case "name":
+		return 0
+	case "age":
+		return cmp.Compare(firstHolderAge(b), firstHolderAge(a))
+	case "waiters":
+		return cmp.Compare(len(b.Waiters), len(a.Waiters))
+	}
+	// Only long holds are ordered by age. The rest stay in name order, so they do not move on refresh.
+	if a.Long() && b.Long() {
+		return cmp.Compare(b.Age, a.Age)
+	}
+	return trueFirst(a.Long(), b.Long())
+}
+
+// firstHolderAge is the age that the table shows. Unlike Lock.Age, it includes leaders.
+func firstHolderAge(l *snapshot.Lock) time.Duration {
+	if len(l.Holders) == 0 {
+		return 0
+	}
+	return l.Holders[0].Age
+}
+
+type lockDetail struct {
+	Name  string
+	Lock  *snapshot.Lock // nil if it is free
+	Queue *list[queueEntry]
+}
+
+type queueEntry struct {
+	*snapshot.Claim
+
+	Position int // among the waiters, from 1; 0 for a holder
+}
+
+func showLock(p *page) {
+	name, ok := p.require("name")
+	if !ok {
+		return
+	}
+	lock := p.Snapshot.Lock(name)
+	queue := &list[queueEntry]{query: p.query}
+	if lock != nil {
+		for i := range lock.Holders {
+			queue.Rows = append(queue.Rows, &queueEntry{Claim: &lock.Holders[i]})
+		}
+		for i := range lock.Waiters {
+			queue.Rows = append(queue.Rows, &queueEntry{Claim: &lock.Waiters[i], Position: i + 1})
+		}
+	}
+	p.show("lock.html", name, lockDetail{name, lock, queue.paginate()})
+}
