@@ -84,6 +84,7 @@ func (h *hold) handOff() bool {
 	t.handedOff, q.hold = true, next
 	q.recordRelease(h, now)
 	h.cancel(errReleased) // before the next holder wakes
+	h.reportReleased(nil) // and before its release can complete a Shutdown // mutant: handoff-reported
 	q.serve(result{held: &next.first})
 	switch {
 	case q.waiters.Len() == 0:

@@ -105,7 +105,6 @@ func (h *hold) unref(seal *sealRequest) (done bool, err error) {
 	r.seal = cmp.Or(r.seal, seal) // a retry keeps the original seal
 	if r.seal == nil && !r.started() && h.handOff() {
 		r.final = ErrNotHeld
-		h.reportReleased(nil) // mutant: handoff-reported
 		return true, nil
 	}
 	err = h.releaseInStore(h.leave)
