@@ -1,5 +1,5 @@
-// Package docs tests README.md and the pages in docs. Links must resolve, Go examples must appear
-// in this package, and shell examples must use existing commands and flags.
+// Package docs tests README.md and the pages in docs. Links must resolve, Go examples must compile,
+// and shell examples must use existing commands and flags.
 package docs
 
 import (
@@ -121,14 +121,18 @@ func anchors(page string) map[string]bool {
 	return names
 }
 
-// Each example must appear verbatim in this package, which ensures that it compiles.
+// Each example must appear verbatim in this package or a program in examples, which ensures that it compiles.
 func TestGoExamplesCompile(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	if err != nil {
 		t.Fatal(err)
 	}
+	programs, err := filepath.Glob(filepath.Join(root, "examples", "*", "main.go"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	var code strings.Builder
-	for _, file := range files {
+	for _, file := range append(files, programs...) {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
@@ -143,7 +147,7 @@ func TestGoExamplesCompile(t *testing.T) {
 			}
 			seen++
 			if !strings.Contains(code.String(), "\n"+dedent(example)) {
-				t.Errorf("%s: example not found in verify/docs:\n%s", page, example)
+				t.Errorf("%s: example not found in verify/docs or examples:\n%s", page, example)
 			}
 		}
 	}

@@ -29,7 +29,7 @@ type Mutant struct {
 func All() []Mutant {
 	var all []Mutant
 	for _, some := range [][]Mutant{
-		timeMutants, doubtMutants, redisMutants, sharesMutants, fileMutants, simMutants, quorumMutants, strictMutants,
+		serviceMutants, timeMutants, doubtMutants, redisMutants, sharesMutants, fileMutants, simMutants, quorumMutants, strictMutants,
 		degradeMutants, fenceMutants, commandMutants, turnMutants, etcdMutants, zookeeperMutants, postgresMutants,
 	} {
 		all = append(all, some...)

@@ -58,11 +58,13 @@ func unpack(from io.Reader, dir string) error {
 	}
 }
 
-// storeModules returns the directories of the store modules in a source tree.
-func storeModules(root string) []string {
-	files, _ := filepath.Glob(filepath.Join(root, "*store", "go.mod")) // the pattern is valid
-	for i, file := range files {
-		files[i] = filepath.Base(filepath.Dir(file))
+// libraryModules returns the top-level module directories that match one of the patterns.
+func libraryModules(root string, patterns ...string) (dirs []string) {
+	for _, pattern := range patterns {
+		files, _ := filepath.Glob(filepath.Join(root, pattern, "go.mod")) // the patterns are valid
+		for _, file := range files {
+			dirs = append(dirs, filepath.Base(filepath.Dir(file)))
+		}
 	}
-	return files
+	return dirs
 }

@@ -76,7 +76,7 @@ func TestReleasedStoresBuildAgainstCurrentRoot(t *testing.T) {
 	if _, err := goTool(source, "work", "edit", "-dropuse=.", "-dropuse=./bench", "-dropuse=./verify", "-use="+top(t)); err != nil {
 		t.Fatal(err)
 	}
-	modules := storeModules(source)
+	modules := libraryModules(source, "*store")
 	if len(modules) == 0 {
 		t.Fatal("the release has no store modules")
 	}
