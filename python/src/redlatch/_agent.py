@@ -1,0 +1,149 @@
+"""Starts, replaces and stops a client's agents."""
+
+from __future__ import annotations
+
+import os
+import threading
+import warnings
+import weakref
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from . import _protocol
+from ._errors import LocalStoreWarning
+from ._process import Process
+from ._protocol import Message
+from ._settings import Settings
+
+if TYPE_CHECKING:
+    from ._blocking import BlockingConnection
+    from ._connection import Connection, Transport
+
+_TIMEOUT = 30.0  # for an agent to start or exit
+
+_warned_unconfigured = False
+
+
+class Agent:
+    """A process and its connections. It is stopped when no client, call or hold refers to it."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self.process = Process(settings)
+        self.ready = False
+        self.idle: list[BlockingConnection] = []
+        self.multiplexed: weakref.WeakValueDictionary[object, Connection]
+        self.multiplexed = weakref.WeakValueDictionary()
+        self._finalizer = weakref.finalize(self, _discard, self.process, self.idle)
+        self._finalizer.atexit = False  # daemon threads keep working during atexit
+
+    def usable(self) -> bool:
+        """Report whether the agent can take new requests from this process."""
+        process = self.process
+        return not (process.inherited or process.frozen or process.stopping) and process.running()
+
+    async def call(
+        self, transport: Transport, request: Message, timeout: float | None = None
+    ) -> Message:
+        """Return the response to a request that does not start a hold."""
+        connection = transport.open(self)
+        response = await connection.call(request, timeout)
+        connection.recycle()
+        return response
+
+    async def wait_until_ready(self, transport: Transport) -> None:
+        """Wait for the response to hello. Polling lets any mix of threads and loops do so."""
+        for delay in _delays():
+            if hello := self.process.read_hello():
+                break
+            await transport.sleep(delay)
+        else:
+            raise self.process.unresponsive()
+        if self.ready:
+            return
+        if "error" in hello:
+            self.process.stop()
+        if _protocol.unwrap(hello).get("unconfigured"):
+            _warn_unconfigured()
+        self.ready = True
+
+    async def close(self, transport: Transport) -> None:
+        """Stop the agent and wait until it has exited."""
+        self.process.stop()
+        self.idle.clear()
+        for delay in _delays():
+            if self.process.exited():
+                self._finalizer.detach()
+                return
+            await transport.sleep(delay)
+        self.process.frozen = True
+        self._finalizer()
+
+
+class Supervisor:
+    """Provides a working agent, and starts another after a fork, an exit or a freeze."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.settings = settings
+        self._current: Agent | None = None
+        # A replaced agent lives as long as its holds, which it renews again if it recovers.
+        self._agents: weakref.WeakSet[Agent] = weakref.WeakSet()
+        self._mutexes: dict[int, threading.RLock] = {}
+
+    def __reduce__(self) -> tuple[type[Supervisor], tuple[Settings]]:
+        return Supervisor, (self.settings,)
+
+    async def agent(self, transport: Transport) -> Agent:
+        """Return an agent that is ready for requests."""
+        agent = self._current
+        if agent is None or not agent.usable():
+            agent = self._replace()
+        if not agent.ready:
+            await agent.wait_until_ready(transport)
+        return agent
+
+    async def close(self, transport: Transport) -> None:
+        """Stop all agents of this process."""
+        with self._mutex():
+            agents = [agent for agent in self._agents if not agent.process.inherited]
+            self._agents.clear()
+            self._current = None
+        for agent in agents:
+            await agent.close(transport)
+
+    def _replace(self) -> Agent:
+        with self._mutex():
+            if self._current is None or not self._current.usable():
+                self._current = Agent(self.settings)
+                self._agents.add(self._current)
+            return self._current
+
+    def _mutex(self) -> threading.RLock:
+        # Each process creates its own: an inherited one may be locked, or predate gevent's patches.
+        return self._mutexes.setdefault(os.getpid(), threading.RLock())
+
+
+def _discard(process: Process, idle: list[BlockingConnection]) -> None:
+    idle.clear()
+    process.discard()
+
+
+def _delays() -> Iterator[float]:
+    """Yield growing polling intervals that add up to the timeout."""
+    total = 0.0
+    while total < _TIMEOUT:
+        delay = max(total / 10, 0.001)
+        total += delay
+        yield delay
+
+
+def _warn_unconfigured() -> None:
+    global _warned_unconfigured
+    if not _warned_unconfigured:
+        warnings.warn(
+            "no store is configured, so locks exclude only processes on this host: "
+            "set REDLATCH_URL, for example to redis://localhost",
+            LocalStoreWarning,
+            stacklevel=1,
+        )
+        _warned_unconfigured = True  # not reached if warnings are errors, so every call fails

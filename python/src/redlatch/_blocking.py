@@ -1,0 +1,102 @@
+"""Connections for threads and greenlets.
+
+Each wait or hold has its own socket. No reader thread is needed, and every interruption has the
+same cleanup: close the socket.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Coroutine
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from . import _process, _protocol, _sockets
+from ._connection import Connection
+from ._protocol import Message
+
+if TYPE_CHECKING:
+    from ._agent import Agent
+
+T = TypeVar("T")
+
+_MAX_IDLE = 16
+
+
+def run(operation: Coroutine[Any, Any, T]) -> T:
+    """Execute an operation that uses only blocking connections."""
+    try:
+        operation.send(None)
+    except StopIteration as stop:
+        result: T = stop.value
+        return result
+    raise AssertionError("a blocking operation was suspended")
+
+
+class BlockingConnection(Connection):
+    """A pooled connection with one user at a time."""
+
+    def __init__(self, agent: Agent) -> None:
+        super().__init__(agent.process)
+        self._pool = agent.idle
+
+    @classmethod
+    def open(cls, agent: Agent) -> BlockingConnection:
+        try:
+            return agent.idle.pop()
+        except IndexError:
+            pass
+        return cls(agent)
+
+    @staticmethod
+    async def sleep(seconds: float) -> None:
+        time.sleep(seconds)
+
+    async def call(self, request: Message, timeout: float | None = None) -> Message:
+        try:
+            self.send(request)
+            return self._response(request["id"], timeout)
+        except BaseException as error:
+            self.close()
+            # Not OSError: a signal handler's TimeoutError must reach the caller unchanged.
+            if isinstance(error, ConnectionError):
+                raise self._process.disconnected() from None
+            raise
+
+    def send(self, request: Message) -> None:
+        """Send a request without waiting for its response, which a later call skips."""
+        data = _protocol.encode(request)
+        while data:
+            try:
+                data = data[self._socket.send(data, _sockets.SEND_FLAGS) :]
+            except BlockingIOError:
+                if not self._socket.wait(_process.PROBE_INTERVAL * _process.MAX_PROBES, write=True):
+                    raise self._process.unresponsive() from None
+
+    def _response(self, request_id: int, timeout: float | None) -> Message:
+        probes = 0
+        while True:
+            self._socket.wait(_process.PROBE_INTERVAL if timeout is None else timeout)
+            try:
+                # Read even after a timeout: under gevent, a late timer can precede the data.
+                responses = self._receive()
+            except BlockingIOError:
+                if timeout is not None or probes >= _process.MAX_PROBES:
+                    raise self._process.unresponsive() from None
+                probes += 1
+                self.send(_protocol.probe())
+                continue
+            probes = 0
+            for response in responses:
+                if response["id"] == request_id:
+                    return response
+
+    def recycle(self) -> None:
+        if len(self._pool) < _MAX_IDLE:
+            self._pool.append(self)
+        else:
+            self.close()
+
+    def close(self) -> None:
+        """End the connection's wait or hold."""
+        if not self._process.inherited:
+            self._socket.disconnect()

@@ -1,0 +1,64 @@
+"""The interface that lets synchronous and asynchronous calls share their code.
+
+Each operation is written once, as a coroutine over a Connection. With a MultiplexedConnection it
+runs on an event loop. With a BlockingConnection it never suspends, and _blocking.run executes it.
+"""
+
+from __future__ import annotations
+
+import sys
+from abc import ABC, abstractmethod
+from typing import TYPE_CHECKING
+
+from . import _protocol, _sockets
+from ._process import Process
+from ._protocol import Message
+
+if TYPE_CHECKING:
+    from ._agent import Agent
+
+
+class Connection(ABC):
+    """A socket to the agent. Closing it ends the waits and holds that were requested on it."""
+
+    def __init__(self, process: Process) -> None:
+        self._process = process
+        self._decoder = _protocol.Decoder()
+        self._socket, self._theirs = _sockets.pair()
+        process.add_connection(self._theirs)
+        if sys.platform != "darwin":  # macOS can discard a socket that is closed in transit
+            self._theirs.close()
+
+    @classmethod
+    @abstractmethod
+    def open(cls, agent: Agent) -> Connection:
+        """Return a connection that the caller can use until it calls recycle."""
+
+    @staticmethod
+    @abstractmethod
+    async def sleep(seconds: float) -> None:
+        """Pause the calling thread or task."""
+
+    @abstractmethod
+    async def call(self, request: Message, timeout: float | None = None) -> Message:
+        """Return the response to a request, or raise Unavailable.
+
+        Without a timeout, it waits as long as the agent responds to probes. If the call is
+        interrupted, a request for a lock is withdrawn.
+        """
+
+    @abstractmethod
+    def recycle(self) -> None:
+        """Make the connection available to other callers."""
+
+    def _receive(self) -> list[Message]:
+        """Read once. Raise BlockingIOError if there is no data, and ConnectionError at the end."""
+        data = self._socket.recv(_sockets.READ_SIZE)
+        if not data:
+            raise ConnectionResetError
+        self._theirs.close()
+        self._process.frozen = False
+        return self._decoder.feed(data)
+
+
+Transport = type[Connection]

@@ -1,0 +1,56 @@
+"""Exceptions and warnings.
+
+An exception's only argument is its message, and its details are attributes with defaults. That lets
+pickle restore all of it, and lets Celery's JSON serializer restore the type and message.
+"""
+
+from datetime import datetime
+
+from ._status import Holder
+
+
+class LockError(Exception):
+    """The base class of this package's exceptions."""
+
+    name: str | None = None
+    """The name of the lock, if the error concerns one."""
+
+
+class LockHeld(LockError):
+    """The lock was not acquired within the allowed wait."""
+
+    holder: Holder | None = None
+    """The current holder, if it is known."""
+
+
+class LockLost(LockError):
+    """The lock is no longer held, so another holder may have overlapped with this one."""
+
+
+class AlreadyDone(LockError):
+    """The job already ran in this window."""
+
+    result: str = ""
+    """The result that the earlier run stored."""
+    by: str | None = None
+    """The owner of that run."""
+    at: datetime | None = None
+    """When that run ended."""
+    failed: bool = False
+    """Whether that run failed but counts anyway, as with `redlatch once --keep-failed`."""
+
+
+class Paused(LockError):
+    """An operator paused the job with `redlatch pause`."""
+
+    reason: str | None = None
+    by: str | None = None
+    until: datetime | None = None
+
+
+class Unavailable(LockError):
+    """The store or the agent did not respond."""
+
+
+class LocalStoreWarning(UserWarning):
+    """No store is configured, so locks exclude only processes on this host."""

@@ -1,0 +1,143 @@
+"""The context managers and decorators that lock and once return."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from types import TracebackType
+from typing import Generic, ParamSpec, TypeVar
+
+from . import _log, _validate
+from ._acquire import acquire
+from ._agent import Supervisor
+from ._blocking import BlockingConnection, run
+from ._connection import Transport
+from ._errors import LockLost
+from ._held import Held, Run
+from ._options import Claim
+from ._stop import Canceller, Interrupter
+from ._transport import multiplexed
+
+H = TypeVar("H", bound=Held)
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class Block(Generic[H]):
+    """Holds a lock for one with statement, or for each call of a decorated function.
+
+    A signal handler can raise an exception at the end of __enter__ or the start of __exit__, where
+    no code can catch it. A block is single-use so that its finalizer can then release the lock.
+    """
+
+    _handle: type[H]
+    _held: H | None = None
+    _interrupter: Interrupter | None = None
+    _canceller: Canceller
+    _used = False
+    _is_finalizing = staticmethod(sys.is_finalizing)  # globals may be gone during shutdown
+
+    def __init__(self, supervisor: Supervisor, claim: Claim) -> None:
+        self._supervisor = supervisor
+        self._claim = claim
+
+    def __repr__(self) -> str:
+        return f"<redlatch.{type(self).__name__} {self._claim.name!r}>"
+
+    def __enter__(self) -> H:
+        self._use()
+        if self._claim.on_lost != "interrupt":
+            return run(self._enter(BlockingConnection, None))
+        self._interrupter = Interrupter()
+        held = run(self._enter(BlockingConnection, self._interrupter.fire))
+        self._interrupter.entered = True
+        return held
+
+    def __exit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        stopped = False
+        if self._interrupter:
+            self._interrupter.finished = True  # before any call, in which the handler could raise
+            stopped = self._interrupter.caused(error)
+        run(self._exit(BlockingConnection, error, stopped))
+
+    async def __aenter__(self) -> H:
+        self._use()
+        self._canceller = Canceller()
+        return await self._enter(multiplexed(), self._canceller.fire)
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        if kind is GeneratorExit and not self._canceller.loop_running():
+            return  # the task is being destroyed and cannot await, so the finalizer releases
+        await self._exit(multiplexed(), error, self._canceller.finish(error))
+
+    def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
+        """Decorate a function. The name is a str.format template over its parameters."""
+        from ._decorate import decorate
+
+        return decorate(function, self._claim.name, self._renamed, self._on_return)
+
+    def __del__(self) -> None:
+        if self._interrupter:
+            self._interrupter.finished = True
+        if self._held and not self._is_finalizing():
+            self._held._abort()
+
+    def _use(self) -> None:
+        if self._used:
+            raise RuntimeError(f"{self!r} was already used: create one for each with statement")
+        self._used = True
+
+    async def _enter(self, transport: Transport, stop: Callable[[], object] | None) -> H:
+        held = self._held = self._handle(await acquire(self._supervisor, transport, self._claim))
+        held._start(transport, self._claim.on_lost, stop)
+        return held
+
+    async def _exit(self, transport: Transport, error: BaseException | None, stopped: bool) -> None:
+        """Release the lock. If stopped is true, error only served to end the block after a loss."""
+        if self._held is None:
+            return
+        try:
+            await self._held._release(transport, failed=error is not None)
+            if stopped:  # the block released the lock itself while it was unwinding
+                await self._held._hold.check(transport)
+        except LockLost as lost:
+            if error is None or stopped:
+                raise
+            if sys.version_info >= (3, 11) and not isinstance(error, LockLost):
+                error.add_note(str(lost))
+        self._held = None
+
+    def _renamed(self, name: str) -> Block[H]:
+        return type(self)(self._supervisor, self._claim._replace(name=_validate.name("name", name)))
+
+    def _on_return(self, held: H, result: object) -> None:
+        """Receive the result of a decorated function."""
+
+
+class Lock(Block[Held]):
+    """The result of lock: a single-use context manager, or a decorator."""
+
+    _handle = Held
+
+
+class Once(Block[Run]):
+    """The result of once: a single-use context manager, or a decorator."""
+
+    _handle = Run
+
+    def _on_return(self, held: Run, result: object) -> None:
+        if isinstance(result, str):
+            try:
+                held.result = result
+            except ValueError as error:  # raising would make a successful job run again
+                _log.warning("job %r is recorded without its result: %s", held.name, error)

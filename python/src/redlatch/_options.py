@@ -1,0 +1,158 @@
+"""Declares the keyword options and converts them to a request's fields."""
+
+from collections.abc import Callable, Mapping
+from datetime import timedelta
+from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict
+
+from . import _validate
+from ._protocol import FOREVER, Message
+
+if TYPE_CHECKING:
+    from zoneinfo import ZoneInfo
+
+    from ._held import Held
+
+Duration = float | timedelta
+OnLost = Literal["interrupt", "kill"] | Callable[["Held"], object] | None
+
+
+class FillOptions(TypedDict, total=False):
+    """The options of fill, which lock and once accept too."""
+
+    ttl: Duration | None
+    wait: Duration | None
+    max_hold: Duration | None
+    note: str | None
+
+
+class _JobOptions(FillOptions, total=False):
+    margin: Duration | None
+    on_lost: OnLost
+    pause: bool
+    history: bool
+    expect: Duration | None
+
+
+class LockOptions(_JobOptions, total=False):
+    """The options of lock and acquire."""
+
+    max_attempts: int | None
+    shared: bool
+    slots: int | None
+    reentrant: bool
+    auto_renew: bool
+
+
+class Window(TypedDict, total=False):
+    """The options that define the window of once and mark."""
+
+    per: Literal["hour", "day", "week", "month"] | None
+    tz: "str | ZoneInfo | None"
+    every: Duration | None
+    slot: str | None
+    keep: Duration | None
+
+
+class OnceOptions(_JobOptions, Window, total=False):
+    """The options of once."""
+
+
+class Claim(NamedTuple):
+    """A validated request for a lock."""
+
+    op: str
+    name: str
+    fields: Message
+    reentrant: bool = False
+    on_lost: OnLost = None
+
+
+# Each option's field and validator.
+_FIELDS: dict[str, tuple[str, Callable[[str, object], object]]] = {
+    "auto_renew": ("no_renew", lambda label, value: not _validate.flag(label, value)),
+    "every": ("every_ms", _validate.positive_duration),
+    "expect": ("expect_ms", _validate.positive_duration),
+    "history": ("history", _validate.flag),
+    "keep": ("keep_ms", _validate.positive_duration),
+    "margin": ("margin_ms", _validate.duration),
+    "max_attempts": ("max_attempts", _validate.count),
+    "max_hold": ("max_hold_ms", _validate.positive_duration),
+    "note": ("note", _validate.text),
+    "on_lost": ("on_lost", _validate.on_lost),
+    "pause": ("pausable", _validate.flag),
+    "per": ("per", _validate.period),
+    "reentrant": ("reentrant", _validate.flag),
+    "shared": ("shared", _validate.flag),
+    "slot": ("slot", _validate.name),
+    "slots": ("slots", _validate.count),
+    "ttl": ("ttl_ms", _validate.positive_duration),
+    "tz": ("tz", _validate.time_zone),
+    "wait": ("wait_ms", _validate.wait),
+}
+
+
+def lock(name: str, options: LockOptions) -> Claim:
+    """Validate the arguments of lock."""
+    fields = _convert(options, LockOptions.__optional_keys__)
+    if fields.get("shared") and "slots" in fields:
+        raise ValueError("shared and slots are mutually exclusive")
+    return _claim("acquire", name, fields)
+
+
+def acquire(name: str, options: LockOptions) -> Claim:
+    """Validate the arguments of acquire."""
+    if options.get("on_lost") == "interrupt":
+        raise ValueError("on_lost='interrupt' needs a block to interrupt: use lock()")
+    return lock(name, options)
+
+
+def once(name: str, options: OnceOptions) -> Claim:
+    """Validate the arguments of once."""
+    return _claim("once", name, _check_window(_convert(options, OnceOptions.__optional_keys__)))
+
+
+def fill(name: str, load: object, keep: Duration, options: FillOptions) -> Claim:
+    """Validate the arguments of fill."""
+    if not callable(load):
+        raise TypeError(f"load must be a function, not {type(load).__name__}")
+    fields = _convert(options, FillOptions.__optional_keys__)
+    fields["after_ms"] = _validate.positive_duration("keep", keep)
+    fields.setdefault("wait_ms", FOREVER)
+    return _claim("once", name, fields)
+
+
+def window(options: Window) -> Message:
+    """Validate a window and return its fields."""
+    return _check_window(_convert(options, Window.__optional_keys__))
+
+
+def _convert(options: Mapping[str, object], allowed: frozenset[str]) -> Message:
+    """Omit the options that are None, so that the configuration applies to them."""
+    fields = {}
+    for option, value in options.items():
+        if option not in allowed:
+            raise TypeError(f"unknown option {option!r}: use {', '.join(sorted(allowed))}")
+        if value is not None:
+            field, validate = _FIELDS[option]
+            fields[field] = validate(option, value)
+    return fields
+
+
+def _check_window(fields: Message) -> Message:
+    if len(fields.keys() & {"per", "every_ms", "slot"}) != 1:
+        raise ValueError("specify exactly one of per, every and slot")
+    if "tz" in fields and "per" not in fields:
+        raise ValueError("tz requires per")
+    if "keep_ms" in fields and "slot" not in fields:
+        raise ValueError("keep requires slot")
+    return fields
+
+
+def _claim(op: str, name: str, fields: Message) -> Claim:
+    if "ttl_ms" in fields and 2 * fields.get("margin_ms", 0) > fields["ttl_ms"]:
+        raise ValueError("margin must be at most half of ttl")
+    reentrant = fields.pop("reentrant", False)
+    on_lost = fields.pop("on_lost", None)
+    if on_lost == "kill":
+        fields["kill"] = True
+    return Claim(op, _validate.name("name", name), fields, reentrant, on_lost)

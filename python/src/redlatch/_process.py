@@ -1,0 +1,166 @@
+"""The agent's process and its control socket."""
+
+import _socket
+import os
+import signal
+from array import array
+from contextlib import suppress
+
+from . import _protocol, _sockets
+from ._errors import Unavailable
+from ._protocol import Message
+from ._settings import Settings
+from ._sockets import Socket
+
+# While a response is outstanding, a silent agent is probed at each interval. Counting probes
+# instead of time means that a pause of the whole machine does not make the agent look frozen.
+PROBE_INTERVAL = 2.0
+MAX_PROBES = 5
+
+_lifelines: dict["Process", int] = {}
+_unreaped: set[int] = set()
+
+
+class Process:
+    """A running `redlatch agent`."""
+
+    def __init__(self, settings: Settings) -> None:
+        """Start the agent and send hello, without waiting for the response."""
+        self.hello: Message | None = None
+        self.frozen = False
+        self.stopping = False
+        self._parent = os.getpid()
+        self._decoder = _protocol.Decoder()
+        _reap()
+        try:
+            self._control, self.pid = _spawn()
+            # The URL is sent over the socket, because other users can read a process's arguments.
+            self._control.sendall(settings.hello(), _sockets.SEND_FLAGS)
+        except OSError as error:
+            raise Unavailable(f"cannot start the redlatch agent: {error}") from error
+
+    @property
+    def inherited(self) -> bool:
+        """Whether the agent belongs to a process from which this one was forked."""
+        return self._parent != os.getpid()
+
+    def running(self) -> bool:
+        """Report whether the agent still has its end of the control socket open."""
+        try:
+            return bool(self._control.recv(1, _socket.MSG_PEEK))
+        except BlockingIOError:
+            return True
+        except OSError:
+            return False
+
+    def read_hello(self) -> Message | None:
+        """Return the response to hello, or None if it has not arrived. It does not block."""
+        try:
+            if self.hello is None:
+                self._receive()
+        except BlockingIOError:
+            pass
+        except BaseException:
+            self.stop()  # the response may have been read and dropped
+            raise
+        return self.hello
+
+    def _receive(self) -> None:
+        try:
+            data, ancillary, _, _ = self._control.recvmsg(_sockets.READ_SIZE, _socket.CMSG_SPACE(4))
+        except ConnectionError as error:
+            raise self.disconnected() from error
+        if not data:
+            raise self.disconnected()
+        for _, _, descriptors in ancillary:
+            for lifeline in array("i", descriptors):
+                os.set_inheritable(lifeline, False)
+                _lifelines[self] = lifeline
+        for response in self._decoder.feed(data):
+            self.hello = response
+
+    def add_connection(self, theirs: Socket) -> None:
+        """Pass one end of a socket pair to the agent."""
+        rights = [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, array("i", [theirs.fileno()]))]
+        for _ in range(MAX_PROBES):
+            try:
+                self._control.sendmsg([b"\n"], rights, _sockets.SEND_FLAGS)
+                return
+            except BlockingIOError:
+                self._control.wait(PROBE_INTERVAL, write=True)
+            except OSError as error:
+                raise self.disconnected() from error
+        raise self.unresponsive()
+
+    def disconnected(self) -> Unavailable:
+        """Return the error for a connection that the agent ended."""
+        return Unavailable(
+            "the client was closed" if self.stopping else "the redlatch agent exited"
+        )
+
+    def unresponsive(self) -> Unavailable:
+        """Mark the agent for replacement, and return the error for its missing response."""
+        self.frozen = True
+        return Unavailable("the redlatch agent is not responding")
+
+    def stop(self) -> None:
+        """Tell the agent to release its locks and exit, or kill it if it is frozen."""
+        if self.inherited:
+            return
+        self.stopping = True
+        with suppress(OSError):
+            if self.frozen and self.running():
+                os.kill(self.pid, signal.SIGKILL)
+            self._control.shutdown(_socket.SHUT_WR)
+        if (lifeline := _lifelines.pop(self, None)) is not None:
+            os.close(lifeline)
+
+    def exited(self) -> bool:
+        """Reap the agent if it has exited, and report whether it has."""
+        return _try_wait(self.pid)
+
+    def discard(self) -> None:
+        """Stop the agent without waiting for it. It is reaped when another agent starts."""
+        if not self.inherited:
+            self.stop()
+            _unreaped.add(self.pid)
+
+
+def _spawn() -> tuple[Socket, int]:
+    import subprocess
+
+    from . import _binary
+
+    command = [_binary.find(), "agent"]
+    ours, theirs = _sockets.pair()
+    try:
+        # In its own session, the agent survives a SIGKILL for our group and releases the locks.
+        child = subprocess.Popen(
+            command, stdin=theirs.fileno(), stdout=theirs.fileno(), start_new_session=True
+        )
+    finally:
+        theirs.close()
+    # This module reaps the agent. Popen would warn that it outlives the interpreter, as it must.
+    child.returncode = 0
+    return ours, child.pid
+
+
+def _try_wait(pid: int) -> bool:
+    try:
+        return os.waitpid(pid, os.WNOHANG)[0] != 0
+    except ChildProcessError:  # the program reaps all of its children, as gunicorn does
+        return True
+
+
+def _reap() -> None:
+    _unreaped.difference_update([pid for pid in _unreaped.copy() if _try_wait(pid)])
+
+
+def _after_fork() -> None:
+    _unreaped.clear()
+    while _lifelines:
+        os.close(_lifelines.popitem()[1])
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_after_fork)

@@ -1,0 +1,120 @@
+"""Encodes and decodes the agent's messages, which docs/agent.md specifies."""
+
+import binascii
+import itertools
+import json
+from datetime import datetime
+from typing import Any
+
+from . import _log
+from ._errors import AlreadyDone, LockError, LockHeld, LockLost, Paused, Unavailable
+from ._status import Holder, Status
+
+VERSION = 1
+FOREVER = -1  # the wait_ms that has no limit
+
+Message = dict[str, Any]
+
+_ids = itertools.count(1)
+_ERRORS: dict[str, type[LockError]] = {
+    "canceled": Unavailable,
+    "done": AlreadyDone,
+    "held": LockHeld,
+    "lost": LockLost,
+    "not_held": LockLost,
+    "not_released": Unavailable,
+    "paused": Paused,
+    "unavailable": Unavailable,
+}
+
+
+def request(op: str, **fields: object) -> Message:
+    """Return a request with a new ID."""
+    return {"id": next(_ids), "op": op, **fields}
+
+
+def probe() -> Message:
+    """Return a request that has no effect and that a working agent answers immediately."""
+    return request("cancel", hold=next(_ids))
+
+
+def encode(message: Message) -> bytes:
+    """Return the message as a line."""
+    return json.dumps(message).encode() + b"\n"
+
+
+class Decoder:
+    """Splits a byte stream into messages."""
+
+    def __init__(self) -> None:
+        self._partial = b""
+
+    def feed(self, data: bytes) -> list[Message]:
+        """Return the messages that data completes."""
+        *lines, self._partial = (self._partial + data).split(b"\n")
+        return [json.loads(line.decode()) for line in lines]
+
+
+def unwrap(response: Message, name: str | None = None) -> Message:
+    """Log the response's warnings, then raise its error or return it."""
+    for warning in response.get("warnings", ()):
+        _log.warning("%s", warning)
+    if "error" in response:
+        raise _exception(response["error"], name)
+    return response
+
+
+def status(fields: Message) -> Status:
+    """Convert the status in a response to who."""
+    return Status(
+        name=fields["name"],
+        state=fields["state"],
+        holders=tuple(map(_holder, fields.get("holders") or ())),
+        waiters=tuple(map(_holder, fields.get("waiters") or ())),
+    )
+
+
+def _exception(fields: Message, name: str | None) -> Exception:
+    message = fields["message"]
+    if hint := fields.get("hint"):
+        message += f"\n{hint}"
+    if fields["code"] == "invalid":
+        return ValueError(message)
+
+    error = _ERRORS.get(fields["code"], LockError)(message)
+    error.name = name
+    if isinstance(error, LockHeld) and (holder := fields.get("holder")):
+        error.holder = _holder(holder)
+    elif isinstance(error, AlreadyDone) and (done := fields.get("done")):
+        error.result = _value(done)
+        error.by = done.get("by")
+        error.at = _time(done.get("at"))
+        error.failed = done.get("failed", False)
+    elif isinstance(error, Paused) and (pause := fields.get("pause")):
+        error.reason = pause.get("reason")
+        error.by = pause.get("by")
+        error.until = _time(pause.get("until"))
+    return error
+
+
+def _holder(fields: Message) -> Holder:
+    return Holder(
+        owner=fields.get("owner"),
+        host=fields.get("host"),
+        pid=fields.get("pid"),
+        command=fields.get("command"),
+        note=fields.get("note"),
+        fence=int(fields["fence"]) if fields.get("fence") else None,
+        since=_time(fields.get("acquired_at") or fields.get("since")),
+    )
+
+
+def _value(done: Message) -> str:
+    if encoded := done.get("value_base64"):  # Go can store arbitrary bytes
+        return binascii.a2b_base64(encoded).decode(errors="surrogateescape")
+    return str(done.get("value", ""))
+
+
+def _time(text: str | None) -> datetime | None:
+    # Python 3.10 does not accept "Z".
+    return datetime.fromisoformat(text.replace("Z", "+00:00")) if text else None

@@ -1,0 +1,50 @@
+"""A client's settings."""
+
+import os
+import sys
+
+from . import _protocol, _validate
+
+_MAX_URL = 4096
+
+
+class Settings:
+    """Keeps the URL out of local variables, which error reporters print with a traceback."""
+
+    def __init__(self, url: str | None, namespace: str | None, gaps: bool) -> None:
+        self.url = url
+        self.namespace = namespace
+        self.gaps = gaps
+
+    def validate(self) -> None:
+        """Raise TypeError or ValueError for an invalid setting. The agent parses the URL."""
+        if self.url is not None:
+            if not isinstance(self.url, str):
+                raise TypeError(f"url must be a str, not {type(self.url).__name__}")
+            if not 0 < len(self.url) <= _MAX_URL:
+                raise ValueError(f"url must have 1 to {_MAX_URL} characters, or be None")
+        if self.namespace is not None:
+            _validate.name("namespace", self.namespace)
+        _validate.flag("gaps", self.gaps)
+
+    def hello(self) -> bytes:
+        """Return the encoded hello request."""
+        return _protocol.encode(
+            _protocol.request(
+                "hello",
+                protocol=_protocol.VERSION,
+                pid=os.getpid(),
+                program=_program(),
+                store=self.url,
+                namespace=self.namespace,
+                foreign=self.gaps,
+                lifeline=True,
+            )
+        )
+
+
+def _program() -> str:
+    directory, script = os.path.split(sys.argv[0] if sys.argv else "")
+    if script == "__main__.py":
+        script = os.path.basename(directory)
+    return script if script.isprintable() and script not in ("", "-", "-c", "-m") else "python"

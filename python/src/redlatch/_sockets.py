@@ -1,0 +1,60 @@
+"""Non-blocking Unix sockets that a forked child does not keep.
+
+They derive from _socket.socket, which gevent does not patch, so they behave the same whether they
+are created before or after patching. Only wait blocks, and it cooperates with gevent.
+"""
+
+import _socket
+import os
+import select
+import sys
+import weakref
+from contextlib import suppress
+
+READ_SIZE = 65536
+SEND_FLAGS: int = getattr(_socket, "MSG_NOSIGNAL", 0)  # the program may not ignore SIGPIPE
+
+
+class Socket(_socket.socket):
+    """A socket that is closed without a ResourceWarning when it is no longer referenced."""
+
+    _is_finalizing = staticmethod(sys.is_finalizing)  # globals may be gone during shutdown
+
+    def disconnect(self) -> None:
+        """End the connection, even if another process has a copy of the descriptor."""
+        with suppress(OSError):
+            self.shutdown(_socket.SHUT_RDWR)
+        self.close()
+
+    def wait(self, timeout: float, *, write: bool = False) -> bool:
+        """Wait until the socket is readable or writable, and report whether it is."""
+        poll = select.poll()  # select.select fails above descriptor 1023
+        poll.register(self, select.POLLOUT if write else select.POLLIN)
+        return bool(poll.poll(max(timeout, 0) * 1000))
+
+    def __del__(self) -> None:
+        if self._is_finalizing():
+            self.detach()  # a daemon thread may still be working under a lock
+        else:
+            self.close()
+
+
+_open: weakref.WeakSet[Socket] = weakref.WeakSet()
+
+
+def pair() -> tuple[Socket, Socket]:
+    """Return connected sockets: one for this process and one for the agent."""
+    ours, theirs = (Socket(fileno=end.detach()) for end in _socket.socketpair())
+    _open.update((ours, theirs))
+    ours.setblocking(False)
+    theirs.setblocking(True)  # overrides socket.setdefaulttimeout
+    return ours, theirs
+
+
+def _close_inherited() -> None:
+    for sock in list(_open):
+        sock.close()  # disconnect would release the parent's locks
+
+
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(after_in_child=_close_inherited)

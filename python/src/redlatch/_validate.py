@@ -1,0 +1,102 @@
+"""Validates single arguments. Each function returns the value in the protocol's form."""
+
+import math
+from datetime import timedelta
+
+from ._protocol import FOREVER
+
+MAX_NAME = 200
+MAX_RESULT = 2048
+_MAX_SECONDS = 365 * 24 * 3600
+_MAX_COUNT = 2**31 - 1
+
+
+def text(label: str, value: object, limit: int = 1024) -> str:
+    """Accept a string of at most limit bytes. Errors omit the value, which may be secret."""
+    if not isinstance(value, str):
+        raise TypeError(f"{label} must be a str, not {type(value).__name__}")
+    try:
+        size = len(value.encode())
+    except UnicodeEncodeError:
+        raise ValueError(f"{label} contains a lone surrogate: remove or encode it") from None
+    if size > limit:
+        raise ValueError(f"{label} has {size} bytes, but the limit is {limit}")
+    return value
+
+
+def name(label: str, value: object) -> str:
+    """Accept a lock name or a part of one."""
+    checked = text(label, value, MAX_NAME)
+    if not checked:
+        raise ValueError(f"{label} is empty")
+    # Which other characters are printable depends on the Unicode version, so the agent decides.
+    if checked.isascii() and not checked.isprintable():
+        raise ValueError(f"{label} {checked!r} has a control character: remove or encode it")
+    if checked != checked.strip("/ ") or "//" in checked:
+        raise ValueError(f"{label} {checked!r} begins or ends with '/' or a space, or has '//'")
+    return checked
+
+
+def duration(label: str, value: object) -> int:
+    """Accept zero or more seconds, and round up to milliseconds."""
+    if isinstance(value, timedelta):
+        value = value.total_seconds()
+    if isinstance(value, bool) or not isinstance(value, (int, float)):
+        raise TypeError(f"{label} must be seconds or a timedelta, not {type(value).__name__}")
+    if not 0 <= value <= _MAX_SECONDS:
+        raise ValueError(f"{label} must be between 0 seconds and 365 days, not {value} seconds")
+    return math.ceil(value * 1000)
+
+
+def positive_duration(label: str, value: object) -> int:
+    """Accept a duration other than zero."""
+    if milliseconds := duration(label, value):
+        return milliseconds
+    raise ValueError(f"{label} must be greater than 0")
+
+
+def wait(label: str, value: object) -> int:
+    """Accept a duration or infinity."""
+    return FOREVER if value == math.inf else duration(label, value)
+
+
+def count(label: str, value: object) -> int:
+    """Accept a positive integer."""
+    if isinstance(value, bool) or not isinstance(value, int):
+        raise TypeError(f"{label} must be an int, not {type(value).__name__}")
+    if not 1 <= value <= _MAX_COUNT:
+        raise ValueError(f"{label} must be between 1 and {_MAX_COUNT}, not {value}")
+    return value
+
+
+def flag(label: str, value: object) -> bool:
+    """Accept True or False."""
+    if not isinstance(value, bool):
+        raise TypeError(f"{label} must be True or False, not {type(value).__name__}")
+    return value
+
+
+def period(label: str, value: object) -> str:
+    """Accept a calendar period."""
+    checked = text(label, value)
+    if checked not in ("hour", "day", "week", "month"):
+        raise ValueError(f"{label} must be 'hour', 'day', 'week' or 'month', not {checked!r}")
+    return checked
+
+
+def time_zone(label: str, value: object) -> str:
+    """Accept the name of a time zone, or a ZoneInfo."""
+    return name(label, getattr(value, "key", value))
+
+
+def on_lost(label: str, value: object) -> object:
+    """Accept an action for a lost lock."""
+    if callable(value):
+        import inspect
+
+        if inspect.iscoroutinefunction(value):
+            raise TypeError(f"{label} is not awaited: pass a regular function")
+    elif value not in ("interrupt", "kill"):
+        error = ValueError if isinstance(value, str) else TypeError
+        raise error(f"{label} must be a function, 'interrupt' or 'kill', not {value!r}")
+    return value
