@@ -41,7 +41,7 @@ last renewal. Control characters in names and notes are escaped.`,
 					return err
 				}
 				if a.JSON {
-					a.PrintJSON(a.Stdout, statusJSON(a, s, store))
+					a.PrintJSON(a.Stdout, StatusJSON(a, s, store))
 					return nil
 				}
 				fmt.Fprint(a.Stdout, view.StatusPage(s))
@@ -54,8 +54,8 @@ last renewal. Control characters in names and notes are escaped.`,
 	}
 }
 
-// statusJSON returns the document that who and is-held print.
-func statusJSON(a *app.App, s *inventory.Status, store string) view.Lock {
+// StatusJSON returns the document that who and is-held print.
+func StatusJSON(a *app.App, s *inventory.Status, store string) view.Lock {
 	doc := view.NewLock(s.Name, store, &s.Queue)
 	doc.Unread, doc.OnceRunning = a.UnresponsiveServers(), len(s.Running) > 0
 	for _, p := range s.Periods {

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/admincmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/agentcmd"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/benchcmd"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/configcmd"
@@ -73,7 +74,7 @@ token=$(redlatch acquire deploy) || exit     acquire a lock in a script`,
 		jobcmd.Run(a), jobcmd.Once(a), jobcmd.Elect(a), jobcmd.Resign(a), flockCommand(a),
 		lockcmd.Acquire(a), lockcmd.Renew(a), lockcmd.Release(a), lockcmd.Hold(a), admincmd.Break(a), admincmd.Audit(a), lockcmd.Keep(a),
 		admincmd.Who(a), admincmd.List(a), admincmd.IsHeld(a), admincmd.Wait(a), admincmd.Keys(a), doctorcmd.New(a), benchcmd.New(a),
-		configcmd.New(a), completionCommand(a, cmd), manCommand(a, cmd), versionCommand(a),
+		agentcmd.New(a), configcmd.New(a), completionCommand(a, cmd), manCommand(a, cmd), versionCommand(a),
 	)
 	return cmd
 }

@@ -35,6 +35,9 @@ func New(stdout, stderr io.Writer) *Console {
 	return &Console{Stdout: &Output{w: stdout}, Stderr: stderr}
 }
 
+// Prefix starts each message that is not JSON.
+const Prefix = "redlatch: "
+
 // EnvLog configures messages: debug is the same as -v, and json prints each as a line of JSON.
 const EnvLog = "REDLATCH_LOG"
 
@@ -84,7 +87,7 @@ func (c *Console) Log(level, text string) {
 		fmt.Fprintln(c.Stderr, view.JSON(logLine{view.Time{Time: time.Now()}, level, text}))
 		return
 	}
-	fmt.Fprintln(c.Stderr, "redlatch: "+text)
+	fmt.Fprintln(c.Stderr, Prefix+text)
 }
 
 type logLine struct {

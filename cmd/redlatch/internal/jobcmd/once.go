@@ -36,7 +36,7 @@ type onceOptions struct {
 
 // Once returns the once command.
 func Once(a *app.App) *cobra.Command {
-	o := onceOptions{Options: runner.NewOptions(), keep: 30 * 24 * time.Hour}
+	o := onceOptions{Options: runner.NewOptions(), keep: period.DefaultKeep}
 	o.Subcommand, o.ConflictCode = "once", 0
 	cmd := &cobra.Command{
 		Use:   "once",
@@ -190,7 +190,7 @@ func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Perio
 		p.Window = once.Slot(o.slot, o.keep)
 		return p, nil
 	}
-	unit, ok := map[string]once.Unit{"hour": once.Hour, "day": once.Day, "week": once.Week, "month": once.Month}[o.per]
+	unit, ok := period.ParseUnit(o.per)
 	if !ok {
 		return nil, exit.Usagef("--per %q: must be hour, day, week or month; use --every for other periods", o.per)
 	}

@@ -14,6 +14,15 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
+// DefaultKeep is how long the record of a slot is kept by default.
+const DefaultKeep = 30 * 24 * time.Hour
+
+// ParseUnit returns the calendar period with the given name.
+func ParseUnit(name string) (unit once.Unit, ok bool) {
+	unit, ok = map[string]once.Unit{"hour": once.Hour, "day": once.Day, "week": once.Week, "month": once.Month}[name]
+	return unit, ok
+}
+
 // Period is the period that contains Now, the time at which a run was requested. SkipError, Begin
 // and Record do nothing on a nil Period.
 type Period struct {

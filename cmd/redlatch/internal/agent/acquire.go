@@ -1,0 +1,93 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/redlatch/redlatch"
+)
+
+// Defaults are a lock's configured settings. They apply to the fields that a request omits.
+type Defaults struct {
+	TTL, HoldAtLeast time.Duration
+	Wait             *time.Duration // nil if not configured; may be Forever
+	Shared           bool
+	Slots, Weight    int
+	Note             string
+	Labels           map[string]string
+	History          bool
+	Expect           time.Duration
+}
+
+// lockFields are common to acquire and once.
+type lockFields struct {
+	Name     string            `json:"name"`
+	TTL      millis            `json:"ttl_ms"`
+	Wait     timeout           `json:"wait_ms"`
+	MaxHold  millis            `json:"max_hold_ms"`
+	Margin   millis            `json:"margin_ms"`
+	Note     *string           `json:"note"`
+	Labels   map[string]string `json:"labels"`
+	NoRenew  bool              `json:"no_renew"`
+	Confirm  bool              `json:"confirm"`
+	Kill     bool              `json:"kill"`
+	Pausable bool              `json:"pausable"`
+	History  *bool             `json:"history"`
+	Expect   millis            `json:"expect_ms"`
+}
+
+// newHold validates what the Locker does not, and returns a hold that is ready to start.
+func (f *lockFields) newHold(s *session, d Defaults, defaultWait time.Duration) (*hold, error) {
+	ttl := f.TTL.or(cmp.Or(d.TTL, redlatch.DefaultTTL))
+	switch {
+	case ttl == 0:
+		return nil, invalidf("ttl_ms must be greater than 0; omit it to use the default")
+	case f.Kill && s.monitor == nil:
+		return nil, invalidf("kill requires a pid in hello")
+	case f.Kill && !s.monitor.client.killable():
+		return nil, invalidf("kill cannot stop process 1; start the container with an init process")
+	}
+	h := &hold{
+		session: s, name: f.Name, kill: f.Kill, wait: f.Wait.or(valueOr(d.Wait, defaultWait)),
+		options: redlatch.Options{
+			TTL: ttl, MaxHold: f.MaxHold.Duration, StopMargin: f.Margin.or(min(ttl/10, time.Second)),
+			NoRenew: f.NoRenew, Confirm: f.Confirm, Note: valueOr(f.Note, d.Note), Labels: f.Labels,
+		},
+	}
+	if f.Labels == nil {
+		h.options.Labels = d.Labels
+	}
+	return h, nil
+}
+
+type acquireRequest struct {
+	header
+	lockFields
+
+	MaxAttempts int    `json:"max_attempts"`
+	AttemptWait millis `json:"attempt_wait_ms"`
+	HoldAtLeast millis `json:"hold_at_least_ms"`
+	Shared      *bool  `json:"shared"`
+	Slots       *int   `json:"slots"`
+	Weight      *int   `json:"weight"`
+}
+
+func (r *acquireRequest) start(ctx context.Context, s *session, c call) error {
+	d := s.Defaults(r.Name)
+	h, err := r.newHold(s, d, Forever)
+	if err != nil {
+		return err
+	}
+	// A requested mode replaces a different configured one.
+	if valueOr(r.Shared, false) || valueOr(r.Slots, d.Slots) == 0 {
+		d.Slots, d.Weight = 0, 0
+	}
+	if valueOr(r.Slots, 0) != 0 {
+		d.Shared = false
+	}
+	o := &h.options
+	o.Shared, o.Slots, o.Weight = valueOr(r.Shared, d.Shared), valueOr(r.Slots, d.Slots), valueOr(r.Weight, d.Weight)
+	o.MaxAttempts, o.AttemptWait, o.HoldAtLeast = r.MaxAttempts, r.AttemptWait.Duration, r.HoldAtLeast.or(d.HoldAtLeast)
+	return h.start(ctx, c)
+}

@@ -1,0 +1,136 @@
+// Package agent holds locks on behalf of one client process. docs/agent.md specifies the protocol.
+//
+// Each connection has a reader and a writer. The reader never waits for the store, and nothing but
+// the reader waits for the writer, so a slow request or client delays no other. Each hold has one
+// goroutine, which acquires the lock, waits until the hold ends and releases it. A cancellation, a
+// closed connection and the client's exit all end that goroutine's context, so a grant that races
+// with any of them is released like any other.
+package agent
+
+import (
+	"context"
+	"io"
+	"os"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+)
+
+const (
+	// maxTasks limits the holds and the requests in flight.
+	maxTasks = 100_000
+
+	// shutdownTimeout limits the final releases. Locks that remain expire in the store.
+	shutdownTimeout = 10 * time.Second
+)
+
+// Config connects an Agent to the rest of the command. All fields are required.
+type Config struct {
+	Version string
+	Open    func(Hello) (*Backend, error)
+	Explain func(error) *exit.Error // describes an error for the user
+	Redact  func(string) string     // removes passwords
+}
+
+// Backend is an open store and its configuration.
+type Backend struct {
+	Locks        *redlatch.Locker
+	Store        string // the URL without its password
+	Namespace    string
+	Unconfigured bool
+
+	Defaults func(name string) Defaults
+	Who      func(ctx context.Context, name string) (view.Lock, error)
+	Lifeline func() (*os.File, error) // nil unless the locks are files
+	Close    func()                   // closes the store
+}
+
+// Agent serves one client.
+type Agent struct {
+	cfg         Config
+	findProcess func(pid int) (clientProcess, error)
+
+	session  atomic.Pointer[session] // nil before hello
+	shutdown context.CancelFunc
+	work     sync.WaitGroup
+	tasks    chan struct{} // a semaphore
+
+	mu       sync.Mutex
+	warnings []string
+}
+
+// New returns an Agent.
+func New(cfg Config) *Agent {
+	return &Agent{cfg: cfg, findProcess: findProcess, tasks: make(chan struct{}, maxTasks)}
+}
+
+// Serve handles requests until in ends, ctx ends or the client exits. It then releases all locks and
+// closes the store. It must be called only once.
+func (a *Agent) Serve(ctx context.Context, in io.ReadCloser, out io.Writer) {
+	ctx, a.shutdown = context.WithCancel(ctx)
+	in = acceptConnections(in, func(socket io.ReadWriteCloser) {
+		a.work.Go(func() {
+			defer socket.Close()
+			ctx, cancel := context.WithCancel(ctx)
+			newConn(a, socket, socket).serve(ctx, cancel)
+		})
+	})
+	first := newConn(a, in, out)
+	first.isFirst = true
+	a.work.Go(func() { first.serve(ctx, a.shutdown) })
+	<-ctx.Done()
+	a.close()
+}
+
+func (a *Agent) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), shutdownTimeout)
+	defer cancel()
+	go func() {
+		defer cancel()
+		a.work.Wait()
+		if s := a.session.Load(); s != nil {
+			_ = s.Locks.Close(ctx) // there is no client left to notify
+			s.Close()
+		}
+	}()
+	<-ctx.Done()
+}
+
+// spawn runs task in a goroutine, unless there are too many.
+func (a *Agent) spawn(task func()) error {
+	select {
+	case a.tasks <- struct{}{}:
+	default:
+		return errorf(codeUnavailable, "the agent has reached its limit of %d holds and requests", cap(a.tasks))
+	}
+	started := make(chan struct{})
+	a.work.Go(func() {
+		close(started)
+		task()
+		<-a.tasks
+	})
+	<-started // the scheduler prefers the newest goroutine, which would let it jump a lock's queue
+	return nil
+}
+
+// Warn adds a message to the next response.
+func (a *Agent) Warn(message string) {
+	const maxWarnings = 32
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.warnings) < maxWarnings {
+		a.warnings = append(a.warnings, message)
+	}
+}
+
+func (a *Agent) takeWarnings() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	warnings := a.warnings
+	a.warnings = nil
+	return warnings
+}

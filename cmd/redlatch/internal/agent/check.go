@@ -1,0 +1,75 @@
+package agent
+
+import (
+	"context"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
+)
+
+type checkRequest struct {
+	header
+
+	Hold uint64  `json:"hold"`
+	Wait timeout `json:"wait_ms"`
+}
+
+func (r *checkRequest) start(ctx context.Context, s *session, c call) error {
+	h, err := s.findGranted(r.Hold)
+	if err != nil {
+		return err
+	}
+	wait := r.Wait.Duration
+	switch wait {
+	case 0:
+		c.respond(h.status(c))
+		return nil
+	case Forever:
+		wait = maxDuration
+	}
+	return c.respondAsync(func() (response, error) {
+		ctx, cancel := h.held.Load().ContextWith(ctx)
+		defer cancel()
+		elapsed.Pause(ctx, wait)
+		return h.status(c)
+	})
+}
+
+type renewRequest struct {
+	header
+
+	Hold uint64 `json:"hold"`
+	TTL  millis `json:"ttl_ms"`
+}
+
+func (r *renewRequest) start(ctx context.Context, s *session, c call) error {
+	h, err := s.findGranted(r.Hold)
+	if err != nil {
+		return err
+	}
+	return c.respondAsync(func() (response, error) {
+		held, ttl := h.held.Load(), r.TTL.Duration
+		if err := held.Renew(context.WithoutCancel(ctx), ttl); err != nil && held.Valid() {
+			return response{}, err
+		}
+		if ttl > 0 {
+			h.ttl.Store(int64(ttl))
+		}
+		return h.status(c)
+	})
+}
+
+func (s *session) findGranted(id uint64) (*hold, error) {
+	h := s.holds.find(id)
+	if h == nil || h.held.Load() == nil {
+		return nil, notHeld(id)
+	}
+	return h, nil
+}
+
+func (h *hold) status(c call) (response, error) {
+	g := h.grant(c)
+	if !h.held.Load().Valid() { // mutant: agent-check-valid
+		return response{}, h.endError()
+	}
+	return response{grant: g}, nil
+}

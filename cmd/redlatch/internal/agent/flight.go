@@ -1,0 +1,79 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/once"
+)
+
+// flightGroup lets one request at a time wait in the store for a once job. The others wait here, so
+// thousands of tasks that miss the same cache entry cost the store a few calls.
+type flightGroup struct {
+	mu      sync.Mutex
+	flights map[flightKey]*flight
+}
+
+type flightKey struct{ lock, fingerprint string }
+
+type flight struct {
+	users int           // guarded by flightGroup.mu
+	turn  chan struct{} // full while a request calls the store, and after done
+	done  chan struct{} // closed once err applies to all users
+	err   error
+}
+
+// do waits for its turn and calls take, unless an earlier call finds that the job is done or the
+// store is unavailable.
+func (g *flightGroup) do(ctx context.Context, key flightKey, take func() (*redlatch.Held, error)) (*redlatch.Held, error) {
+	f := g.join(key)
+	defer g.leave(key, f)
+	select {
+	case f.turn <- struct{}{}:
+	case <-f.done:
+		return nil, f.err
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+	held, err := take()
+	if errors.Is(err, once.ErrDone) || errors.Is(err, redlatch.ErrUnavailable) && ctx.Err() == nil {
+		g.finish(key, f, err)
+	} else {
+		<-f.turn
+	}
+	return held, err
+}
+
+func (g *flightGroup) join(key flightKey) *flight {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.flights == nil {
+		g.flights = make(map[flightKey]*flight)
+	}
+	f := g.flights[key]
+	if f == nil {
+		f = &flight{turn: make(chan struct{}, 1), done: make(chan struct{})}
+		g.flights[key] = f
+	}
+	f.users++
+	return f
+}
+
+// finish gives err to f's users. Later requests start a new flight.
+func (g *flightGroup) finish(key flightKey, f *flight, err error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.flights, key)
+	f.err = err
+	close(f.done)
+}
+
+func (g *flightGroup) leave(key flightKey, f *flight) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if f.users--; f.users == 0 && f.err == nil {
+		delete(g.flights, key)
+	}
+}

@@ -1,0 +1,194 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// hold is an acquire or once request, from the start of its wait until its release.
+type hold struct {
+	session *session
+	id      uint64
+	name    string
+	options redlatch.Options
+	wait    time.Duration // 0, a limit, or Forever
+	kill    bool
+	once    *onceJob // nil for a plain lock
+
+	cancel context.CancelFunc // ends the hold
+	ending *ending            // guarded by holdTable.mu
+
+	granted lease.Instant                 // set before held
+	held    atomic.Pointer[redlatch.Held] // nil while waiting
+	ttl     atomic.Int64                  // a time.Duration; renew changes it
+
+	// For a stopped client.
+	withdraw  atomic.Pointer[context.CancelFunc] // interrupts the wait
+	abandon   chan struct{}
+	abandoned atomic.Bool
+}
+
+// start registers the hold before the next request is read, so that a cancel always finds it.
+func (h *hold) start(ctx context.Context, c call) error {
+	s := h.session
+	ctx, h.cancel = context.WithCancel(ctx)
+	h.id, h.abandon = c.id, make(chan struct{}, 1)
+	h.ttl.Store(int64(h.options.TTL))
+	if !s.holds.add(h) {
+		h.cancel()
+		return invalidf("id %d already identifies a hold", h.id)
+	}
+	if s.monitor != nil {
+		s.monitor.wake()
+	}
+	if err := s.agent.spawn(func() { h.run(ctx, c) }); err != nil {
+		h.fail(c, err)
+	}
+	return nil
+}
+
+func (h *hold) run(ctx context.Context, c call) {
+	held, err := h.acquire(ctx, c.received)
+	if err == nil {
+		err = h.begin(ctx, held)
+	}
+	if err != nil {
+		if ctx.Err() != nil {
+			err = errorf(codeCanceled, "the wait for %q was canceled", h.name)
+		}
+		h.fail(c, err)
+		return
+	}
+	c.respond(response{grant: h.grant(c)}, nil)
+	h.keep(ctx, held)
+	h.release(held, h.session.holds.remove(h))
+}
+
+// fail ends a hold that was not granted.
+func (h *hold) fail(c call, err error) {
+	h.cancel()
+	e := h.session.holds.remove(h)
+	c.respond(response{}, err)
+	if e != nil {
+		e.call.respond(response{}, nil)
+	}
+}
+
+// acquire waits for the lock. It leaves the queue while the client is stopped, because a grant
+// would only block the other waiters.
+func (h *hold) acquire(ctx context.Context, start lease.Instant) (*redlatch.Held, error) {
+	for wait := h.wait; ; {
+		attempt, withdraw := context.WithCancel(ctx)
+		h.withdraw.Store(&withdraw)
+		held, err := h.lock(attempt, wait)
+		withdrawn := attempt.Err() != nil && ctx.Err() == nil
+		withdraw()
+		if err == nil || !withdrawn {
+			return held, err
+		}
+		h.session.monitor.waitUntilRunning(ctx)
+		if wait != Forever {
+			wait = max(h.wait-elapsed.Now().Sub(start), 0)
+		}
+	}
+}
+
+func (h *hold) lock(ctx context.Context, wait time.Duration) (*redlatch.Held, error) {
+	o := h.options
+	switch {
+	case h.once != nil:
+		return h.once.lock(ctx, o, wait)
+	case wait == 0:
+		return h.session.Locks.TryLock(ctx, h.name, o)
+	}
+	o.MaxWait = max(wait, 0)
+	return h.session.Locks.Lock(ctx, h.name, o)
+}
+
+// begin makes an acquired lock the client's, or releases it if the work must not start.
+func (h *hold) begin(ctx context.Context, held *redlatch.Held) error {
+	h.granted = elapsed.Now()
+	err := ctx.Err()
+	if err == nil && h.once != nil {
+		err = h.once.begin(ctx, held)
+	}
+	if err != nil {
+		discard(held) // mutant: agent-unwanted-grant
+		return err
+	}
+	h.held.Store(held)
+	return nil
+}
+
+// keep blocks until the hold ends. A lost lock is not released before then, because the release
+// would admit the next holder while the client may still be working.
+func (h *hold) keep(ctx context.Context, held *redlatch.Held) {
+	var lost <-chan struct{}
+	if h.kill {
+		lost = held.Context().Done()
+	}
+	select {
+	case <-ctx.Done():
+	case <-lost:
+	case <-h.abandon:
+		h.abandoned.Store(true)
+		// The client may continue at any moment and rely on its last deadline.
+		held.Abandon() // mutant: agent-stopped-holder
+	}
+	if h.kill && ctx.Err() == nil {
+		if err := h.session.monitor.client.Kill(); err != nil {
+			h.session.agent.Warn("cannot kill the holder of a lost lock: " + err.Error())
+		}
+	}
+	<-ctx.Done()
+}
+
+// clientStopped is called repeatedly while the client is stopped; d is for how long so far.
+func (h *hold) clientStopped(d time.Duration) {
+	if withdraw := h.withdraw.Load(); withdraw != nil {
+		(*withdraw)() // mutant: agent-stopped-waiter
+	}
+	if h.held.Load() != nil && !h.options.NoRenew && d >= time.Duration(h.ttl.Load()) {
+		select {
+		case h.abandon <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// grant describes the hold. Its validity counts from when c was received, which is after the client
+// sent it, so no delay in either direction can extend the client's deadline.
+func (h *hold) grant(c call) *grant {
+	held := h.held.Load()
+	now := elapsed.Now()                                              // read first, so that a pause here can only shorten the result
+	until := now.Add(time.Until(held.Until()) - h.options.StopMargin) // mutant: agent-margin
+	if limit := h.options.MaxHold; limit > 0 {
+		until = min(until, h.granted.Add(limit))
+	}
+	g := &grant{Fence: held.Fence(), ValidMS: max(until.Sub(c.received).Milliseconds(), 0), TTLMS: time.Duration(h.ttl.Load()).Milliseconds()}
+	if h.once != nil {
+		g.Lock = held.Name()
+	}
+	return g
+}
+
+// endError explains why the hold is no longer valid.
+func (h *hold) endError() error {
+	if cause := context.Cause(h.held.Load().Context()); errors.Is(cause, redlatch.ErrLost) {
+		return cause
+	}
+	if h.abandoned.Load() {
+		return errorf(codeLost, "lock %q lost: the process was stopped for longer than the TTL", h.name)
+	}
+	return notHeld(h.id)
+}
+
+func notHeld(id uint64) error {
+	return errorf(codeNotHeld, "hold %d has ended or was not granted", id)
+}

@@ -1,0 +1,5 @@
+//go:build !linux && !darwin
+
+package agent
+
+func (osProcess) state() processState { return running }

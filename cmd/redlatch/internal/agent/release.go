@@ -1,0 +1,87 @@
+package agent
+
+import (
+	"context"
+	"errors"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// ending is a request that ends a hold.
+type ending struct {
+	call   call
+	unused bool // the work never started
+	failed bool
+	value  string
+}
+
+type releaseRequest struct {
+	header
+
+	Hold   uint64 `json:"hold"`
+	Failed bool   `json:"failed"`
+	Value  string `json:"value"`
+	Binary []byte `json:"value_base64"`
+}
+
+func (r *releaseRequest) start(_ context.Context, s *session, c call) error {
+	if r.Value != "" && len(r.Binary) > 0 {
+		return invalidf("value and value_base64 are mutually exclusive")
+	}
+	if !s.holds.end(r.Hold, &ending{call: c, failed: r.Failed, value: r.Value + string(r.Binary)}) {
+		return notHeld(r.Hold)
+	}
+	return nil
+}
+
+type cancelRequest struct {
+	header
+
+	Hold uint64 `json:"hold"`
+}
+
+func (r *cancelRequest) start(_ context.Context, s *session, c call) error {
+	if r.Hold == 0 {
+		return invalidf("cancel requires hold")
+	}
+	if !s.holds.end(r.Hold, &ending{call: c, unused: true}) { // mutant: agent-cancel-unused
+		c.respond(response{}, nil)
+	}
+	return nil
+}
+
+// release releases the lock and responds to e, which is nil if the connection ended.
+func (h *hold) release(held *redlatch.Held, e *ending) {
+	switch {
+	case e == nil:
+		_ = held.Unlock() // a failure is retried in the background
+	case e.unused:
+		discard(held)
+		e.call.respond(response{}, nil)
+	default:
+		e.call.respond(h.finish(held, e))
+	}
+}
+
+// finish releases the lock after the client's work.
+func (h *hold) finish(held *redlatch.Held, e *ending) (r response, err error) {
+	switch {
+	case h.abandoned.Load():
+		return r, h.endError()
+	case h.once != nil:
+		r.Warnings, err = h.once.finish(held, e, h.options.TTL)
+	default:
+		err = held.Unlock()
+	}
+	if lost, ok := errors.AsType[*redlatch.LostError](err); err == nil || ok && lost.Loss.Why != lease.Unsealed {
+		return r, err
+	}
+	// The work was protected, so the error must not suggest repeating it.
+	return r, errorf(codeNotReleased, "the store did not confirm the release of %q: %s", h.name, h.session.agent.cfg.Explain(err).Message)
+}
+
+// discard releases a lock under which no work was done.
+func discard(held *redlatch.Held) {
+	_ = held.Unlock() // a failure is retried in the background
+}

@@ -1,0 +1,144 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"unicode/utf8"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
+)
+
+type response struct {
+	ID uint64 `json:"id"`
+
+	*grant
+
+	// For hello.
+	Protocol     int    `json:"protocol,omitempty"`
+	Version      string `json:"version,omitempty"`
+	Store        string `json:"store,omitempty"`
+	Namespace    string `json:"namespace,omitempty"`
+	Unconfigured bool   `json:"unconfigured,omitempty"`
+	Lifeline     bool   `json:"lifeline,omitempty"`
+
+	First   bool `json:"first,omitempty"`   // for mark
+	Cleared bool `json:"cleared,omitempty"` // for reset
+	Status  any  `json:"status,omitempty"`  // for who
+
+	Error    *protocolError `json:"error,omitempty"`
+	Warnings []string       `json:"warnings,omitempty"`
+}
+
+// grant describes a valid hold.
+type grant struct {
+	Fence   uint64 `json:"fence,string"` // mutant: agent-fence-string
+	ValidMS int64  `json:"valid_ms"`
+	TTLMS   int64  `json:"ttl_ms"`
+	Lock    string `json:"lock,omitempty"`
+}
+
+// Error codes, in addition to the kinds of [exit.Error].
+const (
+	codeCanceled    = "canceled"
+	codeDone        = "done"
+	codeInvalid     = "invalid"
+	codeLost        = "lost"
+	codeNotHeld     = "not_held"
+	codeNotReleased = "not_released"
+	codeSpent       = "spent"
+	codeUnavailable = "unavailable"
+	codeUnsupported = "unsupported"
+)
+
+type protocolError struct {
+	exit.ErrorJSON
+
+	LeftMS int64       `json:"left_ms,omitempty"`
+	Sealed bool        `json:"sealed,omitempty"`
+	Holder *holderInfo `json:"holder,omitempty"`
+	Done   *doneInfo   `json:"done,omitempty"`
+}
+
+type holderInfo struct {
+	Owner   string            `json:"owner,omitempty"`
+	Host    string            `json:"host,omitempty"`
+	PID     int               `json:"pid,omitempty"`
+	Command string            `json:"command,omitempty"`
+	Note    string            `json:"note,omitempty"`
+	Labels  map[string]string `json:"labels,omitempty"`
+	Fence   uint64            `json:"fence,omitempty,string"`
+	Foreign bool              `json:"foreign,omitempty"`
+}
+
+type doneInfo struct {
+	By     string    `json:"by"`
+	At     view.Time `json:"at"`
+	TookMS int64     `json:"took_ms"`
+	Failed bool      `json:"failed,omitempty"`
+	Value  string    `json:"value,omitempty"`
+	Binary []byte    `json:"value_base64,omitempty"`
+}
+
+func errorf(code, format string, args ...any) error {
+	return &exit.Error{Kind: code, Message: fmt.Sprintf(format, args...)}
+}
+
+func invalidf(format string, args ...any) error { return errorf(codeInvalid, format, args...) }
+
+// describe converts err, which may be nil, for a response.
+func (a *Agent) describe(err error) *protocolError {
+	if err == nil {
+		return nil
+	}
+	e := &protocolError{ErrorJSON: a.cfg.Explain(err).JSON()}
+	switch {
+	case errors.Is(err, once.ErrDone):
+		e.Code = codeDone
+	case errors.Is(err, once.ErrSpent):
+		e.Code = codeSpent
+	case errors.Is(err, redlatch.ErrUnsupported):
+		e.Code = codeUnsupported
+	case errors.Is(err, redlatch.ErrConflict):
+		e.Hint = "" // it refers to flags
+	case e.Code == "usage":
+		e.Code = codeInvalid
+	}
+	if held, ok := errors.AsType[*redlatch.HeldError](err); ok {
+		e.LeftMS, e.Holder = held.Left.Milliseconds(), describeHolder(held.Holder)
+		plain := *held
+		plain.Cause = nil // the agent's own timeout
+		e.Message = fmt.Sprintf("lock %q is %v", held.Name, &plain)
+	}
+	if sealed, ok := errors.AsType[*redlatch.SealedError](err); ok {
+		e.LeftMS, e.Sealed = sealed.Seal.For.Milliseconds(), true
+		e.Message = fmt.Sprintf("lock %q is %v", sealed.Name, sealed)
+	}
+	if done, ok := errors.AsType[*once.DoneError](err); ok && !done.Else {
+		e.LeftMS, e.Done = done.Left.Milliseconds(), describeDone(done.Done)
+	}
+	e.Message, e.Hint = a.cfg.Redact(e.Message), a.cfg.Redact(e.Hint) // mutant: agent-redact
+	return e
+}
+
+// describeHolder omits the claim's ID and another library's value, which could release the lock.
+func describeHolder(h *lease.Holder) *holderInfo {
+	if h == nil {
+		return nil
+	}
+	o := h.Owner
+	return &holderInfo{o.Name, o.Host, o.PID, o.Command, o.Note, o.Labels, h.Ticket, h.ID == ""}
+}
+
+func describeDone(d once.Done) *doneInfo {
+	info := &doneInfo{By: d.By, At: view.Time{Time: d.At}, TookMS: d.Took.Milliseconds(), Failed: d.Failed}
+	if utf8.ValidString(d.Value) {
+		info.Value = d.Value
+	} else {
+		info.Binary = []byte(d.Value)
+	}
+	return info
+}

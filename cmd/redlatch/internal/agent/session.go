@@ -1,0 +1,95 @@
+package agent
+
+import (
+	"context"
+	"net"
+)
+
+// Hello is the first request.
+type Hello struct {
+	header
+
+	Protocol  int     `json:"protocol"`
+	PID       int32   `json:"pid"`
+	Program   string  `json:"program"`
+	Owner     string  `json:"owner"`
+	Store     *string `json:"store"`
+	Namespace *string `json:"namespace"`
+	Config    *string `json:"config"`
+	Profile   *string `json:"profile"`
+	Foreign   bool    `json:"foreign"`
+	Lifeline  bool    `json:"lifeline"`
+}
+
+// session is the state that hello creates and all connections share.
+type session struct {
+	*Backend
+
+	agent   *Agent
+	monitor *monitor // nil if the client gave no process ID
+	holds   holdTable
+	flights flightGroup
+}
+
+// hello opens the store. It blocks the connection, so that later requests find the session.
+func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
+	if !c.conn.isFirst || a.session.Load() != nil {
+		return invalidf("hello is allowed only once, on standard input")
+	}
+	if _, isSocket := c.conn.out.w.(*net.UnixConn); r.Lifeline && !isSocket {
+		return invalidf("lifeline requires standard output to be a Unix socket")
+	}
+	backend, err := a.cfg.Open(*r)
+	if err != nil {
+		return err
+	}
+	s := &session{Backend: backend, agent: a}
+	withLifeline := r.Lifeline && s.Lifeline != nil
+	if err = s.findClient(int(r.PID)); err == nil && withLifeline {
+		err = s.attachLifeline(c.conn.out)
+	}
+	if err != nil {
+		_ = s.Locks.Close(ctx) // it holds no locks
+		s.Close()
+		return err
+	}
+	if s.monitor != nil {
+		a.work.Go(func() {
+			s.monitor.run(ctx)
+			a.shutdown() // mutant: agent-client-exit
+		})
+	}
+	a.session.Store(s)
+	c.respond(response{
+		Protocol: protocolVersion, Version: a.cfg.Version, Store: s.Store, Namespace: s.Namespace,
+		Unconfigured: s.Unconfigured, Lifeline: withLifeline,
+	}, nil)
+	return nil
+}
+
+func (s *session) findClient(pid int) error {
+	if pid == 0 {
+		return nil
+	}
+	client, err := s.agent.findProcess(pid)
+	if err != nil {
+		return invalidf("pid %d: no such process", pid)
+	}
+	s.monitor = newMonitor(client, &s.holds)
+	return nil
+}
+
+func (s *session) attachLifeline(out *outbox) error {
+	f, err := s.Lifeline()
+	if err == nil {
+		out.attach(f)
+	}
+	return err
+}
+
+type pingRequest struct{ header }
+
+func (*pingRequest) start(_ context.Context, _ *session, c call) error {
+	c.respond(response{}, nil)
+	return nil
+}

@@ -1,0 +1,98 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
+	"github.com/redlatch/redlatch/once"
+)
+
+// windowFields select a window for once, mark and reset.
+type windowFields struct {
+	Per   string `json:"per"`
+	Zone  string `json:"tz"`
+	Every millis `json:"every_ms"`
+	After millis `json:"after_ms"`
+	Slot  string `json:"slot"`
+	Keep  millis `json:"keep_ms"`
+}
+
+// period returns the job's current period and the name of its lock.
+func (f *windowFields) period(job string) (p *period.Period, lock string, err error) {
+	p = &period.Period{Now: time.Now()}
+	if p.Window, err = f.window(); err == nil {
+		lock, err = p.LockName(job)
+	}
+	return p, lock, err
+}
+
+func (f *windowFields) window() (w once.Window, err error) {
+	kinds := 0
+	for _, set := range []bool{f.Per != "", f.Every.set, f.After.set, f.Slot != ""} {
+		if set {
+			kinds++
+		}
+	}
+	length := f.Every.or(f.After.or(f.Keep.or(period.DefaultKeep)))
+	switch {
+	case kinds != 1:
+		return w, invalidf("specify exactly one of per, every_ms, after_ms or slot")
+	case f.Zone != "" && f.Per == "":
+		return w, invalidf("tz requires per")
+	case f.Keep.set && f.Slot == "":
+		return w, invalidf("keep_ms requires slot")
+	case length == 0 || length > once.MaxWindow:
+		return w, invalidf("the window must be greater than 0 and at most %v", once.MaxWindow)
+	case f.Every.set:
+		return once.Every(length), nil
+	case f.After.set:
+		return once.After(length), nil
+	case f.Slot != "":
+		return once.Slot(f.Slot, length), nil
+	}
+	unit, ok := period.ParseUnit(f.Per)
+	if !ok {
+		return w, invalidf("per %.32q: must be hour, day, week or month", f.Per)
+	}
+	zone, err := time.LoadLocation(f.Zone)
+	if err != nil {
+		return w, invalidf("unknown time zone %.64q: use a name such as Europe/Berlin", f.Zone)
+	}
+	return once.Per(unit, zone), nil
+}
+
+type markRequest struct {
+	header
+	windowFields
+
+	Name string `json:"name"`
+}
+
+func (r *markRequest) start(ctx context.Context, s *session, c call) error {
+	p, _, err := r.period(r.Name)
+	if err != nil {
+		return err
+	}
+	return c.respondAsync(func() (response, error) {
+		first, err := once.Mark(context.WithoutCancel(ctx), s.Locks, p.Name, p.Window)
+		return response{First: first}, err
+	})
+}
+
+type resetRequest markRequest
+
+func (r *resetRequest) start(ctx context.Context, s *session, c call) error {
+	p, _, err := r.period(r.Name)
+	if err != nil {
+		return err
+	}
+	ctx = context.WithoutCancel(ctx)
+	return c.respondAsync(func() (response, error) {
+		cleared, err := once.Reset(ctx, s.Locks, p.Name, p.Window, p.Now)
+		if err == nil {
+			err = p.ClearFailure(ctx, s.Locks)
+		}
+		return response{Cleared: cleared}, err
+	})
+}

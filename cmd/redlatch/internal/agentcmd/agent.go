@@ -1,0 +1,72 @@
+// Package agentcmd defines the agent command, and gives package agent the command's stores and
+// configuration.
+package agentcmd
+
+import (
+	"context"
+	"os"
+	"os/signal"
+	"runtime"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/agent"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/buildinfo"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+)
+
+// New returns the agent command.
+func New(a *app.App) *cobra.Command {
+	return &cobra.Command{
+		Use:     "agent",
+		Short:   "hold locks for a program in another language",
+		Example: `echo '{"id":1,"op":"hello","protocol":1}' | redlatch agent`,
+		Long: `Read requests from standard input and write responses to standard output, as lines of
+JSON. A client library, such as the Python package, starts one agent for each process.
+docs/agent.md in the source distribution specifies the protocol.
+
+The agent renews its client's locks, and releases them when its input ends or the client
+exits. It opens no network port. Unless its input is a terminal, it ignores INT, TERM, HUP
+and QUIT, so that the client keeps its locks while it shuts down.`,
+		Annotations: map[string]string{
+			help.ExitCodesKey: "  0  the input ended or the client exited\n 64  usage error",
+			app.NoConfigKey:   "the client's first request selects the configuration",
+		},
+		Args: flags.NoArgs,
+		Run:  func(cmd *cobra.Command, _ []string) { serve(cmd.Context(), a) },
+	}
+}
+
+func serve(ctx context.Context, a *app.App) {
+	signal.Ignore(syscall.SIGPIPE)
+	if !console.IsTerminal(os.Stdin) {
+		signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) // mutant: agent-signals
+	}
+	// A request passes through several goroutines. On one processor, none of them wakes a thread.
+	runtime.GOMAXPROCS(1)
+
+	var warnings warningWriter
+	messages := console.New(a.Stdout, &warnings)
+	messages.Quiet = true
+	version, _ := buildinfo.Version()
+	warnings.agent = agent.New(agent.Config{
+		Version: version, Explain: diagnose.Explain, Redact: messages.Redact,
+		Open: func(hello agent.Hello) (*agent.Backend, error) { return open(a, messages, hello) },
+	})
+	in, out := agent.Stdio()
+	warnings.agent.Serve(ctx, in, out)
+}
+
+// warningWriter sends a console's messages to the client.
+type warningWriter struct{ agent *agent.Agent }
+
+func (w *warningWriter) Write(line []byte) (int, error) {
+	w.agent.Warn(strings.TrimSpace(strings.TrimPrefix(string(line), console.Prefix)))
+	return len(line), nil
+}

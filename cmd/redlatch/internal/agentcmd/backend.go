@@ -1,0 +1,114 @@
+package agentcmd
+
+import (
+	"cmp"
+	"context"
+	"strconv"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admincmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/agent"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/input"
+)
+
+// open opens the store that hello selects. It does not modify base, because hello can be retried.
+func open(base *app.App, messages *console.Console, hello agent.Hello) (*agent.Backend, error) {
+	a := new(*base)
+	a.Console, a.AllowMemory, a.LocalByDefault, a.NoHandoffGap = messages, true, true, !hello.Foreign
+	if err := cmp.Or(
+		override(&a.StoreFlag, "store", hello.Store), override(&a.NamespaceFlag, "namespace", hello.Namespace),
+		override(&a.ConfigFlag, "config", hello.Config), override(&a.ProfileFlag, "profile", hello.Profile),
+	); err != nil {
+		return nil, err
+	}
+	store, err := a.Open()
+	if err != nil {
+		return nil, err
+	}
+	owner, _ := a.Settings.Lookup("owner", "")
+	locks, err := store.Locker(redlatch.Config{
+		Owner: redlatch.Owner{Name: cmp.Or(hello.Owner, owner.Text()), PID: int(hello.PID), Command: hello.Program},
+	})
+	if err != nil {
+		store.Shutdown()
+		return nil, err
+	}
+	b := &agent.Backend{
+		Locks: locks, Store: store.URL, Unconfigured: store.IsDefault, Close: store.Shutdown,
+		Namespace: cmp.Or(a.NamespaceFlag, a.Settings.Global(config.KeyNamespace)),
+		Defaults:  func(name string) agent.Defaults { return defaults(a.Settings, name, store.TTL) },
+		Who: func(ctx context.Context, name string) (view.Lock, error) {
+			status, err := a.Lookup(ctx, locks, name)
+			if err != nil {
+				return view.Lock{}, err
+			}
+			return admincmd.StatusJSON(a, status, store.Name), nil
+		},
+	}
+	if !store.IsDefault {
+		b.Store = a.StoreURL.Redacted()
+	}
+	if store.Files != nil {
+		b.Lifeline = store.Files.Lifeline
+	}
+	return b, nil
+}
+
+// override replaces a flag with a field of hello. An empty value is probably an unset variable, and
+// must not select the default and therefore different locks.
+func override(flag *string, field string, value *string) error {
+	if value == nil {
+		return nil
+	}
+	if *flag = input.Value(*value); *flag == "" {
+		return exit.Usagef("%s is empty; specify a value or omit it", field)
+	}
+	return nil
+}
+
+// defaults returns the settings of the named lock. Loading has validated them, so parsing succeeds.
+func defaults(settings *config.Settings, name string, urlTTL time.Duration) agent.Defaults {
+	d := agent.Defaults{TTL: urlTTL}
+	for _, key := range []string{"ttl", "wait", "hold_at_least", "shared", "slots", "weight", "note", "label", "history", "expect"} {
+		setting, _ := settings.Lookup(key, name)
+		for _, text := range setting.Values {
+			apply(&d, key, text)
+		}
+	}
+	return d
+}
+
+func apply(d *agent.Defaults, key, text string) {
+	switch key {
+	case "ttl":
+		d.TTL, _, _ = duration.Parse(text)
+	case "wait":
+		if d.Wait = new(agent.Forever); text != "forever" {
+			*d.Wait, _, _ = duration.Parse(text)
+		}
+	case "hold_at_least":
+		d.HoldAtLeast, _, _ = duration.Parse(text)
+	case "shared":
+		d.Shared, _ = strconv.ParseBool(text)
+	case "slots":
+		d.Slots, _ = strconv.Atoi(text)
+	case "weight":
+		d.Weight, _ = strconv.Atoi(text)
+	case "note":
+		d.Note = text
+	case "label":
+		_ = flags.Labels{Value: &d.Labels}.Set(text)
+	case "history":
+		d.History, _ = strconv.ParseBool(text)
+	case "expect":
+		d.Expect, _, _ = duration.Parse(text)
+	}
+}
