@@ -37,10 +37,9 @@ class Client:
     def __init__(
         self, url: str | None = None, *, namespace: str | None = None, gaps: bool = False
     ) -> None:
-        settings = Settings(url, namespace, gaps)
+        self._supervisor = Supervisor(Settings(url, namespace, gaps))
         del url  # a traceback may show local variables
-        settings.validate()
-        self._supervisor = Supervisor(settings)
+        self._supervisor.settings.validate()
 
     def __repr__(self) -> str:
         return f"<redlatch.Client namespace={self._supervisor.settings.namespace!r}>"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import sys
+import weakref
 from collections.abc import Callable
 from types import TracebackType
 from typing import Generic, ParamSpec, TypeVar
@@ -35,7 +36,6 @@ class Block(Generic[H]):
     _interrupter: Interrupter | None = None
     _canceller: Canceller
     _used = False
-    _is_finalizing = staticmethod(sys.is_finalizing)  # globals may be gone during shutdown
 
     def __init__(self, supervisor: Supervisor, claim: Claim) -> None:
         self._supervisor = supervisor
@@ -86,12 +86,6 @@ class Block(Generic[H]):
 
         return decorate(function, self._claim.name, self._renamed, self._on_return)
 
-    def __del__(self) -> None:
-        if self._interrupter:
-            self._interrupter.finished = True
-        if self._held and not self._is_finalizing():
-            self._held._abort()
-
     def _use(self) -> None:
         if self._used:
             raise RuntimeError(f"{self!r} was already used: create one for each with statement")
@@ -99,6 +93,9 @@ class Block(Generic[H]):
 
     async def _enter(self, transport: Transport, stop: Callable[[], object] | None) -> H:
         held = self._held = self._handle(await acquire(self._supervisor, transport, self._claim))
+        # Unlike __del__, this does not run after a normal exit, where it could swallow a Ctrl-C.
+        self._finalizer = weakref.finalize(self, _abort, held, self._interrupter)
+        self._finalizer.atexit = False  # daemon threads keep working during atexit
         held._start(transport, self._claim.on_lost, stop)
         return held
 
@@ -115,6 +112,7 @@ class Block(Generic[H]):
                 raise
             if sys.version_info >= (3, 11) and not isinstance(error, LockLost):
                 error.add_note(str(lost))
+        self._finalizer.detach()
         self._held = None
 
     def _renamed(self, name: str) -> Block[H]:
@@ -122,6 +120,12 @@ class Block(Generic[H]):
 
     def _on_return(self, held: H, result: object) -> None:
         """Receive the result of a decorated function."""
+
+
+def _abort(held: Held, interrupter: Interrupter | None) -> None:
+    if interrupter:
+        interrupter.finished = True
+    held._abort()
 
 
 class Lock(Block[Held]):

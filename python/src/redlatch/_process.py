@@ -133,13 +133,12 @@ def _spawn() -> tuple[Socket, int]:
 
     command = [_binary.find(), "agent"]
     ours, theirs = _sockets.pair()
+    stdio = theirs.detach()  # gevent's Popen runs the at-fork hooks, which would close a Socket
     try:
         # In its own session, the agent survives a SIGKILL for our group and releases the locks.
-        child = subprocess.Popen(
-            command, stdin=theirs.fileno(), stdout=theirs.fileno(), start_new_session=True
-        )
+        child = subprocess.Popen(command, stdin=stdio, stdout=stdio, start_new_session=True)
     finally:
-        theirs.close()
+        os.close(stdio)
     # This module reaps the agent. Popen would warn that it outlives the interpreter, as it must.
     child.returncode = 0
     return ours, child.pid
