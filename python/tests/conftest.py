@@ -3,10 +3,13 @@
 import os
 import uuid
 from collections.abc import Iterator
+from contextlib import ExitStack
 
 import pytest
 
 import golang
+import redlatch
+from children import Child, Start
 
 
 @pytest.fixture(scope="session")
@@ -28,6 +31,26 @@ def environment(
     monkeypatch.setenv("REDLATCH_BIN", binary)
     monkeypatch.setenv("REDLATCH_CONFIG", str(directory / "config.toml"))
     monkeypatch.setenv("REDLATCH_URL", (directory / "locks").as_uri())
+
+
+@pytest.fixture(autouse=True)
+def default_client(environment: None) -> Iterator[None]:
+    """Close the default client after each test, so that the next one reads its own environment."""
+    yield
+    redlatch.close()
+
+
+@pytest.fixture
+def start() -> Iterator[Start]:
+    """A function that starts a Python program, which is killed when the test ends."""
+    with ExitStack() as children:
+
+        def start_child(source: str, *flags: str, stderr: int | None = None) -> Child:
+            child = Child(source, *flags, stderr=stderr)
+            children.callback(child.stop)
+            return child
+
+        yield start_child
 
 
 @pytest.fixture

@@ -1,0 +1,63 @@
+"""Helpers for tests and for the programs that they start. It does not import pytest."""
+
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable
+
+import redlatch
+from redlatch import _blocking, _protocol
+
+LONG = 3600  # seconds; longer than any test, so nothing passes because a lease expired
+
+
+def say(*values: object) -> None:
+    """Write a line to standard output in one call."""
+    os.write(1, (" ".join(map(str, values)) + "\n").encode())
+
+
+def until(condition: Callable[[], object]) -> None:
+    """Wait for a condition. The test's timeout bounds the wait."""
+    while not condition():
+        time.sleep(0.01)
+
+
+def command(*args: str) -> str:
+    """Run the redlatch command and return its output."""
+    return subprocess.check_output([os.environ["REDLATCH_BIN"], *args], text=True)
+
+
+def is_held(name: str) -> bool:
+    """Report whether the store has a holder for the lock."""
+    return bool(redlatch.who(name).holders)
+
+
+def assert_released(name: str) -> None:
+    """Fail unless the lock can be acquired well before a LONG lease expires."""
+    redlatch.acquire(name, wait=120).release()
+
+
+def agent_pid(held: redlatch.Held) -> int:
+    """Return the process ID of the hold's agent."""
+    return held._hold.agent.process.pid
+
+
+def kill_agent(held: redlatch.Held) -> None:
+    """Kill the hold's agent and wait until it has exited."""
+    os.kill(agent_pid(held), signal.SIGKILL)
+    until(held._hold.agent.process.exited)
+
+
+def freeze(pid: int) -> None:
+    """Stop a child process and wait until it has stopped."""
+    os.kill(pid, signal.SIGSTOP)
+    os.waitpid(pid, os.WUNTRACED)
+
+
+def lose(held: redlatch.Held) -> None:
+    """Break the lock and trigger the agent's next renewal, without telling the Held."""
+    command("break", held.name, "--now", "--yes", "--reason", "test")
+    request = _protocol.request("renew", hold=held._hold._id)
+    response = _blocking.run(held._hold.agent.call(_blocking.BlockingConnection, request))
+    assert "error" in response

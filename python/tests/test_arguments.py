@@ -1,0 +1,68 @@
+"""Invalid arguments are rejected before an agent is started."""
+
+import asyncio
+import math
+from typing import Any
+
+import pytest
+
+import redlatch
+
+
+@pytest.fixture(autouse=True)
+def no_agent(environment: None, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("REDLATCH_BIN", "/nonexistent")
+
+
+def test_valid_arguments_need_the_agent() -> None:
+    with pytest.raises(redlatch.Unavailable, match="REDLATCH_BIN"):
+        redlatch.acquire("é" * 100, wait=math.inf, ttl=None)
+
+
+@pytest.mark.parametrize("bad", ["", "a\nb", "s\udc80", "é" * 101, "/a", "a//b", "a "], ids=ascii)
+def test_invalid_name(bad: str) -> None:
+    for call in redlatch.lock, redlatch.acquire, redlatch.who:
+        with pytest.raises(ValueError, match="name"):
+            call(bad)
+
+
+@pytest.mark.parametrize(
+    ("options", "error"),
+    [
+        ({"ttl": 0}, ValueError),
+        ({"ttl": math.nan}, ValueError),
+        ({"ttl": math.inf}, ValueError),
+        ({"ttl": "30s"}, TypeError),
+        ({"wait": -1}, ValueError),
+        ({"wait": True}, TypeError),
+        ({"margin": 6, "ttl": 10}, ValueError),
+        ({"slots": 0}, ValueError),
+        ({"slots": 1.5}, TypeError),
+        ({"slots": 2, "shared": True}, ValueError),
+        ({"shared": "no"}, TypeError),
+        ({"note": "x" * 100_000}, ValueError),
+        ({"on_lost": "stop"}, ValueError),
+        ({"on_lost": "interrupt"}, ValueError),
+        ({"on_lost": asyncio.sleep}, TypeError),
+        ({"timeout": 5}, TypeError),
+    ],
+)
+def test_invalid_option(options: dict[str, Any], error: type[Exception]) -> None:
+    with pytest.raises(error, match=next(iter(options))):
+        redlatch.acquire("x", **options)
+
+
+@pytest.mark.parametrize(
+    "window",
+    [
+        {},
+        {"per": "year"},
+        {"per": "day", "every": 1},
+        {"every": 1, "tz": "UTC"},
+        {"per": "day", "keep": 1},
+    ],
+)
+def test_invalid_window(window: dict[str, Any]) -> None:
+    for call in redlatch.once, redlatch.mark:
+        with pytest.raises(ValueError, match=r"per|slot"):
+            call("x", **window)

@@ -1,0 +1,174 @@
+"""Configuration, the agent's life cycle, secrets and pickling."""
+
+import asyncio
+import json
+import os
+import pickle
+import subprocess
+import sys
+import traceback
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from unittest.mock import Mock
+from urllib.parse import urlsplit
+
+import pytest
+
+import redlatch
+from children import Start
+from redlatch._blocking import BlockingConnection, run
+from support import LONG, agent_pid, command, freeze, is_held, until
+
+PASSWORD = "not-for-display"
+
+
+def test_namespace_prefixes_names() -> None:
+    with redlatch.Client(namespace="prod") as client, client.lock("x"), redlatch.lock("x"):
+        assert is_held("prod/x")
+
+
+def test_configured_ttl_and_default_margin_apply() -> None:
+    Path(os.environ["REDLATCH_CONFIG"]).write_text('[locks."x"]\nttl = "100s"\n')
+    with redlatch.lock("x") as held:
+        assert held._hold.deadline - redlatch._clock.now() <= 98.01  # 1 s each of drift and margin
+        assert json.loads(command("ls", "--json"))["locks"][0]["holders"][0]["ttl_ms"] == 100_000
+
+
+def test_missing_store_warns_once(
+    start: Start, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    monkeypatch.delenv("REDLATCH_URL")
+    for variable in "HOME", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "TMPDIR":
+        monkeypatch.setenv(variable, str(tmp_path))
+    child = start("""
+        import warnings
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
+            redlatch.who("x")
+            redlatch.Client().who("x")
+        say(*(warning.category.__name__ for warning in caught))
+    """)
+    assert child.finish() == ["LocalStoreWarning"]
+
+
+def test_close_ends_holds_and_waits() -> None:
+    client = redlatch.Client()
+    held = client.acquire("x", ttl=LONG)
+    with redlatch.lock("y"), ThreadPoolExecutor() as pool:
+        waiter = pool.submit(client.acquire, "y")
+        until(lambda: redlatch.who("y").waiters)
+        client.close()
+        assert isinstance(waiter.exception(), redlatch.Unavailable)
+    with pytest.raises(ChildProcessError):
+        os.waitpid(agent_pid(held), os.WNOHANG)
+    with pytest.raises(redlatch.LockLost):
+        held.release()
+    with client:
+        client.acquire("x", wait=120).release()
+
+
+def test_unreferenced_client_stops_its_agent(start: Start) -> None:
+    child = start('redlatch.Client().acquire("x").release(); say(os.wait()[1])')
+    assert child.finish() == ["0"]
+
+
+@pytest.mark.parametrize("asynchronous", [False, True])
+def test_frozen_agent_is_replaced(asynchronous: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    frozen = run(redlatch._default._supervisor.agent(BlockingConnection)).process.pid
+    freeze(frozen)
+    with monkeypatch.context() as patch, pytest.raises(redlatch.Unavailable, match="responding"):
+        patch.setattr("redlatch._process.PROBE_INTERVAL", 0.01)
+        if asynchronous:
+            asyncio.run(redlatch.acquire_async("x"))
+        else:
+            redlatch.acquire("x")
+    with redlatch.lock("x") as held:
+        assert agent_pid(held) != frozen
+
+
+@pytest.mark.parametrize("asynchronous", [False, True])
+def test_probes_do_not_disturb_a_wait(asynchronous: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    probe = Mock(wraps=redlatch._protocol.probe)
+    monkeypatch.setattr("redlatch._protocol.probe", probe)
+    monkeypatch.setattr("redlatch._process.PROBE_INTERVAL", 0.05)
+    monkeypatch.setattr("redlatch._process.MAX_PROBES", 1000)
+
+    def wait() -> redlatch.Held:
+        return asyncio.run(redlatch.acquire_async("x")) if asynchronous else redlatch.acquire("x")
+
+    with ThreadPoolExecutor() as pool, redlatch.lock("x") as first:
+        waiter = pool.submit(wait)
+        until(lambda: probe.call_count >= 3)
+        assert not waiter.done()
+    assert waiter.result().fence > first.fence
+    waiter.result().release()
+
+
+def test_no_resource_warnings_or_leaked_descriptors(start: Start) -> None:
+    source = """
+        import asyncio, gc
+        async def job():
+            async with redlatch.lock("x"):
+                pass
+        def descriptors():
+            gc.collect()
+            return len(os.listdir("/dev/fd"))
+        redlatch.who("x")
+        before = descriptors()
+        for _ in range(5):
+            asyncio.run(job(), debug=False)
+        with redlatch.Client() as client:
+            client.who("x")
+        say(descriptors() - before)
+        redlatch.acquire("x")
+    """
+    assert start(source, "-Xdev", "-Werror", stderr=subprocess.STDOUT).finish() == ["0"]
+
+
+def test_import_defers_slow_modules() -> None:
+    source = "import sys; old = set(sys.modules); import redlatch; print(*set(sys.modules) - old)"
+    modules = subprocess.check_output([sys.executable, "-c", source], text=True).split()
+    assert not {"asyncio", "inspect", "logging", "subprocess"} & set(modules)
+
+
+@pytest.mark.parametrize(
+    "template", ["redis://nobody:{}@{}", "redis://:{}@{}:bad", "unknown://:{}@{}", "{}{:9999}"]
+)
+def test_password_is_not_in_tracebacks(template: str, redis_url: str) -> None:
+    address = urlsplit(redis_url).netloc
+    with (
+        pytest.raises((redlatch.LockError, ValueError)) as raised,
+        redlatch.Client(template.format(PASSWORD, address)) as client,
+    ):
+        assert PASSWORD not in repr(client)
+        client.acquire("x", wait=0)
+    report = traceback.TracebackException.from_exception(raised.value, capture_locals=True)
+    assert PASSWORD not in "".join(report.format())
+
+
+def test_url_is_not_in_the_process_list(tmp_path: Path) -> None:
+    with redlatch.Client((tmp_path / PASSWORD).as_uri()) as client, client.lock("x") as held:
+        listing = subprocess.check_output(["ps", "eww", str(agent_pid(held))], text=True)
+    assert " agent" in listing
+    assert PASSWORD not in listing
+
+
+def test_exceptions_can_be_pickled() -> None:
+    job = redlatch.once("job", every=LONG)(lambda: "result")
+    job()
+    with pytest.raises(redlatch.AlreadyDone) as done:
+        job()
+    with redlatch.lock("x"), pytest.raises(redlatch.LockHeld) as held:
+        redlatch.acquire("x", wait=0)
+    for error in done.value, held.value, redlatch.LockLost("lost"), redlatch.Paused("paused"):
+        copy = pickle.loads(pickle.dumps(error))
+        assert (type(copy), str(copy), vars(copy)) == (type(error), str(error), vars(error))
+
+
+def test_pickled_client_has_the_same_settings() -> None:
+    with (
+        redlatch.Client(namespace="n") as client,
+        client.lock("x"),
+        pickle.loads(pickle.dumps(client)) as copy,
+    ):
+        assert copy.who("x").holders

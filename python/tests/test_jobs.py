@@ -1,0 +1,80 @@
+"""once, mark, fill, pause and history."""
+
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import redlatch
+from support import LONG, lose
+
+
+def test_once_stores_the_first_successful_result() -> None:
+    @redlatch.once("mail/{user}", every=LONG)
+    def mail(user: str, divisor: int) -> str:
+        return f"{user} {1 // divisor}"
+
+    with pytest.raises(ZeroDivisionError):
+        mail("é", 0)
+    assert [mail("é", 1), mail("b", 1)] == ["é 1", "b 1"]
+    with pytest.raises(redlatch.AlreadyDone) as raised:
+        mail("é", 0)
+    assert (raised.value.name, raised.value.result) == ("mail/é", "é 1")
+    assert raised.value.by and raised.value.at
+
+
+@pytest.mark.parametrize("result", [{"rows": 1}, "x" * 100_000], ids=["dict", "long"])
+def test_once_counts_a_run_whose_result_cannot_be_stored(result: object) -> None:
+    job = redlatch.once("x", slot="a", keep=LONG)(lambda: result)
+    assert job() is result
+    with pytest.raises(redlatch.AlreadyDone) as raised:
+        job()
+    assert raised.value.result == ""
+
+
+def test_once_does_not_count_a_lost_run() -> None:
+    with pytest.raises(redlatch.LockLost), redlatch.once("x", every=LONG) as run:
+        lose(run)
+    assert redlatch.once("x", every=LONG, wait=120)(lambda: "again")() == "again"
+
+
+def test_once_does_not_wait_by_default() -> None:
+    job = redlatch.once("x", every=LONG)(lambda: None)
+    with redlatch.once("x", every=LONG), ThreadPoolExecutor() as pool:
+        assert isinstance(pool.submit(job).exception(), redlatch.LockHeld)
+
+
+def test_once_checks_the_time_zone() -> None:
+    assert redlatch.once("x", per="day", tz="Europe/Berlin")(lambda: 1)() == 1
+    with pytest.raises(ValueError, match="Nowhere"):
+        redlatch.once("x", per="day", tz="Europe/Nowhere")(lambda: 1)()
+
+
+def test_mark_has_one_winner() -> None:
+    assert [redlatch.mark(key, every=LONG) for key in "aab"] == [True, False, True]
+
+
+def test_fill_loads_once_and_retries_after_a_failure() -> None:
+    loads = 0
+
+    async def load() -> str:
+        nonlocal loads
+        loads += 1
+        await asyncio.sleep(0)
+        if loads == 1:
+            raise KeyError
+        return "value"
+
+    async def main() -> list[str | BaseException]:
+        calls = (redlatch.fill_async("x", load, keep=LONG) for _ in range(20))
+        return await asyncio.gather(*calls, return_exceptions=True)
+
+    assert asyncio.run(main()).count("value") == 19
+    assert loads == 2
+    assert redlatch.fill("x", lambda: "other", keep=LONG) == "value"
+
+
+def test_fill_rejects_an_oversized_value() -> None:
+    with pytest.raises(ValueError, match="2048"):
+        redlatch.fill("x", lambda: "x" * 2049, keep=LONG)
+    assert redlatch.fill("x", lambda: "x" * 2048, keep=LONG) == "x" * 2048

@@ -1,0 +1,123 @@
+"""What happens to synchronous work when its lock is lost."""
+
+import queue
+import signal
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import redlatch
+from children import Start
+from support import LONG, lose, until
+
+
+def test_callback_receives_the_held() -> None:
+    lost: queue.SimpleQueue[redlatch.Held] = queue.SimpleQueue()
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x", on_lost=lost.put) as held:
+        lose(held)
+        assert lost.get() is held
+
+
+def test_failing_callback_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x", on_lost=lambda _: 1 / 0) as held:
+        lose(held)
+        until(lambda: "ZeroDivisionError" in caplog.text)
+
+
+@pytest.mark.parametrize("work", ["while True: time.time()", "time.sleep(LONG)", "os.read(0, 1)"])
+def test_interrupt_unwinds_the_block(start: Start, work: str) -> None:
+    child = start(f"""
+        import _thread
+        try:
+            with redlatch.lock("x", ttl=LONG, on_lost="interrupt") as held:
+                try:
+                    _thread.start_new_thread(lose, (held,))
+                    {work}
+                except Exception:
+                    say("swallowed")
+                finally:
+                    say("cleaned up")
+        except redlatch.LockLost:
+            say("lost")
+    """)
+    assert child.finish() == ["cleaned up", "lost"]
+
+
+@pytest.mark.parametrize("victim", ["inner", "outer"])
+def test_nested_interrupt_ends_the_block_that_lost_its_lock(start: Start, victim: str) -> None:
+    child = start(f"""
+        import _thread
+        try:
+            with redlatch.lock("outer", ttl=LONG, on_lost="interrupt") as outer:
+                try:
+                    with redlatch.lock("inner", ttl=LONG, on_lost="interrupt") as inner:
+                        _thread.start_new_thread(lose, ({victim},))
+                        time.sleep(LONG)
+                except redlatch.LockLost as error:
+                    say("inner", error.name)
+        except redlatch.LockLost as error:
+            say("outer", error.name)
+        assert_released("inner")
+        assert_released("outer")
+    """)
+    assert child.finish() == [f"{victim} {victim}"]
+
+
+def test_interrupt_keeps_the_programs_signal_handler(start: Start) -> None:
+    child = start("""
+        signal.signal(signal.SIGURG, lambda *_: say("handled"))
+        with redlatch.lock("x", on_lost="interrupt"):
+            signal.raise_signal(signal.SIGURG)
+    """)
+    assert child.finish() == ["handled"]
+
+
+def test_interrupt_is_rejected_off_the_main_thread() -> None:
+    with ThreadPoolExecutor() as pool, pytest.raises(ValueError, match="main thread"):
+        pool.submit(redlatch.lock("x", on_lost="interrupt").__enter__).result()
+
+
+def test_kill_stops_a_call_that_holds_the_gil(start: Start) -> None:
+    child = start("""
+        import ctypes
+        with redlatch.lock("x", max_hold=0.2, on_lost="kill"):
+            ctypes.PyDLL(None).getchar()
+    """)
+    assert child.wait() == -signal.SIGKILL
+
+
+def test_kill_works_without_the_agent(start: Start) -> None:
+    child = start('kill_agent(redlatch.acquire("x", ttl=LONG, on_lost="kill")); input()')
+    assert child.wait() == -signal.SIGKILL
+
+
+def test_lock_without_auto_renew_expires() -> None:
+    lost: queue.SimpleQueue[redlatch.Held] = queue.SimpleQueue()
+    with (
+        pytest.raises(redlatch.LockLost),
+        redlatch.lock("x", ttl=1, auto_renew=False, on_lost=lost.put),
+    ):
+        lost.get()
+
+
+def test_lost_lock_cannot_be_reentered() -> None:
+    lose(redlatch.acquire("x", ttl=LONG))
+    with pytest.raises(redlatch.LockLost):
+        redlatch.acquire("x", reentrant=True)
+
+
+def test_gevent_watcher_reports_loss_but_not_in_a_forked_child(start: Start) -> None:
+    child = start("""
+        from gevent import monkey
+        monkey.patch_all()
+        lost = []
+        held = redlatch.acquire("x", ttl=LONG, on_lost=lost.append)
+        until(lambda: "redlatch-watch" in [thread.name for thread in threading.enumerate()])
+        if not (pid := os.fork()):
+            redlatch.acquire("y").release()
+            os._exit(len(lost))
+        say(os.waitpid(pid, 0)[1])
+        lose(held)
+        until(lambda: lost)
+    """)
+    assert child.finish() == ["0"]
