@@ -84,6 +84,8 @@ var forTests = []string{"internal/testing/scenario", "memstore", "drivertest", "
 
 // ownTests lists additional imports for the tests of specific packages.
 var ownTests = map[string][]string{
+	"cmd/redlatch/internal/agent": {"flight"},
+
 	"jobs": {"driver", "degrade", "quorum"}, "internal/register": {"quorum", "degrade"},
 	".": {"degrade", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},

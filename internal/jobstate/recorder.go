@@ -85,6 +85,15 @@ func (r *Recorder) Finish(outcome Outcome, exitCode int) error {
 	return nil
 }
 
+// Cancel replaces Finish for a run whose work never began. It records nothing, unless the start is
+// already in the history. r may be nil.
+func (r *Recorder) Cancel() error {
+	if r == nil || r.timer.Stop() {
+		return nil
+	}
+	return r.Finish("canceled", 0)
+}
+
 func (r *Recorder) write(ctx context.Context, run Run) error {
 	return r.store.addRun(ctx, r.job, r.expect, func(now time.Time) Run {
 		run.Start = now.Add(-elapsed.Now().Sub(r.began))

@@ -58,7 +58,7 @@ func (f *lockFields) newHold(s *session, d Defaults, defaultWait time.Duration) 
 	if f.Labels == nil {
 		h.options.Labels = d.Labels
 	}
-	return h, nil
+	return h, h.job.configure(f, d)
 }
 
 type acquireRequest struct {

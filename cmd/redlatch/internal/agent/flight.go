@@ -13,12 +13,12 @@ import (
 // thousands of tasks that miss the same cache entry cost the store a few calls.
 type flightGroup struct {
 	mu      sync.Mutex
-	flights map[flightKey]*flight
+	flights map[flightKey]*sharedWait
 }
 
 type flightKey struct{ lock, fingerprint string }
 
-type flight struct {
+type sharedWait struct {
 	users int           // guarded by flightGroup.mu
 	turn  chan struct{} // full while a request calls the store, and after done
 	done  chan struct{} // closed once err applies to all users
@@ -46,23 +46,23 @@ func (g *flightGroup) do(ctx context.Context, key flightKey, take func() (*redla
 	return held, err
 }
 
-func (g *flightGroup) join(key flightKey) *flight {
+func (g *flightGroup) join(key flightKey) *sharedWait {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.flights == nil {
-		g.flights = make(map[flightKey]*flight)
+		g.flights = make(map[flightKey]*sharedWait)
 	}
 	f := g.flights[key]
 	if f == nil {
-		f = &flight{turn: make(chan struct{}, 1), done: make(chan struct{})}
+		f = &sharedWait{turn: make(chan struct{}, 1), done: make(chan struct{})}
 		g.flights[key] = f
 	}
 	f.users++
 	return f
 }
 
-// finish gives err to f's users. Later requests start a new flight.
-func (g *flightGroup) finish(key flightKey, f *flight, err error) {
+// finish gives err to f's users. Later requests start a new wait.
+func (g *flightGroup) finish(key flightKey, f *sharedWait, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.flights, key)
@@ -70,7 +70,7 @@ func (g *flightGroup) finish(key flightKey, f *flight, err error) {
 	close(f.done)
 }
 
-func (g *flightGroup) leave(key flightKey, f *flight) {
+func (g *flightGroup) leave(key flightKey, f *sharedWait) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if f.users--; f.users == 0 && f.err == nil {

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -19,6 +20,7 @@ type hold struct {
 	options redlatch.Options
 	wait    time.Duration // 0, a limit, or Forever
 	kill    bool
+	job     jobRecords
 	once    *onceJob // nil for a plain lock
 
 	cancel context.CancelFunc // ends the hold
@@ -114,16 +116,34 @@ func (h *hold) lock(ctx context.Context, wait time.Duration) (*redlatch.Held, er
 // begin makes an acquired lock the client's, or releases it if the work must not start.
 func (h *hold) begin(ctx context.Context, held *redlatch.Held) error {
 	h.granted = elapsed.Now()
-	err := ctx.Err()
-	if err == nil && h.once != nil {
-		err = h.once.begin(ctx, held)
-	}
-	if err != nil {
-		discard(held) // mutant: agent-unwanted-grant
+	if err := h.admit(ctx, held); err != nil {
+		// A failed release is retried in the background.
+		_ = held.UnlockUnused() // mutant: agent-unwanted-grant
 		return err
+	}
+	if h.job.history {
+		h.job.recorder = h.session.records.Start(ctx, h.name, held, h.job.expect)
 	}
 	h.held.Store(held)
 	return nil
+}
+
+// admit returns an error if the work must not start. A paused job does not use an attempt.
+func (h *hold) admit(ctx context.Context, held *redlatch.Held) error {
+	if h.job.pausable {
+		if err := h.session.checkPause(ctx, h.name, held); err != nil {
+			return err
+		}
+	}
+	if h.once != nil {
+		if err := h.once.begin(ctx, held); err != nil {
+			return err
+		}
+	}
+	if !held.Valid() {
+		return context.Cause(held.Context())
+	}
+	return ctx.Err()
 }
 
 // keep blocks until the hold ends. A lost lock is not released before then, because the release
@@ -184,7 +204,7 @@ func (h *hold) endError() error {
 		return cause
 	}
 	if h.abandoned.Load() {
-		return errorf(codeLost, "lock %q lost: the process was stopped for longer than the TTL", h.name)
+		return fmt.Errorf("%w: the process that held %q was stopped for longer than the TTL", redlatch.ErrLost, h.name)
 	}
 	return notHeld(h.id)
 }

@@ -35,7 +35,11 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 	case r.FailedFor.Duration > r.After.Duration:
 		return invalidf("failed_for_ms requires after_ms and must not exceed it")
 	}
-	h, err := r.newHold(s, s.Defaults(r.Name), 0)
+	d := s.Defaults(r.Name)
+	if r.After.set {
+		d.History, d.Expect = false, 0 // cache entries are not jobs, and there can be any number
+	}
+	h, err := r.newHold(s, d, 0)
 	if err != nil {
 		return err
 	}

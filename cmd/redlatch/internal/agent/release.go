@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -53,14 +54,28 @@ func (r *cancelRequest) start(_ context.Context, s *session, c call) error {
 
 // release releases the lock and responds to e, which is nil if the connection ended.
 func (h *hold) release(held *redlatch.Held, e *ending) {
+	recorder := h.job.recorder
 	switch {
 	case e == nil:
-		_ = held.Unlock() // a failure is retried in the background
+		outcome := jobstate.Abandoned
+		if err := held.Unlock(); errors.Is(err, redlatch.ErrLost) {
+			outcome = jobstate.Lost
+		}
+		h.session.warnOf(recorder.Finish(outcome, 0))
 	case e.unused:
-		discard(held)
+		_ = held.UnlockUnused() // a failure is retried in the background
+		h.session.warnOf(recorder.Cancel())
 		e.call.respond(response{}, nil)
 	default:
-		e.call.respond(h.finish(held, e))
+		r, err := h.finish(held, e)
+		outcome := jobstate.Succeeded
+		if errors.Is(err, redlatch.ErrLost) {
+			outcome = jobstate.Lost
+		} else if e.failed {
+			outcome = jobstate.Failed
+		}
+		h.session.warnOf(recorder.Finish(outcome, 0))
+		e.call.respond(r, err)
 	}
 }
 
@@ -79,9 +94,4 @@ func (h *hold) finish(held *redlatch.Held, e *ending) (r response, err error) {
 	}
 	// The work was protected, so the error must not suggest repeating it.
 	return r, errorf(codeNotReleased, "the store did not confirm the release of %q: %s", h.name, h.session.agent.cfg.Explain(err).Message)
-}
-
-// discard releases a lock under which no work was done.
-func discard(held *redlatch.Held) {
-	_ = held.Unlock() // a failure is retried in the background
 }

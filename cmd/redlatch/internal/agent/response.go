@@ -8,6 +8,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/jobs"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )
@@ -46,9 +47,9 @@ const (
 	codeCanceled    = "canceled"
 	codeDone        = "done"
 	codeInvalid     = "invalid"
-	codeLost        = "lost"
 	codeNotHeld     = "not_held"
 	codeNotReleased = "not_released"
+	codePaused      = "paused"
 	codeSpent       = "spent"
 	codeUnavailable = "unavailable"
 	codeUnsupported = "unsupported"
@@ -61,6 +62,13 @@ type protocolError struct {
 	Sealed bool        `json:"sealed,omitempty"`
 	Holder *holderInfo `json:"holder,omitempty"`
 	Done   *doneInfo   `json:"done,omitempty"`
+	Pause  *pauseInfo  `json:"pause,omitempty"`
+}
+
+type pauseInfo struct {
+	By     string    `json:"by"`
+	Reason string    `json:"reason,omitempty"`
+	Until  view.Time `json:"until"`
 }
 
 type holderInfo struct {
@@ -119,6 +127,9 @@ func (a *Agent) describe(err error) *protocolError {
 	}
 	if done, ok := errors.AsType[*once.DoneError](err); ok && !done.Else {
 		e.LeftMS, e.Done = done.Left.Milliseconds(), describeDone(done.Done)
+	}
+	if paused, ok := errors.AsType[*jobs.PausedError](err); ok {
+		e.Code, e.Pause = codePaused, &pauseInfo{paused.By, paused.Reason, view.Time{Time: paused.Until}}
 	}
 	e.Message, e.Hint = a.cfg.Redact(e.Message), a.cfg.Redact(e.Hint) // mutant: agent-redact
 	return e

@@ -3,6 +3,8 @@ package agent
 import (
 	"context"
 	"net"
+
+	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 // Hello is the first request.
@@ -26,6 +28,7 @@ type session struct {
 	*Backend
 
 	agent   *Agent
+	records *jobstate.Store
 	monitor *monitor // nil if the client gave no process ID
 	holds   holdTable
 	flights flightGroup
@@ -43,7 +46,7 @@ func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
 	if err != nil {
 		return err
 	}
-	s := &session{Backend: backend, agent: a}
+	s := &session{Backend: backend, agent: a, records: jobstate.Of(backend.Locks)}
 	withLifeline := r.Lifeline && s.Lifeline != nil
 	if err = s.findClient(int(r.PID)); err == nil && withLifeline {
 		err = s.attachLifeline(c.conn.out)

@@ -1,0 +1,153 @@
+package agent
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/flight"
+	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/once"
+)
+
+func TestOnceSharesRecordsWithGo(t *testing.T) {
+	for fields, window := range map[string]once.Window{
+		`"per":"day"`: once.Per(once.Day, nil), `"every_ms":60000`: once.Every(time.Minute), `"slot":"a"`: once.Slot("a", time.Hour),
+	} {
+		withAgent(t, func(t *testing.T, f *fixture) {
+			job := `"name":"x",` + fields
+			hold := f.call("once", `%s,"fingerprint":"a"`, job).has("lock", window.Lock("x", time.Now())).id
+			f.call("once", "%s", job).fails("held")
+			f.call("release", `"hold":%d,"value_base64":"/wA="`, hold).ok()
+			if done := must(once.Look(t.Context(), f.rival, "x", window, time.Now())).Done; done == nil || done.Value != "\xff\x00" {
+				t.Fatalf("%s: record = %+v", fields, done)
+			}
+			f.call("once", "%s", job).fails("done").has("error.done.value_base64", "/wA=")
+			f.call("once", `%s,"fingerprint":"b"`, job).fails("conflict")
+			f.call("mark", "%s", job).ok().has("first", nil)
+			f.call("reset", "%s", job).has("cleared", true)
+			f.call("mark", "%s", job).has("first", true)
+			f.call("once", "%s", job).fails("done")
+			if must(once.Mark(t.Context(), f.rival, "x", window)) {
+				t.Errorf("%s: Go does not see the mark", fields)
+			}
+		})
+	}
+}
+
+func TestFailedRuns(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		for job, code := range map[string]any{
+			`"name":"a","per":"day"`:                         nil,
+			`"name":"b","per":"day","attempts":1`:            "spent",
+			`"name":"c","per":"day","keep_failed":true`:      "done",
+			`"name":"d","after_ms":9000,"failed_for_ms":500`: "done",
+		} {
+			f.call("release", `"hold":%d,"failed":true,"value":"disk full"`, f.call("once", "%s", job).id).ok()
+			if r := f.call("once", "%s", job).has("error.code", code); code == "done" {
+				r.has("error.done.failed", true).has("error.done.value", "disk full")
+			}
+		}
+		time.Sleep(time.Second)
+		f.call("once", `"name":"d","after_ms":9000`).ok()
+	})
+}
+
+func TestOversizedResultIsNeverTruncated(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		for job, code := range map[string]any{`"name":"job","per":"day"`: "done", `"name":"cache","after_ms":9000`: nil} {
+			hold := f.call("once", "%s", job).id
+			f.call("release", `"hold":%d,"value":%q`, hold, strings.Repeat("v", once.MaxValue+1)).ok().mentions("warnings", "not stored")
+			f.call("once", "%s", job).has("error.code", code).has("error.done.value", nil)
+		}
+	})
+}
+
+func TestCancelRecordsNothing(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		for range 2 {
+			hold := f.call("once", `"name":"x","per":"day","keep_failed":true,"history":true`).ok().id
+			f.call("cancel", `"hold":%d`, hold).ok()
+		}
+		time.Sleep(time.Minute)
+		if h := must(jobstate.Of(f.rival).History(t.Context(), "x")); h != nil {
+			t.Errorf("history = %+v, want none", h)
+		}
+	})
+}
+
+func TestCacheMissesShareOneClaim(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		fill := func(wait int) int {
+			defer synctest.Wait()
+			return f.send("once", `"name":"x","after_ms":60000,"wait_ms":%d`, wait)
+		}
+		failing, canceled, loader := fill(-1), fill(-1), fill(-1)
+		var waiters []int
+		for range 500 {
+			waiters = append(waiters, fill(-1))
+		}
+		f.wantClaims("x", 2)
+		f.receive(fill(1000)).fails("held")
+		f.call("cancel", `"hold":%d`, canceled).ok()
+		f.call("release", `"hold":%d,"failed":true`, failing).ok()
+		f.receive(loader).ok()
+		f.call("release", `"hold":%d,"value":"v"`, loader).ok()
+		for _, id := range waiters {
+			f.receive(id).fails("done").has("error.done.value", "v")
+		}
+		if joins := f.store.joins.Load(); joins > 20 {
+			t.Errorf("%d joins, want a few", joins)
+		}
+		load := func(context.Context) (string, error) { return "loaded again", nil }
+		if got := must(must(flight.New(f.rival, flight.Options{})).Do(t.Context(), "x", time.Minute, load)); got != "v" {
+			t.Errorf("package flight returned %q, want the cached value", got)
+		}
+		time.Sleep(2 * time.Minute)
+		f.receive(fill(-1)).ok()
+	})
+}
+
+func TestPausedJobUsesNoAttemptOrSeal(t *testing.T) {
+	for op, fields := range map[string]string{"once": `"per":"day","attempts":1`, "acquire": `"hold_at_least_ms":3600000`} {
+		withAgent(t, func(t *testing.T, f *fixture) {
+			must(jobstate.Of(f.rival).Pause(t.Context(), "nightly/", time.Minute, "operator", "upgrade"))
+			f.call(op, `"name":"nightly/other",%s`, fields).ok()
+			job := `"name":"nightly/x","pausable":true,"wait_ms":0,` + fields
+			f.call(op, "%s", job).fails("paused").has("error.pause.reason", "upgrade").has("error.pause.until", "2000-01-01T00:01:00.000Z")
+			time.Sleep(2 * time.Minute)
+			f.call(op, "%s", job).ok()
+		})
+	}
+}
+
+func TestHistoryRecordsEachOutcome(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		run := func() int {
+			defer time.Sleep(2 * time.Second)
+			return f.call("acquire", `"name":"x","expect_ms":3600000`).ok().id
+		}
+		f.call("release", `"hold":%d`, f.call("acquire", `"name":"x"`).id).ok() // not recorded
+		f.call("release", `"hold":%d`, run()).ok()
+		f.call("release", `"hold":%d,"failed":true`, run()).ok()
+		f.call("cancel", `"hold":%d`, run()).ok()
+		broken := run()
+		must(f.rival.Break(t.Context(), "x", redlatch.BreakOptions{}))
+		f.call("release", `"hold":%d`, broken).fails("lost")
+		run()
+		f.disconnect()
+
+		h := must(jobstate.Of(f.rival).History(t.Context(), "x"))
+		var got []jobstate.Outcome
+		for _, r := range slices.Backward(h.Runs) {
+			got = append(got, r.Outcome)
+		}
+		if want := []jobstate.Outcome{"ok", "failed", "canceled", "lost", "abandoned"}; !slices.Equal(got, want) || h.Expect != time.Hour {
+			t.Errorf("outcomes %v and expectation %v, want %v and 1h", got, h.Expect, want)
+		}
+	})
+}

@@ -1,0 +1,55 @@
+package mutants
+
+// agentMutants remove protections from redlatch agent.
+var agentMutants = []Mutant{
+	{
+		Name: "a client that exits keeps its locks", Rule: "agent",
+		Mark: "agent-client-exit", Old: "a.shutdown()", New: "",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestClientExitReleasesLocks",
+	},
+	{
+		Name: "a paused job keeps its lock", Rule: "agent",
+		Mark: "agent-unwanted-grant", Old: "held.UnlockUnused()", New: "held",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestPausedJobUsesNoAttemptOrSeal",
+	},
+	{
+		Name: "a stopped holder's lock is released before its deadline", Rule: "agent",
+		Mark: "agent-stopped-holder", Old: "held.Abandon()", New: "_ = held.Unlock()",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestStoppedHolderExpires",
+	},
+	{
+		Name: "a stopped waiter is granted the lock", Rule: "agent",
+		Mark: "agent-stopped-waiter", Old: "(*withdraw)()", New: "",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestStoppedWaiterLeavesTheQueue",
+	},
+	{
+		Name: "the client's deadline ignores the margin", Rule: "agent",
+		Mark: "agent-margin", Old: " - h.options.StopMargin", New: "",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestValidityEndsWhenTheLossIsReported",
+	},
+	{
+		Name: "check confirms a lost hold", Rule: "agent",
+		Mark: "agent-check-valid", Old: "!h.held.Load().Valid()", New: "false",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestBrokenLockIsKeptUntilRelease",
+	},
+	{
+		Name: "a canceled run is recorded as done", Rule: "agent",
+		Mark: "agent-cancel-unused", Old: ", unused: true", New: "",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestCancelRecordsNothing",
+	},
+	{
+		Name: "fences are rounded in JavaScript", Rule: "agent",
+		Mark: "agent-fence-string", Old: ",string", New: "",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestHandoffKeepsLargeFencesExact",
+	},
+	{
+		Name: "an error reveals a password", Rule: "agent",
+		Mark: "agent-redact", Old: "a.cfg.Redact(e.Message)", New: "e.Message",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestOutageErrors",
+	},
+	{
+		Name: "TERM ends the agent while its client cleans up", Rule: "agent",
+		Mark: "agent-signals", Old: " syscall.SIGTERM,", New: "",
+		Dir: "cmd/redlatch/e2e", Run: "TestAgentIgnoresSignals",
+	},
+}
