@@ -37,7 +37,7 @@ var stores = map[string]func(testing.TB) (url string){
 		for i := range addrs {
 			addrs[i] = servertest.Redis(t, servertest.RedisConfig{Remembers: true}).Addr()
 		}
-		return "redlock://" + strings.Join(addrs, ",") + "?node_timeout=10s"
+		return "redlock://" + strings.Join(addrs, ",") + "?node_timeout=10s&longest_ttl=1h"
 	},
 	"postgres": func(t testing.TB) string {
 		return servertest.Postgres(t).URL()

@@ -1,0 +1,13 @@
+"""Extracts examples from the documentation, so that tests run what users read."""
+
+import re
+
+from golang import REPOSITORY
+
+
+def example(page: str, containing: str = "") -> str:
+    """Return the page's only Python block that contains the given text."""
+    text = (REPOSITORY / page).read_text(encoding="utf-8")
+    blocks = re.findall(r"^```python\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+    [block] = [block for block in blocks if containing in block]
+    return block

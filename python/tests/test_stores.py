@@ -1,0 +1,123 @@
+"""The basic operations on every store."""
+
+import asyncio
+import os
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+import golang
+import redlatch
+import shop
+
+STORES = [
+    "files",
+    "redis",
+    "plain",
+    "sentinel",
+    "cluster",
+    "redlock",
+    "postgres",
+    "etcd",
+    "zookeeper",
+]
+EXCLUSIVE_ONLY = {"plain", "redlock"}
+HOUR = 3600
+
+
+@pytest.fixture(scope="module", params=STORES)
+def kind(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def url(kind, redis_url, tmp_path_factory):
+    if kind == "files":
+        yield tmp_path_factory.mktemp("locks").as_uri()
+    elif kind == "plain":
+        yield f"{redis_url}?plain=true"
+    else:
+        with golang.start_store(kind) as url:
+            yield url
+
+
+@pytest.fixture(scope="module")
+def client(url):
+    with redlatch.Client(url) as client:
+        yield client
+
+
+@pytest.fixture(scope="module")
+def other(url):
+    """A client with its own agent, so that only the store connects it to the first."""
+    with redlatch.Client(url) as client:
+        yield client
+
+
+def test_lock_excludes_until_released(client, other, name):
+    with client.lock(name) as first:
+        first.renew(30)
+        with pytest.raises(redlatch.LockHeld):
+            other.acquire(name, wait=0)
+    with other.lock(name) as second:
+        assert second.fence > first.fence
+
+
+def test_who_names_the_holder(client, other, name):
+    assert not other.who(name).holders
+    with client.lock(name, note="importing"):
+        [holder] = other.who(name).holders
+    assert (holder.pid, holder.note) == (os.getpid(), "importing")
+
+
+def test_threads_and_tasks_lose_no_update(client, other, name, monkeypatch, tmp_path):
+    def in_thread():
+        with client.lock(name) as held:
+            shop.update_order(1, held.fence)
+
+    async def in_task():
+        async with other.lock(name) as held:
+            await shop.update_order_async(1, held.fence)
+
+    async def main():
+        threads = [asyncio.to_thread(in_thread) for _ in range(5)]
+        await asyncio.gather(*threads, *(in_task() for _ in range(5)))
+
+    monkeypatch.chdir(tmp_path)
+    asyncio.run(main())
+    shop.assert_serialized(1, 10)
+
+
+@pytest.mark.parametrize(
+    ("mode", "excluded"),
+    [({"shared": True}, {}), ({"slots": 2}, {"slots": 2})],
+    ids=["shared", "slots"],
+)
+def test_two_holders(kind, client, other, name, mode, excluded):
+    if kind in EXCLUSIVE_ONLY:
+        with pytest.raises(redlatch.LockError, match="support"):
+            client.acquire(name, **mode)
+        return
+    with client.lock(name, **mode), other.lock(name, **mode), ThreadPoolExecutor() as pool:
+        third = pool.submit(client.acquire, name, wait=0, **excluded)
+        assert isinstance(third.exception(), redlatch.LockHeld)
+
+
+def test_once_counts_only_success(client, other, name):
+    with pytest.raises(KeyError), client.once(name, every=HOUR, wait=HOUR):
+        raise KeyError
+    with client.once(name, every=HOUR, wait=HOUR) as run:
+        run.result = "sent"
+    with pytest.raises(redlatch.AlreadyDone) as done, other.once(name, every=HOUR, wait=HOUR):
+        pass
+    assert done.value.result == "sent"
+
+
+def test_only_the_first_mark_succeeds(client, other, name):
+    assert client.mark(name, every=HOUR)
+    assert not other.mark(name, every=HOUR)
+
+
+def test_fill_loads_once(client, other, name):
+    assert client.fill(name, lambda: "first", keep=HOUR) == "first"
+    assert other.fill(name, lambda: "second", keep=HOUR) == "first"
