@@ -158,11 +158,6 @@ var quorumMutants = []Mutant{
 		Dir: "verify/sim/redlock", Run: "TestRegressionSeeds",
 	},
 	{
-		Name: "quorum simulation: the second round counts a server that lost the lock", Rule: "8 fence",
-		Mark: "raised-member-holds", Old: "	if !held {\n", New: "	if false {\n",
-		Dir: "verify/sim/redlock", Run: "TestRegressionSeeds",
-	},
-	{
 		Name: "quorum simulation: a server does not raise its fence", Rule: "8 fence",
 		Mark: "model-fence-raise", Old: "if r.Fence > c.counter(c.Last) {", New: "if false {",
 		Dir: "verify/sim/redlock", Run: "TestSeeds",

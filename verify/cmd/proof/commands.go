@@ -46,6 +46,9 @@ func goToolWith(ctx context.Context, variables []string, args ...string) (output
 	if ctx.Err() != nil && cmd.Process != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // processes that ignored the interrupt
 	}
+	if err == nil && strings.Contains(out.String(), "[no tests to run]") {
+		err = errors.New("the pattern matches no test")
+	}
 	return out.String(), err
 }
 

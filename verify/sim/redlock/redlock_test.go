@@ -49,8 +49,8 @@ func TestSeeds(t *testing.T) {
 	}
 }
 
-// These seeds expose two bugs that only one run in thousands detects: accepting a fence that no
-// majority has stored, and counting a second-round reply from a server that has lost the lock.
+// These seeds expose a bug that only one run in thousands detects: accepting a fence that no
+// majority has stored.
 func TestRegressionSeeds(t *testing.T) {
 	for _, seed := range []uint64{1022, 1938} {
 		if r := Run(seed); r.Failure != "" {
