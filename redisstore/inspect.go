@@ -106,7 +106,7 @@ func holderEntry(r reply, about map[string]string) (lease.Entry, error) {
 	return e, nil
 }
 
-// waiterEntry parses a waiter's entry; see entry in scripts/line.lua.
+// waiterEntry parses a waiter's entry; see entry in scripts/queue.lua.
 func waiterEntry(id string, ticket float64, text string) (lease.Entry, bool) {
 	parts, ok := cutAll(text, 9)
 	if !ok {

@@ -149,7 +149,7 @@ func (k keyspace) shardChannel(slot uint16, process string) string {
 	return k.head() + "{" + slotTag(slot) + "}\x04s" + process
 }
 
-// sharded reports whether the channel belongs to a slot, like sharded in line.lua.
+// sharded reports whether the channel belongs to a slot, like sharded in queue.lua.
 func sharded(channel string) bool { return strings.Contains(channel, "\x04s") }
 
 // news returns the channel to which all processes subscribe.

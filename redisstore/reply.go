@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// reply is a parsed response of answer.lua, or of the fast paths in acquire.lua and release.lua.
+// reply is a parsed response of response.lua, or of the fast paths in acquire.lua and release.lua.
 type reply struct {
 	state    string
 	ticket   uint64

@@ -228,12 +228,12 @@ type script struct {
 var (
 	//go:embed scripts/prelude.lua
 	preludeText string
-	//go:embed scripts/answer.lua
-	answerText string
+	//go:embed scripts/response.lua
+	responseText string
 	//go:embed scripts/shares.lua
 	sharesText string
-	//go:embed scripts/line.lua
-	lineText string
+	//go:embed scripts/queue.lua
+	queueText string
 
 	//go:embed scripts/acquire.lua
 	acquireText string
@@ -263,11 +263,11 @@ var (
 	batchAcquireScript = newScript(batchAcquireText)
 	batchReleaseScript = newScript(batchReleaseText)
 
-	joinScript    = newScript(acquireText + preludeText + answerText + sharesText + lineText + joinText)
-	leaveScript   = newScript(releaseText + preludeText + answerText + sharesText + lineText + leaveText)
-	renewScript   = newScript(preludeText + answerText + sharesText + renewText)
-	aloneScript   = newScript("KEYS[7], KEYS[2] = KEYS[2], nil " + preludeText + answerText + sharesText + aloneText)
-	inspectScript = newScript(preludeText + answerText + sharesText + inspectText)
+	joinScript    = newScript(acquireText + preludeText + responseText + sharesText + queueText + joinText)
+	leaveScript   = newScript(releaseText + preludeText + responseText + sharesText + queueText + leaveText)
+	renewScript   = newScript(preludeText + responseText + sharesText + renewText)
+	aloneScript   = newScript("KEYS[7], KEYS[2] = KEYS[2], nil " + preludeText + responseText + sharesText + aloneText)
+	inspectScript = newScript(preludeText + responseText + sharesText + inspectText)
 	recordScript  = newScript(recordText)
 	sealsScript   = newScript(sealsText)
 	probeScript   = newScript(probeText)

@@ -510,7 +510,7 @@ func (t transactions) notify(ctx context.Context, keys []string, ids []string, n
 	notified := make(map[string]bool)
 	for i, entry := range about.Val() {
 		entry, _ := entry.(string)
-		parts, ok := cutAll(entry, 9) // see entry in line.lua
+		parts, ok := cutAll(entry, 9) // see entry in queue.lua
 		if !ok || parts[0] != "c" || notified[parts[7]] || !n.all && len(notified) == notifiedProcesses {
 			continue
 		}

@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	// Grant is the maximum lease of a lock that is handed off. It matches GRANT in line.lua.
+	// Grant is the maximum lease of a lock that is handed off. It matches GRANT in queue.lua.
 	Grant = 5 * time.Second
 
 	// fallbackPoll is how long a waiter relies on notifications before it polls. A message can be

@@ -5,7 +5,7 @@
 local token, ticket, ttl = ARGV[1], ARGV[2], tonumber(ARGV[3])
 
 read(redis.call('GET', lock))
-if crowd and not shares then return answer('shares') end
+if group and not shares then return response('shares') end
 local held, share = holds(ARGV[4])
-if held == token then return answer('held', { ticket = ticket, lease = extend(ARGV[4], share, ttl) }) end
-return answer('gone')
+if held == token then return response('held', { ticket = ticket, lease = extend(ARGV[4], share, ttl) }) end
+return response('gone')

@@ -15,16 +15,16 @@ local AHEAD = 100000              -- microseconds; a ticket further ahead of the
 
 -- Tickets form a hybrid clock: each exceeds the last by 1 + room and is at least the server's time.
 -- If the counter is lost, the time keeps them increasing.
-local function draw(highest)
+local function next_ticket(highest)
   if highest - now > AHEAD then room = 0 end -- mutant: ticket-not-ahead
   local least = proposed
   if least == 0 then least = now end -- mutant: ticket-from-clock
   return math.max(highest + 1 + room, least) -- mutant: ticket-above-last
 end
 
--- refused returns an error if the user could not release or renew the lock. The check requires
+-- permission_error returns an error if the user could not release or renew the lock. The check requires
 -- Redis 7.
-local function refused()
+local function permission_error()
   if not redis.acl_check_cmd then return nil end
   local command = not redis.acl_check_cmd('DEL', lock) and 'del' or not redis.acl_check_cmd('PEXPIRE', lock, '0') and 'pexpire'
   return command and redis.error_reply("NOPERM this user has no permissions to run the '" .. command .. "' command")
@@ -34,7 +34,7 @@ ttl = tonumber(ttl)
 local lock_left = redis.call('PTTL', lock) -- also checks permission: a release needs PTTL and GET
 read(redis.call('GET', lock)) -- MGET would report a key of another type as missing -- mutant: other-format
 settle(id) -- mutant: lost-grant-look
-local strings = redis.call('MGET', last, sealed, stone, unpack(KEYS, 8))
+local strings = redis.call('MGET', last, sealed, tombstone, unpack(KEYS, 8))
 local highest, floor = counter(strings[1]), counter(strings[4])
 if highest == 0 then highest = floor end -- mutant: ticket-above-floor
 seal = strings[2]
@@ -48,42 +48,42 @@ local function save_ticket(ticket)
   return life
 end
 
-if strings[3] then return answer('left') end -- the claim's leave arrived first -- mutant: join-after-leave
+if strings[3] then return response('left') end -- the claim's leave arrived first -- mutant: join-after-leave
 
 local token, share = holds(id)
 if token then -- mutant: join-knows-claim
   local left = extend(id, share, ttl)
-  if not share then redis.call('HDEL', about, '!grant') end -- the grantee is alive
+  if not share then redis.call('HDEL', details, '!grant') end -- the grantee is alive
   keep(left + HOUR)
-  return answer('held', { ticket = ticket_of(token), lease = left })
+  return response('held', { ticket = ticket_of(token), lease = left })
 end
 
 -- take makes the claim a holder.
 local function take(ticket, spare, prev)
-  local failed = refused() or grant(id, head .. ticket .. tail, claim, ttl, '')
+  local failed = permission_error() or grant(id, head .. ticket .. tail, claim, ttl, '')
   if failed then return failed end
   if prev then save_ticket(ticket) end
-  if spare ~= '0' then redis.pcall('HSET', about, '!since', ticket .. ' ' .. digits(now_ms) .. ' ' .. spare) end -- for Inspect
-  if crowd then promote() end -- later waiters may fit too
+  if spare ~= '0' then redis.pcall('HSET', details, '!since', ticket .. ' ' .. digits(now_ms) .. ' ' .. spare) end -- for Inspect
+  if group then promote() end -- later waiters may fit too
   keep(ttl + HOUR)
-  return answer('held', { ticket = ticket, room = spare, prev = prev, lease = ttl })
+  return response('held', { ticket = ticket, room = spare, prev = prev, lease = ttl })
 end
 
-if (not value or crowd) and not ahead('!gap', GAP) then
+if (not value or group) and not ahead('!gap', GAP) then
   local ticket, e = promote(id)
   if ticket then return take(ticket, e.room) end
 end
 local waiting = redis.call('ZCARD', queue)
 if waiting == 0 and not seal and fits(claim) then -- mutant: join-keeps-order
-  if hint then redis.call('HDEL', about, '!hint ' .. channel) end -- mutant: holder-needs-no-hint
-  return take(digits(draw(highest)), digits(room), digits(highest))
+  if hint then redis.call('HDEL', details, '!hint ' .. channel) end -- mutant: holder-needs-no-hint
+  return take(digits(next_ticket(highest)), digits(room), digits(highest))
 end
 
 -- Only the process's current subscription listens to the marker. If this server sees it, the
 -- process receives this server's messages. If this user may not publish, releases by the same user
 -- cannot notify it either.
 local here = marker ~= '' and subscribers(marker) or 0
-local function told()
+local function can_notify()
   if here == 0 then return false end
   if redis.acl_check_cmd and not sharded(channel) then return redis.acl_check_cmd('PUBLISH', channel, '') end
   return type(publish(channel .. '.', '')) ~= 'table' -- a channel without subscribers
@@ -95,7 +95,7 @@ end
 -- The ticket becomes the fence, so it must exceed the current holder's. With several holders or
 -- another library's value, that bound is unknown and the claim does not move.
 local function place(ticket)
-  local known = value and not crowd and string.sub(value, #id + 1, #id + 1) == '.' -- mutant: age-known-holder
+  local known = value and not group and string.sub(value, #id + 1, #id + 1) == '.' -- mutant: age-known-holder
   local taken = known and tonumber(ticket_of(value)) or 0
   if taken == 0 then return ticket end
   local since = math.max(now - age, taken)
@@ -105,7 +105,7 @@ local function place(ticket)
   for i = rank + 1, rank + SKIPS do
     local next, free = redis.call('ZRANGE', queue, i, i, 'WITHSCORES'), ticket
     if next[1] then
-      local e = entry(redis.call('HGET', about, next[1]))
+      local e = entry(redis.call('HGET', details, next[1]))
       free = next[2] - (e and e.room or 0) - 1 -- mutant: age-leaves-room
     end
     if free > taken then
@@ -121,24 +121,24 @@ end
 
 local ticket = waiting > 0 and redis.call('ZSCORE', queue, id)
 local prev
-local had = ticket and redis.call('HGET', about, id)
+local had = ticket and redis.call('HGET', details, id)
 local e = entry(had)
 if not ticket then
   -- All claims of a name must agree on its capacity.
-  local first = not value and entry(redis.call('HGET', about, redis.call('ZRANGE', queue, 0, 0)[1] or ''))
-  local capacity = crowd and crowd.capacity or value and WHOLE or first and first.slots or claim.slots
-  if capacity ~= claim.slots then return answer('other', { ahead = capacity }) end
+  local first = not value and entry(redis.call('HGET', details, redis.call('ZRANGE', queue, 0, 0)[1] or ''))
+  local capacity = group and group.capacity or value and WHOLE or first and first.slots or claim.slots
+  if capacity ~= claim.slots then return response('other', { ahead = capacity }) end
   if not wait or seal_fail and seal then
-    if hint and value and not redis.call('HGET', about, '!hint ' .. channel) and told() then -- a hint notifies one process, once
-      redis.pcall('HSET', about, '!hint ' .. channel, digits(now_ms)) -- fails when out of memory
+    if hint and value and not redis.call('HGET', details, '!hint ' .. channel) and can_notify() then -- a hint notifies one process, once
+      redis.pcall('HSET', details, '!hint ' .. channel, digits(now_ms)) -- fails when out of memory
       keep(ttl + HOUR) -- mutant: hint-expiry
     end
-    return answer('busy', { ahead = waiting + holders() })
+    return response('busy', { ahead = waiting + holders() })
   end
-  if most > 0 and waiting >= most then return answer('full', { ahead = waiting + holders() }) end
-  local denied = refused()
+  if most > 0 and waiting >= most then return response('full', { ahead = waiting + holders() }) end
+  local denied = permission_error()
   if denied then return denied end
-  ticket, prev = draw(highest), digits(highest)
+  ticket, prev = next_ticket(highest), digits(highest)
   local life = save_ticket(digits(ticket))
   if not redis.acl_check_cmd then redis.call('PEXPIRE', last, life) end -- if this is denied, fail before creating the queue
   redis.call('ZADD', queue, digits(ticket), id)
@@ -148,21 +148,21 @@ else
 end
 ticket = digits(tonumber(ticket))
 
-local hears = told() -- mutant: untold-waiter-looks
+local notified = can_notify() -- mutant: untold-waiter-looks
 local text = table.concat({
-  hears and 'c' or 'p', ARGV[3], digits(room), e and e.joined or digits(now_ms), ARGV[13], ARGV[14], head, channel, tail,
+  notified and 'c' or 'p', ARGV[3], digits(room), e and e.joined or digits(now_ms), ARGV[13], ARGV[14], head, channel, tail,
 }, '\n')
 if had ~= text then -- mutant: look-needs-no-memory
-  redis.call('HSET', about, id, text)
+  redis.call('HSET', details, id, text)
 else
-  redis.call('HDEL', about, '!') -- allowed when out of memory, but fails on a replica
+  redis.call('HDEL', details, '!') -- allowed when out of memory, but fails on a replica
 end
 keep(ttl + HOUR, true)
-if not hears then -- the claim stays queued as long as its process polls
-  redis.call('HDEL', about, '!poll ' .. channel) -- allowed when out of memory, and permits further writes
-  redis.call('HSET', about, '!poll ' .. channel, digits(now_ms + POLLS))
+if not notified then -- the claim stays queued as long as its process polls
+  redis.call('HDEL', details, '!poll ' .. channel) -- allowed when out of memory, and permits further writes
+  redis.call('HSET', details, '!poll ' .. channel, digits(now_ms + POLLS))
 end
 local rank = prev and age == 0 and waiting or redis.call('ZRANK', queue, id)
-return answer('waiting', {
-  ticket = ticket, room = digits(room), prev = prev, ahead = rank + holders(), here = hears and here or -here, left = value and not crowd and lock_left > 0 and lock_left,
+return response('waiting', {
+  ticket = ticket, room = digits(room), prev = prev, ahead = rank + holders(), here = notified and here or -here, left = value and not group and lock_left > 0 and lock_left,
 })

@@ -2,7 +2,7 @@
 -- next waiter.
 local seal_text, victim = ARGV[6], ARGV[7]
 local foreign = ARGV[8] == '1'    -- leave gaps for clients that poll
-local news = ARGV[9]              -- the channel for break notifications
+local break_channel = ARGV[9]     -- the channel for break notifications
 
 local TURNS = 16      -- a gap follows this many consecutive handoffs,
 local TURNS_MS = 1000 -- or this much time
@@ -14,7 +14,7 @@ local before -- the response describes the state before the call
 local follows = false
 if token then
   local lease = share and share.ends - now_ms or (seal_ms > 0 or broken) and redis.call('PTTL', lock) or 0
-  before = answer('held', { ticket = ticket_of(token), lease = lease })
+  before = response('held', { ticket = ticket_of(token), lease = lease })
   free(id, share)
   if victim == id and seal_ms > 0 then -- mutant: break-seals
     seal_ms = lease < 0 and HOUR or lease -- another program may have removed the expiry
@@ -24,7 +24,7 @@ settle(id)
 seal = redis.call('GET', sealed)
 if not token then
   local place = only == '' and redis.call('ZSCORE', queue, id) -- mutant: give-back-skips-dead
-  before = place and answer('waiting', { ticket = digits(tonumber(place)), ahead = redis.call('ZRANK', queue, id) + holders() }) or answer('gone')
+  before = place and response('waiting', { ticket = digits(tonumber(place)), ahead = redis.call('ZRANK', queue, id) + holders() }) or response('gone')
   if before.err then return before end
   if place then
     remove(id)
@@ -38,11 +38,11 @@ if not token then
   if not follows then seal_ms = 0 end
 end
 if remember == 'always' or remember == 'absent' and before[1] == 'gone' then
-  redis.call('DEL', stone) -- allowed when out of memory, and permits further writes
-  redis.call('SET', stone, '1', 'PX', stone_ms) -- mutant: model-twin
+  redis.call('DEL', tombstone) -- allowed when out of memory, and permits further writes
+  redis.call('SET', tombstone, '1', 'PX', tombstone_ms) -- mutant: model-twin
 end
 if broken and before[1] ~= 'gone' then -- broadcast, because a holder's channel is not stored
-  redis.pcall('PUBLISH', news, 'b\n' .. id .. '\n' .. lock .. '\n' .. seal_text) -- mutant: break-tells
+  redis.pcall('PUBLISH', break_channel, 'b\n' .. id .. '\n' .. lock .. '\n' .. seal_text) -- mutant: break-tells
 end
 if seal_ms > 0 then
   if seal then
@@ -54,49 +54,49 @@ if seal_ms > 0 then
   end
   redis.call('SET', sealed, seal_text, 'PX', seal_ms)
   seal = seal_text
-  tell('s\n' .. digits(seal_ms) .. '\n' .. lock .. '\n' .. seal)
+  broadcast('s\n' .. digits(seal_ms) .. '\n' .. lock .. '\n' .. seal)
 end
 
 -- gap reports whether a gap for other libraries' clients starts now. Handoffs never leave the lock
 -- free, so during a gap no waiter is promoted. All waiters poll afterwards.
 local function gap()
-  local turns, since = string.match(redis.call('HGET', about, '!turns') or '', '^(%d+) (%d+)$')
+  local turns, since = string.match(redis.call('HGET', details, '!turns') or '', '^(%d+) (%d+)$')
   turns, since = tonumber(turns or '0') + 1, tonumber(since or digits(now_ms))
   local due = turns >= TURNS or now_ms - since >= TURNS_MS -- mutant: gap-for-foreign
   if due then
-    redis.call('HDEL', about, '!turns')
-    redis.call('HSET', about, '!gap', digits(now_ms + GAP))
-    tell('p\n\n' .. GAP .. '\n' .. lock)
+    redis.call('HDEL', details, '!turns')
+    redis.call('HSET', details, '!gap', digits(now_ms + GAP))
+    broadcast('p\n\n' .. GAP .. '\n' .. lock)
   else
-    redis.call('HSET', about, '!turns', turns .. ' ' .. digits(since))
+    redis.call('HSET', details, '!turns', turns .. ' ' .. digits(since))
   end
   keep(HOUR) -- the hash may be new
   return due
 end
 
-local closed = not token and ahead('!gap', GAP) or token and foreign and not crowd and redis.call('ZCARD', queue) > 0 and gap()
-if (not value or crowd) and not closed then promote() end -- mutant: release-hands-over
+local closed = not token and ahead('!gap', GAP) or token and foreign and not group and redis.call('ZCARD', queue) > 0 and gap()
+if (not value or group) and not closed then promote() end -- mutant: release-hands-over
 if value then return before end
 if redis.call('ZCARD', queue) > 0 then
-  if token then redis.call('HDEL', about, '!grant') end -- the grantee is alive
+  if token then redis.call('HDEL', details, '!grant') end -- the grantee is alive
   return before
 end
 
 -- The queue is empty. Notify waiters whose entries were lost from it. Only hint requests remain:
 -- unless the name is sealed, notify the earliest requester that is still subscribed.
-local all, hints = redis.call('HGETALL', about), {}
-tell('l\n' .. lock, all) -- mutant: release-wakes-placeless
+local all, hints = redis.call('HGETALL', details), {}
+broadcast('l\n' .. lock, all) -- mutant: release-wakes-placeless
 for i = 1, #all, 2 do
   local channel = string.match(all[i], '^!hint (.*)$')
   if channel then hints[#hints + 1] = { channel = channel, at = tonumber(all[i + 1]) or 0 } end
 end
-if #hints == 0 then redis.call('DEL', about) end
+if #hints == 0 then redis.call('DEL', details) end
 table.sort(hints, function(a, b)
   if a.at == b.at then return a.channel < b.channel end
   return a.at < b.at -- mutant: hint-order
 end)
 for _, h in ipairs(seal and {} or hints) do
-  redis.call('HDEL', about, '!hint ' .. h.channel)
+  redis.call('HDEL', details, '!hint ' .. h.channel)
   if subscribers(h.channel) ~= 0 then -- mutant: hint-skips-dead
     publish(h.channel, 'f\n' .. lock)
     break -- mutant: hint-told-to-one

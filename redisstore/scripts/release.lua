@@ -3,7 +3,7 @@
 local id = ARGV[1]
 local only = ARGV[2]              -- if not empty, the ticket that the hold must have
 local remember = ARGV[3]          -- write the tombstone: 'no', 'absent' (if the claim is not found), 'always'
-local stone_ms = ARGV[4]
+local tombstone_ms = ARGV[4]
 local seal_ms = tonumber(ARGV[5]) -- if positive, seal the name for that long
 local broken = ARGV[10] == '1'    -- an operator removes the claim
 

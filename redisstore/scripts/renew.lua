@@ -7,18 +7,18 @@ read(redis.call('GET', lock))
 local held, share = holds(id) -- mutant: renewal-never-creates
 if held == token then -- the ID may have rejoined with another ticket -- mutant: renewal-whole-id
   local left = extend(id, share, ttl)
-  if not share then redis.call('HDEL', about, '!grant') end -- the grantee is alive -- mutant: answered-process-keeps-places
+  if not share then redis.call('HDEL', details, '!grant') end -- the grantee is alive -- mutant: answered-process-keeps-places
   if fence > 0 and fence > counter(redis.call('MGET', last)[1]) then
     redis.call('SET', last, digits(fence), 'PX', left + HOUR)
   end
   keep(left + HOUR)
-  return answer('held', { ticket = ticket, lease = left })
+  return response('held', { ticket = ticket, lease = left })
 end
 
 seal = redis.call('GET', sealed)
 local place = redis.call('ZSCORE', queue, id)
 if place and digits(tonumber(place)) == ticket then
   keep(ttl + HOUR)
-  return answer('waiting', { ticket = ticket, ahead = redis.call('ZRANK', queue, id) + holders() })
+  return response('waiting', { ticket = ticket, ahead = redis.call('ZRANK', queue, id) + holders() })
 end
-return answer('gone')
+return response('gone')

@@ -9,14 +9,14 @@
 
 -- read parses the lock's value.
 local function read(v)
-  value, crowd = v, nil
+  value, group = v, nil
   local capacity, used, soonest, token = string.match(v or '', '^%*(%d+)%.(%d+)%.(%d+)%.(.+)$')
-  if token then crowd = { capacity = tonumber(capacity), used = tonumber(used), soonest = tonumber(soonest), token = token } end
+  if token then group = { capacity = tonumber(capacity), used = tonumber(used), soonest = tonumber(soonest), token = token } end
 end
 
--- write stores crowd as the lock's value.
+-- write stores group as the lock's value.
 local function write(ms)
-  local v = '*' .. table.concat({ digits(crowd.capacity), digits(crowd.used), digits(crowd.soonest), crowd.token }, '.')
+  local v = '*' .. table.concat({ digits(group.capacity), digits(group.used), digits(group.soonest), group.token }, '.')
   local set = redis.pcall('SET', lock, v, 'PX', ms)
   if set.err then return set end
   value = v
@@ -24,7 +24,7 @@ end
 
 -- holds returns the claim's token if it is a holder, and its share if it has one.
 local function holds(id)
-  local text = crowd and redis.call('HGET', shares, id)
+  local text = group and redis.call('HGET', shares, id)
   local ends, weight, since, token = string.match(text or '', '^(%d+)\n(%d+)\n(%d+)\n[^\n]*\n(.*)$')
   if token and now_ms <= tonumber(ends) then -- mutant: ended-share
     return token, { ends = tonumber(ends), weight = tonumber(weight), since = since, token = token }
@@ -33,7 +33,7 @@ local function holds(id)
 end
 
 -- holders returns the number of holders.
-local function holders() return crowd and redis.call('HLEN', shares) or value and 1 or 0 end
+local function holders() return group and redis.call('HLEN', shares) or value and 1 or 0 end
 
 local function save(id, s, channel, left)
   redis.call('HSET', shares, id, table.concat({ digits(s.ends), digits(s.weight), s.since, channel, s.token }, '\n'))
@@ -55,15 +55,15 @@ local function grant(id, token, claim, ms, channel)
     value = token
     return nil
   end
-  local before, left = crowd, ms
-  crowd = { capacity = claim.slots, used = claim.need, soonest = now_ms + ms, token = token }
+  local before, left = group, ms
+  group = { capacity = claim.slots, used = claim.need, soonest = now_ms + ms, token = token }
   if before then
     left = math.max(ms, lasts()) -- mutant: longest-share-expiry
-    crowd.used, crowd.soonest = before.used + claim.need, math.min(before.soonest, crowd.soonest)
+    group.used, group.soonest = before.used + claim.need, math.min(before.soonest, group.soonest)
   end
   local refused = write(left)
   if refused then
-    crowd = before
+    group = before
     return refused
   end
   if not before then redis.call('DEL', shares) end -- left over from earlier holders
@@ -101,10 +101,10 @@ local function recount()
       silent[#silent + 1] = string.match(all[i + 1], '^%d+\n%d+\n%d+\n([^\n]+)\n')
     end
   end
-  if crowd and one ~= '' then
-    crowd.used, crowd.soonest, crowd.token = used, soonest, (holds(one))
+  if group and one ~= '' then
+    group.used, group.soonest, group.token = used, soonest, (holds(one))
     write(math.max(latest - now_ms, 1))
-  elseif crowd then
+  elseif group then
     redis.call('DEL', lock)
     read(false)
   end
@@ -115,14 +115,14 @@ end
 -- writes.
 local function free(id, s)
   if s then redis.call('HDEL', shares, id) end
-  if not s or crowd.used <= s.weight then
+  if not s or group.used <= s.weight then
     redis.call('DEL', lock) -- mutant: full-memory-order
     if s then redis.call('DEL', shares) end
     read(false)
-  elseif crowd.token == s.token then
+  elseif group.token == s.token then
     recount()
   else
-    crowd.used = crowd.used - s.weight
+    group.used = group.used - s.weight
     write(lasts())
   end
 end

@@ -197,7 +197,7 @@ func TestSC04ScriptsUseOldCommandsOnly(t *testing.T) {
 		}
 		for _, a := range assigned.FindAllStringSubmatch(text, -1) {
 			texts := scriptSources(t)
-			whole := texts["prelude.lua"] + texts["acquire.lua"] + texts["release.lua"] + texts["answer.lua"] + text
+			whole := texts["prelude.lua"] + texts["acquire.lua"] + texts["release.lua"] + texts["response.lua"] + text
 			if !regexp.MustCompile(`(?m)(local (\w+, )*|function \w*\([^)]*)\b` + a[1] + `\b`).MatchString(whole) {
 				t.Errorf("%s assigns the global %s", file, a[1])
 			}

@@ -194,7 +194,7 @@ var quorumMutants = []Mutant{
 	},
 	{
 		Name: "a hint request remains after the acquisition", Rule: "8 quorum",
-		Mark: "holder-needs-no-hint", Old: "  if hint then redis.call('HDEL', about, '!hint ' .. channel) end\n", New: "",
+		Mark: "holder-needs-no-hint", Old: "  if hint then redis.call('HDEL', details, '!hint ' .. channel) end\n", New: "",
 		Dir: "redisstore", Run: "TestNoUnwantedHints",
 	},
 	{

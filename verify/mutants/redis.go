@@ -14,7 +14,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a response from a replica is trusted", Rule: "7 answer",
-		Mark: "replica-not-believed", Old: " and about and redis.pcall('HDEL', about, '!')", New: " and false",
+		Mark: "replica-not-believed", Old: " and details and redis.pcall('HDEL', details, '!')", New: " and false",
 		Dir: "redisstore", Run: "TestReplicaIsNotTrusted",
 	},
 	{
@@ -24,7 +24,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "returning an expired grant does not promote the next waiter", Rule: "7 grant",
-		Mark: "give-back-skips-dead", Old: "  local place = only == '' and", New: "  if only ~= '' then return answer('gone') end\n  local place =",
+		Mark: "give-back-skips-dead", Old: "  local place = only == '' and", New: "  if only ~= '' then return response('gone') end\n  local place =",
 		Dir: "redisstore", Run: "TestReturningExpiredGrantPromotesNextWaiter",
 	},
 	{
@@ -144,7 +144,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a join ignores its tombstone", Rule: "6.5",
-		Mark: "join-after-leave", Old: "if strings[3] then return answer('left') end", New: "",
+		Mark: "join-after-leave", Old: "if strings[3] then return response('left') end", New: "",
 		Dir: "redisstore", Run: "TestJoinAfterItsLeaveAcquiresNothing|TestConformance",
 	},
 	{
@@ -154,7 +154,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a release starts with a write that fails when memory is full", Rule: "7 order",
-		Mark: "full-memory-order", Old: "    redis.call('DEL', lock)\n", New: "    redis.call('SET', stone or last, '1', 'PX', 1)\n    redis.call('DEL', lock)\n",
+		Mark: "full-memory-order", Old: "    redis.call('DEL', lock)\n", New: "    redis.call('SET', tombstone or last, '1', 'PX', 1)\n    redis.call('DEL', lock)\n",
 		Dir: "redisstore", Run: "TestHandoffWhenOutOfMemory",
 	},
 	{
@@ -179,7 +179,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a responsive process loses its queue positions", Rule: "7 order",
-		Mark: "answered-process-keeps-places", Old: "  if not share then redis.call('HDEL', about, '!grant') end", New: "",
+		Mark: "answered-process-keeps-places", Old: "  if not share then redis.call('HDEL', details, '!grant') end", New: "",
 		Dir: "redisstore", Run: "TestResponsiveProcessKeepsItsOtherWaiters|TestLiveProcessKeepsItsQueuePositions",
 	},
 	{
@@ -244,7 +244,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a backdated claim gets a ticket below the fences of shared holders", Rule: "7 ticket",
-		Mark: "age-known-holder", Old: "value and not crowd and string.sub(value, #id + 1, #id + 1) == '.'", New: "value",
+		Mark: "age-known-holder", Old: "value and not group and string.sub(value, #id + 1, #id + 1) == '.'", New: "value",
 		Dir: "redisstore", Run: "TestTheScriptsAreTheModel",
 	},
 	{
@@ -304,12 +304,12 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a waiter without notifications sleeps until the lease expires", Rule: "7 polls",
-		Mark: "untold-waiter-looks", Old: "local hears = told()", New: "local hears = here > 0",
+		Mark: "untold-waiter-looks", Old: "local notified = can_notify()", New: "local notified = here > 0",
 		Dir: "redisstore", Run: "TestFrozenProcessCostsOneGrantWithoutPublish|TestStoppedPollerIsSkippedWithoutPublish|TestWaitersPollWithoutPublishPermission",
 	},
 	{
 		Name: "a release does not notify waiters that lost their queue positions", Rule: "7 polls",
-		Mark: "release-wakes-placeless", Old: "tell('l\\n' .. lock, all)\n", New: "",
+		Mark: "release-wakes-placeless", Old: "broadcast('l\\n' .. lock, all)\n", New: "",
 		Dir: "redisstore", Run: "TestReleaseNotifiesWaitersOfLostQueue",
 	},
 	{
@@ -324,7 +324,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a break sends no notification", Rule: "7 break",
-		Mark: "break-tells", Old: "  redis.pcall('PUBLISH', news,", New: "  local _ = (string.format)('%s',",
+		Mark: "break-tells", Old: "  redis.pcall('PUBLISH', break_channel,", New: "  local _ = (string.format)('%s',",
 		Dir: "redisstore", Run: "TestAHolderListens|TestHolderSubscribesEvenIfRecordFails|TestBrokenWaiterIsNotifiedImmediately",
 	},
 	{
@@ -334,7 +334,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a script uses a command outside the documented permissions", Rule: "7 scripts",
-		Mark: "granted-commands-only", Old: "redis.call('HGET', about, '!grant')", New: "redis.call('HMGET', about, '!grant')[1]",
+		Mark: "granted-commands-only", Old: "redis.call('HGET', details, '!grant')", New: "redis.call('HMGET', details, '!grant')[1]",
 		Dir: "redisstore", Run: "TestEveryCommand|TestDocumentedPermissionsSuffice",
 	},
 	{

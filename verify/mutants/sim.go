@@ -170,7 +170,7 @@ var simMutants = []Mutant{
 	},
 	{
 		Name: "a script differs from its model", Rule: "7 scripts",
-		Mark: "model-twin", Old: "  redis.call('SET', stone, '1', 'PX', stone_ms)\n", New: "",
+		Mark: "model-twin", Old: "  redis.call('SET', tombstone, '1', 'PX', tombstone_ms)\n", New: "",
 		Dir: "redisstore", Run: "TestTheScriptsAreTheModel",
 	},
 }

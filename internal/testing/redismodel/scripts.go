@@ -207,7 +207,7 @@ func (c *call) free(id string, s *Share) {
 	}
 }
 
-// line.lua
+// queue.lua
 
 func (c *call) remove(id string) {
 	c.zrem(c.Queue, id)

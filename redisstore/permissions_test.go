@@ -204,7 +204,7 @@ func TestEveryCommandOfTheScriptsIsDocumented(t *testing.T) {
 
 func allScripts() map[string]string {
 	return map[string]string{
-		"prelude": preludeText, "acquire": acquireText, "release": releaseText, "answer": answerText, "shares": sharesText, "line": lineText, "join": joinText, "leave": leaveText, "renew": renewText, "inspect": inspectText, "record": recordText,
+		"prelude": preludeText, "acquire": acquireText, "release": releaseText, "answer": responseText, "shares": sharesText, "line": queueText, "join": joinText, "leave": leaveText, "renew": renewText, "inspect": inspectText, "record": recordText,
 		"seals": sealsText, "alone": aloneText, "batch_acquire": batchAcquireText, "batch_release": batchReleaseText,
 	}
 }

@@ -1,6 +1,6 @@
 -- State, key expiry and the response format that the operations share.
 local value = false -- the lock's value
-local crowd = nil   -- the parsed value of a read lock or semaphore; see shares.lua
+local group = nil   -- the parsed value of a read lock or semaphore; see shares.lua
 local seal = false  -- the seal's value
 
 local MINUTE = 60000
@@ -21,16 +21,16 @@ local function keep(ms, waiters)
   end
 end
 
--- answer builds the response. The fields of f are optional: f.lease is the claim's lease, and
+-- response builds the response. The fields of f are optional: f.lease is the claim's lease, and
 -- f.left the lock's TTL, if known. A no-op write detects a replica, whose data may be stale.
 --
 -- Without a holder the value is false, because another program's value may be empty. With several
 -- holders, left is the time until the first expires.
-local function answer(state, f)
-  local stale = state ~= 'held' and state ~= 'waiting' and about and redis.pcall('HDEL', about, '!') -- mutant: replica-not-believed
+local function response(state, f)
+  local stale = state ~= 'held' and state ~= 'waiting' and details and redis.pcall('HDEL', details, '!') -- mutant: replica-not-believed
   if type(stale) == 'table' and string.find(stale.err, 'READONLY', 1, true) then return stale end
   f = f or {}
-  local left = f.left or value and not f.lease and (crowd and math.max(crowd.soonest - now_ms, 1) or redis.call('PTTL', lock)) or 0
+  local left = f.left or value and not f.lease and (group and math.max(group.soonest - now_ms, 1) or redis.call('PTTL', lock)) or 0
   return {
     state, f.ticket or '0', f.room or '0', f.prev or '0', f.ahead or 0, f.lease or 0,
     value, left, seal or '', seal and redis.call('PTTL', sealed) or 0, f.here or 0, now_text,

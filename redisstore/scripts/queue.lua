@@ -17,7 +17,7 @@ end
 
 local function remove(id)
   redis.call('ZREM', queue, id)
-  redis.call('HDEL', about, id)
+  redis.call('HDEL', details, id)
 end
 
 -- A cluster's sharded channels have their own commands.
@@ -35,9 +35,9 @@ local function subscribers(channel)
   return not n.err and tonumber(n[2]) or nil
 end
 
--- tell sends a message to every waiting process. all is the waiter hash, if already read.
-local function tell(message, all)
-  all = all or redis.call('HGETALL', about)
+-- broadcast sends a message to every waiting process. all is the waiter hash, if already read.
+local function broadcast(message, all)
+  all = all or redis.call('HGETALL', details)
   local told = {}
   for i = 2, #all, 2 do
     local e = entry(all[i])
@@ -53,14 +53,14 @@ end
 -- rejoin if it recovers. settle runs before any claim is queued, so it never removes a later
 -- arrival.
 local function settle(me)
-  local given = redis.call('HGET', about, '!grant') -- ID and channel, or * for a share -- mutant: granted-commands-only
+  local given = redis.call('HGET', details, '!grant') -- ID and channel, or * for a share -- mutant: granted-commands-only
   local id, channel = string.match(given or '', '^(%S+) (.*)$')
-  local over = id and id ~= me and not mine(value, id) or given == '*' and not crowd
-  local silent = (crowd and now_ms > crowd.soonest or over and not id) and recount() or {}
+  local over = id and id ~= me and not mine(value, id) or given == '*' and not group
+  local silent = (group and now_ms > group.soonest or over and not id) and recount() or {}
   if over then silent[#silent + 1] = channel end
-  if over then redis.call('HDEL', about, '!grant') end
+  if over then redis.call('HDEL', details, '!grant') end
   for _, channel in ipairs(silent) do
-    local all = redis.call('HGETALL', about)
+    local all = redis.call('HGETALL', details)
     for i = 1, #all, 2 do
       local e = entry(all[i + 1])
       if e and e.channel == channel then remove(all[i]) end -- mutant: frozen-process-once
@@ -70,24 +70,24 @@ end
 
 -- fits reports whether the claim is compatible with the current holders.
 local function fits(claim)
-  return not value or crowd and claim.need > 0 and claim.slots == crowd.capacity and crowd.used + claim.need <= crowd.capacity
+  return not value or group and claim.need > 0 and claim.slots == group.capacity and group.used + claim.need <= group.capacity
 end
 
 -- ahead reports whether the time in the field is in the future. It ignores a time that is too far
 -- ahead, which means that the clock stepped back and would block the name.
 local function ahead(field, most)
-  local left = tonumber(redis.call('HGET', about, field) or '0') - now_ms
+  local left = tonumber(redis.call('HGET', details, field) or '0') - now_ms
   return left > 0 and left <= most
 end
 
--- give grants the lock to a waiter for a short lease and notifies it. The order matters. ZREM is
+-- grant_to grants the lock to a waiter for a short lease and notifies it. The order matters. ZREM is
 -- first because it is allowed when out of memory and permits further writes. The lock is written
 -- before PUBLISH announces it. If the process neither receives the message nor polls, the grant is
 -- undone. The entry is deleted last, or the hash could be recreated without an expiry.
 --
 -- It reports whether the waiter left the queue. The waiter stays if this user may not write or
 -- publish, unless it used to poll and has stopped.
-local function give(id, ticket, e)
+local function grant_to(id, ticket, e)
   local ms = math.min(e.ttl, GRANT)
   redis.call('ZREM', queue, id)
   local refused = grant(id, e.head .. ticket .. e.tail, e, ms, e.channel)
@@ -95,8 +95,8 @@ local function give(id, ticket, e)
     local heard = publish(e.channel, 'g\n' .. id .. '\n' .. ticket .. '\n' .. ms .. '\n' .. lock)
     refused = type(heard) == 'table'
     if not refused and heard > 0 or ahead('!poll ' .. e.channel, POLLS) then -- mutant: untold-grant
-      redis.call('HSET', about, '!grant', e.need > 0 and '*' or id .. ' ' .. e.channel, '!since', ticket .. ' ' .. digits(now_ms) .. ' ' .. e.room)
-      redis.call('HDEL', about, id)
+      redis.call('HSET', details, '!grant', e.need > 0 and '*' or id .. ' ' .. e.channel, '!since', ticket .. ' ' .. digits(now_ms) .. ' ' .. e.room)
+      redis.call('HDEL', details, id)
       return true
     end
     free(id, select(2, holds(id)))
@@ -107,7 +107,7 @@ local function give(id, ticket, e)
     keep(e.ttl + HOUR)
     return false
   end
-  redis.call('HDEL', about, id)
+  redis.call('HDEL', details, id)
   return true
 end
 
@@ -120,7 +120,7 @@ local function promote(me)
     local first = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
     local id = first[1]
     if not id then return end
-    local e, ticket = entry(redis.call('HGET', about, id)), digits(tonumber(first[2]))
+    local e, ticket = entry(redis.call('HGET', details, id)), digits(tonumber(first[2]))
     if not e or id ~= me and subscribers(e.channel) == 0 and not ahead('!poll ' .. e.channel, POLLS) then -- mutant: subscriber-not-monitor
       remove(id)
     elseif not fits(e) then
@@ -128,7 +128,7 @@ local function promote(me)
     elseif id == me then
       remove(id)
       return ticket, e
-    elseif not give(id, ticket, e) or value and not crowd then
+    elseif not grant_to(id, ticket, e) or value and not group then
       return
     end
   end
