@@ -116,17 +116,17 @@ func TestDoctorDetectsMisconfiguration(t *testing.T) {
 		result string
 		remedy string // if empty, use doctor's suggestion
 	}{
-		"a policy that evicts":       {broken: "CONFIG SET maxmemory 1gb; CONFIG SET maxmemory-policy allkeys-lru", check: "maxmemory-policy", result: "fail"},
-		"one for keys that expire":   {broken: "CONFIG SET maxmemory 1gb; CONFIG SET maxmemory-policy volatile-ttl", check: "maxmemory-policy", result: "fail"},
-		"one that has no limit yet":  {broken: "CONFIG SET maxmemory-policy allkeys-lru", check: "maxmemory-policy", result: "warn"},
-		"full memory":                {broken: "CONFIG SET maxmemory 1kb", check: "memory", result: "fail", remedy: "CONFIG SET maxmemory 0"},
-		"full memory, for a lock":    {broken: "CONFIG SET maxmemory 1kb", check: "lock", result: "fail", remedy: "CONFIG SET maxmemory 0"},
-		"nothing on disk":            {check: "persistence", result: "warn"},
-		"a disk that is late":        {args: []string{"--appendonly", "yes"}, check: "persistence", result: "warn"},
-		"replicas that are missed":   {broken: "CONFIG SET min-replicas-to-write 1", check: "replicas", result: "fail", remedy: "CONFIG SET min-replicas-to-write 0"},
-		"a replica":                  {broken: "REPLICAOF 127.0.0.1 1", check: "role", result: "fail", remedy: "REPLICAOF NO ONE"},
-		"a replica, for a lock":      {broken: "REPLICAOF 127.0.0.1 1", check: "lock", result: "fail", remedy: "REPLICAOF NO ONE"},
-		"scripts that are forbidden": {broken: "ACL SETUSER default -eval", check: "scripts", result: "fail", remedy: "ACL SETUSER default +eval"},
+		"eviction policy":                   {broken: "CONFIG SET maxmemory 1gb; CONFIG SET maxmemory-policy allkeys-lru", check: "maxmemory-policy", result: "fail"},
+		"volatile eviction policy":          {broken: "CONFIG SET maxmemory 1gb; CONFIG SET maxmemory-policy volatile-ttl", check: "maxmemory-policy", result: "fail"},
+		"eviction policy without maxmemory": {broken: "CONFIG SET maxmemory-policy allkeys-lru", check: "maxmemory-policy", result: "warn"},
+		"full memory":                       {broken: "CONFIG SET maxmemory 1kb", check: "memory", result: "fail", remedy: "CONFIG SET maxmemory 0"},
+		"full memory, for a lock":           {broken: "CONFIG SET maxmemory 1kb", check: "lock", result: "fail", remedy: "CONFIG SET maxmemory 0"},
+		"no persistence":                    {check: "persistence", result: "warn"},
+		"delayed fsync":                     {args: []string{"--appendonly", "yes"}, check: "persistence", result: "warn"},
+		"missing replicas":                  {broken: "CONFIG SET min-replicas-to-write 1", check: "replicas", result: "fail", remedy: "CONFIG SET min-replicas-to-write 0"},
+		"a replica":                         {broken: "REPLICAOF 127.0.0.1 1", check: "role", result: "fail", remedy: "REPLICAOF NO ONE"},
+		"a replica, for a lock":             {broken: "REPLICAOF 127.0.0.1 1", check: "lock", result: "fail", remedy: "REPLICAOF NO ONE"},
+		"scripts denied":                    {broken: "ACL SETUSER default -eval", check: "scripts", result: "fail", remedy: "ACL SETUSER default +eval"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()

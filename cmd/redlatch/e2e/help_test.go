@@ -17,7 +17,7 @@ import (
 )
 
 // go test ./cmd/redlatch/e2e -run TestHelp -update regenerates the golden files.
-var update = flag.Bool("update", false, "write testdata/help anew")
+var update = flag.Bool("update", false, "regenerate testdata/help")
 
 func TestHelp(t *testing.T) {
 	t.Parallel()

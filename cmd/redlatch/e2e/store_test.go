@@ -39,20 +39,20 @@ func TestTLS(t *testing.T) {
 		code      int
 		message   string
 	}{
-		{"all is right", tlsURL("localhost", server, ca, client), 0, ""},
+		{"valid", tlsURL("localhost", server, ca, client), 0, ""},
 		{"by its address", tlsURL("127.0.0.1", server, ca, client), 0, ""},
 		{"valkeys", strings.Replace(tlsURL("localhost", server, ca, client), "rediss", "valkeys", 1), 0, ""},
 		{"the system's authorities", tlsURL("localhost", server, client), codeUnavailable, "tls_ca"},
 		{"another authority", tlsURL("localhost", server, "tls_ca="+stranger.CA, client), codeUnavailable, "tls_ca"},
 		{"another host", tlsURL("127.0.0.2", server, ca, client), codeUnavailable, "not 127.0.0.2"},
-		{"not looked at", tlsURL("127.0.0.2", server, "skip_verify=true", client), 0, ""},
-		{"no certificate of the client", tlsURL("localhost", server, ca), codeDenied, "tls_cert"},
+		{"verification skipped", tlsURL("127.0.0.2", server, "skip_verify=true", client), 0, ""},
+		{"no client certificate", tlsURL("localhost", server, ca), codeDenied, "tls_cert"},
 		{"a stranger's certificate", tlsURL("localhost", server, ca, "tls_cert="+stranger.ClientCert+"&tls_key="+stranger.ClientKey), codeDenied, "tls_cert"},
 		{"no file", tlsURL("localhost", server, "tls_ca=/nowhere", client), codeUsage, "tls_ca"},
 		{"an empty file", tlsURL("localhost", server, "tls_ca="+nothing, client), codeUsage, "there is no certificate in"},
 		{"a key that is another's", tlsURL("localhost", server, ca, "tls_cert="+certs.ClientCert+"&tls_key="+stranger.ClientKey), codeUsage, "tls_key"},
 		{"a server without TLS", "rediss://" + plain.Addr(), codeUnavailable, "rediss://"},
-		{"a server with TLS, asked without", strings.Replace(tlsURL("localhost", server), "rediss", "redis", 1), codeUnavailable, ""},
+		{"plaintext to a TLS server", strings.Replace(tlsURL("localhost", server), "rediss", "redis", 1), codeUnavailable, ""},
 	} {
 		for _, args := range [][]string{{"who", "x"}, {"run", "--retry-start", "0", "x", "--", "true"}} {
 			p := start(t, strings.TrimSuffix(c.url, "?"), args...)
@@ -113,14 +113,14 @@ func TestUsersAndSecrets(t *testing.T) {
 		url  string
 		code int
 	}{
-		"a wrong password":     {"redis://app:Wr0ng@" + server.Addr(), codeDenied},
-		"no password":          {"redis://app@" + server.Addr(), codeDenied},
-		"another user":         {"redis://nobody:Wr0ng@" + server.Addr(), codeDenied},
-		"no such file":         {"redis://app@" + server.Addr() + "?password_file=/nowhere", codeUsage},
-		"no such variable":     {"redis://app@" + server.Addr() + "?password_env=NOTHERE", codeUsage},
-		"a right that lacks":   {whole + "?prefix=other:", codeDenied},
-		"not encoded":          {"redis://app:" + password + "@" + server.Addr(), codeUsage},
-		"a port that is wrong": {"redis://app:" + url.PathEscape("Wr0ng") + "@127.0.0.1:99999", codeUsage},
+		"a wrong password":   {"redis://app:Wr0ng@" + server.Addr(), codeDenied},
+		"no password":        {"redis://app@" + server.Addr(), codeDenied},
+		"another user":       {"redis://nobody:Wr0ng@" + server.Addr(), codeDenied},
+		"no such file":       {"redis://app@" + server.Addr() + "?password_file=/nowhere", codeUsage},
+		"no such variable":   {"redis://app@" + server.Addr() + "?password_env=NOTHERE", codeUsage},
+		"missing permission": {whole + "?prefix=other:", codeDenied},
+		"not encoded":        {"redis://app:" + password + "@" + server.Addr(), codeUsage},
+		"invalid port":       {"redis://app:" + url.PathEscape("Wr0ng") + "@127.0.0.1:99999", codeUsage},
 	} {
 		p := start(t, c.url, "acquire", "x").want(c.code)
 		quiet(what, p)

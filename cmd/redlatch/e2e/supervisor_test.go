@@ -148,7 +148,7 @@ func TestStoreLosesLock(t *testing.T) {
 		fault   func(t *testing.T, server *servertest.RedisServer)
 		message string
 	}{
-		"it was written over": {func(t *testing.T, server *servertest.RedisServer) {
+		"it was overwritten": {func(t *testing.T, server *servertest.RedisServer) {
 			if _, err := server.Do("SET", "lock:x", "somebody else's"); err != nil {
 				t.Fatal(err)
 			}
