@@ -49,25 +49,25 @@ func TestLockSurvivesMigrationAndFailover(t *testing.T) {
 			})
 		}
 	}
-	goesOn := func(what string) {
+	thaw := func(what string) {
 		t.Helper()
 		from := got.Load()
 		eventually(t, "handoffs to continue "+what, func() bool { return got.Load() > from+5 })
 	}
-	goesOn("at the start")
+	thaw("at the start")
 	for range 3 {
 		cluster.Migrate("lock:n", func() {
 			before := migrationErrors(cluster)
 			eventually(t, "a call during the migration", func() bool { return migrationErrors(cluster) > before })
 		})
-		goesOn("after its slot has moved")
+		thaw("after its slot has moved")
 	}
 	cluster.Settled()
 	dead := cluster.Master("lock:n")
 	dead.Kill()
 	eventually(t, "another master", func() bool { return cluster.Has("lock:n") })
 	dead.Restart() // as the new master's replica, which the stores wait for
-	goesOn("after its master has died")
+	thaw("after its master has died")
 	stop()
 	work.Wait()
 	t.Logf("%d acquisitions", got.Load())

@@ -27,7 +27,7 @@ var startSharedCluster = sync.OnceValues(func() (*servertest.RedisCluster, error
 		return nil, err
 	}
 	for _, node := range c.Nodes {
-		node.ClockStands(time.Now().UnixMicro())
+		freeze(node)
 	}
 	afterAll(c.Close)
 	return c, nil

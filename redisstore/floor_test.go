@@ -16,14 +16,14 @@ func TestReleasedNameLeavesNoKeys(t *testing.T) {
 	server := serve(t)
 	s := storeWith(t, &redis.Options{Addr: server.Addr(), MaxRetries: -1}, Options{})
 	for range 20 { // the first ones alone, the rest in batches
-		pass(t, server, time.Millisecond)
+		pass(t, server, 10*time.Millisecond)
 		held := acquire(t, s, "order:"+ownName())
 		mustRenew(t, s, held, lease.Held)
 		leave(t, s, held.Name, held.Token.ID)
 	}
-	pass(t, server, time.Millisecond)
+	pass(t, server, 10*time.Millisecond)
 	held, waiter := acquire(t, s, "order:contended"), claim(long)
-	pass(t, server, time.Millisecond)
+	pass(t, server, 10*time.Millisecond)
 	queued := join(t, s, held.Name, waiter, lease.Waiting)
 	leave(t, s, held.Name, held.Token.ID)
 	gets(t, s, held.Name, waiter, queued)

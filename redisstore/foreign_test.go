@@ -125,7 +125,7 @@ func TestForeignClientsGetAGap(t *testing.T) {
 		gets(t, s, "n", claims[i], standings[i])
 		leave(t, s, "n", claims[i].ID)
 		if v := mustDo(t, server, "SET", "lock:n", "theirs", "NX", "PX", "50"); v == "OK" {
-			if i < 10 {
+			if i < 10 || i == len(claims)-1 {
 				t.Errorf("a gap after %d turns", i+1)
 			}
 			return

@@ -102,9 +102,10 @@ func TestJoinAfterItsLeaveAcquiresNothing(t *testing.T) {
 		t.Fatalf("joined: %+v", st)
 	}
 	leave(t, s, "n", c.ID)
-	carriedOut := watch(t, server, joinScript.sha, c.ID)
+	pass(t, server, time.Second) // the script's fast path needs a time after the last ticket
+	executed := watch(t, server, joinScript.sha, c.ID)
 	trap.Release()
-	carriedOut()
+	executed()
 	if v := mustDo(t, server, "GET", "lock:n"); v != nil {
 		t.Errorf("a join that had left holds the lock: %v", v)
 	}

@@ -203,8 +203,8 @@ func TestPlainWaitersOfAProcessCostOnePoller(t *testing.T) {
 	}
 	began, before := time.Now(), r.Requests()["WATCH"]
 	polls := 0
-	eventually(t, "the process to poll", func() bool { polls = r.Requests()["WATCH"] - before; return polls >= 5 })
-	most := int(time.Since(began)/(50*time.Millisecond)) + 2 // the shortest poll interval
+	eventually(t, "the process to poll", func() bool { polls = r.Requests()["WATCH"] - before; return polls >= 20 })
+	most := int(time.Since(began)/(50*time.Millisecond)) + 10 // the shortest poll interval, plus polls in flight
 	cancel()
 	for range waiters {
 		<-done

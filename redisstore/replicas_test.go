@@ -26,12 +26,15 @@ func replicated(t *testing.T, replicas int) (*servertest.Replicated, *servertest
 		Replicas: replicas, Sentinels: 1, DownAfter: time.Hour, Redis: servertest.RedisConfig{Clock: true},
 	})
 	master := r.Master()
-	stands(master)
+	freeze(master)
 	return r, master
 }
 
-func stands(server *servertest.RedisServer) { server.ClockStands(time.Now().UnixMicro()) }
-func goesOn(server *servertest.RedisServer) { server.ClockStands(0) }
+// freeze stops the server's clock at the start of a millisecond, because Valkey adds up to a
+// millisecond from the processor's clock.
+func freeze(server *servertest.RedisServer) { server.ClockStands(time.Now().UnixMilli() * 1000) }
+
+func thaw(server *servertest.RedisServer) { server.ClockStands(0) }
 
 func TestAllReplicasMustAcknowledge(t *testing.T) {
 	t.Parallel()
@@ -49,7 +52,7 @@ func TestAllReplicasMustAcknowledge(t *testing.T) {
 	join(t, s, "before", waits, lease.Waiting)
 
 	r.Cut(master)
-	goesOn(master)
+	thaw(master)
 	ref := driver.Ref{Name: "before", Token: lease.Token{ID: before.ID, Ticket: st.Ticket, Owner: before.Owner}, TTL: time.Minute}
 	tooFew(t, "a renewal", s.Renew(t.Context(), []driver.Ref{ref})[0].Err)
 	after := claim(long)
@@ -77,7 +80,7 @@ func TestAllReplicasMustAcknowledge(t *testing.T) {
 	}
 
 	r.Mend()
-	stands(master)
+	freeze(master)
 	if _, err := s.Leave(t.Context(), "before", before.ID, 0, lease.Seal{}); err != nil {
 		t.Errorf("release after replication resumed: %v", err)
 	}
@@ -153,7 +156,7 @@ func TestDisconnectedReplicasAreRequired(t *testing.T) {
 	addr := master.Addr()
 	join(t, newStore(t, addr, Options{Replicas: AllReplicas}), "a", claim(long), lease.Held) // the gap that the option closes
 	join(t, newStore(t, addr, Options{Replicas: 1}), "b", claim(long), lease.Held)
-	goesOn(master)
+	thaw(master)
 	_, err = newStore(t, addr, Options{Replicas: AllReplicas, KnownReplicas: known}).Join(t.Context(), "c", claim(long))
 	tooFew(t, "one of two is down", err)
 	_, err = newStore(t, addr, Options{Replicas: 2}).Join(t.Context(), "d", claim(long))
@@ -191,7 +194,7 @@ func TestRemovedReplicaIsNoLongerRequired(t *testing.T) {
 		return int(expected.Load()), nil
 	}})
 	join(t, s, "before", claim(long), lease.Held)
-	goesOn(master)
+	thaw(master)
 	r.Nodes[2].Kill()
 	_, err := s.Join(t.Context(), "away", claim(long))
 	tooFew(t, "one of two is down", err)

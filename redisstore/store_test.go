@@ -25,14 +25,16 @@ const long = 10 * time.Minute
 func serve(t *testing.T, args ...string) *servertest.RedisServer {
 	t.Helper()
 	server := start(t, servertest.RedisConfig{Args: args, Clock: true})
-	server.ClockStands(time.Now().UnixMicro())
+	freeze(server)
 	return server
 }
 
 // pass advances a frozen clock.
 func pass(t *testing.T, server *servertest.RedisServer, d time.Duration) {
 	t.Helper()
-	server.ClockStands(clock(t, server) + d.Microseconds())
+	to := clock(t, server) + d.Microseconds()
+	server.ClockStands(to)
+	eventually(t, "the server to read the new time", func() bool { return clock(t, server) >= to })
 }
 
 // clock returns the server's time in Unix microseconds.

@@ -120,8 +120,10 @@ func TestDeadSubscriptionKeepsQueuePosition(t *testing.T) {
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)
+	dead := b.subscriber.subscription()
 	e.silence()
 	leave(t, a, "n", holder.ID)
+	eventually(t, "the subscription to end", func() bool { return dead.id == 0 || b.subscriber.subscription().id != dead.id })
 	// The 2 s timeout, the reconnect and the poll all fit in the 5 s grant.
 	if got := gets(t, b, "n", c, st); got.Ticket != st.Ticket || got.Lease != c.TTL {
 		t.Errorf("got %+v, was %+v", got, st)
@@ -233,8 +235,28 @@ func TestReleaseNotifiesWaitersOfLostQueue(t *testing.T) {
 	join(t, h, "n", holder, lease.Held)
 	st := join(t, a, "n", c, lease.Waiting)
 	mustDo(t, server, "DEL", a.keys.keys("n", "")[queueKey])
+	before := server.CommandStats()["publish"]
 	leave(t, h, "n", holder.ID)
+	if server.CommandStats()["publish"] == before {
+		t.Error("the release sent no notification")
+	}
 	gets(t, a, "n", c, st)
+}
+
+// A claim that is queued without a subscription must poll for its grant.
+func TestFirstWaiterSubscribesBeforeQueuing(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	join(t, newStore(t, server.Addr(), Options{}), "n", claim(long), lease.Held)
+	s, c := newStore(t, server.Addr(), Options{}), claim(long)
+	began := time.Now()
+	if _, err := s.Join(t.Context(), "n", c); err != nil {
+		t.Fatal(err)
+	}
+	timedOut := time.Since(began) >= time.Second // Join waits no longer for the subscription
+	if entry := mustDo(t, server, "HGET", s.keys.keys("n", "")[waitersKey], c.ID).(string); entry[0] != 'c' && !timedOut {
+		t.Errorf("entry = %q, want one that accepts notifications", entry)
+	}
 }
 
 func TestAProcessThatNeverWaitsHasNoSubscription(t *testing.T) {

@@ -140,7 +140,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "a join bypasses the queue", Rule: "7 join",
 		Mark: "join-keeps-order", Old: "if waiting == 0 and not seal and fits(claim) then", New: "if not seal and fits(claim) then",
-		Dir: "redisstore", Run: "TestPollingGranteeIsReportedAsHolder",
+		Dir: "redisstore", Run: "TestTheScriptsAreTheModel",
 	},
 	{
 		Name: "a join ignores its tombstone", Rule: "6.5",
@@ -185,7 +185,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "a claim is queued before the subscription is established", Rule: "7 subscription",
 		Mark: "subscribe-before-queue", Old: "		sub = in.open(ctx)\n", New: "		in.start()\n",
-		Dir: "redisstore", Run: "TestReleaseHandsOffLock|TestHandoffsCostTwoCommandsEach",
+		Dir: "redisstore", Run: "TestFirstWaiterSubscribesBeforeQueuing",
 	},
 	{
 		Name: "an unresponsive subscription is trusted", Rule: "7 subscription",
@@ -319,7 +319,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a break does not seal the lock", Rule: "7 break",
-		Mark: "break-seals", Old: "  if victim == id and seal_ms > 0 then\n    seal_ms = lease", New: "  if victim == id and seal_ms > 0 then\n    seal_ms = 0",
+		Mark: "break-seals", Old: "  if victim == id and seal_ms > 0 then\n    seal_ms = lease < 0 and HOUR or lease", New: "  if victim == id and seal_ms > 0 then\n    seal_ms = 0",
 		Dir: "redisstore", Run: "TestBreakSealsUntilVictimReleases",
 	},
 	{
