@@ -21,7 +21,6 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
-	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -211,11 +210,7 @@ func (o *lsOptions) emptyText(someUnread bool) string {
 
 // unreadText explains why part of the list is missing.
 func unreadText(err error) string {
-	var fault *driver.Fault
-	if errors.As(err, &fault) && (fault.Kind == driver.Unavailable || inventory.IsMinority(err)) {
-		return fault.Error() // only some servers failed, so do not call the store unavailable
-	}
-	return diagnose.Explain(err).Message
+	return diagnose.Explain(inventory.PartialCause(err)).Message
 }
 
 type listJSON struct {

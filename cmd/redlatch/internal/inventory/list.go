@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/quorum"
 )
@@ -57,6 +59,10 @@ type Options struct {
 	// Progress, if set, receives the number of locks read and of names found so far. Calls do not
 	// overlap.
 	Progress func(read, found int)
+
+	// Skip and Discard, if set, omit a lock before and after it is read. Calls do not overlap.
+	Skip    func(name string) bool
+	Discard func(Lock) bool
 }
 
 // Result is the outcome of List.
@@ -64,6 +70,10 @@ type Result struct {
 	Locks  []Lock
 	More   bool    // Limit omitted some locks
 	Unread []error // why other locks may be missing
+
+	// Records has the names under which pauses, histories and audit events are stored. They are not
+	// locks and are not read.
+	Records []string
 }
 
 // List returns the locks that match o. A lock that cannot be read, such as a corrupt one, is
@@ -102,6 +112,15 @@ func IsMinority(err error) bool {
 	return ok && some.Minority()
 }
 
+// PartialCause returns the error to show for an entry of Result.Unread. If only some servers failed,
+// it does not call the whole store unavailable.
+func PartialCause(err error) error {
+	if fault, ok := errors.AsType[*driver.Fault](err); ok && (fault.Kind == driver.Unavailable || IsMinority(err)) {
+		return fault
+	}
+	return err
+}
+
 // lister holds the state of one List call.
 type lister struct {
 	source Source
@@ -131,7 +150,9 @@ func (l *lister) findNames(ctx context.Context) error {
 			continue
 		case err != nil:
 			l.result.Unread = append(l.result.Unread, err)
-		case l.o.matchName(name):
+		case jobstate.IsRecord(name):
+			l.result.Records = append(l.result.Records, name)
+		case l.o.matchName(name) && (l.o.Skip == nil || !l.o.Skip(name)):
 			l.names = append(l.names, name)
 		}
 		l.progress()
@@ -180,7 +201,7 @@ func (l *lister) add(lock Lock, err error) (enough bool) {
 	defer l.mu.Unlock()
 	if err != nil {
 		l.result.Unread = append(l.result.Unread, err)
-	} else if l.o.matchQueue(&lock.Queue) {
+	} else if l.o.matchQueue(&lock.Queue) && (l.o.Discard == nil || !l.o.Discard(lock)) {
 		l.result.Locks = append(l.result.Locks, lock)
 	}
 	l.read++
