@@ -1,0 +1,78 @@
+package demo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/jobs"
+)
+
+const (
+	pastRuns = 30
+	day      = 24 * time.Hour
+)
+
+type sampleJob struct {
+	name, command        string
+	every, takes, expect time.Duration
+	lastRun              time.Duration // how long ago the latest simulated run started
+	hosts                int           // how many hosts run it during the demo
+	failing              bool
+}
+
+func (s *Store) startJobs(ctx context.Context) error {
+	for _, j := range []sampleJob{
+		{name: stuckJob, command: "export.sh", every: time.Hour, takes: 6 * time.Minute, expect: 6 * time.Hour, lastRun: 194 * time.Minute, hosts: 2},
+		{name: "cache/warm", command: "warm.py", every: 6 * time.Second, takes: 3 * time.Second, expect: time.Minute, lastRun: 9 * time.Second, hosts: 1},
+		{name: "feeds/import", command: "import.py", every: 30 * time.Second, takes: 4 * time.Second, lastRun: 34 * time.Second, hosts: 1, failing: true},
+		{name: "mail/digest", command: "digest.sh", every: time.Minute, takes: 20 * time.Second, expect: 10 * time.Minute, lastRun: 80 * time.Second, hosts: 1},
+		{name: "nightly/backup", every: day, takes: 42 * time.Minute, expect: 25 * time.Hour, lastRun: 7 * time.Hour},
+		{name: "nightly/report", every: day, takes: 11 * time.Minute, expect: 25 * time.Hour, lastRun: 31 * time.Hour},
+		{name: "search/reindex", command: "reindex.sh", every: 15 * time.Second, takes: 8 * time.Second, expect: time.Hour, lastRun: time.Minute, hosts: 1},
+	} {
+		if err := s.writeHistory(ctx, j); err != nil {
+			return err
+		}
+		if err := s.schedule(ctx, j); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
+	records := jobstate.New(s.Store, "")
+	for ago := pastRuns - 1; ago >= 0; ago-- {
+		start := time.Now().Add(-j.lastRun - time.Duration(ago)*j.every)
+		run := jobstate.Run{
+			Fence: uint64(start.UnixMicro()), Start: start, Duration: about(j.takes), Outcome: jobstate.Succeeded, Host: fmt.Sprint("batch-", ago%3+1),
+		}
+		if j.failing && ago < 3 || ago == len(j.name) { // each job has one older failure
+			run.Outcome, run.ExitCode, run.Duration = jobstate.Failed, 1, run.Duration/2
+		}
+		if err := records.Record(ctx, j.name, j.expect, run); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) schedule(ctx context.Context, j sampleJob) error {
+	var result error
+	if j.failing {
+		result = errors.New("sample failure")
+	}
+	for i := range j.hosts {
+		locks, err := s.newClient("cron", fmt.Sprint("batch-", i+1), j.command)
+		if err != nil {
+			return err
+		}
+		job := jobs.Job{Locker: locks, Name: j.name, Expect: j.expect}
+		s.repeat(ctx, j.every, func() error { return job.Do(ctx, redlatch.Options{}, work(j.takes, result)) })
+	}
+	return nil
+}

@@ -1,0 +1,79 @@
+package snapshot
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/jobstate"
+)
+
+// After minRuns successful runs, a job's hold is long if it exceeds usualFactor times their median.
+// minLongHold keeps a small delay in a short job from counting.
+const (
+	minRuns     = 5
+	usualFactor = 3
+	minLongHold = 5 * time.Minute
+)
+
+func newJob(h *jobstate.History, pauses jobstate.Pauses) Job {
+	j := Job{
+		Name: h.Job, LastSuccess: newRun(h.LastSuccess), LastFailure: newRun(h.LastFailure),
+		Expect: h.Expect, Deadline: h.Deadline(), Late: h.Late(), Pause: newPause(pauses.Match(h.Job)),
+	}
+	for _, r := range h.Runs {
+		j.Runs = append(j.Runs, *newRun(&r))
+	}
+	if i := slices.IndexFunc(j.Runs, func(r Run) bool { return !r.Running }); i >= 0 {
+		j.Failed = !j.Runs[i].Succeeded
+	}
+	if durations := j.successfulDurations(); len(durations) > 0 {
+		slices.Sort(durations)
+		j.Usual = durations[len(durations)/2]
+	}
+	return j
+}
+
+func newRun(r *jobstate.Run) *Run {
+	if r == nil {
+		return nil
+	}
+	return &Run{
+		Fence: r.Fence, Start: r.Start, Duration: r.Duration, Host: r.Host, Outcome: string(r.Outcome), ExitCode: r.ExitCode,
+		Running: r.Outcome == jobstate.Running, Succeeded: r.Outcome == jobstate.Succeeded,
+	}
+}
+
+func newPause(p *jobstate.Pause) *Pause {
+	if p == nil {
+		return nil
+	}
+	return &Pause{Pattern: p.Pattern, Until: p.Until, By: p.By, Reason: p.Reason}
+}
+
+func (j *Job) successfulDurations() (durations []time.Duration) {
+	for _, r := range j.Runs {
+		if r.Succeeded {
+			durations = append(durations, r.Duration)
+		}
+	}
+	return durations
+}
+
+// longAfter returns the age above which a run is unusually long.
+func (j *Job) longAfter(fallback time.Duration) time.Duration {
+	if len(j.successfulDurations()) < minRuns {
+		return fallback
+	}
+	return max(usualFactor*j.Usual, minLongHold)
+}
+
+// jobOf returns the job of a lock named JOB or JOB@PERIOD, or nil. Both parts may contain "@".
+func (s *Snapshot) jobOf(lock string) *Job {
+	for end := len(lock); end > 0; end = strings.LastIndexByte(lock[:end], '@') {
+		if job := s.Job(lock[:end]); job != nil {
+			return job
+		}
+	}
+	return nil
+}

@@ -1,0 +1,48 @@
+package snapshot
+
+import (
+	"math/rand/v2"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+)
+
+const (
+	// manyOnceRecords is the number of records above which they are not read in every refresh.
+	manyOnceRecords = 1000
+
+	// onceRecheck limits how long a record goes unread. It can be reset, and its name locked again.
+	onceRecheck = 10 * time.Minute
+)
+
+// onceFilter keeps the records of past once runs out of one listing. An application that removes
+// duplicates with once.Mark can have far more records than locks, and only reading a name tells
+// them apart.
+type onceFilter struct {
+	// known and found map each record of the previous and of this listing to when it must be reread.
+	known, found map[string]time.Time
+}
+
+// skip reports whether name is a record that need not be reread yet.
+func (f *onceFilter) skip(name string) bool {
+	due := f.known[name]
+	if len(f.known) <= manyOnceRecords || !time.Now().Before(due) {
+		return false
+	}
+	f.found[name] = due
+	return true
+}
+
+// discard reports whether l is a record, and if so remembers it.
+func (f *onceFilter) discard(l inventory.Lock) bool {
+	if !l.IsOnceRecord() {
+		return false
+	}
+	left := l.Queue.Seal().For
+	for _, mark := range l.Queue.Holders() {
+		left = mark.Expires.Sub(l.Queue.Now)
+	}
+	recheck := onceRecheck - rand.N(onceRecheck/2) // spreads the reads over many refreshes
+	f.found[l.Name] = time.Now().Add(min(left, recheck))
+	return true
+}
