@@ -45,6 +45,8 @@ contents:
     packager: rpm
   - src: packaging/tmpfiles.conf
     dst: /usr/lib/tmpfiles.d/redlatch.conf
+  - src: packaging/alerts.yml
+    dst: /usr/share/redlatch/alerts.yml
   - src: packaging/nightly-report.service
     dst: /usr/share/doc/redlatch/examples/nightly-report.service
   - src: packaging/nightly-report.timer

@@ -1,0 +1,98 @@
+# Input for promtool test rules. Time starts at 0, and each series has one sample a minute.
+rule_files:
+  - ../../../../../packaging/alerts.yml
+
+tests:
+  - name: a long hold fires until it is released
+    interval: 1m
+    input_series:
+      - {series: 'redlatch_long_hold_seconds{name="deploy"}', values: 3600+60x5 stale}
+    alert_rule_test:
+      - {alertname: RedlatchLockHeldLong, eval_time: 1m}
+      - alertname: RedlatchLockHeldLong
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {name: deploy, severity: warning}
+            exp_annotations:
+              summary: Lock deploy has been held for 1h 2m 0s; see redlatch who.
+      - {alertname: RedlatchLockHeldLong, eval_time: 6m}
+
+  - name: a late job fires until it succeeds, unless it is paused
+    interval: 1m
+    input_series:
+      - {series: 'redlatch_job_deadline_timestamp_seconds{name="late"}', values: 300x10 9000x9}
+      - {series: 'redlatch_job_paused{name="late"}', values: 0+0x20}
+      - {series: 'redlatch_job_deadline_timestamp_seconds{name="paused"}', values: 300x20}
+      - {series: 'redlatch_job_paused{name="paused"}', values: 1x20}
+      - {series: 'redlatch_job_deadline_timestamp_seconds{name="healthy"}', values: 300+60x20}
+      - {series: 'redlatch_job_paused{name="healthy"}', values: 0+0x20}
+    alert_rule_test:
+      - {alertname: RedlatchJobMissed, eval_time: 7m}
+      - alertname: RedlatchJobMissed
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {name: late, severity: warning}
+            exp_annotations:
+              summary: Job late has not succeeded within its expected interval; see redlatch history.
+      - {alertname: RedlatchJobMissed, eval_time: 11m}
+
+  - name: a job vanishes only if its store is up and its history is gone
+    interval: 1m
+    input_series:
+      - {series: 'redlatch_store_up{instance="a"}', values: 1x20}
+      - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="lost"}', values: 9000 stale}
+      - {series: 'redlatch_job_paused{instance="a",name="lost"}', values: 0 stale}
+      - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="no-longer-expected"}', values: 9000 stale}
+      - {series: 'redlatch_job_paused{instance="a",name="no-longer-expected"}', values: 0+0x20}
+      - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="*"}', values: 9000 stale}
+      - {series: 'redlatch_store_up{instance="b"}', values: 1 0+0x19}
+      - {series: 'redlatch_job_deadline_timestamp_seconds{instance="b",name="unreachable"}', values: 9000 stale}
+    alert_rule_test:
+      - {alertname: RedlatchJobVanished, eval_time: 10m}
+      - alertname: RedlatchJobVanished
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {instance: a, name: lost, severity: warning}
+            exp_annotations:
+              summary: The history of job lost is gone, so missed runs are not detected.
+
+  - name: an outage fires, but a short one does not
+    interval: 1m
+    input_series:
+      - {series: 'redlatch_store_up{instance="a"}', values: 1 0 1 0 0 0 1}
+    alert_rule_test:
+      - {alertname: RedlatchStoreDown, eval_time: 1m}
+      - alertname: RedlatchStoreDown
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: critical}
+            exp_annotations:
+              summary: redlatch serve on a cannot read the store; see redlatch doctor.
+      - {alertname: RedlatchStoreDown, eval_time: 6m}
+
+  - name: an incomplete snapshot fires
+    interval: 1m
+    input_series:
+      - {series: 'redlatch_snapshot_complete{instance="a"}', values: 0+0x10}
+      - {series: 'redlatch_snapshot_complete{instance="b"}', values: 1x10}
+    alert_rule_test:
+      - alertname: RedlatchSnapshotIncomplete
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: redlatch serve on a cannot read part of the store; see its dashboard.
+
+  - name: a failed scrape fires only for serve
+    interval: 1m
+    input_series:
+      - {series: 'redlatch_store_up{instance="a"}', values: 1 stale}
+      - {series: 'up{instance="a"}', values: 1 0+0x10}
+      - {series: 'up{instance="unrelated"}', values: 1 0+0x10}
+    alert_rule_test:
+      - alertname: RedlatchServeDown
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: warning}
+            exp_annotations:
+              summary: redlatch serve on a cannot be scraped, so its other alerts cannot fire.

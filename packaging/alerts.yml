@@ -1,0 +1,56 @@
+# Prometheus alerting rules for redlatch serve. Add this file to rule_files.
+groups:
+  - name: redlatch
+    rules:
+      # serve decides which holds are unusually long; see --long-hold.
+      - alert: RedlatchLockHeldLong
+        expr: redlatch_long_hold_seconds > 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Lock {{ $labels.name }} has been held for {{ $value | humanizeDuration }}; see redlatch who.
+
+      - alert: RedlatchJobMissed
+        expr: time() > redlatch_job_deadline_timestamp_seconds unless redlatch_job_paused == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: Job {{ $labels.name }} has not succeeded within its expected interval; see redlatch history.
+
+      # Without this rule, a store that loses its data would silence RedlatchJobMissed.
+      - alert: RedlatchJobVanished
+        expr: |
+          (last_over_time(redlatch_job_deadline_timestamp_seconds{name!="*"}[1d]) unless redlatch_job_paused)
+          and ignoring (name) redlatch_store_up == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: The history of job {{ $labels.name }} is gone, so missed runs are not detected.
+
+      - alert: RedlatchStoreDown
+        expr: redlatch_store_up == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: redlatch serve on {{ $labels.instance }} cannot read the store; see redlatch doctor.
+
+      - alert: RedlatchSnapshotIncomplete
+        expr: redlatch_snapshot_complete == 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: redlatch serve on {{ $labels.instance }} cannot read part of the store; see its dashboard.
+
+      # The second operand selects serve's targets, whatever their scrape job is called.
+      - alert: RedlatchServeDown
+        expr: up == 0 and last_over_time(redlatch_store_up[1d])
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: redlatch serve on {{ $labels.instance }} cannot be scraped, so its other alerts cannot fire.
