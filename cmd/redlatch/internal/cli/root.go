@@ -17,6 +17,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/jobcmd"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/lockcmd"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/servecmd"
 	"github.com/redlatch/redlatch/internal/nearest"
 )
 
@@ -73,7 +74,7 @@ token=$(redlatch acquire deploy) || exit     acquire a lock in a script`,
 	cmd.AddCommand(
 		jobcmd.Run(a), jobcmd.Once(a), jobcmd.Elect(a), jobcmd.Resign(a), flockCommand(a),
 		lockcmd.Acquire(a), lockcmd.Renew(a), lockcmd.Release(a), lockcmd.Hold(a), admincmd.Break(a), admincmd.Audit(a), lockcmd.Keep(a),
-		admincmd.Who(a), admincmd.List(a), admincmd.IsHeld(a), admincmd.Wait(a), admincmd.Keys(a), doctorcmd.New(a), benchcmd.New(a),
+		admincmd.Who(a), admincmd.List(a), admincmd.IsHeld(a), admincmd.Wait(a), admincmd.Keys(a), servecmd.New(a), doctorcmd.New(a), benchcmd.New(a),
 		agentcmd.New(a), configcmd.New(a), completionCommand(a, cmd), manCommand(a, cmd), versionCommand(a),
 	)
 	return cmd

@@ -129,6 +129,7 @@ new version.
   redlatch.release/v1   release, hold --end: "outcome" is released or not_held
   redlatch.audit/v1     break, and each line of an audit log
   redlatch.keys/v1      keys
+  redlatch.serve/v1     serve, once it is listening
   redlatch.doctor/v1    doctor: each of "checks" has a "result" (ok, warn, fail or
                         unknown), a "reason" and an optional "fix"
   redlatch.acl/v1       doctor --acl

@@ -1,0 +1,64 @@
+package servecmd
+
+import (
+	"context"
+	"time"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+)
+
+// refreshTimeout limits how long an action waits for its result to appear in the snapshot.
+const refreshTimeout = 10 * time.Second
+
+// Pause implements dashboard.Actions.
+func (s *server) Pause(ctx context.Context, pattern string, d time.Duration, reason string) error {
+	return s.act(ctx, func(ctx context.Context, op *admin.Operator) (admin.AuditRecord, error) {
+		return op.Pause(ctx, pattern, d, reason)
+	})
+}
+
+// Resume implements dashboard.Actions.
+func (s *server) Resume(ctx context.Context, pattern string) error {
+	return s.act(ctx, func(ctx context.Context, op *admin.Operator) (admin.AuditRecord, error) {
+		return op.Resume(ctx, pattern)
+	})
+}
+
+// Break implements dashboard.Actions.
+func (s *server) Break(ctx context.Context, name string, fence uint64, reason string) error {
+	return s.act(ctx, func(ctx context.Context, op *admin.Operator) (admin.AuditRecord, error) {
+		return op.BreakFence(ctx, name, fence, reason)
+	})
+}
+
+// act performs an audited action. It refreshes the snapshot even after a failure, which often means
+// that the page was out of date.
+func (s *server) act(ctx context.Context, action func(context.Context, *admin.Operator) (admin.AuditRecord, error)) error {
+	op := &admin.Operator{Locks: s.locks, Store: s.store.Name, Via: "dashboard", Warn: s.app.Warnf}
+	if s.o.demo {
+		op.By = admin.Actor{User: "you@demo", Host: "demo"}
+	} else {
+		log, err := admin.OpenAuditLog(s.app.AuditLog) // for each action, so that the file can be rotated
+		if err != nil {
+			return s.explain(err)
+		}
+		defer log.Close()
+		op.Log = log
+	}
+	defer s.refresh(ctx)
+
+	// A client that disconnects must not leave an action without its audit event.
+	detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), app.QueryTimeout)
+	defer cancel()
+	if _, err := action(detached, op); err != nil {
+		return s.explain(err)
+	}
+	return nil
+}
+
+func (s *server) refresh(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	s.cache.Refresh(ctx)
+}

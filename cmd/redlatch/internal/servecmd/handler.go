@@ -1,0 +1,36 @@
+package servecmd
+
+import (
+	"net/http"
+	"strings"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/access"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/dashboard"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/metrics"
+)
+
+func (s *server) handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("GET /metrics", metrics.Handler(s.cache.Current))
+	mux.Handle("/", s.dashboard())
+	protected := access.Protect(mux, access.Options{
+		Token: s.o.token, Hosts: s.o.allowedHosts(), SignInPage: dashboard.SignInPage, Public: []string{dashboard.StaticPath},
+	})
+	if s.o.basePath == "" {
+		return protected
+	}
+	// The mux redirects /PATH to /PATH/, which the pages' relative links need.
+	root := http.NewServeMux()
+	root.Handle(s.o.basePath+"/", http.StripPrefix(s.o.basePath, protected))
+	return root
+}
+
+func (s *server) dashboard() http.Handler {
+	o := dashboard.Options{Snapshot: s.cache.Current, Interval: s.o.refresh, Demo: s.o.demo}
+	o.Store, _, _ = strings.Cut(s.store.Name, " ns=")
+	o.Namespace = strings.TrimSuffix(s.store.Namespace, "/")
+	if s.o.allowWrite {
+		o.Actions = s
+	}
+	return dashboard.New(o)
+}
