@@ -32,7 +32,7 @@ func serve(t *testing.T, args ...string) *servertest.RedisServer {
 // pass advances a frozen clock.
 func pass(t *testing.T, server *servertest.RedisServer, d time.Duration) {
 	t.Helper()
-	to := clock(t, server) + d.Microseconds()
+	to := clock(t, server)/1000*1000 + d.Microseconds() // see freeze
 	server.ClockStands(to)
 	eventually(t, "the server to read the new time", func() bool { return clock(t, server) >= to })
 }
