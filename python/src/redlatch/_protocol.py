@@ -35,7 +35,7 @@ def request(op: str, **fields: object) -> Message:
 
 def probe() -> Message:
     """Return a request that has no effect and that a working agent answers immediately."""
-    return request("cancel", hold=next(_ids))
+    return request("ping")
 
 
 def encode(message: Message) -> bytes:

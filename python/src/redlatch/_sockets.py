@@ -18,6 +18,7 @@ SEND_FLAGS: int = getattr(_socket, "MSG_NOSIGNAL", 0)  # the program may not ign
 class Socket(_socket.socket):
     """A socket that is closed without a ResourceWarning when it is no longer referenced."""
 
+    _polling = False
     _is_finalizing = staticmethod(sys.is_finalizing)  # globals may be gone during shutdown
 
     def disconnect(self) -> None:
@@ -30,7 +31,22 @@ class Socket(_socket.socket):
         """Wait until the socket is readable or writable, and report whether it is."""
         poll = select.poll()  # select.select fails above descriptor 1023
         poll.register(self, select.POLLOUT if write else select.POLLIN)
-        return bool(poll.poll(max(timeout, 0) * 1000))
+        self._polling = True
+        try:
+            return bool(poll.poll(max(timeout, 0) * 1000))
+        finally:
+            self._polling = False
+
+    def drop_inherited(self) -> None:
+        """Give up a forked child's copy of the socket, without ending the parent's connection."""
+        if not self._polling or self.fileno() < 0:
+            self.close()
+            return
+        # Greenlets survive a fork, and gevent aborts if a descriptor that they poll is closed.
+        disconnected, peer = _socket.socketpair()
+        peer.close()
+        os.dup2(disconnected.fileno(), self.fileno(), inheritable=False)
+        disconnected.close()
 
     def __del__(self) -> None:
         if self._is_finalizing():
@@ -53,7 +69,7 @@ def pair() -> tuple[Socket, Socket]:
 
 def _close_inherited() -> None:
     for sock in list(_open):
-        sock.close()  # disconnect would release the parent's locks
+        sock.drop_inherited()
 
 
 if hasattr(os, "register_at_fork"):

@@ -7,6 +7,8 @@ import threading
 import time
 from types import FrameType
 
+from . import _threads
+
 _RESEND_INTERVAL = 0.05
 
 
@@ -42,7 +44,7 @@ class Interrupter:
 
     def fire(self) -> None:
         """Interrupt the block. It can be called from any thread."""
-        threading.Thread(target=self._signal, name="redlatch-interrupt", daemon=True).start()
+        _threads.start(self._signal)
 
     def _signal(self) -> None:
         # The signal is repeated because the handler may defer it, and because a signal that arrives

@@ -4,13 +4,12 @@ A watcher is a thread or task that long-polls the agent. It starts after a delay
 need none, and a process that holds no lock has no extra thread.
 """
 
-import _thread
 import os
-import threading
 import time
 from contextlib import suppress
+from functools import partial
 
-from . import _clock, _log
+from . import _clock, _log, _threads
 from ._blocking import BlockingConnection, run
 from ._connection import Transport
 from ._errors import LockLost
@@ -30,26 +29,22 @@ _next_start = 0.0
 
 
 def in_thread(hold: Hold) -> None:
-    """Watch the hold from a thread."""
+    """Watch the hold from a thread. If none can start, only check and release report a loss."""
     global _next_start
     hold.stop_watching = lambda: _unwatched.pop(hold, None)
     _unwatched[hold] = None
     now = _clock.now()
-    if now >= _next_start:
-        # Unlike Thread.start, this neither waits nor takes a mutex, so it is safe to interrupt. It
-        # fails during interpreter shutdown, when only check and release report a loss.
-        with suppress(RuntimeError):
-            _thread.start_new_thread(_start_threads, (now + DELAY,))
-            _next_start = now + DELAY
+    if now >= _next_start and _threads.start(partial(_start_watchers, now + DELAY)):
+        _next_start = now + DELAY
 
 
-def _start_threads(due: float) -> None:
+def _start_watchers(due: float) -> None:
     while (remaining := due - _clock.now()) > 0:
         time.sleep(remaining)
-    with suppress(KeyError, RuntimeError):  # no holds remain, or the interpreter is shutting down
+    with suppress(KeyError):  # no holds remain
         while True:
             hold, _ = _unwatched.popitem()
-            threading.Thread(target=_run, args=(hold,), name="redlatch-watch", daemon=True).start()
+            _threads.start(partial(_run, hold))
 
 
 def _run(hold: Hold) -> None:
