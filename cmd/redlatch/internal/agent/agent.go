@@ -56,8 +56,8 @@ type Agent struct {
 
 	session  atomic.Pointer[session] // nil before hello
 	shutdown context.CancelFunc
-	work     sync.WaitGroup
-	tasks    chan struct{} // a semaphore
+	work     sync.WaitGroup // the connections and the monitor
+	tasks    *pool
 
 	mu       sync.Mutex
 	warnings []string
@@ -65,7 +65,7 @@ type Agent struct {
 
 // New returns an Agent.
 func New(cfg Config) *Agent {
-	return &Agent{cfg: cfg, findProcess: findProcess, tasks: make(chan struct{}, maxTasks)}
+	return &Agent{cfg: cfg, findProcess: findProcess, tasks: newPool(maxTasks)}
 }
 
 // Serve handles requests until in ends, ctx ends or the client exits. It then releases all locks and
@@ -92,29 +92,13 @@ func (a *Agent) close() {
 	go func() {
 		defer cancel()
 		a.work.Wait()
+		a.tasks.close()
 		if s := a.session.Load(); s != nil {
 			_ = s.Locks.Close(ctx) // there is no client left to notify
 			s.Close()
 		}
 	}()
 	<-ctx.Done()
-}
-
-// spawn runs task in a goroutine, unless there are too many.
-func (a *Agent) spawn(task func()) error {
-	select {
-	case a.tasks <- struct{}{}:
-	default:
-		return errorf(codeUnavailable, "the agent has reached its limit of %d holds and requests", cap(a.tasks))
-	}
-	started := make(chan struct{})
-	a.work.Go(func() {
-		close(started)
-		task()
-		<-a.tasks
-	})
-	<-started // the scheduler prefers the newest goroutine, which would let it jump a lock's queue
-	return nil
 }
 
 // Warn adds a message to the next response.

@@ -118,5 +118,5 @@ func (c call) respond(r response, err error) {
 
 // respondAsync calls f in a goroutine and responds with its result.
 func (c call) respondAsync(f func() (response, error)) error {
-	return c.conn.agent.spawn(func() { c.respond(f()) })
+	return c.conn.agent.tasks.start(func() { c.respond(f()) })
 }

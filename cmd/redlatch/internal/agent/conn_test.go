@@ -123,7 +123,7 @@ func TestUnreadResponsesAreBoundedAndStopNoRenewal(t *testing.T) {
 
 func TestReleaseWorksAtTheRequestLimit(t *testing.T) {
 	withAgent(t, func(t *testing.T, f *fixture) {
-		f.agent.tasks = make(chan struct{}, 1)
+		f.agent.tasks = newPool(1)
 		hold := f.call("acquire", `"name":"x"`).ok().id
 		f.call("acquire", `"name":"y"`).fails("unavailable")
 		f.call("release", `"hold":%d`, hold).ok()

@@ -49,7 +49,7 @@ func (h *hold) start(ctx context.Context, c call) error {
 	if s.monitor != nil {
 		s.monitor.wake()
 	}
-	if err := s.agent.spawn(func() { h.run(ctx, c) }); err != nil {
+	if err := s.agent.tasks.start(func() { h.run(ctx, c) }); err != nil {
 		h.fail(c, err)
 	}
 	return nil

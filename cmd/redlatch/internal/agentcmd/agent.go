@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
+	"runtime/debug"
 	"strings"
 	"syscall"
 
@@ -50,6 +51,7 @@ func serve(ctx context.Context, a *app.App) {
 	}
 	// A request passes through several goroutines. On one processor, none of them wakes a thread.
 	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(50) // halves the minimum heap, which every worker of a server pays for
 
 	var warnings warningWriter
 	messages := console.New(a.Stdout, &warnings)
