@@ -116,3 +116,20 @@ func TestSealWithManyReaders(t *testing.T) {
 		t.Errorf("sealed for %v with %d holders, want a seal and %d", q.Seal().For, len(q.Holders()), readers-1)
 	}
 }
+
+// A job's history replaces a 90-day seal on every run, so unused leases would accumulate.
+func TestRemovedSealLeavesNoLease(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newClient(t, startEtcd(t).Addrs()...))
+	c, key := claim(long), claim(long)
+	join(t, s, "n", c, lease.Held)
+	_, err := s.Leave(testContext(t), "n", c.ID, 0, lease.Seal{For: 24 * time.Hour, Victim: key.ID})
+	check(t, err)
+	id := clientv3.LeaseID(getKey(t, s.client, s.keyspace("n").seal()).Lease)
+	leave(t, s, "n", key, lease.Gone)
+	status, err := s.client.TimeToLive(testContext(t), id)
+	check(t, err)
+	if status.TTL > 0 {
+		t.Errorf("the lease of the removed seal lasts for another %d s", status.TTL)
+	}
+}

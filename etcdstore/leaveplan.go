@@ -97,7 +97,16 @@ func (s *Store) commitLeaves(ctx context.Context, p *leavePlan) (bool, error) {
 		return false, err
 	}
 	s.shortenSeal(ctx, p, resp)
+	s.revokeRemovedSeal(ctx, p)
 	return true, nil
+}
+
+// revokeRemovedSeal revokes the lease of a long seal that the plan has deleted. No other key uses
+// that lease, and it could otherwise remain for months. If the call fails, the lease expires.
+func (s *Store) revokeRemovedSeal(ctx context.Context, p *leavePlan) {
+	if p.sealChanged && !p.after.Seal().Closed() && p.seal.For > time.Hour {
+		_, _ = s.client.Revoke(clientv3.WithRequireLeader(ctx), p.seal.lease)
+	}
 }
 
 // addMarkers adds the plan's break notices and tombstones to t.
