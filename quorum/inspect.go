@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"slices"
@@ -17,10 +18,19 @@ import (
 // An unresponsive server may have the claim too, so such servers count toward its majority. The
 // lock cannot be acquired while they are unavailable.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	if vote.IsSealRead(ctx) {
+		return s.inspectSeal(ctx, name)
+	}
+	return s.inspect(ctx, name, func(*lease.Queue, error) {})
+}
+
+// inspect merges the members' queues. It calls observe concurrently with each response.
+func (s *Store) inspect(ctx context.Context, name string, observe func(*lease.Queue, error)) (lease.Queue, error) {
 	queues := make([]lease.Queue, len(s.members))
 	errs := s.each(ctx, func(_ context.Context, i int, m *member) error { // call sets the timeout, and needs the caller's ctx
 		return m.call(ctx, func(ctx context.Context) (err error) {
 			queues[i], err = m.Store.Inspect(ctx, name)
+			observe(&queues[i], err)
 			return err
 		})
 	})
@@ -89,7 +99,7 @@ func merge(queues []lease.Queue, majority, missing int) lease.Queue {
 	}
 	// A seal matters only if the unsealed servers do not form a majority.
 	if len(queues)-len(seals) < majority {
-		all.SetSeal(prevailing(seals))
+		all.SetSeal(prevailing(seals, majority-missing))
 	}
 	return all
 }
@@ -104,21 +114,35 @@ func mostSeen(views map[string][]holderView) (most []holderView) {
 	return most
 }
 
-// prevailing returns the most common seal, with its longest remaining time.
-func prevailing(seals []lease.Seal) lease.Seal {
-	times := make(map[lease.Seal]int)
-	ends := make(map[lease.Seal]time.Duration)
-	var most lease.Seal
+// prevailing chooses among the servers' seals. The result lasts for as long as enough servers have
+// it, so one server that received a request late or out of order does not extend it.
+//
+// A seal that occurs enough times may be on a majority, counting the servers that did not respond.
+// Of several such seals the longest-lasting prevails, because a server that missed the replacement
+// of a seal still has the old one. If there is none, the most common seal prevails, or in a tie the
+// one that ends first.
+func prevailing(seals []lease.Seal, enough int) lease.Seal {
+	type candidate struct {
+		lease.Seal
+		count int
+	}
+	var candidates []candidate
+	slices.SortFunc(seals, func(a, b lease.Seal) int { return cmp.Compare(b.For, a.For) })
 	for _, s := range seals {
-		end := s.For
-		s.For = 0
-		ends[s] = max(ends[s], end)
-		if times[s]++; times[s] > times[most] {
-			most = s
+		i := slices.IndexFunc(candidates, func(c candidate) bool { return sameSeal(c.Seal, s) })
+		if i < 0 {
+			i, candidates = len(candidates), append(candidates, candidate{Seal: s})
+		}
+		if candidates[i].count++; candidates[i].count == enough {
+			candidates[i].For = s.For
 		}
 	}
-	most.For = ends[most]
-	return most
+	return slices.MaxFunc(candidates, func(a, b candidate) int {
+		if a.count >= enough && b.count >= enough { // mutant: replaced-seal-loses
+			return cmp.Compare(a.For, b.For)
+		}
+		return cmp.Or(cmp.Compare(a.count, b.count), cmp.Compare(b.For, a.For))
+	}).Seal
 }
 
 // holder combines the views of one claim. majority is reduced if some servers did not respond.

@@ -1,0 +1,47 @@
+package quorum
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/vote"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// sealReadGrace is how long a seal read waits for the other servers once a majority agrees.
+const sealReadGrace = 50 * time.Millisecond
+
+// inspectSeal is Inspect for a context from [vote.WithSealRead].
+func (s *Store) inspectSeal(ctx context.Context, name string) (lease.Queue, error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type response struct {
+		seal   lease.Seal // without its remaining time
+		denied bool
+	}
+	var (
+		mu       sync.Mutex
+		counts   = make(map[response]int)
+		majority = vote.Majority(len(s.members))
+	)
+	q, err := s.inspect(ctx, name, func(q *lease.Queue, err error) {
+		r := response{q.Seal(), kindOf(err) == driver.Denied}
+		if err != nil && !r.denied {
+			return
+		}
+		r.seal.For = min(r.seal.For, 1)
+		mu.Lock()
+		defer mu.Unlock()
+
+		if counts[r]++; counts[r] == majority { // mutant: seal-read-majority
+			time.AfterFunc(sealReadGrace, cancel)
+		}
+	})
+	// The read would fail even with all servers up, so it must not look like an outage.
+	if counts[response{denied: true}] >= majority { // mutant: seal-read-denied
+		err = &driver.Fault{Kind: driver.Denied, Err: err}
+	}
+	return q, err
+}
