@@ -49,6 +49,7 @@ var layers = map[string][]string{
 	"verify/sim/...":              {"lease", "internal/lines", "internal/testing/redismodel", "internal/vote"},
 	"internal/testing/servertest": {},
 	"internal/testing/relay":      {},
+	"internal/testing/hookstore":  {"lease", "driver"},
 	"cmd/redlatch/...":            {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest", "jobs", "internal/jobstate"},
 	"verify/...":                  {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/testing/servertest", "internal/testing/relay", "verify/sim", "verify/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "jobs", "internal/jobstate", "internal/register"},
 	"examples/...":                {".", "once", "flight", "fence", "stores", "redisstore", "redisstore/redisurl", "jobs", "lockslog", "lockprom", "lockotel"},
@@ -56,8 +57,8 @@ var layers = map[string][]string{
 
 	// Pauses, job history and the audit trail.
 	"jobs":              {".", "lease", "once", "internal/jobstate"},
-	"internal/jobstate": {".", "lease", "driver", "internal/elapsed", "internal/register"},
-	"internal/register": {"lease", "driver", "internal/elapsed"},
+	"internal/jobstate": {".", "lease", "driver", "internal/elapsed", "internal/register", "internal/vote"},
+	"internal/register": {"lease", "driver", "internal/elapsed", "internal/vote"},
 
 	// Logs, metrics and traces.
 	"internal/testing/scenario": {".", "drivertest", "memstore"},
@@ -80,13 +81,13 @@ var layers = map[string][]string{
 }
 
 // forTests lists additional packages that any test may import.
-var forTests = []string{"internal/testing/scenario", "memstore", "drivertest", "internal/testing/servertest", "internal/testing/relay", "internal/testing/redismodel"}
+var forTests = []string{"internal/testing/hookstore", "internal/testing/scenario", "memstore", "drivertest", "internal/testing/servertest", "internal/testing/relay", "internal/testing/redismodel"}
 
 // ownTests lists additional imports for the tests of specific packages.
 var ownTests = map[string][]string{
 	"cmd/redlatch/internal/agent": {"flight"},
 
-	"jobs": {"driver", "degrade", "quorum"}, "internal/register": {"quorum", "degrade"},
+	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade"},
 	".": {"degrade", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // run is the state of one call to a Job's method.
@@ -25,6 +26,9 @@ func (j Job) newRun() (*run, error) {
 		return nil, fmt.Errorf("%w: Job.Locker is nil", redlatch.ErrInvalid)
 	case j.NoHistory && j.Expect != 0:
 		return nil, fmt.Errorf("%w: Job.Expect is stored in the history, so it cannot be combined with NoHistory", redlatch.ErrInvalid)
+	}
+	if err := lease.CheckName(j.Name); err != nil {
+		return nil, fmt.Errorf("%w: Job.Name: %w", redlatch.ErrInvalid, err)
 	}
 	if err := jobstate.CheckExpect(j.Expect); err != nil {
 		return nil, err

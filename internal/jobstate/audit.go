@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/internal/register"
+	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -72,7 +73,7 @@ func (s *Store) AuditEvent(ctx context.Context, key string) (json.RawMessage, er
 
 func (s *Store) readEvent(ctx context.Context, record string) (event *json.RawMessage, err error) {
 	err = s.access(ctx, record, func(ctx context.Context, name string) error {
-		q, err := s.shared.Inspect(ctx, name)
+		q, err := s.shared.Inspect(vote.WithSealRead(ctx), name)
 		if err != nil || !q.Seal().Closed() {
 			return err
 		}

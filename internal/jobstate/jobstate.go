@@ -130,7 +130,7 @@ func storeError(ctx context.Context, err error) error {
 		return err
 	}
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-		return fmt.Errorf("%w: no response in time", redlatch.ErrUnavailable)
+		err = timeoutError{err}
 	}
 	kind := redlatch.ErrUnavailable
 	switch register.KindOf(err) {
@@ -143,6 +143,11 @@ func storeError(ctx context.Context, err error) error {
 	}
 	return fmt.Errorf("%w: %w", kind, err)
 }
+
+// timeoutError does not match context.DeadlineExceeded, because the caller's context has not expired.
+type timeoutError struct{ error }
+
+func (e timeoutError) As(target any) bool { return errors.As(e.error, target) }
 
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: %w", redlatch.ErrInvalid, fmt.Errorf(format, args...))

@@ -80,13 +80,9 @@ type Check struct {
 // The only error is ErrUnavailable, after which the job must not run. A degraded hold is never
 // paused, because its owner has chosen to run during an outage.
 func (s *Store) CheckPause(ctx context.Context, job string, held *redlatch.Held) (Check, error) {
-	if held.Degraded() == nil {
-		return s.checkTable(ctx, job)
+	if held.Degraded() != nil {
+		return Check{}, nil
 	}
-	return Check{}, nil
-}
-
-func (s *Store) checkTable(ctx context.Context, job string) (Check, error) {
 	rules, err := s.readPauses(ctx, s.locks)
 	if err != nil {
 		err = fmt.Errorf("cannot check whether %q is paused: %w", job, err)

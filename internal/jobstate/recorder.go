@@ -119,28 +119,32 @@ func (s *Store) addRun(ctx context.Context, job string, expect time.Duration, ru
 		}
 		h.Version, h.Job, h.Expect = formatVersion, job, cmp.Or(expect.Milliseconds(), h.Expect)
 		r := runAt(v.Now)
-		h.add(storedRun{r.Fence, r.Period, r.Start.UnixMilli(), r.Duration.Milliseconds(), r.Outcome, r.ExitCode, truncate(r.Host, maxIdentity)})
+		h.add(storedRun{r.Fence, r.Period, r.Start.UnixMilli(), r.Duration.Milliseconds(), r.Outcome, r.ExitCode, truncate(r.Host, maxIdentity)}, v.Now)
 		return h.encodeToFit(), max(Retention, 2*time.Duration(h.Expect)*time.Millisecond), nil
 	})
 }
 
 // add inserts a run, or replaces an earlier entry for it. Results can arrive in any order, because
 // they are written after the release.
-func (h *storedHistory) add(run storedRun) {
+func (h *storedHistory) add(run storedRun, now time.Time) {
 	h.Runs = slices.DeleteFunc(h.Runs, func(r storedRun) bool { return r.Fence == run.Fence && r.Period == run.Period }) // mutant: run-recorded-once
 	h.Runs = append(h.Runs, run)
 	slices.SortFunc(h.Runs, func(a, b storedRun) int { return cmp.Or(cmp.Compare(b.Start, a.Start), cmp.Compare(b.Fence, a.Fence)) })
 	h.First = min(cmp.Or(h.First, run.Start), run.Start)
 	switch {
 	case run.Outcome == Succeeded:
-		h.Success = lastToEnd(h.Success, &run)
+		h.Success = lastToEnd(h.Success, &run, now)
 	case run.Outcome.IsFailure():
-		h.Failure = lastToEnd(h.Failure, &run)
+		h.Failure = lastToEnd(h.Failure, &run, now)
 	}
 }
 
-func lastToEnd(old, run *storedRun) *storedRun {
-	if old != nil && old.Start+old.Duration > run.Start+run.Duration {
+func (r *storedRun) end() int64 { return r.Start + r.Duration }
+
+// lastToEnd returns the later of two runs. An old one that ends in the future was recorded by a
+// wrong clock, and would keep the job from ever being late.
+func lastToEnd(old, run *storedRun, now time.Time) *storedRun {
+	if old != nil && old.end() > run.end() && old.end() <= now.UnixMilli() {
 		return old
 	}
 	return run

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -111,7 +112,7 @@ func (r Register) readSlots(ctx context.Context) (current, spare slot, err error
 }
 
 func (r Register) readSlot(ctx context.Context, index int) (slot, error) {
-	q, err := r.Store.Inspect(ctx, r.slotName(index))
+	q, err := r.Store.Inspect(vote.WithSealRead(ctx), r.slotName(index))
 	if err != nil {
 		return slot{}, err
 	}

@@ -30,7 +30,7 @@ func All() []Mutant {
 	var all []Mutant
 	for _, some := range [][]Mutant{
 		serviceMutants, timeMutants, doubtMutants, redisMutants, sharesMutants, fileMutants, simMutants, quorumMutants, strictMutants,
-		degradeMutants, fenceMutants, commandMutants, agentMutants, turnMutants, etcdMutants, zookeeperMutants, postgresMutants,
+		degradeMutants, fenceMutants, commandMutants, agentMutants, turnMutants, etcdMutants, zookeeperMutants, postgresMutants, jobMutants,
 	} {
 		all = append(all, some...)
 	}

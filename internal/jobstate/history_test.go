@@ -1,0 +1,159 @@
+package jobstate
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
+	"github.com/redlatch/redlatch/lease"
+)
+
+func history(t *testing.T, s *Store, job string) *History {
+	t.Helper()
+	h, err := s.History(t.Context(), job)
+	wantErr(t, err, nil)
+	return h
+}
+
+// record records a run that takes a minute.
+func record(t *testing.T, s *Store, job string, expect time.Duration, outcome Outcome) {
+	t.Helper()
+	run := Run{Fence: uint64(time.Now().UnixMicro()), Start: time.Now(), Duration: time.Minute, Outcome: outcome, Host: "web-12"}
+	time.Sleep(run.Duration)
+	wantErr(t, s.Record(t.Context(), job, expect, run), nil)
+}
+
+func TestLastResultsOutliveRecentRuns(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		for first, rest := range map[Outcome]Outcome{Succeeded: "timeout", Failed: Succeeded} {
+			job := string(first)
+			record(t, s, job, 0, first)
+			for range 70 {
+				record(t, s, job, 0, rest)
+			}
+			h := history(t, s, job)
+			if n := len(h.Runs); n < 45 || n > 70 || !h.Runs[0].End().Equal(h.Now) || h.LastSuccess == nil || h.LastFailure == nil {
+				t.Errorf("history with %d runs: %+v", n, h)
+			}
+		}
+	})
+}
+
+func TestLate(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		for _, step := range []struct {
+			what    string
+			expect  time.Duration
+			outcome Outcome
+			wait    time.Duration
+			late    bool
+		}{
+			{"no expectation", 0, Failed, time.Hour, false},
+			{"no success yet", 2 * time.Hour, Failed, 0, false},
+			{"no success since the first run", 2 * time.Hour, Failed, time.Hour, true},
+			{"at the deadline", time.Hour, Succeeded, time.Hour, false},
+			{"a failure does not count", time.Hour, Failed, 0, true},
+			{"a manual run keeps the expectation", 0, Succeeded, time.Hour + time.Second, true},
+		} {
+			record(t, s, "job", step.expect, step.outcome)
+			time.Sleep(step.wait)
+			if late := history(t, s, "job").Late(); late != step.late {
+				t.Errorf("%s: Late = %v", step.what, late)
+			}
+		}
+	})
+}
+
+func TestLastSuccessIgnoresDelayedAndFutureRuns(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		for fence, offset := range []time.Duration{time.Hour, -time.Minute, -time.Hour} {
+			wantErr(t, s.Record(t.Context(), "job", 0, Run{Fence: uint64(fence), Start: time.Now().Add(offset), Outcome: Succeeded}), nil)
+		}
+		if last := history(t, s, "job").LastSuccess; last.Fence != 1 {
+			t.Errorf("last success %+v, want that of a minute ago", last)
+		}
+	})
+}
+
+func TestRetention(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		for expect, keep := range map[time.Duration]time.Duration{time.Hour: Retention, MaxExpect: 2 * MaxExpect} {
+			record(t, s, "job", expect, Succeeded)
+			time.Sleep(keep - time.Second)
+			before := history(t, s, "job")
+			time.Sleep(time.Second)
+			if after := history(t, s, "job"); before == nil || after != nil {
+				t.Errorf("around %v: history %v, then %v", keep, before, after)
+			}
+		}
+	})
+}
+
+func TestCrashedRunIsAbandoned(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		held := lock(t, s, "job@2000-01-01", redlatch.Options{})
+		s.Start(t.Context(), "job", held, 0)
+		time.Sleep(time.Minute)
+		if h := history(t, s, "job"); h.Runs[0].Outcome != Running || h.Runs[0].Duration != time.Minute || h.LastFailure != nil {
+			t.Errorf("during the run: %+v", h)
+		}
+		held.Abandon()
+		lock(t, s, held.Name(), redlatch.Options{})
+		if h := history(t, s, "job"); h.Runs[0].Outcome != Abandoned || h.LastFailure == nil {
+			t.Errorf("under the next holder: %+v", h)
+		}
+	})
+}
+
+func TestSlowStartDoesNotOverwriteResult(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		var delayed atomic.Bool
+		slow := New(hookstore.New(s.shared, func(_ context.Context, c hookstore.Call) error {
+			if !delayed.Swap(true) {
+				time.Sleep(2 * startDelay)
+			}
+			return c.Send()
+		}), s.prefix)
+		r := slow.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{}), 0)
+		time.Sleep(2 * startDelay)
+		wantErr(t, r.Finish(Failed, 3), nil)
+		time.Sleep(time.Minute)
+		if runs := history(t, s, "job").Runs; len(runs) != 1 || runs[0].ExitCode != 3 || runs[0].Duration != 2*startDelay {
+			t.Errorf("runs %+v, want one result", runs)
+		}
+	})
+}
+
+func TestListAndForget(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		long := strings.Repeat("<", lease.MaxName-len("prod/a1"))
+		want := []string{"a", "a.0", "a.0.x", "a/b", "a" + long + "1", "a" + long + "2"}
+		for _, job := range slices.Concat(want, want, []string{"b", "b" + long}) {
+			record(t, s, job, 0, Succeeded)
+		}
+		for name := range s.shared.Names(t.Context(), "") {
+			if err := lease.CheckName(name); err != nil || !IsRecord(name) {
+				t.Errorf("%q is not the valid name of a record: %v", name, err)
+			}
+		}
+		if got, err := s.Jobs(t.Context(), "a."); err != nil || !slices.Equal(got, want[1:3]) {
+			t.Errorf("Jobs = %q, %v", got, err)
+		}
+		for ; len(want) > 0; want = want[1:] {
+			got, err := s.Histories(t.Context(), "a")
+			if err != nil || !slices.EqualFunc(got, want, func(h *History, job string) bool { return h.Job == job }) {
+				t.Fatalf("%d histories and error %v, want %q", len(got), err, want)
+			}
+			for _, exists := range []bool{true, false} {
+				if existed, err := s.Forget(t.Context(), want[0]); err != nil || existed != exists {
+					t.Errorf("Forget(%q) = %v, %v; want %v", want[0], existed, err, exists)
+				}
+			}
+		}
+	})
+}

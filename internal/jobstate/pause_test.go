@@ -1,0 +1,83 @@
+package jobstate
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch"
+)
+
+func pause(t *testing.T, s *Store, pattern string, d time.Duration) {
+	t.Helper()
+	_, err := s.Pause(t.Context(), pattern, d, "ops@bastion-1", "database upgrade <15>")
+	wantErr(t, err, nil)
+}
+
+// pausedBy returns the pattern that pauses a job, or "".
+func pausedBy(t *testing.T, s *Store, job string) string {
+	t.Helper()
+	rules, err := s.Pauses(t.Context())
+	wantErr(t, err, nil)
+	if p := rules.Match(job); p != nil {
+		return p.Pattern
+	}
+	return ""
+}
+
+func TestPauseMatching(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		pause(t, s, "a/", MaxPause)
+		pause(t, s, "a/", 2*time.Hour) // replaces the first rule
+		pause(t, s, "a/short", time.Hour)
+		pause(t, s, "a/long", 3*time.Hour)
+		pause(t, s, "b", time.Hour)
+		pause(t, New(s.shared, "test/"), "c", time.Hour)
+		for job, want := range map[string]string{"a": "", "ab": "", "a/x/y": "a/", "a/short": "a/", "a/long": "a/long", "b": "b", "b/x": "", "bb": "", "c": ""} {
+			if got := pausedBy(t, s, job); got != want {
+				t.Errorf("%s is paused by %q, want %q", job, got, want)
+			}
+		}
+		for _, want := range []bool{true, false} {
+			if removed, err := s.Resume(t.Context(), "a/long"); err != nil || (removed != nil) != want {
+				t.Errorf("Resume = %v, %v", removed, err)
+			}
+		}
+		if got := pausedBy(t, s, "a/long"); got != "a/" {
+			t.Errorf("after Resume, the job is paused by %q, want the prefix", got)
+		}
+	})
+}
+
+func TestFullPauseTableKeepsItsRules(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		for i := range 35 {
+			pause(t, s, fmt.Sprint("nightly/job-", i), time.Hour)
+		}
+		add := func() error {
+			_, err := s.Pause(t.Context(), "more", time.Hour, "ops", strings.Repeat("x", MaxReason))
+			return err
+		}
+		wantErr(t, add(), ErrTableFull)
+		if pausedBy(t, s, "nightly/job-0") == "" {
+			t.Error("the first rule was dropped")
+		}
+		time.Sleep(time.Hour)
+		wantErr(t, add(), nil)
+	})
+}
+
+func TestInvalidPauseIsRejected(t *testing.T) {
+	for _, p := range []Pause{
+		{Pattern: "", Left: time.Hour},
+		{Pattern: "/", Left: time.Hour},
+		{Pattern: "a//", Left: time.Hour},
+		{Pattern: "a"},
+		{Pattern: "a", Left: MaxPause + 1},
+		{Pattern: "a", Left: time.Hour, Reason: strings.Repeat("x", MaxReason+1)},
+	} {
+		_, err := New(nil, "").Pause(t.Context(), p.Pattern, p.Left, "ops", p.Reason)
+		wantErr(t, err, redlatch.ErrInvalid)
+	}
+}
