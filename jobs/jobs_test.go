@@ -181,7 +181,7 @@ func TestFailedHistoryWriteOnlyWarns(t *testing.T) {
 		start := time.Now()
 		wantErr(t, run(job, func(context.Context, *redlatch.Held) error { time.Sleep(2 * time.Second); return nil }), nil)
 		wantErr(t, warning, redlatch.ErrUnavailable)
-		if took := time.Since(start); took > 7*time.Second {
+		if took := time.Since(start); took > 12*time.Second {
 			t.Errorf("a job of 2s took %v", took)
 		}
 	})

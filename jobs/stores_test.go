@@ -87,9 +87,13 @@ func TestDegradeKeepsRecordsOnPrimary(t *testing.T) {
 		wantErr(t, job.Do(t.Context(), redlatch.Options{}, mustNotRun(t)), jobs.ErrPaused)
 
 		hung.Store(true)
+		start := time.Now()
 		var warnings error
 		job.Warn = func(err error) { warnings = errors.Join(warnings, err) }
 		wantErr(t, job.Do(t.Context(), redlatch.Options{}, succeed), nil)
 		wantErr(t, warnings, redlatch.ErrUnavailable)
+		if took := time.Since(start); took > 3*time.Second {
+			t.Errorf("the degraded run took %v", took)
+		}
 	})
 }

@@ -30,7 +30,7 @@ func (s *Store) AppendAudit(ctx context.Context, at time.Time, event any) error 
 		return invalid("audit event: %w", err)
 	}
 	record := auditRecords + at.UTC().Format(auditTime) + "-" + lease.NewID()[:8]
-	return s.access(ctx, record, func(ctx context.Context, name string) error {
+	return s.access(ctx, record, writeTimeout, func(ctx context.Context, name string) error {
 		return register.Create(ctx, s.shared, name, text, Retention)
 	})
 }
@@ -72,7 +72,7 @@ func (s *Store) AuditEvent(ctx context.Context, key string) (json.RawMessage, er
 }
 
 func (s *Store) readEvent(ctx context.Context, record string) (event *json.RawMessage, err error) {
-	err = s.access(ctx, record, func(ctx context.Context, name string) error {
+	err = s.access(ctx, record, readTimeout, func(ctx context.Context, name string) error {
 		q, err := s.shared.Inspect(vote.WithSealRead(ctx), name)
 		if err != nil || !q.Seal().Closed() {
 			return err

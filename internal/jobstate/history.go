@@ -202,7 +202,7 @@ func (s *Store) holders(ctx context.Context, name string) ([]lease.Entry, error)
 	if err := lease.CheckName(name); err != nil {
 		return nil, errors.Join(ErrFormat, err)
 	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
+	limited, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	q, err := s.shared.Inspect(limited, name)
 	return q.Holders(), storeError(ctx, err)
@@ -218,7 +218,7 @@ func (s *Store) Forget(ctx context.Context, job string) (existed bool, err error
 	if v, err := s.read(ctx, s.shared, record); err != nil || v.Text == "" {
 		return false, err
 	}
-	return true, s.access(ctx, record, func(ctx context.Context, name string) error {
+	return true, s.access(ctx, record, writeTimeout, func(ctx context.Context, name string) error {
 		return register.Register{Store: s.shared, Name: name}.Delete(ctx)
 	})
 }

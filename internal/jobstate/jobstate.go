@@ -8,6 +8,7 @@
 package jobstate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,8 +29,9 @@ const (
 	// Retention is how long audit entries and the history of an idle job are kept, at least.
 	Retention = 90 * 24 * time.Hour
 
-	// timeout limits the reading or writing of one record. It outlasts a crashed writer's lease.
-	timeout = 5 * time.Second
+	readTimeout  = 5 * time.Second  // for one record
+	writeTimeout = 10 * time.Second // includes waiting for other writers, or for a crashed one's lease
+	listTimeout  = 10 * time.Second // for the next name of a listing
 
 	// readers is the number of records that a listing reads concurrently.
 	readers = 16
@@ -62,7 +64,7 @@ func Of(locks *redlatch.Locker) *Store { return New(locks.Store()) }
 func (s *Store) storeName(record string) string { return s.prefix + Root + record }
 
 // access calls f with the full name of a record and a timeout, and classifies its error.
-func (s *Store) access(ctx context.Context, record string, f func(ctx context.Context, name string) error) error {
+func (s *Store) access(ctx context.Context, record string, timeout time.Duration, f func(ctx context.Context, name string) error) error {
 	name := s.storeName(record)
 	switch {
 	case !s.shared.Features().Seal:
@@ -76,7 +78,7 @@ func (s *Store) access(ctx context.Context, record string, f func(ctx context.Co
 }
 
 func (s *Store) read(ctx context.Context, from driver.Store, record string) (v register.Value, err error) {
-	err = s.access(ctx, record, func(ctx context.Context, name string) error {
+	err = s.access(ctx, record, readTimeout, func(ctx context.Context, name string) error {
 		v, err = register.Register{Store: from, Name: name}.Read(ctx)
 		return err
 	})
@@ -84,7 +86,7 @@ func (s *Store) read(ctx context.Context, from driver.Store, record string) (v r
 }
 
 func (s *Store) update(ctx context.Context, record string, edit register.Edit) error {
-	return s.access(ctx, record, func(ctx context.Context, name string) error {
+	return s.access(ctx, record, writeTimeout, func(ctx context.Context, name string) error {
 		return register.Register{Store: s.shared, Name: name}.Update(ctx, edit)
 	})
 }
@@ -92,15 +94,27 @@ func (s *Store) update(ctx context.Context, record string, edit register.Edit) e
 // list returns the sorted names, relative to Root, that begin with prefix. If the list may be
 // incomplete, it also returns the first error.
 func (s *Store) list(ctx context.Context, prefix string) (names []string, first error) {
-	for name, err := range s.shared.Names(ctx, s.storeName(prefix)) {
+	limited, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stalled := time.AfterFunc(listTimeout, func() { cancel(fmt.Errorf("no response within %v", listTimeout)) })
+	defer stalled.Stop()
+	for name, err := range s.shared.Names(limited, s.storeName(prefix)) {
+		stalled.Reset(listTimeout)
 		if err == nil {
 			names = append(names, strings.TrimPrefix(name, s.storeName("")))
-		} else if first == nil {
-			first = storeError(ctx, err)
+		} else if first == nil && !fromMinority(err) {
+			first = storeError(ctx, cmp.Or(context.Cause(limited), err))
 		}
 	}
 	slices.Sort(names)
 	return slices.Compact(names), first
+}
+
+// fromMinority reports whether only a minority of a quorum failed. Every record is on a majority,
+// so a listing is still complete.
+func fromMinority(err error) bool {
+	var quorum interface{ Minority() bool }
+	return errors.As(err, &quorum) && quorum.Minority()
 }
 
 // readEach reads records concurrently and yields them in order. It stops after the first

@@ -3,6 +3,7 @@ package jobstate
 import (
 	"context"
 	"errors"
+	"iter"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -75,5 +76,28 @@ func TestJobRunsInNamespaceTooLongForRecords(t *testing.T) {
 		check, err := s.CheckPause(t.Context(), "job", lock(t, s, "job", redlatch.Options{}))
 		wantErr(t, err, nil)
 		wantErr(t, check.Ignored, redlatch.ErrInvalid)
+	})
+}
+
+// slowNames is a store that lists three names slowly and then hangs.
+type slowNames struct{ driver.Store }
+
+func (slowNames) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for _, name := range []string{"a", "b", "c"} {
+			time.Sleep(listTimeout - time.Second)
+			yield(prefix+name, ctx.Err())
+		}
+		<-ctx.Done()
+		yield("", ctx.Err())
+	}
+}
+
+func TestListingTimesOutOnlyWithoutProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keys, err := New(slowNames{}, "").AuditKeys(t.Context())
+		if len(keys) != 3 || !errors.Is(err, redlatch.ErrUnavailable) || errors.Is(err, context.Canceled) {
+			t.Errorf("AuditKeys = %q, %v; want three keys and ErrUnavailable", keys, err)
+		}
 	})
 }

@@ -21,6 +21,9 @@ const (
 
 	// startDelay is how long a run lasts before its start is recorded. Shorter runs cost one write.
 	startDelay = time.Second
+
+	// degradedTimeout limits the write for a run that began during an outage, which may not be over.
+	degradedTimeout = time.Second
 )
 
 // CheckExpect returns ErrInvalid unless expect is 0 or a valid expectation.
@@ -40,6 +43,7 @@ type Recorder struct {
 	began  lease.Instant
 
 	ctx     context.Context // never canceled
+	timeout time.Duration   // of Finish
 	timer   *time.Timer
 	started chan struct{} // closed when the timer's write has ended
 }
@@ -52,10 +56,13 @@ func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expe
 	r := &Recorder{
 		store: s, job: job, expect: expect, began: elapsed.Now(),
 		run: Run{Fence: held.Fence(), Outcome: Running, Host: held.Owner().Host},
-		ctx: context.WithoutCancel(ctx), started: make(chan struct{}),
+		ctx: context.WithoutCancel(ctx), timeout: writeTimeout, started: make(chan struct{}),
 	}
 	if period, ok := strings.CutPrefix(held.Name(), job+"@"); ok {
 		r.run.Period = period
+	}
+	if held.Degraded() != nil {
+		r.timeout = degradedTimeout
 	}
 	r.timer = time.AfterFunc(startDelay, func() {
 		defer close(r.started)
@@ -67,14 +74,14 @@ func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expe
 }
 
 // Finish records the result. Call it after the release, so that it does not prolong the hold. It
-// gives up after 5 s. Its error is a warning, and must not fail the job. r may be nil.
+// gives up after 10 s. Its error is a warning, and must not fail the job. r may be nil.
 func (r *Recorder) Finish(outcome Outcome, exitCode int) error {
 	if r == nil {
 		return nil
 	}
 	run := r.run
 	run.Outcome, run.ExitCode, run.Duration = outcome, exitCode, elapsed.Now().Sub(r.began)
-	ctx, cancel := context.WithTimeout(r.ctx, timeout)
+	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
 	if !r.timer.Stop() {
 		<-r.started // mutant: start-before-result

@@ -86,9 +86,13 @@ func TestClusterFailover(t *testing.T) {
 // Each server returns with outdated seals just before the next one fails.
 func TestRedlockRollingFaults(t *testing.T) {
 	servers := startDurable(t)
-	survive(t, redisDeployment("redlock", "", servers...).url, func(string) {
+	url := redisDeployment("redlock", "", servers...).url
+	records := jobstate.New(open(t, url), "")
+	survive(t, url, func(string) {
 		for _, s := range servers {
 			s.Kill()
+			_, err := records.Histories(t.Context(), "")
+			check(t, err)
 			time.Sleep(faultTime)
 			s.Restart()
 		}
