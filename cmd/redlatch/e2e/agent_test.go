@@ -14,6 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
@@ -103,6 +105,32 @@ func TestAgentConnectionsAreIndependent(t *testing.T) {
 	c.send(`{"id":4,"op":"acquire","name":"x"}`)
 	_, _ = holder.CloseWrite(), crowd.CloseWrite()
 	c.expect(`"id":4`, `"valid_ms"`)
+}
+
+// Some runtimes create nonblocking pipes.
+func TestAgentReadsANonblockingPipe(t *testing.T) {
+	t.Parallel()
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+	fd, err := unix.FcntlInt(r.Fd(), unix.F_DUPFD_CLOEXEC, 0) // exec would make r itself blocking
+	if err != nil || unix.SetNonblock(fd, true) != nil {
+		t.Fatal("cannot create a nonblocking pipe:", err)
+	}
+	stdin := os.NewFile(uintptr(fd), "stdin")
+	defer stdin.Close()
+	c, stdout := newAgentConn(t)
+	cmd := exec.Command(binary, "agent")
+	cmd.Stdin, cmd.Stdout, cmd.Env = stdin, stdout, environ()
+	startUntilCleanup(t, cmd)
+	stdout.Close()
+	fmt.Fprintln(w, `{"id":1,"op":"hello","protocol":1,"store":"mem:"}`)
+	c.expect(`"version"`)
+	fmt.Fprintln(w, `{"id":2,"op":"ping"}`)
+	c.expect(`{"id":2}`)
 }
 
 func TestAgentIgnoresSignals(t *testing.T) {

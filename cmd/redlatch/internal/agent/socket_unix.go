@@ -19,10 +19,21 @@ func Stdio() (in io.ReadCloser, out io.Writer) {
 	}
 	if socket := openSocket(os.Stdin); socket != nil {
 		in = socket
-	} else if hasMode(os.Stdin, os.ModeNamedPipe) && syscall.SetNonblock(syscall.Stdin, true) == nil {
-		in = os.NewFile(uintptr(syscall.Stdin), "stdin")
+	} else if hasMode(os.Stdin, os.ModeNamedPipe) {
+		in = nonblockingStdin()
 	}
 	return in, out
+}
+
+// nonblockingStdin uses a duplicate, because the runtime cannot poll one descriptor twice and may
+// already poll os.Stdin.
+func nonblockingStdin() *os.File {
+	fd, err := syscall.Dup(syscall.Stdin)
+	if err != nil {
+		return os.Stdin
+	}
+	_ = syscall.SetNonblock(fd, true) // a blocking descriptor works too
+	return os.NewFile(uintptr(fd), "stdin")
 }
 
 func hasMode(f *os.File, mode os.FileMode) bool {
