@@ -175,7 +175,7 @@ func (l *lister) readLocks(ctx context.Context) error {
 			break
 		}
 		q, err := l.inspect(ctx, l.names[i])
-		if err != nil && !errors.Is(err, redlatch.ErrConflict) && !errors.Is(err, redlatch.ErrDenied) {
+		if err != nil && !isDamaged(err) && !errors.Is(err, redlatch.ErrDenied) {
 			return err
 		}
 		if enough := l.add(Lock{l.names[i], q}, err); enough {
@@ -183,6 +183,11 @@ func (l *lister) readLocks(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// isDamaged reports whether err means that one lock has invalid data or an invalid name.
+func isDamaged(err error) bool {
+	return errors.Is(err, redlatch.ErrConflict) || errors.Is(err, redlatch.ErrInvalid)
 }
 
 func (l *lister) inspect(ctx context.Context, name string) (lease.Queue, error) {
@@ -214,7 +219,7 @@ func (l *lister) finish() (Result, error) {
 	r := l.result
 	for _, err := range r.Unread {
 		// An empty list would be misleading if the error may have hidden every lock.
-		if len(r.Locks) == 0 && !IsMinority(err) && !errors.Is(err, redlatch.ErrConflict) {
+		if len(r.Locks) == 0 && !IsMinority(err) && !isDamaged(err) {
 			return Result{}, err
 		}
 	}
