@@ -14,6 +14,9 @@ func TestZooKeeperConnection(t *testing.T) {
 	certs := freshCerts(t)
 	server := servertest.ZooKeeper(t, servertest.ZooKeeperConfig{MaxSession: 30 * time.Second, TLS: &certs})
 
+	t.Run("serve exports a stuck lock", func(t *testing.T) {
+		checkStuckLockIsExported(t, "zk://"+server.Addr(0)+"/serve?ttl=28s&tick=1s")
+	})
 	t.Run("CA is reloaded", func(t *testing.T) {
 		ca := freshCerts(t).CA
 		checkReload(t, "zks://"+server.TLSAddrs()[0]+"/tls?tls_ca="+ca, map[string]string{ca: contentsOf(t, certs.CA)})
