@@ -119,6 +119,12 @@ func scenarios(of scale) []scenario {
 			zeroOnAll(of.stores, of.waiters, failed)...),
 		named("scale-ls", "redlatch ls --older-than", listing(of.stores, of.listed),
 			zeroOnAll(of.stores, of.listed, failed)...),
+		named("serve", "redlatch serve with 10,000 locks and 10 viewers", serving(of.listed[len(of.listed)-1]),
+			goal{client: refreshing, metric: pageP99, atMost: float64(200 * time.Millisecond)},
+			goal{client: refreshing, metric: scrapeP99, atMost: float64(200 * time.Millisecond)},
+			goal{client: refreshing, metric: peakRSS, atMost: 150e6},
+			goal{client: refreshing, metric: failed},
+			goal{client: cached, metric: storeCommands}),
 		named("scale-marks", "Expired once.Mark keys", expiredMarks(of.stores, of.marks, of.settle),
 			zeroOnAll(of.stores, of.marks, failed, recordsLeft)...),
 	}

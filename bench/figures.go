@@ -41,6 +41,11 @@ const (
 	cleanup        metric = "cleanup time"
 	memoryLeft     metric = "server memory left"
 
+	pageP99       metric = "page p99"
+	scrapeP99     metric = "scrape p99"
+	peakRSS       metric = "peak RSS"
+	storeCommands metric = "store commands" // in the whole round
+
 	agentRSS metric = "agent RSS" // of the largest agent
 )
 
@@ -55,7 +60,7 @@ type figures map[metric]float64
 // text formats a value for a table.
 func (m metric) text(v float64) string {
 	switch m {
-	case perTurn, waitP50, waitP99, waitMax, idleP50, idleP99, cpu, cpuPerSecond, duration, cleanup:
+	case perTurn, waitP50, waitP99, waitMax, idleP50, idleP99, cpu, cpuPerSecond, duration, pageP99, scrapeP99, cleanup:
 		d := time.Duration(v)
 		switch {
 		case d < 10*time.Microsecond:
@@ -70,7 +75,7 @@ func (m metric) text(v float64) string {
 		return fmt.Sprintf("%.1f s", v/1e9)
 	case memoryLeft:
 		return fmt.Sprintf("%.2f MB", v/1e6)
-	case agentRSS:
+	case peakRSS, agentRSS:
 		return fmt.Sprintf("%.1f MiB", v/(1<<20))
 	case commands, busiest:
 		return fmt.Sprintf("%.1f", v)

@@ -71,6 +71,12 @@ var pageTables = []pageTable{
 		{"failed", "scale-semaphore", failed},
 	}},
 	{"ls", []column{{"time", "scale-ls", duration}, {"locks missed", "scale-ls", failed}}},
+	{"serve", []column{
+		{"page p99", "serve", pageP99},
+		{"scrape p99", "serve", scrapeP99},
+		{"peak RSS", "serve", peakRSS},
+		{"Redis commands", "serve", storeCommands},
+	}},
 	{"marks", []column{
 		{"records after marking", "scale-marks", stored},
 		{"goroutines left", "scale-marks", goroutinesLeft},
