@@ -28,17 +28,16 @@ type hold struct {
 	turn     *turn       // nil if the hold cannot be handed off
 
 	// Options that are not part of the lease's terms.
-	slots, weight int
 	atLeast       time.Duration
+	slots, weight int32 // less than lease.Whole
 	shared        bool
 
 	ctxMu        sync.Mutex
+	reportedLost bool
 	ctx          *holdContext // created on first use
 	cause        error        // why the context ended
-	reportedLost bool
 
 	mu      sync.Mutex
-	refs    int // Helds that have not been released
 	release releaseState
 }
 
@@ -60,7 +59,8 @@ func newHold(r *request, g grant, queue *localQueue) *hold {
 		entry: renewal.Entry{Name: r.name, ID: g.id, Ticket: g.ticket, Owner: r.owner},
 
 		l: r.l, caller: r.caller, fence: g.fence, degraded: g.degraded, queue: queue, turn: g.turn,
-		shared: r.o.Shared, slots: r.o.Slots, weight: r.o.Weight, atLeast: r.o.HoldAtLeast, refs: 1,
+		shared: r.o.Shared, slots: int32(r.o.Slots), weight: int32(r.o.Weight), atLeast: r.o.HoldAtLeast,
+		release: releaseState{refs: 1},
 	}
 	h.first.hold, h.entry.Holder = h, leaseEvents{h}
 	return h
@@ -87,7 +87,7 @@ func (h *hold) options() Options {
 	t := h.lease().Terms()
 	return Options{
 		TTL: t.TTL, StopMargin: t.StopMargin, MaxHold: t.MaxHold, NoRenew: t.NoRenew,
-		Shared: h.shared, Slots: h.slots, Weight: h.weight, HoldAtLeast: h.atLeast,
+		Shared: h.shared, Slots: int(h.slots), Weight: int(h.weight), HoldAtLeast: h.atLeast,
 	}
 }
 

@@ -58,6 +58,6 @@ func (r *request) reenter() (*Held, error) {
 	if err := h.options().covers(r.o); err != nil {
 		return nil, err
 	}
-	h.refs++
+	h.release.refs++
 	return &Held{hold: h}, nil
 }

@@ -25,6 +25,7 @@ type releaseState struct {
 	firstSent lease.Instant // 0 until the first Leave
 	lastErr   error         // of the latest Leave that the overall timeout did not cut short
 	final     error         // once the release is complete, the result of further Unlock calls
+	refs      int32         // Helds that have not been released
 	trusted   bool          // the lease was valid when the release began
 	finished  bool          // the local queue and the Observer have been notified
 }
@@ -81,8 +82,8 @@ func (h *Held) Abandon() {
 func (h *hold) abandon() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.refs--
-	if h.release.final != nil || h.refs > 0 {
+	h.release.refs--
+	if h.release.final != nil || h.release.refs > 0 {
 		return
 	}
 	h.stop(errReleased)
@@ -98,8 +99,8 @@ func (h *hold) unref(seal *sealRequest) (done bool, err error) {
 	switch {
 	case r.final != nil:
 		return true, r.final
-	case h.refs > 1:
-		h.refs--
+	case h.release.refs > 1:
+		h.release.refs--
 		return true, h.lostError()
 	}
 	r.seal = cmp.Or(r.seal, seal) // a retry keeps the original seal
