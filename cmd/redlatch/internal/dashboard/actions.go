@@ -11,6 +11,7 @@ import (
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/access"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
 	"github.com/redlatch/redlatch/internal/duration"
 )
@@ -66,6 +67,7 @@ type breakForm struct {
 	Name, Reason string
 	Fence        uint64
 	Holder       *snapshot.Claim // nil if the fence no longer holds the lock
+	Reserved     bool
 }
 
 // serveBreak takes the fence from the URL and never from the snapshot, so neither a refresh nor a
@@ -86,6 +88,7 @@ func serveBreak(p *page) {
 	}
 	if lock := p.Snapshot.Lock(name); lock != nil {
 		form.Holder = find(lock.Holders, func(c snapshot.Claim) bool { return c.Fence == fence })
+		form.Reserved = lock.State == inventory.Reserved
 	}
 	p.show("break.html", "Break "+name, form)
 }

@@ -4,10 +4,12 @@ import (
 	"slices"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
+	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 func showAudit(p *page) {
-	events := newList(p.query, p.Snapshot.Audit, auditSearchText, []filter[admin.AuditRecord]{
+	searchText := func(r *admin.AuditRecord) []string { return auditSearchText(r, p.query.Get("q")) }
+	events := newList(p.query, p.Snapshot.Audit, searchText, []filter[admin.AuditRecord]{
 		{Key: "break", Label: "Break, resign", Tone: neutral, match: hasAction("break", "resign")},
 		{Key: "pause", Label: "Pause, resume", Tone: neutral, match: hasAction("pause", "resume")},
 		{Key: "hold", Label: "Hold", Tone: neutral, match: hasAction("hold")},
@@ -20,6 +22,10 @@ func hasAction(actions ...string) func(*admin.AuditRecord) bool {
 	return func(r *admin.AuditRecord) bool { return slices.Contains(actions, r.Action()) }
 }
 
-func auditSearchText(r *admin.AuditRecord) []string {
-	return []string{r.Name, r.Action(), r.By.User, r.By.Host, r.Reason}
+func auditSearchText(r *admin.AuditRecord, search string) []string {
+	text := []string{r.Name, r.Action(), r.By.User, r.By.Host, r.Reason}
+	if (jobstate.Pause{Pattern: r.Name}).Matches(search) {
+		text = append(text, search) // a search for a job also finds the pauses of its prefixes
+	}
+	return text
 }

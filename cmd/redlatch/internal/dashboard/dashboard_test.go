@@ -139,13 +139,13 @@ func TestSearchFilterAndOrder(t *testing.T) {
 		Jobs: []snapshot.Job{
 			{Name: "a", Pause: &snapshot.Pause{}}, {Name: "b", Late: true}, {Name: "c", Failed: true}, {Name: "d", Runs: []snapshot.Run{{Running: true}}},
 		},
-		Audit: []admin.AuditRecord{{ID: "a", Outcome: "broken"}, {ID: "b", Outcome: "paused", Reason: "upgrade"}},
+		Audit: []admin.AuditRecord{{ID: "a", Outcome: "broken"}, {ID: "b", Name: "db/", Outcome: "paused", Reason: "upgrade"}},
 	}, nil)
 	for target, want := range map[string]string{
 		"/": "dcabe", "/?filter=x&sort=x&page=x": "dcabe", "/?sort=name": "abcde", "/?sort=age": "dcbae", "/?sort=waiters": "bacde",
 		"/?filter=long": "dc", "/?filter=waiters": "ab", "/?filter=sealed": "e", "/?q=b+HOST": "b", "/?q=b&filter=long": "",
 		"/jobs": "cbad", "/jobs?filter=failed": "c", "/jobs?filter=late": "b", "/jobs?filter=paused": "a", "/jobs?filter=running": "d",
-		"/audit": "ab", "/audit?filter=break": "a", "/audit?filter=pause": "b", "/audit?q=upgrade": "b",
+		"/audit": "ab", "/audit?filter=break": "a", "/audit?filter=pause": "b", "/audit?q=upgrade": "b", "/audit?q=db/backup": "b",
 	} {
 		if got := strings.Join(rowKeys(get(t, h, target)), ""); got != want {
 			t.Errorf("%s lists %q, want %q", target, got, want)

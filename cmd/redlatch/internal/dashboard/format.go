@@ -3,6 +3,7 @@ package dashboard
 import (
 	"html/template"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
@@ -14,6 +15,7 @@ func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		// html/template escapes markup; text also escapes control and bidirectional characters.
 		"text":      lease.Printable,
+		"extraHost": extraHost,
 		"count":     view.Count,
 		"labels":    view.LabelsText,
 		"duration":  duration.Format,
@@ -29,6 +31,14 @@ func templateFuncs() template.FuncMap {
 		"sparkline": newSparkline,
 		"chart":     newChart,
 	}
+}
+
+// extraHost returns host, or "" if the owner's name already includes it.
+func extraHost(owner, host string) string {
+	if strings.HasSuffix(owner, "@"+host) {
+		return ""
+	}
+	return host
 }
 
 // formatSeconds omits fractions of a second, which are noise in a value that changes constantly.
