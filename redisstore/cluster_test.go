@@ -4,6 +4,7 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -438,4 +439,22 @@ func plainOnCluster(t *testing.T, c *servertest.RedisCluster) *Plain {
 	}
 	t.Cleanup(func() { p.Close() })
 	return p
+}
+
+// A dead master sends no redirect, so a connection error must trigger the search for its successor.
+func TestConnectionErrorReloadsSlots(t *testing.T) {
+	t.Parallel()
+	reloaded := make(chan struct{})
+	notify := sync.OnceFunc(func() { close(reloaded) })
+	client := redis.NewClusterClient(&redis.ClusterOptions{ClusterSlots: func(context.Context) ([]redis.ClusterSlot, error) {
+		notify()
+		return nil, nil
+	}})
+	defer client.Close()
+	reloadSlots(t.Context(), client, errors.New("connection refused"))
+	select {
+	case <-reloaded:
+	case <-time.After(servertest.Patience):
+		t.Error("the slot map was not reloaded")
+	}
 }

@@ -395,7 +395,7 @@ var redisMutants = []Mutant{
 	{
 		Name: "requests keep going to a dead cluster master", Rule: "8 cluster",
 		Mark: "dead-master-backoff", Old: "case \"\", \"MOVED\"", New: "case \"MOVED\"",
-		Dir: "redisstore", Run: "TestClusterNotifiesWaiters|TestClusterNotifiesWaitersAfterFailover",
+		Dir: "redisstore", Run: "TestConnectionErrorReloadsSlots",
 	},
 	{
 		Name: "one unresponsive master blocks all renewals", Rule: "8 cluster",
