@@ -75,23 +75,25 @@ type slot struct {
 const damagedVersion = 1
 
 // Read returns a value that is at least as recent as every completed update. It changes nothing in
-// the store, and makes two or three calls unless updates overtake it.
+// the store, and makes three calls unless updates overtake it.
 func (r Register) Read(ctx context.Context) (Value, error) {
-	current, _, err := r.readSlots(ctx)
+	current, _, err := r.readSlots(ctx, false)
 	return current.Value, err
 }
 
 // readSlots reads the slots alternately until it cannot have missed the current version.
 //
-// A version is removed only after the other slot has a higher one. Two reads therefore suffice if
-// the second finds a seal. If it does not, a writer may be one step ahead:
+// A version is removed only after the other slot has a higher one. Two reads are still not enough,
+// because a writer may be one step ahead:
 //
 //	reader: slot 0 is empty
 //	writer: seals slot 0, and empties slot 1 for its next update
 //	reader: slot 1 is empty
 //
-// The register is empty only if a third read shows that no writer has used the first slot since.
-func (r Register) readSlots(ctx context.Context) (current, spare slot, err error) {
+// On a quorum, the emptied slot can also show an outdated seal that one server has kept. A third
+// read must therefore show that no writer has used the first slot since. An update rechecks its
+// result under a lock, so it omits that read if the second finds a seal.
+func (r Register) readSlots(ctx context.Context, forUpdate bool) (current, spare slot, err error) {
 	var slots [2]slot
 	for n := 0; ; n++ {
 		s, err := r.readSlot(ctx, n%2)
@@ -100,8 +102,8 @@ func (r Register) readSlots(ctx context.Context) (current, spare slot, err error
 		}
 		before := slots[s.index]
 		slots[s.index] = s
-		unused := s.version == before.version && s.ticket == before.ticket && s.locked == before.locked // mutant: register-overtaken-read
-		if n >= 1 && s.seal.Closed() || n >= 2 && unused {
+		unused := s.version == before.version && (s.seal.Closed() || s.ticket == before.ticket && s.locked == before.locked) // mutant: register-overtaken-read
+		if forUpdate && n >= 1 && s.seal.Closed() || n >= 2 && unused {
 			break
 		}
 	}

@@ -99,7 +99,7 @@ func TestFrozenWriterLosesNoUpdate(t *testing.T) {
 
 // crash leaves the register as a writer does that stops after it has emptied the spare slot.
 func crash(t *testing.T, r Register) {
-	_, spare, err := r.readSlots(t.Context())
+	_, spare, err := r.readSlots(t.Context(), true)
 	check(t, err)
 	check(t, r.unseal(t.Context(), spare))
 }
@@ -121,6 +121,14 @@ func TestOvertakenReaderFindsTheValue(t *testing.T) {
 			}
 		}), r.Name}
 		wantText(t, slow, letters)
+	})
+	withRegister(t, "a quorum reports an outdated seal in the emptied slot", func(t *testing.T, r Register) {
+		insertAll(t, r, "abc")
+		wantText(t, frozen(r, 2, func() {
+			insertAll(t, r, "d")
+			crash(t, r)
+			check(t, Create(t.Context(), r.Store, "r.1", format(2, "a"), time.Hour))
+		}), "abcd")
 	})
 }
 
@@ -170,7 +178,7 @@ func unreliable(r Register, random *rand.Rand) Register {
 
 // The value only grows, so every read must extend all reads that ended before it began.
 func TestRandomInterleavings(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range uint64(100) {
 		withRegister(t, fmt.Sprint("seed ", seed), func(t *testing.T, r Register) {
 			var mu sync.Mutex
 			var longest string

@@ -42,7 +42,7 @@ type Edit func(v Value) (text string, keep time.Duration, err error)
 func (r Register) Update(ctx context.Context, edit Edit) error {
 	var editErr error
 	err := retry(ctx, func() error {
-		current, spare, err := r.readSlots(ctx)
+		current, spare, err := r.readSlots(ctx, true)
 		if err != nil {
 			return err
 		}
@@ -113,7 +113,7 @@ func (r Register) Delete(ctx context.Context) error {
 		return err
 	}
 	return retry(ctx, func() error {
-		current, spare, err := r.readSlots(ctx)
+		current, spare, err := r.readSlots(ctx, false)
 		if err != nil || current.Text != "" {
 			return err
 		}

@@ -4,7 +4,7 @@ package mutants
 var jobMutants = []Mutant{
 	{
 		Name: "a reader that is overtaken reports an empty register", Rule: "jobs",
-		Mark: "register-overtaken-read", Old: " && s.ticket == before.ticket", New: "",
+		Mark: "register-overtaken-read", Old: "s.ticket == before.ticket && ", New: "",
 		Dir: "internal/register", Run: "TestOvertakenReader",
 	},
 	{
