@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -22,7 +23,7 @@ func TestAudit(t *testing.T) {
 	}
 	wantContains(t, startEnv(t, env, "audit", "c").want(0).err.String(), "no records of c")
 	p := startEnv(t, env, "audit").want(0)
-	wantContains(t, p.out.String(), "AT", "NAME", "BROKEN BY", "REASON", "why0", "why1", "why2", "ops")
+	wantContains(t, p.out.String(), "AT", "NAME", "ACTION", "BY", "REASON", "why0", "why1", "why2", "ops")
 	if strings.ContainsAny(p.out.String(), "\x1b\u202e") || strings.Contains(p.out.String(), "\nroot") {
 		t.Errorf("untrusted text is not escaped: %q", p.out.String())
 	}
@@ -59,9 +60,45 @@ func TestAudit(t *testing.T) {
 		}
 	}
 
-	wantContains(t, start(t, store, "audit").want(codeUsage).err.String(), "REDLATCH_AUDIT_LOG")
+	wantContains(t, start(t, store, "audit").want(0).out.String(), "why0", "why2")
 	wantContains(t, start(t, store, "audit", "--audit-log", t.TempDir()).want(codeInternal).err.String(), "cannot be read")
 	wantContains(t, startEnv(t, env, "audit", "--limit", "0").want(codeUsage).err.String(), "is not positive")
+}
+
+func TestEveryActionIsAudited(t *testing.T) {
+	t.Parallel()
+	store, log := "file:"+t.TempDir(), filepath.Join(t.TempDir(), "audit")
+	start(t, store, "once", "--slot", "s", "job", "true").want(0)
+	leader := start(t, store, "elect", "--once", "service")
+	leader.waitFor(&leader.err, "elected leader")
+	for _, line := range []string{
+		"resign service", "once --slot s --reset --yes job", "hold --for 1h x", "hold --extend --for 2h x", "break --dry-run x", "hold --end x",
+		"pause --for 1h x", "resume x",
+		"resume x", "hold --end x", "resign x", "once --slot s --reset --yes job", "break --yes --reason r x", // nothing to do
+	} {
+		start(t, store, slices.Insert(strings.Fields(line), 1, "--owner", "ann", "--audit-log", log)...).want(0)
+	}
+	// An unwritable log does not prevent a reservation.
+	wantContains(t, start(t, store, "hold", "--for", "1h", "--owner", "bob", "--audit-log", t.TempDir(), "y").want(0).err.String(), "not recorded in the audit log")
+
+	const logged = "ann resigned service;ann reset job@s;ann reserved x;ann extended x;ann released x;ann paused x;ann resumed x;"
+	withLog := func(store string) []string { return environ(urlVariable+"="+store, "REDLATCH_AUDIT_LOG="+log) }
+	for p, want := range map[*proc]string{
+		start(t, store, "audit", "--json"):                     logged + "bob reserved y;",
+		start(t, store, "audit", "--json", "job"):              "ann reset job@s;",
+		start(t, store, "audit", "--json", "--audit-log", log): logged,
+		startEnv(t, withLog(store), "audit", "--json"):         logged + "bob reserved y;",
+		startEnv(t, withLog("file:"+log), "audit", "--json"):   logged, // the store is unusable
+	} {
+		got := ""
+		for line := range strings.Lines(p.want(0).out.String()) {
+			doc := document(t, line)
+			got += fmt.Sprintf("%s %s %s;", doc["by"].(map[string]any)["user"], doc["outcome"], doc["name"])
+		}
+		if got != want {
+			t.Errorf("%q printed %s, want %s", p.args, got, want)
+		}
+	}
 }
 
 func TestMessagesAsJSON(t *testing.T) {

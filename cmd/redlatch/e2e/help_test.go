@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "regenerate testdata/help")
 
 func TestHelp(t *testing.T) {
 	t.Parallel()
-	for _, command := range []string{"", "run", "flock", "acquire", "renew", "release", "hold", "who", "ls", "is-held", "wait", "break", "audit", "keys", "serve", "doctor", "bench", "once", "elect", "resign", "agent", "config", "config show", "config path", "config init", "version", "completion", "man"} {
+	for _, command := range []string{"", "run", "flock", "acquire", "renew", "release", "hold", "who", "ls", "is-held", "wait", "break", "audit", "history", "pause", "resume", "keys", "serve", "doctor", "bench", "once", "elect", "resign", "agent", "config", "config show", "config path", "config init", "version", "completion", "man"} {
 		args, file := []string{"--help"}, "redlatch"
 		if command != "" {
 			args, file = append(strings.Fields(command), "--help"), strings.ReplaceAll(command, " ", "-")

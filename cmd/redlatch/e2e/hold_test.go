@@ -79,7 +79,7 @@ func TestHold(t *testing.T) {
 func TestHoldReportsWhatItCannotBlock(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	wantContains(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(0).err.String(), "not a pattern")
+	wantContains(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(0).err.String(), "not a pattern", "redlatch pause weekly/ --for 2h")
 	wantContains(t, start(t, store, "is-held", "nightly/*").want(codeFree).err.String(), "not a pattern")
 	wantContains(t, start(t, store, "hold", "new", "--for", "2h").want(0).err.String(), "once --per")
 	start(t, store, "once", "--per", "day", "job", "true").want(0)

@@ -204,7 +204,7 @@ func canRunInProcess(store string, args []string) bool {
 	case args[0] == "once":
 		return told("--status", "--reset")
 	}
-	return slices.Contains([]string{"who", "show", "ls", "is-held", "keys", "renew", "release", "hold", "resign", "break", "audit", "doctor", "bench"}, args[0])
+	return slices.Contains([]string{"who", "show", "ls", "is-held", "keys", "renew", "release", "hold", "resign", "break", "audit", "history", "pause", "resume", "doctor", "bench"}, args[0])
 }
 
 // startInProcess runs a command line in this process. It retries after a store timeout, which a

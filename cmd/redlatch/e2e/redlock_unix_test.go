@@ -56,6 +56,8 @@ func TestRedlock(t *testing.T) {
 		t.Errorf("lock = %v, want an unresponsive server reported", doc)
 	}
 
+	checkOperatorTasks(t, store)
+
 	// Two failures are not.
 	servers[1].Kill()
 	p = start(t, store, "run", "--retry-start", "0", "x", "--", "true").want(codeUnavailable)

@@ -31,6 +31,7 @@ func TestSentinel(t *testing.T) {
 		})
 	}
 	held()
+	checkOperatorTasks(t, store)
 
 	// The replicas have the lock, so the holder keeps it whichever one is promoted.
 	r.Copied()
@@ -88,6 +89,7 @@ func TestCluster(t *testing.T) {
 	start(t, store+"?replicas=1", "run", "y", "--", "true").want(0)
 	start(t, store, "break", "--yes", "--reason", "test", "job").want(0)
 	holder.want(codeLost)
+	checkOperatorTasks(t, store)
 }
 
 // Sentinels and the servers they monitor have separate users.

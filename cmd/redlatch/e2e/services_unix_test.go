@@ -69,6 +69,7 @@ func TestOtherServices(t *testing.T) {
 			if code := holder.code(); code != codeLost {
 				t.Errorf("the holder exited with %d, want %d: %s", code, codeLost, holder.err.String())
 			}
+			checkOperatorTasks(t, s.url)
 			if !s.outlives {
 				run(codeUsage, "ends with the process", "acquire", "jobs/b")
 				return

@@ -22,6 +22,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -61,7 +62,8 @@ is shown only if it matches every filter.
 
 The states are ` + strings.Join(inventory.States, ", ") + `. Records of past once
 runs appear as sealed. For a command run by redlatch, PID is the redlatch process. Long
-names are shortened unless you use -o wide or -o name.
+names are shortened unless you use -o wide or -o name. Active pauses follow the locks,
+unless you filter by state, owner, host or age.
 
 A lock acquired within the last second may be missing. Redis locks taken by other
 libraries are listed only with --scan, which treats every string key under the lock
@@ -136,14 +138,20 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 	if err != nil {
 		return err
 	}
+	pauses := a.ReadPauses(ctx, jobstate.Of(locks))
+	lockJSON := func(l inventory.Lock) view.Lock {
+		doc := view.NewLock(l.Name, store, &l.Queue)
+		doc.Pause = view.NewPause(pauses.Match(jobName(l)))
+		return doc
+	}
 	switch {
 	case a.JSON:
 		doc := listJSON{
 			Schema: "redlatch.locks/v1", Locks: []view.Lock{}, More: found.More, Partial: len(found.Unread) > 0, Unread: []string{},
-			Store: store, ObservedAt: view.Time{Time: time.Now()},
+			Pauses: view.NewPauses(o.selectPauses(pauses)), Store: store, ObservedAt: view.Time{Time: time.Now()},
 		}
 		for _, l := range found.Locks {
-			doc.Locks = append(doc.Locks, view.NewLock(l.Name, store, &l.Queue))
+			doc.Locks = append(doc.Locks, lockJSON(l))
 		}
 		for _, err := range found.Unread {
 			doc.Unread = append(doc.Unread, unreadText(err))
@@ -152,19 +160,21 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 		return nil
 	case o.format == formatNDJSON:
 		for _, l := range found.Locks {
-			a.PrintJSON(a.Stdout, view.NewLock(l.Name, store, &l.Queue))
+			a.PrintJSON(a.Stdout, lockJSON(l))
 		}
 	case o.format == formatName:
 		for _, l := range found.Locks {
 			fmt.Fprintln(a.Stdout, lease.Printable(l.Name))
 		}
 	case len(found.Locks) == 0:
+		printPauses(a, "", o.selectPauses(pauses))
 		a.Infof("%s on %s", o.emptyText(len(found.Unread) > 0), store)
 		if a.IsRedis && !a.Scan {
 			a.Infof("locks taken by other libraries are not listed; use --scan to find them")
 		}
 	default:
-		printTable(a, found.Locks, o.format == formatWide, locks)
+		printTable(a, found.Locks, pauses, o.format == formatWide, locks)
+		printPauses(a, "\n", o.selectPauses(pauses))
 		a.Infof("%s   %s   read in %s", totals(found.Locks, locks), store, duration.Format(time.Since(began)))
 	}
 	if found.More {
@@ -187,6 +197,15 @@ func list(a *app.App, ctx context.Context, locks *redlatch.Locker, o inventory.O
 		err = diagnose.NoResponse(inventory.StallTimeout)
 	}
 	return found, err
+}
+
+// selectPauses returns the pauses to list. A pause matches no filter except the prefix, so that a
+// script can treat any output of --older-than as a stuck lock.
+func (o *lsOptions) selectPauses(rules jobstate.Pauses) jobstate.Pauses {
+	if len(o.States) > 0 || o.Owner != "" || o.Host != "" || o.OlderThan > 0 {
+		return nil
+	}
+	return overlapping(rules, o.LiteralPrefix())
 }
 
 // emptyText describes an empty result, naming the filters that were used.
@@ -214,11 +233,12 @@ func unreadText(err error) string {
 }
 
 type listJSON struct {
-	Schema     string      `json:"schema"`
-	Locks      []view.Lock `json:"locks"`
-	More       bool        `json:"more"`    // --limit left some out
-	Partial    bool        `json:"partial"` // some could not be read
-	Unread     []string    `json:"unread"`  // the read errors
-	Store      string      `json:"store"`
-	ObservedAt view.Time   `json:"observed_at"`
+	Schema     string        `json:"schema"`
+	Locks      []view.Lock   `json:"locks"`
+	Pauses     []*view.Pause `json:"pauses"`
+	More       bool          `json:"more"`    // --limit left some out
+	Partial    bool          `json:"partial"` // some could not be read
+	Unread     []string      `json:"unread"`  // the read errors
+	Store      string        `json:"store"`
+	ObservedAt view.Time     `json:"observed_at"`
 }

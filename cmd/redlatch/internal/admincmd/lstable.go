@@ -11,10 +11,11 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
-func printTable(a *app.App, found []inventory.Lock, wide bool, locks *redlatch.Locker) {
+func printTable(a *app.App, found []inventory.Lock, pauses jobstate.Pauses, wide bool, locks *redlatch.Locker) {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	head := "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tNOTE"
@@ -27,6 +28,9 @@ func printTable(a *app.App, found []inventory.Lock, wide bool, locks *redlatch.L
 		if n, known := queued(locks, l); known {
 			cells[len(cells)-1] = strconv.Itoa(n)
 		}
+		if pauses.Match(jobName(l)) != nil {
+			cells[1] += ",paused"
+		}
 		if !wide {
 			cells[0] = shorten(cells[0])
 		}
@@ -38,6 +42,12 @@ func printTable(a *app.App, found []inventory.Lock, wide bool, locks *redlatch.L
 	_ = w.Flush() // a strings.Builder cannot fail
 	for line := range strings.Lines(b.String()) {
 		fmt.Fprintln(a.Stdout, strings.TrimRight(line, " \n"))
+	}
+}
+
+func printPauses(a *app.App, separator string, rules jobstate.Pauses) {
+	if len(rules) > 0 {
+		fmt.Fprint(a.Stdout, separator+view.PauseTable(rules))
 	}
 }
 

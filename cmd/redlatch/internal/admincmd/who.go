@@ -1,5 +1,5 @@
 // Package admincmd defines the commands that inspect and break locks: who, ls, is-held, wait, keys,
-// break and audit.
+// break, pause, resume and audit.
 package admincmd
 
 import (
@@ -14,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 // Who returns the who command.
@@ -25,7 +26,7 @@ func Who(a *app.App) *cobra.Command {
 		Example: `redlatch who nightly/report
 redlatch who --json nightly/report`,
 		Long: `If NAME is free, also show the once jobs that lock NAME@PERIOD. A NAME that starts with /
-refers to the FILE of redlatch flock.
+refers to the FILE of redlatch flock. A pause that applies to NAME is shown last.
 
 For a command run by redlatch, the process ID is that of redlatch. Less is known about
 holders that use another library. Redis reports when a lease expires, but not its TTL or
@@ -40,11 +41,17 @@ last renewal. Control characters in names and notes are escaped.`,
 				if err != nil {
 					return err
 				}
+				paused := a.ReadPauses(ctx, jobstate.Of(locks)).Match(jobName(s.Lock))
 				if a.JSON {
-					a.PrintJSON(a.Stdout, StatusJSON(a, s, store))
+					doc := StatusJSON(a, s, store)
+					doc.Pause = view.NewPause(paused)
+					a.PrintJSON(a.Stdout, doc)
 					return nil
 				}
 				fmt.Fprint(a.Stdout, view.StatusPage(s))
+				if paused != nil {
+					fmt.Fprintf(a.Stdout, "  %-8s %s; %s\n", "paused", view.PauseText(paused), view.ResumeHint(paused.Pattern))
+				}
 				for _, why := range a.UnresponsiveServers() {
 					a.Warnf("no response from %s", why)
 				}

@@ -27,11 +27,8 @@ func (a *App) CompleteJobs(_ *cobra.Command, args []string, word string) ([]stri
 	return a.complete(args, word, func(ctx context.Context, locks *redlatch.Locker, prefix string) []string {
 		// NAME@PERIOD is the lock of a once job, not the job's name.
 		names := slices.DeleteFunc(lockNames(ctx, locks, prefix), func(name string) bool { return strings.Contains(name, "@") })
-		histories, _ := jobstate.Of(locks).Histories(ctx, prefix)
-		for _, h := range histories {
-			names = append(names, h.Job)
-		}
-		return names
+		jobs, _ := jobstate.Of(locks).Jobs(ctx, prefix)
+		return append(names, jobs...)
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -34,4 +35,20 @@ func (a *App) ReportSearchError(name string, err error) {
 	if err != nil && !errors.Is(err, redlatch.ErrDenied) {
 		a.Infof("cannot check %s for once jobs: %s", lease.Printable(name), diagnose.Explain(err).Message)
 	}
+}
+
+// ReadPauses returns the active pauses, for display. It reports a failure instead of returning it,
+// and ignores one that only means that this user or namespace has no access to pauses.
+func (a *App) ReadPauses(ctx context.Context, records *jobstate.Store) jobstate.Pauses {
+	rules, err := records.Pauses(ctx)
+	if err != nil && !RecordsInaccessible(err) {
+		a.Warnf("cannot check for pauses: %s", diagnose.Explain(err).Message)
+	}
+	return rules
+}
+
+// RecordsInaccessible reports whether err means that the user's permissions, the store or the length
+// of the namespace rule out pauses and history. Warning about that would make cron mail every run.
+func RecordsInaccessible(err error) bool {
+	return errors.Is(err, redlatch.ErrDenied) || errors.Is(err, redlatch.ErrUnsupported) || errors.Is(err, redlatch.ErrInvalid)
 }

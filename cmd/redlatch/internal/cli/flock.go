@@ -31,6 +31,8 @@ exits with 1 if it cannot acquire the lock. Without a store it uses local files.
       --fcntl               ignored
       --verbose             log progress to standard error
   -c, --command STRING      after FILE: run STRING with $SHELL or /bin/sh
+      --history             record the run for redlatch history FILE
+      --expect DUR          also report the job as late after DUR without a success
 
 Differences from flock(1):
   - FILE is only a name. It is not created or opened, and programs that lock the file
@@ -41,7 +43,7 @@ Differences from flock(1):
     redlatch acquire --for-pid $$.`,
 		Annotations: map[string]string{
 			help.UsageKey: "redlatch flock [options] FILE|DIR COMMAND [ARG...]\nredlatch flock [options] FILE|DIR -c STRING",
-			help.ExitCodesKey: `  1  the lock is held, or the wait timed out (see -E)
+			help.ExitCodesKey: `  1  the lock is held, the wait timed out, or the job is paused (see -E)
  64  invalid option or store URL
  69  the store is unavailable; nothing was run
  77  the store denied access

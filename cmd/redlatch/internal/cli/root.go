@@ -73,6 +73,7 @@ token=$(redlatch acquire deploy) || exit     acquire a lock in a script`,
 
 	cmd.AddCommand(
 		jobcmd.Run(a), jobcmd.Once(a), jobcmd.Elect(a), jobcmd.Resign(a), flockCommand(a),
+		jobcmd.History(a), admincmd.Pause(a), admincmd.Resume(a),
 		lockcmd.Acquire(a), lockcmd.Renew(a), lockcmd.Release(a), lockcmd.Hold(a), admincmd.Break(a), admincmd.Audit(a), lockcmd.Keep(a),
 		admincmd.Who(a), admincmd.List(a), admincmd.IsHeld(a), admincmd.Wait(a), admincmd.Keys(a), servecmd.New(a), doctorcmd.New(a), benchcmd.New(a),
 		agentcmd.New(a), configcmd.New(a), completionCommand(a, cmd), manCommand(a, cmd), versionCommand(a),
@@ -81,7 +82,7 @@ token=$(redlatch acquire deploy) || exit     acquire a lock in a script`,
 }
 
 // synonyms maps other tools' command names to ours, for suggestions.
-var synonyms = map[string]string{"unlock": "release", "lock": "acquire", "exec": "run", "list": "ls", "status": "who", "steal": "break"}
+var synonyms = map[string]string{"unlock": "release", "lock": "acquire", "exec": "run", "list": "ls", "status": "who", "steal": "break", "unpause": "resume", "jobs": "history"}
 
 func unknownCommand(root *cobra.Command, word string) error {
 	var names []string

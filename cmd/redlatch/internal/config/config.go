@@ -27,6 +27,7 @@ var GlobalKeys = []string{KeyStore, KeyNamespace, KeyTemplate, keyRequire, KeyAu
 var EnvNames = map[string]string{
 	KeyStore: EnvURL, KeyNamespace: "REDLATCH_NAMESPACE", KeyTemplate: "REDLATCH_KEY_TEMPLATE", KeyAuditLog: "REDLATCH_AUDIT_LOG",
 	"ttl": "REDLATCH_TTL", "wait": "REDLATCH_WAIT", "owner": "REDLATCH_OWNER", "label": "REDLATCH_LABELS",
+	"history": "REDLATCH_HISTORY", "expect": "REDLATCH_EXPECT",
 }
 
 const (

@@ -49,8 +49,8 @@ profile, the --config file, the user's file, the system's file. A file (up to 1 
 
 Variables: REDLATCH_URL, REDLATCH_NAMESPACE, REDLATCH_KEY_TEMPLATE, REDLATCH_TTL,
 REDLATCH_WAIT, REDLATCH_OWNER, REDLATCH_LABELS (a=b,c=d), REDLATCH_AUDIT_LOG,
-REDLATCH_CONFIG, REDLATCH_PROFILE and REDLATCH_LOG (debug is -v; json prints each message
-as a line of JSON).`,
+REDLATCH_HISTORY, REDLATCH_EXPECT, REDLATCH_CONFIG, REDLATCH_PROFILE and REDLATCH_LOG
+(debug is -v; json prints each message as a line of JSON).`,
 		Annotations: map[string]string{
 			help.ExitCodesKey: "  0  success\n 64  invalid flag\n 70  internal error\n 78  the configuration is invalid",
 		},

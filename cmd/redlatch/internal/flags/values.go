@@ -53,6 +53,20 @@ func (v TrackedDuration) Set(s string) error {
 	return v.Duration.Set(s)
 }
 
+// TrackedBool is a boolean that records, like TrackedDuration, that it was set.
+type TrackedBool struct{ Value, Changed bool }
+
+func (v *TrackedBool) Type() string   { return "bool" }
+func (v *TrackedBool) String() string { return strconv.FormatBool(v.Value) }
+
+func (v *TrackedBool) Set(s string) (err error) {
+	v.Changed = true
+	if v.Value, err = strconv.ParseBool(s); err != nil {
+		return fmt.Errorf("%q is neither true nor false", s)
+	}
+	return nil
+}
+
 // TTL is a Duration that must not be zero.
 type TTL struct{ Duration }
 

@@ -31,7 +31,7 @@ func NewOptions() *Options {
 var longOptions = map[string]bool{
 	"shared": false, "exclusive": false, "nb": false, "nonblock": false, "nonblocking": false, "fcntl": false, "close": false, "no-fork": false, "verbose": false,
 	"help": false, "version": false, "unlock": false, "wait": true, "timeout": true, "conflict-exit-code": true,
-	"store": true, "namespace": true, "key-template": true, "config": true, "profile": true,
+	"store": true, "namespace": true, "key-template": true, "config": true, "profile": true, "history": false, "expect": true,
 }
 
 var shortOptions = map[byte]string{
@@ -95,7 +95,7 @@ func expandOption(word string) string {
 		case option == word:
 			return word
 		case !strings.HasPrefix(option, word), option == "nonblock": // an abbreviation of nonblocking
-		case slices.Contains([]string{"store", "namespace", "key-template", "config", "profile"}, option):
+		case slices.Contains([]string{"store", "namespace", "key-template", "config", "profile", "history", "expect"}, option):
 			ours = append(ours, option)
 		default:
 			standard = append(standard, option)
@@ -159,7 +159,9 @@ func (o *Options) set(word, value string) error {
 		o.Version = true
 	case "unlock":
 		return descriptorError()
-	case "conflict-exit-code", "store", "namespace", "key-template", "config", "profile":
+	case "history":
+		o.flags = append(o.flags, "--history")
+	case "conflict-exit-code", "expect", "store", "namespace", "key-template", "config", "profile":
 		o.flags = append(o.flags, "--"+word+"="+value)
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 )
 
 // groups lists the flag headings in display order.
-var groups = []string{"Period", "Waiting", "Lease", "Child", "Server", "Output", "Store"}
+var groups = []string{"Period", "Waiting", "Lease", "Child", "History", "Server", "Output", "Store"}
 
 const (
 	GroupKey     = "group" // flag annotation: its heading
@@ -129,7 +129,7 @@ const (
  64  invalid flag, name or store URL
  69  the store is unavailable; nothing was run
  70  internal error
- 75  the lock is held, or the wait timed out (see -E)
+ 75  the lock is held, the wait timed out, or the job is paused (see -E)
  77  the store denied access
  78  the configuration is invalid
  79  the lock was lost; the command was stopped if it was still running

@@ -89,7 +89,8 @@ are removed, as are the line ending and blank lines after a password. A password
 Messages never contain passwords.`},
 
 	{"names", "rules for lock names", `A name is 1 to 200 bytes of printable UTF-8. It cannot begin or end with a space or a /,
-or contain //. Every store compares names byte by byte, so case matters.
+or contain //. Every store compares names byte by byte, so case matters. Names that
+contain ~redlatch/ are reserved for pauses, job history and the audit trail.
 
 Names are not hierarchical: a/b and a are independent locks. A / is useful for grouping,
 as in redlatch ls nightly/ and [locks."nightly/*"] in the configuration.
@@ -113,13 +114,14 @@ new version.
   redlatch.lock/v1      who, is-held: a lock, its holders and its waiters. For a free
                         name, "once" lists the runs of redlatch once; "once_running" is
                         true during such a run. A holder's "fence" is its own; the
-                        lock's is the last one issued
+                        lock's is the last one issued. who and ls add "pause" if the job
+                        is paused
   redlatch.locks/v1     ls: "locks"; "more" if --limit omitted some; "partial" and
-                        "unread" if some could not be read
+                        "unread" if some could not be read; "pauses"
   redlatch.run/v1       run, --result-file, and each term of elect: "outcome" is ran,
                         held, wait_timeout, done (once: already completed), spent (once:
                         no attempts left), lost, max_runtime, unavailable, unlocked_run,
-                        exec_failed, interrupted or failed
+                        paused, exec_failed, interrupted or failed
   redlatch.once/v1      once --status and --reset: "state" is never, running, done or
                         failed; "last_failure" is the latest failed run that may be
                         retried; "forgotten" is true if --reset deleted a record
@@ -127,7 +129,14 @@ new version.
                         "lock", and the leader, if any, in "name"
   redlatch.hold/v1      acquire, renew, hold: the token, fence and expiry
   redlatch.release/v1   release, hold --end: "outcome" is released or not_held
-  redlatch.audit/v1     break, and each line of an audit log
+  redlatch.audit/v1     break, and each line of audit and of an audit log: a recorded
+                        "outcome" is broken, resigned, reset, reserved, extended,
+                        released, paused or resumed
+  redlatch.history/v1   history: each of "jobs" has a "state" (paused, late, running,
+                        failed or ok) and its "runs", newest first; "forgotten" is true
+                        if --forget deleted a history
+  redlatch.pause/v1     pause: "until", the known "jobs" and their "running" locks
+  redlatch.resume/v1    resume: "outcome" is resumed or not_paused; "remaining" pauses
   redlatch.keys/v1      keys
   redlatch.serve/v1     serve, once it is listening
   redlatch.doctor/v1    doctor: each of "checks" has a "result" (ok, warn, fail or
@@ -137,7 +146,7 @@ new version.
   redlatch.config/v1    config
   redlatch.version/v1   version
   redlatch.error/v1     "error": "code", "message" and an optional "hint". The code is
-                        held, wait_timeout, lost, max_runtime, interrupted,
+                        held, wait_timeout, paused, lost, max_runtime, interrupted,
                         unavailable, denied, usage, config, internal, not_found,
                         hook_failed or conflict
 

@@ -23,8 +23,8 @@ type Filter struct {
 	OlderThan   time.Duration
 }
 
-// literalPrefix returns the prefix that all matching names share.
-func (f *Filter) literalPrefix() string {
+// LiteralPrefix returns the prefix that all matching names share.
+func (f *Filter) LiteralPrefix() string {
 	if i := strings.IndexAny(f.Prefix, `*?[\`); f.Glob && i >= 0 {
 		return f.Prefix[:i]
 	}

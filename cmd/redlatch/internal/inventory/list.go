@@ -143,7 +143,7 @@ func (l *lister) progress() {
 
 func (l *lister) findNames(ctx context.Context) error {
 	var outage error // may affect only some servers
-	for name, err := range l.source.Names(ctx, l.o.literalPrefix()) {
+	for name, err := range l.source.Names(ctx, l.o.LiteralPrefix()) {
 		switch {
 		case IsMinority(err), errors.Is(err, redlatch.ErrUnavailable):
 			outage = err

@@ -39,7 +39,8 @@ redlatch resign scheduler                               make the leader step dow
 		Long: `Run the command only while this process is the leader. If it loses leadership or the
 command fails, it campaigns again, backing off from 1s to 1m while terms are short. If
 the command exits with 0 or is terminated by INT, TERM, HUP or QUIT, redlatch exits too.
-Without a command, it leads until it receives one of those signals.
+Without a command, it leads until it receives one of those signals. While NAME is paused
+(redlatch pause), the current term continues, but no new one starts.
 
 A leader that cannot reach the store continues until its lease is about to expire, then
 sends the command TERM, and KILL after the grace period. A new leader is elected about

@@ -49,8 +49,8 @@ redlatch once --slot 2026-11-30 import -- ./import.sh 2026-11-30
 redlatch once --per day --tz UTC --status --require-success nightly/report`,
 		Long: `Allow at most one successful run (exit code 0) per period, provided that the store keeps
 its data. After a failed or interrupted run, the next invocation tries again, unless you
-use --keep-failed. If the job has already completed or is running elsewhere, once exits
-with 0.
+use --keep-failed. If the job has already completed, is paused or is running elsewhere,
+once exits with 0.
 
 --attempts N limits the runs started in a period across all hosts. Each run is counted
 before it starts, so a run that is killed counts too.
@@ -71,7 +71,7 @@ with 0 otherwise. For monitoring, add --require-success.`,
 		Annotations: map[string]string{
 			help.UsageKey: "redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) [flags] NAME [--] COMMAND [ARG...]\n" +
 				"redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) (--status | --reset --yes) NAME",
-			help.ExitCodesKey: "  0  the job succeeded, was already done or is running elsewhere (--done-exit-code, -E)\n  1  --require-success: the job has not succeeded in this period\n" + withoutFirst(help.AllCodes),
+			help.ExitCodesKey: "  0  the job succeeded, was already done, is paused or runs elsewhere (--done-exit-code, -E)\n  1  --require-success: the job has not succeeded in this period\n" + withoutFirst(help.AllCodes),
 		},
 		Args:              runner.NameAndCommand,
 		ValidArgsFunction: a.CompleteNames,
@@ -81,7 +81,8 @@ with 0 otherwise. For monitoring, add --require-success.`,
 	o.AddSelectedFlags(f, func(flag string) bool {
 		return !slices.Contains([]string{"hold-at-least", "shared", "slots", "weight"}, flag) // the period determines the mode and duration
 	})
-	f.Lookup("conflict-exit-code").Usage = "exit with `N` if the job is still running elsewhere (default 0)"
+	f.Lookup("conflict-exit-code").Usage = "exit with `N` if the job is paused or still running elsewhere (default 0)"
+	f.Lookup("history").Usage += " (default with --per; disable with\n--history=false)"
 	f.StringVar(&o.per, "per", "", "run once per `UNIT`: hour, day, week or month")
 	f.StringVar(&o.zone, "tz", "", "use time zone `ZONE` for --per, such as Europe/Berlin (default UTC)")
 	f.Var(flags.Duration{Value: &o.every, Warnings: &o.Warnings}, "every", "run at most once every `DUR`")
@@ -136,6 +137,7 @@ func runOnce(a *app.App, args []string, o *onceOptions, changed func(flag string
 	if o.per != "" && o.per != "hour" && o.zone == "" && !a.JSON && !alwaysUTC(p.Now) {
 		a.Warnf("--per %s uses UTC but this host does not, so a run scheduled in local time may be skipped; pass --tz ZONE on every host, or --tz UTC to keep UTC", o.per)
 	}
+	o.HistoryByDefault = o.per != ""
 	return runner.Run(a, full, argv, &o.Options, p, changed)
 }
 

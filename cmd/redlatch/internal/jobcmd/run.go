@@ -1,4 +1,4 @@
-// Package jobcmd defines the commands for jobs and elections: run, once, elect and resign.
+// Package jobcmd defines the commands for jobs and elections: run, once, elect, resign and history.
 package jobcmd
 
 import (

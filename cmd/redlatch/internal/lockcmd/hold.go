@@ -1,7 +1,6 @@
 package lockcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +68,7 @@ user's.`,
 }
 
 func hold(a *app.App, name string, o *acquireOptions, extend bool) error {
-	if err := cmp.Or(admin.CheckNotRecord(name), o.check()); err != nil {
+	if err := o.check(); err != nil {
 		return err
 	}
 	obtain, outcome, length := acquireLock, admin.Reserved, duration.Format(o.ttl)

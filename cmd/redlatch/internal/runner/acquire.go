@@ -2,10 +2,12 @@ package runner
 
 import (
 	"context"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
@@ -15,8 +17,9 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// acquire acquires the lock, waiting as the options allow. A fatal signal withdraws the claim.
-func (r *job) acquire() (*redlatch.Held, error) {
+// acquire acquires the lock, waiting as the options allow, less the time already waited. A fatal
+// signal withdraws the claim.
+func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	lock := r.locks.TryLock
@@ -30,16 +33,17 @@ func (r *job) acquire() (*redlatch.Held, error) {
 	}
 	if r.o.Wait != 0 {
 		lock = r.locks.Lock
-		options.MaxWait = max(r.o.Wait, 0)
+	}
+	if r.o.Wait > 0 {
+		options.MaxWait = max(r.o.Wait-waited, time.Millisecond)
 	}
 	if r.o.Wait != 0 && r.period != nil {
 		lock = func(ctx context.Context, name string, o redlatch.Options) (*redlatch.Held, error) {
 			return once.Lock(ctx, r.locks, name, o)
 		}
 	}
-	fatal := process.FatalSignals
 	if r.candidate {
-		options, fatal = elect.Candidacy(options), process.ResignSignals
+		options = elect.Candidacy(options)
 	}
 	type response struct {
 		held *redlatch.Held
@@ -70,7 +74,7 @@ func (r *job) acquire() (*redlatch.Held, error) {
 			}
 			return nil, canceled
 		case sig := <-r.signals:
-			if slices.Contains(fatal, sig) {
+			if slices.Contains(r.fatalSignals(), sig) {
 				canceled = process.Interrupted(sig, "waiting")
 				cancel()
 			}
@@ -87,9 +91,20 @@ func (r *job) acquire() (*redlatch.Held, error) {
 	}
 }
 
+// fatalSignals returns the signals that end a wait.
+func (r *job) fatalSignals() []os.Signal {
+	if r.candidate {
+		return process.ResignSignals
+	}
+	return process.FatalSignals
+}
+
 // AcquireDetached acquires a lock without renewing it or running a command, and reports progress
 // and conflicts as Run does. A signal cancels the wait.
 func AcquireDetached(a *app.App, locks *redlatch.Locker, store *app.Store, name string, o *Options) (*redlatch.Held, error) {
+	if err := admin.CheckNotRecord(name); err != nil {
+		return nil, err
+	}
 	ctx, stop := process.SignalContext("waiting")
 	defer stop()
 	options := redlatch.Options{TTL: o.TTL, NoRenew: true, Confirm: true, Labels: o.Labels, Note: o.Note}

@@ -69,7 +69,13 @@ func (e *election) campaign(changed func(flag string) bool) error {
 		e.renewals.Store(0)
 		e.ExitCode = 0
 		process.ResetStop()
-		held, err := e.acquire()
+		held, err := e.acquireUnlessPaused()
+		if f, ok := errors.AsType[*exit.Error](err); ok && f.Kind == kindPaused {
+			if err := e.awaitResume(f); err != nil {
+				return err
+			}
+			continue
+		}
 		if err != nil && !retryable(err) {
 			return err
 		}
@@ -83,7 +89,7 @@ func (e *election) campaign(changed func(flag string) bool) error {
 			}
 		}
 		fails++
-		if err := e.pause(err, backoff(fails)); err != nil {
+		if err := e.backOff(err, retryDelay(fails)); err != nil {
 			return err
 		}
 	}
@@ -171,9 +177,18 @@ func (e *election) leadIdle(held *redlatch.Held) error {
 	}
 }
 
-// pause reports why a term ended and waits before the next campaign. It returns an error if it is
-// interrupted.
-func (e *election) pause(why error, d time.Duration) error {
+// printResult prints the result of a campaign that another follows, if --json is set.
+func (e *election) printResult(f *exit.Error) {
+	e.result.Renewals = e.renewals.Load()
+	e.result.setOutcome(f)
+	if e.JSON {
+		e.PrintJSON(e.Stderr, e.result)
+	}
+}
+
+// backOff reports why a term ended and waits before the next campaign. It returns an error if it
+// is interrupted.
+func (e *election) backOff(why error, d time.Duration) error {
 	var f *exit.Error
 	var text string
 	if why != nil {
@@ -182,11 +197,7 @@ func (e *election) pause(why error, d time.Duration) error {
 	} else {
 		text = fmt.Sprintf("%s exited with code %d", e.command.Args[0], e.ExitCode)
 	}
-	e.result.Renewals = e.renewals.Load()
-	e.result.setOutcome(f)
-	if e.JSON {
-		e.PrintJSON(e.Stderr, e.result)
-	}
+	e.printResult(f)
 	e.Warnf("%s; campaigning for %s again in %s", text, e.name, duration.Format(d.Round(100*time.Millisecond)))
 	end := time.After(d)
 	for {
@@ -201,9 +212,9 @@ func (e *election) pause(why error, d time.Duration) error {
 	}
 }
 
-// backoff grows from a second to a minute, with jitter, so that other candidates can take over and
-// a failing command does not restart in a tight loop.
-func backoff(fails int) time.Duration {
+// retryDelay grows from a second to a minute, with jitter, so that other candidates can take over
+// and a failing command does not restart in a tight loop.
+func retryDelay(fails int) time.Duration {
 	d := min(time.Second<<min(fails-1, 6), time.Minute)
 	return d/2 + rand.N(d/2)
 }

@@ -43,7 +43,8 @@ func (r *job) environment(held *redlatch.Held) []string {
 	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		key, _, _ := strings.Cut(entry, "=")
 		_, replaced := set[key]
-		return replaced || slices.Contains(r.store.SecretEnv, key)
+		// The locks of nested runs are not jobs with this job's schedule.
+		return replaced || key == config.EnvNames["expect"] || slices.Contains(r.store.SecretEnv, key)
 	})
 	for key, value := range set {
 		env = append(env, key+"="+value)

@@ -22,8 +22,8 @@ func (o *Options) AddFlags(f *pflag.FlagSet) {
 
 	f.BoolVarP(&o.nonblock, "nonblock", "n", false, "do not wait for the lock (default)")
 	f.VarP(flags.Timeout{Duration: length(&o.Wait)}, "wait", "w", "wait up to `DUR` for the lock, or forever; includes the store's response\ntime")
-	f.VarP(flags.ExitCode{Value: &o.ConflictCode}, "conflict-exit-code", "E", "exit with `N` if the lock is held (default 75)")
-	f.BoolVar(&o.skipOK, "skip-ok", false, "exit with 0 if the lock is held; same as -E 0")
+	f.VarP(flags.ExitCode{Value: &o.ConflictCode}, "conflict-exit-code", "E", "exit with `N` if the lock is held or the job is paused (default 75)")
+	f.BoolVar(&o.skipOK, "skip-ok", false, "exit with 0 if the lock is held or the job is paused; same as -E 0")
 	f.Var(length(&o.retryStart), "retry-start", "retry an unavailable store for `DUR` (default 10s)")
 	f.Var(&o.OnUnavailable, "on-unavailable", "take `ACTION` if the store stays unavailable: fail (default), wait (up\nto -w, if set), local (lock on THIS HOST ONLY) or run (WITHOUT the lock)")
 	f.BoolVar(&o.reentrant, "reentrant", false, "run immediately if an enclosing run holds this lock; that run renews it\nand stops both commands if it is lost")
@@ -54,6 +54,10 @@ func (o *Options) AddFlags(f *pflag.FlagSet) {
 		f.BoolVar(&o.noGuard, "no-guard", false, "do not start the guard process, which stops the command if redlatch is\nkilled")
 		help.Group(f, "Child", "no-guard")
 	}
+
+	f.VarPF(&o.history, "history", "", "record the run for redlatch history").NoOptDefVal = "true"
+	f.Var(expectValue{length(&o.expect)}, "expect", "report the job as late if it has not succeeded for `DUR`, such as 25h\nfor a daily job; implies --history")
+	help.Group(f, "History", "history", "expect")
 
 	f.Var(&o.progress, "progress", "report on the wait every `DUR`, never, or auto (default: a live line on\na terminal, otherwise at 0s, 10s, 1m and then every 5m)")
 	f.StringVar(&o.resultFile, "result-file", "", "write the result to `FILE` as one line of JSON; accepts FIFOs and\n/dev/fd/N")

@@ -1,6 +1,7 @@
 package runner
 
 import (
+	"cmp"
 	"os"
 	"time"
 
@@ -39,6 +40,10 @@ type Options struct {
 	reentrant  bool
 	noEnv      bool
 	noGuard    bool
+
+	history          flags.TrackedBool
+	HistoryByDefault bool
+	expect           time.Duration
 
 	retryStart    time.Duration
 	OnUnavailable UnavailableAction
@@ -82,7 +87,7 @@ func (o *Options) validate(changed func(flag string) bool) error {
 	if o.skipOK {
 		o.ConflictCode = 0
 	}
-	return o.fitGrace()
+	return cmp.Or(o.resolveHistory(changed), o.fitGrace())
 }
 
 // fitGrace ensures that two renewals can fail and the grace period still ends before the lease

@@ -18,7 +18,7 @@ const runSchema = "redlatch.run/v1"
 type resultJSON struct {
 	Schema     string          `json:"schema"`
 	Name       string          `json:"name"`
-	Outcome    string          `json:"outcome"` // ran, held, wait_timeout, done, spent, lost, max_runtime, unavailable, unlocked_run, exec_failed, interrupted, failed
+	Outcome    string          `json:"outcome"` // ran, held, wait_timeout, paused, done, spent, lost, max_runtime, unavailable, unlocked_run, exec_failed, interrupted, failed
 	ExitCode   *int            `json:"exit_code"`
 	Signal     *string         `json:"signal"`
 	WaitMS     int64           `json:"wait_ms"`
@@ -29,6 +29,7 @@ type resultJSON struct {
 	FinishedAt *view.Time      `json:"finished_at"`
 	Renewals   int64           `json:"renewals"`
 	Holder     *view.Holder    `json:"holder"`
+	Pause      *view.Pause     `json:"pause,omitempty"`
 	Store      *string         `json:"store"`
 	Error      *exit.ErrorJSON `json:"error"`
 }
@@ -45,7 +46,7 @@ func (r *resultJSON) setOutcome(f *exit.Error) {
 	e := f.JSON()
 	r.Error = &e
 	switch f.Kind {
-	case "held", "wait_timeout", "done", "spent", "lost", "max_runtime", "unavailable", "interrupted":
+	case "held", "wait_timeout", kindPaused, "done", "spent", "lost", "max_runtime", "unavailable", "interrupted":
 		r.Outcome = f.Kind
 	case "not_found":
 		r.Outcome = "exec_failed"

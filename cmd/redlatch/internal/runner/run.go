@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
@@ -19,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 // Run runs argv while holding the named lock, and sets a.ExitCode. If p is not nil, the command
@@ -54,6 +56,7 @@ type job struct {
 	name      string
 	store     *app.Store
 	locks     *redlatch.Locker
+	records   *jobstate.Store
 	command   child.Command
 	signals   chan os.Signal
 
@@ -83,7 +86,10 @@ func (r *job) run(changed func(flag string) bool) error {
 
 // prepare validates the options and opens the store.
 func (r *job) prepare(changed func(flag string) bool) error {
-	var err error
+	err := admin.CheckNotRecord(r.name)
+	if err != nil {
+		return err
+	}
 	command := "redlatch " + r.o.Subcommand
 	if len(r.command.Args) > 0 {
 		if r.command.Path, err = child.Look(r.command.Args[0]); err != nil {
@@ -116,6 +122,7 @@ func (r *job) prepare(changed func(flag string) bool) error {
 			return err
 		}
 	}
+	r.records = jobstate.New(r.store.Store, r.store.Namespace)
 	process.Notify(r.signals)
 	r.waiter = newWaiter(r)
 	if r.o.showCommand {
@@ -151,7 +158,7 @@ func (r *job) onRenewal(redlatch.Event) {
 // runLocked acquires the lock, runs the command and releases the lock.
 func (r *job) runLocked() error {
 	began := time.Now()
-	held, err := r.acquire()
+	held, err := r.acquireUnlessPaused()
 	r.result.WaitMS = time.Since(began).Milliseconds()
 	if err != nil {
 		var f *exit.Error
@@ -172,7 +179,7 @@ func (r *job) runLocked() error {
 		_ = r.release(held, nil) // the command did not start
 		return r.acquireError(err)
 	}
-	return r.runAndRelease(held)
+	return r.runRecorded(held)
 }
 
 // runUnlocked implements --on-unavailable=run.
@@ -322,7 +329,7 @@ func (r *job) finish(err error) error {
 	if f.Kind == "done" || f.Kind == "spent" {
 		f.Reported = f.Reported || r.Quiet
 	}
-	if f.Kind == "held" || f.Kind == "wait_timeout" {
+	if f.Kind == "held" || f.Kind == "wait_timeout" || f.Kind == kindPaused {
 		f = &exit.Error{Code: r.o.ConflictCode, Kind: f.Kind, Message: f.Message, Hint: f.Hint, Reported: f.Reported || r.Quiet}
 	}
 	return f

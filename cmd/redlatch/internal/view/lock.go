@@ -19,6 +19,7 @@ type Lock struct {
 	Waiters     []Waiter `json:"waiters"`
 	Fence       *uint64  `json:"fence"` // null if none has been issued
 	Seal        *Seal    `json:"seal"`
+	Pause       *Pause   `json:"pause,omitempty"`
 	Once        []Lock   `json:"once,omitempty"`         // for a free name, the locks of its once jobs
 	OnceRunning bool     `json:"once_running,omitempty"` // one of those jobs is running
 	Store       string   `json:"store"`

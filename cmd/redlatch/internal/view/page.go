@@ -52,7 +52,7 @@ func LockPage(name string, q *lease.Queue) string {
 			continue
 		}
 		line("holder", "%s", holderLine(e.Owner))
-		line("since", "%s  (%s ago)     lease %s", e.Granted.UTC().Format("2006-01-02 15:04:05 UTC"), duration.Format(q.Now.Sub(e.Granted)), leaseText(e, q.Now))
+		line("since", "%s  (%s ago)     lease %s", TimeText(e.Granted), duration.Format(q.Now.Sub(e.Granted)), leaseText(e, q.Now))
 		fence := fmt.Sprint(e.Ticket)
 		if e.Room > 0 {
 			fence += fmt.Sprintf("  (its goroutines use %d to %d)", e.Ticket-uint64(e.Room), e.Ticket)

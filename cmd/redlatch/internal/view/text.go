@@ -160,7 +160,7 @@ func LabelsText(labels map[string]string) string {
 
 // DoneText describes a recorded run whose record expires after left.
 func DoneText(d once.Done, left time.Duration) string {
-	run := fmt.Sprintf("by %s at %s (took %s)", lease.Printable(d.By), d.At.UTC().Format("2006-01-02 15:04:05 UTC"), duration.Format(d.Took))
+	run := fmt.Sprintf("by %s at %s (took %s)", lease.Printable(d.By), TimeText(d.At), duration.Format(d.Took))
 	text := "completed " + run
 	if d.Failed {
 		text = "marked as failed (" + lease.Printable(d.Value) + ") " + run
@@ -178,5 +178,5 @@ func AttemptsText(all []once.Attempt) string {
 }
 
 func attemptText(a once.Attempt) string {
-	return "by " + lease.Printable(a.By) + " at " + a.At.UTC().Format("2006-01-02 15:04:05 UTC")
+	return "by " + lease.Printable(a.By) + " at " + TimeText(a.At)
 }

@@ -1,0 +1,103 @@
+//go:build unix
+
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+)
+
+func TestPauseSkipsWaitingRunWithoutBlockingTheLock(t *testing.T) {
+	t.Parallel()
+	store := redisURL(t)
+	token := acquired(t, store, "--ttl", longTTL, "a/x")
+	waiter := start(t, store, "run", "--json", "--history", "-w", "forever", "--hold-at-least", "1h", "a/x", "false")
+	waitForWaiters(t, store, "a/x", 1)
+	listedNames(t, store, 1)
+	doc := document(t, start(t, store, "pause", "--json", "a/", "--for", "1h", "--reason", "why").want(0).out.String())
+	if fmt.Sprint(doc["jobs"]) != "[a/x]" || len(doc["running"].([]any)) != 1 {
+		t.Errorf("pause printed %v", doc)
+	}
+	start(t, store, "release", "a/x", token).want(0)
+	if doc := document(t, waiter.want(codeHeld).err.String()); doc["outcome"] != "paused" || doc["pause"].(map[string]any)["reason"] != "why" {
+		t.Errorf("result = %v", doc)
+	}
+	start(t, store, "is-held", "a/x").want(codeFree)
+	if jobs := jobsOf(t, store, "a/x"); len(jobs) != 0 {
+		t.Errorf("a skipped run was recorded: %+v", jobs)
+	}
+	start(t, store, "run", "-q", "--skip-ok", "a/x", "false").want(0).wantSilent()
+	start(t, store, "run", "--on-unavailable", "local", "a/x", "false").want(codeHeld)
+	start(t, store, "run", "--namespace", "a", "x", "true").want(0)
+}
+
+func TestPausedOnceKeepsItsAttempt(t *testing.T) {
+	t.Parallel()
+	store := redisURL(t)
+	job := []string{"once", "-q", "--slot", "s", "--attempts", "1", "x", "sh", "-c", "exit 7"}
+	wantContains(t, start(t, store, "pause", "x", "--for", "1h").want(0).err.String(), "no known job matches")
+	start(t, store, job...).want(0).wantSilent()
+	start(t, store, "pause", "x", "--for", "10ms").want(0)
+	servertest.Eventually(t, waitTimeout, "the pause to expire", func() bool {
+		return document(t, start(t, store, "who", "--json", "x").want(0).out.String())["pause"] == nil
+	})
+	start(t, store, job...).want(7)
+}
+
+func TestFlockObeysPauseAndRecordsHistory(t *testing.T) {
+	t.Parallel()
+	store, dir := redisURL(t), t.TempDir()
+	file := dir + "/job"
+	start(t, store, "flock", "--ex", "--expect", "1h", file, "true").want(0)
+	wantContains(t, start(t, store, "history", file).want(0).out.String(), "/job: ok", "every 1h")
+	for _, pattern := range []string{file, dir + "/"} {
+		start(t, store, "pause", pattern, "--for", "1h").want(0)
+		start(t, store, "flock", file, "echo", "ran").want(1).wantSilent()
+		wantContains(t, start(t, store, "resume", pattern).want(0).err.String(), "ended the pause")
+	}
+}
+
+func TestElectWaitsForResume(t *testing.T) {
+	t.Parallel()
+	store := redisURL(t)
+	candidate := func() *proc {
+		return start(t, store, "elect", "--ttl", longTTL, "x", "sh", "-c", "echo leads; exec sleep 600")
+	}
+	start(t, store, "pause", "x", "--for", "1h", "--reason", "first").want(0)
+	p := candidate()
+	p.waitFor(&p.err, "(first)")
+	start(t, store, "is-held", "x").want(codeFree)
+	start(t, store, "resume", "x").want(0)
+	p.waitFor(&p.out, "leads")
+
+	start(t, store, "pause", "x", "--for", "1h", "--reason", "second").want(0)
+	next := candidate()
+	waitForWaiters(t, store, "x", 1)
+	p.signal(syscall.SIGTERM)
+	next.waitFor(&next.err, "(second)").signal(syscall.SIGTERM)
+	if out := next.want(128 + int(syscall.SIGTERM)).out.String(); out != "" {
+		t.Errorf("a term started during the pause: %q", out)
+	}
+}
+
+func TestPausesAreShownAsText(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	start(t, store, "run", "--history", "a/x", "true").want(0)
+	start(t, store, "pause", "a/", "--for", "1h", "--owner", evil, "--reason", "why"+evil).want(0)
+	for line, code := range map[string]int{"who a/x": 0, "ls": 0, "ls a/x*": 0, "audit a/x": 0, "history a/x": 0, "resume a": 0, "resume a/x": codeHeld} {
+		p := start(t, store, strings.Fields(line)...).want(code)
+		if text := p.out.String() + p.err.String(); !strings.Contains(text, "why") || strings.ContainsAny(text, "\x1b\x07\u202e") || strings.Contains(text, "\nroot") {
+			t.Errorf("%s printed %q, want the reason, escaped", line, text)
+		}
+	}
+	for _, line := range []string{"who a/x --json", "ls --json", "resume a --json"} {
+		wantContains(t, start(t, store, strings.Fields(line)...).want(0).out.String(), `"pattern":"a/"`)
+	}
+	start(t, store, "ls", "-q", "b/").want(0).wantSilent()
+	start(t, store, "ls", "-q", "--older-than", "1h").want(0).wantSilent()
+}

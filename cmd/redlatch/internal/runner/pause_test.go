@@ -1,0 +1,111 @@
+package runner
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/memstore"
+)
+
+// recordOutage is a store whose records cannot be read for a while.
+type recordOutage struct {
+	driver.Store
+
+	until    time.Time
+	renewals bool // renewals fail too
+}
+
+var errDown = errors.New("down")
+
+func (s recordOutage) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	if jobstate.IsRecord(name) && time.Now().Before(s.until) {
+		return lease.Queue{}, errDown
+	}
+	return s.Store.Inspect(ctx, name)
+}
+
+func (s recordOutage) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	if s.renewals && time.Now().Before(s.until) {
+		return slices.Repeat([]driver.Outcome{{Err: errDown}}, len(refs))
+	}
+	return s.Store.Renew(ctx, refs)
+}
+
+func TestPauseCheckDuringOutage(t *testing.T) {
+	for name, c := range map[string]struct {
+		action              UnavailableAction
+		outage, wait        time.Duration
+		renewals, interrupt bool
+		kind                string // empty if the command may start
+		within              time.Duration
+	}{
+		"a brief outage is retried": {outage: 3 * time.Second, within: 4 * time.Second},
+		"fail":                      {outage: time.Hour, kind: "unavailable", within: 11 * time.Second},
+		"run keeps the lock":        {action: UnavailableRun, outage: time.Hour, within: 11 * time.Second},
+		"wait":                      {action: UnavailableWait, outage: time.Minute, within: 61 * time.Second},
+		"wait acquires a new lease": {action: UnavailableWait, outage: time.Minute, renewals: true, within: 61 * time.Second},
+		"wait ends with -w":         {action: UnavailableWait, outage: time.Hour, wait: time.Minute, renewals: true, kind: "unavailable", within: 61 * time.Second},
+		"a signal ends the wait":    {action: UnavailableWait, outage: time.Hour, interrupt: true, kind: "interrupted", within: 2 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o, began := NewOptions(), time.Now()
+				o.OnUnavailable, o.Wait, o.holdAtLeast = c.action, c.wait, time.Hour
+				r := jobOn(t, recordOutage{memstore.New(), began.Add(c.outage), c.renewals}, &o)
+				if c.interrupt {
+					time.AfterFunc(time.Second, func() { r.signals <- os.Interrupt })
+				}
+				held, err := r.acquireUnlessPaused()
+				if took := time.Since(began); took > c.within {
+					t.Errorf("took %v, want at most %v", took, c.within)
+				}
+				if c.kind == "" {
+					if err != nil || !held.Valid() {
+						t.Errorf("error = %v, want a valid hold", err)
+					}
+					return
+				}
+				if err == nil || diagnose.Explain(err).Kind != c.kind {
+					t.Errorf("error = %v, want kind %s", err, c.kind)
+				}
+				if q, err := r.inspect(); err != nil || inventory.State(&q) != inventory.Free {
+					t.Errorf("the lock is %s (%v), want it free", inventory.State(&q), err)
+				}
+			})
+		})
+	}
+}
+
+// jobOn returns a job that is ready to acquire its lock in store.
+func jobOn(t *testing.T, store driver.Store, o *Options) *job {
+	t.Helper()
+	r := &job{
+		App: &app.App{Console: console.New(io.Discard, io.Discard)}, o: o, name: "x",
+		store: &app.Store{Store: store}, records: jobstate.New(store, ""), signals: make(chan os.Signal, 1),
+	}
+	r.waiter = newWaiter(r)
+	var err error
+	if r.locks, err = redlatch.New(r.waiter.store, redlatch.Config{}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := errors.Join(r.locks.Close(context.Background()), store.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	return r
+}

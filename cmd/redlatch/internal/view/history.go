@@ -1,0 +1,126 @@
+package view
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Job is a job's history and state. Its times come from the store's clock.
+type Job struct {
+	Name        string `json:"name"`
+	State       string `json:"state"` // paused, late, running, failed or ok: the first that applies
+	Late        bool   `json:"late"`  // past its deadline and not paused
+	ExpectMS    *int64 `json:"expect_ms"`
+	Deadline    *Time  `json:"deadline"`
+	Pause       *Pause `json:"pause"`
+	LastSuccess *Run   `json:"last_success"`
+	LastFailure *Run   `json:"last_failure"`
+	Runs        []*Run `json:"runs"` // newest first; never empty
+	ObservedAt  Time   `json:"observed_at"`
+}
+
+// Run describes one run of a job.
+type Run struct {
+	StartedAt  Time    `json:"started_at"`
+	DurationMS *int64  `json:"duration_ms"` // null if the run was abandoned
+	Host       string  `json:"host"`
+	Outcome    string  `json:"outcome"`
+	ExitCode   *int    `json:"exit_code"`
+	Fence      uint64  `json:"fence"`
+	Period     *string `json:"period"`
+}
+
+// NewJob returns the document for a job, with at most limit runs. pause may be nil.
+func NewJob(h *jobstate.History, pause *jobstate.Pause, limit int) Job {
+	j := Job{
+		Name: h.Job, Late: h.Late() && pause == nil, ExpectMS: Optional(h.Expect.Milliseconds()), Deadline: OptionalTime(h.Deadline()),
+		Pause: NewPause(pause), LastSuccess: newRun(h.LastSuccess), LastFailure: newRun(h.LastFailure), ObservedAt: Time{h.Now},
+	}
+	for _, r := range h.Runs[:min(limit, len(h.Runs))] {
+		j.Runs = append(j.Runs, newRun(&r))
+	}
+	switch last := h.Runs[0].Outcome; {
+	case pause != nil:
+		j.State = "paused"
+	case j.Late:
+		j.State = "late"
+	case last.IsFailure():
+		j.State = "failed"
+	default:
+		j.State = string(last)
+	}
+	return j
+}
+
+func newRun(r *jobstate.Run) *Run {
+	if r == nil {
+		return nil
+	}
+	doc := &Run{StartedAt: Time{r.Start}, Host: r.Host, Outcome: string(r.Outcome), Fence: r.Fence, Period: Optional(r.Period)}
+	if r.Outcome != jobstate.Abandoned {
+		doc.DurationMS = new(r.Duration.Milliseconds())
+	}
+	if r.ExitCode != 0 || r.Outcome == jobstate.Succeeded { // a Go or Python job fails without a code
+		doc.ExitCode = new(r.ExitCode)
+	}
+	return doc
+}
+
+// JobTable formats the latest run of each job.
+func JobTable(jobs []Job) string {
+	var rows [][]string
+	for _, j := range jobs {
+		rows = append(rows, slices.Concat([]string{j.Name, j.State}, j.Runs[0].cells(), []string{j.lastSuccessText(), millisText(j.ExpectMS)}))
+	}
+	return Table([]string{"JOB", "STATE", "LAST RUN", "DURATION", "HOST", "OUTCOME", "LAST SUCCESS", "EXPECT"}, rows)
+}
+
+// JobPage formats a job's state and its runs. pause may be nil.
+func JobPage(j Job, pause *jobstate.Pause) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%s: %s\n  last success  %s\n", lease.Printable(j.Name), j.State, j.lastSuccessText())
+	if j.Deadline != nil {
+		fmt.Fprintf(&b, "  expected      every %s; due by %s\n", millisText(j.ExpectMS), TimeText(j.Deadline.Time))
+	}
+	if pause != nil {
+		fmt.Fprintf(&b, "  paused        %s\n", PauseText(pause))
+	}
+	var rows [][]string
+	for _, r := range j.Runs {
+		rows = append(rows, append(r.cells(), strconv.FormatUint(r.Fence, 10), *cmp.Or(r.Period, new(""))))
+	}
+	return b.String() + "\n" + Table([]string{"STARTED", "DURATION", "HOST", "OUTCOME", "FENCE", "PERIOD"}, rows)
+}
+
+// cells returns the start, duration, host and outcome.
+func (r *Run) cells() []string {
+	outcome := r.Outcome
+	if r.ExitCode != nil && *r.ExitCode != 0 {
+		outcome += fmt.Sprintf(" (exit %d)", *r.ExitCode)
+	}
+	return []string{TimeText(r.StartedAt.Time), millisText(r.DurationMS), r.Host, outcome}
+}
+
+func (j Job) lastSuccessText() string {
+	r := j.LastSuccess
+	if r == nil || r.DurationMS == nil {
+		return "never"
+	}
+	ago := j.ObservedAt.Sub(r.StartedAt.Time).Milliseconds() - *r.DurationMS
+	return millisText(new(max(ago, 0))) + " ago"
+}
+
+func millisText(ms *int64) string {
+	if ms == nil {
+		return ""
+	}
+	return duration.Format(time.Duration(*ms) * time.Millisecond)
+}

@@ -1,0 +1,57 @@
+package view
+
+import (
+	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Pause describes an active pause. Its times come from the store's clock.
+type Pause struct {
+	Pattern string  `json:"pattern"` // a job name, or a prefix that ends in "/"
+	By      string  `json:"by"`
+	Reason  *string `json:"reason"`
+	Since   Time    `json:"since"`
+	Until   Time    `json:"until"`
+	LeftMS  int64   `json:"left_ms"`
+}
+
+// NewPause returns the document for p, or nil if p is nil.
+func NewPause(p *jobstate.Pause) *Pause {
+	if p == nil {
+		return nil
+	}
+	return &Pause{p.Pattern, p.By, Optional(p.Reason), Time{p.Since}, Time{p.Until}, p.Left.Milliseconds()}
+}
+
+// NewPauses returns the documents for rules. The result is never nil.
+func NewPauses(rules jobstate.Pauses) []*Pause {
+	docs := []*Pause{}
+	for _, p := range rules {
+		docs = append(docs, NewPause(&p))
+	}
+	return docs
+}
+
+// PauseText describes who set a pause, why and for how long. It follows the word "paused".
+func PauseText(p *jobstate.Pause) string {
+	text := "by " + lease.Printable(p.By)
+	if p.Reason != "" {
+		text += " (" + lease.Printable(p.Reason) + ")"
+	}
+	return text + " for another " + duration.Format(p.Left) + ", until " + TimeText(p.Until)
+}
+
+// ResumeHint explains how to end a pause.
+func ResumeHint(pattern string) string {
+	return "redlatch resume " + Quote(lease.Printable(pattern)) + " ends the pause"
+}
+
+// PauseTable formats a list of pauses.
+func PauseTable(rules jobstate.Pauses) string {
+	var rows [][]string
+	for _, p := range rules {
+		rows = append(rows, []string{p.Pattern, p.By, TimeText(p.Until), duration.Format(p.Left), p.Reason})
+	}
+	return Table([]string{"PAUSED", "BY", "UNTIL", "LEFT", "REASON"}, rows)
+}
