@@ -12,20 +12,25 @@ import (
 )
 
 // Any node may be queried for the slot map. An unresponsive node must not affect locks on the
-// others.
+// others, unless it has the pause table of their namespace.
 func TestClusterWithUnresponsiveNode(t *testing.T) {
 	t.Parallel()
 	c := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute})
 	store := "redis+cluster://" + strings.Join(c.Addrs(), ",")
+	available := func(name string) bool { return c.Master("lock:"+name) != c.Nodes[0] }
+	namespace := "ns"
+	for !available(namespace+"/~redlatch/pause.0") || !available(namespace+"/~redlatch/pause.1") {
+		namespace += "x"
+	}
 	var names []string
 	for i := 0; len(names) < 8; i++ {
-		if name := "n" + strconv.Itoa(i); c.Master("lock:"+name) != c.Nodes[0] {
+		if name := "n" + strconv.Itoa(i); available(namespace + "/" + name) {
 			names = append(names, name)
 		}
 	}
 	c.Nodes[0].Stop()
 	defer c.Nodes[0].Continue()
 	for _, name := range names {
-		start(t, store, "run", "--retry-start", "40", name, "--", "true").want(0)
+		start(t, store, "run", "--namespace", namespace, "--retry-start", "40", name, "--", "true").want(0)
 	}
 }

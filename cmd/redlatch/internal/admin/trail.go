@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
@@ -16,7 +15,6 @@ import (
 func ReadTrail(ctx context.Context, locks *redlatch.Locker, q AuditQuery) (records []AuditEntry, damaged int, err error) {
 	for line, readErr := range jobstate.Of(locks).Audit(ctx) {
 		switch r, ok := parseEntry(line); {
-		case inventory.IsMinority(readErr): // the other servers have every record
 		case readErr != nil && !errors.Is(readErr, jobstate.ErrFormat):
 			err = cmp.Or(err, readErr)
 		case !ok:

@@ -3,6 +3,7 @@ package admincmd
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -54,7 +55,7 @@ lock were held, even with -w. elect waits before it starts a new term. Running c
 continue, and are listed. For a once job, omit @PERIOD. Repeat the command to change a
 pause's duration or reason.
 
-A pause applies to one namespace, which has room for about 30. It is ignored by:
+A pause applies to one namespace, which has room for about 35. It is ignored by:
   - acquire and hold, and Go and Python code that has not opted in;
   - older releases of redlatch;
   - users who may not read the names under ~redlatch/;
@@ -120,7 +121,7 @@ func findJobs(ctx context.Context, locks *redlatch.Locker, pattern string) (jobs
 		}
 	}
 	slices.Sort(jobs)
-	return slices.Compact(jobs), running, cmp.Or(slices.DeleteFunc(append(found.Unread, listErr, jobsErr), inventory.IsMinority)...)
+	return slices.Compact(jobs), running, cmp.Or(jobsErr, listErr, errors.Join(slices.DeleteFunc(found.Unread, inventory.IsMinority)...))
 }
 
 // jobName returns the name that pauses are matched against: the lock's name without any @PERIOD.

@@ -41,6 +41,9 @@ func (a *App) ReportSearchError(name string, err error) {
 // and ignores one that only means that this user or namespace has no access to pauses.
 func (a *App) ReadPauses(ctx context.Context, records *jobstate.Store) jobstate.Pauses {
 	rules, err := records.Pauses(ctx)
+	if errors.Is(err, redlatch.ErrUnavailable) {
+		rules, err = records.Pauses(ctx) // one timeout should not make a paused job look late
+	}
 	if err != nil && !RecordsInaccessible(err) {
 		a.Warnf("cannot check for pauses: %s", diagnose.Explain(err).Message)
 	}

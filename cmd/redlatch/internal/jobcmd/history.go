@@ -3,9 +3,7 @@ package jobcmd
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -15,7 +13,6 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
@@ -138,23 +135,13 @@ func showHistory(ctx context.Context, a *app.App, records *jobstate.Store, store
 
 func readHistories(ctx context.Context, records *jobstate.Store, o *historyOptions) ([]*jobstate.History, error) {
 	if !o.oneJob() {
-		all, err := records.Histories(ctx, o.name)
-		return all, withoutMinority(err)
+		return records.Histories(ctx, o.name)
 	}
 	h, err := records.History(ctx, o.name)
 	if h == nil {
 		return nil, err
 	}
 	return []*jobstate.History{h}, err
-}
-
-// withoutMinority removes the failures of a quorum's minority from the result of errors.Join. The
-// other servers have every record.
-func withoutMinority(err error) error {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		return errors.Join(slices.DeleteFunc(slices.Clone(joined.Unwrap()), inventory.IsMinority)...)
-	}
-	return err
 }
 
 // emptyText explains why no job is shown.

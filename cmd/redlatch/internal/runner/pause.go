@@ -93,6 +93,9 @@ func (r *job) checkPause(held *redlatch.Held, began time.Time) error {
 func (r *job) readPause(ctx context.Context, held *redlatch.Held, began time.Time) (jobstate.Check, error) {
 	for first := time.Now(); ; {
 		check, err := r.records.CheckPause(ctx, r.jobName(), held)
+		if err != nil && ctx.Err() != nil {
+			return check, exit.Unavailablef("cannot check whether %s is paused: no response before its lease ended", r.jobName())
+		}
 		retry := r.waitsForStore(began) || r.o.OnUnavailable != UnavailableWait && time.Since(first) < r.o.retryStart
 		if err == nil || !retry {
 			return check, err
