@@ -10,6 +10,7 @@ type scale struct {
 	clients    int // that contend for one lock within this process
 	goroutines int // in a crowd
 	locks      int // that one process acquires
+	runs       int // in a job's history before it is measured
 
 	// The scale-* scenarios run on each store at each size.
 	stores                 []storeKind
@@ -19,7 +20,7 @@ type scale struct {
 }
 
 var full = scale{
-	processes: 4, clients: 16, goroutines: 5_000, locks: 100_000,
+	processes: 4, clients: 16, goroutines: 5_000, locks: 100_000, runs: 60,
 	stores: storeKinds, waiters: []int{100, 1_000}, listed: []int{1_000, 10_000}, marks: []int{2_000, 20_000},
 	settle: time.Minute,
 }
@@ -113,6 +114,11 @@ func scenarios(of scale) []scenario {
 			goal{metric: failed}),
 		named("memory", "Redis memory one minute after 100,000 distinct names", residualMemory(of.locks, of.settle),
 			goal{metric: memoryLeft, atMost: 100_000}),
+		named("job-pause", "The pause check of redlatch run", pauseCheck(),
+			goal{client: neverPaused, metric: storeCalls, atMost: 3},
+			goal{client: otherPaused, metric: storeCalls, atMost: 3}),
+		named("job-history", "redlatch run -- true, without and with a full history", historyCost(of.stores, of.runs),
+			historyGoals(of.stores)...),
 		named("scale-readers", "Readers that acquire one name together", manyReaders(of.stores, of.waiters),
 			zeroOnAll(of.stores, of.waiters, failed)...),
 		named("scale-semaphore", "Waiters for a semaphore of 10", manyWaiters(of.stores, of.waiters),

@@ -46,6 +46,9 @@ const (
 	peakRSS       metric = "peak RSS"
 	storeCommands metric = "store commands" // in the whole round
 
+	storeCalls   metric = "store calls"
+	historyRatio metric = "with history" // relative to the time without
+
 	agentRSS metric = "agent RSS" // of the largest agent
 )
 
@@ -73,6 +76,8 @@ func (m metric) text(v float64) string {
 			return fmt.Sprintf("%.0f ms", v/1e6)
 		}
 		return fmt.Sprintf("%.1f s", v/1e9)
+	case historyRatio:
+		return fmt.Sprintf("%.2f ×", v)
 	case memoryLeft:
 		return fmt.Sprintf("%.2f MB", v/1e6)
 	case peakRSS, agentRSS:

@@ -70,6 +70,8 @@ var pageTables = []pageTable{
 		{"semaphore waiters", "scale-semaphore", duration},
 		{"failed", "scale-semaphore", failed},
 	}},
+	{"pause", []column{{"store calls per run", "job-pause", storeCalls}}},
+	{"history", []column{{"`run -- true`", "job-history", duration}, {"with a full history", "job-history", historyRatio}}},
 	{"ls", []column{{"time", "scale-ls", duration}, {"locks missed", "scale-ls", failed}}},
 	{"serve", []column{
 		{"page p99", "serve", pageP99},
