@@ -2,15 +2,18 @@
 
 import asyncio
 import os
+import signal
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 import redlatch
 from children import Start
-from support import LONG, assert_released, is_held, kill_agent, lose, until
+from redlatch._sockets import Socket
+from support import LONG, agent_pid, assert_released, freeze, is_held, kill_agent, lose, until
 
 
 def test_explicit_calls() -> None:
@@ -70,12 +73,21 @@ def test_cancellation_at_any_await_leaks_no_lock() -> None:
     asyncio.run(main())
 
 
-def test_waits_are_withdrawn_when_the_loop_ends() -> None:
+def test_waits_are_withdrawn_when_the_loop_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main(client: redlatch.Client) -> redlatch.Held:
         held = await client.acquire_async("x", ttl=LONG)  # keeps the loop's connection open
         tasks = [asyncio.create_task(client.acquire_async("x", ttl=LONG)) for _ in range(1000)]
         await asyncio.sleep(0)
+        await held.check_async()  # sent after all of the requests
         assert not any(task.done() for task in tasks)
+
+        def resume_and_wait(*args: Any, **kwargs: Any) -> bool:
+            os.kill(agent_pid(held), signal.SIGCONT)
+            return wait(*args, **kwargs)
+
+        wait = Socket.wait
+        monkeypatch.setattr(Socket, "wait", resume_and_wait)
+        freeze(agent_pid(held))  # so that the cancellations fill the socket
         return held
 
     with redlatch.Client("mem:") as client:

@@ -16,6 +16,8 @@ FOREVER = -1  # the wait_ms that has no limit
 Message = dict[str, Any]
 
 _ids = itertools.count(1)
+_encode = json.JSONEncoder(check_circular=False, separators=(",", ":")).encode
+_decode = json.JSONDecoder().raw_decode  # faster than json.loads, which scans for white space
 _ERRORS: dict[str, type[LockError]] = {
     "canceled": Unavailable,
     "done": AlreadyDone,
@@ -40,7 +42,7 @@ def probe() -> Message:
 
 def encode(message: Message) -> bytes:
     """Return the message as a line."""
-    return json.dumps(message).encode() + b"\n"
+    return _encode(message).encode() + b"\n"
 
 
 class Decoder:
@@ -52,7 +54,7 @@ class Decoder:
     def feed(self, data: bytes) -> list[Message]:
         """Return the messages that data completes."""
         *lines, self._partial = (self._partial + data).split(b"\n")
-        return [json.loads(line.decode()) for line in lines]
+        return [_decode(line.decode())[0] for line in lines]
 
 
 def unwrap(response: Message, name: str | None = None) -> Message:
