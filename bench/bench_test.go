@@ -18,7 +18,8 @@ import (
 
 func TestMain(m *testing.M) {
 	runIfChild()
-	os.Exit(m.Run())
+	defer removeCommand()
+	m.Run()
 }
 
 var small = scale{

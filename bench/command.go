@@ -8,24 +8,28 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 )
 
 // A command is the path of a redlatch binary.
 type command string
 
-// buildCommand builds redlatch for the duration of the scenario.
-func (s server) buildCommand() (command, error) {
-	dir, err := os.MkdirTemp("", "redlatch-bench")
-	if err != nil {
+// commandDir contains the binary once it is built. All scenarios share it, because linking is slow.
+var commandDir string
+
+// buildCommand builds redlatch on first use. Call removeCommand before the process exits.
+var buildCommand = sync.OnceValues(func() (_ command, err error) {
+	if commandDir, err = os.MkdirTemp("", "redlatch-bench"); err != nil {
 		return "", err
 	}
-	s.atEnd(func() { os.RemoveAll(dir) })
-	path := filepath.Join(dir, "redlatch")
+	path := filepath.Join(commandDir, "redlatch")
 	if out, err := exec.Command("go", "build", "-o", path, "github.com/redlatch/redlatch/cmd/redlatch").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("building redlatch: %w: %s", err, out)
 	}
 	return command(path), nil
-}
+})
+
+func removeCommand() { os.RemoveAll(commandDir) }
 
 // run runs the command on a store and returns its standard output.
 func (c command) run(url string, args ...string) (string, error) {

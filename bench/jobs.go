@@ -20,7 +20,7 @@ const (
 // pauseCheck counts the requests to Redis with which "redlatch run" reads the pause table.
 func pauseCheck() scenario {
 	return scenario{columns: []metric{storeCalls, failed}, base: neverPaused, maxRounds: 1, open: func(s server) ([]contender, error) {
-		redlatch, err := s.buildCommand()
+		redlatch, err := buildCommand()
 		if err != nil {
 			return nil, err
 		}
@@ -51,7 +51,7 @@ func pauseCheck() scenario {
 // the given number of recorded runs.
 func historyCost(kinds []storeKind, recorded int) scenario {
 	return scenario{columns: []metric{duration, historyRatio, failed}, base: kinds[0].name, open: func(s server) (all []contender, err error) {
-		redlatch, err := s.buildCommand()
+		redlatch, err := buildCommand()
 		if err != nil {
 			return nil, err
 		}

@@ -12,7 +12,7 @@ import (
 // lock that is missing from the output counts as a failure.
 func listing(kinds []storeKind, sizes []int) scenario {
 	return scenario{columns: []metric{duration, failed}, base: sized(kinds[0], sizes[0]), maxRounds: 1, open: func(s server) ([]contender, error) {
-		redlatch, err := s.buildCommand()
+		redlatch, err := buildCommand()
 		if err != nil {
 			return nil, err
 		}

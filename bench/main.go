@@ -69,6 +69,7 @@ func (p plan) run() error {
 		return err
 	}
 	defer redis.Close()
+	defer removeCommand()
 	r := report{Machine: machine(redis), Run: fmt.Sprintf("%d rounds of %v", p.rounds, p.each)}
 	for _, s := range catalog() {
 		if !chosen.MatchString(s.name) {

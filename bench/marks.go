@@ -23,7 +23,7 @@ const markWord = "dedup" // occurs in the name of every mark and of no other rec
 func expiredMarks(kinds []storeKind, sizes []int, settle time.Duration) scenario {
 	columns := []metric{duration, stored, goroutinesLeft, watchesLeft, recordsLeft, cleanup, failed}
 	return scenario{columns: columns, base: sized(kinds[0], sizes[0]), maxRounds: 1, open: func(s server) (all []contender, err error) {
-		redlatch, err := s.buildCommand()
+		redlatch, err := buildCommand()
 		if err != nil {
 			return nil, err
 		}

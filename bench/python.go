@@ -49,7 +49,7 @@ func inPython(libraries []string, n int, l pythonLoad, columns ...metric) scenar
 		if p.interpreter, err = pythonInterpreter(); err != nil {
 			return nil, err
 		}
-		if p.agent, err = s.buildCommand(); err != nil {
+		if p.agent, err = buildCommand(); err != nil {
 			return nil, err
 		}
 		for _, library := range libraries {

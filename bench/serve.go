@@ -34,7 +34,7 @@ const (
 func serving(n int) scenario {
 	columns := []metric{pageP99, scrapeP99, peakRSS, storeCommands, failed}
 	return scenario{columns: columns, base: cached, maxRounds: 1, open: func(s server) ([]contender, error) {
-		binary, err := s.buildCommand()
+		binary, err := buildCommand()
 		if err != nil {
 			return nil, err
 		}
