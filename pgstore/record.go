@@ -116,11 +116,11 @@ func (r *record) after(us int64) time.Time { return time.UnixMicro(r.at + us) }
 
 func (r *record) add(c claimJSON) error {
 	if c.Below >= r.last {
-		return fmt.Errorf("claim %q has no ticket", c.ID)
+		return fmt.Errorf("claim %q has no ticket", lease.Abridged(c.ID))
 	}
 	token, err := lease.ParseToken(lease.TokenHead(c.ID) + strconv.FormatUint(r.last-c.Below, 10) + c.Owner)
 	if err != nil {
-		return fmt.Errorf("claim %q: %w", c.ID, err)
+		return fmt.Errorf("claim %q: %w", lease.Abridged(c.ID), err)
 	}
 	e := lease.Entry{
 		Claim: lease.Claim{
@@ -136,7 +136,7 @@ func (r *record) add(c claimJSON) error {
 		return err
 	}
 	if n := len(r.queue.Claims); n > 0 && r.queue.Claims[n-1].Ticket >= e.Ticket {
-		return fmt.Errorf("claim %q is out of order", c.ID)
+		return fmt.Errorf("claim %q is out of order", lease.Abridged(c.ID))
 	}
 	r.queue.Claims = append(r.queue.Claims, e)
 	r.inbox[e.ID] = c.Inbox

@@ -150,3 +150,19 @@ func TestNonUTF8Databases(t *testing.T) {
 		})
 	}
 }
+
+// These errors appear in listings and on the dashboard.
+func TestParseErrorsDoNotRevealClaimIDs(t *testing.T) {
+	id := lease.NewID()
+	valid := claimJSON{ID: id, Owner: lease.TokenTail(lease.Owner{}), TTL: 1e6}
+	r := free("x", time.Now())
+	r.last = 1
+	if err := r.add(valid); err != nil {
+		t.Fatal(err)
+	}
+	for what, c := range map[string]claimJSON{"no ticket": {ID: id, Below: 1}, "no owner": {ID: id}, "out of order": valid} {
+		if err := r.add(c); err == nil || strings.Contains(err.Error(), id) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}

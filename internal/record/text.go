@@ -109,7 +109,7 @@ func (t Text) Record(name string, now time.Time) (*Record, error) {
 func (r *Record) add(c claimText) error {
 	token, err := lease.ParseToken(c.Token)
 	if err != nil {
-		return fmt.Errorf("%w: claim %q: %w", ErrBroken, c.Token, err)
+		return fmt.Errorf("%w: claim %q: %w", ErrBroken, lease.Abridged(c.Token), err)
 	}
 	e := lease.Entry{
 		Claim: lease.Claim{
@@ -131,11 +131,11 @@ func (r *Record) add(c claimText) error {
 	case e.Ticket <= before || e.Ticket > r.Queue.Last:
 		return fmt.Errorf("%w: ticket %d is out of order (previous %d, last issued %d)", ErrBroken, e.Ticket, before, r.Queue.Last)
 	case duplicate:
-		return fmt.Errorf("%w: duplicate claim %s", ErrBroken, e.ID)
+		return fmt.Errorf("%w: duplicate claim %s", ErrBroken, lease.Abridged(e.ID))
 	case len(r.Queue.Claims) > 0 && r.Queue.Claims[0].Capacity() != e.Capacity():
 		return fmt.Errorf("%w: claims have different capacities", ErrBroken)
 	case slices.ContainsFunc(c.Bound, func(s string) bool { return !ValidStore(s) }):
-		return fmt.Errorf("%w: claim %s is bound to %q", ErrBroken, e.ID, c.Bound)
+		return fmt.Errorf("%w: claim %s is bound to %q", ErrBroken, lease.Abridged(e.ID), c.Bound)
 	}
 	r.Queue.Claims = append(r.Queue.Claims, e)
 	r.Bound[e.ID] = c.Bound
