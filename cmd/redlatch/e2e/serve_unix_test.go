@@ -3,8 +3,10 @@
 package e2e
 
 import (
+	"bufio"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -34,6 +36,8 @@ func startExporter(t *testing.T, store string, flags ...string) exporter {
 	p := startEnv(t, environ(urlVariable+"="+store, "REDLATCH_SERVE_TOKEN="+exporterToken), args...)
 	return exporter{p, document(t, p.waitFor(&p.out, "\n").out.String())["url"].(string)}
 }
+
+func (e exporter) addr() string { return strings.Split(e.url, "/")[2] }
 
 // fetch requests a path. host, if not empty, replaces the Host header.
 func (e exporter) fetch(path, token, host string) (status int, body string) {
@@ -139,7 +143,7 @@ scrape_configs:
   - job_name: locks
     authorization: {credentials: %q}
     static_configs: [{targets: [%q]}]
-`, rules, exporterToken, strings.Trim(strings.TrimPrefix(e.url, "http:"), "/")))
+`, rules, exporterToken, e.addr()))
 	waitForAlert := func(alert, name string) {
 		t.Helper()
 		query := fmt.Sprintf(`ALERTS{alertstate="firing",alertname=%q,name=%q}`, alert, name)
@@ -226,4 +230,56 @@ func TestServeRejectsInvalidFlags(t *testing.T) {
 	wantContains(t, p.err.String(), "REDLATCH_SERVE_TOKEN")
 	p = start(t, "", "serve", "--demo", "--listen", shared.Addr()).want(codeUnavailable)
 	wantContains(t, p.err.String(), "already in use", "--listen")
+}
+
+func TestServeFinishesAnActionAfterASignal(t *testing.T) {
+	t.Parallel()
+	store, log := "file:"+t.TempDir(), filepath.Join(t.TempDir(), "audit.log")
+	e := startExporter(t, store, "--allow-write", "--audit-log", log)
+	e.waitForText("metrics", "redlatch_store_up 1")
+	conn, err := net.Dial("tcp", e.addr())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	responses := bufio.NewReader(conn)
+	wantStatus := func(want int) {
+		t.Helper()
+		resp, err := http.ReadResponse(responses, nil)
+		if err != nil || resp.StatusCode != want {
+			t.Fatalf("response %+v, %v; want status %d", resp, err, want)
+		}
+		resp.Body.Close()
+	}
+	const form = "pattern=nightly/&for=1h&reason=upgrade"
+	fmt.Fprintf(conn, "POST /pause HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer %s\r\nExpect: 100-continue\r\n"+
+		"Content-Type: application/x-www-form-urlencoded\r\nContent-Length: %d\r\n\r\n", exporterToken, len(form))
+	wantStatus(http.StatusContinue) // the handler is waiting for the form
+	e.signal(syscall.SIGTERM)
+	servertest.Eventually(t, waitTimeout, "the listener to close", func() bool {
+		probe, err := net.Dial("tcp", e.addr())
+		if err == nil {
+			probe.Close()
+		}
+		return err != nil
+	})
+	fmt.Fprint(conn, form)
+	wantStatus(http.StatusSeeOther)
+	e.want(0)
+	wantContains(t, contentsOf(t, log), `"via":"dashboard"`, "upgrade")
+	if names := start(t, store, "ls", "-o", "name").want(0).out.String(); names != "" {
+		t.Errorf("ls lists records: %q", names)
+	}
+}
+
+func TestServeToleratesAMinorityOutage(t *testing.T) {
+	t.Parallel()
+	store, servers := redlockURL(t, 3)
+	store += "?node_timeout=1m"
+	servers[0].Kill()
+	holding(t, store)
+	e := startExporter(t, store)
+	wantContains(t, e.waitForText("metrics", `redlatch_long_hold_seconds{name="x"}`), "redlatch_store_up 1", "redlatch_snapshot_complete 0")
+	servers[1].Kill()
+	e.waitForText("metrics", "redlatch_store_up 0")
 }
