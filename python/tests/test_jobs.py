@@ -1,12 +1,13 @@
 """once, mark, fill, pause and history."""
 
 import asyncio
+import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import redlatch
-from support import LONG, lose
+from support import LONG, command, lose
 
 
 def test_once_stores_the_first_successful_result() -> None:
@@ -78,3 +79,26 @@ def test_fill_rejects_an_oversized_value() -> None:
     with pytest.raises(ValueError, match="2048"):
         redlatch.fill("x", lambda: "x" * 2049, keep=LONG)
     assert redlatch.fill("x", lambda: "x" * 2048, keep=LONG) == "x" * 2048
+
+
+def test_pause_applies_to_jobs_that_opt_in() -> None:
+    command("pause", "jobs/", "--for", "1h", "--reason", "maintenance")
+    redlatch.acquire("jobs/a").release()
+    for block in redlatch.lock("jobs/a", pause=True), redlatch.once("jobs/a", every=1, pause=True):
+        with pytest.raises(redlatch.Paused) as raised, block:
+            pass
+        assert raised.value.reason == "maintenance"
+        assert raised.value.by and raised.value.until
+    command("resume", "jobs/")
+    redlatch.acquire("jobs/a", pause=True).release()
+
+
+def test_history_records_jobs_that_opt_in() -> None:
+    redlatch.acquire("x").release()
+    redlatch.acquire("x", history=True).release()
+    with pytest.raises(KeyError), redlatch.lock("x", expect=LONG):
+        raise KeyError
+    redlatch.close()
+    (job,) = json.loads(command("history", "x", "--json"))["jobs"]
+    assert sorted(run["outcome"] for run in job["runs"]) == ["failed", "ok"]
+    assert job["expect_ms"] == LONG * 1000
