@@ -38,20 +38,23 @@ func serving(n int) scenario {
 		if err != nil {
 			return nil, err
 		}
-		if s, err = s.another(servertest.RedisConfig{}); err != nil {
-			return nil, err
-		}
-		if err := leaveLocks(s, n); err != nil {
-			return nil, err
-		}
 		with := func(refresh string) func(time.Duration) (figures, error) {
-			return func(d time.Duration) (figures, error) { return measureServe(s, binary, refresh, n, 10*d) }
+			return func(d time.Duration) (figures, error) {
+				own, err := s.another(servertest.RedisConfig{})
+				if err != nil {
+					return nil, err
+				}
+				if err := leaveLocks(own, n); err != nil {
+					return figures{failed: 1}, err
+				}
+				return measureServe(own, binary, refresh, n, min(10*d, 20*time.Second))
+			}
 		}
 		return []contender{{cached, with("1h")}, {refreshing, with("100ms")}}, nil
 	}}
 }
 
-// leaveLocks acquires n locks that outlast their client.
+// leaveLocks acquires n locks that outlast their client. They stay listed for at least 40 s.
 func leaveLocks(s server, n int) error {
 	client, err := openRedlatch(s.Addr())
 	if err != nil {
