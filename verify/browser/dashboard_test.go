@@ -1,0 +1,218 @@
+package browser
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/chromedp/cdproto/emulation"
+	"github.com/chromedp/chromedp"
+
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+)
+
+const markup = `"><img src=x onerror=console.error(1)>`
+
+// store is a Redis server that a test changes with the redlatch command.
+type store struct {
+	*servertest.RedisServer
+
+	t *testing.T
+}
+
+func newStore(t *testing.T) store { return store{servertest.Redis(t, servertest.RedisConfig{}), t} }
+
+func (s store) flag() string { return "--store=" + s.URL() }
+
+func (s store) run(verb string, args ...string) string {
+	s.t.Helper()
+	out, err := command(s.t, append([]string{verb, s.flag()}, args...)...).Output()
+	check(s.t, err)
+	return strings.TrimSpace(string(out))
+}
+
+// acquire holds name for an hour and returns its release token.
+func (s store) acquire(name string) string {
+	s.t.Helper()
+	return s.run("acquire", name, "--ttl=1h", "--note", markup)
+}
+
+// proxy serves backend under a path that the backend does not know. It fails while down is set.
+func proxy(t *testing.T, backend string) (base string, down *atomic.Bool) {
+	const prefix = "/ops/locks"
+	target, err := url.Parse(backend)
+	check(t, err)
+	forward := httputil.NewSingleHostReverseProxy(target)
+	down = new(atomic.Bool)
+	server := httptest.NewServer(http.StripPrefix(prefix, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if down.Load() {
+			http.Error(w, "bad gateway", http.StatusBadGateway)
+			return
+		}
+		forward.ServeHTTP(w, r)
+	})))
+	t.Cleanup(server.Close)
+	return server.URL + prefix + "/", down
+}
+
+func TestDemoPages(t *testing.T) {
+	base := serveWritable(t, "--demo", "--refresh=2s")
+	b := newTab(t, http.StatusUnauthorized)
+	b.open(base)
+	b.submit("#token", token)
+	b.waitText("Demo data")
+	b.wait(`document.querySelector("tbody tr").innerText.includes("Long hold")`)
+	b.inspect("locks")
+
+	for _, step := range []struct{ page, link, element string }{
+		{"lock", "tbody a", "table[aria-label=Queue]"},
+		{"break", "a[href^=break]", "#fence"},
+		{"jobs", "nav a[href=jobs]", "svg rect.danger"},
+		{"job", "tbody a", "figure rect.good"},
+		{"audit", "nav a[href=audit]", "tbody tr"},
+	} {
+		b.follow(step.link)
+		b.wait("document.querySelector(%q)", step.element)
+		b.inspect(step.page)
+	}
+}
+
+func TestSignInAndBreakBehindProxy(t *testing.T) {
+	s := newStore(t)
+	name := "../" + markup + "/&#?%2F" + strings.Repeat("w", 120)
+	releaseToken := s.acquire(name)
+	base, _ := proxy(t, serveWritable(t, s.flag()))
+	b := newTab(t, http.StatusUnauthorized, http.StatusConflict)
+
+	b.open(base + "?q=img")
+	b.submit("#token", "wrong")
+	b.waitText("The token is incorrect")
+	b.inspect("sign-in")
+	b.submit("#token", token)
+	b.want("location.href", base+"?q=img")
+	b.want("document.cookie", "")
+	b.waitText(name)
+	b.inspect("markup")
+
+	// The lock changes hands while the confirmation is open.
+	b.follow("tbody a")
+	b.follow("a[href^=break]")
+	const fence = `document.getElementById("fence").innerText`
+	confirmed := b.eval(fence)
+	b.fill("#reason", "stuck")
+	s.run("release", name, releaseToken)
+	s.acquire(name)
+	b.waitText("no longer holds the lock")
+	b.want(fence, confirmed)
+	b.want("document.activeElement.value", "stuck")
+	b.follow("main form button")
+	b.waitText("nothing was changed")
+	b.want(fence, confirmed)
+	b.inspect("break-conflict")
+
+	b.follow("#changed a")
+	b.follow("a[href^=break]")
+	b.submit("#reason", "because "+markup)
+	b.waitText("The lock was broken")
+	b.waitText("cannot be acquired yet")
+	b.inspect("broken")
+	b.follow("nav a[href=audit]")
+	b.waitText("because " + markup)
+	b.want(`document.querySelectorAll("tbody tr").length`, "1")
+	b.inspect("audit-markup")
+
+	// Signing out elsewhere is noticed by the next update.
+	b.eval(`fetch("sign-out", {method: "POST"})`)
+	b.waitText("Your session has ended")
+	b.follow("#signed-out a")
+	b.want("document.title", "Sign in · redlatch")
+}
+
+func TestPauseAndResumeWithoutScript(t *testing.T) {
+	s := newStore(t)
+	job := "reports/" + markup
+	s.run("run", job, "--history", "--", "true")
+	runs := func() bool { return command(t, "run", s.flag(), job, "--", "true").Run() == nil }
+	base := serveWritable(t, s.flag(), "--base-path=/redlatch")
+	b := newTab(t, http.StatusUnauthorized)
+	_, err := chromedp.Call(b.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
+	check(t, err)
+
+	b.open(base + "pause")
+	b.submit("#token", token)
+	b.want(`document.getElementById("live").checkVisibility()`, "false")
+	b.fill("#pattern", "reports/")
+	b.inspect("pause")
+	b.submit("#reason", markup)
+	b.waitText("The pause is in effect")
+	if runs() {
+		t.Error("the paused job ran")
+	}
+
+	b.submit("[name=q]", "reports")
+	b.want("location.search", "?q=reports")
+	b.inspect("jobs-markup")
+	b.follow("a[href^=resume]")
+	b.waitText(markup)
+	b.inspect("resume")
+	b.follow("main form button")
+	b.waitText("The pause was removed")
+	if !runs() {
+		t.Error("the resumed job did not run")
+	}
+
+	b.follow("header button")
+	b.want("document.title", "Sign in · redlatch")
+}
+
+func TestLiveUpdates(t *testing.T) {
+	s := newStore(t)
+	base, proxyDown := proxy(t, serve(t, s.flag()))
+	b := newTab(t, http.StatusBadGateway)
+	b.open(base)
+	b.waitText("No locks are held")
+	b.waitText("Read-only")
+	b.inspect("empty")
+
+	// Search follows typing, and an update keeps the text and the caret.
+	s.acquire("other")
+	b.waitText("other")
+	b.press("/db/")
+	b.waitText("No matching results")
+	b.want("location.search", "?q=db%2F")
+	for i := range 4 {
+		s.acquire(fmt.Sprint("db/", i+1))
+	}
+	b.waitText("db/4")
+	b.want("[document.activeElement.value, document.activeElement.selectionStart]", "db/,3")
+
+	// Focus and scroll position survive an inserted row, and a move of the focused row.
+	b.do(chromedp.EmulateViewport(wide, 300))
+	b.wait("innerHeight === 300")
+	b.focus(`[data-key="db/2"] a`)
+	b.eval("scrollTo(0, 200)")
+	s.acquire("db/0")
+	b.waitText("db/0")
+	b.want("[document.activeElement.innerText, scrollY]", "db/2,200")
+	b.eval(`history.replaceState(null, "", "?q=db&sort=age")`)
+	b.wait(`document.querySelector("tbody tr:last-child").dataset.key === "db/0"`)
+	b.want("[document.activeElement.innerText, scrollY]", "db/2,200")
+
+	proxyDown.Store(true)
+	b.waitText("server is unreachable")
+	b.inspect("unreachable")
+	proxyDown.Store(false)
+	b.waitNoText("server is unreachable")
+
+	s.Kill()
+	b.waitText("The store is unavailable")
+	b.waitText("db/4")
+	b.inspect("store-down")
+	s.Restart()
+	b.waitNoText("The store is unavailable")
+}
