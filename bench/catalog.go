@@ -26,7 +26,9 @@ var full = scale{
 }
 
 // catalog lists all scenarios at full scale.
-func catalog() []scenario { return append(scenarios(full), pythonScenarios()...) }
+func catalog() []scenario {
+	return append(append(scenarios(full), startupScenario()), pythonScenarios()...)
+}
 
 func named(name, title string, s scenario, goals ...goal) scenario {
 	s.name, s.title, s.goals = name, title, goals

@@ -49,7 +49,8 @@ const (
 	storeCalls   metric = "store calls"
 	historyRatio metric = "with history" // relative to the time without
 
-	agentRSS metric = "agent RSS" // of the largest agent
+	clientCPU metric = "CPU"       // of the command and its children
+	agentRSS  metric = "agent RSS" // of the largest agent
 )
 
 // withCost appends the common latency, cost and fairness metrics to a scenario's own.
@@ -63,7 +64,7 @@ type figures map[metric]float64
 // text formats a value for a table.
 func (m metric) text(v float64) string {
 	switch m {
-	case perTurn, waitP50, waitP99, waitMax, idleP50, idleP99, cpu, cpuPerSecond, duration, pageP99, scrapeP99, cleanup:
+	case perTurn, waitP50, waitP99, waitMax, idleP50, idleP99, cpu, clientCPU, cpuPerSecond, duration, pageP99, scrapeP99, cleanup:
 		d := time.Duration(v)
 		switch {
 		case d < 10*time.Microsecond:

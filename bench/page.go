@@ -70,6 +70,7 @@ var pageTables = []pageTable{
 		{"semaphore waiters", "scale-semaphore", duration},
 		{"failed", "scale-semaphore", failed},
 	}},
+	{"startup", []column{{"`run -- true`", "job-startup", duration}, {"CPU", "job-startup", clientCPU}}},
 	{"pause", []column{{"store calls per run", "job-pause", storeCalls}}},
 	{"history", []column{{"`run -- true`", "job-history", duration}, {"with a full history", "job-history", historyRatio}}},
 	{"ls", []column{{"time", "scale-ls", duration}, {"locks missed", "scale-ls", failed}}},

@@ -1,0 +1,63 @@
+//go:build unix
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+)
+
+// lastRelease is the commit whose command the current one must keep up with.
+const lastRelease = "4f52051"
+
+// startupScenario compares "redlatch run -- true" with the last release. It needs the Git history.
+func startupScenario() scenario {
+	s := scenario{columns: []metric{duration, clientCPU, failed}, base: lastRelease, open: func(s server) ([]contender, error) {
+		current, err := buildCommand()
+		if err != nil {
+			return nil, err
+		}
+		released, err := buildRelease(filepath.Join(commandDir, lastRelease))
+		if err != nil {
+			return nil, err
+		}
+		round := func(c command) func(time.Duration) (figures, error) {
+			return func(d time.Duration) (figures, error) { return withFailure(repeatRun(c, "redis://"+s.addr, d)) }
+		}
+		return []contender{{ours, round(current)}, {lastRelease, round(released)}}, nil
+	}}
+	return named("job-startup", "redlatch run -- true on Redis", s,
+		goal{metric: duration, than: []string{lastRelease}, atMost: 1},
+		goal{metric: clientCPU, than: []string{lastRelease}, atMost: 1})
+}
+
+// buildRelease checks the last release out into dir and builds its command.
+func buildRelease(dir string) (command, error) {
+	const script = `git clone --quiet --shared --no-checkout "$(git rev-parse --show-toplevel)" "$1" &&
+		cd "$1" && git checkout --quiet "$2" && go build -o redlatch ./cmd/redlatch`
+	cmd := exec.Command("sh", "-c", script, "sh", dir, lastRelease)
+	cmd.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("building %s: %w: %s", lastRelease, err, out)
+	}
+	return command(filepath.Join(dir, "redlatch")), nil
+}
+
+// repeatRun runs an empty job repeatedly for d.
+func repeatRun(c command, url string, d time.Duration) (figures, error) {
+	var times, cpuTimes []float64
+	for began := time.Now(); len(times) == 0 || time.Since(began) < d; {
+		cmd := exec.Command(string(c), "run", "startup", "--", "true")
+		cmd.Env = c.environment(url)
+		start := time.Now()
+		if out, err := cmd.CombinedOutput(); err != nil {
+			return figures{}, fmt.Errorf("redlatch run: %w: %s", err, out)
+		}
+		times = append(times, float64(time.Since(start)))
+		cpuTimes = append(cpuTimes, float64(cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime()))
+	}
+	return figures{duration: median(times), clientCPU: median(cpuTimes)}, nil
+}

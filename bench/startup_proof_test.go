@@ -1,0 +1,9 @@
+//go:build unix && proof
+
+package main
+
+import "testing"
+
+func TestStartupScenarioProducesFigures(t *testing.T) {
+	testScenarios(t, []scenario{startupScenario()})
+}
