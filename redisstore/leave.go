@@ -66,15 +66,15 @@ func (s *Store) noteSeal(ctx context.Context, name string, st lease.Standing, l 
 	case st.State != lease.Held:
 		life = st.Seal.For
 	}
-	_ = s.list(ctx, name, life)
+	_ = s.list(ctx, listing{name, life})
 }
 
-// list makes Names include the name for the given time, even if it is in no process's record.
-func (s *Store) list(ctx context.Context, name string, life time.Duration) error {
+// list makes Names include the names, even if they are in no process's record.
+func (s *Store) list(ctx context.Context, names ...listing) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	_, err := bound.Call(ctx, func() (struct{}, error) {
-		return struct{}{}, s.operations.noteSeal(ctx, s.keys.seals(), name, life)
+		return struct{}{}, s.operations.list(ctx, s.keys.seals(), names)
 	})
 	return err
 }

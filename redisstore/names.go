@@ -159,8 +159,12 @@ func (x *index) leave() {
 	x.s.mu.Lock()
 	held := x.s.book.Lasting(now.Add(indexLife - indexRefresh))
 	x.s.mu.Unlock()
+	var names []listing
 	for name, until := range held {
-		if x.s.list(context.Background(), name, until.Sub(now)) != nil {
+		names = append(names, listing{name, until.Sub(now)})
+	}
+	for batch := range slices.Chunk(names, indexBatch) {
+		if x.s.list(context.Background(), batch...) != nil {
 			return // the remaining calls would fail too
 		}
 	}

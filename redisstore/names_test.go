@@ -98,3 +98,21 @@ func TestAHoldThatOutlivesItsStoreIsListed(t *testing.T) {
 	b.Close()
 	look("renewal", b)
 }
+
+// Close waits only briefly, so one call per name would leave most of them unlisted.
+func TestHoldsThatOutliveTheirStoreAreListedInBatches(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := newStore(t, server.Addr(), Options{})
+	const holds = 50
+	for range holds {
+		join(t, s, ownName(), claim(time.Hour), lease.Held)
+	}
+	mustDo(t, server, "SCRIPT", "LOAD", sealsScript.text)
+	mustDo(t, server, "CONFIG", "RESETSTAT")
+	s.Close()
+	eventually(t, "all names to be listed", func() bool { return mustDo(t, server, "ZCARD", s.keys.seals()) == int64(holds) })
+	if calls := server.CommandStats()["evalsha"]; calls >= holds {
+		t.Errorf("%d calls listed %d names", calls, holds)
+	}
+}

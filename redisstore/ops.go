@@ -27,8 +27,8 @@ type operations interface {
 	// not, the process must rewrite it.
 	record(ctx context.Context, index, record string, r entries) (there bool, err error)
 
-	// noteSeal lists a name that is sealed, or outlives its process, for the given time.
-	noteSeal(ctx context.Context, key, name string, life time.Duration) error
+	// list lists names that are sealed or outlive their process.
+	list(ctx context.Context, key string, names []listing) error
 }
 
 type joinRequest struct {
@@ -78,4 +78,10 @@ type entries struct {
 	process     string
 	life        time.Duration
 	add, remove []string
+}
+
+// A listing is a name and how long Names must include it.
+type listing struct {
+	name string
+	life time.Duration
 }

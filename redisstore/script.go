@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -197,8 +196,12 @@ func (s scripts) record(ctx context.Context, index, record string, e entries) (t
 	return len(fields) == 1 && fields[0] == int64(1), err
 }
 
-func (s scripts) noteSeal(ctx context.Context, key, name string, life time.Duration) error {
-	_, err := sealsScript.run(ctx, s.client, []string{key}, name, life.Milliseconds())
+func (s scripts) list(ctx context.Context, key string, names []listing) error {
+	var args []any
+	for _, l := range names {
+		args = append(args, l.name, l.life.Milliseconds())
+	}
+	_, err := sealsScript.run(ctx, s.client, []string{key}, args...)
 	return err
 }
 

@@ -576,8 +576,8 @@ func (t transactions) record(ctx context.Context, index, record string, e entrie
 	return err == nil && there.Val() > 0, err
 }
 
-// noteSeal is the equivalent of seals.lua.
-func (t transactions) noteSeal(ctx context.Context, key, name string, life time.Duration) error {
+// list is the equivalent of seals.lua.
+func (t transactions) list(ctx context.Context, key string, names []listing) error {
 	var left *redis.DurationCmd
 	var clock *redis.TimeCmd
 	return retryConflicts(func() error {
@@ -588,8 +588,12 @@ func (t transactions) noteSeal(ctx context.Context, key, name string, life time.
 				now := clock.Val()
 				return func(pipe redis.Pipeliner) {
 					pipe.ZRemRangeByScore(ctx, key, "-inf", strconv.FormatInt(now.UnixMilli(), 10))
-					pipe.ZAdd(ctx, key, redis.Z{Score: float64(now.Add(life).UnixMilli()), Member: name})
-					pipe.PExpire(ctx, key, max(left.Val(), life))
+					life := left.Val()
+					for _, l := range names {
+						pipe.ZAdd(ctx, key, redis.Z{Score: float64(now.Add(l.life).UnixMilli()), Member: l.name})
+						life = max(life, l.life)
+					}
+					pipe.PExpire(ctx, key, life)
 				}, firstError(left.Err(), clock.Err())
 			},
 		})
