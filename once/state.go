@@ -96,6 +96,10 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 		o.TTL = 0 // the lease only has to last until the seal is written
 	}
 	held, err := locks.TryLock(ctx, w.Lock(key, now), o)
+	if !seal && errors.Is(err, redlatch.ErrUnsupported) { // a quorum limits leases, but not seals
+		seal, o.TTL = true, 0
+		held, err = locks.TryLock(ctx, w.Lock(key, now), o)
+	}
 	if marks(err) { // mutant: running-is-not-done
 		return false, nil
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
+	"github.com/redlatch/redlatch/once"
 	"github.com/redlatch/redlatch/quorum"
 )
 
@@ -82,6 +83,18 @@ func TestTTLAboveLimitIsRejected(t *testing.T) {
 		_, err := l.TryLock(t.Context(), "x", redlatch.Options{TTL: quorum.DefaultLongestTTL + 1})
 		if !errors.Is(err, redlatch.ErrUnsupported) || !strings.Contains(err.Error(), "the quorum's limit of 1m0s") {
 			t.Errorf("%v", err)
+		}
+	})
+}
+
+func TestMarkOutlastsLongestTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := locker(t, cluster(3))
+		for i, want := range []bool{true, false, true} {
+			if first, err := once.Mark(t.Context(), l, "x", once.Every(time.Hour)); first != want || err != nil {
+				t.Errorf("after %d minutes: Mark = %v, %v; want %v", 40*i, first, err, want)
+			}
+			time.Sleep(40 * time.Minute)
 		}
 	})
 }
