@@ -168,7 +168,7 @@ func TestSC04ScriptsUseOldCommandsOnly(t *testing.T) {
 	// Scripts may use only Redis 4 commands, on declared keys.
 	known := strings.Fields("GET MGET SET DEL EXISTS PEXPIRE PTTL TIME ZADD ZREM ZSCORE ZCARD ZRANK ZRANGE ZREMRANGEBYSCORE HGET HSET HDEL HLEN HKEYS HEXISTS HGETALL PUBLISH SPUBLISH PUBSUB SADD SREM")
 	call := regexp.MustCompile(`redis\.p?call\(\s*'([A-Z]+)'\s*(?:,\s*([^,)]+))?`)
-	declared := regexp.MustCompile(`^(lock|queue|about|last|sealed|stone|shares|index|record|floor_key|KEYS\[[^]]+\]|unpack\((KEYS|locks)|e\.channel|channel|channel \.\. '\.'|news|seals|'NUMSUB'|'SHARDNUMSUB'|)$`)
+	declared := regexp.MustCompile(`^(lock|queue|details|last|sealed|tombstone|shares|index|record|floor_key|KEYS\[[^]]+\]|unpack\((KEYS|locks)|e\.channel|channel|channel \.\. '\.'|break_channel|seals|'NUMSUB'|'SHARDNUMSUB'|)$`)
 	asked := regexp.MustCompile(`if not redis\.acl_check_cmd then return|redis\.acl_check_cmd and `)
 	assigned := regexp.MustCompile(`(?m)^\s*([a-z_]+)(?:, [a-z_]+)* = `)
 	for file, text := range scriptSources(t) {
