@@ -214,6 +214,46 @@ func TestAgentSharesConfigurationAndRecords(t *testing.T) {
 	c.send(`{"id":6,"op":"once","name":"job","slot":"s"}`).expect(`"done"`)
 }
 
+func TestAgentSharesPausesAndHistory(t *testing.T) {
+	t.Parallel()
+	store, file := redisURL(t, "ttl="+longTTL), filepath.Join(t.TempDir(), "config.toml")
+	const settings = "[locks.recorded]\nhistory = true\n[locks.expected]\nhistory = false\nexpect = '25h'\n"
+	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	c, _ := startAgent(t)
+	c.send(`{"id":1,"op":"hello","protocol":1,"store":%q,"config":%q}`, store, file).expect(`"version"`)
+	for _, name := range []string{"recorded", "expected", "plain"} {
+		c.send(`{"id":2,"op":"acquire","name":%q}`, name).expect(`"valid_ms"`)
+		c.send(`{"id":3,"op":"release","hold":2}`).expect(`{"id":3}`)
+	}
+	history := start(t, store, "history", "--json").want(0).out.String()
+	wantContains(t, history, `"recorded"`, `"expected"`, `"expect_ms":90000000`)
+	if strings.Contains(history, `"plain"`) {
+		t.Errorf("a lock without history was recorded: %s", history)
+	}
+
+	start(t, store, "pause", "plain", "--for", "1h", "--reason", "upgrade").want(0)
+	c.send(`{"id":4,"op":"who","name":"plain"}`).expect(`"pause":{`, `"reason":"upgrade"`)
+}
+
+func TestAgentWaitsForTheStoreAsConfigured(t *testing.T) {
+	t.Parallel()
+	server, file := servertest.Redis(t, servertest.RedisConfig{}), filepath.Join(t.TempDir(), "config.toml")
+	const settings = "[defaults]\nttl = '10m'\nretry_start = 0\n[locks.a]\nretry_start = '10m'\n[locks.b]\non_unavailable = 'wait'\n"
+	if err := os.WriteFile(file, []byte(settings), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	server.Kill()
+	c, _ := startAgent(t)
+	c.send(`{"id":1,"op":"hello","protocol":1,"store":%q,"config":%q}`, server.URL(), file).expect(`"version"`)
+	c.send(`{"id":2,"op":"acquire","name":"a"}`).send(`{"id":3,"op":"acquire","name":"b"}`)
+	c.send(`{"id":4,"op":"acquire","name":"c"}`).expect(`"id":4`, `"unavailable"`)
+	server.Restart()
+	c.expect(`"valid_ms"`)
+	c.expect(`"valid_ms"`)
+}
+
 func TestAgentHidesPasswords(t *testing.T) {
 	t.Parallel()
 	const hello = `{"id":1,"op":"hello","protocol":1,"store":%q}`

@@ -44,7 +44,7 @@ The result can be out of date immediately. To act only while a lock is free, acq
 					return err
 				}
 				if a.JSON {
-					a.PrintJSON(a.Stdout, StatusJSON(a, s, store))
+					a.PrintJSON(a.Stdout, statusJSON(a, s, store))
 				}
 				if inventory.State(&s.Queue) == inventory.Free && len(s.Running) == 0 {
 					a.ExitCode = codeFree

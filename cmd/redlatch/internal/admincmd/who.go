@@ -41,15 +41,12 @@ last renewal. Control characters in names and notes are escaped.`,
 				if err != nil {
 					return err
 				}
-				paused := a.ReadPauses(ctx, jobstate.Of(locks)).Match(jobName(s.Lock))
 				if a.JSON {
-					doc := StatusJSON(a, s, store)
-					doc.Pause = view.NewPause(paused)
-					a.PrintJSON(a.Stdout, doc)
+					a.PrintJSON(a.Stdout, WhoJSON(ctx, a, locks, s, store))
 					return nil
 				}
 				fmt.Fprint(a.Stdout, view.StatusPage(s))
-				if paused != nil {
+				if paused := findPause(ctx, a, locks, s); paused != nil {
 					fmt.Fprintf(a.Stdout, "  %-8s %s; %s\n", "paused", view.PauseText(paused), view.ResumeHint(paused.Pattern))
 				}
 				for _, why := range a.UnresponsiveServers() {
@@ -61,8 +58,19 @@ last renewal. Control characters in names and notes are escaped.`,
 	}
 }
 
-// StatusJSON returns the document that who and is-held print.
-func StatusJSON(a *app.App, s *inventory.Status, store string) view.Lock {
+func findPause(ctx context.Context, a *app.App, locks *redlatch.Locker, s *inventory.Status) *jobstate.Pause {
+	return a.ReadPauses(ctx, jobstate.Of(locks)).Match(jobName(s.Lock))
+}
+
+// WhoJSON returns the document that who prints, which includes any pause.
+func WhoJSON(ctx context.Context, a *app.App, locks *redlatch.Locker, s *inventory.Status, store string) view.Lock {
+	doc := statusJSON(a, s, store)
+	doc.Pause = view.NewPause(findPause(ctx, a, locks, s))
+	return doc
+}
+
+// statusJSON returns the document that is-held prints.
+func statusJSON(a *app.App, s *inventory.Status, store string) view.Lock {
 	doc := view.NewLock(s.Name, store, &s.Queue)
 	doc.Unread, doc.OnceRunning = a.UnresponsiveServers(), len(s.Running) > 0
 	for _, p := range s.Periods {

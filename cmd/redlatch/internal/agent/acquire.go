@@ -12,6 +12,7 @@ import (
 type Defaults struct {
 	TTL, HoldAtLeast time.Duration
 	Wait             *time.Duration // nil if not configured; may be Forever
+	RetryFor         time.Duration  // how long a wait retries an unavailable store; may be Forever
 	Shared           bool
 	Slots, Weight    int
 	Note             string
@@ -49,7 +50,7 @@ func (f *lockFields) newHold(s *session, d Defaults, defaultWait time.Duration) 
 		return nil, invalidf("kill cannot stop process 1; start the container with an init process")
 	}
 	h := &hold{
-		session: s, name: f.Name, kill: f.Kill, wait: f.Wait.or(valueOr(d.Wait, defaultWait)),
+		session: s, name: f.Name, kill: f.Kill, wait: f.Wait.or(valueOr(d.Wait, defaultWait)), retryFor: d.RetryFor,
 		options: redlatch.Options{
 			TTL: ttl, MaxHold: f.MaxHold.Duration, StopMargin: f.Margin.or(min(ttl/10, time.Second)),
 			NoRenew: f.NoRenew, Confirm: f.Confirm, Note: valueOr(f.Note, d.Note), Labels: f.Labels,

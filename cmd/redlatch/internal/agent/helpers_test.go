@@ -209,7 +209,7 @@ func (r reply) validity() time.Duration {
 	return time.Duration(r.ok().field("valid_ms").(float64)) * time.Millisecond
 }
 
-// testStore counts joins, and can fail joins and releases.
+// testStore counts joins, and can fail joins, waits and releases.
 type testStore struct {
 	memstore.Store
 
@@ -224,6 +224,22 @@ func (s *testStore) Join(ctx context.Context, name string, c lease.Claim) (lease
 		return lease.Standing{}, errDown
 	}
 	return s.Store.Join(ctx, name, c)
+}
+
+// Wait notices an outage within a second, like a store that polls.
+func (s *testStore) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+	for !s.down.Load() {
+		if st, err := s.poll(ctx, name, id, rev); err == nil || ctx.Err() != nil {
+			return st, err
+		}
+	}
+	return lease.Standing{}, errDown
+}
+
+func (s *testStore) poll(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	return s.Store.Wait(ctx, name, id, rev)
 }
 
 func (s *testStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {

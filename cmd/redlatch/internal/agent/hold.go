@@ -14,14 +14,15 @@ import (
 
 // hold is an acquire or once request, from the start of its wait until its release.
 type hold struct {
-	session *session
-	id      uint64
-	name    string
-	options redlatch.Options
-	wait    time.Duration // 0, a limit, or Forever
-	kill    bool
-	job     jobRecords
-	once    *onceJob // nil for a plain lock
+	session  *session
+	id       uint64
+	name     string
+	options  redlatch.Options
+	wait     time.Duration // 0, a limit, or Forever
+	retryFor time.Duration // like wait, for each outage
+	kill     bool
+	job      jobRecords
+	once     *onceJob // nil for a plain lock
 
 	cancel context.CancelFunc // ends the hold
 	ending *ending            // guarded by holdTable.mu
@@ -80,37 +81,6 @@ func (h *hold) fail(c call, err error) {
 	if e != nil {
 		e.call.respond(response{}, nil)
 	}
-}
-
-// acquire waits for the lock. It leaves the queue while the client is stopped, because a grant
-// would only block the other waiters.
-func (h *hold) acquire(ctx context.Context, start lease.Instant) (*redlatch.Held, error) {
-	for wait := h.wait; ; {
-		attempt, withdraw := context.WithCancel(ctx)
-		h.withdraw.Store(&withdraw)
-		held, err := h.lock(attempt, wait)
-		withdrawn := attempt.Err() != nil && ctx.Err() == nil
-		withdraw()
-		if err == nil || !withdrawn {
-			return held, err
-		}
-		h.session.monitor.waitUntilRunning(ctx)
-		if wait != Forever {
-			wait = max(h.wait-elapsed.Now().Sub(start), 0)
-		}
-	}
-}
-
-func (h *hold) lock(ctx context.Context, wait time.Duration) (*redlatch.Held, error) {
-	o := h.options
-	switch {
-	case h.once != nil:
-		return h.once.lock(ctx, o, wait)
-	case wait == 0:
-		return h.session.Locks.TryLock(ctx, h.name, o)
-	}
-	o.MaxWait = max(wait, 0)
-	return h.session.Locks.Lock(ctx, h.name, o)
 }
 
 // begin makes an acquired lock the client's, or releases it if the work must not start.

@@ -14,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/runner"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/internal/input"
@@ -50,7 +51,7 @@ func open(base *app.App, messages *console.Console, hello agent.Hello) (*agent.B
 			if err != nil {
 				return view.Lock{}, err
 			}
-			return admincmd.StatusJSON(a, status, store.Name), nil
+			return admincmd.WhoJSON(ctx, a, locks, status, store.Name), nil
 		},
 	}
 	if !store.IsDefault {
@@ -76,8 +77,11 @@ func override(flag *string, field string, value *string) error {
 
 // defaults returns the settings of the named lock. Loading has validated them, so parsing succeeds.
 func defaults(settings *config.Settings, name string, urlTTL time.Duration) agent.Defaults {
-	d := agent.Defaults{TTL: urlTTL}
-	for _, key := range []string{"ttl", "wait", "hold_at_least", "shared", "slots", "weight", "note", "label", "history", "expect"} {
+	d := agent.Defaults{TTL: urlTTL, RetryFor: runner.DefaultRetryStart}
+	for _, key := range []string{
+		"ttl", "wait", "hold_at_least", "shared", "slots", "weight", "note", "label", "history", "expect",
+		"retry_start", "on_unavailable", // the second overrides the first
+	} {
 		setting, _ := settings.Lookup(key, name)
 		for _, text := range setting.Values {
 			apply(&d, key, text)
@@ -93,6 +97,12 @@ func apply(d *agent.Defaults, key, text string) {
 	case "wait":
 		if d.Wait = new(agent.Forever); text != "forever" {
 			*d.Wait, _, _ = duration.Parse(text)
+		}
+	case "retry_start":
+		d.RetryFor, _, _ = duration.Parse(text)
+	case "on_unavailable":
+		if text == string(runner.UnavailableWait) {
+			d.RetryFor = agent.Forever
 		}
 	case "hold_at_least":
 		d.HoldAtLeast, _, _ = duration.Parse(text)

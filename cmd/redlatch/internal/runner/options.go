@@ -11,6 +11,9 @@ import (
 	"github.com/redlatch/redlatch/internal/duration"
 )
 
+// DefaultRetryStart is the default of --retry-start.
+const DefaultRetryStart = 10 * time.Second
+
 // Options configures Run. Use [Options.AddFlags] to set it from a command line.
 type Options struct {
 	Subcommand   string // run, once or elect
@@ -55,7 +58,7 @@ type Options struct {
 
 // NewOptions returns the defaults.
 func NewOptions() Options {
-	o := Options{Subcommand: "run", ConflictCode: exit.Held, TTL: redlatch.DefaultTTL, grace: 5 * time.Second, retryStart: 10 * time.Second, lostCode: exit.Lost}
+	o := Options{Subcommand: "run", ConflictCode: exit.Held, TTL: redlatch.DefaultTTL, grace: 5 * time.Second, retryStart: DefaultRetryStart, lostCode: exit.Lost}
 	if err := o.onLost.Set("term"); err != nil {
 		panic(err)
 	}
