@@ -40,6 +40,8 @@ const (
 	resultKey  attribute.Key = "redlatch.result"
 	outcomeKey attribute.Key = "redlatch.outcome"
 	reasonKey  attribute.Key = "redlatch.reason"
+
+	errorTypeKey attribute.Key = "error.type" // from the semantic conventions
 )
 
 // Options configures [Observer]. The zero value is the default.

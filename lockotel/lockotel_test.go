@@ -55,9 +55,9 @@ func TestSpansAreChildrenOfCallersSpan(t *testing.T) {
 			"0s-0s Unset acquire result=acquired lock=orders/1",
 			"0s-2s Unset acquire result=timeout lock=orders/1",
 			"0s-2s Unset hold outcome=released lock=orders/1",
-			"2s-2s Error acquire result=error lock=\uFFFD",
+			"2s-2s Error acquire result=error error.type=error lock=\uFFFD",
 			"2s-2s Unset acquire result=acquired lock=jobs/1",
-			"2s-31.698s Error hold outcome=lost reason=unreachable lock=jobs/1",
+			"2s-31.698s Error hold outcome=lost reason=unreachable error.type=lost lock=jobs/1",
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("got %q\nwant %q", got, want)

@@ -24,7 +24,11 @@ func spanObserver(tracer trace.Tracer) redlatch.Observer {
 type spans struct{ tracer trace.Tracer }
 
 func (s spans) request(e redlatch.Event, result telemetry.Result) {
-	s.record(e, "redlatch.acquire", e.Waited, result.IsFault(), resultKey.String(string(result)))
+	attrs := []attribute.KeyValue{resultKey.String(string(result))}
+	if result.IsFault() {
+		attrs = append(attrs, errorTypeKey.String(string(result)))
+	}
+	s.record(e, "redlatch.acquire", e.Waited, result.IsFault(), attrs...)
 }
 
 func (s spans) hold(e redlatch.Event) {
@@ -34,6 +38,9 @@ func (s spans) hold(e redlatch.Event) {
 		attrs = append(attrs, reasonKey.String(reason))
 	}
 	failed := outcome == telemetry.Lost || outcome == telemetry.ReleaseFailed
+	if failed {
+		attrs = append(attrs, errorTypeKey.String(string(outcome)))
+	}
 	s.record(e, "redlatch.hold", e.Held, failed, attrs...)
 }
 
