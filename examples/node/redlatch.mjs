@@ -22,6 +22,7 @@ export async function connect(hello = {}) {
   });
 
   // Moves the hold's deadline until it passes or the hold ends, even if the agent freezes.
+  // An event loop that is blocked past the deadline also aborts the signal, but keeps the lock.
   function watch(hold, { left }, lost) {
     const ms = Math.min(left(), 2 ** 30), expire = () => lost.abort(new Error("the lease expired"));
     if (ms <= 0) return expire();

@@ -14,8 +14,10 @@ await assert.rejects(locks.withLock("x", {}, () => locks.withLock("x", { wait_ms
 assert.ok(first < await locks.withLock("x", { wait_ms: 0 }, ({ fence }) => fence));
 
 // A loss aborts the signal and fails the call.
-await assert.rejects(locks.withLock("x", { ttl_ms: 30000 }, async ({ signal }) => {
+const hold = (await locks.call("ping")).id + 1;
+await assert.rejects(locks.withLock("x", {}, async ({ signal }) => {
   execFileSync("redlatch", ["break", "--yes", "--reason", "stuck", "x"], { stdio: "ignore" });
+  locks.call("renew", { hold }).catch(() => {}); // discovers the loss before the next renewal would
   await once(signal, "abort");
 }), { code: "lost", message: /stuck/ });
 
