@@ -260,12 +260,16 @@ func TestStoreCalls(t *testing.T) {
 		expect(job.Locker.Do(ctx, "a", o, succeed), "Join Leave")
 		_, err := once.Do(ctx, job.Locker, "b", once.Every(time.Hour), once.Options{}, func(context.Context, *redlatch.Held) (string, error) { return "", nil })
 		expect(err, "Join Leave")
-		const checked = "Join Inspect Inspect Inspect Leave"
-		expect(job.Do(ctx, o, succeed), checked+" Inspect Inspect Inspect Join Inspect Leave")
-		expect(job.Do(ctx, o, succeed), checked+" Inspect Inspect Join Inspect Leave")
-		expect(job.Do(ctx, o, succeed), checked+" Inspect Inspect Leave Join Inspect Leave")
+		work := func(context.Context, *redlatch.Held) error {
+			synctest.Wait() // the history is read during the run
+			return nil
+		}
+		const checked, recorded = "Join Inspect Inspect Inspect", " Leave Join Inspect Leave"
+		expect(job.Do(ctx, o, work), checked+" Inspect Inspect Inspect"+recorded)
+		expect(job.Do(ctx, o, work), checked+" Inspect Inspect"+recorded)
+		expect(job.Do(ctx, o, work), checked+" Inspect Inspect Leave"+recorded)
 		job.NoHistory = true
-		expect(job.Do(ctx, o, succeed), checked)
+		expect(job.Do(ctx, o, work), checked+" Leave")
 	})
 }
 

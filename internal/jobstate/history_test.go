@@ -114,7 +114,7 @@ func TestSlowStartDoesNotOverwriteResult(t *testing.T) {
 	withStore(t, func(t *testing.T, s *Store) {
 		var delayed atomic.Bool
 		slow := New(hookstore.New(s.shared, func(_ context.Context, c hookstore.Call) error {
-			if !delayed.Swap(true) {
+			if c.Method == "Join" && !delayed.Swap(true) {
 				time.Sleep(2 * startDelay)
 			}
 			return c.Send()
@@ -125,6 +125,21 @@ func TestSlowStartDoesNotOverwriteResult(t *testing.T) {
 		time.Sleep(time.Minute)
 		if runs := history(t, s, "job").Runs; len(runs) != 1 || runs[0].ExitCode != 3 || runs[0].Duration != 2*startDelay {
 			t.Errorf("runs %+v, want one result", runs)
+		}
+	})
+}
+
+func TestCanceledRunIsNotRecorded(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		record(t, s, "job", 0, Succeeded)
+		record(t, s, "job", 0, Succeeded)
+		before := history(t, s, "job").Runs
+		r := s.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{}), 0)
+		time.Sleep(startDelay / 2)
+		wantErr(t, r.Cancel(), nil)
+		time.Sleep(time.Minute)
+		if runs := history(t, s, "job").Runs; !slices.Equal(runs, before) {
+			t.Errorf("runs %+v, want %+v", runs, before)
 		}
 	})
 }

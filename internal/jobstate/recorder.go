@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -35,18 +36,24 @@ func CheckExpect(expect time.Duration) error {
 }
 
 // Recorder records one run in its job's history.
+//
+// Its first write starts with the run, reads the history, and then waits for the result or for
+// startDelay. Half of a short run's calls therefore overlap its work.
 type Recorder struct {
 	store  *Store
 	job    string
 	expect time.Duration
-	run    Run
+	run    atomic.Pointer[Run] // the state to write; nil after Cancel
 	began  lease.Instant
 
 	ctx     context.Context // never canceled
 	timeout time.Duration   // of Finish
 	timer   *time.Timer
-	started chan struct{} // closed when the timer's write has ended
+	ready   chan struct{} // closed by the timer, or by the method that stops it
+	first   chan bool     // reports whether the first write stored the result
 }
+
+var errCanceled = errors.New("the run was canceled")
 
 // Start begins to record a run under held, whose name is job or job@PERIOD. It does not block, and
 // uses only the values of ctx. The caller must call Finish exactly once.
@@ -55,21 +62,23 @@ type Recorder struct {
 func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expect time.Duration) *Recorder {
 	r := &Recorder{
 		store: s, job: job, expect: expect, began: elapsed.Now(),
-		run: Run{Fence: held.Fence(), Outcome: Running, Host: held.Owner().Host},
-		ctx: context.WithoutCancel(ctx), timeout: writeTimeout, started: make(chan struct{}),
+		ctx: context.WithoutCancel(ctx), timeout: writeTimeout, ready: make(chan struct{}), first: make(chan bool, 1),
 	}
+	run := Run{Fence: held.Fence(), Outcome: Running, Host: held.Owner().Host}
 	if period, ok := strings.CutPrefix(held.Name(), job+"@"); ok {
-		r.run.Period = period
+		run.Period = period
 	}
-	if held.Degraded() != nil {
+	r.run.Store(&run)
+	r.timer = time.AfterFunc(startDelay, func() { close(r.ready) })
+	if held.Degraded() != nil { // other hosts cannot see a degraded hold, so its start would look abandoned
 		r.timeout = degradedTimeout
+		r.first <- false
+		return r
 	}
-	r.timer = time.AfterFunc(startDelay, func() {
-		defer close(r.started)
-		if held.Degraded() == nil { // other hosts cannot see a degraded hold, so it would look abandoned
-			_ = r.write(r.ctx, r.run) // Finish writes the whole run again, and reports its error
-		}
-	})
+	go func() {
+		written, err := r.write(r.ctx) // after a failure, Finish writes again and reports its error
+		r.first <- err == nil && written != Running // mutant: start-before-result
+	}()
 	return r
 }
 
@@ -79,14 +88,18 @@ func (r *Recorder) Finish(outcome Outcome, exitCode int) error {
 	if r == nil {
 		return nil
 	}
-	run := r.run
+	run := *r.run.Load()
 	run.Outcome, run.ExitCode, run.Duration = outcome, exitCode, elapsed.Now().Sub(r.began)
 	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
-	if !r.timer.Stop() {
-		<-r.started // mutant: start-before-result
+	r.run.Store(&run)
+	if r.timer.Stop() {
+		close(r.ready)
 	}
-	if err := r.write(ctx, run); err != nil {
+	if <-r.first {
+		return nil
+	}
+	if _, err := r.write(ctx); err != nil {
 		return fmt.Errorf("cannot record the run of %q in its history: %w", r.job, err)
 	}
 	return nil
@@ -95,26 +108,42 @@ func (r *Recorder) Finish(outcome Outcome, exitCode int) error {
 // Cancel replaces Finish for a run whose work never began. It records nothing, unless the start is
 // already in the history. r may be nil.
 func (r *Recorder) Cancel() error {
-	if r == nil || r.timer.Stop() {
-		return nil
+	if r == nil || !r.timer.Stop() {
+		return r.Finish("canceled", 0)
 	}
-	return r.Finish("canceled", 0)
+	r.run.Store(nil)
+	close(r.ready)
+	<-r.first
+	return nil
 }
 
-func (r *Recorder) write(ctx context.Context, run Run) error {
-	return r.store.addRun(ctx, r.job, r.expect, func(now time.Time) Run {
-		run.Start = now.Add(-elapsed.Now().Sub(r.began))
-		return run
+// write stores the run's state once it is ready, and returns the outcome that it stored.
+func (r *Recorder) write(ctx context.Context) (written Outcome, err error) {
+	err = r.store.addRun(ctx, r.job, r.expect, func(readAt time.Time) (Run, time.Time, error) {
+		start := readAt.Add(-elapsed.Now().Sub(r.began))
+		<-r.ready
+		state := r.run.Load()
+		if state == nil {
+			return Run{}, readAt, errCanceled
+		}
+		run := *state
+		run.Start, written = start, run.Outcome
+		return run, start.Add(elapsed.Now().Sub(r.began)), nil
 	})
+	return written, err
 }
 
 // Record adds a run with a given start time to a job's history.
 func (s *Store) Record(ctx context.Context, job string, expect time.Duration, run Run) error {
-	return s.addRun(ctx, job, expect, func(time.Time) Run { return run })
+	return s.addRun(ctx, job, expect, func(now time.Time) (Run, time.Time, error) { return run, now, nil })
 }
 
-// addRun stores the run that runAt returns for the store's time. A damaged history counts as empty.
-func (s *Store) addRun(ctx context.Context, job string, expect time.Duration, runAt func(now time.Time) Run) error {
+// A runSource receives the store's time when the history was read. It may block, so it returns the
+// store's current time with the run.
+type runSource func(readAt time.Time) (run Run, now time.Time, err error)
+
+// addRun stores the run that source returns. A damaged history counts as empty.
+func (s *Store) addRun(ctx context.Context, job string, expect time.Duration, source runSource) error {
 	if err := cmp.Or(checkName(job), CheckExpect(expect)); err != nil {
 		return err
 	}
@@ -125,8 +154,11 @@ func (s *Store) addRun(ctx context.Context, job string, expect time.Duration, ru
 			return "", 0, err
 		}
 		h.Version, h.Job, h.Expect = formatVersion, job, cmp.Or(expect.Milliseconds(), h.Expect)
-		r := runAt(v.Now)
-		h.add(storedRun{r.Fence, r.Period, r.Start.UnixMilli(), r.Duration.Milliseconds(), r.Outcome, r.ExitCode, truncate(r.Host, maxIdentity)}, v.Now)
+		r, now, err := source(v.Now)
+		if err != nil {
+			return "", 0, err
+		}
+		h.add(storedRun{r.Fence, r.Period, r.Start.UnixMilli(), r.Duration.Milliseconds(), r.Outcome, r.ExitCode, truncate(r.Host, maxIdentity)}, now)
 		return h.encodeToFit(), max(Retention, 2*time.Duration(h.Expect)*time.Millisecond), nil
 	})
 }

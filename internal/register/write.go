@@ -46,6 +46,10 @@ func (r Register) Update(ctx context.Context, edit Edit) error {
 		if err != nil {
 			return err
 		}
+		// This precedes edit, so that less remains to be done if edit has to wait.
+		if err := r.unseal(ctx, spare); err != nil {
+			return err
+		}
 		var seal lease.Seal
 		if seal, editErr = successor(current, edit); editErr == nil {
 			err = r.replace(ctx, current, spare, seal)
@@ -73,11 +77,8 @@ func successor(current slot, edit Edit) (lease.Seal, error) {
 	return lease.Seal{For: min(keep, MaxKeep), Victim: lease.NewID(), Value: format(version, text)}, nil
 }
 
-// replace stores seal in the spare slot, provided that current is still current.
+// replace stores seal in the emptied spare slot, provided that current is still current.
 func (r Register) replace(ctx context.Context, current, spare slot, seal lease.Seal) error {
-	if err := r.unseal(ctx, spare); err != nil {
-		return err
-	}
 	return sealIf(ctx, r.Store, r.slotName(spare.index), seal, func() error {
 		again, err := r.readSlot(ctx, current.index)
 		switch {

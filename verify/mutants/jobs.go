@@ -63,8 +63,8 @@ var jobMutants = []Mutant{
 		Dir: "internal/jobstate", Run: "TestCrashedRunIsAbandoned",
 	},
 	{
-		Name: "a run's start overwrites its result", Rule: "jobs",
-		Mark: "start-before-result", Old: "<-r.started", New: "_ = r.started",
+		Name: "a run's start is mistaken for its result", Rule: "jobs",
+		Mark: "start-before-result", Old: "written != Running", New: `written != ""`,
 		Dir: "internal/jobstate", Run: "TestSlowStart",
 	},
 	{
