@@ -5,10 +5,12 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/register"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -22,8 +24,7 @@ const (
 	Failed    Outcome = "failed"
 	Lost      Outcome = "lost" // the lock was lost during the run
 
-	// Abandoned is a run that has no result and no longer holds its lock. A normal run is in that
-	// state briefly, between its release and the write of its result.
+	// Abandoned is a run that has no result and no longer holds its lock.
 	Abandoned Outcome = "abandoned"
 )
 
@@ -111,7 +112,11 @@ func (s *Store) History(ctx context.Context, job string) (*History, error) {
 	if err := checkName(job); err != nil {
 		return nil, err
 	}
-	return s.readHistory(ctx, s.historyRecord(job))
+	h, err := s.readHistory(ctx, s.historyRecord(job))
+	if h != nil {
+		s.awaitResults(ctx, h)
+	}
+	return h, err
 }
 
 // Histories returns the histories of the jobs whose names begin with prefix, sorted by name. If some
@@ -138,7 +143,34 @@ func (s *Store) Histories(ctx context.Context, prefix string) ([]*History, error
 		return true
 	})
 	slices.SortFunc(all, func(a, b *History) int { return strings.Compare(a.Job, b.Job) })
+	s.awaitResults(ctx, all...)
 	return all, errors.Join(errs...)
+}
+
+// resultGrace is how long a reader waits for the result of a run that has released its lock.
+const resultGrace = 500 * time.Millisecond
+
+// awaitResults rereads the histories whose last ended run appears abandoned, as a normal run does
+// between its release and the write of its result. Older runs do not determine a job's state, so a
+// past crash delays no reader. If the second read fails, the first stands.
+func (s *Store) awaitResults(ctx context.Context, histories ...*History) {
+	pending := make(map[string]*History)
+	for _, h := range histories {
+		last := slices.IndexFunc(h.Runs, func(r Run) bool { return r.Outcome != Running })
+		if last >= 0 && h.Runs[last].Outcome == Abandoned {
+			pending[h.Job] = h
+		}
+	}
+	if len(pending) == 0 || !elapsed.Pause(ctx, resultGrace) {
+		return
+	}
+	read := func(job string) (*History, error) { return s.readHistory(ctx, s.historyRecord(job)) }
+	readEach(slices.Collect(maps.Keys(pending)), read, func(h *History, err error) bool {
+		if err == nil {
+			*pending[h.Job] = *h
+		}
+		return true
+	})
 }
 
 func (s *Store) readHistory(ctx context.Context, record string) (*History, error) {

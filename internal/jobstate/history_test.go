@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -91,6 +92,29 @@ func TestRetention(t *testing.T) {
 				t.Errorf("around %v: history %v, then %v", keep, before, after)
 			}
 		}
+	})
+}
+
+func TestRunIsNotAbandonedWhileItsResultIsInFlight(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		held := lock(t, s, "job", redlatch.Options{})
+		r := s.Start(t.Context(), "job", held, 0)
+		time.Sleep(time.Minute)
+		wantErr(t, held.Unlock(), nil)
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		wg.Go(func() {
+			if h, err := s.History(t.Context(), "job"); err != nil || h.LastFailure != nil {
+				t.Errorf("History = %+v, %v; want no failure", h, err)
+			}
+		})
+		wg.Go(func() {
+			if all, err := s.Histories(t.Context(), ""); err != nil || all[0].LastFailure != nil {
+				t.Errorf("Histories = %+v, %v; want no failure", all, err)
+			}
+		})
+		time.Sleep(100 * time.Millisecond)
+		wantErr(t, r.Finish(Succeeded, 0), nil)
 	})
 }
 
