@@ -23,6 +23,9 @@ const (
 	// checkRetryDelay separates attempts to read the pauses during an outage.
 	checkRetryDelay = 250 * time.Millisecond
 
+	// partialOutageWait is how long a job waits for the pauses while its own lock is available.
+	partialOutageWait = 5 * time.Second
+
 	// resumePollInterval is how often a paused election candidate reads the pauses.
 	resumePollInterval = 2 * time.Second
 )
@@ -90,15 +93,31 @@ func (r *job) checkPause(held *redlatch.Held, began time.Time) error {
 }
 
 // readPause retries an unavailable store for as long as an acquisition would.
+//
+// If only the pauses stay unavailable, it ignores them. Otherwise the loss of one shard of a cluster
+// would stop the jobs on all the others.
 func (r *job) readPause(ctx context.Context, held *redlatch.Held, began time.Time) (jobstate.Check, error) {
-	for first := time.Now(); ; {
+	first := time.Now()
+	var partialSince time.Time // zero unless the lock was readable after the last failure
+	for {
 		check, err := r.records.CheckPause(ctx, r.jobName(), held)
-		if err != nil && ctx.Err() != nil {
+		if err == nil {
+			return check, nil
+		}
+		if ctx.Err() != nil {
 			return check, exit.Unavailablef("cannot check whether %s is paused: no response before its lease ended", r.jobName())
 		}
 		retry := r.waitsForStore(began) || r.o.OnUnavailable != UnavailableWait && time.Since(first) < r.o.retryStart
-		if err == nil || !retry {
+		switch _, lockErr := r.inspect(); {
+		case lockErr != nil && !retry:
 			return check, err
+		case lockErr != nil:
+			partialSince = time.Time{}
+		case partialSince.IsZero():
+			partialSince = time.Now()
+		case time.Since(partialSince) >= partialOutageWait:
+			r.Warnf("%s; running anyway, because its lock is available", diagnose.Explain(err).Message)
+			return check, nil
 		}
 		r.Debugf("%s; retrying", diagnose.Explain(err).Message)
 		if !elapsed.Pause(ctx, checkRetryDelay) {

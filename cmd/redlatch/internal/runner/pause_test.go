@@ -21,18 +21,19 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// recordOutage is a store whose records cannot be read for a while.
+// recordOutage is a store that cannot be read for a while.
 type recordOutage struct {
 	driver.Store
 
 	until    time.Time
 	renewals bool // renewals fail too
+	partial  bool // only the records are affected
 }
 
 var errDown = errors.New("down")
 
 func (s recordOutage) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	if jobstate.IsRecord(name) && time.Now().Before(s.until) {
+	if (jobstate.IsRecord(name) || !s.partial) && time.Now().Before(s.until) {
 		return lease.Queue{}, errDown
 	}
 	return s.Store.Inspect(ctx, name)
@@ -50,6 +51,7 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 		action              UnavailableAction
 		outage, wait        time.Duration
 		renewals, interrupt bool
+		partial, paused     bool
 		kind                string // empty if the command may start
 		within              time.Duration
 	}{
@@ -60,12 +62,23 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 		"wait acquires a new lease": {action: UnavailableWait, outage: time.Minute, renewals: true, within: 61 * time.Second},
 		"wait ends with -w":         {action: UnavailableWait, outage: time.Hour, wait: time.Minute, renewals: true, kind: "unavailable", within: 61 * time.Second},
 		"a signal ends the wait":    {action: UnavailableWait, outage: time.Hour, interrupt: true, kind: "interrupted", within: 2 * time.Second},
+
+		"another shard is down":              {outage: time.Hour, partial: true, within: 6 * time.Second},
+		"wait with another shard down":       {action: UnavailableWait, outage: time.Hour, partial: true, within: 6 * time.Second},
+		"a pause survives a shard's outage":  {outage: 3 * time.Second, partial: true, paused: true, kind: kindPaused, within: 4 * time.Second},
+		"a pause survives a complete outage": {outage: 8 * time.Second, paused: true, kind: kindPaused, within: 9 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				o, began := NewOptions(), time.Now()
 				o.OnUnavailable, o.Wait, o.holdAtLeast = c.action, c.wait, time.Hour
-				r := jobOn(t, recordOutage{memstore.New(), began.Add(c.outage), c.renewals}, &o)
+				store := memstore.New()
+				r := jobOn(t, recordOutage{store, began.Add(c.outage), c.renewals, c.partial}, &o)
+				if c.paused {
+					if _, err := jobstate.New(store, "").Pause(t.Context(), r.name, time.Hour, "", ""); err != nil {
+						t.Fatal(err)
+					}
+				}
 				if c.interrupt {
 					time.AfterFunc(time.Second, func() { r.signals <- os.Interrupt })
 				}
@@ -82,7 +95,7 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 				if err == nil || diagnose.Explain(err).Kind != c.kind {
 					t.Errorf("error = %v, want kind %s", err, c.kind)
 				}
-				if q, err := r.inspect(); err != nil || inventory.State(&q) != inventory.Free {
+				if q, err := store.Inspect(t.Context(), r.name); err != nil || inventory.State(&q) != inventory.Free {
 					t.Errorf("the lock is %s (%v), want it free", inventory.State(&q), err)
 				}
 			})
