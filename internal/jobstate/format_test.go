@@ -44,7 +44,8 @@ func TestStoredFormat(t *testing.T) {
 
 func dump(t *testing.T, s *Store) string {
 	var b strings.Builder
-	for name := range s.shared.Names(t.Context(), "") {
+	for name, err := range s.shared.Names(t.Context(), "") {
+		wantErr(t, err, nil)
 		q, err := s.shared.Inspect(t.Context(), name)
 		wantErr(t, err, nil)
 		if strings.Contains(name, auditRecords) {

@@ -175,7 +175,8 @@ func TestListAndForget(t *testing.T) {
 		for _, job := range slices.Concat(want, want, []string{"b", "b" + long}) {
 			record(t, s, job, 0, Succeeded)
 		}
-		for name := range s.shared.Names(t.Context(), "") {
+		for name, err := range s.shared.Names(t.Context(), "") {
+			wantErr(t, err, nil)
 			if err := lease.CheckName(name); err != nil || !IsRecord(name) {
 				t.Errorf("%q is not the valid name of a record: %v", name, err)
 			}

@@ -81,7 +81,7 @@ type Check struct {
 // paused, because its owner has chosen to run during an outage.
 func (s *Store) CheckPause(ctx context.Context, job string, held *redlatch.Held) (Check, error) {
 	if held.Degraded() != nil {
-		return Check{}, nil
+		return Check{}, nil //nolint:nilerr // the cause of the outage is not an error here
 	}
 	rules, err := s.readPauses(ctx, s.locks)
 	if err != nil {

@@ -76,7 +76,7 @@ func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expe
 		return r
 	}
 	go func() {
-		written, err := r.write(r.ctx) // after a failure, Finish writes again and reports its error
+		written, err := r.write(r.ctx)              // after a failure, Finish writes again and reports its error
 		r.first <- err == nil && written != Running // mutant: start-before-result
 	}()
 	return r

@@ -239,8 +239,8 @@ func TestDeleteIsNotUndoneByFrozenWriter(t *testing.T) {
 	eachCall(t, func(t *testing.T, r Register, _ string, call int) {
 		insertAll(t, frozen(r, call, func() {
 			check(t, r.Delete(t.Context()))
-			for name := range r.Store.Names(t.Context(), "") {
-				t.Errorf("%s remains after Delete", name)
+			for name, err := range r.Store.Names(t.Context(), "") {
+				t.Errorf("Names after Delete = %q, %v", name, err)
 			}
 		}), "z")
 		wantText(t, r, "z")

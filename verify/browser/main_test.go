@@ -59,7 +59,7 @@ func startChromium(t testing.TB, dir string) {
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
 	)...)
 	t.Cleanup(stop)
-	chromium, stop = chromedp.NewContext(allocator)
+	chromium, stop = chromedp.NewContext(allocator) //nolint:fatcontext // set once
 	t.Cleanup(stop)
 	check(t, chromedp.Do(chromium))
 	t.Cleanup(func() { _ = chromedp.Cancel(chromium) }) // if a clean exit fails, stop kills it

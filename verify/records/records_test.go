@@ -189,8 +189,8 @@ func checkOperations(t *testing.T, worker, operator driver.Store) {
 	// On Redis, adding a name to the index of seals is best-effort.
 	servertest.Eventually(t, servertest.Patience, "an audit event", func() bool {
 		_ = jobstate.Of(locks).AppendAudit(ctx, time.Now(), map[string]string{"reason": strings.Repeat("x", 5000)})
-		for event := range records.Audit(ctx) {
-			return strings.Contains(string(event), "xxx...")
+		for event, err := range records.Audit(ctx) {
+			return err == nil && strings.Contains(string(event), "xxx...")
 		}
 		return false
 	})

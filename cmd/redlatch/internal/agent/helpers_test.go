@@ -206,7 +206,7 @@ func (r reply) fails(code string) reply {
 
 func (r reply) validity() time.Duration {
 	r.t.Helper()
-	return time.Duration(r.ok().field("valid_ms").(float64)) * time.Millisecond
+	return time.Duration(r.ok().field("valid_ms").(float64) * float64(time.Millisecond))
 }
 
 // testStore counts joins, and can fail joins, waits and releases.
