@@ -88,7 +88,7 @@ var ownTests = map[string][]string{
 	"cmd/redlatch/internal/agent": {"flight"},
 
 	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade"},
-	".": {"degrade", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {"."}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
+	".": {"degrade", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once"}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }
 
