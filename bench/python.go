@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,7 +21,10 @@ import (
 //go:embed python/worker.py
 var pythonWorker string
 
-const redisPy = "redis-py"
+const (
+	redisPy             = "redis-py"
+	redisPyPollInterval = 100 * time.Millisecond
+)
 
 var pythonLibraries = []string{ours, redisPy, "redis-py, 1 ms polls", "python-redis-lock"}
 
@@ -101,15 +105,24 @@ func (p pythonRuntime) contender(s server, n int, l pythonLoad) (contender, erro
 		s.atEnd(children[i].end)
 	}
 	return contender{l.Library, func(d time.Duration) (figures, error) {
-		f, err := s.measure(func() (sample, error) {
-			holds, err := runRound[[]pythonHold](children, max(d, 10*l.Hold))
-			if err != nil {
+		if n > 1 {
+			d = max(d, 10*l.Hold, 10*redisPyPollInterval)
+		}
+		var holds [][]pythonHold
+		f, err := s.measure(func() (_ sample, err error) {
+			if holds, err = runRound[[]pythonHold](children, d); err != nil {
 				return sample{}, err
 			}
 			return pythonSample(holds)
 		})
-		if err != nil || l.Library != ours {
-			return f, err
+		if err != nil {
+			return nil, err
+		}
+		if n > 1 {
+			f[rate] = rateWithin(slices.Concat(holds...), d)
+		}
+		if l.Library != ours {
+			return f, nil
 		}
 		if f[agentRSS], err = largestRSS(p.agent); err != nil {
 			return nil, err
@@ -152,6 +165,22 @@ func pythonSample(byWorker [][]pythonHold) (sample, error) {
 		released = h.Released
 	}
 	return s, nil
+}
+
+// rateWithin returns the acquisitions per second in the first d of a round. After that, the lock is
+// mostly idle while the last waiters sleep, which would understate a polling library's rate.
+func rateWithin(holds []pythonHold, d time.Duration) float64 {
+	start := time.Duration(math.MaxInt64)
+	for _, h := range holds {
+		start = min(start, h.Acquired)
+	}
+	var n float64
+	for _, h := range holds {
+		if h.Acquired-start < d {
+			n++
+		}
+	}
+	return n / d.Seconds()
 }
 
 // largestRSS returns the resident memory, in bytes, of the largest process that runs c.

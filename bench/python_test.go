@@ -29,3 +29,10 @@ func TestPythonSampleRejectsOverlap(t *testing.T) {
 		t.Errorf("got %v, want %v", err, errOverlap)
 	}
 }
+
+func TestRateWithinIgnoresLateWaiters(t *testing.T) {
+	holds := []pythonHold{{Acquired: 11 * time.Second}, {Acquired: 10 * time.Second}, {Acquired: time.Minute}}
+	if got := rateWithin(holds, 2*time.Second); got != 1 {
+		t.Errorf("got %v per second, want 1", got)
+	}
+}
