@@ -1,6 +1,7 @@
 """Configuration, the agent's life cycle, secrets and pickling."""
 
 import asyncio
+import errno
 import json
 import os
 import pickle
@@ -17,7 +18,8 @@ import pytest
 import redlatch
 from children import Start
 from redlatch._blocking import BlockingConnection, run
-from support import LONG, agent_pid, command, freeze, is_held, until
+from redlatch._sockets import Socket
+from support import LONG, agent_pid, command, freeze, is_held, kill_agent, until
 
 PASSWORD = "not-for-display"
 
@@ -102,6 +104,35 @@ def test_probes_do_not_disturb_a_wait(asynchronous: bool, monkeypatch: pytest.Mo
         assert not waiter.done()
     assert waiter.result().fence > first.fence
     waiter.result().release()
+
+
+@pytest.mark.parametrize("code", [errno.EAGAIN, errno.EMSGSIZE, errno.ENOBUFS])
+def test_full_control_socket_delays_a_call(code: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    failures = [OSError(code, "full")] * 10
+    sendmsg = Socket.sendmsg
+
+    def send_when_ready(*args: object) -> int:
+        if failures:
+            raise failures.pop()
+        return sendmsg(*args)
+
+    monkeypatch.setattr(Socket, "sendmsg", send_when_ready)
+    assert redlatch.who("x").state == "free"
+    assert not failures
+
+
+def test_macos_wait_notices_the_agents_exit(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redlatch._connection.sys", Mock(platform="darwin"))
+    monkeypatch.setattr("redlatch._process.PROBE_INTERVAL", LONG)
+    held = redlatch.acquire("x", ttl=LONG)
+    connection = BlockingConnection(held._hold.agent)
+    with ThreadPoolExecutor() as pool:
+        request = redlatch._protocol.request("acquire", name="x")
+        wait = pool.submit(run, connection.call(request, timeout=30))
+        until(lambda: connection._theirs.fileno() < 0 or wait.done())
+        kill_agent(held)
+        with pytest.raises(redlatch.Unavailable, match="exited"):
+            wait.result()
 
 
 def test_no_resource_warnings_or_leaked_descriptors(start: Start) -> None:

@@ -26,7 +26,11 @@ class Connection(ABC):
         self._decoder = _protocol.Decoder()
         self._socket, self._theirs = _sockets.pair()
         process.add_connection(self._theirs)
-        if sys.platform != "darwin":  # macOS can discard a socket that is closed in transit
+        if sys.platform == "darwin":
+            # macOS can discard a socket that is closed in transit, so the agent's end stays open
+            # until the first response. That hides the agent's exit, so request a response now.
+            self._socket.send(_protocol.encode(_protocol.probe()), _sockets.SEND_FLAGS)
+        else:
             self._theirs.close()
 
     @classmethod

@@ -1,6 +1,7 @@
 """The agent's process and its control socket."""
 
 import _socket
+import errno
 import os
 import signal
 from array import array
@@ -16,6 +17,9 @@ from ._sockets import Socket
 # instead of time means that a pause of the whole machine does not make the agent look frozen.
 PROBE_INTERVAL = 2.0
 MAX_PROBES = 5
+
+# On macOS, a socket that has no room for a descriptor fails with EMSGSIZE or ENOBUFS.
+_FULL = (errno.EAGAIN, errno.EMSGSIZE, errno.ENOBUFS)
 
 _lifelines: dict["Process", int] = {}
 _unreaped: set[int] = set()
@@ -82,14 +86,16 @@ class Process:
     def add_connection(self, theirs: Socket) -> None:
         """Pass one end of a socket pair to the agent."""
         rights = [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, array("i", [theirs.fileno()]))]
-        for _ in range(MAX_PROBES):
+        timeouts = 0
+        while timeouts < MAX_PROBES:
             try:
                 self._control.sendmsg([b"\n"], rights, _sockets.SEND_FLAGS)
                 return
-            except BlockingIOError:
-                self._control.wait(PROBE_INTERVAL, write=True)
             except OSError as error:
-                raise self.disconnected() from error
+                if error.errno not in _FULL:
+                    raise self.disconnected() from error
+            if not self._control.wait(PROBE_INTERVAL, write=True):
+                timeouts += 1
         raise self.unresponsive()
 
     def disconnected(self) -> Unavailable:
