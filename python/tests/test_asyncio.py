@@ -146,6 +146,22 @@ def test_reentrancy_is_per_task() -> None:
     asyncio.run(main())
 
 
+def test_blocking_wait_for_a_task_of_the_same_loop_is_refused() -> None:
+    async def block(**options: Any) -> None:
+        redlatch.acquire("x", wait=10, **options).release()
+
+    async def main() -> None:
+        async with redlatch.lock("x", shared=True):
+            await asyncio.create_task(block(shared=True))
+            with pytest.raises(redlatch.LockHeld, match="async with"):
+                await asyncio.create_task(block())
+        with redlatch.lock("x"), pytest.raises(redlatch.LockHeld, match="async with"):
+            await asyncio.create_task(block(reentrant=True))
+        await block()
+
+    asyncio.run(main())
+
+
 def test_startup_does_not_block_the_loop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, binary: str
 ) -> None:

@@ -4,6 +4,7 @@ import weakref
 
 from . import _clock, _nesting, _protocol
 from ._agent import Agent, Supervisor
+from ._blocking import BlockingConnection
 from ._connection import Transport
 from ._errors import LockLost
 from ._hold import Hold
@@ -15,10 +16,13 @@ _STALE_RETRIES = 2
 async def acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -> Hold:
     """Return a valid hold: a new one, or the caller's own for a reentrant claim."""
     agent = await supervisor.agent(transport)
-    holds = _nesting.own_holds()
+    loop, caller = _nesting.identify()
+    holds = _nesting.own_holds(caller)
     if holds and (outer := _nesting.reenter(holds, agent, claim)):
         await outer.check(transport)
         return outer
+    if loop and transport is BlockingConnection:
+        _nesting.check_blocking_wait(loop, agent, claim)
 
     retries = _STALE_RETRIES
     while True:
@@ -32,6 +36,7 @@ async def acquire(supervisor: Supervisor, transport: Transport, claim: Claim) ->
             claim = _shorten_wait(claim, _clock.now() - started)
             agent = await supervisor.agent(transport)
         else:
+            hold.loop = loop
             holds.append(weakref.ref(hold))
             return hold
 

@@ -14,7 +14,7 @@ from ._options import Claim
 from ._protocol import Message
 
 # A lock stays held until it is released, even if the program drops every reference to it.
-_active: set[Hold] = set()
+active: set[Hold] = set()
 
 
 class Hold:
@@ -33,6 +33,7 @@ class Hold:
         self.deadline: float = sent + grant.get("valid_ms", 0) / 1000
         self.loss: str | None = None
         self.ended = False
+        self.loop: object = None  # the event loop on which it was acquired, if any
         self.users: dict[object, list[Callable[[], object]]] = {}  # and their actions on loss
         self.stop_watching: Callable[[], object] | None = None
         self._id: int = grant["id"]
@@ -41,7 +42,7 @@ class Hold:
     def add_user(self, user: object, actions: list[Callable[[], object]]) -> None:
         """Keep the lock until the user is removed."""
         self.users[user] = actions
-        _active.add(self)
+        active.add(self)
 
     def lost(self, reason: str) -> LockLost:
         """Return a LockLost for this lock."""
@@ -142,7 +143,7 @@ class Hold:
 
     def _end(self) -> None:
         self.ended = True
-        _active.discard(self)
+        active.discard(self)
         stop_watching, self.stop_watching = self.stop_watching, None
         if stop_watching:
             stop_watching()

@@ -1,4 +1,4 @@
-"""Detects a thread or task that requests a lock that it already holds."""
+"""Detects a thread, task or event loop that requests a lock that it already holds."""
 
 import sys
 import threading
@@ -7,7 +7,7 @@ from contextvars import ContextVar
 
 from ._agent import Agent
 from ._errors import LockHeld
-from ._hold import Hold
+from ._hold import Hold, active
 from ._options import Claim
 
 # The context alone does not identify a holder, because new tasks inherit it. Neither does the
@@ -15,9 +15,18 @@ from ._options import Claim
 _scope: ContextVar[tuple[object, list[weakref.ref[Hold]]]] = ContextVar("redlatch")
 
 
-def own_holds() -> list[weakref.ref[Hold]]:
+def identify() -> tuple[object, object]:
+    """Return the calling task's event loop and identity, or None and the thread's identity."""
+    if "asyncio" in sys.modules:
+        import asyncio
+
+        if (loop := asyncio._get_running_loop()) and (task := asyncio.current_task(loop)):
+            return loop, weakref.ref(task)
+    return None, threading.get_ident()
+
+
+def own_holds(caller: object) -> list[weakref.ref[Hold]]:
     """Return the list of the calling thread's or task's holds, for the caller to append to."""
-    caller = _caller()
     scope = _scope.get(None)
     if scope is None or scope[0] != caller:
         scope = (caller, [])
@@ -33,24 +42,34 @@ def reenter(holds: list[weakref.ref[Hold]], agent: Agent, claim: Claim) -> Hold 
     if outer and claim.reentrant:
         _check_covers(outer[-1].claim, claim)
         return outer[-1]
-    in_use = sum(hold.loss is None and hold.agent.process.running() for hold in outer)
-    if in_use >= claim.fields.get("slots", 1) and claim.fields.get("wait_ms") != 0:
+    if _would_wait(claim, outer):
         remedy = ": pass reentrant=True to share it" if claim.op == "acquire" else ""
-        error = LockHeld(
-            f"this thread or task already holds {claim.name!r}, so waiting could deadlock{remedy}"
-        )
-        error.name = claim.name
-        raise error
+        raise _deadlock(claim, "this thread or task", remedy)
     return None
 
 
-def _caller() -> object:
-    if "asyncio" in sys.modules:
-        import asyncio
+def check_blocking_wait(loop: object, agent: Agent, claim: Claim) -> None:
+    """Raise LockHeld if a synchronous wait would block the event loop that runs the holder."""
+    holds = [
+        hold
+        for hold in active.copy()
+        if hold.loop is loop
+        and _same_lock(hold, agent, claim)
+        and not (hold.claim.fields.get("shared") and claim.fields.get("shared"))
+    ]
+    if _would_wait(claim, holds):
+        raise _deadlock(claim, "another task of this event loop", ": use async with")
 
-        if (loop := asyncio._get_running_loop()) and (task := asyncio.current_task(loop)):
-            return weakref.ref(task)
-    return threading.get_ident()
+
+def _would_wait(claim: Claim, holds: list[Hold]) -> bool:
+    in_use = sum(hold.loss is None and hold.agent.process.running() for hold in holds)
+    return bool(in_use >= claim.fields.get("slots", 1) and claim.fields.get("wait_ms") != 0)
+
+
+def _deadlock(claim: Claim, holder: str, remedy: str) -> LockHeld:
+    error = LockHeld(f"{holder} already holds {claim.name!r}, so waiting could deadlock{remedy}")
+    error.name = claim.name
+    return error
 
 
 def _same_lock(hold: Hold, agent: Agent, claim: Claim) -> bool:
