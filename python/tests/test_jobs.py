@@ -24,13 +24,33 @@ def test_once_stores_the_first_successful_result() -> None:
     assert raised.value.by and raised.value.at
 
 
-@pytest.mark.parametrize("result", [{"rows": 1}, "x" * 100_000], ids=["dict", "long"])
-def test_once_counts_a_run_whose_result_cannot_be_stored(result: object) -> None:
+@pytest.mark.parametrize(
+    ("result", "stored", "warned"),
+    [
+        pytest.param({"é": 1}, '{"é": 1}', False, id="dict"),
+        pytest.param(None, "", False, id="none"),
+        pytest.param(object(), "", True, id="object"),
+        pytest.param("x" * 100_000, "", True, id="long"),
+    ],
+)
+def test_once_counts_a_run_whatever_it_returns(
+    result: object, stored: str, warned: bool, caplog: pytest.LogCaptureFixture
+) -> None:
     job = redlatch.once("x", slot="a", keep=LONG)(lambda: result)
     assert job() is result
     with pytest.raises(redlatch.AlreadyDone) as raised:
         job()
-    assert raised.value.result == ""
+    assert raised.value.result == stored
+    assert ("without its result" in caplog.text) == warned
+
+
+def test_once_decorator_formats_the_slot() -> None:
+    job = redlatch.once("import", slot="{day}")(lambda day: day)
+    assert [job("monday"), job("tuesday")] == ["monday", "tuesday"]
+    with pytest.raises(redlatch.AlreadyDone), redlatch.once("import", slot="monday"):
+        pass
+    with pytest.raises(ValueError, match="slot is empty"):
+        job("")
 
 
 def test_once_does_not_count_a_lost_run() -> None:
@@ -75,7 +95,9 @@ def test_fill_loads_once_and_retries_after_a_failure() -> None:
     assert redlatch.fill("x", lambda: "other", keep=LONG) == "value"
 
 
-def test_fill_rejects_an_oversized_value() -> None:
+def test_fill_rejects_a_value_that_it_cannot_store() -> None:
+    with pytest.raises(TypeError, match=r"json\.dumps"):
+        redlatch.fill("x", dict, keep=LONG)
     with pytest.raises(ValueError, match="2048"):
         redlatch.fill("x", lambda: "x" * 2049, keep=LONG)
     assert redlatch.fill("x", lambda: "x" * 2048, keep=LONG) == "x" * 2048

@@ -89,7 +89,7 @@ class Client:
         """Run a block or function successfully at most once per window, across all hosts.
 
         A run that raises an exception does not count. A block can store text in Run.result, and a
-        decorated function's return value is stored if it is a str.
+        decorated function's return value is stored as is if it is a str, and otherwise as JSON.
 
         It also accepts lock's ttl, max_hold, margin, note, on_lost, pause, history and expect.
 
@@ -98,7 +98,7 @@ class Client:
             per: A calendar window: "hour", "day", "week" or "month".
             tz: The time zone of per. The default is UTC.
             every: A window of this length from the start of a successful run.
-            slot: A window with this key, such as the date of the data.
+            slot: A window with this key, such as a date. In a decorator, it is a template too.
             keep: How long a slot is remembered. The default is 30 days.
             wait: How long to wait for a run in progress. The default is 0.
 

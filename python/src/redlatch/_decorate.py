@@ -9,22 +9,25 @@ import string
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from . import _validate
+from ._options import Claim
+
 if TYPE_CHECKING:
     from ._lock import Block
 
 
 def decorate(
     function: Callable[..., Any],
-    template: str,
-    new_block: Callable[[str], Block[Any]],
+    template: Claim,
+    new_block: Callable[[Claim], Block[Any]],
     on_return: Callable[[Any, object], None],
 ) -> Callable[..., Any]:
     """Return a function that runs each call in a new block, and passes its result to on_return."""
     _check_function(function)
-    format_name = _formatter(template, function)
+    format_claim = _claim_formatter(template, function)
 
     def call(*args: Any, **kwargs: Any) -> Any:
-        with new_block(format_name(*args, **kwargs)) as held:
+        with new_block(format_claim(*args, **kwargs)) as held:
             result = function(*args, **kwargs)
             if inspect.iscoroutine(result):
                 result.close()
@@ -33,7 +36,7 @@ def decorate(
             return result
 
     async def call_async(*args: Any, **kwargs: Any) -> Any:
-        async with new_block(format_name(*args, **kwargs)) as held:
+        async with new_block(format_claim(*args, **kwargs)) as held:
             result = await function(*args, **kwargs)
             on_return(held, result)
             return result
@@ -51,6 +54,21 @@ def _check_function(function: Callable[..., Any]) -> None:
             raise TypeError(
                 "a generator would run without the lock: use a with statement inside it"
             )
+
+
+def _claim_formatter(template: Claim, function: Callable[..., Any]) -> Callable[..., Claim]:
+    """Return a function that formats a claim's name and slot with the arguments of a call."""
+    format_name = _formatter(template.name, function)
+    format_slot = _formatter(template.fields.get("slot", ""), function)
+
+    def format_claim(*args: Any, **kwargs: Any) -> Claim:
+        name = _validate.name("name", format_name(*args, **kwargs))
+        fields = template.fields
+        if "slot" in fields:
+            fields = {**fields, "slot": _validate.name("slot", format_slot(*args, **kwargs))}
+        return template._replace(name=name, fields=fields)
+
+    return format_claim
 
 
 def _formatter(template: str, function: Callable[..., Any]) -> Callable[..., str]:

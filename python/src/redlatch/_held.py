@@ -41,6 +41,8 @@ class Held:
     def renew(self, ttl: Duration | None = None) -> None:
         """Extend the lease to ttl from now, by default the current TTL.
 
+        It never shortens the lease. The ttl must be at least twice the lock's margin.
+
         Raises LockLost, or Unavailable if the store does not respond. In the latter case the lock
         remains valid for the rest of its lease.
         """
@@ -125,7 +127,7 @@ class Run(Held):
 
     @result.setter
     def result(self, value: str) -> None:
-        self._result = _validate.text("result", value, _validate.MAX_RESULT)
+        self._result = _validate.result(value)
 
     def _success(self) -> Message:
         return {"value": self._result}

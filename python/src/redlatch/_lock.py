@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import sys
 import weakref
 from collections.abc import Callable
 from types import TracebackType
 from typing import Generic, ParamSpec, TypeVar
 
-from . import _log, _validate
+from . import _log
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection, run
@@ -81,10 +82,10 @@ class Block(Generic[H]):
         await self._exit(multiplexed(), error, self._canceller.finish(error))
 
     def __call__(self, function: Callable[P, R]) -> Callable[P, R]:
-        """Decorate a function. The name is a str.format template over its parameters."""
+        """Decorate a function. The name and slot are str.format templates over its parameters."""
         from ._decorate import decorate
 
-        return decorate(function, self._claim.name, self._renamed, self._on_return)
+        return decorate(function, self._claim, self._with_claim, self._on_return)
 
     def _use(self) -> None:
         if self._used:
@@ -115,8 +116,8 @@ class Block(Generic[H]):
         self._finalizer.detach()
         self._held = None
 
-    def _renamed(self, name: str) -> Block[H]:
-        return type(self)(self._supervisor, self._claim._replace(name=_validate.name("name", name)))
+    def _with_claim(self, claim: Claim) -> Block[H]:
+        return type(self)(self._supervisor, claim)
 
     def _on_return(self, held: H, result: object) -> None:
         """Receive the result of a decorated function."""
@@ -140,8 +141,11 @@ class Once(Block[Run]):
     _handle = Run
 
     def _on_return(self, held: Run, result: object) -> None:
-        if isinstance(result, str):
-            try:
-                held.result = result
-            except ValueError as error:  # raising would make a successful job run again
-                _log.warning("job %r is recorded without its result: %s", held.name, error)
+        if result is None:
+            return
+        try:
+            text = result if isinstance(result, str) else json.dumps(result, ensure_ascii=False)
+            held.result = text
+        except (TypeError, ValueError, RecursionError) as error:
+            # Raising would make a successful job run again.
+            _log.warning("job %r is recorded without its result: %s", held.name, error)

@@ -5,8 +5,8 @@ from datetime import timedelta
 
 from ._protocol import FOREVER
 
-MAX_NAME = 200
-MAX_RESULT = 2048
+_MAX_NAME = 200
+_MAX_RESULT = 2048
 _MAX_SECONDS = 365 * 24 * 3600
 _MAX_COUNT = 2**31 - 1
 
@@ -26,7 +26,7 @@ def text(label: str, value: object, limit: int = 1024) -> str:
 
 def name(label: str, value: object) -> str:
     """Accept a lock name or a part of one."""
-    checked = text(label, value, MAX_NAME)
+    checked = text(label, value, _MAX_NAME)
     if not checked:
         raise ValueError(f"{label} is empty")
     # Which other characters are printable depends on the Unicode version, so the agent decides.
@@ -35,6 +35,16 @@ def name(label: str, value: object) -> str:
     if checked != checked.strip("/ ") or "//" in checked:
         raise ValueError(f"{label} {checked!r} begins or ends with '/' or a space, or has '//'")
     return checked
+
+
+def result(value: object) -> str:
+    """Accept a job's result or a value to cache."""
+    if not isinstance(value, str):
+        raise TypeError(
+            f"result must be a str, not {type(value).__name__}: "
+            "encode it, for example with json.dumps"
+        )
+    return text("result", value, _MAX_RESULT)
 
 
 def duration(label: str, value: object) -> int:
