@@ -1,8 +1,11 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -54,7 +57,7 @@ shown too, and a store that cannot be read causes only a warning.`,
 			}
 			records, err := readTrail(a, q)
 			if err == nil || len(records) > 0 {
-				printAudit(a, records, q.Name, "the shared audit trail")
+				printAudit(a, records, q, "the shared audit trail")
 			}
 			return err
 		},
@@ -87,7 +90,7 @@ func auditWithFile(a *app.App, q admin.AuditQuery, fileOnly bool) error {
 		}
 		records = admin.MergeAudit(records, trail, q.Limit)
 	}
-	printAudit(a, records, q.Name, source)
+	printAudit(a, records, q, source)
 	return nil
 }
 
@@ -104,21 +107,42 @@ func readTrail(a *app.App, q admin.AuditQuery) (records []admin.AuditEntry, err 
 	return records, err
 }
 
-func printAudit(a *app.App, records []admin.AuditEntry, name, source string) {
+func printAudit(a *app.App, records []admin.AuditEntry, q admin.AuditQuery, source string) {
+	onlyBreaks := !slices.ContainsFunc(records, func(r admin.AuditEntry) bool { return r.Outcome != admin.Broken })
 	switch {
 	case a.JSON:
 		for _, r := range records {
 			fmt.Fprintln(a.Stdout, view.JSON(r.Line))
 		}
-	case len(records) > 0:
-		var rows [][]string
-		for _, r := range records {
-			rows = append(rows, []string{view.TimeText(r.At.Time), r.Action(), r.Name, r.By.String(), r.Detail(), r.Reason})
-		}
-		fmt.Fprint(a.Stdout, view.Table([]string{"AT", "ACTION", "NAME", "BY", "DETAIL", "REASON"}, rows))
-	case name == "":
+	case len(records) == 0 && q.Name == "":
 		a.Infof("no records in %s", source)
+	case len(records) == 0:
+		a.Infof("no records of %s in %s", lease.Printable(q.Name), source)
+	case q.Path != "" && onlyBreaks:
+		fmt.Fprint(a.Stdout, breakTable(records))
 	default:
-		a.Infof("no records of %s in %s", lease.Printable(name), source)
+		fmt.Fprint(a.Stdout, actionTable(records))
 	}
+}
+
+func actionTable(records []admin.AuditEntry) string {
+	var rows [][]string
+	for _, r := range records {
+		rows = append(rows, []string{view.TimeText(r.At.Time), r.Action(), r.Name, r.By.String(), r.Detail(), r.Reason})
+	}
+	return view.Table([]string{"AT", "ACTION", "NAME", "BY", "DETAIL", "REASON"}, rows)
+}
+
+// breakTable formats a log of breaks with the columns of earlier releases, which scripts may parse.
+func breakTable(records []admin.AuditEntry) string {
+	var rows [][]string
+	for _, r := range records {
+		holder := ""
+		if r.Old != nil && r.Old.Owner != nil {
+			holder = *r.Old.Owner
+		}
+		fence := strconv.FormatUint(*cmp.Or(r.Fence, new(uint64)), 10)
+		rows = append(rows, []string{r.At.UTC().Format("2006-01-02T15:04:05.000Z"), r.Name, r.By.User, holder, fence, r.Mode, r.Reason})
+	}
+	return view.Table([]string{"AT", "NAME", "BROKEN BY", "HELD BY", "FENCE", "HOW", "REASON"}, rows)
 }
