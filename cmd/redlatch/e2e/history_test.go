@@ -35,7 +35,9 @@ func TestHistoryOutcomes(t *testing.T) {
 	start(t, store, "run", "--history", "--max-runtime", "10ms", "x", "sleep", "600").want(124)
 	p := start(t, store, "run", "--history", "x", "sleep", "600")
 	waitForOutcome := func(want string) {
-		servertest.Eventually(t, waitTimeout, "a run that is "+want, func() bool { return jobsOf(t, store, "x")[0].Runs[0].Outcome == want })
+		servertest.Eventually(t, waitTimeout, "a run that is "+want, func() bool {
+			return slices.ContainsFunc(jobsOf(t, store, "x")[0].Runs, func(r *view.Run) bool { return r.Outcome == want })
+		})
 	}
 	waitForOutcome("running")
 	p.signal(syscall.SIGKILL)
