@@ -93,9 +93,13 @@ func TestUserWithoutAccessToRecordsRunsJobsSilently(t *testing.T) {
 		store := redisURL(t, plain)
 		user := asNewUser(t, store, ownNames)
 		start(t, store, "pause", "team/", "--for", "1h").want(0)
-		start(t, user, "once", "--per", "day", "--expect", "25h", "team/a", "sh", "-c", "exit 7").want(7).wantSilent()
+		start(t, user, "once", "--per", "day", "--tz", "UTC", "team/a", "sh", "-c", "exit 7").want(7).wantSilent()
 		wantContains(t, start(t, user, "run", "-v", "--history", "team/b", "true").want(0).err.String(), "cannot check whether", "cannot record")
+		wantContains(t, start(t, user, "run", "--expect", "25h", "team/b", "true").want(0).err.String(), "cannot record")
 		start(t, user, "hold", "-q", "--for", "1h", "team/c").want(0).wantSilent()
+		if text := start(t, user, "hold", "--json", "--for", "1h", "team/d").want(0).err.String(); text != "" {
+			t.Errorf("hold --json printed the message %q", text)
+		}
 		start(t, user, "who", "team/c").want(0)
 		wantContains(t, start(t, user, "break", "--yes", "--reason", "r", "team/c").want(0).err.String(), "not recorded in the shared audit trail")
 		start(t, user, "pause", "team/", "--for", "1h").want(codeDenied)

@@ -5,6 +5,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -25,6 +26,9 @@ type Operator struct {
 
 	// Warn, if set, reports that an action succeeded but could not be recorded.
 	Warn func(format string, args ...any)
+
+	// IgnoreDenied omits that warning if the user may not write to the shared trail.
+	IgnoreDenied bool
 }
 
 func (op *Operator) actor() Actor {
@@ -55,7 +59,8 @@ func (op *Operator) Record(ctx context.Context, r AuditRecord) {
 
 // share adds r to the shared trail, even if ctx was canceled after the action.
 func (op *Operator) share(ctx context.Context, r AuditRecord) {
-	if err := jobstate.Of(op.Locks).AppendAudit(context.WithoutCancel(ctx), r.At.Time, r); err != nil {
+	err := jobstate.Of(op.Locks).AppendAudit(context.WithoutCancel(ctx), r.At.Time, r)
+	if ignored := op.IgnoreDenied && errors.Is(err, redlatch.ErrDenied); err != nil && !ignored {
 		op.warn("the %s is not recorded in the shared audit trail: %s", r.Action(), diagnose.Explain(err).Message)
 	}
 }

@@ -24,7 +24,11 @@ func (r *job) runRecorded(held *redlatch.Held) error {
 	if r.result.ExitCode != nil {
 		code = *r.result.ExitCode
 	}
-	if err := recorder.Finish(historyOutcome(code, err), code); err != nil {
+	switch err := recorder.Finish(historyOutcome(code, err), code); {
+	case err == nil:
+	case r.o.expect > 0: // the user relies on an alert that cannot fire
+		r.Warnf("%s", diagnose.Explain(err).Message)
+	default:
 		r.reportRecordError(err)
 	}
 	return err
