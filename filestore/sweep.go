@@ -116,11 +116,7 @@ func (s *Store) sweepNames(from string) string {
 			return file
 		}
 		r, body, err := s.read(file, "")
-		if err != nil || r == nil {
-			continue
-		}
-		r.Settle(s.livenessCheck(), r.clock(s.host))
-		if _, after, err := r.text(); err == nil && bytes.Equal(after, body) && !removable(r) {
+		if err != nil || r == nil || !s.needsSweep(r, body) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(s.ctx, lockTimeout)
@@ -129,6 +125,17 @@ func (s *Store) sweepNames(from string) string {
 		updated++
 	}
 	return ""
+}
+
+// needsSweep applies expiry to a record that was read as body, and reports whether to update its file.
+func (s *Store) needsSweep(r *record, body []byte) bool {
+	claims, anchor := len(r.Queue.Claims), r.anchor
+	r.Settle(s.livenessCheck(), r.clock(s.host))
+	if r.needsSync() && claims == 0 && r.anchor.Equal(anchor) {
+		return false // only tombstones can have expired, which is not worth a sync
+	}
+	_, after, err := r.text()
+	return err != nil || !bytes.Equal(after, body) || removable(r)
 }
 
 // recoverAfterBoot cleans up before the directory's first use in this boot. A machine crash can

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // The live records sort first, so a sweep that restarts every time never reaches the expired ones.
@@ -40,6 +41,27 @@ func TestShortLivedStoresRemoveExpiredRecords(t *testing.T) {
 	})
 	if files, err := os.ReadDir(filepath.Join(dir, namesDir)); err != nil || len(files) != live {
 		t.Errorf("%d records remain, want %d; error %v", len(files), live, err)
+	}
+}
+
+func TestSweepLeavesSealedRecordUntilItExpires(t *testing.T) {
+	dir, m, c := t.TempDir(), newMachine("one"), claim(time.Hour)
+	s := openOn(t, dir, m.host())
+	leave(t, s, "n", lease.NewID(), lease.Seal{}) // leaves a tombstone
+	join(t, s, "n", c)
+	leave(t, s, "n", c.ID, lease.Seal{For: time.Hour})
+	before, err := os.ReadFile(File(dir, "n"))
+	must(t, err)
+
+	m.advance(2 * lease.Tombstone)
+	s.sweepNames("")
+	if after, err := os.ReadFile(File(dir, "n")); err != nil || string(after) != string(before) {
+		t.Errorf("the record was rewritten as %q; error %v", after, err)
+	}
+	m.advance(time.Hour)
+	s.sweepNames("")
+	if _, err := os.Stat(File(dir, "n")); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("the expired record remains; error %v", err)
 	}
 }
 
