@@ -38,8 +38,8 @@ type guard struct {
 	killAt      int64
 }
 
-// The guard is the same executable, started under another name. It runs from init because the store
-// clients' packages, which it does not need, would otherwise double its startup time.
+// The guard is the same executable, started under another name. It runs from init to skip most of the
+// store clients' initialization, which every run would otherwise pay for twice.
 func init() {
 	if len(os.Args) > 0 && os.Args[0] == GuardName {
 		os.Exit(runGuard(os.Args[1:]))
