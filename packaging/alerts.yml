@@ -1,4 +1,5 @@
-# Prometheus alerting rules for redlatch serve. Add this file to rule_files.
+# Alerting rules for redlatch serve, for Prometheus 2.42 or later. Add this file to rule_files.
+# keep_firing_for prevents a failed read or a restart of serve from resolving an alert.
 groups:
   - name: redlatch
     rules:
@@ -6,6 +7,7 @@ groups:
       - alert: RedlatchLockHeldLong
         expr: redlatch_long_hold_seconds > 0
         for: 2m
+        keep_firing_for: 2m
         labels:
           severity: warning
         annotations:
@@ -14,6 +16,7 @@ groups:
       - alert: RedlatchJobMissed
         expr: time() > redlatch_job_deadline_timestamp_seconds unless redlatch_job_paused == 1
         for: 2m
+        keep_firing_for: 2m
         labels:
           severity: warning
         annotations:
@@ -23,8 +26,9 @@ groups:
       - alert: RedlatchJobVanished
         expr: |
           (last_over_time(redlatch_job_deadline_timestamp_seconds{name!="*"}[1d]) unless redlatch_job_paused)
-          and ignoring (name) redlatch_store_up == 1
+          and ignoring (name) redlatch_snapshot_complete == 1
         for: 10m
+        keep_firing_for: 2m
         labels:
           severity: warning
         annotations:
@@ -38,13 +42,15 @@ groups:
         annotations:
           summary: redlatch serve on {{ $labels.instance }} cannot read the store; see redlatch doctor.
 
+      # Intermittent failures keep restarting the delays of the other rules, so none of them fires.
       - alert: RedlatchSnapshotIncomplete
-        expr: redlatch_snapshot_complete == 0
+        expr: redlatch_snapshot_complete == 0 or changes(redlatch_store_up[5m]) > 1
         for: 10m
+        keep_firing_for: 2m
         labels:
           severity: warning
         annotations:
-          summary: redlatch serve on {{ $labels.instance }} cannot read part of the store; see its dashboard.
+          summary: redlatch serve on {{ $labels.instance }} reads the store only partly or intermittently; see its dashboard and log.
 
       # The second operand selects serve's targets, whatever their scrape job is called.
       - alert: RedlatchServeDown

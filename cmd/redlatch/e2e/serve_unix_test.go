@@ -155,6 +155,9 @@ scrape_configs:
 	waitForAlert("RedlatchStoreDown", "")
 	server.Restart() // without its data
 	waitForAlert("RedlatchJobVanished", "report")
+	servertest.Eventually(t, waitTimeout, "the other alerts to resolve", func() bool {
+		return prometheus.Count(`ALERTS{alertname=~"Redlatch(LockHeldLong|JobMissed|StoreDown|JobVanished)"}`) == 1
+	})
 	e.signal(syscall.SIGTERM)
 	waitForAlert("RedlatchServeDown", "")
 }

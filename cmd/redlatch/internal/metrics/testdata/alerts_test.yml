@@ -3,24 +3,24 @@ rule_files:
   - ../../../../../packaging/alerts.yml
 
 tests:
-  - name: a long hold fires until it is released
+  - name: a long hold fires until it is released, even if a read fails
     interval: 1m
     input_series:
-      - {series: 'redlatch_long_hold_seconds{name="deploy"}', values: 3600+60x5 stale}
+      - {series: 'redlatch_long_hold_seconds{name="deploy"}', values: 3720x2 stale 3720x2 stale}
     alert_rule_test:
       - {alertname: RedlatchLockHeldLong, eval_time: 1m}
       - alertname: RedlatchLockHeldLong
-        eval_time: 2m
+        eval_time: 4m
         exp_alerts:
           - exp_labels: {name: deploy, severity: warning}
             exp_annotations:
               summary: Lock deploy has been held for 1h 2m 0s; see redlatch who.
-      - {alertname: RedlatchLockHeldLong, eval_time: 6m}
+      - {alertname: RedlatchLockHeldLong, eval_time: 9m}
 
   - name: a late job fires until it succeeds, unless it is paused
     interval: 1m
     input_series:
-      - {series: 'redlatch_job_deadline_timestamp_seconds{name="late"}', values: 300x10 9000x9}
+      - {series: 'redlatch_job_deadline_timestamp_seconds{name="late"}', values: 300x8 stale 300 9000x9}
       - {series: 'redlatch_job_paused{name="late"}', values: 0+0x20}
       - {series: 'redlatch_job_deadline_timestamp_seconds{name="paused"}', values: 300x20}
       - {series: 'redlatch_job_paused{name="paused"}', values: 1x20}
@@ -29,23 +29,24 @@ tests:
     alert_rule_test:
       - {alertname: RedlatchJobMissed, eval_time: 7m}
       - alertname: RedlatchJobMissed
-        eval_time: 8m
+        eval_time: 10m
         exp_alerts:
           - exp_labels: {name: late, severity: warning}
             exp_annotations:
               summary: Job late has not succeeded within its expected interval; see redlatch history.
-      - {alertname: RedlatchJobMissed, eval_time: 11m}
+      - {alertname: RedlatchJobMissed, eval_time: 13m}
 
-  - name: a job vanishes only if its store is up and its history is gone
+  - name: a job vanishes only if a complete read lacks its history
     interval: 1m
     input_series:
-      - {series: 'redlatch_store_up{instance="a"}', values: 1x20}
+      - {series: 'redlatch_snapshot_complete{instance="a"}', values: 1x20}
       - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="lost"}', values: 9000 stale}
       - {series: 'redlatch_job_paused{instance="a",name="lost"}', values: 0 stale}
       - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="no-longer-expected"}', values: 9000 stale}
       - {series: 'redlatch_job_paused{instance="a",name="no-longer-expected"}', values: 0+0x20}
       - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="*"}', values: 9000 stale}
-      - {series: 'redlatch_store_up{instance="b"}', values: 1 0+0x19}
+      - {series: 'redlatch_store_up{instance="b"}', values: 1x20}
+      - {series: 'redlatch_snapshot_complete{instance="b"}', values: 1 0+0x19}
       - {series: 'redlatch_job_deadline_timestamp_seconds{instance="b",name="unreachable"}', values: 9000 stale}
     alert_rule_test:
       - {alertname: RedlatchJobVanished, eval_time: 10m}
@@ -70,18 +71,23 @@ tests:
               summary: redlatch serve on a cannot read the store; see redlatch doctor.
       - {alertname: RedlatchStoreDown, eval_time: 6m}
 
-  - name: an incomplete snapshot fires
+  - name: incomplete or intermittent reads fire, but one failed read does not
     interval: 1m
     input_series:
-      - {series: 'redlatch_snapshot_complete{instance="a"}', values: 0+0x10}
-      - {series: 'redlatch_snapshot_complete{instance="b"}', values: 1x10}
+      - {series: 'redlatch_snapshot_complete{instance="a"}', values: 0+0x12}
+      - {series: 'redlatch_snapshot_complete{instance="b"}', values: 1 stale 1x10}
+      - {series: 'redlatch_store_up{instance="b"}', values: 1 0 1x10}
+      - {series: 'redlatch_store_up{instance="c"}', values: 1 0 1 0 1 0 1 0 1 0 1 0 1}
     alert_rule_test:
       - alertname: RedlatchSnapshotIncomplete
-        eval_time: 10m
+        eval_time: 12m
         exp_alerts:
           - exp_labels: {instance: a, severity: warning}
             exp_annotations:
-              summary: redlatch serve on a cannot read part of the store; see its dashboard.
+              summary: redlatch serve on a reads the store only partly or intermittently; see its dashboard and log.
+          - exp_labels: {instance: c, severity: warning}
+            exp_annotations:
+              summary: redlatch serve on c reads the store only partly or intermittently; see its dashboard and log.
 
   - name: a failed scrape fires only for serve
     interval: 1m
