@@ -138,13 +138,14 @@ func TestSearchFilterAndOrder(t *testing.T) {
 		},
 		Jobs: []snapshot.Job{
 			{Name: "a", Pause: &snapshot.Pause{}}, {Name: "b", Late: true}, {Name: "c", Failed: true}, {Name: "d", Runs: []snapshot.Run{{Running: true}}},
+			{Name: "e", Long: true},
 		},
 		Audit: []admin.AuditRecord{{ID: "a", Outcome: "broken"}, {ID: "b", Name: "db/", Outcome: "paused", Reason: "upgrade"}},
 	}, nil)
 	for target, want := range map[string]string{
 		"/": "dcabe", "/?filter=x&sort=x&page=x": "dcabe", "/?sort=name": "abcde", "/?sort=age": "dcbae", "/?sort=waiters": "bacde",
 		"/?filter=long": "dc", "/?filter=waiters": "ab", "/?filter=sealed": "e", "/?q=b+HOST": "b", "/?q=b&filter=long": "",
-		"/jobs": "cbad", "/jobs?filter=failed": "c", "/jobs?filter=late": "b", "/jobs?filter=paused": "a", "/jobs?filter=running": "d",
+		"/jobs": "cbead", "/jobs?filter=failed": "c", "/jobs?filter=late": "b", "/jobs?filter=paused": "a", "/jobs?filter=running": "d",
 		"/audit": "ab", "/audit?filter=break": "a", "/audit?filter=pause": "b", "/audit?q=upgrade": "b", "/audit?q=db/backup": "b",
 	} {
 		if got := strings.Join(rowKeys(get(t, h, target)), ""); got != want {
@@ -173,6 +174,14 @@ func TestPagination(t *testing.T) {
 func TestStates(t *testing.T) {
 	empty, down := &snapshot.Snapshot{At: time.Now()}, &snapshot.Outage{Message: "connection refused"}
 	old := time.Now().Add(-24 * time.Hour)
+	busy := &snapshot.Snapshot{
+		At: time.Now(), OnceRecords: map[string]time.Time{"done": {}},
+		Locks: []snapshot.Lock{{Name: "schema", Waiters: []snapshot.Claim{{Shared: true}}}},
+		Jobs: []snapshot.Job{
+			{Name: "daily", Long: true, Runs: []snapshot.Run{{Running: true}}},
+			{Name: "paused", Expect: time.Hour, Deadline: old, Pause: &snapshot.Pause{}},
+		},
+	}
 	for _, tt := range []struct {
 		snapshot               *snapshot.Snapshot
 		target, want, unwanted string
@@ -185,6 +194,11 @@ func TestStates(t *testing.T) {
 		{empty, "/job?name=a", "No history", "Runs"},
 		{empty, "/audit", "No actions", "<table"},
 		{empty, "/lock?name=a", "is free", "Queue"},
+		{busy, "/lock?name=done", "records a run", "is free"},
+		{busy, "/lock?name=daily", "is running", "is free"},
+		{busy, "/lock?name=schema", "Reader", "is free"},
+		{busy, "/job?name=daily", "Long hold", "OK"},
+		{busy, "/job?name=paused", " ago", "Late"},
 		{filledWith("a"), "/lock?name=a", "Read-only", `href="break`},
 		{filledWith("a"), "/", "Lease left", "Waiters"},
 		{filledWith("a"), "/jobs", "1 recorded job", `href="resume`},

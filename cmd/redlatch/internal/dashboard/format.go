@@ -24,6 +24,7 @@ func templateFuncs() template.FuncMap {
 		"percent":   percent[time.Duration],
 		"ago":       ago,
 		"until":     func(t time.Time) string { return formatSeconds(time.Until(t)) },
+		"isPast":    func(t time.Time) bool { return time.Now().After(t) },
 		"timestamp": timestamp,
 		"rfc3339":   func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
 		"runTone":   runTone,

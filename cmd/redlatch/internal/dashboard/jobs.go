@@ -17,7 +17,7 @@ func showJobs(p *page) {
 	})
 	if p.query.Get("sort") != "name" {
 		slices.SortStableFunc(jobs.Rows, func(a, b *snapshot.Job) int {
-			return cmp.Or(trueFirst(a.Failed, b.Failed), trueFirst(a.Late, b.Late))
+			return cmp.Or(trueFirst(a.Failed, b.Failed), trueFirst(a.Late, b.Late), trueFirst(a.Long, b.Long))
 		})
 	}
 	p.show("jobs.html", "Jobs", jobs.paginate())

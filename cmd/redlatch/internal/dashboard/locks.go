@@ -67,8 +67,11 @@ func firstHolderAge(l *snapshot.Lock) time.Duration {
 
 type lockDetail struct {
 	Name  string
-	Lock  *snapshot.Lock // nil if it is free
+	Lock  *snapshot.Lock // nil if it is not in use
 	Queue *list[queueEntry]
+
+	Job        *snapshot.Job // the job of the same name, if any
+	OnceRecord bool
 }
 
 type queueEntry struct {
@@ -92,5 +95,6 @@ func showLock(p *page) {
 			queue.Rows = append(queue.Rows, &queueEntry{Claim: &lock.Waiters[i], Position: i + 1})
 		}
 	}
-	p.show("lock.html", name, lockDetail{name, lock, queue.paginate()})
+	_, onceRecord := p.Snapshot.OnceRecords[name]
+	p.show("lock.html", name, lockDetail{name, lock, queue.paginate(), p.Snapshot.Job(name), onceRecord})
 }

@@ -19,8 +19,9 @@ const (
 func newJob(h *jobstate.History, pauses jobstate.Pauses) Job {
 	j := Job{
 		Name: h.Job, LastSuccess: newRun(h.LastSuccess), LastFailure: newRun(h.LastFailure),
-		Expect: h.Expect, Deadline: h.Deadline(), Late: h.Late(), Pause: newPause(pauses.Match(h.Job)),
+		Expect: h.Expect, Deadline: h.Deadline(), Pause: newPause(pauses.Match(h.Job)),
 	}
+	j.Late = h.Late() && j.Pause == nil
 	for _, r := range h.Runs {
 		j.Runs = append(j.Runs, *newRun(&r))
 	}

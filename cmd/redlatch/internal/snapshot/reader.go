@@ -15,7 +15,7 @@ import (
 )
 
 // maxUnread is the number of errors that a snapshot describes.
-const maxUnread = 5
+const maxUnread = 3
 
 // A reader takes snapshots, one at a time, and remembers what it need not read again.
 type reader struct {
@@ -37,7 +37,7 @@ func (r *reader) read(ctx context.Context) (*Snapshot, error) {
 	}
 	r.onceRecords = filter.found
 
-	s := &Snapshot{Locks: make([]Lock, len(list.Locks)), OnceRecords: len(filter.found), HasQueue: r.locks.Features().FIFO}
+	s := &Snapshot{Locks: make([]Lock, len(list.Locks)), OnceRecords: filter.found, HasQueue: r.locks.Features().FIFO}
 	unread := r.readRecords(ctx, s, list.Records)
 	for _, err := range unread {
 		// If the listing was partial too, only some of the servers are down.
@@ -50,6 +50,7 @@ func (r *reader) read(ctx context.Context) (*Snapshot, error) {
 		l.LongAfter = r.o.LongHold
 		if job := s.jobOf(l.Name); job != nil {
 			l.Job, l.LongAfter = job.Name, job.longAfter(r.o.LongHold)
+			job.Long = job.Long || l.Long()
 		}
 		s.Locks[i] = l
 	}

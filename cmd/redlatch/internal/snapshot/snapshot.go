@@ -20,8 +20,8 @@ type Snapshot struct {
 	Pauses []Pause             // by pattern
 	Audit  []admin.AuditRecord // the latest events, newest first
 
-	OnceRecords int  // the number of records omitted from Locks
-	HasQueue    bool // the store reports waiters; Redlock and plain Redis do not
+	OnceRecords map[string]time.Time // the names omitted from Locks, and when each must be reread
+	HasQueue    bool                 // the store reports waiters; Redlock and plain Redis do not
 
 	At   time.Time     // when the read ended, on the local clock; zero if none has succeeded
 	Took time.Duration // how long the read took
@@ -71,6 +71,7 @@ type Claim struct {
 	Labels                     map[string]string
 	Foreign                    bool // belongs to another library: it has no owner and cannot be broken
 
+	Shared    bool          // holds or requests a read lock
 	Fence     uint64        // 0 for a waiter
 	Since     time.Time     // when it acquired the lock or joined the queue; zero if unknown
 	Age       time.Duration // the time since then
@@ -88,7 +89,8 @@ type Job struct {
 	Usual    time.Duration // the median duration of the successful runs, or 0
 	Expect   time.Duration // how often the job must succeed, or 0
 	Deadline time.Time     // when the next success is due; zero without Expect
-	Late     bool          // the deadline has passed, whether or not the job is paused
+	Late     bool          // the deadline has passed and the job is not paused
+	Long     bool          // one of its locks has been held for unusually long
 	Failed   bool          // the last run that ended did not succeed
 	Pause    *Pause        // nil unless the job is paused
 }

@@ -203,6 +203,22 @@ func TestLongHolds(t *testing.T) {
 	})
 }
 
+func TestPausedJobIsNotLate(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		f.recordRuns("job", 1, time.Second)
+		op := admin.Operator{Locks: f.locks}
+		must(op.Pause(t.Context(), "job", 2*time.Hour, "upgrade"))
+		time.Sleep(90 * time.Minute)
+		if f.refresh().Job("job").Late {
+			t.Error("the job is late during its pause")
+		}
+		time.Sleep(time.Hour)
+		if !f.refresh().Job("job").Late {
+			t.Error("the job is not late after its pause")
+		}
+	})
+}
+
 func TestViewersAddNoStoreCalls(t *testing.T) {
 	withFixture(t, func(t *testing.T, f *fixture) {
 		f.recordRuns("job", 1, time.Second)
@@ -307,8 +323,8 @@ func TestManyOnceMarksAreNotReadInEveryRefresh(t *testing.T) {
 		f.refresh()
 		time.Sleep(2 * time.Second)
 		f.hold("short")
-		if s := f.refresh(); f.spy.count("mark/") != n || s.OnceRecords != n || len(s.Locks) != 1 {
-			t.Errorf("%d reads of %d records, and %d locks; want %d, %[4]d and 1", f.spy.count("mark/"), s.OnceRecords, len(s.Locks), n)
+		if s := f.refresh(); f.spy.count("mark/") != n || len(s.OnceRecords) != n || len(s.Locks) != 1 {
+			t.Errorf("%d reads of %d records, and %d locks; want %d, %[4]d and 1", f.spy.count("mark/"), len(s.OnceRecords), len(s.Locks), n)
 		}
 
 		must(once.Reset(t.Context(), f.locks, "mark/0", window, time.Now()))
@@ -329,6 +345,8 @@ func TestDemoShowsEveryStateAndObeysActions(t *testing.T) {
 		stuck, semaphore := s.Lock("billing/export"), s.Lock("video/transcode")
 		for what, ok := range map[string]bool{
 			"a long hold":  stuck.Long() && len(stuck.Waiters) == 2 && s.Job(stuck.Job).Runs[0].Running,
+			"a long run":   s.Job(stuck.Job).Long && !s.Job("mail/digest").Long,
+			"readers":      s.Lock("catalog/schema").Holders[0].Shared && !stuck.Holders[0].Shared,
 			"a semaphore":  semaphore.Slots == 3 && semaphore.SlotsUsed == 3,
 			"a leader":     s.Lock("scheduler/leader").Leader,
 			"a failed job": s.Job("feeds/import").Failed && !s.Job("nightly/backup").Failed,
