@@ -48,8 +48,7 @@ func Protect(next http.Handler, o Options) http.Handler {
 		h = &authenticator{Options: o, next: h}
 	}
 	h = http.MaxBytesHandler(h, maxBodyBytes)
-	h = http.NewCrossOriginProtection().Handler(h)
-	return setHeaders(checkHost(h, o.Hosts))
+	return setHeaders(checkHost(checkOrigin(h), o.Hosts))
 }
 
 // NewServer returns a server for h that disconnects slow and idle clients.
@@ -98,6 +97,16 @@ func checkHost(next http.Handler, hosts []string) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// checkOrigin rejects cross-origin writes. Over plain HTTP, browsers send no Sec-Fetch-Site, so the
+// check compares Origin with Host, which nginx and Apache replace by default.
+func checkOrigin(next http.Handler) http.Handler {
+	protection := http.NewCrossOriginProtection()
+	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "cross-origin request rejected: a reverse proxy must use HTTPS or forward the original Host header", http.StatusForbidden)
+	}))
+	return protection.Handler(next)
 }
 
 func hostname(hostPort string) string {

@@ -53,6 +53,13 @@ func cookieOf(t *testing.T, w *httptest.ResponseRecorder) *http.Cookie {
 	return c
 }
 
+func TestOriginMismatchSuggestsForwardingTheHost(t *testing.T) {
+	w := send(protected(testToken), "POST /sign-in", "token="+testToken, "Origin: http://proxy.example")
+	if w.Code != http.StatusForbidden || !strings.Contains(w.Body.String(), "forward the original Host") {
+		t.Errorf("status %d: %s", w.Code, w.Body)
+	}
+}
+
 func TestProtect(t *testing.T) {
 	for _, tt := range []struct {
 		token, request, header string

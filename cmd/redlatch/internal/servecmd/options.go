@@ -22,6 +22,8 @@ const (
 	minRefresh    = 100 * time.Millisecond
 )
 
+const demoActionsHint = "to try pause, resume and break, run " + envToken + "=try-the-dashboard redlatch serve --demo --allow-write"
+
 // options are the flags of serve.
 type options struct {
 	listen, basePath  string
@@ -139,5 +141,8 @@ func (o *options) requireToken() error {
 		return nil
 	}
 	f.Hint = "create one with (umask 077; openssl rand -hex 24 >token) and add --token-file token, or set " + envToken
+	if o.demo && o.allowWrite && o.addr.IP.IsLoopback() {
+		f.Hint = demoActionsHint
+	}
 	return f
 }

@@ -123,6 +123,9 @@ func (s *server) announce(addr net.TCPAddr) {
 		what += " (read-only)"
 	}
 	s.app.Infof("serving %s; metrics are at %s", what, doc.MetricsURL)
+	if doc.Demo && doc.ReadOnly {
+		s.app.Infof("%s", demoActionsHint)
+	}
 	fmt.Fprintln(s.app.Stdout, url)
 }
 
