@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/lease"
@@ -20,7 +21,9 @@ const SlotLabel = "once.Slot"
 const markLabel = "once.Mark"
 
 // calendarPeriod matches the period names of [once.Per].
-var calendarPeriod = regexp.MustCompile(`^\d{4}-(W\d\d|\d\d(-\d\d(T\d\d(Z|[+-]\d\d:\d\d))?)?)$`)
+var calendarPeriod = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^\d{4}-(W\d\d|\d\d(-\d\d(T\d\d(Z|[+-]\d\d:\d\d))?)?)$`)
+})
 
 // Periods returns the locks named name@PERIOD, which once uses instead of name itself.
 func Periods(ctx context.Context, source Source, name string) ([]Lock, error) {
@@ -36,7 +39,7 @@ func Periods(ctx context.Context, source Source, name string) ([]Lock, error) {
 func Running(name string, periods []Lock) []Lock {
 	var running []Lock
 	for _, l := range periods {
-		isPeriod := calendarPeriod.MatchString(strings.TrimPrefix(l.Name, name+"@"))
+		isPeriod := calendarPeriod().MatchString(strings.TrimPrefix(l.Name, name+"@"))
 		if slices.ContainsFunc(l.Queue.Holders(), func(e lease.Entry) bool {
 			return (isPeriod || e.Owner.Labels[SlotLabel] != "") && !isMark(e) && !IsReservation(e.Owner)
 		}) {
