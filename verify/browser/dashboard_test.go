@@ -18,16 +18,16 @@ import (
 
 const markup = `"><img src=x onerror=console.error(1)>`
 
-// store is a Redis server that a test changes with the redlatch command.
+// store is a store that a test changes with the redlatch command.
 type store struct {
-	*servertest.RedisServer
-
-	t *testing.T
+	t   *testing.T
+	url string
 }
 
-func newStore(t *testing.T) store { return store{servertest.Redis(t, servertest.RedisConfig{}), t} }
+// newStore uses files, because a network timeout would fail an action on a stalled machine.
+func newStore(t *testing.T) store { return store{t, "file:" + t.TempDir()} }
 
-func (s store) flag() string { return "--store=" + s.URL() }
+func (s store) flag() string { return "--store=" + s.url }
 
 func (s store) run(verb string, args ...string) string {
 	s.t.Helper()
@@ -135,10 +135,10 @@ func TestSignInAndBreakBehindProxy(t *testing.T) {
 
 func TestPauseAndResumeWithoutScript(t *testing.T) {
 	s := newStore(t)
-	job := "reports/" + markup
-	s.run("run", job, "--history", "--", "true")
-	runs := func() bool { return command(t, "run", s.flag(), job, "--", "true").Run() == nil }
-	base := serveWritable(t, s.flag(), "--base-path=/redlatch")
+	const job, namespace = "reports/" + markup, "--namespace=production-europe-west"
+	s.run("run", namespace, job, "--history", "--", "true")
+	runs := func() bool { return command(t, "run", s.flag(), namespace, job, "--", "true").Run() == nil }
+	base := serveWritable(t, s.flag(), namespace, "--base-path=/redlatch")
 	b := newTab(t, http.StatusUnauthorized)
 	_, err := chromedp.Call(b.ctx, emulation.SetScriptExecutionDisabled, emulation.SetScriptExecutionDisabledParams{Value: true})
 	check(t, err)
@@ -171,7 +171,8 @@ func TestPauseAndResumeWithoutScript(t *testing.T) {
 }
 
 func TestLiveUpdates(t *testing.T) {
-	s := newStore(t)
+	redis := servertest.Redis(t, servertest.RedisConfig{})
+	s := store{t, redis.URL()}
 	base, proxyDown := proxy(t, serve(t, s.flag()))
 	b := newTab(t, http.StatusBadGateway)
 	b.open(base)
@@ -203,16 +204,26 @@ func TestLiveUpdates(t *testing.T) {
 	b.wait(`document.querySelector("tbody tr:last-child").dataset.key === "db/0"`)
 	b.want("[document.activeElement.innerText, scrollY]", "db/2,200")
 
+	// The switch stops updates. Timers fire in order, so any poll would precede the test's timer.
+	const toggle = `document.getElementById("live").click()`
+	b.eval(toggle)
+	b.eval(`window.fetch = new Proxy(fetch, {apply: (...call) => (window.polled = true, Reflect.apply(...call))})`)
+	b.eval(`setTimeout(() => window.waited = true, 2 * document.body.dataset.pollMs)`)
+	b.wait("window.waited")
+	b.want("window.polled", "undefined")
+	b.eval(toggle)
+	b.wait("window.polled")
+
 	proxyDown.Store(true)
 	b.waitText("server is unreachable")
 	b.inspect("unreachable")
 	proxyDown.Store(false)
 	b.waitNoText("server is unreachable")
 
-	s.Kill()
+	redis.Kill()
 	b.waitText("The store is unavailable")
 	b.waitText("db/4")
 	b.inspect("store-down")
-	s.Restart()
+	redis.Restart()
 	b.waitNoText("The store is unavailable")
 }

@@ -52,6 +52,8 @@ func startChromium(t testing.TB, dir string) {
 		chromedp.Flag("no-sandbox", os.Geteuid() == 0), // the sandbox does not start as root
 		chromedp.Flag("allow-pre-commit-input", true),  // do not drop keys before the first paint
 		chromedp.Flag("disable-back-forward-cache", true),
+		// These start processes or rebuild frames, which only costs time here.
+		chromedp.Flag("disable-features", "Translate,RenderDocument,SpareRendererForSitePerProcess,WebUIOmniboxPopup,WebUIOmniboxAimPopup"),
 		// The defaults disable background networking and sync. These keep the rest on loopback.
 		chromedp.Flag("disable-quic", true),
 		chromedp.Flag("disable-component-update", true),

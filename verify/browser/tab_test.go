@@ -12,6 +12,7 @@ import (
 
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/cdproto/input"
+	"github.com/chromedp/cdproto/storage"
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
@@ -30,11 +31,14 @@ type tab struct {
 }
 
 // newTab opens a tab without cookies. Any console error or warning fails the test, including a CSP
-// violation, unless it reports one of the expected HTTP statuses.
+// violation, unless it reports one of the expected HTTP statuses. Tabs share a window and its
+// cookies, because windows are expensive, so tests must not run in parallel.
 func newTab(t *testing.T, expected ...int) *tab {
-	ctx, closeTab := chromedp.NewContext(chromium, chromedp.WithNewBrowserContext())
+	ctx, closeTab := chromedp.NewContext(chromium)
 	t.Cleanup(closeTab)
 	check(t, chromedp.Do(ctx, chromedp.EmulateViewport(wide, height)))
+	_, err := chromedp.Call(ctx, storage.ClearCookies, storage.ClearCookiesParams{})
+	check(t, err)
 
 	ctx, cancel := context.WithTimeout(ctx, 5*servertest.Patience)
 	messages, done := chromedp.Console(ctx), make(chan struct{})
