@@ -133,7 +133,7 @@ func TestTheGuaranteesNameTestsThatExist(t *testing.T) {
 	}
 	rows := 0
 	for line := range strings.Lines(string(text)) {
-		if !strings.HasPrefix(line, "| ") || strings.HasPrefix(line, "| store ") {
+		if !strings.HasPrefix(line, "| ") || strings.HasSuffix(line, "| test |\n") {
 			continue
 		}
 		rows++
