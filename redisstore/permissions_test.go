@@ -549,6 +549,7 @@ func TestErrorKinds(t *testing.T) {
 func TestConnectionErrorKinds(t *testing.T) {
 	t.Parallel()
 	open, closed := serve(t), locked(t)
+	closing := regexp.MustCompile(`flags=\w*[cA]`)
 	clustered := servertest.Redis(t, servertest.RedisConfig{Args: []string{"--cluster-enabled", "yes"}})
 	for what, test := range map[string]struct {
 		options redis.Options
@@ -561,7 +562,7 @@ func TestConnectionErrorKinds(t *testing.T) {
 		"another database":   {redis.Options{Addr: clustered.Addr(), DB: 1}, driver.Refused, "SELECT is not allowed in cluster mode"},
 		"no password, RESP2": {redis.Options{Addr: closed.Addr(), Protocol: 2}, driver.Denied, ""},
 	} {
-		for mode, o := range map[string]*Store{"scripts": storeWith(t, &test.options, Options{}), "plain": plainWith(t, &test.options).plainStore} {
+		for mode, o := range map[string]*Store{"scripts": withoutIndex(storeWith(t, &test.options, Options{})), "plain": plainWith(t, &test.options).plainStore} {
 			check := func(call string, err error) {
 				t.Helper()
 				var f *driver.Fault
@@ -578,6 +579,11 @@ func TestConnectionErrorKinds(t *testing.T) {
 				check("vote", err)
 				_, err = o.Leave(t.Context(), "n", lease.NewID(), 0, lease.Seal{})
 				check("leave", err)
+				// Redis closes a connection just after rejecting a long command on it, and go-redis
+				// does not retry a renewal. Wait for the close, so that the pool detects it.
+				eventually(t, "the server to close rejected connections", func() bool {
+					return !closing.MatchString(fmt.Sprint(mustDo(t, closed, "CLIENT", "LIST")))
+				})
 				ref := driver.Ref{Name: "n", Token: lease.Token{ID: lease.NewID(), Ticket: 1}, TTL: time.Second}
 				for _, out := range o.Renew(t.Context(), []driver.Ref{ref, ref, ref}) {
 					check("renew", out.Err)
