@@ -9,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"syscall"
 	"time"
 )
@@ -68,7 +67,7 @@ var (
 // removed, lack its interpreter, or be built for another architecture.
 func startError(name string, err error) error {
 	code := CodeCannotRun
-	if errors.Is(err, exec.ErrNotFound) || isNotExist(err) {
+	if isNotExist(err) {
 		code = CodeNotFound
 	}
 	return &CannotRunError{Name: name, Code: code, Err: err}

@@ -40,7 +40,9 @@ func Look(name string) (string, error) {
 	return path, nil
 }
 
-func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
+func isNotExist(err error) bool {
+	return errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist)
+}
 
 // Start starts the command. It inherits the standard streams that c does not set.
 func Start(c Command) (*Child, error) {

@@ -39,7 +39,8 @@ type guard struct {
 }
 
 // The guard is the same executable, started under another name. It runs from init to skip most of the
-// store clients' initialization, which every run would otherwise pay for twice.
+// store clients' initialization, which every run would otherwise pay for twice. Packages initialize
+// in import path order, so importing os/exec or path/filepath here would delay it past protobuf.
 func init() {
 	if len(os.Args) > 0 && os.Args[0] == GuardName {
 		os.Exit(runGuard(os.Args[1:]))

@@ -8,7 +8,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
+	"path"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -20,12 +20,15 @@ func Look(name string) (string, error) {
 	if strings.Contains(name, "/") {
 		return name, lookError(name, runnable(name))
 	}
-	failure := errNotFound
-	for _, dir := range filepath.SplitList(os.Getenv("PATH")) {
+	dirs, failure := os.Getenv("PATH"), errNotFound
+	if dirs == "" {
+		return "", lookError(name, failure)
+	}
+	for dir := range strings.SplitSeq(dirs, ":") {
 		if dir == "" {
 			dir = "." // as POSIX specifies
 		}
-		file := filepath.Join(dir, name)
+		file := path.Join(dir, name)
 		if !strings.Contains(file, "/") {
 			file = "./" + file
 		}
@@ -55,9 +58,8 @@ func runnable(file string) error {
 	case isNotExist(err):
 		return errNoFile
 	case err != nil:
-		var path *fs.PathError
-		if errors.As(err, &path) {
-			err = path.Err
+		if pathErr, ok := errors.AsType[*fs.PathError](err); ok {
+			err = pathErr.Err
 		}
 		return err
 	case info.IsDir():

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -23,6 +24,11 @@ import (
 
 // Main runs the process's command line and returns the exit code.
 func Main() int {
+	if os.Getenv("GOGC") == "" {
+		// Package initialization almost fills the default minimum heap, so even the shortest
+		// command would pay for a collection.
+		debug.SetGCPercent(150)
+	}
 	return Execute(NewApp(os.Stdout, os.Stderr), os.Args[1:])
 }
 
