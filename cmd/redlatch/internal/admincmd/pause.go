@@ -59,6 +59,7 @@ A pause applies to one namespace, which has room for about 35. It is ignored by:
   - acquire and hold, and Go and Python code that has not opted in;
   - older releases of redlatch;
   - users who may not read the names under ~redlatch/;
+  - commands that can reach their lock but not those names, as when one shard is down;
   - --on-unavailable=run and --on-unavailable=local during an outage.`,
 		Annotations:       map[string]string{help.ExitCodesKey: help.QueryCodes},
 		Args:              flags.NameOrPrefix,
@@ -69,7 +70,7 @@ A pause applies to one namespace, which has room for about 35. It is ignored by:
 	f.Var(flags.Duration{Value: &o.length, Warnings: &o.warnings}, "for", "pause for `DUR`, at most 365d")
 	f.StringVar(&o.reason, "reason", "", "give `TEXT` as the reason to skipped jobs and the audit trail")
 	f.StringVar(&o.owner, "owner", "", "identify yourself as `WHO` (default user@host)")
-	help.Group(f, "Lease", "for", "reason", "owner")
+	help.Group(f, "Pause", "for", "reason", "owner")
 	a.AddAuditLogFlag(f)
 	return cmd
 }

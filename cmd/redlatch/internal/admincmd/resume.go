@@ -49,7 +49,7 @@ jobs remain, and are listed. Runs that were skipped are not repeated.`,
 	}
 	f := cmd.Flags()
 	f.StringVar(&owner, "owner", "", "identify yourself as `WHO` (default user@host)")
-	help.Group(f, "Lease", "owner")
+	help.Group(f, "Pause", "owner")
 	a.AddAuditLogFlag(f)
 	return cmd
 }

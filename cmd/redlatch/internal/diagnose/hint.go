@@ -47,7 +47,7 @@ type hintRule struct {
 // hintRules are tried in order. Errors from redlatch's own packages are matched by type, so
 // rewording one cannot change its hint.
 var hintRules = []hintRule{
-	{HasType[*quorum.WarmupError], "wait until then; a server with appendonly yes and appendfsync always can vote immediately after a restart"},
+	{HasType[*quorum.WarmupError], "wait until then; a server with appendonly yes and appendfsync always can vote immediately after a restart, but not after its first start"},
 
 	// TLS.
 	{HasType[x509.HostnameError], "use a host name that is listed in the server's certificate"},

@@ -13,7 +13,7 @@ import (
 )
 
 // groups lists the flag headings in display order.
-var groups = []string{"Period", "Waiting", "Lease", "Child", "History", "Server", "Output", "Store"}
+var groups = []string{"Period", "Waiting", "Lease", "Child", "History", "Pause", "Server", "Output", "Store"}
 
 const (
 	GroupKey     = "group" // flag annotation: its heading
