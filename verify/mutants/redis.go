@@ -109,7 +109,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a release uses an exhausted pool", Rule: "7 release",
-		Mark: "release-with-exhausted-pool", Old: "used >= limit", New: "used > limit",
+		Mark: "release-with-exhausted-pool", Old: "used >= limit", New: "false && used >= limit",
 		Dir: "redisstore", Run: "TestExhaustedPool/MaxActiveConns",
 	},
 	{
