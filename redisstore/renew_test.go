@@ -59,7 +59,8 @@ func TestLostRenewalResponseKeepsLock(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	r := relay.Start(t, server.Addr())
-	s := newStore(t, r.Addr(), Options{})
+	// An index write would occupy the reserved connection, and go-redis retries on any other.
+	s := withoutIndex(newStore(t, r.Addr(), Options{}))
 	c := claim(long)
 	st := join(t, s, "n", c, lease.Held)
 	renewed(t, s, "n", c, st.Ticket) // loads the script
