@@ -3,7 +3,7 @@ module github.com/redlatch/redlatch/lockotel
 go 1.26.0
 
 require (
-	github.com/redlatch/redlatch v0.0.0-20261225035224-ef8f13fc2c7b
+	github.com/redlatch/redlatch v0.0.0-20261225085333-b47c64b8947c
 	go.opentelemetry.io/otel v1.44.0
 	go.opentelemetry.io/otel/metric v1.44.0
 	go.opentelemetry.io/otel/sdk v1.44.0

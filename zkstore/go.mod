@@ -4,5 +4,5 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/redlatch/redlatch v0.0.0-20261225035224-ef8f13fc2c7b
+	github.com/redlatch/redlatch v0.0.0-20261225085333-b47c64b8947c
 )

@@ -7,11 +7,11 @@ require (
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/prometheus/client_golang v1.24.1
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redlatch/redlatch v0.0.0-20261225035224-ef8f13fc2c7b
-	github.com/redlatch/redlatch/etcdstore v0.0.0-20261225035224-ef8f13fc2c7b
-	github.com/redlatch/redlatch/pgstore v0.0.0-20261225035224-ef8f13fc2c7b
-	github.com/redlatch/redlatch/redisstore v0.0.0-20261225035224-ef8f13fc2c7b
-	github.com/redlatch/redlatch/zkstore v0.0.0-20261225035224-ef8f13fc2c7b
+	github.com/redlatch/redlatch v0.0.0-20261225085333-b47c64b8947c
+	github.com/redlatch/redlatch/etcdstore v0.0.0-20261225085333-b47c64b8947c
+	github.com/redlatch/redlatch/pgstore v0.0.0-20261225085333-b47c64b8947c
+	github.com/redlatch/redlatch/redisstore v0.0.0-20261225085333-b47c64b8947c
+	github.com/redlatch/redlatch/zkstore v0.0.0-20261225085333-b47c64b8947c
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.9
 	go.etcd.io/etcd/api/v3 v3.6.17
