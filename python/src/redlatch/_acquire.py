@@ -5,10 +5,10 @@ import weakref
 from . import _clock, _nesting, _protocol
 from ._agent import Agent, Supervisor
 from ._blocking import BlockingConnection
+from ._claim import Claim
 from ._connection import Transport
 from ._errors import LockLost
 from ._hold import Hold
-from ._options import Claim
 
 _STALE_RETRIES = 2
 

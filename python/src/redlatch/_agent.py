@@ -7,33 +7,26 @@ import threading
 import warnings
 import weakref
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from . import _protocol
+from ._connection import Connection, Pool, Transport
 from ._errors import LocalStoreWarning
 from ._process import Process
 from ._protocol import Message
 from ._settings import Settings
-
-if TYPE_CHECKING:
-    from ._blocking import BlockingConnection
-    from ._connection import Connection, Transport
 
 _TIMEOUT = 30.0  # for an agent to start or exit
 
 _warned_unconfigured = False
 
 
-class Agent:
+class Agent(Pool):
     """A process and its connections. It is stopped when no client, call or hold refers to it."""
 
     def __init__(self, settings: Settings) -> None:
+        super().__init__(Process(settings))
         self.settings = settings
-        self.process = Process(settings)
         self.ready = False
-        self.idle: list[BlockingConnection] = []
-        self.multiplexed: weakref.WeakValueDictionary[object, Connection]
-        self.multiplexed = weakref.WeakValueDictionary()
         self._finalizer = weakref.finalize(self, _discard, self.process, self.idle)
         self._finalizer.atexit = False  # daemon threads keep working during atexit
 
@@ -123,7 +116,7 @@ class Supervisor:
         return self._mutexes.setdefault(os.getpid(), threading.RLock())
 
 
-def _discard(process: Process, idle: list[BlockingConnection]) -> None:
+def _discard(process: Process, idle: list[Connection]) -> None:
     idle.clear()
     process.discard()
 

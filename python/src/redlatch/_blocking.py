@@ -8,14 +8,11 @@ from __future__ import annotations
 
 import time
 from collections.abc import Coroutine
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from . import _process, _protocol, _sockets
-from ._connection import Connection
+from ._connection import Connection, Pool
 from ._protocol import Message
-
-if TYPE_CHECKING:
-    from ._agent import Agent
 
 T = TypeVar("T")
 
@@ -35,17 +32,17 @@ def run(operation: Coroutine[Any, Any, T]) -> T:
 class BlockingConnection(Connection):
     """A pooled connection with one user at a time."""
 
-    def __init__(self, agent: Agent) -> None:
-        super().__init__(agent.process)
-        self._pool = agent.idle
+    def __init__(self, pool: Pool) -> None:
+        super().__init__(pool.process)
+        self._idle = pool.idle
 
     @classmethod
-    def open(cls, agent: Agent) -> BlockingConnection:
+    def open(cls, pool: Pool) -> BlockingConnection:
         try:
-            return agent.idle.pop()
+            return cast("BlockingConnection", pool.idle.pop())
         except IndexError:
             pass
-        return cls(agent)
+        return cls(pool)
 
     @staticmethod
     async def sleep(seconds: float) -> None:
@@ -91,8 +88,8 @@ class BlockingConnection(Connection):
                     return response
 
     def recycle(self) -> None:
-        if len(self._pool) < _MAX_IDLE:
-            self._pool.append(self)
+        if len(self._idle) < _MAX_IDLE:
+            self._idle.append(self)
         else:
             self.close()
 

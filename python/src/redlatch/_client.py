@@ -9,11 +9,12 @@ from . import _options, _protocol, _validate
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection, run
+from ._claim import Claim, Duration
 from ._connection import Transport
 from ._fill import fill
 from ._held import Held
 from ._lock import Lock, Once
-from ._options import Claim, Duration, FillOptions, LockOptions, OnceOptions, Window
+from ._options import FillOptions, LockOptions, OnceOptions, Window
 from ._protocol import Message
 from ._settings import Settings
 from ._status import Status

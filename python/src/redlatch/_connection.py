@@ -7,15 +7,22 @@ runs on an event loop. With a BlockingConnection it never suspends, and _blockin
 from __future__ import annotations
 
 import sys
+import weakref
 from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING
 
 from . import _protocol, _sockets
 from ._process import Process
 from ._protocol import Message
 
-if TYPE_CHECKING:
-    from ._agent import Agent
+
+class Pool:
+    """The connections to one agent."""
+
+    def __init__(self, process: Process) -> None:
+        self.process = process
+        self.idle: list[Connection] = []
+        self.multiplexed: weakref.WeakValueDictionary[object, Connection]
+        self.multiplexed = weakref.WeakValueDictionary()
 
 
 class Connection(ABC):
@@ -35,7 +42,7 @@ class Connection(ABC):
 
     @classmethod
     @abstractmethod
-    def open(cls, agent: Agent) -> Connection:
+    def open(cls, pool: Pool) -> Connection:
         """Return a connection that the caller can use until it calls recycle."""
 
     @staticmethod

@@ -7,19 +7,16 @@ import inspect
 import re
 import string
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from . import _validate
-from ._options import Claim
-
-if TYPE_CHECKING:
-    from ._lock import Block
+from ._claim import Claim
 
 
 def decorate(
     function: Callable[..., Any],
     template: Claim,
-    new_block: Callable[[Claim], Block[Any]],
+    new_block: Callable[[Claim], Any],
     on_return: Callable[[Any, object], None],
 ) -> Callable[..., Any]:
     """Return a function that runs each call in a new block, and passes its result to on_return."""

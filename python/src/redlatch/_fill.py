@@ -5,10 +5,10 @@ from contextlib import suppress
 
 from ._acquire import acquire
 from ._agent import Supervisor
+from ._claim import Claim
 from ._connection import Transport
 from ._errors import AlreadyDone, LockError, LockLost
 from ._held import Run
-from ._options import Claim
 
 
 async def fill(

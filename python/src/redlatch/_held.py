@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 from . import _stop, _validate, _watch
 from ._blocking import BlockingConnection, run
+from ._claim import Duration, LossAction
 from ._connection import Transport
 from ._hold import Hold
-from ._options import Duration, OnLost
 from ._protocol import Message
 from ._transport import multiplexed
 
@@ -65,7 +65,7 @@ class Held:
         await self._release(multiplexed(), _validate.flag("failed", failed))
 
     def _start(
-        self, transport: Transport, on_lost: OnLost, stop: Callable[[], object] | None = None
+        self, transport: Transport, on_lost: LossAction, stop: Callable[[], object] | None = None
     ) -> None:
         """Register the actions for a loss, and start watching for one."""
         actions: list[Callable[[], object]] = []

@@ -8,9 +8,9 @@ from contextlib import suppress
 from . import _clock, _log, _protocol
 from ._agent import Agent
 from ._blocking import BlockingConnection
+from ._claim import Claim
 from ._connection import Connection, Transport
 from ._errors import LockLost, Unavailable
-from ._options import Claim
 from ._protocol import Message
 
 # A lock stays held until it is released, even if the program drops every reference to it.

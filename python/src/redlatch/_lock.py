@@ -13,10 +13,10 @@ from . import _log
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection, run
+from ._claim import Claim
 from ._connection import Transport
 from ._errors import LockLost
 from ._held import Held, Run
-from ._options import Claim
 from ._stop import Canceller, Interrupter
 from ._transport import multiplexed
 

@@ -3,14 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING
 
 from . import _process, _protocol, _sockets
-from ._connection import Connection
+from ._connection import Connection, Pool
 from ._protocol import Message
-
-if TYPE_CHECKING:
-    from ._agent import Agent
 
 
 class MultiplexedConnection(Connection):
@@ -20,8 +16,8 @@ class MultiplexedConnection(Connection):
     closed and the holds have ended.
     """
 
-    def __init__(self, agent: Agent, loop: asyncio.AbstractEventLoop) -> None:
-        super().__init__(agent.process)
+    def __init__(self, pool: Pool, loop: asyncio.AbstractEventLoop) -> None:
+        super().__init__(pool.process)
         self._loop = loop
         self._pending: dict[int, asyncio.Future[Message]] = {}
         self._probed: set[int] = set()  # the pending requests that have no timeout
@@ -33,11 +29,11 @@ class MultiplexedConnection(Connection):
         loop.add_reader(self._socket.fileno(), self._read)
 
     @classmethod
-    def open(cls, agent: Agent) -> Connection:
+    def open(cls, pool: Pool) -> Connection:
         loop = asyncio.get_running_loop()
-        connection = agent.multiplexed.get(loop)
+        connection = pool.multiplexed.get(loop)
         if connection is None:
-            connection = agent.multiplexed[loop] = cls(agent, loop)
+            connection = pool.multiplexed[loop] = cls(pool, loop)
         return connection
 
     @staticmethod

@@ -6,9 +6,9 @@ import weakref
 from contextvars import ContextVar
 
 from ._agent import Agent
+from ._claim import Claim
 from ._errors import LockHeld
 from ._hold import Hold, active
-from ._options import Claim
 
 # The context alone does not identify a holder, because new tasks inherit it. Neither does the
 # thread: a pool may enter a block for one request and then serve another, as FastAPI's does.

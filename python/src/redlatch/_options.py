@@ -1,19 +1,17 @@
 """Declares the keyword options and converts them to a request's fields."""
 
 from collections.abc import Callable, Mapping
-from datetime import timedelta
-from typing import TYPE_CHECKING, Literal, NamedTuple, TypedDict
+from typing import TYPE_CHECKING, Literal, TypedDict
 
 from . import _validate
+from ._claim import Claim, Duration
+from ._held import Held
 from ._protocol import FOREVER, Message
 
 if TYPE_CHECKING:
     from zoneinfo import ZoneInfo
 
-    from ._held import Held
-
-Duration = float | timedelta
-OnLost = Literal["interrupt", "kill"] | Callable[["Held"], object] | None
+OnLost = Literal["interrupt", "kill"] | Callable[[Held], object] | None
 
 
 class FillOptions(TypedDict, total=False):
@@ -55,16 +53,6 @@ class Window(TypedDict, total=False):
 
 class OnceOptions(_JobOptions, Window, total=False):
     """The options of once."""
-
-
-class Claim(NamedTuple):
-    """A validated request for a lock."""
-
-    op: str
-    name: str
-    fields: Message
-    reentrant: bool = False
-    on_lost: OnLost = None
 
 
 # Each option's field and validator.

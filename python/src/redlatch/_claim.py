@@ -1,0 +1,22 @@
+"""A validated request for a lock."""
+
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Any, Literal, NamedTuple
+
+from ._protocol import Message
+
+Duration = float | timedelta
+
+LossAction = Literal["interrupt", "kill"] | Callable[[Any], object] | None
+"""The on_lost option. A function receives the Held."""
+
+
+class Claim(NamedTuple):
+    """A request's operation and fields, and the options that the agent does not receive."""
+
+    op: str
+    name: str
+    fields: Message
+    reentrant: bool = False
+    on_lost: LossAction = None
