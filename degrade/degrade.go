@@ -13,8 +13,8 @@
 //   - If the primary grants the lock, the hold is full: it is renewed and lost with the primary.
 //   - If the primary reports another holder, the claim waits or is rejected.
 //   - If it does not respond within [Options.Patience], the hold is degraded, and
-//     redlatch.Held.Degraded returns the cause. A rejection, such as a wrong password or an
-//     unknown format, is not an outage and is returned as an error.
+//     redlatch.Held.Degraded returns the cause. The same applies to any other recognized outage; see
+//     [driver.Outage]. Every other error, such as a wrong password, is returned.
 //
 // During an outage, only occasional calls probe the primary. The others do not wait for it.
 //
@@ -244,7 +244,7 @@ func callPrimary[T any](s *Store, ctx context.Context, timeout time.Duration, f 
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	result, err := f(limited)
-	down := err != nil && unavailable(err)
+	down := driver.Outage(err) // mutant: refusal-is-no-outage
 	if down && expired(ctx) {
 		return none, &driver.Fault{Kind: driver.Unavailable, Err: cmp.Or(ctx.Err(), context.DeadlineExceeded)}
 	}
@@ -265,9 +265,4 @@ func callPrimary[T any](s *Store, ctx context.Context, timeout time.Duration, f 
 func expired(ctx context.Context) bool {
 	end, has := ctx.Deadline()
 	return ctx.Err() != nil || has && !time.Now().Before(end)
-}
-
-func unavailable(err error) bool {
-	var f *driver.Fault
-	return !errors.As(err, &f) && !errors.Is(err, lease.ErrQueueFull) || f != nil && f.Kind == driver.Unavailable // mutant: refusal-is-no-outage
 }

@@ -105,7 +105,7 @@ func (s *Store) renewPrimary(ctx context.Context, refs []driver.Ref) []driver.Ou
 	outcomes, err := callPrimary(s, ctx, s.timeout(ctx), func(ctx context.Context) ([]driver.Outcome, error) {
 		all := s.primary.Renew(ctx, refs)
 		for _, out := range all {
-			if out.Err == nil || !unavailable(out.Err) {
+			if !driver.Outage(out.Err) {
 				return all, nil
 			}
 		}

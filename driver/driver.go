@@ -7,7 +7,6 @@ package driver
 
 import (
 	"context"
-	"errors"
 	"iter"
 	"reflect"
 	"time"
@@ -101,44 +100,6 @@ type Outcome struct {
 	lease.Standing
 
 	Err error
-}
-
-// Kind classifies a store's error.
-type Kind uint8
-
-const (
-	Unavailable Kind = iota // no response or a temporary failure; the call may have taken effect
-	Denied                  // wrong credentials or missing permissions
-	Misplaced               // the lock's location contains other data, which the message describes
-	Refused                 // the store does not support the request; a retry cannot succeed
-)
-
-// Fault is an error with its kind. Its text is the service's own.
-type Fault struct {
-	Kind Kind
-	Err  error
-
-	// Done means that a Leave was applied, but a failover may undo it.
-	Done bool
-
-	// Crowded means that the call's context ended while it was queued behind other calls to a
-	// healthy service. It can be retried. Like any call that timed out, it may still take effect.
-	Crowded bool
-}
-
-func (f *Fault) Error() string { return f.Err.Error() }
-func (f *Fault) Unwrap() error { return f.Err }
-
-// Crowded reports whether err is a [Fault] with Crowded set.
-func Crowded(err error) bool {
-	var f *Fault
-	return errors.As(err, &f) && f.Crowded
-}
-
-// Done reports whether err is a [Fault] with Done set.
-func Done(err error) bool {
-	var f *Fault
-	return errors.As(err, &f) && f.Done
 }
 
 // Missing reports whether s is nil or a nil pointer, such as a failed constructor returns.

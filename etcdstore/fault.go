@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -65,8 +66,32 @@ func (s *Store) classify(ctx context.Context, err error) error {
 	case errors.Is(err, rpctypes.ErrTooManyOps), errors.Is(err, rpctypes.ErrRequestTooLarge):
 		return &driver.Fault{Kind: driver.Refused, Err: err}
 	}
-	return &driver.Fault{Kind: driver.Unavailable, Err: rpctext.Plain(err)}
+	return &driver.Fault{Kind: driver.Unavailable, Err: rpctext.Plain(err), Unrecognized: !isOutage(err)}
 }
+
+// isOutage reports whether the cluster is unreachable or cannot serve for now.
+func isOutage(err error) bool {
+	code := status.Code(err)
+	if known, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		code = known.Code()
+	}
+	switch code {
+	case codes.Unavailable:
+		return !tlsFailure.MatchString(err.Error())
+	case codes.ResourceExhausted, codes.DataLoss:
+		return true
+	default:
+		return driver.Outage(err) || memberOutage.MatchString(err.Error())
+	}
+}
+
+var (
+	// gRPC reports a rejected handshake like a lost connection, and keeps only its text.
+	tlsFailure = regexp.MustCompile(`x509: |(error|failed): tls: `)
+
+	// memberOutage matches the errors of an election or a restart that have other codes.
+	memberOutage = regexp.MustCompile(`raft proposal dropped|raft: stopped|not leader|not a primary lessor|not supported for learner|RST_STREAM`)
+)
 
 func noResponse(cause error) *driver.Fault {
 	return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("waiting for etcd: %w", cause)}

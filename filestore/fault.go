@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/redlatch/redlatch/driver"
@@ -41,8 +42,15 @@ func (s *Store) fault(dir, file string, err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		err = fmt.Errorf("%w (the directory may have been removed or moved: restart this process to use a new one)", err)
 	}
-	return &driver.Fault{Kind: kind, Err: err}
+	return &driver.Fault{Kind: kind, Err: err, Unrecognized: kind == driver.Unavailable && !isOutage(err)}
 }
+
+// isOutage reports whether the host is short of a resource, or its disk has failed or stalled.
+func isOutage(err error) bool {
+	return isDiskFull(err) || slices.ContainsFunc(outages, func(target error) bool { return errors.Is(err, target) })
+}
+
+var outages = []error{syscall.EIO, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOLCK, context.DeadlineExceeded}
 
 // misplaced returns the error for an invalid record, which blocks its lock until an operator
 // intervenes.

@@ -5,8 +5,11 @@ import (
 	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
@@ -117,8 +120,31 @@ func (s *Store) fault(ctx context.Context, err error) error {
 	if code == noDatabase || code == noSchema || code == otherEncoding {
 		kind = driver.Refused
 	}
-	return &driver.Fault{Kind: kind, Err: err}
+	return &driver.Fault{Kind: kind, Err: err, Unrecognized: kind == driver.Unavailable && !isOutage(code, err)}
 }
+
+// isOutage reports whether the server is unreachable or cannot serve for now. code is the SQLSTATE of
+// err, if it has one.
+func isOutage(code string, err error) bool {
+	switch code {
+	case "":
+		return driver.Outage(err) || slices.ContainsFunc(clientOutages, func(target error) bool { return errors.Is(err, target) })
+	case protocol:
+		return bouncerOutage.MatchString(err.Error())
+	}
+	return outageStates.MatchString(code)
+}
+
+var (
+	// The classes are connection, rollback, resources, operator intervention and system errors. The
+	// other codes are a standby and three timeouts.
+	outageStates  = regexp.MustCompile(`^(08|40|53|57|58|25006|25P03|25P04|55P03)`)
+	bouncerOutage = regexp.MustCompile(`no more connections|login has been failing|cannot connect to server|conn crashed|shutting down|timeout`)
+	clientOutages = []error{
+		errConnLost, errUnreplicated, sqldriver.ErrBadConn, pgconn.ErrConnClosed,
+		pgconn.ErrReadOnlyConnection, pgconn.ErrStandbyConnection, // no host is the primary
+	}
+)
 
 // otherTable reports whether a SQLSTATE means that the table has different columns or constraints.
 func otherTable(code string) bool {

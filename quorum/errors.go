@@ -54,16 +54,21 @@ func (e *NoQuorumError) Unwrap() []error {
 	return errs
 }
 
-// noQuorum combines the members' errors.
+// noQuorum combines the members' errors. The result is an outage unless so many members reject the
+// request that the recovery of the others would not help.
 func (s *Store) noQuorum(errs []error) error {
 	e := &NoQuorumError{Of: len(s.members)}
 	kinds := make(map[driver.Kind]int)
+	rejected := 0
 	for i, err := range errs {
 		if err == nil {
 			continue
 		}
 		e.Nodes = append(e.Nodes, NodeError{s.members[i].Name, err})
 		kinds[kindOf(err)]++
+		if !temporary(err) {
+			rejected++
+		}
 	}
 	kind := driver.Unavailable
 	for k, n := range kinds {
@@ -72,7 +77,13 @@ func (s *Store) noQuorum(errs []error) error {
 			kind = k
 		}
 	}
-	return &driver.Fault{Kind: kind, Err: e}
+	return &driver.Fault{Kind: kind, Err: e, Unrecognized: kind == driver.Unavailable && rejected > e.Of-vote.Majority(e.Of)}
+}
+
+// temporary reports whether a member's error is known to end without a change of configuration.
+func temporary(err error) bool {
+	_, warming := errors.AsType[*recentlyStarted](err)
+	return warming || driver.Outage(err) || errors.Is(err, errBusy) || errors.Is(err, errNotHeld)
 }
 
 func kindOf(err error) driver.Kind {

@@ -1,6 +1,7 @@
 package quorum_test
 
 import (
+	"context"
 	"errors"
 	"strconv"
 	"testing"
@@ -40,4 +41,40 @@ func TestWarmupErrorReportsWhenLocksBecomeAvailable(t *testing.T) {
 			t.Errorf("after %v: %v, %v", warmup.Wait, st.State, err)
 		}
 	})
+}
+
+// failing is a member whose joins fail with err.
+type failing struct {
+	driver.Store
+	err error
+}
+
+func (f failing) Join(context.Context, string, lease.Claim) (lease.Standing, error) {
+	return lease.Standing{}, f.err
+}
+
+// A failure is an outage only if the recovery of the servers that are down would restore the quorum.
+func TestRejectionByMajorityIsNoOutage(t *testing.T) {
+	cause := errors.New("failed")
+	down, denied, unknown := &driver.Fault{Err: cause}, &driver.Fault{Kind: driver.Denied, Err: cause}, &driver.Fault{Err: cause, Unrecognized: true}
+	for name, test := range map[string]struct {
+		errs   []error
+		outage bool
+	}{
+		"all down":          {[]error{down, down, down, down, down}, true},
+		"a minority denies": {[]error{denied, denied, down, down, down}, true},
+		"a majority denies": {[]error{denied, denied, denied, down, down}, false},
+		"mixed rejections":  {[]error{denied, unknown, denied, unknown, cause}, false},
+		"all unrecognized":  {[]error{unknown, unknown, unknown, unknown, unknown}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			i := -1
+			s := quorumOfFive(t, func() driver.Store { i++; return failing{memstore.New(), test.errs[i]} })
+			for range 10 { // later attempts skip the servers that failed
+				if _, err := s.Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: time.Second}); err == nil || driver.Outage(err) != test.outage {
+					t.Fatalf("%s: Join = %v, want an error with outage %v", name, err, test.outage)
+				}
+			}
+		})
+	}
 }

@@ -2,6 +2,7 @@ package redisstore
 
 import (
 	"errors"
+	"fmt"
 	"net"
 	"regexp"
 	"slices"
@@ -16,9 +17,9 @@ import (
 // fault classifies an error by the first word of the server's message (codes) or, if that is ERR,
 // by its text (wordings).
 //
-// Any other error is Unavailable: network errors, timeouts, READONLY, OOM, MISCONF, BUSY, LOADING,
-// NOREPLICAS, MASTERDOWN, CLUSTERDOWN and too many clients. None of them proves that nothing was
-// applied: a script can fail halfway, and the client may report the second of two attempts.
+// Any other error is Unavailable, because it does not prove that nothing was applied: a script can
+// fail halfway, and the client may report the second of two attempts. Unless isOutage knows it, it is
+// also Unrecognized.
 //
 // Errors that reject a claim, such as a full queue, are returned unchanged.
 func fault(err error) error {
@@ -30,8 +31,28 @@ func fault(err error) error {
 	if errors.As(err, &known) || errors.As(err, &mode) || errors.Is(err, lease.ErrQueueFull) {
 		return err
 	}
-	return &driver.Fault{Kind: kindOf(err), Err: err}
+	kind := kindOf(err)
+	return &driver.Fault{Kind: kind, Err: err, Unrecognized: kind == driver.Unavailable && !isOutage(err)}
 }
+
+// isOutage reports whether the server is unreachable or cannot serve for now.
+func isOutage(err error) bool {
+	if code := serverCode(err); code != "" {
+		return outageCodes.MatchString(code) || envoyOutage.MatchString(err.Error())
+	}
+	_, tooFew := errors.AsType[*TooFewReplicasError](err)
+	return tooFew || driver.Outage(err) || clientOutage.MatchString(err.Error())
+}
+
+var (
+	// Kvrocks puts ERR before some codes. Codis reports a failed server with "handle response".
+	outageCodes = regexp.MustCompile(`^(ERR )?(READONLY|OOM|MISCONF|BUSY|LOADING|NOREPLICAS|MASTERDOWN|CLUSTERDOWN|TRYAGAIN|UNBLOCKED|REDIRECT)\b` +
+		`|^ERR (max number of clients|handle response, backend)`)
+	envoyOutage = regexp.MustCompile(`\b(no upstream host|upstream failure)\b`)
+
+	// go-redis exports few of these errors.
+	clientOutage = regexp.MustCompile(`redis: (connection (pool|not available|is not usable|unusable)|cluster has no nodes)`)
+)
 
 func kindOf(err error) driver.Kind {
 	if errors.Is(err, lease.ErrNewer) {
@@ -77,6 +98,25 @@ var wordings = []struct {
 	{regexp.MustCompile(`^ERR Unknown (\w+ )?command called from `), driver.Refused},      // the same in a script
 	{regexp.MustCompile(`^ERR This (\w+ )?command is not allowed from `), driver.Refused}, // in a script
 	{regexp.MustCompile(`^ERR (DB index is out of range|SELECT is not allowed)`), driver.Refused},
+}
+
+// unsupported returns a fault with a remedy if the server, as it is configured, will never accept the
+// request from this client. Otherwise it returns nil.
+func (s *Store) unsupported(err error) error {
+	var remedy string
+	switch code := serverCode(err); {
+	case code == "MOVED" && clusterOf(s.client) == nil:
+		remedy = "this server is part of a Redis Cluster, so use a redis.ClusterClient (in a URL: redis+cluster://)"
+	case strings.Contains(code, "Lua scripting support disabled"): // Garnet
+		remedy = "start the server with --lua and --lua-transaction-mode, or use redisstore.NewPlain (in a URL: ?plain=true)"
+	case strings.HasPrefix(code, "ERR bad lua script for redis cluster"): // Tair
+		remedy = "set script_check_enable to 0, or connect without the proxy"
+	case strings.Contains(code, "not allowed after non deterministic commands"): // Codis
+		remedy = "scripts require Redis 5 or later, with lua-replicate-commands enabled"
+	default:
+		return nil
+	}
+	return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("%w: %s", err, remedy)}
 }
 
 // serverCode returns the first word of a server error, or the whole message if that word is ERR. It

@@ -1,6 +1,8 @@
 package redisstore
 
 import (
+	"crypto/x509"
+	"errors"
 	"net"
 	"strings"
 	"testing"
@@ -45,6 +47,10 @@ var recorded = []struct {
 	{"Valkey 9", "ERR This Valkey command is not allowed from script" + place, driver.Refused, ""},
 	{"Valkey 9", "ERR ACL failure in script: No permissions to access database" + place, driver.Denied, "grant alldbs"},
 	{"Valkey 9.1", "NOPERM No permissions to access database", driver.Denied, "grant alldbs"},
+	{"Garnet", "ERR This instance has Lua scripting support disabled", driver.Refused, "NewPlain"},
+	{"Tair", "ERR bad lua script for redis cluster, all the keys that the script uses should be passed using the KEYS array", driver.Refused, "script_check_enable"},
+	{"Codis", old + "@user_script: 69: Write commands not allowed after non deterministic commands", driver.Refused, "Redis 5"},
+	{"a cluster", "MOVED 1 127.0.0.1:1", driver.Refused, "redis+cluster://"},
 	{"protected mode", "DENIED Redis is running in protected mode", driver.Denied, ""},
 }
 
@@ -58,8 +64,32 @@ func TestServerErrorsAreClassifiedAcrossVersions(t *testing.T) {
 	s := newStore(t, "127.0.0.1:1", Options{})
 	for _, r := range recorded {
 		err := s.explain("n", reported(r.answer))
-		if kind := kindOf(err); kind != r.kind || !strings.Contains(err.Error(), r.says) {
+		f, _ := errors.AsType[*driver.Fault](fault(err))
+		if kind := f.Kind; kind != r.kind || !strings.Contains(err.Error(), r.says) {
 			t.Errorf("%s: %s: kind %d, want %d; message %q, want %q", r.server, r.answer, kind, r.kind, err, r.says)
+		}
+	}
+}
+
+func TestOnlyRecognizedErrorsAreOutages(t *testing.T) {
+	t.Parallel()
+	for want, errs := range map[bool][]error{
+		true: {
+			reported("LOADING Redis is loading the dataset in memory"), reported(old + "@user_script: 69: -READONLY You can't write"),
+			reported("ERR max number of clients reached"), reported("ERR LOADING kvrocks is restoring the db from backup"),
+			reported("no upstream host"), reported("upstream failure"), reported("ERR handle response, backend conn reset"),
+			redis.ErrPoolTimeout, errors.New("redis: cluster has no nodes"), &TooFewReplicasError{Need: 1},
+		},
+		false: {
+			reported("ERR max requests limit exceeded"), reported("NEWCODE unknown"), reported("upstream protocol error"),
+			reported("ERR unknown, with LOADING in its text"), redis.ErrClosed, x509.UnknownAuthorityError{}, errNoTicket("held"),
+		},
+	} {
+		for _, err := range errs {
+			// Renewals and releases are retried only if the kind is Unavailable.
+			if f, _ := errors.AsType[*driver.Fault](fault(err)); f.Kind != driver.Unavailable || driver.Outage(f) != want {
+				t.Errorf("%v: kind %d, outage %v; want Unavailable, outage %v", err, f.Kind, driver.Outage(f), want)
+			}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package redisstore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -176,5 +177,5 @@ func (s *Store) explain(name string, err error) error {
 		}
 		return &refusal{"this user a required permission", remedy, err}
 	}
-	return err
+	return cmp.Or(s.unsupported(err), err)
 }

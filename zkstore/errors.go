@@ -3,6 +3,8 @@ package zkstore
 import (
 	"errors"
 	"fmt"
+	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/go-zookeeper/zk"
@@ -24,34 +26,51 @@ func (s *Store) fault(err error) error {
 	if _, ok := errors.AsType[*driver.Fault](err); ok || err == nil {
 		return err
 	}
-	kind := driver.Unavailable
 	switch {
 	case errors.Is(err, zk.ErrNoAuth):
-		kind = driver.Denied
-		err = fmt.Errorf("%w: no permission for node %s or one under it; check the user and password, or use another root", err, s.o.Root)
+		return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf(
+			"%w: no permission for node %s or one under it; check the user and password, or use another root", err, s.o.Root)}
 	case errors.Is(err, zk.ErrAuthFailed):
-		kind = driver.Denied
+		return &driver.Fault{Kind: driver.Denied, Err: err}
 	case errors.Is(err, errNodeFull):
-		kind = driver.Refused
+		return &driver.Fault{Kind: driver.Refused, Err: err}
 	case errors.Is(err, zk.ErrNoServer):
-		err = s.withDialErrors(fmt.Errorf("cannot connect to ZooKeeper at %s", strings.Join(s.servers, ", ")))
-	default:
-		err = s.withDialErrors(err)
+		return s.unavailable(fmt.Errorf("cannot connect to ZooKeeper at %s", strings.Join(s.servers, ", ")))
 	}
-	return &driver.Fault{Kind: kind, Err: err}
+	f := s.unavailable(err)
+	f.Unrecognized = f.Unrecognized || !isOutage(err)
+	return f
 }
 
-func (s *Store) withDialErrors(err error) error {
+// isOutage reports whether the ensemble is unreachable or cannot serve for now.
+func isOutage(err error) bool {
+	return driver.Outage(err) || outageCodes.MatchString(err.Error()) ||
+		slices.ContainsFunc(outages, func(target error) bool { return errors.Is(err, target) })
+}
+
+var (
+	outages = []error{zk.ErrConnectionClosed, zk.ErrClosing, zk.ErrSessionExpired, zk.ErrSessionMoved, errSessionEnded}
+
+	// The client has no values for connection loss, operation timeout, unknown session, a read-only
+	// server, request timeout and throttling.
+	outageCodes = regexp.MustCompile(`unknown error: -(4|7|12|119|122|127)\b`)
+)
+
+// unavailable returns the fault for a call without a response, with the reason why each server could
+// not be used. A reason such as an untrusted certificate is not an outage.
+func (s *Store) unavailable(err error) *driver.Fault {
 	s.mu.Lock()
 	sess := s.session
 	s.mu.Unlock()
+	f := &driver.Fault{Kind: driver.Unavailable, Err: err}
 	if sess == nil {
-		return err
+		return f
 	}
 	separator := ":"
 	for _, cause := range sess.dialer.lastErrors() {
-		err = fmt.Errorf("%w%s %w", err, separator, cause)
+		f.Err = fmt.Errorf("%w%s %w", f.Err, separator, cause)
+		f.Unrecognized = f.Unrecognized || !driver.Outage(cause)
 		separator = ";"
 	}
-	return err
+	return f
 }

@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -87,8 +86,9 @@ func (s *Store) await(r *request) (lease.Standing, error) {
 	case <-r.done:
 		return r.standing, r.err
 	default:
-		crowded := r.contended.Load() && !r.sent.Load()
-		return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: s.withDialErrors(r.ctx.Err()), Crowded: crowded}
+		f := s.unavailable(r.ctx.Err())
+		f.Crowded = r.contended.Load() && !r.sent.Load()
+		return lease.Standing{}, f
 	}
 }
 

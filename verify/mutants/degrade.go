@@ -14,8 +14,13 @@ var degradeMutants = []Mutant{
 	},
 	{
 		Name: "a rejection by the primary is treated as an outage", Rule: "8 degrade",
-		Mark: "refusal-is-no-outage", Old: "f != nil && f.Kind == driver.Unavailable", New: "f != nil",
+		Mark: "refusal-is-no-outage", Old: "driver.Outage(err)", New: "err != nil",
 		Dir: "degrade", Run: "TestPermissionErrorDoesNotFallBack",
+	},
+	{
+		Name: "an unrecognized error is treated as an outage",
+		Mark: "unrecognized-is-no-outage", Old: " && !f.Unrecognized", New: "",
+		Dir: "degrade", Run: "TestOnlyRecognizedOutageFallsBack",
 	},
 	{
 		Name: "a full hold is renewed without the primary", Rule: "8 degrade",

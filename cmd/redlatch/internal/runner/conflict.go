@@ -55,7 +55,7 @@ func (r *job) acquireError(err error) error {
 // storeFailure adds the store's name and the consequence for the command to f.
 func (r *job) storeFailure(f *exit.Error) *exit.Error {
 	f.Message = r.store.Name + ": " + f.Message
-	if f.Code != exit.Unavailable || r.o.OnUnavailable != UnavailableRun {
+	if !r.runsUnlocked(f) {
 		f.Message += "; nothing was run"
 	}
 	diagnose.RefineHint(f, r.StoreURL)

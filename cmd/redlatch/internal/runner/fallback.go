@@ -65,6 +65,17 @@ func withFallback(primary, local driver.Store, prefix string, timeout time.Durat
 	return degrade.New(primary, unprefixed{local, prefix}, degrade.Options{Patience: timeout})
 }
 
+// isRejection reports whether f is an error of the store other than a recognized outage. Every host
+// may get it every time, so it must not trigger a fallback.
+func isRejection(f *exit.Error) bool {
+	return diagnose.HasType[*driver.Fault](f.Cause) && !driver.Outage(f.Cause)
+}
+
+// runsUnlocked reports whether the command runs without its lock after the failure f.
+func (r *job) runsUnlocked(f *exit.Error) bool {
+	return r.o.OnUnavailable == UnavailableRun && f.Code == exit.Unavailable && !isRejection(f)
+}
+
 // warnDegraded warns if the lock excludes only processes on this host.
 func (r *job) warnDegraded(held *redlatch.Held) {
 	cause := held.Degraded()

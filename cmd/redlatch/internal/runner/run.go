@@ -162,7 +162,7 @@ func (r *job) runLocked() error {
 	r.result.WaitMS = time.Since(began).Milliseconds()
 	if err != nil {
 		var f *exit.Error
-		if r.o.OnUnavailable == UnavailableRun && errors.As(err, &f) && f.Code == exit.Unavailable {
+		if errors.As(err, &f) && r.runsUnlocked(f) {
 			return r.runUnlocked(f)
 		}
 		return err

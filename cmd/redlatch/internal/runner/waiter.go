@@ -10,6 +10,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/quorum"
 )
@@ -149,7 +150,7 @@ func (w *waiter) reportOutage() {
 // unavailable returns the error for an outage that lasted too long.
 func (w *waiter) unavailable() error {
 	var some *quorum.NoQuorumError // lists the unresponsive servers
-	if w.outage == nil || errors.Is(w.outage, context.DeadlineExceeded) && !errors.As(w.outage, &some) {
+	if w.outage == nil || errors.Is(w.outage, context.DeadlineExceeded) && driver.Outage(w.outage) && !errors.As(w.outage, &some) {
 		return fmt.Errorf("%w: %w", redlatch.ErrUnavailable, context.DeadlineExceeded)
 	}
 	return fmt.Errorf("%w: %w", redlatch.ErrUnavailable, w.outage)
