@@ -1,0 +1,128 @@
+// Package schedule parses the cron expression that tells monitoring when a job is expected to run.
+// It starts nothing. Use a [Schedule] as the ExpectAt field of a jobs.Job.
+//
+// An expression has the five fields of a crontab line, or is one of @hourly, @daily, @midnight,
+// @weekly and @monthly. If both day fields are restricted, a day matches either.
+//
+// Daylight saving changes follow the cron daemons of Linux. A fixed time that the change skips is
+// expected at the change, and one that it repeats is expected the first time only. An expression
+// whose minute or hour begins with "*" follows the clock instead.
+//
+// A program that may run without a time zone database must import time/tzdata.
+package schedule
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	cron "github.com/netresearch/go-cron"
+)
+
+const (
+	maxLength = 200 // the expression shares a record with the job's runs
+
+	// maxGap is the longest time between runs that a job's history is sure to outlast.
+	maxGap = 180 * 24 * time.Hour
+
+	syntax = cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
+		cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays | cron.DSTSkip
+)
+
+var descriptors = []string{"@hourly", "@daily", "@midnight", "@weekly", "@monthly"}
+
+// Schedule is a cron expression in a time zone. It is safe for concurrent use.
+type Schedule struct {
+	expr  string
+	zone  *time.Location
+	spec  cron.Schedule // evaluated in the zone of its argument
+	fixed bool          // neither the minute nor the hour is a wildcard
+}
+
+// Parse parses a cron expression such as "0 2 * * 1-5". zone is an IANA name such as
+// "Europe/Berlin", or empty for UTC. Runs must be at most about 180 days apart.
+func Parse(expr, zone string) (*Schedule, error) {
+	location, err := time.LoadLocation(cmp.Or(zone, "UTC"))
+	if err != nil || location == time.Local { // other hosts evaluate the schedule too
+		return nil, fmt.Errorf("unknown time zone %q: use an IANA name such as Europe/Berlin", zone)
+	}
+	s := &Schedule{zone: location}
+	if err := s.parse(strings.Fields(expr)); err != nil {
+		return nil, fmt.Errorf("invalid schedule %.200q: %w", expr, err)
+	}
+	return s, nil
+}
+
+// MustParse is like [Parse], but panics after an error.
+func MustParse(expr, zone string) *Schedule {
+	s, err := Parse(expr, zone)
+	if err != nil {
+		panic(err)
+	}
+	return s
+}
+
+func (s *Schedule) parse(fields []string) (err error) {
+	switch s.expr = strings.Join(fields, " "); {
+	case len(s.expr) > maxLength:
+		return fmt.Errorf("it is longer than %d bytes", maxLength)
+	case strings.Contains(s.expr, "TZ="):
+		return errors.New("specify the time zone separately")
+	case slices.Contains(descriptors, s.expr):
+		s.fixed = s.expr != "@hourly"
+	case len(fields) != 5 || strings.HasPrefix(s.expr, "@"):
+		return errors.New(`use five fields (minute, hour, day, month, weekday), as in "0 2 * * 1-5"`)
+	default:
+		s.fixed = fields[0][0] != '*' && fields[1][0] != '*'
+	}
+	if s.spec, err = cron.NewParser(syntax).Parse(s.expr); err != nil {
+		return err
+	}
+	for month := range time.December {
+		from := time.Date(2001, month+1, 1, 0, 0, 0, 0, time.UTC)
+		if next := s.spec.Next(from); next.IsZero() || next.Sub(from) > maxGap {
+			return errors.New("its runs are more than 180 days apart")
+		}
+	}
+	return nil
+}
+
+// Cron returns the arguments with which [Parse] returns an equal schedule.
+func (s *Schedule) Cron() (expr, zone string) { return s.expr, s.zone.String() }
+
+// Next returns the first scheduled time after t, in the schedule's zone.
+func (s *Schedule) Next(t time.Time) time.Time {
+	t = t.In(s.zone)
+	if !s.fixed {
+		return s.spec.Next(t)
+	}
+	// In UTC, every reading of the clock occurs exactly once.
+	for clock := s.spec.Next(t.Add(offset(t)).UTC()); !clock.IsZero(); clock = s.spec.Next(clock) {
+		if next := s.reaches(clock); next.After(t) {
+			return next
+		}
+	}
+	return time.Time{}
+}
+
+// reaches returns when the zone's clock first shows the given reading or a later one.
+func (s *Schedule) reaches(clock time.Time) time.Time {
+	before := offset(clock.Add(-24 * time.Hour).In(s.zone))
+	t := clock.Add(-before).In(s.zone)
+	if offset(t) == before {
+		return t
+	}
+	change, _ := t.ZoneBounds()
+	if t = clock.Add(-offset(t)).In(s.zone); t.Before(change) {
+		return change
+	}
+	return t
+}
+
+func offset(t time.Time) time.Duration {
+	_, seconds := t.Zone()
+	return time.Duration(seconds) * time.Second
+}
