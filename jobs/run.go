@@ -56,7 +56,7 @@ func (r *run) checkPause(ctx context.Context, held *redlatch.Held) error {
 // call starts the run and calls fn.
 func (r *run) call(ctx context.Context, held *redlatch.Held, fn func() error) error {
 	if !r.job.NoHistory {
-		r.recorder = r.records.Start(ctx, r.job.Name, held, r.job.Expect)
+		r.recorder = r.records.Start(ctx, r.job.Name, held, jobstate.Expectation{Every: r.job.Expect})
 	}
 	err := fn()
 	r.succeeded = err == nil
@@ -72,7 +72,7 @@ func (r *run) finish(ctx context.Context, err error) {
 	case r.succeeded:
 		outcome = jobstate.Succeeded
 	}
-	for _, warning := range []error{r.ignored, r.recorder.Finish(outcome, 0)} {
+	for _, warning := range []error{r.ignored, r.recorder.Finish(jobstate.Result{Outcome: outcome})} {
 		switch {
 		case warning == nil:
 		case r.job.Warn != nil:

@@ -31,13 +31,22 @@ type storedPause struct {
 }
 
 type storedHistory struct {
-	Version int         `json:"v"`
-	Job     string      `json:"job"`
-	Expect  int64       `json:"expect,omitempty"`
-	First   int64       `json:"first"`
-	Success *storedRun  `json:"success,omitempty"`
-	Failure *storedRun  `json:"failure,omitempty"`
-	Runs    []storedRun `json:"runs"` // newest first
+	Version  int             `json:"v"`
+	Job      string          `json:"job"`
+	Expect   int64           `json:"expect,omitempty"`
+	Schedule *storedSchedule `json:"at,omitempty"`
+	Skipped  int64           `json:"skipped,omitempty"` // when a pause last skipped a run
+	First    int64           `json:"first"`
+	Success  *storedRun      `json:"success,omitempty"`
+	Failure  *storedRun      `json:"failure,omitempty"`
+	Runs     []storedRun     `json:"runs"` // newest first
+}
+
+type storedSchedule struct {
+	Cron   string `json:"cron"`
+	Zone   string `json:"tz"`
+	Within int64  `json:"within"`
+	Ahead  int64  `json:"ahead,omitempty"` // of the host's clock, which starts the job, over the store's
 }
 
 type storedRun struct {
@@ -48,6 +57,8 @@ type storedRun struct {
 	Outcome  Outcome `json:"o"`
 	ExitCode int     `json:"c,omitempty"`
 	Host     string  `json:"h,omitempty"`
+	Reason   string  `json:"r,omitempty"`
+	Output   string  `json:"out,omitempty"` // only in Failure
 }
 
 // decode parses a register's text. It returns the zero T if the text is empty or unreadable.
@@ -87,4 +98,16 @@ func truncate(s string, n int) string {
 		return s
 	}
 	return strings.ToValidUTF8(s[:n-len(mark)], "") + mark
+}
+
+// tail returns the end of s as valid UTF-8 that takes at most n bytes in JSON, without the quotes.
+func tail(s string, n int) string {
+	s = strings.ToValidUTF8(s, "?")
+	for {
+		excess := len(encode(s)) - len(`""`) - n
+		if excess <= 0 || s == "" {
+			return s
+		}
+		s = strings.ToValidUTF8(s[min((excess+5)/6, len(s)):], "") // an escape has up to 6 bytes
+	}
 }

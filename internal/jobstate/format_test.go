@@ -19,10 +19,12 @@ func TestStoredFormat(t *testing.T) {
 	wantErr(t, err, nil)
 	withStore(t, func(t *testing.T, s *Store) {
 		pause(t, s, "nightly/", 2*time.Hour)
-		wantErr(t, s.Record(t.Context(), "report", 25*time.Hour, Run{7, "2000-01-01", time.Now(), time.Second, Failed, 3, "web-1"}), nil)
+		wantErr(t, s.Record(t.Context(), "report", Expectation{Every: 25 * time.Hour}, Run{7, "2000-01-01", time.Now(), time.Second, Failed, 3, "web-1", "", ""}), nil)
 		record(t, s, strings.Repeat("x", 190), 0, Running)
 		record(t, s, "report", 0, Succeeded)
 		wantErr(t, s.AppendAudit(t.Context(), time.Now(), map[string]string{"schema": "redlatch.audit/v1"}), nil)
+		wantErr(t, s.Record(t.Context(), "sync", Expectation{At: nightly{}}, Run{Outcome: NotStarted, Reason: "no such file", Output: "a\nb"}), nil)
+		wantErr(t, s.RecordSkip(t.Context(), "sync"), nil)
 		if got := dump(t, s); got != string(golden) {
 			t.Errorf("stored:\n%swant:\n%s", got, golden)
 		}
@@ -82,7 +84,7 @@ func TestUnreadableRecords(t *testing.T) {
 			if len(all) != 1 {
 				t.Errorf("%d histories, want the readable one", len(all))
 			}
-			wantErr(t, s.Record(t.Context(), "bad", 0, Run{Outcome: Failed}), afterWrite)
+			wantErr(t, s.Record(t.Context(), "bad", Expectation{}, Run{Outcome: Failed}), afterWrite)
 			_, err = s.History(t.Context(), "bad")
 			wantErr(t, err, afterWrite)
 			_, err = s.Forget(t.Context(), "bad")

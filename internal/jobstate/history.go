@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -24,6 +25,9 @@ const (
 	Failed    Outcome = "failed"
 	Lost      Outcome = "lost" // the lock was lost during the run
 
+	Interrupted Outcome = "interrupted" // asked to stop, whatever its exit code
+	NotStarted  Outcome = "not_started" // the command could not be executed
+
 	// Abandoned is a run that has no result and no longer holds its lock.
 	Abandoned Outcome = "abandoned"
 )
@@ -33,13 +37,15 @@ func (o Outcome) IsFailure() bool { return o != Running && o != Succeeded }
 
 // Run is one run of a job.
 type Run struct {
-	Fence    uint64
+	Fence    uint64 // 0 if the run never had the lock
 	Period   string // the window's name, if the lock is JOB@PERIOD
 	Start    time.Time
 	Duration time.Duration // so far if Running; 0 if Abandoned
 	Outcome  Outcome
 	ExitCode int
 	Host     string
+	Reason   string // why it failed
+	Output   string // the end of its output; kept only for the job's last failure
 }
 
 // End returns when the run ended.
@@ -47,29 +53,32 @@ func (r Run) End() time.Time { return r.Start.Add(r.Duration) }
 
 // History describes the recent runs of a job.
 type History struct {
-	Job    string
-	Expect time.Duration // how often the job must succeed; 0 if not declared
-	First  time.Time     // the start of the first recorded run
-	Now    time.Time     // when the history was read
-	Runs   []Run         // newest first; never empty
+	Job   string
+	First time.Time // the start of the first recorded run
+	Now   time.Time // when the history was read
+	Runs  []Run     // newest first; never empty
 
 	// LastSuccess and LastFailure may be nil, or older than all Runs.
 	LastSuccess, LastFailure *Run
+
+	Expect   time.Duration // how often the job must succeed; 0 if not declared
+	Schedule Schedule      // if not nil, Expect is 0
+	Within   time.Duration // of each time of Schedule
+	Excused  time.Time     // when a pause last kept the job from running; restarts the deadline
+	ahead    time.Duration // see storedSchedule
 }
 
-// Deadline returns when the next success is due, or the zero time if Expect is 0.
-func (h *History) Deadline() time.Time {
+// Failed reports whether the last run to finish did not succeed.
+func (h *History) Failed() bool {
+	failure, success := h.LastFailure, h.LastSuccess
 	switch {
-	case h.Expect <= 0:
-		return time.Time{}
-	case h.LastSuccess == nil:
-		return h.First.Add(h.Expect)
+	case failure == nil || success == nil:
+		return failure != nil
+	case failure.End().Equal(success.End()):
+		return failure.Fence == 0 || failure.Fence > success.Fence
 	}
-	return h.LastSuccess.End().Add(h.Expect)
+	return failure.End().After(success.End())
 }
-
-// Late reports whether the deadline had passed when the history was read. It ignores pauses.
-func (h *History) Late() bool { return h.Expect > 0 && h.Now.After(h.Deadline()) }
 
 // Lock returns the name of the lock that a run acquired.
 func (h *History) Lock(r Run) string {
@@ -190,7 +199,19 @@ func (s *Store) readHistory(ctx context.Context, record string) (*History, error
 		LastSuccess: doc.Success.run(), LastFailure: doc.Failure.run(),
 	}
 	for _, r := range doc.Runs {
+		if doc.Failure != nil && r.is(doc.Failure) {
+			r.Output = doc.Failure.Output
+		}
 		h.Runs = append(h.Runs, *r.run())
+	}
+	if doc.Skipped != 0 && doc.Skipped <= v.Now.UnixMilli() { // a wrong clock must not postpone the deadline
+		h.Excused = time.UnixMilli(doc.Skipped)
+	}
+	if at := doc.Schedule; at != nil && s.parse != nil {
+		if h.Schedule, err = s.parse(at.Cron, at.Zone); err != nil {
+			return nil, fmt.Errorf("%w %q: %w", ErrFormat, Root+record, err)
+		}
+		h.Expect, h.Within, h.ahead = 0, time.Duration(at.Within)*time.Millisecond, time.Duration(at.Ahead)*time.Millisecond
 	}
 	if err := s.resolveRunning(ctx, h); err != nil {
 		return nil, err
@@ -202,7 +223,7 @@ func (r *storedRun) run() *Run {
 	if r == nil {
 		return nil
 	}
-	return &Run{r.Fence, r.Period, time.UnixMilli(r.Start), time.Duration(r.Duration) * time.Millisecond, r.Outcome, r.ExitCode, r.Host}
+	return &Run{r.Fence, r.Period, time.UnixMilli(r.Start), time.Duration(r.Duration) * time.Millisecond, r.Outcome, r.ExitCode, r.Host, r.Reason, r.Output}
 }
 
 // resolveRunning checks whether the runs without a result still hold their locks.

@@ -26,7 +26,7 @@ func record(t *testing.T, s *Store, job string, expect time.Duration, outcome Ou
 	t.Helper()
 	run := Run{Fence: uint64(time.Now().UnixMicro()), Start: time.Now(), Duration: time.Minute, Outcome: outcome, Host: "web-12"}
 	time.Sleep(run.Duration)
-	wantErr(t, s.Record(t.Context(), job, expect, run), nil)
+	wantErr(t, s.Record(t.Context(), job, Expectation{Every: expect}, run), nil)
 }
 
 func TestLastResultsOutliveRecentRuns(t *testing.T) {
@@ -73,7 +73,7 @@ func TestLate(t *testing.T) {
 func TestLastSuccessIgnoresDelayedAndFutureRuns(t *testing.T) {
 	withStore(t, func(t *testing.T, s *Store) {
 		for fence, offset := range []time.Duration{time.Hour, -time.Minute, -time.Hour} {
-			wantErr(t, s.Record(t.Context(), "job", 0, Run{Fence: uint64(fence), Start: time.Now().Add(offset), Outcome: Succeeded}), nil)
+			wantErr(t, s.Record(t.Context(), "job", Expectation{}, Run{Fence: uint64(fence), Start: time.Now().Add(offset), Outcome: Succeeded}), nil)
 		}
 		if last := history(t, s, "job").LastSuccess; last.Fence != 1 {
 			t.Errorf("last success %+v, want that of a minute ago", last)
@@ -98,7 +98,7 @@ func TestRetention(t *testing.T) {
 func TestRunIsNotAbandonedWhileItsResultIsInFlight(t *testing.T) {
 	withStore(t, func(t *testing.T, s *Store) {
 		held := lock(t, s, "job", redlatch.Options{})
-		r := s.Start(t.Context(), "job", held, 0)
+		r := s.Start(t.Context(), "job", held, Expectation{})
 		time.Sleep(time.Minute)
 		wantErr(t, held.Unlock(), nil)
 		var wg sync.WaitGroup
@@ -114,14 +114,14 @@ func TestRunIsNotAbandonedWhileItsResultIsInFlight(t *testing.T) {
 			}
 		})
 		time.Sleep(100 * time.Millisecond)
-		wantErr(t, r.Finish(Succeeded, 0), nil)
+		wantErr(t, r.Finish(Result{Outcome: Succeeded}), nil)
 	})
 }
 
 func TestCrashedRunIsAbandoned(t *testing.T) {
 	withStore(t, func(t *testing.T, s *Store) {
 		held := lock(t, s, "job@2000-01-01", redlatch.Options{})
-		s.Start(t.Context(), "job", held, 0)
+		s.Start(t.Context(), "job", held, Expectation{})
 		time.Sleep(time.Minute)
 		if h := history(t, s, "job"); h.Runs[0].Outcome != Running || h.Runs[0].Duration != time.Minute || h.LastFailure != nil {
 			t.Errorf("during the run: %+v", h)
@@ -143,9 +143,9 @@ func TestSlowStartDoesNotOverwriteResult(t *testing.T) {
 			}
 			return c.Send()
 		}), s.prefix)
-		r := slow.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{}), 0)
+		r := slow.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{}), Expectation{})
 		time.Sleep(2 * startDelay)
-		wantErr(t, r.Finish(Failed, 3), nil)
+		wantErr(t, r.Finish(Result{Outcome: Failed, ExitCode: 3}), nil)
 		time.Sleep(time.Minute)
 		if runs := history(t, s, "job").Runs; len(runs) != 1 || runs[0].ExitCode != 3 || runs[0].Duration != 2*startDelay {
 			t.Errorf("runs %+v, want one result", runs)
@@ -158,7 +158,7 @@ func TestCanceledRunIsNotRecorded(t *testing.T) {
 		record(t, s, "job", 0, Succeeded)
 		record(t, s, "job", 0, Succeeded)
 		before := history(t, s, "job").Runs
-		r := s.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{}), 0)
+		r := s.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{}), Expectation{})
 		time.Sleep(startDelay / 2)
 		wantErr(t, r.Cancel(), nil)
 		time.Sleep(time.Minute)
@@ -194,6 +194,48 @@ func TestListAndForget(t *testing.T) {
 					t.Errorf("Forget(%q) = %v, %v; want %v", want[0], existed, err, exists)
 				}
 			}
+		}
+	})
+}
+
+func TestFailureKeepsReasonAndOutput(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		for text, atLeast := range map[string]int{"line 中文\n": MaxOutput - 2, "\x00": 200, "\xff\"": 1000} {
+			job, long := strings.Repeat(`"`, 150), strings.Repeat(text, 5000)
+			run := Run{Outcome: Failed, Period: strings.Repeat("p", 40), Host: strings.Repeat("h", 99), Reason: "why\n" + long, Output: long + "end"}
+			time.Sleep(time.Minute)
+			wantErr(t, s.Record(t.Context(), job, Expectation{}, run), nil)
+			if h := history(t, s, job); h.Runs[0] != *h.LastFailure || !h.Failed() {
+				t.Errorf("the last run %+v is not the last failure", h.Runs[0])
+			}
+			record(t, s, job, 0, Succeeded)
+			got := history(t, s, job).LastFailure
+			if !strings.HasPrefix(got.Reason, "why") || len(got.Reason) > maxFailureReason || strings.Contains(got.Reason, "\n") {
+				t.Errorf("reason %q", got.Reason)
+			}
+			if !strings.HasSuffix(got.Output, "end") || len(got.Output) < atLeast || len(got.Output) > MaxOutput {
+				t.Errorf("output of %d bytes: %q", len(got.Output), got.Output)
+			}
+		}
+		wantErr(t, s.Record(t.Context(), "ok", Expectation{}, Run{Outcome: Succeeded, Reason: "x", Output: "secret"}), nil)
+		if r := history(t, s, "ok").LastSuccess; r.Reason+r.Output != "" {
+			t.Errorf("a success keeps text: %+v", r)
+		}
+	})
+}
+
+func TestRunsWithoutLockAreDistinct(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		record(t, s, "job", 0, Succeeded)
+		for range 2 {
+			wantErr(t, s.Record(t.Context(), "job", Expectation{}, Run{Outcome: NotStarted}), nil)
+			if h := history(t, s, "job"); !h.Failed() {
+				t.Errorf("the job has not failed: %+v", h)
+			}
+			time.Sleep(time.Second)
+		}
+		if runs := history(t, s, "job").Runs; len(runs) != 3 {
+			t.Errorf("runs %+v, want three", runs)
 		}
 	})
 }

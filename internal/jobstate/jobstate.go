@@ -45,6 +45,7 @@ type Store struct {
 	locks  driver.Store // may fall back to a local store
 	shared driver.Store // never does
 	prefix string
+	parse  Parser // may be nil
 }
 
 // New returns the records of the namespace with the given [redlatch.Config].Prefix. It does not
@@ -59,6 +60,14 @@ func New(store driver.Store, prefix string) *Store {
 
 // Of returns the records of a Locker's namespace.
 func Of(locks *redlatch.Locker) *Store { return New(locks.Store()) }
+
+// WithParser returns a Store that reads schedules. Without a parser, a schedule appears as the
+// interval between the last success and its deadline.
+func (s *Store) WithParser(parse Parser) *Store {
+	with := *s
+	with.parse = parse
+	return &with
+}
 
 // storeName returns the full name of a record.
 func (s *Store) storeName(record string) string { return s.prefix + Root + record }

@@ -60,7 +60,7 @@ func TestTimesAreOnStoresClock(t *testing.T) {
 		s = New(skewed{s.shared}, "")
 		pause(t, s, "job", time.Hour)
 		pause(t, s, "other", 48*time.Hour)
-		wantErr(t, s.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{NoRenew: true}), time.Hour).Finish(Succeeded, 0), nil)
+		wantErr(t, s.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{NoRenew: true}), Expectation{Every: time.Hour}).Finish(Result{Outcome: Succeeded}), nil)
 		for _, expired := range []bool{false, true} {
 			time.Sleep(59 * time.Minute)
 			if p, late := pausedBy(t, s, "job"), history(t, s, "job").Late(); (p == "") != expired || late != expired {

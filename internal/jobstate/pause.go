@@ -70,17 +70,18 @@ func (s *Store) readPauses(ctx context.Context, from driver.Store) (Pauses, erro
 // Check is the result of [Store.CheckPause].
 type Check struct {
 	Pause *Pause // nil if the job may run
+	Rules Pauses // all that match the job
 
 	// Ignored is why the job may run although the table could not be read: for example, the user
 	// has no permission (ErrDenied), or the table is damaged (ErrFormat).
 	Ignored error
 }
 
-// CheckPause reports whether a job that has acquired held is paused. job has no "@PERIOD" suffix.
+// CheckPause reports whether a job is paused. job has no "@PERIOD" suffix. held is its hold, or nil.
 // The only error is ErrUnavailable, after which the job must not run. A degraded hold is never
 // paused, because its owner has chosen to run during an outage.
 func (s *Store) CheckPause(ctx context.Context, job string, held *redlatch.Held) (Check, error) {
-	if held.Degraded() != nil {
+	if held != nil && held.Degraded() != nil {
 		return Check{}, nil //nolint:nilerr // the cause of the outage is not an error here
 	}
 	rules, err := s.readPauses(ctx, s.locks)
@@ -90,7 +91,8 @@ func (s *Store) CheckPause(ctx context.Context, job string, held *redlatch.Held)
 	if errors.Is(err, redlatch.ErrUnavailable) { // mutant: pause-check-errors
 		return Check{}, err
 	}
-	return Check{Pause: rules.Match(job), Ignored: err}, nil
+	rules = slices.DeleteFunc(rules, func(p Pause) bool { return !p.Matches(job) })
+	return Check{Pause: rules.Match(job), Rules: rules, Ignored: err}, nil
 }
 
 // CheckPattern returns ErrInvalid unless pattern is a lock name, optionally followed by "/".

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+	"unicode"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/elapsed"
@@ -17,8 +18,14 @@ import (
 )
 
 const (
-	// MaxExpect is the longest expectation. A history is kept for twice as long.
-	MaxExpect = 180 * 24 * time.Hour
+	// MaxOutput is how much of a failed run's output is kept, in bytes.
+	MaxOutput = 2048
+
+	// maxEncodedOutput leaves room for the escapes of ordinary text.
+	maxEncodedOutput = MaxOutput + 256
+
+	// maxFailureReason is the length to which the reason of a failure is truncated.
+	maxFailureReason = 200
 
 	// startDelay is how long a run lasts before its start is recorded. Shorter runs cost one write.
 	startDelay = time.Second
@@ -27,12 +34,11 @@ const (
 	degradedTimeout = time.Second
 )
 
-// CheckExpect returns ErrInvalid unless expect is 0 or a valid expectation.
-func CheckExpect(expect time.Duration) error {
-	if expect != 0 && (expect < time.Millisecond || expect > MaxExpect) {
-		return invalid("the expected interval %v must be between 1ms and 180 days", expect)
-	}
-	return nil
+// Result is how a run ended. Reason and Output are stored only for a failure, and are truncated.
+type Result struct {
+	Outcome        Outcome
+	ExitCode       int
+	Reason, Output string
 }
 
 // Recorder records one run in its job's history.
@@ -42,7 +48,7 @@ func CheckExpect(expect time.Duration) error {
 type Recorder struct {
 	store  *Store
 	job    string
-	expect time.Duration
+	expect Expectation
 	run    atomic.Pointer[Run] // the state to write; nil after Cancel
 	began  lease.Instant
 
@@ -57,9 +63,7 @@ var errCanceled = errors.New("the run was canceled")
 
 // Start begins to record a run under held, whose name is job or job@PERIOD. It does not block, and
 // uses only the values of ctx. The caller must call Finish exactly once.
-//
-// An expect of 0 keeps the stored expectation, so that a manual run does not disable an alert.
-func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expect time.Duration) *Recorder {
+func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expect Expectation) *Recorder {
 	r := &Recorder{
 		store: s, job: job, expect: expect, began: elapsed.Now(),
 		ctx: context.WithoutCancel(ctx), timeout: writeTimeout, ready: make(chan struct{}), first: make(chan bool, 1),
@@ -84,12 +88,13 @@ func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expe
 
 // Finish records the result. Call it after the release, so that it does not prolong the hold. It
 // gives up after 10 s. Its error is a warning, and must not fail the job. r may be nil.
-func (r *Recorder) Finish(outcome Outcome, exitCode int) error {
+func (r *Recorder) Finish(result Result) error {
 	if r == nil {
 		return nil
 	}
 	run := *r.run.Load()
-	run.Outcome, run.ExitCode, run.Duration = outcome, exitCode, elapsed.Now().Sub(r.began)
+	run.Outcome, run.ExitCode, run.Duration = result.Outcome, result.ExitCode, elapsed.Now().Sub(r.began)
+	run.Reason, run.Output = result.Reason, result.Output
 	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
 	r.run.Store(&run)
@@ -109,7 +114,7 @@ func (r *Recorder) Finish(outcome Outcome, exitCode int) error {
 // already in the history. r may be nil.
 func (r *Recorder) Cancel() error {
 	if r == nil || !r.timer.Stop() {
-		return r.Finish("canceled", 0)
+		return r.Finish(Result{Outcome: "canceled"})
 	}
 	r.run.Store(nil)
 	close(r.ready)
@@ -133,9 +138,34 @@ func (r *Recorder) write(ctx context.Context) (written Outcome, err error) {
 	return written, err
 }
 
-// Record adds a run with a given start time to a job's history.
-func (s *Store) Record(ctx context.Context, job string, expect time.Duration, run Run) error {
-	return s.addRun(ctx, job, expect, func(now time.Time) (Run, time.Time, error) { return run, now, nil })
+// Record adds a run to a job's history. A zero Start means now.
+func (s *Store) Record(ctx context.Context, job string, expect Expectation, run Run) error {
+	return s.addRun(ctx, job, expect, func(now time.Time) (Run, time.Time, error) {
+		if run.Start.IsZero() {
+			run.Start = now
+		}
+		return run, now, nil
+	})
+}
+
+var errUnmonitored = errors.New("the job has no expectation")
+
+// RecordSkip notes that a pause has skipped a run, so that the job is not late before its next run
+// is. It writes nothing unless the job has an expectation. Its error is a warning.
+func (s *Store) RecordSkip(ctx context.Context, job string) error {
+	record := s.historyRecord(job)
+	err := s.update(ctx, record, func(v register.Value) (string, time.Duration, error) {
+		h, err := decode[storedHistory](record, v.Text)
+		if err != nil || h.Expect == 0 {
+			return "", 0, cmp.Or(err, errUnmonitored)
+		}
+		h.Skipped = v.Now.UnixMilli()
+		return h.encodeToFit(), h.retention(), nil
+	})
+	if err != nil && !errors.Is(err, errUnmonitored) {
+		return fmt.Errorf("cannot record the skipped run of %q in its history: %w", job, err)
+	}
+	return nil
 }
 
 // A runSource receives the store's time when the history was read. It may block, so it returns the
@@ -143,8 +173,8 @@ func (s *Store) Record(ctx context.Context, job string, expect time.Duration, ru
 type runSource func(readAt time.Time) (run Run, now time.Time, err error)
 
 // addRun stores the run that source returns. A damaged history counts as empty.
-func (s *Store) addRun(ctx context.Context, job string, expect time.Duration, source runSource) error {
-	if err := cmp.Or(checkName(job), CheckExpect(expect)); err != nil {
+func (s *Store) addRun(ctx context.Context, job string, expect Expectation, source runSource) error {
+	if err := cmp.Or(checkName(job), expect.Check()); err != nil {
 		return err
 	}
 	record := s.historyRecord(job)
@@ -153,21 +183,41 @@ func (s *Store) addRun(ctx context.Context, job string, expect time.Duration, so
 		if errors.Is(err, errNewer) {
 			return "", 0, err
 		}
-		h.Version, h.Job, h.Expect = formatVersion, job, cmp.Or(expect.Milliseconds(), h.Expect)
+		h.Version, h.Job = formatVersion, job
 		r, now, err := source(v.Now)
 		if err != nil {
 			return "", 0, err
 		}
-		h.add(storedRun{r.Fence, r.Period, r.Start.UnixMilli(), r.Duration.Milliseconds(), r.Outcome, r.ExitCode, truncate(r.Host, maxIdentity)}, now)
-		return h.encodeToFit(), max(Retention, 2*time.Duration(h.Expect)*time.Millisecond), nil
+		h.add(r.stored(), now)
+		h.declare(expect, now)
+		return h.encodeToFit(), h.retention(), nil
 	})
+}
+
+func (r *Run) stored() storedRun {
+	run := storedRun{
+		Fence: r.Fence, Period: r.Period, Start: r.Start.UnixMilli(), Duration: r.Duration.Milliseconds(),
+		Outcome: r.Outcome, ExitCode: r.ExitCode, Host: truncate(r.Host, maxIdentity),
+	}
+	if r.Outcome.IsFailure() {
+		line := strings.Join(strings.FieldsFunc(strings.ToValidUTF8(r.Reason, "?"), unicode.IsControl), " ")
+		run.Reason = truncate(line, maxFailureReason)
+		run.Output = tail(r.Output[max(len(r.Output)-MaxOutput, 0):], maxEncodedOutput)
+	}
+	return run
+}
+
+func (h *storedHistory) retention() time.Duration {
+	return max(Retention, 2*time.Duration(h.Expect)*time.Millisecond)
 }
 
 // add inserts a run, or replaces an earlier entry for it. Results can arrive in any order, because
 // they are written after the release.
 func (h *storedHistory) add(run storedRun, now time.Time) {
-	h.Runs = slices.DeleteFunc(h.Runs, func(r storedRun) bool { return r.Fence == run.Fence && r.Period == run.Period }) // mutant: run-recorded-once
-	h.Runs = append(h.Runs, run)
+	h.Runs = slices.DeleteFunc(h.Runs, func(r storedRun) bool { return r.is(&run) }) // mutant: run-recorded-once
+	listed := run
+	listed.Output = ""
+	h.Runs = append(h.Runs, listed)
 	slices.SortFunc(h.Runs, func(a, b storedRun) int { return cmp.Or(cmp.Compare(b.Start, a.Start), cmp.Compare(b.Fence, a.Fence)) })
 	h.First = min(cmp.Or(h.First, run.Start), run.Start)
 	switch {
@@ -176,6 +226,11 @@ func (h *storedHistory) add(run storedRun, now time.Time) {
 	case run.Outcome.IsFailure():
 		h.Failure = lastToEnd(h.Failure, &run, now)
 	}
+}
+
+// is reports whether two entries describe one run.
+func (r *storedRun) is(other *storedRun) bool {
+	return r.Fence == other.Fence && r.Period == other.Period && (r.Fence != 0 || r.Start == other.Start)
 }
 
 func (r *storedRun) end() int64 { return r.Start + r.Duration }
@@ -189,12 +244,18 @@ func lastToEnd(old, run *storedRun, now time.Time) *storedRun {
 	return run
 }
 
-// encodeToFit drops the oldest runs until the history fits in a register.
+// encodeToFit drops the oldest runs, and then output, until the history fits in a register.
 func (h *storedHistory) encodeToFit() string {
 	for {
-		if text := encode(h); len(text) <= register.MaxText || len(h.Runs) == 1 {
+		switch text := encode(h); {
+		case len(text) <= register.MaxText:
+			return text
+		case len(h.Runs) > 1:
+			h.Runs = h.Runs[:len(h.Runs)-1]
+		case h.Failure != nil && h.Failure.Output != "":
+			h.Failure.Output = tail(h.Failure.Output, len(h.Failure.Output)/2)
+		default:
 			return text
 		}
-		h.Runs = h.Runs[:len(h.Runs)-1]
 	}
 }

@@ -28,7 +28,7 @@ func TestReleasesWorkBesideJobRecords(t *testing.T) {
 		records := jobstate.New(store, "")
 		_, err = records.Pause(ctx, "job", time.Hour, "ops", "upgrade")
 		err = errors.Join(err,
-			records.Record(ctx, "job", time.Hour, jobstate.Run{Start: time.Now(), Outcome: jobstate.Succeeded}),
+			records.Record(ctx, "job", jobstate.Expectation{Every: time.Hour}, jobstate.Run{Start: time.Now(), Outcome: jobstate.Succeeded}),
 			records.AppendAudit(ctx, time.Now(), map[string]string{"name": "job"}))
 		if err != nil {
 			t.Fatal(err)

@@ -93,7 +93,7 @@ func recordLateJob(t *testing.T, url, prefix string) {
 	defer store.Close()
 	run := jobstate.Run{Fence: 1, Start: time.Now().Add(-2 * time.Hour), Outcome: jobstate.Succeeded}
 	servertest.Eventually(t, waitTimeout, "the run to be recorded", func() bool {
-		return jobstate.New(store, prefix).Record(t.Context(), "report", time.Hour, run) == nil
+		return jobstate.New(store, prefix).Record(t.Context(), "report", jobstate.Expectation{Every: time.Hour}, run) == nil
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -92,7 +93,7 @@ func (h *hold) begin(ctx context.Context, held *redlatch.Held) error {
 		return err
 	}
 	if h.job.history {
-		h.job.recorder = h.session.records.Start(ctx, h.name, held, h.job.expect)
+		h.job.recorder = h.session.records.Start(ctx, h.name, held, jobstate.Expectation{Every: h.job.expect})
 	}
 	h.held.Store(held)
 	return nil

@@ -61,7 +61,7 @@ func (h *hold) release(held *redlatch.Held, e *ending) {
 		if err := held.Unlock(); errors.Is(err, redlatch.ErrLost) {
 			outcome = jobstate.Lost
 		}
-		h.session.warnOf(recorder.Finish(outcome, 0))
+		h.session.warnOf(recorder.Finish(jobstate.Result{Outcome: outcome}))
 	case e.unused:
 		_ = held.UnlockUnused() // a failure is retried in the background
 		h.session.warnOf(recorder.Cancel())
@@ -74,7 +74,7 @@ func (h *hold) release(held *redlatch.Held, e *ending) {
 		} else if e.failed {
 			outcome = jobstate.Failed
 		}
-		h.session.warnOf(recorder.Finish(outcome, 0))
+		h.session.warnOf(recorder.Finish(jobstate.Result{Outcome: outcome}))
 		e.call.respond(r, err)
 	}
 }

@@ -54,7 +54,7 @@ func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
 		if j.failing && ago < 3 || ago == len(j.name) { // each job has one older failure
 			run.Outcome, run.ExitCode, run.Duration = jobstate.Failed, 1, run.Duration/2
 		}
-		if err := records.Record(ctx, j.name, j.expect, run); err != nil {
+		if err := records.Record(ctx, j.name, jobstate.Expectation{Every: j.expect}, run); err != nil {
 			return err
 		}
 	}

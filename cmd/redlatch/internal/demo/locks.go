@@ -43,7 +43,7 @@ func (s *Store) startHolds(ctx context.Context) error {
 		})
 		if h.name == stuckJob {
 			run := jobstate.Run{Fence: held.Fence(), Start: time.Now().Add(-h.age), Outcome: jobstate.Running, Host: h.host}
-			if err := jobstate.Of(locks).Record(ctx, h.name, 0, run); err != nil {
+			if err := jobstate.Of(locks).Record(ctx, h.name, jobstate.Expectation{}, run); err != nil {
 				return err
 			}
 		}

@@ -18,13 +18,13 @@ func (r *job) runRecorded(held *redlatch.Held) error {
 	if !r.o.history.Value {
 		return r.runAndRelease(held)
 	}
-	recorder := r.records.Start(context.Background(), r.jobName(), held, r.o.expect)
+	recorder := r.records.Start(context.Background(), r.jobName(), held, jobstate.Expectation{Every: r.o.expect})
 	err := r.runAndRelease(held)
 	code := 0
 	if r.result.ExitCode != nil {
 		code = *r.result.ExitCode
 	}
-	switch err := recorder.Finish(historyOutcome(code, err), code); {
+	switch err := recorder.Finish(jobstate.Result{Outcome: historyOutcome(code, err), ExitCode: code}); {
 	case err == nil:
 	case r.o.expect > 0: // the user relies on an alert that cannot fire
 		r.Warnf("%s", diagnose.Explain(err).Message)

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
@@ -19,14 +20,12 @@ const (
 func newJob(h *jobstate.History, pauses jobstate.Pauses) Job {
 	j := Job{
 		Name: h.Job, LastSuccess: newRun(h.LastSuccess), LastFailure: newRun(h.LastFailure),
-		Expect: h.Expect, Deadline: h.Deadline(), Pause: newPause(pauses.Match(h.Job)),
+		Expect: h.Expect, Expected: view.ExpectedText(h), Deadline: h.Deadline(), Pause: newPause(pauses.Match(h.Job)),
+		Failed: h.Failed(), history: h,
 	}
 	j.Late = h.Late() && j.Pause == nil
 	for _, r := range h.Runs {
 		j.Runs = append(j.Runs, *newRun(&r))
-	}
-	if i := slices.IndexFunc(j.Runs, func(r Run) bool { return !r.Running }); i >= 0 {
-		j.Failed = !j.Runs[i].Succeeded
 	}
 	if durations := j.successfulDurations(); len(durations) > 0 {
 		slices.Sort(durations)
@@ -35,12 +34,22 @@ func newJob(h *jobstate.History, pauses jobstate.Pauses) Job {
 	return j
 }
 
+// Missed returns the expected times between from and to that no success met in time, oldest first.
+// See [jobstate.History.Missed].
+func (j *Job) Missed(from, to time.Time) []time.Time {
+	if j.history == nil {
+		return nil
+	}
+	return j.history.Missed(from, to)
+}
+
 func newRun(r *jobstate.Run) *Run {
 	if r == nil {
 		return nil
 	}
 	return &Run{
 		Fence: r.Fence, Start: r.Start, Duration: r.Duration, Host: r.Host, Outcome: string(r.Outcome), ExitCode: r.ExitCode,
+		Period: r.Period, Reason: r.Reason, Output: r.Output,
 		Running: r.Outcome == jobstate.Running, Succeeded: r.Outcome == jobstate.Succeeded,
 	}
 }

@@ -62,7 +62,7 @@ func (r *reader) read(ctx context.Context) (*Snapshot, error) {
 // readRecords adds the pauses, jobs and audit events to s, and returns why some may be missing.
 func (r *reader) readRecords(ctx context.Context, s *Snapshot, names []string) (unread []error) {
 	store, prefix := r.locks.Store()
-	records := jobstate.New(listedStore{store, prefix, names}, prefix)
+	records := jobstate.New(listedStore{store, prefix, names}, prefix).WithParser(inventory.ParseSchedule)
 
 	pauses, err := records.Pauses(ctx)
 	if err != nil {

@@ -2,7 +2,8 @@
 //
 // One goroutine reads the store and publishes immutable snapshots, so the load on the store does
 // not depend on the number of readers. A snapshot contains no claim IDs, from which a release token
-// could be built, and no stored values, which may be application data.
+// could be built, and no stored values, which may be application data. It does contain the reasons
+// and kept output of failed runs.
 package snapshot
 
 import (
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
+	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 // Snapshot is the state of one namespace. It is shared and must not be modified.
@@ -88,11 +90,14 @@ type Job struct {
 
 	Usual    time.Duration // the median duration of the successful runs, or 0
 	Expect   time.Duration // how often the job must succeed, or 0
-	Deadline time.Time     // when the next success is due; zero without Expect
+	Expected string        // the interval or schedule as text, or empty
+	Deadline time.Time     // when the next success is due; zero without Expected
 	Late     bool          // the deadline has passed and the job is not paused
 	Long     bool          // one of its locks has been held for unusually long
 	Failed   bool          // the last run that ended did not succeed
 	Pause    *Pause        // nil unless the job is paused
+
+	history *jobstate.History
 }
 
 // Run is one run of a job.
@@ -103,9 +108,15 @@ type Run struct {
 	Host     string
 	Outcome  string // as redlatch history prints it
 	ExitCode int
+	Period   string // the window of a once job
+	Reason   string // why it failed
+	Output   string // the end of its output, if it is the job's last failure and kept any
 
 	Running, Succeeded bool // a run that is neither has failed
 }
+
+// End returns when the run ended.
+func (r *Run) End() time.Time { return r.Start.Add(r.Duration) }
 
 // Pause is an active pause.
 type Pause struct {

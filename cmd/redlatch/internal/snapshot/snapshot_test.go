@@ -129,7 +129,7 @@ func (f *fixture) hold(name string) *redlatch.Held {
 func (f *fixture) recordRuns(job string, n int, took time.Duration) {
 	for i := range n {
 		run := jobstate.Run{Fence: uint64(i + 1), Start: time.Now().Add(-took), Duration: took, Outcome: jobstate.Succeeded}
-		if err := f.records.Record(f.t.Context(), job, time.Hour, run); err != nil {
+		if err := f.records.Record(f.t.Context(), job, jobstate.Expectation{Every: time.Hour}, run); err != nil {
 			f.t.Fatal(err)
 		}
 	}

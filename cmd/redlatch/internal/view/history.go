@@ -60,6 +60,18 @@ func NewJob(h *jobstate.History, pause *jobstate.Pause, limit int) Job {
 	return j
 }
 
+// ExpectedText describes when a job must succeed. It is empty if the job is not monitored.
+func ExpectedText(h *jobstate.History) string {
+	switch {
+	case h.Schedule != nil:
+		expr, zone := h.Schedule.Cron()
+		return fmt.Sprintf("within %s of %q in %s", duration.Format(h.Within), expr, zone)
+	case h.Expect > 0:
+		return "every " + duration.Format(h.Expect)
+	}
+	return ""
+}
+
 func newRun(r *jobstate.Run) *Run {
 	if r == nil {
 		return nil
