@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -35,7 +34,7 @@ func Answers(ctx context.Context, binary string, server *servertest.RedisServer)
 	}
 	defer s.close()
 	recordTimeouts := s.startTimeouts()
-	for _, part := range []func(){s.misuse, s.holds, s.queries, s.runs, s.onces, s.elections, s.breaks, s.flocks, s.settings} {
+	for _, part := range []func(){s.misuse, s.holds, s.queries, s.runs, s.onces, s.elections, s.breaks, s.flocks, s.settings, s.records, s.dashboard, s.agent} {
 		part()
 	}
 	s.servers(server)
@@ -117,18 +116,8 @@ func (s *script) command(env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// invoke runs the command without recording the result. It retries if the store is unavailable,
-// which tolerates a machine stall but still reports a server that is down.
+// invoke runs the command without recording the result.
 func (s *script) invoke(env []string, args ...string) result {
-	const unavailable = 69
-	a := s.try(env, args...)
-	for tries := 1; a.code == unavailable && tries < 3; tries++ {
-		a = s.try(env, args...)
-	}
-	return a
-}
-
-func (s *script) try(env []string, args ...string) result {
 	var text bytes.Buffer
 	cmd := s.command(env, args...)
 	cmd.Stdout, cmd.Stderr = &text, &text
@@ -392,23 +381,9 @@ var httpAddress = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
 func (s *script) elections() {
 	leader := []string{"elect", "--owner", "ann", "--advertise", "here:1", "--http", "0", "boss", "--", "sh", "-c", "echo BEGUN; exec sleep 3600"}
 	s.during(begun, leader, func(printed string) {
-		request, err := http.NewRequestWithContext(s.ctx, http.MethodGet, httpAddress.FindString(printed), nil)
-		if err != nil {
-			s.end(err)
-			return
-		}
-		reply, err := http.DefaultClient.Do(request)
-		if err != nil {
-			s.end(err)
-			return
-		}
-		defer reply.Body.Close()
-		text, err := io.ReadAll(reply.Body)
-		if err != nil {
-			s.end(err)
-		}
-		s.emit("redlatch elect: --http answers %d", reply.StatusCode)
-		s.documents("elect --http", string(text))
+		status, text := s.request(httpAddress.FindString(printed), http.MethodGet, "/", "", nil)
+		s.emit("redlatch elect: --http answers %d", status)
+		s.documents("elect --http", text)
 		s.during("{", []string{"elect", "--json", "--observe", "boss"}, func(line string) { s.documents("elect --observe", line) })
 		s.call("led", "resign", "--json", "boss")
 	})

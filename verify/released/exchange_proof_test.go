@@ -13,14 +13,14 @@ import (
 // etcd leases and ZooKeeper sessions cannot be restored from a file, so the released command
 // writes its data to a live server. The reverse direction covers mixed fleets and rollbacks.
 func TestReleasedAndCurrentCommandsShareData(t *testing.T) {
-	eachReleasedStore(t, func(t *testing.T, released, url string) {
-		t.Run("upgrade", func(t *testing.T) { exchange(t, url, "up", released, command(t)) })
-		t.Run("rollback", func(t *testing.T) { exchange(t, url, "down", command(t), released) })
+	eachReleasedStore(t, releases, func(t *testing.T, r release, url string) {
+		t.Run("upgrade", func(t *testing.T) { exchange(t, r, url, "up", r.command(t), command(t)) })
+		t.Run("rollback", func(t *testing.T) { exchange(t, r, url, "down", command(t), r.command(t)) })
 	})
 }
 
 // exchange stores every kind of record with one binary and uses it with the other.
-func exchange(t *testing.T, url, namespace, writes, reads string) {
+func exchange(t *testing.T, r release, url, namespace, writes, reads string) {
 	writer, reader := newCaller(t, writes, url, namespace), newCaller(t, reads, url, namespace)
 
 	var fence uint64
@@ -48,6 +48,10 @@ func exchange(t *testing.T, url, namespace, writes, reads string) {
 	reader.prints([]string{"once", "--slot", "today", "--status", "--json", "job"}, `"state":"done"`, `"attempts":[{`)
 	reader.want(0, "once", "--slot", "today", "job", "--", "false") // skipped, so it cannot fail
 
+	if r.jobRecords {
+		writer.writeJobRecords()
+		checkJobRecords(t, reader.script)
+	}
 	if !strings.Contains(url, "plain=true") { // plain Redis has only exclusive locks
 		exchangeShared(writer, reader)
 	}

@@ -4,6 +4,7 @@ package released
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -16,9 +17,10 @@ import (
 	_ "github.com/redlatch/redlatch/zkstore/zkurl"
 )
 
-// Released commands ignore pauses, and leave all records intact.
+// Releases without job records ignore pauses, and leave all records intact.
 func TestReleasesWorkBesideJobRecords(t *testing.T) {
-	eachReleasedStore(t, func(t *testing.T, released, url string) {
+	older := slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return r.jobRecords })
+	eachReleasedStore(t, older, func(t *testing.T, r release, url string) {
 		ctx := t.Context()
 		store, err := stores.Open(ctx, url, stores.Options{})
 		if err != nil {
@@ -33,7 +35,7 @@ func TestReleasesWorkBesideJobRecords(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s, err := newScript(ctx, released, url)
+		s, err := newScript(ctx, r.command(t), url)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -46,6 +46,15 @@ func command(t *testing.T) string {
 	return built
 }
 
+func top(t *testing.T) string {
+	t.Helper()
+	dir, err := filepath.Abs(root)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir
+}
+
 func list(t *testing.T, file string) []string {
 	t.Helper()
 	lines, err := ReadList(filepath.Join("testdata", file))
@@ -60,16 +69,25 @@ func list(t *testing.T, file string) []string {
 
 func TestAPICompatibility(t *testing.T) {
 	t.Parallel()
-	top, err := filepath.Abs(root)
-	if err != nil {
-		t.Fatal(err)
-	}
-	api, err := ReadAPI(top)
+	api, err := ReadAPI(top(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, line := range api.Missing(list(t, "api.txt")) {
 		t.Errorf("released API is missing: %s", line)
+	}
+}
+
+func TestMetricCompatibility(t *testing.T) {
+	t.Parallel()
+	metrics, err := Metrics(top(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range list(t, "metrics.txt") {
+		if !slices.Contains(metrics, line) {
+			t.Errorf("released metric or alert is missing: %s", line)
+		}
 	}
 }
 

@@ -14,13 +14,16 @@ import (
 
 // A release is a released commit and the stores that it supports.
 type release struct {
-	commit string
-	stores []string // keys of startStore
+	commit     string
+	stores     []string // keys of startStore
+	jobRecords bool     // it has histories, pauses and the audit trail
+	python     bool     // it has the Python package
 }
 
 var releases = []release{
-	{"663a89e", []string{"redis", "plain", "files"}},
-	{"4f52051", []string{"redis", "plain", "files", "postgres", "etcd", "zookeeper"}},
+	{commit: "663a89e", stores: []string{"redis", "plain", "files"}},
+	{commit: "4f52051", stores: []string{"redis", "plain", "files", "postgres", "etcd", "zookeeper"}},
+	{commit: "d9e3eb5", stores: []string{"redis", "plain", "files", "postgres", "etcd", "zookeeper"}, jobRecords: true, python: true},
 }
 
 // startStore has, for each kind of store, a function that starts one and returns its URL.
@@ -45,28 +48,34 @@ func (r release) source(t *testing.T) string {
 	return source
 }
 
-// eachReleasedStore runs test with the command of each release on each store that it supports.
-func eachReleasedStore(t *testing.T, test func(t *testing.T, binary, url string)) {
+// command returns the release's command, which all tests share.
+func (r release) command(t *testing.T) string {
+	t.Helper()
+	binary := filepath.Join(filepath.Dir(built), r.commit, "redlatch")
+	if _, err := os.Stat(binary); err != nil {
+		if _, err := goTool(r.source(t), "build", "-o", binary, "./cmd/redlatch"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return binary
+}
+
+// eachReleasedStore runs test for each release on each store that it supports.
+func eachReleasedStore(t *testing.T, releases []release, test func(t *testing.T, r release, url string)) {
 	for _, r := range releases {
-		t.Run(r.commit, func(t *testing.T) {
-			binary := filepath.Join(t.TempDir(), "redlatch")
-			if _, err := goTool(r.source(t), "build", "-o", binary, "./cmd/redlatch"); err != nil {
-				t.Fatal(err)
-			}
-			for _, store := range r.stores {
-				t.Run(store, func(t *testing.T) { test(t, binary, startStore[store](t)) })
-			}
-		})
+		for _, store := range r.stores {
+			t.Run(r.commit+"/"+store, func(t *testing.T) { test(t, r, startStore[store](t)) })
+		}
 	}
 }
 
-func top(t *testing.T) string {
-	t.Helper()
-	dir, err := filepath.Abs(root)
-	if err != nil {
-		t.Fatal(err)
+// Applications upgrade the package and a command in PATH or REDLATCH_BIN separately.
+func TestReleasedPythonPackageUsesCurrentAgent(t *testing.T) {
+	for _, r := range releases {
+		if r.python {
+			t.Run(r.commit, func(t *testing.T) { runPython(t, "testdata/python/"+r.commit+".py", r.source(t), command(t)) })
+		}
 	}
-	return dir
 }
 
 // Store modules import internal packages of the root module, and a user can upgrade the root

@@ -22,6 +22,8 @@ type Stored struct {
 	Tokens map[string]string `json:"tokens"` // tokens of detached holds, by label
 	Fences map[string]uint64 `json:"fences"`
 
+	JobRecords bool `json:"job_records,omitempty"` // it includes a history, a pause and audit events
+
 	Time     int64      `json:"time,omitempty"`     // server time of the snapshot, in Unix microseconds
 	Commands [][]string `json:"commands,omitempty"` // Redis commands that recreate the data, with TTLs in milliseconds
 
@@ -51,6 +53,8 @@ func (s *script) populate(stored *Stored, f func()) {
 	s.invoke(nil, "acquire", "taken")
 	s.invoke(nil, "break", "--yes", "--reason", "a reason", "--owner", "ann", "--take", "--for", day, "taken")
 	s.invoke(nil, "once", "--slot", "today", "--attempts", "3", "job", "--", "true")
+	s.writeJobRecords()
+	stored.JobRecords = true
 
 	waiter := s.command(nil, "run", "--ttl", day, "-w", "forever", "waited-for", "--", "true")
 	if err := waiter.Start(); err != nil {
@@ -72,6 +76,13 @@ func (s *script) populate(stored *Stored, f func()) {
 	})
 	_ = waiter.Process.Kill()
 	_ = waiter.Wait()
+}
+
+// writeJobRecords stores a history with a success and a failure, a pause and its audit event.
+func (s *script) writeJobRecords() {
+	s.invoke(nil, "run", "--expect", "25h", "recorded", "--", "true")
+	s.invoke(nil, "run", "--history", "recorded", "--", "sh", "-c", "exit 3")
+	s.invoke(nil, "pause", "--for", day, "--owner", "ann", "--reason", "an upgrade", "paused/")
 }
 
 // StoreOnServer runs a release against an empty server and returns the resulting data.

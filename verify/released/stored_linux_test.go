@@ -177,6 +177,9 @@ func checkUpgrade(t *testing.T, url string, stored *Stored, crashed int) {
 	has(want(0, "once", "--slot", "today", "--status", "--json", "job"), `"state":"done"`, `"attempts":[{`)
 	want(0, "once", "--slot", "today", "job", "--", "false") // skipped, so it cannot fail
 
+	if stored.JobRecords {
+		checkJobRecords(t, s)
+	}
 	if crashed != 0 {
 		want(crashed, "acquire", "crashed")
 		want(0, "break", "--yes", "--now", "--reason", "its process has crashed", "crashed")

@@ -50,6 +50,13 @@ func record(commit string) error {
 	if err := add("api.txt", api.Lines); err != nil {
 		return err
 	}
+	metrics, err := released.Metrics(source)
+	if err != nil {
+		return err
+	}
+	if err := add("metrics.txt", metrics); err != nil {
+		return err
+	}
 	if err := released.Build(source, binary); err != nil {
 		return err
 	}

@@ -1,0 +1,37 @@
+//go:build unix
+
+package released
+
+import (
+	"strings"
+	"testing"
+)
+
+// checkJobRecords reads what writeJobRecords stored, and then adds to it.
+func checkJobRecords(t *testing.T, s *script) {
+	t.Helper()
+	for _, step := range []struct {
+		args  string
+		code  int
+		parts []string
+	}{
+		{"history --json recorded", 0, []string{`"expect_ms":90000000`, `"outcome":"ok"`, `"exit_code":3`}},
+		{"ls --json", 0, []string{`"pattern":"paused/"`, `"by":"ann"`, `"reason":"an upgrade"`}},
+		{"audit --json paused/", 0, []string{`"outcome":"paused"`, `"user":"ann"`, `"reason":"an upgrade"`}},
+		{"run paused/job -- true", 75, nil},
+		{"resume paused/", 0, nil},
+		{"run paused/job -- true", 0, nil},
+		{"run --history recorded -- true", 0, nil},
+		{"history --json recorded", 0, []string{`"state":"ok"`, `"expect_ms":90000000`, `"exit_code":3`}},
+	} {
+		a := s.invoke(nil, strings.Fields(step.args)...)
+		if a.code != step.code {
+			t.Errorf("%s: exit code %d, want %d: %s", step.args, a.code, step.code, a.text)
+		}
+		for _, part := range step.parts {
+			if !strings.Contains(a.text, part) {
+				t.Errorf("%s: output lacks %s: %s", step.args, part, a.text)
+			}
+		}
+	}
+}
