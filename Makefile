@@ -4,8 +4,9 @@ test: deps ## test every module on real servers
 	@.ci/test
 
 FOR ?= 10m
-proof: deps ## run the long fault tests: make proof FOR=30m
-	@go run ./verify/cmd/proof -for $(FOR)
+SHARD ?= 1/1
+proof: deps ## run the long tests, the mutants, and random searches for FOR: make proof FOR=30m SHARD=2/4
+	@go run ./verify/cmd/proof -for $(FOR) -shard $(SHARD)
 
 deps: ## install missing test dependencies
 	@.ci/deps

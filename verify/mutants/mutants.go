@@ -1,5 +1,5 @@
 // Package mutants defines redlatch's mutation tests. Each mutant removes one protection and names
-// the tests that must then fail. verify/cmd/mutants applies them to a copy of the repository.
+// the tests that must then fail. They are applied as build overlays.
 // Production code contains only comments that mark the affected lines.
 package mutants
 
@@ -37,7 +37,7 @@ func All() []Mutant {
 	return all
 }
 
-// Tree is a copy of the repository to which mutants are applied.
+// Tree is the source tree that contains the marks.
 type Tree struct {
 	root  string
 	files map[string]string // file path by mark
@@ -47,6 +47,10 @@ var mark = regexp.MustCompile(`(?m)[ \t]*(?://|--) mutant: ([a-z0-9-]+)$`)
 
 // Open finds the marks under root.
 func Open(root string) (*Tree, error) {
+	root, err := filepath.Abs(root)
+	if err != nil {
+		return nil, err
+	}
 	t := &Tree{root: root, files: make(map[string]string)}
 	return t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
@@ -87,23 +91,6 @@ func (t *Tree) Marks() map[string]string {
 		marks[name] = filepath.ToSlash(strings.TrimPrefix(path, t.root+string(filepath.Separator)))
 	}
 	return marks
-}
-
-// Apply applies m and returns a function that reverts it.
-func (t *Tree) Apply(m Mutant) (undo func() error, err error) {
-	changed, err := t.mutate(m)
-	if err != nil {
-		return nil, err
-	}
-	path := t.files[m.Mark]
-	text, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	if err := os.WriteFile(path, []byte(changed), 0o600); err != nil {
-		return nil, err
-	}
-	return func() error { return os.WriteFile(path, text, 0o600) }, nil
 }
 
 // mutate returns the mutated contents of the marked file.

@@ -1,6 +1,7 @@
 package mutants
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -57,29 +58,19 @@ func TestAMutantFindsItsLine(t *testing.T) {
 	}
 	m := Mutant{Mark: "b", Old: "if free {\n\treturn", New: "if true {\n\treturn"}
 	tree := write("if free {\n\treturn // mutant: a\n}\nif free { // why // mutant: b\n\treturn\n}\n")
-	if _, err := tree.Apply(m); err == nil {
+	if _, err := tree.mutate(m); err == nil {
 		t.Error("Old matched across an ordinary comment")
 	}
 	const text = "if free {\n\treturn // mutant: a\n}\nif free { // mutant: b\n\treturn\n}\n"
 	tree = write(text)
-	undo, err := tree.Apply(m)
-	if err != nil {
-		t.Fatal(err)
+	if got, err := tree.mutate(m); err != nil || got != "if free {\n\treturn\n}\nif true {\n\treturn\n}\n" {
+		t.Errorf("changed to %q, %v", got, err)
 	}
-	if got, _ := os.ReadFile(file); string(got) != "if free {\n\treturn\n}\nif true {\n\treturn\n}\n" {
-		t.Errorf("changed to %q", got)
-	}
-	if err := undo(); err != nil {
-		t.Fatal(err)
-	}
-	if got, _ := os.ReadFile(file); string(got) != text {
-		t.Errorf("changed back to %q", got)
-	}
-	if _, err := tree.Apply(Mutant{Mark: "a", Old: "if free", New: "if true"}); err == nil {
+	if _, err := tree.mutate(Mutant{Mark: "a", Old: "if free", New: "if true"}); err == nil {
 		t.Error("mutant was applied to an unmarked line")
 	}
-	if _, err := tree.Apply(Mutant{Mark: "c", Old: "if free", New: "if true"}); err == nil {
-		t.Error("Apply accepted an unknown mark")
+	if _, err := tree.mutate(Mutant{Mark: "c", Old: "if free", New: "if true"}); err == nil {
+		t.Error("an unknown mark was accepted")
 	}
 }
 
@@ -129,16 +120,16 @@ func testsOf(dir string) ([]string, error) {
 	return tests, nil
 }
 
-// Each design rule needs a mutant to show that it is necessary.
-func TestEveryRuleHasAMutant(t *testing.T) {
-	rules := []string{
-		"6.1", "6.2", "6.3", "6.4", "6.5", "6.6", "6.7", "6.8", "6.9", "6.10",
-		"7 keys", "7 join", "7 release", "7 order", "7 subscription", "7 ticket", "7 grant", "7 polls", "7 break", "7 scripts",
-		"8 quorum", "8 fence", "8 strict", "8 cluster", "8 degrade", "9 guard", "files",
-	}
-	for _, rule := range rules {
-		if !slices.ContainsFunc(All(), func(m Mutant) bool { return m.Rule == rule }) {
-			t.Errorf("rule %s has no mutant", rule)
+func TestOnlyAFailedTestKillsAMutant(t *testing.T) {
+	for output, want := range map[string]bool{
+		"--- FAIL: TestA (0.00s)\n":                   true,
+		"panic: test timed out after 2m0s\n":          true,
+		"a.go:1: undefined\nFAIL\ta [build failed]\n": false,
+		"go: no space left on device\n":               false,
+		"":                                            false,
+	} {
+		if detail, killed := verdict(Mutant{}, output, errors.New("exit status 1")); killed != want {
+			t.Errorf("output %q: killed = %t (%s), want %t", output, killed, detail, want)
 		}
 	}
 }

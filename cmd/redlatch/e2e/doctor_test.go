@@ -19,18 +19,12 @@ import (
 // checkResult is the result of one doctor check.
 type checkResult struct{ result, reason, fix string }
 
-// doctor runs doctor against healthy servers. It retries on a timeout, because an overloaded
-// machine can exceed doctor's limit of a few seconds.
+// doctor runs doctor and waits for it to exit.
 func doctor(t *testing.T, store string, flags ...string) *proc {
 	t.Helper()
-	for began := time.Now(); ; {
-		p := start(t, store, append([]string{"doctor"}, flags...)...)
-		p.code()
-		silent := timeoutMessage.MatchString(p.out.String())
-		if !silent || time.Since(began) > waitTimeout {
-			return p
-		}
-	}
+	p := start(t, store, append([]string{"doctor"}, flags...)...)
+	p.code()
+	return p
 }
 
 // examine returns doctor's results, keyed by check and by check and server. It verifies that the

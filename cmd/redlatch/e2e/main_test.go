@@ -143,12 +143,6 @@ func (o *output) String() string {
 	return o.b.String()
 }
 
-func (o *output) reset() {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.b.Reset()
-}
-
 // proc is one invocation of redlatch.
 type proc struct {
 	t        *testing.T
@@ -207,25 +201,16 @@ func canRunInProcess(store string, args []string) bool {
 	return slices.Contains([]string{"who", "show", "ls", "is-held", "keys", "renew", "release", "hold", "resign", "break", "audit", "history", "pause", "resume", "doctor", "bench"}, args[0])
 }
 
-// startInProcess runs a command line in this process. It retries after a store timeout, which a
-// stalled machine can cause. A store that is down fails every attempt.
+// startInProcess runs a command line in this process.
 func startInProcess(t *testing.T, store string, args []string) *proc {
 	p := &proc{t: t, args: args, ended: make(chan struct{})}
-	run := func() int {
-		p.out.reset()
-		p.err.reset()
-		a := cli.NewApp(&p.out, &p.err)
-		if store != "" {
-			a.Settings = &config.Settings{Values: map[string]config.Setting{config.KeyStore: {Values: []string{store}, Origin: urlVariable}}}
-		}
-		return cli.Execute(a, args)
+	a := cli.NewApp(&p.out, &p.err)
+	if store != "" {
+		a.Settings = &config.Settings{Values: map[string]config.Setting{config.KeyStore: {Values: []string{store}, Origin: urlVariable}}}
 	}
 	go func() {
 		defer close(p.ended)
-		p.exit = run()
-		for tries := 1; p.exit == codeUnavailable && tries < 3 && timeoutMessage.MatchString(p.out.String()+p.err.String()); tries++ {
-			p.exit = run()
-		}
+		p.exit = cli.Execute(a, args)
 	}()
 	t.Cleanup(func() { <-p.ended })
 	return p

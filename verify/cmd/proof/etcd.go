@@ -4,14 +4,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"time"
 )
 
 // etcdLines lists the release series whose latest patch is tested. `make test` uses the
@@ -41,8 +38,8 @@ func buildEtcd(ctx context.Context, dir, line string) (version string, err error
 	for _, args := range [][]string{
 		{"mod", "init", "etcd"}, {"get", "go.etcd.io/etcd/server/v3/etcdmain@" + line}, {"build", "-o", "etcd", "."},
 	} {
-		if output, err := goToolWith(ctx, []string{"GOWORK=off"}, append([]string{"-C", dir}, args...)...); err != nil {
-			return "", fmt.Errorf("etcd %s: go %s: %w: %s", line, strings.Join(args, " "), err, output[max(0, len(output)-1000):])
+		if output, err := goTool(ctx, []string{"GOWORK=off"}, append([]string{"-C", dir}, args...)...); err != nil {
+			return "", fmt.Errorf("etcd %s: go %s: %w: %s", line, strings.Join(args, " "), err, tail(output))
 		}
 	}
 	output, err := exec.CommandContext(ctx, filepath.Join(dir, "etcd"), "--version").Output()
@@ -50,45 +47,27 @@ func buildEtcd(ctx context.Context, dir, line string) (version string, err error
 	return version, err
 }
 
-// etcds tests etcdstore on each series, in random order because a short run may reach only one.
-func etcds(ctx context.Context, budget time.Duration, seed uint64) (o outcome) {
-	ctx, cancel := context.WithTimeout(ctx, budget)
-	defer cancel()
-	var done []string
-	for _, i := range rand.New(rand.NewPCG(seed, 0)).Perm(len(etcdLines)) {
-		version, finding, err := etcdOf(ctx, etcdLines[i])
-		if ctx.Err() != nil {
-			break
-		}
-		if err != nil {
-			o.err = errors.Join(o.err, err)
-			continue
-		}
-		done = append(done, version)
-		if finding != nil {
-			o.findings = append(o.findings, *finding)
-		}
+func etcdProofs() []proof {
+	var all []proof
+	for _, line := range etcdLines {
+		all = append(all, fixed("etcd/"+line, "Conformance and paused-leader tests on the latest etcd "+line, func(ctx context.Context) outcome {
+			return tryEtcd(ctx, line)
+		}))
 	}
-	o.coverage = tried(done, len(etcdLines))
-	return o
+	return all
 }
 
-func etcdOf(ctx context.Context, line string) (version string, found *finding, err error) {
+func tryEtcd(ctx context.Context, line string) outcome {
 	dir, err := os.MkdirTemp("", "redlatch-etcd")
 	if err != nil {
-		return "", nil, err
+		return outcome{err: err}
 	}
 	defer os.RemoveAll(dir)
-	if version, err = buildEtcd(ctx, dir, line); err != nil {
-		return "", nil, err
-	}
-	path := "PATH=" + dir + string(os.PathListSeparator) + os.Getenv("PATH")
-	output, err := goToolWith(ctx, []string{path}, "test", "-tags=proof", "-count=1", "-timeout=20m", "-run="+etcdTests, "./etcdstore")
-	if failed(output, err) {
-		return version, &finding{"etcd " + version + ": " + failure(output), "go run ./verify/cmd/proof -only '^etcd$'"}, nil
-	}
+	version, err := buildEtcd(ctx, dir, line)
 	if err != nil {
-		err = fmt.Errorf("etcd %s: %w: %s", version, err, failure(output))
+		return outcome{err: err}
 	}
-	return version, nil, err
+	o := goTest(ctx, dir, "-tags=proof", "-run="+etcdTests, "./etcdstore")
+	o.detail = "etcd " + version
+	return o
 }

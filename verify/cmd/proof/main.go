@@ -1,13 +1,15 @@
 //go:build unix
 
-// Command proof runs the repository's long checks within a time budget and summarizes the results.
+// Command proof runs the repository's long checks. Run it in the repository root:
 //
-//	go run ./verify/cmd/proof -for 30m
+//	go run ./verify/cmd/proof
 //	go run ./verify/cmd/proof -list
-//	go run ./verify/cmd/proof -only 'torture|games' -servers /opt/valkey-9/bin
+//	go run ./verify/cmd/proof -shard 2/4
+//	go run ./verify/cmd/proof -for 30m -only 'torture|games' -servers /opt/valkey-9/bin
 //
-// The budget is divided among the proofs, and unused time goes to later ones. An interrupt prints
-// the results so far. The exit code is 1 for a violation and 2 if a proof could not run.
+// Tests and mutants always run to completion. Random searches, such as simulations and torture,
+// have no end, so they share the time given by -for. The last line says how many of all proofs
+// completed. The exit code is 1 for a violation, and 2 if a selected proof did not complete.
 package main
 
 import (
@@ -27,36 +29,53 @@ import (
 	"github.com/redlatch/redlatch/verify/torture"
 )
 
+// minBudget allows for the startup of a search.
+const minBudget = 10 * time.Second
+
 func main() {
 	torture.Worker()
-	os.Exit(run())
+	code, err := run()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "proof:", err)
+		code = 2
+	}
+	os.Exit(code)
 }
 
-func run() int {
-	budget := flag.Duration("for", 10*time.Minute, "total time budget")
+func run() (code int, err error) {
+	budget := flag.Duration("for", 10*time.Minute, "time for the random searches of all shards together")
 	only := flag.String("only", "", "regular expression: only proofs whose name matches")
+	part := flag.String("shard", "1/1", "run part `I/N` of the proofs")
 	list := flag.Bool("list", false, "list the proofs and exit")
 	servers := flag.String("servers", os.Getenv("REDLATCH_SERVERS"), "directory with another redis-server or valkey-server; also $REDLATCH_SERVERS")
 	seed := flag.Uint64("seed", 0, "random seed (default: a new one)")
 	flag.Parse()
 
+	all, err := proofs()
+	if err != nil {
+		return 0, err
+	}
 	pattern, err := regexp.Compile(*only)
 	if err != nil {
-		return fail(err)
+		return 0, err
 	}
-	chosen := slices.DeleteFunc(proofs(), func(p proof) bool { return !pattern.MatchString(p.name) })
+	matching := slices.DeleteFunc(slices.Clone(all), func(p proof) bool { return !pattern.MatchString(p.name) })
+	chosen, err := shard(matching, *part)
+	if err != nil {
+		return 0, err
+	}
 	if len(chosen) == 0 {
-		return fail(fmt.Errorf("no proof matches %q: see -list", *only))
+		return 0, fmt.Errorf("no proof in shard %s matches %q: see -list", *part, *only)
 	}
 	if *list {
 		for _, p := range chosen {
-			fmt.Printf("%-26s %s\n", p.name, p.description)
+			fmt.Printf("%-30s %s\n", p.name, p.description)
 		}
-		return 0
+		return 0, nil
 	}
 	version, restore, err := serversFrom(*servers)
 	if err != nil {
-		return fail(err)
+		return 0, err
 	}
 	defer restore()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -64,32 +83,39 @@ func run() int {
 	client.Silence()
 
 	*seed = cmp.Or(*seed, rand.Uint64()>>1)
-	fmt.Printf("%d proofs within %v, seed %d, on %s\n", len(chosen), *budget, *seed, version)
-	s := summary{seed: *seed, server: version, began: time.Now()}
-	for i, p := range chosen {
+	fmt.Printf("%d of %d proofs, shard %s, seed %d, on %s\n", len(chosen), len(all), *part, *seed, version)
+	var results []result
+	for _, p := range chosen {
 		if ctx.Err() != nil {
-			s.left = append(s.left, p.name)
-			continue
+			break
 		}
-		r := p.within(ctx, share(*budget-time.Since(s.began), chosen[i:]), *seed)
-		fmt.Println(r.line())
-		s.results = append(s.results, r)
+		r := p.within(ctx, share(*budget, p, matching), *seed)
+		fmt.Println(r)
+		results = append(results, r)
 	}
-	fmt.Print(s)
-	return s.exit()
+	line, code := summarize(results, len(chosen), len(all))
+	fmt.Println(line)
+	return code, nil
 }
 
-// share returns the first proof's share of the remaining time, at least ten seconds to allow for
-// startup.
-func share(left time.Duration, proofs []proof) time.Duration {
+// shard returns every Nth proof, starting with the Ith, for a part of the form "I/N".
+func shard(proofs []proof, part string) ([]proof, error) {
+	var i, n int
+	if _, err := fmt.Sscanf(part+"\n", "%d/%d\n", &i, &n); err != nil || i < 1 || i > n {
+		return nil, fmt.Errorf("invalid shard %q: use I/N with I from 1 to N, such as 2/4", part)
+	}
+	var some []proof
+	for ; i <= len(proofs); i += n {
+		some = append(some, proofs[i-1])
+	}
+	return some, nil
+}
+
+// share returns p's part of the budget.
+func share(budget time.Duration, p proof, proofs []proof) time.Duration {
 	all := 0
-	for _, p := range proofs {
-		all += p.weight
+	for _, other := range proofs {
+		all += other.weight
 	}
-	return max(10*time.Second, left*time.Duration(proofs[0].weight)/time.Duration(all))
-}
-
-func fail(err error) int {
-	fmt.Fprintln(os.Stderr, "proof:", err)
-	return 2
+	return max(minBudget, budget*time.Duration(p.weight)/time.Duration(max(all, 1)))
 }

@@ -4,9 +4,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"os"
 	"runtime"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,22 +17,20 @@ import (
 )
 
 // proofs returns all proofs in execution order.
-func proofs() []proof {
-	all := []proof{
+func proofs() ([]proof, error) {
+	if _, err := os.Stat("go.work"); err != nil {
+		return nil, fmt.Errorf("%w: run it in the repository root", err)
+	}
+	tests, err := testProofs()
+	searches := []proof{
 		simulation("games", "Simulation in virtual time: process pauses and crashes, clock steps, lost and duplicated messages, Redis crashes and data loss", sim.Config{}),
 		simulation("games/strict", "Simulation of failovers, with locks that wait for all replicas", sim.Config{Strict: true}),
 		simulation("games/crowds", "Simulation of readers, writers and semaphores", sim.Config{Crowds: true}),
 		{"games/quorum", "Simulation of a quorum of independent servers", "two holders, or a non-increasing fence", 3, quorums},
+		{"failover", "Sentinel failover after a replication outage, with locks that wait for all replicas", "two holders", 4, failovers},
+		{"duel", "Differential test of the Redis scripts against the simulation's model", "a different result", 3, differential},
 	}
-	all = append(all, tortureProofs()...)
-	return append(all,
-		proof{"failover", "Sentinel failover after a replication outage, with locks that wait for all replicas", "two holders", 4, failovers},
-		proof{"etcd", "Conformance and paused-leader tests on the latest etcd 3.5, 3.6 and 3.7", "a test failure", 8, etcds},
-		proof{"newest", "Conformance tests on the latest Redis, Valkey and PostgreSQL, and on PostgreSQL 10, installed with micromamba", "a test failure", 3, newest},
-		proof{"duel", "Differential test of the Redis scripts against the simulation's model", "a different result", 3, differential},
-		proof{"tests", "The long tests of each package, most of them with Go's race detector", "a test failure", 16, tests},
-		proof{"mutants", "Mutation tests that remove one safeguard at a time", "a surviving mutant", 8, mutants},
-	)
+	return slices.Concat(searches, tortureProofs(), tests, etcdProofs(), newestProofs(), mutantProofs()), err
 }
 
 // eachSeed calls simulate with successive seeds on all CPUs, until it returns false or time is up.
@@ -79,7 +78,7 @@ func simulation(name, description string, first sim.Config) proof {
 			}
 			return r.Failure == ""
 		})
-		o.coverage = fmt.Sprintf("%d runs, %.0f simulated hours, %d holds", sum.Runs, sum.Virtual.Hours(), sum.Holds)
+		o.count, o.unit, o.detail = sum.Holds, "holds", fmt.Sprintf("%d runs, %.0f simulated hours", sum.Runs, sum.Virtual.Hours())
 		return o
 	}}
 }
@@ -98,20 +97,19 @@ func quorums(ctx context.Context, budget time.Duration, seed uint64) (o outcome)
 		}
 		return r.Failure == ""
 	})
-	o.coverage = fmt.Sprintf("%d runs, %d holds", completed, holds)
+	o.count, o.unit, o.detail = holds, "holds", fmt.Sprintf("%d runs", completed)
 	return o
 }
 
+// failovers completes each round that it starts, so a slow machine still runs some.
 func failovers(ctx context.Context, budget time.Duration, _ uint64) outcome {
-	ctx, cancel := context.WithTimeout(ctx, budget)
-	defer cancel()
-	sum, err := failover.Run(ctx, failover.Options{Rounds: 1 << 30, Strict: true, Log: func(string, ...any) {}})
-	if ctx.Err() != nil || errors.Is(err, context.Canceled) {
-		err = nil // ignore the interrupted round
-	}
-	o := outcome{coverage: fmt.Sprintf("%d failovers", sum.Rounds), err: err}
-	if sum.Doubles > 0 {
-		o.findings = append(o.findings, finding{sum.String(), "go test -tags proof ./verify/failover -run TestStrictFailoverPreservesExclusion -rounds 50 -timeout 30m"})
+	o := outcome{unit: "failovers"}
+	for end := time.Now().Add(budget); o.err == nil && time.Now().Before(end); {
+		sum, err := failover.Run(ctx, failover.Options{Rounds: 3, Strict: true, Log: func(string, ...any) {}})
+		o.count, o.err = o.count+sum.Rounds, err
+		if sum.Doubles > 0 {
+			o.findings = append(o.findings, finding{sum.String(), "go test -tags proof ./verify/failover -run TestStrictFailoverPreservesExclusion -rounds 50 -timeout 30m"})
+		}
 	}
 	return o
 }

@@ -11,14 +11,6 @@ import (
 	"strings"
 )
 
-// tried describes which servers were tested. Running out of time is not a failure.
-func tried(done []string, all int) string {
-	if len(done) == 0 {
-		return fmt.Sprintf("none of %d servers", all)
-	}
-	return fmt.Sprintf("%d of %d servers: %s", len(done), all, strings.Join(done, ", "))
-}
-
 // serversFrom puts the Redis or Valkey server in dir first in PATH, as redis-server, and returns
 // its version.
 func serversFrom(dir string) (version string, restore func(), err error) {

@@ -3,8 +3,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 )
@@ -14,18 +17,32 @@ type proof struct {
 	name        string
 	description string // for readers who are new to the repository
 	detects     string // the violations that it detects
-	weight      int    // relative share of the time budget
+	weight      int    // a random search's share of the time budget; other proofs run to completion
 	run         func(ctx context.Context, budget time.Duration, seed uint64) outcome
+}
+
+// fixed returns a proof that consists of a fixed set of tests.
+func fixed(name, description string, run func(context.Context) outcome) proof {
+	return proof{name, description, "a test failure", 0, func(ctx context.Context, _ time.Duration, _ uint64) outcome { return run(ctx) }}
 }
 
 // outcome is the result of a proof.
 type outcome struct {
-	coverage string    // amount of work done
+	count    int       // amount of work done
+	unit     string    // of count, such as "tests"
+	detail   string    // more about the work, if any
 	findings []finding // violations found
-	err      error     // the proof could not run
+	err      error     // the proof did not complete
 }
 
-type finding struct{ what, command string } // command reproduces the finding
+type finding struct {
+	what    string
+	command string // reproduces the finding; by default, the one that runs the proof
+}
+
+func (o outcome) coverage() string {
+	return strings.TrimSuffix(fmt.Sprintf("%d %s, %s", o.count, o.unit, o.detail), ", ")
+}
 
 type result struct {
 	proof
@@ -37,60 +54,53 @@ type result struct {
 func (p proof) within(ctx context.Context, budget time.Duration, seed uint64) result {
 	began := time.Now()
 	o := p.run(ctx, budget, seed)
+	switch {
+	case ctx.Err() != nil:
+		o.err = errors.New("interrupted after " + o.coverage())
+	case o.count == 0 && o.err == nil && len(o.findings) == 0:
+		o.err = errors.New("nothing was tested")
+	}
 	return result{p, o, time.Since(began)}
 }
 
-func (r result) line() string {
+func (r result) String() string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "%-30s %6s  ", r.name, r.took.Round(time.Second))
 	switch {
 	case r.err != nil:
-		return fmt.Sprintf("%-26s %6s  ERROR: %v", r.name, r.took.Round(time.Second), r.err)
+		fmt.Fprintf(&b, "ERROR: %v", r.err)
 	case len(r.findings) > 0:
-		return fmt.Sprintf("%-26s %6s  FAULT: %d of %s", r.name, r.took.Round(time.Second), len(r.findings), r.detects)
+		fmt.Fprintf(&b, "FAULT: %s", r.detects)
+	default:
+		fmt.Fprintf(&b, "ok: %s", r.coverage())
 	}
-	return fmt.Sprintf("%-26s %6s  ok: %s", r.name, r.took.Round(time.Second), r.coverage)
-}
-
-type summary struct {
-	seed    uint64
-	server  string
-	began   time.Time
-	results []result
-	left    []string // proofs that were not started
-}
-
-func (s summary) String() string {
-	var b strings.Builder
-	fmt.Fprintf(&b, "\nSummary after %v on %s\n", time.Since(s.began).Round(time.Second), s.server)
-	faults := 0
-	for _, r := range s.results {
-		fmt.Fprintf(&b, "\n%s\n", r.description)
-		fmt.Fprintf(&b, "    coverage    %s, in %v\n", r.coverage, r.took.Round(time.Second))
-		fmt.Fprintf(&b, "    detects     %s: %d\n", r.detects, len(r.findings))
-		if r.err != nil {
-			fmt.Fprintf(&b, "    ERROR       %v\n", r.err)
-		}
-		for _, f := range r.findings {
-			fmt.Fprintf(&b, "    FAULT       %s\n    rerun       %s\n", strings.ReplaceAll(strings.TrimSpace(f.what), "\n", "\n                "), f.command)
-		}
-		faults += len(r.findings)
+	for _, f := range r.findings {
+		rerun := cmp.Or(f.command, "go run ./verify/cmd/proof -only '^"+regexp.QuoteMeta(r.name)+"$'")
+		fmt.Fprintf(&b, "\n    %s\n    rerun: %s", strings.ReplaceAll(strings.TrimSpace(f.what), "\n", "\n    "), rerun)
 	}
-	if len(s.left) > 0 {
-		fmt.Fprintf(&b, "\nNot started: %s\n", strings.Join(s.left, ", "))
-	}
-	fmt.Fprintf(&b, "\nViolations: %d\n", faults)
 	return b.String()
 }
 
-// exit is the command's exit code.
-func (s summary) exit() int {
-	code := 0
-	for _, r := range s.results {
-		if len(r.findings) > 0 {
-			return 1
-		}
-		if r.err != nil {
-			code = 2
+// summarize returns the last line of the output and the exit code. Of all the proofs, chosen were
+// selected for this run.
+func summarize(results []result, chosen, all int) (line string, code int) {
+	completed, violations := 0, 0
+	for _, r := range results {
+		violations += len(r.findings)
+		if r.err == nil {
+			completed++
 		}
 	}
-	return code
+	scope := "complete"
+	if completed < all {
+		scope = "partial"
+	}
+	line = fmt.Sprintf("%s: %d of %d proofs ran to completion; %d violations", scope, completed, all, violations)
+	if completed < chosen {
+		line, code = fmt.Sprintf("%s; %d selected proofs did not complete", line, chosen-completed), 2
+	}
+	if violations > 0 {
+		code = 1
+	}
+	return line, code
 }

@@ -14,7 +14,7 @@ import (
 )
 
 // lastRelease supplies half of the workers of a mixed run.
-const lastRelease = "4f52051"
+const lastRelease = "d9e3eb5"
 
 var topologyDescriptions = map[string]string{
 	"redis":     "one Redis server",
@@ -33,16 +33,11 @@ var topologyDescriptions = map[string]string{
 	"hardened-zookeeper": "the ZooKeeper production profile",
 }
 
-// unmixed lists the topologies on which lastRelease fails by itself, so that a mixed run would
-// report its known defects.
-var unmixed = []string{"etcd", "hardened-etcd", "hardened-postgres", "hardened-zookeeper"}
-
 func tortureProofs() []proof {
 	var all []proof
-	for _, topology := range torture.Topologies() {
-		all = append(all, tortureProof(topology, ""))
-		if !slices.Contains(unmixed, topology) {
-			all = append(all, tortureProof(topology, lastRelease))
+	for _, release := range []string{"", lastRelease} {
+		for _, topology := range torture.Topologies() {
+			all = append(all, tortureProof(topology, release))
 		}
 	}
 	return all
@@ -85,10 +80,10 @@ func runTorture(ctx context.Context, cfg torture.Config) outcome {
 			faults += n
 		}
 	}
-	o := outcome{coverage: fmt.Sprintf("%d holds, %d faults", r.Holds, faults)}
+	o := outcome{count: r.Holds, unit: "holds", detail: fmt.Sprintf("%d faults", faults)}
 	command := fmt.Sprintf("go run ./verify -for 10m -topology %s -seed %d", cfg.Topology, cfg.Seed)
 	if cfg.Bursts {
-		o.coverage += fmt.Sprintf(", %d batches", r.Batches)
+		o.detail += fmt.Sprintf(", %d batches", r.Batches)
 		command += " -bursts"
 	}
 	if cfg.Mixed {

@@ -1,0 +1,78 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// goTool runs go with extra environment variables. When ctx ends, it interrupts and then kills the
+// process group.
+func goTool(ctx context.Context, variables []string, args ...string) (output string, err error) {
+	cmd := exec.CommandContext(ctx, "go", args...)
+	cmd.Env = append(os.Environ(), variables...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	cmd.WaitDelay = 10 * time.Second
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGINT) }
+	err = cmd.Run()
+	if ctx.Err() != nil && cmd.Process != nil {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // processes that ignored the interrupt
+	}
+	return out.String(), err
+}
+
+// goTest runs go test with the directory programs, if any, first in PATH.
+func goTest(ctx context.Context, programs string, args ...string) outcome {
+	var variables []string
+	if programs != "" {
+		variables = []string{"PATH=" + programs + string(os.PathListSeparator) + os.Getenv("PATH")}
+	}
+	output, err := goTool(ctx, variables, append([]string{"test", "-v", "-vet=off", "-count=1", "-timeout=30m"}, args...)...)
+	return testOutcome(output, err)
+}
+
+var (
+	passedTest = regexp.MustCompile(`(?m)^\s*--- PASS: `)
+	notRun     = regexp.MustCompile(`(?m)^.*(--- SKIP: |\[no tests to run\]|\[no test files\]).*$`)
+	failure    = regexp.MustCompile(`(?m)^\s*(--- FAIL: |WARNING: DATA RACE|panic: |fatal error: ).*$`)
+)
+
+// testOutcome interprets the result of go test -v. The output of a failed run is saved, because
+// parallel tests interleave their messages and a rare failure may not recur.
+func testOutcome(output string, err error) outcome {
+	o := outcome{count: len(passedTest.FindAllString(output, -1)), unit: "tests"}
+	switch failures := failure.FindAllString(output, 10); {
+	case err != nil && len(failures) > 0:
+		o.findings = []finding{{what: strings.Join(failures, "\n") + "\n" + save(output)}}
+	case err != nil:
+		o.err = fmt.Errorf("%w: %s", err, tail(output))
+	case notRun.MatchString(output):
+		o.err = fmt.Errorf("tests did not run: %s", strings.TrimSpace(notRun.FindString(output)))
+	}
+	return o
+}
+
+// save writes output to a temporary file, and returns a message that names it.
+func save(output string) string {
+	file, err := os.CreateTemp("", "redlatch-proof-*.log")
+	if err != nil {
+		return tail(output)
+	}
+	defer file.Close()
+	if _, err := file.WriteString(output); err != nil {
+		return tail(output)
+	}
+	return "the output is in " + file.Name()
+}
+
+func tail(output string) string { return output[max(0, len(output)-2000):] }

@@ -1,0 +1,105 @@
+package mutants
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+)
+
+// DefaultLimit is the test timeout of a mutant. Some mutants make their test hang.
+const DefaultLimit = 2 * time.Minute
+
+// Result is the outcome of testing one mutant.
+type Result struct {
+	Mutant
+
+	Killed bool
+	Detail string // the test that failed, or why none did
+	Took   time.Duration
+}
+
+// Test tests the mutants, several at a time, and calls report for one result at a time. limit is
+// the test timeout of each. Mutants that ctx interrupts are not reported.
+func (t *Tree) Test(ctx context.Context, mutants []Mutant, workers int, limit time.Duration, report func(Result)) {
+	todo := make(chan Mutant, len(mutants))
+	for _, m := range mutants {
+		todo <- m
+	}
+	close(todo)
+	var mu sync.Mutex
+	var work sync.WaitGroup
+	for range workers {
+		work.Go(func() {
+			for m := range todo {
+				began := time.Now()
+				output, err := t.goTest(ctx, m, limit)
+				if ctx.Err() != nil {
+					return
+				}
+				detail, killed := verdict(m, output, err)
+				mu.Lock()
+				report(Result{m, killed, detail, time.Since(began)})
+				mu.Unlock()
+			}
+		})
+	}
+	work.Wait()
+}
+
+// goTest runs the tests of m. An overlay replaces the marked file, so the source is not modified
+// and the build cache applies. It is passed in GOFLAGS to reach the programs that tests build.
+func (t *Tree) goTest(ctx context.Context, m Mutant, limit time.Duration) (output string, err error) {
+	changed, err := t.mutate(m)
+	if err != nil {
+		return "", err
+	}
+	dir, err := os.MkdirTemp("", "redlatch-mutant")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dir)
+	file, overlay := filepath.Join(dir, "source"), filepath.Join(dir, "overlay.json")
+	replace, err := json.Marshal(map[string]any{"Replace": map[string]string{t.files[m.Mark]: file}})
+	if err := errors.Join(err, os.WriteFile(file, []byte(changed), 0o600), os.WriteFile(overlay, replace, 0o600)); err != nil {
+		return "", err
+	}
+	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-tags=proof", "-count=1", "-failfast", "-timeout="+limit.String(), "-run="+m.Run, ".")
+	cmd.Dir = filepath.Join(t.root, filepath.FromSlash(m.Dir))
+	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
+	cmd.WaitDelay = 10 * time.Second
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+// verdict interprets the result of go test. Only a test that ran and failed kills a mutant.
+func verdict(m Mutant, output string, err error) (detail string, killed bool) {
+	switch {
+	case strings.Contains(output, "[no tests to run]"):
+		return "no test matches " + m.Run, false
+	case err == nil:
+		return m.Run + " passes in " + m.Dir, false
+	case strings.Contains(output, "[build failed]"), strings.Contains(output, "[setup failed]"):
+		return "does not compile: " + firstLine(output, ".go:"), false
+	}
+	for _, failure := range []string{"--- FAIL:", "panic: ", "fatal error: "} {
+		if line := firstLine(output, failure); line != "" {
+			return line, true
+		}
+	}
+	return "not tested: " + err.Error() + " " + firstLine(output, ""), false
+}
+
+func firstLine(output, with string) string {
+	for line := range strings.Lines(output) {
+		if strings.Contains(line, with) {
+			return strings.TrimSpace(line)
+		}
+	}
+	return ""
+}
