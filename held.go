@@ -92,6 +92,10 @@ func (h *Held) Until() time.Time { return time.Now().Add(h.lease().Until().Sub(e
 // Valid reports whether the lock is still held, with more than StopMargin remaining.
 func (h *Held) Valid() bool { return !h.released.Load() && !h.ended() }
 
+// MarkLost ends the hold with ErrLost, without a call to the store. Call it when other evidence shows
+// that the lock is gone, as the guards of redisstore and pgstore do. Unlock must still be called.
+func (h *Held) MarkLost() { h.l.renewals.MarkLost(&h.entry) }
+
 // Renew extends the lease to ttl from now; 0 means the current TTL. It never shortens the lease.
 // With NoRenew it is the only way to extend one.
 //

@@ -206,3 +206,21 @@ func TestOverwrittenLockIsLost(t *testing.T) {
 	mustBe(t, err, redlatch.ErrLost)
 	mustBe(t, l.Release(t.Context(), "x", token), redlatch.ErrNotHeld)
 }
+
+func TestMarkLostEndsTheHold(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, _ := pair(t)
+		held := mustLock(t, a, "x", redlatch.Options{})
+		held.MarkLost()
+		if held.Valid() {
+			t.Error("the hold is still valid")
+		}
+		mustBe(t, context.Cause(held.Context()), redlatch.ErrLost)
+		mustBe(t, held.Unlock(), redlatch.ErrLost)
+
+		held = mustLock(t, b, "x", redlatch.Options{MaxWait: time.Second})
+		mustUnlock(t, held)
+		held.MarkLost()
+		mustNotBe(t, context.Cause(held.Context()), redlatch.ErrLost)
+	})
+}

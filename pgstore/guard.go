@@ -19,7 +19,8 @@ type Hold interface {
 
 // Guard binds a transaction to a lock stored in the same database: no conflicting claim acquires the
 // lock until the transaction ends, even if the lease expires. If h no longer holds the lock, Guard
-// returns [lease.ErrLost], and the caller must roll back.
+// returns [lease.ErrLost], and the caller must roll back; a *redlatch.Held is no longer valid after
+// that.
 //
 //	err := locks.Do(ctx, "invoices/2026-12", redlatch.Options{}, func(ctx context.Context, held *redlatch.Held) error {
 //		return pgx.BeginFunc(ctx, pool, func(tx pgx.Tx) error {
@@ -68,6 +69,9 @@ func guard(ctx context.Context, tx querier, h Hold) error {
 		if st := r.queue.Standing(token.ID, r.clock); st.State == lease.Held && st.Ticket == token.Ticket {
 			return nil
 		}
+	}
+	if held, ok := h.(interface{ MarkLost() }); ok {
+		held.MarkLost()
 	}
 	return fmt.Errorf("%w: this token no longer holds %s; roll the transaction back", lease.ErrLost, lease.Printable(h.StoreName()))
 }

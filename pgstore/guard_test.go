@@ -231,16 +231,27 @@ func TestOnlyRemovingHolderEmptiesRow(t *testing.T) {
 	}
 }
 
+// markable is a Hold that records a call to MarkLost.
+type markable struct {
+	Hold
+
+	lost bool
+}
+
+func (m *markable) MarkLost() { m.lost = true }
+
 func TestGuardRejectsLostHold(t *testing.T) {
 	t.Parallel()
 	s := newStore(t, postgres.URL(), Options{})
+	join(t, s, t.Name(), claim(long), lease.Held) // creates the table
 	for api, begin := range transactions(t) {
 		h := testHold{name: t.Name() + api, claim: claim(long)}
 		wantRejected := func(when string) {
 			t.Helper()
 			tx := begin()
-			if err := tx.guard(h); !errors.Is(err, lease.ErrLost) || !strings.Contains(err.Error(), "roll") {
-				t.Errorf("%s: %v, want lease.ErrLost with advice to roll back", when, err)
+			m := &markable{Hold: h}
+			if err := tx.guard(m); !errors.Is(err, lease.ErrLost) || !strings.Contains(err.Error(), "roll") || !m.lost {
+				t.Errorf("%s: %v, marked as lost: %t; want lease.ErrLost with advice to roll back", when, err, m.lost)
 			}
 			_ = tx.commit()
 		}

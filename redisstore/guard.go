@@ -64,8 +64,9 @@ const (
 
 // Run runs the script if h still holds the lock, and returns the script's result, or nil if it has
 // none. If the lock was lost or released, the script does not run and the error matches
-// [lease.ErrLost]. Server errors, including the script's own, are returned unchanged. As with EVAL,
-// writes that precede an error are not rolled back.
+// [lease.ErrLost]; a *redlatch.Held is no longer valid after that. Server errors, including the
+// script's own, are returned unchanged. As with EVAL, writes that precede an error are not rolled
+// back.
 //
 // The call is sent once. Without a response, the error is a [driver.Fault] of kind Unavailable and
 // the script may have run. A retry is safe if the script deduplicates requests; see
@@ -87,6 +88,9 @@ func (g *Guard) Run(ctx context.Context, h Hold, keys []string, args ...any) (re
 		result, err = g.run(ctx, h.StoreName(), token, keys, args)
 		return err
 	})
+	if held, ok := h.(interface{ MarkLost() }); ok && errors.Is(err, lease.ErrLost) {
+		held.MarkLost()
+	}
 	return result, err
 }
 

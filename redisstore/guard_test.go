@@ -205,7 +205,10 @@ type lender struct {
 	Hold
 
 	results []error
+	lost    bool
 }
+
+func (l *lender) MarkLost() { l.lost = true }
 
 func (l *lender) WithToken(fn func(string) error) error {
 	err := fn(l.Token())
@@ -221,6 +224,9 @@ func TestGuardBorrowsTheToken(t *testing.T) {
 		_, err := s.NewGuard("return 1").Run(t.Context(), h, nil)
 		if !errors.Is(err, want) || len(h.results) != 1 || !errors.Is(h.results[0], want) {
 			t.Errorf("Run returned %v and WithToken %v, want %v from both", err, h.results, want)
+		}
+		if h.lost != (want != nil) {
+			t.Errorf("Run returned %v, but the hold is marked as lost: %t", err, h.lost)
 		}
 	}
 }

@@ -42,6 +42,16 @@ func (s *Scheduler) Explain(e *Entry, st lease.Standing) lease.Loss {
 	return e.Holder.Explain(st, e.notice)
 }
 
+// MarkLost records that the store no longer has e, and notifies its Holder.
+func (s *Scheduler) MarkLost(e *Entry) {
+	s.mu.Lock()
+	lost := !e.ended() && s.schedule(e, e.keeper.Gone(elapsed.Now(), e.Holder.Explain(lease.Standing{}, e.notice)))
+	s.mu.Unlock()
+	if lost {
+		notifyLost(e)
+	}
+}
+
 // revalidate checks that the store still has the entries. It retries, because a newly promoted
 // server may not respond yet and the next renewal may be hours away.
 func (s *Scheduler) revalidate(entries []*Entry) {
