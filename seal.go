@@ -101,7 +101,20 @@ func (l *Locker) unseal(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	seal := q.Seal()
+	return l.removeOwnSeal(ctx, name, q.Seal())
+}
+
+// RemoveSeal is like [Locker.Unseal], but removes only seal, which [Locker.Inspect] returned for
+// name. It does nothing if that seal has ended or another has replaced it.
+func (l *Locker) RemoveSeal(ctx context.Context, name string, seal lease.Seal) error {
+	if _, err := l.storeName(name); err != nil {
+		return wrap("unseal", name, err)
+	}
+	return wrap("unseal", name, l.removeOwnSeal(ctx, name, seal))
+}
+
+// removeOwnSeal removes seal if [Held.Seal] set it.
+func (l *Locker) removeOwnSeal(ctx context.Context, name string, seal lease.Seal) error {
 	switch {
 	case !seal.Closed():
 		return ErrNotHeld

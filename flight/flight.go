@@ -1,8 +1,8 @@
 // Package flight fills a shared cache without a stampede. When callers on many hosts miss the same
 // key, one loads the value and the others receive it.
 //
-// Values are cached in the lock store and are limited to [MaxValue] bytes. For a larger value,
-// write it to shared storage and return its address or version.
+// A [Group] caches text of up to [MaxValue] bytes in the lock store. [Cached] keeps values of any
+// size and type in the application's own cache.
 //
 // The loading caller holds and renews a lock. If its process dies, a waiter takes over when the
 // lease expires. If the load fails, the waiting processes try one at a time or, with
@@ -76,8 +76,8 @@ func New(locks *redlatch.Locker, o Options) (*Group, error) {
 //
 // Do returns f's error, a *LoadError for a shared failure, or an error from Lock.
 func (g *Group) Do(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
-	if good <= 0 {
-		return "", fmt.Errorf("%w: value lifetime %v is not positive: use a duration such as time.Minute", redlatch.ErrInvalid, good)
+	if err := checkLifetime(good); err != nil {
+		return "", err
 	}
 	if g.o.ShareErrors > good {
 		return "", fmt.Errorf("%w: ShareErrors %v exceeds the value lifetime %v", redlatch.ErrInvalid, g.o.ShareErrors, good)
@@ -99,6 +99,13 @@ func (g *Group) Do(ctx context.Context, key string, good time.Duration, f func(c
 			return l.value, l.err
 		}
 	}
+}
+
+func checkLifetime(good time.Duration) error {
+	if good <= 0 || good > once.MaxWindow {
+		return fmt.Errorf("%w: value lifetime %v must be positive and at most %v", redlatch.ErrInvalid, good, once.MaxWindow)
+	}
+	return nil
 }
 
 // loadKey is the context key that marks a load in progress.
@@ -141,19 +148,19 @@ func (g *Group) leave(key string, l *load) {
 
 func (g *Group) load(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
 	o := once.Options{Lock: g.o.Lock, Wait: true, KeepFailed: g.o.ShareErrors > 0, FailedFor: g.o.ShareErrors}
-	loaded := false
+	called, loaded := false, false
 	value, err := once.Do(ctx, g.locks, key, once.After(good), o, func(_ context.Context, held *redlatch.Held) (string, error) {
 		value, err := f(held.Context()) // other waiters may have later deadlines
 		if err == nil && len(value) > MaxValue {
-			err = fmt.Errorf("%w: a value of %d bytes exceeds the limit of %d: store it elsewhere and return its address", redlatch.ErrInvalid, len(value), MaxValue)
+			err = fmt.Errorf("%w: a value of %d bytes exceeds the limit of %d: use flight.WithCache", redlatch.ErrInvalid, len(value), MaxValue)
 		}
-		loaded = err == nil
+		called, loaded = true, err == nil
 		return value, err
 	})
 	if loaded {
 		return value, nil // valid even if it could not be cached or the lock was lost
 	}
-	if done, ok := errors.AsType[*once.DoneError](err); ok {
+	if done, ok := errors.AsType[*once.DoneError](err); ok && !called { // f's error may wrap another key's
 		if done.Failed {
 			return "", &LoadError{done.By, done.Value}
 		}
@@ -167,4 +174,17 @@ func (g *Group) load(ctx context.Context, key string, good time.Duration, f func
 func (g *Group) Forget(ctx context.Context, key string, good time.Duration) error {
 	_, err := once.Reset(ctx, g.locks, key, once.After(good), time.Now())
 	return err
+}
+
+// ForgetIf discards the cached value if it equals stale. Of several callers that find the same value
+// outdated, a late one therefore cannot discard its replacement.
+func (g *Group) ForgetIf(ctx context.Context, key, stale string) error {
+	q, err := g.locks.Inspect(ctx, key)
+	if err != nil {
+		return err
+	}
+	if done := once.Recorded(q.Seal()); done == nil || done.Failed || done.Value != stale {
+		return nil
+	}
+	return g.locks.RemoveSeal(ctx, key, q.Seal())
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/flight"
 	"github.com/redlatch/redlatch/memstore"
+	"github.com/redlatch/redlatch/once"
 )
 
 func group(t *testing.T, store *memstore.Store, name string, o flight.Options) *flight.Group {
@@ -273,6 +274,19 @@ func TestValueIsReturnedAfterLockIsLost(t *testing.T) {
 		})
 		if got != "v" || err != nil {
 			t.Errorf("%q, %v", got, err)
+		}
+	})
+}
+
+// The load's error wraps the ErrDone of another key.
+func TestLoadErrorIsNotMistakenForACachedValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nested := fmt.Errorf("cannot import the rates: %w", &once.DoneError{Name: "rates", Done: once.Done{Value: "812 rows"}})
+		got, err := group(t, memstore.New(), "a", flight.Options{}).Do(t.Context(), "x", time.Hour, func(context.Context) (string, error) {
+			return "", nested
+		})
+		if got != "" || !errors.Is(err, nested) {
+			t.Errorf("%q, %v; want the load's error", got, err)
 		}
 	})
 }

@@ -15,9 +15,10 @@ import (
 
 // The examples in docs/recipes.md and their stubs.
 var (
-	_ = []any{nightly, deliver, lead, top10, sell}
+	_ = []any{nightly, deliver, lead, top10, cachedPage, sell}
 
 	writeReport, computeTop func(context.Context) (string, error)
+	render                  func(context.Context) ([]byte, error)
 	schedule                func(ctx context.Context, fence uint64) error
 )
 
@@ -57,6 +58,12 @@ func top10(ctx context.Context, locks *redlatch.Locker) (string, error) {
 		return computeTop(ctx)
 	})
 	return top, err
+}
+
+func cachedPage(ctx context.Context, group *flight.Group, cache flight.Cache, path string) ([]byte, error) {
+	pages := flight.WithCache[[]byte](group, cache)
+	page, err := pages.Do(ctx, "pages/"+redlatch.Escape(path), time.Minute, render)
+	return page, err
 }
 
 func sell(ctx context.Context, store *redisstore.Store, held *redlatch.Held, request string) (any, error) {

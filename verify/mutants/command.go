@@ -43,6 +43,11 @@ var commandMutants = []Mutant{
 		Dir: ".", Run: "TestRule2",
 	},
 	{
+		Name: "a load in flight defeats Forget",
+		Mark: "cached-version", Old: "if !current {", New: "if _, rest, _ = bytes.Cut(entry, []byte{32}); !current && rest == nil {",
+		Dir: "flight", Run: "TestLoadInFlightDoesNotDefeatForget",
+	},
+	{
 		Name: "a panicking load blocks its waiters", Rule: "cli",
 		Mark: "panic-told", Old: "	l.abandoned = true\n", New: "",
 		Dir: "flight", Run: "TestPanicDoesNotBlockWaiters",
