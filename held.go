@@ -107,7 +107,10 @@ func (h *Held) Renew(ctx context.Context, ttl time.Duration) error {
 
 func (h *Held) renew(ctx context.Context, ttl time.Duration) error {
 	o := h.options()
-	o.TTL = cmp.Or(ttl, o.TTL)
+	o.TTL, o.HoldAtLeast = cmp.Or(ttl, o.TTL), 0
+	if o.MaxHold > 0 { // what remains of it limits the TTL
+		o.MaxHold = max(o.MaxHold-elapsed.Now().Sub(h.lease().Start()), 1)
+	}
 	_, o, err := h.l.validate(h.name(), o)
 	if err != nil {
 		return err

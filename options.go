@@ -34,7 +34,10 @@ type Options struct {
 	MaxAttempts int           // the most attempts, including the first; 0 is no limit
 	AttemptWait time.Duration // how long each attempt waits in the queue; default DefaultAttemptWait
 
-	MaxHold     time.Duration // the hold is lost after this time, even if renewed; 0 is no limit
+	// MaxHold ends the hold after this time, even if it is renewed; 0 is no limit. It also limits the
+	// lease, which expires StopMargin and about a second later.
+	MaxHold time.Duration
+
 	HoldAtLeast time.Duration // an earlier release seals the name for the rest of this time; exclusive locks only
 
 	OnSeal lease.OnSeal // what Lock does if the name is sealed; by default it waits

@@ -36,6 +36,12 @@ func (l *Locker) validate(name string, o Options) (string, Options, error) {
 		err = invalid("TTL %v leaves no time after a drift of %v and a StopMargin of %v; use a longer TTL",
 			o.TTL, lease.Drift(o.TTL)+l.cfg.Drift, o.StopMargin)
 	}
+	if err == nil && o.MaxHold > 0 {
+		terms := lease.Terms{TTL: o.TTL, StopMargin: o.StopMargin, MaxHold: o.MaxHold, Drift: l.cfg.Drift}
+		o.TTL = ceilMillisecond(max(terms.LongestTTL(), l.features.MinTTL))
+		// Without renewals, a lease that began during the wait would end before MaxHold.
+		o.Confirm = o.Confirm || o.NoRenew && o.TTL < terms.TTL
+	}
 	return full, o, err
 }
 

@@ -86,6 +86,21 @@ func (t Terms) Sufficient(asked Instant, lease time.Duration, now Instant) bool 
 	return left > 0 && left > t.StopMargin
 }
 
+// overtime is how long a lease outlasts MaxHold and StopMargin, so that the holder can stop. Half
+// of it is enough to omit a renewal.
+const overtime = time.Second
+
+// LongestTTL returns the TTL, or the shorter lease that suffices for MaxHold. Stores never shorten
+// a lease, so a longer one would block the waiters of a hung holder.
+func (t Terms) LongestTTL() time.Duration {
+	if t.MaxHold == 0 || t.MaxHold >= t.TTL {
+		return t.TTL
+	}
+	needed := t.MaxHold + t.StopMargin + overtime + t.Drift
+	needed += Drift(needed + Drift(needed))
+	return min(t.TTL, max(needed, 2*t.StopMargin))
+}
+
 func (t Terms) usable(lease time.Duration) time.Duration { return lease - Drift(lease) - t.Drift }
 
 // Asked records a call that may extend the lease by ttl, even if it gets no response.
@@ -172,7 +187,7 @@ func (k *Keeper) Tick(now Instant) Order {
 // Late reports whether less than a third of the latest acknowledged lease remains. A timely renewal
 // completes with two thirds remaining, or about half after one retry.
 func (k *Keeper) Late(now Instant) bool {
-	if k.terms.NoRenew || k.loss != nil || k.done {
+	if k.terms.NoRenew || k.loss != nil || k.done || k.coversMaxHold() {
 		return false
 	}
 	return k.stop().Sub(now) < k.stop().Sub(k.acked)/3
@@ -198,7 +213,7 @@ func (k *Keeper) Terms() Terms { return k.terms }
 func (k *Keeper) Lost() *Loss { return k.loss }
 
 func (k *Keeper) order() Order {
-	o := Order{Renew: k.next, Stop: min(k.stop(), k.maxHold()), Until: k.until, Lost: k.loss}
+	o := Order{Renew: k.renewal(), Stop: min(k.stop(), k.maxHold()), Until: k.until, Lost: k.loss}
 	if k.busy || k.done || k.loss != nil || k.terms.NoRenew {
 		o.Renew = Never
 	}
@@ -207,6 +222,26 @@ func (k *Keeper) order() Order {
 	}
 	return o
 }
+
+// renewal returns the time of the next renewal. The last one is advanced so that its lease ends
+// shortly after MaxHold.
+func (k *Keeper) renewal() Instant {
+	end := k.maxHold()
+	switch {
+	case end == Never:
+		return k.next
+	case k.coversMaxHold():
+		return Never
+	}
+	last := end.Add(overtime + k.terms.StopMargin - k.terms.usable(k.terms.TTL))
+	if k.failing || last.Sub(k.acked) <= overtime/2 { // a retry, or the store granted a shorter lease
+		return k.next
+	}
+	return min(k.next, last)
+}
+
+// coversMaxHold reports whether the lease needs no further renewal.
+func (k *Keeper) coversMaxHold() bool { return k.stop().Add(-overtime/2) >= k.maxHold() }
 
 // trust records a lease that starts at asked, and schedules the next renewal after a third of its
 // usable time, which leaves room for two retries. The schedule keeps its original phase, so holds
