@@ -92,12 +92,16 @@ func (s *Store) findTable(ctx context.Context, create bool) (*table, error) {
 // errNoSchema has the SQLSTATE with which CREATE TABLE would fail.
 var errNoSchema = &pgconn.PgError{Severity: "ERROR", Code: noSchema, Message: "search_path contains no schema that this role can use"}
 
+var errHidden = &driver.Fault{Kind: driver.Denied, Err: errors.New(
+	"row-level security hides the rows of redlatch_locks from this role, so held locks would appear free: " +
+		"have the table's owner run CREATE POLICY locks ON redlatch_locks TO <role> USING (true), or disable row-level security on the table")}
+
 // locate looks for the table on the search path.
 func locate(ctx context.Context, q querier) (*table, error) {
 	var schema, comment string
-	var hasSchema bool
+	var hidden, hasSchema bool
 	server, err := collectOne(ctx, q, func(scan scan) (serverState, error) {
-		server, err := scanServer(scan, &schema, &comment, &hasSchema)
+		server, err := scanServer(scan, &schema, &comment, &hidden, &hasSchema)
 		if err != nil {
 			return server, err
 		}
@@ -108,6 +112,8 @@ func locate(ctx context.Context, q querier) (*table, error) {
 		return nil, err
 	case !hasSchema:
 		return nil, errNoSchema
+	case hidden: // mutant: pg-row-security
+		return nil, errHidden
 	case schema == "":
 		return &table{server: server}, checkOtherSchemas(ctx, q)
 	}

@@ -1,8 +1,13 @@
 -- Returns the schema and comment of the first lock table on the search path (empty if there is
--- none), and whether the path contains a usable schema.
-SELECT coalesce(t.schema, ''), coalesce(t.comment, ''), current_schema() IS NOT NULL, {server}
+-- none), whether row-level security hides all of its rows, and whether the path has a usable schema.
+SELECT coalesce(t.schema, ''), coalesce(t.comment, ''), coalesce(t.hidden, false), current_schema() IS NOT NULL, {server}
 FROM (SELECT) AS always LEFT JOIN (
-    SELECT n.nspname::text AS schema, obj_description(c.oid, 'pg_class') AS comment
+    SELECT n.nspname::text AS schema, obj_description(c.oid, 'pg_class') AS comment,
+        row_security_active(c.oid) AND NOT EXISTS (
+            SELECT FROM pg_policy AS p, unnest(p.polroles) AS grantee
+            WHERE p.polrelid = c.oid AND p.polpermissive AND p.polcmd IN ('r', '*')
+            AND CASE grantee WHEN 0 /* PUBLIC */ THEN true ELSE pg_has_role(grantee, 'USAGE') END
+        ) AS hidden
     FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
     WHERE c.relname = 'redlatch_locks' AND n.nspname = ANY (current_schemas(false))
     ORDER BY array_position(current_schemas(false), n.nspname) LIMIT 1

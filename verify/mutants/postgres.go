@@ -38,6 +38,11 @@ var postgresMutants = []Mutant{
 		Dir: "pgstore", Run: "TestSecondTableIsNotCreatedByAccident",
 	},
 	{
+		Name: "locks hidden by row-level security appear free",
+		Mark: "pg-row-security", Old: "case hidden:", New: "case hidden && false:",
+		Dir: "pgstore", Run: "TestRowSecurityDoesNotHideHeldLocks",
+	},
+	{
 		Name: "locks are read from a standby", Rule: "postgres",
 		Mark: "pg-standby-read", Old: "s.standby || ", New: "",
 		Dir: "pgstore", Run: "TestSwitchover",

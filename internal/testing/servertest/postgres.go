@@ -122,6 +122,9 @@ func postgresUser() (*syscall.Credential, error) {
 	return &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, errors.Join(err, err2)
 }
 
+// Program returns the path of a program that is installed with the server, such as pg_dump.
+func (s *PostgresServer) Program(name string) string { return filepath.Join(s.bin, name) }
+
 // URL returns the connection URL.
 func (s *PostgresServer) URL() string {
 	return fmt.Sprintf("postgres://postgres@%s/postgres?sslmode=disable", s.Addr())
@@ -250,7 +253,7 @@ func (s *PostgresServer) run(program string, args ...string) (*process, error) {
 		return nil, err
 	}
 	defer output.Close()
-	return s.group.start(output, s.dir, nil, filepath.Join(s.bin, program), args...)
+	return s.group.start(output, s.dir, nil, s.Program(program), args...)
 }
 
 func (s *PostgresServer) data() string { return filepath.Join(s.dir, "data") }
