@@ -22,7 +22,7 @@ type Database struct {
 
 	Standby     bool
 	Fsync       bool
-	Unlogged    bool   // the lock table is unlogged
+	Unlogged    bool   // the lock table or one of its partitions is unlogged
 	Standbys    int    // connected standbys
 	Synchronous string // synchronous_standby_names
 
@@ -30,6 +30,11 @@ type Database struct {
 	OtherSchemas []string // the first few other schemas that have a lock table
 	CanCreate    bool     // this role can create the table
 	ExplicitPath bool     // the connection settings specify the search path
+	CannotDelete bool     // this role lacks DELETE on the table
+	Filtered     bool     // row-level security applies to this role, and a policy has a condition
+
+	Encoding        string   // the database's
+	ClientEncodings []string // the distinct ones of this session and of the roles that can acquire locks
 
 	// The connection limit with the least room left, not counting doctor's own connection.
 	Limit         string
@@ -48,7 +53,8 @@ func GatherDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Stor
 	limited, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	d.Reach = pool.QueryRow(limited, databaseSQL).Scan(&d.Standby, &d.Fsync, &d.Unlogged, &d.Schema, &d.OtherSchemas, &d.Standbys, &d.Synchronous,
-		&d.Limit, &d.Allowed, &d.Used, &d.OldestSeconds, &d.HiddenLag, &d.CanCreate, &d.ExplicitPath)
+		&d.Limit, &d.Allowed, &d.Used, &d.OldestSeconds, &d.HiddenLag, &d.CanCreate, &d.ExplicitPath,
+		&d.CannotDelete, &d.Filtered, &d.Encoding, &d.ClientEncodings)
 	if d.Reach != nil {
 		if _, classified := store.Inspect(limited, "doctor"); classified != nil {
 			d.Reach = classified
@@ -78,6 +84,7 @@ func Postgres(d *Database) []Finding {
 		named("primary", checkPrimary(d)),
 		named(trial, checkTable(d)),
 		named("schema", checkSchema(d)),
+		named("encoding", checkEncoding(d)),
 		named("messages", checkMessages(d)),
 		named("clock", checkClock(&d.Facts)),
 		named("durability", checkDurability(d)),
@@ -95,10 +102,29 @@ func checkPrimary(d *Database) Finding {
 }
 
 func checkTable(d *Database) Finding {
-	if errors.Is(d.Trial, pgstore.ErrNoTable) && d.CanCreate {
+	switch {
+	case errors.Is(d.Trial, pgstore.ErrNoTable) && d.CanCreate:
 		return notInitialized("the table redlatch_locks")
+	case d.Trial == nil && d.CannotDelete:
+		return warn("GRANT DELETE ON redlatch_locks to this role", "locking works, but without DELETE this role cannot clean up unused rows")
+	case d.Trial == nil && d.Filtered:
+		return warn("make sure that the policies show this role every lock that it uses",
+			"the test lock works, but a lock that row-level security hides from this role is reported as free")
 	}
 	return checkTrial(d.Trial)
+}
+
+// checkEncoding looks for clients whose names the server would convert differently.
+func checkEncoding(d *Database) Finding {
+	const fix = "use only ASCII in lock names, or give all clients the same client_encoding"
+	clients := strings.Join(d.ClientEncodings, ", ")
+	switch {
+	case d.Encoding == "SQL_ASCII" || d.Encoding == "UTF8" && clients == "UTF8":
+		return ok("names are stored without conversion")
+	case len(d.ClientEncodings) > 1:
+		return fail(fix, "the roles that can acquire locks have different client encodings (%s): a name that is not ASCII can have two holders", clients)
+	}
+	return warn(fix, "the database uses %s and its roles use %s: a client that selects another encoding shares only ASCII names with them", d.Encoding, clients)
 }
 
 func checkSchema(d *Database) Finding {
@@ -130,7 +156,7 @@ func checkMessages(d *Database) Finding {
 func checkDurability(d *Database) Finding {
 	switch {
 	case d.Unlogged:
-		return warn("ALTER TABLE redlatch_locks SET LOGGED", "the table is unlogged: a crash or failover loses all locks")
+		return warn("ALTER TABLE redlatch_locks SET LOGGED, and likewise for its partitions", "the table is unlogged: a crash or failover loses all locks")
 	case !d.Fsync:
 		return warn("fsync = on", "fsync is off: a machine crash can lose locks, or the whole database")
 	}
