@@ -83,6 +83,9 @@ func parse(name string, clock, at int64, last uint64, text string) (*record, err
 	if at != 0 {
 		r.queue.Now = time.UnixMicro(at)
 	}
+	if r.steppedBack() {
+		r.queue.Now = r.clock
+	}
 	if text == "" {
 		return r, nil
 	}
@@ -106,7 +109,7 @@ func parse(name string, clock, at int64, last uint64, text string) (*record, err
 		r.queue.SetLeft(id, r.left[id])
 	}
 	if s := j.Seal; s != nil {
-		r.queue.SetSeal(s.Seal(time.Duration(s.Until) * time.Microsecond))
+		r.queue.SetSeal(s.Seal(r.after(s.Until).Sub(r.queue.Now)))
 	}
 	r.was, r.wasShared, r.wasAccounted = r.marks(), r.heldAs(lease.Shared), j.Accounted
 	return r, nil
@@ -143,9 +146,12 @@ func (r *record) add(c claimJSON) error {
 	return nil
 }
 
-// now returns the time of the next write: the database's time, but later than the previous write.
+func (r *record) steppedBack() bool { return stored.SteppedBack(time.UnixMicro(r.at), r.clock) }
+
+// now returns the time of the next write, which is also its version: the database's time, but later
+// than the previous write unless the clock has been set back.
 func (r *record) now() time.Time {
-	if now := r.clock.UnixMicro(); now <= r.at {
+	if r.clock.UnixMicro() <= r.at && !r.steppedBack() {
 		return time.UnixMicro(r.at + 1)
 	}
 	return r.clock
@@ -168,7 +174,7 @@ func (r *record) changed() (change, bool) {
 	if !r.mustWrite && r.queue.Last == r.last && r.encode(r.at) == r.text {
 		return change{}, false
 	}
-	at := max(r.queue.Now.UnixMicro(), r.at+1)
+	at := r.now().UnixMicro()
 	c := change{Name: r.name, Was: r.at, At: at, Last: r.queue.Last, Until: r.until(at), Queue: r.encode(at)}
 	if q := &r.queue; len(q.Claims) == 1 && q.Claims[0].Held() && q.Claims[0].Ticket == q.Last && !q.Seal().Closed() && len(r.left) == 0 {
 		c.Alone = q.Claims[0].ID

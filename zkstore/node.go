@@ -13,6 +13,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/record"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -90,7 +91,7 @@ func (s snapshot) decode(path, name string) (*node, error) {
 	if err != nil {
 		return nil, err
 	}
-	if committed := time.UnixMilli(s.stat.Mtime); committed.After(updated) {
+	if committed := time.UnixMilli(s.stat.Mtime); committed.After(updated) || record.SteppedBack(updated, committed) {
 		seal := r.Queue.Seal()
 		r.Queue.Now = committed
 		if j.NewSeal { // mutant: zk-seal-from-commit
@@ -134,11 +135,25 @@ func (n *node) withHeader(body []byte) []byte {
 
 func (n *node) boundTo(claim, session string) bool { return slices.Contains(n.Bound[claim], session) }
 
+// instantFor returns the local time at which to settle n, which has just been read. A seal ends only
+// by a sample of the servers' clock that is newer than the seal, because the clock may have been set
+// back since an older one.
+func (s *session) instantFor(n *node) (lease.Instant, error) {
+	now := elapsed.Now()
+	if seal := n.Queue.Seal(); seal.Closed() && s.clock.at(now).Sub(n.Queue.Now) >= seal.For { // mutant: zk-seal-needs-new-sample
+		_, err := s.confirm(now)
+		return elapsed.Now(), err
+	}
+	return now, nil
+}
+
 // settle advances the queue to now, removing what has expired and granting what fits. remaining
 // has the time left on the claims of session self. Any other claim lasts as long as one of its
 // sessions, and is treated as if it had just been renewed.
 func (n *node) settle(now time.Time, peers liveness, self string, remaining map[string]time.Duration) {
-	if now = now.Truncate(time.Microsecond); now.Before(n.Queue.Now) {
+	if now = now.Truncate(time.Microsecond); record.SteppedBack(n.Queue.Now, now) {
+		n.Queue.Now = now
+	} else if now.Before(n.Queue.Now) {
 		now = n.Queue.Now
 	}
 	for i := range n.Queue.Claims {

@@ -161,7 +161,11 @@ func (s *sweeper) check(path string) (n *node, unused bool) {
 	if err != nil {
 		return nil, false
 	}
-	updated, now := n.Queue.Now, s.sess.clock.at(elapsed.Now())
+	instant, err := s.sess.instantFor(n)
+	if err != nil {
+		return nil, false
+	}
+	updated, now := n.Queue.Now, s.sess.clock.at(instant)
 	n.settle(now, peers, s.sess.id, nil)
 	cutoff := now.Add(-s.sess.store.retention)
 	return n, n.Queue.Idle() && updated.Before(cutoff) && n.Queue.Last < uint64(cutoff.UnixMicro()) // mutant: zk-sweep-keeps-fence

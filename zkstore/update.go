@@ -101,7 +101,10 @@ func (w *worker) begin(sess *session, useCache bool) (*update, error) {
 	if u.peers, err = sess.checkPeers(u.node); err != nil {
 		return nil, err
 	}
-	u.before, u.now = u.Marks(), elapsed.Now()
+	if u.now, err = sess.instantFor(u.node); err != nil {
+		return nil, err
+	}
+	u.before = u.Marks()
 	return u, nil
 }
 

@@ -28,6 +28,11 @@ var zookeeperMutants = []Mutant{
 		Dir: "zkstore", Run: "TestBreakCoversRenewalDuringItsWrite",
 	},
 	{
+		Name: "a seal ends by an old sample of the ZooKeeper clock",
+		Mark: "zk-seal-needs-new-sample", Old: "seal.Closed()", New: "false",
+		Dir: "zkstore", Run: "TestOldClockSampleDoesNotEndNewSeal",
+	},
+	{
 		Name: "a sweep deletes a node whose fence is ahead of the clock", Rule: "zookeeper",
 		Mark: "zk-sweep-keeps-fence", Old: " && n.Queue.Last < uint64(cutoff.UnixMicro())", New: "",
 		Dir: "zkstore", Run: "TestSweepKeepsNodesThatAreNeeded",

@@ -1,0 +1,77 @@
+package zkstore
+
+import (
+	"testing"
+	"time"
+
+	"github.com/go-zookeeper/zk"
+
+	"github.com/redlatch/redlatch/internal/record"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// The node was last written while the servers' clock was an hour ahead.
+func TestNewSealsFollowCorrectedClock(t *testing.T) {
+	now := time.UnixMilli(1_800_000_000_000)
+	ahead := now.Add(time.Hour)
+	// reread returns n as it is seen at read, if it was committed at committed.
+	reread := func(n *node, newSeal bool, committed, read time.Time) *node {
+		n, err := snapshot{n.withHeader(n.encode(newSeal)), &zk.Stat{Mtime: committed.UnixMilli()}}.decode("/n", "n")
+		check(t, err)
+		n.settle(read, nil, "", nil)
+		return n
+	}
+	written := func(seal time.Duration) *node {
+		n := &node{Record: record.New("n", uint64(ahead.UnixMicro()))}
+		n.Queue.Now = ahead
+		n.Queue.SetSeal(lease.Seal{For: seal})
+		return n
+	}
+
+	n, c := reread(written(0), false, ahead, now), claim(longTTL)
+	st, err := n.Queue.Join(c, n.Queue.Now)
+	if err != nil || st.Ticket <= uint64(ahead.UnixMicro()) {
+		t.Errorf("ticket %d, error %v; want a ticket above %d", st.Ticket, err, ahead.UnixMicro())
+	}
+	n.Leave(c.ID, 0, lease.Seal{For: time.Minute}, n.Queue.Now)
+	if !n.Queue.Now.Equal(now) { // older releases count from the time in the header
+		t.Errorf("the node's time is %v ahead of the clock", n.Queue.Now.Sub(now))
+	}
+	later := now.Add(20 * time.Second)
+	for name, tc := range map[string]struct {
+		node *node
+		want time.Duration
+	}{
+		"set after the correction":  {reread(n, true, now, later), 40 * time.Second},
+		"set from an older sample":  {reread(written(time.Minute), true, now, later), 40 * time.Second},
+		"set before the correction": {reread(written(time.Minute), true, ahead, later), time.Hour + 40*time.Second},
+	} {
+		if got := tc.node.Queue.Seal().For; got != tc.want {
+			t.Errorf("a seal %s has %v left, want %v", name, got, tc.want)
+		}
+	}
+}
+
+// A session sampled the servers' clock just before it was set back by an hour.
+func TestOldClockSampleDoesNotEndNewSeal(t *testing.T) {
+	f := newFixture(t)
+	holder, other, c := f.open(), f.open(), claim(longTTL)
+	lockAndUnlock(t, other)
+	mustJoin(t, holder, c, lease.Held)
+	_, err := holder.Leave(testContext(t), "n", c.ID, 0, lease.Seal{For: longTTL, Victim: c.ID, By: "ops"})
+	check(t, err)
+
+	sess, err := other.currentSession()
+	check(t, err)
+	sampleAhead := func() {
+		sess.clock.mu.Lock()
+		defer sess.clock.mu.Unlock()
+		sess.clock.sample = sess.clock.sample.Add(time.Hour)
+	}
+	sampleAhead()
+	if _, unused := sess.sweeper.check(f.Path("n")); unused {
+		t.Error("a sweep would delete the sealed node")
+	}
+	sampleAhead()
+	mustJoin(t, other, claim(longTTL), lease.Waiting)
+}
