@@ -121,8 +121,7 @@ func TestHostClocks(t *testing.T) {
 	}
 }
 
-// Two hosts or containers with different boot IDs would each discard the other's claims as left
-// from an earlier boot.
+// Earlier releases discard all claims with another boot ID, so the two must not run together.
 func TestDirectoryInUseByAnotherBootIsRejected(t *testing.T) {
 	for _, other := range []string{"two", ""} {
 		dir := t.TempDir()
@@ -140,9 +139,9 @@ func TestDirectoryInUseByAnotherBootIsRejected(t *testing.T) {
 	}
 }
 
-// An unknown boot ID does not count as a reboot, so detached claims last until they expire.
-func TestUnknownBootIDKeepsClaims(t *testing.T) {
-	for _, boots := range [][2]string{{"", ""}, {"", "one"}, {"one", ""}} {
+// Another boot ID does not prove that a holder is gone, because containers can have their own.
+func TestDetachedClaimOutlastsAnotherBootID(t *testing.T) {
+	for _, boots := range [][2]string{{"one", "two"}, {"", ""}, {"", "one"}, {"one", ""}} {
 		dir := t.TempDir()
 		m := newMachine(boots[0])
 		s := detached(t, dir, m.host())
@@ -218,5 +217,59 @@ func TestExpiredDetachedTokenHasNoEffect(t *testing.T) {
 	}
 	if q, err := s.Inspect(t.Context(), "n"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != next.ID {
 		t.Errorf("afterwards: %+v, %v", q.Claims, err)
+	}
+}
+
+// A Store with another boot ID can get past New if the boot file is missing or an earlier release is
+// starting.
+func TestLiveClaimOutlastsAnotherBootID(t *testing.T) {
+	dir := t.TempDir()
+	join(t, openOn(t, dir, newMachine("one").host()), "n", claim(time.Hour))
+	must(t, os.Remove(filepath.Join(dir, bootFile)))
+	if got := state(t, dir, newMachine("two").host()); got != lease.Busy {
+		t.Errorf("Join = %v, want busy", got)
+	}
+}
+
+func TestOnlyOneOfTwoStartingBootsIsAccepted(t *testing.T) {
+	for range 20 {
+		dir := t.TempDir()
+		var stores [2]*Store
+		var wg sync.WaitGroup
+		for i, id := range []string{"one", "two"} {
+			wg.Go(func() { stores[i], _ = open(dir, Options{}, newMachine(id).host()) })
+		}
+		wg.Wait()
+		if stores[0] != nil && stores[1] != nil {
+			t.Error("both Stores opened the directory")
+		}
+		for _, s := range stores {
+			if s != nil {
+				s.Close()
+			}
+		}
+	}
+}
+
+// A name's file can outlast a wrong wall clock. Its error must not affect later seals at a reboot.
+func TestCorrectedClockDoesNotAffectLaterSeals(t *testing.T) {
+	for _, wrong := range []time.Duration{24 * time.Hour, -24 * time.Hour} {
+		dir, m := t.TempDir(), newMachine("one")
+		m.set(wrong)
+		s := openOn(t, dir, m.host())
+		s.stopHousekeeping()
+		<-s.housekeepingDone
+		first := sealName(t, s, "n", time.Minute)
+		m.set(-wrong)
+		m.advance(2 * time.Minute)
+		if second := sealName(t, s, "n", time.Hour); second <= first {
+			t.Errorf("off by %v: fence %d after %d", wrong, second, first)
+		}
+		s.Close()
+		m.boot = "two"
+		m.advance(30 * time.Minute)
+		if q, err := openOn(t, dir, m.host()).Inspect(t.Context(), "n"); err != nil || q.Seal().For != 30*time.Minute {
+			t.Errorf("off by %v: the seal lasts for %v, want 30m (%v)", wrong, q.Seal().For, err)
+		}
 	}
 }

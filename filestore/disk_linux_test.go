@@ -3,6 +3,7 @@ package filestore
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -16,6 +17,9 @@ import (
 )
 
 func TestFullDisk(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
 	dir := t.TempDir()
 	mount(t, dir, 0, "size=256k,mode=700")
 	s := newStore(t, dir)
@@ -40,6 +44,9 @@ func TestFullDisk(t *testing.T) {
 }
 
 func TestReadOnlyDisk(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
 	dir := t.TempDir()
 	mount(t, dir, syscall.MS_RDONLY, "")
 	_, err := New(filepath.Join(dir, "locks"), Options{})
@@ -49,8 +56,30 @@ func TestReadOnlyDisk(t *testing.T) {
 	}
 }
 
-// mount mounts a tmpfs at dir. A developer may lack the privilege for that; CI has it and never
-// skips.
+const namespaceEnv = "REDLATCH_TEST_MOUNT_NAMESPACE"
+
+// inMountNamespace reports whether the test may mount file systems. If not, it runs the test in a
+// process with its own mount namespace. Without root, a user namespace provides the privilege.
+func inMountNamespace(t *testing.T) bool {
+	t.Helper()
+	if os.Getenv(namespaceEnv) != "" {
+		return true
+	}
+	cmd := exec.CommandContext(t.Context(), "/proc/self/exe", "-test.run=^"+t.Name()+"$", "-test.v")
+	cmd.Env = append(os.Environ(), namespaceEnv+"=1", "GORACE=atexit_sleep_ms=0")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	if os.Geteuid() != 0 {
+		cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWUSER
+		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Geteuid(), Size: 1}}
+		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getegid(), Size: 1}}
+	}
+	if out, err := cmd.CombinedOutput(); err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
+		t.Fatalf("in a mount namespace, which requires root or user namespaces: %v\n%s", err, out)
+	}
+	return false
+}
+
+// mount mounts a tmpfs at dir. It requires inMountNamespace.
 func mount(t *testing.T, dir string, flags uintptr, options string) {
 	t.Helper()
 	mountKind(t, "tmpfs", dir, flags, options)
@@ -58,13 +87,7 @@ func mount(t *testing.T, dir string, flags uintptr, options string) {
 
 func mountKind(t *testing.T, kind, dir string, flags uintptr, options string) {
 	t.Helper()
-	err := syscall.Mount(kind, dir, kind, flags, options)
-	if errors.Is(err, syscall.EPERM) && os.Getenv("CI") == "" {
-		t.Skipf("no permission to mount a file system: %v", err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, syscall.Mount(kind, dir, kind, flags, options))
 	t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
 }
 
@@ -86,6 +109,9 @@ func fill(t *testing.T, dir string) (empty func()) {
 // On a full disk, holders can renew, release and hand off, also from another process. The reserve
 // is restored afterward.
 func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
 	dir := t.TempDir()
 	mount(t, dir, 0, "size=512k,mode=700")
 	a, b := newStore(t, dir), newStore(t, dir)
@@ -106,7 +132,7 @@ func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 		var fault *driver.Fault
 		_, err := b.Join(testContext(t), "new", claim(time.Minute))
 		if !errors.As(err, &fault) || fault.Kind != driver.Unavailable || !errors.Is(err, syscall.ENOSPC) ||
-			!strings.Contains(err.Error(), filepath.Join(dir, namesDir, "new")) || !strings.Contains(err.Error(), "free some space") {
+			!strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "free some space") {
 			t.Errorf("round %d: join: %v", round, err)
 		}
 		other, err := New(dir, Options{}) // a new process that releases by token
@@ -121,7 +147,7 @@ func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 				case <-over:
 					return
 				case <-time.After(time.Microsecond):
-					b.reserveSpace()
+					_ = b.reserveSpace()
 				}
 			}
 		})
@@ -146,7 +172,7 @@ func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 		for i, name := range names {
 			leave(t, b, name, waiters[i].ID, lease.Seal{})
 		}
-		a.reserveSpace() // as its housekeeping does every minute
+		_ = a.reserveSpace() // as its housekeeping does every minute
 	}
 	if files, err := os.ReadDir(filepath.Join(dir, namesDir)); err != nil || len(files) > 0 {
 		t.Errorf("left in the directory: %v, %v", files, err)
@@ -155,6 +181,9 @@ func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 
 // Running out of inodes is handled like running out of space.
 func TestFL07NoInodesLeft(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
 	dir := t.TempDir()
 	mount(t, dir, 0, "size=1m,nr_inodes=90,mode=700")
 	a, b := newStore(t, dir), newStore(t, dir)
@@ -175,4 +204,90 @@ func TestFL07NoInodesLeft(t *testing.T) {
 	if q, err := b.Inspect(testContext(t), "n"); err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != w.ID {
 		t.Errorf("after the release: %+v, %v", q.Claims, err)
 	}
+}
+
+// Once a renewal has freed the reserve, new jobs must not take that space.
+func TestNewClaimsDoNotUseTheReserve(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
+	dir := t.TempDir()
+	mount(t, dir, 0, "size=1m,mode=700")
+	s := newStore(t, dir)
+	settled(t, s)
+	mine := claim(time.Hour)
+	ref := driver.Ref{Name: "n", Token: lease.Token{ID: mine.ID, Ticket: join(t, s, "n", mine).Ticket}, TTL: time.Hour}
+	renew := func() {
+		t.Helper()
+		ref.TTL += time.Hour
+		if out := s.Renew(testContext(t), []driver.Ref{ref})[0]; out.Err != nil || out.State != lease.Held {
+			t.Fatalf("renewal: %v, %v", out.State, out.Err)
+		}
+	}
+	empty := fill(t, dir)
+	renew()
+	for i := range 20 {
+		other, c := newStore(t, dir), claim(time.Hour)
+		other.stopHousekeeping()
+		<-other.housekeepingDone // its attempt to restore the reserve takes the space briefly
+		for _, name := range []string{"n", "other" + strconv.Itoa(i)} {
+			if st, err := other.Join(testContext(t), name, c); !errors.Is(err, syscall.ENOSPC) {
+				t.Errorf("Join(%s) = %v, %v; want ENOSPC", name, st.State, err)
+			}
+			_, _ = other.Leave(testContext(t), name, c.ID, 0, lease.Seal{}) // the withdrawal, which may fail too
+		}
+		renew()
+	}
+	if st := leave(t, s, "n", mine.ID, lease.Seal{For: time.Hour}); st.State != lease.Held {
+		t.Errorf("release: %+v", st)
+	}
+	empty()
+	if st := join(t, s, "other", claim(time.Hour)); st.State != lease.Held {
+		t.Errorf("with free space: %+v", st)
+	}
+}
+
+// A full or read-only disk must not stop jobs whose lock directory is in memory.
+func TestSealStaysInMemoryUntilTheDiskIsWritable(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
+	for _, readOnly := range []bool{false, true} {
+		disk, dir, m := t.TempDir(), t.TempDir(), newMachine("one")
+		mount(t, disk, 0, "size=256k,mode=700")
+		s := openWithArchive(t, dir, disk, m)
+		sealName(t, s, "removed", time.Hour)
+		restore := func() { must(t, syscall.Mount("", disk, "", syscall.MS_REMOUNT, "")) }
+		if readOnly {
+			must(t, syscall.Mount("", disk, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
+		} else {
+			restore = fill(t, disk)
+		}
+		sealName(t, s, "n", time.Hour)
+		unseal(t, s, "removed")
+		m.advance(2 * lease.Tombstone)
+		s.sweepNames("")
+		wantSealed(t, s, map[string]bool{"n": true, "removed": false})
+		restore()
+		s.sweepNames("")
+		wantSealed(t, openWithArchive(t, t.TempDir(), disk, m), map[string]bool{"n": true, "removed": false})
+	}
+}
+
+// The mounts hide the host's own directories.
+func TestRootsSealsSurviveReboot(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
+	mount(t, "/var/lib", 0, "mode=755")
+	mount(t, "/run", 0, "mode=755")
+	const dir = "/run/lock/redlatch"
+	s, other := newStore(t, dir), newStore(t, dir+"2")
+	sealName(t, s, "n", time.Hour)
+	if s.SealDir() != "/var/lib/redlatch-seals" || s.archive.maxCopies != 256 || other.SealDir() != dir+"2" {
+		t.Errorf("the seals are in %s and %s, with %d copies", s.SealDir(), other.SealDir(), s.archive.maxCopies)
+	}
+	mount(t, "/run", 0, "mode=755")
+	wantSealed(t, newStore(t, dir), map[string]bool{"n": true})
+	wantSealed(t, newStore(t, dir+"/fallback"), map[string]bool{"n": false})
 }

@@ -26,7 +26,11 @@
 // and never fall below the last fence recorded in the name's file or its shard's lock file. They
 // need no fsync: if a power failure loses the files, the clock is still ahead of all earlier
 // fences. A fence can decrease only if files are lost and the clock is also set back. Seals must
-// survive a machine crash, so they are synced. Claims end at reboot, as their processes do.
+// survive a machine crash, so they are synced. A reboot ends the claims of processes, but a detached
+// claim lasts until its lease expires by the wall clock.
+//
+// Root's default directory, /run/lock/redlatch, is cleared at boot, so its seals are also stored in
+// /var/lib/redlatch-seals; see [Store.SealDir].
 //
 // # Shared hosts
 //
@@ -44,9 +48,10 @@
 // # Failures
 //
 // On a full disk, acquisitions fail. Renewals and releases use reserved space, unless another
-// program takes it first. A new record replaces the old one only when it is complete, and a corrupt
-// record blocks its lock. If the directory is removed or moved, calls fail in every Store that has
-// it open.
+// program takes it first; acquisitions then fail until the reserve is restored.
+//
+// A new record replaces the old one only when it is complete, and a corrupt record blocks its lock.
+// If the directory is removed or moved, calls fail in every Store that has it open.
 //
 // # Limits
 //
@@ -59,6 +64,7 @@
 //
 //	lock-00 … lock-3f  locked during updates; each stores the highest ticket of its deleted names
 //	names/             one file per name in use: see record.go
+//	copies/            the names whose archived seals are also in names/: see archive.go
 //	alive/             one file per Store, locked while the Store is alive
 //	wake/              one pipe per Store, for notifications about its claims
 //	boot               the ID of the last boot in which the directory was used

@@ -15,12 +15,12 @@ import (
 var errClosed = errors.New("the file store is closed")
 
 // fault classifies a file error and adds the full path, because os.Root reports only relative ones.
-func (s *Store) fault(dir, file string, err error) error {
+func (d *directory) fault(dir, file string, err error) error {
 	var known *driver.Fault
 	if errors.As(err, &known) {
 		return err
 	}
-	path := filepath.Join(s.dir, dir, file)
+	path := filepath.Join(d.dir, dir, file)
 	var inner *fs.PathError
 	if errors.As(err, &inner) {
 		err = &fs.PathError{Op: inner.Op, Path: path, Err: inner.Err}
@@ -54,10 +54,10 @@ var outages = []error{syscall.EIO, syscall.EMFILE, syscall.ENFILE, syscall.ENOME
 
 // misplaced returns the error for an invalid record, which blocks its lock until an operator
 // intervenes.
-func (s *Store) misplaced(file string, err error) error {
+func (d *directory) misplaced(file string, err error) error {
 	return &driver.Fault{Kind: driver.Misplaced, Err: fmt.Errorf(
 		"%s: %w; the lock is blocked: repair the file, or delete it if you are sure that the lock is not held",
-		filepath.Join(s.dir, namesDir, file), err)}
+		filepath.Join(d.dir, namesDir, file), err)}
 }
 
 // lockFileTimeout returns the error for a call whose context ended while it waited for a lock file.

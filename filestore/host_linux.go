@@ -2,6 +2,7 @@ package filestore
 
 import (
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"syscall"
@@ -17,10 +18,34 @@ func thisHost() host {
 	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	shift := bootShift()
 	return host{
-		boot:   strings.TrimSpace(string(id)),
-		uptime: func() time.Duration { return bootTime() - shift },
-		wall:   time.Now,
+		boot:    strings.TrimSpace(string(id)),
+		uptime:  func() time.Duration { return bootTime() - shift },
+		wall:    time.Now,
+		archive: rootArchive,
 	}
+}
+
+// rootArchive returns the archive of dir if it is root's default lock directory, or is in it.
+func rootArchive(dir string) archive {
+	const (
+		lockDir = "/run/lock/redlatch"
+		sealDir = "/var/lib/redlatch-seals"
+
+		// A record takes a page of memory, and /run/lock often has only 5 MiB.
+		maxCopiesInMemory = 256
+		tmpfsMagic        = 0x01021994
+	)
+	dir, _ = filepath.EvalSymlinks(dir) // /var/lock is usually a link
+	sub, ok := strings.CutPrefix(dir+"/", lockDir+"/")
+	if !ok || os.Geteuid() != 0 {
+		return archive{}
+	}
+	a := archive{dir: filepath.Join(sealDir, sub)}
+	var st syscall.Statfs_t
+	if syscall.Statfs(dir, &st) == nil && st.Type == tmpfsMagic {
+		a.maxCopies = maxCopiesInMemory
+	}
+	return a
 }
 
 func bootTime() time.Duration {

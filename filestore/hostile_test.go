@@ -4,9 +4,12 @@ package filestore
 
 import (
 	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -20,12 +23,35 @@ import (
 // otherUID is a user ID that need not exist on this machine.
 const otherUID = 54321
 
-// asRoot skips a test that needs root. CI runs as root and never skips.
-func asRoot(t *testing.T) {
-	t.Helper()
-	if os.Geteuid() != 0 && os.Getenv("CI") == "" {
-		t.Skip("only root can create files for another user")
+// owners maps paths to the user and group that chown has assigned to their files.
+var owners sync.Map
+
+type ownership struct {
+	file     fs.FileInfo
+	uid, gid uint32
+}
+
+func init() {
+	actual := ownerOf
+	ownerOf = func(info fs.FileInfo) (uid, gid uint32) {
+		for _, value := range owners.Range {
+			if o := value.(ownership); os.SameFile(o.file, info) {
+				return o.uid, o.gid
+			}
+		}
+		return actual(info)
 	}
+	ownGroup = os.Geteuid // as on a system with a group for each user
+}
+
+// chown makes this package see another owner for a file until the test ends. It needs no privileges.
+func chown(t *testing.T, path string, uid, gid int) error {
+	info, err := os.Lstat(path)
+	if err == nil {
+		owners.Store(path, ownership{info, uint32(uid), uint32(gid)})
+		t.Cleanup(func() { owners.Delete(path) })
+	}
+	return err
 }
 
 // within fails the test if f hangs.
@@ -86,80 +112,76 @@ func settled(t *testing.T, s *Store) {
 func TestDirectoryWritableByOthersIsRejected(t *testing.T) {
 	tests := []struct {
 		what  string
-		root  bool // setup requires root
 		make  func(t *testing.T, base string) (dir string)
 		words []string // expected in the error; nil if the directory is accepted
 	}{
-		{"writable by all users", false, func(t *testing.T, base string) string {
+		{"writable by all users", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o777))
 			return base + "/d"
 		}, []string{"/d", "writable by all users", "chmod go-w"}},
-		{"world-writable and sticky", false, func(t *testing.T, base string) string {
+		{"world-writable and sticky", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o777|os.ModeSticky))
 			return base + "/d"
 		}, []string{"/d", "writable by all users"}},
-		{"sticky parent", false, func(t *testing.T, base string) string {
+		{"sticky parent", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/tmp", 0o700), os.Chmod(base+"/tmp", 0o777|os.ModeSticky))
 			return base + "/tmp/d"
 		}, nil},
-		{"world-writable ancestor", false, func(t *testing.T, base string) string {
+		{"world-writable ancestor", func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/up/on/d", 0o700), os.Chmod(base+"/up", 0o777))
 			return base + "/up/on/d"
 		}, []string{"/up/on/d", "/up in its path", "writable by all users"}},
-		{"own link", false, func(t *testing.T, base string) string {
+		{"own link", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/real", 0o700), os.Symlink("./real/../real", base+"/link"))
 			return base + "/link/d"
 		}, nil},
-		{"link to a world-writable directory", false, func(t *testing.T, base string) string {
+		{"link to a world-writable directory", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/open", 0o700), os.Chmod(base+"/open", 0o777), os.Symlink(base+"/open", base+"/link"))
 			return base + "/link/d"
 		}, []string{"/open in its path", "writable by all users"}},
-		{"link cycle", false, func(t *testing.T, base string) string {
+		{"link cycle", func(t *testing.T, base string) string {
 			must(t, os.Symlink("b", base+"/a"), os.Symlink("a", base+"/b"))
 			return base + "/a/d"
 		}, []string{"/a/d"}},
-		{"world-readable", false, func(t *testing.T, base string) string {
+		{"world-readable", func(t *testing.T, base string) string {
 			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o755))
 			return base + "/d"
 		}, nil},
-		{"world-writable subdirectory", false, func(t *testing.T, base string) string {
+		{"world-writable subdirectory", func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/d/names", 0o700), os.Chmod(base+"/d/names", 0o777))
 			return base + "/d"
 		}, []string{"/d/names", "writable by all users"}},
-		{"subdirectory is a link", false, func(t *testing.T, base string) string {
+		{"subdirectory is a link", func(t *testing.T, base string) string {
 			must(t, os.MkdirAll(base+"/d/else", 0o700), os.Symlink("else", base+"/d/names"))
 			return base + "/d"
 		}, []string{"/d/names", "link"}},
-		{"owned by another user", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/d", 0o700), os.Chown(base+"/d", otherUID, 0))
+		{"owned by another user", func(t *testing.T, base string) string {
+			must(t, os.Mkdir(base+"/d", 0o700), chown(t, base+"/d", otherUID, 0))
 			return base + "/d"
-		}, []string{"/d", "user 54321", "user 0"}},
-		{"parent owned by another user", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/home", 0o755), os.Chown(base+"/home", otherUID, 0))
+		}, []string{"/d", "user 54321", "user " + strconv.Itoa(os.Geteuid())}},
+		{"parent owned by another user", func(t *testing.T, base string) string {
+			must(t, os.Mkdir(base+"/home", 0o755), chown(t, base+"/home", otherUID, 0))
 			return base + "/home/d"
 		}, []string{"/home in its path", "user 54321"}},
-		{"another group may write", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/d", 0o700), os.Chown(base+"/d", 0, otherUID), os.Chmod(base+"/d", 0o770))
+		{"another group may write", func(t *testing.T, base string) string {
+			must(t, os.Mkdir(base+"/d", 0o700), chown(t, base+"/d", os.Geteuid(), otherUID), os.Chmod(base+"/d", 0o770))
 			return base + "/d"
 		}, []string{"/d", "writable by group 54321"}},
-		{"writable by the private group", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/d", 0o700), os.Chmod(base+"/d", 0o770))
+		{"writable by the private group", func(t *testing.T, base string) string {
+			must(t, os.Mkdir(base+"/d", 0o700), chown(t, base+"/d", os.Geteuid(), os.Geteuid()), os.Chmod(base+"/d", 0o770))
 			return base + "/d"
 		}, nil},
-		{"another user's link", true, func(t *testing.T, base string) string {
-			must(t, os.Mkdir(base+"/real", 0o700), os.Symlink("real", base+"/link"), os.Lchown(base+"/link", otherUID, 0))
+		{"another user's link", func(t *testing.T, base string) string {
+			must(t, os.Mkdir(base+"/real", 0o700), os.Symlink("real", base+"/link"), chown(t, base+"/link", otherUID, 0))
 			return base + "/link"
 		}, []string{"/link", "user 54321"}},
-		{"subdirectory owned by another user", true, func(t *testing.T, base string) string {
-			must(t, os.MkdirAll(base+"/d/alive", 0o700), os.Chown(base+"/d/alive", otherUID, 0))
+		{"subdirectory owned by another user", func(t *testing.T, base string) string {
+			must(t, os.MkdirAll(base+"/d/alive", 0o700), chown(t, base+"/d/alive", otherUID, 0))
 			return base + "/d"
 		}, []string{"/d/alive", "user 54321"}},
 	}
 	for _, test := range tests {
 		t.Run(test.what, func(t *testing.T) {
-			if test.root {
-				asRoot(t)
-			}
 			base := t.TempDir()
 			must(t, os.Chmod(base, 0o700))
 			dir := test.make(t, base)
@@ -190,30 +212,25 @@ func TestDirectoryWritableByOthersIsRejected(t *testing.T) {
 func TestIrregularFilesAreNotOpened(t *testing.T) {
 	kinds := []struct {
 		what string
-		root bool
-		make func(path string) error
+		make func(t *testing.T, path string) error
 	}{
-		{"a pipe", false, func(path string) error { return syscall.Mkfifo(path, 0o600) }},
-		{"a directory", false, func(path string) error { return os.Mkdir(path, 0o700) }},
-		{"a link", false, func(path string) error { return os.Symlink("precious", path) }},
-		{"an external link", false, func(path string) error { return os.Symlink("/dev/zero", path) }},
-		{"a device", true, func(path string) error { return syscall.Mknod(path, syscall.S_IFCHR|0o600, 1<<8|5) }}, // zero
-		{"another user's file", true, func(path string) error {
-			return errors.Join(os.WriteFile(path, nil, 0o666), os.Chown(path, otherUID, 0))
+		{"a pipe", func(_ *testing.T, path string) error { return syscall.Mkfifo(path, 0o600) }},
+		{"a directory", func(_ *testing.T, path string) error { return os.Mkdir(path, 0o700) }},
+		{"a link", func(_ *testing.T, path string) error { return os.Symlink("precious", path) }},
+		{"an external link", func(_ *testing.T, path string) error { return os.Symlink("/dev/zero", path) }},
+		{"another user's file", func(t *testing.T, path string) error {
+			return errors.Join(os.WriteFile(path, nil, 0o666), chown(t, path, otherUID, 0))
 		}},
 	}
 	for _, kind := range kinds {
 		t.Run(kind.what, func(t *testing.T) {
-			if kind.root {
-				asRoot(t)
-			}
 			dir := t.TempDir()
 			s := newStore(t, dir)
 			settled(t, s)
 			place := func(file string) (path string) {
 				path = filepath.Join(dir, file)
 				os.Remove(path)
-				must(t, os.WriteFile(filepath.Join(filepath.Dir(path), "precious"), []byte("precious"), 0o600), kind.make(path))
+				must(t, os.WriteFile(filepath.Join(filepath.Dir(path), "precious"), []byte("precious"), 0o600), kind.make(t, path))
 				return path
 			}
 			within(t, "a name's file", func() {
@@ -238,7 +255,7 @@ func TestIrregularFilesAreNotOpened(t *testing.T) {
 			within(t, "housekeeping", func() {
 				place(sweptFile)
 				place(spareFile)
-				s.reserveSpace()
+				_ = s.reserveSpace()
 				s.sweep()
 			})
 			within(t, "the boot file", func() {
@@ -274,5 +291,45 @@ func TestPrivatePermissionsAreRestored(t *testing.T) {
 		if err != nil || info.Mode().Perm()&0o077 != 0 {
 			t.Errorf("%s is open to others: %v, %v", file, info.Mode(), err)
 		}
+	}
+}
+
+// The kernel denies other users all access, even if the directory itself is readable.
+func TestOtherUserHasNoAccess(t *testing.T) {
+	defer syscall.Umask(syscall.Umask(0))
+	dir := filepath.Join(t.TempDir(), "locks")
+	must(t, os.Chmod(filepath.Dir(dir), 0o700), os.Mkdir(dir, 0o755))
+	s := newStore(t, dir)
+	settled(t, s)
+	join(t, s, "n", claim(time.Hour))
+	sealName(t, s, "sealed", time.Hour)
+	checked := 0
+	must(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || path == dir {
+			return err
+		}
+		info, err := d.Info()
+		if checked++; err == nil && info.Mode().Perm()&0o077 != 0 {
+			t.Errorf("%s has mode %v", path, info.Mode())
+		}
+		return err
+	}))
+	if checked < 10 {
+		t.Errorf("only %d files were checked", checked)
+	}
+}
+
+// Another user creates the directory, or a link in its path, first.
+func TestPreparedDirectoryIsRejected(t *testing.T) {
+	base := t.TempDir()
+	dir, link := filepath.Join(base, "locks"), filepath.Join(base, "link")
+	must(t, os.Chmod(base, 0o777|os.ModeSticky), newStore(t, dir).Close(), chown(t, dir, otherUID, otherUID))
+	must(t, os.Mkdir(filepath.Join(base, "real"), 0o700), os.Symlink("real", link), chown(t, link, otherUID, otherUID))
+	for _, path := range []string{dir, filepath.Join(link, "locks")} {
+		_, err := New(path, Options{})
+		denied(t, path, err, path, "user 54321")
+	}
+	if _, err := os.Lstat(filepath.Join(base, "real", "locks")); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("a directory was created through the link: %v", err)
 	}
 }

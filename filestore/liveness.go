@@ -31,7 +31,9 @@ func (s *Store) register() error {
 	if err != nil {
 		return s.fault(aliveDir, temp, err)
 	}
-	fmt.Fprintf(f, "pid %d\n", os.Getpid()) // for operators only; a full disk must not prevent a release
+	if s.hasReserve() {
+		fmt.Fprintf(f, "pid %d\n", os.Getpid()) // for operators only; a full disk must not prevent a release
+	}
 	ok, err := tryLock(f)
 	if err == nil && !ok {
 		err = errors.New("already locked by another process")

@@ -3,13 +3,8 @@ package filestore
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"iter"
-	"os"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -141,7 +136,7 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 			yield("", err)
 			return
 		}
-		files, err := s.files()
+		files, err := s.allFiles()
 		if err != nil {
 			yield("", err)
 			return
@@ -165,11 +160,11 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 
 // readName returns the name stored in file and whether it is in use.
 func (s *Store) readName(file string) (name string, used bool, err error) {
-	r, _, err := s.read(file, "")
+	r, _, err := s.load(file, "")
 	if err != nil || r == nil {
 		return "", false, err
 	}
-	r.Settle(s.livenessCheck(), r.clock(s.host))
+	r.settle(s.host, s.livenessCheck())
 	return r.Name, r.Queue.Used(), nil
 }
 
@@ -208,19 +203,26 @@ func (s *Store) update(ctx context.Context, name string, f func(r *record, now t
 
 func (s *Store) updateLocked(sh *shard, name string, f func(*record, time.Time, func(string) bool) error) ([]stored.News, error) {
 	file := stored.FileName(name)
-	r, body, err := s.read(file, name)
+	r, body, err := s.load(file, name)
 	if err != nil {
 		return nil, err
 	}
 	if r == nil {
-		r = newRecord(name, sh.floor())
+		r = newRecord(name, 0)
+	}
+	if body == nil {
+		r.Queue.Last = max(r.Queue.Last, sh.floor())
 	}
 	before := r.Marks()
-	now, dead := r.clock(s.host), s.livenessCheck()
-	r.Settle(dead, now) // mutant: dead-claim-removed
+	dead := s.livenessCheck()
+	now := r.settle(s.host, dead) // mutant: dead-claim-removed
 	opErr := f(r, now, dead)
-	grows := len(r.Queue.Claims) > len(before)
-	if err := s.save(sh, file, r, body, grows); err != nil {
+	grows := body == nil || len(r.Queue.Claims) > len(before)
+	save := s.save
+	if s.archive.dir != "" {
+		save = s.saveArchived
+	}
+	if err := save(sh, file, r, body, grows); err != nil {
 		return nil, err
 	}
 	return r.News(before), opErr
@@ -231,70 +233,23 @@ func (s *Store) snapshot(name string) (*record, error) {
 	if err := s.inPlace(); err != nil {
 		return nil, err
 	}
-	r, _, err := s.read(stored.FileName(name), name)
+	r, _, err := s.load(stored.FileName(name), name)
 	if err != nil {
 		return nil, err
 	}
 	if r == nil {
 		r = newRecord(name, 0)
 	}
-	r.Settle(s.livenessCheck(), r.clock(s.host))
+	r.settle(s.host, s.livenessCheck())
 	return r, nil
 }
 
-// read returns nil for a name that has no file.
-func (s *Store) read(file, name string) (r *record, body []byte, err error) {
-	text, err := s.text(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil, nil
-	}
-	if errors.Is(err, errTooLarge) {
-		return nil, nil, s.misplaced(file, err)
-	}
-	if err != nil {
-		return nil, nil, s.fault(namesDir, file, err)
-	}
-	r, body, err = parse(name, text)
-	if err == nil && stored.FileName(r.Name) != file {
-		err = fmt.Errorf("it belongs to the name %q", r.Name)
-	}
-	if err != nil {
-		return nil, nil, s.misplaced(file, err)
-	}
-	return r, body, nil
-}
-
-// text is the content of a name's file.
-func (s *Store) text(file string) ([]byte, error) {
-	f, err := openRegular(s.names, file, os.O_RDONLY)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	return readAll(f)
-}
-
-// maxFileSize limits every file that the Store reads. It allows for tens of thousands of claims on
-// one name.
-const maxFileSize = 64 << 20
-
-var errTooLarge = fmt.Errorf("the file is larger than %d MiB", maxFileSize>>20)
-
-func readAll(f *os.File) ([]byte, error) {
-	text, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
-	if len(text) > maxFileSize {
-		return nil, errTooLarge
-	}
-	return text, err
-}
-
-// save writes the record if it has changed, by renaming a temporary file. Each shard has one
-// temporary file name, and any leftover from a killed process is removed.
+// save writes the record if it has changed.
 //
 // The file of an unused name is deleted immediately. That also avoids I/O: file systems flush a
 // replaced file promptly, but never write a short-lived one.
 //
-// On a full disk, a record that gains no claim may use the reserved space.
+// On a full disk, only a record that does not grow may use the reserved space.
 func (s *Store) save(sh *shard, file string, r *record, body []byte, grows bool) error {
 	if body == nil && r.Queue.Idle() {
 		return nil
@@ -309,18 +264,11 @@ func (s *Store) save(sh *shard, file string, r *record, body []byte, grows bool)
 	if bytes.Equal(after, body) {
 		return nil
 	}
-	temp := string(stored.Mark) + sh.file
-	write := func() error { return s.write(temp, append(head, after...), r.needsSync()) }
-	if grows {
-		err = write()
-	} else {
+	write := func() error { return s.replace(sh, file, append(head, after...), r.needsSync()) }
+	if !grows {
 		err = s.withReserve(write)
-	}
-	if err == nil {
-		err = s.names.Rename(temp, file)
-	}
-	if err == nil && r.needsSync() {
-		err = s.syncNames()
+	} else if err = s.reserveSpace(); err == nil { // mutant: reserve-before-claim
+		err = write()
 	}
 	if err != nil {
 		return s.fault(namesDir, file, err)
@@ -345,56 +293,4 @@ func (s *Store) removeRecord(sh *shard, file string, r *record) error {
 		return s.fault(namesDir, file, err)
 	}
 	return nil
-}
-
-func (s *Store) write(file string, text []byte, durable bool) error {
-	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
-	f, err := s.names.OpenFile(file, flags, 0o600)
-	if errors.Is(err, fs.ErrExist) {
-		if err = s.names.Remove(file); err == nil {
-			f, err = s.names.OpenFile(file, flags, 0o600)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(text)
-	if err == nil && durable {
-		err = f.Sync()
-	}
-	if closed := f.Close(); err == nil {
-		err = closed
-	}
-	if err != nil {
-		_ = s.names.Remove(file) // free its space
-	}
-	return err
-}
-
-func (s *Store) syncNames() error {
-	d, err := s.names.Open(".")
-	if err != nil {
-		return err
-	}
-	defer d.Close()
-	return d.Sync()
-}
-
-// files lists the names' files.
-func (s *Store) files() ([]string, error) {
-	if err := s.inPlace(); err != nil {
-		return nil, err
-	}
-	d, err := s.names.Open(".")
-	if err != nil {
-		return nil, s.fault(namesDir, "", err)
-	}
-	defer d.Close()
-	all, err := d.Readdirnames(-1)
-	if err != nil {
-		return nil, s.fault(namesDir, "", err)
-	}
-	all = slices.DeleteFunc(all, func(file string) bool { return file[0] == stored.Mark })
-	slices.Sort(all)
-	return all, nil
 }

@@ -30,6 +30,8 @@ type record struct {
 	head   string    // the header, which changes with each update
 	boot   string    // the boot that anchor belongs to
 	anchor time.Time // the name's time at the start of that boot
+
+	archived archived
 }
 
 const (
@@ -54,14 +56,10 @@ func newRecord(name string, last uint64) *record { return &record{Record: stored
 // the wall clock catches up. It also restarts if uptime goes backward, which happens only on
 // systems without a boot clock.
 //
-// A reboot ends all claims, including detached ones, because the processes that would renew them
-// are gone. If either boot ID is unknown, detached claims last until their leases expire.
+// Another boot ID does not end a claim, because containers on one host can each have their own.
+// After a reboot, the liveness files show which processes are gone.
 func (r *record) clock(h host) time.Time {
 	up := h.uptime()
-	if r.boot != h.boot && r.boot != "" && h.boot != "" {
-		r.Queue.Claims = nil
-		clear(r.Bound)
-	}
 	if r.anchor.IsZero() || r.boot != h.boot || r.anchor.Add(up).Before(r.Queue.Now) {
 		start := h.wall()
 		if start.Before(r.Queue.Now) {
@@ -70,6 +68,21 @@ func (r *record) clock(h host) time.Time {
 		r.boot, r.anchor = h.boot, start.Add(-up).Truncate(time.Microsecond)
 	}
 	return r.anchor.Add(up).Truncate(time.Microsecond)
+}
+
+// maxClockError is how far the clock of an idle name may be from the wall clock.
+const maxClockError = time.Second
+
+// settle removes dead and expired claims, and returns the time on the name's clock. If nothing
+// depends on that clock any longer, it follows a step of the wall clock. Otherwise the next reboot
+// would lengthen or shorten later seals by that step.
+func (r *record) settle(h host, dead func(string) bool) time.Time {
+	r.Settle(dead, r.clock(h))
+	if r.Queue.Idle() && r.Queue.Now.Sub(h.wall()).Abs() > maxClockError {
+		r.anchor, r.Queue.Now = time.Time{}, time.Time{}
+		r.Queue.Advance(r.clock(h))
+	}
+	return r.Queue.Now
 }
 
 // needsSync reports whether the record must survive a machine crash. Seals must; claims need not.

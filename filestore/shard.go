@@ -119,7 +119,12 @@ func (s *Store) shardTimeout(ctx context.Context, sh *shard) error {
 // because other processes would lock a new file if it had been deleted.
 func (s *Store) try(sh *shard) (bool, error) {
 	if sh.open == nil {
-		f, err := openRegular(s.top, sh.file, os.O_RDWR|os.O_CREATE)
+		f, err := openRegular(s.top, sh.file, os.O_RDWR)
+		if errors.Is(err, fs.ErrNotExist) {
+			if err = s.reserveSpace(); err == nil {
+				f, err = openRegular(s.top, sh.file, os.O_RDWR|os.O_CREATE)
+			}
+		}
 		if err != nil {
 			return false, err
 		}
@@ -143,7 +148,7 @@ func (s *Store) try(sh *shard) (bool, error) {
 			_ = unlock(sh.open)
 			return false, err
 		}
-		if found.Size() == 0 {
+		if found.Size() == 0 && s.hasReserve() {
 			_, _ = sh.open.WriteAt(formatFloor(0), 0) // allocate now, so that a release works on a full disk
 		}
 		return true, nil
@@ -153,19 +158,6 @@ func (s *Store) try(sh *shard) (bool, error) {
 		err = nil
 	}
 	return false, err
-}
-
-// inPlace returns an error if the directory is no longer at its path. Other processes would use a
-// new directory, so locks in this one would not exclude them.
-func (s *Store) inPlace() error {
-	found, err := os.Stat(s.dir)
-	if err == nil && !os.SameFile(found, s.dirInfo) {
-		err = &os.PathError{Op: "open", Path: s.dir, Err: fs.ErrNotExist}
-	}
-	if err != nil {
-		return s.fault("", "", err)
-	}
-	return nil
 }
 
 // release unlocks the shard.

@@ -1,6 +1,7 @@
 package filestore
 
 import (
+	"cmp"
 	"crypto/rand"
 	"os"
 	"time"
@@ -15,20 +16,33 @@ const (
 
 // On a full disk, acquisitions may fail, but holders must still be able to renew, release and hand
 // off their locks. Each of those writes a new record before removing the old one, so the spare file
-// reserves space for them.
+// reserves space for them. Once it has been deleted, nothing else may use that space: a new claim or
+// file first has to restore it.
 
-// reserveSpace tries to create the spare file if it does not exist.
-func (s *Store) reserveSpace() {
-	f, err := s.top.OpenFile(spareFile, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return
+// hasReserve reports whether the spare file is complete.
+func (s *Store) hasReserve() bool {
+	info, err := s.top.Lstat(spareFile)
+	return err == nil && info.Size() >= spareSize
+}
+
+// reserveSpace creates the spare file if necessary. It returns an error only if the disk is full.
+func (s *Store) reserveSpace() error {
+	if s.hasReserve() {
+		return nil
 	}
-	data := make([]byte, spareSize)
-	_, _ = rand.Read(data) // some file systems allocate no space for zeros
-	_, err = f.Write(data)
-	if closed := f.Close(); err != nil || closed != nil {
-		_ = s.top.Remove(spareFile)
+	f, err := openRegular(s.top, spareFile, os.O_WRONLY|os.O_CREATE)
+	if err == nil {
+		data := make([]byte, spareSize)
+		_, _ = rand.Read(data) // some file systems allocate no space for zeros
+		_, err = f.Write(data)
+		if err = cmp.Or(err, f.Close()); err != nil {
+			_ = s.top.Remove(spareFile)
+		}
 	}
+	if isDiskFull(err) {
+		return err
+	}
+	return nil
 }
 
 // withReserve calls f. If the disk is full, it deletes the spare file and retries. It retries

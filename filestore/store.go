@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -37,7 +35,7 @@ type Options struct {
 	Poll time.Duration
 
 	// Detached makes the locks that the Store acquires or renews outlive its process. Such a lock
-	// lasts until its lease expires or the host reboots, and any process with its token can renew
+	// lasts until its lease expires, even after a reboot, and any process with its token can renew
 	// or release it. Waiting claims still end with the process.
 	Detached bool
 
@@ -60,15 +58,14 @@ const minTTL = 10 * time.Millisecond
 type Store struct {
 	driver.Notices
 
-	dir  string
-	o    Options
-	host host
+	directory
+
+	host    host
+	archive archive
 
 	nodeID string // identifies the directory during this boot
 
-	top, names, alive, wake *os.Root
-
-	dirInfo fs.FileInfo // of top
+	alive, wake *os.Root
 
 	shards  [shards]shard
 	self    self
@@ -90,11 +87,13 @@ type Store struct {
 
 var _ driver.Store = (*Store)(nil)
 
-// host provides the machine's clocks.
+// host provides the machine's clocks and storage.
 type host struct {
 	boot   string               // boot ID, or "" if unknown
 	uptime func() time.Duration // time since boot, including suspend
 	wall   func() time.Time
+
+	archive func(dir string) archive // nil if no lock directory has one
 }
 
 // New opens dir, and creates it with mode 0700 if necessary. A relative path is resolved against
@@ -117,7 +116,7 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 	if o.Poll < 0 {
 		return nil, fmt.Errorf("Options.Poll %v is negative", o.Poll)
 	}
-	s := &Store{dir: full, o: o, host: h, own: make(map[string]lease.Instant), waiting: waitlist.List{OneLooks: true}}
+	s := &Store{directory: directory{dir: full, o: o}, host: h, own: make(map[string]lease.Instant), waiting: waitlist.List{OneLooks: true}}
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.closing, s.beginClose = context.WithCancel(s.ctx)
 	s.housekeepingDone = make(chan struct{})
@@ -136,12 +135,21 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 	if err := s.openRoots(); err != nil {
 		return nil, err
 	}
-	if err := s.recoverAfterBoot(); err != nil {
-		return nil, err
+	if h.archive != nil {
+		s.archive = h.archive(s.dir)
 	}
+	_ = s.reserveSpace()
 	// Create the pipe first, because a Store can be notified as soon as it appears alive.
 	if s.pipe, err = makePipe(filepath.Join(s.dir, wakeDir, s.self.id)); err != nil {
 		s.o.Poll = min(s.o.Poll, noPushPoll)
+	}
+	boot, err := s.lockBootFile()
+	if err != nil {
+		return nil, err
+	}
+	defer closeLocked(boot) // only once the Store appears alive, so that the next one finds it
+	if err := s.recoverAfterBoot(boot); err != nil {
+		return nil, err
 	}
 	if err := s.register(); err != nil {
 		return nil, err
@@ -152,104 +160,15 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 }
 
 func (s *Store) openRoots() (err error) {
-	if err := s.checkAncestors(); err != nil {
+	if err := s.open(); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(s.dir, 0o700); err != nil { // mutant: private-directory
-		return s.fault("", "", err)
-	}
-	if err := s.checkAncestors(); err != nil { // another user may have created part of the path first
+	if s.alive, err = s.openSub(aliveDir); err != nil {
 		return err
 	}
-	if s.top, err = os.OpenRoot(s.dir); err != nil {
-		return s.fault("", "", err)
-	}
-	if s.dirInfo, err = s.checkDir(s.top, ""); err != nil {
-		return err
-	}
-	for _, sub := range []struct {
-		name string
-		root **os.Root
-	}{{namesDir, &s.names}, {aliveDir, &s.alive}, {wakeDir, &s.wake}} {
-		if err := s.top.Mkdir(sub.name, 0o700); err != nil && !os.IsExist(err) {
-			return s.fault("", sub.name, err)
-		}
-		// Other Stores open the pipes by path, so a symbolic link is not acceptable.
-		if info, err := s.top.Lstat(sub.name); err == nil && !info.IsDir() {
-			return s.fault("", sub.name, notRegular(sub.name))
-		}
-		if *sub.root, err = s.top.OpenRoot(sub.name); err != nil {
-			return s.fault("", sub.name, err)
-		}
-		if _, err := s.checkDir(*sub.root, sub.name); err != nil {
-			return err
-		}
-	}
-	return nil
+	s.wake, err = s.openSub(wakeDir)
+	return err
 }
-
-// checkAncestors calls checkPath unless OthersMayWrite is set.
-func (s *Store) checkAncestors() error {
-	if s.o.OthersMayWrite {
-		return nil
-	}
-	if err := checkPath(s.dir); err != nil {
-		return s.fault("", "", err)
-	}
-	return nil
-}
-
-// checkDir validates a directory after it has been opened, so that it cannot be replaced between
-// the check and its use.
-func (s *Store) checkDir(root *os.Root, sub string) (fs.FileInfo, error) {
-	d, err := root.Open(".")
-	if err != nil {
-		return nil, s.fault("", sub, err)
-	}
-	defer d.Close()
-	info, err := d.Stat()
-	if err != nil {
-		return nil, s.fault("", sub, err)
-	}
-	path := filepath.Join(s.dir, sub)
-	if !s.o.OthersMayWrite {
-		if err := checkOwn(path, info); err != nil {
-			return nil, err
-		}
-		// Restore the private mode, for example after chmod -R.
-		if sub != "" && info.Mode().Perm()&0o077 != 0 {
-			if err := d.Chmod(0o700); err != nil {
-				return nil, s.fault("", sub, err)
-			}
-		}
-	}
-	switch kind, err := remote(d); {
-	case err != nil:
-		return nil, s.fault("", sub, err)
-	case kind != "" && !s.o.AnyFileSystem:
-		return nil, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("lock directory %s: it is on %s, "+
-			"which other hosts may share, but file locks work on one host only; use a local directory, or a server for several hosts", path, kind)}
-	}
-	return info, nil
-}
-
-// openRegular opens file only if it is a regular file that the user owns, or does not exist yet.
-// os.Root follows symbolic links within the root regardless of the flags, and a pipe or device
-// could block. Other users cannot replace the file between the check and the open.
-func openRegular(root *os.Root, file string, flag int) (*os.File, error) {
-	info, err := root.Lstat(file)
-	if err == nil {
-		if !info.Mode().IsRegular() { // mutant: no-symlink
-			return nil, notRegular(file)
-		}
-		if err := foreign(info); err != nil {
-			return nil, &os.PathError{Op: "open", Path: file, Err: err}
-		}
-	}
-	return root.OpenFile(file, flag, 0o600)
-}
-
-func notRegular(file string) error { return &os.PathError{Op: "open", Path: file, Err: syscall.ELOOP} }
 
 func (s *Store) Features() driver.Features {
 	return driver.Features{
@@ -347,9 +266,6 @@ func (s *Store) closeFiles() {
 	if s.alive != nil && s.wake != nil {
 		s.unregister()
 	}
-	for _, root := range []*os.Root{s.top, s.names, s.alive, s.wake} {
-		if root != nil {
-			_ = root.Close()
-		}
-	}
+	s.close()
+	closeRoots(s.alive, s.wake)
 }

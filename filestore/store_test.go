@@ -568,34 +568,6 @@ func TestDetachedClaimEndsWithItsLease(t *testing.T) {
 	}
 }
 
-// A reboot ends leases but not seals, even if the wall clock goes back.
-func TestDetachedClaimEndsWithTheBoot(t *testing.T) {
-	dir := t.TempDir()
-	start := time.Now()
-	one := detached(t, dir, boot("one", start))
-	held := join(t, one, "held", claim(time.Hour))
-	sealer := claim(time.Hour)
-	join(t, one, "sealed", sealer)
-	leave(t, one, "sealed", sealer.ID, lease.Seal{For: time.Hour, Value: "done"})
-	same := detached(t, dir, boot("one", start))
-	if st := join(t, same, "held", claim(time.Hour)); st.State != lease.Waiting {
-		t.Errorf("another Store in the same boot: %+v", st)
-	}
-	crash(one)
-	crash(same)
-
-	two := detached(t, dir, boot("two", start.Add(-time.Hour)))
-	if q, err := two.Inspect(t.Context(), "held"); err != nil || len(q.Claims) != 0 {
-		t.Errorf("Inspect after the reboot: %+v, %v", q.Claims, err)
-	}
-	if st := join(t, two, "held", claim(time.Hour)); st.State != lease.Held || st.Ticket <= held.Ticket {
-		t.Errorf("after the reboot: %+v after %d", st, held.Ticket)
-	}
-	if st := join(t, two, "sealed", claim(time.Hour)); st.State != lease.Waiting || st.Seal.Value != "done" {
-		t.Errorf("seal from the previous boot: %+v", st)
-	}
-}
-
 // After a detached renewal, the lease must survive the process that acquired it.
 func TestDetachedRenewalUnbindsClaim(t *testing.T) {
 	dir := t.TempDir()

@@ -3,18 +3,13 @@ package filestore
 import (
 	"bytes"
 	"context"
-	"errors"
-	"fmt"
-	"io/fs"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	stored "github.com/redlatch/redlatch/internal/record"
-	"github.com/redlatch/redlatch/lease"
 )
 
 const (
@@ -32,7 +27,7 @@ const (
 func (s *Store) housekeeping() {
 	defer close(s.housekeepingDone)
 	for {
-		s.reserveSpace()
+		_ = s.reserveSpace()
 		s.sweep()
 		if !elapsed.Pause(s.closing, sweepEvery) {
 			return
@@ -105,7 +100,7 @@ func (s *Store) leftBehind(root *os.Root, file string) bool {
 // sweepNames applies expiry to the records whose file names sort at or after from. It returns the
 // file at which Close interrupted it, or "" if it finished.
 func (s *Store) sweepNames(from string) string {
-	files, err := s.files()
+	files, err := s.allFiles()
 	if err != nil {
 		return ""
 	}
@@ -115,7 +110,7 @@ func (s *Store) sweepNames(from string) string {
 		if s.ctx.Err() != nil || i-updated >= sweepBatch && s.closing.Err() != nil {
 			return file
 		}
-		r, body, err := s.read(file, "")
+		r, body, err := s.load(file, "")
 		if err != nil || r == nil || !s.needsSweep(r, body) {
 			continue
 		}
@@ -130,100 +125,13 @@ func (s *Store) sweepNames(from string) string {
 // needsSweep applies expiry to a record that was read as body, and reports whether to update its file.
 func (s *Store) needsSweep(r *record, body []byte) bool {
 	claims, anchor := len(r.Queue.Claims), r.anchor
-	r.Settle(s.livenessCheck(), r.clock(s.host))
+	r.settle(s.host, s.livenessCheck())
+	if s.archiveNeedsSweep(r, body) {
+		return true
+	}
 	if r.needsSync() && claims == 0 && r.anchor.Equal(anchor) {
 		return false // only tombstones can have expired, which is not worth a sync
 	}
 	_, after, err := r.text()
 	return err != nil || !bytes.Equal(after, body) || removable(r)
-}
-
-// recoverAfterBoot cleans up before the directory's first use in this boot. A machine crash can
-// leave unsynced files empty or incomplete. Their processes are gone, so the files are removed. At
-// any other time, such a file is corrupt and blocks its lock.
-func (s *Store) recoverAfterBoot() error {
-	f, err := openRegular(s.top, bootFile, os.O_RDWR|os.O_CREATE)
-	if err != nil {
-		return s.fault("", bootFile, err)
-	}
-	defer f.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), lockTimeout)
-	defer cancel()
-	for {
-		ok, err := tryLock(f)
-		if err == nil && ok {
-			break
-		}
-		if err == nil && !elapsed.Pause(ctx, lastPause) {
-			err = ctx.Err()
-		}
-		if err != nil {
-			return s.fault("", bootFile, err)
-		}
-	}
-	text, err := readAll(f)
-	if err != nil {
-		return s.fault("", bootFile, err)
-	}
-	boot, id, ok := strings.Cut(strings.TrimSuffix(string(text), "\n"), " ")
-	if ok && boot == "boot="+s.host.boot {
-		s.nodeID = id
-		return nil
-	}
-	if ok && s.inUse() {
-		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("lock directory %s: in use by processes with another boot ID "+
-			"(%s, not boot=%s), on another host or in a container; file locks work on one host only, "+
-			"so use a local directory, or a server for several hosts", s.dir, boot, s.host.boot)}
-	}
-	if err := s.clearTorn(); err != nil {
-		return err
-	}
-	s.nodeID = lease.NewID()
-	line := "boot=" + s.host.boot + " " + s.nodeID + "\n"
-	if err := f.Truncate(0); err != nil {
-		return s.fault("", bootFile, err)
-	}
-	err = s.withReserve(func() error {
-		_, err := f.WriteAt([]byte(line), 0)
-		return err
-	})
-	if err != nil {
-		return s.fault("", bootFile, err)
-	}
-	return nil
-}
-
-// inUse reports whether any Store is alive. Processes do not survive a reboot, so a live Store with
-// another boot ID means that two systems share the directory. Each would discard the other's
-// claims.
-func (s *Store) inUse() bool {
-	d, err := s.alive.Open(".")
-	if err != nil {
-		return false
-	}
-	defer d.Close()
-	ids, _ := d.Readdirnames(-1)
-	return slices.ContainsFunc(ids, func(id string) bool { return stored.ValidStore(id) && !s.dead(id) })
-}
-
-func (s *Store) clearTorn() error {
-	files, err := s.files()
-	if err != nil {
-		return err
-	}
-	for _, file := range files {
-		text, err := s.text(file)
-		if err != nil || !torn(text) {
-			continue // any error is reported when the lock is used
-		}
-		if err := s.names.Remove(file); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return s.fault(namesDir, file, err)
-		}
-	}
-	return nil
-}
-
-// torn reports whether a file was only partly written to disk.
-func torn(text []byte) bool {
-	return len(text) == 0 || text[len(text)-1] != '\n' || bytes.IndexByte(text, 0) >= 0
 }

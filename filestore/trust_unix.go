@@ -19,6 +19,15 @@ import (
 
 const maxLinks = 40 // Linux's limit
 
+// Tests replace these functions, because only root can create files for another user.
+var (
+	ownerOf = func(info fs.FileInfo) (uid, gid uint32) {
+		stat := info.Sys().(*syscall.Stat_t)
+		return stat.Uid, stat.Gid
+	}
+	ownGroup = os.Getegid
+)
+
 // checkPath checks each existing component of dir, including symbolic links, which another user
 // could redirect.
 func checkPath(dir string) error {
@@ -65,9 +74,9 @@ func untrusted(dir, at string, why error) error {
 
 // replaceable returns an error if another user could replace a path component or its entries.
 func replaceable(info fs.FileInfo) error {
-	stat := info.Sys().(*syscall.Stat_t)
-	if own := int(stat.Uid) == os.Geteuid(); !own && stat.Uid != 0 && !unmapped(stat.Uid) {
-		return fmt.Errorf("owned by user %d instead of the current user %d or root; use a directory that you own", stat.Uid, os.Geteuid())
+	uid, _ := ownerOf(info)
+	if own := int(uid) == os.Geteuid(); !own && uid != 0 && !unmapped(uid) {
+		return fmt.Errorf("owned by user %d instead of the current user %d or root; use a directory that you own", uid, os.Geteuid())
 	}
 	if info.IsDir() && info.Mode()&fs.ModeSticky == 0 {
 		return writable(info)
@@ -77,7 +86,7 @@ func replaceable(info fs.FileInfo) error {
 
 // checkOwn verifies that the user owns an open directory and that no other user can write to it.
 func checkOwn(dir string, info fs.FileInfo) error {
-	if owner := info.Sys().(*syscall.Stat_t).Uid; int(owner) != os.Geteuid() {
+	if owner, _ := ownerOf(info); int(owner) != os.Geteuid() {
 		return untrusted(dir, dir, fmt.Errorf("owned by user %d instead of the current user %d; "+
 			"run as the owner, or use a directory that you own: locks are not shared between users", owner, os.Geteuid()))
 	}
@@ -91,20 +100,20 @@ func checkOwn(dir string, info fs.FileInfo) error {
 // ID as the user: on systems with per-user groups, that group is private and the usual umask makes
 // files writable by it.
 func writable(info fs.FileInfo) error {
-	stat := info.Sys().(*syscall.Stat_t)
+	uid, gid := ownerOf(info)
 	const advice = "remove that permission (chmod go-w), or use a directory that only you can write to"
 	switch {
 	case info.Mode().Perm()&0o002 != 0:
 		return fmt.Errorf("writable by all users (%v); %s", info.Mode(), advice)
-	case info.Mode().Perm()&0o020 != 0 && (stat.Gid != stat.Uid || int(stat.Gid) != os.Getegid()):
-		return fmt.Errorf("writable by group %d (%v); %s", stat.Gid, info.Mode(), advice)
+	case info.Mode().Perm()&0o020 != 0 && (gid != uid || int(gid) != ownGroup()):
+		return fmt.Errorf("writable by group %d (%v); %s", gid, info.Mode(), advice)
 	}
 	return nil
 }
 
 // foreign returns an error if another user owns the file.
 func foreign(info fs.FileInfo) error {
-	if owner := info.Sys().(*syscall.Stat_t).Uid; int(owner) != os.Geteuid() {
+	if owner, _ := ownerOf(info); int(owner) != os.Geteuid() {
 		return fmt.Errorf("%w: owned by user %d instead of the current user %d", fs.ErrPermission, owner, os.Geteuid())
 	}
 	return nil

@@ -3,18 +3,23 @@ package mutants
 // fileMutants remove protections from the file store.
 var fileMutants = []Mutant{
 	{
+		Name: "a new claim uses the space reserved for renewals",
+		Mark: "reserve-before-claim", Old: "err = s.reserveSpace();", New: "err = nil;",
+		Dir: "filestore", Run: "TestNewClaimsDoNotUseTheReserve",
+	},
+	{
 		Name: "a symbolic link is followed", Rule: "files",
 		Mark: "no-symlink", Old: "		if !info.Mode().IsRegular() {", New: "		if false && !info.Mode().IsRegular() {",
 		Dir: "filestore", Run: "TestSymbolicLinks",
 	},
 	{
 		Name: "the lock directory is world-readable", Rule: "files",
-		Mark: "private-directory", Old: "if err := os.MkdirAll(s.dir, 0o700); err != nil {", New: "if err := os.MkdirAll(s.dir, 0o755); err != nil {",
+		Mark: "private-directory", Old: "if err := os.MkdirAll(d.dir, 0o700); err != nil {", New: "if err := os.MkdirAll(d.dir, 0o755); err != nil {",
 		Dir: "filestore", Run: "TestDirectoryAndFilesArePrivate",
 	},
 	{
 		Name: "a dead process's claim is kept", Rule: "files",
-		Mark: "dead-claim-removed", Old: "	r.Settle(dead, now)\n	opErr := f(r, now, dead)", New: "	r.Settle(func(string) bool { return false }, now)\n	opErr := f(r, now, dead)",
+		Mark: "dead-claim-removed", Old: "r.settle(s.host, dead)", New: "r.settle(s.host, func(string) bool { return false })",
 		Dir: "filestore", Run: "TestKilledHolderFreesTheLock|TestKilledHolderDoesNotBlockTryLock|TestClaimsOfDeadStoreAreRemoved",
 	},
 	{

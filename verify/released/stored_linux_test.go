@@ -31,7 +31,7 @@ func TestRedisDataCompatibility(t *testing.T) {
 	})
 }
 
-// Claims do not survive a reboot, so each release's directory is restored as if it had just been
+// The recorded leases have expired by the wall clock, so each release's directory is restored as if it had just been
 // written in the current boot.
 func TestFileDataCompatibility(t *testing.T) {
 	t.Parallel()

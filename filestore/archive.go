@@ -1,0 +1,204 @@
+package filestore
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+)
+
+// An archive keeps the seals of a lock directory that is cleared at boot. Claims stay in the lock
+// directory, whose shard locks also protect the archive.
+//
+// Earlier releases know only the lock directory, so a seal is copied there while there is room. An
+// empty file in copiesDir then states that the copy is authoritative: if it is gone, an earlier
+// release has removed the seal. An update writes the archive, the copy and that marker in this order,
+// and a read uses the opposite order, so it needs no lock.
+type archive struct {
+	dir       string // "" if there is none; created with the first seal
+	maxCopies int    // 0 for no limit
+}
+
+const copiesDir = "copies"
+
+// archived is the state of a name in the archive when its record was loaded.
+type archived struct {
+	body   []byte // nil if there is no file
+	last   uint64 // the last ticket in that file
+	copied bool   // the marker exists
+	legacy bool   // the seal is only in the lock directory, where an earlier release may need it
+}
+
+// SealDir returns the directory that stores the seals. It is the lock directory, except for root's
+// default one, which is cleared at boot. While the other directory cannot be written, new seals are
+// only in the lock directory.
+func (s *Store) SealDir() string { return cmp.Or(s.archive.dir, s.dir) }
+
+// withArchive calls f with the open archive, which it creates if necessary.
+func (s *Store) withArchive(f func(*directory) error) error {
+	d := &directory{dir: s.archive.dir, o: s.o}
+	defer d.close()
+	if err := d.open(); err != nil {
+		return err
+	}
+	return f(d)
+}
+
+// inArchive reports whether the archive may have a file. A sandbox can hide the archive, which must
+// not prevent locking.
+func (s *Store) inArchive(file string) bool {
+	if s.archive.dir == "" {
+		return false
+	}
+	_, err := os.Lstat(filepath.Join(s.archive.dir, namesDir, file))
+	return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) && !errors.Is(err, fs.ErrPermission)
+}
+
+// allFiles lists the record files in the lock directory and the archive.
+func (s *Store) allFiles() ([]string, error) {
+	files, err := s.files()
+	if err != nil || !s.inArchive("") {
+		return files, err
+	}
+	err = s.withArchive(func(d *directory) error {
+		more, err := d.files()
+		files = append(files, more...)
+		return err
+	})
+	slices.Sort(files)
+	return slices.Compact(files), err
+}
+
+// load returns a name's record with its archived seal, or nil if it has neither. body is that of the
+// file in the lock directory, or nil.
+func (s *Store) load(file, name string) (r *record, body []byte, err error) {
+	if s.archive.dir == "" {
+		return s.read(file, name)
+	}
+	_, err = s.top.Lstat(filepath.Join(copiesDir, file))
+	a := archived{copied: err == nil}
+	if r, body, err = s.read(file, name); err != nil {
+		return nil, nil, err
+	}
+	var kept *record
+	if s.inArchive(file) {
+		err = s.withArchive(func(d *directory) (err error) {
+			kept, a.body, err = d.read(file, name)
+			return err
+		})
+	}
+	switch {
+	case err != nil, kept == nil && r == nil:
+		return nil, nil, err
+	case kept == nil:
+		a.legacy = r.Queue.Seal().Closed()
+	case r == nil && a.copied:
+		r = newRecord(kept.Name, kept.Queue.Last)
+	case r == nil:
+		r = kept
+	case !a.copied:
+		r.inherit(kept, s.host)
+	}
+	if kept != nil {
+		a.last = kept.Queue.Last
+	}
+	r.archived = a
+	return r, body, nil
+}
+
+// inherit gives r the seal of kept, unless it has its own. Each record has its own clock.
+func (r *record) inherit(kept *record, h host) {
+	kept.Queue.Advance(kept.clock(h))
+	sinceUpdate := r.clock(h).Sub(r.Queue.Now)
+	if seal := kept.Queue.Seal(); seal.Closed() && r.Queue.Seal().For <= sinceUpdate {
+		seal.For += sinceUpdate
+		r.Queue.SetSeal(seal)
+	}
+	r.Queue.Last = max(r.Queue.Last, kept.Queue.Last)
+}
+
+// sealText encodes r without its claims and tombstones.
+func (r *record) sealText(last uint64) (head, body []byte, err error) {
+	only := newRecord(r.Name, last)
+	only.boot, only.anchor, only.Queue.Now = r.boot, r.anchor, r.Queue.Now
+	only.Queue.SetSeal(r.Queue.Seal())
+	return only.text()
+}
+
+// archiveIsCurrent reports whether the archive has exactly r's seal.
+func (r *record) archiveIsCurrent() bool {
+	if !r.Queue.Seal().Closed() {
+		return r.archived.body == nil
+	}
+	_, body, err := r.sealText(r.archived.last)
+	return err == nil && bytes.Equal(body, r.archived.body)
+}
+
+// archiveNeedsSweep reports whether an update would change where r's seal is stored.
+func (s *Store) archiveNeedsSweep(r *record, body []byte) bool {
+	if s.archive.dir == "" {
+		return false
+	}
+	sealed := r.Queue.Seal().Closed()
+	return !r.archiveIsCurrent() || sealed && !r.archived.copied && (body != nil || s.hasRoomForCopy())
+}
+
+// saveArchived is save for a Store with an archive. If the archive cannot be written, the copy becomes
+// authoritative until a later update or sweep succeeds, so a full disk does not stop jobs.
+func (s *Store) saveArchived(sh *shard, file string, r *record, body []byte, grows bool) error {
+	current := r.archiveIsCurrent() || s.withArchive(func(d *directory) error { return d.keepSeal(sh, file, r) }) == nil
+	sealed := r.Queue.Seal().Closed()
+	copied := !current || sealed && (r.archived.copied || r.archived.legacy || s.hasRoomForCopy())
+	var err error
+	if text := r.Text(); copied || !sealed || len(text.Claims)+len(text.Left) > 0 {
+		err = s.save(sh, file, r, body, grows)
+	} else if body != nil {
+		err = s.removeRecord(sh, file, r)
+	}
+	if err != nil || copied == r.archived.copied {
+		return err
+	}
+	marker := filepath.Join(copiesDir, file)
+	if copied {
+		_ = s.top.Mkdir(copiesDir, 0o700) // a failure shows in the next step
+		err = s.top.WriteFile(marker, nil, 0o600)
+	} else {
+		err = s.top.Remove(marker)
+	}
+	if err != nil {
+		return s.fault(copiesDir, file, err)
+	}
+	return nil
+}
+
+// keepSeal durably writes r's seal, or removes the file if r has none.
+func (d *directory) keepSeal(sh *shard, file string, r *record) error {
+	if !r.Queue.Seal().Closed() {
+		if err := d.names.Remove(file); err != nil {
+			return err
+		}
+		return syncDir(d.names)
+	}
+	head, body, err := r.sealText(r.Queue.Last)
+	if err != nil {
+		return err
+	}
+	return d.replace(sh, file, append(head, body...), true)
+}
+
+func (s *Store) hasRoomForCopy() bool {
+	if s.archive.maxCopies == 0 {
+		return true
+	}
+	f, err := s.top.Open(copiesDir)
+	if err != nil {
+		return true
+	}
+	defer f.Close()
+	files, _ := f.Readdirnames(s.archive.maxCopies)
+	return len(files) < s.archive.maxCopies
+}

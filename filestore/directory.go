@@ -1,0 +1,263 @@
+package filestore
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/redlatch/redlatch/driver"
+	stored "github.com/redlatch/redlatch/internal/record"
+)
+
+// A directory holds record files that no other user can modify.
+type directory struct {
+	dir string
+	o   Options
+
+	top, names *os.Root
+	dirInfo    fs.FileInfo // of top
+}
+
+// open opens the directory, and creates it if necessary. Call close even if it fails.
+func (d *directory) open() (err error) {
+	if err := d.checkAncestors(); err != nil {
+		return err
+	}
+	if err := os.MkdirAll(d.dir, 0o700); err != nil { // mutant: private-directory
+		return d.fault("", "", err)
+	}
+	if err := d.checkAncestors(); err != nil { // another user may have created part of the path first
+		return err
+	}
+	if d.top, err = os.OpenRoot(d.dir); err != nil {
+		return d.fault("", "", err)
+	}
+	if d.dirInfo, err = d.checkDir(d.top, ""); err != nil {
+		return err
+	}
+	d.names, err = d.openSub(namesDir)
+	return err
+}
+
+// openSub opens a subdirectory, and creates it if necessary.
+func (d *directory) openSub(name string) (*os.Root, error) {
+	if err := d.top.Mkdir(name, 0o700); err != nil && !os.IsExist(err) {
+		return nil, d.fault("", name, err)
+	}
+	// Other Stores open the pipes by path, so a symbolic link is not acceptable.
+	if info, err := d.top.Lstat(name); err == nil && !info.IsDir() {
+		return nil, d.fault("", name, notRegular(name))
+	}
+	root, err := d.top.OpenRoot(name)
+	if err != nil {
+		return nil, d.fault("", name, err)
+	}
+	if _, err := d.checkDir(root, name); err != nil {
+		_ = root.Close()
+		return nil, err
+	}
+	return root, nil
+}
+
+func (d *directory) close() { closeRoots(d.top, d.names) }
+
+func closeRoots(roots ...*os.Root) {
+	for _, root := range roots {
+		if root != nil {
+			_ = root.Close()
+		}
+	}
+}
+
+// checkAncestors calls checkPath unless OthersMayWrite is set.
+func (d *directory) checkAncestors() error {
+	if d.o.OthersMayWrite {
+		return nil
+	}
+	if err := checkPath(d.dir); err != nil {
+		return d.fault("", "", err)
+	}
+	return nil
+}
+
+// checkDir validates a directory after it has been opened, so that it cannot be replaced between
+// the check and its use.
+func (d *directory) checkDir(root *os.Root, sub string) (fs.FileInfo, error) {
+	f, err := root.Open(".")
+	if err != nil {
+		return nil, d.fault("", sub, err)
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, d.fault("", sub, err)
+	}
+	path := filepath.Join(d.dir, sub)
+	if !d.o.OthersMayWrite {
+		if err := checkOwn(path, info); err != nil {
+			return nil, err
+		}
+		// Restore the private mode, for example after chmod -R.
+		if sub != "" && info.Mode().Perm()&0o077 != 0 {
+			if err := f.Chmod(0o700); err != nil {
+				return nil, d.fault("", sub, err)
+			}
+		}
+	}
+	switch kind, err := remote(f); {
+	case err != nil:
+		return nil, d.fault("", sub, err)
+	case kind != "" && !d.o.AnyFileSystem:
+		return nil, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("lock directory %s: it is on %s, "+
+			"which other hosts may share, but file locks work on one host only; use a local directory, or a server for several hosts", path, kind)}
+	}
+	return info, nil
+}
+
+// openRegular opens file only if it is a regular file that the user owns, or does not exist yet.
+// os.Root follows symbolic links within the root regardless of the flags, and a pipe or device
+// could block. Other users cannot replace the file between the check and the open.
+func openRegular(root *os.Root, file string, flag int) (*os.File, error) {
+	info, err := root.Lstat(file)
+	if err == nil {
+		if !info.Mode().IsRegular() { // mutant: no-symlink
+			return nil, notRegular(file)
+		}
+		if err := foreign(info); err != nil {
+			return nil, &os.PathError{Op: "open", Path: file, Err: err}
+		}
+	}
+	return root.OpenFile(file, flag, 0o600)
+}
+
+func notRegular(file string) error { return &os.PathError{Op: "open", Path: file, Err: syscall.ELOOP} }
+
+// inPlace returns an error if the directory is no longer at its path. Other processes would use a
+// new directory, so locks in this one would not exclude them.
+func (d *directory) inPlace() error {
+	found, err := os.Stat(d.dir)
+	if err == nil && !os.SameFile(found, d.dirInfo) {
+		err = &os.PathError{Op: "open", Path: d.dir, Err: fs.ErrNotExist}
+	}
+	if err != nil {
+		return d.fault("", "", err)
+	}
+	return nil
+}
+
+// read returns nil for a name that has no file.
+func (d *directory) read(file, name string) (r *record, body []byte, err error) {
+	text, err := d.text(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil, nil
+	}
+	if errors.Is(err, errTooLarge) {
+		return nil, nil, d.misplaced(file, err)
+	}
+	if err != nil {
+		return nil, nil, d.fault(namesDir, file, err)
+	}
+	r, body, err = parse(name, text)
+	if err == nil && stored.FileName(r.Name) != file {
+		err = fmt.Errorf("it belongs to the name %q", r.Name)
+	}
+	if err != nil {
+		return nil, nil, d.misplaced(file, err)
+	}
+	return r, body, nil
+}
+
+// text is the content of a name's file.
+func (d *directory) text(file string) ([]byte, error) {
+	f, err := openRegular(d.names, file, os.O_RDONLY)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return readAll(f)
+}
+
+// maxFileSize limits every file that the Store reads. It allows for tens of thousands of claims on
+// one name.
+const maxFileSize = 64 << 20
+
+var errTooLarge = fmt.Errorf("the file is larger than %d MiB", maxFileSize>>20)
+
+func readAll(f *os.File) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(f, maxFileSize+1))
+	if len(text) > maxFileSize {
+		return nil, errTooLarge
+	}
+	return text, err
+}
+
+// replace writes a record file atomically, by renaming a temporary file. Each shard has one temporary
+// file name, and any leftover from a killed process is removed.
+func (d *directory) replace(sh *shard, file string, text []byte, durable bool) error {
+	temp := string(stored.Mark) + sh.file
+	err := d.write(temp, text, durable)
+	if err == nil {
+		err = d.names.Rename(temp, file)
+	}
+	if err == nil && durable {
+		err = syncDir(d.names)
+	}
+	return err
+}
+
+func (d *directory) write(file string, text []byte, durable bool) error {
+	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
+	f, err := d.names.OpenFile(file, flags, 0o600)
+	if errors.Is(err, fs.ErrExist) {
+		if err = d.names.Remove(file); err == nil {
+			f, err = d.names.OpenFile(file, flags, 0o600)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(text)
+	if err == nil && durable {
+		err = f.Sync()
+	}
+	if closed := f.Close(); err == nil {
+		err = closed
+	}
+	if err != nil {
+		_ = d.names.Remove(file) // free its space
+	}
+	return err
+}
+
+func syncDir(root *os.Root) error {
+	f, err := root.Open(".")
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	return f.Sync()
+}
+
+// files lists the names' files.
+func (d *directory) files() ([]string, error) {
+	if err := d.inPlace(); err != nil {
+		return nil, err
+	}
+	f, err := d.names.Open(".")
+	if err != nil {
+		return nil, d.fault(namesDir, "", err)
+	}
+	defer f.Close()
+	all, err := f.Readdirnames(-1)
+	if err != nil {
+		return nil, d.fault(namesDir, "", err)
+	}
+	all = slices.DeleteFunc(all, func(file string) bool { return file[0] == stored.Mark })
+	slices.Sort(all)
+	return all, nil
+}
