@@ -80,6 +80,35 @@ func TestDemoPages(t *testing.T) {
 		b.wait("document.querySelector(%q)", step.element)
 		b.inspect(step.page)
 	}
+
+	b.open(base + "job?name=nightly/report")
+	b.wait(`document.querySelector("figure line.missed")`)
+	b.waitText("connection reset by peer")
+	b.inspect("job-missed")
+	checkLocalTime(b)
+}
+
+// checkLocalTime checks that the choice of local time survives a live update and a reload.
+func checkLocalTime(b *tab) {
+	_, err := chromedp.Call(b.ctx, emulation.SetTimezoneOverride, emulation.SetTimezoneOverrideParams{TimezoneID: "Asia/Tokyo"})
+	check(b.t, err)
+	const (
+		toggle = `document.getElementById("local-time").click()`
+		// Each time is shown with the given offset from UTC, in hours.
+		shifted = `[...document.querySelectorAll("[data-time]")].every(e =>
+			e.textContent.includes(new Date(Date.parse(e.dataset.time) + %d * 3600e3).toISOString().slice(5, 16).replace("T", " ")))`
+	)
+	b.want(fmt.Sprintf(shifted, 0), "true")
+	b.eval(toggle)
+	b.want(fmt.Sprintf(shifted, 9), "true")
+	b.eval(`window.updated = document.querySelector("footer time").dateTime`)
+	b.wait(`document.querySelector("footer time").dateTime !== window.updated`)
+	b.want(fmt.Sprintf(shifted, 9), "true")
+	b.open(b.eval("location.href"))
+	b.waitText("Asia/Tokyo")
+	b.want(fmt.Sprintf(shifted, 9), "true")
+	b.eval(toggle)
+	b.want(fmt.Sprintf(shifted, 0), "true")
 }
 
 func TestSignInAndBreakBehindProxy(t *testing.T) {

@@ -31,12 +31,13 @@ type bar struct {
 	X, Center, Y, Height string
 }
 
+// newSparkline spaces the latest runs evenly. They are ordered newest first.
 func newSparkline(runs []snapshot.Run) chart {
-	return newChart(runs[:min(len(runs), sparklineRuns)])
+	return newChart(runs[:min(len(runs), sparklineRuns)], barWidth/sparklineRuns, func(i int) float64 { return 1 - (float64(i)+0.5)/sparklineRuns })
 }
 
-// newChart lays out runs, which are ordered newest first.
-func newChart(runs []snapshot.Run) chart {
+// newChart lays out runs. A bar's width and the position of its center are fractions of the axis.
+func newChart(runs []snapshot.Run, width float64, position func(i int) float64) chart {
 	var longest time.Duration
 	failed := 0
 	for _, r := range runs {
@@ -45,16 +46,16 @@ func newChart(runs []snapshot.Run) chart {
 			failed++
 		}
 	}
-	top, slots := axisTop(longest), float64(max(len(runs), sparklineRuns))
+	top := axisTop(longest)
 	c := chart{
-		Width: percent(barWidth, slots), Top: top, Middle: top / 2,
+		Width: percent(width, 1), Top: top, Middle: top / 2,
 		Description: fmt.Sprintf("%s, %d failed, longest %s", view.Count(len(runs), "run"), failed, duration.Format(longest)),
 	}
 	for i, r := range runs {
-		center, height := slots-float64(i)-0.5, max(r.Duration, top/minBarDivisor)
+		center, height := position(i), max(r.Duration, top/minBarDivisor)
 		c.Bars = append(c.Bars, bar{
 			Tone: runTone(r), Label: timestamp(r.Start) + ": " + lease.Printable(r.Outcome) + ", " + duration.Format(r.Duration),
-			X: percent(center-barWidth/2, slots), Center: percent(center, slots),
+			X: percent(center-width/2, 1), Center: percent(center, 1),
 			Y: percent(top-height, top), Height: percent(height, top),
 		})
 	}

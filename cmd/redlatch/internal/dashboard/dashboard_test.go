@@ -91,12 +91,12 @@ func manyLocks(n int) *snapshot.Snapshot {
 // filledWith returns a snapshot with text in every field that a client controls.
 func filledWith(text string) *snapshot.Snapshot {
 	claim := snapshot.Claim{Owner: text, Host: text, Command: text, Note: text, Labels: map[string]string{text: text}, Fence: 7}
-	run := snapshot.Run{Host: text, Outcome: text}
+	run := snapshot.Run{Host: text, Outcome: text, Period: text, Reason: text, Output: text}
 	pause := snapshot.Pause{Pattern: text, By: text, Reason: text}
 	return &snapshot.Snapshot{
 		At:     time.Now(),
 		Locks:  []snapshot.Lock{{Name: text, Job: text, Holders: []snapshot.Claim{claim}, Waiters: []snapshot.Claim{claim}}},
-		Jobs:   []snapshot.Job{{Name: text, Runs: []snapshot.Run{run}, LastSuccess: &run, LastFailure: &run, Expect: time.Hour, Pause: &pause}},
+		Jobs:   []snapshot.Job{{Name: text, Runs: []snapshot.Run{run}, LastSuccess: &run, LastFailure: &run, Expected: text, Pause: &pause}},
 		Pauses: []snapshot.Pause{pause},
 		Audit: []admin.AuditRecord{
 			{ID: text, Name: text, Outcome: text, Reason: text, Via: text, By: admin.Actor{User: text, Host: text}},
@@ -179,7 +179,7 @@ func TestStates(t *testing.T) {
 		Locks: []snapshot.Lock{{Name: "schema", Waiters: []snapshot.Claim{{Shared: true}}}},
 		Jobs: []snapshot.Job{
 			{Name: "daily", Long: true, Runs: []snapshot.Run{{Running: true}}},
-			{Name: "paused", Expect: time.Hour, Deadline: old, Pause: &snapshot.Pause{}},
+			{Name: "paused", Expected: "every 1h", Deadline: old, Pause: &snapshot.Pause{}},
 		},
 	}
 	for _, tt := range []struct {
@@ -263,13 +263,49 @@ func TestFailedActionKeepsTheForm(t *testing.T) {
 }
 
 func TestChartScalesBarsWithNewestOnTheRight(t *testing.T) {
-	c := newChart([]snapshot.Run{{Duration: 90 * time.Second, Succeeded: true}, {}})
+	c := newSparkline([]snapshot.Run{{Duration: 90 * time.Second, Succeeded: true}, {}})
 	got := fmt.Sprint(c.Top)
 	for _, b := range c.Bars {
 		got += fmt.Sprintf(", %s %s at %s", b.Tone, b.Height, b.Center)
 	}
 	if want := "2m0s, good 75.00% at 97.50%, danger 6.25% at 92.50%"; got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestTimelineLeavesAGapForAMissedRun(t *testing.T) {
+	now := time.Date(2030, 1, 6, 0, 0, 0, 0, time.UTC)
+	job := &snapshot.Job{}
+	for _, daysAgo := range []int{1, 2, 4, 5} {
+		job.Runs = append(job.Runs, snapshot.Run{Start: now.AddDate(0, 0, -daysAgo)})
+	}
+	line := newTimeline(job, now)
+	var got []string
+	for _, b := range line.Bars {
+		got = append(got, b.Center)
+	}
+	if want := "80.39% 60.78% 21.57% 1.96%"; strings.Join(got, " ") != want {
+		t.Errorf("bars at %s, want %s", got, want)
+	}
+	if last := line.Labels[len(line.Labels)-1]; !last.At.Equal(now) || last.X != "100.00%" {
+		t.Errorf("the axis ends with %+v, want %v", last, now)
+	}
+}
+
+func TestJobPagesShowTheEndAndReasonOfRuns(t *testing.T) {
+	start := time.Date(2030, 1, 6, 2, 0, 0, 0, time.UTC)
+	success := snapshot.Run{Start: start, Duration: time.Hour, Succeeded: true}
+	failure := snapshot.Run{Period: "2030-01-05", Reason: "killed by SIGKILL", Output: "first\r\n\tsecond\n"}
+	h := handler(&snapshot.Snapshot{
+		At: start, Jobs: []snapshot.Job{{Name: "a", Runs: []snapshot.Run{failure}, LastSuccess: &success, LastFailure: &failure}},
+	}, nil)
+	const end = `datetime="2030-01-06T03:00:00Z"`
+	for target, parts := range map[string][]string{"/jobs": {end}, "/job?name=a": {end, ">2030-01-05<", ">killed by SIGKILL</td>", ">first\n    second<"}} {
+		for _, part := range parts {
+			if body := get(t, h, target); !strings.Contains(body, part) {
+				t.Errorf("%s lacks %q:\n%s", target, part, body)
+			}
+		}
 	}
 }
 

@@ -30,7 +30,10 @@ func templateFuncs() template.FuncMap {
 		"runTone":   runTone,
 		"isRunning": isRunning,
 		"sparkline": newSparkline,
-		"chart":     newChart,
+		"timeline":  newTimeline,
+		"shortTime": func(t time.Time) string { return t.UTC().Format("01-02 15:04") },
+		"lines":     printableLines,
+		"hasPeriod": hasPeriod,
 	}
 }
 
@@ -40,6 +43,15 @@ func extraHost(owner, host string) string {
 		return ""
 	}
 	return host
+}
+
+// printableLines is like lease.Printable, but keeps the lines of a command's output.
+func printableLines(output string) string {
+	var lines []string
+	for line := range strings.Lines(output) {
+		lines = append(lines, lease.Printable(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
+	}
+	return strings.Join(lines, "\n")
 }
 
 // formatSeconds omits fractions of a second, which are noise in a value that changes constantly.

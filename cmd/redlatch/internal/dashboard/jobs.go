@@ -27,6 +27,10 @@ func isRunning(j *snapshot.Job) bool {
 	return slices.ContainsFunc(j.Runs, func(r snapshot.Run) bool { return r.Running })
 }
 
+func hasPeriod(j *snapshot.Job) bool {
+	return slices.ContainsFunc(j.Runs, func(r snapshot.Run) bool { return r.Period != "" })
+}
+
 func jobSearchText(j *snapshot.Job) []string {
 	if len(j.Runs) == 0 {
 		return []string{j.Name}

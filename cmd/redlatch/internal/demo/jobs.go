@@ -52,7 +52,14 @@ func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
 			Fence: uint64(start.UnixMicro()), Start: start, Duration: about(j.takes), Outcome: jobstate.Succeeded, Host: fmt.Sprint("batch-", ago%3+1),
 		}
 		if j.failing && ago < 3 || ago == len(j.name) { // each job has one older failure
-			run.Outcome, run.ExitCode, run.Duration = jobstate.Failed, 1, run.Duration/2
+			run.Outcome, run.ExitCode, run.Duration, run.Reason = jobstate.Failed, 1, run.Duration/2, "exited with code 1"
+			run.Output = "connecting to db-1\nread 1200 rows\nerror: connection reset by peer\n"
+		}
+		if j.every == day {
+			if ago == 5 || ago == 6 { // its host was down
+				continue
+			}
+			run.Period = start.UTC().Format(time.DateOnly)
 		}
 		if err := records.Record(ctx, j.name, jobstate.Expectation{Every: j.expect}, run); err != nil {
 			return err

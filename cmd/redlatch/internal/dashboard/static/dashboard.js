@@ -1,13 +1,15 @@
-// Adds live updates and search as you type. The pages also work without this script.
+// Adds live updates, local time and search as you type. The pages also work without this script.
 //
 // An update fetches the current URL and patches the elements marked data-live in place, which
 // preserves focus, selection and scroll position. Form fields are never inside those elements.
 
 const REQUEST_TIMEOUT_MS = 15000;
 const SEARCH_DELAY_MS = 150;
+const LOCAL_TIME_KEY = "redlatch.localTime";
 
 const pollMs = Number(document.body.dataset.pollMs);
 const liveSwitch = document.getElementById("live");
+const localSwitch = document.getElementById("local-time");
 const searchField = document.querySelector("#search [name=q]");
 
 let timer;
@@ -46,7 +48,22 @@ function patchChildren(parent, source) {
   });
 }
 
+// Rewrites the times in a page. The Swedish locale has the server's format, 2030-01-31 23:59:59.
+function showTimes(page) {
+  const digits = "2-digit";
+  const format = new Intl.DateTimeFormat("sv-SE", {
+    timeZone: localSwitch.checked ? undefined : "UTC",
+    year: "numeric", month: digits, day: digits, hour: digits, minute: digits, second: digits, timeZoneName: "short",
+  });
+  for (const element of page.querySelectorAll("[data-time]")) {
+    const text = format.format(new Date(element.dataset.time));
+    element.textContent = element.closest("svg") ? text.slice(5, 16) : text;
+  }
+  for (const element of page.querySelectorAll("[data-zone]")) element.textContent = format.resolvedOptions().timeZone;
+}
+
 function update(page) {
+  if (localSwitch.checked) showTimes(page);
   const focused = document.activeElement;
   for (const region of document.querySelectorAll("[data-live]")) {
     const source = page.getElementById(region.id);
@@ -121,3 +138,12 @@ liveSwitch.parentElement.hidden = false;
 liveSwitch.addEventListener("change", () => poll(0));
 document.addEventListener("visibilitychange", () => poll(0));
 poll(pollMs);
+
+// This comes last, because a browser that blocks site data throws when localStorage is used.
+localSwitch.checked = localStorage.getItem(LOCAL_TIME_KEY) === "true";
+localSwitch.parentElement.hidden = false;
+localSwitch.addEventListener("change", () => {
+  showTimes(document);
+  localStorage.setItem(LOCAL_TIME_KEY, localSwitch.checked);
+});
+if (localSwitch.checked) showTimes(document);
