@@ -30,7 +30,7 @@ type API struct {
 // the compiler's export data from the build cache.
 func ReadAPI(root string) (*API, error) {
 	args := []string{"list", "-export", "-f", "{{.ImportPath}} {{.Export}}", "./..."}
-	for _, module := range libraryModules(root, "*store", "lock*") {
+	for _, module := range libraryModules(root, "*store", "lock*", "schedule") {
 		args = append(args, "./"+module+"/...")
 	}
 	out, err := goTool(root, args...)
