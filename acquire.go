@@ -74,7 +74,7 @@ func (r *request) acquireDirect(queue *localQueue) (held *Held, waited bool, err
 	ask.Look(elapsed.Now())
 	st, err := r.firstJoin(claim)
 	if err != nil || ask.Answered(st, elapsed.Now()) != lease.Holds {
-		a := &attempt{request: *r, claim: claim, ask: ask, queue: queue}
+		a := &attempt{request: *r, claim: claim, ask: ask, queue: queue, silentSince: r.start}
 		st, err = a.await(r.caller, st, err)
 		if waited = a.waiting; err != nil {
 			return nil, waited, err
@@ -89,8 +89,10 @@ func (r *request) acquireDirect(queue *localQueue) (held *Held, waited bool, err
 // firstJoin sends the claim for the first time.
 func (r *request) firstJoin(claim lease.Claim) (lease.Standing, error) {
 	timeout := callTimeout
-	if r.o.MaxWait > 0 {
-		timeout = min(max(r.o.MaxWait, minCallTimeout), callTimeout)
+	for _, limit := range [...]time.Duration{r.o.MaxWait, r.o.RetryFor} {
+		if limit > 0 {
+			timeout = min(max(limit, minCallTimeout), timeout)
+		}
 	}
 	ctx, cancel := context.WithTimeout(r.caller, timeout)
 	defer cancel()

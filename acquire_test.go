@@ -338,6 +338,27 @@ func TestOnUnavailableWaitSurvivesAnOutage(t *testing.T) {
 	})
 }
 
+func TestRetryForLimitsAnOutage(t *testing.T) {
+	for _, action := range []redlatch.OnUnavailable{redlatch.Fail, redlatch.Wait} {
+		synctest.Test(t, func(t *testing.T) {
+			m := &faultyStore{Store: memstore.New(), down: true}
+			l := locker(t, m, redlatch.Config{OnUnavailable: action})
+			var waiters sync.WaitGroup
+			for _, limit := range []time.Duration{time.Second, time.Minute, time.Hour} { // each has its own
+				waiters.Go(func() {
+					start := time.Now()
+					_, err := l.Lock(t.Context(), "x", redlatch.Options{RetryFor: limit})
+					if took := time.Since(start); !errors.Is(err, errDown) || took != limit {
+						t.Errorf("error %v after %v, want the store's after %v", err, took, limit)
+					}
+				})
+			}
+			waiters.Wait()
+			m.set(func(m *faultyStore) { m.down = false })
+		})
+	}
+}
+
 func TestOnUnavailableWaitRetriesAfterALateResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &faultyStore{Store: memstore.New(), late: 2 * time.Second}

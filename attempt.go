@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -26,9 +27,10 @@ type attempt struct {
 	queue  *localQueue // nil if the request does not use one
 	shared bool        // the claim represents the queue's waiters
 
-	failure     error // of the latest call, if it failed
-	failures    int   // in total
-	consecutive int   // failures since the latest response
+	failure     error         // of the latest call, if it failed
+	failures    int           // in total
+	consecutive int           // failures since the latest response
+	silentSince lease.Instant // the start of the outage, if there are such failures
 	waiting     bool
 	entry       *renewal.Entry // keeps the claim queued in stores where waiters expire
 
@@ -121,17 +123,34 @@ func (a *attempt) progress() progress {
 // backOff sleeps after a failed call. It returns an error if the call must not be retried.
 func (a *attempt) backOff(ctx context.Context, err error) error {
 	a.ask.Failed()
-	a.failure = storeError(ctx, err)
+	left := a.retryTime()
+	if left > 0 || a.failure == nil { // a call that RetryFor cut short says less than the one before
+		a.failure = storeError(ctx, err)
+	}
 	a.failures++
 	a.consecutive++
-	if a.l.cfg.OnUnavailable == Fail || !errors.Is(a.failure, ErrUnavailable) || a.failures == a.o.MaxAttempts {
+	if left <= 0 || !errors.Is(a.failure, ErrUnavailable) || a.failures == a.o.MaxAttempts {
 		return a.failure
 	}
 	a.queue.update(a)
-	if !elapsed.Pause(ctx, renewal.Backoff(a.consecutive)) {
+	if !elapsed.Pause(ctx, min(renewal.Backoff(a.consecutive), left)) {
 		return a.waitError(a.progress(), context.Cause(ctx))
 	}
+	if a.retryTime() <= 0 {
+		return a.failure
+	}
 	return nil
+}
+
+// retryTime returns how much longer the current outage may be retried.
+func (a *attempt) retryTime() time.Duration {
+	switch {
+	case a.o.RetryFor > 0:
+		return a.o.RetryFor - elapsed.Now().Sub(a.silentSince)
+	case a.l.cfg.OnUnavailable == Fail:
+		return 0
+	}
+	return math.MaxInt64
 }
 
 // expired reports whether ctx is done. A connection with the same deadline may fail just before ctx
@@ -148,6 +167,7 @@ func (a *attempt) next(ctx context.Context) (lease.Standing, error) {
 	for !a.ask.Look(elapsed.Now()) {
 		st, err := a.l.store.Wait(a.waitContext(ctx), a.name, a.claim.ID, a.ask.Last.Rev)
 		if err == nil || a.waitCtx.Err() == nil || ctx.Err() != nil {
+			a.silentSince = elapsed.Now() // Wait is expected to block
 			return st, err
 		}
 		// The wait was interrupted by pollNow.
@@ -166,7 +186,13 @@ func (a *attempt) join(ctx context.Context) (lease.Standing, error) {
 	if a.queue != nil {
 		a.claim.Age = a.waited() // mutant: line-age
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	timeout := callTimeout
+	if a.consecutive == 0 {
+		a.silentSince = elapsed.Now()
+	} else {
+		timeout = min(timeout, a.retryTime())
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return a.l.store.Join(ctx, a.name, a.claim)
 }

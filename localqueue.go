@@ -83,7 +83,7 @@ func (qs *localQueues) enter(r *request) (*localQueue, *waiter) {
 	if !r.canQueueLocally() {
 		return nil, nil
 	}
-	key := queueKey{r.name, r.ownerKey, r.o.TTL, r.o.StopMargin}
+	key := queueKey{r.name, r.ownerKey, r.o.TTL, r.o.StopMargin, r.o.RetryFor}
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if q := qs.all.find(key); q != nil {
@@ -115,7 +115,7 @@ func (qs *localQueues) omitsOwner(r *request) bool {
 	}
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
-	q := qs.all.find(queueKey{r.name, "", r.o.TTL, r.o.StopMargin})
+	q := qs.all.find(queueKey{r.name, "", r.o.TTL, r.o.StopMargin, r.o.RetryFor})
 	return q != nil && q.children == 0 && q.isHot(r.start)
 }
 

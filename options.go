@@ -38,6 +38,10 @@ type Options struct {
 	// lease, which expires StopMargin and about a second later.
 	MaxHold time.Duration
 
+	// RetryFor is how long an unavailable store is retried in each outage, without giving up the
+	// position in the queue. If it is 0, [Config].OnUnavailable applies.
+	RetryFor time.Duration
+
 	HoldAtLeast time.Duration // an earlier release seals the name for the rest of this time; exclusive locks only
 
 	OnSeal lease.OnSeal // what Lock does if the name is sealed; by default it waits
@@ -79,6 +83,8 @@ func (o Options) check(f driver.Features) (Options, error) {
 		return o, invalid("MaxAttempts %d is negative; use 0 for no limit", o.MaxAttempts)
 	case o.AttemptWait < 0:
 		return o, invalid("AttemptWait %v is negative; set MaxAttempts to 1 to avoid waiting", o.AttemptWait)
+	case o.RetryFor < 0:
+		return o, invalid("RetryFor %v is negative", o.RetryFor)
 	case o.MaxHold < 0:
 		return o, invalid("MaxHold %v is negative; use 0 for no limit", o.MaxHold)
 	case o.HoldAtLeast < 0:

@@ -4,8 +4,8 @@ import "time"
 
 // queueKey is what requests must have in common to use the same claim one after another.
 type queueKey struct {
-	name, owner     string
-	ttl, stopMargin time.Duration
+	name, owner               string
+	ttl, stopMargin, retryFor time.Duration
 }
 
 // queueIndex finds local queues by key. Almost every name has only one queue, and indexing that one

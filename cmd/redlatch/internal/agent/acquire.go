@@ -50,11 +50,14 @@ func (f *lockFields) newHold(s *session, d Defaults, defaultWait time.Duration) 
 		return nil, invalidf("kill cannot stop process 1; start the container with an init process")
 	}
 	h := &hold{
-		session: s, name: f.Name, kill: f.Kill, wait: f.Wait.or(valueOr(d.Wait, defaultWait)), retryFor: d.RetryFor,
+		session: s, name: f.Name, kill: f.Kill, wait: f.Wait.or(valueOr(d.Wait, defaultWait)),
 		options: redlatch.Options{
 			TTL: ttl, MaxHold: f.MaxHold.Duration, StopMargin: f.Margin.or(min(ttl/10, time.Second)),
-			NoRenew: f.NoRenew, Confirm: f.Confirm, Note: valueOr(f.Note, d.Note), Labels: f.Labels,
+			NoRenew: f.NoRenew, Confirm: f.Confirm, Note: valueOr(f.Note, d.Note), Labels: f.Labels, RetryFor: d.RetryFor,
 		},
+	}
+	if d.RetryFor == Forever {
+		h.options.RetryFor = maxDuration
 	}
 	if f.Labels == nil {
 		h.options.Labels = d.Labels

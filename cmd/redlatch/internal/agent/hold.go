@@ -15,15 +15,14 @@ import (
 
 // hold is an acquire or once request, from the start of its wait until its release.
 type hold struct {
-	session  *session
-	id       uint64
-	name     string
-	options  redlatch.Options
-	wait     time.Duration // 0, a limit, or Forever
-	retryFor time.Duration // like wait, for each outage
-	kill     bool
-	job      jobRecords
-	once     *onceJob // nil for a plain lock
+	session *session
+	id      uint64
+	name    string
+	options redlatch.Options
+	wait    time.Duration // 0, a limit, or Forever
+	kill    bool
+	job     jobRecords
+	once    *onceJob // nil for a plain lock
 
 	cancel context.CancelFunc // ends the hold
 	ending *ending            // guarded by holdTable.mu

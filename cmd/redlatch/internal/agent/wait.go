@@ -2,20 +2,11 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
-)
-
-const (
-	// retryDelay has no jitter, so waiters that fail together share one claim when they retry.
-	retryDelay = 500 * time.Millisecond
-
-	// An attempt that lasts for recoveryTime has reached the store, because a call times out sooner.
-	recoveryTime = 10 * time.Second
 )
 
 // acquire waits for the lock. It leaves the queue while the client is stopped, because a grant
@@ -24,7 +15,7 @@ func (h *hold) acquire(ctx context.Context, start lease.Instant) (*redlatch.Held
 	for {
 		attempt, withdraw := context.WithCancel(ctx)
 		h.withdraw.Store(&withdraw)
-		held, err := h.lockWithRetries(attempt, start)
+		held, err := h.lock(attempt, remaining(h.wait, start))
 		withdrawn := attempt.Err() != nil && ctx.Err() == nil
 		withdraw()
 		if err == nil || !withdrawn {
@@ -34,26 +25,11 @@ func (h *hold) acquire(ctx context.Context, start lease.Instant) (*redlatch.Held
 	}
 }
 
-// lockWithRetries continues the wait through brief outages. The Locker's own [redlatch.Wait] has no
-// limit per outage, so a wrong address would block the client forever.
-func (h *hold) lockWithRetries(ctx context.Context, start lease.Instant) (*redlatch.Held, error) {
-	for outage := elapsed.Now(); ; {
-		began := elapsed.Now()
-		held, err := h.lock(ctx, remaining(h.wait, start))
-		if !errors.Is(err, redlatch.ErrUnavailable) || h.options.MaxAttempts > 0 {
-			return held, err
-		}
-		if now := elapsed.Now(); now.Sub(began) >= recoveryTime {
-			outage = now
-		}
-		if !allowsRetry(h.wait, start) || !allowsRetry(h.retryFor, outage) || !elapsed.Pause(ctx, retryDelay) {
-			return nil, err
-		}
-	}
-}
-
 func (h *hold) lock(ctx context.Context, wait time.Duration) (*redlatch.Held, error) {
 	o := h.options
+	if wait == 0 || o.MaxAttempts > 0 {
+		o.RetryFor = 0
+	}
 	switch {
 	case h.once != nil:
 		return h.once.lock(ctx, o, wait)
@@ -70,8 +46,4 @@ func remaining(limit time.Duration, start lease.Instant) time.Duration {
 		return Forever
 	}
 	return max(limit-elapsed.Now().Sub(start), 0)
-}
-
-func allowsRetry(limit time.Duration, start lease.Instant) bool {
-	return limit == Forever || remaining(limit, start) > retryDelay
 }

@@ -3,6 +3,8 @@ package agent
 import (
 	"testing"
 	"time"
+
+	"github.com/redlatch/redlatch"
 )
 
 func TestWaitSurvivesBriefOutages(t *testing.T) {
@@ -59,4 +61,25 @@ func TestCancelEndsRetries(t *testing.T) {
 		f.call("cancel", `"hold":%d`, hold).ok()
 		f.receive(hold).fails("canceled")
 	})
+}
+
+func TestWaiterKeepsItsPositionInAnOutage(t *testing.T) {
+	for op, fields := range map[string]string{"acquire": `"wait_ms":-1`, "once": `"wait_ms":-1,"every_ms":1000`} {
+		withAgent(t, func(t *testing.T, f *fixture) {
+			f.defaults.RetryFor = time.Minute
+			rival := f.rivalLock("x")
+			hold := f.send(op, `"name":"x",%s`, fields)
+			f.wantClaims("x", 2)
+			later := make(chan *redlatch.Held)
+			go func() { later <- must(f.rival.Lock(t.Context(), "x", redlatch.Options{Confirm: true})) }()
+			f.wantClaims("x", 3)
+			f.store.down.Store(true)
+			time.Sleep(5 * time.Second)
+			f.store.down.Store(false)
+			time.Sleep(5 * time.Second)
+			f.unlock(rival)
+			f.call("cancel", `"hold":%d`, f.receive(hold).ok().id).ok()
+			f.unlock(<-later)
+		})
+	}
 }

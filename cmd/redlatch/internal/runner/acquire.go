@@ -25,7 +25,7 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 	lock := r.locks.TryLock
 	options := redlatch.Options{
 		TTL: r.o.TTL, HoldAtLeast: r.o.holdAtLeast, StopMargin: r.o.grace + r.o.margin(),
-		Confirm: true, Labels: r.o.Labels, Note: r.o.Note,
+		Confirm: true, Labels: r.o.Labels, Note: r.o.Note, RetryFor: r.o.retryFor(),
 	}
 	r.o.Sharing.Apply(&options)
 	if r.period != nil {
@@ -80,11 +80,6 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 			}
 		case <-w.store.changed:
 			w.onStoreChange()
-		case <-w.giveUp.C:
-			if canceled == nil {
-				canceled = r.acquireError(w.unavailable())
-				cancel()
-			}
 		case <-w.nextReport.C:
 			w.progress()
 		}

@@ -36,12 +36,6 @@ func TestUnrecognizedErrorDoesNotRunJobUnlocked(t *testing.T) {
 			if r.result.Outcome == "unlocked_run" || f.Code != exit.Unavailable || !strings.Contains(f.Message, "nothing was run") {
 				t.Errorf("%v: outcome %q, exit code %d: %s", cause, r.result.Outcome, f.Code, f.Message)
 			}
-
-			// The limit on retries reports the same error.
-			r.waiter.outage = fault
-			if f := diagnose.Explain(r.waiter.unavailable()); !isRejection(f) {
-				t.Errorf("%v: after the retries, %q counts as an outage", cause, f.Message)
-			}
 		})
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"sync"
-	"time"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
@@ -18,7 +17,6 @@ type monitor struct {
 	changed chan struct{} // capacity 1
 
 	mu       sync.Mutex
-	since    time.Time
 	err      error
 	renewErr error           // the result of the last renewal
 	ids      map[string]bool // this process's claims
@@ -51,24 +49,19 @@ func (s *monitor) Join(ctx context.Context, name string, claim lease.Claim) (lea
 	}
 	s.ids[claim.ID] = true
 	s.mu.Unlock()
-	sent := time.Now()
 	st, err := s.Store.Join(ctx, name, claim)
-	s.record(sent, err)
+	s.record(err)
 	return st, err
 }
 
-// Wait is expected to block, so an outage is dated from when it returns.
 func (s *monitor) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	st, err := s.Store.Wait(ctx, name, id, rev)
-	s.record(time.Now(), err)
+	s.record(err)
 	return st, err
 }
 
-func (s *monitor) record(since time.Time, err error) {
+func (s *monitor) record(err error) {
 	s.mu.Lock()
-	if s.err == nil {
-		s.since = since
-	}
 	s.err = nil
 	if isOutage(err) {
 		s.err = err
@@ -93,10 +86,10 @@ func (s *monitor) ownsClaim(id string) bool {
 	return s.ids[id]
 }
 
-func (s *monitor) outage() (since time.Time, err error) {
+func (s *monitor) outage() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.since, s.err
+	return s.err
 }
 
 // isOutage reports whether err means that the store is temporarily unavailable. Other errors are

@@ -77,6 +77,17 @@ func (o *Options) margin() time.Duration {
 // killMargin is the minimum lease time that remains when the command is killed.
 func (o *Options) killMargin() time.Duration { return o.margin() / 2 }
 
+// retryFor returns [redlatch.Options].RetryFor.
+func (o *Options) retryFor() time.Duration {
+	switch o.OnUnavailable {
+	case UnavailableWait:
+		return 0
+	case UnavailableLocal:
+		return max(o.retryStart, 2*maxFallbackTimeout) // the first call includes the fallback
+	}
+	return o.retryStart
+}
+
 // validate rejects conflicting flags. changed reports whether a flag was specified.
 func (o *Options) validate(changed func(flag string) bool) error {
 	switch {

@@ -128,12 +128,15 @@ func (r *job) prepare(changed func(flag string) bool) error {
 	if r.o.showCommand {
 		command = commandText(r.command.Args)
 	}
-	r.locks, err = redlatch.New(r.waiter.store, redlatch.Config{
-		Prefix:        r.store.Namespace,
-		Owner:         redlatch.Owner{Name: r.o.Owner, Command: command, Runner: r.runner()},
-		Observer:      redlatch.Observer{Renewed: r.onRenewal},
-		OnUnavailable: redlatch.Wait, // the waiter enforces the timeout
-	})
+	cfg := redlatch.Config{
+		Prefix:   r.store.Namespace,
+		Owner:    redlatch.Owner{Name: r.o.Owner, Command: command, Runner: r.runner()},
+		Observer: redlatch.Observer{Renewed: r.onRenewal},
+	}
+	if r.o.OnUnavailable == UnavailableWait || r.o.retryStart > 0 {
+		cfg.OnUnavailable = redlatch.Wait // up to RetryFor
+	}
+	r.locks, err = redlatch.New(r.waiter.store, cfg)
 	return err
 }
 

@@ -1,8 +1,6 @@
 package runner
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -10,12 +8,11 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
-	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/quorum"
 )
 
-// waiter reports progress during acquisition and limits the wait for an unavailable store.
+// waiter reports progress during acquisition.
 type waiter struct {
 	r     *job
 	began time.Time
@@ -28,7 +25,6 @@ type waiter struct {
 	store          *monitor
 	outage         error // nil while the store responds
 	outageReported bool
-	giveUp         *time.Timer // runs during an outage
 }
 
 func newWaiter(r *job) *waiter {
@@ -39,12 +35,6 @@ func (w *waiter) begin() {
 	*w = waiter{r: w.r, store: w.store, began: time.Now()}
 	w.r.outage = false
 	w.nextReport = time.NewTimer(console.ProgressDelay)
-	w.giveUp = time.NewTimer(w.r.o.retryStart)
-	switch {
-	case w.r.o.retryStart == 0, // one attempt, with its own timeout
-		w.r.o.OnUnavailable == UnavailableWait, w.r.o.OnUnavailable == UnavailableLocal: // an outage is not fatal
-		w.giveUp.Stop()
-	}
 }
 
 // progress reports what blocks the lock. On a terminal it updates one line every second. Otherwise
@@ -106,26 +96,19 @@ func (w *waiter) clear() {
 func (w *waiter) end() {
 	w.clear()
 	w.nextReport.Stop()
-	w.giveUp.Stop()
 }
 
-// onStoreChange updates the timers when an outage starts or ends.
+// onStoreChange schedules a report when an outage starts or ends.
 func (w *waiter) onStoreChange() {
-	since, err := w.store.outage()
+	err := w.store.outage()
 	before := w.outage
 	w.outage = err
-	if err == nil {
-		w.giveUp.Stop()
-	}
 	switch {
 	case err == nil && before != nil:
 		w.outageReported = false
 		w.nextReport.Reset(0)
 	case err != nil && before == nil:
 		w.nextReport.Reset(console.ProgressDelay)
-		if w.r.o.OnUnavailable != UnavailableWait {
-			w.giveUp.Reset(time.Until(since.Add(w.r.o.retryStart)))
-		}
 	}
 }
 
@@ -144,16 +127,7 @@ func (w *waiter) reportOutage() {
 	if w.r.o.OnUnavailable == UnavailableWait {
 		how = "still retrying"
 	}
-	w.r.Infof("%s: %v; %s", w.r.store.Name, diagnose.Explain(w.unavailable()).Message, how)
-}
-
-// unavailable returns the error for an outage that lasted too long.
-func (w *waiter) unavailable() error {
-	var some *quorum.NoQuorumError // lists the unresponsive servers
-	if w.outage == nil || errors.Is(w.outage, context.DeadlineExceeded) && driver.Outage(w.outage) && !errors.As(w.outage, &some) {
-		return fmt.Errorf("%w: %w", redlatch.ErrUnavailable, context.DeadlineExceeded)
-	}
-	return fmt.Errorf("%w: %w", redlatch.ErrUnavailable, w.outage)
+	w.r.Infof("%s: %v; %s", w.r.store.Name, diagnose.Explain(fmt.Errorf("%w: %w", redlatch.ErrUnavailable, w.outage)).Message, how)
 }
 
 // reportRenewal reports when renewals start failing, with the time remaining, and when they
