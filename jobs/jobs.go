@@ -16,9 +16,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobrun"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )
@@ -54,11 +57,7 @@ type PausedError struct {
 }
 
 func (e *PausedError) Error() string {
-	text := fmt.Sprintf("%q is paused until %s by %s", e.Name, e.Until.UTC().Format(time.RFC3339), lease.Printable(e.By))
-	if e.Reason != "" {
-		text += ": " + lease.Printable(e.Reason)
-	}
-	return text
+	return (&jobrun.PausedError{Job: e.Name, Pause: jobstate.Pause{By: e.By, Reason: e.Reason, Until: e.Until}}).Error()
 }
 
 func (e *PausedError) Is(target error) bool { return target == ErrPaused }
@@ -78,61 +77,53 @@ func (j Job) TryDo(ctx context.Context, o redlatch.Options, fn func(ctx context.
 
 type lockFunc func(context.Context, string, redlatch.Options) (*redlatch.Held, error)
 
-func (j Job) do(ctx context.Context, lock lockFunc, o redlatch.Options, fn func(context.Context, *redlatch.Held) error) (err error) {
-	r, err := j.newRun()
-	if err != nil {
-		return err
-	}
-	held, err := lock(ctx, j.Name, o)
-	if err != nil {
-		return err
-	}
-	defer func() { r.finish(ctx, err) }()
-	if err := r.checkPause(ctx, held); err != nil {
-		// A failed release is retried in the background.
-		_ = held.UnlockUnused() // mutant: paused-run-not-sealed
-		return err
-	}
-	work, cancel := held.ContextWith(ctx)
-	defer func() {
-		cancel()
-		err = release(held, err)
-	}()
-	return r.call(ctx, held, func() error { return fn(work, held) })
-}
-
-// release unlocks held after a run, and adds a failure to the run's error.
-func release(held *redlatch.Held, runErr error) error {
-	err := held.Unlock()
-	if err == nil || errors.Is(runErr, err) {
-		return runErr
-	}
-	if errors.Is(err, redlatch.ErrUnavailable) {
-		err = fmt.Errorf("%w: %v", redlatch.ErrNotReleased, err) //nolint:errorlint // ErrUnavailable would suggest repeating the run
-	}
-	return errors.Join(runErr, err)
+func (j Job) do(ctx context.Context, lock lockFunc, o redlatch.Options, fn func(context.Context, *redlatch.Held) error) error {
+	_, err := j.run(ctx, nil,
+		func(ctx context.Context) (*redlatch.Held, error) { return lock(ctx, j.Name, o) },
+		func(ctx context.Context, held *redlatch.Held) (string, error) { return "", fn(ctx, held) })
+	return err
 }
 
 // Once is like [once.Do], but obeys pauses and records the run as [Job.Do] does. A paused call uses
 // neither the window nor one of its attempts. All windows share one history.
 func (j Job) Once(ctx context.Context, w once.Window, o once.Options, fn func(ctx context.Context, held *redlatch.Held) (value string, err error)) (value string, err error) {
-	r, err := j.newRun()
-	if err != nil {
+	period := &once.Run{Locker: j.Locker, Key: j.Name, Window: w, Asked: time.Now(), Options: o}
+	return j.run(ctx, period, period.Take, fn)
+}
+
+func (j Job) run(ctx context.Context, period jobrun.Period, lock func(context.Context) (*redlatch.Held, error), fn func(context.Context, *redlatch.Held) (string, error)) (string, error) {
+	if err := j.validate(); err != nil {
 		return "", err
 	}
-	next := o.Check
-	o.Check = func(ctx context.Context, held *redlatch.Held) error {
-		if err := r.checkPause(ctx, held); err != nil || next == nil {
-			return err
+	r := jobrun.Run{Job: j.Name, Period: period, Pausable: true, History: !j.NoHistory, Expect: jobstate.Expectation{Every: j.Expect}, Records: jobstate.Of(j.Locker), Warn: j.Warn}
+	if r.Warn == nil {
+		r.Warn = func(err error) {
+			slog.WarnContext(ctx, "redlatch: cannot access job records", "job", j.Name, "error", err)
 		}
-		return next(ctx, held)
 	}
-	defer func() { r.finish(ctx, err) }()
-	return once.Do(ctx, j.Locker, j.Name, w, o, func(work context.Context, held *redlatch.Held) (value string, err error) {
-		err = r.call(ctx, held, func() error {
-			value, err = fn(work, held)
-			return err
-		})
-		return value, err
-	})
+	held, err := lock(ctx)
+	if done, ok := errors.AsType[*once.DoneError](err); ok && !done.Else {
+		return done.Value, done
+	}
+	value := ""
+	if err == nil {
+		value, err = r.Call(ctx, held, fn)
+	}
+	if p, ok := errors.AsType[*jobrun.PausedError](err); ok {
+		return "", &PausedError{Name: j.Name, Pattern: p.Pattern, By: p.By, Reason: p.Reason, Until: p.Until}
+	}
+	return value, err
+}
+
+func (j Job) validate() error {
+	switch {
+	case j.Locker == nil:
+		return fmt.Errorf("%w: Job.Locker is nil", redlatch.ErrInvalid)
+	case j.NoHistory && j.Expect != 0:
+		return fmt.Errorf("%w: Job.Expect is stored in the history, so it cannot be combined with NoHistory", redlatch.ErrInvalid)
+	}
+	if err := lease.CheckName(j.Name); err != nil {
+		return fmt.Errorf("%w: Job.Name: %w", redlatch.ErrInvalid, err)
+	}
+	return jobstate.CheckExpect(j.Expect)
 }

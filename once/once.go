@@ -8,7 +8,8 @@
 //
 // During a run the key is an ordinary lock, which expires if the process dies. A successful run
 // atomically releases the lock and seals it for the rest of the window, with a short value that
-// other callers can read. A failed run only releases it, unless [Options].KeepFailed is set.
+// other callers can read. A failed run releases it, unless [Options].KeepFailed is set, and leaves
+// its error for [Look].
 //
 // [Mark] records a key without running anything, like Redis's SET key value NX PX window.
 package once
@@ -21,6 +22,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -107,122 +109,19 @@ func (e *DoneError) Is(target error) bool {
 // release got no response, it matches [redlatch.ErrNotReleased]: f ran, but the store may have no
 // record of that.
 func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Options, f func(ctx context.Context, held *redlatch.Held) (value string, err error)) (string, error) {
-	if err := w.check(); err != nil {
-		return "", err
-	}
-	asked := time.Now()
-	name := w.Lock(key, asked)
-	held, err := take(ctx, locks, name, o)
+	r := &Run{Locker: locks, Key: key, Window: w, Asked: time.Now(), Options: o}
+	held, err := r.Take(ctx)
 	if done, ok := errors.AsType[*DoneError](err); ok && !done.Else {
 		return done.Value, done
 	}
 	if err != nil {
 		return "", err
 	}
-	if err := admit(ctx, locks, held, w, o, asked); err != nil {
-		return "", err
-	}
-	work, end := held.ContextWith(ctx)
-	defer end()
-	r := run{held: held, o: o, window: w, asked: asked, start: time.Now()}
-	returned := false
-	defer func() {
-		if !returned {
-			_ = r.finish("", errPanic) // the panic continues, and matters more than this error
-		}
-	}()
-	value, err := f(work, held)
-	returned = true
-	if err == nil && len(value) > MaxValue {
-		err = invalid("the run succeeded, but its value of %d bytes exceeds the limit of %d and was not stored; return a reference to it instead", len(value), MaxValue)
-		return value, joinErrors(err, r.finish("", nil))
-	}
-	return value, joinErrors(err, r.finish(value, err))
-}
-
-// admit calls o.Check and counts the attempt. It releases the lock unless the run may start.
-func admit(ctx context.Context, locks *redlatch.Locker, held *redlatch.Held, w Window, o Options, asked time.Time) (err error) {
-	admitted := false // stays false if Check panics
-	defer func() {
-		if !admitted {
-			err = joinErrors(err, held.Unlock())
-		}
-	}()
-	if o.Check != nil {
-		err = o.Check(ctx, held)
-	}
-	if err == nil && o.Attempts != 0 { // mutant: check-before-attempt
-		err = Begin(ctx, locks, held, w, o.Attempts, asked)
-	}
-	admitted = err == nil
-	return err
-}
-
-var errPanic = errors.New("the run panicked")
-
-// run is a run in progress.
-type run struct {
-	held         *redlatch.Held
-	o            Options
-	window       Window
-	asked, start time.Time
-}
-
-// finish releases the lock, and records the result if the run counts for the window.
-func (r run) finish(value string, failed error) error {
-	if failed != nil && !r.o.KeepFailed {
-		return releaseError(r.held.Unlock())
-	}
-	sealTime := r.window.sealTime(r.asked, r.start, time.Now())
-	if failed != nil && r.o.FailedFor > 0 {
-		sealTime = min(sealTime, r.o.FailedFor)
-	}
-	d := Record(r.held, r.start, value, failed)
-	d.Fingerprint = r.o.Fingerprint
-	return releaseError(keep(r.held, d, sealTime))
-}
-
-// releaseError converts ErrUnavailable to ErrNotReleased, so that the caller does not repeat the
-// job.
-func releaseError(err error) error {
-	if errors.Is(err, redlatch.ErrUnavailable) {
-		return fmt.Errorf("%w: %v", redlatch.ErrNotReleased, err) //nolint:errorlint // must not match ErrUnavailable
-	}
-	return err
+	return (&jobrun.Run{Period: r}).Call(ctx, held, f)
 }
 
 func invalid(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{redlatch.ErrInvalid}, args...)...)
-}
-
-// joinErrors is like errors.Join, but does not wrap the run's error if the release succeeded.
-func joinErrors(run, release error) error {
-	if release == nil {
-		return run
-	}
-	return errors.Join(run, release)
-}
-
-func take(ctx context.Context, locks *redlatch.Locker, name string, o Options) (*redlatch.Held, error) {
-	if len(o.Fingerprint) > maxFingerprint {
-		return nil, invalid("a fingerprint of %d bytes exceeds the limit of %d; use a hash", len(o.Fingerprint), maxFingerprint)
-	}
-	if !locks.Features().Seal {
-		return nil, fmt.Errorf("%w: recording a run requires a store with seals", redlatch.ErrUnsupported)
-	}
-	l := o.Lock
-	l.OnSeal, l.HoldAtLeast, l.Reentrant, l.Shared, l.Slots, l.Weight, l.MaxWait, l.MaxAttempts = lease.SealFail, 0, false, false, 0, 0, 0, 0
-	held, err := locks.TryLock(ctx, name, l)
-	done := doneOf(name, err)
-	if o.Wait && done == nil && (errors.Is(err, redlatch.ErrHeld) || errors.Is(err, redlatch.ErrSealed)) {
-		held, err = Lock(ctx, locks, name, l)
-		done = doneOf(name, err)
-	}
-	if done != nil {
-		done.Else = o.Fingerprint != "" && done.Fingerprint != "" && done.Fingerprint != o.Fingerprint
-		return nil, done
-	}
-	return held, err
 }
 
 // Lock acquires a window's lock. It waits while the lock is held or sealed, but fails if the seal
@@ -264,25 +163,21 @@ func Record(held *redlatch.Held, start time.Time, value string, failed error) Do
 }
 
 // Keep releases a lock from [Take] and stores d for the rest of the window that contains asked, the
-// time of the request. Use Take and Keep for a job that is not a function.
+// time of the request.
 func Keep(held *redlatch.Held, w Window, d Done, asked time.Time) error {
 	return keep(held, d, w.sealTime(asked, d.At.Add(-d.Took), time.Now()))
 }
 
 func keep(held *redlatch.Held, d Done, sealTime time.Duration) error {
 	if sealTime <= 0 {
-		return held.Unlock() // the run outlasted the window
+		return held.Unlock() // the run does not count, or outlasted the window
 	}
 	return held.Seal(sealTime, d.text())
 }
 
-// Take acquires the current window's lock, as Do does. It returns ErrDone, ErrHeld or another error
-// of TryLock.
+// Take is [Run.Take] for the current window.
 func Take(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Options) (*redlatch.Held, error) {
-	if err := w.check(); err != nil {
-		return nil, err
-	}
-	return take(ctx, locks, w.Lock(key, time.Now()), o)
+	return (&Run{Locker: locks, Key: key, Window: w, Asked: time.Now(), Options: o}).Take(ctx)
 }
 
 // doneOf returns the completed run or [Mark] that caused err, or nil.

@@ -239,6 +239,25 @@ func TestWaitDoesNotShortenTheWindow(t *testing.T) {
 }
 
 // A panic counts as a failure.
+func TestFailureIsVisibleUntilReset(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		locks, err := redlatch.New(memstore.New(), redlatch.Config{})
+		must(t, err, nil)
+		defer func() { must(t, locks.Close(t.Context()), nil) }()
+		w, failed := once.Slot("a", time.Hour), errors.New("disk full")
+		_, err = once.Do(t.Context(), locks, "x", w, once.Options{}, func(context.Context, *redlatch.Held) (string, error) { return "", failed })
+		must(t, err, failed)
+		if s, err := once.Look(t.Context(), locks, "x", w, time.Now()); err != nil || s.Done != nil || s.Failure == nil || s.Failure.Value != "disk full" {
+			t.Errorf("Look = %+v, %v; want only the failure", s, err)
+		}
+		_, err = once.Reset(t.Context(), locks, "x", w, time.Now())
+		must(t, err, nil)
+		if s, err := once.Look(t.Context(), locks, "x", w, time.Now()); err != nil || s.Failure != nil {
+			t.Errorf("Look after Reset = %+v, %v", s, err)
+		}
+	})
+}
+
 func TestPanicCountsAsAFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store

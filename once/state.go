@@ -15,6 +15,10 @@ type State struct {
 	Running []lease.Entry // holders whose run is in progress
 	Done    *Done         // the recorded run, or nil
 	Left    time.Duration // how long Done remains valid
+
+	// Failure is the latest failed run that allowed a retry, or nil. A crash leaves none.
+	Failure     *Done
+	FailureLeft time.Duration
 }
 
 // Look returns the state of the key in the window that contains at.
@@ -34,17 +38,24 @@ func Look(ctx context.Context, locks *redlatch.Locker, key string, w Window, at 
 	s.Running = q.Holders()
 	seal := q.Seal()
 	s.Done, s.Left = Recorded(seal), seal.For
+	if q, err = locks.Inspect(ctx, failureName(s.Name)); err != nil && !errors.Is(err, redlatch.ErrInvalid) {
+		return State{}, err
+	}
+	s.Failure, s.FailureLeft = Recorded(q.Seal()), q.Seal().For
 	return s, nil
 }
 
 // Reset clears the key's result, attempts and mark in the window that contains at, and reports
-// whether there were any. It does not affect a run in progress.
+// whether there were any. It also clears the latest failure, but does not affect a run in progress.
 func Reset(ctx context.Context, locks *redlatch.Locker, key string, w Window, at time.Time) (bool, error) {
 	if err := w.check(); err != nil {
 		return false, err
 	}
 	name := w.Lock(key, at)
 	tried, err := clearAttempts(ctx, locks, name)
+	if err == nil && !w.after {
+		err = clearFailure(ctx, locks, name)
+	}
 	if err != nil {
 		return tried, err
 	}

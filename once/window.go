@@ -65,7 +65,7 @@ type slot struct {
 }
 
 func (w Window) slot(now time.Time) slot {
-	if w.every > 0 {
+	if w.key == "" && w.in == nil {
 		return slot{}
 	}
 	if w.key != "" {

@@ -9,7 +9,7 @@ var agentMutants = []Mutant{
 	},
 	{
 		Name: "a paused job keeps its lock", Rule: "agent",
-		Mark: "agent-unwanted-grant", Old: "held.UnlockUnused()", New: "held",
+		Mark: "paused-run-not-sealed", Old: "held.UnlockUnused()", New: "held",
 		Dir: "cmd/redlatch/internal/agent", Run: "TestPausedJobUsesNoAttemptOrSeal",
 	},
 	{

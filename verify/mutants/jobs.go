@@ -84,7 +84,7 @@ var jobMutants = []Mutant{
 	},
 	{
 		Name: "a job starts after losing its lock in the pause check", Rule: "jobs",
-		Mark: "lost-during-pause-check", Old: "held.Context().Err() != nil", New: "false",
+		Mark: "lost-during-pause-check", Old: "!held.Valid()", New: "false",
 		Dir: "jobs", Run: "TestJobDoesNotStartAfterLoss",
 	},
 	{

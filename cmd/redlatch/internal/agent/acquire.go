@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobrun"
+	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 // Defaults are a lock's configured settings. They apply to the fields that a request omits.
@@ -62,7 +64,9 @@ func (f *lockFields) newHold(s *session, d Defaults, defaultWait time.Duration) 
 	if f.Labels == nil {
 		h.options.Labels = d.Labels
 	}
-	return h, h.job.configure(f, d)
+	h.job = jobrun.Run{Job: f.Name, Pausable: f.Pausable, Expect: jobstate.Expectation{Every: f.Expect.or(d.Expect)}, Records: s.records, Warn: s.warn}
+	h.job.History = f.Expect.Duration > 0 || valueOr(f.History, d.History || !h.job.Expect.IsZero())
+	return h, h.job.Expect.Check()
 }
 
 type acquireRequest struct {

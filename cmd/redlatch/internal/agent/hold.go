@@ -9,7 +9,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/elapsed"
-	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -21,7 +21,7 @@ type hold struct {
 	options redlatch.Options
 	wait    time.Duration // 0, a limit, or Forever
 	kill    bool
-	job     jobRecords
+	job     jobrun.Run
 	once    *onceJob // nil for a plain lock
 
 	cancel context.CancelFunc // ends the hold
@@ -59,7 +59,8 @@ func (h *hold) start(ctx context.Context, c call) error {
 func (h *hold) run(ctx context.Context, c call) {
 	held, err := h.acquire(ctx, c.received)
 	if err == nil {
-		err = h.begin(ctx, held)
+		h.granted = elapsed.Now()
+		err = h.job.Admit(ctx, held)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -68,6 +69,7 @@ func (h *hold) run(ctx context.Context, c call) {
 		h.fail(c, err)
 		return
 	}
+	h.held.Store(held)
 	c.respond(response{grant: h.grant(c)}, nil)
 	h.keep(ctx, held)
 	h.release(held, h.session.holds.remove(h))
@@ -81,39 +83,6 @@ func (h *hold) fail(c call, err error) {
 	if e != nil {
 		e.call.respond(response{}, nil)
 	}
-}
-
-// begin makes an acquired lock the client's, or releases it if the work must not start.
-func (h *hold) begin(ctx context.Context, held *redlatch.Held) error {
-	h.granted = elapsed.Now()
-	if err := h.admit(ctx, held); err != nil {
-		// A failed release is retried in the background.
-		_ = held.UnlockUnused() // mutant: agent-unwanted-grant
-		return err
-	}
-	if h.job.history {
-		h.job.recorder = h.session.records.Start(ctx, h.name, held, jobstate.Expectation{Every: h.job.expect})
-	}
-	h.held.Store(held)
-	return nil
-}
-
-// admit returns an error if the work must not start. A paused job does not use an attempt.
-func (h *hold) admit(ctx context.Context, held *redlatch.Held) error {
-	if h.job.pausable {
-		if err := h.session.checkPause(ctx, h.name, held); err != nil {
-			return err
-		}
-	}
-	if h.once != nil {
-		if err := h.once.begin(ctx, held); err != nil {
-			return err
-		}
-	}
-	if !held.Valid() {
-		return context.Cause(held.Context())
-	}
-	return ctx.Err()
 }
 
 // keep blocks until the hold ends. A lost lock is not released before then, because the release

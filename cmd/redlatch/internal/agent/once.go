@@ -1,16 +1,11 @@
 package agent
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"maps"
 	"time"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
 	"github.com/redlatch/redlatch/once"
 )
 
@@ -43,24 +38,19 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 	if err != nil {
 		return err
 	}
-	if r.Slot != "" {
-		labels := map[string]string{inventory.SlotLabel: "yes"}
-		maps.Copy(labels, h.options.Labels)
-		h.options.Labels = labels
-	}
-	p.Attempts, p.KeepFailed = r.Attempts, r.KeepFailed
-	h.once = &onceJob{session: s, period: p, key: flightKey{lock, r.Fingerprint}, failedFor: r.FailedFor.Duration, isCache: r.After.set}
+	p.Locker = s.Locks
+	p.Options = once.Options{Attempts: r.Attempts, KeepFailed: r.KeepFailed || r.FailedFor.Duration > 0, FailedFor: r.FailedFor.Duration, Fingerprint: r.Fingerprint}
+	h.job.Period = p
+	h.once = &onceJob{session: s, run: &p.Run, key: flightKey{lock, r.Fingerprint}, isCache: r.After.set}
 	return h.start(ctx, c)
 }
 
-// onceJob is the part of a hold that records its run.
+// onceJob is the part of a hold that acquires a period's lock.
 type onceJob struct {
-	session   *session
-	period    *period.Period
-	key       flightKey
-	failedFor time.Duration
-	isCache   bool // the record is useless without its value
-	began     time.Time
+	session *session
+	run     *once.Run
+	key     flightKey
+	isCache bool // the record is useless without its value
 }
 
 // lock acquires the period's lock, unless the job is done.
@@ -81,45 +71,6 @@ func (j *onceJob) lock(ctx context.Context, o redlatch.Options, wait time.Durati
 }
 
 func (j *onceJob) take(ctx context.Context, o redlatch.Options, wait bool) (*redlatch.Held, error) {
-	// The name already has the request's period, which may be over by now. Every adds no other.
-	return once.Take(ctx, j.session.Locks, j.key.lock, once.Every(once.MaxWindow), once.Options{Lock: o, Wait: wait, Fingerprint: j.key.fingerprint})
-}
-
-// begin counts the attempt.
-func (j *onceJob) begin(ctx context.Context, held *redlatch.Held) error {
-	j.began = time.Now()
-	return j.period.Begin(ctx, j.session.Locks, held)
-}
-
-// finish releases the lock, and records the run if it counts for the period.
-func (j *onceJob) finish(held *redlatch.Held, e *ending, ttl time.Duration) (warnings []string, err error) {
-	run := once.Record(held, j.began, e.value, nil)
-	run.Fingerprint = j.key.fingerprint
-	if e.failed {
-		run.Failed, run.Value = true, cmp.Or(run.Value, "the job failed")
-		return nil, j.finishFailed(held, run, ttl)
-	}
-	if len(e.value) > once.MaxValue {
-		warnings = []string{fmt.Sprintf("the result of %q was not stored: %d bytes exceed the limit of %d", held.Name(), len(e.value), once.MaxValue)}
-		if j.isCache {
-			return warnings, held.Unlock()
-		}
-		run.Value = ""
-	}
-	return warnings, once.Keep(held, j.period.Window, run, j.period.Now)
-}
-
-func (j *onceJob) finishFailed(held *redlatch.Held, run once.Done, ttl time.Duration) error {
-	p := j.period
-	switch {
-	case j.failedFor > 0:
-		return once.Keep(held, once.After(j.failedFor), run, p.Now)
-	case p.KeepFailed:
-		return once.Keep(held, p.Window, run, p.Now)
-	}
-	err := held.Unlock()
-	if err == nil && !j.isCache {
-		_ = p.SaveFailure(context.Background(), j.session.Locks, run, ttl) // only once --status reads it
-	}
-	return err
+	j.run.Options.Lock, j.run.Options.Wait = o, wait
+	return j.run.Take(ctx)
 }

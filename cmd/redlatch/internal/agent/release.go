@@ -1,12 +1,14 @@
 package agent
 
 import (
+	"cmp"
 	"context"
-	"errors"
+	"fmt"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/internal/jobstate"
-	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/once"
 )
 
 // ending is a request that ends a hold.
@@ -54,42 +56,33 @@ func (r *cancelRequest) start(_ context.Context, s *session, c call) error {
 
 // release releases the lock and responds to e, which is nil if the connection ended.
 func (h *hold) release(held *redlatch.Held, e *ending) {
-	recorder := h.job.recorder
 	switch {
 	case e == nil:
-		outcome := jobstate.Abandoned
-		if err := held.Unlock(); errors.Is(err, redlatch.ErrLost) {
-			outcome = jobstate.Lost
-		}
-		h.session.warnOf(recorder.Finish(jobstate.Result{Outcome: outcome}))
+		_ = h.job.Finish(held, jobrun.Result{Outcome: jobstate.Abandoned}) // a failure is retried in the background
 	case e.unused:
-		_ = held.UnlockUnused() // a failure is retried in the background
-		h.session.warnOf(recorder.Cancel())
+		h.job.Cancel(held)
 		e.call.respond(response{}, nil)
 	default:
-		r, err := h.finish(held, e)
-		outcome := jobstate.Succeeded
-		if errors.Is(err, redlatch.ErrLost) {
-			outcome = jobstate.Lost
-		} else if e.failed {
-			outcome = jobstate.Failed
-		}
-		h.session.warnOf(recorder.Finish(jobstate.Result{Outcome: outcome}))
-		e.call.respond(r, err)
+		e.call.respond(h.finish(held, e))
 	}
 }
 
 // finish releases the lock after the client's work.
 func (h *hold) finish(held *redlatch.Held, e *ending) (r response, err error) {
+	result := jobrun.Result{Outcome: jobstate.Succeeded, Value: e.value}
 	switch {
 	case h.abandoned.Load():
+		_ = h.job.Finish(held, jobrun.Result{Outcome: jobstate.Lost, Reason: h.endError().Error()}) // the lock is left to expire
 		return r, h.endError()
-	case h.once != nil:
-		r.Warnings, err = h.once.finish(held, e, h.options.TTL)
-	default:
-		err = held.Unlock()
+	case e.failed:
+		result = jobrun.Result{Outcome: jobstate.Failed, Reason: cmp.Or(e.value, "the job failed")}
+	case h.once != nil && len(e.value) > once.MaxValue:
+		r.Warnings = []string{fmt.Sprintf("the result of %q was not stored: %d bytes exceed the limit of %d", held.Name(), len(e.value), once.MaxValue)}
+		if result.Value = ""; h.once.isCache {
+			h.job.Period = nil
+		}
 	}
-	if lost, ok := errors.AsType[*redlatch.LostError](err); err == nil || ok && lost.Loss.Why != lease.Unsealed {
+	if err = h.job.Finish(held, result); err == nil || jobrun.Lost(err) != nil {
 		return r, err
 	}
 	// The work was protected, so the error must not suggest repeating it.

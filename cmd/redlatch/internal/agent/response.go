@@ -8,7 +8,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
-	"github.com/redlatch/redlatch/jobs"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )
@@ -128,7 +128,7 @@ func (a *Agent) describe(err error) *protocolError {
 	if done, ok := errors.AsType[*once.DoneError](err); ok && !done.Else {
 		e.LeftMS, e.Done = done.Left.Milliseconds(), describeDone(done.Done)
 	}
-	if paused, ok := errors.AsType[*jobs.PausedError](err); ok {
+	if paused, ok := errors.AsType[*jobrun.PausedError](err); ok {
 		e.Code, e.Pause = codePaused, &pauseInfo{paused.By, paused.Reason, view.Time{Time: paused.Until}}
 	}
 	e.Message, e.Hint = a.cfg.Redact(e.Message), a.cfg.Redact(e.Hint) // mutant: agent-redact

@@ -70,6 +70,9 @@ func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
 	return nil
 }
 
+// warn reports an error that must not fail the job.
+func (s *session) warn(err error) { s.agent.Warn(err.Error()) }
+
 func (s *session) findClient(pid int) error {
 	if pid == 0 {
 		return nil

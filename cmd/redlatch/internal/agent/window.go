@@ -20,7 +20,7 @@ type windowFields struct {
 
 // period returns the job's current period and the name of its lock.
 func (f *windowFields) period(job string) (p *period.Period, lock string, err error) {
-	p = &period.Period{Now: time.Now()}
+	p = &period.Period{Run: once.Run{Asked: time.Now()}}
 	if p.Window, err = f.window(); err == nil {
 		lock, err = p.LockName(job)
 	}
@@ -75,7 +75,7 @@ func (r *markRequest) start(ctx context.Context, s *session, c call) error {
 		return err
 	}
 	return c.respondAsync(func() (response, error) {
-		first, err := once.Mark(context.WithoutCancel(ctx), s.Locks, p.Name, p.Window)
+		first, err := once.Mark(context.WithoutCancel(ctx), s.Locks, p.Key, p.Window)
 		return response{First: first}, err
 	})
 }
@@ -89,10 +89,7 @@ func (r *resetRequest) start(ctx context.Context, s *session, c call) error {
 	}
 	ctx = context.WithoutCancel(ctx)
 	return c.respondAsync(func() (response, error) {
-		cleared, err := once.Reset(ctx, s.Locks, p.Name, p.Window, p.Now)
-		if err == nil {
-			err = p.ClearFailure(ctx, s.Locks)
-		}
+		cleared, err := once.Reset(ctx, s.Locks, p.Key, p.Window, p.Asked)
 		return response{Cleared: cleared}, err
 	})
 }

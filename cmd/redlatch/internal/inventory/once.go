@@ -13,12 +13,11 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// SlotLabel marks the holder of a once --slot job. A slot key is arbitrary, so the name alone does
-// not distinguish import@batch-7 from an ordinary lock such as ann@example.com.
-const SlotLabel = "once.Slot"
-
-// markLabel is the stored label of [once.Mark], which is a record and not a running job.
-const markLabel = "once.Mark"
+// Labels that package once stores.
+const (
+	slotLabel = "once.Slot" // a running job, whose name does not identify it as one
+	markLabel = "once.Mark" // a record, and not a running job
+)
 
 // calendarPeriod matches the period names of [once.Per].
 var calendarPeriod = sync.OnceValue(func() *regexp.Regexp {
@@ -41,7 +40,7 @@ func Running(name string, periods []Lock) []Lock {
 	for _, l := range periods {
 		isPeriod := calendarPeriod().MatchString(strings.TrimPrefix(l.Name, name+"@"))
 		if slices.ContainsFunc(l.Queue.Holders(), func(e lease.Entry) bool {
-			return (isPeriod || e.Owner.Labels[SlotLabel] != "") && !isMark(e) && !IsReservation(e.Owner)
+			return (isPeriod || e.Owner.Labels[slotLabel] != "") && !isMark(e) && !IsReservation(e.Owner)
 		}) {
 			running = append(running, l)
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/runner"
 	"github.com/redlatch/redlatch/internal/duration"
@@ -130,11 +129,8 @@ func runOnce(a *app.App, args []string, o *onceOptions, changed func(flag string
 	if err != nil {
 		return err
 	}
-	if o.slot != "" {
-		_ = flags.Labels{Value: &o.Labels}.Set(inventory.SlotLabel + "=yes") // well formed
-	}
 	// With --json, standard error carries the result document.
-	if o.per != "" && o.per != "hour" && o.zone == "" && !a.JSON && !alwaysUTC(p.Now) {
+	if o.per != "" && o.per != "hour" && o.zone == "" && !a.JSON && !alwaysUTC(p.Asked) {
 		a.Warnf("--per %s uses UTC but this host does not, so a run scheduled in local time may be skipped; pass --tz ZONE on every host, or --tz UTC to keep UTC", o.per)
 	}
 	o.HistoryByDefault = o.per != ""
@@ -153,7 +149,7 @@ func alwaysUTC(now time.Time) bool {
 
 // parsePeriod validates the flags and returns the current period.
 func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Period, error) {
-	p := &period.Period{Now: time.Now(), DoneCode: o.doneCode, KeepFailed: o.keepFailed, Attempts: o.attempts}
+	p := &period.Period{Run: once.Run{Asked: time.Now(), Options: once.Options{KeepFailed: o.keepFailed, Attempts: o.attempts}}, DoneCode: o.doneCode}
 	kinds := 0
 	for _, flag := range []string{"per", "every", "slot"} {
 		if changed(flag) {

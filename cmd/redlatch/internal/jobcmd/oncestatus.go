@@ -72,7 +72,7 @@ func onceStatus(a *app.App, args []string, o *onceOptions, p *period.Period) err
 
 // resetPeriod clears the period's records and reports whether a run or attempt had been counted.
 func resetPeriod(a *app.App, ctx context.Context, locks *redlatch.Locker, p *period.Period) (bool, error) {
-	cleared, err := once.Reset(ctx, locks, p.Name, p.Window, p.Now)
+	cleared, err := once.Reset(ctx, locks, p.Key, p.Window, p.Asked)
 	switch {
 	case err != nil:
 		return cleared, err
@@ -81,7 +81,7 @@ func resetPeriod(a *app.App, ctx context.Context, locks *redlatch.Locker, p *per
 	default:
 		a.Infof("%s has not completed; the job can already run", p.DisplayName())
 	}
-	return cleared, p.ClearFailure(ctx, locks)
+	return cleared, nil
 }
 
 func statusExitCode(s *period.Status, o *onceOptions) int {

@@ -16,25 +16,21 @@ type Status struct {
 	once.State
 
 	Attempts []once.Attempt
-	failure  once.State
 }
 
 // Status reads the period's records.
 func (p *Period) Status(ctx context.Context, locks *redlatch.Locker) (s Status, err error) {
-	if s.State, err = once.Look(ctx, locks, p.Name, p.Window, p.Now); err != nil {
+	if s.State, err = once.Look(ctx, locks, p.Key, p.Window, p.Asked); err != nil {
 		return s, err
 	}
-	if s.Attempts, err = once.Attempts(ctx, locks, p.Name, p.Window, p.Now); err != nil {
-		return s, err
-	}
-	s.failure, err = p.lastFailure(ctx, locks)
+	s.Attempts, err = once.Attempts(ctx, locks, p.Key, p.Window, p.Asked)
 	return s, err
 }
 
 // Text summarizes s in one line.
 func (s *Status) Text() string {
 	text := "not done"
-	switch failed := s.failure.Done; {
+	switch failed := s.Failure; {
 	case len(s.Running) > 0:
 		text = "running: " + view.HoldersText(s.Running, time.Now())
 	case s.Done != nil:
@@ -54,16 +50,16 @@ func (s *Status) Text() string {
 // JSON returns the document for s. cleared is the result of --reset, or nil.
 func (s *Status) JSON(p *Period, store string, cleared *bool) StatusJSON {
 	doc := StatusJSON{
-		Schema: "redlatch.once/v1", Name: p.Name, Slot: view.Optional(p.Window.Name(p.Now)), State: "never",
-		LastFailure: doneOf(s.failure), Next: view.OptionalTime(p.Window.Next(p.Now)), Cleared: cleared, Store: store,
+		Schema: "redlatch.once/v1", Name: p.Key, Slot: view.Optional(p.Window.Name(p.Asked)), State: "never",
+		LastFailure: doneOf(s.Failure, s.FailureLeft), Next: view.OptionalTime(p.Window.Next(p.Asked)), Cleared: cleared, Store: store,
 	}
 	switch {
 	case len(s.Running) > 0:
 		doc.State, doc.By = "running", new(view.NewHolder(s.Running[0], time.Now()))
 	case s.Done != nil && s.Done.Failed:
-		doc.State, doc.Done = "failed", doneOf(s.State)
+		doc.State, doc.Done = "failed", doneOf(s.Done, s.Left)
 	case s.Done != nil:
-		doc.State, doc.Done = "done", doneOf(s.State)
+		doc.State, doc.Done = "done", doneOf(s.Done, s.Left)
 	}
 	for _, attempt := range s.Attempts {
 		doc.Attempts = append(doc.Attempts, attemptJSON{attempt.By, view.Time{Time: attempt.At}})
@@ -99,9 +95,9 @@ type attemptJSON struct {
 	At view.Time `json:"at"`
 }
 
-func doneOf(s once.State) *doneJSON {
-	if s.Done == nil {
+func doneOf(d *once.Done, left time.Duration) *doneJSON {
+	if d == nil {
 		return nil
 	}
-	return &doneJSON{s.Done.By, view.Time{Time: s.Done.At}, s.Done.Took.Milliseconds(), s.Left.Milliseconds(), s.Done.Value}
+	return &doneJSON{d.By, view.Time{Time: d.At}, d.Took.Milliseconds(), left.Milliseconds(), d.Value}
 }

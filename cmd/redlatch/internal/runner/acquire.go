@@ -13,8 +13,6 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/elect"
-	"github.com/redlatch/redlatch/lease"
-	"github.com/redlatch/redlatch/once"
 )
 
 // acquire acquires the lock, waiting as the options allow, less the time already waited. A fatal
@@ -28,19 +26,15 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 		Confirm: true, Labels: r.o.Labels, Note: r.o.Note, RetryFor: r.o.retryFor(),
 	}
 	r.o.Sharing.Apply(&options)
-	if r.period != nil {
-		options.OnSeal = lease.SealFail
-	}
 	if r.o.Wait != 0 {
 		lock = r.locks.Lock
 	}
 	if r.o.Wait > 0 {
 		options.MaxWait = max(r.o.Wait-waited, time.Millisecond)
 	}
-	if r.o.Wait != 0 && r.period != nil {
-		lock = func(ctx context.Context, name string, o redlatch.Options) (*redlatch.Held, error) {
-			return once.Lock(ctx, r.locks, name, o)
-		}
+	if p := r.period; p != nil {
+		p.Locker, p.MaxWait, p.Options.Lock, p.Options.Wait = r.locks, options.MaxWait, options, r.o.Wait != 0
+		lock = func(ctx context.Context, _ string, _ redlatch.Options) (*redlatch.Held, error) { return p.Take(ctx) }
 	}
 	if r.candidate {
 		options = elect.Candidacy(options)

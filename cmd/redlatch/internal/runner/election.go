@@ -17,6 +17,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobrun"
 )
 
 // ElectOptions configures Elect.
@@ -125,7 +126,7 @@ func (e *election) term(held *redlatch.Held) error {
 func (e *election) lead(held *redlatch.Held) error {
 	if e.o.OnElected != "" {
 		if err := e.hook("--on-elected", e.o.OnElected, held); err != nil || e.resigning.Load() {
-			_ = e.release(held, nil) // err already reports any loss
+			_ = e.release(held, jobrun.Result{}) // err already reports any loss
 			return err
 		}
 	}
@@ -163,14 +164,14 @@ func (e *election) leadIdle(held *redlatch.Held) error {
 			var lost *redlatch.LostError
 			errors.As(context.Cause(held.Context()), &lost)
 			e.Warnf("LOST %s after %s: %s (%s)", e.name, duration.Format(time.Since(began)), &lost.Loss, e.store.Name)
-			_ = e.release(held, nil)
+			_ = e.release(held, jobrun.Result{})
 			return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + e.name}
 		case <-e.waiter.store.changed:
 			e.reportRenewal(held)
 		case sig := <-e.signals:
 			if slices.Contains(process.ResignSignals, sig) {
 				e.resigning.Store(true)
-				_ = e.release(held, nil)
+				_ = e.release(held, jobrun.Result{})
 				return &exit.Error{Code: 128 + process.SignalNumber(sig), Kind: "interrupted", Message: "resigned from " + e.name + ": interrupted by " + process.SignalName(sig)}
 			}
 		}

@@ -10,47 +10,53 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/once"
 )
 
-// runRecorded is like runAndRelease, but also adds the run to the job's history, if it has one.
-func (r *job) runRecorded(held *redlatch.Held) error {
-	if !r.o.history.Value {
-		return r.runAndRelease(held)
+// newRun returns the sequence of the job's run. A term of an election has no history.
+func (r *job) newRun() *jobrun.Run {
+	run := &jobrun.Run{
+		Job: r.name, Pausable: true, History: r.o.history.Value && !r.candidate, Expect: jobstate.Expectation{Every: r.o.expect},
+		Records: r.records, Warn: r.reportRecordError, RetryCheck: r.retryCheck, RetryRelease: r.retryRelease,
 	}
-	recorder := r.records.Start(context.Background(), r.jobName(), held, jobstate.Expectation{Every: r.o.expect})
-	err := r.runAndRelease(held)
-	code := 0
-	if r.result.ExitCode != nil {
-		code = *r.result.ExitCode
+	if r.period != nil {
+		run.Job, run.Period = r.period.Key, boundedPeriod{&r.period.Run}
 	}
-	switch err := recorder.Finish(jobstate.Result{Outcome: historyOutcome(code, err), ExitCode: code}); {
-	case err == nil:
-	case r.o.expect > 0: // the user relies on an alert that cannot fire
-		r.Warnf("%s", diagnose.Explain(err).Message)
-	default:
-		r.reportRecordError(err)
-	}
-	return err
+	return run
 }
 
-func historyOutcome(code int, err error) jobstate.Outcome {
-	if err != nil {
-		if kind := diagnose.Explain(err).Kind; kind == "lost" || kind == "max_runtime" {
-			return jobstate.Outcome(kind)
+// boundedPeriod limits the time to count an attempt, which the Locker would retry indefinitely.
+type boundedPeriod struct{ *once.Run }
+
+func (p boundedPeriod) Begin(ctx context.Context, held *redlatch.Held) error {
+	ctx, cancel := context.WithTimeout(ctx, app.QueryTimeout)
+	defer cancel()
+	return p.Run.Begin(ctx, held)
+}
+
+// resultOf returns the result of a command that exited with code, or that err stopped.
+func resultOf(code int, err error) jobrun.Result {
+	result := jobrun.Result{Outcome: jobstate.Failed, ExitCode: code, Reason: fmt.Sprintf("exit code %d", code)}
+	switch {
+	case err != nil:
+		f := diagnose.Explain(err)
+		if result.Reason = f.Message; f.Kind == "lost" || f.Kind == "max_runtime" {
+			result.Outcome = jobstate.Outcome(f.Kind)
 		}
+	case code == 0:
+		return jobrun.Result{Outcome: jobstate.Succeeded}
 	}
-	if err != nil || code != 0 {
-		return jobstate.Failed
-	}
-	return jobstate.Succeeded
+	return result
 }
 
 // reportRecordError reports a failure to read the pauses or write the history that does not fail
-// the job. One that every run would repeat is shown only on a terminal or with -v.
+// the job. One that every run would repeat is shown only on a terminal or with -v, unless the user
+// relies on an alert that cannot fire.
 func (r *job) reportRecordError(err error) {
 	switch message := diagnose.Explain(err).Message; {
-	case !app.RecordsInaccessible(err):
+	case !app.RecordsInaccessible(err), r.o.expect > 0:
 		r.Warnf("%s", message)
 	case r.terminal:
 		r.Infof("%s", message)

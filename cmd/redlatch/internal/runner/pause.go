@@ -12,7 +12,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/elapsed"
-	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -30,99 +30,83 @@ const (
 	resumePollInterval = 2 * time.Second
 )
 
-// jobName returns the name that pauses and history use.
-func (r *job) jobName() string {
-	if r.period != nil {
-		return r.period.Name
-	}
-	return r.name
-}
-
-// acquireUnlessPaused acquires the lock and then checks for a pause, so that a pause also applies to
-// runs that were already waiting.
+// acquireUnlessPaused acquires the lock and starts the run. It checks for a pause after the wait, so
+// that a pause also applies to runs that were already waiting.
 func (r *job) acquireUnlessPaused() (*redlatch.Held, error) {
-	for began := time.Now(); ; {
-		held, err := r.acquire(time.Since(began))
+	r.sequence = r.newRun()
+	for r.asked = time.Now(); ; {
+		held, err := r.acquire(time.Since(r.asked))
 		if err != nil {
 			return nil, err
 		}
-		if err = r.checkPause(held, began); err == nil {
+		if err = r.admit(held); err == nil {
 			return held, nil
 		}
-		if err := held.UnlockUnused(); err != nil { // the lease expires
-			r.Debugf("could not release %s: %s", r.name, diagnose.Explain(err).Message)
-		}
 		// An outage that ends the lease does not end the wait for the store.
-		if diagnose.Explain(err).Code != exit.Unavailable || !r.waitsForStore(began) {
+		if diagnose.Explain(err).Code != exit.Unavailable || !r.waitsForStore() {
 			return nil, err
 		}
 	}
 }
 
-// waitsForStore reports whether --on-unavailable=wait is set and -w has not elapsed since began.
-func (r *job) waitsForStore(began time.Time) bool {
-	return r.o.OnUnavailable == UnavailableWait && (r.o.Wait <= 0 || time.Since(began) < r.o.Wait)
+// waitsForStore reports whether --on-unavailable=wait is set and -w has not elapsed.
+func (r *job) waitsForStore() bool {
+	return r.o.OnUnavailable == UnavailableWait && (r.o.Wait <= 0 || time.Since(r.asked) < r.o.Wait)
 }
 
-// checkPause returns an error if the command must not start under held, which was requested at began.
-func (r *job) checkPause(held *redlatch.Held, began time.Time) error {
+// admit starts the run, or releases held and explains why the command must not start.
+func (r *job) admit(held *redlatch.Held) error {
 	ctx, stop := r.cancelOnSignal(held.Context())
-	check, err := r.readPause(ctx, held, began)
+	err := r.sequence.Admit(ctx, held)
 	if interrupted := stop(); interrupted != nil {
+		if err == nil {
+			r.sequence.Cancel(held)
+		}
 		return interrupted
 	}
-	if check.Pause != nil {
-		r.result.Pause = view.NewPause(check.Pause)
+	if p, ok := errors.AsType[*jobrun.PausedError](err); ok {
+		r.result.Pause = view.NewPause(&p.Pause)
 		return &exit.Error{
-			Code: exit.Held, Kind: kindPaused, Message: r.jobName() + " is paused " + view.PauseText(check.Pause),
-			Hint: "nothing was run; " + view.ResumeHint(check.Pause.Pattern),
+			Code: exit.Held, Kind: kindPaused, Message: p.Job + " is paused " + view.PauseText(&p.Pause),
+			Hint: "nothing was run; " + view.ResumeHint(p.Pattern),
 		}
 	}
-	runsInOutage := r.o.OnUnavailable == UnavailableRun || r.o.OnUnavailable == UnavailableLocal
-	switch lost, isLost := errors.AsType[*redlatch.LostError](context.Cause(held.Context())); {
-	case isLost && (err == nil || lost.Loss.Why == lease.Broken):
+	if lost, ok := errors.AsType[*redlatch.LostError](err); ok {
 		return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + r.name + ": " + lost.Loss.String() + "; nothing was run"}
-	case err != nil && (isLost || !runsInOutage):
-		return r.storeFailure(diagnose.Explain(err))
-	case err != nil:
-		r.Warnf("%s; running anyway (--on-unavailable=%s)", diagnose.Explain(err).Message, r.o.OnUnavailable)
-	case check.Ignored != nil:
-		r.reportRecordError(check.Ignored)
 	}
-	return nil
+	return r.acquireError(err)
 }
 
-// readPause retries an unavailable store for as long as an acquisition would.
+// retryCheck retries the pause check during an outage for as long as an acquisition would.
 //
 // If only the pauses stay unavailable, it ignores them. Otherwise the loss of one shard of a cluster
 // would stop the jobs on all the others.
-func (r *job) readPause(ctx context.Context, held *redlatch.Held, began time.Time) (jobstate.Check, error) {
-	first := time.Now()
+func (r *job) retryCheck(ctx context.Context, check func() error) error {
 	var partialSince time.Time // zero unless the lock was readable after the last failure
-	for {
-		check, err := r.records.CheckPause(ctx, r.jobName(), held)
-		if err == nil {
-			return check, nil
+	for first := time.Now(); ; elapsed.Pause(ctx, checkRetryDelay) {
+		err := check()
+		if lost, ok := errors.AsType[*redlatch.LostError](err); ok && lost.Loss.Why != lease.Broken {
+			return exit.Unavailablef("cannot check whether %s is paused: no response before its lease ended", r.sequence.Job)
 		}
-		if ctx.Err() != nil {
-			return check, exit.Unavailablef("cannot check whether %s is paused: no response before its lease ended", r.jobName())
+		if ctx.Err() != nil || !errors.Is(err, redlatch.ErrUnavailable) {
+			return err
 		}
-		retry := r.waitsForStore(began) || r.o.OnUnavailable != UnavailableWait && time.Since(first) < r.o.retryStart
+		retry := r.waitsForStore() || r.o.OnUnavailable != UnavailableWait && time.Since(first) < r.o.retryStart
 		switch _, lockErr := r.inspect(); {
+		case lockErr != nil && !retry && (r.o.OnUnavailable == UnavailableRun || r.o.OnUnavailable == UnavailableLocal):
+			r.Warnf("%s; running anyway (--on-unavailable=%s)", diagnose.Explain(err).Message, r.o.OnUnavailable)
+			return nil
 		case lockErr != nil && !retry:
-			return check, err
+			return err
 		case lockErr != nil:
 			partialSince = time.Time{}
 		case partialSince.IsZero():
 			partialSince = time.Now()
 		case time.Since(partialSince) >= partialOutageWait:
 			r.Warnf("%s; running anyway, because its lock is available", diagnose.Explain(err).Message)
-			return check, nil
+			return nil
 		}
 		r.Debugf("%s; retrying", diagnose.Explain(err).Message)
-		if !elapsed.Pause(ctx, checkRetryDelay) {
-			return check, err
-		}
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
@@ -59,6 +60,10 @@ type job struct {
 	records   *jobstate.Store
 	command   child.Command
 	signals   chan os.Signal
+
+	sequence *jobrun.Run
+	asked    time.Time // when the lock was requested
+	sealing  string    // the result that the release stores for the period, if any
 
 	renewals atomic.Int64
 	renewed  chan struct{} // capacity 1
@@ -176,13 +181,7 @@ func (r *job) runLocked() error {
 		r.Debugf("acquired %s, fence %d", r.name, held.Fence())
 	}
 	r.warnDegraded(held)
-	ctx, cancel := context.WithTimeout(held.Context(), app.QueryTimeout)
-	defer cancel()
-	if err := r.period.Begin(ctx, r.locks, held); err != nil {
-		_ = r.release(held, nil) // the command did not start
-		return r.acquireError(err)
-	}
-	return r.runRecorded(held)
+	return r.runAndRelease(held)
 }
 
 // runUnlocked implements --on-unavailable=run.
@@ -197,8 +196,7 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	r.command.Env = r.environment(held)
 	finish, err := r.redirectStdio()
 	if err != nil {
-		_ = r.release(held, nil)
-		return err
+		return r.notStarted(held, err)
 	}
 	defer func() {
 		finish(err != nil || r.ExitCode != 0)
@@ -213,8 +211,7 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	r.result.StartedAt = &view.Time{Time: began}
 	s, err := r.supervise(held)
 	if s == nil {
-		_ = r.release(held, nil) // the command did not start
-		return err
+		return r.notStarted(held, err)
 	}
 	code := s.code
 	if !s.abandoned {
@@ -226,14 +223,10 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 		}
 	}
 	r.result.FinishedAt = &view.Time{Time: time.Now()}
-	record := r.period.Record(held, began, code, err != nil || s.abandoned)
-	lost := r.release(held, record)
 	if !s.warned {
 		r.result.HeldMS = time.Since(began).Milliseconds()
 	}
-	if record == nil {
-		r.recordFailure(held, began, code, err)
-	}
+	lost := r.release(held, resultOf(code, err))
 	switch {
 	case err != nil:
 		return err
@@ -246,6 +239,15 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	}
 	r.ExitCode = code
 	return nil
+}
+
+// notStarted releases held after err kept the command from starting, and returns err.
+func (r *job) notStarted(held *redlatch.Held, err error) error {
+	if r.period != nil {
+		r.period.Options.KeepFailed = false // nothing ran, so another host may try
+	}
+	_ = r.release(held, resultOf(0, err)) // err matters more than a loss
+	return err
 }
 
 // supervise runs the command until all its processes have exited. The error is why it was stopped

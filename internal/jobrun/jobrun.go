@@ -1,0 +1,154 @@
+// Package jobrun is the sequence of one run of a job: check for a pause, count the attempt, start
+// the history, and after the work seal or release the lock and record the result.
+//
+// Packages jobs and once, the command and the agent all use it, so their records agree. They keep
+// their own signals, messages and transport.
+package jobrun
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// Period is the window in which a job runs once. *once.Run implements it.
+type Period interface {
+	Begin(ctx context.Context, held *redlatch.Held) error
+	Finish(held *redlatch.Held, value string, failed error) error
+}
+
+// Run is one run of a job. With the zero value, it only releases the lock.
+type Run struct {
+	Job    string // without its period
+	Period Period // nil unless the job runs once per window
+
+	Pausable, History bool // both require Records and Warn
+	Expect            jobstate.Expectation
+	Records           *jobstate.Store
+	Warn              func(error) // receives the errors that do not fail the job
+
+	// RetryCheck and RetryRelease, if not nil, call their step and may repeat it during an outage.
+	RetryCheck   func(ctx context.Context, check func() error) error
+	RetryRelease func(held *redlatch.Held, release func() error) error
+
+	recorder *jobstate.Recorder // nil unless the run is being recorded
+}
+
+// Result is how the work ended.
+type Result struct {
+	Outcome  jobstate.Outcome
+	ExitCode int
+	Reason   string // why it did not succeed
+	Value    string // the result of a success, for the period's other callers
+}
+
+// PausedError is the pause that kept a job from running.
+type PausedError struct {
+	Job string
+	jobstate.Pause
+}
+
+func (e *PausedError) Error() string {
+	text := fmt.Sprintf("%q is paused until %s by %s", e.Job, e.Until.UTC().Format(time.RFC3339), lease.Printable(e.By))
+	if e.Reason != "" {
+		text += ": " + lease.Printable(e.Reason)
+	}
+	return text
+}
+
+// Admit starts the run under held; the caller must then call Finish or Cancel. If the work must not
+// start, Admit releases the lock and returns why. A paused run does not use an attempt.
+func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
+	admitted := false // stays false if the caller's check panics
+	defer func() {
+		if !admitted {
+			// A failed release is retried in the background.
+			_ = held.UnlockUnused() // mutant: paused-run-not-sealed
+		}
+	}()
+	switch check := func() error { return r.checkPause(ctx, held) }; {
+	case r.RetryCheck != nil:
+		err = r.RetryCheck(ctx, check)
+	case r.Pausable:
+		err = check()
+	}
+	if err == nil && r.Period != nil && held.Valid() { // mutant: check-before-attempt
+		err = r.Period.Begin(ctx, held)
+	}
+	if err == nil && !held.Valid() { // mutant: lost-during-pause-check
+		err = context.Cause(held.Context())
+	}
+	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+		return err
+	}
+	if admitted = true; r.History {
+		r.recorder = r.Records.Start(ctx, r.Job, held, r.Expect)
+	}
+	return nil
+}
+
+// checkPause returns an error if the job is paused or the store does not respond.
+func (r *Run) checkPause(ctx context.Context, held *redlatch.Held) error {
+	check, err := r.Records.CheckPause(ctx, r.Job, held)
+	r.warn(check.Ignored)
+	switch {
+	case err != nil:
+		return cmp.Or(context.Cause(ctx), err)
+	case check.Pause != nil:
+		return &PausedError{r.Job, *check.Pause}
+	}
+	return nil
+}
+
+// Finish releases the lock, records the result, and returns the error of the release. A run that
+// lost its lock is recorded as lost, whatever its result.
+func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
+	release := func() error { return r.release(held, result) }
+	if r.RetryRelease != nil {
+		err = r.RetryRelease(held, release)
+	} else {
+		err = release()
+	}
+	if Lost(err) != nil {
+		result.Outcome = jobstate.Lost
+	}
+	r.warn(r.recorder.Finish(jobstate.Result{Outcome: result.Outcome, ExitCode: result.ExitCode}))
+	return err
+}
+
+func (r *Run) release(held *redlatch.Held, result Result) error {
+	switch {
+	case r.Period == nil, result.Outcome == jobstate.Abandoned: // as if the holder had crashed
+		return held.Unlock()
+	case result.Outcome == jobstate.Succeeded:
+		return r.Period.Finish(held, result.Value, nil)
+	}
+	return r.Period.Finish(held, "", errors.New(result.Reason))
+}
+
+// Cancel replaces Finish if the work never began.
+func (r *Run) Cancel(held *redlatch.Held) {
+	_ = held.UnlockUnused() // a failure is retried in the background
+	r.warn(r.recorder.Cancel())
+}
+
+// Lost returns the error of a release if it means that the work was not protected, or nil. A release
+// that only came too late to leave its seal does not.
+func Lost(err error) error {
+	if lost, ok := errors.AsType[*redlatch.LostError](err); !errors.Is(err, redlatch.ErrLost) || ok && lost.Loss.Why == lease.Unsealed {
+		return nil
+	}
+	return err
+}
+
+func (r *Run) warn(err error) {
+	if err != nil {
+		r.Warn(err)
+	}
+}

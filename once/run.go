@@ -1,0 +1,128 @@
+package once
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobrun"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// slotLabel marks the holder of a [Slot]. A slot's key is arbitrary, so the name alone does not
+// distinguish import@batch-7 from an ordinary lock such as ann@example.com.
+const slotLabel = "once.Slot"
+
+// Run has the steps of [Do], for a job that is not a function. Call Take and Begin before the job,
+// and Finish after it.
+type Run struct {
+	Locker  *redlatch.Locker
+	Key     string
+	Window  Window
+	Asked   time.Time // selects the window
+	Options Options
+	MaxWait time.Duration // limits Options.Wait; 0 is no limit
+
+	start time.Time
+}
+
+// Name returns the name of the window's lock.
+func (r *Run) Name() string { return r.Window.Lock(r.Key, r.Asked) }
+
+// Take acquires the window's lock. It returns ErrDone, ErrHeld or another error of TryLock.
+func (r *Run) Take(ctx context.Context) (*redlatch.Held, error) {
+	o, l, name, began := r.Options, r.Options.Lock, r.Name(), time.Now()
+	switch err := r.Window.check(); {
+	case err != nil:
+		return nil, err
+	case len(o.Fingerprint) > maxFingerprint:
+		return nil, invalid("a fingerprint of %d bytes exceeds the limit of %d; use a hash", len(o.Fingerprint), maxFingerprint)
+	case !r.Locker.Features().Seal:
+		return nil, fmt.Errorf("%w: recording a run requires a store with seals", redlatch.ErrUnsupported)
+	case r.Window.key != "":
+		l.Labels = map[string]string{slotLabel: "yes"}
+		maps.Copy(l.Labels, o.Lock.Labels)
+	}
+	l.OnSeal, l.HoldAtLeast, l.Reentrant, l.Shared, l.Slots, l.Weight, l.MaxWait, l.MaxAttempts = lease.SealFail, 0, false, false, 0, 0, r.MaxWait, 0
+	held, err := r.Locker.TryLock(ctx, name, l)
+	done := doneOf(name, err)
+	if l.MaxWait -= min(time.Since(began), l.MaxWait); o.Wait && (r.MaxWait == 0 || l.MaxWait > 0) && done == nil &&
+		(errors.Is(err, redlatch.ErrHeld) || errors.Is(err, redlatch.ErrSealed)) {
+		held, err = Lock(ctx, r.Locker, name, l)
+		done = doneOf(name, err)
+	}
+	if done != nil {
+		done.Else = o.Fingerprint != "" && done.Fingerprint != "" && done.Fingerprint != o.Fingerprint
+		return nil, done
+	}
+	return held, err
+}
+
+// Begin calls Options.Check and counts the attempt. If it fails, the caller must release held
+// without running the job.
+func (r *Run) Begin(ctx context.Context, held *redlatch.Held) (err error) {
+	if r.Options.Check != nil {
+		err = r.Options.Check(ctx, held)
+	}
+	if err == nil && r.Options.Attempts != 0 {
+		err = Begin(ctx, r.Locker, held, r.Window, r.Options.Attempts, r.Asked)
+	}
+	r.start = time.Now()
+	return err
+}
+
+// Finish releases held, and records value or, if it is not nil, failed. Its errors are those of
+// [redlatch.Held.Seal], and ErrInvalid if the run was recorded without its value.
+func (r *Run) Finish(held *redlatch.Held, value string, failed error) (err error) {
+	var oversized error
+	if failed == nil && len(value) > MaxValue {
+		oversized = invalid("the run succeeded, but its value of %d bytes exceeds the limit of %d and was not stored; return a reference to it instead", len(value), MaxValue)
+		value = ""
+	}
+	d := Record(held, r.start, value, failed)
+	d.Fingerprint = r.Options.Fingerprint
+	sealTime := r.Window.sealTime(r.Asked, r.start, d.At)
+	switch {
+	case failed != nil && !r.Options.KeepFailed:
+		sealTime = 0
+	case failed != nil && r.Options.FailedFor > 0:
+		sealTime = min(sealTime, r.Options.FailedFor)
+	}
+	err = keep(held, d, sealTime)
+	// The failure's record is only informative, so it is not worth waiting for a store that is down.
+	lost, _ := errors.AsType[*redlatch.LostError](err)
+	reachable := held.Degraded() == nil && !errors.Is(err, redlatch.ErrUnavailable) && (lost == nil || lost.Loss.Why != lease.Unreachable)
+	if reachable && (jobrun.Lost(err) != nil || failed != nil && !r.Options.KeepFailed) {
+		r.saveFailure(Record(held, r.start, "", cmp.Or(failed, err)))
+	}
+	return cmp.Or(err, oversized)
+}
+
+// failureName returns the name that records the latest failure under a lock, which must itself stay
+// free for a retry. A name that leaves no room for the suffix has no such record.
+func failureName(lock string) string { return lock + "#failed" }
+
+// saveFailure replaces the window's record of a failure, if possible. The key of an After window is
+// a cache entry, and has none.
+func (r *Run) saveFailure(d Done) {
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	if r.Window.after || clearFailure(ctx, r.Locker, r.Name()) != nil {
+		return
+	}
+	if record, err := r.Locker.TryLock(ctx, failureName(r.Name()), redlatch.Options{TTL: r.Options.Lock.TTL}); err == nil {
+		_ = Keep(record, r.Window, d, r.Asked)
+	}
+}
+
+func clearFailure(ctx context.Context, locks *redlatch.Locker, lock string) error {
+	err := locks.Unseal(ctx, failureName(lock))
+	if errors.Is(err, redlatch.ErrNotHeld) || errors.Is(err, redlatch.ErrInvalid) {
+		return nil
+	}
+	return err
+}
