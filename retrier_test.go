@@ -73,7 +73,7 @@ func TestRule5ACancelledWaitLeavesNoClaimInTheQueue(t *testing.T) {
 func TestRule5BusyClaimIsWithdrawnOnlyIfDuplicatesArePossible(t *testing.T) {
 	for _, sendsAgain := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
-			m := &faultyStore{Store: memstore.New(), late: 10 * time.Millisecond, again: sendsAgain}
+			m := &faultyStore{Store: memstore.New(), again: sendsAgain}
 			a, b := locker(t, m, redlatch.Config{}), locker(t, m, redlatch.Config{})
 			held := mustLock(t, a, "x", redlatch.Options{})
 			if _, err := b.TryLock(t.Context(), "x", redlatch.Options{}); !errors.Is(err, redlatch.ErrHeld) {

@@ -32,9 +32,6 @@ const (
 	Overtaken                // the store considers the claim withdrawn
 )
 
-// sentOnce is shorter than any client library's delay before a retry.
-const sentOnce = 5 * time.Millisecond
-
 // Look starts the next call and reports whether it must be Join rather than Wait. Only a queued
 // claim waits, and not after a failure: Wait would not reveal that the store has recovered.
 func (a *Ask) Look(now Instant) (joins bool) {
@@ -66,7 +63,7 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 		}
 		return Holds
 	case Busy:
-		a.refused = a.Looks == 1 && (st.Once || now.Sub(a.Sent) < sentOnce) // mutant: refused-late-leave
+		a.refused = a.Looks == 1 && st.Once // mutant: refused-late-leave
 		return Refused
 	case Left:
 		return Overtaken
@@ -76,8 +73,8 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 
 // Owes reports whether a claim abandoned at now must be withdrawn, and until when to retry that.
 // Any Join may have been applied or still be in flight, and a waiting claim may have been extended
-// until now. The exception is a single Join that returned Busy and was sent only once: either the
-// store confirms that, or the response came too quickly for a client library to have retried.
+// until now. The exception is a single Join that returned Busy and that the store confirms was
+// sent only once.
 func (a *Ask) Owes(now Instant, ttl time.Duration) (until Instant, owes bool) {
 	last := a.Sent
 	if a.Looks > 1 { // mutant: long-wait-leave

@@ -55,7 +55,7 @@ type Standing struct {
 	Degraded error
 
 	// Once guarantees that the call was applied only once. No earlier copy of a Leave removed the
-	// claim, and no later copy of a Join will add it.
+	// claim, and no later copy of a Join will add it. A Busy claim without Once is withdrawn.
 	Once bool
 
 	// Rev is the revision to pass to Wait, which returns when the standing may have changed.

@@ -144,6 +144,30 @@ func TestRetriedReleaseIsNotALoss(t *testing.T) {
 	}
 }
 
+// The Locker withdraws a refused claim unless the Store reports that no copy of its join remains.
+func TestBusyJoinReportsPossibleCopies(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	acquire(t, newStore(t, address, Options{}), "n")
+	s := newStore(t, address, Options{})
+	acquire(t, s, "other")
+	table := s.table.Load()
+	var drop atomic.Pointer[string]
+	s.db = &hookedDB{s.db, func(statement string) error {
+		if p := drop.Load(); p != nil && *p == statement && drop.CompareAndSwap(p, nil) {
+			return errConnLost
+		}
+		return nil
+	}}
+	for _, lost := range []*string{&table.join, &table.read, nil} {
+		drop.Store(lost)
+		st, err := s.Join(t.Context(), "n", lease.Claim{ID: lease.NewID(), TTL: time.Minute, NoWait: true})
+		if err != nil || st.State != lease.Busy || st.Once != (lost == nil) {
+			t.Errorf("lost a response: %v; Join = %v, %v with Once = %v", lost != nil, st.State, err, st.Once)
+		}
+	}
+}
+
 func TestUnresponsiveFirstHostIsSkipped(t *testing.T) {
 	t.Parallel()
 	address := newSchema(t)

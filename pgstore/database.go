@@ -111,6 +111,7 @@ func (s *Store) retry(ctx context.Context, db database, f func(q querier, inTx b
 			conflicts++
 		case isStaleConn(err) && reconnects > 0 && !s.noPrimary.Load():
 			reconnects--
+			s.lostConns.Add(1)
 		default:
 			s.noPrimary.Store(state(err) == readOnly)
 			return err

@@ -34,6 +34,7 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 		}
 		return st, err
 	}
+	lost := s.lostConns.Load()
 	res, done := s.joinFree(ctx, t, name, c)
 	if !done {
 		res = s.submit(ctx, target{s.db, t, name}, join)[0]
@@ -44,6 +45,7 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	if res.State == lease.Held {
 		s.listenSoon()
 	}
+	res.Once = s.lostConns.Load() == lost
 	return res.Standing, nil
 }
 
@@ -78,6 +80,9 @@ func (s *Store) joinFree(ctx context.Context, t *table, name string, c lease.Cla
 	}, t.join, name, c.ID, r.encode(at), r.until(at)-at, int64(c.Room))
 	if err != nil && !isRetryable(err) {
 		return failure(s.fault(ctx, err)), true
+	}
+	if isStaleConn(err) {
+		s.lostConns.Add(1)
 	}
 	if len(granted) == 0 {
 		return result{}, false

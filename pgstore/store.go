@@ -52,6 +52,7 @@ type Store struct {
 	table     atomic.Pointer[table]       // nil until found
 	conns     atomic.Pointer[connections] // nil until first use; set before table
 	noPrimary atomic.Bool                 // see retry
+	lostConns atomic.Uint64               // statements that were repeated, although the first copy may still run
 
 	waiting   waitlist.List
 	contended contended

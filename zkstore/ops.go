@@ -40,6 +40,7 @@ func (u *update) join(c lease.Claim) (lease.Standing, error) {
 	if st.State == lease.Held || st.State == lease.Waiting {
 		st = u.bind(c.ID, c.TTL, st)
 	}
+	st.Once = true // a write is repeated only after it was rejected or its session has ended
 	return st, err
 }
 

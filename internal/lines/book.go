@@ -173,6 +173,7 @@ func (b *Book) Learn(k *Claim, c lease.Claim, a Answer, now lease.Instant) lease
 		if !k.Held() {
 			b.remove(k)
 		}
+		st.Once = !k.Doubt // mutant: busy-join-in-doubt
 		return st
 	}
 	if st.Ticket == k.Ticket {

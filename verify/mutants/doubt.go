@@ -53,8 +53,8 @@ var doubtMutants = []Mutant{
 		Dir: ".", Run: "TestRule4",
 	},
 	{
-		Name: "a slow rejection causes a leave although no duplicate is possible", Rule: "6.5",
-		Mark: "refused-late-leave", Old: "(st.Once || now.Sub(a.Sent) < sentOnce)", New: "now.Sub(a.Sent) < sentOnce",
+		Name: "a refused claim is not withdrawn although a duplicate is possible",
+		Mark: "refused-late-leave", Old: " && st.Once", New: "",
 		Dir: ".", Run: "TestRule5BusyClaimIsWithdrawnOnlyIfDuplicatesArePossible",
 	},
 	{
