@@ -176,3 +176,13 @@ func TestInspectReportsTheHoldersRoom(t *testing.T) {
 		leave(t, s, "n", c.ID)
 	}
 }
+
+func TestFenceComesFromTheServersClock(t *testing.T) {
+	t.Parallel()
+	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
+		pass(t, server, -8*time.Hour)
+		if got, want := acquire(t, s, "n").Token.Ticket, clock(t, server); got != uint64(want) {
+			t.Errorf("fence = %d, want the server's time %d", got, want)
+		}
+	})
+}

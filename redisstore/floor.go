@@ -11,9 +11,10 @@ import (
 //
 // Tickets follow the server's clock, so a name's last ticket matters only if that clock steps
 // back. Instead of keeping one key per name for an hour, the scripts keep one shared key, the
-// floor, with the highest ticket taken from the clock. A name without a ticket key continues above
-// the floor. A ticket that the floor covers keeps its own key for only 30 s, for the sake of older
-// clients. Any other ticket keeps it for an hour beyond the lease.
+// floor, with the highest ticket taken from the clock. A name without a ticket key continues just
+// above the floor, and raises it. A ticket that the floor covers keeps its own key for only 30 s,
+// for the sake of older clients. Any other ticket keeps it for an hour beyond the lease. That hour,
+// and the floor's, start when the clock reaches the ticket.
 type floor struct {
 	perSlot atomic.Bool // all keys of a script must be in one slot
 	denied  atomic.Bool // the user has no permission for the key

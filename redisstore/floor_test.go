@@ -75,3 +75,54 @@ func TestFencesSurviveAClockThatStepsBack(t *testing.T) {
 		}
 	}
 }
+
+// The clock is eight hours fast for one acquire and is then corrected. Later fences exceed that
+// one, so they are ahead of the clock for longer than an idle name's keys normally last.
+func TestFencesIncreaseWhileAheadOfTheClock(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	single, batched := newStore(t, server.Addr(), Options{}), warmUp(t, newStore(t, server.Addr(), Options{}))
+	plain := newPlain(t, server, server.Addr()).plainStore
+	pass(t, server, 8*time.Hour)
+	fast := acquire(t, single, "fast")
+	leave(t, single, fast.Name, fast.Token.ID)
+	pass(t, server, -8*time.Hour)
+
+	cycles := map[string]func(name string) uint64{}
+	for name, s := range map[string]*Store{"single": single, "batched": batched, "plain": plain} {
+		cycles[name] = func(name string) uint64 {
+			if s == single {
+				s.freeScore = 0
+			}
+			held := acquire(t, s, name)
+			leave(t, s, name, held.Token.ID)
+			return held.Token.Ticket
+		}
+		cycles["raised by a renewal, "+name] = func(name string) uint64 {
+			held := acquire(t, s, name)
+			defer leave(t, s, name, held.Token.ID)
+			held.Fence = held.Token.Ticket + 1000
+			mustRenew(t, s, held, lease.Held)
+			return held.Token.Ticket
+		}
+	}
+	last := map[string]uint64{}
+	for range 3 {
+		for name, cycle := range cycles {
+			for range 2 {
+				next := cycle(name)
+				if next <= last[name] {
+					t.Errorf("%s: fence %d after %d", name, next, last[name])
+				}
+				last[name] = next
+			}
+		}
+		pass(t, server, time.Minute)
+		for _, name := range []string{"single", "batched"} {
+			if mustDo(t, server, "EXISTS", single.keys.keys(name, "")[lastKey]) != int64(0) {
+				t.Errorf("%s: the ticket key remains, although the floor could cover it", name)
+			}
+		}
+		pass(t, server, 2*time.Hour)
+	}
+}

@@ -45,6 +45,11 @@ const tries = 10
 // auxKeyLife is how long a name's auxiliary keys outlive its lock; see HOUR in prelude.lua.
 const auxKeyLife = time.Hour
 
+// lead returns how far a ticket is ahead of the server's clock; see lead in prelude.lua.
+func lead(ticket uint64, now time.Time) time.Duration {
+	return max(time.UnixMicro(int64(ticket)).Sub(now), 0).Truncate(time.Millisecond)
+}
+
 // maxAhead is AHEAD in join.lua: a ticket further ahead of the clock gets no room.
 const maxAhead = 100 * time.Millisecond
 
@@ -326,7 +331,7 @@ func (t transactions) joinOnce(ctx context.Context, keys []string, j joinRequest
 			took = true
 			return func(pipe redis.Pipeliner) {
 				wrote = pipe.SetNX(ctx, keys[lockKey], r.value, j.TTL)
-				pipe.Set(ctx, keys[lastKey], r.ticket, j.TTL+auxKeyLife)
+				pipe.Set(ctx, keys[lastKey], r.ticket, j.TTL+auxKeyLife+lead(r.ticket, s.now))
 				pipe.Del(ctx, keys[queueKey])
 			}, nil
 		},

@@ -45,6 +45,7 @@ func (t transactions) renewSome(ctx context.Context, some []renewal, replies []r
 type renewRead struct {
 	lock     stringRead
 	last     *redis.StringCmd // only if the fence may have to be raised
+	clock    *redis.TimeCmd   // likewise
 	lastLeft *redis.DurationCmd
 }
 
@@ -73,7 +74,7 @@ func (t transactions) renewOnce(ctx context.Context, some []renewal, replies []r
 			for i, r := range some {
 				reads[i] = renewRead{lock: readString(ctx, pipe, r.keys[lockKey]), lastLeft: pipe.PTTL(ctx, r.keys[lastKey])}
 				if r.fence > 0 {
-					reads[i].last = pipe.Get(ctx, r.keys[lastKey])
+					reads[i].last, reads[i].clock = pipe.Get(ctx, r.keys[lastKey]), pipe.Time(ctx)
 				}
 			}
 		},
@@ -115,7 +116,11 @@ func (l renewRead) renewed(r renewal, e ends) (reply, error) {
 		} else if absent(err) != nil {
 			return reply{}, err
 		}
+		if err := l.clock.Err(); err != nil {
+			return reply{}, err
+		}
 		if r.fence > last {
+			e.push(r.keys[lastKey], max(left, r.ttl)+auxKeyLife+lead(r.fence, l.clock.Val()))
 			e.last[r.keys[lastKey]] = max(e.last[r.keys[lastKey]], r.fence)
 		}
 	}

@@ -10,15 +10,13 @@ local floor_key = KEYS[5 * n + 1]
 local clock = redis.call('TIME')
 local ticket = clock[1] .. string.sub('00000' .. clock[2], -6)
 local lasts = redis.call('MGET', unpack(KEYS, 4 * n + 1))
-local life -- of the ticket keys, if the floor covers the ticket; see floor.go
-if floor_key then
-  local floor = lasts[n + 1] or ''
+if floor_key then -- see floor.go
+  local floor, life = lasts[n + 1] or '', '3600000'
   if #floor == #ticket and floor >= ticket and floor < '9' and not string.find(floor, '%D') then -- mutant: batch-above-floor
+    life = string.format('%.0f', life + math.floor((floor + 1 - ticket) / 1000))
     ticket = string.format('%.0f', floor + 1)
-  else
-    redis.call('SET', floor_key, ticket, 'PX', '3600000')
-    life = '30000'
   end
+  redis.call('SET', floor_key, ticket, 'PX', life)
 end
 
 local all_open = redis.call('EXISTS', unpack(KEYS, n + 1, 4 * n)) == 0 -- mutant: batch-name-is-open
@@ -29,7 +27,7 @@ for i = 1, n do
   if (not last or #last == #ticket and last < ticket) -- mutant: batch-above-last
     and (all_open or redis.call('EXISTS', unpack(KEYS, n + 3 * i - 2, n + 3 * i)) == 0)
     and redis.call('SET', KEYS[i], ARGV[i] .. ticket .. tail, 'NX', 'PX', ttl) then -- mutant: batch-name-is-free
-    redis.call('SET', KEYS[4 * n + i], ticket, 'PX', life or ttl + 3600000)
+    redis.call('SET', KEYS[4 * n + i], ticket, 'PX', floor_key and '30000' or ttl + 3600000)
   else
     result[#result + 1] = i
   end

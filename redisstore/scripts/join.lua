@@ -41,9 +41,10 @@ seal = strings[2]
 
 -- save_ticket records a new ticket and returns the lifetime of its key; see floor.go.
 local function save_ticket(ticket)
-  local covered = KEYS[8] and proposed == 0 and ticket == now_text
-  if covered and floor < now then redis.call('SET', KEYS[8], ticket, 'PX', '3600000') end
-  local life = covered and '30000' or ttl + HOUR
+  local n = tonumber(ticket)
+  local covered = KEYS[8] and proposed == 0 and n <= math.max(now, floor + 1)
+  if covered and floor < n then redis.call('SET', KEYS[8], ticket, 'PX', digits(HOUR + lead(n))) end
+  local life = covered and '30000' or digits(ttl + HOUR + lead(n))
   redis.call('SET', last, ticket, 'PX', life)
   return life
 end

@@ -26,6 +26,10 @@ local function counter(text)
   return n and n < 9007199254740992 - 130 and n or 0 -- mutant: ticket-exact-range
 end
 
+-- lead returns how many milliseconds a ticket is ahead of the clock. A key that records the ticket
+-- lasts that much longer: until then, a ticket from the clock would be lower.
+local function lead(ticket) return math.max(math.floor((ticket - now) / 1000), 0) end -- mutant: ticket-key-outlasts-lead
+
 -- Tickets are numbers below 2^53. Lua would print them as 1.7645513361235e+15.
 -- Formatting a float is slow, so the usual values are looked up.
 local formatted = { [0] = '0', [now] = now_text, [now_ms] = string.sub(now_text, 1, -4) }

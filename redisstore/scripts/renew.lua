@@ -9,7 +9,7 @@ if held == token then -- the ID may have rejoined with another ticket -- mutant:
   local left = extend(id, share, ttl)
   if not share then redis.call('HDEL', details, '!grant') end -- the grantee is alive -- mutant: answered-process-keeps-places
   if fence > 0 and fence > counter(redis.call('MGET', last)[1]) then
-    redis.call('SET', last, digits(fence), 'PX', left + HOUR)
+    redis.call('SET', last, digits(fence), 'PX', digits(left + HOUR + lead(fence)))
   end
   keep(left + HOUR)
   return response('held', { ticket = ticket, lease = left })

@@ -314,13 +314,16 @@ func (c *call) counter(key string) uint64 {
 // Floor is the key of the ticket floor, which all names share.
 const Floor = "floor"
 
+// lead models lead in prelude.lua.
+func (c *call) lead(ticket uint64) int64 { return max((int64(ticket)-c.Now)/1000, 0) }
+
 // saveTicket models save_ticket in join.lua.
 func (c *call) saveTicket(ticket uint64, j Joining) {
-	life := j.TTL + hour
-	if j.Proposed == 0 && ticket == uint64(c.Now) {
+	life, floor := j.TTL+hour+c.lead(ticket), c.counter(Floor)
+	if j.Proposed == 0 && ticket <= max(uint64(c.Now), floor+1) {
 		life = coveredLife
-		if c.counter(Floor) < ticket {
-			c.Set(Floor, digits(ticket), hour)
+		if floor < ticket {
+			c.Set(Floor, digits(ticket), hour+c.lead(ticket))
 		}
 	}
 	c.Set(c.Last, digits(ticket), life)
@@ -650,7 +653,7 @@ func (s *Server) Renew(lock string, r Renewal) Reply {
 			c.hdel(c.About, "!grant")
 		}
 		if r.Fence > c.counter(c.Last) { // mutant: model-fence-raise
-			c.Set(c.Last, digits(r.Fence), left+hour)
+			c.Set(c.Last, digits(r.Fence), left+hour+c.lead(r.Fence))
 		}
 		c.extendKeys(left+hour, c.Queue, c.About, c.Last)
 		return c.reply("held", Reply{Ticket: r.Ticket, Lease: left})
