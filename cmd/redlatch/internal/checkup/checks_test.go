@@ -95,6 +95,7 @@ func TestChecks(t *testing.T) {
 		"unrecognized version":           {func(f *Facts) { f.setInfo("redis_version", "\x1b[31mmine") }, "version", Unknown, `\\x1b[31mmine`},
 		"Valkey":                         {func(f *Facts) { f.setInfo("redis_version", "7.2.4", "valkey_version", "8.1.4") }, "version", OK, "Valkey 8.1.4"},
 		"vulnerable Valkey":              {func(f *Facts) { f.setInfo("redis_version", "7.2.4", "valkey_version", "8.1.3") }, "version", Warn, "Valkey 8.1.3"},
+		"Kvrocks":                        {func(f *Facts) { f.setInfo("redis_version", "4.0.0", "kvrocks_version", "2.14.0") }, "version", Unknown, "Kvrocks 2.14.0"},
 		"other product":                  {func(f *Facts) { f.setInfo("redis_version", "7.4.0", "dragonfly_version", "df-v1.30.0") }, "version", Unknown, "Dragonfly"},
 		"other product, numeric version": {func(f *Facts) { f.setInfo("dragonfly_version", "1.30.0") }, "version", Unknown, "not tested"},
 		"no INFO, no version":            {func(f *Facts) { f.Info, f.InfoErr = nil, refusal }, "version", Unknown, "NOPERM"},

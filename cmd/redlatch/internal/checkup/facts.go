@@ -59,8 +59,9 @@ type Facts struct {
 	Clock    []reading
 	ClockErr error
 
-	Scripts      error // why scripts cannot run
-	Transactions error
+	Scripts        error // why scripts cannot run
+	ScriptsOverlap bool  // tested only on Garnet
+	Transactions   error
 
 	PubSub       pubsub
 	Sentinels    int64 // subscribers of the Sentinels' hello channel
@@ -188,6 +189,9 @@ func (f *Facts) config(ctx context.Context, c *redis.Client) {
 // methods checks whether scripts and transactions work.
 func (f *Facts) methods(ctx context.Context, c *redis.Client) {
 	f.Scripts = c.Eval(ctx, "return 1", nil).Err()
+	if product, _ := kind(f.Info); product == garnet && f.Scripts == nil {
+		f.ScriptsOverlap = scriptsOverlap(ctx, c)
+	}
 	withConnection(c, func(c *redis.Client) {
 		pipe := c.Pipeline()
 		multi, exec := pipe.Do(ctx, "multi"), pipe.Do(ctx, "exec")

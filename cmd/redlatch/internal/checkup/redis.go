@@ -128,6 +128,7 @@ func checkRole(f *Facts) Finding {
 
 func checkScripts(f *Facts) Finding {
 	grant := f.Grants.fix("+eval", "+evalsha")
+	product, _ := kind(f.Info)
 	switch {
 	case f.Requirements.Plain && noResponse(f.Transactions):
 		return broken(f.Transactions) // not a permission problem
@@ -137,6 +138,8 @@ func checkScripts(f *Facts) Finding {
 		return ok("plain mode uses no scripts, and transactions work")
 	case f.Requirements.Plain:
 		return fail(f.Grants.fix("+multi", "+exec", "+watch", "+unwatch"), "plain mode needs transactions, but the server rejects them: %v", f.Transactions)
+	case product == garnet:
+		return checkGarnetScripts(f)
 	case f.Scripts == nil:
 		return ok("scripts work")
 	case f.Transactions == nil:

@@ -22,7 +22,8 @@ func (v version) before(w version) bool { return slices.Compare(v[:], w[:]) < 0 
 // redis_version, so their own fields take precedence.
 func kind(f fields) (name, version string) {
 	for _, k := range []struct{ field, name string }{
-		{"valkey_version", valkey}, {"dragonfly_version", "Dragonfly"}, {"garnet_version", "Garnet"}, {"keydb_version", "KeyDB"},
+		{"valkey_version", valkey}, {"dragonfly_version", "Dragonfly"}, {"garnet_version", garnet}, {"keydb_version", "KeyDB"},
+		{"kvrocks_version", "Kvrocks"},
 	} {
 		if v, is := f[k.field]; is {
 			return k.name, v
@@ -34,6 +35,7 @@ func kind(f fields) (name, version string) {
 const (
 	redisName = "Redis"
 	valkey    = "Valkey"
+	garnet    = "Garnet"
 )
 
 // A vulnerability is a known security defect in some server versions.
