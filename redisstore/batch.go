@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
@@ -37,15 +38,15 @@ func (s *Store) batchable(c lease.Claim) bool {
 // acquireBatched tries to acquire a free name. Unless it returns Held or an error, the caller must
 // send a full join, which also finds a lock whose acknowledgment was lost.
 func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.Standing, error) {
-	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, c.ID), id: c.ID, ttl: c.TTL.Truncate(time.Millisecond), tail: lease.TokenTail(c.Owner)}
+	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, c.ID), head: lease.TokenHead(c.ID), ttl: c.TTL.Truncate(time.Millisecond), tail: lease.TokenTail(c.Owner)}
 	sent := elapsed.Now()
 	res := s.batchersFor(ctx, r.keys[lockKey]).acquires.do(r)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k.Doubt = k.Doubt || res.err != nil || !s.direct // mutant: resent-join-in-doubt
+	k.Doubt = k.Doubt || res.err != nil || !s.kind.direct // mutant: resent-join-in-doubt
 	switch {
-	case res.err != nil && (res.applied || ctx.Err() != nil || s.once == neverResent):
+	case res.err != nil && (res.applied || ctx.Err() != nil || s.kind.once == neverResent && serverCode(res.err) == ""):
 		return lease.Standing{}, s.explain(k.Name, res.err)
 	case !res.applied:
 		return lease.Standing{}, nil
@@ -59,7 +60,7 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 // releaseBatched tries to release a lock without waiters. Unless it returns Held or an error,
 // nothing has changed and the caller must send a full leave.
 func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Standing, error) {
-	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, k.ID), id: k.ID}
+	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, k.ID), head: lease.TokenHead(k.ID) + strconv.FormatUint(k.Ticket, 10) + "."} // mutant: batch-release-ticket
 	sent := elapsed.Now()
 	res := s.batchersFor(ctx, r.keys[lockKey]).releases.do(r)
 	if res.applied {
@@ -91,13 +92,21 @@ func (s *Store) batchersFor(ctx context.Context, key string) *batchers {
 }
 
 func (s *Store) sendAcquires(ctx context.Context, batch []*request) {
-	s.sendBatch(ctx, s.client, batchAcquireScript, batch, s.acquireCall)
+	if len(batch) > 1 && s.mayShare() {
+		s.acquireShared(ctx, batch)
+		return
+	}
+	s.sendBatch(ctx, s.client, batchAcquireScript, batch, 1, s.acquireCall)
 }
 
 func (s *Store) sendReleases(ctx context.Context, batch []*request) {
 	c, done := s.reserve.forRelease(ctx)
 	defer done()
-	s.sendBatch(ctx, c, batchReleaseScript, batch, releaseCall)
+	size := 1
+	if s.sharing.confirmed.Load() {
+		size = len(batch)
+	}
+	s.sendBatch(ctx, c, batchReleaseScript, batch, size, releaseCall)
 }
 
 // acquireCall returns the keys and arguments of scripts/batch_acquire.lua.
@@ -106,7 +115,7 @@ func (s *Store) acquireCall(group []*request) call {
 	c := call{keys: make([]string, 5*n, 5*n+1), args: make([]any, n, n+2)}
 	lastChange := 0
 	for i, r := range group {
-		c.keys[i], c.keys[4*n+i], c.args[i] = r.keys[lockKey], r.keys[lastKey], lease.TokenHead(r.id)
+		c.keys[i], c.keys[4*n+i], c.args[i] = r.keys[lockKey], r.keys[lastKey], r.head
 		copy(c.keys[n+3*i:], []string{r.keys[queueKey], r.keys[sealedKey], r.keys[tombstoneKey]})
 		if r.ttl != group[lastChange].ttl || r.tail != group[lastChange].tail {
 			lastChange = i
@@ -126,18 +135,14 @@ func releaseCall(group []*request) call {
 	n := len(group)
 	c := call{keys: make([]string, 2*n), args: make([]any, n)}
 	for i, r := range group {
-		c.keys[i], c.keys[n+i], c.args[i] = r.keys[lockKey], r.keys[waitersKey], r.id
+		c.keys[i], c.keys[n+i], c.args[i] = r.keys[lockKey], r.keys[waitersKey], r.head
 	}
 	return c
 }
 
-// sendBatch sends the batch in one round trip that go-redis does not retry: as one script call on
-// a single server, and otherwise as a pipeline with one call per name.
-func (s *Store) sendBatch(ctx context.Context, c conn, script script, batch []*request, encode func([]*request) call) {
-	size := 1
-	if len(batch) > 1 && s.singleServer() { // mutant: batch-single-server
-		size = len(batch)
-	}
+// sendBatch sends the batch in one round trip that go-redis does not retry, with size names per
+// script call.
+func (s *Store) sendBatch(ctx context.Context, c conn, script script, batch []*request, size int, encode func([]*request) call) {
 	if size == len(batch) && s.replicas == nil {
 		call := encode(batch)
 		fields, err := script.runOnce(ctx, c, call.keys, call.args...)
@@ -157,6 +162,7 @@ func (s *Store) sendBatch(ctx context.Context, c conn, script script, batch []*r
 func (s *Store) setResults(group []*request, response ran) {
 	if isCrossSlot(response.err) {
 		s.floor.perSlot.Store(true)
+		s.sharing.pause()
 		return
 	}
 	switch serverCode(response.err) {

@@ -38,13 +38,9 @@ func TestBatchedConformance(t *testing.T) {
 	})
 }
 
-// batching prepares a Store to send batches. It probes the server once, and the result never expires.
+// batching prepares a Store to send batches.
 func batching(t *testing.T, s *Store) *Store {
 	t.Helper()
-	s.topology.nextProbe = time.Now().Add(time.Hour)
-	if single, _ := s.probe(t.Context()); single {
-		s.topology.singleUntil = s.topology.nextProbe
-	}
 	return warmUp(t, withoutIndex(s))
 }
 
@@ -152,8 +148,8 @@ func roundTrips(s *Store) func() []string {
 // roundTrips adds a hook to each client, so this also shows that hooks do not disable batching.
 func TestConcurrentCallsShareOneRoundTrip(t *testing.T) {
 	t.Parallel()
-	const one, three = "[evalsha]", "[evalsha evalsha evalsha]"
-	check := func(t *testing.T, s *Store, want string, all []member) {
+	const readBack, one, three = "[evalsha mget]", "[evalsha]", "[evalsha evalsha evalsha]"
+	check := func(t *testing.T, s *Store, acquires, releases string, all []member) {
 		t.Helper()
 		trips := roundTrips(s)
 		outcomes := joinBatch(t, s, all)
@@ -166,21 +162,21 @@ func TestConcurrentCallsShareOneRoundTrip(t *testing.T) {
 			}
 		}
 		wantStates(t, leaveBatch(t, s, all), "held", "held", "held")
-		if got := trips(); !slices.Equal(got, []string{want, want}) {
-			t.Errorf("round trips = %v, want %s twice", got, want)
+		if got := trips(); !slices.Equal(got, []string{acquires, releases}) {
+			t.Errorf("round trips = %v, want %s and %s", got, acquires, releases)
 		}
 	}
 	server := serve(t)
 	t.Run("least privilege", func(t *testing.T) {
-		check(t, batching(t, as(t, server, "u", needed(t, Options{})...)), one, members("a", "b", "c"))
+		check(t, batching(t, as(t, server, "u", needed(t, Options{})...)), readBack, one, members("a", "b", "c"))
 	})
-	t.Run("unidentified server", func(t *testing.T) {
-		check(t, batching(t, as(t, server, "v", "~*", "+@all", "-info")), three, members("d", "e", "f"))
+	t.Run("without INFO", func(t *testing.T) {
+		check(t, batching(t, as(t, server, "v", "~*", "+@all", "-info")), readBack, one, members("d", "e", "f"))
 	})
 	t.Run("Replicas", func(t *testing.T) {
 		s := newStore(t, server.Addr(), Options{Replicas: 1})
 		s.client.AddHook(testHook{around: acknowledgeWait})
-		check(t, batching(t, s), "[evalsha wait]", members("g", "h", "i"))
+		check(t, batching(t, s), "[evalsha mget wait]", "[evalsha wait]", members("g", "h", "i"))
 	})
 	t.Run("Sentinel", func(t *testing.T) {
 		r, _ := replicated(t, 1)
@@ -193,7 +189,7 @@ func TestConcurrentCallsShareOneRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Close()
-		check(t, batching(t, s), one, members("a", "b", "c"))
+		check(t, batching(t, s), readBack, one, members("a", "b", "c"))
 	})
 	t.Run("Cluster", func(t *testing.T) {
 		cluster := sharedCluster(t)
@@ -203,7 +199,7 @@ func TestConcurrentCallsShareOneRoundTrip(t *testing.T) {
 				names = append(names, name)
 			}
 		}
-		check(t, warmUp(t, withoutIndex(clusterStore(t, cluster, Options{}))), three, members(names...))
+		check(t, warmUp(t, withoutIndex(clusterStore(t, cluster, Options{}))), three, three, members(names...))
 	})
 	t.Run("proxy that enforces slots", func(t *testing.T) {
 		s := newStore(t, server.Addr(), Options{})
@@ -217,7 +213,7 @@ func TestConcurrentCallsShareOneRoundTrip(t *testing.T) {
 			}
 			return send()
 		}})
-		check(t, batching(t, s), three, members("j", "k", "l"))
+		check(t, batching(t, s), three, three, members("j", "k", "l"))
 	})
 }
 
@@ -260,7 +256,7 @@ func TestBatchMembersHaveIndependentResults(t *testing.T) {
 
 func TestDeniedNameDoesNotFailItsBatch(t *testing.T) {
 	t.Parallel()
-	s := batching(t, as(t, serve(t), "u", append(needed(t, Options{}), "resetkeys", "~lock:warm*", "~lock:{lock:warm*", "~*\x04p*")...))
+	s := batching(t, as(t, serve(t), "u", append(needed(t, Options{}), "resetkeys", "~lock:warm*", "~lock:{lock:warm*")...))
 	allowed := members("warm1", "warm2")
 	wantStates(t, joinBatch(t, s, allowed), "held", "held")
 	wantStates(t, leaveBatch(t, s, allowed), "held", "held")

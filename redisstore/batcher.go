@@ -16,8 +16,8 @@ const (
 // A request is the acquire or release of one name in a batch.
 type request struct {
 	ctx  context.Context
-	keys []string // as returned by keyspace.keys
-	id   string
+	keys []string      // as returned by keyspace.keys
+	head string        // the start of the token: before the ticket for an acquire, including it for a release
 	ttl  time.Duration // acquire only
 	tail string        // acquire only: the end of the token
 

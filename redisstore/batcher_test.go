@@ -16,7 +16,7 @@ func hungBatcher(t *testing.T) (b *batcher, sizes func() []int) {
 	var mu sync.Mutex
 	var sent []int
 	b = newBatcher(t.Context().Done(), func(_ context.Context, batch []*request) {
-		if batch[0].id == "hang" {
+		if batch[0].head == "hang" {
 			<-t.Context().Done()
 			return
 		}
@@ -24,7 +24,7 @@ func hungBatcher(t *testing.T) (b *batcher, sizes func() []int) {
 		defer mu.Unlock()
 		sent = append(sent, len(batch))
 	})
-	go b.do(&request{ctx: t.Context(), id: "hang"})
+	go b.do(&request{ctx: t.Context(), head: "hang"})
 	synctest.Wait()
 	return b, func() []int {
 		synctest.Wait()
@@ -66,7 +66,7 @@ func TestCanceledRequestReturnsImmediately(t *testing.T) {
 		for id, timeout := range map[string]time.Duration{"queued": batchStall / 2, "hang": 2 * batchStall} {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			start := time.Now()
-			if res := b.do(&request{ctx: ctx, id: id}); !errors.Is(res.err, context.DeadlineExceeded) || time.Since(start) != timeout {
+			if res := b.do(&request{ctx: ctx, head: id}); !errors.Is(res.err, context.DeadlineExceeded) || time.Since(start) != timeout {
 				t.Errorf("%s: %v after %v", id, res.err, time.Since(start))
 			}
 			cancel()

@@ -17,86 +17,105 @@ type conn interface {
 	Process(ctx context.Context, cmd redis.Cmder) error
 }
 
-// checkClient rejects clients that cannot provide mutual exclusion, also when a wrapper embeds them.
-func checkClient(client any, o Options) error {
+// clientKind describes the go-redis client that the application's client is or embeds. If single and
+// cluster are both nil, it is an unknown implementation, which is assumed to use one server.
+type clientKind struct {
+	single  *redis.Client
+	cluster *redis.ClusterClient
+
+	direct   bool // not wrapped, so it is known to honor NoRetry
+	sentinel bool // it finds its master through Sentinel
+
+	// once is the shortest retry backoff: a call that completes sooner was sent only once. It is 0
+	// for a wrapper, which may retry on its own.
+	once time.Duration
+}
+
+// neverResent is the value of clientKind.once for a client with retries disabled.
+const neverResent = time.Hour
+
+// classify returns the client's kind. It rejects clients that cannot provide mutual exclusion.
+func classify(client any, o Options) (clientKind, error) {
 	const unsafeClient = " switches servers on its own when one is down, so two processes could hold the same lock: " +
 		"use one server, Sentinel, Cluster, or a quorum of independent servers"
 	v := reflect.Indirect(reflect.ValueOf(client))
 	if !v.IsValid() {
-		return errors.New("no client")
+		return clientKind{}, errors.New("no client")
 	}
 	switch c := client.(type) {
 	case interface{ Options() *redis.RingOptions }: // mutant: no-ring
-		return errors.New("redis.Ring" + unsafeClient)
+		return clientKind{}, errors.New("redis.Ring" + unsafeClient)
 	case interface{ ActiveDatabaseID() int }: // the type exists only since go-redis 9.24
-		return errors.New("redis.MultiDBClient" + unsafeClient)
+		return clientKind{}, errors.New("redis.MultiDBClient" + unsafeClient)
 	case *redis.ClusterClient:
-		return checkCluster(c, o)
+		r := c.Options()
+		return clientKind{cluster: c, direct: true, once: min(r.MinRetryBackoff, r.MaxRetryBackoff)}, checkCluster(c, o)
+	case *redis.Client:
+		r := c.Options()
+		kind := clientKind{single: c, direct: true, sentinel: r.Addr == "FailoverClient", once: min(r.MinRetryBackoff, r.MaxRetryBackoff)}
+		if r.MaxRetries == 0 {
+			kind.once = neverResent
+		}
+		return kind, nil
 	}
-	if v.Kind() != reflect.Struct {
+	inner := embeddedClient(v)
+	if inner == nil {
+		return clientKind{}, nil
+	}
+	kind, err := classify(inner, o) // mutant: wrapper-has-kind
+	kind.direct, kind.once = false, 0
+	return kind, err
+}
+
+// embeddedClient returns the client that a wrapper embeds, or nil.
+func embeddedClient(wrapper reflect.Value) any {
+	if wrapper.Kind() != reflect.Struct {
 		return nil
 	}
-	for field, value := range v.Fields() {
-		if field.Anonymous && field.IsExported() && field.Type.Implements(reflect.TypeFor[redis.UniversalClient]()) && !value.IsZero() {
-			return checkClient(value.Interface(), o)
+	addressable := reflect.New(wrapper.Type()).Elem()
+	addressable.Set(wrapper)
+	for field, value := range addressable.Fields() {
+		if field.Anonymous && field.Type.Implements(reflect.TypeFor[redis.UniversalClient]()) && !value.IsZero() {
+			// Value.Interface panics for a field whose type is not exported.
+			return reflect.NewAt(field.Type, value.Addr().UnsafePointer()).Elem().Interface()
 		}
 	}
 	return nil
 }
 
-// isDirect reports whether the client is known to honor NoRetry. A wrapper may not.
-func isDirect(client redis.UniversalClient) bool {
-	switch client.(type) {
-	case *redis.Client, *redis.ClusterClient:
-		return true
-	}
-	return false
+// wrappedCluster is an application's wrapper together with the cluster client inside it. Commands
+// go through the wrapper, unless they need a specific node.
+type wrappedCluster struct {
+	redis.UniversalClient
+	cluster *redis.ClusterClient
 }
 
-// neverResent is the result of sentOnce for a client with retries disabled.
-const neverResent = time.Hour
-
-// sentOnce returns the client's shortest retry backoff: a call that completes sooner was sent only
-// once. It returns 0 if the backoff is unknown.
-func sentOnce(client redis.UniversalClient) time.Duration {
-	c, ok := client.(*redis.Client)
-	switch {
-	case !ok:
-		return 0
-	case c.Options().MaxRetries == 0:
-		return neverResent
+// clusterOf returns the cluster client behind a Store's client, or nil.
+func clusterOf(client conn) *redis.ClusterClient {
+	if w, ok := client.(*wrappedCluster); ok {
+		return w.cluster
 	}
-	return c.Options().MinRetryBackoff
+	c, _ := client.(*redis.ClusterClient)
+	return c
 }
-
-// behindSentinel reports whether the client finds its master through Sentinel.
-func behindSentinel(c *redis.Client) bool { return c.Options().Addr == "FailoverClient" }
 
 // canWatch reports whether Watch is safe to call. In older go-redis versions, it panics when it
 // sets up a connection with streaming credentials.
-func canWatch(client any) bool {
+func canWatch(client conn) bool {
 	if v := redis.Version(); !strings.HasPrefix(v, "9.23.") && v != "9.24.0" {
 		return true
 	}
-	switch c := client.(type) {
-	case interface{ Options() *redis.Options }:
-		return c.Options().StreamingCredentialsProvider == nil
-	case interface{ Options() *redis.ClusterOptions }:
+	if c := clusterOf(client); c != nil {
 		return c.Options().StreamingCredentialsProvider == nil
 	}
-	return true
-}
-
-// A singleClient is a *redis.Client, or a wrapper that embeds one.
-type singleClient interface {
-	redis.UniversalClient
-	Options() *redis.Options
+	c, ok := client.(*redis.Client)
+	return !ok || c.Options().StreamingCredentialsProvider == nil
 }
 
 // borrow takes one connection from the client's pool until release is called. It uses Watch
 // without keys because Client.Conn reads the client's options without their lock, which is a data
 // race while other connections are being set up.
-func borrow(c singleClient) (borrowed conn, release func()) {
+func borrow(c *redis.Client) (borrowed conn, release func()) {
 	ready, stop := make(chan conn), make(chan struct{})
 	var wg sync.WaitGroup
 	wg.Go(func() {

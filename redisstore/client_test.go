@@ -240,6 +240,7 @@ func (multiDBClient) ActiveDatabaseID() int { return 0 }
 func TestClientSideFailoverIsRejected(t *testing.T) {
 	t.Parallel()
 	type wrapper struct{ redis.UniversalClient }
+	type unexported struct{ wrapper }
 	addr := serve(t).Addr()
 	client, ring := clientOf(t, &redis.Options{Addr: addr}), redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": addr}})
 	defer ring.Close()
@@ -248,6 +249,7 @@ func TestClientSideFailoverIsRejected(t *testing.T) {
 		"wrapped MultiDBClient": wrapper{multiDBClient{client}},
 		"embedded Ring":         struct{ *redis.Ring }{ring},
 		"Ring wrapped twice":    &wrapper{wrapper{ring}},
+		"unexported field":      unexported{wrapper{ring}},
 	} {
 		if _, err := New(c, Options{}); err == nil {
 			t.Errorf("%s was accepted", name)

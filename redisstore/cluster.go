@@ -15,12 +15,6 @@ import (
 // to have kept its data, but a cluster can fail over.
 var errManyServers = errors.New("a Redis Cluster is not one server and cannot vote in a quorum; list independent servers instead")
 
-// clusterOf returns the client of a cluster, or nil.
-func clusterOf(client conn) *redis.ClusterClient {
-	c, _ := client.(*redis.ClusterClient)
-	return c
-}
-
 func checkCluster(c *redis.ClusterClient, o Options) error {
 	switch r := c.Options(); {
 	case r.ReadOnly, r.RouteByLatency, r.RouteRandomly:

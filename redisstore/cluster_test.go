@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -456,5 +457,45 @@ func TestConnectionErrorReloadsSlots(t *testing.T) {
 	case <-reloaded:
 	case <-time.After(servertest.Patience):
 		t.Error("the slot map was not reloaded")
+	}
+}
+
+// WAIT counts only the writes of its own connection, so it must reach the lock's master.
+func TestWrappedClusterClientWaitsOnTheLocksMaster(t *testing.T) {
+	t.Parallel()
+	type (
+		byPointer   struct{ *redis.ClusterClient }
+		byInterface struct{ redis.UniversalClient }
+		unexported  struct{ byPointer }
+	)
+	cluster := sharedCluster(t)
+	client := clusterClient(t, cluster, "", "")
+	var together atomic.Int32
+	client.OnNewNode(func(node *redis.Client) {
+		node.AddHook(testHook{around: func(ctx context.Context, cmds []redis.Cmder, send func() error) error {
+			if len(cmds) == 2 && strings.HasPrefix(cmds[0].Name(), "eval") && cmds[1].Name() == "wait" {
+				together.Add(1)
+				return acknowledgeWait(ctx, cmds, send)
+			}
+			return send()
+		}})
+	})
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience) // elsewhere, WAIT blocks forever
+	defer cancel()
+	for _, wrapped := range []redis.UniversalClient{byPointer{client}, &byInterface{byInterface{client}}, unexported{byPointer{client}}} {
+		s, err := New(wrapped, Options{Replicas: 1})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		if s.Features().Votes {
+			t.Fatalf("%T can vote in a quorum", wrapped)
+		}
+		for range 6 {
+			before := together.Load()
+			if _, err := s.Join(ctx, ownName(), claim(long)); err != nil || together.Load() == before {
+				t.Fatalf("%T: WAIT did not follow the script on its master: %v", wrapped, err)
+			}
+		}
 	}
 }

@@ -115,7 +115,7 @@ func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub
 		asked := elapsed.Now()
 		r, err := bound.Call(ctx, func() (reply, error) { return s.joinWithFloor(ctx, keys, j) })
 		s.mu.Lock()
-		k.Sent(err != nil, elapsed.Now().Sub(asked), s.once)
+		k.Sent(err != nil, elapsed.Now().Sub(asked), s.kind.once)
 		s.mu.Unlock()
 		if s.retryMigration(ctx, began, err) {
 			continue

@@ -175,11 +175,6 @@ func (k keyspace) floor(hashTag string) string {
 	return k.head() + "{" + hashTag + "}\x04f"
 }
 
-// probe returns a process's i-th probe key, which is routed like a lock key; see topology.go.
-func (k keyspace) probe(i int, process string) string {
-	return k.lock("{" + strconv.Itoa(i) + "}\x04p" + process)
-}
-
 // tag returns a key's hash tag, or "" if it has none.
 func tag(key string) string {
 	_, rest, ok := strings.Cut(key, "{")

@@ -112,7 +112,7 @@ func (s *Store) leave(ctx context.Context, name string, l leaveRequest) (lease.S
 		if err != nil {
 			return lease.Standing{}, fault(err)
 		}
-		answer.Once = r.once && s.direct || elapsed.Now().Sub(asked) < s.once
+		answer.Once = r.once && s.kind.direct || elapsed.Now().Sub(asked) < s.kind.once
 		return answer, undone
 	}
 }

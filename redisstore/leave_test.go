@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -40,7 +42,7 @@ func TestLeaveAfterPromptJoinWritesNoTombstone(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := newStore(t, server.Addr(), Options{})
-	s.once = time.Minute // however slow the machine is
+	s.kind.once = time.Minute // however slow the machine is
 	c := claim(long)
 	join(t, s, "n", c, lease.Held)
 	leave(t, s, "n", c.ID)
@@ -88,5 +90,34 @@ func TestSealIsListedAfterLostResponse(t *testing.T) {
 		}
 		eventually(t, "its name to be listed", func() bool { return mustDo(t, server, "ZSCORE", s.keys.seals(), "n") != nil }) // listing has a short timeout
 		mustDo(t, server, "DEL", s.keys.seals())                                                                               // as if the first response were lost
+	}
+}
+
+// The Locker withdraws a refused claim unless the Store reports that no copy of its join remains.
+func TestBusyJoinReportsPossibleCopies(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	r := relay.Start(t, server.Addr())
+	acquire(t, newStore(t, server.Addr(), Options{}), "n")
+	for name, tt := range map[string]struct {
+		maxBackoff time.Duration
+		warm       bool
+		lost       *script
+	}{
+		"one call":                    {long, false, nil},
+		"a batch and a call":          {long, true, nil},
+		"a lost batch":                {long, true, &batchAcquireScript},
+		"a call resent without delay": {-1, false, &joinScript},
+	} {
+		s := storeWith(t, &redis.Options{Addr: r.Addr(), MinRetryBackoff: long, MaxRetryBackoff: tt.maxBackoff}, Options{})
+		if tt.warm {
+			batching(t, s)
+		}
+		if tt.lost != nil {
+			r.CutReply(isScript(*tt.lost))
+		}
+		if st := join(t, s, "n", unwilling(claim(long)), lease.Busy); st.Once != (tt.lost == nil) {
+			t.Errorf("%s: Once = %v", name, st.Once)
+		}
 	}
 }

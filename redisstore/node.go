@@ -88,8 +88,8 @@ func (s *Store) queryNode(ctx context.Context, client interface{ Pipeline() redi
 
 // keepMark updates the mark in the background, for the server's next run.
 func (s *Store) keepMark(run string) {
-	client, ok := s.client.(singleClient)
-	if !ok || !canWatch(client) || !s.durability.markDue(run) {
+	client := s.kind.single
+	if client == nil || !canWatch(client) || !s.durability.markDue(run) {
 		return
 	}
 	s.spawn(func() {

@@ -4,8 +4,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/redis/go-redis/v9"
 )
 
 // Right is an ACL permission that a store needs.
@@ -31,7 +29,7 @@ var (
 		{withoutPush, "+publish +subscribe +unsubscribe +pubsub|numsub"},
 		{"", "+ping"},
 		{"connections use an older protocol", "+hello"},
-		{"restarts and failovers are detected late, batches are slower, and the server cannot vote in a quorum", "+info"},
+		{"restarts and failovers are detected late, and the server cannot vote in a quorum", "+info"},
 		{withoutNames, "+sadd +srem +sscan +zrangebyscore +zremrangebyscore"},
 		{withoutRedisson, "+hscan"},
 	}
@@ -128,12 +126,10 @@ func (s *Store) rights(needs []need, channels bool) []Right {
 			}
 		}
 	}
-	switch c := s.client.(type) {
-	case *redis.Client:
-		if db := c.Options().DB; db != 0 {
-			all = append(all, Right{Rule: "+select", Call: []string{"SELECT", strconv.Itoa(db)}})
-		}
-	case *redis.ClusterClient:
+	if c := s.kind.single; c != nil && c.Options().DB != 0 {
+		all = append(all, Right{Rule: "+select", Call: []string{"SELECT", strconv.Itoa(c.Options().DB)}})
+	}
+	if clusterOf(s.client) != nil {
 		for _, call := range []string{"CLUSTER SLOTS", "CLUSTER SHARDS", "COMMAND"} { // for routing
 			words := strings.Fields(call)
 			all = append(all, Right{Rule: "+" + strings.ToLower(strings.Join(words, "|")), Call: words})

@@ -57,10 +57,10 @@ func NewPlain(client redis.UniversalClient, o Options) (*Plain, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !canWatch(client) {
+	if !canWatch(s.client) || s.kind.single != nil && !canWatch(s.kind.single) {
 		return nil, errors.New("plain mode with a StreamingCredentialsProvider requires go-redis 9.24.1 or later")
 	}
-	s.operations, s.plain, s.reserve.plain = formats{transactions{client}, client}, true, true
+	s.operations, s.plain, s.reserve.plain = formats{transactions{s.client}, s.client}, true, true
 	return &Plain{s}, nil
 }
 

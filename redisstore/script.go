@@ -260,8 +260,6 @@ var (
 	batchAcquireText string
 	//go:embed scripts/batch_release.lua
 	batchReleaseText string
-	//go:embed scripts/probe.lua
-	probeText string
 
 	batchAcquireScript = newScript(batchAcquireText)
 	batchReleaseScript = newScript(batchReleaseText)
@@ -273,7 +271,6 @@ var (
 	inspectScript = newScript(preludeText + responseText + sharesText + inspectText)
 	recordScript  = newScript(recordText)
 	sealsScript   = newScript(sealsText)
-	probeScript   = newScript(probeText)
 )
 
 func newScript(text string) script {

@@ -223,7 +223,7 @@ func TestSharesRestoreMissingExpiry(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	s := newStore(t, server.Addr(), Options{})
-	s.once = long // no tombstone even on a slow machine, because a claim rejoins here
+	s.kind.once = long // no tombstone even on a slow machine, because a claim rejoins here
 	r1, r2 := reader(long), reader(2*time.Second)
 	for i, touch := range []func(){
 		func() { renewed(t, s, "n", r2, join(t, s, "n", r2, lease.Held).Ticket) },

@@ -93,19 +93,17 @@ type Store struct {
 	driver.Notices
 
 	client     redis.UniversalClient
+	kind       clientKind
 	reserve    reserve
 	replicas   *replicas // nil unless Options.Replicas is set
 	batchers   sync.Map  // server address to *batchers
 	floor      floor
-	topology   topology
+	sharing    sharing
 	operations operations // scripts, or transactions in plain mode
 	plain      bool       // waiters do not queue on the server
-	sentinel   bool       // the client finds its master through Sentinel
 	keys       keyspace
 	opts       Options
 	process    string // a random ID for this Store
-	once       time.Duration
-	direct     bool
 
 	subscriber subscriber
 	shards     shards
@@ -144,10 +142,15 @@ var _ driver.Store = (*Store)(nil)
 // poll as with [Options].Poll.
 //
 // New rejects a Ring and a MultiDBClient, which switch servers on their own, and a cluster client
-// that reads from replicas.
+// that reads from replicas. An application's own client type must embed the go-redis client, so that
+// New can tell a cluster from one server.
 func New(client redis.UniversalClient, o Options) (*Store, error) {
-	if err := checkClient(client, o); err != nil {
+	kind, err := classify(client, o)
+	if err != nil {
 		return nil, err
+	}
+	if kind.cluster != nil && !kind.direct {
+		client = &wrappedCluster{client, kind.cluster}
 	}
 	keys, err := keyspaceOf(o)
 	if err != nil {
@@ -158,16 +161,16 @@ func New(client redis.UniversalClient, o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{
-		client: client, operations: formats{scripts{client, replicas}, client}, keys: keys, opts: o, process: rand.Text(), once: sentOnce(client), direct: isDirect(client),
+		client: client, operations: formats{scripts{client, replicas}, client}, keys: keys, opts: o, process: rand.Text(), kind: kind,
 		quit: make(chan struct{}), replicas: replicas,
 		shards: shards{subscribers: make(map[uint16]*subscriber), most: maxShards}, migrationTimeout: migrationTimeout,
 	}
 	s.reserve = reserve{client: client, needed: s.hasClaims, busy: make(chan struct{}, 1)}
-	if c, ok := client.(*redis.Client); ok {
-		s.sentinel, s.reserve.single = behindSentinel(c), c
-		if replicas != nil {
-			replicas.readTimeout = c.Options().ReadTimeout
-		}
+	if kind.direct {
+		s.reserve.single = kind.single
+	}
+	if kind.single != nil && replicas != nil {
+		replicas.readTimeout = kind.single.Options().ReadTimeout
 	}
 	s.book = lines.Book{Wake: func(k *lines.Claim) { s.waiting.Wake(k.ID) }, Changed: s.index.note, Unsure: replicas != nil}
 	s.floor.perSlot.Store(clusterOf(client) != nil)

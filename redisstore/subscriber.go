@@ -207,7 +207,7 @@ func (in *subscriber) listen(ctx context.Context) error {
 			}
 			asked = true
 			if acks == channels {
-				if in.s.sentinel || in.s.identity.missed() {
+				if in.s.kind.sentinel || in.s.identity.missed() {
 					in.s.checkIdentity() // the client may have failed over without this connection
 				}
 				if in.listens() {

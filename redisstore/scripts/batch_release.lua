@@ -1,7 +1,7 @@
 -- Releases each of n locks that its claim still holds and that has no waiters.
 --
 -- KEYS:    n locks; n waiter hashes.
--- ARGV:    n claim IDs.
+-- ARGV:    the start of each token, up to the end of its ticket.
 -- Returns: the number released, followed by the positions of the names that were skipped.
 local redis, KEYS, ARGV = redis, KEYS, ARGV
 local n = #ARGV

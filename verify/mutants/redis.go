@@ -98,14 +98,29 @@ var redisMutants = []Mutant{
 		Dir: "redisstore", Run: "TestBatchRequiresReplica",
 	},
 	{
-		Name: "one script carries several names through an unknown proxy", Rule: "7 scripts",
-		Mark: "batch-single-server", Old: " && s.singleServer()", New: "",
-		Dir: "redisstore", Run: "TestConcurrentCallsShare",
+		Name: "a shared script call is trusted without reading it back",
+		Mark: "batch-read-back", Old: "r.result.applied &&", New: "false &&",
+		Dir: "redisstore", Run: "TestBatchExcludesBehindPrefixRoute",
 	},
 	{
-		Name: "a probe accepts keys that are spread over shards", Rule: "7 scripts",
-		Mark: "probe-finds-all-keys", Old: " && found[0] == int64(probeKeys)", New: "",
-		Dir: "redisstore", Run: "TestBatchExcludesBehindShardingProxy",
+		Name: "a shared release deletes a copy on the wrong shard",
+		Mark: "batch-release-ticket", Old: "strconv.FormatUint(k.Ticket, 10) + \".\"", New: "strconv.FormatUint(k.Ticket, 10)[:0]",
+		Dir: "redisstore", Run: "TestSharedReleaseIgnoresCopy",
+	},
+	{
+		Name: "a wrapped cluster client counts as one server",
+		Mark: "wrapper-has-kind", Old: "classify(inner, o)", New: "clientKind{}, error(nil)",
+		Dir: "redisstore", Run: "TestWrappedClusterClient",
+	},
+	{
+		Name: "a ticket key expires while it is ahead of the clock",
+		Mark: "ticket-key-outlasts-lead", Old: "math.max(math.floor((ticket - now) / 1000), 0)", New: "0",
+		Dir: "redisstore", Run: "TestFencesIncreaseWhileAhead",
+	},
+	{
+		Name: "a refused join hides that it was resent",
+		Mark: "busy-join-in-doubt", Old: "!k.Doubt", New: "true",
+		Dir: "redisstore", Run: "TestBusyJoinReportsPossibleCopies",
 	},
 	{
 		Name: "a release uses an exhausted pool", Rule: "7 release",
