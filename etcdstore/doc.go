@@ -33,6 +33,6 @@
 // less than that.
 //
 // etcd grants leases in whole seconds, at least 2 s by default, and restarts all of them when the
-// leader changes. A seal is timed by its lease until then, and by the reader's clock afterwards. A
-// seal that protects a broken holder always lasts until its lease expires.
+// leader changes. A seal or a reservation is timed by its lease until then, and by the reader's
+// clock afterwards. A seal that protects a broken holder always lasts until its lease expires.
 package etcdstore

@@ -33,6 +33,8 @@ type grant struct {
 	ttl  time.Duration
 	term uint64        // at most the Raft term in which it was granted
 	sent lease.Instant // send time of the last acknowledged request that gave it its full TTL
+
+	cluster uint64 // the ID of the cluster that granted it
 }
 
 // claimLeases are the leases of a claim's two keys. They are always renewed together.
@@ -84,7 +86,7 @@ func (s *Store) grant(ctx context.Context, ttl time.Duration) (grant, error) {
 		return grant{}, err
 	}
 	s.observeTerm(resp.ResponseHeader)
-	g.id = resp.ID
+	g.id, g.cluster = resp.ID, resp.GetClusterId()
 	return g, nil
 }
 
@@ -116,6 +118,7 @@ type leaseStatus struct {
 	granted time.Duration
 	left    time.Duration // rounded down to whole seconds
 	term    uint64
+	cluster uint64
 }
 
 // minAge returns a lower bound on the time since the lease was granted, renewed or restarted. The
@@ -131,7 +134,7 @@ func (s *Store) leaseStatus(ctx context.Context, id clientv3.LeaseID) (leaseStat
 	}
 	// A new leader adds time that no holder relies on.
 	left := max(min(resp.TTL, resp.GrantedTTL), 0)
-	return leaseStatus{granted: seconds(resp.GrantedTTL), left: seconds(left), term: resp.GetRaftTerm()}, nil
+	return leaseStatus{granted: seconds(resp.GrantedTTL), left: seconds(left), term: resp.GetRaftTerm(), cluster: resp.GetClusterId()}, nil
 }
 
 // withLeases calls f, and calls it again if a pooled lease was revoked or lost in a restore. etcd

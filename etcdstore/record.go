@@ -24,6 +24,7 @@ type record struct {
 	Term      uint64           `json:"term"`              // at most the Raft term in which Lease was granted
 	Retention clientv3.LeaseID `json:"memory"`            // lease of this key
 	Ending    bool             `json:"ending,omitempty"`  // Lease is gone, and Retention times the grace period
+	Until     int64            `json:"until,omitempty"`   // the end of a reservation; see reservation.go
 }
 
 // A storedClaim is a record and the state of its keys.
@@ -49,6 +50,9 @@ func newStoredClaim(e lease.Entry, l claimLeases) storedClaim {
 
 func (c *storedClaim) attach(l claimLeases) {
 	c.Lease, c.Term, c.Retention, c.Ending, c.alive = l.id, l.term, l.retention, false, true
+	if c.token.Owner.Command == lease.ReservationCommand {
+		c.Until = time.Now().Add(c.TTL).UnixMicro()
+	}
 }
 
 // entry returns the claim as a queue entry. It has no expiry time, because etcd decides that.
@@ -68,7 +72,11 @@ func (c *storedClaim) entry(now time.Time, held uint64) lease.Entry {
 }
 
 func (c *storedClaim) putRecord(k keyspace) clientv3.Op {
-	return clientv3.OpPut(k.claim(c.token), encode(c.record), clientv3.WithLease(c.Retention))
+	r := c.record
+	if c.isReservation() {
+		r.Lease = 0
+	}
+	return clientv3.OpPut(k.claim(c.token), encode(r), clientv3.WithLease(c.Retention))
 }
 
 func (c *storedClaim) putAlive(k keyspace) clientv3.Op {

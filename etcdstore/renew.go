@@ -81,6 +81,9 @@ func (s *Store) renewEach(ctx context.Context, renewals []renewal) {
 // refreshSuffices reports whether ref can be renewed without reading the queue. A waiter qualifies
 // while it is in Wait, which reports its grant.
 func (s *Store) refreshSuffices(c *claimState, ref driver.Ref) bool {
+	if c.isReservation() {
+		return false
+	}
 	if mayHaveExpired(c.sent, c.TTL) { // its keep-alive would block the stream until etcd revokes the lease
 		return false
 	}
@@ -199,7 +202,7 @@ func (s *Store) raiseTicket(ctx context.Context, v *view, ticket uint64) (bool, 
 
 // extend keeps a claim for at least ttl from now. It reports false if the claim has changed.
 func (s *Store) extend(ctx context.Context, c claimState, ttl time.Duration) (lease.Standing, bool, error) {
-	if !c.alive || c.revision == 0 || ttl > c.TTL {
+	if !c.alive || c.revision == 0 || ttl > c.TTL || c.isReservation() {
 		return s.replaceLeases(ctx, c, ttl)
 	}
 	var err error
@@ -228,7 +231,8 @@ func (s *Store) leaseStart(ctx context.Context, c *claimState) (lease.Instant, e
 	return sent.Add(status.left - c.TTL), err
 }
 
-// replaceLeases is extend for a claim that has lost a key, needs a longer lease or is about to expire.
+// replaceLeases is extend for a reservation, or a claim that has lost a key, needs a longer lease or
+// is about to expire.
 func (s *Store) replaceLeases(ctx context.Context, c claimState, ttl time.Duration) (lease.Standing, bool, error) {
 	ttl = max(ttl, c.TTL)
 	l, err := s.leasesFor(ctx, ttl)

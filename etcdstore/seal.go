@@ -20,9 +20,10 @@ type sealRecord struct {
 	Held   uint64 `json:"held,omitempty"` // claims up to this ticket were granted before the seal
 
 	// Older releases neither write nor read these fields.
-	For    time.Duration `json:"for,omitempty"`    // counted from the grant of the key's lease
-	Term   uint64        `json:"term,omitempty"`   // at most the Raft term of that grant
-	Broken bool          `json:"broken,omitempty"` // a broken holder may still be running
+	For     time.Duration `json:"for,omitempty"`     // counted from the grant of the key's lease
+	Term    uint64        `json:"term,omitempty"`    // at most the Raft term of that grant
+	Cluster uint64        `json:"cluster,omitempty"` // the ID of the cluster that granted it
+	Broken  bool          `json:"broken,omitempty"`  // a broken holder may still be running
 }
 
 func newSealRecord(s lease.Seal, now time.Time) sealRecord {
@@ -60,7 +61,8 @@ func (s storedSeal) left(now time.Time) time.Duration {
 }
 
 // nominalLeft combines two measures. The clock is precise but may differ from the writer's. The
-// lease is accurate to a second, but is only an upper bound once a leader change has restarted it.
+// lease is accurate to a second, but is only an upper bound once a leader change or a restore has
+// restarted it.
 func (s storedSeal) nominalLeft(now time.Time) time.Duration {
 	byClock := time.UnixMicro(s.Until).Sub(now)
 	if s.For == 0 || s.status.granted == 0 {
@@ -69,7 +71,7 @@ func (s storedSeal) nominalLeft(now time.Time) time.Duration {
 	atMost := s.For - s.status.minAge()
 	atLeast := atMost - time.Second
 	switch {
-	case s.Term != s.status.term:
+	case s.Term != s.status.term, s.Cluster != 0 && s.Cluster != s.status.cluster: // a restore resets the term
 		return min(byClock, atMost)
 	case byClock < atLeast-time.Second: // the clock is clearly ahead
 		return atMost
@@ -82,6 +84,6 @@ func (s storedSeal) expired(now time.Time) bool { return s.revision != 0 && s.le
 // putSeal returns an operation that stores r with a lease that outlasts both the seal and atLeast.
 func (s *Store) putSeal(ctx context.Context, k keyspace, r sealRecord, atLeast time.Duration) (clientv3.Op, error) {
 	g, err := s.grant(ctx, max(r.For, atLeast)+time.Second)
-	r.Term = g.term
+	r.Term, r.Cluster = g.term, g.cluster
 	return clientv3.OpPut(k.seal(), encode(r), clientv3.WithLease(g.id)), err
 }

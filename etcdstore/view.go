@@ -88,6 +88,10 @@ func parseView(k keyspace, header *pb.ResponseHeader, kvs []*mvccpb.KeyValue) (*
 		c.seen = header.Revision
 		// The ticket key expires with the retention lease of the last client that joined.
 		v.last = max(v.last, c.token.Ticket) // mutant: last-ticket-from-claims
+		if c.endsByClock(v.term) && c.reservedFor(v.now) <= 0 {
+			v.expired = append(v.expired, c)
+			continue
+		}
 		if !c.alive && !c.Ending {
 			if c.Term == v.term { // mutant: early-revocation
 				v.expired = append(v.expired, c)
@@ -110,7 +114,7 @@ func (v *view) add(kv *mvccpb.KeyValue) (err error) {
 		}
 	case aliveKind: // sorts directly after its record key
 		if c := v.claims[id]; c != nil {
-			c.alive = true
+			c.alive, c.Lease = true, cmp.Or(c.Lease, clientv3.LeaseID(kv.Lease))
 			break
 		}
 		// Without its record the claim's mode is unknown, so it counts as exclusive.

@@ -42,6 +42,9 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		if st.Seal.Closed() {
 			next = min(next, max(st.Seal.For+time.Millisecond, 10*time.Millisecond))
 		}
+		if st.Left > 0 {
+			next = min(next, st.Left+time.Millisecond)
+		}
 		return st, next, err
 	})
 }
@@ -67,6 +70,9 @@ func (s *Store) standing(ctx context.Context, k keyspace, id string) (lease.Stan
 			return lease.Standing{}, err
 		}
 		st, stored := v.queue().Standing(id, v.now), v.claims[id]
+		if h := st.Holder; h != nil && v.claims[h.ID].isReservation() { // no event marks its end on the clock
+			st.Left = max(v.claims[h.ID].reservedFor(v.now), 0)
+		}
 		if st.State == lease.Gone || st.State == lease.Waiting && stored.alive {
 			return waitlist.Dated(st, elapsed.Now()), nil
 		}

@@ -11,6 +11,10 @@ import (
 // MaxOwner is the maximum size in bytes of an encoded owner, which is part of the lock's value.
 const MaxOwner = 1024
 
+// ReservationCommand is the [Owner.Command] of a reservation: a hold that no process relies on, and
+// that a store may therefore end by the clock if it has lost track of the lease.
+const ReservationCommand = "redlatch hold"
+
 // Owner describes a claim's requester for people. Only the claim's ID determines ownership.
 type Owner struct {
 	Name    string // for example "deploy@web-3"

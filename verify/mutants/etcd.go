@@ -48,6 +48,11 @@ var etcdMutants = []Mutant{
 		Dir: "etcdstore", Run: "TestSealsWithSkewedClocks",
 	},
 	{
+		Name: "a reservation ends by the reader's clock although its lease has not restarted",
+		Mark: "reservation-by-lease", Old: " && c.Term != term", New: "",
+		Dir: "etcdstore", Run: "TestReservationEndsOnTimeAfterRestart",
+	},
+	{
 		Name: "the seal of a broken hold ignores a concurrent renewal", Rule: "etcd",
 		Mark: "seal-outlasts-renewal", Old: "p.worstCase()", New: "0",
 		Dir: "etcdstore", Run: "TestBreakOutlastsConcurrentRenewal",

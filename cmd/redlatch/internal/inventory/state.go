@@ -20,7 +20,7 @@ const (
 var States = []string{Free, Held, Expiring, Reserved, Full, Sealed}
 
 // ReservationCommand is the stored Owner.Command that marks a reservation.
-const ReservationCommand = "redlatch hold"
+const ReservationCommand = lease.ReservationCommand
 
 // IsReservation reports whether o holds a reservation, which has no process behind it.
 func IsReservation(o lease.Owner) bool { return o.Command == ReservationCommand }

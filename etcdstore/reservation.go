@@ -1,0 +1,22 @@
+package etcdstore
+
+import "time"
+
+// A reservation is long and rarely renewed, so each leader change would start it again. Its record
+// therefore has an end, Until, by the writer's clock. Like a seal, it is timed by its lease while the
+// leader is unchanged, and ends by the reader's clock afterwards.
+//
+// Every renewal must rewrite that end. The stored record names no lease, which keeps older releases
+// from renewing it with only a keep-alive; the liveness key has the lease.
+
+func (c *storedClaim) isReservation() bool { return c.Until != 0 }
+
+// reservedFor returns the time from now to the end of a reservation.
+func (c *storedClaim) reservedFor(now time.Time) time.Duration {
+	return time.UnixMicro(c.Until).Sub(now)
+}
+
+// endsByClock reports whether c is a reservation whose lease may have restarted by the given term.
+func (c *storedClaim) endsByClock(term uint64) bool {
+	return c.isReservation() && c.Term != term // mutant: reservation-by-lease
+}
