@@ -236,7 +236,7 @@ func TestRevokedPooledLeasesAreReplaced(t *testing.T) {
 	client := newClient(t, startEtcd(t).Addrs()...)
 	s := newStore(t, client)
 	mine := claim(long)
-	join(t, s, "x", mine, lease.Held)
+	first := join(t, s, "x", mine, lease.Held)
 	leave(t, s, "x", mine, lease.Held)
 	all, err := client.Leases(testContext(t))
 	if err != nil || len(all.Leases) == 0 {
@@ -247,7 +247,9 @@ func TestRevokedPooledLeasesAreReplaced(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	join(t, s, "x", claim(long), lease.Held)
+	if next := join(t, s, "x", claim(long), lease.Held); next.Ticket <= first.Ticket {
+		t.Errorf("fence %d follows fence %d", next.Ticket, first.Ticket)
+	}
 }
 
 func TestGuard(t *testing.T) {

@@ -109,6 +109,21 @@ func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
 	}
 }
 
+func TestReleaseSurvivesServerCrash(t *testing.T) {
+	t.Parallel()
+	server := servertest.Postgres(t)
+	s := newStore(t, server.URL(), Options{})
+	h := acquire(t, s, "n")
+	leave(t, s, h.name, h.claim, lease.Held)
+	server.Kill()
+	servertest.Eventually(t, servertest.Patience, "the server's remaining processes to exit", func() bool {
+		_, err := s.Inspect(t.Context(), h.name)
+		return err != nil
+	})
+	server.Restart()
+	acquire(t, newStore(t, server.URL(), Options{}), h.name)
+}
+
 // While an insert is in flight, a row with a higher ticket can be created and swept.
 func TestDelayedInsertIsSkipped(t *testing.T) {
 	t.Parallel()

@@ -56,20 +56,19 @@ func TestNewSealsFollowCorrectedClock(t *testing.T) {
 func TestOldClockSampleDoesNotEndNewSeal(t *testing.T) {
 	f := newFixture(t)
 	holder, other, c := f.open(), f.open(), claim(longTTL)
-	lockAndUnlock(t, other)
+	sweeper := idleSweeper(t, other)
 	mustJoin(t, holder, c, lease.Held)
 	_, err := holder.Leave(testContext(t), "n", c.ID, 0, lease.Seal{For: longTTL, Victim: c.ID, By: "ops"})
 	check(t, err)
 
-	sess, err := other.currentSession()
-	check(t, err)
+	sess := sweeper.sess
 	sampleAhead := func() {
 		sess.clock.mu.Lock()
 		defer sess.clock.mu.Unlock()
 		sess.clock.sample = sess.clock.sample.Add(time.Hour)
 	}
 	sampleAhead()
-	if _, unused := sess.sweeper.check(f.Path("n")); unused {
+	if _, unused := sweeper.check(f.Path("n")); unused {
 		t.Error("a sweep would delete the sealed node")
 	}
 	sampleAhead()
