@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import contextvars
+import dataclasses
 import inspect
 import os
 from collections.abc import AsyncIterator, Iterator
@@ -123,3 +124,38 @@ def test_decorator_rejects_unknown_fields(template: str) -> None:
 def test_decorator_rejects_an_address_as_a_name() -> None:
     with pytest.raises(TypeError, match="stable text"):
         redlatch.lock("{order}")(lambda order: None)(object())
+
+
+@dataclasses.dataclass
+class Transfer:
+    accounts: frozenset[str]
+
+
+@pytest.mark.parametrize(
+    ("value", "text"),
+    [
+        (set("abcdefgh"), "{'a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'}"),
+        (
+            [Transfer(frozenset("abcde"))],
+            "[Transfer(accounts=frozenset({'a', 'b', 'c', 'd', 'e'}))]",
+        ),
+        ({8} | {0}, "{0, 8}"),
+        ({1, 8}, "{8, 1}"),  # as Python prints it in every process
+        ({"b": 1, "a": set()}, "{'b': 1, 'a': set()}"),
+    ],
+)
+def test_name_does_not_depend_on_the_order_of_a_set(value: object, text: str) -> None:
+    assert redlatch.lock("n/{value}")(lambda value: is_held(f"n/{text}"))(value)
+
+
+class Named:
+    def __str__(self) -> str:
+        return "named"
+
+
+@pytest.mark.parametrize(
+    ("template", "value"), [("{v}", [object()]), ("{v}", is_held), ("{v!r}", Named())]
+)
+def test_decorator_rejects_an_address_inside_a_name(template: str, value: object) -> None:
+    with pytest.raises(TypeError, match="stable text"):
+        redlatch.lock(template)(lambda v: None)(value)

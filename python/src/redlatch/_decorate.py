@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import inspect
 import re
 import string
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator, Set
 from typing import Any
 
 from . import _validate
 from ._claim import Claim
+
+_ADDRESS = re.compile(r"<.* at 0x[0-9a-f]+\b.*>")  # as in the default repr
 
 
 def decorate(
@@ -92,12 +95,52 @@ def _formatter(template: str, function: Callable[..., Any]) -> Callable[..., str
 
 
 class _NameFormatter(string.Formatter):
-    """Rejects values that print as their address, which would give each process its own lock."""
+    """Gives a value the same text in every process, or rejects it."""
 
     def convert_field(self, value: Any, conversion: str | None) -> Any:
-        if format(value) == object.__repr__(value):
+        converted = super().convert_field(value, conversion)
+        if isinstance(value, (str, bytes, int)):
+            return converted
+        original = text = format(converted)
+        if _ADDRESS.search(text):
             raise TypeError(
                 f"a {type(value).__name__} has no stable text for a lock name: "
                 "use an attribute, as in {order.id}"
             )
-        return super().convert_field(value, conversion)
+        if "{" in text:
+            text = _order_sets(value, text)
+        return converted if text == original else text
+
+
+def _order_sets(value: object, text: str) -> str:
+    """Order the elements of the value's sets in text. String hashes differ between processes."""
+    for found in _sets(value, set()):
+        if all(isinstance(element, int) for element in found):
+            # Their usual order is the same in every process, unless insertions collided.
+            elements = list(map(repr, set(sorted(found))))  # noqa: C414
+        else:
+            elements = sorted(_order_sets(element, repr(element)) for element in found)
+        text = text.replace(_braces(map(repr, found)), _braces(elements))
+    return text
+
+
+def _braces(elements: Iterable[str]) -> str:
+    return "{" + ", ".join(elements) + "}"
+
+
+def _sets(value: Any, seen: set[int]) -> Iterator[Set[Any]]:
+    """Yield the outermost sets in a value's containers and dataclasses."""
+    if id(value) in seen:
+        return
+    seen.add(id(value))
+    parts: Iterable[object] = ()
+    if isinstance(value, (set, frozenset)):
+        yield value
+    elif isinstance(value, dict):
+        parts = [*value, *value.values()]
+    elif isinstance(value, (list, tuple)):
+        parts = value
+    elif dataclasses.is_dataclass(value):
+        parts = [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+    for part in parts:
+        yield from _sets(part, seen)
