@@ -40,3 +40,11 @@ def test_module_reports_a_missing_command(monkeypatch, tmp_path):
     result = subprocess.run([sys.executable, "-m", "redlatch"], capture_output=True, text=True)
     assert result.returncode == 127
     assert result.stderr.startswith("redlatch: REDLATCH_BIN")
+
+
+def test_missing_execute_permission_is_named(monkeypatch, tmp_path):
+    (tmp_path / "redlatch").touch()
+    monkeypatch.delenv("REDLATCH_BIN")
+    monkeypatch.setattr(_binary, "_script_directories", lambda: [str(tmp_path)])
+    with pytest.raises(OSError, match=r"not executable.*chmod"):
+        _binary.find()

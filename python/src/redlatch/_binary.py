@@ -29,6 +29,12 @@ def find() -> str:
         path = os.path.join(directory, "redlatch")
         if _is_executable(path):
             return path
+    for directory in _script_directories():
+        if os.path.isfile(path := os.path.join(directory, "redlatch")):
+            raise PermissionError(
+                f"{path} is not executable: restore its permission with chmod +x, which a zip "
+                "archive can drop, or move it off a file system that is mounted with noexec"
+            )
     searched = ", ".join(dict.fromkeys(_script_directories()))
     raise FileNotFoundError(
         f"the redlatch command is not in {searched}: "
