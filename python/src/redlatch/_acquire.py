@@ -1,13 +1,11 @@
 """Acquires a lock from the agent."""
 
-import weakref
-
 from . import _clock, _nesting, _protocol
 from ._agent import Agent, Supervisor
 from ._blocking import BlockingConnection
 from ._claim import Claim
-from ._connection import Transport
-from ._errors import LockLost
+from ._connection import OnProbe, Transport
+from ._errors import LockHeld, LockLost
 from ._hold import Hold
 
 _STALE_RETRIES = 2
@@ -17,18 +15,33 @@ async def acquire(supervisor: Supervisor, transport: Transport, claim: Claim) ->
     """Return a valid hold: a new one, or the caller's own for a reentrant claim."""
     agent = await supervisor.agent(transport)
     loop, caller = _nesting.identify()
-    holds = _nesting.own_holds(caller)
-    if holds and (outer := _nesting.reenter(holds, agent, claim)):
+    holds = _nesting.enclosing(agent, claim)
+    if claim.reentrant and (outer := _nesting.reenter(holds, caller, claim)):
         await outer.check(transport)
         return outer
-    if loop and transport is BlockingConnection:
-        _nesting.check_blocking_wait(loop, agent, claim)
+
+    deadlock = on_probe = None
+    if claim.fields.get("wait_ms") != 0:
+        if holds:
+            deadlock = _nesting.check_thread(holds, loop, caller, claim)
+        if not deadlock and loop and transport is BlockingConnection:
+            deadlock = _nesting.check_loop(loop, agent, claim)
+        if not deadlock and claim.name == agent.run_lock:
+            deadlock = await _nesting.check_run(agent, transport, claim)
+        if deadlock:
+            claim = claim._replace(fields={**claim.fields, "wait_ms": 0})
+        elif holds:
+            on_probe = _nesting.watch_starters(holds, caller, claim)
 
     retries = _STALE_RETRIES
     while True:
         started = _clock.now()
         try:
-            hold = await _request(agent, transport, claim)
+            hold = await _request(agent, transport, claim, on_probe)
+        except LockHeld as error:
+            if deadlock:
+                error.args = (deadlock,)
+            raise
         except LockLost:  # granted and lost while this process was not running
             if not retries:
                 raise
@@ -36,15 +49,16 @@ async def acquire(supervisor: Supervisor, transport: Transport, claim: Claim) ->
             claim = _shorten_wait(claim, _clock.now() - started)
             agent = await supervisor.agent(transport)
         else:
-            hold.loop = loop
-            holds.append(weakref.ref(hold))
+            hold.loop, hold.caller = loop, caller
+            _nesting.record(hold)
             return hold
 
 
-async def _request(agent: Agent, transport: Transport, claim: Claim) -> Hold:
+async def _request(agent: Agent, transport: Transport, claim: Claim, on_probe: OnProbe) -> Hold:
     connection = transport.open(agent)
     sent = _clock.now()
-    response = await connection.call(_protocol.request(claim.op, name=claim.name, **claim.fields))
+    request = _protocol.request(claim.op, name=claim.name, **claim.fields)
+    response = await connection.call(request, None, on_probe)
     if "error" in response:
         connection.recycle()
     hold = Hold(agent, connection, claim, _protocol.unwrap(response, claim.name), sent)

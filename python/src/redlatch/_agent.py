@@ -8,7 +8,7 @@ import warnings
 import weakref
 from collections.abc import Iterator
 
-from . import _protocol
+from . import _clock, _protocol
 from ._connection import Connection, Pool, Transport
 from ._errors import LocalStoreWarning
 from ._process import Process
@@ -27,6 +27,9 @@ class Agent(Pool):
         super().__init__(Process(settings))
         self.settings = settings
         self.ready = False
+        # The lock and fence of the `redlatch run` that started this process, if any.
+        self.run_lock = os.environ.get("REDLATCH_LOCK") if "REDLATCH_HELD" in os.environ else None
+        self.run_fence = os.environ.get("REDLATCH_FENCE", "")
         self._finalizer = weakref.finalize(self, _discard, self.process, self.idle)
         self._finalizer.atexit = False  # daemon threads keep working during atexit
 
@@ -118,16 +121,20 @@ class Supervisor:
 
 def _discard(process: Process, idle: list[Connection]) -> None:
     idle.clear()
-    process.discard()
+    process.stop()  # it is reaped when another agent starts
 
 
 def _delays() -> Iterator[float]:
-    """Yield growing polling intervals that add up to the timeout."""
+    """Yield growing polling intervals until the timeout.
+
+    Only time that was both requested and spent counts, so neither a pause of the machine nor an
+    event loop with a simulated clock causes a timeout.
+    """
     total = 0.0
     while total < _TIMEOUT:
-        delay = max(total / 10, 0.001)
-        total += delay
+        delay, start = max(total / 10, 0.001), _clock.now()
         yield delay
+        total += min(delay, _clock.now() - start)
 
 
 def _warn_unconfigured() -> None:

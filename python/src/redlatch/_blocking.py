@@ -6,12 +6,11 @@ same cleanup: close the socket.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Coroutine
 from typing import Any, TypeVar, cast
 
-from . import _process, _protocol, _sockets
-from ._connection import Connection, Pool
+from . import _clock, _process, _protocol, _sockets
+from ._connection import Connection, OnProbe, Pool
 from ._protocol import Message
 
 T = TypeVar("T")
@@ -46,12 +45,14 @@ class BlockingConnection(Connection):
 
     @staticmethod
     async def sleep(seconds: float) -> None:
-        time.sleep(seconds)
+        _clock.sleep(seconds)
 
-    async def call(self, request: Message, timeout: float | None = None) -> Message:
+    async def call(
+        self, request: Message, timeout: float | None = None, on_probe: OnProbe = None
+    ) -> Message:
         try:
             self.send(request)
-            return self._response(request["id"], timeout)
+            return self._response(request["id"], timeout, on_probe)
         except BaseException as error:
             self.close()
             # Not OSError: a signal handler's TimeoutError must reach the caller unchanged.
@@ -61,6 +62,8 @@ class BlockingConnection(Connection):
 
     def send(self, request: Message) -> None:
         """Send a request without waiting for its response, which a later call skips."""
+        if not self._socket.intact():
+            raise ConnectionResetError
         data = _protocol.encode(request)
         while data:
             try:
@@ -69,7 +72,7 @@ class BlockingConnection(Connection):
                 if not self._socket.wait(_process.PROBE_INTERVAL * _process.MAX_PROBES, write=True):
                     raise self._process.unresponsive() from None
 
-    def _response(self, request_id: int, timeout: float | None) -> Message:
+    def _response(self, request_id: int, timeout: float | None, on_probe: OnProbe) -> Message:
         probes = 0
         while True:
             self._socket.wait(_process.PROBE_INTERVAL if timeout is None else timeout)
@@ -79,6 +82,8 @@ class BlockingConnection(Connection):
             except BlockingIOError:
                 if timeout is not None or probes >= _process.MAX_PROBES:
                     raise self._process.unresponsive() from None
+                if on_probe:
+                    on_probe()
                 probes += 1
                 self.send(_protocol.probe())
                 continue

@@ -9,10 +9,13 @@ from __future__ import annotations
 import sys
 import weakref
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 
 from . import _protocol, _sockets
 from ._process import Process
 from ._protocol import Message
+
+OnProbe = Callable[[], None] | None
 
 
 class Pool:
@@ -21,7 +24,8 @@ class Pool:
     def __init__(self, process: Process) -> None:
         self.process = process
         self.idle: list[Connection] = []
-        self.multiplexed: weakref.WeakValueDictionary[object, Connection]
+        # By the ID of the event loop. The loop itself, as a key, would never be collected.
+        self.multiplexed: weakref.WeakValueDictionary[int, Connection]
         self.multiplexed = weakref.WeakValueDictionary()
 
 
@@ -51,20 +55,31 @@ class Connection(ABC):
         """Pause the calling thread or task."""
 
     @abstractmethod
-    async def call(self, request: Message, timeout: float | None = None) -> Message:
+    async def call(
+        self, request: Message, timeout: float | None = None, on_probe: OnProbe = None
+    ) -> Message:
         """Return the response to a request, or raise Unavailable.
 
-        Without a timeout, it waits as long as the agent responds to probes. If the call is
-        interrupted, a request for a lock is withdrawn.
+        Without a timeout, it waits as long as the agent responds to probes, and calls on_probe
+        before each. If that raises an exception or the call is interrupted, a request for a lock is
+        withdrawn.
         """
+
+    def waits(self) -> list[Message]:
+        """Return the requests for locks that suspended tasks have sent on this connection."""
+        return []
 
     @abstractmethod
     def recycle(self) -> None:
         """Make the connection available to other callers."""
 
+    def taken(self) -> bool:
+        """Report whether the program has closed a descriptor, and so released the locks."""
+        return self._socket.taken() or self._process.taken()
+
     def _receive(self) -> list[Message]:
         """Read once. Raise BlockingIOError if there is no data, and ConnectionError at the end."""
-        data = self._socket.recv(_sockets.READ_SIZE)
+        data = self._socket.intact() and self._socket.recv(_sockets.READ_SIZE)
         if not data:
             raise ConnectionResetError
         self._theirs.close()

@@ -34,6 +34,10 @@ class Hold:
         self.loss: str | None = None
         self.ended = False
         self.loop: object = None  # the event loop on which it was acquired, if any
+        self.caller: object = None  # the thread or task that acquired it
+        self.scoped = claim.op != "acquire"  # whether work runs under it in a block or function
+        self.awaited: dict[int, object] = {}  # by ID, the work that its task was seen to await
+        self.next_inspection = 0.0
         self.users: dict[object, list[Callable[[], object]]] = {}  # and their actions on loss
         self.stop_watching: Callable[[], object] | None = None
         self._id: int = grant["id"]
@@ -55,8 +59,26 @@ class Hold:
         if self.loss is None:
             prefix = "" if isinstance(cause, LockLost) else f"lock {self.claim.name!r} was lost: "
             self.loss = f"{prefix}{cause}"
-            _log.warning("%s", self.loss)
+            if not self.closed():
+                _log.warning("%s", self.loss)
         return self.lost(self.loss)
+
+    def closed(self) -> bool:
+        """Report whether Client.close released the lock, and no running work depends on it."""
+        return self.agent.process.stopping and not self.scoped
+
+    def leave_inherited(self) -> None:
+        """Report that a forked child has completed a block without the lock.
+
+        That is an error in a daemon, which has taken over the work of its parent. Other children
+        usually leave the block to start their own work.
+        """
+        reason = (
+            f"lock {self.claim.name!r} belongs to the parent process: acquire it after the fork"
+        )
+        if self.agent.process.orphaned:
+            raise self.lost(reason)
+        _log.warning("%s", reason)
 
     async def check(self, transport: Transport) -> None:
         """Raise LockLost unless the lock is held now."""
@@ -108,7 +130,8 @@ class Hold:
         except LockLost as error:
             self.record_loss(error)
         except Unavailable as error:
-            if trusted:  # the work is complete, and an exception would invite a retry
+            if trusted and not (self._connection and self._connection.taken()):
+                # The work is complete, and an exception would invite a retry.
                 _log.warning("the release of lock %r is unconfirmed: %s", self.claim.name, error)
             else:
                 self.record_loss(error)

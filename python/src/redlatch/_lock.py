@@ -17,7 +17,7 @@ from ._claim import Claim
 from ._connection import Transport
 from ._errors import LockLost
 from ._held import Held, Run
-from ._stop import Canceller, Interrupter
+from ._stop import Canceller, Interrupter, Stopper
 from ._transport import multiplexed
 
 H = TypeVar("H", bound=Held)
@@ -50,7 +50,7 @@ class Block(Generic[H]):
         if self._claim.on_lost != "interrupt":
             return run(self._enter(BlockingConnection, None))
         self._interrupter = Interrupter()
-        held = run(self._enter(BlockingConnection, self._interrupter.fire))
+        held = run(self._enter(BlockingConnection, self._interrupter))
         self._interrupter.entered = True
         return held
 
@@ -69,7 +69,7 @@ class Block(Generic[H]):
     async def __aenter__(self) -> H:
         self._use()
         self._canceller = Canceller()
-        return await self._enter(multiplexed(), self._canceller.fire)
+        return await self._enter(multiplexed(), self._canceller)
 
     async def __aexit__(
         self,
@@ -92,22 +92,26 @@ class Block(Generic[H]):
             raise RuntimeError(f"{self!r} was already used: create one for each with statement")
         self._used = True
 
-    async def _enter(self, transport: Transport, stop: Callable[[], object] | None) -> H:
+    async def _enter(self, transport: Transport, stopper: Stopper | None) -> H:
         held = self._held = self._handle(await acquire(self._supervisor, transport, self._claim))
+        held._hold.scoped = True
         # Unlike __del__, this does not run after a normal exit, where it could swallow a Ctrl-C.
-        self._finalizer = weakref.finalize(self, _abort, held, self._interrupter)
+        self._finalizer = weakref.finalize(self, _abort, held, stopper)
         self._finalizer.atexit = False  # daemon threads keep working during atexit
-        held._start(transport, self._claim.on_lost, stop)
+        held._start(transport, self._claim.on_lost, stopper.fire if stopper else None)
         return held
 
     async def _exit(self, transport: Transport, error: BaseException | None, stopped: bool) -> None:
         """Release the lock. If stopped is true, error only served to end the block after a loss."""
         if self._held is None:
             return
+        hold = self._held._hold
         try:
+            if error is None and not hold.ended and hold.agent.process.inherited:
+                hold.leave_inherited()
             await self._held._release(transport, failed=error is not None)
             if stopped:  # the block released the lock itself while it was unwinding
-                await self._held._hold.check(transport)
+                await hold.check(transport)
         except LockLost as lost:
             if error is None or stopped:
                 raise
@@ -123,10 +127,18 @@ class Block(Generic[H]):
         """Receive the result of a decorated function."""
 
 
-def _abort(held: Held, interrupter: Interrupter | None) -> None:
-    if interrupter:
-        interrupter.finished = True
+def _abort(held: Held, stopper: Stopper | None) -> None:
+    if stopper:
+        stopper.finished = True
+    hold = held._hold
+    in_use = held in hold.users and not hold.agent.process.inherited
     held._abort()
+    if in_use and hold.ended:
+        _log.warning(
+            "lock %r was released because its block was garbage collected: "
+            "keep the block or its ExitStack, or use acquire",
+            held.name,
+        )
 
 
 class Lock(Block[Held]):

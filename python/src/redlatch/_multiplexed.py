@@ -5,8 +5,10 @@ from __future__ import annotations
 import asyncio
 
 from . import _process, _protocol, _sockets
-from ._connection import Connection, Pool
+from ._connection import Connection, OnProbe, Pool
 from ._protocol import Message
+
+_LOCK_OPS = ("acquire", "once")
 
 
 class MultiplexedConnection(Connection):
@@ -20,27 +22,33 @@ class MultiplexedConnection(Connection):
         super().__init__(pool.process)
         self._loop = loop
         self._pending: dict[int, asyncio.Future[Message]] = {}
-        self._probed: set[int] = set()  # the pending requests that have no timeout
+        self._probed: dict[int, tuple[Message, OnProbe]] = {}  # the requests without a timeout
         self._probe_scheduled = False
         self._probes = 0
         self._unsent = bytearray()
         self._awaiting_writable = False
         self._closed = False
-        loop.add_reader(self._socket.fileno(), self._read)
+        self._descriptor = self._socket.fileno()
+        loop.add_reader(self._descriptor, self._read)
 
     @classmethod
     def open(cls, pool: Pool) -> Connection:
         loop = asyncio.get_running_loop()
-        connection = pool.multiplexed.get(loop)
+        connection = pool.multiplexed.get(id(loop))
         if connection is None:
-            connection = pool.multiplexed[loop] = cls(pool, loop)
+            connection = pool.multiplexed[id(loop)] = cls(pool, loop)
         return connection
 
     @staticmethod
     async def sleep(seconds: float) -> None:
-        await asyncio.sleep(seconds)
+        loop = asyncio.get_running_loop()
+        done = loop.create_future()  # a test may patch asyncio.sleep
+        loop.call_later(seconds, lambda: None if done.done() else done.set_result(None))
+        await done
 
-    async def call(self, request: Message, timeout: float | None = None) -> Message:
+    async def call(
+        self, request: Message, timeout: float | None = None, on_probe: OnProbe = None
+    ) -> Message:
         if self._closed:
             raise self._process.disconnected()
         request_id = request["id"]
@@ -50,7 +58,7 @@ class MultiplexedConnection(Connection):
         try:
             self._send(request)
             if timeout is None:
-                self._probed.add(request_id)
+                self._probed[request_id] = request, on_probe
                 self._schedule_probe()
             else:
                 timer = self._loop.call_later(timeout, self._expire, request_id)
@@ -60,9 +68,12 @@ class MultiplexedConnection(Connection):
             raise
         finally:
             del self._pending[request_id]
-            self._probed.discard(request_id)
+            self._probed.pop(request_id, None)
             if timer:
                 timer.cancel()
+
+    def waits(self) -> list[Message]:
+        return [request for request, _ in self._probed.values() if request["op"] in _LOCK_OPS]
 
     def recycle(self) -> None:
         """Do nothing: the connection is always shared."""
@@ -70,7 +81,7 @@ class MultiplexedConnection(Connection):
     def _withdraw(self, request: Message) -> None:
         if self._closed or self._loop.is_closed() or self._process.inherited:
             return
-        if request["op"] in ("acquire", "once"):
+        if request["op"] in _LOCK_OPS:
             self._send(_protocol.request("cancel", hold=request["id"]))
         # A cancellation is often the last thing that a loop runs, so a cancel or release left
         # in the buffer would leak its lock. This blocks only while the socket is full.
@@ -93,9 +104,9 @@ class MultiplexedConnection(Connection):
         except OSError:
             self._unsent.clear()  # _read reports the end of the connection
         if self._unsent and not self._awaiting_writable:
-            self._loop.add_writer(self._socket.fileno(), self._write)
+            self._loop.add_writer(self._descriptor, self._write)
         elif self._awaiting_writable and not self._unsent:
-            self._loop.remove_writer(self._socket.fileno())
+            self._loop.remove_writer(self._descriptor)
         self._awaiting_writable = bool(self._unsent)
 
     def _read(self) -> bool:
@@ -133,6 +144,12 @@ class MultiplexedConnection(Connection):
         if self._probes >= _process.MAX_PROBES:
             for request_id in self._probed:
                 self._expire(request_id)
+        for request_id, (_, on_probe) in self._probed.items():
+            if on_probe and not (future := self._pending[request_id]).done():
+                try:
+                    on_probe()
+                except Exception as error:
+                    future.set_exception(error)
         self._probes += 1
         self._send(_protocol.probe())
         self._schedule_probe()
@@ -143,8 +160,8 @@ class MultiplexedConnection(Connection):
         self._closed = True
         self._unsent.clear()
         if not self._process.inherited:  # a forked child shares the parent's epoll instance
-            self._loop.remove_reader(self._socket.fileno())
-            self._loop.remove_writer(self._socket.fileno())
+            self._loop.remove_reader(self._descriptor)
+            self._loop.remove_writer(self._descriptor)
         self._awaiting_writable = False
         self._socket.close()
         for future in self._pending.values():

@@ -7,7 +7,7 @@ import signal
 from array import array
 from contextlib import suppress
 
-from . import _protocol, _sockets
+from . import _children, _protocol, _sockets
 from ._errors import Unavailable
 from ._protocol import Message
 from ._settings import Settings
@@ -21,8 +21,7 @@ MAX_PROBES = 5
 # On macOS, a socket that has no room for a descriptor fails with EMSGSIZE or ENOBUFS.
 _FULL = (errno.EAGAIN, errno.EMSGSIZE, errno.ENOBUFS)
 
-_lifelines: dict["Process", int] = {}
-_unreaped: set[int] = set()
+_lifelines: dict["Process", tuple[int, object]] = {}  # a descriptor and its identity
 
 
 class Process:
@@ -35,9 +34,9 @@ class Process:
         self.stopping = False
         self._parent = os.getpid()
         self._decoder = _protocol.Decoder()
-        _reap()
         try:
             self._control, self.pid = _spawn()
+            _children.add(self.pid, self._control)
             # The URL is sent over the socket, because other users can read a process's arguments.
             self._control.sendall(settings.hello(), _sockets.SEND_FLAGS)
         except OSError as error:
@@ -48,14 +47,23 @@ class Process:
         """Whether the agent belongs to a process from which this one was forked."""
         return self._parent != os.getpid()
 
+    @property
+    def orphaned(self) -> bool:
+        """Whether an inherited agent's client is no longer the parent of this process."""
+        return self._parent != os.getppid()
+
     def running(self) -> bool:
         """Report whether the agent still has its end of the control socket open."""
         try:
-            return bool(self._control.recv(1, _socket.MSG_PEEK))
+            return self._control.intact() and bool(self._control.recv(1, _socket.MSG_PEEK))
         except BlockingIOError:
             return True
         except OSError:
             return False
+
+    def taken(self) -> bool:
+        """Report whether the program has closed the control socket."""
+        return self._control.taken()
 
     def read_hello(self) -> Message | None:
         """Return the response to hello, or None if it has not arrived. It does not block."""
@@ -79,7 +87,7 @@ class Process:
         for _, _, descriptors in ancillary:
             for lifeline in array("i", descriptors):
                 os.set_inheritable(lifeline, False)
-                _lifelines[self] = lifeline
+                _lifelines[self] = lifeline, _sockets.identify(lifeline)
         for response in self._decoder.feed(data):
             self.hello = response
 
@@ -88,6 +96,8 @@ class Process:
         rights = [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, array("i", [theirs.fileno()]))]
         timeouts = 0
         while timeouts < MAX_PROBES:
+            if not self._control.intact():
+                raise self.disconnected()
             try:
                 self._control.sendmsg([b"\n"], rights, _sockets.SEND_FLAGS)
                 return
@@ -117,19 +127,13 @@ class Process:
         with suppress(OSError):
             if self.frozen and self.running():
                 os.kill(self.pid, signal.SIGKILL)
-            self._control.shutdown(_socket.SHUT_WR)
-        if (lifeline := _lifelines.pop(self, None)) is not None:
-            os.close(lifeline)
+            if self._control.intact():
+                self._control.shutdown(_socket.SHUT_WR)
+        _close_lifeline(self)
 
     def exited(self) -> bool:
         """Reap the agent if it has exited, and report whether it has."""
-        return _try_wait(self.pid)
-
-    def discard(self) -> None:
-        """Stop the agent without waiting for it. It is reaped when another agent starts."""
-        if not self.inherited:
-            self.stop()
-            _unreaped.add(self.pid)
+        return _children.exited(self.pid)
 
 
 def _spawn() -> tuple[Socket, int]:
@@ -145,26 +149,20 @@ def _spawn() -> tuple[Socket, int]:
         child = subprocess.Popen(command, stdin=stdio, stdout=stdio, start_new_session=True)
     finally:
         os.close(stdio)
-    # This module reaps the agent. Popen would warn that it outlives the interpreter, as it must.
+    # _children reaps the agent. Popen would warn that it outlives the interpreter, as it must.
     child.returncode = 0
     return ours, child.pid
 
 
-def _try_wait(pid: int) -> bool:
-    try:
-        return os.waitpid(pid, os.WNOHANG)[0] != 0
-    except ChildProcessError:  # the program reaps all of its children, as gunicorn does
-        return True
-
-
-def _reap() -> None:
-    _unreaped.difference_update([pid for pid in _unreaped.copy() if _try_wait(pid)])
+def _close_lifeline(process: Process) -> None:
+    descriptor, identity = _lifelines.pop(process, (-1, None))
+    if identity and identity == _sockets.identify(descriptor):
+        os.close(descriptor)
 
 
 def _after_fork() -> None:
-    _unreaped.clear()
-    while _lifelines:
-        os.close(_lifelines.popitem()[1])
+    for process in list(_lifelines):
+        _close_lifeline(process)
 
 
 if hasattr(os, "register_at_fork"):

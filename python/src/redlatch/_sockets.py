@@ -13,18 +13,60 @@ from contextlib import suppress
 
 READ_SIZE = 65536
 SEND_FLAGS: int = getattr(_socket, "MSG_NOSIGNAL", 0)  # the program may not ignore SIGPIPE
+_SO_COOKIE = 57  # Linux
+
+
+def identify(descriptor: int) -> object:
+    """Return a value that changes if the descriptor is closed or reused."""
+    try:
+        status = os.fstat(descriptor)
+    except OSError:
+        return None
+    return status.st_dev, status.st_ino
 
 
 class Socket(_socket.socket):
     """A socket that is closed without a ResourceWarning when it is no longer referenced."""
 
-    _polling = False
+    _identity: object = None
+    _polling = _taken = False
     _is_finalizing = staticmethod(sys.is_finalizing)  # globals may be gone during shutdown
+
+    def __init__(self, descriptor: int) -> None:
+        super().__init__(fileno=descriptor)
+        self._identity = self._identify()
+
+    def _identify(self) -> object:
+        if sys.platform == "linux":
+            try:  # unlike fstat, this keeps the GIL
+                return self.getsockopt(_socket.SOL_SOCKET, _SO_COOKIE, 8)
+            except OSError:
+                pass
+        return identify(self.fileno())
+
+    def intact(self) -> bool:
+        """Report whether the descriptor is still this socket's, and give it up otherwise.
+
+        A program that becomes a daemon closes all descriptors, and then reuses their numbers.
+        """
+        if self._identity and self._identify() == self._identity:
+            return True
+        self._taken = self.detach() >= 0 or self._taken
+        return False
+
+    def taken(self) -> bool:
+        """Report whether the program has closed the descriptor."""
+        return not self.intact() and self._taken
+
+    def close(self) -> None:
+        if self.fileno() >= 0 and self.intact():
+            super().close()
 
     def disconnect(self) -> None:
         """End the connection, even if another process has a copy of the descriptor."""
-        with suppress(OSError):
-            self.shutdown(_socket.SHUT_RDWR)
+        if self.intact():
+            with suppress(OSError):
+                self.shutdown(_socket.SHUT_RDWR)
         self.close()
 
     def wait(self, timeout: float, *, write: bool = False) -> bool:
@@ -39,7 +81,7 @@ class Socket(_socket.socket):
 
     def drop_inherited(self) -> None:
         """Give up a forked child's copy of the socket, without ending the parent's connection."""
-        if not self._polling or self.fileno() < 0:
+        if not self._polling or not self.intact():
             self.close()
             return
         # Greenlets survive a fork, and gevent aborts if a descriptor that they poll is closed.
@@ -47,6 +89,7 @@ class Socket(_socket.socket):
         peer.close()
         os.dup2(disconnected.fileno(), self.fileno(), inheritable=False)
         disconnected.close()
+        self._identity = self._identify()
 
     def __del__(self) -> None:
         if self._is_finalizing():
@@ -60,7 +103,7 @@ _open: weakref.WeakSet[Socket] = weakref.WeakSet()
 
 def pair() -> tuple[Socket, Socket]:
     """Return connected sockets: one for this process and one for the agent."""
-    ours, theirs = (Socket(fileno=end.detach()) for end in _socket.socketpair())
+    ours, theirs = (Socket(end.detach()) for end in _socket.socketpair())
     _open.update((ours, theirs))
     ours.setblocking(False)
     theirs.setblocking(True)  # overrides socket.setdefaulttimeout

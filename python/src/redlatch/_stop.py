@@ -1,15 +1,25 @@
-"""Stops work whose lock was lost: by interrupt, by cancellation or by killing the process."""
+"""Stops work whose lock was lost: by interrupt, by cancellation or by ending the process.
+
+Ordinary code can swallow an exception, as asyncio.wait_for does before Python 3.12, so a block is
+stopped again and again until it exits.
+"""
 
 import os
 import signal
 import sys
 import threading
-import time
+import weakref
+from abc import ABC, abstractmethod
+from contextlib import suppress
 from types import FrameType
+from typing import NoReturn, TypeVar
 
-from . import _threads
+from . import _clock, _threads
 
-_RESEND_INTERVAL = 0.05
+T = TypeVar("T")
+
+CLEANUP_TIME = 3.0
+_INTERVAL = 0.05
 
 
 def kill() -> None:
@@ -18,11 +28,58 @@ def kill() -> None:
     os._exit(128 + signal.SIGKILL)  # process 1 ignores its own SIGKILL
 
 
+def exit_from_thread(request: SystemExit) -> NoReturn:
+    """End the process as sys.exit requested. Raising the request would end only this thread."""
+    if _uses_gevent():
+        raise request  # gevent passes it to the main greenlet
+    code = request.code
+    try:
+        if not isinstance(code, int | None):
+            print(code, file=sys.stderr)
+        for stream in sys.stdout, sys.stderr:
+            stream.flush()
+    finally:
+        os._exit(code & 0xFF if isinstance(code, int) else int(code is not None))
+
+
+def _uses_gevent() -> bool:
+    monkey = sys.modules.get("gevent.monkey")
+    return bool(monkey and monkey.is_module_patched("threading"))
+
+
+class Stopper(ABC):
+    """Decides when to repeat the exception that stops a block.
+
+    The exception exists while a finally or except clause handles it, and that clause gets
+    CLEANUP_TIME. Once it no longer exists, it was swallowed and the work is continuing.
+    """
+
+    finished = False  # the block has exited
+    _latest: weakref.ref[object] | None = None
+    _raised_at = 0.0
+
+    @abstractmethod
+    def fire(self) -> None:
+        """Start stopping the block. It can be called from any thread."""
+
+    def due(self) -> bool:
+        """Report whether the block must be stopped now."""
+        if self.finished:
+            return False
+        handling = self._latest is not None and self._latest() is not None
+        return not handling or _clock.now() - self._raised_at >= CLEANUP_TIME
+
+    def track(self, part: T) -> T:
+        """Record and return the exception that is about to be raised, or its argument."""
+        self._latest, self._raised_at = weakref.ref(part), _clock.now()
+        return part
+
+
 class Interrupted(BaseException):
     """Unwinds a block past `except Exception`. The block's exit converts it to LockLost."""
 
 
-class Interrupter:
+class Interrupter(Stopper):
     """Raises Interrupted in a block on the main thread.
 
     Only a real signal ends a blocking system call. SIGURG is rarely used and ignored by default.
@@ -31,11 +88,10 @@ class Interrupter:
     def __init__(self) -> None:
         if threading.current_thread() is not threading.main_thread():
             raise ValueError("on_lost='interrupt' works only on the main thread: use a callback")
-        if (monkey := sys.modules.get("gevent.monkey")) and monkey.is_module_patched("threading"):
+        if _uses_gevent():
             raise ValueError("on_lost='interrupt' does not work with gevent: use a callback")
         self._thread = threading.get_ident()
         self.entered = False
-        self.finished = False
         handler = signal.getsignal(signal.SIGURG)
         if not isinstance(handler, _Handler):
             handler = _Handler(handler)
@@ -43,17 +99,17 @@ class Interrupter:
         self._handler = handler
 
     def fire(self) -> None:
-        """Interrupt the block. It can be called from any thread."""
         _threads.start(self._signal)
 
     def _signal(self) -> None:
-        # The signal is repeated because the handler may defer it, and because a signal that arrives
-        # just before a system call does not interrupt that call.
-        self._handler.due.append(self)
+        # The handler may also defer the signal, and a signal that arrives just before a system call
+        # does not interrupt that call.
+        self._handler.lost.append(self)
         while not self.finished:
-            signal.pthread_kill(self._thread, signal.SIGURG)
-            time.sleep(_RESEND_INTERVAL)
-        self._handler.due.remove(self)
+            if self.due():
+                signal.pthread_kill(self._thread, signal.SIGURG)
+            _clock.sleep(_INTERVAL)
+        self._handler.lost.remove(self)
 
     def caused(self, error: BaseException | None) -> bool:
         """Report whether error is this block's interrupt, rather than an outer block's."""
@@ -64,21 +120,24 @@ class _Handler:
     """The signal handler for all blocks. It passes other signals to the previous handler."""
 
     def __init__(self, previous: object) -> None:
-        self.due: list[Interrupter] = []
+        self.lost: list[Interrupter] = []
         self._previous = previous
 
     def __call__(self, number: int, frame: FrameType | None) -> None:
-        if not self.due and callable(self._previous):
+        if not self.lost and callable(self._previous):
             self._previous(number, frame)
         if frame and frame.f_code.co_name in ("__enter__", "__exit__", "__del__"):
             return  # the with statement might not see an exception that is raised here
-        for block in self.due.copy():
-            if block.entered and not block.finished:
-                block.finished = True
-                raise Interrupted(block)
+        for block in self.lost.copy():
+            if block.entered and block.due():
+                raise block.track(Interrupted(block))
 
 
-class Canceller:
+class _Reason(str):
+    """The message of a cancellation. Unlike a str, it can have a weak reference."""
+
+
+class Canceller(Stopper):
     """Cancels the current task, and tells that cancellation from others as asyncio.timeout does."""
 
     def __init__(self) -> None:
@@ -89,17 +148,30 @@ class Canceller:
             raise RuntimeError("async with requires an asyncio task")
         self._task = task
         self._cancelled = False
-        self._finished = False
         if sys.version_info >= (3, 11):
             self._earlier_requests = task.cancelling()
 
     def fire(self) -> None:
-        """Cancel the block. It can be called from any thread."""
         self._task.get_loop().call_soon_threadsafe(self._cancel)
 
     def _cancel(self) -> None:
-        if not self._finished:
-            self._cancelled = self._task.cancel()
+        task = self._task
+        if self.finished or task.done():
+            return
+        # A task that awaited no future keeps the message after it has received the cancellation.
+        with suppress(AttributeError):
+            if isinstance(task._cancel_message, _Reason):  # type: ignore[attr-defined]
+                task._cancel_message = None  # type: ignore[attr-defined]
+        if self.due():
+            self._uncancel()
+            self._cancelled = task.cancel(self.track(_Reason("a redlatch lock was lost")))
+        task.get_loop().call_later(_INTERVAL, self._cancel)
+
+    def _uncancel(self) -> bool:
+        """Withdraw the latest cancellation, and report whether another caller's remains."""
+        if sys.version_info >= (3, 11) and self._cancelled:
+            return self._task.uncancel() > self._earlier_requests
+        return False
 
     def loop_running(self) -> bool:
         """Report whether the block's event loop is running."""
@@ -107,11 +179,9 @@ class Canceller:
 
     def finish(self, error: BaseException | None) -> bool:
         """End the block, and report whether error is a cancellation that only fire requested."""
+        self.finished = True
+        if not self._cancelled or self._uncancel():
+            return False
         import asyncio
 
-        self._finished = True
-        if not self._cancelled:
-            return False
-        if sys.version_info >= (3, 11) and self._task.uncancel() > self._earlier_requests:
-            return False
         return isinstance(error, asyncio.CancelledError)

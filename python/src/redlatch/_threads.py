@@ -7,8 +7,9 @@ a Thread that survives a fork fails when it ends in the child.
 import _thread
 import atexit
 import os
-import time
 from collections.abc import Callable
+
+from . import _clock
 
 _starting: set[object] = set()
 _exiting = False
@@ -41,9 +42,9 @@ def _finish_starting() -> None:
     """Python 3.10 can crash if a thread first runs after the interpreter is finalized."""
     global _exiting
     _exiting = True
-    deadline = time.monotonic() + 10
-    while _starting and time.monotonic() < deadline:
-        time.sleep(0.001)
+    deadline = _clock.now() + 10
+    while _starting and _clock.now() < deadline:
+        _clock.sleep(0.001)
 
 
 if hasattr(os, "register_at_fork"):

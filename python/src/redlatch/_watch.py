@@ -1,15 +1,16 @@
 """Watches holds for loss. Watchers play no part in renewal.
 
-A watcher is a thread or task that long-polls the agent. It starts after a delay, so short holds
-need none, and a process that holds no lock has no extra thread.
+A watcher long-polls the agent from a thread or from an event loop's callbacks. It starts after a
+delay, so short holds need none, and a process that holds no lock has no extra thread.
 """
 
 import os
-import time
+from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
+from typing import Any
 
-from . import _clock, _log, _threads
+from . import _clock, _log, _stop, _threads
 from ._blocking import BlockingConnection, run
 from ._connection import Transport
 from ._errors import LockLost
@@ -40,7 +41,7 @@ def in_thread(hold: Hold) -> None:
 
 def _start_watchers(due: float) -> None:
     while (remaining := due - _clock.now()) > 0:
-        time.sleep(remaining)
+        _clock.sleep(remaining)
     with suppress(KeyError):  # no holds remain
         while True:
             hold, _ = _unwatched.popitem()
@@ -48,33 +49,49 @@ def _start_watchers(due: float) -> None:
 
 
 def _run(hold: Hold) -> None:
-    run(_watch(hold, BlockingConnection))
+    try:
+        run(_watch(hold, BlockingConnection))
+    except SystemExit as request:
+        _stop.exit_from_thread(request)
 
 
 def in_task(hold: Hold, transport: Transport) -> None:
-    """Watch the hold from a task of the running event loop."""
-    import asyncio
+    """Watch the hold on the running event loop."""
+    hold.stop_watching = _LoopWatcher(hold, transport).stop
 
-    watcher: asyncio.Handle | asyncio.Task[None]
 
-    def start() -> None:
-        nonlocal watcher
-        watcher = loop.create_task(_watch(hold, transport), name="redlatch-watch")
+class _LoopWatcher:
+    """Runs a watcher without an asyncio.Task, which the program could await or cancel."""
 
-    def stop() -> None:
-        if asyncio._get_running_loop() is loop:  # otherwise the release ends the long poll
-            watcher.cancel()
+    _coroutine: Coroutine[Any, None, None] | None = None
 
-    loop = asyncio.get_running_loop()
-    watcher = loop.call_later(DELAY, start)
-    hold.stop_watching = stop
+    def __init__(self, hold: Hold, transport: Transport) -> None:
+        import asyncio
+
+        self._hold, self._transport = hold, transport
+        self._loop = asyncio.get_running_loop()
+        self._awaited: Any = self._loop.call_later(DELAY, self._step)
+
+    def _step(self, _: object = None) -> None:
+        import asyncio
+
+        self._coroutine = self._coroutine or _watch(self._hold, self._transport)
+        with suppress(StopIteration, asyncio.CancelledError):
+            self._awaited = self._coroutine.send(None)
+            self._awaited.add_done_callback(self._step)
+
+    def stop(self) -> None:
+        import asyncio
+
+        if asyncio._get_running_loop() is self._loop:  # otherwise the release ends the long poll
+            self._awaited.cancel()
 
 
 async def _watch(hold: Hold, transport: Transport) -> None:
     with suppress(LockLost):
         while True:
             await _poll(hold, transport)
-    if hold.ended or hold.agent.process.inherited:
+    if hold.ended or hold.closed() or hold.agent.process.inherited:
         return
     for actions in list(hold.users.values()):
         for action in actions:

@@ -1,0 +1,88 @@
+"""The application neither sees nor disturbs the package's tasks, descriptors and timers."""
+
+import asyncio
+import contextlib
+import gc
+from unittest import mock
+
+import pytest
+
+import redlatch
+from children import Start
+from support import LONG, assert_released, lose
+
+
+def test_watcher_is_not_a_task() -> None:
+    async def main() -> None:
+        async with redlatch.lock("x", ttl=LONG) as held:
+            await asyncio.sleep(2 * redlatch._watch.DELAY)  # timers run in order
+            assert asyncio.all_tasks() == {asyncio.current_task()}
+            lose(held)
+            await asyncio.Event().wait()
+
+    with pytest.raises(redlatch.LockLost):
+        asyncio.run(main())
+
+
+def test_patched_clocks_and_sleeps_are_not_used(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def main() -> None:
+        await redlatch.who_async("x")
+        await redlatch.close_async()
+
+    with (
+        mock.patch("time.sleep") as sleep,
+        mock.patch("time.clock_gettime", return_value=0) as clock,
+        mock.patch("asyncio.sleep") as async_sleep,
+    ):
+        with redlatch.lock("x"):
+            pass
+        redlatch.close()
+        asyncio.run(main())
+    assert not (sleep.called or clock.called or async_sleep.called)
+
+
+def test_unclosed_loops_are_collected(start: Start) -> None:
+    child = start("""
+        import asyncio, gc
+        def descriptors():
+            gc.collect()
+            return len(os.listdir("/dev/fd"))
+        redlatch.who("x")
+        before = descriptors()
+        for _ in range(5):
+            asyncio.new_event_loop().run_until_complete(redlatch.who_async("x"))
+        say(descriptors() - before)
+    """)
+    assert child.finish() == ["0"]
+
+
+def test_reused_descriptors_are_left_alone(start: Start) -> None:
+    child = start("""
+        import gc, socket
+        redlatch._watch.in_thread = lambda hold: None
+        held = redlatch.acquire("x", ttl=LONG)
+        held.check()
+        os.closerange(3, 256)
+        pairs = [socket.socketpair() for _ in range(8)]
+        try:
+            held.release()
+        except redlatch.LockLost:
+            say("lost")
+        with redlatch.lock("x", wait=120):
+            pass
+        del held
+        redlatch.close()
+        gc.collect()
+        for pair in pairs:
+            for ours, theirs in pair, pair[::-1]:
+                ours.send(b"data")
+                assert theirs.recv(100) == b"data"
+    """)
+    assert child.finish() == ["lost"]
+
+
+def test_dropped_block_warns(caplog: pytest.LogCaptureFixture, name: str) -> None:
+    contextlib.ExitStack().enter_context(redlatch.lock(name, ttl=LONG))
+    gc.collect()
+    assert f"{name!r} was released because its block was garbage collected" in caplog.text
+    assert_released(name)

@@ -1,0 +1,138 @@
+"""A holder that lost its lock is stopped until it has stopped, and no other holder is."""
+
+import asyncio
+import contextlib
+import signal
+import sys
+
+import pytest
+import redis.asyncio
+
+import redlatch
+from children import Start
+from support import LONG, assert_released, lose
+
+
+def test_swallowed_cancellations_are_repeated_and_cleanup_completes(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("redlatch._stop.CLEANUP_TIME", LONG, raising=False)
+
+    async def main() -> None:
+        steps = []
+        with pytest.raises(redlatch.LockLost):
+            async with redlatch.lock("x", ttl=LONG) as held:
+                lose(held)
+                with contextlib.suppress(asyncio.CancelledError):
+                    await asyncio.Event().wait()
+                with contextlib.suppress(asyncio.CancelledError):
+                    while True:
+                        await asyncio.sleep(0)  # the task is canceled while it awaits no future
+                try:
+                    await asyncio.Event().wait()
+                finally:
+                    await asyncio.sleep(0.2)
+                    steps.append("cleaned up")
+        assert steps == ["cleaned up"]
+        await asyncio.sleep(0.1)  # no cancellation follows the block
+        if sys.version_info >= (3, 11):
+            assert not any(task.cancelling() for task in asyncio.all_tasks())
+
+    asyncio.run(main())
+
+
+def test_endless_cleanup_is_canceled(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("redlatch._stop.CLEANUP_TIME", 0.1, raising=False)
+
+    async def main() -> None:
+        async with redlatch.lock("x", ttl=LONG) as held:
+            try:
+                lose(held)
+                await asyncio.Event().wait()
+            finally:
+                await asyncio.Event().wait()
+
+    with pytest.raises(redlatch.LockLost):
+        asyncio.run(main())
+
+
+def test_busy_redis_client_is_stopped(redis_url: str, name: str) -> None:
+    # Before Python 3.12, the asyncio.wait_for in each command can drop a cancellation.
+    async def main() -> None:
+        async with redis.asyncio.Redis.from_url(redis_url, socket_timeout=LONG) as data:
+            for attempt in range(3):
+                with pytest.raises(redlatch.LockLost):
+                    async with redlatch.lock(f"leader/{attempt}", ttl=LONG) as held:
+                        lose(held)
+                        while True:
+                            await data.incr(name)
+
+    asyncio.run(main())
+
+
+def test_swallowed_interrupt_is_repeated_and_cleanup_completes(start: Start) -> None:
+    child = start("""
+        import _thread, contextlib
+        redlatch._stop.CLEANUP_TIME = LONG
+        try:
+            with redlatch.lock("x", ttl=LONG, on_lost="interrupt") as held:
+                try:
+                    with contextlib.suppress(BaseException):
+                        _thread.start_new_thread(lose, (held,))
+                        time.sleep(LONG)
+                    time.sleep(LONG)
+                finally:
+                    time.sleep(0.2)
+                    say("cleaned up")
+                    redlatch._stop.CLEANUP_TIME = 0
+                    time.sleep(LONG)
+        except redlatch.LockLost:
+            say("lost")
+    """)
+    assert child.finish() == ["cleaned up", "lost"]
+
+
+def test_cancellation_in_a_generators_consumer_names_the_lock() -> None:
+    async def rows():
+        async with redlatch.lock("x", ttl=LONG) as held:
+            yield held
+
+    async def main() -> None:
+        with pytest.raises(asyncio.CancelledError, match="lock was lost"):
+            async with contextlib.aclosing(rows()) as generator:
+                async for held in generator:
+                    lose(held)
+                    await asyncio.Event().wait()
+        await asyncio.sleep(0.1)  # no cancellation follows the generator
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize(("argument", "status"), [("", 0), ("3", 3), ("'lost'", 1)])
+def test_exit_in_a_callback_ends_the_process(start: Start, argument: str, status: int) -> None:
+    child = start(f"""
+        print("buffered")
+        lose(redlatch.acquire("x", ttl=LONG, on_lost=lambda _: sys.exit({argument})))
+        input()
+    """)
+    assert (child.read(), child.wait()) == ("buffered", status)
+
+
+def test_close_is_not_a_loss_for_an_explicit_hold(start: Start) -> None:
+    child = start("""
+        with redlatch.Client() as client:
+            client.acquire("x", ttl=LONG, on_lost="kill")
+            until(lambda: len(sys._current_frames()) > 1 and not redlatch._watch._unwatched)
+        until(lambda: len(sys._current_frames()) == 1 and not redlatch._threads._starting)
+    """)
+    assert child.finish() == []
+    assert_released("x")
+
+
+def test_close_stops_a_running_block(start: Start) -> None:
+    child = start("""
+        with redlatch.lock("x", ttl=LONG, on_lost="kill"):
+            redlatch.close()
+            input()
+    """)
+    assert child.wait() == -signal.SIGKILL
