@@ -131,6 +131,9 @@ func (l *link) queueRequest(raw []byte, args []string) {
 		r.requests[command]++
 		u := pending{subscribes: command == "SUBSCRIBE" || command == "PSUBSCRIBE" || command == "SSUBSCRIBE"}
 		f.held, u.trap = r.takeTraps(args)
+		if f.held == nil && r.stalled != nil && r.stalled(args) {
+			f.held = &Trap{caught: make(chan struct{})} // never released
+		}
 		l.pending = append(l.pending, u)
 	}
 	if f.held != nil {

@@ -51,6 +51,7 @@ type Relay struct {
 	frozen       Direction
 	delay        map[Direction]time.Duration
 	traps        []*Trap // not yet triggered
+	stalled      Match   // nil unless Stall was called
 	links        map[*link]struct{}
 	connections  int
 	requests     map[string]int
@@ -103,6 +104,12 @@ func (r *Relay) Close() {
 // Hold delays the next matching request, and later ones on its connection, until the trap is
 // released. The request then reaches the server even if the client has disconnected.
 func (r *Relay) Hold(match Match) *Trap { return r.set(hold, match) }
+
+// Stall holds every matching request, and later ones on its connection, indefinitely. This is how a
+// sharding proxy appears while one of its shards hangs.
+func (r *Relay) Stall(match Match) {
+	r.change(func() { r.stalled = match })
+}
 
 // DropReply forwards the next matching request and drops its reply, to test client timeouts. The
 // connection stays open and later replies are delivered.

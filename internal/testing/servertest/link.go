@@ -20,6 +20,7 @@ type Link struct {
 
 	mu      sync.Mutex
 	target  string
+	used    bool
 	conns   context.Context // canceled to close the current connections
 	cut     context.CancelFunc
 	blocked chan struct{} // non-nil during a partition, and closed at its end
@@ -77,6 +78,22 @@ func (l *Link) Redirect(target string) {
 	l.conns, l.cut = context.WithCancel(context.Background())
 }
 
+// Switch sends new connections to target. Open ones stay where they are, as after a DNS change.
+func (l *Link) Switch(target string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.target = target
+}
+
+// Used reports whether the link has accepted a connection.
+func (l *Link) Used() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	return l.used
+}
+
 func (l *Link) close() {
 	l.listener.Close()
 	l.mu.Lock()
@@ -93,6 +110,7 @@ func (l *Link) accept() {
 		}
 		l.mu.Lock()
 		ctx, target := l.conns, l.target
+		l.used = true
 		l.mu.Unlock()
 		l.running.Go(func() { l.serve(ctx, client, target) })
 	}
