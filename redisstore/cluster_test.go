@@ -373,7 +373,7 @@ func TestHungMasterDoesNotDelayOtherRenewals(t *testing.T) {
 	s := clusterStore(t, cluster, Options{})
 	var refs []driver.Ref
 	var at []*servertest.RedisServer
-	for i := range 10 {
+	for i := range 10 * apartCalls { // too many to renew one by one
 		name, c := "n"+strconv.Itoa(i), claim(long)
 		st := join(t, s, name, c, lease.Held)
 		refs = append(refs, driver.Ref{Name: name, Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: 2 * long})

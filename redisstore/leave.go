@@ -95,6 +95,7 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 func (s *Store) leave(ctx context.Context, name string, l leaveRequest) (lease.Standing, error) {
 	l.foreign, l.news = s.opts.Foreign, s.keys.news()
 	keys := s.keys.keys(name, l.id)
+	stale := reconnector{store: s}
 	for began := elapsed.Now(); ; {
 		asked := elapsed.Now()
 		r, undone := bound.Call(ctx, func() (reply, error) {
@@ -102,7 +103,7 @@ func (s *Store) leave(ctx context.Context, name string, l leaveRequest) (lease.S
 			defer done()
 			return s.operations.over(c).leave(ctx, keys, l)
 		})
-		if s.retryMigration(ctx, began, undone) {
+		if s.retryMigration(ctx, began, undone) || stale.retry(undone) {
 			continue
 		}
 		if undone != nil && !driver.Done(undone) {

@@ -2,6 +2,7 @@ package redisstore
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/redlatch/redlatch/driver"
@@ -50,13 +51,24 @@ func (s *Store) renewAll(ctx context.Context, refs []driver.Ref) []driver.Outcom
 	outcomes := make([]driver.Outcome, 0, len(refs))
 	for len(refs) > 0 {
 		n := min(len(refs), renewBatch)
-		outcomes = append(outcomes, s.renewSome(ctx, refs[:n])...)
+		outcomes = append(outcomes, s.renewOrSplit(ctx, refs[:n])...)
 		refs = refs[n:]
 	}
 	return outcomes
 }
 
+// renewSome renews refs in one pipeline, which it repeats if it reaches a demoted server.
 func (s *Store) renewSome(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	for stale := (reconnector{store: s}); ; {
+		outcomes := s.renewOnce(ctx, refs)
+		i := slices.IndexFunc(outcomes, func(out driver.Outcome) bool { return out.Err != nil })
+		if i < 0 || !stale.retry(outcomes[i].Err) {
+			return outcomes
+		}
+	}
+}
+
+func (s *Store) renewOnce(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	all := make([]renewal, len(refs))
 	for i, ref := range refs {
 		all[i] = renewal{keys: s.keys.keys(ref.Name, ref.Token.ID), token: ref.Token, ttl: ref.TTL, fence: min(ref.Fence, lease.MaxTicket)}

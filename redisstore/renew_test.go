@@ -3,8 +3,14 @@
 package redisstore
 
 import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/relay"
@@ -72,4 +78,35 @@ func TestLostRenewalResponseKeepsLock(t *testing.T) {
 	if again := renewed(t, s, "n", c, st.Ticket); again.State != lease.Held || again.Lease != ref.TTL {
 		t.Errorf("the next one: %+v", again)
 	}
+}
+
+// A proxy responds in order, so a name on a hung shard blocks the rest of its pipeline.
+func TestHungShardDoesNotBlockOtherRenewals(t *testing.T) {
+	t.Parallel()
+	proxy := relay.Start(t, serve(t).Addr())
+	s := withoutIndex(storeWith(t, &redis.Options{Addr: proxy.Addr(), ContextTimeoutEnabled: true}, Options{}))
+	var refs []driver.Ref
+	const hung = 6 // more than one call can try
+	for i := range hung {
+		refs = append(refs, acquire(t, s, fmt.Sprint("hung", i)))
+	}
+	refs = append(refs, acquire(t, s, "a"), acquire(t, s, "b"))
+	proxy.Stall(func(args []string) bool {
+		return slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "lock:hung") })
+	})
+	eventually(t, "the renewals on the healthy shard", func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var failed []driver.Ref
+		for i, out := range s.Renew(ctx, refs) {
+			switch {
+			case out.Err != nil:
+				failed = append(failed, refs[i])
+			case out.State != lease.Held || i < hung:
+				t.Fatalf("renewal of %s = %v", refs[i].Name, out.State)
+			}
+		}
+		refs = failed
+		return len(refs) == hung
+	})
 }

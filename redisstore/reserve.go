@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -17,6 +18,7 @@ type reserve struct {
 	single *redis.Client // nil for a cluster or a wrapper, which cannot lend a connection
 	plain  bool          // transactions cannot use the pipeline pool
 	needed func() bool   // reports whether the Store has claims
+	pinged atomic.Int64  // a lease.Instant; see pingIdle
 
 	busy     chan struct{} // a semaphore of capacity 1 that guards the fields below
 	conn     conn

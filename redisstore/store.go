@@ -95,6 +95,7 @@ type Store struct {
 	client     redis.UniversalClient
 	kind       clientKind
 	reserve    reserve
+	stalls     stallLog
 	replicas   *replicas // nil unless Options.Replicas is set
 	batchers   sync.Map  // server address to *batchers
 	floor      floor

@@ -120,7 +120,10 @@ func (t transactions) run(ctx context.Context, o optimisticTx) (err error) {
 		changes := tx.TxPipeline()
 		write(changes)
 		cmds, err := changes.Exec(ctx)
-		return cause(cmds, err)
+		if err = cause(cmds, err); demoted(err) {
+			tx.Del(ctx, o.watch[0]+noKey) // go-redis discards the connection after READONLY, but not after EXECABORT
+		}
+		return err
 	})
 }
 
@@ -138,7 +141,7 @@ const noKey = "\x01!"
 // replicaError takes the error of a no-op write and returns it only if the server is a replica, whose
 // reads may be out of date.
 func replicaError(err error) error {
-	if serverCode(err) == "READONLY" {
+	if demoted(err) {
 		return err
 	}
 	return nil
