@@ -107,6 +107,7 @@ func (s *Store) confirmSlowGrant(ctx context.Context, t *table, name string, res
 
 // Leave implements driver.Store.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	defer s.pruneOnTimeout(ctx)
 	t, err := s.findTable(ctx, ticket == 0) // without a ticket, Leave may have to store a tombstone
 	if err != nil {
 		return lease.Standing{}, err

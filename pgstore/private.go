@@ -156,16 +156,8 @@ func (p *privatePool) borrow(ctx context.Context, f func(*pgx.Conn) error) error
 	if err != nil {
 		return acquireError{err}
 	}
-	defer c.Release()
-	err = f(c.Conn())
-	if c.Conn().IsClosed() {
-		// Release would keep the slot occupied for 15 s if the server does not respond.
-		conn := c.Hijack()
-		if hook := p.pool.Config().BeforeClose; hook != nil {
-			hook(conn)
-		}
-	}
-	return err
+	defer release(p.pool, c)
+	return f(c.Conn())
 }
 
 // fallbackDB prefers private connections, and uses the application's if the server is full or

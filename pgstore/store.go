@@ -59,6 +59,7 @@ type Store struct {
 	writers   writers
 	listener  listener
 	sweeper   sweeper
+	pruner    pruner
 
 	mu     sync.Mutex      // orders cancel with the start of goroutines and pools
 	ctx    context.Context // canceled by Close
@@ -75,8 +76,12 @@ func New(program *pgxpool.Pool, o Options) (*Store, error) {
 	}
 	config := func(context.Context) (*pgxpool.Config, error) { return program.Config(), nil }
 	s, err := open(&pgxDB{connSource: appPool{program}}, config, o)
-	if err != nil || !o.SingleConnection {
-		return s, err
+	if err != nil {
+		return nil, err
+	}
+	if !o.SingleConnection {
+		s.pruner.pingIdle = appPool{program}.pingIdle
+		return s, nil
 	}
 	only, err := newPrivatePool(program.Config(), 1, s.onNotification)
 	if err != nil {
@@ -97,7 +102,12 @@ func NewSQL(db *sql.DB, o Options) (*Store, error) {
 		return nil, errors.New("pgstore: NewSQL does not support SingleConnection: use New")
 	}
 	d := &sqlDB{DB: db}
-	return open(d, d.config, o)
+	s, err := open(d, d.config, o)
+	if err != nil {
+		return nil, err
+	}
+	s.pruner.pingIdle = d.pingIdle
+	return s, nil
 }
 
 func open(db database, config func(context.Context) (*pgxpool.Config, error), o Options) (*Store, error) {
