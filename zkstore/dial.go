@@ -20,7 +20,13 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-const lookupTimeout = 3 * time.Second
+const (
+	lookupTimeout = 3 * time.Second
+
+	// minSilence is the shortest time without a response after which the client leaves a server. It is
+	// short enough for a release to succeed on the next one.
+	minSilence = 3 * time.Second
+)
 
 // A dialer chooses servers and connects to them. Unlike the client's default [zk.HostProvider], it
 // keeps host names, so it can verify certificates against them and follow DNS changes.
@@ -184,6 +190,9 @@ func handshakeError(stage, server string, err error) error {
 // A handshakeConn reads the granted session timeout from the server's first response, because the
 // client does not expose it. It also limits the wait for that response, which would otherwise last
 // almost seven session timeouts.
+//
+// Afterwards, it fails when the server is silent despite the session's pings. The client itself
+// would wait for two thirds of the session timeout, by which time the leases have ended.
 type handshakeConn struct {
 	net.Conn
 	sess    *session
@@ -191,6 +200,8 @@ type handshakeConn struct {
 	timeout time.Duration
 	fail    func(error) error
 	header  []byte
+
+	deadline time.Time // the client's, for reads after the handshake
 }
 
 const headerSize = 12 // length, protocol version and session timeout, four bytes each
@@ -199,6 +210,7 @@ func (c *handshakeConn) SetReadDeadline(t time.Time) error {
 	if len(c.header) < headerSize {
 		t = time.Now().Add(c.timeout)
 	}
+	c.deadline = t
 	return c.Conn.SetReadDeadline(t)
 }
 
@@ -210,11 +222,26 @@ func (c *handshakeConn) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *handshakeConn) Read(p []byte) (int, error) {
-	n, err := c.Conn.Read(p)
-	if len(c.header) >= headerSize {
-		return n, err
+// readOrClose reads after the handshake. An error closes the connection, because the client does not
+// reconnect while a write is blocked.
+func (c *handshakeConn) readOrClose(p []byte) (int, error) {
+	deadline := time.Now().Add(c.sess.store.silence)
+	if !c.deadline.IsZero() && c.deadline.Before(deadline) {
+		deadline = c.deadline
 	}
+	_ = c.Conn.SetReadDeadline(deadline) // if the connection is closed, Read reports it
+	n, err := c.Conn.Read(p)
+	if err != nil {
+		c.Close()
+	}
+	return n, err
+}
+
+func (c *handshakeConn) Read(p []byte) (int, error) {
+	if len(c.header) >= headerSize {
+		return c.readOrClose(p)
+	}
+	n, err := c.Conn.Read(p)
 	c.header = append(c.header, p[:n]...)
 	switch {
 	case len(c.header) >= 4 && binary.BigEndian.Uint32(c.header) > maxRequest:

@@ -98,6 +98,7 @@ func newStore(t *testing.T, servers []string, o Options) *Store {
 	// With each server listed twice, a machine stall during one handshake fails no request.
 	s, err := New(slices.Repeat(servers, 2), o)
 	check(t, err)
+	s.silence = o.Session // a stalled machine or a delayed request fails no request either
 	t.Cleanup(func() { exit(s) })
 	return s
 }

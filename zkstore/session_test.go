@@ -81,6 +81,33 @@ func TestLockSurvivesServerRestart(t *testing.T) {
 	}
 }
 
+// On its own, the client would wait for two thirds of the session timeout, longer than this test.
+func TestSilentServerIsLeft(t *testing.T) {
+	t.Parallel()
+	links := []*servertest.Link{servertest.NewLink(t, sharedServer()[0], 0), servertest.NewLink(t, sharedServer()[0], 0)}
+	s, err := New([]string{links[0].Addr(), links[1].Addr()}, Options{Root: "/" + lease.NewID(), Tick: tick, Session: 2 * longTTL})
+	check(t, err)
+	defer exit(s)
+	var current atomic.Value
+	s.dial = func(network, address string, timeout time.Duration) (net.Conn, error) {
+		current.Store(address)
+		return net.DialTimeout(network, address, timeout)
+	}
+	var held lease.Standing
+	c := claim(longTTL)
+	servertest.Eventually(t, servertest.Patience, "the lock", func() bool {
+		held, _ = s.Join(testContext(t), "n", c)
+		return held.State == lease.Held
+	})
+	for _, link := range links {
+		if link.Addr() == current.Load() {
+			link.Block()
+			break
+		}
+	}
+	servertest.Eventually(t, servertest.Patience, "a renewal", func() bool { return renew(testContext(t), s, c, held).State == lease.Held })
+}
+
 func TestStoreReconnectsAfterDataLoss(t *testing.T) {
 	f := newFixture(t)
 	empty := startServer(t).Addr(0)

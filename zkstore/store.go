@@ -36,6 +36,7 @@ type Store struct {
 	dial      zk.Dialer
 	lookup    func(ctx context.Context, host string) ([]string, error)
 	retention time.Duration
+	silence   time.Duration // after which the client leaves a server
 
 	mu       sync.Mutex // never held during I/O or together with another mutex
 	session  *session   // nil until needed, and after it ends
@@ -71,6 +72,7 @@ func New(servers []string, o Options) (*Store, error) {
 		dial:      net.DialTimeout,
 		lookup:    net.DefaultResolver.LookupHost,
 		retention: defaultRetention,
+		silence:   max(o.Tick*3/2, minSilence), // a ping is sent every half tick
 		workers:   make(map[string]*worker),
 	}, nil
 }
