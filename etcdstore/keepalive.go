@@ -2,6 +2,7 @@ package etcdstore
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,10 +33,23 @@ const (
 	// streamRotation is how often one stream is replaced. The login that clientv3 performs for the new
 	// stream refreshes its token, which it cannot do on some servers once the token has expired.
 	streamRotation = time.Minute
+
+	// absentLease is a lease ID that etcd never assigns.
+	absentLease = -1
+
+	// proxyTimeout is the time after which an exchange through the gRPC proxy has stalled. The proxy
+	// forwards keep-alives every 500 ms.
+	proxyTimeout = 750 * time.Millisecond
 )
+
+var errOutOfOrder = errors.New("a keep-alive response arrived out of order")
 
 // A streamPool sends lease keep-alives. Streams are reused because clientv3 logs in for each new
 // one. There are several because a follower forwards a stream's requests to the leader one by one.
+//
+// etcd's gRPC proxy is the exception. While any open stream has renewed a lease, the proxy renews it
+// on its own schedule, and responds to further requests for it only then. Behind the proxy, a stream
+// therefore serves one exchange, and all streams are closed when one stalls.
 type streamPool struct {
 	tasks    *taskGroup
 	client   pb.LeaseClient
@@ -45,14 +59,19 @@ type streamPool struct {
 	rotated  atomic.Int64           // a lease.Instant
 	latency  atomic.Int64           // see hedge
 	interval atomic.Int64           // recent peak of the time between two responses, a time.Duration
+	proxied  atomic.Bool            // the server is known to be the gRPC proxy
+
+	mu      sync.Mutex
+	streams context.Context // the parent of all open streams
+	cancel  context.CancelFunc
 }
 
 type keepAliveRequest struct {
-	ids      []clientv3.LeaseID
-	done     chan struct{} // closed when the fields below are set
-	acks     leaseAcks
-	err      error
-	timedOut bool
+	ids     []clientv3.LeaseID
+	done    chan struct{} // closed when the fields below are set
+	acks    leaseAcks
+	err     error
+	stalled bool // the pool closed the stream
 }
 
 // leaseAcks maps each lease that was renewed to the Raft term of the member that acknowledged it.
@@ -68,6 +87,7 @@ func newStreamPool(tasks *taskGroup, client pb.LeaseClient) *streamPool {
 		tasks: tasks, client: client, requests: make(chan *keepAliveRequest),
 		slots: make(chan struct{}, maxStreams), opening: make(chan struct{}, 1),
 	}
+	p.streams, p.cancel = context.WithCancel(tasks.ctx)
 	p.rotated.Store(int64(elapsed.Now()))
 	p.interval.Store(int64(groupTime / minGroup))
 	return p
@@ -98,7 +118,9 @@ func (p *streamPool) send(ctx context.Context, ids []clientv3.LeaseID) (leaseAck
 		switch {
 		case req.err == nil:
 			return req.acks, nil
-		case reused, req.timedOut: // the stream may have broken while idle, and only ctx limits the wait
+		case req.stalled: // only ctx limits the wait
+			elapsed.Pause(ctx, streamWait) // lets the proxy notice the closed streams
+		case reused: // the stream may have broken while idle
 		case tokenRejected(req.err) && logins < maxLogins:
 			logins++
 		default:
@@ -156,19 +178,30 @@ func (p *streamPool) grow(ctx context.Context, req *keepAliveRequest) (reused bo
 // exchange even if the caller has given up, so a response is never matched to a later request.
 // If the stream is due for rotation, serve returns the first request for its replacement.
 func (p *streamPool) serve(req *keepAliveRequest, opened func()) *keepAliveRequest {
-	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(p.tasks.ctx))
+	ctx, cancel := p.streamContext()
 	defer cancel()
 	timeout := time.AfterFunc(openTimeout, cancel)
 	stream, err := p.client.LeaseKeepAlive(ctx)
 	opened()
 	for {
+		proxied := p.proxied.Load()
 		if req.err = err; err == nil {
-			timeout.Reset(streamTimeout)
-			req.acks, req.err = p.exchange(stream, req.ids)
+			limit := streamTimeout
+			if proxied {
+				limit = proxyTimeout
+			}
+			timeout.Reset(limit)
+			req.acks, req.err = p.exchange(stream, req.ids, !proxied)
 		}
-		req.timedOut = !timeout.Stop()
+		if timedOut := !timeout.Stop(); errors.Is(req.err, errOutOfOrder) || timedOut && proxied {
+			p.proxied.Store(true)
+			p.closeStreams()
+		} else if timedOut {
+			cancel()
+		}
+		req.stalled = ctx.Err() != nil
 		close(req.done)
-		if req.err != nil {
+		if req.err != nil || proxied {
 			return nil
 		}
 		select {
@@ -182,33 +215,70 @@ func (p *streamPool) serve(req *keepAliveRequest, opened func()) *keepAliveReque
 	}
 }
 
+func (p *streamPool) streamContext() (context.Context, context.CancelFunc) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return context.WithCancel(clientv3.WithRequireLeader(p.streams))
+}
+
+func (p *streamPool) closeStreams() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.cancel()
+	p.streams, p.cancel = context.WithCancel(p.tasks.ctx)
+}
+
 func (p *streamPool) rotationDue() bool {
 	now, last := elapsed.Now(), p.rotated.Load()
 	return now.Sub(lease.Instant(last)) > streamRotation && p.rotated.CompareAndSwap(last, int64(now))
 }
 
-func (p *streamPool) exchange(stream pb.Lease_LeaseKeepAliveClient, ids []clientv3.LeaseID) (leaseAcks, error) {
+// exchange renews the leases. With checkOrder, it follows a stalled request with one for a lease that
+// does not exist. A member responds in order however slow it is, so only the proxy lets that one pass.
+func (p *streamPool) exchange(stream pb.Lease_LeaseKeepAliveClient, ids []clientv3.LeaseID, checkOrder bool) (leaseAcks, error) {
 	for _, id := range ids {
 		if stream.Send(&pb.LeaseKeepAliveRequest{ID: int64(id)}) != nil {
 			break // Recv returns the cause
 		}
 	}
-	acks := make(leaseAcks, len(ids))
+	if !checkOrder {
+		return p.receive(stream, len(ids))
+	}
+	sent := make(chan struct{})
+	check := time.AfterFunc(proxyTimeout, func() {
+		defer close(sent)
+		_ = stream.Send(&pb.LeaseKeepAliveRequest{ID: absentLease}) // Recv returns the cause
+	})
+	acks, err := p.receive(stream, len(ids))
+	if !check.Stop() && err == nil {
+		<-sent
+		_, err = stream.Recv()
+	}
+	return acks, err
+}
+
+// receive reads the responses for n leases.
+func (p *streamPool) receive(stream pb.Lease_LeaseKeepAliveClient, n int) (leaseAcks, error) {
+	acks := make(leaseAcks, n)
 	var first time.Time
-	for i := range ids {
+	for i := range n {
 		resp, err := stream.Recv()
 		if err != nil {
 			return nil, err
+		}
+		id := clientv3.LeaseID(resp.ID)
+		if id == absentLease {
+			return nil, errOutOfOrder
 		}
 		if i == 0 {
 			first = time.Now()
 		}
 		if resp.TTL > 0 {
-			acks[clientv3.LeaseID(resp.ID)] = resp.Header.GetRaftTerm()
+			acks[id] = resp.Header.GetRaftTerm()
 		}
 	}
-	if n := int64(len(ids) - 1); n > 0 {
-		p.interval.Store(max(int64(time.Since(first))/n, p.interval.Load()*3/4))
+	if n > 1 {
+		p.interval.Store(max(int64(time.Since(first))/int64(n-1), p.interval.Load()*3/4))
 	}
 	return acks, nil
 }
