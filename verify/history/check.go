@@ -88,8 +88,9 @@ type index struct {
 	calls      map[callID]*call
 	processes  map[string]*process
 	names      map[string]*name
-	outages    []span    // service outages; the last may be open
-	dataLosses []Instant // times of data loss
+	outages    []span           // service outages; the last may be open
+	spared     map[Instant]bool // the starts of the outages that left a healthy path
+	dataLosses []Instant        // times of data loss
 	over       Instant
 }
 
@@ -113,6 +114,7 @@ type call struct {
 	first, last Instant // stamps
 	how         string  // how it ended
 	completed   bool    // completed a run-once job
+	lost        Instant // when the holder found it lost, or 0
 }
 
 func (c *call) String() string {
@@ -131,6 +133,7 @@ type name struct {
 
 func newIndex(records []Record) (*index, error) {
 	h := &index{calls: make(map[callID]*call), processes: make(map[string]*process), names: make(map[string]*name)}
+	h.spared = make(map[Instant]bool)
 	// A stable sort preserves each process's order for equal times.
 	records = slices.Clone(records)
 	slices.SortStableFunc(records, func(a, b Record) int { return cmp.Compare(a.At, b.At) })
@@ -158,6 +161,12 @@ func (h *index) add(r Record) error {
 			spans = &h.name(r.Name).outages
 		}
 		return addOutage(spans, r)
+	case Spared:
+		if len(h.outages) == 0 || h.outages[len(h.outages)-1].to != 0 {
+			return fmt.Errorf("no outage is open: %+v", r)
+		}
+		h.spared[h.outages[len(h.outages)-1].from] = true
+		return nil
 	case Forgot:
 		h.dataLosses = append(h.dataLosses, r.At)
 		return nil
@@ -209,6 +218,8 @@ func (c *call) add(h *index, r Record) error {
 	switch r.Kind {
 	case Gave, Ended:
 		c.how = r.Note
+	case Lost:
+		c.lost = r.At
 	case Did:
 		c.completed = true
 	case Wrote:

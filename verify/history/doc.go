@@ -31,6 +31,12 @@
 // process that is paused or about to be. Such grants happen because a paused process stays
 // subscribed. Time during an outage does not count.
 //
+// # Needless losses
+//
+// A hold is lost needlessly if its process ran, and a healthy path to the service existed, from one
+// TTL before its last stamp until it found the loss. [NeedlessLosses] lists such holds. A stall of the
+// machine is not recorded and looks the same, so they are not violations.
+//
 // # Late writes
 //
 // Once a fenced resource has accepted a holder's write, it must accept none from an earlier holder.

@@ -20,6 +20,7 @@ const (
 	Hold  Kind = "hold"  // a stamp: the hold is trusted
 	Gave  Kind = "gave"  // the acquire failed; Note is the reason
 	Ended Kind = "ended" // the hold ended; Note is the outcome
+	Lost  Kind = "lost"  // the holder found that its hold had ended for lack of a renewal
 	Did   Kind = "did"   // the service acknowledged the completion of a run-once job
 	Batch Kind = "batch" // one call to the server carried several requests; Note is their number
 
@@ -39,6 +40,7 @@ const (
 	Over    Kind = "over" // the end of the checked period
 
 	Broke  Kind = "broke"  // an outage of the service, or only of Name, began; Note is the cause
+	Spared Kind = "spared" // the open outage of the service leaves every client a healthy path
 	Healed Kind = "healed" // the outage ended
 	Forgot Kind = "forgot" // the service lost its data
 )

@@ -118,6 +118,9 @@ func (r *run) inject(ctx context.Context, n Nemesis, random *rand.Rand) error {
 		return n.trigger(random)
 	}
 	r.log.Add(history.Record{Kind: history.Broke, At: before, Note: n.Name})
+	if n.spares {
+		r.log.Add(history.Record{Kind: history.Spared, At: before, Note: n.Name})
+	}
 	heal, err := n.begin(random)
 	if err != nil {
 		return err

@@ -190,7 +190,7 @@ func (s *redisServer) nemeses() []Nemesis {
 			}
 			return nil
 		}},
-		{Name: "messages", About: "pub/sub messages to half of the clients are silently dropped", begin: s.onOneSide(
+		{Name: "messages", About: "pub/sub messages to half of the clients are silently dropped", spares: true, begin: s.onOneSide(
 			func(r *relay.Relay, _ *rand.Rand) { r.DropMessages(true) },
 			func(r *relay.Relay, _ *rand.Rand) { r.DropMessages(false) })},
 

@@ -91,6 +91,7 @@ func failures(all []member, leader func() int) []Nemesis {
 		all[i].kill()
 		return func() error { all[i].restart(); return nil }, nil
 	}
+	follower := func(r *rand.Rand) int { return (leader() + 1 + r.IntN(len(all)-1)) % len(all) }
 	return []Nemesis{
 		{
 			Name: "freeze leader", About: "the leader is paused for longer than a lease (SIGSTOP)",
@@ -98,8 +99,8 @@ func failures(all []member, leader func() int) []Nemesis {
 			lasts: func(ttl time.Duration) (least, most time.Duration) { return ttl + ttl/5, 3 * ttl },
 		},
 		{Name: "kill leader", About: "the leader is killed and restarted", begin: func(*rand.Rand) (func() error, error) { return kill(leader()) }},
-		{Name: "freeze", About: "one server is paused (SIGSTOP)", begin: func(r *rand.Rand) (func() error, error) { return freeze(r.IntN(len(all))) }},
-		{Name: "kill", About: "one server is killed and restarted", begin: func(r *rand.Rand) (func() error, error) { return kill(r.IntN(len(all))) }},
+		{Name: "freeze", About: "a follower is paused (SIGSTOP)", spares: true, begin: func(r *rand.Rand) (func() error, error) { return freeze(follower(r)) }},
+		{Name: "kill", About: "a follower is killed and restarted", spares: true, begin: func(r *rand.Rand) (func() error, error) { return kill(follower(r)) }},
 	}
 }
 

@@ -18,17 +18,21 @@ type Result struct {
 	history.Verdict
 	Coverage
 
-	Config Config
-	Took   time.Duration
-	Done   map[string]int // counts of faults and process events
-	Ends   map[string]int // counts of call outcomes
-	Odd    []string       // unexpected outcomes
-	Left   []string       // names still locked after all workers exited and their leases expired
-	Linear Linear
+	Config   Config
+	Took     time.Duration
+	Done     map[string]int // counts of faults and process events
+	Ends     map[string]int // counts of call outcomes
+	Odd      []string       // unexpected outcomes
+	Needless []string       // holds that were lost while a healthy path existed; not violations
+	Left     []string       // names still locked after all workers exited and their leases expired
+	Linear   Linear
 }
 
 // Bad reports whether the run found a violation.
 func (r Result) Bad() bool { return len(r.Faults)+len(r.Odd)+len(r.Left)+len(r.Linear.Wrong) > 0 }
+
+// mostLosses is the number of needless losses that a summary shows.
+const mostLosses = 5
 
 // String returns a summary of the run.
 func (r Result) String() string {
@@ -63,6 +67,12 @@ func (r Result) String() string {
 		line("jobs", "%d repeated, %d calls skipped as already done", r.Count(history.Again), jobs)
 	}
 	line("stuck", "%d; longest wait for a name without a holder: %s (limit %s)", r.Count(history.Stuck), r.Longest.Round(time.Millisecond), r.Config.Limit)
+	if r.Config.Peer == "" {
+		line("needless losses", "%d holds were lost while a healthy path existed", len(r.Needless))
+		for _, loss := range r.Needless[:min(len(r.Needless), mostLosses)] {
+			line("", "%s", loss)
+		}
+	}
 	line("left locked", "%d", len(r.Left))
 	if r.Config.Peer == "" {
 		line("linearizable", "%s", r.Linear)

@@ -109,6 +109,9 @@ type Nemesis struct {
 	// be selected by name.
 	Forgets bool
 
+	// spares marks an outage that leaves every client a healthy path, so holds should survive it.
+	spares bool
+
 	// A service fault sets one of these. trigger completes before it returns, and liveness is still
 	// checked. begin starts an outage that lasts until heal is called, during which it is not.
 	trigger func(random *rand.Rand) error

@@ -157,13 +157,14 @@ func stream(process string, goroutine int) uint64 {
 }
 
 type turn struct {
-	w      *worker
-	name   string
-	call   uint64
-	random *rand.Rand
-	held   bool
-	writes bool   // write to the register
-	early  string // set if the server dropped the lock while it was trusted
+	w       *worker
+	name    string
+	call    uint64
+	random  *rand.Rand
+	held    bool
+	noRenew bool   // the hold is meant to expire
+	writes  bool   // write to the register
+	early   string // set if the server dropped the lock while it was trusted
 }
 
 func (t *turn) write(r history.Record) {
@@ -224,6 +225,14 @@ func (t *turn) lost(err error) {
 	loss, ok := errors.AsType[*redlatch.LostError](err)
 	if ok && (loss.Loss.Why == lease.Taken || loss.Loss.Why == lease.Vanished) {
 		t.early = lostEarly + ": " + err.Error()
+	}
+}
+
+// noteLoss records a hold that ended with err, if it was lost for lack of a renewal.
+func (t *turn) noteLoss(err error) {
+	loss, ok := errors.AsType[*redlatch.LostError](err)
+	if ok && !t.noRenew && (loss.Loss.Why == lease.Expired || loss.Loss.Why == lease.Unreachable) {
+		t.write(history.Record{Kind: history.Lost, At: history.Now()})
 	}
 }
 

@@ -115,6 +115,7 @@ func (w *worker) semaphore(ctx context.Context, random *rand.Rand) {
 }
 
 func (w *worker) takeWith(ctx context.Context, t *turn, o redlatch.Options, share string) {
+	t.noRenew = o.NoRenew
 	t.write(history.Record{Kind: history.Want, At: history.Now(), Note: share})
 
 	var held *redlatch.Held
@@ -141,6 +142,7 @@ func (w *worker) takeWith(ctx context.Context, t *turn, o redlatch.Options, shar
 func (t *turn) finish(ctx context.Context, err error) {
 	end := history.Record{Kind: history.Ended, At: history.Now(), Note: cmp.Or(t.early, classify(err))}
 	if t.held {
+		t.noteLoss(err)
 		t.write(end)
 		return
 	}
@@ -168,6 +170,7 @@ func (w *worker) job(ctx context.Context, random *rand.Rand) {
 	limit, cancel := context.WithTimeout(ctx, 8*w.Pace)
 	defer cancel()
 	o := once.Options{Lock: w.options(random), Wait: random.IntN(2) == 0}
+	t.noRenew = o.Lock.NoRenew
 	_, err := once.Do(limit, w.locks, key, slot, o, func(ctx context.Context, held *redlatch.Held) (string, error) {
 		t.hold(ctx, held)
 		if random.IntN(4) == 0 {
@@ -211,7 +214,8 @@ func (w *worker) several(ctx context.Context, random *rand.Rand) {
 	names := []string{setOf(w.any(random)), setOf(w.any(random)), setOf(w.any(random))}
 	slices.Sort(names)
 	names = slices.Compact(names)
-	held, err := w.locks.LockAll(ctx, names, w.options(random))
+	o := w.options(random)
+	held, err := w.locks.LockAll(ctx, names, o)
 	if err != nil {
 		w.backOff(ctx, random)
 		return
@@ -220,7 +224,7 @@ func (w *worker) several(ctx context.Context, random *rand.Rand) {
 	var holds []*redlatch.Held
 	for _, one := range held.Each() {
 		t := w.next(random, one.Name())
-		t.held = true
+		t.held, t.noRenew = true, o.NoRenew
 		t.write(history.Record{Kind: history.Want, At: history.Now()})
 		turns, holds = append(turns, t), append(holds, one)
 	}
@@ -246,6 +250,7 @@ func (w *worker) several(ctx context.Context, random *rand.Rand) {
 	}
 	err = held.Unlock()
 	for _, t := range turns {
+		t.noteLoss(err)
 		t.write(history.Record{Kind: history.Ended, At: history.Now(), Note: cmp.Or(t.early, classify(err))})
 	}
 }
