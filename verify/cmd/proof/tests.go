@@ -17,7 +17,7 @@ import (
 
 // withoutRace lists packages that measure latency or saturate the machine. The race detector would
 // distort their results.
-var withoutRace = []string{"bench", "verify/cutoff", "verify/deadline", "verify/herd", "verify/profile", "verify/redlock", "verify/released", "verify/torture"}
+var withoutRace = []string{"bench", "verify/cutoff", "verify/deadline", "verify/healthy", "verify/herd", "verify/profile", "verify/redlock", "verify/released", "verify/torture"}
 
 // testProofs returns one proof for the long tests of each package.
 func testProofs() ([]proof, error) {
