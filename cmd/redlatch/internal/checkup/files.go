@@ -2,8 +2,11 @@ package checkup
 
 import (
 	"context"
+	"errors"
+	"io/fs"
+	"path/filepath"
 
-	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/filestore"
 )
 
 // Files holds the facts about a lock directory.
@@ -14,6 +17,9 @@ type Files struct {
 	System fileSystem
 	Boot   string // the boot ID; "" if unknown
 	Trial  error
+
+	SealDir    string // Dir, unless that is root's default directory
+	SealSystem fileSystem
 }
 
 // fileSystem describes the file system that contains a directory.
@@ -22,13 +28,22 @@ type fileSystem struct {
 	kind  string // "" if the type is not recognized
 	bytes uint64 // available to this user
 	files uint64 // free inodes; MaxUint64 if there is no limit
+
+	readOnly bool // for this user
 }
 
+func (s fileSystem) inMemory() bool { return s.kind == "tmpfs" || s.kind == "ramfs" }
+
 // GatherFiles collects the facts about a directory. err is the error from opening its store.
-func GatherFiles(ctx context.Context, dir string, store driver.Store, err error) *Files {
+func GatherFiles(ctx context.Context, dir string, store *filestore.Store, err error) *Files {
 	f := &Files{Dir: dir, Open: err, Boot: bootID()}
 	if f.System = statFileSystem(dir); err == nil {
-		f.Trial = try(ctx, store)
+		f.Trial, f.SealDir = try(ctx, store), store.SealDir()
+		f.SealSystem = statFileSystem(f.SealDir)
+		for at := f.SealDir; errors.Is(f.SealSystem.err, fs.ErrNotExist) && at != filepath.Dir(at); { // the first seal creates it
+			at = filepath.Dir(at)
+			f.SealSystem = statFileSystem(at)
+		}
 	}
 	return f
 }
@@ -48,6 +63,7 @@ func Directory(f *Files) []Finding {
 		{"directory", func(f *Files) Finding { return ok("%s is writable and private to this user", f.Dir) }},
 		{trial, func(f *Files) Finding { return checkTrial(f.Trial) }},
 		{"file-system", checkFileSystem},
+		{"durability", checkSealStorage},
 		{"room", checkRoom},
 		{"boot", checkBoot},
 	} {
@@ -74,6 +90,21 @@ func checkFileSystem(f *Files) Finding {
 	return ok("%s, a local file system", f.System.kind)
 }
 
+func checkSealStorage(f *Files) Finding {
+	const lost = "a reboot repeats completed once jobs, ends pauses and erases history"
+	switch s := f.SealSystem; {
+	case s.err != nil:
+		return unknown("", "cannot examine the file system: %v", s.err)
+	case s.inMemory():
+		return warn("use a directory on a disk", "%s is on volatile storage (%s): %s", f.SealDir, s.kind, lost)
+	case f.SealDir == f.Dir:
+		return ok("completed jobs, pauses and history survive a reboot")
+	case s.readOnly || s.bytes < minBytes || s.files < minFiles:
+		return warn("make it writable, or free disk space", "%s is read-only or full, so new records are only on volatile storage: %s", f.SealDir, lost)
+	}
+	return ok("%s is volatile, but completed jobs, pauses and history are kept in %s", f.Dir, f.SealDir)
+}
+
 // Thresholds for a failure and a warning. The minimum is enough for one process with a few locks.
 const (
 	minBytes, fewBytes = 1 << 20, 16 << 20
@@ -97,5 +128,5 @@ func checkBoot(f *Files) Finding {
 	if f.Boot == "" {
 		return ok("this system has no boot ID: leases use the wall clock, but a process's locks are still released when it exits")
 	}
-	return ok("boot ID %s: a reboot releases all locks", f.Boot)
+	return ok("boot ID %s: a reboot releases the locks of all processes", f.Boot)
 }

@@ -28,6 +28,7 @@ func statFileSystem(dir string) fileSystem {
 		return fileSystem{err: os.NewSyscallError("statfs", err)}
 	}
 	s := fileSystem{kind: kinds[uint32(st.Type)], bytes: st.Bavail * uint64(st.Bsize), files: st.Ffree}
+	s.readOnly = unix.Access(dir, unix.W_OK) != nil
 	if st.Files == 0 {
 		s.files = math.MaxUint64
 	}

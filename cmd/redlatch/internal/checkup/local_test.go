@@ -13,22 +13,27 @@ func TestDirectories(t *testing.T) {
 		want   Result
 		reason string
 	}{
-		"healthy":            {func(f *Files) {}, "file-system", OK, "ext4"},
-		"open fails":         {func(f *Files) { f.Open = errSilent }, "directory", Fail, "silent"},
-		"overlay":            {func(f *Files) { f.System.kind = overlay }, "file-system", Warn, "this container only"},
-		"unknown type":       {func(f *Files) { f.System.kind = "" }, "file-system", Unknown, "unrecognized"},
-		"statfs fails":       {func(f *Files) { f.System.err = errSilent }, "file-system", Unknown, "silent"},
-		"free space unknown": {func(f *Files) { f.System.err = errSilent }, "room", Unknown, "silent"},
-		"enough space":       {func(f *Files) {}, "room", OK, "64.0 MiB"},
-		"low space":          {func(f *Files) { f.System.bytes = 2 << 20 }, "room", Warn, "2.0 MiB"},
-		"no space":           {func(f *Files) { f.System.bytes = 1 << 10 }, "room", Fail, "1 KiB"},
-		"few files":          {func(f *Files) { f.System.files = 100 }, "room", Warn, "100 files"},
-		"no files":           {func(f *Files) { f.System.files = 0 }, "room", Fail, "0 files"},
-		"boot ID":            {func(f *Files) {}, "boot", OK, "b:"},
-		"no boot ID":         {func(f *Files) { f.Boot = "" }, "boot", OK, "wall clock"},
-		"trial lock fails":   {func(f *Files) { f.Trial = errSilent }, "lock", Fail, "silent"},
+		"healthy":             {func(f *Files) {}, "file-system", OK, "ext4"},
+		"open fails":          {func(f *Files) { f.Open = errSilent }, "directory", Fail, "silent"},
+		"overlay":             {func(f *Files) { f.System.kind = overlay }, "file-system", Warn, "this container only"},
+		"unknown type":        {func(f *Files) { f.System.kind = "" }, "file-system", Unknown, "unrecognized"},
+		"statfs fails":        {func(f *Files) { f.System.err = errSilent }, "file-system", Unknown, "silent"},
+		"free space unknown":  {func(f *Files) { f.System.err = errSilent }, "room", Unknown, "silent"},
+		"on a disk":           {func(f *Files) {}, "durability", OK, "survive a reboot"},
+		"in memory":           {func(f *Files) { f.SealSystem.kind = "tmpfs" }, "durability", Warn, "/d is on volatile storage"},
+		"seals on a disk":     {func(f *Files) { f.System.kind, f.SealDir = "tmpfs", "/s" }, "durability", OK, "kept in /s"},
+		"seals are read-only": {func(f *Files) { f.SealDir, f.SealSystem.readOnly = "/s", true }, "durability", Warn, "/s is read-only"},
+		"enough space":        {func(f *Files) {}, "room", OK, "64.0 MiB"},
+		"low space":           {func(f *Files) { f.System.bytes = 2 << 20 }, "room", Warn, "2.0 MiB"},
+		"no space":            {func(f *Files) { f.System.bytes = 1 << 10 }, "room", Fail, "1 KiB"},
+		"few files":           {func(f *Files) { f.System.files = 100 }, "room", Warn, "100 files"},
+		"no files":            {func(f *Files) { f.System.files = 0 }, "room", Fail, "0 files"},
+		"boot ID":             {func(f *Files) {}, "boot", OK, "b:"},
+		"no boot ID":          {func(f *Files) { f.Boot = "" }, "boot", OK, "wall clock"},
+		"trial lock fails":    {func(f *Files) { f.Trial = errSilent }, "lock", Fail, "silent"},
 	} {
 		f := &Files{Dir: "/d", System: fileSystem{kind: "ext4", bytes: 64 << 20, files: math.MaxUint64}, Boot: "b"}
+		f.SealDir, f.SealSystem = f.Dir, f.System
 		c.change(f)
 		if got := findingOf(t, Directory(f), c.check); got.Result != c.want || !strings.Contains(got.Reason, c.reason) {
 			t.Errorf("%s: %+v, want %s and %q", what, got, c.want, c.reason)
