@@ -53,6 +53,9 @@ func Open(ctx context.Context, u storeurl.URL, o Options) (*Conn, error) {
 	if err := o.checkCredentials(u); err != nil {
 		return nil, InvalidURL(err)
 	}
+	for _, empty := range u.EmptyPasswords() {
+		o.OnWarning(empty)
+	}
 	conn, err := open(ctx, u, o)
 	if err != nil {
 		if !errors.Is(err, redlatch.ErrUnavailable) {

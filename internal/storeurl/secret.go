@@ -70,6 +70,24 @@ func (u URL) PasswordEnvs() []string { return u.sources(func(s secret) string { 
 // PasswordFiles returns the paths of the files that contain passwords.
 func (u URL) PasswordFiles() []string { return u.sources(func(s secret) string { return s.file }) }
 
+// EmptyPasswords describes each password file or variable that is empty. That is valid, because the
+// server may need no password. Pipes are left out, because they can be read only once.
+func (u URL) EmptyPasswords() []string {
+	return u.sources(func(s secret) string {
+		source := "the variable " + s.env
+		if s.env == "" {
+			if info, err := os.Stat(s.file); err != nil || !info.Mode().IsRegular() {
+				return ""
+			}
+			source = "the password file " + s.file
+		}
+		if password, err := s.value(); err != nil || password != "" {
+			return ""
+		}
+		return source + " is empty"
+	})
+}
+
 func (u URL) sources(field func(secret) string) []string {
 	var names []string
 	for _, server := range append([]URL{u}, u.members...) {

@@ -19,7 +19,7 @@ func (u URL) TLSConfig() (*tls.Config, error) {
 		config.ServerName = ServerName(u.Addr)
 	}
 	if u.CA != "" {
-		pem, err := u.readTLSFile(u.CA)
+		pem, err := u.readPEM(u.CA)
 		if err != nil {
 			return nil, fmt.Errorf("tls_ca: %w", err)
 		}
@@ -29,11 +29,11 @@ func (u URL) TLSConfig() (*tls.Config, error) {
 		}
 	}
 	if u.Cert != "" {
-		cert, err := u.readTLSFile(u.Cert)
+		cert, err := u.readPEM(u.Cert)
 		if err != nil {
 			return nil, fmt.Errorf("tls_cert: %w", err)
 		}
-		key, err := u.readTLSFile(u.Key)
+		key, err := u.readPEM(u.Key)
 		if err != nil {
 			return nil, fmt.Errorf("tls_key: %w", err)
 		}
@@ -44,6 +44,14 @@ func (u URL) TLSConfig() (*tls.Config, error) {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	return config, nil
+}
+
+func (u URL) readPEM(path string) (string, error) {
+	text, err := u.readTLSFile(path)
+	if err == nil && strings.TrimSpace(text) == "" {
+		err = fmt.Errorf("%s is empty", path)
+	}
+	return text, err
 }
 
 // ServerName returns the name that the certificate of the server at addr must match.

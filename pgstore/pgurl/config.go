@@ -35,7 +35,7 @@ func poolConfig(u storeurl.URL, hooks opener.Options) (*pgxpool.Config, error) {
 	}
 	config, err := parse(u)
 	if err != nil {
-		return nil, err
+		return nil, withEmptyFiles(err, u.Database)
 	}
 	if err := checkService(u, config.ConnConfig); err != nil {
 		return nil, err

@@ -137,6 +137,29 @@ func TestPasswordFileContents(t *testing.T) {
 	}
 }
 
+func TestEmptyCredentialsAreNamed(t *testing.T) {
+	t.Parallel()
+	addr, empty := servertest.Redis(t, servertest.RedisConfig{Password: "s3cret"}).Addr(), fileWith(t, "\n")
+	url := "redis://" + addr + "?password_file=" + empty
+	hint := "the password file " + empty + " is empty: "
+	wantContains(t, start(t, url, "run", "x", "--", "true").want(codeDenied).err.String(), hint)
+	wantContains(t, startEnv(t, environ("PW=", urlVariable+"=redis://"+addr+"?password_env=PW"), "who", "x").want(codeDenied).err.String(), "PW is empty: ")
+	for _, store := range []string{
+		"rediss://" + addr + "?tls_ca=" + empty, "rediss://" + addr + "?tls_cert=" + empty + "&tls_key=" + empty,
+		"postgres://" + addr + "/db?sslmode=verify-full&sslrootcert=" + empty,
+	} {
+		wantContains(t, start(t, store, "who", "x").want(codeUsage).err.String(), empty+" is empty")
+	}
+
+	c, _ := startAgent(t)
+	c.send(`{"id":1,"op":"hello","protocol":1,"store":%q}`, url).expect(`"version"`, "is empty")
+	c.send(`{"id":2,"op":"acquire","name":"x","wait_ms":600000}`).expect(`"denied"`, hint)
+
+	// A server without a password accepts an empty one.
+	open := servertest.Redis(t, servertest.RedisConfig{}).Addr()
+	start(t, "redis://"+open+"?password_file="+empty, "run", "x", "--", "true").want(0)
+}
+
 func TestOversizedFilesAreRejected(t *testing.T) {
 	t.Parallel()
 	huge := fileWith(t, strings.Repeat("#", 5<<20))

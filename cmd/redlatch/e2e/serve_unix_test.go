@@ -216,7 +216,7 @@ func TestServeRejectsInvalidFlags(t *testing.T) {
 		"--listen [::]:0":                    "requires a token",
 		"--allow-host ops.example":           "requires a token",
 		"--allow-host https://ops.example":   "without a scheme",
-		"--token-file " + os.DevNull:         "16",
+		"--token-file " + os.DevNull:         "is empty",
 		"--token-file /nowhere/token":        "no such file",
 		"--listen 9746":                      "HOST:PORT",
 		"--listen 127.0.0.1:99999":           "HOST:PORT",

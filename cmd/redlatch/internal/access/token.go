@@ -22,6 +22,9 @@ func CheckToken(token string) error {
 	if strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return errors.New("the token contains an invalid character: use printable ASCII without spaces")
 	}
+	if token == "" {
+		return fmt.Errorf("it is empty: use a token of at least %d random characters", minTokenLength)
+	}
 	if len(token) < minTokenLength {
 		return fmt.Errorf("the token is too short: use at least %d random characters", minTokenLength)
 	}

@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"strings"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -18,8 +19,10 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/buildinfo"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
 // New returns the agent command.
@@ -61,9 +64,17 @@ func serve(ctx context.Context, a *app.App) {
 	messages := console.New(a.Stdout, &warnings)
 	messages.Quiet = true
 	version, _ := buildinfo.Version()
+	var url atomic.Pointer[storeurl.URL] // set when the store is open
+	explain := func(err error) *exit.Error {
+		f := diagnose.Explain(err)
+		if u := url.Load(); u != nil && f.Hint == diagnose.HintLogin {
+			diagnose.RefineHint(f, *u)
+		}
+		return f
+	}
 	warnings.agent = agent.New(agent.Config{
-		Version: version, Explain: diagnose.Explain, Redact: messages.Redact,
-		Open: func(hello agent.Hello) (*agent.Backend, error) { return open(a, messages, hello) },
+		Version: version, Explain: explain, Redact: messages.Redact,
+		Open: func(hello agent.Hello) (*agent.Backend, error) { return open(a, messages, hello, &url) },
 	})
 	in, out := agent.Stdio()
 	warnings.agent.Serve(ctx, in, out)

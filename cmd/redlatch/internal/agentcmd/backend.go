@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -18,10 +19,11 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/internal/input"
+	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
 // open opens the store that hello selects. It does not modify base, because hello can be retried.
-func open(base *app.App, messages *console.Console, hello agent.Hello) (*agent.Backend, error) {
+func open(base *app.App, messages *console.Console, hello agent.Hello, url *atomic.Pointer[storeurl.URL]) (*agent.Backend, error) {
 	a := new(*base)
 	a.Console, a.AllowMemory, a.LocalByDefault, a.NoHandoffGap = messages, true, true, !hello.Foreign
 	if err := cmp.Or(
@@ -34,6 +36,7 @@ func open(base *app.App, messages *console.Console, hello agent.Hello) (*agent.B
 	if err != nil {
 		return nil, err
 	}
+	url.Store(&a.StoreURL)
 	owner, _ := a.Settings.Lookup("owner", "")
 	locks, err := store.Locker(redlatch.Config{
 		Owner: redlatch.Owner{Name: cmp.Or(hello.Owner, owner.Text()), PID: int(hello.PID), Command: hello.Program},

@@ -176,6 +176,8 @@ func deniedHint(u storeurl.URL, err error) string {
 		return "run this SQL as the schema's owner:\n" + strings.TrimSpace(pgstore.Schema) + "\n" + grantSQL(u)
 	case sqlState("42501")(err) && !HasType[*pgconn.ConnectError](err):
 		return "run this SQL as the table's owner:\n" + grantSQL(u)
+	case len(u.EmptyPasswords()) > 0:
+		return strings.Join(u.EmptyPasswords(), ", and ") + ": put the password there"
 	case externalText("WRONGPASS")(err) && slices.ContainsFunc(append(u.Servers(), u), storeurl.URL.LoneUser):
 		return HintLoneUser
 	case len(files) > 0:
