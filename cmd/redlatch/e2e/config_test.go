@@ -395,3 +395,30 @@ func TestInvalidStoreErrorNamesConfigFile(t *testing.T) {
 	p := startEnv(t, configured(t, `store = "reds://x"`), "run", "x", "--", "true").want(codeConfig)
 	wantContains(t, p.err.String(), ".toml: ", "reds://")
 }
+
+func TestLockSettingsForPrefix(t *testing.T) {
+	t.Parallel()
+	env := configured(t, "[locks.\"*/nightly/\"]\nexpect = \"25h\"\n")
+	for name, want := range map[string]bool{"eu/nightly/a": true, "eu/nightly/a/b": true, "eu/nightly": false, "eu/nightly2/a": false} {
+		if out := startEnv(t, env, "config", "show", name).want(0).out.String(); strings.Contains(out, "25h") != want {
+			t.Errorf("the settings of %s are\n%s", name, out)
+		}
+	}
+}
+
+func TestSyntaxErrorNearURLNamesItsCause(t *testing.T) {
+	t.Parallel()
+	const store = `store = "redis://:hunter2@host"`
+	for text, want := range map[string]string{
+		strings.Replace(store, " ", "\u00a0", 1): "U+00A0",
+		store + "\rnamespace = \"a\"\r":          "carriage return",
+		"```toml\n" + store + "\n```\n":          "Markdown",
+		strings.ReplaceAll(store, `"`, ""):       "must be quoted",
+		store + "\n" + store:                     "invalid TOML",
+	} {
+		got := startEnv(t, configured(t, text), "config", "show").want(codeConfig).err.String()
+		if !strings.Contains(got, want) || strings.Contains(got, "hunter2") || want != "must be quoted" && strings.Contains(got, "quoted") {
+			t.Errorf("%q: the error is %q, want %q", text, got, want)
+		}
+	}
+}

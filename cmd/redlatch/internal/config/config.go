@@ -58,6 +58,16 @@ type rule struct {
 	values  map[string]Setting
 }
 
+// matches reports whether the rule applies to a lock. A pattern that ends in "/" is a prefix.
+func (r rule) matches(name string) bool {
+	if strings.HasSuffix(r.pattern, "/") {
+		segments := strings.SplitAfter(name, "/")
+		name = strings.Join(segments[:min(strings.Count(r.pattern, "/"), len(segments))], "")
+	}
+	hit, _ := path.Match(r.pattern, name) // Load has validated the pattern
+	return hit && name != ""
+}
+
 // Lookup returns the setting for the named lock, or the default if name is empty.
 func (s *Settings) Lookup(key, name string) (Setting, bool) {
 	v, ok := s.Values[key]
@@ -65,7 +75,7 @@ func (s *Settings) Lookup(key, name string) (Setting, bool) {
 		return v, true // the environment overrides files
 	}
 	for _, r := range s.rules {
-		if hit, err := path.Match(r.pattern, name); err == nil && hit && name != "" {
+		if r.matches(name) {
 			if ruled, has := r.values[key]; has {
 				v, ok = ruled, true
 			}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode"
 
 	"github.com/BurntSushi/toml"
 
@@ -52,7 +53,7 @@ func (f *File) read(o Options) (doc map[string]any, patterns []string, err error
 	switch {
 	case errors.As(err, &bad) && urlNear(text, bad.Position.Line):
 		// The parser's message could quote a password.
-		return nil, nil, exit.Configf("%s: line %d: invalid TOML; strings must be quoted", f.Path, bad.Position.Line)
+		return nil, nil, exit.Configf("%s: line %d: invalid TOML%s", f.Path, bad.Position.Line, syntaxCause(text, bad.Position.Line))
 	case errors.As(err, &bad):
 		return nil, nil, exit.Configf("%s: line %d: %s", f.Path, bad.Position.Line, lease.Printable(bad.Message))
 	case err != nil:
@@ -135,4 +136,27 @@ func urlNear(text string, line int) bool {
 	lines := strings.Split(text, "\n")
 	from, to := max(line-2, 0), min(line+1, len(lines))
 	return from >= to || strings.Contains(strings.Join(lines[from:to], ""), ":")
+}
+
+// syntaxCause returns "; " and the likely cause of an error in a line, or "". It quotes no text.
+func syntaxCause(text string, number int) string {
+	lines := strings.Split(text, "\n")
+	line := strings.Trim(lines[min(max(number, 1), len(lines))-1], " \t\r")
+	_, value, isSetting := strings.Cut(line, "=")
+	value = strings.TrimLeft(value, " \t")
+	switch {
+	case strings.HasPrefix(line, "```"):
+		return "; remove the Markdown code fence"
+	case strings.Contains(line, "\r"):
+		return "; a carriage return alone does not end a line: save the file with LF or CRLF"
+	}
+	for _, r := range line {
+		if r != '\t' && !unicode.IsPrint(r) {
+			return fmt.Sprintf("; replace or remove the invisible character %U", r)
+		}
+	}
+	if isSetting && strings.Count(value, `"`) < 2 && strings.Count(value, "'") < 2 {
+		return `; strings must be quoted with " or '`
+	}
+	return ""
 }
