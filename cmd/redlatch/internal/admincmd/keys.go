@@ -3,8 +3,6 @@ package admincmd
 import (
 	"fmt"
 	"strconv"
-	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -12,6 +10,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/etcdstore"
 	"github.com/redlatch/redlatch/filestore"
 	"github.com/redlatch/redlatch/internal/storeurl"
@@ -93,17 +92,14 @@ func printKeys(a *app.App, name string) error {
 		a.Infof("%s keeps its locks in the memory of one process", store.Name)
 		return nil
 	}
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "KEY\tTYPE\tWHAT")
+	rows := [][]string{{"KEY", "TYPE", "WHAT"}}
 	for _, k := range doc.Keys {
 		shown := lease.Printable(k.Key)
 		if u.Kind != storeurl.File {
 			shown = strconv.QuoteToASCII(k.Key)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", shown, k.Type, k.What)
+		rows = append(rows, []string{shown, k.Type, k.What})
 	}
-	_ = w.Flush() // a strings.Builder cannot fail
-	fmt.Fprint(a.Stdout, b.String())
+	fmt.Fprint(a.Stdout, view.Align(rows))
 	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
@@ -16,13 +15,11 @@ import (
 )
 
 func printTable(a *app.App, found []inventory.Lock, pauses jobstate.Pauses, wide bool, locks *redlatch.Locker) {
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
 	head := "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tNOTE"
 	if wide {
 		head = "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tHOST\tCOMMAND\tLABELS\tNOTE"
 	}
-	fmt.Fprintln(w, head)
+	rows := [][]string{strings.Split(head, "\t")}
 	for _, l := range found {
 		cells := append(row(l), "-")
 		if n, known := queued(locks, l); known {
@@ -37,12 +34,9 @@ func printTable(a *app.App, found []inventory.Lock, pauses jobstate.Pauses, wide
 		if wide {
 			cells = append(cells, wideCells(&l.Queue)...)
 		}
-		fmt.Fprintln(w, strings.Join(append(cells, note(&l.Queue)), "\t"))
+		rows = append(rows, append(cells, note(&l.Queue)))
 	}
-	_ = w.Flush() // a strings.Builder cannot fail
-	for line := range strings.Lines(b.String()) {
-		fmt.Fprintln(a.Stdout, strings.TrimRight(line, " \n"))
-	}
+	fmt.Fprint(a.Stdout, view.Align(rows))
 }
 
 func printPauses(a *app.App, separator string, rules jobstate.Pauses) {

@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -112,17 +111,15 @@ func showConfig(a *app.App, name string, origin bool) error {
 		a.PrintJSON(a.Stdout, doc)
 		return nil
 	}
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	var rows [][]string
 	for _, v := range doc.Values {
-		line := v.Key + "\t" + view.OrDash(lease.Printable(v.Value))
+		row := []string{v.Key, view.OrDash(lease.Printable(v.Value))}
 		if origin {
-			line += "\t" + lease.Printable(v.Origin)
+			row = append(row, lease.Printable(v.Origin))
 		}
-		fmt.Fprintln(w, line)
+		rows = append(rows, row)
 	}
-	_ = w.Flush() // a strings.Builder cannot fail
-	fmt.Fprint(a.Stdout, b.String())
+	fmt.Fprint(a.Stdout, view.Align(rows))
 	return nil
 }
 

@@ -1,27 +1,43 @@
 package view
 
 import (
-	"fmt"
 	"strings"
-	"text/tabwriter"
 	"time"
+
+	"github.com/clipperhouse/displaywidth"
 
 	"github.com/redlatch/redlatch/lease"
 )
 
 // Table aligns rows under a heading. It escapes the cells and shows empty ones as "-".
 func Table(heading []string, rows [][]string) string {
-	var b strings.Builder
-	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, strings.Join(heading, "\t"))
+	lines := [][]string{heading}
 	for _, row := range rows {
 		cells := make([]string, len(row))
 		for i, text := range row {
 			cells[i] = OrDash(lease.Printable(text))
 		}
-		fmt.Fprintln(w, strings.Join(cells, "\t"))
+		lines = append(lines, cells)
 	}
-	_ = w.Flush() // a strings.Builder cannot fail
+	return Align(lines)
+}
+
+// Align formats rows of printable cells in columns, by their width in a terminal.
+func Align(rows [][]string) string {
+	widths := make(map[int]int)
+	for _, row := range rows {
+		for i, cell := range row {
+			widths[i] = max(widths[i], displaywidth.String(cell))
+		}
+	}
+	var b strings.Builder
+	for _, row := range rows {
+		line := ""
+		for i, cell := range row {
+			line += cell + strings.Repeat(" ", widths[i]-displaywidth.String(cell)+2)
+		}
+		b.WriteString(strings.TrimRight(line, " ") + "\n")
+	}
 	return b.String()
 }
 

@@ -16,3 +16,10 @@ func TestSealTextOmitsEmptyReason(t *testing.T) {
 		}
 	}
 }
+
+func TestTableAlignsWideCharacters(t *testing.T) {
+	got := Table([]string{"JOB", "BY"}, [][]string{{"对账/日报", "张三"}, {"cafe\u0301", ""}})
+	if want := "JOB        BY\n对账/日报  张三\ncafe\u0301       -\n"; got != want {
+		t.Errorf("got\n%swant\n%s", got, want)
+	}
+}
