@@ -20,7 +20,16 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Job {{ $labels.name }} has not succeeded within its expected interval; see redlatch history.
+          summary: Job {{ $labels.name }} has not succeeded by its deadline; see redlatch history.
+
+      - alert: RedlatchJobFailed
+        expr: redlatch_job_failed == 1 unless redlatch_job_paused == 1
+        for: 2m
+        keep_firing_for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: The last run of job {{ $labels.name }} did not succeed; see redlatch history.
 
       # Without this rule, a store that loses its data would silence RedlatchJobMissed.
       - alert: RedlatchJobVanished

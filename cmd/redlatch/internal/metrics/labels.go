@@ -33,6 +33,26 @@ func (s labelSet) label(name string) string {
 	return name
 }
 
+// prefer admits names, and evicts other values to make room for them.
+func (s labelSet) prefer(names []string) {
+	preferred := make(map[string]bool, len(names))
+	missing := 0
+	for _, name := range names {
+		preferred[name] = true
+		if _, ok := s.lastUsed[name]; !ok {
+			missing++
+		}
+	}
+	for name := range s.lastUsed {
+		if len(s.lastUsed)+missing > s.limit && !preferred[name] {
+			delete(s.lastUsed, name)
+		}
+	}
+	for _, name := range names {
+		s.label(name)
+	}
+}
+
 func (s labelSet) expire() {
 	maps.DeleteFunc(s.lastUsed, func(_ string, used time.Time) bool { return time.Since(used) > labelRetention })
 }

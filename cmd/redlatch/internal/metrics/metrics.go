@@ -60,6 +60,13 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	defer c.mu.Unlock()
 	c.jobs.expire()
 	c.groups.expire()
+	var monitored []string
+	for i := range s.Jobs {
+		if j := &s.Jobs[i]; !j.Deadline.IsZero() {
+			monitored = append(monitored, j.Name)
+		}
+	}
+	c.jobs.prefer(monitored)
 	c.collectJobs(out, s)
 	c.collectLocks(out, s)
 }
@@ -118,7 +125,7 @@ func (c *collector) collectJobs(out chan<- prometheus.Metric, s *snapshot.Snapsh
 			deadline.keepEarliest(name, j.Deadline)
 		}
 		if run := j.LastSuccess; run != nil {
-			success.keepEarliest(name, run.Start.Add(run.Duration))
+			success.keepEarliest(name, run.End())
 			duration[name] = max(duration[name], run.Duration.Seconds())
 		}
 	}

@@ -131,3 +131,17 @@ func TestShortLivedNamesDoNotKeepCreatingSeries(t *testing.T) {
 		wantSamples(t, holding("new"), `holders{name="new"} 1`)
 	})
 }
+
+func TestMonitoredJobsHaveLabelsFirst(t *testing.T) {
+	var s snapshot.Snapshot
+	for i := range maxJobs + 10 {
+		s.Jobs = append(s.Jobs, snapshot.Job{Name: fmt.Sprint("orders/", i)})
+	}
+	scrape := newScraper(t)
+	for _, name := range []string{"reports/before-start", "reports/after-start"} {
+		s.Jobs = append(s.Jobs, snapshot.Job{Name: name, Deadline: time.Unix(900, 0)})
+		text := scrape(&s)
+		wantSamples(t, text, `job_deadline_timestamp_seconds{name="`+name+`"} 900`)
+		wantCount(t, text, "job_failed", maxJobs+1)
+	}
+}

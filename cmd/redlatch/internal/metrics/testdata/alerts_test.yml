@@ -33,8 +33,25 @@ tests:
         exp_alerts:
           - exp_labels: {name: late, severity: warning}
             exp_annotations:
-              summary: Job late has not succeeded within its expected interval; see redlatch history.
+              summary: Job late has not succeeded by its deadline; see redlatch history.
       - {alertname: RedlatchJobMissed, eval_time: 13m}
+
+  - name: a failed job fires until it succeeds, unless it is paused or a retry succeeds soon
+    interval: 1m
+    input_series:
+      - {series: 'redlatch_job_failed{name="failed"}', values: 1x8 0+0x10}
+      - {series: 'redlatch_job_paused{name="failed"}', values: 0+0x20}
+      - {series: 'redlatch_job_failed{name="paused"}', values: 1x20}
+      - {series: 'redlatch_job_paused{name="paused"}', values: 1x20}
+      - {series: 'redlatch_job_failed{name="retried"}', values: 0 0 1 1 0+0x16}
+    alert_rule_test:
+      - alertname: RedlatchJobFailed
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {name: failed, severity: warning}
+            exp_annotations:
+              summary: The last run of job failed did not succeed; see redlatch history.
+      - {alertname: RedlatchJobFailed, eval_time: 12m}
 
   - name: a job vanishes only if a complete read lacks its history
     interval: 1m
