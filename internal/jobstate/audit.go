@@ -35,6 +35,16 @@ func (s *Store) AppendAudit(ctx context.Context, at time.Time, event any) error 
 	})
 }
 
+// Now returns the store's time.
+func (s *Store) Now(ctx context.Context) (now time.Time, err error) {
+	err = s.access(ctx, auditRecords+"now", readTimeout, func(ctx context.Context, name string) error {
+		q, err := s.shared.Inspect(ctx, name)
+		now = q.Now
+		return err
+	})
+	return now, err
+}
+
 // Audit yields the events of the audit trail as JSON objects, newest first. It lists all of them
 // but reads them on demand. An error represents events that could not be listed or read, and the
 // sequence may continue after it.

@@ -95,6 +95,17 @@ func (h *History) Deadline() time.Time {
 	return h.expectedAfter(since).Add(h.Within)
 }
 
+// excuse restarts the deadline at the end of each pause during which the job was expected. This
+// covers runs that could not record their skip, for example because their hosts were stopped.
+func (h *History) excuse(pauses Pauses) {
+	for _, p := range pauses {
+		expected := h.Deadline().Add(-h.Within)
+		if h.Monitored() && p.Matches(h.Job) && !expected.Before(p.Since) && expected.Before(p.Until) {
+			h.Excused = p.Until
+		}
+	}
+}
+
 // expectedAfter returns the first expected time that a success at t does not satisfy.
 func (h *History) expectedAfter(t time.Time) time.Time {
 	if h.Schedule == nil {

@@ -127,3 +127,32 @@ func TestMissed(t *testing.T) {
 		})
 	}
 }
+
+func TestPauseOverDeadlineRestartsIt(t *testing.T) {
+	for _, e := range []Expectation{{Every: day + time.Hour}, {At: nightly{}}} {
+		withSchedules(t, func(t *testing.T, s *Store) {
+			time.Sleep(2 * time.Hour)
+			succeed(t, s, e)
+			pause(t, s, "job", time.Hour) // costs no run
+			time.Sleep(day + 2*time.Hour)
+			pause(t, s, "job", time.Hour) // begins too late
+			time.Sleep(2 * time.Hour)
+			if !history(t, s, "job").Late() {
+				t.Error("pauses that skipped no run hide a missed one")
+			}
+
+			succeed(t, s, e)
+			pause(t, s, "job", 2*day)
+			time.Sleep(day + 2*time.Hour)
+			pause(t, s, "job", 4*day) // extends it
+			time.Sleep(3*day + 18*time.Hour)
+			_, err := s.Resume(t.Context(), "job", "")
+			wantErr(t, err, nil)
+			wantDeadline(t, s, time.Now().Add(day+time.Hour))
+
+			pause(t, s, "job", 2*day) // expires
+			time.Sleep(2*day + time.Hour)
+			wantDeadline(t, s, time.Now().Add(day))
+		})
+	}
+}

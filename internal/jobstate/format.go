@@ -20,6 +20,7 @@ var errNewer = errors.New("it has a newer format: upgrade redlatch")
 type storedPauses struct {
 	Version int           `json:"v"`
 	Rules   []storedPause `json:"rules,omitempty"`
+	Ended   []storedPause `json:"ended,omitempty"` // oldest first
 }
 
 type storedPause struct {
@@ -39,7 +40,8 @@ type storedHistory struct {
 	First    int64           `json:"first"`
 	Success  *storedRun      `json:"success,omitempty"`
 	Failure  *storedRun      `json:"failure,omitempty"`
-	Runs     []storedRun     `json:"runs"` // newest first
+	Runs     []storedRun     `json:"runs"`           // newest first
+	Open     []storedRun     `json:"open,omitempty"` // runs without a result that no longer fit in Runs
 }
 
 type storedSchedule struct {

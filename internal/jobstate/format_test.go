@@ -72,7 +72,7 @@ func TestUnreadableRecords(t *testing.T) {
 			put(t, s, "pause.0", value)
 			_, err := s.Pauses(t.Context())
 			wantErr(t, err, ErrFormat)
-			_, err = s.Resume(t.Context(), "job")
+			_, err = s.Resume(t.Context(), "job", "")
 			wantErr(t, err, afterWrite)
 			_, err = s.Pauses(t.Context())
 			wantErr(t, err, afterWrite)

@@ -66,6 +66,8 @@ type History struct {
 	Within   time.Duration // of each time of Schedule
 	Excused  time.Time     // when a pause last kept the job from running; restarts the deadline
 	ahead    time.Duration // see storedSchedule
+
+	open []Run // see storedHistory
 }
 
 // Failed reports whether the last run to finish did not succeed.
@@ -74,6 +76,8 @@ func (h *History) Failed() bool {
 	switch {
 	case failure == nil || success == nil:
 		return failure != nil
+	case failure.Outcome == Abandoned: // its end is unknown
+		return !failure.Start.Before(success.Start)
 	case failure.End().Equal(success.End()):
 		return failure.Fence == 0 || failure.Fence > success.Fence
 	}
@@ -123,7 +127,7 @@ func (s *Store) History(ctx context.Context, job string) (*History, error) {
 	}
 	h, err := s.readHistory(ctx, s.historyRecord(job))
 	if h != nil {
-		s.awaitResults(ctx, h)
+		s.complete(ctx, h)
 	}
 	return h, err
 }
@@ -131,19 +135,11 @@ func (s *Store) History(ctx context.Context, job string) (*History, error) {
 // Histories returns the histories of the jobs whose names begin with prefix, sorted by name. If some
 // cannot be listed or read, it returns the others together with the joined errors.
 func (s *Store) Histories(ctx context.Context, prefix string) ([]*History, error) {
-	slots, err := s.list(ctx, historyRecords)
-	var records []string
-	for _, slot := range slots {
-		record, ok := register.NameOf(slot)
-		if ok && (strings.HasPrefix(record, namedHistory+prefix) || strings.HasPrefix(record, hashedHistory)) {
-			records = append(records, record)
-		}
-	}
-	slices.Sort(records)
+	records, err := s.listHistories(ctx, prefix)
 	var all []*History
 	errs := []error{err}
 	read := func(record string) (*History, error) { return s.readHistory(ctx, record) }
-	readEach(slices.Compact(records), read, func(h *History, err error) bool {
+	readEach(records, read, func(h *History, err error) bool {
 		if err != nil {
 			errs = append(errs, err)
 		} else if strings.HasPrefix(h.Job, prefix) {
@@ -152,8 +148,39 @@ func (s *Store) Histories(ctx context.Context, prefix string) ([]*History, error
 		return true
 	})
 	slices.SortFunc(all, func(a, b *History) int { return strings.Compare(a.Job, b.Job) })
-	s.awaitResults(ctx, all...)
+	s.complete(ctx, all...)
 	return all, errors.Join(errs...)
+}
+
+// listHistories returns the records that may belong to jobs whose names begin with prefix.
+func (s *Store) listHistories(ctx context.Context, prefix string) (records []string, err error) {
+	slots, err := s.list(ctx, historyRecords)
+	for _, slot := range slots {
+		record, ok := register.NameOf(slot)
+		if ok && (strings.HasPrefix(record, namedHistory+prefix) || strings.HasPrefix(record, hashedHistory)) {
+			records = append(records, record)
+		}
+	}
+	slices.Sort(records)
+	return slices.Compact(records), err
+}
+
+// complete adds what a history's record alone does not show.
+func (s *Store) complete(ctx context.Context, histories ...*History) {
+	s.awaitResults(ctx, histories)
+	for _, h := range histories {
+		for _, r := range slices.Concat(h.Runs, h.open) {
+			if r.Outcome == Abandoned && (h.LastFailure == nil || r.Start.After(h.LastFailure.Start)) {
+				h.LastFailure = &r
+			}
+		}
+	}
+	if slices.ContainsFunc(histories, (*History).Late) {
+		pauses := s.recentPauses(ctx)
+		for _, h := range histories {
+			h.excuse(pauses)
+		}
+	}
 }
 
 // resultGrace is how long a reader waits for the result of a run that has released its lock.
@@ -162,7 +189,7 @@ const resultGrace = 500 * time.Millisecond
 // awaitResults rereads the histories whose last ended run appears abandoned, as a normal run does
 // between its release and the write of its result. Older runs do not determine a job's state, so a
 // past crash delays no reader. If the second read fails, the first stands.
-func (s *Store) awaitResults(ctx context.Context, histories ...*History) {
+func (s *Store) awaitResults(ctx context.Context, histories []*History) {
 	pending := make(map[string]*History)
 	for _, h := range histories {
 		last := slices.IndexFunc(h.Runs, func(r Run) bool { return r.Outcome != Running })
@@ -175,9 +202,17 @@ func (s *Store) awaitResults(ctx context.Context, histories ...*History) {
 	}
 	read := func(job string) (*History, error) { return s.readHistory(ctx, s.historyRecord(job)) }
 	readEach(slices.Collect(maps.Keys(pending)), read, func(h *History, err error) bool {
-		if err == nil {
-			*pending[h.Job] = *h
+		if err != nil {
+			return true
 		}
+		first := pending[h.Job]
+		for i, r := range h.Runs {
+			// In a busy job, another run may be between its release and its result by now.
+			if r.Outcome == Abandoned && !slices.Contains(first.Runs, r) {
+				h.Runs[i].Outcome = Running
+			}
+		}
+		*first = *h
 		return true
 	})
 }
@@ -204,6 +239,9 @@ func (s *Store) readHistory(ctx context.Context, record string) (*History, error
 		}
 		h.Runs = append(h.Runs, *r.run())
 	}
+	for _, r := range doc.Open {
+		h.open = append(h.open, *r.run())
+	}
 	if doc.Skipped != 0 && doc.Skipped <= v.Now.UnixMilli() { // a wrong clock must not postpone the deadline
 		h.Excused = time.UnixMilli(doc.Skipped)
 	}
@@ -213,8 +251,10 @@ func (s *Store) readHistory(ctx context.Context, record string) (*History, error
 		}
 		h.Expect, h.Within, h.ahead = 0, time.Duration(at.Within)*time.Millisecond, time.Duration(at.Ahead)*time.Millisecond
 	}
-	if err := s.resolveRunning(ctx, h); err != nil {
-		return nil, err
+	for _, runs := range [][]Run{h.Runs, h.open} {
+		if err := s.resolveRunning(ctx, h, runs); err != nil {
+			return nil, err
+		}
 	}
 	return h, nil
 }
@@ -227,10 +267,10 @@ func (r *storedRun) run() *Run {
 }
 
 // resolveRunning checks whether the runs without a result still hold their locks.
-func (s *Store) resolveRunning(ctx context.Context, h *History) (err error) {
+func (s *Store) resolveRunning(ctx context.Context, h *History, runs []Run) (err error) {
 	holders := make(map[string][]lease.Entry)
-	for i := range h.Runs {
-		r := &h.Runs[i]
+	for i := range runs {
+		r := &runs[i]
 		if r.Outcome != Running {
 			continue
 		}
@@ -244,9 +284,6 @@ func (s *Store) resolveRunning(ctx context.Context, h *History) (err error) {
 			continue
 		}
 		r.Outcome, r.Duration = Abandoned, 0
-		if h.LastFailure == nil || r.Start.After(h.LastFailure.Start) {
-			h.LastFailure = new(*r)
-		}
 	}
 	return nil
 }
@@ -259,19 +296,4 @@ func (s *Store) holders(ctx context.Context, name string) ([]lease.Entry, error)
 	defer cancel()
 	q, err := s.shared.Inspect(limited, name)
 	return q.Holders(), storeError(ctx, err)
-}
-
-// Forget deletes a job's history and expectation, even if they are unreadable, and reports whether
-// there were any. The job's next recorded run starts a new history.
-func (s *Store) Forget(ctx context.Context, job string) (existed bool, err error) {
-	if err := checkName(job); err != nil {
-		return false, err
-	}
-	record := s.historyRecord(job)
-	if v, err := s.read(ctx, s.shared, record); err != nil || v.Text == "" {
-		return false, err
-	}
-	return true, s.access(ctx, record, writeTimeout, func(ctx context.Context, name string) error {
-		return register.Register{Store: s.shared, Name: name}.Delete(ctx)
-	})
 }

@@ -1,7 +1,9 @@
 package jobstate
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -190,7 +192,7 @@ func TestListAndForget(t *testing.T) {
 				t.Fatalf("%d histories and error %v, want %q", len(got), err, want)
 			}
 			for _, exists := range []bool{true, false} {
-				if existed, err := s.Forget(t.Context(), want[0]); err != nil || existed != exists {
+				if existed, err := s.Forget(t.Context(), want[0]); err != nil || (existed == 1) != exists {
 					t.Errorf("Forget(%q) = %v, %v; want %v", want[0], existed, err, exists)
 				}
 			}
@@ -236,6 +238,79 @@ func TestRunsWithoutLockAreDistinct(t *testing.T) {
 		}
 		if runs := history(t, s, "job").Runs; len(runs) != 3 {
 			t.Errorf("runs %+v, want three", runs)
+		}
+	})
+}
+
+func TestCrashOutlivesRecentRuns(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		held := lock(t, s, "job", redlatch.Options{})
+		s.Start(t.Context(), "job", held, Expectation{})
+		time.Sleep(time.Minute)
+		for range 70 {
+			record(t, s, "job", 0, Succeeded)
+		}
+		if h := history(t, s, "job"); h.LastFailure != nil {
+			t.Errorf("last failure %+v while the run holds its lock", h.LastFailure)
+		}
+		held.Abandon()
+		lock(t, s, "job", redlatch.Options{})
+		record(t, s, "job", 0, Succeeded)
+		if h := history(t, s, "job"); h.LastFailure == nil || h.LastFailure.Fence != held.Fence() || h.Failed() {
+			t.Errorf("last failure %+v and Failed = %v, want a past crash", h.LastFailure, h.Failed())
+		}
+	})
+}
+
+func TestResultIsRecordedAfterShortOutage(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		from := time.Now().Add(time.Minute)
+		flaky := New(hookstore.New(s.shared, func(_ context.Context, c hookstore.Call) error {
+			if since := time.Since(from); since >= 0 && since < writeTimeout-time.Second {
+				return errors.New("connection refused")
+			}
+			return c.Send()
+		}), s.prefix)
+		r := flaky.Start(t.Context(), "job", lock(t, s, "job", redlatch.Options{}), Expectation{})
+		time.Sleep(time.Until(from))
+		wantErr(t, r.Finish(Result{Outcome: Succeeded}), nil)
+		if history(t, s, "job").LastSuccess == nil {
+			t.Error("the success is missing")
+		}
+	})
+}
+
+func TestBusyJobIsReadable(t *testing.T) {
+	for _, outcome := range []Outcome{Succeeded, Running} {
+		withStore(t, func(t *testing.T, s *Store) {
+			var fence uint64
+			advance := func() { // ends the previous run, and records two more
+				for range 2 {
+					wantErr(t, s.Record(t.Context(), "job", Expectation{}, Run{Fence: fence, Outcome: Succeeded}), nil)
+					fence++
+					wantErr(t, s.Record(t.Context(), "job", Expectation{}, Run{Fence: fence, Outcome: outcome}), nil)
+				}
+			}
+			advance()
+			before := fence
+			slow := New(hookstore.New(s.shared, func(ctx context.Context, c hookstore.Call) error {
+				time.Sleep(500 * time.Millisecond)
+				advance()
+				return cmp.Or(ctx.Err(), c.Send())
+			}), s.prefix)
+			if h := history(t, slow, "job"); h.Runs[0].Fence < before || h.LastFailure != nil {
+				t.Errorf("last run %+v and failure %+v, want a fence of at least %d and no failure", h.Runs[0], h.LastFailure, before)
+			}
+		})
+	}
+}
+
+func TestCrashThatOverlapsEarlierSuccessIsFailure(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		wantErr(t, s.Record(t.Context(), "job", Expectation{}, Run{Fence: 1, Start: time.Now().Add(time.Second), Outcome: Running}), nil)
+		record(t, s, "job", 0, Succeeded)
+		if h := history(t, s, "job"); !h.Failed() {
+			t.Errorf("the job has not failed: %+v", h)
 		}
 	})
 }

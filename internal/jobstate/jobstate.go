@@ -87,8 +87,12 @@ func (s *Store) access(ctx context.Context, record string, timeout time.Duration
 }
 
 func (s *Store) read(ctx context.Context, from driver.Store, record string) (v register.Value, err error) {
+	read := register.Register.ReadBusy // a job may be recorded more often than it can be read
+	if record == pauseRecord {
+		read = register.Register.Read
+	}
 	err = s.access(ctx, record, readTimeout, func(ctx context.Context, name string) error {
-		v, err = register.Register{Store: from, Name: name}.Read(ctx)
+		v, err = read(register.Register{Store: from, Name: name}, ctx)
 		return err
 	})
 	return v, err
@@ -126,8 +130,8 @@ func fromMinority(err error) bool {
 	return errors.As(err, &quorum) && quorum.Minority()
 }
 
-// readEach reads records concurrently and yields them in order. It stops after the first
-// ErrUnavailable, so that an outage costs one timeout.
+// readEach reads records concurrently and yields them in order. It stops if a whole page is
+// unavailable, so that an outage costs one timeout.
 func readEach[T any](records []string, read func(string) (*T, error), yield func(*T, error) bool) {
 	for page := range slices.Chunk(records, readers) {
 		values, errs := make([]*T, len(page)), make([]error, len(page))
@@ -136,11 +140,15 @@ func readEach[T any](records []string, read func(string) (*T, error), yield func
 			wg.Go(func() { values[i], errs[i] = read(record) })
 		}
 		wg.Wait()
+		if !slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, redlatch.ErrUnavailable) }) {
+			yield(nil, errs[0])
+			return
+		}
 		for i, err := range errs {
 			if values[i] == nil && err == nil {
 				continue // expired or deleted since it was listed
 			}
-			if !yield(values[i], err) || errors.Is(err, redlatch.ErrUnavailable) {
+			if !yield(values[i], err) {
 				return
 			}
 		}

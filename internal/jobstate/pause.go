@@ -24,6 +24,12 @@ const (
 	// maxIdentity is the length to which user and host names are truncated.
 	maxIdentity = 64
 
+	// AllJobs is the pattern that matches every job.
+	AllJobs = "*"
+
+	// maxEnded is the number of ended rules that the table keeps, if they fit.
+	maxEnded = 10
+
 	pauseRecord = "pause"
 )
 
@@ -32,7 +38,7 @@ var ErrTableFull = errors.New("the pause table is full: resume some jobs, or pau
 
 // Pause is a rule that keeps jobs from starting.
 type Pause struct {
-	Pattern      string // a job's name, or a prefix that ends in "/"
+	Pattern      string // a job's name, a prefix that ends in "/", or AllJobs
 	By, Reason   string
 	Since, Until time.Time
 	Left         time.Duration // when the rule was read
@@ -40,7 +46,15 @@ type Pause struct {
 
 // Matches reports whether the rule applies to a job.
 func (p Pause) Matches(job string) bool {
-	return p.Pattern == job || strings.HasSuffix(p.Pattern, "/") && strings.HasPrefix(job, p.Pattern)
+	return p.Pattern == job || p.Pattern == AllJobs || strings.HasSuffix(p.Pattern, "/") && strings.HasPrefix(job, p.Pattern)
+}
+
+// Prefix returns what the names of all matching jobs begin with.
+func (p Pause) Prefix() string {
+	if p.Pattern == AllJobs {
+		return ""
+	}
+	return p.Pattern
 }
 
 // Pauses is a list of active rules, sorted by pattern.
@@ -64,7 +78,16 @@ func (s *Store) readPauses(ctx context.Context, from driver.Store) (Pauses, erro
 	if err != nil {
 		return nil, err
 	}
-	return decodePauses(v)
+	active, _, err := decodePauses(v)
+	return active, err
+}
+
+// recentPauses returns the active and ended rules in the order of their starts. If the table cannot
+// be read, there are none.
+func (s *Store) recentPauses(ctx context.Context) Pauses {
+	v, _ := s.read(ctx, s.shared, pauseRecord)
+	active, ended, _ := decodePauses(v)
+	return slices.SortedFunc(slices.Values(append(ended, active...)), func(a, b Pause) int { return a.Since.Compare(b.Since) })
 }
 
 // Check is the result of [Store.CheckPause].
@@ -110,7 +133,8 @@ func checkName(job string) error {
 	return nil
 }
 
-// Pause adds a rule that lasts for d. It replaces a rule with the same pattern.
+// Pause adds a rule that lasts for d. It replaces only a rule with the same pattern and owner, so
+// that it never shortens the pause of another.
 func (s *Store) Pause(ctx context.Context, pattern string, d time.Duration, by, reason string) (Pause, error) {
 	switch err := CheckPattern(pattern); {
 	case err != nil:
@@ -123,68 +147,89 @@ func (s *Store) Pause(ctx context.Context, pattern string, d time.Duration, by, 
 	p := Pause{Pattern: pattern, By: truncate(by, maxIdentity), Reason: reason, Left: d}
 	err := s.editPauses(ctx, func(rules Pauses, now time.Time) Pauses {
 		p.Since, p.Until = time.UnixMilli(now.UnixMilli()), time.UnixMilli(now.Add(d).UnixMilli())
-		rules, _ = rules.without(pattern)
-		return append(rules, p)
+		return append(slices.DeleteFunc(rules, func(old Pause) bool { return old.Pattern == pattern && old.By == p.By }), p)
 	})
 	return p, err
 }
 
-// Resume removes and returns the rule with exactly this pattern, or returns nil if there is none.
-// Other rules may still match the same jobs.
-func (s *Store) Resume(ctx context.Context, pattern string) (removed *Pause, err error) {
+// Resume removes and returns the rule with exactly this pattern and owner. If by has none, it
+// removes those of all other owners. Other rules may still match the same jobs.
+func (s *Store) Resume(ctx context.Context, pattern, by string) (removed Pauses, err error) {
 	if err := CheckPattern(pattern); err != nil {
 		return nil, err
 	}
+	own := func(p Pause) bool { return p.Pattern == pattern && p.By == truncate(by, maxIdentity) }
 	// The table is rewritten even if it lacks the rule. That repairs a damaged table, and completes
 	// an earlier Resume that reached only some of the servers.
 	err = s.editPauses(ctx, func(rules Pauses, _ time.Time) Pauses {
-		rules, p := rules.without(pattern)
-		if p != nil {
-			removed = p
-		}
-		return rules
+		onlyOwn := slices.ContainsFunc(rules, own) || slices.ContainsFunc(removed, own) // the edit may be repeated
+		return slices.DeleteFunc(rules, func(p Pause) bool {
+			remove := own(p) || p.Pattern == pattern && !onlyOwn
+			if remove && !slices.ContainsFunc(removed, p.is) {
+				removed = append(removed, p)
+			}
+			return remove
+		})
 	})
 	return removed, err
 }
 
-func (rules Pauses) without(pattern string) (rest Pauses, removed *Pause) {
-	for _, p := range rules {
-		if p.Pattern == pattern {
-			removed = &p
-		} else {
-			rest = append(rest, p)
-		}
-	}
-	return rest, removed
+// is reports whether two values describe one rule.
+func (p Pause) is(other Pause) bool {
+	return p.Pattern == other.Pattern && p.By == other.By && p.Since.Equal(other.Since)
 }
 
 // editPauses replaces the active rules with edit's result. A damaged table counts as empty.
 func (s *Store) editPauses(ctx context.Context, edit func(rules Pauses, now time.Time) Pauses) error {
+	// An operator is waiting, so a store that is down already is reported without retries.
+	if _, err := s.read(ctx, s.shared, pauseRecord); err != nil {
+		return err
+	}
 	return s.update(ctx, pauseRecord, func(v register.Value) (text string, keep time.Duration, err error) {
-		rules, err := decodePauses(v)
+		before, ended, err := decodePauses(v)
 		if errors.Is(err, errNewer) {
 			return "", 0, err
 		}
-		table := storedPauses{Version: formatVersion}
-		for _, p := range edit(rules, v.Now) {
+		table, after := storedPauses{Version: formatVersion}, edit(slices.Clone(before), v.Now)
+		for _, p := range after {
 			table.Rules = append(table.Rules, storedPause{p.Pattern, p.Since.UnixMilli(), p.Until.UnixMilli(), p.By, p.Reason})
 			keep = max(keep, p.Left)
 		}
-		if text = encode(table); len(text) > register.MaxText {
-			return "", 0, invalid("%w", ErrTableFull)
+		for _, p := range before {
+			if p.Until = v.Now; !slices.ContainsFunc(after, p.is) {
+				ended = append(ended, p)
+			}
 		}
-		return text, keep, nil
+		for _, p := range ended[max(len(ended)-maxEnded, 0):] {
+			table.Ended = append(table.Ended, storedPause{Pattern: p.Pattern, Since: p.Since.UnixMilli(), Until: p.Until.UnixMilli()})
+		}
+		for text = encode(table); len(text) > register.MaxText; text = encode(table) {
+			if len(table.Ended) == 0 {
+				return "", 0, invalid("%w", ErrTableFull)
+			}
+			table.Ended = table.Ended[1:]
+		}
+		return text, keep + Retention, nil
 	})
 }
 
-func decodePauses(v register.Value) (rules Pauses, err error) {
+func decodePauses(v register.Value) (active, ended Pauses, err error) {
 	table, err := decode[storedPauses](pauseRecord, v.Text)
+	for _, r := range table.Ended {
+		ended = append(ended, r.pause())
+	}
 	for _, r := range table.Rules {
-		p := Pause{Pattern: r.Pattern, By: r.By, Reason: r.Reason, Since: time.UnixMilli(r.Since), Until: time.UnixMilli(r.Until)}
+		p := r.pause()
 		if p.Left = p.Until.Sub(v.Now); p.Left > 0 { // mutant: pause-store-clock
-			rules = append(rules, p)
+			active = append(active, p)
+		} else {
+			ended = append(ended, p)
 		}
 	}
-	slices.SortFunc(rules, func(a, b Pause) int { return strings.Compare(a.Pattern, b.Pattern) })
-	return rules, err
+	slices.SortStableFunc(active, func(a, b Pause) int { return strings.Compare(a.Pattern, b.Pattern) })
+	return active, ended, err
+}
+
+func (r storedPause) pause() Pause {
+	return Pause{Pattern: r.Pattern, By: r.By, Reason: r.Reason, Since: time.UnixMilli(r.Since), Until: time.UnixMilli(r.Until)}
 }

@@ -1,12 +1,15 @@
 package jobstate
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
 )
 
 func pause(t *testing.T, s *Store, pattern string, d time.Duration) {
@@ -40,7 +43,7 @@ func TestPauseMatching(t *testing.T) {
 			}
 		}
 		for _, want := range []bool{true, false} {
-			if removed, err := s.Resume(t.Context(), "a/long"); err != nil || (removed != nil) != want {
+			if removed, err := s.Resume(t.Context(), "a/long", ""); err != nil || (removed != nil) != want {
 				t.Errorf("Resume = %v, %v", removed, err)
 			}
 		}
@@ -80,4 +83,24 @@ func TestInvalidPauseIsRejected(t *testing.T) {
 		_, err := New(nil, "").Pause(t.Context(), p.Pattern, p.Left, "ops", p.Reason)
 		wantErr(t, err, redlatch.ErrInvalid)
 	}
+}
+
+func TestResumeOfOwnPauseSurvivesLostResponse(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		pause(t, s, "a/", 8*time.Hour)
+		_, err := s.Pause(t.Context(), "a/", time.Hour, "deploy", "")
+		wantErr(t, err, nil)
+		leaves := 0
+		lossy := New(hookstore.New(s.shared, func(_ context.Context, c hookstore.Call) error {
+			if c.Method == "Leave" {
+				if leaves++; leaves == 2 { // the first empties the spare slot
+					return errors.Join(c.Send(), errors.New("connection reset"))
+				}
+			}
+			return c.Send()
+		}), s.prefix)
+		if removed, err := lossy.Resume(t.Context(), "a/", "deploy"); err != nil || len(removed) != 1 || pausedBy(t, s, "a/x") == "" {
+			t.Errorf("Resume = %+v, %v; want the other owner's pause to remain", removed, err)
+		}
+	})
 }

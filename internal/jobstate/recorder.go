@@ -27,6 +27,9 @@ const (
 	// maxFailureReason is the length to which the reason of a failure is truncated.
 	maxFailureReason = 200
 
+	// maxOpen is the number of runs without a result that are kept beyond the recent ones.
+	maxOpen = 3
+
 	// startDelay is how long a run lasts before its start is recorded. Shorter runs cost one write.
 	startDelay = time.Second
 
@@ -52,11 +55,12 @@ type Recorder struct {
 	run    atomic.Pointer[Run] // the state to write; nil after Cancel
 	began  lease.Instant
 
-	ctx     context.Context // never canceled
-	timeout time.Duration   // of Finish
-	timer   *time.Timer
-	ready   chan struct{} // closed by the timer, or by the method that stops it
-	first   chan bool     // reports whether the first write stored the result
+	ctx       context.Context // never canceled
+	timeout   time.Duration   // of Finish
+	timer     *time.Timer
+	stopFirst context.CancelFunc // ends the retries of the first write
+	ready     chan struct{}      // closed by the timer, or by the method that stops it
+	first     chan bool          // reports whether the first write stored the result
 }
 
 var errCanceled = errors.New("the run was canceled")
@@ -74,13 +78,16 @@ func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expe
 	}
 	r.run.Store(&run)
 	r.timer = time.AfterFunc(startDelay, func() { close(r.ready) })
+	firstCtx, stop := context.WithCancel(r.ctx)
+	r.stopFirst = stop
 	if held.Degraded() != nil { // other hosts cannot see a degraded hold, so its start would look abandoned
 		r.timeout = degradedTimeout
 		r.first <- false
 		return r
 	}
 	go func() {
-		written, err := r.write(r.ctx)              // after a failure, Finish writes again and reports its error
+		defer r.stopFirst()
+		written, err := r.write(firstCtx)           // after a failure, Finish writes again and reports its error
 		r.first <- err == nil && written != Running // mutant: start-before-result
 	}()
 	return r
@@ -117,6 +124,7 @@ func (r *Recorder) Cancel() error {
 		return r.Finish(Result{Outcome: "canceled"})
 	}
 	r.run.Store(nil)
+	r.stopFirst()
 	close(r.ready)
 	<-r.first
 	return nil
@@ -214,7 +222,8 @@ func (h *storedHistory) retention() time.Duration {
 // add inserts a run, or replaces an earlier entry for it. Results can arrive in any order, because
 // they are written after the release.
 func (h *storedHistory) add(run storedRun, now time.Time) {
-	h.Runs = slices.DeleteFunc(h.Runs, func(r storedRun) bool { return r.is(&run) }) // mutant: run-recorded-once
+	same := func(r storedRun) bool { return r.is(&run) } // mutant: run-recorded-once
+	h.Runs, h.Open = slices.DeleteFunc(h.Runs, same), slices.DeleteFunc(h.Open, same)
 	listed := run
 	listed.Output = ""
 	h.Runs = append(h.Runs, listed)
@@ -251,9 +260,15 @@ func (h *storedHistory) encodeToFit() string {
 		case len(text) <= register.MaxText:
 			return text
 		case len(h.Runs) > 1:
+			oldest := h.Runs[len(h.Runs)-1]
 			h.Runs = h.Runs[:len(h.Runs)-1]
+			if oldest.Outcome == Running { // only a reader can tell whether it has crashed
+				h.Open = append(h.Open[max(len(h.Open)-maxOpen+1, 0):], oldest)
+			}
 		case h.Failure != nil && h.Failure.Output != "":
 			h.Failure.Output = tail(h.Failure.Output, len(h.Failure.Output)/2)
+		case len(h.Open) > 0:
+			h.Open = h.Open[1:]
 		default:
 			return text
 		}

@@ -17,6 +17,7 @@ package register
 
 import (
 	"context"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -77,9 +78,23 @@ const damagedVersion = 1
 // Read returns a value that is at least as recent as every completed update. It changes nothing in
 // the store, and makes three calls unless updates overtake it.
 func (r Register) Read(ctx context.Context) (Value, error) {
-	current, _, err := r.readSlots(ctx, false)
+	current, _, err := r.readSlots(ctx, never)
 	return current.Value, err
 }
+
+// ReadBusy is like Read, but does not wait for a gap between updates. If they overtake it on a
+// quorum, it can return an earlier value.
+func (r Register) ReadBusy(ctx context.Context) (Value, error) {
+	current, _, err := r.readSlots(ctx, thirdRead)
+	return current.Value, err
+}
+
+// Arguments of readSlots.
+const (
+	secondRead = 1
+	thirdRead  = 2
+	never      = math.MaxInt
+)
 
 // readSlots reads the slots alternately until it cannot have missed the current version.
 //
@@ -91,9 +106,9 @@ func (r Register) Read(ctx context.Context) (Value, error) {
 //	reader: slot 1 is empty
 //
 // On a quorum, the emptied slot can also show an outdated seal that one server has kept. A third
-// read must therefore show that no writer has used the first slot since. An update rechecks its
-// result under a lock, so it omits that read if the second finds a seal.
-func (r Register) readSlots(ctx context.Context, forUpdate bool) (current, spare slot, err error) {
+// read must therefore show that no writer has used the first slot since. From the read given by
+// acceptSeal onwards, finding a seal suffices. An update rechecks its result under a lock.
+func (r Register) readSlots(ctx context.Context, acceptSeal int) (current, spare slot, err error) {
 	var slots [2]slot
 	for n := 0; ; n++ {
 		s, err := r.readSlot(ctx, n%2)
@@ -103,7 +118,7 @@ func (r Register) readSlots(ctx context.Context, forUpdate bool) (current, spare
 		before := slots[s.index]
 		slots[s.index] = s
 		unused := s.version == before.version && (s.seal.Closed() || s.ticket == before.ticket && s.locked == before.locked) // mutant: register-overtaken-read
-		if forUpdate && n >= 1 && s.seal.Closed() || n >= 2 && unused {
+		if n >= acceptSeal && s.seal.Closed() || n >= 2 && unused {
 			break
 		}
 	}

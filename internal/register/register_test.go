@@ -99,7 +99,7 @@ func TestFrozenWriterLosesNoUpdate(t *testing.T) {
 
 // crash leaves the register as a writer does that stops after it has emptied the spare slot.
 func crash(t *testing.T, r Register) {
-	_, spare, err := r.readSlots(t.Context(), true)
+	_, spare, err := r.readSlots(t.Context(), secondRead)
 	check(t, err)
 	check(t, r.unseal(t.Context(), spare))
 }
@@ -282,7 +282,9 @@ func TestRejectedUpdates(t *testing.T) {
 		store, err := degrade.New(down, r.Store, degrade.Options{})
 		check(t, err)
 		defer store.Close()
-		if err := (Register{store, r.Name}).Update(t.Context(), insert('a')); err == nil || KindOf(err) != driver.Unavailable {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := (Register{store, r.Name}).Update(ctx, insert('a')); err == nil || KindOf(err) != driver.Unavailable {
 			t.Errorf("Update = %v, want the primary's error", err)
 		}
 		wantText(t, r, "")

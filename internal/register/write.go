@@ -19,9 +19,6 @@ const (
 	// withdrawTimeout limits the cleanup after a failed write.
 	withdrawTimeout = 500 * time.Millisecond
 
-	// maxFailures is the number of attempts that may find the store unavailable.
-	maxFailures = 3
-
 	// outlive is how much later than its predecessor a version expires, at least. Otherwise the
 	// predecessor could become current again. A quorum also uses expiry to tell the two apart.
 	outlive = time.Second
@@ -35,14 +32,15 @@ var errContended = errors.New("another writer is using the record")
 // An Edit returns the text that replaces v, and the minimum time to keep it.
 type Edit func(v Value) (text string, keep time.Duration, err error)
 
-// Update replaces the value atomically, normally in six calls. If edit fails, Update returns its
-// error. After an error of the store, the update may have been applied.
+// Update replaces the value atomically, normally in six calls. It retries an unavailable store until
+// ctx ends. If edit fails, Update returns its error. After an error of the store, the update may
+// have been applied.
 //
 // If a response is lost, edit can be applied to its own result, so it must be idempotent.
 func (r Register) Update(ctx context.Context, edit Edit) error {
 	var editErr error
 	err := retry(ctx, func() error {
-		current, spare, err := r.readSlots(ctx, true)
+		current, spare, err := r.readSlots(ctx, secondRead)
 		if err != nil {
 			return err
 		}
@@ -114,7 +112,7 @@ func (r Register) Delete(ctx context.Context) error {
 		return err
 	}
 	return retry(ctx, func() error {
-		current, spare, err := r.readSlots(ctx, false)
+		current, spare, err := r.readSlots(ctx, never)
 		if err != nil || current.Text != "" {
 			return err
 		}
@@ -171,16 +169,20 @@ func tryLock(ctx context.Context, store driver.Store, name, id string) (lease.St
 	}
 }
 
-// retry repeats a contended write until ctx ends, and a failed one up to maxFailures times.
+// retry repeats a write that is contended or finds the store unavailable, until ctx ends.
 func retry(ctx context.Context, write func() error) error {
-	for attempt, failures := 1, 0; ; attempt++ {
+	for attempt := 1; ; attempt++ {
 		err := write()
-		if !errors.Is(err, errContended) {
-			if failures++; err == nil || KindOf(err) != driver.Unavailable || failures == maxFailures || ctx.Err() != nil {
-				return err
-			}
+		if err == nil || KindOf(err) != driver.Unavailable {
+			return err
 		}
-		if !elapsed.Pause(ctx, time.Millisecond+rand.N(time.Duration(min(attempt, 10))*10*time.Millisecond)) {
+		longest := time.Duration(min(attempt, 50)) * 10 * time.Millisecond
+		if errors.Is(err, errContended) {
+			longest = min(longest, 100*time.Millisecond)
+		} else if ctx.Err() != nil {
+			return err
+		}
+		if !elapsed.Pause(ctx, time.Millisecond+rand.N(longest)) {
 			return fmt.Errorf("%w: %w", err, ctx.Err())
 		}
 	}

@@ -69,7 +69,7 @@ var jobMutants = []Mutant{
 	},
 	{
 		Name: "a run is recorded twice", Rule: "jobs",
-		Mark: "run-recorded-once", Old: "r.Fence == run.Fence", New: "false",
+		Mark: "run-recorded-once", Old: "r.is(&run)", New: "false",
 		Dir: "internal/jobstate", Run: "TestSlowStart",
 	},
 	{

@@ -167,7 +167,7 @@ func checkOperations(t *testing.T, worker, operator driver.Store) {
 	if _, err := runJob(t, locks, names[0]); !errors.Is(err, jobs.ErrPaused) {
 		t.Errorf("error %v, want ErrPaused", err)
 	}
-	check(t, respond(t, func() error { _, err := records.Resume(ctx, "nightly/"); return err }))
+	check(t, respond(t, func() error { _, err := records.Resume(ctx, "nightly/", ""); return err }))
 	for _, name := range slices.Repeat(names, 3) {
 		check(t, errors.Join(runJob(t, locks, name)))
 	}

@@ -122,3 +122,13 @@ func TestMessagesAsJSON(t *testing.T) {
 	wantContains(t, p.err.String(), "redlatch: acquired y")
 	wantContains(t, startEnv(t, environ(urlVariable+"="+store, "REDLATCH_LOG=loud\x1b"), "run", "y", "--", "true").want(codeConfig).err.String(), "must be debug, json, or debug,json")
 }
+
+func TestAuditShowsDashboardActions(t *testing.T) {
+	t.Parallel()
+	log := filepath.Join(t.TempDir(), "audit.log")
+	line := `{"schema":"redlatch.audit/v1","outcome":"paused","name":"x","by":{"user":"serve@web","host":"web"},"via":"dashboard"}`
+	if err := os.WriteFile(log, []byte(line), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	wantContains(t, start(t, "mem:", "audit", "--audit-log", log).want(0).out.String(), "serve@web via dashboard")
+}

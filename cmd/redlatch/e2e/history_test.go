@@ -6,6 +6,12 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -13,7 +19,10 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/schedule"
+	"github.com/redlatch/redlatch/stores"
 )
 
 // jobsOf returns the jobs that history --json prints.
@@ -106,4 +115,123 @@ func TestFailedHistoryWriteDoesNotFailTheJob(t *testing.T) {
 	do(t, shared, "HSET "+prefix+"~redlatch/runs/x.0 another program")
 	p := start(t, shared.URL()+"?prefix="+prefix, "run", "--history", "x", "true").want(0)
 	wantContains(t, p.err.String(), "cannot record the run")
+}
+
+// recordRuns adds runs to a job's history without running it.
+func recordRuns(t *testing.T, url, job string, e jobstate.Expectation, runs ...jobstate.Run) {
+	t.Helper()
+	store, err := stores.Open(t.Context(), url, stores.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	for _, run := range runs {
+		if err := jobstate.New(store, "").Record(t.Context(), job, e, run); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+func TestHistoryCheckOfNoJobFails(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	for _, flag := range []string{"--late", "--failed"} {
+		wantContains(t, start(t, store, "history", flag, "-q").want(1).err.String(), "no recorded runs")
+	}
+	recordRuns(t, store, "a/x", jobstate.Expectation{}, jobstate.Run{Outcome: jobstate.Succeeded})
+	for _, line := range []string{"--late", "--late a/", "--late a/x", "--late --failed", "--late --json"} {
+		wantContains(t, start(t, store, strings.Fields("history -q "+line)...).want(1).err.String(), "--expect")
+	}
+	start(t, store, "history", "--failed", "-q").want(0).wantSilent()
+}
+
+func TestHistoryExplainsFailure(t *testing.T) {
+	t.Parallel()
+	store, hourly, began := "file:"+t.TempDir(), jobstate.Expectation{Every: time.Hour}, time.Now().Add(-time.Minute)
+	recordRuns(t, store, "fine", hourly, jobstate.Run{Outcome: jobstate.Succeeded})
+	recordRuns(t, store, "overdue", hourly, jobstate.Run{Start: began.Add(-time.Hour), Outcome: jobstate.Succeeded})
+	// The failed run starts first and ends last.
+	recordRuns(t, store, "broken", hourly,
+		jobstate.Run{Fence: 2, Start: began.Add(time.Second), Outcome: jobstate.Succeeded},
+		jobstate.Run{Fence: 1, Start: began, Duration: 2 * time.Second, Outcome: jobstate.Failed, Reason: "disk full", Output: "first\nlast " + evil})
+	for flags, want := range map[string]string{"--failed": "broken", "--late": "overdue", "--failed --late": "broken overdue"} {
+		var got []string
+		for line := range strings.Lines(start(t, store, strings.Fields("history -q "+flags)...).want(1).out.String()) {
+			got = append(got, strings.Fields(line)[0])
+		}
+		if strings.Join(got, " ") != "JOB "+want {
+			t.Errorf("history %s lists %q, want %s", flags, got, want)
+		}
+	}
+	page := start(t, store, "history", "--limit", "1", "broken").want(0).out.String()
+	wantContains(t, page, "broken: failed", "last failure", "disk full", "| first\n", "| last ")
+	if strings.ContainsAny(page, "\x1b\x07\u202e") {
+		t.Errorf("the output is not escaped: %q", page)
+	}
+	wantContains(t, start(t, store, "history", "--json", "broken").want(0).out.String(), `"reason":"disk full"`, `"output":"first\nlast `)
+	start(t, store, "pause", "broken", "--for", "1h").want(0)
+	start(t, store, "history", "--failed", "-q").want(0).wantSilent()
+}
+
+func TestHistoryFollowsSchedule(t *testing.T) {
+	t.Parallel()
+	store, weekdays := "file:"+t.TempDir(), jobstate.Expectation{At: schedule.MustParse("0 2 * * 1-5", "Asia/Shanghai")}
+	friday := time.Date(2021, time.January, 7, 18, 5, 0, 0, time.UTC)
+	recordRuns(t, store, "x", weekdays, jobstate.Run{Start: friday, Outcome: jobstate.Succeeded})
+	wantContains(t, start(t, store, "history", "--late", "x").want(1).out.String(),
+		"x: late", `within 1h of "0 2 * * 1-5" in Asia/Shanghai; due by 2021-01-10 19:00:00 UTC`)
+	if job := jobsOf(t, store)[0]; job.ExpectMS != nil || !job.Late {
+		t.Errorf("job = %+v", job)
+	}
+}
+
+func TestForgetPrefixIsAudited(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	for _, job := range []string{"orders", "orders/1", "orders/" + strings.Repeat("x", 190), "other/" + strings.Repeat("x", 190), "old"} {
+		recordRuns(t, store, job, jobstate.Expectation{}, jobstate.Run{Outcome: jobstate.Succeeded})
+	}
+	start(t, store, "history", "--forget", "old").want(0)
+	wantContains(t, start(t, store, "audit", "old").want(0).out.String(), "forget")
+	start(t, store, "history", "--forget").want(codeUsage)
+	wantContains(t, start(t, store, "history", "--forget", "orders/").want(0).err.String(), "2 jobs")
+	if jobs := jobsOf(t, store); len(jobs) != 2 || jobs[0].Name != "orders" {
+		t.Errorf("remaining jobs = %+v", jobs)
+	}
+}
+
+// The line comes from docs/monitoring.md.
+func TestCrontabLineNotifies(t *testing.T) {
+	t.Parallel()
+	line := regexp.MustCompile(`(?m)^\*/10 \* \* \* \* ([^%\n]*)$`).FindStringSubmatch(contentsOf(t, "../../../docs/monitoring.md"))
+	if line == nil {
+		t.Fatal("docs/monitoring.md has no crontab line, or cron would cut it at a %")
+	}
+	messages := make(chan string, 1)
+	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		messages <- string(body)
+	}))
+	defer hook.Close()
+	store := "file:" + t.TempDir()
+	notification := func() string {
+		cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(line[1], "/usr/local/bin/redlatch", binary))
+		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), urlVariable + "=" + store, "NOTIFY_URL=" + hook.URL}
+		if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
+			t.Fatalf("%s: %v, %q", line[1], err, out)
+		}
+		select {
+		case message := <-messages:
+			return message
+		default:
+			return ""
+		}
+	}
+	wantContains(t, notification(), "no recorded runs")
+	recordRuns(t, store, "report", jobstate.Expectation{Every: time.Hour}, jobstate.Run{Outcome: jobstate.Succeeded})
+	if message := notification(); message != "" {
+		t.Errorf("a healthy job caused the message %q", message)
+	}
+	recordRuns(t, store, "report", jobstate.Expectation{}, jobstate.Run{Outcome: jobstate.Failed, Reason: "disk full"})
+	wantContains(t, notification(), "report", "disk full")
 }

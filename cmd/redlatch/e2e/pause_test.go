@@ -101,3 +101,33 @@ func TestPausesAreShownAsText(t *testing.T) {
 	start(t, store, "ls", "-q", "b/").want(0).wantSilent()
 	start(t, store, "ls", "-q", "--older-than", "1h").want(0).wantSilent()
 }
+
+func TestPauseKeepsThatOfAnotherOwner(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	start(t, store, "pause", "a/", "--for", "8h", "--owner", "on-call").want(0)
+	wantContains(t, start(t, store, "pause", "a/", "--for", "1h", "--owner", "deploy").want(0).err.String(), "also paused by on-call")
+	wantContains(t, start(t, store, "resume", "a/", "--owner", "deploy").want(codeHeld).err.String(), "still paused by on-call")
+	start(t, store, "run", "a/x", "true").want(codeHeld)
+	wantContains(t, start(t, store, "resume", "a/", "--owner", "manager").want(0).err.String(), "on-call")
+	start(t, store, "run", "a/x", "true").want(0)
+}
+
+func TestPauseAllAndDrain(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	job := start(t, store, "once", "--slot", "s", "a/x", "sh", "-c", "echo started; exec sleep 600")
+	job.waitFor(&job.out, "started")
+	start(t, store, "hold", "b/reserved", "--for", "1h").want(0)
+	start(t, store, "pause", "--all", "a/", "--for", "1h").want(codeUsage)
+	wantContains(t, start(t, store, "pause", "--all", "--for", "1h").want(0).err.String(), "still running: a/x@s")
+	start(t, store, "run", "other", "true").want(codeHeld)
+	start(t, store, "wait", "b/").want(0)
+	wantContains(t, start(t, store, "wait", "--all", "--timeout", shortWait).want(codeHeld).err.String(), "a/x@s")
+	drain := start(t, store, "wait", "a/")
+	drain.waitFor(&drain.err, "a/x@s")
+	job.signal(syscall.SIGTERM)
+	drain.want(0)
+	start(t, store, "resume", "--all").want(0)
+	start(t, store, "run", "other", "true").want(0)
+}

@@ -14,14 +14,15 @@ const auditSchema = "redlatch.audit/v1"
 
 // Outcomes of the actions that are recorded.
 const (
-	Broken   = "broken"
-	Resigned = "resigned"
-	Reset    = "reset"
-	Reserved = "reserved"
-	Extended = "extended"
-	Released = "released"
-	Paused   = "paused"
-	Resumed  = "resumed"
+	Broken    = "broken"
+	Resigned  = "resigned"
+	Reset     = "reset"
+	Reserved  = "reserved"
+	Extended  = "extended"
+	Released  = "released"
+	Paused    = "paused"
+	Resumed   = "resumed"
+	Forgotten = "forgotten"
 )
 
 // Outcomes of requests that change nothing. They are not recorded.
@@ -54,6 +55,8 @@ type AuditRecord struct {
 	ForMS     int64        `json:"for_ms,omitempty"` // the length of a pause or reservation
 	Until     *view.Time   `json:"until,omitempty"`  // the end of a pause
 	MayWorkMS int64        `json:"may_work_ms"`      // how long the previous holder may keep running
+	Owners    []string     `json:"owners,omitempty"` // whose pauses were ended
+	Jobs      int          `json:"jobs,omitempty"`   // how many histories were deleted
 	Via       string       `json:"via,omitempty"`
 	Store     string       `json:"store,omitempty"`
 }
@@ -69,6 +72,14 @@ func (a Actor) String() string {
 		return a.User
 	}
 	return a.User + " on " + a.Host
+}
+
+// Who identifies the actor. The dashboard has no accounts, so its actor is whoever runs it.
+func (r AuditRecord) Who() string {
+	if r.Via == "" || r.Via == "cli" {
+		return r.By.String()
+	}
+	return r.By.String() + " via " + r.Via
 }
 
 // SetHolder records the holder that the action removed. now is the store's time.
@@ -89,6 +100,8 @@ func (r AuditRecord) Action() string {
 		return "pause"
 	case Resumed:
 		return "resume"
+	case Forgotten:
+		return "forget"
 	}
 	return r.Outcome
 }
@@ -103,8 +116,13 @@ func (r AuditRecord) Detail() string {
 		return "extended for " + length(r.ForMS)
 	case Released:
 		return "ended"
+	case Forgotten:
+		return view.Count(r.Jobs, "job")
 	}
 	var parts []string
+	if len(r.Owners) > 0 {
+		parts = append(parts, "paused by "+strings.Join(r.Owners, ", "))
+	}
 	if r.Old != nil && r.Old.Owner != nil {
 		parts = append(parts, "held by "+*r.Old.Owner)
 	}

@@ -57,9 +57,14 @@ func (op *Operator) Record(ctx context.Context, r AuditRecord) {
 	op.share(ctx, r)
 }
 
-// share adds r to the shared trail, even if ctx was canceled after the action.
+// share adds r to the shared trail, even if ctx was canceled after the action. The trail is on
+// the store's clock, so that it orders the actions of different hosts.
 func (op *Operator) share(ctx context.Context, r AuditRecord) {
-	err := jobstate.Of(op.Locks).AppendAudit(context.WithoutCancel(ctx), r.At.Time, r)
+	ctx, records := context.WithoutCancel(ctx), jobstate.Of(op.Locks)
+	if now, err := records.Now(ctx); err == nil {
+		r.At = &view.Time{Time: now}
+	}
+	err := records.AppendAudit(ctx, r.At.Time, r)
 	if ignored := op.IgnoreDenied && errors.Is(err, redlatch.ErrDenied); err != nil && !ignored {
 		op.warn("the %s is not recorded in the shared audit trail: %s", r.Action(), diagnose.Explain(err).Message)
 	}

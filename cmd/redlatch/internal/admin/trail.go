@@ -31,15 +31,17 @@ func ReadTrail(ctx context.Context, locks *redlatch.Locker, q AuditQuery) (recor
 }
 
 // MergeAudit returns the last limit records of a log and the trail, without duplicates. It prefers
-// the log's copy, which is never truncated.
+// the log's copy, which is never truncated, and the trail's time, which is the store's.
 func MergeAudit(log, trail []AuditEntry, limit int) []AuditEntry {
-	logged := make(map[string]bool)
-	for _, r := range log {
-		logged[r.ID] = true
+	logged := make(map[string]int)
+	for i, r := range log {
+		logged[r.ID] = i
 	}
 	all := slices.Clone(log)
 	for _, r := range trail {
-		if !logged[r.ID] {
+		if i, ok := logged[r.ID]; ok {
+			all[i].At = r.At
+		} else {
 			all = append(all, r)
 		}
 	}

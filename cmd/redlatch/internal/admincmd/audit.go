@@ -30,9 +30,9 @@ func Audit(a *app.App) *cobra.Command {
 		Example: `redlatch audit
 redlatch audit nightly/report
 redlatch audit --json --limit 1000 | jq .reason`,
-		Long: `Show the latest uses of break, resign, once --reset, hold, pause and resume on all hosts,
-newest last. NAME also selects its once periods and the pauses of its prefixes. --json
-prints one record per line, as stored.
+		Long: `Show the latest uses of break, resign, once --reset, hold, pause, resume and
+history --forget on all hosts, newest last. NAME also selects its once periods and the
+pauses of its prefixes. --json prints one record per line, as stored.
 
 The store keeps each record for 90 days. A record is missing if the store rejected it or
 an older release acted, and any client of the store can forge or delete one.
@@ -128,7 +128,7 @@ func printAudit(a *app.App, records []admin.AuditEntry, q admin.AuditQuery, sour
 func actionTable(records []admin.AuditEntry) string {
 	var rows [][]string
 	for _, r := range records {
-		rows = append(rows, []string{view.TimeText(r.At.Time), r.Action(), r.Name, r.By.String(), r.Detail(), r.Reason})
+		rows = append(rows, []string{view.TimeText(r.At.Time), r.Action(), r.Name, r.Who(), r.Detail(), r.Reason})
 	}
 	return view.Table([]string{"AT", "ACTION", "NAME", "BY", "DETAIL", "REASON"}, rows)
 }

@@ -205,7 +205,8 @@ func (o *lsOptions) selectPauses(rules jobstate.Pauses) jobstate.Pauses {
 	if len(o.States) > 0 || o.Owner != "" || o.Host != "" || o.OlderThan > 0 {
 		return nil
 	}
-	return overlapping(rules, o.LiteralPrefix())
+	prefix := o.LiteralPrefix()
+	return slices.DeleteFunc(slices.Clone(rules), func(p jobstate.Pause) bool { return !p.Matches(prefix) && !strings.HasPrefix(p.Pattern, prefix) })
 }
 
 // emptyText describes an empty result, naming the filters that were used.

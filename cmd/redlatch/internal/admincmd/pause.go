@@ -44,41 +44,64 @@ type pauseOptions struct {
 func Pause(a *app.App) *cobra.Command {
 	var o pauseOptions
 	cmd := &cobra.Command{
-		Use:   "pause NAME|PREFIX/ --for DUR",
+		Use:   "pause NAME|PREFIX/|--all --for DUR",
 		Short: "keep jobs from starting on all hosts",
 		Example: `redlatch pause nightly/ --for 2h --reason "database upgrade"
 redlatch pause /var/lock/job --for 30m        a job of redlatch flock
+redlatch pause --all --for 1h && redlatch wait --all
 redlatch ls                                   list the pauses
 redlatch resume nightly/                      end a pause early`,
 		Long: `Until the pause expires, run, flock and once skip the matching jobs and exit as if the
 lock were held, even with -w. elect waits before it starts a new term. Running commands
-continue, and are listed. For a once job, omit @PERIOD. Repeat the command to change a
-pause's duration or reason.
+continue, and are listed. For a once job, omit @PERIOD. Repeat the command to change the
+duration or reason of your pause. Those of other owners stay in force.
 
 A pause applies to one namespace, which has room for about 35. It is ignored by:
   - acquire and hold, and Go and Python code that has not opted in;
-  - older releases of redlatch;
+  - older releases of redlatch, including some that obey other pauses than --all;
   - users who may not read the names under ~redlatch/;
   - commands that can reach their lock but not those names, as when one shard is down;
   - --on-unavailable=run and --on-unavailable=local during an outage.`,
 		Annotations:       map[string]string{help.ExitCodesKey: help.QueryCodes},
-		Args:              flags.NameOrPrefix,
+		Args:              orAll(flags.NameOrPrefix),
 		ValidArgsFunction: a.CompleteJobs,
-		RunE:              func(_ *cobra.Command, args []string) error { return pause(a, args[0], &o) },
+		RunE: func(_ *cobra.Command, args []string) error {
+			if slices.Equal(args, []string{jobstate.AllJobs}) {
+				return exit.Usagef("*: wildcards are not supported; use --all to pause every job")
+			}
+			return pause(a, patternOf(args), &o)
+		},
 	}
 	f := cmd.Flags()
 	f.Var(flags.Duration{Value: &o.length, Warnings: &o.warnings}, "for", "pause for `DUR`, at most 365d")
 	f.StringVar(&o.reason, "reason", "", "give `TEXT` as the reason to skipped jobs and the audit trail")
 	f.StringVar(&o.owner, "owner", "", "identify yourself as `WHO` (default user@host)")
-	help.Group(f, "Pause", "for", "reason", "owner")
+	f.Bool("all", false, "pause every job of the namespace")
+	help.Group(f, "Pause", "all", "for", "reason", "owner")
 	a.AddAuditLogFlag(f)
 	return cmd
 }
 
+// orAll accepts either the flag --all or the arguments that check accepts.
+func orAll(check cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if all, _ := cmd.Flags().GetBool("all"); !all {
+			return check(cmd, args)
+		}
+		if len(args) > 0 {
+			return exit.Usagef("--all and a name are mutually exclusive")
+		}
+		return nil
+	}
+}
+
+// patternOf returns the pattern of arguments that orAll has accepted.
+func patternOf(args []string) string { return cmp.Or(strings.Join(args, ""), jobstate.AllJobs) }
+
 func pause(a *app.App, pattern string, o *pauseOptions) error {
 	if o.length == 0 {
-		f := exit.Usagef("--for is missing or 0: specify how long to pause %s", view.Quote(pattern))
-		f.Hint = "redlatch pause " + view.Quote(pattern) + " --for 2h --reason TEXT"
+		f := exit.Usagef("--for is missing or 0: specify how long to pause %s", view.PatternText(pattern))
+		f.Hint = "redlatch pause " + view.PatternArg(pattern) + " --for 2h --reason TEXT"
 		return f
 	}
 	for _, warning := range o.warnings {
@@ -89,7 +112,13 @@ func pause(a *app.App, pattern string, o *pauseOptions) error {
 		if err != nil {
 			return err
 		}
-		a.Infof("%s is paused for %s, until %s; %s", lease.Printable(pattern), duration.Format(o.length), view.TimeText(record.Until.Time), view.ResumeHint(pattern))
+		a.Infof("%s is paused for %s, until %s; %s", view.PatternText(pattern), duration.Format(o.length), view.TimeText(record.Until.Time), view.ResumeHint(pattern))
+		others := slices.DeleteFunc(a.ReadPauses(ctx, jobstate.Of(locks)), func(p jobstate.Pause) bool {
+			return !p.Matches(pattern) || p.Pattern == pattern && p.Until.Equal(record.Until.Time)
+		})
+		for _, p := range others {
+			a.Infof("%s is also paused %s", view.PatternText(p.Pattern), view.PauseText(&p))
+		}
 		// A job that starts after this search sees the pause.
 		jobs, running, err := findJobs(ctx, locks, pattern)
 		if !a.JSON {
@@ -109,9 +138,15 @@ func pause(a *app.App, pattern string, o *pauseOptions) error {
 // that they hold. After an error, both may be incomplete.
 func findJobs(ctx context.Context, locks *redlatch.Locker, pattern string) (jobs []string, running []inventory.Lock, err error) {
 	rule := jobstate.Pause{Pattern: pattern}
-	jobs, jobsErr := jobstate.Of(locks).Jobs(ctx, pattern)
+	jobs, jobsErr := jobstate.Of(locks).Jobs(ctx, rule.Prefix())
 	jobs = slices.DeleteFunc(jobs, func(job string) bool { return !rule.Matches(job) })
-	found, listErr := inventory.List(ctx, locks, inventory.Options{Filter: inventory.Filter{Prefix: pattern}})
+	inUse, running, err := findLocks(ctx, locks, rule)
+	return slices.Compact(slices.Sorted(slices.Values(append(jobs, inUse...)))), running, cmp.Or(jobsErr, err)
+}
+
+// findLocks is like findJobs, but omits idle jobs.
+func findLocks(ctx context.Context, locks *redlatch.Locker, rule jobstate.Pause) (jobs []string, running []inventory.Lock, err error) {
+	found, err := inventory.List(ctx, locks, inventory.Options{Filter: inventory.Filter{Prefix: rule.Prefix()}})
 	for _, l := range found.Locks {
 		if !rule.Matches(jobName(l)) {
 			continue
@@ -121,8 +156,7 @@ func findJobs(ctx context.Context, locks *redlatch.Locker, pattern string) (jobs
 			running = append(running, l)
 		}
 	}
-	slices.Sort(jobs)
-	return slices.Compact(jobs), running, cmp.Or(jobsErr, listErr, errors.Join(slices.DeleteFunc(found.Unread, inventory.IsMinority)...))
+	return jobs, running, cmp.Or(err, errors.Join(slices.DeleteFunc(found.Unread, inventory.IsMinority)...))
 }
 
 // jobName returns the name that pauses are matched against: the lock's name without any @PERIOD.

@@ -2,6 +2,7 @@ package admincmd
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -30,26 +31,28 @@ type resumeJSON struct {
 func Resume(a *app.App) *cobra.Command {
 	var owner string
 	cmd := &cobra.Command{
-		Use:   "resume NAME|PREFIX/",
+		Use:   "resume NAME|PREFIX/|--all",
 		Short: "end a pause",
 		Example: `redlatch resume nightly/
 redlatch resume nightly/report`,
-		Long: `End the pause of exactly this name or prefix, whoever set it. Other pauses of the same
-jobs remain, and are listed. Runs that were skipped are not repeated.`,
+		Long: `End your pause of exactly this name or prefix. If you have none, end those of other
+owners. Other pauses of the same jobs remain, and are listed. Runs that were skipped are
+not repeated.`,
 		Annotations: map[string]string{help.ExitCodesKey: `  0  the pause was ended, or there was none
  64  invalid flag, name or store URL
  69  the store is unavailable; the outcome is unknown
  70  internal error
- 75  the pause of an enclosing prefix still applies
+ 75  the pause of another owner or of an enclosing prefix still applies
  77  the store denied access
  78  the configuration is invalid`},
-		Args:              flags.NameOrPrefix,
+		Args:              orAll(flags.NameOrPrefix),
 		ValidArgsFunction: a.CompletePauses,
-		RunE:              func(_ *cobra.Command, args []string) error { return resume(a, args[0], owner) },
+		RunE:              func(_ *cobra.Command, args []string) error { return resume(a, patternOf(args), owner) },
 	}
 	f := cmd.Flags()
 	f.StringVar(&owner, "owner", "", "identify yourself as `WHO` (default user@host)")
-	help.Group(f, "Pause", "owner")
+	f.Bool("all", false, "end the pause that pause --all has set")
+	help.Group(f, "Pause", "all", "owner")
 	a.AddAuditLogFlag(f)
 	return cmd
 }
@@ -61,7 +64,9 @@ func resume(a *app.App, pattern, owner string) error {
 			return err
 		}
 		// Including NAME/ helps an operator who omitted the slash.
-		remaining := overlapping(a.ReadPauses(ctx, jobstate.Of(locks)), strings.TrimSuffix(pattern, "/")+"/")
+		remaining := slices.DeleteFunc(a.ReadPauses(ctx, jobstate.Of(locks)), func(p jobstate.Pause) bool {
+			return pattern != jobstate.AllJobs && !p.Matches(pattern) && !strings.HasPrefix(p.Pattern, strings.TrimSuffix(pattern, "/")+"/")
+		})
 		if remaining.Match(pattern) != nil {
 			a.ExitCode = exit.Held
 		}
@@ -70,23 +75,13 @@ func resume(a *app.App, pattern, owner string) error {
 			a.PrintJSON(a.Stdout, resumeJSON{"redlatch.resume/v1", pattern, record.Outcome, view.NewPauses(remaining), store})
 			return nil
 		case record.Outcome == admin.Resumed:
-			a.Infof("ended the pause of %s", lease.Printable(pattern))
+			a.Infof("ended the pause of %s by %s", view.PatternText(pattern), lease.Printable(strings.Join(record.Owners, ", ")))
 		default:
-			a.Infof("no pause is set for %s", lease.Printable(pattern))
+			a.Infof("no pause is set for %s", view.PatternText(pattern))
 		}
 		for _, p := range remaining {
-			a.Warnf("%s is still paused %s; %s", lease.Printable(p.Pattern), view.PauseText(&p), view.ResumeHint(p.Pattern))
+			a.Warnf("%s is still paused %s; %s", view.PatternText(p.Pattern), view.PauseText(&p), view.ResumeHint(p.Pattern))
 		}
 		return nil
 	})
-}
-
-// overlapping returns the rules that can match a name with the given prefix.
-func overlapping(rules jobstate.Pauses, prefix string) (found jobstate.Pauses) {
-	for _, p := range rules {
-		if p.Matches(prefix) || strings.HasPrefix(p.Pattern, prefix) {
-			found = append(found, p)
-		}
-	}
-	return found
 }

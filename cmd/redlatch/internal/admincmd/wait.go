@@ -3,6 +3,7 @@ package admincmd
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -17,6 +18,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -25,13 +27,17 @@ func Wait(a *app.App) *cobra.Command {
 	timeout, warnings := flags.Forever, []string(nil)
 	var sharing flags.Sharing
 	cmd := &cobra.Command{
-		Use:   "wait NAME",
+		Use:   "wait NAME|PREFIX/|--all",
 		Short: "wait until a lock is free, without acquiring it",
 		Example: `redlatch wait deploy && echo free
-redlatch wait --timeout 10m deploy || echo "still busy"`,
+redlatch wait --timeout 10m deploy || echo "still busy"
+redlatch pause nightly/ --for 2h && redlatch wait nightly/`,
 		Long: `Poll the lock, backing off to once per second, until it is free and no once job is
 running as NAME@PERIOD. With --shared or --slots, wait until redlatch run could acquire
 the lock with the same flags.
+
+With PREFIX/ or --all, wait until no matching lock is held, except by a reservation. Pause
+the jobs first, so that no others start. A leader counts as running until it resigns.
 
 Another process may acquire the lock immediately afterward. To act only while it is free,
 use redlatch run -w.`,
@@ -43,17 +49,23 @@ use redlatch run -w.`,
  77  the store denied access
  78  the configuration is invalid
 128+n  interrupted by signal n`},
-		Args:              flags.NameOrPath,
+		Args:              orAll(flags.NameOrPrefix),
 		ValidArgsFunction: a.CompleteNames,
 		RunE: func(_ *cobra.Command, args []string) error {
 			for _, warning := range warnings {
 				a.Warnf("%s", warning)
 			}
-			return wait(a, args[0], timeout, sharing)
+			name := patternOf(args)
+			many := len(args) == 0 || strings.HasSuffix(name, "/")
+			if many && sharing != (flags.Sharing{}) {
+				return exit.Usagef("--shared and --slots require the name of one lock")
+			}
+			return wait(a, name, many, timeout, sharing)
 		},
 	}
 	cmd.Flags().VarP(flags.Timeout{Duration: flags.Duration{Value: &timeout, Warnings: &warnings}}, "timeout", "w", "wait up to `DUR` (default forever)")
-	help.Group(cmd.Flags(), "Waiting", "timeout")
+	cmd.Flags().Bool("all", false, "wait for every lock of the namespace")
+	help.Group(cmd.Flags(), "Waiting", "timeout", "all")
 	sharing.AddFlags(cmd.Flags())
 	for flag, usage := range map[string]string{
 		"shared": "wait until a shared lock is available", "slots": "wait until one of `N` slots is free", "weight": "with --slots, wait until `K` slots are free (default 1)",
@@ -69,7 +81,8 @@ const (
 	maxPollInterval = time.Second
 )
 
-func wait(a *app.App, name string, timeout time.Duration, sharing flags.Sharing) error {
+// wait waits for a lock, or for all that match a pause's pattern if many is set.
+func wait(a *app.App, name string, many bool, timeout time.Duration, sharing flags.Sharing) error {
 	a.ReadOnly = true
 	return a.Query(app.QueryTimeout, func(_ context.Context, locks *redlatch.Locker, store string) error {
 		if err := sharing.Check(locks.Features(), store); err != nil {
@@ -86,10 +99,11 @@ func wait(a *app.App, name string, timeout time.Duration, sharing flags.Sharing)
 			defer cancel()
 		}
 		responded, busy := time.Now(), "" // busy describes the last response
+		awaited := name                   // the lock of that response
 		gaveUp := func() error {
 			return &exit.Error{
-				Code: exit.Held, Kind: "wait_timeout", Message: lease.Printable(name) + " is " + busy,
-				Hint: "gave up after " + duration.Format(timeout) + " (redlatch who " + view.Quote(name) + ")",
+				Code: exit.Held, Kind: "wait_timeout", Message: lease.Printable(awaited) + " is " + busy,
+				Hint: "gave up after " + duration.Format(timeout) + " (redlatch who " + view.Quote(awaited) + ")",
 			}
 		}
 		ended := func() error {
@@ -99,6 +113,16 @@ func wait(a *app.App, name string, timeout time.Duration, sharing flags.Sharing)
 			return context.Cause(ctx)
 		}
 		poll := poller(a, untimed, ctx, locks, name, sharing)
+		if many {
+			poll = func() (lease.Queue, error) {
+				_, running, err := findLocks(ctx, locks, jobstate.Pause{Pattern: name})
+				if len(running) == 0 {
+					return lease.Queue{}, err // a partial listing does not show that all have finished
+				}
+				awaited = running[0].Name
+				return running[0].Queue, nil
+			}
+		}
 		for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
 			q, err := poll()
 			if end, ok := ctx.Deadline(); ok && err != nil && time.Until(end) < minPollInterval {
@@ -124,7 +148,7 @@ func wait(a *app.App, name string, timeout time.Duration, sharing flags.Sharing)
 				return nil
 			default:
 				if busy == "" {
-					a.Infof("waiting for %s - %s", lease.Printable(name), view.BusyText(&q))
+					a.Infof("waiting for %s - %s", lease.Printable(awaited), view.BusyText(&q))
 				}
 				responded, busy = time.Now(), view.BusyText(&q)
 			}

@@ -9,26 +9,30 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
-// codeLate is the exit code of --late when a job is overdue.
-const codeLate = 1
+// codeUnhealthy is the exit code of a check that finds a problem or covers no job.
+const codeUnhealthy = 1
 
 // historyOptions holds the flags and the argument of history.
 type historyOptions struct {
-	name         string // empty, a job name, or a prefix that ends in "/"
-	late, forget bool
-	limit        int
+	name                 string // empty, a job name, or a prefix that ends in "/"
+	late, failed, forget bool
+	limit                int
 }
 
 func (o *historyOptions) oneJob() bool { return o.name != "" && !strings.HasSuffix(o.name, "/") }
+
+func (o *historyOptions) check() bool { return o.late || o.failed }
 
 // historyJSON is the redlatch.history/v1 document.
 type historyJSON struct {
@@ -51,20 +55,22 @@ func History(a *app.App) *cobra.Command {
 		Short: "show the recent runs of jobs on all hosts",
 		Example: `redlatch history                          the latest run of every job
 redlatch history nightly/report           the runs of one job, newest first
-redlatch history --late -q                for monitoring: exit 1 if a job is overdue
+redlatch history --late --failed -q       for monitoring: exit 1 if a job needs attention
 redlatch history --forget nightly/old     retire a job`,
-		Long: `Runs are recorded by once --per, and by run, once and flock with --history or --expect.
-The store keeps about 50 runs per job, and its last success and failure, for at least 90
-days after the last run. Skipped runs and runs without the lock are not recorded.
+		Long: `Runs are recorded by once --per, and by run, once and flock with --history, --expect or
+--expect-at. The store keeps up to about 50 runs per job, and its last success and
+failure, for at least 90 days after the last run. Skipped runs and runs without the lock
+are not recorded.
 
-The outcome is ok, failed, lost, max_runtime, running or abandoned. A run appears as
-running after one second. It is abandoned if its lock is gone and it reported no result,
-for example because its host crashed.
+The outcome is ok, failed, interrupted, not_started, lost, max_runtime, running or
+abandoned. A run appears as running after one second. It is abandoned if its lock is gone
+and it reported no result, for example because its host crashed.
 
-A job is late if it has not succeeded within its --expect interval and is not paused. A
-job that never ran is unknown: only --late with its NAME reports it.`,
+A job is late if it has not succeeded as --expect or --expect-at demands. It has failed
+if the last run to finish did not succeed. Both checks omit paused jobs. A job that never
+ran is unknown: only a check with its NAME reports it.`,
 		Annotations: map[string]string{
-			help.ExitCodesKey: "  0  success\n  1  --late: a job is late, or NAME has no history\n" + withoutFirst(help.QueryCodes),
+			help.ExitCodesKey: "  0  success\n  1  --late, --failed: a job is late or has failed, or the check covers no job\n" + withoutFirst(help.QueryCodes),
 		},
 		Args:              flags.Optional(flags.NameOrPrefix),
 		ValidArgsFunction: a.CompleteJobs,
@@ -75,9 +81,10 @@ job that never ran is unknown: only --late with its NAME reports it.`,
 	}
 	f := cmd.Flags()
 	f.BoolVar(&o.late, "late", false, "show only late jobs, and exit with 1 if there are any")
-	f.BoolVar(&o.forget, "forget", false, "delete the history and the expected interval of NAME")
+	f.BoolVar(&o.failed, "failed", false, "show only failed jobs, and exit with 1 if there are any")
+	f.BoolVar(&o.forget, "forget", false, "delete the history and the expectation of NAME or PREFIX/")
 	f.IntVar(&o.limit, "limit", 20, "show the last `N` runs of a job (default 20)")
-	help.Group(f, "History", "late", "forget", "limit")
+	help.Group(f, "History", "late", "failed", "forget", "limit")
 	return cmd
 }
 
@@ -85,17 +92,17 @@ func history(a *app.App, o *historyOptions) error {
 	switch {
 	case o.limit < 1:
 		return exit.Usagef("--limit %d is not positive", o.limit)
-	case o.forget && o.late:
-		return exit.Usagef("--forget and --late are mutually exclusive")
-	case o.forget && !o.oneJob():
-		return exit.Usagef("--forget requires the name of one job")
+	case o.forget && o.check():
+		return exit.Usagef("--forget cannot be combined with --late or --failed")
+	case o.forget && o.name == "":
+		return exit.Usagef("--forget requires the name of a job, or a prefix")
 	}
 	a.ReadOnly = true
 	return a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
 		if o.forget {
-			return forgetHistory(ctx, a, jobstate.Of(locks), store, o.name)
+			return forgetHistory(ctx, a, a.Operator(locks, store), store, o.name)
 		}
-		return showHistory(ctx, a, jobstate.Of(locks), store, o)
+		return showHistory(ctx, a, jobstate.Of(locks).WithParser(inventory.ParseSchedule), store, o)
 	})
 }
 
@@ -110,21 +117,26 @@ func showHistory(ctx context.Context, a *app.App, records *jobstate.Store, store
 	doc := newHistoryJSON(store)
 	doc.Partial = err != nil
 	for _, h := range histories {
-		if job := view.NewJob(h, pauses.Match(h.Job), o.limit); job.Late || !o.late {
+		if job := view.NewJob(h, pauses.Match(h.Job), o.limit); !o.check() || o.late && job.Late || o.failed && job.Failed && job.Pause == nil {
 			doc.Jobs = append(doc.Jobs, job)
 		}
 	}
-	missing := o.late && o.oneJob() && len(histories) == 0
-	if o.late && len(doc.Jobs) > 0 || missing {
-		a.ExitCode = codeLate
+	uncovered, monitored := o.uncovered(histories, store)
+	if o.check() && (len(doc.Jobs) > 0 || uncovered != "") {
+		a.ExitCode = codeUnhealthy
+	}
+	if o.check() && uncovered != "" {
+		a.Warnf("%s", uncovered)
 	}
 	switch {
 	case a.JSON:
 		a.PrintJSON(a.Stdout, doc)
-	case missing:
-		a.Warnf("%s has no recorded runs on %s", lease.Printable(o.name), store)
+	case len(doc.Jobs) == 0 && !o.check():
+		a.Infof("%s", uncovered)
 	case len(doc.Jobs) == 0:
-		a.Infof("%s", o.emptyText(histories, store))
+		if a.ExitCode == 0 && err == nil {
+			a.Infof("found no problem in %s, %d with an expectation", view.Count(len(histories), "job"), monitored)
+		}
 	case o.oneJob():
 		fmt.Fprint(a.Stdout, view.JobPage(doc.Jobs[0], pauses.Match(o.name)))
 	default:
@@ -144,33 +156,39 @@ func readHistories(ctx context.Context, records *jobstate.Store, o *historyOptio
 	return []*jobstate.History{h}, err
 }
 
-// emptyText explains why no job is shown.
-func (o *historyOptions) emptyText(histories []*jobstate.History, store string) string {
-	if len(histories) == 0 {
-		return "no recorded runs of " + cmp.Or(lease.Printable(o.name), "any job") + " on " + store + "; run jobs with --history or --expect to record them"
-	}
-	expected := 0
+// uncovered explains why the command has no job to show or check, or returns "". It also counts the
+// jobs that have an expectation.
+func (o *historyOptions) uncovered(histories []*jobstate.History, store string) (why string, monitored int) {
 	for _, h := range histories {
-		if h.Expect > 0 {
-			expected++
+		if h.Monitored() {
+			monitored++
 		}
 	}
-	return fmt.Sprintf("no job is late; --expect is set for %d of %s", expected, view.Count(len(histories), "job"))
+	what := cmp.Or(lease.Printable(o.name), "any job") + " on " + store
+	switch {
+	case len(histories) == 0:
+		why = "no recorded runs of " + what + "; run jobs with --history or --expect to record them"
+	case o.late && monitored == 0:
+		why = "nothing is expected of " + what + ", so --late checks nothing; run jobs with --expect or --expect-at"
+	}
+	return why, monitored
 }
 
-func forgetHistory(ctx context.Context, a *app.App, records *jobstate.Store, store, name string) error {
-	existed, err := records.Forget(ctx, name)
+func forgetHistory(ctx context.Context, a *app.App, op *admin.Operator, store, name string) error {
+	deleted, err := op.Forget(ctx, name)
 	switch {
 	case err != nil:
 		return err
 	case a.JSON:
 		doc := newHistoryJSON(store)
-		doc.Forgotten = &existed
+		doc.Forgotten = new(deleted > 0)
 		a.PrintJSON(a.Stdout, doc)
-	case existed:
-		a.Infof("deleted the history of %s", lease.Printable(name))
-	default:
+	case deleted == 0:
 		a.Infof("%s has no history", lease.Printable(name))
+	case strings.HasSuffix(name, "/"):
+		a.Infof("deleted the history of %s under %s", view.Count(deleted, "job"), lease.Printable(name))
+	default:
+		a.Infof("deleted the history of %s", lease.Printable(name))
 	}
 	return nil
 }

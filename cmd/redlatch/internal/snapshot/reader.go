@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,12 +39,10 @@ func (r *reader) read(ctx context.Context) (*Snapshot, error) {
 	r.onceRecords = filter.found
 
 	s := &Snapshot{Locks: make([]Lock, len(list.Locks)), OnceRecords: filter.found, HasQueue: r.locks.Features().FIFO}
-	unread := r.readRecords(ctx, s, list.Records)
-	for _, err := range unread {
-		// If the listing was partial too, only some of the servers are down.
-		if errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(errors.Join(list.Unread...), redlatch.ErrUnavailable) {
-			return nil, err
-		}
+	unread, err := r.readRecords(ctx, s, list.Records)
+	// If the listing was partial too, only some of the servers are down.
+	if errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(errors.Join(list.Unread...), redlatch.ErrUnavailable) {
+		return nil, err
 	}
 	for i, found := range list.Locks {
 		l := newLock(found.Name, &found.Queue)
@@ -59,31 +58,25 @@ func (r *reader) read(ctx context.Context) (*Snapshot, error) {
 	return s, nil
 }
 
-// readRecords adds the pauses, jobs and audit events to s, and returns why some may be missing.
-func (r *reader) readRecords(ctx context.Context, s *Snapshot, names []string) (unread []error) {
+// readRecords adds the jobs, audit events and pauses to s, and returns why some may be missing. It
+// reads the pause table last, so that pauseErr tells an outage from the failure of a single record.
+func (r *reader) readRecords(ctx context.Context, s *Snapshot, names []string) (unread []error, pauseErr error) {
 	store, prefix := r.locks.Store()
 	records := jobstate.New(listedStore{store, prefix, names}, prefix).WithParser(inventory.ParseSchedule)
 
-	pauses, err := records.Pauses(ctx)
-	if err != nil {
-		unread = append(unread, err)
-	}
-	for _, p := range pauses {
-		s.Pauses = append(s.Pauses, *newPause(&p))
-	}
 	histories, err := records.Histories(ctx, "")
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		unread = append(unread, joined.Unwrap()...)
-	} else if err != nil {
-		unread = append(unread, err)
+		unread = joined.Unwrap()
+	}
+	s.Audit, err = r.audit.read(ctx, records)
+	pauses, pauseErr := records.Pauses(ctx)
+	for _, p := range pauses {
+		s.Pauses = append(s.Pauses, *newPause(&p))
 	}
 	for _, h := range histories {
 		s.Jobs = append(s.Jobs, newJob(h, pauses))
 	}
-	if s.Audit, err = r.audit.read(ctx, records); err != nil {
-		unread = append(unread, err)
-	}
-	return unread
+	return slices.DeleteFunc(append(unread, err, pauseErr), func(err error) bool { return err == nil }), pauseErr
 }
 
 func (r *reader) describe(errs []error) (texts []string) {

@@ -120,7 +120,7 @@ func (r *Run) End() time.Time { return r.Start.Add(r.Duration) }
 
 // Pause is an active pause.
 type Pause struct {
-	Pattern    string // a job name, or a prefix that ends in "/"
+	Pattern    string // a job name, a prefix that ends in "/", or "*" for all jobs
 	Until      time.Time
 	By, Reason string
 }

@@ -213,8 +213,29 @@ func TestPausedJobIsNotLate(t *testing.T) {
 			t.Error("the job is late during its pause")
 		}
 		time.Sleep(time.Hour)
+		if f.refresh().Job("job").Late {
+			t.Error("the job is late as soon as its pause has ended")
+		}
+		time.Sleep(time.Hour)
 		if !f.refresh().Job("job").Late {
-			t.Error("the job is not late after its pause")
+			t.Error("the job is not late an interval after its pause")
+		}
+	})
+}
+
+func TestUnavailableHistoryHidesNoOtherJob(t *testing.T) {
+	withFixture(t, func(t *testing.T, f *fixture) {
+		for _, name := range "abcdefghijklmnopqrstuvwxyz" {
+			f.recordRuns(string(name), 1, time.Second)
+		}
+		f.spy.inject(func(ctx context.Context, call string) error {
+			if strings.Contains(call, "runs/a.") {
+				<-ctx.Done()
+			}
+			return ctx.Err()
+		})
+		if s := f.refresh(); s.Down != nil || len(s.Jobs) != 25 || len(s.Unread) != 1 {
+			t.Errorf("outage %v, %d jobs and unread %q, want all jobs but one", s.Down, len(s.Jobs), s.Unread)
 		}
 	})
 }

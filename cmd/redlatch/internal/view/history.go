@@ -15,16 +15,27 @@ import (
 
 // Job is a job's history and state. Its times come from the store's clock.
 type Job struct {
-	Name        string `json:"name"`
-	State       string `json:"state"` // paused, late, running, failed or ok: the first that applies
-	Late        bool   `json:"late"`  // past its deadline and not paused
-	ExpectMS    *int64 `json:"expect_ms"`
-	Deadline    *Time  `json:"deadline"`
-	Pause       *Pause `json:"pause"`
-	LastSuccess *Run   `json:"last_success"`
-	LastFailure *Run   `json:"last_failure"`
-	Runs        []*Run `json:"runs"` // newest first; never empty
-	ObservedAt  Time   `json:"observed_at"`
+	Name        string    `json:"name"`
+	State       string    `json:"state"`  // paused, late, running, failed or ok: the first that applies
+	Late        bool      `json:"late"`   // past its deadline and not paused
+	Failed      bool      `json:"failed"` // the last run to finish did not succeed
+	ExpectMS    *int64    `json:"expect_ms"`
+	Schedule    *Schedule `json:"schedule"`
+	Deadline    *Time     `json:"deadline"`
+	Pause       *Pause    `json:"pause"`
+	LastSuccess *Run      `json:"last_success"`
+	LastFailure *Run      `json:"last_failure"`
+	Runs        []*Run    `json:"runs"` // newest first; never empty
+	ObservedAt  Time      `json:"observed_at"`
+
+	expected string // see ExpectedText
+}
+
+// Schedule describes when a job is expected to run.
+type Schedule struct {
+	Cron     string `json:"cron"`
+	Zone     string `json:"tz"`
+	WithinMS int64  `json:"within_ms"`
 }
 
 // Run describes one run of a job.
@@ -36,6 +47,8 @@ type Run struct {
 	ExitCode   *int    `json:"exit_code"`
 	Fence      uint64  `json:"fence"`
 	Period     *string `json:"period"`
+	Reason     *string `json:"reason"`
+	Output     *string `json:"output"` // only of the last failure
 }
 
 // NewJob returns the document for a job, with at most limit runs. pause may be nil.
@@ -43,19 +56,26 @@ func NewJob(h *jobstate.History, pause *jobstate.Pause, limit int) Job {
 	j := Job{
 		Name: h.Job, Late: h.Late() && pause == nil, ExpectMS: Optional(h.Expect.Milliseconds()), Deadline: OptionalTime(h.Deadline()),
 		Pause: NewPause(pause), LastSuccess: newRun(h.LastSuccess), LastFailure: newRun(h.LastFailure), ObservedAt: Time{h.Now},
+		Failed: h.Failed(), expected: ExpectedText(h),
+	}
+	if h.Schedule != nil {
+		j.Schedule = &Schedule{WithinMS: h.Within.Milliseconds()}
+		j.Schedule.Cron, j.Schedule.Zone = h.Schedule.Cron()
 	}
 	for _, r := range h.Runs[:min(limit, len(h.Runs))] {
 		j.Runs = append(j.Runs, newRun(&r))
 	}
-	switch last := h.Runs[0].Outcome; {
+	switch {
 	case pause != nil:
 		j.State = "paused"
 	case j.Late:
 		j.State = "late"
-	case last.IsFailure():
+	case h.Runs[0].Outcome == jobstate.Running:
+		j.State = "running"
+	case j.Failed:
 		j.State = "failed"
 	default:
-		j.State = string(last)
+		j.State = "ok"
 	}
 	return j
 }
@@ -77,6 +97,7 @@ func newRun(r *jobstate.Run) *Run {
 		return nil
 	}
 	doc := &Run{StartedAt: Time{r.Start}, Host: r.Host, Outcome: string(r.Outcome), Fence: r.Fence, Period: Optional(r.Period)}
+	doc.Reason, doc.Output = Optional(r.Reason), Optional(r.Output)
 	if r.Outcome != jobstate.Abandoned {
 		doc.DurationMS = new(r.Duration.Milliseconds())
 	}
@@ -86,13 +107,24 @@ func newRun(r *jobstate.Run) *Run {
 	return doc
 }
 
-// JobTable formats the latest run of each job.
+// JobTable formats the latest run of each job, or the run that a failed job has failed with.
 func JobTable(jobs []Job) string {
 	var rows [][]string
 	for _, j := range jobs {
-		rows = append(rows, slices.Concat([]string{j.Name, j.State}, j.Runs[0].cells(), []string{j.lastSuccessText(), millisText(j.ExpectMS)}))
+		run, expect := j.Runs[0], millisText(j.ExpectMS)
+		if j.Failed && j.State != "running" {
+			run = j.LastFailure
+		}
+		if j.Schedule != nil {
+			expect = j.Schedule.Cron
+		}
+		reason := ""
+		if j.Failed {
+			reason = orEmpty(j.LastFailure.Reason)
+		}
+		rows = append(rows, slices.Concat([]string{j.Name, j.State}, run.cells(), []string{j.lastSuccessText(), expect, reason}))
 	}
-	return Table([]string{"JOB", "STATE", "LAST RUN", "DURATION", "HOST", "OUTCOME", "LAST SUCCESS", "EXPECT"}, rows)
+	return Table([]string{"JOB", "STATE", "LAST RUN", "DURATION", "HOST", "OUTCOME", "LAST SUCCESS", "EXPECT", "REASON"}, rows)
 }
 
 // JobPage formats a job's state and its runs. pause may be nil.
@@ -100,25 +132,44 @@ func JobPage(j Job, pause *jobstate.Pause) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s: %s\n  last success  %s\n", lease.Printable(j.Name), j.State, j.lastSuccessText())
 	if j.Deadline != nil {
-		fmt.Fprintf(&b, "  expected      every %s; due by %s\n", millisText(j.ExpectMS), TimeText(j.Deadline.Time))
+		fmt.Fprintf(&b, "  expected      %s; due by %s\n", lease.Printable(j.expected), TimeText(j.Deadline.Time))
 	}
 	if pause != nil {
 		fmt.Fprintf(&b, "  paused        %s\n", PauseText(pause))
 	}
+	if r := j.LastFailure; r != nil {
+		text := r.outcomeText() + ", started " + TimeText(r.StartedAt.Time) + " on " + OrDash(r.Host)
+		if r.Reason != nil {
+			text += ": " + *r.Reason
+		}
+		fmt.Fprintf(&b, "  last failure  %s\n", lease.Printable(text))
+		for line := range strings.Lines(orEmpty(r.Output)) {
+			fmt.Fprintf(&b, "    | %s\n", lease.Printable(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
+		}
+	}
 	var rows [][]string
 	for _, r := range j.Runs {
-		rows = append(rows, append(r.cells(), strconv.FormatUint(r.Fence, 10), *cmp.Or(r.Period, new(""))))
+		fence := ""
+		if r.Fence != 0 {
+			fence = strconv.FormatUint(r.Fence, 10)
+		}
+		rows = append(rows, append(r.cells(), fence, orEmpty(r.Period), orEmpty(r.Reason)))
 	}
-	return b.String() + "\n" + Table([]string{"STARTED", "DURATION", "HOST", "OUTCOME", "FENCE", "PERIOD"}, rows)
+	return b.String() + "\n" + Table([]string{"STARTED", "DURATION", "HOST", "OUTCOME", "FENCE", "PERIOD", "REASON"}, rows)
 }
+
+func orEmpty(s *string) string { return *cmp.Or(s, new("")) }
 
 // cells returns the start, duration, host and outcome.
 func (r *Run) cells() []string {
-	outcome := r.Outcome
+	return []string{TimeText(r.StartedAt.Time), millisText(r.DurationMS), r.Host, r.outcomeText()}
+}
+
+func (r *Run) outcomeText() string {
 	if r.ExitCode != nil && *r.ExitCode != 0 {
-		outcome += fmt.Sprintf(" (exit %d)", *r.ExitCode)
+		return fmt.Sprintf("%s (exit %d)", r.Outcome, *r.ExitCode)
 	}
-	return []string{TimeText(r.StartedAt.Time), millisText(r.DurationMS), r.Host, outcome}
+	return r.Outcome
 }
 
 func (j Job) lastSuccessText() string {

@@ -8,7 +8,7 @@ import (
 
 // Pause describes an active pause. Its times come from the store's clock.
 type Pause struct {
-	Pattern string  `json:"pattern"` // a job name, or a prefix that ends in "/"
+	Pattern string  `json:"pattern"` // a job name, a prefix that ends in "/", or "*" for all jobs
 	By      string  `json:"by"`
 	Reason  *string `json:"reason"`
 	Since   Time    `json:"since"`
@@ -44,7 +44,23 @@ func PauseText(p *jobstate.Pause) string {
 
 // ResumeHint explains how to end a pause.
 func ResumeHint(pattern string) string {
-	return "redlatch resume " + Quote(lease.Printable(pattern)) + " ends the pause"
+	return "redlatch resume " + PatternArg(pattern) + " ends the pause"
+}
+
+// PatternText names the jobs that a pattern matches.
+func PatternText(pattern string) string {
+	if pattern == jobstate.AllJobs {
+		return "every job"
+	}
+	return lease.Printable(pattern)
+}
+
+// PatternArg returns the argument of pause and resume that selects a pattern.
+func PatternArg(pattern string) string {
+	if pattern == jobstate.AllJobs {
+		return "--all"
+	}
+	return Quote(lease.Printable(pattern))
 }
 
 // PauseTable formats a list of pauses.
