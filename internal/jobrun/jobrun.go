@@ -109,6 +109,7 @@ func (r *Run) checkPause(ctx context.Context, held *redlatch.Held) error {
 // Finish releases the lock, records the result, and returns the error of the release. A run that
 // lost its lock is recorded as lost, whatever its result.
 func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
+	r.recorder.Stop()
 	release := func() error { return r.release(held, result) }
 	if r.RetryRelease != nil {
 		err = r.RetryRelease(held, release)

@@ -314,3 +314,19 @@ func TestCrashThatOverlapsEarlierSuccessIsFailure(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowReleaseDoesNotHideNextFailure(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		held := lock(t, s, "job", redlatch.Options{})
+		r := s.Start(t.Context(), "job", held, Expectation{})
+		time.Sleep(time.Minute)
+		r.Stop()
+		wantErr(t, held.Unlock(), nil)
+		record(t, s, "job", 0, Failed) // before the response to the release arrives
+		time.Sleep(time.Second)
+		wantErr(t, r.Finish(Result{Outcome: Succeeded}), nil)
+		if h := history(t, s, "job"); !h.Failed() || h.LastSuccess.Duration != time.Minute {
+			t.Errorf("Failed = %v after the success %+v", h.Failed(), h.LastSuccess)
+		}
+	})
+}

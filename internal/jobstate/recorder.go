@@ -54,6 +54,7 @@ type Recorder struct {
 	expect Expectation
 	run    atomic.Pointer[Run] // the state to write; nil after Cancel
 	began  lease.Instant
+	ended  lease.Instant // 0 before Stop
 
 	ctx       context.Context // never canceled
 	timeout   time.Duration   // of Finish
@@ -93,14 +94,23 @@ func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expe
 	return r
 }
 
+// Stop notes that the work has ended. Call it before the release, or a slow release would make the
+// run appear to end after the next holder's. r may be nil.
+func (r *Recorder) Stop() {
+	if r != nil && r.ended == 0 {
+		r.ended = elapsed.Now()
+	}
+}
+
 // Finish records the result. Call it after the release, so that it does not prolong the hold. It
 // gives up after 10 s. Its error is a warning, and must not fail the job. r may be nil.
 func (r *Recorder) Finish(result Result) error {
 	if r == nil {
 		return nil
 	}
+	r.Stop()
 	run := *r.run.Load()
-	run.Outcome, run.ExitCode, run.Duration = result.Outcome, result.ExitCode, elapsed.Now().Sub(r.began)
+	run.Outcome, run.ExitCode, run.Duration = result.Outcome, result.ExitCode, r.ended.Sub(r.began)
 	run.Reason, run.Output = result.Reason, result.Output
 	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
