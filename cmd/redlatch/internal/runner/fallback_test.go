@@ -33,7 +33,7 @@ func TestUnrecognizedErrorDoesNotRunJobUnlocked(t *testing.T) {
 			fault := &driver.Fault{Err: cause, Unrecognized: true}
 			r := jobOn(t, failingJoins{memstore.New(), fault}, &o)
 			f := diagnose.Explain(r.runLocked())
-			if r.result.Outcome == "unlocked_run" || f.Code != exit.Unavailable || !strings.Contains(f.Message, "nothing was run") {
+			if r.result.Outcome == "unlocked_run" || f.Code != exit.Unavailable || !strings.Contains(f.Message, "only to a recognized outage; nothing was run") {
 				t.Errorf("%v: outcome %q, exit code %d: %s", cause, r.result.Outcome, f.Code, f.Message)
 			}
 		})
