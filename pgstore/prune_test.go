@@ -51,8 +51,9 @@ func TestOneTimeoutClosesAllHungConnections(t *testing.T) {
 			defer cancel()
 			servertest.Eventually(t, servertest.Patience, "the hung connections to be closed", func() bool {
 				_, err := s.Leave(expired, "n", h.claim.ID, 0, lease.Seal{})
-				return err != nil && s.db.size() <= 1 // a sweep may be using one
+				return err != nil && s.db.size() <= 2 // a sweep may hang on one, and a ping may open one in its place
 			})
+			host.Unblock()
 			leave(t, s, "n", h.claim, lease.Held)
 		})
 	}
