@@ -56,7 +56,7 @@ var libraries = []library{
 	{rawPipelined, openPipelined, false},
 	{redisLock, openRedislock, true},
 	{redSync, openRedsync, true},
-	{rueidisLck, openRueidislock, true},
+	{rueidisLck, rueidislockOpener(false), true},
 }
 
 // librariesNamed returns the Redis libraries with the given names.
@@ -209,16 +209,19 @@ func (l *redsyncLocker) Close() { _ = l.client.Close() }
 
 type rueidisLocker struct{ locks rueidislock.Locker }
 
-// openRueidislock configures one key per lock, which suits a single server. NoLoopTracking is off
-// because it is no faster and leaves waiters stuck.
-func openRueidislock(addr string) (locker, error) {
-	locks, err := rueidislock.NewLocker(rueidislock.LockerOption{
-		ClientOption: rueidis.ClientOption{InitAddress: []string{addr}},
-		KeyMajority:  1,
-		KeyValidity:  ttl,
-		TryNextAfter: time.Second, // the call timeout; the default of 20 ms fails on a busy machine
-	})
-	return rueidisLocker{locks}, err
+// rueidislockOpener configures one key per lock, which suits a single server. Its documentation
+// recommends noLoop, but that leaves waiters stuck, so only uncontended scenarios set it.
+func rueidislockOpener(noLoop bool) func(addr string) (locker, error) {
+	return func(addr string) (locker, error) {
+		locks, err := rueidislock.NewLocker(rueidislock.LockerOption{
+			ClientOption:   rueidis.ClientOption{InitAddress: []string{addr}},
+			KeyMajority:    1,
+			KeyValidity:    ttl,
+			NoLoopTracking: noLoop,
+			TryNextAfter:   time.Second, // the call timeout; the default of 20 ms fails on a busy machine
+		})
+		return rueidisLocker{locks}, err
+	}
 }
 
 func (l rueidisLocker) Lock(ctx context.Context, name string) (func() error, error) {
