@@ -60,9 +60,12 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 // releaseBatched tries to release a lock without waiters. Unless it returns Held or an error,
 // nothing has changed and the caller must send a full leave.
 func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Standing, error) {
-	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, k.ID), head: lease.TokenHead(k.ID) + strconv.FormatUint(k.Ticket, 10) + "."} // mutant: batch-release-ticket
+	lock := s.keys.lock(k.Name)
+	keys := []string{lock, s.keys.aux(lock, "w")}
+	ticket := strconv.AppendUint(make([]byte, 0, 20), k.Ticket, 10) // does not allocate
+	r := &request{ctx: ctx, keys: keys, head: lease.TokenHead(k.ID) + string(ticket) + "."} // mutant: batch-release-ticket
 	sent := elapsed.Now()
-	res := s.batchersFor(ctx, r.keys[lockKey]).releases.do(r)
+	res := s.batchersFor(ctx, lock).releases.do(r)
 	if res.applied {
 		return lease.Standing{State: lease.Held, Ticket: k.Ticket, Asked: sent, Once: true}, undone(res.err)
 	}
@@ -135,7 +138,7 @@ func releaseCall(group []*request) call {
 	n := len(group)
 	c := call{keys: make([]string, 2*n), args: make([]any, n)}
 	for i, r := range group {
-		c.keys[i], c.keys[n+i], c.args[i] = r.keys[lockKey], r.keys[waitersKey], r.head
+		c.keys[i], c.keys[n+i], c.args[i] = r.keys[0], r.keys[1], r.head
 	}
 	return c
 }

@@ -2,6 +2,7 @@ package redisstore
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -16,7 +17,7 @@ const (
 // A request is the acquire or release of one name in a batch.
 type request struct {
 	ctx  context.Context
-	keys []string      // as returned by keyspace.keys
+	keys []string      // keyspace.keys for an acquire; the lock and its waiters for a release
 	head string        // the start of the token: before the ticket for an acquire, including it for a release
 	ttl  time.Duration // acquire only
 	tail string        // acquire only: the end of the token
@@ -43,6 +44,7 @@ type batcher struct {
 	mu         sync.Mutex
 	queue      []*request
 	senders    int // not counting idle ones
+	lastSize   int // of the previous batch
 	timerArmed bool
 }
 
@@ -130,11 +132,19 @@ func (b *batcher) runSender() {
 func (b *batcher) next() []*request {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if len(b.queue) > 0 && len(b.queue) < b.lastSize {
+		// A batch wakes its callers together, and the first of them to make another request wakes
+		// this sender. Yielding lets the others, which are already runnable, join that request.
+		b.mu.Unlock()
+		runtime.Gosched()
+		b.mu.Lock()
+	}
 	n := min(len(b.queue), maxBatch)
 	if n == 0 {
 		b.senders--
 		return nil
 	}
+	b.lastSize = n
 	batch := slices.Clone(b.queue[:n])
 	b.queue = slices.Delete(b.queue, 0, n)
 	return batch

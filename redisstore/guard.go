@@ -105,7 +105,7 @@ func (g *Guard) run(ctx context.Context, name, token string, keys []string, args
 	if err := g.validate(lock, keys); err != nil {
 		return nil, &driver.Fault{Kind: driver.Refused, Err: err}
 	}
-	all := append(append(make([]string, 0, len(keys)+2), keys...), lock, g.s.keys.auxKey(name)("h"))
+	all := append(append(make([]string, 0, len(keys)+2), keys...), lock, g.s.keys.aux(lock, "h"))
 	with := append(append(make([]any, 0, len(args)+1), args...), token)
 	reply, err := bound.Call(ctx, func() ([]any, error) { return g.script.runOnce(ctx, g.s.client, all, with...) }) // mutant: guard-sent-once
 	switch {

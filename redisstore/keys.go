@@ -121,10 +121,10 @@ func (s *Store) Keys(name string) []Key {
 	}
 }
 
-// auxKey returns a function that builds the name's auxiliary keys.
-func (k keyspace) auxKey(name string) func(what string) string {
-	before, behind := k.around(k.lock(name))
-	return func(what string) string { return before + what + behind }
+// aux returns one of a lock key's auxiliary keys.
+func (k keyspace) aux(lock, what string) string {
+	before, behind := k.around(lock)
+	return before + what + behind
 }
 
 // around returns the text before and after x in a lock key's auxiliary keys.

@@ -296,8 +296,8 @@ func (s *Store) used(ctx context.Context, names []string) (some []string, err er
 		pipe := s.client.Pipeline()
 		cmds := make([]*redis.IntCmd, len(names))
 		for i, name := range names {
-			auxKey := s.keys.auxKey(name)
-			cmds[i] = pipe.Exists(ctx, s.keys.lock(name), auxKey("q"), auxKey("s"))
+			lock := s.keys.lock(name)
+			cmds[i] = pipe.Exists(ctx, lock, s.keys.aux(lock, "q"), s.keys.aux(lock, "s"))
 		}
 		limited, cancel := context.WithTimeout(ctx, listTimeout) // one hung server must not use up the deadline
 		defer cancel()

@@ -104,7 +104,7 @@ var redisMutants = []Mutant{
 	},
 	{
 		Name: "a shared release deletes a copy on the wrong shard",
-		Mark: "batch-release-ticket", Old: "strconv.FormatUint(k.Ticket, 10) + \".\"", New: "strconv.FormatUint(k.Ticket, 10)[:0]",
+		Mark: "batch-release-ticket", Old: `string(ticket) + "."`, New: "string(ticket[:0])",
 		Dir: "redisstore", Run: "TestSharedReleaseIgnoresCopy",
 	},
 	{
