@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -127,9 +128,8 @@ func TestSharingPausesAndResumes(t *testing.T) {
 			s.client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, send func() error) error { return around(cmds, send) }})
 			batching(t, s)
 			for i, want := range []string{shared, split, shared} {
-				if i == 2 {
-					s.sharing.pausedUntil.Add(-int64(sharingPause))
-				}
+				// The pause outlasts the second batch on any machine, and ends before the third.
+				s.sharing.pausedUntil.Add(int64([]time.Duration{0, long, -long - sharingPause}[i]))
 				all, before := members(ownName(), ownName()), len(trips())
 				wantStates(t, joinBatch(t, s, all), "held", "held")
 				if got := trips()[before]; got != want {
