@@ -231,6 +231,7 @@ func TestNewClaimsDoNotUseTheReserve(t *testing.T) {
 		other.stopHousekeeping()
 		<-other.housekeepingDone // its attempt to restore the reserve takes the space briefly
 		for _, name := range []string{"n", "other" + strconv.Itoa(i)} {
+			renew() // frees the reserve again
 			if st, err := other.Join(testContext(t), name, c); !errors.Is(err, syscall.ENOSPC) {
 				t.Errorf("Join(%s) = %v, %v; want ENOSPC", name, st.State, err)
 			}
