@@ -7,7 +7,7 @@ same cleanup: close the socket.
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar, cast
+from typing import Any, TypeVar
 
 from . import _clock, _process, _protocol, _sockets
 from ._connection import Connection, OnProbe, Pool
@@ -38,7 +38,7 @@ class BlockingConnection(Connection):
     @classmethod
     def open(cls, pool: Pool) -> BlockingConnection:
         try:
-            return cast("BlockingConnection", pool.idle.pop())
+            return pool.idle.pop()  # type: ignore[return-value]  # only recycle adds to it
         except IndexError:
             pass
         return cls(pool)

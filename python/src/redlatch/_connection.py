@@ -82,7 +82,8 @@ class Connection(ABC):
         data = self._socket.intact() and self._socket.recv(_sockets.READ_SIZE)
         if not data:
             raise ConnectionResetError
-        self._theirs.close()
+        if sys.platform == "darwin":
+            self._theirs.close()
         self._process.frozen = False
         return self._decoder.feed(data)
 

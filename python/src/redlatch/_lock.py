@@ -6,6 +6,7 @@ import json
 import sys
 import weakref
 from collections.abc import Callable
+from functools import partial
 from types import TracebackType
 from typing import Generic, ParamSpec, TypeVar
 
@@ -23,6 +24,8 @@ from ._transport import multiplexed
 H = TypeVar("H", bound=Held)
 P = ParamSpec("P")
 R = TypeVar("R")
+
+_finalizers: set[object] = set()  # of the blocks that have not exited
 
 
 class Block(Generic[H]):
@@ -96,8 +99,8 @@ class Block(Generic[H]):
         held = self._held = self._handle(await acquire(self._supervisor, transport, self._claim))
         held._hold.scoped = True
         # Unlike __del__, this does not run after a normal exit, where it could swallow a Ctrl-C.
-        self._finalizer = weakref.finalize(self, _abort, held, stopper)
-        self._finalizer.atexit = False  # daemon threads keep working during atexit
+        self._finalizer = weakref.ref(self, partial(_abort, held, stopper))
+        _finalizers.add(self._finalizer)
         held._start(transport, self._claim.on_lost, stopper.fire if stopper else None)
         return held
 
@@ -117,7 +120,8 @@ class Block(Generic[H]):
                 raise
             if sys.version_info >= (3, 11) and not isinstance(error, LockLost):
                 error.add_note(str(lost))
-        self._finalizer.detach()
+        _finalizers.discard(self._finalizer)
+        del self._finalizer
         self._held = None
 
     def _with_claim(self, claim: Claim) -> Block[H]:
@@ -127,7 +131,15 @@ class Block(Generic[H]):
         """Receive the result of a decorated function."""
 
 
-def _abort(held: Held, stopper: Stopper | None) -> None:
+def _abort(
+    held: Held,
+    stopper: Stopper | None,
+    finalizer: object,
+    is_finalizing: Callable[[], bool] = sys.is_finalizing,  # globals may be gone during shutdown
+) -> None:
+    if is_finalizing():
+        return  # a daemon thread may still be working under the lock
+    _finalizers.discard(finalizer)
     if stopper:
         stopper.finished = True
     hold = held._hold

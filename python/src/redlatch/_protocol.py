@@ -42,6 +42,8 @@ def probe() -> Message:
 
 def encode(message: Message) -> bytes:
     """Return the message as a line."""
+    if len(message) == 3 and message["op"] == "release":  # half of all requests
+        return b'{"id":%d,"op":"release","hold":%d}\n' % (message["id"], message["hold"])
     return _encode(message).encode() + b"\n"
 
 
@@ -53,6 +55,8 @@ class Decoder:
 
     def feed(self, data: bytes) -> list[Message]:
         """Return the messages that data completes."""
+        if not self._partial and data.find(b"\n") == len(data) - 1:  # usually one whole message
+            return [_decode(data.decode())[0]]
         *lines, self._partial = (self._partial + data).split(b"\n")
         return [_decode(line.decode())[0] for line in lines]
 

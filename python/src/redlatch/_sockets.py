@@ -75,7 +75,7 @@ class Socket(_socket.socket):
         poll.register(self, select.POLLOUT if write else select.POLLIN)
         self._polling = True
         try:
-            return bool(poll.poll(max(timeout, 0) * 1000))
+            return bool(poll.poll(timeout * 1000 if timeout > 0 else 0))
         finally:
             self._polling = False
 

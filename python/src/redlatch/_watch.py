@@ -5,6 +5,7 @@ delay, so short holds need none, and a process that holds no lock has no extra t
 """
 
 import os
+import weakref
 from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
@@ -29,10 +30,19 @@ _unwatched: dict[Hold, None] = {}
 _next_start = 0.0
 
 
+class _Batch(dict[Hold, None]):
+    """The unwatched holds of an event loop. They share a timer, which keeps the batch alive."""
+
+    loop: object  # its ID must not be reused while the batch exists
+
+
+_batches: weakref.WeakValueDictionary[int, _Batch] = weakref.WeakValueDictionary()  # by loop ID
+
+
 def in_thread(hold: Hold) -> None:
     """Watch the hold from a thread. If none can start, only check and release report a loss."""
     global _next_start
-    hold.stop_watching = lambda: _unwatched.pop(hold, None)
+    hold.stop_watching = partial(_unwatched.pop, hold, None)
     _unwatched[hold] = None
     now = _clock.now()
     if now >= _next_start and _threads.start(partial(_start_watchers, now + DELAY)):
@@ -57,7 +67,24 @@ def _run(hold: Hold) -> None:
 
 def in_task(hold: Hold, transport: Transport) -> None:
     """Watch the hold on the running event loop."""
-    hold.stop_watching = _LoopWatcher(hold, transport).stop
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+    batch = _batches.get(id(loop))
+    if batch is None:
+        batch = _batches[id(loop)] = _Batch()
+        batch.loop = loop
+        loop.call_later(DELAY, _start_batch, id(loop), batch, transport)
+    batch[hold] = None
+    hold.stop_watching = partial(batch.pop, hold, None)
+
+
+def _start_batch(key: int, batch: _Batch, transport: Transport) -> None:
+    del _batches[key]
+    with suppress(KeyError):  # no holds remain
+        while True:
+            hold, _ = batch.popitem()
+            hold.stop_watching = _LoopWatcher(hold, transport).stop
 
 
 class _LoopWatcher:
@@ -68,9 +95,10 @@ class _LoopWatcher:
     def __init__(self, hold: Hold, transport: Transport) -> None:
         import asyncio
 
-        self._hold, self._transport = hold, transport
         self._loop = asyncio.get_running_loop()
-        self._awaited: Any = self._loop.call_later(DELAY, self._step)
+        self._hold, self._transport = hold, transport
+        # A separate callback keeps one hold's on_lost from disturbing the rest of its batch.
+        self._awaited: Any = self._loop.call_soon(self._step)
 
     def _step(self, _: object = None) -> None:
         import asyncio
