@@ -147,7 +147,7 @@ func (g *Group) leave(key string, l *load) {
 }
 
 func (g *Group) load(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
-	o := once.Options{Lock: g.o.Lock, Wait: true, KeepFailed: g.o.ShareErrors > 0, FailedFor: g.o.ShareErrors}
+	o := once.Options{Lock: g.o.Lock, Wait: true, Cache: true, KeepFailed: g.o.ShareErrors > 0, FailedFor: g.o.ShareErrors}
 	called, loaded := false, false
 	value, err := once.Do(ctx, g.locks, key, once.After(good), o, func(_ context.Context, held *redlatch.Held) (string, error) {
 		value, err := f(held.Context()) // other waiters may have later deadlines
@@ -170,9 +170,15 @@ func (g *Group) load(ctx context.Context, key string, good time.Duration, f func
 }
 
 // Forget discards the cached value, so that the next caller loads it again. It does not affect a
-// load in flight.
+// load in flight. It returns ErrConflict if key is in use as a job or a mark.
 func (g *Group) Forget(ctx context.Context, key string, good time.Duration) error {
-	_, err := once.Reset(ctx, g.locks, key, once.After(good), time.Now())
+	s, err := once.Look(ctx, g.locks, key, once.After(good), time.Now())
+	if err == nil && s.Done != nil {
+		err = s.Done.Kind.Check(key, once.KindCache)
+	}
+	if err == nil {
+		_, err = once.Reset(ctx, g.locks, key, once.After(good), time.Now())
+	}
 	return err
 }
 
@@ -183,8 +189,12 @@ func (g *Group) ForgetIf(ctx context.Context, key, stale string) error {
 	if err != nil {
 		return err
 	}
-	if done := once.Recorded(q.Seal()); done == nil || done.Failed || done.Value != stale {
+	done := once.Recorded(q.Seal())
+	if done == nil || done.Failed || done.Value != stale {
 		return nil
+	}
+	if err := done.Kind.Check(key, once.KindCache); err != nil {
+		return err
 	}
 	return g.locks.RemoveSeal(ctx, key, q.Seal())
 }

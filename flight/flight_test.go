@@ -290,3 +290,37 @@ func TestLoadErrorIsNotMistakenForACachedValue(t *testing.T) {
 		}
 	})
 }
+
+func TestEntriesConflictWithJobsAndMarks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, hour := t.Context(), once.Every(time.Hour)
+		locks, _ := redlatch.New(memstore.New(), redlatch.Config{})
+		g, _ := flight.New(locks, flight.Options{})
+		run := func(context.Context, *redlatch.Held) (string, error) { return "result", nil }
+		want := func(want error) func(any, error) {
+			return func(got any, err error) {
+				t.Helper()
+				if !errors.Is(err, want) {
+					t.Errorf("%v, %v; want %v", got, err, want)
+				}
+			}
+		}
+		ok, conflict := want(nil), want(redlatch.ErrConflict)
+
+		ok(g.Do(ctx, "entry", time.Hour, constant("value")))
+		conflict(once.Do(ctx, locks, "entry", hour, once.Options{}, run))
+		conflict(once.Mark(ctx, locks, "entry", hour))
+		ok(once.Do(ctx, locks, "job", hour, once.Options{}, run))
+		ok(once.Mark(ctx, locks, "mark", hour))
+		for _, key := range []string{"job", "mark"} {
+			conflict(g.Do(ctx, key, time.Hour, nil))
+			conflict(nil, g.Forget(ctx, key, time.Hour))
+		}
+		conflict(nil, g.ForgetIf(ctx, "job", "result"))
+
+		// A record without a kind, as older releases write it.
+		ok(once.Do(ctx, locks, "either", once.After(time.Hour), once.Options{}, run))
+		ok(g.Do(ctx, "either", time.Hour, nil))
+		want(once.ErrDone)(once.Do(ctx, locks, "either", hour, once.Options{}, run))
+	})
+}

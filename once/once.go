@@ -46,6 +46,9 @@ type Options struct {
 	// Reusing the key with a different fingerprint returns ErrConflict instead of ErrDone.
 	Fingerprint string
 
+	// Cache makes the record a cache entry, as package flight does. See [Kind].
+	Cache bool
+
 	// Attempts limits how many runs may start in a window; further calls return ErrSpent. An
 	// interrupted run counts, and so may one that a store outage kept from starting. 0 is no limit.
 	Attempts int
@@ -67,6 +70,7 @@ type Done struct {
 	Failed bool          // the run failed and Value is its error; see Options.KeepFailed
 
 	Fingerprint string // from the run's Options
+	Kind        Kind
 }
 
 // DoneError describes the earlier run. It matches ErrDone, or ErrConflict if the fingerprints
@@ -82,6 +86,9 @@ func (e *DoneError) Error() string {
 	what := "done"
 	if e.Failed {
 		what = "run (and failed)"
+	}
+	if e.Kind == KindMark {
+		what = "done, as a mark,"
 	}
 	if e.Else {
 		what += " with a different fingerprint"
@@ -180,11 +187,11 @@ func Take(ctx context.Context, locks *redlatch.Locker, key string, w Window, o O
 	return (&Run{Locker: locks, Key: key, Window: w, Asked: time.Now(), Options: o}).Take(ctx)
 }
 
-// doneOf returns the completed run or [Mark] that caused err, or nil.
-func doneOf(name string, err error) *DoneError {
+// DoneOf returns the completed run or [Mark] that caused err, an error of acquiring name, or nil.
+func DoneOf(name string, err error) *DoneError {
 	if held, ok := errors.AsType[*redlatch.HeldError](err); ok && held.Holder != nil && held.Holder.Owner.Labels[markLabel] != "" {
 		// The ticket of an uncontended claim is the time of its grant.
-		return &DoneError{Name: name, Done: Done{By: held.Holder.Owner.Name, At: time.UnixMicro(int64(held.Holder.Ticket))}, Left: held.Left}
+		return &DoneError{Name: name, Done: Done{By: held.Holder.Owner.Name, At: time.UnixMicro(int64(held.Holder.Ticket)), Kind: KindMark}, Left: held.Left}
 	}
 	sealed, ok := errors.AsType[*redlatch.SealedError](err)
 	if !ok {

@@ -49,13 +49,16 @@ func (r *Run) Take(ctx context.Context) (*redlatch.Held, error) {
 	}
 	l.OnSeal, l.HoldAtLeast, l.Reentrant, l.Shared, l.Slots, l.Weight, l.MaxWait, l.MaxAttempts = lease.SealFail, 0, false, false, 0, 0, r.MaxWait, 0
 	held, err := r.Locker.TryLock(ctx, name, l)
-	done := doneOf(name, err)
+	done := DoneOf(name, err)
 	if l.MaxWait -= min(time.Since(began), l.MaxWait); o.Wait && (r.MaxWait == 0 || l.MaxWait > 0) && done == nil &&
 		(errors.Is(err, redlatch.ErrHeld) || errors.Is(err, redlatch.ErrSealed)) {
 		held, err = Lock(ctx, r.Locker, name, l)
-		done = doneOf(name, err)
+		done = DoneOf(name, err)
 	}
 	if done != nil {
+		if err := done.Kind.Check(name, r.kind()); err != nil {
+			return nil, err
+		}
 		done.Else = o.Fingerprint != "" && done.Fingerprint != "" && done.Fingerprint != o.Fingerprint
 		return nil, done
 	}
@@ -84,7 +87,7 @@ func (r *Run) Finish(held *redlatch.Held, value string, failed error) (err error
 		value = ""
 	}
 	d := Record(held, r.start, value, failed)
-	d.Fingerprint = r.Options.Fingerprint
+	d.Fingerprint, d.Kind = r.Options.Fingerprint, r.kind()
 	sealTime := r.Window.sealTime(r.Asked, r.start, d.At)
 	switch {
 	case failed != nil && !r.Options.KeepFailed:

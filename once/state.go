@@ -32,7 +32,7 @@ func Look(ctx context.Context, locks *redlatch.Locker, key string, w Window, at 
 		return State{}, err
 	}
 	if e, ok := marked(q); ok {
-		s.Done, s.Left = &Done{By: e.Owner.Name, At: e.Granted}, e.Expires.Sub(q.Now)
+		s.Done, s.Left = &Done{By: e.Owner.Name, At: e.Granted, Kind: KindMark}, e.Expires.Sub(q.Now)
 		return s, nil
 	}
 	s.Running = q.Holders()
@@ -111,6 +111,9 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 		seal, o.TTL = true, 0
 		held, err = locks.TryLock(ctx, w.Lock(key, now), o)
 	}
+	if done := DoneOf(key, err); done != nil && done.Kind == KindCache {
+		return false, done.Kind.Check(key, KindMark)
+	}
 	if marks(err) { // mutant: running-is-not-done
 		return false, nil
 	}
@@ -119,7 +122,9 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 	}
 	if seal || held.Degraded() != nil { // mutant: mark-is-detached
 		// A degraded hold is stored in files and, like a process-bound one, ends with this process.
-		err := keep(held, Record(held, now, "", nil), sealTime)
+		d := Record(held, now, "", nil)
+		d.Kind = KindMark
+		err := keep(held, d, sealTime)
 		return err == nil, err
 	}
 	held.Abandon()
@@ -130,5 +135,5 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 // as a mark, because the two cannot be told apart.
 func marks(err error) bool {
 	held, ok := errors.AsType[*redlatch.HeldError](err)
-	return ok && held.Holder != nil && held.Holder.ID == "" || doneOf("", err) != nil
+	return ok && held.Holder != nil && held.Holder.ID == "" || DoneOf("", err) != nil
 }

@@ -16,10 +16,11 @@ type text struct {
 	Value  exact  `json:"value,omitempty"`
 	Failed bool   `json:"failed,omitempty"`
 	Of     exact  `json:"of,omitempty"` // the fingerprint
+	Kind   Kind   `json:"kind,omitempty"`
 }
 
 func (d Done) text() string {
-	t := text{d.By, d.At.UnixMilli(), d.Took.Milliseconds(), exact(d.Value), d.Failed, exact(d.Fingerprint)}
+	t := text{d.By, d.At.UnixMilli(), d.Took.Milliseconds(), exact(d.Value), d.Failed, exact(d.Fingerprint), d.Kind}
 	b, _ := json.Marshal(t) // cannot fail
 	if len(b) > lease.MaxSealValue {
 		t.By = t.By[:min(len(t.By), shortBy)]
@@ -65,5 +66,5 @@ func Recorded(s lease.Seal) *Done {
 	if !s.Closed() || s.By != "" || json.Unmarshal([]byte(s.Value), &t) != nil || t.At == 0 {
 		return nil
 	}
-	return &Done{t.By, time.UnixMilli(t.At), time.Duration(t.Took) * time.Millisecond, string(t.Value), t.Failed, string(t.Of)}
+	return &Done{t.By, time.UnixMilli(t.At), time.Duration(t.Took) * time.Millisecond, string(t.Value), t.Failed, string(t.Of), t.Kind}
 }
