@@ -50,7 +50,7 @@ var layers = map[string][]string{
 	"internal/testing/servertest": {},
 	"internal/testing/relay":      {},
 	"internal/testing/hookstore":  {"lease", "driver"},
-	"cmd/redlatch/...":            {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest", "jobs", "internal/jobrun", "internal/jobstate", "schedule"},
+	"cmd/redlatch/...":            {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "internal/opener", "internal/storeurl", "internal/input", "internal/duration", "internal/nearest", "jobs", "internal/jobrun", "internal/jobstate", "schedule"},
 	"verify/...":                  {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/testing/servertest", "internal/testing/relay", "verify/sim", "verify/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "jobs", "internal/jobstate", "internal/register"},
 	"examples/...":                {".", "once", "flight", "fence", "stores", "redisstore", "redisstore/redisurl", "jobs", "schedule", "lockslog", "lockprom", "lockotel"},
 	"bench/...":                   {".", "once", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "internal/testing/servertest", "internal/testing/relay", "jobs", "internal/jobstate"},
@@ -87,8 +87,6 @@ var forTests = []string{"internal/testing/hookstore", "internal/testing/scenario
 
 // ownTests lists additional imports for the tests of specific packages.
 var ownTests = map[string][]string{
-	"cmd/redlatch/internal/agent": {"flight"},
-
 	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade"},
 	".": {"degrade", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once"}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},

@@ -43,6 +43,16 @@ var agentMutants = []Mutant{
 		Dir: "cmd/redlatch/internal/agent", Run: "TestHandoffKeepsLargeFencesExact",
 	},
 	{
+		Name: "a hold of several locks outlives the loss of one",
+		Mark: "agent-multi-loss", Old: "m.all.Each()[0].MarkLost()", New: "",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestLossOfAnyLockKillsTheClient",
+	},
+	{
+		Name: "a cache entry counts as a job's run",
+		Mark: "record-kind", Old: `k == "" ||`, New: `k != "" ||`,
+		Dir: "flight", Run: "TestEntriesConflictWithJobsAndMarks",
+	},
+	{
 		Name: "an error reveals a password", Rule: "agent",
 		Mark: "agent-redact", Old: "a.cfg.Redact(e.Message)", New: "e.Message",
 		Dir: "cmd/redlatch/internal/agent", Run: "TestOutageErrors",

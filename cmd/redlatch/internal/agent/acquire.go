@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/elect"
 	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/internal/jobstate"
 )
@@ -79,13 +80,30 @@ type acquireRequest struct {
 	Shared      *bool  `json:"shared"`
 	Slots       *int   `json:"slots"`
 	Weight      *int   `json:"weight"`
+
+	// At most one of these.
+	Names     []string `json:"names"`
+	Token     *string  `json:"token"`
+	Candidate bool     `json:"candidate"`
 }
 
-func (r *acquireRequest) start(ctx context.Context, s *session, c call) error {
+func (r *acquireRequest) start(ctx context.Context, s *session, c call) (err error) {
+	if r.Names != nil && (r.Token != nil || r.Candidate) || r.Token != nil && r.Candidate {
+		return invalidf("names, token and candidate are mutually exclusive")
+	}
 	d := s.Defaults(r.Name)
+	var multi *multiLock
+	if r.Names != nil {
+		if multi, d, err = r.newMultiLock(s); err != nil {
+			return err
+		}
+	}
 	h, err := r.newHold(s, d, Forever)
 	if err != nil {
 		return err
+	}
+	if h.multi, h.token = multi, r.Token; multi != nil {
+		h.job = jobrun.Run{} // whatever the configuration says
 	}
 	// A requested mode replaces a different configured one.
 	if valueOr(r.Shared, false) || valueOr(r.Slots, d.Slots) == 0 {
@@ -97,5 +115,8 @@ func (r *acquireRequest) start(ctx context.Context, s *session, c call) error {
 	o := &h.options
 	o.Shared, o.Slots, o.Weight = valueOr(r.Shared, d.Shared), valueOr(r.Slots, d.Slots), valueOr(r.Weight, d.Weight)
 	o.MaxAttempts, o.AttemptWait, o.HoldAtLeast = r.MaxAttempts, r.AttemptWait.Duration, r.HoldAtLeast.or(d.HoldAtLeast)
+	if r.Candidate {
+		h.options = elect.Candidacy(h.options)
+	}
 	return h.start(ctx, c)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/redisstore"
 )
 
 const (
@@ -45,8 +46,10 @@ type Backend struct {
 
 	Defaults func(name string) Defaults
 	Who      func(ctx context.Context, name string) (view.Lock, error)
-	Lifeline func() (*os.File, error) // nil unless the locks are files
-	Close    func()                   // closes the store
+	Lifeline func() (*os.File, error)                          // nil unless the locks are files
+	NewGuard func(script string) *redisstore.Guard             // nil unless the store is Redis
+	Unbind   func(name, token string, ttl time.Duration) error // lets a file lock outlive the agent; nil for other stores
+	Close    func()                                            // closes the store
 }
 
 // Agent serves one client.

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"time"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
 )
@@ -47,15 +48,24 @@ func (r *renewRequest) start(ctx context.Context, s *session, c call) error {
 		return err
 	}
 	return c.respondAsync(func() (response, error) {
-		held, ttl := h.held.Load(), r.TTL.Duration
-		if err := held.Renew(context.WithoutCancel(ctx), ttl); err != nil && held.Valid() {
+		if err := h.renew(ctx, r.TTL.Duration); err != nil {
 			return response{}, err
-		}
-		if ttl > 0 {
-			h.ttl.Store(int64(ttl))
 		}
 		return h.status(c)
 	})
+}
+
+// renew extends the lease of each lock. It leaves a loss for status to report.
+func (h *hold) renew(ctx context.Context, ttl time.Duration) error {
+	for _, held := range append(h.multi.others(), h.held.Load()) {
+		if err := held.Renew(context.WithoutCancel(ctx), ttl); err != nil && held.Valid() {
+			return err
+		}
+	}
+	if ttl > 0 {
+		h.ttl.Store(int64(ttl))
+	}
+	return nil
 }
 
 func (s *session) findGranted(id uint64) (*hold, error) {
@@ -68,6 +78,9 @@ func (s *session) findGranted(id uint64) (*hold, error) {
 
 func (h *hold) status(c call) (response, error) {
 	g := h.grant(c)
+	if err := h.multi.loss(); err != nil {
+		return response{}, err
+	}
 	if !h.held.Load().Valid() { // mutant: agent-check-valid
 		return response{}, h.endError()
 	}

@@ -39,6 +39,13 @@ var badRequests = []struct {
 	{`{"id":99,"op":"mark","name":"y","per":"day","tz":"Mars"}`, 99, "time zone"},
 	{`{"id":99,"op":"release","hold":2,"value_base64":"?"}`, 99, "base64"},
 	{`{"id":99,"op":"cancel"}`, 99, "requires hold"},
+	{`{"id":99,"op":"acquire","name":"y","names":["z"],"token":"t"}`, 99, "mutually exclusive"},
+	{`{"id":99,"op":"acquire","name":"y","names":["z",""]}`, 99, "name"},
+	{`{"id":99,"op":"acquire","name":"y","names":["z"],"history":true}`, 99, "one name"},
+	{`{"id":99,"op":"acquire","name":"y","token":""}`, 99, "token"},
+	{`{"id":99,"op":"once","name":"y","per":"day","cache":true}`, 99, "after_ms"},
+	{`{"id":99,"op":"guard","hold":2,"args_base64":["?"]}`, 99, "base64"},
+	{`{"id":99,"op":"forget"}`, 99, "name"},
 }
 
 func TestBadRequestsAffectNoHold(t *testing.T) {
@@ -66,6 +73,12 @@ func FuzzRequest(f *testing.F) {
 	f.Add(`{"id":99,"op":"acquire","name":"y","slots":3,"weight":2,"labels":{"a":"b"},"max_hold_ms":5,"pausable":true}`)
 	f.Add(`{"id":99,"op":"once","name":"x","slot":"a","keep_ms":9,"wait_ms":-1,"attempts":2,"expect_ms":5}`)
 	f.Add(`{"id":99,"op":"reset","name":"x","every_ms":9}`)
+	f.Add(`{"id":99,"op":"acquire","name":"w","names":["x","w"],"wait_ms":0}`)
+	f.Add(`{"id":99,"op":"acquire","name":"y","candidate":true,"slots":2}`)
+	f.Add(`{"id":99,"op":"guard","hold":2,"script":"return 1","keys":["k"],"args_base64":["MQ=="]}`)
+	f.Add(`{"id":99,"op":"token","hold":2,"ttl_ms":9}`)
+	f.Add(`{"id":99,"op":"release","hold":2,"detach":true}`)
+	f.Add(`{"id":99,"op":"forget","name":"x","value":""}`)
 	f.Add(`{"id":99,"op":"who","name":"x"}`)
 	f.Fuzz(func(t *testing.T, line string) {
 		if line = strings.ReplaceAll(line, "\n", " "); strings.TrimSpace(line) == "" {

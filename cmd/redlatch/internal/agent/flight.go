@@ -16,7 +16,11 @@ type flightGroup struct {
 	flights map[flightKey]*sharedWait
 }
 
-type flightKey struct{ lock, fingerprint string }
+// flightKey has everything that determines whether a record is accepted.
+type flightKey struct {
+	lock, fingerprint string
+	cache, after      bool
+}
 
 type sharedWait struct {
 	users int           // guarded by flightGroup.mu

@@ -22,7 +22,9 @@ type hold struct {
 	wait    time.Duration // 0, a limit, or Forever
 	kill    bool
 	job     jobrun.Run
-	once    *onceJob // nil for a plain lock
+	once    *onceJob   // nil for a plain lock
+	multi   *multiLock // nil for a single lock
+	token   *string    // of the hold to resume, if any
 
 	cancel context.CancelFunc // ends the hold
 	ending *ending            // guarded by holdTable.mu
@@ -78,6 +80,9 @@ func (h *hold) run(ctx context.Context, c call) {
 // fail ends a hold that was not granted.
 func (h *hold) fail(c call, err error) {
 	h.cancel()
+	for _, other := range h.multi.others() {
+		_ = other.UnlockUnused() // a failure is retried in the background
+	}
 	e := h.session.holds.remove(h)
 	c.respond(response{}, err)
 	if e != nil {
@@ -99,6 +104,9 @@ func (h *hold) keep(ctx context.Context, held *redlatch.Held) {
 		h.abandoned.Store(true)
 		// The client may continue at any moment and rely on its last deadline.
 		held.Abandon() // mutant: agent-stopped-holder
+		for _, other := range h.multi.others() {
+			other.Abandon()
+		}
 	}
 	if h.kill && ctx.Err() == nil {
 		if err := h.session.monitor.client.Kill(); err != nil {
@@ -127,18 +135,28 @@ func (h *hold) grant(c call) *grant {
 	held := h.held.Load()
 	now := elapsed.Now()                                              // read first, so that a pause here can only shorten the result
 	until := now.Add(time.Until(held.Until()) - h.options.StopMargin) // mutant: agent-margin
+	for _, other := range h.multi.others() {
+		until = min(until, now.Add(time.Until(other.Until())-h.options.StopMargin))
+	}
 	if limit := h.options.MaxHold; limit > 0 {
 		until = min(until, h.granted.Add(limit))
 	}
 	g := &grant{Fence: held.Fence(), ValidMS: max(until.Sub(c.received).Milliseconds(), 0), TTLMS: time.Duration(h.ttl.Load()).Milliseconds()}
+	g.Digest = held.Digest()
 	if h.once != nil {
 		g.Lock = held.Name()
+	}
+	if h.multi != nil {
+		g.Locks = h.multi.describe()
 	}
 	return g
 }
 
 // endError explains why the hold is no longer valid.
 func (h *hold) endError() error {
+	if err := h.multi.loss(); err != nil {
+		return err
+	}
 	if cause := context.Cause(h.held.Load().Context()); errors.Is(cause, redlatch.ErrLost) {
 		return cause
 	}

@@ -18,6 +18,7 @@ type onceRequest struct {
 	KeepFailed  bool   `json:"keep_failed"`
 	FailedFor   millis `json:"failed_for_ms"`
 	Fingerprint string `json:"fingerprint"`
+	Cache       bool   `json:"cache"`
 }
 
 func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
@@ -29,6 +30,8 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 		return invalidf("attempts must be from 1 to %d", once.MaxAttempts)
 	case r.FailedFor.Duration > r.After.Duration:
 		return invalidf("failed_for_ms requires after_ms and must not exceed it")
+	case r.Cache && !r.After.set:
+		return invalidf("cache requires after_ms")
 	}
 	d := s.Defaults(r.Name)
 	if r.After.set {
@@ -39,9 +42,9 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 		return err
 	}
 	p.Locker = s.Locks
-	p.Options = once.Options{Attempts: r.Attempts, KeepFailed: r.KeepFailed || r.FailedFor.Duration > 0, FailedFor: r.FailedFor.Duration, Fingerprint: r.Fingerprint}
+	p.Options = once.Options{Attempts: r.Attempts, KeepFailed: r.KeepFailed || r.FailedFor.Duration > 0, FailedFor: r.FailedFor.Duration, Fingerprint: r.Fingerprint, Cache: r.Cache}
 	h.job.Period = p
-	h.once = &onceJob{session: s, run: &p.Run, key: flightKey{lock, r.Fingerprint}, isCache: r.After.set}
+	h.once = &onceJob{session: s, run: &p.Run, key: flightKey{lock, r.Fingerprint, r.Cache, r.After.set}, isCache: r.After.set}
 	return h.start(ctx, c)
 }
 

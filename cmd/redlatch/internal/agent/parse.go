@@ -57,6 +57,12 @@ func newRequest(op string) any {
 		return new(markRequest)
 	case "reset":
 		return new(resetRequest)
+	case "forget":
+		return new(forgetRequest)
+	case "guard":
+		return new(guardRequest)
+	case "token":
+		return new(tokenRequest)
 	case "who":
 		return new(whoRequest)
 	}

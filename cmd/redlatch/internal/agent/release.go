@@ -15,6 +15,7 @@ import (
 type ending struct {
 	call   call
 	unused bool // the work never started
+	detach bool // the lock stays held
 	failed bool
 	value  string
 }
@@ -23,6 +24,7 @@ type releaseRequest struct {
 	header
 
 	Hold   uint64 `json:"hold"`
+	Detach bool   `json:"detach"`
 	Failed bool   `json:"failed"`
 	Value  string `json:"value"`
 	Binary []byte `json:"value_base64"`
@@ -32,7 +34,12 @@ func (r *releaseRequest) start(_ context.Context, s *session, c call) error {
 	if r.Value != "" && len(r.Binary) > 0 {
 		return invalidf("value and value_base64 are mutually exclusive")
 	}
-	if !s.holds.end(r.Hold, &ending{call: c, failed: r.Failed, value: r.Value + string(r.Binary)}) {
+	if r.Detach {
+		if _, err := s.findDetachable(r.Hold); err != nil {
+			return err
+		}
+	}
+	if !s.holds.end(r.Hold, &ending{call: c, detach: r.Detach, failed: r.Failed, value: r.Value + string(r.Binary)}) {
 		return notHeld(r.Hold)
 	}
 	return nil
@@ -57,11 +64,15 @@ func (r *cancelRequest) start(_ context.Context, s *session, c call) error {
 // release releases the lock and responds to e, which is nil if the connection ended.
 func (h *hold) release(held *redlatch.Held, e *ending) {
 	switch {
+	case h.multi != nil:
+		h.releaseAll(e)
 	case e == nil:
 		_ = h.job.Finish(held, jobrun.Result{Outcome: jobstate.Abandoned}) // a failure is retried in the background
 	case e.unused:
 		h.job.Cancel(held)
 		e.call.respond(response{}, nil)
+	case e.detach && held.Valid():
+		e.call.respond(response{}, h.detach(held))
 	default:
 		e.call.respond(h.finish(held, e))
 	}
@@ -82,9 +93,14 @@ func (h *hold) finish(held *redlatch.Held, e *ending) (r response, err error) {
 			h.job.Period = nil
 		}
 	}
-	if err = h.job.Finish(held, result); err == nil || jobrun.Lost(err) != nil {
-		return r, err
+	return r, h.releaseError(h.job.Finish(held, result))
+}
+
+// releaseError converts the error of a release, which may be nil, for the client.
+func (h *hold) releaseError(err error) error {
+	if err == nil || jobrun.Lost(err) != nil {
+		return err
 	}
 	// The work was protected, so the error must not suggest repeating it.
-	return r, errorf(codeNotReleased, "the store did not confirm the release of %q: %s", h.name, h.session.agent.cfg.Explain(err).Message)
+	return errorf(codeNotReleased, "the store did not confirm the release of %q: %s", h.name, h.session.agent.cfg.Explain(err).Message)
 }

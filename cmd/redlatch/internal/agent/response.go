@@ -26,9 +26,11 @@ type response struct {
 	Unconfigured bool   `json:"unconfigured,omitempty"`
 	Lifeline     bool   `json:"lifeline,omitempty"`
 
-	First   bool `json:"first,omitempty"`   // for mark
-	Cleared bool `json:"cleared,omitempty"` // for reset
-	Status  any  `json:"status,omitempty"`  // for who
+	First   bool   `json:"first,omitempty"`   // for mark
+	Cleared bool   `json:"cleared,omitempty"` // for reset
+	Status  any    `json:"status,omitempty"`  // for who
+	Result  any    `json:"result,omitempty"`  // for guard
+	Token   string `json:"token,omitempty"`   // for token
 
 	Error    *protocolError `json:"error,omitempty"`
 	Warnings []string       `json:"warnings,omitempty"`
@@ -36,20 +38,25 @@ type response struct {
 
 // grant describes a valid hold.
 type grant struct {
-	Fence   uint64 `json:"fence,string"` // mutant: agent-fence-string
-	ValidMS int64  `json:"valid_ms"`
-	TTLMS   int64  `json:"ttl_ms"`
-	Lock    string `json:"lock,omitempty"`
+	Fence   uint64     `json:"fence,string"` // mutant: agent-fence-string
+	ValidMS int64      `json:"valid_ms"`
+	TTLMS   int64      `json:"ttl_ms"`
+	Digest  string     `json:"digest"`
+	Lock    string     `json:"lock,omitempty"`
+	Locks   []lockInfo `json:"locks,omitempty"`
 }
 
 // Error codes, in addition to the kinds of [exit.Error].
 const (
 	codeCanceled    = "canceled"
 	codeDone        = "done"
+	codeHeld        = "held"
 	codeInvalid     = "invalid"
+	codeLost        = "lost"
 	codeNotHeld     = "not_held"
 	codeNotReleased = "not_released"
 	codePaused      = "paused"
+	codeScript      = "script"
 	codeSpent       = "spent"
 	codeUnavailable = "unavailable"
 	codeUnsupported = "unsupported"
@@ -58,6 +65,7 @@ const (
 type protocolError struct {
 	exit.ErrorJSON
 
+	Lock   string      `json:"lock,omitempty"`
 	LeftMS int64       `json:"left_ms,omitempty"`
 	Sealed bool        `json:"sealed,omitempty"`
 	Holder *holderInfo `json:"holder,omitempty"`
@@ -124,6 +132,12 @@ func (a *Agent) describe(err error) *protocolError {
 	if sealed, ok := errors.AsType[*redlatch.SealedError](err); ok {
 		e.LeftMS, e.Sealed = sealed.Seal.For.Milliseconds(), true
 		e.Message = fmt.Sprintf("lock %q is %v", sealed.Name, sealed)
+	}
+	if record := recordOf(err); record != nil {
+		e.Code, e.Message, e.Hint, e.LeftMS = codeHeld, record.Error(), "", record.left.Milliseconds()
+	}
+	if op, ok := errors.AsType[*redlatch.Error](err); ok && e.Code == codeHeld {
+		e.Lock = op.Name
 	}
 	if done, ok := errors.AsType[*once.DoneError](err); ok && !done.Else {
 		e.LeftMS, e.Done = done.Left.Milliseconds(), describeDone(done.Done)

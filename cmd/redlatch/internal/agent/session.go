@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"net"
+	"sync"
 
 	"github.com/redlatch/redlatch/internal/jobstate"
 )
@@ -32,6 +33,7 @@ type session struct {
 	monitor *monitor // nil if the client gave no process ID
 	holds   holdTable
 	flights flightGroup
+	looks   sync.Map // see look
 }
 
 // hello opens the store. It blocks the connection, so that later requests find the session.

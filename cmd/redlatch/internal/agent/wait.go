@@ -27,16 +27,27 @@ func (h *hold) acquire(ctx context.Context, start lease.Instant) (*redlatch.Held
 
 func (h *hold) lock(ctx context.Context, wait time.Duration) (*redlatch.Held, error) {
 	o := h.options
+	if wait == 0 && h.multi != nil {
+		o.MaxAttempts = 1
+	}
 	if wait == 0 || o.MaxAttempts > 0 {
 		o.RetryFor = 0
 	}
 	switch {
 	case h.once != nil:
 		return h.once.lock(ctx, o, wait)
-	case wait == 0:
+	case h.token != nil:
+		return h.session.Locks.Resume(ctx, h.name, *h.token, o)
+	case wait == 0 && h.multi == nil:
 		return h.session.Locks.TryLock(ctx, h.name, o)
 	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	defer h.watchRecords(ctx, wait, fail)()
 	o.MaxWait = max(wait, 0)
+	if h.multi != nil {
+		return h.multi.lock(ctx, h.session.Locks, o)
+	}
 	return h.session.Locks.Lock(ctx, h.name, o)
 }
 

@@ -20,6 +20,8 @@ import (
 	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/internal/input"
 	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/redisstore"
+	"github.com/redlatch/redlatch/stores"
 )
 
 // open opens the store that hello selects. It does not modify base, because hello can be retried.
@@ -62,8 +64,37 @@ func open(base *app.App, messages *console.Console, hello agent.Hello, url *atom
 	}
 	if store.Files != nil {
 		b.Lifeline = store.Files.Lifeline
+		b.Unbind = func(name, token string, ttl time.Duration) error { return unbind(a, name, token, ttl) }
+	}
+	if opened, ok := store.Store.(*stores.Store); ok {
+		if redis, ok := opened.Store.(interface {
+			NewGuard(string) *redisstore.Guard
+		}); ok {
+			b.NewGuard = redis.NewGuard
+		}
 	}
 	return b, nil
+}
+
+// unbind renews a file lock as redlatch renew does, after which it no longer ends with this process.
+func unbind(base *app.App, name, token string, ttl time.Duration) error {
+	a := new(*base)
+	a.Detached = true
+	store, err := a.Open()
+	if err != nil {
+		return err
+	}
+	defer store.Shutdown()
+	locks, err := store.Locker(redlatch.Config{})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = locks.Close(context.Background()) }() // it holds no locks
+	held, err := locks.Resume(context.Background(), name, token, redlatch.Options{TTL: ttl, NoRenew: true})
+	if err == nil {
+		held.Abandon()
+	}
+	return err
 }
 
 // override replaces a flag with a field of hello. An empty value is probably an unset variable, and
