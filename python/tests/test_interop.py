@@ -1,6 +1,8 @@
 """Python shares locks and records with Go, the command and redis-py."""
 
+import contextlib
 import datetime
+import json
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -11,6 +13,7 @@ import redis
 import golang
 import pages
 import redlatch
+from support import until
 
 HOUR = 3600
 VALUE = 'naïve "value"\n'
@@ -108,3 +111,51 @@ def test_migration_example_shares_locks_with_redis_py(redis_url, server):
     with scope["locks"] as locks, old_lock, pytest.raises(redlatch.LockHeld):
         locks.acquire("orders/42", wait=0)
     assert acquired == [False]
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"), [("text", "é" * 10_000), ("json", {"cents": [1, 2]})], ids=["text", "json"]
+)
+def test_entries_in_the_applications_cache_are_shared(client, go, server, name, kind, value):
+    text = value if kind == "text" else json.dumps(value, separators=(",", ":"))
+    client.fill(name, lambda: value, keep=HOUR, cache=server)
+    assert output(go, f"cache-{kind}", name, "0") == text
+    client.forget(name, cache=server)
+    assert output(go, f"cache-{kind}", name, text) == text
+    assert client.fill(name, lambda: "again", keep=HOUR, cache=server) == value
+
+
+@contextlib.contextmanager
+def running(*args):
+    """Run a program that exits when its input ends."""
+    with subprocess.Popen(args, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as program:
+        yield program
+
+
+def test_multi_locks_are_shared(client, go, name):
+    a, b = f"{name}/a", f"{name}/b"
+    held = client.acquire_all([b, a])
+    with running(go, "hold-all", b, a) as program:
+        until(lambda: client.who(a).waiters)
+        held.release()
+        fences = list(map(int, program.stdout.readline().split()))
+        assert fences[0] > held.fences[a] and fences[1] > held.fences[b]
+        with pytest.raises(redlatch.LockHeld):
+            client.acquire_all([b, name], wait=0)
+    client.acquire_all([a, b, name]).release()
+
+
+def test_elections_are_shared(binary, client, go, name):
+    def lead(held):
+        until(lambda: client.who(name).waiters)  # Go campaigns again
+        return held.fence
+
+    held = client.acquire(name)  # Go subscribes while it waits, and then hears of resign at once
+    with running(go, "lead", name) as program, ThreadPoolExecutor() as pool:
+        until(lambda: client.who(name).waiters)
+        held.release()
+        first = int(program.stdout.readline())
+        campaign = pool.submit(client.elect, name, lead)
+        until(lambda: client.who(name).waiters)
+        output(binary, "resign", name)
+        assert first < campaign.result() < int(program.stdout.readline())

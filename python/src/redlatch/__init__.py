@@ -7,12 +7,14 @@ The locks are the same as those of the Go library and the redlatch command. A ch
 `redlatch agent`, queues and renews them, so renewal continues while Python is busy.
 
 The functions of this module use a default Client, which reads REDLATCH_URL and the command's
-configuration on first use.
+configuration on first use. Call configure to set it up from the application's own settings.
 """
 
+from ._cache import Cache
 from ._client import Client
 from ._errors import (
     AlreadyDone,
+    AttemptsSpent,
     LocalStoreWarning,
     LockError,
     LockHeld,
@@ -20,17 +22,27 @@ from ._errors import (
     Paused,
     Unavailable,
 )
+from ._escape import escape
+from ._events import Event
+from ._fence import FENCE_SCHEMA
 from ._held import Held, Run
 from ._lock import Lock, Once
+from ._multi import HeldAll, LockAll
 from ._status import Holder, Status
 
 __all__ = [
+    "FENCE_SCHEMA",
     "AlreadyDone",
+    "AttemptsSpent",
+    "Cache",
     "Client",
+    "Event",
     "Held",
+    "HeldAll",
     "Holder",
     "LocalStoreWarning",
     "Lock",
+    "LockAll",
     "LockError",
     "LockHeld",
     "LockLost",
@@ -40,15 +52,27 @@ __all__ = [
     "Status",
     "Unavailable",
     "acquire",
+    "acquire_all",
+    "acquire_all_async",
     "acquire_async",
     "close",
     "close_async",
+    "configure",
+    "elect",
+    "elect_async",
+    "escape",
     "fill",
     "fill_async",
+    "forget",
+    "forget_async",
     "lock",
+    "lock_all",
     "mark",
     "mark_async",
     "once",
+    "reset",
+    "reset_async",
+    "resume",
     "who",
     "who_async",
 ]
@@ -56,15 +80,26 @@ __all__ = [
 _default = Client()
 
 acquire = _default.acquire
+acquire_all = _default.acquire_all
+acquire_all_async = _default.acquire_all_async
 acquire_async = _default.acquire_async
 close = _default.close
 close_async = _default.close_async
+configure = _default.configure
+elect = _default.elect
+elect_async = _default.elect_async
 fill = _default.fill
 fill_async = _default.fill_async
+forget = _default.forget
+forget_async = _default.forget_async
 lock = _default.lock
+lock_all = _default.lock_all
 mark = _default.mark
 mark_async = _default.mark_async
 once = _default.once
+reset = _default.reset
+reset_async = _default.reset_async
+resume = _default.resume
 who = _default.who
 who_async = _default.who_async
 

@@ -6,6 +6,7 @@ from ._blocking import BlockingConnection
 from ._claim import Claim
 from ._connection import OnProbe, Transport
 from ._errors import LockHeld, LockLost
+from ._events import Timer
 from ._hold import Hold
 
 _STALE_RETRIES = 2
@@ -13,6 +14,26 @@ _STALE_RETRIES = 2
 
 async def acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -> Hold:
     """Return a valid hold: a new one, or the caller's own for a reentrant claim."""
+    on_event = supervisor.settings.on_event
+    if on_event is None:
+        return await _acquire(supervisor, transport, claim)
+    wait = Timer(on_event, claim.name)
+    try:
+        hold = await _acquire(supervisor, transport, claim)
+    except BaseException as error:
+        wait.stop("refused", error)
+        raise
+    if not hold.users:  # not reentered
+        hold.timer = Timer(on_event, claim.name)
+        try:
+            wait.stop("acquired")
+        except BaseException:
+            hold.abort()
+            raise
+    return hold
+
+
+async def _acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -> Hold:
     agent = await supervisor.agent(transport)
     loop, caller = _nesting.identify()
     holds = _nesting.enclosing(agent, claim)
@@ -26,8 +47,8 @@ async def acquire(supervisor: Supervisor, transport: Transport, claim: Claim) ->
             deadlock = _nesting.check_thread(holds, loop, caller, claim)
         if not deadlock and loop and transport is BlockingConnection:
             deadlock = _nesting.check_loop(loop, agent, claim)
-        if not deadlock and claim.name == agent.run_lock:
-            deadlock = await _nesting.check_run(agent, transport, claim)
+        if not deadlock and (name := agent.run_lock) and name in claim.names:
+            deadlock = await _nesting.check_run(agent, transport, claim._replace(name=name))
         if deadlock:
             claim = claim._replace(fields={**claim.fields, "wait_ms": 0})
         elif holds:

@@ -8,7 +8,7 @@ import warnings
 import weakref
 from collections.abc import Iterator
 
-from . import _clock, _protocol
+from . import _clock, _protocol, _validate
 from ._connection import Connection, Pool, Transport
 from ._errors import LocalStoreWarning
 from ._process import Process
@@ -97,6 +97,20 @@ class Supervisor:
         if not agent.ready:
             await agent.wait_until_ready(transport)
         return agent
+
+    async def call(self, transport: Transport, op: str, name: str, /, **fields: object) -> Message:
+        """Return the response to a request about a name, or raise its error."""
+        request = _protocol.request(op, name=_validate.name("name", name), **fields)
+        agent = await self.agent(transport)
+        return _protocol.unwrap(await agent.call(transport, request), name)
+
+    def configure(self, settings: Settings) -> None:
+        """Use new settings for later calls. Waits and holds keep their agent."""
+        with self._mutex():
+            if self.settings.same_agent(settings):
+                self.settings.on_event = settings.on_event
+            else:
+                self.settings, self._current = settings, None
 
     async def close(self, transport: Transport) -> None:
         """Stop all agents of this process."""

@@ -20,3 +20,9 @@ class Claim(NamedTuple):
     fields: Message
     reentrant: bool = False
     on_lost: LossAction = None
+
+    @property
+    def names(self) -> list[str]:
+        """The names of all requested locks. There are several only with lock_all."""
+        names: list[str] = self.fields.get("names") or [self.name]
+        return names

@@ -2,19 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING
+from collections.abc import Awaitable, Callable, Iterable
+from typing import TYPE_CHECKING, TypeVar
 
-from . import _options, _protocol, _validate
+from . import _elect, _fill, _options, _protocol
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection, run
+from ._cache import Cache
 from ._claim import Claim, Duration
 from ._connection import Transport
-from ._fill import fill
+from ._events import OnEvent
 from ._held import Held
 from ._lock import Lock, Once
-from ._options import FillOptions, LockOptions, OnceOptions, Window
+from ._multi import HeldAll, LockAll
+from ._options import (
+    ElectOptions,
+    FillOptions,
+    LockAllOptions,
+    LockOptions,
+    OnceOptions,
+    ResumeOptions,
+    Window,
+)
 from ._protocol import Message
 from ._settings import Settings
 from ._status import Status
@@ -22,6 +32,9 @@ from ._transport import multiplexed
 
 if TYPE_CHECKING:
     from typing_extensions import Self, Unpack
+
+H = TypeVar("H", bound=Held)
+T = TypeVar("T")
 
 
 class Client:
@@ -33,14 +46,44 @@ class Client:
         url: The store. The default comes from REDLATCH_URL or the command's configuration.
         namespace: Prefixes every name with "namespace/".
         gaps: On Redis, leaves gaps between holders for polling clients such as redis-py's Lock.
+        owner: Describes the holder to other processes. The default is user@host.
+        profile: Selects a profile of the configuration.
+        on_event: Receives an Event when a wait or a hold ends. It must not block.
     """
 
     def __init__(
-        self, url: str | None = None, *, namespace: str | None = None, gaps: bool = False
+        self,
+        url: str | None = None,
+        *,
+        namespace: str | None = None,
+        gaps: bool = False,
+        owner: str | None = None,
+        profile: str | None = None,
+        on_event: OnEvent | None = None,
     ) -> None:
-        self._supervisor = Supervisor(Settings(url, namespace, gaps))
+        self._supervisor = Supervisor(Settings(url, namespace, gaps, owner, profile, on_event))
         del url  # a traceback may show local variables
         self._supervisor.settings.validate()
+
+    def configure(
+        self,
+        url: str | None = None,
+        *,
+        namespace: str | None = None,
+        gaps: bool = False,
+        owner: str | None = None,
+        profile: str | None = None,
+        on_event: OnEvent | None = None,
+    ) -> None:
+        """Replace all of the client's settings; see Client. It makes no call to the store.
+
+        They also apply to functions that were decorated earlier. Waits and holds in progress
+        continue in their store.
+        """
+        settings = Settings(url, namespace, gaps, owner, profile, on_event)
+        del url
+        settings.validate()
+        self._supervisor.configure(settings)
 
     def __repr__(self) -> str:
         return f"<redlatch.Client namespace={self._supervisor.settings.namespace!r}>"
@@ -62,8 +105,11 @@ class Client:
             margin: Reports a loss this long before the lease expires.
             shared: Acquires a read lock.
             slots: Acquires one slot of a semaphore of this size.
+            weight: Acquires this many of the slots.
+            hold_at_least: An earlier release blocks the name for the rest of this time.
             reentrant: Shares the lock if this thread or task already holds it.
             note: Text that `redlatch who` shows.
+            labels: Strings that `redlatch who` shows, by key.
             auto_renew: If false, only Held.renew extends the lease.
             on_lost: A function that receives the Held, "interrupt" or "kill".
             pause: Obeys `redlatch pause`.
@@ -80,11 +126,55 @@ class Client:
 
     def acquire(self, name: str, **options: Unpack[LockOptions]) -> Held:
         """Acquire a lock until Held.release or the end of the process. See lock for the options."""
-        return run(self._acquire(BlockingConnection, _options.acquire(name, options)))
+        return run(self._acquire(BlockingConnection, Held, _options.lock(name, options)))
 
     async def acquire_async(self, name: str, **options: Unpack[LockOptions]) -> Held:
         """The asynchronous form of acquire. Unlike async with, it cancels no task on loss."""
-        return await self._acquire(multiplexed(), _options.acquire(name, options))
+        return await self._acquire(multiplexed(), Held, _options.lock(name, options))
+
+    def lock_all(self, names: Iterable[str], **options: Unpack[LockAllOptions]) -> LockAll:
+        """Like lock, for all of the names or none. Callers cannot deadlock, whatever their order.
+
+        wait limits the total. It does not accept reentrant, pause, history and expect.
+        """
+        return LockAll(self._supervisor, _options.lock_all(names, options))
+
+    def acquire_all(self, names: Iterable[str], **options: Unpack[LockAllOptions]) -> HeldAll:
+        """Like acquire, for the locks of lock_all."""
+        return run(self._acquire(BlockingConnection, HeldAll, _options.lock_all(names, options)))
+
+    async def acquire_all_async(
+        self, names: Iterable[str], **options: Unpack[LockAllOptions]
+    ) -> HeldAll:
+        """The asynchronous form of acquire_all."""
+        return await self._acquire(multiplexed(), HeldAll, _options.lock_all(names, options))
+
+    def resume(self, name: str, token: str, **options: Unpack[ResumeOptions]) -> Lock:
+        """Like lock, but continue the hold for which Held.detach returned the token.
+
+        It accepts lock's ttl, max_hold, margin, on_lost and auto_renew. It never waits, and raises
+        LockLost if the hold has expired or was released.
+        """
+        return Lock(self._supervisor, _options.resume(name, token, options))
+
+    def elect(self, name: str, lead: Callable[[Held], T], **options: Unpack[ElectOptions]) -> T:
+        """Campaign for leadership, and call lead whenever this process becomes the leader.
+
+        If lead returns or raises as the leader, the process resigns and elect does the same. After
+        a loss, `redlatch resign` or an outage, it campaigns again.
+
+        On the main thread, on_lost defaults to "interrupt". On other threads and with gevent, lead
+        must call Held.check regularly. It also accepts lock's ttl, max_hold, margin, labels and
+        note, which advertises the leader.
+        """
+        claim = _options.elect(name, lead, options)
+        return _elect.elect(self._supervisor, claim, lead)
+
+    async def elect_async(
+        self, name: str, lead: Callable[[Held], Awaitable[T]], **options: Unpack[ElectOptions]
+    ) -> T:
+        """The asynchronous form of elect. A loss cancels lead."""
+        return await _elect.elect_async(self._supervisor, _options.elect(name, lead, options), lead)
 
     def once(self, name: str, **options: Unpack[OnceOptions]) -> Once:
         """Run a block or function successfully at most once per window, across all hosts.
@@ -92,7 +182,8 @@ class Client:
         A run that raises an exception does not count. A block can store text in Run.result, and a
         decorated function's return value is stored as is if it is a str, and otherwise as JSON.
 
-        It also accepts lock's ttl, max_hold, margin, note, on_lost, pause, history and expect.
+        It also accepts lock's ttl, max_hold, margin, note, labels, on_lost, pause, history and
+        expect.
 
         Args:
             name: The job. In a decorator, a template such as "welcome/{user_id}".
@@ -102,8 +193,12 @@ class Client:
             slot: A window with this key, such as a date. In a decorator, it is a template too.
             keep: How long a slot is remembered. The default is 30 days.
             wait: How long to wait for a run in progress. The default is 0.
+            attempts: Starts at most this many runs per window, up to 20.
+            keep_failed: A run that raises an exception counts too.
+            fingerprint: Identifies the work. A recorded run with another one raises LockError.
 
         Raises:
+            AttemptsSpent: The window has no attempts left.
             AlreadyDone: The job already ran. The exception has the stored result.
             LockHeld: The job is running elsewhere.
         """
@@ -122,32 +217,73 @@ class Client:
         response = await self._call(multiplexed(), "mark", name, _options.window(window))
         return bool(response.get("first"))
 
+    def reset(self, name: str, **window: Unpack[Window]) -> bool:
+        """Clear the window's result, attempts or mark, and report whether there was one."""
+        response = run(self._call(BlockingConnection, "reset", name, _options.window(window)))
+        return bool(response.get("cleared"))
+
+    async def reset_async(self, name: str, **window: Unpack[Window]) -> bool:
+        """The asynchronous form of reset."""
+        response = await self._call(multiplexed(), "reset", name, _options.window(window))
+        return bool(response.get("cleared"))
+
     def fill(
-        self, name: str, load: Callable[[], str], *, keep: Duration, **options: Unpack[FillOptions]
-    ) -> str:
+        self,
+        name: str,
+        load: Callable[[], T],
+        *,
+        keep: Duration,
+        cache: Cache | None = None,
+        **options: Unpack[FillOptions],
+    ) -> T:
         """Return a cached value. On a miss, one caller runs load and the others wait for it.
 
-        The value is up to 2,048 bytes of text, cached in the store for keep. If load raises an
-        exception, the next waiter tries. It accepts lock's ttl, wait, max_hold and note.
+        If load raises an exception, the next waiter tries. It accepts lock's ttl, wait, max_hold,
+        note and labels.
+
+        Args:
+            name: The entry. Use escape for a part that can be any text.
+            load: Returns the value.
+            keep: How long the value is cached.
+            cache: Stores a str, bytes or JSON value of any size, with get(key) and
+                set(key, value, seconds). Without it, the lock store keeps 2,048 bytes of text.
         """
 
-        async def call_load() -> str:
+        async def call_load() -> T:
             return load()
 
         claim = _options.fill(name, load, keep, options)
-        return run(fill(self._supervisor, BlockingConnection, claim, call_load))
+        value: T = run(_fill.fill(self._supervisor, BlockingConnection, claim, call_load, cache))
+        return value
 
     async def fill_async(
         self,
         name: str,
-        load: Callable[[], Awaitable[str]],
+        load: Callable[[], Awaitable[T]],
         *,
         keep: Duration,
+        cache: Cache | None = None,
         **options: Unpack[FillOptions],
-    ) -> str:
-        """The asynchronous form of fill."""
+    ) -> T:
+        """The asynchronous form of fill. It prefers the cache's aget and aset, if it has them."""
         claim = _options.fill(name, load, keep, options)
-        return await fill(self._supervisor, multiplexed(), claim, load)
+        value: T = await _fill.fill(self._supervisor, multiplexed(), claim, load, cache)
+        return value
+
+    def forget(
+        self, name: str, *, cache: Cache | None = None, wait: Duration | None = None
+    ) -> None:
+        """Invalidate an entry of fill, and the result of a load in progress. Pass the same cache.
+
+        Without a cache, it waits for that load, and raises LockHeld after wait.
+        """
+        run(_fill.forget(self._supervisor, BlockingConnection, _options.forget(name, wait), cache))
+
+    async def forget_async(
+        self, name: str, *, cache: Cache | None = None, wait: Duration | None = None
+    ) -> None:
+        """The asynchronous form of forget."""
+        await _fill.forget(self._supervisor, multiplexed(), _options.forget(name, wait), cache)
 
     def who(self, name: str) -> Status:
         """Return the holders and waiters of a lock."""
@@ -181,12 +317,11 @@ class Client:
     async def __aexit__(self, *exc_info: object) -> None:
         await self.close_async()
 
-    async def _acquire(self, transport: Transport, claim: Claim) -> Held:
-        held = Held(await acquire(self._supervisor, transport, claim))
+    async def _acquire(self, transport: Transport, handle: type[H], claim: Claim) -> H:
+        _options.check_without_block(claim)
+        held = handle(await acquire(self._supervisor, transport, claim))
         held._start(transport, claim.on_lost)
         return held
 
     async def _call(self, transport: Transport, op: str, name: str, fields: Message) -> Message:
-        request = _protocol.request(op, name=_validate.name("name", name), **fields)
-        agent = await self._supervisor.agent(transport)
-        return _protocol.unwrap(await agent.call(transport, request), name)
+        return await self._supervisor.call(transport, op, name, **fields)

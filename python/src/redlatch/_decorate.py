@@ -60,8 +60,11 @@ def _claim_formatter(template: Claim, function: Callable[..., Any]) -> Callable[
     """Return a function that formats a claim's name and slot with the arguments of a call."""
     format_name = _formatter(template.name, function)
     format_slot = _formatter(template.fields.get("slot", ""), function)
+    format_names = [_formatter(name, function) for name in template.fields.get("names", ())]
 
     def format_claim(*args: Any, **kwargs: Any) -> Claim:
+        if names := sorted({_validate.name("name", f(*args, **kwargs)) for f in format_names}):
+            return template._replace(name=names[0], fields={**template.fields, "names": names})
         name = _validate.name("name", format_name(*args, **kwargs))
         fields = template.fields
         if "slot" in fields:

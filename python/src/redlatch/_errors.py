@@ -40,6 +40,10 @@ class AlreadyDone(LockError):
     """Whether that run failed but counts anyway, as with `redlatch once --keep-failed`."""
 
 
+class AttemptsSpent(LockError):
+    """The job has used all of its attempts in this window."""
+
+
 class Paused(LockError):
     """An operator paused the job with `redlatch pause`."""
 

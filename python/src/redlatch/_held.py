@@ -1,31 +1,54 @@
 """The handles that a program uses for its acquired locks."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from typing import Any
 
-from . import _stop, _validate, _watch
+from . import _clock, _fence, _protocol, _stop, _validate, _watch
 from ._blocking import BlockingConnection, run
 from ._claim import Duration, LossAction
 from ._connection import Transport
+from ._fence import Cursor
 from ._hold import Hold
 from ._protocol import Message
 from ._transport import multiplexed
+
+Argument = str | bytes | int | float
+
+_MAX_SCRIPT = 65536
 
 
 class Held:
     """An acquired lock. It is renewed until it is released. Any thread or task may use it."""
 
-    def __init__(self, hold: Hold) -> None:
+    def __init__(self, hold: Hold, name: str | None = None) -> None:
         self._hold = hold
+        self._name = name or hold.claim.name  # a reentrant lock can share a hold of several names
 
     @property
     def name(self) -> str:
         """The name of the lock."""
-        return self._hold.claim.name
+        return self._name
 
     @property
     def fence(self) -> int:
         """A number that increases with each grant, so a resource can reject earlier holders."""
-        return self._hold.fence
+        return int(self._lock().get("fence", 0))
+
+    @property
+    def digest(self) -> str:
+        """16 hexadecimal digits that tell this holder from another with the same fence."""
+        return str(self._lock()["digest"])
+
+    @property
+    def remaining(self) -> float:
+        """For how many seconds the lock is known to be held without a renewal; 0 once it has ended.
+
+        It makes no call, so it may omit recent renewals or a recent break. check updates it.
+        """
+        hold = self._hold
+        if hold.ended or hold.loss is not None or hold.agent.process.inherited:
+            return 0.0
+        return max(hold.deadline - _clock.now(), 0.0)
 
     def __repr__(self) -> str:
         return f"<redlatch.{type(self).__name__} {self.name!r} fence={self.fence}>"
@@ -64,6 +87,89 @@ class Held:
         """The asynchronous form of release."""
         await self._release(multiplexed(), _validate.flag("failed", failed))
 
+    def guard(self, script: str, keys: Iterable[str] = (), args: Iterable[Argument] = ()) -> Any:
+        """Run a Lua script on the lock's Redis server, atomically with a check of the lock.
+
+        It returns the script's result as an int, str, list or None. The lock must be exclusive.
+
+        Raises:
+            LockLost: The script did not run.
+            Unavailable: The script may have run.
+            LockError: The script failed, or the store is not Redis.
+        """
+        return run(self._guard(BlockingConnection, script, keys, args))
+
+    async def guard_async(
+        self, script: str, keys: Iterable[str] = (), args: Iterable[Argument] = ()
+    ) -> Any:
+        """The asynchronous form of guard."""
+        return await self._guard(multiplexed(), script, keys, args)
+
+    def guard_transaction(self, cursor: Cursor, resource: str | None = None) -> None:
+        """Raise LockLost if a later holder has written the resource, by default the lock's name.
+
+        Call it first in a PostgreSQL transaction, and roll back if it fails. The next holder's call
+        blocks until the transaction ends. FENCE_SCHEMA creates its table.
+        """
+        run(self._guard_transaction(cursor, resource, blocking=True))
+
+    async def guard_transaction_async(self, cursor: Cursor, resource: str | None = None) -> None:
+        """The asynchronous form of guard_transaction."""
+        await self._guard_transaction(cursor, resource, blocking=False)
+
+    def detach(self, ttl: Duration | None = None) -> str:
+        """Stop renewing the lock without releasing it, and return a secret token for resume.
+
+        The lock outlives this process, and expires after ttl, by default the current TTL.
+        """
+        return run(self._detach(BlockingConnection, ttl))
+
+    async def detach_async(self, ttl: Duration | None = None) -> str:
+        """The asynchronous form of detach."""
+        return await self._detach(multiplexed(), ttl)
+
+    async def _guard(self, transport: Transport, script: str, keys: object, args: object) -> Any:
+        response = await self._hold.call(
+            transport,
+            "guard",
+            script=_validate.text("script", script, _MAX_SCRIPT),
+            keys=[_validate.text("a key", key) for key in _validate.sequence("keys", keys)],
+            args_base64=list(map(_protocol.script_argument, _validate.sequence("args", args))),
+        )
+        return _protocol.script_result(response.get("result"))
+
+    async def _guard_transaction(
+        self, cursor: Cursor, resource: str | None, blocking: bool
+    ) -> None:
+        locks = self._locks()
+        if resource is not None and len(locks) > 1:
+            raise ValueError("each of several locks guards its own name: omit resource")
+        for lock in locks:
+            key = lock["name"] if resource is None else _validate.text("resource", resource)
+            if not await _fence.admits(cursor, key, int(lock["fence"]), lock["digest"], blocking):
+                raise self._hold.lost(
+                    f"a later holder of lock {lock['name']!r} has written {key!r}: "
+                    "roll the transaction back"
+                )
+
+    def _lock(self) -> Message:
+        grant = self._hold.grant
+        if "locks" not in grant:
+            return grant
+        locks: list[Message] = grant["locks"]
+        return next(lock for lock in locks if lock["name"] == self._name)
+
+    def _locks(self) -> list[Message]:
+        return [{**self._lock(), "name": self._name}]
+
+    async def _detach(self, transport: Transport, ttl: Duration | None) -> str:
+        ttl_ms = None if ttl is None else _validate.positive_duration("ttl", ttl)
+        if self._hold.users and list(self._hold.users) != [self]:
+            raise ValueError(f"cannot detach {self.name!r} while a reentrant hold shares it")
+        response = await self._hold.call(transport, "token", ttl_ms=ttl_ms)
+        await self._end(transport, {"detach": True})
+        return str(response["token"])
+
     def _start(
         self, transport: Transport, on_lost: LossAction, stop: Callable[[], object] | None = None
     ) -> None:
@@ -94,6 +200,9 @@ class Held:
         await self._hold.refresh(transport, "renew", ttl_ms=ttl_ms)
 
     async def _release(self, transport: Transport, failed: bool) -> None:
+        await self._end(transport, {"failed": True} if failed else self._success())
+
+    async def _end(self, transport: Transport, outcome: Message) -> None:
         hold = self._hold
         try:
             if hold.agent.process.inherited or hold.users.pop(self, None) is None:
@@ -101,7 +210,9 @@ class Held:
             if hold.users:
                 await hold.check(transport)
             else:
-                await hold.release(transport, {"failed": True} if failed else self._success())
+                await hold.release(transport, outcome)
+                if hold.timer:
+                    hold.timer.stop("released")
         except BaseException:
             self._abort()
             raise
@@ -113,6 +224,8 @@ class Held:
         self._hold.users.pop(self, None)
         if not self._hold.users:
             self._hold.abort()
+            if self._hold.timer and not self._hold.agent.process.inherited:
+                self._hold.timer.stop("released")
 
 
 class Run(Held):

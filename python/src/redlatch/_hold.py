@@ -11,6 +11,7 @@ from ._blocking import BlockingConnection
 from ._claim import Claim
 from ._connection import Connection, Transport
 from ._errors import LockLost, Unavailable
+from ._events import Timer
 from ._protocol import Message
 
 # A lock stays held until it is released, even if the program drops every reference to it.
@@ -29,7 +30,8 @@ class Hold:
     ) -> None:
         self.agent = agent
         self.claim = claim
-        self.fence = int(grant.get("fence", 0))
+        self.grant = grant
+        self.timer: Timer | None = None  # if the client has on_event
         self.deadline: float = sent + grant.get("valid_ms", 0) / 1000
         self.loss: str | None = None
         self.ended = False
@@ -61,6 +63,8 @@ class Hold:
             self.loss = f"{prefix}{cause}"
             if not self.closed():
                 _log.warning("%s", self.loss)
+            if self.timer:
+                self.timer.stop("lost", self.lost(self.loss))
         return self.lost(self.loss)
 
     def closed(self) -> bool:
@@ -105,6 +109,16 @@ class Hold:
         except LockLost as error:
             raise self.record_loss(error) from None
         self.deadline = sent + response.get("valid_ms", 0) / 1000
+
+    async def call(self, transport: Transport, op: str, **fields: object) -> Message:
+        """Return the response to a request that has an effect. LockLost means that it had none."""
+        self._require_held()
+        response = await self.agent.call(transport, _protocol.request(op, hold=self._id, **fields))
+        try:
+            return _protocol.unwrap(response, self.claim.name)
+        except LockLost as error:
+            self._require_held()
+            raise self.record_loss(error) from None
 
     def _require_held(self) -> None:
         if self.agent.process.inherited:

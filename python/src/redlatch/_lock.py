@@ -96,8 +96,9 @@ class Block(Generic[H]):
         self._used = True
 
     async def _enter(self, transport: Transport, stopper: Stopper | None) -> H:
-        held = self._held = self._handle(await acquire(self._supervisor, transport, self._claim))
-        held._hold.scoped = True
+        hold = await acquire(self._supervisor, transport, self._claim)
+        held = self._held = self._handle(hold, self._claim.name)
+        hold.scoped = True
         # Unlike __del__, this does not run after a normal exit, where it could swallow a Ctrl-C.
         self._finalizer = weakref.ref(self, partial(_abort, held, stopper))
         _finalizers.add(self._finalizer)

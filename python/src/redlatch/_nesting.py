@@ -71,7 +71,8 @@ def check_thread(holds: list[Hold], loop: object, caller: object, claim: Claim) 
     remedy = ""
     if not any(hold.scoped for hold in blocking):
         remedy = ": pass wait if another thread or task releases it"
-    if claim.op == "acquire" and "slots" not in claim.fields and blocking[-1].caller == caller:
+    plain = claim.fields.keys().isdisjoint(("slots", "names", "candidate"))
+    if claim.op == "acquire" and plain and blocking[-1].caller == caller:
         remedy = f"{remedy}{', or' if remedy else ':'} pass reentrant=True to share it"
     return _reason("this thread or task already holds", claim, remedy)
 
@@ -194,7 +195,8 @@ def _holds_same_lock(hold: Hold, agent: Agent, claim: Claim) -> bool:
 
 
 def _same_lock(a: Claim, b: Claim) -> bool:
-    return a.name == b.name and all(a.fields.get(k) == b.fields.get(k) for k in ("per", "slot"))
+    overlap = a.name == b.name or not set(a.names).isdisjoint(b.names)
+    return overlap and all(a.fields.get(k) == b.fields.get(k) for k in ("per", "slot"))
 
 
 def _check_covers(outer: Claim, inner: Claim) -> None:

@@ -1,6 +1,6 @@
 """Declares the keyword options and converts them to a request's fields."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Literal, TypedDict
 
 from . import _validate
@@ -11,34 +11,62 @@ from ._protocol import FOREVER, Message
 if TYPE_CHECKING:
     from zoneinfo import ZoneInfo
 
+_MAX_TOKEN = 16384
+
 OnLost = Literal["interrupt", "kill"] | Callable[[Held], object] | None
 
 
-class FillOptions(TypedDict, total=False):
-    """The options of fill, which lock and once accept too."""
-
+class _ClaimOptions(TypedDict, total=False):
     ttl: Duration | None
-    wait: Duration | None
     max_hold: Duration | None
     note: str | None
+    labels: Mapping[str, str] | None
 
 
-class _JobOptions(FillOptions, total=False):
+class FillOptions(_ClaimOptions, total=False):
+    """The options of fill."""
+
+    wait: Duration | None
+
+
+class ResumeOptions(TypedDict, total=False):
+    """The options of resume."""
+
+    ttl: Duration | None
+    max_hold: Duration | None
     margin: Duration | None
     on_lost: OnLost
+    auto_renew: bool
+
+
+class ElectOptions(_ClaimOptions, total=False):
+    """The options of elect."""
+
+    margin: Duration | None
+    on_lost: OnLost
+
+
+class _JobOptions(TypedDict, total=False):
     pause: bool
     history: bool
     expect: Duration | None
 
 
-class LockOptions(_JobOptions, total=False):
-    """The options of lock and acquire."""
+class LockAllOptions(FillOptions, ElectOptions, total=False):
+    """The options of lock_all and acquire_all."""
 
     max_attempts: int | None
     shared: bool
     slots: int | None
-    reentrant: bool
+    weight: int | None
+    hold_at_least: Duration | None
     auto_renew: bool
+
+
+class LockOptions(LockAllOptions, _JobOptions, total=False):
+    """The options of lock and acquire."""
+
+    reentrant: bool
 
 
 class Window(TypedDict, total=False):
@@ -51,17 +79,26 @@ class Window(TypedDict, total=False):
     keep: Duration | None
 
 
-class OnceOptions(_JobOptions, Window, total=False):
+class OnceOptions(FillOptions, ElectOptions, _JobOptions, Window, total=False):
     """The options of once."""
+
+    attempts: int | None
+    keep_failed: bool
+    fingerprint: str | None
 
 
 # Each option's field and validator.
 _FIELDS: dict[str, tuple[str, Callable[[str, object], object]]] = {
+    "attempts": ("attempts", _validate.count),
     "auto_renew": ("no_renew", lambda label, value: not _validate.flag(label, value)),
     "every": ("every_ms", _validate.positive_duration),
     "expect": ("expect_ms", _validate.positive_duration),
+    "fingerprint": ("fingerprint", _validate.text),
     "history": ("history", _validate.flag),
+    "hold_at_least": ("hold_at_least_ms", _validate.duration),
     "keep": ("keep_ms", _validate.positive_duration),
+    "keep_failed": ("keep_failed", _validate.flag),
+    "labels": ("labels", _validate.labels),
     "margin": ("margin_ms", _validate.duration),
     "max_attempts": ("max_attempts", _validate.count),
     "max_hold": ("max_hold_ms", _validate.positive_duration),
@@ -76,22 +113,45 @@ _FIELDS: dict[str, tuple[str, Callable[[str, object], object]]] = {
     "ttl": ("ttl_ms", _validate.positive_duration),
     "tz": ("tz", _validate.time_zone),
     "wait": ("wait_ms", _validate.wait),
+    "weight": ("weight", _validate.count),
 }
 
 
 def lock(name: str, options: LockOptions) -> Claim:
     """Validate the arguments of lock."""
-    fields = _convert(options, LockOptions.__optional_keys__)
-    if fields.get("shared") and "slots" in fields:
-        raise ValueError("shared and slots are mutually exclusive")
+    return _claim("acquire", name, _convert(options, LockOptions.__optional_keys__))
+
+
+def lock_all(names: Iterable[str], options: LockAllOptions) -> Claim:
+    """Validate the arguments of lock_all."""
+    fields = _convert(options, LockAllOptions.__optional_keys__)
+    unique = {_validate.name("name", name) for name in _validate.sequence("names", names)}
+    if not unique:
+        raise ValueError("names is empty")
+    fields["names"] = sorted(unique)
+    return _claim("acquire", min(unique), fields)
+
+
+def check_without_block(claim: Claim) -> None:
+    """Validate a claim for acquire or acquire_all."""
+    if claim.on_lost == "interrupt":
+        raise ValueError("on_lost='interrupt' needs a block to interrupt: use a with statement")
+
+
+def resume(name: str, token: str, options: ResumeOptions) -> Claim:
+    """Validate the arguments of resume."""
+    fields = _convert(options, ResumeOptions.__optional_keys__)
+    fields.update(token=_validate.text("token", token, _MAX_TOKEN), wait_ms=0)
     return _claim("acquire", name, fields)
 
 
-def acquire(name: str, options: LockOptions) -> Claim:
-    """Validate the arguments of acquire."""
-    if options.get("on_lost") == "interrupt":
-        raise ValueError("on_lost='interrupt' needs a block to interrupt: use lock()")
-    return lock(name, options)
+def elect(name: str, lead: object, options: ElectOptions) -> Claim:
+    """Validate the arguments of elect."""
+    if not callable(lead):
+        raise TypeError(f"lead must be a function, not {type(lead).__name__}")
+    fields = _convert(options, ElectOptions.__optional_keys__)
+    fields.update(candidate=True, wait_ms=FOREVER)
+    return _claim("acquire", name, fields)
 
 
 def once(name: str, options: OnceOptions) -> Claim:
@@ -106,7 +166,12 @@ def fill(name: str, load: object, keep: Duration, options: FillOptions) -> Claim
     fields = _convert(options, FillOptions.__optional_keys__)
     fields["after_ms"] = _validate.positive_duration("keep", keep)
     fields.setdefault("wait_ms", FOREVER)
-    return _claim("once", name, fields)
+    return _claim("once", name, {**fields, "cache": True})
+
+
+def forget(name: str, wait: Duration | None) -> Claim:
+    """Validate the arguments of forget, which waits like a fill that stores nothing."""
+    return fill(name, str, 1, {"wait": wait})
 
 
 def window(options: Window) -> Message:
@@ -137,6 +202,8 @@ def _check_window(fields: Message) -> Message:
 
 
 def _claim(op: str, name: str, fields: Message) -> Claim:
+    if fields.get("shared") and "slots" in fields:
+        raise ValueError("shared and slots are mutually exclusive")
     if "ttl_ms" in fields and 2 * fields.get("margin_ms", 0) > fields["ttl_ms"]:
         raise ValueError("margin must be at most half of ttl")
     reentrant = fields.pop("reentrant", False)

@@ -7,7 +7,7 @@ from datetime import datetime
 from typing import Any
 
 from . import _log
-from ._errors import AlreadyDone, LockError, LockHeld, LockLost, Paused, Unavailable
+from ._errors import AlreadyDone, AttemptsSpent, LockError, LockHeld, LockLost, Paused, Unavailable
 from ._status import Holder, Status
 
 VERSION = 1
@@ -26,6 +26,7 @@ _ERRORS: dict[str, type[LockError]] = {
     "not_held": LockLost,
     "not_released": Unavailable,
     "paused": Paused,
+    "spent": AttemptsSpent,
     "unavailable": Unavailable,
 }
 
@@ -80,6 +81,23 @@ def status(fields: Message) -> Status:
     )
 
 
+def script_argument(value: object) -> str:
+    """Encode an argument of a guard's script."""
+    if isinstance(value, bool) or not isinstance(value, (str, bytes, int, float)):
+        raise TypeError(f"args must be str, bytes, int or float, not {type(value).__name__}")
+    if isinstance(value, (int, float)):
+        value = json.dumps(value)  # str and repr print the names of enums
+    data = value.encode(errors="surrogateescape") if isinstance(value, str) else value
+    return binascii.b2a_base64(data, newline=False).decode()
+
+
+def script_result(value: object) -> Any:
+    """Decode the result of a guard's script."""
+    if isinstance(value, dict):
+        return _value({"value_base64": value["base64"]})
+    return list(map(script_result, value)) if isinstance(value, list) else value
+
+
 def _exception(fields: Message, name: str | None) -> Exception:
     message = fields["message"]
     if hint := fields.get("hint"):
@@ -88,7 +106,7 @@ def _exception(fields: Message, name: str | None) -> Exception:
         return ValueError(message)
 
     error = _ERRORS.get(fields["code"], LockError)(message)
-    error.name = name
+    error.name = fields.get("lock", name) if name else name
     if isinstance(error, LockHeld) and (holder := fields.get("holder")):
         error.holder = _holder(holder)
     elif isinstance(error, AlreadyDone) and (done := fields.get("done")):

@@ -4,6 +4,7 @@ import os
 import sys
 
 from . import _protocol, _validate
+from ._events import OnEvent
 
 _MAX_URL = 4096
 
@@ -11,10 +12,27 @@ _MAX_URL = 4096
 class Settings:
     """Keeps the URL out of local variables, which error reporters print with a traceback."""
 
-    def __init__(self, url: str | None, namespace: str | None, gaps: bool) -> None:
+    def __init__(
+        self,
+        url: str | None,
+        namespace: str | None,
+        gaps: bool,
+        owner: str | None = None,
+        profile: str | None = None,
+        on_event: OnEvent | None = None,
+    ) -> None:
         self.url = url
         self.namespace = namespace
         self.gaps = gaps
+        self.owner = owner
+        self.profile = profile
+        self.on_event = on_event
+        self.prefix = namespace and f"{namespace}/"  # None until the configuration is known
+
+    def same_agent(self, other: "Settings") -> bool:
+        """Report whether both would start the same agent."""
+        keys = "url", "namespace", "gaps", "owner", "profile"
+        return all(getattr(self, key) == getattr(other, key) for key in keys)
 
     def validate(self) -> None:
         """Raise TypeError or ValueError for an invalid setting. The agent parses the URL."""
@@ -26,6 +44,11 @@ class Settings:
         if self.namespace is not None:
             _validate.name("namespace", self.namespace)
         _validate.flag("gaps", self.gaps)
+        for label, value in ("owner", self.owner), ("profile", self.profile):
+            if value is not None and not _validate.text(label, value):
+                raise ValueError(f"{label} is empty")
+        if self.on_event is not None:
+            _validate.callback("on_event", self.on_event)
 
     def hello(self) -> bytes:
         """Return the encoded hello request."""
@@ -37,6 +60,8 @@ class Settings:
                 program=_program(),
                 store=self.url,
                 namespace=self.namespace,
+                owner=self.owner,
+                profile=self.profile,
                 foreign=self.gaps,
                 lifeline=True,
             )

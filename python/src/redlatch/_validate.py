@@ -1,6 +1,7 @@
 """Validates single arguments. Each function returns the value in the protocol's form."""
 
 import math
+from collections.abc import Iterable, Mapping
 from datetime import timedelta
 
 from ._protocol import FOREVER
@@ -99,13 +100,35 @@ def time_zone(label: str, value: object) -> str:
     return name(label, getattr(value, "key", value))
 
 
+def sequence(label: str, value: object) -> list[object]:
+    """Accept any iterable except a string, which would be split into characters."""
+    if isinstance(value, (str, bytes)) or not isinstance(value, Iterable):
+        raise TypeError(f"{label} must be a list, not {type(value).__name__}")
+    return list(value)
+
+
+def labels(label: str, value: object) -> dict[str, str]:
+    """Accept a mapping of strings to strings."""
+    if not isinstance(value, Mapping):
+        raise TypeError(f"{label} must be a dict, not {type(value).__name__}")
+    return {text("a label's key", key): text(f"label {key!r}", value[key]) for key in value}
+
+
+def callback(label: str, value: object) -> object:
+    """Accept a function whose result is not awaited."""
+    import inspect
+
+    if not callable(value):
+        raise TypeError(f"{label} must be a function, not {type(value).__name__}")
+    if inspect.iscoroutinefunction(value):
+        raise TypeError(f"{label} is not awaited: pass a regular function")
+    return value
+
+
 def on_lost(label: str, value: object) -> object:
     """Accept an action for a lost lock."""
     if callable(value):
-        import inspect
-
-        if inspect.iscoroutinefunction(value):
-            raise TypeError(f"{label} is not awaited: pass a regular function")
+        callback(label, value)
     elif value not in ("interrupt", "kill"):
         error = ValueError if isinstance(value, str) else TypeError
         raise error(f"{label} must be a function, 'interrupt' or 'kill', not {value!r}")

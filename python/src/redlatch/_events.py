@@ -1,0 +1,45 @@
+"""Reports waits and holds to a client's on_event callback."""
+
+from collections.abc import Callable
+from typing import Literal, NamedTuple
+
+from . import _clock, _log
+
+
+class Event(NamedTuple):
+    """The end of a wait or of a hold."""
+
+    kind: Literal["acquired", "refused", "released", "lost"]
+    """A wait ends as acquired or refused, and a hold as released or lost."""
+    name: str
+    seconds: float
+    """How long the wait or the hold lasted."""
+    error: BaseException | None = None
+    """Why the lock was refused or lost."""
+
+
+OnEvent = Callable[[Event], object]
+
+
+class Timer:
+    """Measures one wait or hold, and reports its end once."""
+
+    def __init__(self, callback: OnEvent, name: str) -> None:
+        self._callbacks = [callback]  # pop is atomic, and a loss can race with the release
+        self._name = name
+        self._started = _clock.now()
+
+    def stop(
+        self,
+        kind: Literal["acquired", "refused", "released", "lost"],
+        error: BaseException | None = None,
+    ) -> None:
+        """Call the callback, unless the timer was already stopped."""
+        try:
+            callback = self._callbacks.pop()
+        except IndexError:
+            return
+        try:
+            callback(Event(kind, self._name, _clock.now() - self._started, error))
+        except Exception:
+            _log.warning("on_event failed for lock %r", self._name, exc_info=True)

@@ -1,0 +1,139 @@
+"""configure, events and the less common options."""
+
+import json
+from contextlib import suppress
+
+import pytest
+
+import redlatch
+from support import LONG, command, lose
+
+
+@pytest.fixture(autouse=True)
+def default_settings():
+    yield
+    redlatch.configure()
+
+
+def test_configure_applies_to_earlier_decorators(tmp_path):
+    url = (tmp_path / "other").as_uri()
+
+    @redlatch.lock("x")
+    def holders():
+        return redlatch.Client(url).who("shop/x").holders
+
+    with redlatch.lock("x") as earlier:
+        redlatch.configure(url, namespace="shop", owner="web-1")
+        assert [holder.owner for holder in holders()] == ["web-1"]
+        earlier.check()
+
+
+def test_repeated_configure_keeps_the_holds():
+    redlatch.configure(namespace="shop")
+    with redlatch.lock("x") as outer:
+        redlatch.configure(namespace="shop")
+        for invalid in {"namespace": "/"}, {"owner": ""}, {"on_event": 1}, {"url": 1}:
+            with pytest.raises((TypeError, ValueError)):
+                redlatch.configure(**invalid)
+        with redlatch.lock("x", reentrant=True, wait=0) as inner:
+            assert inner.fence == outer.fence
+
+
+def test_profile_selects_settings(monkeypatch, tmp_path):
+    config = tmp_path / "config.toml"
+    config.write_text('[profile.prod]\nnamespace = "prod"\n')
+    config.chmod(0o600)
+    monkeypatch.setenv("REDLATCH_CONFIG", str(config))
+    with redlatch.Client(profile="prod") as client, client.lock("x"):
+        assert redlatch.who("prod/x").holders
+
+
+def test_each_wait_and_hold_ends_with_one_event():
+    events = []
+    redlatch.configure(on_event=events.append)
+    with redlatch.lock("x"), redlatch.lock("x", reentrant=True), suppress(redlatch.LockHeld):
+        redlatch.acquire("x", wait=0)
+    with pytest.raises(redlatch.LockLost), redlatch.lock("y") as held:
+        lose(held)
+    assert [(event.kind, event.name, type(event.error)) for event in events] == [
+        ("acquired", "x", type(None)),
+        ("refused", "x", redlatch.LockHeld),
+        ("released", "x", type(None)),
+        ("acquired", "y", type(None)),
+        ("lost", "y", redlatch.LockLost),
+    ]
+    assert events[2].seconds > events[1].seconds > 0
+
+
+def test_failing_callback_affects_no_lock(caplog):
+    with redlatch.Client(on_event=lambda event: 1 / 0) as client, client.lock("x") as held:
+        held.check()
+    assert caplog.text.count("on_event failed") == 2
+
+
+def test_remaining_follows_the_lease():
+    with redlatch.lock("x", ttl=LONG, auto_renew=False) as held:
+        assert 0 < held.remaining < LONG
+        held.renew(10 * LONG)
+        assert LONG < held.remaining < 10 * LONG
+    assert held.remaining == 0
+
+
+def test_weight_labels_and_hold_at_least():
+    with redlatch.Client() as other, other.lock("x", slots=3, weight=2, labels={"team": "a"}):
+        assert json.loads(command("who", "x", "--json"))["holders"][0]["labels"] == {"team": "a"}
+        with pytest.raises(redlatch.LockHeld):
+            redlatch.acquire("x", slots=3, weight=2, wait=0)
+        redlatch.acquire("x", slots=3, wait=0).release()
+    redlatch.acquire("y", hold_at_least=LONG).release()
+    with pytest.raises(redlatch.LockHeld, match="sealed"):
+        redlatch.acquire("y", wait=0)
+
+
+def test_attempts_keep_failed_and_reset():
+    job = redlatch.once("x", every=LONG, attempts=2)(lambda: 1 / 0)
+    for error in ZeroDivisionError, ZeroDivisionError, redlatch.AttemptsSpent:
+        with pytest.raises(error):
+            job()
+    assert [redlatch.reset("x", every=LONG) for _ in range(2)] == [True, False]
+
+    job = redlatch.once("x", every=LONG, keep_failed=True, fingerprint="a")(lambda: 1 / 0)
+    with pytest.raises(ZeroDivisionError):
+        job()
+    with pytest.raises(redlatch.AlreadyDone) as done:
+        job()
+    assert done.value.failed
+    with pytest.raises(redlatch.LockError, match="fingerprint"):
+        redlatch.once("x", every=LONG, fingerprint="b")(print)()
+
+
+USES = {
+    "a cache entry": lambda: redlatch.fill("x", lambda: "value", keep=LONG),
+    "a once job": lambda: redlatch.once("x", every=LONG)(lambda: "result")(),
+    "a mark": lambda: redlatch.mark("x", every=LONG),
+    "a lock": lambda: redlatch.acquire("x", wait=0),
+    "forget": lambda: redlatch.forget("x"),
+}
+
+
+@pytest.mark.parametrize("store", ["files", "redis"])
+@pytest.mark.parametrize(
+    ("first", "others"),
+    [
+        ("a cache entry", ["a once job", "a mark", "a lock"]),
+        ("a once job", ["a cache entry", "forget", "a lock"]),
+        ("a mark", ["a cache entry", "forget", "a lock", "a once job"]),
+    ],
+)
+def test_features_do_not_act_as_one_another(store, first, others, name, redis_url):
+    redlatch.configure(redis_url if store == "redis" else None, namespace=name)
+    USES[first]()
+    for other in others:
+        with pytest.raises(redlatch.LockError, match=first):
+            USES[other]()
+
+
+def test_lock_does_not_wait_for_a_cache_entry():
+    redlatch.fill("x", lambda: "value", keep=LONG)
+    with pytest.raises(redlatch.LockHeld, match="a cache entry"):
+        redlatch.acquire("x")
