@@ -28,7 +28,7 @@ func NeedlessLosses(records []Record, ttl time.Duration) ([]string, error) {
 			from := max(c.last-Instant(ttl), c.began) // the last lease began no earlier
 			during := func(s span) bool { return s.from <= c.lost && from <= cmp.Or(s.to, c.lost) }
 			if h.processes[c.process].runsThrough(from, c.lost) && !slices.ContainsFunc(outages, during) && !slices.ContainsFunc(n.outages, during) {
-				losses = append(losses, fmt.Sprintf("%q: %v", text, c))
+				losses = append(losses, fmt.Sprintf("%q: %s/%d, last trusted at %d", text, c.process, c.call, c.last))
 			}
 		}
 	}
