@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"strings"
@@ -18,6 +19,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -95,7 +97,11 @@ func wait(a *app.App, name string, many bool, timeout time.Duration, sharing fla
 		if timeout != flags.Forever {
 			end = time.After(timeout)
 			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeoutCause(ctx, timeout+maxPollInterval, diagnose.NoResponse(timeout+maxPollInterval))
+			limit := timeout + maxPollInterval
+			if many {
+				limit += listingDelay + app.QueryTimeout
+			}
+			ctx, cancel = context.WithTimeoutCause(ctx, limit, diagnose.NoResponse(limit))
 			defer cancel()
 		}
 		responded, busy := time.Now(), "" // busy describes the last response
@@ -115,12 +121,9 @@ func wait(a *app.App, name string, many bool, timeout time.Duration, sharing fla
 		poll := poller(a, untimed, ctx, locks, name, sharing)
 		if many {
 			poll = func() (lease.Queue, error) {
-				_, running, err := findLocks(ctx, locks, jobstate.Pause{Pattern: name})
-				if len(running) == 0 {
-					return lease.Queue{}, err // a partial listing does not show that all have finished
-				}
-				awaited = running[0].Name
-				return running[0].Queue, nil
+				l, err := firstRunning(ctx, locks, name)
+				awaited = cmp.Or(l.Name, awaited)
+				return l.Queue, err
 			}
 		}
 		for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
@@ -161,6 +164,25 @@ func wait(a *app.App, name string, many bool, timeout time.Duration, sharing fla
 			}
 		}
 	})
+}
+
+// listingDelay is twice the time that a new lock on Redis normally takes to appear in a listing.
+const listingDelay = time.Second
+
+// firstRunning returns a held lock that matches a pause's pattern. It returns the zero Lock and no
+// error only if two complete listings have none.
+func firstRunning(ctx context.Context, locks *redlatch.Locker, pattern string) (inventory.Lock, error) {
+	for second := false; ; second = true {
+		_, running, err := findLocks(ctx, locks, jobstate.Pause{Pattern: pattern})
+		switch {
+		case len(running) > 0:
+			return running[0], nil
+		case err != nil || second:
+			return inventory.Lock{}, err
+		case !elapsed.Pause(ctx, listingDelay):
+			return inventory.Lock{}, ctx.Err()
+		}
+	}
 }
 
 // poller returns a function that reads the lock, or a once job that is running under its name.
