@@ -5,6 +5,7 @@ import (
 	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strings"
@@ -126,6 +127,11 @@ func (s *Store) fault(ctx context.Context, err error) error {
 // isOutage reports whether the server is unreachable or cannot serve for now. code is the SQLSTATE of
 // err, if it has one.
 func isOutage(code string, err error) bool {
+	if failed, ok := errors.AsType[*pgconn.ConnectError](err); ok {
+		if attempts, ok := failed.Unwrap().(interface{ Unwrap() []error }); ok {
+			return allAddressesDown(attempts.Unwrap())
+		}
+	}
 	switch code {
 	case "":
 		return driver.Outage(err) || slices.ContainsFunc(clientOutages, func(target error) bool { return errors.Is(err, target) })
@@ -133,6 +139,17 @@ func isOutage(code string, err error) bool {
 		return bouncerOutage.MatchString(err.Error())
 	}
 	return outageStates.MatchString(code)
+}
+
+// allAddressesDown reports whether connection attempts found an outage at every address. One that is
+// down must not hide another's rejection. With sslmode=prefer, an address has two attempts.
+func allAddressesDown(attempts []error) bool {
+	down := make(map[string]bool)
+	for _, err := range attempts {
+		address, _, _ := strings.Cut(err.Error(), "): ") // pgx exposes it only in the message
+		down[address] = down[address] || isOutage(state(err), err)
+	}
+	return !slices.Contains(slices.Collect(maps.Values(down)), false)
 }
 
 var (

@@ -1,9 +1,12 @@
 package pgstore
 
 import (
+	"context"
 	"crypto/x509"
 	"errors"
 	"io"
+	"net"
+	"strings"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -30,6 +33,49 @@ func TestOnlyRecognizedErrorsAreOutages(t *testing.T) {
 			if f, _ := errors.AsType[*driver.Fault](new(Store).fault(t.Context(), err)); f.Kind != driver.Unavailable || driver.Outage(f) != want {
 				t.Errorf("%v: kind %d, outage %v; want Unavailable, outage %v", err, f.Kind, driver.Outage(f), want)
 			}
+		}
+	}
+}
+
+// A name such as localhost can have an address on which the server does not listen.
+func TestRejectionByOneAddressIsNoOutage(t *testing.T) {
+	t.Parallel()
+	refused := &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+	for _, tc := range []struct {
+		sslmode string
+		second  error // nil for a server that refuses TLS and then closes the connection
+		want    bool
+	}{
+		{"require", refused, true},
+		{"prefer", nil, true},
+		{"require", nil, false},
+		{"verify-full", x509.UnknownAuthorityError{}, false},
+	} {
+		config, err := pgconn.ParseConfig("postgres://u@first,second/d?sslmode=" + tc.sslmode)
+		if err != nil {
+			t.Fatal(err)
+		}
+		config.LookupFunc = func(_ context.Context, host string) ([]string, error) { return []string{host}, nil }
+		config.DialFunc = func(_ context.Context, _, address string) (net.Conn, error) {
+			if strings.HasPrefix(address, "first") {
+				return nil, refused
+			}
+			if tc.second != nil {
+				return nil, tc.second
+			}
+			client, server := net.Pipe()
+			go func() {
+				defer server.Close()
+				const sslRequestSize = 8
+				if n, _ := server.Read(make([]byte, 1024)); n == sslRequestSize {
+					_, _ = server.Write([]byte("N"))
+				}
+			}()
+			return client, nil
+		}
+		_, err = pgconn.ConnectConfig(t.Context(), config)
+		if got := driver.Outage(new(Store).fault(t.Context(), err)); err == nil || got != tc.want {
+			t.Errorf("sslmode=%s: outage %v, want %v: %v", tc.sslmode, got, tc.want, err)
 		}
 	}
 }
