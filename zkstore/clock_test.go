@@ -74,3 +74,26 @@ func TestOldClockSampleDoesNotEndNewSeal(t *testing.T) {
 	sampleAhead()
 	mustJoin(t, other, claim(longTTL), lease.Waiting)
 }
+
+// A new seal counts from its commit, and so does what remains of the seal that it is merged with.
+func TestOldClockSampleDoesNotShortenMergedSeal(t *testing.T) {
+	f := newFixture(t)
+	s, first, second := f.open(), claim(longTTL), claim(longTTL)
+	first.Mode, second.Mode = lease.Shared, lease.Shared
+	sess := idleSweeper(t, s).sess
+	mustJoin(t, s, first, lease.Held)
+	mustJoin(t, s, second, lease.Held)
+	_, err := s.Leave(testContext(t), "n", first.ID, 0, lease.Seal{For: 3 * time.Hour})
+	check(t, err)
+
+	sess.clock.mu.Lock()
+	sess.clock.sample = sess.clock.sample.Add(time.Hour)
+	sess.clock.mu.Unlock()
+	_, err = s.Leave(testContext(t), "n", second.ID, 0, lease.Seal{For: time.Second})
+	check(t, err)
+	q, err := s.Inspect(testContext(t), "n")
+	check(t, err)
+	if left := q.Seal().For; left <= 2*time.Hour {
+		t.Errorf("a seal of 3h has %v left", left)
+	}
+}

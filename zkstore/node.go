@@ -137,10 +137,11 @@ func (n *node) boundTo(claim, session string) bool { return slices.Contains(n.Bo
 
 // instantFor returns the local time at which to settle n, which has just been read. A seal ends only
 // by a sample of the servers' clock that is newer than the seal, because the clock may have been set
-// back since an older one.
-func (s *session) instantFor(n *node) (lease.Instant, error) {
+// back since an older one. If the update may add a seal, the two are merged and count from the commit,
+// so the time that remains needs such a sample too.
+func (s *session) instantFor(n *node, maySeal bool) (lease.Instant, error) {
 	now := elapsed.Now()
-	if seal := n.Queue.Seal(); seal.Closed() && s.clock.at(now).Sub(n.Queue.Now) >= seal.For { // mutant: zk-seal-needs-new-sample
+	if seal := n.Queue.Seal(); seal.Closed() && (maySeal || s.clock.at(now).Sub(n.Queue.Now) >= seal.For) { // mutant: zk-seal-needs-new-sample
 		_, err := s.confirm(now)
 		return elapsed.Now(), err
 	}

@@ -114,7 +114,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		return lease.Standing{}, err
 	}
 	apply := func(u *update) (lease.Standing, error) { return u.leave(id, ticket, seal), nil }
-	return s.do(name, &request{ctx: ctx, apply: apply, writes: true, after: elapsed.Now()})
+	return s.do(name, &request{ctx: ctx, apply: apply, writes: true, seals: seal.Closed(), after: elapsed.Now()})
 }
 
 func (u *update) leave(id string, ticket uint64, seal lease.Seal) lease.Standing {

@@ -161,7 +161,7 @@ func (s *sweeper) check(path string) (n *node, unused bool) {
 	if err != nil {
 		return nil, false
 	}
-	instant, err := s.sess.instantFor(n)
+	instant, err := s.sess.instantFor(n, false)
 	if err != nil {
 		return nil, false
 	}

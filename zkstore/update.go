@@ -37,13 +37,14 @@ type update struct {
 // if it returns nil.
 func (w *worker) execute(sess *session, batch []*request) error {
 	useCache := slices.ContainsFunc(batch, func(r *request) bool { return r.writes })
+	maySeal := slices.ContainsFunc(batch, func(r *request) bool { return r.seals })
 	after, evict := max(w.failedAt, elapsed.Now().Add(-maxClockAge)), 0
 	for {
 		confirmed, err := sess.confirm(after)
 		if err != nil {
 			return err
 		}
-		u, err := w.begin(sess, useCache)
+		u, err := w.begin(sess, useCache, maySeal)
 		if err != nil {
 			return err
 		}
@@ -83,7 +84,7 @@ func (w *worker) execute(sess *session, batch []*request) error {
 }
 
 // begin loads the node and checks its sessions.
-func (w *worker) begin(sess *session, useCache bool) (*update, error) {
+func (w *worker) begin(sess *session, useCache, maySeal bool) (*update, error) {
 	u := &update{sess: sess, reported: make(map[string]time.Duration)}
 	var err error
 	if last, ok := sess.cache.take(w.path); ok && useCache {
@@ -101,7 +102,7 @@ func (w *worker) begin(sess *session, useCache bool) (*update, error) {
 	if u.peers, err = sess.checkPeers(u.node); err != nil {
 		return nil, err
 	}
-	if u.now, err = sess.instantFor(u.node); err != nil {
+	if u.now, err = sess.instantFor(u.node, maySeal); err != nil {
 		return nil, err
 	}
 	u.before = u.Marks()

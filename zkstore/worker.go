@@ -22,6 +22,9 @@ type request struct {
 	// writes is true if the operation usually changes the node.
 	writes bool
 
+	// seals is true if the operation may add a seal.
+	seals bool
+
 	// after is the time after which the write that backs the response must have been sent.
 	after lease.Instant
 
