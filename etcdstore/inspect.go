@@ -49,7 +49,7 @@ func (s *Store) leaseLeft(ctx context.Context, c *storedClaim) time.Duration {
 	if err != nil {
 		return 0
 	}
-	if c.endsByClock(status.term) {
+	if c.endsByClock(status.term, status.cluster) {
 		return min(status.left, c.TTL, max(c.reservedFor(time.Now()), time.Millisecond))
 	}
 	return min(status.left, c.TTL)

@@ -25,6 +25,7 @@ type record struct {
 	Retention clientv3.LeaseID `json:"memory"`            // lease of this key
 	Ending    bool             `json:"ending,omitempty"`  // Lease is gone, and Retention times the grace period
 	Until     int64            `json:"until,omitempty"`   // the end of a reservation; see reservation.go
+	Cluster   uint64           `json:"cluster,omitempty"` // the ID of the cluster that granted a reservation's lease
 }
 
 // A storedClaim is a record and the state of its keys.
@@ -51,7 +52,7 @@ func newStoredClaim(e lease.Entry, l claimLeases) storedClaim {
 func (c *storedClaim) attach(l claimLeases) {
 	c.Lease, c.Term, c.Retention, c.Ending, c.alive = l.id, l.term, l.retention, false, true
 	if c.token.Owner.Command == lease.ReservationCommand {
-		c.Until = time.Now().Add(c.TTL).UnixMicro()
+		c.Until, c.Cluster = time.Now().Add(c.TTL).UnixMicro(), l.cluster
 	}
 }
 

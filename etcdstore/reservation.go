@@ -16,7 +16,9 @@ func (c *storedClaim) reservedFor(now time.Time) time.Duration {
 	return time.UnixMicro(c.Until).Sub(now)
 }
 
-// endsByClock reports whether c is a reservation whose lease may have restarted by the given term.
-func (c *storedClaim) endsByClock(term uint64) bool {
-	return c.isReservation() && c.Term != term // mutant: reservation-by-lease
+// endsByClock reports whether c is a reservation whose lease may have restarted, given the current
+// term and cluster ID. A restore resets the term.
+func (c *storedClaim) endsByClock(term, cluster uint64) bool {
+	restarted := c.Term != term || c.Cluster != 0 && c.Cluster != cluster
+	return c.isReservation() && restarted // mutant: reservation-by-lease
 }

@@ -33,6 +33,35 @@ func TestRestoreDoesNotReviveSeal(t *testing.T) {
 	join(t, restored, "n", claim(long), lease.Held)
 }
 
+func TestRestoreDoesNotReviveReservation(t *testing.T) {
+	t.Parallel()
+	addrs := startEtcd(t).Addrs()
+	s, c := newStore(t, newClient(t, addrs...)), claim(long)
+	c.Owner.Command = lease.ReservationCommand
+	endIn(t, s, "n", c, join(t, s, "n", c, lease.Held).Ticket, -time.Second)
+	restored := hookedStore(t, addrs, func(_ context.Context, _, reply any, send func() error) error {
+		err := send()
+		if resp, ok := reply.(interface{ GetHeader() *pb.ResponseHeader }); ok && err == nil {
+			resp.GetHeader().ClusterId++
+		}
+		return err
+	})
+	join(t, restored, "n", claim(long), lease.Held)
+}
+
+// endIn moves the end of a reservation on the clock. Its lease is unaffected.
+func endIn(t *testing.T, s *Store, name string, c lease.Claim, ticket uint64, d time.Duration) {
+	t.Helper()
+	key := recordKey(name, c, ticket)
+	var r record
+	check(t, json.Unmarshal(getKey(t, s.client, key).Value, &r))
+	if r.Until != 0 {
+		r.Until = time.Now().Add(d).UnixMicro()
+	}
+	_, err := s.client.Put(testContext(t), key, encode(r), clientv3.WithIgnoreLease())
+	check(t, err)
+}
+
 func TestReservationEndsOnTimeAfterRestart(t *testing.T) {
 	t.Parallel()
 	server := startEtcd(t)
@@ -42,20 +71,9 @@ func TestReservationEndsOnTimeAfterRestart(t *testing.T) {
 		c.Owner.Command = lease.ReservationCommand
 		return c, join(t, s, name, c, lease.Held).Ticket
 	}
-	// endIn moves the end of a claim on the clock. Its lease is unaffected.
-	endIn := func(name string, c lease.Claim, ticket uint64, d time.Duration) {
-		key := recordKey(name, c, ticket)
-		var r record
-		check(t, json.Unmarshal(getKey(t, s.client, key).Value, &r))
-		if r.Until != 0 {
-			r.Until = time.Now().Add(d).UnixMicro()
-		}
-		_, err := s.client.Put(testContext(t), key, encode(r), clientv3.WithIgnoreLease())
-		check(t, err)
-	}
 	for name, left := range map[string]time.Duration{"ended": -time.Second, "extended": -time.Second, "running": long / 2} {
 		c, ticket := reserve(name)
-		endIn(name, c, ticket, left)
+		endIn(t, s, name, c, ticket, left)
 		// Until a restart, the clock does not count.
 		join(t, s, name, lease.Claim{ID: lease.NewID(), TTL: long, NoWait: true}, lease.Busy)
 		if name == "extended" {
@@ -64,7 +82,7 @@ func TestReservationEndsOnTimeAfterRestart(t *testing.T) {
 	}
 	ending, ticket := reserve("ending")
 	ordinary := claim(long)
-	endIn("ordinary", ordinary, join(t, s, "ordinary", ordinary, lease.Held).Ticket, -time.Second)
+	endIn(t, s, "ordinary", ordinary, join(t, s, "ordinary", ordinary, lease.Held).Ticket, -time.Second)
 
 	server.Members[0].Restart()
 	s = newStore(t, newClient(t, server.Addrs()...))
@@ -77,7 +95,7 @@ func TestReservationEndsOnTimeAfterRestart(t *testing.T) {
 	}
 	next := claim(long)
 	waiting := join(t, s, "ending", next, lease.Waiting)
-	endIn("ending", ending, ticket, 200*time.Millisecond)
+	endIn(t, s, "ending", ending, ticket, 200*time.Millisecond)
 	granted(t, s, "ending", next, waiting)
 }
 

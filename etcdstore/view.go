@@ -88,7 +88,7 @@ func parseView(k keyspace, header *pb.ResponseHeader, kvs []*mvccpb.KeyValue) (*
 		c.seen = header.Revision
 		// The ticket key expires with the retention lease of the last client that joined.
 		v.last = max(v.last, c.token.Ticket) // mutant: last-ticket-from-claims
-		if c.endsByClock(v.term) && c.reservedFor(v.now) <= 0 {
+		if c.endsByClock(v.term, header.ClusterId) && c.reservedFor(v.now) <= 0 {
 			v.expired = append(v.expired, c)
 			continue
 		}

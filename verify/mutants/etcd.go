@@ -49,7 +49,7 @@ var etcdMutants = []Mutant{
 	},
 	{
 		Name: "a reservation ends by the reader's clock although its lease has not restarted",
-		Mark: "reservation-by-lease", Old: " && c.Term != term", New: "",
+		Mark: "reservation-by-lease", Old: "&& restarted", New: "&& (restarted || true)",
 		Dir: "etcdstore", Run: "TestReservationEndsOnTimeAfterRestart",
 	},
 	{
