@@ -1,6 +1,7 @@
 package pgstore
 
 import (
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -61,13 +62,40 @@ func TestBackwardStepShortensNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	writtenAhead(t, address)
-	if out := s.Renew(t.Context(), []driver.Ref{held.ref(long)})[0]; out.Err != nil || out.State != lease.Held {
-		t.Fatalf("Renew = %v, %v", out.State, out.Err)
+	if out := s.Renew(t.Context(), []driver.Ref{held.ref(long)})[0]; out.Err != nil || out.State != lease.Held || out.Lease > long {
+		t.Fatalf("Renew = %v for %v, %v; want held for at most %v", out.State, out.Lease, out.Err, long)
 	}
 	for _, name := range []string{held.name, sealed.name} {
 		join(t, s, name, claim(2*time.Hour), lease.Waiting)
 		if q, err := s.Inspect(t.Context(), name); err != nil || q.Due().Sub(q.Now) < time.Hour {
 			t.Errorf("%s ends in %v, error %v; want its original end", name, q.Due().Sub(q.Now), err)
 		}
+	}
+}
+
+// After the clock has been set back, a row can be written at the same time as an earlier version.
+func TestDelayedWriteFailsWhenTimeRecurs(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	s := newStore(t, address, Options{})
+	first := acquire(t, s, "n")
+	leave(t, s, "n", first.claim, lease.Held)
+	table := s.table.Load()
+	rows, err := s.readRows(t.Context(), table, table.read, encode([]string{"n"}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	delayed, err := rows[0].parse()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := delayed.queue.Join(claim(long), delayed.now()); err != nil {
+		t.Fatal(err)
+	}
+
+	acquire(t, s, "n")
+	execute(t, address, fmt.Sprintf("UPDATE redlatch_locks SET at = %d", delayed.at))
+	if err := s.write(t.Context(), s.db, table, delayed); !errors.Is(err, errConflict) {
+		t.Fatalf("write = %v, want %v", err, errConflict)
 	}
 }

@@ -40,17 +40,23 @@ type row struct {
 	name     string
 	at, last int64
 	queue    string
+	writer   string // the ID of the transaction that wrote the row; empty if no write follows
 	server   serverState
 }
 
 func (r row) parse() (*record, error) {
-	return parse(r.name, r.server.clock, r.at, uint64(r.last), r.queue)
+	parsed, err := parse(r.name, r.server.clock, r.at, uint64(r.last), r.queue)
+	if err != nil {
+		return nil, err
+	}
+	parsed.writer = r.writer
+	return parsed, nil
 }
 
 // scanRow returns a decoder for rows from a primary.
 func scanRow(allowReadOnly bool) func(scan) (row, error) {
 	return func(scan scan) (r row, err error) {
-		if r.server, err = scanServer(scan, &r.name, &r.at, &r.last, &r.queue); err != nil {
+		if r.server, err = scanServer(scan, &r.name, &r.at, &r.last, &r.queue, &r.writer); err != nil {
 			return r, err
 		}
 		return r, r.server.checkPrimary(allowReadOnly)
@@ -82,7 +88,7 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if !t.exists {
 		return lease.Queue{Now: time.UnixMicro(t.server.clock)}, nil
 	}
-	rows, err := s.readRows(ctx, t, t.read, encode([]string{name}))
+	rows, err := s.readRows(ctx, t, t.inspect, encode([]string{name}))
 	if err != nil {
 		return lease.Queue{}, err
 	}

@@ -26,6 +26,7 @@ type record struct {
 	at           int64 // 0 if there is no row
 	last         uint64
 	text         string
+	writer       string          // see row
 	was          map[string]mark // by claim ID
 	wasShared    bool            // readers held the lock
 	wasAccounted bool            // see accounted
@@ -148,8 +149,8 @@ func (r *record) add(c claimJSON) error {
 
 func (r *record) steppedBack() bool { return stored.SteppedBack(time.UnixMicro(r.at), r.clock) }
 
-// now returns the time of the next write, which is also its version: the database's time, but later
-// than the previous write unless the clock has been set back.
+// now returns the time of the next write: the database's time, but later than the previous write
+// unless the clock has been set back. Older releases rely on it to detect a change.
 func (r *record) now() time.Time {
 	if r.clock.UnixMicro() <= r.at && !r.steppedBack() {
 		return time.UnixMicro(r.at + 1)
@@ -157,15 +158,27 @@ func (r *record) now() time.Time {
 	return r.clock
 }
 
+// limitLease returns the lease of st, but at most the claim's TTL. More remains only after the clock
+// has been set back, and a holder must not trust that, because the step may be undone.
+func (r *record) limitLease(st lease.Standing) time.Duration {
+	for _, e := range r.queue.Claims {
+		if e.Ticket == st.Ticket {
+			return min(st.Lease, e.TTL)
+		}
+	}
+	return st.Lease
+}
+
 // A change is a new version of a row.
 type change struct {
-	Name  string `json:"name"`
-	Was   int64  `json:"was"`
-	At    int64  `json:"at"`
-	Last  uint64 `json:"last"`
-	Until int64  `json:"until"`
-	Alone string `json:"alone"`
-	Queue string `json:"queue"`
+	Name   string `json:"name"`
+	Was    int64  `json:"was"`
+	Writer string `json:"writer"`
+	At     int64  `json:"at"`
+	Last   uint64 `json:"last"`
+	Until  int64  `json:"until"`
+	Alone  string `json:"alone"`
+	Queue  string `json:"queue"`
 }
 
 // changed returns the new version of the row, or false if no write is needed.
@@ -175,7 +188,7 @@ func (r *record) changed() (change, bool) {
 		return change{}, false
 	}
 	at := r.now().UnixMicro()
-	c := change{Name: r.name, Was: r.at, At: at, Last: r.queue.Last, Until: r.until(at), Queue: r.encode(at)}
+	c := change{Name: r.name, Was: r.at, Writer: r.writer, At: at, Last: r.queue.Last, Until: r.until(at), Queue: r.encode(at)}
 	if q := &r.queue; len(q.Claims) == 1 && q.Claims[0].Held() && q.Claims[0].Ticket == q.Last && !q.Seal().Closed() && len(r.left) == 0 {
 		c.Alone = q.Claims[0].ID
 	}

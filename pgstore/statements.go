@@ -35,6 +35,7 @@ var (
 type statements struct {
 	join, leave, read, lock, create, names, sweep string
 
+	inspect        string // read without system columns, which a view or a grant on columns does not provide
 	write          string // proceeds alongside guarded transactions
 	writeUnguarded string // skips a row that has a guarded transaction
 }
@@ -43,7 +44,8 @@ func statementsFor(table string) statements {
 	return statements{
 		join:           render("join", "{table}", table),
 		leave:          render("leave", "{table}", table),
-		read:           render("read", "{table}", table),
+		read:           render("read", "{table}", table, "{writer}", "xmin"),
+		inspect:        render("read", "{table}", table, "{writer}", "''"),
 		lock:           render("lock", "{table}", table),
 		create:         render("create", "{table}", table),
 		names:          render("names", "{table}", table),

@@ -2,4 +2,4 @@
 WITH mine AS (
     SELECT l.name, l.at, l.last, l.queue FROM {table} AS l WHERE l.name = $1 FOR KEY SHARE
 )
-SELECT name, at, last, queue, {server} FROM mine
+SELECT name, at, last, queue, ''::text, {server} FROM mine

@@ -1,6 +1,6 @@
 -- Reads the next page of rows after name $1 that have the prefix $2. An empty page is one row with
 -- an empty name, so that it still reports the server's state.
-SELECT coalesce(l.name, ''), coalesce(l.at, 0), coalesce(l.last, 0), coalesce(l.queue, ''), {server}
+SELECT coalesce(l.name, ''), coalesce(l.at, 0), coalesce(l.last, 0), coalesce(l.queue, ''), ''::text, {server}
 FROM (SELECT) AS always LEFT JOIN (
     SELECT name, at, last, queue FROM {table}
     WHERE name > $1 AND name >= $2 AND left(name, length($2)) = $2 AND queue <> ''

@@ -1,12 +1,17 @@
 -- Writes the rows in $1 that are unchanged since they were read, and returns their names. $2 lists
--- the notifications to send, as pairs of channel and payload.
+-- the notifications to send, as pairs of channel and payload. A row's version is its time and the
+-- transaction that wrote it, because the time alone can recur after the clock has been set back.
 --
 -- Locked rows are skipped, so one row cannot delay the others or cause a deadlock. The INSERT always
 -- conflicts, because its rows exist and are locked; unlike UPDATE ... FROM, it never scans the table.
 WITH unchanged AS (
     SELECT c.*
-    FROM json_to_recordset($1::text::json) AS c (name text, was bigint, at bigint, last bigint, until bigint, alone text, queue text),
-    LATERAL (SELECT FROM {table} AS l WHERE l.name = c.name AND l.at = c.was {strength} SKIP LOCKED) AS locked
+    FROM json_to_recordset($1::text::json) AS c (name text, was bigint, writer text, at bigint, last bigint, until bigint, alone text, queue text),
+    LATERAL (
+        SELECT FROM {table} AS l WHERE l.name = c.name AND l.at = c.was
+        AND l.xmin::text = c.writer -- mutant: pg-version-recurs
+        {strength} SKIP LOCKED
+    ) AS locked
     WHERE {durable}
 ), written AS (
     INSERT INTO {table} (name, at, last, until, alone, queue)

@@ -38,6 +38,11 @@ var postgresMutants = []Mutant{
 		Dir: "pgstore", Run: "TestSecondTableIsNotCreatedByAccident",
 	},
 	{
+		Name: "a delayed write replaces a later row with the same time",
+		Mark: "pg-version-recurs", Old: "l.xmin::text = c.writer", New: "true",
+		Dir: "pgstore", Run: "TestDelayedWriteFailsWhenTimeRecurs",
+	},
+	{
 		Name: "locks hidden by row-level security appear free",
 		Mark: "pg-row-security", Old: "case hidden:", New: "case hidden && false:",
 		Dir: "pgstore", Run: "TestRowSecurityDoesNotHideHeldLocks",
