@@ -13,7 +13,7 @@ from django.core.cache.backends.redis import RedisCache
 
 import redlatch
 from golang import REPOSITORY
-from support import LONG, command, until
+from support import LONG, command, kill_agent, until
 
 PAGE = "é" * 100_000
 
@@ -97,9 +97,20 @@ def test_hit_needs_no_agent(monkeypatch):
     with redlatch.Client() as configured, redlatch.Client(namespace="b") as other:
         assert configured.fill("x", lambda: "of a", keep=LONG, cache=cache) == "of a"
         assert other.fill("x", lambda: "of b", keep=LONG, cache=cache) == "of b"
-    monkeypatch.setenv("REDLATCH_BIN", "/nonexistent")
-    for client in configured, redlatch.Client(namespace="a"):
-        assert client.fill("x", unexpected, keep=LONG, cache=cache) == "of a"
+        with configured.lock("y") as held:
+            pass
+        kill_agent(held)
+        monkeypatch.setenv("REDLATCH_BIN", "/nonexistent")
+        for client in configured, redlatch.Client(namespace="a"):
+            assert client.fill("x", unexpected, keep=LONG, cache=cache) == "of a"
+
+
+def test_close_rereads_the_namespace(monkeypatch):
+    cache = DictCache()
+    for namespace in "ab":
+        monkeypatch.setenv("REDLATCH_NAMESPACE", namespace)
+        assert redlatch.fill("x", namespace.upper, keep=LONG, cache=cache) == namespace.upper()
+        redlatch.close()
 
 
 @pytest.mark.parametrize("broken", [False, True], ids=["holding", "lost"])

@@ -256,7 +256,7 @@ def test_rule08_stale_grant_is_not_entered(monkeypatch: pytest.MonkeyPatch) -> N
 
     monkeypatch.setattr("redlatch._acquire.Hold", read_late)
     with redlatch.lock("x", ttl=LONG) as held:
-        assert held.fence > stale[0].fence
+        assert held.fence > redlatch.Held(stale[0]).fence
 
 
 def test_rule09_file_lock_outlives_a_killed_agent(start: Start) -> None:

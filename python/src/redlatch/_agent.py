@@ -117,7 +117,7 @@ class Supervisor:
         with self._mutex():
             agents = [agent for agent in self._agents if not agent.process.inherited]
             self._agents.clear()
-            self._current = None
+            self._current = self.settings.configured_namespace = None
         for agent in agents:
             await agent.close(transport)
 

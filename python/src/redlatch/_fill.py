@@ -77,10 +77,12 @@ async def _entry(supervisor: Supervisor, transport: Transport, name: str, cache:
         if not callable(getattr(cache, method, None)):
             raise TypeError(f"cache must have get and set, but a {type(cache).__name__} does not")
     settings = supervisor.settings
-    if settings.prefix is None:  # only the agent reads the configuration
+    namespace = settings.namespace or settings.configured_namespace
+    if namespace is None:  # only the agent reads the configuration
         hello = (await supervisor.agent(transport)).process.hello or {}
-        settings.prefix = f"{hello['namespace']}/" if "namespace" in hello else ""
-    return Entry(cache, settings.prefix + name, blocking=transport is BlockingConnection)
+        namespace = settings.configured_namespace = hello.get("namespace", "")
+    key = f"{namespace}/{name}" if namespace else name
+    return Entry(cache, key, blocking=transport is BlockingConnection)
 
 
 async def _fill_store(

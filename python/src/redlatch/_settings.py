@@ -27,7 +27,7 @@ class Settings:
         self.owner = owner
         self.profile = profile
         self.on_event = on_event
-        self.prefix = namespace and f"{namespace}/"  # None until the configuration is known
+        self.configured_namespace: str | None = None  # as the agent last reported it, or ""
 
     def same_agent(self, other: "Settings") -> bool:
         """Report whether both would start the same agent."""
