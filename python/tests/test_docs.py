@@ -19,3 +19,22 @@ import pages
 def test_example(page, printed):
     args = [sys.executable, "-c", pages.example(page, printed)]
     assert printed in subprocess.check_output(args, text=True)
+
+
+@pytest.mark.parametrize(
+    ("marker", "printed"),
+    [
+        ("lock_all(", "transferring with fences {'accounts/1': "),
+        ("fill(", "rendered 260000 characters"),
+        ("guard(", "sold 1"),
+        ("elect(", "leading in term"),
+        ("resume(", "exporting with fence"),
+        ("Histogram(", 'lock_seconds_count{group="orders",kind="released"} 1.0'),
+    ],
+)
+def test_feature_example(marker, printed, monkeypatch, name, redis_url):
+    monkeypatch.setenv("REDLATCH_URL", redis_url)
+    monkeypatch.setenv("REDLATCH_NAMESPACE", name)
+    monkeypatch.setenv("CACHE_URL", redis_url)
+    args = [sys.executable, "-c", pages.example("docs/python-features.md", marker)]
+    assert printed in subprocess.check_output(args, text=True)

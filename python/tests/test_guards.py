@@ -10,6 +10,7 @@ import pytest
 import redis
 
 import golang
+import pages
 import redlatch
 from redlatch import _fence
 from support import LONG, command, freeze
@@ -61,6 +62,36 @@ def test_failed_guard_keeps_the_lock(server, name):
             held.guard("return 1")
 
 
+def test_killed_and_stale_buyers_sell_exactly_the_stock(server, name, start):
+    buyer = f"""
+        SELL = "redis.call('SET', KEYS[1], ARGV[1]) redis.call('INCR', KEYS[2])"
+        keys = [{name!r}, "{name}/sold"]
+        left = 1
+        while left:
+            try:
+                with redlatch.lock({name!r}, ttl=LONG) as held:
+                    left = int(held.guard("return redis.call('GET', KEYS[1])", keys))
+                    if left == %d:
+                        say("deciding")
+                        input()
+                    if left:
+                        held.guard(SELL, keys, [left - 1])
+            except redlatch.LockLost:
+                say("lost")
+    """
+    server.set(name, 20)
+    killed = start(buyer % 17)
+    assert killed.read() == "deciding"
+    stale = start(buyer % 12)
+    killed.kill()
+    assert stale.read() == "deciding"
+    command("break", name, "--now", "--yes", "--reason", "test")
+    assert [other.finish() for other in [start(buyer % -1), start(buyer % -1)]] == [[], []]
+    stale.proceed()
+    assert stale.finish() == ["lost"]
+    assert server.mget(name, f"{name}/sold") == [b"0", b"20"]
+
+
 def test_guard_requires_redis():
     with redlatch.lock("x") as held, pytest.raises(redlatch.LockError, match="Redis"):
         held.guard("return 1")
@@ -101,6 +132,12 @@ def test_paused_holder_cannot_write(postgres_url, start):
         os.kill(paused.pid, signal.SIGCONT)
         assert "a later holder" in paused.read()
         assert cursor.execute("SELECT writer FROM writes").fetchall() == [("next",)] * 2
+
+
+def test_documented_transaction(postgres_url, monkeypatch, capsys):
+    monkeypatch.setenv("DATABASE_URL", postgres_url)
+    exec(pages.example("docs/python-features.md", "guard_transaction("), {})
+    assert "writing invoices" in capsys.readouterr().out
 
 
 def test_asynchronous_guard_records_each_lock(postgres_url):
