@@ -136,3 +136,22 @@ def test_close_stops_a_running_block(start: Start) -> None:
             input()
     """)
     assert child.wait() == -signal.SIGKILL
+
+
+if sys.version_info >= (3, 11):
+
+    def test_task_group_does_not_shelter_its_tasks(monkeypatch: pytest.MonkeyPatch) -> None:
+        monkeypatch.setattr("redlatch._stop.CLEANUP_TIME", 0.1)
+
+        async def work(held: redlatch.Held) -> None:
+            lose(held)
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            await asyncio.Event().wait()
+
+        async def main() -> None:
+            async with redlatch.lock("x", ttl=LONG) as held, asyncio.TaskGroup() as group:
+                group.create_task(work(held))
+
+        with pytest.raises(redlatch.LockLost):
+            asyncio.run(main())

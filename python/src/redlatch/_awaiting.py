@@ -30,6 +30,11 @@ def dependencies(task: asyncio.Task[Any]) -> list[object]:
     return found[1:]
 
 
+def awaited_tasks(task: asyncio.Task[Any]) -> list[asyncio.Task[Any]]:
+    """Return the tasks among the task's dependencies. Shielded tasks are not among them."""
+    return [work for work in dependencies(task) if isinstance(work, asyncio.Task)]
+
+
 def _awaited(future: object) -> Iterator[object]:
     yield from getattr(future, "_children", ())  # the result of gather
     if not isinstance(future, asyncio.Task):

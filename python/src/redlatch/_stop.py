@@ -163,8 +163,14 @@ class Canceller(Stopper):
             if isinstance(task._cancel_message, _Reason):  # type: ignore[attr-defined]
                 task._cancel_message = None  # type: ignore[attr-defined]
         if self.due():
+            reason = self.track(_Reason("a redlatch lock was lost"))
+            if self._cancelled:
+                from ._awaiting import awaited_tasks
+
+                for child in awaited_tasks(task):  # a TaskGroup passes on only one cancellation
+                    child.cancel(reason)
             self._uncancel()
-            self._cancelled = task.cancel(self.track(_Reason("a redlatch lock was lost")))
+            self._cancelled = task.cancel(reason)
         task.get_loop().call_later(_INTERVAL, self._cancel)
 
     def _uncancel(self) -> bool:
