@@ -3,7 +3,7 @@
 import asyncio
 import contextlib
 import gc
-from unittest import mock
+import threading
 
 import pytest
 
@@ -29,16 +29,19 @@ def test_patched_clocks_and_sleeps_are_not_used(monkeypatch: pytest.MonkeyPatch)
         await redlatch.who_async("x")
         await redlatch.close_async()
 
-    with (
-        mock.patch("time.sleep") as sleep,
-        mock.patch("time.clock_gettime", return_value=0) as clock,
-        mock.patch("asyncio.sleep") as async_sleep,
-    ):
+    def record(*_: object) -> float:
+        callers.add(threading.get_ident())
+        return 0
+
+    callers: set[int] = set()
+    with monkeypatch.context() as patch:
+        for function in "time.sleep", "time.clock_gettime", "asyncio.sleep":
+            patch.setattr(function, record)
         with redlatch.lock("x"):
             pass
         redlatch.close()
         asyncio.run(main())
-    assert not (sleep.called or clock.called or async_sleep.called)
+    assert threading.get_ident() not in callers
 
 
 def test_unclosed_loops_are_collected(start: Start) -> None:

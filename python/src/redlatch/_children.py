@@ -54,6 +54,8 @@ class _Exit:
     the interpreter clears that list last. By then, globals and builtins are gone.
     """
 
+    timeout = 5.0
+
     def __init__(self, waitpid: Callable[[int, int], tuple[int, int]]) -> None:
         self._agents = _unreaped
         self._names = waitpid, OSError, os.WNOHANG, _socket.SHUT_WR
@@ -68,7 +70,7 @@ class _Exit:
                 if waitpid(pid, no_hang)[0]:  # it fails for the agent of another process
                     continue
                 control.shutdown(write)
-                control.settimeout(5)
+                control.settimeout(self.timeout)
                 while control.recv(4096):
                     pass
                 waitpid(pid, 0)

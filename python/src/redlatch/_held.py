@@ -190,7 +190,7 @@ class Held:
             if transport is BlockingConnection:
                 _watch.in_thread(hold)
             else:
-                _watch.in_task(hold, transport)
+                _watch.in_loop(hold, transport)
         except BaseException:
             self._abort()
             raise

@@ -65,7 +65,7 @@ def _run(hold: Hold) -> None:
         _stop.exit_from_thread(request)
 
 
-def in_task(hold: Hold, transport: Transport) -> None:
+def in_loop(hold: Hold, transport: Transport) -> None:
     """Watch the hold on the running event loop."""
     import asyncio
 
