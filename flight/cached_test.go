@@ -113,7 +113,7 @@ func TestLoadInFlightDoesNotDefeatForget(t *testing.T) {
 		var work sync.WaitGroup
 		work.Go(func() {
 			_, _ = c.Do(t.Context(), "x", time.Minute, func(context.Context) (string, error) {
-				time.Sleep(time.Second)
+				time.Sleep(time.Millisecond)
 				return "old", nil
 			})
 		})
