@@ -63,7 +63,10 @@ func Outage(err error) bool {
 		return false // such as a missing password file, whose errno looks like a network error
 	}
 	if _, ok := errors.AsType[networkError](err); ok {
-		return !strings.Contains(err.Error(), " error: tls: ") // crypto/tls has no type for its alerts
+		// crypto/tls has no type for its alerts. A certificate error can be joined with the network
+		// error of another address, which must not hide it.
+		text := err.Error()
+		return !strings.Contains(text, " error: tls: ") && !strings.Contains(text, "x509: ")
 	}
 	return errors.Is(err, context.Canceled) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }

@@ -26,6 +26,7 @@ func TestOnlyRecognizedErrorsAreOutages(t *testing.T) {
 			nil, unknown, &lease.ModeError{}, lease.ErrQueueFull, x509.UnknownAuthorityError{},
 			&driver.Fault{Err: io.EOF, Unrecognized: true}, &driver.Fault{Err: io.EOF, Crowded: true}, &driver.Fault{Kind: driver.Denied, Err: io.EOF},
 			&net.OpError{Op: "remote error", Err: errors.New("tls: bad certificate")}, &fs.PathError{Op: "open", Path: "password", Err: syscall.ENOENT},
+			errors.Join(&net.OpError{Op: "dial", Err: syscall.ENETUNREACH}, x509.UnknownAuthorityError{}), // two Sentinels
 		},
 	} {
 		for _, err := range errs {
