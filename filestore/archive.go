@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -18,9 +20,11 @@ import (
 // empty file in copiesDir then states that the copy is authoritative: if it is gone, an earlier
 // release has removed the seal. An update writes the archive, the copy and that marker in this order,
 // and a read uses the opposite order, so it needs no lock.
+//
+// Containers can share the lock directory without the archive, so each archive has its own markers.
 type archive struct {
-	dir       string // "" if there is none; created with the first seal
-	maxCopies int    // 0 for no limit
+	dir     string      // "" if there is none; created with the first seal
+	hasRoom func() bool // for another copy
 }
 
 const copiesDir = "copies"
@@ -31,12 +35,36 @@ type archived struct {
 	last   uint64 // the last ticket in that file
 	copied bool   // the marker exists
 	legacy bool   // the seal is only in the lock directory, where an earlier release may need it
+
+	err error // why the update could not write the archive
 }
 
 // SealDir returns the directory that stores the seals. It is the lock directory, except for root's
 // default one, which is cleared at boot. While the other directory cannot be written, new seals are
 // only in the lock directory.
 func (s *Store) SealDir() string { return cmp.Or(s.archive.dir, s.dir) }
+
+// OnWarning sets the function that is told, at most once, that a seal or its removal could not be
+// written to [Store.SealDir]. The default logs to [slog.Default]. Set it before the Store is used.
+func (s *Store) OnWarning(f func(message string)) { s.onWarning = f }
+
+func logWarning(message string) { slog.Warn("redlatch: " + message) }
+
+func (s *Store) warnVolatile(err error) {
+	s.warned.Do(func() {
+		s.onWarning(fmt.Sprintf("cannot write to %s (%v), so a reboot can undo changes to completed jobs, pauses and history; "+
+			"make it writable, or free disk space", s.archive.dir, err))
+	})
+}
+
+// marker returns the path of a name's marker, or "" if the archive does not exist or is hidden.
+func (s *Store) marker(file string) string {
+	info, err := os.Stat(s.archive.dir)
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(copiesDir, fileID(info), file)
+}
 
 // withArchive calls f with the open archive, which it creates if necessary.
 func (s *Store) withArchive(f func(*directory) error) error {
@@ -79,7 +107,7 @@ func (s *Store) load(file, name string) (r *record, body []byte, err error) {
 	if s.archive.dir == "" {
 		return s.read(file, name)
 	}
-	_, err = s.top.Lstat(filepath.Join(copiesDir, file))
+	_, err = s.top.Lstat(s.marker(file))
 	a := archived{copied: err == nil}
 	if r, body, err = s.read(file, name); err != nil {
 		return nil, nil, err
@@ -144,15 +172,17 @@ func (s *Store) archiveNeedsSweep(r *record, body []byte) bool {
 		return false
 	}
 	sealed := r.Queue.Seal().Closed()
-	return !r.archiveIsCurrent() || sealed && !r.archived.copied && (body != nil || s.hasRoomForCopy())
+	return !r.archiveIsCurrent() || sealed && !r.archived.copied && (body != nil || s.archive.hasRoom())
 }
 
 // saveArchived is save for a Store with an archive. If the archive cannot be written, the copy becomes
 // authoritative until a later update or sweep succeeds, so a full disk does not stop jobs.
 func (s *Store) saveArchived(sh *shard, file string, r *record, body []byte, grows bool) error {
-	current := r.archiveIsCurrent() || s.withArchive(func(d *directory) error { return d.keepSeal(sh, file, r) }) == nil
+	if !r.archiveIsCurrent() {
+		r.archived.err = s.withArchive(func(d *directory) error { return d.keepSeal(sh, file, r) })
+	}
 	sealed := r.Queue.Seal().Closed()
-	copied := !current || sealed && (r.archived.copied || r.archived.legacy || s.hasRoomForCopy())
+	copied := r.archived.err != nil || sealed && (r.archived.copied || r.archived.legacy || s.archive.hasRoom())
 	var err error
 	if text := r.Text(); copied || !sealed || len(text.Claims)+len(text.Left) > 0 {
 		err = s.save(sh, file, r, body, grows)
@@ -162,15 +192,17 @@ func (s *Store) saveArchived(sh *shard, file string, r *record, body []byte, gro
 	if err != nil || copied == r.archived.copied {
 		return err
 	}
-	marker := filepath.Join(copiesDir, file)
-	if copied {
-		_ = s.top.Mkdir(copiesDir, 0o700) // a failure shows in the next step
+	marker := s.marker(file)
+	switch {
+	case marker == "":
+	case copied:
+		_ = s.top.MkdirAll(filepath.Dir(marker), 0o700) // a failure shows in the next step
 		err = s.top.WriteFile(marker, nil, 0o600)
-	} else {
+	default:
 		err = s.top.Remove(marker)
 	}
 	if err != nil {
-		return s.fault(copiesDir, file, err)
+		return s.fault("", marker, err)
 	}
 	return nil
 }
@@ -188,17 +220,4 @@ func (d *directory) keepSeal(sh *shard, file string, r *record) error {
 		return err
 	}
 	return d.replace(sh, file, append(head, body...), true)
-}
-
-func (s *Store) hasRoomForCopy() bool {
-	if s.archive.maxCopies == 0 {
-		return true
-	}
-	f, err := s.top.Open(copiesDir)
-	if err != nil {
-		return true
-	}
-	defer f.Close()
-	files, _ := f.Readdirnames(s.archive.maxCopies)
-	return len(files) < s.archive.maxCopies
 }

@@ -3,6 +3,7 @@
 package filestore
 
 import (
+	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -20,9 +21,14 @@ func openWithArchive(t *testing.T, dir, disk string, m *machine) *Store {
 	t.Helper()
 	h := m.host()
 	if disk != "" {
-		h.archive = func(string) archive { return archive{filepath.Join(disk, "seals"), maxCopies} }
+		hasRoom := func() bool {
+			markers, _ := fs.Glob(os.DirFS(dir), copiesDir+"/*/*")
+			return len(markers) < maxCopies
+		}
+		h.archive = func(string) archive { return archive{filepath.Join(disk, "seals"), hasRoom} }
 	}
 	s := openOn(t, dir, h)
+	s.OnWarning(func(message string) { t.Log(message) })
 	s.stopHousekeeping()
 	<-s.housekeepingDone
 	return s
@@ -174,5 +180,19 @@ func TestUnreadableArchiveBlocksTheLock(t *testing.T) {
 		if st, err := openWithArchive(t, t.TempDir(), disk, m).Join(t.Context(), "n", claim(time.Hour)); err == nil {
 			t.Errorf("%s: Join = %v, want an error", what, st.State)
 		}
+	}
+}
+
+// Containers can share the lock directory while each has its own archive, or none that it can use.
+func TestResetIsNotUndoneByAnotherArchive(t *testing.T) {
+	for what, disk := range map[string]string{"its own": t.TempDir(), "none": os.DevNull} {
+		dir, m := t.TempDir(), newMachine("one")
+		host, container := openWithArchive(t, dir, t.TempDir(), m), openWithArchive(t, dir, disk, m)
+		sealName(t, host, what, time.Hour)
+		container.sweepNames("")
+		unseal(t, container, what)
+		m.advance(2 * lease.Tombstone)
+		container.sweepNames("")
+		wantSealed(t, host, map[string]bool{what: false})
 	}
 }

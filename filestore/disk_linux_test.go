@@ -257,7 +257,12 @@ func TestSealStaysInMemoryUntilTheDiskIsWritable(t *testing.T) {
 		disk, dir, m := t.TempDir(), t.TempDir(), newMachine("one")
 		mount(t, disk, 0, "size=256k,mode=700")
 		s := openWithArchive(t, dir, disk, m)
+		var warnings []string
+		s.OnWarning(func(message string) { warnings = append(warnings, message) })
 		sealName(t, s, "removed", time.Hour)
+		if len(warnings) != 0 {
+			t.Errorf("warnings with a writable disk: %q", warnings)
+		}
 		restore := func() { must(t, syscall.Mount("", disk, "", syscall.MS_REMOUNT, "")) }
 		if readOnly {
 			must(t, syscall.Mount("", disk, "", syscall.MS_REMOUNT|syscall.MS_RDONLY, ""))
@@ -269,6 +274,9 @@ func TestSealStaysInMemoryUntilTheDiskIsWritable(t *testing.T) {
 		m.advance(2 * lease.Tombstone)
 		s.sweepNames("")
 		wantSealed(t, s, map[string]bool{"n": true, "removed": false})
+		if len(warnings) != 1 || !strings.Contains(warnings[0], "cannot write to "+s.SealDir()) {
+			t.Errorf("warnings = %q, want one that names the directory", warnings)
+		}
 		restore()
 		s.sweepNames("")
 		wantSealed(t, openWithArchive(t, t.TempDir(), disk, m), map[string]bool{"n": true, "removed": false})
@@ -285,10 +293,29 @@ func TestRootsSealsSurviveReboot(t *testing.T) {
 	const dir = "/run/lock/redlatch"
 	s, other := newStore(t, dir), newStore(t, dir+"2")
 	sealName(t, s, "n", time.Hour)
-	if s.SealDir() != "/var/lib/redlatch-seals" || s.archive.maxCopies != 256 || other.SealDir() != dir+"2" {
-		t.Errorf("the seals are in %s and %s, with %d copies", s.SealDir(), other.SealDir(), s.archive.maxCopies)
+	if s.SealDir() != "/var/lib/redlatch-seals" || other.SealDir() != dir+"2" {
+		t.Errorf("the seals are in %s and %s", s.SealDir(), other.SealDir())
 	}
 	mount(t, "/run", 0, "mode=755")
 	wantSealed(t, newStore(t, dir), map[string]bool{"n": true})
 	wantSealed(t, newStore(t, dir+"/fallback"), map[string]bool{"n": false})
+}
+
+func TestCopiesOfRootsSealsUseHalfOfTheMemory(t *testing.T) {
+	if !inMountNamespace(t) {
+		return
+	}
+	const dir, seals = "/run/lock/redlatch", 300
+	for size, allCopied := range map[int]bool{600 * os.Getpagesize(): false, 2000 * os.Getpagesize(): true} {
+		mount(t, "/var/lib", 0, "mode=755")
+		mount(t, "/run", 0, "mode=755,size="+strconv.Itoa(size))
+		s := newStore(t, dir)
+		settled(t, s)
+		for i := range seals {
+			sealName(t, s, strconv.Itoa(i), time.Hour)
+		}
+		if n := countFiles(t, dir, namesDir); (n == seals) != allCopied {
+			t.Errorf("%d of %d seals are copied to a file system of %d bytes", n, seals, size)
+		}
+	}
 }

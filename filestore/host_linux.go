@@ -30,22 +30,21 @@ func rootArchive(dir string) archive {
 	const (
 		lockDir = "/run/lock/redlatch"
 		sealDir = "/var/lib/redlatch-seals"
-
-		// A record takes a page of memory, and /run/lock often has only 5 MiB.
-		maxCopiesInMemory = 256
-		tmpfsMagic        = 0x01021994
 	)
 	dir, _ = filepath.EvalSymlinks(dir) // /var/lock is usually a link
 	sub, ok := strings.CutPrefix(dir+"/", lockDir+"/")
 	if !ok || os.Geteuid() != 0 {
 		return archive{}
 	}
-	a := archive{dir: filepath.Join(sealDir, sub)}
+	return archive{dir: filepath.Join(sealDir, sub), hasRoom: func() bool { return hasRoom(dir) }}
+}
+
+// hasRoom reports whether dir is on a disk, or in a tmpfs that is less than half full. A record takes
+// a page of memory, and /run/lock often has only 5 MiB.
+func hasRoom(dir string) bool {
+	const tmpfsMagic = 0x01021994
 	var st syscall.Statfs_t
-	if syscall.Statfs(dir, &st) == nil && st.Type == tmpfsMagic {
-		a.maxCopies = maxCopiesInMemory
-	}
-	return a
+	return syscall.Statfs(dir, &st) != nil || st.Type != tmpfsMagic || st.Bavail >= st.Blocks/2 && st.Ffree >= st.Files/2
 }
 
 func bootTime() time.Duration {

@@ -41,6 +41,9 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	if l.err != nil {
 		return lease.Standing{}, l.err
 	}
+	if l.archiveErr != nil {
+		s.warnVolatile(l.archiveErr)
+	}
 	st := l.standing
 	st.Once = true
 	if st.State == lease.Held && seal.By != "" { // mutant: file-break-tells
@@ -51,7 +54,9 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 
 // applyLeaves applies the requests in one update and sets their results. The shard must be locked.
 func (s *Store) applyLeaves(sh *shard, name string, batch []*leaveRequest) []stored.News {
+	var updated *record
 	changes, err := s.updateLocked(sh, name, func(r *record, now time.Time, _ func(string) bool) error {
+		updated = r
 		for _, l := range batch {
 			l.stores = r.Bound[l.id]
 			l.standing = r.Leave(l.id, l.ticket, l.seal, now)
@@ -60,6 +65,9 @@ func (s *Store) applyLeaves(sh *shard, name string, batch []*leaveRequest) []sto
 	})
 	for _, l := range batch {
 		l.done, l.err = true, err
+		if err == nil {
+			l.archiveErr = updated.archived.err
+		}
 		if err == nil && (l.standing.State != lease.Gone || l.ticket == 0) {
 			s.track(l.id, lease.Standing{}, 0)
 		}
@@ -78,6 +86,8 @@ type leaveRequest struct {
 	standing lease.Standing
 	stores   []string // that the claim was bound to
 	err      error
+
+	archiveErr error // why the seal, or its removal, is only in the lock directory
 }
 
 // sharesUpdateWith reports whether l's update also applies other. A seal or break is applied alone,

@@ -63,6 +63,9 @@ type Store struct {
 	host    host
 	archive archive
 
+	onWarning func(message string)
+	warned    sync.Once
+
 	nodeID string // identifies the directory during this boot
 
 	alive, wake *os.Root
@@ -120,7 +123,7 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.closing, s.beginClose = context.WithCancel(s.ctx)
 	s.housekeepingDone = make(chan struct{})
-	s.self.id = lease.NewID()
+	s.self.id, s.onWarning = lease.NewID(), logWarning
 	for i := range s.shards {
 		sh := &s.shards[i]
 		sh.file, sh.turn, sh.next = fmt.Sprintf("lock-%02x", i), make(chan struct{}, 1), make(chan struct{}, 1)

@@ -11,6 +11,7 @@ import (
 // errUnsupported reports that file locks and pipes are not implemented on this system.
 var errUnsupported = errors.New("the file store is not supported on " + runtime.GOOS + "; use a server, for example redis://localhost")
 
+func fileID(os.FileInfo) string             { return "" }
 func tryLock(*os.File) (bool, error)        { return false, errUnsupported }
 func tryShared(*os.File) (bool, error)      { return false, errUnsupported }
 func duplicate(*os.File) (*os.File, error)  { return nil, errUnsupported }

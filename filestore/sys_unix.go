@@ -4,12 +4,19 @@ package filestore
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"syscall"
 )
 
 // errUnsupported is nil on supported systems.
 var errUnsupported error
+
+// fileID identifies a file on this host, in every mount namespace.
+func fileID(info os.FileInfo) string {
+	stat := info.Sys().(*syscall.Stat_t)
+	return fmt.Sprintf("%x-%x", stat.Dev, stat.Ino)
+}
 
 // The store uses flock because fcntl locks belong to the process: two Stores in one process would
 // not exclude each other, and closing any descriptor of the file would release the lock.

@@ -114,6 +114,7 @@ func openFile(_ context.Context, u storeurl.URL, o Options) (*Conn, error) {
 	if err != nil {
 		return nil, WithKind(err, redlatch.ErrUnavailable)
 	}
+	store.OnWarning(o.OnWarning)
 	return &Conn{Store: store}, nil
 }
 

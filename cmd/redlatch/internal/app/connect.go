@@ -94,10 +94,12 @@ func (a *App) CheckUsable(u storeurl.URL) error {
 func (a *App) storeOptions() stores.Options {
 	return stores.Options{
 		Configure:  a.configureStore,
-		OnWarning:  func(message string) { a.Warnf("%s", message) },
+		OnWarning:  a.warn,
 		OnPassword: a.HidePassword,
 	}
 }
+
+func (a *App) warn(message string) { a.Warnf("%s", message) }
 
 func (a *App) configureStore(options any) {
 	switch o := options.(type) {

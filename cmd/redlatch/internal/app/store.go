@@ -182,6 +182,7 @@ func (a *App) openLocal(namespace string) (*Store, error) {
 	if err != nil {
 		return nil, exit.Unavailablef("no store is configured, and local files cannot be used: %s: %v", dir, err)
 	}
+	store.OnWarning(a.warn)
 	if !a.LocalByDefault {
 		a.warnLocal(dir)
 	}

@@ -48,6 +48,7 @@ func (r *job) enableFallback() error {
 	if err != nil {
 		return exit.Unavailablef("--on-unavailable=local: local files cannot be used: %s: %v", dir, err)
 	}
+	files.OnWarning(func(message string) { r.Warnf("%s", message) })
 	store, err := withFallback(r.store.Store, files, r.store.Namespace, r.o.retryStart)
 	if err != nil {
 		return exit.Usagef("--on-unavailable=local: %v", err)
