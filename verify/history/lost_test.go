@@ -60,3 +60,18 @@ func TestNeedlessLosses(t *testing.T) {
 		})
 	}
 }
+
+// A lease can be older than its call: LockAll records its holds last, and a local handoff continues
+// the previous lease.
+func TestOutageBeforeTheCallExplainsALoss(t *testing.T) {
+	var h builder
+	h.event(Started, "a", 1)
+	h.add(Broke, "", "", 0, 0, 4300)
+	h.add(Healed, "", "", 0, 0, 4800)
+	h.hold("a", "x", 1, 4900, 5000)
+	h.add(Lost, "a", "x", h.calls, 0, 5100)
+	h.event(Over, "", 9000)
+	if losses, err := NeedlessLosses(h.records, time.Second); err != nil || len(losses) != 0 {
+		t.Errorf("NeedlessLosses = %q, %v; want none", losses, err)
+	}
+}
