@@ -36,7 +36,8 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 	if ticket == 0 {
 		k, waited := s.forget(name, id)
 		if k != nil && k.Batched && !k.Doubt && seal == (lease.Seal{}) && ctx.Err() == nil {
-			if st, err := s.releaseBatched(ctx, k); err != nil || st.State == lease.Held {
+			st, err := s.releaseBatched(ctx, k)
+			if stale := (reconnector{store: s}); st.State == lease.Held || err != nil && !stale.retry(err) {
 				return st, false, err
 			}
 		}

@@ -5,6 +5,7 @@ package redisstore
 import (
 	"context"
 	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -53,6 +54,23 @@ func TestCallsSkipConnectionsToADemotedServer(t *testing.T) {
 				t.Errorf("Leave = %+v", st)
 			}
 		})
+	}
+}
+
+func TestBatchedReleaseIsRepeatedAfterReadOnly(t *testing.T) {
+	t.Parallel()
+	s := batching(t, newStore(t, serve(t).Addr(), Options{}))
+	ref := acquire(t, s, "n")
+	var rejected atomic.Bool
+	s.client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, send func() error) error {
+		if args := cmds[0].Args(); len(args) > 1 && args[1] == batchReleaseScript.sha {
+			rejected.Store(true)
+			return reported("READONLY You can't write against a read only replica.")
+		}
+		return send()
+	}})
+	if st := leave(t, s, ref.Name, ref.Token.ID); st.State != lease.Held || !rejected.Load() {
+		t.Errorf("Leave = %+v; batch rejected: %t", st, rejected.Load())
 	}
 }
 
