@@ -2,7 +2,6 @@ package redisstore
 
 import (
 	"context"
-	"slices"
 	"sync"
 
 	"github.com/redlatch/redlatch/driver"
@@ -57,13 +56,25 @@ func (s *Store) renewAll(ctx context.Context, refs []driver.Ref) []driver.Outcom
 	return outcomes
 }
 
-// renewSome renews refs in one pipeline, which it repeats if it reaches a demoted server.
+// renewSome renews refs in one pipeline, and repeats those that reach a demoted server. Behind a
+// sharding proxy, the others keep their results.
 func (s *Store) renewSome(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	outcomes := s.renewOnce(ctx, refs)
 	for stale := (reconnector{store: s}); ; {
-		outcomes := s.renewOnce(ctx, refs)
-		i := slices.IndexFunc(outcomes, func(out driver.Outcome) bool { return out.Err != nil })
-		if i < 0 || !stale.retry(outcomes[i].Err) {
+		var failure error
+		var again []driver.Ref
+		var indexes []int
+		for i, out := range outcomes {
+			failure = firstError(failure, out.Err)
+			if demoted(out.Err) {
+				again, indexes = append(again, refs[i]), append(indexes, i)
+			}
+		}
+		if !stale.retry(failure) {
 			return outcomes
+		}
+		for n, out := range s.renewOnce(ctx, again) {
+			outcomes[indexes[n]] = out
 		}
 	}
 }

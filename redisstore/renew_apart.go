@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -14,10 +15,11 @@ import (
 )
 
 const (
-	// pipelineStall is how long a pipeline of renewals may take before its names are also sent apart.
+	// pipelineStall is how much longer than usual a pipeline of renewals may take before its names
+	// are also sent apart.
 	pipelineStall = 250 * time.Millisecond
 
-	// apartCalls limits those calls in flight. Each one that hangs occupies a connection until the
+	// apartCalls limits those calls per pipeline. Each one that hangs occupies a connection until the
 	// client's read timeout.
 	apartCalls = 4
 
@@ -38,13 +40,17 @@ func (s *Store) renewOrSplit(ctx context.Context, refs []driver.Ref) []driver.Ou
 	apartCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	apart := make(chan []driver.Outcome, 1)
-	split := time.AfterFunc(delay, func() { apart <- s.renewApart(apartCtx, refs) })
+	began, usual := elapsed.Now(), s.stalls.usual.Load()
+	split := time.AfterFunc(time.Duration(usual)+delay, func() { apart <- s.renewApart(apartCtx, refs) })
 	outcomes := s.renewSome(ctx, refs)
+	if slices.ContainsFunc(outcomes, func(out driver.Outcome) bool { return out.Err != nil && serverCode(out.Err) == "" }) {
+		s.stalls.usual.CompareAndSwap(usual, usual/2) // or one slow response could prevent all splits
+	} else { // every name got a response
+		s.stalls.usual.Store(int64(elapsed.Now().Sub(began)))
+		cancel()
+	}
 	if split.Stop() {
 		return outcomes
-	}
-	if !slices.ContainsFunc(outcomes, func(out driver.Outcome) bool { return out.Err != nil }) {
-		cancel()
 	}
 	for i, out := range <-apart {
 		if outcomes[i].Err != nil && out.Err == nil {
@@ -82,6 +88,10 @@ func (s *Store) renewApart(ctx context.Context, refs []driver.Ref) []driver.Outc
 // A stallLog records when a name's own renewal last failed, so that the names that hang do not use
 // up every attempt before the others are tried.
 type stallLog struct {
+	// usual is the time.Duration of the last pipeline that got all responses. On a slow network, a
+	// split of every pipeline would exhaust the client's pool.
+	usual atomic.Int64
+
 	mu   sync.Mutex
 	last map[string]lease.Instant
 }
