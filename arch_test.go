@@ -57,7 +57,7 @@ var layers = map[string][]string{
 
 	// Pauses, job history and the audit trail.
 	"jobs":              {".", "lease", "once", "internal/jobrun", "internal/jobstate"},
-	"internal/jobrun":   {".", "lease", "internal/jobstate"},
+	"internal/jobrun":   {".", "lease", "elect", "internal/jobstate"},
 	"internal/jobstate": {".", "lease", "driver", "internal/elapsed", "internal/register", "internal/vote"},
 	"schedule":          {},
 	"internal/register": {"lease", "driver", "internal/elapsed", "internal/vote"},

@@ -1,9 +1,13 @@
 // Package jobs runs functions as jobs that operators can pause and monitor. A [Job] obeys
 // "redlatch pause", and its runs appear in "redlatch history" and "redlatch serve".
 //
-// A job checks for a pause after it acquires its lock, in up to three calls to the store. A pause
-// does not interrupt a run in progress. The result is recorded after the release, in about six
-// calls; a failure to record it never fails the job.
+// A job checks for a pause after it acquires its lock, in up to three calls to the store, and also
+// early in a wait. A pause does not interrupt a run in progress. If it matches that run's job, it
+// does not stop the jobs that are started with the run's context either.
+//
+// The result is recorded after the release, in about six calls; a failure to record it never fails
+// the job. The record includes the text of the function's error or panic. A function that returns
+// nil has succeeded, so it must return an error if its context ends before its work does.
 //
 // Each job name keeps up to 8 KB in the store for 90 days after its last run. Set NoHistory if the
 // number of names is unbounded.
@@ -35,6 +39,11 @@ type Job struct {
 	// if its last success is older. 0 keeps the value that an earlier run declared, if any.
 	Expect time.Duration
 
+	// ExpectAt replaces Expect for a job that runs on a schedule: a success is due within
+	// ExpectWithin, by default an hour, after each scheduled time. It does not start the job.
+	ExpectAt     Schedule
+	ExpectWithin time.Duration
+
 	// NoHistory makes the job obey pauses without recording its runs.
 	NoHistory bool
 
@@ -42,6 +51,13 @@ type Job struct {
 	// ignored because the user may not read them or they are damaged. It is called before the
 	// job's method returns. By default, the errors are logged with log/slog.
 	Warn func(error)
+}
+
+// Schedule lists the times at which a job should start. Create one with the module
+// github.com/redlatch/redlatch/schedule.
+type Schedule interface {
+	Next(after time.Time) time.Time
+	Cron() (expr, zone string)
 }
 
 // ErrPaused means that an operator has paused the job. See [PausedError].
@@ -66,19 +82,19 @@ func (e *PausedError) Is(target error) bool { return target == ErrPaused }
 // lock, Do releases it without applying HoldAtLeast and returns ErrPaused. If the store does not
 // respond to that check, Do returns ErrUnavailable. In both cases fn is not called.
 func (j Job) Do(ctx context.Context, o redlatch.Options, fn func(ctx context.Context, held *redlatch.Held) error) error {
-	return j.do(ctx, j.Locker.Lock, o, fn)
+	return j.do(ctx, j.Locker.Lock, true, o, fn)
 }
 
 // TryDo is like [Job.Do], but returns ErrHeld or ErrSealed instead of waiting for the lock. Use it
 // when several hosts run the same schedule.
 func (j Job) TryDo(ctx context.Context, o redlatch.Options, fn func(ctx context.Context, held *redlatch.Held) error) error {
-	return j.do(ctx, j.Locker.TryLock, o, fn)
+	return j.do(ctx, j.Locker.TryLock, false, o, fn)
 }
 
 type lockFunc func(context.Context, string, redlatch.Options) (*redlatch.Held, error)
 
-func (j Job) do(ctx context.Context, lock lockFunc, o redlatch.Options, fn func(context.Context, *redlatch.Held) error) error {
-	_, err := j.run(ctx, nil,
+func (j Job) do(ctx context.Context, lock lockFunc, wait bool, o redlatch.Options, fn func(context.Context, *redlatch.Held) error) error {
+	_, err := j.run(ctx, nil, wait,
 		func(ctx context.Context) (*redlatch.Held, error) { return lock(ctx, j.Name, o) },
 		func(ctx context.Context, held *redlatch.Held) (string, error) { return "", fn(ctx, held) })
 	return err
@@ -88,20 +104,23 @@ func (j Job) do(ctx context.Context, lock lockFunc, o redlatch.Options, fn func(
 // neither the window nor one of its attempts. All windows share one history.
 func (j Job) Once(ctx context.Context, w once.Window, o once.Options, fn func(ctx context.Context, held *redlatch.Held) (value string, err error)) (value string, err error) {
 	period := &once.Run{Locker: j.Locker, Key: j.Name, Window: w, Asked: time.Now(), Options: o}
-	return j.run(ctx, period, period.Take, fn)
+	return j.run(ctx, period, o.Wait, period.Take, fn)
 }
 
-func (j Job) run(ctx context.Context, period jobrun.Period, lock func(context.Context) (*redlatch.Held, error), fn func(context.Context, *redlatch.Held) (string, error)) (string, error) {
+func (j Job) run(ctx context.Context, period jobrun.Period, wait bool, lock func(context.Context) (*redlatch.Held, error), fn func(context.Context, *redlatch.Held) (string, error)) (string, error) {
 	if err := j.validate(); err != nil {
 		return "", err
 	}
-	r := jobrun.Run{Job: j.Name, Period: period, Pausable: true, History: !j.NoHistory, Expect: jobstate.Expectation{Every: j.Expect}, Records: jobstate.Of(j.Locker), Warn: j.Warn}
+	r := jobrun.Run{
+		Job: j.Name, Period: period, Pausable: true, History: !j.NoHistory, Expect: j.expectation(),
+		Parents: jobrun.ParentsOf(ctx), Locker: j.Locker, Records: jobstate.Of(j.Locker), Warn: j.Warn,
+	}
 	if r.Warn == nil {
 		r.Warn = func(err error) {
 			slog.WarnContext(ctx, "redlatch: cannot access job records", "job", j.Name, "error", err)
 		}
 	}
-	held, err := lock(ctx)
+	held, err := r.Lock(ctx, wait, lock)
 	if done, ok := errors.AsType[*once.DoneError](err); ok && !done.Else {
 		return done.Value, done
 	}
@@ -115,15 +134,19 @@ func (j Job) run(ctx context.Context, period jobrun.Period, lock func(context.Co
 	return value, err
 }
 
+func (j Job) expectation() jobstate.Expectation {
+	return jobstate.Expectation{Every: j.Expect, At: j.ExpectAt, Within: j.ExpectWithin}
+}
+
 func (j Job) validate() error {
 	switch {
 	case j.Locker == nil:
 		return fmt.Errorf("%w: Job.Locker is nil", redlatch.ErrInvalid)
-	case j.NoHistory && j.Expect != 0:
-		return fmt.Errorf("%w: Job.Expect is stored in the history, so it cannot be combined with NoHistory", redlatch.ErrInvalid)
+	case j.NoHistory && !j.expectation().IsZero():
+		return fmt.Errorf("%w: an expectation is stored in the history, so it cannot be combined with NoHistory", redlatch.ErrInvalid)
 	}
 	if err := lease.CheckName(j.Name); err != nil {
 		return fmt.Errorf("%w: Job.Name: %w", redlatch.ErrInvalid, err)
 	}
-	return jobstate.CheckExpect(j.Expect)
+	return j.expectation().Check()
 }

@@ -308,3 +308,93 @@ func TestInvalidJobIsRejected(t *testing.T) {
 		}
 	})
 }
+
+func lastRun(t *testing.T, job jobs.Job) jobstate.Run {
+	t.Helper()
+	h, err := jobstate.Of(job.Locker).History(t.Context(), job.Name)
+	wantErr(t, err, nil)
+	return h.Runs[0]
+}
+
+func TestFailureRecordsItsReason(t *testing.T) {
+	eachMethod(t, func(t *testing.T, run method) {
+		for want, fn := range map[string]jobFunc{
+			"the job failed":        func(context.Context, *redlatch.Held) error { return errJob },
+			"panic: the job failed": func(context.Context, *redlatch.Held) error { panic(errJob) },
+			// The loss of another lock is an ordinary error.
+			redlatch.ErrLost.Error(): func(context.Context, *redlatch.Held) error { return redlatch.ErrLost },
+		} {
+			job := newJob(t, memstore.New())
+			func() {
+				defer func() { _ = recover() }()
+				_ = run(job, fn)
+			}()
+			if r := lastRun(t, job); r.Outcome != jobstate.Failed || r.Reason != want {
+				t.Errorf("run = %+v, want a failure with the reason %q", r, want)
+			}
+		}
+	})
+}
+
+func TestInterruptedRunIsRecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		job := newJob(t, memstore.New())
+		ctx, cancel := context.WithCancel(t.Context())
+		wantErr(t, job.Do(ctx, redlatch.Options{}, func(context.Context, *redlatch.Held) error { cancel(); return ctx.Err() }), context.Canceled)
+		wantOutcomes(t, job, jobstate.Interrupted)
+	})
+}
+
+func TestPausedJobDoesNotWait(t *testing.T) {
+	for _, wait := range []time.Duration{0, time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			job, start := newJob(t, memstore.New()), time.Now()
+			_, err := job.Locker.Lock(t.Context(), job.Name, redlatch.Options{MaxHold: time.Hour})
+			wantErr(t, err, nil)
+			pause(t, job)
+			wantErr(t, job.Do(t.Context(), redlatch.Options{MaxWait: wait}, mustNotRun(t)), jobs.ErrPaused)
+			_, err = job.Once(t.Context(), once.Every(time.Hour), once.Options{Wait: true}, nil)
+			wantErr(t, err, jobs.ErrPaused)
+			if took := time.Since(start); took > time.Second {
+				t.Errorf("waited for %v", took)
+			}
+		})
+	}
+}
+
+func TestPauseDoesNotStopStepsOfARunningJob(t *testing.T) {
+	eachMethod(t, func(t *testing.T, run method) {
+		job := newJob(t, memstore.New())
+		step, o := job, redlatch.Options{}
+		step.Name = "nightly/step"
+		var ended context.Context
+		wantErr(t, run(job, func(ctx context.Context, _ *redlatch.Held) error {
+			time.Sleep(time.Second)
+			pause(t, job)
+			wantErr(t, step.Do(ctx, o, succeed), nil)
+			wantErr(t, step.Do(t.Context(), o, mustNotRun(t)), jobs.ErrPaused)
+			ended = context.WithoutCancel(ctx)
+
+			_, err := jobstate.Of(job.Locker).Pause(ctx, "nightly/other", time.Minute, "ops", "")
+			other := jobs.Job{Locker: job.Locker, Name: "nightly/other"}
+			wantErr(t, other.Do(ctx, o, mustNotRun(t)), jobs.ErrPaused)
+			return err
+		}), nil)
+		wantErr(t, step.Do(ended, o, mustNotRun(t)), jobs.ErrPaused)
+	})
+}
+
+func TestSkippedRunMovesTheDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		job := newJob(t, memstore.New())
+		job.Expect = 25 * time.Hour
+		wantErr(t, job.Do(t.Context(), redlatch.Options{}, succeed), nil)
+		time.Sleep(24 * time.Hour)
+		pause(t, job)
+		wantErr(t, job.Do(t.Context(), redlatch.Options{}, mustNotRun(t)), jobs.ErrPaused)
+		time.Sleep(2 * time.Hour)
+		if h, err := jobstate.Of(job.Locker).History(t.Context(), job.Name); err != nil || h.Late() {
+			t.Errorf("the job is late after a planned gap (%v)", err)
+		}
+	})
+}

@@ -161,7 +161,11 @@ const MaxValue = 2048
 // Record returns the record of a run that began at start. If failed is not nil, its text replaces
 // value.
 func Record(held *redlatch.Held, start time.Time, value string, failed error) Done {
-	d := Done{By: held.Owner().Name, At: time.Now(), Took: time.Since(start), Value: value}
+	return Done{By: held.Owner().Name, At: time.Now(), Took: time.Since(start)}.with(value, failed)
+}
+
+func (d Done) with(value string, failed error) Done {
+	d.Value = value
 	if failed != nil {
 		d.Failed, d.Value = true, failed.Error()
 	}

@@ -100,9 +100,15 @@ func (r *Run) Finish(held *redlatch.Held, value string, failed error) (err error
 	lost, _ := errors.AsType[*redlatch.LostError](err)
 	reachable := held.Degraded() == nil && !errors.Is(err, redlatch.ErrUnavailable) && (lost == nil || lost.Loss.Why != lease.Unreachable)
 	if reachable && (jobrun.Lost(err) != nil || failed != nil && !r.Options.KeepFailed) {
-		r.saveFailure(Record(held, r.start, "", cmp.Or(failed, err)))
+		r.saveFailure(Record(held, r.start, "", cmp.Or(jobrun.Lost(err), failed)))
 	}
 	return cmp.Or(err, oversized)
+}
+
+// Fail replaces the other steps for a job that cannot start. It records err as the window's latest
+// failure, if possible, without acquiring the lock or using an attempt.
+func (r *Run) Fail(err error) {
+	r.saveFailure(Done{By: r.Locker.Owner().Name, At: time.Now()}.with("", err))
 }
 
 // failureName returns the name that records the latest failure under a lock, which must itself stay

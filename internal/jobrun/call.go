@@ -1,6 +1,7 @@
 package jobrun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,15 @@ import (
 	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
+// parentsKey is the key under which a job's context carries its [Run.Lineage].
+type parentsKey struct{}
+
+// ParentsOf returns the Parents of a job that is requested with ctx.
+func ParentsOf(ctx context.Context) []Parent {
+	parents, _ := ctx.Value(parentsKey{}).([]Parent)
+	return parents
+}
+
 // Call runs a job that is a function, and releases held even if fn panics. It returns fn's error,
 // joined with that of the release.
 func (r *Run) Call(ctx context.Context, held *redlatch.Held, fn func(context.Context, *redlatch.Held) (string, error)) (value string, err error) {
@@ -16,9 +26,16 @@ func (r *Run) Call(ctx context.Context, held *redlatch.Held, fn func(context.Con
 		return "", err
 	}
 	work, cancel := held.ContextWith(ctx)
-	result := Result{Outcome: jobstate.Failed, Reason: "the run panicked"}
+	if r.Pausable {
+		work = context.WithValue(work, parentsKey{}, r.Lineage(held))
+	}
+	result := Result{Outcome: jobstate.Failed, Reason: "the goroutine exited"}
 	defer func() {
 		cancel()
+		if p := recover(); p != nil {
+			result.Reason = fmt.Sprint("panic: ", p)
+			defer panic(p)
+		}
 		released := r.Finish(held, result)
 		if errors.Is(released, redlatch.ErrUnavailable) {
 			released = fmt.Errorf("%w: %v", redlatch.ErrNotReleased, released) //nolint:errorlint // ErrUnavailable would suggest repeating the run
@@ -27,10 +44,14 @@ func (r *Run) Call(ctx context.Context, held *redlatch.Held, fn func(context.Con
 			err = errors.Join(err, released)
 		}
 	}()
-	if value, err = fn(work, held); err != nil {
-		result.Reason = err.Error()
-	} else {
+	switch value, err = fn(work, held); {
+	case err == nil:
 		result = Result{Outcome: jobstate.Succeeded, Value: value}
+	case errors.Is(ctx.Err(), context.Canceled):
+		result.Outcome = jobstate.Interrupted
+		fallthrough
+	default:
+		result.Reason = cmp.Or(err.Error(), "the job failed")
 	}
 	return value, err
 }

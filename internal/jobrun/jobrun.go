@@ -10,7 +10,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/jobstate"
@@ -28,8 +27,10 @@ type Run struct {
 	Job    string // without its period
 	Period Period // nil unless the job runs once per window
 
-	Pausable, History bool // both require Records and Warn
+	Pausable, History bool // both require the rest of this group
 	Expect            jobstate.Expectation
+	Parents           []Parent // in this process
+	Locker            *redlatch.Locker
 	Records           *jobstate.Store
 	Warn              func(error) // receives the errors that do not fail the job
 
@@ -44,22 +45,9 @@ type Run struct {
 type Result struct {
 	Outcome  jobstate.Outcome
 	ExitCode int
-	Reason   string // why it did not succeed
+	Reason   string // why it did not succeed, unless the exit code says it all
+	Output   string // the end of a command's output
 	Value    string // the result of a success, for the period's other callers
-}
-
-// PausedError is the pause that kept a job from running.
-type PausedError struct {
-	Job string
-	jobstate.Pause
-}
-
-func (e *PausedError) Error() string {
-	text := fmt.Sprintf("%q is paused until %s by %s", e.Job, e.Until.UTC().Format(time.RFC3339), lease.Printable(e.By))
-	if e.Reason != "" {
-		text += ": " + lease.Printable(e.Reason)
-	}
-	return text
 }
 
 // Admit starts the run under held; the caller must then call Finish or Cancel. If the work must not
@@ -70,9 +58,10 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 		if !admitted {
 			// A failed release is retried in the background.
 			_ = held.UnlockUnused() // mutant: paused-run-not-sealed
+			r.recordSkip(ctx, err)
 		}
 	}()
-	switch check := func() error { return r.checkPause(ctx, held) }; {
+	switch check := func() error { return r.CheckPause(ctx, held) }; {
 	case r.RetryCheck != nil:
 		err = r.RetryCheck(ctx, check)
 	case r.Pausable:
@@ -93,19 +82,6 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 	return nil
 }
 
-// checkPause returns an error if the job is paused or the store does not respond.
-func (r *Run) checkPause(ctx context.Context, held *redlatch.Held) error {
-	check, err := r.Records.CheckPause(ctx, r.Job, held)
-	r.warn(check.Ignored)
-	switch {
-	case err != nil:
-		return cmp.Or(context.Cause(ctx), err)
-	case check.Pause != nil:
-		return &PausedError{r.Job, *check.Pause}
-	}
-	return nil
-}
-
 // Finish releases the lock, records the result, and returns the error of the release. A run that
 // lost its lock is recorded as lost, whatever its result.
 func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
@@ -116,10 +92,10 @@ func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
 	} else {
 		err = release()
 	}
-	if Lost(err) != nil {
-		result.Outcome = jobstate.Lost
+	if lost := Lost(err); lost != nil {
+		result.Outcome, result.Reason = jobstate.Lost, lost.Error()
 	}
-	r.warn(r.recorder.Finish(jobstate.Result{Outcome: result.Outcome, ExitCode: result.ExitCode}))
+	r.warn(r.recorder.Finish(jobstate.Result{Outcome: result.Outcome, ExitCode: result.ExitCode, Reason: result.Reason, Output: result.Output}))
 	return err
 }
 
@@ -130,7 +106,7 @@ func (r *Run) release(held *redlatch.Held, result Result) error {
 	case result.Outcome == jobstate.Succeeded:
 		return r.Period.Finish(held, result.Value, nil)
 	}
-	return r.Period.Finish(held, "", errors.New(result.Reason))
+	return r.Period.Finish(held, "", errors.New(cmp.Or(result.Reason, fmt.Sprintf("exit code %d", result.ExitCode))))
 }
 
 // Cancel replaces Finish if the work never began.
@@ -142,10 +118,13 @@ func (r *Run) Cancel(held *redlatch.Held) {
 // Lost returns the error of a release if it means that the work was not protected, or nil. A release
 // that only came too late to leave its seal does not.
 func Lost(err error) error {
-	if lost, ok := errors.AsType[*redlatch.LostError](err); !errors.Is(err, redlatch.ErrLost) || ok && lost.Loss.Why == lease.Unsealed {
-		return nil
+	switch lost, ok := errors.AsType[*redlatch.LostError](err); {
+	case ok && lost.Loss.Why != lease.Unsealed:
+		return lost
+	case !ok && errors.Is(err, redlatch.ErrLost):
+		return err
 	}
-	return err
+	return nil
 }
 
 func (r *Run) warn(err error) {

@@ -58,6 +58,6 @@ def freeze(pid: int) -> None:
 def lose(held: redlatch.Held) -> None:
     """Break the lock and trigger the agent's next renewal, without telling the Held."""
     command("break", held.name, "--now", "--yes", "--reason", "test")
-    request = _protocol.request("renew", hold=held._hold._id)
+    request = _protocol.request("renew", hold=held._hold.id)
     response = _blocking.run(held._hold.agent.call(_blocking.BlockingConnection, request))
     assert "error" in response

@@ -124,3 +124,33 @@ def test_history_records_jobs_that_opt_in() -> None:
     (job,) = json.loads(command("history", "x", "--json"))["jobs"]
     assert sorted(run["outcome"] for run in job["runs"]) == ["failed", "ok"]
     assert job["expect_ms"] == LONG * 1000
+
+
+def test_history_records_why_a_job_failed() -> None:
+    class UnprintableError(Exception):
+        def __str__(self) -> str:
+            raise RuntimeError
+
+    for name, error, outcome, reason in [
+        ("a", KeyError("é"), "failed", "KeyError: 'é'"),
+        ("b", OSError("\udcff" + "x" * 100_000), "failed", "OSError: ?xxx"),
+        ("c", UnprintableError(), "failed", "UnprintableError"),
+        ("d", asyncio.CancelledError(), "interrupted", "CancelledError"),
+    ]:
+        with pytest.raises(type(error)), redlatch.lock(name, history=True):
+            raise error
+        (run,) = json.loads(command("history", name, "--json"))["jobs"][0]["runs"]
+        assert run["outcome"] == outcome
+        assert run["reason"].startswith(reason)
+
+
+def test_lock_declares_a_schedule() -> None:
+    redlatch.acquire("x", expect_at="*/5 2 * * *", tz="Asia/Tokyo", expect_within=60).release()
+    (job,) = json.loads(command("history", "x", "--json"))["jobs"]
+    assert list(job["schedule"].values()) == ["*/5 2 * * *", "Asia/Tokyo", 60_000]
+    with pytest.raises(ValueError, match="five fields"):
+        redlatch.acquire("x", expect_at="daily")
+    with pytest.raises(ValueError, match="mutually exclusive"):
+        redlatch.acquire("x", expect_at="@daily", expect=LONG)
+    with pytest.raises(ValueError, match="requires expect_at"):
+        redlatch.acquire("x", tz="UTC")

@@ -79,6 +79,8 @@ async def _request(agent: Agent, transport: Transport, claim: Claim, on_probe: O
     connection = transport.open(agent)
     sent = _clock.now()
     request = _protocol.request(claim.op, name=claim.name, **claim.fields)
+    if claim.fields.get("pausable"):
+        request.update(_nesting.parent(agent))
     response = await connection.call(request, None, on_probe)
     if "error" in response:
         connection.recycle()

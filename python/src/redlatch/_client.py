@@ -115,6 +115,9 @@ class Client:
             pause: Obeys `redlatch pause`.
             history: Records the run for `redlatch history`.
             expect: How often the job must succeed. It implies history.
+            expect_at: Replaces expect with a cron expression, such as "0 2 * * 1-5".
+            expect_within: How soon after each of its times a success is due. The default is 1 hour.
+            tz: The time zone of expect_at. The default is UTC.
 
         Raises:
             LockHeld: The wait ended, or the caller already holds the lock.
@@ -182,13 +185,13 @@ class Client:
         A run that raises an exception does not count. A block can store text in Run.result, and a
         decorated function's return value is stored as is if it is a str, and otherwise as JSON.
 
-        It also accepts lock's ttl, max_hold, margin, note, labels, on_lost, pause, history and
-        expect.
+        It also accepts lock's ttl, max_hold, margin, note, labels, on_lost, pause, history, expect,
+        expect_at and expect_within.
 
         Args:
             name: The job. In a decorator, a template such as "welcome/{user_id}".
             per: A calendar window: "hour", "day", "week" or "month".
-            tz: The time zone of per. The default is UTC.
+            tz: The time zone of per and expect_at. The default is UTC.
             every: A window of this length from the start of a successful run.
             slot: A window with this key, such as a date. In a decorator, it is a template too.
             keep: How long a slot is remembered. The default is 30 days.

@@ -1,6 +1,7 @@
 """The handles that a program uses for its acquired locks."""
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any
 
 from . import _clock, _fence, _protocol, _stop, _validate, _watch
@@ -14,6 +15,7 @@ from ._transport import multiplexed
 
 Argument = str | bytes | int | float
 
+_MAX_REASON = 500
 _MAX_SCRIPT = 65536
 
 
@@ -199,8 +201,8 @@ class Held:
         ttl_ms = None if ttl is None else _validate.positive_duration("ttl", ttl)
         await self._hold.refresh(transport, "renew", ttl_ms=ttl_ms)
 
-    async def _release(self, transport: Transport, failed: bool) -> None:
-        await self._end(transport, {"failed": True} if failed else self._success())
+    async def _release(self, transport: Transport, failed: bool | BaseException) -> None:
+        await self._end(transport, self._success() if failed is False else _failure(failed))
 
     async def _end(self, transport: Transport, outcome: Message) -> None:
         hold = self._hold
@@ -226,6 +228,19 @@ class Held:
             self._hold.abort()
             if self._hold.timer and not self._hold.agent.process.inherited:
                 self._hold.timer.stop("released")
+
+
+def _failure(error: bool | BaseException) -> Message:
+    """Return the fields that release a lock after a failure."""
+    if isinstance(error, bool):
+        return {"failed": True}
+    reason = type(error).__name__
+    with suppress(Exception):  # __str__ can raise
+        if text := str(error).strip():
+            reason += f": {text[:_MAX_REASON].encode(errors='replace').decode()}"
+    # The other exceptions, such as KeyboardInterrupt and CancelledError, come from outside the job.
+    interrupted = not isinstance(error, (Exception, SystemExit))
+    return {"failed": True, "interrupted": interrupted, "reason": reason}
 
 
 class Run(Held):

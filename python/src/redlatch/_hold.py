@@ -42,7 +42,7 @@ class Hold:
         self.next_inspection = 0.0
         self.users: dict[object, list[Callable[[], object]]] = {}  # and their actions on loss
         self.stop_watching: Callable[[], object] | None = None
-        self._id: int = grant["id"]
+        self.id: int = grant["id"]
         self._connection: Connection | None = connection
 
     def add_user(self, user: object, actions: list[Callable[[], object]]) -> None:
@@ -95,7 +95,7 @@ class Hold:
     ) -> None:
         """Move the deadline with a check or renew request, or raise LockLost."""
         self._require_held()
-        request = _protocol.request(op, hold=self._id, **fields)
+        request = _protocol.request(op, hold=self.id, **fields)
         sent = _clock.now()
         try:
             # This does not use the hold's own blocking connection, which an interrupt would close.
@@ -113,7 +113,7 @@ class Hold:
     async def call(self, transport: Transport, op: str, **fields: object) -> Message:
         """Return the response to a request that has an effect. LockLost means that it had none."""
         self._require_held()
-        response = await self.agent.call(transport, _protocol.request(op, hold=self._id, **fields))
+        response = await self.agent.call(transport, _protocol.request(op, hold=self.id, **fields))
         try:
             return _protocol.unwrap(response, self.claim.name)
         except LockLost as error:
@@ -153,7 +153,7 @@ class Hold:
             raise self.lost(self.loss)
 
     async def _send_release(self, transport: Transport, outcome: Message) -> Message:
-        request = _protocol.request("release", hold=self._id, **outcome)
+        request = _protocol.request("release", hold=self.id, **outcome)
         own = self._connection
         reusable = transport is BlockingConnection and isinstance(own, BlockingConnection)
         connection = own if own and reusable else transport.open(self.agent)
@@ -174,7 +174,7 @@ class Hold:
         elif not release_sent:
             with suppress(Unavailable, ConnectionError):
                 connection = BlockingConnection.open(self.agent)
-                connection.send(_protocol.request("release", hold=self._id, failed=True))
+                connection.send(_protocol.request("release", hold=self.id, failed=True))
                 connection.recycle()
         self._connection = None
 

@@ -113,7 +113,7 @@ class Block(Generic[H]):
         try:
             if error is None and not hold.ended and hold.agent.process.inherited:
                 hold.leave_inherited()
-            await self._held._release(transport, failed=error is not None)
+            await self._held._release(transport, False if error is None else error)
             if stopped:  # the block released the lock itself while it was unwinding
                 await hold.check(transport)
         except LockLost as lost:

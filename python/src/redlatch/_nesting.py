@@ -52,6 +52,14 @@ def enclosing(agent: Agent, claim: Claim) -> list[Hold]:
     return [h for ref in _scope.get(()) if (h := ref()) and _holds_same_lock(h, agent, claim)]
 
 
+def parent(agent: Agent) -> dict[str, int]:
+    """Return the field that names the context's innermost running job, if there is one."""
+    for ref in reversed(_scope.get([])):
+        if (h := ref()) and h.agent is agent and not h.ended and h.claim.fields.get("pausable"):
+            return {"parent": h.id}
+    return {}
+
+
 def reenter(holds: list[Hold], caller: object, claim: Claim) -> Hold | None:
     """Return the caller's hold that a reentrant claim shares."""
     for hold in reversed(holds):

@@ -50,6 +50,8 @@ class _JobOptions(TypedDict, total=False):
     pause: bool
     history: bool
     expect: Duration | None
+    expect_at: str | None
+    expect_within: Duration | None
 
 
 class LockAllOptions(FillOptions, ElectOptions, total=False):
@@ -67,6 +69,7 @@ class LockOptions(LockAllOptions, _JobOptions, total=False):
     """The options of lock and acquire."""
 
     reentrant: bool
+    tz: "str | ZoneInfo | None"
 
 
 class Window(TypedDict, total=False):
@@ -93,6 +96,8 @@ _FIELDS: dict[str, tuple[str, Callable[[str, object], object]]] = {
     "auto_renew": ("no_renew", lambda label, value: not _validate.flag(label, value)),
     "every": ("every_ms", _validate.positive_duration),
     "expect": ("expect_ms", _validate.positive_duration),
+    "expect_at": ("expect_at", _validate.name),
+    "expect_within": ("expect_within_ms", _validate.positive_duration),
     "fingerprint": ("fingerprint", _validate.text),
     "history": ("history", _validate.flag),
     "hold_at_least": ("hold_at_least_ms", _validate.duration),
@@ -194,8 +199,8 @@ def _convert(options: Mapping[str, object], allowed: frozenset[str]) -> Message:
 def _check_window(fields: Message) -> Message:
     if len(fields.keys() & {"per", "every_ms", "slot"}) != 1:
         raise ValueError("specify exactly one of per, every and slot")
-    if "tz" in fields and "per" not in fields:
-        raise ValueError("tz requires per")
+    if "tz" in fields and not fields.keys() & {"per", "expect_at"}:
+        raise ValueError("tz requires per or expect_at")
     if "keep_ms" in fields and "slot" not in fields:
         raise ValueError("keep requires slot")
     return fields

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
 	"github.com/redlatch/redlatch/elect"
 	"github.com/redlatch/redlatch/internal/jobrun"
-	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 // Defaults are a lock's configured settings. They apply to the fields that a request omits.
@@ -21,7 +21,7 @@ type Defaults struct {
 	Note             string
 	Labels           map[string]string
 	History          bool
-	Expect           time.Duration
+	Expect           period.Expect
 }
 
 // lockFields are common to acquire and once.
@@ -39,6 +39,9 @@ type lockFields struct {
 	Pausable bool              `json:"pausable"`
 	History  *bool             `json:"history"`
 	Expect   millis            `json:"expect_ms"`
+	ExpectAt string            `json:"expect_at"`
+	Within   millis            `json:"expect_within_ms"`
+	Parent   uint64            `json:"parent"`
 }
 
 // newHold validates what the Locker does not, and returns a hold that is ready to start.
@@ -65,15 +68,36 @@ func (f *lockFields) newHold(s *session, d Defaults, defaultWait time.Duration) 
 	if f.Labels == nil {
 		h.options.Labels = d.Labels
 	}
-	h.job = jobrun.Run{Job: f.Name, Pausable: f.Pausable, Expect: jobstate.Expectation{Every: f.Expect.or(d.Expect)}, Records: s.records, Warn: s.warn}
-	h.job.History = f.Expect.Duration > 0 || valueOr(f.History, d.History || !h.job.Expect.IsZero())
-	return h, h.job.Expect.Check()
+	return h, f.configureJob(h, d)
+}
+
+// configureJob sets up the pause check and the history of h.
+func (f *lockFields) configureJob(h *hold, d Defaults) (err error) {
+	s, e := h.session, d.Expect
+	if f.Expect.set {
+		e.Every, e.At = f.Expect.Duration, ""
+	}
+	e.At, e.Within = cmp.Or(f.ExpectAt, e.At), f.Within.or(e.Within)
+	switch {
+	case f.Expect.Duration > 0 && f.ExpectAt != "":
+		return invalidf("expect_ms and expect_at are mutually exclusive")
+	case f.Within.set && e.At == "":
+		return invalidf("expect_within_ms requires expect_at")
+	}
+	h.job = jobrun.Run{Job: f.Name, Pausable: f.Pausable, Locker: s.Locks, Records: s.records, Warn: s.warn}
+	h.job.History = f.Expect.Duration > 0 || f.ExpectAt != "" || valueOr(f.History, d.History || e.IsSet())
+	if parent := s.holds.find(f.Parent); parent != nil && parent.held.Load() != nil {
+		h.job.Parents = parent.job.Lineage(parent.held.Load())
+	}
+	h.job.Expect, err = e.Parse()
+	return err
 }
 
 type acquireRequest struct {
 	header
 	lockFields
 
+	Zone        string `json:"tz"`
 	MaxAttempts int    `json:"max_attempts"`
 	AttemptWait millis `json:"attempt_wait_ms"`
 	HoldAtLeast millis `json:"hold_at_least_ms"`
@@ -97,6 +121,9 @@ func (r *acquireRequest) start(ctx context.Context, s *session, c call) (err err
 		if multi, d, err = r.newMultiLock(s); err != nil {
 			return err
 		}
+	}
+	if d.Expect.Zone = cmp.Or(r.Zone, d.Expect.Zone); r.Zone != "" && r.ExpectAt == "" {
+		return invalidf("tz requires expect_at")
 	}
 	h, err := r.newHold(s, d, Forever)
 	if err != nil {

@@ -27,8 +27,8 @@ type lockInfo struct {
 // newMultiLock also returns the settings for all of the names, which are those of r.Name.
 func (r *acquireRequest) newMultiLock(s *session) (*multiLock, Defaults, error) {
 	d := s.Defaults(r.Name)
-	if r.Pausable || valueOr(r.History, false) || r.Expect.set {
-		return nil, d, invalidf("a job has one name, so names does not allow pausable, history or expect_ms")
+	if r.Pausable || valueOr(r.History, false) || r.Expect.set || r.ExpectAt != "" {
+		return nil, d, invalidf("a job has one name, so names does not allow pausable, history or an expectation")
 	}
 	for _, name := range r.Names {
 		if o := s.Defaults(name); o.Shared != d.Shared || o.Slots != d.Slots || o.Weight != d.Weight {

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -22,7 +23,11 @@ type onceRequest struct {
 }
 
 func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
-	p, lock, err := r.period(r.Name)
+	d := s.Defaults(r.Name)
+	if d.Expect.Zone = cmp.Or(r.Zone, d.Expect.Zone); r.ExpectAt != "" && r.Per == "" {
+		r.Zone = "" // it applies only to the schedule
+	}
+	p, lock, err := r.period(s, r.Name)
 	switch {
 	case err != nil:
 		return err
@@ -33,9 +38,8 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 	case r.Cache && !r.After.set:
 		return invalidf("cache requires after_ms")
 	}
-	d := s.Defaults(r.Name)
 	if r.After.set {
-		d.History, d.Expect = false, 0 // cache entries are not jobs, and there can be any number
+		d.History, d.Expect.Every, d.Expect.At = false, 0, "" // cache entries are not jobs, and there can be any number
 	}
 	h, err := r.newHold(s, d, 0)
 	if err != nil {

@@ -151,3 +151,41 @@ func TestHistoryRecordsEachOutcome(t *testing.T) {
 		}
 	})
 }
+
+func TestPausedJobDoesNotWait(t *testing.T) {
+	for op, fields := range map[string]string{"once": `"every_ms":1000,"wait_ms":-1`, "acquire": `"wait_ms":-1`} {
+		withAgent(t, func(t *testing.T, f *fixture) {
+			f.rivalLock("x")
+			must(jobstate.Of(f.rival).Pause(t.Context(), "x", time.Minute, "operator", ""))
+			f.call(op, `"name":"x","pausable":true,%s`, fields).fails("paused")
+			f.wantClaims("x", 1)
+		})
+	}
+}
+
+func TestPauseDoesNotStopStepsOfARunningJob(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		job := f.call("acquire", `"name":"a/all","pausable":true`).ok().id
+		time.Sleep(time.Second)
+		must(jobstate.Of(f.rival).Pause(t.Context(), "a/", time.Minute, "operator", ""))
+		time.Sleep(time.Second)
+		f.call("acquire", `"name":"a/step","pausable":true`).fails("paused")
+		step := f.call("acquire", `"name":"a/step","pausable":true,"parent":%d`, job).ok().id
+		f.call("once", `"name":"a/inner","per":"day","pausable":true,"parent":%d`, step).ok()
+		f.call("release", `"hold":%d`, job).ok()
+		f.call("acquire", `"name":"a/late","pausable":true,"parent":%d`, step).fails("paused")
+	})
+}
+
+func TestReleaseRecordsItsReason(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		for fields, want := range map[string]jobstate.Outcome{`"failed":true`: jobstate.Failed, `"interrupted":true`: jobstate.Interrupted} {
+			time.Sleep(time.Second)
+			hold := f.call("once", `"name":"x","per":"day","history":true`).ok().id
+			f.call("release", `"hold":%d,"reason":"login as hunter2",%s`, hold, fields).ok()
+			if r := must(jobstate.Of(f.rival).History(t.Context(), "x")).Runs[0]; r.Outcome != want || r.Reason != "login as xxxxx" {
+				t.Errorf("%s: run = %+v", fields, r)
+			}
+		}
+	})
+}

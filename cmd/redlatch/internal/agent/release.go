@@ -16,18 +16,21 @@ type ending struct {
 	call   call
 	unused bool // the work never started
 	detach bool // the lock stays held
-	failed bool
-	value  string
+
+	failed, interrupted bool
+	value, reason       string
 }
 
 type releaseRequest struct {
 	header
 
-	Hold   uint64 `json:"hold"`
-	Detach bool   `json:"detach"`
-	Failed bool   `json:"failed"`
-	Value  string `json:"value"`
-	Binary []byte `json:"value_base64"`
+	Hold        uint64 `json:"hold"`
+	Detach      bool   `json:"detach"`
+	Failed      bool   `json:"failed"`
+	Interrupted bool   `json:"interrupted"`
+	Reason      string `json:"reason"`
+	Value       string `json:"value"`
+	Binary      []byte `json:"value_base64"`
 }
 
 func (r *releaseRequest) start(_ context.Context, s *session, c call) error {
@@ -39,7 +42,7 @@ func (r *releaseRequest) start(_ context.Context, s *session, c call) error {
 			return err
 		}
 	}
-	if !s.holds.end(r.Hold, &ending{call: c, detach: r.Detach, failed: r.Failed, value: r.Value + string(r.Binary)}) {
+	if !s.holds.end(r.Hold, &ending{call: c, detach: r.Detach, failed: r.Failed, interrupted: r.Interrupted, reason: r.Reason, value: r.Value + string(r.Binary)}) {
 		return notHeld(r.Hold)
 	}
 	return nil
@@ -85,8 +88,11 @@ func (h *hold) finish(held *redlatch.Held, e *ending) (r response, err error) {
 	case h.abandoned.Load():
 		_ = h.job.Finish(held, jobrun.Result{Outcome: jobstate.Lost, Reason: h.endError().Error()}) // the lock is left to expire
 		return r, h.endError()
-	case e.failed:
-		result = jobrun.Result{Outcome: jobstate.Failed, Reason: cmp.Or(e.value, "the job failed")}
+	case e.failed, e.interrupted:
+		result = jobrun.Result{Outcome: jobstate.Failed, Reason: h.session.agent.cfg.Redact(cmp.Or(e.reason, e.value, "the job failed"))}
+		if e.interrupted {
+			result.Outcome = jobstate.Interrupted
+		}
 	case h.once != nil && len(e.value) > once.MaxValue:
 		r.Warnings = []string{fmt.Sprintf("the result of %q was not stored: %d bytes exceed the limit of %d", held.Name(), len(e.value), once.MaxValue)}
 		if result.Value = ""; h.once.isCache {

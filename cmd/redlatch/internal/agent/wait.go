@@ -15,7 +15,9 @@ func (h *hold) acquire(ctx context.Context, start lease.Instant) (*redlatch.Held
 	for {
 		attempt, withdraw := context.WithCancel(ctx)
 		h.withdraw.Store(&withdraw)
-		held, err := h.lock(attempt, remaining(h.wait, start))
+		held, err := h.job.Lock(attempt, h.wait != 0, func(ctx context.Context) (*redlatch.Held, error) {
+			return h.lock(ctx, remaining(h.wait, start))
+		})
 		withdrawn := attempt.Err() != nil && ctx.Err() == nil
 		withdraw()
 		if err == nil || !withdrawn {

@@ -19,7 +19,10 @@ type windowFields struct {
 }
 
 // period returns the job's current period and the name of its lock.
-func (f *windowFields) period(job string) (p *period.Period, lock string, err error) {
+func (f *windowFields) period(s *session, job string) (p *period.Period, lock string, err error) {
+	if f.Per != "" && f.Zone == "" {
+		f.Zone = s.Defaults(job).Expect.Zone
+	}
 	p = &period.Period{Run: once.Run{Asked: time.Now()}}
 	if p.Window, err = f.window(); err == nil {
 		lock, err = p.LockName(job)
@@ -70,7 +73,7 @@ type markRequest struct {
 }
 
 func (r *markRequest) start(ctx context.Context, s *session, c call) error {
-	p, _, err := r.period(r.Name)
+	p, _, err := r.period(s, r.Name)
 	if err != nil {
 		return err
 	}
@@ -83,7 +86,7 @@ func (r *markRequest) start(ctx context.Context, s *session, c call) error {
 type resetRequest markRequest
 
 func (r *resetRequest) start(ctx context.Context, s *session, c call) error {
-	p, _, err := r.period(r.Name)
+	p, _, err := r.period(s, r.Name)
 	if err != nil {
 		return err
 	}

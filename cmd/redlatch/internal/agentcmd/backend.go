@@ -114,6 +114,7 @@ func defaults(settings *config.Settings, name string, urlTTL time.Duration) agen
 	d := agent.Defaults{TTL: urlTTL, RetryFor: runner.DefaultRetryStart}
 	for _, key := range []string{
 		"ttl", "wait", "hold_at_least", "shared", "slots", "weight", "note", "label", "history", "expect",
+		"expect_at", "expect_within", "tz",
 		"retry_start", "on_unavailable", // the second overrides the first
 	} {
 		setting, _ := settings.Lookup(key, name)
@@ -153,6 +154,12 @@ func apply(d *agent.Defaults, key, text string) {
 	case "history":
 		d.History, _ = strconv.ParseBool(text)
 	case "expect":
-		d.Expect, _, _ = duration.Parse(text)
+		d.Expect.Every, _, _ = duration.Parse(text)
+	case "expect_at":
+		d.Expect.At = text
+	case "expect_within":
+		d.Expect.Within, _, _ = duration.Parse(text)
+	case "tz":
+		d.Expect.Zone = text
 	}
 }

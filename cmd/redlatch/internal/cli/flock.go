@@ -33,6 +33,8 @@ exits with 1 if it cannot acquire the lock. Without a store it uses local files.
   -c, --command STRING      after FILE: run STRING with $SHELL or /bin/sh
       --history             record the run for redlatch history FILE
       --expect DUR          also report the job as late after DUR without a success
+      --expect-at CRON, --expect-within DUR, --tz ZONE, --keep-output
+                            as for redlatch run
 
 Differences from flock(1):
   - FILE is only a name. It is not created or opened, and programs that lock the file

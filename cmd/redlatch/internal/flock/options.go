@@ -32,6 +32,7 @@ var longOptions = map[string]bool{
 	"shared": false, "exclusive": false, "nb": false, "nonblock": false, "nonblocking": false, "fcntl": false, "close": false, "no-fork": false, "verbose": false,
 	"help": false, "version": false, "unlock": false, "wait": true, "timeout": true, "conflict-exit-code": true,
 	"store": true, "namespace": true, "key-template": true, "config": true, "profile": true, "history": false, "expect": true,
+	"expect-at": true, "expect-within": true, "tz": true, "keep-output": false,
 }
 
 var shortOptions = map[byte]string{
@@ -95,6 +96,7 @@ func expandOption(word string) string {
 		case option == word:
 			return word
 		case !strings.HasPrefix(option, word), option == "nonblock": // an abbreviation of nonblocking
+		case slices.Contains([]string{"expect-at", "expect-within", "tz", "keep-output"}, option): // they would make --exp, --t and --k ambiguous
 		case slices.Contains([]string{"store", "namespace", "key-template", "config", "profile", "history", "expect"}, option):
 			ours = append(ours, option)
 		default:
@@ -159,9 +161,9 @@ func (o *Options) set(word, value string) error {
 		o.Version = true
 	case "unlock":
 		return descriptorError()
-	case "history":
-		o.flags = append(o.flags, "--history")
-	case "conflict-exit-code", "expect", "store", "namespace", "key-template", "config", "profile":
+	case "history", "keep-output":
+		o.flags = append(o.flags, "--"+word)
+	case "conflict-exit-code", "expect", "expect-at", "expect-within", "tz", "store", "namespace", "key-template", "config", "profile":
 		o.flags = append(o.flags, "--"+word+"="+value)
 	}
 	return nil

@@ -1,7 +1,6 @@
 package jobcmd
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,7 +23,7 @@ import (
 type onceOptions struct {
 	runner.Options
 
-	per, zone, slot    string
+	per, slot          string
 	every, keep        time.Duration
 	status, reset, yes bool
 	doneCode           int
@@ -49,7 +48,8 @@ redlatch once --per day --tz UTC --status --require-success nightly/report`,
 		Long: `Allow at most one successful run (exit code 0) per period, provided that the store keeps
 its data. After a failed or interrupted run, the next invocation tries again, unless you
 use --keep-failed. If the job has already completed, is paused or is running elsewhere,
-once exits with 0.
+once exits with 0. A run that redlatch forwards TERM, INT, HUP or QUIT to is interrupted,
+whatever its exit code. A paused step of a running job exits with 75.
 
 --attempts N limits the runs started in a period across all hosts. Each run is counted
 before it starts, so a run that is killed counts too.
@@ -83,7 +83,7 @@ with 0 otherwise. For monitoring, add --require-success.`,
 	f.Lookup("conflict-exit-code").Usage = "exit with `N` if the job is paused or still running elsewhere (default 0)"
 	f.Lookup("history").Usage += " (default with --per; disable with\n--history=false)"
 	f.StringVar(&o.per, "per", "", "run once per `UNIT`: hour, day, week or month")
-	f.StringVar(&o.zone, "tz", "", "use time zone `ZONE` for --per, such as Europe/Berlin (default UTC)")
+	f.Lookup("tz").Usage = "use time zone `ZONE` for --per and --expect-at, such as Europe/Berlin\n(default UTC)"
 	f.Var(flags.Duration{Value: &o.every, Warnings: &o.Warnings}, "every", "run at most once every `DUR`")
 	f.StringVar(&o.slot, "slot", "", "run once for `KEY`")
 	f.Var(flags.Duration{Value: &o.keep, Warnings: &o.Warnings}, "keep", "with --slot, keep the record for `DUR` (default 30d)")
@@ -94,7 +94,7 @@ with 0 otherwise. For monitoring, add --require-success.`,
 	f.BoolVar(&o.requireSuccess, "require-success", false, "with --status, exit 0 if the job succeeded in this period and 1 otherwise")
 	f.BoolVar(&o.reset, "reset", false, "clear this period's records so that the job can run again")
 	f.BoolVar(&o.yes, "yes", false, "confirm --reset")
-	help.Group(f, "Period", "per", "tz", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "require-success", "reset", "yes")
+	help.Group(f, "Period", "per", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "require-success", "reset", "yes")
 	a.AddAuditLogFlag(f)
 	f.Lookup("audit-log").Usage = "with --reset, append a line of JSON to `FILE`"
 	return cmd
@@ -130,21 +130,11 @@ func runOnce(a *app.App, args []string, o *onceOptions, changed func(flag string
 		return err
 	}
 	// With --json, standard error carries the result document.
-	if o.per != "" && o.per != "hour" && o.zone == "" && !a.JSON && !alwaysUTC(p.Asked) {
+	if o.per != "" && o.per != "hour" && o.Expect.Zone == "" && !a.JSON && !period.AlwaysUTC(p.Asked) {
 		a.Warnf("--per %s uses UTC but this host does not, so a run scheduled in local time may be skipped; pass --tz ZONE on every host, or --tz UTC to keep UTC", o.per)
 	}
 	o.HistoryByDefault = o.per != ""
 	return runner.Run(a, full, argv, &o.Options, p, changed)
-}
-
-// alwaysUTC reports whether now's time zone matches UTC throughout the coming year.
-func alwaysUTC(now time.Time) bool {
-	for month := range 12 {
-		if _, offset := now.AddDate(0, month, 0).Zone(); offset != 0 {
-			return false
-		}
-	}
-	return true
 }
 
 // parsePeriod validates the flags and returns the current period.
@@ -161,8 +151,8 @@ func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Perio
 		f := exit.Usagef("specify exactly one of --per, --every or --slot")
 		f.Hint = "for example: redlatch once --per day --tz UTC nightly/report -- ./report.sh"
 		return nil, f
-	case o.zone != "" && o.per == "":
-		return nil, exit.Usagef("--tz requires --per")
+	case changed("tz") && o.Expect.Zone != "" && o.per == "" && o.Expect.At == "":
+		return nil, exit.Usagef("--tz requires --per or --expect-at")
 	case changed("keep") && o.slot == "":
 		return nil, exit.Usagef("--keep requires --slot")
 	case changed("every") && o.every <= 0:
@@ -192,12 +182,7 @@ func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Perio
 	if !ok {
 		return nil, exit.Usagef("--per %q: must be hour, day, week or month; use --every for other periods", o.per)
 	}
-	zone, err := time.LoadLocation(cmp.Or(o.zone, "UTC"))
-	if err != nil {
-		f := exit.Usagef("--tz: unknown time zone %q", o.zone)
-		f.Hint = "use a name such as Europe/Berlin, UTC or Local"
-		return nil, f
-	}
+	zone, _ := time.LoadLocation(o.Expect.Zone) // the flag has checked it
 	p.Window = once.Per(unit, zone)
 	return p, nil
 }

@@ -45,7 +45,10 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 	}
 	results := make(chan response, 1)
 	go func() {
-		held, err := lock(ctx, r.name, options)
+		// A candidate stays in the queue, because the pause may end before the current term.
+		held, err := r.sequence.Lock(ctx, r.o.Wait != 0 && !r.candidate, func(ctx context.Context) (*redlatch.Held, error) {
+			return lock(ctx, r.name, options)
+		})
 		results <- response{held, err}
 	}()
 

@@ -12,6 +12,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -22,6 +23,9 @@ func (r *job) acquireError(err error) error {
 	}
 	if f := r.period.SkipError(err); f != nil {
 		return f
+	}
+	if p, ok := errors.AsType[*jobrun.PausedError](err); ok {
+		return r.pausedError(p)
 	}
 	f := diagnose.Explain(err)
 	switch f.Code {

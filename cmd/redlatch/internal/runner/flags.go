@@ -56,8 +56,12 @@ func (o *Options) AddFlags(f *pflag.FlagSet) {
 	}
 
 	f.VarPF(&o.history, "history", "", "record the run for redlatch history").NoOptDefVal = "true"
-	f.Var(expectValue{length(&o.expect)}, "expect", "report the job as late if it has not succeeded for `DUR`, such as 25h\nfor a daily job; implies --history")
-	help.Group(f, "History", "history", "expect")
+	f.Var(expectValue{length(&o.Expect.Every)}, "expect", "report the job as late if it has not succeeded for `DUR`, such as 25h\nfor a daily job; implies --history")
+	f.Var(scheduleValue{&o.Expect.At}, "expect-at", "report the job as late unless it succeeds after each time of `CRON`,\nsuch as \"0 2 * * 1-5\"; implies --history")
+	f.Var(expectValue{length(&o.Expect.Within)}, "expect-within", "allow `DUR` for that success (default 1h)")
+	f.Var(zoneValue{&o.Expect.Zone}, "tz", "use time zone `ZONE` for --expect-at, such as Europe/Berlin (default UTC)")
+	f.BoolVar(&o.keepOutput, "keep-output", false, "record the last 2 KB of a failed command's output, which may contain\nsecrets, unless it goes to a terminal; implies --history")
+	help.Group(f, "History", "history", "expect", "expect-at", "expect-within", "tz", "keep-output")
 
 	f.Var(&o.progress, "progress", "report on the wait every `DUR`, never, or auto (default: a live line on\na terminal, otherwise at 0s, 10s, 1m and then every 5m)")
 	f.StringVar(&o.resultFile, "result-file", "", "write the result to `FILE` as one line of JSON; accepts FIFOs and\n/dev/fd/N")

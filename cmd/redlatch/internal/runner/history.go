@@ -2,14 +2,13 @@ package runner
 
 import (
 	"context"
-	"fmt"
+	"errors"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
-	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/once"
@@ -18,8 +17,8 @@ import (
 // newRun returns the sequence of the job's run. A term of an election has no history.
 func (r *job) newRun() *jobrun.Run {
 	run := &jobrun.Run{
-		Job: r.name, Pausable: true, History: r.o.history.Value && !r.candidate, Expect: jobstate.Expectation{Every: r.o.expect},
-		Records: r.records, Warn: r.reportRecordError, RetryCheck: r.retryCheck, RetryRelease: r.retryRelease,
+		Job: r.name, Pausable: true, History: r.o.history.Value && !r.candidate, Expect: r.o.expectation,
+		Locker: r.locks, Records: r.records, Warn: r.reportRecordError, RetryCheck: r.retryCheck, RetryRelease: r.retryRelease,
 	}
 	if r.period != nil {
 		run.Job, run.Period = r.period.Key, boundedPeriod{&r.period.Run}
@@ -36,19 +35,62 @@ func (p boundedPeriod) Begin(ctx context.Context, held *redlatch.Held) error {
 	return p.Run.Begin(ctx, held)
 }
 
-// resultOf returns the result of a command that exited with code, or that err stopped.
-func resultOf(code int, err error) jobrun.Result {
-	result := jobrun.Result{Outcome: jobstate.Failed, ExitCode: code, Reason: fmt.Sprintf("exit code %d", code)}
+// resultOf returns the result of a command that has exited. err is why it was stopped, if it was.
+func (r *job) resultOf(s *supervisor, err error) jobrun.Result {
+	result := jobrun.Result{Outcome: jobstate.Failed, ExitCode: max(s.code, 0)}
 	switch {
 	case err != nil:
 		f := diagnose.Explain(err)
-		if result.Reason = f.Message; f.Kind == "lost" || f.Kind == "max_runtime" {
+		if result.Reason = r.Redact(f.Message); f.Kind == "lost" || f.Kind == "max_runtime" {
 			result.Outcome = jobstate.Outcome(f.Kind)
 		}
-	case code == 0:
-		return jobrun.Result{Outcome: jobstate.Succeeded}
+	case s.interrupt != nil: // the command may have stopped halfway and exited with 0
+		result.Outcome, result.Reason = jobstate.Interrupted, "interrupted by "+process.SignalName(s.interrupt)
+	case s.signal != "":
+		result.Reason = "terminated by " + s.signal
+	case s.code == child.CodeUnknown:
+		result.Reason = "the exit code is unknown"
+	case s.code == 0:
+		result.Outcome = jobstate.Succeeded
 	}
 	return result
+}
+
+// notStarted releases held after err kept the command from starting, and returns err.
+func (r *job) notStarted(held *redlatch.Held, err error) error {
+	if r.period != nil {
+		r.period.Options.KeepFailed = false // nothing ran, so another host may try
+	}
+	f := diagnose.Explain(err)
+	_ = r.release(held, jobrun.Result{Outcome: jobstate.NotStarted, ExitCode: f.Code, Reason: f.Message}) // err matters more than a loss
+	return err
+}
+
+// recordNotFound records that the command is missing or not executable, unless the run would have
+// been skipped. It does not acquire the lock, which would make a working host skip the job.
+func (r *job) recordNotFound(cause error) {
+	ctx, stop := r.cancelOnSignal(context.Background())
+	defer func() { _ = stop() }() // the exit code reports cause
+	sequence, f := r.newRun(), diagnose.Explain(cause)
+	if err := sequence.CheckPause(ctx, nil); err != nil {
+		if errors.Is(err, redlatch.ErrUnavailable) {
+			r.Warnf("the failure was not recorded: %s", diagnose.Explain(err).Message)
+		}
+		return
+	}
+	run := jobstate.Run{Outcome: jobstate.NotStarted, ExitCode: f.Code, Reason: f.Message, Host: r.locks.Owner().Host}
+	if p := r.period; p != nil {
+		if s, _ := once.Look(ctx, r.locks, p.Key, p.Window, p.Asked); s.Done != nil {
+			return
+		}
+		p.Locker, p.Options.Lock.TTL, run.Period = r.locks, r.o.TTL, p.Window.Name(p.Asked)
+		p.Fail(f)
+	}
+	if sequence.History {
+		if err := r.records.Record(ctx, sequence.Job, sequence.Expect, run); err != nil {
+			r.reportRecordError(err)
+		}
+	}
 }
 
 // reportRecordError reports a failure to read the pauses or write the history that does not fail
@@ -56,38 +98,11 @@ func resultOf(code int, err error) jobrun.Result {
 // relies on an alert that cannot fire.
 func (r *job) reportRecordError(err error) {
 	switch message := diagnose.Explain(err).Message; {
-	case !app.RecordsInaccessible(err), r.o.expect > 0:
+	case !app.RecordsInaccessible(err), r.o.Expect.IsSet():
 		r.Warnf("%s", message)
 	case r.terminal:
 		r.Infof("%s", message)
 	default:
 		r.Debugf("%s", message)
 	}
-}
-
-// resolveHistory decides whether runs are recorded. A configured history = false does not override
-// an expectation, because that would silently disable an alert.
-func (o *Options) resolveHistory(changed func(flag string) bool) error {
-	switch disabled := changed("history") && !o.history.Value; {
-	case disabled && changed("expect") && o.expect > 0:
-		return exit.Usagef("--expect and --history=false are mutually exclusive")
-	case o.expect > 0:
-		o.history.Value = !disabled
-	case !o.history.Changed:
-		o.history.Value = o.HistoryByDefault
-	}
-	return nil
-}
-
-// expectValue is the value of --expect.
-type expectValue struct{ flags.Duration }
-
-func (v expectValue) Set(s string) error {
-	if err := v.Duration.Set(s); err != nil {
-		return err
-	}
-	if jobstate.CheckExpect(*v.Value) != nil {
-		return fmt.Errorf("interval %s is out of range: use 1ms to %s", s, duration.Format(jobstate.MaxExpect))
-	}
-	return nil
 }

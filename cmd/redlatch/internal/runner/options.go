@@ -8,7 +8,9 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 // DefaultRetryStart is the default of --retry-start.
@@ -21,6 +23,7 @@ type Options struct {
 	Wait         time.Duration // 0, a timeout, or flags.Forever
 	ConflictCode int
 	skipOK       bool
+	stepCode     int // replaces ConflictCode for a paused step of a running job
 
 	flags.Sharing
 	TTL         time.Duration
@@ -46,7 +49,9 @@ type Options struct {
 
 	history          flags.TrackedBool
 	HistoryByDefault bool
-	expect           time.Duration
+	Expect           period.Expect
+	expectation      jobstate.Expectation // from Expect
+	keepOutput       bool
 
 	retryStart    time.Duration
 	OnUnavailable UnavailableAction
@@ -101,7 +106,10 @@ func (o *Options) validate(changed func(flag string) bool) error {
 	if o.skipOK {
 		o.ConflictCode = 0
 	}
-	return cmp.Or(o.resolveHistory(changed), o.fitGrace())
+	if o.stepCode = o.ConflictCode; !o.skipOK && !changed("conflict-exit-code") {
+		o.stepCode = cmp.Or(o.ConflictCode, exit.Held) // with 0, the job would count as done without its step
+	}
+	return o.fitGrace()
 }
 
 // fitGrace ensures that two renewals can fail and the grace period still ends before the lease

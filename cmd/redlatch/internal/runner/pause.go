@@ -64,17 +64,19 @@ func (r *job) admit(held *redlatch.Held) error {
 		}
 		return interrupted
 	}
-	if p, ok := errors.AsType[*jobrun.PausedError](err); ok {
-		r.result.Pause = view.NewPause(&p.Pause)
-		return &exit.Error{
-			Code: exit.Held, Kind: kindPaused, Message: p.Job + " is paused " + view.PauseText(&p.Pause),
-			Hint: "nothing was run; " + view.ResumeHint(p.Pattern),
-		}
-	}
 	if lost, ok := errors.AsType[*redlatch.LostError](err); ok {
 		return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + r.name + ": " + lost.Loss.String() + "; nothing was run"}
 	}
 	return r.acquireError(err)
+}
+
+// pausedError explains a pause.
+func (r *job) pausedError(p *jobrun.PausedError) error {
+	r.result.Pause, r.step = view.NewPause(&p.Pause), p.Nested
+	return &exit.Error{
+		Code: exit.Held, Kind: kindPaused, Message: p.Job + " is paused " + view.PauseText(&p.Pause),
+		Hint: "nothing was run; " + view.ResumeHint(p.Pattern),
+	}
 }
 
 // retryCheck retries the pause check during an outage for as long as an acquisition would.

@@ -2,6 +2,7 @@
 package runner
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -63,6 +64,7 @@ type job struct {
 
 	sequence *jobrun.Run
 	asked    time.Time // when the lock was requested
+	step     bool      // a pause skipped a step of a running job
 	sealing  string    // the result that the release stores for the period, if any
 
 	renewals atomic.Int64
@@ -91,17 +93,28 @@ func (r *job) run(changed func(flag string) bool) error {
 
 // prepare validates the options and opens the store.
 func (r *job) prepare(changed func(flag string) bool) error {
-	err := admin.CheckNotRecord(r.name)
+	err := cmp.Or(admin.CheckNotRecord(r.name), r.o.resolveHistory(changed))
 	if err != nil {
 		return err
 	}
-	command := "redlatch " + r.o.Subcommand
-	if len(r.command.Args) > 0 {
-		if r.command.Path, err = child.Look(r.command.Args[0]); err != nil {
-			return err
-		}
-		command = filepath.Base(r.command.Args[0])
+	if r.o.Expect.At != "" && r.o.Expect.Zone == "" && !r.JSON && !period.AlwaysUTC(time.Now()) {
+		r.Warnf("--expect-at uses UTC but this host does not; pass --tz with cron's time zone, or --tz UTC")
 	}
+	if len(r.command.Args) == 0 {
+		return r.open("redlatch "+r.o.Subcommand, changed)
+	}
+	command := filepath.Base(r.command.Args[0])
+	if r.command.Path, err = child.Look(r.command.Args[0]); err == nil {
+		return r.open(command, changed)
+	}
+	if (r.o.history.Value || r.period != nil) && r.open(command, changed) == nil {
+		r.recordNotFound(err)
+	}
+	return err
+}
+
+// open opens the store for a holder that runs command.
+func (r *job) open(command string, changed func(flag string) bool) (err error) {
 	if r.o.resultFile != "" {
 		to, err := checkResultFile(r.o.resultFile)
 		if err != nil {
@@ -194,12 +207,12 @@ func (r *job) runUnlocked(why *exit.Error) error {
 // runAndRelease runs the command and then releases held, which may be nil.
 func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	r.command.Env = r.environment(held)
-	finish, err := r.redirectStdio()
+	out, err := r.redirectStdio(held != nil && r.o.keepOutput && r.o.history.Value)
 	if err != nil {
 		return r.notStarted(held, err)
 	}
 	defer func() {
-		finish(err != nil || r.ExitCode != 0)
+		out.finish(err)
 		if r.o.chronic && err == nil && r.ExitCode != 0 && !r.JSON {
 			r.Log("error", r.exitText()) // cron sends mail only if there is output
 		}
@@ -226,7 +239,12 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	if !s.warned {
 		r.result.HeldMS = time.Since(began).Milliseconds()
 	}
-	lost := r.release(held, resultOf(code, err))
+	result := r.resultOf(s, err)
+	result.Output = r.Redact(out.tail())
+	lost := r.release(held, result)
+	if r.period != nil && held != nil && result.Outcome == jobstate.Interrupted && code == 0 && !r.JSON {
+		r.Infof("%s was %s, so it has not succeeded", r.period.DisplayName(), result.Reason)
+	}
 	switch {
 	case err != nil:
 		return err
@@ -239,15 +257,6 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	}
 	r.ExitCode = code
 	return nil
-}
-
-// notStarted releases held after err kept the command from starting, and returns err.
-func (r *job) notStarted(held *redlatch.Held, err error) error {
-	if r.period != nil {
-		r.period.Options.KeepFailed = false // nothing ran, so another host may try
-	}
-	_ = r.release(held, resultOf(0, err)) // err matters more than a loss
-	return err
 }
 
 // supervise runs the command until all its processes have exited. The error is why it was stopped
@@ -333,6 +342,9 @@ func (r *job) finish(err error) error {
 	}
 	if f.Kind == "done" || f.Kind == "spent" {
 		f.Reported = f.Reported || r.Quiet
+	}
+	if r.step {
+		r.o.ConflictCode = r.o.stepCode
 	}
 	if f.Kind == "held" || f.Kind == "wait_timeout" || f.Kind == kindPaused {
 		f = &exit.Error{Code: r.o.ConflictCode, Kind: f.Kind, Message: f.Message, Hint: f.Hint, Reported: f.Reported || r.Quiet}

@@ -1,53 +1,108 @@
 package runner
 
 import (
+	"context"
 	"errors"
 	"io"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
-// redirectStdio implements --stdin and --chronic. The returned function prints the captured output
-// if the command failed.
-func (r *job) redirectStdio() (finish func(failed bool), err error) {
+// flushTimeout limits how long a slow reader of the command's output delays the release.
+const flushTimeout = 5 * time.Second
+
+// output is the command's standard output and error.
+type output struct {
+	*job
+
+	keep bool
+	tee  *child.Tee // nil unless the output is kept while it is passed on
+}
+
+// redirectStdio implements --stdin and --chronic, and --keep-output if keep is set.
+func (r *job) redirectStdio(keep bool) (o *output, err error) {
 	if r.o.stdin.null {
 		if r.command.In, err = os.Open(os.DevNull); err != nil {
 			return nil, exit.Internalf("%v; nothing was run", err)
 		}
 	}
+	o = &output{job: r, keep: keep}
 	if !r.o.chronic {
-		return func(bool) {}, nil
+		if keep {
+			if o.tee, err = child.NewTee(&r.command, jobstate.MaxOutput); err != nil {
+				r.Warnf("--keep-output: %v; the output will not be recorded", err)
+			}
+		}
+		return o, nil
 	}
-	out, err := os.CreateTemp("", "redlatch-*")
-	if err != nil {
+	if r.command.Out, err = os.CreateTemp("", "redlatch-*"); err != nil {
 		return nil, exit.Internalf("--chronic: %v; nothing was run", err)
 	}
-	errs, err := os.CreateTemp("", "redlatch-*")
-	if err != nil {
-		removeTemp(out)
+	if r.command.Err, err = os.CreateTemp("", "redlatch-*"); err != nil {
+		removeTemp(r.command.Out)
 		return nil, exit.Internalf("--chronic: %v; nothing was run", err)
 	}
-	r.command.Out, r.command.Err = out, errs
-	return func(failed bool) {
-		defer removeTemp(out)
-		defer removeTemp(errs)
-		if !failed {
-			return
+	return o, nil
+}
+
+// tail returns the end of the output of a command that has exited, if that is kept.
+func (o *output) tail() string {
+	switch {
+	case o.tee != nil:
+		select {
+		case <-o.tee.Flush():
+		case <-time.After(flushTimeout):
 		}
-		if err := errors.Join(replay(os.Stdout, out), replay(os.Stderr, errs)); err != nil {
-			r.Warnf("--chronic: cannot show the command's output: %v", err)
+		return o.tee.Tail()
+	case o.keep && o.o.chronic:
+		return fileTail(o.command.Out) + fileTail(o.command.Err)
+	}
+	return ""
+}
+
+func fileTail(f *os.File) string {
+	size, _ := f.Seek(0, io.SeekEnd) // 0 after an error
+	b := make([]byte, min(size, jobstate.MaxOutput))
+	n, _ := f.ReadAt(b, size-int64(len(b)))
+	return string(b[:n])
+}
+
+// finish passes on the rest of the output, or with --chronic all of it if the command failed. err is
+// why the command was stopped or did not start.
+func (o *output) finish(err error) {
+	if o.tee != nil && err == nil { // a command that was stopped must not wait for its reader
+		ctx, stop := o.cancelOnSignal(context.Background())
+		select {
+		case <-o.tee.Flush():
+		case <-ctx.Done():
 		}
-		if _, full := errs.Write(make([]byte, 64<<10)); full != nil {
-			r.Warnf("--chronic: no space for the command's output, which may be why it failed: %v; set TMPDIR to another directory", full)
-		}
-	}, nil
+		_ = stop() // the command's exit code stands
+	}
+	if !o.o.chronic {
+		return
+	}
+	out, errs := o.command.Out, o.command.Err
+	defer removeTemp(out)
+	defer removeTemp(errs)
+	if err == nil && o.ExitCode == 0 {
+		return
+	}
+	if err := errors.Join(replay(os.Stdout, out), replay(os.Stderr, errs)); err != nil {
+		o.Warnf("--chronic: cannot show the command's output: %v", err)
+	}
+	if _, full := errs.Write(make([]byte, 64<<10)); full != nil {
+		o.Warnf("--chronic: no space for the command's output, which may be why it failed: %v; set TMPDIR to another directory", full)
+	}
 }
 
 // exitText describes how the command failed.

@@ -40,6 +40,7 @@ type supervisor struct {
 
 	exited    bool        // the command's main process has exited
 	cause     *exit.Error // why the command is being stopped
+	interrupt os.Signal   // the first request to terminate that was forwarded before it exited
 	signaled  bool        // the group was signaled to stop
 	killed    bool
 	warned    bool   // the lock was lost with --on-lost=warn
@@ -72,6 +73,9 @@ func (s *supervisor) wait() error {
 	for {
 		select {
 		case <-exited:
+			for len(s.signals) > 0 { // a signal for every process may be why it exited
+				s.forward(<-s.signals)
+			}
 			exited, limit, s.exited = nil, nil, true
 			poll.Reset(0)
 		case <-poll.C:
@@ -277,7 +281,11 @@ func (s *supervisor) stopLeftovers() {
 
 // forward forwards a signal to the group.
 func (s *supervisor) forward(sig os.Signal) {
-	resigns := s.candidate && slices.Contains(process.ResignSignals, sig)
+	terminates := slices.Contains(process.ResignSignals, sig)
+	if terminates && !s.exited && s.interrupt == nil {
+		s.interrupt = sig
+	}
+	resigns := s.candidate && terminates
 	twice := s.resigning.Load() || s.cause != nil
 	if resigns {
 		s.resigning.Store(true)

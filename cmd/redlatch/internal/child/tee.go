@@ -1,0 +1,42 @@
+package child
+
+import (
+	"os"
+	"sync"
+)
+
+// Tee passes a command's output on to this process's streams, and keeps its end.
+type Tee struct {
+	limit int
+	ends  []*os.File // closing them tells the relays that the command has exited
+	flush sync.Once
+	done  chan struct{} // closed when the relays have finished
+
+	mu   sync.Mutex
+	tail []byte
+}
+
+func (t *Tee) keep(p []byte) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.tail = append(t.tail, p[max(len(p)-t.limit, 0):]...)
+	t.tail = t.tail[max(len(t.tail)-t.limit, 0):]
+}
+
+// Tail returns the end of the output so far.
+func (t *Tee) Tail() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return string(t.tail)
+}
+
+// Flush must be called after the command has exited. The channel is closed once the command's output
+// has been passed on, even if a descendant still has a stream open.
+func (t *Tee) Flush() <-chan struct{} {
+	t.flush.Do(func() {
+		for _, f := range t.ends {
+			_ = f.Close()
+		}
+	})
+	return t.done
+}
