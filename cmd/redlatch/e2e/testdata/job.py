@@ -1,0 +1,29 @@
+"""The job of TestJobScenarios, in Python."""
+
+import sys
+
+import redlatch
+
+name, retry = sys.argv[1:]
+try:
+    with redlatch.once(
+        name,
+        slot="s",
+        ttl=600,
+        wait=int(retry),
+        pause=True,
+        expect_at="0 2 * * 1-5",
+        expect_within=7200,
+        tz="Asia/Tokyo",
+    ):
+        print("started", flush=True)
+        order = input()
+        if order == "fail":
+            raise OSError("disk full")
+        if order == "step":
+            with redlatch.once(name + "-step", slot="s", ttl=600, pause=True):
+                print("step")
+except redlatch.Paused:
+    print("paused")
+except redlatch.Unavailable:
+    print("unavailable")
