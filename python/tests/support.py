@@ -12,6 +12,13 @@ from redlatch import _blocking, _protocol
 LONG = 3600  # seconds; longer than any test, so nothing passes because a lease expired
 
 
+class DictCache(dict[str, bytes]):
+    """A cache for fill whose keys never expire."""
+
+    def set(self, key: str, value: bytes, seconds: int) -> None:
+        self[key] = value
+
+
 def say(*values: object) -> None:
     """Write a line to standard output in one call."""
     os.write(1, (" ".join(map(str, values)) + "\n").encode())

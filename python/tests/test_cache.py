@@ -13,14 +13,9 @@ from django.core.cache.backends.redis import RedisCache
 
 import redlatch
 from golang import REPOSITORY
-from support import LONG, command, kill_agent, until
+from support import LONG, DictCache, command, kill_agent, until
 
 PAGE = "é" * 100_000
-
-
-class DictCache(dict):
-    def set(self, key, value, seconds):
-        self[key] = value
 
 
 @pytest.fixture(params=["redis-py", "decode_responses", "django"])

@@ -9,6 +9,7 @@ import pytest
 import golang
 import redlatch
 import shop
+from support import DictCache
 
 STORES = [
     "files",
@@ -121,3 +122,27 @@ def test_only_the_first_mark_succeeds(client, other, name):
 def test_fill_loads_once(client, other, name):
     assert client.fill(name, lambda: "first", keep=HOUR) == "first"
     assert other.fill(name, lambda: "second", keep=HOUR) == "first"
+
+
+def test_lock_all_excludes_each_name(client, other, name):
+    with client.lock_all([f"{name}/a", f"{name}/b"]), pytest.raises(redlatch.LockHeld):
+        other.acquire_all([name, f"{name}/b"], wait=0)
+
+
+def test_detached_lock_is_resumed(kind, client, other, name):
+    with client.lock(name) as held:
+        if kind == "zookeeper":
+            with pytest.raises(redlatch.LockError, match="cannot be detached"):
+                held.detach()
+            return
+        token = held.detach(ttl=600)
+    with other.resume(name, token) as resumed:
+        assert resumed.fence >= held.fence
+    other.acquire(name, wait=120).release()
+
+
+def test_evicted_value_is_loaded_again(client, other, name):
+    cache = DictCache()
+    for fill, value in (client.fill, 1), (other.fill, 2):
+        assert fill(name, lambda value=value: value, keep=HOUR, cache=cache) == value
+        cache.clear()
