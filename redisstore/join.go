@@ -60,6 +60,13 @@ func (s *Store) learn(k *lines.Claim, c lease.Claim, a lines.Answer) lease.Stand
 			s.score(a.State == lease.Held)
 		}
 	}
+	// After the server's clock has been set back, more remains than was asked for. A holder must not
+	// trust that, because the step may be undone.
+	longest := c.TTL
+	if k.Held() {
+		longest = max(longest, k.Until.Sub(k.Asked))
+	}
+	a.Lease = min(a.Lease, longest)
 	return s.book.Learn(k, c, a, elapsed.Now())
 }
 

@@ -110,3 +110,18 @@ func TestHungShardDoesNotBlockOtherRenewals(t *testing.T) {
 		return len(refs) == hung
 	})
 }
+
+// The server's clock is set back between two joins of one claim. A holder that trusted the step
+// would not renew for long, and so not notice that the step was undone.
+func TestJoinDoesNotReportAClockStepAsLease(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s, c := newStore(t, server.Addr(), Options{}), claim(time.Minute)
+	join(t, s, "n", c, lease.Held)
+	pass(t, server, -time.Hour)
+	for _, s := range []*Store{s, newStore(t, server.Addr(), Options{})} { // the second missed the first response
+		if st := join(t, s, "n", c, lease.Held); st.Lease != c.TTL {
+			t.Errorf("Lease = %v, want %v", st.Lease, c.TTL)
+		}
+	}
+}
