@@ -62,7 +62,7 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Standing, error) {
 	lock := s.keys.lock(k.Name)
 	keys := []string{lock, s.keys.aux(lock, "w")}
-	ticket := strconv.AppendUint(make([]byte, 0, 20), k.Ticket, 10) // does not allocate
+	ticket := strconv.AppendUint(make([]byte, 0, 20), k.Ticket, 10)
 	r := &request{ctx: ctx, keys: keys, head: lease.TokenHead(k.ID) + string(ticket) + "."} // mutant: batch-release-ticket
 	sent := elapsed.Now()
 	res := s.batchersFor(ctx, lock).releases.do(r)
