@@ -1,13 +1,16 @@
 """Fixtures for all tests: the command, an isolated environment and real servers."""
 
 import os
+import sys
 import uuid
 from collections.abc import Iterator
 from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 import golang
+import recipes
 import redlatch
 from children import Child, Start
 
@@ -71,3 +74,18 @@ def private_redis_url() -> Iterator[str]:
     """The URL of a Redis server that the test may reconfigure, freeze or kill."""
     with golang.start_store("redis") as url:
         yield url
+
+
+@pytest.fixture
+def project(monkeypatch: pytest.MonkeyPatch, name: str, redis_url: str, tmp_path: Path) -> None:
+    """Work in a directory that has the recipes, and lock in a private namespace on Redis."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("REDLATCH_URL", redis_url)
+    monkeypatch.setenv("REDLATCH_NAMESPACE", name)
+    # The recipes' commands are those of this environment and this checkout.
+    for program in sys.executable, os.environ["REDLATCH_BIN"]:
+        monkeypatch.setenv("PATH", os.path.dirname(program), prepend=os.pathsep)
+    # The tests share bytecode, because compiling a framework takes longer than running a recipe.
+    monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
+    monkeypatch.setenv("PYTHONPYCACHEPREFIX", str(tmp_path.parent / "bytecode"))
+    recipes.install()

@@ -1,17 +1,50 @@
-"""The application that the recipes in docs/python.md import. It keeps its data in files."""
+"""The application that the recipes in docs/python-recipes.md import. It keeps its data in files."""
 
 import asyncio
+import contextlib
+import os
 import time
 from pathlib import Path
 
+PAGE = "<li>café</li>\n" * 14_000  # 210 KB
+
 
 def migrate():
-    Path("migrated").touch()
+    record("migration")
+
+
+def record(event):
+    """Record that this process has reached an event, and wait while the test blocks it."""
+    with open(event, "a") as log:
+        log.write(f"{os.getpid()}\n")
+    while Path(f"{event}.blocked").exists():
+        time.sleep(0.01)
+
+
+def recorded(event):
+    """Return the ID of the process each time that it reached an event, oldest first."""
+    path = Path(event)
+    return [int(pid) for pid in path.read_text().split()] if path.exists() else []
+
+
+@contextlib.contextmanager
+def blocked(event):
+    """Make processes wait when they reach an event."""
+    path = Path(f"{event}.blocked")
+    path.touch()
+    try:
+        yield
+    finally:
+        path.unlink()
 
 
 def send_report():
-    with open("reports", "a") as reports:
-        reports.write("sent\n")
+    record("report")
+
+
+def render_products():
+    record("render")
+    return PAGE
 
 
 def fences(order_id):

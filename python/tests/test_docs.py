@@ -1,4 +1,4 @@
-"""Runs the documentation's standalone examples. test_frameworks.py runs the recipes."""
+"""Runs the documentation's standalone examples. The recipes have their own tests."""
 
 import subprocess
 import sys

@@ -1,64 +1,27 @@
-"""Runs the recipes in docs/python.md on the real frameworks."""
+"""Runs the recipes for web servers, task queues and processes on the real frameworks."""
 
-import contextlib
-import http.client
-import os
-import shutil
-import signal
-import socket
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
 
 import celery
 import pytest
+import redis
+import rq
 
-import pages
+import recipes
 import redlatch
 import shop
+from recipes import running, serving
 
 ORDER = 42
 UPDATES = 24
 
-
-@pytest.fixture(autouse=True)
-def project(environment, monkeypatch, name, redis_url, tmp_path):
-    """Write the recipes to the working directory, and lock in a private namespace on Redis."""
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("REDLATCH_URL", redis_url)
-    monkeypatch.setenv("REDLATCH_NAMESPACE", name)
-    shutil.copy(shop.__file__, tmp_path)
-    for file in ("tasks.py", "api.py", "wsgi.py", "batch.py", "test_batch.py"):
-        Path(file).write_text(pages.example("docs/python.md", f"# {file}\n"))
-
-
-@contextlib.contextmanager
-def running(command, pass_fds=()):
-    """Run a module, and kill it with all its workers afterwards."""
-    args = [sys.executable, "-m", *command.split()]
-    with subprocess.Popen(args, pass_fds=pass_fds, start_new_session=True) as process:
-        try:
-            yield process
-        finally:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-
-
-@contextlib.contextmanager
-def serving(command):
-    """Run a web server on descriptor {fd} and yield its port. Requests queue until it is ready."""
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        fd, port = listener.fileno(), listener.getsockname()[1]
-        with running(command.format(fd=fd), pass_fds=[fd]):
-            listener.close()  # so that requests fail if the server exits
-            yield port
+pytestmark = pytest.mark.usefixtures("project")
 
 
 def post(port):
-    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
-        connection.request("POST", f"/orders/{ORDER}")
-        return connection.getresponse().status
+    return recipes.request(port, "POST", f"/orders/{ORDER}")[0]
 
 
 def post_concurrently(port):
@@ -71,7 +34,7 @@ def test_gunicorn_preload(worker):
     options = f"--preload --workers 2 --worker-class {worker} --no-control-socket"
     with serving(f"gunicorn {options} --bind fd://{{fd}} wsgi:app") as port:
         assert post_concurrently(port) == [200] * UPDATES
-    assert Path("migrated").exists()
+    assert shop.recorded("migration")
     shop.assert_serialized(ORDER, UPDATES)
 
 
@@ -102,9 +65,23 @@ def test_celery(pool, monkeypatch, name, redis_url):
     with running(worker) as process, celery.Celery(set_as_current=False) as app:
         for result in [app.send_task(task, args, queue=name) for task, args in tasks]:
             result.get(on_interval=assert_running)
-    assert Path("migrated").exists()
+    assert shop.recorded("migration")
     shop.assert_serialized(ORDER, UPDATES)
-    assert Path("reports").read_text() == "sent\n"
+    assert len(shop.recorded("report")) == 1
+
+
+def test_rq(monkeypatch, name, redis_url):
+    monkeypatch.setenv("QUEUE_URL", redis_url)
+    monkeypatch.setenv("LOCKS_URL", redis_url)
+    monkeypatch.setenv("REDLATCH_URL", "invalid:")  # jobs must inherit the worker's settings
+    worker = f"{recipes.shell_command('rq worker')} --burst {name}"
+    updates = 6  # each one forks and starts an agent
+    with redis.Redis.from_url(redis_url) as server:
+        for _ in range(updates):
+            rq.Queue(name, connection=server).enqueue("jobs.update_order", ORDER)
+    with running(worker) as first, running(worker) as second:
+        assert (first.wait(), second.wait()) == (0, 0)
+    shop.assert_serialized(ORDER, updates)
 
 
 @pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])

@@ -1,0 +1,70 @@
+"""Installs and runs the recipes of docs/python-recipes.md as they are printed."""
+
+import contextlib
+import http.client
+import os
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import time
+from pathlib import Path
+
+import shop
+from golang import REPOSITORY
+
+_PAGE = (REPOSITORY / "docs/python-recipes.md").read_text(encoding="utf-8")
+
+
+def install():
+    """Write module shop and each recipe to the working directory. A comment names the file."""
+    shutil.copy(shop.__file__, ".")
+    for file, source in re.findall(r"^```python\n# (\S+)\n(.*?)^```", _PAGE, re.M | re.S):
+        write(file, source)
+
+
+def write(file, source):
+    Path(file).parent.mkdir(parents=True, exist_ok=True)
+    Path(file).write_text(source, encoding="utf-8")
+
+
+def shell_command(start):
+    """Return the only command that starts with the given text."""
+    [command] = re.findall(rf"^```sh\n({re.escape(start)}.*)\n```", _PAGE, re.M)
+    return command
+
+
+@contextlib.contextmanager
+def running(command, pass_fds=()):
+    """Run a command, and kill it with all its workers afterwards."""
+    with subprocess.Popen(command.split(), pass_fds=pass_fds, start_new_session=True) as process:
+        try:
+            yield process
+        finally:
+            with contextlib.suppress(ProcessLookupError, PermissionError):
+                os.killpg(process.pid, signal.SIGKILL)
+
+
+@contextlib.contextmanager
+def serving(command):
+    """Run a web server on descriptor {fd} and yield its port. Requests queue until it is ready."""
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        fd, port = listener.fileno(), listener.getsockname()[1]
+        with running(command.format(fd=fd), pass_fds=[fd]):
+            listener.close()  # so that requests fail if the server exits
+            yield port
+
+
+def request(port, method, path):
+    """Return the status and the text of a response."""
+    with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+        connection.request(method, path)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+def avoid_midnight():
+    """Wait for the next day if a test could otherwise span two days in UTC."""
+    while time.time() % 86400 > 86400 - 120:
+        time.sleep(1)

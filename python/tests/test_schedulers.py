@@ -1,0 +1,78 @@
+"""Runs the recipes for APScheduler and Celery beat with several schedulers."""
+
+import itertools
+import json
+import os
+import signal
+from contextlib import ExitStack
+
+import pytest
+import redis
+
+import recipes
+import redlatch
+import shop
+from recipes import running, serving
+from support import until
+
+pytestmark = pytest.mark.usefixtures("project")
+
+# Each worker's job is due as soon as the worker starts.
+APPLICATION = """
+import datetime
+
+import shop
+from apscheduler.events import EVENT_JOB_EXECUTED, EVENT_JOB_SUBMITTED
+from schedule import scheduler
+
+scheduler.add_listener(lambda event: shop.record("submitted"), EVENT_JOB_SUBMITTED)
+scheduler.add_listener(lambda event: shop.record("executed"), EVENT_JOB_EXECUTED)
+[job] = scheduler.get_jobs()
+job.modify(next_run_time=datetime.datetime.now(datetime.timezone.utc))
+
+def app(environ, start_response): ...
+"""
+
+BEAT_SCHEDULE = """
+app.add_periodic_task(0.1, send_report.s("monday"), queue={queue!r})
+"""
+
+
+def test_apscheduler_worker_takes_over_from_a_killed_one():
+    recipes.avoid_midnight()
+    recipes.write("application.py", APPLICATION)
+    server = "gunicorn --workers 2 --timeout 0 --no-control-socket --bind fd://{fd} application:app"
+    with ExitStack() as stack:
+        with shop.blocked("report"):
+            stack.enter_context(serving(server))
+            until(lambda: len(set(shop.recorded("submitted"))) == 2 and shop.recorded("report"))
+            [killed] = shop.recorded("report")
+            os.kill(killed, signal.SIGKILL)
+            until(lambda: len(shop.recorded("report")) == 2)
+        # gunicorn replaces the killed worker, so a third scheduler starts the job.
+        until(lambda: len(set(shop.recorded("executed"))) == 2)
+    assert len(shop.recorded("report")) == 2
+
+
+def test_one_celery_beat_sends_tasks_at_a_time(monkeypatch, name, redis_url):
+    monkeypatch.setenv("CELERY_BROKER_URL", redis_url)
+    with open("tasks.py", "a") as tasks:
+        tasks.write(BEAT_SCHEDULE.format(queue=name))
+
+    def senders():
+        """Return the origins of the queued tasks, without consecutive repetitions."""
+        origins = [json.loads(task)["headers"]["origin"] for task in broker.lrange(name, 0, -1)]
+        return [origin for origin, _ in itertools.groupby(origins)]
+
+    beat = recipes.shell_command("redlatch elect")
+    with redis.Redis.from_url(redis_url) as broker, running(beat) as leader:
+        until(senders)
+        with running(beat) as standby:
+            until(lambda: redlatch.who("celery-beat").waiters)
+            assert len(senders()) == 1
+            leader.terminate()
+            leader.wait()
+            until(lambda: len(senders()) > 1)
+            standby.terminate()
+            standby.wait()
+        assert len(senders()) == 2
