@@ -123,7 +123,7 @@ func (f pauseForm) apply(ctx context.Context, actions Actions) error {
 
 type resumeForm struct {
 	Pattern string
-	Pause   *snapshot.Pause // nil if it has ended
+	Pauses  []snapshot.Pause // one for each owner
 }
 
 func serveResume(p *page) {
@@ -131,7 +131,7 @@ func serveResume(p *page) {
 	if !ok {
 		return
 	}
-	form := resumeForm{pattern, find(p.Snapshot.Pauses, func(pause snapshot.Pause) bool { return pause.Pattern == pattern })}
+	form := resumeForm{pattern, slices.DeleteFunc(slices.Clone(p.Snapshot.Pauses), func(pause snapshot.Pause) bool { return pause.Pattern != pattern })}
 	if !p.submit("jobs?done=resume", form.apply) {
 		p.show("resume.html", "Resume "+pattern, form)
 	}

@@ -214,6 +214,14 @@ func TestStates(t *testing.T) {
 	}
 }
 
+func TestResumeShowsEveryOwnersPause(t *testing.T) {
+	s := &snapshot.Snapshot{At: time.Now(), Pauses: []snapshot.Pause{{Pattern: "a", By: "one"}, {Pattern: "a", By: "two"}, {Pattern: "b", By: "three"}}}
+	body := get(t, handler(s, &fakeActions{}), "/resume?pattern=a")
+	if got := fmt.Sprint(captures(`Paused by</dt><dd>(.*?)<`, body)); got != "[one two]" {
+		t.Errorf("the page names %s, want [one two]", got)
+	}
+}
+
 func TestRequestsAreValidated(t *testing.T) {
 	for _, tt := range []struct {
 		method, target, form string

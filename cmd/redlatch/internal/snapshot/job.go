@@ -20,7 +20,7 @@ const (
 func newJob(h *jobstate.History, pauses jobstate.Pauses) Job {
 	j := Job{
 		Name: h.Job, LastSuccess: newRun(h.LastSuccess), LastFailure: newRun(h.LastFailure),
-		Expect: h.Expect, Expected: view.ExpectedText(h), Deadline: h.Deadline(), Pause: newPause(pauses.Match(h.Job)),
+		Expected: view.ExpectedText(h), Deadline: h.Deadline(), Pause: newPause(pauses.Match(h.Job)),
 		Failed: h.Failed(), history: h,
 	}
 	j.Late = h.Late() && j.Pause == nil

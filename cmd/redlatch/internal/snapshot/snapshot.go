@@ -89,7 +89,6 @@ type Job struct {
 	LastFailure *Run
 
 	Usual    time.Duration // the median duration of the successful runs, or 0
-	Expect   time.Duration // how often the job must succeed, or 0
 	Expected string        // the interval or schedule as text, or empty
 	Deadline time.Time     // when the next success is due; zero without Expected
 	Late     bool          // the deadline has passed and the job is not paused
