@@ -5,6 +5,7 @@ package released
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -51,5 +52,43 @@ func TestReleasesWorkBesideJobRecords(t *testing.T) {
 		if err := errors.Join(pauseErr, historyErr, auditErr); err != nil || len(pauses) != 1 || len(histories) != 1 || len(events) != 1 {
 			t.Errorf("%d pauses, %d histories and %d events, want one of each; error %v", len(pauses), len(histories), len(events), err)
 		}
+	})
+}
+
+// A release reads the fields that it does not know without error. When it writes in between, it
+// drops them, as docs/upgrading.md lists, and keeps the rest.
+func TestReleasedWriterBetweenCurrentOnes(t *testing.T) {
+	withRecords := slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !r.jobRecords })
+	eachReleasedStore(t, withRecords, func(t *testing.T, r release, url string) {
+		current, old := newCaller(t, command(t), url, "mixed"), newCaller(t, r.command(t), url, "mixed")
+		history := []string{"history", "--json", "job"}
+		const schedule, output, reason = `"cron":"0 2 1 * *"`, `"output":"disk full\n"`, `"reason":"`
+		failingRun := []string{"run", "--expect-at", "0 2 1 * *", "--keep-output", "job", "--", "sh", "-c", "echo disk full; kill -KILL $$"}
+
+		current.want(0, "run", "--history", "job", "--", "true")
+		current.want(127, "run", "--history", "job", "--", "no-such-program")
+		current.want(137, failingRun...)
+		current.prints(history, schedule, output, reason, `"outcome":"not_started"`)
+		old.prints(history, `"state":"failed"`, `"late":false`, `"outcome":"ok"`, `"outcome":"not_started"`)
+
+		old.want(0, "run", "--history", "job", "--", "true")
+		current.prints(history, `"state":"ok"`, `"late":false`, `"outcome":"not_started"`, `"exit_code":137`)
+		text := current.want(0, history...).text
+		for _, dropped := range []string{schedule, output, reason, `"deadline":null`} {
+			if strings.Contains(text, dropped) {
+				t.Errorf("after a run of %s, the history has %s: %s", r.commit, dropped, text)
+			}
+		}
+		current.want(137, failingRun...)
+		current.prints(history, schedule, output, reason)
+
+		current.want(0, "pause", "--owner", "ann", "--for", day, "--reason", "r", "a/")
+		current.want(0, "pause", "--owner", "bob", "--for", "1h", "--reason", "r", "a/")
+		current.want(0, "pause", "--all", "--for", day, "--reason", "r")
+		old.want(75, "run", "a/job", "--", "true")
+		old.want(0, "pause", "--for", day, "--reason", "r", "b/")
+		current.prints([]string{"ls", "--json"}, `"by":"ann"`, `"by":"bob"`, `"pattern":"*"`, `"pattern":"b/"`)
+		current.want(0, "history", "--forget", "job")
+		old.prints([]string{"audit", "--json"}, `"outcome":"paused"`, `"outcome":"forgotten"`)
 	})
 }
