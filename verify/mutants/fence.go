@@ -3,17 +3,17 @@ package mutants
 // fenceMutants let a stale holder write to a table.
 var fenceMutants = []Mutant{
 	{
-		Name: "a stale holder's transaction is accepted", Rule: "9 guard",
+		Name: "a stale holder's transaction is accepted",
 		Mark: "sql-fence-compares", Old: "last.fence < excluded.fence OR", New: "last.fence <> excluded.fence OR",
 		Dir: "verify/fenced", Run: "TestPausedHolderWriteIsRejected",
 	},
 	{
-		Name: "two holders with the same fence both write", Rule: "9 guard",
+		Name: "two holders with the same fence both write",
 		Mark: "sql-fence-compares", Old: " AND last.holder = excluded.holder", New: "",
 		Dir: "verify/fenced", Run: "TestDuplicateFenceAdmitsOneHolder",
 	},
 	{
-		Name: "a guard ignores the number of affected rows", Rule: "9 guard",
+		Name: "a guard ignores the number of affected rows",
 		Mark: "sql-rows-checked", Old: "changed == 1", New: "changed <= 1",
 		Dir: "verify/fenced", Run: "TestStaleErrorReportsLatestToken",
 	},

@@ -16,7 +16,6 @@ import (
 // Mutant is a source change that removes one protection.
 type Mutant struct {
 	Name string // describes the resulting bug
-	Rule string // the violated design rule, or an area such as "files" or "etcd"
 
 	Mark     string // identifies the line that ends with the comment "mutant: MARK"
 	Old, New string // Old starts on the marked line and is matched with marks removed
