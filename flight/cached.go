@@ -120,7 +120,7 @@ func (c *Cached[T]) load(ctx context.Context, key string, good time.Duration, f 
 		return value, "", fmt.Errorf("%w: the value of %q cannot be cached: %w", redlatch.ErrInvalid, key, err)
 	}
 	if ctx.Err() != nil {
-		return value, version, nil // the lock is lost, so the cache may have a newer value
+		return value, version, nil //nolint:nilerr // the lock is lost, so the cache may have a newer value
 	}
 	return value, version, c.cache.Set(ctx, valuePrefix+c.prefix+key, entry, good)
 }

@@ -373,7 +373,7 @@ func TestPauseDoesNotStopStepsOfARunningJob(t *testing.T) {
 			pause(t, job)
 			wantErr(t, step.Do(ctx, o, succeed), nil)
 			wantErr(t, step.Do(t.Context(), o, mustNotRun(t)), jobs.ErrPaused)
-			ended = context.WithoutCancel(ctx)
+			ended = context.WithoutCancel(ctx) //nolint:fatcontext // the test uses it after the run
 
 			_, err := jobstate.Of(job.Locker).Pause(ctx, "nightly/other", time.Minute, "ops", "")
 			other := jobs.Job{Locker: job.Locker, Name: "nightly/other"}

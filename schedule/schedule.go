@@ -78,7 +78,7 @@ func (s *Schedule) parse(fields []string) (err error) {
 	default:
 		s.fixed = fields[0][0] != '*' && fields[1][0] != '*'
 	}
-	if s.spec, err = cron.NewParser(syntax).Parse(s.expr); err != nil {
+	if s.spec, err = cron.MustNewParser(syntax).Parse(s.expr); err != nil {
 		return err
 	}
 	for month := range time.December {

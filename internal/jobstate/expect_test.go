@@ -115,7 +115,7 @@ func TestMissed(t *testing.T) {
 			time.Sleep(2*day + time.Minute) // the run of this night is not due yet
 			var want []time.Time
 			for _, n := range hours {
-				want = append(want, midnight.Add(n*time.Hour))
+				want = append(want, midnight.Add(n*time.Hour)) //nolint:durationcheck // n counts hours
 			}
 			h := history(t, s, "job")
 			if got := h.Missed(time.Time{}, h.Now); !slices.EqualFunc(got, want, time.Time.Equal) {

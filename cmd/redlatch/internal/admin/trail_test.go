@@ -16,7 +16,7 @@ func TestTrailIsOnStoresClock(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer locks.Close(context.Background())
+		defer func() { _ = locks.Close(context.Background()) }()
 		op := Operator{Locks: locks}
 		var log []AuditEntry
 		for _, outcome := range []string{Paused, Resumed} {

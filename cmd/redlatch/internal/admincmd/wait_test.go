@@ -32,7 +32,7 @@ func TestWaitForPrefixFindsLockThatIsListedLate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer locks.Close(context.Background())
+		defer func() { _ = locks.Close(context.Background()) }()
 		if _, err := locks.TryLock(t.Context(), "a/x", redlatch.Options{}); err != nil {
 			t.Fatal(err)
 		}

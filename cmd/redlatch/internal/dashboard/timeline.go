@@ -50,8 +50,9 @@ func newTimeline(j *snapshot.Job, now time.Time) timeline {
 	if len(t.Missed) > 0 {
 		t.Description += ", " + view.Count(len(t.Missed), "expected run") + " missed"
 	}
-	for i := range time.Duration(timeLabels) {
-		t.Labels = append(t.Labels, moment{begin.Add(span / (timeLabels - 1) * i), percent(i, timeLabels-1)})
+	for i := range timeLabels {
+		x := float64(i) / (timeLabels - 1)
+		t.Labels = append(t.Labels, moment{begin.Add(time.Duration(x * float64(span))), percent(x, 1)})
 	}
 	return t
 }
