@@ -49,6 +49,17 @@ func pythonScenarios() []scenario {
 		named("python-tasks", "Python: one name, 5,000 asyncio tasks at once, 1,024 file descriptors",
 			inPython([]string{ours}, 1, pythonLoad{Tasks: 5_000}, rate),
 			goal{metric: failed}),
+		named("python-names-1", "Python: own names, one thread", pythonOwnNames(ownLoad{Threads: 1}),
+			goal{metric: rate, than: []string{pythonRelease}, atLeast: 1}),
+		named("python-names-16", "Python: own names, 16 threads", pythonOwnNames(ownLoad{Threads: 16}),
+			goal{metric: rate, than: []string{redisPy}, atLeast: 1.3}),
+		named("python-names-256", "Python: own names, 256 asyncio tasks", pythonOwnNames(ownLoad{Tasks: 256}),
+			goal{metric: rate, than: []string{redisPy}, atLeast: 2}),
+		named("python-fill", "Python: a cache miss of 200 KB with a 1 s load, 8 processes of 25 threads",
+			pythonFill(8, fillLoad{Threads: 25, Bytes: 200_000, Load: time.Second}),
+			goal{metric: loads, atMost: 1},
+			goal{metric: lastCaller, atMost: float64(1300 * time.Millisecond)},
+			goal{metric: failed}),
 	}
 }
 

@@ -49,6 +49,9 @@ const (
 	storeCalls   metric = "store calls"
 	historyRatio metric = "with history" // relative to the time without
 
+	lastCaller metric = "last caller" // from the first request until the last response
+	loads      metric = "loads"       // of one cache entry
+
 	clientCPU metric = "CPU"       // of the command and its children
 	agentRSS  metric = "agent RSS" // of the largest agent
 )
@@ -77,6 +80,8 @@ func (m metric) text(v float64) string {
 			return fmt.Sprintf("%.0f ms", v/1e6)
 		}
 		return fmt.Sprintf("%.1f s", v/1e9)
+	case lastCaller:
+		return fmt.Sprintf("%.2f s", v/1e9)
 	case historyRatio:
 		return fmt.Sprintf("%.2f ×", v)
 	case memoryLeft:
@@ -95,12 +100,12 @@ func (m metric) text(v float64) string {
 	return fmt.Sprintf("%.0f", v)
 }
 
-// over aggregates rounds: the maximum for failures and the longest wait, otherwise the median.
+// over aggregates rounds: the maximum for failures, loads and the longest wait, otherwise the median.
 func (m metric) over(rounds []float64) float64 {
 	if len(rounds) == 0 {
 		return 0
 	}
-	if m == failed || m == waitMax {
+	if m == failed || m == loads || m == waitMax {
 		return slices.Max(rounds)
 	}
 	return median(rounds)

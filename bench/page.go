@@ -64,6 +64,16 @@ var pageTables = []pageTable{
 		{"8 processes: locks/s", "python-processes", rate},
 		{"longest wait", "python-processes", waitMax},
 	}},
+	{"python-names", []column{
+		{"1 thread: locks/s", "python-names-1", rate},
+		{"16 threads", "python-names-16", rate},
+		{"256 asyncio tasks", "python-names-256", rate},
+	}},
+	{"python-fill", []column{
+		{"last caller", "python-fill", lastCaller},
+		{"loads", "python-fill", loads},
+		{"Redis commands per caller", "python-fill", commands},
+	}},
 	{"waiters", []column{
 		{"readers", "scale-readers", duration},
 		{"failed", "scale-readers", failed},

@@ -31,7 +31,6 @@ var pythonLibraries = []string{ours, redisPy, "redis-py, 1 ms polls", "python-re
 // A pythonLoad configures a Python worker. All workers use the same lock.
 type pythonLoad struct {
 	Library string
-	URL     string
 	Hold    time.Duration
 	Jitter  time.Duration // the maximum random addition to Hold
 	Pause   time.Duration // between a release and the same worker's next request
@@ -49,15 +48,12 @@ func inPython(libraries []string, n int, l pythonLoad, columns ...metric) scenar
 		base = redisPy
 	}
 	return scenario{columns: withCost(append(columns, agentRSS)...), base: base, open: func(s server) (all []contender, err error) {
-		var p pythonRuntime
-		if p.interpreter, err = pythonInterpreter(); err != nil {
-			return nil, err
-		}
-		if p.agent, err = buildCommand(); err != nil {
+		p, err := currentPython()
+		if err != nil {
 			return nil, err
 		}
 		for _, library := range libraries {
-			l.Library, l.URL = library, "redis://"+s.addr
+			l.Library = library
 			c, err := p.contender(s, n, l)
 			if err != nil {
 				return nil, err
@@ -87,22 +83,42 @@ func pythonInterpreter() (string, error) {
 type pythonRuntime struct {
 	interpreter string
 	agent       command
+	path        string // if not empty, the directory of a package that replaces this checkout's
+}
+
+// currentPython returns the runtime of this checkout.
+func currentPython() (p pythonRuntime, err error) {
+	if p.interpreter, err = pythonInterpreter(); err != nil {
+		return p, err
+	}
+	p.agent, err = buildCommand()
+	return p, err
+}
+
+// start runs a program in n processes for the duration of the scenario. The program's argument is
+// config in JSON, and REDLATCH_URL names the server.
+func (p pythonRuntime) start(s server, n int, program string, config any) ([]*child, error) {
+	argument, err := json.Marshal(config)
+	if err != nil {
+		return nil, err
+	}
+	children := make([]*child, n)
+	for i := range children {
+		cmd := exec.Command(p.interpreter, "-c", program, string(argument))
+		cmd.Env = append(p.agent.environment("redis://"+s.addr), "REDLATCH_BIN="+string(p.agent), "PYTHONPATH="+p.path)
+		if children[i], err = startWorker(cmd); err != nil {
+			return nil, err
+		}
+		s.atEnd(children[i].end)
+	}
+	return children, nil
 }
 
 // contender starts n workers for the duration of the scenario.
 func (p pythonRuntime) contender(s server, n int, l pythonLoad) (contender, error) {
-	config, err := json.Marshal(l)
+	children, err := p.start(s, n, pythonWorker, l)
 	if err != nil {
 		return contender{}, err
-	}
-	children := make([]*child, n)
-	for i := range children {
-		cmd := exec.Command(p.interpreter, "-c", pythonWorker, string(config))
-		cmd.Env = append(p.agent.environment(l.URL), "REDLATCH_BIN="+string(p.agent))
-		if children[i], err = startWorker(cmd); err != nil {
-			return contender{}, err
-		}
-		s.atEnd(children[i].end)
 	}
 	return contender{l.Library, func(d time.Duration) (figures, error) {
 		if n > 1 {

@@ -20,7 +20,7 @@ func startupScenario() scenario {
 		if err != nil {
 			return nil, err
 		}
-		released, err := buildRelease(filepath.Join(commandDir, lastRelease))
+		released, err := buildRelease(lastRelease)
 		if err != nil {
 			return nil, err
 		}
@@ -34,14 +34,16 @@ func startupScenario() scenario {
 		goal{metric: clientCPU, than: []string{lastRelease}, atMost: 1})
 }
 
-// buildRelease checks the last release out into dir and builds its command.
-func buildRelease(dir string) (command, error) {
+// buildRelease checks a commit out and builds its command in the checkout's root. Call buildCommand
+// first.
+func buildRelease(commit string) (command, error) {
+	dir := filepath.Join(commandDir, commit)
 	const script = `git clone --quiet --shared --no-checkout "$(git rev-parse --show-toplevel)" "$1" &&
 		cd "$1" && git checkout --quiet "$2" && go build -o redlatch ./cmd/redlatch`
-	cmd := exec.Command("sh", "-c", script, "sh", dir, lastRelease)
+	cmd := exec.Command("sh", "-c", script, "sh", dir, commit)
 	cmd.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building %s: %w: %s", lastRelease, err, out)
+		return "", fmt.Errorf("building %s: %w: %s", commit, err, out)
 	}
 	return command(filepath.Join(dir, "redlatch")), nil
 }

@@ -6,6 +6,7 @@ one round and prints the holds.
 
 import asyncio
 import json
+import os
 import random
 import resource
 import sys
@@ -62,7 +63,7 @@ async def run_tasks(new_lock: Callable[[], Any], count: int) -> list[Hold]:
 def main() -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, (1024, 1024))
     load = json.loads(sys.argv[1])
-    new_lock = connect(load["Library"], load["URL"])
+    new_lock = connect(load["Library"], os.environ["REDLATCH_URL"])
     with new_lock():  # connects and loads the scripts
         pass
     print("{}", flush=True)
