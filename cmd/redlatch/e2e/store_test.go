@@ -49,7 +49,7 @@ func TestTLS(t *testing.T) {
 		{"no client certificate", tlsURL("localhost", server, ca), codeDenied, "tls_cert"},
 		{"a stranger's certificate", tlsURL("localhost", server, ca, "tls_cert="+stranger.ClientCert+"&tls_key="+stranger.ClientKey), codeDenied, "tls_cert"},
 		{"no file", tlsURL("localhost", server, "tls_ca=/nowhere", client), codeUsage, "tls_ca"},
-		{"an empty file", tlsURL("localhost", server, "tls_ca="+nothing, client), codeUsage, "there is no certificate in"},
+		{"an empty file", tlsURL("localhost", server, "tls_ca="+nothing, client), codeUsage, "is empty"},
 		{"a key that is another's", tlsURL("localhost", server, ca, "tls_cert="+certs.ClientCert+"&tls_key="+stranger.ClientKey), codeUsage, "tls_key"},
 		{"a server without TLS", "rediss://" + plain.Addr(), codeUnavailable, "rediss://"},
 		{"plaintext to a TLS server", strings.Replace(tlsURL("localhost", server), "rediss", "redis", 1), codeUnavailable, ""},
