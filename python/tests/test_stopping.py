@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import signal
 import sys
+from collections.abc import Callable
+from typing import Any
 
 import pytest
 import redis.asyncio
@@ -54,6 +56,37 @@ def test_endless_cleanup_is_canceled(monkeypatch: pytest.MonkeyPatch) -> None:
 
     with pytest.raises(redlatch.LockLost):
         asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    "wrap",
+    [
+        lambda work: asyncio.gather(work, asyncio.sleep(LONG)),
+        lambda work: asyncio.wait_for(work, LONG),
+    ],
+    ids=["gather", "wait_for"],
+)
+def test_awaited_task_does_not_outlive_a_lost_block(
+    wrap: Callable[[Any], Any], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("redlatch._stop.CLEANUP_TIME", 0.1)
+
+    async def work(held: redlatch.Held) -> None:
+        lose(held)
+        for _ in range(3):
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+
+    async def main() -> None:
+        with pytest.raises(redlatch.LockLost):
+            async with redlatch.lock("x", ttl=LONG) as held:
+                unrelated = asyncio.create_task(asyncio.sleep(LONG))
+                await wrap(task := asyncio.create_task(work(held)))
+                await asyncio.Event().wait()
+        await task
+        assert not unrelated.done()
+
+    asyncio.run(main())
 
 
 def test_busy_redis_client_is_stopped(redis_url: str, name: str) -> None:

@@ -43,7 +43,10 @@ def _awaited(future: object) -> Iterator[object]:
         yield waiter
     coroutine: object = future.get_coro()
     while frame := getattr(coroutine, "cr_frame", None):
-        if frame.f_globals.get("__name__") in _MODULES:
+        module = frame.f_globals.get("__name__")
+        if module == "asyncio.tasks" and frame.f_code.co_name == "wait_for":
+            yield frame.f_locals.get("fut")  # before Python 3.12, it is not awaited directly
+        elif module in _MODULES:
             variables = frame.f_locals
             yield from (value for value in variables.values() if isinstance(value, Context))
             if frame.f_code.co_name == "__aexit__":

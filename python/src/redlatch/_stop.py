@@ -10,9 +10,8 @@ import sys
 import threading
 import weakref
 from abc import ABC, abstractmethod
-from contextlib import suppress
 from types import FrameType
-from typing import NoReturn, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from . import _clock, _threads
 
@@ -63,9 +62,7 @@ class Stopper(ABC):
         """Start stopping the block. It can be called from any thread."""
 
     def due(self) -> bool:
-        """Report whether the block must be stopped now."""
-        if self.finished:
-            return False
+        """Report whether work that is still running must be stopped now."""
         handling = self._latest is not None and self._latest() is not None
         return not handling or _clock.now() - self._raised_at >= CLEANUP_TIME
 
@@ -129,7 +126,7 @@ class _Handler:
         if frame and frame.f_code.co_name in ("__enter__", "__exit__", "__del__"):
             return  # the with statement might not see an exception that is raised here
         for block in self.lost.copy():
-            if block.entered and block.due():
+            if block.entered and not block.finished and block.due():
                 raise block.track(Interrupted(block))
 
 
@@ -138,7 +135,13 @@ class _Reason(str):
 
 
 class Canceller(Stopper):
-    """Cancels the current task, and tells that cancellation from others as asyncio.timeout does."""
+    """Cancels the current task, and tells that cancellation from others as asyncio.timeout does.
+
+    The tasks that it awaits are canceled until they end, even after the block has exited. A
+    TaskGroup passes on only one cancellation, and gather returns as soon as one task is canceled.
+    """
+
+    _children: frozenset[Any] = frozenset()
 
     def __init__(self) -> None:
         import asyncio
@@ -155,22 +158,27 @@ class Canceller(Stopper):
         self._task.get_loop().call_soon_threadsafe(self._cancel)
 
     def _cancel(self) -> None:
+        from ._awaiting import awaited_tasks
+
         task = self._task
-        if self.finished or task.done():
+        running = not (self.finished or task.done())
+        self._children = frozenset(child for child in self._children if not child.done())
+        if not running and not self._children:
             return
-        # A task that awaited no future keeps the message after it has received the cancellation.
-        with suppress(AttributeError):
-            if isinstance(task._cancel_message, _Reason):  # type: ignore[attr-defined]
-                task._cancel_message = None  # type: ignore[attr-defined]
+        for each in task, *self._children:
+            # A task that awaited no future keeps the message after it has been canceled.
+            if isinstance(getattr(each, "_cancel_message", None), _Reason):
+                each._cancel_message = None  # type: ignore[union-attr]
         if self.due():
             reason = self.track(_Reason("a redlatch lock was lost"))
+            if running:
+                self._children = self._children.union(awaited_tasks(task))
             if self._cancelled:
-                from ._awaiting import awaited_tasks
-
-                for child in awaited_tasks(task):  # a TaskGroup passes on only one cancellation
+                for child in self._children:
                     child.cancel(reason)
-            self._uncancel()
-            self._cancelled = task.cancel(reason)
+            if running:
+                self._uncancel()
+                self._cancelled = task.cancel(reason)
         task.get_loop().call_later(_INTERVAL, self._cancel)
 
     def _uncancel(self) -> bool:
