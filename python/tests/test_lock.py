@@ -6,6 +6,7 @@ import contextvars
 import dataclasses
 import inspect
 import os
+import sys
 from collections.abc import AsyncIterator, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
@@ -14,6 +15,7 @@ from typing import Any
 import pytest
 
 import redlatch
+from children import Start
 from support import is_held
 
 
@@ -119,6 +121,22 @@ def test_decorator_rejects_work_that_would_run_unlocked() -> None:
 def test_decorator_rejects_unknown_fields(template: str) -> None:
     with pytest.raises(ValueError, match="not a parameter"):
         redlatch.lock(template)(lambda order: None)
+
+
+def test_decorator_does_not_evaluate_annotations(start: Start) -> None:
+    # Since Python 3.14, an annotation needs no quotes to name a class that is not yet defined.
+    order = "Order" if sys.version_info >= (3, 14) else "'Order'"
+    child = start(f"""
+        class Order:
+            id = 7
+
+            @redlatch.lock("orders/{{other.id}}")
+            def merge(self, other: {order}):
+                say(is_held("orders/7"))
+
+        Order().merge(Order())
+    """)
+    assert child.finish() == ["True"]
 
 
 def test_decorator_rejects_an_address_as_a_name() -> None:

@@ -7,6 +7,7 @@ import functools
 import inspect
 import re
 import string
+import sys
 from collections.abc import Callable, Iterable, Iterator, Set
 from typing import Any
 
@@ -81,7 +82,7 @@ def _formatter(template: str, function: Callable[..., Any]) -> Callable[..., str
         name = template.format()
         return lambda *args, **kwargs: name
 
-    signature = inspect.signature(function)
+    signature = _signature(function)
     for field in fields:
         if re.split(r"[.\[]", field)[0] not in signature.parameters:
             raise ValueError(
@@ -95,6 +96,15 @@ def _formatter(template: str, function: Callable[..., Any]) -> Callable[..., str
         return _NameFormatter().vformat(template, (), bound.arguments)
 
     return format_name
+
+
+def _signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Return the signature, even if an annotation names something that is not defined."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
+    return inspect.signature(function)
 
 
 class _NameFormatter(string.Formatter):
