@@ -3,6 +3,7 @@
 import asyncio
 import math
 import sys
+import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -149,6 +150,23 @@ def test_dispatcher_waits_for_a_slot_that_a_worker_releases(limit: dict[str, Any
     pool.submit(work)
     pool.shutdown(wait=False)
     assert redlatch.acquire("x", slots=2, **limit).fence > second.fence
+
+
+def test_earlier_reentrant_block_does_not_prevent_a_wait() -> None:
+    with ThreadPoolExecutor() as pool:
+        first = redlatch.acquire("x")
+        use(reentrant=True)
+        done = threading.Event()
+
+        def work() -> None:
+            until(lambda: redlatch.who("x").waiters or done.is_set())
+            first.release()
+
+        pool.submit(work)
+        try:
+            use(wait=LONG)
+        finally:
+            done.set()
 
 
 def test_wait_for_an_own_hold_that_expires_is_allowed() -> None:

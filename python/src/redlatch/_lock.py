@@ -98,7 +98,7 @@ class Block(Generic[H]):
     async def _enter(self, transport: Transport, stopper: Stopper | None) -> H:
         hold = await acquire(self._supervisor, transport, self._claim)
         held = self._held = self._handle(hold, self._claim.name)
-        hold.scoped = True
+        self._was_scoped, hold.scoped = hold.scoped, True
         # Unlike __del__, this does not run after a normal exit, where it could swallow a Ctrl-C.
         self._finalizer = weakref.ref(self, partial(_abort, held, stopper))
         _finalizers.add(self._finalizer)
@@ -121,6 +121,9 @@ class Block(Generic[H]):
                 raise
             if sys.version_info >= (3, 11) and not isinstance(error, LockLost):
                 error.add_note(str(lost))
+        finally:
+            if hold.users:  # the block reentered a hold, which continues
+                hold.scoped = self._was_scoped
         _finalizers.discard(self._finalizer)
         del self._finalizer
         self._held = None
