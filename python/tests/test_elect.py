@@ -62,6 +62,21 @@ def test_campaign_survives_the_agent(monkeypatch):
         assert pool.submit(redlatch.elect, "x", lead).result() == 2
 
 
+def test_campaign_survives_grants_that_are_lost_before_they_are_read(monkeypatch):
+    request, grants = redlatch._acquire._request, []
+
+    async def lose_first_grants(*arguments):
+        grants.append(hold := await request(*arguments))
+        if len(grants) > 3:
+            return hold
+        hold.abort()
+        raise redlatch.LockLost("the process was paused")
+
+    monkeypatch.setattr("redlatch._acquire._request", lose_first_grants)
+    with ThreadPoolExecutor() as pool:
+        assert pool.submit(redlatch.elect, "x", lambda held: len(grants)).result() == 4
+
+
 @pytest.mark.parametrize("error", [KeyError, redlatch.LockLost, redlatch.Unavailable])
 def test_leaders_own_error_ends_the_campaign(error):
     def lead(held):

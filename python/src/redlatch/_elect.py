@@ -8,7 +8,7 @@ from ._agent import Agent, Supervisor
 from ._blocking import BlockingConnection, run
 from ._claim import Claim
 from ._connection import Transport
-from ._errors import Unavailable
+from ._errors import LockLost, Unavailable
 from ._held import Held
 from ._lock import Lock
 from ._stop import Interrupter
@@ -92,7 +92,7 @@ class _Campaign:
         import random
 
         if self._held is None:
-            retryable = isinstance(error, Unavailable)
+            retryable = isinstance(error, (LockLost, Unavailable))
         else:
             retryable = self._held._hold.loss is not None
             if _clock.now() - self._elected > _STABLE_TERM:
