@@ -142,8 +142,18 @@ func (g *Group) leave(key string, l *load) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	delete(g.loads, key)
+	if g.loads[key] == l {
+		delete(g.loads, key)
+	}
 	close(l.done)
+}
+
+// stopSharing keeps later callers from joining a call that may have read a discarded value.
+func (g *Group) stopSharing(key string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+
+	delete(g.loads, key)
 }
 
 func (g *Group) load(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
@@ -172,6 +182,7 @@ func (g *Group) load(ctx context.Context, key string, good time.Duration, f func
 // Forget discards the cached value, so that the next caller loads it again. It does not affect a
 // load in flight. It returns ErrConflict if key is in use as a job or a mark.
 func (g *Group) Forget(ctx context.Context, key string, good time.Duration) error {
+	defer g.stopSharing(key)
 	s, err := once.Look(ctx, g.locks, key, once.After(good), time.Now())
 	if err == nil && s.Done != nil {
 		err = s.Done.Kind.Check(key, once.KindCache)
@@ -196,5 +207,6 @@ func (g *Group) ForgetIf(ctx context.Context, key, stale string) error {
 	if err := done.Kind.Check(key, once.KindCache); err != nil {
 		return err
 	}
+	defer g.stopSharing(key)
 	return g.locks.RemoveSeal(ctx, key, q.Seal())
 }

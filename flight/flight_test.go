@@ -13,6 +13,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/flight"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/once"
 )
@@ -322,5 +323,44 @@ func TestEntriesConflictWithJobsAndMarks(t *testing.T) {
 		ok(once.Do(ctx, locks, "either", once.After(time.Hour), once.Options{}, run))
 		ok(g.Do(ctx, "either", time.Hour, nil))
 		want(once.ErrDone)(once.Do(ctx, locks, "either", hour, once.Options{}, run))
+	})
+}
+
+// slowReplies delays the response to a join that finds a seal.
+type slowReplies struct{ *memstore.Store }
+
+func (s slowReplies) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	st, err := s.Store.Join(ctx, name, c)
+	if st.Seal.For > 0 {
+		time.Sleep(time.Second)
+	}
+	return st, err
+}
+
+func TestCallAfterForgetDoesNotShareAnEarlierRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, err := redlatch.New(slowReplies{new(memstore.Store)}, redlatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		g, err := flight.New(l, flight.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		do := func(loaded, want string) {
+			got, err := g.Do(t.Context(), "x", time.Minute, func(context.Context) (string, error) { return loaded, nil })
+			if got != want || err != nil {
+				t.Errorf("got %q, %v, want %q", got, err, want)
+			}
+		}
+		do("old", "old")
+		var reader sync.WaitGroup
+		reader.Go(func() { do("unused", "old") })
+		synctest.Wait()
+		if err := g.Forget(t.Context(), "x", time.Minute); err != nil {
+			t.Fatal(err)
+		}
+		do("new", "new")
+		reader.Wait()
 	})
 }

@@ -42,8 +42,19 @@ func (g *flightGroup) do(ctx context.Context, key flightKey, take func() (*redla
 		return nil, context.Cause(ctx)
 	}
 	held, err := take()
-	if errors.Is(err, once.ErrDone) || errors.Is(err, redlatch.ErrUnavailable) && ctx.Err() == nil {
-		g.finish(key, f, err)
+	var share bool
+	switch {
+	case errors.Is(err, once.ErrDone):
+		// The record may have been read, and then removed, before another user joined. Only a
+		// call that started after the last join applies to all.
+		share = !g.stopJoins(key, f)
+	case errors.Is(err, redlatch.ErrUnavailable) && ctx.Err() == nil:
+		g.stopJoins(key, f)
+		share = true
+	}
+	if share {
+		f.err = err
+		close(f.done)
 	} else {
 		<-f.turn
 	}
@@ -65,19 +76,21 @@ func (g *flightGroup) join(key flightKey) *sharedWait {
 	return f
 }
 
-// finish gives err to f's users. Later requests start a new wait.
-func (g *flightGroup) finish(key flightKey, f *sharedWait, err error) {
+// stopJoins makes later requests start a new wait, and reports whether they could join f until now.
+func (g *flightGroup) stopJoins(key flightKey, f *sharedWait) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.flights, key)
-	f.err = err
-	close(f.done)
+	open := g.flights[key] == f
+	if open {
+		delete(g.flights, key)
+	}
+	return open
 }
 
 func (g *flightGroup) leave(key flightKey, f *sharedWait) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if f.users--; f.users == 0 && f.err == nil {
+	if f.users--; f.users == 0 && g.flights[key] == f {
 		delete(g.flights, key)
 	}
 }
