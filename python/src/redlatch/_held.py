@@ -122,7 +122,8 @@ class Held:
     def detach(self, ttl: Duration | None = None) -> str:
         """Stop renewing the lock without releasing it, and return a secret token for resume.
 
-        The lock outlives this process, and expires after ttl, by default the current TTL.
+        The lock outlives this process, and expires after ttl, by default the current TTL. As with
+        renew, a longer lease is not shortened.
         """
         return run(self._detach(BlockingConnection, ttl))
 
