@@ -145,7 +145,7 @@ func (s *Store) Pause(ctx context.Context, pattern string, d time.Duration, by, 
 		return Pause{}, invalid("the reason has %d bytes, but the limit is %d", len(reason), MaxReason)
 	}
 	p := Pause{Pattern: pattern, By: truncate(by, maxIdentity), Reason: reason, Left: d}
-	err := s.editPauses(ctx, func(rules Pauses, now time.Time) Pauses {
+	err := s.editPauses(ctx, func(rules, _ Pauses, now time.Time) Pauses {
 		p.Since, p.Until = time.UnixMilli(now.UnixMilli()), time.UnixMilli(now.Add(d).UnixMilli())
 		return append(slices.DeleteFunc(rules, func(old Pause) bool { return old.Pattern == pattern && old.By == p.By }), p)
 	})
@@ -153,16 +153,24 @@ func (s *Store) Pause(ctx context.Context, pattern string, d time.Duration, by, 
 }
 
 // Resume removes and returns the rule with exactly this pattern and owner. If by has none, it
-// removes those of all other owners. Other rules may still match the same jobs.
+// removes those of all other owners. A rule of by that expired during one of those counts as its
+// own until the next Resume. Other rules may still match the same jobs.
 func (s *Store) Resume(ctx context.Context, pattern, by string) (removed Pauses, err error) {
 	if err := CheckPattern(pattern); err != nil {
 		return nil, err
 	}
 	own := func(p Pause) bool { return p.Pattern == pattern && p.By == truncate(by, maxIdentity) }
+	onlyOwn := false // stays set if the edit is repeated
 	// The table is rewritten even if it lacks the rule. That repairs a damaged table, and completes
 	// an earlier Resume that reached only some of the servers.
-	err = s.editPauses(ctx, func(rules Pauses, _ time.Time) Pauses {
-		onlyOwn := slices.ContainsFunc(rules, own) || slices.ContainsFunc(removed, own) // the edit may be repeated
+	err = s.editPauses(ctx, func(rules, ended Pauses, _ time.Time) Pauses {
+		onlyOwn = onlyOwn || slices.ContainsFunc(rules, own)
+		for i, expired := range ended {
+			if expired.By != "" && own(expired) {
+				onlyOwn = onlyOwn || slices.ContainsFunc(rules, func(p Pause) bool { return p.Pattern == pattern && p.Since.Before(expired.Until) })
+				ended[i].By = ""
+			}
+		}
 		return slices.DeleteFunc(rules, func(p Pause) bool {
 			remove := own(p) || p.Pattern == pattern && !onlyOwn
 			if remove && !slices.ContainsFunc(removed, p.is) {
@@ -179,8 +187,9 @@ func (p Pause) is(other Pause) bool {
 	return p.Pattern == other.Pattern && p.By == other.By && p.Since.Equal(other.Since)
 }
 
-// editPauses replaces the active rules with edit's result. A damaged table counts as empty.
-func (s *Store) editPauses(ctx context.Context, edit func(rules Pauses, now time.Time) Pauses) error {
+// editPauses replaces the active rules with edit's result. edit may modify the ended rules, which
+// have an owner only if they expired and were not resumed. A damaged table counts as empty.
+func (s *Store) editPauses(ctx context.Context, edit func(rules, ended Pauses, now time.Time) Pauses) error {
 	// An operator is waiting, so a store that is down already is reported without retries.
 	if _, err := s.read(ctx, s.shared, pauseRecord); err != nil {
 		return err
@@ -190,18 +199,18 @@ func (s *Store) editPauses(ctx context.Context, edit func(rules Pauses, now time
 		if errors.Is(err, errNewer) {
 			return "", 0, err
 		}
-		table, after := storedPauses{Version: formatVersion}, edit(slices.Clone(before), v.Now)
+		table, after := storedPauses{Version: formatVersion}, edit(slices.Clone(before), ended, v.Now)
 		for _, p := range after {
 			table.Rules = append(table.Rules, storedPause{p.Pattern, p.Since.UnixMilli(), p.Until.UnixMilli(), p.By, p.Reason})
 			keep = max(keep, p.Left)
 		}
 		for _, p := range before {
-			if p.Until = v.Now; !slices.ContainsFunc(after, p.is) {
-				ended = append(ended, p)
+			if !slices.ContainsFunc(after, p.is) {
+				ended = append(ended, Pause{Pattern: p.Pattern, Since: p.Since, Until: v.Now})
 			}
 		}
 		for _, p := range ended[max(len(ended)-maxEnded, 0):] {
-			table.Ended = append(table.Ended, storedPause{Pattern: p.Pattern, Since: p.Since.UnixMilli(), Until: p.Until.UnixMilli()})
+			table.Ended = append(table.Ended, storedPause{Pattern: p.Pattern, Since: p.Since.UnixMilli(), Until: p.Until.UnixMilli(), By: p.By})
 		}
 		for text = encode(table); len(text) > register.MaxText; text = encode(table) {
 			if len(table.Ended) == 0 {

@@ -104,3 +104,28 @@ func TestResumeOfOwnPauseSurvivesLostResponse(t *testing.T) {
 		}
 	})
 }
+
+// A deployment that outlasts its own pause still resumes at its end.
+func TestResumeAfterOwnPauseExpiredKeepsOthers(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		deploy := func() {
+			_, err := s.Pause(t.Context(), "a/", time.Minute, "deploy", "")
+			wantErr(t, err, nil)
+			time.Sleep(2 * time.Minute)
+		}
+		resume := func(when string, want int) {
+			if removed, err := s.Resume(t.Context(), "a/", "deploy"); err != nil || len(removed) != want {
+				t.Fatalf("%s: Resume = %+v, %v; want %d rules", when, removed, err, want)
+			}
+		}
+		pause(t, s, "a/", 8*time.Hour)
+		deploy()
+		pause(t, s, "b/", time.Hour) // rewrites the table
+		resume("after its own pause expired", 0)
+		resume("when repeated", 1)
+
+		deploy()
+		pause(t, s, "a/", 8*time.Hour)
+		resume("after an unrelated pause of its own", 1)
+	})
+}

@@ -36,8 +36,8 @@ func Resume(a *app.App) *cobra.Command {
 		Example: `redlatch resume nightly/
 redlatch resume nightly/report`,
 		Long: `End your pause of exactly this name or prefix. If you have none, end those of other
-owners. Other pauses of the same jobs remain, and are listed. Runs that were skipped are
-not repeated.`,
+owners; but if yours has expired during theirs, you must run resume twice. Other pauses of
+the same jobs remain, and are listed. Runs that were skipped are not repeated.`,
 		Annotations: map[string]string{help.ExitCodesKey: `  0  the pause was ended, or there was none
  64  invalid flag, name or store URL
  69  the store is unavailable; the outcome is unknown
@@ -76,6 +76,8 @@ func resume(a *app.App, pattern, owner string) error {
 			return nil
 		case record.Outcome == admin.Resumed:
 			a.Infof("ended the pause of %s by %s", view.PatternText(pattern), lease.Printable(strings.Join(record.Owners, ", ")))
+		case slices.ContainsFunc(remaining, func(p jobstate.Pause) bool { return p.Pattern == pattern }):
+			a.Infof("your pause of %s has already expired", view.PatternText(pattern))
 		default:
 			a.Infof("no pause is set for %s", view.PatternText(pattern))
 		}
