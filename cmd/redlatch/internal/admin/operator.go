@@ -16,6 +16,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// ViaDashboard is the Via of the dashboard, which has no accounts.
+const ViaDashboard = "dashboard"
+
 // Operator acts on behalf of one user. It is safe for concurrent use.
 type Operator struct {
 	Locks *redlatch.Locker

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,7 +19,14 @@ func (op *Operator) Pause(ctx context.Context, pattern string, d time.Duration, 
 		return AuditRecord{}, exit.Usagef("%s: wildcards are not supported; use a job name or a prefix such as %s",
 			lease.Printable(pattern), view.Quote(lease.Printable(PrefixOfGlob(pattern))))
 	}
-	rule, err := jobstate.Of(op.Locks).Pause(ctx, pattern, d, op.actor().User, reason)
+	records := jobstate.Of(op.Locks)
+	if op.Via == ViaDashboard { // its users share one owner, so the earlier pause may be another's
+		rules, _ := records.Pauses(ctx) // Pause reports an outage, and replaces a damaged table
+		if slices.ContainsFunc(rules, func(p jobstate.Pause) bool { return p.Pattern == pattern && p.By == op.pauseOwner() && p.Left > d }) {
+			return AuditRecord{}, exit.Usagef("%s already has a longer pause from the dashboard; to shorten it, resume it first", view.PatternText(pattern))
+		}
+	}
+	rule, err := records.Pause(ctx, pattern, d, op.pauseOwner(), reason)
 	if err != nil {
 		return AuditRecord{}, err
 	}
@@ -31,7 +39,7 @@ func (op *Operator) Pause(ctx context.Context, pattern string, d time.Duration, 
 // Resume removes the operator's pause with exactly this pattern, or else those of others. If there
 // is none, the outcome is NotPaused.
 func (op *Operator) Resume(ctx context.Context, pattern string) (AuditRecord, error) {
-	removed, err := jobstate.Of(op.Locks).Resume(ctx, pattern, op.actor().User)
+	removed, err := jobstate.Of(op.Locks).Resume(ctx, pattern, op.pauseOwner())
 	if err != nil {
 		return AuditRecord{}, err
 	}
@@ -44,6 +52,15 @@ func (op *Operator) Resume(ctx context.Context, pattern string) (AuditRecord, er
 	}
 	op.Record(ctx, r)
 	return r, nil
+}
+
+// pauseOwner keeps the dashboard's pauses apart from those of the account that runs it. All
+// dashboards are one owner, so that any of them can resume a pause.
+func (op *Operator) pauseOwner() string {
+	if op.Via == ViaDashboard {
+		return ViaDashboard
+	}
+	return op.actor().User
 }
 
 // Forget deletes the history of a job, or of the jobs under a prefix, and returns how many.
