@@ -64,6 +64,15 @@ func TestKeepOutputDoesNotChangeTheStreams(t *testing.T) {
 	(&proc{t: t}).waitFor(printed, "code 0.")
 }
 
+func TestKeepOutputDoesNotHideAFullDisk(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	wantContains(t, inShell(t, store, `"$@" echo backup >/dev/full`).want(codeInternal).err.String(), "no space left")
+	if run := lastRun(t, store, "x"); run.Outcome != "failed" {
+		t.Errorf("the run was recorded as %s", run.Outcome)
+	}
+}
+
 func TestKeepOutputLetsProcessesWriteAfterRedlatchExits(t *testing.T) {
 	t.Parallel()
 	t.Run("daemon", func(t *testing.T) {

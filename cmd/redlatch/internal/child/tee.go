@@ -14,6 +14,7 @@ type Tee struct {
 
 	mu   sync.Mutex
 	tail []byte
+	err  error
 }
 
 func (t *Tee) keep(p []byte) {
@@ -28,6 +29,13 @@ func (t *Tee) Tail() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return string(t.tail)
+}
+
+// Err returns why some of the output so far was not passed on, unless its reader had closed the pipe.
+func (t *Tee) Err() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.err
 }
 
 // Flush must be called after the command has exited. The channel is closed once the command's output

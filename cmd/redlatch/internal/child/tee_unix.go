@@ -95,6 +95,10 @@ func (t *Tee) relay(from, to *os.File, fds []unix.PollFd) (over bool) {
 		// not have terminated it.
 		if _, err := to.Write(buf[:n]); errors.Is(err, syscall.EPIPE) {
 			return true
+		} else if err != nil {
+			t.mu.Lock()
+			t.err = err
+			t.mu.Unlock()
 		}
 	}
 	return false

@@ -239,8 +239,12 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	if !s.warned {
 		r.result.HeldMS = time.Since(began).Milliseconds()
 	}
+	tail := out.tail()
+	if err == nil && code == 0 {
+		err = out.lost()
+	}
 	result := r.resultOf(s, err)
-	result.Output = r.Redact(out.tail())
+	result.Output = r.Redact(tail)
 	lost := r.release(held, result)
 	if r.period != nil && held != nil && result.Outcome == jobstate.Interrupted && code == 0 && !r.JSON {
 		r.Infof("%s was %s, so it has not succeeded", r.period.DisplayName(), result.Reason)

@@ -70,6 +70,15 @@ func (o *output) tail() string {
 	return ""
 }
 
+// lost returns an error if the output could not be passed on. The command wrote to a pipe, so it did
+// not notice. Call it after tail.
+func (o *output) lost() error {
+	if o.tee == nil || o.tee.Err() == nil {
+		return nil
+	}
+	return exit.Internalf("the command exited with 0, but some of its output was lost: %v", o.tee.Err())
+}
+
 func fileTail(f *os.File) string {
 	size, _ := f.Seek(0, io.SeekEnd) // 0 after an error
 	b := make([]byte, min(size, jobstate.MaxOutput))
