@@ -50,7 +50,7 @@ func pythonScenarios() []scenario {
 			inPython([]string{ours}, 1, pythonLoad{Tasks: 5_000}, rate),
 			goal{metric: failed}),
 		named("python-names-1", "Python: own names, one thread", pythonOwnNames(ownLoad{Threads: 1}),
-			goal{metric: rate, than: []string{pythonRelease}, atLeast: 1}),
+			goal{metric: rate, than: []string{lastRelease}, atLeast: 1}),
 		named("python-names-16", "Python: own names, 16 threads", pythonOwnNames(ownLoad{Threads: 16}),
 			goal{metric: rate, than: []string{redisPy}, atLeast: 1.3}),
 		named("python-names-256", "Python: own names, 256 asyncio tasks", pythonOwnNames(ownLoad{Tasks: 256}),

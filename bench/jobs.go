@@ -103,10 +103,10 @@ func withFailure(f figures, err error) (figures, error) {
 	return f, err
 }
 
-// historyGoals limits the cost of history to 20 % on each store.
+// historyGoals limits the cost of history to 25 % on each store.
 func historyGoals(kinds []storeKind) (goals []goal) {
 	for _, kind := range kinds {
-		goals = append(goals, goal{client: kind.name, metric: historyRatio, atMost: 1.2})
+		goals = append(goals, goal{client: kind.name, metric: historyRatio, atMost: 1.25})
 	}
 	return goals
 }

@@ -5,17 +5,11 @@ package main
 import (
 	_ "embed"
 	"path/filepath"
-	"sync"
 	"time"
 )
 
 //go:embed python/names.py
 var namesWorker string
-
-// pythonRelease is the commit whose package and agent the current ones must keep up with.
-const pythonRelease = "d9e3eb5"
-
-var buildPythonRelease = sync.OnceValues(func() (command, error) { return buildRelease(pythonRelease) })
 
 // An ownLoad configures a Python process in which each thread or asyncio task has its own lock.
 type ownLoad struct {
@@ -31,7 +25,7 @@ func pythonOwnNames(l ownLoad) scenario {
 			return nil, err
 		}
 		released := current
-		if released.agent, err = buildPythonRelease(); err != nil {
+		if released.agent, err = buildRelease(); err != nil {
 			return nil, err
 		}
 		released.path = filepath.Join(filepath.Dir(string(released.agent)), "python", "src")
@@ -39,7 +33,7 @@ func pythonOwnNames(l ownLoad) scenario {
 		for _, c := range []struct {
 			client, library string
 			runtime         pythonRuntime
-		}{{ours, ours, current}, {pythonRelease, ours, released}, {redisPy, redisPy, current}} {
+		}{{ours, ours, current}, {lastRelease, ours, released}, {redisPy, redisPy, current}} {
 			l.Library = c.library
 			children, err := c.runtime.start(s, 1, namesWorker, l)
 			if err != nil {

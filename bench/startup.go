@@ -7,11 +7,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"time"
 )
 
-// lastRelease is the commit whose command the current one must keep up with.
-const lastRelease = "4f52051"
+// lastRelease is the commit whose command and Python package the current ones must keep up with.
+const lastRelease = "d9e3eb5"
 
 // startupScenario compares "redlatch run -- true" with the last release. It needs the Git history.
 func startupScenario() scenario {
@@ -20,7 +21,7 @@ func startupScenario() scenario {
 		if err != nil {
 			return nil, err
 		}
-		released, err := buildRelease(lastRelease)
+		released, err := buildRelease()
 		if err != nil {
 			return nil, err
 		}
@@ -34,19 +35,19 @@ func startupScenario() scenario {
 		goal{metric: clientCPU, than: []string{lastRelease}, atMost: 1})
 }
 
-// buildRelease checks a commit out and builds its command in the checkout's root. Call buildCommand
-// first.
-func buildRelease(commit string) (command, error) {
-	dir := filepath.Join(commandDir, commit)
+// buildRelease checks lastRelease out and builds its command in the checkout's root. Call
+// buildCommand first.
+var buildRelease = sync.OnceValues(func() (command, error) {
+	dir := filepath.Join(commandDir, lastRelease)
 	const script = `git clone --quiet --shared --no-checkout "$(git rev-parse --show-toplevel)" "$1" &&
 		cd "$1" && git checkout --quiet "$2" && go build -o redlatch ./cmd/redlatch`
-	cmd := exec.Command("sh", "-c", script, "sh", dir, commit)
+	cmd := exec.Command("sh", "-c", script, "sh", dir, lastRelease)
 	cmd.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building %s: %w: %s", commit, err, out)
+		return "", fmt.Errorf("building %s: %w: %s", lastRelease, err, out)
 	}
 	return command(filepath.Join(dir, "redlatch")), nil
-}
+})
 
 // repeatRun runs an empty job repeatedly for d.
 func repeatRun(c command, url string, d time.Duration) (figures, error) {
