@@ -89,6 +89,65 @@ def test_awaited_task_does_not_outlive_a_lost_block(
     asyncio.run(main())
 
 
+def test_block_that_awaits_a_finished_eager_task_is_stopped() -> None:
+    async def finish() -> None:
+        pass
+
+    async def main() -> None:
+        asyncio.get_running_loop().set_task_factory(getattr(asyncio, "eager_task_factory", None))
+        async with redlatch.lock("x", ttl=LONG) as held:
+            lose(held)
+            await asyncio.gather(finish(), asyncio.Event().wait())
+
+    with pytest.raises(redlatch.LockLost):
+        asyncio.run(main())
+
+
+def test_block_that_awaits_a_custom_awaitable_is_stopped() -> None:
+    class Query:
+        _children = None  # the result of gather has an attribute of this name
+
+        def __await__(self) -> Any:
+            return asyncio.Event().wait().__await__()
+
+    async def main() -> None:
+        async with redlatch.lock("x", ttl=LONG) as held:
+            lose(held)
+            await asyncio.wait_for(Query(), LONG)
+
+    with pytest.raises(redlatch.LockLost):
+        asyncio.run(main())
+
+
+def test_cancellation_that_ended_before_the_loss_does_not_hide_it() -> None:
+    async def main() -> None:
+        async with redlatch.lock("x", ttl=LONG) as held:
+            # Before Python 3.13, a TaskGroup does this when one of its tasks fails.
+            asyncio.current_task().cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.Event().wait()
+            lose(held)
+            await asyncio.Event().wait()
+
+    with pytest.raises(redlatch.LockLost):
+        asyncio.run(main())
+
+
+def test_loss_during_cleanup_keeps_the_cancellation() -> None:
+    async def main() -> None:
+        async with redlatch.lock("x", ttl=LONG) as held:
+            asyncio.current_task().cancel()
+            try:
+                await asyncio.Event().wait()
+            finally:
+                lose(held)
+                await asyncio.Event().wait()
+
+    counts_cancellations = sys.version_info >= (3, 11)
+    with pytest.raises(asyncio.CancelledError if counts_cancellations else redlatch.LockLost):
+        asyncio.run(main())
+
+
 def test_busy_redis_client_is_stopped(redis_url: str, name: str) -> None:
     # Before Python 3.12, the asyncio.wait_for in each command can drop a cancellation.
     async def main() -> None:

@@ -36,8 +36,10 @@ def awaited_tasks(task: asyncio.Task[Any]) -> list[asyncio.Task[Any]]:
 
 
 def _awaited(future: object) -> Iterator[object]:
-    yield from getattr(future, "_children", ())  # the result of gather
-    if not isinstance(future, asyncio.Task):
+    if isinstance(future, asyncio.Future):
+        yield from getattr(future, "_children", ())  # the result of gather
+    # Before Python 3.12.5, get_coro crashes the process if the task finished eagerly.
+    if not isinstance(future, asyncio.Task) or future.done():
         return
     if waiter := getattr(future, "_fut_waiter", None):
         yield waiter

@@ -152,7 +152,7 @@ class Canceller(Stopper):
         self._task = task
         self._cancelled = False
         if sys.version_info >= (3, 11):
-            self._earlier_requests = task.cancelling()
+            self._requests_at_entry = self._requests_at_loss = task.cancelling()
 
     def fire(self) -> None:
         self._task.get_loop().call_soon_threadsafe(self._cancel)
@@ -176,16 +176,15 @@ class Canceller(Stopper):
             if self._cancelled:
                 for child in self._children:
                     child.cancel(reason)
+            elif sys.version_info >= (3, 11) and not any(
+                getattr(each, "_must_cancel", False) for each in (task, *self._children)
+            ):  # otherwise, reason would replace the message of an undelivered request
+                self._requests_at_loss = task.cancelling()
             if running:
-                self._uncancel()
+                if sys.version_info >= (3, 11) and self._cancelled:
+                    task.uncancel()
                 self._cancelled = task.cancel(reason)
         task.get_loop().call_later(_INTERVAL, self._cancel)
-
-    def _uncancel(self) -> bool:
-        """Withdraw the latest cancellation, and report whether another caller's remains."""
-        if sys.version_info >= (3, 11) and self._cancelled:
-            return self._task.uncancel() > self._earlier_requests
-        return False
 
     def loop_running(self) -> bool:
         """Report whether the block's event loop is running."""
@@ -194,8 +193,28 @@ class Canceller(Stopper):
     def finish(self, error: BaseException | None) -> bool:
         """End the block, and report whether error is a cancellation that only fire requested."""
         self.finished = True
-        if not self._cancelled or self._uncancel():
+        if not self._cancelled:
             return False
         import asyncio
 
+        if sys.version_info >= (3, 11):
+            # A request that ended before the loss can still be counted: before Python 3.13, a
+            # TaskGroup leaves one behind when one of its tasks fails.
+            ended = self._requests_at_loss if _only_loss(error) else self._requests_at_entry
+            if self._task.uncancel() > ended:
+                return False
         return isinstance(error, asyncio.CancelledError)
+
+
+def _only_loss(error: BaseException | None) -> bool:
+    """Report whether each cancellation in the error's chain of contexts is for a lost lock."""
+    import asyncio
+
+    seen = set()  # a program can make the chain a cycle
+    while error is not None and id(error) not in seen:
+        seen.add(id(error))
+        for_loss = any(isinstance(argument, _Reason) for argument in error.args)
+        if isinstance(error, asyncio.CancelledError) and not for_loss:
+            return False
+        error = error.__context__
+    return True
