@@ -165,6 +165,24 @@ def test_guard_outside_a_transaction_is_rejected(postgres_url):
         assert row.fetchone() == (held.digest,)
 
 
+def test_guard_asks_the_server_if_the_driver_has_no_transaction_status(postgres_url):
+    class PlainCursor:
+        def __init__(self, connection):
+            self._execute = connection.execute
+            self.rowcount = -1
+
+        def execute(self, query, parameters):
+            self.rowcount = self._execute(query, parameters).rowcount
+
+    with psycopg.connect(postgres_url, autocommit=True) as connection, redlatch.lock("y") as held:
+        with pytest.raises(psycopg.errors.NoActiveSqlTransaction):
+            held.guard_transaction(PlainCursor(connection))
+        with connection.transaction():
+            held.guard_transaction(PlainCursor(connection))
+        row = connection.execute("SELECT holder FROM redlatch_fences WHERE resource = 'y'")
+        assert row.fetchone() == (held.digest,)
+
+
 @pytest.mark.parametrize(
     ("file", "sql"), [("guard", _fence.GUARD), ("schema", _fence.FENCE_SCHEMA)]
 )

@@ -22,6 +22,9 @@ WHERE last.fence < excluded.fence OR last.fence = excluded.fence AND last.holder
 
 _IDLE = 0  # libpq's status outside a transaction
 
+# PostgreSQL rejects this statement outside a transaction. GUARD takes the same table lock.
+_REQUIRE_TRANSACTION = "LOCK TABLE redlatch_fences IN ROW EXCLUSIVE MODE"
+
 
 class Cursor(Protocol):
     """A cursor for PostgreSQL with %s parameters, such as psycopg's or Django's."""
@@ -40,14 +43,22 @@ async def admits(cursor: Cursor, resource: str, fence: int, digest: str, blockin
         raise ValueError("the lock has no fence: use a store that issues fences")
     if not hasattr(cursor, "rowcount"):
         raise TypeError(f"pass a cursor, not a {type(cursor).__name__}")
-    pending = cursor.execute(GUARD, (resource, fence, digest))
+    await _execute(cursor, GUARD, (resource, fence, digest), blocking)
+    admitted = cursor.rowcount == 1
+    info = getattr(getattr(cursor, "connection", None), "info", None)
+    status = getattr(info, "transaction_status", None)
+    if status is None:
+        await _execute(cursor, _REQUIRE_TRANSACTION, (), blocking)
+    elif status == _IDLE:
+        raise ValueError("the connection is in autocommit mode: begin a transaction first")
+    return admitted
+
+
+async def _execute(cursor: Cursor, query: str, parameters: object, blocking: bool) -> None:
+    pending = cursor.execute(query, parameters)
     if isinstance(pending, Awaitable):
         if blocking:
             if isinstance(pending, Coroutine):
                 pending.close()
             raise TypeError("the cursor is asynchronous: use guard_transaction_async")
         await pending
-    info = getattr(getattr(cursor, "connection", None), "info", None)
-    if getattr(info, "transaction_status", None) == _IDLE:
-        raise ValueError("the connection is in autocommit mode: begin a transaction first")
-    return cursor.rowcount == 1
