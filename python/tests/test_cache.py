@@ -122,6 +122,18 @@ def test_earlier_load_does_not_defeat_forget(broken):
     assert redlatch.fill("x", lambda: "new", keep=LONG, cache=cache) == "new"
 
 
+def test_load_that_lost_its_lock_keeps_the_newer_value():
+    cache = DictCache()
+
+    def stale():
+        redlatch.close()  # ends the hold
+        assert redlatch.fill("x", lambda: "new", keep=LONG, cache=cache) == "new"
+        return ("old",)
+
+    assert redlatch.fill("x", stale, keep=LONG, cache=cache) == ["old"]
+    assert redlatch.fill("x", unexpected, keep=LONG, cache=cache) == "new"
+
+
 def test_forget_without_a_cache_waits_for_the_load():
     loading = threading.Event()
 

@@ -7,8 +7,11 @@ in another. The value counts only while the two agree, so an earlier load cannot
 import json
 import math
 import os
-from collections.abc import Awaitable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from typing import Any, NamedTuple, Protocol
+
+from ._errors import LockLost
 
 _MAX_LOAD = 3600  # seconds; a longer load shortens the lifetime of its value
 
@@ -62,10 +65,15 @@ class Entry:
         await self._write(self._version_key, version.encode(), keep + _MAX_LOAD)
         return version
 
-    async def store(self, version: str, value: object, keep: float) -> Stored:
-        """Store a loaded value, and return it as other callers will read it."""
+    async def store(
+        self, version: str, value: object, keep: float, check: Callable[[], Awaitable[None]]
+    ) -> Stored:
+        """Store a loaded value unless check raises LockLost, and return it as a read would."""
         encoding, data = _encode(value)
-        await self._write(self._value_key, b"%b %b\n%b" % (version.encode(), encoding, data), keep)
+        entry = b"%b %b\n%b" % (version.encode(), encoding, data)
+        with suppress(LockLost):  # the next holder may have stored a newer value
+            await check()
+            await self._write(self._value_key, entry, keep)
         return Stored(version, _decode(encoding, data))
 
     async def forget(self) -> None:

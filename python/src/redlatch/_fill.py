@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any
 
 from . import _clock, _protocol, _validate
@@ -25,7 +26,7 @@ async def fill(
 ) -> Any:
     """Return the cached value, or load and store it."""
     if cache is None:
-        return await _fill_store(supervisor, transport, claim, load)
+        return await _fill_store(supervisor, transport, claim, lambda _: load())
 
     started = _clock.now()
     keep = claim.fields["after_ms"] / 1000
@@ -33,12 +34,13 @@ async def fill(
     entry = await _entry(supervisor, transport, claim.name, cache)
     stored: Stored | None
 
-    async def load_into_cache() -> str:
+    async def load_into_cache(run: Run) -> str:
         nonlocal stored
         stored = await entry.read()
         if stored is None:
             version = await entry.begin(keep)
-            stored = await entry.store(version, await load(), keep)
+            check = partial(run._hold.check, transport)
+            stored = await entry.store(version, await load(), keep, check)
         return stored.version
 
     announced = None
@@ -86,7 +88,10 @@ async def _entry(supervisor: Supervisor, transport: Transport, name: str, cache:
 
 
 async def _fill_store(
-    supervisor: Supervisor, transport: Transport, claim: Claim, load: Load
+    supervisor: Supervisor,
+    transport: Transport,
+    claim: Claim,
+    load: Callable[[Run], Awaitable[Any]],
 ) -> str:
     """Return the text that the lock store has, or load and store it."""
     try:
@@ -101,7 +106,7 @@ async def _fill_store(
     failed = True
     try:
         run._start(transport, on_lost=None)
-        value: str = await load()
+        value: str = await load(run)
         try:
             run.result = value
         except (TypeError, ValueError) as invalid:
