@@ -70,16 +70,17 @@ var layers = map[string][]string{
 	"lockotel":                  {".", "internal/telemetry"},
 
 	// Opening stores by URL.
-	"stores":              {".", "driver", "internal/opener", "internal/storeurl"},
-	"redisstore/redisurl": {"redisstore", "quorum", "internal/opener", "internal/storeurl"},
-	"etcdstore/etcdurl":   {".", "etcdstore", "internal/opener", "internal/storeurl", "internal/rpctext"},
-	"pgstore/pgurl":       {"driver", "pgstore", "internal/opener", "internal/storeurl", "internal/input"},
-	"zkstore/zkurl":       {"zkstore", "internal/opener", "internal/storeurl"},
-	"internal/opener":     {".", "driver", "filestore", "memstore", "internal/bound", "internal/storeurl"},
-	"internal/storeurl":   {"internal/duration", "internal/input", "internal/nearest"},
-	"internal/duration":   {},
-	"internal/input":      {},
-	"internal/nearest":    {},
+	"stores":                         {".", "driver", "internal/opener", "internal/storeurl"},
+	"redisstore/redisurl":            {"redisstore", "quorum", "internal/opener", "internal/storeurl"},
+	"etcdstore/etcdurl":              {".", "etcdstore", "internal/opener", "internal/storeurl", "internal/rpctext"},
+	"pgstore/pgurl":                  {"driver", "pgstore", "internal/opener", "internal/storeurl", "internal/input"},
+	"zkstore/zkurl":                  {"zkstore", "internal/opener", "internal/storeurl"},
+	"internal/opener":                {".", "driver", "filestore", "memstore", "internal/bound", "internal/storeurl"},
+	"internal/storeurl":              {"internal/duration", "internal/input", "internal/nearest"},
+	"redisstore/internal/testclient": {},
+	"internal/duration":              {},
+	"internal/input":                 {},
+	"internal/nearest":               {},
 }
 
 // forTests lists additional packages that any test may import.
@@ -89,6 +90,7 @@ var forTests = []string{"internal/testing/hookstore", "internal/testing/scenario
 var ownTests = map[string][]string{
 	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade"},
 	".": {"degrade", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once"}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."},
+	"redisstore":          {"redisstore/internal/testclient"},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }
 

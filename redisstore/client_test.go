@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/testclient"
 )
 
 // testHook is a go-redis hook with optional callbacks.
@@ -232,30 +233,24 @@ func TestClosedClientStopsTheStore(t *testing.T) {
 	eventually(t, "the connections to close", func() bool { return server.Info("clients")["connected_clients"] == "1" })
 }
 
-// multiDBClient has the method that identifies the MultiDBClient of go-redis 9.24.
-type multiDBClient struct{ *redis.Client }
-
-func (multiDBClient) ActiveDatabaseID() int { return 0 }
-
 func TestClientSideFailoverIsRejected(t *testing.T) {
 	t.Parallel()
-	type wrapper struct{ redis.UniversalClient }
-	type unexported struct{ wrapper }
+	wrap := func(c redis.UniversalClient) testclient.Wrapper { return testclient.Wrapper{UniversalClient: c} }
 	addr := serve(t).Addr()
 	client, ring := clientOf(t, &redis.Options{Addr: addr}), redis.NewRing(&redis.RingOptions{Addrs: map[string]string{"a": addr}})
 	defer ring.Close()
 	for name, c := range map[string]redis.UniversalClient{
-		"MultiDBClient":         multiDBClient{client},
-		"wrapped MultiDBClient": wrapper{multiDBClient{client}},
-		"embedded Ring":         struct{ *redis.Ring }{ring},
-		"Ring wrapped twice":    &wrapper{wrapper{ring}},
-		"unexported field":      unexported{wrapper{ring}},
+		"MultiDBClient":         testclient.MultiDB{Client: client},
+		"wrapped MultiDBClient": wrap(testclient.MultiDB{Client: client}),
+		"embedded Ring":         testclient.Ring{Ring: ring},
+		"Ring wrapped twice":    new(wrap(wrap(ring))),
+		"unexported field":      testclient.Unexported(ring),
 	} {
 		if _, err := New(c, Options{}); err == nil {
 			t.Errorf("%s was accepted", name)
 		}
 	}
-	if _, err := New(wrapper{client}, Options{}); err != nil {
+	if _, err := New(wrap(client), Options{}); err != nil {
 		t.Errorf("wrapped Client: %v", err)
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/testclient"
 )
 
 // startSharedCluster is the cluster that nondestructive tests share, because starting one takes seconds. Tests
@@ -463,11 +464,6 @@ func TestConnectionErrorReloadsSlots(t *testing.T) {
 // WAIT counts only the writes of its own connection, so it must reach the lock's master.
 func TestWrappedClusterClientWaitsOnTheLocksMaster(t *testing.T) {
 	t.Parallel()
-	type (
-		byPointer   struct{ *redis.ClusterClient }
-		byInterface struct{ redis.UniversalClient }
-		unexported  struct{ byPointer }
-	)
 	cluster := sharedCluster(t)
 	client := clusterClient(t, cluster, "", "")
 	var together atomic.Int32
@@ -482,7 +478,8 @@ func TestWrappedClusterClientWaitsOnTheLocksMaster(t *testing.T) {
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience) // elsewhere, WAIT blocks forever
 	defer cancel()
-	for _, wrapped := range []redis.UniversalClient{byPointer{client}, &byInterface{byInterface{client}}, unexported{byPointer{client}}} {
+	byPointer := testclient.Cluster{ClusterClient: client}
+	for _, wrapped := range []redis.UniversalClient{byPointer, &testclient.Wrapper{UniversalClient: byPointer}, testclient.Unexported(client)} {
 		s, err := New(wrapped, Options{Replicas: 1})
 		if err != nil {
 			t.Fatal(err)

@@ -11,9 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/redisstore/internal/testclient"
 )
 
 // shardedProxy models renewals behind a proxy, in virtual time. A name that starts with "hung" blocks
@@ -48,11 +47,6 @@ func (p *shardedProxy) renew(ctx context.Context, all []renewal) ([]reply, []err
 	}
 }
 
-// largePool is a client that only reports its connections.
-type largePool struct{ redis.UniversalClient }
-
-func (largePool) PoolStats() *redis.PoolStats { return &redis.PoolStats{TotalConns: 100} }
-
 // renewer returns a function that renews names within a second and returns those that got a result.
 func (p *shardedProxy) renewer(t *testing.T) func(names ...string) []string {
 	t.Helper()
@@ -60,7 +54,7 @@ func (p *shardedProxy) renewer(t *testing.T) func(names ...string) []string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Store{client: largePool{}, operations: p, keys: keys}
+	s := &Store{client: testclient.LargePool{}, operations: p, keys: keys}
 	return func(names ...string) (answered []string) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -69,7 +69,8 @@ func (t *Tree) goTest(ctx context.Context, m Mutant, limit time.Duration) (outpu
 	if err := errors.Join(err, os.WriteFile(file, []byte(changed), 0o600), os.WriteFile(overlay, replace, 0o600)); err != nil {
 		return "", err
 	}
-	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-tags=proof", "-count=1", "-failfast", "-timeout="+limit.String(), "-run="+m.Run, ".")
+	// Most of the time goes to compiling, so the tested package is not optimized.
+	cmd := exec.CommandContext(ctx, "go", "test", "-vet=off", "-gcflags=-N -l", "-tags=proof", "-count=1", "-failfast", "-timeout="+limit.String(), "-run="+m.Run, ".")
 	cmd.Dir = filepath.Join(t.root, filepath.FromSlash(m.Dir))
 	cmd.Env = append(os.Environ(), "GOFLAGS="+os.Getenv("GOFLAGS")+" -overlay="+overlay)
 	cmd.WaitDelay = 10 * time.Second
