@@ -7,11 +7,11 @@ require (
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/prometheus/client_golang v1.24.1
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redlatch/redlatch v0.0.0-20261225085333-b47c64b8947c
-	github.com/redlatch/redlatch/etcdstore v0.0.0-20261225085333-b47c64b8947c
-	github.com/redlatch/redlatch/pgstore v0.0.0-20261225085333-b47c64b8947c
-	github.com/redlatch/redlatch/redisstore v0.0.0-20261225085333-b47c64b8947c
-	github.com/redlatch/redlatch/zkstore v0.0.0-20261225085333-b47c64b8947c
+	github.com/redlatch/redlatch v0.0.0-20261225210519-aadb9a11d16f
+	github.com/redlatch/redlatch/etcdstore v0.0.0-20261225210519-aadb9a11d16f
+	github.com/redlatch/redlatch/pgstore v0.0.0-20261225210519-aadb9a11d16f
+	github.com/redlatch/redlatch/redisstore v0.0.0-20261225210519-aadb9a11d16f
+	github.com/redlatch/redlatch/zkstore v0.0.0-20261225210519-aadb9a11d16f
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.9
 	go.etcd.io/etcd/api/v3 v3.6.17
@@ -36,10 +36,11 @@ require (
 	github.com/jackc/pgservicefile v0.0.0-20240606120523-5a60cdf6a761 // indirect
 	github.com/jackc/puddle/v2 v2.2.3 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
-	github.com/netresearch/go-cron v0.19.0
+	github.com/netresearch/go-cron v0.19.0 // indirect
 	github.com/prometheus/client_model v0.6.2 // indirect
 	github.com/prometheus/common v0.70.1 // indirect
 	github.com/prometheus/procfs v0.21.1 // indirect
+	github.com/redlatch/redlatch/schedule v0.0.0-20261225210519-aadb9a11d16f
 	go.etcd.io/etcd/client/pkg/v3 v3.6.17 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
