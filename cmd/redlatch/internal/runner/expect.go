@@ -65,7 +65,7 @@ func (v scheduleValue) Set(s string) error {
 // zoneValue is the value of --tz.
 type zoneValue struct{ name *string }
 
-func (v zoneValue) Type() string   { return "ZONE" }
+func (v zoneValue) Type() string   { return "string" }
 func (v zoneValue) String() string { return *v.name }
 
 func (v zoneValue) Set(s string) error {
