@@ -11,8 +11,8 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/tee"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
@@ -26,7 +26,7 @@ type output struct {
 	*job
 
 	keep bool
-	tee  *child.Tee // nil unless the output is kept while it is passed on
+	tee  *tee.Tee // nil unless the output is kept while it is passed on
 }
 
 // redirectStdio implements --stdin and --chronic, and --keep-output if keep is set.
@@ -39,7 +39,7 @@ func (r *job) redirectStdio(keep bool) (o *output, err error) {
 	o = &output{job: r, keep: keep}
 	if !r.o.chronic {
 		if keep {
-			if o.tee, err = child.NewTee(&r.command, jobstate.MaxOutput); err != nil {
+			if o.tee, err = tee.New(&r.command, jobstate.MaxOutput); err != nil {
 				r.Warnf("--keep-output: %v; the output will not be recorded", err)
 			}
 		}

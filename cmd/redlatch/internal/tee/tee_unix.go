@@ -1,6 +1,6 @@
 //go:build unix
 
-package child
+package tee
 
 import (
 	"errors"
@@ -10,15 +10,17 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 )
 
 // maxPipe is the most that a pipe can hold, unless root has raised the limit.
 const maxPipe = 1 << 20
 
-// NewTee connects cmd's standard output and error to a Tee that keeps limit bytes. A terminal stays
+// New connects cmd's standard output and error to a Tee that keeps limit bytes. A terminal stays
 // connected directly, because a program behaves differently without one. Streams with the same
-// destination share a pipe, which preserves their order. Call NewTee before Start.
-func NewTee(cmd *Command, limit int) (*Tee, error) {
+// destination share a pipe, which preserves their order. Call New before the command starts.
+func New(cmd *child.Command, limit int) (*Tee, error) {
 	exited, notify, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -26,7 +28,7 @@ func NewTee(cmd *Command, limit int) (*Tee, error) {
 	t := &Tee{limit: limit, ends: []*os.File{notify}, done: make(chan struct{})}
 	var relays sync.WaitGroup
 	connect := func(to *os.File, fd int) (*os.File, error) {
-		if IsTerminal(fd) {
+		if child.IsTerminal(fd) {
 			return to, nil
 		}
 		r, w, err := os.Pipe()

@@ -1,4 +1,5 @@
-package child
+// Package tee keeps the end of a command's output without changing what its streams receive.
+package tee
 
 import (
 	"os"
