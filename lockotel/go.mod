@@ -3,7 +3,7 @@ module github.com/redlatch/redlatch/lockotel
 go 1.26.0
 
 require (
-	github.com/redlatch/redlatch v0.0.0-20261225212211-db5e92149e60
+	github.com/redlatch/redlatch v0.0.0-20261225215321-83e766e2b172
 	go.opentelemetry.io/otel v1.44.0
 	go.opentelemetry.io/otel/metric v1.44.0
 	go.opentelemetry.io/otel/sdk v1.44.0

@@ -4,5 +4,5 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/redlatch/redlatch v0.0.0-20261225212211-db5e92149e60
+	github.com/redlatch/redlatch v0.0.0-20261225215321-83e766e2b172
 )
