@@ -113,7 +113,7 @@ func (r *request) report(held *Held, waited bool, err error) {
 	returned := false
 	defer func() {
 		if !returned {
-			held.discard() // mutant: observer-panic
+			held.discard()
 		}
 	}()
 	if waited && observer.Waited != nil {

@@ -22,7 +22,7 @@ type HeldAll struct {
 // MaxWait limits the total. If one fails, LockAll releases the others and returns its error.
 func (l *Locker) LockAll(ctx context.Context, names []string, o Options) (acquired *HeldAll, err error) {
 	names = slices.Clone(names)
-	slices.Sort(names) // mutant: lock-order
+	slices.Sort(names)
 	names = slices.Compact(names)
 	for _, name := range names {
 		if _, _, err := l.validate(name, o); err != nil {
@@ -39,7 +39,7 @@ func (l *Locker) LockAll(ctx context.Context, names []string, o Options) (acquir
 	defer stop()
 	defer func() {
 		if acquired == nil { // after an error or a panic in the Observer
-			err = errors.Join(err, all.unlock(&sealRequest{unused: true})) // mutant: all-or-nothing
+			err = errors.Join(err, all.unlock(&sealRequest{unused: true}))
 		}
 	}()
 	began := elapsed.Now()

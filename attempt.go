@@ -44,7 +44,7 @@ func (a *attempt) await(ctx context.Context, st lease.Standing, err error) (leas
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	closing := a.l.ctx
-	if !a.shared { // a shared claim ends with its last waiter // mutant: shutdown-shared-claim
+	if !a.shared { // a shared claim ends with its last waiter
 		closing = a.closing()
 	}
 	defer context.AfterFunc(closing, func() { cancel(ErrClosed) })()
@@ -156,7 +156,7 @@ func (a *attempt) retryTime() time.Duration {
 // expired reports whether ctx is done. A connection with the same deadline may fail just before ctx
 // does; that is the end of the wait, not a failure of the store.
 func expired(ctx context.Context, err error) bool {
-	if end, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(end) { // mutant: cancelled-wait
+	if end, ok := ctx.Deadline(); ok && err != nil && !time.Now().Before(end) {
 		elapsed.Pause(ctx, time.Second) // bounded, because a custom context might never end
 	}
 	return ctx.Err() != nil
@@ -175,7 +175,7 @@ func (a *attempt) next(ctx context.Context) (lease.Standing, error) {
 		a.ask.Failed()  // so that the next call is a Join
 		a.ask.Look(elapsed.Now())
 		// A shared claim polls for one waiter, and a failure must not end the wait of the others.
-		if st, err = a.join(ctx); err == nil || !a.shared { // mutant: failed-final-poll
+		if st, err = a.join(ctx); err == nil || !a.shared {
 			return st, err
 		}
 	}
@@ -184,7 +184,7 @@ func (a *attempt) next(ctx context.Context) (lease.Standing, error) {
 
 func (a *attempt) join(ctx context.Context) (lease.Standing, error) {
 	if a.queue != nil && a.queue.key.exclusive() {
-		a.claim.Age = a.waited() // mutant: line-age
+		a.claim.Age = a.waited()
 	}
 	timeout := callTimeout
 	if a.consecutive == 0 {
@@ -208,7 +208,7 @@ func (a *attempt) waitContext(parent context.Context) context.Context {
 
 // pollNow makes the attempt query the store instead of waiting for a notification.
 func (a *attempt) pollNow() {
-	if cancel := a.cancelWait.Load(); cancel != nil { // mutant: final-poll
+	if cancel := a.cancelWait.Load(); cancel != nil {
 		(*cancel)()
 	}
 }

@@ -52,7 +52,7 @@ func (l *Locker) stop() {
 	l.joins.cancelAll()
 	l.calls.Wait()
 	l.closeErr = l.closeHolds()
-	l.releases.Wait() // mutant: close-waits-for-release
+	l.releases.Wait()
 	l.renewals.Close()
 	l.retrier.close()
 	l.events.wait()
@@ -70,7 +70,7 @@ func (l *Locker) closeHolds() error {
 	for i, holder := range holders {
 		h := holder.(leaseEvents).hold
 		slots <- struct{}{}
-		if l.cfg.KeepOnClose || outage.Load() { // mutant: close-bounded
+		if l.cfg.KeepOnClose || outage.Load() {
 			<-slots // this sends nothing, but may have to wait for a renewal in flight
 			work.Go(func() { errs[i] = h.close(h.leaveLater) })
 			continue

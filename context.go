@@ -40,7 +40,7 @@ type joinedContext struct {
 }
 
 func (c joinedContext) Err() error {
-	_ = c.hold.Err() // cancels c if the lease has ended // mutant: do-suspend-clock
+	_ = c.hold.Err() // cancels c if the lease has ended
 	return c.Context.Err()
 }
 

@@ -199,7 +199,7 @@ func storeError(ctx context.Context, err error) error {
 		kind = ErrConflict
 	case !errors.As(err, &fault):
 	case fault.Kind == driver.Denied:
-		kind = ErrDenied // mutant: denied-kind
+		kind = ErrDenied
 	case fault.Kind == driver.Misplaced:
 		kind = ErrConflict
 	case fault.Kind == driver.Refused:

@@ -46,7 +46,7 @@ func (q *localQueue) startTurn(c *sharedClaim, st lease.Standing) bool {
 	// A sole waiter keeps the ticket as its fence, because that is the number other processes see.
 	if q.waiters.Len() > 1 && q.key.exclusive() {
 		g.fence -= uint64(st.Room)
-		g.turn = &turn{until: elapsed.Now().Add(turnTime)} // mutant: turn-end
+		g.turn = &turn{until: elapsed.Now().Add(turnTime)}
 	}
 	h := newHold(&w.request, g, q)
 	h.start(w.terms(), st)
@@ -64,12 +64,12 @@ func (h *hold) handOff() bool {
 	}
 	q.queues.mu.Lock()
 	defer q.queues.mu.Unlock()
-	if t.tokenUses > 0 || q.waiters.Len() == 0 { // mutant: turn-token
+	if t.tokenUses > 0 || q.waiters.Len() == 0 {
 		return false
 	}
 	now, until := elapsed.Now(), t.until
 	if now >= until && q.isNextAfter(h) {
-		until = min(now.Add(turnTime), q.claims[0].last.Asked.Add(maxConfirmationAge)) // mutant: handoff-confirmed
+		until = min(now.Add(turnTime), q.claims[0].last.Asked.Add(maxConfirmationAge))
 	}
 	if now >= until {
 		return false
@@ -77,7 +77,7 @@ func (h *hold) handOff() bool {
 	w := q.front()
 	next := newHold(&w.request, grant{
 		id: h.entry.ID, ticket: h.entry.Ticket, degraded: h.degraded, turn: &turn{until: until},
-		fence: h.fence + 1, // mutant: turn-fence
+		fence: h.fence + 1,
 	}, q)
 	if !h.l.renewals.Transfer(&h.entry, &next.entry, w.terms(), now, until.Add(turnTime)) {
 		return false
@@ -85,7 +85,7 @@ func (h *hold) handOff() bool {
 	t.handedOff, q.hold = true, next
 	q.recordRelease(h, now)
 	h.cancel(errReleased) // before the next holder wakes
-	h.reportReleased(nil) // and before its release can complete a Shutdown // mutant: handoff-reported
+	h.reportReleased(nil) // and before its release can complete a Shutdown
 	q.serve(result{held: &next.first})
 	switch {
 	case q.waiters.Len() == 0:

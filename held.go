@@ -64,7 +64,7 @@ func (h *Held) Token() string { return h.useToken() }
 // error if a request that carries it may still take effect, for example after a timeout.
 func (h *Held) WithToken(fn func(token string) error) error {
 	err := fn(h.useToken())
-	if err == nil { // mutant: token-in-flight
+	if err == nil {
 		h.returnToken()
 	}
 	return err

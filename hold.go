@@ -163,7 +163,7 @@ func (h *hold) matches(key any) bool {
 	case holdKey:
 		return k == holdKey{h.l, h.entry.Name}
 	case validHoldKey:
-		return k.l == h.l && !h.ended() // mutant: shutdown-ended-hold
+		return k.l == h.l && !h.ended()
 	}
 	return false
 }
@@ -180,7 +180,7 @@ func (h leaseEvents) Lost(loss lease.Loss) {
 	defer h.ctxMu.Unlock()
 	if !h.reportedLost {
 		h.reportedLost = true
-		h.l.events.push(h.caller, h.l.cfg.Observer.Lost, event) // mutant: observer-goroutine
+		h.l.events.push(h.caller, h.l.cfg.Observer.Lost, event)
 	}
 }
 
@@ -195,7 +195,7 @@ func (h leaseEvents) Late(slack time.Duration, err error) {
 func (h leaseEvents) Explain(st lease.Standing, notice *lease.Seal) lease.Loss {
 	loss, by := lossOf(st, h.entry.ID), notice
 	if by == nil && loss.Why == lease.Vanished && (h.shared || h.slots > 0) {
-		by = &st.Seal // one seal covers all broken holders but names only two // mutant: broken-readers-told
+		by = &st.Seal // one seal covers all broken holders but names only two
 	}
 	if loss.Why != lease.Broken && by != nil && by.By != "" { // mutant: break-reason
 		return lease.Loss{Why: lease.Broken, By: by.By, Reason: by.Reason}

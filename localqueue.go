@@ -107,7 +107,7 @@ func (qs *localQueues) enter(r *request) (*localQueue, *waiter) {
 			parent = qs.create(plain)
 		}
 		if parent.isHot(r.start) && r.l.ownerErr == nil {
-			r.owner, r.ownerKey = &r.l.cfg.Owner, "" // mutant: handoff-note
+			r.owner, r.ownerKey = &r.l.cfg.Owner, ""
 			return parent, parent.enqueue(r)
 		}
 		parent.children++
@@ -120,7 +120,7 @@ func (qs *localQueues) enter(r *request) (*localQueue, *waiter) {
 // omitsOwner reports whether enter would omit the request's Note and Labels whatever their values.
 // They then need not be encoded, which costs more than a handoff.
 func (qs *localQueues) omitsOwner(r *request) bool {
-	if r.o.Slots != 0 || !r.canQueueLocally() { // mutant: own-claim-keeps-note
+	if r.o.Slots != 0 || !r.canQueueLocally() {
 		return false
 	}
 	qs.mu.Lock()
@@ -294,5 +294,5 @@ func (q *localQueue) knownBusy(start lease.Instant) bool {
 	if q.heldLocally() || q.claims[0].last.State == lease.Waiting {
 		return true
 	}
-	return q.seenBusy >= start && elapsed.Now().Sub(q.seenBusy) < time.Second // mutant: contention-is-held
+	return q.seenBusy >= start && elapsed.Now().Sub(q.seenBusy) < time.Second
 }

@@ -67,7 +67,7 @@ func (o Options) check(f driver.Features) (Options, error) {
 		o.AttemptWait = DefaultAttemptWait
 	}
 	given := o.TTL
-	o.TTL = ceilMillisecond(o.TTL) // mutant: ttl-rounding
+	o.TTL = ceilMillisecond(o.TTL)
 	switch {
 	case o.TTL < f.MinTTL && given > 0 && given < time.Microsecond: // a number without its unit
 		return o, invalid("TTL %v is below the store's minimum of %v; write %d*time.Second for seconds", given, f.MinTTL, given)

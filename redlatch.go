@@ -145,7 +145,7 @@ func (l *Locker) Do(ctx context.Context, name string, o Options, fn func(ctx con
 	if err != nil {
 		return err
 	}
-	inner, cancel := joinContext(held.Context(), ctx) // mutant: do-caller-context
+	inner, cancel := joinContext(held.Context(), ctx)
 	defer func() {
 		cancel()
 		released := held.Unlock()

@@ -167,12 +167,12 @@ func (h *hold) reportReleased(err error) {
 func (h *hold) leave() error {
 	r, timeout := &h.release, callTimeout
 	if !r.trusted {
-		timeout = lostReleaseTimeout // mutant: lost-hold-release-time
+		timeout = lostReleaseTimeout
 	}
 	seal, deadline := h.releaseSeal(), time.Now().Add(timeout)
 	for failures := 1; ; failures++ {
 		lost, err := h.leaveOnce(seal, timeout)
-		if err == nil || lost != nil { // mutant: undone-release-retried
+		if err == nil || lost != nil {
 			return lost
 		}
 		if timeout = time.Until(deadline); timeout > 0 || r.lastErr == nil {
@@ -185,7 +185,7 @@ func (h *hold) leave() error {
 				continue
 			}
 		}
-		if driver.Done(err) { // mutant: done-release-not-repeated
+		if driver.Done(err) {
 			return err
 		}
 		return h.retryInBackground(seal, err)

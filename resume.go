@@ -87,7 +87,7 @@ func (r *request) renewToken(token lease.Token) (st lease.Standing, err error) {
 	st.Asked, st.Lease = renewal.Proven(out.Standing, sent, r.o.TTL)
 	terms, now := r.terms(), elapsed.Now()
 	terms.TTL = min(terms.TTL, st.Lease)
-	if !terms.Sufficient(st.Asked, terms.TTL, now) { // mutant: late-resume
+	if !terms.Sufficient(st.Asked, terms.TTL, now) {
 		return st, storeError(r.caller, tooSlow(now.Sub(st.Asked), terms.TTL))
 	}
 	return st, nil

@@ -103,7 +103,7 @@ func (r *releaseRetrier) run() {
 		time.Sleep(p.due.Sub(elapsed.Now()))
 		done := r.try(p)
 		r.mu.Lock()
-		if !done { // mutant: leave-retries
+		if !done {
 			r.pending.PushBack(p)
 		} else if r.stopAt != 0 {
 			r.stopAt = elapsed.Now().Add(closeGrace)

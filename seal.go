@@ -49,11 +49,11 @@ func (s sealRequest) at(now lease.Instant) lease.Seal {
 // releaseSeal combines the requested seal with HoldAtLeast.
 func (h *hold) releaseSeal() (seal sealRequest) {
 	requested := h.release.seal
-	if requested != nil && requested.unused { // mutant: all-seals-undone
+	if requested != nil && requested.unused {
 		return sealRequest{}
 	}
 	// A caller that gets ErrLost may undo its work, so a lost hold must not mark the work as done.
-	if requested != nil && h.release.trusted { // mutant: lost-hold-no-seal
+	if requested != nil && h.release.trusted {
 		seal = *requested
 	}
 	if h.atLeast > 0 {

@@ -170,5 +170,5 @@ func (q *localQueue) releasing(h *hold) <-chan struct{} {
 	if q.users > 1 {
 		return nil
 	}
-	return q.withdrawIfUnneeded() // mutant: line-last-out
+	return q.withdrawIfUnneeded()
 }

@@ -22,7 +22,7 @@ func (l *Locker) Shutdown(ctx context.Context) error {
 
 // beginRequest is like enter, for a call that can return a hold. The caller must call endRequest.
 func (l *Locker) beginRequest(ctx context.Context) error {
-	if l.draining.Err() != nil && !l.isHolder(ctx) { // mutant: shutdown-rejects
+	if l.draining.Err() != nil && !l.isHolder(ctx) {
 		return ErrClosed
 	}
 	// Counting first ensures that either closeIfUnused sees the request or enter rejects it.
@@ -49,7 +49,7 @@ func (l *Locker) removeUser() {
 func (l *Locker) closeIfUnused() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.users.Load() == 0 { // mutant: shutdown-waits
+	if l.users.Load() == 0 {
 		l.beginClose()
 	}
 }
@@ -61,8 +61,8 @@ func (l *Locker) isHolder(ctx context.Context) bool { return ctx.Value(validHold
 
 // closing returns a context that ends when the request must stop waiting and return ErrClosed.
 func (r *request) closing() context.Context {
-	if r.l.isHolder(r.caller) { // mutant: shutdown-nested-wait
+	if r.l.isHolder(r.caller) {
 		return r.l.ctx
 	}
-	return r.l.draining // mutant: shutdown-cancels-waits
+	return r.l.draining
 }

@@ -36,7 +36,7 @@ func (s *Store) claimFor(name string, c lease.Claim) *claim {
 	p := claimKey{name, c.ID}
 	k := s.claims[p]
 	if k == nil {
-		s.sweep() // mutant: silent-hold-forgotten
+		s.sweep()
 		k = &claim{turn: make(chan struct{}, 1), c: c}
 		s.claims[p] = k
 	}
@@ -140,7 +140,7 @@ func (s *Store) joinPrimary(ctx context.Context, name string, k *claim, c lease.
 		if k.last.State == lease.Waiting {
 			// A waiter's last poll may have too little time left for any response. That must not
 			// count as an outage, which would grant a lock that is known to be held.
-			timeout = s.o.Patience // mutant: ended-wait-no-outage
+			timeout = s.o.Patience
 		}
 	})
 	primary, err := callPrimary(s, ctx, timeout, func(ctx context.Context) (lease.Standing, error) { return s.primary.Join(ctx, name, request) })
@@ -155,7 +155,7 @@ func (s *Store) joinPrimary(ctx context.Context, name string, k *claim, c lease.
 		return primary, nil
 	case s.isDegraded(k):
 		// The hold is degraded, and another claim has the lock on the primary.
-		return lostTo(primary), nil // mutant: degraded-hold-ends
+		return lostTo(primary), nil
 	}
 	s.withLock(func() { k.sent = false })
 	primary.Ticket, primary.Room, primary.Ahead = 0, 0, max(primary.Ahead, 1)
@@ -201,12 +201,12 @@ func (s *Store) grantDegraded(ctx context.Context, name string, k *claim, local 
 	s.mu.Lock()
 	first := k.ticket == 0
 	if first {
-		k.ticket = fence // mutant: degraded-fence
+		k.ticket = fence
 	}
 	k.cause, k.waiting = cause, false
 	ref := driver.Ref{Name: name, Token: lease.Token{ID: k.c.ID, Ticket: k.localTicket, Owner: k.c.Owner}, TTL: k.c.TTL, Fence: fence}
 	st := local
-	st.Ticket, st.Degraded = k.ticket, cause // mutant: degraded-mark
+	st.Ticket, st.Degraded = k.ticket, cause
 	s.mu.Unlock()
 	if first {
 		s.local.Renew(ctx, []driver.Ref{ref}) // on failure, the clock still makes the next fence higher

@@ -246,7 +246,7 @@ func callPrimary[T any](s *Store, ctx context.Context, timeout time.Duration, f 
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	result, err := f(limited)
-	down := driver.Outage(err) // mutant: refusal-is-no-outage
+	down := driver.Outage(err)
 	if down && expired(ctx) {
 		return none, &driver.Fault{Kind: driver.Unavailable, Err: cmp.Or(ctx.Err(), context.DeadlineExceeded)}
 	}

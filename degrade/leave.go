@@ -65,7 +65,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		}
 	}
 	s.removeClaim(name, id)
-	if primary == 0 && sent { // mutant: unanswered-claim-left
+	if primary == 0 && sent {
 		s.undo(name, id, until)
 	}
 	return st, unconfirmed

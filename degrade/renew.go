@@ -124,7 +124,7 @@ func (s *Store) renewPrimary(ctx context.Context, refs []driver.Ref) []driver.Ou
 // both combines the outcomes of a full hold, which lasts only while both stores have it.
 func both(local, primary driver.Outcome) driver.Outcome {
 	switch {
-	case primary.Err != nil || primary.State != lease.Held: // mutant: whole-hold-ends
+	case primary.Err != nil || primary.State != lease.Held:
 		return primary
 	case local.Err != nil || local.State != lease.Held:
 		return local
@@ -188,8 +188,8 @@ func (s *Store) promote(name string, k *claim, local lease.Standing) {
 		st, err := s.joinPrimary(ctx, name, k, k.c, local)
 		if err == nil && (st.State == lease.Gone || st.State == lease.Left) {
 			st.State = lease.Gone
-			s.withLock(func() { k.lost = &st }) // mutant: loser-keeps-host-lock
-			s.Tell(driver.Notice{})             // trigger a renewal now
+			s.withLock(func() { k.lost = &st })
+			s.Tell(driver.Notice{}) // trigger a renewal now
 		}
 	})
 }

@@ -57,7 +57,7 @@ func Done(err error) bool {
 // An error without a [Fault] is an outage only if it is a timeout or a failed connection.
 func Outage(err error) bool {
 	if f, ok := errors.AsType[*Fault](err); ok {
-		return f.Kind == Unavailable && !f.Unrecognized && !f.Crowded // mutant: unrecognized-is-no-outage
+		return f.Kind == Unavailable && !f.Unrecognized && !f.Crowded
 	}
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return false // such as a missing password file, whose errno looks like a network error

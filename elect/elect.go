@@ -112,8 +112,8 @@ func term(ctx context.Context, held *redlatch.Held, o Options, lead func(ctx con
 	if o.Changed != nil {
 		o.Changed(true)
 		notifyEnd := sync.OnceFunc(func() { o.Changed(false) })
-		defer notifyEnd()                                    // before the next leader is notified // mutant: one-leader-told
-		defer context.AfterFunc(held.Context(), notifyEnd)() // lead may be slow to return // mutant: loss-told-first
+		defer notifyEnd()                                    // before the next leader is notified
+		defer context.AfterFunc(held.Context(), notifyEnd)() // lead may be slow to return
 	}
 	err = lead(termCtx, held)
 	cause := context.Cause(termCtx)

@@ -30,7 +30,7 @@ func decode(name string, rec Record) (*record.Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	if record.SteppedBack(r.Queue.Now, rec.Now) { // mutant: engine-clock-step
+	if record.SteppedBack(r.Queue.Now, rec.Now) {
 		r.Queue.Now = rec.Now
 	}
 	r.Queue.Advance(rec.Now.Truncate(time.Microsecond))
@@ -40,7 +40,7 @@ func decode(name string, rec Record) (*record.Record, error) {
 func parse(name string, rec Record) (r *record.Record, err error) {
 	if rec.Version == 0 {
 		// Expires exceeds the tickets of every deleted record. It matters once the clock is set back.
-		return record.New(name, uint64(max(rec.Expires.UnixMicro(), 0))), nil // mutant: engine-deleted-tickets
+		return record.New(name, uint64(max(rec.Expires.UnixMicro(), 0))), nil
 	}
 	var s stored
 	err = json.Unmarshal(rec.Data, &s)
@@ -70,7 +70,7 @@ func encode(r *record.Record) (Record, error) {
 	data, err := json.Marshal(stored{Format: formatVersion, At: q.Now.UnixMicro(), Text: r.Text()})
 
 	// A new record takes its tickets from the clock, so this one stays until the clock is past Last.
-	end := max(q.Now.Add(q.Seal().For).UnixMicro(), int64(q.Last)) // mutant: engine-keeps-last-ticket
+	end := max(q.Now.Add(q.Seal().For).UnixMicro(), int64(q.Last))
 	for i := range q.Claims {
 		end = max(end, q.Claims[i].Expires.UnixMicro())
 	}

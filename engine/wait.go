@@ -30,7 +30,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		holders := sort.Search(len(q.Claims), func(i int) bool { return !q.Claims[i].Held() })
 		waitersAhead.Store(int64(max(st.Ahead-holders, 0)))
 		changed := waitlist.Dated(st, 0).Rev != rev
-		return driver.Outcome{Standing: st}, changed && st.State != lease.Waiting // mutant: engine-confirms-grant
+		return driver.Outcome{Standing: st}, changed && st.State != lease.Waiting
 	}
 	ahead, moved := 0, driver.Now()
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (lease.Standing, time.Duration, error) {

@@ -232,10 +232,10 @@ func joinTxn(v *view, q *lease.Queue, results []joinResult) (t txn) {
 	if v.remembered { // it may predate a restore, after which revisions repeat
 		t.require(clientv3.Compare(clientv3.Value(v.keys.ticket()), "=", ticketText(v.last)))
 	}
-	t.do(putTicket(v.keys, q.Last, latest.Retention)) // mutant: last-ticket-increases
+	t.do(putTicket(v.keys, q.Last, latest.Retention))
 
 	// A claim placed by age is valid only behind this holder: see the package comment.
-	if belowLast { // mutant: aged-claim-needs-holder
+	if belowLast {
 		holder := v.claims[q.Claims[0].ID]
 		t.require(holder.unchanged(v.keys))
 		if holder.alive {

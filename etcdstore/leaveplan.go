@@ -143,7 +143,7 @@ func (s *Store) addSeal(ctx context.Context, t *txn, p *leavePlan) error {
 	if p.sealAdded {
 		p.requireNoGrants(t)
 	}
-	put, err := s.putSeal(ctx, p.keys, p.sealRecord(), p.worstCase()) // mutant: seal-outlasts-renewal
+	put, err := s.putSeal(ctx, p.keys, p.sealRecord(), p.worstCase())
 	t.do(put)
 	return err
 }

@@ -20,7 +20,7 @@ func notReader(c lease.Claim) bool { return c.Mode != lease.Shared }
 // joins in results committed at the given revision.
 func (s *Store) rememberReaders(v *view, q *lease.Queue, results []joinResult, revision int64) {
 	if len(results) == 1 || len(v.claims) >= maxRememberedReaders || v.seal.revision != 0 || len(v.expired) > 0 ||
-		slices.ContainsFunc(q.Claims, func(e lease.Entry) bool { return notReader(e.Claim) }) { // mutant: only-readers-remembered
+		slices.ContainsFunc(q.Claims, func(e lease.Entry) bool { return notReader(e.Claim) }) {
 		return
 	}
 	for _, r := range results {

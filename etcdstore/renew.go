@@ -118,8 +118,8 @@ func (s *Store) refresh(ctx context.Context, claims ...*claimState) ([]bool, err
 	confirmed := make([]bool, len(claims))
 	for i, c := range claims {
 		kvs := reads[i].Kvs
-		attached := len(kvs) == 1 && kvs[0].Lease == int64(c.Lease) // mutant: renewal-checks-lease
-		timely := !mayHaveExpired(c.sent, c.TTL)                    // mutant: keep-alive-before-expiry
+		attached := len(kvs) == 1 && kvs[0].Lease == int64(c.Lease)
+		timely := !mayHaveExpired(c.sent, c.TTL)
 		if attached && timely && acks.renewed(c.leases(), reads[i].Header.RaftTerm) {
 			confirmed[i], c.sent = true, sent
 		}
@@ -179,7 +179,7 @@ func (s *Store) renewIn(ctx context.Context, v *view, ref driver.Ref) (lease.Sta
 	if st.State == lease.Gone {
 		return waitlist.Dated(st, elapsed.Now()), true, nil
 	}
-	if st.State == lease.Held && c.Granted == 0 && v.unsettled() { // mutant: grant-after-expiry-commits
+	if st.State == lease.Held && c.Granted == 0 && v.unsettled() {
 		return lease.Standing{}, false, s.expire(ctx, v)
 	}
 	if q.Last > v.last {

@@ -20,5 +20,5 @@ func (c *storedClaim) reservedFor(now time.Time) time.Duration {
 // term and cluster ID. A restore resets the term.
 func (c *storedClaim) endsByClock(term, cluster uint64) bool {
 	restarted := c.Term != term || c.Cluster != 0 && c.Cluster != cluster
-	return c.isReservation() && restarted // mutant: reservation-by-lease
+	return c.isReservation() && restarted
 }

@@ -54,7 +54,7 @@ func (s storedSeal) left(now time.Time) time.Duration {
 		return 0
 	}
 	left := s.nominalLeft(now)
-	if left <= 0 && s.protectsHolder() { // mutant: broken-seal-by-lease
+	if left <= 0 && s.protectsHolder() {
 		return max(s.status.left, overdueSeal)
 	}
 	return left

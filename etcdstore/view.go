@@ -54,7 +54,7 @@ func (s *Store) viewOf(ctx context.Context, k keyspace, at span, header *pb.Resp
 	if err != nil {
 		return nil, err
 	}
-	if at.created != 0 && at.created != v.ticketCreated { // mutant: tickets-began-anew
+	if at.created != 0 && at.created != v.ticketCreated {
 		s.spans.set(k, span{})
 		return s.read(ctx, k)
 	}
@@ -97,13 +97,13 @@ func parseView(k keyspace, header *pb.ResponseHeader, kvs []*mvccpb.KeyValue) (*
 	for _, c := range v.claims {
 		c.seen = header.Revision
 		// The ticket key expires with the retention lease of the last client that joined.
-		v.last = max(v.last, c.token.Ticket) // mutant: last-ticket-from-claims
+		v.last = max(v.last, c.token.Ticket)
 		if c.endsByClock(v.term, header.ClusterId) && c.reservedFor(v.now) <= 0 {
 			v.expired = append(v.expired, c)
 			continue
 		}
 		if !c.alive && !c.Ending {
-			if c.Term == v.term { // mutant: early-revocation
+			if c.Term == v.term {
 				v.expired = append(v.expired, c)
 				continue
 			}

@@ -104,7 +104,7 @@ func (e *StaleError) Is(target error) bool { return target == ErrStale }
 // A holder may write repeatedly. A zero fence is rejected, as is a fence that another holder has
 // used.
 func (t Token) Admits(next Token) error {
-	if next.Fence > t.Fence || next == t && next.Fence > 0 { // mutant: used-fence
+	if next.Fence > t.Fence || next == t && next.Fence > 0 {
 		return nil
 	}
 	return &StaleError{Got: next, Last: t}

@@ -15,7 +15,7 @@ func SetHeader(r *http.Request, h Hold) { r.Header.Set(Header, Of(h).String()) }
 func FromRequest(r *http.Request) (Token, error) {
 	switch fields := r.Header.Values(Header); len(fields) {
 	case 0:
-		return Token{}, errMissing // mutant: fence-required
+		return Token{}, errMissing
 	case 1:
 		t, err := Parse(fields[0])
 		if err == nil && t == (Token{}) {

@@ -37,7 +37,7 @@ func GuardMySQLTx(ctx context.Context, tx *sql.Tx, resource string, t Token) err
 	}
 	// The number of affected rows cannot distinguish a stale holder from one that repeats its
 	// fence. A locking read returns the current row, whatever the transaction's snapshot.
-	const query = "SELECT fence, holder FROM redlatch_fences WHERE resource = UNHEX(?) FOR UPDATE" // mutant: mysql-fence-current
+	const query = "SELECT fence, holder FROM redlatch_fences WHERE resource = UNHEX(?) FOR UPDATE"
 	var last Token
 	if err := tx.QueryRowContext(ctx, query, key).Scan(&last.Fence, &last.Holder); err != nil {
 		return err

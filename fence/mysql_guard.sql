@@ -3,5 +3,5 @@
 -- an assignment sees the earlier ones.
 INSERT INTO redlatch_fences (resource, fence, holder) VALUES (UNHEX(?), ?, ?)
 ON DUPLICATE KEY UPDATE
-    holder = IF(fence < ?, ?, holder), -- mutant: mysql-fence-compares
+    holder = IF(fence < ?, ?, holder),
     fence = GREATEST(fence, ?)

@@ -21,12 +21,12 @@ type resourceState struct {
 func (r *Register) Write(resource string, t Token, write func() error) error {
 	w := r.of(resource)
 	w.mu.Lock()
-	defer w.mu.Unlock() // mutant: one-write-a-time
+	defer w.mu.Unlock()
 
 	if err := w.by.Admits(t); err != nil {
 		return err
 	}
-	w.by = t // mutant: register-remembers
+	w.by = t
 	return write()
 }
 

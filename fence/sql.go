@@ -30,7 +30,7 @@ func GuardTx(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
 	if err != nil {
 		return err
 	}
-	if changed, err := res.RowsAffected(); err != nil || changed == 1 { // mutant: sql-rows-checked
+	if changed, err := res.RowsAffected(); err != nil || changed == 1 {
 		return err
 	}
 	var last Token

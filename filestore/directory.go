@@ -28,7 +28,7 @@ func (d *directory) open() (err error) {
 	if err := d.checkAncestors(); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(d.dir, 0o700); err != nil { // mutant: private-directory
+	if err := os.MkdirAll(d.dir, 0o700); err != nil {
 		return d.fault("", "", err)
 	}
 	if err := d.checkAncestors(); err != nil { // another user may have created part of the path first
@@ -125,7 +125,7 @@ func (d *directory) checkDir(root *os.Root, sub string) (fs.FileInfo, error) {
 func openRegular(root *os.Root, file string, flag int) (*os.File, error) {
 	info, err := root.Lstat(file)
 	if err == nil {
-		if !info.Mode().IsRegular() { // mutant: no-symlink
+		if !info.Mode().IsRegular() {
 			return nil, notRegular(file)
 		}
 		if err := foreign(info); err != nil {

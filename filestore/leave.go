@@ -40,7 +40,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	}
 	st := l.standing
 	st.Once = true
-	if st.State == lease.Held && seal.By != "" { // mutant: file-break-tells
+	if st.State == lease.Held && seal.By != "" {
 		s.notifyBroken(driver.Notice{Name: name, ID: id, Seal: seal}, l.stores)
 	}
 	return waitlist.Dated(st, sent), nil

@@ -47,7 +47,7 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 		})
 		select {
 		case <-done:
-		case <-time.After(shardHeadStart): // mutant: taken-file-isolated
+		case <-time.After(shardHeadStart):
 		}
 	}
 	work.Wait()
@@ -175,7 +175,7 @@ func (s *Store) updateLocked(sh *shard, name string, f func(*record, time.Time, 
 	}
 	before := r.Marks()
 	dead := s.livenessCheck()
-	now := r.settle(s.host, dead) // mutant: dead-claim-removed
+	now := r.settle(s.host, dead)
 	opErr := f(r, now, dead)
 	grows := body == nil || len(r.Queue.Claims) > len(before)
 	save := s.save
@@ -227,7 +227,7 @@ func (s *Store) save(sh *shard, file string, r *record, body []byte, grows bool)
 	write := func() error { return s.replace(sh, file, append(head, after...), r.needsSync()) }
 	if !grows {
 		err = s.withReserve(write)
-	} else if err = s.reserveSpace(); err == nil { // mutant: reserve-before-claim
+	} else if err = s.reserveSpace(); err == nil {
 		err = write()
 	}
 	if err != nil {

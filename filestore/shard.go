@@ -74,7 +74,7 @@ func (s *Store) lockShard(ctx context.Context, sh *shard) error {
 			return nil
 		}
 		if err == nil {
-			err = s.checkOpen() // mutant: closed-store
+			err = s.checkOpen()
 		}
 		if err == nil && !elapsed.Pause(ctx, pause/2+rand.N(pause)) {
 			err = s.shardTimeout(ctx, sh)

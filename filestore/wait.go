@@ -46,7 +46,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 func (s *Store) unchanged(name string, seen pollState) bool {
 	text, err := s.text(stored.FileName(name))
 	return err == nil && bytes.HasPrefix(text, []byte(seen.head)) && elapsed.Now() < seen.due && s.inPlace() == nil &&
-		!slices.ContainsFunc(seen.holders, s.dead) // mutant: look-for-dead
+		!slices.ContainsFunc(seen.holders, s.dead)
 }
 
 // standing returns the claim's standing. It renews a newly granted claim, so that the lease starts

@@ -98,7 +98,7 @@ func (c *Cached[T]) read(ctx context.Context, key string) (T, string, error) {
 		return zero, "", err
 	}
 	rest, current := bytes.CutPrefix(entry, []byte(string(version)+" "))
-	if !current { // mutant: cached-version
+	if !current {
 		return zero, "", nil
 	}
 	if value, ok := decode[T](rest); ok {

@@ -117,7 +117,7 @@ type loadKey struct {
 // lead runs l for all of its waiters. If f panics, they retry.
 func (g *Group) lead(ctx context.Context, l *load, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
 	defer g.leave(key, l)
-	l.abandoned = true // mutant: panic-told
+	l.abandoned = true
 	l.value, l.err = g.load(ctx, key, good, func(ctx context.Context) (string, error) {
 		return f(context.WithValue(ctx, loadKey{g, key}, true))
 	})

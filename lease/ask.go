@@ -57,7 +57,7 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 		switch {
 		case a.joined && !enough: // mutant: late-answer
 			return TooLate
-		case !a.joined && (!enough || a.Confirm): // mutant: old-grant-confirmed
+		case !a.joined && (!enough || a.Confirm):
 			a.Last.State = Gone // so that the next call is a Join
 			return LookAgain
 		}
@@ -77,7 +77,7 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 // sent only once.
 func (a *Ask) Owes(now Instant, ttl time.Duration) (until Instant, owes bool) {
 	last := a.Sent
-	if a.Looks > 1 { // mutant: long-wait-leave
+	if a.Looks > 1 {
 		last = now
 	}
 	return last.Add(ttl + Drift(ttl)), a.Sent != 0 && !a.refused // mutant: cancelled-acquire-leaves

@@ -105,7 +105,7 @@ func (t Terms) usable(lease time.Duration) time.Duration { return lease - Drift(
 
 // Asked records a call that may extend the lease by ttl, even if it gets no response.
 func (k *Keeper) Asked(now Instant, ttl time.Duration) {
-	k.ends = max(k.ends, now.Add(ttl+Drift(ttl))) // mutant: release-until-lease-end
+	k.ends = max(k.ends, now.Add(ttl+Drift(ttl)))
 }
 
 // Sent records that a renewal was sent.
@@ -121,7 +121,7 @@ func (k *Keeper) Renewed(now, sent Instant, lease time.Duration) Order {
 	if o := k.Tick(now); o.Lost != nil || k.done {
 		return o // a late response cannot revive the hold
 	}
-	k.trust(sent, lease) // mutant: ask-trust-from-send
+	k.trust(sent, lease)
 	return k.Tick(now)
 }
 
@@ -176,7 +176,7 @@ func (k *Keeper) Tick(now Instant) Order {
 	switch {
 	case now >= k.maxHold() && k.maxHold() <= k.stop(): // report whichever limit was reached first
 		k.loss = &Loss{Why: HeldTooLong, At: now, After: k.terms.MaxHold}
-	case now >= k.stop() && k.failing: // mutant: trust-end-told
+	case now >= k.stop() && k.failing:
 		k.loss = &Loss{Why: Unreachable, At: now, After: now.Sub(k.acked), Cause: k.cause}
 	case now >= k.stop():
 		k.loss = &Loss{Why: Expired, At: now, After: now.Sub(k.start)}
@@ -255,16 +255,16 @@ func (k *Keeper) trust(asked Instant, lease time.Duration) {
 	k.acked, k.failing = asked, false
 	third := max(usable-k.terms.StopMargin, 0) / 3
 	k.next = asked.Add(third)
-	if late := asked.Sub(k.plan); late > -third/10 && third > 0 { // mutant: renewals-apart
+	if late := asked.Sub(k.plan); late > -third/10 && third > 0 {
 		k.next = k.next.Add(-(late % third))
 	}
 	k.plan = k.next
 }
 
-func (k *Keeper) stop() Instant { return k.until.Add(-k.terms.StopMargin) } // mutant: stop-margin
+func (k *Keeper) stop() Instant { return k.until.Add(-k.terms.StopMargin) }
 
 func (k *Keeper) maxHold() Instant {
-	if k.terms.MaxHold == 0 { // mutant: max-hold
+	if k.terms.MaxHold == 0 {
 		return Never
 	}
 	if end := k.start.Add(k.terms.MaxHold); end > k.start {

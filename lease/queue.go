@@ -101,7 +101,7 @@ func (q *Queue) grant() {
 	used := 0
 	for i := range q.Claims {
 		e := &q.Claims[i]
-		used += e.weight() // mutant: count-readers
+		used += e.weight()
 		if used > e.capacity() {
 			return
 		}
@@ -272,8 +272,8 @@ func (q *Queue) Leave(id string, ticket uint64, s Seal, now time.Time) Standing 
 		return q.gone()
 	}
 	if i < 0 {
-		st := q.gone()                      // includes the old seal, which tells a broken holder who broke it
-		q.SetLeft(id, q.Now.Add(Tombstone)) // mutant: early-leave-remembered
+		st := q.gone() // includes the old seal, which tells a broken holder who broke it
+		q.SetLeft(id, q.Now.Add(Tombstone))
 		if q.seal.Victim == id && s.By == "" {
 			q.seal, q.until = Seal{}, time.Time{}
 			q.grant()

@@ -38,7 +38,7 @@ func (s Seal) merge(t Seal) Seal {
 		return t
 	}
 	key := padded(s.Victim)[:idLen/2] + padded(t.Victim)[idLen/2:]
-	if s.For > t.For { // mutant: longest-seal
+	if s.For > t.For {
 		t = s
 	}
 	if t.Victim = key; key == noVictim {

@@ -72,7 +72,7 @@ func (b *backend) withConn(ctx context.Context, f func(*sql.Conn) error) error {
 		if err != nil {
 			return b.fault(ctx, err)
 		}
-		if inTransaction(conn) { // mutant: mysql-open-transaction
+		if inTransaction(conn) {
 			err = errOpenTransaction
 		} else {
 			err = f(conn)

@@ -64,7 +64,7 @@ func (b *backend) Swap(ctx context.Context, old, next engine.Record) (swapped bo
 		write = fmt.Sprintf("UPDATE %s SET version = %d, expires = %d, queue = x'%x' WHERE name = x'%x' AND version = %d",
 			t.name, next.Version, next.Expires.UnixMicro(), next.Data, next.Name, old.Version)
 	}
-	write += " AND " + sessionSQL + " = 0" // mutant: mysql-write-checks-session
+	write += " AND " + sessionSQL + " = 0"
 	err = b.withConn(ctx, func(conn *sql.Conn) error {
 		result, err := conn.ExecContext(ctx, write)
 		if err != nil {

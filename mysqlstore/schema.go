@@ -116,7 +116,7 @@ func (b *backend) describe(ctx context.Context, conn *sql.Conn) (*table, error) 
 	if _, err := fmt.Sscanf(comment.String, "redlatch schema %d", &version); err == nil && version > schemaVersion {
 		return nil, refusal("the table %s: %w (schema %d, this release supports up to %d): upgrade", t.name, lease.ErrNewer, version, schemaVersion)
 	}
-	if problem := checkDefinition(engine.String, columns.String, keys.String); problem != "" { // mutant: mysql-table-definition
+	if problem := checkDefinition(engine.String, columns.String, keys.String); problem != "" {
 		return nil, &driver.Fault{Kind: driver.Misplaced, Err: fmt.Errorf(
 			"the table %s cannot keep locks safely: %s; use another table, or replace it with:\n%s", t.name, problem, b.schema())}
 	}

@@ -61,7 +61,7 @@ func countAttempt(ctx context.Context, locks *redlatch.Locker, held *redlatch.He
 				spent.Attempts = append(spent.Attempts, *a)
 			}
 			continue
-		case counting: // by a run that lost the job's lock but may still start // mutant: attempt-taken-once
+		case counting: // by a run that lost the job's lock but may still start
 			if taken.Holder != nil {
 				spent.Attempts = append(spent.Attempts, Attempt{By: taken.Holder.Owner.Name, At: time.Now()})
 			}
@@ -71,7 +71,7 @@ func countAttempt(ctx context.Context, locks *redlatch.Locker, held *redlatch.He
 		}
 		now := time.Now()
 		text, _ := json.Marshal(attemptText{held.Owner().Name, now.UnixMilli()}) // cannot fail
-		return place.Seal(w.sealTime(asked, now, now), string(text))             // mutant: started-attempt-counted
+		return place.Seal(w.sealTime(asked, now, now), string(text))
 	}
 	return spent
 }

@@ -35,7 +35,7 @@ func (k Kind) String() string {
 
 // Check returns ErrConflict if name, which has a record of kind k, cannot be used as want.
 func (k Kind) Check(name string, want Kind) error {
-	if k == "" || want == "" || (k == KindCache) == (want == KindCache) { // mutant: record-kind
+	if k == "" || want == "" || (k == KindCache) == (want == KindCache) {
 		return nil
 	}
 	return fmt.Errorf("%w: %q is in use as %v, not as %v: use another name", redlatch.ErrConflict, name, k, want)

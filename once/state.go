@@ -114,13 +114,13 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 	if done := DoneOf(key, err); done != nil && done.Kind == KindCache {
 		return false, done.Kind.Check(key, KindMark)
 	}
-	if marks(err) { // mutant: running-is-not-done
+	if marks(err) {
 		return false, nil
 	}
 	if err != nil {
 		return false, err
 	}
-	if seal || held.Degraded() != nil { // mutant: mark-is-detached
+	if seal || held.Degraded() != nil {
 		// A degraded hold is stored in files and, like a process-bound one, ends with this process.
 		d := newDone(held, now, "", nil)
 		d.Kind = KindMark

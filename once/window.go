@@ -142,7 +142,7 @@ func (w Window) sealTime(asked, start, now time.Time) time.Duration {
 	}
 	// The run belongs to the window in the lock's name. If the clock has been corrected since, that
 	// window may be years away.
-	return min(max(w.slot(asked).next.Sub(now), 0)+Skew, MaxWindow) // mutant: date-checked
+	return min(max(w.slot(asked).next.Sub(now), 0)+Skew, MaxWindow)
 }
 
 func (w Window) check() error {

@@ -38,7 +38,7 @@ func collect[T any](ctx context.Context, q querier, decode func(scan) (T, error)
 		// is canceled while it waits for a standby reports success.
 		err = ctx.Err()
 	}
-	if err != nil { // mutant: pg-failed-rows
+	if err != nil {
 		return nil, err
 	}
 	return all, nil

@@ -46,7 +46,7 @@ func (r *record) accounted() bool {
 		return false
 	}
 	_, removed := r.holderChanges()
-	return r.wasAccounted && !removed || r.conflictsWithGuard() // mutant: pg-guarded-slot
+	return r.wasAccounted && !removed || r.conflictsWithGuard()
 }
 
 func (r *record) heldAs(mode lease.Mode) bool {

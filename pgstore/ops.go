@@ -92,7 +92,7 @@ const slowCommit = 100 * time.Millisecond
 // operator or a watchdog cancels a commit that is stuck waiting for a standby, the server reports
 // success with a warning, and the application's connections do not show us warnings.
 func (s *Store) confirmSlowGrant(ctx context.Context, t *table, name string, res result, op operation) result {
-	if res.State != lease.Held || !res.synchronous || s.o.SingleConnection || elapsed.Now().Sub(res.Asked) < slowCommit { // mutant: pg-slow-grant
+	if res.State != lease.Held || !res.synchronous || s.o.SingleConnection || elapsed.Now().Sub(res.Asked) < slowCommit {
 		return res
 	}
 	return s.submit(ctx, target{s.conns.Load().renew, t, name}, op)[0]
@@ -139,7 +139,7 @@ func leaveOp(id string, ticket uint64, seal lease.Seal, attempted bool) operatio
 		if st.State == lease.Held && seal.By != "" {
 			r.notices = append(r.notices, [2]string{r.inbox[id], breakPayload(r.name, id, seal)})
 		}
-		if seal.Closed() && st.Seal.Closed() { // mutant: pg-seal-writes
+		if seal.Closed() && st.Seal.Closed() {
 			r.mustWrite = true // the seal may be from an unacknowledged attempt of this call
 		}
 		return st, nil

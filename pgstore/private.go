@@ -99,7 +99,7 @@ func (p *privatePool) withConn(ctx context.Context, f func(*pgx.Conn) error) err
 		delete(data, unreplicatedKey)
 		err := f(c)
 		switch {
-		case data[unreplicatedKey] != nil: // mutant: pg-canceled-commit
+		case data[unreplicatedKey] != nil:
 			return errUnreplicated
 		case err != nil && c.IsClosed() && ctx.Err() == nil && state(err) != readOnly:
 			return fmt.Errorf("%w: %w", errConnLost, err)

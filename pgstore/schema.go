@@ -112,7 +112,7 @@ func locate(ctx context.Context, q querier) (*table, error) {
 		return nil, err
 	case !hasSchema:
 		return nil, errNoSchema
-	case hidden: // mutant: pg-row-security
+	case hidden:
 		return nil, errHidden
 	case schema == "":
 		return &table{server: server}, checkOtherSchemas(ctx, q)
@@ -124,7 +124,7 @@ func locate(ctx context.Context, q querier) (*table, error) {
 // checkOtherSchemas returns an error if a new table could split the database's locks by accident.
 func checkOtherSchemas(ctx context.Context, q querier) error {
 	schemas, err := collect(ctx, q, column[string], elsewhereSQL)
-	if err != nil || len(schemas) == 0 { // mutant: pg-second-table
+	if err != nil || len(schemas) == 0 {
 		return err
 	}
 	return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf(

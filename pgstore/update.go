@@ -61,7 +61,7 @@ func apply(row row, sent lease.Instant, guarded bool, ops []operation) (draft, e
 		st, err := op(r)
 		st.Lease = r.limitLease(st)
 		results[i].Outcome = driver.Outcome{Standing: waitlist.Dated(st, sent), Err: err}
-		if st.State == lease.Held { // mutant: pg-grant-writes
+		if st.State == lease.Held {
 			r.mustWrite = true // a read can see a commit that no standby has
 		}
 	}

@@ -96,7 +96,7 @@ func (s *Store) removeClaim(k *claim) {
 	p := claimKey{k.name, k.id}
 	if s.claims[p] == k {
 		delete(s.claims, p)
-		if k.anyBusy() { // mutant: claim-calls-awaited
+		if k.anyBusy() {
 			s.pending[p] = k.states
 		}
 	}

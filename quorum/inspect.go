@@ -138,7 +138,7 @@ func prevailing(seals []lease.Seal, enough int) lease.Seal {
 		}
 	}
 	return slices.MaxFunc(candidates, func(a, b candidate) int {
-		if a.count >= enough && b.count >= enough { // mutant: replaced-seal-loses
+		if a.count >= enough && b.count >= enough {
 			return cmp.Compare(a.For, b.For)
 		}
 		return cmp.Or(cmp.Compare(a.count, b.count), cmp.Compare(b.For, a.For))

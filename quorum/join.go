@@ -58,7 +58,7 @@ func (s *Store) awaitRollback(k *claim) {
 }
 
 func (s *Store) checkTTL(ttl time.Duration) error {
-	if ttl > s.o.LongestTTL { // mutant: longest-ttl
+	if ttl > s.o.LongestTTL {
 		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf(
 			"TTL %v exceeds the quorum's limit of %v: use a shorter TTL, or raise the limit on all clients of these servers", ttl, s.o.LongestTTL)}
 	}
@@ -83,7 +83,7 @@ func (s *Store) try(ctx context.Context, k *claim, c lease.Claim) (lease.Standin
 		}
 		st, split, err := r.standing()
 		if st.State == lease.Left {
-			s.awaitRollback(k) // mutant: left-claim-hidden
+			s.awaitRollback(k)
 		}
 		if st.State == lease.Held {
 			if duplicates := r.checkDistinct(ctx); duplicates != nil {
@@ -91,7 +91,7 @@ func (s *Store) try(ctx context.Context, k *claim, c lease.Claim) (lease.Standin
 				return lease.Standing{}, duplicates
 			}
 		}
-		if over := st.State == lease.Gone; err != nil || !over && (!split || n == maxRounds) { // mutant: lease-over-in-round
+		if over := st.State == lease.Gone; err != nil || !over && (!split || n == maxRounds) {
 			return st, err
 		}
 		// Random jitter keeps the competing claims from colliding again.

@@ -28,7 +28,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		seal = lease.Seal{} // otherwise, servers that granted a round in flight would store the seal
 	}
 	l := &release{
-		s: s, name: name, sentAt: sentAt, fence: max(ticket, fence), poll: vote.NewPoll(len(s.members)), errs: make([]error, len(s.members)), once: true, // mutant: hold-keeps-fence
+		s: s, name: name, sentAt: sentAt, fence: max(ticket, fence), poll: vote.NewPoll(len(s.members)), errs: make([]error, len(s.members)), once: true,
 		seal: seal, needsSeal: seal.Closed() && seal.By == "",
 	}
 	type response struct {
@@ -49,7 +49,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		s.work.Go(func() {
 			st, err := s.leaveAt(m, job)
 			if err != nil && kindOf(err) == driver.Unavailable {
-				m.undo(job) // mutant: unheard-release-kept
+				m.undo(job)
 			} else {
 				job.finish()
 			}
@@ -177,11 +177,11 @@ func (l *release) record(i int, st lease.Standing, err error) bool {
 			l.gone.Seal = st.Seal
 		}
 	}
-	return l.poll.Answered() && l.poll.State() != vote.Open && !l.sealMissing() // mutant: failed-server-not-awaited
+	return l.poll.Answered() && l.poll.State() != vote.Open && !l.sealMissing()
 }
 
 // sealMissing reports whether a required seal is not known to be on a majority.
-func (l *release) sealMissing() bool { return l.needsSeal && l.closed < vote.Majority(len(l.errs)) } // mutant: seal-majority
+func (l *release) sealMissing() bool { return l.needsSeal && l.closed < vote.Majority(len(l.errs)) }
 
 // maySeal reports whether the failed members could complete that majority.
 func (l *release) maySeal() bool {

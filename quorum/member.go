@@ -52,7 +52,7 @@ func (m *member) call(ctx context.Context, f func(ctx context.Context) error) er
 		return err // cancellation is not a server failure
 	}
 	m.last = err
-	if responded || ctx.Err() == nil { // neither is the caller's shorter deadline // mutant: no-time-is-no-silence
+	if responded || ctx.Err() == nil { // neither is the caller's shorter deadline
 		m.breaker.Report(elapsed.Now(), responded)
 	}
 	return err
@@ -92,7 +92,7 @@ func (m *member) age(n lease.Node) time.Duration {
 	began := now.Add(-n.Uptime)
 	switch m.run.id {
 	case n.ID:
-		began = max(began, m.run.began) // mutant: uptime-that-jumps
+		began = max(began, m.run.began)
 	case "":
 		m.run = run{id: n.ID, first: now}
 	default:

@@ -238,7 +238,7 @@ func (s *Store) Close() error {
 	s.mu.Lock()
 	s.closed = true
 	s.mu.Unlock()
-	timer := time.AfterFunc(min(s.o.NodeTimeout, closeTimeout), s.stop) // mutant: close-awaits-releases
+	timer := time.AfterFunc(min(s.o.NodeTimeout, closeTimeout), s.stop)
 	s.work.Wait()
 	timer.Stop()
 	s.stop()

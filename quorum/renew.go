@@ -26,7 +26,7 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	var at []int          // their indices
 	for i, ref := range refs {
 		if err := s.checkTTL(ref.TTL); err != nil {
-			outcomes[i].Err = err // mutant: refused-renewal-not-sent
+			outcomes[i].Err = err
 			continue
 		}
 		if s.outdated(ref.Name, ref.Token.ID, ref.Token.Ticket) {
@@ -226,7 +226,7 @@ func (r *renewal) held(j int) lease.Standing {
 
 	if k := r.s.claims[claimKey{ref.Name, ref.Token.ID}]; k != nil && k.held {
 		k.until = max(k.until, r.sentAt.Add(st.Lease))
-		r.s.restore(k, ref) // mutant: forgotten-hold-restored
+		r.s.restore(k, ref)
 	}
 	return st
 }

@@ -31,7 +31,7 @@ func (s *Store) restore(k *claim, ref driver.Ref) {
 	}
 	// Match the lease on the other members. A renewal that only checks the hold may have a shorter
 	// TTL.
-	ttl := max(ref.TTL, k.until.Sub(elapsed.Now())) // mutant: put-back-lease
+	ttl := max(ref.TTL, k.until.Sub(elapsed.Now()))
 	c := lease.Claim{ID: k.id, Owner: ref.Token.Owner, TTL: ttl, Fence: k.fence, NoWait: true, OnSeal: lease.SealFail}
 	for i := range s.members {
 		if !k.states[i].missed || k.states[i].busy != nil {

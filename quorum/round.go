@@ -42,7 +42,7 @@ type round struct {
 
 // runRound runs one round for the claim. The caller holds k.turn.
 func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim) (*round, error) {
-	c.Hint = !c.NoWait // mutant: quorum-asks-hint
+	c.Hint = !c.NoWait
 	c.NoWait, c.Vote, c.Longest, c.OnSeal, c.MaxWaiters, c.Room, c.Age = true, true, s.o.LongestTTL, lease.SealFail, 0, 0, 0
 	r := &round{
 		s: s, k: k, sentAt: elapsed.Now(), done: make(chan struct{}),
@@ -100,7 +100,7 @@ func (r *round) join(i int) {
 	m := r.s.members[i]
 	err := errBusy
 	reserved := r.s.reserve(r.k, i)
-	if reserved && r.isOver() { // mutant: ended-round-no-call
+	if reserved && r.isOver() {
 		// The round ended while this goroutine waited. A later round may have acquired the lock on
 		// this member under the same ID, and rolling back this request would release it.
 		r.s.unreserve(r.k, i)
@@ -133,7 +133,7 @@ func (r *round) join(i int) {
 		r.errs[i] = durableErr
 	}
 	if r.over {
-		r.resolveGrant(i) // mutant: late-answer-read
+		r.resolveGrant(i)
 		return
 	}
 	r.step()
@@ -197,7 +197,7 @@ func (s *Store) reserve(k *claim, i int) bool {
 	for {
 		s.mu.Lock()
 		busy := k.states[i].busy
-		if busy == nil { // mutant: undo-before-round
+		if busy == nil {
 			k.states[i].busy = make(chan struct{})
 			s.mu.Unlock()
 			return true
@@ -245,7 +245,7 @@ func (r *round) record(i int) {
 }
 
 // counts reports whether a server may vote, meaning that it cannot have lost an unexpired lock.
-func (s *Store) counts(n lease.Node) bool { return n.Durable || n.Uptime >= s.o.LongestTTL } // mutant: restarted-server-no-vote
+func (s *Store) counts(n lease.Node) bool { return n.Durable || n.Uptime >= s.o.LongestTTL }
 
 // learn records the fences, clock and server ID in member i's response. It returns the index of
 // another member with the same ID, or -1.
@@ -375,7 +375,7 @@ func (r *round) resolveGrant(i int) {
 	}
 	ticket := r.responses[i].Ticket
 	r.s.mu.Lock()
-	keeps := r.won && !r.k.gone // mutant: lost-round-undone
+	keeps := r.won && !r.k.gone
 	r.s.mu.Unlock()
 	if keeps {
 		r.s.free(r.k, i, ticket)

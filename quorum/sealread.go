@@ -40,13 +40,13 @@ func (s *Store) inspectSeal(ctx context.Context, name string, read *vote.SealRea
 		if err == nil {
 			read.Copies = append(read.Copies, vote.Copy{Store: m.Store, Seal: q.Seal(), Last: q.Last})
 		}
-		if counts[r]++; counts[r] == majority { // mutant: seal-read-majority
+		if counts[r]++; counts[r] == majority {
 			time.AfterFunc(sealReadGrace, cancel)
 		}
 		return q, err
 	})
 	// The read would fail even with all servers up, so it must not look like an outage.
-	if counts[response{denied: true}] >= majority { // mutant: seal-read-denied
+	if counts[response{denied: true}] >= majority {
 		err = &driver.Fault{Kind: driver.Denied, Err: err}
 	}
 	return q, err

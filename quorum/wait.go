@@ -65,7 +65,7 @@ func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, erro
 	sentAt := elapsed.Now()
 	q, err := s.Inspect(ctx, name)
 	st := q.Standing(id, q.Now)
-	st.Lease = 0 // mutant: quorum-read-lease
+	st.Lease = 0
 	return waitlist.Dated(st, sentAt), err
 }
 
@@ -89,8 +89,8 @@ func (s *Store) onHint(i int, name string) {
 	l.hints[i] = true
 	delay := hintDelay
 	if len(l.hints) >= vote.Majority(len(s.members)) {
-		delay = 0 // mutant: hint-not-delayed
+		delay = 0
 	}
-	l.due = min(l.due, elapsed.Now().Add(delay)) // mutant: hint-followed
+	l.due = min(l.due, elapsed.Now().Add(delay))
 	s.waiting.WakeFirst(name)
 }

@@ -44,7 +44,7 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	k.Doubt = k.Doubt || res.err != nil || !s.kind.Direct // mutant: resent-join-in-doubt
+	k.Doubt = k.Doubt || res.err != nil || !s.kind.Direct
 	switch {
 	case res.err != nil && (res.applied || ctx.Err() != nil || s.kind.ResentAfter == protocol.NeverResent && protocol.ServerCode(res.err) == ""):
 		return lease.Standing{}, s.explain(k.Name, res.err)
@@ -63,7 +63,7 @@ func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Stand
 	lock := s.keys.lock(k.Name)
 	keys := []string{lock, s.keys.aux(lock, "w")}
 	ticket := strconv.AppendUint(make([]byte, 0, 20), k.Ticket, 10)
-	r := &request{ctx: ctx, keys: keys, head: lease.TokenHead(k.ID) + string(ticket) + "."} // mutant: batch-release-ticket
+	r := &request{ctx: ctx, keys: keys, head: lease.TokenHead(k.ID) + string(ticket) + "."}
 	sent := elapsed.Now()
 	res := s.batchersFor(ctx, lock).releases.do(r)
 	if res.applied {
@@ -175,7 +175,7 @@ func (s *Store) setResults(group []*request, response protocol.Result) {
 	ticket, skipped, err := protocol.ParseBatch(response, len(group))
 	res := result{err: err}
 	if err == nil {
-		res = result{applied: true, ticket: ticket, err: response.Wait.Confirmed()} // mutant: batch-replicas
+		res = result{applied: true, ticket: ticket, err: response.Wait.Confirmed()}
 	}
 	for _, r := range group {
 		r.result = res

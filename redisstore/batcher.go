@@ -68,7 +68,7 @@ func (b *batcher) do(r *request) result {
 	select {
 	case <-r.done:
 		return r.result
-	case <-r.ctx.Done(): // mutant: batch-deadline
+	case <-r.ctx.Done():
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -88,7 +88,7 @@ func (b *batcher) armTimer() {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		b.timerArmed = false
-		if len(b.queue) > 0 { // mutant: batch-passes-hung-call
+		if len(b.queue) > 0 {
 			b.startSender()
 			b.armTimer()
 		}

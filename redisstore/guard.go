@@ -58,7 +58,7 @@ const (
 		"if type(guard[1]) == 'table' and not string.find(guard[1].err, '^WRONGTYPE') then return guard[1] end " +
 		"if type(guard[1]) == 'string' and string.byte(guard[1]) == 42 and " +
 		"type(redis.pcall('HGET', guard[3], string.match(guard[2], '^[^.]*'))) == 'string' then return { 2 } end " +
-		"if guard[1] ~= guard[2] then local set = redis.pcall('HDEL', guard[3], '!') " + // mutant: guard-compares
+		"if guard[1] ~= guard[2] then local set = redis.pcall('HDEL', guard[3], '!') " +
 		"if type(set) == 'table' and string.find(set.err, 'READONLY', 1, true) then return set end return { 0 } end local function guarded() "
 	guardTail = "\nend\nlocal reply = guarded()\nif type(reply) == 'table' and reply.err then return reply end\nreturn { 1, reply }\n"
 )
@@ -108,7 +108,7 @@ func (g *Guard) run(ctx context.Context, name, token string, keys []string, args
 	}
 	all := append(append(make([]string, 0, len(keys)+2), keys...), lock, g.s.keys.aux(lock, "h"))
 	with := append(append(make([]any, 0, len(args)+1), args...), token)
-	reply, err := bound.Call(ctx, func() ([]any, error) { return g.script.RunOnce(ctx, g.s.client, all, with...) }) // mutant: guard-sent-once
+	reply, err := bound.Call(ctx, func() ([]any, error) { return g.script.RunOnce(ctx, g.s.client, all, with...) })
 	switch {
 	case protocol.ServerCode(err) != "":
 		return nil, err
@@ -131,7 +131,7 @@ func (g *Guard) validate(lock string, keys []string) error {
 		return nil
 	}
 	for _, key := range keys {
-		if slot(key) != slot(lock) { // mutant: guard-keys-slot
+		if slot(key) != slot(lock) {
 			return fmt.Errorf("key %s is in slot %s, but lock %s is in slot %s: on a cluster, give both the same hash tag, such as {42}",
 				lease.Printable(key), strconv.Itoa(int(slot(key))), lease.Printable(lock), strconv.Itoa(int(slot(lock))))
 		}

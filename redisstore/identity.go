@@ -50,7 +50,7 @@ func (s *Store) queryRunID() {
 	if !s.recordRunID(infoField(info, "run_id")) {
 		return
 	}
-	s.Tell(driver.Notice{}) // mutant: server-identity
+	s.Tell(driver.Notice{})
 	s.subscriber.pollAll()
 }
 

@@ -108,7 +108,7 @@ func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.S
 		if r.State != "busy" || c.OnSeal == lease.SealFail && r.SealText != "" {
 			return s.handleJoinReply(ctx, k, c, asked, r, sub)
 		}
-		sub = in.open(ctx) // mutant: subscribe-before-queue
+		sub = in.open(ctx)
 	}
 	asked, r, err := s.sendJoin(ctx, k, c, sub)
 	if err != nil {
@@ -145,7 +145,7 @@ func (s *Store) handleJoinReply(ctx context.Context, k *lines.Claim, c lease.Cla
 		return lease.Standing{}, err
 	}
 	st, err := r.Standing(k.ID, asked)
-	if err = cmp.Or(err, r.Newer()); err != nil { // mutant: newer-release-own-hold
+	if err = cmp.Or(err, r.Newer()); err != nil {
 		return lease.Standing{}, err
 	}
 	if st.State == lease.Waiting && c.NoWait {
@@ -160,7 +160,7 @@ func (s *Store) handleJoinReply(ctx context.Context, k *lines.Claim, c lease.Cla
 		st.Node.Clock = r.Now
 		// Use the cached value to avoid another round trip.
 		st.Node.Durable = s.durability.of(st.Node.ID)
-		if c.Longest > 0 && st.Node.Uptime >= c.Longest { // mutant: young-run-no-mark
+		if c.Longest > 0 && st.Node.Uptime >= c.Longest {
 			s.keepMark(st.Node.ID)
 		}
 	}

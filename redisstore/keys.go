@@ -74,7 +74,7 @@ func (k keyspace) head() string {
 	if tag(k.prefix) != "" {
 		return k.prefix
 	}
-	head, _, _ := strings.Cut(k.prefix, "{") // mutant: whole-hash-tag
+	head, _, _ := strings.Cut(k.prefix, "{")
 	return head
 }
 
@@ -134,7 +134,7 @@ func (k keyspace) around(key string) (before, behind string) {
 	switch {
 	case tag(key) != "":
 		return key + "\x01", ""
-	case !strings.Contains(key, "}"): // mutant: same-slot
+	case !strings.Contains(key, "}"):
 		return k.head() + "{" + key + "}\x02", ""
 	}
 	return k.head() + "{" + slotTag(slot(key)) + "}\x03", "\x03" + key

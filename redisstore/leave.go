@@ -20,12 +20,12 @@ import (
 // after its caller has gone.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	if seal.Closed() {
-		seal.For = max(seal.For, time.Millisecond) // of which Redis counts whole ones: 0 would be no seal // mutant: late-break-seals
+		seal.For = max(seal.For, time.Millisecond) // of which Redis counts whole ones: 0 would be no seal
 	}
 	st, waited, err := s.leaveAs(ctx, name, id, ticket, seal)
 	if err == nil || driver.Done(err) {
 		s.leaveLocally(name, waited, &st)
-		s.noteSeal(ctx, name, st, protocol.LeaveRequest{ID: id, Seal: seal}) // mutant: sealed-name-listed
+		s.noteSeal(ctx, name, st, protocol.LeaveRequest{ID: id, Seal: seal})
 	}
 	return st, err
 }
@@ -43,7 +43,7 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 			}
 		}
 		// Withdrawing a claim that never held the lock need not wait for replicas.
-		l.Remember, l.Lasting = lines.Remember(k), k == nil || k.Held() // mutant: unheld-leave-no-replicas
+		l.Remember, l.Lasting = lines.Remember(k), k == nil || k.Held()
 		st, err = s.leave(ctx, name, l)
 		return st, waited, err
 	}

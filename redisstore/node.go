@@ -83,7 +83,7 @@ func (s *Store) queryNode(ctx context.Context, client interface{ Pipeline() redi
 	aof := infoField(persistence.Val(), "aof_enabled")
 	t.told = aof == "0" || aof == "1" && fsync.Err() == nil
 	t.keeps = aof == "1" && fsync.Val()["appendfsync"] == "always"
-	t.Durable = t.keeps && t.mark != "" && t.mark != t.ID // mutant: empty-server-no-vote
+	t.Durable = t.keeps && t.mark != "" && t.mark != t.ID
 	return t, nil
 }
 

@@ -17,7 +17,7 @@ const renewBatch = 500
 
 // Renew implements [driver.Store].
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
-	if protocol.ClusterOf(s.client) != nil { // mutant: masters-renew-apart
+	if protocol.ClusterOf(s.client) != nil {
 		return s.renewPerMaster(ctx, refs)
 	}
 	return s.renewAll(ctx, refs)

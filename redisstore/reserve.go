@@ -94,7 +94,7 @@ func (r *reserve) healthy(ctx context.Context) bool {
 // forRelease returns the connection for a release, and a function to call afterwards.
 func (r *reserve) forRelease(ctx context.Context) (protocol.Conn, func()) {
 	if r.single != nil {
-		if used, limit := r.usage(); used >= limit { // mutant: release-with-exhausted-pool
+		if used, limit := r.usage(); used >= limit {
 			return r.fallback(ctx)
 		}
 		r.trim()

@@ -41,7 +41,7 @@ func (h *shards) begin() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if h.running >= h.most { // mutant: slot-subscription-limit
+	if h.running >= h.most {
 		return false
 	}
 	h.running++

@@ -203,7 +203,7 @@ func (in *subscriber) listen(ctx context.Context) error {
 		case in.s.quitting():
 			return errIdle
 		case err != nil && isTimeout(err):
-			if asked && now.Sub(heard) >= in.silence { // mutant: silent-subscription
+			if asked && now.Sub(heard) >= in.silence {
 				return errPingTimeout // without a ping, this process itself may have stalled
 			}
 			asked = true
@@ -232,7 +232,7 @@ func (in *subscriber) listen(ctx context.Context) error {
 		heard, asked = now, false
 		switch m := message.(type) {
 		case *redis.Subscription:
-			if acks++; acks > channels { // mutant: replaced-connection
+			if acks++; acks > channels {
 				return errReplaced
 			}
 			if acks == channels {
@@ -261,7 +261,7 @@ func (in *subscriber) dial() (*redis.PubSub, subscription, error) {
 // or the server replaced.
 func (in *subscriber) up(sub subscription) {
 	in.mu.Lock()
-	in.now = sub // mutant: look-after-subscribe
+	in.now = sub
 	in.mu.Unlock()
 	in.pollAll()
 
@@ -376,7 +376,7 @@ func (s *Store) given(name, id, ticket, lasts string) {
 		s.spawnLocked(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), lines.Grant)
 			defer cancel()
-			_, _ = s.leave(ctx, name, protocol.LeaveRequest{ID: id, Only: ticket, Remember: "no"}) // mutant: unwanted-grant-returned
+			_, _ = s.leave(ctx, name, protocol.LeaveRequest{ID: id, Only: ticket, Remember: "no"})
 		})
 	}
 }

@@ -94,7 +94,7 @@ func (s snapshot) decode(path, name string) (*node, error) {
 	if committed := time.UnixMilli(s.stat.Mtime); committed.After(updated) || record.SteppedBack(updated, committed) {
 		seal := r.Queue.Seal()
 		r.Queue.Now = committed
-		if j.NewSeal { // mutant: zk-seal-from-commit
+		if j.NewSeal {
 			r.Queue.SetSeal(seal)
 		}
 	}
@@ -141,7 +141,7 @@ func (n *node) boundTo(claim, session string) bool { return slices.Contains(n.Bo
 // so the time that remains needs such a sample too.
 func (s *session) instantFor(n *node, maySeal bool) (lease.Instant, error) {
 	now := elapsed.Now()
-	if seal := n.Queue.Seal(); seal.Closed() && (maySeal || s.clock.at(now).Sub(n.Queue.Now) >= seal.For) { // mutant: zk-seal-needs-new-sample
+	if seal := n.Queue.Seal(); seal.Closed() && (maySeal || s.clock.at(now).Sub(n.Queue.Now) >= seal.For) {
 		_, err := s.confirm(now)
 		return elapsed.Now(), err
 	}

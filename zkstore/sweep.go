@@ -168,7 +168,7 @@ func (s *sweeper) check(path string) (n *node, unused bool) {
 	updated, now := n.Queue.Now, s.sess.clock.at(instant)
 	n.settle(now, peers, s.sess.id, nil)
 	cutoff := now.Add(-s.sess.store.retention)
-	return n, n.Queue.Idle() && updated.Before(cutoff) && n.Queue.Last < uint64(cutoff.UnixMicro()) // mutant: zk-sweep-keeps-fence
+	return n, n.Queue.Idle() && updated.Before(cutoff) && n.Queue.Last < uint64(cutoff.UnixMicro())
 }
 
 // remove deletes n and its markers, unless it has been changed or recreated since it was read.

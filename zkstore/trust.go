@@ -25,7 +25,7 @@ type proof struct {
 // date sets the start of st's lease: the send time of the write, or earlier if the lease would
 // otherwise outlast the session.
 func (p proof) date(st lease.Standing) lease.Standing {
-	return waitlist.Dated(st, min(p.sent, p.expires.Add(-st.Lease))) // mutant: zk-lease-within-session
+	return waitlist.Dated(st, min(p.sent, p.expires.Add(-st.Lease)))
 }
 
 // A trustTracker computes how long a session is certain to last. See the package comment.
@@ -66,12 +66,12 @@ func (t *trustTracker) acknowledged(sent lease.Instant) proof {
 	known := t.handshake
 	for _, ping := range t.pings {
 		// The ping may have reached the server at any time during its round trip.
-		if ping.received <= sent.Add(-t.tick) { // mutant: zk-leader-knows-ping
+		if ping.received <= sent.Add(-t.tick) {
 			known = max(known, ping.sent)
 		}
 	}
 	t.proof.sent = max(t.proof.sent, sent)
-	if !t.abandoned { // mutant: zk-abandoned-session
+	if !t.abandoned {
 		t.proof.expires = max(t.proof.expires, known.Add(t.timeout))
 	}
 	return proof{sent, t.proof.expires}

@@ -58,7 +58,7 @@ func (w *worker) execute(sess *session, batch []*request) error {
 			u.setSent(false) // this attempt does not commit
 		}
 		switch {
-		case unchanged && (u.cached || confirmed.sent <= u.after): // mutant: zk-no-cached-response
+		case unchanged && (u.cached || confirmed.sent <= u.after):
 			after = max(after, u.after) // without a write, the node must be read after a heartbeat
 		case unchanged:
 			w.finish(u, confirmed)
@@ -146,7 +146,7 @@ func (w *worker) commit(u *update, body []byte) error {
 	ops := []any{
 		opCheckAlive:  sess.checkAlive(),
 		opSetNode:     &zk.SetDataRequest{Path: u.path, Data: data, Version: u.stat.Version},
-		opCheckMarker: &zk.CheckVersionRequest{Path: markerPath(u.path, u.marker), Version: -1}, // mutant: zk-write-checks-marker
+		opCheckMarker: &zk.CheckVersionRequest{Path: markerPath(u.path, u.marker), Version: -1},
 	}
 	var notified []string
 	size := len(data)

@@ -32,7 +32,7 @@ const (
 
 func (s *suspendTracker) asleep(awake, ahead time.Duration) time.Duration {
 	since, moved := awake-time.Duration(s.awake.Load()), ahead-time.Duration(s.ahead.Load())
-	if 0 <= since && since < queryInterval && -jump < moved && moved < jump { // mutant: sleep-noticed
+	if 0 <= since && since < queryInterval && -jump < moved && moved < jump {
 		return time.Duration(s.longest.Load())
 	}
 	slept, exact := s.query()

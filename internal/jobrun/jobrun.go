@@ -57,7 +57,7 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 	defer func() {
 		if !admitted {
 			// A failed release is retried in the background.
-			_ = held.UnlockUnused() // mutant: paused-run-not-sealed
+			_ = held.UnlockUnused()
 			r.recordSkip(ctx, err)
 		}
 	}()
@@ -67,10 +67,10 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 	case r.Pausable:
 		err = check()
 	}
-	if err == nil && r.Period != nil && held.Valid() { // mutant: check-before-attempt
+	if err == nil && r.Period != nil && held.Valid() {
 		err = r.Period.Begin(ctx, held)
 	}
-	if err == nil && !held.Valid() { // mutant: lost-during-pause-check
+	if err == nil && !held.Valid() {
 		err = context.Cause(held.Context())
 	}
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {

@@ -73,7 +73,7 @@ func decode[T any](record, text string) (T, error) {
 		Version int `json:"v"`
 	}
 	err := json.Unmarshal([]byte(text), &head)
-	if err == nil && head.Version > formatVersion { // mutant: newer-record-kept
+	if err == nil && head.Version > formatVersion {
 		return zero, fmt.Errorf("%w %q: %w", ErrFormat, Root+record, errNewer)
 	}
 	if err != nil || head.Version != formatVersion || json.Unmarshal([]byte(text), &doc) != nil {

@@ -279,7 +279,7 @@ func (s *Store) resolveRunning(ctx context.Context, h *History, runs []Run) (err
 				return err
 			}
 		}
-		if slices.ContainsFunc(holders[r.Period], func(e lease.Entry) bool { return e.HasFence(r.Fence) }) { // mutant: abandoned-by-fence
+		if slices.ContainsFunc(holders[r.Period], func(e lease.Entry) bool { return e.HasFence(r.Fence) }) {
 			r.Duration = max(h.Now.Sub(r.Start), 0)
 			continue
 		}

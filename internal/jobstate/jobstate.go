@@ -53,7 +53,7 @@ type Store struct {
 func New(store driver.Store, prefix string) *Store {
 	s := &Store{locks: store, shared: store, prefix: prefix}
 	if fallback, ok := store.(interface{ Primary() driver.Store }); ok {
-		s.shared = fallback.Primary() // mutant: records-on-primary
+		s.shared = fallback.Primary()
 	}
 	return s
 }

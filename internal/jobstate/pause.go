@@ -111,7 +111,7 @@ func (s *Store) CheckPause(ctx context.Context, job string, held *redlatch.Held)
 	if err != nil {
 		err = fmt.Errorf("cannot check whether %q is paused: %w", job, err)
 	}
-	if errors.Is(err, redlatch.ErrUnavailable) { // mutant: pause-check-errors
+	if errors.Is(err, redlatch.ErrUnavailable) {
 		return Check{}, err
 	}
 	rules = slices.DeleteFunc(rules, func(p Pause) bool { return !p.Matches(job) })
@@ -229,7 +229,7 @@ func decodePauses(v register.Value) (active, ended Pauses, err error) {
 	}
 	for _, r := range table.Rules {
 		p := r.pause()
-		if p.Left = p.Until.Sub(v.Now); p.Left > 0 { // mutant: pause-store-clock
+		if p.Left = p.Until.Sub(v.Now); p.Left > 0 {
 			active = append(active, p)
 		} else {
 			ended = append(ended, p)

@@ -88,8 +88,8 @@ func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expe
 	}
 	go func() {
 		defer r.stopFirst()
-		written, err := r.write(firstCtx)           // after a failure, Finish writes again and reports its error
-		r.first <- err == nil && written != Running // mutant: start-before-result
+		written, err := r.write(firstCtx) // after a failure, Finish writes again and reports its error
+		r.first <- err == nil && written != Running
 	}()
 	return r
 }
@@ -232,7 +232,7 @@ func (h *storedHistory) retention() time.Duration {
 // add inserts a run, or replaces an earlier entry for it. Results can arrive in any order, because
 // they are written after the release.
 func (h *storedHistory) add(run storedRun, now time.Time) {
-	same := func(r storedRun) bool { return r.is(&run) } // mutant: run-recorded-once
+	same := func(r storedRun) bool { return r.is(&run) }
 	h.Runs, h.Open = slices.DeleteFunc(h.Runs, same), slices.DeleteFunc(h.Open, same)
 	listed := run
 	listed.Output = ""

@@ -173,7 +173,7 @@ func (b *Book) Learn(k *Claim, c lease.Claim, a Answer, now lease.Instant) lease
 		if !k.Held() {
 			b.remove(k)
 		}
-		st.Once = !k.Doubt // mutant: busy-join-in-doubt
+		st.Once = !k.Doubt
 		return st
 	}
 	if st.Ticket == k.Ticket {
@@ -185,10 +185,10 @@ func (b *Book) Learn(k *Claim, c lease.Claim, a Answer, now lease.Instant) lease
 		}
 		w := k.waits
 		w.claim, w.last = c, st
-		w.notifiable = a.Told && !overtaken && !b.Unsure // mutant: strict-confirms-message
+		w.notifiable = a.Told && !overtaken && !b.Unsure
 		in, polls := b.pollDelay(a)
 		w.polls = polls
-		if !overtaken { // mutant: overtaken-answer
+		if !overtaken {
 			w.pollAt = now.Add(in)
 		}
 	}
@@ -205,7 +205,7 @@ func (b *Book) pollDelay(a Answer) (in time.Duration, polls bool) {
 	if a.Seal.Closed() {
 		left = a.Seal.For
 	}
-	if !a.Told || a.Foreign || a.Holder == nil && !a.Seal.Closed() { // mutant: look-after-foreign-holder
+	if !a.Told || a.Foreign || a.Holder == nil && !a.Seal.Closed() {
 		return b.PollTime(), true
 	}
 	return min(left, fallbackPoll) + time.Duration(max(a.Ahead-1, 0))*pollStagger + b.jitter(2*time.Millisecond, 5*time.Millisecond), false // mutant: wake-at-lease-end
@@ -220,7 +220,7 @@ func (b *Book) setStanding(k *Claim, st lease.Standing) {
 	if rev := revOf(st); rev != k.rev {
 		k.rev = rev
 		b.Wake(k)
-		b.wakePoller(k.Name) // mutant: next-poller-wakes
+		b.wakePoller(k.Name)
 	}
 }
 
@@ -274,7 +274,7 @@ func (b *Book) Check(k *Claim) (st lease.Standing, due lease.Instant, c lease.Cl
 func (b *Book) Given(name, id string, ticket uint64, ttl time.Duration, now lease.Instant) (release bool) {
 	k := b.Claim(name, id)
 	switch {
-	case k == nil: // mutant: unwanted-grant-dropped
+	case k == nil:
 		return true
 	case k.waits == nil, !k.waits.notifiable, ticket != k.Ticket: // mutant: grant-ticket
 		b.pollWithin(k, 0, now)
@@ -310,9 +310,9 @@ func (b *Book) Subscribed(match func(name string) bool, now lease.Instant) {
 		}
 		for k := b.claims[name]; k != nil; k = k.next {
 			if k.waits != nil {
-				k.waits.notifiable = false // mutant: grant-server
+				k.waits.notifiable = false
 			}
-			b.pollWithin(k, spread, now) // mutant: subscription-look
+			b.pollWithin(k, spread, now)
 		}
 	}
 }
@@ -389,7 +389,7 @@ func (k *Claim) without(gone *Claim) *Claim {
 // already left, or has Doubt set. Otherwise it is "absent", which writes a tombstone only if the
 // server does not find the claim.
 func Remember(k *Claim) string {
-	if k != nil && !k.Doubt { // mutant: doubt-leaves-tombstone
+	if k != nil && !k.Doubt {
 		return "absent"
 	}
 	return "always"

@@ -21,7 +21,7 @@ func newest(read *vote.SealRead) (seal lease.Seal) {
 		if !c.Seal.Closed() {
 			continue
 		}
-		if l := count(read, c.Seal) >= enough; l && !likely || l == likely && versionOf(c.Seal) > versionOf(seal) { // mutant: register-newest-copy
+		if l := count(read, c.Seal) >= enough; l && !likely || l == likely && versionOf(c.Seal) > versionOf(seal) {
 			seal, likely = c.Seal, l
 		}
 	}
@@ -84,7 +84,7 @@ func nextVersion(s slot) (version, proposed uint64) {
 		last = max(last, c.Last)
 	}
 	version = lease.NextTicket(last, 0, 0, s.Now)
-	if s.read.Servers > 0 { // mutant: register-proposes-version
+	if s.read.Servers > 0 {
 		proposed = version
 	}
 	return version, proposed

@@ -120,7 +120,7 @@ func (r Register) readSlots(ctx context.Context, acceptSeal int) (current, spare
 		}
 		before := slots[s.index]
 		slots[s.index] = s
-		unused := s.version == before.version && (s.seal.Closed() || s.ticket == before.ticket && s.locked == before.locked) // mutant: register-overtaken-read
+		unused := s.version == before.version && (s.seal.Closed() || s.ticket == before.ticket && s.locked == before.locked)
 		if n >= acceptSeal && s.seal.Closed() || n >= 2 && unused {
 			break
 		}

@@ -69,7 +69,7 @@ func successor(current slot, edit Edit) (lease.Seal, error) {
 	if len(text) > MaxText {
 		return lease.Seal{}, ErrTooLarge
 	}
-	keep = max(keep, current.seal.For+outlive) // mutant: register-outlives
+	keep = max(keep, current.seal.For+outlive)
 	return lease.Seal{For: min(keep, MaxKeep), Victim: lease.NewID(), Value: text}, nil
 }
 
@@ -77,14 +77,14 @@ func successor(current slot, edit Edit) (lease.Seal, error) {
 func (r Register) replace(ctx context.Context, current, spare slot, seal lease.Seal) error {
 	version, proposed := nextVersion(current)
 	return sealIf(ctx, r.Store, r.slotName(spare.index), proposed, seal, func(seal *lease.Seal, ticket uint64) error {
-		seal.Value = format(max(version, ticket), seal.Value) // mutant: register-follows-ticket
+		seal.Value = format(max(version, ticket), seal.Value)
 		again, err := r.readSlot(ctx, current.index)
 		switch {
 		case err != nil:
 			return err
-		case again.seal.Victim != current.seal.Victim: // mutant: register-recheck
+		case again.seal.Victim != current.seal.Victim:
 			return errContended
-		case again.locked && !again.seal.Closed(): // mutant: register-expired-under-writer
+		case again.locked && !again.seal.Closed():
 			return errContended // that writer's predecessor has expired or been deleted
 		}
 		return nil
@@ -93,7 +93,7 @@ func (r Register) replace(ctx context.Context, current, spare slot, seal lease.S
 
 // removeSpare empties the spare slot, once a majority of any quorum has the current version.
 func (r Register) removeSpare(ctx context.Context, current, spare slot) error {
-	if err := spread(ctx, current); err != nil { // mutant: register-spreads
+	if err := spread(ctx, current); err != nil {
 		return err
 	}
 	return unseal(ctx, r.Store, r.slotName(spare.index), spare.seal)
@@ -160,7 +160,7 @@ func sealIf(ctx context.Context, store driver.Store, name string, proposed uint6
 		return err
 	}
 	// If the seal is there already, an earlier copy of the call stored it.
-	if st.State != lease.Held && st.Seal.Victim != seal.Victim { // mutant: register-expired-writer
+	if st.State != lease.Held && st.Seal.Victim != seal.Victim {
 		return errContended
 	}
 	return nil
@@ -172,7 +172,7 @@ func tryLock(ctx context.Context, store driver.Store, name, id string, proposed 
 	shortest := max(store.Features().MinTTL, time.Millisecond)
 	for ttl := writerTTL; ; ttl = (ttl / 2).Truncate(time.Millisecond) {
 		st, err := store.Join(ctx, name, lease.Claim{ID: id, TTL: max(ttl, shortest), Fence: proposed, NoWait: true, OnSeal: lease.SealFail})
-		if err == nil || KindOf(err) != driver.Refused || ttl <= shortest { // mutant: register-shorter-lease
+		if err == nil || KindOf(err) != driver.Refused || ttl <= shortest {
 			return st, err
 		}
 	}

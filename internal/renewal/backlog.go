@@ -50,7 +50,7 @@ func (s *Scheduler) enqueue(e *Entry) {
 func (s *Scheduler) send(b *backlog, now lease.Instant) {
 	for len(b.waiting) > 0 {
 		n := min(len(b.waiting), batchSize)
-		if b.inFlight+n > b.window { // mutant: renewals-bounded
+		if b.inFlight+n > b.window {
 			return
 		}
 		batch := s.dequeue(b.waiting[:n], now)
@@ -95,7 +95,7 @@ func (s *Scheduler) renewBatch(b *backlog, batch []*Entry, load int) {
 	ctx, cancel := context.WithTimeout(context.Background(), b.timeout)
 	defer cancel()
 	sent := elapsed.Now()
-	outcomes := s.store.Renew(ctx, refs) // mutant: batch-isolation
+	outcomes := s.store.Renew(ctx, refs)
 	s.mu.Lock()
 	b.inFlight -= len(batch)
 	b.adjustWindow(outcomes, load, elapsed.Now().Sub(sent))
@@ -114,11 +114,11 @@ func (b *backlog) adjustWindow(outcomes []driver.Outcome, load int, took time.Du
 			responses++
 		}
 	}
-	window := b.window + responses // mutant: renewals-beside-hanging
+	window := b.window + responses
 	switch responses {
 	case len(outcomes):
 		capacity := int64(load) * int64(b.timeout/2) / int64(max(took, 1))
-		window = int(min(int64(window), capacity)) // mutant: renewals-measured
+		window = int(min(int64(window), capacity))
 	case 0:
 		window = b.window / 2
 	}

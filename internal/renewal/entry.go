@@ -77,7 +77,7 @@ func (e *Entry) renewAt(order lease.Order) lease.Instant {
 	early := min(e.keeper.TTL()/50, 200*time.Millisecond)
 	at := order.Renew.Add(-early)
 	at = max(at-at%lease.Instant(early/2), e.notBefore)
-	if e.confirmAt != 0 { // mutant: turn-look
+	if e.confirmAt != 0 {
 		return min(e.confirmAt, at)
 	}
 	return at

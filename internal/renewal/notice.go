@@ -76,7 +76,7 @@ func (s *Scheduler) probe(batch []*Entry) (failed []*Entry) {
 	batch = slices.DeleteFunc(batch, (*Entry).ended)
 	for _, e := range batch {
 		e.inFlight++
-		refs = append(refs, e.ref(s.minTTL)) // mutant: notice-no-renewal
+		refs = append(refs, e.ref(s.minTTL))
 		timeout = max(timeout, lease.AttemptTimeout(e.keeper.TTL()))
 	}
 	s.mu.Unlock()
@@ -94,7 +94,7 @@ func (s *Scheduler) probe(batch []*Entry) (failed []*Entry) {
 		switch out := outcomes[i]; {
 		case out.Err != nil:
 			failed = append(failed, e)
-		case out.State != lease.Held: // mutant: notice-is-no-proof
+		case out.State != lease.Held:
 			if s.schedule(e, e.keeper.Gone(elapsed.Now(), e.Holder.Explain(out.Standing, e.notice))) {
 				lost = append(lost, e)
 			}

@@ -30,7 +30,7 @@ func (s *Scheduler) Renew(ctx context.Context, e *Entry, ttl time.Duration) erro
 	waiters := e.awaitCalls()
 	waiters.explicit = append(waiters.explicit, cancel)
 	e.pinned = true
-	e.keeper.Asked(sent, ttl) // mutant: refused-renewal-once
+	e.keeper.Asked(sent, ttl)
 	s.mu.Unlock()
 
 	refs := []driver.Ref{e.ref(ttl)}
@@ -111,5 +111,5 @@ func (e *Entry) apply(out driver.Outcome, ttl time.Duration, now, sent lease.Ins
 // Proven returns the start and length of the lease that an acknowledged renewal for ttl proves. The
 // lease starts at the send time, unless the store dates it earlier.
 func Proven(st lease.Standing, sent lease.Instant, ttl time.Duration) (from lease.Instant, length time.Duration) {
-	return min(sent, cmp.Or(st.Asked, sent)), cmp.Or(st.Lease, ttl) // mutant: backdated-renewal
+	return min(sent, cmp.Or(st.Asked, sent)), cmp.Or(st.Lease, ttl)
 }

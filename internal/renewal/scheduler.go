@@ -65,7 +65,7 @@ func (s *Scheduler) Close() {
 func (s *Scheduler) Add(e *Entry, terms lease.Terms, from lease.Instant, length time.Duration) {
 	now := elapsed.Now()
 	e.keeper, e.index = *lease.Keep(terms, from, length), -1
-	e.keeper.Began(now) // mutant: hold-begins-late
+	e.keeper.Began(now)
 
 	s.mu.Lock()
 	if e.Holder != nil {
@@ -78,7 +78,7 @@ func (s *Scheduler) Add(e *Entry, terms lease.Terms, from lease.Instant, length 
 	s.armTimer()
 	s.mu.Unlock()
 
-	if lost { // the process was paused after it accepted the grant // mutant: lost-before-add
+	if lost { // the process was paused after it accepted the grant
 		notifyLost(e)
 	}
 }
@@ -88,7 +88,7 @@ func (s *Scheduler) Add(e *Entry, terms lease.Terms, from lease.Instant, length 
 func (s *Scheduler) Transfer(e, next *Entry, terms lease.Terms, now, confirmAt lease.Instant) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e.stopped || e.inFlight > 0 || e.pinned { // mutant: handoff-after-notice
+	if e.stopped || e.inFlight > 0 || e.pinned {
 		return false
 	}
 	keeper := e.keeper.Next(terms, now)

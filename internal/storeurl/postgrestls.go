@@ -82,7 +82,7 @@ func (q *postgresQuery) resolveTLS() error {
 			return conflict(q.setBy["sslmode"], q.tls.skipVerify)
 		}
 	case q.tls.verify != "" && q.tls.skipVerify == "":
-		q.settings["sslmode"] = "verify-full" // mutant: url-requires-tls
+		q.settings["sslmode"] = "verify-full"
 	default:
 		q.settings["sslmode"] = "require"
 	}

@@ -14,7 +14,7 @@ func isPostgresTuning(name string) bool {
 func hasTuningWord(name string, words []string) bool {
 	inName := func(word string) bool { return strings.Contains(name, word) }
 	return strings.HasSuffix(name, "timeout") ||
-		slices.ContainsFunc(words, inName) && !slices.ContainsFunc(sensitiveWords, inName) // mutant: url-tuning-only
+		slices.ContainsFunc(words, inName) && !slices.ContainsFunc(sensitiveWords, inName)
 }
 
 // Drivers have hundreds of tuning parameters, so most are recognized by a word in their name, unless

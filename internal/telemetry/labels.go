@@ -113,5 +113,5 @@ func HoldOutcome(e redlatch.Event) (outcome Outcome, lossReason string) {
 // Invalid UTF-8 makes Prometheus panic and an OTLP exporter drop its whole batch.
 func Text(s string) string {
 	const maxBytes = 1024
-	return strings.ToValidUTF8(s[:min(len(s), maxBytes)], "\uFFFD") // mutant: telemetry-utf8
+	return strings.ToValidUTF8(s[:min(len(s), maxBytes)], "\uFFFD")
 }

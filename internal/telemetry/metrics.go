@@ -45,7 +45,7 @@ func Metrics(group func(name string) string, newRecorder func(group string) Reco
 			r.Request(e.Context(), AcquiredResult(e), e.Waited)
 		},
 		Late:     func(e redlatch.Event) { recorder(e.Name).LateRenewal(e.Context()) },
-		Lost:     ended, // mutant: telemetry-loss
+		Lost:     ended,
 		Released: ended,
 	}
 }
@@ -72,7 +72,7 @@ func byGroup(group func(string) string, newRecorder func(string) Recorder) func(
 		if r, ok := recorders[label]; ok {
 			return r
 		}
-		if len(recorders) > maxGroups { // mutant: telemetry-groups
+		if len(recorders) > maxGroups {
 			return recorders[overflowGroup]
 		}
 		label = strings.Clone(label) // it may be part of a large string

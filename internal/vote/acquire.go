@@ -8,7 +8,7 @@ import (
 )
 
 // Majority returns the smallest size at which any two subsets of n servers overlap.
-func Majority(n int) int { return n/2 + 1 } // mutant: majority
+func Majority(n int) int { return n/2 + 1 }
 
 // State is the state of a vote.
 type State uint8
@@ -74,7 +74,7 @@ func (a *Acquire) Answered(i int, st lease.Standing, counts bool) {
 	switch st.State {
 	case lease.Held:
 		s.state, s.ticket, s.prev = granted, st.Ticket, st.Prev
-		if !counts { // mutant: new-server-no-vote
+		if !counts {
 			s.state = failed
 		}
 	case lease.Left:
@@ -102,7 +102,7 @@ func (a *Acquire) Raised(i int, fence uint64, held bool) {
 // State returns the state of the round.
 func (a *Acquire) State() State {
 	switch most := a.count(granted) + a.count(pending); {
-	case a.count(left) > 0, most < Majority(len(a.voters)) && a.known(): // mutant: held-is-not-no-quorum
+	case a.count(left) > 0, most < Majority(len(a.voters)) && a.known():
 		return Lost
 	case a.fence == 0 && a.common() != 0, a.fence != 0 && a.settled(a.fence):
 		return Won
@@ -138,7 +138,7 @@ func (a *Acquire) common() uint64 {
 func (a *Acquire) settled(fence uint64) bool {
 	n := 0
 	for _, s := range a.voters {
-		if s.state == granted && s.ticket <= fence && (s.ticket == fence || s.written >= fence) { // mutant: fence-raised
+		if s.state == granted && s.ticket <= fence && (s.ticket == fence || s.written >= fence) {
 			n++
 		}
 	}

@@ -26,7 +26,7 @@ func (b *Breaker) Open() bool { return b.fails >= failureThreshold }
 // Allow reports whether a call may proceed. An open breaker allows one call whenever a probe is
 // due.
 func (b *Breaker) Allow(now lease.Instant) bool {
-	if !b.Open() { // mutant: hanging-server-rested
+	if !b.Open() {
 		return true
 	}
 	if now < b.probe {

@@ -22,9 +22,9 @@ func (p *Poll) Failed() { p.failed++ }
 // unknown.
 func (p *Poll) State() State {
 	switch {
-	case p.yes >= Majority(p.n): // mutant: renewal-majority
+	case p.yes >= Majority(p.n):
 		return Won
-	case p.no > p.n-Majority(p.n): // mutant: silence-is-no-loss
+	case p.no > p.n-Majority(p.n):
 		return Lost
 	}
 	return Open

@@ -9,7 +9,7 @@ WITH unchanged AS (
     FROM json_to_recordset($1::text::json) AS c (name text, was bigint, writer text, at bigint, last bigint, until bigint, alone text, queue text),
     LATERAL (
         SELECT FROM {table} AS l WHERE l.name = c.name AND l.at = c.was
-        AND l.xmin::text = c.writer -- mutant: pg-version-recurs
+        AND l.xmin::text = c.writer
         {strength} SKIP LOCKED
     ) AS locked
     WHERE {durable}

@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -26,14 +27,7 @@ type Mutant struct {
 
 // All returns every mutant.
 func All() []Mutant {
-	var all []Mutant
-	for _, some := range [][]Mutant{
-		serviceMutants, timeMutants, doubtMutants, redisMutants, sharesMutants, fileMutants, simMutants, quorumMutants, strictMutants,
-		degradeMutants, fenceMutants, commandMutants, agentMutants, turnMutants, etcdMutants, zookeeperMutants, postgresMutants, mysqlMutants, jobMutants,
-	} {
-		all = append(all, some...)
-	}
-	return all
+	return slices.Concat(invariantMutants, hazardMutants)
 }
 
 // Tree is the source tree that contains the marks.

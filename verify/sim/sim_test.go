@@ -65,7 +65,7 @@ func TestSeedsWithCrowds(t *testing.T) {
 }
 
 // These seeds exposed bugs in production code. If you change how seeds map to runs, reintroduce
-// each bug with its mutant in verify/mutants and find a new seed.
+// each bug and find a new seed.
 func TestRegressionSeeds(t *testing.T) {
 	for _, config := range []struct {
 		seed   uint64

@@ -142,7 +142,7 @@ func (c *call) grant(id, token string, slots, need, ms int64, channel string) {
 		c.group.used, c.group.soonest = before.used+need, min(before.soonest, c.group.soonest)
 	}
 	c.write(left)
-	if before == nil { // mutant: model-lost-share
+	if before == nil {
 		c.Del(c.Shares)
 	}
 	c.save(id, Share{c.ms() + ms, need, c.ms(), channel, token}, left)
@@ -246,7 +246,7 @@ func (c *call) settle(me string) {
 }
 
 func (c *call) fits(slots, need int64) bool {
-	return !c.taken || c.group != nil && need > 0 && slots == c.group.capacity && c.group.used+need <= slots // mutant: model-count-permits
+	return !c.taken || c.group != nil && need > 0 && slots == c.group.capacity && c.group.used+need <= slots
 }
 
 func (c *call) ahead(field string, most int64) bool {
@@ -288,13 +288,13 @@ func (c *call) promote(me string) (ticket uint64, e Entry) {
 		switch {
 		case !ok || first.ID != me && c.Subscribers(e.Channel) == 0 && !c.ahead("!poll "+e.Channel, polls):
 			c.remove(first.ID)
-		case !c.fits(e.Slots, e.Need): // mutant: model-writer-keeps-place
+		case !c.fits(e.Slots, e.Need):
 			return 0, Entry{}
 		case first.ID == me:
 			c.remove(me)
 			return first.Ticket, e
 		default:
-			if c.handOff(first.ID, first.Ticket, e); c.taken && c.group == nil { // mutant: model-all-readers-in
+			if c.handOff(first.ID, first.Ticket, e); c.taken && c.group == nil {
 				return 0, Entry{}
 			}
 		}
@@ -373,7 +373,7 @@ func (s *Server) Join(lock string, j Joining) Reply {
 		if floor == 0 {
 			floor = uint64(s.Now)
 		}
-		return max(highest+1+uint64(j.Room), floor) // mutant: model-ticket-above-last
+		return max(highest+1+uint64(j.Room), floor)
 	}
 	take := func(ticket uint64, room int, prev uint64) Reply {
 		c.grant(j.ID, j.Head+digits(ticket)+j.Tail, int64(j.Slots), int64(j.Need), j.TTL, "")
@@ -387,7 +387,7 @@ func (s *Server) Join(lock string, j Joining) Reply {
 		return c.reply("held", Reply{Ticket: ticket, Room: room, Prev: prev, Lease: j.TTL})
 	}
 	if (!c.taken || c.group != nil) && !c.ahead("!gap", gap) {
-		if ticket, e := c.promote(j.ID); ticket != 0 { // mutant: model-look-hands-on
+		if ticket, e := c.promote(j.ID); ticket != 0 {
 			return take(ticket, int(e.Room), 0)
 		}
 	}
@@ -432,7 +432,7 @@ func (s *Server) Join(lock string, j Joining) Reply {
 		case j.Most > 0 && waiting >= j.Most:
 			return c.reply("full", Reply{Ahead: waiting + c.holders()})
 		}
-		ticket, prev = nextTicket(), highest // mutant: model-new-ticket
+		ticket, prev = nextTicket(), highest
 		c.saveTicket(ticket, j)
 		c.zadd(c.Queue, j.ID, ticket)
 		if j.Age > 0 && j.Proposed == 0 {
@@ -576,7 +576,7 @@ func (s *Server) Leave(lock string, l Leaving) (before Reply) {
 		c.seal, c.sealed = l.SealText, true
 		c.notify("s\n" + digits(l.SealMS) + "\n" + lock + "\n" + l.SealText)
 	}
-	closed := !held && c.ahead("!gap", gap) || held && l.Foreign && c.group == nil && len(c.Waiting()) > 0 && c.leaveGap() // mutant: model-permit-give-back
+	closed := !held && c.ahead("!gap", gap) || held && l.Foreign && c.group == nil && len(c.Waiting()) > 0 && c.leaveGap()
 	if (!c.taken || c.group != nil) && !closed {
 		c.promote("")
 	}
@@ -601,7 +601,7 @@ func (c *call) leaveGap() bool {
 	if due {
 		c.hset(c.About, "!gap", digits(c.ms()+gap))
 		c.hdel(c.About, "!turns")
-		c.notify("p\n\n" + digits(int64(gap)) + "\n" + c.Lock) // mutant: sim-gap-told-to-all
+		c.notify("p\n\n" + digits(int64(gap)) + "\n" + c.Lock)
 	} else {
 		c.hset(c.About, "!turns", digits(n)+" "+since)
 	}
@@ -652,7 +652,7 @@ func (s *Server) Renew(lock string, r Renewal) Reply {
 		if share == nil {
 			c.hdel(c.About, "!grant")
 		}
-		if r.Fence > c.counter(c.Last) { // mutant: model-fence-raise
+		if r.Fence > c.counter(c.Last) {
 			c.Set(c.Last, digits(r.Fence), left+hour+c.lead(r.Fence))
 		}
 		c.extendKeys(left+hour, c.Queue, c.About, c.Last)

@@ -43,7 +43,7 @@ func Classify(client any) (ClientKind, error) {
 		return ClientKind{}, errors.New("no client")
 	}
 	switch c := client.(type) {
-	case interface{ Options() *redis.RingOptions }: // mutant: no-ring
+	case interface{ Options() *redis.RingOptions }:
 		return ClientKind{}, errors.New("redis.Ring" + unsafeClient)
 	case interface{ ActiveDatabaseID() int }: // the type exists only since go-redis 9.24
 		return ClientKind{}, errors.New("redis.MultiDBClient" + unsafeClient)

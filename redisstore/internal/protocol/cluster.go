@@ -34,7 +34,7 @@ func ReloadSlots(ctx context.Context, client Conn, err error) {
 		return
 	}
 	switch ServerCode(err) {
-	case "", "MOVED", "ASK", "READONLY", "CLUSTERDOWN", "LOADING": // mutant: dead-master-backoff
+	case "", "MOVED", "ASK", "READONLY", "CLUSTERDOWN", "LOADING":
 		c.ReloadState(ctx) // asynchronous, and at most five times a second
 	}
 }

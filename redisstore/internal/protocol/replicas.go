@@ -125,7 +125,7 @@ func (r *Replicas) count(ctx context.Context, client Conn) error {
 	r.mu.Unlock()
 	if !first {
 		if due && r.Known != nil {
-			go r.recount(context.WithoutCancel(ctx)) // mutant: hanging-sentinel
+			go r.recount(context.WithoutCancel(ctx))
 		}
 		return nil
 	}
@@ -158,7 +158,7 @@ func (r *Replicas) expect(n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	r.expected = n // mutant: away-replicas-awaited
+	r.expected = n
 }
 
 // saw records the output of INFO replication. Without Known, a disconnected replica still

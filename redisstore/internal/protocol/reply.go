@@ -134,7 +134,7 @@ func (r Reply) Standing(id string, asked lease.Instant) (lease.Standing, error) 
 	if r.Taken {
 		h, err := parseHolder(r.Value)
 		if err != nil {
-			h = lease.Holder{Foreign: r.Value, Owner: lease.Owner{Name: "a newer redlatch"}} // mutant: newer-release-hold
+			h = lease.Holder{Foreign: r.Value, Owner: lease.Owner{Name: "a newer redlatch"}}
 		}
 		st.Holder, st.Left = &h, max(r.Left, 0)
 	}
@@ -254,7 +254,7 @@ func (p *parser) fail(what string) {
 }
 
 // exists reports whether the next field is present and non-nil.
-func (p *parser) exists() bool { return len(p.fields) > 0 && p.fields[0] != nil } // mutant: empty-value-holder
+func (p *parser) exists() bool { return len(p.fields) > 0 && p.fields[0] != nil }
 
 func (p *parser) text() string {
 	switch f := p.next().(type) {

@@ -58,7 +58,7 @@ func (s Scripts) Leave(ctx context.Context, keys []string, l LeaveRequest) (Repl
 	}
 	run := LeaveScript.Run
 	if l.own() {
-		run = LeaveScript.RunOnce // mutant: release-sent-once
+		run = LeaveScript.RunOnce
 	}
 	r, err := ParseResult(run(ctx, s.Client, keys, args...))
 	r.Once = l.own()
@@ -109,7 +109,7 @@ func (s Scripts) leaveReplicated(ctx context.Context, keys []string, l LeaveRequ
 	ReloadSlots(ctx, s.Client, err)
 	r.Once = l.own()
 	if err == nil {
-		err = Unreplicated(behind.Confirmed()) // mutant: release-replicas
+		err = Unreplicated(behind.Confirmed())
 	}
 	return r, err
 }
@@ -136,7 +136,7 @@ func (s Scripts) Renew(ctx context.Context, all []Renewal) ([]Reply, []error) {
 		}
 		replies[i], errs[i] = ParseResult(ran.Fields, ran.Err)
 		if errs[i] == nil && replies[i].State == "held" {
-			errs[i] = ran.Wait.Confirmed() // mutant: renewal-replicas
+			errs[i] = ran.Wait.Confirmed()
 		}
 	}
 	return replies, errs

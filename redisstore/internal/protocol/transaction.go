@@ -80,7 +80,7 @@ func (t transactions) run(ctx context.Context, o optimisticTx) (err error) {
 		o.read(pipe)
 		// If connection setup failed, only the pipeline has an error and the empty results mean
 		// nothing.
-		if _, failed := pipe.Exec(ctx); failed != nil && multi.Err() == nil && multi.Val() == nil { // mutant: plain-refused-connection
+		if _, failed := pipe.Exec(ctx); failed != nil && multi.Err() == nil && multi.Val() == nil {
 			return failed
 		}
 		if multi.Err() == nil && exec.Err() != nil && !redis.IsExecAbortError(exec.Err()) {

@@ -1,7 +1,7 @@
 // Package testclient has wrappers around go-redis clients, for the tests of redisstore.
 //
 // The compiler generates thousands of methods for each type that embeds a client. In a test file,
-// that would add seconds to every build of the tests, and the mutants need over a hundred builds.
+// that would add seconds to every build of the tests, and each mutant needs its own build.
 package testclient
 
 import "github.com/redis/go-redis/v9"

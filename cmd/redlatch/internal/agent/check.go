@@ -81,7 +81,7 @@ func (h *hold) status(c call) (response, error) {
 	if err := h.multi.loss(); err != nil {
 		return response{}, err
 	}
-	if !h.held.Load().Valid() { // mutant: agent-check-valid
+	if !h.held.Load().Valid() {
 		return response{}, h.endError()
 	}
 	return response{grant: g}, nil

@@ -103,7 +103,7 @@ func (h *hold) keep(ctx context.Context, held *redlatch.Held) {
 	case <-h.abandon:
 		h.abandoned.Store(true)
 		// The client may continue at any moment and rely on its last deadline.
-		held.Abandon() // mutant: agent-stopped-holder
+		held.Abandon()
 		for _, other := range h.multi.others() {
 			other.Abandon()
 		}
@@ -119,7 +119,7 @@ func (h *hold) keep(ctx context.Context, held *redlatch.Held) {
 // clientStopped is called repeatedly while the client is stopped; d is for how long so far.
 func (h *hold) clientStopped(d time.Duration) {
 	if withdraw := h.withdraw.Load(); withdraw != nil {
-		(*withdraw)() // mutant: agent-stopped-waiter
+		(*withdraw)()
 	}
 	if h.held.Load() != nil && !h.options.NoRenew && d >= time.Duration(h.ttl.Load()) {
 		select {
@@ -133,8 +133,8 @@ func (h *hold) clientStopped(d time.Duration) {
 // sent it, so no delay in either direction can extend the client's deadline.
 func (h *hold) grant(c call) *grant {
 	held := h.held.Load()
-	now := elapsed.Now()                                              // read first, so that a pause here can only shorten the result
-	until := now.Add(time.Until(held.Until()) - h.options.StopMargin) // mutant: agent-margin
+	now := elapsed.Now() // read first, so that a pause here can only shorten the result
+	until := now.Add(time.Until(held.Until()) - h.options.StopMargin)
 	for _, other := range h.multi.others() {
 		until = min(until, now.Add(time.Until(other.Until())-h.options.StopMargin))
 	}

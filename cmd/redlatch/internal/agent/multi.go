@@ -68,7 +68,7 @@ func (m *multiLock) loss() error {
 	if !errors.Is(cause, redlatch.ErrLost) {
 		return nil
 	}
-	m.all.Each()[0].MarkLost() // mutant: agent-multi-loss
+	m.all.Each()[0].MarkLost()
 	return cause
 }
 

@@ -58,7 +58,7 @@ func (r *cancelRequest) start(_ context.Context, s *session, c call) error {
 	if r.Hold == 0 {
 		return invalidf("cancel requires hold")
 	}
-	if !s.holds.end(r.Hold, &ending{call: c, unused: true}) { // mutant: agent-cancel-unused
+	if !s.holds.end(r.Hold, &ending{call: c, unused: true}) {
 		c.respond(response{}, nil)
 	}
 	return nil

@@ -38,7 +38,7 @@ type response struct {
 
 // grant describes a valid hold.
 type grant struct {
-	Fence   uint64     `json:"fence,string"` // mutant: agent-fence-string
+	Fence   uint64     `json:"fence,string"`
 	ValidMS int64      `json:"valid_ms"`
 	TTLMS   int64      `json:"ttl_ms"`
 	Digest  string     `json:"digest"`
@@ -145,7 +145,7 @@ func (a *Agent) describe(err error) *protocolError {
 	if paused, ok := errors.AsType[*jobrun.PausedError](err); ok {
 		e.Code, e.Pause = codePaused, &pauseInfo{paused.By, paused.Reason, view.Time{Time: paused.Until}}
 	}
-	e.Message, e.Hint = a.cfg.Redact(e.Message), a.cfg.Redact(e.Hint) // mutant: agent-redact
+	e.Message, e.Hint = a.cfg.Redact(e.Message), a.cfg.Redact(e.Hint)
 	return e
 }
 

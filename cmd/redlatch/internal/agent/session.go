@@ -61,7 +61,7 @@ func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
 	if s.monitor != nil {
 		a.work.Go(func() {
 			s.monitor.run(ctx)
-			a.shutdown() // mutant: agent-client-exit
+			a.shutdown()
 		})
 	}
 	a.session.Store(s)

@@ -195,7 +195,7 @@ func probeByScript(ctx context.Context, c *redis.Client, calls [][]string) ([]ve
 // disconnects instead of executing it. Commands that cannot be queued are sent before MULTI.
 func probeByTransaction(ctx context.Context, c *redis.Client, calls [][]string) (verdicts []verdict, err error) {
 	// If the server rejected MULTI, the pipeline below would run the commands on a real lock's keys.
-	withConnection(c, func(c *redis.Client) { err = c.Do(ctx, "multi").Err() }) // mutant: probe-needs-multi
+	withConnection(c, func(c *redis.Client) { err = c.Do(ctx, "multi").Err() })
 	if err != nil {
 		return nil, err
 	}

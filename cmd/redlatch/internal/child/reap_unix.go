@@ -23,7 +23,7 @@ var reaper struct {
 
 // expect registers c with the reaper. The caller must hold the reaper's lock.
 func expect(c *Child) {
-	reaper.child, reaper.more = c, true // mutant: own-children-only
+	reaper.child, reaper.more = c, true
 	if !reaper.runs {
 		reaper.runs = true
 		go reap()

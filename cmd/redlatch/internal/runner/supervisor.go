@@ -301,7 +301,7 @@ func (s *supervisor) forward(sig os.Signal) {
 		}
 	case s.signaled && slices.Contains(process.FatalSignals, sig) && twice:
 		s.killNow() // a second signal skips the grace period
-	case resigns: // other candidates are waiting // mutant: resign-grace
+	case resigns: // other candidates are waiting
 		s.stop(nil, s.mapped(sig), s.o.grace)
 	default:
 		s.child.Signal(s.mapped(sig))

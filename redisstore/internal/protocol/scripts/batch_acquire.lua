@@ -12,21 +12,21 @@ local ticket = clock[1] .. string.sub('00000' .. clock[2], -6)
 local lasts = redis.call('MGET', unpack(KEYS, 4 * n + 1))
 if floor_key then -- see floor.go
   local floor, life = lasts[n + 1] or '', '3600000'
-  if #floor == #ticket and floor >= ticket and floor < '9' and not string.find(floor, '%D') then -- mutant: batch-above-floor
+  if #floor == #ticket and floor >= ticket and floor < '9' and not string.find(floor, '%D') then
     life = string.format('%.0f', life + math.floor((floor + 1 - ticket) / 1000))
     ticket = string.format('%.0f', floor + 1)
   end
   redis.call('SET', floor_key, ticket, 'PX', life)
 end
 
-local all_open = redis.call('EXISTS', unpack(KEYS, n + 1, 4 * n)) == 0 -- mutant: batch-name-is-open
+local all_open = redis.call('EXISTS', unpack(KEYS, n + 1, 4 * n)) == 0
 local result, ttl, tail = { tonumber(ticket) }, nil, nil
 for i = 1, n do
   ttl, tail = ARGV[n + 2 * i - 1] or ttl, ARGV[n + 2 * i] or tail
   local last = lasts[i]
-  if (not last or #last == #ticket and last < ticket) -- mutant: batch-above-last
+  if (not last or #last == #ticket and last < ticket)
     and (all_open or redis.call('EXISTS', unpack(KEYS, n + 3 * i - 2, n + 3 * i)) == 0)
-    and redis.call('SET', KEYS[i], ARGV[i] .. ticket .. tail, 'NX', 'PX', ttl) then -- mutant: batch-name-is-free
+    and redis.call('SET', KEYS[i], ARGV[i] .. ticket .. tail, 'NX', 'PX', ttl) then
     redis.call('SET', KEYS[4 * n + i], ticket, 'PX', floor_key and '30000' or ttl + 3600000)
   else
     result[#result + 1] = i

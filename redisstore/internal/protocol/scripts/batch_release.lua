@@ -6,11 +6,11 @@
 local redis, KEYS, ARGV = redis, KEYS, ARGV
 local n = #ARGV
 
-local no_waiters = redis.call('EXISTS', unpack(KEYS, n + 1)) == 0 -- mutant: batch-release-hands-off
+local no_waiters = redis.call('EXISTS', unpack(KEYS, n + 1)) == 0
 local tokens = redis.call('MGET', unpack(KEYS, 1, n))
 local result, locks = { 0 }, {}
 for i = 1, n do
-  if tokens[i] and string.find(tokens[i], ARGV[i], 1, true) == 1 -- mutant: batch-release-compares
+  if tokens[i] and string.find(tokens[i], ARGV[i], 1, true) == 1
     and (no_waiters or redis.call('EXISTS', KEYS[n + i]) == 0) then
     locks[#locks + 1] = KEYS[i]
   else

@@ -16,10 +16,10 @@ local AHEAD = 100000              -- microseconds; a ticket further ahead of the
 -- Tickets form a hybrid clock: each exceeds the last by 1 + room and is at least the server's time.
 -- If the counter is lost, the time keeps them increasing.
 local function next_ticket(highest)
-  if highest - now > AHEAD then room = 0 end -- mutant: ticket-not-ahead
+  if highest - now > AHEAD then room = 0 end
   local least = proposed
   if least == 0 then least = now end -- mutant: ticket-from-clock
-  return math.max(highest + 1 + room, least) -- mutant: ticket-above-last
+  return math.max(highest + 1 + room, least)
 end
 
 -- permission_error returns an error if the user could not release or renew the lock. The check requires
@@ -32,11 +32,11 @@ end
 
 ttl = tonumber(ttl)
 local lock_left = redis.call('PTTL', lock) -- also checks permission: a release needs PTTL and GET
-read(redis.call('GET', lock)) -- MGET would report a key of another type as missing -- mutant: other-format
-settle(id) -- mutant: lost-grant-look
+read(redis.call('GET', lock)) -- MGET would report a key of another type as missing
+settle(id)
 local strings = redis.call('MGET', last, sealed, tombstone, unpack(KEYS, 8))
 local highest, floor = counter(strings[1]), counter(strings[4])
-if highest == 0 then highest = floor end -- mutant: ticket-above-floor
+if highest == 0 then highest = floor end
 seal = strings[2]
 
 -- save_ticket records a new ticket and returns the lifetime of its key; see floor.go.
@@ -75,8 +75,8 @@ if (not value or group) and not ahead('!gap', GAP) then
   if ticket then return take(ticket, e.room) end
 end
 local waiting = redis.call('ZCARD', queue)
-if waiting == 0 and not seal and fits(claim) then -- mutant: join-keeps-order
-  if hint then redis.call('HDEL', details, '!hint ' .. channel) end -- mutant: holder-needs-no-hint
+if waiting == 0 and not seal and fits(claim) then
+  if hint then redis.call('HDEL', details, '!hint ' .. channel) end
   return take(digits(next_ticket(highest)), digits(room), digits(highest))
 end
 
@@ -96,7 +96,7 @@ end
 -- The ticket becomes the fence, so it must exceed the current holder's. With several holders or
 -- another library's value, that bound is unknown and the claim does not move.
 local function place(ticket)
-  local known = value and not group and string.sub(value, #id + 1, #id + 1) == '.' -- mutant: age-known-holder
+  local known = value and not group and string.sub(value, #id + 1, #id + 1) == '.'
   local taken = known and tonumber(ticket_of(value)) or 0
   if taken == 0 then return ticket end
   local since = math.max(now - age, taken)
@@ -107,7 +107,7 @@ local function place(ticket)
     local next, free = redis.call('ZRANGE', queue, i, i, 'WITHSCORES'), ticket
     if next[1] then
       local e = entry(redis.call('HGET', details, next[1]))
-      free = next[2] - (e and e.room or 0) - 1 -- mutant: age-leaves-room
+      free = next[2] - (e and e.room or 0) - 1
     end
     if free > taken then
       ticket = math.min(math.max(since, taken + 1 + room), free)
@@ -132,7 +132,7 @@ if not ticket then
   if not wait or seal_fail and seal then
     if hint and value and not redis.call('HGET', details, '!hint ' .. channel) and can_notify() then -- a hint notifies one process, once
       redis.pcall('HSET', details, '!hint ' .. channel, digits(now_ms)) -- fails when out of memory
-      keep(ttl + HOUR) -- mutant: hint-expiry
+      keep(ttl + HOUR)
     end
     return response('busy', { ahead = waiting + holders() })
   end
@@ -149,11 +149,11 @@ else
 end
 ticket = digits(tonumber(ticket))
 
-local notified = can_notify() -- mutant: untold-waiter-looks
+local notified = can_notify()
 local text = table.concat({
   notified and 'c' or 'p', ARGV[3], digits(room), e and e.joined or digits(now_ms), ARGV[13], ARGV[14], head, channel, tail,
 }, '\n')
-if had ~= text then -- mutant: look-needs-no-memory
+if had ~= text then
   redis.call('HSET', details, id, text)
 else
   redis.call('HDEL', details, '!') -- allowed when out of memory, but fails on a replica

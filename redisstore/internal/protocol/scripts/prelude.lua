@@ -22,18 +22,18 @@ local now_ms = math.floor(now / 1000)
 -- the clock. So does a value close to 2^53, where doubles lose precision and two holders could get
 -- the same ticket. Before the year 2255, only a quorum's proposal can be that high.
 local function counter(text)
-  local n = text and string.match(text, '^%d+$') and tonumber(text) -- mutant: counter-is-number
-  return n and n < 9007199254740992 - 130 and n or 0 -- mutant: ticket-exact-range
+  local n = text and string.match(text, '^%d+$') and tonumber(text)
+  return n and n < 9007199254740992 - 130 and n or 0
 end
 
 -- lead returns how many milliseconds a ticket is ahead of the clock. A key that records the ticket
 -- lasts that much longer: until then, a ticket from the clock would be lower.
-local function lead(ticket) return math.max(math.floor((ticket - now) / 1000), 0) end -- mutant: ticket-key-outlasts-lead
+local function lead(ticket) return math.max(math.floor((ticket - now) / 1000), 0) end
 
 -- Tickets are numbers below 2^53. Lua would print them as 1.7645513361235e+15.
 -- Formatting a float is slow, so the usual values are looked up.
 local formatted = { [0] = '0', [now] = now_text, [now_ms] = string.sub(now_text, 1, -4) }
-local function digits(n) return formatted[n] or string.format('%.0f', n) end -- mutant: ticket-digits
+local function digits(n) return formatted[n] or string.format('%.0f', n) end
 
 -- All IDs have the same length, so none is a prefix of another.
 local function mine(v, id) return v and string.sub(v, 1, #id + 1) == id .. '.' end

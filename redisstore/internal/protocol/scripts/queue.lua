@@ -24,7 +24,7 @@ end
 local function sharded(channel) return string.find(channel, '\4s', 1, true) end
 
 local function publish(channel, message)
-  if sharded(channel) then return redis.pcall('SPUBLISH', channel, message) end -- mutant: grant-slot-channel
+  if sharded(channel) then return redis.pcall('SPUBLISH', channel, message) end
   return redis.pcall('PUBLISH', channel, message)
 end
 
@@ -53,7 +53,7 @@ end
 -- rejoin if it recovers. settle runs before any claim is queued, so it never removes a later
 -- arrival.
 local function settle(me)
-  local given = redis.call('HGET', details, '!grant') -- ID and channel, or * for a share -- mutant: granted-commands-only
+  local given = redis.call('HGET', details, '!grant') -- ID and channel, or * for a share
   local id, channel = string.match(given or '', '^(%S+) (.*)$')
   local over = id and id ~= me and not mine(value, id) or given == '*' and not group
   local silent = (group and now_ms > group.soonest or over and not id) and recount() or {}
@@ -94,7 +94,7 @@ local function grant_to(id, ticket, e)
   if not refused then
     local heard = publish(e.channel, 'g\n' .. id .. '\n' .. ticket .. '\n' .. ms .. '\n' .. lock)
     refused = type(heard) == 'table'
-    if not refused and heard > 0 or ahead('!poll ' .. e.channel, POLLS) then -- mutant: untold-grant
+    if not refused and heard > 0 or ahead('!poll ' .. e.channel, POLLS) then
       redis.call('HSET', details, '!grant', e.need > 0 and '*' or id .. ' ' .. e.channel, '!since', ticket .. ' ' .. digits(now_ms) .. ' ' .. e.room)
       redis.call('HDEL', details, id)
       return true
@@ -115,13 +115,13 @@ end
 -- reaches the caller's own claim, it returns that ticket and entry. A live waiter that does not fit
 -- blocks those after it.
 local function promote(me)
-  if seal then return end -- mutant: seal-closes
+  if seal then return end
   for _ = 1, SKIPS do
     local first = redis.call('ZRANGE', queue, '0', '0', 'WITHSCORES')
     local id = first[1]
     if not id then return end
     local e, ticket = entry(redis.call('HGET', details, id)), digits(tonumber(first[2]))
-    if not e or id ~= me and subscribers(e.channel) == 0 and not ahead('!poll ' .. e.channel, POLLS) then -- mutant: subscriber-not-monitor
+    if not e or id ~= me and subscribers(e.channel) == 0 and not ahead('!poll ' .. e.channel, POLLS) then
       remove(id)
     elseif not fits(e) then
       return

@@ -9,7 +9,7 @@ local now = clock[1] * 1000 + math.floor(clock[2] / 1000)
 
 local there = redis.call('EXISTS', record)
 
--- If PEXPIRE is denied, fail before creating a key. -- mutant: record-expiry
+-- If PEXPIRE is denied, fail before creating a key.
 redis.call('PEXPIRE', record, life)
 for i = 4, 3 + added do redis.call('SADD', record, ARGV[i]) end
 redis.call('PEXPIRE', record, life)

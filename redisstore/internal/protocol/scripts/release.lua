@@ -7,9 +7,9 @@ local tombstone_ms = ARGV[4]
 local seal_ms = tonumber(ARGV[5]) -- if positive, seal the name for that long
 local broken = ARGV[10] == '1'    -- an operator removes the claim
 
-if only == '' and remember ~= 'always' and seal_ms == 0 and not broken and redis.call('EXISTS', KEYS[2], KEYS[3]) == 0 then -- mutant: plain-release
+if only == '' and remember ~= 'always' and seal_ms == 0 and not broken and redis.call('EXISTS', KEYS[2], KEYS[3]) == 0 then
   local token = redis.call('GET', KEYS[1])
-  if token and string.find(token, id, 1, true) == 1 then -- mutant: plain-release-compares
+  if token and string.find(token, id, 1, true) == 1 then
     redis.call('DEL', KEYS[1])
     return { string.match(token, '^[^.]*%.%d+%.(%d+)%.') or '0', 0 }
   end

@@ -7,7 +7,7 @@ read(redis.call('GET', lock))
 local held, share = holds(id) -- mutant: renewal-never-creates
 if held == token then -- the ID may have rejoined with another ticket -- mutant: renewal-whole-id
   local left = extend(id, share, ttl)
-  if not share then redis.call('HDEL', details, '!grant') end -- the grantee is alive -- mutant: answered-process-keeps-places
+  if not share then redis.call('HDEL', details, '!grant') end -- the grantee is alive
   if fence > 0 and fence > counter(redis.call('MGET', last)[1]) then
     redis.call('SET', last, digits(fence), 'PX', digits(left + HOUR + lead(fence)))
   end

@@ -27,7 +27,7 @@ end
 -- Without a holder the value is false, because another program's value may be empty. With several
 -- holders, left is the time until the first expires.
 local function response(state, f)
-  local stale = state ~= 'held' and state ~= 'waiting' and details and redis.pcall('HDEL', details, '!') -- mutant: replica-not-believed
+  local stale = state ~= 'held' and state ~= 'waiting' and details and redis.pcall('HDEL', details, '!')
   if type(stale) == 'table' and string.find(stale.err, 'READONLY', 1, true) then return stale end
   f = f or {}
   local left = f.left or value and not f.lease and (group and math.max(group.soonest - now_ms, 1) or redis.call('PTTL', lock)) or 0

@@ -26,7 +26,7 @@ end
 local function holds(id)
   local text = group and redis.call('HGET', shares, id)
   local ends, weight, since, token = string.match(text or '', '^(%d+)\n(%d+)\n(%d+)\n[^\n]*\n(.*)$')
-  if token and now_ms <= tonumber(ends) then -- mutant: ended-share
+  if token and now_ms <= tonumber(ends) then
     return token, { ends = tonumber(ends), weight = tonumber(weight), since = since, token = token }
   end
   return mine(value, id) and value
@@ -58,7 +58,7 @@ local function grant(id, token, claim, ms, channel)
   local before, left = group, ms
   group = { capacity = claim.slots, used = claim.need, soonest = now_ms + ms, token = token }
   if before then
-    left = math.max(ms, lasts()) -- mutant: longest-share-expiry
+    left = math.max(ms, lasts())
     group.used, group.soonest = before.used + claim.need, math.min(before.soonest, group.soonest)
   end
   local refused = write(left)
@@ -78,7 +78,7 @@ local function extend(id, s, ms)
     s.ends = math.max(s.ends, now_ms + ms)
     ms = s.ends - now_ms
   end
-  if left < ms then left = ms end -- mutant: renewal-never-shortens
+  if left < ms then left = ms end
   redis.call('PEXPIRE', lock, left) -- first, because it is allowed when out of memory -- mutant: yes-is-written
   if not s then return left end
   save(id, s, '', left)
@@ -93,7 +93,7 @@ local function recount()
   for i = 1, #all, 2 do -- there may be thousands, so parse as little as possible
     local ends, weight = string.match(all[i + 1], '^(%d+)\n(%d+)\n')
     ends = tonumber(ends or 0)
-    if now_ms <= ends then -- mutant: dead-permit-dropped
+    if now_ms <= ends then
       used, soonest, latest = used + weight, math.min(soonest, ends), math.max(latest, ends)
       if all[i] > one then one = all[i] end
     else
@@ -116,7 +116,7 @@ end
 local function free(id, s)
   if s then redis.call('HDEL', shares, id) end
   if not s or group.used <= s.weight then
-    redis.call('DEL', lock) -- mutant: full-memory-order
+    redis.call('DEL', lock)
     if s then redis.call('DEL', shares) end
     read(false)
   elseif group.token == s.token then
