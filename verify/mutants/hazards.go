@@ -1,0 +1,75 @@
+package mutants
+
+// hazardMutants remove the safeguards that the table of hazards cites.
+var hazardMutants = []Mutant{
+	{
+		Name: "an acquisition succeeds with too few replicas",
+		Mark: "enough-replicas", Old: "need == 0 || have < need {", New: "need == 0 {",
+		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge|TestReplicasOptionWithoutReplicas|TestDisconnectedReplicasAreRequired",
+	},
+	{
+		Name: "an unchanged lease is confirmed without a write",
+		Mark: "yes-is-written", Old: "  redis.call('PEXPIRE', lock, left)", New: "  if redis.call('PTTL', lock) ~= left then redis.call('PEXPIRE', lock, left) end",
+		Dir: "redisstore", Run: "TestEveryHeldResponseWrites",
+	},
+	{
+		Name: "a wrapped cluster client counts as one server",
+		Mark: "wrapper-has-kind", Old: "Classify(inner)", New: "ClientKind{}, error(nil)",
+		Dir: "redisstore", Run: "TestWrappedClusterClient",
+	},
+	{
+		Name: "a shared script call is trusted without reading it back",
+		Mark: "batch-read-back", Old: "r.result.applied &&", New: "false &&",
+		Dir: "redisstore", Run: "TestBatchExcludesBehindPrefixRoute",
+	},
+	{
+		Name: "simulation: a canceled acquire leaves its claim behind",
+		Mark: "cancelled-acquire-leaves", Old: "a.Sent != 0 && !a.refused", New: "false && !a.refused",
+		Dir: "verify/sim", Run: "TestSeeds",
+	},
+	{
+		Name: "tickets ignore the clock",
+		Mark: "ticket-from-clock", Old: "if least == 0 then least = now end", New: "",
+		Dir: "redisstore", Run: "TestFencesGrow",
+	},
+	{
+		Name: "a seal that arrived too late is reported as applied",
+		Mark: "seal-result", Old: "!h.sealApplied(seal, st.Seal)", New: "false",
+		Dir: ".", Run: "TestSealEndsTheWaitWithSealFail|TestSealAndUnseal|TestSealIsAppliedOrReportsALoss|TestLostHoldCannotSeal|TestHoldCannotSealAfterTrustEnds|TestAnotherHoldersSealIsNotSuccess|TestLateSealAfterTakeoverReportsUnsealed|TestSealAfterAFailedUnlock|TestSealAcknowledgesABreak|TestMergedSealCountsForEveryReader",
+	},
+	{
+		Name: "scripts are not reloaded after NOSCRIPT",
+		Mark: "script-reload", Old: "return ServerCode(err) == \"NOSCRIPT\"", New: "return false",
+		Dir: "redisstore", Run: "TestScriptsAreSentAgain",
+	},
+	{
+		Name: "a refused claim is not withdrawn although a duplicate is possible",
+		Mark: "refused-late-leave", Old: " && st.Once", New: "",
+		Dir: ".", Run: "TestRule5BusyClaimIsWithdrawnOnlyIfDuplicatesArePossible",
+	},
+	{
+		Name: "a grant with any ticket is accepted",
+		Mark: "grant-ticket", Old: ", ticket != k.Ticket:", New: ":",
+		Dir: "redisstore", Run: "TestDelayedGrantIsIgnoredAfterRejoin",
+	},
+	{
+		Name: "a frozen process is granted once for each of its waiters",
+		Mark: "frozen-process-once", Old: "      if e and e.channel == channel then remove(all[i]) end\n", New: "",
+		Dir: "redisstore", Run: "TestAFrozenProcess",
+	},
+	{
+		Name: "simulation: waiters do not poll when the lease expires",
+		Mark: "wake-at-lease-end", Old: "	return min(left, fallbackPoll)", New: "	return time.Hour + min(left, fallbackPoll)",
+		Dir: "verify/sim", Run: "TestSeeds",
+	},
+	{
+		Name: "one server votes twice",
+		Mark: "one-vote-a-server", Old: "id != \"\" && id == st.Node.ID", New: "id == \"unused\"",
+		Dir: "quorum", Run: "TestOneServerHasOneVote|TestDuplicateServerIsDetectedLater",
+	},
+	{
+		Name: "the second round counts a server that lost the lock",
+		Mark: "raised-member-holds", Old: "	if !held {\n", New: "	if false {\n",
+		Dir: "internal/vote", Run: "TestFencesInAllInterleavings|TestFencesInRandomInterleavings",
+	},
+}
