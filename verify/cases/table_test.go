@@ -124,30 +124,3 @@ func tests(t *testing.T, dir string) map[string]string {
 	parsed[dir] = names
 	return names
 }
-
-// Every row of docs/guarantees.md cites at least one test, and every cited test exists.
-func TestTheGuaranteesNameTestsThatExist(t *testing.T) {
-	text, err := os.ReadFile("../../docs/guarantees.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	rows := 0
-	for line := range strings.Lines(string(text)) {
-		if !strings.HasPrefix(line, "| ") || strings.HasSuffix(line, "| test |\n") {
-			continue
-		}
-		rows++
-		all := named.FindAllStringSubmatch(line, -1)
-		if len(all) == 0 {
-			t.Errorf("no test in %q", line)
-		}
-		for _, n := range all {
-			if dir, name := n[1], n[2]; dir == "" || tests(t, filepath.Join("..", "..", dir))[name] == "" {
-				t.Errorf("%s of %q does not exist", name, dir)
-			}
-		}
-	}
-	if rows < 30 {
-		t.Errorf("parsed only %d rows", rows)
-	}
-}

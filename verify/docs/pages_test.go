@@ -50,6 +50,7 @@ func blocks(page, language string) []string {
 
 func TestLinksResolve(t *testing.T) {
 	texts := pages(t)
+	texts[verification] = readPage(t, verification)
 	seen := 0
 	for page, text := range texts {
 		for _, m := range link.FindAllStringSubmatch(fence.ReplaceAllString(text, ""), -1) {
