@@ -48,6 +48,8 @@ type Result struct {
 	Reason   string // why it did not succeed, unless the exit code says it all
 	Output   string // the end of a command's output
 	Value    string // the result of a success, for the period's other callers
+
+	BackgroundStopped bool // processes that a command left behind were stopped
 }
 
 // Admit starts the run under held; the caller must then call Finish or Cancel. If the work must not
@@ -95,7 +97,9 @@ func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
 	if lost := Lost(err); lost != nil {
 		result.Outcome, result.Reason = jobstate.Lost, lost.Error()
 	}
-	r.warn(r.recorder.Finish(jobstate.Result{Outcome: result.Outcome, ExitCode: result.ExitCode, Reason: result.Reason, Output: result.Output}))
+	r.warn(r.recorder.Finish(jobstate.Result{
+		Outcome: result.Outcome, ExitCode: result.ExitCode, Reason: result.Reason, Output: result.Output, BackgroundStopped: result.BackgroundStopped,
+	}))
 	return err
 }
 

@@ -61,6 +61,8 @@ type storedRun struct {
 	Host     string  `json:"h,omitempty"`
 	Reason   string  `json:"r,omitempty"`
 	Output   string  `json:"out,omitempty"` // only in Failure
+
+	BackgroundStopped bool `json:"bg,omitempty"`
 }
 
 // decode parses a register's text. It returns the zero T if the text is empty or unreadable.

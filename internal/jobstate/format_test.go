@@ -19,7 +19,7 @@ func TestStoredFormat(t *testing.T) {
 	wantErr(t, err, nil)
 	withStore(t, func(t *testing.T, s *Store) {
 		pause(t, s, "nightly/", 2*time.Hour)
-		wantErr(t, s.Record(t.Context(), "report", Expectation{Every: 25 * time.Hour}, Run{7, "2000-01-01", time.Now(), time.Second, Failed, 3, "web-1", "", ""}), nil)
+		wantErr(t, s.Record(t.Context(), "report", Expectation{Every: 25 * time.Hour}, Run{7, "2000-01-01", time.Now(), time.Second, Failed, 3, "web-1", "", "", true}), nil)
 		record(t, s, strings.Repeat("x", 190), 0, Running)
 		record(t, s, "report", 0, Succeeded)
 		wantErr(t, s.AppendAudit(t.Context(), time.Now(), map[string]string{"schema": "redlatch.audit/v1"}), nil)

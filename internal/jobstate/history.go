@@ -46,6 +46,8 @@ type Run struct {
 	Host     string
 	Reason   string // why it failed
 	Output   string // the end of its output; kept only for the job's last failure
+
+	BackgroundStopped bool // processes that the command left behind were stopped, whatever the outcome
 }
 
 // End returns when the run ended.
@@ -263,7 +265,10 @@ func (r *storedRun) run() *Run {
 	if r == nil {
 		return nil
 	}
-	return &Run{r.Fence, r.Period, time.UnixMilli(r.Start), time.Duration(r.Duration) * time.Millisecond, r.Outcome, r.ExitCode, r.Host, r.Reason, r.Output}
+	return &Run{
+		Fence: r.Fence, Period: r.Period, Start: time.UnixMilli(r.Start), Duration: time.Duration(r.Duration) * time.Millisecond,
+		Outcome: r.Outcome, ExitCode: r.ExitCode, Host: r.Host, Reason: r.Reason, Output: r.Output, BackgroundStopped: r.BackgroundStopped,
+	}
 }
 
 // resolveRunning checks whether the runs without a result still hold their locks.

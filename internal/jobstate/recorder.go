@@ -42,6 +42,8 @@ type Result struct {
 	Outcome        Outcome
 	ExitCode       int
 	Reason, Output string
+
+	BackgroundStopped bool // see Run
 }
 
 // Recorder records one run in its job's history.
@@ -111,7 +113,7 @@ func (r *Recorder) Finish(result Result) error {
 	r.Stop()
 	run := *r.run.Load()
 	run.Outcome, run.ExitCode, run.Duration = result.Outcome, result.ExitCode, r.ended.Sub(r.began)
-	run.Reason, run.Output = result.Reason, result.Output
+	run.Reason, run.Output, run.BackgroundStopped = result.Reason, result.Output, result.BackgroundStopped
 	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
 	r.run.Store(&run)
@@ -215,7 +217,7 @@ func (s *Store) addRun(ctx context.Context, job string, expect Expectation, sour
 func (r *Run) stored() storedRun {
 	run := storedRun{
 		Fence: r.Fence, Period: r.Period, Start: r.Start.UnixMilli(), Duration: r.Duration.Milliseconds(),
-		Outcome: r.Outcome, ExitCode: r.ExitCode, Host: truncate(r.Host, maxIdentity),
+		Outcome: r.Outcome, ExitCode: r.ExitCode, Host: truncate(r.Host, maxIdentity), BackgroundStopped: r.BackgroundStopped,
 	}
 	if r.Outcome.IsFailure() {
 		line := strings.Join(strings.FieldsFunc(strings.ToValidUTF8(r.Reason, "?"), unicode.IsControl), " ")

@@ -49,7 +49,7 @@ func newRun(r *jobstate.Run) *Run {
 	}
 	return &Run{
 		Fence: r.Fence, Start: r.Start, Duration: r.Duration, Host: r.Host, Outcome: string(r.Outcome), ExitCode: r.ExitCode,
-		Period: r.Period, Reason: r.Reason, Output: r.Output,
+		Period: r.Period, Reason: r.Reason, Output: r.Output, BackgroundStopped: r.BackgroundStopped,
 		Running: r.Outcome == jobstate.Running, Succeeded: r.Outcome == jobstate.Succeeded,
 	}
 }

@@ -112,6 +112,8 @@ type Run struct {
 	Output   string // the end of its output, if it is the job's last failure and kept any
 
 	Running, Succeeded bool // a run that is neither has failed
+
+	BackgroundStopped bool // see jobstate.Run
 }
 
 // End returns when the run ended.

@@ -49,6 +49,8 @@ type Run struct {
 	Period     *string `json:"period"`
 	Reason     *string `json:"reason"`
 	Output     *string `json:"output"` // only of the last failure
+
+	BackgroundStopped bool `json:"background_stopped"` // redlatch stopped processes that the command left behind
 }
 
 // NewJob returns the document for a job, with at most limit runs. pause may be nil.
@@ -98,6 +100,7 @@ func newRun(r *jobstate.Run) *Run {
 	}
 	doc := &Run{StartedAt: Time{r.Start}, Host: r.Host, Outcome: string(r.Outcome), Fence: r.Fence, Period: Optional(r.Period)}
 	doc.Reason, doc.Output = Optional(r.Reason), Optional(r.Output)
+	doc.BackgroundStopped = r.BackgroundStopped
 	if r.Outcome != jobstate.Abandoned {
 		doc.DurationMS = new(r.Duration.Milliseconds())
 	}
@@ -166,10 +169,14 @@ func (r *Run) cells() []string {
 }
 
 func (r *Run) outcomeText() string {
+	text := r.Outcome
 	if r.ExitCode != nil && *r.ExitCode != 0 {
-		return fmt.Sprintf("%s (exit %d)", r.Outcome, *r.ExitCode)
+		text += fmt.Sprintf(" (exit %d)", *r.ExitCode)
 	}
-	return r.Outcome
+	if r.BackgroundStopped {
+		text += ", background processes stopped"
+	}
+	return text
 }
 
 func (j Job) lastSuccessText() string {
