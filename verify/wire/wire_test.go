@@ -9,6 +9,7 @@ import (
 	"net"
 	"os/exec"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -281,9 +282,15 @@ if lock.acquire(blocking=False):
 else:
     print("refused", flush=True)
 `
-	// Use Debian's python3, because another one in PATH may lack python3-redis.
-	return takeProcess(t, "redis-py", exec.Command("/usr/bin/python3", "-c", script, key, addrs[0]))
+	python, err := testPython()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return takeProcess(t, "redis-py", exec.Command(string(python), "-c", script, key, addrs[0]))
 }
+
+// testPython returns the interpreter of the Python tests, which has redis-py.
+var testPython = sync.OnceValues(exec.Command("../../.ci/python", "run", "-c", "import sys; print(sys.executable, end='')").Output)
 
 // takeProcess acquires a lock in a subprocess, which prints "taken" or "refused" and releases the
 // lock when its input is closed. The process is killed after a timeout, because a client may retry

@@ -137,9 +137,13 @@ func (h *HAPostgres) Bouncer() string {
 		h.t.Fatal(err)
 	}
 	defer output.Close()
-	p, err := group.start(output, dir, nil, "pgbouncer", "pgbouncer.ini")
+	program, err := findProgram("pgbouncer")
 	if err != nil {
-		h.t.Fatalf("%v: run `make deps`", err)
+		h.t.Fatal(err)
+	}
+	p, err := group.start(output, dir, nil, program, "pgbouncer.ini")
+	if err != nil {
+		h.t.Fatal(err)
 	}
 	exited, log := false, ""
 	Eventually(h.t, startTimeout, "pgbouncer to start", func() bool {

@@ -66,12 +66,11 @@ func MySQL(t testing.TB, config MySQLConfig) *MySQLServer {
 
 // findMySQL returns the path of the server. MariaDB's mysqld is a link to mariadbd.
 func findMySQL() (string, error) {
-	for _, name := range []string{"mysqld", "mariadbd", "/usr/sbin/mariadbd"} {
-		if found, err := exec.LookPath(name); err == nil {
-			return filepath.EvalSymlinks(found)
-		}
+	found, err := findProgram("mysqld", "mariadbd")
+	if err != nil {
+		return "", err
 	}
-	return "", errors.New("MariaDB is not installed: run `make deps`")
+	return filepath.EvalSymlinks(found)
 }
 
 // prepare locates the server and creates its data directory.

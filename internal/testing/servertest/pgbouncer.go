@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -43,9 +42,9 @@ func (s *PostgresServer) bouncerURL(t testing.TB, mode string) string {
 }
 
 func (s *PostgresServer) bouncer(t testing.TB, mode string) (int, error) {
-	program, err := exec.LookPath("pgbouncer")
+	program, err := findProgram("pgbouncer")
 	if err != nil {
-		return 0, fmt.Errorf("run `make deps`: %w", err)
+		return 0, err
 	}
 	port, err := freePort()
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"strings"
 	"sync"
 	"syscall"
 )
@@ -67,6 +68,19 @@ func (g *Group) End() {
 	_ = syscall.Kill(-g.ID(), syscall.SIGKILL)
 	_ = g.leader.Wait() // "signal: killed" is expected
 	g.alive.Close()
+}
+
+// findProgram returns the path of the first of the programs that is installed. Debian has some
+// servers in /usr/sbin, which is only in root's PATH.
+func findProgram(names ...string) (string, error) {
+	for _, dir := range []string{"", "/usr/sbin/"} {
+		for _, name := range names {
+			if path, err := exec.LookPath(dir + name); err == nil {
+				return path, nil
+			}
+		}
+	}
+	return "", fmt.Errorf("%s is not installed: run `make deps`", strings.Join(names, " or "))
 }
 
 // A process is one run of a server.

@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -54,13 +53,6 @@ type zooKeeper struct {
 	process *process
 }
 
-// Debian's paths. The manifest of zookeeper.jar lists its dependencies, except for a logger.
-const (
-	zooKeeperJar = "/usr/share/java/zookeeper.jar"
-	logJar       = "/usr/share/java/slf4j-simple.jar"
-	nettyJars    = "/usr/share/java/netty-*.jar" // for TLS
-)
-
 // ZooKeeper starts an ensemble that runs until the test ends.
 func ZooKeeper(t testing.TB, config ZooKeeperConfig) *ZooKeeperEnsemble {
 	t.Helper()
@@ -69,9 +61,6 @@ func ZooKeeper(t testing.TB, config ZooKeeperConfig) *ZooKeeperEnsemble {
 	}
 	if config.Tick == 0 {
 		config.Tick = 2 * time.Second
-	}
-	if _, err := os.Stat(zooKeeperJar); err != nil {
-		t.Fatal("ZooKeeper is not installed: run `make deps`")
 	}
 	z := &ZooKeeperEnsemble{t: t, config: config}
 	t.Cleanup(z.close)
@@ -157,7 +146,7 @@ func (z *ZooKeeperEnsemble) launch(i int) error {
 	if err != nil {
 		return err
 	}
-	java, err := exec.LookPath("java")
+	command, env, err := zooKeeperCommand(config, z.config.TLS != nil)
 	if err != nil {
 		return err
 	}
@@ -166,16 +155,9 @@ func (z *ZooKeeperEnsemble) launch(i int) error {
 		return err
 	}
 	defer output.Close()
-	classPath := []string{zooKeeperJar, logJar}
-	if z.config.TLS != nil {
-		netty, _ := filepath.Glob(nettyJars) // the pattern is valid
-		classPath = append(classPath, netty...)
-	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.process, err = z.group.start(output, dir, nil, java, "-Xmx256m", "-Xshare:auto", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC",
-		"-Dzookeeper.jmx.log4j.disable=true", "-Dzookeeper.forceSync=no", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn",
-		"-cp", strings.Join(classPath, ":"), "org.apache.zookeeper.server.quorum.QuorumPeerMain", config)
+	m.process, err = z.group.start(output, dir, env, command[0], command[1:]...)
 	return err
 }
 
