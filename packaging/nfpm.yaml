@@ -43,6 +43,14 @@ contents:
   - src: LICENSE
     dst: /usr/share/licenses/redlatch/LICENSE
     packager: rpm
+  - src: ${ROOT}/THIRD_PARTY_LICENSES
+    dst: /usr/share/doc/redlatch/THIRD_PARTY_LICENSES
+    expand: true
+    packager: deb
+  - src: ${ROOT}/THIRD_PARTY_LICENSES
+    dst: /usr/share/licenses/redlatch/THIRD_PARTY_LICENSES
+    expand: true
+    packager: rpm
   - src: packaging/tmpfiles.conf
     dst: /usr/lib/tmpfiles.d/redlatch.conf
   - src: packaging/alerts.yml

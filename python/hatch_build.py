@@ -3,9 +3,10 @@
 By default the command is built from the enclosing repository, for the running interpreter's
 platform. .ci/dist supplies a finished binary instead:
 
-    REDLATCH_WHEEL_BINARY   its path
-    REDLATCH_WHEEL_TARGET   its GOOS/GOARCH
-    REDLATCH_WHEEL_VERSION  its Go module version, without the v
+    REDLATCH_WHEEL_BINARY    its path
+    REDLATCH_WHEEL_TARGET    its GOOS/GOARCH
+    REDLATCH_WHEEL_VERSION   its Go module version, without the v
+    REDLATCH_WHEEL_LICENSES  a file with the licenses of the code that is linked into it
 """
 
 import os
@@ -47,6 +48,9 @@ class CommandHook(BuildHookInterface):  # type: ignore[type-arg]
         self._scratch = tempfile.TemporaryDirectory()
         binary = os.environ.get("REDLATCH_WHEEL_BINARY") or build(target, self._scratch.name)
         build_data["shared_scripts"][binary] = "redlatch"
+        if licenses := os.environ.get("REDLATCH_WHEEL_LICENSES"):
+            directory = f"redlatch-{self.metadata.version}.dist-info/licenses"
+            build_data["force_include"][licenses] = f"{directory}/THIRD_PARTY_LICENSES"
         build_data["pure_python"] = False
         build_data["tag"] = f"py3-none-{PLATFORM_TAGS[target]}"
 

@@ -1,8 +1,10 @@
 """Installs the package in each documented way, and uses it outside the checkout without Go."""
 
 import os
+import re
 import subprocess
 import sys
+import tarfile
 import venv
 import zipfile
 
@@ -102,6 +104,29 @@ def test_wheel_contents(wheel):
         assert archive.read(f"{info}/licenses/LICENSE") == (REPOSITORY / "LICENSE").read_bytes()
         assert b"Requires-Dist" not in archive.read(f"{info}/METADATA")
     assert wheel.name in (wheel.parent / "SHA256SUMS").read_text()
+
+
+def test_distributions_have_the_license_of_every_linked_module(wheel, tmp_path):
+    _, version, _, _ = parse_wheel_filename(wheel.name)
+    with zipfile.ZipFile(wheel) as archive:
+        text = archive.read(f"redlatch-{version}.dist-info/licenses/THIRD_PARTY_LICENSES").decode()
+        binary = archive.extract(f"redlatch-{version}.data/scripts/redlatch", tmp_path)
+    os.chmod(binary, 0o700)
+    modules = re.findall(r"\tdep\t(\S+)\t(v\S+)", output("go", "version", "-m", binary))
+    modules = [module for module in modules if not module[0].startswith("github.com/redlatch/")]
+    assert len(modules) > 10
+    for path, module_version in modules:
+        assert f"  {path}@{module_version}\n" in text
+        assert f"======== {path}/" in text
+    for part in "======== go/LICENSE", "Mozilla Public License Version 2.0", "grpc/NOTICE":
+        assert part in text
+
+    [tarball] = wheel.parent.glob("*.tar.gz")
+    with tarfile.open(tarball) as archive:
+        name = tarball.name.removesuffix(".tar.gz")
+        assert archive.extractfile(f"{name}/THIRD_PARTY_LICENSES").read().decode() == text
+    for package in wheel.parent.glob("*.rpm"):  # its header lists the files without compression
+        assert b"THIRD_PARTY_LICENSES" in package.read_bytes()
 
 
 def build(directory, target, **variables):
