@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -435,7 +436,9 @@ func (s *script) flocks() {
 func (s *script) settings() {
 	file := filepath.Join(s.dir, "config.toml")
 	text := "namespace = 'a'\n[defaults]\nnote = 'b'\n[locks.'x*']\nnote = 'c'\n[profile.p]\nnamespace = 'd'\n[profile.p.defaults]\nnote = 'e'\n"
-	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+	jobs := filepath.Join(s.dir, "jobs.toml")
+	jobsText := "[defaults]\nexpect_at = '0 2 * * *'\nexpect_within = '2h'\ntz = 'Asia/Tokyo'\nkeep_output = true\n"
+	if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), os.WriteFile(jobs, []byte(jobsText), 0o600)); err != nil {
 		s.end(err)
 		return
 	}
@@ -445,6 +448,7 @@ func (s *script) settings() {
 		"REDLATCH_OWNER=ann", "REDLATCH_LABELS=a=b,c=d")
 	s.configured("REDLATCH_CONFIG", "REDLATCH_CONFIG="+file)
 	s.configured("REDLATCH_PROFILE", "REDLATCH_CONFIG="+file, "REDLATCH_PROFILE=p")
+	s.configured("job settings", "REDLATCH_CONFIG="+jobs)
 	s.call("there are files", "config", "path", "--json", "--config", file)
 	s.call("there is none", "config", "init", "--config", s.dir+"/new.toml")
 	s.call("there is one", "config", "init", "--config", s.dir+"/new.toml")
@@ -488,6 +492,7 @@ func (s *script) servers(server *servertest.RedisServer) {
 	s.call("held by another program", "who", "--json", "--store", url, "foreign")
 	s.callWith([]string{"PW=wrong"}, "a wrong password", "who", "--json", "--store", url+"?username=known&password_env=PW", "x")
 	s.call("always", "keys", "--json", "--store", url, "x")
+	s.withAgent(func(a *agent) { agentGuards(a, url) })
 	for key, value := range map[string]string{"maxmemory": "100mb", "maxmemory-policy": "allkeys-lru"} {
 		if _, err := server.Do("CONFIG", "SET", key, value); err != nil {
 			s.end(err)

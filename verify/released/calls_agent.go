@@ -6,13 +6,20 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 )
 
-// agent sends every operation and field of the agent protocol, and records the responses' fields.
-func (s *script) agent() {
-	s.invoke(nil, "pause", "--namespace", "agent", "--for", "1h", "--reason", "r", "paused")
-	s.invoke(nil, "acquire", "--note", "n", "--label", "k=v", "agent/held")
+// An agent is a connection to "redlatch agent".
+type agent struct {
+	script    *script
+	requests  io.Writer
+	responses *json.Decoder
+	id        int // of the last request
+}
+
+// withAgent calls f while an agent is running.
+func (s *script) withAgent(f func(*agent)) {
 	cmd := s.command(nil, "agent")
 	in, inErr := cmd.StdinPipe()
 	out, outErr := cmd.StdoutPipe()
@@ -20,27 +27,47 @@ func (s *script) agent() {
 		s.end(err)
 		return
 	}
-	defer func() {
-		in.Close()
-		_ = cmd.Wait() // the responses show any failure
-	}()
-	responses, id := json.NewDecoder(out), 0
-	send := func(op, state, fields string, args ...any) int {
-		id++
-		fmt.Fprintf(in, `{"id":%d,"op":%q%s}`+"\n", id, op, fmt.Sprintf(fields, args...))
-		var response map[string]any
-		if err := responses.Decode(&response); err != nil {
-			s.end(fmt.Errorf("agent: %s: %w", op, err))
-		}
-		delete(response, "warnings")
-		failure, failed := response["error"].(map[string]any)
-		delete(failure, "hint") // which errors have hints is not part of the contract
-		s.emit("agent %s: %s: error %t", op, state, failed)
-		s.fields(fmt.Sprintf("agent %s: %s: ", op, state), response)
-		return id
-	}
-	const hour = 3_600_000
+	f(&agent{script: s, requests: in, responses: json.NewDecoder(out)})
+	in.Close()
+	_ = cmd.Wait() // the responses show any failure
+}
 
+// send makes one request, and returns its response.
+func (a *agent) send(op, fields string, args ...any) (response map[string]any) {
+	a.id++
+	fmt.Fprintf(a.requests, `{"id":%d,"op":%q%s}`+"\n", a.id, op, fmt.Sprintf(fields, args...))
+	if err := a.responses.Decode(&response); err != nil {
+		a.script.end(fmt.Errorf("agent: %s: %w", op, err))
+	}
+	return response
+}
+
+// record is like send, but records the response's fields and returns the request's ID.
+func (a *agent) record(op, state, fields string, args ...any) int {
+	response := a.send(op, fields, args...)
+	delete(response, "warnings")
+	failure, failed := response["error"].(map[string]any)
+	delete(failure, "hint") // which errors have hints is not part of the contract
+	a.script.emit("agent %s: %s: error %t", op, state, failed)
+	a.script.fields(fmt.Sprintf("agent %s: %s: ", op, state), response)
+	return a.id
+}
+
+const hour = 3_600_000
+
+// agent sends every operation and field of the agent protocol.
+func (s *script) agent() {
+	s.invoke(nil, "pause", "--namespace", "agent", "--for", "1h", "--reason", "r", "paused")
+	s.invoke(nil, "acquire", "--note", "n", "--label", "k=v", "agent/held")
+	s.withAgent(func(a *agent) {
+		s.agentLocks(a)
+		agentJobs(a)
+		agentHandoffs(a)
+	})
+}
+
+func (s *script) agentLocks(a *agent) {
+	send := a.record
 	send("hello", "a later protocol", `,"protocol":1000`)
 	send("hello", "valid", `,"protocol":1,"pid":%d,"program":"p","owner":"ann","namespace":"agent","foreign":false,"lifeline":false`, os.Getpid())
 	send("ping", "always", "")
@@ -62,8 +89,11 @@ func (s *script) agent() {
 	send("acquire", "another mode", `,"name":"slots","slots":4,"wait_ms":0`)
 	s.invoke(nil, "break", "--yes", "--now", "--reason", "r", "agent/slots")
 	send("renew", "broken", `,"hold":%d`, hold)
+}
 
-	hold = send("once", "never", `,"name":"job","slot":"a","keep_ms":%d,"attempts":2,"fingerprint":"f"`, hour)
+func agentJobs(a *agent) {
+	send := a.record
+	hold := send("once", "never", `,"name":"job","slot":"a","keep_ms":%d,"attempts":2,"fingerprint":"f"`, hour)
 	send("release", "a result", `,"hold":%d,"value":"v"`, hold)
 	send("once", "done", `,"name":"job","slot":"a"`)
 	send("once", "another fingerprint", `,"name":"job","slot":"a","fingerprint":"g"`)
@@ -77,4 +107,40 @@ func (s *script) agent() {
 	send("once", "a calendar window", `,"name":"monthly","per":"month","tz":"Europe/Berlin","keep_failed":true`)
 	send("mark", "first", `,"name":"event","every_ms":%d`, hour)
 	send("mark", "second", `,"name":"event","every_ms":%d`, hour)
+
+	hold = send("acquire", "a schedule", `,"name":"scheduled","expect_at":"0 2 * * *","tz":"Asia/Tokyo","expect_within_ms":%d`, hour)
+	step := send("once", "a step", `,"name":"step","slot":"a","parent":%d`, hold)
+	send("release", "interrupted", `,"hold":%d,"interrupted":true`, step)
+	send("release", "a reason", `,"hold":%d,"failed":true,"reason":"r"`, hold)
+
+	hold = send("once", "a miss", fillRequest)
+	send("release", "a loaded value", `,"hold":%d,"value":"v"`, hold)
+	send("once", "a hit", fillRequest)
+	send("once", "a job on a cache entry", `,"name":"cached","after_ms":%d`, hour)
+	send("forget", "another value", `,"name":"cached","value":"w"`)
+	send("forget", "that value", `,"name":"cached","value":"v"`)
+}
+
+func agentHandoffs(a *agent) {
+	send := a.record
+	hold := send("acquire", "several names", `,"name":"one","names":["two"]`)
+	send("token", "several names", `,"hold":%d`, hold)
+	send("acquire", "a candidate", `,"name":"leader","candidate":true`)
+
+	hold = send("acquire", "to pass on", `,"name":"passed"`)
+	send("token", "held", `,"hold":%d,"ttl_ms":%d`, hold, hour)
+	token := a.send("token", `,"hold":%d,"ttl_ms":%d`, hold, hour)["token"]
+	send("release", "detach", `,"hold":%d,"detach":true`, hold)
+	hold = send("acquire", "a token", `,"name":"passed","token":%q`, token)
+	send("guard", "a store without scripts", `,"hold":%d,"script":"return 1"`, hold)
+	send("release", "resumed", `,"hold":%d`, hold)
+	send("acquire", "a released token", `,"name":"passed","token":%q`, token)
+}
+
+// agentGuards records the operations that need Redis.
+func agentGuards(a *agent, url string) {
+	a.send("hello", `,"protocol":1,"store":%q`, url)
+	hold := a.record("acquire", "on Redis", `,"name":"guarded"`)
+	a.record("guard", "held", `,"hold":%d,"script":"return {1, KEYS[1], ARGV[1]}","keys":["k"],"args_base64":["/w=="]`, hold)
+	a.record("guard", "a wrong script", `,"hold":%d,"script":"return +"`, hold)
 }

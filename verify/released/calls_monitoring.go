@@ -29,6 +29,17 @@ func (s *script) records() {
 	s.call("not paused", "resume", "--json", "nightly/")
 	s.call("the shared trail", "audit", "--json", "nightly/")
 	s.call("--forget", "history", "--json", "--forget", "nightly/bad")
+
+	s.writeSchedule()
+	s.call("a schedule and kept output", "history", "--json", "scheduled")
+	s.call("failed, --failed", "history", "--json", "--failed", "scheduled")
+	s.call("succeeded, --failed", "history", "--json", "--failed", "nightly/good")
+
+	all := []string{"--json", "--namespace", "all", "--owner", "ann", "--all"}
+	s.call("--all", append([]string{"pause", "--for", "1h", "--reason", "r"}, all...)...)
+	s.call("all are paused", "run", "--json", "--namespace", "all", "job", "--", "true")
+	s.call("--all", "wait", "--json", "--namespace", "all", "--all")
+	s.call("--all", append([]string{"resume"}, all...)...)
 }
 
 const serveToken = "a-token-that-is-long-enough"

@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// etcd leases and ZooKeeper sessions cannot be restored from a file, so the released command
-// writes its data to a live server. The reverse direction covers mixed fleets and rollbacks.
+// etcd leases and ZooKeeper sessions cannot be restored from a file, so the released command writes
+// its data, and creates its SQL table, on a live server.
+// The reverse direction covers mixed fleets and rollbacks.
 func TestReleasedAndCurrentCommandsShareData(t *testing.T) {
 	eachReleasedStore(t, releases, func(t *testing.T, r release, url string) {
 		t.Run("upgrade", func(t *testing.T) { exchange(t, r, url, "up", r.command(t), command(t)) })
@@ -51,6 +52,12 @@ func exchange(t *testing.T, r release, url, namespace, writes, reads string) {
 	if r.jobRecords {
 		writer.writeJobRecords()
 		checkJobRecords(t, reader.script)
+	}
+	if r.schedules {
+		writer.writeSchedule()
+		checkSchedule(t, reader.script)
+		writer.writeCacheEntry()
+		checkCacheEntry(t, reader.script)
 	}
 	if !strings.Contains(url, "plain=true") { // plain Redis has only exclusive locks
 		exchangeShared(writer, reader)

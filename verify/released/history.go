@@ -29,7 +29,20 @@ func Checkout(root, commit, dir string) error {
 	if err := git.Wait(); err != nil {
 		return fmt.Errorf("commit %s is not in this clone (if it is shallow, run git fetch --unshallow): %w: %s", commit, err, stderr.String())
 	}
-	return unpacked
+	if unpacked != nil {
+		return unpacked
+	}
+	return replaceSchedule(dir)
+}
+
+// replaceSchedule lets a checkout build without downloading its own schedule module, which no
+// module of 2f74d14 replaces with its directory.
+func replaceSchedule(dir string) error {
+	if len(libraryModules(dir, "schedule")) == 0 {
+		return nil
+	}
+	_, err := goTool(dir, "mod", "edit", "-replace="+modulePath+"/schedule=../schedule", "verify/go.mod")
+	return err
 }
 
 func unpack(from io.Reader, dir string) error {

@@ -56,7 +56,7 @@ func TestReleasesWorkBesideJobRecords(t *testing.T) {
 }
 
 // A release reads the fields that it does not know without error. When it writes in between, it
-// drops them, as docs/upgrading.md lists, and keeps the rest.
+// drops them, as docs/upgrading.md lists, and keeps those that it knows.
 func TestReleasedWriterBetweenCurrentOnes(t *testing.T) {
 	withRecords := slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !r.jobRecords })
 	eachReleasedStore(t, withRecords, func(t *testing.T, r release, url string) {
@@ -74,9 +74,9 @@ func TestReleasedWriterBetweenCurrentOnes(t *testing.T) {
 		old.want(0, "run", "--history", "job", "--", "true")
 		current.prints(history, `"state":"ok"`, `"late":false`, `"outcome":"not_started"`, `"exit_code":137`)
 		text := current.want(0, history...).text
-		for _, dropped := range []string{schedule, output, reason, `"deadline":null`} {
-			if strings.Contains(text, dropped) {
-				t.Errorf("after a run of %s, the history has %s: %s", r.commit, dropped, text)
+		for part, want := range map[string]bool{schedule: r.schedules, output: r.schedules, reason: r.schedules, `"deadline":null`: false} {
+			if got := strings.Contains(text, part); got != want {
+				t.Errorf("after a run of %s, the history has %s: %t, want %t: %s", r.commit, part, got, want, text)
 			}
 		}
 		current.want(137, failingRun...)

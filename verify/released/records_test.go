@@ -3,6 +3,7 @@
 package released
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 )
@@ -34,4 +35,30 @@ func checkJobRecords(t *testing.T, s *script) {
 			}
 		}
 	}
+}
+
+// checkSchedule reads what writeSchedule stored.
+func checkSchedule(t *testing.T, s *script) {
+	t.Helper()
+	text := s.invoke(nil, "history", "--json", "scheduled").text
+	for _, part := range []string{`"cron":"0 2 1 * *"`, `"Asia/Tokyo"`, `7200000`, `"output":"disk full\n"`, `"reason":"`, `"exit_code":137`} {
+		if !strings.Contains(text, part) {
+			t.Errorf("the history lacks %s: %s", part, text)
+		}
+	}
+}
+
+// checkCacheEntry reads what writeCacheEntry stored, and then forgets it.
+func checkCacheEntry(t *testing.T, s *script) {
+	t.Helper()
+	s.withAgent(func(a *agent) {
+		a.send("hello", `,"protocol":1`)
+		if hit := fmt.Sprint(a.send("once", fillRequest)); !strings.Contains(hit, "value:a cached value") {
+			t.Errorf("the cache entry is missing: %s", hit)
+		}
+		a.send("forget", `,"name":"cached"`)
+		if miss := a.send("once", fillRequest); miss["fence"] == nil {
+			t.Errorf("the cache entry was not forgotten: %v", miss)
+		}
+	})
 }

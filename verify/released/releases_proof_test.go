@@ -18,12 +18,15 @@ type release struct {
 	stores     []string // keys of startStore
 	jobRecords bool     // it has histories, pauses and the audit trail
 	python     bool     // it has the Python package
+	schedules  bool     // its job records have schedules, reasons and output, and its pauses have owners
+	caches     bool     // its Python package can fill an application's cache
 }
 
 var releases = []release{
 	{commit: "663a89e", stores: []string{"redis", "plain", "files"}},
 	{commit: "4f52051", stores: []string{"redis", "plain", "files", "postgres", "etcd", "zookeeper"}},
 	{commit: "d9e3eb5", stores: []string{"redis", "plain", "files", "postgres", "etcd", "zookeeper"}, jobRecords: true, python: true},
+	{commit: "2f74d14", stores: []string{"redis", "plain", "files", "postgres", "mysql", "etcd", "zookeeper"}, jobRecords: true, python: true, schedules: true, caches: true},
 }
 
 // startStore has, for each kind of store, a function that starts one and returns its URL.
@@ -32,6 +35,7 @@ var startStore = map[string]func(*testing.T) string{
 	"plain":    func(t *testing.T) string { return servertest.Redis(t, servertest.RedisConfig{}).URL() + "?plain=true" },
 	"files":    func(t *testing.T) string { return "file:" + t.TempDir() },
 	"postgres": func(t *testing.T) string { return servertest.Postgres(t).URL() },
+	"mysql":    func(t *testing.T) string { return servertest.MySQL(t, servertest.MySQLConfig{}).URL() },
 	"etcd":     func(t *testing.T) string { return "etcd://" + servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()[0] },
 	"zookeeper": func(t *testing.T) string {
 		return "zk://" + servertest.ZooKeeper(t, servertest.ZooKeeperConfig{}).Addr(0)
@@ -73,8 +77,29 @@ func eachReleasedStore(t *testing.T, releases []release, test func(t *testing.T,
 func TestReleasedPythonPackageUsesCurrentAgent(t *testing.T) {
 	for _, r := range releases {
 		if r.python {
-			t.Run(r.commit, func(t *testing.T) { runPython(t, "testdata/python/"+r.commit+".py", r.source(t), command(t)) })
+			t.Run(r.commit, func(t *testing.T) { runPython(t, r.source(t), command(t), "testdata/python/"+r.commit+".py") })
 		}
+	}
+}
+
+// Each version hits the entries that the other wrote, and misses those that the other forgot.
+func TestReleasedPythonPackageSharesCache(t *testing.T) {
+	for _, r := range releases {
+		if !r.caches {
+			continue
+		}
+		t.Run(r.commit, func(t *testing.T) {
+			file, source := filepath.Join(t.TempDir(), "cache"), r.source(t)
+			old := func(step string) { runPython(t, source, r.command(t), "testdata/cache.py", file, step) }
+			current := func(step string) { runPython(t, root, command(t), "testdata/cache.py", file, step) }
+			old("miss")
+			current("hit")
+			old("forget")
+			current("miss")
+			old("hit")
+			current("forget")
+			old("miss")
+		})
 	}
 }
 

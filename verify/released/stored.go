@@ -23,6 +23,7 @@ type Stored struct {
 	Fences map[string]uint64 `json:"fences"`
 
 	JobRecords bool `json:"job_records,omitempty"` // it includes a history, a pause and audit events
+	Schedules  bool `json:"schedules,omitempty"`   // it includes a schedule, kept output and a cache entry
 
 	Time     int64      `json:"time,omitempty"`     // server time of the snapshot, in Unix microseconds
 	Commands [][]string `json:"commands,omitempty"` // Redis commands that recreate the data, with TTLs in milliseconds
@@ -54,7 +55,9 @@ func (s *script) populate(stored *Stored, f func()) {
 	s.invoke(nil, "break", "--yes", "--reason", "a reason", "--owner", "ann", "--take", "--for", day, "taken")
 	s.invoke(nil, "once", "--slot", "today", "--attempts", "3", "job", "--", "true")
 	s.writeJobRecords()
-	stored.JobRecords = true
+	s.writeSchedule()
+	s.writeCacheEntry()
+	stored.JobRecords, stored.Schedules = true, true
 
 	waiter := s.command(nil, "run", "--ttl", day, "-w", "forever", "waited-for", "--", "true")
 	if err := waiter.Start(); err != nil {
@@ -83,6 +86,23 @@ func (s *script) writeJobRecords() {
 	s.invoke(nil, "run", "--expect", "25h", "recorded", "--", "true")
 	s.invoke(nil, "run", "--history", "recorded", "--", "sh", "-c", "exit 3")
 	s.invoke(nil, "pause", "--for", day, "--owner", "ann", "--reason", "an upgrade", "paused/")
+}
+
+// writeSchedule stores a history with a schedule, and the reason and output of a failure.
+func (s *script) writeSchedule() {
+	s.invoke(nil, "run", "--expect-at", "0 2 1 * *", "--expect-within", "2h", "--tz", "Asia/Tokyo", "--keep-output", "scheduled",
+		"--", "sh", "-c", "echo disk full; kill -KILL $$")
+}
+
+// fillRequest asks the agent for an entry that the lock store itself caches.
+const fillRequest = `,"name":"cached","after_ms":86400000,"cache":true,"wait_ms":-1`
+
+func (s *script) writeCacheEntry() {
+	s.withAgent(func(a *agent) {
+		a.send("hello", `,"protocol":1`)
+		a.send("once", fillRequest)
+		a.send("release", `,"hold":%d,"value":"a cached value"`, a.id)
+	})
 }
 
 // StoreOnServer runs a release against an empty server and returns the resulting data.

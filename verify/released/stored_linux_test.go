@@ -180,6 +180,10 @@ func checkUpgrade(t *testing.T, url string, stored *Stored, crashed int) {
 	if stored.JobRecords {
 		checkJobRecords(t, s)
 	}
+	if stored.Schedules {
+		checkSchedule(t, s)
+		checkCacheEntry(t, s)
+	}
 	if crashed != 0 {
 		want(crashed, "acquire", "crashed")
 		want(0, "break", "--yes", "--now", "--reason", "its process has crashed", "crashed")

@@ -51,6 +51,16 @@ var (
 		"sslcert=/c&sslkey=/k", "target_session_attrs=read-write", "search_path=jobs", "connect_timeout=5",
 		"application_name=X", "options=-c%20search_path%3Djobs", "pool_max_conns=2", "connection_limit=5", "pgbouncer=true",
 	}
+
+	// mysqlURLs are the dialects and parameters of applications, which the help does not list.
+	mysqlURLs = []string{
+		"mariadb://u:p@h/db", "mysql2://u:p@h/db?pool=5&encoding=utf8mb4", "mysql+pymysql://u:p@h/db?charset=utf8mb4",
+		"mysqlgis://u@h/db", "mysql-connector://u@h/db", "prometheus_mysql://u@h/db", "jdbc:mysql://h:3306/db?user=u&password=p&useSSL=true",
+		"jdbc:mariadb://h/db", "u:p@tcp(h:3306)/db?parseTime=true", "u@unix(/s.sock)/db", "mysql://u:p@tcp(h)/db",
+		"mysql://u@h/db?ssl-mode=DISABLED", "mysql://u@h/db?ssl-mode=VERIFY_IDENTITY&ssl-ca=/f", "mysql://u@h/db?tls=true",
+		"mysql://u@h/db?password_file=/f", "mysql://u@h/db?password_env=X", "mysql://u@h/db?ttl=5s",
+		"mysql://u@h/db?connection_limit=5", "mysql://u@h/db?connection_limit=0", "mysql://u@h/db?pool_size=5", "mysql://u@h/db?serverVersion=8.0",
+	}
 )
 
 // URLs returns an example of each URL form and parameter that the help lists and the command
@@ -60,7 +70,7 @@ func URLs(binary string) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("help store: %w", err)
 	}
-	var tries []string
+	tries := slices.Clone(mysqlURLs)
 	schemes := slices.DeleteFunc(schemeIn.FindAllString(string(help), -1), func(s string) bool { return s == "env:" }) // it names a variable
 	slices.Sort(schemes)
 	for _, scheme := range slices.Compact(schemes) {
