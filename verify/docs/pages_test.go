@@ -22,7 +22,10 @@ func pages(t *testing.T) map[string]string {
 		t.Fatalf("%d pages in docs: %v", len(files), err)
 	}
 	texts := make(map[string]string)
-	for _, file := range append(files, filepath.Join(root, "README.md"), filepath.Join(root, "ARCHITECTURE.md"), filepath.Join(root, "CONTRIBUTING.md")) {
+	for _, name := range []string{"README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"} {
+		files = append(files, filepath.Join(root, name))
+	}
+	for _, file := range files {
 		text, err := os.ReadFile(file)
 		if err != nil {
 			t.Fatal(err)
