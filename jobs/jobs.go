@@ -40,16 +40,18 @@ type Job struct {
 	Expect time.Duration
 
 	// ExpectAt replaces Expect for a job that runs on a schedule: a success is due within
-	// ExpectWithin, by default an hour, after each scheduled time. It does not start the job.
+	// ExpectWithin, by default an hour, after each scheduled time. It does not start the job. A
+	// name has one schedule. With Once, a success also meets the rest of its window.
 	ExpectAt     Schedule
 	ExpectWithin time.Duration
 
 	// NoHistory makes the job obey pauses without recording its runs.
 	NoHistory bool
 
-	// Warn receives the errors that do not fail the job: a run was not recorded, or pauses were
-	// ignored because the user may not read them or they are damaged. It is called before the
-	// job's method returns. By default, the errors are logged with log/slog.
+	// Warn receives the problems that do not fail the job: a run was not recorded, pauses were
+	// ignored because the user may not read them or they are damaged, ExpectAt replaced another
+	// schedule, or a run was skipped just before its [once.Every] window ended. It is called before
+	// the job's method returns. By default, the problems are logged with log/slog.
 	Warn func(error)
 }
 
@@ -117,7 +119,7 @@ func (j Job) run(ctx context.Context, period jobrun.Period, wait bool, lock func
 	}
 	if r.Warn == nil {
 		r.Warn = func(err error) {
-			slog.WarnContext(ctx, "redlatch: cannot access job records", "job", j.Name, "error", err)
+			slog.WarnContext(ctx, "redlatch: job warning", "job", j.Name, "error", err)
 		}
 	}
 	held, err := r.Lock(ctx, wait, lock)

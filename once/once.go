@@ -18,6 +18,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -117,14 +118,15 @@ func (e *DoneError) Is(target error) bool {
 // record of that.
 func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Options, f func(ctx context.Context, held *redlatch.Held) (value string, err error)) (string, error) {
 	r := &Run{Locker: locks, Key: key, Window: w, Asked: time.Now(), Options: o}
-	held, err := r.Take(ctx)
+	job := jobrun.Run{Period: r, Warn: func(err error) { slog.WarnContext(ctx, "redlatch: job warning", "job", key, "error", err) }}
+	held, err := job.Lock(ctx, o.Wait, r.Take)
 	if done, ok := errors.AsType[*DoneError](err); ok && !done.Else {
 		return done.Value, done
 	}
 	if err != nil {
 		return "", err
 	}
-	return (&jobrun.Run{Period: r}).Call(ctx, held, f)
+	return job.Call(ctx, held, f)
 }
 
 func invalid(format string, args ...any) error {

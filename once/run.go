@@ -17,6 +17,10 @@ import (
 // distinguish import@batch-7 from an ordinary lock such as ann@example.com.
 const slotLabel = "once.Slot"
 
+// maxJitter is how much a scheduler's delay is assumed to vary between starts. It is less than a
+// minute, so that a job that cron attempts every minute is rarely within it.
+const maxJitter = 30 * time.Second
+
 // Run has the steps of [Do], for a job that is not a function. Call Take and Begin before the job,
 // and Finish after it.
 type Run struct {
@@ -32,6 +36,23 @@ type Run struct {
 
 // Name returns the name of the window's lock.
 func (r *Run) Name() string { return r.Window.Lock(r.Key, r.Asked) }
+
+// End returns when the run's calendar window ends, or the zero time for another kind of window.
+func (r *Run) End() time.Time { return r.Window.Next(r.Asked) }
+
+// Skipped interprets an error of Take. It reports whether the window has already succeeded, and
+// returns a warning if an [Every] window was about to end, so that a scheduler has lost a run.
+func (r *Run) Skipped(err error) (succeeded bool, warning error) {
+	done, ok := errors.AsType[*DoneError](err)
+	if !ok || done.Else {
+		return false, nil
+	}
+	if w := r.Window; w.every > 0 && !w.after && done.Left <= min(w.every/5, maxJitter) {
+		warning = fmt.Errorf("%q was skipped only %v before its window of %v ends; if a scheduler starts it at that interval, make the window shorter than the interval",
+			r.Key, done.Left.Round(time.Millisecond), w.every)
+	}
+	return !done.Failed, warning
+}
 
 // Take acquires the window's lock. It returns ErrDone, ErrHeld or another error of TryLock.
 func (r *Run) Take(ctx context.Context) (*redlatch.Held, error) {

@@ -36,6 +36,10 @@ const MaxWindow = redlatch.MaxTTL
 
 // Every returns a window that lasts for d from the start of a successful run. The store measures
 // it, so the callers' clocks do not matter.
+//
+// Make d shorter than the interval of a scheduler that starts the job, or a start that comes
+// slightly early is skipped. [Do] logs a warning with log/slog if it skips a run in the last 30 s
+// of the window, or in the last fifth of a short one.
 func Every(d time.Duration) Window { return Window{every: d} }
 
 // After returns a window that lasts for d from the end of a successful run.

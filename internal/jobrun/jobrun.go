@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/jobstate"
@@ -20,6 +21,8 @@ import (
 type Period interface {
 	Begin(ctx context.Context, held *redlatch.Held) error
 	Finish(held *redlatch.Held, value string, failed error) error
+	End() time.Time
+	Skipped(err error) (succeeded bool, warning error)
 }
 
 // Run is one run of a job. With the zero value, it only releases the lock.
@@ -50,6 +53,22 @@ type Result struct {
 	Value    string // the result of a success, for the period's other callers
 
 	BackgroundStopped bool // processes that a command left behind were stopped
+}
+
+// Lock calls lock to acquire the job's lock, and accounts for a run that is skipped.
+func (r *Run) Lock(ctx context.Context, waits bool, lock func(context.Context) (*redlatch.Held, error)) (*redlatch.Held, error) {
+	held, err := r.lockUnlessPaused(ctx, waits, lock)
+	if err == nil || r.Period == nil {
+		return held, err
+	}
+	succeeded, warning := r.Period.Skipped(err)
+	r.warn(warning)
+	// A success has recorded the end of its period, if that is known. An interval does not restart
+	// here, because a series of retries would delay its alert.
+	if succeeded && warning == nil && r.History && r.Expect.At != nil && r.Period.End().IsZero() {
+		r.warn(r.Records.RecordSkip(context.WithoutCancel(ctx), r.Job))
+	}
+	return nil, err
 }
 
 // Admit starts the run under held; the caller must then call Finish or Cancel. If the work must not
@@ -97,9 +116,13 @@ func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
 	if lost := Lost(err); lost != nil {
 		result.Outcome, result.Reason = jobstate.Lost, lost.Error()
 	}
-	r.warn(r.recorder.Finish(jobstate.Result{
+	recorded := jobstate.Result{
 		Outcome: result.Outcome, ExitCode: result.ExitCode, Reason: result.Reason, Output: result.Output, BackgroundStopped: result.BackgroundStopped,
-	}))
+	}
+	if r.Period != nil {
+		recorded.PeriodEnd = r.Period.End()
+	}
+	r.warn(r.recorder.Finish(recorded))
 	return err
 }
 

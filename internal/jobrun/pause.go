@@ -37,9 +37,9 @@ func (e *PausedError) Error() string {
 	return text
 }
 
-// Lock calls lock to acquire the job's lock. If lock waits, a pause ends the wait. Admit checks
-// again, so an error of this check is ignored.
-func (r *Run) Lock(ctx context.Context, waits bool, lock func(context.Context) (*redlatch.Held, error)) (*redlatch.Held, error) {
+// lockUnlessPaused calls lock. If lock waits, a pause ends the wait. Admit checks again, so an error
+// of this check is ignored.
+func (r *Run) lockUnlessPaused(ctx context.Context, waits bool, lock func(context.Context) (*redlatch.Held, error)) (*redlatch.Held, error) {
 	if !r.Pausable || !waits {
 		return lock(ctx)
 	}

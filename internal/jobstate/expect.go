@@ -2,8 +2,10 @@ package jobstate
 
 import (
 	"cmp"
-	"slices"
+	"fmt"
 	"time"
+
+	"github.com/redlatch/redlatch/lease"
 )
 
 const (
@@ -15,9 +17,6 @@ const (
 
 	// maxAhead is the largest difference between clocks that a schedule makes up for.
 	maxAhead = time.Minute
-
-	// maxMissed limits the result of Missed.
-	maxMissed = 1000
 )
 
 // Schedule lists the times at which a job should start. Package schedule implements it.
@@ -59,48 +58,63 @@ func CheckExpect(expect time.Duration) error {
 	return nil
 }
 
-// declare stores e in a history that has all its runs. now is the store's time.
-func (h *storedHistory) declare(e Expectation, now time.Time) {
-	switch {
+// declare stores e in a history that has all its runs. now is the store's time. It returns a
+// warning if e replaces another schedule.
+func (h *storedHistory) declare(e Expectation, now time.Time) (warning error) {
+	changed := false
+	switch old := h.Schedule; {
 	case e.Every != 0:
+		changed = old != nil || h.Expect != e.Every.Milliseconds()
 		h.Expect, h.Schedule = e.Every.Milliseconds(), nil
 	case e.At != nil:
 		ahead, within := min(max(time.Since(now), 0), maxAhead), cmp.Or(e.Within, DefaultWithin)
-		h.Schedule = &storedSchedule{Within: within.Milliseconds(), Ahead: ahead.Milliseconds()}
-		h.Schedule.Cron, h.Schedule.Zone = e.At.Cron()
-		// This interval gives the same deadline to a reader that ignores schedules.
-		since := time.UnixMilli(h.First)
-		if h.Success != nil {
-			since = time.UnixMilli(h.Success.end())
+		at := &storedSchedule{Within: within.Milliseconds(), Ahead: ahead.Milliseconds()}
+		at.Cron, at.Zone = e.At.Cron()
+		if old != nil && (old.Cron != at.Cron || old.Zone != at.Zone) {
+			warning = fmt.Errorf("the schedule %q in %s replaces %q in %s for job %q; a job has one schedule, so if both are in use, combine them or use two names",
+				at.Cron, at.Zone, old.Cron, lease.Printable(old.Zone), h.Job)
 		}
-		h.Expect = e.At.Next(since.Add(ahead)).Add(within).Sub(since).Milliseconds()
+		changed = old == nil || warning != nil || old.Within != at.Within
+		// This interval gives the same deadline to a reader that ignores schedules.
+		read := History{First: time.UnixMilli(h.First), LastSuccess: h.Success.run(), Schedule: e.At, Within: within, ahead: ahead}
+		h.Expect, h.Schedule = read.Deadline().Sub(read.lastSuccessOrFirst()).Milliseconds(), at
 	}
+	if changed && len(h.Runs) > 1 {
+		h.Changed = now.UnixMilli()
+	}
+	return warning
 }
 
 // Monitored reports whether the job has an expectation.
 func (h *History) Monitored() bool { return h.Expect > 0 || h.Schedule != nil }
+
+// Late reports whether the deadline had passed when the history was read. It ignores active pauses.
+func (h *History) Late() bool { return h.Monitored() && h.Now.After(h.Deadline()) }
 
 // Deadline returns when the next success is due, or the zero time if the job is not monitored.
 func (h *History) Deadline() time.Time {
 	if !h.Monitored() {
 		return time.Time{}
 	}
-	since := h.First
+	expected := h.expectedAfter(later(h.lastSuccessOrFirst(), h.Excused))
 	if h.LastSuccess != nil {
-		since = h.LastSuccess.End()
+		expected = later(expected, h.expectedAfterSuccess(*h.LastSuccess))
 	}
-	if h.Excused.After(since) {
-		since = h.Excused
+	return expected.Add(h.Within)
+}
+
+func (h *History) lastSuccessOrFirst() time.Time {
+	if h.LastSuccess == nil {
+		return h.First
 	}
-	return h.expectedAfter(since).Add(h.Within)
+	return h.LastSuccess.End()
 }
 
 // excuse restarts the deadline at the end of each pause during which the job was expected. This
 // covers runs that could not record their skip, for example because their hosts were stopped.
-func (h *History) excuse(pauses Pauses) {
-	for _, p := range pauses {
-		expected := h.Deadline().Add(-h.Within)
-		if h.Monitored() && p.Matches(h.Job) && !expected.Before(p.Since) && expected.Before(p.Until) {
+func (h *History) excuse() {
+	for _, p := range h.pauses {
+		if p.covers(h.Deadline().Add(-h.Within)) {
 			h.Excused = p.Until
 		}
 	}
@@ -114,35 +128,21 @@ func (h *History) expectedAfter(t time.Time) time.Time {
 	return h.Schedule.Next(t.Add(h.ahead))
 }
 
-// Late reports whether the deadline had passed when the history was read. It ignores active pauses.
-func (h *History) Late() bool { return h.Monitored() && h.Now.After(h.Deadline()) }
+// expectedAfterSuccess is like expectedAfter, but r also satisfies the rest of its period.
+func (h *History) expectedAfterSuccess(r Run) time.Time {
+	expected := h.expectedAfter(r.End())
+	switch {
+	case !expected.Before(r.PeriodEnd):
+		return expected
+	case h.Schedule == nil:
+		return r.PeriodEnd
+	}
+	return h.Schedule.Next(r.PeriodEnd.Add(-time.Nanosecond))
+}
 
-// Missed returns the expected times between from and to that no success met in time, oldest first.
-// They are scheduled times, or the ends of intervals. It begins at the oldest of Runs, assumes that
-// the expectation has not changed, includes times during pauses, and returns at most 1,000.
-func (h *History) Missed(from, to time.Time) (missed []time.Time) {
-	if !h.Monitored() {
-		return nil
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
 	}
-	var successes []time.Time
-	for _, r := range h.Runs {
-		if r.Outcome == Succeeded {
-			successes = append(successes, r.End())
-		}
-	}
-	slices.SortFunc(successes, time.Time.Compare)
-	since := h.Runs[len(h.Runs)-1].Start
-	for _, next := range append(successes, h.Now) {
-		at := h.expectedAfter(since)
-		if at.Before(from) && h.Schedule != nil {
-			at = h.Schedule.Next(from.Add(-time.Nanosecond))
-		} else if at.Before(from) {
-			at = at.Add((from.Sub(at) + h.Expect - 1).Truncate(h.Expect))
-		}
-		for ; at.Add(h.Within).Before(next) && !at.After(to) && len(missed) < maxMissed; at = h.expectedAfter(at.Add(-h.ahead)) {
-			missed = append(missed, at)
-		}
-		since = next
-	}
-	return missed
+	return b
 }

@@ -68,23 +68,35 @@ func TestInvalidExpectations(t *testing.T) {
 	}
 }
 
-// behind is a store whose clock is 5 s behind the client's.
-type behind struct{ driver.Store }
+// behind is a store whose clock is behind the client's.
+type behind struct {
+	driver.Store
+
+	by time.Duration
+}
 
 func (s behind) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	q, err := s.Store.Inspect(ctx, name)
 	seal := q.Seal()
-	q.Now = q.Now.Add(-5 * time.Second)
+	q.Now = q.Now.Add(-s.by)
 	q.SetSeal(seal)
 	return q, err
 }
 
 func TestScheduleToleratesHostClockAhead(t *testing.T) {
 	withSchedules(t, func(t *testing.T, s *Store) {
-		s.shared = behind{s.shared}
+		s.shared = behind{s.shared, 5 * time.Second}
 		time.Sleep(2 * time.Hour)
 		succeed(t, s, Expectation{At: nightly{}}) // at 01:59:55 on the store's clock
 		wantDeadline(t, s, time.Now().Add(day+time.Hour))
+	})
+}
+
+func TestWrongClockDoesNotCompletePeriod(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		s.shared = behind{s.shared, 365 * day}
+		wantErr(t, s.Record(t.Context(), "job", Expectation{Every: day}, Run{Outcome: Succeeded, PeriodEnd: time.Now().Add(day)}), nil)
+		wantDeadline(t, s, time.Now().Add(-364*day))
 	})
 }
 

@@ -36,7 +36,8 @@ type storedHistory struct {
 	Job      string          `json:"job"`
 	Expect   int64           `json:"expect,omitempty"`
 	Schedule *storedSchedule `json:"at,omitempty"`
-	Skipped  int64           `json:"skipped,omitempty"` // when a pause last skipped a run
+	Skipped  int64           `json:"skipped,omitempty"` // see Store.RecordSkip
+	Changed  int64           `json:"changed,omitempty"` // when the expectation last changed
 	First    int64           `json:"first"`
 	Success  *storedRun      `json:"success,omitempty"`
 	Failure  *storedRun      `json:"failure,omitempty"`
@@ -63,6 +64,10 @@ type storedRun struct {
 	Output   string  `json:"out,omitempty"` // only in Failure
 
 	BackgroundStopped bool `json:"bg,omitempty"`
+
+	// These count from Start.
+	PeriodEnd int64    `json:"e,omitempty"` // only of a success
+	Skips     [2]int64 `json:"k,omitzero"`  // the first and the last skip before the next run
 }
 
 // decode parses a register's text. It returns the zero T if the text is empty or unreadable.

@@ -19,12 +19,16 @@ func TestStoredFormat(t *testing.T) {
 	wantErr(t, err, nil)
 	withStore(t, func(t *testing.T, s *Store) {
 		pause(t, s, "nightly/", 2*time.Hour)
-		wantErr(t, s.Record(t.Context(), "report", Expectation{Every: 25 * time.Hour}, Run{7, "2000-01-01", time.Now(), time.Second, Failed, 3, "web-1", "", "", true}), nil)
+		wantErr(t, s.Record(t.Context(), "report", Expectation{Every: 25 * time.Hour}, Run{
+			Fence: 7, Period: "2000-01-01", Start: time.Now(), Duration: time.Second, Outcome: Failed, ExitCode: 3, Host: "web-1", BackgroundStopped: true,
+		}), nil)
 		record(t, s, strings.Repeat("x", 190), 0, Running)
 		record(t, s, "report", 0, Succeeded)
 		wantErr(t, s.AppendAudit(t.Context(), time.Now(), map[string]string{"schema": "redlatch.audit/v1"}), nil)
 		wantErr(t, s.Record(t.Context(), "sync", Expectation{At: nightly{}}, Run{Outcome: NotStarted, Reason: "no such file", Output: "a\nb"}), nil)
 		wantErr(t, s.RecordSkip(t.Context(), "sync"), nil)
+		wantErr(t, s.Record(t.Context(), "weekly", Expectation{}, Run{Fence: 1, Outcome: Succeeded}), nil)
+		wantErr(t, s.Record(t.Context(), "weekly", Expectation{Every: day}, Run{Fence: 2, Outcome: Succeeded, PeriodEnd: time.Now().Add(2 * day)}), nil)
 		if got := dump(t, s); got != string(golden) {
 			t.Errorf("stored:\n%swant:\n%s", got, golden)
 		}

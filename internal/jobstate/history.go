@@ -48,6 +48,10 @@ type Run struct {
 	Output   string // the end of its output; kept only for the job's last failure
 
 	BackgroundStopped bool // processes that the command left behind were stopped, whatever the outcome
+
+	// PeriodEnd, if not zero, is the end of the calendar period that a success has completed. No
+	// other success is expected before then.
+	PeriodEnd time.Time
 }
 
 // End returns when the run ended.
@@ -66,10 +70,15 @@ type History struct {
 	Expect   time.Duration // how often the job must succeed; 0 if not declared
 	Schedule Schedule      // if not nil, Expect is 0
 	Within   time.Duration // of each time of Schedule
-	Excused  time.Time     // when a pause last kept the job from running; restarts the deadline
+	Excused  time.Time     // when a run was last skipped for a good reason; restarts the deadline
 	ahead    time.Duration // see storedSchedule
 
 	open []Run // see storedHistory
+
+	// For Missed.
+	changed time.Time // see storedHistory
+	skips   []span
+	pauses  Pauses // active and recently ended
 }
 
 // Failed reports whether the last run to finish did not succeed.
@@ -177,10 +186,14 @@ func (s *Store) complete(ctx context.Context, histories ...*History) {
 			}
 		}
 	}
-	if slices.ContainsFunc(histories, (*History).Late) {
-		pauses := s.recentPauses(ctx)
-		for _, h := range histories {
-			h.excuse(pauses)
+	if !slices.ContainsFunc(histories, (*History).Monitored) {
+		return
+	}
+	pauses := s.recentPauses(ctx)
+	for _, h := range histories {
+		h.pauses = slices.DeleteFunc(slices.Clone(pauses), func(p Pause) bool { return !p.Matches(h.Job) })
+		if h.Late() {
+			h.excuse()
 		}
 	}
 }
@@ -233,13 +246,16 @@ func (s *Store) readHistory(ctx context.Context, record string) (*History, error
 	}
 	h := &History{
 		Job: doc.Job, Expect: time.Duration(doc.Expect) * time.Millisecond, First: time.UnixMilli(doc.First), Now: v.Now,
-		LastSuccess: doc.Success.run(), LastFailure: doc.Failure.run(),
+		LastSuccess: doc.Success.run(), LastFailure: doc.Failure.run(), changed: time.UnixMilli(doc.Changed),
 	}
 	for _, r := range doc.Runs {
 		if doc.Failure != nil && r.is(doc.Failure) {
 			r.Output = doc.Failure.Output
 		}
 		h.Runs = append(h.Runs, *r.run())
+		if r.Skips != [2]int64{} {
+			h.skips = append(h.skips, span{time.UnixMilli(r.Start + r.Skips[0]), time.UnixMilli(r.Start + r.Skips[1])})
+		}
 	}
 	for _, r := range doc.Open {
 		h.open = append(h.open, *r.run())
@@ -265,10 +281,14 @@ func (r *storedRun) run() *Run {
 	if r == nil {
 		return nil
 	}
-	return &Run{
+	run := &Run{
 		Fence: r.Fence, Period: r.Period, Start: time.UnixMilli(r.Start), Duration: time.Duration(r.Duration) * time.Millisecond,
 		Outcome: r.Outcome, ExitCode: r.ExitCode, Host: r.Host, Reason: r.Reason, Output: r.Output, BackgroundStopped: r.BackgroundStopped,
 	}
+	if r.PeriodEnd != 0 {
+		run.PeriodEnd = time.UnixMilli(r.Start + r.PeriodEnd)
+	}
+	return run
 }
 
 // resolveRunning checks whether the runs without a result still hold their locks.

@@ -49,6 +49,9 @@ func (p Pause) Matches(job string) bool {
 	return p.Pattern == job || p.Pattern == AllJobs || strings.HasSuffix(p.Pattern, "/") && strings.HasPrefix(job, p.Pattern)
 }
 
+// covers reports whether the rule was in force at t.
+func (p Pause) covers(t time.Time) bool { return !t.Before(p.Since) && t.Before(p.Until) }
+
 // Prefix returns what the names of all matching jobs begin with.
 func (p Pause) Prefix() string {
 	if p.Pattern == AllJobs {
@@ -156,15 +159,23 @@ func (s *Store) Pause(ctx context.Context, pattern string, d time.Duration, by, 
 // removes those of all other owners. A rule of by that expired during one of those counts as its
 // own until the next Resume. Other rules may still match the same jobs.
 func (s *Store) Resume(ctx context.Context, pattern, by string) (removed Pauses, err error) {
+	return s.resume(ctx, pattern, by, false)
+}
+
+// ResumeOwn is like Resume, but never removes the rule of another owner.
+func (s *Store) ResumeOwn(ctx context.Context, pattern, by string) (removed Pauses, err error) {
+	return s.resume(ctx, pattern, by, true)
+}
+
+func (s *Store) resume(ctx context.Context, pattern, by string, onlyOwn bool) (removed Pauses, err error) {
 	if err := CheckPattern(pattern); err != nil {
 		return nil, err
 	}
 	own := func(p Pause) bool { return p.Pattern == pattern && p.By == truncate(by, maxIdentity) }
-	onlyOwn := false // stays set if the edit is repeated
 	// The table is rewritten even if it lacks the rule. That repairs a damaged table, and completes
 	// an earlier Resume that reached only some of the servers.
 	err = s.editPauses(ctx, func(rules, ended Pauses, _ time.Time) Pauses {
-		onlyOwn = onlyOwn || slices.ContainsFunc(rules, own)
+		onlyOwn = onlyOwn || slices.ContainsFunc(rules, own) // stays set if the edit is repeated
 		for i, expired := range ended {
 			if expired.By != "" && own(expired) {
 				onlyOwn = onlyOwn || slices.ContainsFunc(rules, func(p Pause) bool { return p.Pattern == pattern && p.Since.Before(expired.Until) })

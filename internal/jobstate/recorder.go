@@ -33,6 +33,9 @@ const (
 	// startDelay is how long a run lasts before its start is recorded. Shorter runs cost one write.
 	startDelay = time.Second
 
+	// maxSkew is how far a host's clock may be ahead of the store's for its periods to be trusted.
+	maxSkew = time.Hour
+
 	// degradedTimeout limits the write for a run that began during an outage, which may not be over.
 	degradedTimeout = time.Second
 )
@@ -43,7 +46,9 @@ type Result struct {
 	ExitCode       int
 	Reason, Output string
 
-	BackgroundStopped bool // see Run
+	// See Run.
+	BackgroundStopped bool
+	PeriodEnd         time.Time
 }
 
 // Recorder records one run in its job's history.
@@ -64,6 +69,7 @@ type Recorder struct {
 	stopFirst context.CancelFunc // ends the retries of the first write
 	ready     chan struct{}      // closed by the timer, or by the method that stops it
 	first     chan bool          // reports whether the first write stored the result
+	warning   error              // of either write
 }
 
 var errCanceled = errors.New("the run was canceled")
@@ -114,6 +120,7 @@ func (r *Recorder) Finish(result Result) error {
 	run := *r.run.Load()
 	run.Outcome, run.ExitCode, run.Duration = result.Outcome, result.ExitCode, r.ended.Sub(r.began)
 	run.Reason, run.Output, run.BackgroundStopped = result.Reason, result.Output, result.BackgroundStopped
+	run.PeriodEnd = result.PeriodEnd
 	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
 	r.run.Store(&run)
@@ -121,12 +128,12 @@ func (r *Recorder) Finish(result Result) error {
 		close(r.ready)
 	}
 	if <-r.first {
-		return nil
+		return r.warning
 	}
 	if _, err := r.write(ctx); err != nil {
 		return fmt.Errorf("cannot record the run of %q in its history: %w", r.job, err)
 	}
-	return nil
+	return r.warning
 }
 
 // Cancel replaces Finish for a run whose work never began. It records nothing, unless the start is
@@ -144,7 +151,7 @@ func (r *Recorder) Cancel() error {
 
 // write stores the run's state once it is ready, and returns the outcome that it stored.
 func (r *Recorder) write(ctx context.Context) (written Outcome, err error) {
-	err = r.store.addRun(ctx, r.job, r.expect, func(readAt time.Time) (Run, time.Time, error) {
+	warning, err := r.store.addRun(ctx, r.job, r.expect, func(readAt time.Time) (Run, time.Time, error) {
 		start := readAt.Add(-elapsed.Now().Sub(r.began))
 		<-r.ready
 		state := r.run.Load()
@@ -155,31 +162,37 @@ func (r *Recorder) write(ctx context.Context) (written Outcome, err error) {
 		run.Start, written = start, run.Outcome
 		return run, start.Add(elapsed.Now().Sub(r.began)), nil
 	})
+	r.warning = cmp.Or(r.warning, warning)
 	return written, err
 }
 
-// Record adds a run to a job's history. A zero Start means now.
+// Record adds a run to a job's history. A zero Start means now. Its error is a warning.
 func (s *Store) Record(ctx context.Context, job string, expect Expectation, run Run) error {
-	return s.addRun(ctx, job, expect, func(now time.Time) (Run, time.Time, error) {
+	warning, err := s.addRun(ctx, job, expect, func(now time.Time) (Run, time.Time, error) {
 		if run.Start.IsZero() {
 			run.Start = now
 		}
 		return run, now, nil
 	})
+	return cmp.Or(err, warning)
 }
 
 var errUnmonitored = errors.New("the job has no expectation")
 
-// RecordSkip notes that a pause has skipped a run, so that the job is not late before its next run
-// is. It writes nothing unless the job has an expectation. Its error is a warning.
+// RecordSkip notes that a run was skipped because it was paused or its work was done, so that the job
+// is not late before its next run is. It writes nothing unless the job has an expectation. Its error
+// is a warning.
 func (s *Store) RecordSkip(ctx context.Context, job string) error {
 	record := s.historyRecord(job)
 	err := s.update(ctx, record, func(v register.Value) (string, time.Duration, error) {
 		h, err := decode[storedHistory](record, v.Text)
-		if err != nil || h.Expect == 0 {
+		if err != nil || h.Expect == 0 || len(h.Runs) == 0 {
 			return "", 0, cmp.Or(err, errUnmonitored)
 		}
 		h.Skipped = v.Now.UnixMilli()
+		last := &h.Runs[0]
+		offset := max(h.Skipped-last.Start, 1)
+		last.Skips = [2]int64{cmp.Or(last.Skips[0], offset), offset}
 		return h.encodeToFit(), h.retention(), nil
 	})
 	if err != nil && !errors.Is(err, errUnmonitored) {
@@ -193,12 +206,12 @@ func (s *Store) RecordSkip(ctx context.Context, job string) error {
 type runSource func(readAt time.Time) (run Run, now time.Time, err error)
 
 // addRun stores the run that source returns. A damaged history counts as empty.
-func (s *Store) addRun(ctx context.Context, job string, expect Expectation, source runSource) error {
+func (s *Store) addRun(ctx context.Context, job string, expect Expectation, source runSource) (warning, err error) {
 	if err := cmp.Or(checkName(job), expect.Check()); err != nil {
-		return err
+		return nil, err
 	}
 	record := s.historyRecord(job)
-	return s.update(ctx, record, func(v register.Value) (string, time.Duration, error) {
+	err = s.update(ctx, record, func(v register.Value) (string, time.Duration, error) {
 		h, err := decode[storedHistory](record, v.Text)
 		if errors.Is(err, errNewer) {
 			return "", 0, err
@@ -208,16 +221,24 @@ func (s *Store) addRun(ctx context.Context, job string, expect Expectation, sour
 		if err != nil {
 			return "", 0, err
 		}
+		if time.Since(now) > maxSkew { // a wrong clock must not postpone the deadline
+			r.PeriodEnd = time.Time{}
+		}
 		h.add(r.stored(), now)
-		h.declare(expect, now)
+		replaced := h.declare(expect, now)
+		warning = cmp.Or(warning, replaced) // a repeated edit may read its own write
 		return h.encodeToFit(), h.retention(), nil
 	})
+	return warning, err
 }
 
 func (r *Run) stored() storedRun {
 	run := storedRun{
 		Fence: r.Fence, Period: r.Period, Start: r.Start.UnixMilli(), Duration: r.Duration.Milliseconds(),
 		Outcome: r.Outcome, ExitCode: r.ExitCode, Host: truncate(r.Host, maxIdentity), BackgroundStopped: r.BackgroundStopped,
+	}
+	if r.Outcome == Succeeded && r.PeriodEnd.After(r.End()) {
+		run.PeriodEnd = r.PeriodEnd.UnixMilli() - run.Start
 	}
 	if r.Outcome.IsFailure() {
 		line := strings.Join(strings.FieldsFunc(strings.ToValidUTF8(r.Reason, "?"), unicode.IsControl), " ")

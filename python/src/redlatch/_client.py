@@ -192,7 +192,8 @@ class Client:
             name: The job. In a decorator, a template such as "welcome/{user_id}".
             per: A calendar window: "hour", "day", "week" or "month".
             tz: The time zone of per and expect_at. The default is UTC.
-            every: A window of this length from the start of a successful run.
+            every: A window of this length from the start of a successful run. Make it
+                shorter than the interval of a scheduler that starts the job.
             slot: A window with this key, such as a date. In a decorator, it is a template too.
             keep: How long a slot is remembered. The default is 30 days.
             wait: How long to wait for a run in progress. The default is 0.

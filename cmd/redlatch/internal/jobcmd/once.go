@@ -43,8 +43,8 @@ func Once(a *app.App) *cobra.Command {
 redlatch once --per day --tz UTC nightly/report -- ./report.sh
 # for every host's crontab: on failure, cron sends mail and another host retries
 redlatch once -q --chronic -w 2h --per day --tz Europe/Berlin nightly/report -- ./report.sh
-# at most every 30 minutes
-redlatch once --every 30m warm-up -- ./warm-up.sh
+# on one of the hosts whose cron starts it every 30 minutes
+redlatch once --every 29m warm-up -- ./warm-up.sh
 # once for a key that you choose
 redlatch once --slot 2026-11-30 import -- ./import.sh 2026-11-30
 # exit with 1 unless it has succeeded today
@@ -65,7 +65,8 @@ before it starts, so a run that is killed counts too.
 are in UTC by default, but cron uses local time: set --tz to cron's time zone, and use
 the same zone on every host. Days follow daylight saving time and weeks start on Monday.
 Schedule the job well inside the period: a start after midnight counts for the next day.
---every counts from the start of the last successful run, on the store's clock.
+--every counts from the start of the last successful run, on the store's clock. Make it
+shorter than cron's interval, or a start that comes slightly early is skipped, with a warning.
 --slot uses a key that you choose, such as the date of the data.
 
 With --per and --slot, each period has its own lock, NAME@PERIOD. It is not blocked by

@@ -1,0 +1,60 @@
+//go:build unix
+
+package e2e
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+)
+
+// runPython runs a statement that uses the package, and returns its standard error.
+func runPython(t *testing.T, store, statement string) string {
+	t.Helper()
+	cmd := exec.Command("python3", "-c", "import contextlib, redlatch\n"+statement)
+	cmd.Env = environ(urlVariable+"="+store, "REDLATCH_BIN="+binary, "PYTHONPATH=../../../python/src")
+	p := &proc{t: t, cmd: cmd, ended: make(chan struct{})}
+	p.run()
+	return p.want(0).err.String()
+}
+
+func TestReplacedScheduleWarns(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	run := func(at string) *proc {
+		return start(t, store, "run", "-q", "--chronic", "--tz", "UTC", "--expect-at", at, "backup", "true").want(0)
+	}
+	run("0 2 * * 1-5").wantSilent()
+	wantContains(t, run("0 4 * * 0,6").err.String(), `"0 2 * * 1-5"`, `"0 4 * * 0,6"`, "one schedule")
+	wantContains(t, runPython(t, store, `with redlatch.lock("backup", expect_at="0 2 * * 1-5"): pass`), `"0 4 * * 0,6"`, "one schedule")
+}
+
+func TestSkipJustBeforeIntervalEndsWarns(t *testing.T) {
+	t.Parallel()
+	for name, skip := range map[string]func(store string) string{
+		"command": func(store string) string {
+			return start(t, store, "once", "-q", "--every", "1h", "job", "true").want(0).err.String()
+		},
+		"python": func(store string) string {
+			return runPython(t, store, `with contextlib.suppress(redlatch.AlreadyDone), redlatch.once("job", every=3600): pass`)
+		},
+	} {
+		servertest.Eventually(t, waitTimeout, "a warning from "+name, func() bool {
+			store := "file:" + t.TempDir()
+			start(t, store, "once", "--every", "30s", "job", "true").want(0) // like the last 30 s of an hour
+			return strings.Contains(skip(store), "shorter than")
+		})
+	}
+}
+
+func TestSucceededPeriodIsNotLate(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	start(t, store, "once", "--per", "month", "--tz", "UTC", "--expect-at", "* * * * *", "--expect-within", "1s", "command", "true").want(0)
+	runPython(t, store, `with redlatch.once("python", per="month", expect_at="* * * * *", expect_within=1): pass`)
+	for _, name := range []string{"command", "python"} {
+		wantContains(t, start(t, store, "history", "--json", name).want(0).out.String(), `-01T00:00:01`)
+	}
+}
