@@ -108,8 +108,11 @@ func TestPauseKeepsThatOfAnotherOwner(t *testing.T) {
 	start(t, store, "pause", "a/", "--for", "8h", "--owner", "on-call").want(0)
 	wantContains(t, start(t, store, "pause", "a/", "--for", "1h", "--owner", "deploy").want(0).err.String(), "also paused by on-call")
 	wantContains(t, start(t, store, "resume", "a/", "--owner", "deploy").want(codeHeld).err.String(), "still paused by on-call")
+	for _, owner := range []string{"deploy", "never-paused", ""} {
+		wantContains(t, start(t, store, "resume", "a/", "--owner", owner).want(codeHeld).err.String(), "redlatch resume a/ --owner on-call")
+	}
 	start(t, store, "run", "a/x", "true").want(codeHeld)
-	wantContains(t, start(t, store, "resume", "a/", "--owner", "manager").want(0).err.String(), "on-call")
+	wantContains(t, start(t, store, "resume", "a/").want(0).err.String(), "on-call")
 	start(t, store, "run", "a/x", "true").want(0)
 }
 

@@ -43,15 +43,28 @@ func (op *Operator) Resume(ctx context.Context, pattern string) (AuditRecord, er
 	if err != nil {
 		return AuditRecord{}, err
 	}
+	return op.recordResume(ctx, pattern, removed), nil
+}
+
+// ResumeOf is like Resume, but removes only the pause of owner, or the operator's if that is empty.
+func (op *Operator) ResumeOf(ctx context.Context, pattern, owner string) (AuditRecord, error) {
+	removed, err := jobstate.Of(op.Locks).ResumeOwn(ctx, pattern, cmp.Or(owner, op.pauseOwner()))
+	if err != nil {
+		return AuditRecord{}, err
+	}
+	return op.recordResume(ctx, pattern, removed), nil
+}
+
+func (op *Operator) recordResume(ctx context.Context, pattern string, removed jobstate.Pauses) AuditRecord {
 	if removed == nil {
-		return op.Unchanged(NotPaused, pattern), nil
+		return op.Unchanged(NotPaused, pattern)
 	}
 	r := op.NewRecord(Resumed, pattern)
 	for _, p := range removed {
 		r.Owners = append(r.Owners, p.By)
 	}
 	op.Record(ctx, r)
-	return r, nil
+	return r
 }
 
 // pauseOwner keeps the dashboard's pauses apart from those of the account that runs it. All
@@ -73,8 +86,8 @@ func (op *Operator) Forget(ctx context.Context, pattern string) (deleted int, er
 	return deleted, err
 }
 
-// PrefixOfGlob suggests a prefix to use in place of a name that contains "*".
+// PrefixOfGlob suggests a prefix to use in place of a name that contains a wildcard.
 func PrefixOfGlob(glob string) string {
-	literal, _, _ := strings.Cut(glob, "*")
+	literal, _, _ := strings.Cut(strings.NewReplacer("?", "*", "[", "*").Replace(glob), "*")
 	return cmp.Or(literal[:strings.LastIndex(literal, "/")+1], "PREFIX/")
 }

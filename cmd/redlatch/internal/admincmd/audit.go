@@ -18,6 +18,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -58,7 +59,7 @@ shown too, and a store that cannot be read causes only a warning.`,
 				return auditWithFile(a, q, cmd.Flags().Changed("audit-log"))
 			}
 			records, err := readTrail(a, q)
-			if err == nil || len(records) > 0 {
+			if err == nil || len(records) > 0 && !app.IsPatternError(err) {
 				printAudit(a, records, q, "the shared audit trail")
 			}
 			return err
@@ -83,14 +84,20 @@ func auditWithFile(a *app.App, q admin.AuditQuery, fileOnly bool) error {
 		a.Warnf("skipped %s of %s that cannot be read", view.Count(damaged, "line"), q.Path)
 	}
 	source := q.Path
-	if !fileOnly {
-		trail, err := readTrail(a, q)
-		if err != nil {
-			a.Warnf("records from other hosts may be missing: %s", diagnose.Explain(err).Message)
-		} else {
-			source += " or the shared audit trail"
-		}
+	var trail []admin.AuditEntry
+	if fileOnly {
+		err = a.RejectPattern(context.Background(), nil, q.Name)
+	} else {
+		trail, err = readTrail(a, q)
 		records = admin.MergeAudit(records, trail, q.Limit)
+	}
+	switch isPattern := app.IsPatternError(err); {
+	case isPattern && !mentions(records, q.Name):
+		return err
+	case err != nil && !isPattern:
+		a.Warnf("records from other hosts may be missing: %s", diagnose.Explain(err).Message)
+	case !fileOnly:
+		source += " or the shared audit trail"
 	}
 	printAudit(a, records, q, source)
 	return nil
@@ -101,12 +108,20 @@ func readTrail(a *app.App, q admin.AuditQuery) (records []admin.AuditEntry, err 
 	damaged := 0
 	err = a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, _ string) error {
 		records, damaged, err = admin.ReadTrail(ctx, locks, q)
-		return err
+		if err != nil || mentions(records, q.Name) {
+			return err
+		}
+		return a.RejectPattern(ctx, locks, q.Name)
 	})
 	if damaged > 0 {
 		a.Warnf("skipped %s of the shared audit trail that cannot be read", view.Count(damaged, "record"))
 	}
 	return records, err
+}
+
+// mentions reports whether the records show that name is not an unsupported pattern.
+func mentions(records []admin.AuditEntry, name string) bool {
+	return name == jobstate.AllJobs || slices.ContainsFunc(records, func(r admin.AuditEntry) bool { return strings.HasPrefix(r.Name, name) })
 }
 
 func printAudit(a *app.App, records []admin.AuditEntry, q admin.AuditQuery, source string) {

@@ -126,6 +126,9 @@ func breakLock(a *app.App, name string, o *breakFlags) error {
 	}
 	defer log.Close()
 	return a.WithLocker(redlatch.Config{Owner: redlatch.Owner{Name: o.owner}}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		if err := a.RejectPattern(ctx, locks, name); err != nil {
+			return err
+		}
 		status, err := a.Lookup(ctx, locks, name)
 		if err != nil {
 			return err

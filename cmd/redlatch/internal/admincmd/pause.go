@@ -110,6 +110,11 @@ func pause(a *app.App, pattern string, o *pauseOptions) error {
 		a.Warnf("%s", warning)
 	}
 	return a.WithLocker(redlatch.Config{Owner: redlatch.Owner{Name: o.owner}}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		if !strings.Contains(pattern, "*") { // Pause rejects it even in a name
+			if err := a.RejectPattern(ctx, locks, pattern); err != nil {
+				return err
+			}
+		}
 		record, err := a.Operator(locks, store).Pause(ctx, pattern, o.length, o.reason)
 		if err != nil {
 			return err

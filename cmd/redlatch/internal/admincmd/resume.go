@@ -34,12 +34,13 @@ func Resume(a *app.App) *cobra.Command {
 		Use:   "resume NAME|PREFIX/|--all",
 		Short: "end a pause",
 		Example: `redlatch resume nightly/
-redlatch resume nightly/report`,
+redlatch resume nightly/report --owner deploy  # never ends the pause of another`,
 		Long: `Let paused jobs start again before their pause expires.
 
-resume ends your pause of exactly this name or prefix. If you have none, it ends those of
-other owners; but if yours has expired during theirs, you must run resume twice. Other
-pauses of the same jobs remain, and are listed. Runs that were skipped are not repeated.`,
+resume ends a pause of exactly this name or prefix. With --owner, it ends only that owner's,
+which is what a script needs. Otherwise it ends yours or, if you have none, those of other
+owners; but if yours has expired during theirs, you must run resume twice. Other pauses of
+the same jobs remain, and are listed. Runs that were skipped are not repeated.`,
 		Annotations: map[string]string{help.ExitCodesKey: `  0  the pause was ended, or there was none
  64  invalid flag, name or store URL
  69  the store is unavailable; the outcome is unknown
@@ -49,19 +50,31 @@ pauses of the same jobs remain, and are listed. Runs that were skipped are not r
  78  the configuration is invalid`},
 		Args:              orAll(flags.NameOrPrefix),
 		ValidArgsFunction: a.CompletePauses,
-		RunE:              func(_ *cobra.Command, args []string) error { return resume(a, patternOf(args), owner) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return resume(a, patternOf(args), owner, cmd.Flags().Changed("owner"))
+		},
 	}
 	f := cmd.Flags()
-	f.StringVar(&owner, "owner", "", "identify yourself as `WHO` (default user@host)")
+	f.StringVar(&owner, "owner", "", "act as `WHO`, and end only that owner's pause")
 	f.Bool("all", false, "end the pause that pause --all has set")
 	help.Group(f, "Pause", "all", "owner")
 	a.AddAuditLogFlag(f)
 	return cmd
 }
 
-func resume(a *app.App, pattern, owner string) error {
+func resume(a *app.App, pattern, owner string, onlyOwner bool) error {
 	return a.WithLocker(redlatch.Config{Owner: redlatch.Owner{Name: owner}}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
-		record, err := a.Operator(locks, store).Resume(ctx, pattern)
+		op := a.Operator(locks, store)
+		var record admin.AuditRecord
+		var err error
+		if onlyOwner {
+			record, err = op.ResumeOf(ctx, pattern, owner)
+		} else {
+			record, err = op.Resume(ctx, pattern)
+		}
+		if err == nil && record.Outcome == admin.NotPaused && pattern != jobstate.AllJobs {
+			err = a.RejectPattern(ctx, locks, pattern)
+		}
 		if err != nil {
 			return err
 		}
@@ -79,12 +92,13 @@ func resume(a *app.App, pattern, owner string) error {
 		case record.Outcome == admin.Resumed:
 			a.Infof("ended the pause of %s by %s", view.PatternText(pattern), lease.Printable(strings.Join(record.Owners, ", ")))
 		case slices.ContainsFunc(remaining, func(p jobstate.Pause) bool { return p.Pattern == pattern }):
-			a.Infof("your pause of %s has already expired", view.PatternText(pattern))
+			a.Infof("%s has no pause of %s", lease.Printable(record.By.User), view.PatternText(pattern))
 		default:
 			a.Infof("no pause is set for %s", view.PatternText(pattern))
 		}
 		for _, p := range remaining {
-			a.Warnf("%s is still paused %s; %s", view.PatternText(p.Pattern), view.PauseText(&p), view.ResumeHint(p.Pattern))
+			a.Warnf("%s is still paused %s; redlatch resume %s --owner %s ends that pause",
+				view.PatternText(p.Pattern), view.PauseText(&p), view.PatternArg(p.Pattern), view.Quote(lease.Printable(p.By)))
 		}
 		return nil
 	})

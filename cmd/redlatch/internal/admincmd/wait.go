@@ -88,9 +88,14 @@ const (
 // wait waits for a lock, or for all that match a pause's pattern if many is set.
 func wait(a *app.App, name string, many bool, timeout time.Duration, sharing flags.Sharing) error {
 	a.ReadOnly = true
-	return a.Query(app.QueryTimeout, func(_ context.Context, locks *redlatch.Locker, store string) error {
+	return a.Query(app.QueryTimeout, func(query context.Context, locks *redlatch.Locker, store string) error {
 		if err := sharing.Check(locks.Features(), store); err != nil {
 			return err
+		}
+		if all := many && name == jobstate.AllJobs; !all {
+			if err := a.RejectPattern(query, locks, name); err != nil {
+				return err
+			}
 		}
 		untimed, stop := process.SignalContext("waiting")
 		defer stop()
@@ -147,6 +152,9 @@ func wait(a *app.App, name string, many bool, timeout time.Duration, sharing fla
 			case err != nil:
 				return err
 			case free:
+				if busy == "" && !many {
+					suggestPrefix(ctx, a, locks, name)
+				}
 				if a.JSON {
 					a.PrintJSON(a.Stdout, view.NewLock(name, store, &q))
 				}
@@ -166,6 +174,19 @@ func wait(a *app.App, name string, many bool, timeout time.Duration, sharing fla
 			}
 		}
 	})
+}
+
+// suggestPrefix helps an operator who omitted the slash of a prefix.
+func suggestPrefix(ctx context.Context, a *app.App, locks *redlatch.Locker, name string) {
+	if a.Quiet || a.JSON {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, app.QueryTimeout)
+	defer cancel()
+	if _, running, _ := findLocks(ctx, locks, jobstate.Pause{Pattern: name + "/"}); len(running) > 0 {
+		a.Infof("%s is free, but %s is held; redlatch wait %s waits for all jobs under that prefix",
+			lease.Printable(name), lease.Printable(running[0].Name), view.Quote(name+"/"))
+	}
 }
 
 // listingDelay is twice the time that a new lock on Redis normally takes to appear in a listing.

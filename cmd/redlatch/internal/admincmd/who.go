@@ -39,6 +39,9 @@ last renewal. Control characters in names and notes are escaped.`,
 		RunE: func(_ *cobra.Command, args []string) error {
 			a.ReadOnly = true
 			return a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+				if err := a.RejectPattern(ctx, locks, args[0]); err != nil {
+					return err
+				}
 				s, err := a.Lookup(ctx, locks, args[0])
 				if err != nil {
 					return err

@@ -17,6 +17,7 @@ type App struct {
 	// Global flags.
 	StoreFlag, NamespaceFlag, TemplateFlag, ConfigFlag, ProfileFlag string
 	StoreFlagSet                                                    bool // --store was specified, even if empty
+	Literal                                                         bool // a name that looks like a pattern is not rejected
 
 	AuditLog string // --audit-log, for the commands that record their actions
 

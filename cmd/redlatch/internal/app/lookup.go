@@ -25,7 +25,7 @@ func (a *App) Lookup(ctx context.Context, locks *redlatch.Locker, name string) (
 // ReportCaveats explains why a lock may be reported as free although a job is running.
 func (a *App) ReportCaveats(s *inventory.Status) {
 	a.ReportSearchError(s.Name, s.SearchErr)
-	if strings.Contains(s.Name, "*") && inventory.State(&s.Queue) == inventory.Free {
+	if !a.Literal && strings.Contains(s.Name, "*") && inventory.State(&s.Queue) == inventory.Free {
 		a.Infof("%s is treated as a lock name, not a pattern; use redlatch ls to find matching locks", view.Quote(s.Name))
 	}
 }

@@ -68,6 +68,8 @@ on this host until you name a server, as in REDLATCH_URL=redis://host.` + help.P
 	f.BoolVar(&a.JSON, "json", false, "print one JSON document")
 	f.BoolVarP(&a.Quiet, "quiet", "q", false, "print errors only")
 	f.BoolVarP(&a.Verbose, "verbose", "v", false, "log each step")
+	f.BoolVar(&a.Literal, "literal", false, "accept a name that looks like a pattern")
+	f.Lookup("literal").Hidden = true // help names describes it, and so does the error that calls for it
 	help.Group(f, "Store", "store", "namespace", "key-template", "config", "profile")
 	help.Group(f, "Output", "json", "quiet", "verbose")
 	cmd.Flags().BoolVar(&version, "version", false, "print the version")

@@ -106,6 +106,10 @@ contain ~redlatch/ are reserved for pauses, job history and the audit trail.
 Names are not hierarchical: a/b and a are independent locks. A / is useful for grouping,
 as in redlatch ls nightly/ and [locks."nightly/*"] in the configuration.
 
+Other commands take no patterns. Those that look up a name that no lock or job has exit
+with 64 if it contains /*, or if its *, ? or [ match other names. With --literal, they
+accept it.
+
 --namespace NS or REDLATCH_NAMESPACE prefixes every name with NS/, so that production
 and staging can share a server. The prefix counts toward the 200 bytes.
 redlatch keys NAME prints where the store keeps a name.

@@ -31,7 +31,8 @@ func (f *Filter) LiteralPrefix() string {
 	return f.Prefix
 }
 
-func (f *Filter) matchName(name string) bool {
+// MatchName reports whether name matches Prefix.
+func (f *Filter) MatchName(name string) bool {
 	if strings.HasPrefix(name, f.Prefix) {
 		return true
 	}

@@ -179,7 +179,7 @@ func (l *lister) findNames(ctx context.Context) error {
 }
 
 func (o *Options) selectsName(name string) bool {
-	return o.matchName(name) && (o.Skip == nil || !o.Skip(name))
+	return o.MatchName(name) && (o.Skip == nil || !o.Skip(name))
 }
 
 // selectLock returns the lock, or nil if it does not belong in the result.

@@ -69,9 +69,10 @@ The outcome is ok, failed, interrupted, not_started, lost, max_runtime, running 
 abandoned. A run appears as running after one second. It is abandoned if its lock is gone
 and it reported no result, for example because its host crashed.
 
-A job is late if it has not succeeded as --expect or --expect-at demands. It has failed
-if the last run to finish did not succeed. Both checks omit paused jobs. A job that never
-ran is unknown: only a check with its NAME reports it.`,
+A job is late if it has not succeeded as --expect or --expect-at demands, unless its
+current period has succeeded. It has failed if the last run to finish did not succeed.
+Both checks omit paused jobs. A job that never ran is unknown: only a check with its NAME
+reports it.`,
 		Annotations: map[string]string{
 			help.ExitCodesKey: "  0  success\n  1  --late, --failed: a job is late or has failed, or the check covers no job\n" + withoutFirst(help.QueryCodes),
 		},
@@ -102,6 +103,9 @@ func history(a *app.App, o *historyOptions) error {
 	}
 	a.ReadOnly = true
 	return a.WithLocker(redlatch.Config{}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		if err := a.RejectPattern(ctx, locks, o.name); err != nil {
+			return err
+		}
 		if o.forget {
 			return forgetHistory(ctx, a, a.Operator(locks, store), store, o.name)
 		}

@@ -40,6 +40,9 @@ func onceStatus(a *app.App, args []string, o *onceOptions, p *period.Period) err
 	}
 	a.ReadOnly = true
 	return a.WithLocker(redlatch.Config{Owner: redlatch.Owner{Name: o.Owner}}, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		if err := a.RejectPattern(ctx, locks, p.Key); err != nil {
+			return err
+		}
 		var cleared *bool
 		if o.reset {
 			was, err := resetPeriod(a, ctx, locks, p)

@@ -55,6 +55,9 @@ redlatch break.`,
 
 func resign(a *app.App, name, owner string) error {
 	return a.QueryWith(redlatch.Config{Owner: redlatch.Owner{Name: owner}}, app.QueryTimeout, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		if err := a.RejectPattern(ctx, locks, name); err != nil {
+			return err
+		}
 		q, err := locks.Inspect(ctx, name)
 		if err != nil {
 			return err

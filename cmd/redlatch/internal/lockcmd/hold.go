@@ -174,6 +174,9 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 		return exit.Usagef("--end and --for are mutually exclusive")
 	}
 	return a.QueryWith(redlatch.Config{Owner: redlatch.Owner{Name: o.owner}}, app.QueryTimeout, func(ctx context.Context, locks *redlatch.Locker, store string) error {
+		if err := a.RejectPattern(ctx, locks, name); err != nil {
+			return err
+		}
 		q, err := locks.Inspect(ctx, name)
 		if err != nil {
 			return err
