@@ -22,7 +22,6 @@ import (
 var (
 	sequences    = flag.Int("sequences", 200, "number of call sequences to compare with the model; use 100000 for a long run")
 	sequenceSeed = flag.Uint64("sequence-seed", 0, "run only the sequence with this seed")
-	against      = flag.String("against", "", "host:port of a substitute server; verify/bubble uses it for miniredis")
 )
 
 // The scripts have a Go model for the simulator. Given the same calls and clock jumps, both must
@@ -56,7 +55,7 @@ func TestTheScriptsAreTheModel(t *testing.T) {
 // comparison compares the scripts on a real server with the model.
 type comparison struct {
 	t       *testing.T
-	server  arena
+	server  *servertest.RedisServer
 	client  *redis.Client
 	scripts protocol.Scripts
 	ears    *servertest.Conn // the subscriptions of all processes
@@ -86,10 +85,13 @@ type modelClaim struct {
 
 func newDuel(t *testing.T) *comparison {
 	d := &comparison{t: t, keys: keyspace{prefix: "lock:"}, calls: make(map[string]int), states: make(map[string]int), channels: make(map[string]bool)}
-	network, addr := d.enter()
+	d.server = servertest.Redis(t, servertest.RedisConfig{Clock: true})
+	// On both sides, keys must expire only when they are accessed.
+	mustDo(t, d.server, "DEBUG", "SET-ACTIVE-EXPIRE", "0")
+	addr := d.server.Socket()
 	d.setClock(time.Now().UnixMicro())
 	t.Cleanup(func() { allExpire(t, d.server) })
-	d.client = clientOf(t, &redis.Options{Network: network, Addr: addr, Protocol: 2, DisableIdentity: true, MaxRetries: -1})
+	d.client = clientOf(t, &redis.Options{Network: "unix", Addr: addr, Protocol: 2, DisableIdentity: true, MaxRetries: -1})
 	d.scripts = protocol.Scripts{Client: d.client}
 	for _, conn := range []**servertest.Conn{&d.ears, &d.monitor} {
 		var err error
@@ -116,38 +118,6 @@ func newDuel(t *testing.T) *comparison {
 	}
 	return d
 }
-
-// arena is the server under test.
-type arena interface {
-	servertest.Commander
-	ClockStands(us int64)
-}
-
-// enter returns the server's address.
-func (d *comparison) enter() (network, addr string) {
-	if *against != "" {
-		conn, err := servertest.Dial(*against)
-		if err != nil {
-			d.t.Fatal(err)
-		}
-		d.t.Cleanup(conn.Close)
-		d.server = stand{d.t, conn}
-		return "tcp", *against
-	}
-	server := servertest.Redis(d.t, servertest.RedisConfig{Clock: true})
-	// On both sides, keys must expire only when they are accessed.
-	mustDo(d.t, server, "DEBUG", "SET-ACTIVE-EXPIRE", "0")
-	d.server = server
-	return "unix", server.Socket()
-}
-
-// stand is a substitute server whose clock is set with CLOCK.
-type stand struct {
-	t *testing.T
-	*servertest.Conn
-}
-
-func (s stand) ClockStands(us int64) { mustDo(s.t, s, "CLOCK", strconv.FormatInt(us, 10)) }
 
 func (d *comparison) setClock(us int64) {
 	d.server.ClockStands(us)
@@ -214,9 +184,6 @@ func (d *comparison) pass() {
 	by := d.pick(1, 10, 49, 50, 51, 100, 999, 1001, 2999, 3001, 5000, 5001, 30001, 3600000, 3700000, -1, -1000, -100000)
 	by += time.Duration(d.rand.IntN(1000)) * time.Microsecond
 	now := d.model.Now + by.Microseconds()
-	for *against != "" && d.ends(now) {
-		now += 1000 // unlike other servers, Redis keeps a key during its last millisecond
-	}
 	d.note("%v pass, or a little more", by)
 	d.setClock(now)
 	d.compare()
@@ -448,9 +415,6 @@ func (d *comparison) same(verb string, got protocol.Reply, err error, want redis
 		d.failf("%s: script:\n %+v\nmodel:\n %+v", verb, got, r)
 	}
 	heard := d.hear(d.ears)
-	for soon := time.Now().Add(5 * time.Second); *against != "" && len(heard) < len(d.said) && time.Now().Before(soon); {
-		heard = append(heard, d.hear(d.ears)...) // other servers may send the pong before earlier messages
-	}
 	for _, message := range d.said {
 		if strings.Contains(message, ": g\n") {
 			d.states["given"]++
@@ -540,12 +504,6 @@ func (d *comparison) expected() (want []string) {
 		d.states["together"]++
 	}
 	return want
-}
-
-// ends reports whether anything expires in the given millisecond.
-func (d *comparison) ends(us int64) bool {
-	d.model.Now = us
-	return slices.ContainsFunc(d.expected(), func(text string) bool { return strings.HasPrefix(text, "0 ms") })
 }
 
 func hashText(fields []any) map[string]string {

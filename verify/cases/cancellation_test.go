@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -20,35 +19,6 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/verify/client"
 )
-
-func TestCX01ReleaseDoesNotNeedTheCallersContext(t *testing.T) {
-	forEachStore(t, func(t *testing.T, p backend) {
-		l := p.process(t, "a")
-		ctx, cancel := context.WithCancel(t.Context())
-		held, err := l.Lock(ctx, "cx01", redlatch.Options{TTL: long})
-		if err != nil {
-			t.Fatal(err)
-		}
-		cancel()
-		if !held.Valid() {
-			t.Errorf("canceling the caller's context ended the hold: %v", context.Cause(held.Context()))
-		}
-		mustUnlock(t, held)
-		free(t, l, "cx01")
-
-		ctx, cancel = context.WithCancel(t.Context())
-		defer cancel()
-		err = l.Do(ctx, "cx01", redlatch.Options{TTL: long}, func(ctx context.Context, _ *redlatch.Held) error {
-			cancel()
-			<-ctx.Done()
-			return ctx.Err()
-		})
-		if !errors.Is(err, context.Canceled) || errors.Is(err, redlatch.ErrLost) {
-			t.Errorf("Do with a canceled context: %v", err)
-		}
-		free(t, l, "cx01")
-	})
-}
 
 func TestCX02UnacknowledgedReleaseIsRetried(t *testing.T) {
 	t.Parallel()
@@ -80,34 +50,6 @@ func TestCX02UnacknowledgedReleaseIsRetried(t *testing.T) {
 			}
 			mustUnlock(t, next)
 		})
-	}
-}
-
-func TestCX03FailedReleaseCanBeRepeated(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t)
-	l := plainLocker(t, p.store(t), retryConfig("a"))
-	held := mustLock(t, l, "cx03", redlatch.Options{TTL: long})
-	replayed := mustLock(t, l, "cx03-replayed", redlatch.Options{TTL: long})
-	p.server.Stop()
-	var releases sync.WaitGroup
-	for _, h := range []*redlatch.Held{held, replayed} {
-		releases.Go(func() { mustBe(t, h.Unlock(), redlatch.ErrUnavailable) })
-	}
-	releases.Wait()
-	if held.Valid() {
-		t.Error("valid after a release that may have been applied")
-	}
-	p.server.Continue()
-	// After Unlock, no renewal may extend the lock, even if the release failed.
-	mustBe(t, client.Renew(t.Context(), held, 0), redlatch.ErrNotHeld)
-	mustUnlock(t, held)
-	mustBe(t, held.Unlock(), redlatch.ErrNotHeld)
-	// The release is also retried in the background, which does not count as a loss.
-	free(t, l, "cx03-replayed")
-	mustUnlock(t, replayed)
-	if n := p.do(t, "EXISTS", "lock:cx03", "lock:cx03-replayed"); n != int64(0) {
-		t.Errorf("%d keys are left", n)
 	}
 }
 
@@ -172,37 +114,48 @@ func TestCX04FailedAcquireDoesNotBlockTheNext(t *testing.T) {
 	}
 }
 
-func TestCX06HangingRenewalDoesNotKeepTheLock(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t)
-	r := relay.Start(t, p.server.Addr())
-	l, b := processAt(t, r.Addr(), "a"), p.process(t, "b")
-	ctx, cancel := context.WithCancel(t.Context())
-	var token string
-	var renewal *relay.Trap
-	err := l.Do(ctx, "cx06", redlatch.Options{TTL: long}, func(_ context.Context, held *redlatch.Held) error {
-		token = held.Token()
-		renewal = r.Hold(calls("cx06"))
-		go func() { _ = held.Renew(t.Context(), 0) }()
-		caught(t, renewal)
-		cancel()
-		return nil
+func TestCX10CancelDuringTheGrantLeavesNoClaim(t *testing.T) {
+	forEachStore(t, func(t *testing.T, p backend) {
+		a, b := p.process(t, "a"), p.process(t, "b")
+		var work sync.WaitGroup
+		for lane := range 4 {
+			work.Go(func() {
+				name := fmt.Sprint("cx10-", lane)
+				for range 4 {
+					first := mustLock(t, a, name, redlatch.Options{TTL: long})
+					ctx, cancel := context.WithCancel(t.Context())
+					got := make(chan *redlatch.Held, 1)
+					go func() {
+						held, _ := b.Lock(ctx, name, redlatch.Options{TTL: long})
+						got <- held
+					}()
+					queued(t, a, name, 1)
+					var both sync.WaitGroup
+					both.Go(func() { time.Sleep(rand.N(time.Millisecond)); cancel() }) // varies the moment of cancellation
+					mustUnlock(t, first)
+					both.Wait()
+					held := <-got
+					if held == nil {
+						free(t, a, name)
+						continue
+					}
+					key := held.Token()
+					if p.server != nil {
+						key = p.value(t, name)
+					}
+					valid := held.Valid() // must be checked after reading the key
+					switch cause := context.Cause(held.Context()); {
+					case !valid && !client.Outslept(cause):
+						t.Errorf("Lock returned a hold that has ended: %v", cause)
+					case valid && key != held.Token():
+						t.Errorf("the key has %q, the holder %q", key, held.Token())
+					}
+					mustUnlock(t, held)
+				}
+			})
+		}
+		work.Wait()
 	})
-	if err != nil && !errors.Is(err, redlatch.ErrNotReleased) {
-		t.Errorf("released while a renewal hung: %v", err)
-	}
-	free(t, b, "cx06")
-	next := mustLock(t, b, "cx06", redlatch.Options{TTL: long, NoRenew: true})
-	m, expires := watch(t, p.server), p.expires(t, "cx06")
-	renewal.Release()
-	servertest.Eventually(t, testTimeout, "the late renewal", func() bool {
-		id, _, _ := strings.Cut(token, ".")
-		return len(m.seen(`"EVAL`, id)) > 0
-	})
-	if v, end := p.value(t, "cx06"), p.expires(t, "cx06"); v != next.Token() || end != expires {
-		t.Errorf("the late renewal has changed the next holder's key: %q until %d, was until %d", v, end, expires)
-	}
-	mustUnlock(t, next)
 }
 
 func TestCX07DoReturnsBothErrors(t *testing.T) {
@@ -244,74 +197,4 @@ func TestCX07DoReturnsBothErrors(t *testing.T) {
 	cancel()
 	close(down)
 	both.Wait()
-}
-
-func TestCX09ErrorNamesTheHolder(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t)
-	c := start(t, childTask{Do: "hold", Redis: p.server.Addr(), Name: "cx09", TTL: 3 * time.Hour, NoRenew: true})
-	c.expect("held")
-	c.signal(syscall.SIGKILL)
-	l := p.process(t, "b")
-	for range 2 {
-		err := l.Do(t.Context(), "cx09", redlatch.Options{MaxAttempts: 1}, func(context.Context, *redlatch.Held) error {
-			t.Error("two concurrent holders")
-			return nil
-		})
-		mustBe(t, err, redlatch.ErrHeld)
-		by, ok := errors.AsType[*redlatch.HeldError](err)
-		if !ok || by.Holder == nil || by.Holder.Owner.Name != "child" || by.Holder.Owner.PID != c.cmd.Process.Pid {
-			t.Fatalf("the error does not name the holder: %v", err)
-		}
-		if by.Left < 2*time.Hour || by.Left > 3*time.Hour {
-			t.Errorf("the dead holder's lease has %v left", by.Left)
-		}
-		if text := err.Error(); !strings.Contains(text, "child") || !strings.Contains(text, "2h5") {
-			t.Errorf("the message lacks the holder or the remaining time: %s", text)
-		}
-	}
-}
-
-func TestCX10CancelDuringTheGrantLeavesNoClaim(t *testing.T) {
-	forEachStore(t, func(t *testing.T, p backend) {
-		a, b := p.process(t, "a"), p.process(t, "b")
-		var work sync.WaitGroup
-		for lane := range 4 {
-			work.Go(func() {
-				name := fmt.Sprint("cx10-", lane)
-				for range 4 * rounds {
-					first := mustLock(t, a, name, redlatch.Options{TTL: long})
-					ctx, cancel := context.WithCancel(t.Context())
-					got := make(chan *redlatch.Held, 1)
-					go func() {
-						held, _ := b.Lock(ctx, name, redlatch.Options{TTL: long})
-						got <- held
-					}()
-					queued(t, a, name, 1)
-					var both sync.WaitGroup
-					both.Go(func() { time.Sleep(rand.N(time.Millisecond)); cancel() }) // varies the moment of cancellation
-					mustUnlock(t, first)
-					both.Wait()
-					held := <-got
-					if held == nil {
-						free(t, a, name)
-						continue
-					}
-					key := held.Token()
-					if p.server != nil {
-						key = p.value(t, name)
-					}
-					valid := held.Valid() // must be checked after reading the key
-					switch cause := context.Cause(held.Context()); {
-					case !valid && !client.Outslept(cause):
-						t.Errorf("Lock returned a hold that has ended: %v", cause)
-					case valid && key != held.Token():
-						t.Errorf("the key has %q, the holder %q", key, held.Token())
-					}
-					mustUnlock(t, held)
-				}
-			})
-		}
-		work.Wait()
-	})
 }

@@ -243,21 +243,6 @@ func mustBe(t *testing.T, err, want error) {
 	}
 }
 
-// awaitLoss waits until the hold is lost and returns the cause.
-func awaitLoss(t *testing.T, held *redlatch.Held) lease.Loss {
-	t.Helper()
-	select {
-	case <-held.Context().Done():
-	case <-time.After(testTimeout):
-		t.Fatalf("the hold of %q has not ended after %v", held.Name(), testTimeout)
-	}
-	lost, ok := errors.AsType[*redlatch.LostError](context.Cause(held.Context()))
-	if !ok {
-		t.Fatalf("the hold ended with %v, want a *LostError", context.Cause(held.Context()))
-	}
-	return lost.Loss
-}
-
 // queued waits until the lock has n waiters.
 func queued(t *testing.T, l *redlatch.Locker, name string, n int) {
 	t.Helper()
@@ -287,14 +272,6 @@ func (p backend) value(t *testing.T, name string) string {
 	t.Helper()
 	v, _ := p.do(t, "GET", "lock:"+name).(string)
 	return v
-}
-
-// expires returns the lock key's expiry in Unix milliseconds on the server's clock: -2 if the key
-// does not exist, and -1 if it has no expiry.
-func (p backend) expires(t *testing.T, name string) int64 {
-	t.Helper()
-	at, _ := p.do(t, "PEXPIRETIME", "lock:"+name).(int64)
-	return at
 }
 
 // persistentKeys atomically lists the keys that have no expiry.
@@ -396,42 +373,19 @@ type countingStore struct {
 
 	mu     sync.Mutex
 	counts map[string]int // renewals by claim ID
-	leaves map[string]int // acknowledged leaves by claim ID
-	late   []string       // IDs that were renewed after an acknowledged leave
 }
 
 func (s *countingStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	s.mu.Lock()
 	for _, ref := range refs {
 		s.counts[ref.Token.ID]++
-		if s.leaves[ref.Token.ID] > 0 {
-			s.late = append(s.late, ref.Token.ID)
-		}
 	}
 	s.mu.Unlock()
 	return s.Store.Renew(ctx, refs)
 }
 
-func (s *countingStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	st, err := s.Store.Leave(ctx, name, id, ticket, seal)
-	if err == nil {
-		s.mu.Lock()
-		s.leaves[id]++
-		s.mu.Unlock()
-	}
-	return st, err
-}
-
 func newCountingStore(s driver.Store) *countingStore {
-	return &countingStore{Store: s, counts: make(map[string]int), leaves: make(map[string]int)}
-}
-
-// afterLeave returns the IDs of claims that were renewed after they left.
-func (s *countingStore) afterLeave() []string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	return slices.Clone(s.late)
+	return &countingStore{Store: s, counts: make(map[string]int)}
 }
 
 func (s *countingStore) renewals(id string) int {
@@ -464,14 +418,12 @@ const childTaskEnv = "REDLATCH_CASES_PART"
 
 // A childTask describes the work of a child process.
 type childTask struct {
-	Do      string // hold, spin, churn, draw, mark, all, sit
-	Redis   string // the server's address, or
-	Dir     string // filestore's directory
-	Name    string
-	TTL     time.Duration
-	NoRenew bool
-	Slots   int    // of a semaphore
-	Seats   string // a directory with one file per slot
+	Do    string // hold, draw or mark
+	Redis string // the server's address, or
+	Dir   string // filestore's directory
+	Name  string
+	TTL   time.Duration
+	Slots int // of a semaphore
 }
 
 // runChild is the main function of a child process. The process exits when its standard input is
@@ -499,31 +451,18 @@ func runChild(text string) error {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		os.Exit(0)
 	}()
-	switch p.Do {
-	case "churn":
-		return churn(locks, p)
-	case "mark":
+	if p.Do == "mark" {
 		first, err := once.Mark(context.Background(), locks, p.Name, once.Every(p.TTL))
 		fmt.Println("marked", first, err)
 		return nil
-	case "sit":
-		return sit(locks, p)
-	case "all":
-		_, err := locks.LockAll(context.Background(), strings.Fields(p.Name), redlatch.Options{TTL: p.TTL})
-		return err
 	}
-	held, err := locks.Lock(context.Background(), p.Name, redlatch.Options{TTL: p.TTL, NoRenew: p.NoRenew, Slots: p.Slots})
+	held, err := locks.Lock(context.Background(), p.Name, redlatch.Options{TTL: p.TTL, Slots: p.Slots})
 	if err != nil {
 		return err
 	}
 	fmt.Println("held", held.Token())
-	if p.Do == "spin" {
-		return spin(held, p)
-	}
 	<-held.Context().Done()
-	fmt.Println("ended", context.Cause(held.Context()))
-	fmt.Println("unlocked", held.Unlock())
-	select {}
+	return context.Cause(held.Context())
 }
 
 func (p childTask) store() (driver.Store, error) {

@@ -22,7 +22,7 @@ func TestCK01ServerClockStep(t *testing.T) {
 	l := defaultLocker(t, server)
 	held := mustLock(t, l, "forwards", redlatch.Options{TTL: renewedTTL})
 	servertest.MustDo(t, server, "PEXPIRE", "lock:forwards", "1")
-	if lost := awaitLostError(t, held); lost.Loss.Why != lease.Vanished {
+	if lost := awaitLoss(t, held); lost.Loss.Why != lease.Vanished {
 		t.Errorf("lost: %v", lost)
 	}
 	dead := mustLock(t, l, "back", redlatch.Options{TTL: time.Minute, NoRenew: true})
@@ -105,7 +105,7 @@ func TestTheClocksOfAMajorityStepAhead(t *testing.T) {
 	if second.Fence() <= first.Fence() {
 		t.Errorf("fence %d after %d", second.Fence(), first.Fence())
 	}
-	awaitLoss(t, first)
+	_ = awaitLoss(t, first)
 	mustUnlock(t, second)
 }
 
@@ -123,7 +123,7 @@ func TestAReplicaWhoseClockIsAhead(t *testing.T) {
 	}
 	first := mustLock(t, a, "clock", redlatch.Options{TTL: renewedTTL})
 	servers.Moved(servers.FailOver())
-	awaitLoss(t, first)
+	_ = awaitLoss(t, first)
 	second := mustLock(t, b, "clock", redlatch.Options{TTL: long})
 	if second.Fence() <= first.Fence() {
 		t.Errorf("fence %d after %d", second.Fence(), first.Fence())

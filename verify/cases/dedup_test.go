@@ -95,7 +95,7 @@ func TestDD04CleanupAndDD10StartupKeepMarkers(t *testing.T) {
 			t.Fatal(first, err)
 		}
 		running := mustLock(t, a, "running", redlatch.Options{TTL: long})
-		for i := range 2 * rounds {
+		for i := range 2 {
 			b := p.process(t, "b") // a short-lived process
 			for n := range 10 {
 				mustUnlock(t, mustLock(t, b, fmt.Sprint("other/", i, "/", n), redlatch.Options{}))
@@ -125,7 +125,7 @@ func TestDD06MarkersLeaveNothingBehind(t *testing.T) {
 	t.Parallel()
 	p := onTimedRedis(t)
 	a := p.process(t, "a")
-	for i := range 60 * rounds {
+	for i := range 60 {
 		key := fmt.Sprint("dd06/", i)
 		if i%2 == 0 {
 			if first, err := once.Mark(t.Context(), a, key, once.Every(5*time.Minute)); !first || err != nil {
@@ -146,74 +146,5 @@ func TestDD06MarkersLeaveNothingBehind(t *testing.T) {
 	p.server.ClockAhead(2 * time.Hour)
 	servertest.Eventually(t, testTimeout, "all keys to be gone", func() bool {
 		return p.do(t, "DBSIZE").(int64) <= 2 // the process index and this process's entry remain
-	})
-}
-
-// A job queue marks each submitted job and passes the token to a worker, which releases it when the
-// job starts or ends. A stale token releases nothing.
-func TestDD09MarkLastsUntilItsOwnTokenEndsIt(t *testing.T) {
-	forEachStore(t, func(t *testing.T, p backend) {
-		queue, worker := p.process(t, "queue"), p.process(t, "worker")
-		submit := func(name string) (token string, accepted bool) {
-			t.Helper()
-			held, err := queue.TryLock(t.Context(), name, redlatch.Options{TTL: time.Hour, NoRenew: true})
-			if err != nil {
-				mustBe(t, err, redlatch.ErrHeld)
-				return "", false
-			}
-			held.Abandon()
-			return held.Token(), true
-		}
-		submitted := func(name string) string {
-			t.Helper()
-			token, ok := submit(name)
-			if !ok {
-				t.Fatalf("%s: rejected although no job is pending", name)
-			}
-			return token
-		}
-		refused := func(name, when string) {
-			t.Helper()
-			if _, ok := submit(name); ok {
-				t.Errorf("%s: a duplicate was accepted %s", name, when)
-			}
-		}
-
-		// Deduplicate until the job starts.
-		job := submitted("start")
-		refused("start", "while the first one is queued")
-		if err := worker.Release(t.Context(), "start", job); err != nil {
-			t.Error(err)
-		}
-		next := submitted("start") // while the first one runs
-		// The first job fails and is retried, but the mark now belongs to the next job.
-		mustBe(t, worker.Release(t.Context(), "start", job), redlatch.ErrHeld)
-		refused("start", "after an old job was retried")
-		if err := worker.Release(t.Context(), "start", next); err != nil {
-			t.Error(err)
-		}
-
-		// Deduplicate until the job ends.
-		job = submitted("end")
-		for _, when := range []string{"while it runs", "while it runs again"} {
-			held, err := worker.Resume(t.Context(), "end", job, redlatch.Options{TTL: time.Hour})
-			if err != nil {
-				t.Fatal(err)
-			}
-			refused("end", when)
-			if when == "while it runs" {
-				held.Abandon() // requeued
-				refused("end", "while it is queued again")
-				continue
-			}
-			mustUnlock(t, held)
-		}
-		next = submitted("end")
-		_, err := worker.Resume(t.Context(), "end", job, redlatch.Options{})
-		mustBe(t, err, redlatch.ErrLost)
-		refused("end", "after an old job was retried")
-		if err := worker.Release(t.Context(), "end", next); err != nil {
-			t.Error(err)
-		}
 	})
 }

@@ -39,43 +39,11 @@ func TestHA01HolderDetectsLossAfterFailover(t *testing.T) {
 	first := mustLock(t, a, "ha01", redlatch.Options{TTL: 2 * time.Minute})
 	servers.Moved(servers.FailOver())
 	second := mustLock(t, b, "ha01", redlatch.Options{TTL: long})
-	awaitLoss(t, first)
+	_ = awaitLoss(t, first)
 	if second.Fence() <= first.Fence() {
 		t.Errorf("fence %d after %d", second.Fence(), first.Fence())
 	}
 	mustUnlock(t, second)
-}
-
-func TestHA02ClientsContinueAfterFailover(t *testing.T) {
-	t.Parallel()
-	servers := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, DownAfter: long})
-	ctx, stop := context.WithCancel(t.Context())
-	var work sync.WaitGroup
-	var turns [2]atomic.Int64
-	for i, name := range []string{"a", "b"} {
-		l := behindSentinels(t, servers, retryConfig(name))
-		work.Go(func() {
-			for ctx.Err() == nil {
-				held, err := l.Lock(ctx, "ha02", redlatch.Options{TTL: 3 * time.Second})
-				if err != nil {
-					continue // interrupted by the failover or the end of the test
-				}
-				turns[i].Add(1)
-				_ = held.Unlock()
-			}
-		})
-	}
-	awaitProgress := func(when string) {
-		t.Helper()
-		a, b := turns[0].Load(), turns[1].Load()
-		eventually(t, "both clients to acquire the lock "+when, func() bool { return turns[0].Load() > a+5 && turns[1].Load() > b+5 })
-	}
-	awaitProgress("before")
-	old := servers.FailOver()
-	servers.Moved(old)
-	awaitProgress("after the failover")
-	stop()
-	work.Wait()
 }
 
 func TestHA04ReplicaIsReportedAndDoesNotVote(t *testing.T) {

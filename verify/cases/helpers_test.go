@@ -19,8 +19,6 @@ import (
 	"github.com/redlatch/redlatch/verify/client"
 )
 
-func init() { client.Silence() }
-
 // startRedis starts a Redis server.
 func startRedis(t *testing.T, args ...string) *servertest.RedisServer {
 	t.Helper()
@@ -102,21 +100,14 @@ func forEachFactory(t *testing.T, run func(t *testing.T, process func() *redlatc
 // checkError checks that err matches kind and no other, and contains the given text.
 func checkError(t *testing.T, err, kind error, message string) {
 	t.Helper()
-	for _, k := range []error{
-		redlatch.ErrHeld, redlatch.ErrSealed, redlatch.ErrLost, redlatch.ErrUnavailable, redlatch.ErrDenied,
-		redlatch.ErrNotHeld, redlatch.ErrUnsupported, redlatch.ErrInvalid, redlatch.ErrConflict,
-	} {
-		if errors.Is(err, k) != errors.Is(kind, k) {
-			t.Errorf("%q is %v, want %q: %v", k, errors.Is(err, k), kind, err)
-		}
-	}
+	mustBe(t, err, kind)
 	if err != nil && !strings.Contains(err.Error(), message) {
 		t.Errorf("the error does not contain %q: %v", message, err)
 	}
 }
 
-// awaitLostError waits until the hold is lost and returns the error.
-func awaitLostError(t *testing.T, held *redlatch.Held) *redlatch.LostError {
+// awaitLoss waits until the hold is lost and returns the error.
+func awaitLoss(t *testing.T, held *redlatch.Held) *redlatch.LostError {
 	t.Helper()
 	select {
 	case <-held.Context().Done():

@@ -58,10 +58,18 @@ func services(t *testing.T) []service {
 	}
 }
 
-// A mark outlives its process, and can last longer than a ZooKeeper session.
-func TestAMarkOutlivesItsProcessInEachStore(t *testing.T) {
+// The subtests share their servers, which take longer to start than the checks.
+func TestAcrossStores(t *testing.T) {
 	t.Parallel()
-	for _, s := range services(t) {
+	all := services(t)
+	t.Run("a mark outlives its process", func(t *testing.T) { checkMarks(t, all) })
+	t.Run("fences increase", func(t *testing.T) { checkFences(t, all) })
+	t.Run("a lock moves without a gap", func(t *testing.T) { checkMove(t, all[0], all[1]) })
+}
+
+// A mark outlives its process, and can last longer than a ZooKeeper session.
+func checkMarks(t *testing.T, all []service) {
+	for _, s := range all {
 		for _, want := range []bool{true, false} {
 			store := s.open(t)
 			locks, err := redlatch.New(store, retryConfig("a"))
@@ -79,9 +87,7 @@ func TestAMarkOutlivesItsProcessInEachStore(t *testing.T) {
 }
 
 // A resource fenced with one store's tickets accepts the first holder from the next store.
-func TestFencesIncreaseAcrossStores(t *testing.T) {
-	t.Parallel()
-	all := services(t)
+func checkFences(t *testing.T, all []service) {
 	var last uint64
 	var way []string
 	for _, s := range append(all, all[0]) {
@@ -129,14 +135,14 @@ func onMySQL(t *testing.T, server *servertest.MySQLServer) driver.Store {
 	return store
 }
 
-// A migration takes three releases of a program, two of which run at a time. They lock on Redis, on
-// both Redis and PostgreSQL, and on PostgreSQL.
-func TestALockMovesToAnotherStoreWithoutAGap(t *testing.T) {
-	t.Parallel()
-	redis, postgres := onRedis(t), servertest.Postgres(t)
-	onlyOld := func(t *testing.T) []*redlatch.Locker { return []*redlatch.Locker{redis.process(t, "old")} }
+// A migration takes three releases of a program, two of which run at a time. They lock on the old
+// store, on both, and on the new one.
+func checkMove(t *testing.T, from, to service) {
+	onlyOld := func(t *testing.T) []*redlatch.Locker {
+		return []*redlatch.Locker{locker(t, from.open(t), retryConfig("old"))}
+	}
 	onlyNew := func(t *testing.T) []*redlatch.Locker {
-		return []*redlatch.Locker{locker(t, onPostgres(t, postgres), retryConfig("new"))}
+		return []*redlatch.Locker{locker(t, to.open(t), retryConfig("new"))}
 	}
 	both := func(t *testing.T) []*redlatch.Locker { return append(onlyOld(t), onlyNew(t)...) }
 	for _, running := range [][]func(*testing.T) []*redlatch.Locker{{onlyOld, both}, {both, onlyNew}} {

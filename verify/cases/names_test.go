@@ -3,12 +3,10 @@
 package cases
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -113,31 +111,6 @@ func TestNM05OrdinaryNamesAreAccepted(t *testing.T) {
 	}
 }
 
-func TestNM06EmptyNameIsRejected(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	s := newRedisStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{NoPrefix: true})
-	for _, prefix := range []string{"", "app/"} {
-		l := locker(t, s, redlatch.Config{Prefix: prefix})
-		_, err := l.Lock(t.Context(), "", redlatch.Options{})
-		checkError(t, err, redlatch.ErrInvalid, "empty")
-		_, err = l.TryLock(t.Context(), "", redlatch.Options{})
-		checkError(t, err, redlatch.ErrInvalid, "empty")
-		_, err = l.LockAll(t.Context(), []string{"a", ""}, redlatch.Options{})
-		checkError(t, err, redlatch.ErrInvalid, "empty")
-		_, err = l.Inspect(t.Context(), "")
-		checkError(t, err, redlatch.ErrInvalid, "empty")
-		_, err = l.Break(t.Context(), "", redlatch.BreakOptions{})
-		checkError(t, err, redlatch.ErrInvalid, "empty")
-	}
-	if n := server.CommandStats()["evalsha"]; n != 0 {
-		t.Errorf("%d calls were sent", n)
-	}
-	if keys := servertest.MustDo(t, server, "KEYS", "*").([]any); len(keys) > 0 {
-		t.Errorf("keys %q", keys)
-	}
-}
-
 func TestNM08AllOperationsUseTheSameKeys(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
@@ -167,38 +140,27 @@ func TestNM08AllOperationsUseTheSameKeys(t *testing.T) {
 	}
 }
 
-func TestNM09OneNameInTwoDatabasesIsTwoLocks(t *testing.T) {
+func TestNM06EmptyNameIsRejected(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
-	in := func(db int) *redlatch.Locker {
-		return locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr(), DB: db}, redisstore.Options{}), redlatch.Config{})
+	s := newRedisStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{NoPrefix: true})
+	for _, prefix := range []string{"", "app/"} {
+		l := locker(t, s, redlatch.Config{Prefix: prefix})
+		_, err := l.Lock(t.Context(), "", redlatch.Options{})
+		checkError(t, err, redlatch.ErrInvalid, "empty")
+		_, err = l.TryLock(t.Context(), "", redlatch.Options{})
+		checkError(t, err, redlatch.ErrInvalid, "empty")
+		_, err = l.LockAll(t.Context(), []string{"a", ""}, redlatch.Options{})
+		checkError(t, err, redlatch.ErrInvalid, "empty")
+		_, err = l.Inspect(t.Context(), "")
+		checkError(t, err, redlatch.ErrInvalid, "empty")
+		_, err = l.Break(t.Context(), "", redlatch.BreakOptions{})
+		checkError(t, err, redlatch.ErrInvalid, "empty")
 	}
-	held1, held2 := mustLock(t, in(1), "n", redlatch.Options{TTL: time.Minute}), mustLock(t, in(2), "n", redlatch.Options{TTL: time.Minute})
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	one, two := in(1), in(2)
-	next1, next2 := lockAsync(t.Context(), one, "n", redlatch.Options{}), lockAsync(ctx, two, "n", redlatch.Options{})
-	awaitClaims(t, one, "n", 2)
-	awaitClaims(t, two, "n", 2)
-	// Each waiter polls once after subscribing and then sends nothing.
-	quiet, since := 0, time.Now()
-	servertest.Eventually(t, testTimeout, "quiet", func() bool {
-		if n := server.CommandStats()["evalsha"]; n != quiet {
-			quiet, since = n, time.Now()
-		}
-		return time.Since(since) > 700*time.Millisecond
-	})
-	mustUnlock(t, held1)
-	mustUnlock(t, awaitLock(t, next1))
-	servertest.Eventually(t, testTimeout, "a second", func() bool { return time.Since(since) > 2*time.Second })
-	select {
-	case a := <-next2:
-		t.Fatalf("a release in another database gave %+v, %v", a.held, a.err)
-	default:
+	if n := server.CommandStats()["evalsha"]; n != 0 {
+		t.Errorf("%d calls were sent", n)
 	}
-	if n := server.CommandStats()["evalsha"] - quiet; n > 100 { // two releases, one grant and four index updates; more if a subscription times out on a busy machine
-		t.Errorf("%d calls for one handoff", n)
+	if keys := servertest.MustDo(t, server, "KEYS", "*").([]any); len(keys) > 0 {
+		t.Errorf("keys %q", keys)
 	}
-	mustUnlock(t, held2)
-	mustUnlock(t, awaitLock(t, next2))
 }

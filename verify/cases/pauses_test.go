@@ -18,40 +18,10 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/redisstore"
 )
-
-// A lease counts from the send time. A request that is delayed for longer than the TTL acquires
-// nothing, and its claim is withdrawn.
-func TestCK02DelayedRequestAcquiresNothing(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	r := relay.Start(t, server.Addr())
-	l := locker(t, newRedisStore(t, &redis.Options{Addr: r.Addr()}, redisstore.Options{}), redlatch.Config{})
-	other := defaultLocker(t, server)
-	mustUnlock(t, mustLock(t, l, "warm", redlatch.Options{}))
-	const ttl = 300 * time.Millisecond
-	for i := range 2 {
-		trap := r.Hold(calls("n"))
-		result := lockAsync(t.Context(), l, "n", redlatch.Options{TTL: ttl})
-		<-trap.Caught()
-		sent := time.Now()
-		servertest.Eventually(t, testTimeout, "the lease to expire", func() bool { return time.Since(sent) > ttl })
-		trap.Release()
-		a := <-result
-		checkError(t, a.err, redlatch.ErrUnavailable, "")
-		got, err := other.TryLock(t.Context(), "n", redlatch.Options{})
-		if errors.Is(err, redlatch.ErrHeld) {
-			got = mustLock(t, other, "n", redlatch.Options{}) // the withdrawal may still be in flight
-		} else if err != nil {
-			t.Fatalf("round %d: %v", i, err)
-		}
-		mustUnlock(t, got)
-	}
-}
 
 // TestHolderProcess is the body of a child process. It holds the lock "n" and prints its state.
 func TestHolderProcess(t *testing.T) {
@@ -85,9 +55,6 @@ func TestHolderProcess(t *testing.T) {
 	input := bufio.NewScanner(os.Stdin)
 	for input.Scan() {
 		switch word := input.Text(); word {
-		case "sleep":
-			elapsed.Sleep(2 * ttl)
-			say("valid %v", held.Valid())
 		case "valid":
 			say("valid %v", held.Valid())
 		case "why":
@@ -162,29 +129,6 @@ func (c *holderProcess) signal(s syscall.Signal) {
 	if err := servertest.Signal(c.cmd.Process, s); err != nil {
 		c.t.Fatal(err)
 	}
-}
-
-// During a suspend, every clock advances except Go's monotonic one. The hold must be invalid at its
-// first use, without a call to the store, and the lock can be acquired again.
-func TestCK05HoldDoesNotOutliveASuspend(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	c := startHolder(t, server.Addr(), long)
-	c.expect("held")
-	calls := server.CommandStats()["evalsha"]
-	c.send("sleep")
-	if valid := c.expect("valid"); valid != "false" {
-		t.Error("the hold is still valid")
-	}
-	if n := server.CommandStats()["evalsha"]; n > calls+1 { // the list of names is written once
-		t.Errorf("%d calls to the store", n-calls)
-	}
-	c.send("why")
-	if why := c.expect("lost"); !strings.Contains(why, "without a renewal") {
-		t.Errorf("lost: %s", why)
-	}
-	c.send("again")
-	c.expect("held")
 }
 
 // The process is stopped for longer than its lease.

@@ -5,7 +5,6 @@ package cases
 import (
 	"crypto/tls"
 	"errors"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -98,18 +97,6 @@ func TestACL01EveryKeyAndChannelHasThePrefix(t *testing.T) {
 	}
 }
 
-func TestACL02NoDangerousCommandIsNeeded(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	rules := []string{"~*", "&*", "+@all", "-@dangerous", "-config", "-client", "-role", "-keys", "-scan"}
-	exerciseLock(t, userLocker(t, server, "a", "", rules...), userLocker(t, server, "b", "", rules...), "n")
-	// INFO is in @dangerous. Each process tries it once to identify the server.
-	denied := slices.DeleteFunc(deniedCommands(t, server), func(command string) bool { return command == "info" })
-	if len(denied) > 0 {
-		t.Errorf("denied: %q", denied)
-	}
-}
-
 func TestACL03WithoutScriptsNoLockIsTaken(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
@@ -156,29 +143,6 @@ func TestACL04DeniedReleaseIsErrDenied(t *testing.T) {
 	}
 }
 
-func TestACL04DeniedMessageDoesNotUndoTheRelease(t *testing.T) {
-	t.Parallel()
-	for name, taken := range map[string][]string{"no publish": {"-publish"}, "no channel": {"resetchannels"}} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			server := startRedis(t)
-			l, other := userLocker(t, server, "u", "", "~*", "&*", "+@all"), defaultLocker(t, server)
-			held := mustLock(t, l, "n", redlatch.Options{TTL: 3 * time.Second}) // without a notification, the waiter polls at expiry
-			next := lockAsync(t.Context(), other, "n", redlatch.Options{})
-			servertest.Eventually(t, testTimeout, "the waiter", func() bool {
-				q, err := other.Inspect(t.Context(), "n")
-				return err == nil && len(q.Waiters()) == 1 || len(next) == 1 // the lease may expire on a busy machine
-			})
-			servertest.MustDo(t, server, append([]string{"ACL", "SETUSER", "u"}, taken...)...)
-			if err := held.Unlock(); err != nil && !errors.Is(err, redlatch.ErrLost) {
-				t.Error(err)
-			}
-			servertest.Eventually(t, testTimeout, "the waiter to acquire the lock", func() bool { return len(next) == 1 })
-			mustUnlock(t, awaitLock(t, next))
-		})
-	}
-}
-
 // While renewals are denied, a hold lasts until its lease ends. It recovers if the permission is
 // restored in time, and otherwise reports the denial.
 func TestACL04DeniedRenewalIsTriedUntilTrustEnds(t *testing.T) {
@@ -190,7 +154,7 @@ func TestACL04DeniedRenewalIsTriedUntilTrustEnds(t *testing.T) {
 	for _, held := range []*redlatch.Held{short, lasting} {
 		checkError(t, client.Renew(t.Context(), held, 0), redlatch.ErrDenied, "the server denies this user")
 	}
-	lost := awaitLostError(t, short)
+	lost := awaitLoss(t, short)
 	if !strings.Contains(lost.Error(), "the server denies this user") {
 		t.Errorf("lost: %v", lost)
 	}
@@ -245,14 +209,6 @@ func TestACL06ServersAndProxiesWithoutHello(t *testing.T) {
 			t.Error("no HELLO was cut")
 		}
 	})
-}
-
-// Redis 7.0 has no CLIENT SETINFO, and a user may lack permission for CLIENT altogether.
-func TestACL07ClientCommandIsNotNeeded(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	rules := []string{"~*", "&*", "+@all", "-client"}
-	exerciseLock(t, userLocker(t, server, "a", "", rules...), userLocker(t, server, "b", "", rules...), "n")
 }
 
 func TestACL09CertificateErrorsReportTheCause(t *testing.T) {

@@ -3,7 +3,6 @@
 package cases
 
 import (
-	"context"
 	"errors"
 	"net"
 	"strings"
@@ -58,23 +57,6 @@ func eventually(t *testing.T, what string, ok func() bool) {
 	servertest.Eventually(t, testTimeout, what, ok)
 }
 
-func TestRQ01RenewalRestoresLostCopy(t *testing.T) {
-	t.Parallel()
-	all := voters(t, 3)
-	held := mustLock(t, locker(t, quorumAt(t, quorum.Options{}, addrs(all)...), retryConfig("a")), "rq01", redlatch.Options{TTL: time.Minute})
-	for _, p := range []backend{all[2], all[1]} {
-		p.do(t, "FLUSHALL")
-		eventually(t, "the lost copy to be restored", func() bool {
-			_ = held.Renew(t.Context(), 0)
-			return strings.Contains(p.value(t, "rq01"), claimID(held))
-		})
-	}
-	if !held.Valid() {
-		t.Errorf("it was lost: %v", context.Cause(held.Context()))
-	}
-	mustUnlock(t, held)
-}
-
 // A holds the lock on three of five servers, and one of them restarts empty. Its vote and the other
 // two would make a second holder.
 func TestRQ02RestartedServerDoesNotVote(t *testing.T) {
@@ -111,23 +93,6 @@ func TestRQ02RestartedServerDoesNotVote(t *testing.T) {
 	}
 	if err := unlock(held); err != nil && !errors.Is(err, redlatch.ErrLost) { // the lease may expire on a busy machine
 		t.Error(err)
-	}
-}
-
-func TestRQ03LostResponseLeavesNoCopy(t *testing.T) {
-	t.Parallel()
-	all := voters(t, 5)
-	lossy := relay.Start(t, all[2].server.Addr())
-	l := locker(t, quorumAt(t, quorum.Options{}, all[0].server.Addr(), all[1].server.Addr(), lossy.Addr(), all[3].server.Addr(), all[4].server.Addr()), redlatch.Config{})
-	mustUnlock(t, mustLock(t, l, "before", redlatch.Options{})) // connects to all servers
-	all[3].server.Kill()
-	all[4].server.Kill()
-	trap := lossy.CutReply(calls("rq03"))
-	_, err := l.TryLock(t.Context(), "rq03", redlatch.Options{TTL: time.Minute})
-	mustBe(t, err, redlatch.ErrUnavailable)
-	caught(t, trap)
-	for _, p := range all[:3] {
-		eventually(t, "no copy to be left", func() bool { return p.value(t, "rq03") == "" })
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 	"runtime"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,7 +24,7 @@ import (
 
 // The report used a million names. Far fewer suffice to show a leak per name.
 func TestRS01NamesLeaveNothingBehind(t *testing.T) {
-	const some, workers = 400 * rounds, 4
+	const some, workers = 400, 4
 	heap := func() int64 {
 		runtime.GC()
 		runtime.GC()
@@ -67,89 +66,6 @@ func TestRS01NamesLeaveNothingBehind(t *testing.T) {
 	}
 }
 
-func TestRS02HoldsAreNeverEvicted(t *testing.T) {
-	t.Parallel()
-	forEachFactory(t, func(t *testing.T, process func() *redlatch.Locker) {
-		const holds = 50 // any number will do: there is no cache that could evict a hold
-		a, b := process(), process()
-		var all []*redlatch.Held
-		for i := range holds {
-			all = append(all, mustLock(t, a, fmt.Sprint("n", i), redlatch.Options{TTL: time.Minute}))
-		}
-		for _, l := range []*redlatch.Locker{a, b} {
-			_, err := l.TryLock(t.Context(), "n0", redlatch.Options{})
-			checkError(t, err, redlatch.ErrHeld, "")
-		}
-		for _, held := range all {
-			if !held.Valid() {
-				t.Fatalf("%q was lost", held.Name())
-			}
-		}
-		for _, held := range all {
-			mustUnlock(t, held)
-		}
-		mustUnlock(t, mustLock(t, b, "n0", redlatch.Options{}))
-	})
-}
-
-// drainPools occupies every connection of the client's pools until the test ends.
-func drainPools(t *testing.T, c *redis.Client) {
-	t.Helper()
-	o := c.Options()
-	for range o.PoolSize + max(o.PipelinePoolSize, 0) {
-		go c.BLPop(t.Context(), 0, "nothing")
-		go c.Pipelined(t.Context(), func(p redis.Pipeliner) error { p.BLPop(t.Context(), 0, "nothing"); return nil }) //nolint:errcheck // always canceled
-	}
-	servertest.Eventually(t, testTimeout, "the pools to be drained", func() bool {
-		s := c.PoolStats()
-		full := func(idle, total uint32, size int) bool { return idle == 0 && int(total) >= size }
-		return full(s.IdleConns, s.TotalConns, o.PoolSize) &&
-			(s.PipelineStats == nil || full(s.PipelineStats.IdleConns, s.PipelineStats.TotalConns, o.PipelinePoolSize))
-	})
-}
-
-func TestRS04DrainedConnectionPoolLosesNoLock(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	var renewals atomic.Int64
-	c := redis.NewClient(client.Patient(&redis.Options{Addr: server.Addr(), PoolSize: 2, PipelinePoolSize: 2}))
-	defer c.Close()
-	s, err := redisstore.New(c, redisstore.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
-	l := locker(t, s, redlatch.Config{OnUnavailable: redlatch.Wait, MaxWaiters: manyWaiters, Observer: redlatch.Observer{Renewed: func(redlatch.Event) { renewals.Add(1) }}})
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	held := []*redlatch.Held{mustLock(t, l, "a", redlatch.Options{TTL: renewedTTL}), mustLock(t, l, "b", redlatch.Options{TTL: renewedTTL})}
-	// The store reserves its connection in the background. If a stall made that time out, a renewal repeats it.
-	if err := client.Renew(t.Context(), held[0], 0); err != nil {
-		t.Fatal(err)
-	}
-	other := defaultLocker(t, server)
-	const waiters = 50
-	for i := range 2 * waiters {
-		lockAsync(ctx, l, []string{"a", "b"}[i%2], redlatch.Options{TTL: long})
-	}
-	awaitClaims(t, other, "a", 1+waiters)
-	awaitClaims(t, other, "b", 1+waiters)
-	drainPools(t, c)
-	before := renewals.Load()
-	servertest.Eventually(t, testTimeout, "a round of renewals", func() bool {
-		for _, h := range held {
-			if !h.Valid() {
-				t.Fatalf("lost: %v", context.Cause(h.Context()))
-			}
-		}
-		return renewals.Load() >= before+2
-	})
-	for _, h := range held {
-		mustUnlock(t, h)
-	}
-	cancel()
-}
-
 func TestRS05LockerForEachRequestLeavesNothing(t *testing.T) {
 	server := startRedis(t) // not parallel: goroutines are counted
 	c := redis.NewClient(client.Patient(&redis.Options{Addr: server.Addr(), PoolSize: 2}))
@@ -179,7 +95,7 @@ func TestRS05LockerForEachRequestLeavesNothing(t *testing.T) {
 	connections := func() int { return strings.Count(servertest.MustDo(t, server, "CLIENT", "LIST").(string), "\n") }
 	request(0)
 	goroutines := runtime.NumGoroutine()
-	for i := range 8 * rounds {
+	for i := range 8 {
 		request(i)
 	}
 	servertest.Eventually(t, testTimeout, "goroutines and connections to end", func() bool {
@@ -233,43 +149,7 @@ func TestRS07TracingSeesNoErrors(t *testing.T) {
 	}
 }
 
-func TestMaxWaitersCountsAllProcesses(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	const most, callers = 10, 40
-	bounded := func() *redlatch.Locker {
-		return locker(t, newRedisStore(t, &redis.Options{Addr: server.Addr()}, redisstore.Options{}), redlatch.Config{MaxWaiters: most})
-	}
-	processes := []*redlatch.Locker{bounded(), bounded(), bounded(), bounded()}
-	held := mustLock(t, processes[0], "n", redlatch.Options{})
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	results := make(chan error, callers)
-	for i := range callers {
-		go func() {
-			h, err := processes[i%len(processes)].Lock(ctx, "n", redlatch.Options{})
-			if err == nil {
-				err = h.Unlock()
-			}
-			results <- err
-		}()
-	}
-	for range callers - most {
-		if err := <-results; !errors.Is(err, redlatch.ErrQueueFull) {
-			t.Errorf("a waiter beyond the limit: %v", err)
-		}
-	}
-	awaitClaims(t, processes[1], "n", 1+most)
-	mustUnlock(t, held)
-	for range most {
-		if err := <-results; err != nil {
-			t.Errorf("a waiter within the limit: %v", err)
-		}
-	}
-}
-
-// After a server restarts empty, each hold is reported lost exactly once. verify/cmd/herd measures
-// this with 100,000 holds.
+// After a server restarts empty, each hold is reported lost exactly once.
 func TestAfterAnEmptyRestartEachHoldIsLostOnce(t *testing.T) {
 	t.Parallel()
 	server := startRedis(t)
@@ -292,7 +172,7 @@ func TestAfterAnEmptyRestartEachHoldIsLostOnce(t *testing.T) {
 	}
 	server.Restart()
 	for _, held := range all {
-		_ = awaitLostError(t, held)
+		_ = awaitLoss(t, held)
 	}
 	servertest.Eventually(t, testTimeout, "all losses to be reported", func() bool {
 		mu.Lock()

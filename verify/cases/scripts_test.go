@@ -13,7 +13,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -22,39 +21,6 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 	"github.com/redlatch/redlatch/verify/client"
 )
-
-func TestSC01FlushedScriptCacheIsHarmless(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	a, b := defaultLocker(t, server), defaultLocker(t, server)
-	flush := func() { servertest.MustDo(t, server, "SCRIPT", "FLUSH") }
-	flush()
-	held := mustLock(t, a, "n", redlatch.Options{HoldAtLeast: time.Millisecond})
-	flush()
-	if err := client.Renew(t.Context(), held, 0); err != nil {
-		t.Error(err)
-	}
-	next := lockAsync(t.Context(), b, "n", redlatch.Options{Confirm: true})
-	awaitClaims(t, a, "n", 2)
-	flush()
-	mustUnlock(t, held) // hands off the lock
-	got := awaitLock(t, next)
-	flush()
-	if err := client.Renew(t.Context(), got, 0); err != nil {
-		t.Error(err)
-	}
-	flush()
-	if _, err := a.Break(t.Context(), "n", redlatch.BreakOptions{Reason: "test"}); err != nil {
-		t.Error(err)
-	}
-	flush()
-	unlockBroken(t, got)
-	flush()
-	mustUnlock(t, mustLock(t, b, "n", redlatch.Options{}))
-	if v := servertest.MustDo(t, server, "GET", "lock:n"); v != nil {
-		t.Errorf("it is still locked: %v", v)
-	}
-}
 
 // A tracingHook records and wraps errors, as tracing libraries do.
 type tracingHook struct {

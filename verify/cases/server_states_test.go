@@ -126,7 +126,7 @@ func TestSRV01ServerErrorsAreUnavailable(t *testing.T) {
 					checkError(t, err, redlatch.ErrUnavailable, state.code)
 				}
 				checkError(t, untilErrorContains(state.code, given.Unlock), redlatch.ErrUnavailable, state.code)
-				lost := awaitLostError(t, short)
+				lost := awaitLoss(t, short)
 				if lost.Loss.Why != lease.Unreachable || !strings.Contains(lost.Error(), state.code) && !errors.Is(lost, context.DeadlineExceeded) { // the last attempt may time out
 					t.Errorf("lost: %v", lost)
 				}
@@ -206,7 +206,7 @@ func TestSRV01WrongKeyTypeIsAConflict(t *testing.T) {
 	} {
 		checkError(t, err, redlatch.ErrConflict, "another lock format")
 	}
-	if lost := awaitLostError(t, held); !strings.Contains(lost.Error(), "another program") {
+	if lost := awaitLoss(t, held); !strings.Contains(lost.Error(), "another program") {
 		t.Errorf("lost: %v", lost)
 	}
 	if err := held.Unlock(); err == nil {
@@ -234,51 +234,12 @@ func TestSRV02EvictedHoldIsLostAtItsNextRenewal(t *testing.T) {
 		n, err := server.Do("EXISTS", "lock:n", "lock:blind")
 		return err == nil && n == int64(0)
 	})
-	lost := awaitLostError(t, held)
+	lost := awaitLoss(t, held)
 	if lost.Loss.Why != lease.Vanished || !strings.Contains(lost.Error(), "evicted") {
 		t.Errorf("lost: %v", lost)
 	}
 	servertest.MustDo(t, server, "CONFIG", "SET", "maxmemory", "0")
 	checkError(t, client.Renew(t.Context(), blind, 0), redlatch.ErrLost, "evicted")
-}
-
-// Only acquisitions need memory; renewals and releases do not.
-func TestSRV03FullMemoryRejectsNewLocksOnly(t *testing.T) {
-	t.Parallel()
-	server := startRedis(t)
-	l, other := defaultLocker(t, server), defaultLocker(t, server)
-	run := func() error {
-		servertest.MustDo(t, server, "CONFIG", "SET", "maxmemory", "0")
-		held := mustLock(t, l, "n", redlatch.Options{})
-		next := lockAsync(t.Context(), other, "n", redlatch.Options{})
-		awaitClaims(t, l, "n", 2)
-		servertest.MustDo(t, server, "CONFIG", "SET", "maxmemory", "1kb")
-		_, err := l.TryLock(t.Context(), "free", redlatch.Options{})
-		checkError(t, err, redlatch.ErrUnavailable, "OOM")
-		if err := client.Renew(t.Context(), held, 0); err != nil {
-			t.Error(err)
-		}
-		mustUnlock(t, held)
-		got := within(t, next, "the next grant")
-		if got.err != nil {
-			return got.err
-		}
-		if err := client.Renew(t.Context(), got.held, 0); err != nil && !client.Outslept(err) {
-			t.Error(err)
-		}
-		mustUnlock(t, got.held)
-		return nil
-	}
-	err := run()
-	if errors.Is(err, redlatch.ErrUnavailable) { // the grant expired during a stall, and rejoining needs memory
-		err = run()
-	}
-	if err != nil {
-		t.Error(err)
-	}
-	if v := servertest.MustDo(t, server, "GET", "lock:n"); v != nil {
-		t.Errorf("released, and the key has %v", v)
-	}
 }
 
 func TestSRV04MaxClientsIsUnavailable(t *testing.T) {

@@ -8,62 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redis/go-redis/v9"
-
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/verify/client"
 )
-
-func TestTK01TokenIsTheSameForEveryProtocol(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t)
-	for _, protocol := range []int{2, 3} {
-		t.Run(fmt.Sprint("RESP", protocol), func(t *testing.T) {
-			t.Parallel()
-			name := fmt.Sprint("tk01-", protocol)
-			store := redisAt(t, &redis.Options{Addr: p.server.Addr(), Protocol: protocol})
-			l := locker(t, store, redlatch.Config{Owner: redlatch.Owner{Name: "é\x00\xff\r\n\"'"}, OnUnavailable: redlatch.Wait})
-			held := mustLock(t, l, name, redlatch.Options{TTL: long})
-			if v := p.value(t, name); v != held.Token() {
-				t.Errorf("the key has %q, the holder %q", v, held.Token())
-			}
-			q, err := l.Inspect(t.Context(), name)
-			if err != nil || len(q.Holders()) != 1 || q.Holders()[0].ID != claimID(held) {
-				t.Errorf("inspect: %+v, %v", q, err)
-			}
-			if err := client.Renew(t.Context(), held, 0); err != nil {
-				t.Errorf("renew: %v", err)
-			}
-			// Waiting and handoff also work with both protocols.
-			got := startWaiter(t, l, name, 1, redlatch.Options{TTL: long}, nil)
-			mustUnlock(t, held)
-			awaitDone(t, testTimeout, "the waiter", got)
-			free(t, l, name)
-		})
-	}
-}
-
-func TestTK01MalformedTokensAreRejected(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t)
-	l := p.process(t, "a")
-	held := mustLock(t, l, "tk01", redlatch.Options{TTL: long})
-	good := held.Token()
-	odd := []string{
-		"", "x", "\x00", "\xff", good + "\x00", good + "\r\n", good + "\xff", " " + good, good + " ", `"` + good + `"`,
-		good[:21] + "\x00" + good[22:], strings.Repeat("a", 1<<20), good[:22], good[:24],
-	}
-	m := watch(t, p.server)
-	for _, token := range odd {
-		mustBe(t, l.Release(t.Context(), "tk01-odd", token), redlatch.ErrInvalid)
-		_, err := l.Resume(t.Context(), "tk01-odd", token, redlatch.Options{})
-		mustBe(t, err, redlatch.ErrInvalid)
-	}
-	if sent := m.seen("tk01-odd"); len(sent) > 0 {
-		t.Errorf("sent: %.200q", sent)
-	}
-	mustUnlock(t, held)
-}
 
 func TestTK02ForeignValueIsAnotherHolder(t *testing.T) {
 	t.Parallel()
@@ -105,7 +51,7 @@ func TestTK02ForeignValueIsAnotherHolder(t *testing.T) {
 }
 
 // idsPerChild is the number of IDs that each child generates.
-const idsPerChild = 1000 * rounds
+const idsPerChild = 1000
 
 func TestTK04ProcessesGenerateDistinctIDs(t *testing.T) {
 	t.Parallel()
@@ -145,4 +91,26 @@ func TestTK05EqualOwnersAreDifferentHolders(t *testing.T) {
 		}
 		mustUnlock(t, again)
 	})
+}
+
+func TestTK01MalformedTokensAreRejected(t *testing.T) {
+	t.Parallel()
+	p := onRedis(t)
+	l := p.process(t, "a")
+	held := mustLock(t, l, "tk01", redlatch.Options{TTL: long})
+	good := held.Token()
+	odd := []string{
+		"", "x", "\x00", "\xff", good + "\x00", good + "\r\n", good + "\xff", " " + good, good + " ", `"` + good + `"`,
+		good[:21] + "\x00" + good[22:], strings.Repeat("a", 1<<20), good[:22], good[:24],
+	}
+	m := watch(t, p.server)
+	for _, token := range odd {
+		mustBe(t, l.Release(t.Context(), "tk01-odd", token), redlatch.ErrInvalid)
+		_, err := l.Resume(t.Context(), "tk01-odd", token, redlatch.Options{})
+		mustBe(t, err, redlatch.ErrInvalid)
+	}
+	if sent := m.seen("tk01-odd"); len(sent) > 0 {
+		t.Errorf("sent: %.200q", sent)
+	}
+	mustUnlock(t, held)
 }

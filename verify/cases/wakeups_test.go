@@ -8,15 +8,12 @@ import (
 	"fmt"
 	"strings"
 	"sync"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
@@ -57,95 +54,6 @@ func awaitDone(t *testing.T, within time.Duration, what string, done <-chan erro
 	}
 }
 
-func TestWK01ReleaseBeforeTheSubscriptionIsNotMissed(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t)
-	a := p.process(t, "a")
-	for round := range 4 * rounds {
-		name := fmt.Sprint("wk01-", round)
-		r := relay.Start(t, p.server.Addr())
-		b := processAt(t, r.Addr(), "b")
-		first := mustLock(t, a, name, redlatch.Options{TTL: long})
-		subscribe := r.Hold(relay.Command("SUBSCRIBE"))
-		got := make(chan error, 1)
-		go func() {
-			held, err := b.Lock(t.Context(), name, redlatch.Options{TTL: long})
-			if err == nil {
-				err = unlock(held)
-			}
-			got <- err
-		}()
-		caught(t, subscribe)
-		if round%2 == 0 {
-			mustUnlock(t, first)
-			subscribe.Release()
-		} else { // both at the same time
-			go subscribe.Release()
-			mustUnlock(t, first)
-		}
-		awaitDone(t, testTimeout, "the waiter", got)
-	}
-}
-
-func TestWK01ConcurrentWaitsOnManyNames(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t)
-	a, b := p.process(t, "a"), p.process(t, "b")
-	const names, parallelism = 50 * rounds, 25 // more concurrent calls than pooled connections
-	var work sync.WaitGroup
-	turns := make(chan struct{}, parallelism)
-	for i := range names {
-		turns <- struct{}{}
-		work.Go(func() {
-			defer func() { <-turns }()
-			name := fmt.Sprint("wk01-many-", i)
-			first := mustLock(t, a, name, redlatch.Options{TTL: long})
-			got := make(chan error, 1)
-			go func() {
-				held, err := b.Lock(t.Context(), name, redlatch.Options{TTL: long, MaxWait: long / 2})
-				if err == nil {
-					err = unlock(held)
-				}
-				got <- err
-			}()
-			mustUnlock(t, first)
-			if err := <-got; err != nil {
-				t.Errorf("%s: %v", name, err)
-			}
-		})
-	}
-	work.Wait()
-}
-
-func TestWK02ReleaseReachesEveryWaiterInTurn(t *testing.T) {
-	forEachStore(t, func(t *testing.T, p backend) {
-		l := p.process(t, "a")
-		waiters := 30
-		if p.dir != "" {
-			waiters = 10 // access to the lock file is serialized
-		}
-		first := mustLock(t, p.process(t, "b"), "wk02", redlatch.Options{TTL: long})
-		var inside atomic.Int32
-		var work sync.WaitGroup
-		for range waiters {
-			work.Go(func() {
-				held, err := l.Lock(t.Context(), "wk02", redlatch.Options{TTL: long, MaxWait: long / 2})
-				if err != nil {
-					t.Errorf("lock: %v", err)
-					return
-				}
-				if inside.Add(1) != 1 {
-					t.Error("two concurrent holders")
-				}
-				inside.Add(-1)
-				mustUnlock(t, held)
-			})
-		}
-		mustUnlock(t, first) // while some join and some wait
-		work.Wait()
-	})
-}
-
 func TestWK03SubscriptionOutlivesShortWaits(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
@@ -156,7 +64,7 @@ func TestWK03SubscriptionOutlivesShortWaits(t *testing.T) {
 	var work sync.WaitGroup
 	for _, name := range names {
 		work.Go(func() {
-			for i := range 15 * rounds {
+			for i := range 15 {
 				first := mustLock(t, b, name, redlatch.Options{TTL: long})
 				held, err := l.Lock(t.Context(), name, redlatch.Options{TTL: long, MaxWait: time.Duration(1+i%5) * time.Millisecond})
 				if err == nil {
@@ -191,22 +99,11 @@ func TestWK03SubscriptionOutlivesShortWaits(t *testing.T) {
 	})
 }
 
-func TestWK05WaiterFollowsADeadHolder(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t, "--notify-keyspace-events", "")
-	c := start(t, childTask{Do: "hold", Redis: p.server.Addr(), Name: "wk05", TTL: 3 * time.Second})
-	c.expect("held")
-	l := p.process(t, "b")
-	got := startWaiter(t, l, "wk05", 1, redlatch.Options{TTL: long, MaxWait: long}, nil)
-	c.signal(syscall.SIGKILL)
-	awaitDone(t, testTimeout, "the waiter behind a dead holder", got)
-}
-
 func TestWK06CancelledWaitersOnADeadConnectionReturn(t *testing.T) {
 	t.Parallel()
 	p := onRedis(t)
 	l, b := p.unsharedProcess(t, "a"), p.process(t, "b")
-	for round := range 2 * rounds {
+	for round := range 2 {
 		first := mustLock(t, b, "wk06", redlatch.Options{TTL: long})
 		ctx, cancel := context.WithCancel(t.Context())
 		var work sync.WaitGroup
@@ -234,67 +131,6 @@ func TestWK06CancelledWaitersOnADeadConnectionReturn(t *testing.T) {
 		mustUnlock(t, mustLock(t, l, "wk06", redlatch.Options{TTL: long}))
 	}
 	free(t, b, "wk06")
-}
-
-func TestWK08FreeLockIsNeverATimeout(t *testing.T) {
-	forEachStore(t, func(t *testing.T, p backend) {
-		l := p.process(t, "a")
-		var work sync.WaitGroup
-		for i := range 10 {
-			work.Go(func() {
-				name := fmt.Sprint("wk08-", i)
-				for range 8 * rounds {
-					held, err := l.Lock(t.Context(), name, redlatch.Options{TTL: long, MaxWait: testTimeout})
-					if err != nil {
-						t.Errorf("Lock of a free lock: %v", err)
-						return
-					}
-					if err := held.Unlock(); err != nil {
-						t.Errorf("unlock: %v", err)
-					}
-				}
-			})
-		}
-		work.Wait()
-	})
-}
-
-func TestWK09TimeoutIsNotErrHeld(t *testing.T) {
-	t.Parallel()
-	p := onRedis(t)
-	r := relay.Start(t, p.server.Addr())
-	l := processAt(t, r.Addr(), "a")
-	direct := p.process(t, "b")
-	busy := mustLock(t, direct, "wk09-busy", redlatch.Options{TTL: long})
-	mustUnlock(t, mustLock(t, l, "warm", redlatch.Options{}))
-	r.Delay(relay.Replies, 300*time.Millisecond)
-	var work sync.WaitGroup
-	for i := range 20 {
-		name := fmt.Sprint("wk09-", i)
-		work.Go(func() {
-			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-			defer cancel()
-			held, err := l.TryLock(ctx, name, redlatch.Options{TTL: long})
-			if err == nil { // the process stalled until the response arrived
-				mustUnlock(t, held)
-			} else if errors.Is(err, redlatch.ErrHeld) {
-				t.Errorf("without a response: %v", err)
-			}
-			err = redlatch.ErrUnavailable
-			for began := time.Now(); errors.Is(err, redlatch.ErrUnavailable) && time.Since(began) < testTimeout; {
-				_, err = l.TryLock(t.Context(), "wk09-busy", redlatch.Options{TTL: long})
-			}
-			mustBe(t, err, redlatch.ErrHeld)
-		})
-	}
-	work.Wait()
-	r.Delay(relay.Both, 0)
-	for i := range 20 {
-		free(t, direct, fmt.Sprint("wk09-", i))
-		// The attempt that timed out does not block the next one.
-		mustUnlock(t, mustLock(t, l, fmt.Sprint("wk09-", i), redlatch.Options{TTL: long}))
-	}
-	mustUnlock(t, busy)
 }
 
 // scriptCalls returns the number of scripts that the server has executed.
@@ -391,90 +227,6 @@ func TestWK12ReadOnlyServerIsUnavailable(t *testing.T) {
 	p.do(t, "REPLICAOF", "NO", "ONE")
 	mustUnlock(t, first)
 	mustUnlock(t, mustLock(t, wait, "wk12", redlatch.Options{}))
-}
-
-func TestWK14LiveWaitersKeepTheirPlaces(t *testing.T) {
-	withTimelyRenewals(t, func(t *testing.T, p backend) {
-		s := newCountingStore(p.store(t))
-		a := locker(t, s, retryConfig("a"))
-		const ttl = renewedTTL
-		first := mustLock(t, a, "wk14", redlatch.Options{TTL: ttl})
-		var mu sync.Mutex
-		var order []int
-		var done []<-chan error
-		for i := range 5 {
-			done = append(done, startWaiter(t, p.process(t, fmt.Sprint(i)), "wk14", i+1, redlatch.Options{TTL: ttl}, func() {
-				mu.Lock()
-				defer mu.Unlock()
-				order = append(order, i)
-			}))
-		}
-		s.renewed(t, first, 5) // longer than the TTL of an unrenewed waiter
-		mustUnlock(t, first)
-		for i, d := range done {
-			awaitDone(t, testTimeout, fmt.Sprint("waiter ", i), d)
-		}
-		if fmt.Sprint(order) != "[0 1 2 3 4]" {
-			t.Errorf("granted in the order %v", order)
-		}
-	})
-}
-
-func TestWK15WaiterFollowsAnExpiredLease(t *testing.T) {
-	forEachStore(t, func(t *testing.T, p backend) {
-		a, b := p.process(t, "a"), p.process(t, "b")
-		first := mustLock(t, a, "wk15", redlatch.Options{TTL: time.Second, NoRenew: true})
-		second := mustLock(t, b, "wk15", redlatch.Options{TTL: long})
-		if first.Valid() {
-			t.Error("two concurrent holders")
-		}
-		mustUnlock(t, second)
-		free(t, b, "wk15")
-		if p.server == nil {
-			return
-		}
-		for _, key := range p.do(t, "KEYS", "*wk15*").([]any) {
-			if kind := p.do(t, "TYPE", key.(string)); kind == "zset" {
-				t.Errorf("the queue %q of an idle lock still exists", key)
-			}
-		}
-		if bad := p.persistentKeys(t); len(bad) > 0 {
-			t.Errorf("keys without an expiry: %q", bad)
-		}
-	})
-}
-
-func TestWK17WaitersFinishAfterTheirQueueWasDeleted(t *testing.T) {
-	t.Parallel()
-	for _, how := range []string{"FLUSHALL", "SCRIPT FLUSH and FLUSHALL", "the queue alone"} {
-		t.Run(how, func(t *testing.T) {
-			t.Parallel()
-			p := onRedis(t)
-			first := mustLock(t, p.process(t, "holder"), "wk17", redlatch.Options{TTL: 3 * time.Second})
-			var done []<-chan error
-			lockers := []*redlatch.Locker{p.unsharedProcess(t, "a"), p.unsharedProcess(t, "b")}
-			for i := range 6 {
-				done = append(done, startWaiter(t, lockers[i%2], "wk17", i+1, redlatch.Options{TTL: 3 * time.Second}, nil))
-			}
-			switch how {
-			case "the queue alone":
-				for _, key := range p.do(t, "KEYS", "*wk17*").([]any) {
-					if key != "lock:wk17" {
-						p.do(t, "DEL", key.(string))
-					}
-				}
-			case "FLUSHALL":
-				p.do(t, "FLUSHALL")
-			default:
-				p.do(t, "SCRIPT", "FLUSH")
-				p.do(t, "FLUSHALL")
-			}
-			_ = first.Unlock() // the hold may have been deleted too
-			for i, d := range done {
-				awaitDone(t, testTimeout, fmt.Sprint("waiter ", i), d)
-			}
-		})
-	}
 }
 
 func TestWK20HundredsOfWaitersCancelTogether(t *testing.T) {

@@ -1,6 +1,7 @@
 package docs
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -11,8 +12,8 @@ import (
 
 const verification = "verify/README.md"
 
-// citedTest matches `DIR TestName`.
-var citedTest = regexp.MustCompile("`(\\S+) (Test\\w+)`")
+// citedTest matches `DIR TestName`, and `TestName` for a test in the page's own directory.
+var citedTest = regexp.MustCompile("`(?:(\\S+) )?(Test\\w+)`")
 
 // readPage returns the file at a path relative to the repository root.
 func readPage(t *testing.T, path string) string {
@@ -48,7 +49,7 @@ func TestCitedTestsExist(t *testing.T) {
 			t.Errorf("%s: only %d tests were found", page, len(cited))
 		}
 		for _, m := range cited {
-			dir, name := m[1], m[2]
+			dir, name := cmp.Or(m[1], filepath.Dir(page)), m[2]
 			if sources[dir] == "" {
 				sources[dir] = testSource(t, dir)
 			}

@@ -18,7 +18,7 @@ import (
 // withoutRace lists packages that measure latency or saturate the machine. The race detector would
 // distort their results. verify/records reconnects to ZooKeeper under load, and go-zookeeper v1.0.4
 // then has a race on the transaction ID that it sends with its watches.
-var withoutRace = []string{"bench", "verify/cutoff", "verify/deadline", "verify/healthy", "verify/herd", "verify/profile", "verify/records", "verify/redlock", "verify/released", "verify/torture"}
+var withoutRace = []string{"bench", "verify/cutoff", "verify/deadline", "verify/healthy", "verify/profile", "verify/records", "verify/redlock", "verify/released", "verify/torture"}
 
 // testProofs returns one proof for the long tests of each package.
 func testProofs() ([]proof, error) {

@@ -1,5 +1,0 @@
-//go:build !proof
-
-package bubble
-
-const defaultSeeds = 3
