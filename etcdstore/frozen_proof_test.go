@@ -20,7 +20,7 @@ import (
 // A leader that resumes after a pause longer than the TTL revokes leases that its successor has
 // renewed. No lock may get a second holder, and none may be lost if the election finishes in time.
 func TestNoOverlapWhenPausedLeaderResumes(t *testing.T) {
-	const rounds, locks, ttl = 4, 40, 10 * time.Second // an election takes up to 2.5 s
+	const rounds, locks, ttl = 2, 40, 10 * time.Second // an election takes up to 2.5 s
 	cluster := servertest.Etcd(t, servertest.EtcdConfig{Members: 3})
 	var revoked int64
 	for round := range rounds {

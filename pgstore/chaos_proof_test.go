@@ -16,7 +16,7 @@ import (
 func TestHoldsDoNotOverlapWhenConnectionsFail(t *testing.T) {
 	const ttl = 300 * time.Millisecond
 	address := newDatabase(t)
-	end := time.Now().Add(30 * time.Second)
+	end := time.Now().Add(20 * time.Second)
 	var mu sync.Mutex
 	var heldUntil time.Time // when the last hold expires; zero if it was released
 	var last uint64

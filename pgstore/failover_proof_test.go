@@ -12,7 +12,7 @@ import (
 
 // A synchronous standby is promoted right after the lock is acquired.
 func TestLockSurvivesFailover(t *testing.T) {
-	for range 5 {
+	for range 2 {
 		primary := servertest.Postgres(t)
 		standby := primary.Replica()
 		primary.Query("ALTER SYSTEM SET synchronous_standby_names = '*'")

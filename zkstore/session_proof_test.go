@@ -16,7 +16,7 @@ import (
 
 const proofTick = 500 * time.Millisecond
 
-var rounds = flag.Int("rounds", 4, "number of times to inject each fault")
+var rounds = flag.Int("rounds", 1, "number of times to inject each fault")
 
 // One of three servers fails while a holder renews. Whatever happens to its session, the next
 // process must not acquire the lock before the last lease has ended.

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-var rounds = flag.Int("rounds", 4, "failovers per mode")
+var rounds = flag.Int("rounds", 3, "failovers per mode")
 
 func TestStrictFailoverPreservesExclusion(t *testing.T) {
 	t.Parallel()

@@ -4,30 +4,20 @@ package torture
 
 import (
 	"math/rand/v2"
-	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/redlatch/redlatch/verify/history"
 )
 
-// The leases are short enough to expire while their holders are paused.
+// The leases are short enough to expire while their holders are paused. Command proof runs
+// every topology with longer ones.
 func TestShortLeasesUnderAllFaults(t *testing.T) {
-	for _, topology := range Topologies() {
+	for _, topology := range []string{"redis", "sentinel"} {
 		t.Run(topology, func(t *testing.T) {
 			cfg := Config{
 				Duration: 15 * time.Second, TTL: 500 * time.Millisecond,
 				Processes: 4, Goroutines: 12, Names: 8, Seed: rand.Uint64(), Topology: topology, Least: 20,
-			}
-			if topology == "redlock" {
-				cfg.Goroutines = 5 // each request goes to five servers
-			}
-			if slices.Contains([]string{"etcd", "mysql", "postgres", "zookeeper"}, topology) {
-				cfg.Limit = 15 * time.Second // restarts take seconds, and a new leader resets all leases
-			}
-			if strings.HasPrefix(topology, "hardened-") {
-				cfg.Limit, cfg.Skew = time.Minute, DefaultSkew(topology)
 			}
 			r, err := Run(t.Context(), cfg)
 			if err != nil {

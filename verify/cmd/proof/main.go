@@ -4,12 +4,15 @@
 //
 //	go run ./verify/cmd/proof
 //	go run ./verify/cmd/proof -list
-//	go run ./verify/cmd/proof -shard 2/4
+//	go run ./verify/cmd/proof -prerelease -shard 2/4
 //	go run ./verify/cmd/proof -for 30m -only 'torture|games' -servers /opt/valkey-9/bin
 //
 // Tests and mutants always run to completion. Random searches, such as simulations and torture,
-// have no end, so they share the time given by -for. The last line says how many of all proofs
-// completed. The exit code is 1 for a violation, and 2 if a selected proof did not complete.
+// have no end, so they share the time given by -for. With -prerelease, it runs a second set of proofs
+// instead, which download or build other servers and releases.
+//
+// The last line says how many proofs of the set completed. The exit code is 1 for a violation, and 2
+// if a selected proof did not complete.
 package main
 
 import (
@@ -22,6 +25,7 @@ import (
 	"os/signal"
 	"regexp"
 	"slices"
+	"sync"
 	"syscall"
 	"time"
 
@@ -29,8 +33,10 @@ import (
 	"github.com/redlatch/redlatch/verify/torture"
 )
 
-// minBudget allows for the startup of a search.
-const minBudget = 10 * time.Second
+const (
+	minBudget     = 10 * time.Second // allows for the startup of a search
+	maxConcurrent = 3                // proofs that mostly wait
+)
 
 func main() {
 	torture.Worker()
@@ -43,7 +49,8 @@ func main() {
 }
 
 func run() (code int, err error) {
-	budget := flag.Duration("for", 10*time.Minute, "time for the random searches of all shards together")
+	budget := flag.Duration("for", 8*time.Minute, "time for the random searches of all shards together")
+	prerelease := flag.Bool("prerelease", false, "run the pre-release set instead: other server versions, mixed releases and benchmarks")
 	only := flag.String("only", "", "regular expression: only proofs whose name matches")
 	part := flag.String("shard", "1/1", "run part `I/N` of the proofs")
 	list := flag.Bool("list", false, "list the proofs and exit")
@@ -51,6 +58,10 @@ func run() (code int, err error) {
 	seed := flag.Uint64("seed", 0, "random seed (default: a new one)")
 	flag.Parse()
 
+	set, proofs := "regular", regularProofs
+	if *prerelease {
+		set, proofs = "pre-release", prereleaseProofs
+	}
 	all, err := proofs()
 	if err != nil {
 		return 0, err
@@ -65,7 +76,7 @@ func run() (code int, err error) {
 		return 0, err
 	}
 	if len(chosen) == 0 {
-		return 0, fmt.Errorf("no proof in shard %s matches %q: see -list", *part, *only)
+		return 0, fmt.Errorf("no %s proof in shard %s matches %q: see -list and -prerelease", set, *part, *only)
 	}
 	if *list {
 		for _, p := range chosen {
@@ -83,19 +94,44 @@ func run() (code int, err error) {
 	client.Silence()
 
 	*seed = cmp.Or(*seed, rand.Uint64()>>1)
-	fmt.Printf("%d of %d proofs, shard %s, seed %d, on %s\n", len(chosen), len(all), *part, *seed, version)
-	var results []result
-	for _, p := range chosen {
+	fmt.Printf("%d of %d %s proofs, shard %s, seed %d, on %s\n", len(chosen), len(all), set, *part, *seed, version)
+	began := time.Now()
+	results := runAll(ctx, chosen, func(p proof) result {
+		r := p.within(ctx, share(*budget, p, matching), *seed)
+		fmt.Println(r)
+		return r
+	})
+	line, code := summarize(results, set, len(chosen), len(all))
+	fmt.Printf("%s; took %v\n", line, time.Since(began).Round(time.Second))
+	return code, nil
+}
+
+// runAll starts the proofs in order until ctx ends. Concurrent proofs run several at a time, and
+// every other proof has the machine to itself.
+func runAll(ctx context.Context, proofs []proof, run func(proof) result) []result {
+	results := make([]result, len(proofs))
+	slots := make(chan struct{}, maxConcurrent)
+	var running sync.WaitGroup
+	started := 0
+	for i, p := range proofs {
+		if !p.concurrent {
+			running.Wait()
+		}
+		slots <- struct{}{}
 		if ctx.Err() != nil {
 			break
 		}
-		r := p.within(ctx, share(*budget, p, matching), *seed)
-		fmt.Println(r)
-		results = append(results, r)
+		started++
+		running.Go(func() {
+			results[i] = run(p)
+			<-slots
+		})
+		if !p.concurrent {
+			running.Wait()
+		}
 	}
-	line, code := summarize(results, len(chosen), len(all))
-	fmt.Println(line)
-	return code, nil
+	running.Wait()
+	return results[:started]
 }
 
 // shard returns every Nth proof, starting with the Ith, for a part of the form "I/N".

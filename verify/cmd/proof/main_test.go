@@ -6,12 +6,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/redlatch/redlatch/verify/mutants"
+	"github.com/redlatch/redlatch/verify/torture"
 )
 
 func names(proofs []proof) (all []string) {
@@ -22,16 +24,56 @@ func names(proofs []proof) (all []string) {
 	return all
 }
 
-func TestShardsCoverEveryProofOnce(t *testing.T) {
+func TestSetsCoverEveryTopologyAndPackageOnce(t *testing.T) {
 	t.Chdir("../../..")
-	all, err := proofs()
-	if err != nil {
+	regular, err1 := regularProofs()
+	prerelease, err2 := prereleaseProofs()
+	tests, err3 := longTests()
+	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"tests/pgstore", "torture/etcd", fmt.Sprintf("-%d", len(mutants.All()))} {
-		if !slices.ContainsFunc(all, func(p proof) bool { return strings.HasSuffix(p.name, want) }) {
-			t.Errorf("no proof ends with %q", want)
+	for _, topology := range torture.Topologies() {
+		if !slices.ContainsFunc(regular, func(p proof) bool { return p.name == "torture/"+topology && !p.concurrent }) {
+			t.Errorf("no regular proof runs %s alone", topology)
 		}
+	}
+	all := names(slices.Concat(regular, prerelease))
+	for _, dir := range slices.Concat(slices.Collect(maps.Keys(tests)), alone, slowest, prereleaseOnly) {
+		if !slices.Contains(all, "tests/"+dir) {
+			t.Errorf("no proof runs the long tests of %s", dir)
+		}
+	}
+	if len(slices.Compact(slices.Clone(all))) != len(all) {
+		t.Errorf("a proof is listed twice in %q", all)
+	}
+}
+
+func TestOnlyConcurrentProofsOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var proofs []proof
+		for _, concurrent := range []bool{false, true, true, true, true, false, true} {
+			proofs = append(proofs, proof{concurrent: concurrent})
+		}
+		began := time.Now()
+		var starts []time.Duration
+		for _, r := range runAll(t.Context(), proofs, func(proof) result {
+			start := time.Since(began)
+			time.Sleep(1)
+			return result{took: start}
+		}) {
+			starts = append(starts, r.took)
+		}
+		if want := []time.Duration{0, 1, 1, 1, 2, 3, 4}; !slices.Equal(starts, want) {
+			t.Errorf("proofs started at %v, want %v", starts, want)
+		}
+	})
+}
+
+func TestShardsCoverEveryProofOnce(t *testing.T) {
+	t.Chdir("../../..")
+	all, err := regularProofs()
+	if err != nil {
+		t.Fatal(err)
 	}
 	for n := 1; n <= 7; n++ {
 		var union []proof
@@ -71,7 +113,7 @@ func TestOnlyTestsThatRanAndPassedAreOK(t *testing.T) {
 		{"panic: test timed out\n", failed, 1},
 	} {
 		r := fixed("p", "", func(context.Context) outcome { return testOutcome(tc.output, tc.err) }).within(t.Context(), time.Second, 1)
-		if _, code := summarize([]result{r}, 1, 1); code != tc.code || strings.Contains(r.String(), " ok: ") != (code == 0) {
+		if _, code := summarize([]result{r}, "regular", 1, 1); code != tc.code || strings.Contains(r.String(), " ok: ") != (code == 0) {
 			t.Errorf("output %q: exit code %d, want %d: %v", tc.output, code, tc.code, r)
 		}
 	}
@@ -88,12 +130,12 @@ func TestPartialRunStatesItsCoverage(t *testing.T) {
 		prefix      string
 		code        int
 	}{
-		{[]result{done, done}, 2, 2, "complete: 2 of 2 ", 0},
+		{[]result{done, done}, 2, 2, "complete: 2 of 2 regular ", 0},
 		{[]result{done, done}, 2, 5, "partial: 2 of 5 ", 0},
 		{[]result{done, interrupted}, 2, 2, "partial: 1 of 2 ", 2},
 		{[]result{done}, 2, 2, "partial: 1 of 2 ", 2},
 	} {
-		if line, code := summarize(tc.results, tc.chosen, tc.all); !strings.HasPrefix(line, tc.prefix) || code != tc.code {
+		if line, code := summarize(tc.results, "regular", tc.chosen, tc.all); !strings.HasPrefix(line, tc.prefix) || code != tc.code {
 			t.Errorf("summarize = %q, %d; want %q, %d", line, code, tc.prefix, tc.code)
 		}
 	}

@@ -18,12 +18,21 @@ type proof struct {
 	description string // for readers who are new to the repository
 	detects     string // the violations that it detects
 	weight      int    // a random search's share of the time budget; other proofs run to completion
+	concurrent  bool   // it tolerates the load of other concurrent proofs
 	run         func(ctx context.Context, budget time.Duration, seed uint64) outcome
 }
 
 // fixed returns a proof that consists of a fixed set of tests.
 func fixed(name, description string, run func(context.Context) outcome) proof {
-	return proof{name, description, "a test failure", 0, func(ctx context.Context, _ time.Duration, _ uint64) outcome { return run(ctx) }}
+	return proof{
+		name: name, description: description, detects: "a test failure",
+		run: func(ctx context.Context, _ time.Duration, _ uint64) outcome { return run(ctx) },
+	}
+}
+
+// search returns a proof that runs for its share of the time budget.
+func search(name, description, detects string, weight int, run func(ctx context.Context, budget time.Duration, seed uint64) outcome) proof {
+	return proof{name: name, description: description, detects: detects, weight: weight, run: run}
 }
 
 // outcome is the result of a proof.
@@ -81,9 +90,9 @@ func (r result) String() string {
 	return b.String()
 }
 
-// summarize returns the last line of the output and the exit code. Of all the proofs, chosen were
-// selected for this run.
-func summarize(results []result, chosen, all int) (line string, code int) {
+// summarize returns the last line of the output and the exit code. Of all the proofs in the set,
+// chosen were selected for this run.
+func summarize(results []result, set string, chosen, all int) (line string, code int) {
 	completed, violations := 0, 0
 	for _, r := range results {
 		violations += len(r.findings)
@@ -95,7 +104,7 @@ func summarize(results []result, chosen, all int) (line string, code int) {
 	if completed < all {
 		scope = "partial"
 	}
-	line = fmt.Sprintf("%s: %d of %d proofs ran to completion; %d violations", scope, completed, all, violations)
+	line = fmt.Sprintf("%s: %d of %d %s proofs ran to completion; %d violations", scope, completed, all, set, violations)
 	if completed < chosen {
 		line, code = fmt.Sprintf("%s; %d selected proofs did not complete", line, chosen-completed), 2
 	}

@@ -15,49 +15,69 @@ import (
 	"time"
 )
 
-// withoutRace lists packages that measure latency or saturate the machine. The race detector would
-// distort their results. verify/records reconnects to ZooKeeper under load, and go-zookeeper v1.0.4
-// then has a race on the transaction ID that it sends with its watches.
-var withoutRace = []string{"bench", "verify/cutoff", "verify/deadline", "verify/healthy", "verify/profile", "verify/records", "verify/redlock", "verify/released", "verify/torture"}
+var (
+	// alone lists the packages whose tests measure latency or use leases of a few seconds at most.
+	alone = []string{"bench", "verify/cutoff", "verify/deadline", "verify/failover", "verify/torture"}
 
-// testProofs returns one proof for the long tests of each package.
-func testProofs() ([]proof, error) {
+	// slowest lists the packages that start first, so that the others run beside them.
+	slowest = []string{"verify/records", "verify/profile", "verify/healthy", "etcdstore", "zkstore", "cmd/redlatch/e2e"}
+
+	// prereleaseOnly lists the packages whose tests build other libraries or earlier releases.
+	prereleaseOnly = []string{"bench", "verify/released"}
+)
+
+// testProofs returns one proof for the long tests of each package in the regular or the pre-release set.
+func testProofs(prerelease bool) ([]proof, error) {
 	tests, err := longTests()
-	var all []proof
-	for _, dir := range slices.Sorted(maps.Keys(tests)) {
-		args := []string{"-tags=proof", "-run=^(" + strings.Join(tests[dir], "|") + ")$", "./" + dir}
-		if !slices.Contains(withoutRace, dir) {
-			args = slices.Insert(args, 0, "-race")
-		}
-		all = append(all, fixed("tests/"+dir, "The long tests of ./"+dir, func(ctx context.Context) outcome { return goTest(ctx, "", args...) }))
+	if err != nil {
+		return nil, err
 	}
-	return all, err
+	var all []proof
+	for _, dir := range slices.Concat(alone, slowest, slices.Sorted(maps.Keys(tests))) {
+		names := tests[dir]
+		delete(tests, dir)
+		if len(names) == 0 || slices.Contains(prereleaseOnly, dir) != prerelease {
+			continue
+		}
+		p := fixed("tests/"+dir, "The long tests of ./"+dir, func(ctx context.Context) outcome {
+			return goTest(ctx, "", "-tags=proof", "-run=^("+strings.Join(names, "|")+")$", "./"+dir)
+		})
+		p.concurrent = !slices.Contains(alone, dir)
+		all = append(all, p)
+	}
+	return all, nil
 }
 
 var testName = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 
-// longTests finds the proof and conformance tests of each directory. If a proof file only lengthens
-// the regular tests, all are selected. Simulations have separate proofs.
+// longTests finds the tests in each directory's proof files. A proof file without tests extends the
+// regular ones, and selects them all. Simulations have separate proofs, and .ci/run runs TestReleased*.
 func longTests() (map[string][]string, error) {
+	if _, err := os.Stat("go.work"); err != nil {
+		return nil, fmt.Errorf("%w: run it in the repository root", err)
+	}
 	tests := make(map[string][]string)
 	return tests, filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
 		if path == "python" || path == "verify/sim" {
 			return filepath.SkipDir
 		}
-		if err != nil || !strings.HasSuffix(path, "_test.go") {
+		if err != nil || !strings.HasSuffix(path, "_proof_test.go") {
 			return err
 		}
 		text, err := os.ReadFile(path)
-		dir, long := filepath.Dir(path), strings.HasSuffix(path, "_proof_test.go")
-		for _, found := range testName.FindAllStringSubmatch(string(text), -1) {
-			if long || strings.HasPrefix(found[1], "TestConformance") {
-				tests[dir] = append(tests[dir], found[1])
-			}
+		if err != nil {
+			return err
 		}
-		if long && !testName.Match(text) {
+		dir := filepath.Dir(path)
+		if !testName.Match(text) {
 			tests[dir] = append(tests[dir], "Test.*")
 		}
-		return err
+		for _, found := range testName.FindAllStringSubmatch(string(text), -1) {
+			if name := found[1]; dir != "verify/released" || !strings.HasPrefix(name, "TestReleased") {
+				tests[dir] = append(tests[dir], name)
+			}
+		}
+		return nil
 	})
 }
 

@@ -37,11 +37,17 @@ var topologyDescriptions = map[string]string{
 
 func tortureProofs() []proof {
 	var all []proof
-	for _, release := range []string{"", lastRelease} {
-		for _, topology := range torture.Topologies() {
-			if release == "" || !strings.HasSuffix(topology, "mysql") { // lastRelease has no MySQL store
-				all = append(all, tortureProof(topology, release))
-			}
+	for _, topology := range torture.Topologies() {
+		all = append(all, tortureProof(topology, ""))
+	}
+	return all
+}
+
+func mixedProofs() []proof {
+	var all []proof
+	for _, topology := range torture.Topologies() {
+		if !strings.HasSuffix(topology, "mysql") { // a worker that is built from a release has no MySQL store
+			all = append(all, tortureProof(topology, lastRelease))
 		}
 	}
 	return all
@@ -49,13 +55,13 @@ func tortureProofs() []proof {
 
 // tortureProof returns a torture run. If release is not empty, half of the workers are built from it.
 func tortureProof(topology, release string) proof {
-	name, workers, weight := "torture/", "Processes", 4
+	name, workers := "torture/", "Processes"
 	if release != "" {
-		name, workers, weight = "mixed/", "Released and current processes", 1
+		name, workers = "mixed/", "Released and current processes"
 	}
 	description := workers + " contend for locks on " + topologyDescriptions[topology] + " while processes, servers and connections fail"
 	detects := "two holders, a decreasing fence, a late write, a job that runs twice, a stuck lock"
-	return proof{name + topology, description, detects, weight, func(ctx context.Context, budget time.Duration, seed uint64) outcome {
+	return search(name+topology, description, detects, 4, func(ctx context.Context, budget time.Duration, seed uint64) outcome {
 		const overhead = 5 * time.Second // for starting servers and checking the history
 		cfg := torture.Config{
 			Duration: max(5*time.Second, budget-overhead), TTL: time.Second, Limit: 15 * time.Second,
@@ -70,7 +76,7 @@ func tortureProof(topology, release string) proof {
 			cfg.Limit = time.Minute // leases, sessions and reconnects take longer
 		}
 		return runTorture(ctx, cfg)
-	}}
+	})
 }
 
 func runTorture(ctx context.Context, cfg torture.Config) outcome {
@@ -84,7 +90,7 @@ func runTorture(ctx context.Context, cfg torture.Config) outcome {
 			faults += n
 		}
 	}
-	o := outcome{count: r.Holds, unit: "holds", detail: fmt.Sprintf("%d faults", faults)}
+	o := outcome{count: r.Holds, unit: "holds", detail: fmt.Sprintf("%d faults, %d needless losses", faults, len(r.Needless))}
 	command := fmt.Sprintf("go run ./verify -for 10m -topology %s -seed %d", cfg.Topology, cfg.Seed)
 	if cfg.Bursts {
 		o.detail += fmt.Sprintf(", %d batches", r.Batches)
@@ -92,6 +98,9 @@ func runTorture(ctx context.Context, cfg torture.Config) outcome {
 	}
 	if cfg.Mixed {
 		command += " -mixed -release " + cfg.Release
+	}
+	for _, loss := range r.Needless[:min(len(r.Needless), 3)] {
+		o.detail += fmt.Sprint("\n    needless: ", loss)
 	}
 	if r.Bad() {
 		o.findings = append(o.findings, finding{r.String(), command + " (timing varies, so the seed may not reproduce it)"})
