@@ -58,7 +58,7 @@ lock after an earlier break. --take blocks all new holders, including current wa
 until --for elapses or you run redlatch hold --end.
 
 Without a terminal, break requires --reason and either --fence or --yes. Each break is
-recorded for redlatch audit, in the system log if there is one, and in --audit-log.`,
+recorded for redlatch audit, in syslog (not on macOS), and in --audit-log.`,
 		Annotations: map[string]string{help.CommonKey: "reason yes fence dry-run", help.ExitCodesKey: `  0  the lock was broken, or was already free
  64  invalid flag, name or store URL, or not confirmed
  69  the store is unavailable; the outcome is unknown
