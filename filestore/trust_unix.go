@@ -101,7 +101,8 @@ func checkOwn(dir string, info fs.FileInfo) error {
 // files writable by it.
 func writable(info fs.FileInfo) error {
 	uid, gid := ownerOf(info)
-	const advice = "remove that permission (chmod go-w), or use a directory that only you can write to"
+	const advice = "remove that permission (chmod go-w), or use a directory that only you can write to; " +
+		"for a container's own volume, such as an emptyDir, use the store URL file:DIR?others_may_write=true (in Go, Options.OthersMayWrite)"
 	switch {
 	case info.Mode().Perm()&0o002 != 0:
 		return fmt.Errorf("writable by all users (%v); %s", info.Mode(), advice)

@@ -110,7 +110,7 @@ func (o Options) ReadPassword(read func() (string, error)) (string, error) {
 }
 
 func openFile(_ context.Context, u storeurl.URL, o Options) (*Conn, error) {
-	var options filestore.Options
+	options := filestore.Options{OthersMayWrite: u.OthersMayWrite}
 	o.Configure(&options)
 	store, err := filestore.New(u.Dir, options)
 	if err != nil {

@@ -40,7 +40,7 @@ func FuzzParse(f *testing.F) {
 			t.Fatalf("%q is valid, but its bare form %q is not: %v", raw, Bare(raw), err)
 		}
 		if bare.Inline() || bare.Addr != u.Addr || bare.DB != u.DB || bare.User != u.User || bare.Dir != u.Dir || bare.Prefix != u.Prefix || bare.KeyTemplate != u.KeyTemplate ||
-			bare.Kind != u.Kind || bare.Database != u.Database || tlsSummary(bare) != tlsSummary(u) {
+			bare.Kind != u.Kind || bare.Database != withoutKeyPassword(u.Database) || tlsSummary(bare) != tlsSummary(u) {
 			t.Errorf("%q and its bare form %q name different stores", raw, Bare(raw))
 		}
 	})

@@ -101,7 +101,18 @@ func (u URL) Servers() []URL {
 }
 
 // Expand replaces each env:NAME in raw with the contents of that variable, and returns the names.
+//
+// A variable may itself contain env:NAME, as the REDLATCH_URL of a job's step does.
 func Expand(raw string) (expanded string, variables []string, err error) {
+	expanded, variables, err = expandOnce(raw)
+	if err != nil {
+		return "", nil, err
+	}
+	expanded, inner, err := expandOnce(expanded)
+	return expanded, append(variables, inner...), err
+}
+
+func expandOnce(raw string) (expanded string, variables []string, err error) {
 	all := Split(raw)
 	for i, one := range all {
 		name, ok := strings.CutPrefix(one, "env:")

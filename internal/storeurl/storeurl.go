@@ -78,7 +78,8 @@ type URL struct {
 	NodeTimeout time.Duration
 	members     []URL // the servers, if each has its own URL
 
-	Dir string // the directory of a file store
+	Dir            string // the directory of a file store
+	OthersMayWrite bool
 
 	// Settings for etcd, ZooKeeper, PostgreSQL and MySQL.
 	Root     string        // the root node or key prefix
@@ -225,12 +226,19 @@ func looksLikeScheme(s string) bool {
 
 // file parses file:DIR and file:///DIR. It does not percent-decode the directory.
 func (u *URL) file(rest string) error {
+	rest, value, has := strings.Cut(rest, "?others_may_write=")
+	if has {
+		var err error
+		if u.OthersMayWrite, err = parseBool(value); err != nil {
+			return fmt.Errorf("the parameter others_may_write: %w", err)
+		}
+	}
 	dir := strings.TrimPrefix(rest, "//")
 	switch {
 	case dir == "":
 		return errors.New("the directory is missing")
 	case strings.ContainsAny(dir, "?#"):
-		return errors.New("file: takes no parameters, and the directory must not contain '?' or '#'")
+		return errors.New("file: takes no parameters except others_may_write, and the directory must not contain '?' or '#'")
 	case dir != rest && dir[0] != '/':
 		return errors.New("file:// must be followed by a third '/': remote hosts are not supported")
 	case dir[0] != '/' && !filepath.IsAbs(dir):
@@ -491,9 +499,20 @@ func WithKeyTemplate(raw, template string) string {
 func Bare(raw string) string {
 	all := Split(raw)
 	for i := range all {
-		all[i] = bareOne(all[i])
+		all[i] = withoutKeyPassword(bareOne(all[i]))
 	}
 	return strings.Join(all, " ")
+}
+
+// withoutKeyPassword removes PostgreSQL's sslpassword, the only parameter whose value is a secret.
+func withoutKeyPassword(raw string) string {
+	server, query, _ := strings.Cut(raw, "?")
+	all := strings.Split(query, "&")
+	kept := slices.DeleteFunc(slices.Clone(all), func(p string) bool { return strings.HasPrefix(p, "sslpassword=") })
+	if len(kept) == len(all) {
+		return raw
+	}
+	return strings.TrimSuffix(server+"?"+strings.Join(kept, "&"), "?")
 }
 
 func bareOne(raw string) string {

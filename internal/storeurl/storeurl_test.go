@@ -174,6 +174,7 @@ func TestParseErrors(t *testing.T) {
 		"file:locks":                      "is relative",
 		"file:./locks":                    "is relative",
 		"http://host":                     "unknown scheme",
+		"file:/dir?others_may_write=yep":  "others_may_write",
 		"file:dir?mode=1":                 "takes no parameters",
 		"mem:x":                           "unexpected text",
 		"redis://h#frag":                  "'#'",
@@ -283,12 +284,14 @@ func TestParametersOfOtherLibraries(t *testing.T) {
 
 func TestBare(t *testing.T) {
 	for raw, want := range map[string]string{
-		"redis://h":                        "redis://h",
-		"redis://:pw@h:1/2":                "redis://h:1/2",
-		"rediss://u:p%40w@h/0?tls_ca=/a@b": "rediss://u@h/0?tls_ca=/a@b",
-		"redis://u@h?password_file=/p":     "redis://u@h?password_file=/p",
-		"redis+unix://:pw@/run/redis.sock": "redis+unix:///run/redis.sock",
-		"file:/a:b@c":                      "file:/a:b@c",
+		"postgres://h/d?sslpassword=pw":        "postgres://h/d",
+		"postgres://h/d?sslpassword=pw&ttl=1m": "postgres://h/d?ttl=1m",
+		"redis://h":                            "redis://h",
+		"redis://:pw@h:1/2":                    "redis://h:1/2",
+		"rediss://u:p%40w@h/0?tls_ca=/a@b":     "rediss://u@h/0?tls_ca=/a@b",
+		"redis://u@h?password_file=/p":         "redis://u@h?password_file=/p",
+		"redis+unix://:pw@/run/redis.sock":     "redis+unix:///run/redis.sock",
+		"file:/a:b@c":                          "file:/a:b@c",
 	} {
 		if got := Bare(raw); got != want {
 			t.Errorf("Bare(%q) = %q, want %q", raw, got, want)

@@ -5,6 +5,7 @@ import errno
 import json
 import os
 import pickle
+import socket
 import subprocess
 import sys
 import traceback
@@ -182,6 +183,42 @@ def test_url_is_not_in_the_process_list(tmp_path: Path) -> None:
         listing = subprocess.check_output(["ps", "eww", str(agent_pid(held))], text=True)
     assert " agent" in listing
     assert PASSWORD not in listing
+
+
+@pytest.mark.parametrize("source", ["variable", "reference", "configuration"])
+def test_step_of_a_job_uses_its_store_with_a_password(
+    source: str, private_redis_url: str, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    server = urlsplit(private_redis_url)
+    with socket.create_connection((server.hostname, server.port or 0)) as connection:
+        connection.sendall(f"CONFIG SET requirepass {PASSWORD}\r\n".encode())
+        assert connection.recv(1) == b"+"
+    url = f"redis://:{PASSWORD}@{server.netloc}"
+    config = tmp_path / "config.toml"
+    config.touch(0o600)
+    config.write_text(f'store = "{url}"')
+    flags = {"reference": ["--store", "env:DB"], "configuration": ["--config", str(config)]}
+    monkeypatch.delenv("REDLATCH_URL")
+    if source != "configuration":
+        monkeypatch.setenv("DB" if source == "reference" else "REDLATCH_URL", url)
+    step = """
+import redlatch
+with redlatch.lock("step"):
+    print(redlatch.who("job").state)
+"""
+    assert command(*flags.get(source, []), "run", "job", sys.executable, "-c", step) == "held\n"
+
+
+def test_world_writable_volume_needs_a_parameter(tmp_path: Path) -> None:
+    tmp_path.chmod(0o777)
+    url = f"file:{tmp_path}/locks"
+    with (
+        pytest.raises(redlatch.Unavailable, match=r"\?others_may_write=true"),
+        redlatch.Client(url) as client,
+    ):
+        client.acquire("x")
+    with redlatch.Client(url + "?others_may_write=true") as client, client.lock("x") as held:
+        assert held.fence > 0
 
 
 def test_exceptions_can_be_pickled() -> None:

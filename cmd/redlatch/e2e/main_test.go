@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -37,6 +38,12 @@ var shared *servertest.RedisServer
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "redlatch" {
 		os.Exit(cli.Main())
+	}
+	if filepath.Base(os.Args[0]) == goStep {
+		if err := runGoStep(); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
 	flag.Parse()
 	clearEnvironment()

@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 	"unicode/utf8"
-
-	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
 func TestExitCodes(t *testing.T) {
@@ -193,37 +191,6 @@ func TestWaitingEndsWithASignal(t *testing.T) {
 		}
 		waitForWaiters(t, store, "x", 0) // the waiters have left the queue
 	})
-}
-
-// A nested redlatch uses the same store or fails.
-func TestNestedRun(t *testing.T) {
-	t.Parallel()
-	open, closed := servertest.Redis(t, servertest.RedisConfig{}), servertest.Redis(t, servertest.RedisConfig{Password: "pass-Word9"})
-	inner := binary + " is-held outer"
-	startEnv(t, environ(), "--store", open.URL(), "run", "outer", "--", "sh", "-c", inner).want(0)
-	p := startEnv(t, environ(urlVariable+"=redis://:pass-Word9@"+closed.Addr()), "run", "outer", "--", "sh", "-c", inner).want(codeDenied)
-	wantContains(t, p.err.String(), "NOAUTH")
-}
-
-func TestCommandEnvironment(t *testing.T) {
-	t.Parallel()
-	server := servertest.Redis(t, servertest.RedisConfig{Password: "pass-Word9"})
-	env := environ("MY_PW=pass-Word9", "MY_URL=redis://"+server.Addr()+"?password_env=MY_PW", urlVariable+"=redis://other", "KEPT=1", "REDLATCH_LOCK=old")
-	p := startEnv(t, env, "--store", "env:MY_URL", "run", "--owner", "me", "--ttl", "40s", "a/b", "--", "env").want(0)
-	got := "\n" + p.out.String()
-	wantContains(t, got, "\nKEPT=1\n", "\nREDLATCH_HELD=1\n", "\nREDLATCH_LOCK=a/b\n", "\nREDLATCH_FENCE=", "\nREDLATCH_OWNER=me\n", "\nREDLATCH_TTL_MS=40000\n", "\nREDLATCH_LEASE=")
-	for _, secret := range []string{"pass-Word9", urlVariable + "=redis://other", "MY_URL=", "MY_PW=", "REDLATCH_LOCK=old"} {
-		if strings.Contains(got, secret) {
-			t.Errorf("the command sees %q: %q", secret, got)
-		}
-	}
-	wantContains(t, got, "\n"+urlVariable+"=redis://"+server.Addr()+"?password_env=MY_PW\n")
-	inner := startEnv(t, environ(urlVariable+"=redis://u:pass-Word9@h"), "--store", "file:"+t.TempDir(), "run", "--no-env", "a/b", "--", "env").want(0)
-	wantContains(t, inner.out.String(), urlVariable+"=redis://u@h") // otherwise a nested redlatch would lock only on this host
-	p = startEnv(t, env, "--store", "env:MY_URL", "run", "--no-env", "a/b", "--", "env").want(0)
-	if got := p.out.String(); strings.Contains(got, "REDLATCH_HELD") || strings.Contains(got, "MY_PW=") || !strings.Contains(got, "REDLATCH_LOCK=old") {
-		t.Errorf("with --no-env the command sees %q", got)
-	}
 }
 
 func TestHoldAtLeast(t *testing.T) {

@@ -86,7 +86,7 @@ func (a *App) CheckUsable(u storeurl.URL) error {
 		f := exit.Usagef("a ZooKeeper lock ends with the process that holds it, but this command needs a lock that outlives the process")
 		f.Hint = "use redlatch run, or another store: PostgreSQL, MySQL, etcd or Redis"
 		return f
-	case u.Kind == storeurl.Etcd && u.User != "" && len(u.PasswordFiles()) == 0 && a.PasswordRemoved():
+	case u.Kind == storeurl.Etcd && u.User != "" && len(u.PasswordFiles()) == 0 && a.PasswordRemoved(u):
 		return &exit.Error{Code: exit.Denied, Kind: "denied", Message: u.Redacted() + ": the password is missing"}
 	}
 	return nil

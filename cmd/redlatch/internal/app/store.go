@@ -13,6 +13,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/filestore"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/input"
 	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/quorum"
@@ -26,7 +27,7 @@ type Store struct {
 	Namespace string
 	Name      string           // the URL without the password, for messages
 	TTL       time.Duration    // from the URL, or 0
-	SecretEnv []string         // variables that the command must not see
+	SecretEnv []string         // variables that --no-env hides from the command
 	IsDefault bool             // nothing was configured
 	Files     *filestore.Store // the local files that hold the locks, if any
 }
@@ -167,6 +168,9 @@ func (a *App) expandURL(conf *config.Settings) (raw string, hidden []string, err
 	if raw, hidden, err = storeurl.Expand(raw); err != nil {
 		return "", nil, exit.Usagef("%s %v", from, err)
 	}
+	if raw != "" && raw == input.Value(os.Getenv(config.EnvURL)) {
+		raw = withConfiguredPassword(raw, conf.FileStore)
+	}
 	return raw, hidden, nil
 }
 
@@ -211,17 +215,6 @@ func (o *Store) CheckReservationLength(length time.Duration) error {
 		return f
 	}
 	return nil
-}
-
-// PasswordRemoved reports whether the store URL was inherited from an enclosing run and has no
-// password.
-func (a *App) PasswordRemoved() bool {
-	u, err := storeurl.Parse(os.Getenv(config.EnvURL))
-	if err != nil || a.StoreFlag != "" || os.Getenv(config.EnvHeld) == "" {
-		return false
-	}
-	password, err := u.Password()
-	return err == nil && password == ""
 }
 
 // UnresponsiveServers lists the servers of a quorum that did not respond, with their errors.

@@ -14,6 +14,8 @@ type Files struct {
 	Dir  string
 	Open error // why the store cannot be opened
 
+	OthersMayWrite bool // permissions were not checked
+
 	System fileSystem
 	Boot   string // the boot ID; "" if unknown
 	Trial  error
@@ -60,7 +62,7 @@ func Directory(f *Files) []Finding {
 		name string
 		run  func(*Files) Finding
 	}{
-		{"directory", func(f *Files) Finding { return ok("%s is writable and private to this user", f.Dir) }},
+		{"directory", checkDirectory},
 		{trial, func(f *Files) Finding { return checkTrial(f.Trial) }},
 		{"file-system", checkFileSystem},
 		{"durability", checkSealStorage},
@@ -78,6 +80,13 @@ const overlay = "overlay"
 
 // checkFileSystem covers the file systems that the store accepts. The store itself rejects known
 // network file systems.
+func checkDirectory(f *Files) Finding {
+	if f.OthersMayWrite {
+		return ok("%s is writable; others_may_write trusts every user who can write to it", f.Dir)
+	}
+	return ok("%s is writable and private to this user", f.Dir)
+}
+
 func checkFileSystem(f *Files) Finding {
 	switch s := f.System; {
 	case s.err != nil:

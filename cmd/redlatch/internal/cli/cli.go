@@ -58,14 +58,14 @@ func Execute(a *app.App, args []string) int {
 	if isExport(root, args) {
 		fmt.Fprintf(a.Stdout, "(exit %d)\n", f.Code) // eval of empty output would succeed
 	}
-	if f.Code == exit.Denied && (f.Hint == "" || f.Hint == diagnose.HintLogin || f.Hint == diagnose.HintLoneUser) && a.PasswordRemoved() {
+	if f.Code == exit.Denied && (f.Hint == "" || f.Hint == diagnose.HintLogin || f.Hint == diagnose.HintLoneUser) && a.PasswordRemoved(a.StoreURL) {
 		f.Hint = hintPasswordRemoved
 	}
 	a.PrintError(f)
 	return f.Code
 }
 
-const hintPasswordRemoved = "the enclosing run removes the password from the environment: use --store env:NAME with a variable that contains the full URL"
+const hintPasswordRemoved = "the enclosing run adds no password to the environment: give that run its URL in REDLATCH_URL, or use ?password_file="
 
 // isExport reports whether a shell will evaluate the output. It inspects the raw arguments because
 // the flags or the command name may have failed to parse.

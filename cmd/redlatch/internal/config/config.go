@@ -30,9 +30,10 @@ var EnvNames = map[string]string{
 	"history": "REDLATCH_HISTORY", "expect": "REDLATCH_EXPECT",
 }
 
+// Variables that replace --config and --profile.
 const (
-	envConfig  = "REDLATCH_CONFIG"
-	envProfile = "REDLATCH_PROFILE"
+	EnvConfig  = "REDLATCH_CONFIG"
+	EnvProfile = "REDLATCH_PROFILE"
 )
 
 // Setting is a value and its origin. A repeatable flag can have several values.
@@ -50,6 +51,8 @@ type Settings struct {
 	rules  []rule // in order: the last one that matches wins
 	Files  []File
 	flags  map[string]*pflag.Flag // used only to validate values
+
+	FileStore string // the store of the files and the profile, even if the environment overrides it
 }
 
 // rule holds the settings for locks that match a pattern.

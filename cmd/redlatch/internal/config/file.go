@@ -101,7 +101,7 @@ func Files(named string) []File {
 		files = append(files, File{Path: path})
 	}
 	if named == "" {
-		named = input.Value(os.Getenv(envConfig))
+		named = input.Value(os.Getenv(EnvConfig))
 	}
 	if named != "" {
 		files = append(files, File{Path: named, required: true})

@@ -37,7 +37,7 @@ func Load(o Options) (*Settings, error) {
 	s := &Settings{Values: make(map[string]Setting), Files: Files(o.File), flags: o.Flags}
 	profile, wanted := o.Profile, o.Profile != ""
 	if !wanted {
-		profile, wanted = os.LookupEnv(envProfile)
+		profile, wanted = os.LookupEnv(EnvProfile)
 		profile = input.Value(profile)
 	}
 	found := false
@@ -82,6 +82,7 @@ func Load(o Options) (*Settings, error) {
 			return nil, err
 		}
 	}
+	s.FileStore = s.Global(KeyStore)
 	return s, s.mergeEnv(o.HasStore)
 }
 

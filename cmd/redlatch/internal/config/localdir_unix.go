@@ -46,7 +46,8 @@ func ensurePrivateDir(dir string) error {
 	case !ok || int(stat.Uid) != os.Geteuid():
 		return fmt.Errorf("%s is owned by another user", dir)
 	case info.Mode().Perm()&0o022 != 0:
-		return fmt.Errorf("%s is writable by other users (mode %04o)", dir, info.Mode().Perm())
+		return fmt.Errorf("%s is writable by other users (mode %04o); for a container's own volume, use the store URL file:%[1]s?others_may_write=true",
+			dir, info.Mode().Perm())
 	}
 	return nil
 }

@@ -114,7 +114,7 @@ func run(a *app.App, o *doctorOptions) error {
 		if err := conf.CheckLocal(u.Redacted() + " locks only on this host"); err != nil {
 			return err
 		}
-		return examineFiles(a, u.Dir, o)
+		return examineFiles(a, u, o)
 	case !u.IsRedis():
 		return examineService(a, u, o)
 	}
@@ -185,9 +185,9 @@ func (d *diagnosis) recordUnreachable(err error) {
 	d.code = code
 }
 
-func examineFiles(a *app.App, dir string, o *doctorOptions) error {
-	d := diagnosis{store: "file:" + dir}
-	d.checkFiles(dir)
+func examineFiles(a *app.App, u storeurl.URL, o *doctorOptions) error {
+	d := diagnosis{store: u.Redacted()}
+	d.checkFiles(u.Dir, u.OthersMayWrite)
 	return report(a, &d, o)
 }
 
@@ -206,17 +206,19 @@ func examineLocal(a *app.App, conf *config.Settings, o *doctorOptions) error {
 		Reason: "none is configured: locks apply to this user on this host only",
 		Fix:    "use --store or " + config.EnvURL + ", or redlatch config init",
 	}}}
-	d.checkFiles(dir)
+	d.checkFiles(dir, false)
 	return report(a, &d, o)
 }
 
-func (d *diagnosis) checkFiles(dir string) {
-	store, err := filestore.New(dir, filestore.Options{})
+func (d *diagnosis) checkFiles(dir string, othersMayWrite bool) {
+	store, err := filestore.New(dir, filestore.Options{OthersMayWrite: othersMayWrite})
 	if err == nil {
 		defer store.Close()
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
 	defer cancel()
-	d.findings = append(d.findings, checkup.Directory(checkup.GatherFiles(ctx, dir, store, err))...)
+	files := checkup.GatherFiles(ctx, dir, store, err)
+	files.OthersMayWrite = othersMayWrite
+	d.findings = append(d.findings, checkup.Directory(files)...)
 	d.recordUnreachable(err)
 }

@@ -39,9 +39,8 @@ var Topics = []Topic{
   mem:                                         this process only, to try redlatch run
 
 The store comes from --store, REDLATCH_URL or the configuration (redlatch config
---help), in that order. --store env:NAME reads the URL from the variable NAME and hides
-that variable from the job. Without a store, redlatch warns and uses this user's files
-on this host.
+--help), in that order. --store env:NAME reads the URL from the variable NAME. Without
+a store, redlatch warns and uses this user's files on this host.
 
 Parameters follow a ? and are separated by &. For every server:
 
@@ -73,6 +72,12 @@ For Redis:
   prefix=TEXT          prefix keys with TEXT (lock:), which may be empty
   key_template=TEXT    share another program's keys, such as app:{name}:lock
   plain=true           send no scripts, for servers and proxies that reject them
+
+For files:
+
+  others_may_write=true
+                       accept a directory that other users can write to, such as a
+                       Kubernetes emptyDir; they could remove or block any lock
 
 For ZooKeeper:
 
