@@ -16,7 +16,7 @@ import (
 // process with another ID ignores the sockets and the watchdog.
 var pidVariables = []string{"LISTEN_PID", "WATCHDOG_PID"}
 
-// become is the first argument that makes the guard program exec the command.
+// become is the argument that makes the guard program exec the command.
 const become = "become"
 
 // program returns the program to start. If one of pidVariables names this process, that is our own
@@ -27,7 +27,11 @@ func (c *Command) program() (path string, args []string) {
 	if !slices.ContainsFunc(pidVariables, func(key string) bool { return slices.Contains(c.Env, key+"="+us) }) {
 		return c.Path, c.Args
 	}
-	return ownProgram, append([]string{GuardName, become, us, c.Path}, c.Args...)
+	self, err := ownProgram()
+	if err != nil {
+		return c.Path, c.Args // the command still runs, but ignores the sockets
+	}
+	return self, append([]string{GuardName, guardArg, become, us, c.Path}, c.Args...)
 }
 
 // becomeCommand sets the pidVariables that named redlatch to its own process ID and execs the

@@ -63,6 +63,19 @@ var (
 	errNotExecutable = errors.New("it is not executable (try chmod +x)")
 )
 
+// Executable returns the path of this program, which may be relative. Without /proc, it repeats the
+// search by which the program was started.
+func Executable() (string, error) {
+	if path, err := os.Executable(); err == nil {
+		return path, nil
+	}
+	path, err := Look(os.Args[0])
+	if err != nil { // not wrapped: a *CannotRunError would blame the command
+		return "", errors.New("cannot find redlatch's own executable: mount /proc, or start redlatch by its path")
+	}
+	return path, nil
+}
+
 // startError classifies a failure to start a command that Look found. The file may have been
 // removed, lack its interpreter, or be built for another architecture.
 func startError(name string, err error) error {

@@ -23,6 +23,7 @@ type Child struct {
 	stops  chan syscall.Signal
 	tty    *terminal
 	family family
+	adopts bool // this process adopts orphans
 
 	once   sync.Once
 	code   int            // valid once exited is closed
@@ -49,7 +50,7 @@ type guardHandle struct {
 func Start(cmd Command) (*Child, error) {
 	c := &Child{exited: make(chan struct{}), stops: make(chan syscall.Signal, 8), tty: openTerminal()}
 	c.tty.setLent(c.tty.wanted())
-	adoptOrphans() // in case the guard dies
+	c.adopts = adoptOrphans() // in case the guard dies
 	reaper.Lock()
 	defer reaper.Unlock()
 	var err error
@@ -111,6 +112,10 @@ func (c *Child) startDirect(cmd Command) error {
 
 // startGuarded starts the guard, which starts the command.
 func (c *Child) startGuarded(cmd Command) error {
+	self, err := ownProgram()
+	if err != nil {
+		return guardError(err)
+	}
 	ours, theirs, err := pair()
 	if err != nil {
 		return guardError(err)
@@ -123,7 +128,7 @@ func (c *Child) startGuarded(cmd Command) error {
 		Files: cmd.descriptors(),                   // passed on to the command
 		Sys:   &syscall.SysProcAttr{Setpgid: true}, // keeps terminal signals away from the guard
 	}
-	args := []string{GuardName, strconv.Itoa(int(theirs.Fd()))}
+	args := []string{GuardName, guardArg, strconv.Itoa(int(theirs.Fd()))}
 	if keep := cmd.Guard.Keep; keep != nil {
 		if _, err := unix.FcntlInt(keep.Fd(), unix.F_SETFD, 0); err != nil {
 			return guardError(err)
@@ -131,7 +136,7 @@ func (c *Child) startGuarded(cmd Command) error {
 		args = append(args, strconv.Itoa(int(keep.Fd())))
 	}
 	g := &guardHandle{link: ours, until: cmd.Guard.until, acted: make(chan struct{}), drained: make(chan struct{}), ended: make(chan struct{})}
-	if g.pid, err = syscall.ForkExec(ownProgram, args, attr); err != nil {
+	if g.pid, err = syscall.ForkExec(self, args, attr); err != nil {
 		_ = ours.f.Close()
 		return guardError(err)
 	}
@@ -273,7 +278,7 @@ func (c *Child) Unguarded() <-chan struct{} {
 }
 
 // Orphaned reports whether the guard's death orphans the command, so that its exit status is lost.
-func (c *Child) Orphaned() bool { return !canAdopt }
+func (c *Child) Orphaned() bool { return !c.adopts }
 
 // Extend sends the current deadline to the guard. See Orders.Left.
 func (c *Child) Extend() {
@@ -330,6 +335,7 @@ func (c *Child) Close() {
 		_ = c.guard.link.send(msgDone, 0)
 		select {
 		case <-c.guard.ended:
+			<-c.guard.drained
 		case <-time.After(time.Second):
 		}
 	}

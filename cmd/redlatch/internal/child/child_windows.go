@@ -90,10 +90,14 @@ func (c *Child) Alive() bool {
 // Stops never delivers a signal: Windows has no job control.
 func (c *Child) Stops() <-chan syscall.Signal { return c.stops }
 
-// NeedsTerminal, Suspend and Continue do nothing without job control.
+// NeedsTerminal, ReclaimTerminal, Suspend and Continue do nothing without job control.
 func (c *Child) NeedsTerminal(syscall.Signal) bool { return false }
+func (c *Child) ReclaimTerminal()                  {}
 func (c *Child) Suspend() bool                     { return false }
 func (c *Child) Continue()                         {}
+
+// Untracked returns nil, because the help states this platform's limit.
+func (c *Child) Untracked() error { return nil }
 
 // Hunt does nothing, because descendants are not tracked.
 func (c *Child) Hunt(time.Duration) {}

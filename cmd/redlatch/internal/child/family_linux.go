@@ -2,6 +2,7 @@ package child
 
 import (
 	"bytes"
+	"errors"
 	"os"
 	"strconv"
 	"syscall"
@@ -11,15 +12,36 @@ import (
 
 const systemClock = unix.CLOCK_BOOTTIME
 
-// ownProgram is the running executable, even if its file has been replaced.
-const ownProgram = "/proc/self/exe"
+// ownProgram returns the running executable, even if its file has been replaced.
+func ownProgram() (string, error) {
+	const self = "/proc/self/exe"
+	if _, err := os.Stat(self); err != nil {
+		return Executable()
+	}
+	return self, nil
+}
 
-// canAdopt reports whether adoptOrphans has an effect.
-const canAdopt = true
+// adoptOrphans makes this process the parent of its orphaned descendants, and reports whether it
+// could. Some emulators do not implement that.
+func adoptOrphans() bool { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == nil }
 
-// adoptOrphans makes this process the parent of its orphaned descendants.
-func adoptOrphans() {
-	_ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) // available in every kernel that Go supports
+// Untracked returns an error if this process cannot find descendants that left the command's group,
+// although the platform normally can.
+func (c *Child) Untracked() error {
+	const limit = "processes that leave the command's process group cannot be stopped"
+	switch {
+	case !hasOwnProc():
+		return errors.New("/proc is not mounted for this PID namespace, so " + limit)
+	case !c.adopts:
+		return errors.New("this system does not let redlatch adopt orphans, so " + limit)
+	}
+	return nil
+}
+
+// hasOwnProc reports whether /proc lists the processes of our PID namespace.
+func hasOwnProc() bool {
+	self, err := os.Readlink("/proc/self")
+	return err == nil && self == strconv.Itoa(os.Getpid())
 }
 
 // nameProcess sets the name shown in process listings.
@@ -43,9 +65,9 @@ type process struct {
 // ended reports whether the process is a zombie or dead.
 func (p process) ended() bool { return p.state == 'Z' || p.state == 'X' }
 
-// processes lists the visible processes. It returns nil if /proc belongs to another PID namespace.
+// processes lists the visible processes. It returns nil unless hasOwnProc.
 func processes() []process {
-	if self, err := os.Readlink("/proc/self"); err != nil || self != strconv.Itoa(os.Getpid()) {
+	if !hasOwnProc() {
 		return nil
 	}
 	dir, err := os.Open("/proc")

@@ -3,7 +3,6 @@
 package child
 
 import (
-	"os"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -11,14 +10,15 @@ import (
 
 const systemClock = unix.CLOCK_MONOTONIC
 
-var ownProgram, _ = os.Executable()
+func ownProgram() (string, error) { return Executable() }
 
 // Adopting orphans, the parent death signal and renaming a process are implemented only on Linux.
 // Descendants are not tracked here because orphans cannot be traced to the command.
 
-const canAdopt = false
+// Untracked returns nil, because the help states this platform's limit.
+func (c *Child) Untracked() error { return nil }
 
-func adoptOrphans()                          {}
+func adoptOrphans() bool                     { return false }
 func nameProcess(string)                     {}
 func killOnParentDeath(*syscall.SysProcAttr) {}
 

@@ -38,12 +38,16 @@ type guard struct {
 	killAt      int64
 }
 
-// The guard is the same executable, started under another name. It runs from init to skip most of the
+// guardArg is the first argument of the guard. Its name would not identify it, because emulators such
+// as QEMU and Rosetta can replace argv[0].
+const guardArg = "--" + GuardName
+
+// The guard is the same executable, started with guardArg. It runs from init to skip most of the
 // store clients' initialization, which every run would otherwise pay for twice. Packages initialize
 // in import path order, so importing os/exec or path/filepath here would delay it past protobuf.
 func init() {
-	if len(os.Args) > 0 && os.Args[0] == GuardName {
-		os.Exit(runGuard(os.Args[1:]))
+	if len(os.Args) > 1 && os.Args[1] == guardArg {
+		os.Exit(runGuard(os.Args[2:]))
 	}
 }
 

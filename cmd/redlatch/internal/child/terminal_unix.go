@@ -128,6 +128,12 @@ func jobControl() bool {
 	return err == nil && parents == session
 }
 
+// ReclaimTerminal moves this process to the foreground if the command's group is there.
+func (c *Child) ReclaimTerminal() {
+	c.tty.reclaim(c.pid)
+	c.tty.setLent(false)
+}
+
 // Continue resumes the group, in the foreground if it was there before.
 func (c *Child) Continue() {
 	if c.tty != nil && c.tty.lent {

@@ -26,7 +26,7 @@ exits with 1 if it cannot acquire the lock. Without a store it uses local files.
 Differences from flock(1):
   - FILE is only a name. It is not created or opened, and programs that lock the file
     itself are not excluded.
-  - Processes that the command leaves in its process group are stopped when it exits.
+  - Background processes are stopped when the command exits; see --wait-background.
   - If the lock is lost, the command is stopped and the exit code is 79.
   - File descriptor locks (flock 9, -u) are not supported. In a script, use
     redlatch acquire --for-pid $$.`,
@@ -40,7 +40,7 @@ Differences from flock(1):
     --verbose                 log progress to standard error
     --history                 record the run for redlatch history FILE
     --expect DUR              also report the job as late after DUR without a success
-    --expect-at CRON, --expect-within DUR, --tz ZONE, --keep-output
+    --expect-at CRON, --expect-within DUR, --tz ZONE, --keep-output, --wait-background
                               as for redlatch run
 -o, --close                   ignored: the command never inherits a lock descriptor
 -F, --no-fork                 ignored: redlatch stays to renew the lock and forward signals

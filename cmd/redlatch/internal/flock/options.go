@@ -32,7 +32,7 @@ var longOptions = map[string]bool{
 	"shared": false, "exclusive": false, "nb": false, "nonblock": false, "nonblocking": false, "fcntl": false, "close": false, "no-fork": false, "verbose": false,
 	"help": false, "version": false, "unlock": false, "wait": true, "timeout": true, "conflict-exit-code": true,
 	"store": true, "namespace": true, "key-template": true, "config": true, "profile": true, "history": false, "expect": true,
-	"expect-at": true, "expect-within": true, "tz": true, "keep-output": false,
+	"expect-at": true, "expect-within": true, "tz": true, "keep-output": false, "wait-background": false,
 }
 
 var shortOptions = map[byte]string{
@@ -96,7 +96,7 @@ func expandOption(word string) string {
 		case option == word:
 			return word
 		case !strings.HasPrefix(option, word), option == "nonblock": // an abbreviation of nonblocking
-		case slices.Contains([]string{"expect-at", "expect-within", "tz", "keep-output"}, option): // they would make --exp, --t and --k ambiguous
+		case slices.Contains([]string{"expect-at", "expect-within", "tz", "keep-output", "wait-background"}, option): // they would make --exp, --t, --k and --w ambiguous
 		case slices.Contains([]string{"store", "namespace", "key-template", "config", "profile", "history", "expect"}, option):
 			ours = append(ours, option)
 		default:
@@ -161,7 +161,7 @@ func (o *Options) set(word, value string) error {
 		o.Version = true
 	case "unlock":
 		return descriptorError()
-	case "history", "keep-output":
+	case "history", "keep-output", "wait-background":
 		o.flags = append(o.flags, "--"+word)
 	case "conflict-exit-code", "expect", "expect-at", "expect-within", "tz", "store", "namespace", "key-template", "config", "profile":
 		o.flags = append(o.flags, "--"+word+"="+value)

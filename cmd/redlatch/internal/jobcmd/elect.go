@@ -22,7 +22,7 @@ import (
 
 // electFlags are the flags that elect shares with run. --id and --advertise replace --owner and
 // --note.
-var electFlags = []string{"ttl", "label", "show-command", "command", "shell", "grace", "signal-map", "stdin", "no-env", "no-guard"}
+var electFlags = []string{"ttl", "label", "show-command", "command", "shell", "grace", "wait-background", "signal-map", "stdin", "no-env", "no-guard"}
 
 // Elect returns the elect command.
 func Elect(a *app.App) *cobra.Command {

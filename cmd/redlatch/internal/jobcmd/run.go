@@ -52,7 +52,7 @@ Put flags before NAME, or between NAME and --.
 Write durations as 30s, 10m, 1h30m or 2d. A plain number means seconds: -w 0.25.
 
 The command inherits standard input and output. redlatch itself normally prints nothing
-unless it has to wait. It removes variables that contain the store's password and sets:
+unless it has to wait. It sets:
 
   REDLATCH_HELD        1
   REDLATCH_LOCK        the lock name
@@ -60,7 +60,7 @@ unless it has to wait. It removes variables that contain the store's password an
   REDLATCH_LEASE       the token for redlatch renew and redlatch release
   REDLATCH_OWNER       the holder's name
   REDLATCH_TTL_MS      the TTL in milliseconds
-  REDLATCH_URL         the store URL without its password
+  REDLATCH_URL         the store; it has a password only if redlatch inherited it
   REDLATCH_NAMESPACE   the namespace, if any
   REDLATCH_DEGRADED    1 if --on-unavailable=local fell back to a local lock
 `

@@ -15,6 +15,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
@@ -45,7 +46,7 @@ func startKeeper(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOp
 	if err != nil {
 		return 0, err
 	}
-	self, err := os.Executable()
+	self, err := child.Executable()
 	if err != nil {
 		return 0, keeperFailed(err)
 	}

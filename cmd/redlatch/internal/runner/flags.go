@@ -41,14 +41,15 @@ func (o *Options) AddFlags(f *pflag.FlagSet) {
 	f.StringVarP(&o.script, "command", "c", "", "run `STRING` with the shell instead of COMMAND")
 	f.Var(flags.TrackedDuration{Duration: length(&o.grace), Changed: &o.graceSet}, "grace", "wait `DUR` between signaling the command and killing it (default 5s, or\nTTL/3 - 1s if that is less)")
 	f.Var(length(&o.maxRuntime), "max-runtime", "stop the command after `DUR` and exit with 124")
+	f.BoolVar(&o.waitBackground, "wait-background", false, "keep the lock until the command's background processes exit, instead of\nstopping them")
 	f.Var(&o.onLost, "on-lost", "take `ACTION` if the lock is lost: term (default; kill after --grace),\nkill, a signal name to send instead of TERM, or warn (keep running)")
 	f.Var(flags.ExitCode{Value: &o.lostCode}, "lost-exit-code", "exit with `N` if the lock was lost (default 79)")
 	f.Var(signalMapValue{&o.signalMap}, "signal-map", "translate a forwarded signal, `FROM=TO`, such as TERM=INT; may be\nrepeated")
 	f.Var(&o.stdin, "stdin", "connect standard input to `SOURCE`: inherit (default) or null")
 	f.BoolVar(&o.shell, "shell", false, "with -c, use $SHELL instead of /bin/sh")
 	f.BoolVar(&o.chronic, "chronic", false, "show the command's output only if it fails; useful with cron")
-	f.BoolVar(&o.noEnv, "no-env", false, "do not set REDLATCH_ variables for the command")
-	help.Group(f, "Command", "command", "grace", "max-runtime", "on-lost", "lost-exit-code",
+	f.BoolVar(&o.noEnv, "no-env", false, "set no REDLATCH_ variables, and hide the store's password")
+	help.Group(f, "Command", "command", "grace", "max-runtime", "wait-background", "on-lost", "lost-exit-code",
 		"signal-map", "stdin", "shell", "chronic", "no-env")
 	if child.HasGuard {
 		f.BoolVar(&o.noGuard, "no-guard", false, "do not start the guard process, which stops the command if redlatch is\nkilled")

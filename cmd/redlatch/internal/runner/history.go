@@ -37,7 +37,7 @@ func (p boundedPeriod) Begin(ctx context.Context, held *redlatch.Held) error {
 
 // resultOf returns the result of a command that has exited. err is why it was stopped, if it was.
 func (r *job) resultOf(s *supervisor, err error) jobrun.Result {
-	result := jobrun.Result{Outcome: jobstate.Failed, ExitCode: max(s.code, 0)}
+	result := jobrun.Result{Outcome: jobstate.Failed, ExitCode: max(s.code, 0), BackgroundStopped: s.backgroundStopped}
 	switch {
 	case err != nil:
 		f := diagnose.Explain(err)

@@ -47,6 +47,8 @@ type Options struct {
 	noEnv      bool
 	noGuard    bool
 
+	waitBackground bool
+
 	history          flags.TrackedBool
 	HistoryByDefault bool
 	Expect           period.Expect

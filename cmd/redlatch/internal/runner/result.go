@@ -32,6 +32,8 @@ type resultJSON struct {
 	Pause      *view.Pause     `json:"pause,omitempty"`
 	Store      *string         `json:"store"`
 	Error      *exit.ErrorJSON `json:"error"`
+
+	BackgroundStopped bool `json:"background_stopped,omitempty"`
 }
 
 // setOutcome fills in the outcome.

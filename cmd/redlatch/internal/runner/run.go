@@ -236,6 +236,7 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 		}
 	}
 	r.result.FinishedAt = &view.Time{Time: time.Now()}
+	r.result.BackgroundStopped = s.backgroundStopped
 	if !s.warned {
 		r.result.HeldMS = time.Since(began).Milliseconds()
 	}
@@ -245,6 +246,7 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	}
 	result := r.resultOf(s, err)
 	result.Output = r.Redact(tail)
+	out.succeeded = result.Outcome == jobstate.Succeeded
 	lost := r.release(held, result)
 	if r.period != nil && held != nil && result.Outcome == jobstate.Interrupted && code == 0 && !r.JSON {
 		r.Infof("%s was %s, so it has not succeeded", r.period.DisplayName(), result.Reason)
@@ -274,12 +276,20 @@ func (r *job) supervise(held *redlatch.Held) (*supervisor, error) {
 	process.NotifyStop(r.signals)
 	r.Debugf("started pid %d", c.PID())
 	s := &supervisor{job: r, held: held, child: c, began: began}
-	err = s.wait()
+	untracked := c.Untracked()
+	if untracked != nil {
+		r.Infof("%v", untracked)
+	}
+	s.wait()
 	c.Close()
+	s.checkBackgroundFinished()
+	if untracked != nil && s.hunted {
+		r.Warnf("%v; some may still be running", untracked)
+	}
 	if !s.abandoned {
 		s.code, s.signal = c.Code()
 	}
-	return s, err
+	return s, s.stopError()
 }
 
 // start starts the command, under the guard if that is enabled.

@@ -2,8 +2,6 @@ package runner
 
 import (
 	"context"
-	"errors"
-	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -25,8 +23,9 @@ const flushTimeout = 5 * time.Second
 type output struct {
 	*job
 
-	keep bool
-	tee  *tee.Tee // nil unless the output is kept while it is passed on
+	keep      bool
+	tee       *tee.Tee // nil unless the output is kept or held back
+	succeeded bool
 }
 
 // redirectStdio implements --stdin and --chronic, and --keep-output if keep is set.
@@ -37,59 +36,51 @@ func (r *job) redirectStdio(keep bool) (o *output, err error) {
 		}
 	}
 	o = &output{job: r, keep: keep}
-	if !r.o.chronic {
-		if keep {
-			if o.tee, err = tee.New(&r.command, jobstate.MaxOutput); err != nil {
-				r.Warnf("--keep-output: %v; the output will not be recorded", err)
-			}
-		}
+	if !keep && !r.o.chronic {
 		return o, nil
 	}
-	if r.command.Out, err = os.CreateTemp("", "redlatch-*"); err != nil {
+	o.tee, err = tee.New(&r.command, jobstate.MaxOutput, r.o.chronic)
+	switch {
+	case err != nil && r.o.chronic:
 		return nil, exit.Internalf("--chronic: %v; nothing was run", err)
-	}
-	if r.command.Err, err = os.CreateTemp("", "redlatch-*"); err != nil {
-		removeTemp(r.command.Out)
-		return nil, exit.Internalf("--chronic: %v; nothing was run", err)
+	case err != nil:
+		r.Warnf("--keep-output: %v; the output will not be recorded", err)
 	}
 	return o, nil
 }
 
-// tail returns the end of the output of a command that has exited, if that is kept.
+// tail waits briefly for the output of a command that has exited, and returns its end if that is kept.
 func (o *output) tail() string {
-	switch {
-	case o.tee != nil:
-		select {
-		case <-o.tee.Flush():
-		case <-time.After(flushTimeout):
-		}
-		return o.tee.Tail()
-	case o.keep && o.o.chronic:
-		return fileTail(o.command.Out) + fileTail(o.command.Err)
+	if o.tee == nil {
+		return ""
 	}
-	return ""
+	select {
+	case <-o.tee.Flush():
+	case <-time.After(flushTimeout):
+	}
+	if !o.keep {
+		return ""
+	}
+	return o.tee.Tail()
 }
 
 // lost returns an error if the output could not be passed on. The command wrote to a pipe, so it did
-// not notice. Call it after tail.
+// not notice. Call it after tail. With --chronic, the output of a success is not wanted.
 func (o *output) lost() error {
-	if o.tee == nil || o.tee.Err() == nil {
+	if o.tee == nil || o.tee.Err() == nil || o.o.chronic {
 		return nil
 	}
 	return exit.Internalf("the command exited with 0, but some of its output was lost: %v", o.tee.Err())
 }
 
-func fileTail(f *os.File) string {
-	size, _ := f.Seek(0, io.SeekEnd) // 0 after an error
-	b := make([]byte, min(size, jobstate.MaxOutput))
-	n, _ := f.ReadAt(b, size-int64(len(b)))
-	return string(b[:n])
-}
-
-// finish passes on the rest of the output, or with --chronic all of it if the command failed. err is
-// why the command was stopped or did not start.
+// finish passes on the rest of the output, or with --chronic all of it unless the run succeeded. err
+// is why the command was stopped or did not start.
 func (o *output) finish(err error) {
-	if o.tee != nil && err == nil { // a command that was stopped must not wait for its reader
+	if o.tee == nil {
+		return
+	}
+	defer o.tee.Close()
+	if err == nil { // a command that was stopped must not wait for its reader
 		ctx, stop := o.cancelOnSignal(context.Background())
 		select {
 		case <-o.tee.Flush():
@@ -97,20 +88,14 @@ func (o *output) finish(err error) {
 		}
 		_ = stop() // the command's exit code stands
 	}
-	if !o.o.chronic {
+	if full := o.tee.Overflow(); full != nil {
+		o.Warnf("--chronic: cannot hold back the command's output, so it is shown: %v; set TMPDIR to another directory", full)
+	}
+	if err == nil && o.succeeded {
 		return
 	}
-	out, errs := o.command.Out, o.command.Err
-	defer removeTemp(out)
-	defer removeTemp(errs)
-	if err == nil && o.ExitCode == 0 {
-		return
-	}
-	if err := errors.Join(replay(os.Stdout, out), replay(os.Stderr, errs)); err != nil {
+	if err := o.tee.Show(); err != nil {
 		o.Warnf("--chronic: cannot show the command's output: %v", err)
-	}
-	if _, full := errs.Write(make([]byte, 64<<10)); full != nil {
-		o.Warnf("--chronic: no space for the command's output, which may be why it failed: %v; set TMPDIR to another directory", full)
 	}
 }
 
@@ -121,19 +106,6 @@ func (r *job) exitText() string {
 		return text + " was terminated by " + *r.result.Signal
 	}
 	return text + " exited with code " + strconv.Itoa(r.ExitCode)
-}
-
-func replay(to io.Writer, from *os.File) error {
-	if _, err := from.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	_, err := io.Copy(to, from)
-	return err
-}
-
-func removeTemp(f *os.File) {
-	_ = f.Close()
-	_ = os.Remove(f.Name())
 }
 
 // commandText quotes args for a shell and truncates them to fit in the owner record.

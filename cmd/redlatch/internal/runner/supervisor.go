@@ -18,16 +18,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-const (
-	// drainTimeout is how long the process group may outlive the command, so that a process such as
-	// "| tee log" can finish. It is measured as the sum of the poll intervals, so a machine stall
-	// counts as only one interval.
-	drainTimeout = 500 * time.Millisecond
-
-	// killTimeout limits the wait for a killed group after the lock is lost. A process that is
-	// blocked in the kernel may never exit.
-	killTimeout = 10 * time.Second
-)
+// killTimeout limits the wait for a killed group after the lock is lost. A process that is blocked
+// in the kernel may never exit.
+const killTimeout = 10 * time.Second
 
 // supervisor controls a running command. Every process in the command's group must exit before the
 // lock is released or can pass to another holder.
@@ -40,13 +33,17 @@ type supervisor struct {
 
 	exited    bool        // the command's main process has exited
 	cause     *exit.Error // why the command is being stopped
-	interrupt os.Signal   // the first request to terminate that was forwarded before it exited
+	interrupt os.Signal   // the first request to terminate that was forwarded before its work ended
 	signaled  bool        // the group was signaled to stop
+	hunted    bool        // so were the other descendants
 	killed    bool
 	warned    bool   // the lock was lost with --on-lost=warn
 	abandoned bool   // the command did not exit after being killed
 	code      int    // the command's exit code
 	signal    string // the signal that terminated the command
+
+	backgroundAwaited bool // --wait-background has kept the lock after the command exited
+	backgroundStopped bool
 
 	kill   <-chan time.Time // when to kill the group
 	killAt time.Time        // when kill fires
@@ -54,8 +51,8 @@ type supervisor struct {
 	remind <-chan time.Time
 }
 
-// wait waits for the whole group to exit. It returns nil if the command exited on its own.
-func (s *supervisor) wait() error {
+// wait waits for the whole group to exit.
+func (s *supervisor) wait() {
 	var lost <-chan struct{}
 	var limit <-chan time.Time
 	if s.held != nil {
@@ -76,24 +73,27 @@ func (s *supervisor) wait() error {
 			for len(s.signals) > 0 { // a signal for every process may be why it exited
 				s.forward(<-s.signals)
 			}
-			exited, limit, s.exited = nil, nil, true
+			exited, s.exited = nil, true
+			if !s.o.waitBackground {
+				limit = nil
+			}
 			poll.Reset(0)
 		case <-poll.C:
 			if !s.child.Alive() {
 				if s.child.Overtaken() { // the guard's notification may still be pending
 					s.onGuardTimeout()
 				}
-				return s.stopError()
+				return
 			}
 			if s.killed {
 				s.child.Kill() // including processes started since the last kill
 			}
 			if drained >= drainTimeout {
-				s.stopLeftovers()
+				s.onBackground()
 			}
 			poll.Reset(pause)
 			drained += pause
-			pause = min(2*pause, 20*time.Millisecond)
+			pause = min(2*pause, s.pollInterval())
 		case <-lost:
 			lost = nil
 			s.onLoss()
@@ -114,7 +114,7 @@ func (s *supervisor) wait() error {
 		case <-s.giveUp:
 			s.abandoned = !s.exited
 			s.Warnf("process group %d still has running processes after KILL", s.child.PID())
-			return s.stopError()
+			return
 		case <-s.waiter.store.changed:
 			s.reportRenewal(s.held)
 		case <-s.remind:
@@ -128,6 +128,7 @@ func (s *supervisor) wait() error {
 	}
 }
 
+// stopError returns why the command was stopped, or nil if it exited on its own.
 func (s *supervisor) stopError() error {
 	if s.cause == nil {
 		return nil // a nil *exit.Error would not be a nil error
@@ -241,6 +242,7 @@ func (s *supervisor) stop(why *exit.Error, sig os.Signal, grace time.Duration) {
 	if s.cause == nil || why != nil && why.Code == exit.Lost {
 		s.cause = why
 	}
+	s.hunted = true
 	s.child.Hunt(max(grace, 0))
 	if grace <= 0 {
 		s.killNow()
@@ -266,23 +268,10 @@ func (s *supervisor) killNow() {
 	s.child.Kill()
 }
 
-// stopLeftovers stops processes that outlive the command in its group. They would otherwise keep
-// the lock held indefinitely.
-func (s *supervisor) stopLeftovers() {
-	if s.signaled || s.killed || s.warned {
-		return
-	}
-	s.signaled = true
-	s.child.Signal(syscall.SIGTERM)
-	s.child.Continue()
-	s.killIn(s.o.grace)
-	s.Infof("%s exited and left processes in its process group; stopping them (use setsid for processes that must outlive the lock)", s.command.Args[0])
-}
-
 // forward forwards a signal to the group.
 func (s *supervisor) forward(sig os.Signal) {
 	terminates := slices.Contains(process.ResignSignals, sig)
-	if terminates && !s.exited && s.interrupt == nil {
+	if terminates && (!s.exited || s.o.waitBackground) && s.interrupt == nil {
 		s.interrupt = sig
 	}
 	resigns := s.candidate && terminates

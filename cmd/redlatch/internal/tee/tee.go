@@ -1,7 +1,9 @@
-// Package tee keeps the end of a command's output without changing what its streams receive.
+// Package tee keeps the end of a command's output without changing what its streams receive. It can
+// also hold the output back until the command's result is known.
 package tee
 
 import (
+	"errors"
 	"os"
 	"sync"
 )
@@ -12,6 +14,8 @@ type Tee struct {
 	ends  []*os.File // closing them tells the relays that the command has exited
 	flush sync.Once
 	done  chan struct{} // closed when the relays have finished
+
+	spools []*spool // empty unless the output is held back
 
 	mu   sync.Mutex
 	tail []byte
@@ -46,6 +50,33 @@ func (t *Tee) Flush() <-chan struct{} {
 		for _, f := range t.ends {
 			_ = f.Close()
 		}
+		t.onFlush()
 	})
 	return t.done
+}
+
+// Show passes on the output that was held back, and any that follows.
+func (t *Tee) Show() (err error) {
+	for _, s := range t.spools {
+		err = errors.Join(err, s.show())
+	}
+	return err
+}
+
+// Overflow returns why the output could not be held back and was passed on instead, or nil.
+func (t *Tee) Overflow() error {
+	for _, s := range t.spools {
+		if err := s.overflow.Load(); err != nil {
+			return *err
+		}
+	}
+	return nil
+}
+
+// Close discards the output that is held back.
+func (t *Tee) Close() {
+	t.Flush()
+	for _, s := range t.spools {
+		s.close()
+	}
 }

@@ -4,6 +4,7 @@ package tee
 
 import (
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"sync"
@@ -17,10 +18,13 @@ import (
 // maxPipe is the most that a pipe can hold, unless root has raised the limit.
 const maxPipe = 1 << 20
 
-// New connects cmd's standard output and error to a Tee that keeps limit bytes. A terminal stays
-// connected directly, because a program behaves differently without one. Streams with the same
-// destination share a pipe, which preserves their order. Call New before the command starts.
-func New(cmd *child.Command, limit int) (*Tee, error) {
+// New connects cmd's standard output and error to a Tee that keeps limit bytes. If hold is set, the
+// output is held back until Show. Otherwise a terminal stays connected directly, because a program
+// behaves differently without one. Streams with the same destination share a pipe, which preserves
+// their order. Call New before the command starts.
+//
+// The command never receives a spool's file, which ">/dev/stderr" would truncate.
+func New(cmd *child.Command, limit int, hold bool) (*Tee, error) {
 	exited, notify, err := os.Pipe()
 	if err != nil {
 		return nil, err
@@ -28,7 +32,14 @@ func New(cmd *child.Command, limit int) (*Tee, error) {
 	t := &Tee{limit: limit, ends: []*os.File{notify}, done: make(chan struct{})}
 	var relays sync.WaitGroup
 	connect := func(to *os.File, fd int) (*os.File, error) {
-		if child.IsTerminal(fd) {
+		var sink io.Writer = to
+		if hold {
+			s, err := t.newSpool(to)
+			if err != nil {
+				return nil, err
+			}
+			sink, to = s, s.file
+		} else if child.IsTerminal(fd) {
 			return to, nil
 		}
 		r, w, err := os.Pipe()
@@ -39,7 +50,7 @@ func New(cmd *child.Command, limit int) (*Tee, error) {
 		fds := []unix.PollFd{{Fd: int32(r.Fd()), Events: unix.POLLIN}, {Fd: int32(exited.Fd()), Events: unix.POLLIN}}
 		standby := startStandby(r, to)
 		relays.Go(func() {
-			if over := t.relay(r, to, fds); over {
+			if over := t.relay(r, sink, fds); over {
 				_, _ = standby.WriteString("\n")
 			}
 			_, _ = standby.Close(), r.Close()
@@ -57,12 +68,15 @@ func New(cmd *child.Command, limit int) (*Tee, error) {
 		close(t.done)
 	}()
 	if err != nil {
-		t.Flush()
+		t.Close()
 		return nil, err
 	}
 	cmd.Out, cmd.Err = out, errs
 	return t, nil
 }
+
+// onFlush does nothing: closing the ends notifies the relays.
+func (t *Tee) onFlush() {}
 
 func sameFile(a, b *os.File) bool {
 	x, _ := a.Stat()
@@ -72,7 +86,7 @@ func sameFile(a, b *os.File) bool {
 
 // relay copies from a pipe until the command has exited and the pipe is empty. fds are the pipe and
 // the notification of that exit. It reports whether the stream is over.
-func (t *Tee) relay(from, to *os.File, fds []unix.PollFd) (over bool) {
+func (t *Tee) relay(from *os.File, to io.Writer, fds []unix.PollFd) (over bool) {
 	buf := make([]byte, 64<<10)
 	for left, timeout := maxPipe, -1; left > 0; {
 		if _, err := unix.Poll(fds, timeout); err != nil {

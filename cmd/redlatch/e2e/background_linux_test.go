@@ -1,0 +1,90 @@
+package e2e
+
+import (
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestStoppedBackgroundWorkIsReported(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	job := []string{"run", "-q", "--chronic", "--history", "x", "sh", "-c"}
+	start(t, store, append(job, "true")...).want(0)
+	wantContains(t, start(t, store, append(job, "sleep 1000 &")...).want(0).err.String(), "left processes", "--wait-background")
+	if runs := jobsOf(t, store, "x")[0].Runs; !runs[0].BackgroundStopped || runs[0].Outcome != "ok" || runs[1].BackgroundStopped {
+		t.Errorf("runs = %+v, %+v; want only the first with stopped processes", runs[0], runs[1])
+	}
+	for _, args := range [][]string{{"history"}, {"history", "x"}} {
+		wantContains(t, start(t, store, args...).want(0).out.String(), "ok, background processes stopped")
+	}
+}
+
+// startBackgroundWork runs a script that exits with code, and waits until only its background work
+// is left. That work ends when finish is called.
+func startBackgroundWork(t *testing.T, env []string, code string, args ...string) (p *proc, finish func()) {
+	t.Helper()
+	done := filepath.Join(t.TempDir(), "done")
+	const script = `(while kill -0 $$ 2>/dev/null; do sleep 0.05; done; sleep 0.7; echo alone
+		until test -e "$0"; do sleep 0.05; done; echo uploaded) & exit $1`
+	p = startEnv(t, env, append(args, "sh", "-c", script, done, code)...)
+	p.waitFor(&p.out, "alone")
+	return p, func() { replaceFile(t, done, "") }
+}
+
+func TestWaitBackgroundKeepsTheLock(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ config, args, lock string }{
+		"run":           {"", "run --wait-background x", "x"},
+		"once":          {"", "once --slot s --wait-background x", "x@s"},
+		"elect":         {"", "elect --once --wait-background x", "x"},
+		"flock":         {"", "flock --wait-background /no-such-file", "flock/no-such-file"},
+		"configuration": {"[defaults]\nwait_background = true", "run --no-guard x", "x"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			store := "file:" + t.TempDir()
+			p, finish := startBackgroundWork(t, configured(t, c.config, urlVariable+"="+store, "REDLATCH_TTL="+longTTL), "3", strings.Fields(c.args)...)
+			start(t, store, "is-held", c.lock).want(0)
+			finish()
+			if p.want(3); p.out.String() != "alone\nuploaded\n" || strings.Contains(p.err.String(), "stopping") {
+				t.Errorf("stdout %q, stderr %q", p.out.String(), p.err.String())
+			}
+		})
+	}
+}
+
+func TestWaitBackgroundCanBeCutShort(t *testing.T) {
+	t.Parallel()
+	job := []string{"run", "--history", "--ttl", longTTL, "--wait-background", "x"}
+	t.Run("signal", func(t *testing.T) {
+		t.Parallel()
+		store := "file:" + t.TempDir()
+		p, _ := startBackgroundWork(t, environ(urlVariable+"="+store), "0", job...)
+		p.signal(syscall.SIGINT) // a shell's background processes ignore it
+		p.want(0)
+		if run := lastRun(t, store, "x"); run.Outcome != "interrupted" || !run.BackgroundStopped {
+			t.Errorf("run = %+v", run)
+		}
+	})
+	t.Run("loss", func(t *testing.T) {
+		t.Parallel()
+		store := redisURL(t)
+		p, _ := startBackgroundWork(t, environ(urlVariable+"="+store), "0", job...)
+		breakHeld(t, store, 1)
+		p.want(codeLost)
+	})
+	t.Run("max-runtime", func(t *testing.T) {
+		t.Parallel()
+		start(t, "mem:", "run", "--wait-background", "--max-runtime", "0.7", "-c", "sleep 1000 &", "x").want(codeMaxRuntime)
+	})
+	t.Run("terminal", func(t *testing.T) {
+		t.Parallel()
+		const script = `"$REDLATCH" run --wait-background -c 'sleep 1000 &' x; echo "code $?."`
+		person, printed, _ := atTerminal(t, "file:"+t.TempDir(), script)
+		waitForOutput(t, printed, "waiting for its background processes")
+		typeText(t, person, "\x03")
+		waitForOutput(t, printed, "code 0.")
+	})
+}

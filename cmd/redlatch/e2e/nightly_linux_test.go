@@ -1,0 +1,68 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+)
+
+// passwordRole creates a role that must log in with the password, and a database that it owns.
+func passwordRole(t *testing.T, role, password, db string) {
+	server := database()
+	server.Query(fmt.Sprintf("CREATE ROLE %s LOGIN PASSWORD '%s'", role, password))
+	server.Query(fmt.Sprintf("CREATE DATABASE %s OWNER %s", db, role))
+	rules := strings.TrimSpace(server.Query("SHOW hba_file"))
+	replaceFile(t, rules, "host all "+role+" all scram-sha-256\n"+contentsOf(t, rules))
+	server.Query("SELECT pg_reload_conf()")
+	servertest.Eventually(t, waitTimeout, "the server to require the password", func() bool {
+		return start(t, fmt.Sprintf("postgres://%s@%s/%s", role, server.Addr(), db), "who", "x").code() == codeDenied
+	})
+}
+
+func TestNightlyRecipeWithStepAndBackgroundWork(t *testing.T) {
+	t.Parallel()
+	page := contentsOf(t, "../../../docs/recipes.md")
+	line := regexp.MustCompile(`(?m)^0 2 \* \* \* (.*)$`).FindStringSubmatch(page)
+	url := regexp.MustCompile("postgres://app:PASSWORD@db-1/shop").FindString(page)
+	if line == nil || url == "" {
+		t.Fatal("docs/recipes.md lacks the crontab line or the PostgreSQL URL")
+	}
+	passwordRole(t, "app", "pass-Word9", "shop")
+	url = strings.NewReplacer("PASSWORD", "pass-Word9", "db-1", database().Addr()).Replace(url)
+
+	// cron runs the line, with flags added, for a script that has a step and then starts upload.
+	cron := func(t *testing.T, flags, upload string) (mail, dir string) {
+		dir = t.TempDir()
+		script := fileWith(t, binary+" run nightly/export -- touch exported || exit\necho written\n"+upload+" &\n")
+		command := strings.NewReplacer("/usr/local/bin/redlatch", binary, "/srv/report.sh", "sh "+script, " --chronic ", " --chronic "+flags+" ").Replace(line[1])
+		p := &proc{t: t, cmd: exec.Command("sh", "-c", "exec "+command+" 2>&1"), ended: make(chan struct{})}
+		p.cmd.Dir, p.cmd.Env = dir, environ(urlVariable+"="+url, "REDLATCH_NAMESPACE="+filepath.Base(filepath.Dir(dir)))
+		p.run()
+		mail = p.want(0).out.String()
+		if _, err := os.Stat(filepath.Join(dir, "exported")); err != nil {
+			t.Errorf("the step did not run: %v", err)
+		}
+		return mail, dir
+	}
+	t.Run("as printed", func(t *testing.T) {
+		t.Parallel()
+		mail, dir := cron(t, "", "sleep 1000")
+		wantContains(t, mail, "left processes", "--wait-background")
+		history := start(t, url, "history", "--namespace", filepath.Base(filepath.Dir(dir)), "nightly/report").want(0)
+		wantContains(t, history.out.String(), "background processes stopped")
+	})
+	t.Run("waiting", func(t *testing.T) {
+		t.Parallel()
+		wantContains(t, page, "`--wait-background`")
+		mail, dir := cron(t, "--wait-background", `(sleep 0.7; `+binary+` is-held "$REDLATCH_LOCK" && touch uploaded)`)
+		if _, err := os.Stat(filepath.Join(dir, "uploaded")); err != nil || strings.Contains(mail, "left processes") || strings.Contains(mail, "written") {
+			t.Errorf("upload: %v; mail: %q", err, mail)
+		}
+	})
+}

@@ -1,0 +1,61 @@
+package runner
+
+import (
+	"syscall"
+	"time"
+)
+
+// drainTimeout is how long the process group may outlive the command, so that a process such as
+// "| tee log" can finish. It is measured as the sum of the poll intervals, so a machine stall counts
+// as only one interval.
+const drainTimeout = 500 * time.Millisecond
+
+// onBackground handles processes that outlive the command in its group. By default it stops them,
+// because they could keep the lock held indefinitely. A request to terminate ends --wait-background:
+// forwarding it is not enough, because a shell's background processes ignore INT and QUIT.
+func (s *supervisor) onBackground() {
+	switch {
+	case s.signaled, s.killed, s.warned:
+	case !s.o.waitBackground:
+		s.stopBackground()
+		s.Warnf("%s exited and left processes in its process group; stopping them "+
+			"(use --wait-background to keep the lock until they finish, or setsid to let them outlive it)", s.command.Args[0])
+	case s.interrupt != nil:
+		s.stopBackground()
+		s.Warnf("%s was interrupted; stopping its background processes", s.command.Args[0])
+	case !s.backgroundAwaited:
+		s.backgroundAwaited = true
+		s.child.ReclaimTerminal() // so that this process receives Ctrl-C
+		if !s.o.chronic {
+			s.Infof("%s exited; waiting for its background processes", s.command.Args[0])
+		}
+	}
+}
+
+func (s *supervisor) stopBackground() {
+	s.signaled, s.backgroundStopped = true, true
+	s.child.Signal(syscall.SIGTERM)
+	s.child.Continue()
+	s.killIn(s.o.grace)
+}
+
+// pollInterval returns the longest time between two checks of the process group. Each reads the
+// process table, which is too expensive to repeat rapidly for hours.
+func (s *supervisor) pollInterval() time.Duration {
+	if s.backgroundAwaited && !s.signaled && !s.killed {
+		return 200 * time.Millisecond
+	}
+	return 20 * time.Millisecond
+}
+
+// checkBackgroundFinished detects awaited processes that ended only because the guard stopped them.
+// Call it after Child.Close, when the guard's last message has been read.
+func (s *supervisor) checkBackgroundFinished() {
+	select {
+	case <-s.child.Acted():
+		if s.o.waitBackground {
+			s.onGuardTimeout()
+		}
+	default:
+	}
+}
