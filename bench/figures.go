@@ -55,8 +55,10 @@ const (
 	plainRead  metric = "plain read" // of the records that a listing shows
 	plainRatio metric = "÷ plain read"
 
-	lastCaller metric = "last caller" // from the first request until the last response
-	loads      metric = "loads"       // of one cache entry
+	lastCaller  metric = "last caller"  // from the first request until the last response
+	loads       metric = "loads"        // of one cache entry
+	othersP99   metric = "others' p99"  // of the callers that did not load
+	longestCall metric = "longest call" // including the caller's own load
 
 	clientCPU metric = "CPU"       // of the command and its children
 	agentRSS  metric = "agent RSS" // of the largest agent
@@ -73,7 +75,7 @@ type figures map[metric]float64
 // text formats a value for a table.
 func (m metric) text(v float64) string {
 	switch m {
-	case perTurn, waitP50, waitP99, waitMax, idleP50, idleP99, cpu, clientCPU, cpuPerSecond, duration, plainRead, pageP99, scrapeP99, cleanup:
+	case perTurn, waitP50, waitP99, waitMax, othersP99, idleP50, idleP99, cpu, clientCPU, cpuPerSecond, duration, plainRead, pageP99, scrapeP99, cleanup:
 		d := time.Duration(v)
 		switch {
 		case d < 10*time.Microsecond:
@@ -86,7 +88,7 @@ func (m metric) text(v float64) string {
 			return fmt.Sprintf("%.0f ms", v/1e6)
 		}
 		return fmt.Sprintf("%.1f s", v/1e9)
-	case lastCaller:
+	case lastCaller, longestCall:
 		return fmt.Sprintf("%.2f s", v/1e9)
 	case historyRatio, plainRatio:
 		return fmt.Sprintf("%.2f ×", v)
@@ -111,7 +113,7 @@ func (m metric) over(rounds []float64) float64 {
 	if len(rounds) == 0 {
 		return 0
 	}
-	if m == failed || m == loads || m == waitMax {
+	if m == failed || m == loads || m == waitMax || m == longestCall {
 		return slices.Max(rounds)
 	}
 	return median(rounds)

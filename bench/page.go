@@ -82,6 +82,11 @@ var pageTables = []pageTable{
 		{"loads", "python-fill", loads},
 		{"Redis commands per caller", "python-fill", commands},
 	}},
+	{"python-stale", []column{
+		{"expired: the others' p99", "python-stale", othersP99},
+		{"loads", "python-stale", loads},
+		{"invalidated: longest call", "python-forget", longestCall},
+	}},
 	{"waiters", []column{{"readers", "scale-readers", duration}, {"semaphore waiters", "scale-semaphore", duration}}},
 	{"history", []column{{"`run -- true`", "job-history", duration}, {"with a full history", "job-history", historyRatio}}},
 	{"ls", []column{{"`ls --older-than`", "scale-ls", duration}, {"÷ plain read", "scale-ls", plainRatio}}},

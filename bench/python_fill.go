@@ -26,13 +26,18 @@ var fillClients = []struct {
 	{dogpile + ", 1 ms polls", dogpile, time.Millisecond},
 }
 
-// A fillLoad configures a Python process whose threads each request one missing cache entry.
+// A fillLoad configures a Python process whose threads request one cache entry.
 type fillLoad struct {
 	Threads int
 	Bytes   int           // the size of the value
 	Load    time.Duration // how long the value takes to load
+	Keep    time.Duration // its lifetime, in whole seconds
 	Library string
 	Poll    time.Duration // dogpile.cache's lock_sleep
+
+	Stale  bool          // all rounds use one entry, which is served after its lifetime
+	Period time.Duration // how long each thread repeats its request; 0 is one request
+	Forget time.Duration // if not 0, the threads invalidate the entry at this interval instead
 }
 
 // A fillCall has the times of one request, on a clock that all workers share.
@@ -62,6 +67,57 @@ func pythonFill(n int, l fillLoad) scenario {
 	}}
 }
 
+// pythonStale requests an expired entry in each round. A caller of dogpile.cache that has an old
+// value tries its lock once, so the polling interval has no effect.
+func pythonStale(n int, l fillLoad) scenario {
+	l.Stale, l.Poll = true, redisPyPollInterval
+	columns := []metric{othersP99, loads, waitP50, commands, cpu, failed}
+	return scenario{columns: columns, base: dogpile, open: func(s server) (all []contender, err error) {
+		p, err := currentPython()
+		if err != nil {
+			return nil, err
+		}
+		for _, library := range []string{ours, dogpile} {
+			l.Library = library
+			children, err := p.start(s, n, fillWorker, l)
+			if err != nil {
+				return nil, err
+			}
+			loaded := time.Now()
+			all = append(all, contender{library, func(time.Duration) (figures, error) {
+				time.Sleep(time.Until(loaded.Add(l.Keep + 100*time.Millisecond)))
+				f, err := stampede(s, children)
+				loaded = time.Now()
+				return f, err
+			}})
+		}
+		return all, nil
+	}}
+}
+
+// pythonForget requests an entry repeatedly, while another process invalidates it at each interval.
+func pythonForget(n int, l fillLoad, interval time.Duration) scenario {
+	l.Library = ours
+	columns := []metric{longestCall, waitP50, loads, commands, failed}
+	return scenario{columns: columns, base: ours, open: func(s server) ([]contender, error) {
+		p, err := currentPython()
+		if err != nil {
+			return nil, err
+		}
+		callers, err := p.start(s, n, fillWorker, l)
+		if err != nil {
+			return nil, err
+		}
+		l.Threads, l.Forget = 1, interval
+		editor, err := p.start(s, 1, fillWorker, l)
+		if err != nil {
+			return nil, err
+		}
+		children := slices.Concat(callers, editor)
+		return []contender{{ours, func(time.Duration) (figures, error) { return stampede(s, children) }}}, nil
+	}}
+}
+
 // stampede runs one round of the workers.
 func stampede(s server, children []*child) (figures, error) {
 	var calls []fillCall
@@ -78,12 +134,15 @@ func stampede(s server, children []*child) (figures, error) {
 		return nil, err
 	}
 	first, last := time.Duration(math.MaxInt64), time.Duration(0)
+	var others []time.Duration
 	for _, c := range calls {
 		first, last = min(first, c.Requested), max(last, c.Returned)
 		if c.Loaded {
 			f[loads]++
+		} else {
+			others = append(others, c.Returned-c.Requested)
 		}
 	}
-	f[lastCaller] = float64(last - first)
+	f[lastCaller], f[othersP99], f[longestCall] = float64(last-first), percentile(others, 0.99), f[waitMax]
 	return f, err
 }
