@@ -29,7 +29,7 @@ var layers = map[string][]string{
 	"memstore":                    {"lease", "driver", "internal/elapsed", "internal/waitlist", "internal/precheck"},
 	"once":                        {".", "lease", "internal/elapsed", "internal/jobrun"},
 	"elect":                       {".", "lease", "internal/elapsed"},
-	"flight":                      {".", "once"},
+	"flight":                      {".", "once", "internal/elapsed"},
 	"fence":                       {},
 	"degrade":                     {"lease", "driver", "internal/elapsed", "internal/vote", "internal/listing"},
 	"quorum":                      {"lease", "driver", "internal/elapsed", "internal/vote", "internal/waitlist", "internal/listing", "internal/precheck"},

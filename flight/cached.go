@@ -1,10 +1,8 @@
 package flight
 
 import (
-	"bytes"
 	"context"
-	"crypto/rand"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
@@ -20,24 +18,13 @@ type Cache interface {
 
 // These are shared with the Python package; see docs/agent.md.
 const (
-	versionPrefix = "redlatch:version:"
-	valuePrefix   = "redlatch:value:"
-	lockSuffix    = "@fill"
-
-	notifyFor = 5 * time.Second // how long the lock store announces a load to its waiters
-	maxLoad   = time.Hour       // a longer load shortens the lifetime of its value
+	lockSuffix = "@fill"
+	notifyFor  = 5 * time.Second // how long the lock store announces a load to its waiters
+	maxWaits   = 2               // the load in flight, and one that began during the call
 )
 
-// Cached keeps values in a [Cache], and uses the lock store only on a miss. A string or []byte is
+// Cached keeps values in a [Cache], and uses the lock store only to load them. A string or []byte is
 // stored as is, and any other type as JSON. It is safe for concurrent use.
-//
-// An entry has two keys. A load writes a random version to the first before it starts, and stores
-// that version with its value in the second. A value counts only while the two agree, so a load that
-// started before [Cached.Forget] cannot restore an outdated value, even after losing its lock:
-//
-//	A: version = 1, reads the old row ............................ value = (1, old row)
-//	B:                     updates the row, Forget: version = none
-//	C:                                                                                   a miss
 type Cached[T any] struct {
 	group  *Group
 	cache  Cache
@@ -53,101 +40,157 @@ func WithCache[T any](g *Group, cache Cache) *Cached[T] {
 
 // Do is like [Group.Do], and also returns the cache's errors. A value that was evicted, or that does
 // not decode as a T, is loaded again. The load's lock is named key@fill.
+//
+// A caller accepts a load that began after it called, even if Forget has been called since. If two
+// loads end without leaving it a value, it calls f without the lock.
 func (c *Cached[T]) Do(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (T, error)) (value T, err error) {
 	if err := checkLifetime(good); err != nil {
 		return value, err
 	}
-	for announced := ""; ; {
-		var version string
-		if value, version, err = c.read(ctx, key); err != nil || version != "" {
-			return value, err
-		}
-		if announced != "" { // the value has been evicted or forgotten since
-			if err := c.group.ForgetIf(ctx, key+lockSuffix, announced); err != nil {
-				return value, err
-			}
-		}
-		led := false
-		announced, err = c.group.Do(ctx, key+lockSuffix, max(notifyFor, c.group.o.ShareErrors), func(ctx context.Context) (version string, err error) {
-			led = true
-			if value, version, err = c.read(ctx, key); err == nil && version == "" {
-				value, version, err = c.load(ctx, key, good, f)
-			}
-			return version, err
-		})
-		if led || err != nil {
-			return value, err
-		}
+	r := &request[T]{group: c.group, key: key, f: f}
+	r.entry = entry[T]{cache: c.cache, key: c.prefix + key, good: good, stale: c.group.o.Stale}
+	s, err := r.entry.read(ctx)
+	switch {
+	case err != nil:
+		return value, err
+	case s.version == "":
+		return r.fill(ctx)
+	case s.stale:
+		return r.refresh(ctx, s.value), nil
 	}
+	return s.value, nil
 }
 
-// Forget invalidates the value, and that of any load in flight. It makes no call to the lock store.
+// Forget invalidates the value, stale or not. A call of Do that starts after Forget returns never
+// receives the result of an earlier load. Forget makes no call to the lock store.
 func (c *Cached[T]) Forget(ctx context.Context, key string) error {
-	return c.cache.Set(ctx, versionPrefix+c.prefix+key, []byte("none"), time.Second)
+	return c.cache.Set(ctx, versionPrefix+c.prefix+key, []byte(forgotten), time.Second)
 }
 
-// read returns the current value and its version, which is empty on a miss.
-func (c *Cached[T]) read(ctx context.Context, key string) (T, string, error) {
-	var zero T
-	version, err := c.cache.Get(ctx, versionPrefix+c.prefix+key)
-	if err != nil || len(version) == 0 {
-		return zero, "", err
-	}
-	entry, err := c.cache.Get(ctx, valuePrefix+c.prefix+key)
-	if err != nil {
-		return zero, "", err
-	}
-	rest, current := bytes.CutPrefix(entry, []byte(string(version)+" "))
-	if !current {
-		return zero, "", nil
-	}
-	if value, ok := decode[T](rest); ok {
-		return value, string(version), nil
-	}
-	return zero, "", nil
+// request is a call of [Cached.Do] that found no fresh value.
+type request[T any] struct {
+	group *Group
+	key   string
+	f     func(ctx context.Context) (T, error)
+	entry entry[T]
+
+	led   bool // it called load
+	value T    // the result of load
 }
 
-func (c *Cached[T]) load(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (T, error)) (value T, version string, err error) {
-	version = rand.Text()
-	if err := c.cache.Set(ctx, versionPrefix+c.prefix+key, []byte(version), good+maxLoad); err != nil {
-		return value, "", err
+// fill waits for a load, or runs one.
+func (r *request[T]) fill(ctx context.Context) (value T, err error) {
+	if err := r.entry.watch(ctx); err != nil {
+		return value, err
 	}
-	if value, err = f(ctx); err != nil {
-		return value, "", err
+	waited := make(map[string]bool)
+	for {
+		announced, err := r.group.do(ctx, r.key+lockSuffix, r.notifyFor(), r.load)
+		if r.led || err != nil {
+			return r.value, err
+		}
+		s, err := r.reread(ctx)
+		if err != nil || s.version != "" {
+			return s.value, err
+		}
+		waited[announced] = true
+		if len(waited) == maxWaits {
+			_, err := r.load(ctx, false)
+			return r.value, err
+		}
+		if err := r.dismiss(ctx, announced); err != nil {
+			return value, err
+		}
 	}
-	entry, err := encode([]byte(version+" "), value)
+}
+
+// refresh reloads a stale value. It returns old if that fails or another caller is doing it.
+func (r *request[T]) refresh(ctx context.Context, old T) T {
+	g, key := r.group, r.entry.key
+	if _, busy := g.reloading.LoadOrStore(key, true); busy {
+		return old
+	}
+	defer g.reloading.Delete(key)
+
+	announced, err := g.load(ctx, r.key+lockSuffix, r.notifyFor(), false, r.load)
+	if err == nil && !r.led { // the announcement of the last load has outlasted its value
+		err = r.dismiss(ctx, announced)
+		if err == nil {
+			_, err = g.load(ctx, r.key+lockSuffix, r.notifyFor(), false, r.load)
+		}
+	}
+	if r.led && err == nil {
+		return r.value
+	}
+	_, shared := errors.AsType[*LoadError](err)
+	expected := shared || errors.Is(err, redlatch.ErrHeld) || errors.Is(err, redlatch.ErrSealed) || errors.Is(err, errOutage)
+	if err != nil && (r.led || !expected) {
+		g.warn(fmt.Errorf("reloading %q failed, so its stale value is used: %w", r.key, err))
+	}
+	return old
+}
+
+func (r *request[T]) notifyFor() time.Duration { return max(notifyFor, r.group.o.ShareErrors) }
+
+// dismiss removes the announcement of a load, so that the next one can start.
+func (r *request[T]) dismiss(ctx context.Context, announced string) error {
+	g := r.group
+	if g.o.LoadIfUnavailable && g.outage.known() {
+		return nil
+	}
+	err := g.ForgetIf(ctx, r.key+lockSuffix, announced)
+	if g.o.LoadIfUnavailable && errors.Is(err, redlatch.ErrUnavailable) {
+		g.recordOutage(err)
+		return nil
+	}
+	return err
+}
+
+func (r *request[T]) reread(ctx context.Context) (stored[T], error) {
+	if err := r.entry.watch(ctx); err != nil {
+		return stored[T]{}, err
+	}
+	return r.entry.read(ctx)
+}
+
+// load sets r.value and returns its version. It calls f unless another load has just stored a value.
+func (r *request[T]) load(ctx context.Context, locked bool) (version string, err error) {
+	r.led = true
+	e := &r.entry
+	s, err := r.reread(ctx)
+	switch {
+	case err != nil:
+		return "", err
+	case s.version != "" && !s.stale:
+		r.value = s.value
+		return s.version, nil
+	case s.version != "" && s.version == e.version:
+		version = s.version // a new one would end the stale value
+	case locked:
+		version, err = e.begin(ctx)
+	default:
+		version, err = e.beginUnlocked(ctx)
+	}
 	if err != nil {
-		return value, "", fmt.Errorf("%w: the value of %q cannot be cached: %w", redlatch.ErrInvalid, key, err)
+		return "", err
 	}
+	r.value, err = r.f(ctx)
+	if err != nil {
+		return "", err
+	}
+	data, err := e.encode(version, r.value)
+	if err != nil {
+		return "", err
+	}
+	// Without the lock, the cache may have a newer value.
 	if ctx.Err() != nil {
-		return value, version, nil //nolint:nilerr // the lock is lost, so the cache may have a newer value
+		return version, nil //nolint:nilerr // the value is valid
 	}
-	return value, version, c.cache.Set(ctx, valuePrefix+c.prefix+key, entry, good)
-}
-
-// encode appends the value's encoding, a newline and the value to entry.
-func encode[T any](entry []byte, value T) ([]byte, error) {
-	switch v := any(&value).(type) {
-	case *string:
-		return append(append(entry, "text\n"...), *v...), nil
-	case *[]byte:
-		return append(append(entry, "bytes\n"...), *v...), nil
+	if !locked {
+		current, err := e.token(ctx, versionPrefix)
+		if err != nil || current != version {
+			return version, err
+		}
 	}
-	data, err := json.Marshal(value)
-	return append(append(entry, "json\n"...), data...), err
-}
-
-func decode[T any](entry []byte) (value T, ok bool) {
-	encoding, data, _ := bytes.Cut(entry, []byte("\n"))
-	raw := string(encoding) == "text" || string(encoding) == "bytes"
-	switch v := any(&value).(type) {
-	case *string:
-		*v = string(data)
-		return value, raw
-	case *[]byte:
-		*v = bytes.Clone(data) // a cache in memory may return its own copy
-		return value, raw
-	}
-	ok = string(encoding) == "json" && json.Unmarshal(data, &value) == nil
-	return value, ok
+	return version, e.write(ctx, version, data)
 }

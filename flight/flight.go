@@ -12,13 +12,16 @@
 package flight
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/once"
 )
 
@@ -33,6 +36,18 @@ type Options struct {
 	// ShareErrors is how long callers receive a failed load's error instead of trying again. Zero
 	// disables this. It must not exceed the value's lifetime.
 	ShareErrors time.Duration
+
+	// Stale is how long a value of [Cached] remains in use after its lifetime. One caller reloads it,
+	// and the others receive the old value without waiting. So does that caller if the reload fails.
+	Stale time.Duration
+
+	// LoadIfUnavailable makes callers load without the lock while the store is unavailable. The store
+	// is retried for Lock.RetryFor, by default 2 s, and then avoided for 5 s at a time.
+	LoadIfUnavailable bool
+
+	// Warn receives the errors that Stale and LoadIfUnavailable keep from callers. By default, they
+	// are logged with log/slog.
+	Warn func(error)
 }
 
 // LoadError is the shared error of another caller's load.
@@ -49,9 +64,15 @@ type Group struct {
 	locks *redlatch.Locker
 	o     Options
 
+	outage    outage
+	reloading sync.Map // the keys of the stale values that this process is reloading
+
 	mu    sync.Mutex
 	loads map[string]*load
 }
+
+// loadFunc loads a value. locked reports whether it holds the lock, with which ctx then ends.
+type loadFunc func(ctx context.Context, locked bool) (string, error)
 
 type load struct {
 	done      chan struct{} // closed when the load finishes
@@ -65,6 +86,9 @@ func New(locks *redlatch.Locker, o Options) (*Group, error) {
 	if o.ShareErrors < 0 {
 		return nil, fmt.Errorf("%w: ShareErrors %v is negative: use a positive duration, or 0 to disable it", redlatch.ErrInvalid, o.ShareErrors)
 	}
+	if o.Stale < 0 || o.Stale > once.MaxWindow {
+		return nil, fmt.Errorf("%w: Stale %v must be between 0 and %v", redlatch.ErrInvalid, o.Stale, once.MaxWindow)
+	}
 	return &Group{locks: locks, o: o, loads: make(map[string]*load)}, nil
 }
 
@@ -72,7 +96,7 @@ func New(locks *redlatch.Locker, o Options) (*Group, error) {
 // its load. On a miss, Do calls f, or waits for another caller's load until ctx ends.
 //
 // If Do calls f, it returns only when f does. Other callers need the value too, so f's context ends
-// with the lock and not with ctx. f should set its own timeout.
+// with the lock and not with ctx, unless f runs without the lock. f should set its own timeout.
 //
 // Do returns f's error, a *LoadError for a shared failure, or an error from Lock.
 func (g *Group) Do(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
@@ -82,8 +106,22 @@ func (g *Group) Do(ctx context.Context, key string, good time.Duration, f func(c
 	if g.o.ShareErrors > good {
 		return "", fmt.Errorf("%w: ShareErrors %v exceeds the value lifetime %v", redlatch.ErrInvalid, g.o.ShareErrors, good)
 	}
+	if g.o.Stale > 0 {
+		return "", fmt.Errorf("%w: Stale requires a cache: use flight.WithCache", redlatch.ErrInvalid)
+	}
+	return g.do(ctx, key, good, func(ctx context.Context, _ bool) (string, error) {
+		value, err := f(ctx)
+		if err == nil && len(value) > MaxValue {
+			err = fmt.Errorf("%w: a value of %d bytes exceeds the limit of %d: use flight.WithCache", redlatch.ErrInvalid, len(value), MaxValue)
+		}
+		return value, err
+	})
+}
+
+// do shares one call of load among the goroutines that request key.
+func (g *Group) do(ctx context.Context, key string, good time.Duration, f loadFunc) (string, error) {
 	if ctx.Value(loadKey{g, key}) != nil {
-		return g.load(ctx, key, good, f) // a recursive call: let the lock report the deadlock
+		return g.load(ctx, key, good, true, f) // a recursive call: let the lock report the deadlock
 	}
 	for {
 		l, isNew := g.join(key)
@@ -115,11 +153,11 @@ type loadKey struct {
 }
 
 // lead runs l for all of its waiters. If f panics, they retry.
-func (g *Group) lead(ctx context.Context, l *load, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
+func (g *Group) lead(ctx context.Context, l *load, key string, good time.Duration, f loadFunc) (string, error) {
 	defer g.leave(key, l)
 	l.abandoned = true
-	l.value, l.err = g.load(ctx, key, good, func(ctx context.Context) (string, error) {
-		return f(context.WithValue(ctx, loadKey{g, key}, true))
+	l.value, l.err = g.load(ctx, key, good, true, func(ctx context.Context, locked bool) (string, error) {
+		return f(context.WithValue(ctx, loadKey{g, key}, true), locked)
 	})
 	l.abandoned = ctx.Err() != nil && l.err != nil
 	return l.value, l.err
@@ -156,27 +194,57 @@ func (g *Group) stopSharing(key string) {
 	delete(g.loads, key)
 }
 
-func (g *Group) load(ctx context.Context, key string, good time.Duration, f func(ctx context.Context) (string, error)) (string, error) {
-	o := once.Options{Lock: g.o.Lock, Wait: true, Cache: true, KeepFailed: g.o.ShareErrors > 0, FailedFor: g.o.ShareErrors}
+// load returns the value in the store, or calls f and stores its result. Without wait, it returns
+// ErrHeld if another load is in flight.
+func (g *Group) load(ctx context.Context, key string, good time.Duration, wait bool, f loadFunc) (string, error) {
+	o := once.Options{Lock: g.o.Lock, Wait: wait, Cache: true, KeepFailed: g.o.ShareErrors > 0, FailedFor: g.o.ShareErrors}
+	needsStore := wait && !g.o.LoadIfUnavailable // a caller that does not wait has a stale value
+	if !needsStore {
+		if g.outage.avoid() {
+			return g.loadUnlocked(ctx, f)
+		}
+		o.Lock.RetryFor = cmp.Or(o.Lock.RetryFor, retryFor)
+	}
 	called, loaded := false, false
 	value, err := once.Do(ctx, g.locks, key, once.After(good), o, func(_ context.Context, held *redlatch.Held) (string, error) {
-		value, err := f(held.Context()) // other waiters may have later deadlines
-		if err == nil && len(value) > MaxValue {
-			err = fmt.Errorf("%w: a value of %d bytes exceeds the limit of %d: use flight.WithCache", redlatch.ErrInvalid, len(value), MaxValue)
-		}
+		g.outage.set(time.Time{})
+		value, err := f(held.Context(), true) // other waiters may have later deadlines
 		called, loaded = true, err == nil
 		return value, err
 	})
-	if loaded {
+	switch {
+	case loaded:
 		return value, nil // valid even if it could not be cached or the lock was lost
+	case called: // f's error may wrap another key's
+		return value, err
+	case errors.Is(err, once.ErrDone), errors.Is(err, redlatch.ErrHeld):
+		g.outage.set(time.Time{})
+	case errors.Is(err, redlatch.ErrUnavailable) && !needsStore && ctx.Err() == nil:
+		g.recordOutage(err)
+		return g.loadUnlocked(ctx, f)
 	}
-	if done, ok := errors.AsType[*once.DoneError](err); ok && !called { // f's error may wrap another key's
+	if done, ok := errors.AsType[*once.DoneError](err); ok {
 		if done.Failed {
 			return "", &LoadError{done.By, done.Value}
 		}
 		return done.Value, nil
 	}
 	return value, err
+}
+
+func (g *Group) loadUnlocked(ctx context.Context, f loadFunc) (string, error) {
+	if !g.o.LoadIfUnavailable {
+		return "", errOutage
+	}
+	return f(ctx, false)
+}
+
+func (g *Group) warn(err error) {
+	if g.o.Warn != nil {
+		g.o.Warn(err)
+		return
+	}
+	slog.Warn("redlatch: cannot load a cache entry normally", "error", err)
 }
 
 // Forget discards the cached value, so that the next caller loads it again. It does not affect a
@@ -195,18 +263,30 @@ func (g *Group) Forget(ctx context.Context, key string, good time.Duration) erro
 
 // ForgetIf discards the cached value if it equals stale. Of several callers that find the same value
 // outdated, a late one therefore cannot discard its replacement.
+//
+// Callers that waited for the value get a moment to receive it, instead of waiting for another load.
 func (g *Group) ForgetIf(ctx context.Context, key, stale string) error {
-	q, err := g.locks.Inspect(ctx, key)
-	if err != nil {
-		return err
+	for pause := time.Millisecond; ; pause *= 2 {
+		q, err := g.locks.Inspect(ctx, key)
+		if err != nil {
+			return err
+		}
+		done := once.Recorded(q.Seal())
+		if done == nil || done.Failed || done.Value != stale {
+			return nil
+		}
+		if err := done.Kind.Check(key, once.KindCache); err != nil {
+			return err
+		}
+		if len(q.Claims) == 0 || pause > maxForgetPause {
+			defer g.stopSharing(key)
+			return g.locks.RemoveSeal(ctx, key, q.Seal())
+		}
+		if !elapsed.Pause(ctx, pause) {
+			return context.Cause(ctx)
+		}
 	}
-	done := once.Recorded(q.Seal())
-	if done == nil || done.Failed || done.Value != stale {
-		return nil
-	}
-	if err := done.Kind.Check(key, once.KindCache); err != nil {
-		return err
-	}
-	defer g.stopSharing(key)
-	return g.locks.RemoveSeal(ctx, key, q.Seal())
 }
+
+// maxForgetPause limits the wait of ForgetIf, because the claim of a dead waiter stays queued.
+const maxForgetPause = 128 * time.Millisecond

@@ -11,6 +11,7 @@ configuration on first use. Call configure to set it up from the application's o
 """
 
 from ._cache import Cache
+from ._cached import Cached, CachedFunction
 from ._client import Client
 from ._errors import (
     AlreadyDone,
@@ -36,6 +37,8 @@ __all__ = [
     "AlreadyDone",
     "AttemptsSpent",
     "Cache",
+    "Cached",
+    "CachedFunction",
     "Client",
     "Event",
     "Held",
@@ -56,6 +59,7 @@ __all__ = [
     "acquire_all",
     "acquire_all_async",
     "acquire_async",
+    "cached",
     "close",
     "close_async",
     "configure",
@@ -84,6 +88,7 @@ acquire = _default.acquire
 acquire_all = _default.acquire_all
 acquire_all_async = _default.acquire_all_async
 acquire_async = _default.acquire_async
+cached = _default.cached
 close = _default.close
 close_async = _default.close_async
 configure = _default.configure

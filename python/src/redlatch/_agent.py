@@ -81,6 +81,7 @@ class Supervisor:
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
+        self.unavailable_until = 0.0  # fill avoids the store until then, if it can
         self._current: Agent | None = None
         # A replaced agent lives as long as its holds, which it renews again if it recovers.
         self._agents: weakref.WeakSet[Agent] = weakref.WeakSet()
@@ -111,12 +112,14 @@ class Supervisor:
                 self.settings.on_event = settings.on_event
             else:
                 self.settings, self._current = settings, None
+                self.unavailable_until = 0.0
 
     async def close(self, transport: Transport) -> None:
         """Stop all agents of this process."""
         with self._mutex():
             agents = [agent for agent in self._agents if not agent.process.inherited]
             self._agents.clear()
+            self.unavailable_until = 0.0
             self._current = self.settings.configured_namespace = None
         for agent in agents:
             await agent.close(transport)

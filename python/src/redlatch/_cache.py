@@ -1,19 +1,25 @@
 """Reads and writes an entry in the application's cache, in the format of Go's flight.Cached.
 
-A load writes a random version to one key before it starts, and stores that version with its value
-in another. The value counts only while the two agree, so an earlier load cannot undo a forget.
+A load writes a new version to one key before it starts, and stores that version with its value in
+another. forget replaces the version. A call may use a value if its version was current during the
+call, or if its load began during the call, so an earlier load cannot undo a forget.
+
+The load key, which forget does not change, orders loads and calls without a clock. A load replaces
+the ID there with its own before it starts, and its version is "ID.previous". A load began during a
+call if the call saw the key change to its ID, or saw the ID that it replaced.
 """
 
 import json
 import math
 import os
-from collections.abc import Awaitable, Callable, Coroutine
-from contextlib import suppress
+import re
+from collections.abc import Awaitable, Coroutine
 from typing import Any, NamedTuple, Protocol
 
-from ._errors import LockLost
-
+_FORGOTTEN = b"none"  # replaces the version
 _MAX_LOAD = 3600  # seconds; a longer load shortens the lifetime of its value
+_MAX_VERSION_TTL = 30 * 24 * 3600  # Memcached's limit
+_TOKEN = re.compile(rb"[\w.]+")
 
 
 class Cache(Protocol):
@@ -29,77 +35,154 @@ class Cache(Protocol):
 class Stored(NamedTuple):
     """A value and the version of its load."""
 
-    version: str
+    version: bytes
     value: Any
+    stale: bool = False
 
 
 class Entry:
-    """The two keys of a name, which includes its namespace."""
+    """One call's view of the keys of a name, which includes its namespace."""
 
-    def __init__(self, cache: Cache, name: str, blocking: bool) -> None:
-        self._get, self._set = cache.get, cache.set
-        if not blocking:  # Django's cache has both forms
-            self._get = getattr(cache, "aget", cache.get)
-            self._set = getattr(cache, "aset", cache.set)
+    def __init__(
+        self, cache: Cache, name: str, blocking: bool, keep: float = 0, stale: float = 0
+    ) -> None:
+        self.name = name
+        self._cache = cache
         self._blocking = blocking
-        self._version_key = f"redlatch:version:{name}"
-        self._value_key = f"redlatch:value:{name}"
+        self._keep, self._stale = math.ceil(keep), math.ceil(stale)
+        self._version = b""  # as last read
+        self._usable: set[bytes] = set()  # the IDs of loads whose values this call may use
+        self._loads: list[bytes] = []  # the IDs that it has seen in the load key
 
     async def read(self) -> Stored | None:
-        """Return the current value. An entry that is outdated or damaged is a miss."""
-        version = await self._read(self._version_key)
-        if not version:
+        """Return a value that the call may use. A damaged value is a miss."""
+        if self._stale:
+            version, fresh, copy = await self._read_many("version", "fresh", "stale")
+        else:
+            version, fresh, copy = await self._read("version"), b"", b""
+        self._version = _token(version)
+        if self._version:
+            self._usable.add(self._version.partition(b".")[0])
+        elif not (self._usable or self._loads):
             return None
-        header, _, data = (await self._read(self._value_key)).partition(b"\n")
-        written, _, encoding = header.partition(b" ")
-        if written != version:
-            return None
-        try:
-            return Stored(version.decode(), _decode(encoding, data))
-        except (ValueError, RecursionError):
-            return None
+        if copy and (stored := self._parse(copy)):
+            return Stored(stored.version, stored.value, stored.version != fresh)
+        return self._parse(await self._read("value"))
 
-    async def begin(self, keep: float) -> str:
-        """Return the version for a load that is about to start."""
-        version = os.urandom(16).hex()
-        await self._write(self._version_key, version.encode(), keep + _MAX_LOAD)
+    async def watch(self) -> None:
+        """Read the load key, so that read accepts the loads that begin from now on."""
+        latest = _token(await self._read("load"))
+        if not (latest or self._loads):
+            # A failing cache may report any key as absent, so only a change between IDs counts.
+            latest = await self._replace_load(_new_id())
+        if not latest:
+            return
+        self._loads.append(latest)
+        if latest != self._loads[0]:
+            self._usable.add(latest)
+
+    async def begin(self, stale: Stored | None, locked: bool) -> bytes:
+        """Return the version for a load that is about to start, after watch and read."""
+        if stale and stale.version == self._version:
+            return self._version  # a new one would end the stale value
+        if self._version and not locked:
+            return self._version  # such loads overlap, and must not invalidate each other
+        version = _new_id()
+        if locked:
+            latest = await self._replace_load(version)
+            # After a dropped write, later calls see the previous ID.
+            if latest == version and self._loads:
+                version += b"." + self._loads[-1]
+        lifetime = self._keep + self._stale
+        seconds = lifetime + _MAX_LOAD
+        if self._stale:
+            # Reloads keep the version, and cannot extend it: that write could undo a forget.
+            seconds = max(seconds, min(100 * lifetime, _MAX_VERSION_TTL))
+        await self._write("version", version, seconds)
         return version
 
-    async def store(
-        self, version: str, value: object, keep: float, check: Callable[[], Awaitable[None]]
-    ) -> Stored:
-        """Store a loaded value unless check raises LockLost, and return it as a read would."""
-        encoding, data = _encode(value)
-        entry = b"%b %b\n%b" % (version.encode(), encoding, data)
-        with suppress(LockLost):  # the next holder may have stored a newer value
-            await check()
-            await self._write(self._value_key, entry, keep)
-        return Stored(version, _decode(encoding, data))
+    async def is_current(self, version: bytes) -> bool:
+        """Report whether neither forget nor another load has replaced the version."""
+        return await self._read("version") == version
+
+    async def write(self, version: bytes, encoding: bytes, data: bytes) -> None:
+        """Store an encoded value."""
+        entry = b"%b %b\n%b" % (version, encoding, data)
+        await self._write("value", entry, self._keep)
+        if self._stale:
+            # This is a copy, because readers without stale use the value key as long as it exists.
+            await self._write("stale", entry, self._keep + self._stale)
+            await self._write("fresh", version, self._keep)
 
     async def forget(self) -> None:
         """Invalidate the value, and that of any load in flight."""
-        await self._write(self._version_key, b"none", 1)
+        await self._write("version", _FORGOTTEN, 1)
 
-    async def _read(self, key: str) -> bytes:
-        value = await self._resolve(self._get(key))
-        if isinstance(value, str):  # redis-py with decode_responses
-            return value.encode(errors="surrogateescape")
-        return bytes(value) if isinstance(value, (bytes, bytearray, memoryview)) else b""
+    async def _replace_load(self, load: bytes) -> bytes:
+        """Write an ID to the load key, and return the one that is there afterwards."""
+        await self._write("load", load, _MAX_LOAD)
+        return _token(await self._read("load"))
 
-    async def _write(self, key: str, data: bytes, seconds: float) -> None:
-        await self._resolve(self._set(key, data, math.ceil(seconds)))
+    def _parse(self, entry: bytes) -> Stored | None:
+        header, _, data = entry.partition(b"\n")
+        version, _, encoding = header.partition(b" ")
+        load, _, previous = version.partition(b".")
+        usable = load in self._usable or previous in self._loads
+        try:
+            return Stored(version, decode(encoding, data)) if usable and _token(version) else None
+        except (ValueError, RecursionError):
+            return None
 
-    async def _resolve(self, result: object) -> object:
+    def _key(self, kind: str) -> str:
+        return f"redlatch:{kind}:{self.name}"
+
+    async def _read(self, kind: str) -> bytes:
+        return _bytes(await self._call("get", self._key(kind)))
+
+    async def _read_many(self, *kinds: str) -> list[bytes]:
+        """Read the keys in order, or together if the cache is known to support that."""
+        keys = [self._key(kind) for kind in kinds]
+        if hasattr(self._cache, "aget_many"):  # Django; other libraries' get_many differs
+            found = await self._call("get_many", keys)
+            return [_bytes(found.get(key)) for key in keys]
+        # redis-py, except for its cluster client, whose mget needs all keys in one slot.
+        if hasattr(type(self._cache), "mget") and not hasattr(self._cache, "mget_nonatomic"):
+            return list(map(_bytes, await self._call("mget", keys)))
+        return [await self._read(kind) for kind in kinds]
+
+    async def _write(self, kind: str, data: bytes, seconds: int) -> None:
+        await self._call("set", self._key(kind), data, seconds)
+
+    async def _call(self, method: str, *args: object) -> Any:
+        if not self._blocking and hasattr(self._cache, f"a{method}"):  # Django has both forms
+            method = f"a{method}"
+        result = getattr(self._cache, method)(*args)
         if not isinstance(result, Awaitable):
             return result
         if not self._blocking:
             return await result
         if isinstance(result, Coroutine):
             result.close()
-        raise TypeError("the cache is asynchronous: use fill_async or forget_async")
+        raise TypeError("the cache is asynchronous: use fill_async, forget_async or async def")
 
 
-def _encode(value: object) -> tuple[bytes, bytes]:
+def _new_id() -> bytes:
+    return os.urandom(16).hex().encode()
+
+
+def _bytes(value: object) -> bytes:
+    if isinstance(value, str):  # redis-py with decode_responses
+        return value.encode(errors="surrogateescape")
+    return bytes(value) if isinstance(value, (bytes, bytearray, memoryview)) else b""
+
+
+def _token(data: bytes) -> bytes:
+    """Return the version or ID in a key's data, or nothing."""
+    return data if data != _FORGOTTEN and _TOKEN.fullmatch(data) else b""
+
+
+def encode(value: object) -> tuple[bytes, bytes]:
+    """Return a value's encoding and data."""
     if isinstance(value, str):
         return b"text", value.encode(errors="surrogateescape")
     if isinstance(value, (bytes, bytearray)):
@@ -110,7 +193,8 @@ def _encode(value: object) -> tuple[bytes, bytes]:
         raise TypeError(f"load must return a str, bytes or a JSON value: {error}") from None
 
 
-def _decode(encoding: bytes, data: bytes) -> object:
+def decode(encoding: bytes, data: bytes) -> object:
+    """Return the value for the results of encode."""
     if encoding == b"text":
         return data.decode(errors="surrogateescape")
     if encoding == b"bytes":

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Literal, TypeVar
 
 from . import _elect, _fill, _options, _protocol
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection, run
 from ._cache import Cache
+from ._cached import Cached
 from ._claim import Claim, Duration
 from ._connection import Transport
 from ._events import OnEvent
@@ -238,6 +239,8 @@ class Client:
         *,
         keep: Duration,
         cache: Cache | None = None,
+        stale: Duration | None = None,
+        on_unavailable: Literal["load"] | None = None,
         **options: Unpack[FillOptions],
     ) -> T:
         """Return a cached value. On a miss, one caller runs load and the others wait for it.
@@ -251,13 +254,17 @@ class Client:
             keep: How long the value is cached.
             cache: Stores a str, bytes or JSON value of any size, with get(key) and
                 set(key, value, seconds). Without it, the lock store keeps 2,048 bytes of text.
+            stale: For this long after keep, one caller reloads and the others get the old value.
+                So does that caller if load fails, which is logged. It requires cache.
+            on_unavailable: "load" loads without a lock while the lock store is down.
         """
 
         async def call_load() -> T:
             return load()
 
         claim = _options.fill(name, load, keep, options)
-        value: T = run(_fill.fill(self._supervisor, BlockingConnection, claim, call_load, cache))
+        policy = _fill.policy(cache, stale, on_unavailable)
+        value: T = run(_fill.fill(self._supervisor, BlockingConnection, claim, call_load, policy))
         return value
 
     async def fill_async(
@@ -267,27 +274,51 @@ class Client:
         *,
         keep: Duration,
         cache: Cache | None = None,
+        stale: Duration | None = None,
+        on_unavailable: Literal["load"] | None = None,
         **options: Unpack[FillOptions],
     ) -> T:
         """The asynchronous form of fill. It prefers the cache's aget and aset, if it has them."""
         claim = _options.fill(name, load, keep, options)
-        value: T = await _fill.fill(self._supervisor, multiplexed(), claim, load, cache)
+        policy = _fill.policy(cache, stale, on_unavailable)
+        value: T = await _fill.fill(self._supervisor, multiplexed(), claim, load, policy)
         return value
+
+    def cached(
+        self,
+        name: str,
+        *,
+        keep: Duration,
+        cache: Cache | None = None,
+        stale: Duration | None = None,
+        on_unavailable: Literal["load"] | None = None,
+        **options: Unpack[FillOptions],
+    ) -> Cached:
+        """Cache the results of a def or async def function. See fill for the options.
+
+        The name is a template such as "products/{id}". The decorated function's forget and
+        forget_async take the arguments that the name uses.
+        """
+        template = _options.fill(name, str, keep, options)
+        return Cached(self._supervisor, template, _fill.policy(cache, stale, on_unavailable))
 
     def forget(
         self, name: str, *, cache: Cache | None = None, wait: Duration | None = None
     ) -> None:
         """Invalidate an entry of fill, and the result of a load in progress. Pass the same cache.
 
-        Without a cache, it waits for that load, and raises LockHeld after wait.
+        Without a cache, it needs the lock store, waits for that load, and raises LockHeld after
+        wait.
         """
-        run(_fill.forget(self._supervisor, BlockingConnection, _options.forget(name, wait), cache))
+        claim = _options.forget(name, wait)
+        run(_fill.forget(self._supervisor, BlockingConnection, claim, _fill.policy(cache)))
 
     async def forget_async(
         self, name: str, *, cache: Cache | None = None, wait: Duration | None = None
     ) -> None:
         """The asynchronous form of forget."""
-        await _fill.forget(self._supervisor, multiplexed(), _options.forget(name, wait), cache)
+        claim = _options.forget(name, wait)
+        await _fill.forget(self._supervisor, multiplexed(), claim, _fill.policy(cache))
 
     def who(self, name: str) -> Status:
         """Return the holders and waiters of a lock."""

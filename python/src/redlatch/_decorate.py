@@ -24,7 +24,9 @@ def decorate(
     on_return: Callable[[Any, object], None],
 ) -> Callable[..., Any]:
     """Return a function that runs each call in a new block, and passes its result to on_return."""
-    _check_function(function)
+    check_function(
+        function, "a generator would run without the lock: use a with statement inside it"
+    )
     format_claim = _claim_formatter(template, function)
 
     def call(*args: Any, **kwargs: Any) -> Any:
@@ -45,23 +47,22 @@ def decorate(
     return functools.wraps(function)(call_async if inspect.iscoroutinefunction(function) else call)
 
 
-def _check_function(function: Callable[..., Any]) -> None:
+def check_function(function: Callable[..., Any], generator_error: str) -> None:
+    """Raise TypeError for anything that cannot be decorated."""
     if isinstance(function, (type, staticmethod)) or not callable(function):
         raise TypeError(
             f"cannot decorate a {type(function).__name__}: decorate the function itself"
         )
     for layer in (function, inspect.unwrap(function)):
         if inspect.isgeneratorfunction(layer) or inspect.isasyncgenfunction(layer):
-            raise TypeError(
-                "a generator would run without the lock: use a with statement inside it"
-            )
+            raise TypeError(generator_error)
 
 
 def _claim_formatter(template: Claim, function: Callable[..., Any]) -> Callable[..., Claim]:
     """Return a function that formats a claim's name and slot with the arguments of a call."""
-    format_name = _formatter(template.name, function)
-    format_slot = _formatter(template.fields.get("slot", ""), function)
-    format_names = [_formatter(name, function) for name in template.fields.get("names", ())]
+    format_name = name_formatter(template.name, function)
+    format_slot = name_formatter(template.fields.get("slot", ""), function)
+    format_names = [name_formatter(name, function) for name in template.fields.get("names", ())]
 
     def format_claim(*args: Any, **kwargs: Any) -> Claim:
         if names := sorted({_validate.name("name", f(*args, **kwargs)) for f in format_names}):
@@ -75,24 +76,29 @@ def _claim_formatter(template: Claim, function: Callable[..., Any]) -> Callable[
     return format_claim
 
 
-def _formatter(template: str, function: Callable[..., Any]) -> Callable[..., str]:
-    """Return a function that formats the template with the arguments of a call."""
+def name_formatter(
+    template: str, function: Callable[..., Any], partial: bool = False
+) -> Callable[..., str]:
+    """Return a function that formats the template with a call's arguments, or some of them."""
     fields = [field for _, field, _, _ in string.Formatter().parse(template) if field is not None]
     if not fields:
         name = template.format()
         return lambda *args, **kwargs: name
 
     signature = _signature(function)
-    for field in fields:
-        if re.split(r"[.\[]", field)[0] not in signature.parameters:
+    parameters = [re.split(r"[.\[]", field)[0] for field in fields]
+    for field, parameter in zip(fields, parameters, strict=True):
+        if parameter not in signature.parameters:
             raise ValueError(
                 f"{{{field}}} in {template!r} is not a parameter of the function: "
                 "name a parameter, or double the braces"
             )
 
     def format_name(*args: Any, **kwargs: Any) -> str:
-        bound = signature.bind(*args, **kwargs)
+        bound = (signature.bind_partial if partial else signature.bind)(*args, **kwargs)
         bound.apply_defaults()
+        if partial and (missing := [p for p in parameters if p not in bound.arguments]):
+            raise TypeError(f"{template!r} needs the argument {missing[0]}: pass it by keyword")
         return _NameFormatter().vformat(template, (), bound.arguments)
 
     return format_name

@@ -1,68 +1,67 @@
 """Fills a cache entry without a stampede, with the same records as Go's package flight."""
 
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
-from functools import partial
-from typing import Any
+import os
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, NamedTuple
 
-from . import _clock, _protocol, _validate
+from . import _cache, _clock, _log, _protocol, _validate
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection
 from ._cache import Cache, Entry, Stored
 from ._claim import Claim
 from ._connection import Transport
-from ._errors import AlreadyDone, LockError, LockLost
+from ._errors import AlreadyDone, LockError, LockHeld, LockLost, Unavailable
 from ._held import Run
 
 Load = Callable[[], Awaitable[Any]]
 
 _LOCK_SUFFIX = "@fill"
 _NOTIFY_MS = 5000  # how long the lock store announces a load to its waiters
+_MAX_WAITS = 2  # the load in flight, and one that began during the call
+_RETRY_MS = 2000  # how long a load that can do without the lock retries the store
+_OUTAGE_PAUSE = 5.0  # how long such loads then avoid the store
+
+# The calls that are reloading a stale value. The process ID hides a parent's calls after a fork.
+_reloading: dict[tuple[int, Supervisor, str], object] = {}
+
+
+class Policy(NamedTuple):
+    """Where fill keeps a value, and what it does if there is none."""
+
+    cache: Cache | None
+    stale: float
+    load_if_unavailable: bool
+
+
+def policy(cache: Cache | None, stale: object = None, on_unavailable: object = None) -> Policy:
+    """Validate the arguments of fill that the agent does not receive."""
+    if cache is not None and not all(callable(getattr(cache, m, None)) for m in ("get", "set")):
+        raise TypeError(f"cache must have get and set, but a {type(cache).__name__} does not")
+    seconds = 0 if stale is None else _validate.duration("stale", stale) / 1000
+    if seconds and cache is None:
+        raise ValueError("stale requires cache")
+    if on_unavailable not in (None, "load"):
+        error = ValueError if isinstance(on_unavailable, str) else TypeError
+        raise error(f"on_unavailable must be 'load' or None, not {on_unavailable!r}")
+    return Policy(cache, seconds, on_unavailable == "load")
 
 
 async def fill(
-    supervisor: Supervisor, transport: Transport, claim: Claim, load: Load, cache: Cache | None
+    supervisor: Supervisor, transport: Transport, claim: Claim, load: Load, policy: Policy
 ) -> Any:
     """Return the cached value, or load and store it."""
-    if cache is None:
-        return await _fill_store(supervisor, transport, claim, lambda _: load())
-
-    started = _clock.now()
-    keep = claim.fields["after_ms"] / 1000
-    lock = _validate.name("name", claim.name + _LOCK_SUFFIX)
-    entry = await _entry(supervisor, transport, claim.name, cache)
-    stored: Stored | None
-
-    async def load_into_cache(run: Run) -> str:
-        nonlocal stored
-        stored = await entry.read()
-        if stored is None:
-            version = await entry.begin(keep)
-            check = partial(run._hold.check, transport)
-            stored = await entry.store(version, await load(), keep, check)
-        return stored.version
-
-    announced = None
-    while (stored := await entry.read()) is None:
-        if announced is not None:  # that value has been evicted or forgotten since
-            await supervisor.call(transport, "forget", lock, value=announced)
-        fields = {**claim.fields, "after_ms": _NOTIFY_MS}
-        if (wait := fields["wait_ms"]) != _protocol.FOREVER:
-            fields["wait_ms"] = max(wait - int((_clock.now() - started) * 1000), 0)
-        attempt = claim._replace(name=lock, fields=fields)
-        announced = await _fill_store(supervisor, transport, attempt, load_into_cache)
-        if stored is not None:
-            break
-    return stored.value
+    return await _Request(supervisor, transport, claim, load, policy).run()
 
 
 async def forget(
-    supervisor: Supervisor, transport: Transport, claim: Claim, cache: Cache | None
+    supervisor: Supervisor, transport: Transport, claim: Claim, policy: Policy
 ) -> None:
     """Invalidate the cached value, and that of any load in flight."""
-    if cache is not None:
-        await (await _entry(supervisor, transport, claim.name, cache)).forget()
+    if policy.cache is not None:
+        name = _known_name(supervisor, claim) or await _ask_name(supervisor, transport, claim)
+        await Entry(policy.cache, name, transport is BlockingConnection).forget()
         return
     try:
         run = Run(await acquire(supervisor, transport, claim))  # waits for a load in flight
@@ -74,45 +73,209 @@ async def forget(
         await run._release(transport, failed=True)
 
 
-async def _entry(supervisor: Supervisor, transport: Transport, name: str, cache: Cache) -> Entry:
-    for method in "get", "set":
-        if not callable(getattr(cache, method, None)):
-            raise TypeError(f"cache must have get and set, but a {type(cache).__name__} does not")
+def _known_name(supervisor: Supervisor, claim: Claim) -> str | None:
+    """Return the name with its namespace, or None if that is not known yet."""
     settings = supervisor.settings
     namespace = settings.namespace or settings.configured_namespace
-    if namespace is None:  # only the agent reads the configuration
-        hello = (await supervisor.agent(transport)).process.hello or {}
-        namespace = settings.configured_namespace = hello.get("namespace", "")
-    key = f"{namespace}/{name}" if namespace else name
-    return Entry(cache, key, blocking=transport is BlockingConnection)
+    if namespace is None:
+        return None
+    return _qualify(namespace, claim)
 
 
-async def _fill_store(
-    supervisor: Supervisor,
-    transport: Transport,
-    claim: Claim,
-    load: Callable[[Run], Awaitable[Any]],
-) -> str:
-    """Return the text that the lock store has, or load and store it."""
-    try:
-        run = Run(await acquire(supervisor, transport, claim))
-    except AlreadyDone as done:
-        if not done.failed:
-            return done.result
-        error = LockError(f"{done.by} failed to load {claim.name!r}: {done.result}")
-        error.name = claim.name
-        raise error from None
+async def _ask_name(supervisor: Supervisor, transport: Transport, claim: Claim) -> str:
+    """Return the name with its namespace. Only the agent reads the configuration."""
+    settings = supervisor.settings
+    hello = (await supervisor.agent(transport)).process.hello or {}
+    namespace = settings.configured_namespace = hello.get("namespace", "")
+    return _qualify(namespace, claim)
 
-    failed = True
-    try:
-        run._start(transport, on_lost=None)
-        value: str = await load(run)
+
+def _qualify(namespace: str, claim: Claim) -> str:
+    return f"{namespace}/{claim.name}" if namespace else claim.name
+
+
+class _Outage(Exception):
+    """The lock store is unavailable to a call that can do without it, which has been logged."""
+
+
+class _Request:
+    """One call of fill."""
+
+    _entry: Entry
+    _lock: str
+
+    def __init__(
+        self, supervisor: Supervisor, transport: Transport, claim: Claim, load: Load, policy: Policy
+    ) -> None:
+        self._supervisor = supervisor
+        self._transport = transport
+        self._claim = claim
+        self._load = load
+        self._policy = policy
+        self._started = _clock.now()
+        self._needs_store = not policy.load_if_unavailable
+        self._led = False  # whether it has called _load_entry
+        self._value: Any = None  # the result of that
+
+    async def run(self) -> Any:
+        """Return the value."""
+        claim, (cache, stale, _) = self._claim, self._policy
+        if cache is None:
+            with suppress(_Outage):
+                return await self._fill_store(claim, self._load_text)
+            return await self._load_text(None)
+
+        self._lock = _validate.name("name", claim.name + _LOCK_SUFFIX)
+        name = _known_name(self._supervisor, claim)
+        if name is None:
+            with suppress(_Outage), self._using_store():
+                name = await _ask_name(self._supervisor, self._transport, claim)
+        if name is None:
+            return _cache.decode(*_cache.encode(await self._load()))
+
+        keep = claim.fields["after_ms"] / 1000
+        self._entry = Entry(cache, name, self._transport is BlockingConnection, keep, stale)
+        stored = await self._entry.read()
+        if stored is None:
+            return await self._fill_entry()
+        return await self._refresh(stored.value) if stored.stale else stored.value
+
+    async def _fill_entry(self) -> Any:
+        """Wait for a load, or run one."""
+        await self._entry.watch()
+        waited: set[str] = set()
+        with suppress(_Outage):
+            while True:
+                announced = await self._lead_or_wait(self._remaining_wait())
+                if self._led:
+                    return self._value
+                if stored := await self._reread():
+                    return stored.value
+                waited.add(announced)
+                if len(waited) == _MAX_WAITS:
+                    break
+                await self._dismiss(announced)
+        await self._load_entry(None)
+        return self._value
+
+    async def _refresh(self, old: Any) -> Any:
+        """Reload a stale value. Return it if that fails or another caller is doing it."""
+        key = os.getpid(), self._supervisor, self._entry.name
         try:
-            run.result = value
+            if _reloading.setdefault(key, self) is self:
+                await self._reload()
+        except Exception as error:
+            if self._led or not isinstance(error, LockHeld):
+                message = "reloading %r failed, so its stale value is used"
+                _log.warning(message, self._claim.name, exc_info=True)
+            return old
+        finally:
+            if _reloading.get(key) is self:
+                del _reloading[key]
+        return self._value if self._led else old
+
+    async def _reload(self) -> None:
+        self._needs_store = False
+        with suppress(_Outage):
+            announced = await self._lead_or_wait(0)
+            if not self._led:  # the announcement of the last load has outlasted its value
+                await self._dismiss(announced)
+                await self._lead_or_wait(0)
+            return
+        if self._policy.load_if_unavailable:
+            await self._load_entry(None)
+
+    def _remaining_wait(self) -> int:
+        wait: int = self._claim.fields["wait_ms"]
+        if wait == _protocol.FOREVER:
+            return wait
+        return max(wait - int((_clock.now() - self._started) * 1000), 0)
+
+    async def _lead_or_wait(self, wait_ms: int) -> str:
+        """Load the entry under its lock, or wait for another load. Return the load's version."""
+        fields = {**self._claim.fields, "after_ms": _NOTIFY_MS, "wait_ms": wait_ms, "notice": True}
+        claim = self._claim._replace(name=self._lock, fields=fields)
+        return await self._fill_store(claim, self._load_entry)
+
+    async def _dismiss(self, announced: str) -> None:
+        """Remove the announcement of a load, so that the next one can start."""
+        with self._using_store():
+            await self._supervisor.call(self._transport, "forget", self._lock, value=announced)
+
+    async def _reread(self) -> Stored | None:
+        await self._entry.watch()
+        return await self._entry.read()
+
+    async def _load_entry(self, run: Run | None) -> str:
+        """Set the value and return its version. Load it unless another load has just stored one."""
+        self._led = True
+        stored = await self._reread()
+        if stored and not stored.stale:
+            self._value = stored.value
+            return stored.version.decode()
+        version = await self._entry.begin(stored, locked=run is not None)
+        encoded = _cache.encode(await self._load())
+        self._value = _cache.decode(*encoded)  # as other callers receive it
+        # Without the lock, the cache may have a newer value.
+        with suppress(LockLost):
+            if run:
+                await run._hold.check(self._transport)
+            if run or await self._entry.is_current(version):
+                await self._entry.write(version, *encoded)
+        return version.decode()
+
+    async def _load_text(self, _: Run | None) -> str:
+        value = await self._load()
+        try:
+            return _validate.result(value)
         except (TypeError, ValueError) as invalid:
             raise type(invalid)(f"{invalid}; for any size or type, pass cache=") from None
-        failed = False
-    finally:
-        with suppress(LockLost):  # the lock only avoids duplicate work, so the value is still good
-            await run._release(transport, failed)
-    return value
+
+    async def _fill_store(self, claim: Claim, load: Callable[[Run], Awaitable[str]]) -> str:
+        """Return the text that the lock store has, or load and store it."""
+        if not self._needs_store:
+            claim = claim._replace(fields={**claim.fields, "retry_ms": _RETRY_MS})
+        try:
+            with self._using_store():
+                run = Run(await acquire(self._supervisor, self._transport, claim))
+        except AlreadyDone as done:
+            if not done.failed:
+                return done.result
+            error = LockError(f"{done.by} failed to load {claim.name!r}: {done.result}")
+            error.name = claim.name
+            raise error from None
+
+        failed = True
+        try:
+            run._start(self._transport, on_lost=None)
+            run.result = await load(run)
+            failed = False
+        finally:
+            with suppress(LockLost):  # the lock only avoids duplicate work, so the value is good
+                await run._release(self._transport, failed)
+        return run.result
+
+    @contextmanager
+    def _using_store(self) -> Iterator[None]:
+        """Raise _Outage for Unavailable if the call can do without the store.
+
+        For a while afterwards, such calls do not try the store. Then one of them does.
+        """
+        supervisor = self._supervisor
+        if self._needs_store:
+            yield
+            return
+        if until := supervisor.unavailable_until:
+            if _clock.now() < until:
+                raise _Outage
+            supervisor.unavailable_until = _clock.now() + _OUTAGE_PAUSE
+        try:
+            yield
+        except Unavailable as error:
+            supervisor.unavailable_until = _clock.now() + _OUTAGE_PAUSE
+            _log.warning("loads avoid the lock store for %g s: %s", _OUTAGE_PAUSE, error)
+            raise _Outage from error
+        except LockError:
+            supervisor.unavailable_until = 0.0
+            raise
+        supervisor.unavailable_until = 0.0

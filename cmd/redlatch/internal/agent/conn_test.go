@@ -44,6 +44,8 @@ var badRequests = []struct {
 	{`{"id":99,"op":"acquire","name":"y","names":["z"],"history":true}`, 99, "one name"},
 	{`{"id":99,"op":"acquire","name":"y","token":""}`, 99, "token"},
 	{`{"id":99,"op":"once","name":"y","per":"day","cache":true}`, 99, "after_ms"},
+	{`{"id":99,"op":"once","name":"y","after_ms":9,"notice":true}`, 99, "cache"},
+	{`{"id":99,"op":"once","name":"y","after_ms":9,"retry_ms":0}`, 99, "retry_ms"},
 	{`{"id":99,"op":"guard","hold":2,"args_base64":["?"]}`, 99, "base64"},
 	{`{"id":99,"op":"forget"}`, 99, "name"},
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/once"
@@ -16,10 +17,12 @@ type flightGroup struct {
 	flights map[flightKey]*sharedWait
 }
 
-// flightKey has everything that determines whether a record is accepted.
+// flightKey has everything that determines whether a result applies to a request.
 type flightKey struct {
 	lock, fingerprint string
 	cache, after      bool
+	notice            bool // an outdated record does no harm
+	retry             time.Duration
 }
 
 type sharedWait struct {
@@ -47,7 +50,8 @@ func (g *flightGroup) do(ctx context.Context, key flightKey, take func() (*redla
 	case errors.Is(err, once.ErrDone):
 		// The record may have been read, and then removed, before another user joined. Only a
 		// call that started after the last join applies to all.
-		share = !g.stopJoins(key, f)
+		open := g.stopJoins(key, f)
+		share = !open || key.notice
 	case errors.Is(err, redlatch.ErrUnavailable) && ctx.Err() == nil:
 		g.stopJoins(key, f)
 		share = true

@@ -20,6 +20,8 @@ type onceRequest struct {
 	FailedFor   millis `json:"failed_for_ms"`
 	Fingerprint string `json:"fingerprint"`
 	Cache       bool   `json:"cache"`
+	Notice      bool   `json:"notice"`
+	Retry       millis `json:"retry_ms"`
 }
 
 func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
@@ -37,6 +39,10 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 		return invalidf("failed_for_ms requires after_ms and must not exceed it")
 	case r.Cache && !r.After.set:
 		return invalidf("cache requires after_ms")
+	case r.Notice && !r.Cache:
+		return invalidf("notice requires cache")
+	case r.Retry.set && r.Retry.Duration == 0:
+		return invalidf("retry_ms must be greater than 0; omit it to use the default")
 	}
 	if r.After.set {
 		d.History, d.Expect.Every, d.Expect.At = false, 0, "" // cache entries are not jobs, and there can be any number
@@ -48,7 +54,8 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 	p.Locker = s.Locks
 	p.Options = once.Options{Attempts: r.Attempts, KeepFailed: r.KeepFailed || r.FailedFor.Duration > 0, FailedFor: r.FailedFor.Duration, Fingerprint: r.Fingerprint, Cache: r.Cache}
 	h.job.Period = p
-	h.once = &onceJob{session: s, run: &p.Run, key: flightKey{lock, r.Fingerprint, r.Cache, r.After.set}, isCache: r.After.set}
+	key := flightKey{lock, r.Fingerprint, r.Cache, r.After.set, r.Notice, r.Retry.Duration}
+	h.once = &onceJob{session: s, run: &p.Run, key: key, isCache: r.After.set}
 	return h.start(ctx, c)
 }
 
@@ -78,6 +85,7 @@ func (j *onceJob) lock(ctx context.Context, o redlatch.Options, wait time.Durati
 }
 
 func (j *onceJob) take(ctx context.Context, o redlatch.Options, wait bool) (*redlatch.Held, error) {
+	o.RetryFor = cmp.Or(j.key.retry, o.RetryFor)
 	j.run.Options.Lock, j.run.Options.Wait = o, wait
 	return j.run.Take(ctx)
 }

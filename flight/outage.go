@@ -1,0 +1,57 @@
+package flight
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/redlatch/redlatch"
+)
+
+// These are shared with the Python package.
+const (
+	retryFor    = 2 * time.Second // how long a load that can do without the lock retries the store
+	outagePause = 5 * time.Second // how long such loads then avoid the store
+)
+
+var errOutage = fmt.Errorf("%w: it failed recently", redlatch.ErrUnavailable)
+
+// outage remembers that the store is unavailable, so that not every load waits to find that out.
+type outage struct {
+	mu    sync.Mutex
+	until time.Time // zero if the store responded last time
+}
+
+// avoid reports whether the caller should not try the store. After each pause, one caller does.
+func (o *outage) avoid() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	if o.until.IsZero() {
+		return false
+	}
+	if time.Now().Before(o.until) {
+		return true
+	}
+	o.until = time.Now().Add(outagePause)
+	return false
+}
+
+func (o *outage) known() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	return !o.until.IsZero()
+}
+
+func (o *outage) set(until time.Time) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+
+	o.until = until
+}
+
+func (g *Group) recordOutage(err error) {
+	g.outage.set(time.Now().Add(outagePause))
+	g.warn(fmt.Errorf("loads avoid the lock store for %v: %w", outagePause, err))
+}

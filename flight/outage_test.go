@@ -1,0 +1,120 @@
+package flight_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/drivertest"
+	"github.com/redlatch/redlatch/flight"
+	"github.com/redlatch/redlatch/memstore"
+)
+
+// failingGroup returns a Group, its Locker, and a function that starts or ends an outage.
+func failingGroup(t *testing.T, o flight.Options) (*flight.Group, *redlatch.Locker, func(down bool)) {
+	store := drivertest.NewFaulty(memstore.New(), 1, drivertest.Faults{})
+	locks, err := redlatch.New(store, redlatch.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = locks.Close(context.Background()) })
+	o.Warn = func(err error) { t.Log(err) }
+	g, err := flight.New(locks, o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return g, locks, func(down bool) {
+		var faults drivertest.Faults
+		if down {
+			faults.LoseRequest = 1
+		}
+		store.Set(faults)
+	}
+}
+
+func TestOutageDelaysOnlyTheFirstMiss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, locks, setDown := failingGroup(t, flight.Options{LoadIfUnavailable: true})
+		c := flight.WithCache[int](g, new(mapCache))
+		setDown(true)
+		start := time.Now()
+		for i := range 10 {
+			wantValue(t, c, i, i)
+			wantValue(t, c, -1, i)
+			forget(t, c)
+			if got, err := g.Do(t.Context(), "y", time.Minute, constant(fmt.Sprint(i))); got != fmt.Sprint(i) || err != nil {
+				t.Errorf("without a cache: %q, %v", got, err)
+			}
+		}
+		if took := time.Since(start); took != 2*time.Second {
+			t.Errorf("20 misses took %v, want 2s", took)
+		}
+
+		setDown(false)
+		time.Sleep(5 * time.Second)
+		for _, key := range []string{"a", "b"} {
+			_, err := c.Do(t.Context(), key, time.Minute, func(ctx context.Context) (int, error) {
+				_, err := locks.TryLock(t.Context(), key+"@fill", redlatch.Options{})
+				return 0, err
+			})
+			if !errors.Is(err, redlatch.ErrHeld) {
+				t.Errorf("after the outage, the load's lock is not held: %v", err)
+			}
+		}
+	})
+}
+
+func TestUnlockedLoadDoesNotDefeatForget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cache := new(mapCache)
+		var all []*flight.Cached[string]
+		for range 2 {
+			g, _, setDown := failingGroup(t, flight.Options{LoadIfUnavailable: true, Lock: redlatch.Options{RetryFor: time.Millisecond}})
+			setDown(true)
+			all = append(all, flight.WithCache[string](g, cache))
+		}
+		var work sync.WaitGroup
+		work.Go(func() { _, _ = all[0].Do(t.Context(), "x", time.Minute, slow("old")) })
+		time.Sleep(time.Second / 2)
+		forget(t, all[1])
+		wantValue(t, all[1], "new", "new")
+		work.Wait()
+		wantValue(t, all[0], "newer", "new")
+	})
+}
+
+func TestLoadsOwnErrorIsNotAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, _, _ := failingGroup(t, flight.Options{LoadIfUnavailable: true})
+		loads := 0
+		_, err := g.Do(t.Context(), "x", time.Minute, func(context.Context) (string, error) {
+			loads++
+			return "", redlatch.ErrUnavailable
+		})
+		if !errors.Is(err, redlatch.ErrUnavailable) || loads != 1 {
+			t.Errorf("%v after %d loads, want the error of one", err, loads)
+		}
+	})
+}
+
+func TestStaleValueOutlastsAnOutage(t *testing.T) {
+	for load, want := range map[bool]string{false: "old", true: "new"} {
+		synctest.Test(t, func(t *testing.T) {
+			g, _, setDown := failingGroup(t, flight.Options{Stale: time.Hour, LoadIfUnavailable: load})
+			c := flight.WithCache[string](g, new(mapCache))
+			wantValue(t, c, "old", "old")
+			setDown(true)
+			time.Sleep(time.Minute)
+			wantValue(t, c, "new", want)
+			forget(t, c)
+			if _, err := c.Do(t.Context(), "x", time.Minute, constant("")); errors.Is(err, redlatch.ErrUnavailable) == load {
+				t.Errorf("a miss with LoadIfUnavailable %v: %v", load, err)
+			}
+		})
+	}
+}

@@ -1,0 +1,171 @@
+package flight_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/flight"
+	"github.com/redlatch/redlatch/memstore"
+)
+
+// hosts returns eight users of one cache, each with its own Locker.
+func hosts(t *testing.T, cache flight.Cache, o flight.Options) (all []*flight.Cached[int64]) {
+	store := memstore.New()
+	for i := range 8 {
+		all = append(all, flight.WithCache[int64](group(t, store, fmt.Sprint("host", i), o), cache))
+	}
+	return all
+}
+
+// A row is edited twice during each load, and callers arrive at random times.
+func TestCallersOfAFrequentlyForgottenKeyShareLoads(t *testing.T) {
+	for _, stale := range []time.Duration{0, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			seed := rand.Uint64()
+			t.Log("seed", seed, "stale", stale)
+			random := rand.New(rand.NewPCG(seed, 0))
+			all := hosts(t, new(mapCache), flight.Options{Stale: stale})
+			var row, forgotten, loads atomic.Int64
+			var work sync.WaitGroup
+			work.Go(func() {
+				for range 60 {
+					time.Sleep(470 * time.Millisecond)
+					edit := row.Add(1)
+					if err := all[0].Forget(t.Context(), "x"); err != nil {
+						t.Error(err)
+					}
+					forgotten.Store(edit)
+				}
+			})
+			for i := range 200 {
+				arrival := time.Duration(random.Int64N(int64(10 * time.Second)))
+				work.Go(func() {
+					time.Sleep(arrival)
+					oldest, start := forgotten.Load(), time.Now()
+					got, err := all[i%len(all)].Do(t.Context(), "x", time.Minute, func(context.Context) (int64, error) {
+						loads.Add(1)
+						defer time.Sleep(time.Second)
+						return row.Load(), nil
+					})
+					if took := time.Since(start); err != nil || got < oldest || took > 2100*time.Millisecond {
+						t.Errorf("edit %d and %v after %v, want edit %d or later after two loads", got, err, took, oldest)
+					}
+				})
+			}
+			work.Wait()
+			if n := loads.Load(); n > 12 {
+				t.Errorf("%d loads in 12 s, want one at a time", n)
+			}
+		})
+	}
+}
+
+// lossyCache silently drops the writes of keys that have a prefix.
+type lossyCache struct {
+	mapCache
+	drop string
+}
+
+func (c *lossyCache) Set(ctx context.Context, key string, value []byte, ttl time.Duration) error {
+	if strings.HasPrefix(key, c.drop) {
+		return nil
+	}
+	return c.mapCache.Set(ctx, key, value, ttl)
+}
+
+func TestCallerLoadsForItselfAfterTwoDroppedValues(t *testing.T) {
+	for _, drop := range []string{"redlatch:value:", ""} {
+		synctest.Test(t, func(t *testing.T) {
+			all := hosts(t, &lossyCache{drop: drop}, flight.Options{})
+			var work sync.WaitGroup
+			start := time.Now()
+			for i := range 40 {
+				work.Go(func() {
+					got, err := all[i%len(all)].Do(t.Context(), "x", time.Minute, slow[int64](7))
+					if took := time.Since(start); got != 7 || err != nil || took > 3100*time.Millisecond {
+						t.Errorf("dropping %q: %d and %v after %v, want 7 after three loads", drop, got, err, took)
+					}
+				})
+			}
+			work.Wait()
+		})
+	}
+}
+
+// unreliableCache reports the load key as absent once.
+type unreliableCache struct {
+	lossyCache
+	hide bool
+}
+
+func (c *unreliableCache) Get(ctx context.Context, key string) ([]byte, error) {
+	if c.hide && key == "redlatch:load:x" {
+		c.hide = false
+		return nil, nil
+	}
+	return c.lossyCache.Get(ctx, key)
+}
+
+func TestUnreliableLoadKeyDoesNotDefeatForget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cache := &unreliableCache{lossyCache: lossyCache{drop: "nothing"}}
+		c := hosts(t, cache, flight.Options{})[0]
+		for edit := range int64(5) {
+			wantValue(t, c, edit, edit)
+			forget(t, c)
+			cache.drop, cache.hide = "redlatch:load:", edit%2 == 0
+		}
+	})
+}
+
+func TestFirstLoadServesTheCallersThatPrecededIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store, cache := memstore.New(), new(mapCache)
+		locks, _ := redlatch.New(store, redlatch.Config{})
+		held, err := locks.Lock(t.Context(), "x@fill", redlatch.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var loads atomic.Int64
+		var work sync.WaitGroup
+		for i := range 4 {
+			c := flight.WithCache[int64](group(t, store, fmt.Sprint("host", i), flight.Options{}), cache)
+			work.Go(func() {
+				got, err := c.Do(t.Context(), "x", time.Minute, func(ctx context.Context) (int64, error) {
+					return loads.Add(1), c.Forget(ctx, "x")
+				})
+				if got != 1 || err != nil {
+					t.Errorf("load %d, %v; want the first", got, err)
+				}
+			})
+			synctest.Wait()
+		}
+		if err := held.Unlock(); err != nil {
+			t.Error(err)
+		}
+		work.Wait()
+	})
+}
+
+func forget[T any](t *testing.T, c *flight.Cached[T]) {
+	t.Helper()
+	if err := c.Forget(t.Context(), "x"); err != nil {
+		t.Error(err)
+	}
+}
+
+// slow returns a load that takes a second.
+func slow[T any](value T) func(context.Context) (T, error) {
+	return func(context.Context) (T, error) {
+		time.Sleep(time.Second)
+		return value, nil
+	}
+}

@@ -1,0 +1,90 @@
+"""The decorator that caches a function's results."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
+
+from . import _fill, _options, _validate
+from ._agent import Supervisor
+from ._blocking import BlockingConnection, run
+from ._claim import Claim
+from ._transport import multiplexed
+
+P = ParamSpec("P")
+Q = ParamSpec("Q")
+R = TypeVar("R")
+R_co = TypeVar("R_co", covariant=True)
+
+
+class CachedFunction(Protocol[P, R_co]):
+    """A function that is decorated with cached."""
+
+    __name__: str
+
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
+        """Return the cached result, or call the function."""
+
+    @overload
+    def __get__(self, instance: None, owner: type | None = None, /) -> CachedFunction[P, R_co]: ...
+
+    @overload
+    def __get__(
+        self: CachedFunction[Concatenate[Any, Q], R], instance: object, owner: type | None = None, /
+    ) -> CachedFunction[Q, R]: ...
+
+    def forget(self, *args: object, **kwargs: object) -> None:
+        """Invalidate the entry of a call. It needs only the arguments that the name uses."""
+
+    async def forget_async(self, *args: object, **kwargs: object) -> None:
+        """The asynchronous form of forget."""
+
+
+class Cached:
+    """The result of cached: a decorator."""
+
+    def __init__(self, supervisor: Supervisor, template: Claim, policy: _fill.Policy) -> None:
+        self._supervisor = supervisor
+        self._template = template
+        self._policy = policy
+
+    def __call__(self, function: Callable[P, R]) -> CachedFunction[P, R]:
+        """Decorate a function. The name is a str.format template over its parameters."""
+        import inspect
+
+        from ._decorate import check_function, name_formatter
+
+        check_function(function, "a generator cannot be cached: return a list")
+        supervisor, template, policy = self._supervisor, self._template, self._policy
+        call_name = name_formatter(template.name, function)
+        forget_name = name_formatter(template.name, function, partial=True)
+
+        def call(*args: Any, **kwargs: Any) -> Any:
+            async def load() -> object:
+                result = function(*args, **kwargs)
+                if inspect.iscoroutine(result):
+                    result.close()
+                    raise TypeError("a coroutine cannot be cached: use async def")
+                return result
+
+            claim = template._replace(name=_validate.name("name", call_name(*args, **kwargs)))
+            return run(_fill.fill(supervisor, BlockingConnection, claim, load, policy))
+
+        async def call_async(*args: Any, **kwargs: Any) -> Any:
+            load = cast("_fill.Load", functools.partial(function, *args, **kwargs))
+            claim = template._replace(name=_validate.name("name", call_name(*args, **kwargs)))
+            return await _fill.fill(supervisor, multiplexed(), claim, load, policy)
+
+        def forget(*args: object, **kwargs: object) -> None:
+            claim = _options.forget(forget_name(*args, **kwargs), None)
+            run(_fill.forget(supervisor, BlockingConnection, claim, policy))
+
+        async def forget_async(*args: object, **kwargs: object) -> None:
+            claim = _options.forget(forget_name(*args, **kwargs), None)
+            await _fill.forget(supervisor, multiplexed(), claim, policy)
+
+        wrapper = call_async if inspect.iscoroutinefunction(function) else call
+        functools.update_wrapper(wrapper, function)
+        vars(wrapper).update(forget=forget, forget_async=forget_async)
+        return cast("CachedFunction[P, R]", wrapper)
