@@ -23,6 +23,9 @@ import (
 //
 // A call returns when its context ends, even if the client library would not. It may still take
 // effect afterward. A store does not retry, because only the caller knows how much time remains.
+// The exception is a stale connection, which says nothing about the service: after a reset, or on a
+// demoted server, a store repeats a call until it has tried one new connection. It may leave that to
+// the caller for a Leave, whose second copy cannot tell a release from a loss.
 //
 // Errors are the service's own, wrapped in a [*Fault] if the store can classify them. A lock that
 // has another holder is reported in a Standing, never as an error.

@@ -26,7 +26,8 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 		return lease.Standing{}, errVote
 	}
 	for {
-		r, err := s.joins.Do(ctx, s.keyspace(name), c)
+		r, resent, err := reconnecting(s, func() (joinResult, error) { return s.joins.Do(ctx, s.keyspace(name), c) })
+		r.Once = r.Once && !resent
 		if err != nil || !r.repeated {
 			return r.Standing, cmp.Or(err, r.err)
 		}

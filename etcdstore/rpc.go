@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -44,6 +45,20 @@ func call[T any](ctx context.Context, s *Store, rpc func(context.Context) (T, er
 	}
 }
 
+// connectionLost matches the errors of a request whose connection failed. gRPC keeps only their text.
+var connectionLost = regexp.MustCompile(`error reading from server|keepalive ping failed|transport is closing`)
+
+// reconnecting calls f, which must be safe to repeat, and repeats it after a lost connection. The
+// connection to each member may be stale.
+func reconnecting[T any](s *Store, f func() (T, error)) (v T, repeated bool, err error) {
+	for attempt := 0; ; attempt++ {
+		v, err = f()
+		if err == nil || !connectionLost.MatchString(err.Error()) || attempt >= len(s.client.Endpoints()) {
+			return v, attempt > 0, err
+		}
+	}
+}
+
 // hedge is call for an idempotent request. It sends further copies while there is no response,
 // because a member that is paused, or not yet aware of its isolation, accepts requests and hangs.
 // latency is the moving average for this kind of request, a time.Duration.
@@ -66,7 +81,7 @@ func hedge[T any](ctx context.Context, s *Store, latency *atomic.Int64, rpc func
 	for hedges := 0; ; hedges++ {
 		work.Go(func() {
 			sent := elapsed.Now()
-			resp, err := call(ctx, s, rpc)
+			resp, _, err := reconnecting(s, func() (T, error) { return call(ctx, s, rpc) })
 			if err == nil {
 				latency.Store((3*latency.Load() + int64(elapsed.Now().Sub(sent))) / 4)
 			}

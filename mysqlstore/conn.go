@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	sqldriver "database/sql/driver"
 	"errors"
+	"fmt"
 	"reflect"
 	"sync"
 	"time"
@@ -152,6 +153,9 @@ func queryRow(ctx context.Context, conn *sql.Conn, columns string, dest ...any) 
 	// The LIMIT overrides sql_select_limit.
 	err := query(ctx, conn, "SELECT "+sessionSQL+", "+columns+" LIMIT 1",
 		func() { result = sessionErrors[session] }, append([]any{&session}, dest...)...)
+	if errors.Is(err, mysql.ErrInvalidConn) {
+		return fmt.Errorf("%w: %w", sqldriver.ErrBadConn, err) // a read is safe to repeat
+	}
 	if err != nil {
 		return err
 	}

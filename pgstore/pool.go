@@ -20,7 +20,7 @@ type appPool struct{ *pgxpool.Pool }
 func (p appPool) size() int { return int(p.Stat().TotalConns()) }
 
 func (p appPool) withConn(ctx context.Context, f func(*pgx.Conn) error) error {
-	return p.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return f(c.Conn()) })
+	return p.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return markLost(ctx, c.Conn(), f(c.Conn())) })
 }
 
 // pgxDB is a database backed by pgx. It uses the pool's execution mode, which usually prepares

@@ -98,14 +98,19 @@ func (p *privatePool) withConn(ctx context.Context, f func(*pgx.Conn) error) err
 		data := c.PgConn().CustomData()
 		delete(data, unreplicatedKey)
 		err := f(c)
-		switch {
-		case data[unreplicatedKey] != nil:
+		if data[unreplicatedKey] != nil {
 			return errUnreplicated
-		case err != nil && c.IsClosed() && ctx.Err() == nil && state(err) != readOnly:
-			return fmt.Errorf("%w: %w", errConnLost, err)
 		}
-		return err
+		return markLost(ctx, c, err)
 	})
+}
+
+// markLost adds errConnLost to the error of a statement that lost its connection.
+func markLost(ctx context.Context, c *pgx.Conn, err error) error {
+	if err != nil && c.IsClosed() && ctx.Err() == nil && state(err) != readOnly {
+		return fmt.Errorf("%w: %w", errConnLost, err)
+	}
+	return err
 }
 
 func (p *privatePool) addUsers(n int) {

@@ -34,6 +34,13 @@ func (d *sqlDB) withConn(ctx context.Context, f func(*sql.Conn) error) error {
 		d.unprepared.Store(true)
 	case state(err) == readOnly:
 		_ = c.Raw(func(any) error { return driver.ErrBadConn }) // removes c from the pool
+	case err != nil:
+		_ = c.Raw(func(raw any) error {
+			if conn, ok := raw.(*stdlib.Conn); ok {
+				err = markLost(ctx, conn.Conn(), err)
+			}
+			return nil
+		})
 	}
 	return err
 }

@@ -46,6 +46,8 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 	defer s.mu.Unlock()
 	k.Doubt = k.Doubt || res.err != nil || !s.kind.Direct
 	switch {
+	case connectionLost(res.err):
+		return lease.Standing{}, nil
 	case res.err != nil && (res.applied || ctx.Err() != nil || s.kind.ResentAfter == protocol.NeverResent && protocol.ServerCode(res.err) == ""):
 		return lease.Standing{}, s.explain(k.Name, res.err)
 	case !res.applied:

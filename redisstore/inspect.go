@@ -17,7 +17,7 @@ import (
 // remaining.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	for began := elapsed.Now(); ; {
-		q, err := bound.Call(ctx, func() (lease.Queue, error) { return s.operations.Inspect(ctx, s.keys.keys(name, "")) })
+		q, err := reconnecting(ctx, s, func() (lease.Queue, error) { return s.operations.Inspect(ctx, s.keys.keys(name, "")) })
 		if s.retryMigration(ctx, began, err) {
 			continue
 		}

@@ -121,13 +121,14 @@ func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.S
 func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub subscription) (lease.Instant, protocol.Reply, error) {
 	keys := s.keys.keys(k.Name, c.ID)
 	j := protocol.JoinRequest{Claim: c, Channel: sub.in.channel, Marker: sub.marker, Taken: s.taken.Load()}
+	stale := reconnector{store: s}
 	for began := elapsed.Now(); ; {
 		asked := elapsed.Now()
 		r, err := bound.Call(ctx, func() (protocol.Reply, error) { return s.joinWithFloor(ctx, keys, j) })
 		s.mu.Lock()
 		k.Sent(err != nil, elapsed.Now().Sub(asked), s.kind.ResentAfter)
 		s.mu.Unlock()
-		if s.retryMigration(ctx, began, err) {
+		if s.retryMigration(ctx, began, err) || stale.retry(err) {
 			continue
 		}
 		if err != nil {

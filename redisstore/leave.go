@@ -27,6 +27,9 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		s.leaveLocally(name, waited, &st)
 		s.noteSeal(ctx, name, st, protocol.LeaveRequest{ID: id, Seal: seal})
 	}
+	if connectionLost(err) {
+		_, _ = s.Inspect(ctx, name) // discards the other stale connections before the caller retries
+	}
 	return st, err
 }
 
@@ -38,7 +41,7 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 		k, waited := s.forget(name, id)
 		if k != nil && k.Batched && !k.Doubt && seal == (lease.Seal{}) && ctx.Err() == nil {
 			st, err := s.releaseBatched(ctx, k)
-			if stale := (reconnector{store: s}); st.State == lease.Held || err != nil && !stale.retry(err) {
+			if stale := (reconnector{store: s, release: true}); st.State == lease.Held || err != nil && !stale.retry(err) {
 				return st, false, err
 			}
 		}
@@ -97,7 +100,7 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest) (lease.Standing, error) {
 	l.Foreign, l.News = s.opts.Foreign, s.keys.news()
 	keys := s.keys.keys(name, l.ID)
-	stale := reconnector{store: s}
+	stale := reconnector{store: s, release: true}
 	for began := elapsed.Now(); ; {
 		asked := elapsed.Now()
 		r, undone := bound.Call(ctx, func() (protocol.Reply, error) {

@@ -221,15 +221,7 @@ func (s *Store) prune() {
 // Names implements [driver.Store].
 func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		names, err := s.recorded(ctx, prefix)
-		if err == nil && s.opts.Scan {
-			names, err = s.scan(ctx, prefix, names)
-		}
-		if err == nil {
-			_, err = bound.Call(ctx, func() (struct{}, error) {
-				return struct{}{}, protocol.CheckMaster(ctx, s.client, s.keys.index())
-			})
-		}
+		names, err := reconnecting(ctx, s, func() ([]string, error) { return s.candidates(ctx, prefix) })
 		if err != nil {
 			yield("", fault(err))
 			return
@@ -247,6 +239,18 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 			}
 		}
 	}
+}
+
+// candidates returns the names that may be in use. It fails on a replica, whose lists may be outdated.
+func (s *Store) candidates(ctx context.Context, prefix string) ([]string, error) {
+	names, err := s.recorded(ctx, prefix)
+	if err == nil && s.opts.Scan {
+		names, err = s.scan(ctx, prefix, names)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return names, protocol.CheckMaster(ctx, s.client, s.keys.index())
 }
 
 // recorded returns the sorted names from all records and the shared list.
@@ -294,7 +298,7 @@ func (s *Store) recorded(ctx context.Context, prefix string) (names []string, er
 // a cluster's other servers.
 func (s *Store) used(ctx context.Context, names []string) (some []string, err error) {
 	defer func() { protocol.ReloadSlots(ctx, s.client, err) }()
-	return bound.Call(ctx, func() ([]string, error) {
+	return reconnecting(ctx, s, func() ([]string, error) {
 		pipe := s.client.Pipeline()
 		cmds := make([]*redis.IntCmd, len(names))
 		for i, name := range names {

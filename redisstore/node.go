@@ -11,7 +11,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -35,7 +34,7 @@ func (s *Store) Node(ctx context.Context) (lease.Node, error) {
 	if protocol.ClusterOf(s.client) != nil {
 		return lease.Node{}, &driver.Fault{Kind: driver.Refused, Err: errManyServers}
 	}
-	t, err := bound.Call(ctx, func() (nodeInfo, error) { return s.queryNode(ctx, s.client) })
+	t, err := reconnecting(ctx, s, func() (nodeInfo, error) { return s.queryNode(ctx, s.client) })
 	if err != nil {
 		return lease.Node{}, fault(err)
 	}

@@ -228,10 +228,9 @@ func TestPlainCallsWhoseReplyIsLostAreRepeated(t *testing.T) {
 		}
 	}
 	c := claim(long)
-	r.CutReply(second())
-	if _, err := p.Join(t.Context(), "n", c); err == nil {
-		t.Fatal("join: no error, though its reply is lost")
-	}
+	cut := r.CutReply(second())
+	join(t, p.plainStore, "n", c, lease.Held)
+	<-cut.Caught()
 	q, err := p.Inspect(t.Context(), "n")
 	if err != nil || len(q.Holders()) != 1 {
 		t.Fatalf("after the join: %+v, %v", q, err)

@@ -58,7 +58,7 @@ func (s *Store) renewAll(ctx context.Context, refs []driver.Ref) []driver.Outcom
 	return outcomes
 }
 
-// renewSome renews refs in one pipeline, and repeats those that reach a demoted server. Behind a
+// renewSome renews refs in one pipeline, and repeats those that meet a stale connection. Behind a
 // sharding proxy, the others keep their results.
 func (s *Store) renewSome(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	outcomes := s.renewOnce(ctx, refs)
@@ -68,7 +68,7 @@ func (s *Store) renewSome(ctx context.Context, refs []driver.Ref) []driver.Outco
 		var indexes []int
 		for i, out := range outcomes {
 			failure = cmp.Or(failure, out.Err)
-			if protocol.Demoted(out.Err) {
+			if protocol.Demoted(out.Err) || connectionLost(out.Err) {
 				again, indexes = append(again, refs[i]), append(indexes, i)
 			}
 		}

@@ -61,7 +61,7 @@ func TestARenewalNeverShortensAndNeverRevives(t *testing.T) {
 	})
 }
 
-// The renewal is applied but its response is lost. The next renewal succeeds.
+// The renewal is applied but its response is lost. The Store repeats it.
 func TestLostRenewalResponseKeepsLock(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
@@ -71,11 +71,12 @@ func TestLostRenewalResponseKeepsLock(t *testing.T) {
 	c := claim(long)
 	st := join(t, s, "n", c, lease.Held)
 	renewed(t, s, "n", c, st.Ticket) // loads the script
-	r.CutReply(isScript(protocol.RenewScript))
+	trap := r.CutReply(isScript(protocol.RenewScript))
 	ref := driver.Ref{Name: "n", Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: 2 * long}
-	if out := s.Renew(t.Context(), []driver.Ref{ref})[0]; out.Err == nil {
-		t.Errorf("a renewal with a lost response succeeded: %+v", out)
+	if out := s.Renew(t.Context(), []driver.Ref{ref})[0]; out.Err != nil || out.State != lease.Held {
+		t.Errorf("a renewal with a lost response: %+v", out)
 	}
+	<-trap.Caught()
 	if again := renewed(t, s, "n", c, st.Ticket); again.State != lease.Held || again.Lease != ref.TTL {
 		t.Errorf("the next one: %+v", again)
 	}

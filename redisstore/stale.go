@@ -3,28 +3,49 @@ package redisstore
 import (
 	"context"
 	"errors"
+	"io"
 	"net"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
-// When an address moves to a new master, the pooled connections stay on the old one, which is now a
-// replica or hangs. go-redis discards such a connection only after a call has failed on it, and a
-// pool can have more of them than a lease has renewal attempts.
+// A pooled connection is stale if a NAT has forgotten it, or if its address has moved to a new master
+// and the old one is now a replica or hangs. go-redis discards such a connection only after a call has
+// failed on it, and all connections of a pool can be stale at once.
 
-// A reconnector decides whether one renewal or release is repeated on another connection.
+// A reconnector decides whether one call is repeated on another connection.
 type reconnector struct {
 	store        *Store
+	release      bool // a second copy would misread the effect of the first; see decisions/0011
 	tried, limit int
 }
 
-// retry reports whether to repeat a call that ended with err. A replica rejects a call without
-// effect, so the call is repeated on each pooled connection and then on a new one.
+// connectionLost reports whether an established connection was reset or closed.
+func connectionLost(err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return (op.Op == "read" || op.Op == "write") && !op.Timeout()
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
+}
+
+// reconnecting calls f, which must be safe to repeat, until it ends without a stale connection.
+func reconnecting[T any](ctx context.Context, s *Store, f func() (T, error)) (T, error) {
+	for stale := (reconnector{store: s}); ; {
+		v, err := bound.Call(ctx, f)
+		if !stale.retry(err) {
+			return v, err
+		}
+	}
+}
+
+// retry reports whether to repeat a call that ended with err. The call is repeated on each pooled
+// connection and then once on a new one.
 func (r *reconnector) retry(err error) bool {
 	if err == nil {
 		return false
@@ -32,7 +53,10 @@ func (r *reconnector) retry(err error) bool {
 	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
 		r.store.reserve.pingIdle()
 	}
-	if !protocol.Demoted(err) || protocol.ClusterOf(r.store.client) != nil { // a cluster client reloads its slots instead
+	cluster := protocol.ClusterOf(r.store.client) != nil
+	demoted := protocol.Demoted(err) && !cluster                                        // a cluster client reloads its slots instead
+	lost := connectionLost(err) && !r.release && (!cluster || r.store.responded.Load()) // PoolStats needs the slot map
+	if !demoted && !lost {
 		return false
 	}
 	if r.tried == 0 {

@@ -45,12 +45,24 @@ func TestCallsSkipConnectionsToADemotedServer(t *testing.T) {
 			address := servertest.NewLink(t, demoted.Addr(), 0)
 			renewer := withIdleConnections(t, open(&redis.Options{Addr: address.Addr(), PoolSize: 20}))
 			releaser := withIdleConnections(t, open(&redis.Options{Addr: address.Addr(), PoolSize: 20}))
+			joiner := withIdleConnections(t, open(&redis.Options{Addr: address.Addr(), PoolSize: 20}))
+			reader := withIdleConnections(t, open(&redis.Options{Addr: address.Addr(), PoolSize: 20}))
+			lister := withIdleConnections(t, open(&redis.Options{Addr: address.Addr(), PoolSize: 20}))
 			eventually(t, "replication", func() bool { return demoted.Info("replication")["master_link_status"] == "up" })
 			ref := acquire(t, owner, ownName())
 			eventually(t, "the replica to have the lock", func() bool { return mustDo(t, demoted, "GET", "lock:"+ref.Name) != nil })
 			address.Switch(master.Addr())
 			ref.TTL *= 2
 			mustRenew(t, renewer, ref, lease.Held)
+			if _, err := reader.Inspect(t.Context(), ref.Name); err != nil {
+				t.Errorf("Inspect: %v", err)
+			}
+			for _, err := range lister.Names(t.Context(), "") {
+				if err != nil {
+					t.Errorf("Names: %v", err)
+				}
+			}
+			acquire(t, joiner, ownName())
 			if st := leave(t, releaser, ref.Name, ref.Token.ID); st.State != lease.Held {
 				t.Errorf("Leave = %+v", st)
 			}
@@ -81,6 +93,10 @@ func TestOneTimeoutSetsAsideAllHungConnections(t *testing.T) {
 	ref := acquire(t, newStore(t, server.Addr(), Options{}), "n")
 	for name, call := range map[string]func(context.Context, *Store) error{
 		"renewal": func(ctx context.Context, s *Store) error { return s.Renew(ctx, []driver.Ref{ref})[0].Err },
+		"join": func(ctx context.Context, s *Store) error {
+			_, err := s.Join(ctx, "other", lease.Claim{ID: lease.NewID(), TTL: time.Minute, NoWait: true})
+			return err
+		},
 		"release": func(ctx context.Context, s *Store) error {
 			_, err := s.Leave(ctx, "other", lease.NewID(), 0, lease.Seal{})
 			return err

@@ -198,12 +198,28 @@ func call[T any](ctx context.Context, s *Store, f func(*session) (T, error)) (re
 	if err := s.checkOpen(); err != nil {
 		return result, err
 	}
-	result, err = bound.Call(ctx, func() (value T, err error) {
-		err = s.withSession(func(sess *session) (err error) {
-			value, err = f(sess)
-			return err
+	result, _, err = reconnecting(func() (T, error) {
+		return bound.Call(ctx, func() (value T, err error) {
+			err = s.withSession(func(sess *session) (err error) {
+				value, err = f(sess)
+				return err
+			})
+			return value, err
 		})
-		return value, err
 	})
 	return result, s.fault(err)
+}
+
+// reconnecting calls f, and repeats it once if the connection was lost.
+func reconnecting[T any](f func() (T, error)) (v T, repeated bool, err error) {
+	v, err = f()
+	op, _ := errors.AsType[*net.OpError](err)
+	if !errors.Is(err, zk.ErrConnectionClosed) && (op == nil || op.Op != "write") {
+		return v, false, err
+	}
+	v, err = f()
+	if errors.Is(err, zk.ErrNoServer) { // with one server, the client fails its queue before it redials
+		v, err = f()
+	}
+	return v, true, err
 }

@@ -57,8 +57,15 @@ type worker struct {
 
 // do submits r and waits for the result.
 func (s *Store) do(name string, r *request) (lease.Standing, error) {
-	s.submit(name, r)
-	return s.await(r)
+	st, repeated, err := reconnecting(func() (lease.Standing, error) {
+		s.submit(name, r)
+		return s.await(r)
+	})
+	st.Once = st.Once && !repeated
+	if repeated && st.State == lease.Gone {
+		st.Holder = nil // it may be a regular successor, but a release would take it as proof of a loss
+	}
+	return st, err
 }
 
 func (s *Store) submit(name string, requests ...*request) {

@@ -8,6 +8,10 @@ import (
 	"github.com/redlatch/redlatch/internal/bound"
 )
 
+// MaxIdleTime is how long a pool keeps an unused connection. It is shorter than the time after which
+// NATs and firewalls silently drop one.
+const MaxIdleTime = time.Minute
+
 // closeTimeout bounds the wait for a client whose server does not respond.
 const closeTimeout = time.Second
 

@@ -53,6 +53,8 @@ func poolConfig(u storeurl.URL, hooks opener.Options) (*pgxpool.Config, error) {
 	}
 	conn.ConnectTimeout = cmp.Or(u.DialTimeout, conn.ConnectTimeout, timeout)
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec // saves a round trip in short-lived processes, and works through pgbouncer
+	config.MaxConnIdleTime = min(config.MaxConnIdleTime, opener.MaxIdleTime)
+	config.HealthCheckPeriod = min(config.HealthCheckPeriod, opener.MaxIdleTime/4) // closes idle connections
 	config.BeforeConnect = c.beforeConnect
 	return config, nil
 }

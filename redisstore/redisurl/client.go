@@ -65,6 +65,7 @@ func newClusterClient(hooks opener.Options, u storeurl.URL) *client {
 		Dialer:                     o.Dialer,
 		MaxRetries:                 o.MaxRetries,
 		DialerRetries:              o.DialerRetries,
+		ConnMaxIdleTime:            o.ConnMaxIdleTime,
 		ContextTimeoutEnabled:      o.ContextTimeoutEnabled,
 		DisableIdentity:            o.DisableIdentity,
 		MaintNotificationsConfig:   o.MaintNotificationsConfig,
@@ -88,6 +89,7 @@ func newFailoverClient(hooks opener.Options, u storeurl.URL) *client {
 		Dialer:                     o.Dialer,
 		MaxRetries:                 o.MaxRetries,
 		DialerRetries:              o.DialerRetries,
+		ConnMaxIdleTime:            o.ConnMaxIdleTime,
 		ContextTimeoutEnabled:      o.ContextTimeoutEnabled,
 		DisableIdentity:            o.DisableIdentity,
 	})}
@@ -112,6 +114,7 @@ func commonOptions(hooks opener.Options, u storeurl.URL, defaultDialTimeout time
 		Dialer:                     dialer(u, timeout),
 		MaxRetries:                 -1,
 		DialerRetries:              1,
+		ConnMaxIdleTime:            opener.MaxIdleTime,
 		ContextTimeoutEnabled:      true,
 		// Each of these saves a round trip and a permission.
 		DisableIdentity:          true,

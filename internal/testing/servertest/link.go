@@ -7,6 +7,7 @@ import (
 	"context"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -24,6 +25,8 @@ type Link struct {
 	conns   context.Context // canceled to close the current connections
 	cut     context.CancelFunc
 	blocked chan struct{} // non-nil during a partition, and closed at its end
+
+	generation atomic.Int64 // the number of calls to ResetOnUse
 }
 
 // NewLink starts a link to the target address with the given one-way latency. It runs until the
@@ -86,6 +89,26 @@ func (l *Link) Switch(target string) {
 	l.target = target
 }
 
+// ResetOnUse makes the link reset each open connection when its client next sends data, like a NAT
+// that has forgotten it. Until then the connection looks healthy.
+func (l *Link) ResetOnUse() { l.generation.Add(1) }
+
+// A natConn is the link's end of a client's connection.
+type natConn struct {
+	*net.TCPConn
+	link       *Link
+	generation int64
+}
+
+func (c natConn) Read(p []byte) (int, error) {
+	n, err := c.TCPConn.Read(p)
+	if c.generation != c.link.generation.Load() {
+		_ = c.SetLinger(0)
+		return 0, net.ErrClosed
+	}
+	return n, err
+}
+
 // Used reports whether the link has accepted a connection.
 func (l *Link) Used() bool {
 	l.mu.Lock()
@@ -108,6 +131,7 @@ func (l *Link) accept() {
 		if err != nil {
 			return
 		}
+		client = natConn{client.(*net.TCPConn), l, l.generation.Load()}
 		l.mu.Lock()
 		ctx, target := l.conns, l.target
 		l.used = true
