@@ -28,7 +28,7 @@ var layers = map[string][]string{
 	"drivertest":                  {"lease", "driver", "internal/listing"},
 	"memstore":                    {"lease", "driver", "internal/elapsed", "internal/waitlist", "internal/precheck"},
 	"once":                        {".", "lease", "internal/elapsed", "internal/jobrun"},
-	"elect":                       {".", "lease", "internal/elapsed"},
+	"elect":                       {".", "lease", "driver", "internal/elapsed"},
 	"flight":                      {".", "once", "internal/elapsed"},
 	"fence":                       {},
 	"degrade":                     {"lease", "driver", "internal/elapsed", "internal/vote", "internal/listing"},
@@ -99,7 +99,7 @@ var ownTests = map[string][]string{
 	"engine": {"."}, "examples/kvstore": {"."},
 
 	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade", "quorum"},
-	".": {"degrade", "filestore", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once"}, "degrade": {"."}, "elect": {"driver"}, "once": {"driver"}, "fence": {"."}, "flight": {"lease"},
+	".": {"degrade", "filestore", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once"}, "degrade": {"."}, "once": {"driver"}, "fence": {"."}, "flight": {"lease"},
 	"redisstore":          {"redisstore/internal/testclient"},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "mysqlstore/mysqlurl": {".", "lease", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -42,7 +43,8 @@ type Options struct {
 // Run calls lead once per term, with a context that ends when leadership is lost or ctx ends. lead
 // must then return promptly, because the process cannot campaign until it does. If lead returns
 // earlier, the process resigns and Run returns lead's error. After a loss, Run ignores that error
-// and campaigns again, with a backoff that grows while terms are short.
+// and campaigns again, with a backoff that grows while terms are short. It also campaigns again if
+// lead returns the error of an outage, from this lock's Renew or from a redisstore.Guard.
 //
 // Run returns the error of ctx or lead, or a permanent error such as ErrDenied or ErrInvalid. It
 // retries an unavailable store until ctx ends.
@@ -56,8 +58,12 @@ func Run(ctx context.Context, locks *redlatch.Locker, name string, o Options, le
 		if err == nil {
 			start := time.Now()
 			var lost bool
-			if lost, err = term(ctx, held, o, lead); !lost {
+			lost, err = term(ctx, held, o, lead)
+			if !lost && !isOutage(err, name) {
 				return err
+			}
+			if !lost {
+				err = nil
 			}
 			if time.Since(start) > redlatch.DefaultTTL {
 				failures = 0
@@ -74,6 +80,15 @@ func Run(ctx context.Context, locks *redlatch.Locker, name string, o Options, le
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// isOutage reports whether lead failed because the store of the named election was unavailable.
+func isOutage(err error, name string) bool {
+	if op, ok := errors.AsType[*redlatch.Error](err); ok {
+		return op.Name == name && errors.Is(op, redlatch.ErrUnavailable)
+	}
+	fault, ok := errors.AsType[*driver.Fault](err) // a guard does not pass through the Locker
+	return ok && fault.Kind == driver.Unavailable
 }
 
 // retryable lists the errors after which Run campaigns again.

@@ -438,3 +438,42 @@ func TestResignationIsReportedBeforeNextTerm(t *testing.T) {
 		}
 	})
 }
+
+func TestOutageInLeadDoesNotEndTheCampaign(t *testing.T) {
+	fault := &driver.Fault{Kind: driver.Unavailable, Err: errors.New("unreachable")}
+	for _, tt := range []struct {
+		name  string
+		fail  func(context.Context, *redlatch.Locker, *redlatch.Held) error
+		terms int
+	}{
+		{"renewal", func(ctx context.Context, _ *redlatch.Locker, held *redlatch.Held) error {
+			return held.Renew(ctx, 0)
+		}, 2},
+		{"guard", func(context.Context, *redlatch.Locker, *redlatch.Held) error {
+			return fmt.Errorf("tick: %w", fault)
+		}, 2},
+		{"another lock", func(ctx context.Context, locks *redlatch.Locker, _ *redlatch.Held) error {
+			_, err := locks.TryLock(ctx, "other", redlatch.Options{})
+			return err
+		}, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			store := &partitionedStore{Store: memstore.New()}
+			locks := newLocker(t, store, "a")
+			defer func() { _ = locks.Close(t.Context()) }()
+			terms := 0
+			err := elect.Run(t.Context(), locks, "x", elect.Options{}, func(ctx context.Context, held *redlatch.Held) error {
+				terms++
+				if terms > 1 {
+					return nil
+				}
+				store.off.Store(true)
+				defer store.off.Store(false)
+				return tt.fail(ctx, locks, held)
+			})
+			if terms != tt.terms || (err == nil) != (tt.terms == 2) {
+				t.Errorf("%s: Run returned %v after %d terms, want %d", tt.name, err, terms, tt.terms)
+			}
+		})
+	}
+}

@@ -69,9 +69,9 @@ const (
 // script's own, are returned unchanged. As with EVAL, writes that precede an error are not rolled
 // back.
 //
-// The call is sent once. Without a response, the error is a [driver.Fault] of kind Unavailable and
-// the script may have run. A retry is safe if the script deduplicates requests; see
-// [Store.NewGuard].
+// The call is sent once. Without a response, or if the server cannot write for now (as with READONLY
+// or LOADING), the error is wrapped in a [driver.Fault] of kind Unavailable and the script may have
+// run. A retry is safe if the script deduplicates requests; see [Store.NewGuard].
 //
 // On a Cluster, the keys must be in the lock's slot. Give the name and the keys the same hash tag,
 // such as sale/{42} and stock:{42}.
@@ -110,7 +110,7 @@ func (g *Guard) run(ctx context.Context, name, token string, keys []string, args
 	with := append(append(make([]any, 0, len(args)+1), args...), token)
 	reply, err := bound.Call(ctx, func() ([]any, error) { return g.script.RunOnce(ctx, g.s.client, all, with...) })
 	switch {
-	case protocol.ServerCode(err) != "":
+	case protocol.ServerCode(err) != "" && protocol.ServerCode(err) != "READONLY" && !isOutage(err):
 		return nil, err
 	case err != nil:
 		return nil, fault(err)
