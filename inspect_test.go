@@ -3,6 +3,7 @@ package redlatch_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -423,5 +424,19 @@ func TestResumeRejectsALateResponse(t *testing.T) {
 		mustBe(t, err, redlatch.ErrUnavailable)
 		m.set(func(m *faultyStore) { m.late = 0 })
 		mustUnlock(t, held)
+	})
+}
+
+func TestResumeOfAReleasedHoldNamesTheRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, _ := pair(t)
+		held := mustLock(t, a, "x", redlatch.Options{})
+		token := held.Token()
+		mustUnlock(t, held)
+		_, err := b.Resume(t.Context(), "x", token, redlatch.Options{})
+		mustBe(t, err, redlatch.ErrLost)
+		if !strings.Contains(err.Error(), "already released") {
+			t.Errorf("Resume returned %q, which does not mention the release", err)
+		}
 	})
 }

@@ -81,7 +81,11 @@ func (r *request) renewToken(token lease.Token) (st lease.Standing, err error) {
 		if shared && e == nil {
 			out.Holder = nil // a co-holder did not take the lock away
 		}
-		return st, &LostError{Name: name, Loss: lossOf(out.Standing, token.ID)}
+		loss := lossOf(out.Standing, token.ID)
+		if loss.Why == lease.Vanished {
+			loss.Reason = "the token's hold was already released, has expired, or was deleted"
+		}
+		return st, &LostError{Name: name, Loss: loss}
 	}
 	st.Ticket, st.Degraded = token.Ticket, out.Degraded
 	st.Asked, st.Lease = renewal.Proven(out.Standing, sent, r.o.TTL)

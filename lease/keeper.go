@@ -293,7 +293,7 @@ type Loss struct {
 	At     Instant
 	After  time.Duration // Expired, HeldTooLong: the hold's duration; Unreachable, Unsealed: the time without a response
 	By     string        // Taken: the holder; Broken: who broke it
-	Reason string        // Broken: the given reason
+	Reason string        // Broken: the given reason; Vanished: the likely causes, if not the usual ones
 	Cause  error         // Unreachable, Unsealed: the error of the latest renewal or release
 }
 
@@ -314,6 +314,9 @@ func (l *Loss) String() string {
 		return fmt.Sprintf("the release took %v, too long to seal the lock: %v", l.After.Round(time.Millisecond), l.Cause)
 	case HeldTooLong:
 		return fmt.Sprintf("reached the maximum hold time of %v", l.After)
+	}
+	if l.Reason != "" {
+		return l.Reason
 	}
 	return "the store no longer has it (deleted, evicted, or lost in a failover)"
 }

@@ -26,6 +26,7 @@ def test_detached_lock_outlives_its_process(store, monkeypatch, name, redis_url,
     assert not is_held(name)
     with pytest.raises(redlatch.LockLost) as raised, redlatch.resume(name, token):
         pass
+    assert "already released" in str(raised.value)
     assert token not in str(raised.value)
 
 
