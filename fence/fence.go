@@ -17,7 +17,8 @@
 //     atomically.
 //
 // The fences of a name increase as long as the store provides the guarantees in its Features. Only
-// the fence of an exclusive lock is useful: concurrent holders may write in any order.
+// the fence of an exclusive lock is useful: concurrent holders may write in any order. Likewise, guard
+// each resource with one lock. Every window of a job in package once is a lock of its own.
 package fence
 
 import (

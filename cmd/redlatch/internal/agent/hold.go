@@ -143,6 +143,7 @@ func (h *hold) grant(c call) *grant {
 	}
 	g := &grant{Fence: held.Fence(), ValidMS: max(until.Sub(c.received).Milliseconds(), 0), TTLMS: time.Duration(h.ttl.Load()).Milliseconds()}
 	g.Digest = held.Digest()
+	g.Shared = h.options.Shared || h.options.Slots > 1
 	if h.once != nil {
 		g.Lock = held.Name()
 	}

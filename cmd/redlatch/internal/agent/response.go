@@ -42,6 +42,7 @@ type grant struct {
 	ValidMS int64      `json:"valid_ms"`
 	TTLMS   int64      `json:"ttl_ms"`
 	Digest  string     `json:"digest"`
+	Shared  bool       `json:"shared,omitempty"` // a read lock or a semaphore
 	Lock    string     `json:"lock,omitempty"`
 	Locks   []lockInfo `json:"locks,omitempty"`
 }
