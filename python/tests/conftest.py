@@ -7,12 +7,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
+import psycopg
 import pytest
 
 import golang
 import recipes
 import redlatch
 from children import Child, Start
+from restartable import RestartableRedis
 
 
 @pytest.fixture(scope="session")
@@ -38,9 +40,10 @@ def environment(
 
 @pytest.fixture(autouse=True)
 def default_client(environment: None) -> Iterator[None]:
-    """Close the default client after each test, so that the next one reads its own environment."""
+    """Reset the default client after each test, so that the next one reads its own environment."""
     yield
     redlatch.close()
+    redlatch.configure(None, namespace=None, gaps=False, owner=None, profile=None, on_event=None)
 
 
 @pytest.fixture
@@ -73,6 +76,23 @@ def redis_url() -> Iterator[str]:
 def private_redis_url() -> Iterator[str]:
     """The URL of a Redis server that the test may reconfigure, freeze or kill."""
     with golang.start_store("redis") as url:
+        yield url
+
+
+@pytest.fixture
+def restartable_redis(tmp_path: Path) -> Iterator[RestartableRedis]:
+    """A Redis server that the test may restart."""
+    server = RestartableRedis(tmp_path)
+    yield server
+    server.stop()
+
+
+@pytest.fixture(scope="session")
+def postgres_url() -> Iterator[str]:
+    """The URL of a PostgreSQL database that has the table of fences."""
+    with golang.start_store("postgres") as url:
+        with psycopg.connect(url) as connection:
+            connection.execute(redlatch.FENCE_SCHEMA)
         yield url
 
 

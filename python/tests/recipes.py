@@ -29,6 +29,11 @@ def write(file, source):
     Path(file).write_text(source, encoding="utf-8")
 
 
+def append(file, source):
+    with open(file, "a", encoding="utf-8") as module:
+        module.write(f"\n{source}\n")
+
+
 def shell_command(start):
     """Return the only command that starts with the given text."""
     [command] = re.findall(rf"^```sh\n({re.escape(start)}.*)\n```", _PAGE, re.M)

@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 
 PAGE = "<li>café</li>\n" * 14_000  # 210 KB
+REMINDER_INTERVAL = 0.05
 
 
 def migrate():
@@ -62,15 +63,32 @@ def fences(order_id):
     return [int(fence) for fence in path.read_text().split()] if path.exists() else []
 
 
-def update_order(order_id, fence):
+def update_order(order_id: int, fence: int) -> None:
     """Read, pause and write, so that overlapping calls lose an update."""
     earlier = fences(order_id)
     time.sleep(0.002)
     Path(f"order-{order_id}").write_text(" ".join(map(str, [*earlier, fence])))
 
 
-async def update_order_async(order_id, fence):
+async def update_order_async(order_id: int, fence: int) -> None:
     await asyncio.to_thread(update_order, order_id, fence)
+
+
+async def send_reminders(fence: int) -> None:
+    record(f"reminders-{fence}")
+    if len(recorded(f"reminders-{fence}")) == 1:
+        raise ConnectionError("the mail server is down")
+
+
+def export(export_id, fence):
+    """Record the attempt and its fence, and fail as many times as a file says."""
+    event, failures = f"export-{export_id}", Path(f"export-{export_id}.failures")
+    with open(f"order-{export_id}", "a") as log:
+        log.write(f"{fence} ")
+    record(event)
+    if failures.exists() and len(recorded(event)) <= int(failures.read_text()):
+        raise ConnectionError("the file server is down")
+    record(f"exported-{export_id}")
 
 
 def assert_serialized(order_id, updates):

@@ -6,8 +6,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from urllib.parse import urlsplit
 
+import psycopg
 import pytest
 
+import pages
 import recipes
 import redlatch
 import shop
@@ -22,6 +24,8 @@ ALLOWED_HOSTS = ["127.0.0.1"]
 INSTALLED_APPS = ["catalog"]
 ROOT_URLCONF = "urls"
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "db.sqlite3"}}
+DATABASES["default"].update(OPTIONS={"timeout": 300})
+DEBUG = True  # Django then formats each statement with its parameters
 """
 
 URLS = """
@@ -39,11 +43,34 @@ class Migration(migrations.Migration):
     operations = [migrations.RunPython(lambda apps, editor: shop.migrate())]
 """
 
+# Orders are rows, so that a rollback undoes them.
+SHOP = """
+from django.db import connection
+
+def is_processed(order_id):
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT 1 FROM shipments WHERE id = %s", [order_id])
+        return bool(cursor.fetchall())
+
+def process_order(order_id):
+    record(f"processing-{order_id}")
+    connection.cursor().execute("INSERT INTO shipments VALUES (%s)", [order_id])
+"""
+
+# It migrates in gunicorn's master, which saves a process.
+WSGI = """
+from django.core.management import call_command
+from django.core.wsgi import get_wsgi_application
+from django.db import connection
+
+application = get_wsgi_application()
+call_command("migrate")
+connection.cursor().execute("CREATE TABLE shipments (id integer)")
+connection.close()
+"""
+
 MANAGE = "python -m django"
-SERVER = (
-    "gunicorn --preload --workers 2 --timeout 0 --no-control-socket --bind fd://{fd} "
-    "django.core.wsgi:get_wsgi_application()"
-)
+SERVER = "gunicorn --preload --workers 2 --timeout 0 --no-control-socket --bind fd://{fd} site_wsgi"
 
 
 @pytest.fixture
@@ -51,6 +78,8 @@ def locks(project, monkeypatch, private_redis_url):
     """Complete the project, and return a client with the store of its settings."""
     recipes.write("project_settings.py", SETTINGS)
     recipes.write("urls.py", URLS)
+    recipes.write("site_wsgi.py", WSGI)
+    recipes.append("shop.py", SHOP)
     recipes.write("catalog/migrations/__init__.py", "")
     recipes.write("catalog/migrations/0001_initial.py", MIGRATION)
     monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "project_settings")
@@ -60,32 +89,47 @@ def locks(project, monkeypatch, private_redis_url):
         yield client
 
 
-def test_view_processes_an_order_once(locks, binary, private_redis_url):
-    def post(_):
-        while (status := recipes.request(port, "POST", "/orders/42")[0]) == 503:
-            pass  # a slow machine can exceed the view's wait
-        return status
+def post(port):
+    """Process order 42. A slow machine can exceed the view's wait."""
+    while (status := recipes.request(port, "POST", "/orders/42")[0]) == 503:
+        pass
+    return status
 
-    def post_until_started():
-        while True:
-            status, _ = recipes.request(port, "POST", "/orders/43")
-            if status != 503 or shop.recorded("processing-43"):
-                return status
 
+def test_view_processes_an_order_once(locks):
+    recipes.append("project_settings.py", pages.example("docs/python-features.md", "Histogram("))
     with ThreadPoolExecutor(4) as pool, serving(SERVER) as port:
         with shop.blocked("processing-42"):
-            statuses = pool.map(post, range(8))
+            statuses = pool.map(post, [port] * 8)
             until(lambda: shop.recorded("processing-42") and locks.who("orders/42").waiters)
         assert set(statuses) == {204}
-        assert len(shop.recorded("processing-42")) == 1
+    assert len(shop.recorded("processing-42")) == 1
 
-        # A request that loses its lock asks for a retry.
-        with shop.blocked("processing-43"):
-            response = pool.submit(post_until_started)
-            until(lambda: shop.recorded("processing-43"))
-            flags = ["--store", private_redis_url, "--yes", "--reason", "test"]
-            subprocess.run([binary, "break", *flags, "orders/43"], check=True)
-        assert response.result() == 503
+
+def test_view_ships_once_across_a_redis_restart(
+    locks, monkeypatch, postgres_url, restartable_redis
+):
+    def count(query):
+        return database.execute(f"SELECT count(*) FROM {query}").fetchone()[0]
+
+    options = psycopg.conninfo.conninfo_to_dict(postgres_url)
+    settings = {"NAME": options.pop("dbname"), "OPTIONS": options, "ATOMIC_REQUESTS": True}
+    settings["ENGINE"] = "django.db.backends.postgresql"
+    recipes.append("project_settings.py", f"DATABASES['default'] = {settings!r}")
+    monkeypatch.setenv("LOCKS_URL", restartable_redis.url)
+    database = psycopg.connect(postgres_url, autocommit=True)
+    with database, ThreadPoolExecutor(2) as pool, serving(SERVER) as port:
+        with shop.blocked("processing-42"):
+            first = pool.submit(post, port)
+            until(lambda: shop.recorded("processing-42"))
+            restartable_redis.restart()
+            second = pool.submit(post, port)
+            waiting = "pg_locks WHERE NOT granted"
+            until(lambda: count(waiting) or len(shop.recorded("processing-42")) > 1)
+            assert len(shop.recorded("processing-42")) == 1
+        assert (first.result(), second.result()) == (204, 204)
+        assert count("shipments") == 1
+    assert len(shop.recorded("processing-42")) > 1  # the first attempt was rolled back
 
 
 def test_page_is_rendered_once_and_again_after_the_cache_is_cleared(locks):

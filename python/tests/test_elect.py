@@ -2,12 +2,15 @@
 
 import asyncio
 import itertools
+import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import redis
 
 import redlatch
-from support import LONG, command, is_held, kill_agent, until
+from support import LONG, command, is_held, kill_agent, lose, until
 
 CANDIDATE = """
     def lead(held):
@@ -78,21 +81,110 @@ def test_campaign_survives_grants_that_are_lost_before_they_are_read(monkeypatch
 
 
 @pytest.mark.parametrize("error", [KeyError, redlatch.LockLost, redlatch.Unavailable])
-def test_leaders_own_error_ends_the_campaign(error):
+def test_leaders_own_error_ends_the_campaign(error, caplog):
     def lead(held):
         raise error("about another lock")
 
     with pytest.raises(error, match="another lock"):
         redlatch.elect("x", lead)
     assert not is_held("x")
+    assert "the campaign for 'x' has ended" in caplog.text
 
 
-def test_close_ends_the_campaign():
+@pytest.mark.parametrize("options", [{}, {"ttl": -1}])
+def test_failed_task_logs_before_it_is_awaited(caplog, options):
+    async def lead(held):
+        raise ValueError("a bug")
+
+    async def main():
+        task = asyncio.create_task(redlatch.elect_async("x", lead, **options))
+        await asyncio.wait([task])
+        [record] = caplog.records
+        assert (record.levelname, record.exc_info[1]) == ("ERROR", task.exception())
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("call", ["guard", "renew"])
+def test_campaign_survives_a_failover_during_a_call(call, monkeypatch, private_redis_url):
+    monkeypatch.setenv("REDLATCH_URL", private_redis_url)
+    server = redis.Redis.from_url(private_redis_url, socket_timeout=None)
+    errors = []
+
+    def lead(held):
+        if errors:
+            return
+        server.replicaof("127.0.0.1", server.get_connection_kwargs()["port"])
+        try:
+            held.renew() if call == "renew" else held.guard("redis.call('INCR', KEYS[1])", ["n"])
+        except redlatch.LockError as error:
+            errors.append(error)
+            raise
+        finally:
+            server.replicaof("NO", "ONE")
+
+    with server:
+        redlatch.elect("x", lead, ttl=LONG)
+    assert [type(error) for error in errors] == [redlatch.Unavailable]
+
+
+def test_campaign_survives_the_agents_exit_during_a_guard(monkeypatch):
+    monkeypatch.setenv("REDLATCH_URL", "mem:")
+    monkeypatch.setattr("redlatch._watch.in_thread", lambda hold: None)  # only guard notices
+    terms = []
+
+    def lead(held):
+        terms.append(held)
+        if len(terms) > 1:
+            return
+        kill_agent(held)
+        try:
+            held.guard("return 1")
+        except redlatch.Unavailable as error:
+            if sys.version_info >= (3, 11):
+                raise ExceptionGroup("as a TaskGroup does", [error]) from None  # noqa: F821
+            raise
+
+    redlatch.elect("x", lead)
+    assert len(terms) == 2
+
+
+def test_stop_ends_one_waiting_campaign(caplog):
+    stop = threading.Event()
+    with ThreadPoolExecutor() as pool:
+        with redlatch.lock("x") as held:
+            stopped = pool.submit(redlatch.elect, "x", lambda held: "led", stop=stop)
+            other = pool.submit(redlatch.elect, "x", lambda held: "led")
+            until(lambda: stopped.done() or redlatch.who("x").waiters)
+            stop.set()
+            assert stopped.result() is None
+            held.check()
+        assert other.result() == "led"
+    assert not caplog.text
+
+
+def test_stopped_leader_does_not_campaign_again():
+    stop, terms = threading.Event(), []
+
+    def lead(held):
+        terms.append(held)
+        stop.set()
+        lose(held)
+
+    for _ in range(2):
+        assert redlatch.elect("x", lead, stop=stop, on_lost=lambda held: None) is None
+    assert len(terms) == 1
+    with pytest.raises(TypeError, match="Event"):
+        redlatch.elect("x", lead, stop=True)
+
+
+def test_close_ends_the_campaign(caplog):
     with redlatch.lock("x"), redlatch.Client() as client, ThreadPoolExecutor() as pool:
         campaign = pool.submit(client.elect, "x", print)
         until(lambda: redlatch.who("x").waiters)
         client.close()
         assert isinstance(campaign.exception(), redlatch.Unavailable)
+    assert not caplog.text
 
 
 def test_coroutine_needs_elect_async():

@@ -1,8 +1,13 @@
 """Runs the recipes for web servers, task queues and processes on the real frameworks."""
 
+import os
+import signal
 import subprocess
 import sys
+import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
 
 import celery
 import pytest
@@ -13,9 +18,17 @@ import recipes
 import redlatch
 import shop
 from recipes import running, serving
+from support import is_held, until
 
 ORDER = 42
 UPDATES = 24
+
+# The workers import the application's settings again.
+WORKER_TEST = """
+def test_workers_use_the_private_store():
+    batch.multiprocessing.set_start_method("spawn")
+    batch.update_orders([42])
+"""
 
 pytestmark = pytest.mark.usefixtures("project")
 
@@ -46,6 +59,57 @@ def test_fastapi():
         statuses = post_concurrently(port)
     assert set(statuses) <= {200, 409}
     shop.assert_serialized(ORDER, 1 + statuses.count(200))
+
+
+def test_fastapi_scheduler_survives_faults(monkeypatch, restartable_redis):
+    def next_leader():
+        """Wait until a new term has continued after its first job, which fails."""
+        while True:
+            for term in sorted(Path().glob("reminders-*")):
+                if len(runs := shop.recorded(term.name)) > 1 and term not in terms:
+                    terms.append(term)
+                    return runs[0]
+            time.sleep(0.01)
+
+    terms = []
+    monkeypatch.setenv("REDLATCH_URL", restartable_redis.url)
+    monkeypatch.setenv("REDLATCH_TTL", "6s")  # a renewal notices the restart at the latest
+    with serving("uvicorn --fd {fd} api:app"), serving("uvicorn --fd {fd} api:app"):
+        next_leader()
+        until(lambda: redlatch.who("scheduler").waiters)
+        restartable_redis.restart()
+        killed = next_leader()
+        os.kill(killed, signal.SIGKILL)
+        while (leader := next_leader()) == killed:
+            pass
+        os.kill(leader, signal.SIGTERM)
+        assert os.waitpid(leader, 0)[0] == leader
+        until(lambda: not is_held("scheduler"))
+    assert all(len(set(shop.recorded(term.name))) == 1 for term in terms)
+
+
+def test_celery_handoff_survives_retries_and_a_killed_worker(monkeypatch, name, redis_url):
+    monkeypatch.setenv("CELERY_BROKER_URL", redis_url)
+    recipes.append("tasks.py", f"app.conf.task_default_queue = {name!r}")
+    recipes.append("exports.py", "export.default_retry_delay = 0")
+    recipes.write("startup.py", "import exports\nfor n in 1, 2, 3: exports.request_export(n)")
+    recipes.write("export-1.failures", "2")
+    recipes.write("export-2.failures", "100")
+    worker = "celery --app tasks worker --include startup -c 2 --without-mingle --without-gossip"
+    with ExitStack() as stack:
+        with shop.blocked("export-3"):
+            stack.enter_context(running(worker))
+            until(lambda: shop.recorded("exported-1") and shop.recorded("export-3"))
+            until(lambda: len(shop.recorded("export-2")) == 6)
+            os.kill(shop.recorded("export-3")[0], signal.SIGKILL)
+        until(lambda: shop.recorded("exported-3"))
+        until(lambda: not any(is_held(f"exports/{n}") for n in (1, 2, 3)))
+    # Retries continue one hold, so no other request can come between them.
+    assert [(len(fences), len(set(fences))) for fences in map(shop.fences, (1, 2))] == [
+        (3, 1),
+        (6, 1),
+    ]
+    assert len(shop.recorded("exported-3")) == 1
 
 
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
@@ -85,8 +149,10 @@ def test_rq(monkeypatch, name, redis_url):
 
 
 @pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
-def test_multiprocessing(method):
+def test_multiprocessing(method, monkeypatch, redis_url):
+    monkeypatch.setenv("REDLATCH_URL", "invalid:")
     program = (
+        f"import redlatch; redlatch.configure({redis_url!r}); "
         f"import batch, multiprocessing; multiprocessing.set_start_method({method!r}); "
         f"batch.update_orders([{ORDER}] * {UPDATES})"
     )
@@ -96,6 +162,10 @@ def test_multiprocessing(method):
 
 def test_unit_test_recipe_ignores_the_configured_store(monkeypatch):
     monkeypatch.setenv("REDLATCH_URL", "invalid:")
+    monkeypatch.setenv("LOCKS_URL", "invalid:")
+    monkeypatch.setenv("CACHE_URL", "invalid:")
+    recipes.append("batch.py", "import settings")
+    recipes.append("test_batch.py", WORKER_TEST)
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
     result = subprocess.run(
         [sys.executable, "-m", "pytest", "--basetemp=tmp"], stdout=subprocess.PIPE, text=True

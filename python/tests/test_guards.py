@@ -1,19 +1,12 @@
-"""Held.guard on Redis, and Held.guard_transaction on PostgreSQL."""
+"""Held.guard on Redis."""
 
 import asyncio
-import os
-import re
-import signal
 
-import psycopg
 import pytest
 import redis
 
-import golang
-import pages
 import redlatch
-from redlatch import _fence
-from support import LONG, command, freeze
+from support import LONG, command
 
 DEDUCT = "return redis.call('DECRBY', KEYS[1], ARGV[1])"
 
@@ -95,107 +88,3 @@ def test_killed_and_stale_buyers_sell_exactly_the_stock(server, name, start):
 def test_guard_requires_redis():
     with redlatch.lock("x") as held, pytest.raises(redlatch.LockError, match="Redis"):
         held.guard("return 1")
-
-
-@pytest.fixture(scope="module")
-def postgres_url():
-    with golang.start_store("postgres") as url:
-        with psycopg.connect(url) as connection:
-            connection.execute(redlatch.FENCE_SCHEMA)
-            connection.execute("CREATE TABLE writes (writer text)")
-        yield url
-
-
-def test_paused_holder_cannot_write(postgres_url, start):
-    paused = start(f"""
-        import psycopg
-        held = redlatch.acquire("report", ttl=LONG)
-        say("holding")
-        input()
-        try:
-            with psycopg.connect({postgres_url!r}) as connection, connection.cursor() as cursor:
-                held.guard_transaction(cursor)
-                cursor.execute("INSERT INTO writes VALUES ('paused')")
-        except redlatch.LockLost as error:
-            say(error)
-    """)
-    paused.read()
-    freeze(paused.pid)
-    command("break", "report", "--now", "--yes", "--reason", "test")
-    with psycopg.connect(postgres_url) as connection, connection.cursor() as cursor:
-        with redlatch.lock("report") as held:
-            for _ in range(2):
-                held.guard_transaction(cursor)
-                cursor.execute("INSERT INTO writes VALUES ('next')")
-                connection.commit()
-        paused.proceed()
-        os.kill(paused.pid, signal.SIGCONT)
-        assert "a later holder" in paused.read()
-        assert cursor.execute("SELECT writer FROM writes").fetchall() == [("next",)] * 2
-
-
-def test_documented_transaction(postgres_url, monkeypatch, capsys):
-    monkeypatch.setenv("DATABASE_URL", postgres_url)
-    exec(pages.example("docs/python-features.md", "guard_transaction("), {})
-    assert "writing invoices" in capsys.readouterr().out
-
-
-def test_asynchronous_guard_records_each_lock(postgres_url):
-    async def main():
-        connection = await psycopg.AsyncConnection.connect(postgres_url)
-        async with connection, connection.cursor() as cursor, redlatch.lock_all(["a", "b"]) as held:
-            with pytest.raises(TypeError, match="guard_transaction_async"):
-                held.guard_transaction(cursor)
-            await held.guard_transaction_async(cursor)
-            await cursor.execute("SELECT resource, fence FROM redlatch_fences WHERE resource < 'c'")
-            assert dict(await cursor.fetchall()) == held.fences
-
-    asyncio.run(main())
-
-
-def test_guard_outside_a_transaction_is_rejected(postgres_url):
-    with psycopg.connect(postgres_url, autocommit=True) as connection, redlatch.lock("x") as held:
-        with pytest.raises(ValueError, match="autocommit"):
-            held.guard_transaction(connection.cursor())
-        with pytest.raises(TypeError, match="cursor"):
-            held.guard_transaction(connection)
-        with connection.transaction():
-            held.guard_transaction(connection.cursor(), "other")
-        row = connection.execute("SELECT holder FROM redlatch_fences WHERE resource = 'other'")
-        assert row.fetchone() == (held.digest,)
-
-
-@pytest.mark.parametrize("fetches", [False, True])
-def test_guard_asks_the_server_if_the_driver_has_no_transaction_status(postgres_url, fetches):
-    class PlainCursor:
-        def __init__(self, connection):
-            self._execute = connection.execute
-            self.rowcount = -1
-            if fetches:
-                self.fetchall = lambda: self._result.fetchall()
-
-        def execute(self, query, parameters):
-            self._result = self._execute(query, parameters)
-            self.rowcount = self._result.rowcount
-
-    with psycopg.connect(postgres_url, autocommit=True) as connection, redlatch.lock("y") as held:
-        with pytest.raises(psycopg.errors.NoActiveSqlTransaction):
-            held.guard_transaction(PlainCursor(connection))
-        with connection.transaction():
-            held.guard_transaction(PlainCursor(connection))
-        row = connection.execute("SELECT holder FROM redlatch_fences WHERE resource = 'y'")
-        assert row.fetchone() == (held.digest,)
-
-
-@pytest.mark.parametrize(
-    ("file", "sql"),
-    [
-        ("guard", _fence.GUARD),
-        ("schema", _fence.FENCE_SCHEMA),
-        ("mysql_guard", _fence.MYSQL_GUARD),
-        ("mysql_schema", _fence.MYSQL_FENCE_SCHEMA),
-    ],
-)
-def test_statements_equal_those_of_go(file, sql):
-    original = (golang.REPOSITORY / "fence" / f"{file}.sql").read_text()
-    assert sql.split() == re.sub(r"\$\d|\?", "%s", re.sub("--.*", "", original)).split()

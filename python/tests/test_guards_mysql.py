@@ -8,10 +8,13 @@ import pymysql
 import pytest
 from pymysql.constants import CLIENT
 from pymysql.cursors import DictCursor, SSCursor
+from sqlalchemy import create_engine
+from sqlalchemy.ext.asyncio import create_async_engine
 
 import golang
 import pages
 import redlatch
+from databases import check_sqlalchemy
 
 
 @pytest.fixture(scope="module")
@@ -68,6 +71,12 @@ def test_asynchronous_guard_records_each_lock(address):
             assert {row[0].decode(): row[1] for row in await cursor.fetchall()} == held.fences
 
     asyncio.run(main())
+
+
+def test_sqlalchemy(address, name):
+    location = f"root@{address['host']}:{address['port']}/test"
+    check_sqlalchemy(create_engine(f"mysql+pymysql://{location}"), name)
+    check_sqlalchemy(create_async_engine(f"mysql+aiomysql://{location}"), name)
 
 
 def test_django_cursor(address, start):

@@ -1,4 +1,4 @@
-"""configure, events and the less common options."""
+"""Events and the less common options."""
 
 import json
 from contextlib import suppress
@@ -7,36 +7,6 @@ import pytest
 
 import redlatch
 from support import LONG, command, lose
-
-
-@pytest.fixture(autouse=True)
-def default_settings():
-    yield
-    redlatch.configure()
-
-
-def test_configure_applies_to_earlier_decorators(tmp_path):
-    url = (tmp_path / "other").as_uri()
-
-    @redlatch.lock("x")
-    def holders():
-        return redlatch.Client(url).who("shop/x").holders
-
-    with redlatch.lock("x") as earlier:
-        redlatch.configure(url, namespace="shop", owner="web-1")
-        assert [holder.owner for holder in holders()] == ["web-1"]
-        earlier.check()
-
-
-def test_repeated_configure_keeps_the_holds():
-    redlatch.configure(namespace="shop")
-    with redlatch.lock("x") as outer:
-        redlatch.configure(namespace="shop")
-        for invalid in {"namespace": "/"}, {"owner": ""}, {"on_event": 1}, {"url": 1}:
-            with pytest.raises((TypeError, ValueError)):
-                redlatch.configure(**invalid)
-        with redlatch.lock("x", reentrant=True, wait=0) as inner:
-            assert inner.fence == outer.fence
 
 
 def test_profile_selects_settings(monkeypatch, tmp_path):

@@ -81,7 +81,10 @@ async def _request(agent: Agent, transport: Transport, claim: Claim, on_probe: O
     request = _protocol.request(claim.op, name=claim.name, **claim.fields)
     if claim.fields.get("pausable"):
         request.update(_nesting.parent(agent))
-    response = await connection.call(request, None, on_probe)
+    if claim.stop is not None and isinstance(connection, BlockingConnection):
+        response = await connection.call(request, None, on_probe, claim.stop)
+    else:
+        response = await connection.call(request, None, on_probe)
     if "error" in response:
         connection.recycle()
     hold = Hold(agent, connection, claim, _protocol.unwrap(response, claim.name), sent)

@@ -109,7 +109,7 @@ class Supervisor:
         """Use new settings for later calls. Waits and holds keep their agent."""
         with self._mutex():
             if self.settings.same_agent(settings):
-                self.settings.on_event = settings.on_event
+                vars(self.settings).update(vars(settings))  # the agent refers to this object
             else:
                 self.settings, self._current = settings, None
                 self.unavailable_until = 0.0

@@ -10,12 +10,19 @@ from collections.abc import Coroutine
 from typing import Any, TypeVar
 
 from . import _clock, _process, _protocol, _sockets
+from ._claim import Stop
 from ._connection import Connection, OnProbe, Pool
 from ._protocol import Message
 
 T = TypeVar("T")
 
 _MAX_IDLE = 16
+
+STOP_INTERVAL = 0.1  # an event has no descriptor, so it is polled
+
+
+class Stopped(Exception):
+    """The caller's event has ended a wait."""
 
 
 def run(operation: Coroutine[Any, Any, T]) -> T:
@@ -48,11 +55,15 @@ class BlockingConnection(Connection):
         _clock.sleep(seconds)
 
     async def call(
-        self, request: Message, timeout: float | None = None, on_probe: OnProbe = None
+        self,
+        request: Message,
+        timeout: float | None = None,
+        on_probe: OnProbe = None,
+        stop: Stop | None = None,
     ) -> Message:
         try:
             self.send(request)
-            return self._response(request["id"], timeout, on_probe)
+            return self._response(request["id"], timeout, on_probe, stop)
         except BaseException as error:
             self.close()
             # Not OSError: a signal handler's TimeoutError must reach the caller unchanged.
@@ -72,10 +83,12 @@ class BlockingConnection(Connection):
                 if not self._socket.wait(_process.PROBE_INTERVAL * _process.MAX_PROBES, write=True):
                     raise self._process.unresponsive() from None
 
-    def _response(self, request_id: int, timeout: float | None, on_probe: OnProbe) -> Message:
+    def _response(
+        self, request_id: int, timeout: float | None, on_probe: OnProbe, stop: Stop | None
+    ) -> Message:
         probes = 0
         while True:
-            self._socket.wait(_process.PROBE_INTERVAL if timeout is None else timeout)
+            self._wait(_process.PROBE_INTERVAL if timeout is None else timeout, stop)
             try:
                 # Read even after a timeout: under gevent, a late timer can precede the data.
                 responses = self._receive()
@@ -91,6 +104,15 @@ class BlockingConnection(Connection):
             for response in responses:
                 if response["id"] == request_id:
                     return response
+
+    def _wait(self, seconds: float, stop: Stop | None) -> None:
+        if stop is None:
+            self._socket.wait(seconds)
+            return
+        while seconds > 0 and not self._socket.wait(STOP_INTERVAL):
+            if stop.is_set():
+                raise Stopped
+            seconds -= STOP_INTERVAL
 
     def recycle(self) -> None:
         if len(self._idle) < _MAX_IDLE:

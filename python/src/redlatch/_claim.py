@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, Protocol
 
 from ._protocol import Message
 
@@ -10,6 +10,13 @@ Duration = float | timedelta
 
 LossAction = Literal["interrupt", "kill"] | Callable[[Any], object] | None
 """The on_lost option. A function receives the Held."""
+
+
+class Stop(Protocol):
+    """An event that ends a campaign, such as a threading.Event."""
+
+    def is_set(self) -> bool:
+        """Report whether the event has occurred."""
 
 
 class Claim(NamedTuple):
@@ -20,6 +27,7 @@ class Claim(NamedTuple):
     fields: Message
     reentrant: bool = False
     on_lost: LossAction = None
+    stop: Stop | None = None  # ends a blocking wait
 
     @property
     def names(self) -> list[str]:

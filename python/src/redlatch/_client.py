@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal, TypeVar, overload
 
-from . import _elect, _fill, _options, _protocol
+from . import _elect, _fill, _inherit, _options, _protocol
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection, run
 from ._cache import Cache
 from ._cached import Cached
-from ._claim import Claim, Duration
+from ._claim import Claim, Duration, Stop
 from ._connection import Transport
 from ._events import OnEvent
 from ._held import Held
@@ -27,7 +27,7 @@ from ._options import (
     Window,
 )
 from ._protocol import Message
-from ._settings import Settings
+from ._settings import OMITTED, Settings
 from ._status import Status
 from ._transport import multiplexed
 
@@ -65,26 +65,29 @@ class Client:
         self._supervisor = Supervisor(Settings(url, namespace, gaps, owner, profile, on_event))
         del url  # a traceback may show local variables
         self._supervisor.settings.validate()
+        _inherit.register(self._supervisor)
 
     def configure(
         self,
-        url: str | None = None,
+        url: str | None = OMITTED,
         *,
-        namespace: str | None = None,
-        gaps: bool = False,
-        owner: str | None = None,
-        profile: str | None = None,
-        on_event: OnEvent | None = None,
+        namespace: str | None = OMITTED,
+        gaps: bool = OMITTED,
+        owner: str | None = OMITTED,
+        profile: str | None = OMITTED,
+        on_event: OnEvent | None = OMITTED,
     ) -> None:
-        """Replace all of the client's settings; see Client. It makes no call to the store.
+        """Change the client's settings; see Client. It makes no call to the store.
 
-        They also apply to functions that were decorated earlier. Waits and holds in progress
-        continue in their store.
+        With a URL or with no arguments, it replaces all settings, and warns if that drops a
+        namespace or a profile. Any other call changes only what it passes.
+
+        The settings also apply to functions that were decorated earlier, and to multiprocessing
+        children that start later. Waits and holds in progress continue in their store.
         """
-        settings = Settings(url, namespace, gaps, owner, profile, on_event)
+        arguments = Settings(url, namespace, gaps, owner, profile, on_event)
         del url
-        settings.validate()
-        self._supervisor.configure(settings)
+        _inherit.configure(self._supervisor, arguments)
 
     def __repr__(self) -> str:
         return f"<redlatch.Client namespace={self._supervisor.settings.namespace!r}>"
@@ -161,24 +164,49 @@ class Client:
         """
         return Lock(self._supervisor, _options.resume(name, token, options))
 
-    def elect(self, name: str, lead: Callable[[Held], T], **options: Unpack[ElectOptions]) -> T:
+    @overload
+    def elect(
+        self,
+        name: str,
+        lead: Callable[[Held], T],
+        *,
+        stop: None = None,
+        **options: Unpack[ElectOptions],
+    ) -> T: ...
+
+    @overload
+    def elect(
+        self, name: str, lead: Callable[[Held], T], *, stop: Stop, **options: Unpack[ElectOptions]
+    ) -> T | None: ...
+
+    def elect(
+        self,
+        name: str,
+        lead: Callable[[Held], T],
+        *,
+        stop: Stop | None = None,
+        **options: Unpack[ElectOptions],
+    ) -> T | None:
         """Campaign for leadership, and call lead whenever this process becomes the leader.
 
-        If lead returns or raises as the leader, the process resigns and elect does the same. After
-        a loss, `redlatch resign` or an outage, it campaigns again.
+        If lead returns or raises as the leader, the process resigns and elect does the same; an
+        error is also logged. After a loss, `redlatch resign` or an outage, even one that Held.guard
+        or Held.renew raises in lead, it campaigns again.
+
+        Setting stop, a threading.Event, ends the campaign, and elect returns None. A term in
+        progress lasts until lead returns, so lead must watch the event too.
 
         On the main thread, on_lost defaults to "interrupt". On other threads and with gevent, lead
         must call Held.check regularly. It also accepts lock's ttl, max_hold, margin, labels and
         note, which advertises the leader.
         """
-        claim = _options.elect(name, lead, options)
-        return _elect.elect(self._supervisor, claim, lead)
+        return _elect.elect(self._supervisor, name, lead, stop, options)
 
     async def elect_async(
         self, name: str, lead: Callable[[Held], Awaitable[T]], **options: Unpack[ElectOptions]
     ) -> T:
-        """The asynchronous form of elect. A loss cancels lead."""
-        return await _elect.elect_async(self._supervisor, _options.elect(name, lead, options), lead)
+        """The asynchronous form of elect. A loss cancels lead. To stop it, cancel its task."""
+        return await _elect.elect_async(self._supervisor, name, lead, options)
 
     def once(self, name: str, **options: Unpack[OnceOptions]) -> Once:
         """Run a block or function successfully at most once per window, across all hosts.

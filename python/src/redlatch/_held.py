@@ -4,13 +4,14 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
-from . import _clock, _fence, _protocol, _stop, _validate, _watch
+from . import _clock, _fence, _protocol, _sql, _stop, _validate, _watch
 from ._blocking import BlockingConnection, run
 from ._claim import Duration, LossAction
 from ._connection import Transport
-from ._fence import Cursor
+from ._errors import LockLost, Unavailable
 from ._hold import Hold
 from ._protocol import Message
+from ._sql import Database
 from ._transport import multiplexed
 
 Argument = str | bytes | int | float
@@ -107,18 +108,23 @@ class Held:
         """The asynchronous form of guard."""
         return await self._guard(multiplexed(), script, keys, args)
 
-    def guard_transaction(self, cursor: Cursor, resource: str | None = None) -> None:
+    def guard_transaction(self, cursor: Database, resource: str | None = None) -> None:
         """Raise LockLost if a later holder has written the resource, by default the lock's name.
 
         Call it first in a transaction, and roll back if it fails. The next holder's call blocks
-        until the transaction ends. FENCE_SCHEMA creates its table on PostgreSQL, and
+        until the transaction ends. FENCE_SCHEMA creates its table on PostgreSQL and SQLite, and
         MYSQL_FENCE_SCHEMA on MySQL.
-        """
-        run(self._guard_transaction(cursor, resource, blocking=True))
 
-    async def guard_transaction_async(self, cursor: Cursor, resource: str | None = None) -> None:
+        cursor is a DB-API cursor, a SQLAlchemy session or connection, or an asyncpg connection.
+
+        Readers, semaphores and the windows of a job have several holders at once. If one with a
+        higher fence has written, the call renews the lock to confirm it, and can raise Unavailable.
+        """
+        run(self._guard_transaction(BlockingConnection, cursor, resource))
+
+    async def guard_transaction_async(self, cursor: Database, resource: str | None = None) -> None:
         """The asynchronous form of guard_transaction."""
-        await self._guard_transaction(cursor, resource, blocking=False)
+        await self._guard_transaction(multiplexed(), cursor, resource)
 
     def detach(self, ttl: Duration | None = None) -> str:
         """Stop renewing the lock without releasing it, and return a secret token for resume.
@@ -143,18 +149,43 @@ class Held:
         return _protocol.script_result(response.get("result"))
 
     async def _guard_transaction(
-        self, cursor: Cursor, resource: str | None, blocking: bool
+        self, transport: Transport, database: Database, resource: str | None
     ) -> None:
         locks = self._locks()
         if resource is not None and len(locks) > 1:
             raise ValueError("each of several locks guards its own name: omit resource")
+        session = await _sql.session(database, blocking=transport is BlockingConnection)
+        grant = self._hold.grant
+        window = grant.get("lock", "").removeprefix(self._name)
         for lock in locks:
             key = lock["name"] if resource is None else _validate.text("resource", resource)
-            if not await _fence.admits(cursor, key, int(lock["fence"]), lock["digest"], blocking):
-                raise self._hold.lost(
-                    f"a later holder of lock {lock['name']!r} has written {key!r}: "
-                    "roll the transaction back"
-                )
+            token = int(lock["fence"]), lock["digest"]
+            # All windows of a job share this row, because it is the only one that v0.4 checks.
+            admitted = await _fence.admits(session, key, *token)
+            if window and not await _fence.admits(session, key + window, *token):
+                await self._confirm(transport, key, concurrent=False)
+            elif not admitted:
+                await self._confirm(transport, key, bool(window or grant.get("shared")))
+
+    async def _confirm(self, transport: Transport, resource: str, concurrent: bool) -> None:
+        """Raise LockLost for a rejected fence, unless the other writer was a concurrent holder.
+
+        The resource's row is locked, so a successor of a hold that is valid now writes after it.
+        """
+        reason = f"a later holder has written {resource!r}, so roll the transaction back"
+        try:
+            await self._renew(transport, None)
+        except LockLost as loss:
+            raise self._hold.lost(f"{reason}: {loss}") from None
+        except Unavailable:
+            if concurrent:
+                raise
+            raise self._hold.lost(reason) from None
+        if not concurrent:
+            raise self._hold.lost(
+                f"{reason}: the store still confirms lock {self._name!r}, so another lock or "
+                "namespace guards the same resource, or the store has failed over or been replaced"
+            )
 
     def _lock(self) -> Message:
         grant = self._hold.grant

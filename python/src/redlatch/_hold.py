@@ -114,9 +114,12 @@ class Hold:
     async def call(self, transport: Transport, op: str, **fields: object) -> Message:
         """Return the response to a request that has an effect. LockLost means that it had none."""
         self._require_held()
-        response = await self.agent.call(transport, _protocol.request(op, hold=self.id, **fields))
+        request = _protocol.request(op, hold=self.id, **fields)
         try:
-            return _protocol.unwrap(response, self.claim.name)
+            return _protocol.unwrap(await self.agent.call(transport, request), self.claim.name)
+        except Unavailable as error:
+            error.name = self.claim.name
+            raise
         except LockLost as error:
             self._require_held()
             raise self.record_loss(error) from None

@@ -6,3 +6,10 @@ def warning(message: str, *args: object, exc_info: bool = False) -> None:
     import logging
 
     logging.getLogger("redlatch").warning(message, *args, exc_info=exc_info, stacklevel=2)
+
+
+def exception(message: str, *args: object) -> None:
+    """Log an error with the exception that is being handled."""
+    import logging
+
+    logging.getLogger("redlatch").error(message, *args, exc_info=True, stacklevel=2)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Literal, TypedDict
 
 from . import _validate
-from ._claim import Claim, Duration
+from ._claim import Claim, Duration, Stop
 from ._held import Held
 from ._protocol import FOREVER, Message
 
@@ -150,13 +150,15 @@ def resume(name: str, token: str, options: ResumeOptions) -> Claim:
     return _claim("acquire", name, fields)
 
 
-def elect(name: str, lead: object, options: ElectOptions) -> Claim:
+def elect(name: str, lead: object, options: ElectOptions, stop: Stop | None) -> Claim:
     """Validate the arguments of elect."""
     if not callable(lead):
         raise TypeError(f"lead must be a function, not {type(lead).__name__}")
+    if stop is not None and not callable(getattr(stop, "is_set", None)):
+        raise TypeError(f"stop must be a threading.Event, not {type(stop).__name__}")
     fields = _convert(options, ElectOptions.__optional_keys__)
     fields.update(candidate=True, wait_ms=FOREVER)
-    return _claim("acquire", name, fields)
+    return _claim("acquire", name, fields)._replace(stop=stop)
 
 
 def once(name: str, options: OnceOptions) -> Claim:

@@ -1,0 +1,161 @@
+"""configure, and the settings of child processes and pickled functions."""
+
+import multiprocessing
+import pickle
+import subprocess
+import sys
+import warnings
+from pathlib import Path
+
+import cloudpickle
+import pytest
+
+import redlatch
+
+
+@pytest.fixture
+def url(tmp_path):
+    """A store that differs from that of the environment."""
+    return (tmp_path / "configured").as_uri()
+
+
+def assert_locks(url, name):
+    """Check that the default client's lock x is this name in this store."""
+    with redlatch.lock("x"), redlatch.Client(url) as other:
+        assert other.who(name).holders
+
+
+def test_configure_applies_to_earlier_decorators(url):
+    @redlatch.lock("x")
+    def holders():
+        return redlatch.Client(url).who("shop/x").holders
+
+    with redlatch.lock("x") as earlier:
+        redlatch.configure(url, namespace="shop", owner="web-1")
+        assert [holder.owner for holder in holders()] == ["web-1"]
+        earlier.check()
+
+
+def test_repeated_configure_keeps_the_holds():
+    redlatch.configure(namespace="shop")
+    with redlatch.lock("x") as outer:
+        redlatch.configure(namespace="shop")
+        for invalid in {"namespace": "/"}, {"owner": ""}, {"on_event": 1}, {"url": 1}:
+            with pytest.raises((TypeError, ValueError)):
+                redlatch.configure(**invalid)
+        with redlatch.lock("x", reentrant=True, wait=0) as inner:
+            assert inner.fence == outer.fence
+
+
+def test_configure_without_a_url_changes_only_its_arguments(url):
+    events = []
+    redlatch.configure(url, namespace="shop")
+    redlatch.configure(on_event=events.append)
+    redlatch.configure(owner="web-1")
+    assert_locks(url, "shop/x")
+    redlatch.configure(on_event=None, namespace=None)
+    assert_locks(url, "x")
+    assert len(events) == 2
+
+
+@pytest.mark.parametrize("with_url", [False, True])
+def test_configure_replaces_everything_and_warns_of_a_dropped_namespace(url, with_url):
+    events = []
+    redlatch.configure(url, namespace="shop", on_event=events.append)
+    with pytest.warns(UserWarning, match="namespace='shop'") as caught:
+        redlatch.configure(url) if with_url else redlatch.configure()
+    assert caught[0].filename == __file__
+    assert_locks(url if with_url else None, "x")
+    assert not events
+
+
+def test_namespace_can_be_replaced_without_a_warning(url):
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        for namespace in "a", "b", None:
+            redlatch.configure(url, namespace=namespace)
+
+
+# Each module configures on import, and the main block overrides them, as a test's fixture does.
+MODULES = {
+    "settings.py": """
+import redlatch
+redlatch.configure("invalid:")
+client = redlatch.Client("invalid:")
+""",
+    "main.py": """
+import multiprocessing, os, sys
+from concurrent.futures import ProcessPoolExecutor
+import redlatch
+
+redlatch.configure("invalid:")
+client = redlatch.Client()
+
+def report(label):
+    import settings
+    clients = redlatch, client, settings.client
+    print(label, *(len(each.who("x").holders) for each in clients), flush=True)
+
+def child():
+    report("child")
+    with ProcessPoolExecutor(1) as pool:
+        pool.submit(report, "grandchild").result()
+    redlatch.configure(namespace=None)
+    report("reconfigured")
+
+if __name__ == "__main__":
+    import settings
+    multiprocessing.set_start_method(sys.argv[1])
+    process = multiprocessing.Process(target=child)
+    url = input()
+    for each in redlatch, client, settings.client:
+        each.configure(url, namespace="shop", on_event=lambda event: None)
+    process.start()
+    process.join()
+    print("exposed", url in str(os.environ))
+""",
+}
+
+
+@pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
+def test_children_use_their_parents_stores(method, tmp_path, url):
+    for file, source in MODULES.items():
+        Path(tmp_path, file).write_text(source)
+    with redlatch.Client(url) as other, other.lock("shop/x"):
+        args = [sys.executable, "-Werror::UserWarning", "main.py", method]
+        output = subprocess.check_output(args, cwd=tmp_path, input=url, text=True)
+    assert output.splitlines() == [
+        "child 1 1 1",
+        "grandchild 1 1 1",
+        "reconfigured 0 1 1",
+        "exposed False",
+    ]
+
+
+def test_configure_warns_of_children_that_are_already_running(caplog, url):
+    with multiprocessing.get_context("spawn").Pool(1):
+        redlatch.configure(on_event=print)
+        assert not caplog.text
+        redlatch.configure(url)
+    assert "call configure before" in caplog.text
+
+
+def test_function_that_is_pickled_by_value_reenters_its_lock():
+    @redlatch.lock("x", reentrant=True)
+    def update():
+        with redlatch.lock("x", reentrant=True, wait=0), redlatch.Client() as other:
+            with pytest.raises(redlatch.LockHeld):
+                other.acquire("x", reentrant=True, wait=0)
+            with pytest.raises(redlatch.LockHeld, match="deadlock"):
+                redlatch.acquire("x")
+
+    pickle.loads(cloudpickle.dumps(update))()
+
+
+def test_pickled_function_keeps_its_store(url):
+    redlatch.configure(url)
+    pickled = cloudpickle.dumps(redlatch.lock("x", reentrant=True, wait=0)(lambda: None))
+    redlatch.configure()
+    with redlatch.lock("x"), redlatch.Client(url) as other, other.lock("x"):
+        with pytest.raises(redlatch.LockHeld):
+            pickle.loads(pickled)()
