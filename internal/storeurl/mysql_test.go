@@ -27,6 +27,7 @@ func TestMySQLForms(t *testing.T) {
 		{"mysql+mysqldb://app:pw@/shop?unix_socket=/run/a:b.sock", socket, "pw"},
 		{"mariadb+mariadbconnector://app:pw@db/shop", "mariadb://app:xxxxx@db:3306/shop", "pw"},
 		{"mysql2://app:pw@localhost/shop?socket=/run/a:b.sock", socket, "pw"},
+		{"trilogy://app:pw@db/shop", tcp, "pw"},
 		{"mysqlgis://app:pw@%2Frun%2Fa%3Ab.sock/shop", socket, "pw"},
 		{"mysql-connector://app:pw@//run/a:b.sock/shop", socket, "pw"},
 		{"mysql://app:pw@db?database=shop", tcp, "pw"},

@@ -24,6 +24,7 @@ func (q *mysqlQuery) addAll(query string) error {
 		value, encodingErr := url.PathUnescape(encoded)
 		switch err := q.add(name, value); {
 		case errors.Is(err, errUnknownParameter) && isMySQLTuning(normalize(name)):
+			q.url.limitConns(normalize(name), value)
 		case errors.Is(err, errUnknownParameter) && afterPassword:
 			return errors.New("a parameter after the password is unknown: put the password last to see its name, and write '&' in the password as %26")
 		case errors.Is(err, errUnknownParameter):

@@ -15,7 +15,7 @@ func asMySQL(raw string) (scheme, rest string, ok bool) {
 	if strings.HasPrefix(scheme, "jdbc:") {
 		base, _, _ = strings.Cut(base, ":")
 	}
-	if hasScheme && slices.Contains([]string{"mysql", "mariadb", "mysql2", "mysqlgis", "mysql-connector", "prometheus_mysql"}, base) && !strings.Contains(scheme, "@") {
+	if hasScheme && slices.Contains([]string{"mysql", "mariadb", "mysql2", "trilogy", "mysqlgis", "mysql-connector", "prometheus_mysql"}, base) && !strings.Contains(scheme, "@") {
 		if converted, ok := fromDSN(rest, false); ok && !strings.HasPrefix(scheme, "jdbc:") {
 			rest = converted
 		}

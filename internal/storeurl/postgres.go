@@ -113,6 +113,7 @@ func (q *postgresQuery) add(name, encoded string) error {
 	unsupported, isUnsupported := postgresUnsupported[normal]
 	switch {
 	case isPostgresTuning(normal) && !slices.Contains(libpqParameters, lower):
+		q.url.limitConns(normal, value)
 		return nil
 	case !looksLikeAName(normal):
 		return q.url.unknown(name)

@@ -2,13 +2,24 @@ package storeurl
 
 import (
 	"slices"
+	"strconv"
 	"strings"
 )
 
 // isPostgresTuning reports whether a parameter, given by its normalized name, only tunes the
-// application's pool, driver or queries. Such a parameter is ignored.
+// application's pool, driver or queries. Such a parameter is ignored, except by limitConns.
 func isPostgresTuning(name string) bool {
 	return slices.Contains(tuningNames, name) || hasTuningWord(name, tuningWords)
+}
+
+// limitConns lowers u.MaxConns if a tuning parameter limits the application's pool. Other values than
+// positive numbers are ignored, because some drivers use them for "no limit".
+func (u *URL) limitConns(name, value string) {
+	const names = "pool poolsize poolmax poolmaxconns maxpoolsize maximumpoolsize connectionlimit max maxconns maxopenconns maxconnections"
+	n, err := strconv.Atoi(value)
+	if err == nil && n > 0 && (u.MaxConns == 0 || n < u.MaxConns) && slices.Contains(strings.Fields(names), name) {
+		u.MaxConns = n
+	}
 }
 
 func hasTuningWord(name string, words []string) bool {

@@ -87,6 +87,7 @@ type URL struct {
 	Tick     time.Duration // ZooKeeper's tickTime; 0 if not specified
 	Database string        // the URL for pgx, without the user and password; for MySQL, the name
 	Schema   SchemaRequest
+	MaxConns int // the connection limit for PostgreSQL or MySQL; 0 if not specified
 
 	// Settings for MySQL only.
 	OptionalTLS       bool // connect without TLS if the server does not offer it
