@@ -3,7 +3,6 @@ package engine
 import (
 	"encoding/json"
 	"fmt"
-	"math"
 	"math/rand/v2"
 	"time"
 
@@ -75,7 +74,7 @@ func encode(r *record.Record) (Record, error) {
 		end = max(end, q.Claims[i].Expires.UnixMicro())
 	}
 	return Record{
-		Name: r.Name, Version: 1 + rand.Int64N(math.MaxInt64), Data: data,
+		Name: r.Name, Version: 1 + rand.Int64N(minReserved-1), Data: data,
 		Expires: time.UnixMicro(end).Add(retention), Now: q.Now,
 	}, err
 }

@@ -34,7 +34,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	}
 	ahead, moved := 0, driver.Now()
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (lease.Standing, time.Duration, error) {
-		out := s.submit(ctx, name, poll)[0]
+		out := s.submit(name, &request{ctx: ctx, ops: []operation{poll}})[0]
 		if out.Ahead != ahead {
 			ahead, moved = out.Ahead, driver.Now()
 		}
