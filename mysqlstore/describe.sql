@@ -7,4 +7,6 @@ DATABASE(),
     WHERE table_schema = DATABASE() AND table_name = 'redlatch_locks' AND LOWER(column_name) IN ('name', 'version', 'expires', 'queue')
         AND COALESCE(LENGTH(generation_expression), 0) = 0),
 (SELECT GROUP_CONCAT(index_name, ' ', COALESCE(LOWER(column_name), '?'), ' ', COALESCE(sub_part, 0)) FROM information_schema.statistics
-    WHERE table_schema = DATABASE() AND table_name = 'redlatch_locks' AND non_unique = 0)
+    WHERE table_schema = DATABASE() AND table_name = 'redlatch_locks' AND non_unique = 0),
+(SELECT COUNT(*) > 0 FROM information_schema.statistics
+    WHERE table_schema = DATABASE() AND table_name = 'redlatch_locks' AND LOWER(column_name) = 'expires' AND seq_in_index = 1)

@@ -2,7 +2,7 @@
 // and the driver github.com/go-sql-driver/mysql.
 //
 // One row holds the whole queue of a name; package engine describes how it is updated. Acquiring a
-// free lock takes two statements, and so does releasing it. No statement is prepared or runs in a
+// free lock takes two statements, and releasing it takes one. No statement is prepared or runs in a
 // transaction. Waiters poll, and leases expire by the database's clock.
 //
 // # Connections

@@ -17,6 +17,7 @@ const (
 	tableDenied            = 1142
 	noTable                = 1146
 	tooManyUserConnections = 1203
+	accountLimit           = 1226 // of connections, or of statements per hour
 )
 
 var (
@@ -34,7 +35,7 @@ var (
 	refusals = []uint16{1046, 1049, 3159}
 
 	outages = []uint16{
-		tooManyConnections, tooManyUserConnections,
+		tooManyConnections, tooManyUserConnections, accountLimit,
 		1021, 1114, // the disk is full
 		1053, 1317, 1927, 4031, // the server is stopping, or has ended the statement or connection
 		1158, 1159, 1160, 1161, // network errors
@@ -74,7 +75,7 @@ func (b *backend) fault(ctx context.Context, err error) error {
 		err = fmt.Errorf("%w: connect to the primary, and have any proxy send it all statements on %s", err, b.o.Table)
 	case n == tableDenied:
 		err = fmt.Errorf("%w: the user needs SELECT, INSERT, UPDATE and DELETE on %s", err, b.o.Table)
-	case n == tooManyConnections || n == tooManyUserConnections:
+	case n == tooManyConnections || n == tooManyUserConnections || n == accountLimit:
 		err = fmt.Errorf("%w: every process that holds or waits for a lock needs a connection: run fewer at a time, or raise the limit", err)
 	case n == noTable:
 		b.table.Store(nil) // it was dropped, so the next call must look it up again

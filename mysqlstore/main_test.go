@@ -56,6 +56,7 @@ func storeOn(t *testing.T, db *sql.DB, o Options) *Store {
 	t.Helper()
 	s, err := New(db, o)
 	must(t, err)
+	s.backend.sweepTimeout = long
 	t.Cleanup(func() { s.Close() })
 	return s
 }

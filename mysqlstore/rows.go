@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"iter"
-	"strings"
 	"time"
 
 	"github.com/redlatch/redlatch/engine"
@@ -15,14 +14,17 @@ import (
 // set and sql_mode, and unlike placeholders they need no round trip to prepare.
 
 const (
-	// floorName is the key of a row that is not a lock. Its expires is the latest of any deleted row.
+	// floorName is the key of a row that is not a lock. Its expires is the latest of any deleted row,
+	// and its queue is the cursor of sweeps.
 	floorName = "x''"
 
 	// maxQueue is the capacity of a MEDIUMBLOB. Without strict mode, the server truncates more.
 	maxQueue = 1<<24 - 1
 
-	listPage  = 1000
-	sweepPage = 200
+	// afterNames sorts after every name, because no name contains this byte.
+	afterNames = "\xff"
+
+	listPage = 1000
 )
 
 // Load implements engine.Backend.
@@ -48,7 +50,7 @@ func (b *backend) Load(ctx context.Context, name string) (engine.Record, error) 
 
 // Swap implements engine.Backend. A write always changes the version, so the count of affected rows
 // does not depend on clientFoundRows.
-func (b *backend) Swap(ctx context.Context, old, next engine.Record) (swapped bool, err error) {
+func (b *backend) Swap(ctx context.Context, old, next engine.Record) (bool, error) {
 	if len(next.Data) > maxQueue {
 		return false, refusal("the queue of %q would exceed %d bytes: limit its waiters", next.Name, maxQueue)
 	}
@@ -64,27 +66,42 @@ func (b *backend) Swap(ctx context.Context, old, next engine.Record) (swapped bo
 		write = fmt.Sprintf("UPDATE %s SET version = %d, expires = %d, queue = x'%x' WHERE name = x'%x' AND version = %d",
 			t.name, next.Version, next.Expires.UnixMicro(), next.Data, next.Name, old.Version)
 	}
-	write += " AND " + sessionSQL + " = 0"
+	return b.write(ctx, write)
+}
+
+// Reserve implements engine.Reserver.
+func (b *backend) Reserve(ctx context.Context, name string, version int64) error {
+	t, err := b.findTable(ctx, true)
+	if err != nil {
+		return err
+	}
+	_, err = b.write(ctx, fmt.Sprintf("UPDATE %s SET version = %d WHERE name = x'%x' AND version < %[2]d", t.name, version, name))
+	return err
+}
+
+// write runs a statement that ends with a WHERE clause, and reports whether it changed a row.
+func (b *backend) write(ctx context.Context, statement string) (changed bool, err error) {
+	statement += " AND " + sessionSQL + " = 0"
 	err = b.withConn(ctx, func(conn *sql.Conn) error {
-		result, err := conn.ExecContext(ctx, write)
+		result, err := conn.ExecContext(ctx, statement)
 		if err != nil {
 			return err
 		}
 		n, err := result.RowsAffected()
-		swapped = n == 1
+		changed = n == 1
 		return err
 	})
 	if isConflict(err) {
 		return false, nil
 	}
-	return swapped, err
+	return changed, err
 }
 
 // List implements engine.Backend. It holds no connection while it yields.
 func (b *backend) List(ctx context.Context, prefix string) iter.Seq2[engine.Record, error] {
 	return func(yield func(engine.Record, error) bool) {
 		for from := max(prefix, "\x00"); ; {
-			page, err := b.readPage(ctx, from, prefix+"\xff") // no name contains this byte
+			page, err := b.readPage(ctx, from, prefix+afterNames)
 			if err != nil {
 				yield(engine.Record{}, err)
 				return
@@ -118,45 +135,4 @@ func (b *backend) readPage(ctx context.Context, from, to string) (page []engine.
 			func() { page = append(page, rec) }, &rec.Name, &rec.Version, &rec.Data)
 	})
 	return page, err
-}
-
-// Sweep implements engine.Backend. It deletes by key, because a DELETE that scans the table would
-// lock the rows of held locks.
-func (b *backend) Sweep(ctx context.Context) error {
-	t := b.table.Load()
-	for after, more := "", t != nil; more; {
-		err := b.withConn(ctx, func(conn *sql.Conn) error {
-			var keys []string
-			var version, expires, floor int64
-			err := query(ctx, conn, fmt.Sprintf(
-				"SELECT name, version, expires FROM %s WHERE name > x'%x' AND expires < %s AND %s = 0 ORDER BY name LIMIT %d",
-				t.name, after, nowSQL, sessionSQL, sweepPage),
-				func() {
-					keys = append(keys, fmt.Sprintf("name = x'%x' AND version = %d", after, version))
-					floor = max(floor, expires)
-				}, &after, &version, &expires)
-			if more = len(keys) == sweepPage; err != nil || len(keys) == 0 {
-				return err
-			}
-			return deleteRows(ctx, conn, t, keys, floor)
-		})
-		if err != nil && !isConflict(err) {
-			return err
-		}
-	}
-	return nil
-}
-
-// deleteRows raises the floor, and then deletes the rows that match any of the keys.
-func deleteRows(ctx context.Context, conn *sql.Conn, t *table, keys []string, floor int64) error {
-	_, err := conn.ExecContext(ctx, fmt.Sprintf(
-		"INSERT INTO %s (name, version, expires, queue) VALUES (%s, 1, %d, '{}') ON DUPLICATE KEY UPDATE expires = GREATEST(expires, %[3]d)",
-		t.name, floorName, floor))
-	if err != nil {
-		return err
-	}
-	// Only the multiple-table syntax accepts an index hint. MariaDB's safe update mode rejects it.
-	_, err = conn.ExecContext(ctx, fmt.Sprintf(
-		"/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE %s FROM %[1]s FORCE INDEX (PRIMARY) WHERE %s", t.name, strings.Join(keys, " OR ")))
-	return err
 }

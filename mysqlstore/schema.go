@@ -36,9 +36,10 @@ const (
 
 // A table is the result of looking up the lock table.
 type table struct {
-	name   string // qualified and quoted
-	exists bool
-	now    time.Time // the server's time at the lookup
+	name    string // qualified and quoted
+	exists  bool
+	indexed bool      // on expires
+	now     time.Time // the server's time at the lookup
 }
 
 // findTable returns the Store's table. If it is missing, findTable creates it only if create is set.
@@ -91,16 +92,17 @@ func (b *backend) missingTable(reason error) error {
 // describe looks for the table in the connection's database and checks its definition.
 func (b *backend) describe(ctx context.Context, conn *sql.Conn) (*table, error) {
 	var now int64
+	var indexed bool
 	var database, engine, comment, columns, keys sql.NullString
 	err := queryRow(ctx, conn, nowSQL+", "+strings.ReplaceAll(describeSQL, defaultTable, b.o.Table),
-		&now, &database, &engine, &comment, &columns, &keys)
+		&now, &database, &engine, &comment, &columns, &keys, &indexed)
 	if err != nil {
 		return nil, err
 	}
 	if !database.Valid {
 		return nil, refusal("no database is selected: add its name to the DSN or URL")
 	}
-	t := &table{name: quote(database.String) + "." + quote(b.o.Table), exists: engine.Valid, now: time.UnixMicro(now)}
+	t := &table{name: quote(database.String) + "." + quote(b.o.Table), exists: engine.Valid, indexed: indexed, now: time.UnixMicro(now)}
 	if !t.exists {
 		// information_schema also omits a table on which the user has no privileges.
 		_, err := conn.ExecContext(ctx, "SELECT 1 FROM "+t.name+" LIMIT 0")

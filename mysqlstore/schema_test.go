@@ -10,7 +10,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// schema1 is the table that released stores have created, so it must never change.
+// schema1 is the table that released stores have created, so it must never change. Schema adds
+// only an index, which they ignore.
 const schema1 = `(name VARBINARY(200) NOT NULL PRIMARY KEY, version BIGINT NOT NULL, expires BIGINT NOT NULL, queue MEDIUMBLOB NOT NULL)
 	ENGINE=InnoDB COMMENT='redlatch schema 1'`
 
@@ -23,11 +24,11 @@ func TestSchemaVersion1(t *testing.T) {
 		exec(t, db, "DROP TABLE redlatch_locks")
 		return definition
 	}
-	if got, want := show(Schema), show("CREATE TABLE redlatch_locks "+schema1); got != want {
+	if got, want := show(Schema), show("CREATE TABLE redlatch_locks "+strings.Replace(schema1, "NULL)", "NULL, INDEX (expires))", 1)); got != want {
 		t.Errorf("Schema creates\n%s\nwant\n%s", got, want)
 	}
 
-	exec(t, db, Schema)
+	exec(t, db, "CREATE TABLE redlatch_locks "+schema1)
 	exec(t, db, `INSERT INTO redlatch_locks VALUES ('', 1, 4102444800000000, '{}'),
 		('sealed', 5, 4102444860000000, '{"v":1,"at":1,"last":1,"seal":{"until":4102444800000000,"value":"b2s="}}')`)
 	s := storeOn(t, db, Options{})

@@ -40,11 +40,14 @@ type engineStore = engine.Store // embedded without exporting a field
 
 var _ driver.Store = (*Store)(nil)
 
+var _ engine.Reserver = (*backend)(nil)
+
 // backend is the engine.Backend of a Store.
 type backend struct {
-	db    *sql.DB
-	o     Options
-	tasks *batch.Tasks
+	db           *sql.DB
+	o            Options
+	tasks        *batch.Tasks
+	sweepTimeout time.Duration // of one step
 
 	table   atomic.Pointer[table] // nil until found
 	lookups *batch.Batcher[bool, struct{}, *table]
@@ -53,7 +56,7 @@ type backend struct {
 	pruning  atomic.Bool
 }
 
-// New returns a Store in db's database. It does not connect.
+// New returns a Store in db's database. It does not connect. Set db's connection limit first.
 func New(db *sql.DB, o Options) (*Store, error) {
 	if db == nil {
 		return nil, errors.New("mysqlstore: the DB is nil")
@@ -62,9 +65,14 @@ func New(db *sql.DB, o Options) (*Store, error) {
 	if o.Table = cmp.Or(o.Table, defaultTable); len(o.Table) > 64 || strings.Trim(o.Table, letters) != "" {
 		return nil, fmt.Errorf("mysqlstore: invalid table name %q: use up to 64 ASCII letters, digits and underscores", o.Table)
 	}
-	b := &backend{db: db, o: o, tasks: batch.NewTasks()}
+	b := &backend{db: db, o: o, tasks: batch.NewTasks(), sweepTimeout: sweepStepTimeout}
 	b.lookups = batch.NewCoalescer(b.tasks, batch.Options{Service: "MySQL", Stall: pingTimeout}, b.lookUp)
-	s, err := engine.New(b, engine.Options{Poll: o.Poll})
+	s, err := engine.New(b, engine.Options{
+		Poll:     o.Poll,
+		MaxCalls: db.Stats().MaxOpenConnections,
+		SlowWrite: "the server responds, but a write to " + o.Table + " did not finish; " +
+			"if mysqldump has locked the table, dump with --single-transaction",
+	})
 	if err != nil {
 		return nil, fmt.Errorf("mysqlstore: %w", err)
 	}

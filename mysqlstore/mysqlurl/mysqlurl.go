@@ -5,11 +5,12 @@
 //
 // The driver's DSN and the URLs of SQLAlchemy, Django and JDBC are also accepted. By default, TLS is
 // used if the server offers it; ssl-mode=VERIFY_IDENTITY requires it and authenticates the server.
-// Parameters that tune an application's driver are ignored. The underlying store is a
-// *mysqlstore.Store.
+// The store opens up to four connections, or fewer with a parameter such as pool_size. Other
+// parameters that tune an application's driver are ignored. The underlying store is a *mysqlstore.Store.
 package mysqlurl
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"time"
@@ -20,9 +21,9 @@ import (
 )
 
 const (
-	// maxConns leaves room for other calls beside a full batch of renewals. Connections are opened on
+	// maxConns is small because the application needs the server's connections. They are opened on
 	// demand, so a single job uses one or two.
-	maxConns = 20
+	maxConns = 4
 
 	// maxIdleTime is shorter than the time after which firewalls silently drop a connection.
 	maxIdleTime = time.Minute
@@ -35,8 +36,9 @@ func init() { opener.Register(open, storeurl.MySQL) }
 
 func open(_ context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, error) {
 	db := sql.OpenDB(&connector{u, o})
-	db.SetMaxOpenConns(maxConns)
-	db.SetMaxIdleConns(maxConns)
+	limit := min(cmp.Or(u.MaxConns, maxConns), maxConns)
+	db.SetMaxOpenConns(limit)
+	db.SetMaxIdleConns(limit)
 	db.SetConnMaxIdleTime(maxIdleTime)
 	db.SetConnMaxLifetime(maxLifetime)
 	var options mysqlstore.Options

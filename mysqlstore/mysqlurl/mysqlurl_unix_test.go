@@ -3,12 +3,14 @@
 package mysqlurl_test
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/redlatch/redlatch/driver"
@@ -121,6 +123,23 @@ func TestWithoutTLS(t *testing.T) {
 		}
 		must(t, os.WriteFile(file, []byte(password+"\n"), 0o600))
 		must(t, lock(t, store))
+	})
+
+	t.Run("connection limit", func(t *testing.T) {
+		for query, limit := range map[string]int{"": 4, "pool_size=50": 4, "pool_size=2": 2, "connection_limit=1": 1} {
+			user := server.NewUser("", "ALL ON test.*")
+			server.Query(fmt.Sprint("ALTER USER ", user, " WITH MAX_USER_CONNECTIONS ", limit))
+			store := open(t, "mysql://"+user+"@"+addr+"/test?"+query)
+			errs := make([]error, 40)
+			var work sync.WaitGroup
+			for i := range errs {
+				work.Go(func() { errs[i] = lock(t, store) })
+			}
+			work.Wait()
+			if err := cmp.Or(errs...); err != nil {
+				t.Errorf("%q: %v", query, err)
+			}
+		}
 	})
 
 	t.Run("outages", func(t *testing.T) {

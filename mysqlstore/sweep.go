@@ -1,0 +1,117 @@
+package mysqlstore
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+	"time"
+)
+
+const (
+	sweepPage = 200
+
+	// sweepWindow is the number of rows that a sweep examines in a table without an index on expires.
+	sweepWindow = 20_000
+
+	// sweepStepTimeout limits how long a sweep can keep a connection from renewals.
+	sweepStepTimeout = 5 * time.Second
+
+	// cursorPrefix distinguishes a cursor from the {} with which the floor row is created.
+	cursorPrefix = ">"
+)
+
+// Sweep implements engine.Backend. With an index on expires, it reads only expired rows. Without one,
+// it examines the next window of names, and continues while a tenth of a window has expired.
+func (b *backend) Sweep(ctx context.Context) error {
+	t := b.table.Load()
+	if t == nil {
+		return nil
+	}
+	if t.indexed {
+		_, err := b.deleteExpired(ctx, t, "", afterNames)
+		return err
+	}
+	for {
+		after, last, err := b.nextWindow(ctx, t)
+		if err != nil {
+			return err
+		}
+		n, err := b.deleteExpired(ctx, t, after, last)
+		if err != nil || last == afterNames || n < sweepWindow/10 {
+			return err
+		}
+	}
+}
+
+func (b *backend) sweepStep(ctx context.Context, f func(context.Context, *sql.Conn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, b.sweepTimeout)
+	defer cancel()
+	return b.withConn(ctx, func(conn *sql.Conn) error { return f(ctx, conn) })
+}
+
+// nextWindow returns a range of names and moves the cursor past it. The cursor is in the table, so
+// that a short-lived process continues where another stopped.
+func (b *backend) nextWindow(ctx context.Context, t *table) (after, last string, err error) {
+	err = b.sweepStep(ctx, func(ctx context.Context, conn *sql.Conn) error {
+		var cursor, end sql.NullString
+		err := queryRow(ctx, conn, fmt.Sprintf("(SELECT queue FROM %s WHERE name = %s)", t.name, floorName), &cursor)
+		if err != nil {
+			return err
+		}
+		_, after, _ = strings.Cut(cursor.String, cursorPrefix)
+		err = queryRow(ctx, conn, fmt.Sprintf(
+			"(SELECT name FROM %s WHERE name > x'%x' ORDER BY name LIMIT 1 OFFSET %d)", t.name, after, sweepWindow-1), &end)
+		last = cmp.Or(end.String, afterNames)
+		if err != nil || end.String == after { // the table fits in one window
+			return err
+		}
+		return updateFloor(ctx, conn, t, 0, cursorPrefix+end.String)
+	})
+	return after, last, err
+}
+
+// deleteExpired deletes the expired rows in a range of names, and returns how many it found. It
+// deletes by key, because a DELETE that scans the table would lock the rows of held locks.
+func (b *backend) deleteExpired(ctx context.Context, t *table, after, last string) (n int, err error) {
+	for more := true; more && (err == nil || isConflict(err)); {
+		selection := "LENGTH(name) > 0 ORDER BY expires" // a comparison could select the primary key
+		if !t.indexed {
+			selection = fmt.Sprintf("name > x'%x' AND name <= x'%x' ORDER BY name", after, last)
+		}
+		err = b.sweepStep(ctx, func(ctx context.Context, conn *sql.Conn) error {
+			var keys []string
+			var version, expires, floor int64
+			err := query(ctx, conn, fmt.Sprintf(
+				"SELECT name, version, expires FROM %s WHERE expires < %s AND %s = 0 AND %s LIMIT %d", t.name, nowSQL, sessionSQL, selection, sweepPage),
+				func() {
+					keys = append(keys, fmt.Sprintf("name = x'%x' AND version = %d", after, version))
+					floor = max(floor, expires)
+				}, &after, &version, &expires)
+			n, more = n+len(keys), len(keys) == sweepPage
+			if err != nil || len(keys) == 0 {
+				return err
+			}
+			if err := updateFloor(ctx, conn, t, floor, ""); err != nil {
+				return err
+			}
+			// Only the multiple-table syntax accepts an index hint. MariaDB's safe update mode rejects it.
+			_, err = conn.ExecContext(ctx, fmt.Sprintf(
+				"/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE %s FROM %[1]s FORCE INDEX (PRIMARY) WHERE %s", t.name, strings.Join(keys, " OR ")))
+			return err
+		})
+	}
+	return n, err
+}
+
+// updateFloor raises the floor and stores the cursor. An empty cursor leaves the stored one unchanged.
+func updateFloor(ctx context.Context, conn *sql.Conn, t *table, floor int64, cursor string) error {
+	text := fmt.Sprintf("INSERT INTO %s (name, version, expires, queue) VALUES (%s, 1, %d, x'%x')"+
+		" ON DUPLICATE KEY UPDATE expires = GREATEST(expires, %[3]d)", t.name, floorName, floor, cmp.Or(cursor, "{}"))
+	if cursor != "" {
+		text += fmt.Sprintf(", queue = x'%x'", cursor)
+	}
+	_, err := conn.ExecContext(ctx, text)
+	return err
+}
