@@ -101,7 +101,7 @@ var ownTests = map[string][]string{
 	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade", "quorum"},
 	".": {"degrade", "filestore", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once"}, "degrade": {"."}, "once": {"driver"}, "fence": {"."}, "flight": {"lease"},
 	"redisstore":          {"redisstore/internal/testclient"},
-	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "stores"}, "mysqlstore/mysqlurl": {".", "lease", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
+	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "lease", "stores"}, "mysqlstore/mysqlurl": {".", "lease", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }
 
 // A source describes one Go file.

@@ -233,3 +233,35 @@ func TestSwitchover(t *testing.T) {
 		join(t, s, "after", claim(long), lease.Waiting)
 	}
 }
+
+func TestAcquiresQueueOutsideASingleConnection(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newSchema(t), Options{SingleConnection: true})
+	h := acquire(t, s, "n")
+
+	// An acquire that is first in the queue has not yet taken the connection.
+	queue := s.db.(*pgxDB).connSource.(queuedPool).queue
+	if err := queue.Acquire(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	acquired := make(chan error)
+	go func() {
+		_, err := s.Join(t.Context(), "other", claim(long))
+		acquired <- err
+	}()
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+	defer cancel()
+	out := s.Renew(ctx, []driver.Ref{h.ref(long)})[0]
+	if out.Err != nil || out.State != lease.Held {
+		t.Errorf("Renew = %v, %v", out.State, out.Err)
+	}
+	select {
+	case <-acquired:
+		t.Fatal("an acquire bypassed the queue")
+	default:
+	}
+	queue.Release()
+	if err := <-acquired; err != nil {
+		t.Error(err)
+	}
+}

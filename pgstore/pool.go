@@ -6,6 +6,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/redlatch/redlatch/internal/batch"
 )
 
 // A connSource lends pgx connections.
@@ -21,6 +23,21 @@ func (p appPool) size() int { return int(p.Stat().TotalConns()) }
 
 func (p appPool) withConn(ctx context.Context, f func(*pgx.Conn) error) error {
 	return p.AcquireFunc(ctx, func(c *pgxpool.Conn) error { return markLost(ctx, c.Conn(), f(c.Conn())) })
+}
+
+// A queuedPool queues its calls outside the pool, so that renewals can bypass them.
+type queuedPool struct {
+	connSource
+
+	queue batch.Semaphore
+}
+
+func (p queuedPool) withConn(ctx context.Context, f func(*pgx.Conn) error) error {
+	if err := p.queue.Acquire(ctx); err != nil {
+		return err
+	}
+	defer p.queue.Release()
+	return p.connSource.withConn(ctx, f)
 }
 
 // pgxDB is a database backed by pgx. It uses the pool's execution mode, which usually prepares

@@ -87,8 +87,8 @@ func New(program *pgxpool.Pool, o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("pgstore: %w", err)
 	}
-	s.db = &pgxDB{connSource: only}
-	s.conns.Store(&connections{renew: s.db, listen: only, private: []*privatePool{only}})
+	s.db = &pgxDB{connSource: queuedPool{only, make(batch.Semaphore, 1)}}
+	s.conns.Store(&connections{renew: &pgxDB{connSource: only}, listen: only, private: []*privatePool{only}})
 	return s, nil
 }
 

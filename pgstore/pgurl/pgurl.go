@@ -3,11 +3,13 @@
 //
 //	postgres://[user:password@]host[:5432]/DATABASE
 //
-// libpq's parameters, environment variables and files apply. Parameters that tune an application's
-// pool are ignored. The underlying store is a *pgstore.Store.
+// libpq's parameters, environment variables and files apply. The store opens up to seven
+// connections, or fewer with a parameter such as pool_max_conns. Other parameters that tune an
+// application's pool are ignored. The underlying store is a *pgstore.Store.
 package pgurl
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/jackc/pgx/v5/pgxpool"
@@ -17,6 +19,14 @@ import (
 	"github.com/redlatch/redlatch/pgstore"
 )
 
+const (
+	// maxConns is small because the application needs the server's connections.
+	maxConns = 7
+
+	// privateConns is how many of them the store opens outside the pool, for renewals and notifications.
+	privateConns = 3
+)
+
 func init() { opener.Register(open, storeurl.Postgres) }
 
 func open(ctx context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, error) {
@@ -24,11 +34,13 @@ func open(ctx context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, 
 	if err != nil {
 		return nil, err
 	}
+	limit := min(cmp.Or(u.MaxConns, maxConns), maxConns)
+	config.MaxConns = int32(max(limit-privateConns, 1))
 	pool, err := pgxpool.NewWithConfig(context.WithoutCancel(ctx), config)
 	if err != nil {
 		return nil, err
 	}
-	var options pgstore.Options
+	options := pgstore.Options{SingleConnection: limit <= privateConns}
 	o.Configure(&options)
 	store, err := pgstore.New(pool, options)
 	if err != nil {
