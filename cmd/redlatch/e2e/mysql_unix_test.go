@@ -3,7 +3,17 @@
 package e2e
 
 import (
+	"bufio"
+	"bytes"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/redlatch/redlatch/internal/testing/servertest"
@@ -80,5 +90,64 @@ func TestDoctorOnMySQL(t *testing.T) {
 	}
 	step(mysqlstore.Schema+"REVOKE DELETE ON test.* FROM $user; SET GLOBAL innodb_flush_log_at_trx_commit = 2, binlog_format = STATEMENT",
 		map[string][2]string{"lock": {"ok", "test lock"}, "grants": {"warn", "DELETE"}, "durability": {"warn", "innodb_flush"}, "fail-over": {"warn", "statement"}})
+	const addIndex = "ALTER TABLE redlatch_locks ADD INDEX (expires)"
+	step("ALTER TABLE redlatch_locks DROP INDEX expires", map[string][2]string{"cleanup": {"warn", "no index"}})
+	wantContains(t, start(t, s.URL(), "doctor").want(0).out.String(), addIndex)
+	step(addIndex, map[string][2]string{"cleanup": {"ok", ""}})
 	step("SET GLOBAL read_only = 1", map[string][2]string{"primary": {"fail", "read-only"}, "lock": {"fail", "read_only"}})
+}
+
+func TestMySQLWithOldCiphers(t *testing.T) {
+	t.Parallel()
+	certs, err := servertest.WriteHostCerts(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Go does not offer this cipher.
+	s := servertest.MySQL(t, servertest.MySQLConfig{TLS: &certs, Args: []string{"--tls-version=TLSv1.2", "--ssl-cipher=ECDHE-ECDSA-AES256-SHA384"}})
+	wantContains(t, start(t, s.URL(), "acquire", "x").want(codeDenied).err.String(), "ssl-mode=DISABLED", "MySQL 8.0")
+	start(t, s.URL()+"?ssl-mode=DISABLED", "acquire", "x").want(0)
+}
+
+func TestMySQLBackupRecipe(t *testing.T) {
+	t.Parallel()
+	page, err := os.ReadFile("../../../docs/mysql.md")
+	recipe := regexp.MustCompile("(?s)## Backups\n.*?```sh\n(.*?)```").FindSubmatch(page)
+	if recipe == nil {
+		t.Fatal("the manual has no backup recipe: ", err)
+	}
+	s, home := servertest.MySQL(t, servertest.MySQLConfig{}), t.TempDir()
+	s.Query("CREATE DATABASE shop; CREATE TABLE shop.orders (body LONGTEXT); INSERT INTO shop.orders VALUES (REPEAT('x', 2000000))")
+	url, file := "mysql://root@"+s.Addr()+"/shop", filepath.Join(home, "shop.sql")
+	host, port, _ := net.SplitHostPort(s.Addr())
+	err = errors.Join(
+		os.WriteFile(filepath.Join(home, ".my.cnf"), []byte("[client]\nuser=root\nprotocol=tcp\nhost="+host+"\nport="+port+"\n"), 0o600),
+		os.Symlink(binary, filepath.Join(home, "redlatch")),
+		syscall.Mkfifo(file, 0o600), // the dump stalls until it is read
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	backup := &proc{t: t, cmd: exec.Command("sh", "-ec", string(recipe[1])), ended: make(chan struct{})}
+	backup.cmd.Dir, backup.cmd.Env = home, environ("HOME="+home, "PATH="+home+":"+os.Getenv("PATH"), urlVariable+"="+url)
+	backup.run()
+	pipe, err := os.Open(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer pipe.Close()
+	dump := bufio.NewReader(pipe)
+	for line := ""; !strings.HasPrefix(line, "-- Dumping data"); {
+		if line, err = dump.ReadString('\n'); err != nil {
+			t.Fatalf("the dump has no data: %v: %s", err, backup.err.String())
+		}
+	}
+
+	start(t, url, "acquire", "nightly/backup").want(codeHeld)
+	start(t, url, "acquire", "other").want(0)
+	rest, err := io.ReadAll(dump)
+	backup.want(0)
+	if err != nil || !bytes.Contains(rest, []byte("Dump completed")) || bytes.Contains(rest, []byte("redlatch_locks")) {
+		t.Errorf("the dump is incomplete or contains the locks: %v", err)
+	}
 }

@@ -17,6 +17,7 @@ func MySQL(m *MySQLFacts) []Finding {
 		named("primary", m.checkPrimary()),
 		named(trial, m.checkTable()),
 		named("grants", m.checkGrants()),
+		named("cleanup", m.checkIndex()),
 		named("clock", checkClock(&m.Facts)),
 		named("durability", m.checkDurability()),
 		named("fail-over", m.checkReplicas()),
@@ -75,6 +76,16 @@ func (m *MySQLFacts) checkGrants() Finding {
 		return warn(fix, "locking works, but unused rows cannot be cleaned up: %v", m.Grants)
 	}
 	return fail(fix, "%v", m.Grants)
+}
+
+func (m *MySQLFacts) checkIndex() Finding {
+	switch {
+	case m.IndexErr != nil:
+		return unknown("", "cannot list the table's indexes: %v", m.IndexErr)
+	case m.Unindexed:
+		return warn("ALTER TABLE redlatch_locks ADD INDEX (expires)", "redlatch_locks has no index on expires, so cleanup reads the rows in use too")
+	}
+	return ok("cleanup reads only expired rows")
 }
 
 func (m *MySQLFacts) checkDurability() Finding {

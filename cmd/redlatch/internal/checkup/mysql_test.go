@@ -17,6 +17,7 @@ func TestMySQLTopologies(t *testing.T) {
 		{"", MySQLFacts{}, "fail-over", Unknown},
 		{"", MySQLFacts{}, "cluster", Unknown},
 		{"", MySQLFacts{Grants: errSilent}, "grants", Unknown},
+		{"", MySQLFacts{IndexErr: errSilent}, "cleanup", Unknown},
 		{"read_only=OFF innodb_read_only=OFF", MySQLFacts{SourcesErr: errSilent}, "primary", Unknown},
 		{"read_only=OFF innodb_read_only=OFF", MySQLFacts{Sources: 1}, "primary", Warn},
 		{"read_only=OFF", MySQLFacts{}, "primary", Unknown},

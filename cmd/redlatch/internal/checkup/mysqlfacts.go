@@ -23,6 +23,9 @@ type MySQLFacts struct {
 	Grants    error             // why this user cannot write to the table
 	Create    error             // why this user cannot create the table
 
+	Unindexed bool // the table exists, and has no index on expires
+	IndexErr  error
+
 	Replicas, Sources       int // connected replicas, and servers that this one replicates from
 	ReplicasErr, SourcesErr error
 }
@@ -31,6 +34,10 @@ type MySQLFacts struct {
 const mysqlVariables = ` WHERE Variable_name IN ('read_only', 'innodb_read_only', 'innodb_flush_log_at_trx_commit', 'log_bin', 'sync_binlog',
 	'binlog_format', 'wsrep_cluster_size', 'group_replication_group_name', 'group_replication_single_primary_mode',
 	'Rpl_semi_sync_master_status', 'Rpl_semi_sync_source_status', 'Slaves_connected', 'Slaves_running')`
+
+// mysqlUnindexed is false for a missing table, which has no indexes at all.
+const mysqlUnindexed = `SELECT COALESCE(SUM(LOWER(column_name) = 'expires' AND seq_in_index = 1) = 0, FALSE)
+	FROM information_schema.statistics WHERE table_schema = DATABASE() AND table_name = 'redlatch_locks'`
 
 // GatherMySQL gathers the facts. The store should have Options.NoCreate set.
 func GatherMySQL(ctx context.Context, db *sql.DB, store *mysqlstore.Store, requirements Requirements) *MySQLFacts {
@@ -47,6 +54,7 @@ func GatherMySQL(ctx context.Context, db *sql.DB, store *mysqlstore.Store, requi
 	}
 	m.Replicas, m.ReplicasErr = m.count(limited, db, "slaves_connected", "SHOW REPLICAS")
 	m.Sources, m.SourcesErr = m.count(limited, db, "slaves_running", "SHOW REPLICA STATUS")
+	m.IndexErr = db.QueryRowContext(limited, mysqlUnindexed).Scan(&m.Unindexed)
 	m.Create = permitted(limited, db, mysqlstore.Schema)
 	m.Grants = permitted(limited, db, "SELECT name FROM redlatch_locks", "INSERT INTO redlatch_locks VALUES ('', 0, 0, '')",
 		"UPDATE redlatch_locks SET version = 0", "DELETE FROM redlatch_locks")

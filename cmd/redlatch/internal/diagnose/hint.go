@@ -38,6 +38,7 @@ const (
 const (
 	HintLoneUser   = "a single word before the '@' in the store's URL is a user name; if it is the password, write redis://:PASSWORD@HOST"
 	hintClientCert = "the server rejected the TLS connection; it may require a client certificate signed by its CA (?tls_cert=FILE&tls_key=FILE)"
+	hintOldMySQL   = "the TLS of servers before MySQL 8.0 is not supported: upgrade, or add ssl-mode=DISABLED to the store's URL on a trusted network"
 	hintNoDatabase = "create that database, or correct the name after the last / in the store's URL"
 )
 
@@ -89,7 +90,7 @@ var hintRules = []hintRule{
 	{tlsRequiredButRefused, "the URL requires TLS, but the server does not support it: enable ssl on the server, or use sslmode=disable"},
 
 	// MySQL.
-	{mysqlError(1040, 1203), ""},
+	{mysqlError(1040, 1203, 1226), ""},
 	{mysqlError(1049), hintNoDatabase},
 	{mysqlError(3159), "the server requires TLS: remove the parameter that disables it from the store's URL"},
 	{wraps(mysql.ErrNoTLS), "the URL requires TLS, but the server does not support it: enable TLS on the server, or use ssl-mode=PREFERRED"},
@@ -174,6 +175,10 @@ func RefineHint(f *exit.Error, u storeurl.URL) {
 	case u.Kind == storeurl.File:
 		f.Hint = "" // filestore's errors state their remedy
 	case f.Cause == nil:
+	case u.Kind == storeurl.MySQL && HasType[tls.RecordHeaderError](f.Cause):
+		f.Hint = hintOldMySQL
+	case u.Kind == storeurl.MySQL && opener.IsTLSAlert(f.Cause):
+		f.Hint = hintClientCert + "; " + hintOldMySQL
 	case f.Hint == HintLogin:
 		f.Hint = deniedHint(u, f.Cause)
 	case f.Hint == hintUnreachable:

@@ -64,6 +64,7 @@ func TestEveryHintRule(t *testing.T) {
 		{reworded{&pgconn.PgError{Code: "3D000"}}, "create that database"},
 		{reworded{&pgconn.PgError{Code: "3F000"}}, "create that schema"},
 		{reworded{&mysql.MySQLError{Number: 1040}}, ""},
+		{reworded{&mysql.MySQLError{Number: 1226}}, ""},
 		{reworded{&mysql.MySQLError{Number: 1049}}, "create that database"},
 		{reworded{&mysql.MySQLError{Number: 3159}}, "server requires TLS"},
 		{reworded{mysql.ErrNoTLS}, "enable TLS"},
@@ -112,6 +113,8 @@ func TestHintsThatDependOnTheStore(t *testing.T) {
 		want      string
 	}{
 		{"rediss://h", redlatch.ErrDenied, reworded{errAlert}, "tls_cert"},
+		{"mysql://h/d", redlatch.ErrDenied, reworded{errAlert}, "ssl-mode=DISABLED"},
+		{"mysql://h/d", redlatch.ErrUnavailable, reworded{tls.RecordHeaderError{}}, "ssl-mode=DISABLED"},
 		{"etcd://h", redlatch.ErrDenied, reworded{rpctypes.ErrPermissionDenied}, "grant-role"},
 		{"postgres://app@h", redlatch.ErrDenied, reworded{pgstore.ErrNoTable}, "CREATE TABLE"},
 		{"postgres://app@h", redlatch.ErrDenied, reworded{&pgconn.PgError{Code: "42501"}}, `TO "app";`},
