@@ -39,15 +39,21 @@ func startupScenario() scenario {
 // buildCommand first.
 var buildRelease = sync.OnceValues(func() (command, error) {
 	dir := filepath.Join(commandDir, lastRelease)
-	const script = `git clone --quiet --shared --no-checkout "$(git rev-parse --show-toplevel)" "$1" &&
-		cd "$1" && git checkout --quiet "$2" && go build -o redlatch ./cmd/redlatch`
-	cmd := exec.Command("sh", "-c", script, "sh", dir, lastRelease)
+	return command(filepath.Join(dir, "redlatch")), buildAt(lastRelease, dir, "go build -o redlatch ./cmd/redlatch")
+})
+
+// buildAt checks a commit out in dir, and runs a shell script there. In the script, $root is the
+// current tree.
+func buildAt(commit, dir, script string) error {
+	const checkout = `root=$(git rev-parse --show-toplevel) && git clone --quiet --shared --no-checkout "$root" "$1" &&
+		cd "$1" && git checkout --quiet "$2" && `
+	cmd := exec.Command("sh", "-c", checkout+script, "sh", dir, commit)
 	cmd.Env = append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("building %s: %w: %s", lastRelease, err, out)
+		return fmt.Errorf("building %s: %w: %s", commit, err, out)
 	}
-	return command(filepath.Join(dir, "redlatch")), nil
-})
+	return nil
+}
 
 // repeatRun runs an empty job repeatedly for d.
 func repeatRun(c command, url string, d time.Duration) (figures, error) {

@@ -4,6 +4,6 @@ package main
 
 import "testing"
 
-func TestStartupScenarioProducesFigures(t *testing.T) {
-	testScenarios(t, []scenario{startupScenario()})
+func TestReleaseComparisonsProduceFigures(t *testing.T) {
+	testScenarios(t, []scenario{startupScenario(), mysqlReleaseScenario()})
 }
