@@ -32,9 +32,10 @@ groups:
           summary: The last run of job {{ $labels.name }} did not succeed; see redlatch history.
 
       # Without this rule, a store that loses its data would silence RedlatchJobMissed.
+      # To retire a job without raising it, use redlatch history --forget or the dashboard.
       - alert: RedlatchJobVanished
         expr: |
-          (last_over_time(redlatch_job_deadline_timestamp_seconds{name!="*"}[1d]) unless redlatch_job_paused)
+          (last_over_time(redlatch_job_deadline_timestamp_seconds{name!="*"}[1d]) unless redlatch_job_paused unless redlatch_job_retired)
           and ignoring (name) redlatch_snapshot_complete == 1
         for: 10m
         keep_firing_for: 2m

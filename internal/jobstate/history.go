@@ -165,15 +165,10 @@ func (s *Store) Histories(ctx context.Context, prefix string) ([]*History, error
 
 // listHistories returns the records that may belong to jobs whose names begin with prefix.
 func (s *Store) listHistories(ctx context.Context, prefix string) (records []string, err error) {
-	slots, err := s.list(ctx, historyRecords)
-	for _, slot := range slots {
-		record, ok := register.NameOf(slot)
-		if ok && (strings.HasPrefix(record, namedHistory+prefix) || strings.HasPrefix(record, hashedHistory)) {
-			records = append(records, record)
-		}
-	}
-	slices.Sort(records)
-	return slices.Compact(records), err
+	records, err = s.listRegisters(ctx, historyRecords)
+	return slices.DeleteFunc(records, func(record string) bool {
+		return !strings.HasPrefix(record, namedHistory+prefix) && !strings.HasPrefix(record, hashedHistory)
+	}), err
 }
 
 // complete adds what a history's record alone does not show.

@@ -200,6 +200,27 @@ func TestListAndForget(t *testing.T) {
 	})
 }
 
+func TestForgottenMonitoredJobIsRetiredForADay(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		want := []string{"a/short", "a/" + strings.Repeat("x", 190)}
+		for range 2 { // forgetting a job again renews its mark
+			record(t, s, want[0], time.Hour, Succeeded)
+			record(t, s, want[1], time.Hour, Succeeded)
+			record(t, s, "a/unmonitored", 0, Succeeded)
+			_, err := s.Forget(t.Context(), "a/")
+			wantErr(t, err, nil)
+			time.Sleep(day + time.Hour)
+			if got, err := s.Retired(t.Context()); err != nil || !slices.Equal(got, want) {
+				t.Errorf("Retired = %q, %v; want %q", got, err, want)
+			}
+		}
+		time.Sleep(day)
+		if got, err := s.Retired(t.Context()); err != nil || got != nil {
+			t.Errorf("two days later, Retired = %q, %v", got, err)
+		}
+	})
+}
+
 func TestFailureKeepsReasonAndOutput(t *testing.T) {
 	withStore(t, func(t *testing.T, s *Store) {
 		for text, atLeast := range map[string]int{"line 中文\n": MaxOutput - 2, "\x00": 200, "\xff\"": 1000} {

@@ -123,6 +123,18 @@ func (s *Store) list(ctx context.Context, prefix string) (names []string, first 
 	return slices.Compact(names), first
 }
 
+// listRegisters is like list, but returns the name of each register instead of its slots.
+func (s *Store) listRegisters(ctx context.Context, prefix string) (records []string, err error) {
+	slots, err := s.list(ctx, prefix)
+	for _, slot := range slots {
+		if record, ok := register.NameOf(slot); ok {
+			records = append(records, record)
+		}
+	}
+	slices.Sort(records)
+	return slices.Compact(records), err
+}
+
 // fromMinority reports whether only a minority of a quorum failed. Every record is on a majority,
 // so a listing is still complete.
 func fromMinority(err error) bool {

@@ -86,6 +86,12 @@ func TestDemoPages(t *testing.T) {
 	b.waitText("connection reset by peer")
 	b.inspect("job-missed")
 	checkLocalTime(b)
+
+	b.follow("a[href^=forget]")
+	b.inspect("forget")
+	b.follow("main form button")
+	b.waitText("The job was removed")
+	b.waitNoText("nightly/report")
 }
 
 // checkLocalTime checks that the choice of local time survives a live update and a reload.

@@ -235,3 +235,24 @@ func TestCrontabLineNotifies(t *testing.T) {
 	recordRuns(t, store, "report", jobstate.Expectation{}, jobstate.Run{Outcome: jobstate.Failed, Reason: "disk full"})
 	wantContains(t, notification(), "report", "disk full")
 }
+
+func TestHistoryShowsOutputAsPlainText(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	start(t, store, "run", "--keep-output", "job", "sh", "-c", `printf ' 10%%\r100%%\n\033[31mdisk full\033[0m\n'; exit 3`).want(3)
+	wantContains(t, start(t, store, "history", "job").want(0).out.String(), "| 100%\n    | disk full\n")
+}
+
+func TestForgottenJobIsExportedAsRetired(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	for _, name := range []string{"old/a", "old/again"} {
+		start(t, store, "run", "--expect", "1h", name, "true").want(0)
+	}
+	start(t, store, "history", "--forget", "old/").want(0)
+	start(t, store, "run", "--expect", "1h", "old/again", "true").want(0)
+	page := startExporter(t, store).waitForText("metrics", "redlatch_store_up 1")
+	if got := regexp.MustCompile(`(?m)^redlatch_job_retired.*`).FindAllString(page, -1); len(got) != 1 || got[0] != `redlatch_job_retired{name="old/a"} 1` {
+		t.Errorf("retired jobs: %q, want old/a", got)
+	}
+}

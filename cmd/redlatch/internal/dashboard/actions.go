@@ -123,6 +123,7 @@ func (f pauseForm) apply(ctx context.Context, actions Actions) error {
 
 type resumeForm struct {
 	Pattern string
+	Owner   string           // if not empty, no other owner's pause ends
 	Pauses  []snapshot.Pause // one for each owner
 }
 
@@ -131,14 +132,35 @@ func serveResume(p *page) {
 	if !ok {
 		return
 	}
-	form := resumeForm{pattern, slices.DeleteFunc(slices.Clone(p.Snapshot.Pauses), func(pause snapshot.Pause) bool { return pause.Pattern != pattern })}
+	form := resumeForm{Pattern: pattern, Owner: p.query.Get("owner")}
+	for _, pause := range p.Snapshot.Pauses {
+		if pause.Pattern == pattern && (form.Owner == "" || pause.By == form.Owner) {
+			form.Pauses = append(form.Pauses, pause)
+		}
+	}
 	if !p.submit("jobs?done=resume", form.apply) {
 		p.show("resume.html", "Resume "+pattern, form)
 	}
 }
 
 func (f resumeForm) apply(ctx context.Context, actions Actions) error {
-	return actions.Resume(ctx, f.Pattern)
+	return actions.Resume(ctx, f.Pattern, f.Owner)
+}
+
+func serveForget(p *page) {
+	name, ok := p.require("name")
+	if !ok {
+		return
+	}
+	forget := func(ctx context.Context, actions Actions) error {
+		if strings.HasSuffix(name, "/") {
+			return exit.Usagef("the dashboard removes one job at a time; for a prefix, use redlatch history --forget")
+		}
+		return actions.Forget(ctx, name)
+	}
+	if !p.submit("jobs?done=forget", forget) {
+		p.show("forget.html", "Remove "+name, name)
+	}
 }
 
 func find[T any](items []T, match func(T) bool) *T {

@@ -30,7 +30,8 @@ type Options struct {
 // refreshes the snapshot. Only an *exit.Error is shown to the user; it must contain no secrets.
 type Actions interface {
 	Pause(ctx context.Context, pattern string, d time.Duration, reason string) error
-	Resume(ctx context.Context, pattern string) error
+	Resume(ctx context.Context, pattern, owner string) error // without an owner, like redlatch resume
+	Forget(ctx context.Context, job string) error
 	Break(ctx context.Context, name string, fence uint64, reason string) error
 }
 
@@ -50,6 +51,7 @@ func New(o Options) http.Handler {
 		route(method+" /break", "locks", requireWrite(serveBreak))
 		route(method+" /pause", "jobs", requireWrite(servePause))
 		route(method+" /resume", "jobs", requireWrite(serveResume))
+		route(method+" /forget", "jobs", requireWrite(serveForget))
 	}
 	route("GET /{unknown}", "", func(p *page) {
 		p.reject(http.StatusNotFound, "Page not found", "Check the address, or choose a page from the menu.")

@@ -32,8 +32,13 @@ func (a *fakeActions) Pause(_ context.Context, pattern string, d time.Duration, 
 	return a.err
 }
 
-func (a *fakeActions) Resume(_ context.Context, pattern string) error {
-	a.call = "resume " + pattern
+func (a *fakeActions) Resume(_ context.Context, pattern, owner string) error {
+	a.call = strings.TrimSpace("resume " + pattern + " " + owner)
+	return a.err
+}
+
+func (a *fakeActions) Forget(_ context.Context, job string) error {
+	a.call = "forget " + job
 	return a.err
 }
 
@@ -96,7 +101,7 @@ func filledWith(text string) *snapshot.Snapshot {
 	return &snapshot.Snapshot{
 		At:     time.Now(),
 		Locks:  []snapshot.Lock{{Name: text, Job: text, Holders: []snapshot.Claim{claim}, Waiters: []snapshot.Claim{claim}}},
-		Jobs:   []snapshot.Job{{Name: text, Runs: []snapshot.Run{run}, LastSuccess: &run, LastFailure: &run, Expected: text, Pause: &pause}},
+		Jobs:   []snapshot.Job{{Name: text, Runs: []snapshot.Run{run}, LastSuccess: &run, LastFailure: &run, Expected: text, Pause: &pause, Failed: true, Late: true}},
 		Pauses: []snapshot.Pause{pause},
 		Audit: []admin.AuditRecord{
 			{ID: text, Name: text, Outcome: text, Reason: text, Via: text, By: admin.Actor{User: text, Host: text}},
@@ -109,7 +114,7 @@ func TestAnyNameStaysTextAndSurvivesLinks(t *testing.T) {
 	for _, name := range []string{`"'><blink>`, "../a/./b", "a&fence=1#c+d %2F?", strings.Repeat("é", 500), "a\xff\u202e\x1b\n"} {
 		actions := &fakeActions{}
 		h, q := handler(filledWith(name), actions), url.QueryEscape(name)
-		for _, target := range []string{"/", "/jobs", "/audit", "/lock?name=" + q, "/job?name=" + q, "/resume?pattern=" + q, "/break?fence=7&name=" + q} {
+		for _, target := range []string{"/", "/jobs", "/audit", "/lock?name=" + q, "/job?name=" + q, "/resume?pattern=" + q, "/forget?name=" + q, "/break?fence=7&name=" + q} {
 			body := get(t, h, target)
 			if strings.Contains(body, "<blink") || strings.ContainsAny(body, "\u202e\x1b") || !utf8.ValidString(body) {
 				t.Errorf("%s contains unescaped text", target)
@@ -239,6 +244,9 @@ func TestRequestsAreValidated(t *testing.T) {
 		{"POST", "/resume?pattern=a", "%", 400, ""},
 		{"GET", "/break?name=a&fence=7&reason=r", "", 200, ""},
 		{"GET", "/resume?pattern=a", "", 200, ""},
+		{"POST", "/forget?name=a", "", 303, "forget a"},
+		{"POST", "/forget?name=a/", "", 400, ""},
+		{"GET", "/forget?name=a", "", 200, ""},
 		{"GET", "/lock", "", 400, ""},
 		{"GET", "/missing", "", 404, ""},
 		{"GET", "/static/..%2Ftemplates%2Flock.html", "", 404, ""},
@@ -337,5 +345,40 @@ func BenchmarkPages(b *testing.B) {
 				get(b, h, target)
 			}
 		})
+	}
+}
+
+func TestPagesSayWhyJobsFailed(t *testing.T) {
+	failed := func(name string, run snapshot.Run) snapshot.Job {
+		return snapshot.Job{Name: name, Failed: true, Runs: []snapshot.Run{{Running: true}, run}, LastFailure: &run}
+	}
+	h := handler(&snapshot.Snapshot{At: time.Now(), Jobs: []snapshot.Job{
+		failed("a", snapshot.Run{Outcome: "failed", ExitCode: 3}),
+		failed("b", snapshot.Run{Outcome: "failed", ExitCode: 1, Output: " 10%\r100%\n\x1b[31mdisk full\x1b[0m\n\n"}),
+		failed("c", snapshot.Run{Outcome: "failed", Reason: "OSError: no route", Output: "retrying"}),
+		failed("d", snapshot.Run{Outcome: "abandoned"}),
+		{Name: "e", Late: true},
+		{Name: "recovered", LastFailure: &snapshot.Run{Reason: "long ago"}},
+	}}, nil)
+	reasons := []string{">Exit code 3<", ">Exit code 1: disk full<", ">OSError: no route<", ">Abandoned: "}
+	for target, parts := range map[string][]string{
+		"/": append(reasons, "5 jobs need attention"), "/jobs": reasons, "/job?name=a": {"Exit code 3"}, "/job?name=b": {"Exit code 1", ">100%\ndisk full"},
+	} {
+		body := get(t, h, target)
+		for _, part := range parts {
+			if !strings.Contains(body, part) || strings.Contains(body, "long ago") {
+				t.Errorf("%s lacks %q, or shows an old failure", target, part)
+			}
+		}
+	}
+}
+
+func TestResumeLinksNameTheOwner(t *testing.T) {
+	actions := &fakeActions{}
+	h := handler(&snapshot.Snapshot{At: time.Now(), Pauses: []snapshot.Pause{{Pattern: "a/", By: "on-call"}, {Pattern: "a/", By: "deploy & test"}}}, actions)
+	form := get(t, h, "/"+captures(`href="(resume\?.*?)"`, get(t, h, "/jobs"))[1])
+	send(h, "POST", "/"+captures(`action="(resume\?.*?)"`, form)[0], "")
+	if want := "resume a/ deploy & test"; actions.call != want || strings.Contains(form, "on-call") {
+		t.Errorf("called %q, want %q after\n%s", actions.call, want, form)
 	}
 }

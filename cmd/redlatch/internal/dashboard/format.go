@@ -14,26 +14,28 @@ import (
 func templateFuncs() template.FuncMap {
 	return template.FuncMap{
 		// html/template escapes markup; text also escapes control and bidirectional characters.
-		"text":      lease.Printable,
-		"extraHost": extraHost,
-		"count":     view.Count,
-		"labels":    view.LabelsText,
-		"duration":  duration.Format,
-		"seconds":   formatSeconds,
-		"number":    formatNumber,
-		"percent":   percent[time.Duration],
-		"ago":       ago,
-		"until":     func(t time.Time) string { return formatSeconds(time.Until(t)) },
-		"isPast":    func(t time.Time) bool { return time.Now().After(t) },
-		"timestamp": timestamp,
-		"rfc3339":   func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
-		"runTone":   runTone,
-		"isRunning": isRunning,
-		"sparkline": newSparkline,
-		"timeline":  newTimeline,
-		"shortTime": func(t time.Time) string { return t.UTC().Format("01-02 15:04") },
-		"lines":     printableLines,
-		"hasPeriod": hasPeriod,
+		"text":           lease.Printable,
+		"extraHost":      extraHost,
+		"count":          view.Count,
+		"labels":         view.LabelsText,
+		"duration":       duration.Format,
+		"seconds":        formatSeconds,
+		"number":         formatNumber,
+		"percent":        percent[time.Duration],
+		"ago":            ago,
+		"until":          func(t time.Time) string { return formatSeconds(time.Until(t)) },
+		"isPast":         func(t time.Time) bool { return time.Now().After(t) },
+		"timestamp":      timestamp,
+		"rfc3339":        func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+		"runTone":        runTone,
+		"isRunning":      isRunning,
+		"sparkline":      newSparkline,
+		"timeline":       newTimeline,
+		"shortTime":      func(t time.Time) string { return t.UTC().Format("01-02 15:04") },
+		"lines":          func(output string) string { return strings.Join(view.OutputLines(output), "\n") },
+		"failure":        failureText,
+		"failureSummary": failureSummary,
+		"hasPeriod":      hasPeriod,
 	}
 }
 
@@ -43,15 +45,6 @@ func extraHost(owner, host string) string {
 		return ""
 	}
 	return host
-}
-
-// printableLines is like lease.Printable, but keeps the lines of a command's output.
-func printableLines(output string) string {
-	var lines []string
-	for line := range strings.Lines(output) {
-		lines = append(lines, lease.Printable(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
-	}
-	return strings.Join(lines, "\n")
 }
 
 // formatSeconds omits fractions of a second, which are noise in a value that changes constantly.

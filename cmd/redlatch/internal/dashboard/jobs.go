@@ -3,9 +3,13 @@ package dashboard
 import (
 	"cmp"
 	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/lease"
 )
 
 func showJobs(p *page) {
@@ -21,6 +25,54 @@ func showJobs(p *page) {
 		})
 	}
 	p.show("jobs.html", "Jobs", jobs.paginate())
+}
+
+// maxProblems is the number of jobs that the first page names.
+const maxProblems = 5
+
+// problems are the jobs that have failed or are late, and are not paused.
+type problems struct {
+	Count int
+	First []*snapshot.Job
+}
+
+// Problems returns nil if no job needs attention.
+func (p *page) Problems() *problems {
+	var jobs []*snapshot.Job
+	for i := range p.Snapshot.Jobs {
+		if j := &p.Snapshot.Jobs[i]; j.Late || j.Failed && j.Pause == nil {
+			jobs = append(jobs, j)
+		}
+	}
+	if jobs == nil {
+		return nil
+	}
+	return &problems{len(jobs), jobs[:min(len(jobs), maxProblems)]}
+}
+
+// failureText says why a run failed, in printable text.
+func failureText(r *snapshot.Run) string {
+	switch reason := lease.Printable(r.Reason); {
+	case r.ExitCode != 0 && reason != "":
+		return "Exit code " + strconv.Itoa(r.ExitCode) + ": " + reason
+	case r.ExitCode != 0:
+		return "Exit code " + strconv.Itoa(r.ExitCode)
+	case reason != "":
+		return reason
+	case r.Outcome == string(jobstate.Abandoned):
+		return "Abandoned: its process or host died"
+	}
+	return lease.Printable(r.Outcome)
+}
+
+// failureSummary is like failureText, but uses the last line of the output if there is no reason.
+func failureSummary(r *snapshot.Run) string {
+	for _, line := range slices.Backward(view.OutputLines(r.Output)) {
+		if line = strings.TrimSpace(line); line != "" && r.Reason == "" {
+			return failureText(r) + ": " + line
+		}
+	}
+	return failureText(r)
 }
 
 func isRunning(j *snapshot.Job) bool {

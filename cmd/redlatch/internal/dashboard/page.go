@@ -85,6 +85,8 @@ func (p *page) Notice() string {
 		return "The pause is in effect. Runs in progress continue."
 	case "resume":
 		return "The pause was removed."
+	case "forget":
+		return "The job was removed."
 	}
 	return ""
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/jobs"
+	"github.com/redlatch/redlatch/schedule"
 )
 
 const (
@@ -22,15 +23,17 @@ type sampleJob struct {
 	lastRun              time.Duration // how long ago the latest simulated run started
 	hosts                int           // how many hosts run it during the demo
 	failing              bool
+	scheduled            bool // it is expected daily at the time of its runs
 }
 
 func (s *Store) startJobs(ctx context.Context) error {
+	pastTheHour := time.Since(time.Now().Truncate(time.Hour))
 	for _, j := range []sampleJob{
 		{name: stuckJob, command: "export.sh", every: time.Hour, takes: 6 * time.Minute, expect: 6 * time.Hour, lastRun: 194 * time.Minute, hosts: 2},
 		{name: "cache/warm", command: "warm.py", every: 6 * time.Second, takes: 3 * time.Second, expect: time.Minute, lastRun: 9 * time.Second, hosts: 1},
 		{name: "feeds/import", command: "import.py", every: 30 * time.Second, takes: 4 * time.Second, lastRun: 34 * time.Second, hosts: 1, failing: true},
 		{name: "mail/digest", command: "digest.sh", every: time.Minute, takes: 20 * time.Second, expect: 10 * time.Minute, lastRun: 80 * time.Second, hosts: 1},
-		{name: "nightly/backup", every: day, takes: 42 * time.Minute, expect: 25 * time.Hour, lastRun: 7 * time.Hour},
+		{name: "nightly/backup", every: day, takes: 42 * time.Minute, scheduled: true, lastRun: 7*time.Hour + pastTheHour},
 		{name: "nightly/report", every: day, takes: 11 * time.Minute, expect: 25 * time.Hour, lastRun: 31 * time.Hour},
 		{name: "search/reindex", command: "reindex.sh", every: 15 * time.Second, takes: 8 * time.Second, expect: time.Hour, lastRun: time.Minute, hosts: 1},
 	} {
@@ -46,13 +49,22 @@ func (s *Store) startJobs(ctx context.Context) error {
 
 func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
 	records := jobstate.New(s.Store, "")
+	last, expect := time.Now().Add(-j.lastRun), jobstate.Expectation{Every: j.expect}
+	if j.scheduled {
+		const zone, offset = "Asia/Singapore", 8 * time.Hour // it has no daylight saving time
+		at, err := schedule.Parse(fmt.Sprintf("0 %d * * *", last.UTC().Add(offset).Hour()), zone)
+		if err != nil {
+			return err
+		}
+		expect = jobstate.Expectation{At: at, Within: 2 * time.Hour}
+	}
 	for ago := pastRuns - 1; ago >= 0; ago-- {
-		start := time.Now().Add(-j.lastRun - time.Duration(ago)*j.every)
+		start := last.Add(-time.Duration(ago) * j.every)
 		run := jobstate.Run{
 			Fence: uint64(start.UnixMicro()), Start: start, Duration: about(j.takes), Outcome: jobstate.Succeeded, Host: fmt.Sprint("batch-", ago%3+1),
 		}
 		if j.failing && ago < 3 || ago == len(j.name) { // each job has one older failure
-			run.Outcome, run.ExitCode, run.Duration, run.Reason = jobstate.Failed, 1, run.Duration/2, "exited with code 1"
+			run.Outcome, run.ExitCode, run.Duration = jobstate.Failed, 1, run.Duration/2
 			run.Output = "connecting to db-1\nread 1200 rows\nerror: connection reset by peer\n"
 		}
 		if j.every == day {
@@ -61,7 +73,7 @@ func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
 			}
 			run.Period = start.UTC().Format(time.DateOnly)
 		}
-		if err := records.Record(ctx, j.name, jobstate.Expectation{Every: j.expect}, run); err != nil {
+		if err := records.Record(ctx, j.name, expect, run); err != nil {
 			return err
 		}
 	}
@@ -71,7 +83,7 @@ func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
 func (s *Store) schedule(ctx context.Context, j sampleJob) error {
 	var result error
 	if j.failing {
-		result = errors.New("sample failure")
+		result = errors.New("connection reset by peer")
 	}
 	for i := range j.hosts {
 		locks, err := s.newClient("cron", fmt.Sprint("batch-", i+1), j.command)

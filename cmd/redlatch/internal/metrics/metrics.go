@@ -55,6 +55,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	gauge(out, "snapshot_complete", "Whether every lock and record could be read.", boolValue(len(s.Unread) == 0))
 	gauge(out, "pauses", "Number of active pauses.", float64(len(s.Pauses)))
 	collectLongHolds(out, s)
+	collectRetired(out, s)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -109,6 +110,15 @@ func collectLongHolds(out chan<- prometheus.Metric, s *snapshot.Snapshot) {
 		ages[name] = max(ages[name], l.Age.Seconds())
 	}
 	ages.collect(out, "long_hold_seconds", "Age of each unusually long hold.")
+}
+
+// collectRetired does not use the labels of the jobs, which would keep their places for another day.
+func collectRetired(out chan<- prometheus.Metric, s *snapshot.Snapshot) {
+	retired, names := series{}, newLabelSet(maxJobs)
+	for _, job := range s.Retired {
+		retired[names.label(job)] = 1
+	}
+	retired.collect(out, "job_retired", "Whether an operator removed the job within the last day.")
 }
 
 func (c *collector) collectJobs(out chan<- prometheus.Metric, s *snapshot.Snapshot) {

@@ -19,9 +19,20 @@ func (s *server) Pause(ctx context.Context, pattern string, d time.Duration, rea
 }
 
 // Resume implements dashboard.Actions.
-func (s *server) Resume(ctx context.Context, pattern string) error {
+func (s *server) Resume(ctx context.Context, pattern, owner string) error {
 	return s.act(ctx, func(ctx context.Context, op *admin.Operator) (admin.AuditRecord, error) {
-		return op.Resume(ctx, pattern)
+		if owner == "" {
+			return op.Resume(ctx, pattern)
+		}
+		return op.ResumeOf(ctx, pattern, owner)
+	})
+}
+
+// Forget implements dashboard.Actions.
+func (s *server) Forget(ctx context.Context, job string) error {
+	return s.act(ctx, func(ctx context.Context, op *admin.Operator) (admin.AuditRecord, error) {
+		_, err := op.Forget(ctx, job)
+		return admin.AuditRecord{}, err
 	})
 }
 

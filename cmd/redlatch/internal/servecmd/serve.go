@@ -21,7 +21,7 @@ func New(a *app.App) *cobra.Command {
 		Example: `redlatch serve --demo                             # try it with sample jobs
 redlatch serve                                    # read-only, for this host
 redlatch serve --listen :9746 --token-file token  # accept other hosts
-redlatch serve --allow-write --token-file token   # allow pause, resume and break`,
+redlatch serve --allow-write --token-file token   # allow changes, such as pauses`,
 		Long: `Serve a dashboard of locks, jobs and the audit trail at /, and metrics at /metrics.
 Print the URL and run until interrupted.
 

@@ -68,6 +68,7 @@ func (r *reader) readRecords(ctx context.Context, s *Snapshot, names []string) (
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
 		unread = joined.Unwrap()
 	}
+	retired, retiredErr := records.Retired(ctx)
 	s.Audit, err = r.audit.read(ctx, records)
 	pauses, pauseErr := records.Pauses(ctx)
 	for _, p := range pauses {
@@ -76,7 +77,8 @@ func (r *reader) readRecords(ctx context.Context, s *Snapshot, names []string) (
 	for _, h := range histories {
 		s.Jobs = append(s.Jobs, newJob(h, pauses))
 	}
-	return slices.DeleteFunc(append(unread, err, pauseErr), func(err error) bool { return err == nil }), pauseErr
+	s.Retired = slices.DeleteFunc(retired, func(job string) bool { return s.Job(job) != nil })
+	return slices.DeleteFunc(append(unread, retiredErr, err, pauseErr), func(err error) bool { return err == nil }), pauseErr
 }
 
 func (r *reader) describe(errs []error) (texts []string) {

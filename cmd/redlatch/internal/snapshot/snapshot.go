@@ -22,6 +22,8 @@ type Snapshot struct {
 	Pauses []Pause             // by pattern
 	Audit  []admin.AuditRecord // the latest events, newest first
 
+	Retired []string // the monitored jobs that an operator removed within the last day
+
 	OnceRecords map[string]time.Time // the names omitted from Locks, and when each must be reread
 	HasQueue    bool                 // the store reports waiters; Redlock and plain Redis do not
 

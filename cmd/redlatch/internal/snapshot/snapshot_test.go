@@ -373,6 +373,7 @@ func TestDemoShowsEveryStateAndObeysActions(t *testing.T) {
 			"a failed job": s.Job("feeds/import").Failed && !s.Job("nightly/backup").Failed,
 			"a late job":   s.Job("nightly/report").Late && !s.Job("nightly/backup").Late,
 			"a paused job": s.Job("search/reindex").Pause != nil && s.Lock("search/reindex") == nil && len(s.Pauses) == 1,
+			"a schedule":   strings.Contains(s.Job("nightly/backup").Expected, " * * *"),
 			"audit events": len(s.Audit) == 4,
 		} {
 			if !ok {

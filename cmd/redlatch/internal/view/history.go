@@ -146,8 +146,8 @@ func JobPage(j Job, pause *jobstate.Pause) string {
 			text += ": " + *r.Reason
 		}
 		fmt.Fprintf(&b, "  last failure  %s\n", lease.Printable(text))
-		for line := range strings.Lines(orEmpty(r.Output)) {
-			fmt.Fprintf(&b, "    | %s\n", lease.Printable(strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")))
+		for _, line := range OutputLines(orEmpty(r.Output)) {
+			fmt.Fprintf(&b, "    | %s\n", line)
 		}
 	}
 	var rows [][]string

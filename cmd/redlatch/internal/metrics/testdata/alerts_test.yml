@@ -62,6 +62,8 @@ tests:
       - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="no-longer-expected"}', values: 9000 stale}
       - {series: 'redlatch_job_paused{instance="a",name="no-longer-expected"}', values: 0+0x20}
       - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="*"}', values: 9000 stale}
+      - {series: 'redlatch_job_deadline_timestamp_seconds{instance="a",name="retired"}', values: 9000 stale}
+      - {series: 'redlatch_job_retired{instance="a",name="retired"}', values: _ 1x20}
       - {series: 'redlatch_store_up{instance="b"}', values: 1x20}
       - {series: 'redlatch_snapshot_complete{instance="b"}', values: 1 0+0x19}
       - {series: 'redlatch_job_deadline_timestamp_seconds{instance="b",name="unreachable"}', values: 9000 stale}
