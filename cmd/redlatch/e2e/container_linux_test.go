@@ -23,14 +23,19 @@ func TestFileStoreInWorldWritableVolume(t *testing.T) {
 	}
 }
 
+// unshare returns a command that runs in new namespaces. Other users than root need a user namespace.
+func unshare(args ...string) *exec.Cmd {
+	if os.Geteuid() != 0 {
+		args = append([]string{"-r"}, args...)
+	}
+	return exec.Command("unshare", args...)
+}
+
 // withoutProc starts a script in a mount namespace where /proc is empty. $0 is redlatch.
 func withoutProc(t *testing.T, script string, args ...string) *proc {
 	t.Helper()
-	unshare := []string{"-m", "sh", "-ec", "mount -t tmpfs none /proc; " + script, binary}
-	if os.Geteuid() != 0 {
-		unshare = append([]string{"-r"}, unshare...)
-	}
-	p := &proc{t: t, cmd: exec.Command("unshare", append(unshare, args...)...), ended: make(chan struct{})}
+	args = append([]string{"-m", "sh", "-ec", "mount -t tmpfs none /proc; " + script, binary}, args...)
+	p := &proc{t: t, cmd: unshare(args...), ended: make(chan struct{})}
 	p.cmd.Env = environ(urlVariable + "=file:" + t.TempDir())
 	p.run()
 	return p

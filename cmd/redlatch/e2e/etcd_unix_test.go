@@ -58,7 +58,9 @@ func TestEtcd(t *testing.T) {
 	start(t, store, "run", "x", "--", "true").want(codeDenied)
 
 	login := "etcd://root:s3cret@" + server.Addrs()[0]
-	wantContains(t, start(t, login, "run", "x", "--", binary, "who", "x").want(codeDenied).err.String(), "--store env:NAME")
+	step := []string{"run", "x", "--", binary, "who", "x"}
+	startEnv(t, configured(t, `store = "`+login+`"`), step...).want(0)
+	wantContains(t, start(t, "", append([]string{"--store", login}, step...)...).want(codeDenied).err.String(), "the enclosing run")
 	server.Members[0].Kill()
 	start(t, login, "run", "--retry-start", "100ms", "x", "--", "true").want(codeUnavailable)
 	start(t, login, "run", "--retry-start", "100ms", "--on-unavailable=run", "x", "--", "true").want(0)

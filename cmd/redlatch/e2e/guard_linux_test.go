@@ -444,7 +444,7 @@ func inPIDNamespace(args ...string) *exec.Cmd {
 	if os.Geteuid() != 0 {
 		flags = append(flags, "--map-root-user")
 	}
-	return exec.Command("unshare", append(flags, args...)...)
+	return unshare(append(flags, args...)...)
 }
 
 // In a container, redlatch may be the init process.

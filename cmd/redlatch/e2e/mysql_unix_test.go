@@ -58,7 +58,7 @@ func TestMySQLPasswordIsHidden(t *testing.T) {
 		user + ":s3cret@/ s3cret:@tcp(" + s.Addr() + ")/" + name,
 		"jdbc:mysql://" + s.Addr() + "/" + name + "?password=s3cret@/ s3cret:&user=" + user,
 	} {
-		for _, args := range [][]string{{"config", "show"}, {"run", "-v", "x", "--", "env"}} {
+		for _, args := range [][]string{{"config", "show"}, {"run", "-v", "--no-env", "x", "--", "env"}} {
 			p := start(t, url, args...).want(0)
 			if text := p.out.String() + p.err.String(); strings.Contains(text, "s3cret") || !strings.Contains(text, s.Addr()+"/"+name) {
 				t.Errorf("redlatch %q printed %s", args, text)

@@ -181,8 +181,6 @@ func TestThePasswordIsNeverPrinted(t *testing.T) {
 	p := start(t, "", "--store", "redis://:"+good+"@"+server.Addr(), "who", "x").want(0)
 	wantContains(t, p.err.String(), "visible to all users of this host")
 	start(t, "redis://"+server.Addr(), "who", "x").want(codeDenied)
-	inner := start(t, "redis://:"+good+"@"+server.Addr(), "run", "x", "--", binary, "run", "y", "--", "true").want(codeDenied)
-	wantContains(t, inner.err.String(), "--store env:NAME")
 	// redis-cli treats the word before '@' as the password.
 	for _, args := range [][]string{{"who", "x"}, {"run", "-v", "x", "--", "true"}, {"run", "--json", "x", "--", "true"}, {"doctor", "--watch", "0.1"}} {
 		p := start(t, "redis://"+good+"@"+server.Addr(), args...).want(codeDenied)
