@@ -159,10 +159,16 @@ func TestRQ09FailedAttemptDoesNotBlockTheNext(t *testing.T) {
 	l := locker(t, quorumAt(t, quorum.Options{}, lossy.Addr(), all[1].server.Addr(), all[2].server.Addr()), redlatch.Config{})
 	mustUnlock(t, mustLock(t, l, "before", redlatch.Options{}))
 	all[1].server.Kill()
-	trap := lossy.CutReply(calls("rq09"))
+	var traps []*relay.Trap
+	for range 32 { // the join is repeated on each pooled connection
+		traps = append(traps, lossy.CutReply(calls("rq09")))
+	}
 	_, err := l.TryLock(t.Context(), "rq09", redlatch.Options{TTL: time.Minute})
 	mustBe(t, err, redlatch.ErrUnavailable)
-	caught(t, trap)
+	caught(t, traps[0])
+	for _, trap := range traps {
+		trap.Release()
+	}
 	all[1].server.Restart()
 	eventually(t, "the lock, before the leftover claim expires", func() bool {
 		held, err := l.TryLock(t.Context(), "rq09", redlatch.Options{TTL: time.Minute})
