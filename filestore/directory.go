@@ -20,7 +20,7 @@ type directory struct {
 	o   Options
 
 	top, names *os.Root
-	dirInfo    fs.FileInfo // of top
+	namesInfo  fs.FileInfo
 }
 
 // open opens the directory, and creates it if necessary. Call close even if it fails.
@@ -37,10 +37,13 @@ func (d *directory) open() (err error) {
 	if d.top, err = os.OpenRoot(d.dir); err != nil {
 		return d.fault("", "", err)
 	}
-	if d.dirInfo, err = d.checkDir(d.top, ""); err != nil {
+	if _, err = d.checkDir(d.top, ""); err != nil {
 		return err
 	}
-	d.names, err = d.openSub(namesDir)
+	if d.names, err = d.openSub(namesDir); err != nil {
+		return err
+	}
+	d.namesInfo, err = d.names.Stat(".")
 	return err
 }
 
@@ -137,11 +140,11 @@ func openRegular(root *os.Root, file string, flag int) (*os.File, error) {
 
 func notRegular(file string) error { return &os.PathError{Op: "open", Path: file, Err: syscall.ELOOP} }
 
-// inPlace returns an error if the directory is no longer at its path. Other processes would use a
+// inPlace returns an error if the records' directory is no longer at its path. Other processes would use a
 // new directory, so locks in this one would not exclude them.
 func (d *directory) inPlace() error {
-	found, err := os.Stat(d.dir)
-	if err == nil && !os.SameFile(found, d.dirInfo) {
+	found, err := os.Stat(filepath.Join(d.dir, namesDir))
+	if err == nil && !os.SameFile(found, d.namesInfo) {
 		err = &os.PathError{Op: "open", Path: d.dir, Err: fs.ErrNotExist}
 	}
 	if err != nil {

@@ -51,7 +51,7 @@
 // program takes it first; acquisitions then fail until the reserve is restored.
 //
 // A new record replaces the old one only when it is complete, and a corrupt record blocks its lock.
-// If the directory is removed or moved, calls fail in every Store that has it open.
+// If the directory is removed or moved, its locks are lost, and every Store continues in a new one.
 //
 // # Limits
 //

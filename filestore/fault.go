@@ -38,7 +38,7 @@ func (d *directory) fault(dir, file string, err error) error {
 	case isDiskFull(err):
 		err = fmt.Errorf("%w (free some space, inodes or quota; until then, locks can be renewed and released but not acquired)", err)
 	case errors.Is(err, fs.ErrNotExist):
-		err = fmt.Errorf("%w (the directory may have been removed or moved: restart this process to use a new one)", err)
+		err = fmt.Errorf("%w (the directory may have been removed or moved)", err)
 	}
 	return &driver.Fault{Kind: kind, Err: err, Unrecognized: kind == driver.Unavailable && !isOutage(err)}
 }

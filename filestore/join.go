@@ -12,6 +12,10 @@ import (
 
 // Join implements [driver.Store]. Concurrent joins of one name share an update, as releases do.
 func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	return follow(s, func(s *Store) (lease.Standing, error) { return s.join(ctx, name, c) })
+}
+
+func (s *Store) join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	if err := s.checkTTL(c.TTL); err != nil {
 		return lease.Standing{}, err
 	}

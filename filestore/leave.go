@@ -14,6 +14,10 @@ import (
 // Leave implements [driver.Store]. Every update rewrites the name's whole queue, so concurrent
 // releases of one name share an update. Otherwise a thousand readers would time out.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	return follow(s, func(s *Store) (lease.Standing, error) { return s.leave(ctx, name, id, ticket, seal) })
+}
+
+func (s *Store) leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	sent := elapsed.Now()
 	if err := s.checkOpen(); err != nil {
 		return lease.Standing{}, err

@@ -12,6 +12,8 @@ import (
 // it to a supervisor that must stop the protected work before the next holder starts. The caller
 // must close it.
 func (s *Store) Lifeline() (*os.File, error) {
+	s.hasLifeline.Store(true)
+	s = s.current.Load()
 	if err := s.checkOpen(); err != nil {
 		return nil, err
 	}

@@ -22,6 +22,7 @@ import (
 // because a full disk has space for only a few records. If a shard stalls, for example because a
 // stopped process has locked it, the others proceed without it.
 func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	s = s.current.Load()
 	sent := elapsed.Now()
 	out := make([]driver.Outcome, len(refs))
 	shards := make(map[*shard]map[string][]int) // indexes into refs, by name
@@ -66,10 +67,15 @@ func (s *Store) renew(ctx context.Context, name string, refs []driver.Ref, index
 		}
 		return nil
 	})
-	if err != nil {
-		for _, i := range indexes {
-			out[i] = driver.Outcome{Err: err}
-		}
+	if err == nil {
+		return
+	}
+	failed := driver.Outcome{Err: err}
+	if s.removed() { // another process can acquire the lock in a new directory
+		failed = driver.Outcome{Standing: waitlist.Dated(lease.Standing{State: lease.Gone}, sent)}
+	}
+	for _, i := range indexes {
+		out[i] = failed
 	}
 }
 
@@ -92,10 +98,12 @@ func (s *Store) bind(r *record, id string, st lease.Standing, dead func(string) 
 }
 
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	if err := precheck.Open(ctx, s.ctx); err != nil {
-		return lease.Queue{}, err
-	}
-	r, err := s.snapshot(name)
+	r, err := follow(s, func(s *Store) (*record, error) {
+		if err := precheck.Open(ctx, s.ctx); err != nil {
+			return nil, err
+		}
+		return s.snapshot(name)
+	})
 	if err != nil {
 		return lease.Queue{}, err
 	}
@@ -106,15 +114,17 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 // dead process.
 func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		if err := precheck.Open(ctx, s.ctx); err != nil {
-			yield("", err)
-			return
-		}
-		files, err := s.allFiles()
+		files, err := follow(s, func(s *Store) ([]string, error) {
+			if err := precheck.Open(ctx, s.ctx); err != nil {
+				return nil, err
+			}
+			return s.allFiles()
+		})
 		if err != nil {
 			yield("", err)
 			return
 		}
+		s := s.current.Load()
 		dead := s.livenessCheck()
 		for _, file := range files {
 			if !stored.MayBegin(file, prefix) {

@@ -55,11 +55,12 @@ type Options struct {
 const minTTL = 10 * time.Millisecond
 
 // Store is a [driver.Store] backed by a directory. Any number of Stores and processes may share the
-// directory. If it is removed after New, the Store's calls fail, even if it is recreated.
+// directory. If it is removed, its locks are lost, and the Store continues in a new one.
 type Store struct {
 	driver.Notices
 
 	directory
+	reopener
 
 	host    host
 	archive archive
@@ -84,9 +85,8 @@ type Store struct {
 	beginClose       context.CancelFunc
 	housekeepingDone chan struct{}
 
-	mu     sync.Mutex
-	own    map[string]lease.Instant // lease expiry of the claims bound to this Store, by ID
-	closed bool
+	mu  sync.Mutex
+	own map[string]lease.Instant // lease expiry of the claims bound to this Store, by ID
 }
 
 var _ driver.Store = (*Store)(nil)
@@ -121,6 +121,7 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 		return nil, fmt.Errorf("Options.Poll %v is negative", o.Poll)
 	}
 	s := &Store{directory: directory{dir: full, o: o}, host: h, own: make(map[string]lease.Instant), waiting: waitlist.List{OneLooks: true}}
+	s.current.Store(s)
 	s.ctx, s.end = context.WithCancel(context.Background())
 	s.closing, s.beginClose = context.WithCancel(s.ctx)
 	s.housekeepingDone = make(chan struct{})
@@ -185,6 +186,7 @@ func (s *Store) Features() driver.Features {
 // Node describes the host. It is durable even though grants are not synced, because a host crash
 // also ends all holders.
 func (s *Store) Node(ctx context.Context) (lease.Node, error) {
+	s = s.current.Load()
 	if err := s.checkOpen(); err != nil {
 		return lease.Node{}, err
 	}
@@ -205,14 +207,18 @@ func (s *Store) checkOpen() error {
 // Close stops the Store's background work. Its claims remain until they are released, their leases
 // expire or the process exits, so closing a Store too early cannot cause two holders.
 func (s *Store) Close() error {
-	s.mu.Lock()
-	if s.closed {
-		s.mu.Unlock()
-		return nil
-	}
-	s.closed = true
-	s.mu.Unlock()
+	s.reopening.Lock()
+	defer s.reopening.Unlock()
 
+	if !s.final {
+		s.final = true
+		s.current.Load().stop()
+	}
+	return nil
+}
+
+// stop ends the Store's use of its own directory.
+func (s *Store) stop() {
 	s.stopHousekeeping()
 	s.end()
 	_ = s.pipe.Close()
@@ -221,10 +227,9 @@ func (s *Store) Close() error {
 	s.stopUpdates() // so that ownLeft sees every claim
 	if left := s.ownLeft(); left > 0 {
 		time.AfterFunc(left, s.closeFiles)
-		return nil
+		return
 	}
 	s.closeFiles()
-	return nil
 }
 
 // ownLeft returns the longest remaining lease among the claims bound to this Store.

@@ -247,9 +247,8 @@ func TestCorruptFileBlocksLock(t *testing.T) {
 	}
 }
 
-// Every call must fail, including a blocked Wait. That also applies to a moved directory, because
-// other processes use the original path.
-func TestRemovedOrMovedDirectoryIsAnError(t *testing.T) {
+// That also applies to a moved directory, because other processes use the original path.
+func TestRemovedDirectoryLosesItsClaims(t *testing.T) {
 	for _, test := range []struct {
 		what string
 		do   func(dir string) error
@@ -257,6 +256,7 @@ func TestRemovedOrMovedDirectoryIsAnError(t *testing.T) {
 	}{
 		{"removed", os.RemoveAll, false},
 		{"removed and recreated", os.RemoveAll, true},
+		{"removed in part", func(dir string) error { return os.RemoveAll(filepath.Join(dir, namesDir)) }, true},
 		{"moved", func(dir string) error { return os.Rename(dir, dir+"-old") }, false},
 		{"moved and recreated", func(dir string) error { return os.Rename(dir, dir+"-old") }, true},
 	} {
@@ -283,30 +283,72 @@ func TestRemovedOrMovedDirectoryIsAnError(t *testing.T) {
 			if test.same {
 				join(t, newStore(t, dir), "n", claim(time.Minute))
 			}
-			check := func(call string, err error) {
-				t.Helper()
-				var fault *driver.Fault
-				if !errors.As(err, &fault) || fault.Kind != driver.Unavailable || ctx.Err() != nil ||
-					!strings.Contains(err.Error(), dir) || !strings.Contains(err.Error(), "removed or moved") {
-					t.Errorf("%s: %v", call, err)
-				}
-			}
-			_, err := s.Join(ctx, "m", claim(time.Minute))
-			check("join", err)
 			ref := driver.Ref{Name: "n", Token: lease.Token{ID: mine.ID, Ticket: st.Ticket}, TTL: time.Minute}
-			check("renew", s.Renew(ctx, []driver.Ref{ref})[0].Err)
-			_, err = s.Leave(ctx, "n", mine.ID, 0, lease.Seal{})
-			check("leave", err)
-			_, err = s.Inspect(ctx, "n")
-			check("inspect", err)
-			for _, err := range s.Names(ctx, "") {
-				check("names", err)
+			if out := s.Renew(ctx, []driver.Ref{ref})[0]; out.Err != nil || out.State != lease.Gone {
+				t.Errorf("Renew = %v, %v; want Gone", out.State, out.Err)
 			}
-			// RemoveAll deletes the record first, so a poll in between finds that the claim is gone.
-			if err := <-result; err != nil || waited.State != lease.Gone || !strings.HasPrefix(test.what, "removed") {
-				check("wait", err)
+			if err := <-result; err != nil || waited.State != lease.Gone {
+				t.Errorf("Wait = %v, %v; want Gone", waited.State, err)
+			}
+			if st, err := s.Leave(ctx, "n", mine.ID, 0, lease.Seal{}); err != nil || st.State != lease.Gone {
+				t.Errorf("Leave = %v, %v; want Gone", st.State, err)
 			}
 		})
+	}
+}
+
+func TestStoreContinuesInANewDirectory(t *testing.T) {
+	dir, ctx := filepath.Join(t.TempDir(), "d"), testContext(t)
+	s := newStore(t, dir)
+	move := func() {
+		if err := os.Rename(dir, filepath.Join(t.TempDir(), "old")); err != nil {
+			t.Fatal(err)
+		}
+	}
+	move()
+	if _, err := s.Inspect(ctx, "n"); err != nil {
+		t.Error(err)
+	}
+	move()
+	for name, err := range s.Names(ctx, "") {
+		t.Errorf("Names = %q, %v", name, err)
+	}
+	move()
+	mine := claim(time.Minute)
+	ref := driver.Ref{Name: "n", Token: lease.Token{ID: mine.ID, Ticket: join(t, s, "n", mine).Ticket}, TTL: time.Minute}
+	if out := s.Renew(ctx, []driver.Ref{ref})[0]; out.State != lease.Held {
+		t.Errorf("Renew = %v, %v; want Held", out.State, out.Err)
+	}
+	if st := join(t, newStore(t, dir), "n", claim(time.Minute)); st.State != lease.Waiting {
+		t.Errorf("another Store's claim is %v, want Waiting", st.State)
+	}
+	if err := s.Close(); err != nil {
+		t.Fatal(err)
+	}
+	move()
+	if _, err := s.Join(ctx, "n", mine); err == nil {
+		t.Error("a closed Store opened a new directory")
+	}
+}
+
+// The process that has a lifeline relies on claims that outlast a crash of this one.
+func TestOldLifelineKeepsClaimsInANewDirectory(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "d")
+	s := newStore(t, dir)
+	lifeline, err := s.Lifeline()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lifeline.Close()
+	if err := os.Rename(dir, dir+"-old"); err != nil {
+		t.Fatal(err)
+	}
+	join(t, s, "n", claim(time.Minute))
+	if err := os.RemoveAll(filepath.Join(dir, aliveDir)); err != nil { // makes the Store appear dead
+		t.Fatal(err)
+	}
+	if st := join(t, newStore(t, dir), "n", claim(time.Minute)); st.State != lease.Waiting {
+		t.Errorf("another Store's claim is %v, want Waiting", st.State)
 	}
 }
 

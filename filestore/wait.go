@@ -30,6 +30,10 @@ type pollState struct {
 // Wait implements [driver.Store]. It also polls, because there is no notification when a holder
 // dies, a lease or seal expires, or a process is killed before it can send one.
 func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+	return follow(s, func(s *Store) (lease.Standing, error) { return s.wait(ctx, name, id, rev) })
+}
+
+func (s *Store) wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
 	var seen pollState
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (st lease.Standing, again time.Duration, err error) {
 		if err := s.checkOpen(); err != nil {
