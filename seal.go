@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -92,20 +94,38 @@ func (h *hold) unsealedError(st lease.Standing) error {
 
 // Unseal removes a seal set by [Held.Seal]. It returns ErrNotHeld if the name is not sealed, and a
 // *SealedError if the seal comes from HoldAtLeast or from an operator (see [Locker.Reopen]).
+//
+// On a quorum, it removes the seals of all servers that respond, and returns ErrUnavailable unless
+// all do: a seal that remains would count again while another server is down.
 func (l *Locker) Unseal(ctx context.Context, name string) error {
 	return wrap("unseal", name, l.unseal(ctx, name))
 }
 
 func (l *Locker) unseal(ctx context.Context, name string) error {
-	q, err := l.inspect(ctx, name)
+	read := vote.SealRead{All: true}
+	q, err := l.inspect(vote.WithSealRead(ctx, &read), name)
 	if err != nil {
 		return err
 	}
-	return l.removeOwnSeal(ctx, name, q.Seal())
+	err = l.removeOwnSeal(ctx, name, q.Seal())
+	if err != nil && !errors.Is(err, ErrNotHeld) {
+		return err
+	}
+	missing := read.Missing
+	for _, c := range read.Copies {
+		if c.Seal.Closed() && c.Seal.Victim != "" && c.Seal.By == "" {
+			err, missing = nil, cmp.Or(missing, removeSeal(ctx, c.Store, read.Name, c.Seal))
+		}
+	}
+	if missing != nil {
+		return storeError(ctx, fmt.Errorf("a server may keep the seal, so repeat this when all respond: %w", missing))
+	}
+	return err
 }
 
 // RemoveSeal is like [Locker.Unseal], but removes only seal, which [Locker.Inspect] returned for
-// name. It does nothing if that seal has ended or another has replaced it.
+// name. It does nothing if that seal has ended or another has replaced it. On a quorum, a majority
+// suffices.
 func (l *Locker) RemoveSeal(ctx context.Context, name string, seal lease.Seal) error {
 	if _, err := l.storeName(name); err != nil {
 		return wrap("unseal", name, err)
@@ -129,10 +149,15 @@ func (l *Locker) removeOwnSeal(ctx context.Context, name string, seal lease.Seal
 
 // removeSeal removes a seal that inspect returned for name.
 func (l *Locker) removeSeal(ctx context.Context, name string, seal lease.Seal) error {
-	ctx, cancel := withCallTimeout(ctx)
-	defer cancel()
-	if _, err := l.store.Leave(ctx, l.cfg.Prefix+name, seal.Victim, 0, lease.Seal{}); err != nil {
+	if err := removeSeal(ctx, l.store, l.cfg.Prefix+name, seal); err != nil {
 		return storeError(ctx, err)
 	}
 	return nil
+}
+
+func removeSeal(ctx context.Context, store driver.Store, name string, seal lease.Seal) error {
+	ctx, cancel := withCallTimeout(ctx)
+	defer cancel()
+	_, err := store.Leave(ctx, name, seal.Victim, 0, lease.Seal{})
+	return err
 }

@@ -141,7 +141,10 @@ func failureName(lock string) string { return lock + "#failed" }
 func (r *Run) saveFailure(d Done) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
-	if r.Window.after || clearFailure(ctx, r.Locker, r.Name()) != nil {
+	if r.Window.after {
+		return
+	}
+	if err := clearFailure(ctx, r.Locker, r.Name()); err != nil && !missedMinority(err) {
 		return
 	}
 	if record, err := r.Locker.TryLock(ctx, failureName(r.Name()), redlatch.Options{TTL: r.Options.Lock.TTL}); err == nil {

@@ -1,6 +1,7 @@
 package once
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -47,6 +48,8 @@ func Look(ctx context.Context, locks *redlatch.Locker, key string, w Window, at 
 
 // Reset clears the key's result, attempts and mark in the window that contains at, and reports
 // whether there were any. It also clears the latest failure, but does not affect a run in progress.
+//
+// On a quorum, it fails unless every server confirms, and must then be repeated.
 func Reset(ctx context.Context, locks *redlatch.Locker, key string, w Window, at time.Time) (bool, error) {
 	if err := w.check(); err != nil {
 		return false, err
@@ -56,22 +59,30 @@ func Reset(ctx context.Context, locks *redlatch.Locker, key string, w Window, at
 	if err == nil && !w.after {
 		err = clearFailure(ctx, locks, name)
 	}
-	if err != nil {
+	if err != nil && !missedMinority(err) {
 		return tried, err
 	}
+	incomplete := err
 	q, err := locks.Inspect(ctx, name)
 	if err != nil {
 		return tried, err
 	}
-	if e, ok := marked(q); ok {
+	// A repeated Reset would not find a mark that remains on a minority, so it stays on all servers.
+	if e, ok := marked(q); ok && incomplete == nil {
 		_, err = locks.Break(ctx, name, redlatch.BreakOptions{Fence: e.Ticket, Now: true}) // a mark has no running holder
 	} else {
 		err = locks.Unseal(ctx, name)
 	}
 	if errors.Is(err, redlatch.ErrNotHeld) {
-		return tried, nil
+		return tried, incomplete
 	}
-	return err == nil, err
+	return err == nil, cmp.Or(err, incomplete)
+}
+
+// missedMinority reports whether a call to a quorum failed only because it needs every server.
+func missedMinority(err error) bool {
+	var quorum interface{ Minority() bool }
+	return errors.As(err, &quorum) && quorum.Minority()
 }
 
 // markLabel identifies a lock acquired by Mark.

@@ -43,6 +43,9 @@ func (s *Store) inspect(ctx context.Context, query func(context.Context, *member
 	if len(received) < vote.Majority(len(s.members)) {
 		return lease.Queue{}, s.noQuorum(errs)
 	}
+	if read := vote.SealReadOf(ctx); read != nil && read.All && len(received) < len(s.members) {
+		read.Missing = s.noQuorum(errs)
+	}
 	return merge(received, vote.Majority(len(s.members)), len(s.members)-len(received)), nil
 }
 

@@ -1,6 +1,7 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -26,9 +27,10 @@ func (s *Store) inspectSeal(ctx context.Context, name string, read *vote.SealRea
 		counts   = make(map[response]int)
 		majority = vote.Majority(len(s.members))
 	)
-	*read = vote.SealRead{Name: name, Servers: len(s.members)}
+	*read = vote.SealRead{All: read.All, Name: name, Servers: len(s.members)}
 	q, err := s.inspect(ctx, func(ctx context.Context, m *member) (lease.Queue, error) {
-		q, err := m.Store.Inspect(vote.WithSealRead(ctx, new(vote.SealRead)), name) // a member can be a quorum
+		inner := vote.SealRead{All: read.All} // a member can be a quorum
+		q, err := m.Store.Inspect(vote.WithSealRead(ctx, &inner), name)
 		r := response{q.Seal(), kindOf(err) == driver.Denied}
 		if err != nil && !r.denied {
 			return q, err
@@ -37,10 +39,12 @@ func (s *Store) inspectSeal(ctx context.Context, name string, read *vote.SealRea
 		mu.Lock()
 		defer mu.Unlock()
 
-		if err == nil {
+		if read.All && inner.Servers > 0 {
+			read.Copies, read.Missing = append(read.Copies, inner.Copies...), cmp.Or(read.Missing, inner.Missing)
+		} else if err == nil {
 			read.Copies = append(read.Copies, vote.Copy{Store: m.Store, Seal: q.Seal(), Last: q.Last})
 		}
-		if counts[r]++; counts[r] == majority {
+		if counts[r]++; counts[r] == majority && !read.All {
 			time.AfterFunc(sealReadGrace, cancel)
 		}
 		return q, err

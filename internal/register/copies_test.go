@@ -183,3 +183,13 @@ func TestUpdatesContinueWhileServersTakeTurnsToFail(t *testing.T) {
 		}
 	})
 }
+
+func TestDeleteIsNotUndoneByAServerThatMissedIt(t *testing.T) {
+	withServers(t, "three", 3, func(t *testing.T, s servers) {
+		s.client(t, without(-1), func(r Register) { insertAll(t, r, "ab") })
+		s.client(t, without(0), func(r Register) { check(t, r.Delete(t.Context())) })
+		for down := range s {
+			s.client(t, without(down), func(r Register) { wantText(t, r, "") })
+		}
+	})
+}

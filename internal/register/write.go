@@ -113,7 +113,8 @@ func unseal(ctx context.Context, store driver.Store, name string, seal lease.Sea
 }
 
 // Delete empties the register and frees its slots. It first stores an empty value, so that a
-// concurrent update cannot restore the old one.
+// concurrent update cannot restore the old one. A quorum keeps that value, which outranks and
+// outlives the versions on a server that missed the deletion.
 func (r Register) Delete(ctx context.Context) error {
 	err := r.Update(ctx, func(Value) (string, time.Duration, error) { return "", 0, nil })
 	if err != nil {
@@ -126,6 +127,9 @@ func (r Register) Delete(ctx context.Context) error {
 		}
 		if err := r.removeSpare(ctx, current, spare); err != nil {
 			return err
+		}
+		if current.read.Servers > 0 {
+			return nil
 		}
 		return unseal(ctx, r.Store, r.slotName(current.index), current.seal)
 	})

@@ -9,9 +9,12 @@ import (
 
 // A SealRead is what the servers of a quorum returned for one name. It stays empty on other stores.
 type SealRead struct {
+	All bool // set by the caller, to wait for every server
+
 	Name    string // as the servers know it
 	Servers int
 	Copies  []Copy // one for each server that responded
+	Missing error  // why the others did not; set only with All
 }
 
 // A Copy is one server's state of the name.
@@ -24,9 +27,9 @@ type Copy struct {
 type sealReadKey struct{}
 
 // WithSealRead marks an Inspect call whose caller needs a name's seal but not the health of each
-// server. A quorum then stops waiting soon after a majority agrees, so that a hung server does not
-// add its timeout to every read, and fills in read. A context carries the mark through wrappers of
-// the store.
+// server. Unless read.All is set, a quorum then stops waiting soon after a majority agrees, so that
+// a hung server does not add its timeout to every read. It fills in read. A context carries the mark
+// through wrappers of the store.
 func WithSealRead(ctx context.Context, read *SealRead) context.Context {
 	return context.WithValue(ctx, sealReadKey{}, read)
 }
