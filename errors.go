@@ -162,8 +162,14 @@ type kindError struct {
 	err  error
 }
 
-func (k *kindError) Error() string   { return k.kind.Error() + ": " + k.err.Error() }
 func (k *kindError) Unwrap() []error { return []error{k.kind, k.err} }
+
+func (k *kindError) Error() string {
+	if f, ok := errors.AsType[*driver.Fault](k.err); ok && f.Kind == driver.Refused {
+		return k.err.Error() // often a mistake, such as a misspelled database, rather than a missing feature
+	}
+	return k.kind.Error() + ": " + k.err.Error()
+}
 
 // errCallTimeout is the cause of a context that callTimeout ended.
 var errCallTimeout = errors.New("no response in time")

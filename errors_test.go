@@ -10,6 +10,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -150,4 +151,15 @@ func TestErrorMessagesAreActionable(t *testing.T) {
 			t.Errorf("an empty owner is shown as %q", name)
 		}
 	})
+}
+
+func TestRefusalBeginsWithItsCause(t *testing.T) {
+	const cause = `database "shpo" does not exist`
+	l, _ := redlatch.New(hookstore.New(memstore.New(), func(context.Context, hookstore.Call) error {
+		return &driver.Fault{Kind: driver.Refused, Err: errors.New(cause)}
+	}), redlatch.Config{})
+	_, err := l.Inspect(t.Context(), "n")
+	if !errors.Is(err, redlatch.ErrUnsupported) || err.Error() != `inspect "n": `+cause {
+		t.Errorf("err = %v, want ErrUnsupported with the text %s", err, cause)
+	}
 }

@@ -96,6 +96,7 @@ func (s *Store) fault(ctx context.Context, err error) error {
 		}
 		return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("%w: %w", ctx.Err(), err)}
 	}
+	err = withoutOptionalTLS(err)
 	code := state(err)
 	if code == protocol {
 		for _, b := range bouncerErrors {
@@ -122,6 +123,27 @@ func (s *Store) fault(ctx context.Context, err error) error {
 		kind = driver.Refused
 	}
 	return &driver.Fault{Kind: kind, Err: err, Unrecognized: kind == driver.Unavailable && !isOutage(code, err)}
+}
+
+// refusedTLS matches the line for a connection attempt that failed only because the server has no TLS,
+// if another attempt follows, as with sslmode=prefer.
+var refusedTLS = regexp.MustCompile(`\t.*: tls error: server refused TLS connection\n`)
+
+// A rewordedError replaces the text of an error.
+type rewordedError struct {
+	error
+	text string
+}
+
+func (e rewordedError) Error() string { return e.text }
+func (e rewordedError) Unwrap() error { return e.error }
+
+// withoutOptionalTLS removes those attempts from the text of err, where they would precede the cause.
+func withoutOptionalTLS(err error) error {
+	if !refusedTLS.MatchString(err.Error()) || state(err) == "" {
+		return err
+	}
+	return rewordedError{err, refusedTLS.ReplaceAllString(err.Error(), "")}
 }
 
 // isOutage reports whether the server is unreachable or cannot serve for now. code is the SQLSTATE of

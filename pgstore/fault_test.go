@@ -198,6 +198,21 @@ func TestFailedLoginIsDenied(t *testing.T) {
 	}
 }
 
+// With sslmode=prefer, the first attempt fails on a server without TLS, whatever else is wrong.
+func TestConnectErrorNamesOnlyItsCause(t *testing.T) {
+	t.Parallel()
+	for address, want := range map[string]string{
+		"stranger@" + postgres.Addr() + "/postgres?sslmode=prefer":  `role "stranger" does not exist`,
+		"postgres@" + postgres.Addr() + "/shpo?sslmode=prefer":      `database "shpo" does not exist`,
+		"postgres@" + postgres.Addr() + "/postgres?sslmode=require": "server refused TLS connection",
+	} {
+		_, err := newStore(t, "postgres://"+address, Options{}).Join(t.Context(), "n", claim(long))
+		if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Count(text, "(127.0.0.1)") != 1 {
+			t.Errorf("%s: %v; want only %s", address, err, want)
+		}
+	}
+}
+
 // A read-only session fails with the same SQLSTATE as a standby.
 func TestReadOnlyServerIsExplained(t *testing.T) {
 	t.Parallel()
