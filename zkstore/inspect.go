@@ -46,6 +46,23 @@ func (s *Store) Status(ctx context.Context) (Status, error) {
 	})
 }
 
+// Ticks returns [Options].Tick, and the servers' tick if it appears to be longer. Servers do not
+// report their tick, but by default they grant no session shorter than two, so Ticks requests one of
+// two assumed ticks. A minSessionTimeout on the servers distorts the estimate.
+func (s *Store) Ticks(ctx context.Context) (assumed, estimated time.Duration, err error) {
+	probe, err := New(s.servers, s.o)
+	if err != nil {
+		return s.o.Tick, 0, err
+	}
+	defer probe.Close()
+	probe.o.Session = 2 * s.o.Tick
+	granted, err := call(ctx, probe, func(sess *session) (time.Duration, error) {
+		err := sess.ping()
+		return sess.trust.sessionTimeout(), err
+	})
+	return s.o.Tick, max(granted/2, s.o.Tick), err
+}
+
 // Inspect implements [driver.Store]. It creates no nodes and needs only read permission.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	return call(ctx, s, func(sess *session) (lease.Queue, error) {

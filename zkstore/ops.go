@@ -56,7 +56,8 @@ func (u *update) bind(id string, ttl time.Duration, st lease.Standing) lease.Sta
 func (s *session) checkMaxTTL(ttl time.Duration) error {
 	if limit := s.maxTTL(); ttl > limit {
 		return &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("TTL %v is too long: %v is the longest in a session of %v; "+
-			"use a shorter TTL, or a longer session (up to the servers' maxSessionTimeout)", ttl, limit, min(s.o.Session, s.trust.sessionTimeout()))}
+			"use a shorter TTL, or raise the servers' maxSessionTimeout and the URL's session= (in Go: Options.Session) to at least %v",
+			ttl, limit, min(s.o.Session, s.trust.sessionTimeout()), ttl+2*s.o.Tick)}
 	}
 	return nil
 }

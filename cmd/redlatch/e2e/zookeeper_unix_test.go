@@ -21,6 +21,15 @@ func TestZooKeeperConnection(t *testing.T) {
 		ca := freshCerts(t).CA
 		checkReload(t, "zks://"+server.TLSAddrs()[0]+"/tls?tls_ca="+ca, map[string]string{ca: contentsOf(t, certs.CA)})
 	})
+	t.Run("doctor checks the tick", func(t *testing.T) {
+		url := "zk://" + server.Addr(0) + "/tick?ttl=20s"
+		wantContains(t, waitForCheck(t, url+"&tick=1s", "tick", "warn").fix, "tick=2s")
+		waitForCheck(t, url, "tick", "ok")
+	})
+	t.Run("a long TTL names the parameter", func(t *testing.T) {
+		r := start(t, "zk://"+server.Addr(0)+"/long", "run", "--ttl", "2m", "x", "--", "true").want(codeUsage)
+		wantContains(t, r.err.String(), "session=", "2m4s")
+	})
 	t.Run("doctor checks the session and creates nothing", func(t *testing.T) {
 		found := examine(t, "zk://admin:secret@"+server.Addr(0))
 		if found["session"].result != "fail" || found["lock"].result != "ok" {

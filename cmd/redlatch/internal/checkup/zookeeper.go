@@ -21,7 +21,18 @@ func ZooKeeper(ctx context.Context, store *zkstore.Store, requirements Requireme
 		err = tryLock(ctx, store, min(trialTTL, status.MaxTTL), time.Second)
 		lock = checkTrial(err)
 	}
-	return []Finding{named(trial, lock), named("session", checkSession(status, requirements.TTL))}, err
+	return []Finding{named(trial, lock), named("session", checkSession(status, requirements.TTL)), named("tick", checkTick(store.Ticks(ctx)))}, err
+}
+
+func checkTick(assumed, estimated time.Duration, err error) Finding {
+	switch {
+	case err != nil:
+		return unknown("make sure that the URL's tick= is the servers' tickTime", "a tick of %v is assumed, but cannot be checked: %v", assumed, err)
+	case estimated > assumed:
+		return warn(fmt.Sprintf("set the URL's tick= to the servers' tickTime, probably tick=%v", estimated),
+			"a tick of %v is assumed, but the shortest session suggests %v: a lock can have two holders", assumed, estimated)
+	}
+	return ok("a tick of %v is assumed (tick= in the URL), and the shortest session suggests no longer one", assumed)
 }
 
 func checkSession(status zkstore.Status, ttl time.Duration) Finding {
