@@ -28,6 +28,9 @@ func GatherSentinel(ctx context.Context, name string, c *redis.SentinelClient, s
 	return SentinelStatus{name, about, err}
 }
 
+// rejoinTTL is the TTL with which a hold outlasts a planned failover if it waits for all replicas.
+const rejoinTTL = time.Minute
+
 // Sentinels returns the findings for the Sentinels that monitor a master.
 func Sentinels(all []SentinelStatus, t Requirements) []Finding {
 	var found []Finding
@@ -59,6 +62,10 @@ func Sentinels(all []SentinelStatus, t Requirements) []Finding {
 		failover = checkFailOver(time.Duration(after)*time.Millisecond+2*time.Second, t)
 	}
 	replicas, _ := about.number("num-slaves")
+	if waitsForAll := t.Replicas < 0 || t.Replicas > 0 && int64(t.Replicas) >= replicas; waitsForAll && t.TTL < rejoinTTL {
+		failover = warn("add ttl=60s or more to the URL, and use no shorter --ttl",
+			"after a failover, renewals fail until the old master rejoins as a replica, which takes about 20s: leases of %v may not last", t.TTL)
+	}
 	return append(found,
 		named("sentinels", checkSentinelSetup(about)),
 		named("fail-over", failover),
@@ -99,7 +106,7 @@ func checkFailOver(takes time.Duration, t Requirements) Finding {
 // checkWaits warns if a failover can lose a lock because locks do not wait for replicas.
 func checkWaits(what string, t Requirements) Finding {
 	if t.Replicas == 0 {
-		return warn("use ?replicas=all (on a cluster, the number per master), use redlock://, or check fences at the protected resource",
+		return warn("use ?replicas=all&ttl=60s (on a cluster, the number per master), use redlock://, or check fences at the protected resource",
 			"%s, but locks wait for none: after a failover, a lock can have two holders", what)
 	}
 	return ok("%s, and locks wait for them", what)

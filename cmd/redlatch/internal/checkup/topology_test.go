@@ -86,6 +86,8 @@ func TestSentinels(t *testing.T) {
 		"quorum of one":          {[]SentinelStatus{{"s1", reply("quorum", "1"), nil}}, Requirements{}, "sentinels", Warn},
 		"a short lease":          {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 6 * time.Second}, "fail-over", Warn},
 		"a long lease":           {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 30 * time.Second}, "fail-over", OK},
+		"a slow rejoin":          {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 30 * time.Second, Replicas: -1}, "fail-over", Warn},
+		"time to rejoin":         {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: time.Minute, Replicas: -1}, "fail-over", OK},
 		"replicas not required":  {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{}, "strict", Warn},
 		"replicas required":      {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{Replicas: -1}, "strict", OK},
 	} {

@@ -60,7 +60,7 @@ For Redis:
   db=N                 use database N
   dial_timeout=DUR     limit one connection attempt to DUR
   replicas=all         wait until all replicas have a lock, so that a failover cannot
-                       lose it; without Sentinel, specify their number
+                       lose it; add ttl=60s; without Sentinel, give their number
   master=NAME          Sentinel: the SERVICE, if it is not in the path
   sentinel_username=NAME
   sentinel_password_file=FILE
