@@ -152,6 +152,8 @@ func TestNM06EmptyNameIsRejected(t *testing.T) {
 		checkError(t, err, redlatch.ErrInvalid, "empty")
 		_, err = l.LockAll(t.Context(), []string{"a", ""}, redlatch.Options{})
 		checkError(t, err, redlatch.ErrInvalid, "empty")
+		_, err = l.Resume(t.Context(), "", forged(), redlatch.Options{})
+		checkError(t, err, redlatch.ErrInvalid, "empty")
 		_, err = l.Inspect(t.Context(), "")
 		checkError(t, err, redlatch.ErrInvalid, "empty")
 		_, err = l.Break(t.Context(), "", redlatch.BreakOptions{})

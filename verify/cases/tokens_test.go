@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/lease"
 )
 
 func TestTK02ForeignValueIsAnotherHolder(t *testing.T) {
@@ -79,6 +80,9 @@ func TestTK05EqualOwnersAreDifferentHolders(t *testing.T) {
 		for _, l := range []*redlatch.Locker{a, b} {
 			_, err := l.TryLock(t.Context(), "tk05", redlatch.Options{})
 			mustBe(t, err, redlatch.ErrHeld)
+		}
+		if token, err := lease.ParseToken(held.Token()); err != nil || token.String() != held.Token() {
+			t.Errorf("ParseToken(%q) = %v, %v", held.Token(), token, err)
 		}
 		mustUnlock(t, held)
 		again := mustLock(t, a, "tk05", redlatch.Options{TTL: long})

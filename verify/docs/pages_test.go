@@ -218,9 +218,9 @@ func TestReadmeProgramBuilds(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "go.sum"), sums, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("sh", "-c", "set -e\ngo mod init example.com/mine\n"+strings.ReplaceAll(replace, "../redlatch", clone)+"go vet .\n")
+	cmd := exec.Command("sh", "-c", "set -e\ngo mod init example.com/mine\n"+strings.ReplaceAll(replace, "../redlatch", clone)+"go build .\n")
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS=-mod=mod")
+	cmd.Env = append(os.Environ(), "GOWORK=off", "GOFLAGS="+os.Getenv("GOFLAGS")+" -mod=mod") // the same flags share the build cache
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Errorf("%v\n%s", err, out)
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // lastRelease supplies half of the workers of a mixed run.
-const lastRelease = "d9e3eb5"
+const lastRelease = "2f74d14"
 
 var topologyDescriptions = map[string]string{
 	"redis":     "one Redis server",
