@@ -42,6 +42,10 @@ func TestDashboardShortensNoPause(t *testing.T) {
 			}
 			wantLeft(step.name, step.want)
 		}
+		if r, err := dashboard.ResumeOf(t.Context(), "a/", "deploy"); err != nil || r.Outcome != NotPaused {
+			t.Errorf("ResumeOf an owner without a pause = %q, %v", r.Outcome, err)
+		}
+		wantLeft("after resuming for another owner", 9*time.Hour)
 		if _, err := dashboard.Resume(t.Context(), "a/"); err != nil {
 			t.Fatal(err)
 		}
