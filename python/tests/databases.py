@@ -33,9 +33,9 @@ def _check(engine, stale, later):
         with pytest.raises(redlatch.LockLost, match="a later holder"):
             stale.guard_transaction(target)
         target.close()
-    with engine.execution_options(isolation_level="AUTOCOMMIT").begin() as connection:
-        with pytest.raises(ValueError, match="autocommit"):
-            later.guard_transaction(connection)
+    autocommit = engine.execution_options(isolation_level="AUTOCOMMIT")
+    with autocommit.begin() as connection, pytest.raises(ValueError, match="autocommit"):
+        later.guard_transaction(connection)
     engine.dispose()
 
 

@@ -157,5 +157,6 @@ def test_pickled_function_keeps_its_store(url):
     pickled = cloudpickle.dumps(redlatch.lock("x", reentrant=True, wait=0)(lambda: None))
     redlatch.configure()
     with redlatch.lock("x"), redlatch.Client(url) as other, other.lock("x"):
+        copy = pickle.loads(pickled)
         with pytest.raises(redlatch.LockHeld):
-            pickle.loads(pickled)()
+            copy()

@@ -222,13 +222,13 @@ def test_slot_shares_its_row_with_earlier_releases(sqlite_path, write):
             return connection.execute(_fence.GUARD.replace("%s", "?"), row).rowcount == 1
 
     for slot, write_later in ("a", write), ("b", write_as_v04):
-        with pytest.raises(redlatch.LockLost, match="a later holder"):
-            with redlatch.once("payment", slot=slot, ttl=LONG) as stale:
-                displace(stale._hold.grant["lock"])
-                with redlatch.Client() as other, other.once("payment", slot=slot) as later:
-                    write_later(later)
-                assert not write_as_v04(stale)
-                write(stale)
+        job = redlatch.once("payment", slot=slot, ttl=LONG)
+        with pytest.raises(redlatch.LockLost, match="a later holder"), job as stale:
+            displace(f"payment@{slot}")
+            with redlatch.Client() as other, other.once("payment", slot=slot) as later:
+                write_later(later)
+            assert not write_as_v04(stale)
+            write(stale)
 
 
 def test_slot_rejects_a_stale_holder_that_its_store_still_confirms(tmp_path, write):

@@ -1,4 +1,4 @@
-"""Runs statements through the application's database library, which it recognizes by its methods."""
+"""Runs statements through the application's database library, without importing it."""
 
 from __future__ import annotations
 

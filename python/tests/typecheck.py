@@ -1,0 +1,78 @@
+"""Checks the documentation's annotated examples with mypy --strict and pyright. Lint runs it."""
+
+import ast
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+import shop
+from golang import REPOSITORY
+
+LIBRARIES = """
+import sqlite3
+import threading
+
+import psycopg
+import redlatch
+from sqlalchemy import Connection
+from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
+from sqlalchemy.orm import Session
+
+
+async def guard(
+    held: redlatch.Held,
+    blocking: Session | Connection | sqlite3.Cursor | psycopg.Cursor[object],
+    asynchronous: AsyncSession | AsyncConnection | psycopg.AsyncCursor[object],
+) -> None:
+    held.guard_transaction(blocking)
+    await held.guard_transaction_async(asynchronous)
+
+
+fence: int = redlatch.elect("x", lambda held: held.fence)
+last: int | None = redlatch.elect("x", lambda held: held.fence, stop=threading.Event())
+"""
+
+# These libraries have no annotations, so only pyright infers their types.
+UNTYPED_LIBRARIES = """
+import asyncpg
+import redlatch
+from django.db.backends.utils import CursorWrapper
+
+
+async def guard(held: redlatch.Held, cursor: CursorWrapper, connection: asyncpg.Connection) -> None:
+    held.guard_transaction(cursor)
+    await held.guard_transaction_async(connection)
+"""
+
+
+def annotated_examples():
+    """Yield a file name and the source of each example that annotates a function."""
+    for page in sorted(REPOSITORY.glob("docs/python*.md")):
+        blocks = re.findall(r"^```python\n(.*?)^```", page.read_text("utf-8"), re.M | re.S)
+        for number, source in enumerate(blocks, 1):
+            if any(getattr(node, "returns", None) for node in ast.walk(ast.parse(source))):
+                yield f"{page.stem.replace('-', '_')}_{number}.py", source
+
+
+def main():
+    typed = {**dict(annotated_examples()), "libraries.py": LIBRARIES}
+    sources = {**typed, "untyped_libraries.py": UNTYPED_LIBRARIES}
+    cache = Path(sys.prefix, "mypy-cache")
+    commands = [
+        ["mypy", "--strict", "--follow-imports=silent", f"--cache-dir={cache}", *typed],
+        ["pyright", "--pythonpath", sys.executable, *sources],
+    ]
+    with tempfile.TemporaryDirectory() as directory:
+        shutil.copy(shop.__file__, directory)
+        for file, source in sources.items():
+            Path(directory, file).write_text(source, "utf-8")
+        return max(
+            subprocess.call([sys.executable, "-m", *args], cwd=directory) for args in commands
+        )
+
+
+if __name__ == "__main__":
+    sys.exit(main())
