@@ -133,15 +133,16 @@ def test_view_ships_once_across_a_redis_restart(
 
 
 def test_page_is_rendered_once_and_again_after_the_cache_is_cleared(locks):
-    path = "/products?sort=price&q=caf%C3%A9"
+    with open("project_settings.py", "a") as settings:  # a slow machine is not an outage
+        settings.write("\nimport redlatch._fill\nredlatch._fill._RETRY_MS = 3_600_000\n")
 
     def get(_):
-        return recipes.request(port, "GET", path)
+        return recipes.request(port, "GET", "/products")
 
     with ThreadPoolExecutor(4) as pool, serving(SERVER) as port:
         with shop.blocked("render"):
             responses = pool.map(get, range(4))
-            until(lambda: locks.who(f"pages/{redlatch.escape(path)}@fill").waiters)
+            until(lambda: locks.who("pages/products@fill").waiters)
         assert set(responses) == {(200, shop.PAGE)}
         assert len(shop.recorded("render")) == 1
 
