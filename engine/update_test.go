@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"io"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -209,5 +210,61 @@ func TestConcurrentCallsShareAnUpdate(t *testing.T) {
 		if m.loads.Load() != 5 || m.swaps.Load() != 5 {
 			t.Errorf("%d loads and %d swaps, want 5 of each", m.loads.Load(), m.swaps.Load())
 		}
+	})
+}
+
+// stuck is a Backend whose writes hang, as in a locked table.
+type stuck struct{ Backend }
+
+func (stuck) Swap(ctx context.Context, _, _ Record) (bool, error) {
+	<-ctx.Done()
+	return false, ctx.Err()
+}
+
+// Callers retry a Crowded call without limit, so a write that hangs for a whole call is not Crowded.
+func TestBlockedWriteIsNotAnOutage(t *testing.T) {
+	for timeout, crowded := range map[time.Duration]bool{time.Second: true, 5 * time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newStore(t, stuck{newMemory(time.Millisecond)})
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			var work sync.WaitGroup
+			for range 3 {
+				work.Go(func() {
+					_, err := s.Join(ctx, name, claim(long))
+					if err == nil || driver.Crowded(err) != crowded || driver.Outage(err) || !strings.Contains(err.Error(), "a write did not finish") {
+						t.Errorf("after %v, Join failed with %v; crowded is %v", timeout, err, driver.Crowded(err))
+					}
+				})
+			}
+			work.Wait()
+		})
+	}
+}
+
+func TestRenewalPrecedesABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New(newMemory(100*time.Millisecond), Options{MaxCalls: 1})
+		must(t, err)
+		defer s.Close()
+		holder := claim(long)
+		join(t, s, holder, lease.Held)
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+		var work sync.WaitGroup
+		for range 100 {
+			work.Go(func() {
+				if _, err := s.Join(ctx, lease.NewID(), claim(long)); driver.Outage(err) {
+					t.Errorf("a backlog is reported as an outage: %v", err)
+				}
+			})
+		}
+		synctest.Wait()
+		start := time.Now()
+		renew(t, s, holder, lease.Held)
+		if took := time.Since(start); took > 200*time.Millisecond {
+			t.Errorf("the renewal took %v", took)
+		}
+		work.Wait()
 	})
 }
