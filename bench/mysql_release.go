@@ -26,7 +26,9 @@ func mysqlReleaseScenario() scenario {
 		if out, err := exec.Command("go", "build", "-o", filepath.Join(dir, ours), "github.com/redlatch/redlatch/"+worker).CombinedOutput(); err != nil {
 			return nil, fmt.Errorf("building %s: %w: %s", worker, err, out)
 		}
-		script := `cp -R "$root/` + worker + `" bench/worker && go build -o ../` + mysqlRelease + " ./bench/worker"
+		// Without the replacement, the release's workspace downloads one of its own modules.
+		script := "go mod edit -replace=github.com/redlatch/redlatch/schedule=../schedule bench/go.mod && " +
+			`cp -R "$root/` + worker + `" bench/worker && go build -o ../` + mysqlRelease + " ./bench/worker"
 		if err := buildAt(mysqlRelease, filepath.Join(dir, "checkout"), script); err != nil {
 			return nil, err
 		}
