@@ -3,6 +3,7 @@
 import queue
 import signal
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -98,6 +99,16 @@ def test_lock_without_auto_renew_expires() -> None:
         redlatch.lock("x", ttl=1, auto_renew=False, on_lost=lost.put),
     ):
         lost.get()
+
+
+def test_removed_lock_directory_loses_its_locks(tmp_path: Path) -> None:
+    directory = tmp_path / "locks"
+    with redlatch.Client(directory.as_uri()) as client:
+        held = client.acquire("x", ttl=LONG)
+        directory.rename(tmp_path / "removed")
+        client.acquire("y", wait=0).release()
+        with pytest.raises(redlatch.LockLost):
+            held.release()
 
 
 def test_lost_lock_cannot_be_reentered() -> None:
