@@ -89,7 +89,7 @@ func (r *request[T]) fill(ctx context.Context) (value T, err error) {
 		if r.led || err != nil {
 			return r.value, err
 		}
-		s, err := r.reread(ctx)
+		s, err := r.entry.readAnnounced(ctx, announced)
 		if err != nil || s.version != "" {
 			return s.value, err
 		}
@@ -146,18 +146,14 @@ func (r *request[T]) dismiss(ctx context.Context, announced string) error {
 	return err
 }
 
-func (r *request[T]) reread(ctx context.Context) (stored[T], error) {
-	if err := r.entry.watch(ctx); err != nil {
-		return stored[T]{}, err
-	}
-	return r.entry.read(ctx)
-}
-
 // load sets r.value and returns its version. It calls f unless another load has just stored a value.
 func (r *request[T]) load(ctx context.Context, locked bool) (version string, err error) {
 	r.led = true
 	e := &r.entry
-	s, err := r.reread(ctx)
+	if err := e.watch(ctx); err != nil {
+		return "", err
+	}
+	s, err := e.read(ctx)
 	switch {
 	case err != nil:
 		return "", err

@@ -28,7 +28,7 @@ const (
 	maxVersionTTL = 30 * 24 * time.Hour // Memcached's limit
 )
 
-var validToken = regexp.MustCompile(`^[\w.]+$`)
+var validToken = regexp.MustCompile(`^\w[\w.]*$`)
 
 // entry is one call's view of the keys of a cache entry.
 //
@@ -63,13 +63,8 @@ type stored[T any] struct {
 
 // read returns a value that the call may use. A damaged value is a miss.
 func (e *entry[T]) read(ctx context.Context) (s stored[T], err error) {
-	e.version, err = e.token(ctx, versionPrefix)
-	if err != nil {
+	if err := e.readVersion(ctx); err != nil {
 		return s, err
-	}
-	if e.version != "" {
-		id, _, _ := strings.Cut(e.version, ".")
-		e.usable = append(e.usable, id)
 	}
 	if e.usable == nil && e.loads == nil {
 		return s, nil
@@ -86,6 +81,34 @@ func (e *entry[T]) read(ctx context.Context) (s stored[T], err error) {
 		}
 	}
 	return e.readValue(ctx, valuePrefix)
+}
+
+// readAnnounced is like read, after a load has ended. All waiters call it, so it makes few calls.
+func (e *entry[T]) readAnnounced(ctx context.Context, version string) (s stored[T], err error) {
+	if !e.mayUse(version) {
+		err = e.watch(ctx)
+	}
+	if err == nil && !e.mayUse(version) {
+		err = e.readVersion(ctx)
+	}
+	if err != nil || !e.mayUse(version) {
+		return s, err
+	}
+	return e.readValue(ctx, valuePrefix)
+}
+
+func (e *entry[T]) readVersion(ctx context.Context) (err error) {
+	e.version, err = e.token(ctx, versionPrefix)
+	if e.version != "" {
+		id, _, _ := strings.Cut(e.version, ".")
+		e.usable = append(e.usable, id)
+	}
+	return err
+}
+
+func (e *entry[T]) mayUse(version string) bool {
+	id, previous, _ := strings.Cut(version, ".")
+	return slices.Contains(e.usable, id) || slices.Contains(e.loads, previous)
 }
 
 // watch reads the load key, so that read accepts the loads that begin from now on.
@@ -119,8 +142,7 @@ func (e *entry[T]) readValue(ctx context.Context, prefix string) (stored[T], err
 		return stored[T]{}, err
 	}
 	version, data, _ := bytes.Cut(data, []byte(" "))
-	id, previous, _ := strings.Cut(string(version), ".")
-	if !slices.Contains(e.usable, id) && !slices.Contains(e.loads, previous) {
+	if !e.mayUse(string(version)) {
 		return stored[T]{}, nil
 	}
 	value, ok := decode[T](data)

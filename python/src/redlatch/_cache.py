@@ -19,7 +19,7 @@ from typing import Any, NamedTuple, Protocol
 _FORGOTTEN = b"none"  # replaces the version
 _MAX_LOAD = 3600  # seconds; a longer load shortens the lifetime of its value
 _MAX_VERSION_TTL = 30 * 24 * 3600  # Memcached's limit
-_TOKEN = re.compile(rb"[\w.]+")
+_TOKEN = re.compile(rb"\w[\w.]*")
 
 
 class Cache(Protocol):
@@ -60,14 +60,21 @@ class Entry:
             version, fresh, copy = await self._read_many("version", "fresh", "stale")
         else:
             version, fresh, copy = await self._read("version"), b"", b""
-        self._version = _token(version)
-        if self._version:
-            self._usable.add(self._version.partition(b".")[0])
-        elif not (self._usable or self._loads):
+        self._set_version(version)
+        if not (self._usable or self._loads):
             return None
         if copy and (stored := self._parse(copy)):
             return Stored(stored.version, stored.value, stored.version != fresh)
         return self._parse(await self._read("value"))
+
+    async def read_announced(self, announced: str) -> Stored | None:
+        """Like read, after a load has ended. All waiters call it, so it makes few calls."""
+        version = _bytes(announced)
+        if not self._may_use(version):
+            await self.watch()
+        if not self._may_use(version):
+            self._set_version(await self._read("version"))
+        return self._parse(await self._read("value")) if self._may_use(version) else None
 
     async def watch(self) -> None:
         """Read the load key, so that read accepts the loads that begin from now on."""
@@ -123,13 +130,20 @@ class Entry:
         await self._write("load", load, _MAX_LOAD)
         return _token(await self._read("load"))
 
+    def _set_version(self, data: bytes) -> None:
+        self._version = _token(data)
+        if self._version:
+            self._usable.add(self._version.partition(b".")[0])
+
+    def _may_use(self, version: bytes) -> bool:
+        load, _, previous = _token(version).partition(b".")
+        return load in self._usable or previous in self._loads
+
     def _parse(self, entry: bytes) -> Stored | None:
         header, _, data = entry.partition(b"\n")
         version, _, encoding = header.partition(b" ")
-        load, _, previous = version.partition(b".")
-        usable = load in self._usable or previous in self._loads
         try:
-            return Stored(version, decode(encoding, data)) if usable and _token(version) else None
+            return Stored(version, decode(encoding, data)) if self._may_use(version) else None
         except (ValueError, RecursionError):
             return None
 

@@ -26,12 +26,13 @@ class CachedFunction(Protocol[P, R_co]):
     def __call__(self, *args: P.args, **kwargs: P.kwargs) -> R_co:
         """Return the cached result, or call the function."""
 
+    # Through the class, it could be a class method or an unbound one.
     @overload
-    def __get__(self, instance: None, owner: type | None = None, /) -> CachedFunction[P, R_co]: ...
+    def __get__(self, instance: None, owner: type, /) -> CachedFunction[..., R_co]: ...
 
     @overload
     def __get__(
-        self: CachedFunction[Concatenate[Any, Q], R], instance: object, owner: type | None = None, /
+        self: CachedFunction[Concatenate[Any, Q], R], instance: object, owner: type, /
     ) -> CachedFunction[Q, R]: ...
 
     def forget(self, *args: object, **kwargs: object) -> None:

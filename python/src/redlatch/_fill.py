@@ -9,7 +9,7 @@ from . import _cache, _clock, _log, _protocol, _validate
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection
-from ._cache import Cache, Entry, Stored
+from ._cache import Cache, Entry
 from ._claim import Claim
 from ._connection import Transport
 from ._errors import AlreadyDone, LockError, LockHeld, LockLost, Unavailable
@@ -149,7 +149,7 @@ class _Request:
                 announced = await self._lead_or_wait(self._remaining_wait())
                 if self._led:
                     return self._value
-                if stored := await self._reread():
+                if stored := await self._entry.read_announced(announced):
                     return stored.value
                 waited.add(announced)
                 if len(waited) == _MAX_WAITS:
@@ -202,14 +202,11 @@ class _Request:
         with self._using_store():
             await self._supervisor.call(self._transport, "forget", self._lock, value=announced)
 
-    async def _reread(self) -> Stored | None:
-        await self._entry.watch()
-        return await self._entry.read()
-
     async def _load_entry(self, run: Run | None) -> str:
         """Set the value and return its version. Load it unless another load has just stored one."""
         self._led = True
-        stored = await self._reread()
+        await self._entry.watch()
+        stored = await self._entry.read()
         if stored and not stored.stale:
             self._value = stored.value
             return stored.version.decode()
