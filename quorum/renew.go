@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
@@ -64,15 +65,17 @@ func (s *Store) renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 		}
 		s.work.Go(func() { responses <- response{i, s.renewAt(i, refs)} })
 	}
-	for range s.members {
-		if r.open == 0 {
-			break
-		}
+	answered := make([]bool, len(s.members))
+	for r.open > 0 {
+		a := response{i: slices.Index(answered, false)}
 		select {
-		case a := <-responses:
+		case a = <-responses:
+		case <-ctx.Done(): // fail each member that is left, so that the error names them
+			a.out = allFailed(len(refs), &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()})
+		}
+		if !answered[a.i] {
+			answered[a.i] = true
 			r.record(a.i, a.out)
-		case <-ctx.Done():
-			r.giveUp(ctx.Err())
 		}
 	}
 	return r.outcomes
@@ -280,13 +283,4 @@ func (r *renewal) unknown(j int) error {
 		}
 	}
 	return r.s.noQuorum(errs)
-}
-
-func (r *renewal) giveUp(err error) {
-	for j := range r.refs {
-		if !r.decided(j) {
-			r.outcomes[j].Err = &driver.Fault{Kind: driver.Unavailable, Err: err}
-		}
-	}
-	r.open = 0
 }

@@ -28,7 +28,7 @@ func NeedlessLosses(records []Record, ttl time.Duration) ([]string, error) {
 			from := c.last - Instant(ttl) // the last lease began no earlier, but possibly before the call
 			during := func(s span) bool { return s.from <= c.lost && from <= cmp.Or(s.to, c.lost) }
 			if h.processes[c.process].runsThrough(from, c.lost) && !slices.ContainsFunc(outages, during) && !slices.ContainsFunc(n.outages, during) {
-				losses = append(losses, fmt.Sprintf("%q: %s/%d, last trusted at %d", text, c.process, c.call, c.last))
+				losses = append(losses, fmt.Sprintf("%q: %s/%d, last trusted at %d (%s)", text, c.process, c.call, c.last, c.how))
 			}
 		}
 	}

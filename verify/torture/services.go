@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -113,7 +114,10 @@ func startZooKeeper(_ context.Context, r *run) (topology, error) {
 	for i := range z.Addrs() {
 		all = append(all, member{func() { z.Freeze(i) }, func() { z.Thaw(i) }, func() { z.Kill(i) }, func() { z.Restart(i) }})
 	}
-	return &service{name: "zookeeper", at: strings.Join(z.Addrs(), ","), servers: end, faults: zooKeeperFailures(all, z.Leader)}, nil
+	faults := zooKeeperFailures(all, z.Leader)
+	// A client leaves a paused server after 3 s of silence, which only a longer lease survives.
+	faults[slices.IndexFunc(faults, func(n Nemesis) bool { return n.Name == "freeze" })].spares = r.cfg.TTL >= 10*time.Second
+	return &service{name: "zookeeper", at: strings.Join(z.Addrs(), ","), servers: end, faults: faults}, nil
 }
 
 const zooKeeperTick = time.Second

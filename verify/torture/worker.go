@@ -18,10 +18,12 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
+	"github.com/redlatch/redlatch/quorum"
 	"github.com/redlatch/redlatch/verify/history"
 )
 
@@ -229,12 +231,29 @@ func (t *turn) lost(err error) {
 	}
 }
 
-// noteLoss records a hold that ended with err, if it was lost for lack of a renewal.
+// noteLoss records a hold that ended with err, if a renewal could have kept it.
 func (t *turn) noteLoss(err error) {
-	loss, ok := errors.AsType[*redlatch.LostError](err)
-	if ok && !t.noRenew && (loss.Loss.Why == lease.Expired || loss.Loss.Why == lease.Unreachable) {
+	if !t.noRenew && lackedRenewal(err) {
 		t.write(history.Record{Kind: history.Lost, At: history.Now()})
 	}
+}
+
+// lackedRenewal reports whether err is the loss of a hold that was not renewed in time. It excludes
+// a hold that was on a bare majority of a quorum, which the failure of one of those servers ends.
+func lackedRenewal(err error) bool {
+	loss, ok := errors.AsType[*redlatch.LostError](err)
+	if !ok || loss.Loss.Why != lease.Expired && loss.Loss.Why != lease.Unreachable {
+		return false
+	}
+	failed, ok := errors.AsType[*quorum.NoQuorumError](err)
+	if !ok {
+		return true
+	}
+	// Only a server that responded has an error without a fault.
+	return !slices.ContainsFunc(failed.Nodes, func(n quorum.NodeError) bool {
+		_, faulty := errors.AsType[*driver.Fault](n.Err)
+		return !faulty
+	})
 }
 
 // stamp records the hold if it is valid. It must read the clock first; see package history.

@@ -250,8 +250,8 @@ func (w *worker) several(ctx context.Context, random *rand.Rand) {
 		on = false
 	}
 	err = held.Unlock()
-	for _, t := range turns {
-		t.noteLoss(err)
+	for i, t := range turns {
+		t.noteLoss(context.Cause(holds[i].Context())) // err may concern another of the locks
 		t.write(history.Record{Kind: history.Ended, At: history.Now(), Note: cmp.Or(t.early, classify(err))})
 	}
 }
