@@ -8,14 +8,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-const (
-	// callTimeout limits one call to the store, whatever the TTL.
-	callTimeout = 5 * time.Second
-
-	// minCallTimeout is the time allowed for the first call however short MaxWait is: a caller that
-	// does not want to wait still needs a response.
-	minCallTimeout = 100 * time.Millisecond
-)
+// minCallTimeout is the time allowed for the first call however short MaxWait is: a caller that does
+// not want to wait still needs a response.
+const minCallTimeout = 100 * time.Millisecond
 
 func (l *Locker) lock(ctx context.Context, op, name string, o Options) (*Held, error) {
 	r := request{l: l, caller: ctx, noWait: op == "try", start: elapsed.Now()}
@@ -79,6 +74,8 @@ func (r *request) acquireDirect(queue *localQueue) (held *Held, waited bool, err
 		if waited = a.waiting; err != nil {
 			return nil, waited, err
 		}
+	} else {
+		r.l.renewals.Latency.Record(ask.Took)
 	}
 	h := newHold(r, grantOf(claim.ID, st), queue)
 	h.start(r.terms(), st)
@@ -88,11 +85,9 @@ func (r *request) acquireDirect(queue *localQueue) (held *Held, waited bool, err
 
 // firstJoin sends the claim for the first time.
 func (r *request) firstJoin(claim lease.Claim) (lease.Standing, error) {
-	timeout := callTimeout
-	for _, limit := range [...]time.Duration{r.o.MaxWait, r.o.RetryFor} {
-		if limit > 0 {
-			timeout = min(max(limit, minCallTimeout), timeout)
-		}
+	timeout := lease.CallTimeout
+	if r.o.MaxWait > 0 {
+		timeout = min(max(r.o.MaxWait, minCallTimeout), timeout)
 	}
 	ctx, cancel := context.WithTimeout(r.caller, timeout)
 	defer cancel()

@@ -3,7 +3,6 @@ package redlatch
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math"
 	"sync/atomic"
 	"time"
@@ -71,15 +70,20 @@ func (a *attempt) loop(ctx context.Context, cancel context.CancelCauseFunc, st l
 		now, verdict := elapsed.Now(), lease.LookAgain
 		if err == nil {
 			verdict = a.ask.Answered(st, now)
+			a.l.renewals.Latency.Record(a.ask.Took)
+		}
+		crowded := driver.Crowded(err) && a.o.MaxAttempts == 0
+		if crowded {
+			a.lostRace(ctx, err)
 		}
 		if expired(ctx, err) && (err != nil || st.State != lease.Held) {
 			return lease.Standing{}, a.waitError(a.progress(), context.Cause(ctx))
 		}
-		if driver.Crowded(err) && a.o.MaxAttempts == 0 {
-			continue // the store is busy, not unresponsive
+		if crowded {
+			continue
 		}
 		if verdict == lease.TooLate {
-			err = tooSlow(now.Sub(st.Asked), a.o.TTL)
+			err = notOutage(tooSlow(now.Sub(st.Asked), a.o.TTL))
 		}
 		if err != nil {
 			if err := a.backOff(ctx, err); err != nil {
@@ -94,7 +98,7 @@ func (a *attempt) loop(ctx context.Context, cancel context.CancelCauseFunc, st l
 		case verdict == lease.LookAgain:
 			continue
 		case verdict == lease.Overtaken:
-			return lease.Standing{}, fmt.Errorf("the store considers this claim withdrawn: %w", ErrUnavailable)
+			return lease.Standing{}, storeError(ctx, notOutage(errors.New("the store considers this claim withdrawn")))
 		case verdict == lease.Refused, a.o.MaxAttempts == 1, a.o.OnSeal == lease.SealFail && st.Seal.Closed():
 			return lease.Standing{}, a.heldError(a.progress(), nil)
 		}
@@ -120,13 +124,21 @@ func (a *attempt) progress() progress {
 	return progress{last: a.ask.Last, failure: a.failure, waiting: a.waiting}
 }
 
+// lostRace records a call that failed because the store is busy, which ends any outage. It explains
+// the end of the wait unless the holder is known.
+func (a *attempt) lostRace(ctx context.Context, err error) {
+	a.consecutive, a.failure = 0, nil
+	if a.ask.Last.State == lease.Gone {
+		a.failure = storeError(ctx, err)
+	}
+	a.queue.update(a)
+}
+
 // backOff sleeps after a failed call. It returns an error if the call must not be retried.
 func (a *attempt) backOff(ctx context.Context, err error) error {
 	a.ask.Failed()
 	left := a.retryTime()
-	if left > 0 || a.failure == nil { // a call that RetryFor cut short says less than the one before
-		a.failure = storeError(ctx, err)
-	}
+	a.failure = storeError(ctx, err)
 	a.failures++
 	a.consecutive++
 	if left <= 0 || !errors.Is(a.failure, ErrUnavailable) || a.failures == a.o.MaxAttempts {
@@ -186,13 +198,10 @@ func (a *attempt) join(ctx context.Context) (lease.Standing, error) {
 	if a.queue != nil && a.queue.key.exclusive() {
 		a.claim.Age = a.waited()
 	}
-	timeout := callTimeout
 	if a.consecutive == 0 {
 		a.silentSince = elapsed.Now()
-	} else {
-		timeout = min(timeout, a.retryTime())
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
+	ctx, cancel := context.WithTimeout(ctx, lease.CallTimeout)
 	defer cancel()
 	return a.l.store.Join(ctx, a.name, a.claim)
 }

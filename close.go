@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // Close fails waiting calls with ErrClosed, cancels the contexts of all held locks, and releases
@@ -78,7 +79,7 @@ func (l *Locker) closeHolds() error {
 		work.Go(func() {
 			errs[i] = h.close(func() error {
 				err := h.leave()
-				if errors.Is(err, ErrUnavailable) && time.Since(start) >= callTimeout {
+				if errors.Is(err, ErrUnavailable) && time.Since(start) >= lease.CallTimeout {
 					outage.Store(true)
 				}
 				return err

@@ -6,11 +6,13 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/redlatch/redlatch/lease"
 )
 
 // withCallTimeout returns the context for one call to the store.
 func withCallTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, callTimeout, errCallTimeout)
+	return context.WithTimeoutCause(ctx, lease.CallTimeout, errCallTimeout)
 }
 
 // joinContext returns a context with hold's values that ends when hold or caller does, with the
@@ -76,8 +78,8 @@ func (s *cancelSet) cancelAll() {
 	}
 }
 
-// sharedDeadline provides contexts that expire after leaveTimeout, or up to 1% earlier. Releases
-// that start close together share one timer, which otherwise dominates their local cost.
+// sharedDeadline provides contexts that expire after a timeout, or up to 1% earlier. Releases that
+// start close together share one timer, which otherwise dominates their local cost.
 type sharedDeadline struct {
 	current atomic.Pointer[deadlineContext]
 }
@@ -85,15 +87,16 @@ type sharedDeadline struct {
 type deadlineContext struct {
 	context.Context
 
-	cancel context.CancelFunc // not called: other releases may use the context until it expires
-	expiry time.Time
+	cancel  context.CancelFunc // not called: other releases may use the context until it expires
+	expiry  time.Time
+	timeout time.Duration
 }
 
 // context returns such a context with the values of another.
-func (s *sharedDeadline) context(values context.Context) context.Context {
+func (s *sharedDeadline) context(values context.Context, timeout time.Duration) context.Context {
 	d := s.current.Load()
-	if d == nil || time.Until(d.expiry) < leaveTimeout-leaveTimeout/100 {
-		d = &deadlineContext{expiry: time.Now().Add(leaveTimeout)}
+	if d == nil || d.timeout != timeout || time.Until(d.expiry) < timeout-timeout/100 {
+		d = &deadlineContext{expiry: time.Now().Add(timeout), timeout: timeout}
 		d.Context, d.cancel = context.WithDeadline(context.Background(), d.expiry)
 		s.current.Store(d)
 	}

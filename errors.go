@@ -171,7 +171,7 @@ func (k *kindError) Error() string {
 	return k.kind.Error() + ": " + k.err.Error()
 }
 
-// errCallTimeout is the cause of a context that callTimeout ended.
+// errCallTimeout is the cause of a context that lease.CallTimeout ended.
 var errCallTimeout = errors.New("no response in time")
 
 // timeoutError is a timeout of this package or of the store's client. It does not match
@@ -204,6 +204,8 @@ func storeError(ctx context.Context, err error) error {
 	case errors.As(err, &mode):
 		kind = ErrConflict
 	case !errors.As(err, &fault):
+	case fault.Crowded:
+		err = fmt.Errorf("it is busy with competing calls: %w", err)
 	case fault.Kind == driver.Denied:
 		kind = ErrDenied
 	case fault.Kind == driver.Misplaced:
@@ -213,6 +215,9 @@ func storeError(ctx context.Context, err error) error {
 	}
 	return &kindError{kind, err}
 }
+
+// notOutage marks a failure that says nothing about the store's health. See [driver.Outage].
+func notOutage(err error) error { return &driver.Fault{Err: err, Unrecognized: true} }
 
 func invalid(format string, args ...any) error {
 	return &kindError{ErrInvalid, fmt.Errorf(format, args...)}

@@ -108,6 +108,9 @@ func (h *Held) Renew(ctx context.Context, ttl time.Duration) error {
 func (h *Held) renew(ctx context.Context, ttl time.Duration) error {
 	o := h.options()
 	o.TTL, o.HoldAtLeast = cmp.Or(ttl, o.TTL), 0
+	if h.lease().Terms().Seals {
+		o.MaxHold = 0
+	}
 	if o.MaxHold > 0 { // what remains of it limits the TTL
 		o.MaxHold = max(o.MaxHold-elapsed.Now().Sub(h.lease().Start()), 1)
 	}

@@ -35,11 +35,12 @@ type Options struct {
 	AttemptWait time.Duration // how long each attempt waits in the queue; default DefaultAttemptWait
 
 	// MaxHold ends the hold after this time, even if it is renewed; 0 is no limit. It also limits the
-	// lease, which expires StopMargin and about a second later.
+	// lease, which expires StopMargin and about a second later. With HoldAtLeast or SealFail it does
+	// not, so that a slow release can still leave its seal.
 	MaxHold time.Duration
 
 	// RetryFor is how long an unavailable store is retried in each outage, without giving up the
-	// position in the queue. If it is 0, [Config].OnUnavailable applies.
+	// position in the queue. It does not shorten a call. If it is 0, [Config].OnUnavailable applies.
 	RetryFor time.Duration
 
 	HoldAtLeast time.Duration // an earlier release seals the name for the rest of this time; exclusive locks only
@@ -116,6 +117,9 @@ func (o Options) mode() lease.Mode {
 	}
 	return lease.Exclusive
 }
+
+// seals reports whether the release is expected to leave a seal.
+func (o Options) seals() bool { return o.HoldAtLeast > 0 || o.OnSeal == lease.SealFail }
 
 // attemptsTime converts MaxAttempts to a time limit, or 0 for none. The claim keeps its place in
 // the queue between attempts.

@@ -96,14 +96,14 @@ func New(store driver.Store, cfg Config) (*Locker, error) {
 	l := &Locker{
 		store: store, features: f, cfg: cfg,
 		ownerSize: len(lease.TokenTail(cfg.Owner)), ownerErr: cfg.Owner.CheckSize(),
-		retrier: releaseRetrier{store: store},
-		queues:  localQueues{all: newQueueIndex()},
-		joins:   cancelSet{calls: make(map[string]context.CancelFunc)},
-		done:    make(chan struct{}),
+		queues: localQueues{all: newQueueIndex()},
+		joins:  cancelSet{calls: make(map[string]context.CancelFunc)},
+		done:   make(chan struct{}),
 	}
 	l.ctx, l.cancel = context.WithCancelCause(context.Background())
 	l.draining, l.drain = context.WithCancel(l.ctx)
 	l.renewals = renewal.New(l.ctx, store)
+	l.retrier.store, l.retrier.latency = store, &l.renewals.Latency
 	return l, nil
 }
 

@@ -32,8 +32,9 @@ type releaseState struct {
 
 func (r *releaseState) started() bool { return r.firstSent != 0 }
 
-// Unlock releases the lock and waits up to 5 s for the store to confirm. The call to the store has
-// the values of the context passed to Lock, but is not canceled with it.
+// Unlock releases the lock and waits up to 5 s for the store to confirm, after any renewal in flight
+// has returned. The call to the store has the values of the context passed to Lock, but is not
+// canceled with it.
 //
 // Unlock returns:
 //   - ErrLost if the hold was lost first, so that another holder may have acquired the lock. The
@@ -165,11 +166,12 @@ func (h *hold) reportReleased(err error) {
 // leave removes the claim from the store. Leave is idempotent, so it is retried until the timeout
 // and then passed to the background retrier.
 func (h *hold) leave() error {
-	r, timeout := &h.release, callTimeout
+	r, timeout := &h.release, lease.CallTimeout
 	if !r.trusted {
 		timeout = lostReleaseTimeout
 	}
 	seal, deadline := h.releaseSeal(), time.Now().Add(timeout)
+	timeout = min(timeout, lease.ReleaseTimeout(h.l.renewals.Latency.Latest())) // a retry gets all that remains
 	for failures := 1; ; failures++ {
 		lost, err := h.leaveOnce(seal, timeout)
 		if err == nil || lost != nil {
@@ -210,12 +212,7 @@ func (h *hold) leaveOnce(seal sealRequest, timeout time.Duration) (lost, err err
 	if first {
 		h.release.firstSent = now
 	}
-	ctx := h.l.leaveDeadline.context(h.caller) // mutant: release-own-context
-	if timeout < leaveTimeout {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, timeout)
-		defer cancel()
-	}
+	ctx := h.l.leaveDeadline.context(h.caller, timeout) // mutant: release-own-context
 	st, err := h.l.store.Leave(ctx, h.entry.Name, h.entry.ID, 0, seal.at(now))
 	if err == nil {
 		ackTakeover(ctx, h.l.store, h.entry.Name, h.entry.ID, st.Seal)

@@ -37,7 +37,7 @@ func (l *Locker) validate(name string, o Options) (string, Options, error) {
 			o.TTL, lease.Drift(o.TTL)+l.cfg.Drift, o.StopMargin)
 	}
 	if err == nil && o.MaxHold > 0 {
-		terms := lease.Terms{TTL: o.TTL, StopMargin: o.StopMargin, MaxHold: o.MaxHold, Drift: l.cfg.Drift}
+		terms := lease.Terms{TTL: o.TTL, StopMargin: o.StopMargin, MaxHold: o.MaxHold, Drift: l.cfg.Drift, Seals: o.seals()}
 		o.TTL = ceilMillisecond(max(terms.LongestTTL(), l.features.MinTTL))
 		// Without renewals, a lease that began during the wait would end before MaxHold.
 		o.Confirm = o.Confirm || o.NoRenew && o.TTL < terms.TTL
@@ -105,7 +105,7 @@ func (r *request) newClaim() lease.Claim {
 func (r *request) terms() lease.Terms {
 	return lease.Terms{
 		TTL: r.o.TTL, StopMargin: r.o.StopMargin, MaxHold: r.o.MaxHold,
-		Drift: r.l.cfg.Drift, NoRenew: r.o.NoRenew,
+		Drift: r.l.cfg.Drift, NoRenew: r.o.NoRenew, Seals: r.o.seals(),
 	}
 }
 
@@ -141,7 +141,7 @@ func (r *request) waitError(p progress, cause error) error {
 	case p.last.State != lease.Gone:
 		return r.heldError(p, cause)
 	case timedOut:
-		err := timeoutError{fmt.Errorf("no response within %v", r.waited().Round(time.Millisecond))}
+		err := notOutage(timeoutError{fmt.Errorf("no response within %v", r.waited().Round(time.Millisecond))})
 		return &kindError{ErrUnavailable, joinCause(err, cause)} // mutant: silence-is-not-held
 	}
 	return cause

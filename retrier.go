@@ -14,9 +14,6 @@ import (
 )
 
 const (
-	// leaveTimeout limits one Leave call.
-	leaveTimeout = time.Second
-
 	// retryInterval is short so that stale claims disappear soon after the store recovers.
 	retryInterval = 100 * time.Millisecond
 	retryWorkers  = 8
@@ -37,8 +34,9 @@ const (
 // retries each until the store acknowledges it or its lease must have expired. A few workers serve
 // all claims, so an outage causes neither a goroutine per failure nor a burst of calls at its end.
 type releaseRetrier struct {
-	store driver.Store
-	work  sync.WaitGroup
+	store   driver.Store
+	latency *renewal.Latency
+	work    sync.WaitGroup
 
 	mu      sync.Mutex
 	pending list.List // of *pendingRelease
@@ -59,7 +57,7 @@ type pendingRelease struct {
 // withdraw removes the claim of a failed acquisition, and waits briefly for the first call.
 func (r *releaseRetrier) withdraw(values context.Context, name, id string, expires lease.Instant) {
 	// A slow Join may have been applied long after it was sent, so allow time for one call.
-	expires = max(expires, elapsed.Now().Add(leaveTimeout))
+	expires = max(expires, elapsed.Now().Add(lease.ReleaseTimeout(r.latency.Latest())))
 	tried := make(chan struct{})
 	r.mu.Lock()
 	if r.pending.Len() < maxPending {
@@ -128,7 +126,7 @@ func (r *releaseRetrier) next() *pendingRelease {
 
 // try sends one Leave and reports whether the store's response is final.
 func (r *releaseRetrier) try(p *pendingRelease) bool {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.values), leaveTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(p.values), lease.ReleaseTimeout(r.latency.Latest()))
 	defer cancel()
 	st, err := r.store.Leave(ctx, p.name, p.id, 0, p.seal.at(elapsed.Now()))
 	if err == nil {

@@ -75,9 +75,7 @@ func contextFault(ctx context.Context) error {
 
 // join joins the local store and then the primary. It serves first attempts, retries and polls.
 func (s *Store) join(ctx context.Context, name string, k *claim, c lease.Claim) (lease.Standing, error) {
-	localClaim := c
-	localClaim.Fence = 0 // the proposal goes to the primary, if it exceeds all of this host's fences
-	local, err := s.local.Join(ctx, name, localClaim)
+	local, err := s.joinLocal(ctx, name, c)
 	if err != nil {
 		return local, err
 	}
@@ -134,16 +132,8 @@ func (s *Store) joinPrimary(ctx context.Context, name string, k *claim, c lease.
 	if request.Fence = c.Fence; c.Fence < floor {
 		request.Fence = max(floor, uint64(time.Now().UnixMicro()))
 	}
-	timeout := s.timeout(ctx)
-	s.withLock(func() {
-		k.sent, k.until = true, elapsed.Now().Add(c.TTL+lease.Drift(c.TTL))
-		if k.last.State == lease.Waiting {
-			// A waiter's last poll may have too little time left for any response. That must not
-			// count as an outage, which would grant a lock that is known to be held.
-			timeout = s.o.Patience
-		}
-	})
-	primary, err := callPrimary(s, ctx, timeout, func(ctx context.Context) (lease.Standing, error) { return s.primary.Join(ctx, name, request) })
+	s.withLock(func() { k.sent, k.until = true, elapsed.Now().Add(c.TTL+lease.Drift(c.TTL)) })
+	primary, err := callPrimary(s, ctx, name, func(ctx context.Context) (lease.Standing, error) { return s.primary.Join(ctx, name, request) })
 	switch {
 	case errors.Is(err, errPrimaryDown):
 		return s.grantDegraded(ctx, name, k, local, request.Fence, err), nil
@@ -280,9 +270,12 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		}
 		var local lease.Standing
 		var err error
-		if holdsLocal {
+		switch {
+		case holdsLocal:
 			local, err = s.recheckLocal(ctx, name, k)
-		} else {
+		case isCopy(last.Seal):
+			local, err = s.joinLocal(ctx, name, k.c)
+		default:
 			local, err = s.local.Wait(ctx, name, id, seen)
 		}
 		if err != nil {

@@ -16,7 +16,12 @@
 //     redlatch.Held.Degraded returns the cause. The same applies to any other recognized outage; see
 //     [driver.Outage]. Every other error, such as a wrong password, is returned.
 //
-// During an outage, only occasional calls probe the primary. The others do not wait for it.
+// A call that its context cuts short fails, because the primary may only be slow. Any timeout starts
+// probes in the background, which have the full Patience. While they fail, calls fall back without
+// waiting, however short their deadlines are.
+//
+// The primary's seals do not apply during an outage. The seal of a degraded hold applies on this host
+// only, and must be removed on this host.
 //
 // # Recovery
 //
@@ -43,10 +48,10 @@ import (
 	"iter"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/listing"
 	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/lease"
@@ -54,7 +59,7 @@ import (
 
 // Options configures a Store. The zero value selects the defaults.
 type Options struct {
-	Patience time.Duration // how long to wait for the primary; the default is 1s
+	Patience time.Duration // how long to wait for the primary; the default and maximum is lease.InnerTimeout
 }
 
 // Store is a [driver.Store] that combines a primary store with a local fallback.
@@ -68,10 +73,13 @@ type Store struct {
 	stop context.CancelFunc
 	work sync.WaitGroup
 
+	responses atomic.Int64 // from the primary
+
 	mu      sync.Mutex
 	closed  bool
-	breaker vote.Breaker
-	last    error // the last error that showed the primary to be unavailable
+	probing bool
+	down    error  // of the latest probe, if it found an outage
+	latest  string // the name of the latest call, which the next probe uses
 	claims  map[claimKey]*claim
 }
 
@@ -114,8 +122,8 @@ func New(primary, local driver.Store, o Options) (*Store, error) {
 		return nil, errors.New("both stores must support exclusive locks")
 	case o.Patience < 0:
 		return nil, fmt.Errorf("Options.Patience %v is negative; use 0 for the default", o.Patience)
-	case o.Patience == 0:
-		o.Patience = time.Second
+	case o.Patience == 0, o.Patience > lease.InnerTimeout:
+		o.Patience = lease.InnerTimeout
 	}
 	s := &Store{primary: primary, local: local, o: o, claims: make(map[claimKey]*claim)}
 	s.ctx, s.stop = context.WithCancel(context.Background())
@@ -149,13 +157,19 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if err != nil {
 		return lease.Queue{}, err
 	}
-	q, err := callPrimary(s, ctx, s.timeout(ctx), func(ctx context.Context) (lease.Queue, error) { return s.primary.Inspect(ctx, name) })
+	q, err := callPrimary(s, ctx, name, func(ctx context.Context) (lease.Queue, error) { return s.primary.Inspect(ctx, name) })
+	if read := vote.SealReadOf(ctx); read != nil && read.All { // an outage or a local seal must not hide the primary's
+		read.Name, read.Missing = name, cmp.Or(read.Missing, err)
+		read.Copies = append(read.Copies, vote.Copy{Store: s.primary, Seal: q.Seal()})
+	}
 	if errors.Is(err, errPrimaryDown) {
 		q, err = lease.Queue{Now: local.Now, Last: local.Last}, nil
-		q.SetSeal(local.Seal())
 	}
 	if err != nil {
 		return lease.Queue{}, err
+	}
+	if seal := local.Seal(); seal.Closed() && !isCopy(seal) { // a Join finds this one first
+		q.SetSeal(seal)
 	}
 	q.Claims = slices.DeleteFunc(q.Claims, func(e lease.Entry) bool { return !e.Held() })
 	for _, e := range local.Holders() {
@@ -218,53 +232,4 @@ func (s *Store) Close() error {
 	s.stop()
 	s.work.Wait()
 	return errors.Join(s.primary.Close(), s.local.Close())
-}
-
-// errPrimaryDown indicates that the primary did not respond, or that the circuit breaker skipped
-// it.
-var errPrimaryDown = errors.New("the primary store is unavailable")
-
-// timeout returns how long to wait for the primary. It leaves part of ctx's time for the fallback.
-func (s *Store) timeout(ctx context.Context) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
-		return min(s.o.Patience, time.Until(deadline)*3/4)
-	}
-	return s.o.Patience
-}
-
-// callPrimary calls f unless the circuit breaker is open. It returns errPrimaryDown for an outage,
-// and the primary's own error for a rejection. The end of ctx does not count as an outage.
-func callPrimary[T any](s *Store, ctx context.Context, timeout time.Duration, f func(ctx context.Context) (T, error)) (T, error) {
-	var none T
-	now := elapsed.Now()
-	s.mu.Lock()
-	allowed, downFor, last := s.breaker.Allow(now), s.breaker.Silent(now), s.last
-	s.mu.Unlock()
-	if !allowed {
-		return none, fmt.Errorf("%w (no response for %v): %w", errPrimaryDown, downFor.Round(time.Millisecond), last)
-	}
-	limited, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	result, err := f(limited)
-	down := driver.Outage(err)
-	if down && expired(ctx) {
-		return none, &driver.Fault{Kind: driver.Unavailable, Err: cmp.Or(ctx.Err(), context.DeadlineExceeded)}
-	}
-	s.mu.Lock()
-	s.breaker.Report(elapsed.Now(), !down)
-	if down {
-		s.last = err
-	}
-	s.mu.Unlock()
-	if down {
-		return none, fmt.Errorf("%w: %w", errPrimaryDown, err)
-	}
-	return result, err
-}
-
-// expired reports whether ctx has ended or its deadline has passed. A connection with the same
-// deadline can time out slightly before ctx does.
-func expired(ctx context.Context) bool {
-	end, has := ctx.Deadline()
-	return ctx.Err() != nil || has && !time.Now().Before(end)
 }

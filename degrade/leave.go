@@ -50,7 +50,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 			seal = lease.Seal{} // the primary did not store the seal, so the local store must not either
 		}
 	}
-	local, err := s.local.Leave(ctx, name, id, 0, seal)
+	local, err := s.local.Leave(ctx, name, id, 0, localSeal(seal, primary != 0))
 	switch {
 	case primary != 0: // ignore a local failure: that lock expires with its lease
 	case err != nil:
@@ -74,7 +74,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 // leaveUnknown removes a claim that this Store does not know: another process's hold that an
 // operator breaks, or a join that is still in flight.
 func (s *Store) leaveUnknown(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	primary, err := callPrimary(s, ctx, s.timeout(ctx), func(ctx context.Context) (lease.Standing, error) { return s.primary.Leave(ctx, name, id, ticket, seal) })
+	primary, err := callPrimary(s, ctx, name, func(ctx context.Context) (lease.Standing, error) { return s.primary.Leave(ctx, name, id, ticket, seal) })
 	down := errors.Is(err, errPrimaryDown)
 	var unconfirmed error // the primary applied the release, but a failover may undo it
 	if driver.Done(err) {
@@ -86,7 +86,7 @@ func (s *Store) leaveUnknown(ctx context.Context, name, id string, ticket uint64
 	if primary.State == lease.Held {
 		ticket = 0 // the local ticket differs from the primary's
 	}
-	local, err := s.local.Leave(ctx, name, id, ticket, seal)
+	local, err := s.local.Leave(ctx, name, id, ticket, localSeal(seal, primary.State == lease.Held))
 	switch {
 	case primary.State == lease.Held:
 		return primary, unconfirmed

@@ -102,23 +102,7 @@ func (s *Store) renewPrimary(ctx context.Context, refs []driver.Ref) []driver.Ou
 	if len(refs) == 0 {
 		return nil
 	}
-	outcomes, err := callPrimary(s, ctx, s.timeout(ctx), func(ctx context.Context) ([]driver.Outcome, error) {
-		all := s.primary.Renew(ctx, refs)
-		for _, out := range all {
-			if !driver.Outage(out.Err) {
-				return all, nil
-			}
-		}
-		return all, all[0].Err
-	})
-	if err == nil {
-		return outcomes
-	}
-	outcomes = make([]driver.Outcome, len(refs))
-	for i := range outcomes {
-		outcomes[i].Err = &driver.Fault{Kind: driver.Unavailable, Err: err}
-	}
-	return outcomes
+	return s.primary.Renew(ctx, refs) // even if it seems to be down: a full hold has no fallback
 }
 
 // both combines the outcomes of a full hold, which lasts only while both stores have it.
@@ -173,7 +157,7 @@ func (s *Store) promote(name string, k *claim, local lease.Standing) {
 	if s.closed || k.cancelPromote != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.ctx, s.o.Patience)
+	ctx, cancel := context.WithTimeout(s.ctx, lease.CallTimeout)
 	k.cancelPromote = cancel
 	s.work.Go(func() {
 		defer func() {

@@ -30,8 +30,8 @@ type Fault struct {
 	// healthy service. It can be retried. Like any call that timed out, it may still take effect.
 	Crowded bool
 
-	// Unrecognized means that the kind is Unavailable only because the store does not know the
-	// error. A retry may succeed, but every client may also get this error forever. See [Outage].
+	// Unrecognized means that the kind is Unavailable only because the cause is unknown. A retry
+	// may succeed, but every client may also get this error forever. See [Outage].
 	Unrecognized bool
 }
 
@@ -53,6 +53,9 @@ func Done(err error) bool {
 // Outage reports whether err is a recognized outage: the service cannot be reached, or reports that
 // it cannot serve for now. Only an outage justifies a fallback. After a permanent rejection, every
 // host would fall back every time.
+//
+// Silence is an outage only after a call's full time, [lease.CallTimeout]. A store cannot know that,
+// so its caller must disregard a call that it cut short. The errors of Lock and TryLock already do.
 //
 // An error without a [Fault] is an outage only if it is a timeout or a failed connection.
 func Outage(err error) bool {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 )
 
 // Cache is the application's cache, such as Redis or Memcached. It may evict any key at any time.
@@ -139,7 +140,7 @@ func (r *request[T]) dismiss(ctx context.Context, announced string) error {
 		return nil
 	}
 	err := g.ForgetIf(ctx, r.key+lockSuffix, announced)
-	if g.o.LoadIfUnavailable && errors.Is(err, redlatch.ErrUnavailable) {
+	if g.o.LoadIfUnavailable && driver.Outage(err) && ctx.Err() == nil {
 		g.recordOutage(err)
 		return nil
 	}

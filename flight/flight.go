@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/once"
 )
@@ -41,8 +42,8 @@ type Options struct {
 	// and the others receive the old value without waiting. So does that caller if the reload fails.
 	Stale time.Duration
 
-	// LoadIfUnavailable makes callers load without the lock while the store is unavailable. The store
-	// is retried for Lock.RetryFor, by default 2 s, and then avoided for 5 s at a time.
+	// LoadIfUnavailable makes callers load without the lock during a [driver.Outage]. The store is
+	// retried for Lock.RetryFor, by default 2 s, and then avoided for 5 s at a time.
 	LoadIfUnavailable bool
 
 	// Warn receives the errors that Stale and LoadIfUnavailable keep from callers. By default, they
@@ -219,7 +220,10 @@ func (g *Group) load(ctx context.Context, key string, good time.Duration, wait b
 		return value, err
 	case errors.Is(err, once.ErrDone), errors.Is(err, redlatch.ErrHeld):
 		g.outage.set(time.Time{})
-	case errors.Is(err, redlatch.ErrUnavailable) && !needsStore && ctx.Err() == nil:
+	case needsStore, !errors.Is(err, redlatch.ErrUnavailable):
+	case ctx.Err() != nil:
+		g.probe(key)
+	case driver.Outage(err):
 		g.recordOutage(err)
 		return g.loadUnlocked(ctx, f)
 	}

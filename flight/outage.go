@@ -1,11 +1,14 @@
 package flight
 
 import (
+	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 )
 
 // These are shared with the Python package.
@@ -18,6 +21,8 @@ var errOutage = fmt.Errorf("%w: it failed recently", redlatch.ErrUnavailable)
 
 // outage remembers that the store is unavailable, so that not every load waits to find that out.
 type outage struct {
+	probing atomic.Bool
+
 	mu    sync.Mutex
 	until time.Time // zero if the store responded last time
 }
@@ -54,4 +59,20 @@ func (o *outage) set(until time.Time) {
 func (g *Group) recordOutage(err error) {
 	g.outage.set(time.Now().Add(outagePause))
 	g.warn(fmt.Errorf("loads avoid the lock store for %v: %w", outagePause, err))
+}
+
+// probe calls the store in the background, after a caller's deadline has cut a call short. Only a
+// call with its full time can find an outage, and it ends within that time.
+func (g *Group) probe(key string) {
+	if g.outage.probing.Swap(true) {
+		return
+	}
+	go func() {
+		defer g.outage.probing.Store(false)
+		if _, err := g.locks.Inspect(context.Background(), key); driver.Outage(err) {
+			g.recordOutage(err)
+			return
+		}
+		g.outage.set(time.Time{})
+	}()
 }

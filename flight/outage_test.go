@@ -12,6 +12,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/drivertest"
 	"github.com/redlatch/redlatch/flight"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/memstore"
 )
 
@@ -114,6 +115,50 @@ func TestStaleValueOutlastsAnOutage(t *testing.T) {
 			forget(t, c)
 			if _, err := c.Do(t.Context(), "x", time.Minute, constant("")); errors.Is(err, redlatch.ErrUnavailable) == load {
 				t.Errorf("a miss with LoadIfUnavailable %v: %v", load, err)
+			}
+		})
+	}
+}
+
+func TestOnlyAnOutageLoadsWithoutTheLock(t *testing.T) {
+	slowBy := func(d time.Duration) hookstore.Hook {
+		return func(ctx context.Context, c hookstore.Call) error {
+			select {
+			case <-time.After(d):
+				return c.Send()
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	}
+	for name, tt := range map[string]struct {
+		hook  hookstore.Hook
+		loads bool
+	}{
+		"rejecting": {func(context.Context, hookstore.Call) error { return errors.New("read-only") }, false},
+		"slow":      {slowBy(4 * time.Second), false},
+		"hung":      {slowBy(time.Hour), true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			locks, err := redlatch.New(hookstore.New(memstore.New(), tt.hook), redlatch.Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer func() { _ = locks.Close(context.Background()) }()
+			g, err := flight.New(locks, flight.Options{LoadIfUnavailable: true, Warn: func(error) {}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			loads := false
+			for range 4 {
+				ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+				_, err := g.Do(ctx, "x", time.Minute, constant("value"))
+				loads = loads || err == nil
+				cancel()
+			}
+			time.Sleep(time.Minute) // the last probe ends
+			if loads != tt.loads {
+				t.Errorf("a %s store: loaded = %v", name, loads)
 			}
 		})
 	}

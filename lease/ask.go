@@ -15,6 +15,8 @@ type Ask struct {
 	Last  Standing // the latest response; Gone if there is none or it is obsolete
 	Sent  Instant  // when the latest Join was sent, or 0
 
+	Took time.Duration // of the latest Join that got a response
+
 	joined  bool // the latest call was a Join, so its response is fresh
 	failed  bool // the latest call got no response
 	refused bool // the store is known not to have the claim
@@ -51,13 +53,17 @@ func (a *Ask) Failed() { a.failed = true }
 // another Join, which also queues the claim again if the grant has expired.
 func (a *Ask) Answered(st Standing, now Instant) Verdict {
 	a.Last = st
+	if a.joined {
+		a.Took = now.Sub(a.Sent)
+	}
 	switch st.State {
 	case Held:
 		enough := a.Terms.Sufficient(st.Asked, st.Lease, now)
+		tooSlow := st.Lease < a.Terms.TTL && a.Took > st.Lease/5 // to renew this short lease in time
 		switch {
 		case a.joined && !enough: // mutant: late-answer
 			return TooLate
-		case !a.joined && (!enough || a.Confirm):
+		case !a.joined && (!enough || tooSlow || a.Confirm):
 			a.Last.State = Gone // so that the next call is a Join
 			return LookAgain
 		}

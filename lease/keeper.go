@@ -12,16 +12,12 @@ type Terms struct {
 	MaxHold    time.Duration // the longest hold; 0 is no limit
 	Drift      time.Duration // allowance for clock drift, in addition to [Drift]
 	NoRenew    bool
+	Seals      bool // the release may leave a seal, so MaxHold does not limit the lease
 }
 
 // Drift returns how much a holder subtracts from a lease of ttl because its clock and the store's
 // run at different rates: 1% plus 2 ms. It does not cover clock steps.
 func Drift(ttl time.Duration) time.Duration { return ttl/100 + 2*time.Millisecond } // mutant: drift
-
-// AttemptTimeout returns the timeout for one renewal of a lease of ttl.
-func AttemptTimeout(ttl time.Duration) time.Duration {
-	return min(max(ttl/6, 5*time.Millisecond), time.Second)
-}
 
 // Keeper tracks the lease of one hold. It receives timed events and returns an [Order]: when to
 // renew, how long to trust the lease, and whether the hold is lost.
@@ -93,7 +89,7 @@ const overtime = time.Second
 // LongestTTL returns the TTL, or the shorter lease that suffices for MaxHold. Stores never shorten
 // a lease, so a longer one would block the waiters of a hung holder.
 func (t Terms) LongestTTL() time.Duration {
-	if t.MaxHold == 0 || t.MaxHold >= t.TTL {
+	if t.MaxHold == 0 || t.MaxHold >= t.TTL || t.Seals {
 		return t.TTL
 	}
 	needed := t.MaxHold + t.StopMargin + overtime + t.Drift
@@ -228,7 +224,7 @@ func (k *Keeper) order() Order {
 func (k *Keeper) renewal() Instant {
 	end := k.maxHold()
 	switch {
-	case end == Never:
+	case end == Never, k.terms.Seals:
 		return k.next
 	case k.coversMaxHold():
 		return Never

@@ -13,6 +13,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
 )
 
 const (
@@ -99,7 +100,7 @@ const (
 	minHang = 50 * time.Millisecond
 
 	// pingTimeout is how long an idle connection has to respond before it is closed.
-	pingTimeout = time.Second
+	pingTimeout = lease.SwitchTimeout
 )
 
 // prune closes the idle connections that hang. When an address moves away from a failed host, all

@@ -66,7 +66,7 @@ func New(db *sql.DB, o Options) (*Store, error) {
 		return nil, fmt.Errorf("mysqlstore: invalid table name %q: use up to 64 ASCII letters, digits and underscores", o.Table)
 	}
 	b := &backend{db: db, o: o, tasks: batch.NewTasks(), sweepTimeout: sweepStepTimeout}
-	b.lookups = batch.NewCoalescer(b.tasks, batch.Options{Service: "MySQL", Stall: pingTimeout}, b.lookUp)
+	b.lookups = batch.NewCoalescer(b.tasks, batch.Options{Service: "MySQL", Stall: pingTimeout / 2}, b.lookUp)
 	s, err := engine.New(b, engine.Options{
 		Poll:     o.Poll,
 		MaxCalls: db.Stats().MaxOpenConnections,

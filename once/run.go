@@ -139,7 +139,7 @@ func failureName(lock string) string { return lock + "#failed" }
 // saveFailure replaces the window's record of a failure, if possible. The key of an After window is
 // a cache entry, and has none.
 func (r *Run) saveFailure(d Done) {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), lease.CallTimeout)
 	defer cancel()
 	if r.Window.after {
 		return

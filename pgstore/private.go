@@ -12,6 +12,8 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgconn/ctxwatch"
 	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/redlatch/redlatch/lease"
 )
 
 // A privatePool holds connections that the Store opens itself, with the settings and hooks of the
@@ -75,10 +77,10 @@ func newPrivatePool(template *pgxpool.Config, size int32, notify pgconn.Notifica
 func connectTimeout(c *pgx.ConnConfig) time.Duration {
 	for _, other := range c.Fallbacks {
 		if other.Host != c.Host || other.Port != c.Port {
-			return 2 * time.Second
+			return lease.SwitchTimeout
 		}
 	}
-	return 5 * time.Second
+	return lease.CallTimeout
 }
 
 // markUnreplicated recognizes the warning by its origin: it has no specific SQLSTATE, and its

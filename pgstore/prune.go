@@ -5,13 +5,11 @@ import (
 	"errors"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgxpool"
-)
 
-// pingTimeout is how long an idle connection has to respond before it is closed.
-const pingTimeout = time.Second
+	"github.com/redlatch/redlatch/lease"
+)
 
 // A pruner closes the idle connections of the application's pool that hang. When an address moves
 // away from a failed host, all of them do, and a release would time out on each in turn.
@@ -28,7 +26,7 @@ func (s *Store) pruneOnTimeout(ctx context.Context) {
 	}
 	s.tasks.Go(func() {
 		defer p.running.Store(false)
-		ctx, cancel := context.WithTimeout(context.Background(), pingTimeout) // Close must not interrupt a healthy ping
+		ctx, cancel := context.WithTimeout(context.Background(), lease.SwitchTimeout) // Close must not interrupt a healthy ping
 		defer cancel()
 		p.pingIdle(ctx)
 	})

@@ -19,7 +19,10 @@ type far struct {
 	*memstore.Store
 }
 
-const latency = quorum.DefaultNodeTimeout * 9 / 10
+const (
+	farTimeout = time.Second
+	latency    = farTimeout * 9 / 10
+)
 
 func (f far) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	return withLatency(ctx, func() (lease.Standing, error) { return f.Store.Join(ctx, name, c) })
@@ -76,7 +79,7 @@ func newFarQuorum(t *testing.T, nodes []*memstore.Store) *quorum.Store {
 	for i, n := range nodes {
 		members = append(members, quorum.Member{Name: string(rune('a' + i)), Store: far{n}})
 	}
-	s, err := quorum.New(members, quorum.Options{})
+	s, err := quorum.New(members, quorum.Options{NodeTimeout: farTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -38,8 +38,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// DefaultNodeTimeout is the default for [Options].NodeTimeout. It allows for a first call to
-// another continent, including the connection, the handshake and script loading.
+// DefaultNodeTimeout is the former default for [Options].NodeTimeout.
+//
+// Deprecated: the default is [lease.InnerTimeout].
 const DefaultNodeTimeout = time.Second
 
 // DefaultLongestTTL is the default for [Options].LongestTTL.
@@ -48,7 +49,7 @@ const DefaultLongestTTL = time.Minute
 // Options configures a Store. The zero value selects the defaults.
 type Options struct {
 	// NodeTimeout limits one call to one server. It is independent of the TTL, and adds no latency
-	// while a majority responds sooner. The default is DefaultNodeTimeout.
+	// while a majority responds sooner. The default is lease.InnerTimeout.
 	NodeTimeout time.Duration
 
 	// LongestTTL is the longest lease that a client of these servers may request. All clients must
@@ -116,7 +117,7 @@ func New(members []Member, o Options) (*Store, error) {
 		return nil, fmt.Errorf("node timeout %v and longest TTL %v must not be negative; use 0 for the default", o.NodeTimeout, o.LongestTTL)
 	}
 	if o.NodeTimeout == 0 {
-		o.NodeTimeout = DefaultNodeTimeout
+		o.NodeTimeout = lease.InnerTimeout
 	}
 	if o.LongestTTL == 0 {
 		o.LongestTTL = DefaultLongestTTL

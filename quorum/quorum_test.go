@@ -257,6 +257,7 @@ func TestHungServerIsSkipped(t *testing.T) {
 			return nodes[0].calls
 		}
 		before := calls()
+		time.Sleep(lease.InnerTimeout)
 		if n := calls() - before; n > 10 {
 			t.Errorf("a server that hangs was called %d times for 100 locks in 2 s", n)
 		}
@@ -351,7 +352,7 @@ func TestReleaseIsRetriedInBackground(t *testing.T) {
 			t.Fatal("setup: the hung server does not have the lock")
 		}
 		nodes[1].set(func(n *node) { n.state = up })
-		time.Sleep(1500 * time.Millisecond)
+		time.Sleep(lease.InnerTimeout)
 		if nodes[1].holds(t, "x") != 0 {
 			t.Error("the server still has the lock after recovering")
 		}
@@ -929,7 +930,7 @@ func TestCloseLetsReleasesArrive(t *testing.T) {
 		if err := s.Close(); err != nil {
 			t.Fatal(err)
 		}
-		if took := time.Since(began); took > quorum.DefaultNodeTimeout {
+		if took := time.Since(began); took > time.Second {
 			t.Errorf("Close took %v", took)
 		}
 		if q, err := c.Inspect(t.Context(), "x"); err != nil || len(q.Holders()) != 0 {

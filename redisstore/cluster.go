@@ -16,7 +16,7 @@ var errManyServers = errors.New("a Redis Cluster is not one server and cannot vo
 
 const (
 	migrationPause   = 25 * time.Millisecond
-	migrationTimeout = 5 * time.Second // per call, for a migrating slot; equals package redlatch's call timeout
+	migrationTimeout = lease.CallTimeout // per call, for a migrating slot
 )
 
 // retryMigration reports whether to retry a call that was rejected, without effect, because its slot is

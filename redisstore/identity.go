@@ -3,10 +3,10 @@ package redisstore
 import (
 	"context"
 	"sync"
-	"time"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/bound"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
@@ -40,7 +40,7 @@ func (s *Store) checkIdentity() {
 }
 
 func (s *Store) queryRunID() {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), lease.CallTimeout)
 	defer cancel()
 	// On error, info is empty.
 	info, err := bound.Call(ctx, func() (string, error) { return s.client.Info(ctx, "server").Result() })

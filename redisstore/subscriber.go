@@ -15,6 +15,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
@@ -56,7 +57,7 @@ type subscription struct {
 
 const (
 	pingEvery   = time.Second
-	silent      = 2 * time.Second
+	silent      = pingEvery + lease.SwitchTimeout
 	deniedPause = 30 * time.Second
 )
 

@@ -20,6 +20,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -54,6 +55,8 @@ type Store struct {
 	conn *opener.Conn
 	name string
 	ttl  time.Duration
+
+	unconfirmed atomic.Pointer[storeurl.URL] // nil unless its use of TLS may be wrong; see checkTLS
 }
 
 // Open opens the store that url names. The URL env:NAME stands for the contents of that environment
@@ -97,7 +100,13 @@ func openBuiltIn(ctx context.Context, url string, o Options) (*Store, error) {
 		_ = conn.Close()
 		return nil, fmt.Errorf("%s: %w", u.Redacted(), conn.LoginErr)
 	}
-	return &Store{Store: conn.Store, conn: conn, name: u.Redacted(), ttl: u.TTL}, nil
+	s := &Store{Store: conn.Store, conn: conn, name: u.Redacted(), ttl: u.TTL}
+	switch u.Kind {
+	case storeurl.File, storeurl.Mem, storeurl.Postgres, storeurl.MySQL: // no TLS, or it is negotiated
+	default:
+		s.unconfirmed.Store(&u)
+	}
+	return s, nil
 }
 
 // Close closes the store and its connections. It does not release locks, so call Shutdown or Close on

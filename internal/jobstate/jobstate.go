@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/register"
+	"github.com/redlatch/redlatch/lease"
 )
 
 const (
@@ -29,9 +30,9 @@ const (
 	// Retention is how long audit entries and the history of an idle job are kept, at least.
 	Retention = 90 * 24 * time.Hour
 
-	readTimeout  = 5 * time.Second  // for one record
-	writeTimeout = 10 * time.Second // includes waiting for other writers, or for a crashed one's lease
-	listTimeout  = 10 * time.Second // for the next name of a listing
+	readTimeout  = lease.CallTimeout // for one record
+	writeTimeout = 10 * time.Second  // includes waiting for other writers, or for a crashed one's lease
+	listTimeout  = 10 * time.Second  // for the next name of a listing
 
 	// readers is the number of records that a listing reads concurrently.
 	readers = 16

@@ -23,6 +23,8 @@ const maxSleep = time.Second
 
 // Scheduler renews claims in one store. It is safe for concurrent use.
 type Scheduler struct {
+	Latency Latency // also recorded by acquisitions
+
 	ctx         context.Context
 	store       driver.Store
 	minTTL      time.Duration

@@ -16,7 +16,7 @@ import (
 
 // pollTimeout limits a poll, like other store calls. Without it, a poll on a dead connection could
 // hang while the claim is granted.
-const pollTimeout = 5 * time.Second
+const pollTimeout = lease.CallTimeout
 
 // maxPollInterval limits the time between polls, because timers stop while the machine is
 // suspended.

@@ -9,17 +9,17 @@ import (
 	"fmt"
 	"net"
 	"sync/atomic"
-	"time"
 
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // connectTimeout covers the login too. The driver's own timeout ends with the dial.
-const connectTimeout = 5 * time.Second
+const connectTimeout = lease.CallTimeout
 
 // A connector reads the password and the TLS files again for each connection.
 type connector struct {

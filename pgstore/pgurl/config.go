@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -15,14 +14,7 @@ import (
 
 	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/storeurl"
-)
-
-// Default connect timeouts for each address. Without one, an unresponsive host blocks the hosts after
-// it, and occupies a slot of the pool for minutes. They equal pgstore's defaults, which do not cover
-// the connections that are opened outside the store.
-const (
-	singleHostTimeout = 5 * time.Second
-	multiHostTimeout  = 2 * time.Second
+	"github.com/redlatch/redlatch/lease"
 )
 
 // poolConfig returns the pool configuration for u without connecting. Each new connection reads the
@@ -44,9 +36,9 @@ func poolConfig(u storeurl.URL, hooks opener.Options) (*pgxpool.Config, error) {
 	c.loaded.Store(config.ConnConfig.Config.Copy())
 
 	conn := config.ConnConfig
-	timeout := singleHostTimeout
+	timeout := lease.CallTimeout // without one, an unresponsive host blocks the others, and a slot of the pool
 	if slices.ContainsFunc(conn.Fallbacks, func(f *pgconn.FallbackConfig) bool { return f.Host != conn.Host || f.Port != conn.Port }) {
-		timeout = multiHostTimeout
+		timeout = lease.SwitchTimeout
 		if conn.ValidateConnect == nil {
 			conn.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsPrimary // a standby cannot store locks
 		}

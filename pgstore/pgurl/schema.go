@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
 )
 
 //go:embed locate.sql
@@ -71,7 +72,7 @@ func locate(ctx context.Context, config *pgx.ConnConfig, searchPath string) (ear
 	if err != nil {
 		return earlier, requested, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, singleHostTimeout)
+	ctx, cancel := context.WithTimeout(ctx, lease.CallTimeout)
 	defer cancel()
 	defer func() { _ = conn.Close(ctx) }()
 

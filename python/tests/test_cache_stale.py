@@ -175,6 +175,20 @@ def test_outage_delays_only_the_first_miss(fill, cache, down, caplog):
     assert len(events) == len(caplog.records) == 1
 
 
+def test_slow_or_rejecting_store_is_not_an_outage(private_redis_url, monkeypatch, caplog):
+    monkeypatch.setattr(_fill, "_RETRY_MS", 1)
+    options = {"keep": KEEP, "on_unavailable": "load", "wait": 0.01}
+    with redis.from_url(private_redis_url) as server, redlatch.Client(private_redis_url) as client:
+        client.who("slow")  # starts the agent
+        server.client_pause(300)
+        assert client.fill("slow", lambda: "value", **options) == "value"
+        assert not caplog.records
+
+        server.replicaof("127.0.0.1", server.get_connection_kwargs()["port"])
+        with pytest.raises(redlatch.Unavailable, match="READONLY"):
+            client.fill("rejected", fail, **options)
+
+
 def test_unlocked_load_does_not_defeat_forget(fill, cache, down):
     client, _ = down
     options = {"client": client, "on_unavailable": "load"}

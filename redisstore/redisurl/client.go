@@ -12,6 +12,7 @@ import (
 
 	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore"
 )
 
@@ -30,10 +31,9 @@ func (c *client) close() {
 	}
 }
 
-// nodeTimeout bounds a request to one of several servers. The client asks an arbitrary cluster node
-// for the slot map and waits for every Sentinel, so with the default of 5 s, one unresponsive server
-// would use up the time of a call that the others could serve.
-const nodeTimeout = time.Second
+// sentinelTimeout limits a request to a Sentinel. The client asks an unresponsive one three times
+// before it connects to the master, and all of that must fit in one call.
+const sentinelTimeout = lease.CallTimeout / 5
 
 // newClient returns a client for u without dialing. The client never retries: the Locker decides
 // how long to keep trying, and a late retry could acquire a lock after the caller has given up.
@@ -44,7 +44,7 @@ func newClient(hooks opener.Options, u storeurl.URL) *client {
 	case storeurl.Cluster:
 		return newClusterClient(hooks, u)
 	}
-	o := commonOptions(hooks, u, 5*time.Second) // the library's default
+	o := commonOptions(hooks, u, lease.CallTimeout)
 	o.Network, o.Addr, o.DB = "tcp", u.Addr, u.DB
 	if u.Socket {
 		o.Network = "unix"
@@ -53,14 +53,14 @@ func newClient(hooks opener.Options, u storeurl.URL) *client {
 }
 
 func newClusterClient(hooks opener.Options, u storeurl.URL) *client {
-	o := commonOptions(hooks, u, nodeTimeout)
-	config, _ := u.TLSConfig() // only tells the client that TLS is in use; Dialer reports errors
+	o := commonOptions(hooks, u, lease.SwitchTimeout) // the client asks an arbitrary node for the slot map
+	config, _ := u.TLSConfig()                        // only tells the client that TLS is in use; Dialer reports errors
 	return &client{UniversalClient: redis.NewClusterClient(&redis.ClusterOptions{
 		Addrs:                      u.Hosts,
 		Username:                   o.Username,
 		CredentialsProviderContext: o.CredentialsProviderContext,
 		DialTimeout:                o.DialTimeout,
-		ReadTimeout:                nodeTimeout,
+		ReadTimeout:                lease.SwitchTimeout,
 		TLSConfig:                  config,
 		Dialer:                     o.Dialer,
 		MaxRetries:                 o.MaxRetries,
@@ -73,8 +73,8 @@ func newClusterClient(hooks opener.Options, u storeurl.URL) *client {
 }
 
 func newFailoverClient(hooks opener.Options, u storeurl.URL) *client {
-	o := commonOptions(hooks, u, nodeTimeout)
-	o.ReadTimeout = nodeTimeout
+	o := commonOptions(hooks, u, sentinelTimeout)
+	o.ReadTimeout = sentinelTimeout
 	sentinelLogin := newLogin(hooks, u.SentinelUser, u.SentinelPassword)
 	// DialTimeout keeps its longer default, because it covers both querying the Sentinels and
 	// connecting to the master. Dialer limits each connection.
@@ -92,7 +92,7 @@ func newFailoverClient(hooks opener.Options, u storeurl.URL) *client {
 		ConnMaxIdleTime:            o.ConnMaxIdleTime,
 		ContextTimeoutEnabled:      o.ContextTimeoutEnabled,
 		DisableIdentity:            o.DisableIdentity,
-	})}
+	}).WithTimeout(lease.CallTimeout)} // for the master only
 	if u.Replicas == redisstore.AllReplicas {
 		for _, host := range u.Hosts {
 			one := *o

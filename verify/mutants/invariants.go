@@ -51,7 +51,7 @@ var invariantMutants = []Mutant{
 	// Rule 4: a release has its own timeout, reports failure and can be retried.
 	{
 		Name: "a release runs on the cancelled context",
-		Mark: "release-own-context", Old: "h.l.leaveDeadline.context(h.caller)", New: "h.context()",
+		Mark: "release-own-context", Old: "h.l.leaveDeadline.context(h.caller, timeout)", New: "h.context()",
 		Dir: ".", Run: "TestRule4",
 	},
 	{

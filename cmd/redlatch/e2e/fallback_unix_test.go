@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
@@ -77,4 +78,35 @@ func TestFallbackFileNamesOmitNamespace(t *testing.T) {
 	}
 	sum := sha256.Sum256([]byte(name))
 	start(t, "file:"+filepath.Join(dir, fmt.Sprintf("beside-%x", sum[:8])), "is-held", "x").want(0)
+}
+
+// The wait ends before the first response arrives.
+func TestShortWaitOnASlowStoreDoesNotFallBack(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	start(t, server.URL(), "acquire", "--ttl", "1h", "x").want(0)
+	far := "redis://" + servertest.NewLink(t, server.Addr(), 100*time.Millisecond).Addr()
+	for _, action := range []string{"local", "run"} {
+		start(t, far, "run", "--on-unavailable", action, "-w", "0.1", "x", "--", "true").want(codeHeld)
+	}
+}
+
+func TestShortWaitOnAHungStoreFallsBack(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	server.Stop()
+	defer server.Continue()
+	local := start(t, server.URL(), "once", "--on-unavailable", "local", "--retry-start", "0", "--slot", "1", "-w", "0.1", "x", "--", "true")
+	unlocked := start(t, server.URL(), "run", "--on-unavailable", "run", "-w", "0.1", "x", "--", "true")
+	wantContains(t, local.want(0).err.String(), "THIS HOST ONLY")
+	wantContains(t, unlocked.want(0).err.String(), "WITHOUT THE LOCK")
+}
+
+func TestURLWithoutTLSDoesNotFallBack(t *testing.T) {
+	t.Parallel()
+	url := "redis://" + servertest.Redis(t, servertest.RedisConfig{TLS: true}).Addr()
+	for _, action := range []string{"local", "run"} {
+		p := start(t, url, "run", "--on-unavailable", action, "--retry-start", "0", "x", "--", "true").want(codeUnavailable)
+		wantContains(t, p.err.String(), "requires TLS")
+	}
 }

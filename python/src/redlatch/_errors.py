@@ -55,6 +55,8 @@ class Paused(LockError):
 class Unavailable(LockError):
     """The store or the agent did not respond."""
 
+    _outage = True  # false if the store is only slow or busy, or rejects the request
+
 
 class LocalStoreWarning(UserWarning):
     """No store is configured, so locks exclude only processes on this host."""

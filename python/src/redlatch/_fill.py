@@ -254,7 +254,7 @@ class _Request:
 
     @contextmanager
     def _using_store(self) -> Iterator[None]:
-        """Raise _Outage for Unavailable if the call can do without the store.
+        """Raise _Outage for an outage if the call can do without the store.
 
         For a while afterwards, such calls do not try the store. Then one of them does.
         """
@@ -269,6 +269,9 @@ class _Request:
         try:
             yield
         except Unavailable as error:
+            if not error._outage:
+                supervisor.unavailable_until = 0.0
+                raise
             supervisor.unavailable_until = _clock.now() + _OUTAGE_PAUSE
             _log.warning("loads avoid the lock store for %g s: %s", _OUTAGE_PAUSE, error)
             raise _Outage from error

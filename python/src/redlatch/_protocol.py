@@ -109,6 +109,8 @@ def _exception(fields: Message, name: str | None) -> Exception:
     error.name = fields.get("lock", name) if name else name
     if isinstance(error, LockHeld) and (holder := fields.get("holder")):
         error.holder = _holder(holder)
+    elif isinstance(error, Unavailable):
+        error._outage = fields.get("outage", False)
     elif isinstance(error, AlreadyDone) and (done := fields.get("done")):
         error.result = _value(done)
         error.by = done.get("by")

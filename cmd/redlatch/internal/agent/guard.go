@@ -4,16 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 	"unicode/utf8"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // guardTimeout equals the Locker's limit for a call to the store.
-const guardTimeout = 5 * time.Second
+const guardTimeout = lease.CallTimeout
 
 type guardRequest struct {
 	header

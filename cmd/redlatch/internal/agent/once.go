@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/once"
 )
 
@@ -78,8 +79,12 @@ func (j *onceJob) lock(ctx context.Context, o redlatch.Options, wait time.Durati
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	held, err := j.session.flights.do(limited, j.key, func() (*redlatch.Held, error) { return j.take(limited, o, true) })
-	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, redlatch.ErrHeld) && !errors.Is(err, redlatch.ErrUnavailable) {
+	switch unavailable := errors.Is(err, redlatch.ErrUnavailable); {
+	case !errors.Is(err, context.DeadlineExceeded), errors.Is(err, redlatch.ErrHeld):
+	case !unavailable:
 		return j.take(ctx, o, false) // the wait ended locally, so only the store knows the reason
+	case j.key.retry > 0 && !driver.Outage(err) && !driver.Crowded(err):
+		return j.take(ctx, o, false) // the client has a fallback, so it must learn whether this is an outage
 	}
 	return held, err
 }

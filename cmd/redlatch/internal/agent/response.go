@@ -8,6 +8,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
@@ -69,6 +70,7 @@ type protocolError struct {
 	Lock   string      `json:"lock,omitempty"`
 	LeftMS int64       `json:"left_ms,omitempty"`
 	Sealed bool        `json:"sealed,omitempty"`
+	Outage bool        `json:"outage,omitempty"`
 	Holder *holderInfo `json:"holder,omitempty"`
 	Done   *doneInfo   `json:"done,omitempty"`
 	Pause  *pauseInfo  `json:"pause,omitempty"`
@@ -124,6 +126,7 @@ func (a *Agent) describe(err error) *protocolError {
 	case e.Code == "usage":
 		e.Code = codeInvalid
 	}
+	e.Outage = e.Code == codeUnavailable && driver.Outage(err)
 	if held, ok := errors.AsType[*redlatch.HeldError](err); ok {
 		e.LeftMS, e.Holder = held.Left.Milliseconds(), describeHolder(held.Holder)
 		plain := *held

@@ -100,7 +100,7 @@ func parseInfo(text string) fields {
 }
 
 const (
-	reachTimeout  = 5 * time.Second  // equals the timeout of a lock request
+	reachTimeout  = lease.CallTimeout
 	gatherTimeout = 10 * time.Second // for all requests after the first
 )
 

@@ -19,6 +19,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/filestore"
 	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/quorum"
 )
 
@@ -132,7 +133,7 @@ func examineServers(a *app.App, u storeurl.URL, o *doctorOptions) error {
 	required := checkup.Requirements{TTL: o.ttl, Plain: u.Plain, Watch: o.watch, Replicas: u.Replicas}
 	minimum := 1 // servers that must respond
 	if u.Kind == storeurl.Redlock {
-		required.LongestTTL, required.NodeTimeout = cmp.Or(u.LongestTTL, quorum.DefaultLongestTTL), cmp.Or(u.NodeTimeout, quorum.DefaultNodeTimeout)
+		required.LongestTTL, required.NodeTimeout = cmp.Or(u.LongestTTL, quorum.DefaultLongestTTL), cmp.Or(u.NodeTimeout, lease.InnerTimeout)
 		minimum = len(u.Hosts)/2 + 1
 	}
 	found, servers, done, err := findServers(a, u, required)

@@ -66,7 +66,7 @@ For Redis:
   sentinel_password_file=FILE
   sentinel_password_env=NAME
                        Sentinel: credentials for the Sentinels themselves
-  node_timeout=DUR     Redlock: wait DUR for each server (1s)
+  node_timeout=DUR     Redlock: wait DUR for each server (4.75s)
   longest_ttl=DUR      Redlock: the longest TTL of any client (1m); a server that is not
                        durable cannot vote until it has been up that long
   prefix=TEXT          prefix keys with TEXT (lock:), which may be empty

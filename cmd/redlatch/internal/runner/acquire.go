@@ -47,7 +47,11 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 	go func() {
 		// A candidate stays in the queue, because the pause may end before the current term.
 		held, err := r.sequence.Lock(ctx, r.o.Wait != 0 && !r.candidate, func(ctx context.Context) (*redlatch.Held, error) {
-			return lock(ctx, r.name, options)
+			held, err := lock(ctx, r.name, options)
+			if r.o.Wait > 0 && r.o.fallsBack() && inconclusive(err) {
+				return r.tryOnce(ctx, options)
+			}
+			return held, err
 		})
 		results <- response{held, err}
 	}()
@@ -81,6 +85,16 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 			w.progress()
 		}
 	}
+}
+
+// tryOnce makes one call with its full time, which tells a slow store from an outage.
+func (r *job) tryOnce(ctx context.Context, options redlatch.Options) (*redlatch.Held, error) {
+	options.MaxWait, options.RetryFor = 0, time.Nanosecond
+	if p := r.period; p != nil {
+		p.MaxWait, p.Options.Lock, p.Options.Wait = 0, options, false
+		return p.Take(ctx)
+	}
+	return r.locks.TryLock(ctx, r.name, options)
 }
 
 // fatalSignals returns the signals that end a wait.

@@ -59,7 +59,7 @@ func (r *job) acquireError(err error) error {
 // storeFailure adds the store's name and the consequence for the command to f.
 func (r *job) storeFailure(f *exit.Error) *exit.Error {
 	f.Message = r.store.Name + ": " + f.Message
-	if action := r.o.OnUnavailable; f.Code == exit.Unavailable && isRejection(f) && (action == UnavailableRun || action == UnavailableLocal) {
+	if f.Code == exit.Unavailable && isRejection(f) && r.o.fallsBack() {
 		f.Message += "; --on-unavailable applies only to a recognized outage"
 	}
 	if !r.runsUnlocked(f) {

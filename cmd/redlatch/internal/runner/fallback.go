@@ -4,11 +4,11 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"iter"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
@@ -19,13 +19,6 @@ import (
 	"github.com/redlatch/redlatch/filestore"
 	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
-)
-
-// Bounds on how long a run waits for the store before it falls back to a local lock. The minimum
-// keeps a brief stall of this process from being mistaken for an outage.
-const (
-	minFallbackTimeout = time.Second
-	maxFallbackTimeout = 3 * time.Second
 )
 
 // enableFallback makes the run use local files while the store is unavailable. Each store and
@@ -49,7 +42,7 @@ func (r *job) enableFallback() error {
 		return exit.Unavailablef("--on-unavailable=local: local files cannot be used: %s: %v", dir, err)
 	}
 	files.OnWarning(func(message string) { r.Warnf("%s", message) })
-	store, err := withFallback(r.store.Store, files, r.store.Namespace, r.o.retryStart)
+	store, err := degrade.New(r.store.Store, unprefixed{files, r.store.Namespace}, degrade.Options{})
 	if err != nil {
 		return exit.Usagef("--on-unavailable=local: %v", err)
 	}
@@ -60,16 +53,21 @@ func (r *job) enableFallback() error {
 	return nil
 }
 
-// withFallback combines a primary and a local store for names that start with prefix.
-func withFallback(primary, local driver.Store, prefix string, timeout time.Duration) (*degrade.Store, error) {
-	timeout = max(min(timeout, maxFallbackTimeout), minFallbackTimeout)
-	return degrade.New(primary, unprefixed{local, prefix}, degrade.Options{Patience: timeout})
-}
-
 // isRejection reports whether f is an error of the store other than a recognized outage. Every host
 // may get it every time, so it must not trigger a fallback.
 func isRejection(f *exit.Error) bool {
 	return diagnose.HasType[*driver.Fault](f.Cause) && !driver.Outage(f.Cause)
+}
+
+// fallsBack reports whether the command may run during an outage.
+func (o *Options) fallsBack() bool {
+	return o.OnUnavailable == UnavailableRun || o.OnUnavailable == UnavailableLocal
+}
+
+// inconclusive reports whether an acquisition failed without finding an outage, as when -w ends before
+// the store responds.
+func inconclusive(err error) bool {
+	return errors.Is(err, redlatch.ErrUnavailable) && !driver.Outage(err) && !driver.Crowded(err)
 }
 
 // runsUnlocked reports whether the command runs without its lock after the failure f.

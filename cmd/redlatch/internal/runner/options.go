@@ -86,11 +86,8 @@ func (o *Options) killMargin() time.Duration { return o.margin() / 2 }
 
 // retryFor returns [redlatch.Options].RetryFor.
 func (o *Options) retryFor() time.Duration {
-	switch o.OnUnavailable {
-	case UnavailableWait:
+	if o.OnUnavailable == UnavailableWait {
 		return 0
-	case UnavailableLocal:
-		return max(o.retryStart, 2*maxFallbackTimeout) // the first call includes the fallback
 	}
 	return o.retryStart
 }

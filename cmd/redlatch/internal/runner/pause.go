@@ -95,7 +95,7 @@ func (r *job) retryCheck(ctx context.Context, check func() error) error {
 		}
 		retry := r.waitsForStore() || r.o.OnUnavailable != UnavailableWait && time.Since(first) < r.o.retryStart
 		switch _, lockErr := r.inspect(); {
-		case lockErr != nil && !retry && (r.o.OnUnavailable == UnavailableRun || r.o.OnUnavailable == UnavailableLocal):
+		case lockErr != nil && !retry && r.o.fallsBack() && !isRejection(diagnose.Explain(err)):
 			r.Warnf("%s; running anyway (--on-unavailable=%s)", diagnose.Explain(err).Message, r.o.OnUnavailable)
 			return nil
 		case lockErr != nil && !retry:

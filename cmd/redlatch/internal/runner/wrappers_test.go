@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/degrade"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/drivertest"
 	"github.com/redlatch/redlatch/lease"
@@ -32,7 +33,7 @@ var wrappers = []struct {
 		return unprefixed{store, testPrefix}
 	}},
 	{"fallback", "degrade", func(t *testing.T, store, local driver.Store) driver.Store {
-		s, err := withFallback(store, local, testPrefix, 0)
+		s, err := degrade.New(store, unprefixed{local, testPrefix}, degrade.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}

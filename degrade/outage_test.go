@@ -1,0 +1,118 @@
+package degrade_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/memstore"
+)
+
+func TestSlowPrimaryIsNotDown(t *testing.T) {
+	for _, latency := range []time.Duration{300 * time.Millisecond, 1500 * time.Millisecond, 4500 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			primary := memstore.New()
+			a, b := newHost(t, primary), newHost(t, primary)
+			a.primary.Store = far{primary, latency}
+			try(t, b.process(redlatch.Observer{}), nil)
+			l := a.process(redlatch.Observer{})
+			for wait := 50 * time.Millisecond; wait < 10*time.Second; wait += wait / 4 {
+				if _, err := l.Lock(t.Context(), "x", redlatch.Options{MaxWait: wait}); err == nil {
+					t.Fatalf("latency %v, MaxWait %v: two holders", latency, wait)
+				}
+			}
+			try(t, l, redlatch.ErrHeld)
+		})
+	}
+}
+
+func TestShortDeadlinesFallBackOnlyWhileThePrimaryHangs(t *testing.T) {
+	for _, interval := range []time.Duration{100 * time.Millisecond, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newHost(t, memstore.New())
+			l := a.process(redlatch.Observer{})
+			outcome := func() string {
+				time.Sleep(interval)
+				ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+				defer cancel()
+				held, err := l.TryLock(ctx, "x", redlatch.Options{})
+				if err != nil {
+					return "failed"
+				}
+				return fmt.Sprint("degraded ", held.Degraded() != nil, ", release ", held.Unlock())
+			}
+			a.primary.state.Store(hangs)
+			if got := outcome(); got != "failed" {
+				t.Errorf("interval %v: before any call had its full time: %s", interval, got)
+			}
+			for _, step := range []struct {
+				state int32
+				want  string
+			}{{hangs, "degraded true, release <nil>"}, {up, "degraded false, release <nil>"}} {
+				a.primary.state.Store(step.state)
+				for began := time.Now(); time.Since(began)+interval < 6*time.Second; {
+					outcome()
+				}
+				if got := outcome(); got != step.want {
+					t.Errorf("interval %v: %s, want %s", interval, got, step.want)
+				}
+			}
+		})
+	}
+}
+
+func TestUnsealReachesTheHostThatSealed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := memstore.New()
+		worker := newHost(t, primary).process(redlatch.Observer{})
+		operator := newHost(t, primary).process(redlatch.Observer{})
+		if err := errors.Join(try(t, worker, nil).Seal(time.Hour, "done"), operator.Unseal(t.Context(), "x")); err != nil {
+			t.Fatal(err)
+		}
+		try(t, worker, nil)
+	})
+}
+
+func TestUnsealReachesAWaiterOnTheHostThatSealed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := memstore.New()
+		a, operator := newHost(t, primary), newHost(t, primary).process(redlatch.Observer{})
+		held := try(t, a.process(redlatch.Observer{}), nil)
+		time.AfterFunc(time.Second, func() { _ = held.Seal(time.Hour, "done") })
+		time.AfterFunc(time.Minute, func() { _ = operator.Unseal(t.Context(), "x") })
+		began := time.Now()
+		_, err := a.process(redlatch.Observer{}).Lock(t.Context(), "x", redlatch.Options{})
+		if took := time.Since(began); err != nil || took.Truncate(time.Second) != time.Minute {
+			t.Errorf("Lock = %v after %v", err, took)
+		}
+	})
+}
+
+func TestUnsealSucceedsOnlyOnceBothStoresAreUnsealed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newHost(t, memstore.New())
+		l := a.process(redlatch.Observer{})
+		seal := func(state int32) {
+			a.primary.state.Store(state)
+			if err := try(t, l, nil).Seal(time.Hour, "done"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		seal(up)
+		seal(refuses)
+		if err := l.Unseal(t.Context(), "x"); !errors.Is(err, redlatch.ErrUnavailable) {
+			t.Errorf("Unseal during an outage = %v", err)
+		}
+		seal(refuses)
+		try(t, l, redlatch.ErrSealed)
+		a.primary.state.Store(up)
+		if err := l.Unseal(t.Context(), "x"); err != nil {
+			t.Fatal(err)
+		}
+		try(t, l, nil)
+	})
+}

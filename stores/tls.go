@@ -1,0 +1,102 @@
+package stores
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// With TLS on only one side, Redis, etcd and ZooKeeper stay silent or close the connection, as in an
+// outage. Until a store has responded, its failures are therefore checked for that mistake.
+
+// Join implements [driver.Store].
+func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	return s.checkTLS(ctx, func() (lease.Standing, error) { return s.Store.Join(ctx, name, c) })
+}
+
+// Leave implements [driver.Store].
+func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	return s.checkTLS(ctx, func() (lease.Standing, error) { return s.Store.Leave(ctx, name, id, ticket, seal) })
+}
+
+// checkTLS makes a call. If a TLS mismatch explains its failure, the error is not an outage.
+func (s *Store) checkTLS(ctx context.Context, call func() (lease.Standing, error)) (lease.Standing, error) {
+	u := s.unconfirmed.Load()
+	if u == nil {
+		return call()
+	}
+	probing, cancel := context.WithCancel(ctx)
+	check := sync.OnceValue(func() error { return tlsMismatch(probing, *u) })
+	delay := lease.SwitchTimeout // the check must finish before a silent call does
+	if deadline, ok := ctx.Deadline(); ok {
+		delay = min(delay, time.Until(deadline)/2)
+	}
+	timer := time.AfterFunc(delay, func() { _ = check() })
+	defer timer.Stop()
+	defer cancel()
+	st, err := call()
+	if err == nil {
+		s.unconfirmed.Store(nil)
+	}
+	if driver.Outage(err) && check() != nil {
+		err = &driver.Fault{Err: fmt.Errorf("%w: %w", err, check()), Unrecognized: true}
+	}
+	return st, err
+}
+
+// tlsMismatch returns an error if a server of u responds only to the protocol that u does not use.
+func tlsMismatch(ctx context.Context, u storeurl.URL) error {
+	servers := u.Servers()
+	if len(servers) == 0 {
+		servers = []storeurl.URL{u}
+	}
+	errs := make([]error, len(servers))
+	var work sync.WaitGroup
+	for i, server := range servers {
+		work.Go(func() {
+			switch {
+			case server.Socket, !responds(ctx, server.Addr, !server.TLS), responds(ctx, server.Addr, server.TLS):
+			case server.TLS:
+				errs[i] = fmt.Errorf("%s does not use TLS, but the URL does", server.Addr)
+			default:
+				errs[i] = fmt.Errorf("%s requires TLS, but the URL does not use it", server.Addr)
+			}
+		})
+	}
+	work.Wait()
+	return cmp.Or(errs...)
+}
+
+// responds reports whether the server at addr responds with or without TLS. It sends no credentials.
+func responds(ctx context.Context, addr string, withTLS bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, lease.SwitchTimeout)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if withTLS {
+		err := tls.Client(conn, &tls.Config{ServerName: storeurl.ServerName(addr)}).Handshake()
+		_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+		return err == nil || untrusted || opener.IsTLSAlert(err)
+	}
+	// This line is a harmless command to ZooKeeper, an unknown one to Redis and an HTTP request to etcd.
+	_, _ = io.WriteString(conn, "srvr / HTTP/1.0\r\n\r\n") // the read reports a failure
+	const tlsAlert = 21
+	var first [1]byte
+	_, err = conn.Read(first[:])
+	return err == nil && first[0] != tlsAlert
+}

@@ -1,0 +1,184 @@
+package redlatch_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/memstore"
+	"github.com/redlatch/redlatch/once"
+)
+
+// slowStore applies each call after a delay, unless its context ends first.
+type slowStore struct {
+	driver.Store
+
+	delay atomic.Int64
+}
+
+func newSlowStore(delay time.Duration) *slowStore {
+	s := new(slowStore)
+	s.delay.Store(int64(delay))
+	s.Store = hookstore.New(memstore.New(), func(ctx context.Context, c hookstore.Call) error {
+		if !elapsed.Pause(ctx, time.Duration(s.delay.Load())) {
+			return ctx.Err()
+		}
+		return c.Send()
+	})
+	return s
+}
+
+func (s *slowStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	elapsed.Pause(ctx, time.Duration(s.delay.Load()))
+	return s.Store.Renew(ctx, refs)
+}
+
+func TestServerThatGrantsALockKeepsIt(t *testing.T) {
+	for _, tt := range []struct {
+		delay time.Duration
+		o     redlatch.Options
+	}{
+		{1200 * time.Millisecond, redlatch.Options{}},
+		{4500 * time.Millisecond, redlatch.Options{StopMargin: 8 * time.Second}},
+		{1500 * time.Millisecond, redlatch.Options{TTL: 5 * time.Second}},
+		{300 * time.Millisecond, redlatch.Options{TTL: time.Second}},
+	} {
+		t.Run(fmt.Sprint(tt.delay), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				held := mustLock(t, locker(t, newSlowStore(tt.delay), redlatch.Config{}), "x", tt.o)
+				time.Sleep(5 * time.Minute)
+				mustUnlock(t, held)
+			})
+		})
+	}
+}
+
+func TestReleaseSucceedsOnAServerThatHasJustBecomeSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := newSlowStore(0)
+		held := mustLock(t, locker(t, store, redlatch.Config{}), "x", redlatch.Options{})
+		store.delay.Store(int64(3 * time.Second))
+		mustUnlock(t, held)
+	})
+}
+
+func TestOnlyACallWithItsFullTimeFindsAnOutage(t *testing.T) {
+	for name, tt := range map[string]struct {
+		delay  time.Duration
+		o      redlatch.Options
+		outage bool
+	}{
+		"cut short by MaxWait":  {time.Second, redlatch.Options{MaxWait: 250 * time.Millisecond}, false},
+		"silent":                {time.Hour, redlatch.Options{}, true},
+		"silent until MaxWait":  {time.Hour, redlatch.Options{MaxWait: 7 * time.Second, RetryFor: time.Minute}, true},
+		"silent until RetryFor": {time.Hour, redlatch.Options{RetryFor: time.Second}, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				_, err := locker(t, newSlowStore(tt.delay), redlatch.Config{}).Lock(t.Context(), "x", tt.o)
+				mustBe(t, err, redlatch.ErrUnavailable)
+				if driver.Outage(err) != tt.outage {
+					t.Errorf("Outage(%v) = %v", err, !tt.outage)
+				}
+			})
+		})
+	}
+}
+
+func TestResponseAfterTheEndOfTheLeaseIsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _, store := pair(t)
+		store.set(func(m *faultyStore) { m.late = 2 * time.Second })
+		_, err := l.TryLock(t.Context(), "x", redlatch.Options{TTL: time.Second})
+		if fault, ok := errors.AsType[*driver.Fault](err); !ok || driver.Outage(fault) {
+			t.Errorf("TryLock = %v, want a fault that is no outage", err)
+		}
+	})
+}
+
+func TestShortLeaseSurvivesAServerThatBecomesSlow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := newSlowStore(0)
+		held := mustLock(t, locker(t, store, redlatch.Config{}), "x", redlatch.Options{TTL: 6 * time.Second})
+		store.delay.Store(int64(1200 * time.Millisecond))
+		time.Sleep(5 * time.Minute)
+		mustUnlock(t, held)
+	})
+}
+
+func TestRetryForDoesNotShortenACall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := locker(t, newSlowStore(time.Second), redlatch.Config{})
+		mustUnlock(t, mustLock(t, l, "x", redlatch.Options{RetryFor: 200 * time.Millisecond}))
+	})
+}
+
+func TestLostRaceIsTheCauseOfAFailedWait(t *testing.T) {
+	for _, confirm := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			var joins atomic.Int64
+			store := hookstore.New(memstore.New(), func(ctx context.Context, c hookstore.Call) error {
+				if c.Method != "Join" {
+					return c.Send()
+				}
+				if joins.Add(1) == 1 {
+					return &driver.Fault{Err: errors.New("connection reset")}
+				}
+				<-ctx.Done()
+				return &driver.Fault{Err: ctx.Err(), Crowded: true}
+			})
+			o := redlatch.Options{MaxWait: 12 * time.Second, RetryFor: time.Second, Confirm: confirm}
+			_, err := locker(t, store, redlatch.Config{}).Lock(t.Context(), "x", o)
+			if !driver.Crowded(err) || driver.Outage(err) || !strings.Contains(err.Error(), "busy") {
+				t.Errorf("Lock = %v, want a busy store", err)
+			}
+		})
+	}
+}
+
+func TestJobWithMaxHoldIsRecordedAfterAStall(t *testing.T) {
+	for _, maxHold := range []time.Duration{2 * time.Second, 29 * time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			store, runs := newSlowStore(0), 0
+			l := locker(t, store, redlatch.Config{})
+			job := func(ctx context.Context, held *redlatch.Held) (string, error) {
+				runs++
+				time.Sleep(maxHold - 100*time.Millisecond)
+				err := held.Renew(ctx, 0)
+				store.delay.Store(int64(3 * time.Second))
+				return "", err
+			}
+			o := once.Options{Lock: redlatch.Options{MaxHold: maxHold}}
+			_, first := once.Do(t.Context(), l, "x", once.After(time.Hour), o, job)
+			store.delay.Store(0)
+			_, second := once.Do(t.Context(), l, "x", once.After(time.Hour), o, job)
+			if first != nil || !errors.Is(second, once.ErrDone) {
+				t.Errorf("MaxHold %v: %d runs: %v, then %v", maxHold, runs, first, second)
+			}
+		})
+	}
+}
+
+func TestMaxHoldDoesNotLimitALeaseThatMaySeal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := locker(t, memstore.New(), redlatch.Config{})
+		for _, o := range []redlatch.Options{{HoldAtLeast: time.Second}, {OnSeal: lease.SealFail}} {
+			o.MaxHold = 2 * time.Second
+			held := mustLock(t, l, fmt.Sprint(o.OnSeal), o)
+			if left := time.Until(held.Until()); left < 20*time.Second {
+				t.Errorf("%+v: the lease ends in %v", o, left)
+			}
+			mustUnlock(t, held)
+		}
+	})
+}
