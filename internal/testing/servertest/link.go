@@ -16,7 +16,7 @@ import (
 // partitioned. Unlike package relay it does not parse the traffic, so it carries any protocol.
 type Link struct {
 	listener net.Listener
-	latency  time.Duration
+	latency  atomic.Int64 // a time.Duration
 	running  sync.WaitGroup
 
 	mu      sync.Mutex
@@ -37,7 +37,8 @@ func NewLink(t testing.TB, target string, latency time.Duration) *Link {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &Link{listener: listener, latency: latency, target: target}
+	l := &Link{listener: listener, target: target}
+	l.SetLatency(latency)
 	l.conns, l.cut = context.WithCancel(context.Background())
 	l.running.Go(l.accept)
 	t.Cleanup(l.close)
@@ -49,6 +50,9 @@ func (l *Link) Addr() string { return l.listener.Addr().String() }
 
 // Port returns the port of Addr.
 func (l *Link) Port() int { return l.listener.Addr().(*net.TCPAddr).Port }
+
+// SetLatency changes the one-way latency of later data.
+func (l *Link) SetLatency(d time.Duration) { l.latency.Store(int64(d)) }
 
 // Block starts a partition: connections stay open, but nothing is delivered until Unblock.
 func (l *Link) Block() {
@@ -173,7 +177,7 @@ func (l *Link) receive(ctx context.Context, from net.Conn, inFlight chan<- packe
 	for {
 		n, err := from.Read(buf)
 		select {
-		case inFlight <- packet{bytes.Clone(buf[:n]), time.Now().Add(l.latency)}:
+		case inFlight <- packet{bytes.Clone(buf[:n]), time.Now().Add(time.Duration(l.latency.Load()))}:
 		case <-ctx.Done():
 			return
 		}
