@@ -105,7 +105,4 @@ def project(monkeypatch: pytest.MonkeyPatch, name: str, redis_url: str, tmp_path
     # The recipes' commands are those of this environment and this checkout.
     for program in sys.executable, os.environ["REDLATCH_BIN"]:
         monkeypatch.setenv("PATH", os.path.dirname(program), prepend=os.pathsep)
-    # The tests share bytecode, because compiling a framework takes longer than running a recipe.
-    monkeypatch.delenv("PYTHONDONTWRITEBYTECODE", raising=False)
-    monkeypatch.setenv("PYTHONPYCACHEPREFIX", str(tmp_path.parent / "bytecode"))
     recipes.install()

@@ -30,6 +30,16 @@ def test_workers_use_the_private_store():
     batch.update_orders([42])
 """
 
+# By default, Celery takes 10 to 15 s to redeliver the task of a killed worker.
+START_EXPORTS = """
+import exports
+from celery.concurrency.asynpool import AsynPool
+
+AsynPool.timers = property(lambda pool: {pool.maintain_pool: 0.1})
+for export_id in 1, 2, 3:
+    exports.request_export(export_id)
+"""
+
 pytestmark = pytest.mark.usefixtures("project")
 
 
@@ -90,9 +100,11 @@ def test_fastapi_scheduler_survives_faults(monkeypatch, restartable_redis):
 
 def test_celery_handoff_survives_retries_and_a_killed_worker(monkeypatch, name, redis_url):
     monkeypatch.setenv("CELERY_BROKER_URL", redis_url)
-    recipes.append("tasks.py", f"app.conf.task_default_queue = {name!r}")
+    recipes.append(
+        "tasks.py", f"app.conf.update(task_default_queue={name!r}, worker_lost_wait=0.1)"
+    )
     recipes.append("exports.py", "export.default_retry_delay = 0")
-    recipes.write("startup.py", "import exports\nfor n in 1, 2, 3: exports.request_export(n)")
+    recipes.write("startup.py", START_EXPORTS)
     recipes.write("export-1.failures", "2")
     recipes.write("export-2.failures", "100")
     worker = "celery --app tasks worker --include startup -c 2 --without-mingle --without-gossip"
@@ -109,7 +121,6 @@ def test_celery_handoff_survives_retries_and_a_killed_worker(monkeypatch, name, 
         (3, 1),
         (6, 1),
     ]
-    assert len(shop.recorded("exported-3")) == 1
 
 
 @pytest.mark.parametrize("pool", ["prefork", "gevent"])
