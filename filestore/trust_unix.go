@@ -19,6 +19,9 @@ import (
 
 const maxLinks = 40 // Linux's limit
 
+// volumeAdvice is for a process that cannot change the owner or mode of its volume.
+const volumeAdvice = "for a container's own volume, such as an emptyDir, use the store URL file:DIR?others_may_write=true (in Go, Options.OthersMayWrite)"
+
 // Tests replace these functions, because only root can create files for another user.
 var (
 	ownerOf = func(info fs.FileInfo) (uid, gid uint32) {
@@ -76,7 +79,7 @@ func untrusted(dir, at string, why error) error {
 func replaceable(info fs.FileInfo) error {
 	uid, _ := ownerOf(info)
 	if own := int(uid) == os.Geteuid(); !own && uid != 0 && !unmapped(uid) {
-		return fmt.Errorf("owned by user %d instead of the current user %d or root; use a directory that you own", uid, os.Geteuid())
+		return fmt.Errorf("owned by user %d instead of the current user %d or root; use a directory that you own; %s", uid, os.Geteuid(), volumeAdvice)
 	}
 	if info.IsDir() && info.Mode()&fs.ModeSticky == 0 {
 		return writable(info)
@@ -101,8 +104,7 @@ func checkOwn(dir string, info fs.FileInfo) error {
 // files writable by it.
 func writable(info fs.FileInfo) error {
 	uid, gid := ownerOf(info)
-	const advice = "remove that permission (chmod go-w), or use a directory that only you can write to; " +
-		"for a container's own volume, such as an emptyDir, use the store URL file:DIR?others_may_write=true (in Go, Options.OthersMayWrite)"
+	const advice = "remove that permission (chmod go-w), or use a directory that only you can write to; " + volumeAdvice
 	switch {
 	case info.Mode().Perm()&0o002 != 0:
 		return fmt.Errorf("writable by all users (%v); %s", info.Mode(), advice)

@@ -36,7 +36,7 @@ func withoutProc(t *testing.T, script string, args ...string) *proc {
 	t.Helper()
 	args = append([]string{"-m", "sh", "-ec", "mount -t tmpfs none /proc; " + script, binary}, args...)
 	p := &proc{t: t, cmd: unshare(args...), ended: make(chan struct{})}
-	p.cmd.Env = environ(urlVariable + "=file:" + t.TempDir())
+	p.cmd.Env = environ(urlVariable + "=file:" + t.TempDir() + "?others_may_write=true") // in a user namespace, / has an unknown owner
 	p.run()
 	return p
 }
