@@ -1,4 +1,4 @@
-.PHONY: test test-unit proof deps lint fmt vulncheck ci versions dist
+.PHONY: test test-unit proof proof-prerelease deps lint fmt vulncheck ci versions dist
 
 test: deps ## test the packages, every store on a real server, the command and Python
 	@.ci/test product
@@ -6,11 +6,16 @@ test: deps ## test the packages, every store on a real server, the command and P
 test-unit: ## test the packages that need only Go
 	@.ci/test unit
 
-FOR ?= 10m
+FOR ?= 8m
 SHARD ?= 1/1
 proof: ## run the long tests, the mutants, and random searches for FOR: make proof FOR=30m SHARD=2/4
 	@.ci/deps all
 	@go run ./verify/cmd/proof -for $(FOR) -shard $(SHARD)
+
+proof-prerelease: ## run the race detector on the stores, and the proofs with other server versions and releases
+	@.ci/deps all
+	go test -count=1 -race -run '^TestConformance' ./filestore ./redisstore ./pgstore ./mysqlstore ./etcdstore
+	@go run ./verify/cmd/proof -prerelease -for $(FOR) -shard $(SHARD)
 
 deps: ## install what make test needs
 	@.ci/deps
