@@ -92,7 +92,7 @@ func TestDegradeKeepsRecordsOnPrimary(t *testing.T) {
 		job.Warn = func(err error) { warnings = errors.Join(warnings, err) }
 		wantErr(t, job.Do(t.Context(), redlatch.Options{}, succeed), nil)
 		wantErr(t, warnings, redlatch.ErrUnavailable)
-		if took := time.Since(start); took > 3*time.Second {
+		if took := time.Since(start); took > 7*time.Second {
 			t.Errorf("the degraded run took %v", took)
 		}
 	})

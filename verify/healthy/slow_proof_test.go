@@ -30,6 +30,7 @@ type condition struct {
 	idle  time.Duration // how long they have been idle when the next acquisition starts
 
 	connectDelay time.Duration // replaces delay while the processes connect
+	slowHandoff  bool          // connectDelay applies to the handoff too
 }
 
 var conditions = []condition{
@@ -80,6 +81,9 @@ var connectLimits = map[string]time.Duration{
 	"zookeeper":   400 * time.Millisecond,
 }
 
+// slowHandoffs has the stores whose handoffs have the same limit.
+var slowHandoffs = map[string]bool{"postgres": true, "etcd": true}
+
 func TestSlowIsNotDown(t *testing.T) {
 	client.Silence()
 	var rows []func()
@@ -87,6 +91,7 @@ func TestSlowIsNotDown(t *testing.T) {
 		connect := start(t)
 		for _, c := range conditions {
 			c.connectDelay = min(c.delay, cmp.Or(connectLimits[name], c.delay))
+			c.slowHandoff = slowHandoffs[name]
 			var paths []*path
 			url := connect(t, func(addr string) *path {
 				addr, replace := replaceable(t, addr)
@@ -154,6 +159,11 @@ func checkCondition(t *testing.T, url string, c condition, paths []*path) {
 	awaitRenewals(held, time.Now().Add(max(c.idle, redlatch.DefaultTTL/2)+redlatch.DefaultTTL))
 	if c.connectDelay == c.delay {
 		mustNotFallBack("later")
+	}
+	for _, p := range paths {
+		if c.slowHandoff {
+			p.SetLatency(c.connectDelay / 2)
+		}
 	}
 	if err := held.Unlock(); err != nil {
 		t.Errorf("the holder: %v", err)
