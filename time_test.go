@@ -182,3 +182,20 @@ func TestMaxHoldDoesNotLimitALeaseThatMaySeal(t *testing.T) {
 		}
 	})
 }
+
+// One hung master of a cluster makes each batch of renewals run until its timeout.
+func TestSlowBatchesDoNotDelayOtherRenewals(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent atomic.Int64
+		s := &slowServer{Store: memstore.New(), stuck: true, sent: func(string) { sent.Add(1) }}
+		l := locker(t, s, redlatch.Config{KeepOnClose: true})
+		var last *redlatch.Held
+		for i := range 5000 {
+			last = mustLock(t, l, fmt.Sprint("stuck", i), redlatch.Options{})
+		}
+		time.Sleep(12 * time.Second)
+		if sent.Load() < 5000 || !last.Valid() {
+			t.Errorf("%d of 5000 renewals were sent 2s after they were due", sent.Load())
+		}
+	})
+}
