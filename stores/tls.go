@@ -66,7 +66,8 @@ func tlsMismatch(ctx context.Context, u storeurl.URL) error {
 	for i, server := range servers {
 		work.Go(func() {
 			switch {
-			case server.Socket, !responds(ctx, server.Addr, !server.TLS), responds(ctx, server.Addr, server.TLS):
+			case server.Socket, !responds(ctx, server.Addr, !server.TLS, lease.CallTimeout):
+			case responds(ctx, server.Addr, server.TLS, lease.SwitchTimeout): // ZooKeeper can serve both on one port
 			case server.TLS:
 				errs[i] = fmt.Errorf("%s does not use TLS, but the URL does", server.Addr)
 			default:
@@ -79,8 +80,8 @@ func tlsMismatch(ctx context.Context, u storeurl.URL) error {
 }
 
 // responds reports whether the server at addr responds with or without TLS. It sends no credentials.
-func responds(ctx context.Context, addr string, withTLS bool) bool {
-	ctx, cancel := context.WithTimeout(ctx, lease.SwitchTimeout)
+func responds(ctx context.Context, addr string, withTLS bool, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
 	if err != nil {

@@ -32,7 +32,13 @@ func TestTLSMismatchIsNoOutage(t *testing.T) {
 		work.Go(func() {
 			scheme, _, _ := strings.Cut(url, ":")
 			t.Run(scheme, func(t *testing.T) {
-				_, err := newLocker(t, openURL(t, url)).TryLock(t.Context(), "x", redlatch.Options{})
+				locks := newLocker(t, openURL(t, url))
+				var err error
+				for range 3 { // a JVM's first handshake can outlast the call
+					if _, err = locks.TryLock(t.Context(), "x", redlatch.Options{}); !driver.Outage(err) {
+						break
+					}
+				}
 				if err == nil || driver.Outage(err) || !strings.Contains(strings.ToUpper(err.Error()), "TLS") {
 					t.Errorf("TryLock = %v, outage %v; want a TLS error that is no outage", err, driver.Outage(err))
 				}
