@@ -17,7 +17,7 @@ type Cache interface {
 	Set(ctx context.Context, key string, value []byte, ttl time.Duration) error
 }
 
-// These are shared with the Python package; see docs/agent.md.
+// These are shared with the Python package; see decisions/0040.
 const (
 	lockSuffix = "@fill"
 	notifyFor  = 5 * time.Second // how long the lock store announces a load to its waiters

@@ -14,7 +14,7 @@ import (
 	"github.com/redlatch/redlatch"
 )
 
-// The keys of an entry. They are shared with the Python package; see docs/agent.md.
+// The keys of an entry. They are shared with the Python package; see decisions/0040.
 const (
 	versionPrefix = "redlatch:version:"
 	valuePrefix   = "redlatch:value:"

@@ -106,6 +106,44 @@ func TestOnlyUpgradingMentionsReleases(t *testing.T) {
 	}
 }
 
+func TestManualIsWithinWordLimit(t *testing.T) {
+	const limit = 27_000
+	words := 0
+	for page, text := range pages(t) {
+		if strings.HasPrefix(page, "docs/") {
+			words += len(strings.Fields(text))
+		}
+	}
+	if words > limit {
+		t.Errorf("docs has %d words, want at most %d: move mechanisms to decisions, and state each fact once", words, limit)
+	}
+}
+
+// The description of every store has the same sections, and begins with a URL.
+func TestStorePagesHaveOneOrder(t *testing.T) {
+	texts := pages(t)
+	_, files, _ := strings.Cut(texts["docs/stores.md"], "\n## Files\n")
+	files, _, _ = strings.Cut(files, "\n## ")
+	stores := map[string]string{"files": strings.ReplaceAll(files, "\n### ", "\n## ")}
+	for _, name := range []string{"redis", "postgresql", "mysql", "etcd", "zookeeper"} {
+		stores[name] = texts["docs/"+name+".md"]
+	}
+	want := []string{"Connecting", "Setup", "Failures", "Limits"}
+	for name, text := range stores {
+		sections := strings.Split(text, "\n## ")[1:]
+		var headings []string
+		for _, section := range sections {
+			heading, _, _ := strings.Cut(section, "\n")
+			headings = append(headings, heading)
+		}
+		if !slices.Equal(headings, want) {
+			t.Errorf("%s has the sections %q, want %q", name, headings, want)
+		} else if !strings.Contains(sections[0], "REDLATCH_URL=") {
+			t.Errorf("%s does not begin with a URL", name)
+		}
+	}
+}
+
 // Every path in ARCHITECTURE.md must exist. A bare file name may be in any package.
 func TestArchitecturePathsExist(t *testing.T) {
 	files := make(map[string]bool) // every path and its suffixes

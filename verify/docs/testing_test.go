@@ -42,6 +42,6 @@ func locker(t *testing.T, store driver.Store) *redlatch.Locker {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = locks.Close(context.Background()) })
+	t.Cleanup(func() { _ = locks.Close(context.Background()) }) // t.Context is canceled by then
 	return locks
 }
