@@ -92,6 +92,14 @@ func TestUpdatePageReplacesOnlyMeasuredTables(t *testing.T) {
 	}
 }
 
+func TestPageShowsOnlyTheLargestSize(t *testing.T) {
+	clients := []clientResult{{Client: "etcd, 100"}, {Client: "etcd, 1000"}, {Client: "raw"}, {Client: "raw, pipelined"}}
+	r := report{Scenarios: []comparison{{Name: "s", Clients: clients}}}
+	if rows := r.rows([]column{{"locks/s", "s", rate}}); len(rows) != 4 || rows[1][0] != "etcd, 1000" {
+		t.Errorf("rows = %q, want all but the smaller size of etcd", rows)
+	}
+}
+
 func TestPageOmitsTheLastRelease(t *testing.T) {
 	r := report{Scenarios: []comparison{{Name: "s", Clients: []clientResult{{Client: ours}, {Client: lastRelease}}}}}
 	if rows := r.rows([]column{{"locks/s", "s", rate}}); len(rows) != 2 || rows[1][0] != ours {

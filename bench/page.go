@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -66,7 +67,6 @@ var pageTables = []pageTable{
 		{"a waiter's queries/s", "mysql-waiting", queryRate},
 	}},
 	{"python", []column{
-		{"1 process: locks/s", "python-own", rate},
 		{"agent RSS", "python-own", agentRSS},
 		{"handoff", "python-handoff", idleP50},
 		{"8 processes: locks/s", "python-processes", rate},
@@ -89,7 +89,7 @@ var pageTables = []pageTable{
 	}},
 	{"waiters", []column{{"readers", "scale-readers", duration}, {"semaphore waiters", "scale-semaphore", duration}}},
 	{"history", []column{{"`run -- true`", "job-history", duration}, {"with a full history", "job-history", historyRatio}}},
-	{"ls", []column{{"`ls --older-than`", "scale-ls", duration}, {"÷ plain read", "scale-ls", plainRatio}}},
+	{"ls", []column{{"`ls --older-than`", "scale-ls", duration}}},
 	{"serve", []column{
 		{"page p99", "serve", pageP99},
 		{"scrape p99", "serve", scrapeP99},
@@ -144,14 +144,14 @@ func (r report) covers(columns []column) bool {
 }
 
 // rows returns the heading and one row for each client that occurs in any of the columns. The
-// comparison with the last release is left to the report.
+// comparison with the last release and the smaller sizes are left to the report.
 func (r report) rows(columns []column) [][]string {
 	rows := [][]string{make([]string, 1+len(columns))}
 	byClient := make(map[string][]string)
 	for i, c := range columns {
 		rows[0][1+i] = c.heading
 		for _, s := range r.clients(c.scenario) {
-			if s.Client == lastRelease {
+			if s.Client == lastRelease || hasLargerSize(r.clients(c.scenario), s.Client) {
 				continue
 			}
 			row := byClient[s.Client]
@@ -166,4 +166,20 @@ func (r report) rows(columns []column) [][]string {
 		}
 	}
 	return rows
+}
+
+// hasLargerSize reports whether client is a store at one size that was also measured at a larger one.
+func hasLargerSize(all []clientResult, client string) bool {
+	store, size := splitSized(client)
+	return size > 0 && slices.ContainsFunc(all, func(other clientResult) bool {
+		otherStore, otherSize := splitSized(other.Client)
+		return otherStore == store && otherSize > size
+	})
+}
+
+// splitSized reverses sized. The size of any other name is 0.
+func splitSized(client string) (store string, size int) {
+	store, text, _ := strings.Cut(client, ", ")
+	size, _ = strconv.Atoi(text)
+	return store, size
 }
