@@ -509,7 +509,7 @@ func Bare(raw string) string {
 func withoutKeyPassword(raw string) string {
 	server, query, _ := strings.Cut(raw, "?")
 	all := strings.Split(query, "&")
-	kept := slices.DeleteFunc(slices.Clone(all), func(p string) bool { return strings.HasPrefix(p, "sslpassword=") })
+	kept := slices.DeleteFunc(slices.Clone(all), func(p string) bool { return strings.HasPrefix(strings.ToLower(p), "sslpassword=") })
 	if len(kept) == len(all) {
 		return raw
 	}

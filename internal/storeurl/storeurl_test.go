@@ -286,6 +286,7 @@ func TestBare(t *testing.T) {
 	for raw, want := range map[string]string{
 		"postgres://h/d?sslpassword=pw":        "postgres://h/d",
 		"postgres://h/d?sslpassword=pw&ttl=1m": "postgres://h/d?ttl=1m",
+		"postgres://h/d?ttl=1m&sslPassword=pw": "postgres://h/d?ttl=1m",
 		"redis://h":                            "redis://h",
 		"redis://:pw@h:1/2":                    "redis://h:1/2",
 		"rediss://u:p%40w@h/0?tls_ca=/a@b":     "rediss://u@h/0?tls_ca=/a@b",
