@@ -75,7 +75,7 @@ func (d *dialer) Next() (server string, newRound bool) {
 
 // Connected implements [zk.HostProvider].
 func (d *dialer) Connected() {
-	d.tried = 1
+	d.tried = 0 // a lost connection says nothing about its server, so the next round includes it
 	d.mu.Lock()
 	defer d.mu.Unlock()
 

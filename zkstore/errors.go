@@ -19,15 +19,6 @@ var (
 	errConflict     = errors.New("the node has changed since it was read")
 )
 
-// noServerError is zk.ErrNoServer with the servers' addresses.
-type noServerError []string
-
-func (e noServerError) Error() string {
-	return "cannot connect to ZooKeeper at " + strings.Join(e, ", ")
-}
-
-func (noServerError) Unwrap() error { return zk.ErrNoServer }
-
 // fault classifies err. If the Store is disconnected, it adds the reasons, which the client library
 // does not report.
 func (s *Store) fault(err error) error {
@@ -43,7 +34,7 @@ func (s *Store) fault(err error) error {
 	case errors.Is(err, errNodeFull):
 		return &driver.Fault{Kind: driver.Refused, Err: err}
 	case errors.Is(err, zk.ErrNoServer):
-		return s.unavailable(noServerError(s.servers))
+		return s.unavailable(fmt.Errorf("cannot connect to ZooKeeper at %s", strings.Join(s.servers, ", ")))
 	}
 	f := s.unavailable(err)
 	f.Unrecognized = f.Unrecognized || !isOutage(err)

@@ -218,8 +218,5 @@ func reconnecting[T any](f func() (T, error)) (v T, repeated bool, err error) {
 		return v, false, err
 	}
 	v, err = f()
-	if errors.Is(err, zk.ErrNoServer) { // with one server, the client fails its queue before it redials
-		v, err = f()
-	}
 	return v, true, err
 }
