@@ -5,6 +5,7 @@ package e2e
 import (
 	"bufio"
 	"bytes"
+	"database/sql"
 	"errors"
 	"io"
 	"net"
@@ -107,6 +108,27 @@ func TestMySQLWithOldCiphers(t *testing.T) {
 	s := servertest.MySQL(t, servertest.MySQLConfig{TLS: &certs, Args: []string{"--tls-version=TLSv1.2", "--ssl-cipher=ECDHE-ECDSA-AES256-SHA384"}})
 	wantContains(t, start(t, s.URL(), "acquire", "x").want(codeDenied).err.String(), "ssl-mode=DISABLED", "MySQL 8.0")
 	start(t, s.URL()+"?ssl-mode=DISABLED", "acquire", "x").want(0)
+}
+
+func TestMySQLLockedTableIsExplained(t *testing.T) {
+	t.Parallel()
+	s := mysqlServer()
+	name := s.NewDatabase()
+	url := "mysql://root@" + s.Addr() + "/" + name
+	start(t, url, "acquire", "first").want(0)
+	dump, err := sql.Open("mysql", s.DSN(name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dump.Close()
+	if _, err := dump.Exec("LOCK TABLES redlatch_locks READ"); err != nil {
+		t.Fatal(err)
+	}
+	// On a slow machine, the wait can end before the first response.
+	servertest.Eventually(t, servertest.Patience, "the error to name the remedy", func() bool {
+		p := start(t, url, "run", "-w", "1s", "x", "--", "true").want(codeUnavailable)
+		return strings.Contains(p.err.String(), "--single-transaction")
+	})
 }
 
 func TestMySQLBackupRecipe(t *testing.T) {
