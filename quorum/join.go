@@ -77,7 +77,7 @@ func (s *Store) try(ctx context.Context, k *claim, c lease.Claim) (lease.Standin
 		if st, err, held := s.renewIfHeld(ctx, k, c); held {
 			return st, err
 		}
-		r, err := s.runRound(ctx, k, c)
+		r, err := s.runRound(ctx, k, c, n > 1)
 		if err != nil {
 			return lease.Standing{}, err
 		}
@@ -96,7 +96,7 @@ func (s *Store) try(ctx context.Context, k *claim, c lease.Claim) (lease.Standin
 		}
 		// Random jitter keeps the competing claims from colliding again.
 		if !elapsed.Pause(ctx, time.Duration(n)*(2*time.Millisecond+rand.N(10*time.Millisecond))) {
-			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
+			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Unrecognized: true}
 		}
 	}
 }

@@ -18,6 +18,10 @@ import (
 // client with a fast clock would make all later first proposals too low.
 const maxFenceLead = time.Minute
 
+// splitGrace is how long a split vote waits for the servers that can still decide it. All rounds of a
+// Join must fit in one call, even if those servers hang.
+const splitGrace = lease.CallTimeout / (2 * maxRounds)
+
 var errBusy = errors.New("an earlier request for this claim is still in flight")
 
 // round requests the lock from all members concurrently, and ends when the vote is decided. Later
@@ -40,8 +44,9 @@ type round struct {
 	fatal     error
 }
 
-// runRound runs one round for the claim. The caller holds k.turn.
-func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim) (*round, error) {
+// runRound runs one round for the claim. The caller holds k.turn. A timeout is not an outage if a
+// majority has responded, as it has before a retry.
+func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim, retry bool) (*round, error) {
 	c.Hint = !c.NoWait
 	c.NoWait, c.Vote, c.Longest, c.OnSeal, c.MaxWaiters, c.Room, c.Age = true, true, s.o.LongestTTL, lease.SealFail, 0, 0, 0
 	r := &round{
@@ -76,8 +81,8 @@ func (s *Store) runRound(ctx context.Context, k *claim, c lease.Claim) (*round, 
 	case <-r.done:
 		return r, nil
 	case <-ctx.Done():
-		r.abandon()
-		return nil, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
+		split := r.abandon()
+		return nil, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Unrecognized: split || retry}
 	}
 }
 
@@ -303,6 +308,25 @@ func (r *round) step() {
 		r.end(false)
 	case state == vote.Won:
 		r.end(true)
+	case r.split():
+		time.AfterFunc(splitGrace, r.endIfSplit)
+	}
+}
+
+// split reports whether a majority has responded, but too few have granted the lock. The caller holds
+// r.mu.
+func (r *round) split() bool {
+	yes, no := r.vote.Answers()
+	majority := vote.Majority(len(r.s.members))
+	return yes < majority && yes+no >= majority
+}
+
+func (r *round) endIfSplit() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if !r.over && r.split() {
+		r.end(false)
 	}
 }
 
@@ -330,13 +354,14 @@ func (r *round) raise(i int, ticket, fence uint64) {
 }
 
 // abandon fails an undecided round when its caller stops waiting.
-func (r *round) abandon() {
+func (r *round) abandon() (split bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
 	if !r.over {
 		r.end(false)
 	}
+	return r.split()
 }
 
 // end finishes the round. The caller holds r.mu.
