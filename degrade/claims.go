@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -98,7 +99,21 @@ func (s *Store) advance(ctx context.Context, name string, k *claim, c lease.Clai
 		}
 		return local, nil
 	}
+	stop := s.keepLocal(ctx, driver.Ref{Name: name, Token: lease.Token{ID: c.ID, Ticket: local.Ticket, Owner: c.Owner}, TTL: c.TTL})
+	defer stop()
 	return s.joinPrimary(ctx, name, k, c, local)
+}
+
+// keepLocal renews a local lock until stop is called. Finding an outage can take longer than the TTL.
+func (s *Store) keepLocal(ctx context.Context, ref driver.Ref) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var work sync.WaitGroup
+	work.Go(func() {
+		for elapsed.Pause(ctx, ref.TTL/3) {
+			s.local.Renew(ctx, []driver.Ref{ref}) // only the renewal in grantDegraded extends trust
+		}
+	})
+	return func() { cancel(); work.Wait() }
 }
 
 // publicHolder returns a local holder with the ticket that callers see, normally the primary's.
@@ -198,8 +213,12 @@ func (s *Store) grantDegraded(ctx context.Context, name string, k *claim, local 
 	st := local
 	st.Ticket, st.Degraded = k.ticket, cause
 	s.mu.Unlock()
-	if first {
-		s.local.Renew(ctx, []driver.Ref{ref}) // on failure, the clock still makes the next fence higher
+	if !first {
+		return st
+	}
+	out := s.local.Renew(ctx, []driver.Ref{ref})[0] // on failure, the clock still makes the next fence higher
+	if out.Err == nil && out.State == lease.Held {
+		st.Asked, st.Lease = out.Asked, out.Lease
 	}
 	return st
 }

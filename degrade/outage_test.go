@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/degrade"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
 
@@ -63,6 +65,45 @@ func TestShortDeadlinesFallBackOnlyWhileThePrimaryHangs(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestShortLeaseFallsBackWhileThePrimaryHangs(t *testing.T) {
+	for _, ttl := range []time.Duration{time.Second, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newHost(t, memstore.New())
+			a.primary.state.Store(hangs)
+			held, err := a.process(redlatch.Observer{}).TryLock(t.Context(), "x", redlatch.Options{TTL: ttl})
+			if err != nil {
+				t.Fatalf("TTL %v: %v", ttl, err)
+			}
+			time.Sleep(time.Minute)
+			if held.Degraded() == nil || !held.Valid() {
+				t.Errorf("TTL %v: degraded %v, valid %v", ttl, held.Degraded(), held.Valid())
+			}
+			try(t, a.process(redlatch.Observer{}), redlatch.ErrHeld)
+		})
+	}
+}
+
+// The local store leaves the primary less than its full time, so only the probe finds the outage.
+func TestSecondCallFallsBackDespiteASlowLocalStore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newHost(t, memstore.New())
+		a.primary.state.Store(hangs)
+		s, err := degrade.New(a.primary, far{a.local, 400 * time.Millisecond}, degrade.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer s.Close()
+		for _, want := range []lease.State{lease.Gone, lease.Held} {
+			ctx, cancel := context.WithTimeout(t.Context(), lease.CallTimeout)
+			st, err := s.Join(ctx, fmt.Sprint(want), lease.Claim{ID: lease.NewID(), TTL: time.Minute})
+			cancel()
+			if st.State != want {
+				t.Errorf("Join = %v, %v; want %v", st.State, err, want)
+			}
+		}
+	})
 }
 
 func TestUnsealReachesTheHostThatSealed(t *testing.T) {

@@ -38,7 +38,8 @@ func callPrimary[T any](s *Store, ctx context.Context, name string, f func(ctx c
 	if expired(limited) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
 		s.startProbing()
 	}
-	if expired(ctx) {
+	s.withLock(func() { down = s.down }) // a probe may have finished during the call
+	if down == nil && expired(ctx) {
 		return none, &driver.Fault{Kind: driver.Unavailable, Err: cmp.Or(ctx.Err(), context.DeadlineExceeded)}
 	}
 	return none, fmt.Errorf("%w: %w", errPrimaryDown, err)

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"errors"
 	"os"
 	"slices"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/elect"
 )
 
@@ -49,7 +51,10 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 		held, err := r.sequence.Lock(ctx, r.o.Wait != 0 && !r.candidate, func(ctx context.Context) (*redlatch.Held, error) {
 			held, err := lock(ctx, r.name, options)
 			if r.o.Wait > 0 && r.o.fallsBack() && inconclusive(err) {
-				return r.tryOnce(ctx, options)
+				held, err = r.tryOnce(ctx, options)
+			}
+			if r.o.OnUnavailable == UnavailableLocal && errors.Is(err, redlatch.ErrUnavailable) && driver.Outage(err) {
+				return r.tryOnce(ctx, options) // on a busy host, a call can end just before it would fall back
 			}
 			return held, err
 		})
