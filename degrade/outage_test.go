@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/degrade"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -103,6 +106,34 @@ func TestSecondCallFallsBackDespiteASlowLocalStore(t *testing.T) {
 				t.Errorf("Join = %v, %v; want %v", st.State, err, want)
 			}
 		}
+	})
+}
+
+// stale fails the first copy of each release, like a pooled connection that has been reset.
+type stale struct {
+	driver.Store
+	seen sync.Map
+}
+
+func (s *stale) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	if _, repeated := s.seen.LoadOrStore(id, true); !repeated {
+		return lease.Standing{}, io.EOF
+	}
+	return s.Store.Leave(ctx, name, id, ticket, seal)
+}
+
+func TestProbeOnAStaleConnectionFindsNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary := memstore.New()
+		a := newHost(t, primary)
+		a.primary.Store = &stale{Store: far{primary, time.Second}}
+		try(t, newHost(t, primary).process(redlatch.Observer{}), nil)
+		l := a.process(redlatch.Observer{})
+		if _, err := l.Lock(t.Context(), "x", redlatch.Options{MaxWait: time.Second / 2}); !errors.Is(err, redlatch.ErrUnavailable) {
+			t.Fatalf("Lock = %v, want ErrUnavailable", err)
+		}
+		synctest.Wait()
+		try(t, l, redlatch.ErrHeld)
 	})
 }
 

@@ -69,7 +69,11 @@ func (s *Store) probe() (responded bool) {
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(s.ctx, s.o.Patience)
 	defer cancel()
-	_, err := s.primary.Leave(ctx, name, lease.NewID(), 0, lease.Seal{})
+	id := lease.NewID()
+	_, err := s.primary.Leave(ctx, name, id, 0, lease.Seal{})
+	if driver.Outage(err) && !expired(ctx) { // a store need not repeat a Leave that meets a stale connection
+		_, err = s.primary.Leave(ctx, name, id, 0, lease.Seal{})
+	}
 	if !driver.Outage(err) || s.responses.Load() != before {
 		err = nil
 	}
