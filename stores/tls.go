@@ -22,16 +22,21 @@ import (
 
 // Join implements [driver.Store].
 func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	return s.checkTLS(ctx, func() (lease.Standing, error) { return s.Store.Join(ctx, name, c) })
+	return checkTLS(ctx, s, func() (lease.Standing, error) { return s.Store.Join(ctx, name, c) })
 }
 
 // Leave implements [driver.Store].
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	return s.checkTLS(ctx, func() (lease.Standing, error) { return s.Store.Leave(ctx, name, id, ticket, seal) })
+	return checkTLS(ctx, s, func() (lease.Standing, error) { return s.Store.Leave(ctx, name, id, ticket, seal) })
+}
+
+// Inspect implements [driver.Store].
+func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	return checkTLS(ctx, s, func() (lease.Queue, error) { return s.Store.Inspect(ctx, name) })
 }
 
 // checkTLS makes a call. If a TLS mismatch explains its failure, the error is not an outage.
-func (s *Store) checkTLS(ctx context.Context, call func() (lease.Standing, error)) (lease.Standing, error) {
+func checkTLS[T any](ctx context.Context, s *Store, call func() (T, error)) (T, error) {
 	u := s.unconfirmed.Load()
 	if u == nil {
 		return call()
@@ -45,14 +50,14 @@ func (s *Store) checkTLS(ctx context.Context, call func() (lease.Standing, error
 	timer := time.AfterFunc(delay, func() { _ = check() })
 	defer timer.Stop()
 	defer cancel()
-	st, err := call()
+	result, err := call()
 	if err == nil {
 		s.unconfirmed.Store(nil)
 	}
 	if driver.Outage(err) && check() != nil {
 		err = &driver.Fault{Err: fmt.Errorf("%w: %w", err, check()), Unrecognized: true}
 	}
-	return st, err
+	return result, err
 }
 
 // tlsMismatch returns an error if a server of u responds only to the protocol that u does not use.

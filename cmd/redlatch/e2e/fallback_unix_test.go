@@ -109,4 +109,5 @@ func TestURLWithoutTLSDoesNotFallBack(t *testing.T) {
 		p := start(t, url, "run", "--on-unavailable", action, "--retry-start", "0", "x", "--", "true").want(codeUnavailable)
 		wantContains(t, p.err.String(), "requires TLS")
 	}
+	wantContains(t, start(t, url, "who", "x").want(codeUnavailable).err.String(), "requires TLS") // a cache's probe is a read too
 }
