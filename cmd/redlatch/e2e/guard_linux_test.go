@@ -438,20 +438,11 @@ func TestEverySignalThatEndsACommand(t *testing.T) {
 	}
 }
 
-// inPIDNamespace returns an unshare command. Without root, a user namespace provides the privilege.
-func inPIDNamespace(args ...string) *exec.Cmd {
-	flags := []string{"--pid", "--fork"}
-	if os.Geteuid() != 0 {
-		flags = append(flags, "--map-root-user")
-	}
-	return unshare(append(flags, args...)...)
-}
-
 // In a container, redlatch may be the init process.
 func TestRunAsPID1(t *testing.T) {
 	t.Parallel()
 	for _, guard := range []string{"", "--no-guard"} {
-		p := &proc{t: t, ended: make(chan struct{}), cmd: inPIDNamespace("--mount-proc", "--kill-child", "sh", "-c", fmt.Sprintf(`exec "$0" run %s -c "$1" x`, guard), binary,
+		p := &proc{t: t, ended: make(chan struct{}), cmd: unshare("--pid", "--fork", "--mount-proc", "--kill-child", "sh", "-c", fmt.Sprintf(`exec "$0" run %s -c "$1" x`, guard), binary,
 			`trap 'echo got TERM; exit 9' TERM
 [ "$(cat /proc/1/comm)" = redlatch ] || exit 1
 for i in 1 2 3; do (setsid sh -c "sleep 0.01" &); done
@@ -474,7 +465,7 @@ while :; do sleep 0.02; done`)}
 // If /proc belongs to another PID namespace, only the process group can be tracked.
 func TestRunAsPID1WithForeignProc(t *testing.T) {
 	t.Parallel()
-	p := &proc{t: t, ended: make(chan struct{}), cmd: inPIDNamespace("--kill-child", binary, "run", "--max-runtime", "0.5", "--grace", "0.2", "-c", ignoresTerm, "x")}
+	p := &proc{t: t, ended: make(chan struct{}), cmd: unshare("--pid", "--fork", "--kill-child", binary, "run", "--max-runtime", "0.5", "--grace", "0.2", "-c", ignoresTerm, "x")}
 	p.cmd.Env = environ(urlVariable + "=mem:")
 	p.run()
 	p.want(codeMaxRuntime)

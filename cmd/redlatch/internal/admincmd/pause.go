@@ -119,7 +119,7 @@ func pause(a *app.App, pattern string, o *pauseOptions) error {
 		if err != nil {
 			return err
 		}
-		a.Infof("%s is paused for %s, until %s; %s", view.PatternText(pattern), duration.Format(o.length), view.TimeText(record.Until.Time), view.ResumeHint(pattern))
+		a.Infof("%s is paused for %s, until %s; %s", view.PatternText(pattern), duration.Format(o.length), view.TimeText(record.Until.Time), view.ResumeHint(pattern, o.owner))
 		others := slices.DeleteFunc(a.ReadPauses(ctx, jobstate.Of(locks)), func(p jobstate.Pause) bool {
 			return !p.Matches(pattern) || p.Pattern == pattern && p.Until.Equal(record.Until.Time)
 		})

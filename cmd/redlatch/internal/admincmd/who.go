@@ -52,7 +52,7 @@ last renewal. Control characters in names and notes are escaped.`,
 				}
 				fmt.Fprint(a.Stdout, view.StatusPage(s))
 				if paused := findPause(ctx, a, locks, s); paused != nil {
-					fmt.Fprintf(a.Stdout, "  %-8s %s; %s\n", "paused", view.PauseText(paused), view.ResumeHint(paused.Pattern))
+					fmt.Fprintf(a.Stdout, "  %-8s %s; %s\n", "paused", view.PauseText(paused), view.ResumeHint(paused.Pattern, paused.By))
 				}
 				for _, why := range a.UnresponsiveServers() {
 					a.Warnf("no response from %s", why)

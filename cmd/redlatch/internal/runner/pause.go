@@ -75,7 +75,7 @@ func (r *job) pausedError(p *jobrun.PausedError) error {
 	r.result.Pause, r.step = view.NewPause(&p.Pause), p.Nested
 	return &exit.Error{
 		Code: exit.Held, Kind: kindPaused, Message: p.Job + " is paused " + view.PauseText(&p.Pause),
-		Hint: "nothing was run; " + view.ResumeHint(p.Pattern),
+		Hint: "nothing was run; " + view.ResumeHint(p.Pattern, p.By),
 	}
 }
 

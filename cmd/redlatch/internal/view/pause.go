@@ -42,9 +42,13 @@ func PauseText(p *jobstate.Pause) string {
 	return text + " for another " + duration.Format(p.Left) + ", until " + TimeText(p.Until)
 }
 
-// ResumeHint explains how to end a pause.
-func ResumeHint(pattern string) string {
-	return "redlatch resume " + PatternArg(pattern) + " ends the pause"
+// ResumeHint explains how to end the pause of owner, and no other. An empty owner is the reader.
+func ResumeHint(pattern, owner string) string {
+	command := "redlatch resume " + PatternArg(pattern)
+	if owner != "" {
+		command += " --owner " + Quote(lease.Printable(owner))
+	}
+	return command + " ends the pause"
 }
 
 // PatternText names the jobs that a pattern matches.
