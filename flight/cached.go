@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -84,7 +85,7 @@ func (r *request[T]) fill(ctx context.Context) (value T, err error) {
 	if err := r.entry.watch(ctx); err != nil {
 		return value, err
 	}
-	waited := make(map[string]bool)
+	var waited []string
 	for {
 		announced, err := r.group.do(ctx, r.key+lockSuffix, r.notifyFor(), r.load)
 		if r.led || err != nil {
@@ -94,7 +95,10 @@ func (r *request[T]) fill(ctx context.Context) (value T, err error) {
 		if err != nil || s.version != "" {
 			return s.value, err
 		}
-		waited[announced] = true
+		// A store can repeat an announcement, but so do loads without the lock, which share a version.
+		if !slices.Contains(waited, announced) || r.group.withoutLock() {
+			waited = append(waited, announced)
+		}
 		if len(waited) == maxWaits {
 			_, err := r.load(ctx, false)
 			return r.value, err
@@ -136,7 +140,7 @@ func (r *request[T]) notifyFor() time.Duration { return max(notifyFor, r.group.o
 // dismiss removes the announcement of a load, so that the next one can start.
 func (r *request[T]) dismiss(ctx context.Context, announced string) error {
 	g := r.group
-	if g.o.LoadIfUnavailable && g.outage.known() {
+	if g.withoutLock() {
 		return nil
 	}
 	err := g.ForgetIf(ctx, r.key+lockSuffix, announced)

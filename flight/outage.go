@@ -56,6 +56,9 @@ func (o *outage) set(until time.Time) {
 	o.until = until
 }
 
+// withoutLock reports whether loads run without the lock because of an outage.
+func (g *Group) withoutLock() bool { return g.o.LoadIfUnavailable && g.outage.known() }
+
 func (g *Group) recordOutage(err error) {
 	g.outage.set(time.Now().Add(outagePause))
 	g.warn(fmt.Errorf("loads avoid the lock store for %v: %w", outagePause, err))

@@ -89,6 +89,26 @@ func TestUnlockedLoadDoesNotDefeatForget(t *testing.T) {
 	})
 }
 
+func TestDroppedValuesDoNotSerializeCallersInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, _, setDown := failingGroup(t, flight.Options{LoadIfUnavailable: true})
+		c := flight.WithCache[int](g, &lossyCache{drop: "redlatch:value:"})
+		setDown(true)
+		wantValue(t, c, 7, 7) // finds the outage
+		var work sync.WaitGroup
+		start := time.Now()
+		for range 10 {
+			work.Go(func() {
+				got, err := c.Do(t.Context(), "x", time.Minute, slow(7))
+				if took := time.Since(start); got != 7 || err != nil || took > 3*time.Second {
+					t.Errorf("%d and %v after %v, want 7 after three loads", got, err, took)
+				}
+			})
+		}
+		work.Wait()
+	})
+}
+
 func TestLoadsOwnErrorIsNotAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, _, _ := failingGroup(t, flight.Options{LoadIfUnavailable: true})
