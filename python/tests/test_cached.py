@@ -27,9 +27,35 @@ def test_each_name_is_loaded_until_it_is_forgotten(cache):
     assert redlatch.fill("products/2/en", str, keep=LONG, cache=cache) == "2 en 2"
     assert (page.__doc__, str(inspect.signature(page))) == ("Render a page.", "(id, language='en')")
     with pytest.raises(TypeError, match="argument id: pass it by keyword"):
-        page.forget(1)
+        page.forget(language="en")
     with pytest.raises(ValueError, match="'//'"):
         page("")
+
+
+def test_forget_of_a_method_does_not_shift_its_arguments():
+    class Catalog:
+        @redlatch.cached("products/{id}", keep=LONG, cache=DictCache())
+        def page(self, id, language):
+            return language
+
+        @classmethod
+        @redlatch.cached("lists/{number}", keep=LONG, cache=DictCache())
+        def index(cls, number=1):
+            return number
+
+        @redlatch.cached("shops/{self.shop}", keep=LONG, cache=DictCache())
+        def title(self):
+            return titles.pop()
+
+    catalog, titles = Catalog(), ["new", "old"]
+    with pytest.raises(TypeError, match="by keyword"):
+        catalog.page.forget(42, "en")
+    with pytest.raises(TypeError, match="by keyword"):
+        asyncio.run(Catalog.index.forget_async(2))
+    catalog.shop = 1
+    assert catalog.title() == "old"
+    catalog.title.forget(catalog)
+    assert catalog.title() == "new"
 
 
 def test_async_def():

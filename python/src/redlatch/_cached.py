@@ -36,7 +36,10 @@ class CachedFunction(Protocol[P, R_co]):
     ) -> CachedFunction[Q, R]: ...
 
     def forget(self, *args: object, **kwargs: object) -> None:
-        """Invalidate the entry of a call. It needs only the arguments that the name uses."""
+        """Invalidate the entry of a call. It needs only the arguments that the name uses.
+
+        For a method, pass them by keyword.
+        """
 
     async def forget_async(self, *args: object, **kwargs: object) -> None:
         """The asynchronous form of forget."""

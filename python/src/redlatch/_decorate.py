@@ -94,7 +94,13 @@ def name_formatter(
                 "name a parameter, or double the braces"
             )
 
+    # Only a call binds the instance, so here the first argument would silently replace it.
+    first = next(iter(signature.parameters))
+    needs_keywords = partial and first in ("self", "cls") and first not in parameters
+
     def format_name(*args: Any, **kwargs: Any) -> str:
+        if args and needs_keywords:
+            raise TypeError(f"{template!r} belongs to a method: pass its arguments by keyword")
         bound = (signature.bind_partial if partial else signature.bind)(*args, **kwargs)
         bound.apply_defaults()
         if partial and (missing := [p for p in parameters if p not in bound.arguments]):
