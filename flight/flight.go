@@ -269,6 +269,9 @@ func (g *Group) Forget(ctx context.Context, key string, good time.Duration) erro
 // outdated, a late one therefore cannot discard its replacement.
 //
 // Callers that waited for the value get a moment to receive it, instead of waiting for another load.
+//
+// Unlike [Group.Forget], it needs only a majority of a quorum, so the value can return while another
+// server is down.
 func (g *Group) ForgetIf(ctx context.Context, key, stale string) error {
 	for pause := time.Millisecond; ; pause *= 2 {
 		q, err := g.locks.Inspect(ctx, key)

@@ -24,7 +24,7 @@ import (
 func TestOtherServices(t *testing.T) {
 	t.Parallel()
 	postgres := database()
-	postgres.Query("CREATE ROLE app LOGIN PASSWORD 's3cret'; CREATE SCHEMA locks AUTHORIZATION app")
+	postgres.Query("CREATE ROLE service LOGIN PASSWORD 's3cret'; CREATE SCHEMA locks AUTHORIZATION service")
 	address, err := url.Parse(postgres.URL())
 	if err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ func TestOtherServices(t *testing.T) {
 		name, url string
 		outlives  bool // a lock can outlive its process
 	}{
-		{"postgres", "postgres://app:s3cret@" + address.Host + "/postgres?sslmode=disable&schema=locks&connection_limit=5", true},
+		{"postgres", "postgres://service:s3cret@" + address.Host + "/postgres?sslmode=disable&schema=locks&connection_limit=5", true},
 		{"mysql", mysqlServer().NewUser("s3cret", "ALL ON test.*") + ":s3cret@tcp(" + mysqlServer().Addr() + ")/test?parseTime=true", true},
 		{"etcd", "etcd://" + strings.Join(etcd.Addrs(), ",") + "/team/locks", true},
 		{"zk", "zk://app:s3cret@" + zookeeper.Addr(0) + "/team/locks", false},
@@ -134,7 +134,7 @@ func TestUnresponsiveServerIsReportedOnce(t *testing.T) {
 func TestTheDoctorNamesAStoreThatItCannotReach(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{
-		"etcd://127.0.0.1:1", "etcd://app:s3cret@127.0.0.1:1", "zk://app:s3cret@127.0.0.1:1", "postgres://app:s3cret@127.0.0.1:1/x", "redis://app:s3cret@127.0.0.1:1/0",
+		"etcd://127.0.0.1:1", "etcd://app:s3cret@127.0.0.1:1", "zk://app:s3cret@127.0.0.1:1", "postgres://service:s3cret@127.0.0.1:1/x", "redis://app:s3cret@127.0.0.1:1/0",
 		"mysql://app:s3cret@127.0.0.1:1/x",
 	} {
 		t.Run(store, func(t *testing.T) {
