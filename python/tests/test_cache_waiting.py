@@ -37,6 +37,20 @@ def test_callers_share_a_load_that_began_after_they_called(asynchronous):
     assert call(redlatch) == 3
 
 
+def test_caller_whose_wait_ends_uses_a_value_that_was_not_announced():
+    cache, loaded = DictCache(), DictCache()
+    redlatch.fill("x", lambda: "value", keep=LONG, cache=loaded)
+    redlatch.forget("x@fill")
+
+    # As if the lock store hangs after a load has begun: its value arrives, but its lock remains.
+    with redlatch.lock("x@fill"), redlatch.Client(on_event=lambda _: cache.update(loaded)) as other:
+        assert other.fill("x", str, keep=LONG, cache=cache, wait=0) == "value"
+        other.configure(on_event=None)
+        other.forget("x", cache=cache)
+        with pytest.raises(redlatch.LockHeld):
+            other.fill("x", str, keep=LONG, cache=cache, wait=0)
+
+
 def test_unreliable_load_key_does_not_defeat_forget():
     cache, hidden = DictCache(), []
 

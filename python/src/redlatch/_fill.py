@@ -146,7 +146,13 @@ class _Request:
         waited: set[str] = set()
         with suppress(_Outage):
             while True:
-                announced = await self._lead_or_wait(self._remaining_wait())
+                try:
+                    announced = await self._lead_or_wait(self._remaining_wait())
+                except LockHeld:
+                    # A lock store that hangs does not announce a load that has ended.
+                    if not self._led and (stored := await self._entry.read()):
+                        return stored.value
+                    raise
                 if self._led:
                     return self._value
                 if stored := await self._entry.read_announced(announced):
