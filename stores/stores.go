@@ -20,7 +20,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -56,7 +55,7 @@ type Store struct {
 	name string
 	ttl  time.Duration
 
-	unconfirmed atomic.Pointer[storeurl.URL] // nil unless its use of TLS may be wrong; see checkTLS
+	unconfirmed *unconfirmedURL // nil unless its use of TLS may be wrong; see checkTLS
 }
 
 // Open opens the store that url names. The URL env:NAME stands for the contents of that environment
@@ -104,7 +103,7 @@ func openBuiltIn(ctx context.Context, url string, o Options) (*Store, error) {
 	switch u.Kind {
 	case storeurl.File, storeurl.Mem, storeurl.Postgres, storeurl.MySQL: // no TLS, or it is negotiated
 	default:
-		s.unconfirmed.Store(&u)
+		s.unconfirmed = &unconfirmedURL{URL: u}
 	}
 	return s, nil
 }

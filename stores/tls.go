@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -17,32 +18,37 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// With TLS on only one side, Redis, etcd and ZooKeeper stay silent or close the connection, as in an
-// outage. Until a store has responded, its failures are therefore checked for that mistake.
+// An unconfirmedURL may be wrong about TLS. With TLS on only one side, Redis, etcd and ZooKeeper stay
+// silent or close the connection, as in an outage. Until the store has responded, its failures are
+// therefore checked for that mistake.
+type unconfirmedURL struct {
+	storeurl.URL
+
+	responded atomic.Bool
+}
 
 // Join implements [driver.Store].
-func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	return checkTLS(ctx, s, func() (lease.Standing, error) { return s.Store.Join(ctx, name, c) })
+func (s Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	return checkTLS(ctx, s.unconfirmed, func() (lease.Standing, error) { return s.Store.Join(ctx, name, c) })
 }
 
 // Leave implements [driver.Store].
-func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	return checkTLS(ctx, s, func() (lease.Standing, error) { return s.Store.Leave(ctx, name, id, ticket, seal) })
+func (s Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	return checkTLS(ctx, s.unconfirmed, func() (lease.Standing, error) { return s.Store.Leave(ctx, name, id, ticket, seal) })
 }
 
 // Inspect implements [driver.Store].
-func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	return checkTLS(ctx, s, func() (lease.Queue, error) { return s.Store.Inspect(ctx, name) })
+func (s Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	return checkTLS(ctx, s.unconfirmed, func() (lease.Queue, error) { return s.Store.Inspect(ctx, name) })
 }
 
 // checkTLS makes a call. If a TLS mismatch explains its failure, the error is not an outage.
-func checkTLS[T any](ctx context.Context, s *Store, call func() (T, error)) (T, error) {
-	u := s.unconfirmed.Load()
-	if u == nil {
+func checkTLS[T any](ctx context.Context, u *unconfirmedURL, call func() (T, error)) (T, error) {
+	if u == nil || u.responded.Load() {
 		return call()
 	}
 	probing, cancel := context.WithCancel(ctx)
-	check := sync.OnceValue(func() error { return tlsMismatch(probing, *u) })
+	check := sync.OnceValue(func() error { return tlsMismatch(probing, u.URL) })
 	delay := lease.SwitchTimeout // the check must finish before a silent call does
 	if deadline, ok := ctx.Deadline(); ok {
 		delay = min(delay, time.Until(deadline)/2)
@@ -52,7 +58,7 @@ func checkTLS[T any](ctx context.Context, s *Store, call func() (T, error)) (T, 
 	defer cancel()
 	result, err := call()
 	if err == nil {
-		s.unconfirmed.Store(nil)
+		u.responded.Store(true)
 	}
 	if driver.Outage(err) && check() != nil {
 		err = &driver.Fault{Err: fmt.Errorf("%w: %w", err, check()), Unrecognized: true}
