@@ -59,7 +59,7 @@ func TestFailedReloadServesTheOldValueUntilItEnds(t *testing.T) {
 		if got, err := c.Do(t.Context(), "x", time.Minute, fail); got != 1 || err != nil || !errors.Is(warned, redlatch.ErrHeld) {
 			t.Errorf("%d, %v and the warning %v; want the old value and a warning", got, err, warned)
 		}
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		if _, err := c.Do(t.Context(), "x", time.Minute, fail); !errors.Is(err, redlatch.ErrHeld) {
 			t.Errorf("after the stale period: %v", err)
 		}

@@ -256,8 +256,8 @@ func TestAcquiresQueueOutsideASingleConnection(t *testing.T) {
 		t.Errorf("Renew = %v, %v", out.State, out.Err)
 	}
 	select {
-	case <-acquired:
-		t.Fatal("an acquire bypassed the queue")
+	case err := <-acquired:
+		t.Fatalf("an acquire bypassed the queue and returned %v", err)
 	default:
 	}
 	queue.Release()

@@ -58,7 +58,7 @@ func TestOnlyConcurrentProofsOverlap(t *testing.T) {
 		var starts []time.Duration
 		for _, r := range runAll(t.Context(), proofs, func(proof) result {
 			start := time.Since(began)
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			return result{took: start}
 		}) {
 			starts = append(starts, r.took)
