@@ -74,7 +74,7 @@ type waiting struct {
 	claim      lease.Claim    // most recent request
 	last       lease.Standing // most recent response
 	notifiable bool           // the server that sent last can notify this process of a grant
-	polls      bool           // no notification is expected; the oldest claim polls for the whole process
+	polls      bool           // no notification is expected; the first claim polls for the whole process
 	pollAt     lease.Instant  // time of the next poll
 }
 
@@ -234,10 +234,11 @@ func revOf(st lease.Standing) uint64 {
 	return rev
 }
 
-// first returns the oldest polling claim, which polls for all claims on the name.
+// first returns the polling claim that is next in the server's queue, or the oldest if there is no
+// queue. It polls for all claims on the name, because no other is granted the lock before it.
 func (b *Book) first(name string) (first *Claim) {
 	for k := b.claims[name]; k != nil; k = k.next {
-		if k.waits != nil && k.waits.polls {
+		if k.waits != nil && k.waits.polls && (first == nil || k.Ticket <= first.Ticket) {
 			first = k
 		}
 	}

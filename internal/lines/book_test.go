@@ -134,13 +134,13 @@ func TestPollDelay(t *testing.T) {
 	}
 }
 
-// The oldest claim polls for all. When it leaves, the next one takes over.
+// Without tickets, the oldest claim polls for all. When it leaves, the next one takes over.
 func TestOneClaimPollsForAll(t *testing.T) {
 	b := newBook()
 	var all []*lines.Claim
-	for i, id := range []string{"b", "a", "c"} {
+	for _, id := range []string{"b", "a", "c"} {
 		k := b.Enroll("n", id)
-		answer := waiting(uint64(9-i), second)
+		answer := waiting(0, second)
 		answer.Told = false
 		b.Learn(k, claim(id), answer, second)
 		all = append(all, k)
@@ -168,5 +168,26 @@ func TestRequeuedPollerWakesNextClaim(t *testing.T) {
 	queued(b, "a", 3, 2*second)
 	if !woken["b"] {
 		t.Error("the new polling claim was not woken")
+	}
+}
+
+// The server grants the lock to the lowest ticket. If another claim polled instead, the grant would
+// expire unnoticed, and the server would send all claims of the process to the back again.
+func TestClaimWithLowestTicketPolls(t *testing.T) {
+	b := newBook()
+	answer := func(k *lines.Claim, ticket uint64, now lease.Instant) {
+		a := waiting(ticket, now)
+		a.Told = false
+		b.Learn(k, claim(k.ID), a, now)
+	}
+	older, newer := b.Enroll("n", "older"), b.Enroll("n", "newer")
+	answer(older, 1, second)
+	answer(newer, 2, second)
+	answer(older, 3, 2*second) // it lost its position
+	if at := due(b, newer); at > 2*time.Second {
+		t.Errorf("the first claim in the queue polls at %v, want at once", at)
+	}
+	if at := due(b, older); at < 10*time.Second {
+		t.Errorf("the second claim in the queue also polls, at %v", at)
 	}
 }
