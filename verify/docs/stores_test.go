@@ -18,8 +18,8 @@ var _ = []any{behindSentinel, redlock, degraded}
 func behindSentinel(sentinels []string) (driver.Store, error) {
 	client := redis.NewFailoverClient(&redis.FailoverOptions{
 		MasterName: "locks", SentinelAddrs: sentinels,
-		DialTimeout: time.Second, ReadTimeout: time.Second, MaxRetries: -1, // give up quickly on an unresponsive server
-	})
+		DialTimeout: time.Second, ReadTimeout: time.Second, MaxRetries: -1, // give up quickly on an unresponsive Sentinel
+	}).WithTimeout(5 * time.Second) // but not on a slow master
 	var monitors []*redis.SentinelClient
 	for _, addr := range sentinels {
 		monitors = append(monitors, redis.NewSentinelClient(&redis.Options{Addr: addr, DialTimeout: time.Second, ReadTimeout: time.Second}))
