@@ -3,6 +3,7 @@ package etcdstore
 import (
 	"context"
 	"errors"
+	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -74,10 +75,10 @@ func (s *Store) leaveBatch(ctx context.Context, k keyspace, reqs []leaveRequest)
 				return nil, err
 			}
 			plan := s.planLeaves(ctx, v, reqs)
-			ok, err := s.commitLeaves(ctx, plan)
+			ok, err := s.commitLeavesInTime(ctx, plan)
 			if errors.Is(err, rpctypes.ErrNoSpace) && len(plan.unjoined) > 0 {
 				clear(plan.unjoined) // a late join cannot be written either
-				ok, err = s.commitLeaves(ctx, plan)
+				ok, err = s.commitLeavesInTime(ctx, plan)
 			}
 			if ok || err != nil {
 				return plan.results, err
@@ -87,4 +88,20 @@ func (s *Store) leaveBatch(ctx context.Context, k keyspace, reqs []leaveRequest)
 			}
 		}
 	})
+}
+
+// commitLeavesInTime is commitLeaves after a successful read. A write cannot be hedged, so if it may
+// have gone to a member that hangs, it fails early and leaves the caller time to try another.
+func (s *Store) commitLeavesInTime(ctx context.Context, p *leavePlan) (bool, error) {
+	latency := time.Duration(s.writeLatency.Load())
+	if latency == 0 || len(s.client.Endpoints()) < 2 {
+		return s.commitLeaves(ctx, p)
+	}
+	limited, cancel := context.WithTimeout(ctx, lease.ReleaseTimeout(latency))
+	defer cancel()
+	ok, err := s.commitLeaves(limited, p)
+	if err != nil && limited.Err() != nil && ctx.Err() == nil {
+		return false, &driver.Fault{Kind: driver.Unavailable, Err: err, Crowded: true} // the read got a response
+	}
+	return ok, err
 }

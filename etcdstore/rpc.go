@@ -121,11 +121,13 @@ func (t *txn) do(ops ...clientv3.Op)     { t.then = append(t.then, ops...) }
 
 // commit applies t at most once.
 func (s *Store) commit(ctx context.Context, t txn) (*clientv3.TxnResponse, error) {
+	sent := elapsed.Now()
 	resp, err := call(ctx, s, func(ctx context.Context) (*clientv3.TxnResponse, error) {
 		return s.client.Txn(ctx).If(t.compare...).Then(t.then...).Else(t.otherwise...).Commit()
 	})
 	if err == nil {
 		s.observeTerm(resp.Header)
+		s.writeLatency.Store(int64(elapsed.Now().Sub(sent)))
 	}
 	return resp, err
 }

@@ -37,6 +37,7 @@ type Store struct {
 
 	term          atomic.Uint64 // Raft term of a recent response
 	readLatency   atomic.Int64  // see hedge
+	writeLatency  atomic.Int64  // of the latest transaction, a time.Duration
 	lastReconnect atomic.Int64  // a lease.Instant
 	watchStream   atomic.Int64  // generation of the gRPC stream that new watches use
 
