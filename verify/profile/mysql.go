@@ -147,6 +147,9 @@ func connectMySQL(e Endpoint, config *tls.Config) (*Client, error) {
 	db.SetMaxIdleConns(8)
 	return &Client{
 		NewStore: func() (driver.Store, error) { return mysqlstore.New(db, mysqlstore.Options{}) },
-		Close:    db.Close,
+		Close: func() error {
+			_ = db.Close() // fails for an idle connection that the server has closed
+			return nil
+		},
 	}, nil
 }

@@ -5,7 +5,6 @@ package torture
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"math/rand/v2"
 	"time"
 
@@ -61,5 +60,8 @@ func openMySQL(p Place) (driver.Store, func() error, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	return p.Broken.wrap(store, nil), func() error { return errors.Join(store.Close(), db.Close()) }, nil
+	return p.Broken.wrap(store, nil), func() error {
+		defer db.Close() // fails for an idle connection that the server has closed
+		return store.Close()
+	}, nil
 }
