@@ -15,6 +15,7 @@ import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import time
 from pathlib import Path
@@ -32,6 +33,7 @@ PLATFORM_TAGS = {
     "linux/arm64": "manylinux_2_17_aarch64.musllinux_1_1_aarch64",
     "darwin/amd64": "macosx_12_0_x86_64",
     "darwin/arm64": "macosx_12_0_arm64",
+    "windows/amd64": "win_amd64",
 }
 
 
@@ -47,7 +49,7 @@ class CommandHook(BuildHookInterface):  # type: ignore[type-arg]
 
         self._scratch = tempfile.TemporaryDirectory()
         binary = os.environ.get("REDLATCH_WHEEL_BINARY") or build(target, self._scratch.name)
-        build_data["shared_scripts"][binary] = "redlatch"
+        build_data["shared_scripts"][binary] = "redlatch.exe" if "windows" in target else "redlatch"
         if licenses := os.environ.get("REDLATCH_WHEEL_LICENSES"):
             directory = f"redlatch-{self.metadata.version}.dist-info/licenses"
             build_data["force_include"][licenses] = f"{directory}/THIRD_PARTY_LICENSES"
@@ -59,6 +61,8 @@ class CommandHook(BuildHookInterface):  # type: ignore[type-arg]
 
 
 def host_target() -> str:
+    if sys.platform == "win32":  # on Arm, platform.machine ignores an emulated x86-64 interpreter
+        return sysconfig.get_platform().replace("win-", "windows/").replace("win32", "windows/386")
     machine = platform.machine().lower()
     arch = {"x86_64": "amd64", "aarch64": "arm64"}.get(machine, machine)
     return f"{sys.platform}/{arch}"

@@ -24,8 +24,8 @@ def test_invalid_override_is_rejected(path, monkeypatch, tmp_path):
 
 
 def test_unsupported_platform_is_rejected(monkeypatch):
-    with monkeypatch.context() as patch, pytest.raises(OSError, match="Linux or macOS"):
-        patch.setattr(sys, "platform", "win32")
+    with monkeypatch.context() as patch, pytest.raises(OSError, match="Linux, macOS or Windows"):
+        patch.setattr(sys, "platform", "cygwin")
         _binary.find()
 
 

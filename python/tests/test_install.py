@@ -139,6 +139,7 @@ def build(directory, target, **variables):
     ("platform", "version", "expected"),
     [
         ("darwin/arm64", "1.2.3", "1.2.3-py3-none-macosx_12_0_arm64"),
+        ("windows/amd64", "1.2.3", "1.2.3-py3-none-win_amd64"),
         ("darwin/amd64", "1.2.3-rc.1", "1.2.3rc1-py3-none-macosx_12_0_x86_64"),
         (
             "linux/arm64",
@@ -163,7 +164,7 @@ def test_wheel_name(platform, version, expected, tmp_path):
     ("target", "variables", "message"),
     [
         ("wheel", {}, "go is not in PATH"),
-        ("wheel", {"REDLATCH_WHEEL_TARGET": "windows/amd64"}, "windows/amd64 is not supported"),
+        ("wheel", {"REDLATCH_WHEEL_TARGET": "freebsd/amd64"}, "freebsd/amd64 is not supported"),
         ("sdist", {}, "build a wheel"),
     ],
 )

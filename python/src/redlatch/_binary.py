@@ -5,7 +5,7 @@ import sys
 import sysconfig
 from collections.abc import Iterator
 
-_PLATFORMS = ("linux", "darwin")
+_NAMES = {"linux": "redlatch", "darwin": "redlatch", "win32": "redlatch.exe"}
 
 
 def find() -> str:
@@ -14,8 +14,8 @@ def find() -> str:
     REDLATCH_BIN overrides the search. PATH is not searched: it could contain another version, and
     cron and systemd do not add virtual environments to it.
     """
-    if sys.platform not in _PLATFORMS:
-        raise OSError(f"the redlatch package requires Linux or macOS, not {sys.platform}")
+    if not (name := _NAMES.get(sys.platform)):
+        raise OSError(f"the redlatch package requires Linux, macOS or Windows, not {sys.platform}")
 
     if override := os.environ.get("REDLATCH_BIN"):
         if not _is_executable(override):
@@ -26,11 +26,11 @@ def find() -> str:
         return os.path.abspath(override)
 
     for directory in _script_directories():
-        path = os.path.join(directory, "redlatch")
+        path = os.path.join(directory, name)
         if _is_executable(path):
             return path
     for directory in _script_directories():
-        if os.path.isfile(path := os.path.join(directory, "redlatch")):
+        if os.path.isfile(path := os.path.join(directory, name)):
             raise PermissionError(
                 f"{path} is not executable: restore its permission with chmod +x, which a zip "
                 "archive can drop, or move it off a file system that is mounted with noexec"
@@ -51,6 +51,8 @@ def _script_directories() -> Iterator[str]:
     prefix, lib = os.path.split(os.path.dirname(os.path.dirname(site)))
     if lib in ("lib", "lib64"):
         yield os.path.join(prefix, "bin")
+    if sys.platform == "win32":  # PREFIX/Lib/site-packages
+        yield os.path.join(os.path.dirname(os.path.dirname(site)), "Scripts")
 
     # An editable install leaves the package in the source tree.
     yield sysconfig.get_path("scripts")
