@@ -19,9 +19,9 @@ import (
 // Close does not wait for work that runs under a lock, as [Locker.Shutdown] does. The next holder
 // may overlap with that work, and its Unlock or Do returns ErrLost and ErrClosed.
 //
-// If the store does not respond, Close gives up after 8 to 13 s however many locks are held, and
-// returns ErrUnavailable for each. They then expire in the store. If ctx ends first, Close returns
-// its error and continues in the background; call Close again to wait for it.
+// If the store does not respond, Close gives up after about 8 to 13 s however many locks are held,
+// and returns ErrUnavailable for each. They then expire in the store. If ctx ends first, Close
+// returns its error and continues in the background; call Close again to wait for it.
 func (l *Locker) Close(ctx context.Context) error {
 	l.mu.Lock()
 	l.beginClose()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
 
@@ -244,8 +245,11 @@ func TestCloseDuringAnOutageIsBoundedForAnyNumberOfLocks(t *testing.T) {
 				time.Sleep(tt.outage)
 				start := time.Now()
 				err := l.Close(t.Context())
-				if took := time.Since(start); !errors.Is(err, tt.want) || took > 12*time.Second {
-					t.Errorf("Close returned %.100v after %v, want %v within 12s", err, took, tt.want)
+				// Close may wait for a renewal, a release, another lock's renewal and the retrier, in that
+				// order. Releasing every lock would take minutes.
+				const limit = 4 * lease.CallTimeout
+				if took := time.Since(start); !errors.Is(err, tt.want) || took > limit {
+					t.Errorf("Close returned %.100v after %v, want %v within %v", err, took, tt.want, limit)
 				}
 			})
 		})
