@@ -3,6 +3,8 @@
 // separate guard process terminates the command instead.
 //
 // Descendants that leave the group, such as daemons that call setsid, are tracked only on Linux.
+//
+// Windows has no guard. A job object contains all descendants, and kills them if the caller is killed.
 package child
 
 import (
@@ -22,7 +24,7 @@ type Command struct {
 	// Standard input, output and error. A nil file is inherited from this process.
 	In, Out, Err *os.File
 
-	Guard *Orders // nil disables the guard; ignored on Windows
+	Guard *Orders // nil disables the guard; Windows uses only Keep
 }
 
 // GuardName is the guard's process name. It does not contain "redlatch", so that killing redlatch

@@ -2,104 +2,163 @@ package child
 
 import (
 	"cmp"
+	"encoding/binary"
 	"errors"
-	"io/fs"
+	"fmt"
 	"os"
 	"os/exec"
 	"syscall"
 	"time"
 
 	"golang.org/x/sys/windows"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 )
 
-// Child is a started command. Its descendants are not tracked on Windows.
+// Child is a started command. A job object contains it and all its descendants.
 type Child struct {
-	cmd    *exec.Cmd
-	exited chan struct{}
-	stops  chan syscall.Signal
-	code   int
+	job       job
+	interrupt windows.Handle // see launchOrders
+	launcher  *exec.Cmd
+	pid       int
+	exited    chan struct{}
+	code      int // valid once exited is closed
 }
 
 // HasGuard reports whether this platform supports the guard.
 const HasGuard = false
 
+var errNotProgram = errors.New("it is not a Windows program: run a script with its interpreter")
+
 // IsTerminal always returns false on Windows, so that callers do not redraw lines.
 func IsTerminal(int) bool { return false }
 
-// Look returns the path of a command's executable.
-func Look(name string) (string, error) {
-	path, err := exec.LookPath(name)
-	switch {
-	case errors.Is(err, exec.ErrNotFound):
-		return "", &CannotRunError{Name: name, Code: CodeNotFound, Err: errNotFound}
-	case isNotExist(err):
-		return "", &CannotRunError{Name: name, Code: CodeNotFound, Err: errNoFile}
-	case err != nil:
-		return "", &CannotRunError{Name: name, Code: CodeCannotRun, Err: err}
+// Start starts the command. It inherits the standard streams that cmd does not set. If the command
+// itself cannot be run, the error is a *CannotRunError.
+func Start(cmd Command) (*Child, error) {
+	program, line, err := commandLine(cmd.Path, cmd.Args)
+	if err != nil {
+		return nil, err
 	}
-	return path, nil
-}
-
-func isNotExist(err error) bool {
-	return errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist)
-}
-
-// Start starts the command. It inherits the standard streams that c does not set.
-func Start(c Command) (*Child, error) {
-	cmd := &exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env, Stdin: cmp.Or(c.In, os.Stdin), Stdout: cmp.Or(c.Out, os.Stdout), Stderr: cmp.Or(c.Err, os.Stderr)}
-	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
-	if err := cmd.Start(); err != nil {
-		return nil, startError(c.Args[0], err)
+	c := &Child{exited: make(chan struct{})}
+	report, err := c.launch(cmd, program, line)
+	var p *os.Process
+	if err == nil && report.Errno == 0 {
+		p, err = os.FindProcess(int(report.PID))
 	}
-	child := &Child{cmd: cmd, exited: make(chan struct{}), stops: make(chan syscall.Signal)}
+	if p == nil {
+		for c.launcher != nil && c.job.hasOthers(c.launcher.Process.Pid) { // the command may have started
+			c.Kill()
+			time.Sleep(time.Millisecond)
+		}
+		c.Close()
+		return nil, launchError(cmd.Args[0], syscall.Errno(report.Errno), err)
+	}
+	c.pid = p.Pid
 	go func() {
-		_ = cmd.Wait() // the result is in ProcessState
-		child.code = cmd.ProcessState.ExitCode()
-		close(child.exited)
+		defer close(c.exited)
+		state, _ := p.Wait()
+		c.code = state.ExitCode() // CodeUnknown after an error
 	}()
-	return child, nil
+	return c, nil
+}
+
+// launchError returns the error for a failure of the launcher or, if err is nil, of the command.
+func launchError(name string, errno syscall.Errno, err error) error {
+	switch {
+	case err != nil:
+		return fmt.Errorf("cannot start the command in a job object: %w", err)
+	case errno == windows.ERROR_BAD_EXE_FORMAT:
+		return startError(name, errNotProgram)
+	}
+	return startError(name, errno)
+}
+
+// launch starts the launcher and waits for its report.
+func (c *Child) launch(cmd Command, program, line string) (report launchReport, err error) {
+	self, err := Executable()
+	if err != nil {
+		return report, err
+	}
+	if c.job, err = newJob(); err != nil {
+		return report, err
+	}
+	if c.interrupt, err = windows.CreateEvent(nil, 0, 0, nil); err != nil {
+		return report, err
+	}
+	r, w, err := os.Pipe()
+	if err != nil {
+		return report, err
+	}
+	defer r.Close()
+	defer w.Close()
+	o := launchOrders{job: c.job, report: windows.Handle(w.Fd()), interrupt: c.interrupt, ctrlC: process.CtrlCEnabled()}
+	handles := []windows.Handle{windows.Handle(o.job), o.report, o.interrupt}
+	if cmd.Guard != nil && cmd.Guard.Keep != nil {
+		o.keep = windows.Handle(cmd.Guard.Keep.Fd())
+		handles = append(handles, o.keep)
+	}
+	attr := &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
+	if _, err := windows.GetConsoleCP(); err != nil { // there is no console to share
+		attr.CreationFlags |= windows.CREATE_NO_WINDOW
+	}
+	for _, h := range handles {
+		if err := windows.SetHandleInformation(h, windows.HANDLE_FLAG_INHERIT, windows.HANDLE_FLAG_INHERIT); err != nil {
+			return report, err
+		}
+		attr.AdditionalInheritedHandles = append(attr.AdditionalInheritedHandles, syscall.Handle(h))
+	}
+	launcher := exec.Command(self, o.args(program, line)...)
+	launcher.Env, launcher.SysProcAttr = cmd.Env, attr
+	launcher.Stdin, launcher.Stdout, launcher.Stderr = cmp.Or(cmd.In, os.Stdin), cmp.Or(cmd.Out, os.Stdout), cmp.Or(cmd.Err, os.Stderr)
+	if err := launcher.Start(); err != nil {
+		return report, err
+	}
+	c.launcher = launcher
+	_ = w.Close() // otherwise the launcher's exit would not cause EOF
+	err = binary.Read(r, binary.LittleEndian, &report)
+	return report, err
 }
 
 // PID returns the command's process ID.
-func (c *Child) PID() int { return c.cmd.Process.Pid }
+func (c *Child) PID() int { return c.pid }
 
-// Exited is closed when the command exits.
+// Exited is closed when the command exits. Its descendants may still be running.
 func (c *Child) Exited() <-chan struct{} { return c.exited }
 
-// Code returns the command's exit code. It is valid once Exited is closed.
+// Code returns the command's exit code, an unsigned 32-bit number. It is valid once Exited is closed.
 func (c *Child) Code() (code int, signal string) { return c.code, "" }
 
-// Signal sends Ctrl-Break, the only termination request available on Windows.
-func (c *Child) Signal(os.Signal) {
-	_ = windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, uint32(c.PID())) // fails without a console; Kill follows
+// Signal sends Ctrl-Break to the command's process group. It ignores Ctrl-C, which the console has
+// already sent to all its processes.
+func (c *Child) Signal(sig os.Signal) {
+	if sig != os.Interrupt {
+		_ = windows.SetEvent(c.interrupt)
+	}
 }
 
-// Kill kills the command.
-func (c *Child) Kill() { _ = c.cmd.Process.Kill() } // fails if it has already exited
+// Kill kills the command and its descendants.
+func (c *Child) Kill() { c.job.kill() }
 
-// Alive reports whether the command still runs.
+// Alive reports whether the command or a descendant is still running.
 func (c *Child) Alive() bool {
 	select {
 	case <-c.exited:
-		return false
+		return c.job.hasOthers(c.launcher.Process.Pid)
 	default:
 		return true
 	}
 }
 
-// Stops never delivers a signal: Windows has no job control.
-func (c *Child) Stops() <-chan syscall.Signal { return c.stops }
-
-// NeedsTerminal, ReclaimTerminal, Suspend and Continue do nothing without job control.
+// Stops, NeedsTerminal, ReclaimTerminal, Suspend and Continue do nothing without job control.
+func (c *Child) Stops() <-chan syscall.Signal      { return nil }
 func (c *Child) NeedsTerminal(syscall.Signal) bool { return false }
 func (c *Child) ReclaimTerminal()                  {}
 func (c *Child) Suspend() bool                     { return false }
 func (c *Child) Continue()                         {}
 
-// Untracked returns nil, because the help states this platform's limit.
-func (c *Child) Untracked() error { return nil }
-
-// Hunt does nothing, because descendants are not tracked.
+// Untracked and Hunt do nothing, because descendants cannot leave the job.
+func (c *Child) Untracked() error   { return nil }
 func (c *Child) Hunt(time.Duration) {}
 
 // Acted, Overtaken, Unguarded, Orphaned and Extend do nothing without a guard.
@@ -109,5 +168,12 @@ func (c *Child) Unguarded() <-chan struct{} { return nil }
 func (c *Child) Orphaned() bool             { return false }
 func (c *Child) Extend()                    {}
 
-// Close does nothing.
-func (c *Child) Close() {}
+// Close kills what remains in the job, and waits until the launcher has closed the command's streams.
+func (c *Child) Close() {
+	c.job.kill()
+	c.job.close()
+	if c.launcher != nil {
+		_ = c.launcher.Wait()
+	}
+	_ = windows.CloseHandle(c.interrupt)
+}

@@ -94,3 +94,6 @@ func checkInterpreter(file string) error {
 func isNotExist(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ENOTDIR)
 }
+
+// CheckArgs returns nil, because a program can receive any arguments that this process did.
+func CheckArgs(string, []string) error { return nil }

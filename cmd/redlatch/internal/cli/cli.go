@@ -29,6 +29,7 @@ func Main() int {
 		// command would pay for a collection.
 		debug.SetGCPercent(150)
 	}
+	cobra.MousetrapHelpText = "" // otherwise cobra refuses to run from a Windows shortcut
 	return Execute(NewApp(os.Stdout, os.Stderr), os.Args[1:])
 }
 

@@ -3,7 +3,6 @@
 package flock
 
 import (
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -202,10 +201,7 @@ func (o *Options) RunArgs(rest []string) ([]string, error) {
 		if len(argv) != 2 {
 			return nil, exit.Usagef("%s takes one argument, got %d: quote the whole command", argv[0], len(argv)-1)
 		}
-		argv = process.Shell(argv[1], false)
-		if sh := os.Getenv("SHELL"); sh != "" {
-			argv[0] = sh
-		}
+		argv = process.Shell(argv[1], true)
 	}
 	words := append([]string{"run"}, o.flags...)
 	if o.nonblock { // overrides -w in any position

@@ -49,8 +49,7 @@ Without a command, it leads until it receives one of those signals. While NAME i
 
 A leader that cannot reach the store continues until its lease is about to expire, then
 sends the command TERM, and KILL after the grace period. A new leader is elected about
---ttl after the last renewal. If redlatch is killed or stalls, a guard process stops the
-command in time. Leaders can still overlap if a whole host is paused or the store loses
+--ttl after the last renewal. ` + electGuard + ` Leaders can still overlap if a whole host is paused or the store loses
 its data. To be safe then, have the protected resource check REDLATCH_FENCE, which
 increases with each leader.
 
@@ -63,7 +62,7 @@ is lost. --on-lost runs after each term, when there may already be a new leader.
 cleanup that must finish earlier in the command's own shutdown.
 
 With --http, GET / returns the leader as JSON. For load balancers, GET /leader returns
-200 on the leader and 503 elsewhere. A port without a host listens on 127.0.0.1.`,
+200 on the leader and 503 elsewhere. A port without a host listens on 127.0.0.1.` + electPlatform,
 		Annotations: map[string]string{
 			help.CommonKey: "ttl advertise http observe store",
 			help.UsageKey:  "redlatch elect [flags] NAME [[--] COMMAND [ARG...]]\nredlatch elect --observe NAME",

@@ -15,3 +15,10 @@ A guard process, rl-guard, runs between redlatch and the command. If redlatch is
 (even by SIGKILL) or suspended (SIGSTOP, Ctrl-Z), the guard stops the command before the
 lease expires.
 ` + runSystem
+
+// electPlatform is the platform-specific help for elect.
+const electPlatform = ""
+
+// electGuard describes what stops a leader's command if redlatch cannot.
+const electGuard = `If redlatch is killed or stalls, a guard process stops the
+command in time.`

@@ -1,6 +1,8 @@
 package process
 
 import (
+	"errors"
+	"math"
 	"syscall"
 
 	"golang.org/x/sys/windows"
@@ -12,12 +14,25 @@ func DetachAttr() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP | windows.DETACHED_PROCESS, HideWindow: true}
 }
 
+// Check returns a usage error if the process does not exist or cannot be watched.
 func Check(pid int) error {
-	h, err := openProcess(pid)
-	if err != nil {
-		return exit.Usagef("--for-pid %d: no such process, or access denied: %v", pid, err)
+	if pid < 1 || int64(pid) > math.MaxUint32 {
+		return exit.Usagef("--for-pid %d: invalid process ID", pid)
 	}
-	return windows.CloseHandle(h)
+	h, err := openProcess(pid)
+	if errors.Is(err, windows.ERROR_ACCESS_DENIED) {
+		return exit.Usagef("--for-pid %d: access denied: run redlatch as the user of that process", pid)
+	}
+	if err == nil {
+		defer windows.CloseHandle(h)
+		// A process that has exited can be opened as long as another has its handle.
+		if state, _ := windows.WaitForSingleObject(h, 0); state != windows.WAIT_OBJECT_0 {
+			return nil
+		}
+	}
+	f := exit.Usagef("--for-pid %d: no such process", pid)
+	f.Hint = "use --for-pid $PID for the current PowerShell"
+	return f
 }
 
 func openProcess(pid int) (windows.Handle, error) {

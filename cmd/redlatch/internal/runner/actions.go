@@ -40,7 +40,7 @@ func (l *lostAction) Set(s string) error {
 	default:
 		sig, ok := process.ParseSignal(word)
 		if !ok {
-			return fmt.Errorf("invalid action %q: use term, kill, warn or a signal name", s)
+			return fmt.Errorf("invalid action %q: use %s", s, lostActions)
 		}
 		*l = lostAction{sig: sig}
 	}

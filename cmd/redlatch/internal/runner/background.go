@@ -19,7 +19,7 @@ func (s *supervisor) onBackground() {
 	case !s.o.waitBackground:
 		s.stopBackground()
 		s.Warnf("%s exited and left processes in its process group; stopping them "+
-			"(use --wait-background to keep the lock until they finish, or setsid to let them outlive it)", s.command.Args[0])
+			"(use --wait-background to keep the lock until they finish, or %s)", s.command.Args[0], backgroundAdvice)
 	case s.interrupt != nil:
 		s.stopBackground()
 		s.Warnf("%s was interrupted; stopping its background processes", s.command.Args[0])

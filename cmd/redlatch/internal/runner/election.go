@@ -55,6 +55,12 @@ type election struct {
 
 // campaign runs successive terms until a signal arrives or the work is complete.
 func (e *election) campaign(changed func(flag string) bool) error {
+	for _, script := range []string{e.o.OnElected, e.o.OnTermEnd} {
+		argv := process.Shell(script, false)
+		if err := child.CheckArgs(argv[0], argv); err != nil {
+			return err
+		}
+	}
 	if err := e.prepare(changed); err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/storeurl"
 )
@@ -31,8 +32,9 @@ func (r *job) environment(held *redlatch.Held) []string {
 	}
 	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		key, _, _ := strings.Cut(entry, "=")
+		key = process.FoldName(key)
 		_, replaced := set[key]
-		return replaced || slices.Contains(hidden, key)
+		return replaced || slices.ContainsFunc(hidden, func(name string) bool { return process.FoldName(name) == key })
 	})
 	for key, value := range set {
 		env = append(env, key+"="+value)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
@@ -49,12 +48,9 @@ func (o *Options) AddFlags(f *pflag.FlagSet) {
 	f.BoolVar(&o.shell, "shell", false, "with -c, use $SHELL instead of /bin/sh")
 	f.BoolVar(&o.chronic, "chronic", false, "show the command's output only if it fails; useful with cron")
 	f.BoolVar(&o.noEnv, "no-env", false, "set no REDLATCH_ variables, and hide the store's password")
+	f.BoolVar(&o.noGuard, "no-guard", false, "do not start the guard process, which stops the command if redlatch is\nkilled")
 	help.Group(f, "Command", "command", "grace", "max-runtime", "wait-background", "on-lost", "lost-exit-code",
-		"signal-map", "stdin", "shell", "chronic", "no-env")
-	if child.HasGuard {
-		f.BoolVar(&o.noGuard, "no-guard", false, "do not start the guard process, which stops the command if redlatch is\nkilled")
-		help.Group(f, "Command", "no-guard")
-	}
+		"signal-map", "stdin", "shell", "chronic", "no-env", "no-guard")
 
 	f.VarPF(&o.history, "history", "", "record the run for redlatch history").NoOptDefVal = "true"
 	f.Var(expectValue{length(&o.Expect.Every)}, "expect", "report the job as late if it has not succeeded for `DUR`, such as 25h\nfor a daily job; implies --history")
@@ -67,6 +63,7 @@ func (o *Options) AddFlags(f *pflag.FlagSet) {
 	f.Var(&o.progress, "progress", "report on the wait every `DUR`, never, or auto (default: a live line on\na terminal, otherwise at 0s, 10s, 1m and then every 5m)")
 	f.StringVar(&o.resultFile, "result-file", "", "write the result to `FILE` as one line of JSON; accepts FIFOs and\n/dev/fd/N")
 	help.Group(f, "Output", "progress", "result-file")
+	describeFlags(f)
 }
 
 // AddSelectedFlags defines the flags of run for which takes returns true.
@@ -96,7 +93,7 @@ func (v signalMapValue) Set(s string) error {
 	b, toOK := process.ParseSignal(to)
 	switch {
 	case !fromOK, a == os.Kill:
-		return fmt.Errorf("%q: cannot forward signal %q", s, from)
+		return fmt.Errorf("%q: cannot forward signal %q%s", s, from, signalMapAdvice)
 	case !toOK:
 		return fmt.Errorf("%q: unknown signal %q", s, to)
 	}

@@ -105,6 +105,9 @@ func (r *job) prepare(changed func(flag string) bool) error {
 	}
 	command := filepath.Base(r.command.Args[0])
 	if r.command.Path, err = child.Look(r.command.Args[0]); err == nil {
+		err = child.CheckArgs(r.command.Path, r.command.Args)
+	}
+	if err == nil {
 		return r.open(command, changed)
 	}
 	if (r.o.history.Value || r.period != nil) && r.open(command, changed) == nil {
@@ -294,7 +297,7 @@ func (r *job) supervise(held *redlatch.Held) (*supervisor, error) {
 
 // start starts the command, under the guard if that is enabled.
 func (r *job) start(held *redlatch.Held) (*child.Child, error) {
-	if r.o.noGuard || !child.HasGuard {
+	if r.o.noGuard && child.HasGuard {
 		return child.Start(r.command)
 	}
 	r.command.Guard = &child.Orders{Grace: r.o.grace, Signal: r.o.onLost.stopSignal()}
@@ -313,7 +316,9 @@ func (r *job) start(held *redlatch.Held) (*child.Child, error) {
 	var cannot *child.CannotRunError
 	if err != nil && !errors.As(err, &cannot) {
 		f := exit.Internalf("%v; nothing was run", err)
-		f.Hint = "use --no-guard to run without the guard"
+		if child.HasGuard {
+			f.Hint = "use --no-guard to run without the guard"
+		}
 		return nil, f
 	}
 	return c, err

@@ -89,7 +89,7 @@ func (o *output) finish(err error) {
 		_ = stop() // the command's exit code stands
 	}
 	if full := o.tee.Overflow(); full != nil {
-		o.Warnf("--chronic: cannot hold back the command's output, so it is shown: %v; set TMPDIR to another directory", full)
+		o.Warnf("--chronic: cannot hold back the command's output, so it is shown: %v; set %s to another directory", full, tee.TempVariable)
 	}
 	if err == nil && o.succeeded {
 		return

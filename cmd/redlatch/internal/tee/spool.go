@@ -11,7 +11,6 @@ import (
 // instead, so a full disk loses no output and does not fail the command.
 type spool struct {
 	file, to *os.File
-	unlinked bool
 	overflow atomic.Pointer[error]
 
 	mu    sync.Mutex // held during writes, which may block
@@ -20,13 +19,11 @@ type spool struct {
 
 // newSpool adds a spool for the stream to.
 func (t *Tee) newSpool(to *os.File) (*spool, error) {
-	f, err := os.CreateTemp("", "redlatch-*")
+	f, err := tempFile()
 	if err != nil {
 		return nil, err
 	}
-	// Without a name, the file disappears even if this process is killed. Windows refuses that.
-	err = os.Remove(f.Name())
-	s := &spool{file: f, to: to, unlinked: err == nil}
+	s := &spool{file: f, to: to}
 	t.spools = append(t.spools, s)
 	return s, nil
 }
@@ -66,11 +63,4 @@ func (s *spool) showLocked() error {
 	}
 	_, err = io.Copy(s.to, io.NewSectionReader(s.file, 0, info.Size()))
 	return err
-}
-
-func (s *spool) close() {
-	_ = s.file.Close()
-	if !s.unlinked {
-		_ = os.Remove(s.file.Name())
-	}
 }

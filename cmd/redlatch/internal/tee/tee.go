@@ -29,6 +29,12 @@ func (t *Tee) keep(p []byte) {
 	t.tail = t.tail[max(len(t.tail)-t.limit, 0):]
 }
 
+func (t *Tee) fail(err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.err = err
+}
+
 // Tail returns the end of the output so far.
 func (t *Tee) Tail() string {
 	t.mu.Lock()
@@ -50,7 +56,6 @@ func (t *Tee) Flush() <-chan struct{} {
 		for _, f := range t.ends {
 			_ = f.Close()
 		}
-		t.onFlush()
 	})
 	return t.done
 }
@@ -77,6 +82,6 @@ func (t *Tee) Overflow() error {
 func (t *Tee) Close() {
 	t.Flush()
 	for _, s := range t.spools {
-		s.close()
+		_ = s.file.Close()
 	}
 }

@@ -15,6 +15,9 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 )
 
+// TempVariable names the directory in which output is held back.
+const TempVariable = "TMPDIR"
+
 // maxPipe is the most that a pipe can hold, unless root has raised the limit.
 const maxPipe = 1 << 20
 
@@ -75,8 +78,14 @@ func New(cmd *child.Command, limit int, hold bool) (*Tee, error) {
 	return t, nil
 }
 
-// onFlush does nothing: closing the ends notifies the relays.
-func (t *Tee) onFlush() {}
+// tempFile returns a file that disappears even if this process is killed.
+func tempFile() (*os.File, error) {
+	f, err := os.CreateTemp("", "redlatch-*")
+	if err == nil {
+		_ = os.Remove(f.Name())
+	}
+	return f, err
+}
 
 func sameFile(a, b *os.File) bool {
 	x, _ := a.Stat()
@@ -112,9 +121,7 @@ func (t *Tee) relay(from *os.File, to io.Writer, fds []unix.PollFd) (over bool) 
 		if _, err := to.Write(buf[:n]); errors.Is(err, syscall.EPIPE) {
 			return true
 		} else if err != nil {
-			t.mu.Lock()
-			t.err = err
-			t.mu.Unlock()
+			t.fail(err)
 		}
 	}
 	return false

@@ -1,0 +1,23 @@
+package runner
+
+import "github.com/spf13/pflag"
+
+// Parts of messages that depend on the platform.
+const (
+	lostActions      = "term, kill or warn; Windows has no signals"
+	signalMapAdvice  = ": Windows has no signals; handle Ctrl-C and Ctrl-Break in the command"
+	backgroundAdvice = "start them outside redlatch"
+)
+
+// describeFlags adapts the help of run's flags to the platform.
+func describeFlags(f *pflag.FlagSet) {
+	for name, usage := range map[string]string{
+		"on-lost":     "take `ACTION` if the lock is lost: term (default; Ctrl-Break, then kill\nafter --grace), kill, or warn (keep running)",
+		"signal-map":  "not supported on Windows",
+		"shell":       "with -c, use %SHELL% instead of cmd.exe",
+		"no-guard":    "ignored: Windows has no guard process",
+		"result-file": "write the result to `FILE` as one line of JSON",
+	} {
+		f.Lookup(name).Usage = usage
+	}
+}
