@@ -19,7 +19,7 @@ type directory struct {
 	dir string
 	o   Options
 
-	top, names *os.Root
+	top, names *dirRoot
 	namesInfo  fs.FileInfo
 }
 
@@ -28,13 +28,13 @@ func (d *directory) open() (err error) {
 	if err := d.checkAncestors(); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(d.dir, 0o700); err != nil {
+	if err := makeDirs(d.dir); err != nil {
 		return d.fault("", "", err)
 	}
 	if err := d.checkAncestors(); err != nil { // another user may have created part of the path first
 		return err
 	}
-	if d.top, err = os.OpenRoot(d.dir); err != nil {
+	if d.top, err = openRoot(d.dir); err != nil {
 		return d.fault("", "", err)
 	}
 	if _, err = d.checkDir(d.top, ""); err != nil {
@@ -48,7 +48,7 @@ func (d *directory) open() (err error) {
 }
 
 // openSub opens a subdirectory, and creates it if necessary.
-func (d *directory) openSub(name string) (*os.Root, error) {
+func (d *directory) openSub(name string) (*dirRoot, error) {
 	if err := d.top.Mkdir(name, 0o700); err != nil && !os.IsExist(err) {
 		return nil, d.fault("", name, err)
 	}
@@ -69,7 +69,7 @@ func (d *directory) openSub(name string) (*os.Root, error) {
 
 func (d *directory) close() { closeRoots(d.top, d.names) }
 
-func closeRoots(roots ...*os.Root) {
+func closeRoots(roots ...*dirRoot) {
 	for _, root := range roots {
 		if root != nil {
 			_ = root.Close()
@@ -90,7 +90,7 @@ func (d *directory) checkAncestors() error {
 
 // checkDir validates a directory after it has been opened, so that it cannot be replaced between
 // the check and its use.
-func (d *directory) checkDir(root *os.Root, sub string) (fs.FileInfo, error) {
+func (d *directory) checkDir(root *dirRoot, sub string) (fs.FileInfo, error) {
 	f, err := root.Open(".")
 	if err != nil {
 		return nil, d.fault("", sub, err)
@@ -106,8 +106,8 @@ func (d *directory) checkDir(root *os.Root, sub string) (fs.FileInfo, error) {
 			return nil, err
 		}
 		// Restore the private mode, for example after chmod -R.
-		if sub != "" && info.Mode().Perm()&0o077 != 0 {
-			if err := f.Chmod(0o700); err != nil {
+		if sub != "" {
+			if err := makePrivate(f, info); err != nil {
 				return nil, d.fault("", sub, err)
 			}
 		}
@@ -125,7 +125,7 @@ func (d *directory) checkDir(root *os.Root, sub string) (fs.FileInfo, error) {
 // openRegular opens file only if it is a regular file that the user owns, or does not exist yet.
 // os.Root follows symbolic links within the root regardless of the flags, and a pipe or device
 // could block. Other users cannot replace the file between the check and the open.
-func openRegular(root *os.Root, file string, flag int) (*os.File, error) {
+func openRegular(root *dirRoot, file string, flag int) (*os.File, error) {
 	info, err := root.Lstat(file)
 	if err == nil {
 		if !info.Mode().IsRegular() {
@@ -166,7 +166,7 @@ func (d *directory) read(file, name string) (r *record, body []byte, err error) 
 		return nil, nil, d.fault(namesDir, file, err)
 	}
 	r, body, err = parse(name, text)
-	if err == nil && stored.FileName(r.Name) != file {
+	if err == nil && fileName(r.Name) != file {
 		err = fmt.Errorf("it belongs to the name %q", r.Name)
 	}
 	if err != nil {
@@ -235,15 +235,6 @@ func (d *directory) write(file string, text []byte, durable bool) error {
 		_ = d.names.Remove(file) // free its space
 	}
 	return err
-}
-
-func syncDir(root *os.Root) error {
-	f, err := root.Open(".")
-	if err != nil {
-		return err
-	}
-	defer f.Close()
-	return f.Sync()
 }
 
 // files lists the names' files.

@@ -45,10 +45,19 @@ func (d *directory) fault(dir, file string, err error) error {
 
 // isOutage reports whether the host is short of a resource, or its disk has failed or stalled.
 func isOutage(err error) bool {
-	return isDiskFull(err) || slices.ContainsFunc(outages, func(target error) bool { return errors.Is(err, target) })
+	return isDiskFull(err) || isAny(err, outages) || isAny(err, systemOutages)
 }
 
 var outages = []error{syscall.EIO, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM, syscall.ENOLCK, context.DeadlineExceeded}
+
+// untrusted returns the error for a directory that another user could modify through the path at.
+func untrusted(dir, at string, why error) error {
+	if at == dir {
+		return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf("lock directory %s: %w", dir, why)}
+	}
+	return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf(
+		"lock directory %s: %s in its path could be used to replace it: %w", dir, at, why)}
+}
 
 // misplaced returns the error for an invalid record, which blocks its lock until an operator
 // intervenes.
@@ -64,6 +73,8 @@ func (s *Store) lockFileTimeout(ctx context.Context, file string) error {
 		"waiting for %s: %w", filepath.Join(s.dir, file), ctx.Err())}
 }
 
-func isDiskFull(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+func isDiskFull(err error) bool { return isAny(err, diskFullErrors) }
+
+func isAny(err error, targets []error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 }

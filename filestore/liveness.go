@@ -34,7 +34,7 @@ func (s *Store) register() error {
 	if s.hasReserve() {
 		fmt.Fprintf(f, "pid %d\n", os.Getpid()) // for operators only; a full disk must not prevent a release
 	}
-	ok, err := tryLock(f)
+	ok, err := markAlive(f)
 	if err == nil && !ok {
 		err = errors.New("already locked by another process")
 	}
@@ -84,8 +84,7 @@ func (s *Store) dead(id string) bool {
 		return errors.Is(err, fs.ErrNotExist)
 	}
 	defer f.Close()
-	ok, err := tryShared(f)
-	return ok && err == nil
+	return abandoned(f)
 }
 
 // livenessCheck returns a version of dead that caches its results for one operation.

@@ -172,7 +172,7 @@ func (s *Store) update(ctx context.Context, name string, f func(r *record, now t
 }
 
 func (s *Store) updateLocked(sh *shard, name string, f func(*record, time.Time, func(string) bool) error) ([]stored.News, error) {
-	file := stored.FileName(name)
+	file := fileName(name)
 	r, body, err := s.load(file, name)
 	if err != nil {
 		return nil, err
@@ -203,7 +203,7 @@ func (s *Store) snapshot(name string) (*record, error) {
 	if err := s.inPlace(); err != nil {
 		return nil, err
 	}
-	r, _, err := s.load(stored.FileName(name), name)
+	r, _, err := s.load(fileName(name), name)
 	if err != nil {
 		return nil, err
 	}

@@ -114,8 +114,8 @@ func (s *Store) try(sh *shard) (bool, error) {
 			return false, err
 		}
 		info, err := f.Stat()
-		if err == nil && info.Mode().Perm()&0o077 != 0 {
-			err = f.Chmod(0o600) // any user who can open it can lock it
+		if err == nil {
+			err = makePrivate(f, info) // any user who can open it can lock it
 		}
 		if err != nil {
 			_ = f.Close()
@@ -138,7 +138,8 @@ func (s *Store) try(sh *shard) (bool, error) {
 		}
 		return true, nil
 	}
-	sh.close() // the next attempt opens the current file
+	_ = unlock(sh.open) // closing may release it only later
+	sh.close()          // the next attempt opens the current file
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

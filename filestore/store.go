@@ -13,7 +13,6 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/precheck"
-	stored "github.com/redlatch/redlatch/internal/record"
 	"github.com/redlatch/redlatch/internal/waitlist"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -27,7 +26,7 @@ const (
 
 // File returns the path of the file that stores the named lock in dir. The file exists only while
 // the lock has state.
-func File(dir, name string) string { return filepath.Join(dir, namesDir, stored.FileName(name)) }
+func File(dir, name string) string { return filepath.Join(dir, namesDir, fileName(name)) }
 
 // Options configures a Store. The zero value selects the defaults.
 type Options struct {
@@ -70,7 +69,7 @@ type Store struct {
 
 	nodeID string // identifies the directory during this boot
 
-	alive, wake *os.Root
+	alive, wake *dirRoot
 
 	shards  [shards]shard
 	self    self

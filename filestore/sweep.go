@@ -65,7 +65,7 @@ func (s *Store) sweep() {
 }
 
 func (s *Store) sweepStores() {
-	for _, root := range []*os.Root{s.alive, s.wake} {
+	for _, root := range []*dirRoot{s.alive, s.wake} {
 		d, err := root.Open(".")
 		if err != nil {
 			return
@@ -85,7 +85,7 @@ func (s *Store) sweepStores() {
 
 // leftBehind reports whether file belongs to a dead Store. It skips recent files, because a new
 // Store creates its pipe and a temporary file before it appears alive.
-func (s *Store) leftBehind(root *os.Root, file string) bool {
+func (s *Store) leftBehind(root *dirRoot, file string) bool {
 	info, err := root.Lstat(file)
 	if err != nil || time.Since(info.ModTime()).Abs() < sweepEvery {
 		return false

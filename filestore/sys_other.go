@@ -1,4 +1,4 @@
-//go:build !(darwin || dragonfly || freebsd || linux || netbsd || openbsd)
+//go:build !(darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows)
 
 package filestore
 
@@ -13,7 +13,8 @@ var errUnsupported = errors.New("the file store is not supported on " + runtime.
 
 func fileID(os.FileInfo) string             { return "" }
 func tryLock(*os.File) (bool, error)        { return false, errUnsupported }
-func tryShared(*os.File) (bool, error)      { return false, errUnsupported }
+func markAlive(*os.File) (bool, error)      { return false, errUnsupported }
+func abandoned(*os.File) bool               { return false }
 func duplicate(*os.File) (*os.File, error)  { return nil, errUnsupported }
 func unlock(*os.File) error                 { return errUnsupported }
 func makePipe(string) (*os.File, error)     { return nil, errUnsupported }

@@ -21,8 +21,16 @@ func fileID(info os.FileInfo) string {
 // The store uses flock because fcntl locks belong to the process: two Stores in one process would
 // not exclude each other, and closing any descriptor of the file would release the lock.
 
-func tryLock(f *os.File) (bool, error)   { return flock(f, syscall.LOCK_EX|syscall.LOCK_NB) }
-func tryShared(f *os.File) (bool, error) { return flock(f, syscall.LOCK_SH|syscall.LOCK_NB) }
+func tryLock(f *os.File) (bool, error) { return flock(f, syscall.LOCK_EX|syscall.LOCK_NB) }
+
+// markAlive locks a liveness file until its last descriptor is closed.
+func markAlive(f *os.File) (bool, error) { return tryLock(f) }
+
+// abandoned reports whether a liveness file is certainly unlocked.
+func abandoned(f *os.File) bool {
+	ok, err := flock(f, syscall.LOCK_SH|syscall.LOCK_NB)
+	return ok && err == nil
+}
 
 func unlock(f *os.File) error {
 	_, err := flock(f, syscall.LOCK_UN)

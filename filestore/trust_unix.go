@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-
-	"github.com/redlatch/redlatch/driver"
 )
 
 // A user who can replace one of the store's files or directories can read tokens, release locks and
@@ -65,14 +63,6 @@ func checkPath(dir string) error {
 		ahead = append(strings.Split(to, "/"), ahead...)
 	}
 	return nil
-}
-
-func untrusted(dir, at string, why error) error {
-	if at == dir {
-		return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf("lock directory %s: %w", dir, why)}
-	}
-	return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf(
-		"lock directory %s: %s in its path could be used to replace it: %w", dir, at, why)}
 }
 
 // replaceable returns an error if another user could replace a path component or its entries.

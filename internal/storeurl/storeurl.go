@@ -129,7 +129,7 @@ var schemes = map[string]form{
 	"postgresql":       {Postgres, "postgresql://[user:password@]host[:5432]/DATABASE"},
 	"mysql":            {MySQL, "mysql://[user:password@]host[:3306]/DATABASE"},
 	"mariadb":          {MySQL, "mariadb://[user:password@]host[:3306]/DATABASE"},
-	"file":             {File, "file:/DIR"},
+	"file":             {File, fileSyntax},
 	"mem":              {Mem, "mem:"},
 }
 
@@ -139,7 +139,7 @@ type form struct {
 }
 
 // Available summarizes the supported URLs in one line.
-const Available = "redis://HOST, rediss://HOST, valkey://HOST, valkeys://HOST, redis+unix:///SOCKET, redis+sentinel://HOST,HOST,HOST/SERVICE, redis+cluster://HOST,HOST, redlock://HOST,HOST,HOST, etcd://HOST, zk://HOST, postgres://HOST/DATABASE, mysql://HOST/DATABASE, file:/DIR, mem:"
+const Available = "redis://HOST, rediss://HOST, valkey://HOST, valkeys://HOST, redis+unix:///SOCKET, redis+sentinel://HOST,HOST,HOST/SERVICE, redis+cluster://HOST,HOST, redlock://HOST,HOST,HOST, etcd://HOST, zk://HOST, postgres://HOST/DATABASE, mysql://HOST/DATABASE, " + fileSyntax + ", mem:"
 
 var (
 	errPassword  = errors.New("the password (or another part) contains an unescaped '/', '#', '?', '@' or '%': percent-encode it, or use ?password_file= or ?password_env=")
@@ -240,13 +240,14 @@ func (u *URL) file(rest string) error {
 		return errors.New("the directory is missing")
 	case strings.ContainsAny(dir, "?#"):
 		return errors.New("file: takes no parameters except others_may_write, and the directory must not contain '?' or '#'")
-	case dir != rest && dir[0] != '/':
+	case dir != rest && dir[0] != '/' && !filepath.IsAbs(dir):
 		return errors.New("file:// must be followed by a third '/': remote hosts are not supported")
 	case dir[0] != '/' && !filepath.IsAbs(dir):
 		return errors.New("the directory is relative, so it would depend on each job's working directory: use an absolute path")
 	}
-	u.Dir = dir
-	return nil
+	var err error
+	u.Dir, err = localPath(dir)
+	return err
 }
 
 func (u *URL) redis(rest string) error {

@@ -1,16 +1,28 @@
 package config
 
 import (
-	"os"
+	"fmt"
 	"path/filepath"
+
+	"golang.org/x/sys/windows"
+
+	"github.com/redlatch/redlatch/internal/acl"
 )
 
-// LocalDir returns the default lock directory, in the user's cache directory.
+// LocalDir returns the default lock directory, .redlatch in the user's profile, creating it if
+// necessary. It ignores the environment so that shells, scheduled tasks and services share the same
+// locks. It avoids AppData, where a packaged application, such as Python from the Microsoft Store,
+// has a private view of new files.
 func LocalDir() (string, error) {
-	base, err := os.UserCacheDir()
-	if err != nil {
-		return "", err
+	var token windows.Token
+	if err := windows.OpenProcessToken(windows.CurrentProcess(), windows.TOKEN_QUERY, &token); err != nil {
+		return "", fmt.Errorf("cannot identify the user: %w", err)
 	}
-	dir := filepath.Join(base, "redlatch")
-	return dir, os.MkdirAll(dir, 0o700)
+	defer token.Close()
+	profile, err := token.GetUserProfileDirectory()
+	if err != nil {
+		return "", fmt.Errorf("cannot find the user's profile: %w", err)
+	}
+	dir := filepath.Join(profile, ".redlatch")
+	return dir, acl.MkdirAll(dir)
 }
