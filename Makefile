@@ -1,4 +1,4 @@
-.PHONY: test test-unit proof proof-prerelease deps lint fmt vulncheck ci versions dist
+.PHONY: test test-unit test-windows proof proof-prerelease deps lint fmt vulncheck ci versions dist
 
 test: deps ## test the packages, every store on a real server, the command and Python
 	@.ci/test product
@@ -6,9 +6,12 @@ test: deps ## test the packages, every store on a real server, the command and P
 test-unit: ## test the packages that need only Go
 	@.ci/test unit
 
+test-windows: ## test the file store, the command and Python for Windows, under Wine
+	@.ci/windows
+
 FOR ?= 8m
 SHARD ?= 1/1
-proof: ## run the long tests, the mutants, and random searches for FOR: make proof FOR=30m SHARD=2/4
+proof: $(if $(filter 1/%,$(SHARD)),test-windows) ## run the long tests, the mutants, and random searches for FOR: make proof FOR=30m SHARD=2/4
 	@.ci/deps all
 	@go run ./verify/cmd/proof -for $(FOR) -shard $(SHARD)
 

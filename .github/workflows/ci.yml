@@ -49,6 +49,36 @@ jobs:
       - run: go run ./cmd/redlatch run hello -- echo hi
       - run: make test-unit
 
+  windows:
+    runs-on: windows-latest
+    timeout-minutes: 40
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.26"
+          check-latest: true
+          cache: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14"
+      - uses: Vampire/setup-wsl@v6 # Redis has no Windows build
+        with:
+          distribution: Ubuntu-24.04
+          additional-packages: redis-server
+          wsl-version: 1 # shares the host's loopback interface, and keeps daemons running
+      - run: redis-server --daemonize yes --port 6380 --dir /tmp
+        shell: wsl-bash {0}
+      - run: go run ./cmd/redlatch run hello -- echo hi
+      - run: .ci/windows
+        env:
+          REDLATCH_TEST_REDIS: redis://127.0.0.1:6380
+
   vulnerabilities:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
