@@ -16,9 +16,12 @@
 //     redlatch.Held.Degraded returns the cause. The same applies to any other recognized outage; see
 //     [driver.Outage]. Every other error, such as a wrong password, is returned.
 //
-// A call that its context cuts short fails, because the primary may only be slow. Any timeout starts
-// probes in the background, which have the full Patience. While they fail, calls fall back without
-// waiting, however short their deadlines are.
+// A call that ends with the client's own, shorter timeout is repeated until Patience has passed. After
+// half of Patience, a second call checks the primary. If only that one gets a response, the first fails.
+//
+// A call that its context cuts short fails too, because the primary may only be slow. It starts probes
+// in the background, which have the full Patience. While they fail, calls fall back without waiting,
+// however short their deadlines are.
 //
 // The primary's seals do not apply during an outage. The seal of a degraded hold applies on this host
 // only, and must be removed on this host.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -30,12 +31,17 @@ func callPrimary[T any](s *Store, ctx context.Context, name string, f func(ctx c
 	}
 	limited, cancel := context.WithTimeout(ctx, s.o.Patience)
 	defer cancel()
-	result, err := f(limited)
+	var alive atomic.Bool // a second call got a response, so only this call's connection is silent
+	defer time.AfterFunc(s.o.Patience/2, func() { alive.Store(s.ping(limited, name) == nil) }).Stop()
+	result, err := persist(limited, f)
+	if driver.Outage(err) && alive.Load() {
+		err = &driver.Fault{Err: err, Unrecognized: true}
+	}
 	if !driver.Outage(err) {
 		s.responses.Add(1)
 		return result, err
 	}
-	if expired(limited) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
+	if expired(limited) || timedOut(err) {
 		s.startProbing()
 	}
 	s.withLock(func() { down = s.down }) // a probe may have finished during the call
@@ -43,6 +49,39 @@ func callPrimary[T any](s *Store, ctx context.Context, name string, f func(ctx c
 		return none, &driver.Fault{Kind: driver.Unavailable, Err: cmp.Or(ctx.Err(), context.DeadlineExceeded)}
 	}
 	return none, fmt.Errorf("%w: %w", errPrimaryDown, err)
+}
+
+// persist calls f, and repeats it until ctx ends for as long as it times out. A client's own, shorter
+// timeout does not prove an outage.
+func persist[T any](ctx context.Context, f func(ctx context.Context) (T, error)) (T, error) {
+	result, err := f(ctx)
+	for driver.Outage(err) && timedOut(err) && elapsed.Pause(ctx, pollInterval()) {
+		previous := err
+		if result, err = f(ctx); err != nil && expired(ctx) {
+			return result, previous // the last attempt was cut short
+		}
+		if st, ok := any(&result).(*lease.Standing); ok {
+			st.Once = false
+		}
+	}
+	return result, err
+}
+
+func timedOut(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// ping withdraws an unused claim, because a server that cannot write may still serve reads.
+func (s *Store) ping(ctx context.Context, name string) error {
+	id := lease.NewID()
+	leave := func(ctx context.Context) (lease.Standing, error) {
+		return s.primary.Leave(ctx, name, id, 0, lease.Seal{})
+	}
+	_, err := persist(ctx, leave)
+	if driver.Outage(err) && !expired(ctx) { // a store need not repeat a Leave that meets a stale connection
+		_, err = persist(ctx, leave)
+	}
+	return err
 }
 
 // startProbing probes the primary in the background until it responds. A probe has its full time, so
@@ -61,19 +100,14 @@ func (s *Store) startProbing() {
 	})
 }
 
-// probe reports whether the primary responds, to the probe or to any other call. It withdraws an
-// unused claim, because a server that cannot write may still serve reads.
+// probe reports whether the primary responds, to the probe or to any other call.
 func (s *Store) probe() (responded bool) {
 	s.mu.Lock()
 	name, before := s.latest, s.responses.Load()
 	s.mu.Unlock()
 	ctx, cancel := context.WithTimeout(s.ctx, s.o.Patience)
 	defer cancel()
-	id := lease.NewID()
-	_, err := s.primary.Leave(ctx, name, id, 0, lease.Seal{})
-	if driver.Outage(err) && !expired(ctx) { // a store need not repeat a Leave that meets a stale connection
-		_, err = s.primary.Leave(ctx, name, id, 0, lease.Seal{})
-	}
+	err := s.ping(ctx, name)
 	if !driver.Outage(err) || s.responses.Load() != before {
 		err = nil
 	}
