@@ -34,13 +34,14 @@ func fault(err error) error {
 }
 
 // isOutage reports whether the server is unreachable or cannot serve for now. READONLY is not an
-// outage: the address may always lead to a replica, while other clients use the master.
+// outage: the address may always lead to a replica, while other clients use the master. Nor is
+// AllReplicas without any known replica, which the server may never have.
 func isOutage(err error) bool {
 	if code := protocol.ServerCode(err); code != "" {
 		return outageCodes.MatchString(code) || envoyOutage.MatchString(err.Error())
 	}
-	_, tooFew := errors.AsType[*TooFewReplicasError](err)
-	return tooFew || driver.Outage(err) || clientOutage.MatchString(err.Error())
+	few, tooFew := errors.AsType[*TooFewReplicasError](err)
+	return tooFew && few.Need > 0 || driver.Outage(err) || clientOutage.MatchString(err.Error())
 }
 
 var (

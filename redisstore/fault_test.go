@@ -83,7 +83,7 @@ func TestOnlyRecognizedErrorsAreOutages(t *testing.T) {
 		false: {
 			reported("ERR max requests limit exceeded"), reported("NEWCODE unknown"), reported("upstream protocol error"),
 			reported("ERR unknown, with LOADING in its text"), redis.ErrClosed, x509.UnknownAuthorityError{}, errors.New("unexpected response"),
-			reported("READONLY You can't write against a read only replica."), reported("REDIRECT 10.0.0.1:6379"),
+			reported("READONLY You can't write against a read only replica."), reported("REDIRECT 10.0.0.1:6379"), &TooFewReplicasError{},
 		},
 	} {
 		for _, err := range errs {
