@@ -29,7 +29,7 @@ var layers = map[string][]string{
 	"memstore":                    {"lease", "driver", "internal/elapsed", "internal/waitlist", "internal/precheck"},
 	"once":                        {".", "lease", "internal/elapsed", "internal/jobrun"},
 	"elect":                       {".", "lease", "driver", "internal/elapsed"},
-	"flight":                      {".", "driver", "once", "internal/elapsed"},
+	"flight":                      {".", "driver", "once", "internal/elapsed", "internal/vote"},
 	"fence":                       {},
 	"degrade":                     {"lease", "driver", "internal/elapsed", "internal/vote", "internal/listing"},
 	"quorum":                      {"lease", "driver", "internal/elapsed", "internal/vote", "internal/waitlist", "internal/listing", "internal/precheck"},
@@ -100,7 +100,7 @@ var ownTests = map[string][]string{
 	"engine": {"."}, "examples/kvstore": {"."},
 
 	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade", "quorum"},
-	".": {"degrade", "filestore", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once"}, "degrade": {"."}, "once": {"driver"}, "fence": {"."}, "flight": {"lease"},
+	".": {"degrade", "filestore", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once", "flight"}, "degrade": {".", "flight"}, "once": {"driver"}, "fence": {"."}, "flight": {"lease"},
 	"redisstore":          {"redisstore/internal/testclient"},
 	"redisstore/redisurl": {".", "stores"}, "pgstore/pgurl": {".", "lease", "stores"}, "mysqlstore/mysqlurl": {".", "lease", "stores"}, "etcdstore/etcdurl": {".", "stores"}, "zkstore/zkurl": {".", "stores"},
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -107,7 +108,12 @@ func (l *Locker) unseal(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = l.removeOwnSeal(ctx, name, q.Seal())
+	return l.removeWithCopies(ctx, name, q.Seal(), &read)
+}
+
+// removeWithCopies removes seal and the copies in read. It fails if read missed a server.
+func (l *Locker) removeWithCopies(ctx context.Context, name string, seal lease.Seal, read *vote.SealRead) error {
+	err := l.removeOwnSeal(ctx, name, seal)
 	if err != nil && !errors.Is(err, ErrNotHeld) {
 		return err
 	}
@@ -124,13 +130,17 @@ func (l *Locker) unseal(ctx context.Context, name string) error {
 }
 
 // RemoveSeal is like [Locker.Unseal], but removes only seal, which [Locker.Inspect] returned for
-// name. It does nothing if that seal has ended or another has replaced it. On a quorum, a majority
-// suffices.
+// name. It does nothing if that seal has ended or another has replaced it.
 func (l *Locker) RemoveSeal(ctx context.Context, name string, seal lease.Seal) error {
-	if _, err := l.storeName(name); err != nil {
-		return wrap("unseal", name, err)
+	read := vote.SealReadOf(ctx) // package flight selects the copies itself
+	if read == nil {
+		read = &vote.SealRead{All: true}
+		if _, err := l.inspect(vote.WithSealRead(ctx, read), name); err != nil {
+			return wrap("unseal", name, err)
+		}
+		read.Copies = slices.DeleteFunc(read.Copies, func(c vote.Copy) bool { return c.Seal.Victim != seal.Victim })
 	}
-	return wrap("unseal", name, l.removeOwnSeal(ctx, name, seal))
+	return wrap("unseal", name, l.removeWithCopies(ctx, name, seal, read))
 }
 
 // removeOwnSeal removes seal if [Held.Seal] set it.

@@ -13,6 +13,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/degrade"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/flight"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -186,5 +187,36 @@ func TestUnsealSucceedsOnlyOnceBothStoresAreUnsealed(t *testing.T) {
 			t.Fatal(err)
 		}
 		try(t, l, nil)
+	})
+}
+
+func TestConditionalForgetFailsDuringAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, a := t.Context(), newHost(t, memstore.New())
+		l := a.process(redlatch.Observer{})
+		g, _ := flight.New(l, flight.Options{})
+		load := func(value string) {
+			if got, err := g.Do(ctx, "x", time.Hour, func(context.Context) (string, error) { return value, nil }); got != value || err != nil {
+				t.Fatalf("Do = %q, %v; want %q", got, err, value)
+			}
+		}
+		load("old")
+		q, err := l.Inspect(ctx, "x")
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.primary.state.Store(refuses)
+		if err := g.ForgetIf(ctx, "x", "old"); !errors.Is(err, redlatch.ErrUnavailable) {
+			t.Errorf("ForgetIf = %v, want ErrUnavailable", err)
+		}
+		if err := l.RemoveSeal(ctx, "x", q.Seal()); !errors.Is(err, redlatch.ErrUnavailable) {
+			t.Errorf("RemoveSeal = %v, want ErrUnavailable", err)
+		}
+		load("old") // on this host only
+		a.primary.state.Store(up)
+		if err := g.ForgetIf(ctx, "x", "old"); err != nil {
+			t.Fatal(err)
+		}
+		load("new")
 	})
 }

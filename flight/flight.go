@@ -17,12 +17,15 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/vote"
 	"github.com/redlatch/redlatch/once"
 )
 
@@ -270,24 +273,35 @@ func (g *Group) Forget(ctx context.Context, key string, good time.Duration) erro
 //
 // Callers that waited for the value get a moment to receive it, instead of waiting for another load.
 //
-// Unlike [Group.Forget], it needs only a majority of a quorum, so the value can return while another
-// server is down.
+// Like [Group.Forget], it returns ErrUnavailable if a server that may keep the value is down.
 func (g *Group) ForgetIf(ctx context.Context, key, stale string) error {
+	keep := func(c vote.Copy) bool {
+		done := once.Recorded(c.Seal)
+		return done == nil || done.Failed || done.Value != stale
+	}
 	for pause := time.Millisecond; ; pause *= 2 {
-		q, err := g.locks.Inspect(ctx, key)
+		read, reading := &vote.SealRead{All: true}, ctx
+		if !strings.HasSuffix(key, lockSuffix) { // an announcement that returns is only dismissed again
+			reading = vote.WithSealRead(ctx, read)
+		}
+		q, err := g.locks.Inspect(reading, key)
 		if err != nil {
 			return err
 		}
-		done := once.Recorded(q.Seal())
-		if done == nil || done.Failed || done.Value != stale {
+		read.Copies = slices.DeleteFunc(read.Copies, keep)
+		found := slices.DeleteFunc(append([]vote.Copy{{Seal: q.Seal()}}, read.Copies...), keep)
+		switch {
+		case len(found) == 0 && read.Missing != nil:
+			return fmt.Errorf("forget %q: %w: a server may keep the value: %w", key, redlatch.ErrUnavailable, read.Missing)
+		case len(found) == 0:
 			return nil
 		}
-		if err := done.Kind.Check(key, once.KindCache); err != nil {
+		if err := once.Recorded(found[0].Seal).Kind.Check(key, once.KindCache); err != nil {
 			return err
 		}
 		if len(q.Claims) == 0 || pause > maxForgetPause {
 			defer g.stopSharing(key)
-			return g.locks.RemoveSeal(ctx, key, q.Seal())
+			return g.locks.RemoveSeal(vote.WithSealRead(ctx, read), key, found[0].Seal)
 		}
 		if !elapsed.Pause(ctx, pause) {
 			return context.Cause(ctx)

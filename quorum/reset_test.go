@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/flight"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 	"github.com/redlatch/redlatch/quorum"
@@ -117,4 +118,74 @@ func TestFailureIsRecordedWithAServerDown(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestConditionalForgetSucceedsOnlyOnAllServers(t *testing.T) {
+	for what, forget := range map[string]func(context.Context, *redlatch.Locker, lease.Seal) error{
+		"RemoveSeal": func(ctx context.Context, l *redlatch.Locker, seal lease.Seal) error {
+			return l.RemoveSeal(ctx, "n", seal)
+		},
+		"ForgetIf": func(ctx context.Context, l *redlatch.Locker, _ lease.Seal) error {
+			g, _ := flight.New(l, flight.Options{})
+			return g.ForgetIf(ctx, "n", "old")
+		},
+	} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, nodes := t.Context(), cluster(3)
+				l := locker(t, nodes)
+				fill(t, l, "n", "old")
+				q, err := l.Inspect(ctx, "n")
+				if err != nil {
+					t.Fatal(err)
+				}
+				setState(nodes[0], refuses)
+				store := newQuorum(t, nodes)
+				exiting, _ := redlatch.New(store, redlatch.Config{})
+				for range 2 {
+					if err := forget(ctx, exiting, q.Seal()); !errors.Is(err, redlatch.ErrUnavailable) {
+						t.Errorf("with a server down: %v, want ErrUnavailable", err)
+					}
+				}
+				if err := errors.Join(exiting.Close(ctx), store.Close()); err != nil {
+					t.Fatal(err)
+				}
+				setState(nodes[0], up)
+				fill(t, l, "n", "new")
+				if err := forget(ctx, l, q.Seal()); err != nil {
+					t.Fatal(err)
+				}
+				if sealed(t, nodes[0]) || !sealed(t, nodes[1]) {
+					t.Errorf("old value kept: %t, new value kept: %t", sealed(t, nodes[0]), sealed(t, nodes[1]))
+				}
+			})
+		})
+	}
+}
+
+// Package flight and Python dismiss the announcement of a load with ForgetIf.
+func TestAnnouncementIsDismissedWithAServerDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := cluster(3)
+		l := locker(t, nodes)
+		g := fill(t, l, "n@fill", "old")
+		setState(nodes[0], refuses)
+		if err := g.ForgetIf(t.Context(), "n@fill", "old"); err != nil {
+			t.Fatal(err)
+		}
+		if q, err := nodes[1].Inspect(t.Context(), "n@fill"); err != nil || q.Seal().Closed() {
+			t.Errorf("seal = %+v, %v", q.Seal(), err)
+		}
+	})
+}
+
+// fill caches value, which the key must not have yet.
+func fill(t *testing.T, l *redlatch.Locker, key, value string) *flight.Group {
+	t.Helper()
+	g, _ := flight.New(l, flight.Options{})
+	if got, err := g.Do(t.Context(), key, 30*time.Second, func(context.Context) (string, error) { return value, nil }); got != value || err != nil {
+		t.Fatalf("Do = %q, %v; want %q", got, err, value)
+	}
+	synctest.Wait()
+	return g
 }
