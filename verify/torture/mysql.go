@@ -40,10 +40,7 @@ func mysqlFailures(db *servertest.MySQLServer) []Nemesis {
 			db.Pause()
 			return func() error { db.Resume(); return nil }, nil
 		}},
-		{Name: "locked", About: "an operator has locked the table for a while", trigger: func(r *rand.Rand) error {
-			db.Query("LOCK TABLES redlatch_locks WRITE; DO SLEEP(" + []string{"0.1", "0.3", "0.6"}[r.IntN(3)] + ")")
-			return nil
-		}},
+		lockedTable(func(seconds string) { db.Query("LOCK TABLES redlatch_locks WRITE; DO SLEEP(" + seconds + ")") }),
 	}
 }
 

@@ -210,11 +210,21 @@ func startPostgres(context.Context, *run) (topology, error) {
 			db.Query("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'")
 			return nil
 		}},
-		{Name: "locked", About: "an operator has locked the table for a while", trigger: func(r *rand.Rand) error {
-			db.Query("BEGIN; LOCK TABLE redlatch_locks; SELECT pg_sleep(" + []string{"0.1", "0.3", "0.6"}[r.IntN(3)] + "); COMMIT")
-			return nil
-		}},
+		lockedTable(func(seconds string) { db.Query("BEGIN; LOCK TABLE redlatch_locks; SELECT pg_sleep(" + seconds + "); COMMIT") }),
 	}}, nil
+}
+
+// lockedTable returns a fault that calls lock, which locks the table for that many seconds. It is an
+// outage, because no client can renew meanwhile, or while lock waits for a paused worker's transaction.
+func lockedTable(lock func(seconds string)) Nemesis {
+	return Nemesis{
+		Name: "locked", About: "an operator has locked the table for a while",
+		begin: func(r *rand.Rand) (func() error, error) {
+			lock([]string{"0.1", "0.3", "0.6"}[r.IntN(3)])
+			return func() error { return nil }, nil
+		},
+		lasts: func(time.Duration) (least, most time.Duration) { return 0, time.Millisecond },
+	}
 }
 
 func openPostgres(p Place) (driver.Store, func() error, error) {

@@ -106,6 +106,36 @@ func TestEachNemesisBreaksAndHeals(t *testing.T) {
 	}
 }
 
+func TestLossWhileTheTableIsLockedIsNotNeedless(t *testing.T) {
+	dir := t.TempDir()
+	log, err := history.OpenLog(dir, "run")
+	if err != nil {
+		t.Fatal(err)
+	}
+	add := func(kind history.Kind) {
+		log.Add(history.Record{Kind: kind, At: history.Now(), Process: "a", Call: 1, Name: "x", Fence: 1})
+	}
+	const ttl = time.Nanosecond // the worker has run for longer than a lease
+	log.Add(history.Record{Kind: history.Started, At: history.Now() - history.Instant(ttl), Process: "a"})
+	add(history.Want)
+	add(history.Hold)
+	r := &run{cfg: Config{Pace: time.Second}, log: log}
+	if err := r.inject(t.Context(), lockedTable(func(string) { add(history.Lost) }), rand.New(rand.NewPCG(1, 1))); err != nil {
+		t.Fatal(err)
+	}
+	log.Add(history.Record{Kind: history.Over, At: history.Now()})
+	if err := log.Close(); err != nil {
+		t.Fatal(err)
+	}
+	records, err := history.Read(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if losses, err := history.NeedlessLosses(records, ttl); len(losses) != 0 || err != nil {
+		t.Errorf("NeedlessLosses = %q, %v", losses, err)
+	}
+}
+
 // A resumed leader is dangerous only if leases expired during its pause. In ZooKeeper it may still
 // be the leader.
 func TestLeadersAreFrozenForLongerThanALease(t *testing.T) {
