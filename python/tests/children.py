@@ -8,6 +8,9 @@ import textwrap
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
+
+from support import WINDOWS
 
 _PRELUDE = "import os, signal, sys, threading, time, redlatch; from support import *\n"
 
@@ -15,15 +18,15 @@ _PRELUDE = "import os, signal, sys, threading, time, redlatch; from support impo
 class Child(subprocess.Popen[str]):
     """A program in its own process group, with the names of module support in scope."""
 
-    def __init__(self, source: str, *flags: str, stderr: int | None = None) -> None:
+    def __init__(self, source: str, *flags: str, **options: Any) -> None:
         super().__init__(
             [sys.executable, *flags, "-c", _PRELUDE + textwrap.dedent(source)],
             cwd=Path(__file__).parent,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
-            stderr=stderr,
             text=True,
             start_new_session=True,
+            **options,
         )
 
     def read(self) -> str:
@@ -48,7 +51,10 @@ class Child(subprocess.Popen[str]):
     def stop(self) -> None:
         """Kill the program and the processes that it forked."""
         with self, suppress(ProcessLookupError, PermissionError):
-            os.killpg(self.pid, signal.SIGKILL)
+            if WINDOWS:
+                self.kill()
+            else:
+                os.killpg(self.pid, signal.SIGKILL)
 
 
 Start = Callable[..., Child]

@@ -1,26 +1,63 @@
 """Fixtures for all tests: the command, an isolated environment and real servers."""
 
+import asyncio
+import inspect
 import os
 import sys
 import uuid
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from pathlib import Path
+from typing import Any
 
-import psycopg
 import pytest
 
 import golang
 import recipes
 import redlatch
 from children import Child, Start
-from restartable import RestartableRedis
+from support import WINDOWS
+
+# Windows has the command and one Redis server, but no other servers, Go, shell or libraries.
+_BINARY = os.environ.get("REDLATCH_TEST_BINARY") or os.environ.get("REDLATCH_BIN")
+_REDIS_URL = os.environ.get("REDLATCH_TEST_REDIS")
+_UNIX_FIXTURES = {"private_redis_url", "restartable_redis", "postgres_url", "project"}
+_UNIX_MODULES = (
+    "django django_cache examples frameworks guards guards_mysql install interop "
+    "schedulers stores transactions tutorial"
+)
+_BOTH_STORES = "test_asyncio", "test_lock_all"
+
+collect_ignore = [f"test_{name}.py" for name in (_UNIX_MODULES if WINDOWS else "windows").split()]
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "unix: needs a feature or library that Windows tests lack")
+
+
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    if WINDOWS:
+        items[:] = [
+            item
+            for item in items
+            if not item.get_closest_marker("unix") and _UNIX_FIXTURES.isdisjoint(item.fixturenames)
+        ]
+
+
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """On Windows, repeat asynchronous tests on both event loops, and some modules on Redis."""
+    if not WINDOWS:
+        return
+    if "asyncio.run(" in inspect.getsource(metafunc.function):
+        metafunc.parametrize("loop_type", ["Proactor", "Selector"], indirect=True)
+    if metafunc.module.__name__ in _BOTH_STORES:
+        metafunc.parametrize("default_store", ["files", "redis"], indirect=True)
 
 
 @pytest.fixture(scope="session")
 def binary() -> str:
-    """The path of the command, built from this checkout unless REDLATCH_BIN is set."""
-    return os.environ.get("REDLATCH_BIN") or golang.build("cmd/redlatch")
+    """The path of the command, built from this checkout unless the environment names one."""
+    return _BINARY or golang.build("cmd/redlatch")
 
 
 @pytest.fixture(autouse=True)
@@ -39,6 +76,23 @@ def environment(
 
 
 @pytest.fixture(autouse=True)
+def default_store(
+    environment: None, monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest, name: str
+) -> None:
+    """Replace the file store with a private namespace on Redis, if the parameter says so."""
+    if getattr(request, "param", None) == "redis":
+        monkeypatch.setenv("REDLATCH_URL", request.getfixturevalue("redis_url"))
+        monkeypatch.setenv("REDLATCH_NAMESPACE", name)
+
+
+@pytest.fixture(autouse=True)
+def loop_type(monkeypatch: pytest.MonkeyPatch, request: pytest.FixtureRequest) -> None:
+    """Make asyncio.run use the event loop that the parameter names, if any."""
+    if kind := getattr(request, "param", None):
+        monkeypatch.setattr("asyncio.events.new_event_loop", getattr(asyncio, f"{kind}EventLoop"))
+
+
+@pytest.fixture(autouse=True)
 def default_client(environment: None) -> Iterator[None]:
     """Reset the default client after each test, so that the next one reads its own environment."""
     yield
@@ -51,8 +105,8 @@ def start() -> Iterator[Start]:
     """A function that starts a Python program, which is killed when the test ends."""
     with ExitStack() as children:
 
-        def start_child(source: str, *flags: str, stderr: int | None = None) -> Child:
-            child = Child(source, *flags, stderr=stderr)
+        def start_child(source: str, *flags: str, **options: Any) -> Child:
+            child = Child(source, *flags, **options)
             children.callback(child.stop)
             return child
 
@@ -68,7 +122,7 @@ def name() -> str:
 @pytest.fixture(scope="session")
 def redis_url() -> Iterator[str]:
     """The URL of a Redis server that all tests share."""
-    with golang.start_store("redis") as url:
+    with nullcontext(_REDIS_URL) if _REDIS_URL else golang.start_store("redis") as url:
         yield url
 
 
@@ -80,8 +134,10 @@ def private_redis_url() -> Iterator[str]:
 
 
 @pytest.fixture
-def restartable_redis(tmp_path: Path) -> Iterator[RestartableRedis]:
+def restartable_redis(tmp_path: Path) -> Iterator[Any]:
     """A Redis server that the test may restart."""
+    from restartable import RestartableRedis
+
     server = RestartableRedis(tmp_path)
     yield server
     server.stop()
@@ -90,6 +146,8 @@ def restartable_redis(tmp_path: Path) -> Iterator[RestartableRedis]:
 @pytest.fixture(scope="session")
 def postgres_url() -> Iterator[str]:
     """The URL of a PostgreSQL database that has the table of fences."""
+    import psycopg
+
     with golang.start_store("postgres") as url:
         with psycopg.connect(url) as connection:
             connection.execute(redlatch.FENCE_SCHEMA)

@@ -3,6 +3,7 @@
 import os
 import signal
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 
@@ -10,6 +11,9 @@ import redlatch
 from redlatch import _blocking, _protocol
 
 LONG = 3600  # seconds; longer than any test, so nothing passes because a lease expired
+
+WINDOWS = sys.platform == "win32"
+KILLED = 137 if WINDOWS else -signal.SIGKILL  # the status after on_lost="kill"
 
 
 class DictCache(dict[str, bytes]):
@@ -52,14 +56,41 @@ def agent_pid(held: redlatch.Held) -> int:
 
 def kill_agent(held: redlatch.Held) -> None:
     """Kill the hold's agent and wait until it has exited."""
-    os.kill(agent_pid(held), signal.SIGKILL)
+    held._hold.agent.process._child.kill()
     until(held._hold.agent.process.exited)
 
 
 def freeze(pid: int) -> None:
     """Stop a child process and wait until it has stopped."""
-    os.kill(pid, signal.SIGSTOP)
-    os.waitpid(pid, os.WUNTRACED)
+    if WINDOWS:
+        _call_with_process("NtSuspendProcess", pid)
+    else:
+        os.kill(pid, signal.SIGSTOP)
+        os.waitpid(pid, os.WUNTRACED)
+
+
+def thaw(pid: int) -> None:
+    """Let a frozen process continue."""
+    if WINDOWS:
+        _call_with_process("NtResumeProcess", pid)
+    else:
+        os.kill(pid, signal.SIGCONT)
+
+
+def _call_with_process(function: str, pid: int) -> None:
+    import _winapi
+    import ctypes
+
+    handle = _winapi.OpenProcess(_winapi.PROCESS_ALL_ACCESS, False, pid)
+    assert getattr(ctypes.windll.ntdll, function)(ctypes.c_void_p(handle)) == 0
+    _winapi.CloseHandle(handle)
+
+
+def hold_gil() -> None:
+    """Wait for a character on standard input without releasing the GIL."""
+    import ctypes
+
+    ctypes.PyDLL("ucrtbase" if WINDOWS else None).getchar()
 
 
 def lose(held: redlatch.Held) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 import redlatch
 from children import Start
-from redlatch._sockets import Socket
+from redlatch._platform import Socket
 from support import LONG, agent_pid, assert_released, freeze, is_held, kill_agent, lose, until
 
 
@@ -30,6 +30,7 @@ def test_explicit_calls() -> None:
     asyncio.run(main())
 
 
+@pytest.mark.unix
 def test_5000_waiting_tasks_fit_in_1024_descriptors(start: Start) -> None:
     child = start("""
         import asyncio, resource
@@ -73,6 +74,7 @@ def test_cancellation_at_any_await_leaks_no_lock() -> None:
     asyncio.run(main())
 
 
+@pytest.mark.unix
 def test_waits_are_withdrawn_when_the_loop_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     async def main(client: redlatch.Client) -> redlatch.Held:
         held = await client.acquire_async("x", ttl=LONG)  # keeps the loop's connection open
@@ -162,6 +164,7 @@ def test_blocking_wait_for_a_task_of_the_same_loop_is_refused() -> None:
     asyncio.run(main())
 
 
+@pytest.mark.unix
 def test_startup_does_not_block_the_loop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, binary: str
 ) -> None:

@@ -7,9 +7,6 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import redis
-import redis.asyncio
-from django.core.cache.backends.redis import RedisCache
 
 import redlatch
 from golang import REPOSITORY
@@ -20,6 +17,9 @@ PAGE = "é" * 100_000
 
 @pytest.fixture(params=["redis-py", "decode_responses", "django"])
 def cache(request, redis_url):
+    import redis
+    from django.core.cache.backends.redis import RedisCache
+
     if request.param == "django":
         yield RedisCache(redis_url, {})
         return
@@ -32,6 +32,7 @@ def unexpected():
     raise AssertionError("the value was loaded again")
 
 
+@pytest.mark.unix
 def test_values_keep_their_type(cache, name):
     for i, value in enumerate([PAGE, "", b"a\nb", {"a": [1, 2.5]}, None, 0]):
         for load in (lambda value=value: value, unexpected):
@@ -39,7 +40,10 @@ def test_values_keep_their_type(cache, name):
             assert (got, type(got)) == (value, type(value))
 
 
+@pytest.mark.unix
 def test_each_miss_is_loaded_once(redis_url, name):
+    import redis
+
     loads = []
 
     def load():
@@ -64,7 +68,11 @@ def test_each_miss_is_loaded_once(redis_url, name):
 
 
 @pytest.mark.parametrize("kind", ["redis.asyncio", "django"])
+@pytest.mark.unix
 def test_asynchronous_caches(kind, redis_url, name):
+    import redis.asyncio
+    from django.core.cache.backends.redis import RedisCache
+
     loads = 0
 
     async def load():

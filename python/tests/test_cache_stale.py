@@ -5,9 +5,6 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import redis
-import redis.asyncio
-from django.core.cache.backends.redis import RedisCache
 
 import redlatch
 from redlatch import _fill
@@ -112,7 +109,11 @@ def test_forget_ends_the_stale_value_and_its_reload(fill, cache):
     assert fill("new") == "new"
 
 
+@pytest.mark.unix
 def test_stale_value_in_real_caches(redis_url, name):
+    import redis.asyncio
+    from django.core.cache.backends.redis import RedisCache
+
     async def load():
         return "reloaded"
 
@@ -176,6 +177,8 @@ def test_outage_delays_only_the_first_miss(fill, cache, down, caplog):
 
 
 def test_slow_or_rejecting_store_is_not_an_outage(private_redis_url, monkeypatch, caplog):
+    import redis
+
     monkeypatch.setattr(_fill, "_RETRY_MS", 1)
     options = {"keep": KEEP, "on_unavailable": "load", "wait": 0.01}
     with redis.from_url(private_redis_url) as server, redlatch.Client(private_redis_url) as client:

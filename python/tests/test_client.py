@@ -19,8 +19,8 @@ import pytest
 import redlatch
 from children import Start
 from redlatch._blocking import BlockingConnection, run
-from redlatch._sockets import Socket
-from support import LONG, agent_pid, command, freeze, is_held, kill_agent, until
+from redlatch._platform import Socket
+from support import LONG, WINDOWS, agent_pid, command, freeze, is_held, kill_agent, until
 
 PASSWORD = "not-for-display"
 
@@ -41,7 +41,7 @@ def test_missing_store_warns_once(
     start: Start, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.delenv("REDLATCH_URL")
-    for variable in "HOME", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "TMPDIR":
+    for variable in "HOME", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "TMPDIR", "LOCALAPPDATA":
         monkeypatch.setenv(variable, str(tmp_path))
     child = start("""
         import warnings
@@ -62,14 +62,18 @@ def test_close_ends_holds_and_waits() -> None:
         until(lambda: redlatch.who("y").waiters)
         client.close()
         assert isinstance(waiter.exception(), redlatch.Unavailable)
-    with pytest.raises(ChildProcessError):
-        os.waitpid(agent_pid(held), os.WNOHANG)
+    if WINDOWS:
+        assert held._hold.agent.process.exited()
+    else:
+        with pytest.raises(ChildProcessError):
+            os.waitpid(agent_pid(held), os.WNOHANG)
     with pytest.raises(redlatch.LockLost):
         held.release()
     with client:
         client.acquire("x", wait=120).release()
 
 
+@pytest.mark.unix
 def test_unreferenced_client_stops_its_agent(start: Start) -> None:
     child = start('redlatch.Client().acquire("x").release(); say(os.wait()[1])')
     assert child.finish() == ["0"]
@@ -108,6 +112,7 @@ def test_probes_do_not_disturb_a_wait(asynchronous: bool, monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("code", [errno.EAGAIN, errno.EMSGSIZE, errno.ENOBUFS])
+@pytest.mark.unix
 def test_full_control_socket_delays_a_call(code: int, monkeypatch: pytest.MonkeyPatch) -> None:
     failures = [OSError(code, "full")] * 10
     sendmsg = Socket.sendmsg
@@ -122,6 +127,7 @@ def test_full_control_socket_delays_a_call(code: int, monkeypatch: pytest.Monkey
     assert not failures
 
 
+@pytest.mark.unix
 def test_macos_wait_notices_the_agents_exit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redlatch._connection.sys", Mock(platform="darwin"))
     monkeypatch.setattr("redlatch._process.PROBE_INTERVAL", LONG)
@@ -136,6 +142,7 @@ def test_macos_wait_notices_the_agents_exit(monkeypatch: pytest.MonkeyPatch) -> 
             wait.result()
 
 
+@pytest.mark.unix
 def test_no_resource_warnings_or_leaked_descriptors(start: Start) -> None:
     source = """
         import asyncio, gc
@@ -178,6 +185,7 @@ def test_password_is_not_in_tracebacks(template: str, redis_url: str) -> None:
     assert PASSWORD not in "".join(report.format())
 
 
+@pytest.mark.unix
 def test_url_is_not_in_the_process_list(tmp_path: Path) -> None:
     with redlatch.Client((tmp_path / PASSWORD).as_uri()) as client, client.lock("x") as held:
         listing = subprocess.check_output(["ps", "eww", str(agent_pid(held))], text=True)
@@ -209,6 +217,7 @@ with redlatch.lock("step"):
     assert command(*flags.get(source, []), "run", "job", sys.executable, "-c", step) == "held\n"
 
 
+@pytest.mark.unix
 def test_world_writable_volume_needs_a_parameter(tmp_path: Path) -> None:
     tmp_path.chmod(0o777)
     url = f"file:{tmp_path}/locks"

@@ -7,7 +7,6 @@ import sys
 import warnings
 from pathlib import Path
 
-import cloudpickle
 import pytest
 
 import redlatch
@@ -117,7 +116,7 @@ if __name__ == "__main__":
 }
 
 
-@pytest.mark.parametrize("method", ["fork", "forkserver", "spawn"])
+@pytest.mark.parametrize("method", multiprocessing.get_all_start_methods())
 def test_children_use_their_parents_stores(method, tmp_path, url):
     for file, source in MODULES.items():
         Path(tmp_path, file).write_text(source)
@@ -140,7 +139,10 @@ def test_configure_warns_of_children_that_are_already_running(caplog, url):
     assert "call configure before" in caplog.text
 
 
+@pytest.mark.unix
 def test_function_that_is_pickled_by_value_reenters_its_lock():
+    import cloudpickle
+
     @redlatch.lock("x", reentrant=True)
     def update():
         with redlatch.lock("x", reentrant=True, wait=0), redlatch.Client() as other:
@@ -152,7 +154,10 @@ def test_function_that_is_pickled_by_value_reenters_its_lock():
     pickle.loads(cloudpickle.dumps(update))()
 
 
+@pytest.mark.unix
 def test_pickled_function_keeps_its_store(url):
+    import cloudpickle
+
     redlatch.configure(url)
     pickled = cloudpickle.dumps(redlatch.lock("x", reentrant=True, wait=0)(lambda: None))
     redlatch.configure()

@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
-from asgiref.sync import sync_to_async
 
 import redlatch
 from support import LONG, command, until
@@ -74,6 +73,12 @@ async def in_task_group() -> None:
         raise errors.exceptions[0] from None
 
 
+def sync_to_async(function: Callable[..., object]) -> Any:
+    import asgiref.sync
+
+    return asgiref.sync.sync_to_async(function)
+
+
 async def awaited_later() -> None:
     task = asyncio.create_task(use_async())
     await queued()
@@ -87,7 +92,7 @@ async def awaited_later() -> None:
         lambda: asyncio.gather(asyncio.sleep(0), use_async()),
         lambda: asyncio.to_thread(use),
         lambda: asyncio.gather(asyncio.to_thread(use)),
-        lambda: sync_to_async(use)(),
+        pytest.param(lambda: sync_to_async(use)(), marks=pytest.mark.unix),
         in_task_group,
         awaited_later,
     ],
@@ -125,6 +130,7 @@ def test_background_work_waits_for_the_holder_with_a_warning(
     assert caplog.text.count("started inside") == 1
 
 
+@pytest.mark.unix
 def test_task_reenters_after_sync_to_async_used_another_lock() -> None:
     async def main() -> None:
         async with redlatch.lock("x") as outer:

@@ -25,11 +25,15 @@ def test_example(page, printed):
     ("marker", "printed"),
     [
         ("lock_all(", "transferring with fences {'accounts/1': "),
-        ("fill(", "rendered 260000 characters"),
-        ("guard(", "sold 1"),
-        ("elect(", "leading in term"),
+        pytest.param("fill(", "rendered 260000 characters", marks=pytest.mark.unix),
+        pytest.param("guard(", "sold 1", marks=pytest.mark.unix),
+        pytest.param("elect(", "leading in term", marks=pytest.mark.unix),
         ("resume(", "exporting with fence"),
-        ("Histogram(", 'lock_seconds_count{group="orders",kind="released"} 1.0'),
+        pytest.param(
+            "Histogram(",
+            'lock_seconds_count{group="orders",kind="released"} 1.0',
+            marks=pytest.mark.unix,
+        ),
     ],
 )
 def test_feature_example(marker, printed, monkeypatch, name, redis_url):

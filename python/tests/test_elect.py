@@ -7,10 +7,12 @@ import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-import redis
 
 import redlatch
-from support import LONG, command, is_held, kill_agent, lose, until
+from support import LONG, WINDOWS, command, is_held, kill_agent, lose, until
+
+# Windows cannot interrupt a leader, which is the default on the main thread.
+ON_LOST = {"on_lost": lambda held: None} if WINDOWS else {}
 
 CANDIDATE = """
     def lead(held):
@@ -24,6 +26,7 @@ CANDIDATE = """
 """
 
 
+@pytest.mark.unix
 def test_resign_stops_the_leader_and_elects_the_next(start):
     first = start(CANDIDATE)
     fences = [first.read().split()[1]]
@@ -86,7 +89,7 @@ def test_leaders_own_error_ends_the_campaign(error, caplog):
         raise error("about another lock")
 
     with pytest.raises(error, match="another lock"):
-        redlatch.elect("x", lead)
+        redlatch.elect("x", lead, **ON_LOST)
     assert not is_held("x")
     assert "the campaign for 'x' has ended" in caplog.text
 
@@ -107,6 +110,8 @@ def test_failed_task_logs_before_it_is_awaited(caplog, options):
 
 @pytest.mark.parametrize("call", ["guard", "renew"])
 def test_campaign_survives_a_failover_during_a_call(call, monkeypatch, private_redis_url):
+    import redis
+
     monkeypatch.setenv("REDLATCH_URL", private_redis_url)
     server = redis.Redis.from_url(private_redis_url, socket_timeout=None)
     errors = []
@@ -145,7 +150,7 @@ def test_campaign_survives_the_agents_exit_during_a_guard(monkeypatch):
                 raise ExceptionGroup("as a TaskGroup does", [error]) from None  # noqa: F821
             raise
 
-    redlatch.elect("x", lead)
+    redlatch.elect("x", lead, **ON_LOST)
     assert len(terms) == 2
 
 
@@ -189,4 +194,4 @@ def test_close_ends_the_campaign(caplog):
 
 def test_coroutine_needs_elect_async():
     with pytest.raises(TypeError, match="elect_async"):
-        redlatch.elect("x", lambda held: asyncio.sleep(0))
+        redlatch.elect("x", lambda held: asyncio.sleep(0), **ON_LOST)

@@ -19,6 +19,7 @@ from support import is_held
         "from gevent import monkey; monkey.patch_all()",
     ],
 )
+@pytest.mark.unix
 def test_exit_waits_for_the_release(start: Start, ending: str) -> None:
     # When process 1 of a container ends, the agent is killed. It must be gone by then.
     source = f"""
@@ -49,6 +50,7 @@ def test_finalizers_run_before_the_release_at_exit(start: Start) -> None:
     child.finish()
 
 
+@pytest.mark.unix
 def test_daemonized_block_reports_the_loss(start: Start) -> None:
     child = start("""
         parent = os.getpid()
@@ -63,6 +65,7 @@ def test_daemonized_block_reports_the_loss(start: Start) -> None:
     assert child.finish() == ["lost"]
 
 
+@pytest.mark.unix
 def test_forked_child_leaves_the_block_with_a_warning(start: Start) -> None:
     source = """
         with redlatch.lock("x", ttl=LONG) as held:

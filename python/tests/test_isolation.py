@@ -9,7 +9,7 @@ import pytest
 
 import redlatch
 from children import Start
-from support import LONG, assert_released, lose
+from support import LONG, WINDOWS, assert_released, lose
 
 
 def test_watcher_is_not_a_task() -> None:
@@ -34,8 +34,9 @@ def test_patched_clocks_and_sleeps_are_not_used(monkeypatch: pytest.MonkeyPatch)
         return 0
 
     callers: set[int] = set()
+    clock = "time.perf_counter" if WINDOWS else "time.clock_gettime"
     with monkeypatch.context() as patch:
-        for function in "time.sleep", "time.clock_gettime", "asyncio.sleep":
+        for function in "time.sleep", clock, "asyncio.sleep":
             patch.setattr(function, record)
         with redlatch.lock("x"):
             pass
@@ -44,6 +45,7 @@ def test_patched_clocks_and_sleeps_are_not_used(monkeypatch: pytest.MonkeyPatch)
     assert threading.get_ident() not in callers
 
 
+@pytest.mark.unix
 def test_unclosed_loops_are_collected(start: Start) -> None:
     child = start("""
         import asyncio, gc
@@ -59,6 +61,7 @@ def test_unclosed_loops_are_collected(start: Start) -> None:
     assert child.finish() == ["0"]
 
 
+@pytest.mark.unix
 def test_reused_descriptors_are_left_alone(start: Start) -> None:
     child = start("""
         import gc, socket
@@ -91,6 +94,7 @@ def test_dropped_block_warns(caplog: pytest.LogCaptureFixture, name: str) -> Non
     assert_released(name)
 
 
+@pytest.mark.unix
 def test_watchers_receive_no_signals(start: Start) -> None:
     """A signal that a watcher receives does not interrupt the main thread's system call."""
     child = start("""
@@ -105,6 +109,7 @@ def test_watchers_receive_no_signals(start: Start) -> None:
     assert child.finish() == ["True"]
 
 
+@pytest.mark.unix
 def test_program_keeps_its_signal_mask(start: Start) -> None:
     """A subprocess inherits the mask, also from a callback."""
     child = start("""

@@ -1,7 +1,6 @@
 """What happens to synchronous work when its lock is lost."""
 
 import queue
-import signal
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -9,7 +8,7 @@ import pytest
 
 import redlatch
 from children import Start
-from support import LONG, lose, until
+from support import KILLED, LONG, lose, until
 
 
 def test_callback_receives_the_held() -> None:
@@ -26,6 +25,7 @@ def test_failing_callback_is_logged(caplog: pytest.LogCaptureFixture) -> None:
 
 
 @pytest.mark.parametrize("work", ["while True: time.time()", "time.sleep(LONG)", "os.read(0, 1)"])
+@pytest.mark.unix
 def test_interrupt_unwinds_the_block(start: Start, work: str) -> None:
     child = start(f"""
         import _thread
@@ -45,6 +45,7 @@ def test_interrupt_unwinds_the_block(start: Start, work: str) -> None:
 
 
 @pytest.mark.parametrize("victim", ["inner", "outer"])
+@pytest.mark.unix
 def test_nested_interrupt_ends_the_block_that_lost_its_lock(start: Start, victim: str) -> None:
     child = start(f"""
         import _thread
@@ -64,6 +65,7 @@ def test_nested_interrupt_ends_the_block_that_lost_its_lock(start: Start, victim
     assert child.finish() == [f"{victim} {victim}"]
 
 
+@pytest.mark.unix
 def test_interrupt_keeps_the_programs_signal_handler(start: Start) -> None:
     child = start("""
         signal.signal(signal.SIGURG, lambda *_: say("handled"))
@@ -73,6 +75,7 @@ def test_interrupt_keeps_the_programs_signal_handler(start: Start) -> None:
     assert child.finish() == ["handled"]
 
 
+@pytest.mark.unix
 def test_interrupt_is_rejected_off_the_main_thread() -> None:
     with ThreadPoolExecutor() as pool, pytest.raises(ValueError, match="main thread"):
         pool.submit(redlatch.lock("x", on_lost="interrupt").__enter__).result()
@@ -80,16 +83,15 @@ def test_interrupt_is_rejected_off_the_main_thread() -> None:
 
 def test_kill_stops_a_call_that_holds_the_gil(start: Start) -> None:
     child = start("""
-        import ctypes
         with redlatch.lock("x", max_hold=0.2, on_lost="kill"):
-            ctypes.PyDLL(None).getchar()
+            hold_gil()
     """)
-    assert child.wait() == -signal.SIGKILL
+    assert child.wait() == KILLED
 
 
 def test_kill_works_without_the_agent(start: Start) -> None:
     child = start('kill_agent(redlatch.acquire("x", ttl=LONG, on_lost="kill")); input()')
-    assert child.wait() == -signal.SIGKILL
+    assert child.wait() == KILLED
 
 
 def test_lock_without_auto_renew_expires() -> None:
@@ -101,6 +103,7 @@ def test_lock_without_auto_renew_expires() -> None:
         lost.get()
 
 
+@pytest.mark.unix
 def test_removed_lock_directory_loses_its_locks(tmp_path: Path) -> None:
     directory = tmp_path / "locks"
     with redlatch.Client(directory.as_uri()) as client:
@@ -117,6 +120,7 @@ def test_lost_lock_cannot_be_reentered() -> None:
         redlatch.acquire("x", reentrant=True)
 
 
+@pytest.mark.unix
 def test_gevent_watcher_reports_loss_but_not_in_a_forked_child(start: Start) -> None:
     child = start("""
         from gevent import monkey

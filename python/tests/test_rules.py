@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
 import pytest
-import redis
 
 import redlatch
 from children import Start
@@ -18,14 +17,17 @@ from support import LONG, agent_pid, assert_released, freeze, is_held, kill_agen
 
 
 @pytest.fixture
-def server(private_redis_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[redis.Redis]:
+def server(private_redis_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     """Make Redis the store, and return a direct connection to it."""
+    import redis
+
     monkeypatch.setenv("REDLATCH_URL", private_redis_url)
     with redis.Redis.from_url(private_redis_url) as connection:
         yield connection
     redlatch.close()
 
 
+@pytest.mark.unix
 def test_rule01_forked_workers_start_their_own_agents(start: Start) -> None:
     child = start("""
         import multiprocessing
@@ -44,6 +46,7 @@ def test_rule01_forked_workers_start_their_own_agents(start: Start) -> None:
     assert child.finish() == ["31 False True"]
 
 
+@pytest.mark.unix
 def test_rule02_forked_child_cannot_use_or_release_the_lock(start: Start) -> None:
     child = start("""
         with redlatch.lock("x", ttl=LONG) as held:
@@ -65,6 +68,7 @@ def test_rule02_forked_child_cannot_use_or_release_the_lock(start: Start) -> Non
     assert child.finish() == ["not the child's", "not reentered", "0"]
 
 
+@pytest.mark.unix
 def test_rule03_killed_parent_releases_while_a_child_has_its_sockets(start: Start) -> None:
     child = start("""
         import ctypes
@@ -80,6 +84,7 @@ def test_rule03_killed_parent_releases_while_a_child_has_its_sockets(start: Star
     assert_released("x")
 
 
+@pytest.mark.unix
 def test_rule03_exec_releases(start: Start) -> None:
     child = start('redlatch.acquire("x", ttl=LONG); say("held"); os.execvp("cat", ["cat"])')
     assert child.read() == "held"
@@ -97,6 +102,7 @@ def test_rule03_agent_outlives_the_thread_that_started_it() -> None:
     holds[0].release()
 
 
+@pytest.mark.unix
 def test_rule04_signals_do_not_release_during_cleanup(start: Start) -> None:
     child = start("""
         signal.signal(signal.SIGTERM, lambda *_: sys.exit())
@@ -154,6 +160,7 @@ def test_rule05_daemon_thread_keeps_its_lock_during_atexit(start: Start) -> None
 
 
 @pytest.mark.parametrize("exception", ["KeyboardInterrupt", "TimeoutError"])
+@pytest.mark.unix
 def test_rule06_interrupted_wait_leaves_the_queue(start: Start, exception: str) -> None:
     with redlatch.lock("x", ttl=LONG):
         child = start(f"""
@@ -277,12 +284,11 @@ def test_rule10_check_asks_for_the_current_state(monkeypatch: pytest.MonkeyPatch
         held.check()
 
 
-def test_rule11_renewal_continues_while_the_gil_is_held(start: Start, server: redis.Redis) -> None:
+def test_rule11_renewal_continues_while_the_gil_is_held(start: Start, server: Any) -> None:
     child = start("""
-        import ctypes
         with redlatch.lock("x", ttl=12) as held:
             say("held")
-            ctypes.PyDLL(None).getchar()
+            hold_gil()
             held.check()
     """)
     assert child.read() == "held"
@@ -295,15 +301,15 @@ def test_rule11_renewal_continues_while_the_gil_is_held(start: Start, server: re
 
 def test_rule11_max_hold_frees_the_lock_of_a_hung_holder(start: Start) -> None:
     child = start("""
-        import ctypes
         with redlatch.lock("x", ttl=1, max_hold=0.5):
             say("held")
-            ctypes.PyDLL(None).getchar()
+            hold_gil()
     """)
     assert child.read() == "held"
     assert_released("x")
 
 
+@pytest.mark.unix
 def test_rule11_stopped_holder_loses_the_lock(start: Start) -> None:
     child = start("""
         try:
@@ -346,7 +352,7 @@ def test_rule13_nested_lock_is_refused() -> None:
 
 
 @pytest.mark.parametrize("options", [{}, {"gaps": True}])
-def test_rule14_gaps_are_opt_in(server: redis.Redis, options: dict[str, Any]) -> None:
+def test_rule14_gaps_are_opt_in(server: Any, options: dict[str, Any]) -> None:
     with (
         redlatch.Client(**options) as first,
         redlatch.Client(**options) as second,

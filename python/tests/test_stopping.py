@@ -2,17 +2,15 @@
 
 import asyncio
 import contextlib
-import signal
 import sys
 from collections.abc import Callable
 from typing import Any
 
 import pytest
-import redis.asyncio
 
 import redlatch
 from children import Start
-from support import LONG, assert_released, lose
+from support import KILLED, LONG, assert_released, lose
 
 
 def test_swallowed_cancellations_are_repeated_and_cleanup_completes(
@@ -148,7 +146,10 @@ def test_loss_during_cleanup_keeps_the_cancellation() -> None:
         asyncio.run(main())
 
 
+@pytest.mark.unix
 def test_busy_redis_client_is_stopped(redis_url: str, name: str) -> None:
+    import redis.asyncio
+
     # Before Python 3.12, the asyncio.wait_for in each command can drop a cancellation.
     async def main() -> None:
         async with redis.asyncio.Redis.from_url(redis_url, socket_timeout=LONG) as data:
@@ -162,6 +163,7 @@ def test_busy_redis_client_is_stopped(redis_url: str, name: str) -> None:
     asyncio.run(main())
 
 
+@pytest.mark.unix
 def test_swallowed_interrupt_is_repeated_and_cleanup_completes(start: Start) -> None:
     child = start("""
         import _thread, contextlib
@@ -227,7 +229,7 @@ def test_close_stops_a_running_block(start: Start) -> None:
             redlatch.close()
             input()
     """)
-    assert child.wait() == -signal.SIGKILL
+    assert child.wait() == KILLED
 
 
 if sys.version_info >= (3, 11):

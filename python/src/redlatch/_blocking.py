@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from . import _clock, _process, _protocol, _sockets
+from . import _clock, _platform, _process, _protocol
 from ._claim import Stop
 from ._connection import Connection, OnProbe, Pool
 from ._protocol import Message
@@ -45,7 +45,7 @@ class BlockingConnection(Connection):
     @classmethod
     def open(cls, pool: Pool) -> BlockingConnection:
         try:
-            return pool.idle.pop()  # type: ignore[return-value]  # only recycle adds to it
+            return pool.idle.pop()  # type: ignore[return-value]  # only this class adds to it
         except IndexError:
             pass
         return cls(pool)
@@ -62,7 +62,7 @@ class BlockingConnection(Connection):
         stop: Stop | None = None,
     ) -> Message:
         try:
-            self.send(request)
+            self._send(request)
             return self._response(request["id"], timeout, on_probe, stop)
         except BaseException as error:
             self.close()
@@ -71,14 +71,18 @@ class BlockingConnection(Connection):
                 raise self._process.disconnected() from None
             raise
 
-    def send(self, request: Message) -> None:
-        """Send a request without waiting for its response, which a later call skips."""
+    def post(self, request: Message) -> None:
+        """Send a request and recycle the connection. A later call skips the response."""
+        self._send(request)
+        self._idle.append(self)  # closing a TCP socket can discard the request
+
+    def _send(self, request: Message) -> None:
         if not self._socket.intact():
             raise ConnectionResetError
         data = _protocol.encode(request)
         while data:
             try:
-                data = data[self._socket.send(data, _sockets.SEND_FLAGS) :]
+                data = data[self._socket.send(data, _platform.SEND_FLAGS) :]
             except BlockingIOError:
                 if not self._socket.wait(_process.PROBE_INTERVAL * _process.MAX_PROBES, write=True):
                     raise self._process.unresponsive() from None
@@ -98,7 +102,7 @@ class BlockingConnection(Connection):
                 if on_probe:
                     on_probe()
                 probes += 1
-                self.send(_protocol.probe())
+                self._send(_protocol.probe())
                 continue
             probes = 0
             for response in responses:

@@ -6,6 +6,8 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 
+assert sys.platform != "win32"
+
 _AGENT_NAME = b"redlatch-agent\n"  # what the agent calls itself on Linux
 
 _unreaped: dict[int, _socket.socket] = {}  # the control sockets of this process's agents

@@ -197,8 +197,9 @@ class Client:
         progress lasts until lead returns, so lead must watch the event too.
 
         On the main thread, on_lost defaults to "interrupt". On other threads and with gevent, lead
-        must call Held.check regularly. It also accepts lock's ttl, max_hold, margin, labels and
-        note, which advertises the leader.
+        must call Held.check regularly. Windows cannot interrupt, so there the main thread must
+        pass on_lost. It also accepts lock's ttl, max_hold, margin, labels and note, which
+        advertises the leader.
         """
         return _elect.elect(self._supervisor, name, lead, stop, options)
 

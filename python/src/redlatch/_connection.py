@@ -11,7 +11,7 @@ import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 
-from . import _protocol, _sockets
+from . import _platform, _protocol
 from ._process import Process
 from ._protocol import Message
 
@@ -35,12 +35,12 @@ class Connection(ABC):
     def __init__(self, process: Process) -> None:
         self._process = process
         self._decoder = _protocol.Decoder()
-        self._socket, self._theirs = _sockets.pair()
+        self._socket, self._theirs = _platform.socket_pair()
         process.add_connection(self._theirs)
         if sys.platform == "darwin":
             # macOS can discard a socket that is closed in transit, so the agent's end stays open
             # until the first response. That hides the agent's exit, so request a response now.
-            self._socket.send(_protocol.encode(_protocol.probe()), _sockets.SEND_FLAGS)
+            self._socket.send(_protocol.encode(_protocol.probe()), _platform.SEND_FLAGS)
         else:
             self._theirs.close()
 
@@ -79,7 +79,7 @@ class Connection(ABC):
 
     def _receive(self) -> list[Message]:
         """Read once. Raise BlockingIOError if there is no data, and ConnectionError at the end."""
-        data = self._socket.intact() and self._socket.recv(_sockets.READ_SIZE)
+        data = self._socket.intact() and self._socket.recv(_protocol.READ_SIZE)
         if not data:
             raise ConnectionResetError
         if sys.platform == "darwin":

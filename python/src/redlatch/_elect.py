@@ -1,9 +1,10 @@
 """Campaigns for leadership, in the same elections as Go's package elect and the command."""
 
+import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TypeVar
 
-from . import _clock, _log, _options
+from . import _clock, _log, _options, _platform
 from ._agent import Agent, Supervisor
 from ._blocking import STOP_INTERVAL, BlockingConnection, Stopped, run
 from ._claim import Stop
@@ -66,6 +67,8 @@ async def elect_async(
 
 
 def _can_interrupt() -> bool:
+    if threading.current_thread() is threading.main_thread():
+        _platform.interrupt_signal()  # a leader that expects an interrupt must not run without one
     try:
         Interrupter()
     except ValueError:

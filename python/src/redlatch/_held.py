@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
-from . import _clock, _fence, _protocol, _sql, _stop, _validate, _watch
+from . import _clock, _fence, _platform, _protocol, _sql, _validate, _watch
 from ._blocking import BlockingConnection, run
 from ._claim import Duration, LossAction
 from ._connection import Transport
@@ -211,7 +211,7 @@ class Held:
         """Register the actions for a loss, and start watching for one."""
         actions: list[Callable[[], object]] = []
         if on_lost == "kill":
-            actions.append(_stop.kill)
+            actions.append(_platform.kill_self)  # in case the agent has exited or is frozen
         elif callable(on_lost):
             actions.append(lambda: on_lost(self))
         if stop:

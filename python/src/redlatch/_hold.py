@@ -177,9 +177,8 @@ class Hold:
             self._connection.close()
         elif not release_sent:
             with suppress(Unavailable, ConnectionError):
-                connection = BlockingConnection.open(self.agent)
-                connection.send(_protocol.request("release", hold=self.id, failed=True))
-                connection.recycle()
+                request = _protocol.request("release", hold=self.id, failed=True)
+                BlockingConnection.open(self.agent).post(request)
         self._connection = None
 
     def _end(self) -> None:

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from typing import TYPE_CHECKING
 
-from . import _process, _protocol, _sockets
+from . import _platform, _process, _protocol
 from ._connection import Connection, OnProbe, Pool
 from ._protocol import Message
+
+if TYPE_CHECKING:
+    from ._proactor import Selector
 
 _LOCK_OPS = ("acquire", "once")
 
@@ -29,7 +33,14 @@ class MultiplexedConnection(Connection):
         self._awaiting_writable = False
         self._closed = False
         self._descriptor = self._socket.fileno()
-        loop.add_reader(self._descriptor, self._read)
+        self._selector: asyncio.AbstractEventLoop | Selector = loop
+        try:
+            loop.add_reader(self._descriptor, self._read)
+        except NotImplementedError:
+            from . import _proactor
+
+            self._selector = _proactor.Selector(loop, self._socket)
+            self._selector.add_reader(self._descriptor, self._read)
 
     @classmethod
     def open(cls, pool: Pool) -> Connection:
@@ -98,15 +109,15 @@ class MultiplexedConnection(Connection):
 
     def _write(self) -> None:
         try:
-            del self._unsent[: self._socket.send(self._unsent, _sockets.SEND_FLAGS)]
+            del self._unsent[: self._socket.send(self._unsent, _platform.SEND_FLAGS)]
         except BlockingIOError:
             pass
         except OSError:
             self._unsent.clear()  # _read reports the end of the connection
         if self._unsent and not self._awaiting_writable:
-            self._loop.add_writer(self._descriptor, self._write)
+            self._selector.add_writer(self._descriptor, self._write)
         elif self._awaiting_writable and not self._unsent:
-            self._loop.remove_writer(self._descriptor)
+            self._selector.remove_writer(self._descriptor)
         self._awaiting_writable = bool(self._unsent)
 
     def _read(self) -> bool:
@@ -160,8 +171,8 @@ class MultiplexedConnection(Connection):
         self._closed = True
         self._unsent.clear()
         if not self._process.inherited:  # a forked child shares the parent's epoll instance
-            self._loop.remove_reader(self._descriptor)
-            self._loop.remove_writer(self._descriptor)
+            self._selector.remove_reader(self._descriptor)
+            self._selector.remove_writer(self._descriptor)
         self._awaiting_writable = False
         self._socket.close()
         for future in self._pending.values():

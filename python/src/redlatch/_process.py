@@ -3,15 +3,12 @@
 import _socket
 import errno
 import os
-import signal
-from array import array
 from contextlib import suppress
 
-from . import _children, _protocol, _sockets
+from . import _platform, _protocol
 from ._errors import Unavailable
 from ._protocol import Message
 from ._settings import Settings
-from ._sockets import Socket
 
 # While a response is outstanding, a silent agent is probed at each interval. Counting probes
 # instead of time means that a pause of the whole machine does not make the agent look frozen.
@@ -19,9 +16,7 @@ PROBE_INTERVAL = 2.0
 MAX_PROBES = 5
 
 # On macOS, a socket that has no room for a descriptor fails with EMSGSIZE or ENOBUFS.
-_FULL = (errno.EAGAIN, errno.EMSGSIZE, errno.ENOBUFS)
-
-_lifelines: dict["Process", tuple[int, object]] = {}  # a descriptor and its identity
+_FULL = (errno.EAGAIN, errno.EWOULDBLOCK, errno.EMSGSIZE, errno.ENOBUFS)
 
 
 class Process:
@@ -29,16 +24,18 @@ class Process:
 
     def __init__(self, settings: Settings) -> None:
         """Start the agent and send hello, without waiting for the response."""
+        from . import _binary
+
         self.hello: Message | None = None
         self.frozen = False
         self.stopping = False
         self._parent = os.getpid()
         self._decoder = _protocol.Decoder()
         try:
-            self._control, self.pid = _spawn()
-            _children.add(self.pid, self._control)
+            self._child = _platform.Child([_binary.find(), "agent"])
+            self._control, self.pid = self._child.control, self._child.pid
             # The URL is sent over the socket, because other users can read a process's arguments.
-            self._control.sendall(settings.hello(), _sockets.SEND_FLAGS)
+            self._control.sendall(settings.hello(), _platform.SEND_FLAGS)
         except OSError as error:
             raise Unavailable(f"cannot start the redlatch agent: {error}") from error
 
@@ -55,7 +52,7 @@ class Process:
     def running(self) -> bool:
         """Report whether the agent still has its end of the control socket open."""
         try:
-            return self._control.intact() and bool(self._control.recv(1, _socket.MSG_PEEK))
+            return self._child.reachable() and bool(self._control.recv(1, _socket.MSG_PEEK))
         except BlockingIOError:
             return True
         except OSError:
@@ -79,27 +76,22 @@ class Process:
 
     def _receive(self) -> None:
         try:
-            data, ancillary, _, _ = self._control.recvmsg(_sockets.READ_SIZE, _socket.CMSG_SPACE(4))
+            responses = self._child.receive(self._decoder)
         except ConnectionError as error:
             raise self.disconnected() from error
-        if not data:
-            raise self.disconnected()
-        for _, _, descriptors in ancillary:
-            for lifeline in array("i", descriptors):
-                os.set_inheritable(lifeline, False)
-                _lifelines[self] = lifeline, _sockets.identify(lifeline)
-        for response in self._decoder.feed(data):
+        for response in responses:
             self.hello = response
 
-    def add_connection(self, theirs: Socket) -> None:
+    def add_connection(self, theirs: _platform.Socket) -> None:
         """Pass one end of a socket pair to the agent."""
-        rights = [(_socket.SOL_SOCKET, _socket.SCM_RIGHTS, array("i", [theirs.fileno()]))]
+        send = None
         timeouts = 0
         while timeouts < MAX_PROBES:
-            if not self._control.intact():
+            if not self._child.reachable():
                 raise self.disconnected()
             try:
-                self._control.sendmsg([b"\n"], rights, _sockets.SEND_FLAGS)
+                send = send or self._child.share(theirs)
+                send()
                 return
             except OSError as error:
                 if error.errno not in _FULL:
@@ -126,44 +118,11 @@ class Process:
         self.stopping = True
         with suppress(OSError):
             if self.frozen and self.running():
-                os.kill(self.pid, signal.SIGKILL)
+                self._child.kill()
             if self._control.intact():
                 self._control.shutdown(_socket.SHUT_WR)
-        _close_lifeline(self)
+        self._child.close_lifeline()
 
     def exited(self) -> bool:
         """Reap the agent if it has exited, and report whether it has."""
-        return _children.exited(self.pid)
-
-
-def _spawn() -> tuple[Socket, int]:
-    import subprocess
-
-    from . import _binary
-
-    command = [_binary.find(), "agent"]
-    ours, theirs = _sockets.pair()
-    stdio = theirs.detach()  # gevent's Popen runs the at-fork hooks, which would close a Socket
-    try:
-        # In its own session, the agent survives a SIGKILL for our group and releases the locks.
-        child = subprocess.Popen(command, stdin=stdio, stdout=stdio, start_new_session=True)
-    finally:
-        os.close(stdio)
-    # _children reaps the agent. Popen would warn that it outlives the interpreter, as it must.
-    child.returncode = 0
-    return ours, child.pid
-
-
-def _close_lifeline(process: Process) -> None:
-    descriptor, identity = _lifelines.pop(process, (-1, None))
-    if identity and identity == _sockets.identify(descriptor):
-        os.close(descriptor)
-
-
-def _after_fork() -> None:
-    for process in list(_lifelines):
-        _close_lifeline(process)
-
-
-if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=_after_fork)
+        return self._child.exited()

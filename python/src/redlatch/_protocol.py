@@ -12,6 +12,7 @@ from ._status import Holder, Status
 
 VERSION = 1
 FOREVER = -1  # the wait_ms that has no limit
+READ_SIZE = 65536
 
 Message = dict[str, Any]
 

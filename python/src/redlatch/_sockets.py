@@ -11,8 +11,8 @@ import sys
 import weakref
 from contextlib import suppress
 
-READ_SIZE = 65536
-SEND_FLAGS: int = getattr(_socket, "MSG_NOSIGNAL", 0)  # the program may not ignore SIGPIPE
+assert sys.platform != "win32"
+
 _SO_COOKIE = 57  # Linux
 
 

@@ -13,18 +13,12 @@ from abc import ABC, abstractmethod
 from types import FrameType
 from typing import Any, NoReturn, TypeVar
 
-from . import _clock, _threads
+from . import _clock, _platform, _threads
 
 T = TypeVar("T")
 
 CLEANUP_TIME = 3.0
 _INTERVAL = 0.05
-
-
-def kill() -> None:
-    """Kill this process. The agent does that first, unless it has exited or is frozen."""
-    os.kill(os.getpid(), signal.SIGKILL)
-    os._exit(128 + signal.SIGKILL)  # process 1 ignores its own SIGKILL
 
 
 def exit_from_thread(request: SystemExit) -> NoReturn:
@@ -79,20 +73,20 @@ class Interrupted(BaseException):
 class Interrupter(Stopper):
     """Raises Interrupted in a block on the main thread.
 
-    Only a real signal ends a blocking system call. SIGURG is rarely used and ignored by default.
+    Only a real signal ends a blocking system call.
     """
 
     def __init__(self) -> None:
+        number, self._send_signal = _platform.interrupt_signal()
         if threading.current_thread() is not threading.main_thread():
             raise ValueError("on_lost='interrupt' works only on the main thread: use a callback")
         if _uses_gevent():
             raise ValueError("on_lost='interrupt' does not work with gevent: use a callback")
-        self._thread = threading.get_ident()
         self.entered = False
-        handler = signal.getsignal(signal.SIGURG)
+        handler = signal.getsignal(number)
         if not isinstance(handler, _Handler):
             handler = _Handler(handler)
-            signal.signal(signal.SIGURG, handler)
+            signal.signal(number, handler)
         self._handler = handler
 
     def fire(self) -> None:
@@ -104,7 +98,7 @@ class Interrupter(Stopper):
         self._handler.lost.append(self)
         while not self.finished:
             if self.due():
-                signal.pthread_kill(self._thread, signal.SIGURG)
+                self._send_signal()
             _clock.sleep(_INTERVAL)
         self._handler.lost.remove(self)
 

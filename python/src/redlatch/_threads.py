@@ -7,13 +7,12 @@ The threads block signals. Otherwise one of them could receive a signal such as 
 handler would then wait until the main thread's system call returns.
 """
 
-import _signal  # type: ignore[import-not-found]  # a handler could raise in signal's wrappers
 import _thread
 import atexit
 import os
 from collections.abc import Callable
 
-from . import _clock
+from . import _clock, _platform
 
 _starting: set[object] = set()
 _exiting = False
@@ -38,20 +37,19 @@ def start(function: Callable[[], object]) -> bool:
     token = object()
     started = False
     starter = _thread.get_native_id()
-    previous = _signal.pthread_sigmask(_signal.SIG_BLOCK, ())
-    faults = {_signal.SIGSEGV, _signal.SIGBUS, _signal.SIGFPE, _signal.SIGILL}  # for faulthandler
-    added = _mask.added or frozenset(_signal.valid_signals() - previous - faults)
+    previous = _platform.block_signals(())
+    added = _mask.added or _platform.BLOCKABLE_SIGNALS - previous
     try:
         _starting.add(token)
         if not _exiting:
-            _signal.pthread_sigmask(_signal.SIG_BLOCK, added)  # the thread inherits the mask
+            _platform.block_signals(added)  # the thread inherits the mask
             _thread.start_new_thread(main, ())
             started = True
     except RuntimeError:  # the thread limit is reached, or the interpreter is shutting down
         pass
     finally:
         try:
-            _signal.pthread_sigmask(_signal.SIG_SETMASK, previous)  # runs pending handlers
+            _platform.set_signal_mask(previous)  # runs pending handlers
         finally:
             if not started:
                 _starting.discard(token)
@@ -60,7 +58,7 @@ def start(function: Callable[[], object]) -> bool:
 
 def unblock_signals() -> None:
     """Give this thread the program's signal mask, before it runs the program's code."""
-    _signal.pthread_sigmask(_signal.SIG_UNBLOCK, _mask.added)
+    _platform.unblock_signals(_mask.added)
 
 
 @atexit.register

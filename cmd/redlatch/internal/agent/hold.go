@@ -141,7 +141,7 @@ func (h *hold) grant(c call) *grant {
 	if limit := h.options.MaxHold; limit > 0 {
 		until = min(until, h.granted.Add(limit))
 	}
-	g := &grant{Fence: held.Fence(), ValidMS: max(until.Sub(c.received).Milliseconds(), 0), TTLMS: time.Duration(h.ttl.Load()).Milliseconds()}
+	g := &grant{Fence: held.Fence(), ValidMS: max((until.Sub(c.received) - clockStep).Milliseconds(), 0), TTLMS: time.Duration(h.ttl.Load()).Milliseconds()}
 	g.Digest = held.Digest()
 	g.Shared = h.options.Shared || h.options.Slots > 1
 	if h.once != nil {

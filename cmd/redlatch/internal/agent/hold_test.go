@@ -76,7 +76,7 @@ func TestValidityEndsWhenTheLossIsReported(t *testing.T) {
 			f.unlock(rival)
 			validity := f.receive(hold).validity()
 			f.call("check", `"hold":%d,"wait_ms":-1`, hold).fails("lost")
-			if lost := time.Since(sent).Truncate(time.Millisecond); lost != validity {
+			if lost := time.Since(sent).Truncate(time.Millisecond); lost != validity+clockStep {
 				t.Errorf("%s: lost after %v, but valid for %v", options, lost, validity)
 			}
 		})

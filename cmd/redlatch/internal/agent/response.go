@@ -27,6 +27,8 @@ type response struct {
 	Unconfigured bool   `json:"unconfigured,omitempty"`
 	Lifeline     bool   `json:"lifeline,omitempty"`
 
+	LifelineHandle uintptr `json:"lifeline_handle,omitempty"` // on Windows
+
 	First   bool   `json:"first,omitempty"`   // for mark
 	Cleared bool   `json:"cleared,omitempty"` // for reset
 	Status  any    `json:"status,omitempty"`  // for who

@@ -2,7 +2,7 @@ package agent
 
 import (
 	"context"
-	"net"
+	"os"
 	"sync"
 
 	"github.com/redlatch/redlatch/internal/jobstate"
@@ -34,6 +34,8 @@ type session struct {
 	holds   holdTable
 	flights flightGroup
 	looks   sync.Map // see look
+
+	lifeline *os.File // on Windows, it must stay open for the client to duplicate
 }
 
 // hello opens the store. It blocks the connection, so that later requests find the session.
@@ -41,8 +43,8 @@ func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
 	if !c.conn.isFirst || a.session.Load() != nil {
 		return invalidf("hello is allowed only once, on standard input")
 	}
-	if _, isSocket := c.conn.out.w.(*net.UnixConn); r.Lifeline && !isSocket {
-		return invalidf("lifeline requires standard output to be a Unix socket")
+	if r.Lifeline && !isSocket(c.conn.out.w) {
+		return invalidf("lifeline requires standard output to be a " + socketKind)
 	}
 	backend, err := a.cfg.Open(*r)
 	if err != nil {
@@ -50,8 +52,9 @@ func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
 	}
 	s := &session{Backend: backend, agent: a, records: jobstate.Of(backend.Locks)}
 	withLifeline := r.Lifeline && s.Lifeline != nil
+	var handle uintptr
 	if err = s.findClient(int(r.PID)); err == nil && withLifeline {
-		err = s.attachLifeline(c.conn.out)
+		handle, err = s.passLifeline(c.conn.out)
 	}
 	if err != nil {
 		_ = s.Locks.Close(ctx) // it holds no locks
@@ -67,7 +70,7 @@ func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
 	a.session.Store(s)
 	c.respond(response{
 		Protocol: protocolVersion, Version: a.cfg.Version, Store: s.Store, Namespace: s.Namespace,
-		Unconfigured: s.Unconfigured, Lifeline: withLifeline,
+		Unconfigured: s.Unconfigured, Lifeline: withLifeline, LifelineHandle: handle,
 	}, nil)
 	return nil
 }
@@ -87,12 +90,11 @@ func (s *session) findClient(pid int) error {
 	return nil
 }
 
-func (s *session) attachLifeline(out *outbox) error {
-	f, err := s.Lifeline()
-	if err == nil {
-		out.attach(f)
+func (s *session) passLifeline(out *outbox) (handle uintptr, err error) {
+	if s.lifeline, err = s.Lifeline(); err != nil {
+		return 0, err
 	}
-	return err
+	return passFile(out, s.lifeline), nil
 }
 
 type pingRequest struct{ header }

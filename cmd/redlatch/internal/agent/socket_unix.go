@@ -86,6 +86,19 @@ func (a *acceptor) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+const socketKind = "Unix socket"
+
+func isSocket(w io.Writer) bool {
+	_, ok := w.(*net.UnixConn)
+	return ok
+}
+
+// passFile attaches f to the next response, which needs no handle to identify it.
+func passFile(out *outbox, f *os.File) (handle uintptr) {
+	out.attach(f)
+	return 0
+}
+
 // writeWithFile writes data to a Unix socket and passes f with its first byte.
 func writeWithFile(w io.Writer, data []byte, f *os.File) error {
 	socket, ok := w.(*net.UnixConn)

@@ -52,7 +52,7 @@ and QUIT, so that the client keeps its locks while it shuts down.`,
 func serve(ctx context.Context, a *app.App) {
 	signal.Ignore(syscall.SIGPIPE)
 	if !console.IsTerminal(os.Stdin) {
-		signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
+		agent.IgnoreSignals()
 	}
 	if runtime.GOOS == "linux" {
 		// A process that adopts the agents of its children recognizes them by this name.

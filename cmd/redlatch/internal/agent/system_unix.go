@@ -1,0 +1,14 @@
+//go:build unix
+
+package agent
+
+import (
+	"os/signal"
+	"syscall"
+)
+
+// clockStep is how far a reading of the monotonic clock can lag.
+const clockStep = 0
+
+// IgnoreSignals keeps the agent running while a signal makes its client shut down.
+func IgnoreSignals() { signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) }

@@ -1,0 +1,23 @@
+"""Selects the code that depends on the operating system. Module _unix documents the interface."""
+
+import sys
+
+if sys.platform == "win32":
+    from . import _windows as system
+else:
+    from . import _unix as system
+
+Child = system.Child
+Socket = system.Socket
+SEND_FLAGS = system.SEND_FLAGS
+socket_pair = system.socket_pair
+
+now = system.now
+sleep = system.sleep
+
+BLOCKABLE_SIGNALS = system.BLOCKABLE_SIGNALS
+block_signals = system.block_signals
+unblock_signals = system.unblock_signals
+set_signal_mask = system.set_signal_mask
+interrupt_signal = system.interrupt_signal
+kill_self = system.kill_self
