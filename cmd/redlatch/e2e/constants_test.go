@@ -1,5 +1,3 @@
-//go:build unix
-
 package e2e
 
 // Scripts depend on these values, so the tests repeat them instead of importing them.

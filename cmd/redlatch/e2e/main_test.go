@@ -1,12 +1,9 @@
 //go:build unix
 
-// Package e2e tests the redlatch command from its command line, against real servers.
 package e2e
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"flag"
 	"fmt"
 	"log"
@@ -22,7 +19,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/cli"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
@@ -45,6 +41,7 @@ func TestMain(m *testing.M) {
 		}
 		return
 	}
+	playRole()
 	flag.Parse()
 	clearEnvironment()
 	servertest.DefaultParallel(8)
@@ -110,46 +107,12 @@ func resetIgnoredSignals() {
 	}()
 }
 
-// waitTimeout limits waits for another process.
-const waitTimeout = servertest.Patience
-
-// longTTL is a lease that does not expire during a test, even on a slow machine.
-const longTTL = "10m"
-
 // shortWait is a wait that is expected to time out. A store that takes longer to respond counts as
 // unavailable.
 const shortWait = "5"
 
 // timeoutMessage matches the messages for a store that did not respond in time.
 var timeoutMessage = regexp.MustCompile(`no response|timed out|i/o timeout`)
-
-// output is a buffer that can be read while a process writes to it.
-type output struct {
-	mu sync.Mutex
-	b  bytes.Buffer
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.b.String()
-}
-
-// proc is one invocation of redlatch.
-type proc struct {
-	t        *testing.T
-	cmd      *exec.Cmd // nil for an in-process invocation
-	args     []string
-	out, err output
-	ended    chan struct{}
-	exit     int // valid after exit
-}
 
 // environ returns a clean environment with the given additions.
 func environ(more ...string) []string {
@@ -214,94 +177,11 @@ func startInProcess(t *testing.T, store string, args []string) *proc {
 	return p
 }
 
-func startEnv(t *testing.T, env []string, args ...string) *proc {
-	t.Helper()
-	p := &proc{t: t, cmd: exec.Command(binary, args...), ended: make(chan struct{})}
-	p.cmd.Env = env
-	p.run()
-	return p
-}
-
-func (p *proc) run() {
-	t := p.t
-	t.Helper()
-	p.args = p.cmd.Args[1:]
-	p.cmd.Stdout, p.cmd.Stderr = &p.out, &p.err
-	p.cmd.WaitDelay = waitTimeout / 3 // descendants may keep the pipes open
-	if err := p.cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		defer close(p.ended)
-		_ = p.cmd.Wait() // the result is in ProcessState
-		p.exit = p.cmd.ProcessState.ExitCode()
-	}()
-	t.Cleanup(func() {
-		_ = p.cmd.Process.Signal(syscall.SIGTERM)
-		select {
-		case <-p.ended:
-		case <-time.After(waitTimeout):
-			_ = p.cmd.Process.Kill()
-			t.Errorf("%q did not exit after being signaled", p.args)
-		}
-	})
-}
-
-// code waits for the process to exit and returns its exit code.
-func (p *proc) code() int {
-	p.t.Helper()
-	select {
-	case <-p.ended:
-	case <-time.After(2 * waitTimeout): // a lease may have to expire first
-		p.t.Fatalf("%q still runs; stdout %q, stderr %q", p.args, p.out.String(), p.err.String())
-	}
-	return p.exit
-}
-
-// want waits for the process to exit and checks its exit code.
-func (p *proc) want(code int) *proc {
-	p.t.Helper()
-	if got := p.code(); got != code {
-		p.t.Errorf("%q: exit code %d, want %d; stdout %q, stderr %q", p.args, got, code, p.out.String(), p.err.String())
-	}
-	return p
-}
-
-// waitFor waits until the process has printed the text.
-func (p *proc) waitFor(o *output, text string) *proc {
-	p.t.Helper()
-	servertest.Eventually(p.t, waitTimeout, fmt.Sprintf("%q from %q", text, p.args), func() bool {
-		return strings.Contains(o.String(), text)
-	})
-	return p
-}
-
 func (p *proc) signal(sig os.Signal) {
 	p.t.Helper()
 	if err := servertest.Signal(p.cmd.Process, sig); err != nil {
 		p.t.Fatal(err)
 	}
-}
-
-// wantContains fails unless text contains every part.
-func wantContains(t *testing.T, text string, parts ...string) {
-	t.Helper()
-	for _, part := range parts {
-		if !strings.Contains(text, part) {
-			t.Errorf("%q is not in %q", part, text)
-		}
-	}
-}
-
-// document parses the last line of a text as JSON.
-func document(t *testing.T, text string) map[string]any {
-	t.Helper()
-	lines := strings.Split(strings.TrimSpace(text), "\n")
-	var doc map[string]any
-	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &doc); err != nil {
-		t.Fatalf("%v in %q", err, text)
-	}
-	return doc
 }
 
 // groupGone reports whether a process group is empty except for zombies.

@@ -1,5 +1,3 @@
-//go:build unix
-
 // Package servertest runs real servers for tests and verification commands, each on a free loopback
 // port with its own directory. Servers can be paused, killed and restarted. For network faults, see
 // [Link] and package relay.
