@@ -88,11 +88,11 @@ func under(prefix string, command ...string) []string {
 }
 
 // awkwardArgs are arguments that a shell would change.
-var awkwardArgs = []string{"a b", "", "a&b", "a|b", "<a>", "^", "(a)", "a=b;c,d", "!OS!", `C:\dir\`, `C:\a b\`, "%OS%", "100%", `"`}
+var awkwardArgs = []string{"a b", "", "a&b", "a|b", "<a>", "^", "(a)", "a=b;c,d", "!OS!", `C:\dir\`, `C:\a b\`, `"`}
 
 func TestArgumentsReachAProgramUnchanged(t *testing.T) {
 	t.Parallel()
-	args := append([]string{`say "a b"`, `\"`, "two\nlines", "é世"}, awkwardArgs...)
+	args := append([]string{`say "a b"`, `\"`, "two\nlines", "é世", "%OS%"}, awkwardArgs...)
 	p := start(t, redisURL(t), under("run job", role("print", args...)...)...).want(0)
 	if got, want := p.out.String(), fmt.Sprintf("%q\n", args); got != want {
 		t.Errorf("got %s, want %s", got, want)

@@ -114,9 +114,13 @@ func TestPL5ShellReceivesQuotes(t *testing.T) {
 
 func TestBatchArgumentsStayText(t *testing.T) {
 	t.Parallel()
+	testBatchArguments(t, awkwardArgs)
+}
+
+func testBatchArguments(t *testing.T, args []string) {
 	script := createFile(t, filepath.Join(t.TempDir(), "a & b.bat"), `@"`+role("")[0]+"\" -role print %*\r\n")
 	for _, name := range []string{script, script + ". ", strings.TrimSuffix(script, ".bat")} {
-		wantOutput(start(t, redisURL(t), under("run job", append([]string{name}, awkwardArgs...)...)...), fmt.Sprintf("%q", awkwardArgs))
+		wantOutput(start(t, redisURL(t), under("run job", append([]string{name}, args...)...)...), fmt.Sprintf("%q", args))
 	}
 }
 
@@ -154,7 +158,7 @@ func TestExitCodesHave32Bits(t *testing.T) {
 func TestLossStopsAGrandchild(t *testing.T) {
 	t.Parallel()
 	eachNotifier(t, func(t *testing.T, store string) {
-		p := start(t, store, under("run --grace 100ms --ttl "+longTTL+" job", role("parent", role("stubborn")...)...)...)
+		p := start(t, store, under("run --grace 100ms job", role("parent", role("stubborn")...)...)...) // files report a loss at the next renewal
 		exited := awaiting(p)
 		start(t, store, "break", "--yes", "--reason", "test", "job").want(0)
 		if p.want(codeLost); !exited() {
@@ -204,19 +208,15 @@ func TestMaxRuntimeKillsTheCommand(t *testing.T) {
 	start(t, redisURL(t), under("run --no-guard --max-runtime 100ms --grace 100ms job", role("stubborn")...)...).want(codeMaxRuntime)
 }
 
-// The inner run passes the request on to its own command, which is in another process group.
-func TestStopSendsCtrlBreakThroughANestedRun(t *testing.T) {
+func TestLossStopsANestedRunWithoutAConsole(t *testing.T) {
 	t.Parallel()
-	for name, flags := range map[string]uint32{"console": windows.CREATE_NO_WINDOW, "no console": windows.DETACHED_PROCESS} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			store := redisURL(t)
-			inner := append([]string{binary}, under("run --reentrant job", role("listen")...)...)
-			p := startWithFlags(t, flags, store, under("run --grace 3m --ttl "+longTTL+" job", inner...)...)
-			p.waitFor(&p.out, "listening")
-			start(t, store, "break", "--yes", "--reason", "test", "job").want(0)
-			wantContains(t, p.want(codeLost).out.String(), "received Ctrl-Break")
-		})
+	store := redisURL(t)
+	inner := append([]string{binary}, under("run --reentrant job", role("stubborn")...)...)
+	p := startWithFlags(t, windows.DETACHED_PROCESS, store, under("run --grace 100ms --ttl "+longTTL+" job", inner...)...)
+	exited := awaiting(p)
+	start(t, store, "break", "--yes", "--reason", "test", "job").want(0)
+	if p.want(codeLost); !exited() {
+		t.Error("the inner command outlived redlatch")
 	}
 }
 

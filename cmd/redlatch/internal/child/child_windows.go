@@ -17,12 +17,12 @@ import (
 
 // Child is a started command. A job object contains it and all its descendants.
 type Child struct {
-	job       job
-	interrupt windows.Handle // see launchOrders
-	launcher  *exec.Cmd
-	pid       int
-	exited    chan struct{}
-	code      int // valid once exited is closed
+	job      job
+	requests *os.File // see launcherArg
+	launcher *exec.Cmd
+	pid      int
+	exited   chan struct{}
+	code     int // valid once exited is closed
 }
 
 // HasGuard reports whether this platform supports the guard.
@@ -74,51 +74,69 @@ func launchError(name string, errno syscall.Errno, err error) error {
 	return startError(name, errno)
 }
 
-// launch starts the launcher and waits for its report.
+// launch starts the command through the launcher.
 func (c *Child) launch(cmd Command, program, line string) (report launchReport, err error) {
-	self, err := Executable()
-	if err != nil {
-		return report, err
-	}
 	if c.job, err = newJob(); err != nil {
 		return report, err
 	}
-	if c.interrupt, err = windows.CreateEvent(nil, 0, 0, nil); err != nil {
-		return report, err
-	}
-	r, w, err := os.Pipe()
+	reports, err := c.startLauncher(cmd, program, line)
 	if err != nil {
 		return report, err
 	}
-	defer r.Close()
-	defer w.Close()
-	o := launchOrders{job: c.job, report: windows.Handle(w.Fd()), interrupt: c.interrupt, ctrlC: process.CtrlCEnabled()}
-	handles := []windows.Handle{windows.Handle(o.job), o.report, o.interrupt}
-	if cmd.Guard != nil && cmd.Guard.Keep != nil {
-		o.keep = windows.Handle(cmd.Guard.Keep.Fd())
-		handles = append(handles, o.keep)
+	defer reports.Close()
+	// Once the launcher is running, any console host that it needs has started outside the job.
+	if err := binary.Read(reports, binary.LittleEndian, &report); err != nil {
+		return report, err
 	}
+	if err := c.job.add(c.launcher.Process); err != nil {
+		return report, err
+	}
+	c.request()
+	err = binary.Read(reports, binary.LittleEndian, &report)
+	return report, err
+}
+
+// startLauncher starts the launcher and returns the pipe for its reports.
+func (c *Child) startLauncher(cmd Command, program, line string) (reports *os.File, err error) {
+	self, err := Executable()
+	if err != nil {
+		return nil, err
+	}
+	var in, out *os.File // the launcher's ends
+	if in, c.requests, err = os.Pipe(); err != nil {
+		return nil, err
+	}
+	defer in.Close()
+	if reports, out, err = os.Pipe(); err != nil {
+		return nil, err
+	}
+	defer out.Close()
 	attr := &syscall.SysProcAttr{CreationFlags: windows.CREATE_NEW_PROCESS_GROUP}
 	if _, err := windows.GetConsoleCP(); err != nil { // there is no console to share
 		attr.CreationFlags |= windows.CREATE_NO_WINDOW
 	}
-	for _, h := range handles {
-		if err := windows.SetHandleInformation(h, windows.HANDLE_FLAG_INHERIT, windows.HANDLE_FLAG_INHERIT); err != nil {
-			return report, err
-		}
-		attr.AdditionalInheritedHandles = append(attr.AdditionalInheritedHandles, syscall.Handle(h))
+	pass := func(f *os.File) syscall.Handle {
+		h := syscall.Handle(f.Fd())
+		_ = syscall.SetHandleInformation(h, syscall.HANDLE_FLAG_INHERIT, syscall.HANDLE_FLAG_INHERIT) // or Start fails
+		attr.AdditionalInheritedHandles = append(attr.AdditionalInheritedHandles, h)
+		return h
+	}
+	o := launchOrders{requests: pass(in), reports: pass(out), ctrlC: process.CtrlCEnabled()}
+	if cmd.Guard != nil && cmd.Guard.Keep != nil {
+		o.keep = pass(cmd.Guard.Keep)
 	}
 	launcher := exec.Command(self, o.args(program, line)...)
 	launcher.Env, launcher.SysProcAttr = cmd.Env, attr
 	launcher.Stdin, launcher.Stdout, launcher.Stderr = cmp.Or(cmd.In, os.Stdin), cmp.Or(cmd.Out, os.Stdout), cmp.Or(cmd.Err, os.Stderr)
 	if err := launcher.Start(); err != nil {
-		return report, err
+		_ = reports.Close()
+		return nil, err
 	}
 	c.launcher = launcher
-	_ = w.Close() // otherwise the launcher's exit would not cause EOF
-	err = binary.Read(r, binary.LittleEndian, &report)
-	return report, err
+	return reports, nil
 }
+
+func (c *Child) request() { _, _ = c.requests.Write([]byte{0}) } // fails if the launcher was killed
 
 // PID returns the command's process ID.
 func (c *Child) PID() int { return c.pid }
@@ -133,7 +151,7 @@ func (c *Child) Code() (code int, signal string) { return c.code, "" }
 // already sent to all its processes.
 func (c *Child) Signal(sig os.Signal) {
 	if sig != os.Interrupt {
-		_ = windows.SetEvent(c.interrupt)
+		c.request()
 	}
 }
 
@@ -172,8 +190,8 @@ func (c *Child) Extend()                    {}
 func (c *Child) Close() {
 	c.job.kill()
 	c.job.close()
+	_ = c.requests.Close() // ends a launcher that is not yet in the job
 	if c.launcher != nil {
 		_ = c.launcher.Wait()
 	}
-	_ = windows.CloseHandle(c.interrupt)
 }

@@ -1,6 +1,7 @@
 package child
 
 import (
+	"cmp"
 	"os"
 	"runtime"
 	"syscall"
@@ -9,8 +10,8 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-// A job is a job object. The descendants of a member are members too, and cannot break away. Windows
-// kills them all when the last handle is closed, even if that is because its process was killed.
+// A job is a job object. The descendants of a member are members too, and cannot break away. Only
+// this process has its handle, so Windows kills them all if this process is killed.
 type job windows.Handle
 
 func newJob() (job, error) {
@@ -31,9 +32,10 @@ func newJob() (job, error) {
 	return job(h), nil
 }
 
-// join adds this process to the job, which becomes nested in any job that the process is already in.
-func (j job) join() error {
-	return os.NewSyscallError("AssignProcessToJobObject", windows.AssignProcessToJobObject(windows.Handle(j), windows.CurrentProcess()))
+// add adds p to the job, which becomes nested in any job that p is already in.
+func (j job) add(p *os.Process) (err error) {
+	released := p.WithHandle(func(h uintptr) { err = windows.AssignProcessToJobObject(windows.Handle(j), windows.Handle(h)) })
+	return cmp.Or(released, os.NewSyscallError("AssignProcessToJobObject", err))
 }
 
 // hasOthers reports whether the job has a member other than pid. It reports true if it cannot tell.

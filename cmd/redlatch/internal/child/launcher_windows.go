@@ -4,9 +4,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/windows"
 
@@ -19,15 +21,17 @@ import (
 // starts with Ctrl-C disabled, which only its members can undo. So the launcher leads the group,
 // enables Ctrl-C for the command to inherit, and stays to send Ctrl-Break. It is in the command's
 // job and ends with it.
+//
+// The launcher reports once when it is running. It then waits for a byte, which tells it that it is
+// in the job, starts the command and reports again. Each later byte requests Ctrl-Break. If redlatch
+// dies before the job applies, the launcher reads EOF and starts nothing.
 const launcherArg = "--internal-launcher"
 
 // launchOrders configures the launcher, which inherits the handles.
 type launchOrders struct {
-	job       job
-	report    windows.Handle // a pipe for the launchReport
-	interrupt windows.Handle // an event that requests Ctrl-Break
-	keep      windows.Handle // see Orders.Keep; 0 if there is none
-	ctrlC     bool           // enable Ctrl-C
+	requests, reports syscall.Handle // pipes
+	keep              syscall.Handle // see Orders.Keep; 0 if there is none
+	ctrlC             bool           // enable Ctrl-C
 }
 
 // launchReport is the result of starting the command.
@@ -38,44 +42,40 @@ func init() {
 		return
 	}
 	var o launchOrders
-	_, err := fmt.Sscan(os.Args[2], &o.job, &o.report, &o.interrupt, &o.keep, &o.ctrlC)
-	if err == nil {
-		err = o.launch(os.Args[3], os.Args[4])
+	if _, err := fmt.Sscan(os.Args[2], &o.requests, &o.reports, &o.keep, &o.ctrlC); err == nil {
+		o.launch(os.Args[3], os.Args[4])
 	}
-	fmt.Fprintln(os.Stderr, "redlatch:", err)
 	os.Exit(CodeCannotRun)
 }
 
 // args returns the launcher's arguments.
 func (o launchOrders) args(program, line string) []string {
-	return []string{launcherArg, fmt.Sprint(o.job, o.report, o.interrupt, o.keep, o.ctrlC), program, line}
+	return []string{launcherArg, fmt.Sprint(o.requests, o.reports, o.keep, o.ctrlC), program, line}
 }
 
-// launch starts the command in the job. It returns only on failure.
-func (o launchOrders) launch(program, line string) error {
+// launch runs the launcher. It returns only if it has started nothing.
+func (o launchOrders) launch(program, line string) {
 	signal.Notify(make(chan os.Signal, 1), os.Interrupt) // survive Ctrl-C and Ctrl-Break
-	if err := o.job.join(); err != nil {
-		return err
-	}
-	o.job.close() // if redlatch has died, this was the last handle and the launcher ends here
 	if o.ctrlC {
 		process.EnableCtrlC()
 	}
-	attr := &syscall.ProcAttr{
+	requests, reports := os.NewFile(uintptr(o.requests), "requests"), os.NewFile(uintptr(o.reports), "reports")
+	requested := func() bool {
+		n, _ := requests.Read(make([]byte, 1))
+		return n == 1
+	}
+	if binary.Write(reports, binary.LittleEndian, launchReport{}) != nil || !requested() {
+		return
+	}
+	pid, _, err := syscall.StartProcess(program, nil, &syscall.ProcAttr{ // the open handle reserves the ID
 		Env:   os.Environ(),
 		Files: []uintptr{uintptr(syscall.Stdin), uintptr(syscall.Stdout), uintptr(syscall.Stderr)},
-		Sys:   &syscall.SysProcAttr{CmdLine: line, AdditionalInheritedHandles: []syscall.Handle{syscall.Handle(o.keep)}},
+		Sys:   &syscall.SysProcAttr{CmdLine: line, AdditionalInheritedHandles: []syscall.Handle{o.keep}},
+	})
+	errno, _ := errors.AsType[syscall.Errno](err)
+	_ = binary.Write(reports, binary.LittleEndian, launchReport{uint32(pid), uint32(errno)})
+	for requested() {
+		_ = windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, windows.GetCurrentProcessId()) // Kill follows
 	}
-	pid, _, err := syscall.StartProcess(program, nil, attr) // the open handle keeps the ID from being reused
-	errno, ok := errors.AsType[syscall.Errno](err)
-	if err != nil && !ok {
-		return err
-	}
-	err = binary.Write(os.NewFile(uintptr(o.report), "report"), binary.LittleEndian, launchReport{uint32(pid), uint32(errno)})
-	for err == nil {
-		if _, err = windows.WaitForSingleObject(o.interrupt, windows.INFINITE); err == nil {
-			_ = windows.GenerateConsoleCtrlEvent(windows.CTRL_BREAK_EVENT, windows.GetCurrentProcessId()) // Kill follows
-		}
-	}
-	return err
+	time.Sleep(math.MaxInt64) // keeps Orders.Keep open until the job is killed
 }
