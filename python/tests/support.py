@@ -36,7 +36,7 @@ def until(condition: Callable[[], object]) -> None:
 
 def command(*args: str) -> str:
     """Run the redlatch command and return its output."""
-    return subprocess.check_output([os.environ["REDLATCH_BIN"], *args], text=True)
+    return subprocess.check_output([os.environ["REDLATCH_BIN"], *args], encoding="utf-8")
 
 
 def is_held(name: str) -> bool:

@@ -15,7 +15,7 @@ def test_override_is_made_absolute(binary, monkeypatch):
     assert _binary.find() == binary
 
 
-@pytest.mark.parametrize("path", ["missing", ".", "text"])
+@pytest.mark.parametrize("path", ["missing", ".", pytest.param("text", marks=pytest.mark.unix)])
 def test_invalid_override_is_rejected(path, monkeypatch, tmp_path):
     (tmp_path / "text").touch()
     monkeypatch.setenv("REDLATCH_BIN", str(tmp_path / path))
@@ -30,7 +30,7 @@ def test_unsupported_platform_is_rejected(monkeypatch):
 
 
 def test_module_runs_the_command():
-    args = [sys.executable, "-m", "redlatch", "run", "job", "--", "sh", "-c", "echo hi; exit 7"]
+    args = [sys.executable, "-m", "redlatch", "run", "job", "-c", "echo hi&& exit 7"]
     result = subprocess.run(args, capture_output=True, text=True)
     assert (result.returncode, result.stdout) == (7, "hi\n")
 
@@ -42,6 +42,7 @@ def test_module_reports_a_missing_command(monkeypatch, tmp_path):
     assert result.stderr.startswith("redlatch: REDLATCH_BIN")
 
 
+@pytest.mark.unix
 def test_missing_execute_permission_is_named(monkeypatch, tmp_path):
     (tmp_path / "redlatch").touch()
     monkeypatch.delenv("REDLATCH_BIN")

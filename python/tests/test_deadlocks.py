@@ -202,7 +202,8 @@ def test_lock_of_an_enclosing_run_is_refused(tmp_path) -> None:
 
 
 def test_ended_run_does_not_prevent_a_wait(monkeypatch: pytest.MonkeyPatch) -> None:
-    for line in command("run", "x", "--", "env").splitlines():
+    env = "import os; print(*(f'{k}={v}' for k, v in os.environ.items()), sep=chr(10))"
+    for line in command("run", "x", "--", sys.executable, "-Xutf8", "-c", env).splitlines():
         if line.startswith("REDLATCH_"):
             monkeypatch.setenv(*line.split("=", 1))
     with ThreadPoolExecutor() as pool, redlatch.lock("x"):

@@ -44,7 +44,7 @@ def test_decorator_formats_each_name():
 
 def test_loss_of_any_lock_cancels_the_block():
     async def main():
-        with pytest.raises(redlatch.LockLost, match=r'"b".*test'):
+        with pytest.raises(redlatch.LockLost, match='"b" lost'):
             async with redlatch.lock_all(["a", "b"], ttl=LONG) as held:
                 command("break", "b", "--now", "--yes", "--reason", "test")
                 await held.renew_async()

@@ -10,7 +10,7 @@ import pytest
 
 import redlatch
 from children import Start
-from support import KILLED, LONG, assert_released, lose
+from support import KILLED, LONG, WINDOWS, assert_released, lose
 
 
 def test_swallowed_cancellations_are_repeated_and_cleanup_completes(
@@ -202,7 +202,9 @@ def test_cancellation_in_a_generators_consumer_names_the_lock() -> None:
     asyncio.run(main())
 
 
-@pytest.mark.parametrize(("argument", "status"), [("", 0), ("3", 3), ("'lost'", 1)])
+@pytest.mark.parametrize(
+    ("argument", "status"), [("", 0), ("3", 3), ("'lost'", 1), ("515", 515 if WINDOWS else 3)]
+)
 def test_exit_in_a_callback_ends_the_process(start: Start, argument: str, status: int) -> None:
     child = start(f"""
         print("buffered")

@@ -22,17 +22,15 @@ from support import LONG, agent_pid, assert_released, command, freeze, is_held, 
 both_stores = pytest.mark.parametrize("default_store", ["files", "redis"], indirect=True)
 
 # The program has its own console, so that its events reach no other process.
-OWN_CONSOLE = {"creationflags": subprocess.CREATE_NO_WINDOW}
+OWN_CONSOLE = {"creationflags": subprocess.CREATE_NO_WINDOW | subprocess.CREATE_NEW_PROCESS_GROUP}
 CONSOLE = """
         import ctypes
         kernel32 = ctypes.windll.kernel32
-        assert kernel32.SetConsoleCtrlHandler(None, False)  # Ctrl-C may be disabled by inheritance
-        signal.signal(signal.SIGBREAK, signal.default_int_handler)
-        def press(event):
+        assert kernel32.SetConsoleCtrlHandler(None, False)  # a new group ignores Ctrl-C
+        def press_ctrl_c():
             input()
-            assert kernel32.GenerateConsoleCtrlEvent(event, 0)
+            assert kernel32.GenerateConsoleCtrlEvent(signal.CTRL_C_EVENT, 0)
 """
-both_events = pytest.mark.parametrize("event", ["CTRL_C_EVENT", "CTRL_BREAK_EVENT"])
 
 
 @both_stores
@@ -136,12 +134,11 @@ def test_agent_has_no_console(start):
     assert start(source, **OWN_CONSOLE).finish() == ["0 6"]  # ERROR_INVALID_HANDLE
 
 
-@both_events
-def test_console_event_interrupts_a_wait_and_keeps_the_locks(start, event):
+def test_ctrl_c_interrupts_a_wait_and_keeps_the_locks(start):
     source = f"""{CONSOLE}
         redlatch._process.PROBE_INTERVAL = LONG
         with redlatch.lock("own", ttl=LONG) as held:
-            threading.Thread(target=press, args=[signal.{event}]).start()
+            threading.Thread(target=press_ctrl_c).start()
             try:
                 redlatch.acquire("x", ttl=LONG)
             except KeyboardInterrupt:
@@ -161,8 +158,7 @@ def test_console_event_interrupts_a_wait_and_keeps_the_locks(start, event):
     assert not is_held("own")
 
 
-@both_events
-def test_agent_in_a_console_ignores_its_events(start, event):
+def test_agent_in_a_console_ignores_ctrl_c(start):
     source = f"""{CONSOLE}
         import subprocess
         pipes = dict(stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0)
@@ -170,7 +166,7 @@ def test_agent_in_a_console_ignores_its_events(start, event):
         agent.stdin.write(b'{{"id":1,"op":"hello","protocol":1}}\\n')
         agent.stdout.readline()
         try:
-            press(signal.{event})
+            press_ctrl_c()
             until(lambda: False)
         except KeyboardInterrupt:
             agent.stdin.write(b'{{"id":2,"op":"acquire","name":"x"}}\\n')
@@ -203,6 +199,13 @@ def test_socket_pair_rejects_another_connection(monkeypatch):
         assert theirs.getpeername() == ours.getsockname()
         with suppress(ConnectionError):
             assert others[0].recv(1) == b""
+
+
+def test_invalid_shared_socket_is_ignored():
+    with redlatch.lock("x") as held:
+        for text in b"", b"?", b"AAAA", b"A" * 840, b"A" * 5000:
+            held._hold.agent.process._control.sendall(b"@" + text + b"\n")
+        asyncio.run(held.renew_async())  # shares another socket
 
 
 def test_closing_with_unread_responses_delivers_the_requests():

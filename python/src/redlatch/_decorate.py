@@ -14,7 +14,9 @@ from typing import Any
 from . import _validate
 from ._claim import Claim
 
-_ADDRESS = re.compile(r"<.* at 0x[0-9a-f]+\b.*>")  # as in the default repr
+# As in the default repr. Windows prints every digit of a pointer, in upper case.
+_POINTER_DIGITS = len(f"{sys.maxsize:x}")
+_ADDRESS = re.compile(rf"<.* at 0x([0-9a-f]+|[0-9A-F]{{{_POINTER_DIGITS}}})\b.*>")
 
 
 def decorate(

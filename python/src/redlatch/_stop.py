@@ -32,7 +32,8 @@ def exit_from_thread(request: SystemExit) -> NoReturn:
         for stream in sys.stdout, sys.stderr:
             stream.flush()
     finally:
-        os._exit(code & 0xFF if isinstance(code, int) else int(code is not None))
+        status = code if isinstance(code, int) else int(code is not None)
+        os._exit((status + 2**31) % 2**32 - 2**31)  # a C int, of which Windows keeps every bit
 
 
 def _uses_gevent() -> bool:
