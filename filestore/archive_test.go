@@ -34,17 +34,6 @@ func openWithArchive(t *testing.T, dir, disk string, m *machine) *Store {
 	return s
 }
 
-// sealName acquires and seals a name, and returns the fence. unseal can remove the seal.
-func sealName(t *testing.T, s *Store, name string, d time.Duration) uint64 {
-	t.Helper()
-	c := claim(d)
-	st := join(t, s, name, c)
-	if left := leave(t, s, name, c.ID, lease.Seal{For: d, Value: "done", Victim: c.ID}); left.State != lease.Held {
-		t.Fatalf("%s was not held: %+v", name, left)
-	}
-	return st.Ticket
-}
-
 func unseal(t *testing.T, s *Store, name string) {
 	t.Helper()
 	q, err := s.Inspect(t.Context(), name)

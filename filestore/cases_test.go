@@ -1,4 +1,4 @@
-//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows
 
 package filestore
 
@@ -6,12 +6,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -28,55 +25,6 @@ import (
 //	FL-07  networks, full and read-only disks, no Ctrl-C TestFL07…, also in disk_linux_test.go and hostile_linux_test.go;
 //	                                                     overlay and tmpfs are allowed; see remoteTypes
 //	FL-08  two handles in one process                    TestFL08…
-
-func init() { roles["daemon"] = daemon }
-
-// daemon acquires a lock and starts a process that outlives it.
-func daemon(dir string) error {
-	s, err := New(dir, Options{})
-	if err != nil {
-		return err
-	}
-	st, err := acquire(context.Background(), s, "n", claim(time.Hour))
-	if err != nil {
-		return err
-	}
-	cmd := exec.Command("sleep", "60")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	fmt.Println("held", st.Ticket)
-	fmt.Println("daemon", cmd.Process.Pid)
-	_, _ = io.Copy(io.Discard, os.Stdin)
-	return nil
-}
-
-func TestFL01DaemonDoesNotKeepTheLock(t *testing.T) {
-	dir := t.TempDir()
-	s := newStore(t, dir)
-	for _, how := range []string{"killed", "ended"} {
-		p := start(t, "daemon", dir)
-		p.expect(t, "held")
-		pid := int(p.expect(t, "daemon"))
-		t.Cleanup(func() { _ = syscall.Kill(pid, syscall.SIGKILL) })
-		if how == "killed" {
-			p.kill()
-		} else {
-			p.in.Close()
-			_ = p.Wait()
-		}
-		if err := syscall.Kill(pid, 0); err != nil {
-			t.Fatalf("%s: the daemon is not running: %v", how, err)
-		}
-		c := claim(time.Minute)
-		c.NoWait = true
-		if st := join(t, s, "n", c); st.State != lease.Held {
-			t.Errorf("%s: the next claim is %v", how, st.State)
-		}
-		leave(t, s, "n", c.ID, lease.Seal{})
-	}
-}
 
 // The child is the same program, uses the same directory, closes and exits.
 func TestFL02ChildStoreDoesNotReleaseParentLock(t *testing.T) {
@@ -175,6 +123,7 @@ func TestFL05ProcessIDsAreIgnored(t *testing.T) {
 	c := claim(time.Hour)
 	c.NoWait = true
 	join(t, holder, "n", claim(time.Hour))
+	quiet(s, holder)
 	file := filepath.Join(dir, aliveDir, holder.self.id)
 	for _, text := range []string{"pid 999999999\n", "pid 1\n", "", fmt.Sprintf("pid %d\n", os.Getpid())} {
 		must(t, os.WriteFile(file, []byte(text), 0o600)) // the same file, still locked
@@ -215,6 +164,7 @@ func TestFL08ClosingOtherDescriptorKeepsLock(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	join(t, a, "n", claim(time.Hour))
+	quiet(a, b)
 	for _, file := range []string{filepath.Join(aliveDir, a.self.id), a.shardOf("n").file, filepath.Join(namesDir, "n"), bootFile} {
 		for _, flag := range []int{os.O_RDONLY, os.O_RDWR} {
 			f, err := os.OpenFile(filepath.Join(dir, file), flag, 0)

@@ -1,23 +1,23 @@
-//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows
 
-package filestore_test
+package filestore
 
 import (
 	"testing"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/drivertest"
-	"github.com/redlatch/redlatch/filestore"
 )
 
 func TestConformance(t *testing.T) {
-	drivertest.Run(t, "filestore", func(t *testing.T) func() driver.Store {
+	drivertest.Run(t, conformanceName, func(t *testing.T) func() driver.Store {
 		dir := t.TempDir()
 		return func() driver.Store {
-			s, err := filestore.New(dir, filestore.Options{})
+			s, err := New(dir, Options{})
 			if err != nil {
 				t.Fatal(err)
 			}
+			closeAtEnd(t, s)
 			return s
 		}
 	})

@@ -1,4 +1,4 @@
-//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows
 
 package filestore
 
@@ -112,11 +112,11 @@ func TestDetachedClaimEndsInSuspend(t *testing.T) {
 func TestHostClocks(t *testing.T) {
 	h := thisHost()
 	before := h.uptime()
-	time.Sleep(time.Millisecond)
+	eventually(t, "the clock to advance", func() bool { return h.uptime() != before })
 	if after := h.uptime(); after <= before || after > before+time.Minute {
 		t.Errorf("uptime %v after %v", after, before)
 	}
-	if h.boot == "" && runtime.GOOS == "linux" {
+	if h.boot == "" && (runtime.GOOS == "linux" || runtime.GOOS == "windows") {
 		t.Error("no boot ID")
 	}
 }

@@ -53,12 +53,21 @@
 // A new record replaces the old one only when it is complete, and a corrupt record blocks its lock.
 // If the directory is removed or moved, its locks are lost, and every Store continues in a new one.
 //
+// # Windows
+//
+// Shards are locked with LockFileEx. A Store is alive while its liveness file is open for writing,
+// which lasts as long as any duplicate of the handle. Access control lists take the place of modes:
+// New creates directories for the user alone, and trusts SYSTEM and administrators as it does root.
+//
+// There are no notifications. Waiters poll at least every 20ms, and a holder learns of a break at its
+// next renewal. If another program has a file open, a call waits a few seconds for it and then fails.
+//
 // # Limits
 //
 // Mutual exclusion applies to one host only. New rejects file systems that other hosts may share,
-// where it can detect them (by type on Linux, by MNT_LOCAL on macOS and FreeBSD), and directories
-// that are in use under another boot ID. On an overlay file system, locks apply only within the
-// container. Deleting files in the directory breaks held locks.
+// where it can detect them (by type on Linux, by MNT_LOCAL on macOS and FreeBSD, and network drives on
+// Windows), and directories that are in use under another boot ID. On an overlay file system, locks
+// apply only within the container. Deleting files in the directory breaks held locks.
 //
 // # Directory layout
 //

@@ -1,3 +1,5 @@
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows
+
 package filestore
 
 import (
@@ -8,17 +10,10 @@ import (
 )
 
 // awkward lists names that file systems conflate or treat specially.
-var awkward = []string{"a", "A", ".", "..", "-", "~", "%2f", "%2F", "\\", ":", "*", "é", "e\u0301", "ß", "ss", "K", "\u212a", "日本", "con", "NUL", "~lock-00", "names"}
+var awkward = []string{"a", "A", ".", "..", "-", "~", "%2f", "%2F", "\\", ":", "*", "é", "e\u0301", "ß", "ss", "K", "\u212a", "日本", "con", "NUL", "nul", "aux.txt", "com1", "lpt0.a.b", "conin$", "com¹", "%6eul", "a.", "a:b", "longer-than-8.3", "longer~1.3", "~lock-00", "names"}
 
 func TestAwkwardNamesOnDisk(t *testing.T) {
-	if errUnsupported != nil {
-		return
-	}
-	s, err := New(t.TempDir(), Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer s.Close()
+	s := newStore(t, t.TempDir())
 	want := 0
 	for _, name := range append(awkward, strings.Repeat("ä", lease.MaxName/2), strings.Repeat("a", lease.MaxName)) {
 		if lease.CheckName(name) != nil {

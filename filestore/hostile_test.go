@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	stored "github.com/redlatch/redlatch/internal/record"
 	"github.com/redlatch/redlatch/lease"
@@ -52,46 +51,6 @@ func chown(t *testing.T, path string, uid, gid int) error {
 		t.Cleanup(func() { owners.Delete(path) })
 	}
 	return err
-}
-
-// within fails the test if f hangs.
-func within(t *testing.T, what string, f func()) {
-	t.Helper()
-	done := make(chan struct{})
-	go func() { defer close(done); f() }()
-	select {
-	case <-done:
-	case <-time.After(20 * time.Second):
-		t.Fatalf("%s: timed out", what)
-	}
-}
-
-func denied(t *testing.T, what string, err error, words ...string) {
-	t.Helper()
-	var fault *driver.Fault
-	if !errors.As(err, &fault) || fault.Kind != driver.Denied {
-		t.Errorf("%s: %v, want a fault of kind Denied", what, err)
-		return
-	}
-	for _, word := range words {
-		if !strings.Contains(err.Error(), word) {
-			t.Errorf("%s: error %q does not contain %q", what, err, word)
-		}
-	}
-}
-
-func rejected(t *testing.T, err error, words ...string) {
-	t.Helper()
-	var fault *driver.Fault
-	if !errors.As(err, &fault) || fault.Kind != driver.Refused {
-		t.Errorf("%v, want a fault of kind Refused", err)
-		return
-	}
-	for _, word := range words {
-		if !strings.Contains(err.Error(), word) {
-			t.Errorf("error %q does not contain %q", err, word)
-		}
-	}
 }
 
 // settled waits until housekeeping has created the spare and swept files.

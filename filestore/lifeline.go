@@ -10,7 +10,7 @@ import (
 // Lifeline returns a duplicate of the locked file that marks this Store as alive. While any process
 // has it open, the Store's claims last until their leases expire, even if this process dies. Pass
 // it to a supervisor that must stop the protected work before the next holder starts. The caller
-// must close it.
+// must close it. On Windows, a duplicate of its handle must keep write access.
 func (s *Store) Lifeline() (*os.File, error) {
 	s.hasLifeline.Store(true)
 	s = s.current.Load()

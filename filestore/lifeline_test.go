@@ -1,4 +1,4 @@
-//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows
 
 package filestore
 
@@ -7,8 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -20,8 +24,8 @@ func init() {
 	roles["guarded"], roles["guard"] = guarded, guard
 }
 
-// guarded acquires a lock and passes its lifeline to a guard process, which exits when the pipe on
-// descriptor 3 is closed.
+// guarded acquires a lock and passes its lifeline to a guard process, which exits when the
+// inherited pipe is closed.
 func guarded(dir string) error {
 	s, err := New(dir, Options{})
 	if err != nil {
@@ -35,10 +39,17 @@ func guarded(dir string) error {
 	if err != nil {
 		return err
 	}
-	until := os.NewFile(3, "until")
+	fd, err := strconv.Atoi(os.Getenv(fileEnv))
+	if err != nil {
+		return err
+	}
+	until := os.NewFile(uintptr(fd), "until")
 	cmd := exec.Command(os.Args[0], dir)
 	cmd.Env = append(os.Environ(), roleEnv+"=guard")
-	cmd.Stdin, cmd.ExtraFiles = until, []*os.File{line}
+	cmd.Stdin = until
+	if _, err := inherit(cmd, line); err != nil {
+		return err
+	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
@@ -117,8 +128,16 @@ func TestLifelineEndsWithTheLease(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	t.Setenv(ttlEnv, "400ms")
-	p, _ := startGuarded(t, dir)
+	p, end := startGuarded(t, dir)
 	p.kill()
+	defer func() { // the guard's open file could prevent the removal of the directory
+		end()
+		eventually(t, "the guard to exit", func() bool {
+			files, err := os.ReadDir(filepath.Join(dir, aliveDir))
+			must(t, err)
+			return !slices.ContainsFunc(files, func(f fs.DirEntry) bool { return f.Name() != s.self.id && !s.dead(f.Name()) })
+		})
+	}()
 	if st, err := acquire(testContext(t), s, "n", claim(time.Minute)); err != nil || st.State != lease.Held {
 		t.Errorf("after the lease: %+v, %v", st, err)
 	}
@@ -132,7 +151,8 @@ func TestFL02ChildClosingLifelineKeepsParentLock(t *testing.T) {
 	must(t, err)
 	child := exec.Command(os.Args[0], dir)
 	child.Env = append(os.Environ(), roleEnv+"=guard", "GORACE=atexit_sleep_ms=0")
-	child.ExtraFiles = []*os.File{line}
+	_, err = inherit(child, line)
+	must(t, err)
 	must(t, child.Run(), line.Close()) // it exits immediately, because its input is empty
 	c := claim(time.Hour)
 	c.NoWait = true
@@ -148,9 +168,7 @@ func TestLifelineIsNotInheritedByOthers(t *testing.T) {
 	join(t, holder, "n", claim(time.Hour))
 	line, err := holder.Lifeline()
 	must(t, err)
-	child := exec.Command("sleep", "60")
-	must(t, child.Start())
-	defer func() { _ = child.Process.Kill(); _ = child.Wait() }()
+	start(t, "guard", dir)
 	crash(holder)
 	c := claim(time.Hour)
 	c.NoWait = true

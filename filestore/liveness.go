@@ -13,7 +13,7 @@ import (
 // self is the Store's liveness file, which is locked while the Store is alive. The lock belongs to
 // the open file description, so Stores in one process are independent, and closing another
 // descriptor does not release it. Go opens files with close-on-exec, so child processes do not keep
-// it.
+// it. On Windows, write access to the file takes the place of the lock; see markAlive.
 type self struct {
 	id   string
 	open []*os.File // more than one if the file had to be recreated

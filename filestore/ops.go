@@ -102,7 +102,7 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 		if err := precheck.Open(ctx, s.ctx); err != nil {
 			return nil, err
 		}
-		return s.snapshot(name)
+		return s.snapshot(ctx, name)
 	})
 	if err != nil {
 		return lease.Queue{}, err
@@ -134,7 +134,7 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 				yield("", err)
 				return
 			}
-			r, _, err := s.load(file, "")
+			r, err := s.peek(ctx, file, "")
 			if err != nil && !yield("", err) { // a corrupt file does not hide the others
 				return
 			}
@@ -198,12 +198,12 @@ func (s *Store) updateLocked(sh *shard, name string, f func(*record, time.Time, 
 	return r.News(before), opErr
 }
 
-// snapshot returns a name's current state. It needs no lock, because files are replaced atomically.
-func (s *Store) snapshot(name string) (*record, error) {
+// snapshot returns a name's current state.
+func (s *Store) snapshot(ctx context.Context, name string) (*record, error) {
 	if err := s.inPlace(); err != nil {
 		return nil, err
 	}
-	r, _, err := s.load(fileName(name), name)
+	r, err := s.peek(ctx, fileName(name), name)
 	if err != nil {
 		return nil, err
 	}

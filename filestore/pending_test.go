@@ -1,4 +1,4 @@
-//go:build unix
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows
 
 package filestore
 
@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -23,15 +22,14 @@ func countUpdates(t *testing.T) (*Store, *atomic.Int32) {
 	h.uptime = func() time.Duration { updates.Add(1); return uptime() }
 	s, err := open(t.TempDir(), Options{}, h)
 	must(t, err)
-	t.Cleanup(func() { s.Close() })
-	s.beginClose() // a sweep would also read the clock
-	<-s.housekeepingDone
+	closeAtEnd(t, s)
+	quiet(s) // a sweep would also read the clock
 	return s, updates
 }
 
 func awaitPending[R comparable](t *testing.T, p *pending[R], n int) {
 	t.Helper()
-	servertest.Eventually(t, servertest.Patience, "the requests to queue", func() bool {
+	eventually(t, "the requests to queue", func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		return len(p.requests) == n

@@ -1,4 +1,4 @@
-//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows
 
 package filestore
 
@@ -17,18 +17,19 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
-	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
 // If roleEnv is set, the test binary runs as a helper process in that role.
 const roleEnv = "FILESTORE_TEST_ROLE"
+
+// fileEnv has the descriptor of the file that a helper process inherits.
+const fileEnv = "FILESTORE_TEST_FILE"
 
 func TestMain(m *testing.M) {
 	if role := os.Getenv(roleEnv); role != "" {
@@ -130,6 +131,10 @@ func work(s *Store, args []string) error {
 				st, err := acquire(context.Background(), s, name, c)
 				if err == nil {
 					write(visit{name, st.Ticket, true})
+					// With a coarse clock, a lock released in the tick of its ticket keeps its file.
+					for now := s.host.uptime(); rounds > 0 && s.host.uptime() == now; {
+						elapsed.Pause(context.Background(), time.Millisecond)
+					}
 					write(visit{name, st.Ticket, false})
 					_, err = s.Leave(context.Background(), name, c.ID, 0, lease.Seal{})
 				}
@@ -161,8 +166,12 @@ func start(t *testing.T, role string, args ...string) *process {
 func startWith(t *testing.T, files []*os.File, role string, args ...string) *process {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], args...)
-	cmd.ExtraFiles = files
 	cmd.Env = append(os.Environ(), roleEnv+"="+role, "GOMAXPROCS=1", "GORACE=atexit_sleep_ms=0")
+	for _, f := range files {
+		fd, err := inherit(cmd, f)
+		must(t, err)
+		cmd.Env = append(cmd.Env, fmt.Sprint(fileEnv, "=", fd))
+	}
 	cmd.Stderr = os.Stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
@@ -183,25 +192,6 @@ func startWith(t *testing.T, files []*os.File, role string, args ...string) *pro
 func (p *process) kill() {
 	_ = p.Process.Kill()
 	_ = p.Wait()
-}
-
-func (p *process) signal(t *testing.T, sig syscall.Signal) {
-	t.Helper()
-	if err := servertest.Signal(p.Process, sig); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// stop stops the process at a moment when it does not hold the name's shard lock.
-func (p *process) stop(t *testing.T, s *Store, name string) {
-	t.Helper()
-	sh := s.shardOf(name)
-	must(t, s.lockShard(testContext(t), sh))
-	defer sh.release()
-	p.signal(t, syscall.SIGSTOP)
-	if _, err := syscall.Wait4(p.Process.Pid, nil, syscall.WUNTRACED, nil); err != nil {
-		t.Fatal(err)
-	}
 }
 
 // expect reads a line that must start with word, and returns the number that follows.
@@ -308,81 +298,11 @@ func TestKilledHolderDoesNotBlockTryLock(t *testing.T) {
 	}
 }
 
-func TestReleaseWakesAnotherProcess(t *testing.T) {
-	dir := t.TempDir()
-	s, err := New(dir, Options{Poll: time.Hour}) // only a notification can wake the waiter in time
-	must(t, err)
-	defer func() { must(t, s.Close()) }()
-	p := start(t, "hold", dir, "n", "1h")
-	p.expect(t, "held")
-	c := claim(time.Hour)
-	queued := join(t, s, "n", c)
-	defer time.AfterFunc(50*time.Millisecond, func() { fmt.Fprintln(p.in, "leave") }).Stop() // the test also passes if Wait has not blocked yet
-	if st, err := s.Wait(testContext(t), "n", c.ID, queued.Rev); err != nil || st.State != lease.Held {
-		t.Errorf("got %+v, %v", st, err)
-	}
-	p.expect(t, "left")
-}
-
-func TestStoppedHolderLosesLease(t *testing.T) {
-	dir := t.TempDir()
-	s := newStore(t, dir)
-	p := start(t, "hold", dir, "n", "400ms")
-	p.signal(t, syscall.SIGSTOP) // may arrive before or after it acquires the lock
-	p.signal(t, syscall.SIGCONT)
-	fence := p.expect(t, "held")
-	p.stop(t, s, "n")
-	c := claim(time.Minute)
-	got, err := acquire(testContext(t), s, "n", c)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got.Ticket <= uint64(fence) {
-		t.Errorf("fence %d after %d", got.Ticket, fence)
-	}
-	p.signal(t, syscall.SIGCONT)
-	fmt.Fprintln(p.in, "leave")
-	p.expect(t, "left")
-	if st, err := s.Wait(t.Context(), "n", c.ID, 0); err != nil || st.State != lease.Held {
-		t.Errorf("the stopped process released its successor's lock: %v, %v", st.State, err)
-	}
-}
-
-func TestStoppedWaiterDelaysTheQueueByItsLeaseAtMost(t *testing.T) {
-	dir := t.TempDir()
-	s := newStore(t, dir)
-	first, last := claim(time.Hour), claim(time.Hour)
-	join(t, s, "n", first)
-	waiters := func() int {
-		t.Helper()
-		q, err := s.Inspect(testContext(t), "n")
-		must(t, err)
-		return len(q.Waiters())
-	}
-	// If a machine stall expires the waiter before it is stopped, start another with a longer TTL.
-	for limit := 500 * time.Millisecond; waiters() == 0; limit *= 2 {
-		p := start(t, "hold", dir, "n", limit.String())
-		for began := time.Now(); waiters() == 0 && time.Since(began) < 10*limit; {
-			elapsed.Pause(t.Context(), time.Millisecond)
-		}
-		p.stop(t, s, "n")
-	}
-	queued := join(t, s, "n", last)
-	leave(t, s, "n", first.ID, lease.Seal{})
-	if got, err := acquire(testContext(t), s, "n", last); err != nil || got.Ticket != queued.Ticket {
-		t.Fatalf("got %+v, %v; queued with ticket %d", got, err, queued.Ticket)
-	}
-}
-
 func TestChildrenDoNotInheritTheLock(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
 	join(t, holder, "n", claim(time.Hour))
-	child := exec.Command("sleep", "60")
-	if err := child.Start(); err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = child.Process.Kill(); _ = child.Wait() }()
+	start(t, "guard", dir)
 	for _, f := range holder.self.open {
 		f.Close() // simulate the holder's exit
 	}

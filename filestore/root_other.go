@@ -3,6 +3,7 @@
 package filestore
 
 import (
+	"context"
 	"io/fs"
 	"os"
 	"syscall"
@@ -40,6 +41,13 @@ func syncDir(root *dirRoot) error {
 	}
 	defer f.Close()
 	return f.Sync()
+}
+
+// peek is load for a caller without the shard's lock. It needs none, because files are replaced
+// atomically.
+func (s *Store) peek(_ context.Context, file, name string) (*record, error) {
+	r, _, err := s.load(file, name)
+	return r, err
 }
 
 // fileName returns the name of the file that stores a lock.

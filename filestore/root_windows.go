@@ -1,6 +1,7 @@
 package filestore
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -98,6 +99,25 @@ func syncDir(root *dirRoot) error {
 		defer f.Close()
 		return f.Sync()
 	})
+}
+
+// peek is load for a caller without the shard's lock. A file can appear to be missing while it is
+// being replaced (microsoft/STL#5501), so its absence is confirmed under that lock. If name is "",
+// the file may belong to any shard.
+func (s *Store) peek(ctx context.Context, file, name string) (*record, error) {
+	r, _, err := s.load(file, name)
+	for i := 0; i < shards && r == nil && err == nil; i++ {
+		sh := &s.shards[i]
+		if name != "" && sh != s.shardOf(name) {
+			continue
+		}
+		if err := s.lockShard(ctx, sh); err != nil {
+			return nil, err
+		}
+		r, _, err = s.load(file, name)
+		sh.release()
+	}
+	return r, err
 }
 
 // fileName returns the name of the file that stores a lock. It escapes the first letter of a name

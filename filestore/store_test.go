@@ -1,4 +1,4 @@
-//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
+//go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd || windows
 
 package filestore
 
@@ -11,7 +11,6 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -19,7 +18,6 @@ import (
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/precheck"
 	stored "github.com/redlatch/redlatch/internal/record"
-	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -29,7 +27,7 @@ func newStore(t *testing.T, dir string) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { s.Close() })
+	closeAtEnd(t, s)
 	return s
 }
 
@@ -160,7 +158,7 @@ func TestCloseDuringAJoin(t *testing.T) {
 		st, _ := s.Join(t.Context(), "n", claim(time.Minute)) // only Close can end it
 		joined <- st
 	}()
-	servertest.Eventually(t, servertest.Patience, "the join to begin", func() bool { return len(s.shardOf("n").turn) > 0 })
+	eventually(t, "the join to begin", func() bool { return len(s.shardOf("n").turn) > 0 })
 	closed := make(chan struct{})
 	go func() {
 		defer close(closed)
@@ -168,7 +166,7 @@ func TestCloseDuringAJoin(t *testing.T) {
 	}()
 	select {
 	case <-closed:
-	case <-time.After(servertest.Patience):
+	case <-time.After(time.Minute):
 		t.Error("Close waits for a lock file that another Store holds")
 	}
 	sh.release()
@@ -189,25 +187,6 @@ func TestCloseWithoutClaimsRemovesStoreFiles(t *testing.T) {
 		if files, err := os.ReadDir(filepath.Join(dir, sub)); err != nil || len(files) > 0 {
 			t.Errorf("%s: %v, %v", sub, files, err)
 		}
-	}
-}
-
-func TestDirectoryAndFilesArePrivate(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "a", "b")
-	s := newStore(t, dir)
-	join(t, s, "n", claim(time.Minute))
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		info, err := d.Info()
-		if err == nil && info.Mode().Perm()&0o077 != 0 {
-			t.Errorf("%s has mode %v", path, info.Mode())
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
 	}
 }
 
@@ -244,143 +223,6 @@ func TestCorruptFileBlocksLock(t *testing.T) {
 				t.Errorf("the file was changed to %q", text)
 			}
 		})
-	}
-}
-
-// That also applies to a moved directory, because other processes use the original path.
-func TestRemovedDirectoryLosesItsClaims(t *testing.T) {
-	for _, test := range []struct {
-		what string
-		do   func(dir string) error
-		same bool // recreate the directory
-	}{
-		{"removed", os.RemoveAll, false},
-		{"removed and recreated", os.RemoveAll, true},
-		{"removed in part", func(dir string) error { return os.RemoveAll(filepath.Join(dir, namesDir)) }, true},
-		{"moved", func(dir string) error { return os.Rename(dir, dir+"-old") }, false},
-		{"moved and recreated", func(dir string) error { return os.Rename(dir, dir+"-old") }, true},
-	} {
-		t.Run(test.what, func(t *testing.T) {
-			dir := filepath.Join(t.TempDir(), "d")
-			s := newStore(t, dir)
-			mine, queued := claim(time.Minute), claim(time.Minute)
-			st := join(t, s, "n", mine)
-			waits := join(t, s, "n", queued)
-			var waited lease.Standing
-			result := make(chan error, 1)
-			ctx := newWaitContext(testContext(t))
-			go func() {
-				var err error
-				waited, err = s.Wait(ctx, "n", queued.ID, waits.Rev)
-				result <- err
-			}()
-			ctx.awaitWaiter()
-			for test.do(dir) != nil { // housekeeping may be creating a file
-				if ctx.Err() != nil {
-					t.Fatal("cannot remove or move the directory")
-				}
-			}
-			if test.same {
-				join(t, newStore(t, dir), "n", claim(time.Minute))
-			}
-			ref := driver.Ref{Name: "n", Token: lease.Token{ID: mine.ID, Ticket: st.Ticket}, TTL: time.Minute}
-			if out := s.Renew(ctx, []driver.Ref{ref})[0]; out.Err != nil || out.State != lease.Gone {
-				t.Errorf("Renew = %v, %v; want Gone", out.State, out.Err)
-			}
-			if err := <-result; err != nil || waited.State != lease.Gone {
-				t.Errorf("Wait = %v, %v; want Gone", waited.State, err)
-			}
-			if st, err := s.Leave(ctx, "n", mine.ID, 0, lease.Seal{}); err != nil || st.State != lease.Gone {
-				t.Errorf("Leave = %v, %v; want Gone", st.State, err)
-			}
-		})
-	}
-}
-
-func TestStoreContinuesInANewDirectory(t *testing.T) {
-	dir, ctx := filepath.Join(t.TempDir(), "d"), testContext(t)
-	s := newStore(t, dir)
-	move := func() {
-		if err := os.Rename(dir, filepath.Join(t.TempDir(), "old")); err != nil {
-			t.Fatal(err)
-		}
-	}
-	move()
-	if _, err := s.Inspect(ctx, "n"); err != nil {
-		t.Error(err)
-	}
-	move()
-	for name, err := range s.Names(ctx, "") {
-		t.Errorf("Names = %q, %v", name, err)
-	}
-	move()
-	mine := claim(time.Minute)
-	ref := driver.Ref{Name: "n", Token: lease.Token{ID: mine.ID, Ticket: join(t, s, "n", mine).Ticket}, TTL: time.Minute}
-	if out := s.Renew(ctx, []driver.Ref{ref})[0]; out.State != lease.Held {
-		t.Errorf("Renew = %v, %v; want Held", out.State, out.Err)
-	}
-	if st := join(t, newStore(t, dir), "n", claim(time.Minute)); st.State != lease.Waiting {
-		t.Errorf("another Store's claim is %v, want Waiting", st.State)
-	}
-	if err := s.Close(); err != nil {
-		t.Fatal(err)
-	}
-	move()
-	if _, err := s.Join(ctx, "n", mine); err == nil {
-		t.Error("a closed Store opened a new directory")
-	}
-}
-
-// The process that has a lifeline relies on claims that outlast a crash of this one.
-func TestOldLifelineKeepsClaimsInANewDirectory(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "d")
-	s := newStore(t, dir)
-	lifeline, err := s.Lifeline()
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer lifeline.Close()
-	if err := os.Rename(dir, dir+"-old"); err != nil {
-		t.Fatal(err)
-	}
-	join(t, s, "n", claim(time.Minute))
-	if err := os.RemoveAll(filepath.Join(dir, aliveDir)); err != nil { // makes the Store appear dead
-		t.Fatal(err)
-	}
-	if st := join(t, newStore(t, dir), "n", claim(time.Minute)); st.State != lease.Waiting {
-		t.Errorf("another Store's claim is %v, want Waiting", st.State)
-	}
-}
-
-func TestSymbolicLinksAreNotFollowed(t *testing.T) {
-	dir := t.TempDir()
-	s := newStore(t, dir)
-	target := filepath.Join(dir, namesDir, "target")
-	if err := os.WriteFile(target, []byte("precious"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	sh := s.shardOf("n").file
-	for _, test := range []struct {
-		link, to string
-		rejected bool // otherwise the link is removed
-	}{
-		{filepath.Join(namesDir, "n"), "target", true},
-		{sh, filepath.Join(namesDir, "target"), true},
-		{filepath.Join(namesDir, string(stored.Mark)+sh), "target", false},
-	} {
-		link := filepath.Join(dir, test.link)
-		os.Remove(link)
-		if err := os.Symlink(test.to, link); err != nil {
-			t.Fatal(err)
-		}
-		// Reading the link's target would cause a different error.
-		if st, err := s.Join(testContext(t), "n", claim(time.Minute)); errors.Is(err, syscall.ELOOP) != test.rejected || (err != nil) != test.rejected {
-			t.Errorf("%s: %v, %v", test.link, st.State, err)
-		}
-		os.Remove(link)
-	}
-	if text, _ := os.ReadFile(target); string(text) != "precious" {
-		t.Errorf("the target was changed to %q", text)
 	}
 }
 
@@ -443,25 +285,6 @@ func TestRenewalsDoNotWaitForOtherShards(t *testing.T) {
 	}
 }
 
-// Locking a deleted file would not exclude other processes.
-func TestDeletedLockFileIsNoticed(t *testing.T) {
-	dir := t.TempDir()
-	s, other := newStore(t, dir), newStore(t, dir)
-	sh := s.shardOf("n")
-	join(t, s, "n", claim(time.Minute))
-	if err := os.Remove(filepath.Join(dir, sh.file)); err != nil {
-		t.Fatal(err)
-	}
-	join(t, other, "n", claim(time.Minute))
-	if err := s.lockShard(testContext(t), sh); err != nil {
-		t.Fatal(err)
-	}
-	defer sh.release()
-	if now, err := os.Lstat(filepath.Join(dir, sh.file)); err != nil || !os.SameFile(now, sh.info) {
-		t.Errorf("locked a deleted file: %v", err)
-	}
-}
-
 // boot returns a host that booted at the given wall time.
 func boot(id string, wall time.Time) host {
 	h := thisHost()
@@ -479,7 +302,7 @@ func openOn(t *testing.T, dir string, h host) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { s.Close() })
+	closeAtEnd(t, s)
 	return s
 }
 
@@ -661,7 +484,7 @@ func detached(t *testing.T, dir string, h host) *Store {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { s.Close() })
+	closeAtEnd(t, s)
 	return s
 }
 
@@ -703,9 +526,7 @@ func TestPollRecoversLostNotification(t *testing.T) {
 	first, second := claim(time.Hour), claim(time.Hour)
 	join(t, a, "n", first)
 	queued := join(t, b, "n", second)
-	if err := os.Remove(filepath.Join(dir, wakeDir, b.self.id)); err != nil {
-		t.Fatal(err)
-	}
+	removePipe(t, b)
 	result := waitInBackground(t, b, "n", second.ID, queued)
 	leave(t, a, "n", first.ID, lease.Seal{})
 	if st := <-result; st.State != lease.Held {
@@ -720,7 +541,7 @@ func TestPollWakesOtherWaiters(t *testing.T) {
 	first, second, third := claim(time.Hour), claim(time.Hour), claim(time.Hour)
 	join(t, a, "n", first)
 	next, last := join(t, b, "n", second), join(t, b, "n", third)
-	must(t, os.Remove(filepath.Join(dir, wakeDir, b.self.id)))
+	removePipe(t, b)
 	poller := waitInBackground(t, b, "n", third.ID, last)
 	result := waitInBackground(t, b, "n", second.ID, next)
 	leave(t, a, "n", first.ID, lease.Seal{})
@@ -742,6 +563,9 @@ func TestSweepRemovesFilesOfDeadStores(t *testing.T) {
 	b = newStore(t, dir)
 	join(t, b, "kept", claim(time.Hour))
 	crash(a)
+	if a.pipe == nil {
+		must(t, os.WriteFile(filepath.Join(dir, wakeDir, a.self.id), nil, 0o600), os.WriteFile(filepath.Join(dir, wakeDir, b.self.id), nil, 0o600))
+	}
 	old := time.Now().Add(-time.Hour)
 	for _, path := range []string{filepath.Join(aliveDir, a.self.id), filepath.Join(wakeDir, a.self.id), filepath.Join(aliveDir, b.self.id)} {
 		must(t, os.Chtimes(filepath.Join(dir, path), old, old))
@@ -771,7 +595,7 @@ func TestSweepRemovesFilesOfDeadStores(t *testing.T) {
 func TestDeletedLivenessFileIsRecreated(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
-	if err := os.Remove(filepath.Join(dir, aliveDir, a.self.id)); err != nil {
+	if err := a.alive.Remove(a.self.id); err != nil {
 		t.Fatal(err)
 	}
 	if err := a.touch(); err != nil {
@@ -780,6 +604,7 @@ func TestDeletedLivenessFileIsRecreated(t *testing.T) {
 	if b.dead(a.self.id) {
 		t.Error("a live Store appears dead")
 	}
+	crash(a) // closes the deleted file
 }
 
 // A claim does not inherit the detached state of an expired claim with the same ID.
@@ -817,5 +642,91 @@ func TestEmptyDirectoryNameIsRejected(t *testing.T) {
 	if s, err := New("", Options{}); err == nil {
 		s.Close()
 		t.Error("New accepted an empty directory")
+	}
+}
+
+// within fails the test if f hangs.
+func within(t *testing.T, what string, f func()) {
+	t.Helper()
+	done := make(chan struct{})
+	go func() { defer close(done); f() }()
+	select {
+	case <-done:
+	case <-time.After(20 * time.Second):
+		t.Fatalf("%s: timed out", what)
+	}
+}
+
+func denied(t *testing.T, what string, err error, words ...string) {
+	t.Helper()
+	var fault *driver.Fault
+	if !errors.As(err, &fault) || fault.Kind != driver.Denied {
+		t.Errorf("%s: %v, want a fault of kind Denied", what, err)
+		return
+	}
+	for _, word := range words {
+		if !strings.Contains(err.Error(), word) {
+			t.Errorf("%s: error %q does not contain %q", what, err, word)
+		}
+	}
+}
+
+func rejected(t *testing.T, err error, words ...string) {
+	t.Helper()
+	var fault *driver.Fault
+	if !errors.As(err, &fault) || fault.Kind != driver.Refused {
+		t.Errorf("%v, want a fault of kind Refused", err)
+		return
+	}
+	for _, word := range words {
+		if !strings.Contains(err.Error(), word) {
+			t.Errorf("error %q does not contain %q", err, word)
+		}
+	}
+}
+
+// sealName acquires and seals a name, and returns the fence. unseal can remove the seal.
+func sealName(t *testing.T, s *Store, name string, d time.Duration) uint64 {
+	t.Helper()
+	c := claim(d)
+	st := join(t, s, name, c)
+	if left := leave(t, s, name, c.ID, lease.Seal{For: d, Value: "done", Victim: c.ID}); left.State != lease.Held {
+		t.Fatalf("%s was not held: %+v", name, left)
+	}
+	return st.Ticket
+}
+
+// closeAtEnd closes the Store's files when the test ends, even if it has claims, because an open file
+// can prevent the removal of its directory.
+func closeAtEnd(t *testing.T, s *Store) {
+	t.Cleanup(func() {
+		s.Close()
+		s.current.Load().closeFiles()
+	})
+}
+
+// quiet ends the background work of the Stores, which briefly opens their files.
+func quiet(stores ...*Store) {
+	for _, s := range stores {
+		s.beginClose()
+		<-s.housekeepingDone
+	}
+}
+
+// eventually waits until condition is true.
+func eventually(t *testing.T, what string, condition func() bool) {
+	t.Helper()
+	for ctx := testContext(t); !condition(); {
+		if !elapsed.Pause(ctx, time.Millisecond) {
+			t.Fatalf("timed out waiting for %s", what)
+		}
+	}
+}
+
+// removePipe makes s miss its notifications.
+func removePipe(t *testing.T, s *Store) {
+	t.Helper()
+	if s.pipe != nil {
+		must(t, os.Remove(filepath.Join(s.dir, wakeDir, s.self.id)))
 	}
 }

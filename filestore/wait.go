@@ -57,7 +57,7 @@ func (s *Store) unchanged(name string, seen pollState) bool {
 // at this call.
 func (s *Store) standing(ctx context.Context, name, id string, rev uint64) (lease.Standing, pollState, error) {
 	sent := elapsed.Now()
-	r, err := s.snapshot(name)
+	r, err := s.snapshot(ctx, name)
 	if err != nil {
 		return lease.Standing{}, pollState{}, err
 	}

@@ -26,10 +26,10 @@ const (
 )
 
 var (
-	advapi32             = syscall.NewLazyDLL("advapi32.dll")
-	getNamedSecurityInfo = advapi32.NewProc("GetNamedSecurityInfoW")
-	setFileSecurity      = advapi32.NewProc("SetFileSecurityW")
-	parseDescriptor      = advapi32.NewProc("ConvertStringSecurityDescriptorToSecurityDescriptorW")
+	advapi32        = syscall.NewLazyDLL("advapi32.dll")
+	getSecurityInfo = advapi32.NewProc("GetSecurityInfo")
+	setFileSecurity = advapi32.NewProc("SetFileSecurityW")
+	parseDescriptor = advapi32.NewProc("ConvertStringSecurityDescriptorToSecurityDescriptorW")
 )
 
 const (
@@ -111,21 +111,28 @@ func (l List) Other(rights Rights, contents bool) string {
 	return ""
 }
 
-// Get returns the list of the file at an absolute path.
+// Get returns the list of a file. It does not follow a final link.
 func Get(path string) (l List, err error) {
 	name, err := extended(path)
 	if err != nil {
 		return l, err
 	}
+	const readControl = 0x20000 // is not subject to sharing modes
+	h, err := syscall.CreateFile(name, readControl, 0, nil, syscall.OPEN_EXISTING,
+		syscall.FILE_FLAG_BACKUP_SEMANTICS|syscall.FILE_FLAG_OPEN_REPARSE_POINT, 0)
+	if err != nil {
+		return l, &fs.PathError{Op: "open", Path: path, Err: err}
+	}
+	defer func() { _ = syscall.CloseHandle(h) }()
 	var (
 		owner      *syscall.SID
 		dacl       *aclHeader
 		descriptor syscall.Handle
 	)
-	status, _, _ := getNamedSecurityInfo.Call(uintptr(unsafe.Pointer(name)), fileObject, ownerInformation|daclInformation,
+	status, _, _ := getSecurityInfo.Call(uintptr(h), fileObject, ownerInformation|daclInformation,
 		uintptr(unsafe.Pointer(&owner)), 0, uintptr(unsafe.Pointer(&dacl)), 0, uintptr(unsafe.Pointer(&descriptor)))
 	if status != 0 {
-		return l, &fs.PathError{Op: "GetNamedSecurityInfo", Path: path, Err: syscall.Errno(status)}
+		return l, &fs.PathError{Op: "GetSecurityInfo", Path: path, Err: syscall.Errno(status)}
 	}
 	defer free(descriptor)
 	l.user, err = User()
@@ -180,7 +187,7 @@ func MkdirAll(dir string) error {
 			return err
 		}
 	}
-	return withPrivate("mkdir", dir, func(name *uint16, descriptor uintptr) error {
+	return withDescriptor("mkdir", dir, private(), func(name *uint16, descriptor uintptr) error {
 		attributes := syscall.SecurityAttributes{SecurityDescriptor: descriptor}
 		attributes.Length = uint32(unsafe.Sizeof(attributes))
 		err := syscall.CreateDirectory(name, &attributes)
@@ -194,9 +201,12 @@ func MkdirAll(dir string) error {
 	})
 }
 
-// MakePrivate gives only the user access to the file at an absolute path.
-func MakePrivate(path string) error {
-	return withPrivate("SetFileSecurity", path, func(name *uint16, descriptor uintptr) error {
+// MakePrivate gives only the user access to a file.
+func MakePrivate(path string) error { return Set(path, private()) }
+
+// Set replaces the entries of a file with those of a descriptor in SDDL.
+func Set(path, sddl string) error {
+	return withDescriptor("SetFileSecurity", path, sddl, func(name *uint16, descriptor uintptr) error {
 		if ok, _, err := setFileSecurity.Call(uintptr(unsafe.Pointer(name)), daclInformation, descriptor); ok == 0 {
 			return err
 		}
@@ -204,17 +214,22 @@ func MakePrivate(path string) error {
 	})
 }
 
-// withPrivate calls f with a security descriptor that inherits nothing and allows only the user.
-func withPrivate(op, path string, f func(name *uint16, descriptor uintptr) error) error {
-	user, err := User()
-	if err != nil {
-		return err
-	}
+// private returns a descriptor that inherits nothing and allows only the user.
+func private() string {
+	user, _ := User() // without one, the descriptor is invalid
+	return "O:" + user + "D:P(A;OICI;FA;;;" + user + ")"
+}
+
+// withDescriptor calls f with path and sddl in the forms that Windows takes.
+func withDescriptor(op, path, sddl string, f func(name *uint16, descriptor uintptr) error) error {
 	name, err := extended(path)
 	if err != nil {
 		return err
 	}
-	text, _ := syscall.UTF16PtrFromString("O:" + user + "D:P(A;OICI;FA;;;" + user + ")") // has no NUL
+	text, err := syscall.UTF16PtrFromString(sddl)
+	if err != nil {
+		return err
+	}
 	var descriptor syscall.Handle
 	ok, _, err := parseDescriptor.Call(uintptr(unsafe.Pointer(text)), 1, uintptr(unsafe.Pointer(&descriptor)), 0)
 	if ok != 0 {
@@ -231,7 +246,11 @@ func free(memory syscall.Handle) { _, _ = syscall.LocalFree(memory) }
 
 // extended returns a path in a form that is not limited to MAX_PATH characters.
 func extended(path string) (*uint16, error) {
-	if path = filepath.Clean(path); filepath.IsAbs(path) && path[1] == ':' {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return nil, err
+	}
+	if path[1] == ':' {
 		path = `\\?\` + path
 	}
 	return syscall.UTF16PtrFromString(path)

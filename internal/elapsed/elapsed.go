@@ -4,7 +4,7 @@
 // Go's monotonic clock stops during suspend (golang/go#24595), so a laptop or virtual machine could
 // resume and still trust an expired lease. This package adds the time spent in suspend to Go's
 // clock. Unlike reading a different clock, that also works with the virtual time of
-// testing/synctest.
+// testing/synctest. On Windows, Go's clock already includes that time.
 package elapsed
 
 import (
