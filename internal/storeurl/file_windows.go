@@ -16,10 +16,10 @@ func localPath(path string) (string, error) {
 		return "", errors.New("network and device paths are not supported: use a directory on a local drive")
 	case !filepath.IsAbs(dir) || dir[1] != ':':
 		return "", errors.New("the directory would depend on each job's current drive: use an absolute path with a drive letter")
-	case strings.ContainsAny(dir[2:], `<>:"|*`):
-		return "", errors.New(`the directory must not contain any of <>:"|* after the drive`)
+	case strings.ContainsAny(dir, `<>"|*`):
+		return "", errors.New(`the directory must not contain any of <>"|*`)
 	case strings.Contains(dir, "%20"):
 		return "", errors.New("the directory is not percent-decoded: write a space instead of %20")
 	}
-	return filepath.Clean(dir), nil
+	return dir, nil
 }

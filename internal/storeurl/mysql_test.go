@@ -49,7 +49,7 @@ func TestMySQLForms(t *testing.T) {
 
 func TestOtherURLsAreNotMySQL(t *testing.T) {
 	for raw, want := range map[string]Kind{
-		"file:/a:b@tcp(h)/d": File, "file:/a@/d": File, "unix://u:p@/s": Redis, "postgres://u:p@/d": Postgres, "postgres://u:p@tcp(h)/d": Postgres,
+		"file:" + drive + "/a:b@tcp(h)/d": File, "file:" + drive + "/a@/d": File, "unix://u:p@/s": Redis, "postgres://u:p@/d": Postgres, "postgres://u:p@tcp(h)/d": Postgres,
 	} {
 		if u, err := Parse(raw); err != nil || u.Kind != want {
 			t.Errorf("Parse(%q) has kind %d, %v; want %d", raw, u.Kind, err, want)

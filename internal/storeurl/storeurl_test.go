@@ -30,7 +30,7 @@ func TestParse(t *testing.T) {
 		{"redis+unix:///run/redis.sock?db=1", URL{Scheme: "redis+unix", Addr: "/run/redis.sock", Socket: true, DB: 1}, "redis+unix:///run/redis.sock?db=1"},
 		{"unix:///s", URL{Scheme: "unix", Addr: "/s", Socket: true}, "unix:///s?db=0"},
 		{"redis-socket:///s%20t", URL{Scheme: "redis-socket", Addr: "/s t", Socket: true}, "redis-socket:///s t?db=0"},
-		{"file:/a%b", URL{Kind: File, Scheme: "file", Dir: "/a%b"}, "file:/a%b"},
+		{"file:" + drive + "/a%b", URL{Kind: File, Scheme: "file", Dir: drive + "/a%b"}, "file:" + drive + "/a%b"},
 		{"redlock://u@a,b:1,[::1]/2?longest_ttl=5m&node_timeout=1s", URL{
 			Kind: Redlock, Scheme: "redlock", Addr: "a:6379,b:1,[::1]:6379", Hosts: []string{"a:6379", "b:1", "[::1]:6379"},
 			User: "u", DB: 2, LongestTTL: 5 * time.Minute, NodeTimeout: time.Second,
@@ -46,8 +46,8 @@ func TestParse(t *testing.T) {
 			Kind: Cluster, Scheme: "rediss+cluster", Addr: "a:6379,b:1", Hosts: []string{"a:6379", "b:1"}, TLS: true, Replicas: 2,
 		}, "rediss+cluster://a:6379,b:1"},
 		{"redis://a?replicas=all", URL{Scheme: "redis", Addr: "a:6379", Replicas: -1}, "redis://a:6379/0"},
-		{"file:/a", URL{Kind: File, Scheme: "file", Dir: "/a"}, "file:/a"},
-		{"file:///a", URL{Kind: File, Scheme: "file", Dir: "/a"}, "file:/a"},
+		{"file:" + drive + "/a", URL{Kind: File, Scheme: "file", Dir: drive + "/a"}, "file:" + drive + "/a"},
+		{"file://" + drive + "/a", URL{Kind: File, Scheme: "file", Dir: drive + "/a"}, "file:" + drive + "/a"},
 		{"mem:", URL{Kind: Mem, Scheme: "mem"}, "mem:"},
 		{"mem://", URL{Kind: Mem, Scheme: "mem"}, "mem:"},
 	} {
@@ -311,11 +311,11 @@ func TestURLList(t *testing.T) {
 	if got, want := Bare("redis://a:1 rediss://u:pw@b/3"), "redis://a:1 rediss://u@b/3"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
-	if one, err := Parse("file:/with a space"); err != nil || one.Dir != "/with a space" {
+	if one, err := Parse("file:" + drive + "/with a space"); err != nil || one.Dir != drive+"/with a space" {
 		t.Errorf("%v, %+v", err, one)
 	}
 	for raw, want := range map[string]string{
-		"redis://a redis://b file:/x":                       "URL 3 of 3: each URL in a list",
+		"redis://a redis://b file:" + drive + "/x":          "URL 3 of 3: each URL in a list",
 		"redis://a redlock://b,c,d":                         "URL 2 of 2: each URL in a list",
 		"redis://a redis://b?prefix=x":                      "URLs 1 and 2 differ in prefix",
 		"redis://a redis://b?ttl=3s redis://c":              "URLs 1 and 2 differ in prefix, key_template, plain or ttl",
@@ -369,10 +369,13 @@ func TestPasswordAfterWrongSeparatorIsRejected(t *testing.T) {
 	}
 	for _, raw := range []string{
 		"redis://u:a;password=b@h", "redis://h?key_template=password={name}", "redis://h?prefix=a%3Bpassword=", "etcd://h/password=1",
-		"mysql://h/d?user=u&password=a;pwd=b", "file:/a;password=b",
+		"mysql://h/d?user=u&password=a;pwd=b", "file:" + drive + "/a;password=b",
 	} {
 		if _, err := Parse(raw); err != nil {
 			t.Errorf("Parse(%q): %v", raw, err)
 		}
 	}
 }
+
+// drive makes a path absolute on Windows.
+var drive = filepath.VolumeName(os.TempDir())

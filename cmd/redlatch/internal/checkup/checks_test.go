@@ -92,7 +92,7 @@ func TestChecks(t *testing.T) {
 		"old version":                    {func(f *Facts) { f.setInfo("redis_version", "4.0.14") }, "version", Fail, "requires 5.0.0"},
 		"old version, plain mode":        {func(f *Facts) { f.setInfo("redis_version", "4.0.14"); f.Requirements.Plain = true }, "version", Warn, "CVE-2022-24735"},
 		"vulnerable":                     {func(f *Facts) { f.setInfo("redis_version", "7.0.15") }, "version", Warn, "CVE-2025-49844"},
-		"unrecognized version":           {func(f *Facts) { f.setInfo("redis_version", "\x1b[31mmine") }, "version", Unknown, `\\x1b[31mmine`},
+		"unrecognized version":           {func(f *Facts) { f.setInfo("redis_version", "\x1b[31mmine") }, "version", Unknown, `\x1b[31mmine`},
 		"Valkey":                         {func(f *Facts) { f.setInfo("redis_version", "7.2.4", "valkey_version", "8.1.4") }, "version", OK, "Valkey 8.1.4"},
 		"vulnerable Valkey":              {func(f *Facts) { f.setInfo("redis_version", "7.2.4", "valkey_version", "8.1.3") }, "version", Warn, "Valkey 8.1.3"},
 		"Kvrocks":                        {func(f *Facts) { f.setInfo("redis_version", "4.0.0", "kvrocks_version", "2.14.0") }, "version", Unknown, "Kvrocks 2.14.0"},

@@ -116,7 +116,7 @@ func Gather(ctx context.Context, s Server) *Facts {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	f.info(ctx, s.Client)
-	if disconnected(f.InfoErr) { // a server at its connection limit may have accepted only the Store's connection
+	if Disconnected(f.InfoErr) { // a server at its connection limit may have accepted only the Store's connection
 		f.Reach = f.InfoErr
 		return f
 	}
@@ -157,7 +157,7 @@ func refused(err error) bool {
 // noResponse reports whether a command failed without a response from the server.
 func noResponse(err error) bool {
 	var network net.Error
-	return disconnected(err) || errors.As(err, &network) || errors.Is(err, context.DeadlineExceeded)
+	return Disconnected(err) || errors.As(err, &network) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func (f *Facts) info(ctx context.Context, c *redis.Client) {

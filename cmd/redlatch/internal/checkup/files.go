@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io/fs"
+	"math"
 	"path/filepath"
 
 	"github.com/redlatch/redlatch/filestore"
@@ -122,9 +123,14 @@ const (
 
 func checkRoom(f *Files) Finding {
 	const fix = "free disk space and inodes, or use another directory"
+	const fixSpace = "free disk space, or use another directory"
 	switch s := f.System; {
 	case s.err != nil:
 		return unknown("", "cannot examine the file system: %v", s.err)
+	case s.bytes < minBytes && s.files == math.MaxUint64:
+		return fail(fixSpace, "%s are free: acquiring locks will soon fail", size(int64(s.bytes)))
+	case s.bytes < fewBytes && s.files == math.MaxUint64:
+		return warn(fixSpace, "%s are free: acquiring locks fails when the disk is full", size(int64(s.bytes)))
 	case s.bytes < minBytes, s.files < minFiles:
 		return fail(fix, "%s and %d files are free: acquiring locks will soon fail", size(int64(s.bytes)), s.files)
 	case s.bytes < fewBytes, s.files < fewFiles:

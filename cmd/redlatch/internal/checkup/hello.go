@@ -16,7 +16,7 @@ var ErrLimitedProxy = errors.New("this is a proxy such as twemproxy, which suppo
 
 // proxied adds ErrLimitedProxy to err if the server responds to PING but disconnects on HELLO.
 func proxied(ctx context.Context, c *redis.Client, err error) error {
-	if !disconnected(err) {
+	if !Disconnected(err) {
 		return err
 	}
 	if !responds(ctx, c, "PING") || responds(ctx, c, "HELLO") {
@@ -25,9 +25,11 @@ func proxied(ctx context.Context, c *redis.Client, err error) error {
 	return fmt.Errorf("%w at HELLO, although PING succeeds: %w", err, ErrLimitedProxy)
 }
 
-// disconnected reports whether the server closed the connection instead of responding.
-func disconnected(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+// Disconnected reports whether the server closed the connection instead of responding.
+func Disconnected(err error) bool {
+	const wsaAborted, wsaReset syscall.Errno = 10053, 10054 // on Windows
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
+		errors.Is(err, wsaAborted) || errors.Is(err, wsaReset)
 }
 
 // responds reports whether the server responds to a command on a new connection.

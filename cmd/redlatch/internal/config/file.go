@@ -24,6 +24,7 @@ type File struct {
 	Path     string `json:"path"`
 	Found    bool   `json:"found"`
 	required bool   // specified by the user, so it must exist
+	system   bool   // applies to all users
 }
 
 // read parses the file and also returns its lock patterns in order. A missing file counts as empty
@@ -45,6 +46,11 @@ func (f *File) read(o Options) (doc map[string]any, patterns []string, err error
 		return nil, nil, refused
 	}
 	f.Found = true
+	if f.system {
+		if err := checkSystemFile(f.Path); err != nil {
+			return nil, nil, exit.Configf("%v", err)
+		}
+	}
 	if err := cmp.Or(input.CheckText(f.Path, text), input.CheckTOML(f.Path, text)); err != nil {
 		return nil, nil, exit.Configf("%v", err)
 	}
@@ -68,10 +74,10 @@ func (f *File) read(o Options) (doc map[string]any, patterns []string, err error
 	return doc, patterns, nil
 }
 
-// warnExposedPassword warns if a world-readable file contains a password.
+// warnExposedPassword warns if a file that other users can read contains a password.
 func (f *File) warnExposedPassword(o Options, doc map[string]any) {
-	info, err := os.Stat(f.Path)
-	if err != nil || info.Mode().Perm()&0o004 == 0 || !hasUnixModes {
+	exposure := exposure(f.Path)
+	if exposure == "" {
 		return
 	}
 	raws := []any{doc[KeyStore]}
@@ -85,7 +91,7 @@ func (f *File) warnExposedPassword(o Options, doc map[string]any) {
 	for _, raw := range raws {
 		text, _ := raw.(string)
 		if u, err := storeurl.Parse(text); err == nil && u.Inline() {
-			o.Warn("%s contains a password and is readable by all users: use chmod 600 or ?password_file=", f.Path)
+			o.Warn("%s contains a password and is %s or ?password_file=", f.Path, exposure)
 			return
 		}
 	}
@@ -95,7 +101,7 @@ func (f *File) warnExposedPassword(o Options, doc map[string]any) {
 func Files(named string) []File {
 	var files []File
 	if dir := systemConfigDir(); dir != "" {
-		files = append(files, File{Path: filepath.Join(dir, "config.toml")})
+		files = append(files, File{Path: filepath.Join(dir, "config.toml"), system: true})
 	}
 	if path := UserFile(); path != "" {
 		files = append(files, File{Path: path})
@@ -154,6 +160,9 @@ func syntaxCause(text string, number int) string {
 		if r != '\t' && !unicode.IsPrint(r) {
 			return fmt.Sprintf("; replace or remove the invisible character %U", r)
 		}
+	}
+	if strings.HasPrefix(value, `"`) && strings.Contains(value, `:\`) {
+		return `; enclose a Windows path in ', because \ starts an escape sequence between "`
 	}
 	if isSetting && strings.Count(value, `"`) < 2 && strings.Count(value, "'") < 2 {
 		return `; strings must be quoted with " or '`

@@ -11,7 +11,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/go-sql-driver/mysql"
 	"github.com/jackc/pgx/v5"
@@ -100,7 +99,7 @@ var hintRules = []hintRule{
 
 	// Network. gRPC keeps only the text of these errors.
 	{externalText("no such host"), "check the host name in the store's URL"},
-	{externalText("connection refused"), "check the host and the port in the store's URL, and that the server is running"},
+	{connectionRefused, "check the host and the port in the store's URL, and that the server is running"},
 }
 
 // hintFor returns the remedy for err, or fallback if no rule matches.
@@ -144,6 +143,11 @@ func mysqlError(numbers ...uint16) func(error) bool {
 
 var noSuchRedisDB = externalText("DB index is out of range")
 
+// connectionRefused matches the messages of Unix and Windows.
+func connectionRefused(err error) bool {
+	return externalText("connection refused")(err) || externalText("actively refused")(err)
+}
+
 func noReplica(err error) bool {
 	e, ok := errors.AsType[*redisstore.TooFewReplicasError](err)
 	return ok && e.Need == 0
@@ -165,7 +169,7 @@ func tlsRequiredButRefused(err error) bool {
 }
 
 func closedByPeer(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return checkup.Disconnected(err) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // RefineHint adapts the hint of an unavailable or denied failure to the store in use. It may connect

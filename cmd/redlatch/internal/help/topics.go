@@ -35,7 +35,7 @@ var Topics = []Topic{
                                                (/redlatch); TLS: zks://. Its locks end
                                                with their process, so acquire and hold
                                                need another store
-  file:/DIR                                    an absolute directory on this host
+  ` + fileURL + `                                  an absolute directory on this host
   mem:                                         this process only, to try redlatch run
 
 The store comes from --store, REDLATCH_URL or the configuration (redlatch config

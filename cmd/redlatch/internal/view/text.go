@@ -2,6 +2,7 @@ package view
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,6 +22,16 @@ func Quote(s string) string {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
+}
+
+// PrintablePaths is [lease.Printable] for text with file paths. It does not double the backslashes
+// that separate their elements on Windows.
+func PrintablePaths(s string) string {
+	parts := strings.Split(s, string(filepath.Separator))
+	for i, part := range parts {
+		parts[i] = lease.Printable(part)
+	}
+	return strings.Join(parts, string(filepath.Separator))
 }
 
 // Count formats a number with a singular or plural noun.
