@@ -30,7 +30,8 @@ def test_unsupported_platform_is_rejected(monkeypatch):
 
 
 def test_module_runs_the_command():
-    args = [sys.executable, "-m", "redlatch", "run", "job", "-c", "echo hi&& exit 7"]
+    job = [sys.executable, "-c", "print('hi'); raise SystemExit(7)"]
+    args = [sys.executable, "-m", "redlatch", "run", "job", "--", *job]
     result = subprocess.run(args, capture_output=True, text=True)
     assert (result.returncode, result.stdout) == (7, "hi\n")
 
