@@ -21,5 +21,5 @@ On Windows, TERM means Ctrl-Break, and Ctrl-C, Ctrl-Break or closing the console
 leader resign.`
 
 // electGuard describes what stops a leader's command if redlatch cannot.
-const electGuard = `If redlatch is killed, Windows kills the command. A
-suspended redlatch does NOT stop it.`
+const electGuard = `A killed redlatch stops the command, but a suspended one
+does NOT stop it.`
