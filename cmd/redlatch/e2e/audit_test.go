@@ -12,6 +12,8 @@ import (
 	"testing"
 )
 
+const auditSchema = "redlatch.audit/v1"
+
 func TestAudit(t *testing.T) {
 	t.Parallel()
 	store, log := "file:"+t.TempDir(), filepath.Join(t.TempDir(), "audit")

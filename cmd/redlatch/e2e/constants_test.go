@@ -19,6 +19,5 @@ const (
 	tokenVariable   = "REDLATCH_TOKEN"
 	urlVariable     = "REDLATCH_URL"
 
-	auditSchema = "redlatch.audit/v1"
-	runSchema   = "redlatch.run/v1"
+	runSchema = "redlatch.run/v1"
 )

@@ -149,7 +149,10 @@ func TestExitCodesHave32Bits(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	for _, code := range []int{259, 0xC0000005, 0xFFFFFFFF} {
-		start(t, store, under("run --history job", role("exit", strconv.Itoa(code))...)...).want(code)
+		p := start(t, store, under("run --json --history job", role("exit", strconv.Itoa(code))...)...).want(code)
+		if doc := document(t, p.err.String()); doc["schema"] != runSchema || doc["exit_code"] != float64(code) {
+			t.Errorf("got %v, want the exit code %d", doc, code)
+		}
 	}
 	wantContains(t, start(t, store, "history", "--json", "job").want(0).out.String(), ":259", ":3221225477", ":4294967295")
 	start(t, store, "run", "job", "--", createFile(t, filepath.Join(t.TempDir(), "job.bat"), "@exit /b 300\r\n")).want(300)

@@ -59,10 +59,8 @@ func (e *CannotRunError) Error() string { return fmt.Sprintf("cannot run %q: %v"
 func (e *CannotRunError) Unwrap() error { return e.Err }
 
 var (
-	errNotFound      = errors.New("command not found in PATH")
-	errNoFile        = errors.New("no such file")
-	errDirectory     = errors.New("it is a directory")
-	errNotExecutable = errors.New("it is not executable (try chmod +x)")
+	errNotFound = errors.New("command not found in PATH")
+	errNoFile   = errors.New("no such file")
 )
 
 // Executable returns the path of this program, which may be relative. Without /proc, it repeats the
@@ -87,6 +85,3 @@ func startError(name string, err error) error {
 	}
 	return &CannotRunError{Name: name, Code: code, Err: err}
 }
-
-// guardError wraps a guard failure that occurred before the command started.
-func guardError(err error) error { return fmt.Errorf("the guard cannot be started: %w", err) }

@@ -183,6 +183,9 @@ func (c *Child) startUnder(g *guardHandle, cmd Command) error {
 	return nil
 }
 
+// guardError wraps a guard failure that occurred before the command started.
+func guardError(err error) error { return fmt.Errorf("the guard cannot be started: %w", err) }
+
 // forkExec starts a program. Like execvp, it runs a script without #! in the shell.
 func forkExec(path string, args []string, attr *syscall.ProcAttr) (int, error) {
 	pid, err := syscall.ForkExec(path, args, attr)

@@ -14,6 +14,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+var (
+	errDirectory     = errors.New("it is a directory")
+	errNotExecutable = errors.New("it is not executable (try chmod +x)")
+)
+
 // Look finds a command's executable as execvp does. It is called before acquiring the lock, so that
 // a mistyped command locks nothing. The error is a *CannotRunError.
 func Look(name string) (string, error) {

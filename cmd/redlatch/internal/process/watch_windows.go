@@ -24,7 +24,7 @@ func Check(pid int) error {
 		return exit.Usagef("--for-pid %d: access denied: run redlatch as the user of that process", pid)
 	}
 	if err == nil {
-		defer windows.CloseHandle(h)
+		defer func() { _ = windows.CloseHandle(h) }()
 		// A process that has exited can be opened as long as another has its handle.
 		if state, _ := windows.WaitForSingleObject(h, 0); state != windows.WAIT_OBJECT_0 {
 			return nil
