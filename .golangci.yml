@@ -1,7 +1,7 @@
 version: "2"
 
 run:
-  build-tags: [proof]
+  build-tags: [proof, native]
 
 # Enable only linters that find bugs. Style is left to gofmt and review.
 linters:
