@@ -16,7 +16,7 @@ type outbox struct {
 	mu      sync.Mutex
 	changed sync.Cond
 	queued  []byte
-	file    *os.File // accompanies the next write
+	file    *os.File // accompanies the next write, which closes it
 	closed  bool
 }
 
@@ -34,13 +34,6 @@ func (o *outbox) send(line []byte) {
 		o.queued = append(append(o.queued, line...), '\n')
 		o.changed.Broadcast()
 	}
-}
-
-// attach passes f to the client with the next write, and then closes it.
-func (o *outbox) attach(f *os.File) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.file = f
 }
 
 // waitForRoom blocks while the queue is full, and reports whether the outbox is still open.

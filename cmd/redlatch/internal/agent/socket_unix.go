@@ -95,7 +95,9 @@ func isSocket(w io.Writer) bool {
 
 // passFile attaches f to the next response, which needs no handle to identify it.
 func passFile(out *outbox, f *os.File) (handle uintptr) {
-	out.attach(f)
+	out.mu.Lock()
+	defer out.mu.Unlock()
+	out.file = f
 	return 0
 }
 

@@ -27,6 +27,6 @@ func (p osProcess) Kill() error {
 	if err != nil {
 		return os.NewSyscallError("OpenProcess", err)
 	}
-	defer windows.CloseHandle(h)
+	defer func() { _ = windows.CloseHandle(h) }()
 	return os.NewSyscallError("TerminateProcess", windows.TerminateProcess(h, killed))
 }
