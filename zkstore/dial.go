@@ -7,16 +7,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"math/rand/v2"
 	"net"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/hangup"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -180,7 +179,7 @@ func startTLS(ctx context.Context, conn net.Conn, host string, config *tls.Confi
 // handshakeError adds the likely causes if the server closed the connection, which is its only way
 // to reject a client.
 func handshakeError(stage, server string, err error) error {
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) {
+	if hangup.Conn(err) {
 		return fmt.Errorf("%s closed the connection during the %s handshake (%w): this host may have reached "+
 			"maxClientCnxns (60 by default), the server may have no quorum, or the TLS settings may not match", server, stage, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/hangup"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore"
 )
@@ -116,7 +117,7 @@ func Gather(ctx context.Context, s Server) *Facts {
 	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	f.info(ctx, s.Client)
-	if Disconnected(f.InfoErr) { // a server at its connection limit may have accepted only the Store's connection
+	if hangup.Conn(f.InfoErr) { // a server at its connection limit may have accepted only the Store's connection
 		f.Reach = f.InfoErr
 		return f
 	}
@@ -157,7 +158,7 @@ func refused(err error) bool {
 // noResponse reports whether a command failed without a response from the server.
 func noResponse(err error) bool {
 	var network net.Error
-	return Disconnected(err) || errors.As(err, &network) || errors.Is(err, context.DeadlineExceeded)
+	return hangup.Conn(err) || errors.As(err, &network) || errors.Is(err, context.DeadlineExceeded)
 }
 
 func (f *Facts) info(ctx context.Context, c *redis.Client) {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"syscall"
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/internal/hangup"
 )
 
 // ErrLimitedProxy reports a proxy that closes the connection on commands that redlatch needs.
@@ -16,20 +16,13 @@ var ErrLimitedProxy = errors.New("this is a proxy such as twemproxy, which suppo
 
 // proxied adds ErrLimitedProxy to err if the server responds to PING but disconnects on HELLO.
 func proxied(ctx context.Context, c *redis.Client, err error) error {
-	if !Disconnected(err) {
+	if !hangup.Conn(err) {
 		return err
 	}
 	if !responds(ctx, c, "PING") || responds(ctx, c, "HELLO") {
 		return err
 	}
 	return fmt.Errorf("%w at HELLO, although PING succeeds: %w", err, ErrLimitedProxy)
-}
-
-// Disconnected reports whether the server closed the connection instead of responding.
-func Disconnected(err error) bool {
-	const wsaAborted, wsaReset syscall.Errno = 10053, 10054 // on Windows
-	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
-		errors.Is(err, wsaAborted) || errors.Is(err, wsaReset)
 }
 
 // responds reports whether the server responds to a command on a new connection.

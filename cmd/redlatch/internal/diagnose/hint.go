@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/hangup"
 	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/mysqlstore"
@@ -169,7 +170,7 @@ func tlsRequiredButRefused(err error) bool {
 }
 
 func closedByPeer(err error) bool {
-	return checkup.Disconnected(err) || errors.Is(err, io.ErrUnexpectedEOF)
+	return hangup.Conn(err) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // RefineHint adapts the hint of an unavailable or denied failure to the store in use. It may connect

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"syscall"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -17,6 +16,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/runner"
 	"github.com/redlatch/redlatch/elect"
+	"github.com/redlatch/redlatch/internal/hangup"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -127,7 +127,7 @@ func observe(a *app.App, name string) error {
 			} else {
 				fmt.Fprintf(a.Stdout, "%s  %s: %s\n", doc.ObservedAt.UTC().Format("2006-01-02 15:04:05 UTC"), lease.Printable(name), doc)
 			}
-			if errors.Is(a.Stdout.Err, syscall.EPIPE) {
+			if hangup.Pipe(a.Stdout.Err) {
 				a.Stdout.Err = nil // the reader has exited, which is not a failure
 				return nil
 			}

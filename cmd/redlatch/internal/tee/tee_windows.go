@@ -12,6 +12,7 @@ import (
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/internal/hangup"
 )
 
 // TempVariable names the directory in which output is held back.
@@ -72,7 +73,7 @@ func (t *Tee) relay(from *os.File, to io.Writer) {
 		}
 		t.keep(buf[:n])
 		switch _, err := to.Write(buf[:n]); {
-		case errors.Is(err, windows.ERROR_NO_DATA), errors.Is(err, windows.ERROR_BROKEN_PIPE):
+		case hangup.Pipe(err):
 			return // the reader has gone, and the command's next write fails too
 		case err != nil && !errors.Is(err, windows.ERROR_INVALID_HANDLE): // a detached process has no streams
 			t.fail(err)
