@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/renewal"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -31,7 +32,7 @@ const (
 type Config struct {
 	Prefix     string          // prepended to every name, for example "prod/"
 	Owner      Owner           // defaults to user@host, the host, the process ID and the program
-	Drift      time.Duration   // allowance for clock drift, in addition to 1% of the lease plus 2 ms
+	Drift      time.Duration   // allowance for clock drift, in addition to 1% of the lease plus 2 ms (18 ms on Windows)
 	Observer   Observer        // receives events; see Observers
 	MaxWaiters int             // limit per name, across processes if the store has a queue; 0 is no limit
 	Require    driver.Features // New rejects a store that lacks any of these
@@ -93,6 +94,7 @@ func New(store driver.Store, cfg Config) (*Locker, error) {
 		return nil, &Error{Op: "new", Err: invalid("MaxWaiters %d is negative; use 0 for no limit", cfg.MaxWaiters)}
 	}
 	cfg.Owner = ownerDefaults(cfg.Owner)
+	cfg.Drift += elapsed.Tick
 	l := &Locker{
 		store: store, features: f, cfg: cfg,
 		ownerSize: len(lease.TokenTail(cfg.Owner)), ownerErr: cfg.Owner.CheckSize(),
@@ -177,7 +179,7 @@ func ownerDefaults(o Owner) Owner {
 	if o.Name == "" {
 		who := "uid" + fmt.Sprint(os.Getuid())
 		if u, err := user.Current(); err == nil {
-			who = u.Username
+			_, who = filepath.Split(u.Username) // Windows returns DOMAIN\name
 		}
 		o.Name = who + "@" + o.Host
 	}
