@@ -33,7 +33,7 @@ func (d *directory) fault(dir, file string, err error) error {
 		kind, err = driver.Denied, fmt.Errorf("%w (remount it read-write, or use another directory)", err)
 	case errors.Is(err, syscall.ELOOP):
 		kind, err = driver.Denied, fmt.Errorf("%w (symbolic link or unexpected file type: find out who created it, and remove it)", err)
-	case errors.Is(err, syscall.ENOTDIR):
+	case errors.Is(err, errNotDir):
 		err = fmt.Errorf("%w (part of the path is a file: specify a directory)", err)
 	case isDiskFull(err):
 		err = fmt.Errorf("%w (free some space, inodes or quota; until then, locks can be renewed and released but not acquired)", err)

@@ -249,7 +249,7 @@ func (s *Store) save(sh *shard, file string, r *record, body []byte, grows bool)
 // removable reports whether the name needs no file. A name whose tickets are ahead of the clock
 // keeps its file, because raising the shard's floor would affect all of the shard's names.
 func removable(r *record) bool {
-	return r.Queue.Idle() && r.Queue.Last < uint64(max(r.Queue.Now.UnixMicro(), 0))
+	return r.Queue.Idle() && r.Queue.Last < uint64(max(r.Queue.Now.Add(elapsed.Tick).UnixMicro(), 0))
 }
 
 // removeRecord deletes the file. It raises the shard's floor first, so the last ticket is never

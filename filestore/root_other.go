@@ -14,6 +14,8 @@ import (
 // A dirRoot is an open directory, in which open files can be replaced and removed.
 type dirRoot = os.Root
 
+const errNotDir = syscall.ENOTDIR
+
 var (
 	diskFullErrors = []error{syscall.ENOSPC, syscall.EDQUOT}
 	systemOutages  []error // in addition to outages

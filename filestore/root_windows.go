@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/acl"
 	stored "github.com/redlatch/redlatch/internal/record"
 )
 
@@ -18,7 +20,11 @@ import (
 // as virus scanners.
 type dirRoot struct{ *os.Root }
 
-const errSharingViolation syscall.Errno = 32
+const (
+	errSharingViolation syscall.Errno = 32
+
+	errNotDir = acl.ErrNotDir
+)
 
 var (
 	// ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL and ERROR_DISK_QUOTA_EXCEEDED
@@ -26,22 +32,22 @@ var (
 
 	// ERROR_TOO_MANY_OPEN_FILES, ERROR_NOT_ENOUGH_MEMORY, ERROR_IO_DEVICE and ERROR_NO_SYSTEM_RESOURCES
 	systemOutages = []error{syscall.Errno(4), syscall.Errno(8), syscall.Errno(1117), syscall.Errno(1450), errSharingViolation}
+
+	// Windows reports some conflicts, including a pending deletion, as denied access.
+	busyErrors = []error{errSharingViolation, syscall.ERROR_ACCESS_DENIED}
 )
 
 // These limit the wait for another program. The first is shorter, because it also delays the error
 // for a missing permission.
 var openTimeout, renameTimeout = time.Second, stuckAfter
 
-// whileBusy repeats f while its file is in use. Windows reports some such conflicts, including a
-// pending deletion, as denied access.
+// whileBusy repeats f while its file is in use.
 func whileBusy(limit time.Duration, f func() error) error {
-	for start := time.Now(); ; time.Sleep(time.Millisecond) {
-		err := f()
-		busy := errors.Is(err, errSharingViolation) || errors.Is(err, syscall.ERROR_ACCESS_DENIED)
-		if !busy || time.Since(start) >= limit {
-			return err
-		}
+	err := f() // does not count toward the limit, so that a slow attempt is repeated too
+	for start := time.Now(); isAny(err, busyErrors) && time.Since(start) < limit; err = f() {
+		time.Sleep(time.Millisecond)
 	}
+	return err
 }
 
 // openRoot reopens dir, because the handle from os.OpenRoot would prevent its removal.
@@ -102,10 +108,13 @@ func syncDir(root *dirRoot) error {
 }
 
 // peek is load for a caller without the shard's lock. A file can appear to be missing while it is
-// being replaced (microsoft/STL#5501), so its absence is confirmed under that lock. If name is "",
-// the file may belong to any shard.
+// being replaced (microsoft/STL#5501), so its absence is confirmed under that lock. If name is ""
+// and the file's name is a hash, the file may belong to any shard.
 func (s *Store) peek(ctx context.Context, file, name string) (*record, error) {
 	r, _, err := s.load(file, name)
+	if name == "" && strings.IndexByte(file, stored.Mark) < 0 {
+		name, _ = url.PathUnescape(file)
+	}
 	for i := 0; i < shards && r == nil && err == nil; i++ {
 		sh := &s.shards[i]
 		if name != "" && sh != s.shardOf(name) {

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -174,6 +175,67 @@ func TestLongPath(t *testing.T) {
 	sealName(t, s, name, time.Hour)
 	if q, err := newStore(t, s.dir).Inspect(t.Context(), name); err != nil || !q.Seal().Closed() {
 		t.Errorf("Inspect = %+v, %v; want a seal", q, err)
+	}
+}
+
+// Several calls can read the same time, because the clock advances in ticks.
+func TestLockReleasedWithinATickLeavesNoFile(t *testing.T) {
+	s := openOn(t, t.TempDir(), newMachine("one").host())
+	var last uint64
+	for range 3 {
+		c := claim(time.Hour)
+		st := join(t, s, "n", c)
+		if st.Ticket <= last {
+			t.Errorf("fence %d after %d", st.Ticket, last)
+		}
+		last = st.Ticket
+		leave(t, s, "n", c.ID, lease.Seal{})
+		if files, err := s.files(); err != nil || len(files) > 0 {
+			t.Fatalf("left in the directory: %v, %v", files, err)
+		}
+	}
+}
+
+func TestSlowAttemptIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		attempts := 0
+		must(t, whileBusy(time.Second, func() error {
+			if attempts++; attempts > 1 {
+				return nil
+			}
+			time.Sleep(time.Minute)
+			return errSharingViolation
+		}))
+	})
+}
+
+// On Windows, syscall.ENOTDIR is the error for a missing directory.
+func TestMissingDirectoryIsNotReportedAsAFile(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "file")
+	_, missing := os.Stat(filepath.Join(file, namesDir))
+	if err := new(Store).fault("", "", missing); !strings.Contains(err.Error(), "removed or moved") {
+		t.Errorf("missing directory: %v", err)
+	}
+	must(t, os.WriteFile(file, nil, 0o600))
+	for _, dir := range []string{file, filepath.Join(file, "locks")} {
+		if _, err := New(dir, Options{}); err == nil || !strings.Contains(err.Error(), "is a file") {
+			t.Errorf("New(%s) = %v, want an error about the file", dir, err)
+		}
+	}
+}
+
+// A stopped process must not block the listing of other shards' names.
+func TestRemovedFileIsConfirmedInItsOwnShard(t *testing.T) {
+	const name = "a/B"
+	s := quietStore(t)
+	for i := range s.shards {
+		if sh := &s.shards[i]; sh != s.shardOf(name) {
+			must(t, s.lockShard(t.Context(), sh))
+			defer sh.release()
+		}
+	}
+	if r, err := s.peek(testContext(t), fileName(name), ""); r != nil || err != nil {
+		t.Errorf("peek = %v, %v; want no record", r, err)
 	}
 }
 

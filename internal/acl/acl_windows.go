@@ -177,6 +177,9 @@ func sidText(sid *syscall.SID) string {
 	return text
 }
 
+// ErrNotDir is ERROR_DIRECTORY. On Windows, syscall.ENOTDIR is the error for a missing directory.
+const ErrNotDir syscall.Errno = 267
+
 // MkdirAll creates the missing directories of an absolute path. Only the user has access to them.
 func MkdirAll(dir string) error {
 	if info, err := os.Stat(dir); err == nil && info.IsDir() {
@@ -195,7 +198,7 @@ func MkdirAll(dir string) error {
 			return err
 		}
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {
-			return syscall.ENOTDIR
+			return ErrNotDir
 		}
 		return nil
 	})
