@@ -11,6 +11,7 @@ const keepVariable = "TEST_KEEP_HANDLE"
 
 // TestMain can act as a command that copies its input to an inherited handle.
 func TestMain(m *testing.M) {
+	RunLauncher()
 	var handle uintptr
 	if _, err := fmt.Sscan(os.Getenv(keepVariable), &handle); err == nil {
 		_, _ = io.Copy(os.NewFile(handle, "keep"), os.Stdin)

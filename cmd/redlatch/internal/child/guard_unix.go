@@ -16,6 +16,9 @@ import (
 // HasGuard reports whether this platform supports the guard.
 const HasGuard = true
 
+// RunLauncher does nothing, because only Windows has a launcher.
+func RunLauncher() {}
+
 // lead is how long before the guard redlatch normally signals the command.
 const lead = 250 * time.Millisecond
 

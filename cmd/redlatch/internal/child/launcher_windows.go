@@ -37,7 +37,9 @@ type launchOrders struct {
 // launchReport is the result of starting the command.
 type launchReport struct{ PID, Errno uint32 }
 
-func init() {
+// RunLauncher runs the launcher and exits, if this process was started as one. Call it from main. During
+// package initialization, Go's handler for console events would block while it holds a system lock.
+func RunLauncher() {
 	if len(os.Args) != 5 || os.Args[1] != launcherArg {
 		return
 	}

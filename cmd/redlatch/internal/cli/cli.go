@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
@@ -24,6 +25,7 @@ import (
 
 // Main runs the process's command line and returns the exit code.
 func Main() int {
+	child.RunLauncher()
 	if os.Getenv("GOGC") == "" {
 		// Package initialization almost fills the default minimum heap, so even the shortest
 		// command would pay for a collection.
