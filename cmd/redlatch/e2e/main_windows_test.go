@@ -26,12 +26,13 @@ func TestMain(m *testing.M) {
 }
 
 // environ returns the environment without the developer's configuration, and with the given additions.
+// PATH omits Git's programs, because its echo.exe would replace the built-in command.
 func environ(more ...string) []string {
 	env := slices.DeleteFunc(os.Environ(), func(entry string) bool {
 		name, _, _ := strings.Cut(strings.ToUpper(entry), "=")
 		return strings.HasPrefix(name, "RED") || name == "SHELL"
 	})
-	return slices.Concat(env, []string{`APPDATA=C:\nowhere`, `XDG_CONFIG_HOME=C:\nowhere`}, more)
+	return slices.Concat(env, []string{`APPDATA=C:\nowhere`, `XDG_CONFIG_HOME=C:\nowhere`, "PATH=" + os.Getenv("SystemRoot") + `\System32`}, more)
 }
 
 // start starts redlatch on the store.

@@ -8,10 +8,13 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
+	"unsafe"
 
 	"golang.org/x/sys/windows"
 
@@ -112,6 +115,21 @@ func TestPL5ShellReceivesQuotes(t *testing.T) {
 	wantOutput(start(t, store, "flock", "job", "-c", `"`+role("")[0]+`" -role print "a b" c`), `["a b" "c"]`)
 }
 
+func TestShellRunsAPathWithSpaces(t *testing.T) {
+	t.Parallel()
+	script := createFile(t, filepath.Join(t.TempDir(), "a b.bat"), "@echo ran\r\n")
+	wantOutput(start(t, redisURL(t), "run", "-c", script, "job"), "ran")
+}
+
+func TestOnlyFlockUsesTheShellVariable(t *testing.T) {
+	t.Parallel()
+	store := urlVariable + "=" + redisURL(t)
+	env := environ(store, "SHELL="+createFile(t, filepath.Join(t.TempDir(), "sh.bat"), "@echo own %1\r\n"))
+	wantOutput(startEnv(t, env, "run", "--shell", "-c", "echo hi", "job"), "hi")
+	wantOutput(startEnv(t, env, "flock", "job", "-c", "echo hi"), "own -c")
+	wantOutput(startEnv(t, environ(store, "SHELL=CMD.exe"), "flock", "job", "-c", "echo hi"), "hi")
+}
+
 func TestBatchArgumentsStayText(t *testing.T) {
 	t.Parallel()
 	testBatchArguments(t, awkwardArgs)
@@ -185,6 +203,55 @@ func TestKillingRedlatchStopsAGrandchild(t *testing.T) {
 	})
 }
 
+// A second handle to the job delays its end, so that the test can observe the time until then. The
+// command has exited, and its child has not inherited the lifeline.
+func TestFileLockOfAKilledRedlatchLastsUntilTheJobEnds(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	p := start(t, store, under("run --wait-background --ttl "+longTTL+" job", role("leave", role("stubborn")...)...)...)
+	exited := awaiting(p)
+	p.waitFor(&p.err, "waiting for its background processes")
+	h, err := windows.OpenProcess(windows.PROCESS_DUP_HANDLE|windows.SYNCHRONIZE, false, uint32(p.cmd.Process.Pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = windows.CloseHandle(h) }()
+	job := duplicateJob(t, h)
+	endJob := sync.OnceFunc(func() { _ = windows.CloseHandle(job) })
+	defer endJob()
+	if err := p.cmd.Process.Kill(); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := windows.WaitForSingleObject(h, windows.INFINITE); err != nil {
+		t.Fatal(err)
+	}
+	start(t, store, "run", "job", "--", "echo").want(codeHeld)
+	endJob()
+	wantOutput(start(t, store, "run", "-w", "forever", "job", "--", "echo", "next"), "next")
+	servertest.Eventually(t, waitTimeout, "the grandchild's exit", exited)
+}
+
+// duplicateJob returns a duplicate of the only job handle that a process has.
+func duplicateJob(t *testing.T, owner windows.Handle) windows.Handle {
+	t.Helper()
+	info := new([48]byte)  // JOBOBJECT_BASIC_ACCOUNTING_INFORMATION
+	var pin runtime.Pinner // the address is passed as an integer
+	pin.Pin(info)
+	defer pin.Unpin()
+	for h := windows.Handle(4); h < 1<<16; h += 4 {
+		var job windows.Handle
+		if windows.DuplicateHandle(owner, h, windows.CurrentProcess(), &job, 0, false, windows.DUPLICATE_SAME_ACCESS) != nil {
+			continue
+		}
+		if windows.QueryInformationJobObject(job, windows.JobObjectBasicAccountingInformation, uintptr(unsafe.Pointer(info)), uint32(len(info)), nil) == nil {
+			return job
+		}
+		_ = windows.CloseHandle(job)
+	}
+	t.Fatal("the process has no job handle")
+	return 0
+}
+
 func TestDescendantsCannotBreakAway(t *testing.T) {
 	t.Parallel()
 	start(t, redisURL(t), under("run job", role("escape", role("print")...)...)...).want(0)
@@ -199,7 +266,7 @@ func TestBackgroundProcessesAreStopped(t *testing.T) {
 func TestWaitBackgroundKeepsTheLockUntilTheJobIsEmpty(t *testing.T) {
 	t.Parallel()
 	store, end := redisURL(t), filepath.Join(t.TempDir(), "end")
-	p := start(t, store, under("run --wait-background job", role("leave", role("await", end)...)...)...)
+	p := start(t, store, under("run --wait-background --ttl "+longTTL+" job", role("leave", role("await", end)...)...)...)
 	p.waitFor(&p.err, "waiting for its background processes")
 	start(t, store, "run", "job", "--", "echo").want(codeHeld)
 	createFile(t, end, "")
@@ -254,10 +321,10 @@ func TestVariableNamesIgnoreCase(t *testing.T) {
 	}
 }
 
-func TestFlockNamesIgnoreCase(t *testing.T) {
+// The name must not change, or different releases would not exclude each other.
+func TestFlockNameKeepsItsCase(t *testing.T) {
 	t.Parallel()
-	store, dir := redisURL(t), t.TempDir()
-	start(t, store, "flock", dir+`\job`, binary, "flock", "-n", "-E", "42", dir+`\JOB`, "echo").want(42)
+	wantOutput(start(t, redisURL(t), "flock", `C:\Nowhere\Job.lock`, "-c", "echo %REDLATCH_LOCK%"), "flock/C:/Nowhere/Job.lock")
 }
 
 func TestOnceRunsOnlyOnce(t *testing.T) {

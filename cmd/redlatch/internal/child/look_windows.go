@@ -42,7 +42,7 @@ func Look(name string) (string, error) {
 	case slices.Contains(builtins, strings.ToLower(name)):
 		return name, nil
 	case errors.Is(err, exec.ErrDot):
-		err = errCurrentDir
+		return "", startError(name, errCurrentDir)
 	case !isNotExist(err):
 		return "", startError(name, err)
 	case filepath.Base(name) == name:
@@ -72,11 +72,14 @@ func commandLine(path string, args []string) (program, line string, err error) {
 		for _, arg := range args[1:] {
 			words = append(words, quoteForShell(arg))
 		}
-		args = process.Shell(strings.Join(words, " "), false)
-		path, file = args[0], "cmd.exe"
+		// The switches override the registry's AutoRun commands, command extensions and delayed
+		// expansion, and prevent the whole line from being taken as a program's name.
+		path, file = process.Shell("", false)[0], "cmd.exe"
+		args = []string{path, "/d", "/e:on", "/v:off", "/s", "/c", strings.Join(words, " ")}
 	}
 	last := len(args) - 1
-	if file != "cmd.exe" || last < 2 || !strings.EqualFold(args[last-1], "/c") {
+	c := slices.IndexFunc(args, func(arg string) bool { return strings.EqualFold(arg, "/c") })
+	if file != "cmd.exe" || c < 1 || c != last-1 {
 		return path, windows.ComposeCommandLine(args), nil
 	}
 	// cmd.exe removes the outer quotes and takes the rest as it is. It has no backslash escapes.
@@ -94,7 +97,7 @@ func commandLine(path string, args []string) (program, line string, err error) {
 // and where a batch file passes it on to a program.
 func quoteForShell(arg string) string {
 	special := func(r rune) bool {
-		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune(`\/:.-_*?`, r)
+		return !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune(`\/:.-_*?#$+@~[]{}'`, r)
 	}
 	if arg != "" && !strings.ContainsFunc(arg, special) {
 		return arg

@@ -15,6 +15,7 @@ func TestQuoteForShell(t *testing.T) {
 		"plain-é.1":  `plain-é.1`,
 		`C:\dir\`:    `C:\dir\`,
 		`C:\a b\`:    `"C:\a b\\"`,
+		"a@b+#$~{}":  "a@b+#$~{}",
 		"a=b":        `"a=b"`,
 		"&|<>^()!":   `"&|<>^()!"`,
 		`"&calc`:     `"""&calc"`,
@@ -46,7 +47,8 @@ func TestCommandLine(t *testing.T) {
 		{`C:\x.cmd. .`, []string{"x", "a&b"}, cmd, shell + `""C:\x.cmd. ." "a&b""`},
 		{`C:\%OS%.bat`, []string{"x"}, cmd, shell + `""C:\%%cd:~,%OS%%cd:~,%.bat""`},
 		{"echo", []string{"echo", "hi"}, cmd, shell + `"echo hi"`},
-		{cmd, process.Shell(`"a b" "c" & d`, false), cmd, shell + `""a b" "c" & d"`},
+		{cmd, process.Shell(`"a b" "c" & d`, false), cmd, cmd + ` /c ""a b" "c" & d"`},
+		{cmd, []string{"cmd", "/c", "xcopy", "a", "b", "/c", "/y"}, cmd, "cmd /c xcopy a b /c /y"},
 	} {
 		if program, line, err := commandLine(c.path, c.args); program != c.program || line != c.line || err != nil {
 			t.Errorf("commandLine(%q, %q) = %s, %s, %v; want %s, %s", c.path, c.args, program, line, err, c.program, c.line)
@@ -68,8 +70,9 @@ func TestLookDoesNotRunFilesInTheCurrentDirectory(t *testing.T) {
 	if err := errors.Join(os.WriteFile("job.bat", nil, 0o600), os.WriteFile("echo.bat", nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if path, err := Look("job"); err == nil {
-		t.Errorf("Look(job) = %s", path)
+	_, err := Look("job")
+	if e, ok := errors.AsType[*CannotRunError](err); !ok || e.Code != CodeCannotRun {
+		t.Errorf("Look(job): got %v, want the exit code %d", err, CodeCannotRun)
 	}
 	if path, err := Look("echo"); path != "echo" {
 		t.Errorf("Look(echo) = %s, %v", path, err)

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -20,7 +19,7 @@ func Name(file string) (string, error) {
 	if err != nil {
 		return "", exit.Usagef("%s: %v", view.Quote(file), err)
 	}
-	path = process.FoldName(realPath(path)) // a symbolic link and its target share one lock
+	path = realPath(path) // a symbolic link and its target share one lock
 	name := "flock/" + strings.Trim(filepath.ToSlash(path), "/")
 	if lease.CheckName(name) != nil {
 		sum := sha256.Sum256([]byte(path))

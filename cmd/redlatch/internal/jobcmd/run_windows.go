@@ -12,7 +12,8 @@ If redlatch is killed, Windows kills the job. A suspended redlatch does NOT stop
 command, which keeps running after the lease expires: have the resource check the fence.
 
 cmd.exe runs -c, batch files and built-in commands such as echo. The arguments of the last
-two are quoted where necessary so that they stay text, and cannot contain a newline.`
+two are quoted where necessary so that they stay text, and cannot contain a newline. The
+arguments of an explicit cmd /c are shell text: characters such as & and % take effect.`
 
 // electPlatform is the platform-specific help for elect.
 const electPlatform = `

@@ -16,5 +16,5 @@ func Shell(command string, own bool) []string {
 	return []string{name, "-c", command}
 }
 
-// FoldName returns the same string for all spellings of a variable's or a file's name.
+// FoldName returns the same string for all spellings of a variable's name.
 func FoldName(name string) string { return name }

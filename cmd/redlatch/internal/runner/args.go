@@ -70,7 +70,7 @@ func (o *Options) ParseArgs(args []string) (name string, argv []string, err erro
 	case o.script != "" && len(argv) > 0:
 		return "", nil, exit.Usagef("specify either -c or a command, not both")
 	case o.script != "":
-		return name, process.Shell(o.script, o.shell), nil
+		return name, process.Shell(o.script, o.shell && hasShellFlag), nil
 	case o.shell:
 		return "", nil, exit.Usagef("--shell requires -c")
 	case len(argv) == 0 || argv[0] == "":

@@ -11,5 +11,8 @@ const (
 	backgroundAdvice = "setsid to let them outlive it"
 )
 
+// hasShellFlag reports whether --shell has an effect.
+const hasShellFlag = true
+
 // describeFlags adapts the help of run's flags to the platform.
 func describeFlags(*pflag.FlagSet) {}
