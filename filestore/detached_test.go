@@ -165,6 +165,7 @@ func TestUnknownBootCountsFromTheWallClock(t *testing.T) {
 	m := newMachine("")
 	dir := t.TempDir()
 	s := openOn(t, dir, m.host())
+	quiet(s) // on Windows, a removed file can be listed until its reader closes it
 	c := claim(time.Hour)
 	st := join(t, s, "n", c)
 	if now := uint64(m.time.UnixMicro()); st.Ticket < now {
