@@ -8,7 +8,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"sync"
 
 	"golang.org/x/sys/windows"
 )
@@ -83,16 +82,6 @@ func readSocket(in *bufio.Reader) *socket {
 	}
 }
 
-// socket is a shared socket. Package net cannot adopt a handle, so an os.File does the I/O. That has
-// its own duplicate, because it calls CloseHandle, and Winsock's handle needs closesocket.
-type socket struct {
-	io.ReadWriter
-
-	close func() error
-}
-
-func (s *socket) Close() error { return s.close() }
-
 func openSocket(text []byte) (*socket, error) {
 	raw, err := base64.StdEncoding.AppendDecode(nil, text)
 	if err != nil {
@@ -108,13 +97,7 @@ func openSocket(text []byte) (*socket, error) {
 	if err != nil {
 		return nil, err
 	}
-	var duplicate windows.Handle
-	self := windows.CurrentProcess()
-	if err := windows.DuplicateHandle(self, h, self, &duplicate, 0, false, windows.DUPLICATE_SAME_ACCESS); err != nil {
-		return nil, errors.Join(err, windows.Closesocket(h))
-	}
-	f := os.NewFile(uintptr(duplicate), "connection")
-	return &socket{f, sync.OnceValue(func() error { return errors.Join(f.Close(), windows.Closesocket(h)) })}, nil
+	return newSocket(h)
 }
 
 func isSocket(w io.Writer) bool {

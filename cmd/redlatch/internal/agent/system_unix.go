@@ -7,6 +7,10 @@ import (
 	"syscall"
 )
 
+// Processors is the best GOMAXPROCS for an agent. A request passes through several goroutines. On
+// one processor, none of them wakes a thread.
+const Processors = 1
+
 // clockStep is how far a reading of the monotonic clock can lag.
 const clockStep = 0
 

@@ -10,6 +10,9 @@ import (
 	"golang.org/x/sys/windows"
 )
 
+// Processors is the best GOMAXPROCS for an agent. The wait for the completion port occupies one.
+const Processors = 2
+
 // clockStep is how far a reading of the monotonic clock can lag. A request can therefore seem to
 // have been received before it was sent.
 const clockStep = 16 * time.Millisecond

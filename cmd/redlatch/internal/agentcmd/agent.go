@@ -58,8 +58,7 @@ func serve(ctx context.Context, a *app.App) {
 		// A process that adopts the agents of its children recognizes them by this name.
 		_ = os.WriteFile("/proc/self/comm", []byte("redlatch-agent"), 0) // /proc may be missing
 	}
-	// A request passes through several goroutines. On one processor, none of them wakes a thread.
-	runtime.GOMAXPROCS(1)
+	runtime.GOMAXPROCS(agent.Processors)
 	debug.SetGCPercent(50) // halves the minimum heap, which every worker of a server pays for
 
 	var warnings warningWriter
