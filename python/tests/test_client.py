@@ -41,7 +41,7 @@ def test_missing_store_warns_once(
     start: Start, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     monkeypatch.delenv("REDLATCH_URL")
-    for variable in "HOME", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "TMPDIR", "LOCALAPPDATA":
+    for variable in "HOME", "XDG_RUNTIME_DIR", "XDG_STATE_HOME", "TMPDIR":
         monkeypatch.setenv(variable, str(tmp_path))
     child = start("""
         import warnings

@@ -7,7 +7,7 @@ import pytest
 
 import redlatch
 import shop
-from support import LONG, assert_released, command, is_held
+from support import LONG, WINDOWS, assert_released, command, is_held
 
 
 def test_opposite_orders_do_not_deadlock(monkeypatch, tmp_path):
@@ -44,7 +44,7 @@ def test_decorator_formats_each_name():
 
 def test_loss_of_any_lock_cancels_the_block():
     async def main():
-        with pytest.raises(redlatch.LockLost, match='"b" lost'):
+        with pytest.raises(redlatch.LockLost, match='"b" lost' if WINDOWS else '"b".*test'):
             async with redlatch.lock_all(["a", "b"], ttl=LONG) as held:
                 command("break", "b", "--now", "--yes", "--reason", "test")
                 await held.renew_async()

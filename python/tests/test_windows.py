@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 import weakref
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 
 import pytest
@@ -116,6 +116,19 @@ def test_exit_waits_for_the_release(start, ending):
     assert not is_held("x")
 
 
+def test_second_import_keeps_the_locks(start):
+    child = start("""
+        import gc
+        held = redlatch.acquire("x", ttl=LONG)
+        for module in [name for name in sys.modules if name.startswith("redlatch")]:
+            del sys.modules[module]
+        import redlatch
+        gc.collect()
+        say(redlatch.who("x").state, held._hold.agent.process.running())
+    """)
+    assert child.finish() == ["held True"]
+
+
 def test_program_without_standard_handles_can_lock(tmp_path):
     pythonw = Path(sys.executable).with_name("pythonw.exe")
     source = "import redlatch; open('fence', 'w').write(str(redlatch.acquire('x').fence))"
@@ -208,6 +221,22 @@ def test_invalid_shared_socket_is_ignored():
         asyncio.run(held.renew_async())  # shares another socket
 
 
+@both_stores
+def test_release_reports_a_connection_that_was_cut(start):
+    """Other software can end a TCP connection, and the agent then releases its lock."""
+    child = start("""
+        import socket
+        redlatch._watch.DELAY = LONG
+        try:
+            with redlatch.lock("x", ttl=LONG) as held:
+                held._hold._connection._socket.shutdown(socket.SHUT_WR)
+                assert_released("x")
+        except redlatch.LockLost:
+            say("lost")
+    """)
+    assert child.finish() == ["lost"]
+
+
 def test_closing_with_unread_responses_delivers_the_requests():
     ours, theirs = _platform.socket_pair()
     theirs.send(b"response")
@@ -231,6 +260,18 @@ def test_loop_sends_more_than_fits_in_the_socket():
         assert {response["error"]["code"] for response in responses} == {"invalid"}
 
     asyncio.run(main())
+
+
+def test_proactor_reads_with_winsock(monkeypatch):
+    def recv(proactor, connection, size):
+        is_socket.add(isinstance(connection, socket.socket))  # otherwise, it calls ReadFile
+        return original(proactor, connection, size)
+
+    is_socket, original = set(), asyncio.IocpProactor.recv
+    monkeypatch.setattr(asyncio.IocpProactor, "recv", recv)
+    with closing(asyncio.ProactorEventLoop()) as loop:
+        loop.run_until_complete(redlatch.who_async("x"))
+    assert is_socket == {True}
 
 
 def test_closed_loop_closes_its_socket():

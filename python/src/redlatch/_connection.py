@@ -74,7 +74,7 @@ class Connection(ABC):
         """Make the connection available to other callers."""
 
     def taken(self) -> bool:
-        """Report whether the program has closed a descriptor, and so released the locks."""
+        """Report whether other code has ended a connection, and so released the locks."""
         return self._socket.taken() or self._process.taken()
 
     def _receive(self) -> list[Message]:

@@ -1,11 +1,23 @@
 """Lets a ProactorEventLoop, the default on Windows, report when a socket is ready."""
 
 import asyncio
+import socket
 from collections.abc import Callable
 from contextlib import closing
 from typing import Any
 
 _WRITE_INTERVAL = 0.005  # a socket is rarely full, so polling is enough
+
+
+class _Borrowed(socket.socket):
+    """Another socket's handle. The loop uses WSARecv for this type, and ReadFile for others."""
+
+    def __init__(self, owner: Any) -> None:
+        super().__init__(fileno=owner.fileno())
+        self._owner = owner
+
+    def __del__(self) -> None:
+        self.detach()
 
 
 class Selector:
@@ -15,9 +27,9 @@ class Selector:
     asyncio.Task, which the program could await or cancel. Only the loop refers to the callbacks.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, socket: Any) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop, sock: Any) -> None:
         self._loop = loop
-        self._socket = socket
+        self._socket = _Borrowed(sock)
         self._read: asyncio.Future[bytes] | None = None
         self._writing = False
 

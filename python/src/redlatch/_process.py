@@ -29,6 +29,7 @@ class Process:
         self.hello: Message | None = None
         self.frozen = False
         self.stopping = False
+        self._disconnected = False
         self._parent = os.getpid()
         self._decoder = _protocol.Decoder()
         try:
@@ -59,8 +60,8 @@ class Process:
             return False
 
     def taken(self) -> bool:
-        """Report whether the program has closed the control socket."""
-        return self._control.taken()
+        """Report whether something other than this package or the agent has ended a connection."""
+        return self._control.taken() or (self._disconnected and self._child.was_cut_off())
 
     def read_hello(self) -> Message | None:
         """Return the response to hello, or None if it has not arrived. It does not block."""
@@ -101,7 +102,8 @@ class Process:
         raise self.unresponsive()
 
     def disconnected(self) -> Unavailable:
-        """Return the error for a connection that the agent ended."""
+        """Record that a connection has ended, and return the error."""
+        self._disconnected = True
         return Unavailable(
             "the client was closed" if self.stopping else "the redlatch agent exited"
         )

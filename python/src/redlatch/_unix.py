@@ -82,6 +82,10 @@ class Child:
         """Report whether control can be used."""
         return self.control.intact()
 
+    def was_cut_off(self) -> bool:
+        """Report whether another program ended a connection. It cannot end a Unix socket's."""
+        return False
+
     def receive(self, decoder: _protocol.Decoder) -> list[_protocol.Message]:
         """Read control once and keep any lifeline. Raise ConnectionError at the end."""
         data, ancillary, _, _ = self.control.recvmsg(_protocol.READ_SIZE, _socket.CMSG_SPACE(4))

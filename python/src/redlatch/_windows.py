@@ -139,6 +139,10 @@ class Child:
     def reachable(self) -> bool:
         return not self.exited()  # the end of the connection can arrive later
 
+    def was_cut_off(self) -> bool:
+        # A firewall can reset a connection. Only an agent that was killed has released nothing.
+        return _winapi.GetExitCodeProcess(self.handle) in (0, _winapi.STILL_ACTIVE)
+
     def receive(self, decoder: _protocol.Decoder) -> list[_protocol.Message]:
         data = self.control.recv(_protocol.READ_SIZE)
         if not data:
@@ -182,7 +186,8 @@ class Child:
 def _spawn(command: list[str]) -> Any:
     import subprocess
 
-    # Under pythonw, there are no standard handles to inherit. Popen passes no other handles.
+    # The agent inherits no handles, not even standard error: it has no console to write to, and Go
+    # can block at startup on a pipe that another process is using (golang/go#75949).
     null = subprocess.DEVNULL
     start = partial(subprocess.Popen, command, stdin=subprocess.PIPE, stdout=null, stderr=null)
     detached = subprocess.DETACHED_PROCESS  # no console, so no window, Ctrl-C or Ctrl-Break
@@ -223,4 +228,5 @@ class _Exit:
             wait(child.handle, self.timeout_ms)
 
 
-codecs.register_error("redlatch.exit", _Exit())
+# Each import needs its own name: replacing an earlier instance would stop that import's agents.
+codecs.register_error(f"redlatch.exit.{id(_running)}", _Exit())
