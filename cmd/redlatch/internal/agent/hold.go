@@ -141,7 +141,8 @@ func (h *hold) grant(c call) *grant {
 	if limit := h.options.MaxHold; limit > 0 {
 		until = min(until, h.granted.Add(limit))
 	}
-	g := &grant{Fence: held.Fence(), ValidMS: max((until.Sub(c.received) - clockStep).Milliseconds(), 0), TTLMS: time.Duration(h.ttl.Load()).Milliseconds()}
+	// A lagging clock makes a request seem to have been received before it was sent.
+	g := &grant{Fence: held.Fence(), ValidMS: max((until.Sub(c.received) - elapsed.Tick).Milliseconds(), 0), TTLMS: time.Duration(h.ttl.Load()).Milliseconds()}
 	g.Digest = held.Digest()
 	g.Shared = h.options.Shared || h.options.Slots > 1
 	if h.once != nil {

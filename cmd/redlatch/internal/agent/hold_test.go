@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
 func TestHoldIsRenewedUntilRelease(t *testing.T) {
@@ -76,7 +77,7 @@ func TestValidityEndsWhenTheLossIsReported(t *testing.T) {
 			f.unlock(rival)
 			validity := f.receive(hold).validity()
 			f.call("check", `"hold":%d,"wait_ms":-1`, hold).fails("lost")
-			if lost := time.Since(sent).Truncate(time.Millisecond); lost != validity+clockStep {
+			if lost := time.Since(sent).Truncate(time.Millisecond); lost != validity+elapsed.Tick {
 				t.Errorf("%s: lost after %v, but valid for %v", options, lost, validity)
 			}
 		})

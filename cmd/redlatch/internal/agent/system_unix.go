@@ -11,8 +11,5 @@ import (
 // one processor, none of them wakes a thread.
 const Processors = 1
 
-// clockStep is how far a reading of the monotonic clock can lag.
-const clockStep = 0
-
 // IgnoreSignals keeps the agent running while a signal makes its client shut down.
 func IgnoreSignals() { signal.Ignore(syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT) }

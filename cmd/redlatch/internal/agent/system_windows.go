@@ -5,17 +5,12 @@ import (
 	"os/signal"
 	"runtime"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/windows"
 )
 
 // Processors is the best GOMAXPROCS for an agent. The wait for the completion port occupies one.
 const Processors = 2
-
-// clockStep is how far a reading of the monotonic clock can lag. A request can therefore seem to
-// have been received before it was sent.
-const clockStep = 16 * time.Millisecond
 
 // IgnoreSignals keeps the agent running while a console event makes its client shut down. After
 // signal.Ignore, the default handler would still end the process.
