@@ -99,25 +99,29 @@ func acquire(ctx context.Context, s driver.Store, name string, c lease.Claim) (l
 }
 
 // A visit is a log entry for entering or leaving the critical section. Each is appended with one
-// write while the lock is held, so the log has the real order.
+// write while the lock is held, so the log has the real order. Each name has its own log, because
+// Wine loses concurrent appends.
 type visit struct {
 	Name  string
 	Fence uint64
 	Enter bool
 }
 
-// work takes the arguments directory, log, names, goroutines and rounds (0 runs until killed).
+// work takes the arguments directory, log directory, names, goroutines and rounds (0 runs until killed).
 func work(s *Store, args []string) error {
-	log, err := os.OpenFile(args[1], os.O_WRONLY|os.O_APPEND, 0)
-	if err != nil {
-		return err
+	names, logs := strings.Split(args[2], ","), make(map[string]*os.File)
+	for _, name := range names {
+		log, err := os.OpenFile(filepath.Join(args[1], name), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+		if err != nil {
+			return err
+		}
+		logs[name] = log
 	}
-	names := strings.Split(args[2], ",")
 	goroutines, _ := strconv.Atoi(args[3])
 	rounds, _ := strconv.Atoi(args[4])
 	write := func(v visit) {
 		line, _ := json.Marshal(v)
-		if _, err := log.Write(append(line, '\n')); err != nil {
+		if _, err := logs[v.Name].Write(append(line, '\n')); err != nil {
 			panic(err)
 		}
 	}
@@ -314,7 +318,7 @@ func TestChildrenDoNotInheritTheLock(t *testing.T) {
 // Two processes, each with many goroutines, compete for several names.
 func TestProcessesDoNotOverlap(t *testing.T) {
 	dir := t.TempDir()
-	log := newLog(t)
+	log := t.TempDir()
 	procs := []*process{
 		start(t, "work", dir, log, "a,b,c", "8", "10"),
 		start(t, "work", dir, log, "a,b,c", "8", "10"),
@@ -343,21 +347,17 @@ func TestProcessesKilledAnywhereBreakNothing(t *testing.T) {
 	seed := rand.Uint64()
 	rng := rand.New(rand.NewPCG(seed, 2))
 	t.Logf("seed %d", seed)
-	dir, log := t.TempDir(), newLog(t)
+	dir, log := t.TempDir(), t.TempDir()
 	names := []string{"a", "b"}
 	run := func() *process { return start(t, "work", dir, log, strings.Join(names, ","), "3", "0") }
 	procs := []*process{run(), run(), run()}
-	size := int64(0)
+	size := 0
 	for range *kills {
 		i := rng.IntN(len(procs))
 		// Wait for progress since the last kill.
 		for deadline := time.Now().Add(time.Minute); ; {
-			info, err := os.Stat(log)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if info.Size() > size+200 {
-				size = info.Size()
+			if now := len(logText(t, log)); now > size+200 {
+				size = now
 				break
 			}
 			if time.Now().After(deadline) {
@@ -383,24 +383,28 @@ func TestProcessesKilledAnywhereBreakNothing(t *testing.T) {
 	}
 }
 
-func newLog(t *testing.T) string {
+// logText returns the logs in dir, one after another.
+func logText(t *testing.T, dir string) (all string) {
 	t.Helper()
-	path := filepath.Join(t.TempDir(), "log")
-	if err := os.WriteFile(path, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
-}
-
-// readLog validates and counts the visits. If killed is true, a visit may lack its exit entry.
-func readLog(t *testing.T, path string, killed bool) int {
-	t.Helper()
-	text, err := os.ReadFile(path)
+	files, err := os.ReadDir(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, file := range files {
+		text, err := os.ReadFile(filepath.Join(dir, file.Name()))
+		if err != nil {
+			t.Fatal(err)
+		}
+		all += string(text)
+	}
+	return all
+}
+
+// readLog validates and counts the visits. If killed is true, a visit may lack its exit entry.
+func readLog(t *testing.T, dir string, killed bool) int {
+	t.Helper()
 	inside, last, n := make(map[string]uint64), make(map[string]uint64), 0
-	for line := range strings.Lines(string(text)) {
+	for line := range strings.Lines(logText(t, dir)) {
 		var v visit
 		if err := json.Unmarshal([]byte(line), &v); err != nil {
 			t.Fatalf("%q: %v", line, err)
