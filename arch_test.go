@@ -38,9 +38,10 @@ var layers = map[string][]string{
 	"redisstore":                  {"lease", "driver", "internal/bound", "internal/elapsed", "internal/lines", "internal/waitlist", "internal/listing", "redisstore/internal/protocol", "internal/precheck", "internal/batch"},
 	"etcdstore":                   {"lease", "driver", "internal/batch", "internal/elapsed", "internal/rpctext", "internal/waitlist", "internal/listing", "internal/precheck"},
 	"pgstore":                     {"lease", "driver", "internal/bound", "internal/elapsed", "internal/record", "internal/waitlist", "internal/listing", "internal/precheck", "internal/batch"},
-	"zkstore":                     {"lease", "driver", "internal/bound", "internal/elapsed", "internal/record", "internal/waitlist", "internal/listing", "internal/precheck", "internal/batch"},
+	"zkstore":                     {"lease", "driver", "internal/bound", "internal/elapsed", "internal/hangup", "internal/record", "internal/waitlist", "internal/listing", "internal/precheck", "internal/batch"},
 	"internal/elapsed":            {"lease"},
 	"internal/acl":                {},
+	"internal/hangup":             {},
 	"internal/lines":              {"lease"},
 	"internal/listing":            {"lease"},
 	"internal/batch":              {"driver", "internal/precheck"},
@@ -56,7 +57,7 @@ var layers = map[string][]string{
 	"internal/testing/servertest": {},
 	"internal/testing/relay":      {},
 	"internal/testing/hookstore":  {"lease", "driver"},
-	"cmd/redlatch/...":            {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "degrade", "internal/bound", "internal/elapsed", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "mysqlstore", "mysqlstore/mysqlurl", "internal/opener", "internal/storeurl", "internal/acl", "internal/input", "internal/duration", "internal/nearest", "jobs", "internal/jobrun", "internal/jobstate", "schedule", "internal/listing"},
+	"cmd/redlatch/...":            {".", "lease", "driver", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "zkstore", "quorum", "once", "elect", "flight", "degrade", "internal/bound", "internal/elapsed", "internal/hangup", "internal/rpctext", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "zkstore/zkurl", "mysqlstore", "mysqlstore/mysqlurl", "internal/opener", "internal/storeurl", "internal/acl", "internal/input", "internal/duration", "internal/nearest", "jobs", "internal/jobrun", "internal/jobstate", "schedule", "internal/listing"},
 	"verify/...":                  {".", "lease", "driver", "drivertest", "memstore", "filestore", "redisstore", "etcdstore", "pgstore", "mysqlstore", "zkstore", "quorum", "once", "elect", "flight", "fence", "degrade", "internal/elapsed", "internal/testing/servertest", "internal/testing/relay", "verify/sim", "verify/sim/redlock", "stores", "redisstore/redisurl", "etcdstore/etcdurl", "pgstore/pgurl", "mysqlstore/mysqlurl", "zkstore/zkurl", "jobs", "internal/jobstate", "internal/register"},
 	"examples/...":                {".", "once", "flight", "fence", "stores", "redisstore", "redisstore/redisurl", "jobs", "schedule", "lockslog", "lockprom", "lockotel"},
 	"examples/kvstore":            {"driver", "engine", "stores"},
@@ -97,7 +98,7 @@ var forTests = []string{"internal/testing/hookstore", "internal/testing/scenario
 
 // ownTests lists additional imports for the tests of specific packages.
 var ownTests = map[string][]string{
-	"engine": {"."}, "examples/kvstore": {"."},
+	"engine": {"."}, "examples/kvstore": {"."}, "internal/hangup": {"driver"},
 
 	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade", "quorum"},
 	".": {"degrade", "filestore", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once", "flight"}, "degrade": {".", "flight"}, "once": {"driver"}, "fence": {"."}, "flight": {"lease"},

@@ -210,7 +210,9 @@ func startPostgres(context.Context, *run) (topology, error) {
 			db.Query("SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND backend_type = 'client backend'")
 			return nil
 		}},
-		lockedTable(func(seconds string) { db.Query("BEGIN; LOCK TABLE redlatch_locks; SELECT pg_sleep(" + seconds + "); COMMIT") }),
+		lockedTable(func(seconds string) {
+			db.Query("BEGIN; LOCK TABLE redlatch_locks; SELECT pg_sleep(" + seconds + "); COMMIT")
+		}),
 	}}, nil
 }
 
