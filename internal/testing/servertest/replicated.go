@@ -132,8 +132,10 @@ func (r *Replicated) Master() *RedisServer {
 	return s
 }
 
-func (r *Replicated) master() (*RedisServer, error) {
-	reply, err := r.Sentinels[0].Do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", Service)
+func (r *Replicated) master() (*RedisServer, error) { return r.masterAt(r.Sentinels[0]) }
+
+func (r *Replicated) masterAt(sentinel *RedisServer) (*RedisServer, error) {
+	reply, err := sentinel.Do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", Service)
 	if err != nil {
 		return nil, err
 	}
@@ -305,7 +307,8 @@ func (r *Replicated) watched() (port string, inProgress bool, err error) {
 	return port, inProgress, nil
 }
 
-// Moved waits until the sentinels have replaced old as the master.
+// Moved waits until all running sentinels have replaced old as the master. A client may ask any of
+// them, and would keep a connection to the old master.
 func (r *Replicated) Moved(old *RedisServer) {
 	ctx, cancel := context.WithTimeout(context.Background(), electTimeout)
 	defer cancel()
@@ -315,7 +318,17 @@ func (r *Replicated) Moved(old *RedisServer) {
 }
 
 func (r *Replicated) moved(ctx context.Context, old *RedisServer) error {
-	return until(ctx, func() error { return r.hasMoved(old) })
+	return until(ctx, func() error {
+		for _, s := range r.Sentinels {
+			if !s.isRunning() {
+				continue
+			}
+			if now, err := r.masterAt(s); err != nil || now == old {
+				return errors.Join(errors.New("a sentinel has no other master yet"), err)
+			}
+		}
+		return r.hasMoved(old)
+	})
 }
 
 func (r *Replicated) hasMoved(old *RedisServer) error {
