@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/redlatch/redlatch v0.0.0-20261226111746-eeb8c70678b7
+	github.com/redlatch/redlatch v0.0.0-20261226122941-e23defc7452a
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redlatch/redlatch v0.0.0-20261226111746-eeb8c70678b7
+	github.com/redlatch/redlatch v0.0.0-20261226122941-e23defc7452a
 )
 
 require (
