@@ -197,13 +197,19 @@ func (g *guard) reap(pid int) {
 		case errors.Is(err, syscall.EINTR):
 		case err != nil:
 			return // no children remain
-		case who != pid:
-		case ws.Stopped():
-			_ = g.link.send(msgStopped, int64(ws.StopSignal()))
-		default:
-			_ = g.link.send(msgExited, int64(ws))
+		case who == pid:
+			g.report(ws)
 		}
 	}
+}
+
+// report tells redlatch that the command stopped or exited.
+func (g *guard) report(ws syscall.WaitStatus) {
+	if sig, stopped := stopSignal(ws); stopped {
+		_ = g.link.send(msgStopped, int64(sig))
+		return
+	}
+	_ = g.link.send(msgExited, int64(ws))
 }
 
 // enforce sends the signals that are due at now. It returns the delay until the next check and

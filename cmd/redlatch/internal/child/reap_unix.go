@@ -67,14 +67,24 @@ func lastReaped() *Child {
 
 // reaped handles a child process that exited or stopped.
 func (c *Child) reaped(pid int, ws syscall.WaitStatus) {
+	sig, stopped := stopSignal(ws)
 	switch {
-	case ws.Stopped():
+	case stopped:
 		if pid == c.pid {
-			c.stopped(ws.StopSignal())
+			c.stopped(sig)
 		}
 	case pid == c.pid:
 		c.exit(ws)
 	case c.guard != nil && pid == c.guard.pid:
 		close(c.guard.ended)
 	}
+}
+
+// stopSignal reports whether a process has stopped, and by which signal. On macOS and the BSDs,
+// package syscall reports SIGSTOP as Continued. No wait call here asks for continued processes.
+func stopSignal(ws syscall.WaitStatus) (sig syscall.Signal, stopped bool) {
+	if ws.Continued() {
+		return syscall.SIGSTOP, true
+	}
+	return ws.StopSignal(), ws.Stopped()
 }
