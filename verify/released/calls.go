@@ -35,7 +35,7 @@ func Answers(ctx context.Context, binary string, server *servertest.RedisServer)
 	}
 	defer s.close()
 	recordTimeouts := s.startTimeouts()
-	for _, part := range []func(){s.misuse, s.holds, s.queries, s.runs, s.onces, s.elections, s.breaks, s.flocks, s.settings, s.records, s.dashboard, s.agent} {
+	for _, part := range []func(){s.misuse, s.holds, s.queries, s.patterns, s.runs, s.backgroundProcesses, s.onces, s.elections, s.breaks, s.flocks, s.settings, s.records, s.dashboard, s.agent} {
 		part()
 	}
 	s.servers(server)
@@ -358,6 +358,17 @@ func (s *script) runs() {
 	})
 }
 
+func (s *script) patterns() {
+	s.call("a pattern", "is-held", "--json", "none/*")
+	s.call("a pattern, --literal", "is-held", "--json", "--literal", "none/*")
+}
+
+func (s *script) backgroundProcesses() {
+	s.call("a background process is stopped", "run", "--json", "--history", "background", "--", "sh", "-c", "sleep 3600 &")
+	s.call("a background process was stopped", "history", "--json", "background")
+	s.call("--wait-background", "run", "--json", "--wait-background", "background", "--", "sh", "-c", "true &")
+}
+
 func (s *script) onces() {
 	s.call("never", "once", "--json", "--slot", "a", "--status", "daily")
 	s.call("never", "once", "--json", "--slot", "a", "--attempts", "3", "daily", "--", "true")
@@ -437,7 +448,7 @@ func (s *script) settings() {
 	file := filepath.Join(s.dir, "config.toml")
 	text := "namespace = 'a'\n[defaults]\nnote = 'b'\n[locks.'x*']\nnote = 'c'\n[profile.p]\nnamespace = 'd'\n[profile.p.defaults]\nnote = 'e'\n"
 	jobs := filepath.Join(s.dir, "jobs.toml")
-	jobsText := "[defaults]\nexpect_at = '0 2 * * *'\nexpect_within = '2h'\ntz = 'Asia/Tokyo'\nkeep_output = true\n"
+	jobsText := "[defaults]\nexpect_at = '0 2 * * *'\nexpect_within = '2h'\ntz = 'Asia/Tokyo'\nkeep_output = true\nwait_background = true\n"
 	if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), os.WriteFile(jobs, []byte(jobsText), 0o600)); err != nil {
 		s.end(err)
 		return

@@ -64,6 +64,7 @@ func (s *script) agent() {
 		agentJobs(a)
 		agentHandoffs(a)
 	})
+	s.withAgent(s.agentOutage)
 }
 
 func (s *script) agentLocks(a *agent) {
@@ -119,6 +120,13 @@ func agentJobs(a *agent) {
 	send("once", "a job on a cache entry", `,"name":"cached","after_ms":%d`, hour)
 	send("forget", "another value", `,"name":"cached","value":"w"`)
 	send("forget", "that value", `,"name":"cached","value":"v"`)
+	send("once", "a notice", `,"name":"notice@fill","after_ms":5000,"cache":true,"notice":true,"retry_ms":%d`, hour)
+}
+
+// agentOutage records the error that tells a client to do without the store.
+func (s *script) agentOutage(a *agent) {
+	a.send("hello", `,"protocol":1,"store":%q`, "redis+unix://"+s.dir+"/no.sock")
+	a.record("once", "no server", fillRequest+`,"retry_ms":1`)
 }
 
 func agentHandoffs(a *agent) {

@@ -39,6 +39,7 @@ func (s *script) records() {
 	s.call("--all", append([]string{"pause", "--for", "1h", "--reason", "r"}, all...)...)
 	s.call("all are paused", "run", "--json", "--namespace", "all", "job", "--", "true")
 	s.call("--all", "wait", "--json", "--namespace", "all", "--all")
+	s.call("paused by another owner, --owner", "resume", "--json", "--namespace", "all", "--owner", "bob", "--all")
 	s.call("--all", append([]string{"resume"}, all...)...)
 }
 

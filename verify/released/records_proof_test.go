@@ -58,37 +58,48 @@ func TestReleasesWorkBesideJobRecords(t *testing.T) {
 // A release reads the fields that it does not know without error. When it writes in between, it
 // drops them, as docs/upgrading.md lists, and keeps those that it knows.
 func TestReleasedWriterBetweenCurrentOnes(t *testing.T) {
-	withRecords := slices.DeleteFunc(slices.Clone(releases), func(r release) bool { return !r.jobRecords })
-	eachReleasedStore(t, withRecords, func(t *testing.T, r release, url string) {
-		current, old := newCaller(t, command(t), url, "mixed"), newCaller(t, r.command(t), url, "mixed")
-		history := []string{"history", "--json", "job"}
-		const schedule, output, reason = `"cron":"0 2 1 * *"`, `"output":"disk full\n"`, `"reason":"`
-		failingRun := []string{"run", "--expect-at", "0 2 1 * *", "--keep-output", "job", "--", "sh", "-c", "echo disk full; kill -KILL $$"}
-
-		current.want(0, "run", "--history", "job", "--", "true")
-		current.want(127, "run", "--history", "job", "--", "no-such-program")
-		current.want(137, failingRun...)
-		current.prints(history, schedule, output, reason, `"outcome":"not_started"`)
-		old.prints(history, `"state":"failed"`, `"late":false`, `"outcome":"ok"`, `"outcome":"not_started"`)
-
-		old.want(0, "run", "--history", "job", "--", "true")
-		current.prints(history, `"state":"ok"`, `"late":false`, `"outcome":"not_started"`, `"exit_code":137`)
-		text := current.want(0, history...).text
-		for part, want := range map[string]bool{schedule: r.schedules, output: r.schedules, reason: r.schedules, `"deadline":null`: false} {
-			if got := strings.Contains(text, part); got != want {
-				t.Errorf("after a run of %s, the history has %s: %t, want %t: %s", r.commit, part, got, want, text)
+	// The current command writes first and creates any table, so the releases can share a server.
+	for store, start := range startStore {
+		t.Run(store, func(t *testing.T) {
+			url := start(t)
+			for _, r := range releases {
+				if r.jobRecords && slices.Contains(r.stores, store) {
+					t.Run(r.commit, func(t *testing.T) { writeBetween(t, r, url) })
+				}
 			}
-		}
-		current.want(137, failingRun...)
-		current.prints(history, schedule, output, reason)
+		})
+	}
+}
 
-		current.want(0, "pause", "--owner", "ann", "--for", day, "--reason", "r", "a/")
-		current.want(0, "pause", "--owner", "bob", "--for", "1h", "--reason", "r", "a/")
-		current.want(0, "pause", "--all", "--for", day, "--reason", "r")
-		old.want(75, "run", "a/job", "--", "true")
-		old.want(0, "pause", "--for", day, "--reason", "r", "b/")
-		current.prints([]string{"ls", "--json"}, `"by":"ann"`, `"by":"bob"`, `"pattern":"*"`, `"pattern":"b/"`)
-		current.want(0, "history", "--forget", "job")
-		old.prints([]string{"audit", "--json"}, `"outcome":"paused"`, `"outcome":"forgotten"`)
-	})
+func writeBetween(t *testing.T, r release, url string) {
+	current, old := newCaller(t, command(t), url, r.commit), newCaller(t, r.command(t), url, r.commit)
+	history := []string{"history", "--json", "job"}
+	const schedule, output, reason = `"cron":"0 2 1 * *"`, `"output":"disk full\n"`, `"reason":"`
+	failingRun := []string{"run", "--expect-at", "0 2 1 * *", "--keep-output", "job", "--", "sh", "-c", "echo disk full; kill -KILL $$"}
+
+	current.want(0, "run", "--history", "job", "--", "true")
+	current.want(127, "run", "--history", "job", "--", "no-such-program")
+	current.want(137, failingRun...)
+	current.prints(history, schedule, output, reason, `"outcome":"not_started"`)
+	old.prints(history, `"state":"failed"`, `"late":false`, `"outcome":"ok"`, `"outcome":"not_started"`)
+
+	old.want(0, "run", "--history", "job", "--", "true")
+	current.prints(history, `"state":"ok"`, `"late":false`, `"outcome":"not_started"`, `"exit_code":137`)
+	text := current.want(0, history...).text
+	for part, want := range map[string]bool{schedule: r.schedules, output: r.schedules, reason: r.schedules, `"deadline":null`: false} {
+		if got := strings.Contains(text, part); got != want {
+			t.Errorf("after a run of %s, the history has %s: %t, want %t: %s", r.commit, part, got, want, text)
+		}
+	}
+	current.want(137, failingRun...)
+	current.prints(history, schedule, output, reason)
+
+	current.want(0, "pause", "--owner", "ann", "--for", day, "--reason", "r", "a/")
+	current.want(0, "pause", "--owner", "bob", "--for", "1h", "--reason", "r", "a/")
+	current.want(0, "pause", "--all", "--for", day, "--reason", "r")
+	old.want(75, "run", "a/job", "--", "true")
+	old.want(0, "pause", "--for", day, "--reason", "r", "b/")
+	current.prints([]string{"ls", "--json"}, `"by":"ann"`, `"by":"bob"`, `"pattern":"*"`, `"pattern":"b/"`)
+	current.want(0, "history", "--forget", "job")
+	old.prints([]string{"audit", "--json"}, `"outcome":"paused"`, `"outcome":"forgotten"`)
 }

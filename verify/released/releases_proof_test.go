@@ -20,6 +20,7 @@ type release struct {
 	python     bool     // it has the Python package
 	schedules  bool     // its job records have schedules, reasons and output, and its pauses have owners
 	caches     bool     // its Python package can fill an application's cache
+	stale      bool     // its Python package can serve stale values from that cache
 }
 
 var releases = []release{
@@ -27,6 +28,7 @@ var releases = []release{
 	{commit: "4f52051", stores: []string{"redis", "plain", "files", "postgres", "etcd", "zookeeper"}},
 	{commit: "d9e3eb5", stores: []string{"redis", "plain", "files", "postgres", "etcd", "zookeeper"}, jobRecords: true, python: true},
 	{commit: "2f74d14", stores: []string{"redis", "plain", "files", "postgres", "mysql", "etcd", "zookeeper"}, jobRecords: true, python: true, schedules: true, caches: true},
+	{commit: "51183d5a", stores: []string{"redis", "plain", "files", "postgres", "mysql", "etcd", "zookeeper"}, jobRecords: true, python: true, schedules: true, caches: true, stale: true},
 }
 
 // startStore has, for each kind of store, a function that starts one and returns its URL.
@@ -82,7 +84,8 @@ func TestReleasedPythonPackageUsesCurrentAgent(t *testing.T) {
 	}
 }
 
-// Each version hits the entries that the other wrote, and misses those that the other forgot.
+// Each version hits the entries that the other wrote, and misses those that the other forgot. It
+// also serves the other's stale values.
 func TestReleasedPythonPackageSharesCache(t *testing.T) {
 	for _, r := range releases {
 		if !r.caches {
@@ -99,6 +102,12 @@ func TestReleasedPythonPackageSharesCache(t *testing.T) {
 			old("hit")
 			current("forget")
 			old("miss")
+			if r.stale {
+				old("load-and-age")
+				current("stale-hit")
+				current("load-and-age")
+				old("stale-hit")
+			}
 		})
 	}
 }

@@ -42,6 +42,7 @@ var (
 		"redis+sentinel://h?master=m&", "redis+sentinel://h?", "redlock://h:1,h:2,h:3?",
 		"etcd://h?", "etcd://u@h?", "etcds://h?", "etcds://h?tls_key=/k&", "etcds://h?tls_cert=/c&",
 		"zk://h?", "zk://u@h?", "zks://h?", "zks://h?tls_key=/k&", "zks://h?tls_cert=/c&",
+		"file:/dir?",
 	}
 
 	// postgresParameters are listed explicitly because 4f52051 accepts any parameter in a
@@ -49,7 +50,7 @@ var (
 	postgresParameters = []string{
 		"username=X", "password_file=/f", "password_env=X", "ttl=5s", "sslmode=verify-full", "sslrootcert=/f",
 		"sslcert=/c&sslkey=/k", "target_session_attrs=read-write", "search_path=jobs", "connect_timeout=5",
-		"application_name=X", "options=-c%20search_path%3Djobs", "pool_max_conns=2", "connection_limit=5", "pgbouncer=true",
+		"application_name=X", "options=-c%20search_path%3Djobs", "pool_max_conns=2", "connection_limit=5", "pgbouncer=true", "pool_size=5",
 	}
 
 	// mysqlURLs are the dialects and parameters of applications, which the help does not list.

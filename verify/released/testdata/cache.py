@@ -15,6 +15,10 @@ class Cache(dict):
         self[key] = value
 
 
+def fail():
+    raise OSError("the source is down")
+
+
 cache = Cache(pickle.loads(file.read_bytes()) if file.exists() else {})
 for name, value in VALUES.items():
     if step == "miss":
@@ -23,6 +27,13 @@ for name, value in VALUES.items():
         assert found == value and loads == [1]
     elif step == "hit":
         assert redlatch.fill(name, lambda: "loaded again", keep=60, cache=cache) == value
+    elif step == "load-and-age":
+        redlatch.forget(name, cache=cache)
+        assert redlatch.fill(name, lambda v=value: v, keep=60, stale=60, cache=cache) == value
+        del cache[f"redlatch:value:{name}"], cache[f"redlatch:fresh:{name}"]  # keep has passed
+    elif step == "stale-hit":
+        assert redlatch.fill(name, fail, keep=60, stale=60, cache=cache) == value
+        assert redlatch.fill(name, lambda: "new", keep=60, stale=60, cache=cache) == "new"
     else:
         redlatch.forget(name, cache=cache)
 file.write_bytes(pickle.dumps(dict(cache)))
