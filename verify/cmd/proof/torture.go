@@ -14,7 +14,7 @@ import (
 )
 
 // lastRelease supplies half of the workers of a mixed run.
-const lastRelease = "2f74d14"
+const lastRelease = "51183d5a"
 
 var topologyDescriptions = map[string]string{
 	"redis":     "one Redis server",
