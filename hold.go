@@ -213,9 +213,9 @@ func lossOf(st lease.Standing, id string) lease.Loss {
 	case lease.Broke(victim, id): // mutant: loss-reason
 		return lease.Loss{Why: lease.Broken, By: st.Seal.By, Reason: st.Seal.Reason}
 	case st.Holder != nil && st.Holder.ID == "":
-		return lease.Loss{Why: lease.Taken, By: "another program"}
+		return lease.Loss{Why: lease.Taken, By: "another program", Evicted: st.Evicted}
 	case st.Holder != nil:
-		return lease.Loss{Why: lease.Taken, By: st.Holder.Owner.String()}
+		return lease.Loss{Why: lease.Taken, By: st.Holder.Owner.String(), Evicted: st.Evicted}
 	}
-	return lease.Loss{Why: lease.Vanished}
+	return lease.Loss{Why: lease.Vanished, Evicted: st.Evicted}
 }

@@ -2,8 +2,8 @@
 // backend implements [Store] and describes its capabilities with [Features]. Package engine does
 // both for any service that has a clock and a compare-and-swap.
 //
-// There are no optional interfaces, because wrappers for quorums, fault injection and tracing would
-// hide them. Programs that only use locks need the root package, not this one.
+// Locking uses no optional interfaces, because wrappers for quorums, fault injection and tracing
+// would hide them. Programs that only use locks need the root package, not this one.
 package driver
 
 import (

@@ -291,9 +291,19 @@ type Loss struct {
 	By     string        // Taken: the holder; Broken: who broke it
 	Reason string        // Broken: the given reason; Vanished: the likely causes, if not the usual ones
 	Cause  error         // Unreachable, Unsealed: the error of the latest renewal or release
+
+	// Evicted means that eviction is the likely cause of a lock that is Vanished or Taken.
+	Evicted bool
 }
 
 func (l *Loss) String() string {
+	if l.Evicted {
+		return l.describe() + "; it was probably evicted, because the server evicts keys when its memory is full"
+	}
+	return l.describe()
+}
+
+func (l *Loss) describe() string {
 	switch l.Why {
 	case Expired:
 		return fmt.Sprintf("the lease expired without a renewal, %v after the lock was acquired", l.After.Round(time.Millisecond))
@@ -313,6 +323,9 @@ func (l *Loss) String() string {
 	}
 	if l.Reason != "" {
 		return l.Reason
+	}
+	if l.Evicted {
+		return "the store no longer has it"
 	}
 	return "the store no longer has it (deleted, evicted, or lost in a failover)"
 }

@@ -58,6 +58,9 @@ type Standing struct {
 	// claim, and no later copy of a Join will add it. A Busy claim without Once is withdrawn.
 	Once bool
 
+	// Evicted means that a hold is Gone from a server that evicts keys, which is the likely cause.
+	Evicted bool
+
 	// Rev is the revision to pass to Wait, which returns when the standing may have changed.
 	Rev uint64
 }

@@ -166,6 +166,7 @@ func (l *release) record(i int, st lease.Standing, err error) bool {
 		l.held.Lease = max(l.held.Lease, st.Lease)
 	default:
 		l.poll.No()
+		l.gone.Evicted = l.gone.Evicted || st.Evicted
 		if st.Holder != nil && l.gone.Holder == nil {
 			l.gone.Holder, l.gone.Left = st.Holder, st.Left
 		}

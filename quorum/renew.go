@@ -239,6 +239,7 @@ func (r *renewal) gone(j int) lease.Standing {
 	ref := r.refs[j]
 	st := lease.Standing{State: lease.Gone, Asked: r.sentAt}
 	for _, a := range r.responses[j] {
+		st.Evicted = st.Evicted || a.Evicted
 		if a.Holder != nil && st.Holder == nil {
 			st.Holder, st.Left = a.Holder, a.Left
 		}

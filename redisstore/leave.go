@@ -48,6 +48,10 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 		// Withdrawing a claim that never held the lock need not wait for replicas.
 		l.Remember, l.Lasting = lines.Remember(k), k == nil || k.Held()
 		st, err = s.leave(ctx, name, l)
+		wasHeld := k != nil && k.Held()
+		if err == nil && wasHeld && vanished(st) {
+			st.Evicted = s.evicts(ctx, name, causeTimeout)
+		}
 		return st, waited, err
 	}
 	l.Only = strconv.FormatUint(ticket, 10)

@@ -3,6 +3,7 @@ package redisstore
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/redlatch/redlatch/driver"
@@ -50,11 +51,10 @@ func (s *Store) renewPerMaster(ctx context.Context, refs []driver.Ref) []driver.
 
 func (s *Store) renewAll(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	outcomes := make([]driver.Outcome, 0, len(refs))
-	for len(refs) > 0 {
-		n := min(len(refs), renewBatch)
-		outcomes = append(outcomes, s.renewOrSplit(ctx, refs[:n])...)
-		refs = refs[n:]
+	for batch := range slices.Chunk(refs, renewBatch) {
+		outcomes = append(outcomes, s.renewOrSplit(ctx, batch)...)
 	}
+	s.markEvicted(ctx, refs, outcomes)
 	return outcomes
 }
 

@@ -35,6 +35,7 @@ package redisstore
 //	names.go, scan.go, inspect.go          listing and reading
 //	plain.go, replicas.go, cluster.go      what differs without scripts, with replicas, on a Cluster
 //	node.go                                votes in a quorum
+//	eviction.go                            whether a server is likely to evict locks
 //	guard.go                               the application's scripts
 //	fault.go, permissions.go               the kinds of errors, and the ACL rules
 

@@ -1,0 +1,37 @@
+package eviction
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/redlatch/redlatch/driver"
+)
+
+func TestAssess(t *testing.T) {
+	for name, c := range map[string]struct {
+		policy, evicted, used, limit string
+		risk                         driver.Risk
+		reason                       string
+	}{
+		"full without eviction":  {"noeviction", "7", "1000", "1000", driver.RiskLow, ""},
+		"only a safe policy":     {"noeviction", "", "", "", driver.RiskLow, ""},
+		"roomy":                  {"volatile-lru", "0", "899", "1000", driver.RiskLow, ""},
+		"unlimited":              {"allkeys-lru", "0", "899", "0", driver.RiskLow, ""},
+		"near the limit":         {"volatile-lru", "0", "900", "1000", driver.RiskHigh, "volatile-lru, and its memory is 90% full"},
+		"has evicted":            {"volatile-ttl", "7", "1", "1000", driver.RiskHigh, "has evicted 7 keys"},
+		"has evicted, no limit":  {"volatile-lru", "7", "1", "", driver.RiskHigh, "has evicted 7 keys"},
+		"has evicted, no policy": {"", "7", "", "", driver.RiskHigh, "policy is unknown"},
+		"full, no count":         {"volatile-lru", "", "1000", "1000", driver.RiskHigh, "100% full"},
+		"no fields":              {"", "", "", "", driver.RiskUnknown, ""},
+		"no policy":              {"", "0", "1000", "1000", driver.RiskUnknown, ""},
+		"no count":               {"volatile-lru", "", "1", "1000", driver.RiskUnknown, ""},
+		"no usage":               {"volatile-lru", "0", "", "1000", driver.RiskUnknown, ""},
+		"malformed limit":        {"volatile-lru", "0", "1", "1gb", driver.RiskUnknown, ""},
+	} {
+		info := map[string]string{"maxmemory_policy": c.policy, "evicted_keys": c.evicted, "used_memory": c.used, "maxmemory": c.limit}
+		risk, reason := Assess(func(field string) string { return info[field] })
+		if risk != c.risk || !strings.Contains(reason, c.reason) {
+			t.Errorf("%s: Assess = %d, %q; want %d, %q", name, risk, reason, c.risk, c.reason)
+		}
+	}
+}

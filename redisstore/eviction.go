@@ -1,0 +1,95 @@
+package redisstore
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/bound"
+	"github.com/redlatch/redlatch/internal/eviction"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
+)
+
+// Eviction implements [driver.EvictionReporter]. It sends INFO to the server, or to every master of a
+// Cluster.
+func (s *Store) Eviction(ctx context.Context) []driver.Eviction {
+	cluster := protocol.ClusterOf(s.client)
+	if cluster == nil {
+		return []driver.Eviction{queryEviction(ctx, s.client)}
+	}
+	// The masters are listed first, so that one that hangs cannot hide the reports of the others.
+	masters, err := bound.Call(ctx, func() ([]*redis.Client, error) { return mastersOf(ctx, cluster) })
+	if err != nil || len(masters) == 0 {
+		return []driver.Eviction{{Risk: driver.RiskUnknown}}
+	}
+	reports := make([]driver.Eviction, len(masters))
+	var queries sync.WaitGroup
+	for i, master := range masters {
+		queries.Go(func() {
+			reports[i] = queryEviction(ctx, master)
+			reports[i].Server = master.Options().Addr
+		})
+	}
+	queries.Wait()
+	slices.SortFunc(reports, func(a, b driver.Eviction) int { return strings.Compare(a.Server, b.Server) })
+	return reports
+}
+
+func mastersOf(ctx context.Context, cluster *redis.ClusterClient) (masters []*redis.Client, err error) {
+	var mu sync.Mutex
+	err = cluster.ForEachMaster(ctx, func(_ context.Context, master *redis.Client) error {
+		mu.Lock()
+		defer mu.Unlock()
+
+		masters = append(masters, master)
+		return nil
+	})
+	return masters, err
+}
+
+func queryEviction(ctx context.Context, server protocol.Conn) driver.Eviction {
+	// On error, info is empty and the risk is unknown. Before Redis 7, INFO takes only one section.
+	info, _ := bound.Call(ctx, func() (string, error) { return server.Info(ctx).Result() })
+	risk, reason := eviction.Assess(func(name string) string { return infoField(info, name) })
+	return driver.Eviction{Risk: risk, Reason: reason}
+}
+
+// causeTimeout limits how long the search for the cause of a loss delays its report.
+const causeTimeout = time.Second
+
+// vanished reports whether a hold is gone although no operator broke it.
+func vanished(st lease.Standing) bool { return st.State == lease.Gone && st.Seal.By == "" }
+
+// evicts reports whether the named lock's server is likely to evict locks. It is called only after a
+// loss, so a lock that is kept costs no round trip.
+func (s *Store) evicts(ctx context.Context, name string, timeout time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	server, err := protocol.ServerOf(ctx, s.client, s.keys.lock(name))
+	return err == nil && queryEviction(ctx, server).Risk == driver.RiskHigh
+}
+
+// markEvicted sets Evicted in the outcomes of the vanished holds, which are all on one server. The
+// other renewals wait for it, so it uses at most a tenth of their leases.
+func (s *Store) markEvicted(ctx context.Context, refs []driver.Ref, outcomes []driver.Outcome) {
+	var lost []int
+	timeout := causeTimeout
+	for i, out := range outcomes {
+		timeout = min(timeout, refs[i].TTL/10)
+		if out.Err == nil && vanished(out.Standing) {
+			lost = append(lost, i)
+		}
+	}
+	if len(lost) == 0 || !s.evicts(ctx, refs[lost[0]].Name, timeout) {
+		return
+	}
+	for _, i := range lost {
+		outcomes[i].Evicted = true
+	}
+}
