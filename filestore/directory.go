@@ -122,10 +122,16 @@ func (d *directory) checkDir(root *dirRoot, sub string) (fs.FileInfo, error) {
 	return info, nil
 }
 
+// A fileOpener is the part of a dirRoot that openRegular uses.
+type fileOpener interface {
+	Lstat(name string) (fs.FileInfo, error)
+	OpenFile(name string, flag int, perm fs.FileMode) (*os.File, error)
+}
+
 // openRegular opens file only if it is a regular file that the user owns, or does not exist yet.
 // os.Root follows symbolic links within the root regardless of the flags, and a pipe or device
 // could block. Other users cannot replace the file between the check and the open.
-func openRegular(root *dirRoot, file string, flag int) (*os.File, error) {
+func openRegular(root fileOpener, file string, flag int) (*os.File, error) {
 	info, err := root.Lstat(file)
 	if err == nil {
 		if !info.Mode().IsRegular() {
@@ -135,7 +141,14 @@ func openRegular(root *dirRoot, file string, flag int) (*os.File, error) {
 			return nil, &os.PathError{Op: "open", Path: file, Err: err}
 		}
 	}
-	return root.OpenFile(file, flag, 0o600)
+	f, err := root.OpenFile(file, flag, 0o600)
+	// On macOS, openat returns ENOENT if another process creates the file at the same time
+	// (go.dev/issue/81246). It is not affected with O_EXCL, or once the file exists.
+	lostRace := flag&os.O_CREATE != 0 && errors.Is(err, fs.ErrNotExist)
+	if lostRace {
+		return root.OpenFile(file, flag, 0o600)
+	}
+	return f, err
 }
 
 func notRegular(file string) error { return &os.PathError{Op: "open", Path: file, Err: syscall.ELOOP} }
