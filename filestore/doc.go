@@ -34,8 +34,9 @@
 //
 // # Shared hosts
 //
-// A directory belongs to one user. New rejects a directory that another user owns, can write to, or
-// could replace through an ancestor; only root is trusted. It creates directories with mode 0700.
+// A directory belongs to one user. New rejects a directory that another user owns or can write to;
+// only root is trusted. On Unix, it also rejects one that another user could replace through an
+// ancestor. It creates directories with mode 0700.
 // Other users therefore cannot read tokens, release locks or forge holds. The Store rejects
 // symbolic links, special files and other users' files in place of its regular files.
 //
