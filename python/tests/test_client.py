@@ -187,7 +187,7 @@ def test_password_is_not_in_tracebacks(template: str, redis_url: str) -> None:
 
 @pytest.mark.unix
 def test_url_is_not_in_the_process_list(tmp_path: Path) -> None:
-    with redlatch.Client((tmp_path / PASSWORD).as_uri()) as client, client.lock("x") as held:
+    with redlatch.Client(f"file:{tmp_path}/{PASSWORD}") as client, client.lock("x") as held:
         listing = subprocess.check_output(["ps", "eww", str(agent_pid(held))], text=True)
     assert " agent" in listing
     assert PASSWORD not in listing

@@ -192,7 +192,7 @@ def test_nested_read_lock_is_refused_only_behind_a_writer() -> None:
 def test_lock_of_an_enclosing_run_is_refused(tmp_path) -> None:
     source = f"""if True:
         import redlatch
-        redlatch.Client({(tmp_path / "other").as_uri()!r}).acquire("x").release()
+        redlatch.Client({f"file:{tmp_path}/other"!r}).acquire("x").release()
         try:
             redlatch.acquire("x", reentrant=True)
         except redlatch.LockHeld as error:

@@ -106,7 +106,7 @@ def test_lock_without_auto_renew_expires() -> None:
 @pytest.mark.unix
 def test_removed_lock_directory_loses_its_locks(tmp_path: Path) -> None:
     directory = tmp_path / "locks"
-    with redlatch.Client(directory.as_uri()) as client:
+    with redlatch.Client(f"file:{directory}") as client:
         held = client.acquire("x", ttl=LONG)
         directory.rename(tmp_path / "removed")
         client.acquire("y", wait=0).release()

@@ -38,7 +38,7 @@ def kind(request):
 @pytest.fixture(scope="module")
 def url(kind, redis_url, tmp_path_factory):
     if kind == "files":
-        yield tmp_path_factory.mktemp("locks").as_uri()
+        yield f"file:{tmp_path_factory.mktemp('locks')}"
     elif kind == "plain":
         yield f"{redis_url}?plain=true"
     else:

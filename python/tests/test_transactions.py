@@ -232,7 +232,7 @@ def test_slot_shares_its_row_with_earlier_releases(sqlite_path, write):
 
 
 def test_slot_rejects_a_stale_holder_that_its_store_still_confirms(tmp_path, write):
-    replaced = redlatch.Client((tmp_path / "replaced").as_uri())  # like a master after a failover
+    replaced = redlatch.Client(f"file:{tmp_path}/replaced")  # like a master after a failover
     with replaced, replaced.once("payment", slot="a") as stale:
         with redlatch.once("payment", slot="a") as later:
             write(later)
