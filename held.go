@@ -12,6 +12,7 @@ import (
 
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/renewal"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // Held is an acquired lock. It is renewed until the caller calls Unlock. It is safe for concurrent
@@ -95,6 +96,19 @@ func (h *Held) Valid() bool { return !h.released.Load() && !h.ended() }
 // MarkLost ends the hold with ErrLost, without a call to the store. Call it when other evidence shows
 // that the lock is gone, as the guards of redisstore and pgstore do. Unlock must still be called.
 func (h *Held) MarkLost() { h.l.renewals.MarkLost(&h.entry) }
+
+// DependOn makes the hold lost when other ends, without a call to the store. If other is lost, both
+// report the same reason. Call stop before releasing other. Unlock must still be called on both.
+func (h *Held) DependOn(other *Held) (stop func()) {
+	stopWatching := context.AfterFunc(other.Context(), func() {
+		loss := lease.Loss{Why: lease.Vanished, Reason: "the hold that it depends on has ended"}
+		if lost, ok := errors.AsType[*LostError](context.Cause(other.Context())); ok {
+			loss = lost.Loss
+		}
+		h.l.renewals.MarkLostBy(&h.entry, loss)
+	})
+	return func() { stopWatching() }
+}
 
 // Renew extends the lease to ttl from now; 0 means the current TTL. It never shortens the lease.
 // With NoRenew it is the only way to extend one.

@@ -50,8 +50,9 @@ type Job struct {
 
 	// Warn receives the problems that do not fail the job: a run was not recorded, pauses were
 	// ignored because the user may not read them or they are damaged, ExpectAt replaced another
-	// schedule, or a run was skipped just before its [once.Every] window ended. It is called before
-	// the job's method returns. By default, the problems are logged with log/slog.
+	// schedule, a run was skipped just before its [once.Every] window ended, or it overlaps the run
+	// of an earlier [once.Per] window. It is called before the job's method returns. By default, the
+	// problems are logged with log/slog.
 	Warn func(error)
 }
 
@@ -104,8 +105,14 @@ func (j Job) do(ctx context.Context, lock lockFunc, wait bool, o redlatch.Option
 
 // Once is like [once.Do], but obeys pauses and records the run as [Job.Do] does. A paused call uses
 // neither the window nor one of its attempts. All windows share one history.
+//
+// The schedule of a [once.Scheduled] window is the job's ExpectAt, unless the job sets Expect,
+// ExpectAt or NoHistory. A success then meets only its own scheduled time, however long it takes.
 func (j Job) Once(ctx context.Context, w once.Window, o once.Options, fn func(ctx context.Context, held *redlatch.Held) (value string, err error)) (value string, err error) {
-	period := &once.Run{Locker: j.Locker, Key: j.Name, Window: w, Asked: time.Now(), Options: o}
+	if s := w.Schedule(); s != nil && !j.NoHistory && j.expectation().IsZero() {
+		j.ExpectAt = s
+	}
+	period := &once.Run{Locker: j.Locker, Key: j.Name, Window: w, Asked: jobrun.Now(), Options: o}
 	return j.run(ctx, period, o.Wait, period.Take, fn)
 }
 

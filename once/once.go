@@ -1,5 +1,6 @@
 // Package once runs a job once per time window, on the first host that attempts it. Use it for a
-// nightly report, or to ignore a message that is delivered twice.
+// nightly report, or to ignore a message that is delivered twice. For a job that a scheduler starts,
+// use a [Scheduled] window, whose runs never overlap.
 //
 // It guarantees at most one successful run per key and window, as long as the store keeps its data.
 // This is not exactly-once execution: if a run crashes or loses its lock after doing part of its
@@ -35,6 +36,7 @@ type Options struct {
 
 	// Wait makes the caller wait for a run in progress, until ctx ends. The caller receives that
 	// run's result, or runs the job itself if that run fails. Without Wait, it gets ErrHeld.
+	// A [Scheduled] window limits the wait if ctx has no deadline.
 	Wait bool
 
 	// KeepFailed makes a run that fails or panics count as the window's run.
@@ -117,7 +119,7 @@ func (e *DoneError) Is(target error) bool {
 // release got no response, it matches [redlatch.ErrNotReleased]: f ran, but the store may have no
 // record of that.
 func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Options, f func(ctx context.Context, held *redlatch.Held) (value string, err error)) (string, error) {
-	r := &Run{Locker: locks, Key: key, Window: w, Asked: time.Now(), Options: o}
+	r := &Run{Locker: locks, Key: key, Window: w, Asked: jobrun.Now(), Options: o}
 	job := jobrun.Run{Period: r, Warn: func(err error) { slog.WarnContext(ctx, "redlatch: job warning", "job", key, "error", err) }}
 	held, err := job.Lock(ctx, o.Wait, r.Take)
 	if done, ok := errors.AsType[*DoneError](err); ok && !done.Else {

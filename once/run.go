@@ -32,12 +32,13 @@ type Run struct {
 	MaxWait time.Duration // limits Options.Wait; 0 is no limit
 
 	start time.Time
+	pair  *lockPair // the locks of a scheduled run
 }
 
 // Name returns the name of the window's lock.
 func (r *Run) Name() string { return r.Window.Lock(r.Key, r.Asked) }
 
-// End returns when the run's calendar window ends, or the zero time for another kind of window.
+// End returns when a calendar or scheduled window ends, or the zero time for another kind.
 func (r *Run) End() time.Time { return r.Window.Next(r.Asked) }
 
 // Skipped interprets an error of Take. It reports whether the window has already succeeded, and
@@ -55,8 +56,11 @@ func (r *Run) Skipped(err error) (succeeded bool, warning error) {
 }
 
 // Take acquires the window's lock. It returns ErrDone, ErrHeld or another error of TryLock.
+//
+// In a [Scheduled] window it also acquires the lock of Key, and returns that hold. It advances Asked
+// if the next scheduled time has come by then.
 func (r *Run) Take(ctx context.Context) (*redlatch.Held, error) {
-	o, l, name, began := r.Options, r.Options.Lock, r.Name(), time.Now()
+	o, l := r.Options, r.Options.Lock
 	switch err := r.Window.check(); {
 	case err != nil:
 		return nil, err
@@ -68,32 +72,56 @@ func (r *Run) Take(ctx context.Context) (*redlatch.Held, error) {
 		l.Labels = map[string]string{slotLabel: "yes"}
 		maps.Copy(l.Labels, o.Lock.Labels)
 	}
-	l.OnSeal, l.HoldAtLeast, l.Reentrant, l.Shared, l.Slots, l.Weight, l.MaxWait, l.MaxAttempts = lease.SealFail, 0, false, false, 0, 0, r.MaxWait, 0
-	held, err := r.Locker.TryLock(ctx, name, l)
-	done := DoneOf(name, err)
-	if l.MaxWait -= min(time.Since(began), l.MaxWait); o.Wait && (r.MaxWait == 0 || l.MaxWait > 0) && done == nil &&
-		(errors.Is(err, redlatch.ErrHeld) || errors.Is(err, redlatch.ErrSealed)) {
-		held, err = lockWindow(ctx, r.Locker, name, l)
-		done = DoneOf(name, err)
+	l.OnSeal, l.HoldAtLeast, l.Reentrant, l.Shared, l.Slots, l.Weight, l.MaxAttempts = lease.SealFail, 0, false, false, 0, 0, 0
+	if r.Window.schedule != nil {
+		return r.takeScheduled(ctx, l, r.newWaitLimit(ctx))
 	}
-	if done != nil {
-		if err := done.Kind.Check(name, r.kind()); err != nil {
-			return nil, err
-		}
-		done.Else = o.Fingerprint != "" && done.Fingerprint != "" && done.Fingerprint != o.Fingerprint
-		return nil, done
+	return r.takeWindow(ctx, l, r.newWaitLimit(ctx))
+}
+
+// takeWindow acquires the window's lock, unless the job is done.
+func (r *Run) takeWindow(ctx context.Context, l redlatch.Options, wait waitLimit) (*redlatch.Held, error) {
+	name := r.Name()
+	held, err := r.acquire(ctx, name, l, wait)
+	if done := DoneOf(name, err); done != nil {
+		return nil, r.doneError(done)
 	}
 	return held, err
 }
 
-// Begin calls Options.Check and counts the attempt. If it fails, the caller must release held
+// doneError returns done, or ErrConflict if it records other work than this run's.
+func (r *Run) doneError(done *DoneError) error {
+	if err := done.Kind.Check(done.Name, r.kind()); err != nil {
+		return err
+	}
+	done.Else = r.Options.Fingerprint != "" && done.Fingerprint != "" && done.Fingerprint != r.Options.Fingerprint
+	return done
+}
+
+// WindowHold returns the hold of the window's lock. That is held, the result of Take, unless the
+// window is [Scheduled].
+func (r *Run) WindowHold(held *redlatch.Held) *redlatch.Held {
+	if r.pair == nil {
+		return held
+	}
+	return r.pair.window
+}
+
+// Cancel replaces Finish if the job did not run. It releases what Take acquired, and records
+// nothing. Its errors are those of [redlatch.Held.Unlock].
+func (r *Run) Cancel(held *redlatch.Held) error {
+	lost := r.pair.releaseKey()
+	return cmp.Or(lost, r.WindowHold(held).UnlockUnused())
+}
+
+// Begin calls Options.Check and counts the attempt. If it fails, the caller must call Cancel
 // without running the job.
 func (r *Run) Begin(ctx context.Context, held *redlatch.Held) (err error) {
 	if r.Options.Check != nil {
 		err = r.Options.Check(ctx, held)
 	}
 	if err == nil && r.Options.Attempts != 0 {
-		err = countAttempt(ctx, r.Locker, held, r.Window, r.Options.Attempts, r.Asked)
+		err = countAttempt(ctx, r.Locker, r.WindowHold(held), r.Window, r.Options.Attempts, r.Asked)
 	}
 	r.start = time.Now()
 	return err
@@ -110,13 +138,16 @@ func (r *Run) Finish(held *redlatch.Held, value string, failed error) (err error
 	d := newDone(held, r.start, value, failed)
 	d.Fingerprint, d.Kind = r.Options.Fingerprint, r.kind()
 	sealTime := r.Window.sealTime(r.Asked, r.start, d.At)
+	lostKey := r.pair.releaseKey()
 	switch {
+	case lostKey != nil:
+		sealTime = 0
 	case failed != nil && !r.Options.KeepFailed:
 		sealTime = 0
 	case failed != nil && r.Options.FailedFor > 0:
 		sealTime = min(sealTime, r.Options.FailedFor)
 	}
-	err = keep(held, d, sealTime)
+	err = cmp.Or(lostKey, keep(r.WindowHold(held), d, sealTime))
 	// The failure's record is only informative, so it is not worth waiting for a store that is down.
 	lost, _ := errors.AsType[*redlatch.LostError](err)
 	reachable := held.Degraded() == nil && !errors.Is(err, redlatch.ErrUnavailable) && (lost == nil || lost.Loss.Why != lease.Unreachable)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -109,7 +110,7 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 	if err := w.check(); err != nil {
 		return false, err
 	}
-	now := time.Now()
+	now := jobrun.Now()
 	sealTime := w.sealTime(now, now, now)
 	o := redlatch.Options{TTL: sealTime, NoRenew: true, Labels: map[string]string{markLabel: "yes"}}
 	features := locks.Features()

@@ -15,6 +15,8 @@ type Window struct {
 	in    *time.Location
 	key   string // for a named window
 	keep  time.Duration
+
+	schedule Schedule // for a scheduled window
 }
 
 // Unit is a calendar period.
@@ -51,6 +53,9 @@ func After(d time.Duration) Window { return Window{every: d, after: true} }
 //
 // Days begin at midnight, and last 23 or 25 hours when daylight saving time changes. An hour that
 // occurs twice counts as two windows, which differ in their UTC offset.
+//
+// Each window has its own lock, so a run that outlasts its window overlaps the next run. Use
+// [Scheduled] to prevent that.
 func Per(u Unit, in *time.Location) Window {
 	if in == nil {
 		in = time.UTC
@@ -59,7 +64,7 @@ func Per(u Unit, in *time.Location) Window {
 }
 
 // Slot returns a window that the caller names, for example after the date of the data to process. A
-// successful run is remembered for keep.
+// successful run is remembered for keep. The runs of different slots can overlap.
 func Slot(key string, keep time.Duration) Window { return Window{key: key, keep: keep} }
 
 // slot is one occurrence of a window: the key's suffix, and when the next begins (zero if unknown).
@@ -69,6 +74,9 @@ type slot struct {
 }
 
 func (w Window) slot(now time.Time) slot {
+	if w.schedule != nil {
+		return w.scheduledSlot(now)
+	}
 	if w.key == "" && w.in == nil {
 		return slot{}
 	}
@@ -152,7 +160,9 @@ func (w Window) sealTime(asked, start, now time.Time) time.Duration {
 func (w Window) check() error {
 	switch {
 	case w == Window{}:
-		return invalid("the window is empty; use Every, After, Per or Slot")
+		return invalid("the window is empty; use Scheduled, Every, After, Per or Slot")
+	case w.schedule != nil:
+		return nil
 	case w.every < 0, w.key == "" && w.every == 0 && w.in == nil:
 		return invalid("window %v must be positive", w.every)
 	case w.in != nil && (w.unit < Hour || w.unit > Month):

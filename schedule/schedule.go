@@ -1,5 +1,5 @@
-// Package schedule parses the cron expression that tells monitoring when a job is expected to run.
-// It starts nothing. Use a [Schedule] as the ExpectAt field of a jobs.Job.
+// Package schedule parses the cron expression that says when a job should run. It starts nothing.
+// Pass a [Schedule] to once.Scheduled, or use it as the ExpectAt field of a jobs.Job.
 //
 // An expression has the five fields of a crontab line, or is one of @hourly, @daily, @midnight,
 // @weekly and @monthly. If both day fields are restricted, a day matches either.

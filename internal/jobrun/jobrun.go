@@ -17,10 +17,15 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// Now returns the time that selects a job's period. Tests replace it.
+var Now = time.Now
+
 // Period is the window in which a job runs once. *once.Run implements it.
 type Period interface {
 	Begin(ctx context.Context, held *redlatch.Held) error
 	Finish(held *redlatch.Held, value string, failed error) error
+	Cancel(held *redlatch.Held) error
+	WindowHold(held *redlatch.Held) *redlatch.Held
 	End() time.Time
 	Skipped(err error) (succeeded bool, warning error)
 }
@@ -41,7 +46,8 @@ type Run struct {
 	RetryCheck   func(ctx context.Context, check func() error) error
 	RetryRelease func(held *redlatch.Held, release func() error) error
 
-	recorder *jobstate.Recorder // nil unless the run is being recorded
+	recorder       *jobstate.Recorder // nil unless the run is being recorded
+	overlapChecked <-chan struct{}    // closed when warnOfEarlierRun has returned; may be nil
 }
 
 // Result is how the work ended.
@@ -61,6 +67,7 @@ func (r *Run) Lock(ctx context.Context, waits bool, lock func(context.Context) (
 	if err == nil || r.Period == nil {
 		return held, err
 	}
+	r.recordOverlap(ctx, err)
 	succeeded, warning := r.Period.Skipped(err)
 	r.warn(warning)
 	// A success has recorded the end of its period, if that is known. An interval does not restart
@@ -77,8 +84,7 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 	admitted := false // stays false if the caller's check panics
 	defer func() {
 		if !admitted {
-			// A failed release is retried in the background.
-			_ = held.UnlockUnused()
+			_ = r.releaseUnused(held) // a failure is retried in the background
 			r.recordSkip(ctx, err)
 		}
 	}()
@@ -98,7 +104,15 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 		return err
 	}
 	if admitted = true; r.History {
-		r.recorder = r.Records.Start(ctx, r.Job, held, r.Expect)
+		r.recorder = r.Records.Start(ctx, r.Job, r.windowHold(held), r.Expect)
+	}
+	if r.History && r.mayOverlap(held) && held.Degraded() == nil {
+		checked := make(chan struct{})
+		r.overlapChecked = checked
+		go func() { // a slow history must not delay the work
+			defer close(checked)
+			r.warnOfEarlierRun(ctx, held)
+		}()
 	}
 	return nil
 }
@@ -109,7 +123,7 @@ func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
 	r.recorder.Stop()
 	release := func() error { return r.release(held, result) }
 	if r.RetryRelease != nil {
-		err = r.RetryRelease(held, release)
+		err = r.RetryRelease(r.windowHold(held), release)
 	} else {
 		err = release()
 	}
@@ -120,16 +134,18 @@ func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
 		Outcome: result.Outcome, ExitCode: result.ExitCode, Reason: result.Reason, Output: result.Output, BackgroundStopped: result.BackgroundStopped,
 	}
 	if r.Period != nil {
-		recorded.PeriodEnd = r.Period.End()
+		recorded.PeriodEnd, recorded.Scheduled = r.Period.End(), r.scheduled(held)
 	}
-	r.warn(r.recorder.Finish(recorded))
+	r.endRecording(r.recorder.Finish(recorded))
 	return err
 }
 
 func (r *Run) release(held *redlatch.Held, result Result) error {
 	switch {
-	case r.Period == nil, result.Outcome == jobstate.Abandoned: // as if the holder had crashed
+	case r.Period == nil:
 		return held.Unlock()
+	case result.Outcome == jobstate.Abandoned: // as if the holder had crashed
+		return r.Period.Cancel(held)
 	case result.Outcome == jobstate.Succeeded:
 		return r.Period.Finish(held, result.Value, nil)
 	}
@@ -138,9 +154,35 @@ func (r *Run) release(held *redlatch.Held, result Result) error {
 
 // Cancel replaces Finish if the work never began.
 func (r *Run) Cancel(held *redlatch.Held) {
-	_ = held.UnlockUnused() // a failure is retried in the background
-	r.warn(r.recorder.Cancel())
+	_ = r.releaseUnused(held) // a failure is retried in the background
+	r.endRecording(r.recorder.Cancel())
 }
+
+// endRecording waits for the check that Admit started, and reports the recorder's warning.
+func (r *Run) endRecording(warning error) {
+	if r.overlapChecked != nil {
+		<-r.overlapChecked
+	}
+	r.warn(warning)
+}
+
+func (r *Run) releaseUnused(held *redlatch.Held) error {
+	if r.Period == nil {
+		return held.UnlockUnused()
+	}
+	return r.Period.Cancel(held)
+}
+
+// windowHold returns the hold that identifies the run in the history.
+func (r *Run) windowHold(held *redlatch.Held) *redlatch.Held {
+	if r.Period == nil {
+		return held
+	}
+	return r.Period.WindowHold(held)
+}
+
+// scheduled reports whether the run holds the job's own lock as well as that of its window.
+func (r *Run) scheduled(held *redlatch.Held) bool { return r.windowHold(held) != held }
 
 // Lost returns the error of a release if it means that the work was not protected, or nil. A release
 // that only came too late to leave its seal does not.

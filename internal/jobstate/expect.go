@@ -77,7 +77,7 @@ func (h *storedHistory) declare(e Expectation, now time.Time) (warning error) {
 		changed = old == nil || warning != nil || old.Within != at.Within
 		// This interval gives the same deadline to a reader that ignores schedules.
 		read := History{First: time.UnixMilli(h.First), LastSuccess: h.Success.run(), Schedule: e.At, Within: within, ahead: ahead}
-		h.Expect, h.Schedule = read.Deadline().Sub(read.lastSuccessOrFirst()).Milliseconds(), at
+		h.Expect, h.Schedule = max(read.Deadline().Sub(read.lastSuccessOrFirst()).Milliseconds(), 1), at
 	}
 	if changed && len(h.Runs) > 1 {
 		h.Changed = now.UnixMilli()
@@ -96,9 +96,12 @@ func (h *History) Deadline() time.Time {
 	if !h.Monitored() {
 		return time.Time{}
 	}
-	expected := h.expectedAfter(later(h.lastSuccessOrFirst(), h.Excused))
+	expected := h.expectedAfter(h.First)
 	if h.LastSuccess != nil {
-		expected = later(expected, h.expectedAfterSuccess(*h.LastSuccess))
+		expected = h.expectedAfterSuccess(*h.LastSuccess)
+	}
+	if !h.Excused.IsZero() {
+		expected = later(expected, h.expectedAfter(h.Excused))
 	}
 	return expected.Add(h.Within)
 }
@@ -128,11 +131,13 @@ func (h *History) expectedAfter(t time.Time) time.Time {
 	return h.Schedule.Next(t.Add(h.ahead))
 }
 
-// expectedAfterSuccess is like expectedAfter, but r also satisfies the rest of its period.
+// expectedAfterSuccess is like expectedAfter, but r also satisfies the rest of its period. A
+// scheduled run does not satisfy the later times that passed while it ran.
 func (h *History) expectedAfterSuccess(r Run) time.Time {
 	expected := h.expectedAfter(r.End())
+	limitedToPeriod := h.Schedule != nil && r.overran()
 	switch {
-	case !expected.Before(r.PeriodEnd):
+	case !expected.Before(r.PeriodEnd) && !limitedToPeriod:
 		return expected
 	case h.Schedule == nil:
 		return r.PeriodEnd

@@ -50,12 +50,18 @@ type Run struct {
 	BackgroundStopped bool // processes that the command left behind were stopped, whatever the outcome
 
 	// PeriodEnd, if not zero, is the end of the calendar period that a success has completed. No
-	// other success is expected before then.
+	// other success is expected before then. It precedes End only for a scheduled run that lasted
+	// beyond the next scheduled time.
 	PeriodEnd time.Time
+
+	scheduled bool // see Result; it is not stored
 }
 
 // End returns when the run ended.
 func (r Run) End() time.Time { return r.Start.Add(r.Duration) }
+
+// overran reports whether r is a scheduled run that succeeded after the next scheduled time.
+func (r Run) overran() bool { return !r.PeriodEnd.IsZero() && r.PeriodEnd.Before(r.End()) }
 
 // History describes the recent runs of a job.
 type History struct {

@@ -28,6 +28,9 @@ func (h *History) Missed(from, to time.Time) (missed []time.Time) {
 			}
 			missed = append(missed, at)
 			at = h.expectedAfter(at.Add(-h.ahead))
+			if h.Schedule != nil {
+				expected = at // a run that overran ends its span before the times that it caused to be missed
+			}
 		}
 		expected = later(expected, met.to)
 	}

@@ -49,6 +49,8 @@ type Result struct {
 	// See Run.
 	BackgroundStopped bool
 	PeriodEnd         time.Time
+
+	Scheduled bool // a success meets no scheduled time from PeriodEnd onward
 }
 
 // Recorder records one run in its job's history.
@@ -120,7 +122,7 @@ func (r *Recorder) Finish(result Result) error {
 	run := *r.run.Load()
 	run.Outcome, run.ExitCode, run.Duration = result.Outcome, result.ExitCode, r.ended.Sub(r.began)
 	run.Reason, run.Output, run.BackgroundStopped = result.Reason, result.Output, result.BackgroundStopped
-	run.PeriodEnd = result.PeriodEnd
+	run.PeriodEnd, run.scheduled = result.PeriodEnd, result.Scheduled
 	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
 	r.run.Store(&run)
@@ -237,7 +239,8 @@ func (r *Run) stored() storedRun {
 		Fence: r.Fence, Period: r.Period, Start: r.Start.UnixMilli(), Duration: r.Duration.Milliseconds(),
 		Outcome: r.Outcome, ExitCode: r.ExitCode, Host: truncate(r.Host, maxIdentity), BackgroundStopped: r.BackgroundStopped,
 	}
-	if r.Outcome == Succeeded && r.PeriodEnd.After(r.End()) {
+	affectsDeadline := r.PeriodEnd.After(r.End()) || (r.scheduled && !r.PeriodEnd.IsZero())
+	if r.Outcome == Succeeded && affectsDeadline {
 		run.PeriodEnd = r.PeriodEnd.UnixMilli() - run.Start
 	}
 	if r.Outcome.IsFailure() {

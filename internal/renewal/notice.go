@@ -52,6 +52,16 @@ func (s *Scheduler) MarkLost(e *Entry) {
 	}
 }
 
+// MarkLostBy is like MarkLost, for a loss whose reason the caller knows.
+func (s *Scheduler) MarkLostBy(e *Entry, loss lease.Loss) {
+	s.mu.Lock()
+	lost := !e.ended() && s.schedule(e, e.keeper.Gone(elapsed.Now(), loss))
+	s.mu.Unlock()
+	if lost {
+		notifyLost(e)
+	}
+}
+
 // revalidate checks that the store still has the entries. It retries, because a newly promoted
 // server may not respond yet and the next renewal may be hours away.
 func (s *Scheduler) revalidate(entries []*Entry) {

@@ -1,0 +1,167 @@
+package once
+
+import (
+	"context"
+	"errors"
+	"sort"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/jobrun"
+	"github.com/redlatch/redlatch/lease"
+)
+
+const (
+	// maxEarly is how long before a scheduled time a start belongs to that time. It is a small part
+	// of a minute, which is the shortest interval of a schedule.
+	maxEarly = 5 * time.Second
+
+	// maxScheduledWait is the longest default wait of a scheduled run.
+	maxScheduledWait = 2 * time.Hour
+)
+
+// Schedule lists the times at which a job should start. Create one with the module
+// github.com/redlatch/redlatch/schedule.
+type Schedule interface {
+	// Next returns the first scheduled time after the given one. Scheduled times are whole minutes,
+	// and are less than a year apart.
+	Next(after time.Time) time.Time
+
+	// Cron returns the schedule's cron expression and the name of its time zone.
+	Cron() (expr, zone string)
+}
+
+// Scheduled returns a window that lasts from each time of s to the next. It does not start the job.
+// A start belongs to the latest scheduled time, or to the coming one if that is at most 5 s away.
+//
+// Runs never overlap. Each holds the lock of its key as well as that of its window, and stops if it
+// loses either. The job receives the hold of the key, so its fence increases from run to run. While
+// an earlier run or any other holder has the key, [Do] waits or returns ErrHeld.
+//
+// Options.Wait lasts until the deadline of the context or, without one, for [Window.WaitLimit]. A
+// caller that acquires the locks after the next scheduled time runs the job for that time instead.
+func Scheduled(s Schedule) Window { return Window{schedule: s} }
+
+// Schedule returns the schedule of a [Scheduled] window, or nil for another kind of window.
+func (w Window) Schedule() Schedule { return w.schedule }
+
+// WaitLimit returns how long a run that starts at now should wait in a [Scheduled] window: until the
+// next scheduled time, and at most two hours. Waiting callers therefore do not accumulate.
+func (w Window) WaitLimit(now time.Time) time.Duration {
+	return min(w.Next(now).Sub(now), maxScheduledWait)
+}
+
+// scheduledSlot returns the slot of a start at now.
+func (w Window) scheduledSlot(now time.Time) slot {
+	now = now.Add(maxEarly).UTC()
+	firstWithin := func(minutes int) time.Time { return w.schedule.Next(now.Add(-time.Duration(minutes) * time.Minute)) }
+	// A schedule only looks forward, so find the shortest span before now that contains a time.
+	minutes := sort.Search(int(MaxWindow/time.Minute), func(minutes int) bool { return !firstWithin(minutes).After(now) })
+	// The UTC offset distinguishes the times of an hour that occurs twice.
+	return slot{name: firstWithin(minutes).Format("2006-01-02T15:04Z07:00"), next: w.schedule.Next(now)}
+}
+
+// lockPair is the two locks of a scheduled run.
+type lockPair struct {
+	key, window *redlatch.Held
+	unlink      func() // lets each lock be released without ending the other
+	lost        error  // the result of releaseKey, which sets key to nil
+}
+
+func newLockPair(key, window *redlatch.Held) *lockPair {
+	stopKey, stopWindow := key.DependOn(window), window.DependOn(key)
+	return &lockPair{key: key, window: window, unlink: func() { stopKey(); stopWindow() }}
+}
+
+// releaseKey releases the key, and returns an error if the run had lost it. It precedes the seal,
+// because only the release confirms that the run was protected to its end. It may be repeated,
+// and p may be nil.
+func (p *lockPair) releaseKey() (lost error) {
+	if p == nil {
+		return nil
+	}
+	if p.key != nil {
+		p.unlink()
+		p.lost = jobrun.Lost(p.key.Unlock()) // after any other error, it is retried in the background
+		p.key = nil
+	}
+	return p.lost
+}
+
+// runKey marks the context of a scheduled run.
+type runKey struct {
+	locker *redlatch.Locker
+	key    string
+}
+
+// takeScheduled acquires both locks of a scheduled run, and returns that of the key.
+func (r *Run) takeScheduled(ctx context.Context, l redlatch.Options, wait waitLimit) (*redlatch.Held, error) {
+	if ctx.Value(runKey{r.Locker, r.Key}) != nil {
+		wait = waitLimit{} // a step would wait for the run that waits for it
+	}
+	ctx = context.WithValue(ctx, runKey{r.Locker, r.Key}, true)
+	for {
+		if !r.End().After(r.Asked) {
+			return nil, invalid("the schedule has no time after %v", r.Asked)
+		}
+		key, window, err := r.lockBoth(ctx, l, wait)
+		if err != nil {
+			return nil, err
+		}
+		now := jobrun.Now()
+		if now.Before(r.End()) {
+			r.pair = newLockPair(key, window)
+			return key, nil
+		}
+		// The scheduled time has passed during the wait. A failed release is retried in the background.
+		_ = key.UnlockUnused()
+		_ = window.UnlockUnused()
+		r.Asked = now
+	}
+}
+
+// lockBoth acquires the locks of the key and of the window.
+//
+// The window comes first, so callers that only wait for a result never take the key from anyone. A
+// caller does not wait for the key while it holds the window, because it would appear to be running.
+// It waits for the key first and then for the window. No cycle of waiters can therefore form.
+func (r *Run) lockBoth(ctx context.Context, l redlatch.Options, wait waitLimit) (key, window *redlatch.Held, err error) {
+	renewed := l // the caller can only renew the key, and the window's hold ends with it
+	renewed.NoRenew, renewed.MaxHold = false, 0
+	if window, err = r.takeWindow(ctx, renewed, wait); err != nil {
+		return nil, nil, err
+	}
+	if key, err = r.acquire(ctx, r.Key, l, wait.withoutWaiting()); err == nil {
+		return key, window, nil
+	}
+	_ = window.UnlockUnused() // a failure is retried in the background
+	if blocked(err) && wait.remains() {
+		key, err = r.acquire(ctx, r.Key, l, wait)
+	}
+	if err != nil {
+		return nil, nil, r.keyError(ctx, err)
+	}
+	if window, err = r.takeWindow(ctx, renewed, wait); err != nil {
+		_ = key.UnlockUnused()
+		return nil, nil, err
+	}
+	return key, window, nil
+}
+
+// keyError explains a failure to acquire the key. Another caller may have done the work meanwhile.
+func (r *Run) keyError(ctx context.Context, err error) error {
+	if !blocked(err) {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, lease.CallTimeout)
+	defer cancel()
+	if s, _ := Look(ctx, r.Locker, r.Key, r.Window, r.Asked); s.Done != nil { // err stands if this fails
+		return r.doneError(&DoneError{Name: s.Name, Done: *s.Done, Left: s.Left})
+	}
+	return &jobrun.OverlapError{Job: r.Key, Period: r.Window.Name(r.Asked), Err: err}
+}
+
+// blocked reports whether err means that another caller holds or has sealed the lock.
+func blocked(err error) bool {
+	return errors.Is(err, redlatch.ErrHeld) || errors.Is(err, redlatch.ErrSealed)
+}

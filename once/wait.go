@@ -1,0 +1,55 @@
+package once
+
+import (
+	"context"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/jobrun"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// waitLimit is the time that all acquisitions of one Take share. The zero value does not wait.
+type waitLimit struct {
+	waits bool          // for another holder
+	total time.Duration // also limits the retries during an outage; 0 is no limit
+	began lease.Instant
+}
+
+// newWaitLimit returns the limit of a Take that begins now.
+func (r *Run) newWaitLimit(ctx context.Context) waitLimit {
+	w := waitLimit{waits: r.Options.Wait, total: r.MaxWait, began: elapsed.Now()}
+	_, hasDeadline := ctx.Deadline()
+	unlimited := w.waits && w.total == 0 && !hasDeadline
+	if unlimited && r.Window.schedule != nil {
+		w.total = r.Window.WaitLimit(jobrun.Now())
+	}
+	return w
+}
+
+func (w waitLimit) left() time.Duration { return max(w.total-elapsed.Now().Sub(w.began), 0) }
+
+// remains reports whether the caller may still wait for another holder.
+func (w waitLimit) remains() bool { return w.waits && (w.total == 0 || w.left() > 0) }
+
+func (w waitLimit) withoutWaiting() waitLimit {
+	w.waits = false
+	return w
+}
+
+// tryTime returns the MaxWait of an attempt that does not wait for another holder. The store has
+// time to respond even at the end of a long wait.
+func (w waitLimit) tryTime() time.Duration { return max(w.left(), min(w.total, lease.CallTimeout)) }
+
+// acquire acquires the named lock. It does not wait for the record of a completed run.
+func (r *Run) acquire(ctx context.Context, name string, l redlatch.Options, wait waitLimit) (*redlatch.Held, error) {
+	l.MaxWait = wait.tryTime()
+	held, err := r.Locker.TryLock(ctx, name, l)
+	l.MaxWait = wait.left() // read first, so that it is not 0 if time remains
+	inProgress := blocked(err) && DoneOf(name, err) == nil
+	if inProgress && wait.remains() {
+		return lockWindow(ctx, r.Locker, name, l)
+	}
+	return held, err
+}
