@@ -165,3 +165,69 @@ def test_pickled_function_keeps_its_store(url):
         copy = pickle.loads(pickled)
         with pytest.raises(redlatch.LockHeld):
             copy()
+
+
+# Like a server that reloads, the parent has imported the settings before they are edited.
+RELOADER = """
+import multiprocessing, pathlib, sys
+import redlatch
+if sys.argv[1] == "early":
+    import settings
+
+def worker():
+    import settings
+    with getattr(settings, "client", redlatch).lock("x"):
+        print(len(redlatch.Client(settings.URL).who(settings.NAME).holders))
+
+if __name__ == "__main__":
+    import settings
+    pathlib.Path("settings.py").write_text(sys.stdin.read())
+    process = multiprocessing.get_context("spawn").Process(target=worker)
+    process.start()
+    process.join()
+"""
+OLD = {"URL": "invalid:", "NAME": "old/x"}
+
+
+@pytest.mark.parametrize("imported", ["early", "late"])
+@pytest.mark.parametrize(
+    ("calls", "edited"),
+    [
+        ("redlatch.configure(URL, namespace='old')", ["URL"]),
+        ("redlatch.configure(URL, namespace=NAME[:-2])", ["NAME"]),
+        ("redlatch.configure(URL); redlatch.configure(namespace='old')", ["URL"]),
+        ("redlatch.configure(URL); redlatch.configure(namespace=NAME[:-2])", ["URL", "NAME"]),
+        ("client = redlatch.Client(URL); client.configure(namespace='old')", ["URL"]),
+    ],
+)
+def test_reloaded_worker_uses_its_edited_settings(calls, edited, imported, tmp_path, url):
+    def source(values):
+        return f"import redlatch\nglobals().update({values!r})\n{calls}\n"
+
+    new = {"URL": url, "NAME": "edited/x" if "NAME" in edited else OLD["NAME"]}
+    Path(tmp_path, "settings.py").write_text(source(new | {key: OLD[key] for key in edited}))
+    Path(tmp_path, "main.py").write_text(RELOADER)
+    args = [sys.executable, "-B", "-Werror::UserWarning", "main.py", imported]
+    assert subprocess.check_output(args, cwd=tmp_path, input=source(new), text=True) == "1\n"
+
+
+def test_child_that_sets_its_own_owner_keeps_the_parents_store(tmp_path, url):
+    Path(tmp_path, "main.py").write_text("""
+import multiprocessing, os, redlatch
+redlatch.configure(owner=f"worker-{os.getpid()}")
+
+def worker():
+    with redlatch.lock("y"):
+        print(len(redlatch.who("x").holders), redlatch.who("y").holders[0].owner, os.getpid())
+
+if __name__ == "__main__":
+    redlatch.configure(input())
+    process = multiprocessing.get_context("spawn").Process(target=worker)
+    process.start()
+    process.join()
+""")
+    with redlatch.Client(url) as other, other.lock("x"):
+        args = [sys.executable, "main.py"]
+        output = subprocess.check_output(args, cwd=tmp_path, input=url, text=True)
+    holders, owner, pid = output.split()
+    assert (holders, owner) == ("1", f"worker-{pid}")

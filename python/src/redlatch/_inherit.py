@@ -3,6 +3,10 @@
 With spawn and forkserver, the child imports the program again, without its main block.
 multiprocessing copies each process's _config to its children through a pipe, which keeps the URL
 out of the environment and the process list. It has no public interface for that.
+
+There is one rule: a child uses its parent's value of a setting, unless it has assigned a value that
+the parent did not assign in the same module. An import that repeats the parent's call therefore
+does not undo the parent's main block, and a module that was edited before a reload takes effect.
 """
 
 from __future__ import annotations
@@ -11,26 +15,27 @@ import itertools
 import sys
 import weakref
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from types import FrameType
 from typing import Any
 
 from . import _log
 from ._agent import Supervisor
-from ._settings import OMITTED, Origin, Settings
+from ._settings import AGENT_KEYS, Assignment, Origin, Settings
 
 _counters: defaultdict[tuple[str, int], Iterator[int]] = defaultdict(itertools.count)
 _clients: weakref.WeakValueDictionary[Origin, Supervisor] = weakref.WeakValueDictionary()
-_inherited: dict[Origin, Settings] = {}  # for the clients of modules that are not imported yet
+_parents: dict[Origin, Settings] = {}  # the settings of the parent process's clients
 
 
 def register(supervisor: Supervisor) -> None:
     """Identify a new client, and apply what the parent process has configured for it."""
-    statement = _statement()
-    origin = supervisor.settings.origin = (*statement, next(_counters[statement]))
-    _clients[origin] = supervisor
-    if origin in _inherited:
-        _apply(supervisor, _inherited.pop(origin))
+    module, line = _statement()
+    settings = supervisor.settings
+    settings.origin = module, line, next(_counters[module, line])
+    settings.assignments = _assignments(settings, module, AGENT_KEYS)
+    _clients[settings.origin] = supervisor
+    supervisor.settings = _inherit(settings)
 
 
 def configure(supervisor: Supervisor, arguments: Settings) -> None:
@@ -38,17 +43,16 @@ def configure(supervisor: Supervisor, arguments: Settings) -> None:
     import multiprocessing.process
 
     module, _ = _statement()
-    current = supervisor.settings
-    if module in current.parents_modules:  # the parent made this call, and perhaps later ones
-        if arguments.on_event is not OMITTED:
-            current.on_event = arguments.on_event
-        return
-    settings = current.apply(arguments)
-    if not current.same_agent(settings) and multiprocessing.active_children():
+    previous = supervisor.settings
+    settings = previous.apply(arguments)
+    settings.assignments |= _assignments(settings, module, arguments.assigned_keys())
+    settings.configured = True
+    settings = _inherit(settings)
+    settings.warn_of_dropped(previous, arguments)
+    if not previous.same_agent(settings) and multiprocessing.active_children():
         _log.warning(
             "running child processes keep their settings: call configure before they start"
         )
-    settings.modules = current.modules | {module}
     supervisor.configure(settings)
 
     # A Process copies _config when it is created, which may be long before it starts.
@@ -57,32 +61,55 @@ def configure(supervisor: Supervisor, arguments: Settings) -> None:
         getattr(process, "_config", {})["redlatch"] = _Carrier()
 
 
+def _assignments(settings: Settings, module: str, keys: Iterable[str]) -> frozenset[Assignment]:
+    return frozenset((module, key, getattr(settings, key)) for key in keys if key in AGENT_KEYS)
+
+
+def _inherit(own: Settings) -> Settings:
+    """Return the settings with the parent's value for each one that this process has not changed."""
+    parent = _parents.get(own.origin)
+    if parent is None:
+        return own
+    changed = {key for _, key, _ in own.assignments - parent.assignments}
+    inherited = {key: getattr(parent, key) for key in AGENT_KEYS if key not in changed}
+    assignments = own.assignments | parent.assignments  # for grandchildren
+    return own.replace(**inherited, assignments=assignments, configured=True)
+
+
 class _Carrier:
     """Reads the settings when it is pickled, and applies them when it is unpickled."""
 
     def __reduce__(self) -> tuple[object, ...]:
         clients = [reference() for reference in _clients.valuerefs()]
-        configured = [client.settings for client in clients if client and client.settings.modules]
+        configured = _parents | {
+            client.settings.origin: client.settings
+            for client in clients
+            if client and client.settings.configured
+        }
         # A callback may not be picklable.
-        settings = [each.replace(on_event=None) for each in (*configured, *_inherited.values())]
-        return _receive, (settings,)
+        return _receive, ([each.replace(on_event=None) for each in configured.values()],)
 
 
 def _receive(configured: list[Settings]) -> _Carrier:
-    for settings in configured:
-        # In the child, __main__ is the code of multiprocessing, and the program's is __mp_main__.
-        settings.parents_modules = settings.modules - {"", "__main__", "__mp_main__"}
-        module, line, ordinal = settings.origin
-        settings.origin = ("__mp_main__" if module == "__main__" else module, line, ordinal)
-        if supervisor := _clients.get(settings.origin):
-            _apply(supervisor, settings)
-        elif module:
-            _inherited[settings.origin] = settings
+    for parent in configured:
+        module, line, ordinal = parent.origin
+        if not module:
+            continue
+        parent.origin = _name_in_child(module), line, ordinal
+        parent.assignments = frozenset(
+            (_name_in_child(module), key, value)
+            for module, key, value in parent.assignments
+            if module  # a call without a module is not part of an import
+        )
+        _parents[parent.origin] = parent
+        if supervisor := _clients.get(parent.origin):
+            supervisor.configure(_inherit(supervisor.settings))
     return _Carrier()
 
 
-def _apply(supervisor: Supervisor, settings: Settings) -> None:
-    supervisor.configure(settings.replace(on_event=supervisor.settings.on_event))
+def _name_in_child(module: str) -> str:
+    """In a child, __main__ is the code of multiprocessing, and the program's is __mp_main__."""
+    return "__mp_main__" if module == "__main__" else module
 
 
 def _statement() -> tuple[str, int]:

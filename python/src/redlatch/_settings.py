@@ -11,10 +11,14 @@ from . import _protocol, _validate
 from ._events import OnEvent
 
 _MAX_URL = 4096
-_AGENT_KEYS = "url", "namespace", "gaps", "owner", "profile"
+AGENT_KEYS = "url", "namespace", "gaps", "owner", "profile"
+_KEYS = *AGENT_KEYS, "on_event"
 
 Origin = tuple[str, int, int]
 """Identifies a client in every process: the module and line that created it, and an ordinal."""
+
+Assignment = tuple[str, str, object]
+"""The module whose top-level code assigned a setting, the setting's key, and its value."""
 
 
 class _Omitted:
@@ -29,8 +33,8 @@ class Settings:
     """Keeps the URL out of local variables, which error reporters print with a traceback."""
 
     origin: Origin = ("", 0, -1)
-    modules: frozenset[str] = frozenset()  # those whose top-level code called configure
-    parents_modules: frozenset[str] = frozenset()  # those that did so in the parent process
+    assignments: frozenset[Assignment] = frozenset()
+    configured = False  # whether this process or an ancestor has called configure
 
     def __init__(
         self,
@@ -51,7 +55,7 @@ class Settings:
 
     def same_agent(self, other: Settings) -> bool:
         """Report whether both would start the same agent."""
-        return all(getattr(self, key) == getattr(other, key) for key in _AGENT_KEYS)
+        return all(getattr(self, key) == getattr(other, key) for key in AGENT_KEYS)
 
     def same_client(self, other: Settings) -> bool:
         """Report whether both belong to one client or to its pickled copies, and are equal."""
@@ -63,21 +67,31 @@ class Settings:
         vars(copy).update(vars(self), configured_namespace=None, **changes)
         return copy
 
+    def assigned_keys(self) -> set[str]:
+        """Return the keys that a call of configure with these arguments assigns."""
+        passed = {key for key in _KEYS if getattr(self, key) is not OMITTED}
+        has_url = "url" in passed and self.url is not None
+        replaces_all = has_url or passed <= {"url"}
+        return set(_KEYS) if replaces_all else passed
+
     def apply(self, arguments: Settings) -> Settings:
         """Return the valid settings that follow a call of configure. Arguments may be OMITTED."""
-        keys = *_AGENT_KEYS, "on_event"
-        passed = {key for key in keys if getattr(arguments, key) is not OMITTED}
-        replaces_all = passed <= {"url"} or ("url" in passed and arguments.url is not None)
-        omitted = Settings(None, None, False) if replaces_all else self
+        defaults = Settings(None, None, False)
         settings = self.replace()
-        for key in keys:
-            setattr(settings, key, getattr(arguments if key in passed else omitted, key))
+        for key in arguments.assigned_keys():
+            source = defaults if getattr(arguments, key) is OMITTED else arguments
+            setattr(settings, key, getattr(source, key))
         settings.validate()
-        for key in "namespace", "profile":  # a profile can have a namespace
-            if replaces_all and key not in passed and (dropped := getattr(self, key)):
-                remedy = f"pass it again, or pass {key}=None"
-                warnings.warn(f"configure drops {key}={dropped!r}: {remedy}", stacklevel=4)
         return settings
+
+    def warn_of_dropped(self, previous: Settings, arguments: Settings) -> None:
+        """Warn if a call of configure has moved the locks by omitting an argument."""
+        for key in "namespace", "profile":  # a profile can have a namespace
+            value = getattr(previous, key)
+            dropped = value and not getattr(self, key)
+            if dropped and getattr(arguments, key) is OMITTED:
+                remedy = f"pass it again, or pass {key}=None"
+                warnings.warn(f"configure drops {key}={value!r}: {remedy}", stacklevel=4)
 
     def validate(self) -> None:
         """Raise TypeError or ValueError for an invalid setting. The agent parses the URL."""
