@@ -47,6 +47,7 @@ func open(base *app.App, messages *console.Console, hello agent.Hello, url *atom
 		store.Shutdown()
 		return nil, err
 	}
+	store.Eviction.EnsureChecked() // a short program may send no request after the first background check
 	b := &agent.Backend{
 		Locks: locks, Store: store.URL, Unconfigured: store.IsDefault, Close: store.Shutdown,
 		Namespace: cmp.Or(a.NamespaceFlag, a.Settings.Global(config.KeyNamespace)),

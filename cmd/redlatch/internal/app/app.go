@@ -33,6 +33,7 @@ type App struct {
 	Detached       bool // locks outlive this process
 	NoHandoffGap   bool // leave no gap between holders for clients that poll
 	Scan           bool // also list other libraries' Redis locks
+	IgnoreEviction bool // do not check whether the servers evict locks
 
 	// Set when the store is opened.
 	StoreURL     storeurl.URL

@@ -30,6 +30,7 @@ type Store struct {
 	SecretEnv []string         // variables that --no-env hides from the command
 	IsDefault bool             // nothing was configured
 	Files     *filestore.Store // the local files that hold the locks, if any
+	Eviction  *EvictionMonitor // nil unless the store can evict locks
 }
 
 // Locker returns a Locker for the store's namespace.
@@ -42,7 +43,10 @@ func (o *Store) Locker(cfg redlatch.Config) (*redlatch.Locker, error) {
 func (o *Store) FullName(name string) string { return o.Namespace + name }
 
 // Shutdown closes the store. The command is about to exit, so it ignores any error.
-func (o *Store) Shutdown() { _ = o.Store.Close() }
+func (o *Store) Shutdown() {
+	o.Eviction.stop()
+	_ = o.Store.Close()
+}
 
 // Open opens the configured store, or local files if there is none.
 func (a *App) Open() (*Store, error) {
@@ -89,6 +93,7 @@ func (a *App) Open() (*Store, error) {
 		o.TTL = 0 // the configured TTL overrides the URL's
 	}
 	o.SecretEnv = append(o.SecretEnv, hidden...)
+	o.Eviction = a.monitorEviction(o)
 	return o, nil
 }
 

@@ -83,6 +83,8 @@ func explainLoss(name string, err error) error {
 	var lost *redlatch.LostError
 	switch {
 	case !errors.As(err, &lost):
+	case lost.Loss.Evicted:
+		f.Message = "the lock " + lease.Printable(name) + " is no longer held: " + lost.Loss.String()
 	case lost.Loss.Why == lease.Vanished:
 		f.Message = "the lock " + lease.Printable(name) + " is no longer held: it was released, expired, or deleted"
 	case lost.Loss.Why == lease.Taken:
