@@ -194,7 +194,8 @@ func ackTakeover(values context.Context, store driver.Store, name, id string, se
 	_, _ = store.Leave(ctx, name, t.key, 0, seal)
 }
 
-// Taken reports whether s was set by a Break with Take.
+// Taken reports whether s was set by a Break with Take, with which an operator keeps a lock closed.
+// It does not report contention: a lock that has another holder yields [ErrHeld].
 func Taken(s lease.Seal) bool {
 	_, ok := parseTakeover(s)
 	return ok
@@ -203,6 +204,8 @@ func Taken(s lease.Seal) bool {
 // Reopen ends a Break with Take whose By equals by. It returns ErrNotHeld if the name was not taken.
 // It returns a *SealedError if someone else took it, or if the broken holder may still be running
 // because it has not acknowledged the break and its lease has not expired.
+//
+// Reopen is for operators' tools. To remove a seal that [Held.Seal] set, use [Locker.Unseal].
 func (l *Locker) Reopen(ctx context.Context, name, by string) error {
 	return wrap("reopen", name, l.reopen(ctx, name, by))
 }

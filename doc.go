@@ -37,6 +37,8 @@
 //
 // # Start here
 //
+// Most applications need only these names:
+//
 //   - [New] returns a [Locker]. Create one and share it among your goroutines.
 //   - [Locker.Do] waits for a lock, calls a function and releases the lock.
 //   - [Locker.TryLock] returns [ErrHeld] instead of waiting, and [Locker.Lock] waits. After either,
@@ -45,9 +47,35 @@
 //   - [Held.Fence] lets a database reject the writes of a former holder.
 //   - [Options] limits the wait, and selects a read lock, a semaphore or reentrancy.
 //   - [Locker.LockAll] acquires several locks without deadlock.
+//   - [Escape] makes any text valid in a name. [Locker.Lock] states the rules for names.
+//   - [Locker.Close] releases the remaining locks when the program ends.
 //
 // Other packages build on these: once runs a job once per day or other window, jobs adds pauses and
 // a history, elect chooses a leader, flight fills a cache, and fence checks fences.
+//
+// The other names serve three narrower purposes:
+//
+//   - Tools for operators use [Locker.Inspect], [Locker.List], [Locker.Break], [Locker.Reopen] and
+//     [Taken].
+//   - Programs that pass a lock to another process use [Held.Token], [Locker.Resume] and
+//     [Locker.Release].
+//   - Packages that build on locks, such as once and fence, use [Held.Seal], [Locker.Unseal],
+//     [Locker.RemoveSeal], [Held.WithToken], [Held.Digest] and [Held.MarkLost].
+//
+// # Seals
+//
+// A seal is a record in the store that keeps a name from being acquired for a set time, although
+// nobody holds the lock. It needs no renewal, and it outlives the process that set it. A name is
+// sealed in three ways:
+//
+//   - [Held.Seal] releases a lock and leaves a seal with a small value. Package once uses this to
+//     record that a job is done.
+//   - A release before [Options].HoldAtLeast has passed leaves a seal for the rest of that time.
+//   - [Locker.Break] leaves a seal until the former holder has stopped or its lease has expired. An
+//     operator can ask for a longer one.
+//
+// [Locker.Lock] waits for a seal to end, and [Locker.TryLock] returns [ErrSealed]. Any lock can be
+// broken, so treat ErrSealed as "busy", like [ErrHeld], even if your program sets no seals.
 //
 // # Guarantees
 //
@@ -68,7 +96,7 @@
 //
 // # Errors
 //
-// [ErrHeld] means that the lock has another holder, [ErrUnavailable] that the store did not
-// respond, and [ErrLost] that an acquired lock was lost. Errors are wrapped in an [*Error] that
-// names the operation and the lock.
+// [ErrHeld] means that the lock has another holder, and [ErrSealed] that it has a seal.
+// [ErrUnavailable] means that the store did not respond, and [ErrLost] that an acquired lock was
+// lost. Errors are wrapped in an [*Error] that names the operation and the lock.
 package redlatch

@@ -54,6 +54,9 @@ func (h *Held) Fence() uint64 { return h.fence }
 // Token returns the proof of the hold, for [Locker.Resume] and [Locker.Release]. Anyone who knows
 // it can release the lock. It is invalid after the release.
 //
+// Use Token to pass the lock to another process. Use [Held.WithToken] to prove the hold in one
+// request, and [Held.Digest] to identify the hold without giving control of it.
+//
 // To invalidate it, Unlock must release the lock in the store and cannot hand it directly to a
 // waiting goroutine. On a heavily contended lock, prefer [Held.Digest] or [Held.WithToken].
 func (h *Held) Token() string { return h.useToken() }
@@ -73,6 +76,8 @@ func (h *Held) WithToken(fn func(token string) error) error {
 
 // Digest returns 16 hexadecimal digits that identify the hold without revealing its token. Holds
 // that were handed off locally share a digest but have different fences. See package fence.
+//
+// Unlike [Held.Token], a digest cannot renew or release the lock, so it is safe to store and log.
 func (h *Held) Digest() string {
 	sum := sha256.Sum256([]byte(h.entry.Token().String()))
 	return hex.EncodeToString(sum[:8])

@@ -21,6 +21,10 @@ const MaxTTL = 365 * 24 * time.Hour
 
 // Options configure one acquisition. The zero value is an exclusive lock with a 30 s lease that is
 // renewed until it is released.
+//
+// Most callers that limit their wait need only MaxWait. MaxAttempts and AttemptWait state such a
+// limit as a count instead. OnSeal applies only to a sealed name. RetryFor and
+// [Config].OnUnavailable apply only to a store that does not respond.
 type Options struct {
 	// TTL is how long the store keeps the lock after the last renewal, rounded up to a millisecond.
 	// The default is DefaultTTL.
@@ -30,9 +34,18 @@ type Options struct {
 	Slots  int  // the size of a semaphore; all users of the name must agree on it
 	Weight int  // how many Slots to acquire; default 1
 
-	MaxWait     time.Duration // the longest wait; 0 waits until the context ends
-	MaxAttempts int           // the most attempts, including the first; 0 is no limit
-	AttemptWait time.Duration // how long each attempt waits in the queue; default DefaultAttemptWait
+	// MaxWait is the longest wait, whatever its reason. If it is 0, only the context ends the wait.
+	MaxWait time.Duration
+
+	// MaxAttempts limits the wait as a count, for code that is written in terms of retries. The
+	// first attempt does not wait, and each further one waits for AttemptWait. The caller keeps its
+	// position in the queue throughout. If MaxWait is also set, the earlier limit applies. 0 is no
+	// limit.
+	MaxAttempts int
+
+	// AttemptWait is how long each further attempt waits. Unlike MaxWait, it has no effect without
+	// MaxAttempts. The default is DefaultAttemptWait.
+	AttemptWait time.Duration
 
 	// MaxHold ends the hold after this time, even if it is renewed; 0 is no limit. It also limits the
 	// lease, which expires StopMargin and about a second later. With HoldAtLeast or SealFail it does
@@ -41,11 +54,14 @@ type Options struct {
 
 	// RetryFor is how long an unavailable store is retried in each outage, without giving up the
 	// position in the queue. It does not shorten a call. If it is 0, [Config].OnUnavailable applies.
+	// Unlike MaxWait, it does not limit the wait for a busy lock.
 	RetryFor time.Duration
 
 	HoldAtLeast time.Duration // an earlier release seals the name for the rest of this time; exclusive locks only
 
-	OnSeal lease.OnSeal // what Lock does if the name is sealed; by default it waits
+	// OnSeal selects what Lock does if the name is sealed. By default it waits for the seal to end.
+	// With lease.SealFail it returns ErrSealed, but still waits for a holder, unlike TryLock.
+	OnSeal lease.OnSeal
 
 	NoRenew    bool          // disables automatic renewal
 	StopMargin time.Duration // cancels the hold's context this long before the lease ends; at most TTL/2

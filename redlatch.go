@@ -37,6 +37,8 @@ type Config struct {
 	MaxWaiters int             // limit per name, across processes if the store has a queue; 0 is no limit
 	Require    driver.Features // New rejects a store that lacks any of these
 
+	// OnUnavailable applies to a store that does not respond, and never to a busy lock. It is the
+	// default for the whole Locker, and Options.RetryFor overrides it for one acquisition.
 	OnUnavailable OnUnavailable
 
 	// KeepOnClose makes Close leave held locks in the store, to expire or be resumed, instead of
@@ -120,7 +122,16 @@ func (l *Locker) Owner() Owner { return l.cfg.Owner }
 
 // Lock blocks until it acquires the lock. ctx limits only the wait; see [Held.Context] for the
 // lifetime of the hold. If ctx or MaxWait ends first, Lock leaves the queue and returns a
-// *HeldError that names the holder and wraps ctx's error.
+// *HeldError that names the holder and wraps ctx's error. If the name is sealed and has no holder,
+// the error is a *SealedError instead, which matches ErrSealed and not ErrHeld.
+//
+// A name is 1 to 200 bytes of printable UTF-8, including Config.Prefix. It must not begin or end
+// with a space or a slash, or contain "//". The only printable space is the ASCII one. Lock returns
+// ErrInvalid for any other name, such as a URL or an absolute path. Names are case-sensitive, and
+// those that contain "~redlatch/" are reserved for job records.
+//
+// [Escape] makes any text valid in a name. An escaped name is a different lock, so it does not
+// exclude a process that still locks the original text with another library.
 //
 // A ctx derived from a hold of the same name identifies that hold's owner, in any goroutine. Lock
 // then fails immediately instead of deadlocking, unless Options.Reentrant is set. This applies to

@@ -98,7 +98,8 @@ func (r *request) renewToken(token lease.Token) (st lease.Standing, err error) {
 }
 
 // Release releases a hold, usually another process's, given its [Held.Token]. If the hold was
-// broken, this acknowledges the break.
+// broken, this acknowledges the break. A caller that has the [Held] calls [Held.Unlock] instead,
+// which also stops the renewals.
 //
 // It is safe to repeat. If the hold is gone, it returns a *HeldError if the lock has another
 // exclusive holder, and ErrNotHeld otherwise. A truncated token also yields a *HeldError.

@@ -96,6 +96,9 @@ func (h *hold) unsealedError(st lease.Standing) error {
 // Unseal removes a seal set by [Held.Seal]. It returns ErrNotHeld if the name is not sealed, and a
 // *SealedError if the seal comes from HoldAtLeast or from an operator (see [Locker.Reopen]).
 //
+// Unseal removes whichever seal the name has now. [Locker.RemoveSeal] removes only a seal that the
+// caller has seen.
+//
 // On a quorum, it removes the seals of all servers that respond, and returns ErrUnavailable unless
 // all do: a seal that remains would count again while another server is down.
 func (l *Locker) Unseal(ctx context.Context, name string) error {

@@ -31,7 +31,8 @@ import (
 // Options configure a run. The zero value is valid.
 type Options struct {
 	// Lock sets the TTL, Note, Labels, MaxHold and StopMargin of the run's lock. Its options for
-	// waiting, reentrancy, sharing, slots and HoldAtLeast are ignored.
+	// waiting, reentrancy, sharing, slots and HoldAtLeast are ignored. In particular, Lock.MaxWait
+	// has no effect: set Wait, and limit the wait with the context.
 	Lock redlatch.Options
 
 	// Wait makes the caller wait for a run in progress, until ctx ends. The caller receives that
