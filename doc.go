@@ -55,7 +55,7 @@
 //
 // The other names serve three narrower purposes:
 //
-//   - Tools for operators use [Locker.Inspect], [Locker.List], [Locker.Break], [Locker.Reopen] and
+//   - Tools for operators use [Locker.Inspect], [Locker.Names], [Locker.Break], [Locker.Reopen] and
 //     [Taken].
 //   - Programs that pass a lock to another process use [Held.Token], [Locker.Resume] and
 //     [Locker.Release].

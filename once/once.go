@@ -13,6 +13,10 @@
 // its error for [Look].
 //
 // [Mark] records a key without running anything, like Redis's SET key value NX PX window.
+//
+// An application needs only [Do] or [Mark], a [Window] and [ErrDone]. [Look] and [Reset] are for
+// operators. [Run], [DoneOf], [Recorded], [Attempted], [Attempts] and [Kind] serve the redlatch
+// command and other tools that run jobs in steps or read their records.
 package once
 
 import (
