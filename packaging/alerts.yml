@@ -52,6 +52,15 @@ groups:
         annotations:
           summary: redlatch serve on {{ $labels.instance }} cannot read the store; see redlatch doctor.
 
+      # This rule has no delay, because an evicted lock or record is gone at once.
+      - alert: RedlatchEvictionRisk
+        expr: redlatch_eviction_risk == 1
+        keep_firing_for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: The store of redlatch serve on {{ $labels.instance }} can evict locks, so jobs may run twice; see redlatch doctor.
+
       # Intermittent failures keep restarting the delays of the other rules, so none of them fires.
       - alert: RedlatchSnapshotIncomplete
         expr: redlatch_snapshot_complete == 0 or changes(redlatch_store_up[5m]) > 1

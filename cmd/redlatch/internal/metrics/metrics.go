@@ -54,6 +54,7 @@ func (c *collector) Collect(out chan<- prometheus.Metric) {
 	gauge(out, "snapshot_duration_seconds", "Duration of the latest read.", s.Took.Seconds())
 	gauge(out, "snapshot_complete", "Whether every lock and record could be read.", boolValue(len(s.Unread) == 0))
 	gauge(out, "pauses", "Number of active pauses.", float64(len(s.Pauses)))
+	collectEviction(out, s)
 	collectLongHolds(out, s)
 	collectRetired(out, s)
 
@@ -93,6 +94,15 @@ func (c *collector) lockLabel(l *snapshot.Lock) string {
 		return c.jobs.label(l.Job)
 	}
 	return c.groups.label(group(l.Name))
+}
+
+// collectEviction exports 0 only if every server is known to be safe.
+func collectEviction(out chan<- prometheus.Metric, s *snapshot.Snapshot) {
+	atRisk := len(s.Evicting()) > 0
+	allKnown := len(s.Eviction) > 0 && !s.EvictionUnknown()
+	if atRisk || allKnown {
+		gauge(out, "eviction_risk", "Whether a server can evict locks, and has evicted keys or is near its memory limit.", boolValue(atRisk))
+	}
 }
 
 // collectLongHolds uses full lock names, so that an alert identifies the lock.

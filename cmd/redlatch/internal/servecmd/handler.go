@@ -7,11 +7,12 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/access"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/dashboard"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/metrics"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
 )
 
 func (s *server) handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("GET /metrics", metrics.Handler(s.cache.Current))
+	mux.Handle("GET /metrics", metrics.Handler(s.snapshot))
 	mux.Handle("/", s.dashboard())
 	protected := access.Protect(mux, access.Options{
 		Token: s.o.token, Hosts: s.o.allowedHosts(), SignInPage: dashboard.SignInPage, Public: []string{dashboard.StaticPath},
@@ -26,11 +27,22 @@ func (s *server) handler() http.Handler {
 }
 
 func (s *server) dashboard() http.Handler {
-	o := dashboard.Options{Snapshot: s.cache.Current, Interval: s.o.refresh, Demo: s.o.demo}
+	o := dashboard.Options{Snapshot: s.snapshot, Interval: s.o.refresh, Demo: s.o.demo}
 	o.Store, _, _ = strings.Cut(s.store.Name, " ns=")
 	o.Namespace = strings.TrimSuffix(s.store.Namespace, "/")
 	if s.o.allowWrite {
 		o.Actions = s
 	}
 	return dashboard.New(o)
+}
+
+// snapshot returns the cache's latest snapshot with the latest reports of eviction, or nil.
+func (s *server) snapshot() *snapshot.Snapshot {
+	cached := s.cache.Current()
+	if cached == nil {
+		return nil
+	}
+	current := *cached
+	current.Eviction = s.store.Eviction.Latest()
+	return &current
 }

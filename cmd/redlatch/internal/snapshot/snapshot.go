@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
@@ -29,6 +30,10 @@ type Snapshot struct {
 
 	At   time.Time     // when the read ended, on the local clock; zero if none has succeeded
 	Took time.Duration // how long the read took
+
+	// Eviction has a report for each server. It is empty until the first check, and for a store that
+	// never evicts locks.
+	Eviction []driver.Eviction
 
 	// Unread explains why some locks, jobs or events may be missing.
 	Unread []string

@@ -108,6 +108,21 @@ tests:
             exp_annotations:
               summary: redlatch serve on c reads the store only partly or intermittently; see its dashboard and log.
 
+  - name: a risk of eviction fires until the server is safe, even if a check fails
+    interval: 1m
+    input_series:
+      - {series: 'redlatch_eviction_risk{instance="a"}', values: 0 0 1 1 stale 1 0+0x5}
+      - {series: 'redlatch_eviction_risk{instance="roomy"}', values: 0+0x11}
+    alert_rule_test:
+      - {alertname: RedlatchEvictionRisk, eval_time: 1m}
+      - alertname: RedlatchEvictionRisk
+        eval_time: 4m
+        exp_alerts:
+          - exp_labels: {instance: a, severity: critical}
+            exp_annotations:
+              summary: The store of redlatch serve on a can evict locks, so jobs may run twice; see redlatch doctor.
+      - {alertname: RedlatchEvictionRisk, eval_time: 10m}
+
   - name: a failed scrape fires only for serve
     interval: 1m
     input_series:
