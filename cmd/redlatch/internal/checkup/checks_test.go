@@ -116,6 +116,7 @@ func TestChecks(t *testing.T) {
 		"another error":                  {func(f *Facts) { f.PubSub.err = errors.New("EOF") }, "pubsub", Warn, "EOF"},
 		"a policy that evicts":           {func(f *Facts) { f.setInfo("maxmemory_policy", "volatile-lru") }, "maxmemory-policy", Fail, "volatile-lru"},
 		"eviction without a limit":       {func(f *Facts) { f.setInfo("maxmemory_policy", "allkeys-lfu", "maxmemory", "0") }, "maxmemory-policy", Warn, "as soon as"},
+		"evicted keys without a limit":   {func(f *Facts) { f.setInfo("maxmemory_policy", "allkeys-lfu", "maxmemory", "0", "evicted_keys", "3") }, "maxmemory-policy", Fail, "evicted 3 keys"},
 		"policy unknown":                 {func(f *Facts) { delete(f.Info, "maxmemory_policy") }, "maxmemory-policy", Unknown, "console"},
 		"policy from CONFIG":             {func(f *Facts) { delete(f.Info, "maxmemory_policy"); f.Config["maxmemory-policy"] = "allkeys-lru" }, "maxmemory-policy", Fail, "allkeys-lru"},
 		"little memory left":             {func(f *Facts) { f.setInfo("used_memory", "1000000000") }, "memory", Warn, "953.7 MiB in use of 1024.0 MiB"},

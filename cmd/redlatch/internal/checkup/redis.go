@@ -10,6 +10,8 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/eviction"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore"
 )
@@ -73,11 +75,17 @@ func (f *Facts) missingInfo(what string) Finding {
 	return unknown("", "not reported by INFO: check in the server's console %s", what)
 }
 
-// set returns the commands that change settings and persist them.
+// configUnavailable reports whether CONFIG is disabled or denied, as on most hosted services.
+func (f *Facts) configUnavailable() bool { return len(f.Config) == 0 }
+
+// set returns the commands that change settings and persist them, or other advice without CONFIG.
 func (f *Facts) set(settings ...string) string {
 	var commands []string
 	for _, s := range settings {
 		commands = append(commands, "CONFIG SET "+s)
+	}
+	if f.configUnavailable() {
+		return "in the provider's console or in redis.conf, set " + strings.Join(settings, ", ")
 	}
 	if f.fileless() {
 		return strings.Join(commands, "; ") + "; and in the redis.conf for the next start: " + strings.Join(settings, ", ")
@@ -153,13 +161,16 @@ func checkPolicy(f *Facts) Finding {
 	if !known {
 		policy, known = f.Config.first("maxmemory-policy")
 	}
-	fix := f.set("maxmemory-policy noeviction")
+	fix := f.set("maxmemory-policy " + eviction.SafePolicy)
 	limit, limited := f.limit()
+	risk, reason := eviction.Assess(func(name string) string { return f.Info[name] })
 	switch {
+	case policy == eviction.SafePolicy:
+		return ok("noeviction: locks are never evicted")
+	case risk == driver.RiskHigh:
+		return fail(fix, "the server may evict a held lock and grant it to another client: %s", reason)
 	case !known:
 		return f.missingInfo("that maxmemory-policy is noeviction")
-	case policy == "noeviction":
-		return ok("noeviction: locks are never evicted")
 	case limited && limit == 0:
 		return warn(fix, "%s: as soon as maxmemory is set, the server may evict a held lock", policy)
 	}
@@ -174,13 +185,13 @@ func (f *Facts) limit() (bytes int64, known bool) {
 	return f.Config.number("maxmemory")
 }
 
-// warnPercent is the share of a limit at which usage causes a warning.
-const warnPercent = 90
-
 func checkMemory(f *Facts) Finding {
 	limit, limited := f.limit()
 	used, counted := f.Info.number("used_memory")
 	fix := "raise the limit with CONFIG SET maxmemory and " + f.persistStep() + "; or move other data to another server"
+	if f.configUnavailable() {
+		fix = "raise maxmemory in the provider's console or in redis.conf, or move other data to another server"
+	}
 	switch {
 	case !limited || !counted:
 		return f.missingInfo("how much of its memory is in use")
@@ -188,7 +199,7 @@ func checkMemory(f *Facts) Finding {
 		return ok("%s in use, without a limit", size(used))
 	case used >= limit:
 		return fail(fix, "%s in use of %s: new locks cannot be acquired", size(used), size(limit))
-	case used >= limit/100*warnPercent:
+	case eviction.NearLimit(used, limit):
 		return warn(fix, "%s in use of %s: new locks cannot be acquired once memory is full", size(used), size(limit))
 	}
 	return ok("%s in use of %s", size(used), size(limit))
@@ -325,6 +336,9 @@ func checkSentinel(f *Facts) Finding {
 	return warn("use redis+sentinel://HOSTS/SERVICE",
 		"Sentinels monitor this server (%d): a failover changes the master's address and may lose locks", f.Sentinels)
 }
+
+// warnPercent is the share of maxclients at which the number of connections causes a warning.
+const warnPercent = 90
 
 func checkClients(f *Facts) Finding {
 	used, counted := f.Info.number("connected_clients")
