@@ -44,6 +44,10 @@ type Options struct {
 	// application can redact them: a server's error may quote a login command that it does not
 	// support. It may be called from any goroutine until the Store is closed.
 	OnPassword func(password string)
+
+	// Password, if not nil, returns the current password, such as a token that expires. It is called
+	// by Open and for each new connection, from any goroutine. The URL must not have a password.
+	Password func() (string, error)
 }
 
 // A Store is a store that owns its connections. Pass it to [redlatch.New].

@@ -50,3 +50,11 @@ func TestOpenWithCanceledContext(t *testing.T) {
 		t.Errorf("Open = %v, want context.Canceled", err)
 	}
 }
+
+func TestOpenReportsAFailedPasswordFunction(t *testing.T) {
+	errExpired := errors.New("the credentials have expired")
+	_, err := stores.Open(t.Context(), "mem:", stores.Options{Password: func() (string, error) { return "", errExpired }})
+	if !errors.Is(err, errExpired) {
+		t.Errorf("Open = %v, want the function's error", err)
+	}
+}

@@ -15,11 +15,13 @@ import (
 	"github.com/redlatch/redlatch/memstore"
 )
 
-// Options are the fields of stores.Options. A [Func] receives them without nil functions.
+// Options are the fields of stores.Options. A [Func] receives them without nil hooks, and finds
+// Password in its URL.
 type Options struct {
 	Configure  func(options any)
 	OnWarning  func(message string)
 	OnPassword func(password string)
+	Password   func() (string, error)
 }
 
 // A Func opens one kind of store. Its errors count as invalid settings unless they match
@@ -49,6 +51,10 @@ func Open(ctx context.Context, u storeurl.URL, o Options) (*Conn, error) {
 	}
 	if o.OnPassword == nil {
 		o.OnPassword = func(string) {}
+	}
+	u, err := u.WithPassword(o.Password)
+	if err != nil {
+		return nil, InvalidURL(err)
 	}
 	if err := o.checkCredentials(u); err != nil {
 		return nil, InvalidURL(err)

@@ -68,6 +68,21 @@ func hasStrayPassword(bare string) bool {
 // Password returns the current password, or "" if there is none. Each call reads the password file.
 func (u URL) Password() (string, error) { return u.password.value() }
 
+// WithPassword returns a URL whose servers get their password from read. It returns u if read is nil.
+func (u URL) WithPassword(read func() (string, error)) (URL, error) {
+	if read == nil {
+		return u, nil
+	}
+	u.members = slices.Clone(u.members)
+	for i := range u.members {
+		if err := u.members[i].setPassword(secret{read: read}); err != nil {
+			return URL{}, err
+		}
+	}
+	err := u.setPassword(secret{read: read})
+	return u, err
+}
+
 // SentinelPassword is like Password, for connections to sentinels.
 func (u URL) SentinelPassword() (string, error) { return u.sentinelPassword.value() }
 

@@ -41,6 +41,8 @@ func newRequest(op string) any {
 		return new(Hello)
 	case "ping":
 		return new(pingRequest)
+	case "password":
+		return new(passwordRequest)
 	case "acquire":
 		return new(acquireRequest)
 	case "once":

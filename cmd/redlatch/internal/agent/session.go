@@ -22,6 +22,10 @@ type Hello struct {
 	Profile   *string `json:"profile"`
 	Foreign   bool    `json:"foreign"`
 	Lifeline  bool    `json:"lifeline"`
+	Password  *string `json:"password"`
+
+	// ReadPassword returns the client's current password. It is nil if Password is nil.
+	ReadPassword func() (string, error) `json:"-"`
 }
 
 // session is the state that hello creates and all connections share.
@@ -35,6 +39,8 @@ type session struct {
 	flights flightGroup
 	looks   sync.Map // see look
 
+	password *clientPassword // nil if hello had none
+
 	lifeline *os.File // on Windows, it must stay open for the client to duplicate
 }
 
@@ -46,11 +52,16 @@ func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
 	if r.Lifeline && !isSocket(c.conn.out.w) {
 		return invalidf("lifeline requires standard output to be a " + socketKind)
 	}
+	var password *clientPassword
+	if r.Password != nil {
+		password = newClientPassword(*r.Password)
+		r.ReadPassword = password.read
+	}
 	backend, err := a.cfg.Open(*r)
 	if err != nil {
 		return err
 	}
-	s := &session{Backend: backend, agent: a, records: jobstate.Of(backend.Locks)}
+	s := &session{Backend: backend, agent: a, records: jobstate.Of(backend.Locks), password: password}
 	withLifeline := r.Lifeline && s.Lifeline != nil
 	var handle uintptr
 	if err = s.findClient(int(r.PID)); err == nil && withLifeline {

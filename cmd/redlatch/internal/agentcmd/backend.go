@@ -28,6 +28,7 @@ import (
 func open(base *app.App, messages *console.Console, hello agent.Hello, url *atomic.Pointer[storeurl.URL]) (*agent.Backend, error) {
 	a := new(*base)
 	a.Console, a.AllowMemory, a.LocalByDefault, a.NoHandoffGap = messages, true, true, !hello.Foreign
+	a.Password = hello.ReadPassword
 	if err := cmp.Or(
 		override(&a.StoreFlag, "store", hello.Store), override(&a.NamespaceFlag, "namespace", hello.Namespace),
 		override(&a.ConfigFlag, "config", hello.Config), override(&a.ProfileFlag, "profile", hello.Profile),

@@ -97,6 +97,7 @@ func (a *App) storeOptions() stores.Options {
 		Configure:  a.configureStore,
 		OnWarning:  a.warn,
 		OnPassword: a.HidePassword,
+		Password:   a.Password,
 	}
 }
 

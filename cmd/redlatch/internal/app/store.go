@@ -116,6 +116,9 @@ func (o *Store) SetNamespace(namespace string) {
 // OpenURL opens a store without consulting the configuration.
 func (a *App) OpenURL(raw, namespace string) (*Store, error) {
 	u, err := storeurl.Parse(raw)
+	if err == nil {
+		u, err = u.WithPassword(a.Password)
+	}
 	if err != nil {
 		return nil, exit.Usagef("invalid store URL: %v", err)
 	}
