@@ -114,3 +114,64 @@ func TestPreparedStatementConflictWithDatabaseSQL(t *testing.T) {
 		t.Errorf("another driver: %v, want the conflict and its remedy", err)
 	}
 }
+
+// lossyDriver reports a lost response as driver.ErrBadConn, as lib/pq does.
+type lossyDriver struct {
+	driver.Connector
+
+	lose chan func() // makes the next release lose its response, and is called after the release has run
+}
+
+type lossyDriverConn struct {
+	*stdlib.Conn
+
+	lose chan func()
+}
+
+func (d lossyDriver) Connect(ctx context.Context) (driver.Conn, error) {
+	c, err := d.Connector.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return lossyDriverConn{c.(*stdlib.Conn), d.lose}, nil
+}
+
+func (c lossyDriverConn) QueryContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Rows, error) {
+	rows, err := c.Conn.QueryContext(ctx, query, args)
+	if err != nil || !strings.Contains(query, "alone = $2") {
+		return rows, err
+	}
+	select {
+	case meanwhile := <-c.lose:
+		_ = rows.Close()
+		meanwhile()
+		return nil, driver.ErrBadConn
+	default:
+		return rows, nil
+	}
+}
+
+// A Locker takes another holder in the response to its release as proof of a loss.
+func TestRepeatedReleaseWithAnotherDriverDoesNotReportTheSuccessor(t *testing.T) {
+	t.Parallel()
+	url := newSchema(t)
+	config, err := pgx.ParseConfig(url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	connector := lossyDriver{stdlib.GetConnector(*config), make(chan func(), 1)}
+	db := sql.OpenDB(connector)
+	defer db.Close()
+	s, err := NewSQL(db, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	others, held := newStore(t, url, Options{}), claim(long)
+	join(t, s, "n", held, lease.Held)
+	connector.lose <- func() { acquire(t, others, "n") }
+	st, err := s.Leave(t.Context(), "n", held.ID, 0, lease.Seal{})
+	if err != nil || st.State != lease.Gone || st.Holder != nil {
+		t.Errorf("Leave = %v with holder %+v, %v; want gone without a holder", st.State, st.Holder, err)
+	}
+}

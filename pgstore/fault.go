@@ -58,8 +58,12 @@ func isConflict(err error) bool {
 }
 
 // isStaleConn reports whether a statement's connection was discarded and another one may work.
-func isStaleConn(err error) bool {
-	return state(err) == readOnly || errors.Is(err, errConnLost) || errors.Is(err, sqldriver.ErrBadConn)
+func isStaleConn(err error) bool { return state(err) == readOnly || isConnLost(err) }
+
+// isConnLost reports whether a statement lost its connection, possibly after it took effect. Drivers
+// other than pgx report that as ErrBadConn.
+func isConnLost(err error) bool {
+	return errors.Is(err, errConnLost) || errors.Is(err, sqldriver.ErrBadConn)
 }
 
 func isRetryable(err error) bool { return isConflict(err) || isStaleConn(err) }

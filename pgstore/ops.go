@@ -2,7 +2,6 @@ package pgstore
 
 import (
 	"context"
-	"errors"
 	"hash/maphash"
 	"sync/atomic"
 	"time"
@@ -39,13 +38,17 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	if !done {
 		res = s.submit(ctx, target{s.db, t, name}, join)[0]
 	}
-	if res = s.confirmSlowGrant(ctx, t, name, res, join); res.Err != nil {
+	res = s.confirmSlowGrant(ctx, t, name, res, join)
+	res.Once = s.lostConns.Load() == lost
+	if res.Err != nil || !res.Once {
+		s.doubts.add(c.ID)
+	}
+	if res.Err != nil {
 		return lease.Standing{}, res.Err
 	}
 	if res.State == lease.Held {
 		s.listenSoon()
 	}
-	res.Once = s.lostConns.Load() == lost
 	return res.Standing, nil
 }
 
@@ -110,11 +113,16 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	}
 	var res result
 	done := false
-	if seal == (lease.Seal{}) && ticket == 0 {
+	needsTombstone := ticket == 0 && s.doubts.has(id)
+	if seal == (lease.Seal{}) && ticket == 0 && !needsTombstone {
 		res, done = s.leaveAlone(ctx, t, name, id)
 	}
 	if !done {
-		res = s.submit(ctx, target{s.db, t, name}, leaveOp(id, ticket, seal, errors.Is(res.Err, errConnLost)))[0]
+		op := leaveOp(id, ticket, seal, isConnLost(res.Err))
+		if needsTombstone {
+			op = withTombstone(id, op)
+		}
+		res = s.submit(ctx, target{s.db, t, name}, op)[0]
 	}
 	if res.Err != nil {
 		return lease.Standing{}, res.Err
@@ -143,6 +151,15 @@ func leaveOp(id string, ticket uint64, seal lease.Seal, attempted bool) operatio
 			r.mustWrite = true // the seal may be from an unacknowledged attempt of this call
 		}
 		return st, nil
+	}
+}
+
+// withTombstone makes leave write a tombstone even if it finds the claim.
+func withTombstone(id string, leave operation) operation {
+	return func(r *record) (lease.Standing, error) {
+		st, err := leave(r)
+		r.queue.SetLeft(id, r.queue.Now.Add(lease.Tombstone))
+		return st, err
 	}
 }
 

@@ -58,6 +58,7 @@ type Store struct {
 
 	waiting   waitlist.List
 	contended contended
+	doubts    doubts
 	writer    *batch.Batcher[target, *request, []result]
 	listener  listener
 	sweeper   sweeper
