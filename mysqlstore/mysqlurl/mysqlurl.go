@@ -27,20 +27,17 @@ const (
 
 	// maxIdleTime is shorter than the time after which firewalls silently drop a connection.
 	maxIdleTime = time.Minute
-
-	// maxLifetime bounds how long the pool keeps using a server after its name has moved to another.
-	maxLifetime = 5 * time.Minute
 )
 
 func init() { opener.Register(open, storeurl.MySQL) }
 
+// open sets no lifetime for connections, because a new one may need a password that has expired.
 func open(_ context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, error) {
 	db := sql.OpenDB(&connector{u, o})
 	limit := min(cmp.Or(u.MaxConns, maxConns), maxConns)
 	db.SetMaxOpenConns(limit)
 	db.SetMaxIdleConns(limit)
 	db.SetConnMaxIdleTime(maxIdleTime)
-	db.SetConnMaxLifetime(maxLifetime)
 	var options mysqlstore.Options
 	o.Configure(&options)
 	store, err := mysqlstore.New(db, options)

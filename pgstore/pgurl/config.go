@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
@@ -16,6 +17,9 @@ import (
 	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/lease"
 )
+
+// unlimitedLifetime keeps a working connection open: a new one may need a password that has expired.
+const unlimitedLifetime = 100 * 365 * 24 * time.Hour
 
 // poolConfig returns the pool configuration for u without connecting. Each new connection reads the
 // password and TLS files again.
@@ -45,6 +49,7 @@ func poolConfig(u storeurl.URL, hooks opener.Options) (*pgxpool.Config, error) {
 	}
 	conn.ConnectTimeout = cmp.Or(u.DialTimeout, conn.ConnectTimeout, timeout)
 	conn.DefaultQueryExecMode = pgx.QueryExecModeExec // saves a round trip in short-lived processes, and works through pgbouncer
+	config.MaxConnLifetime = unlimitedLifetime
 	config.MaxConnIdleTime = min(config.MaxConnIdleTime, opener.MaxIdleTime)
 	config.HealthCheckPeriod = min(config.HealthCheckPeriod, opener.MaxIdleTime/4) // closes idle connections
 	config.BeforeConnect = c.beforeConnect
