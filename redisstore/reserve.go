@@ -44,7 +44,7 @@ func (r *reserve) forRenewal(ctx context.Context) (protocol.Conn, func()) {
 		return r.client, func() {}
 	}
 	if used, limit := r.usage(); used >= limit/2 {
-		c, done := r.forRelease(ctx)
+		c, done := r.choose(ctx, r.lock)
 		go r.refresh()
 		return c, done
 	}
@@ -93,9 +93,14 @@ func (r *reserve) healthy(ctx context.Context) bool {
 
 // forRelease returns the connection for a release, and a function to call afterwards.
 func (r *reserve) forRelease(ctx context.Context) (protocol.Conn, func()) {
+	return r.choose(ctx, r.lockUnlessPoolLends)
+}
+
+// choose returns the main pool unless it is exhausted. lock waits for the reserved connection.
+func (r *reserve) choose(ctx context.Context, lock func(context.Context) bool) (protocol.Conn, func()) {
 	if r.single != nil {
 		if used, limit := r.usage(); used >= limit {
-			return r.fallback(ctx)
+			return r.fallback(ctx, lock)
 		}
 		r.trim()
 	}
@@ -103,14 +108,12 @@ func (r *reserve) forRelease(ctx context.Context) (protocol.Conn, func()) {
 }
 
 // fallback chooses a connection while the main pool is exhausted.
-func (r *reserve) fallback(ctx context.Context) (protocol.Conn, func()) {
+func (r *reserve) fallback(ctx context.Context, lock func(context.Context) bool) (protocol.Conn, func()) {
 	o, pipes := r.single.Options(), r.single.PoolStats().PipelineStats
 	if !r.plain && pipes != nil && inUse((*redis.PoolStats)(pipes)) < cmp.Or(o.PipelinePoolSize, redis.DefaultPipelinePoolSize) {
 		return pipelined{r.single}, r.trim
 	}
-	select {
-	case r.busy <- struct{}{}:
-	case <-ctx.Done():
+	if !lock(ctx) {
 		return r.client, func() {}
 	}
 	// Without the PING, a release sent on a closed connection would look like a lost response.
@@ -142,6 +145,34 @@ func (r *reserve) trim() {
 	if r.tryLock() {
 		r.unlock()
 	}
+}
+
+// lock waits for the reserved connection, and reports false if ctx ends first.
+func (r *reserve) lock(ctx context.Context) bool {
+	select {
+	case r.busy <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// poolCheckInterval is how often a release that waits for the reserved connection checks the pool.
+const poolCheckInterval = 20 * time.Millisecond
+
+// lockUnlessPoolLends is like lock, but gives up once the main pool has lent as many connections as
+// it has. Such a pool is only busy, and serves a burst of releases faster than one connection can.
+func (r *reserve) lockUnlessPoolLends(ctx context.Context) bool {
+	_, limit := r.usage()
+	before := r.single.PoolStats().Hits
+	for ctx.Err() == nil && int(r.single.PoolStats().Hits-before) < limit {
+		select {
+		case r.busy <- struct{}{}:
+			return true
+		case <-time.After(poolCheckInterval):
+		}
+	}
+	return false
 }
 
 func (r *reserve) tryLock() bool {

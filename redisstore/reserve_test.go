@@ -239,3 +239,29 @@ func TestWaitOnReservedConnectionEndsBeforeReadTimeout(t *testing.T) {
 		t.Errorf("WAIT timeout = %v ms, want 100", timeout)
 	}
 }
+
+// The reserved connection serves one call at a time, so a burst of releases must not wait for it
+// while the pool serves its queue.
+func TestReleaseUsesAPoolThatIsOnlyBusy(t *testing.T) {
+	t.Parallel()
+	s := withoutIndex(storeWith(t, &redis.Options{Addr: serve(t).Addr(), PoolSize: 2, PipelinePoolSize: -1}, Options{}))
+	ref := acquire(t, s, "n")
+	s.reserve.busy <- struct{}{} // an earlier release is using the reserved connection
+	defer s.reserve.unlock()
+
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+	var load sync.WaitGroup
+	defer load.Wait()
+	defer cancel()
+	for range 16 {
+		load.Go(func() {
+			for ctx.Err() == nil {
+				s.reserve.single.Do(ctx, "blpop", "nothing", 0.001)
+			}
+		})
+	}
+	eventually(t, "a queue for the pool", func() bool { used, limit := s.reserve.usage(); return used > 4*limit })
+	if st, err := s.Leave(ctx, ref.Name, ref.Token.ID, 0, lease.Seal{}); err != nil || st.State != lease.Held {
+		t.Errorf("Leave = %v, %v", st.State, err)
+	}
+}
