@@ -20,6 +20,8 @@ type Ask struct {
 	joined  bool // the latest call was a Join, so its response is fresh
 	failed  bool // the latest call got no response
 	refused bool // the store is known not to have the claim
+
+	confirmation int // the value of Looks for the Join that confirms the latest grant
 }
 
 // Verdict is the meaning of a response for the acquisition.
@@ -60,11 +62,14 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 	case Held:
 		enough := a.Terms.Sufficient(st.Asked, st.Lease, now)
 		tooSlow := st.Lease < a.Terms.TTL && a.Took > st.Lease/5 // to renew this short lease in time
+		doubtfulWait := !a.joined && (!enough || tooSlow || a.Confirm)
+		mayExpire := a.Looks != a.confirmation && a.tooOldToRenew(st, now)
 		switch {
 		case a.joined && !enough: // mutant: late-answer
 			return TooLate
-		case !a.joined && (!enough || tooSlow || a.Confirm):
+		case doubtfulWait, mayExpire:
 			a.Last.State = Gone // so that the next call is a Join
+			a.confirmation = a.Looks + 1
 			return LookAgain
 		}
 		return Holds
@@ -75,6 +80,14 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 		return Overtaken
 	}
 	return Queued
+}
+
+// tooOldToRenew reports whether the holder would have to stop before a renewal that takes as long as
+// the grant did. Such a grant is confirmed only once, because the store may always be that slow.
+func (a *Ask) tooOldToRenew(st Standing, now Instant) bool {
+	age := now.Sub(st.Asked)
+	left := a.Terms.usable(st.Lease) - a.Terms.StopMargin - age
+	return !a.Terms.NoRenew && left < age
 }
 
 // Owes reports whether a claim abandoned at now must be withdrawn, and until when to retry that.
