@@ -42,6 +42,7 @@ func (r *releaseState) started() bool { return r.firstSent != 0 }
 //   - ErrNotHeld if this Held was already unlocked.
 //   - ErrUnavailable if the store did not respond. The release is retried in the background until
 //     the lease expires or the Locker closes; call Unlock again to learn the result.
+//   - ErrUnavailable at once if the store or its client is closed. The lock then expires.
 func (h *Held) Unlock() error { return wrap("unlock", h.name(), h.unlock(nil)) }
 
 // UnlockUnused is like [Held.Unlock], but ignores HoldAtLeast. Use it if no work was done under the
@@ -181,7 +182,8 @@ func (h *hold) leave() error {
 			r.lastErr = err
 		}
 		err = storeError(context.Background(), r.lastErr)
-		if errors.Is(err, ErrUnavailable) {
+		closed := driver.Closed(err)
+		if errors.Is(err, ErrUnavailable) && !closed {
 			time.Sleep(min(renewal.Backoff(failures), h.lease().TTL()/10, timeout))
 			if timeout = time.Until(deadline); timeout > 0 {
 				continue
@@ -189,6 +191,9 @@ func (h *hold) leave() error {
 		}
 		if driver.Done(err) {
 			return err
+		}
+		if closed {
+			return lockedUntil(h.lease().Ends(), err)
 		}
 		return h.retryInBackground(seal, err)
 	}
@@ -198,6 +203,11 @@ func (h *hold) leave() error {
 func (h *hold) retryInBackground(seal sealRequest, err error) error {
 	end := h.lease().Ends()
 	h.l.retrier.release(h.caller, h.entry.Name, h.entry.ID, seal, end) // mutant: release-error
+	return lockedUntil(end, err)
+}
+
+// lockedUntil adds to the error of a release how long the lock may remain.
+func lockedUntil(end lease.Instant, err error) error {
 	if left := end.Sub(elapsed.Now()); left > 0 {
 		err = fmt.Errorf("it stays locked for up to %v more: %w", left.Round(time.Millisecond), err)
 	}

@@ -135,7 +135,8 @@ func (r *releaseRetrier) try(p *pendingRelease) bool {
 	if p.tried != nil {
 		close(p.tried)
 	}
-	if err == nil || driver.Done(err) || !errors.Is(storeError(ctx, err), ErrUnavailable) {
+	applied := err == nil || driver.Done(err)
+	if applied || driver.Closed(err) || !errors.Is(storeError(ctx, err), ErrUnavailable) {
 		return true
 	}
 	p.failures++

@@ -33,6 +33,10 @@ type Fault struct {
 	// Unrecognized means that the kind is Unavailable only because the cause is unknown. A retry
 	// may succeed, but every client may also get this error forever. See [Outage].
 	Unrecognized bool
+
+	// Closed means that the program has closed the Store or its client, so no later call can succeed.
+	// The kind is Unavailable. A store should set it at least for Leave, which is otherwise retried.
+	Closed bool
 }
 
 func (f *Fault) Error() string { return f.Err.Error() }
@@ -50,6 +54,12 @@ func Done(err error) bool {
 	return errors.As(err, &f) && f.Done
 }
 
+// Closed reports whether err is a [Fault] with Closed set.
+func Closed(err error) bool {
+	var f *Fault
+	return errors.As(err, &f) && f.Closed
+}
+
 // Outage reports whether err is a recognized outage: the service cannot be reached, or reports that
 // it cannot serve for now. Only an outage justifies a fallback. After a permanent rejection, every
 // host would fall back every time.
@@ -60,7 +70,7 @@ func Done(err error) bool {
 // An error without a [Fault] is an outage only if it is a timeout or a failed connection.
 func Outage(err error) bool {
 	if f, ok := errors.AsType[*Fault](err); ok {
-		return f.Kind == Unavailable && !f.Unrecognized && !f.Crowded
+		return f.Kind == Unavailable && !f.Unrecognized && !f.Crowded && !f.Closed
 	}
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return false // such as a missing password file, whose errno looks like a network error

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/connectivity"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/batch"
@@ -100,6 +101,13 @@ func (s *Store) Close() error {
 	return nil
 }
 
+var errClientClosed = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("the etcd client is closed"), Closed: true}
+
+// checkOpen returns an error if ctx has ended, or the Store or its client is closed. A closed client
+// would retry the request for seconds, and then report it as canceled.
 func (s *Store) checkOpen(ctx context.Context) error {
+	if conn := s.client.ActiveConnection(); conn != nil && conn.GetState() == connectivity.Shutdown {
+		return errClientClosed
+	}
 	return precheck.Open(ctx, s.tasks.Context())
 }

@@ -44,6 +44,9 @@ var (
 	}
 )
 
+// closedDB is the text of an error that database/sql does not export.
+const closedDB = "sql: database is closed"
+
 var errHandshake = fmt.Errorf("%w: it was closed during the handshake: check the server, any proxy and the TLS certificates", mysql.ErrInvalidConn)
 
 // number returns the server's error number, or 0.
@@ -80,7 +83,7 @@ func (b *backend) fault(ctx context.Context, err error) error {
 	case n == noTable:
 		b.table.Store(nil) // it was dropped, so the next call must look it up again
 	}
-	f := &driver.Fault{Kind: driver.Unavailable, Err: err}
+	f := &driver.Fault{Kind: driver.Unavailable, Err: err, Closed: err.Error() == closedDB}
 	switch {
 	case slices.Contains(denials, n):
 		f.Kind = driver.Denied

@@ -126,8 +126,12 @@ func (s *Store) fault(ctx context.Context, err error) error {
 	if code == noDatabase || code == noSchema || code == otherEncoding {
 		kind = driver.Refused
 	}
-	return &driver.Fault{Kind: kind, Err: err, Unrecognized: kind == driver.Unavailable && !isOutage(code, err)}
+	unrecognized := kind == driver.Unavailable && !isOutage(code, err)
+	return &driver.Fault{Kind: kind, Err: err, Unrecognized: unrecognized, Closed: closedPool.MatchString(err.Error())}
 }
+
+// closedPool matches the errors of a closed pool, which neither database/sql nor pgxpool exports.
+var closedPool = regexp.MustCompile(`^(sql: database is closed|closed pool)$`)
 
 // refusedTLS matches the line for a connection attempt that failed only because the server has no TLS,
 // if another attempt follows, as with sslmode=prefer.

@@ -59,7 +59,7 @@ func (e *NoQuorumError) Unwrap() []error {
 func (s *Store) noQuorum(errs []error) error {
 	e := &NoQuorumError{Of: len(s.members)}
 	kinds := make(map[driver.Kind]int)
-	rejected := 0
+	rejected, closed := 0, 0
 	for i, err := range errs {
 		if err == nil {
 			continue
@@ -69,6 +69,9 @@ func (s *Store) noQuorum(errs []error) error {
 		if !temporary(err) {
 			rejected++
 		}
+		if driver.Closed(err) {
+			closed++
+		}
 	}
 	kind := driver.Unavailable
 	for k, n := range kinds {
@@ -77,7 +80,13 @@ func (s *Store) noQuorum(errs []error) error {
 			kind = k
 		}
 	}
-	return &driver.Fault{Kind: kind, Err: e, Unrecognized: kind == driver.Unavailable && rejected > e.Of-vote.Majority(e.Of)}
+	spare := e.Of - vote.Majority(e.Of)
+	return &driver.Fault{Kind: kind, Err: e, Unrecognized: kind == driver.Unavailable && rejected > spare, Closed: closed > spare}
+}
+
+// retryable reports whether a member's release failed and may succeed later.
+func retryable(err error) bool {
+	return err != nil && kindOf(err) == driver.Unavailable && !driver.Closed(err)
 }
 
 // temporary reports whether a member's error is known to end without a change of configuration.

@@ -48,7 +48,7 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		}
 		s.work.Go(func() {
 			st, err := s.leaveAt(m, job)
-			if err != nil && kindOf(err) == driver.Unavailable {
+			if retryable(err) {
 				m.undo(job)
 			} else {
 				job.finish()

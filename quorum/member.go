@@ -168,7 +168,7 @@ func (m *member) work() {
 		}
 		_, err := m.s.leaveAt(m, l)
 		switch {
-		case err == nil || kindOf(err) != driver.Unavailable: // a retry would not change the result
+		case !retryable(err):
 			fails = 0
 			m.finishFirst(l)
 			continue

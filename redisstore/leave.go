@@ -2,8 +2,11 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 	"strconv"
 	"time"
+
+	"github.com/redis/go-redis/v9"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/bound"
@@ -30,7 +33,17 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	if connectionLost(err) {
 		_, _ = s.Inspect(ctx, name) // discards the other stale connections before the caller retries
 	}
+	if errors.Is(err, redis.ErrClosed) && s.clientClosed(ctx, name) {
+		err = &driver.Fault{Kind: driver.Unavailable, Err: err, Closed: true}
+	}
 	return st, err
+}
+
+// clientClosed confirms a [redis.ErrClosed]. An open client also returns that error if it has just
+// closed its pool for one server, as a cluster client does for a server that has left.
+func (s *Store) clientClosed(ctx context.Context, name string) bool {
+	_, err := s.Inspect(ctx, name)
+	return errors.Is(err, redis.ErrClosed)
 }
 
 // leaveAs removes the claim. With a ticket it removes only that hold, because the claim may have

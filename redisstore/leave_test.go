@@ -3,13 +3,17 @@
 package redisstore
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
@@ -120,5 +124,27 @@ func TestBusyJoinReportsPossibleCopies(t *testing.T) {
 		if st := join(t, s, "n", unwilling(claim(long)), lease.Busy); st.Once != (tt.lost == nil) {
 			t.Errorf("%s: Once = %v", name, st.Once)
 		}
+	}
+}
+
+// A cluster client returns ErrClosed for a server that it has just dropped.
+func TestOneErrClosedDoesNotEndARelease(t *testing.T) {
+	t.Parallel()
+	client := clientOf(t, &redis.Options{Addr: serve(t).Addr()})
+	var failNext atomic.Bool
+	client.AddHook(testHook{around: func(_ context.Context, _ []redis.Cmder, send func() error) error {
+		if failNext.Swap(false) {
+			return redis.ErrClosed
+		}
+		return send()
+	}})
+	s, err := New(client, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer withoutIndex(s).Close()
+	failNext.Store(true)
+	if _, err := s.Leave(t.Context(), "n", lease.NewID(), 0, lease.Seal{}); !errors.Is(err, redis.ErrClosed) || driver.Closed(err) {
+		t.Errorf("Leave = %v, want an ErrClosed that can be retried", err)
 	}
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrClosed is the error of a request to a closed Store. It is not an outage.
-var ErrClosed error = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("the store is closed"), Unrecognized: true}
+var ErrClosed error = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("the store is closed"), Unrecognized: true, Closed: true}
 
 // TTL returns an error if ttl is below the store's minimum.
 func TTL(ttl, minimum time.Duration) error {
