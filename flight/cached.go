@@ -23,21 +23,31 @@ const (
 	lockSuffix = "@fill"
 	notifyFor  = 5 * time.Second // how long the lock store announces a load to its waiters
 	maxWaits   = 2               // the load in flight, and one that began during the call
+
+	maxWaiterReads = 8 // waiters wake at once, and must not exhaust the cache's connections
 )
 
 // Cached keeps values in a [Cache], and uses the lock store only to load them. A string or []byte is
 // stored as is, and any other type as JSON. It is safe for concurrent use.
+//
+// Every caller, including the one that loads, receives its own decoded copy of the value. Fields
+// that JSON omits are therefore zero, and a number in an interface is a float64. Only a value that
+// does not decode as a T is returned as loaded, and it is never a hit.
+//
+// After a load, at most eight of the waiters of one Cached read the cache at a time.
 type Cached[T any] struct {
 	group  *Group
 	cache  Cache
 	prefix string
+
+	waiterReads chan struct{} // has an element for each waiter that is reading the cache
 }
 
 // WithCache returns a Cached that coordinates its loads with g. The keys in the cache include the
 // Prefix of g's Locker.
 func WithCache[T any](g *Group, cache Cache) *Cached[T] {
 	_, prefix := g.locks.Store()
-	return &Cached[T]{g, cache, prefix}
+	return &Cached[T]{g, cache, prefix, make(chan struct{}, maxWaiterReads)}
 }
 
 // Do is like [Group.Do], and also returns the cache's errors. A value that was evicted, or that does
@@ -49,7 +59,7 @@ func (c *Cached[T]) Do(ctx context.Context, key string, good time.Duration, f fu
 	if err := checkLifetime(good); err != nil {
 		return value, err
 	}
-	r := &request[T]{group: c.group, key: key, f: f}
+	r := &request[T]{group: c.group, key: key, f: f, waiterReads: c.waiterReads}
 	r.entry = entry[T]{cache: c.cache, key: c.prefix + key, good: good, stale: c.group.o.Stale}
 	s, err := r.entry.read(ctx)
 	switch {
@@ -76,6 +86,8 @@ type request[T any] struct {
 	f     func(ctx context.Context) (T, error)
 	entry entry[T]
 
+	waiterReads chan struct{}
+
 	led   bool // it called load
 	value T    // the result of load
 }
@@ -91,7 +103,7 @@ func (r *request[T]) fill(ctx context.Context) (value T, err error) {
 		if r.led || err != nil {
 			return r.value, err
 		}
-		s, err := r.entry.readAnnounced(ctx, announced)
+		s, err := r.readAnnounced(ctx, announced)
 		if err != nil || s.version != "" {
 			return s.value, err
 		}
@@ -107,6 +119,18 @@ func (r *request[T]) fill(ctx context.Context) (value T, err error) {
 			return value, err
 		}
 	}
+}
+
+// readAnnounced waits for its turn, and then reads the value of a load that has ended.
+func (r *request[T]) readAnnounced(ctx context.Context, version string) (stored[T], error) {
+	select {
+	case r.waiterReads <- struct{}{}:
+	case <-ctx.Done():
+		return stored[T]{}, context.Cause(ctx)
+	}
+	defer func() { <-r.waiterReads }()
+
+	return r.entry.readAnnounced(ctx, version)
 }
 
 // refresh reloads a stale value. It returns old if that fails or another caller is doing it.
@@ -182,6 +206,9 @@ func (r *request[T]) load(ctx context.Context, locked bool) (version string, err
 	data, err := e.encode(version, r.value)
 	if err != nil {
 		return "", err
+	}
+	if decoded, ok := decode[T](data[len(version+" "):]); ok {
+		r.value = decoded // as other callers receive it
 	}
 	// Without the lock, the cache may have a newer value.
 	if ctx.Err() != nil {

@@ -190,6 +190,9 @@ func (e *entry[T]) writeVersion(ctx context.Context, version string) error {
 		// Reloads keep the version, and cannot extend it: that write could undo a Forget.
 		ttl = max(ttl, 100*min(e.good+e.stale, maxVersionTTL/100))
 	}
+	if e.good+e.stale <= maxVersionTTL {
+		ttl = min(ttl, maxVersionTTL)
+	}
 	return e.cache.Set(ctx, versionPrefix+e.key, []byte(version), ttl)
 }
 
