@@ -79,7 +79,20 @@ class Session:
         if self._is_sqlite() and not hasattr(self._database, "db"):  # Django requires %s
             query = query.replace("%s", "?")
         await _resolve(self._database.execute(query, parameters), self._blocking)
+        await self._sync_pipeline()
         return self._database
+
+    async def _sync_pipeline(self) -> None:
+        """Wait for the result in psycopg's pipeline mode. A nested pipeline does so as it ends."""
+        connection = self._connection()
+        if not getattr(getattr(connection, "pgconn", None), "pipeline_status", None):
+            return
+        nested = connection.pipeline()
+        if hasattr(nested, "__aenter__"):
+            async with nested:
+                return
+        with nested:
+            return
 
 
 class _SQLAlchemy(Session):
