@@ -1,13 +1,14 @@
 """How long a caller of fill waits if values do not stay in the cache."""
 
 import asyncio
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import pytest
 
 import redlatch
-from redlatch import _agent, _fill
+from redlatch import _agent, _fill, _turns
 from support import LONG, DictCache, is_held, until
 
 
@@ -91,3 +92,99 @@ def test_caller_loads_for_itself_after_two_dropped_values(monkeypatch):
         overtake()
         redlatch.fill("x", load, keep=LONG, cache=cache)
     assert loads == ["other", "other", "unlocked"]
+
+
+@pytest.fixture
+def waiting(monkeypatch):
+    """The calls that have missed and turned to the lock store."""
+    requests, lead_or_wait = set(), _fill._Request._lead_or_wait
+
+    async def counted(self, wait_ms):
+        requests.add(self)
+        return await lead_or_wait(self, wait_ms)
+
+    monkeypatch.setattr(_fill._Request, "_lead_or_wait", counted)
+    monkeypatch.setattr(_fill, "_NOTIFY_MS", LONG * 1000)
+    return requests
+
+
+@pytest.mark.unix
+def test_thousand_waiting_tasks_fit_the_default_pool(redis_url, name, waiting):
+    import redis.asyncio
+
+    loads = []
+
+    async def load():
+        loads.append(1)
+        while len(waiting) < 1000:
+            await asyncio.sleep(0.01)
+        return ["page"]
+
+    async def main():
+        async with redis.asyncio.from_url(redis_url, socket_timeout=None) as cache:
+            calls = (redlatch.fill_async(name, load, keep=LONG, cache=cache) for _ in range(1000))
+            return await asyncio.gather(*calls)
+
+    redlatch.configure(redis_url)
+    pages = asyncio.run(main())
+    assert (pages, loads) == ([["page"]] * 1000, [1])
+    assert len(set(map(id, pages))) == 1000
+
+
+def test_waiting_threads_take_turns(waiting):
+    class Cache(DictCache):
+        def get(self, key):
+            if key == "redlatch:value:x" and key in self:
+                reading.append(key)
+                proceed.wait()
+            return super().get(key)
+
+    def load():
+        until(lambda: len(waiting) == 13)
+        return "page"
+
+    def reading_or_queued():
+        queues = [queue for (_, limit, _), queue in _turns._queues.copy().items() if limit == 8]
+        return max([len(reading), *map(len, queues)])
+
+    cache, reading, proceed = Cache(), [], threading.Event()
+    with ThreadPoolExecutor(13) as pool:
+        calls = [pool.submit(redlatch.fill, "x", load, keep=LONG, cache=cache) for _ in range(13)]
+        until(lambda: len(reading) >= 8 and reading_or_queued() >= 12)
+        concurrent = len(reading)
+        proceed.set()
+    assert concurrent == 8
+    assert {call.result() for call in calls} == {"page"}
+
+
+def test_canceled_and_failed_calls_pass_on_their_turns():
+    class HungCache(DictCache):
+        async def aget(self, key):
+            reads.append(asyncio.get_running_loop().create_future())
+            return await reads[-1]
+
+    async def settle():
+        for _ in range(10):
+            await asyncio.sleep(0)
+
+    async def main():
+        fills = (redlatch.fill_async("x", str, keep=LONG, cache=cache) for _ in range(200))
+        calls = list(map(asyncio.create_task, fills))
+        await settle()
+        assert len(reads) == 32
+        for call in calls[:40]:
+            call.cancel()
+        await settle()
+        assert len(reads) == 64
+        for read in reads[32:]:
+            read.set_exception(TimeoutError())
+        await settle()
+        assert len(reads) >= 128  # so a long queue does not wait for many timeouts
+        for call in calls:
+            call.cancel()
+        await asyncio.gather(*calls, return_exceptions=True)
+
+    cache, reads = HungCache(), []
+    redlatch.configure(namespace="shop")
+    asyncio.run(main())
+    assert not _turns._queues

@@ -14,7 +14,7 @@ def test_each_name_is_loaded_until_it_is_forgotten(cache):
     loads = []
 
     class Catalog:
-        @redlatch.cached("products/{id}/{language}", keep=LONG, cache=cache)
+        @redlatch.cached("products/{id}/{language}", keep=LONG, cache=cache, ignore=["self"])
         def page(self, id, language="en"):
             """Render a page."""
             loads.append(id)
@@ -28,18 +28,16 @@ def test_each_name_is_loaded_until_it_is_forgotten(cache):
     assert (page.__doc__, str(inspect.signature(page))) == ("Render a page.", "(id, language='en')")
     with pytest.raises(TypeError, match="argument id: pass it by keyword"):
         page.forget(language="en")
-    with pytest.raises(ValueError, match="'//'"):
-        page("")
 
 
 def test_forget_of_a_method_does_not_shift_its_arguments():
     class Catalog:
-        @redlatch.cached("products/{id}", keep=LONG, cache=DictCache())
+        @redlatch.cached("products/{id}", keep=LONG, cache=DictCache(), ignore=["self", "language"])
         def page(self, id, language):
             return language
 
         @classmethod
-        @redlatch.cached("lists/{number}", keep=LONG, cache=DictCache())
+        @redlatch.cached("lists/{number}", keep=LONG, cache=DictCache(), ignore=["cls"])
         def index(cls, number=1):
             return number
 

@@ -25,7 +25,6 @@ def test_example(page, printed):
     ("marker", "printed"),
     [
         ("lock_all(", "transferring with fences {'accounts/1': "),
-        pytest.param("fill(", "rendered 260000 characters", marks=pytest.mark.unix),
         pytest.param("guard(", "sold 1", marks=pytest.mark.unix),
         pytest.param("elect(", "leading in term", marks=pytest.mark.unix),
         ("resume(", "exporting with fence"),

@@ -35,6 +35,39 @@ fence: int = redlatch.elect("x", lambda held: held.fence)
 last: int | None = redlatch.elect("x", lambda held: held.fence, stop=threading.Event())
 """
 
+CACHED = """
+import json
+import pickle
+
+import redlatch
+from typing_extensions import assert_type
+
+
+class Catalog:
+    @redlatch.cached("a/{id}", keep=1, ignore=["self"], serializer=json)
+    def method(self, id: int) -> str:
+        return ""
+
+    @classmethod
+    @redlatch.cached("b/{id}", keep=1, ignore=["cls"], serializer=pickle)
+    def of_class(cls, id: int) -> str:
+        return ""
+
+    @staticmethod
+    @redlatch.cached("c/{id}", keep=1)
+    def static(id: int) -> str:
+        return ""
+
+
+assert_type(Catalog().method(1), str)
+assert_type(Catalog().of_class(1), str)
+assert_type(Catalog.of_class(1), str)
+assert_type(Catalog().static(1), str)
+assert_type(Catalog.static(1), str)
+assert_type(redlatch.fill("d", lambda: {1}, keep=1, serializer=pickle), set[int])
+Catalog().method("1")  # type: ignore[arg-type]
+"""
+
 # These libraries have no annotations, so only pyright infers their types.
 UNTYPED_LIBRARIES = """
 import asyncpg
@@ -58,7 +91,7 @@ def annotated_examples():
 
 
 def main():
-    typed = {**dict(annotated_examples()), "libraries.py": LIBRARIES}
+    typed = {**dict(annotated_examples()), "libraries.py": LIBRARIES, "cached.py": CACHED}
     sources = {**typed, "untyped_libraries.py": UNTYPED_LIBRARIES}
     cache = Path(sys.prefix, "mypy-cache")
     commands = [

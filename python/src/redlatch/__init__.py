@@ -13,6 +13,7 @@ configuration on first use. Call configure to set it up from the application's o
 from ._cache import Cache
 from ._cached import Cached, CachedFunction
 from ._client import Client
+from ._codec import Serializer
 from ._errors import (
     AlreadyDone,
     AttemptsSpent,
@@ -53,6 +54,7 @@ __all__ = [
     "Once",
     "Paused",
     "Run",
+    "Serializer",
     "Status",
     "Unavailable",
     "acquire",

@@ -9,17 +9,28 @@ the ID there with its own before it starts, and its version is "ID.previous". A 
 call if the call saw the key change to its ID, or saw the ID that it replaced.
 """
 
-import json
 import math
 import os
 import re
-from collections.abc import Awaitable, Coroutine
-from typing import Any, NamedTuple, Protocol
+from collections.abc import Awaitable, Callable, Coroutine
+from typing import Any, Concatenate, NamedTuple, ParamSpec, Protocol, TypeVar
+
+from . import _turns
+from ._codec import Codec
+from ._escape import escape
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 _FORGOTTEN = b"none"  # replaces the version
 _MAX_LOAD = 3600  # seconds; a longer load shortens the lifetime of its value
 _MAX_VERSION_TTL = 30 * 24 * 3600  # Memcached's limit
 _TOKEN = re.compile(rb"\w[\w.]*")
+_PORTABLE_NAME = re.compile(r"[!-~]{1,150}")  # leaves room for prefixes in a key of Memcached
+
+# Together, these stay well below the 100 connections of redis-py's default pool.
+_MAX_CALLS = 32
+_MAX_WAITER_CALLS = 8  # waiters wake at once, and must not delay the hits of other entries
 
 
 class Cache(Protocol):
@@ -40,20 +51,46 @@ class Stored(NamedTuple):
     stale: bool = False
 
 
+_Operation = Callable[Concatenate["Entry", P], Awaitable[T]]
+
+
+def _limited(limit: int) -> Callable[[_Operation[P, T]], _Operation[P, T]]:
+    """Make a method of Entry wait for its turn. Such methods must not call each other."""
+
+    def decorate(method: _Operation[P, T]) -> _Operation[P, T]:
+        def call(entry: "Entry", /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[T]:
+            return _turns.call(
+                entry._cache, limit, entry._blocking, lambda: method(entry, *args, **kwargs)
+            )
+
+        return call
+
+    return decorate
+
+
 class Entry:
     """One call's view of the keys of a name, which includes its namespace."""
 
     def __init__(
-        self, cache: Cache, name: str, blocking: bool, keep: float = 0, stale: float = 0
+        self,
+        cache: Cache,
+        name: str,
+        blocking: bool,
+        codec: Codec,
+        keep: float = 0,
+        stale: float = 0,
     ) -> None:
         self.name = name
         self._cache = cache
         self._blocking = blocking
+        self._codec = codec
+        self._escaped = False  # whether the cache has rejected the name in a key
         self._keep, self._stale = math.ceil(keep), math.ceil(stale)
         self._version = b""  # as last read
         self._usable: set[bytes] = set()  # the IDs of loads whose values this call may use
         self._loads: list[bytes] = []  # the IDs that it has seen in the load key
 
+    @_limited(_MAX_CALLS)
     async def read(self) -> Stored | None:
         """Return a value that the call may use. A damaged value is a miss."""
         if self._stale:
@@ -67,27 +104,22 @@ class Entry:
             return Stored(stored.version, stored.value, stored.version != fresh)
         return self._parse(await self._read("value"))
 
+    @_limited(_MAX_WAITER_CALLS)
     async def read_announced(self, announced: str) -> Stored | None:
         """Like read, after a load has ended. All waiters call it, so it makes few calls."""
         version = _bytes(announced)
         if not self._may_use(version):
-            await self.watch()
+            await self._watch()
         if not self._may_use(version):
             self._set_version(await self._read("version"))
         return self._parse(await self._read("value")) if self._may_use(version) else None
 
+    @_limited(_MAX_CALLS)
     async def watch(self) -> None:
         """Read the load key, so that read accepts the loads that begin from now on."""
-        latest = _token(await self._read("load"))
-        if not (latest or self._loads):
-            # A failing cache may report any key as absent, so only a change between IDs counts.
-            latest = await self._replace_load(_new_id())
-        if not latest:
-            return
-        self._loads.append(latest)
-        if latest != self._loads[0]:
-            self._usable.add(latest)
+        await self._watch()
 
+    @_limited(_MAX_CALLS)
     async def begin(self, stale: Stored | None, locked: bool) -> bytes:
         """Return the version for a load that is about to start, after watch and read."""
         if stale and stale.version == self._version:
@@ -105,13 +137,17 @@ class Entry:
         if self._stale:
             # Reloads keep the version, and cannot extend it: that write could undo a forget.
             seconds = max(seconds, min(100 * lifetime, _MAX_VERSION_TTL))
+        if lifetime <= _MAX_VERSION_TTL:
+            seconds = min(seconds, _MAX_VERSION_TTL)
         await self._write("version", version, seconds)
         return version
 
+    @_limited(_MAX_CALLS)
     async def is_current(self, version: bytes) -> bool:
         """Report whether neither forget nor another load has replaced the version."""
         return await self._read("version") == version
 
+    @_limited(_MAX_CALLS)
     async def write(self, version: bytes, encoding: bytes, data: bytes) -> None:
         """Store an encoded value."""
         entry = b"%b %b\n%b" % (version, encoding, data)
@@ -121,9 +157,21 @@ class Entry:
             await self._write("stale", entry, self._keep + self._stale)
             await self._write("fresh", version, self._keep)
 
+    @_limited(_MAX_CALLS)
     async def forget(self) -> None:
         """Invalidate the value, and that of any load in flight."""
         await self._write("version", _FORGOTTEN, 1)
+
+    async def _watch(self) -> None:
+        latest = _token(await self._read("load"))
+        if not (latest or self._loads):
+            # A failing cache may report any key as absent, so only a change between IDs counts.
+            latest = await self._replace_load(_new_id())
+        if not latest:
+            return
+        self._loads.append(latest)
+        if latest != self._loads[0]:
+            self._usable.add(latest)
 
     async def _replace_load(self, load: bytes) -> bytes:
         """Write an ID to the load key, and return the one that is there afterwards."""
@@ -142,30 +190,47 @@ class Entry:
     def _parse(self, entry: bytes) -> Stored | None:
         header, _, data = entry.partition(b"\n")
         version, _, encoding = header.partition(b" ")
+        if not self._may_use(version):
+            return None
         try:
-            return Stored(version, decode(encoding, data)) if self._may_use(version) else None
-        except (ValueError, RecursionError):
+            return Stored(version, self._codec.decode(encoding, data))
+        except Exception:  # damaged, or written for another serializer or an older class
             return None
 
     def _key(self, kind: str) -> str:
+        if self._escaped:
+            return f"redlatch:{kind}#{escape(self.name)}"
         return f"redlatch:{kind}:{self.name}"
 
     async def _read(self, kind: str) -> bytes:
-        return _bytes(await self._call("get", self._key(kind)))
+        return _bytes(await self._call_with_keys("get", lambda: self._key(kind)))
 
     async def _read_many(self, *kinds: str) -> list[bytes]:
         """Read the keys in order, or together if the cache is known to support that."""
-        keys = [self._key(kind) for kind in kinds]
+
+        def keys() -> list[str]:
+            return [self._key(kind) for kind in kinds]
+
         if hasattr(self._cache, "aget_many"):  # Django; other libraries' get_many differs
-            found = await self._call("get_many", keys)
-            return [_bytes(found.get(key)) for key in keys]
+            found = await self._call_with_keys("get_many", keys)
+            return [_bytes(found.get(key)) for key in keys()]
         # redis-py, except for its cluster client, whose mget needs all keys in one slot.
         if hasattr(type(self._cache), "mget") and not hasattr(self._cache, "mget_nonatomic"):
-            return list(map(_bytes, await self._call("mget", keys)))
+            return list(map(_bytes, await self._call_with_keys("mget", keys)))
         return [await self._read(kind) for kind in kinds]
 
     async def _write(self, kind: str, data: bytes, seconds: int) -> None:
-        await self._call("set", self._key(kind), data, seconds)
+        await self._call_with_keys("set", lambda: self._key(kind), data, seconds)
+
+    async def _call_with_keys(self, method: str, keys: Callable[[], object], *args: object) -> Any:
+        """Escape the name only for a cache that rejects it. Others share its keys with Go."""
+        try:
+            return await self._call(method, keys(), *args)
+        except Exception as error:
+            if self._escaped or not _rejects_key(error, self.name):
+                raise
+        self._escaped = True
+        return await self._call(method, keys(), *args)
 
     async def _call(self, method: str, *args: object) -> Any:
         if not self._blocking and hasattr(self._cache, f"a{method}"):  # Django has both forms
@@ -178,6 +243,17 @@ class Entry:
         if isinstance(result, Coroutine):
             result.close()
         raise TypeError("the cache is asynchronous: use fill_async, forget_async or async def")
+
+
+def _rejects_key(error: Exception, name: str) -> bool:
+    """Report whether a client refuses a name in a key, as those of Memcached refuse a space.
+
+    An outage must not count, because a forget would then write a key that no caller reads.
+    """
+    if _PORTABLE_NAME.fullmatch(name) or isinstance(error, (OSError, UnicodeDecodeError)):
+        return False
+    description = f"{type(error).__name__} {error}".replace(name, "").lower()
+    return isinstance(error, ValueError) or "key" in description or "illegal" in description
 
 
 def _new_id() -> bytes:
@@ -193,26 +269,3 @@ def _bytes(value: object) -> bytes:
 def _token(data: bytes) -> bytes:
     """Return the version or ID in a key's data, or nothing."""
     return data if data != _FORGOTTEN and _TOKEN.fullmatch(data) else b""
-
-
-def encode(value: object) -> tuple[bytes, bytes]:
-    """Return a value's encoding and data."""
-    if isinstance(value, str):
-        return b"text", value.encode(errors="surrogateescape")
-    if isinstance(value, (bytes, bytearray)):
-        return b"bytes", bytes(value)
-    try:
-        return b"json", json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
-    except TypeError as error:
-        raise TypeError(f"load must return a str, bytes or a JSON value: {error}") from None
-
-
-def decode(encoding: bytes, data: bytes) -> object:
-    """Return the value for the results of encode."""
-    if encoding == b"text":
-        return data.decode(errors="surrogateescape")
-    if encoding == b"bytes":
-        return data
-    if encoding == b"json":
-        return json.loads(data)
-    raise ValueError("unknown encoding")

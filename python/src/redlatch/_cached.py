@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable
+import warnings
+from collections.abc import Callable, Iterable
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, cast, overload
 
 from . import _fill, _options, _validate
@@ -15,6 +16,7 @@ from ._transport import multiplexed
 P = ParamSpec("P")
 Q = ParamSpec("Q")
 R = TypeVar("R")
+S = TypeVar("S")
 R_co = TypeVar("R_co", covariant=True)
 
 
@@ -32,8 +34,12 @@ class CachedFunction(Protocol[P, R_co]):
 
     @overload
     def __get__(
-        self: CachedFunction[Concatenate[Any, Q], R], instance: object, owner: type, /
+        self: CachedFunction[Concatenate[S, Q], R], instance: S, owner: type, /
     ) -> CachedFunction[Q, R]: ...
+
+    # The first parameter does not accept the instance, so it is a static or a class method.
+    @overload
+    def __get__(self, instance: object, owner: type, /) -> CachedFunction[..., R_co]: ...
 
     def forget(self, *args: object, **kwargs: object) -> None:
         """Invalidate the entry of a call. It needs only the arguments that the name uses.
@@ -48,21 +54,34 @@ class CachedFunction(Protocol[P, R_co]):
 class Cached:
     """The result of cached: a decorator."""
 
-    def __init__(self, supervisor: Supervisor, template: Claim, policy: _fill.Policy) -> None:
+    def __init__(
+        self, supervisor: Supervisor, template: Claim, policy: _fill.Policy, ignore: Iterable[str]
+    ) -> None:
         self._supervisor = supervisor
         self._template = template
         self._policy = policy
+        self._ignore = [_validate.text("ignore", p) for p in _validate.sequence("ignore", ignore)]
 
     def __call__(self, function: Callable[P, R]) -> CachedFunction[P, R]:
         """Decorate a function. The name is a str.format template over its parameters."""
         import inspect
 
-        from ._decorate import check_function, name_formatter
+        from ._decorate import check_function
+        from ._entry_name import EntryNames
+        from ._template import Template
 
         check_function(function, "a generator cannot be cached: return a list")
-        supervisor, template, policy = self._supervisor, self._template, self._policy
-        call_name = name_formatter(template.name, function)
-        forget_name = name_formatter(template.name, function, partial=True)
+        supervisor, template = self._supervisor, self._template
+        codec = self._policy.codec._replace(origin=object())
+        policy = self._policy._replace(codec=codec, hash_if_rejected=True)
+        name_template = Template(template.name, function)
+        if omitted := name_template.omitted(self._ignore):
+            warnings.warn(
+                f"{template.name!r} omits {', '.join(omitted)}, so calls that differ only there "
+                f"share one entry: add each to the name, or pass ignore={omitted + self._ignore}",
+                stacklevel=2,
+            )
+        names = EntryNames(name_template)
 
         def call(*args: Any, **kwargs: Any) -> Any:
             async def load() -> object:
@@ -72,20 +91,20 @@ class Cached:
                     raise TypeError("a coroutine cannot be cached: use async def")
                 return result
 
-            claim = template._replace(name=_validate.name("name", call_name(*args, **kwargs)))
+            claim = template._replace(name=names.format(args, kwargs))
             return run(_fill.fill(supervisor, BlockingConnection, claim, load, policy))
 
         async def call_async(*args: Any, **kwargs: Any) -> Any:
             load = cast("_fill.Load", functools.partial(function, *args, **kwargs))
-            claim = template._replace(name=_validate.name("name", call_name(*args, **kwargs)))
+            claim = template._replace(name=names.format(args, kwargs))
             return await _fill.fill(supervisor, multiplexed(), claim, load, policy)
 
         def forget(*args: object, **kwargs: object) -> None:
-            claim = _options.forget(forget_name(*args, **kwargs), None)
+            claim = _options.forget(names.format(args, kwargs, partial=True), None)
             run(_fill.forget(supervisor, BlockingConnection, claim, policy))
 
         async def forget_async(*args: object, **kwargs: object) -> None:
-            claim = _options.forget(forget_name(*args, **kwargs), None)
+            claim = _options.forget(names.format(args, kwargs, partial=True), None)
             await _fill.forget(supervisor, multiplexed(), claim, policy)
 
         wrapper = call_async if inspect.iscoroutinefunction(function) else call

@@ -12,6 +12,7 @@ from ._blocking import BlockingConnection, run
 from ._cache import Cache
 from ._cached import Cached
 from ._claim import Claim, Duration, Stop
+from ._codec import Serializer
 from ._connection import Transport
 from ._events import OnEvent
 from ._held import Held
@@ -101,7 +102,8 @@ class Client:
         Durations are seconds or timedeltas. The configuration can change the defaults.
 
         Args:
-            name: The lock. In a decorator, a template such as "orders/{order_id}".
+            name: The lock. In a decorator, a template such as "orders/{order_id}". A field such as
+                {url:escape} accepts any text; see escape.
             ttl: The lease, which is renewed automatically. The default is 30 seconds.
             wait: The longest wait; 0 tries once. The default is no limit.
             max_attempts: Limits the wait to this many attempts, 250 ms apart.
@@ -270,6 +272,7 @@ class Client:
         cache: Cache | None = None,
         stale: Duration | None = None,
         on_unavailable: Literal["load"] | None = None,
+        serializer: Serializer | None = None,
         **options: Unpack[FillOptions],
     ) -> T:
         """Return a cached value. On a miss, one caller runs load and the others wait for it.
@@ -284,15 +287,18 @@ class Client:
             cache: Stores a str, bytes or JSON value of any size, with get(key) and
                 set(key, value, seconds). Without it, the lock store keeps 2,048 bytes of text.
             stale: For this long after keep, one caller reloads and the others get the old value.
-                So does that caller if load fails, which is logged. It requires cache.
+                So does that caller if load fails, which is logged. It requires cache. A load that
+                shares the caller's database transaction must run in a savepoint.
             on_unavailable: "load" loads without a lock while the lock store is down.
+            serializer: Converts values with dumps and loads instead of JSON. It requires cache.
+                With pickle, anyone who can write to the cache can run code in this process.
         """
 
         async def call_load() -> T:
             return load()
 
         claim = _options.fill(name, load, keep, options)
-        policy = _fill.policy(cache, stale, on_unavailable)
+        policy = _fill.policy(cache, stale, on_unavailable, serializer, load)
         value: T = run(_fill.fill(self._supervisor, BlockingConnection, claim, call_load, policy))
         return value
 
@@ -305,11 +311,12 @@ class Client:
         cache: Cache | None = None,
         stale: Duration | None = None,
         on_unavailable: Literal["load"] | None = None,
+        serializer: Serializer | None = None,
         **options: Unpack[FillOptions],
     ) -> T:
         """The asynchronous form of fill. It prefers the cache's aget and aset, if it has them."""
         claim = _options.fill(name, load, keep, options)
-        policy = _fill.policy(cache, stale, on_unavailable)
+        policy = _fill.policy(cache, stale, on_unavailable, serializer, load)
         value: T = await _fill.fill(self._supervisor, multiplexed(), claim, load, policy)
         return value
 
@@ -321,15 +328,22 @@ class Client:
         cache: Cache | None = None,
         stale: Duration | None = None,
         on_unavailable: Literal["load"] | None = None,
+        serializer: Serializer | None = None,
+        ignore: Iterable[str] = (),
         **options: Unpack[FillOptions],
     ) -> Cached:
         """Cache the results of a def or async def function. See fill for the options.
 
-        The name is a template such as "products/{id}". The decorated function's forget and
-        forget_async take the arguments that the name uses.
+        The name is a template such as "products/{id}". Any text is a valid argument: a call whose
+        name would be invalid or ambiguous gets a hash instead. The decorated function's forget and
+        forget_async take the arguments that the name uses, and find either kind of name.
+
+        A parameter that the name omits causes a warning, unless it is listed in ignore. That
+        includes self and cls.
         """
         template = _options.fill(name, str, keep, options)
-        return Cached(self._supervisor, template, _fill.policy(cache, stale, on_unavailable))
+        policy = _fill.policy(cache, stale, on_unavailable, serializer)
+        return Cached(self._supervisor, template, policy, ignore)
 
     def forget(
         self, name: str, *, cache: Cache | None = None, wait: Duration | None = None

@@ -3,18 +3,21 @@
 import os
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager, suppress
-from typing import Any, NamedTuple
+from functools import partial
+from typing import Any, NamedTuple, TypeVar
 
-from . import _cache, _clock, _log, _protocol, _validate
+from . import _clock, _log, _protocol, _transactions, _validate
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection
 from ._cache import Cache, Entry
 from ._claim import Claim
+from ._codec import Codec, Serializer
 from ._connection import Transport
 from ._errors import AlreadyDone, LockError, LockHeld, LockLost, Unavailable
 from ._held import Run
 
+T = TypeVar("T")
 Load = Callable[[], Awaitable[Any]]
 
 _LOCK_SUFFIX = "@fill"
@@ -33,19 +36,40 @@ class Policy(NamedTuple):
     cache: Cache | None
     stale: float
     load_if_unavailable: bool
+    codec: Codec
+    hash_if_rejected: bool = False  # the name is from cached, which accepts any argument
 
 
-def policy(cache: Cache | None, stale: object = None, on_unavailable: object = None) -> Policy:
+def policy(
+    cache: Cache | None,
+    stale: object = None,
+    on_unavailable: object = None,
+    serializer: Serializer | None = None,
+    load: object = None,
+) -> Policy:
     """Validate the arguments of fill that the agent does not receive."""
-    if cache is not None and not all(callable(getattr(cache, m, None)) for m in ("get", "set")):
-        raise TypeError(f"cache must have get and set, but a {type(cache).__name__} does not")
+    _require_methods("cache", cache, "get", "set")
+    _require_methods("serializer", serializer, "dumps", "loads")
+    if serializer is not None and cache is None:
+        raise ValueError("serializer requires cache")
     seconds = 0 if stale is None else _validate.duration("stale", stale) / 1000
     if seconds and cache is None:
         raise ValueError("stale requires cache")
     if on_unavailable not in (None, "load"):
         error = ValueError if isinstance(on_unavailable, str) else TypeError
         raise error(f"on_unavailable must be 'load' or None, not {on_unavailable!r}")
-    return Policy(cache, seconds, on_unavailable == "load")
+    # A lambda or a partial is a new object for each call, but its code is not.
+    origin = getattr(getattr(load, "func", load), "__code__", type(load))
+    return Policy(cache, seconds, on_unavailable == "load", Codec(serializer, origin))
+
+
+def _require_methods(label: str, value: object, first: str, second: str) -> None:
+    if value is None:
+        return
+    if not (callable(getattr(value, first, None)) and callable(getattr(value, second, None))):
+        raise TypeError(
+            f"{label} must have {first} and {second}, but a {type(value).__name__} does not"
+        )
 
 
 async def fill(
@@ -61,16 +85,41 @@ async def forget(
     """Invalidate the cached value, and that of any load in flight."""
     if policy.cache is not None:
         name = _known_name(supervisor, claim) or await _ask_name(supervisor, transport, claim)
-        await Entry(policy.cache, name, transport is BlockingConnection).forget()
+        await Entry(policy.cache, name, transport is BlockingConnection, policy.codec).forget()
         return
     try:
-        run = Run(await acquire(supervisor, transport, claim))  # waits for a load in flight
+        run = await _acquire(supervisor, transport, claim, policy)  # waits for a load in flight
     except AlreadyDone:
-        await supervisor.call(transport, "forget", claim.name)
+        await _with_name(claim.name, policy, partial(supervisor.call, transport, "forget"))
         return
     run._start(transport, on_lost=None)
     with suppress(LockLost):
         await run._release(transport, failed=True)
+
+
+async def _acquire(
+    supervisor: Supervisor, transport: Transport, claim: Claim, policy: Policy
+) -> Run:
+    hold = await _with_name(
+        claim.name, policy, lambda name: acquire(supervisor, transport, claim._replace(name=name))
+    )
+    return Run(hold)
+
+
+async def _with_name(name: str, policy: Policy, request: Callable[[str], Awaitable[T]]) -> T:
+    """Send a request about a name, or about its hash if the name is rejected.
+
+    Only the agent knows which characters are printable, and whether the name fits in its namespace.
+    """
+    try:
+        return await request(name)
+    except ValueError:
+        if not policy.hash_if_rejected:
+            raise
+    from ._entry_name import hashed
+
+    suffix = _LOCK_SUFFIX if name.endswith(_LOCK_SUFFIX) else ""
+    return await request(hashed(name.partition("/")[0] + "/", name) + suffix)
 
 
 def _known_name(supervisor: Supervisor, claim: Claim) -> str | None:
@@ -119,22 +168,25 @@ class _Request:
 
     async def run(self) -> Any:
         """Return the value."""
-        claim, (cache, stale, _) = self._claim, self._policy
+        claim, (cache, stale, _, codec, hash_if_rejected) = self._claim, self._policy
         if cache is None:
             with suppress(_Outage):
                 return await self._fill_store(claim, self._load_text)
             return await self._load_text(None)
 
-        self._lock = _validate.name("name", claim.name + _LOCK_SUFFIX)
+        self._lock = claim.name + _LOCK_SUFFIX
+        if not hash_if_rejected:
+            _validate.name("name", self._lock)
         name = _known_name(self._supervisor, claim)
         if name is None:
             with suppress(_Outage), self._using_store():
                 name = await _ask_name(self._supervisor, self._transport, claim)
         if name is None:
-            return _cache.decode(*_cache.encode(await self._load()))
+            _, _, value = codec.encode(await self._load())
+            return value
 
         keep = claim.fields["after_ms"] / 1000
-        self._entry = Entry(cache, name, self._transport is BlockingConnection, keep, stale)
+        self._entry = Entry(cache, name, self._transport is BlockingConnection, codec, keep, stale)
         stored = await self._entry.read()
         if stored is None:
             return await self._fill_entry()
@@ -171,6 +223,8 @@ class _Request:
             if _reloading.setdefault(key, self) is self:
                 await self._reload()
         except Exception as error:
+            if self._led and _transactions.aborted_by(error):
+                raise  # the caller's commit would silently roll back
             if self._led or not isinstance(error, LockHeld):
                 message = "reloading %r failed, so its stale value is used"
                 _log.warning(message, self._claim.name, exc_info=True)
@@ -205,8 +259,9 @@ class _Request:
 
     async def _dismiss(self, announced: str) -> None:
         """Remove the announcement of a load, so that the next one can start."""
+        remove = partial(self._supervisor.call, self._transport, "forget", value=announced)
         with self._using_store():
-            await self._supervisor.call(self._transport, "forget", self._lock, value=announced)
+            await _with_name(self._lock, self._policy, remove)
 
     async def _load_entry(self, run: Run | None) -> str:
         """Set the value and return its version. Load it unless another load has just stored one."""
@@ -217,22 +272,23 @@ class _Request:
             self._value = stored.value
             return stored.version.decode()
         version = await self._entry.begin(stored, locked=run is not None)
-        encoded = _cache.encode(await self._load())
-        self._value = _cache.decode(*encoded)  # as other callers receive it
+        encoding, data, self._value = self._policy.codec.encode(await self._load())
         # Without the lock, the cache may have a newer value.
         with suppress(LockLost):
             if run:
                 await run._hold.check(self._transport)
             if run or await self._entry.is_current(version):
-                await self._entry.write(version, *encoded)
+                await self._entry.write(version, encoding, data)
         return version.decode()
 
     async def _load_text(self, _: Run | None) -> str:
         value = await self._load()
         try:
-            return _validate.result(value)
+            text = _validate.result(value).encode().decode()  # as other callers receive it
         except (TypeError, ValueError) as invalid:
             raise type(invalid)(f"{invalid}; for any size or type, pass cache=") from None
+        self._policy.codec.warn_if_changed(value, text)
+        return text
 
     async def _fill_store(self, claim: Claim, load: Callable[[Run], Awaitable[str]]) -> str:
         """Return the text that the lock store has, or load and store it."""
@@ -240,7 +296,7 @@ class _Request:
             claim = claim._replace(fields={**claim.fields, "retry_ms": _RETRY_MS})
         try:
             with self._using_store():
-                run = Run(await acquire(self._supervisor, self._transport, claim))
+                run = await _acquire(self._supervisor, self._transport, claim, self._policy)
         except AlreadyDone as done:
             if not done.failed:
                 return done.result

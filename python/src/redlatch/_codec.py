@@ -1,0 +1,128 @@
+"""Converts the result of a load to an encoding and data, and back."""
+
+import binascii
+import json
+import sys
+import warnings
+from typing import Any, NamedTuple, Protocol
+
+# The encodings of a serializer's output. Other readers do not know them, and so find a miss.
+_SERIALIZED_TEXT = b"serialized-text"
+_SERIALIZED_BYTES = b"serialized-bytes"
+_SERIALIZED_BASE64 = b"serialized-base64"  # for clients that decode every response as UTF-8
+
+_warned: set[object] = set()  # the origins whose results have changed
+
+
+class Serializer(Protocol):
+    """Converts cached values, as the modules pickle and json do."""
+
+    def dumps(self, value: Any, /) -> str | bytes:
+        """Return the data to store."""
+
+    def loads(self, data: Any, /) -> Any:
+        """Return the value for a result of dumps, which has kept its type."""
+
+
+class Codec(NamedTuple):
+    """The conversion of one function's results."""
+
+    serializer: Serializer | None = None
+    origin: object = None  # identifies the function, which causes at most one warning
+
+    def encode(self, value: object) -> tuple[bytes, bytes, Any]:
+        """Return the encoding, the data, and the value as other callers receive it."""
+        if self.serializer is not None:
+            encoding, data = _wrap(self.serializer.dumps(value))
+            return encoding, data, self.decode(encoding, data)
+        encoding, data = _encode(value)
+        decoded = _decode(encoding, data)
+        self.warn_if_changed(value, decoded)
+        return encoding, data, decoded
+
+    def decode(self, encoding: bytes, data: bytes) -> Any:
+        """Return the value for the results of encode. A serializer can raise any exception."""
+        if self.serializer is None:
+            return _decode(encoding, data)
+        return self.serializer.loads(_unwrap(encoding, data))
+
+    def warn_if_changed(self, value: object, decoded: object) -> None:
+        """Warn at the caller's line if a value has lost its type or contents."""
+        if self.origin in _warned or _identical(value, decoded):
+            return
+        frame, level = sys._getframe(), 1
+        while frame.f_back and frame.f_globals.get("__package__") == __package__:
+            frame, level = frame.f_back, level + 1
+        warnings.warn(
+            f"caching changes this {type(value).__name__}, because only JSON's types are kept: "
+            "pass serializer= and cache=, or return only plain JSON values",
+            stacklevel=level,
+        )
+        _warned.add(self.origin)  # not reached if warnings are errors, so every load fails
+
+
+def _identical(value: Any, decoded: Any) -> bool:
+    pending = [(value, decoded)]
+    while pending:
+        value, decoded = pending.pop()
+        kind = type(decoded)
+        if type(value) is not kind:
+            return False
+        if kind is dict or kind is list:
+            if len(value) != len(decoded):
+                return False
+            pending += zip(value, decoded, strict=True)
+            if kind is dict:
+                pending += zip(value.values(), decoded.values(), strict=True)
+        elif value != decoded:
+            return False
+    return True
+
+
+def _encode(value: object) -> tuple[bytes, bytes]:
+    if isinstance(value, (bytes, bytearray)):
+        return b"bytes", bytes(value)
+    if isinstance(value, str):
+        try:
+            return b"text", value.encode()
+        except UnicodeEncodeError:
+            pass  # JSON can represent a lone surrogate
+    try:
+        return b"json", json.dumps(value, allow_nan=False, separators=(",", ":")).encode()
+    except TypeError as error:
+        raise TypeError(
+            f"the result is not a str, bytes or a JSON value ({error}): pass serializer="
+        ) from None
+
+
+def _decode(encoding: bytes, data: bytes) -> object:
+    if encoding == b"text":
+        return data.decode(errors="surrogateescape")
+    if encoding == b"bytes":
+        return data
+    if encoding == b"json":
+        return json.loads(data)
+    raise ValueError("unknown encoding")
+
+
+def _wrap(output: object) -> tuple[bytes, bytes]:
+    if isinstance(output, str):
+        return _SERIALIZED_TEXT, output.encode(errors="surrogatepass")
+    if not isinstance(output, (bytes, bytearray, memoryview)):
+        raise TypeError(f"dumps must return a str or bytes, not {type(output).__name__}")
+    data = bytes(output)
+    try:
+        data.decode()
+    except UnicodeDecodeError:
+        return _SERIALIZED_BASE64, binascii.b2a_base64(data, newline=False)
+    return _SERIALIZED_BYTES, data
+
+
+def _unwrap(encoding: bytes, data: bytes) -> str | bytes:
+    if encoding == _SERIALIZED_TEXT:
+        return data.decode(errors="surrogatepass")
+    if encoding == _SERIALIZED_BYTES:
+        return data
+    if encoding == _SERIALIZED_BASE64:
+        return binascii.a2b_base64(data)
+    raise ValueError("unknown encoding")

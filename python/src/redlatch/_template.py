@@ -1,0 +1,137 @@
+"""Fills a str.format template with the arguments of a call."""
+
+import inspect
+import re
+import string
+import sys
+from collections.abc import Callable, Collection, Iterator, Mapping
+from typing import Any, NamedTuple
+
+from . import _printing
+from ._escape import escape
+
+ESCAPE = "escape"  # the format specification that applies redlatch.escape
+
+
+class Field(NamedTuple):
+    """A replacement field in one call."""
+
+    path: str  # as in the template, such as "user.id"
+    value: object
+    spec: str
+    converted: object  # the value after !r or !s
+    text: str
+
+
+class _Formatter(string.Formatter):
+    def convert_field(self, value: Any, conversion: str | None) -> Any:
+        return _printing.stabilize(value, super().convert_field(value, conversion))
+
+
+_FORMATTER = _Formatter()
+
+
+class Template:
+    """A template over the parameters of a function."""
+
+    def __init__(self, text: str, function: Callable[..., Any]) -> None:
+        self._text = text
+        self._function = function
+        self.literals = [""]  # before, between and after the fields
+        self.specs: list[str] = []
+        self._fields: list[tuple[str, str | None]] = []
+        for literal, path, spec, conversion in _FORMATTER.parse(text):
+            self.literals[-1] += literal
+            if path is not None:
+                self.literals.append("")
+                self.specs.append(spec or "")
+                self._fields.append((path, conversion))
+
+        self._parameters = []
+        if self._fields:
+            self._signature = _signature(function)
+        for path in _paths(text):
+            parameter = re.split(r"[.\[]", path)[0]
+            if parameter not in self._signature.parameters:
+                raise ValueError(
+                    f"{{{path}}} in {text!r} is not a parameter of the function: "
+                    "name a parameter, or double the braces"
+                )
+            self._parameters.append(parameter)
+
+    def omitted(self, ignore: Collection[str]) -> list[str]:
+        """Return the parameters that are neither in the template nor ignored."""
+        try:
+            parameters = _signature(self._function).parameters
+        except ValueError:  # some built-in functions have no signature
+            return []
+        for ignored in ignore:
+            if ignored not in parameters:
+                raise ValueError(
+                    f"ignore has {ignored!r}, which is not a parameter of the function"
+                )
+        return [p for p in parameters if p not in self._parameters and p not in ignore]
+
+    def fill(
+        self, args: tuple[object, ...], kwargs: Mapping[str, object], partial: bool = False
+    ) -> list[Field]:
+        """Return the fields of a call. With partial, it needs only the arguments that they use."""
+        if not self._fields:
+            return []
+        arguments = self._bind(args, kwargs, partial)
+        fields = []
+        for (path, conversion), spec in zip(self._fields, self.specs, strict=True):
+            value, _ = _FORMATTER.get_field(path, (), arguments)
+            converted = _FORMATTER.convert_field(value, conversion)
+            if "{" in spec:
+                spec = _FORMATTER.vformat(spec, (), arguments)
+            text = _escape(value, converted) if spec == ESCAPE else format(converted, spec)
+            fields.append(Field(path, value, spec, converted, text))
+        return fields
+
+    def join(self, fields: list[Field]) -> str:
+        """Return the template with the text of its fields."""
+        pairs = zip(fields, self.literals[1:], strict=True)
+        return self.literals[0] + "".join(field.text + literal for field, literal in pairs)
+
+    def _bind(
+        self, args: tuple[object, ...], kwargs: Mapping[str, object], partial: bool
+    ) -> Mapping[str, object]:
+        if not partial:
+            bound = self._signature.bind(*args, **kwargs)
+            bound.apply_defaults()
+            return bound.arguments
+
+        # Only a call binds the instance, so here the first argument would silently replace it.
+        first = next(iter(self._signature.parameters))
+        if args and first in ("self", "cls") and first not in self._parameters:
+            raise TypeError(f"{self._text!r} belongs to a method: pass its arguments by keyword")
+        bound = self._signature.bind_partial(*args, **kwargs)
+        bound.apply_defaults()
+        if missing := [p for p in self._parameters if p not in bound.arguments]:
+            raise TypeError(f"{self._text!r} needs the argument {missing[0]}: pass it by keyword")
+        return bound.arguments
+
+
+def _escape(value: object, converted: object) -> str:
+    text = converted if isinstance(converted, (str, bytes)) else format(converted)
+    if isinstance(text, str):
+        _printing.require_visible(value, format(text))
+    return escape(text)
+
+
+def _paths(template: str) -> Iterator[str]:
+    """Yield the path of each field, including those in format specifications."""
+    for _, path, spec, _ in _FORMATTER.parse(template):
+        if path is not None:
+            yield path
+            yield from _paths(spec or "")
+
+
+def _signature(function: Callable[..., Any]) -> inspect.Signature:
+    """Return the signature, even if an annotation names something that is not defined."""
+    if sys.version_info >= (3, 14):
+        from annotationlib import Format
+
+        return inspect.signature(function, annotation_format=Format.FORWARDREF)
+    return inspect.signature(function)

@@ -1,0 +1,44 @@
+"""Runs the examples of docs/python-cache.md."""
+
+import json
+import subprocess
+import sys
+from urllib.parse import quote
+
+import pytest
+
+import pages
+import recipes
+import shop
+
+PAGE = "docs/python-cache.md"
+
+
+@pytest.fixture(autouse=True)
+def cache_url(project, redis_url, monkeypatch):
+    monkeypatch.setenv("CACHE_URL", redis_url)
+
+
+@pytest.mark.parametrize(
+    ("marker", "printed"),
+    [("fill(", "rendered 260000 characters"), ("pickle", "{datetime.date(2030, 1, 1)}")],
+)
+def test_example(marker, printed):
+    args = [sys.executable, "-W", "error::UserWarning", "-c", pages.example(PAGE, marker)]
+    assert printed in subprocess.check_output(args, text=True)
+
+
+def test_fastapi_caches_models_by_search_text():
+    source = pages.example(PAGE, "FastAPI()").replace(
+        "    return [Product(", "    __import__('shop').record('query')\n    return [Product("
+    )
+    recipes.write("search.py", source)
+    texts = ["", "red shoes ", "https://shop.example/?a=b", "東京\u3000駅" * 50]
+    with recipes.serving("uvicorn search:app --fd {fd} --log-level warning") as port:
+        for text in texts:
+            path = f"/search?text={quote(text, safe='')}"
+            for method in "GET", "GET", "DELETE", "GET":
+                status, body = recipes.request(port, method, path)
+                want = [{"title": text, "cents": 995}] if method == "GET" else None
+                assert (status, json.loads(body)) == (200, want)
+    assert len(shop.recorded("query")) == 2 * len(texts)

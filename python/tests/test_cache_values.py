@@ -1,0 +1,111 @@
+"""Serializers, and results that JSON changes."""
+
+import asyncio
+import collections
+import datetime
+import enum
+import json
+import pickle
+import warnings
+
+import pytest
+
+import redlatch
+from support import LONG, DictCache
+
+
+class Level(enum.IntEnum):
+    HIGH = 1
+
+
+class Markup(str):
+    pass
+
+
+def unexpected():
+    raise AssertionError("the value was loaded again")
+
+
+@pytest.mark.parametrize(
+    "value",
+    [{42: 7}, (1,), [Level.HIGH], Markup("<b>"), {Markup("a"): 1}, collections.Counter("a")],
+    ids=repr,
+)
+def test_changed_result_causes_one_warning(value):
+    function = redlatch.cached("x/{id}", keep=LONG, cache=DictCache())(lambda id: value)
+    with pytest.warns(UserWarning, match="serializer=") as warned:
+        assert function(1) == function(1) == function(2)
+    assert [warning.filename for warning in warned] == [__file__]
+
+
+def test_fill_warns_once_for_each_load_function():
+    async def load():
+        return (1,)
+
+    async def main():
+        for name in "ab":
+            await redlatch.fill_async(name, load, keep=LONG, cache=DictCache())
+            assert type(redlatch.fill(name, lambda: Markup("<b>"), keep=LONG)) is str
+
+    with pytest.warns(UserWarning, match="serializer=") as warned:
+        asyncio.run(main())
+    assert [warning.filename for warning in warned] == [__file__] * 2
+
+
+@pytest.mark.parametrize("value", [{"a": [1, 2.0, None, True]}, b"\xff", "\ud800", "\udcc3\udca9"])
+def test_unchanged_result_causes_no_warning(value):
+    cache = DictCache()
+    with warnings.catch_warnings():
+        warnings.simplefilter("error", UserWarning)
+        for load in lambda: value, unexpected:
+            assert redlatch.fill("x", load, keep=LONG, cache=cache) == value
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("decode_responses", [False, True])
+def test_serializer_keeps_types(decode_responses, redis_url, name):
+    import redis
+
+    class Text:
+        dumps = staticmethod(datetime.date.isoformat)
+        loads = staticmethod(datetime.date.fromisoformat)  # rejects bytes
+
+    class Bytes:
+        dumps = staticmethod(str.encode)
+        loads = staticmethod(bytes.decode)  # rejects str
+
+    day = datetime.date(2026, 1, 2)
+    with redis.from_url(redis_url, decode_responses=decode_responses) as cache:
+        for serializer, value in (pickle, {42: (day,)}), (Text, day), (Bytes, "é"), (json, None):
+            options = {"keep": LONG, "stale": LONG, "cache": cache, "serializer": serializer}
+            function = redlatch.cached(name, ignore=["value"], **options)(lambda value: value)
+            function.forget()
+            assert function(value) == redlatch.fill(name, unexpected, **options) == value
+
+
+def test_entry_that_cannot_be_decoded_is_a_miss():
+    class Incompatible:
+        dumps = staticmethod(str)
+
+        @staticmethod
+        def loads(data):
+            return {"3": 3}[data]
+
+    cache = DictCache()
+    for load, serializer in enumerate([None, pickle, json, Incompatible, None]):
+        got = redlatch.fill("x", lambda n=load: n, keep=LONG, cache=cache, serializer=serializer)
+        assert got == load
+
+
+def test_invalid_serializer():
+    class Forgetful:
+        dumps = loads = staticmethod(lambda value: None)
+
+    with pytest.raises(TypeError, match="dumps and loads"):
+        redlatch.cached("x", keep=LONG, cache=DictCache(), serializer=pickle.dumps)
+    with pytest.raises(ValueError, match="serializer requires cache"):
+        redlatch.cached("x", keep=LONG, serializer=pickle)
+    with pytest.raises(TypeError, match="dumps must return a str or bytes"):
+        redlatch.fill("x", str, keep=LONG, cache=DictCache(), serializer=Forgetful)
+    with pytest.raises(TypeError, match="serializer="):
+        redlatch.fill("x", datetime.date.today, keep=LONG, cache=DictCache())
