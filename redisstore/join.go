@@ -153,9 +153,10 @@ func (s *Store) handleJoinReply(ctx context.Context, k *lines.Claim, c lease.Cla
 		return lease.Standing{}, fmt.Errorf("unexpected response %q to a claim that does not wait", r.State)
 	}
 	if st.State == lease.Waiting {
-		sub.in.queued(sub, r.Here != 0)
+		sub.in.queued(sub, r.Subscribed)
 	}
-	st = s.learn(k, c, lines.Answer{Standing: st, Foreign: r.Foreign(), Told: r.Here > 0 && sub == sub.in.subscription()})
+	notifiable := r.MayPublish && sub == sub.in.subscription()
+	st = s.learn(k, c, lines.Answer{Standing: st, Foreign: r.Foreign(), Told: notifiable})
 	if c.Vote {
 		st.Node = parseNode(r.Info)
 		st.Node.Clock = r.Now

@@ -403,7 +403,10 @@ func (d *comparison) same(verb string, got protocol.Reply, err error, want redis
 	r := protocol.Reply{
 		State: want.State, Ticket: want.Ticket, Room: want.Room, Prev: want.Prev, Ahead: want.Ahead, Lease: protocol.Millis(want.Lease),
 		Taken: want.Taken, Value: want.Value, Left: protocol.Millis(want.Left), SealText: want.Seal, SealLeft: protocol.Millis(want.SealLeft),
-		Here: want.Here, Now: time.UnixMicro(want.Now),
+		Subscribed: want.Here != 0, MayPublish: want.Here > 0, Now: time.UnixMicro(want.Now),
+	}
+	if want.State == "other" {
+		r.Capacity, r.Ahead = want.Ahead, 0 // the model has the script's fields
 	}
 	if got.State == "held" && !got.Taken {
 		r.Taken, r.Value, r.Left = false, "", 0 // the claim knows its own token

@@ -21,14 +21,17 @@ type Reply struct {
 	Room     int
 	Prev     uint64
 	Ahead    int
+	Capacity int // of the lock, if State is other
 	Lease    time.Duration
 	Taken    bool   // the lock key exists, or a waiter is due to acquire it
 	Value    string // of the lock key; another library's may be empty
 	Left     time.Duration
 	SealText string
 	SealLeft time.Duration
-	Here     int // nonzero if the server sees the subscription; negative if the user may not publish
 	Now      time.Time
+
+	Subscribed bool // the server sees the waiter's subscription
+	MayPublish bool // the user may publish to that subscription; false unless Subscribed
 
 	Once bool   // the call is known to have been sent only once
 	Info string // for a vote: INFO server, from the same connection
@@ -51,7 +54,12 @@ func ParseReply(fields []any) (Reply, error) {
 	r := Reply{
 		State: p.text(), Ticket: p.number(), Room: int(p.number()), Prev: p.number(), Ahead: int(p.int()), Lease: p.millis(),
 		Taken: p.exists(), Value: p.text(), Left: p.millis(), SealText: p.text(), SealLeft: p.millis(),
-		Here: int(p.int()), Now: p.micros(),
+	}
+	subscribers := p.int() // negated if the user may not publish
+	r.Subscribed, r.MayPublish = subscribers != 0, subscribers > 0
+	r.Now = p.micros()
+	if r.State == "other" {
+		r.Capacity, r.Ahead = r.Ahead, 0 // the script sends both in one field
 	}
 	if p.err == nil && r.Ticket == 0 && (r.State == "held" || r.State == "waiting") {
 		return Reply{}, errNoTicket(r.State)
@@ -147,7 +155,7 @@ func (r Reply) Refusal(c lease.Claim) error {
 	case "full":
 		return lease.ErrQueueFull
 	case "other":
-		return otherMode(c, r.Ahead)
+		return otherMode(c, r.Capacity)
 	}
 	return nil
 }

@@ -350,7 +350,7 @@ func (s nameState) joined(j JoinRequest) Reply {
 	case s.Taken, s.SealText != "":
 		r.State = "busy"
 		if c, several := parseSharedLock(s.Value); several && c.capacity != j.Capacity() {
-			r.State, r.Ahead = "other", c.capacity
+			r.State, r.Capacity = "other", c.capacity
 		}
 		return r
 	}
