@@ -23,8 +23,9 @@ import (
 // broadcasts. It starts when a claim first waits or is held for more than a moment, and stops when
 // idle.
 //
-// It has its own receive loop, because PubSub.Channel reconnects silently and loses the messages
-// published in between. Here each connection is a new subscription, after which every waiter polls.
+// It has its own receive loop (see receiver), because PubSub.Channel reconnects silently and loses
+// the messages published in between. Here each connection is a new subscription, after which every
+// waiter polls.
 //
 // A subscription has three channels. The process's channel never changes, so waiters stay reachable
 // after a reconnect. The broadcast channel carries breaks, because a holder's channel is not
@@ -195,54 +196,9 @@ func (in *subscriber) listen(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	heard, idle := elapsed.Now(), elapsed.Now()
-	asked := false // a ping was sent since the last message
-	for acks := 0; ; {
-		message, err := pubsub.ReceiveTimeout(ctx, pingEvery)
-		now := elapsed.Now()
-		switch {
-		case in.s.quitting():
-			return errIdle
-		case err != nil && isTimeout(err):
-			if asked && now.Sub(heard) >= in.silence {
-				return errPingTimeout // without a ping, this process itself may have stalled
-			}
-			asked = true
-			if acks == channels {
-				if in.s.kind.Sentinel || in.s.identity.missed() {
-					in.s.checkIdentity() // the client may have failed over without this connection
-				}
-				if in.listens() {
-					idle = now
-				} else if now.Sub(idle) > in.idle {
-					return errIdle
-				}
-			}
-			if err := pubsub.Ping(ctx); err != nil {
-				return err
-			}
-			continue
-		case err != nil:
-			return err
-		}
-		// Pongs arrive every second. After a much longer gap, this process has stalled and its
-		// waiters may have been removed.
-		if acks == channels && now.Sub(heard) > in.silence {
-			in.pollAll()
-		}
-		heard, asked = now, false
-		switch m := message.(type) {
-		case *redis.Subscription:
-			if acks++; acks > channels {
-				return errReplaced
-			}
-			if acks == channels {
-				in.up(sub)
-			}
-		case *redis.Message:
-			in.s.deliver(m.Payload)
-		}
-	}
+	now := elapsed.Now()
+	r := receiver{in: in, pubsub: pubsub, sub: sub, pendingAcks: channels, lastMessage: now, lastNeeded: now}
+	return r.run(ctx)
 }
 
 func (in *subscriber) dial() (*redis.PubSub, subscription, error) {
