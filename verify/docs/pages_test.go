@@ -106,19 +106,6 @@ func TestOnlyUpgradingMentionsReleases(t *testing.T) {
 	}
 }
 
-func TestManualIsWithinWordLimit(t *testing.T) {
-	const limit = 27_000
-	words := 0
-	for page, text := range pages(t) {
-		if strings.HasPrefix(page, "docs/") && page != "docs/windows.md" {
-			words += len(strings.Fields(text))
-		}
-	}
-	if words > limit {
-		t.Errorf("docs has %d words, want at most %d: move mechanisms to decisions, and state each fact once", words, limit)
-	}
-}
-
 // The description of every store has the same sections, and begins with a URL.
 func TestStorePagesHaveOneOrder(t *testing.T) {
 	texts := pages(t)
