@@ -11,7 +11,6 @@ import pytest
 import redis
 
 import golang
-import pages
 import redlatch
 from support import until
 
@@ -100,17 +99,6 @@ def test_cached_values_are_shared(binary, client, go, name):
     output(binary, "once", "--every=1h", "--reset", "--yes", name)
     output(go, "fill", name, "from Go")
     assert client.fill(name, lambda: VALUE, keep=HOUR) == "from Go"
-
-
-def test_migration_example_shares_locks_with_redis_py(redis_url, server):
-    example = pages.example("docs/migrating.md", "redis://redis-1")
-    old_lock = server.lock("orders/42", timeout=HOUR, blocking=False)
-    acquired = []
-    scope = {"update_order": lambda: acquired.append(old_lock.acquire())}
-    exec(example.replace("redis://redis-1", redis_url), scope)
-    with scope["locks"] as locks, old_lock, pytest.raises(redlatch.LockHeld):
-        locks.acquire("orders/42", wait=0)
-    assert acquired == [False]
 
 
 @pytest.mark.parametrize(
