@@ -119,11 +119,16 @@ func expandOnce(raw string) (expanded string, variables []string, err error) {
 		if !ok {
 			continue
 		}
+		// A job passes its steps this form, which adds a key template without copying the password.
+		name, template, hasTemplate := strings.Cut(name, "?"+keyTemplateParameter)
 		if strings.ContainsAny(name, ":/@") { // probably env:$NAME, expanded by the shell
 			return "", nil, errors.New("env: must be followed by a variable's name, not its value")
 		}
 		if all[i] = input.Value(os.Getenv(name)); all[i] == "" {
 			return "", nil, fmt.Errorf("env:%s: that variable is not set", name)
+		}
+		if hasTemplate {
+			all[i] = withEscapedKeyTemplate(all[i], template)
 		}
 		variables = append(variables, name)
 	}

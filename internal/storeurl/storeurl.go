@@ -481,8 +481,16 @@ func (u URL) Keys() (has, specified bool) {
 	return u.IsRedis(), u.HasPrefix || u.KeyTemplate != ""
 }
 
-// WithKeyTemplate replaces the prefix or key template in raw, which must be valid for Parse.
+// keyTemplateParameter begins the parameter that holds a key template.
+const keyTemplateParameter = "key_template="
+
+// WithKeyTemplate replaces the prefix or key template in raw, which must be valid for Parse after
+// Expand.
 func WithKeyTemplate(raw, template string) string {
+	return withEscapedKeyTemplate(raw, escape(template))
+}
+
+func withEscapedKeyTemplate(raw, template string) string {
 	all := Split(raw)
 	for i, one := range all {
 		server, query, _ := strings.Cut(one, "?")
@@ -490,7 +498,7 @@ func WithKeyTemplate(raw, template string) string {
 			name, _, _ := strings.Cut(p, "=")
 			return name == "" || name == "prefix" || name == "key_template"
 		})
-		parameters = append(parameters, "key_template="+escape(template))
+		parameters = append(parameters, keyTemplateParameter+template)
 		all[i] = server + "?" + strings.Join(parameters, "&")
 	}
 	return strings.Join(all, " ")

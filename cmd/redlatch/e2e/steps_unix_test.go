@@ -47,18 +47,21 @@ func TestStepsUseTheJobsStore(t *testing.T) {
 		env, args []string
 		holders   string // the variables that contain the password; a Go step needs one
 	}{
-		"variable":               {environ(urlVariable + "=" + url), nil, urlVariable},
-		"variable and template":  {environ(urlVariable + "=" + url), []string{template}, urlVariable},
-		"variable and flag":      {environ(urlVariable + "=" + url), []string{"--store", url}, urlVariable},
-		"variable named by flag": {environ(urlVariable + "=" + url), []string{"--store", "env:" + urlVariable}, urlVariable},
-		"password_env":           {environ("PW=" + password), []string{"--store", "redis://" + addr + "?password_env=PW"}, "PW"},
-		"reference":              {environ("DB="+url, urlVariable+"=mem:"), []string{"--store", "env:DB"}, "DB"},
-		"reference and template": {environ("DB=" + url), []string{"--store", "env:DB", template}, "DB " + urlVariable},
-		"configured reference":   {configured(t, `store = "env:DB"`, "DB="+url), nil, "DB"},
-		"configured":             {configured(t, setting), nil, ""},
-		"configured template":    {configured(t, setting), []string{template}, ""},
-		"named file":             {environ(), []string{"--config", fileWith(t, setting)}, ""},
-		"profile":                {configured(t, "store = \"mem:\"\n[profile.p]\n"+setting), []string{"--profile", "p"}, ""},
+		"variable":                          {environ(urlVariable + "=" + url), nil, urlVariable},
+		"variable and template":             {environ(urlVariable + "=" + url), []string{template}, urlVariable},
+		"variable and flag":                 {environ(urlVariable + "=" + url), []string{"--store", url}, urlVariable},
+		"variable named by flag":            {environ(urlVariable + "=" + url), []string{"--store", "env:" + urlVariable}, urlVariable},
+		"password_env":                      {environ("PW=" + password), []string{"--store", "redis://" + addr + "?password_env=PW"}, "PW"},
+		"reference":                         {environ("DB="+url, urlVariable+"=mem:"), []string{"--store", "env:DB"}, "DB"},
+		"reference and template":            {environ("DB=" + url), []string{"--store", "env:DB", template}, "DB"},
+		"inherited reference and template":  {environ("DB="+url, urlVariable+"=env:DB"), []string{template}, "DB"},
+		"template replaces prefix":          {environ("DB=" + url + "?prefix=p:"), []string{"--store", "env:DB", template}, "DB"},
+		"reference and configured template": {configured(t, "store = \"env:DB\"\nkey_template = \"a b&c/{name}\"", "DB="+url), nil, "DB"},
+		"configured reference":              {configured(t, `store = "env:DB"`, "DB="+url), nil, "DB"},
+		"configured":                        {configured(t, setting), nil, ""},
+		"configured template":               {configured(t, setting), []string{template}, ""},
+		"named file":                        {environ(), []string{"--config", fileWith(t, setting)}, ""},
+		"profile":                           {configured(t, "store = \"mem:\"\n[profile.p]\n"+setting), []string{"--profile", "p"}, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

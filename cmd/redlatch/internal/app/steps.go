@@ -47,12 +47,15 @@ func (a *App) inheritedURL(url string) string {
 	}
 	for _, source := range sources {
 		expanded, variables, err := storeurl.Expand(source)
+		sameStore := err == nil && (expanded == url || withKeysOf(url, expanded) == url)
 		switch {
-		case err != nil:
-		case expanded == url && !slices.Contains(variables, config.EnvURL):
-			return source
-		case withKeysOf(url, expanded) == url: // env:NAME cannot add a key template, or name its own variable
+		case !sameStore:
+		case slices.Contains(variables, config.EnvURL): // the variable cannot refer to itself
 			return url
+		case expanded == url:
+			return source
+		default:
+			return withKeysOf(url, source)
 		}
 	}
 	return ""
