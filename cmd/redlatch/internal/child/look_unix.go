@@ -17,6 +17,7 @@ import (
 var (
 	errDirectory     = errors.New("it is a directory")
 	errNotExecutable = errors.New("it is not executable (try chmod +x)")
+	errCRLF          = errors.New("the script has Windows line endings (CRLF); convert them with dos2unix")
 )
 
 // Look finds a command's executable as execvp does. It is called before acquiring the lock, so that
@@ -40,7 +41,7 @@ func Look(name string) (string, error) {
 		switch err := runnable(file); {
 		case err == nil && name != "":
 			return file, nil
-		case errors.Is(err, errNotExecutable):
+		case errors.Is(err, errNotExecutable), errors.Is(err, errCRLF):
 			failure = err // a later directory may still have an executable
 		}
 	}
@@ -51,7 +52,7 @@ func lookError(name string, err error) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, errNotFound), errors.Is(err, errNoFile):
+	case errors.Is(err, errNotFound), errors.Is(err, errNoFile), errors.Is(err, errCRLF):
 		return &CannotRunError{Name: name, Code: CodeNotFound, Err: err}
 	}
 	return &CannotRunError{Name: name, Code: CodeCannotRun, Err: err}
@@ -89,9 +90,12 @@ func checkInterpreter(file string) error {
 		return nil
 	}
 	line, _, _ = strings.Cut(line, "\n")
-	words := strings.Fields(line)
+	words := strings.FieldsFunc(line, func(r rune) bool { return r == ' ' || r == '\t' }) // as the kernel does
 	if len(words) == 0 || unix.Access(words[0], unix.X_OK) == nil {
 		return nil
+	}
+	if strings.HasSuffix(words[0], "\r") {
+		return fmt.Errorf("its interpreter %q was not found: %w", words[0], errCRLF)
 	}
 	return fmt.Errorf("its interpreter %q was not found", words[0])
 }
