@@ -24,6 +24,10 @@ type Command struct {
 	// Standard input, output and error. A nil file is inherited from this process.
 	In, Out, Err *os.File
 
+	// TrackSession extends Alive and Signal, once the command has exited, to the descendants that left
+	// its process group but not its session, as timeout(1) does. It has an effect only on Linux.
+	TrackSession bool
+
 	Guard *Orders // nil disables the guard; Windows uses only Keep
 }
 

@@ -53,6 +53,10 @@ func Start(cmd Command) (*Child, error) {
 	c.adopts = adoptOrphans() // in case the guard dies
 	reaper.Lock()
 	defer reaper.Unlock()
+	var session *session
+	if cmd.TrackSession {
+		session = currentSession()
+	}
 	var err error
 	if cmd.Guard == nil {
 		err = c.startDirect(cmd)
@@ -66,7 +70,7 @@ func Start(cmd Command) (*Child, error) {
 	}
 	expect(c)
 	c.tty.ignoreWriteStops()
-	c.family = family{group: c.pid, root: os.Getpid()}
+	c.family = family{group: c.pid, root: os.Getpid(), session: session, exited: c.exited}
 	if c.guard != nil {
 		c.family.exclude = c.guard.pid
 	}
@@ -329,6 +333,7 @@ func (c *Child) Alive() bool {
 
 // Close reclaims the terminal and tells the guard to exit, unless processes remain for it to kill.
 func (c *Child) Close() {
+	defer stopAdoptingOrphans() // or the next command would inherit processes that it did not start
 	c.tty.reclaim(c.pid)
 	c.tty.close()
 	if c.guard == nil {

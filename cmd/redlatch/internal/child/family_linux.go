@@ -25,6 +25,8 @@ func ownProgram() (string, error) {
 // could. Some emulators do not implement that.
 func adoptOrphans() bool { return unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) == nil }
 
+func stopAdoptingOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) }
+
 // Untracked returns an error if this process cannot find descendants that left the command's group,
 // although the platform normally can.
 func (c *Child) Untracked() error {
@@ -57,9 +59,9 @@ func dup(from, to int) error { return unix.Dup3(from, to, 0) }
 
 // process holds fields of /proc/PID/stat.
 type process struct {
-	pid, parent, group int
-	state              byte
-	started            string
+	pid, parent, group, session int
+	state                       byte
+	started                     string
 }
 
 // ended reports whether the process is a zombie or dead.
@@ -91,7 +93,7 @@ func processes() []process {
 }
 
 // stat parses the fields after the command name, which may contain any character. In "4711 (a) b) S
-// 1 4711 …" they are state, parent and group; the twentieth is the start time.
+// 1 4711 42 …" they are state, parent, group and session; the twentieth is the start time.
 func stat(pid int) (process, bool) {
 	b, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/stat")
 	if err != nil {
@@ -103,7 +105,9 @@ func stat(pid int) (process, bool) {
 	}
 	parent, err1 := strconv.Atoi(string(fields[1]))
 	group, err2 := strconv.Atoi(string(fields[2]))
-	return process{pid: pid, parent: parent, group: group, state: fields[0][0], started: string(fields[19])}, err1 == nil && err2 == nil
+	session, err3 := strconv.Atoi(string(fields[3]))
+	p := process{pid: pid, parent: parent, group: group, session: session, state: fields[0][0], started: string(fields[19])}
+	return p, errors.Join(err1, err2, err3) == nil
 }
 
 // onlyZombies reports whether the group contains only zombies. Such a group never disappears in a
@@ -124,12 +128,39 @@ func onlyZombies(group int) bool {
 	return found // false if the group's processes are hidden from us
 }
 
-// strays returns the running descendants outside the process group.
-func (f *family) strays() []process {
-	all := processes()
+// session selects the processes that a command has started in this process's session.
+//
+// This process can have other children there, such as the tee of "redlatch run ... > >(tee log)".
+// They may wait for redlatch to exit, so redlatch must not wait for them.
+type session struct {
+	self  process
+	older map[int]string // the start times of the processes that preceded the command, by PID
+}
+
+// currentSession must be called before the command starts.
+func currentSession() *session {
+	s := &session{older: make(map[int]string)}
+	s.self, _ = stat(os.Getpid()) // without /proc, no process is listed either
+	for _, p := range processes() {
+		s.older[p.pid] = p.started
+	}
+	return s
+}
+
+// excludes reports whether p and its descendants are unrelated to the command.
+func (s *session) excludes(p process) bool {
+	precedesCommand := s.older[p.pid] == p.started
+	return precedesCommand || p.group == s.self.group
+}
+
+// strays returns the running descendants outside the process group. If within is not nil, it returns
+// only those of that session.
+func (f *family) strays(within *session) []process {
 	children := make(map[int][]process)
-	for _, p := range all {
-		children[p.parent] = append(children[p.parent], p)
+	for _, p := range processes() {
+		if within == nil || !within.excludes(p) {
+			children[p.parent] = append(children[p.parent], p)
+		}
 	}
 	var found []process
 	for next := []int{f.root}; len(next) > 0; {
@@ -137,7 +168,9 @@ func (f *family) strays() []process {
 		next = next[1:]
 		for _, p := range children[parent] {
 			next = append(next, p.pid)
-			if p.pid != f.exclude && p.group != f.group && !p.ended() {
+			isStray := p.pid != f.exclude && p.group != f.group && !p.ended()
+			inScope := within == nil || p.session == within.self.session
+			if isStray && inScope {
 				found = append(found, p)
 			}
 		}

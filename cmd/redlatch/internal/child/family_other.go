@@ -19,6 +19,7 @@ func ownProgram() (string, error) { return Executable() }
 func (c *Child) Untracked() error { return nil }
 
 func adoptOrphans() bool                     { return false }
+func stopAdoptingOrphans()                   {}
 func nameProcess(string)                     {}
 func killOnParentDeath(*syscall.SysProcAttr) {}
 
@@ -28,7 +29,11 @@ type process struct{}
 
 func (process) signal(syscall.Signal) {}
 
-func (f *family) strays() []process { return nil }
+type session struct{}
+
+func currentSession() *session { return nil }
+
+func (f *family) strays(*session) []process { return nil }
 
 // onlyZombies returns false: these platforms have no cheap way to check.
 func onlyZombies(int) bool { return false }

@@ -7,14 +7,33 @@ import (
 	"syscall"
 )
 
-// family is the command's process group and, if all is set, every other descendant of root. On
-// platforms that do not track descendants it is only the group.
+// family is the command's process group and some of the strays, which are the descendants of root
+// outside that group. On platforms that do not track descendants it is only the group.
 type family struct {
 	group   int
 	root    int
-	exclude int // the guard, which is excluded although it descends from root
-	all     bool
+	exclude int  // the guard, which is excluded although it descends from root
+	all     bool // every stray is a member
 	gone    bool // the group no longer exists, and its ID may have been reused
+
+	// If session is not nil, its strays are members once exited is closed.
+	session *session
+	exited  <-chan struct{}
+}
+
+// members returns the running members outside the process group.
+func (f *family) members() []process {
+	if f.all {
+		return f.strays(nil)
+	}
+	select {
+	case <-f.exited:
+		if f.session != nil {
+			return f.strays(f.session)
+		}
+	default:
+	}
+	return nil
 }
 
 // signal signals every process. Errors are ignored; alive detects survivors.
@@ -22,10 +41,8 @@ func (f *family) signal(sig syscall.Signal) {
 	if !f.gone {
 		_ = syscall.Kill(-f.group, sig)
 	}
-	if f.all {
-		for _, p := range f.strays() {
-			p.signal(sig)
-		}
+	for _, p := range f.members() {
+		p.signal(sig)
 	}
 }
 
@@ -34,5 +51,14 @@ func (f *family) alive() bool {
 	if !f.gone && (errors.Is(syscall.Kill(-f.group, 0), syscall.ESRCH) || onlyZombies(f.group)) {
 		f.gone = true
 	}
-	return !f.gone || f.all && len(f.strays()) > 0
+	if !f.gone {
+		return true
+	}
+	// One scan misses a process whose parent starts it and exits during that scan.
+	for range 2 {
+		if len(f.members()) > 0 {
+			return true
+		}
+	}
+	return false
 }
