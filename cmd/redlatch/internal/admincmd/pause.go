@@ -18,6 +18,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/elect"
 	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
@@ -48,7 +49,8 @@ func Pause(a *app.App) *cobra.Command {
 		Short: "keep jobs from starting on all hosts",
 		Example: `redlatch pause nightly/ --for 2h --reason "database upgrade"
 redlatch pause /var/lock/job --for 30m                # a job of redlatch flock
-redlatch pause --all --for 1h && redlatch wait --all  # also wait for running jobs
+redlatch pause --all --for 1h && redlatch wait --all  # also wait for jobs and leaders
+redlatch resign scheduler                             # end a paused leader's term
 redlatch ls                                           # list the pauses
 redlatch resume nightly/                              # end a pause early`,
 		Long: `Skip a job, or all jobs under a prefix, for a limited time. Jobs that are already running
@@ -58,6 +60,9 @@ Until the pause expires, run, flock and once skip the matching jobs and exit as 
 lock were held, even with -w. elect waits before it starts a new term. Running commands
 continue, and are listed. For a once job, omit @PERIOD. Repeat the command to change the
 duration or reason of your pause. Those of other owners stay in force.
+
+A leader of elect keeps running during a pause, and redlatch wait waits for it. Stop it
+with redlatch resign NAME. No candidate takes over until the pause ends.
 
 A pause applies to one namespace, which has room for about 35. It is ignored by:
   - acquire and hold, and Go and Python code that has not opted in;
@@ -175,6 +180,15 @@ func jobName(l inventory.Lock) string {
 	return l.Name
 }
 
+// resignAdvice returns a clause that says how to end the term of a lock's leader. It is empty if the
+// lock has no leader.
+func resignAdvice(name string, q *lease.Queue) string {
+	if holders := q.Holders(); len(holders) == 0 || !elect.Candidate(holders[0].Owner) {
+		return ""
+	}
+	return "; it is a leader, so it runs until redlatch resign " + view.Quote(name)
+}
+
 // reportJobs prints the result of findJobs.
 func reportJobs(a *app.App, jobs []string, running []inventory.Lock, err error) {
 	const shown = 20
@@ -186,7 +200,7 @@ func reportJobs(a *app.App, jobs []string, running []inventory.Lock, err error) 
 		a.Infof("it matches %s: %s", view.Count(len(jobs), "known job"), lease.Printable(text))
 	}
 	for _, l := range running {
-		a.Infof("still running: %s, %s", lease.Printable(l.Name), view.BusyText(&l.Queue))
+		a.Infof("still running: %s, %s%s", lease.Printable(l.Name), view.BusyText(&l.Queue), resignAdvice(l.Name, &l.Queue))
 	}
 	if err != nil {
 		a.Warnf("cannot list all matching jobs: %s", diagnose.Explain(err).Message)

@@ -161,7 +161,7 @@ func wait(a *app.App, name string, many bool, timeout time.Duration, sharing fla
 				return nil
 			default:
 				if busy == "" {
-					a.Infof("waiting for %s - %s", lease.Printable(awaited), view.BusyText(&q))
+					a.Infof("waiting for %s - %s%s", lease.Printable(awaited), view.BusyText(&q), resignAdvice(awaited, &q))
 				}
 				responded, busy = time.Now(), view.BusyText(&q)
 			}
