@@ -42,7 +42,7 @@ func newChart(runs []snapshot.Run, width float64, position func(i int) float64) 
 	failed := 0
 	for _, r := range runs {
 		longest = max(longest, r.Duration)
-		if !r.Running && !r.Succeeded {
+		if runTone(r) == danger {
 			failed++
 		}
 	}

@@ -3,13 +3,10 @@ package dashboard
 import (
 	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/jobstate"
-	"github.com/redlatch/redlatch/lease"
 )
 
 func showJobs(p *page) {
@@ -50,29 +47,14 @@ func (p *page) Problems() *problems {
 	return &problems{len(jobs), jobs[:min(len(jobs), maxProblems)]}
 }
 
-// failureText says why a run failed, in printable text.
-func failureText(r *snapshot.Run) string {
-	switch reason := lease.Printable(r.Reason); {
-	case r.ExitCode != 0 && reason != "":
-		return "Exit code " + strconv.Itoa(r.ExitCode) + ": " + reason
-	case r.ExitCode != 0:
-		return "Exit code " + strconv.Itoa(r.ExitCode)
-	case reason != "":
-		return reason
-	case r.Outcome == string(jobstate.Abandoned):
-		return "Abandoned: its process or host died"
-	}
-	return lease.Printable(r.Outcome)
-}
+func failureText(r *snapshot.Run) string    { return view.FailureText(resultOf(r)) }
+func failureSummary(r *snapshot.Run) string { return view.FailureSummary(resultOf(r)) }
 
-// failureSummary is like failureText, but uses the last line of the output if there is no reason.
-func failureSummary(r *snapshot.Run) string {
-	for _, line := range slices.Backward(view.OutputLines(r.Output)) {
-		if line = strings.TrimSpace(line); line != "" && r.Reason == "" {
-			return failureText(r) + ": " + line
-		}
+// resultOf returns the fields of r that explain a failure.
+func resultOf(r *snapshot.Run) *jobstate.Run {
+	return &jobstate.Run{
+		Outcome: jobstate.Outcome(r.Outcome), ExitCode: r.ExitCode, Reason: r.Reason, Output: r.Output, BackgroundStopped: r.BackgroundStopped,
 	}
-	return failureText(r)
 }
 
 func isRunning(j *snapshot.Job) bool {
@@ -100,7 +82,7 @@ func runTone(r snapshot.Run) tone {
 	switch {
 	case r.Running:
 		return info
-	case r.Succeeded:
+	case r.Succeeded && !r.BackgroundStopped:
 		return good
 	}
 	return danger

@@ -18,7 +18,7 @@ type Job struct {
 	Name        string    `json:"name"`
 	State       string    `json:"state"`  // paused, late, running, failed or ok: the first that applies
 	Late        bool      `json:"late"`   // past its deadline and not paused
-	Failed      bool      `json:"failed"` // the last run to finish did not succeed
+	Failed      bool      `json:"failed"` // see jobstate.History.Failed
 	ExpectMS    *int64    `json:"expect_ms"`
 	Schedule    *Schedule `json:"schedule"`
 	Deadline    *Time     `json:"deadline"`
@@ -29,6 +29,7 @@ type Job struct {
 	ObservedAt  Time      `json:"observed_at"`
 
 	expected string // see ExpectedText
+	cause    string // see FailureSummary; empty unless Failed
 }
 
 // Schedule describes when a job is expected to run.
@@ -59,6 +60,9 @@ func NewJob(h *jobstate.History, pause *jobstate.Pause, limit int) Job {
 		Name: h.Job, Late: h.Late() && pause == nil, ExpectMS: Optional(h.Expect.Milliseconds()), Deadline: OptionalTime(h.Deadline()),
 		Pause: NewPause(pause), LastSuccess: newRun(h.LastSuccess), LastFailure: newRun(h.LastFailure), ObservedAt: Time{h.Now},
 		Failed: h.Failed(), expected: ExpectedText(h),
+	}
+	if j.Failed {
+		j.cause = FailureSummary(h.LastFailure)
 	}
 	if h.Schedule != nil {
 		j.Schedule = &Schedule{WithinMS: h.Within.Milliseconds()}
@@ -112,7 +116,7 @@ func newRun(r *jobstate.Run) *Run {
 
 // JobTable formats the latest run of each job, or the run that a failed job has failed with.
 func JobTable(jobs []Job) string {
-	var rows [][]string
+	rows := [][]string{{"JOB", "STATE", "LAST RUN", "DURATION", "HOST", "OUTCOME", "LAST SUCCESS", "EXPECT", "REASON"}}
 	for _, j := range jobs {
 		run, expect := j.Runs[0], millisText(j.ExpectMS)
 		if j.Failed && j.State != "running" {
@@ -121,13 +125,10 @@ func JobTable(jobs []Job) string {
 		if j.Schedule != nil {
 			expect = j.Schedule.Cron
 		}
-		reason := ""
-		if j.Failed {
-			reason = orEmpty(j.LastFailure.Reason)
-		}
-		rows = append(rows, slices.Concat([]string{j.Name, j.State}, run.cells(), []string{j.lastSuccessText(), expect, reason}))
+		cells := slices.Concat([]string{j.Name, j.State}, run.cells(), []string{j.lastSuccessText(), expect})
+		rows = append(rows, append(printableCells(cells), OrDash(j.cause))) // the cause is printable already
 	}
-	return Table([]string{"JOB", "STATE", "LAST RUN", "DURATION", "HOST", "OUTCOME", "LAST SUCCESS", "EXPECT", "REASON"}, rows)
+	return Align(rows)
 }
 
 // JobPage formats a job's state and its runs. pause may be nil.

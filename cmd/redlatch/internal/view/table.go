@@ -13,13 +13,17 @@ import (
 func Table(heading []string, rows [][]string) string {
 	lines := [][]string{heading}
 	for _, row := range rows {
-		cells := make([]string, len(row))
-		for i, text := range row {
-			cells[i] = OrDash(lease.Printable(text))
-		}
-		lines = append(lines, cells)
+		lines = append(lines, printableCells(row))
 	}
 	return Align(lines)
+}
+
+func printableCells(row []string) []string {
+	cells := make([]string, len(row))
+	for i, text := range row {
+		cells[i] = OrDash(lease.Printable(text))
+	}
+	return cells
 }
 
 // Align formats rows of printable cells in columns, by their width in a terminal.
