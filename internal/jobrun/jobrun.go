@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -45,6 +46,12 @@ type Run struct {
 	// RetryCheck and RetryRelease, if not nil, call their step and may repeat it during an outage.
 	RetryCheck   func(ctx context.Context, check func() error) error
 	RetryRelease func(held *redlatch.Held, release func() error) error
+
+	// Probation is not 0 if the run is the term of a leader. See jobstate.Store.StartTerm.
+	Probation time.Duration
+
+	// If Recording is not nil, Finish does not wait for the history. The caller waits for Recording.
+	Recording *sync.WaitGroup
 
 	recorder       *jobstate.Recorder // nil unless the run is being recorded
 	overlapChecked <-chan struct{}    // closed when warnOfEarlierRun has returned; may be nil
@@ -103,7 +110,10 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
 		return err
 	}
-	if admitted = true; r.History {
+	admitted = true
+	if r.History && r.Probation != 0 {
+		r.recorder = r.Records.StartTerm(ctx, r.Job, held, r.Probation)
+	} else if r.History {
 		r.recorder = r.Records.Start(ctx, r.Job, r.windowHold(held), r.Expect)
 	}
 	if r.History && r.mayOverlap(held) && held.Degraded() == nil {
@@ -118,7 +128,7 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 }
 
 // Finish releases the lock, records the result, and returns the error of the release. A run that
-// lost its lock is recorded as lost, whatever its result.
+// lost its lock is recorded as lost, unless it is a term that has resigned.
 func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
 	r.recorder.Stop()
 	release := func() error { return r.release(held, result) }
@@ -127,7 +137,7 @@ func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
 	} else {
 		err = release()
 	}
-	if lost := Lost(err); lost != nil {
+	if lost := Lost(err); lost != nil && result.Outcome != jobstate.Resigned {
 		result.Outcome, result.Reason = jobstate.Lost, lost.Error()
 	}
 	recorded := jobstate.Result{
@@ -136,8 +146,17 @@ func (r *Run) Finish(held *redlatch.Held, result Result) (err error) {
 	if r.Period != nil {
 		recorded.PeriodEnd, recorded.Scheduled = r.Period.End(), r.scheduled(held)
 	}
-	r.endRecording(r.recorder.Finish(recorded))
+	r.record(recorded)
 	return err
+}
+
+func (r *Run) record(result jobstate.Result) {
+	write := func() { r.endRecording(r.recorder.Finish(result)) }
+	if r.Recording == nil {
+		write()
+		return
+	}
+	r.Recording.Go(write)
 }
 
 func (r *Run) release(held *redlatch.Held, result Result) error {

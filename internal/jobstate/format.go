@@ -65,6 +65,8 @@ type storedRun struct {
 
 	BackgroundStopped bool `json:"bg,omitempty"`
 
+	Probation int64 `json:"pr,omitempty"` // only of a term that is running or has resigned
+
 	// These count from Start.
 	PeriodEnd int64    `json:"e,omitempty"` // only of a success
 	Skips     [2]int64 `json:"k,omitzero"`  // the first and the last skip before the next run

@@ -49,6 +49,8 @@ type Run struct {
 
 	BackgroundStopped bool // processes that the command left behind were stopped, whatever the outcome
 
+	probation time.Duration // not 0 for a term; see StartTerm
+
 	// PeriodEnd, if not zero, is the end of the calendar period that a success has completed. No
 	// other success is expected before then. It precedes End only for a scheduled run that lasted
 	// beyond the next scheduled time.
@@ -87,12 +89,16 @@ type History struct {
 	pauses  Pauses // active and recently ended
 }
 
-// Failed reports whether the last run to finish did not succeed.
+// Failed reports whether the last run to finish did not succeed, or had its background processes
+// stopped. A healthy term clears a failure while it is still running. If Failed is true, LastFailure
+// is the run in question.
 func (h *History) Failed() bool {
 	failure, success := h.LastFailure, h.LastSuccess
 	switch {
-	case failure == nil || success == nil:
-		return failure != nil
+	case failure == nil || h.hasHealthyLeader():
+		return false
+	case success == nil || success.BackgroundStopped:
+		return true
 	case failure.Outcome == Abandoned: // its end is unknown
 		return !failure.Start.Before(success.Start)
 	case failure.End().Equal(success.End()):
@@ -181,11 +187,7 @@ func (s *Store) listHistories(ctx context.Context, prefix string) (records []str
 func (s *Store) complete(ctx context.Context, histories ...*History) {
 	s.awaitResults(ctx, histories)
 	for _, h := range histories {
-		for _, r := range slices.Concat(h.Runs, h.open) {
-			if r.Outcome == Abandoned && (h.LastFailure == nil || r.Start.After(h.LastFailure.Start)) {
-				h.LastFailure = &r
-			}
-		}
+		h.findLastFailure()
 	}
 	if !slices.ContainsFunc(histories, (*History).Monitored) {
 		return
@@ -195,6 +197,28 @@ func (s *Store) complete(ctx context.Context, histories ...*History) {
 		h.pauses = slices.DeleteFunc(slices.Clone(pauses), func(p Pause) bool { return !p.Matches(h.Job) })
 		if h.Late() {
 			h.excuse()
+		}
+	}
+}
+
+// findLastFailure updates LastFailure with the runs that are not stored as failures: those that were
+// abandoned, and the successes whose background processes were stopped.
+func (h *History) findLastFailure() {
+	runs := slices.Concat(h.Runs, h.open)
+	if h.LastSuccess != nil {
+		runs = append(runs, *h.LastSuccess)
+	}
+	for _, r := range runs {
+		last := h.LastFailure
+		switch {
+		case r.Outcome == Abandoned:
+			if last == nil || r.Start.After(last.Start) {
+				h.LastFailure = &r
+			}
+		case r.Outcome == Succeeded && r.BackgroundStopped:
+			if last == nil || r.End().After(last.End()) {
+				h.LastFailure = &r
+			}
 		}
 	}
 }
@@ -285,6 +309,7 @@ func (r *storedRun) run() *Run {
 	run := &Run{
 		Fence: r.Fence, Period: r.Period, Start: time.UnixMilli(r.Start), Duration: time.Duration(r.Duration) * time.Millisecond,
 		Outcome: r.Outcome, ExitCode: r.ExitCode, Host: r.Host, Reason: r.Reason, Output: r.Output, BackgroundStopped: r.BackgroundStopped,
+		probation: time.Duration(r.Probation) * time.Millisecond,
 	}
 	if r.PeriodEnd != 0 {
 		run.PeriodEnd = time.UnixMilli(r.Start + r.PeriodEnd)

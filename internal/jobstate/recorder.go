@@ -79,11 +79,21 @@ var errCanceled = errors.New("the run was canceled")
 // Start begins to record a run under held, whose name is job or job@PERIOD. It does not block, and
 // uses only the values of ctx. The caller must call Finish exactly once.
 func (s *Store) Start(ctx context.Context, job string, held *redlatch.Held, expect Expectation) *Recorder {
+	return s.start(ctx, job, held, expect, 0)
+}
+
+// StartTerm is like Start, for the term of an election's leader. The term is not healthy until it has
+// lasted for probation, which must be at least a millisecond.
+func (s *Store) StartTerm(ctx context.Context, job string, held *redlatch.Held, probation time.Duration) *Recorder {
+	return s.start(ctx, job, held, Expectation{}, probation)
+}
+
+func (s *Store) start(ctx context.Context, job string, held *redlatch.Held, expect Expectation, probation time.Duration) *Recorder {
 	r := &Recorder{
 		store: s, job: job, expect: expect, began: elapsed.Now(),
 		ctx: context.WithoutCancel(ctx), timeout: writeTimeout, ready: make(chan struct{}), first: make(chan bool, 1),
 	}
-	run := Run{Fence: held.Fence(), Outcome: Running, Host: held.Owner().Host}
+	run := Run{Fence: held.Fence(), Outcome: Running, Host: held.Owner().Host, probation: probation}
 	if period, ok := strings.CutPrefix(held.Name(), job+"@"); ok {
 		run.Period = period
 	}
@@ -125,6 +135,7 @@ func (r *Recorder) Finish(result Result) error {
 	run.PeriodEnd, run.scheduled = result.PeriodEnd, result.Scheduled
 	ctx, cancel := context.WithTimeout(r.ctx, r.timeout)
 	defer cancel()
+	run.endTerm()
 	r.run.Store(&run)
 	if r.timer.Stop() {
 		close(r.ready)
@@ -248,6 +259,10 @@ func (r *Run) stored() storedRun {
 		run.Reason = truncate(line, maxFailureReason)
 		run.Output = tail(r.Output[max(len(r.Output)-MaxOutput, 0):], maxEncodedOutput)
 	}
+	if r.resigned() {
+		run.Reason = string(Resigned)
+	}
+	run.Probation = r.probation.Milliseconds()
 	return run
 }
 
@@ -266,7 +281,7 @@ func (h *storedHistory) add(run storedRun, now time.Time) {
 	slices.SortFunc(h.Runs, func(a, b storedRun) int { return cmp.Or(cmp.Compare(b.Start, a.Start), cmp.Compare(b.Fence, a.Fence)) })
 	h.First = min(cmp.Or(h.First, run.Start), run.Start)
 	switch {
-	case run.Outcome == Succeeded:
+	case h.countsAsSuccess(run.run()):
 		h.Success = lastToEnd(h.Success, &run, now)
 	case run.Outcome.IsFailure():
 		h.Failure = lastToEnd(h.Failure, &run, now)

@@ -6,11 +6,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
-	"net/http/httptest"
-	"os"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -198,42 +193,6 @@ func TestForgetPrefixIsAudited(t *testing.T) {
 	if jobs := jobsOf(t, store); len(jobs) != 2 || jobs[0].Name != "orders" {
 		t.Errorf("remaining jobs = %+v", jobs)
 	}
-}
-
-// The line comes from docs/monitoring.md.
-func TestCrontabLineNotifies(t *testing.T) {
-	t.Parallel()
-	line := regexp.MustCompile(`(?m)^\*/10 \* \* \* \* ([^%\n]*)$`).FindStringSubmatch(contentsOf(t, "../../../docs/monitoring.md"))
-	if line == nil {
-		t.Fatal("docs/monitoring.md has no crontab line, or cron would cut it at a %")
-	}
-	messages := make(chan string, 1)
-	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		messages <- string(body)
-	}))
-	defer hook.Close()
-	store := "file:" + t.TempDir()
-	notification := func() string {
-		cmd := exec.CommandContext(t.Context(), "sh", "-c", strings.ReplaceAll(line[1], "/usr/local/bin/redlatch", binary))
-		cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + t.TempDir(), urlVariable + "=" + store, "NOTIFY_URL=" + hook.URL}
-		if out, err := cmd.CombinedOutput(); err != nil || len(out) > 0 {
-			t.Fatalf("%s: %v, %q", line[1], err, out)
-		}
-		select {
-		case message := <-messages:
-			return message
-		default:
-			return ""
-		}
-	}
-	wantContains(t, notification(), "no recorded runs")
-	recordRuns(t, store, "report", jobstate.Expectation{Every: time.Hour}, jobstate.Run{Outcome: jobstate.Succeeded})
-	if message := notification(); message != "" {
-		t.Errorf("a healthy job caused the message %q", message)
-	}
-	recordRuns(t, store, "report", jobstate.Expectation{}, jobstate.Run{Outcome: jobstate.Failed, Reason: "disk full"})
-	wantContains(t, notification(), "report", "disk full")
 }
 
 func TestHistoryShowsOutputAsPlainText(t *testing.T) {

@@ -22,7 +22,10 @@ import (
 
 // electFlags are the flags that elect shares with run. --id and --advertise replace --owner and
 // --note.
-var electFlags = []string{"ttl", "label", "show-command", "command", "shell", "grace", "wait-background", "signal-map", "stdin", "no-env", "no-guard"}
+var electFlags = []string{
+	"ttl", "label", "show-command", "command", "shell", "grace", "wait-background", "signal-map", "stdin", "no-env", "no-guard",
+	"history", "keep-output",
+}
 
 // Elect returns the elect command.
 func Elect(a *app.App) *cobra.Command {
@@ -61,6 +64,10 @@ forwarded to the command.
 is lost. --on-lost runs after each term, when there may already be a new leader. Put
 cleanup that must finish earlier in the command's own shutdown.
 
+With --history, each term is recorded, and redlatch history --failed reports a command
+that crashes. A resignation is not a failure. A later term clears the failure when it
+has lasted for --ttl and twice as long as the failed term, or for 10m.
+
 With --http, GET / returns the leader as JSON. For load balancers, GET /leader returns
 200 on the leader and 503 elsewhere. A port without a host listens on 127.0.0.1.` + electPlatform,
 		Annotations: map[string]string{
@@ -91,6 +98,7 @@ other codes come from the command, with --once or after a signal`,
 	}
 	f := cmd.Flags()
 	o.AddSelectedFlags(f, func(flag string) bool { return slices.Contains(electFlags, flag) })
+	f.Lookup("history").Usage = "record each term for redlatch history"
 	f.StringVar(&o.Owner, "id", "", "identify this candidate as `ID` (default user@host)")
 	f.StringVar(&o.Note, "advertise", "", "publish `ADDR` as this candidate's address while it leads")
 	f.BoolVar(&o.Once, "once", false, "lead for one term, then exit with its result")

@@ -74,7 +74,7 @@ func resign(a *app.App, name, owner string) error {
 				Hint: view.BreakHint(name, holders[0]),
 			}
 		}
-		broken, err := locks.Break(ctx, name, redlatch.BreakOptions{Fence: holders[0].Ticket, Reason: "told to resign"})
+		broken, err := locks.Break(ctx, name, redlatch.BreakOptions{Fence: holders[0].Ticket, Reason: runner.ResignReason})
 		if errors.Is(err, redlatch.ErrNotHeld) || errors.Is(err, redlatch.ErrHeld) {
 			return admin.ExplainBreakError(name, err)
 		}

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,7 +17,6 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/internal/duration"
-	"github.com/redlatch/redlatch/internal/jobrun"
 )
 
 // ElectOptions configures Elect.
@@ -108,17 +107,19 @@ func retryable(err error) bool {
 	return f.Code == exit.Unavailable || f.Code == exit.Held || f.Code == exit.Lost
 }
 
-// isLastTerm reports whether to stop campaigning. A command that died from a signal such as SIGINT
-// counts as a resignation, because the terminal sends Ctrl-C only to the command.
+// isLastTerm reports whether to stop campaigning.
 func (e *election) isLastTerm(err error) bool {
-	done := func(sig os.Signal) bool { return e.ExitCode == 128+process.SignalNumber(sig) }
-	worked := err == nil && (e.ExitCode == 0 || slices.ContainsFunc(process.ResignSignals, done))
+	worked := err == nil && (e.ExitCode == 0 || isResignCode(e.ExitCode))
 	return e.resigning.Load() || e.o.Once || worked
 }
 
 // term runs one term, followed by the --on-lost hook.
 func (e *election) term(held *redlatch.Held) error {
 	e.Infof("elected leader of %s, fence %d", e.name, held.Fence())
+	// The hook must not wait for the history, whose write takes 10 s during an outage.
+	var recording sync.WaitGroup
+	defer recording.Wait()
+	e.sequence.Recording = &recording
 	err := e.lead(held)
 	if e.o.OnTermEnd != "" {
 		if err := e.hook("--on-lost", e.o.OnTermEnd, nil); err != nil {
@@ -132,7 +133,11 @@ func (e *election) term(held *redlatch.Held) error {
 func (e *election) lead(held *redlatch.Held) error {
 	if e.o.OnElected != "" {
 		if err := e.hook("--on-elected", e.o.OnElected, held); err != nil || e.resigning.Load() {
-			_ = e.release(held, jobrun.Result{}) // err already reports any loss
+			why := err
+			if e.resigning.Load() && held.Valid() {
+				why = nil // the signal is why the hook failed
+			}
+			_ = e.release(held, resultWithoutCommand(held, why)) // err already reports any loss
 			return err
 		}
 	}
@@ -141,6 +146,7 @@ func (e *election) lead(held *redlatch.Held) error {
 	if len(e.command.Args) == 0 || !held.Valid() { // do not start the command if the lock was just lost
 		return e.leadIdle(held)
 	}
+	e.command.Out, e.command.Err = nil, nil // the pipes of the previous term are closed
 	return e.runAndRelease(held)
 }
 
@@ -170,14 +176,15 @@ func (e *election) leadIdle(held *redlatch.Held) error {
 			var lost *redlatch.LostError
 			errors.As(context.Cause(held.Context()), &lost)
 			e.Warnf("LOST %s after %s: %s (%s)", e.name, duration.Format(time.Since(began)), &lost.Loss, e.store.Name)
-			_ = e.release(held, jobrun.Result{})
-			return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + e.name}
+			err := &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + e.name}
+			_ = e.release(held, resultWithoutCommand(held, err))
+			return err
 		case <-e.waiter.store.changed:
 			e.reportRenewal(held)
 		case sig := <-e.signals:
 			if slices.Contains(process.ResignSignals, sig) {
 				e.resigning.Store(true)
-				_ = e.release(held, jobrun.Result{})
+				_ = e.release(held, resultWithoutCommand(held, nil))
 				return &exit.Error{Code: 128 + process.SignalNumber(sig), Kind: "interrupted", Message: "resigned from " + e.name + ": interrupted by " + process.SignalName(sig)}
 			}
 		}

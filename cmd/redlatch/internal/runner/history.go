@@ -14,11 +14,14 @@ import (
 	"github.com/redlatch/redlatch/once"
 )
 
-// newRun returns the sequence of the job's run. A term of an election has no history.
+// newRun returns the sequence of the job's run.
 func (r *job) newRun() *jobrun.Run {
 	run := &jobrun.Run{
-		Job: r.name, Pausable: true, History: r.o.history.Value && !r.candidate, Expect: r.o.expectation,
+		Job: r.name, Pausable: true, History: r.o.history.Value, Expect: r.o.expectation,
 		Locker: r.locks, Records: r.records, Warn: r.reportRecordError, RetryCheck: r.retryCheck, RetryRelease: r.retryRelease,
+	}
+	if r.candidate {
+		run.Probation = r.o.TTL
 	}
 	if r.period != nil {
 		run.Job, run.Period = r.period.Key, boundedPeriod{&r.period.Run}
@@ -39,6 +42,8 @@ func (p boundedPeriod) Begin(ctx context.Context, held *redlatch.Held) error {
 func (r *job) resultOf(s *supervisor, err error) jobrun.Result {
 	result := jobrun.Result{Outcome: jobstate.Failed, ExitCode: max(s.code, 0), BackgroundStopped: s.backgroundStopped}
 	switch {
+	case r.candidate && s.resigned(err):
+		result.Outcome = jobstate.Resigned
 	case err != nil:
 		f := diagnose.Explain(err)
 		if result.Reason = r.Redact(f.Message); f.Kind == "lost" || f.Kind == "max_runtime" {
