@@ -1,6 +1,7 @@
 package storeurl
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -47,6 +48,23 @@ func (u URL) TLSConfig() (*tls.Config, error) {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	return config, nil
+}
+
+// TrustCertificates adds certificates in PEM format to those of the file CA, if there is one.
+func (u *URL) TrustCertificates(pem string) {
+	const name = "tls_ca_data" // stands for the file in messages
+	file, read := u.CA, u.readTLSFile
+	u.CA = cmp.Or(file, name)
+	u.readTLSFile = func(path string) (string, error) {
+		if file == "" && path == name {
+			return pem, nil
+		}
+		text, err := read(path)
+		if path == file {
+			text += "\n" + pem
+		}
+		return text, err
+	}
 }
 
 // verifyChain returns a check that one of roots signed the server's certificate, whatever its name.

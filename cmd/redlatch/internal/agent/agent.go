@@ -58,6 +58,7 @@ type Agent struct {
 	findProcess func(pid int) (clientProcess, error)
 
 	session  atomic.Pointer[session] // nil before hello
+	oneWay   sync.Map                // its keys are the one-way connections that have not ended
 	shutdown context.CancelFunc
 	work     sync.WaitGroup // the connections and the monitor
 	tasks    *pool

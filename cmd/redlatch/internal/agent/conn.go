@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"sync"
+	"sync/atomic"
 
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
@@ -20,10 +21,12 @@ type conn struct {
 	out     *outbox
 	isFirst bool
 	pending sync.WaitGroup // requests without a response
+	oneWay  atomic.Bool
+	ended   chan struct{} // closed after the last request is dispatched
 }
 
 func newConn(a *Agent, in io.ReadCloser, out io.Writer) *conn {
-	return &conn{agent: a, in: in, out: newOutbox(out)}
+	return &conn{agent: a, in: in, out: newOutbox(out), ended: make(chan struct{})}
 }
 
 // serve handles requests until ctx or the connection ends. cancel must cancel ctx, which ends the
@@ -34,8 +37,15 @@ func (c *conn) serve(ctx context.Context, cancel context.CancelFunc) {
 		c.out.run()
 		cancel()
 	})
-	stop := context.AfterFunc(ctx, func() { _ = c.in.Close() })
+	stop := context.AfterFunc(ctx, func() {
+		if c.oneWay.Load() {
+			c.agent.awaitOneWay()
+		}
+		_ = c.in.Close()
+	})
 	c.read(ctx)
+	close(c.ended)
+	c.agent.oneWay.Delete(c)
 	stop()
 	cancel()
 	c.pending.Wait()
@@ -105,6 +115,15 @@ type call struct {
 
 // respond queues the response. It does not block.
 func (c call) respond(r response, err error) {
+	if c.conn.oneWay.Load() {
+		c.conn.pending.Done()
+		return
+	}
+	c.send(r, err)
+}
+
+// send is like respond, even on a one-way connection.
+func (c call) send(r response, err error) {
 	a := c.conn.agent
 	r.ID, r.Error = c.id, a.describe(err)
 	r.Warnings = append(r.Warnings, a.takeWarnings()...)

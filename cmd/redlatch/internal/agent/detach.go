@@ -30,15 +30,21 @@ func (r *tokenRequest) start(ctx context.Context, s *session, c call) error {
 
 func (s *session) findDetachable(id uint64) (*hold, error) {
 	h, err := s.findGranted(id)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
-	case h.once != nil || h.multi != nil || h.job.History || h.options.HoldAtLeast > 0:
-		return nil, invalidf("only a single lock can be detached, without once, history or hold_at_least")
-	case s.Locks.Features().ProcessBound && s.Unbind == nil:
-		return nil, errorf(codeUnsupported, "this store's locks end with their process, so they cannot be detached")
 	}
-	return h, nil
+	return h, h.checkDetachable()
+}
+
+func (h *hold) checkDetachable() error {
+	s := h.session
+	switch {
+	case h.once != nil || h.multi != nil || h.job.History || h.options.HoldAtLeast > 0:
+		return invalidf("only a single lock can be detached, without once, history or hold_at_least")
+	case s.Locks.Features().ProcessBound && s.Unbind == nil:
+		return errorf(codeUnsupported, "this store's locks end with their process, so they cannot be detached")
+	}
+	return nil
 }
 
 // detach stops renewing the lock, and lets it outlive the agent.

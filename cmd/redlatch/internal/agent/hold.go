@@ -26,6 +26,9 @@ type hold struct {
 	multi   *multiLock // nil for a single lock
 	token   *string    // of the hold to resume, if any
 
+	withToken bool // the client has the token, so it can extend the lease without the agent
+	outlive   bool // the end of the connection detaches the lock
+
 	cancel context.CancelFunc // ends the hold
 	ending *ending            // guarded by holdTable.mu
 
@@ -72,8 +75,15 @@ func (h *hold) run(ctx context.Context, c call) {
 		return
 	}
 	h.held.Store(held)
-	c.respond(response{grant: h.grant(c)}, nil)
+	granted := response{grant: h.grant(c)}
+	if h.withToken {
+		granted.Token = held.Token()
+	}
+	c.respond(granted, nil)
 	h.keep(ctx, held)
+	if disconnected := h.session.holds.find(h.id) == h; disconnected {
+		h.session.agent.awaitOneWay()
+	}
 	h.release(held, h.session.holds.remove(h))
 }
 

@@ -43,6 +43,8 @@ func newRequest(op string) any {
 		return new(pingRequest)
 	case "password":
 		return new(passwordRequest)
+	case "oneway":
+		return new(oneWayRequest)
 	case "acquire":
 		return new(acquireRequest)
 	case "once":

@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/redlatch/redlatch"
@@ -17,6 +18,9 @@ type ending struct {
 	unused bool // the work never started
 	detach bool // the lock stays held
 
+	// If token is not empty and the hold is lost, the store decides whether the lock was still held.
+	token string
+
 	failed, interrupted bool
 	value, reason       string
 }
@@ -25,6 +29,8 @@ type releaseRequest struct {
 	header
 
 	Hold        uint64 `json:"hold"`
+	Name        string `json:"name"`
+	Token       string `json:"token"`
 	Detach      bool   `json:"detach"`
 	Failed      bool   `json:"failed"`
 	Interrupted bool   `json:"interrupted"`
@@ -37,6 +43,9 @@ func (r *releaseRequest) start(_ context.Context, s *session, c call) error {
 	if r.Value != "" && len(r.Binary) > 0 {
 		return invalidf("value and value_base64 are mutually exclusive")
 	}
+	if r.Name != "" || r.Token != "" {
+		return r.startWithToken(s, c)
+	}
 	if r.Detach {
 		if _, err := s.findDetachable(r.Hold); err != nil {
 			return err
@@ -46,6 +55,34 @@ func (r *releaseRequest) start(_ context.Context, s *session, c call) error {
 		return notHeld(r.Hold)
 	}
 	return nil
+}
+
+// startWithToken releases a lock whether or not this agent still holds it.
+func (r *releaseRequest) startWithToken(s *session, c call) error {
+	switch {
+	case r.Name == "" || r.Token == "":
+		return invalidf("name and token must be specified together")
+	case r.Detach:
+		return invalidf("token and detach are mutually exclusive")
+	}
+	if h := s.holds.find(r.Hold); h != nil && !h.withToken {
+		return invalidf("token requires a hold that was acquired with with_token")
+	}
+	if s.holds.end(r.Hold, &ending{call: c, token: r.Token}) {
+		return nil
+	}
+	return c.respondAsync(func() (response, error) {
+		return response{}, s.releaseToken(r.Name, r.Token)
+	})
+}
+
+// releaseToken completes even if the client disconnects.
+func (s *session) releaseToken(name, token string) error {
+	err := s.Locks.Release(context.Background(), name, token)
+	if errors.Is(err, redlatch.ErrNotHeld) || errors.Is(err, redlatch.ErrHeld) {
+		return errorf(codeNotHeld, "lock %q is not held with this token", name)
+	}
+	return err
 }
 
 type cancelRequest struct {
@@ -69,12 +106,17 @@ func (h *hold) release(held *redlatch.Held, e *ending) {
 	switch {
 	case h.multi != nil:
 		h.releaseAll(e)
+	case e == nil && h.outlive:
+		_ = h.detach(held) // there is no client left to notify
 	case e == nil:
 		_ = h.job.Finish(held, jobrun.Result{Outcome: jobstate.Abandoned}) // a failure is retried in the background
 	case e.unused:
 		h.job.Cancel(held)
 		e.call.respond(response{}, nil)
-	case e.detach && held.Valid():
+	case e.token != "" && !held.Valid():
+		held.Abandon()
+		e.call.respond(response{}, h.session.releaseToken(h.name, e.token))
+	case e.detach && (held.Valid() || h.withToken):
 		e.call.respond(response{}, h.detach(held))
 	default:
 		e.call.respond(h.finish(held, e))

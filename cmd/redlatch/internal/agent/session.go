@@ -24,8 +24,17 @@ type Hello struct {
 	Lifeline  bool    `json:"lifeline"`
 	Password  *string `json:"password"`
 
+	Isolated *Isolated `json:"isolated"`
+
 	// ReadPassword returns the client's current password. It is nil if Password is nil.
 	ReadPassword func() (string, error) `json:"-"`
+}
+
+// Isolated selects a store without the configuration. It has the settings that a URL cannot contain.
+type Isolated struct {
+	SentinelPassword string `json:"sentinel_password"`
+	CAData           string `json:"tls_ca_data"`
+	SkipHostname     bool   `json:"skip_hostname"`
 }
 
 // session is the state that hello creates and all connections share.
