@@ -1,0 +1,57 @@
+"""A Redis server that evicts keys, as hosted caches do by default."""
+
+import pytest
+
+import redlatch
+from support import until
+
+
+@pytest.fixture
+def cache(private_redis_url):
+    import redis
+
+    with redis.Redis.from_url(private_redis_url) as server:
+        server.config_set("maxmemory", "8mb")
+        server.config_set("maxmemory-policy", "volatile-lru")
+        yield server
+
+
+def evict(cache, key):
+    """Write cache entries until the key is evicted, and then delete them."""
+    entries = []
+
+    def evicted():
+        for _ in range(100):
+            entries.append(f"entry:{len(entries)}")
+            cache.set(entries[-1], b"x" * 100_000, ex=3600)
+        return cache.type(key) == b"none"  # TYPE does not count as a use of the key
+
+    until(evicted)
+    cache.delete(*entries)
+
+
+def warnings_in(caplog):
+    return [message for message in caplog.messages if "can evict locks" in message]
+
+
+def test_short_program_warns_once(cache, private_redis_url, caplog, name):
+    def lock_twice():
+        with redlatch.Client(private_redis_url) as client:
+            for _ in range(2):
+                with client.lock(name):
+                    pass
+        return warnings_in(caplog)
+
+    assert not lock_twice()
+    evict(cache, "entry:0")
+    until(lock_twice)  # on a busy machine, the program may end before the server has responded
+    assert len(warnings_in(caplog)) == 1
+
+
+def test_loss_names_eviction(cache, private_redis_url, name):
+    with (
+        redlatch.Client(private_redis_url) as client,
+        pytest.raises(redlatch.LockLost, match="probably evicted"),
+        client.lock(name, ttl=600),
+    ):
+        evict(cache, f"lock:{name}")
