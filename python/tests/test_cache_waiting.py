@@ -188,3 +188,25 @@ def test_canceled_and_failed_calls_pass_on_their_turns():
     redlatch.configure(namespace="shop")
     asyncio.run(main())
     assert not _turns._queues
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("patch_threads", [True, False])
+def test_greenlets_take_turns(patch_threads, start):
+    program = start(f"""
+        from gevent import monkey
+        monkey.patch_all(thread={patch_threads})
+        import gevent
+        from support import DictCache
+
+        class Cache(DictCache):
+            def get(self, key):
+                gevent.sleep(0)
+                return b"1" if "version" in key else b"1 text\\npage"
+
+        redlatch.configure(namespace="shop")
+        options = dict(keep=LONG, cache=Cache())
+        calls = [gevent.spawn(redlatch.fill, "x", str, **options) for _ in range(100)]
+        say(*set(call.get() for call in calls))
+    """)
+    assert program.read() == "page"

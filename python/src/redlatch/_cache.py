@@ -9,6 +9,8 @@ the ID there with its own before it starts, and its version is "ID.previous". A 
 call if the call saw the key change to its ID, or saw the ID that it replaced.
 """
 
+from __future__ import annotations
+
 import math
 import os
 import re
@@ -58,7 +60,7 @@ def _limited(limit: int) -> Callable[[_Operation[P, T]], _Operation[P, T]]:
     """Make a method of Entry wait for its turn. Such methods must not call each other."""
 
     def decorate(method: _Operation[P, T]) -> _Operation[P, T]:
-        def call(entry: "Entry", /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[T]:
+        def call(entry: Entry, /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[T]:
             return _turns.call(
                 entry._cache, limit, entry._blocking, lambda: method(entry, *args, **kwargs)
             )

@@ -34,7 +34,7 @@ class CachedFunction(Protocol[P, R_co]):
 
     @overload
     def __get__(
-        self: CachedFunction[Concatenate[S, Q], R], instance: S, owner: type, /
+        self: Callable[Concatenate[S, Q], R], instance: S, owner: type, /
     ) -> CachedFunction[Q, R]: ...
 
     # The first parameter does not accept the instance, so it is a static or a class method.

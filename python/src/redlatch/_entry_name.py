@@ -43,21 +43,25 @@ class EntryNames:
     ) -> str:
         """Return the name for a call. With partial, it needs only the arguments that it uses."""
         fields = self._template.fill(args, kwargs, partial)
+        has_lookalike = False
         for field in fields:
             _printing.require_visible(field.value, field.text)
+            has_lookalike |= _is_lookalike(field)
         name = self._template.join(fields)
-        texts = tuple(field.text for field in fields)
-        lookalikes = [repr(field.converted) if _is_lookalike(field) else "" for field in fields]
-        if not any(lookalikes) and _is_plain(name) and self._split(name) == texts:
+        if not has_lookalike and _is_plain(name) and self._splits_into(name, fields):
             return name
         literals = self._template.literals
+        texts = [field.text for field in fields]
+        lookalikes = [ascii(field.converted) if _is_lookalike(field) else "" for field in fields]
         return hashed(literals[0], *literals, *texts, *lookalikes)
 
-    def _split(self, name: str) -> tuple[str, ...] | None:
+    def _splits_into(self, name: str, fields: list[Field]) -> bool:
+        if len(fields) < 2:
+            return True
         for pattern in self._patterns:
             if match := pattern.fullmatch(name):
-                return match.groups()
-        return None
+                return match.groups() == tuple(field.text for field in fields)
+        return False
 
 
 def hashed(prefix: str, *parts: str) -> str:

@@ -91,8 +91,10 @@ class Template:
 
     def join(self, fields: list[Field]) -> str:
         """Return the template with the text of its fields."""
-        pairs = zip(fields, self.literals[1:], strict=True)
-        return self.literals[0] + "".join(field.text + literal for field, literal in pairs)
+        text = self.literals[0]
+        for index, field in enumerate(fields, 1):
+            text += field.text + self.literals[index]
+        return text
 
     def _bind(
         self, args: tuple[object, ...], kwargs: Mapping[str, object], partial: bool

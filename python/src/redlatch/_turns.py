@@ -6,11 +6,16 @@ or a signal handler could find locked.
 """
 
 import os
+import sys
 import threading
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
+from . import _clock
+
 T = TypeVar("T")
+
+_POLL_INTERVAL = 0.005
 
 
 class _Turn:
@@ -34,19 +39,18 @@ async def call(cache: object, limit: int, blocking: bool, use: Callable[[], Awai
         failed = True
         raise
     finally:
-        if turn in queue:
-            queue.remove(turn)
-        if not queue:
+        queue.remove(turn)
+        if queue:
+            _wake(queue[:limit])
+        else:
             _queues.pop(key, None)  # a caller that has just found this queue can still use it
-        elif failed:
-            # If the cache hangs, a long queue must not wait for one timeout after another.
+        if failed:  # if the cache hangs, a long queue must not wait for one timeout after another
             _wake([other for other in queue[:] if other.wake][:2])
-        _wake(queue[:limit])
 
 
 def _wake(turns: list[_Turn]) -> None:
     for turn in turns:
-        if wake := vars(turn).pop("wake", None):  # only one thread obtains it
+        if turn.wake and (wake := vars(turn).pop("wake", None)):  # only one thread obtains it
             wake()
 
 
@@ -54,8 +58,21 @@ async def _block(turn: _Turn, is_due: Callable[[], bool]) -> None:
     asleep = threading.Lock()
     asleep.acquire()
     turn.wake = asleep.release
-    if not is_due():
+    if is_due():
+        return
+    if not _lock_blocks_all_greenlets():
         asleep.acquire()
+        return
+    while asleep.locked():
+        _clock.sleep(_POLL_INTERVAL)
+
+
+def _lock_blocks_all_greenlets() -> bool:
+    """Report whether gevent has patched sockets but not threads."""
+    monkey = sys.modules.get("gevent.monkey")
+    if monkey is None:
+        return False
+    return bool(monkey.is_module_patched("socket") and not monkey.is_module_patched("threading"))
 
 
 async def _suspend(turn: _Turn, is_due: Callable[[], bool]) -> None:
