@@ -4,7 +4,11 @@
 // that would add seconds to every build of the tests, and each mutant needs its own build.
 package testclient
 
-import "github.com/redis/go-redis/v9"
+import (
+	"context"
+
+	"github.com/redis/go-redis/v9"
+)
 
 // Wrapper embeds a client as an interface.
 type Wrapper struct{ redis.UniversalClient }
@@ -26,7 +30,11 @@ type MultiDB struct{ *redis.Client }
 
 func (MultiDB) ActiveDatabaseID() int { return 0 }
 
-// LargePool is a client that only reports its connections.
+// LargePool is a client that only reports its connections, and has an empty INFO.
 type LargePool struct{ redis.UniversalClient }
 
 func (LargePool) PoolStats() *redis.PoolStats { return &redis.PoolStats{TotalConns: 100} }
+
+func (LargePool) Info(context.Context, ...string) *redis.StringCmd {
+	return redis.NewStringResult("", nil)
+}
