@@ -6,7 +6,8 @@ import (
 	_ "embed"
 )
 
-// Schema is the SQL that creates the PostgreSQL table for [GuardTx]. It is idempotent.
+// Schema is the SQL that creates the PostgreSQL table for [GuardTx]. It is idempotent. It closes a
+// new table to anon and authenticated, the roles of Supabase's public API.
 //
 //go:embed schema.sql
 var Schema string

@@ -13,6 +13,7 @@ import asyncpg
 import psycopg
 import pytest
 import sqlalchemy
+from django.db.backends.sqlite3.base import DatabaseWrapper
 from sqlalchemy.ext.asyncio import create_async_engine
 
 import golang
@@ -117,7 +118,25 @@ def test_guard_asks_the_server_if_the_driver_has_no_transaction_status(postgres_
 )
 def test_statements_equal_those_of_go(file, sql):
     original = (golang.REPOSITORY / "fence" / f"{file}.sql").read_text()
-    assert sql.split() == re.sub(r"\$\d|\?", "%s", re.sub("--.*", "", original)).split()
+    assert sql.split() == re.sub(r"\$\d|\?", "%s", re.sub("(?m)^--.*", "", original)).split()
+
+
+def test_schema_closes_a_new_table_to_a_public_api(postgres_url):
+    setup = """CREATE ROLE anon; CREATE SCHEMA hosted; SET search_path = hosted;
+        ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO anon"""
+    with psycopg.connect(postgres_url) as connection, connection.transaction(force_rollback=True):
+        connection.execute(setup)
+        connection.execute(redlatch.FENCE_SCHEMA, prepare=True)  # allows only one statement
+        row = connection.execute("SELECT has_table_privilege('anon', 'redlatch_fences', 'DELETE')")
+        assert row.fetchone() == (False,)
+
+
+def test_schema_works_in_a_django_migration_on_sqlite():
+    statements = DatabaseWrapper.ops_class(None).prepare_sql_script(redlatch.FENCE_SCHEMA)
+    with closing(sqlite3.connect(":memory:")) as connection:
+        for statement in statements:
+            connection.execute(statement)
+        assert connection.execute("SELECT count(*) FROM redlatch_fences").fetchone() == (0,)
 
 
 @pytest.fixture

@@ -5,12 +5,21 @@ A test keeps these statements equal to those in the directory fence.
 
 from ._sql import Session
 
+# One statement for both PostgreSQL and SQLite, which ignores the lines that begin with a nested
+# comment. They close a new table to the roles of Supabase's public API.
 FENCE_SCHEMA = """
+/* /* */ -- */ DO $$ DECLARE api_role name; BEGIN
+/* /* */ -- */ IF EXISTS (SELECT FROM pg_tables WHERE schemaname = current_schema()
+/* /* */ -- */     AND tablename = 'redlatch_fences') THEN RETURN; END IF;
 CREATE TABLE IF NOT EXISTS redlatch_fences (
     resource text PRIMARY KEY,
     fence    bigint NOT NULL,
     holder   text NOT NULL
 );
+/* /* */ -- */ FOR api_role IN SELECT rolname FROM pg_roles
+/* /* */ -- */     WHERE rolname IN ('anon', 'authenticated') AND rolname <> current_user
+/* /* */ -- */ LOOP EXECUTE 'REVOKE ALL ON redlatch_fences FROM ' || api_role; END LOOP;
+/* /* */ -- */ END $$;
 """
 
 GUARD = """

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/pgstore"
 )
 
@@ -33,6 +34,8 @@ type Database struct {
 	CannotDelete bool     // this role lacks DELETE on the table
 	Filtered     bool     // row-level security applies to this role, and a policy has a condition
 
+	Revocations []string // the statements that close the lock and fence tables to Supabase's public API
+
 	Encoding        string   // the database's
 	ClientEncodings []string // the distinct ones of this session and of the roles that can acquire locks
 
@@ -47,6 +50,9 @@ type Database struct {
 //go:embed postgres.sql
 var databaseSQL string
 
+//go:embed postgres_access.sql
+var accessSQL string
+
 // GatherDatabase gathers the facts. The store should have Options.NoCreate set.
 func GatherDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Store, requirements Requirements) *Database {
 	d := &Database{Facts: Facts{Requirements: requirements}}
@@ -55,6 +61,9 @@ func GatherDatabase(ctx context.Context, pool *pgxpool.Pool, store *pgstore.Stor
 	d.Reach = pool.QueryRow(limited, databaseSQL).Scan(&d.Standby, &d.Fsync, &d.Unlogged, &d.Schema, &d.OtherSchemas, &d.Standbys, &d.Synchronous,
 		&d.Limit, &d.Allowed, &d.Used, &d.OldestSeconds, &d.HiddenLag, &d.CanCreate, &d.ExplicitPath,
 		&d.CannotDelete, &d.Filtered, &d.Encoding, &d.ClientEncodings)
+	if d.Reach == nil {
+		d.Reach = pool.QueryRow(limited, accessSQL).Scan(&d.Revocations)
+	}
 	if d.Reach != nil {
 		if _, classified := store.Inspect(limited, "doctor"); classified != nil {
 			d.Reach = classified
@@ -84,6 +93,7 @@ func Postgres(d *Database) []Finding {
 		named("primary", checkPrimary(d)),
 		named(trial, checkTable(d)),
 		named("schema", checkSchema(d)),
+		named("access", checkAccess(d)),
 		named("encoding", checkEncoding(d)),
 		named("messages", checkMessages(d)),
 		named("clock", checkClock(&d.Facts)),
@@ -112,6 +122,14 @@ func checkTable(d *Database) Finding {
 			"the test lock works, but a lock that row-level security hides from this role is reported as free")
 	}
 	return checkTrial(d.Trial)
+}
+
+func checkAccess(d *Database) Finding {
+	if len(d.Revocations) > 0 {
+		return fail(lease.Printable(strings.Join(d.Revocations, " ")),
+			"the role anon or authenticated can use redlatch's tables: on Supabase, anyone with the public API key can then read or change them")
+	}
+	return ok("the tables are not open to the roles of a public API (anon, authenticated)")
 }
 
 // checkEncoding looks for clients whose names the server would convert differently.
