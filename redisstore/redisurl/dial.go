@@ -2,9 +2,11 @@ package redisurl
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -20,13 +22,41 @@ func dialer(u storeurl.URL, timeout time.Duration) func(ctx context.Context, net
 		if err != nil {
 			return nil, err
 		}
-		conn, err := redis.NewDialer(&redis.Options{DialTimeout: timeout, TLSConfig: config})(ctx, network, addr)
+		dial := redis.NewDialer(&redis.Options{DialTimeout: timeout, TLSConfig: config})
+		conn, err := dial(ctx, network, addr)
+		if name := clusterName(u, addr, err); name != "" {
+			config.ServerName = name
+			conn, err = dial(ctx, network, addr)
+		}
 		if err != nil || config == nil {
 			return conn, err
 		}
 		return &tlsAlertConn{conn}, nil
 	}
 }
+
+// clusterName returns the name to verify instead of addr, after a handshake failed with err. It
+// returns "" if the failure stands.
+//
+// Hosted clusters, such as Azure's, announce their nodes by IP address, but their certificate lists
+// only the host name in the URL. Whoever has that certificate already decides which nodes the
+// client uses, so accepting it from an announced node trusts nobody new.
+func clusterName(u storeurl.URL, addr string, err error) string {
+	mismatch, wrongName := errors.AsType[x509.HostnameError](err)
+	announced := u.Kind == storeurl.Cluster && !slices.Contains(u.Hosts, addr)
+	if !wrongName || !announced || !isIP(storeurl.ServerName(addr)) {
+		return ""
+	}
+	for _, host := range u.Hosts {
+		name := storeurl.ServerName(host)
+		if !isIP(name) && mismatch.Certificate.VerifyHostname(name) == nil {
+			return name
+		}
+	}
+	return ""
+}
+
+func isIP(host string) bool { return net.ParseIP(host) != nil }
 
 // tlsAlertConn reports a pending TLS alert in place of a write error. In TLS 1.3 the server verifies
 // the client's certificate after the client has finished its handshake. If it then sends an alert
