@@ -40,6 +40,7 @@ package redisstore
 //	fault.go, permissions.go               the kinds of errors, and the ACL rules
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"sync"
@@ -92,6 +93,10 @@ type Options struct {
 	// Poll disables pub/sub. One waiter per process and name then polls every 50 to 150 ms. Waiters
 	// also fall back to polling if pub/sub fails.
 	Poll bool
+
+	// SlotSubscriptions limits the connections that a Cluster's waiters open for notifications, one
+	// for each slot. Waiters in further slots poll. The default and the maximum are 64.
+	SlotSubscriptions int
 
 	// Scan makes [Store.Names] also list other libraries' locks: every string key that matches
 	// the prefix or template. It uses SCAN, so its cost grows with the size of the database. It
@@ -177,7 +182,7 @@ func New(client redis.UniversalClient, o Options) (*Store, error) {
 	s := &Store{
 		client: client, operations: protocol.WithScripts(client, replicas), keys: keys, opts: o, process: rand.Text(), kind: kind,
 		quit: make(chan struct{}), replicas: replicas,
-		shards: shards{subscribers: make(map[uint16]*subscriber), most: maxShards}, migrationTimeout: migrationTimeout,
+		shards: shards{subscribers: make(map[uint16]*subscriber), most: min(cmp.Or(o.SlotSubscriptions, maxShards), maxShards)}, migrationTimeout: migrationTimeout,
 	}
 	s.reserve = reserve{client: client, needed: s.hasClaims, busy: make(chan struct{}, 1)}
 	if kind.Direct {

@@ -22,7 +22,8 @@ var translated = map[string]string{
 	"sslcertreqs": "skip_verify",
 }
 
-// ignored lists parameters that affect neither the location of the locks nor security.
+// ignored lists parameters that affect neither the location of the locks nor security. Only
+// limitConns reads them.
 var ignored = strings.Fields(`
 	timeout connecttimeout commandtimeout sockettimeout socketconnecttimeout readtimeout writetimeout idletimeout visibilitytimeout
 	socketkeepalive keepalive tcpkeepalive healthcheckinterval idlecheckfrequency pinginterval
@@ -59,6 +60,7 @@ func (u *URL) translate(theirs, value string) (name, ours string, err error) {
 	case plain == "protocol" && !u.TLS && slices.Contains([]string{"https", "tls", "ssl", "rediss"}, strings.ToLower(value)):
 		return "", "", fmt.Errorf("the parameter %s is not supported: %s", theirs, refused["tls"])
 	case name != "" || slices.Contains(ignored, plain):
+		u.limitConns(plain, value)
 		return name, value, nil
 	case refused[plain] != "":
 		return "", "", fmt.Errorf("the parameter %s is not supported: %s", theirs, refused[plain])

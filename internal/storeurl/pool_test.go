@@ -15,3 +15,16 @@ func TestConnectionLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestRedisConnectionLimit(t *testing.T) {
+	for query, want := range map[string]int{
+		"": 0, "max_connections=4": 4, "pool_size=2": 2, "max_active_conns=3&pool_size=9": 3,
+		"max_connections=0": 0, "max_connections=None": 0, "max_connections": 0, "max_idle_conns=2": 0,
+	} {
+		for _, base := range []string{"redis://h?", "redis+sentinel://h/s?", "redis+cluster://h?", "redlock://a,b,c?"} {
+			if u, err := Parse(base + query); err != nil || u.MaxConns != want {
+				t.Errorf("%s%s: the limit is %d, %v; want %d", base, query, u.MaxConns, err, want)
+			}
+		}
+	}
+}

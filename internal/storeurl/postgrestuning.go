@@ -15,7 +15,7 @@ func isPostgresTuning(name string) bool {
 // limitConns lowers u.MaxConns if a tuning parameter limits the application's pool. Other values than
 // positive numbers are ignored, because some drivers use them for "no limit".
 func (u *URL) limitConns(name, value string) {
-	const names = "pool poolsize poolmax poolmaxconns maxpoolsize maximumpoolsize connectionlimit max maxconns maxopenconns maxconnections"
+	const names = "pool poolsize poolmax poolmaxconns maxpoolsize maximumpoolsize connectionlimit max maxconns maxopenconns maxactiveconns maxconnections"
 	n, err := strconv.Atoi(value)
 	if err == nil && n > 0 && (u.MaxConns == 0 || n < u.MaxConns) && slices.Contains(strings.Fields(names), name) {
 		u.MaxConns = n

@@ -258,7 +258,7 @@ func TestParametersOfOtherLibraries(t *testing.T) {
 	for in, want := range map[string]URL{
 		"rediss://h/1?ssl_cert_reqs=required&ssl_ca_certs=/ca.pem&socket_timeout=5&health_check_interval=30&protocol=3": {Scheme: "rediss", Addr: "h:6379", DB: 1, TLS: true, CA: "/ca.pem"},
 		"rediss://h?ssl_cert_reqs=CERT_NONE": {Scheme: "rediss", Addr: "h:6379", TLS: true, SkipVerify: true},
-		"redis://h?read_timeout=3s&pool_size=10&max_retries=2&client_name=app&dial_timeout=2s&decode_responses=True": {Scheme: "redis", Addr: "h:6379", DialTimeout: 2 * time.Second},
+		"redis://h?read_timeout=3s&pool_size=10&max_retries=2&client_name=app&dial_timeout=2s&decode_responses=True": {Scheme: "redis", Addr: "h:6379", MaxConns: 10, DialTimeout: 2 * time.Second},
 		"redis://h?family=6&connectTimeout=100&database=3":                                                           {Scheme: "redis", Addr: "h:6379", DB: 3},
 		"redis+sentinel://a?master_name=m":                                                                           {Kind: Sentinel, Scheme: "redis+sentinel", Addr: "a:26379", Hosts: []string{"a:26379"}, Service: "m"},
 	} {

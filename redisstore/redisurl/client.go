@@ -61,6 +61,8 @@ func newClusterClient(hooks opener.Options, u storeurl.URL) *client {
 		CredentialsProviderContext: o.CredentialsProviderContext,
 		DialTimeout:                o.DialTimeout,
 		ReadTimeout:                lease.SwitchTimeout,
+		PoolSize:                   o.PoolSize,
+		PipelinePoolSize:           o.PipelinePoolSize,
 		PoolTimeout:                lease.CallTimeout,
 		TLSConfig:                  config,
 		Dialer:                     o.Dialer,
@@ -87,6 +89,8 @@ func newFailoverClient(hooks opener.Options, u storeurl.URL) *client {
 		CredentialsProviderContext: o.CredentialsProviderContext,
 		DB:                         u.DB,
 		ReadTimeout:                o.ReadTimeout,
+		PoolSize:                   o.PoolSize,
+		PipelinePoolSize:           o.PipelinePoolSize,
 		PoolTimeout:                lease.CallTimeout,
 		Dialer:                     o.Dialer,
 		MaxRetries:                 o.MaxRetries,
@@ -109,11 +113,14 @@ func newFailoverClient(hooks opener.Options, u storeurl.URL) *client {
 // commonOptions returns the options that all topologies share.
 func commonOptions(hooks opener.Options, u storeurl.URL, defaultDialTimeout time.Duration) *redis.Options {
 	timeout := cmp.Or(u.DialTimeout, defaultDialTimeout)
+	budget := budgetFor(u)
 	return &redis.Options{
 		Username:                   u.User,
 		CredentialsProviderContext: newLogin(hooks, u.User, u.Password),
 		DialTimeout:                timeout,
 		Dialer:                     dialer(u, timeout),
+		PoolSize:                   budget.pool,
+		PipelinePoolSize:           budget.pipelinePool,
 		MaxRetries:                 -1,
 		DialerRetries:              1,
 		ConnMaxIdleTime:            opener.MaxIdleTime,

@@ -8,7 +8,8 @@
 //	redlock://host1,host2,host3
 //
 // For TLS, write rediss or redlocks. The underlying store is a *redisstore.Store, a
-// *redisstore.Plain with plain=true, or a *quorum.Store for Redlock.
+// *redisstore.Plain with plain=true, or a *quorum.Store for Redlock. A parameter such as
+// max_connections or pool_size limits the connections to each server.
 package redisurl
 
 import (
@@ -27,9 +28,11 @@ func init() {
 
 func open(_ context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, error) {
 	c := newClient(o, u)
+	budget := budgetFor(u)
 	options := redisstore.Options{
 		Prefix: u.Prefix, NoPrefix: u.HasPrefix && u.Prefix == "", KeyTemplate: u.KeyTemplate,
 		Replicas: u.Replicas, KnownReplicas: c.known,
+		Poll: budget.poll, SlotSubscriptions: budget.slotSubscriptions,
 	}
 	o.Configure(&options)
 	conn := &opener.Conn{Client: c.UniversalClient, Sentinels: c.sentinels, CloseClient: c.close}

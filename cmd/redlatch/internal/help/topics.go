@@ -59,6 +59,7 @@ For Redis:
 
   db=N                 use database N
   dial_timeout=DUR     limit one connection attempt to DUR
+  max_connections=N    open at most N connections to each server
   replicas=all         wait until all replicas have a lock, so that a failover cannot
                        lose it; add ttl=60s; without Sentinel, give their number
   master=NAME          Sentinel: the SERVICE, if it is not in the path
