@@ -106,13 +106,15 @@ func (s *Store) unsupported(err error) error {
 	var remedy string
 	switch code := protocol.ServerCode(err); {
 	case code == "MOVED" && protocol.ClusterOf(s.client) == nil:
-		remedy = "this server is part of a Redis Cluster, so use a redis.ClusterClient (in a URL: redis+cluster://)"
+		remedy = "this server is part of a Redis Cluster, so use a redis.ClusterClient (in a URL: redis+cluster://, or rediss+cluster:// with TLS)"
 	case strings.Contains(code, "Lua scripting support disabled"): // Garnet
 		remedy = "start the server with --lua and --lua-transaction-mode, or use redisstore.NewPlain (in a URL: ?plain=true)"
 	case strings.HasPrefix(code, "ERR bad lua script for redis cluster"): // Tair
 		remedy = "set script_check_enable to 0, or connect without the proxy"
 	case strings.Contains(code, "not allowed after non deterministic commands"): // Codis
 		remedy = "scripts require Redis 5 or later, with lua-replicate-commands enabled"
+	case strings.Contains(code, "command is not allowed from"): // ElastiCache Serverless
+		remedy = "use redisstore.NewPlain (in a URL: ?plain=true), which needs no scripts"
 	default:
 		return nil
 	}

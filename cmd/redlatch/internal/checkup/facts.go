@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,6 +23,7 @@ import (
 type Requirements struct {
 	TTL   time.Duration // the lease duration
 	Plain bool          // scripts are not used
+	TLS   bool          // the URL selects TLS
 	Watch time.Duration // how long to sample the clock
 
 	Replicas int  // how many must acknowledge a lock, or redisstore.AllReplicas
@@ -34,6 +36,14 @@ type Requirements struct {
 }
 
 func (t Requirements) quorum() bool { return t.LongestTTL > 0 }
+
+// scheme returns a URL scheme to recommend, such as "redis+cluster://", in its TLS form if TLS is in use.
+func (t Requirements) scheme(base, suffix string) string {
+	if t.TLS {
+		base += "s"
+	}
+	return base + suffix + "://"
+}
 
 // Server is a Redis server to check.
 type Server struct {
@@ -121,9 +131,10 @@ func Gather(ctx context.Context, s Server) *Facts {
 		f.Reach = f.InfoErr
 		return f
 	}
-	f.config(ctx, s.Client)
-	f.methods(ctx, s.Client)
+	configErr := f.config(ctx, s.Client)
+	f.methods(ctx, s.Client, s.Rights)
 	f.Grants = gatherGrants(ctx, s.Client, s.Rights)
+	f.Grants.Managed = f.Grants.Managed || disabled(configErr)
 	if !s.Requirements.Cluster { // one master serves only some names; see Lock and Shards
 		f.PubSub = tryPubSub(ctx, s.Client, s.Rights)
 		f.Trial = try(ctx, s.Store)
@@ -152,8 +163,11 @@ func (f *Facts) reach(ctx context.Context, s Server) {
 
 // refused reports whether the server rejected a command as denied or unknown.
 func refused(err error) bool {
-	return redis.HasErrorPrefix(err, "NOPERM") || redis.HasErrorPrefix(err, "unknown command")
+	return redis.HasErrorPrefix(err, "NOPERM") || disabled(err)
 }
+
+// disabled reports whether no user can run the command.
+func disabled(err error) bool { return redis.HasErrorPrefix(err, "unknown command") }
 
 // noResponse reports whether a command failed without a response from the server.
 func noResponse(err error) bool {
@@ -176,20 +190,21 @@ var settings = []string{
 	"appendfsync", "save", "stop-writes-on-bgsave-error", "min-replicas-to-write", "maxclients", "maxmemory", "maxmemory-policy",
 }
 
-func (f *Facts) config(ctx context.Context, c *redis.Client) {
+func (f *Facts) config(ctx context.Context, c *redis.Client) error {
 	f.Config = make(fields)
 	for _, name := range settings {
 		got, err := c.ConfigGet(ctx, name).Result()
 		if err != nil {
-			return // the others would fail too
+			return err // the others would fail too
 		}
 		maps.Copy(f.Config, got)
 	}
+	return nil
 }
 
 // methods checks whether scripts and transactions work.
-func (f *Facts) methods(ctx context.Context, c *redis.Client) {
-	f.Scripts = c.Eval(ctx, "return 1", nil).Err()
+func (f *Facts) methods(ctx context.Context, c *redis.Client, rights []redisstore.Right) {
+	f.Scripts = eval(ctx, c, rights, "return 1").Err()
 	if product, _ := kind(f.Info); product == garnet && f.Scripts == nil {
 		f.ScriptsOverlap = scriptsOverlap(ctx, c)
 	}
@@ -201,6 +216,20 @@ func (f *Facts) methods(ctx context.Context, c *redis.Client) {
 			f.Transactions = exec.Err()
 		}
 	})
+}
+
+// eval runs a script that uses no key. Some hosted services reject a call without keys, so eval then
+// passes one that the user may access. That is not the first choice, because another master of a
+// cluster may own the key.
+func eval(ctx context.Context, c *redis.Client, rights []redisstore.Right, script string, args ...any) *redis.Cmd {
+	result := c.Eval(ctx, script, nil, args...)
+	_, rejected := errors.AsType[redis.Error](result.Err())
+	get := slices.IndexFunc(rights, func(r redisstore.Right) bool { return r.Rule == "+get" })
+	if !rejected || get < 0 {
+		return result
+	}
+	key := rights[get].Call[1]
+	return c.Eval(ctx, script, []string{key}, args...)
 }
 
 // withConnection calls use with a temporary connection. Closing it discards any open transaction.

@@ -21,6 +21,7 @@ type grants struct {
 	Missing []redisstore.Right
 	Absent  []redisstore.Right // commands that the server does not support
 	Err     error              // why the permissions could not be determined
+	Managed bool               // ACL or CONFIG is disabled, as on hosted services
 	wanted  []redisstore.Right
 }
 
@@ -32,7 +33,7 @@ const allDatabases = "alldbs"
 // one-character rule matches by prefix. allDatabases is included whenever it is missing, because no
 // other permission works without it.
 func (g grants) fix(rules ...string) string {
-	words := []string{"ACL", "SETUSER", g.User}
+	var words []string
 	for _, r := range g.wanted {
 		if slices.ContainsFunc(rules, func(rule string) bool {
 			return r.Rule == rule || len(rule) == 1 && strings.HasPrefix(r.Rule, rule)
@@ -40,7 +41,10 @@ func (g grants) fix(rules ...string) string {
 			words = append(words, r.Rule)
 		}
 	}
-	return strings.Join(words, " ") + ", and ACL SAVE or CONFIG REWRITE"
+	if g.Managed {
+		return "in the provider's console or in redis.conf, grant user " + g.User + " " + strings.Join(words, " ")
+	}
+	return strings.Join(append([]string{"ACL", "SETUSER", g.User}, words...), " ") + ", and ACL SAVE or CONFIG REWRITE"
 }
 
 // A verdict says whether a command is allowed, or why not.
@@ -68,8 +72,14 @@ func gatherGrants(ctx context.Context, c *redis.Client, rights []redisstore.Righ
 			asked, calls = append(asked, r), append(calls, r.Call)
 		}
 	}
-	for _, ask := range []permissionProbe{dryRun, probeByScript, probeByTransaction} {
+	byScript := func(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, error) {
+		return probeByScript(ctx, c, rights, calls)
+	}
+	for i, ask := range []permissionProbe{dryRun, byScript, probeByTransaction} {
 		verdicts, err := ask(ctx, c, calls)
+		if i == 0 {
+			g.Managed = disabled(err)
+		}
 		if err != nil {
 			if v, _ := parseDenial(err.Error()); v == databaseDenied { // applies to all commands
 				verdicts, err = []verdict{v}, nil
@@ -161,13 +171,13 @@ func dryRun(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, 
 var allowedText string
 
 // probeByScript uses redis.acl_check_cmd, which any user's script can call since Redis 7.
-func probeByScript(ctx context.Context, c *redis.Client, calls [][]string) ([]verdict, error) {
+func probeByScript(ctx context.Context, c *redis.Client, rights []redisstore.Right, calls [][]string) ([]verdict, error) {
 	var args []any
 	for _, call := range calls {
 		args = append(args, len(call))
 		args = append(args, words(call[0], call[1:]...)...)
 	}
-	answers, err := c.Eval(ctx, allowedText, nil, args...).StringSlice()
+	answers, err := eval(ctx, c, rights, allowedText, args...).StringSlice()
 	if err != nil {
 		return nil, err
 	}
@@ -236,7 +246,11 @@ func words(first string, more ...string) []any {
 func checkGrants(f *Facts) Finding {
 	g := f.Grants
 	if g.Err != nil {
-		return unknown("ACL SETUSER "+g.User+" +acl|dryrun", "cannot determine the permissions of user %s: %v", g.User, g.Err)
+		fix := "ACL SETUSER " + g.User + " +acl|dryrun"
+		if g.Managed {
+			fix = "compare them in the provider's console with the output of redlatch doctor --acl"
+		}
+		return unknown(fix, "cannot determine the permissions of user %s: %v", g.User, g.Err)
 	}
 	required := func(r redisstore.Right) bool { return r.Without == "" }
 	switch {

@@ -93,12 +93,15 @@ func (f *Facts) set(settings ...string) string {
 	return strings.Join(append(commands, "CONFIG REWRITE"), "; ")
 }
 
-// persistStep returns the instruction for persisting a value that the operator must choose.
-func (f *Facts) persistStep() string {
-	if f.fileless() {
-		return "add it to redis.conf"
+// raise returns the instruction for raising a limit to a value that the operator must choose.
+func (f *Facts) raise(setting string) string {
+	switch {
+	case f.configUnavailable():
+		return "raise " + setting + " in the provider's console or in redis.conf"
+	case f.fileless():
+		return "raise the limit with CONFIG SET " + setting + " and add it to redis.conf"
 	}
-	return "CONFIG REWRITE"
+	return "raise the limit with CONFIG SET " + setting + " and CONFIG REWRITE"
 }
 
 // fileless reports whether the server was started without a redis.conf, so CONFIG REWRITE fails.
@@ -111,11 +114,11 @@ func checkMode(f *Facts) Finding {
 	mode, known := f.Info.first("redis_mode", "server_mode")
 	switch {
 	case mode == "sentinel":
-		return fail("use redis+sentinel://HOSTS/SERVICE", "this is a Sentinel, which does not store locks")
+		return fail("use "+f.Requirements.scheme("redis", "+sentinel")+"HOSTS/SERVICE", "this is a Sentinel, which does not store locks")
 	case f.Requirements.Cluster:
 		return ok("one master of a cluster")
 	case f.Info["cluster_enabled"] == "1", mode == "cluster":
-		return fail("use redis+cluster://", "this is one node of a Redis Cluster: names in other nodes' slots cannot be locked here")
+		return fail("use "+f.Requirements.scheme("redis", "+cluster"), "this is one node of a Redis Cluster: names in other nodes' slots cannot be locked here")
 	case !known:
 		return f.missingInfo("whether it is part of a cluster")
 	}
@@ -150,6 +153,8 @@ func checkScripts(f *Facts) Finding {
 		return checkGarnetScripts(f)
 	case f.Scripts == nil:
 		return ok("scripts work")
+	case redis.HasErrorPrefix(f.Scripts, "MOVED"):
+		return unknown("", "the server runs scripts only with a key, and another master owns the test key")
 	case f.Transactions == nil:
 		return fail(grant+", or add ?plain=true to the URL", "the server rejects scripts: %v; it accepts transactions, so plain mode would work", f.Scripts)
 	}
@@ -188,10 +193,7 @@ func (f *Facts) limit() (bytes int64, known bool) {
 func checkMemory(f *Facts) Finding {
 	limit, limited := f.limit()
 	used, counted := f.Info.number("used_memory")
-	fix := "raise the limit with CONFIG SET maxmemory and " + f.persistStep() + "; or move other data to another server"
-	if f.configUnavailable() {
-		fix = "raise maxmemory in the provider's console or in redis.conf, or move other data to another server"
-	}
+	fix := f.raise("maxmemory") + "; or move other data to another server"
 	switch {
 	case !limited || !counted:
 		return f.missingInfo("how much of its memory is in use")
@@ -333,7 +335,7 @@ func checkSentinel(f *Facts) Finding {
 	case f.Sentinels == 0:
 		return ok("no Sentinel monitors this server")
 	}
-	return warn("use redis+sentinel://HOSTS/SERVICE",
+	return warn("use "+f.Requirements.scheme("redis", "+sentinel")+"HOSTS/SERVICE",
 		"Sentinels monitor this server (%d): a failover changes the master's address and may lose locks", f.Sentinels)
 }
 
@@ -350,7 +352,7 @@ func checkClients(f *Facts) Finding {
 		return f.missingInfo("how many more connections it accepts")
 	}
 	if used*100 >= most*warnPercent {
-		return warn("raise the limit with CONFIG SET maxclients and "+f.persistStep()+"; or close idle connections (CLIENT LIST)", "%d of %d connections are in use", used, most)
+		return warn(f.raise("maxclients")+"; or close idle connections", "%d of %d connections are in use", used, most)
 	}
 	return ok("%d of %d connections are in use", used, most)
 }

@@ -106,7 +106,7 @@ func checkFailOver(takes time.Duration, t Requirements) Finding {
 // checkWaits warns if a failover can lose a lock because locks do not wait for replicas.
 func checkWaits(what string, t Requirements) Finding {
 	if t.Replicas == 0 {
-		return warn("use ?replicas=all&ttl=60s (on a cluster, the number per master), use redlock://, or check fences at the protected resource",
+		return warn("use ?replicas=all&ttl=60s (on a cluster, the number per master), use "+t.scheme("redlock", "")+", or check fences at the protected resource",
 			"%s, but locks wait for none: after a failover, a lock can have two holders", what)
 	}
 	return ok("%s, and locks wait for them", what)

@@ -115,9 +115,14 @@ func OneLine(text string) string {
 // ExplainDriver is like Explain for an error that came directly from a store, not from a Locker.
 func ExplainDriver(err error) *exit.Error {
 	kind := redlatch.ErrUnavailable
-	var fault *driver.Fault
-	if errors.As(err, &fault) && fault.Kind == driver.Denied {
+	fault, classified := errors.AsType[*driver.Fault](err)
+	if classified && fault.Kind == driver.Denied {
 		kind = redlatch.ErrDenied
 	}
-	return Explain(opener.WithKind(err, kind))
+	f := Explain(opener.WithKind(err, kind))
+	serverResponded := classified && fault.Kind != driver.Unavailable
+	if serverResponded && f.Hint == hintUnreachable {
+		f.Hint = ""
+	}
+	return f
 }

@@ -36,9 +36,10 @@ const (
 )
 
 const (
-	HintLoneUser   = "a single word before the '@' in the store's URL is a user name; if it is the password, write redis://:PASSWORD@HOST"
+	HintLoneUser   = "a single word before the '@' in the store's URL is a user name; if it is the password, write redis://:PASSWORD@HOST, or rediss://:PASSWORD@HOST with TLS"
 	hintClientCert = "the server rejected the TLS connection; it may require a client certificate signed by its CA (?tls_cert=FILE&tls_key=FILE)"
 	hintOldMySQL   = "the TLS of servers before MySQL 8.0 is not supported: upgrade, or add ssl-mode=DISABLED to the store's URL on a trusted network"
+	hintSkipVerify = "if the provider offers only a self-signed certificate, ?skip_verify=true keeps the encryption but accepts any server"
 	hintNoDatabase = "create that database, or correct the name after the last / in the store's URL"
 )
 
@@ -54,22 +55,23 @@ var hintRules = []hintRule{
 	{HasType[*quorum.WarmupError], "wait until then; a server with appendonly yes and appendfsync always can vote immediately after a restart, but not after its first start"},
 
 	// TLS.
+	{certificateWithoutNames, "the server's certificate lists no host name; " + hintSkipVerify},
 	{HasType[x509.HostnameError], "use a host name that is listed in the server's certificate"},
 	{certificateExpired, "renew the server's certificate, or correct this host's clock"},
-	{untrustedCertificate, "if this is the right server, specify the CA that signed its certificate with ?tls_ca=FILE"},
-	{HasType[tls.RecordHeaderError], "this port does not use TLS: use the server's TLS port, or a scheme without TLS (redis://, etcd://, zk://)"},
+	{untrustedCertificate, "if this is the right server, specify the CA that signed its certificate with ?tls_ca=FILE; " + hintSkipVerify},
+	{HasType[tls.RecordHeaderError], "this port does not use TLS: use the server's TLS port or, on a trusted network, a scheme without TLS (redis://, etcd://, zk://)"},
 	{opener.IsTLSAlert, hintClientCert},
 
 	// Redis.
 	{noSuchRedisDB, "the store's URL selects a database that this server does not have"},
-	{externalText("unknown command 'sentinel'"), "these hosts are not Sentinels, which usually listen on port 26379; use redis:// for a single server"},
+	{externalText("unknown command 'sentinel'"), "these hosts are not Sentinels, which usually listen on port 26379; for a single server, use redis://, or rediss:// with TLS"},
 	{externalText("OOM "), "the server is out of memory: free some or raise maxmemory; held locks can still be renewed and released"},
 	{externalText("READONLY "), "this server is a replica: use the master's address"},
 	{externalText("MISCONF "), "the server rejects writes because it cannot write to its disk: see its log"},
 	{externalText("BUSY "), "a script is blocking the server: stop it with SCRIPT KILL"},
 	{externalText("LOADING "), "the server is loading its data: try again when it has finished"},
-	{externalText("MOVED "), "this server is part of a Redis Cluster: use redis+cluster://"},
-	{externalText("cluster support disabled"), "this server is not part of a Redis Cluster: use redis://"},
+	{externalText("MOVED "), "this server is part of a Redis Cluster: use redis+cluster://, or rediss+cluster:// with TLS"},
+	{externalText("cluster support disabled"), "this server is not part of a Redis Cluster: use redis://, or rediss:// with TLS"},
 	{externalText("TRYAGAIN "), "the cluster is migrating this lock's slot: try again when the migration has finished"},
 	{externalText("CLUSTERDOWN "), "no server owns this lock's slot: see CLUSTER INFO and CLUSTER NODES"},
 	{externalText("NOREPLICAS "), "fewer replicas are connected than min-replicas-to-write requires"},
@@ -87,13 +89,13 @@ var hintRules = []hintRule{
 	{externalText("no such database"), hintNoDatabase},
 	{externalText("does not exist (SQLSTATE 08P01)"), hintNoDatabase},
 	{externalText("unsupported startup parameter"), "pgbouncer rejects that parameter: remove it from the store's URL; to select a schema, use ALTER ROLE … SET search_path"},
-	{tlsRequiredButRefused, "the URL requires TLS, but the server does not support it: enable ssl on the server, or use sslmode=disable"},
+	{tlsRequiredButRefused, "the URL requires TLS, but the server does not support it: enable ssl on the server, or use sslmode=disable on a trusted network"},
 
 	// MySQL.
 	{mysqlError(1040, 1203, 1226), ""},
 	{mysqlError(1049), hintNoDatabase},
 	{mysqlError(3159), "the server requires TLS: remove the parameter that disables it from the store's URL"},
-	{wraps(mysql.ErrNoTLS), "the URL requires TLS, but the server does not support it: enable TLS on the server, or use ssl-mode=PREFERRED"},
+	{wraps(mysql.ErrNoTLS), "the URL requires TLS, but the server does not support it: enable TLS on the server, or use ssl-mode=PREFERRED on a trusted network"},
 
 	// etcd.
 	{wraps(rpctypes.ErrNoSpace), ""},
@@ -157,6 +159,11 @@ func noReplica(err error) bool {
 func certificateExpired(err error) bool {
 	e, ok := errors.AsType[x509.CertificateInvalidError](err)
 	return ok && e.Reason == x509.Expired
+}
+
+func certificateWithoutNames(err error) bool {
+	e, ok := errors.AsType[x509.HostnameError](err)
+	return ok && len(e.Certificate.DNSNames) == 0 && len(e.Certificate.IPAddresses) == 0
 }
 
 func untrustedCertificate(err error) bool {
@@ -251,7 +258,7 @@ func unreachableHint(u storeurl.URL, err error) string {
 		}
 		return "the connection was closed: the server is shutting down, requires TLS (rediss://), or is behind an unsupported proxy such as twemproxy"
 	case u.IsRedis() && u.TLS && (IsTimeout(err) || errors.Is(err, context.DeadlineExceeded)):
-		return hintUnreachable + "; a port without TLS also times out (use redis:// for it)"
+		return hintUnreachable + "; a port without TLS also times out, so check that this is the TLS port"
 	}
 	return hintUnreachable
 }

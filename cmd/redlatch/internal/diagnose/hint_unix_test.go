@@ -51,7 +51,8 @@ func TestEveryHintRule(t *testing.T) {
 		err  error
 		want string
 	}{
-		{reworded{&tls.CertificateVerificationError{Err: x509.HostnameError{}}}, "host name that is listed"},
+		{reworded{&tls.CertificateVerificationError{Err: x509.HostnameError{Certificate: &x509.Certificate{DNSNames: []string{"h"}}}}}, "host name that is listed"},
+		{reworded{&tls.CertificateVerificationError{Err: x509.HostnameError{Certificate: new(x509.Certificate)}}}, "skip_verify=true"},
 		{reworded{x509.CertificateInvalidError{Reason: x509.Expired}}, "renew"},
 		{reworded{x509.UnknownAuthorityError{}}, "tls_ca"},
 		{reworded{&quorum.WarmupError{}}, "wait until then"},
@@ -76,8 +77,8 @@ func TestEveryHintRule(t *testing.T) {
 		{errors.New("MISCONF Errors writing"), "disk"},
 		{errors.New("BUSY Redis is busy"), "SCRIPT KILL"},
 		{errors.New("LOADING Redis is loading"), "loading its data"},
-		{errors.New("MOVED 1 h:1"), "redis+cluster://"},
-		{errors.New("ERR This instance has cluster support disabled"), "use redis://"},
+		{errors.New("MOVED 1 h:1"), "redis+cluster://, or rediss+cluster://"},
+		{errors.New("ERR This instance has cluster support disabled"), "use redis://, or rediss://"},
 		{errors.New("TRYAGAIN Multiple keys"), "migrating"},
 		{errors.New("CLUSTERDOWN Hash slot not served"), "CLUSTER NODES"},
 		{errors.New("NOREPLICAS Not enough"), "min-replicas-to-write"},

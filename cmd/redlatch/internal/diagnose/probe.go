@@ -85,5 +85,5 @@ func probeConn(u storeurl.URL, host string, conn net.Conn) string {
 	if hint := hintFor(err, ""); hint != "" {
 		return fmt.Sprintf("%s: %s: %s", host, lease.Printable(err.Error()), hint)
 	}
-	return fmt.Sprintf("%s accepts connections: %s; if it does not use TLS, use %s://", host, causes, strings.TrimSuffix(u.Scheme, "s"))
+	return fmt.Sprintf("%s accepts connections: %s; if it does not use TLS, use %s:// on a trusted network", host, causes, strings.TrimSuffix(u.Scheme, "s"))
 }

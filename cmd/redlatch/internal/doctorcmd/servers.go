@@ -19,6 +19,7 @@ import (
 // findServers returns findings about the topology, the Redis servers to check individually, and a
 // function that closes their clients.
 func findServers(a *app.App, u storeurl.URL, required checkup.Requirements) (found []checkup.Finding, all []checkup.Server, done func(), err error) {
+	required.TLS = u.TLS
 	switch u.Kind {
 	case storeurl.Redlock:
 		return redlockServers(a, u, required)
@@ -53,6 +54,7 @@ func redlockServers(a *app.App, u storeurl.URL, required checkup.Requirements) (
 			return nil, nil, nil, err
 		}
 		closes = append(closes, c.Shutdown)
+		required.TLS = one.TLS
 		all = append(all, server(one.Addr, c, required))
 	}
 	return nil, all, done, nil
