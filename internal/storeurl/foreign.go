@@ -26,7 +26,7 @@ var translated = map[string]string{
 // limitConns reads them.
 var ignored = strings.Fields(`
 	timeout connecttimeout commandtimeout sockettimeout socketconnecttimeout readtimeout writetimeout idletimeout visibilitytimeout
-	socketkeepalive keepalive tcpkeepalive healthcheckinterval idlecheckfrequency pinginterval
+	socketreadsize socketkeepalive keepalive tcpkeepalive healthcheckinterval idlecheckfrequency pinginterval
 	retryontimeout retryonerror retryinterval maxretries maxretriesperrequest minretrybackoff maxretrybackoff maxredirects
 	maxconnections poolsize pooltimeout poolfifo minidleconns maxidleconns maxactiveconns connmaxidletime connmaxlifetime maxconnage
 	protocol family encoding encodingerrors decoderesponses clientname libname libversion libraryname libraryversion
@@ -66,6 +66,26 @@ func (u *URL) translate(theirs, value string) (name, ours string, err error) {
 		return "", "", fmt.Errorf("the parameter %s is not supported: %s", theirs, refused[plain])
 	}
 	return "", "", u.unknown(theirs)
+}
+
+// checkHostnameSetting accepts redis-py's ssl_check_hostname if it agrees with the other parameters.
+// A Redis connection verifies either both the certificate and the host name, or neither.
+func (u *URL) checkHostnameSetting(value string) error {
+	var wanted bool
+	switch strings.ToLower(value) {
+	case "1", "t", "true", "y", "yes":
+		wanted = true
+	case "0", "f", "false", "n", "no":
+	default:
+		return errors.New("must be true or false")
+	}
+	if err := u.needTLS(); err != nil {
+		return err
+	}
+	if verified := !u.SkipVerify; wanted != verified {
+		return errors.New(refused["sslcheckhostname"])
+	}
+	return nil
 }
 
 // skipVerify converts a value of ssl_cert_reqs, such as CERT_NONE or none, to one of skip_verify.

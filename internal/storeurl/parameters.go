@@ -54,8 +54,13 @@ var parameters = map[string]setter{
 // the location of the locks.
 func (u *URL) parameters(query string) error {
 	seen := make(map[string]bool)
+	var hostnameSettings []string // checked last, because they depend on the other parameters
 	for _, pair := range strings.FieldsFunc(query, func(r rune) bool { return r == '&' }) {
 		given, value, ok := strings.Cut(pair, "=") // errors use the name as given
+		if u.IsRedis() && normalize(given) == "sslcheckhostname" {
+			hostnameSettings = append(hostnameSettings, value)
+			continue
+		}
 		name := given
 		if parameters[name] == nil {
 			var err error
@@ -85,6 +90,11 @@ func (u *URL) parameters(query string) error {
 		}
 		if err := parameters[name](u, value); err != nil {
 			return fmt.Errorf("the parameter %s: %w", given, err)
+		}
+	}
+	for _, value := range hostnameSettings {
+		if err := u.checkHostnameSetting(value); err != nil {
+			return fmt.Errorf("the parameter ssl_check_hostname: %w", err)
 		}
 	}
 	if (u.Cert == "") != (u.Key == "") {

@@ -272,7 +272,8 @@ func (u *URL) redis(rest string) error {
 		}
 		path = db
 	}
-	if err := u.database(strings.TrimPrefix(path, "/")); err != nil {
+	// redis-py ignores extra slashes, and Celery's URLs often end with two.
+	if err := u.database(strings.Trim(path, "/")); err != nil {
 		return err
 	}
 	inPath := u.Service
