@@ -244,7 +244,8 @@ func TestWaitOnReservedConnectionEndsBeforeReadTimeout(t *testing.T) {
 // while the pool serves its queue.
 func TestReleaseUsesAPoolThatIsOnlyBusy(t *testing.T) {
 	t.Parallel()
-	s := withoutIndex(storeWith(t, &redis.Options{Addr: serve(t).Addr(), PoolSize: 2, PipelinePoolSize: -1}, Options{}))
+	server := start(t, servertest.RedisConfig{}) // BLPOP needs a running clock
+	s := withoutIndex(storeWith(t, &redis.Options{Addr: server.Addr(), PoolSize: 2, PipelinePoolSize: -1}, Options{}))
 	ref := acquire(t, s, "n")
 	s.reserve.busy <- struct{}{} // an earlier release is using the reserved connection
 	defer s.reserve.unlock()
@@ -256,7 +257,7 @@ func TestReleaseUsesAPoolThatIsOnlyBusy(t *testing.T) {
 	for range 16 {
 		load.Go(func() {
 			for ctx.Err() == nil {
-				s.reserve.single.Do(ctx, "blpop", "nothing", 0.001)
+				s.reserve.single.Do(ctx, "blpop", "nothing", 0.01)
 			}
 		})
 	}
