@@ -13,10 +13,10 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if err := s.checkOpen(ctx); err != nil {
 		return lease.Queue{}, err
 	}
-	if err := s.calls.Acquire(ctx); err != nil {
+	if err := s.calls.acquire(ctx, false); err != nil {
 		return lease.Queue{}, fault(ctx, err)
 	}
-	defer s.calls.Release()
+	defer s.calls.release(false)
 	rec, err := s.backend.Load(ctx, name)
 	if err != nil {
 		return lease.Queue{}, fault(ctx, err)

@@ -268,3 +268,26 @@ func TestRenewalPrecedesABacklog(t *testing.T) {
 		work.Wait()
 	})
 }
+
+// A Locker retries an acquire for as long as the store is busy, but a release for only one call's time.
+func TestReleasePrecedesABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, err := New(newMemory(100*time.Millisecond), Options{MaxCalls: 1})
+		must(t, err)
+		defer s.Close()
+		holder := claim(long)
+		join(t, s, holder, lease.Held)
+		var work sync.WaitGroup
+		for range 100 {
+			work.Go(func() { _, _ = s.Join(t.Context(), lease.NewID(), claim(long)) })
+			work.Go(func() { _, _ = s.Inspect(t.Context(), name) })
+		}
+		synctest.Wait()
+		start := time.Now()
+		leave(t, s, holder, lease.Held)
+		if took := time.Since(start); took > 500*time.Millisecond {
+			t.Errorf("the release took %v", took)
+		}
+		work.Wait()
+	})
+}
