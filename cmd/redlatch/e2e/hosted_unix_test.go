@@ -13,7 +13,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/redlatch/redlatch/fence"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
@@ -25,7 +24,8 @@ func TestSupabaseTablesAreNotPublic(t *testing.T) {
 	database().Query("CREATE ROLE anon; CREATE ROLE authenticated; CREATE ROLE service_role BYPASSRLS")
 	execSQL(t, conn, "ALTER DEFAULT PRIVILEGES IN SCHEMA public GRANT ALL ON TABLES TO anon, authenticated, service_role")
 	start(t, url, "run", "x", "--", "true").want(0)
-	execSQL(t, conn, fence.Schema)
+	fenceSchema := contentsOf(t, "../../../fence/schema.sql")
+	execSQL(t, conn, fenceSchema)
 	wantAccess := func(result string) checkResult {
 		t.Helper()
 		got := examine(t, url)["access"]
@@ -45,7 +45,7 @@ func TestSupabaseTablesAreNotPublic(t *testing.T) {
 
 	execSQL(t, conn, "GRANT ALL ON redlatch_fences TO anon; ALTER TABLE redlatch_fences ENABLE ROW LEVEL SECURITY")
 	wantAccess("ok")
-	execSQL(t, conn, "CREATE POLICY everyone ON redlatch_fences USING (true);"+fence.Schema) // the schema leaves an existing table alone
+	execSQL(t, conn, "CREATE POLICY everyone ON redlatch_fences USING (true);"+fenceSchema) // the schema leaves an existing table alone
 	wantAccess("fail")
 }
 
