@@ -9,8 +9,10 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/elect"
 	"github.com/redlatch/redlatch/flight"
+	"github.com/redlatch/redlatch/jobs"
 	"github.com/redlatch/redlatch/once"
 	"github.com/redlatch/redlatch/redisstore"
+	"github.com/redlatch/redlatch/schedule"
 )
 
 // The examples in docs/recipes.md and their stubs.
@@ -19,16 +21,18 @@ var (
 
 	writeReport, computeTop func(context.Context) (string, error)
 	render                  func(context.Context) ([]byte, error)
-	schedule                func(ctx context.Context, fence uint64) error
+	dispatch                func(ctx context.Context, fence uint64) error
 )
 
 func nightly(ctx context.Context, locks *redlatch.Locker) (string, error) {
-	rows, err := once.Do(ctx, locks, "nightly/report", once.Per(once.Day, time.UTC), once.Options{Wait: true},
+	window := once.Scheduled(schedule.MustParse("0 2 * * *", "Europe/Berlin"))
+	job := jobs.Job{Locker: locks, Name: "nightly/report"}
+	rows, err := job.Once(ctx, window, once.Options{Wait: true},
 		func(ctx context.Context, held *redlatch.Held) (string, error) {
 			return writeReport(ctx) // the returned text is kept for later callers
 		})
 	if errors.Is(err, once.ErrDone) {
-		log.Print(err) // "nightly/report@2026-11-30" was done by web-2 at 2026-11-30T02:00:41Z (took 38s); the record expires in …
+		log.Print(err) // "nightly/report@2026-11-30T02:00+01:00" was done by web-2 at 2026-11-30T01:00:41Z (took 38s); the record expires in …
 		return rows, nil
 	}
 	return rows, err
@@ -44,7 +48,7 @@ func deliver(ctx context.Context, locks *redlatch.Locker, id string) error {
 
 func lead(ctx context.Context, locks *redlatch.Locker) error {
 	err := elect.Run(ctx, locks, "scheduler", elect.Options{}, func(ctx context.Context, held *redlatch.Held) error {
-		return schedule(ctx, held.Fence()) // until ctx ends
+		return dispatch(ctx, held.Fence()) // until ctx ends
 	})
 	return err
 }

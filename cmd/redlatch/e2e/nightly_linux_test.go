@@ -36,33 +36,19 @@ func TestNightlyRecipeWithStepAndBackgroundWork(t *testing.T) {
 	passwordRole(t, "app", "pass-Word9", "shop")
 	url = strings.NewReplacer("PASSWORD", "pass-Word9", "db-1", database().Addr()).Replace(url)
 
-	// cron runs the line, with flags added, for a script that has a step and then starts upload.
-	cron := func(t *testing.T, flags, upload string) (mail, dir string) {
-		dir = t.TempDir()
-		script := fileWith(t, binary+" run nightly/export -- touch exported || exit\necho written\n"+upload+" &\n")
-		command := strings.NewReplacer("/usr/local/bin/redlatch", binary, "/srv/report.sh", "sh "+script, " --chronic ", " --chronic "+flags+" ").Replace(line[1])
-		p := &proc{t: t, cmd: exec.Command("sh", "-c", "exec "+command+" 2>&1"), ended: make(chan struct{})}
-		p.cmd.Dir, p.cmd.Env = dir, environ(urlVariable+"="+url, "REDLATCH_NAMESPACE="+filepath.Base(filepath.Dir(dir)))
-		p.run()
-		mail = p.want(0).out.String()
-		if _, err := os.Stat(filepath.Join(dir, "exported")); err != nil {
-			t.Errorf("the step did not run: %v", err)
-		}
-		return mail, dir
+	// cron runs the line for a script that has a step and then starts an upload in the background.
+	dir := t.TempDir()
+	script := fileWith(t, binary+" run nightly/export -- touch exported || exit\necho written\n(sleep 0.7; "+binary+" is-held -q nightly/report && touch uploaded) &\n")
+	command := strings.NewReplacer("/usr/local/bin/redlatch", binary, "/srv/report.sh", "sh "+script).Replace(line[1])
+	p := &proc{t: t, cmd: exec.Command("sh", "-c", "exec "+command+" 2>&1"), ended: make(chan struct{})}
+	p.cmd.Dir, p.cmd.Env = dir, environ(urlVariable+"="+url)
+	p.run()
+	if mail := p.want(0).out.String(); mail != "written\n" {
+		t.Errorf("cron mails %q, want only the script's output", mail)
 	}
-	t.Run("as printed", func(t *testing.T) {
-		t.Parallel()
-		mail, dir := cron(t, "", "sleep 1000")
-		wantContains(t, mail, "left processes", "--wait-background")
-		history := start(t, url, "history", "--namespace", filepath.Base(filepath.Dir(dir)), "nightly/report").want(0)
-		wantContains(t, history.out.String(), "background processes stopped")
-	})
-	t.Run("waiting", func(t *testing.T) {
-		t.Parallel()
-		wantContains(t, page, "`--wait-background`")
-		mail, dir := cron(t, "--wait-background", `(sleep 0.7; `+binary+` is-held "$REDLATCH_LOCK" && touch uploaded)`)
-		if _, err := os.Stat(filepath.Join(dir, "uploaded")); err != nil || strings.Contains(mail, "left processes") || strings.Contains(mail, "written") {
-			t.Errorf("upload: %v; mail: %q", err, mail)
+	for _, file := range []string{"exported", "uploaded"} {
+		if _, err := os.Stat(filepath.Join(dir, file)); err != nil {
+			t.Errorf("a part of the script did not run: %v", err)
 		}
-	})
+	}
 }

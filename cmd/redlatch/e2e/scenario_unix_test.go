@@ -297,7 +297,9 @@ func TestJobScenarios(t *testing.T) {
 				s.run(t, store, interrupt)
 			})
 		}
+		runScheduleScenarios(t, kind, scheduleScenarios)
 	}
+	runScheduleScenarios(t, "redis", redisScheduleScenarios)
 }
 
 func (s scenario) run(t *testing.T, store string, interrupt func() (string, func())) {

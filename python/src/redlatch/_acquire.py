@@ -37,7 +37,8 @@ async def _acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -
     agent = await supervisor.agent(transport)
     loop, caller = _nesting.identify()
     holds = _nesting.enclosing(agent, claim)
-    if claim.reentrant and (outer := _nesting.reenter(holds, caller, claim)):
+    reentrant = claim.reentrant or _is_scheduled_step(holds, claim)
+    if reentrant and (outer := _nesting.reenter(holds, caller, claim)):
         await outer.check(transport)
         return outer
 
@@ -73,6 +74,12 @@ async def _acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -
             hold.loop, hold.caller = loop, caller
             _nesting.record(hold)
             return hold
+
+
+def _is_scheduled_step(holds: list[Hold], claim: Claim) -> bool:
+    """Report whether the claim is for the lock that an enclosing scheduled run holds."""
+    plain = claim.op == "acquire" and claim.fields.keys().isdisjoint(("names", "candidate", "token"))
+    return plain and any("schedule" in hold.claim.fields for hold in holds)
 
 
 async def _request(agent: Agent, transport: Transport, claim: Claim, on_probe: OnProbe) -> Hold:

@@ -222,11 +222,16 @@ class Client:
 
         Args:
             name: The job. In a decorator, a template such as "welcome/{user_id}".
-            per: A calendar window: "hour", "day", "week" or "month".
-            tz: The time zone of per and expect_at. The default is UTC.
+            schedule: The cron expression by which a scheduler starts the job, such as "0 2 * * *".
+                Each scheduled time is a window. The run also holds the lock name, so runs never
+                overlap. By default, the job obeys pauses and is expected at these times.
+            per: A calendar window: "hour", "day", "week" or "month". A run that outlasts its
+                window overlaps the next run.
+            tz: The time zone of schedule, per and expect_at. The default is UTC.
             every: A window of this length from the start of a successful run. Make it
                 shorter than the interval of a scheduler that starts the job.
             slot: A window with this key, such as a date. In a decorator, it is a template too.
+                The runs of different slots can overlap.
             keep: How long a slot is remembered. The default is 30 days.
             wait: How long to wait for a run in progress. The default is 0.
             attempts: Starts at most this many runs per window, up to 20.
@@ -236,7 +241,7 @@ class Client:
         Raises:
             AttemptsSpent: The window has no attempts left.
             AlreadyDone: The job already ran. The exception has the stored result.
-            LockHeld: The job is running elsewhere.
+            LockHeld: The job is running elsewhere or, with schedule, name has another holder.
         """
         return Once(self._supervisor, _options.once(name, options))
 

@@ -75,6 +75,7 @@ class LockOptions(LockAllOptions, _JobOptions, total=False):
 class Window(TypedDict, total=False):
     """The options that define the window of once and mark."""
 
+    schedule: str | None
     per: Literal["hour", "day", "week", "month"] | None
     tz: "str | ZoneInfo | None"
     every: Duration | None
@@ -112,6 +113,7 @@ _FIELDS: dict[str, tuple[str, Callable[[str, object], object]]] = {
     "pause": ("pausable", _validate.flag),
     "per": ("per", _validate.period),
     "reentrant": ("reentrant", _validate.flag),
+    "schedule": ("schedule", _validate.name),
     "shared": ("shared", _validate.flag),
     "slot": ("slot", _validate.name),
     "slots": ("slots", _validate.count),
@@ -163,7 +165,10 @@ def elect(name: str, lead: object, options: ElectOptions, stop: Stop | None) -> 
 
 def once(name: str, options: OnceOptions) -> Claim:
     """Validate the arguments of once."""
-    return _claim("once", name, _check_window(_convert(options, OnceOptions.__optional_keys__)))
+    fields = _check_window(_convert(options, OnceOptions.__optional_keys__))
+    if "schedule" in fields:
+        fields.setdefault("pausable", True)
+    return _claim("once", name, fields)
 
 
 def fill(name: str, load: object, keep: Duration, options: FillOptions) -> Claim:
@@ -199,10 +204,10 @@ def _convert(options: Mapping[str, object], allowed: frozenset[str]) -> Message:
 
 
 def _check_window(fields: Message) -> Message:
-    if len(fields.keys() & {"per", "every_ms", "slot"}) != 1:
-        raise ValueError("specify exactly one of per, every and slot")
-    if "tz" in fields and not fields.keys() & {"per", "expect_at"}:
-        raise ValueError("tz requires per or expect_at")
+    if len(fields.keys() & {"schedule", "per", "every_ms", "slot"}) != 1:
+        raise ValueError("specify exactly one of schedule, per, every and slot")
+    if "tz" in fields and not fields.keys() & {"schedule", "per", "expect_at"}:
+        raise ValueError("tz requires schedule, per or expect_at")
     if "keep_ms" in fields and "slot" not in fields:
         raise ValueError("keep requires slot")
     return fields

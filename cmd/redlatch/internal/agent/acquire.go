@@ -21,6 +21,7 @@ type Defaults struct {
 	Note             string
 	Labels           map[string]string
 	History          bool
+	HistoryDisabled  bool // explicitly, which overrides the default of a scheduled job
 	Expect           period.Expect
 }
 

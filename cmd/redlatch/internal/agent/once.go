@@ -27,8 +27,8 @@ type onceRequest struct {
 
 func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 	d := s.Defaults(r.Name)
-	if d.Expect.Zone = cmp.Or(r.Zone, d.Expect.Zone); r.ExpectAt != "" && r.Per == "" {
-		r.Zone = "" // it applies only to the schedule
+	if d.Expect.Zone = cmp.Or(r.Zone, d.Expect.Zone); r.ExpectAt != "" && !r.hasZone() {
+		r.Zone = "" // it applies only to the expectation
 	}
 	p, lock, err := r.period(s, r.Name)
 	switch {
@@ -47,6 +47,9 @@ func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 	}
 	if r.After.set {
 		d.History, d.Expect.Every, d.Expect.At = false, 0, "" // cache entries are not jobs, and there can be any number
+	}
+	if p.Scheduled() && !d.Expect.IsSet() && valueOr(r.History, !d.HistoryDisabled) {
+		d.Expect.At = r.Schedule
 	}
 	h, err := r.newHold(s, d, 0)
 	if err != nil {

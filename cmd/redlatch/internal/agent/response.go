@@ -142,6 +142,9 @@ func (a *Agent) describe(err error) *protocolError {
 	if record := recordOf(err); record != nil {
 		e.Code, e.Message, e.Hint, e.LeftMS = codeHeld, record.Error(), "", record.left.Milliseconds()
 	}
+	if overlap, ok := errors.AsType[*jobrun.OverlapError](err); ok {
+		e.Message = overlap.Summary() + ": " + e.Message
+	}
 	if op, ok := errors.AsType[*redlatch.Error](err); ok && e.Code == codeHeld {
 		e.Lock = op.Name
 	}

@@ -5,25 +5,30 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/once"
 )
 
 // windowFields select a window for once, mark and reset.
 type windowFields struct {
-	Per   string `json:"per"`
-	Zone  string `json:"tz"`
-	Every millis `json:"every_ms"`
-	After millis `json:"after_ms"`
-	Slot  string `json:"slot"`
-	Keep  millis `json:"keep_ms"`
+	Schedule string `json:"schedule"`
+	Per      string `json:"per"`
+	Zone     string `json:"tz"`
+	Every    millis `json:"every_ms"`
+	After    millis `json:"after_ms"`
+	Slot     string `json:"slot"`
+	Keep     millis `json:"keep_ms"`
 }
+
+// hasZone reports whether the window depends on a time zone.
+func (f *windowFields) hasZone() bool { return f.Schedule != "" || f.Per != "" }
 
 // period returns the job's current period and the name of its lock.
 func (f *windowFields) period(s *session, job string) (p *period.Period, lock string, err error) {
-	if f.Per != "" && f.Zone == "" {
+	if f.hasZone() && f.Zone == "" {
 		f.Zone = s.Defaults(job).Expect.Zone
 	}
-	p = &period.Period{Run: once.Run{Asked: time.Now()}}
+	p = &period.Period{Run: once.Run{Asked: jobrun.Now()}}
 	if p.Window, err = f.window(); err == nil {
 		lock, err = p.LockName(job)
 	}
@@ -32,7 +37,7 @@ func (f *windowFields) period(s *session, job string) (p *period.Period, lock st
 
 func (f *windowFields) window() (w once.Window, err error) {
 	kinds := 0
-	for _, set := range []bool{f.Per != "", f.Every.set, f.After.set, f.Slot != ""} {
+	for _, set := range []bool{f.Schedule != "", f.Per != "", f.Every.set, f.After.set, f.Slot != ""} {
 		if set {
 			kinds++
 		}
@@ -40,13 +45,15 @@ func (f *windowFields) window() (w once.Window, err error) {
 	length := f.Every.or(f.After.or(f.Keep.or(period.DefaultKeep)))
 	switch {
 	case kinds != 1:
-		return w, invalidf("specify exactly one of per, every_ms, after_ms or slot")
-	case f.Zone != "" && f.Per == "":
-		return w, invalidf("tz requires per")
+		return w, invalidf("specify exactly one of schedule, per, every_ms, after_ms or slot")
+	case f.Zone != "" && !f.hasZone():
+		return w, invalidf("tz requires schedule or per")
 	case f.Keep.set && f.Slot == "":
 		return w, invalidf("keep_ms requires slot")
 	case length == 0 || length > once.MaxWindow:
 		return w, invalidf("the window must be greater than 0 and at most %v", once.MaxWindow)
+	case f.Schedule != "":
+		return period.ParseSchedule(f.Schedule, f.Zone)
 	case f.Every.set:
 		return once.Every(length), nil
 	case f.After.set:

@@ -155,6 +155,7 @@ func apply(d *agent.Defaults, key, text string) {
 		_ = flags.Labels{Value: &d.Labels}.Set(text)
 	case "history":
 		d.History, _ = strconv.ParseBool(text)
+		d.HistoryDisabled = !d.History
 	case "expect":
 		d.Expect.Every, _, _ = duration.Parse(text)
 	case "expect_at":

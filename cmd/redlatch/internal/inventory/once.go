@@ -19,9 +19,9 @@ const (
 	markLabel = "once.Mark" // a record, and not a running job
 )
 
-// calendarPeriod matches the period names of [once.Per].
+// calendarPeriod matches the period names of [once.Per] and [once.Scheduled].
 var calendarPeriod = sync.OnceValue(func() *regexp.Regexp {
-	return regexp.MustCompile(`^\d{4}-(W\d\d|\d\d(-\d\d(T\d\d(Z|[+-]\d\d:\d\d))?)?)$`)
+	return regexp.MustCompile(`^\d{4}-(W\d\d|\d\d(-\d\d(T\d\d(:\d\d)?(Z|[+-]\d\d:\d\d))?)?)$`)
 })
 
 // Periods returns the locks named name@PERIOD, which once uses instead of name itself.

@@ -16,6 +16,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/runner"
 	"github.com/redlatch/redlatch/internal/duration"
+	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/once"
 )
 
@@ -23,6 +24,7 @@ import (
 type onceOptions struct {
 	runner.Options
 
+	schedule           string
 	per, slot          string
 	every, keep        time.Duration
 	status, reset, yes bool
@@ -38,17 +40,17 @@ func Once(a *app.App) *cobra.Command {
 	o.Subcommand, o.ConflictCode = "once", 0
 	cmd := &cobra.Command{
 		Use:   "once",
-		Short: "run a command once per hour, day or other period",
-		Example: `# the first host to start runs it; the others exit with 0
-redlatch once --per day --tz UTC nightly/report -- ./report.sh
-# for every host's crontab: on failure, cron sends mail and another host retries
-redlatch once -q --chronic -w 2h --per day --tz Europe/Berlin nightly/report -- ./report.sh
+		Short: "run a command once per scheduled time or other period",
+		Example: `# for every host's crontab, after the same five fields: one host runs it each night
+redlatch once --schedule '0 2 * * *' --tz Europe/Berlin nightly/report -- ./report.sh
+# exit with 1 unless the latest scheduled time has succeeded
+redlatch once --schedule '0 2 * * *' --tz Europe/Berlin --status --require-success nightly/report
+# the first host to start today runs it; the others exit with 0
+redlatch once --per day --tz UTC cleanup -- ./cleanup.sh
 # on one of the hosts whose cron starts it every 30 minutes
 redlatch once --every 29m warm-up -- ./warm-up.sh
 # once for a key that you choose
-redlatch once --slot 2026-11-30 import -- ./import.sh 2026-11-30
-# exit with 1 unless it has succeeded today
-redlatch once --per day --tz UTC --status --require-success nightly/report`,
+redlatch once --slot 2026-11-30 import -- ./import.sh 2026-11-30`,
 		Long: `Start the same command on several hosts, and only one runs it. After it succeeds, every
 host skips it until the next period.
 
@@ -57,6 +59,18 @@ its data. After a failed or interrupted run, the next invocation tries again, un
 use --keep-failed. If the job has already completed, is paused or is running elsewhere,
 once exits with 0. A run that redlatch forwards TERM, INT, HUP or QUIT to is interrupted,
 whatever its exit code. A paused step of a running job exits with 75.
+
+Use --schedule for a job that cron starts, with the expression and time zone of its crontab
+line. A start belongs to the latest scheduled time, or to the coming one if that is at most
+5s away. Daylight saving changes are handled as in cron. The run also holds NAME, so it never
+overlaps another run or another holder of NAME. A step that calls redlatch run NAME locks
+NAME#step instead. Flags and the configuration override these defaults of --schedule:
+  - Hosts wait for the result and take over after a failure (--wait). They also wait out an
+    outage (--on-unavailable). Both end at the next scheduled time, and after at most 2h.
+  - The run waits for its background processes (--wait-background).
+  - The job is late unless it succeeds after each scheduled time (--expect-at).
+  - Except on a terminal, redlatch prints nothing if this or another host succeeds (-v).
+A run that is skipped because NAME is still held always says so.
 
 --attempts N limits the runs started in a period across all hosts. Each run is counted
 before it starts, so a run that is killed counts too.
@@ -70,15 +84,17 @@ shorter than cron's interval, or a start that comes slightly early is skipped, w
 --slot uses a key that you choose, such as the date of the data.
 
 With --per and --slot, each period has its own lock, NAME@PERIOD. It is not blocked by
-redlatch run NAME, by redlatch hold NAME or by another period's run.
+redlatch run NAME, by redlatch hold NAME or by another period's run, so a slow run can
+overlap the next one. --per warns if the history shows that.
 
 --status also shows the latest failure, unless redlatch was killed or could not reach the
 store. It exits with --done-exit-code if the job is done, with -E if it is running, and
 with 0 otherwise. For monitoring, add --require-success.`,
 		Annotations: map[string]string{
-			help.CommonKey: "per tz every slot wait attempts status store",
-			help.UsageKey: "redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) [flags] NAME [--] COMMAND [ARG...]\n" +
-				"redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) (--status | --reset --yes) NAME",
+			help.CommonKey: "schedule tz per every slot wait attempts status store",
+			help.UsageKey: "redlatch once --schedule CRON [--tz ZONE] [flags] NAME [--] COMMAND [ARG...]\n" +
+				"redlatch once (--per UNIT [--tz ZONE] | --every DUR | --slot KEY) [flags] NAME [--] COMMAND [ARG...]\n" +
+				"redlatch once (--schedule CRON | --per UNIT | ...) (--status | --reset --yes) NAME",
 			help.ExitCodesKey: "  0  the job succeeded, was already done, is paused or runs elsewhere (--done-exit-code, -E)\n  1  --require-success: the job has not succeeded in this period\n" + withoutFirst(help.AllCodes),
 		},
 		Args:              runner.NameAndCommand,
@@ -90,9 +106,10 @@ with 0 otherwise. For monitoring, add --require-success.`,
 		return !slices.Contains([]string{"hold-at-least", "shared", "slots", "weight"}, flag) // the period determines the mode and duration
 	})
 	f.Lookup("conflict-exit-code").Usage = "exit with `N` if the job is paused or still running elsewhere (default 0)"
-	f.Lookup("history").Usage += " (default with --per; disable with\n--history=false)"
+	f.Lookup("history").Usage += " (default with --schedule and --per;\ndisable with --history=false)"
+	f.StringVar(&o.schedule, "schedule", "", "run once for each time of `CRON`, such as \"0 2 * * *\", without overlap")
 	f.StringVar(&o.per, "per", "", "run once per `UNIT`: hour, day, week or month")
-	f.Lookup("tz").Usage = "use time zone `ZONE` for --per and --expect-at, such as Europe/Berlin\n(default UTC)"
+	f.Lookup("tz").Usage = "use time zone `ZONE` for --schedule, --per and --expect-at, such as\nEurope/Berlin (default UTC)"
 	f.Var(flags.Duration{Value: &o.every, Warnings: &o.Warnings}, "every", "run at most once every `DUR`")
 	f.StringVar(&o.slot, "slot", "", "run once for `KEY`")
 	f.Var(flags.Duration{Value: &o.keep, Warnings: &o.Warnings}, "keep", "with --slot, keep the record for `DUR` (default 30d)")
@@ -103,7 +120,7 @@ with 0 otherwise. For monitoring, add --require-success.`,
 	f.BoolVar(&o.requireSuccess, "require-success", false, "with --status, exit 0 if the job succeeded in this period and 1 otherwise")
 	f.BoolVar(&o.reset, "reset", false, "clear this period's records so that the job can run again")
 	f.BoolVar(&o.yes, "yes", false, "confirm --reset")
-	help.Group(f, "Period", "per", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "require-success", "reset", "yes")
+	help.Group(f, "Period", "schedule", "per", "every", "slot", "keep", "keep-failed", "attempts", "done-exit-code", "status", "require-success", "reset", "yes")
 	a.AddAuditLogFlag(f)
 	f.Lookup("audit-log").Usage = "with --reset, append a line of JSON to `FILE`"
 	return cmd
@@ -143,25 +160,33 @@ func runOnce(a *app.App, args []string, o *onceOptions, changed func(flag string
 		a.Warnf("--per %s uses UTC but this host does not, so a run scheduled in local time may be skipped; pass --tz ZONE on every host, or --tz UTC to keep UTC", o.per)
 	}
 	o.HistoryByDefault = o.per != ""
+	if p.Scheduled() {
+		o.UseScheduleDefaults(p, func(flag string) bool {
+			_, configured := a.Settings.Lookup(strings.ReplaceAll(flag, "-", "_"), name)
+			return changed(flag) || configured
+		})
+		full = name // the command's steps and its messages refer to the job's own lock
+	}
 	return runner.Run(a, full, argv, &o.Options, p, changed)
 }
 
 // parsePeriod validates the flags and returns the current period.
 func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Period, error) {
-	p := &period.Period{Run: once.Run{Asked: time.Now(), Options: once.Options{KeepFailed: o.keepFailed, Attempts: o.attempts}}, DoneCode: o.doneCode}
+	p := &period.Period{Run: once.Run{Asked: jobrun.Now(), Options: once.Options{KeepFailed: o.keepFailed, Attempts: o.attempts}}, DoneCode: o.doneCode}
 	kinds := 0
-	for _, flag := range []string{"per", "every", "slot"} {
+	for _, flag := range []string{"schedule", "per", "every", "slot"} {
 		if changed(flag) {
 			kinds++
 		}
 	}
+	needsZone := changed("schedule") || o.per != "" || o.Expect.At != ""
 	switch {
 	case kinds != 1:
-		f := exit.Usagef("specify exactly one of --per, --every or --slot")
-		f.Hint = "for example: redlatch once --per day --tz UTC nightly/report -- ./report.sh"
+		f := exit.Usagef("specify exactly one of --schedule, --per, --every or --slot")
+		f.Hint = "for example: redlatch once --schedule '0 2 * * *' --tz UTC nightly/report -- ./report.sh"
 		return nil, f
-	case changed("tz") && o.Expect.Zone != "" && o.per == "" && o.Expect.At == "":
-		return nil, exit.Usagef("--tz requires --per or --expect-at")
+	case changed("tz") && o.Expect.Zone != "" && !needsZone:
+		return nil, exit.Usagef("--tz requires --schedule, --per or --expect-at")
 	case changed("keep") && o.slot == "":
 		return nil, exit.Usagef("--keep requires --slot")
 	case changed("every") && o.every <= 0:
@@ -180,6 +205,10 @@ func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Perio
 		return nil, exit.Usagef("--require-success requires --status")
 	case o.yes && !o.reset:
 		return nil, exit.Usagef("--yes requires --reset")
+	case changed("schedule"):
+		var err error
+		p.Window, err = period.ParseSchedule(o.schedule, o.Expect.Zone)
+		return p, err
 	case o.every > 0:
 		p.Window = once.Every(o.every)
 		return p, nil
@@ -189,7 +218,7 @@ func (o *onceOptions) parsePeriod(changed func(flag string) bool) (*period.Perio
 	}
 	unit, ok := period.ParseUnit(o.per)
 	if !ok {
-		return nil, exit.Usagef("--per %q: must be hour, day, week or month; use --every for other periods", o.per)
+		return nil, exit.Usagef("--per %q: must be hour, day, week or month; use --schedule or --every for other periods", o.per)
 	}
 	zone, _ := time.LoadLocation(o.Expect.Zone) // the flag has checked it
 	p.Window = once.Per(unit, zone)

@@ -9,6 +9,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
+	"github.com/redlatch/redlatch/schedule"
 )
 
 // DefaultKeep is how long the record of a slot is kept by default.
@@ -20,12 +21,24 @@ func ParseUnit(name string) (unit once.Unit, ok bool) {
 	return unit, ok
 }
 
+// ParseSchedule returns the scheduled window of a cron expression.
+func ParseSchedule(expr, zone string) (once.Window, error) {
+	s, err := schedule.Parse(expr, zone)
+	if err != nil {
+		return once.Window{}, exit.Usagef("%v", err)
+	}
+	return once.Scheduled(s), nil
+}
+
 // Period is a run in the period that contains the time of its request.
 type Period struct {
 	once.Run
 
 	DoneCode int // exit code for a skipped run
 }
+
+// Scheduled reports whether the window follows a schedule. p may be nil.
+func (p *Period) Scheduled() bool { return p != nil && p.Window.Schedule() != nil }
 
 // LockName sets p.Key and returns the name of the lock for this period.
 func (p *Period) LockName(name string) (string, error) {

@@ -12,9 +12,11 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/elect"
+	"github.com/redlatch/redlatch/once"
 )
 
 // acquire acquires the lock, waiting as the options allow, less the time already waited. A fatal
@@ -36,6 +38,9 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 	}
 	if p := r.period; p != nil {
 		p.Locker, p.MaxWait, p.Options.Lock, p.Options.Wait = r.locks, options.MaxWait, options, r.o.Wait != 0
+		if p.Scheduled() && r.o.Wait == flags.Forever {
+			p.MaxWait = once.MaxWindow // 0 would select the window's own limit
+		}
 		lock = func(ctx context.Context, _ string, _ redlatch.Options) (*redlatch.Held, error) { return p.Take(ctx) }
 	}
 	if r.candidate {
@@ -121,6 +126,9 @@ func AcquireDetached(a *app.App, locks *redlatch.Locker, store *app.Store, name 
 	options := redlatch.Options{TTL: o.TTL, NoRenew: true, Confirm: true, Labels: o.Labels, Note: o.Note}
 	o.Sharing.Apply(&options)
 	r := &job{App: a, o: o, name: name, store: store, locks: locks}
+	if step, _ := r.isScheduledStep(); step { // the acquisition reports an error of the store
+		o.Wait = 0 // the enclosing run waits for this process
+	}
 	lock := locks.TryLock
 	if o.Wait != 0 {
 		lock = locks.Lock

@@ -22,6 +22,8 @@ func (r *job) acquireError(err error) error {
 		return nil
 	}
 	if f := r.period.SkipError(err); f != nil {
+		succeeded, _ := r.period.Skipped(err)
+		f.Reported = r.silent && succeeded
 		return f
 	}
 	if p, ok := errors.AsType[*jobrun.PausedError](err); ok {
@@ -40,6 +42,7 @@ func (r *job) acquireError(err error) error {
 		return r.storeFailure(diagnose.Explain(inspectErr))
 	}
 	f.Message = r.name + " is " + r.describeBlocker(q, inspectErr, err)
+	r.explainOverlap(f, err)
 	who := "redlatch who " + view.Quote(r.name)
 	f.Hint = "not waiting (use -w 10m to wait; " + who + ")"
 	if r.o.Wait != 0 {

@@ -13,23 +13,40 @@ import (
 // have been released, or may be in another store.
 func (r *job) nested() bool { return os.Getenv("REDLATCH_LOCK") == r.name }
 
+// mayReenter reports whether --reentrant applies. A scheduled run needs a hold of its own to record
+// its result.
+func (r *job) mayReenter() bool { return r.o.reentrant && r.nested() && !r.period.Scheduled() }
+
 // canReenter reports whether --reentrant is set and the store confirms that an enclosing run still
 // holds the lock. Otherwise the lock must be acquired as usual.
 func (r *job) canReenter() (bool, error) {
-	if !r.o.reentrant || !r.nested() {
+	if !r.mayReenter() {
+		return false, nil
+	}
+	return r.enclosingRunHolds()
+}
+
+// enclosingRunHolds reports whether the store confirms that the enclosing run still holds the lock.
+func (r *job) enclosingRunHolds() (bool, error) {
+	if !r.nested() {
 		return false, nil
 	}
 	token, err := lease.ParseToken(os.Getenv("REDLATCH_LEASE"))
 	if err != nil {
 		return false, nil
 	}
+	return r.heldBy(func(e lease.Entry) bool {
+		return e.ID == token.ID && e.Ticket == token.Ticket && lease.TokenTail(e.Owner) == lease.TokenTail(token.Owner)
+	})
+}
+
+// heldBy reports whether a holder of the lock matches.
+func (r *job) heldBy(matches func(lease.Entry) bool) (bool, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), r.o.retryStart+time.Second)
 	defer cancel()
 	q, err := r.locks.Inspect(ctx, r.name)
 	if err != nil {
 		return false, r.acquireError(err)
 	}
-	return slices.ContainsFunc(q.Holders(), func(e lease.Entry) bool {
-		return e.ID == token.ID && e.Ticket == token.Ticket && lease.TokenTail(e.Owner) == lease.TokenTail(token.Owner)
-	}), nil
+	return slices.ContainsFunc(q.Holders(), matches), nil
 }

@@ -30,6 +30,7 @@ import (
 func Run(a *app.App, name string, argv []string, o *Options, p *period.Period, changed func(flag string) bool) error {
 	r := newJob(a, name, argv, o)
 	r.period = p
+	r.beginSilence()
 	return r.finish(r.run(changed))
 }
 
@@ -67,6 +68,9 @@ type job struct {
 	step     bool      // a pause skipped a step of a running job
 	sealing  string    // the result that the release stores for the period, if any
 
+	silent     bool // Quiet is set only because the run is scheduled
+	overlapped bool // a scheduled run was skipped because the job's lock was held
+
 	renewals atomic.Int64
 	renewed  chan struct{} // capacity 1
 	waiter   *waiter
@@ -78,6 +82,9 @@ type job struct {
 // run runs the command under the lock, which an enclosing run may already hold.
 func (r *job) run(changed func(flag string) bool) error {
 	if err := r.prepare(changed); err != nil {
+		return err
+	}
+	if err := r.avoidEnclosingRun(); err != nil {
 		return err
 	}
 	inside, err := r.canReenter()
@@ -98,7 +105,7 @@ func (r *job) prepare(changed func(flag string) bool) error {
 		return err
 	}
 	if r.o.Expect.At != "" && r.o.Expect.Zone == "" && !r.JSON && !period.AlwaysUTC(time.Now()) {
-		r.Warnf("--expect-at uses UTC but this host does not; pass --tz with cron's time zone, or --tz UTC")
+		r.Warnf("the schedule uses UTC but this host does not; pass --tz with cron's time zone, or --tz UTC")
 	}
 	if len(r.command.Args) == 0 {
 		return r.open("redlatch "+r.o.Subcommand, changed)
@@ -250,6 +257,9 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 	result := r.resultOf(s, err)
 	result.Output = r.Redact(tail)
 	out.succeeded = result.Outcome == jobstate.Succeeded
+	if !out.succeeded {
+		r.endSilence()
+	}
 	lost := r.release(held, result)
 	if r.period != nil && held != nil && result.Outcome == jobstate.Interrupted && code == 0 && !r.JSON {
 		r.Infof("%s was %s, so it has not succeeded", r.period.DisplayName(), result.Reason)
@@ -336,6 +346,7 @@ func (r *job) finish(err error) error {
 	if r.store != nil {
 		r.store.Shutdown()
 	}
+	r.endSilence()
 	var f *exit.Error
 	if err != nil {
 		f = diagnose.Explain(err)
@@ -356,6 +367,9 @@ func (r *job) finish(err error) error {
 	if r.JSON {
 		r.PrintJSON(r.Stderr, r.result)
 		f.Reported = true
+	}
+	if r.overlapped {
+		r.Quiet = false // the job has missed a run, which no other host makes up for
 	}
 	if f.Kind == "lost" {
 		f.Code = r.o.lostCode

@@ -1,0 +1,109 @@
+package runner
+
+import (
+	"errors"
+	"os"
+	"strconv"
+	"strings"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
+	"github.com/redlatch/redlatch/internal/jobrun"
+	"github.com/redlatch/redlatch/lease"
+)
+
+const (
+	// envScheduled identifies the hold of the enclosing scheduled run, as "FENCE NAME". Unlike
+	// REDLATCH_LOCK, it reaches the steps of a step.
+	envScheduled = "REDLATCH_SCHEDULED"
+
+	// stepSuffix names the lock that steps acquire instead of their scheduled run's lock.
+	stepSuffix = "#step"
+)
+
+// UseScheduleDefaults applies the defaults of once --schedule. specified reports whether the command
+// line or the configuration sets a flag.
+func (o *Options) UseScheduleDefaults(p *period.Period, specified func(flag string) bool) {
+	if !specified("wait") && !o.nonblock {
+		o.Wait = p.Window.WaitLimit(p.Asked)
+	}
+	hasOutagePolicy := specified("on-unavailable") || specified("retry-start")
+	if o.Wait != 0 && !hasOutagePolicy { // without a wait, nothing would limit the retries
+		o.OnUnavailable = UnavailableWait
+	}
+	if !specified("wait-background") {
+		o.waitBackground = true
+	}
+	historyDisabled := o.history.Changed && !o.history.Value
+	if !o.Expect.IsSet() && !historyDisabled {
+		o.Expect.At, _ = p.Window.Schedule().Cron()
+	}
+}
+
+// beginSilence keeps a scheduled run from reporting its progress, because cron mails any output.
+func (r *job) beginSilence() {
+	watched := r.terminal || r.Verbose || r.o.progress.every > 0
+	if r.period.Scheduled() && !watched && !r.Quiet {
+		r.Quiet, r.silent = true, true
+	}
+}
+
+// endSilence lets a run that has not succeeded explain why.
+func (r *job) endSilence() {
+	if r.silent {
+		r.Quiet, r.silent = false, false
+	}
+}
+
+// explainOverlap adds the consequence for the job to f, the explanation of err, if err means that a
+// scheduled run was skipped.
+func (r *job) explainOverlap(f *exit.Error, err error) {
+	if overlap, ok := errors.AsType[*jobrun.OverlapError](err); ok {
+		f.Message, r.overlapped = overlap.Summary()+": "+f.Message, true
+	}
+}
+
+// scheduledVariable returns the value of envScheduled for the steps of the run that acquired held.
+func scheduledVariable(held *redlatch.Held) string {
+	return strconv.FormatUint(held.Fence(), 10) + " " + held.Name()
+}
+
+// isScheduledStep reports whether the store confirms that an enclosing scheduled run holds r.name.
+func (r *job) isScheduledStep() (bool, error) {
+	text, name, _ := strings.Cut(os.Getenv(envScheduled), " ")
+	fence, _ := strconv.ParseUint(text, 10, 64) // no hold has fence 0
+	if name != r.name {
+		return false, nil
+	}
+	return r.heldBy(func(e lease.Entry) bool { return e.HasFence(fence) })
+}
+
+// avoidEnclosingRun keeps the run from waiting for an enclosing run that holds the same lock, if
+// either is scheduled.
+//
+// A plain step acquires a lock of its own instead. The enclosing run excludes other holders, and
+// that lock excludes other steps. A once job cannot share its lock, so it fails without waiting.
+func (r *job) avoidEnclosingRun() error {
+	if r.mayReenter() {
+		return nil
+	}
+	inside, err := r.isScheduledStep()
+	if err == nil && !inside && r.period.Scheduled() {
+		inside, err = r.enclosingRunHolds()
+	}
+	switch {
+	case err != nil, !inside:
+		return err
+	case r.period != nil:
+		return &exit.Error{
+			Code: exit.Usage, Kind: "conflict", Message: "the enclosing run holds " + r.name + ", so waiting would deadlock; nothing was run",
+			Hint: "give one of the two jobs another name",
+		}
+	}
+	r.Debugf("the enclosing scheduled run holds %s; acquiring %s instead", r.name, r.name+stepSuffix)
+	r.name += stepSuffix
+	r.result.Name = r.name
+	r.o.history.Value = false // the step is not a run of the job
+	return nil
+}
