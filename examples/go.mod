@@ -11,6 +11,7 @@ require (
 	github.com/redlatch/redlatch/lockotel v0.0.0
 	github.com/redlatch/redlatch/lockprom v0.0.0
 	github.com/redlatch/redlatch/redisstore v0.0.0
+	github.com/redlatch/redlatch/schedule v0.0.0
 	github.com/robfig/cron/v3 v3.0.1
 	go.opentelemetry.io/contrib/instrumentation/net/http/otelhttp v0.69.0
 	go.opentelemetry.io/otel v1.44.0
@@ -26,6 +27,7 @@ require (
 	github.com/go-logr/stdr v1.2.2 // indirect
 	github.com/google/uuid v1.6.0 // indirect
 	github.com/munnerz/goautoneg v0.0.0-20191010083416-a7dc8b61c822 // indirect
+	github.com/netresearch/go-cron v0.19.0 // indirect
 	github.com/prometheus/client_model v0.6.2 // indirect
 	github.com/prometheus/common v0.70.1 // indirect
 	github.com/prometheus/procfs v0.21.1 // indirect
@@ -42,4 +44,5 @@ replace (
 	github.com/redlatch/redlatch/lockotel => ../lockotel
 	github.com/redlatch/redlatch/lockprom => ../lockprom
 	github.com/redlatch/redlatch/redisstore => ../redisstore
+	github.com/redlatch/redlatch/schedule => ../schedule
 )

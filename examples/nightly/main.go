@@ -1,4 +1,4 @@
-// Nightly shows how three schedulers run a job once a day and all receive its result.
+// Nightly shows how three schedulers run a job once a night and all receive its result.
 package main
 
 import (
@@ -8,11 +8,12 @@ import (
 	"log"
 	"os"
 	"sync"
-	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/jobs"
 	"github.com/redlatch/redlatch/once"
 	_ "github.com/redlatch/redlatch/redisstore/redisurl"
+	"github.com/redlatch/redlatch/schedule"
 	"github.com/redlatch/redlatch/stores"
 )
 
@@ -43,10 +44,11 @@ func run(ctx context.Context, url string) (err error) {
 	return errors.Join(errs...)
 }
 
-// nightly writes the report unless it has succeeded today. If the run fails, a waiting caller
+// nightly writes the report unless it has succeeded since 02:00. If the run fails, a waiting caller
 // takes over.
 func nightly(ctx context.Context, locks *redlatch.Locker) error {
-	result, err := once.Do(ctx, locks, "examples/report", once.Per(once.Day, time.UTC), once.Options{Wait: true},
+	job := jobs.Job{Locker: locks, Name: "examples/report"}
+	result, err := job.Once(ctx, once.Scheduled(schedule.MustParse("0 2 * * *", "UTC")), once.Options{Wait: true},
 		func(context.Context, *redlatch.Held) (string, error) {
 			log.Println("writing the report")
 			return "1200 rows", nil

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-// Virtual time keeps the three calls on one day.
+// Virtual time keeps the three calls in one window.
 func TestReportIsWrittenOnce(t *testing.T) {
 	var out strings.Builder
 	log.SetOutput(&out)

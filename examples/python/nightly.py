@@ -1,18 +1,18 @@
-"""Shows how three schedulers run a job once a day and all receive its result."""
+"""Shows how three schedulers run a job once a night and all receive its result."""
 
 from concurrent.futures import ThreadPoolExecutor
 
 import redlatch
 
 
-@redlatch.once("examples/report", per="day", wait=3600)
+@redlatch.once("examples/report", schedule="0 2 * * *", tz="UTC", wait=3600)
 def write_report() -> str:
     print("writing the report")
     return "1200 rows"
 
 
 def nightly() -> str:
-    """Write the report unless it has succeeded today. If the run fails, a waiter takes over."""
+    """Write the report unless it has succeeded since 02:00. A waiter takes over if it fails."""
     try:
         return write_report()
     except redlatch.AlreadyDone as done:

@@ -69,7 +69,7 @@ def request(port, method, path):
         return response.status, response.read().decode()
 
 
-def avoid_midnight():
-    """Wait for the next day if a test could otherwise span two days in UTC."""
-    while time.time() % 86400 > 86400 - 120:
+def avoid_hour(hour):
+    """Wait if a test could otherwise span the start of the given hour in UTC."""
+    while (hour * 3600 - time.time()) % 86400 < 120:
         time.sleep(1)

@@ -156,7 +156,7 @@ def test_page_is_rendered_once_and_again_after_the_cache_is_cleared(locks):
 
 
 def test_command_runs_once_a_day(locks):
-    recipes.avoid_midnight()
+    recipes.avoid_hour(2)
     with running(f"{MANAGE} send_report") as first, running(f"{MANAGE} send_report") as second:
         assert (first.wait(), second.wait()) == (0, 0)
     assert len(shop.recorded("report")) == 1

@@ -26,7 +26,7 @@ def test_order():
 
 
 def test_nightly():
-    recipes.avoid_midnight()
+    recipes.avoid_hour(2)
     assert run("nightly.py") == "writing the report\n" + "result: 1200 rows\n" * 3
 
 

@@ -39,7 +39,7 @@ app.add_periodic_task(0.1, send_report.s("monday"), queue={queue!r})
 
 
 def test_apscheduler_worker_takes_over_from_a_killed_one():
-    recipes.avoid_midnight()
+    recipes.avoid_hour(2)
     recipes.write("application.py", APPLICATION)
     server = "gunicorn --workers 2 --timeout 0 --no-control-socket --bind fd://{fd} application:app"
     with ExitStack() as stack:

@@ -11,6 +11,7 @@ from pathlib import Path
 import redis
 
 import pages
+import recipes
 from golang import REPOSITORY
 
 PAGE = "docs/tutorial.md"
@@ -120,6 +121,8 @@ def test_tutorial(binary, monkeypatch, private_redis_url, tmp_path):
                 holder.communicate()  # returns when the job has stopped too
                 skip_to_expiry(private_redis_url)
                 command = command[kill.end() :]
+            if "--schedule" in command:
+                recipes.avoid_hour(2)
             if expected.startswith("working"):
                 holder = terminal.start(command)
                 output = next(line for line in holder.stdout if not re.match(RETRYING, line))
