@@ -6,16 +6,19 @@ import os
 import threading
 import warnings
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 
-from . import _clock, _protocol, _validate
+from . import _clock, _log, _password, _platform, _protocol, _threads, _validate
+from ._blocking import BlockingConnection, run
 from ._connection import Connection, Pool, Transport
-from ._errors import LocalStoreWarning
+from ._errors import LocalStoreWarning, Unavailable
 from ._process import Process
 from ._protocol import Message
 from ._settings import Settings
 
 _TIMEOUT = 30.0  # for an agent to start or exit
+_RETRY_INTERVAL = 1.0
 
 _warned_unconfigured = False
 
@@ -62,6 +65,9 @@ class Agent(Pool):
         if _protocol.unwrap(hello).get("unconfigured"):
             _warn_unconfigured()
         self.ready = True
+        if callable(password := self.settings.password):
+            # The thread must not refer to this object, whose collection stops the agent.
+            _threads.start(partial(_supply_passwords, self.process, password))
 
     async def close(self, transport: Transport) -> None:
         """Stop the agent and wait until it has exited."""
@@ -139,6 +145,31 @@ class Supervisor:
 def _discard(process: Process, idle: list[Connection]) -> None:
     idle.clear()
     process.stop()  # it is reaped when another agent starts
+
+
+def _supply_passwords(process: Process, function: Callable[[], str]) -> None:
+    """Call the function whenever the agent needs a password, until the agent exits."""
+    password = None
+    connection = None
+    while not (process.inherited or process.stopping) and process.running():
+        try:
+            connection = connection or BlockingConnection(Pool(process))
+            response = run(connection.call(_protocol.request("password", password=password)))
+        except (Unavailable, OSError):  # a frozen agent may recover, and renew its holds
+            connection = None
+            _clock.sleep(_RETRY_INTERVAL)
+            continue
+        if "error" in response:  # another thread supplies them
+            return
+        _protocol.unwrap(response)
+        mask = _platform.block_signals(())
+        _threads.unblock_signals()  # a program that the function starts inherits the mask
+        try:
+            password = _password.read(function)
+        except Unavailable as error:
+            _log.warning("%s; the previous password is used", error)
+        finally:
+            _platform.set_signal_mask(mask)
 
 
 def _delays() -> Iterator[float]:

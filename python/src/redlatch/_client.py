@@ -51,6 +51,8 @@ class Client:
         owner: Describes the holder to other processes. The default is user@host.
         profile: Selects a profile of the configuration.
         on_event: Receives an Event when a wait or a hold ends. It must not block.
+        password: The store's password, or a function that returns the current one. The function
+            is called for each new connection, usually from a background thread.
     """
 
     def __init__(
@@ -62,10 +64,12 @@ class Client:
         owner: str | None = None,
         profile: str | None = None,
         on_event: OnEvent | None = None,
+        password: str | Callable[[], str] | None = None,
     ) -> None:
-        self._supervisor = Supervisor(Settings(url, namespace, gaps, owner, profile, on_event))
-        del url  # a traceback may show local variables
-        self._supervisor.settings.validate()
+        settings = Settings(url, namespace, gaps, owner, profile, on_event, password)
+        del url, password  # a traceback may show local variables
+        settings.validate()
+        self._supervisor = Supervisor(settings)
         _inherit.register(self._supervisor)
 
     def configure(
@@ -77,6 +81,7 @@ class Client:
         owner: str | None = OMITTED,
         profile: str | None = OMITTED,
         on_event: OnEvent | None = OMITTED,
+        password: str | Callable[[], str] | None = OMITTED,
     ) -> None:
         """Change the client's settings; see Client. It makes no call to the store.
 
@@ -86,8 +91,8 @@ class Client:
         The settings also apply to functions that were decorated earlier, and to multiprocessing
         children that start later. Waits and holds in progress continue in their store.
         """
-        arguments = Settings(url, namespace, gaps, owner, profile, on_event)
-        del url
+        arguments = Settings(url, namespace, gaps, owner, profile, on_event, password)
+        del url, password
         _inherit.configure(self._supervisor, arguments)
 
     def __repr__(self) -> str:

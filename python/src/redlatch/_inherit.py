@@ -19,7 +19,7 @@ from collections.abc import Iterable, Iterator
 from types import FrameType
 from typing import Any
 
-from . import _log
+from . import _log, _password
 from ._agent import Supervisor
 from ._settings import AGENT_KEYS, Assignment, Origin, Settings
 
@@ -73,7 +73,12 @@ def _inherit(own: Settings) -> Settings:
     changed = {key for _, key, _ in own.assignments - parent.assignments}
     inherited = {key: getattr(parent, key) for key in AGENT_KEYS if key not in changed}
     assignments = own.assignments | parent.assignments  # for grandchildren
-    return own.replace(**inherited, assignments=assignments, configured=True)
+    settings = own.replace(**inherited, assignments=assignments, configured=True)
+    # Functions cannot be compared across processes, so a password stays with its URL.
+    has_own_password = own.password is not None and own.url == settings.url
+    if settings.url == parent.url and not has_own_password:
+        settings.password = parent.password
+    return settings
 
 
 class _Carrier:
@@ -86,8 +91,11 @@ class _Carrier:
             for client in clients
             if client and client.settings.configured
         }
-        # A callback may not be picklable.
-        return _receive, ([each.replace(on_event=None) for each in configured.values()],)
+        picklable = [
+            each.replace(on_event=None, password=_password.for_child(each.password))
+            for each in configured.values()
+        ]
+        return _receive, (picklable,)
 
 
 def _receive(configured: list[Settings]) -> _Carrier:

@@ -39,6 +39,9 @@ class Process:
             self._control.sendall(settings.hello(), _platform.SEND_FLAGS)
         except OSError as error:
             raise Unavailable(f"cannot start the redlatch agent: {error}") from error
+        except Unavailable:  # from the password function
+            self.stop()
+            raise
 
     @property
     def inherited(self) -> bool:

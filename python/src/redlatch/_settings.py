@@ -7,12 +7,13 @@ import sys
 import warnings
 from typing import Any
 
-from . import _protocol, _validate
+from . import _password, _protocol, _validate
 from ._events import OnEvent
+from ._password import Password
 
 _MAX_URL = 4096
 AGENT_KEYS = "url", "namespace", "gaps", "owner", "profile"
-_KEYS = *AGENT_KEYS, "on_event"
+_KEYS = *AGENT_KEYS, "on_event", "password"
 
 Origin = tuple[str, int, int]
 """Identifies a client in every process: the module and line that created it, and an ordinal."""
@@ -44,6 +45,7 @@ class Settings:
         owner: str | None = None,
         profile: str | None = None,
         on_event: OnEvent | None = None,
+        password: Password = None,
     ) -> None:
         self.url = url
         self.namespace = namespace
@@ -51,15 +53,19 @@ class Settings:
         self.owner = owner
         self.profile = profile
         self.on_event = on_event
+        self.password = password
         self.configured_namespace: str | None = None  # as the agent last reported it, or ""
 
     def same_agent(self, other: Settings) -> bool:
         """Report whether both would start the same agent."""
-        return all(getattr(self, key) == getattr(other, key) for key in AGENT_KEYS)
+        return self._same_values(other) and self.password == other.password
 
     def same_client(self, other: Settings) -> bool:
         """Report whether both belong to one client or to its pickled copies, and are equal."""
-        return self is other or (self.origin == other.origin and self.same_agent(other))
+        return self is other or (self.origin == other.origin and self._same_values(other))
+
+    def _same_values(self, other: Settings) -> bool:
+        return all(getattr(self, key) == getattr(other, key) for key in AGENT_KEYS)
 
     def replace(self, **changes: object) -> Settings:
         """Return a copy with some changes."""
@@ -108,6 +114,7 @@ class Settings:
                 raise ValueError(f"{label} is empty")
         if self.on_event is not None:
             _validate.callback("on_event", self.on_event)
+        _password.validate(self.password)
 
     def hello(self) -> bytes:
         """Return the encoded hello request."""
@@ -123,6 +130,7 @@ class Settings:
                 profile=self.profile,
                 foreign=self.gaps,
                 lifeline=True,
+                **({"password": _password.read(self.password)} if self.password else {}),
             )
         )
 
