@@ -43,19 +43,20 @@ type URL struct {
 	Scheme string // in lower case
 
 	// Connection settings.
-	Addr        string   // host:port, or a socket's path
-	Hosts       []string // each host:port, if the scheme takes a list; Addr then joins them
-	Socket      bool
-	TLS         bool
-	User        string
-	DB          int
-	DialTimeout time.Duration // 0 selects the default
-	CA          string        // CA, Cert and Key are file paths
-	Cert, Key   string
-	SkipVerify  bool
-	readTLSFile func(path string) (string, error)
-	password    secret
-	loneUser    bool // see LoneUser
+	Addr         string   // host:port, or a socket's path
+	Hosts        []string // each host:port, if the scheme takes a list; Addr then joins them
+	Socket       bool
+	TLS          bool
+	User         string
+	DB           int
+	DialTimeout  time.Duration // 0 selects the default
+	CA           string        // CA, Cert and Key are file paths
+	Cert, Key    string
+	SkipVerify   bool
+	SkipHostname bool // verify the certificate's chain, but not its name
+	readTLSFile  func(path string) (string, error)
+	password     secret
+	loneUser     bool // see LoneUser
 
 	Plain bool // use transactions instead of scripts
 
@@ -91,7 +92,6 @@ type URL struct {
 
 	// Settings for MySQL only.
 	OptionalTLS       bool // connect without TLS if the server does not offer it
-	SkipHostname      bool // verify the certificate's chain, but not its name
 	CleartextPassword bool // the server may ask for the password itself
 	NoNativePassword  bool // refuse mysql_native_password
 }

@@ -47,6 +47,8 @@ func newRequest(op string) any {
 		return new(oneWayRequest)
 	case "acquire":
 		return new(acquireRequest)
+	case "acquire_token":
+		return new(acquireTokenRequest)
 	case "once":
 		return new(onceRequest)
 	case "check":

@@ -3,7 +3,6 @@ package agent
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/redlatch/redlatch"
@@ -55,34 +54,6 @@ func (r *releaseRequest) start(_ context.Context, s *session, c call) error {
 		return notHeld(r.Hold)
 	}
 	return nil
-}
-
-// startWithToken releases a lock whether or not this agent still holds it.
-func (r *releaseRequest) startWithToken(s *session, c call) error {
-	switch {
-	case r.Name == "" || r.Token == "":
-		return invalidf("name and token must be specified together")
-	case r.Detach:
-		return invalidf("token and detach are mutually exclusive")
-	}
-	if h := s.holds.find(r.Hold); h != nil && !h.withToken {
-		return invalidf("token requires a hold that was acquired with with_token")
-	}
-	if s.holds.end(r.Hold, &ending{call: c, token: r.Token}) {
-		return nil
-	}
-	return c.respondAsync(func() (response, error) {
-		return response{}, s.releaseToken(r.Name, r.Token)
-	})
-}
-
-// releaseToken completes even if the client disconnects.
-func (s *session) releaseToken(name, token string) error {
-	err := s.Locks.Release(context.Background(), name, token)
-	if errors.Is(err, redlatch.ErrNotHeld) || errors.Is(err, redlatch.ErrHeld) {
-		return errorf(codeNotHeld, "lock %q is not held with this token", name)
-	}
-	return err
 }
 
 type cancelRequest struct {

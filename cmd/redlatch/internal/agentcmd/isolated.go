@@ -1,26 +1,30 @@
 package agentcmd
 
 import (
+	"cmp"
+
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/agent"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
-// openStore opens the configured store, or an isolated one. No file or variable affects the latter.
-func openStore(a *app.App, hello agent.Hello) (*app.Store, error) {
+// isolate returns a copy of base that ignores all files and variables, if hello requests that.
+func isolate(base *app.App, hello agent.Hello) (*app.App, error) {
 	if hello.Isolated == nil {
-		return a.Open()
+		return base, nil
 	}
 	usesConfiguration := hello.Namespace != nil || hello.Config != nil || hello.Profile != nil
 	if usesConfiguration {
 		return nil, exit.Usagef("isolated cannot be combined with namespace, config or profile")
 	}
-	u, err := isolatedURL(a.StoreFlag, *hello.Isolated)
+	u, err := isolatedURL(*cmp.Or(hello.Store, new("")), *hello.Isolated)
 	if err != nil {
 		return nil, exit.Usagef("invalid store URL: %v", err)
 	}
-	return a.OpenIsolated(u)
+	a := new(*base)
+	a.IsolatedURL = &u
+	return a, nil
 }
 
 func isolatedURL(raw string, settings agent.Isolated) (storeurl.URL, error) {

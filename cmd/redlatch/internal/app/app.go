@@ -35,6 +35,8 @@ type App struct {
 	Scan           bool // also list other libraries' Redis locks
 	IgnoreEviction bool // do not check whether the servers evict locks
 
+	IsolatedURL *storeurl.URL // if not nil, Open uses this store and no configuration
+
 	Password func() (string, error) // supplies the password that the URL lacks, or is nil
 
 	// Set when the store is opened.

@@ -8,9 +8,9 @@ import (
 	"github.com/redlatch/redlatch/stores"
 )
 
-// OpenIsolated opens a store with an empty configuration. Unlike OpenURL, it accepts settings that
+// openIsolated opens a store with an empty configuration. Unlike OpenURL, it accepts settings that
 // the text of a URL cannot contain.
-func (a *App) OpenIsolated(u storeurl.URL) (*Store, error) {
+func (a *App) openIsolated(u storeurl.URL) (*Store, error) {
 	a.Settings, a.StoreURL, a.IsRedis = new(config.Settings), u, u.IsRedis()
 	conn, err := a.Connect(u, nil)
 	if err != nil {

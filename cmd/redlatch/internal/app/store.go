@@ -50,6 +50,9 @@ func (o *Store) Shutdown() {
 
 // Open opens the configured store, or local files if there is none.
 func (a *App) Open() (*Store, error) {
+	if a.IsolatedURL != nil {
+		return a.openIsolated(*a.IsolatedURL)
+	}
 	conf, err := a.LoadSettings()
 	if err != nil {
 		return nil, err
