@@ -12,7 +12,7 @@ from ._protocol import Message
 if TYPE_CHECKING:
     from ._proactor import Selector
 
-_LOCK_OPS = ("acquire", "once")
+_LOCK_OPS = ("acquire", "acquire_token", "once")
 
 
 class MultiplexedConnection(Connection):

@@ -1,0 +1,427 @@
+"""redlatch.redis_py keeps the behavior of redis-py's lock, and adds a queue and renewal."""
+
+# ruff: noqa: F811
+
+import asyncio
+import os
+import signal
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+import redis
+import redis.asyncio
+from redis.exceptions import LockError, LockNotOwnedError
+
+import pages
+from adopted import fresh_state, no_gc, old, who  # noqa: F401
+from redlatch import _blocking, _clock, _protocol, _redis_hold
+from redlatch.redis_py import AsyncLock, Lock, adopt
+from support import LONG, until
+
+both_modes = pytest.mark.parametrize("renew", [False, True])
+
+
+@pytest.fixture
+def connect(redis_url, caplog):
+    """A function that returns an adopted client. None of its locks may fall back."""
+    yield lambda renew=True, kind=redis.Redis, **options: adopt(
+        kind.from_url(redis_url, **options), renew=renew
+    )
+    assert not [record for record in caplog.get_records("call") if record.name == "redlatch"]
+
+
+def agent_of(lock):
+    return lock.local.hold._agent
+
+
+def test_importing_redlatch_does_not_import_redis():
+    program = "import sys, redlatch; assert 'redis' not in sys.modules"
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_manual_example(redis_url):
+    program = pages.example("docs/redis-py.md", "import redis\n")
+    environment = {**os.environ, "REDIS_URL": redis_url}
+    output = subprocess.check_output([sys.executable, "-c", program], env=environment, text=True)
+    assert int(output.split()[-1]) > 0
+
+
+@both_modes
+@pytest.mark.parametrize("decode_responses", [False, True])
+def test_old_and_new_locks_exclude_each_other(connect, old, name, renew, decode_responses):
+    lock = connect(renew, decode_responses=decode_responses).lock(name, timeout=LONG)
+    with old.lock(name):
+        assert lock.acquire(blocking=False) is False
+        assert lock.acquire(blocking_timeout=0.01) is False
+        assert (lock.locked(), lock.owned(), lock.fence) == (True, False, None)
+    with lock as entered:
+        assert entered is lock and lock.owned()
+        assert old.get(name) == lock.local.token
+        assert LONG - 600 < old.ttl(name) <= LONG
+        assert not old.lock(name).acquire(blocking=False)
+        first = lock.fence
+    assert not lock.locked() and lock.fence is None
+    with lock:
+        assert lock.fence > first
+
+
+def test_old_and_new_workers_contend(connect, old, name):
+    def work(client):
+        for _ in range(10):
+            with client.lock(name, timeout=LONG, sleep=0.005):
+                old.set(f"{name}:count", int(old.get(f"{name}:count") or 0) + 1)
+
+    with ThreadPoolExecutor(6) as pool:
+        list(pool.map(work, [old, connect(True), connect(False)] * 2))
+    assert old.get(f"{name}:count") == b"60"
+
+
+@both_modes
+def test_waiters_are_queued_and_get_the_whole_timeout(connect, old, name, redis_url, renew):
+    client, order = connect(renew), []
+
+    def wait(index):
+        with client.lock(name, timeout=LONG):
+            order.append((index, old.ttl(name) > LONG - 600))
+
+    with ThreadPoolExecutor(3) as pool, client.lock(name, timeout=LONG):
+        for index in range(3):
+            pool.submit(wait, index)
+            until(lambda: who(redis_url, name).get("waiters"))
+        assert who(redis_url, name)["holders"][0]["pid"] == os.getpid()
+    assert order[0] == (0, True) and sorted(order) == [(0, True), (1, True), (2, True)]
+
+
+@both_modes
+def test_lock_is_not_reentrant(connect, name, renew):
+    client = connect(renew)
+    with client.lock(name, timeout=LONG) as lock:
+        assert lock.acquire(blocking=False) is False
+        with pytest.raises(LockError), client.lock(name, blocking_timeout=0.01):
+            pass
+        assert lock.owned()
+
+
+def test_unlimited_wait_for_own_lock_ends_at_its_timeout(connect, name):
+    client = connect()
+    outer = client.lock(name, timeout=LONG)
+    outer.acquire()
+    outer.local.hold.expiry = _clock.now()  # as if it had been renewed beyond its timeout
+    with client.lock(name, timeout=LONG), pytest.raises(LockNotOwnedError):
+        outer.release()
+
+
+@both_modes
+@pytest.mark.parametrize("call", ["release", "reacquire", "extend"])
+def test_loss_is_read_from_redis(connect, old, name, renew, call):
+    lock = connect(renew).lock(name, timeout=LONG)
+    lock.acquire()
+    old.set(name, "another holder")
+    assert not lock.owned()
+    with pytest.raises(LockNotOwnedError):
+        getattr(lock, call)(*[10] * (call == "extend"))
+    assert old.get(name) == b"another holder"
+
+
+@both_modes
+def test_extend_and_reacquire(connect, old, name, renew):
+    with connect(renew).lock(name, timeout=LONG) as lock:
+        assert lock.extend(LONG) is True
+        assert old.ttl(name) > 2 * LONG - 600
+        assert lock.extend(0) is True
+        assert lock.extend(LONG / 2, replace_ttl=True) is True
+        assert old.ttl(name) <= LONG / 2
+        assert lock.reacquire() is True
+        assert old.ttl(name) > LONG - 600
+
+
+@pytest.mark.parametrize("timeout", [None, 0])
+def test_lock_without_a_timeout_has_no_expiry(connect, old, name, redis_url, timeout):
+    client = connect()
+
+    def wait():
+        with client.lock(name, timeout=timeout):
+            return old.ttl(name)
+
+    with ThreadPoolExecutor(1) as pool, client.lock(name, timeout=timeout) as lock:
+        waiter = pool.submit(wait)
+        until(lambda: who(redis_url, name).get("waiters"))
+        with pytest.raises(LockError):
+            lock.extend(1, replace_ttl=True)
+        assert old.ttl(name) == -1 and lock.owned()
+    assert waiter.result() == -1 and not old.exists(name)
+
+
+def test_only_renew_extends_the_lease(connect, old, name):
+    renewed = connect(True).lock(name, timeout=15)
+    expiring = connect(False).lock(f"{name}:expiring", timeout=15)
+    with expiring, renewed:
+        old.expire(name, 12)  # the agent renews after 5 s
+        end = time.monotonic() + old.pttl(name) / 1000
+        until(lambda: time.monotonic() + old.pttl(name) / 1000 > end + 5)
+        assert old.ttl(expiring.name) < 12
+
+
+@pytest.mark.parametrize("end", ["release", "drop"])
+def test_extension_outlasts_the_original_timeout(connect, old, name, end):
+    client = connect(False)
+    with client.lock(name):  # starts the agent
+        pass
+    lock = client.lock(name, timeout=0.1)
+    until(lambda: lock.acquire() and old.expire(name, LONG))
+    deadline = lock.local.hold.deadline
+    until(lambda: _clock.now() > deadline + 0.1)
+    assert lock.owned()
+    if end == "release":
+        lock.release()
+    else:
+        agent = agent_of(lock)
+        del lock
+        close(agent)
+    assert old.exists(name) == (end == "drop")
+
+
+def close(agent):
+    """Stop an agent, which releases the locks that it still holds."""
+    _redis_hold._one_way[agent]._socket.disconnect()
+    _blocking.run(agent.close(_blocking.BlockingConnection))
+
+
+@both_modes
+def test_dropped_lock_is_left_to_expire(connect, old, name, renew, no_gc):
+    lock = connect(renew).lock(name, timeout=LONG)
+    lock.acquire()
+    agent = agent_of(lock)
+    del lock
+    close(agent)
+    assert LONG - 600 < old.ttl(name) <= LONG
+
+
+def test_dropped_lock_is_released_after_its_timeout(connect, old, name, no_gc):
+    lock = connect().lock(name, timeout=LONG)
+    lock.acquire()
+    lock.local.hold.expiry = _clock.now()
+    del lock
+    until(lambda: not old.exists(name))
+
+
+def test_finalizer_does_not_wait_for_a_stopped_agent(connect, old, name):
+    client = connect()
+    locks = [client.lock(f"{name}:{index}", timeout=LONG) for index in range(600)]
+    descriptors = len(os.listdir("/dev/fd"))
+    assert all(lock.acquire() for lock in locks)
+    assert len(os.listdir("/dev/fd")) < descriptors + 20
+    for lock in locks:
+        lock.local.hold.expiry = 0  # so that the test can see each request arrive
+    pid = agent_of(lock).process.pid
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        del locks, lock  # more requests than the socket can buffer
+    finally:
+        os.kill(pid, signal.SIGCONT)
+    until(lambda: not old.keys(f"{name}:*"))
+
+
+_PROGRAM = """
+import atexit, gc, multiprocessing, redis
+from redlatch.redis_py import adopt
+client = adopt(redis.Redis.from_url({url!r}), renew={renew})
+def acquire():
+    global lock
+    lock = client.lock({name!r}, timeout=LONG)
+    assert lock.acquire() and lock.fence
+"""
+
+
+@both_modes
+@pytest.mark.parametrize(
+    "ending",
+    [
+        "acquire()",
+        "acquire(); del lock; os._exit(0)",
+        "acquire(); lock.cycle = lock; del lock; gc.collect(); os._exit(0)",
+        "child = multiprocessing.get_context('fork').Process(target=acquire); child.start()",
+    ],
+    ids=["exit", "drop", "collect", "multiprocessing"],
+)
+def test_throttle_outlasts_its_process(start, old, name, redis_url, renew, ending):
+    program = _PROGRAM.format(url=redis_url, name=name, renew=renew) + ending
+    child = start(program, stderr=subprocess.PIPE)
+    assert child.stderr.read() == ""  # it ends when the agent has exited
+    child.finish()
+    assert old.ttl(name) > LONG - 600
+
+
+@pytest.mark.parametrize(
+    ("renew", "statement", "freed"),
+    [
+        (True, "acquire()", True),
+        (False, "(lock := client.lock({name!r}, timeout=LONG)).__enter__()", True),
+        (True, "(lock := client.lock({name!r})).acquire()", True),
+        (False, "acquire()", False),
+    ],
+)
+def test_killed_process(start, old, name, redis_url, renew, statement, freed):
+    program = (_PROGRAM + statement + "; say('held'); input()").format(
+        url=redis_url, name=name, renew=renew
+    )
+    child = start(program, stderr=subprocess.PIPE)
+    assert child.read() == "held"
+    child.kill()
+    assert child.stderr.read() == ""
+    assert old.exists(name) != freed
+
+
+def test_forked_child_neither_drops_nor_loses_the_lock(start, old, name, redis_url):
+    program = _PROGRAM.format(url=redis_url, name=name, renew=True)
+    child = start(
+        program
+        + """
+acquire()
+lock.local.hold.expiry = 0  # abandoning it would release it
+if os.fork() == 0:
+    assert lock.owned()
+    del lock
+    assert not client.lock('NAME').acquire(blocking=False)
+    sys.exit()
+assert os.wait()[1] == 0 and lock.owned()
+if os.fork() == 0:
+    lock.release()  # as with redis-py, the token suffices
+    sys.exit()
+assert os.wait()[1] == 0 and not lock.locked()
+""".replace("NAME", name)
+    )
+    child.finish()
+
+
+@both_modes
+def test_release_from_another_thread(connect, name, renew):
+    client = connect(renew)
+    with ThreadPoolExecutor(1) as pool:
+        shared = client.lock(name, timeout=LONG, thread_local=False)
+        shared.acquire()
+        pool.submit(shared.release).result()
+    assert not shared.locked()
+
+
+def test_release_with_a_copied_token_notifies_the_waiter(connect, old, name, redis_url):
+    client = connect(False)
+    first, copy = client.lock(name, timeout=LONG), client.lock(name)
+    first.acquire()
+    copy.local.token = first.local.token
+    del first
+    with ThreadPoolExecutor(1) as pool:
+        waiter = pool.submit(client.lock(name, timeout=LONG).acquire)
+        until(lambda: who(redis_url, name).get("waiters"))
+        copy.release()
+        assert old.exists(name)  # the release granted it
+        assert waiter.result()
+
+
+def test_lock_survives_its_agent(connect, name):
+    client = connect()
+    with client.lock(name, timeout=LONG) as lock:
+        process = agent_of(lock).process
+        os.kill(process.pid, signal.SIGKILL)
+        until(process.exited)
+        assert lock.owned()
+    with client.lock(name, blocking=False) as lock:
+        assert lock.fence
+
+
+def test_interrupted_wait_keeps_other_locks(connect, old, name, redis_url):
+    client = connect()
+
+    def interrupt():
+        until(lambda: who(redis_url, name).get("waiters"))
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+    def time_limit(*_):
+        raise TimeoutError
+
+    previous = signal.signal(signal.SIGUSR1, time_limit)
+    try:
+        with client.lock(f"{name}:other") as other, old.lock(name), ThreadPoolExecutor(1) as pool:
+            pool.submit(interrupt)
+            with pytest.raises(TimeoutError):
+                client.lock(name).acquire()
+            until(lambda: not who(redis_url, name).get("waiters"))
+            assert other.owned()
+    finally:
+        signal.signal(signal.SIGUSR1, previous)
+
+
+@both_modes
+def test_asyncio(connect, old, name, redis_url, renew):
+    async def main():
+        client = connect(renew, redis.asyncio.Redis)
+        shared, fences = client.lock(name, timeout=LONG), []
+
+        async def work():
+            async with shared:
+                assert await shared.owned() and await shared.reacquire()
+                assert await shared.extend(1)
+                fences.append(shared.fence)
+
+        with old.lock(name):
+            assert await shared.acquire(blocking_timeout=0.01) is False
+            waiter = asyncio.create_task(shared.acquire())
+            await asyncio.to_thread(until, lambda: who(redis_url, name).get("waiters"))
+            waiter.cancel()
+        await asyncio.gather(*(work() for _ in range(10)))
+        assert fences == sorted(set(fences))
+        with pytest.raises(LockNotOwnedError):
+            async with shared:
+                old.delete(name)
+        with pytest.raises(LockError):
+            await shared.release()
+        await client.connection_pool.disconnect()
+
+    asyncio.run(main())
+
+
+@both_modes
+def test_uncontended_lock_makes_two_requests(connect, name, renew, monkeypatch):
+    client, sent = connect(renew), []
+    with client.lock(name):
+        pass
+    encode = _protocol.encode
+    monkeypatch.setattr(_protocol, "encode", lambda r: sent.append(r["op"]) or encode(r))
+    monkeypatch.setattr(client, "execute_command", lambda *args, **_: sent.append(args[0]))
+    monkeypatch.setattr("redlatch._redis_lock.address_of", None)
+    with client.lock(name, timeout=LONG):
+        pass
+    assert [op for op in sent if op != "ping"] == ["acquire_token", "release"]
+
+
+def test_adopt_a_class_twice(redis_url, name):
+    class Client(redis.Redis):
+        pass
+
+    client = Client.from_url(redis_url)
+    assert adopt(adopt(Client, renew=False), renew=True) is Client
+    assert Client.lock.__wrapped__ is redis.Redis.lock
+    for lock in client.lock(name, lock_class=None), client.lock(name, 1, 1, True, 1, None):
+        assert isinstance(lock, Lock) and lock._renew
+    assert type(client.lock(name, lock_class=redis.lock.Lock)) is redis.lock.Lock
+    assert not adopt(adopt(client, renew=True), renew=False).lock(name)._renew
+    assert type(redis.Redis.from_url(redis_url).lock(name)) is redis.lock.Lock
+    assert isinstance(adopt(redis.asyncio.Redis(), renew=True).lock(name), AsyncLock)
+
+
+def test_lock_class(old, name):
+    with old.lock(name, lock_class=Lock) as lock:
+        assert lock.fence and not lock._renew
+
+
+def test_invalid_arguments(old):
+    with pytest.raises(TypeError, match="renew"):
+        adopt(old)
+    with pytest.raises(TypeError, match="renew must be True or False"):
+        adopt(old, renew="no")
+    with pytest.raises(TypeError, match="redis-py client or its class, not str"):
+        adopt("redis://", renew=True)

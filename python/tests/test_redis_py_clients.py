@@ -1,0 +1,281 @@
+"""redlatch.redis_py finds the server of each kind of client, or uses redis-py's lock."""
+
+# ruff: noqa: F811
+
+import asyncio
+import os
+import socket
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+
+import fakeredis
+import pytest
+import redis
+import redis.asyncio
+from redis.backoff import NoBackoff
+from redis.retry import Retry
+
+import golang
+from adopted import fallbacks, fresh_state, old, who  # noqa: F401
+from redlatch import _redis_lock
+from redlatch.redis_py import adopt
+from support import LONG, until
+
+PASSWORD = "p@ss/w:rd?#% é"
+NO_RETRY = {"retry": Retry(NoBackoff(), 0)}
+
+
+def assert_served(client, name):
+    with adopt(client, renew=True).lock(name, timeout=LONG) as lock:
+        assert lock.fence and lock.owned()
+        assert not client.lock(name, lock_class=redis.lock.Lock).acquire(blocking=False)
+    assert not lock.locked()
+
+
+def assert_served_async(connect, name):
+    async def main():
+        client = adopt(connect(), renew=True)
+        async with client.lock(name, timeout=LONG) as lock:
+            assert lock.fence and await lock.owned()
+        await client.aclose()
+
+    asyncio.run(main())
+
+
+def assert_falls_back(client, name, caplog, reason, **options):
+    adopt(client, renew=True)
+    for _ in range(2):
+        with client.lock(name, **options) as lock:
+            assert lock.fence is None and lock.owned()
+            assert not client.lock(name).acquire(blocking=False)
+    [warning] = fallbacks(caplog)
+    assert reason in warning and "renewed" in warning
+
+
+@pytest.fixture
+def serve(tmp_path):
+    """A function that starts redis-server on a new port with a configuration that names {port}."""
+    with ExitStack() as servers:
+
+        def start(configuration, *flags):
+            while True:
+                with socket.create_server(("127.0.0.1", 0)) as probe:
+                    port = probe.getsockname()[1]
+                path = tmp_path / f"{port}.conf"
+                path.write_text("bind 127.0.0.1\n" + configuration.format(port=port))
+                args = ["redis-server", path, *flags]
+                server = subprocess.Popen(args, cwd=tmp_path, stdout=subprocess.PIPE, text=True)
+                servers.enter_context(server)
+                servers.callback(server.kill)
+                log = ""
+                for line in server.stdout:
+                    log += line
+                    if "ready to accept" in line.lower() or "+monitor" in line:
+                        return port
+                assert "in use" in log, log
+
+        yield start
+
+
+def test_configuration_has_no_effect(redis_url, old, name, monkeypatch, tmp_path):
+    configuration = tmp_path / "config.toml"
+    configuration.write_text('namespace = "a"\n[defaults]\nshared = true\nhold_at_least = "1h"\n')
+    variables = {"CONFIG": configuration, "PROFILE": "missing", "NAMESPACE": "b", "TTL": "1s"}
+    variables |= {"KEY_TEMPLATE": "c:{name}", "HISTORY": "true", "LOCK": name, "HELD": "1"}
+    for variable, value in variables.items():
+        monkeypatch.setenv(f"REDLATCH_{variable}", str(value))
+    assert_served(redis.Redis.from_url(redis_url), name)
+
+
+@pytest.mark.parametrize("key", [b"bytes", 42, ":1:caf\u00e9 {a}", memoryview(b"view")], ids=repr)
+def test_names_and_databases(redis_url, key):
+    assert_served(redis.Redis.from_url(redis_url.removesuffix("/0") + "/3"), key)
+
+
+def test_unix_socket_with_a_password(serve, name, tmp_path_factory):
+    path = str(tmp_path_factory.mktemp("s") / "a b")
+    serve(f'port {{port}}\nunixsocket "{path}"\nrequirepass "{PASSWORD}"')
+    until(lambda: os.path.exists(path))
+    options = {"unix_socket_path": path, "password": PASSWORD, "db": 2}
+    assert_served(redis.Redis(**options), name)
+    assert_served_async(lambda: redis.asyncio.Redis(**options), name)
+
+
+def test_sentinel_with_passwords(serve, name, caplog):
+    master = serve(f'port {{port}}\nrequirepass "{PASSWORD}"')
+    port = serve(
+        f'port {{port}}\nrequirepass "sentinel {PASSWORD}"\n'
+        f'sentinel monitor main 127.0.0.1 {master} 1\nsentinel auth-pass main "{PASSWORD}"\n'
+        "sentinel down-after-milliseconds main 600000",
+        "--sentinel",
+    )
+
+    def connect(kind):
+        login = {"password": f"sentinel {PASSWORD}"}
+        return kind([("127.0.0.1", port)], sentinel_kwargs=login, password=PASSWORD, db=1)
+
+    client = connect(redis.Sentinel).master_for("main")
+    assert_served(client, name)
+    assert_served_async(lambda: connect(redis.asyncio.Sentinel).master_for("main"), name)
+    with client.lock(name) as lock:
+        pid = str(lock.local.hold._agent.process.pid)
+        process = subprocess.check_output(["ps", "eww", "-p", pid], text=True, errors="replace")
+    assert "agent" in process and "p@ss" not in process and "p%40ss" not in process
+    assert not caplog.messages
+
+
+def test_cluster(name):
+    with golang.start_store("cluster") as url:
+        host, port = url.removeprefix("redis+cluster://").split(",")[0].split(":")
+        with redis.RedisCluster(host, int(port)) as client:
+            for index in range(4):
+                assert_served(client, f"{name}:{index}")
+        assert_served_async(lambda: redis.asyncio.RedisCluster(host, int(port)), name)
+
+
+def test_tls(serve, name, tmp_path, caplog):
+    key, certificate = tmp_path / "key.pem", tmp_path / "cert.pem"
+    request = "req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -subj /CN=test"
+    names = "-addext", "subjectAltName=DNS:localhost"
+    files = "-keyout", key, "-out", certificate
+    subprocess.run(["openssl", *request.split(), *names, *files], check=True, capture_output=True)
+    port = serve(
+        f'port 0\ntls-port {{port}}\ntls-cert-file "{certificate}"\ntls-key-file "{key}"\n'
+        f'tls-ca-cert-file "{certificate}"'
+    )
+    both = tmp_path / "both.pem"
+    both.write_text(certificate.read_text() + key.read_text())
+    common = {"port": port, "ssl": True, "ssl_certfile": str(both), "host": "127.0.0.1"}
+    for options in [
+        {"ssl_ca_certs": str(certificate), "ssl_check_hostname": True, "host": "localhost"},
+        {"ssl_ca_certs": str(certificate), "ssl_check_hostname": False},
+        {"ssl_ca_data": certificate.read_text(), "ssl_check_hostname": False},
+        {"ssl_cert_reqs": "none", "ssl_check_hostname": False},
+    ]:
+        assert_served(redis.Redis(**common | options), name)
+    assert_served_async(lambda: redis.asyncio.Redis(**common | options), name)
+
+    wrong_name = {"ssl_ca_certs": str(certificate), "ssl_check_hostname": True}
+    for options in wrong_name, {"ssl_check_hostname": False}:  # the second has no trusted CA
+        client = adopt(redis.Redis(**common | options, **NO_RETRY), renew=True)
+        with pytest.raises(redis.ConnectionError):
+            client.lock(name).acquire()
+    assert not caplog.messages
+
+
+def restricted(serve, rules):
+    port = serve(f"port {{port}}\nuser app on >secret {rules}")
+    return redis.Redis("127.0.0.1", port, username="app", password="secret"), port
+
+
+@pytest.mark.parametrize("prefix", ["app:", "my_app:1:"])
+def test_acl_with_a_key_pattern(serve, prefix, caplog):
+    client, port = restricted(serve, f"+@all ~{prefix}*")
+    assert_served(client, f"{prefix}orders:42")
+    with ThreadPoolExecutor(1) as pool, client.lock(f"{prefix}x"):
+        waiter = pool.submit(assert_served, client, f"{prefix}x")
+        until(lambda: who(f"redis://127.0.0.1:{port}", "x", prefix).get("waiters"))
+    waiter.result()
+    with pytest.raises(redis.exceptions.NoPermissionError):
+        client.lock("other:x").acquire()
+    assert not caplog.messages
+
+
+def test_acl_with_only_the_commands_of_redis_py(serve, caplog):
+    client, _ = restricted(serve, "~* +set +get +del +pttl +pexpire +evalsha +script +hello")
+    assert_falls_back(client, "app:x", caplog, "permissions")
+
+
+def test_wrong_password_is_not_contention(serve, caplog):
+    port = serve("port {port}\nrequirepass right")
+    client = adopt(redis.Redis("127.0.0.1", port, password=PASSWORD, **NO_RETRY), renew=True)
+    with pytest.raises(redis.AuthenticationError):
+        client.lock("x").acquire(blocking=False)
+    assert not caplog.messages
+
+
+def test_outage_is_neither_contention_nor_a_fallback(restartable_redis, name, caplog):
+    client = adopt(redis.Redis.from_url(restartable_redis.url, **NO_RETRY), renew=True)
+    held = client.lock(name, timeout=LONG)
+    held.acquire()
+    restartable_redis.stop()
+    for options in {"blocking": False}, {"blocking_timeout": 0.01}, {}:
+        with pytest.raises(redis.ConnectionError):
+            client.lock(name).acquire(**options)
+    with pytest.raises(redis.ConnectionError):
+        held.release()
+    restartable_redis.restart()
+    assert_served(client, name)
+    assert not fallbacks(caplog)
+
+
+def test_rejected_writes_are_not_a_fallback(serve, name, caplog):
+    client = adopt(redis.Redis("127.0.0.1", serve("port {port}")), renew=True)
+    client.config_set("min-replicas-to-write", 1)
+    with pytest.raises(redis.ResponseError, match="NOREPLICAS"):
+        client.lock(name).acquire(blocking=False)
+    client.config_set("min-replicas-to-write", 0)
+    assert_served(client, name)
+    assert not caplog.messages
+
+
+def test_missing_agent_is_tried_again(old, name, caplog, monkeypatch, tmp_path):
+    with monkeypatch.context() as patch:
+        patch.setenv("REDLATCH_BIN", str(tmp_path / "missing"))
+        assert_falls_back(old, name, caplog, "cannot start")
+    _redis_lock._bindings[old].server.suspended_until = 0
+    assert_served(old, name)
+
+
+def test_fakeredis(name, caplog):
+    assert_falls_back(fakeredis.FakeRedis(), name, caplog, "Fake", timeout=LONG)
+
+    async def main():
+        async with adopt(fakeredis.FakeAsyncRedis(), renew=True).lock(name) as lock:
+            assert lock.fence is None and await lock.owned()
+
+    asyncio.run(main())
+
+
+def test_credential_provider(redis_url, name, caplog):
+    provider = redis.UsernamePasswordCredentialProvider("default", "any")
+    client = redis.Redis.from_url(redis_url, credential_provider=provider)
+    assert_falls_back(client, name, caplog, "credential_provider")
+
+
+@pytest.mark.parametrize(
+    "form", ["https://a/%s", "/%s", "%s ", "%s\n", "%s" + "x" * 200, b"\xff%s"]
+)
+def test_rejected_name(old, name, form, caplog):
+    key = form % (name.encode() if isinstance(form, bytes) else name)
+    assert_falls_back(old, key, caplog, "name")
+
+
+def test_name_that_only_the_agent_rejects(old, name, caplog):
+    assert_falls_back(old, f"a\N{NO-BREAK SPACE}{name}", caplog, "name")
+
+
+def test_chosen_token(old, name, caplog):
+    lock = adopt(old, renew=True).lock(name)
+    assert lock.acquire(token="mine") and old.get(name) == b"mine"
+    lock.release()
+    assert len(fallbacks(caplog)) == 1 and not lock.locked()
+
+
+def test_key_of_another_type_is_held(old, name):
+    old.hset(name, "field", "value")
+    assert adopt(old, renew=True).lock(name).acquire(blocking=False) is False
+
+
+def test_client_that_rewrites_keys(redis_url, old, name, caplog):
+    class Tenant(redis.Redis):
+        def execute_command(self, *args, **options):
+            args = [f"tenant:{name}" if arg == name else arg for arg in args]
+            return super().execute_command(*args, **options)
+
+    client = Tenant.from_url(redis_url)
+    with old.lock(f"tenant:{name}"):
+        assert not adopt(client, renew=True).lock(name).acquire(blocking=False)
+    assert_falls_back(client, name, caplog, "does not read the key")
+    assert not old.exists(name)
