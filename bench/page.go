@@ -68,6 +68,8 @@ var pageTables = []pageTable{
 	}},
 	{"python", []column{
 		{"agent RSS", "python-own", agentRSS},
+		{"1 process: locks/s", "python-own", rate},
+		{"at a 1 ms round trip", "python-own-1ms", rate},
 		{"handoff", "python-handoff", idleP50},
 		{"8 processes: locks/s", "python-processes", rate},
 		{"longest wait", "python-processes", waitMax},

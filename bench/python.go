@@ -22,10 +22,11 @@ var pythonWorker string
 
 const (
 	redisPy             = "redis-py"
+	adoptedRedisPy      = "redis-py, adopted"
 	redisPyPollInterval = 100 * time.Millisecond
 )
 
-var pythonLibraries = []string{ours, redisPy, "redis-py, 1 ms polls", "python-redis-lock"}
+var pythonLibraries = []string{ours, adoptedRedisPy, redisPy, "redis-py, 1 ms polls", "python-redis-lock"}
 
 // A pythonLoad configures a Python worker. All workers use the same lock.
 type pythonLoad struct {

@@ -19,6 +19,7 @@ import redis
 import redis_lock
 
 import redlatch
+from redlatch.redis_py import adopt
 
 TTL = 30
 NAME = "python"
@@ -29,8 +30,10 @@ Hold = tuple[int, int, int]  # requested, acquired and released, on a clock that
 
 def connect(library: str, url: str) -> NewLock:
     locks, server = redlatch.Client(url), redis.Redis.from_url(url)
+    adopted = adopt(redis.Redis.from_url(url), renew=True, gaps=False)  # like redlatch.Client
     return {
         "redlatch": lambda: locks.lock(NAME, ttl=TTL),
+        "redis-py, adopted": lambda: adopted.lock(NAME, timeout=TTL),
         "redis-py": lambda: server.lock(NAME, timeout=TTL),
         "redis-py, 1 ms polls": lambda: server.lock(NAME, timeout=TTL, sleep=0.001),
         "python-redis-lock": lambda: redis_lock.Lock(server, NAME, expire=TTL),
