@@ -277,6 +277,16 @@ def test_waiters_of_both_libraries_acquire(r, locks, name):
         old.result(), new.result()
 
 
+def test_example_of_adopt(r, redis_url, locks, name):
+    with redis.Redis.from_url(redis_url, socket_timeout=None) as converted:
+        exec(pages.example(PAGE, "adopt(r"), {"r": converted})
+        with converted.lock(name, timeout=LONG) as lock:
+            assert locks.who(name).holders[0].fence == lock.fence
+            assert not r.lock(name).acquire(blocking=False)
+        with r.lock(name, timeout=LONG):
+            assert not converted.lock(name).acquire(blocking=False)
+
+
 def test_example_of_a_manual_port(redis_url, r):
     example = pages.example(PAGE, "update_order()")
     old_lock = r.lock("orders/42", timeout=LONG, blocking=False)
