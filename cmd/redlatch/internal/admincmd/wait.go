@@ -1,9 +1,7 @@
 package admincmd
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"strings"
 	"time"
 
@@ -11,14 +9,12 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
-	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/jobstate"
 	"github.com/redlatch/redlatch/lease"
@@ -79,12 +75,6 @@ use redlatch run -w.`,
 	return cmd
 }
 
-// The poll interval doubles from the minimum to the maximum.
-const (
-	minPollInterval = 20 * time.Millisecond
-	maxPollInterval = time.Second
-)
-
 // wait waits for a lock, or for all that match a pause's pattern if many is set.
 func wait(a *app.App, name string, many bool, timeout time.Duration, sharing flags.Sharing) error {
 	a.ReadOnly = true
@@ -99,80 +89,30 @@ func wait(a *app.App, name string, many bool, timeout time.Duration, sharing fla
 		}
 		untimed, stop := process.SignalContext("waiting")
 		defer stop()
-		ctx := untimed
-		var end <-chan time.Time
-		if timeout != flags.Forever {
-			end = time.After(timeout)
-			var cancel context.CancelFunc
-			limit := timeout + maxPollInterval
-			if many {
-				limit += listingDelay + app.QueryTimeout
-			}
-			ctx, cancel = context.WithTimeoutCause(ctx, limit, diagnose.NoResponse(limit))
-			defer cancel()
+		w := &waiter{app: a, timeout: timeout}
+		ctx, cancel := w.start(untimed, many)
+		defer cancel()
+
+		var poll pollFunc
+		switch {
+		case many:
+			poll = pollPattern(ctx, locks, name)
+		case sharing != (flags.Sharing{}):
+			poll = pollShared(ctx, locks, name, sharing)
+		default:
+			poll = pollExclusive(untimed, ctx, a, locks, name)
 		}
-		responded, busy := time.Now(), "" // busy describes the last response
-		awaited := name                   // the lock of that response
-		gaveUp := func() error {
-			return &exit.Error{
-				Code: exit.Held, Kind: "wait_timeout", Message: lease.Printable(awaited) + " is " + busy,
-				Hint: "gave up after " + duration.Format(timeout) + " (redlatch who " + view.Quote(awaited) + ")",
-			}
+		q, err := w.untilFree(ctx, poll)
+		if err != nil {
+			return err
 		}
-		ended := func() error {
-			if busy != "" && errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return gaveUp() // the last poll timed out, so use the previous result
-			}
-			return context.Cause(ctx)
+		if !many && !w.sawBusy() {
+			suggestPrefix(ctx, a, locks, name)
 		}
-		poll := poller(a, untimed, ctx, locks, name, sharing)
-		if many {
-			poll = func() (lease.Queue, error) {
-				l, err := firstRunning(ctx, locks, name)
-				awaited = cmp.Or(l.Name, awaited)
-				return l.Queue, err
-			}
+		if a.JSON {
+			a.PrintJSON(a.Stdout, view.NewLock(name, store, &q))
 		}
-		for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
-			q, err := poll()
-			if end, ok := ctx.Deadline(); ok && err != nil && time.Until(end) < minPollInterval {
-				<-ctx.Done() // the request has the same deadline and may reach it first
-			}
-			free := inventory.State(&q) == inventory.Free
-			if err == nil && sharing != (flags.Sharing{}) {
-				if free, err = q.Fits(sharing.Claim()); err != nil {
-					err = &redlatch.Error{Op: "wait", Name: name, Err: err}
-				}
-			}
-			switch {
-			case err != nil && ctx.Err() != nil:
-				return ended()
-			case errors.Is(err, redlatch.ErrUnavailable) && busy != "" && time.Since(responded) < app.QueryTimeout:
-				// Keep waiting through a server restart.
-			case err != nil:
-				return err
-			case free:
-				if busy == "" && !many {
-					suggestPrefix(ctx, a, locks, name)
-				}
-				if a.JSON {
-					a.PrintJSON(a.Stdout, view.NewLock(name, store, &q))
-				}
-				return nil
-			default:
-				if busy == "" {
-					a.Infof("waiting for %s - %s%s", lease.Printable(awaited), view.BusyText(&q), resignAdvice(awaited, &q))
-				}
-				responded, busy = time.Now(), view.BusyText(&q)
-			}
-			select {
-			case <-end:
-				return gaveUp()
-			case <-ctx.Done():
-				return ended()
-			case <-time.After(pause):
-			}
-		}
+		return nil
 	})
 }
 
@@ -208,19 +148,40 @@ func firstRunning(ctx context.Context, locks *redlatch.Locker, pattern string) (
 	}
 }
 
-// poller returns a function that reads the lock, or a once job that is running under its name.
-// timed is ctx with the deadline of the wait.
-func poller(a *app.App, ctx, timed context.Context, locks *redlatch.Locker, name string, sharing flags.Sharing) func() (lease.Queue, error) {
-	if sharing != (flags.Sharing{}) {
-		return func() (lease.Queue, error) { return locks.Inspect(timed, name) }
+// pollPattern polls the locks that match a pause's pattern.
+func pollPattern(ctx context.Context, locks *redlatch.Locker, pattern string) pollFunc {
+	return func() (pollResult, error) {
+		l, err := firstRunning(ctx, locks, pattern)
+		return pollResult{name: l.Name, queue: l.Queue, free: inventory.State(&l.Queue) == inventory.Free}, err
 	}
+}
+
+// pollShared polls a lock, which counts as free if a claim with the given sharing fits.
+func pollShared(ctx context.Context, locks *redlatch.Locker, name string, sharing flags.Sharing) pollFunc {
+	return func() (pollResult, error) {
+		q, err := locks.Inspect(ctx, name)
+		if err != nil {
+			return pollResult{}, err
+		}
+		fits, err := q.Fits(sharing.Claim())
+		if err != nil {
+			return pollResult{}, &redlatch.Error{Op: "wait", Name: name, Err: err}
+		}
+		return pollResult{name: name, queue: q, free: fits}, nil
+	}
+}
+
+// pollExclusive polls a lock, or a once job that is running under its name. timed is ctx with the
+// deadline of the wait.
+func pollExclusive(ctx, timed context.Context, a *app.App, locks *redlatch.Locker, name string) pollFunc {
 	p := inventory.Poller{Source: locks, Name: name}
 	p.Deadline, _ = timed.Deadline()
-	return func() (lease.Queue, error) {
+	return func() (pollResult, error) {
 		s, err := p.Poll(ctx)
-		if err == nil {
-			a.ReportCaveats(&s)
+		if err != nil {
+			return pollResult{}, err
 		}
-		return s.Queue, err
+		a.ReportCaveats(&s)
+		return pollResult{name: name, queue: s.Queue, free: inventory.State(&s.Queue) == inventory.Free}, nil
 	}
 }
