@@ -52,7 +52,8 @@ func (e Expectation) Check() error {
 
 // CheckExpect returns ErrInvalid unless expect is 0 or a valid interval.
 func CheckExpect(expect time.Duration) error {
-	if expect != 0 && (expect < time.Millisecond || expect > MaxExpect) {
+	outOfRange := expect < time.Millisecond || expect > MaxExpect
+	if expect != 0 && outOfRange {
 		return invalid("the expected interval %v must be between 1ms and 180 days", expect)
 	}
 	return nil
@@ -70,11 +71,12 @@ func (h *storedHistory) declare(e Expectation, now time.Time) (warning error) {
 		ahead, within := min(max(time.Since(now), 0), maxAhead), cmp.Or(e.Within, DefaultWithin)
 		at := &storedSchedule{Within: within.Milliseconds(), Ahead: ahead.Milliseconds()}
 		at.Cron, at.Zone = e.At.Cron()
-		if old != nil && (old.Cron != at.Cron || old.Zone != at.Zone) {
+		replacesOther := old != nil && (old.Cron != at.Cron || old.Zone != at.Zone)
+		if replacesOther {
 			warning = fmt.Errorf("the schedule %q in %s replaces %q in %s for job %q; a job has one schedule, so if both are in use, combine them or use two names",
 				at.Cron, at.Zone, old.Cron, lease.Printable(old.Zone), h.Job)
 		}
-		changed = old == nil || warning != nil || old.Within != at.Within
+		changed = old == nil || replacesOther || old.Within != at.Within
 		// This interval gives the same deadline to a reader that ignores schedules.
 		read := History{First: time.UnixMilli(h.First), LastSuccess: h.Success.run(), Schedule: e.At, Within: within, ahead: ahead}
 		h.Expect, h.Schedule = max(read.Deadline().Sub(read.lastSuccessOrFirst()).Milliseconds(), 1), at

@@ -46,7 +46,8 @@ type Pause struct {
 
 // Matches reports whether the rule applies to a job.
 func (p Pause) Matches(job string) bool {
-	return p.Pattern == job || p.Pattern == AllJobs || strings.HasSuffix(p.Pattern, "/") && strings.HasPrefix(job, p.Pattern)
+	underPrefix := strings.HasSuffix(p.Pattern, "/") && strings.HasPrefix(job, p.Pattern)
+	return p.Pattern == job || p.Pattern == AllJobs || underPrefix
 }
 
 // covers reports whether the rule was in force at t.
@@ -66,7 +67,8 @@ type Pauses []Pause
 // Match returns the rule that pauses a job for the longest time, or nil.
 func (rules Pauses) Match(job string) (longest *Pause) {
 	for _, p := range rules {
-		if p.Matches(job) && (longest == nil || p.Until.After(longest.Until)) {
+		endsLater := longest == nil || p.Until.After(longest.Until)
+		if p.Matches(job) && endsLater {
 			longest = &p
 		}
 	}
@@ -178,12 +180,14 @@ func (s *Store) resume(ctx context.Context, pattern, by string, onlyOwn bool) (r
 		onlyOwn = onlyOwn || slices.ContainsFunc(rules, own) // stays set if the edit is repeated
 		for i, expired := range ended {
 			if expired.By != "" && own(expired) {
-				onlyOwn = onlyOwn || slices.ContainsFunc(rules, func(p Pause) bool { return p.Pattern == pattern && p.Since.Before(expired.Until) })
+				overlapsExpired := func(p Pause) bool { return p.Pattern == pattern && p.Since.Before(expired.Until) }
+				onlyOwn = onlyOwn || slices.ContainsFunc(rules, overlapsExpired)
 				ended[i].By = ""
 			}
 		}
 		return slices.DeleteFunc(rules, func(p Pause) bool {
-			remove := own(p) || p.Pattern == pattern && !onlyOwn
+			removesAnyOwner := p.Pattern == pattern && !onlyOwn
+			remove := own(p) || removesAnyOwner
 			if remove && !slices.ContainsFunc(removed, p.is) {
 				removed = append(removed, p)
 			}

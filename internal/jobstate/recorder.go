@@ -199,7 +199,8 @@ func (s *Store) RecordSkip(ctx context.Context, job string) error {
 	record := s.historyRecord(job)
 	err := s.update(ctx, record, func(v register.Value) (string, time.Duration, error) {
 		h, err := decode[storedHistory](record, v.Text)
-		if err != nil || h.Expect == 0 || len(h.Runs) == 0 {
+		monitored := h.Expect != 0 && len(h.Runs) > 0
+		if err != nil || !monitored {
 			return "", 0, cmp.Or(err, errUnmonitored)
 		}
 		h.Skipped = v.Now.UnixMilli()
@@ -290,7 +291,12 @@ func (h *storedHistory) add(run storedRun, now time.Time) {
 
 // is reports whether two entries describe one run.
 func (r *storedRun) is(other *storedRun) bool {
-	return r.Fence == other.Fence && r.Period == other.Period && (r.Fence != 0 || r.Start == other.Start)
+	sameHold := r.Fence == other.Fence && r.Period == other.Period
+	neverHeldLock := r.Fence == 0
+	if neverHeldLock {
+		return sameHold && r.Start == other.Start
+	}
+	return sameHold
 }
 
 func (r *storedRun) end() int64 { return r.Start + r.Duration }
@@ -298,7 +304,11 @@ func (r *storedRun) end() int64 { return r.Start + r.Duration }
 // lastToEnd returns the later of two runs. An old one that ends in the future was recorded by a
 // wrong clock, and would keep the job from ever being late.
 func lastToEnd(old, run *storedRun, now time.Time) *storedRun {
-	if old != nil && old.end() > run.end() && old.end() <= now.UnixMilli() {
+	if old == nil {
+		return run
+	}
+	endsInFuture := old.end() > now.UnixMilli()
+	if old.end() > run.end() && !endsInFuture {
 		return old
 	}
 	return run

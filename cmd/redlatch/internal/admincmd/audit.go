@@ -59,7 +59,8 @@ shown too, and a store that cannot be read causes only a warning.`,
 				return auditWithFile(a, q, cmd.Flags().Changed("audit-log"))
 			}
 			records, err := readTrail(a, q)
-			if err == nil || len(records) > 0 && !app.IsPatternError(err) {
+			partlyRead := len(records) > 0 && !app.IsPatternError(err)
+			if err == nil || partlyRead {
 				printAudit(a, records, q, "the shared audit trail")
 			}
 			return err

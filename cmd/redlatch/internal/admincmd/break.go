@@ -113,7 +113,10 @@ func (o *breakFlags) check(interactive bool) error {
 }
 
 func breakLock(a *app.App, name string, o *breakFlags) error {
-	interactive := console.IsTerminal(os.Stdin) && console.IsTerminal(os.Stderr) && !a.JSON && !a.Quiet
+	printsText := !a.JSON && !a.Quiet
+	onTerminal := console.IsTerminal(os.Stdin) && console.IsTerminal(os.Stderr)
+	interactive := onTerminal && printsText
+	showsPreview := printsText && (onTerminal || o.dryRun)
 	if err := cmp.Or(admin.CheckNotRecord(name), o.check(interactive)); err != nil {
 		return err
 	}
@@ -145,7 +148,7 @@ func breakLock(a *app.App, name string, o *breakFlags) error {
 			}
 			return nil
 		}
-		if interactive || o.dryRun && !a.JSON && !a.Quiet {
+		if showsPreview {
 			previewBreak(a, target.Name, target.Holder, &target.Queue, o)
 		}
 		if interactive && !o.dryRun {
@@ -172,7 +175,8 @@ func previewBreak(a *app.App, name string, e lease.Entry, q *lease.Queue, o *bre
 		return
 	}
 	alive := ""
-	if at := inventory.RenewedAt(e, q.Now); !at.IsZero() && !inventory.IsExpiring(e, q.Now) && !inventory.IsReservation(e.Owner) {
+	renewedRecently := !inventory.RenewedAt(e, q.Now).IsZero() && !inventory.IsExpiring(e, q.Now)
+	if renewedRecently && !inventory.IsReservation(e.Owner) {
 		alive = " - THE HOLDER LOOKS ALIVE"
 	}
 	a.Warnf("%s is held by %s%s", lease.Printable(name), view.HoldersText([]lease.Entry{e}, q.Now), alive)

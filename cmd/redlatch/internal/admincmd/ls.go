@@ -187,7 +187,8 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 }
 
 func list(a *app.App, ctx context.Context, locks *redlatch.Locker, o inventory.Options) (inventory.Result, error) {
-	if a.Stderr == os.Stderr && console.IsTerminal(os.Stderr) && a.WantsLiveOutput() {
+	onTerminal := a.Stderr == os.Stderr && console.IsTerminal(os.Stderr)
+	if onTerminal && a.WantsLiveOutput() {
 		update, erase := a.ShowProgress()
 		defer erase()
 		o.Progress = update
@@ -202,7 +203,8 @@ func list(a *app.App, ctx context.Context, locks *redlatch.Locker, o inventory.O
 // selectPauses returns the pauses to list. A pause matches no filter except the prefix, so that a
 // script can treat any output of --older-than as a stuck lock.
 func (o *lsOptions) selectPauses(rules jobstate.Pauses) jobstate.Pauses {
-	if len(o.States) > 0 || o.Owner != "" || o.Host != "" || o.OlderThan > 0 {
+	filtersLocks := len(o.States) > 0 || o.Owner != "" || o.Host != "" || o.OlderThan > 0
+	if filtersLocks {
 		return nil
 	}
 	prefix := o.LiteralPrefix()

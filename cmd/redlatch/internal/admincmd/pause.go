@@ -126,7 +126,8 @@ func pause(a *app.App, pattern string, o *pauseOptions) error {
 		}
 		a.Infof("%s is paused for %s, until %s; %s", view.PatternText(pattern), duration.Format(o.length), view.TimeText(record.Until.Time), view.ResumeHint(pattern, o.owner))
 		others := slices.DeleteFunc(a.ReadPauses(ctx, jobstate.Of(locks)), func(p jobstate.Pause) bool {
-			return !p.Matches(pattern) || p.Pattern == pattern && p.Until.Equal(record.Until.Time)
+			isThisPause := p.Pattern == pattern && p.Until.Equal(record.Until.Time)
+			return isThisPause || !p.Matches(pattern)
 		})
 		for _, p := range others {
 			a.Infof("%s is also paused %s", view.PatternText(p.Pattern), view.PauseText(&p))
@@ -164,7 +165,9 @@ func findLocks(ctx context.Context, locks *redlatch.Locker, rule jobstate.Pause)
 			continue
 		}
 		jobs = append(jobs, jobName(l))
-		if len(l.Queue.Holders()) > 0 && !l.IsOnceRecord() && inventory.State(&l.Queue) != inventory.Reserved {
+		held := len(l.Queue.Holders()) > 0
+		doesNoWork := l.IsOnceRecord() || inventory.State(&l.Queue) == inventory.Reserved
+		if held && !doesNoWork {
 			running = append(running, l)
 		}
 	}
@@ -174,7 +177,10 @@ func findLocks(ctx context.Context, locks *redlatch.Locker, rule jobstate.Pause)
 // jobName returns the name that pauses are matched against: the lock's name without any @PERIOD.
 func jobName(l inventory.Lock) string {
 	i := strings.LastIndex(l.Name, "@")
-	if i > 0 && (l.IsOnceRecord() || len(inventory.Running(l.Name[:i], []inventory.Lock{l})) > 0) {
+	if i <= 0 {
+		return l.Name
+	}
+	if isPeriod := l.IsOnceRecord() || len(inventory.Running(l.Name[:i], []inventory.Lock{l})) > 0; isPeriod {
 		return l.Name[:i]
 	}
 	return l.Name

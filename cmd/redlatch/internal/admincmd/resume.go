@@ -72,7 +72,8 @@ func resume(a *app.App, pattern, owner string, onlyOwner bool) error {
 		} else {
 			record, err = op.Resume(ctx, pattern)
 		}
-		if err == nil && record.Outcome == admin.NotPaused && pattern != jobstate.AllJobs {
+		resumedNothing := err == nil && record.Outcome == admin.NotPaused
+		if resumedNothing && pattern != jobstate.AllJobs {
 			err = a.RejectPattern(ctx, locks, pattern)
 		}
 		if err != nil {
@@ -80,7 +81,8 @@ func resume(a *app.App, pattern, owner string, onlyOwner bool) error {
 		}
 		// Including NAME/ helps an operator who omitted the slash.
 		remaining := slices.DeleteFunc(a.ReadPauses(ctx, jobstate.Of(locks)), func(p jobstate.Pause) bool {
-			return pattern != jobstate.AllJobs && !p.Matches(pattern) && !strings.HasPrefix(p.Pattern, strings.TrimSuffix(pattern, "/")+"/")
+			underPattern := pattern == jobstate.AllJobs || strings.HasPrefix(p.Pattern, strings.TrimSuffix(pattern, "/")+"/")
+			return !underPattern && !p.Matches(pattern)
 		})
 		if remaining.Match(pattern) != nil {
 			a.ExitCode = exit.Held

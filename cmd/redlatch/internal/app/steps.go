@@ -87,7 +87,8 @@ func withKeysOf(model, raw string) string {
 
 // PasswordRemoved reports whether u was inherited from an enclosing run and has no password.
 func (a *App) PasswordRemoved(u storeurl.URL) bool {
-	if a.StoreFlag != "" || os.Getenv(config.EnvURL) == "" || os.Getenv(config.EnvHeld) == "" {
+	inherited := a.StoreFlag == "" && os.Getenv(config.EnvURL) != "" && os.Getenv(config.EnvHeld) != ""
+	if !inherited {
 		return false
 	}
 	password, err := u.Password()

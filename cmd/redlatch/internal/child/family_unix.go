@@ -48,8 +48,8 @@ func (f *family) signal(sig syscall.Signal) {
 
 // alive reports whether any of the processes is still running.
 func (f *family) alive() bool {
-	if !f.gone && (errors.Is(syscall.Kill(-f.group, 0), syscall.ESRCH) || onlyZombies(f.group)) {
-		f.gone = true
+	if !f.gone {
+		f.gone = errors.Is(syscall.Kill(-f.group, 0), syscall.ESRCH) || onlyZombies(f.group)
 	}
 	if !f.gone {
 		return true

@@ -215,7 +215,8 @@ func (g *guard) report(ws syscall.WaitStatus) {
 // enforce sends the signals that are due at now. It returns the delay until the next check and
 // whether the guard should exit.
 func (g *guard) enforce(now int64) (pause time.Duration, done bool) {
-	if g.orphaned || !g.signaled && now >= g.signalAt() {
+	signalOverdue := !g.signaled && now >= g.signalAt()
+	if g.orphaned || signalOverdue {
 		g.act()
 	}
 	kills := now >= min(g.killAt, g.orders.until)

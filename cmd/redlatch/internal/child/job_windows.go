@@ -48,7 +48,8 @@ func (j job) hasOthers(pid int) bool {
 	pin.Pin(&list)
 	defer pin.Unpin()
 	err := windows.QueryInformationJobObject(windows.Handle(j), windows.JobObjectBasicProcessIdList, uintptr(unsafe.Pointer(&list)), uint32(unsafe.Sizeof(list)), nil)
-	return err != nil || list.assigned > 1 || list.assigned == 1 && list.first != uintptr(pid)
+	onlyMemberIsOther := list.assigned == 1 && list.first != uintptr(pid)
+	return err != nil || list.assigned > 1 || onlyMemberIsOther
 }
 
 // kill starts to terminate the members, with the exit code that a shell reports for SIGKILL.

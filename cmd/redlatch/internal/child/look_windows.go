@@ -67,7 +67,9 @@ func CheckArgs(path string, args []string) error {
 func commandLine(path string, args []string) (program, line string, err error) {
 	name := args[0]
 	file := strings.ToLower(strings.TrimRight(filepath.Base(path), ". ")) // Windows ignores that suffix
-	if ext := filepath.Ext(file); ext == ".bat" || ext == ".cmd" || !filepath.IsAbs(path) {
+	ext := filepath.Ext(file)
+	isBatchFile := ext == ".bat" || ext == ".cmd"
+	if isBatchFile || !filepath.IsAbs(path) {
 		words := []string{quoteForShell(path)}
 		for _, arg := range args[1:] {
 			words = append(words, quoteForShell(arg))
@@ -79,7 +81,8 @@ func commandLine(path string, args []string) (program, line string, err error) {
 	}
 	last := len(args) - 1
 	c := slices.IndexFunc(args, func(arg string) bool { return strings.EqualFold(arg, "/c") })
-	if file != "cmd.exe" || c < 1 || c != last-1 {
+	endsWithScript := c >= 1 && c == last-1
+	if file != "cmd.exe" || !endsWithScript {
 		return path, windows.ComposeCommandLine(args), nil
 	}
 	// cmd.exe removes the outer quotes and takes the rest as it is. It has no backslash escapes.

@@ -68,7 +68,8 @@ func (t *terminal) reclaim(group int) {
 		return
 	}
 	now, err := unix.IoctlGetInt(t.fd, unix.TIOCGPGRP)
-	if err == nil && (group == 0 || now == group) {
+	groupHasTerminal := group == 0 || now == group
+	if err == nil && groupHasTerminal {
 		t.ignoreWriteStops()
 		_ = unix.IoctlSetPointerInt(t.fd, unix.TIOCSPGRP, t.own)
 	}
@@ -94,7 +95,8 @@ func (c *Child) Stops() <-chan syscall.Signal { return c.stops }
 // NeedsTerminal moves the command to the foreground if sig stopped it for accessing the terminal
 // and we are in the foreground. If it returns true, the caller must call Continue.
 func (c *Child) NeedsTerminal(sig syscall.Signal) bool {
-	if c.tty == nil || sig != syscall.SIGTTIN && sig != syscall.SIGTTOU || !c.tty.foreground() {
+	accessedTerminal := sig == syscall.SIGTTIN || sig == syscall.SIGTTOU
+	if c.tty == nil || !accessedTerminal || !c.tty.foreground() {
 		return false
 	}
 	c.tty.lend(c.pid)

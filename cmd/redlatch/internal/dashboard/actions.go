@@ -115,7 +115,8 @@ func servePause(p *page) {
 func (f pauseForm) apply(ctx context.Context, actions Actions) error {
 	d, _, err := duration.Parse(f.For)
 	// Parse reads a bare number as seconds, which is rarely what a pause means.
-	if err != nil || d <= 0 || !strings.ContainsAny(f.For, "smhdw") {
+	hasUnit := strings.ContainsAny(f.For, "smhdw")
+	if err != nil || d <= 0 || !hasUnit {
 		return exit.Usagef("invalid duration %q: use a number and a unit, such as 30m, 2h or 1d", f.For)
 	}
 	return actions.Pause(ctx, f.Pattern, d, f.Reason)
@@ -134,7 +135,8 @@ func serveResume(p *page) {
 	}
 	form := resumeForm{Pattern: pattern, Owner: p.query.Get("owner")}
 	for _, pause := range p.Snapshot.Pauses {
-		if pause.Pattern == pattern && (form.Owner == "" || pause.By == form.Owner) {
+		ownerMatches := form.Owner == "" || pause.By == form.Owner
+		if pause.Pattern == pattern && ownerMatches {
 			form.Pauses = append(form.Pauses, pause)
 		}
 	}

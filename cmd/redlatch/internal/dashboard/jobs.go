@@ -37,7 +37,9 @@ type problems struct {
 func (p *page) Problems() *problems {
 	var jobs []*snapshot.Job
 	for i := range p.Snapshot.Jobs {
-		if j := &p.Snapshot.Jobs[i]; j.Late || j.Failed && j.Pause == nil {
+		j := &p.Snapshot.Jobs[i]
+		failedUnpaused := j.Failed && j.Pause == nil
+		if j.Late || failedUnpaused {
 			jobs = append(jobs, j)
 		}
 	}

@@ -125,7 +125,8 @@ func observe(a *app.App, name string) error {
 		defer stop()
 		known := false
 		for who, err := range elect.Observe(ctx, locks, name, 0) {
-			if err != nil && (!known || !errors.Is(err, redlatch.ErrUnavailable)) {
+			laterOutage := known && errors.Is(err, redlatch.ErrUnavailable)
+			if err != nil && !laterOutage {
 				return err
 			}
 			known = true

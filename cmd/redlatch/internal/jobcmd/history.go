@@ -34,6 +34,13 @@ func (o *historyOptions) oneJob() bool { return o.name != "" && !strings.HasSuff
 
 func (o *historyOptions) check() bool { return o.late || o.failed }
 
+// selects reports whether the flags include job in the output.
+func (o *historyOptions) selects(job *view.Job) bool {
+	reportedLate := o.late && job.Late
+	reportedFailed := o.failed && job.Failed && job.Pause == nil
+	return !o.check() || reportedLate || reportedFailed
+}
+
 // historyJSON is the redlatch.history/v1 document.
 type historyJSON struct {
 	Schema    string     `json:"schema"`
@@ -124,12 +131,13 @@ func showHistory(ctx context.Context, a *app.App, records *jobstate.Store, store
 	doc := newHistoryJSON(store)
 	doc.Partial = err != nil
 	for _, h := range histories {
-		if job := view.NewJob(h, pauses.Match(h.Job), o.limit); !o.check() || o.late && job.Late || o.failed && job.Failed && job.Pause == nil {
+		if job := view.NewJob(h, pauses.Match(h.Job), o.limit); o.selects(&job) {
 			doc.Jobs = append(doc.Jobs, job)
 		}
 	}
 	uncovered, monitored := o.uncovered(histories, store)
-	if o.check() && (len(doc.Jobs) > 0 || uncovered != "") {
+	foundProblem := len(doc.Jobs) > 0 || uncovered != ""
+	if o.check() && foundProblem {
 		a.ExitCode = codeUnhealthy
 	}
 	if o.check() && uncovered != "" {

@@ -109,8 +109,8 @@ func retryable(err error) bool {
 
 // isLastTerm reports whether to stop campaigning.
 func (e *election) isLastTerm(err error) bool {
-	worked := err == nil && (e.ExitCode == 0 || isResignCode(e.ExitCode))
-	return e.resigning.Load() || e.o.Once || worked
+	endedCleanly := err == nil && (e.ExitCode == 0 || isResignCode(e.ExitCode))
+	return e.resigning.Load() || e.o.Once || endedCleanly
 }
 
 // term runs one term, followed by the --on-lost hook.
