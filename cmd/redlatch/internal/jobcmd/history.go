@@ -79,7 +79,10 @@ and it reported no result, for example because its host crashed.
 A job is late if it has not succeeded as --expect or --expect-at demands, unless its
 current period has succeeded. It has failed if the last run to finish did not succeed.
 Both checks omit paused jobs. A job that never ran is unknown: only a check with its NAME
-reports it.`,
+reports it.
+
+A run also counts as failed if its background processes were stopped, although its outcome
+is ok. With elect --history, each term is a run; see redlatch help elect.`,
 		Annotations: map[string]string{
 			help.ExitCodesKey: "  0  success\n  1  --late, --failed: a job is late or has failed, or the check covers no job\n" + withoutFirst(help.QueryCodes),
 		},
