@@ -154,7 +154,8 @@ def test_tls(serve, name, tmp_path, caplog):
         {"ssl_cert_reqs": "none", "ssl_check_hostname": False},
     ]:
         assert_served(redis.Redis(**common | options), name)
-    assert_served_async(lambda: redis.asyncio.Redis(**common | options), name)
+    separate = {**common, **options, "ssl_certfile": str(certificate), "ssl_keyfile": str(key)}
+    assert_served_async(lambda: redis.asyncio.Redis(**separate), name)
 
     wrong_name = {"ssl_ca_certs": str(certificate), "ssl_check_hostname": True}
     for options in wrong_name, {"ssl_check_hostname": False}:  # the second has no trusted CA
