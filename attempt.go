@@ -234,7 +234,8 @@ func finalPollDelay(ctx context.Context, limit time.Duration) (time.Duration, bo
 
 // keepQueued renews a waiting claim in stores where it would otherwise expire.
 func (a *attempt) keepQueued(st lease.Standing) {
-	if !a.l.features.WaitersExpire || st.State != lease.Waiting || a.entry != nil && a.entry.Ticket == st.Ticket {
+	alreadyRenewing := a.entry != nil && a.entry.Ticket == st.Ticket
+	if !a.l.features.WaitersExpire || st.State != lease.Waiting || alreadyRenewing {
 		return
 	}
 	a.stopRenewing()

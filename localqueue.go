@@ -71,9 +71,11 @@ type result struct {
 // without a queue, where one claim for many goroutines would lose to other processes' many claims.
 func (r *request) canQueueLocally() bool {
 	o := &r.o
-	if !r.l.features.FIFO || r.noWait || o.Shared || o.OnSeal != lease.SealWait ||
-		r.l.cfg.MaxWaiters > 0 || o.NoRenew || o.Confirm || o.HoldAtLeast > 0 || o.MaxAttempts > 0 ||
-		o.MaxWait > 0 && o.MaxWait < minCallTimeout {
+	waitsBriefly := o.MaxWait > 0 && o.MaxWait < minCallTimeout
+	needsPromptResponse := r.noWait || waitsBriefly || o.OnSeal != lease.SealWait
+	needsOwnClaim := o.Shared || o.NoRenew || o.Confirm || o.HoldAtLeast > 0
+	counts := r.l.cfg.MaxWaiters > 0 || o.MaxAttempts > 0
+	if !r.l.features.FIFO || needsPromptResponse || needsOwnClaim || counts {
 		return false
 	}
 	if o.Slots != 0 && r.newClaim().Check() != nil {
@@ -93,7 +95,8 @@ func (qs *localQueues) enter(r *request) (*localQueue, *waiter) {
 	qs.mu.Lock()
 	defer qs.mu.Unlock()
 	if q := qs.all.find(key); q != nil {
-		if key.exclusive() || q.users >= key.window() || q.contention != nil && q.waiters.Len() > 0 {
+		hasWaiters := q.contention != nil && q.waiters.Len() > 0
+		if key.exclusive() || q.users >= key.window() || hasWaiters {
 			return q, q.enqueue(r)
 		}
 		q.users++
@@ -197,7 +200,8 @@ func (q *localQueue) leave(h *hold) {
 }
 
 func (q *localQueue) deleteIfUnused() {
-	if q.users > 0 || q.children > 0 || q.contention != nil && len(q.claims) > 0 {
+	hasClaims := q.contention != nil && len(q.claims) > 0
+	if q.users > 0 || q.children > 0 || hasClaims {
 		return
 	}
 	if q.contention != nil && q.linger != nil {

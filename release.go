@@ -246,9 +246,10 @@ func (h *hold) releaseResult(st lease.Standing, first bool) error {
 		return nil
 	}
 	late := elapsed.Now() >= h.lease().Until()
+	mayBeRepeated := !first || (!st.Once && st.Holder == nil) // an earlier copy may have released it
 	switch {
 	case lossOf(st, h.entry.ID).Why == lease.Broken:
-	case h.release.trusted && (late || !first || !st.Once && st.Holder == nil): // mutant: release-result
+	case h.release.trusted && (late || mayBeRepeated): // mutant: release-result
 		return nil
 	}
 	loss := h.l.renewals.Explain(&h.entry, st)

@@ -40,7 +40,8 @@ func (l *Locker) validate(name string, o Options) (string, Options, error) {
 		terms := lease.Terms{TTL: o.TTL, StopMargin: o.StopMargin, MaxHold: o.MaxHold, Drift: l.cfg.Drift, Seals: o.seals()}
 		o.TTL = ceilMillisecond(max(terms.LongestTTL(), l.features.MinTTL))
 		// Without renewals, a lease that began during the wait would end before MaxHold.
-		o.Confirm = o.Confirm || o.NoRenew && o.TTL < terms.TTL
+		mayEndEarly := o.NoRenew && o.TTL < terms.TTL
+		o.Confirm = o.Confirm || mayEndEarly
 	}
 	return full, o, err
 }
@@ -66,7 +67,9 @@ func (l *Locker) callerName(full string) string { return full[len(l.cfg.Prefix):
 // setOwner combines the Locker's Owner with the request's Note and Labels. Requests that have
 // neither share one Owner, which saves memory in a process with many locks.
 func (r *request) setOwner() error {
-	if r.o.Note == "" && len(r.o.Labels) == 0 || r.maxOwnerSize() <= lease.MaxOwner && r.l.queues.omitsOwner(r) {
+	hasDetails := r.o.Note != "" || len(r.o.Labels) > 0
+	dropsDetails := hasDetails && r.maxOwnerSize() <= lease.MaxOwner && r.l.queues.omitsOwner(r)
+	if !hasDetails || dropsDetails {
 		r.owner = &r.l.cfg.Owner
 		return r.l.ownerErr
 	}

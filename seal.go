@@ -87,7 +87,9 @@ func (h *hold) unsealedError(st lease.Standing) error {
 	r, loss := &h.release, h.l.renewals.Explain(&h.entry, st)
 	loss.At = elapsed.Now()
 	late := loss.At >= h.lease().Until() // so any current holder came after this one
-	if late && loss.Why == lease.Taken || loss.Why == lease.Vanished && (late || r.lastErr != nil) {
+	takenAfterExpiry := late && loss.Why == lease.Taken
+	vanishedDuringRelease := loss.Why == lease.Vanished && (late || r.lastErr != nil)
+	if takenAfterExpiry || vanishedDuringRelease {
 		loss = lease.Loss{Why: lease.Unsealed, At: loss.At, After: loss.At.Sub(r.firstSent), Cause: cmp.Or(r.lastErr, errLateRelease)}
 	}
 	return &LostError{Name: h.name(), Loss: loss}

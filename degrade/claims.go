@@ -87,7 +87,8 @@ func (s *Store) join(ctx context.Context, name string, k *claim, c lease.Claim) 
 // lock, it joins the primary.
 func (s *Store) advance(ctx context.Context, name string, k *claim, c lease.Claim, local lease.Standing) (lease.Standing, error) {
 	s.withLock(func() {
-		if local.State != lease.Held || k.localTicket != 0 && k.localTicket != local.Ticket {
+		regranted := k.localTicket != 0 && k.localTicket != local.Ticket
+		if local.State != lease.Held || regranted {
 			k.primaryTicket, k.ticket, k.cause = 0, 0, nil // any previous hold was lost
 		}
 		k.localTicket, k.localRev, k.waiting = local.Ticket, local.Rev, false
@@ -164,7 +165,8 @@ func (s *Store) joinPrimary(ctx context.Context, name string, k *claim, c lease.
 	}
 	s.withLock(func() { k.sent = false })
 	primary.Ticket, primary.Room, primary.Ahead = 0, 0, max(primary.Ahead, 1)
-	if c.NoWait || c.OnSeal == lease.SealFail && primary.Seal.Closed() {
+	failsOnSeal := c.OnSeal == lease.SealFail && primary.Seal.Closed()
+	if c.NoWait || failsOnSeal {
 		_, err := s.local.Leave(ctx, name, c.ID, 0, lease.Seal{})
 		primary.State = lease.Busy
 		return primary, err
@@ -178,7 +180,8 @@ func (s *Store) joinPrimary(ctx context.Context, name string, k *claim, c lease.
 // fence to the primary's, so that later degraded holds have higher fences.
 func (s *Store) grantFull(ctx context.Context, name string, k *claim, local, primary lease.Standing) lease.Standing {
 	s.mu.Lock()
-	if k.ticket == 0 || k.primaryTicket != 0 && k.primaryTicket != primary.Ticket {
+	regranted := k.primaryTicket != 0 && k.primaryTicket != primary.Ticket
+	if k.ticket == 0 || regranted {
 		k.ticket = primary.Ticket // a first grant, or a new one after the primary lost the hold
 	}
 	k.primaryTicket, k.waiting = primary.Ticket, false

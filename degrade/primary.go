@@ -118,6 +118,7 @@ func (s *Store) probe() (responded bool) {
 // expired reports whether ctx has ended or its deadline has passed. A connection with the same
 // deadline can time out slightly before ctx does.
 func expired(ctx context.Context) bool {
-	end, has := ctx.Deadline()
-	return ctx.Err() != nil || has && !time.Now().Before(end)
+	end, hasDeadline := ctx.Deadline()
+	pastDeadline := hasDeadline && !time.Now().Before(end)
+	return ctx.Err() != nil || pastDeadline
 }

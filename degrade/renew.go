@@ -67,7 +67,8 @@ func (s *Store) known(ctx context.Context, ref driver.Ref) (*claim, error) {
 		return nil, err
 	}
 	for _, e := range q.Claims {
-		if e.ID != ref.Token.ID || !e.Held() && ref.Token.Ticket != 0 {
+		holdEnded := ref.Token.Ticket != 0 && !e.Held()
+		if e.ID != ref.Token.ID || holdEnded {
 			continue
 		}
 		k = &claim{turn: make(chan struct{}, 1), c: e.Claim, localTicket: e.Ticket, ticket: ref.Token.Ticket}

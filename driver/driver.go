@@ -115,5 +115,6 @@ type Outcome struct {
 // Missing reports whether s is nil or a nil pointer, such as a failed constructor returns.
 func Missing(s Store) bool {
 	v := reflect.ValueOf(s)
-	return !v.IsValid() || v.Kind() == reflect.Pointer && v.IsNil()
+	isNilPointer := v.Kind() == reflect.Pointer && v.IsNil()
+	return !v.IsValid() || isNilPointer
 }

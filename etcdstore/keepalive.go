@@ -195,7 +195,9 @@ func (p *streamPool) serve(req *keepAliveRequest, opened func()) *keepAliveReque
 			timeout.Reset(limit)
 			req.acks, req.err = p.exchange(stream, req.ids, !proxied)
 		}
-		if timedOut := !timeout.Stop(); errors.Is(req.err, errOutOfOrder) || timedOut && proxied {
+		timedOut := !timeout.Stop()
+		proxyStalled := timedOut && proxied
+		if errors.Is(req.err, errOutOfOrder) || proxyStalled {
 			p.proxied.Store(true)
 			p.closeStreams()
 		} else if timedOut {

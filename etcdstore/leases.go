@@ -56,8 +56,12 @@ func (s *Store) leasesFor(ctx context.Context, ttl time.Duration) (claimLeases, 
 			return l, nil
 		}
 		l.sent = now
-		if acks, err := s.keepAlive(ctx, l.id, retention); err != nil || acks.renewed(l, l.term) && !mayHaveExpired(g.sent, g.ttl) {
+		acks, err := s.keepAlive(ctx, l.id, retention)
+		if err != nil {
 			return l, err
+		}
+		if acks.renewed(l, l.term) && !mayHaveExpired(g.sent, g.ttl) {
+			return l, nil
 		}
 	}
 	g, err := s.grant(ctx, ttl)

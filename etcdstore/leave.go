@@ -59,7 +59,8 @@ func (s *Store) release(ctx context.Context, c *claimState) (lease.Standing, err
 	resp := result.Del()
 	s.observeTerm(resp.Header)
 	// A claim without its liveness key has expired, unless the leader has changed.
-	if resp.Deleted == 2 || resp.Deleted == 1 && resp.Header.RaftTerm != c.Term {
+	leaderChanged := resp.Header.RaftTerm != c.Term
+	if resp.Deleted == 2 || (resp.Deleted == 1 && leaderChanged) {
 		s.spans.released(c.keys, c.token.Ticket)
 		return lease.Standing{State: lease.Held, Ticket: c.token.Ticket}, nil
 	}

@@ -87,7 +87,11 @@ func (s *Store) yieldUsed(ctx context.Context, header *pb.ResponseHeader, locks 
 			s.deliver(ctx, r, some)
 		}
 		for _, l := range some {
-			if l.err != nil && !yield("", l.err) || l.err == nil && !yield(l.name, nil) {
+			name := l.name
+			if l.err != nil {
+				name = ""
+			}
+			if !yield(name, l.err) {
 				return false
 			}
 		}

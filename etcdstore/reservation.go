@@ -19,6 +19,7 @@ func (c *storedClaim) reservedFor(now time.Time) time.Duration {
 // endsByClock reports whether c is a reservation whose lease may have restarted, given the current
 // term and cluster ID. A restore resets the term.
 func (c *storedClaim) endsByClock(term, cluster uint64) bool {
-	restarted := c.Term != term || c.Cluster != 0 && c.Cluster != cluster
+	restored := c.Cluster != 0 && c.Cluster != cluster
+	restarted := c.Term != term || restored
 	return c.isReservation() && restarted
 }

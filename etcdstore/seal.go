@@ -35,7 +35,10 @@ func (r sealRecord) toSeal(left time.Duration) lease.Seal {
 }
 
 // protectsHolder reports whether mutual exclusion depends on the seal.
-func (r sealRecord) protectsHolder() bool { return r.Broken || r.For == 0 && len(r.By) > 0 }
+func (r sealRecord) protectsHolder() bool {
+	oldBreakRecord := r.For == 0 && len(r.By) > 0 // earlier releases wrote neither For nor Broken
+	return r.Broken || oldBreakRecord
+}
 
 // A storedSeal is a seal record and the state of its key.
 type storedSeal struct {

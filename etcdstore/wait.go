@@ -73,7 +73,8 @@ func (s *Store) standing(ctx context.Context, k keyspace, id string) (lease.Stan
 		if h := st.Holder; h != nil && v.claims[h.ID].isReservation() { // no event marks its end on the clock
 			st.Left = max(v.claims[h.ID].reservedFor(v.now), 0)
 		}
-		if st.State == lease.Gone || st.State == lease.Waiting && stored.alive {
+		stillWaiting := st.State == lease.Waiting && stored.alive
+		if st.State == lease.Gone || stillWaiting {
 			return waitlist.Dated(st, elapsed.Now()), nil
 		}
 		c := claimState{keys: k, storedClaim: *stored, standing: st}

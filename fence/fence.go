@@ -60,7 +60,8 @@ func Parse(text string) (Token, error) {
 	fence, holder, _ := strings.Cut(text, ".")
 	n, err := strconv.ParseUint(fence, 10, 64)
 	t := Token{n, holder}
-	if err != nil || t.String() != text || t != (Token{}) && !t.valid() {
+	zeroOrValid := t == (Token{}) || t.valid()
+	if err != nil || t.String() != text || !zeroOrValid {
 		return Token{}, fmt.Errorf("invalid fencing token %q: want a fence, a dot and 16 hexadecimal digits, such as 42.0123456789abcdef", truncate(text))
 	}
 	return t, nil
@@ -105,7 +106,8 @@ func (e *StaleError) Is(target error) bool { return target == ErrStale }
 // A holder may write repeatedly. A zero fence is rejected, as is a fence that another holder has
 // used.
 func (t Token) Admits(next Token) error {
-	if next.Fence > t.Fence || next == t && next.Fence > 0 {
+	sameHolder := next == t && next.Fence > 0
+	if next.Fence > t.Fence || sameHolder {
 		return nil
 	}
 	return &StaleError{Got: next, Last: t}

@@ -171,8 +171,11 @@ func (s *Store) archiveNeedsSweep(r *record, body []byte) bool {
 	if s.archive.dir == "" {
 		return false
 	}
-	sealed := r.Queue.Seal().Closed()
-	return !r.archiveIsCurrent() || sealed && !r.archived.copied && (body != nil || s.archive.hasRoom())
+	if !r.archiveIsCurrent() {
+		return true
+	}
+	lacksCopy := r.Queue.Seal().Closed() && !r.archived.copied
+	return lacksCopy && (body != nil || s.archive.hasRoom())
 }
 
 // saveArchived is save for a Store with an archive. If the archive cannot be written, the copy becomes
@@ -182,7 +185,9 @@ func (s *Store) saveArchived(sh *shard, file string, r *record, body []byte, gro
 		r.archived.err = s.withArchive(func(d *directory) error { return d.keepSeal(sh, file, r) })
 	}
 	sealed := r.Queue.Seal().Closed()
-	copied := r.archived.err != nil || sealed && (r.archived.copied || r.archived.legacy || s.archive.hasRoom())
+	archiveFailed := r.archived.err != nil
+	hasCopy := r.archived.copied || r.archived.legacy
+	copied := archiveFailed || (sealed && (hasCopy || s.archive.hasRoom()))
 	var err error
 	if text := r.Text(); copied || !sealed || len(text.Claims)+len(text.Left) > 0 {
 		err = s.save(sh, file, r, body, grows)

@@ -44,7 +44,10 @@ func rootArchive(dir string) archive {
 func hasRoom(dir string) bool {
 	const tmpfsMagic = 0x01021994
 	var st syscall.Statfs_t
-	return syscall.Statfs(dir, &st) != nil || st.Type != tmpfsMagic || st.Bavail >= st.Blocks/2 && st.Ffree >= st.Files/2
+	if syscall.Statfs(dir, &st) != nil || st.Type != tmpfsMagic {
+		return true
+	}
+	return st.Bavail >= st.Blocks/2 && st.Ffree >= st.Files/2
 }
 
 func bootTime() time.Duration {

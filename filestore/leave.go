@@ -91,5 +91,6 @@ type leaveRequest struct {
 // sharesUpdateWith reports whether l's update also applies other. A seal or break is applied alone,
 // because it can need more disk space or a notification.
 func (l *leaveRequest) sharesUpdateWith(other *leaveRequest) bool {
-	return other == l || other.name == l.name && l.seal == (lease.Seal{}) && other.seal == (lease.Seal{})
+	neitherSeals := l.seal == (lease.Seal{}) && other.seal == (lease.Seal{})
+	return other == l || (other.name == l.name && neitherSeals)
 }

@@ -107,7 +107,8 @@ func (s *Store) sweepNames(from string) string {
 	start, _ := slices.BinarySearch(files, from)
 	updated := 0
 	for i, file := range files[start:] {
-		if s.ctx.Err() != nil || i-updated >= sweepBatch && s.closing.Err() != nil {
+		enoughBeforeClose := i-updated >= sweepBatch && s.closing.Err() != nil
+		if s.ctx.Err() != nil || enoughBeforeClose {
 			return file
 		}
 		r, body, err := s.load(file, "")

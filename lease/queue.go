@@ -131,7 +131,8 @@ func (q *Queue) Join(c Claim, now time.Time) (Standing, error) {
 		return Standing{}, err
 	}
 	if !fits {
-		if c.NoWait || c.OnSeal == SealFail && q.seal.Closed() {
+		failsOnSeal := c.OnSeal == SealFail && q.seal.Closed()
+		if c.NoWait || failsOnSeal {
 			return q.busy(), nil
 		}
 		if c.MaxWaiters > 0 && q.waiting() >= c.MaxWaiters {
@@ -233,7 +234,8 @@ func (q *Queue) waiting() int {
 func (q *Queue) Renew(id string, ticket uint64, ttl time.Duration, fence uint64, now time.Time) Standing {
 	q.Advance(now)
 	i := q.find(id)
-	if i < 0 || ticket != 0 && q.Claims[i].Ticket != ticket {
+	matches := i >= 0 && (ticket == 0 || q.Claims[i].Ticket == ticket)
+	if !matches {
 		return q.gone()
 	}
 	q.extend(i, ttl)

@@ -56,5 +56,8 @@ func padded(victim string) string { return (victim + noVictim)[:max(len(victim),
 // another.
 func Broke(victim, id string) bool {
 	const half = idLen / 2
-	return victim == id || len(victim) == idLen && len(id) == idLen && (victim[:half] == id[:half] || victim[half:] == id[half:])
+	if len(victim) != idLen || len(id) != idLen {
+		return victim == id
+	}
+	return victim[:half] == id[:half] || victim[half:] == id[half:]
 }

@@ -147,5 +147,6 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 // as a mark, because the two cannot be told apart.
 func marks(err error) bool {
 	held, ok := errors.AsType[*redlatch.HeldError](err)
-	return ok && held.Holder != nil && held.Holder.ID == "" || DoneOf("", err) != nil
+	heldByOtherLibrary := ok && held.Holder != nil && held.Holder.ID == ""
+	return heldByOtherLibrary || DoneOf("", err) != nil
 }

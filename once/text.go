@@ -43,7 +43,9 @@ type exactJSON struct {
 
 func (e exact) MarshalJSON() ([]byte, error) {
 	b, err := json.Marshal(string(e))
-	if err != nil || utf8.ValidString(string(e)) && len(b) <= len(e)+len(e)/3+2 {
+	noLongerThanBase64 := len(b) <= len(e)+len(e)/3+2
+	suitsText := utf8.ValidString(string(e)) && noLongerThanBase64
+	if err != nil || suitsText {
 		return b, err
 	}
 	return json.Marshal(exactJSON{[]byte(e)})

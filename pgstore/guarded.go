@@ -46,7 +46,8 @@ func (r *record) accounted() bool {
 		return false
 	}
 	_, removed := r.holderChanges()
-	return r.wasAccounted && !removed || r.conflictsWithGuard()
+	stillAccounted := r.wasAccounted && !removed
+	return stillAccounted || r.conflictsWithGuard()
 }
 
 func (r *record) heldAs(mode lease.Mode) bool {

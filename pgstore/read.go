@@ -30,7 +30,7 @@ var errNotPrimary = &pgconn.PgError{Severity: "ERROR", Code: readOnly, Message: 
 
 // checkPrimary rejects a server whose data may be stale.
 func (s serverState) checkPrimary(allowReadOnly bool) error {
-	if s.standby || s.readOnly && !allowReadOnly {
+	if s.standby || (s.readOnly && !allowReadOnly) {
 		return errNotPrimary
 	}
 	return nil

@@ -110,7 +110,8 @@ func merge(queues []lease.Queue, majority, missing int) lease.Queue {
 // mostSeen returns the views of the claim on the most servers. The earliest grant breaks a tie.
 func mostSeen(views map[string][]holderView) (most []holderView) {
 	for _, seen := range views {
-		if len(seen) > len(most) || len(seen) == len(most) && seen[0].Granted.Before(most[0].Granted) {
+		winsTie := len(seen) == len(most) && seen[0].Granted.Before(most[0].Granted)
+		if len(seen) > len(most) || winsTie {
 			most = seen
 		}
 	}
@@ -186,7 +187,9 @@ func holder(seen []holderView, majority int) lease.Entry {
 func mostFrequent(numbers []uint64) (number uint64, n int) {
 	times := make(map[uint64]int)
 	for _, v := range numbers {
-		if times[v]++; times[v] > n || times[v] == n && v > number {
+		times[v]++
+		winsTie := times[v] == n && v > number
+		if times[v] > n || winsTie {
 			number, n = v, times[v]
 		}
 	}

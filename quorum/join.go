@@ -91,7 +91,8 @@ func (s *Store) try(ctx context.Context, k *claim, c lease.Claim) (lease.Standin
 				return lease.Standing{}, duplicates
 			}
 		}
-		if over := st.State == lease.Gone; err != nil || !over && (!split || n == maxRounds) {
+		needsAnotherRound := st.State == lease.Gone || (split && n != maxRounds)
+		if err != nil || !needsAnotherRound {
 			return st, err
 		}
 		// Random jitter keeps the competing claims from colliding again.

@@ -89,7 +89,8 @@ func (s *Store) beginLeave(name, id string, ticket uint64) (states []memberState
 
 	noCallback := func(int) func() { return nil }
 	k := s.claims[claimKey{name, id}]
-	if k == nil || ticket != 0 && (!k.held || k.fence != ticket) {
+	holdsTicket := k != nil && k.held && k.fence == ticket
+	if k == nil || (ticket != 0 && !holdsTicket) {
 		return nil, lease.Gone, 0, noCallback
 	}
 	switch {
@@ -197,7 +198,8 @@ func (l *release) maySeal() bool {
 
 // done returns the claim's standing before the release.
 func (l *release) done(waited bool) (lease.Standing, error) {
-	if !l.poll.Answered() || l.sealMissing() && l.maySeal() {
+	sealUnconfirmed := l.sealMissing() && l.maySeal()
+	if !l.poll.Answered() || sealUnconfirmed {
 		return lease.Standing{}, l.s.noQuorum(l.errs)
 	}
 	st := l.gone

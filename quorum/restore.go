@@ -57,7 +57,8 @@ func (s *Store) rejoin(k *claim, i int, c lease.Claim) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if !got || k.held && k.fence == c.Fence {
+	stillHeld := k.held && k.fence == c.Fence
+	if !got || stillHeld {
 		s.freeLocked(k, i, st.Ticket)
 		return
 	}

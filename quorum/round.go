@@ -445,7 +445,10 @@ func (r *round) standing() (st lease.Standing, split bool, err error) {
 		return st, false, nil
 	case r.vote.Left():
 		return lease.Standing{State: lease.Left, Asked: r.sentAt}, false, nil
-	case no == 0 || yes+no < vote.Majority(n) && no <= n-vote.Majority(n):
+	}
+	tooFewResponses := yes+no < vote.Majority(n)
+	majorityIsPossible := no <= n-vote.Majority(n)
+	if no == 0 || (tooFewResponses && majorityIsPossible) {
 		return st, false, r.s.noQuorum(r.errs)
 	}
 	st = lease.Standing{State: lease.Busy, Asked: r.sentAt}

@@ -45,10 +45,11 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k.Doubt = k.Doubt || res.err != nil || !s.kind.Direct
+	forbidsResend := res.err != nil && s.kind.ResentAfter == protocol.NeverResent && protocol.ServerCode(res.err) == ""
 	switch {
 	case connectionLost(res.err):
 		return lease.Standing{}, nil
-	case res.err != nil && (res.applied || ctx.Err() != nil || s.kind.ResentAfter == protocol.NeverResent && protocol.ServerCode(res.err) == ""):
+	case res.err != nil && (res.applied || ctx.Err() != nil || forbidsResend):
 		return lease.Standing{}, s.explain(k.Name, res.err)
 	case !res.applied:
 		return lease.Standing{}, nil

@@ -41,7 +41,8 @@ func isOutage(err error) bool {
 		return outageCodes.MatchString(code) || envoyOutage.MatchString(err.Error())
 	}
 	few, tooFew := errors.AsType[*TooFewReplicasError](err)
-	return tooFew && few.Need > 0 || driver.Outage(err) || clientOutage.MatchString(err.Error())
+	replicasAreDown := tooFew && few.Need > 0
+	return replicasAreDown || driver.Outage(err) || clientOutage.MatchString(err.Error())
 }
 
 var (

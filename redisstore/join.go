@@ -105,7 +105,8 @@ func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.S
 		if err != nil {
 			return lease.Standing{}, err
 		}
-		if r.State != "busy" || c.OnSeal == lease.SealFail && r.SealText != "" {
+		failsOnSeal := c.OnSeal == lease.SealFail && r.SealText != ""
+		if r.State != "busy" || failsOnSeal {
 			return s.handleJoinReply(ctx, k, c, asked, r, sub)
 		}
 		sub = in.open(ctx)

@@ -54,7 +54,11 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 		k, waited := s.forget(name, id)
 		if k != nil && k.Batched && !k.Doubt && seal == (lease.Seal{}) && ctx.Err() == nil {
 			st, err := s.releaseBatched(ctx, k)
-			if stale := (reconnector{store: s, release: true}); st.State == lease.Held || err != nil && !stale.retry(err) {
+			if st.State == lease.Held {
+				return st, false, err
+			}
+			stale := reconnector{store: s, release: true}
+			if err != nil && !stale.retry(err) {
 				return st, false, err
 			}
 		}
@@ -135,7 +139,8 @@ func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest)
 		if err != nil {
 			return lease.Standing{}, fault(err)
 		}
-		answer.Once = r.Once && s.kind.Direct || elapsed.Now().Sub(asked) < s.kind.ResentAfter
+		neverResent := r.Once && s.kind.Direct
+		answer.Once = neverResent || elapsed.Now().Sub(asked) < s.kind.ResentAfter // or too fast for a resend
 		return answer, undone
 	}
 }

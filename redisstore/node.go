@@ -80,7 +80,7 @@ func (s *Store) queryNode(ctx context.Context, client interface{ Pipeline() redi
 	t := nodeInfo{Node: parseNode(server.Val()), mark: mark.Val()}
 	t.Clock = clock.Val()
 	aof := infoField(persistence.Val(), "aof_enabled")
-	t.told = aof == "0" || aof == "1" && fsync.Err() == nil
+	t.told = aof == "0" || (aof == "1" && fsync.Err() == nil)
 	t.keeps = aof == "1" && fsync.Val()["appendfsync"] == "always"
 	t.Durable = t.keeps && t.mark != "" && t.mark != t.ID
 	return t, nil

@@ -58,7 +58,8 @@ func NewPlain(client redis.UniversalClient, o Options) (*Plain, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !protocol.CanWatch(s.client) || s.kind.Single != nil && !protocol.CanWatch(s.kind.Single) {
+	singleCanWatch := s.kind.Single == nil || protocol.CanWatch(s.kind.Single)
+	if !protocol.CanWatch(s.client) || !singleCanWatch {
 		return nil, errors.New("plain mode with a StreamingCredentialsProvider requires go-redis 9.24.1 or later")
 	}
 	s.operations, s.plain, s.reserve.plain = protocol.WithTransactions(s.client), true, true
@@ -80,7 +81,8 @@ func (s *Store) queueLocally(k *lines.Claim, c lease.Claim, r *protocol.Reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if k.Gone || !k.Waits() && c.OnSeal == lease.SealFail && r.SealText != "" {
+	failsOnSeal := !k.Waits() && c.OnSeal == lease.SealFail && r.SealText != ""
+	if k.Gone || failsOnSeal {
 		return
 	}
 	ahead, full := s.book.Arrive(k, c)

@@ -78,7 +78,12 @@ const pingInterval = 5 * time.Second
 // call waits for them. The client's timeouts end the goroutines.
 func (r *reserve) pingIdle() {
 	now, last := elapsed.Now(), r.pinged.Load()
-	if r.single == nil || last != 0 && now.Sub(lease.Instant(last)) < pingInterval || !r.pinged.CompareAndSwap(last, int64(now)) {
+	pingedRecently := last != 0 && now.Sub(lease.Instant(last)) < pingInterval
+	if r.single == nil || pingedRecently {
+		return
+	}
+	first := r.pinged.CompareAndSwap(last, int64(now))
+	if !first {
 		return
 	}
 	ping := func(c protocol.Conn, n uint32) {

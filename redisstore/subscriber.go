@@ -166,7 +166,8 @@ func (in *subscriber) down(err error) (over bool) {
 
 	in.now, in.pubsub = subscription{}, nil
 	in.settle()
-	over = errors.Is(err, errIdle) && !in.listens() || errors.Is(err, errClientClosed) || in.s.quitting()
+	unneeded := errors.Is(err, errIdle) && !in.listens()
+	over = unneeded || errors.Is(err, errClientClosed) || in.s.quitting()
 	in.running = !over
 	if over && in.sharded {
 		in.s.shards.end()
@@ -240,7 +241,10 @@ func (in *subscriber) subscribe(ctx context.Context, pubsub *redis.PubSub, sub s
 
 // concerns reports whether this subscriber receives the name's grants.
 func (in *subscriber) concerns(name string) bool {
-	return protocol.ClusterOf(in.s.client) == nil || in.sharded && slot(in.s.keys.lock(name)) == in.slot
+	if protocol.ClusterOf(in.s.client) == nil {
+		return true
+	}
+	return in.sharded && slot(in.s.keys.lock(name)) == in.slot
 }
 
 // pollAll makes all of this subscriber's waiters poll.
@@ -260,7 +264,10 @@ func (in *subscriber) listens() bool {
 	in.s.mu.Lock()
 	defer in.s.mu.Unlock()
 
-	return elapsed.Now().Sub(in.s.hinted) < silent || !in.sharded && !in.s.book.Empty() && in.s.Wanted()
+	if elapsed.Now().Sub(in.s.hinted) < silent {
+		return true
+	}
+	return !in.sharded && !in.s.book.Empty() && in.s.Wanted()
 }
 
 func (in *subscriber) close() {

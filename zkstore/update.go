@@ -53,7 +53,8 @@ func (w *worker) execute(sess *session, batch []*request) error {
 		u.apply(batch)
 
 		body := u.encode(u.newSeal)
-		unchanged := bytes.Equal(body, u.body) || u.stat == nil && u.Queue.Idle() && u.Queue.Last == 0
+		neverUsed := u.stat == nil && u.Queue.Idle() && u.Queue.Last == 0
+		unchanged := bytes.Equal(body, u.body) || neverUsed
 		if unchanged || u.stat == nil || u.marker == "" {
 			u.setSent(false) // this attempt does not commit
 		}
@@ -188,8 +189,9 @@ func (u *update) setSent(sent bool) {
 // commitError handles a transaction whose operation at index failed was rejected; failed is
 // negative if the outcome is unknown. It returns errConflict if the update can be retried.
 func (w *worker) commitError(sess *session, err error, failed int, notified []string) error {
+	nodeChanged := errors.Is(err, zk.ErrNoNode) || errors.Is(err, zk.ErrBadVersion)
 	switch {
-	case failed < 0 || !errors.Is(err, zk.ErrNoNode) && !errors.Is(err, zk.ErrBadVersion):
+	case failed < 0 || !nodeChanged:
 		return err
 	case failed == opCheckAlive:
 		sess.end()

@@ -205,7 +205,8 @@ func (b *Book) pollDelay(a Answer) (in time.Duration, polls bool) {
 	if a.Seal.Closed() {
 		left = a.Seal.For
 	}
-	if !a.Told || a.Foreign || a.Holder == nil && !a.Seal.Closed() {
+	reservedForOthers := a.Holder == nil && !a.Seal.Closed()
+	if !a.Told || a.Foreign || reservedForOthers {
 		return b.PollTime(), true
 	}
 	return min(left, fallbackPoll) + time.Duration(max(a.Ahead-1, 0))*pollStagger + b.jitter(2*time.Millisecond, 5*time.Millisecond), false // mutant: wake-at-lease-end
@@ -358,7 +359,11 @@ func (b *Book) Renewed(name string, t lease.Token, st lease.Standing, asked leas
 // (found). It may have rejoined with another ticket.
 func (b *Book) Forget(name, id string, ticket uint64, found bool) (k *Claim, waited bool) {
 	k = b.Claim(name, id)
-	if k == nil || ticket != 0 && (k.Ticket != ticket || !k.Held() && !found) {
+	if k == nil {
+		return nil, false
+	}
+	holdsTicket := k.Ticket == ticket && (k.Held() || found)
+	if ticket != 0 && !holdsTicket {
 		return nil, false
 	}
 	waited = k.Waits()

@@ -43,7 +43,9 @@ func escape(name string) string {
 // plain reports whether c needs no escaping. File systems treat leading and trailing dots
 // specially.
 func plain(c byte, edge bool) bool {
-	return 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '-' || c == '_' || c == '.' && !edge
+	isLetter, isDigit := 'a' <= c && c <= 'z', '0' <= c && c <= '9'
+	isInnerDot := c == '.' && !edge
+	return isLetter || isDigit || isInnerDot || c == '-' || c == '_'
 }
 
 // MayBegin reports whether the lock name stored in file may begin with prefix. It lets callers skip

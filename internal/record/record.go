@@ -57,7 +57,8 @@ func (r *Record) Leave(id string, ticket uint64, s lease.Seal, now time.Time) le
 // the claim. An unbound claim stays unbound.
 func (r *Record) Bind(id, store string, dead func(string) bool) {
 	stores, ok := r.Bound[id]
-	if ok && len(stores) == 0 || slices.Contains(stores, store) {
+	unbound := ok && len(stores) == 0
+	if unbound || slices.Contains(stores, store) {
 		return
 	}
 	stores = slices.DeleteFunc(slices.Clone(stores), dead)

@@ -21,8 +21,11 @@ func newest(read *vote.SealRead) (seal lease.Seal) {
 		if !c.Seal.Closed() {
 			continue
 		}
-		if l := count(read, c.Seal) >= enough; l && !likely || l == likely && versionOf(c.Seal) > versionOf(seal) {
-			seal, likely = c.Seal, l
+		copyIsLikely := count(read, c.Seal) >= enough
+		moreLikely := copyIsLikely && !likely
+		equallyLikelyButNewer := copyIsLikely == likely && versionOf(c.Seal) > versionOf(seal)
+		if moreLikely || equallyLikelyButNewer {
+			seal, likely = c.Seal, copyIsLikely
 		}
 	}
 	return seal

@@ -120,8 +120,11 @@ func (r Register) readSlots(ctx context.Context, acceptSeal int) (current, spare
 		}
 		before := slots[s.index]
 		slots[s.index] = s
-		unused := s.version == before.version && (s.seal.Closed() || s.ticket == before.ticket && s.locked == before.locked)
-		if n >= acceptSeal && s.seal.Closed() || n >= 2 && unused {
+		sameLockState := s.ticket == before.ticket && s.locked == before.locked
+		unused := s.version == before.version && (s.seal.Closed() || sameLockState)
+		sealAccepted := n >= acceptSeal && s.seal.Closed()
+		unusedSinceLastRead := n >= 2 && unused
+		if sealAccepted || unusedSinceLastRead {
 			break
 		}
 	}

@@ -24,8 +24,8 @@ func (u *URL) limitConns(name, value string) {
 
 func hasTuningWord(name string, words []string) bool {
 	inName := func(word string) bool { return strings.Contains(name, word) }
-	return strings.HasSuffix(name, "timeout") ||
-		slices.ContainsFunc(words, inName) && !slices.ContainsFunc(sensitiveWords, inName)
+	onlyTunes := slices.ContainsFunc(words, inName) && !slices.ContainsFunc(sensitiveWords, inName)
+	return onlyTunes || strings.HasSuffix(name, "timeout")
 }
 
 // Drivers have hundreds of tuning parameters, so most are recognized by a word in their name, unless

@@ -389,7 +389,9 @@ func (u *URL) address(s, port string) error {
 	switch {
 	case strings.HasPrefix(s, "["):
 		inside, after, ok := strings.Cut(s[1:], "]")
-		if !ok || net.ParseIP(strings.SplitN(inside, "%", 2)[0]) == nil || after != "" && after[0] != ':' {
+		isIP := net.ParseIP(strings.SplitN(inside, "%", 2)[0]) != nil
+		hasStraySuffix := after != "" && after[0] != ':'
+		if !ok || !isIP || hasStraySuffix {
 			return errors.New("the text in brackets is not an IPv6 address")
 		}
 		host, v6 = inside, true

@@ -158,7 +158,8 @@ func (a *Acquire) Fence() uint64 {
 // Raise returns the servers that must now raise F, if any, and the value to raise it to. It returns
 // each request only once.
 func (a *Acquire) Raise() (servers []int, fence uint64) {
-	if a.count(granted) < Majority(len(a.voters)) || a.State() != Open || a.repeated() && a.count(pending) > 0 {
+	awaitsRepeatedVotes := a.repeated() && a.count(pending) > 0
+	if a.count(granted) < Majority(len(a.voters)) || a.State() != Open || awaitsRepeatedVotes {
 		return nil, 0
 	}
 	if a.fence == 0 || a.within(a.fence) < Majority(len(a.voters)) {

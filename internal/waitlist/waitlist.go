@@ -52,7 +52,9 @@ func (l *List) Wait(ctx context.Context, name, id string, rev uint64, poll Look)
 	defer l.unregister(w)
 	for ctx.Err() == nil {
 		st, again, err := poll.withTimeout(ctx)
-		if err == nil && st.Rev != rev || err != nil && ctx.Err() == nil {
+		changed := err == nil && st.Rev != rev
+		storeFailed := err != nil && ctx.Err() == nil
+		if changed || storeFailed {
 			return st, err
 		}
 		var timer <-chan time.Time

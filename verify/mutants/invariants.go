@@ -73,7 +73,7 @@ var invariantMutants = []Mutant{
 	},
 	{
 		Name: "a retry of an applied release is reported as a loss",
-		Mark: "release-result", Old: "(late || !first || !st.Once && st.Holder == nil)", New: "late && false",
+		Mark: "release-result", Old: "(late || mayBeRepeated)", New: "(late || mayBeRepeated) && false",
 		Dir: ".", Run: "TestRule5",
 	},
 	{

@@ -97,7 +97,8 @@ func ParseBatch(response Result, n int) (ticket uint64, skipped []int, err error
 		}
 		skipped = append(skipped, int(position-1))
 	}
-	if ticket > lease.MaxTicket || ticket == 0 && len(skipped) < n {
+	grantsWithoutTicket := ticket == 0 && len(skipped) < n
+	if ticket > lease.MaxTicket || grantsWithoutTicket {
 		p.fail("is out of range")
 	}
 	if p.err != nil {

@@ -124,7 +124,8 @@ func (s Script) runAll(ctx context.Context, c Conn, r *Replicas, once bool, call
 		cmds := make([]*redis.Cmd, len(todo))
 		for n, i := range todo {
 			command, body := "evalsha", s.SHA
-			if attempt == 1 && n == 0 || attempt == 2 {
+			sendsText := (attempt == 1 && n == 0) || attempt == 2 // first in one call, then in all
+			if sendsText {
 				command, body = "eval", s.Text
 			}
 			cmds[n] = process(ctx, pipe, once, evalOf(ctx, command, body, calls[i].Keys, calls[i].Args))

@@ -492,7 +492,8 @@ func (t transactions) notify(ctx context.Context, keys []string, ids []string, n
 	for i, entry := range about.Val() {
 		entry, _ := entry.(string)
 		parts, ok := cutAll(entry, 9) // see entry in queue.lua
-		if !ok || parts[0] != "c" || notified[parts[7]] || !n.all && len(notified) == notifiedProcesses {
+		notifiedEnough := !n.all && len(notified) == notifiedProcesses
+		if !ok || parts[0] != "c" || notified[parts[7]] || notifiedEnough {
 			continue
 		}
 		notified[parts[7]] = true

@@ -113,7 +113,9 @@ type acquireRequest struct {
 }
 
 func (r *acquireRequest) start(ctx context.Context, s *session, c call) (err error) {
-	if r.Names != nil && (r.Token != nil || r.Candidate) || r.Token != nil && r.Candidate {
+	hasNames, hasToken := r.Names != nil, r.Token != nil
+	conflicting := (hasNames && hasToken) || (hasNames && r.Candidate) || (hasToken && r.Candidate)
+	if conflicting {
 		return invalidf("names, token and candidate are mutually exclusive")
 	}
 	d := s.Defaults(r.Name)

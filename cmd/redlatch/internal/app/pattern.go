@@ -33,10 +33,12 @@ func (a *App) RejectPattern(ctx context.Context, locks *redlatch.Locker, name st
 	glob := inventory.Filter{Prefix: strings.TrimSuffix(name, "/"), Glob: true}
 	known, ok := knownNames(ctx, locks, glob)
 	own := func(other string) bool {
-		return other == name || strings.HasPrefix(other, name+"@") || strings.HasSuffix(name, "/") && strings.HasPrefix(other, name)
+		underPrefix := strings.HasSuffix(name, "/") && strings.HasPrefix(other, name)
+		return other == name || strings.HasPrefix(other, name+"@") || underPrefix
 	}
 	matched := func(other string) bool { return !strings.HasPrefix(other, glob.Prefix) && glob.MatchName(other) }
-	if !ok || slices.ContainsFunc(known, own) || !strings.Contains(name, "/*") && !slices.ContainsFunc(known, matched) {
+	meantAsPattern := strings.Contains(name, "/*") || slices.ContainsFunc(known, matched)
+	if !ok || slices.ContainsFunc(known, own) || !meantAsPattern {
 		return nil
 	}
 	f := exit.Usagef("%s: %v, and no lock or job has this name", lease.Printable(name), errPattern)

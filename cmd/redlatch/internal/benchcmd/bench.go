@@ -202,7 +202,7 @@ func (b *bench) measure(ctx context.Context, total time.Duration) (found benchJS
 	var bare, alone, idle []time.Duration
 	var locks int
 	var together, sharing time.Duration
-	for end := time.Now().Add(total); len(alone) == 0 || time.Now().Before(end) && ctx.Err() == nil; {
+	for end := time.Now().Add(total); len(alone) == 0 || hasTime(ctx, end); {
 		if len(b.servers) == 1 {
 			took, err := b.repeat(ctx, b.baseline)
 			if err != nil {
@@ -310,9 +310,13 @@ func parallel(n int, f func(i int) error) error {
 	return nil
 }
 
+func hasTime(ctx context.Context, end time.Time) bool {
+	return time.Now().Before(end) && ctx.Err() == nil
+}
+
 // repeat calls f at least once, until the phase ends or ctx is done.
 func (b *bench) repeat(ctx context.Context, f func() error) (took []time.Duration, err error) {
-	for end := time.Now().Add(b.phase); len(took) == 0 || time.Now().Before(end) && ctx.Err() == nil; {
+	for end := time.Now().Add(b.phase); len(took) == 0 || hasTime(ctx, end); {
 		began := time.Now()
 		if err := f(); err != nil {
 			return took, err

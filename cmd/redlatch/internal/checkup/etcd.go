@@ -97,7 +97,7 @@ func checkEtcdVersion(version string) Finding {
 	if major == 3 && minor == 4 && patch < 38 {
 		return warn("upgrade to 3.5 or later", "etcd %s can lose watch events after a compaction, so a waiter may acquire its lock up to 10 s late", version)
 	}
-	if major < 3 || major == 3 && minor < 4 {
+	if major < 3 || (major == 3 && minor < 4) {
 		return warn("upgrade", "etcd %s is older than 3.4, the oldest tested release", version)
 	}
 	return ok("etcd %s", version)

@@ -35,9 +35,11 @@ const allDatabases = "alldbs"
 func (g grants) fix(rules ...string) string {
 	var words []string
 	for _, r := range g.wanted {
-		if slices.ContainsFunc(rules, func(rule string) bool {
-			return r.Rule == rule || len(rule) == 1 && strings.HasPrefix(r.Rule, rule)
-		}) || r.Rule == allDatabases {
+		requested := slices.ContainsFunc(rules, func(rule string) bool {
+			matchesPrefix := len(rule) == 1 && strings.HasPrefix(r.Rule, rule)
+			return r.Rule == rule || matchesPrefix
+		})
+		if requested || r.Rule == allDatabases {
 			words = append(words, r.Rule)
 		}
 	}
@@ -115,7 +117,8 @@ func (g *grants) record(asked []redisstore.Right, verdicts []verdict) {
 		g.wanted = append(slices.Clip(g.wanted), redisstore.Right{Rule: allDatabases})
 	}
 	for _, r := range g.wanted {
-		if lacks[r.Rule] || r.Call == nil && lacks[r.Rule[:1]] {
+		lacksKind := r.Call == nil && lacks[r.Rule[:1]] // a pattern of keys or channels
+		if lacks[r.Rule] || lacksKind {
 			g.Missing = append(g.Missing, r)
 		}
 	}

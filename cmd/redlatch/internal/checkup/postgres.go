@@ -136,8 +136,9 @@ func checkAccess(d *Database) Finding {
 func checkEncoding(d *Database) Finding {
 	const fix = "use only ASCII in lock names, or give all clients the same client_encoding"
 	clients := strings.Join(d.ClientEncodings, ", ")
+	allUTF8 := d.Encoding == "UTF8" && clients == "UTF8"
 	switch {
-	case d.Encoding == "SQL_ASCII" || d.Encoding == "UTF8" && clients == "UTF8":
+	case d.Encoding == "SQL_ASCII" || allUTF8:
 		return ok("names are stored without conversion")
 	case len(d.ClientEncodings) > 1:
 		return fail(fix, "the roles that can acquire locks have different client encodings (%s): a name that is not ASCII can have two holders", clients)

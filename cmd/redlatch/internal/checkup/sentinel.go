@@ -62,7 +62,8 @@ func Sentinels(all []SentinelStatus, t Requirements) []Finding {
 		failover = checkFailOver(time.Duration(after)*time.Millisecond+2*time.Second, t)
 	}
 	replicas, _ := about.number("num-slaves")
-	if waitsForAll := t.Replicas < 0 || t.Replicas > 0 && int64(t.Replicas) >= replicas; waitsForAll && t.TTL < rejoinTTL {
+	waitsForAll := t.Replicas < 0 || (t.Replicas > 0 && int64(t.Replicas) >= replicas)
+	if waitsForAll && t.TTL < rejoinTTL {
 		failover = warn("add ttl=60s or more to the URL, and use no shorter --ttl",
 			"after a failover, renewals fail until the old master rejoins as a replica, which takes about 20s: leases of %v may not last", t.TTL)
 	}

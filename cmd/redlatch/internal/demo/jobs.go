@@ -63,7 +63,9 @@ func (s *Store) writeHistory(ctx context.Context, j sampleJob) error {
 		run := jobstate.Run{
 			Fence: uint64(start.UnixMicro()), Start: start, Duration: about(j.takes), Outcome: jobstate.Succeeded, Host: fmt.Sprint("batch-", ago%3+1),
 		}
-		if j.failing && ago < 3 || ago == len(j.name) { // each job has one older failure
+		recentFailure := j.failing && ago < 3
+		olderFailure := ago == len(j.name) // each job has one
+		if recentFailure || olderFailure {
 			run.Outcome, run.ExitCode, run.Duration = jobstate.Failed, 1, run.Duration/2
 			run.Output = "connecting to db-1\nread 1200 rows\nerror: connection reset by peer\n"
 		}

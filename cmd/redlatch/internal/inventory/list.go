@@ -171,7 +171,10 @@ func (l *lister) findNames(ctx context.Context) error {
 	}
 	slices.Sort(l.names)
 	l.names = slices.Compact(l.names)
-	if outage == nil || len(l.names) == 0 && !IsMinority(outage) {
+	if outage == nil {
+		return nil
+	}
+	if len(l.names) == 0 && !IsMinority(outage) {
 		return outage
 	}
 	l.result.Unread = append(l.result.Unread, outage)
@@ -199,7 +202,10 @@ func (l *lister) wants(name string) bool {
 }
 
 func (l *lister) wantsExpiry(q *lease.Queue) bool {
-	return slices.Contains(l.o.States, Held) || slices.Contains(l.o.States, Expiring) || !l.o.NamesOnly && l.o.matchQueue(q)
+	if slices.Contains(l.o.States, Held) || slices.Contains(l.o.States, Expiring) {
+		return true // the filter depends on it
+	}
+	return !l.o.NamesOnly && l.o.matchQueue(q)
 }
 
 func (l *lister) receive(name string, q lease.Queue) {
