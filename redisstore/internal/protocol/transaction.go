@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/redis/go-redis/v9"
@@ -376,80 +375,6 @@ func (s nameState) keep(ctx context.Context, pipe redis.Cmdable, keys []string, 
 	wrote := pipe.PExpire(ctx, keys[LockKey], lasts)
 	pipe.PExpire(ctx, keys[LastKey], max(s.lastLeft, lasts+auxKeyLife))
 	return wrote
-}
-
-// Leave is leave.lua without the queue. Unlike join, it has no valid result after a conflict, so it
-// keeps retrying.
-func (t transactions) Leave(ctx context.Context, keys []string, l LeaveRequest) (r Reply, err error) {
-	err = persist(ctx, func() error {
-		r, err = t.leaveOnce(ctx, keys, l)
-		return err
-	})
-	return r, err
-}
-
-func (t transactions) leaveOnce(ctx context.Context, keys []string, l LeaveRequest) (r Reply, err error) {
-	var read *nameRead
-	var queue *redis.StringSliceCmd
-	var opens bool
-	var closes time.Duration
-	err = t.run(ctx, optimisticTx{
-		watch: watchedKeys(keys),
-		read: func(pipe redis.Pipeliner) {
-			read = readName(ctx, pipe, keys)
-			queue = pipe.ZRange(ctx, keys[QueueKey], 0, maxNotified) // only for notifications, so it may be denied
-		},
-		decide: func() (func(redis.Pipeliner), error) {
-			s, err := read.read()
-			if err != nil {
-				return nil, err
-			}
-			if _, several := parseSharedLock(s.Value); several && l.Broken() {
-				return nil, errShares
-			}
-			r = s.Reply
-			held := s.holds(l.ID) && (l.Only == "" || l.Only == strconv.FormatUint(s.ticket(), 10))
-			lifts := l.own() && !held && s.SealText != "" && s.SealText[:min(len(l.ID), len(s.SealText))] == l.ID
-			follows := l.Only == "" && !held && l.Seal.Follows(l.ID) && strings.HasPrefix(s.SealText, l.ID)
-			opens, closes = held || lifts || follows, 0
-			if follows {
-				closes = min(l.Seal.For, s.SealLeft)
-			}
-			if held {
-				closes = l.SealDuration(s.Left)
-				r.State, r.Ticket, r.Lease = "held", s.ticket(), max(s.Left, 0)
-				r.Taken, r.Value, r.Left = false, "", 0
-			}
-			if held {
-				r.SealText = "" // any seal predates this holder
-			}
-			if !opens && l.Only != "" {
-				return nil, nil
-			}
-			return func(pipe redis.Pipeliner) {
-				if held {
-					pipe.Del(ctx, keys[LockKey])
-				}
-				if lifts {
-					pipe.Del(ctx, keys[SealedKey])
-				}
-				if closes > 0 {
-					pipe.Set(ctx, keys[SealedKey], l.SealText(), closes)
-				}
-				if l.Remember == "always" || l.Remember == "absent" && !held {
-					pipe.Set(ctx, keys[TombstoneKey], "1", lease.Tombstone)
-				}
-			}, nil
-		},
-	})
-	if err == nil && l.Broken() && r.State == "held" {
-		// Notify a holder that uses scripts. This is best effort.
-		_ = t.client.Publish(ctx, l.News, brokenMessage(l.ID, keys[LockKey], l.SealText())).Err()
-	}
-	if err == nil && opens {
-		t.notify(ctx, keys, queue.Val(), news{all: closes > 0, sealed: closes, text: l.SealText()})
-	}
-	return r, err
 }
 
 // maxNotified is the ZRANGE index of the last waiter considered for notification. notifiedProcesses is how
