@@ -26,12 +26,12 @@ type attempt struct {
 	queue  *localQueue // nil if the request does not use one
 	shared bool        // the claim represents the queue's waiters
 
-	failure     error         // of the latest call, if it failed
-	failures    int           // in total
-	consecutive int           // failures since the latest response
-	silentSince lease.Instant // the start of the outage, if there are such failures
-	waiting     bool
-	entry       *renewal.Entry // keeps the claim queued in stores where waiters expire
+	failure      error         // of the latest call, if it failed
+	failures     int           // in total
+	consecutive  int           // failures since the latest response
+	lastResponse lease.Instant // the start of the outage, if there are such failures
+	waiting      bool
+	entry        *renewal.Entry // keeps the claim queued in stores where waiters expire
 
 	waitCtx    context.Context // for Store.Wait; pollNow cancels it
 	cancelWait atomic.Pointer[context.CancelFunc]
@@ -158,7 +158,7 @@ func (a *attempt) backOff(ctx context.Context, err error) error {
 func (a *attempt) retryTime() time.Duration {
 	switch {
 	case a.o.RetryFor > 0:
-		return a.o.RetryFor - elapsed.Now().Sub(a.silentSince)
+		return a.o.RetryFor - elapsed.Now().Sub(a.lastResponse)
 	case a.l.cfg.OnUnavailable == Fail:
 		return 0
 	}
@@ -179,7 +179,7 @@ func (a *attempt) next(ctx context.Context) (lease.Standing, error) {
 	for !a.ask.Look(elapsed.Now()) {
 		st, err := a.l.store.Wait(a.waitContext(ctx), a.name, a.claim.ID, a.ask.Last.Rev)
 		if err == nil || a.waitCtx.Err() == nil || ctx.Err() != nil {
-			a.silentSince = elapsed.Now() // Wait is expected to block
+			a.lastResponse = elapsed.Now() // Wait is expected to block
 			return st, err
 		}
 		// The wait was interrupted by pollNow.
@@ -199,7 +199,7 @@ func (a *attempt) join(ctx context.Context) (lease.Standing, error) {
 		a.claim.Age = a.waited()
 	}
 	if a.consecutive == 0 {
-		a.silentSince = elapsed.Now()
+		a.lastResponse = elapsed.Now()
 	}
 	ctx, cancel := context.WithTimeout(ctx, lease.CallTimeout)
 	defer cancel()

@@ -143,17 +143,17 @@ func breakSeal(e lease.Entry, o BreakOptions, now time.Time) lease.Seal {
 
 // takeover is the seal value of a Break with Take. Its times are on the store's clock.
 type takeover struct {
-	victim     string    // the broken claim
-	victimEnds time.Time // when its lease expires, or when it acknowledged the break
-	reopens    time.Time // when Take ends
-	key        string    // the seal's Victim, unless the seal was merged with another
+	victim       string    // the broken claim
+	victimEnds   time.Time // when its lease expires, or when it acknowledged the break
+	blockedUntil time.Time // when Take ends
+	key          string    // the seal's Victim, unless the seal was merged with another
 }
 
 // takeoverFormat is a stored format and must not change.
 const takeoverFormat = "taken from %s until %d, for %s until %d"
 
 func (t takeover) String() string {
-	return fmt.Sprintf(takeoverFormat, t.victim, t.victimEnds.UnixMicro(), t.key, t.reopens.UnixMicro())
+	return fmt.Sprintf(takeoverFormat, t.victim, t.victimEnds.UnixMicro(), t.key, t.blockedUntil.UnixMicro())
 }
 
 func parseTakeover(s lease.Seal) (takeover, bool) {
@@ -161,9 +161,9 @@ func parseTakeover(s lease.Seal) (takeover, bool) {
 		return takeover{}, false // the fast path of every release
 	}
 	var t takeover
-	var victimEnds, reopens int64
-	n, _ := fmt.Sscanf(s.Value, takeoverFormat, &t.victim, &victimEnds, &t.key, &reopens)
-	t.victimEnds, t.reopens = time.UnixMicro(victimEnds), time.UnixMicro(reopens)
+	var victimEnds, blockedUntil int64
+	n, _ := fmt.Sscanf(s.Value, takeoverFormat, &t.victim, &victimEnds, &t.key, &blockedUntil)
+	t.victimEnds, t.blockedUntil = time.UnixMicro(victimEnds), time.UnixMicro(blockedUntil)
 	return t, n >= 2 // older releases wrote only two fields
 }
 
@@ -176,15 +176,15 @@ func ackTakeover(values context.Context, store driver.Store, name, id string, se
 		return
 	}
 	sealEnds := t.victimEnds
-	if t.reopens.After(sealEnds) {
-		sealEnds = t.reopens
+	if t.blockedUntil.After(sealEnds) {
+		sealEnds = t.blockedUntil
 	}
 	now := sealEnds.Add(-seal.For) // a lower bound on the store's clock
 	if !t.victimEnds.After(now) {
 		return
 	}
 	t.victimEnds = now
-	if seal.For = t.reopens.Sub(now); seal.For > 0 {
+	if seal.For = t.blockedUntil.Sub(now); seal.For > 0 {
 		seal.Value = t.String()
 	} else {
 		seal = lease.Seal{}

@@ -15,8 +15,8 @@ import (
 type memo struct {
 	Record
 
-	holder       string
-	asked, until lease.Instant // of the holder's lease
+	holder        string
+	sentAt, until lease.Instant // of the holder's lease
 }
 
 // memos has one memo for each hash of a name. A collision costs a Load.
@@ -29,10 +29,10 @@ func (all *memos) of(name string) *atomic.Pointer[memo] {
 }
 
 // add records a successful write of q.
-func (all *memos) add(rec Record, asked lease.Instant, q *lease.Queue) {
+func (all *memos) add(rec Record, sentAt lease.Instant, q *lease.Queue) {
 	if len(q.Claims) == 1 && q.Claims[0].Held() {
 		c := &q.Claims[0]
-		all.of(rec.Name).Store(&memo{rec, c.ID, asked, asked.Add(c.Expires.Sub(q.Now))})
+		all.of(rec.Name).Store(&memo{rec, c.ID, sentAt, sentAt.Add(c.Expires.Sub(q.Now))})
 	}
 }
 

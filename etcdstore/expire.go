@@ -25,7 +25,7 @@ func (s *Store) readSettled(ctx context.Context, k keyspace) (*view, error) {
 
 // settle is readSettled for a caller that already has a view.
 func (s *Store) settle(ctx context.Context, v *view) (*view, error) {
-	for v.unsettled() || len(v.doubtful) > 0 {
+	for v.unsettled() || len(v.unverified) > 0 {
 		err := s.expire(ctx, v)
 		if err == nil {
 			v, err = s.read(ctx, v.keys)
@@ -37,14 +37,14 @@ func (s *Store) settle(ctx context.Context, v *view) (*view, error) {
 	return v, nil
 }
 
-// expire deletes expired keys and starts the grace period of doubtful claims, as far as one
+// expire deletes expired keys and starts the grace period of unverified claims, as far as one
 // transaction allows. It changes nothing if one of the holders has replaced its lease.
 func (s *Store) expire(ctx context.Context, v *view) error {
-	doubtful := v.doubtful[:min(len(v.doubtful), txnClaims)]
-	t := txn{compare: make([]clientv3.Cmp, len(doubtful)), then: make([]clientv3.Op, len(doubtful))}
-	err := batch.Parallel(len(doubtful), func(i int) (err error) {
-		t.compare[i] = doubtful[i].unchanged(v.keys)
-		t.then[i], err = s.endDoubtful(ctx, v, *doubtful[i])
+	unverified := v.unverified[:min(len(v.unverified), txnClaims)]
+	t := txn{compare: make([]clientv3.Cmp, len(unverified)), then: make([]clientv3.Op, len(unverified))}
+	err := batch.Parallel(len(unverified), func(i int) (err error) {
+		t.compare[i] = unverified[i].unchanged(v.keys)
+		t.then[i], err = s.endUnverified(ctx, v, *unverified[i])
 		return err
 	})
 	if err != nil {
@@ -62,12 +62,12 @@ func (s *Store) expire(ctx context.Context, v *view) error {
 	return err
 }
 
-// endDoubtful returns an operation that removes a doubtful claim once its holder no longer trusts it.
+// endUnverified returns an operation that removes an unverified claim once its holder no longer trusts it.
 //
 // One TTL from now always suffices, because a renewal fails without the liveness key. The retention
 // lease can prove that less does: every renewal refreshes it, so the claim's own lease was due one
 // TTL after the last refresh, and any trust ended one TTL after that.
-func (s *Store) endDoubtful(ctx context.Context, v *view, c storedClaim) (clientv3.Op, error) {
+func (s *Store) endUnverified(ctx context.Context, v *view, c storedClaim) (clientv3.Op, error) {
 	idle, err := s.idleTime(ctx, c.Retention, v.term)
 	if err != nil {
 		return clientv3.Op{}, err

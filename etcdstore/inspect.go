@@ -22,7 +22,7 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if err != nil {
 		return lease.Queue{}, err
 	}
-	if len(v.doubtful) > 0 { // otherwise a dead holder is shown until the next join
+	if len(v.unverified) > 0 { // otherwise a dead holder is shown until the next join
 		if settled, err := s.settle(ctx, v); err == nil { // fails for a read-only user
 			v = settled
 		}

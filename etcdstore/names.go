@@ -105,7 +105,7 @@ const deliveryBatch = 128
 // deliver passes r the queues that it wants, except those that Inspect has to read or repair.
 func (s *Store) deliver(ctx context.Context, r *listing.Receiver, locks []*listedLock) {
 	locks = slices.DeleteFunc(slices.Clone(locks), func(l *listedLock) bool {
-		return l.err != nil || l.split || len(l.view.doubtful) > 0 || !r.Wants(l.name)
+		return l.err != nil || l.split || len(l.view.unverified) > 0 || !r.Wants(l.name)
 	})
 	queries, queues := make([]int, len(locks)), make([]*lease.Queue, len(locks))
 	for i, l := range locks {

@@ -27,7 +27,7 @@ type view struct {
 	claims     map[string]*storedClaim // by ID
 	entries    []lease.Entry           // claims that have not expired, in ticket order
 	expired    []*storedClaim
-	doubtful   []*storedClaim // lost their lease after a leader change; included in entries
+	unverified []*storedClaim // lost their lease after a leader change; included in entries
 	tombstones map[string]bool
 	seal       storedSeal
 
@@ -107,7 +107,7 @@ func parseView(k keyspace, header *pb.ResponseHeader, kvs []*mvccpb.KeyValue) (*
 				v.expired = append(v.expired, c)
 				continue
 			}
-			v.doubtful = append(v.doubtful, c)
+			v.unverified = append(v.unverified, c)
 		}
 		v.entries = append(v.entries, c.entry(v.now, v.seal.Held))
 	}

@@ -54,9 +54,9 @@ type Order struct {
 
 // Keep returns a Keeper for a lease acquired by a call sent at asked. A lease shorter than the TTL
 // is renewed correspondingly sooner.
-func Keep(t Terms, asked Instant, lease time.Duration) *Keeper {
-	k := &Keeper{terms: t, start: asked, acked: asked, until: asked, plan: asked}
-	k.trust(asked, lease)
+func Keep(t Terms, sentAt Instant, lease time.Duration) *Keeper {
+	k := &Keeper{terms: t, start: sentAt, acked: sentAt, until: sentAt, plan: sentAt}
+	k.trust(sentAt, lease)
 	return k
 }
 
@@ -74,8 +74,8 @@ func (k *Keeper) Spread(share float64) {
 // Sufficient reports whether a lease that started at asked can be used at now without confirmation.
 // More than StopMargin must remain. If the lease is shorter than the TTL, half of it must remain
 // and renewal must be enabled.
-func (t Terms) Sufficient(asked Instant, lease time.Duration, now Instant) bool {
-	left := asked.Add(t.usable(lease)).Sub(now)
+func (t Terms) Sufficient(sentAt Instant, lease time.Duration, now Instant) bool {
+	left := sentAt.Add(t.usable(lease)).Sub(now)
 	if lease < t.TTL && (t.NoRenew || left < lease/2) {
 		return false
 	}
@@ -242,16 +242,16 @@ func (k *Keeper) coversMaxHold() bool { return k.stop().Add(-overtime/2) >= k.ma
 // trust records a lease that starts at asked, and schedules the next renewal after a third of its
 // usable time, which leaves room for two retries. The schedule keeps its original phase, so holds
 // that were renewed together, after a stall or to share a call, spread out again.
-func (k *Keeper) trust(asked Instant, lease time.Duration) {
+func (k *Keeper) trust(sentAt Instant, lease time.Duration) {
 	usable := k.terms.usable(lease)
-	k.until = max(k.until, asked.Add(usable))
-	if asked < k.acked {
+	k.until = max(k.until, sentAt.Add(usable))
+	if sentAt < k.acked {
 		return // a reordered response does not change the schedule
 	}
-	k.acked, k.failing = asked, false
+	k.acked, k.failing = sentAt, false
 	third := max(usable-k.terms.StopMargin, 0) / 3
-	k.next = asked.Add(third)
-	if late := asked.Sub(k.plan); late > -third/10 && third > 0 {
+	k.next = sentAt.Add(third)
+	if late := sentAt.Sub(k.plan); late > -third/10 && third > 0 {
 		k.next = k.next.Add(-(late % third))
 	}
 	k.plan = k.next

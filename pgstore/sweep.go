@@ -27,7 +27,7 @@ type sweeper struct {
 	interval     time.Duration
 	pageTimeout  time.Duration
 	finalTimeout time.Duration
-	owed         atomic.Bool // started, but no sweep has finished yet
+	due          atomic.Bool // started, but no sweep has finished yet
 
 	mu      sync.Mutex
 	running bool
@@ -45,7 +45,7 @@ func (s *Store) scheduleSweep(lifetime time.Duration) {
 	}
 	if !w.running {
 		w.running = true
-		w.owed.Store(true)
+		w.due.Store(true)
 		s.tasks.Go(s.runSweeper)
 	}
 }
@@ -57,7 +57,7 @@ func (s *Store) runSweeper() {
 		if s.sweep(s.tasks.Context()) != nil {
 			continue
 		}
-		w.owed.Store(false)
+		w.due.Store(false)
 		if w.stopIfDone(start) {
 			return
 		}
@@ -76,7 +76,7 @@ func (w *sweeper) stopIfDone(start time.Time) bool {
 
 // finalSweep cleans up for a process that exits before its first periodic sweep.
 func (s *Store) finalSweep() {
-	if !s.sweeper.owed.Swap(false) {
+	if !s.sweeper.due.Swap(false) {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())

@@ -75,12 +75,12 @@ type holderView struct {
 // merge combines the servers' queues. missing is the number of servers that did not respond.
 func merge(queues []lease.Queue, majority, missing int) lease.Queue {
 	var clocks []time.Time
-	var lasts []uint64
+	var lastTickets []uint64
 	for _, q := range queues {
-		clocks, lasts = append(clocks, q.Now), append(lasts, q.Last)
+		clocks, lastTickets = append(clocks, q.Now), append(lastTickets, q.Last)
 	}
 	slices.SortFunc(clocks, time.Time.Compare)
-	all := lease.Queue{Now: clocks[len(clocks)/2], Last: atMajority(lasts, majority)}
+	all := lease.Queue{Now: clocks[len(clocks)/2], Last: atMajority(lastTickets, majority)}
 	views := make(map[string][]holderView)
 	var seals []lease.Seal
 	for _, q := range queues {
@@ -169,11 +169,11 @@ func holder(seen []holderView, majority int) lease.Entry {
 	// The fence is the highest issued ticket that a majority has reached, either by issuing it or
 	// in a second round. If an enclosing quorum has raised the counters further with a renewal, a
 	// ticket that was issued too late can qualify, and the reported fence may exceed the holder's.
-	lasts := make([]uint64, 0, len(seen))
+	lastTickets := make([]uint64, 0, len(seen))
 	for _, s := range seen {
-		lasts = append(lasts, s.last)
+		lastTickets = append(lastTickets, s.last)
 	}
-	reached := atMajority(lasts, majority)
+	reached := atMajority(lastTickets, majority)
 	e.Ticket = 0
 	for _, s := range seen {
 		if s.Ticket <= reached {

@@ -38,7 +38,7 @@ type round struct {
 	vote      *vote.Acquire
 	responses []lease.Standing
 	errs      []error
-	over      bool
+	ended     bool
 	won       bool
 	fence     uint64 // fixed when the round is won, because late responses can change vote.Fence
 	fatal     error
@@ -105,7 +105,7 @@ func (r *round) join(i int) {
 	m := r.s.members[i]
 	err := errBusy
 	reserved := r.s.reserve(r.k, i)
-	if reserved && r.isOver() {
+	if reserved && r.hasEnded() {
 		// The round ended while this goroutine waited. A later round may have acquired the lock on
 		// this member under the same ID, and rolling back this request would release it.
 		r.s.unreserve(r.k, i)
@@ -121,7 +121,7 @@ func (r *round) join(i int) {
 		st.Node.Uptime = m.age(st.Node)
 	}
 	var durableErr error
-	if err == nil && st.State == lease.Held && !r.s.counts(st.Node) && !r.isOver() {
+	if err == nil && st.State == lease.Held && !r.s.counts(st.Node) && !r.hasEnded() {
 		st.Node.Durable, durableErr = m.durable(st.Node.ID)
 	}
 	r.mu.Lock()
@@ -137,7 +137,7 @@ func (r *round) join(i int) {
 	if durableErr != nil {
 		r.errs[i] = durableErr
 	}
-	if r.over {
+	if r.ended {
 		r.resolveGrant(i)
 		return
 	}
@@ -183,15 +183,15 @@ func (s *Store) duplicates() error {
 	return nil
 }
 
-// isOver reports whether the round needs no more grants. A successful round accepts them for as
+// hasEnded reports whether the round needs no more grants. A successful round accepts them for as
 // long as its hold lasts.
-func (r *round) isOver() bool {
+func (r *round) hasEnded() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.s.mu.Lock()
 	defer r.s.mu.Unlock()
 
-	return r.over && !(r.won && r.k.held && r.k.fence == r.fence)
+	return r.ended && !(r.won && r.k.held && r.k.fence == r.fence)
 }
 
 // reserve waits until the claim has no request in flight on member i, then marks it busy. It
@@ -240,7 +240,7 @@ func (r *round) record(i int) {
 	if st.State == lease.Held && !counts { // a rejection counts even from a recently started server
 		r.errs[i] = &recentlyStarted{wait: r.s.o.LongestTTL - st.Node.Uptime}
 	}
-	if duplicate := r.s.learn(r.k, i, st); duplicate >= 0 && !r.over {
+	if duplicate := r.s.learn(r.k, i, st); duplicate >= 0 && !r.ended {
 		r.fatal = sameServer(r.s.members[min(i, duplicate)].Name, r.s.members[max(i, duplicate)].Name)
 	}
 	if st.State != lease.Held { // a member that granted the lock stays busy until the round ends
@@ -295,7 +295,7 @@ func (s *Store) freeLocked(k *claim, i int, ticket uint64) {
 
 // step advances the round after each response. The caller holds r.mu.
 func (r *round) step() {
-	if r.over {
+	if r.ended {
 		return
 	}
 	if servers, fence := r.vote.Raise(); len(servers) > 0 && r.fatal == nil {
@@ -325,7 +325,7 @@ func (r *round) endIfSplit() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if !r.over && r.split() {
+	if !r.ended && r.split() {
 		r.end(false)
 	}
 }
@@ -358,7 +358,7 @@ func (r *round) abandon() (split bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	if !r.over {
+	if !r.ended {
 		r.end(false)
 	}
 	return r.split()
@@ -366,7 +366,7 @@ func (r *round) abandon() (split bool) {
 
 // end finishes the round. The caller holds r.mu.
 func (r *round) end(won bool) {
-	r.over, r.won = true, won
+	r.ended, r.won = true, won
 	if won {
 		r.fence = r.vote.Fence()
 		r.keep()
@@ -400,9 +400,9 @@ func (r *round) resolveGrant(i int) {
 	}
 	ticket := r.responses[i].Ticket
 	r.s.mu.Lock()
-	keeps := r.won && !r.k.gone
+	stillWanted := r.won && !r.k.gone
 	r.s.mu.Unlock()
-	if keeps {
+	if stillWanted {
 		r.s.free(r.k, i, ticket)
 		return
 	}

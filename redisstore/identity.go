@@ -13,11 +13,11 @@ import (
 // identity detects a restart or failover, so that holders and waiters check their claims without
 // waiting for the next renewal.
 type identity struct {
-	mu      sync.Mutex
-	node    string // the last run_id seen, or ""
-	looking bool
-	denied  bool // the user has no permission for INFO
-	failed  bool // the last query failed
+	mu       sync.Mutex
+	node     string // the last run_id seen, or ""
+	checking bool
+	denied   bool // the user has no permission for INFO
+	failed   bool // the last query failed
 }
 
 // missed reports whether the last query failed, so that a change may have gone unnoticed.
@@ -33,8 +33,8 @@ func (s *Store) checkIdentity() {
 	s.identity.mu.Lock()
 	defer s.identity.mu.Unlock()
 
-	if !s.identity.looking && !s.identity.denied {
-		s.identity.looking = true
+	if !s.identity.checking && !s.identity.denied {
+		s.identity.checking = true
 		s.spawn(s.queryRunID)
 	}
 }
@@ -59,7 +59,7 @@ func (s *Store) recordRunID(node string) (other bool) {
 	s.identity.mu.Lock()
 	defer s.identity.mu.Unlock()
 
-	s.identity.looking = false
+	s.identity.checking = false
 	if node == "" {
 		return false // hidden by a proxy, or denied
 	}

@@ -31,7 +31,7 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 			return st, fault(err)
 		}
 	}
-	st, err := s.ask(ctx, k, c)
+	st, err := s.requestStanding(ctx, k, c)
 	if err != nil {
 		return lease.Standing{}, fault(err)
 	}
@@ -87,12 +87,12 @@ func (s *Store) validate(c lease.Claim) error {
 	return nil
 }
 
-// ask sends a join. The same call makes the first request, polls and confirms a grant.
+// requestStanding sends a join. The same call makes the first request, polls and confirms a grant.
 //
 // The process must subscribe before a claim is queued, or a handoff would remove the claim as dead.
-// Most claims never wait and should not need a second connection, so ask first tries without
+// Most claims never wait and should not need a second connection, so it first tries without
 // queuing and subscribes only if the lock is held.
-func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.Standing, error) {
+func (s *Store) requestStanding(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.Standing, error) {
 	in := s.subscriberFor(k.Name)
 	sub := in.subscription()
 	if c.Hint && sub.id == 0 && !s.opts.Poll {
@@ -101,21 +101,21 @@ func (s *Store) ask(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.S
 	if sub.id == 0 && !c.NoWait && !s.opts.Poll {
 		first := c
 		first.NoWait = true
-		asked, r, err := s.sendJoin(ctx, k, first, sub)
+		sentAt, r, err := s.sendJoin(ctx, k, first, sub)
 		if err != nil {
 			return lease.Standing{}, err
 		}
 		failsOnSeal := c.OnSeal == lease.SealFail && r.SealText != ""
 		if r.State != "busy" || failsOnSeal {
-			return s.handleJoinReply(ctx, k, c, asked, r, sub)
+			return s.handleJoinReply(ctx, k, c, sentAt, r, sub)
 		}
 		sub = in.open(ctx)
 	}
-	asked, r, err := s.sendJoin(ctx, k, c, sub)
+	sentAt, r, err := s.sendJoin(ctx, k, c, sub)
 	if err != nil {
 		return lease.Standing{}, err
 	}
-	return s.handleJoinReply(ctx, k, c, asked, r, sub)
+	return s.handleJoinReply(ctx, k, c, sentAt, r, sub)
 }
 
 // sendJoin returns the time at which the successful call was sent, and its response.
@@ -124,10 +124,10 @@ func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub
 	j := protocol.JoinRequest{Claim: c, Channel: sub.in.channel, Marker: sub.marker, Taken: s.taken.Load()}
 	stale := reconnector{store: s}
 	for began := elapsed.Now(); ; {
-		asked := elapsed.Now()
+		sentAt := elapsed.Now()
 		r, err := bound.Call(ctx, func() (protocol.Reply, error) { return s.joinWithFloor(ctx, keys, j) })
 		s.mu.Lock()
-		k.Sent(err != nil, elapsed.Now().Sub(asked), s.kind.ResentAfter)
+		k.Sent(err != nil, elapsed.Now().Sub(sentAt), s.kind.ResentAfter)
 		s.mu.Unlock()
 		if s.retryMigration(ctx, began, err) || stale.retry(err) {
 			continue
@@ -136,17 +136,17 @@ func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub
 			return 0, protocol.Reply{}, s.explain(k.Name, err)
 		}
 		s.responded.Store(true)
-		return asked, r, nil
+		return sentAt, r, nil
 	}
 }
 
-func (s *Store) handleJoinReply(ctx context.Context, k *lines.Claim, c lease.Claim, asked lease.Instant, r protocol.Reply, sub subscription) (lease.Standing, error) {
+func (s *Store) handleJoinReply(ctx context.Context, k *lines.Claim, c lease.Claim, sentAt lease.Instant, r protocol.Reply, sub subscription) (lease.Standing, error) {
 	s.queueLocally(k, c, &r)
 	if err := r.Refusal(c); err != nil {
 		s.forget(k.Name, k.ID)
 		return lease.Standing{}, err
 	}
-	st, err := r.Standing(k.ID, asked)
+	st, err := r.Standing(k.ID, sentAt)
 	if err = cmp.Or(err, r.Newer()); err != nil {
 		return lease.Standing{}, err
 	}

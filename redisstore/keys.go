@@ -151,8 +151,8 @@ func (k keyspace) shardChannel(slot uint16, process string) string {
 	return k.head() + "{" + slotTag(slot) + "}\x04s" + process
 }
 
-// news returns the channel to which all processes subscribe.
-func (k keyspace) news() string { return k.head() + "\x04b" }
+// breakChannel returns the channel to which all processes subscribe.
+func (k keyspace) breakChannel() string { return k.head() + "\x04b" }
 
 // index returns the key that lists processes, and record the key that lists one process's names.
 // They share a slot because one script writes both.

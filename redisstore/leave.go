@@ -119,11 +119,11 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 
 // leave runs the full leave operation. The standing is also valid with a [driver.Done] error.
 func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest) (lease.Standing, error) {
-	l.Foreign, l.News = s.opts.Foreign, s.keys.news()
+	l.Foreign, l.News = s.opts.Foreign, s.keys.breakChannel()
 	keys := s.keys.keys(name, l.ID)
 	stale := reconnector{store: s, release: true}
 	for began := elapsed.Now(); ; {
-		asked := elapsed.Now()
+		sentAt := elapsed.Now()
 		r, undone := bound.Call(ctx, func() (protocol.Reply, error) {
 			c, done := s.reserve.forRelease(ctx)
 			defer done()
@@ -135,12 +135,12 @@ func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest)
 		if undone != nil && !driver.Done(undone) {
 			return lease.Standing{}, fault(s.explain(name, undone))
 		}
-		answer, err := r.Standing(l.ID, asked)
+		standing, err := r.Standing(l.ID, sentAt)
 		if err != nil {
 			return lease.Standing{}, fault(err)
 		}
 		neverResent := r.Once && s.kind.Direct
-		answer.Once = neverResent || elapsed.Now().Sub(asked) < s.kind.ResentAfter // or too fast for a resend
-		return answer, undone
+		standing.Once = neverResent || elapsed.Now().Sub(sentAt) < s.kind.ResentAfter // or too fast for a resend
+		return standing, undone
 	}
 }

@@ -59,9 +59,9 @@ const (
 // nodeInfo is a server's identity and persistence state.
 type nodeInfo struct {
 	lease.Node
-	told  bool   // the persistence settings are known, which can require CONFIG
-	keeps bool   // every write is synced before its response
-	mark  string // the run that wrote the mark, or ""
+	persistenceKnown bool   // the persistence settings are known, which can require CONFIG
+	syncsEveryWrite  bool   // every write is synced before its response
+	mark             string // the run that wrote the mark, or ""
 }
 
 // queryNode uses one pipeline, so that all results come from the same server instance.
@@ -80,9 +80,9 @@ func (s *Store) queryNode(ctx context.Context, client interface{ Pipeline() redi
 	t := nodeInfo{Node: parseNode(server.Val()), mark: mark.Val()}
 	t.Clock = clock.Val()
 	aof := infoField(persistence.Val(), "aof_enabled")
-	t.told = aof == "0" || (aof == "1" && fsync.Err() == nil)
-	t.keeps = aof == "1" && fsync.Val()["appendfsync"] == "always"
-	t.Durable = t.keeps && t.mark != "" && t.mark != t.ID
+	t.persistenceKnown = aof == "0" || (aof == "1" && fsync.Err() == nil)
+	t.syncsEveryWrite = aof == "1" && fsync.Val()["appendfsync"] == "always"
+	t.Durable = t.syncsEveryWrite && t.mark != "" && t.mark != t.ID
 	return t, nil
 }
 
@@ -99,12 +99,12 @@ func (s *Store) keepMark(run string) {
 		defer release()
 		// If this fails, the next run has no mark and waits before it votes.
 		switch t, err := s.queryNode(ctx, conn); {
-		case err != nil || !t.told || t.ID != run:
-		case !t.keeps && t.mark != "":
+		case err != nil || !t.persistenceKnown || t.ID != run:
+		case !t.syncsEveryWrite && t.mark != "":
 			conn.Del(ctx, s.keys.mark())
-		case t.keeps && t.mark == "":
+		case t.syncsEveryWrite && t.mark == "":
 			conn.SetNX(ctx, s.keys.mark(), t.ID, markLife)
-		case t.keeps:
+		case t.syncsEveryWrite:
 			conn.PExpire(ctx, s.keys.mark(), markLife)
 		}
 	})

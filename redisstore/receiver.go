@@ -76,7 +76,7 @@ func (r *receiver) handleTimeout(ctx context.Context, now lease.Instant) error {
 	if s := r.in.s; s.kind.Sentinel || s.identity.missed() {
 		s.checkIdentity() // the client may have failed over without this connection
 	}
-	if r.in.listens() {
+	if r.in.isNeeded() {
 		r.lastNeeded = now
 	} else if now.Sub(r.lastNeeded) > r.in.idle {
 		return errIdle

@@ -86,16 +86,16 @@ func (s *Store) renewOnce(ctx context.Context, refs []driver.Ref) []driver.Outco
 	for i, ref := range refs {
 		all[i] = protocol.Renewal{Keys: s.keys.keys(ref.Name, ref.Token.ID), Token: ref.Token, TTL: ref.TTL, Fence: min(ref.Fence, lease.MaxTicket)}
 	}
-	type answers struct {
+	type batchResult struct {
 		replies []protocol.Reply
 		errs    []error
 	}
-	asked := elapsed.Now()
-	got, err := bound.Call(ctx, func() (answers, error) {
+	sentAt := elapsed.Now()
+	got, err := bound.Call(ctx, func() (batchResult, error) {
 		c, done := s.reserve.forRenewal(ctx)
 		defer done()
 		replies, errs := s.operations.Over(c).Renew(ctx, all)
-		return answers{replies, errs}, nil
+		return batchResult{replies, errs}, nil
 	})
 	outcomes := make([]driver.Outcome, len(refs))
 	for i, ref := range refs {
@@ -105,21 +105,21 @@ func (s *Store) renewOnce(ctx context.Context, refs []driver.Ref) []driver.Outco
 		case got.errs[i] != nil:
 			outcomes[i].Err = fault(s.explain(ref.Name, got.errs[i]))
 		default:
-			outcomes[i] = s.renewed(ref, got.replies[i], asked)
+			outcomes[i] = s.renewed(ref, got.replies[i], sentAt)
 		}
 	}
 	return outcomes
 }
 
-func (s *Store) renewed(ref driver.Ref, r protocol.Reply, asked lease.Instant) driver.Outcome {
+func (s *Store) renewed(ref driver.Ref, r protocol.Reply, sentAt lease.Instant) driver.Outcome {
 	s.responded.Store(true)
-	st, err := r.Standing(ref.Token.ID, asked)
+	st, err := r.Standing(ref.Token.ID, sentAt)
 	if err != nil {
 		return driver.Outcome{Err: fault(err)}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.book.Renewed(ref.Name, ref.Token, st, asked)
+	s.book.Renewed(ref.Name, ref.Token, st, sentAt)
 	return driver.Outcome{Standing: st}
 }

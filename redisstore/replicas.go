@@ -44,12 +44,12 @@ func newReplicas(o Options, kind protocol.ClientKind) (*protocol.Replicas, error
 //
 //	SENTINEL RESET SERVICE
 func SentinelReplicas(service string, sentinels ...*redis.SentinelClient) func(context.Context) (int, error) {
-	type answer struct {
+	type response struct {
 		n   int
 		err error
 	}
 	return func(ctx context.Context) (int, error) {
-		answers := make(chan answer, len(sentinels))
+		responses := make(chan response, len(sentinels))
 		for _, s := range sentinels {
 			go func() {
 				all, err := s.Replicas(ctx, service).Result()
@@ -59,14 +59,14 @@ func SentinelReplicas(service string, sentinels ...*redis.SentinelClient) func(c
 						n++
 					}
 				}
-				answers <- answer{n, err}
+				responses <- response{n, err}
 			}()
 		}
 		most, errs := 0, []error(nil)
 		var late <-chan time.Time
 		for range sentinels {
 			select {
-			case a := <-answers:
+			case a := <-responses:
 				most, errs = max(most, a.n), append(errs, a.err)
 			case <-late:
 				return most, nil

@@ -57,9 +57,9 @@ type subscription struct {
 }
 
 const (
-	pingEvery   = time.Second
-	silent      = pingEvery + lease.SwitchTimeout
-	deniedPause = 30 * time.Second
+	pingEvery    = time.Second
+	silenceLimit = pingEvery + lease.SwitchTimeout
+	deniedPause  = 30 * time.Second
 )
 
 var (
@@ -72,7 +72,7 @@ var (
 func (in *subscriber) init(s *Store) {
 	in.s = s
 	in.channel = s.keys.channel(s.process)
-	in.idle, in.silence = time.Minute, silent
+	in.idle, in.silence = time.Minute, silenceLimit
 }
 
 // subscription returns the current subscription.
@@ -160,19 +160,19 @@ func (in *subscriber) run() {
 }
 
 // down clears the subscription and reports whether the loop must stop.
-func (in *subscriber) down(err error) (over bool) {
+func (in *subscriber) down(err error) (stops bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
 	in.now, in.pubsub = subscription{}, nil
 	in.settle()
-	unneeded := errors.Is(err, errIdle) && !in.listens()
-	over = unneeded || errors.Is(err, errClientClosed) || in.s.quitting()
-	in.running = !over
-	if over && in.sharded {
+	unneeded := errors.Is(err, errIdle) && !in.isNeeded()
+	stops = unneeded || errors.Is(err, errClientClosed) || in.s.quitting()
+	in.running = !stops
+	if stops && in.sharded {
 		in.s.shards.end()
 	}
-	return over
+	return stops
 }
 
 func (in *subscriber) settle() {
@@ -236,7 +236,7 @@ func (in *subscriber) subscribe(ctx context.Context, pubsub *redis.PubSub, sub s
 	if in.sharded {
 		return 2, pubsub.SSubscribe(ctx, in.channel, sub.marker)
 	}
-	return 3, pubsub.Subscribe(ctx, in.channel, sub.marker, in.s.keys.news())
+	return 3, pubsub.Subscribe(ctx, in.channel, sub.marker, in.s.keys.breakChannel())
 }
 
 // concerns reports whether this subscriber receives the name's grants.
@@ -255,16 +255,16 @@ func (in *subscriber) pollAll() {
 	in.s.book.Subscribed(in.concerns, elapsed.Now())
 }
 
-// listens reports whether the subscription is still needed: a claim waits for a grant, a hint was
+// isNeeded reports whether the subscription is still needed: a claim waits for a grant, a hint was
 // requested recently, or a holder wants to be notified of a break.
-func (in *subscriber) listens() bool {
+func (in *subscriber) isNeeded() bool {
 	if slices.ContainsFunc(in.s.waiting.Names(), in.concerns) {
 		return true
 	}
 	in.s.mu.Lock()
 	defer in.s.mu.Unlock()
 
-	if elapsed.Now().Sub(in.s.hinted) < silent {
+	if elapsed.Now().Sub(in.s.hinted) < silenceLimit {
 		return true
 	}
 	return !in.sharded && !in.s.book.Empty() && in.s.Wanted()
@@ -313,7 +313,7 @@ func (s *Store) deliver(payload string) {
 	case kind == "f":
 		s.Tell(driver.Notice{Name: name, Free: true})
 	case kind == "g":
-		s.given(name, id, parts[1], parts[2])
+		s.onGrant(name, id, parts[1], parts[2])
 	default:
 		s.mu.Lock()
 		s.book.News(name, id, elapsed.Now())
@@ -326,10 +326,10 @@ func (s *Store) deliver(payload string) {
 	}
 }
 
-// given passes a grant to its claim, or releases it if the claim has left.
-func (s *Store) given(name, id, ticket, lasts string) {
+// onGrant passes a grant to its claim, or releases it if the claim has left.
+func (s *Store) onGrant(name, id, ticket, leaseMillis string) {
 	n, err := strconv.ParseUint(ticket, 10, 64)
-	ms, err2 := strconv.ParseInt(lasts, 10, 64)
+	ms, err2 := strconv.ParseInt(leaseMillis, 10, 64)
 	if err != nil || err2 != nil {
 		return
 	}

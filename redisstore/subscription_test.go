@@ -117,7 +117,7 @@ func TestDeadSubscriptionKeepsQueuePosition(t *testing.T) {
 	var e ears
 	a := newStore(t, server.Addr(), Options{})
 	b := storeWith(t, &redis.Options{Addr: server.Addr(), Dialer: e.dial}, Options{})
-	b.subscriber.silence = silent
+	b.subscriber.silence = silenceLimit
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)
@@ -319,7 +319,7 @@ func TestIdleSubscriptionEnds(t *testing.T) {
 func TestStalledProcessPolls(t *testing.T) {
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
-	b.subscriber.silence = silent
+	b.subscriber.silence = silenceLimit
 	c := claim(long)
 	join(t, a, "n", claim(long), lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)
@@ -337,7 +337,7 @@ func TestStalledProcessPolls(t *testing.T) {
 func TestStalledProcessKeepsItsSubscription(t *testing.T) {
 	server := serve(t)
 	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
-	b.subscriber.silence = silent
+	b.subscriber.silence = silenceLimit
 	c := claim(long)
 	join(t, a, "n", claim(long), lease.Held)
 	st := join(t, b, "n", c, lease.Waiting)

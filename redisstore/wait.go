@@ -23,7 +23,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (lease.Standing, time.Duration, error) {
 		st, due, c := s.check(k)
 		for st.Rev == rev && due <= elapsed.Now() {
-			if _, err := s.ask(ctx, k, c); err != nil {
+			if _, err := s.requestStanding(ctx, k, c); err != nil {
 				return lease.Standing{}, 0, fault(err)
 			}
 			st, due, c = s.check(k)
@@ -47,7 +47,7 @@ func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, erro
 	case <-ctx.Done():
 		return lease.Standing{}, fault(ctx.Err())
 	}
-	asked := elapsed.Now()
+	sentAt := elapsed.Now()
 	q, err := s.Inspect(ctx, name)
 	if err != nil {
 		return lease.Standing{}, err
@@ -59,5 +59,5 @@ func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, erro
 			return waitlist.Dated(out.Standing, out.Asked), out.Err
 		}
 	}
-	return waitlist.Dated(q.Standing(id, q.Now), asked), nil
+	return waitlist.Dated(q.Standing(id, q.Now), sentAt), nil
 }

@@ -48,24 +48,24 @@ var refused = map[string]string{
 }
 
 // translate converts another library's parameter. The name is "" if the parameter is ignored.
-func (u *URL) translate(theirs, value string) (name, ours string, err error) {
-	plain := normalize(theirs)
+func (u *URL) translate(given, value string) (name, ours string, err error) {
+	plain := normalize(given)
 	name = translated[plain]
 	switch {
 	case name == "skip_verify":
 		if value, err = skipVerify(value); err != nil {
-			return "", "", fmt.Errorf("the parameter %s: %w", theirs, err)
+			return "", "", fmt.Errorf("the parameter %s: %w", given, err)
 		}
 		return name, value, nil
 	case plain == "protocol" && !u.TLS && slices.Contains([]string{"https", "tls", "ssl", "rediss"}, strings.ToLower(value)):
-		return "", "", fmt.Errorf("the parameter %s is not supported: %s", theirs, refused["tls"])
+		return "", "", fmt.Errorf("the parameter %s is not supported: %s", given, refused["tls"])
 	case name != "" || slices.Contains(ignored, plain):
 		u.limitConns(plain, value)
 		return name, value, nil
 	case refused[plain] != "":
-		return "", "", fmt.Errorf("the parameter %s is not supported: %s", theirs, refused[plain])
+		return "", "", fmt.Errorf("the parameter %s is not supported: %s", given, refused[plain])
 	}
-	return "", "", u.unknown(theirs)
+	return "", "", u.unknown(given)
 }
 
 // checkHostnameSetting accepts redis-py's ssl_check_hostname if it agrees with the other parameters.

@@ -330,7 +330,7 @@ func (t transactions) joinOnce(ctx context.Context, keys []string, j JoinRequest
 		r.State = "busy"
 	}
 	if err == nil && took {
-		t.notify(ctx, keys, passed.Val(), news{all: true})
+		t.notify(ctx, keys, passed.Val(), notification{all: true})
 	}
 	r.Info = info.Val()
 	return r, err
@@ -371,9 +371,9 @@ func (s nameState) ticket() uint64 {
 
 // keep extends the lock and its ticket key. Like extend in shares.lua, it never shortens them and
 // always writes.
-func (s nameState) keep(ctx context.Context, pipe redis.Cmdable, keys []string, lasts time.Duration) *redis.BoolCmd {
-	wrote := pipe.PExpire(ctx, keys[LockKey], lasts)
-	pipe.PExpire(ctx, keys[LastKey], max(s.lastLeft, lasts+auxKeyLife))
+func (s nameState) keep(ctx context.Context, pipe redis.Cmdable, keys []string, expiresIn time.Duration) *redis.BoolCmd {
+	wrote := pipe.PExpire(ctx, keys[LockKey], expiresIn)
+	pipe.PExpire(ctx, keys[LastKey], max(s.lastLeft, expiresIn+auxKeyLife))
 	return wrote
 }
 
@@ -385,14 +385,14 @@ const (
 	notifiedProcesses = 3
 )
 
-// news is a message to waiters in the scripts' queue: a request to poll, or a new seal.
-type news struct {
+// notification is a message to waiters in the scripts' queue: a request to poll, or a new seal.
+type notification struct {
 	all    bool // notify every process, not just the first few
 	sealed time.Duration
 	text   string
 }
 
-func (n news) message(id, lock string) string {
+func (n notification) message(id, lock string) string {
 	if n.sealed > 0 {
 		return "s\n" + strconv.FormatInt(n.sealed.Milliseconds(), 10) + "\n" + lock + "\n" + n.text
 	}
@@ -403,7 +403,7 @@ func (n news) message(id, lock string) string {
 func brokenMessage(id, lock, seal string) string { return "b\n" + id + "\n" + lock + "\n" + seal }
 
 // notify notifies waiters. It is best effort, because the first waiter also polls every few seconds.
-func (t transactions) notify(ctx context.Context, keys []string, ids []string, n news) {
+func (t transactions) notify(ctx context.Context, keys []string, ids []string, n notification) {
 	if len(ids) == 0 {
 		return
 	}

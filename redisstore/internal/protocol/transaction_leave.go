@@ -54,7 +54,7 @@ func (t transactions) leaveOnce(ctx context.Context, keys []string, l LeaveReque
 		_ = t.client.Publish(ctx, l.News, brokenMessage(l.ID, keys[LockKey], l.SealText())).Err()
 	}
 	if plan.affectsWaiters {
-		t.notify(ctx, keys, queue.Val(), news{all: plan.sealFor > 0, sealed: plan.sealFor, text: l.SealText()})
+		t.notify(ctx, keys, queue.Val(), notification{all: plan.sealFor > 0, sealed: plan.sealFor, text: l.SealText()})
 	}
 	return plan.reply, nil
 }

@@ -53,13 +53,13 @@ type renewRead struct {
 // ends collects each key's new TTL and each name's highest ticket. A batch may renew one lock
 // several times, and the longest TTL wins.
 type ends struct {
-	lasts map[string]time.Duration
-	last  map[string]uint64
+	expiresIn map[string]time.Duration
+	last      map[string]uint64
 }
 
-func (e ends) push(key string, lasts time.Duration) time.Duration {
-	e.lasts[key] = max(e.lasts[key], lasts)
-	return e.lasts[key]
+func (e ends) push(key string, expiresIn time.Duration) time.Duration {
+	e.expiresIn[key] = max(e.expiresIn[key], expiresIn)
+	return e.expiresIn[key]
 }
 
 func (t transactions) renewOnce(ctx context.Context, some []Renewal, replies []Reply, errs []error) error {
@@ -84,7 +84,7 @@ func (t transactions) renewOnce(ctx context.Context, some []Renewal, replies []R
 			for i, r := range some {
 				replies[i], errs[i] = reads[i].renewed(r, e)
 			}
-			if len(e.lasts) == 0 {
+			if len(e.expiresIn) == 0 {
 				return nil, nil
 			}
 			return func(pipe redis.Pipeliner) { wrote = e.write(ctx, pipe, some, replies) }, nil
@@ -125,24 +125,24 @@ func (l renewRead) renewed(r Renewal, e ends) (Reply, error) {
 			e.last[r.Keys[LastKey]] = max(e.last[r.Keys[LastKey]], r.Fence)
 		}
 	}
-	lasts := e.push(r.Keys[LockKey], max(left, r.TTL))
-	e.push(r.Keys[LastKey], max(l.lastLeft.Val(), lasts+auxKeyLife))
+	expiresIn := e.push(r.Keys[LockKey], max(left, r.TTL))
+	e.push(r.Keys[LastKey], max(l.lastLeft.Val(), expiresIn+auxKeyLife))
 	return Reply{State: "held", Ticket: r.Token.Ticket, Lease: max(left, r.TTL)}, nil
 }
 
 func (e ends) write(ctx context.Context, pipe redis.Cmdable, some []Renewal, replies []Reply) (locks []*redis.BoolCmd) {
 	for i, r := range some {
 		lock, last := r.Keys[LockKey], r.Keys[LastKey]
-		if replies[i].State != "held" || e.lasts[lock] == 0 {
+		if replies[i].State != "held" || e.expiresIn[lock] == 0 {
 			continue
 		}
-		locks = append(locks, pipe.PExpire(ctx, lock, e.lasts[lock]))
+		locks = append(locks, pipe.PExpire(ctx, lock, e.expiresIn[lock]))
 		if fence := e.last[last]; fence > 0 {
-			pipe.Set(ctx, last, fence, e.lasts[last])
+			pipe.Set(ctx, last, fence, e.expiresIn[last])
 		} else {
-			pipe.PExpire(ctx, last, e.lasts[last])
+			pipe.PExpire(ctx, last, e.expiresIn[last])
 		}
-		delete(e.lasts, lock) // once for each name
+		delete(e.expiresIn, lock) // once for each name
 	}
 	return locks
 }

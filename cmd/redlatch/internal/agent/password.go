@@ -32,13 +32,13 @@ func newClientPassword(value string) *clientPassword {
 
 // read asks the client for its current password. Concurrent calls share one request.
 func (p *clientPassword) read() (string, error) {
-	<-p.ask().Done()
+	<-p.requestRenewal().Done()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.value, nil
 }
 
-func (p *clientPassword) ask() context.Context {
+func (p *clientPassword) requestRenewal() context.Context {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.waiting != nil {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	firstLook = time.Second
-	maxLook   = time.Minute
+	firstRecordPoll = time.Second
+	maxRecordPoll   = time.Minute
 )
 
 // watchRecords ends the wait for a plain lock whose name turns out to be a job's record, a mark or a
@@ -25,14 +25,14 @@ func (h *hold) watchRecords(ctx context.Context, wait time.Duration, fail contex
 	if h.multi != nil {
 		names = h.multi.names
 	}
-	return time.AfterFunc(firstLook, func() {
-		for delay := firstLook; ctx.Err() == nil; delay = min(2*delay, maxLook) {
+	return time.AfterFunc(firstRecordPoll, func() {
+		for delay := firstRecordPoll; ctx.Err() == nil; delay = min(2*delay, maxRecordPoll) {
 			limit := remaining(wait, start)
 			if limit == Forever {
 				limit = redlatch.DefaultTTL
 			}
 			for _, name := range names {
-				if s := h.session.look(ctx, name); s.Done != nil && s.Left > limit {
+				if s := h.session.pollRecord(ctx, name); s.Done != nil && s.Left > limit {
 					fail(&recordError{name, s.Done.Kind, s.Left})
 				}
 			}
@@ -41,15 +41,15 @@ func (h *hold) watchRecords(ctx context.Context, wait time.Duration, fail contex
 	}).Stop
 }
 
-// look returns the record under name, if the store responds. Calls within a second share a result,
+// pollRecord returns the record under name, if the store responds. Calls within a second share a result,
 // so the load on the store does not grow with the number of waiters.
-func (s *session) look(ctx context.Context, name string) once.State {
-	look, _ := s.looks.LoadOrStore(name, sync.OnceValue(func() once.State {
-		time.AfterFunc(firstLook, func() { s.looks.Delete(name) })
-		state, _ := once.Look(ctx, s.Locks, name, once.After(firstLook), time.Now()) // a later look tries again
+func (s *session) pollRecord(ctx context.Context, name string) once.State {
+	poll, _ := s.recordPolls.LoadOrStore(name, sync.OnceValue(func() once.State {
+		time.AfterFunc(firstRecordPoll, func() { s.recordPolls.Delete(name) })
+		state, _ := once.Look(ctx, s.Locks, name, once.After(firstRecordPoll), time.Now()) // a later poll tries again
 		return state
 	}))
-	return look.(func() once.State)()
+	return poll.(func() once.State)()
 }
 
 // recordError reports that a lock's name is in use as a record of package once.

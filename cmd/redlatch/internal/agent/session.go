@@ -41,12 +41,12 @@ type Isolated struct {
 type session struct {
 	*Backend
 
-	agent   *Agent
-	records *jobstate.Store
-	monitor *monitor // nil if the client gave no process ID
-	holds   holdTable
-	flights flightGroup
-	looks   sync.Map // see look
+	agent       *Agent
+	records     *jobstate.Store
+	monitor     *monitor // nil if the client gave no process ID
+	holds       holdTable
+	flights     flightGroup
+	recordPolls sync.Map // see pollRecord
 
 	password *clientPassword // nil if hello had none
 

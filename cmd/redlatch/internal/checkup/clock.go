@@ -10,29 +10,29 @@ import (
 
 // A reading is one sample of a server's clock.
 type reading struct {
-	theirs time.Time
-	ours   time.Time     // the local time halfway through the request, with its monotonic reading
-	rtt    time.Duration // the sample is accurate to half of this
+	serverTime time.Time
+	localTime  time.Time     // the local time halfway through the request, with its monotonic reading
+	rtt        time.Duration // the sample is accurate to half of this
 }
 
-func (r reading) offset() time.Duration { return r.theirs.Sub(r.ours.Round(0)) } // compares wall clocks
+func (r reading) offset() time.Duration { return r.serverTime.Sub(r.localTime.Round(0)) } // compares wall clocks
 
 // minReadings is the smallest useful number of readings.
 const minReadings = 3
 
 // readClock samples a clock repeatedly for the watch period, in order to detect steps.
-func readClock(ctx context.Context, watch time.Duration, ask func(context.Context) (time.Time, error)) ([]reading, error) {
+func readClock(ctx context.Context, watch time.Duration, serverClock func(context.Context) (time.Time, error)) ([]reading, error) {
 	tick := time.NewTicker(max(50*time.Millisecond, watch/1000))
 	defer tick.Stop()
 	var all []reading
 	for began := time.Now(); len(all) < minReadings || time.Since(began) < watch; {
 		before := time.Now()
-		theirs, err := ask(ctx)
+		serverTime, err := serverClock(ctx)
 		if err != nil {
 			return all, err
 		}
 		rtt := time.Since(before)
-		all = append(all, reading{theirs, before.Add(rtt / 2), rtt})
+		all = append(all, reading{serverTime, before.Add(rtt / 2), rtt})
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -53,7 +53,7 @@ func step(all []reading) time.Duration {
 	first := closest(all)
 	var most time.Duration
 	for _, r := range all {
-		moved := r.theirs.Sub(first.theirs) - r.ours.Sub(first.ours) // uses the local monotonic clock
+		moved := r.serverTime.Sub(first.serverTime) - r.localTime.Sub(first.localTime) // uses the local monotonic clock
 		uncertainty := (r.rtt + first.rtt) / 2
 		if moved.Abs()-uncertainty > most.Abs() {
 			most = moved
@@ -70,10 +70,10 @@ func checkClock(f *Facts) Finding {
 		return unknown("", "cannot read the server's clock: %v", f.ClockErr)
 	}
 	best := closest(f.Clock)
-	over := f.Clock[len(f.Clock)-1].ours.Sub(f.Clock[0].ours)
+	period := f.Clock[len(f.Clock)-1].localTime.Sub(f.Clock[0].localTime)
 	if s := step(f.Clock); s.Abs() > lease.Drift(f.Requirements.TTL) {
 		return fail("slew the server's clock instead of stepping it: use chrony, with makestep only for the first updates",
-			"the server's clock moved by %v more than this host's within %v: leases expire early or late by that amount", short(s), short(over))
+			"the server's clock moved by %v more than this host's within %v: leases expire early or late by that amount", short(s), short(period))
 	}
 	direction := "ahead of"
 	if best.offset() < 0 {
@@ -84,9 +84,9 @@ func checkClock(f *Facts) Finding {
 			"the server's clock is %v %s this host's, +-%v: this shifts fences and the times in messages", short(best.offset().Abs()), direction, short(best.rtt/2))
 	}
 	if f.ClockErr != nil {
-		return unknown("", "reading the server's clock failed after %v: %v", short(over), f.ClockErr)
+		return unknown("", "reading the server's clock failed after %v: %v", short(period), f.ClockErr)
 	}
-	return ok("%v %s this host, +-%v; no step within %v", short(best.offset().Abs()), direction, short(best.rtt/2), short(over))
+	return ok("%v %s this host, +-%v; no step within %v", short(best.offset().Abs()), direction, short(best.rtt/2), short(period))
 }
 
 const fixLatency = "use a longer --ttl, or a closer server"

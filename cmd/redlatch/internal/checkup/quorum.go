@@ -65,11 +65,11 @@ func checkNumber(nodes []Node) Finding {
 
 // checkIndependent detects replicas, and servers that are listed under two names.
 func checkIndependent(nodes []Node) Finding {
-	var silent []string
+	var unresponsive []string
 	for i, a := range nodes {
 		id, known := a.Info["run_id"]
 		if !known {
-			silent = append(silent, a.Name)
+			unresponsive = append(unresponsive, a.Name)
 			continue
 		}
 		if a.Info["role"] == "slave" { // its replication ID may not match its master's yet
@@ -85,8 +85,8 @@ func checkIndependent(nodes []Node) Finding {
 			}
 		}
 	}
-	if len(silent) > 0 {
-		return unknown("", "cannot identify %s", strings.Join(silent, " and "))
+	if len(unresponsive) > 0 {
+		return unknown("", "cannot identify %s", strings.Join(unresponsive, " and "))
 	}
 	return ok("all servers are distinct, and none is a replica")
 }

@@ -41,9 +41,9 @@ func server(name string, c *app.RedisConn, required checkup.Requirements) checku
 }
 
 func redlockServers(a *app.App, u storeurl.URL, required checkup.Requirements) (_ []checkup.Finding, all []checkup.Server, done func(), err error) {
-	var closes []func()
+	var closers []func()
 	done = func() {
-		for _, f := range closes {
+		for _, f := range closers {
 			f()
 		}
 	}
@@ -53,7 +53,7 @@ func redlockServers(a *app.App, u storeurl.URL, required checkup.Requirements) (
 			done()
 			return nil, nil, nil, err
 		}
-		closes = append(closes, c.Shutdown)
+		closers = append(closers, c.Shutdown)
 		required.TLS = one.TLS
 		all = append(all, server(one.Addr, c, required))
 	}
@@ -87,9 +87,9 @@ func clusterServers(a *app.App, u storeurl.URL, required checkup.Requirements) (
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	var closes []func() error
+	var closers []func() error
 	done = func() {
-		for _, f := range closes {
+		for _, f := range closers {
 			_ = f()
 		}
 		c.Shutdown()
@@ -116,7 +116,7 @@ func clusterServers(a *app.App, u storeurl.URL, required checkup.Requirements) (
 			done()
 			return nil, nil, nil, exit.Usagef("%s: %v", u.Redacted(), err)
 		}
-		closes = append(closes, one.Close)
+		closers = append(closers, one.Close)
 		all = append(all, checkup.Server{Name: client.Options().Addr, Client: client, Store: one, Rights: c.Store.Rights(), Requirements: required})
 	}
 	info, after, err := clusterInfo(ctx, clients)

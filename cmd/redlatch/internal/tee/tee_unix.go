@@ -53,7 +53,7 @@ func New(cmd *child.Command, limit int, hold bool) (*Tee, error) {
 		fds := []unix.PollFd{{Fd: int32(r.Fd()), Events: unix.POLLIN}, {Fd: int32(exited.Fd()), Events: unix.POLLIN}}
 		standby := startStandby(r, to)
 		relays.Go(func() {
-			if over := t.relay(r, sink, fds); over {
+			if finished := t.relay(r, sink, fds); finished {
 				_, _ = standby.WriteString("\n")
 			}
 			_, _ = standby.Close(), r.Close()
@@ -95,7 +95,7 @@ func sameFile(a, b *os.File) bool {
 
 // relay copies from a pipe until the command has exited and the pipe is empty. fds are the pipe and
 // the notification of that exit. It reports whether the stream is over.
-func (t *Tee) relay(from *os.File, to io.Writer, fds []unix.PollFd) (over bool) {
+func (t *Tee) relay(from *os.File, to io.Writer, fds []unix.PollFd) (finished bool) {
 	buf := make([]byte, 64<<10)
 	for left, timeout := maxPipe, -1; left > 0; {
 		if _, err := unix.Poll(fds, timeout); err != nil {
