@@ -11,7 +11,7 @@ type Ask struct {
 	Terms   Terms
 	Confirm bool // always confirm a grant that Wait returns
 
-	Looks int      // calls so far
+	Looks int      // the number of calls to the store so far; see Look
 	Last  Standing // the latest response; Gone if there is none or it is obsolete
 	Sent  Instant  // when the latest Join was sent, or 0
 
@@ -36,8 +36,11 @@ const (
 	Overtaken                // the store considers the claim withdrawn
 )
 
-// Look starts the next call and reports whether it must be Join rather than Wait. Only a queued
-// claim waits, and not after a failure: Wait would not reveal that the store has recovered.
+// Look records the start of the next call to the store, and reports whether that call must be Join
+// rather than Wait. A "look" is one such call; this method performs no I/O.
+//
+// Only a queued claim calls Wait. After a failed call it joins again, because Wait would not reveal
+// that the store has recovered.
 func (a *Ask) Look(now Instant) (joins bool) {
 	a.Looks++
 	a.joined = a.Last.State != Waiting || a.failed

@@ -23,7 +23,7 @@ import (
 // after its caller has gone.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	if seal.Closed() {
-		seal.For = max(seal.For, time.Millisecond) // of which Redis counts whole ones: 0 would be no seal
+		seal.For = max(seal.For, time.Millisecond) // Redis truncates to milliseconds, and 0 would be no seal
 	}
 	st, waited, err := s.leaveAs(ctx, name, id, ticket, seal)
 	if err == nil || driver.Done(err) {

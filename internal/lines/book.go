@@ -43,8 +43,9 @@ type Book struct {
 	// Random returns a number in [0, n). If nil, math/rand/v2 is used.
 	Random func(n int64) int64
 
-	// Unsure makes a claim confirm each grant notification with the server. Set it when a response
-	// guarantees more than a notification, such as replication.
+	// Unsure means that grants must be confirmed: a claim that is notified of its grant joins again
+	// before it holds the lock. Set it when a response guarantees more than a notification does, such
+	// as replication.
 	Unsure bool
 
 	claims map[string]*Claim // linked lists by name, newest first
@@ -57,9 +58,12 @@ type Claim struct {
 	Ticket   uint64
 	Asked    lease.Instant // send time of the request that reported the current state
 	Until    lease.Instant // if held, the latest time at which the lease expires
-	Doubt    bool          // a duplicate join may still be in flight
 	Batched  bool          // acquired without contention, so a batch can probably release it
 	Gone     bool          // removed from the Book
+
+	// Doubt means that a copy of the claim's join may still be in flight, because a call failed or
+	// the client may have resent it. The release must then write a tombstone, which rejects that copy.
+	Doubt bool
 
 	state      lease.State
 	room       uint8
@@ -98,7 +102,10 @@ func (k *Claim) standing() (st lease.Standing) {
 type Answer struct {
 	lease.Standing
 
-	Told    bool // the server can notify this process through its current subscription
+	// Told means that the claim can be notified: the server can reach this process through its
+	// current subscription. Otherwise the claim polls frequently.
+	Told bool
+
 	Foreign bool // the holder publishes nothing on release, or its lock has no expiry
 }
 

@@ -22,8 +22,8 @@ const pollTimeout = lease.CallTimeout
 // suspended.
 const maxPollInterval = time.Minute
 
-// A Look polls the store for a claim's standing, and must return when ctx ends. again is the time
-// until the next poll if no notification arrives.
+// A Look is a function that polls the store once for a claim's standing. It must return when ctx
+// ends. again is the time until the next poll if no notification arrives.
 type Look func(ctx context.Context) (st lease.Standing, again time.Duration, err error)
 
 // List tracks the waiting goroutines of one Store. The zero value is ready to use.
