@@ -116,7 +116,7 @@ func breakLock(a *app.App, name string, o *breakFlags) error {
 	printsText := !a.JSON && !a.Quiet
 	onTerminal := console.IsTerminal(os.Stdin) && console.IsTerminal(os.Stderr)
 	interactive := onTerminal && printsText
-	showsPreview := printsText && (onTerminal || o.dryRun)
+	showsPreview := interactive || (o.dryRun && printsText)
 	if err := cmp.Or(admin.CheckNotRecord(name), o.check(interactive)); err != nil {
 		return err
 	}
@@ -151,14 +151,14 @@ func breakLock(a *app.App, name string, o *breakFlags) error {
 		if showsPreview {
 			previewBreak(a, target.Name, target.Holder, &target.Queue, o)
 		}
-		if interactive && !o.dryRun {
-			if err := confirm(a, target.Name, o); err != nil {
-				return err
-			}
-		}
 		if o.dryRun {
 			reportBreak(a, op.PreviewBreak(target, &o.BreakOptions), o)
 			return nil
+		}
+		if interactive {
+			if err := confirm(a, target.Name, o); err != nil {
+				return err
+			}
 		}
 		record, err := op.Break(ctx, target, &o.BreakOptions)
 		if record.Outcome == admin.Broken {
