@@ -112,11 +112,11 @@ func ExplainBreakError(name string, err error) error {
 	switch {
 	case errors.As(err, &held):
 		return &exit.Error{
-			Code: exit.Held, Kind: "held", Message: fmt.Sprintf("%s is now held by %s", lease.Printable(name), view.OwnerText(held.Holder.Owner, held.Holder.Foreign)),
+			Code: exit.Held, Kind: exit.KindHeld, Message: fmt.Sprintf("%s is now held by %s", lease.Printable(name), view.OwnerText(held.Holder.Owner, held.Holder.Foreign)),
 			Hint: "nothing was changed",
 		}
 	case errors.Is(err, redlatch.ErrNotHeld):
-		return &exit.Error{Code: exit.Held, Kind: "held", Message: "the lock " + lease.Printable(name) + " was released or expired in the meantime", Hint: "nothing was changed"}
+		return &exit.Error{Code: exit.Held, Kind: exit.KindHeld, Message: "the lock " + lease.Printable(name) + " was released or expired in the meantime", Hint: "nothing was changed"}
 	}
 	return err
 }

@@ -58,7 +58,7 @@ func holderToBreak(name string, q *lease.Queue, o *BreakOptions) (*lease.Entry, 
 		return &lease.Entry{Claim: lease.Claim{ID: q.Seal().Victim}}, nil // blocked by an earlier break
 	case len(holders) == 0 && q.Seal().Closed():
 		f := &exit.Error{
-			Code: exit.Held, Kind: "held", Message: fmt.Sprintf("%s is not held; it is %s", lease.Printable(name), view.SealText(q.Seal())),
+			Code: exit.Held, Kind: exit.KindHeld, Message: fmt.Sprintf("%s is not held; it is %s", lease.Printable(name), view.SealText(q.Seal())),
 			Hint: "nothing was changed",
 		}
 		if q.Seal().By != "" {
@@ -71,14 +71,14 @@ func holderToBreak(name string, q *lease.Queue, o *BreakOptions) (*lease.Entry, 
 	case len(holders) == 0 && o.Take:
 		// Success would imply that the lock is now blocked.
 		return nil, &exit.Error{
-			Code: exit.Held, Kind: "held", Message: lease.Printable(name) + " is not held, so --take did not block it; use hold instead",
+			Code: exit.Held, Kind: exit.KindHeld, Message: lease.Printable(name) + " is not held, so --take did not block it; use hold instead",
 			Hint: "redlatch hold " + view.Quote(name) + " --for " + duration.Format(o.TakeFor),
 		}
 	case len(holders) == 0:
 		return nil, nil
 	case holders[0].ID == "":
 		return nil, &exit.Error{
-			Code: exit.Usage, Kind: "conflict", Message: fmt.Sprintf("%s is held by %s, which cannot be notified", lease.Printable(name), view.OwnerText(holders[0].Owner, holders[0].Foreign)),
+			Code: exit.Usage, Kind: exit.KindConflict, Message: fmt.Sprintf("%s is held by %s, which cannot be notified", lease.Printable(name), view.OwnerText(holders[0].Owner, holders[0].Foreign)),
 			Hint: view.BreakHint(name, holders[0]),
 		}
 	case o.Fence == 0 && len(holders) > 1:
@@ -98,7 +98,7 @@ func holderToBreak(name string, q *lease.Queue, o *BreakOptions) (*lease.Entry, 
 		}
 	}
 	return nil, &exit.Error{
-		Code: exit.Held, Kind: "held", Message: fmt.Sprintf("no holder of %s has fence %d; now held by %s", lease.Printable(name), o.Fence, view.HoldersText(holders, q.Now)),
+		Code: exit.Held, Kind: exit.KindHeld, Message: fmt.Sprintf("no holder of %s has fence %d; now held by %s", lease.Printable(name), o.Fence, view.HoldersText(holders, q.Now)),
 		Hint: "nothing was changed",
 	}
 }

@@ -215,7 +215,7 @@ func confirm(a *app.App, name string, o *breakFlags) error {
 	if !o.yes {
 		if line := ask("Type the lock name to break it"); strings.TrimRight(line, "\r\n") != name {
 			f := exit.Usagef("the name does not match; nothing was changed")
-			f.Kind = "not_confirmed"
+			f.Kind = exit.KindNotConfirmed
 			return f
 		}
 	}
@@ -224,7 +224,7 @@ func confirm(a *app.App, name string, o *breakFlags) error {
 		if o.Reason == "" || len(o.Reason) > admin.MaxReason {
 			f := exit.Usagef("a reason of 1 to %d bytes is required; nothing was changed", admin.MaxReason)
 			f.Hint = "specify it with --reason"
-			f.Kind = "not_confirmed"
+			f.Kind = exit.KindNotConfirmed
 			return f
 		}
 	}

@@ -114,7 +114,7 @@ func (w *waiter) contextError(ctx context.Context) error {
 
 func (w *waiter) timeoutError() error {
 	return &exit.Error{
-		Code: exit.Held, Kind: "wait_timeout", Message: lease.Printable(w.awaited) + " is " + w.busyText,
+		Code: exit.Held, Kind: exit.KindWaitTimeout, Message: lease.Printable(w.awaited) + " is " + w.busyText,
 		Hint: "gave up after " + duration.Format(w.timeout) + " (redlatch who " + view.Quote(w.awaited) + ")",
 	}
 }

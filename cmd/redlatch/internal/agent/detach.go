@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 )
 
 // tokenRequest is the first step of detaching a hold, and a release with detach is the second. The
@@ -56,7 +57,7 @@ func (h *hold) detach(held *redlatch.Held) error {
 	}
 	if err := s.Unbind(h.name, token, time.Duration(h.ttl.Load())); err != nil {
 		_ = s.Locks.Release(context.Background(), h.name, token) // otherwise it expires
-		return errorf(codeLost, "lock %q was lost while it was being detached: %s", h.name, s.agent.cfg.Explain(err).Message)
+		return errorf(exit.KindLost, "lock %q was lost while it was being detached: %s", h.name, s.agent.cfg.Explain(err).Message)
 	}
 	return nil
 }

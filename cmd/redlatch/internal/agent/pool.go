@@ -3,6 +3,8 @@ package agent
 import (
 	"sync"
 	"sync/atomic"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 )
 
 // maxIdle is how many goroutines a pool keeps. Reusing one avoids growing a new stack for each
@@ -32,7 +34,7 @@ func (p *pool) start(task func()) error {
 	default:
 		if p.workers.Add(1) > p.limit {
 			p.workers.Add(-1)
-			return errorf(codeUnavailable, "the agent has reached its limit of %d holds and requests", p.limit)
+			return errorf(exit.KindUnavailable, "the agent has reached its limit of %d holds and requests", p.limit)
 		}
 		p.done.Go(func() { p.work(run) })
 	}

@@ -50,20 +50,14 @@ type grant struct {
 	Locks   []lockInfo `json:"locks,omitempty"`
 }
 
-// Error codes, in addition to the kinds of [exit.Error].
+// Error codes that only the agent reports.
 const (
-	codeCanceled    = "canceled"
-	codeDone        = "done"
-	codeHeld        = "held"
-	codeInvalid     = "invalid"
-	codeLost        = "lost"
-	codeNotHeld     = "not_held"
-	codeNotReleased = "not_released"
-	codePaused      = "paused"
-	codeScript      = "script"
-	codeSpent       = "spent"
-	codeUnavailable = "unavailable"
-	codeUnsupported = "unsupported"
+	codeCanceled    exit.Kind = "canceled"
+	codeInvalid     exit.Kind = "invalid"
+	codeNotHeld     exit.Kind = "not_held"
+	codeNotReleased exit.Kind = "not_released"
+	codeScript      exit.Kind = "script"
+	codeUnsupported exit.Kind = "unsupported"
 )
 
 type protocolError struct {
@@ -104,7 +98,7 @@ type doneInfo struct {
 	Binary []byte    `json:"value_base64,omitempty"`
 }
 
-func errorf(code, format string, args ...any) error {
+func errorf(code exit.Kind, format string, args ...any) error {
 	return &exit.Error{Kind: code, Message: fmt.Sprintf(format, args...)}
 }
 
@@ -118,17 +112,17 @@ func (a *Agent) describe(err error) *protocolError {
 	e := &protocolError{ErrorJSON: a.cfg.Explain(err).JSON()}
 	switch {
 	case errors.Is(err, once.ErrDone):
-		e.Code = codeDone
+		e.Code = exit.KindDone
 	case errors.Is(err, once.ErrSpent):
-		e.Code = codeSpent
+		e.Code = exit.KindSpent
 	case errors.Is(err, redlatch.ErrUnsupported):
 		e.Code = codeUnsupported
 	case errors.Is(err, redlatch.ErrConflict):
 		e.Hint = "" // it refers to flags
-	case e.Code == "usage":
+	case e.Code == exit.KindUsage:
 		e.Code = codeInvalid
 	}
-	e.Outage = e.Code == codeUnavailable && driver.Outage(err)
+	e.Outage = e.Code == exit.KindUnavailable && driver.Outage(err)
 	if held, ok := errors.AsType[*redlatch.HeldError](err); ok {
 		e.LeftMS, e.Holder = held.Left.Milliseconds(), describeHolder(held.Holder)
 		plain := *held
@@ -140,19 +134,19 @@ func (a *Agent) describe(err error) *protocolError {
 		e.Message = fmt.Sprintf("lock %q is %v", sealed.Name, sealed)
 	}
 	if record := recordOf(err); record != nil {
-		e.Code, e.Message, e.Hint, e.LeftMS = codeHeld, record.Error(), "", record.left.Milliseconds()
+		e.Code, e.Message, e.Hint, e.LeftMS = exit.KindHeld, record.Error(), "", record.left.Milliseconds()
 	}
 	if overlap, ok := errors.AsType[*jobrun.OverlapError](err); ok {
 		e.Message = overlap.Summary() + ": " + e.Message
 	}
-	if op, ok := errors.AsType[*redlatch.Error](err); ok && e.Code == codeHeld {
+	if op, ok := errors.AsType[*redlatch.Error](err); ok && e.Code == exit.KindHeld {
 		e.Lock = op.Name
 	}
 	if done, ok := errors.AsType[*once.DoneError](err); ok && !done.Else {
 		e.LeftMS, e.Done = done.Left.Milliseconds(), describeDone(done.Done)
 	}
 	if paused, ok := errors.AsType[*jobrun.PausedError](err); ok {
-		e.Code, e.Pause = codePaused, &pauseInfo{paused.By, paused.Reason, view.Time{Time: paused.Until}}
+		e.Code, e.Pause = exit.KindPaused, &pauseInfo{paused.By, paused.Reason, view.Time{Time: paused.Until}}
 	}
 	e.Message, e.Hint = a.cfg.Redact(e.Message), a.cfg.Redact(e.Hint)
 	return e

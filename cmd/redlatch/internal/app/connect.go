@@ -87,7 +87,7 @@ func (a *App) CheckUsable(u storeurl.URL) error {
 		f.Hint = "use redlatch run, or another store: PostgreSQL, MySQL, etcd or Redis"
 		return f
 	case u.Kind == storeurl.Etcd && u.User != "" && len(u.PasswordFiles()) == 0 && a.PasswordRemoved(u):
-		return &exit.Error{Code: exit.Denied, Kind: "denied", Message: u.Redacted() + ": the password is missing"}
+		return &exit.Error{Code: exit.Denied, Kind: exit.KindDenied, Message: u.Redacted() + ": the password is missing"}
 	}
 	return nil
 }

@@ -37,9 +37,12 @@ func TestSeveralServers(t *testing.T) {
 		"new replica":         {func(n []Node) []Node { n[2].setInfo("role", "slave"); return n }, "independent", Fail, "h3 is a replica"},
 		"one unreachable":     {func(n []Node) []Node { n[1].Facts = &Facts{}; return n }, "independent", Unknown, "h2"},
 		"clocks that agree":   {func(n []Node) []Node { return n }, "clocks", OK, ""},
-		"clock offset":        {func(n []Node) []Node { n[2].Clock[0].serverTime = n[2].Clock[0].localTime.Add(-5 * time.Second); return n }, "clocks", Warn, "ahead of h3"},
-		"one clock unknown":   {func(n []Node) []Node { n[2].Clock = nil; return n }, "clocks", Unknown, "h3"},
-		"all clocks unknown":  {func(n []Node) []Node { return []Node{{"h1", &Facts{}}, {"h2", &Facts{}}} }, "clocks", Unknown, ""},
+		"clock offset": {func(n []Node) []Node {
+			n[2].Clock[0].serverTime = n[2].Clock[0].localTime.Add(-5 * time.Second)
+			return n
+		}, "clocks", Warn, "ahead of h3"},
+		"one clock unknown":  {func(n []Node) []Node { n[2].Clock = nil; return n }, "clocks", Unknown, "h3"},
+		"all clocks unknown": {func(n []Node) []Node { return []Node{{"h1", &Facts{}}, {"h2", &Facts{}}} }, "clocks", Unknown, ""},
 	} {
 		if got := findingOf(t, Quorum(c.change(three())), c.check); got.Result != c.want || !strings.Contains(got.Reason, c.reason) {
 			t.Errorf("%s: %+v, want %s and %q", what, got, c.want, c.reason)

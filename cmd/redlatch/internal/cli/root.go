@@ -48,7 +48,7 @@ on this host until you name a server, as in REDLATCH_URL=redis://host.` + help.P
 				return unknownCommand(cmd, args[0])
 			}
 			fmt.Fprint(a.Stderr, help.Page(cmd))
-			return &exit.Error{Code: exit.Usage, Kind: "usage", Message: "the command is missing", Reported: true}
+			return &exit.Error{Code: exit.Usage, Kind: exit.KindUsage, Message: "the command is missing", Reported: true}
 		},
 	}
 	cmd.SetOut(a.Stdout)

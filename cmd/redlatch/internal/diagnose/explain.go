@@ -38,34 +38,34 @@ func Explain(err error) *exit.Error {
 	}
 	var cannot *child.CannotRunError
 	var mode *lease.ModeError
-	f := &exit.Error{Code: exit.Internal, Kind: "internal", Message: errorMessage(cause), Cause: cause}
+	f := &exit.Error{Code: exit.Internal, Kind: exit.KindInternal, Message: errorMessage(cause), Cause: cause}
 	switch {
 	case errors.As(err, &cannot):
-		f.Code, f.Kind = cannot.Code, "not_found"
+		f.Code, f.Kind = cannot.Code, exit.KindNotFound
 	case errors.Is(err, redlatch.ErrInvalid):
-		f.Code, f.Kind = exit.Usage, "usage"
+		f.Code, f.Kind = exit.Usage, exit.KindUsage
 	case errors.Is(err, redlatch.ErrUnsupported), noSuchRedisDB(cause):
-		f.Code, f.Kind, f.Hint = exit.Usage, "usage", hintFor(cause, "")
+		f.Code, f.Kind, f.Hint = exit.Usage, exit.KindUsage, hintFor(cause, "")
 	case errors.As(err, &mode):
-		f.Code, f.Kind, f.Message = exit.Usage, "conflict", mode.Error()
+		f.Code, f.Kind, f.Message = exit.Usage, exit.KindConflict, mode.Error()
 		if hasOp {
 			f.Message = lease.Printable(op.Name) + ": " + f.Message
 		}
 		f.Hint = "all concurrent users of a name must specify the same --slots, or none"
 	case errors.Is(err, redlatch.ErrConflict):
-		f.Code, f.Kind = exit.Usage, "conflict"
+		f.Code, f.Kind = exit.Usage, exit.KindConflict
 		f.Hint = "use another name or --namespace, or on Redis another prefix in the store's URL (?prefix=)"
 		if strings.Contains(cause.Error(), mysqlSchemaStart()) {
 			f.Hint = "the table's definition is:\n" + strings.TrimSpace(mysqlstore.Schema)
 		}
 	case errors.Is(err, redlatch.ErrDenied):
-		f.Code, f.Kind, f.Hint = exit.Denied, "denied", HintLogin
+		f.Code, f.Kind, f.Hint = exit.Denied, exit.KindDenied, HintLogin
 	case errors.Is(err, redlatch.ErrHeld), errors.Is(err, redlatch.ErrSealed), errors.Is(err, redlatch.ErrQueueFull):
-		f.Code, f.Kind = exit.Held, "held"
+		f.Code, f.Kind = exit.Held, exit.KindHeld
 	case errors.Is(err, redlatch.ErrLost):
-		f.Code, f.Kind = exit.Lost, "lost"
+		f.Code, f.Kind = exit.Lost, exit.KindLost
 	case errors.Is(err, redlatch.ErrUnavailable), errors.Is(err, context.DeadlineExceeded):
-		f.Code, f.Kind, f.Hint = exit.Unavailable, "unavailable", hintFor(cause, hintUnreachable)
+		f.Code, f.Kind, f.Hint = exit.Unavailable, exit.KindUnavailable, hintFor(cause, hintUnreachable)
 	}
 	return f
 }

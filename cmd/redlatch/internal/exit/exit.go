@@ -16,10 +16,34 @@ const (
 	MaxRuntime  = 124
 )
 
+// A Kind identifies an error for programs, as the code in its JSON form. The values never change.
+type Kind string
+
+// The kinds of error.
+const (
+	KindUsage        Kind = "usage"
+	KindConfig       Kind = "config"
+	KindInternal     Kind = "internal"
+	KindUnavailable  Kind = "unavailable"
+	KindDenied       Kind = "denied"
+	KindConflict     Kind = "conflict"      // the request contradicts how the name is used
+	KindNotFound     Kind = "not_found"     // the command cannot be executed
+	KindNotConfirmed Kind = "not_confirmed" // the user did not confirm a break
+	KindHeld         Kind = "held"
+	KindWaitTimeout  Kind = "wait_timeout"
+	KindPaused       Kind = "paused"
+	KindDone         Kind = "done"  // the job has already run in this period
+	KindSpent        Kind = "spent" // the job has no attempts left in this period
+	KindLost         Kind = "lost"
+	KindMaxRuntime   Kind = "max_runtime"
+	KindInterrupted  Kind = "interrupted"
+	KindHookFailed   Kind = "hook_failed"
+)
+
 // Error is an error with an exit code and a hint.
 type Error struct {
 	Code     int
-	Kind     string // stable, for programs: usage, held, wait_timeout, lost, unavailable, denied, conflict, not_found, internal
+	Kind     Kind
 	Message  string // what happened
 	Hint     string // what to do about it
 	Reported bool   // already reported
@@ -31,7 +55,7 @@ func (f *Error) Error() string { return f.Message }
 
 // ErrorJSON is the JSON form of an Error.
 type ErrorJSON struct {
-	Code    string `json:"code"`
+	Code    Kind   `json:"code"`
 	Message string `json:"message"`
 	Hint    string `json:"hint,omitempty"`
 }
@@ -41,20 +65,20 @@ func (f *Error) JSON() ErrorJSON { return ErrorJSON{f.Kind, f.Message, f.Hint} }
 
 // Usagef returns an error for an invalid command line.
 func Usagef(format string, args ...any) *Error {
-	return &Error{Code: Usage, Kind: "usage", Message: fmt.Sprintf(format, args...)}
+	return &Error{Code: Usage, Kind: KindUsage, Message: fmt.Sprintf(format, args...)}
 }
 
 // Configf returns an error for an invalid configuration.
 func Configf(format string, args ...any) *Error {
-	return &Error{Code: Config, Kind: "config", Message: fmt.Sprintf(format, args...), Hint: "redlatch config path lists the files that are read"}
+	return &Error{Code: Config, Kind: KindConfig, Message: fmt.Sprintf(format, args...), Hint: "redlatch config path lists the files that are read"}
 }
 
 // Internalf returns an error for an unexpected failure.
 func Internalf(format string, args ...any) *Error {
-	return &Error{Code: Internal, Kind: "internal", Message: fmt.Sprintf(format, args...)}
+	return &Error{Code: Internal, Kind: KindInternal, Message: fmt.Sprintf(format, args...)}
 }
 
 // Unavailablef returns an error for a store that cannot be used.
 func Unavailablef(format string, args ...any) *Error {
-	return &Error{Code: Unavailable, Kind: "unavailable", Message: fmt.Sprintf(format, args...)}
+	return &Error{Code: Unavailable, Kind: KindUnavailable, Message: fmt.Sprintf(format, args...)}
 }

@@ -70,7 +70,7 @@ func resign(a *app.App, name, owner string) error {
 			return nil
 		case !elect.Candidate(holders[0].Owner):
 			return &exit.Error{
-				Code: exit.Held, Kind: "held", Message: lease.Printable(name) + " is not an election: it is held by " + view.HoldersText(holders, q.Now),
+				Code: exit.Held, Kind: exit.KindHeld, Message: lease.Printable(name) + " is not an election: it is held by " + view.HoldersText(holders, q.Now),
 				Hint: view.BreakHint(name, holders[0]),
 			}
 		}

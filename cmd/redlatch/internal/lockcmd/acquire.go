@@ -141,7 +141,7 @@ func runAcquire(a *app.App, name string, o *acquireOptions) error {
 		}
 		if err := printToken(a, doc, o); err != nil {
 			_ = held.Unlock() // the caller has no token to release it with
-			return &exit.Error{Code: exit.Internal, Kind: "internal", Message: "cannot print the token: " + err.Error()}
+			return &exit.Error{Code: exit.Internal, Kind: exit.KindInternal, Message: "cannot print the token: " + err.Error()}
 		}
 		return nil
 	})
@@ -178,7 +178,7 @@ func (o *acquireOptions) useStoreTTL(store *app.Store) {
 // withConflictCode applies --conflict-exit-code to err.
 func (o *acquireOptions) withConflictCode(err error) error {
 	f := diagnose.Explain(err)
-	if f.Kind == "held" || f.Kind == "wait_timeout" {
+	if f.Kind == exit.KindHeld || f.Kind == exit.KindWaitTimeout {
 		f.Code = o.conflictCode
 	}
 	return f

@@ -145,7 +145,7 @@ func extendHold(a *app.App, locks *redlatch.Locker, _ *app.Store, name string, o
 	holders := q.Holders()
 	if len(holders) == 0 {
 		return nil, &exit.Error{
-			Code: exit.Held, Kind: "held", Message: lease.Printable(name) + " is no longer reserved and may have been acquired in the meantime",
+			Code: exit.Held, Kind: exit.KindHeld, Message: lease.Printable(name) + " is no longer reserved and may have been acquired in the meantime",
 			Hint: "redlatch hold " + view.Quote(name) + " --for " + duration.Format(o.ttl),
 		}
 	}
@@ -161,7 +161,7 @@ func checkReservedBy(me, name string, holders []lease.Entry, now time.Time) erro
 		return nil
 	}
 	return &exit.Error{
-		Code: exit.Held, Kind: "held",
+		Code: exit.Held, Kind: exit.KindHeld,
 		Message: fmt.Sprintf("%s is not reserved by %s: it is held by %s", lease.Printable(name), lease.Printable(me), view.HoldersText(holders, now)),
 		Hint:    view.BreakHint(name, holders[0]),
 	}
@@ -202,13 +202,13 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 			doc.Outcome = "not_held"
 		case errors.As(err, &sealed) && sealed.Seal.By == me:
 			return &exit.Error{
-				Code: exit.Held, Kind: "held",
+				Code: exit.Held, Kind: exit.KindHeld,
 				Message: fmt.Sprintf("the previous holder of %s may still be running for %s", lease.Printable(name), duration.Format(sealed.Seal.For)),
 				Hint:    "if it has stopped: redlatch break --now " + view.Quote(name),
 			}
 		case errors.As(err, &sealed):
 			return &exit.Error{
-				Code: exit.Held, Kind: "held",
+				Code: exit.Held, Kind: exit.KindHeld,
 				Message: fmt.Sprintf("%s is not reserved by %s: it is %s", lease.Printable(name), lease.Printable(me), view.SealText(sealed.Seal)),
 			}
 		case err != nil:

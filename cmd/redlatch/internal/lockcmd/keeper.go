@@ -82,7 +82,7 @@ func startKeeper(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOp
 }
 
 func keeperFailed(err error) *exit.Error {
-	return &exit.Error{Code: exit.Internal, Kind: "internal", Message: "the background renewal process failed to start: " + err.Error()}
+	return &exit.Error{Code: exit.Internal, Kind: exit.KindInternal, Message: "the background renewal process failed to start: " + err.Error()}
 }
 
 // Keep returns the hidden command that runs a keeper.

@@ -79,7 +79,7 @@ func release(a *app.App, args []string) error {
 
 func wrongTokenError(name string, held *redlatch.HeldError) *exit.Error {
 	return &exit.Error{
-		Code: exit.Held, Kind: "held",
+		Code: exit.Held, Kind: exit.KindHeld,
 		Message: lease.Printable(name) + " is not held with this token, but by " + view.OwnerText(held.Holder.Owner, held.Holder.Foreign) + "; nothing was released",
 		Hint:    "redlatch who " + view.Quote(name),
 	}

@@ -69,7 +69,7 @@ func (p *Period) SkipError(err error) *exit.Error {
 	}
 	if spent, ok := errors.AsType[*once.SpentError](err); ok {
 		return &exit.Error{
-			Code: p.DoneCode, Kind: "spent", Message: p.DisplayName() + " has no attempts left: " + view.AttemptsText(spent.Attempts) + "; nothing was run",
+			Code: p.DoneCode, Kind: exit.KindSpent, Message: p.DisplayName() + " has no attempts left: " + view.AttemptsText(spent.Attempts) + "; nothing was run",
 			Hint: "use --reset to allow another run",
 		}
 	}
@@ -77,7 +77,7 @@ func (p *Period) SkipError(err error) *exit.Error {
 	if !ok {
 		return nil
 	}
-	f := &exit.Error{Code: p.DoneCode, Kind: "done", Message: p.DisplayName() + " was already " + view.DoneText(done.Done, done.Left) + "; nothing was run"}
+	f := &exit.Error{Code: p.DoneCode, Kind: exit.KindDone, Message: p.DisplayName() + " was already " + view.DoneText(done.Done, done.Left) + "; nothing was run"}
 	if done.Failed {
 		f.Hint = "use --reset to allow another run"
 	}

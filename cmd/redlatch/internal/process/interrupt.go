@@ -32,5 +32,5 @@ func SignalContext(activity string) (context.Context, func()) {
 
 // Interrupted returns the error for a signal received during an activity such as "waiting".
 func Interrupted(sig os.Signal, activity string) *exit.Error {
-	return &exit.Error{Code: 128 + SignalNumber(sig), Kind: "interrupted", Message: "interrupted by " + SignalName(sig) + " while " + activity}
+	return &exit.Error{Code: 128 + SignalNumber(sig), Kind: exit.KindInterrupted, Message: "interrupted by " + SignalName(sig) + " while " + activity}
 }

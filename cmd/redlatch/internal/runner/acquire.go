@@ -140,7 +140,7 @@ func AcquireDetached(a *app.App, locks *redlatch.Locker, store *app.Store, name 
 	if err == nil {
 		return held, nil
 	}
-	if f := diagnose.Explain(err); f.Kind != "held" {
+	if f := diagnose.Explain(err); f.Kind != exit.KindHeld {
 		return nil, f
 	}
 	return nil, r.acquireError(err)

@@ -46,7 +46,7 @@ func (r *job) acquireError(err error) error {
 	who := "redlatch who " + view.Quote(r.name)
 	f.Hint = "not waiting (use -w 10m to wait; " + who + ")"
 	if r.o.Wait != 0 {
-		f.Kind = "wait_timeout"
+		f.Kind = exit.KindWaitTimeout
 		f.Hint = "gave up after " + duration.Format(r.o.Wait) + " (" + who + ")"
 	}
 	if r.nested() {

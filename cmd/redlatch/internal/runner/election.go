@@ -76,7 +76,7 @@ func (e *election) campaign(changed func(flag string) bool) error {
 		e.ExitCode = 0
 		process.ResetStop()
 		held, err := e.acquireUnlessPaused()
-		if f, ok := errors.AsType[*exit.Error](err); ok && f.Kind == kindPaused {
+		if f, ok := errors.AsType[*exit.Error](err); ok && f.Kind == exit.KindPaused {
 			if err := e.awaitResume(f); err != nil {
 				return err
 			}
@@ -162,7 +162,7 @@ func (e *election) hook(flag, script string, held *redlatch.Held) error {
 	e.command = child.Command{Path: path, Args: argv, Env: e.environment(held)}
 	s, err := e.supervise(held)
 	if err == nil && s.code != 0 {
-		return &exit.Error{Code: s.code, Kind: "hook_failed", Message: fmt.Sprintf("%s exited with code %d", flag, s.code)}
+		return &exit.Error{Code: s.code, Kind: exit.KindHookFailed, Message: fmt.Sprintf("%s exited with code %d", flag, s.code)}
 	}
 	return err
 }
@@ -176,7 +176,7 @@ func (e *election) leadIdle(held *redlatch.Held) error {
 			var lost *redlatch.LostError
 			errors.As(context.Cause(held.Context()), &lost)
 			e.Warnf("LOST %s after %s: %s (%s)", e.name, duration.Format(time.Since(began)), &lost.Loss, e.store.Name)
-			err := &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + e.name}
+			err := &exit.Error{Code: exit.Lost, Kind: exit.KindLost, Message: "lost lock " + e.name}
 			_ = e.release(held, resultWithoutCommand(held, err))
 			return err
 		case <-e.waiter.store.changed:
@@ -185,7 +185,7 @@ func (e *election) leadIdle(held *redlatch.Held) error {
 			if slices.Contains(process.ResignSignals, sig) {
 				e.resigning.Store(true)
 				_ = e.release(held, resultWithoutCommand(held, nil))
-				return &exit.Error{Code: 128 + process.SignalNumber(sig), Kind: "interrupted", Message: "resigned from " + e.name + ": interrupted by " + process.SignalName(sig)}
+				return &exit.Error{Code: 128 + process.SignalNumber(sig), Kind: exit.KindInterrupted, Message: "resigned from " + e.name + ": interrupted by " + process.SignalName(sig)}
 			}
 		}
 	}

@@ -17,9 +17,6 @@ import (
 )
 
 const (
-	// kindPaused is the error kind and the outcome of a run that a pause skipped.
-	kindPaused = "paused"
-
 	// checkRetryDelay separates attempts to read the pauses during an outage.
 	checkRetryDelay = 250 * time.Millisecond
 
@@ -65,7 +62,7 @@ func (r *job) admit(held *redlatch.Held) error {
 		return interrupted
 	}
 	if lost, ok := errors.AsType[*redlatch.LostError](err); ok {
-		return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + r.name + ": " + lost.Loss.String() + "; nothing was run"}
+		return &exit.Error{Code: exit.Lost, Kind: exit.KindLost, Message: "lost lock " + r.name + ": " + lost.Loss.String() + "; nothing was run"}
 	}
 	return r.acquireError(err)
 }
@@ -74,7 +71,7 @@ func (r *job) admit(held *redlatch.Held) error {
 func (r *job) pausedError(p *jobrun.PausedError) error {
 	r.result.Pause, r.step = view.NewPause(&p.Pause), p.Nested
 	return &exit.Error{
-		Code: exit.Held, Kind: kindPaused, Message: p.Job + " is paused " + view.PauseText(&p.Pause),
+		Code: exit.Held, Kind: exit.KindPaused, Message: p.Job + " is paused " + view.PauseText(&p.Pause),
 		Hint: "nothing was run; " + view.ResumeHint(p.Pattern, p.By),
 	}
 }

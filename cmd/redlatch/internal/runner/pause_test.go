@@ -14,6 +14,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/jobstate"
@@ -52,7 +53,7 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 		outage, wait        time.Duration
 		renewals, interrupt bool
 		partial, paused     bool
-		kind                string // empty if the command may start
+		kind                exit.Kind // empty if the command may start
 		within              time.Duration
 	}{
 		"a brief outage is retried": {outage: 3 * time.Second, within: 4 * time.Second},
@@ -65,8 +66,8 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 
 		"another shard is down":              {outage: time.Hour, partial: true, within: 6 * time.Second},
 		"wait with another shard down":       {action: UnavailableWait, outage: time.Hour, partial: true, within: 6 * time.Second},
-		"a pause survives a shard's outage":  {outage: 3 * time.Second, partial: true, paused: true, kind: kindPaused, within: 4 * time.Second},
-		"a pause survives a complete outage": {outage: 8 * time.Second, paused: true, kind: kindPaused, within: 9 * time.Second},
+		"a pause survives a shard's outage":  {outage: 3 * time.Second, partial: true, paused: true, kind: exit.KindPaused, within: 4 * time.Second},
+		"a pause survives a complete outage": {outage: 8 * time.Second, paused: true, kind: exit.KindPaused, within: 9 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -48,14 +48,15 @@ func (r *resultJSON) setOutcome(f *exit.Error) {
 	e := f.JSON()
 	r.Error = &e
 	switch f.Kind {
-	case "held", "wait_timeout", kindPaused, "done", "spent", "lost", "max_runtime", "unavailable", "interrupted":
-		r.Outcome = f.Kind
-	case "not_found":
+	case exit.KindHeld, exit.KindWaitTimeout, exit.KindPaused, exit.KindDone, exit.KindSpent,
+		exit.KindLost, exit.KindMaxRuntime, exit.KindUnavailable, exit.KindInterrupted:
+		r.Outcome = string(f.Kind)
+	case exit.KindNotFound:
 		r.Outcome = "exec_failed"
 	default:
 		r.Outcome = "failed"
 	}
-	if f.Kind != "held" && f.Kind != "wait_timeout" {
+	if f.Kind != exit.KindHeld && f.Kind != exit.KindWaitTimeout {
 		r.Holder = nil
 	}
 }

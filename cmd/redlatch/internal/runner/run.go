@@ -269,7 +269,7 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 		return err
 	case lost != nil && !s.warned:
 		// The command exited on its own, but may have overlapped with another holder.
-		return &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + r.name + ": " + lost.Loss.String() +
+		return &exit.Error{Code: exit.Lost, Kind: exit.KindLost, Message: "lost lock " + r.name + ": " + lost.Loss.String() +
 			"; detected at release, after the command exited with code " + strconv.Itoa(code)}
 	case code == child.CodeUnknown:
 		return exit.Internalf("the guard was killed as the command exited, so the exit code is unknown")
@@ -371,16 +371,16 @@ func (r *job) finish(err error) error {
 	if r.overlapped {
 		r.Quiet = false // the job has missed a run, which no other host makes up for
 	}
-	if f.Kind == "lost" {
+	if f.Kind == exit.KindLost {
 		f.Code = r.o.lostCode
 	}
-	if f.Kind == "done" || f.Kind == "spent" {
+	if f.Kind == exit.KindDone || f.Kind == exit.KindSpent {
 		f.Reported = f.Reported || r.Quiet
 	}
 	if r.step {
 		r.o.ConflictCode = r.o.stepCode
 	}
-	if f.Kind == "held" || f.Kind == "wait_timeout" || f.Kind == kindPaused {
+	if f.Kind == exit.KindHeld || f.Kind == exit.KindWaitTimeout || f.Kind == exit.KindPaused {
 		f = &exit.Error{Code: r.o.ConflictCode, Kind: f.Kind, Message: f.Message, Hint: f.Hint, Reported: f.Reported || r.Quiet}
 	}
 	return f

@@ -97,7 +97,7 @@ func (r *job) avoidEnclosingRun() error {
 		return err
 	case r.period != nil:
 		return &exit.Error{
-			Code: exit.Usage, Kind: "conflict", Message: "the enclosing run holds " + r.name + ", so waiting would deadlock; nothing was run",
+			Code: exit.Usage, Kind: exit.KindConflict, Message: "the enclosing run holds " + r.name + ", so waiting would deadlock; nothing was run",
 			Hint: "give one of the two jobs another name",
 		}
 	}

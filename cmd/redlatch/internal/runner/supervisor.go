@@ -105,7 +105,7 @@ func (s *supervisor) wait() {
 			s.onGuardExit()
 		case <-limit:
 			s.stop(&exit.Error{
-				Code: exit.MaxRuntime, Kind: "max_runtime", Message: "--max-runtime " + duration.Format(s.o.maxRuntime) + " exceeded: the command was stopped",
+				Code: exit.MaxRuntime, Kind: exit.KindMaxRuntime, Message: "--max-runtime " + duration.Format(s.o.maxRuntime) + " exceeded: the command was stopped",
 			}, syscall.SIGTERM, s.o.grace)
 			s.Warnf("%s has run for %s (--max-runtime); stopping pid %d (TERM, KILL in %s)",
 				s.command.Args[0], duration.Format(s.o.maxRuntime), s.child.PID(), duration.Format(s.o.grace))
@@ -155,7 +155,7 @@ func (s *supervisor) onLoss() {
 	if s.o.onLost.warn {
 		s.warned = true
 		s.result.Outcome, s.result.HeldMS = "lost", time.Since(s.began).Milliseconds()
-		s.result.Error = &exit.ErrorJSON{Code: "lost", Message: lost.Loss.String(), Hint: "the command continued without the lock (--on-lost=warn)"}
+		s.result.Error = &exit.ErrorJSON{Code: exit.KindLost, Message: lost.Loss.String(), Hint: "the command continued without the lock (--on-lost=warn)"}
 		s.Warnf("LOST %s after %s: %s (%s); pid %d continues without it (--on-lost=warn)", s.name, held, &lost.Loss, s.store.Name, s.child.PID())
 		s.remind = time.After(time.Minute)
 		return
@@ -168,7 +168,7 @@ func (s *supervisor) onLoss() {
 	}
 	s.giveUp = time.After(grace + killTimeout)
 	s.stop(&exit.Error{
-		Code: exit.Lost, Kind: "lost", Message: "lost lock " + s.name + ": the command was stopped",
+		Code: exit.Lost, Kind: exit.KindLost, Message: "lost lock " + s.name + ": the command was stopped",
 	}, s.o.onLost.sig, grace)
 	// Log after stopping the command, because a full pipe could block.
 	s.Warnf("LOST %s after %s: %s (%s); stopping pid %d (%s)", s.name, held, &lost.Loss, s.store.Name, s.child.PID(), how)
@@ -205,7 +205,7 @@ func (s *supervisor) onGuardTimeout() {
 		s.onLoss() // the guard only noticed the loss first
 		return
 	}
-	why := &exit.Error{Code: exit.Lost, Kind: "lost", Message: "lost lock " + s.name + ": the command was stopped"}
+	why := &exit.Error{Code: exit.Lost, Kind: exit.KindLost, Message: "lost lock " + s.name + ": the command was stopped"}
 	if s.child.Alive() {
 		s.giveUp = time.After(s.o.grace + killTimeout)
 		s.stop(why, s.o.onLost.sig, s.o.grace)
