@@ -62,11 +62,8 @@ func (p *Period) DisplayName() string {
 }
 
 // SkipError explains an error that means the job is already done or has no attempts left. It
-// returns nil for other errors, or if p is nil.
+// returns nil for other errors.
 func (p *Period) SkipError(err error) *exit.Error {
-	if p == nil {
-		return nil
-	}
 	if spent, ok := errors.AsType[*once.SpentError](err); ok {
 		return &exit.Error{
 			Code: p.DoneCode, Kind: exit.KindSpent, Message: p.DisplayName() + " has no attempts left: " + view.AttemptsText(spent.Attempts) + "; nothing was run",

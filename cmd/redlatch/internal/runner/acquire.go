@@ -3,7 +3,6 @@ package runner
 import (
 	"context"
 	"errors"
-	"os"
 	"slices"
 	"time"
 
@@ -12,11 +11,9 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/driver"
-	"github.com/redlatch/redlatch/elect"
-	"github.com/redlatch/redlatch/once"
 )
 
 // acquire acquires the lock, waiting as the options allow, less the time already waited. A fatal
@@ -24,37 +21,25 @@ import (
 func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	lock := r.locks.TryLock
 	options := redlatch.Options{
 		TTL: r.o.TTL, HoldAtLeast: r.o.holdAtLeast, StopMargin: r.o.grace + r.o.margin(),
 		Confirm: true, Labels: r.o.Labels, Note: r.o.Note, RetryFor: r.o.retryFor(),
 	}
 	r.o.Sharing.Apply(&options)
-	if r.o.Wait != 0 {
-		lock = r.locks.Lock
-	}
 	if r.o.Wait > 0 {
 		options.MaxWait = max(r.o.Wait-waited, time.Millisecond)
 	}
-	if p := r.period; p != nil {
-		p.Locker, p.MaxWait, p.Options.Lock, p.Options.Wait = r.locks, options.MaxWait, options, r.o.Wait != 0
-		if p.Scheduled() && r.o.Wait == flags.Forever {
-			p.MaxWait = once.MaxWindow // 0 would select the window's own limit
-		}
-		lock = func(ctx context.Context, _ string, _ redlatch.Options) (*redlatch.Held, error) { return p.Take(ctx) }
-	}
-	if r.candidate {
-		options = elect.Candidacy(options)
-	}
+	lock := r.mode.lockFunc(r, options, r.o.Wait != 0)
+	// A long wait stays in the queue, because the pause may end before the current hold.
+	leavesOnPause := r.o.Wait != 0 && !r.mode.traits().waitsLong
 	type response struct {
 		held *redlatch.Held
 		err  error
 	}
 	results := make(chan response, 1)
 	go func() {
-		// A candidate stays in the queue, because the pause may end before the current term.
-		held, err := r.sequence.Lock(ctx, r.o.Wait != 0 && !r.candidate, func(ctx context.Context) (*redlatch.Held, error) {
-			held, err := lock(ctx, r.name, options)
+		held, err := r.sequence.Lock(ctx, leavesOnPause, func(ctx context.Context) (*redlatch.Held, error) {
+			held, err := lock(ctx)
 			if r.o.Wait > 0 && r.o.fallsBack() && inconclusive(err) {
 				held, err = r.tryOnce(ctx, options)
 			}
@@ -85,7 +70,7 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 			}
 			return nil, canceled
 		case sig := <-r.signals:
-			if slices.Contains(r.fatalSignals(), sig) {
+			if slices.Contains(r.mode.traits().fatalSignals(), sig) {
 				canceled = process.Interrupted(sig, "waiting")
 				cancel()
 			}
@@ -100,19 +85,7 @@ func (r *job) acquire(waited time.Duration) (*redlatch.Held, error) {
 // tryOnce makes one call with its full time, which tells a slow store from an outage.
 func (r *job) tryOnce(ctx context.Context, options redlatch.Options) (*redlatch.Held, error) {
 	options.MaxWait, options.RetryFor = 0, time.Nanosecond
-	if p := r.period; p != nil {
-		p.MaxWait, p.Options.Lock, p.Options.Wait = 0, options, false
-		return p.Take(ctx)
-	}
-	return r.locks.TryLock(ctx, r.name, options)
-}
-
-// fatalSignals returns the signals that end a wait.
-func (r *job) fatalSignals() []os.Signal {
-	if r.candidate {
-		return process.ResignSignals
-	}
-	return process.FatalSignals
+	return r.mode.lockFunc(r, options, false)(ctx)
 }
 
 // AcquireDetached acquires a lock without renewing it or running a command, and reports progress
@@ -125,7 +98,7 @@ func AcquireDetached(a *app.App, locks *redlatch.Locker, store *app.Store, name 
 	defer stop()
 	options := redlatch.Options{TTL: o.TTL, NoRenew: true, Confirm: true, Labels: o.Labels, Note: o.Note}
 	o.Sharing.Apply(&options)
-	r := &job{App: a, o: o, name: name, store: store, locks: locks}
+	r := &job{App: a, mode: runMode{}, o: o, name: name, store: store, locks: locks}
 	if step, _ := r.isScheduledStep(); step { // the acquisition reports an error of the store
 		o.Wait = 0 // the enclosing run waits for this process
 	}

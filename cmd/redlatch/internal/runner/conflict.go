@@ -21,9 +21,7 @@ func (r *job) acquireError(err error) error {
 	if err == nil {
 		return nil
 	}
-	if f := r.period.SkipError(err); f != nil {
-		succeeded, _ := r.period.Skipped(err)
-		f.Reported = r.silent && succeeded
+	if f := r.mode.skipError(r, err); f != nil {
 		return f
 	}
 	if p, ok := errors.AsType[*jobrun.PausedError](err); ok {

@@ -39,8 +39,7 @@ func Elect(a *app.App, args []string, o *ElectOptions, changed func(flag string)
 	if err != nil {
 		return err
 	}
-	e := &election{job: newJob(a, name, argv, &o.Options), o: o}
-	e.candidate = true
+	e := &election{job: newJob(a, name, argv, &o.Options, electMode{}), o: o}
 	return e.finish(e.campaign(changed))
 }
 

@@ -55,7 +55,7 @@ func (r *job) lockVariables(held *redlatch.Held) map[string]string {
 		"REDLATCH_OWNER":  view.TokenOwner(held.Token()),
 		"REDLATCH_TTL_MS": strconv.FormatInt(r.o.TTL.Milliseconds(), 10),
 	}
-	if r.period.Scheduled() {
+	if r.mode.traits().scheduled {
 		set[envScheduled] = scheduledVariable(held)
 	}
 	if held.Degraded() != nil {

@@ -8,10 +8,10 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/child"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/process"
 	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/internal/jobstate"
-	"github.com/redlatch/redlatch/once"
 )
 
 // newRun returns the sequence of the job's run.
@@ -20,29 +20,15 @@ func (r *job) newRun() *jobrun.Run {
 		Job: r.name, Pausable: true, History: r.o.history.Value, Expect: r.o.expectation,
 		Locker: r.locks, Records: r.records, Warn: r.reportRecordError, RetryCheck: r.retryCheck, RetryRelease: r.retryRelease,
 	}
-	if r.candidate {
-		run.Probation = r.o.TTL
-	}
-	if r.period != nil {
-		run.Job, run.Period = r.period.Key, boundedPeriod{&r.period.Run}
-	}
+	r.mode.extend(r, run)
 	return run
-}
-
-// boundedPeriod limits the time to count an attempt, which the Locker would retry indefinitely.
-type boundedPeriod struct{ *once.Run }
-
-func (p boundedPeriod) Begin(ctx context.Context, held *redlatch.Held) error {
-	ctx, cancel := context.WithTimeout(ctx, app.QueryTimeout)
-	defer cancel()
-	return p.Run.Begin(ctx, held)
 }
 
 // resultOf returns the result of a command that has exited. err is why it was stopped, if it was.
 func (r *job) resultOf(s *supervisor, err error) jobrun.Result {
 	result := jobrun.Result{Outcome: jobstate.Failed, ExitCode: max(s.code, 0), BackgroundStopped: s.backgroundStopped}
 	switch {
-	case r.candidate && s.resigned(err):
+	case r.mode.traits().resigns && s.resigned(err):
 		result.Outcome = jobstate.Resigned
 	case err != nil:
 		f := diagnose.Explain(err)
@@ -63,9 +49,7 @@ func (r *job) resultOf(s *supervisor, err error) jobrun.Result {
 
 // notStarted releases held after err kept the command from starting, and returns err.
 func (r *job) notStarted(held *redlatch.Held, err error) error {
-	if r.period != nil {
-		r.period.Options.KeepFailed = false // nothing ran, so another host may try
-	}
+	r.mode.onNotStarted()
 	f := diagnose.Explain(err)
 	_ = r.release(held, jobrun.Result{Outcome: jobstate.NotStarted, ExitCode: f.Code, Reason: f.Message}) // err matters more than a loss
 	return err
@@ -84,12 +68,8 @@ func (r *job) recordNotFound(cause error) {
 		return
 	}
 	run := jobstate.Run{Outcome: jobstate.NotStarted, ExitCode: f.Code, Reason: f.Message, Host: r.locks.Owner().Host}
-	if p := r.period; p != nil {
-		if s, _ := once.Look(ctx, r.locks, p.Key, p.Window, p.Asked); s.Done != nil {
-			return
-		}
-		p.Locker, p.Options.Lock.TTL, run.Period = r.locks, r.o.TTL, p.Window.Name(p.Asked)
-		p.Fail(f)
+	if due := r.mode.onNotFound(ctx, r, &run, f); !due {
+		return
 	}
 	if sequence.History {
 		if err := r.records.Record(ctx, sequence.Job, sequence.Expect, run); err != nil {

@@ -69,7 +69,7 @@ func (r *job) admit(held *redlatch.Held) error {
 
 // pausedError explains a pause.
 func (r *job) pausedError(p *jobrun.PausedError) error {
-	r.result.Pause, r.step = view.NewPause(&p.Pause), p.Nested
+	r.result.Pause, r.pausedStep = view.NewPause(&p.Pause), p.Nested
 	return &exit.Error{
 		Code: exit.Held, Kind: exit.KindPaused, Message: p.Job + " is paused " + view.PauseText(&p.Pause),
 		Hint: "nothing was run; " + view.ResumeHint(p.Pattern, p.By),
@@ -90,7 +90,8 @@ func (r *job) retryCheck(ctx context.Context, check func() error) error {
 		if ctx.Err() != nil || !errors.Is(err, redlatch.ErrUnavailable) {
 			return err
 		}
-		retry := r.waitsForStore() || r.o.OnUnavailable != UnavailableWait && time.Since(first) < r.o.retryStart
+		withinRetryStart := r.o.OnUnavailable != UnavailableWait && time.Since(first) < r.o.retryStart
+		retry := r.waitsForStore() || withinRetryStart
 		switch _, lockErr := r.inspect(); {
 		case lockErr != nil && !retry && r.o.fallsBack() && !isRejection(diagnose.Explain(err)):
 			r.Warnf("%s; running anyway (--on-unavailable=%s)", diagnose.Explain(err).Message, r.o.OnUnavailable)
@@ -135,7 +136,7 @@ func (r *job) cancelOnSignal(parent context.Context) (ctx context.Context, stop 
 			select {
 			case <-ctx.Done():
 			case sig := <-r.signals:
-				if slices.Contains(r.fatalSignals(), sig) {
+				if slices.Contains(r.mode.traits().fatalSignals(), sig) {
 					interrupted <- process.Interrupted(sig, "waiting")
 					cancel()
 				}

@@ -108,7 +108,8 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 func jobOn(t *testing.T, store driver.Store, o *Options) *job {
 	t.Helper()
 	r := &job{
-		App: &app.App{Console: console.New(io.Discard, io.Discard)}, o: o, name: "x",
+		mode: runMode{},
+		App:  &app.App{Console: console.New(io.Discard, io.Discard)}, o: o, name: "x",
 		store: &app.Store{Store: store}, records: jobstate.New(store, ""), signals: make(chan os.Signal, 1),
 	}
 	r.waiter = newWaiter(r)

@@ -15,7 +15,7 @@ func (r *job) nested() bool { return os.Getenv("REDLATCH_LOCK") == r.name }
 
 // mayReenter reports whether --reentrant applies. A scheduled run needs a hold of its own to record
 // its result.
-func (r *job) mayReenter() bool { return r.o.reentrant && r.nested() && !r.period.Scheduled() }
+func (r *job) mayReenter() bool { return r.o.reentrant && r.nested() && !r.mode.traits().scheduled }
 
 // canReenter reports whether --reentrant is set and the store confirms that an enclosing run still
 // holds the lock. Otherwise the lock must be acquired as usual.

@@ -11,7 +11,6 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/internal/jobrun"
-	"github.com/redlatch/redlatch/internal/jobstate"
 )
 
 // release releases held, which may be nil, and records the result. It reports whether the lock had
@@ -20,13 +19,7 @@ func (r *job) release(held *redlatch.Held, result jobrun.Result) *redlatch.LostE
 	if held == nil {
 		return nil
 	}
-	switch r.sealing = ""; {
-	case r.period == nil:
-	case result.Outcome == jobstate.Succeeded:
-		r.sealing = r.period.DisplayName() + " completed"
-	case r.period.Options.KeepFailed:
-		r.sealing = r.period.DisplayName() + " failed"
-	}
+	r.sealing = r.mode.recordText(result.Outcome)
 	lost, _ := errors.AsType[*redlatch.LostError](jobrun.Lost(r.sequence.Finish(held, result)))
 	return lost
 }

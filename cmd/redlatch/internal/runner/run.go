@@ -28,16 +28,19 @@ import (
 // Run runs argv while holding the named lock, and sets a.ExitCode. If p is not nil, the command
 // runs once in that period. changed reports whether a flag was specified.
 func Run(a *app.App, name string, argv []string, o *Options, p *period.Period, changed func(flag string) bool) error {
-	r := newJob(a, name, argv, o)
-	r.period = p
+	var m mode = runMode{}
+	if p != nil {
+		m = onceMode{p}
+	}
+	r := newJob(a, name, argv, o, m)
 	r.beginSilence()
 	return r.finish(r.run(changed))
 }
 
-func newJob(a *app.App, name string, argv []string, o *Options) *job {
+func newJob(a *app.App, name string, argv []string, o *Options, m mode) *job {
 	r := &job{
 		terminal: a.Stderr == os.Stderr && child.IsTerminal(2),
-		App:      a, o: o, name: name, signals: make(chan os.Signal, 32), renewed: make(chan struct{}, 1),
+		App:      a, mode: m, o: o, name: name, signals: make(chan os.Signal, 32), renewed: make(chan struct{}, 1),
 		command: child.Command{Args: argv},
 		result:  resultJSON{Schema: runSchema, Name: name},
 	}
@@ -52,9 +55,8 @@ type job struct {
 
 	terminal bool // standard error is a terminal
 
-	period    *period.Period // nil except for once
-	candidate bool           // the job is an election candidate
-	resigning atomic.Bool    // the candidate was signaled to resign
+	mode      mode
+	resigning atomic.Bool // the candidate was signaled to resign
 	o         *Options
 	name      string
 	store     *app.Store
@@ -63,10 +65,10 @@ type job struct {
 	command   child.Command
 	signals   chan os.Signal
 
-	sequence *jobrun.Run
-	asked    time.Time // when the lock was requested
-	step     bool      // a pause skipped a step of a running job
-	sealing  string    // the result that the release stores for the period, if any
+	sequence   *jobrun.Run
+	asked      time.Time // when the lock was requested
+	pausedStep bool      // a pause skipped a step of a running job
+	sealing    string    // the result that the release stores for the period, if any
 
 	silent     bool // Quiet is set only because the run is scheduled
 	overlapped bool // a scheduled run was skipped because the job's lock was held
@@ -117,7 +119,8 @@ func (r *job) prepare(changed func(flag string) bool) error {
 	if err == nil {
 		return r.open(command, changed)
 	}
-	if (r.o.history.Value || r.period != nil) && r.open(command, changed) == nil {
+	recordsFailures := r.o.history.Value || r.mode.traits().storesResult
+	if recordsFailures && r.open(command, changed) == nil {
 		r.recordNotFound(err)
 	}
 	return err
@@ -261,8 +264,9 @@ func (r *job) runAndRelease(held *redlatch.Held) (err error) {
 		r.endSilence()
 	}
 	lost := r.release(held, result)
-	if r.period != nil && held != nil && result.Outcome == jobstate.Interrupted && code == 0 && !r.JSON {
-		r.Infof("%s was %s, so it has not succeeded", r.period.DisplayName(), result.Reason)
+	looksSuccessful := result.Outcome == jobstate.Interrupted && code == 0
+	if held != nil && looksSuccessful && !r.JSON {
+		r.mode.onInterrupted(r, result.Reason)
 	}
 	switch {
 	case err != nil:
@@ -377,7 +381,7 @@ func (r *job) finish(err error) error {
 	if f.Kind == exit.KindDone || f.Kind == exit.KindSpent {
 		f.Reported = f.Reported || r.Quiet
 	}
-	if r.step {
+	if r.pausedStep {
 		r.o.ConflictCode = r.o.stepCode
 	}
 	if f.Kind == exit.KindHeld || f.Kind == exit.KindWaitTimeout || f.Kind == exit.KindPaused {

@@ -44,7 +44,7 @@ func (o *Options) UseScheduleDefaults(p *period.Period, specified func(flag stri
 // beginSilence keeps a scheduled run from reporting its progress, because cron mails any output.
 func (r *job) beginSilence() {
 	watched := r.terminal || r.Verbose || r.o.progress.every > 0
-	if r.period.Scheduled() && !watched && !r.Quiet {
+	if r.mode.traits().scheduled && !watched && !r.Quiet {
 		r.Quiet, r.silent = true, true
 	}
 }
@@ -89,13 +89,13 @@ func (r *job) avoidEnclosingRun() error {
 		return nil
 	}
 	inside, err := r.isScheduledStep()
-	if err == nil && !inside && r.period.Scheduled() {
+	if err == nil && !inside && r.mode.traits().scheduled {
 		inside, err = r.enclosingRunHolds()
 	}
 	switch {
 	case err != nil, !inside:
 		return err
-	case r.period != nil:
+	case r.mode.traits().storesResult:
 		return &exit.Error{
 			Code: exit.Usage, Kind: exit.KindConflict, Message: "the enclosing run holds " + r.name + ", so waiting would deadlock; nothing was run",
 			Hint: "give one of the two jobs another name",

@@ -148,8 +148,9 @@ func (s *supervisor) loss() *redlatch.LostError {
 // onLoss handles a lock that is lost or about to expire.
 func (s *supervisor) onLoss() {
 	lost := s.loss()
-	if lost == nil || s.cause != nil && s.cause.Code == exit.Lost {
-		return // not lost, or already handled
+	handled := s.cause != nil && s.cause.Code == exit.Lost
+	if lost == nil || handled {
+		return
 	}
 	held := duration.Format(time.Since(s.began))
 	if s.o.onLost.warn {
@@ -239,7 +240,8 @@ func signalText(sig os.Signal) string {
 // stop signals the group and schedules a kill. Later calls can only make the kill earlier, and
 // replace the cause only with a lost lock. Without a cause, the command's exit code is used.
 func (s *supervisor) stop(why *exit.Error, sig os.Signal, grace time.Duration) {
-	if s.cause == nil || why != nil && why.Code == exit.Lost {
+	isLoss := why != nil && why.Code == exit.Lost
+	if s.cause == nil || isLoss {
 		s.cause = why
 	}
 	s.hunted = true
@@ -274,7 +276,7 @@ func (s *supervisor) forward(sig os.Signal) {
 	if terminates && (!s.exited || s.o.waitBackground) && s.interrupt == nil {
 		s.interrupt = sig
 	}
-	resigns := s.candidate && terminates
+	resigns := s.mode.traits().resigns && terminates
 	twice := s.resigning.Load() || s.cause != nil
 	if resigns {
 		s.resigning.Store(true)

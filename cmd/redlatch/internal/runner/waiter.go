@@ -61,8 +61,8 @@ func (w *waiter) progress() {
 		return
 	}
 	w.r.Infof("waiting for %s - %s, %s", w.r.name, who, w.r.timeoutText())
-	if w.r.candidate {
-		return // candidates normally wait for days
+	if w.r.mode.traits().waitsLong {
+		return
 	}
 	if w.r.o.progress.every > 0 {
 		w.nextReport.Reset(w.r.o.progress.every)

@@ -48,7 +48,7 @@ func TestProgressIgnoresOwnClaim(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		var stderr bytes.Buffer
-		r := &job{App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{Wait: time.Hour}, name: "n", store: &app.Store{Store: memstore.New()}}
+		r := &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{Wait: time.Hour}, name: "n", store: &app.Store{Store: memstore.New()}}
 		r.waiter = newWaiter(r)
 		ours, err := redlatch.New(r.waiter.store, redlatch.Config{})
 		if err != nil {
@@ -91,7 +91,7 @@ func TestQuorumWarmupIsReportedOnce(t *testing.T) {
 	t.Parallel()
 	var stderr strings.Builder
 	w := &waiter{
-		r:          &job{App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{}, store: &app.Store{}},
+		r:          &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{}, store: &app.Store{}},
 		nextReport: time.NewTimer(time.Hour),
 		outage:     &quorum.WarmupError{Wait: time.Minute},
 	}

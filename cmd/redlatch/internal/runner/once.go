@@ -1,0 +1,79 @@
+package runner
+
+import (
+	"context"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/app"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/period"
+	"github.com/redlatch/redlatch/internal/jobrun"
+	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/once"
+)
+
+// onceMode is the mode of a job that runs once in a period.
+type onceMode struct{ period *period.Period }
+
+func (m onceMode) traits() traits { return traits{storesResult: true, scheduled: m.period.Scheduled()} }
+
+func (m onceMode) extend(_ *job, run *jobrun.Run) {
+	run.Job, run.Period = m.period.Key, boundedPeriod{&m.period.Run}
+}
+
+func (m onceMode) lockFunc(r *job, options redlatch.Options, wait bool) func(context.Context) (*redlatch.Held, error) {
+	p := m.period
+	p.Locker, p.MaxWait, p.Options.Lock, p.Options.Wait = r.locks, options.MaxWait, options, wait
+	waitsForever := wait && r.o.Wait == flags.Forever
+	if p.Scheduled() && waitsForever {
+		p.MaxWait = once.MaxWindow // 0 would select the window's own limit
+	}
+	return p.Take
+}
+
+func (m onceMode) skipError(r *job, err error) *exit.Error {
+	f := m.period.SkipError(err)
+	if f != nil {
+		succeeded, _ := m.period.Skipped(err)
+		f.Reported = r.silent && succeeded
+	}
+	return f
+}
+
+func (m onceMode) recordText(outcome jobstate.Outcome) string {
+	switch {
+	case outcome == jobstate.Succeeded:
+		return m.period.DisplayName() + " completed"
+	case m.period.Options.KeepFailed:
+		return m.period.DisplayName() + " failed"
+	}
+	return ""
+}
+
+func (m onceMode) onInterrupted(r *job, reason string) {
+	r.Infof("%s was %s, so it has not succeeded", m.period.DisplayName(), reason)
+}
+
+func (m onceMode) onNotStarted() {
+	m.period.Options.KeepFailed = false // nothing ran, so another host may try
+}
+
+func (m onceMode) onNotFound(ctx context.Context, r *job, run *jobstate.Run, cause error) bool {
+	p := m.period
+	if s, _ := once.Look(ctx, r.locks, p.Key, p.Window, p.Asked); s.Done != nil {
+		return false
+	}
+	p.Locker, p.Options.Lock.TTL, run.Period = r.locks, r.o.TTL, p.Window.Name(p.Asked)
+	p.Fail(cause)
+	return true
+}
+
+// boundedPeriod limits the time to count an attempt, which the Locker would retry indefinitely.
+type boundedPeriod struct{ *once.Run }
+
+func (p boundedPeriod) Begin(ctx context.Context, held *redlatch.Held) error {
+	ctx, cancel := context.WithTimeout(ctx, app.QueryTimeout)
+	defer cancel()
+	return p.Run.Begin(ctx, held)
+}
