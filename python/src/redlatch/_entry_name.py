@@ -3,11 +3,15 @@
 A call keeps the plain result of its template if that is valid, and if splitting it at the
 template's literals returns the call's fields. A name has only one such split, so only one call can
 keep it. Any other call gets a hash of its fields, as does one whose plain name looks like a hash.
+
+The annotations of the parameters guide the split. A wrong annotation changes only which call keeps
+the plain name.
 """
 
 import datetime
 import hashlib
 import re
+import uuid
 from collections.abc import Mapping
 
 from . import _printing, _validate
@@ -22,7 +26,19 @@ _MAX_PREFIX = 32
 # A field ends at the first separator, except that a UUID, a date or a time stays whole.
 _UUID = r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}"
 _TIME = r"\d\d:\d\d:\d\d(?:\.\d+)?(?:[+-]\d\d:\d\d)?"
-_ANY_FIELD = rf"({_UUID}|\d{{4}}-\d\d-\d\d(?: {_TIME})?|{_TIME}|.+?|)"
+_DATE = r"\d{4}-\d\d-\d\d"
+_ANY_FIELD = rf"({_UUID}|{_DATE}(?: {_TIME})?|{_TIME}|.+?|)"
+
+# How the values of some types print.
+_PRINTED_FORMS: dict[object, str] = {
+    int: r"0|-?[1-9][0-9]*?",
+    float: r"-?(?:[0-9]+(?:\.[0-9]+)?(?:e[+-][0-9]+)?|inf|nan)",  # the annotation allows an int
+    bool: "True|False",
+    type(None): "None",
+    uuid.UUID: _UUID,
+    datetime.date: _DATE,
+    datetime.datetime: f"{_DATE} {_TIME}",
+}
 
 _PADDING = re.compile(r"(?:(?P<fill>.)?(?P<align>[<>^]))?(?P<zero>0)?[1-9]", re.DOTALL)
 
@@ -32,27 +48,27 @@ class EntryNames:
 
     def __init__(self, template: Template) -> None:
         self._template = template
-        specs = template.specs
+        annotations = template.annotated_types()
+        specific = map(_specific_pattern, template.specs, annotations)
         self._patterns = [
-            _pattern(template.literals, [_fixed_width(spec) or _ANY_FIELD for spec in specs]),
-            _pattern(template.literals, [_ANY_FIELD] * len(specs)),
+            _pattern(template.literals, list(specific)),
+            _pattern(template.literals, [_ANY_FIELD] * len(annotations)),
         ]
+        self._shared_texts = list(map(_shared_texts, annotations))
 
     def format(
         self, args: tuple[object, ...], kwargs: Mapping[str, object], partial: bool = False
     ) -> str:
         """Return the name for a call. With partial, it needs only the arguments that it uses."""
         fields = self._template.fill(args, kwargs, partial)
-        has_lookalike = False
         for field in fields:
             _printing.require_visible(field.value, field.text)
-            has_lookalike |= _is_lookalike(field)
+        lookalikes = list(map(_lookalike, fields, self._shared_texts))
         name = self._template.join(fields)
-        if not has_lookalike and _is_plain(name) and self._splits_into(name, fields):
+        if not any(lookalikes) and _is_plain(name) and self._splits_into(name, fields):
             return name
         literals = self._template.literals
         texts = [field.text for field in fields]
-        lookalikes = [ascii(field.converted) if _is_lookalike(field) else "" for field in fields]
         return hashed(literals[0], *literals, *texts, *lookalikes)
 
     def _splits_into(self, name: str, fields: list[Field]) -> bool:
@@ -80,14 +96,25 @@ def _is_plain(name: str) -> bool:
     return not _HASHED.search(name)
 
 
-def _is_lookalike(field: Field) -> bool:
-    """Report whether the field's text belongs to another value, which keeps the plain name."""
+def _shared_texts(allowed: tuple[object, ...]) -> re.Pattern[str]:
+    """Return a pattern for the texts that a str has in common with a field's other values."""
+    others = [form for kind, form in _PRINTED_FORMS.items() if kind in allowed and str in allowed]
+    return re.compile("|".join(["None", *others]))
+
+
+def _lookalike(field: Field, shared_texts: re.Pattern[str]) -> str:
+    """Return the value's repr if its text belongs to another value, which keeps the plain name."""
+    return ascii(field.converted) if _is_lookalike(field, shared_texts) else ""
+
+
+def _is_lookalike(field: Field, shared_texts: re.Pattern[str]) -> bool:
     value = field.converted
-    if field.spec == ESCAPE:
-        return value is None  # the text "None" must equal its escape
+    if field.spec == ESCAPE:  # the name for a text must equal its escape
+        is_text = isinstance(value, (str, bytes))
+        return not is_text and bool(shared_texts.fullmatch(format(value)))
     if not isinstance(value, str):
         return False
-    if value == "None" and isinstance(field.value, str):
+    if isinstance(field.value, str) and shared_texts.fullmatch(value):
         return True
     padding = _PADDING.match(field.spec)
     if not padding:
@@ -96,6 +123,15 @@ def _is_lookalike(field: Field) -> bool:
     padded_left = padding["align"] in (">", "^") and value.startswith(fill)
     padded_right = padding["align"] != ">" and value.endswith(fill)
     return padded_left or padded_right
+
+
+def _specific_pattern(spec: str, allowed: tuple[object, ...]) -> str:
+    """Return the pattern of a field, as far as its format or its annotation limits the text."""
+    if spec:
+        return _fixed_width(spec) or _ANY_FIELD
+    forms = [form for kind, form in _PRINTED_FORMS.items() if kind in allowed]
+    knows_every_type = bool(allowed) and len(forms) == len(allowed)
+    return f"({'|'.join(forms)})" if knows_every_type else _ANY_FIELD
 
 
 def _fixed_width(spec: str) -> str | None:

@@ -16,7 +16,8 @@ _PLACEHOLDER = re.compile(
         (?<![\w*]) \*{3,} (?![\w*])         # a masked secret
         | [<\[] (?i:redacted|hidden) [>\]]
         | remaining\ elements\ truncated    # a long Django queryset
-        | <[\w.]*Request[:\ ]               # a web request, which omits its user
+        | <[\w.]*Request\b.*                # a web request, which omits its user
+          \b(?:GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS)\b
     )""",
     re.VERBOSE,
 )

@@ -4,6 +4,8 @@ import inspect
 import re
 import string
 import sys
+import types
+import typing
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
@@ -50,6 +52,7 @@ class Template:
         self._parameters = []
         if self._fields:
             self._signature = _signature(function)
+            self._positional = _names_if_positional(self._signature)
         for path in _paths(text):
             parameter = re.split(r"[.\[]", path)[0]
             if parameter not in self._signature.parameters:
@@ -72,6 +75,17 @@ class Template:
                 )
         return [p for p in parameters if p not in self._parameters and p not in ignore]
 
+    def annotated_types(self) -> list[tuple[object, ...]]:
+        """Return the types that each field's annotation allows, or none if they are unknown."""
+        if not self._fields:
+            return []
+        parameters = self._signature.parameters
+        namespace = getattr(inspect.unwrap(self._function), "__globals__", {})
+        return [
+            _union_members(parameters[path].annotation, namespace) if path in parameters else ()
+            for path, _ in self._fields
+        ]
+
     def fill(
         self, args: tuple[object, ...], kwargs: Mapping[str, object], partial: bool = False
     ) -> list[Field]:
@@ -81,7 +95,10 @@ class Template:
         arguments = self._bind(args, kwargs, partial)
         fields = []
         for (path, conversion), spec in zip(self._fields, self.specs, strict=True):
-            value, _ = _FORMATTER.get_field(path, (), arguments)
+            if path in arguments:
+                value = arguments[path]
+            else:
+                value, _ = _FORMATTER.get_field(path, (), arguments)
             converted = _FORMATTER.convert_field(value, conversion)
             if "{" in spec:
                 spec = _FORMATTER.vformat(spec, (), arguments)
@@ -99,6 +116,9 @@ class Template:
     def _bind(
         self, args: tuple[object, ...], kwargs: Mapping[str, object], partial: bool
     ) -> Mapping[str, object]:
+        has_every_argument = bool(args) and len(args) == len(self._positional)
+        if has_every_argument and not (kwargs or partial):  # several times faster than bind
+            return dict(zip(self._positional, args, strict=True))
         if not partial:
             bound = self._signature.bind(*args, **kwargs)
             bound.apply_defaults()
@@ -128,6 +148,25 @@ def _paths(template: str) -> Iterator[str]:
         if path is not None:
             yield path
             yield from _paths(spec or "")
+
+
+def _names_if_positional(signature: inspect.Signature) -> list[str]:
+    """Return the names of the parameters if each takes one positional argument, or else none."""
+    parameters = signature.parameters
+    if all(p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD) for p in parameters.values()):
+        return list(parameters)
+    return []
+
+
+def _union_members(annotation: object, namespace: dict[str, Any]) -> tuple[object, ...]:
+    """Evaluate one annotation, so that an undefined name in another does not matter."""
+    holder = types.SimpleNamespace(__annotations__={"value": annotation})
+    try:
+        hint = typing.get_type_hints(holder, namespace)["value"]
+    except Exception:  # an annotation can be any expression
+        return ()
+    is_union = typing.get_origin(hint) in (typing.Union, types.UnionType)
+    return typing.get_args(hint) if is_union else (hint,)
 
 
 def _signature(function: Callable[..., Any]) -> inspect.Signature:
