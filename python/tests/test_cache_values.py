@@ -11,6 +11,7 @@ import warnings
 import pytest
 
 import redlatch
+from redlatch import _turns
 from support import LONG, DictCache
 
 
@@ -83,18 +84,42 @@ def test_serializer_keeps_types(decode_responses, redis_url, name):
             assert function(value) == redlatch.fill(name, unexpected, **options) == value
 
 
-def test_entry_that_cannot_be_decoded_is_a_miss():
+def test_serializer_works_without_a_cache():
+    value = {42: (datetime.date(2026, 1, 2),)}
+    for load in lambda: value, unexpected:
+        assert redlatch.fill("x", load, keep=LONG, serializer=pickle) == value
+    with pytest.raises(ValueError, match="pass cache="):
+        redlatch.fill("y", lambda: "y" * 2048, keep=LONG, serializer=pickle)
+
+
+def test_serializer_can_call_a_cached_function():
+    class Nested:
+        dumps = staticmethod(str)
+
+        @staticmethod
+        def loads(data):
+            assert not any(_turns._queues.values())  # enough such calls would wait for each other
+            return redlatch.fill("inner", lambda: data, keep=LONG, cache=cache)
+
+    cache = DictCache()
+    for load in lambda: "a", unexpected:
+        assert redlatch.fill("x", load, keep=LONG, cache=cache, serializer=Nested) == "a"
+
+
+@pytest.mark.parametrize("new_cache", [DictCache, lambda: None])
+def test_entry_that_cannot_be_decoded_is_a_miss(new_cache):
     class Incompatible:
         dumps = staticmethod(str)
 
         @staticmethod
         def loads(data):
-            return {"3": 3}[data]
+            return {"3": "3"}[data]
 
-    cache = DictCache()
-    for load, serializer in enumerate([None, pickle, json, Incompatible, None]):
-        got = redlatch.fill("x", lambda n=load: n, keep=LONG, cache=cache, serializer=serializer)
-        assert got == load
+    cache = new_cache()
+    for number, serializer in enumerate([None, pickle, json, Incompatible, None]):
+        for load in lambda n=number: str(n), unexpected:
+            got = redlatch.fill("x", load, keep=LONG, cache=cache, serializer=serializer)
+            assert got == str(number)
 
 
 def test_invalid_serializer():
@@ -103,8 +128,6 @@ def test_invalid_serializer():
 
     with pytest.raises(TypeError, match="dumps and loads"):
         redlatch.cached("x", keep=LONG, cache=DictCache(), serializer=pickle.dumps)
-    with pytest.raises(ValueError, match="serializer requires cache"):
-        redlatch.cached("x", keep=LONG, serializer=pickle)
     with pytest.raises(TypeError, match="dumps must return a str or bytes"):
         redlatch.fill("x", str, keep=LONG, cache=DictCache(), serializer=Forgetful)
     with pytest.raises(TypeError, match="serializer="):

@@ -130,6 +130,59 @@ def test_fields_do_not_run_together():
         assert read(*call) == call
 
 
+@pytest.mark.parametrize("template", ["users/{a}", "users/{a:escape}"])
+@pytest.mark.parametrize("annotation", [int | uuid.UUID | str, "int | uuid.UUID | str | None"])
+def test_annotated_union_separates_text_from_other_types(template, annotation):
+    def user(a: annotation):
+        return repr(a)
+
+    cache = DictCache()
+    user = redlatch.cached(template, keep=LONG, cache=cache)(user)
+    for key in 7, "7", ID, str(ID), "ann", "007":
+        assert user(key) == repr(key)
+    assert {f"redlatch:value:users/{key}" for key in (7, ID, "ann", "007")} <= set(cache)
+
+
+@pytest.mark.parametrize(
+    ("template", "a", "b"),
+    [("{a}-{b}", "red-shoes", 2), ("{a}/{b}", "tax/2026", None), ("{a}{b}", "en", 12)],
+)
+def test_annotation_keeps_a_name_unambiguous(template, a, b):
+    def page(a: "NotDefined", b: int | None):  # noqa: F821
+        return repr((a, b))
+
+    name = template.format(a=a, b=b)
+    cache = DictCache({f"redlatch:version:{name}": b"1", f"redlatch:value:{name}": b"1 text\nold"})
+    page = redlatch.cached(template, keep=LONG, cache=cache)(page)
+    assert page(a, b) == "old"
+    for call in ("red", "shoes-2"), ("tax", "2026/None"), ("e", "n12"), ("en1", 2):
+        assert page(*call) == repr(call)
+
+
+def test_record_named_request_is_not_a_web_request():
+    class PullRequest:
+        def __repr__(self):
+            return "<PullRequest: PullRequest object (7)>"
+
+    assert counting("x/{a}", cache=DictCache())([PullRequest()]) == "0"
+
+
+@pytest.mark.parametrize("error", [ValueError("I/O operation on closed file"), KeyError(b"other")])
+def test_transient_error_does_not_redirect_forget(error):
+    cache, errors = DictCache(), [error]
+    search = counting("search/{a}", cache=cache)
+    assert search("red shoes") == "0"
+
+    def set_after_error(key, value, seconds):
+        if errors:
+            raise errors.pop()
+        cache[key] = value
+
+    cache.set = set_after_error
+    search.forget("red shoes")
+    assert search("red shoes") == "1"
+
+
 def test_failure_of_the_cache_is_not_a_rejected_key():
     cache = DictCache()
 

@@ -15,6 +15,7 @@ import math
 import os
 import re
 from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
 from typing import Any, Concatenate, NamedTuple, ParamSpec, Protocol, TypeVar
 
 from . import _turns
@@ -57,13 +58,16 @@ _Operation = Callable[Concatenate["Entry", P], Awaitable[T]]
 
 
 def _limited(limit: int) -> Callable[[_Operation[P, T]], _Operation[P, T]]:
-    """Make a method of Entry wait for its turn. Such methods must not call each other."""
+    """Make a method of Entry wait for its turn.
+
+    Such methods must not call each other. They must not decode a value either, because a serializer
+    can call a cached function.
+    """
 
     def decorate(method: _Operation[P, T]) -> _Operation[P, T]:
         def call(entry: Entry, /, *args: P.args, **kwargs: P.kwargs) -> Awaitable[T]:
-            return _turns.call(
-                entry._cache, limit, entry._blocking, lambda: method(entry, *args, **kwargs)
-            )
+            use = partial(method, entry, *args, **kwargs)
+            return _turns.call(entry._cache, limit, entry._blocking, use)
 
         return call
 
@@ -92,29 +96,17 @@ class Entry:
         self._usable: set[bytes] = set()  # the IDs of loads whose values this call may use
         self._loads: list[bytes] = []  # the IDs that it has seen in the load key
 
-    @_limited(_MAX_CALLS)
     async def read(self) -> Stored | None:
         """Return a value that the call may use. A damaged value is a miss."""
         if self._stale:
-            version, fresh, copy = await self._read_many("version", "fresh", "stale")
-        else:
-            version, fresh, copy = await self._read("version"), b"", b""
-        self._set_version(version)
-        if not (self._usable or self._loads):
-            return None
-        if copy and (stored := self._parse(copy)):
-            return Stored(stored.version, stored.value, stored.version != fresh)
-        return self._parse(await self._read("value"))
+            fresh, copy = await self._fetch_copy()
+            if stored := self._parse(copy):
+                return Stored(stored.version, stored.value, stored.version != fresh)
+        return self._parse(await self._fetch_value())
 
-    @_limited(_MAX_WAITER_CALLS)
     async def read_announced(self, announced: str) -> Stored | None:
         """Like read, after a load has ended. All waiters call it, so it makes few calls."""
-        version = _bytes(announced)
-        if not self._may_use(version):
-            await self._watch()
-        if not self._may_use(version):
-            self._set_version(await self._read("version"))
-        return self._parse(await self._read("value")) if self._may_use(version) else None
+        return self._parse(await self._fetch_announced(_bytes(announced)))
 
     @_limited(_MAX_CALLS)
     async def watch(self) -> None:
@@ -164,6 +156,29 @@ class Entry:
         """Invalidate the value, and that of any load in flight."""
         await self._write("version", _FORGOTTEN, 1)
 
+    @_limited(_MAX_CALLS)
+    async def _fetch_copy(self) -> tuple[bytes, bytes]:
+        """Read the version, and return the data of the fresh and stale keys."""
+        version, fresh, copy = await self._read_many("version", "fresh", "stale")
+        self._set_version(version)
+        return fresh, copy
+
+    @_limited(_MAX_CALLS)
+    async def _fetch_value(self) -> bytes:
+        if not self._stale:  # otherwise _fetch_copy has just read it
+            self._set_version(_bytes(await self._call("get", "version")))
+        if not (self._usable or self._loads):
+            return b""
+        return _bytes(await self._call("get", "value"))
+
+    @_limited(_MAX_WAITER_CALLS)
+    async def _fetch_announced(self, version: bytes) -> bytes:
+        if not self._may_use(version):
+            await self._watch()
+        if not self._may_use(version):
+            self._set_version(await self._read("version"))
+        return await self._read("value") if self._may_use(version) else b""
+
     async def _watch(self) -> None:
         latest = _token(await self._read("load"))
         if not (latest or self._loads):
@@ -186,6 +201,8 @@ class Entry:
             self._usable.add(self._version.partition(b".")[0])
 
     def _may_use(self, version: bytes) -> bool:
+        if version == self._version:  # the usual case
+            return bool(version)
         load, _, previous = _token(version).partition(b".")
         return load in self._usable or previous in self._loads
 
@@ -205,43 +222,43 @@ class Entry:
         return f"redlatch:{kind}:{self.name}"
 
     async def _read(self, kind: str) -> bytes:
-        return _bytes(await self._call_with_keys("get", lambda: self._key(kind)))
+        return _bytes(await self._call("get", kind))
 
     async def _read_many(self, *kinds: str) -> list[bytes]:
         """Read the keys in order, or together if the cache is known to support that."""
-
-        def keys() -> list[str]:
-            return [self._key(kind) for kind in kinds]
-
         if hasattr(self._cache, "aget_many"):  # Django; other libraries' get_many differs
-            found = await self._call_with_keys("get_many", keys)
-            return [_bytes(found.get(key)) for key in keys()]
+            found = await self._call("get_many", kinds)
+            return [_bytes(found.get(self._key(kind))) for kind in kinds]
         # redis-py, except for its cluster client, whose mget needs all keys in one slot.
         if hasattr(type(self._cache), "mget") and not hasattr(self._cache, "mget_nonatomic"):
-            return list(map(_bytes, await self._call_with_keys("mget", keys)))
+            return list(map(_bytes, await self._call("mget", kinds)))
         return [await self._read(kind) for kind in kinds]
 
     async def _write(self, kind: str, data: bytes, seconds: int) -> None:
-        await self._call_with_keys("set", lambda: self._key(kind), data, seconds)
+        await self._call("set", kind, data, seconds)
 
-    async def _call_with_keys(self, method: str, keys: Callable[[], object], *args: object) -> Any:
-        """Escape the name only for a cache that rejects it. Others share its keys with Go."""
-        try:
-            return await self._call(method, keys(), *args)
-        except Exception as error:
-            if self._escaped or not _rejects_key(error, self.name):
-                raise
-        self._escaped = True
-        return await self._call(method, keys(), *args)
+    async def _call(self, method: str, kinds: str | tuple[str, ...], *args: object) -> Any:
+        """Call a method of the cache with one key or several.
 
-    async def _call(self, method: str, *args: object) -> Any:
+        It escapes the name only for a cache that rejects it. Others share its keys with Go.
+        """
         if not self._blocking and hasattr(self._cache, f"a{method}"):  # Django has both forms
             method = f"a{method}"
-        result = getattr(self._cache, method)(*args)
-        if not isinstance(result, Awaitable):
-            return result
-        if not self._blocking:
-            return await result
+        rejected = False
+        while True:
+            keys = self._key(kinds) if isinstance(kinds, str) else list(map(self._key, kinds))
+            try:
+                result = getattr(self._cache, method)(keys, *args)
+                if type(result) is bytes or not isinstance(result, Awaitable):
+                    return result
+                if not self._blocking:
+                    return await result
+                break
+            except Exception as error:
+                if self._escaped or not _rejects_key(error, self.name):
+                    raise
+            # A broken connection can cause a similar error, but only a rejection repeats.
+            self._escaped, rejected = rejected, True
         if isinstance(result, Coroutine):
             result.close()
         raise TypeError("the cache is asynchronous: use fill_async, forget_async or async def")

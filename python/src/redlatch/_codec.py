@@ -6,10 +6,14 @@ import sys
 import warnings
 from typing import Any, NamedTuple, Protocol
 
+from . import _validate
+
 # The encodings of a serializer's output. Other readers do not know them, and so find a miss.
 _SERIALIZED_TEXT = b"serialized-text"
 _SERIALIZED_BYTES = b"serialized-bytes"
 _SERIALIZED_BASE64 = b"serialized-base64"  # for clients that decode every response as UTF-8
+
+_TEXT_MARKER = "\x1eredlatch:"  # precedes the encoding of a serializer's output in the lock store
 
 _warned: set[object] = set()  # the origins whose results have changed
 
@@ -37,7 +41,7 @@ class Codec(NamedTuple):
             return encoding, data, self.decode(encoding, data)
         encoding, data = _encode(value)
         decoded = _decode(encoding, data)
-        self.warn_if_changed(value, decoded)
+        self._warn_if_changed(value, decoded)
         return encoding, data, decoded
 
     def decode(self, encoding: bytes, data: bytes) -> Any:
@@ -46,7 +50,24 @@ class Codec(NamedTuple):
             return _decode(encoding, data)
         return self.serializer.loads(_unwrap(encoding, data))
 
-    def warn_if_changed(self, value: object, decoded: object) -> None:
+    def encode_text(self, value: object) -> tuple[str, Any]:
+        """Return the text for the lock store, and the value as other callers receive it."""
+        if self.serializer is None:
+            text = _short_text(value)
+            self._warn_if_changed(value, text)
+            return text, text
+        encoding, data, decoded = self.encode(value)
+        text = (b"%b\n%b" % (encoding, data)).decode(errors="surrogatepass")
+        return _short_text(_TEXT_MARKER + text), decoded
+
+    def decode_text(self, text: str) -> Any:
+        """Return the value for a result of encode_text. A serializer can raise any exception."""
+        if not text.startswith(_TEXT_MARKER):
+            return self.decode(b"text", text.encode())
+        encoding, _, data = text.removeprefix(_TEXT_MARKER).encode().partition(b"\n")
+        return self.decode(encoding, data)
+
+    def _warn_if_changed(self, value: object, decoded: object) -> None:
         """Warn at the caller's line if a value has lost its type or contents."""
         if self.origin in _warned or _identical(value, decoded):
             return
@@ -55,10 +76,18 @@ class Codec(NamedTuple):
             frame, level = frame.f_back, level + 1
         warnings.warn(
             f"caching changes this {type(value).__name__}, because only JSON's types are kept: "
-            "pass serializer= and cache=, or return only plain JSON values",
+            "pass serializer=, or return only plain JSON values",
             stacklevel=level,
         )
         _warned.add(self.origin)  # not reached if warnings are errors, so every load fails
+
+
+def _short_text(value: object) -> str:
+    """Accept text that fits in the lock store, and return it as a plain str."""
+    try:
+        return _validate.result(value).encode().decode()
+    except (TypeError, ValueError) as invalid:
+        raise type(invalid)(f"{invalid}; for any size or type, pass cache=") from None
 
 
 def _identical(value: Any, decoded: Any) -> bool:

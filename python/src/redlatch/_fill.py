@@ -1,7 +1,7 @@
 """Fills a cache entry without a stampede, with the same records as Go's package flight."""
 
 import os
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
@@ -50,8 +50,6 @@ def policy(
     """Validate the arguments of fill that the agent does not receive."""
     _require_methods("cache", cache, "get", "set")
     _require_methods("serializer", serializer, "dumps", "loads")
-    if serializer is not None and cache is None:
-        raise ValueError("serializer requires cache")
     seconds = 0 if stale is None else _validate.duration("stale", stale) / 1000
     if seconds and cache is None:
         raise ValueError("stale requires cache")
@@ -72,11 +70,11 @@ def _require_methods(label: str, value: object, first: str, second: str) -> None
         )
 
 
-async def fill(
+def fill(
     supervisor: Supervisor, transport: Transport, claim: Claim, load: Load, policy: Policy
-) -> Any:
+) -> Coroutine[Any, Any, Any]:
     """Return the cached value, or load and store it."""
-    return await _Request(supervisor, transport, claim, load, policy).run()
+    return _Request(supervisor, transport, claim, load, policy).run()
 
 
 async def forget(
@@ -163,16 +161,14 @@ class _Request:
         self._policy = policy
         self._started = _clock.now()
         self._needs_store = not policy.load_if_unavailable
-        self._led = False  # whether it has called _load_entry
+        self._led = False  # whether it has called _load_entry or _load_text
         self._value: Any = None  # the result of that
 
     async def run(self) -> Any:
         """Return the value."""
         claim, (cache, stale, _, codec, hash_if_rejected) = self._claim, self._policy
         if cache is None:
-            with suppress(_Outage):
-                return await self._fill_store(claim, self._load_text)
-            return await self._load_text(None)
+            return await self._fill_text()
 
         self._lock = claim.name + _LOCK_SUFFIX
         if not hash_if_rejected:
@@ -191,6 +187,20 @@ class _Request:
         if stored is None:
             return await self._fill_entry()
         return await self._refresh(stored.value) if stored.stale else stored.value
+
+    async def _fill_text(self) -> Any:
+        """Return the value from the lock store, or load it. Undecodable text is a miss."""
+        self._lock = self._claim.name
+        with suppress(_Outage):
+            for _ in range(_MAX_WAITS):
+                text = await self._fill_store(self._claim, self._load_text)
+                if self._led:
+                    return self._value
+                with suppress(Exception):  # written for another serializer or an older class
+                    return self._policy.codec.decode_text(text)
+                await self._dismiss(text)
+        await self._load_text(None)
+        return self._value
 
     async def _fill_entry(self) -> Any:
         """Wait for a load, or run one."""
@@ -258,7 +268,7 @@ class _Request:
         return await self._fill_store(claim, self._load_entry)
 
     async def _dismiss(self, announced: str) -> None:
-        """Remove the announcement of a load, so that the next one can start."""
+        """Remove the text that a load left in the lock store, so that the next one can start."""
         remove = partial(self._supervisor.call, self._transport, "forget", value=announced)
         with self._using_store():
             await _with_name(self._lock, self._policy, remove)
@@ -282,12 +292,9 @@ class _Request:
         return version.decode()
 
     async def _load_text(self, _: Run | None) -> str:
-        value = await self._load()
-        try:
-            text = _validate.result(value).encode().decode()  # as other callers receive it
-        except (TypeError, ValueError) as invalid:
-            raise type(invalid)(f"{invalid}; for any size or type, pass cache=") from None
-        self._policy.codec.warn_if_changed(value, text)
+        """Load the value, and return its text for the lock store."""
+        self._led = True
+        text, self._value = self._policy.codec.encode_text(await self._load())
         return text
 
     async def _fill_store(self, claim: Claim, load: Callable[[Run], Awaitable[str]]) -> str:
