@@ -300,8 +300,8 @@ class Client:
                 So does that caller if load fails, which is logged. It requires cache. A load that
                 shares the caller's database transaction must run in a savepoint.
             on_unavailable: "load" loads without a lock while the lock store is down.
-            serializer: Converts values with dumps and loads instead of JSON. It requires cache.
-                With pickle, anyone who can write to the cache can run code in this process.
+            serializer: Converts values with dumps and loads instead of JSON. With pickle, anyone
+                who can write to the cache, or else to the lock store, can run code in this process.
         """
 
         async def call_load() -> T:

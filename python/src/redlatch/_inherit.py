@@ -66,7 +66,7 @@ def _assignments(settings: Settings, module: str, keys: Iterable[str]) -> frozen
 
 
 def _inherit(own: Settings) -> Settings:
-    """Return the settings with the parent's value for each one that this process has not changed."""
+    """Return the settings with the parent's value for each that this process has not changed."""
     parent = _parents.get(own.origin)
     if parent is None:
         return own
