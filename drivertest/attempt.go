@@ -77,7 +77,8 @@ func (s *attempt) took(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	s.stalled = s.stalled || minStall <= d && d < hangTimeout/2
+	isStall := minStall <= d && d < hangTimeout/2
+	s.stalled = s.stalled || isStall
 }
 
 // report forwards the buffered failures.

@@ -259,7 +259,9 @@ func renewsMany(w *fixture) {
 		refs, want = append(refs, refs...), append(want, want...)
 	}
 	for i, out := range a.renewAll(refs...) {
-		if out.Err != nil || out.State != want[i] && want[i] != anyState || out.State == lease.Held && out.Lease < long/2 {
+		wrongState := out.State != want[i] && want[i] != anyState
+		notExtended := out.State == lease.Held && out.Lease < long/2
+		if out.Err != nil || wrongState || notExtended {
 			w.Fatalf("outcome %d of %d is %v for %v, error %v, want %v", i, len(refs), out.State, out.Lease, out.Err, want[i])
 		}
 	}

@@ -101,7 +101,8 @@ func prevTicketQueued(w *fixture) {
 // tickets keep increasing, so Prev may be 0 or an upper bound.
 func (w *fixture) follows(st, before lease.Standing) {
 	w.Helper()
-	if st.Prev < before.Ticket && st.Prev != 0 || st.Prev >= st.Ticket || st.Ticket <= before.Ticket {
+	prevTooLow := st.Prev < before.Ticket && st.Prev != 0
+	if prevTooLow || st.Prev >= st.Ticket || st.Ticket <= before.Ticket {
 		w.Errorf("ticket %d has Prev %d, want %d", st.Ticket, st.Prev, before.Ticket)
 	}
 }

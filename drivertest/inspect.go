@@ -231,7 +231,9 @@ func nodeIdentity(w *fixture) {
 		w.Errorf("up for %v, at %v and then %v", first.Uptime, first.Clock, second.Clock)
 	}
 	c := w.claim(func(c *lease.Claim) { c.Vote = true })
-	if st := a.holds(w.name(), c); st.Node.ID != first.ID || st.Node.Clock.IsZero() || st.Node.Uptime < 0 || st.Node.Durable && !first.Durable {
+	st := a.holds(w.name(), c)
+	becameDurable := st.Node.Durable && !first.Durable
+	if st.Node.ID != first.ID || st.Node.Clock.IsZero() || st.Node.Uptime < 0 || becameDurable {
 		w.Errorf("the vote reports node %+v, want %+v", st.Node, first)
 	}
 	if st := a.holds(w.name()+"/silent", w.claim()); st.Node != (lease.Node{}) {

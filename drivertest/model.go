@@ -106,8 +106,9 @@ func (g *modelRun) failf(format string, args ...any) {
 
 func (g *modelRun) step() {
 	roll := g.w.rand.IntN(100)
+	growsToTarget := roll < 40 && len(g.claims) < targetClaims
 	switch {
-	case len(g.claims) == 0 || roll < 40 && len(g.claims) < targetClaims || roll < 15:
+	case len(g.claims) == 0 || growsToTarget || roll < 15:
 		g.joinNew()
 	case roll < 55:
 		g.joinAgain(g.any())
@@ -398,6 +399,32 @@ func shortLeases(w *fixture) {
 	var mu sync.Mutex
 	var closedUntil time.Time // end of the last hold; zero if it was released
 	var last uint64
+	takeTurn := func(p *process, abandons bool) {
+		c := w.claim(ttl(duration))
+		hold, ok := p.acquireShort(w.name(), c)
+		now := time.Now()
+		if !ok {
+			return
+		}
+		mu.Lock()
+		if now.Before(closedUntil) {
+			w.Errorf("acquired the lock %v before the previous lease of %v expired", closedUntil.Sub(now), duration)
+		}
+		if hold.ticket > last {
+			last = hold.ticket
+			closedUntil = hold.sent.Add(duration - tolerance(duration))
+		}
+		mu.Unlock()
+		if abandons {
+			return
+		}
+		mu.Lock()
+		if last == hold.ticket {
+			closedUntil = time.Time{}
+		}
+		mu.Unlock()
+		p.leaveWithSeal(w.name(), c, lease.Seal{})
+	}
 	var fs []func()
 	for range 3 {
 		p := w.process()
@@ -405,30 +432,8 @@ func shortLeases(w *fixture) {
 			seed := w.rand.Uint64()
 			fs = append(fs, func() {
 				for i := range rounds {
-					c := w.claim(ttl(duration))
-					hold, ok := p.acquireShort(w.name(), c)
-					now := time.Now()
-					if !ok {
-						continue
-					}
-					mu.Lock()
-					if now.Before(closedUntil) {
-						w.Errorf("acquired the lock %v before the previous lease of %v expired", closedUntil.Sub(now), duration)
-					}
-					if hold.ticket > last {
-						last = hold.ticket
-						closedUntil = hold.sent.Add(duration - tolerance(duration))
-					}
-					mu.Unlock()
-					if (seed>>i)&1 == 0 {
-						continue // abandon the hold
-					}
-					mu.Lock()
-					if last == hold.ticket {
-						closedUntil = time.Time{}
-					}
-					mu.Unlock()
-					p.leaveWithSeal(w.name(), c, lease.Seal{})
+					abandons := (seed>>i)&1 == 0
+					takeTurn(p, abandons)
 				}
 			})
 		}

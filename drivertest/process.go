@@ -192,7 +192,8 @@ func (w *fixture) sameTicket(queued, granted lease.Standing) {
 		}
 		return
 	}
-	if queued.State == lease.Waiting && queued.Ticket != 0 || granted.Ticket == 0 {
+	waitedWithTicket := queued.State == lease.Waiting && queued.Ticket != 0
+	if waitedWithTicket || granted.Ticket == 0 {
 		w.Errorf("granted with ticket %d after waiting with %d in a store without a queue", granted.Ticket, queued.Ticket)
 	}
 }

@@ -253,6 +253,35 @@ func contention(w *fixture) {
 	const rounds, each = 12, 3
 	var inside, turns atomic.Int64
 	var fence atomic.Uint64
+	// A claim may be withdrawn at the moment of its grant.
+	withdraw := func(p *process, after time.Duration) {
+		c := w.claim()
+		ctx, cancel := context.WithTimeout(w.Context(), after)
+		if st, err := p.Join(ctx, w.name(), c); err == nil && st.State == lease.Waiting {
+			_, _ = p.Wait(ctx, w.name(), c.ID, st.Rev)
+		}
+		cancel()
+		p.leaveWithSeal(w.name(), c, lease.Seal{})
+	}
+	takeTurn := func(p *process) {
+		c := w.claim()
+		st := p.join(w.name(), c)
+		if st.State == lease.Waiting {
+			st = p.granted(w.name(), c, st)
+		}
+		if st.State != lease.Held {
+			w.Fatalf("a blocking join returned %v", st.State)
+		}
+		if n := inside.Add(1); n != 1 {
+			w.Errorf("%d concurrent holders", n)
+		}
+		if last := fence.Swap(st.Ticket); st.Ticket <= last {
+			w.Errorf("fence %d after %d", st.Ticket, last)
+		}
+		turns.Add(1)
+		inside.Add(-1)
+		p.leaves(w.name(), c, lease.Held)
+	}
 	var fs []func()
 	for range 3 {
 		p := w.process()
@@ -260,33 +289,11 @@ func contention(w *fixture) {
 			seed := w.rand.Uint64()
 			fs = append(fs, func() {
 				for i := range rounds {
-					c := w.claim()
 					if (seed>>i)&3 == 0 {
-						// Withdraw, possibly at the moment of the grant.
-						ctx, cancel := context.WithTimeout(w.Context(), time.Duration(seed>>32%7)*time.Millisecond)
-						if st, err := p.Join(ctx, w.name(), c); err == nil && st.State == lease.Waiting {
-							_, _ = p.Wait(ctx, w.name(), c.ID, st.Rev)
-						}
-						cancel()
-						p.leaveWithSeal(w.name(), c, lease.Seal{})
-						continue
+						withdraw(p, time.Duration(seed>>32%7)*time.Millisecond)
+					} else {
+						takeTurn(p)
 					}
-					st := p.join(w.name(), c)
-					if st.State == lease.Waiting {
-						st = p.granted(w.name(), c, st)
-					}
-					if st.State != lease.Held {
-						w.Fatalf("a blocking join returned %v", st.State)
-					}
-					if n := inside.Add(1); n != 1 {
-						w.Errorf("%d concurrent holders", n)
-					}
-					if last := fence.Swap(st.Ticket); st.Ticket <= last {
-						w.Errorf("fence %d after %d", st.Ticket, last)
-					}
-					turns.Add(1)
-					inside.Add(-1)
-					p.leaves(w.name(), c, lease.Held)
 				}
 			})
 		}
