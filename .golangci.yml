@@ -3,7 +3,7 @@ version: "2"
 run:
   build-tags: [proof, native]
 
-# Enable only linters that find bugs. Style is left to gofmt and review.
+# Enable only linters that find bugs, and a limit on complexity. Style is left to gofmt and review.
 linters:
   default: none
   enable:
@@ -12,6 +12,7 @@ linters:
     - errcheck
     - errorlint
     - fatcontext
+    - gocognit
     - govet
     - ineffassign
     - makezero
@@ -39,10 +40,14 @@ linters:
         - fmt.Fprint
         - fmt.Fprintf
         - fmt.Fprintln
+    gocognit:
+      min-complexity: 30
     staticcheck:
       checks: ["all", "-ST*", "-QF*"]
   exclusions:
     rules:
+      - path: (_test\.go$|^(bench|examples|verify|internal/testing)/)
+        linters: [gocognit]
       - path: _test\.go
         linters: [errcheck]
         source: \.Close\(\)
