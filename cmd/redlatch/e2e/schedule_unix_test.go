@@ -91,6 +91,17 @@ func TestScheduleStatusAndReset(t *testing.T) {
 	wantContains(t, nightlyOnce(t, env, firstNight, "-v", "x", "false").want(0).err.String(), "was already completed")
 }
 
+func TestReservationBlocksScheduledRun(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	env := environ(urlVariable + "=" + store)
+	nightlyOnce(t, env, firstNight, "x", "true").want(0)
+	if warning := start(t, store, "hold", "x", "--for", "1h").want(0).err.String(); strings.Contains(warning, "does NOT block") {
+		t.Errorf("hold prints %q", warning)
+	}
+	wantContains(t, nightlyOnce(t, env, secondNight, "-n", "-E", "75", "x", "true").want(codeHeld).err.String(), "was skipped")
+}
+
 func TestStepsOfScheduledRunNeverWaitForIt(t *testing.T) {
 	t.Parallel()
 	env := environ(urlVariable+"=file:"+t.TempDir(), "REDLATCH_BIN="+binary, "PYTHONPATH=../../../python/src", clockVariable+"="+firstNight)

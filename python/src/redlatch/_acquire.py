@@ -78,7 +78,8 @@ async def _acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -
 
 def _is_scheduled_step(holds: list[Hold], claim: Claim) -> bool:
     """Report whether the claim is for the lock that an enclosing scheduled run holds."""
-    plain = claim.op == "acquire" and claim.fields.keys().isdisjoint(("names", "candidate", "token"))
+    special = claim.fields.keys() & {"names", "candidate", "token"}
+    plain = claim.op == "acquire" and not special
     return plain and any("schedule" in hold.claim.fields for hold in holds)
 
 

@@ -24,6 +24,16 @@ var calendarPeriod = sync.OnceValue(func() *regexp.Regexp {
 	return regexp.MustCompile(`^\d{4}-(W\d\d|\d\d(-\d\d(T\d\d(:\d\d)?(Z|[+-]\d\d:\d\d))?)?)$`)
 })
 
+// scheduledPeriod matches the beginning of the period names of [once.Scheduled].
+var scheduledPeriod = sync.OnceValue(func() *regexp.Regexp {
+	return regexp.MustCompile(`^\d{4}-\d\d-\d\dT\d\d:\d\d[Z+-]`)
+})
+
+// IsScheduled reports whether l, one of the [Periods] of name, belongs to a scheduled time.
+func (l Lock) IsScheduled(name string) bool {
+	return scheduledPeriod().MatchString(strings.TrimPrefix(l.Name, name+"@"))
+}
+
 // Periods returns the locks named name@PERIOD, which once uses instead of name itself.
 func Periods(ctx context.Context, source Source, name string) ([]Lock, error) {
 	o := Options{Filter: Filter{Prefix: name + "@"}}

@@ -111,6 +111,7 @@ func hold(a *app.App, name string, o *acquireOptions, extend bool) error {
 func warnOnceNotBlocked(a *app.App, locks *redlatch.Locker, name string) {
 	periods, err := inventory.Periods(context.Background(), locks, name)
 	a.ReportSearchError(name, err)
+	periods = slices.DeleteFunc(periods, func(l inventory.Lock) bool { return l.IsScheduled(name) }) // those runs also lock NAME
 	if slices.ContainsFunc(periods, inventory.Lock.IsOnceRecord) || len(inventory.Running(name, periods)) > 0 {
 		a.Warnf("this reservation does NOT block the once job %s, which uses a separate lock for each period", lease.Printable(name))
 		a.Warnf("to stop the job, use redlatch pause %s; to block one period, reserve %s", view.Quote(name), view.Quote(name+"@PERIOD"))
