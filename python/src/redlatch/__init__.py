@@ -27,9 +27,8 @@ from ._errors import (
 from ._escape import escape
 from ._events import Event
 from ._fence import FENCE_SCHEMA, MYSQL_FENCE_SCHEMA
-from ._held import Held, Run
-from ._lock import Lock, Once
-from ._multi import HeldAll, LockAll
+from ._held import Held, HeldAll, Run
+from ._lock import Lock, LockAll, Once
 from ._status import Holder, Status
 
 __all__ = [

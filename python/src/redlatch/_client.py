@@ -15,9 +15,8 @@ from ._claim import Claim, Duration, Stop
 from ._codec import Serializer
 from ._connection import Transport
 from ._events import OnEvent
-from ._held import Held
-from ._lock import Lock, Once
-from ._multi import HeldAll, LockAll
+from ._held import Held, HeldAll
+from ._lock import Lock, LockAll, Once
 from ._options import (
     ElectOptions,
     FillOptions,

@@ -1,17 +1,17 @@
 """The handles that a program uses for its acquired locks."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from . import _clock, _fence, _platform, _protocol, _sql, _validate, _watch
+from . import _clock, _fence, _platform, _protocol, _validate, _watch
 from ._blocking import BlockingConnection, run
 from ._claim import Duration, LossAction
 from ._connection import Transport
 from ._errors import LockLost, Unavailable
+from ._fence import Database
 from ._hold import Hold
 from ._protocol import Message
-from ._sql import Database
 from ._transport import multiplexed
 
 Argument = str | bytes | int | float
@@ -154,7 +154,7 @@ class Held:
         locks = self._locks()
         if resource is not None and len(locks) > 1:
             raise ValueError("each of several locks guards its own name: omit resource")
-        session = await _sql.session(database, blocking=transport is BlockingConnection)
+        session = await _fence.open_session(database, blocking=transport is BlockingConnection)
         grant = self._hold.grant
         window = grant.get("lock", "").removeprefix(self._name)
         for lock in locks:
@@ -292,3 +292,18 @@ class Run(Held):
 
     def _success(self) -> Message:
         return {"value": self._result}
+
+
+class HeldAll(Held):
+    """Locks that were acquired together, and that are checked, renewed and released together.
+
+    The loss of one is a loss of all. Its name, fence and digest are those of the lowest name.
+    """
+
+    @property
+    def fences(self) -> Mapping[str, int]:
+        """The fence of each lock, by name."""
+        return {lock["name"]: int(lock["fence"]) for lock in self._locks()}
+
+    def _locks(self) -> list[Message]:
+        return list(self._hold.grant["locks"])

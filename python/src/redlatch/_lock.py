@@ -1,4 +1,4 @@
-"""The context managers and decorators that lock and once return."""
+"""The context managers and decorators that lock, lock_all and once return."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ._blocking import BlockingConnection, run
 from ._claim import Claim
 from ._connection import Transport
 from ._errors import LockLost
-from ._held import Held, Run
+from ._held import Held, HeldAll, Run
 from ._stop import Canceller, Interrupter, Stopper
 from ._transport import multiplexed
 
@@ -177,3 +177,9 @@ class Once(Block[Run]):
         except (TypeError, ValueError, RecursionError) as error:
             # Raising would make a successful job run again.
             _log.warning("job %r is recorded without its result: %s", held.name, error)
+
+
+class LockAll(Block[HeldAll]):
+    """The result of lock_all: a single-use context manager, or a decorator."""
+
+    _handle = HeldAll
