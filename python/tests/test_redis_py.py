@@ -159,7 +159,8 @@ def test_lock_without_a_timeout_has_no_expiry(connect, old, name, redis_url, tim
 def test_only_renew_extends_the_lease(connect, old, name):
     renewed = connect(True).lock(name, timeout=15)
     expiring = connect(False).lock(f"{name}:expiring", timeout=15)
-    with expiring, renewed:
+    expiring.acquire()
+    with renewed:
         old.expire(name, 12)  # the agent renews after 5 s
         end = time.monotonic() + old.pttl(name) / 1000
         until(lambda: time.monotonic() + old.pttl(name) / 1000 > end + 5)
@@ -167,12 +168,12 @@ def test_only_renew_extends_the_lease(connect, old, name):
 
 
 @pytest.mark.parametrize("end", ["release", "drop"])
-def test_extension_outlasts_the_original_timeout(connect, old, name, end):
-    client = connect(False)
+def test_extension_outlasts_the_original_timeout(redis_url, old, name, end):
+    client = adopt(redis.Redis.from_url(redis_url), renew=False)
     with client.lock(name):  # starts the agent
         pass
     lock = client.lock(name, timeout=0.1)
-    until(lambda: lock.acquire() and old.expire(name, LONG))
+    until(lambda: lock.acquire() and lock.fence and old.expire(name, LONG))
     deadline = lock.local.hold.deadline
     until(lambda: _clock.now() > deadline + 0.1)
     assert lock.owned()

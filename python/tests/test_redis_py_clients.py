@@ -18,7 +18,7 @@ from redis.retry import Retry
 
 import golang
 from adopted import fallbacks, fresh_state, old, who  # noqa: F401
-from redlatch import _redis_lock
+from redlatch import Unavailable, _redis_lock
 from redlatch.redis_py import adopt
 from support import LONG, until
 
@@ -280,3 +280,16 @@ def test_client_that_rewrites_keys(redis_url, old, name, caplog):
         assert not adopt(client, renew=True).lock(name).acquire(blocking=False)
     assert_falls_back(client, name, caplog, "does not read the key")
     assert not old.exists(name)
+
+
+def test_slow_responses_to_a_short_lock_do_not_affect_others(old, name, caplog, monkeypatch):
+    async def too_slow(*_):
+        error = Unavailable("the response leaves nothing of the lease")
+        error._outage = False
+        raise error
+
+    with monkeypatch.context() as patch:
+        patch.setattr(_redis_lock, "_wait", too_slow)
+        assert adopt(old, renew=True).lock(f"{name}:short", timeout=0.02).acquire()
+    assert len(fallbacks(caplog)) == 1
+    assert_served(old, name)

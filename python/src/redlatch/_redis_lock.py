@@ -23,6 +23,7 @@ from ._redis_address import Address, Unsupported, address_of
 from ._redis_hold import Denied, Hold, Keyspace, SharedConnection
 
 _SHORTEST_MS = 10
+_SHORT_LEASE_MS = 5000
 _LONGEST_MS = 365 * 24 * 3600 * 1000
 _WAITER_MS = 30_000  # a waiter that has vanished blocks the lock for at most this long
 _MAX_PREFIXES = 8  # each one that is tried starts an agent
@@ -189,7 +190,10 @@ class Base:
                 await self._read_key()  # raises redis-py's error in an outage
                 if failed:
                     cause = str(error).partition("\n")[0]
-                    raise _Failure(f"its agent ({cause})", binding.server) from None
+                    # A slow response can use up a short lease. Other locks are not affected.
+                    only_this_lock = not error._outage and fields["ttl_ms"] < _SHORT_LEASE_MS
+                    subject = None if only_this_lock else binding.server
+                    raise _Failure(f"its agent ({cause})", subject) from None
                 failed = True
                 keyspace.restart()
             except LockError:
@@ -307,7 +311,7 @@ class _Suspended(Unsupported):
 class _Failure(Unsupported):
     """A cause that may pass, so the agent is tried again after a while."""
 
-    def __init__(self, reason: str, subject: _Server | _Binding) -> None:
+    def __init__(self, reason: str, subject: _Server | _Binding | None) -> None:
         super().__init__(reason)
         self.subject = subject
 
@@ -317,7 +321,8 @@ def record_fallback(reason: Unsupported, name: object) -> None:
     if isinstance(reason, _Suspended):
         return
     if isinstance(reason, _Failure):
-        reason.subject.suspended_until = _clock.now() + _SUSPENSION
+        if reason.subject:
+            reason.subject.suspended_until = _clock.now() + _SUSPENSION
     elif _warned.setdefault(str(reason), marker := object()) is not marker:
         return
     _log.warning(
