@@ -168,7 +168,11 @@ func TestScheduledRunStopsAfterLosingEitherLock(t *testing.T) {
 			wantErr(t, err, nil)
 			_, err = operator.Locker.Break(t.Context(), job.Name+suffix, redlatch.BreakOptions{Fence: q.Holders()[0].Ticket, Reason: "stuck", Now: true})
 			wantErr(t, err, nil)
+			broken := time.Now()
 			run.Wait()
+			if took := time.Since(broken); took > time.Hour {
+				t.Errorf("the run continued for %v after a break of %q", took, job.Name+suffix)
+			}
 			_, err = runFor(t.Context(), operator, nightly, false, 0)
 			wantErr(t, err, nil)
 		})
