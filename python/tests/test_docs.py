@@ -13,6 +13,7 @@ import pages
     [
         ("README.md", "one worker at a time, fence"),
         ("docs/python.md", "saving with fence"),
+        ("docs/python.md", "shipping order"),
         ("docs/python.md", "first delivery"),
     ],
 )
