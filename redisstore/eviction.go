@@ -60,8 +60,12 @@ func queryEviction(ctx context.Context, server protocol.Conn) driver.Eviction {
 	return driver.Eviction{Risk: risk, Reason: reason}
 }
 
-// causeTimeout limits how long the search for the cause of a loss delays its report.
-const causeTimeout = time.Second
+// These limit how long the search for the cause of a loss delays its report. The holder is still
+// working when a renewal finds the loss, and has finished when a release does.
+const (
+	renewalCauseTimeout = 100 * time.Millisecond
+	releaseCauseTimeout = time.Second
+)
 
 // vanished reports whether a hold is gone although no operator broke it.
 func vanished(st lease.Standing) bool { return st.State == lease.Gone && st.Seal.By == "" }
@@ -79,7 +83,7 @@ func (s *Store) evicts(ctx context.Context, name string, timeout time.Duration) 
 // other renewals wait for it, so it uses at most a tenth of their leases.
 func (s *Store) markEvicted(ctx context.Context, refs []driver.Ref, outcomes []driver.Outcome) {
 	var lost []int
-	timeout := causeTimeout
+	timeout := renewalCauseTimeout
 	for i, out := range outcomes {
 		timeout = min(timeout, refs[i].TTL/10)
 		if out.Err == nil && vanished(out.Standing) {

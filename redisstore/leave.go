@@ -67,7 +67,7 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 		st, err = s.leave(ctx, name, l)
 		wasHeld := k != nil && k.Held()
 		if err == nil && wasHeld && vanished(st) {
-			st.Evicted = s.evicts(ctx, name, causeTimeout)
+			st.Evicted = s.evicts(ctx, name, releaseCauseTimeout)
 		}
 		return st, waited, err
 	}

@@ -29,7 +29,7 @@ package redisstore
 // claims in a lines.Book and call the server through internal/protocol.
 //
 //	keys.go, floor.go                      the keys of a name, and the key that all names share
-//	subscriber.go, shards.go               notifications; identity.go detects a failover
+//	subscriber.go, receiver.go, shards.go  notifications; identity.go detects a failover
 //	batch.go, batcher.go, sharing.go       concurrent acquires and releases in one call
 //	reserve.go, stale.go, renew_apart.go   renewals and releases despite busy or hung connections
 //	names.go, scan.go, inspect.go          listing and reading

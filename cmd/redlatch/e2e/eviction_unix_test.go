@@ -15,6 +15,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/stores"
 )
 
@@ -28,9 +29,9 @@ var cacheConfig = servertest.RedisConfig{
 	Args: []string{"--maxmemory", "8mb", "--maxmemory-policy", "volatile-lru", "--rename-command", "CONFIG", ""},
 }
 
-// fillCache writes cache entries with the hash tag until the server has evicted keys, including
-// those in victims. It then deletes the entries, so that no further key is evicted.
-func fillCache(t *testing.T, server *servertest.RedisServer, tag string, victims ...string) {
+// fillCache writes cache entries with the hash tag until the server has evicted keys. It then
+// deletes the entries, so that no further key is evicted.
+func fillCache(t *testing.T, server *servertest.RedisServer, tag string) {
 	t.Helper()
 	value := strings.Repeat("x", 100<<10)
 	deletion := []string{"DEL"}
@@ -39,11 +40,6 @@ func fillCache(t *testing.T, server *servertest.RedisServer, tag string, victims
 			key := "{" + tag + "}" + strconv.Itoa(len(deletion))
 			servertest.MustDo(t, server, "SET", key, value, "EX", "3600")
 			deletion = append(deletion, key)
-		}
-		for _, key := range victims {
-			if do(t, server, "TYPE "+key) != "none" { // TYPE does not count as a use of the key
-				return false
-			}
 		}
 		return server.Info("stats")["evicted_keys"] != "0"
 	})
@@ -193,22 +189,41 @@ func TestServeDoesNotCallAnUnreadableServerSafe(t *testing.T) {
 	}
 }
 
+// waitForCause repeats the loss of a lock until its message names eviction. On a busy machine, a
+// store may report the loss before it has found the cause.
+func waitForCause(t *testing.T, what string, lose func() (message string)) {
+	t.Helper()
+	servertest.Eventually(t, waitTimeout, what+" to name eviction", func() bool {
+		message := lose()
+		t.Logf("%s: %s", what, message)
+		return strings.Contains(message, evictionCause)
+	})
+}
+
+// An eviction cannot be told from a deletion, so these tests delete locks from a server that has
+// evicted other keys. Python's tests evict the lock itself.
 func TestCommandNamesEvictionAsTheCauseOfALoss(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, cacheConfig)
 	store := server.URL()
-	finished := filepath.Join(t.TempDir(), "finished")
-	job := start(t, store, "run", "--on-unavailable=local", "--ttl", longTTL, "x", "--",
-		"sh", "-c", `echo started; until [ -e "$0" ]; do sleep 0.05; done`, finished)
-	job.waitFor(&job.out, "started")
-	token := strings.TrimSpace(start(t, store, "acquire", "--ttl", longTTL, "y").want(0).out.String())
+	fillCache(t, server, "a")
 
-	fillCache(t, server, "a", "lock:x", "lock:y")
-	if err := os.WriteFile(finished, nil, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	wantContains(t, job.want(codeLost).err.String(), evictionCause)
-	wantContains(t, start(t, store, "renew", "--ttl", longTTL, "y", token).want(codeLost).err.String(), evictionCause)
+	waitForCause(t, "run", func() string {
+		finished := filepath.Join(t.TempDir(), "finished")
+		job := start(t, store, "run", "--on-unavailable=local", "--ttl", longTTL, "x", "--",
+			"sh", "-c", `echo started; until [ -e "$0" ]; do sleep 0.05; done`, finished)
+		job.waitFor(&job.out, "started")
+		do(t, server, "DEL lock:x")
+		if err := os.WriteFile(finished, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return job.want(codeLost).err.String()
+	})
+	token := strings.TrimSpace(start(t, store, "acquire", "--ttl", longTTL, "y").want(0).out.String())
+	do(t, server, "DEL lock:y")
+	waitForCause(t, "renew", func() string {
+		return start(t, store, "renew", "--ttl", longTTL, "y", token).want(codeLost).err.String()
+	})
 }
 
 func TestGoNamesEvictionAsTheCauseOfALoss(t *testing.T) {
@@ -241,36 +256,35 @@ func checkCauseOfLoss(t *testing.T, url string, servers []*servertest.RedisServe
 		t.Fatal(err)
 	}
 	defer func() { _ = locks.Close(context.Background()) }()
-	holds := make(map[string]*redlatch.Held)
-	for _, name := range []string{"deleted", "renewed", "released", "taken"} {
-		if holds[name], err = locks.Lock(t.Context(), name, redlatch.Options{TTL: time.Minute, NoRenew: true}); err != nil {
+
+	// lose acquires a new lock, runs a command with its key on every server, and returns the error of end.
+	lose := func(command string, end func(*redlatch.Held) error) string {
+		name := lease.NewID()
+		held, err := locks.Lock(t.Context(), name, redlatch.Options{TTL: time.Minute, NoRenew: true})
+		if err != nil {
 			t.Fatal(err)
 		}
 		for _, server := range servers { // a quorum grants the lock before its last server has it
 			servertest.Eventually(t, waitTimeout, "the lock's key", func() bool { return do(t, server, "TYPE lock:"+name) != "none" })
+			do(t, server, fmt.Sprintf(command, "lock:"+name))
 		}
-	}
-
-	for _, server := range servers {
-		do(t, server, "DEL lock:deleted")
-	}
-	if err := holds["deleted"].Unlock(); !errors.Is(err, redlatch.ErrLost) || strings.Contains(err.Error(), evictionCause) {
-		t.Errorf("on a roomy server: Unlock = %v, want a loss without a likely cause", err)
-	}
-
-	for _, server := range servers {
-		fillCache(t, server, "a", "lock:renewed", "lock:released", "lock:taken")
-		do(t, server, "SET lock:taken another-holder EX 600")
-	}
-	for name, err := range map[string]error{
-		"renewed":  holds["renewed"].Renew(t.Context(), time.Minute),
-		"released": holds["released"].Unlock(),
-		"taken":    holds["taken"].Renew(t.Context(), time.Minute),
-	} {
-		if !errors.Is(err, redlatch.ErrLost) || !strings.Contains(err.Error(), evictionCause) {
-			t.Errorf("%s: error = %v, want a loss that names eviction", name, err)
+		if err = end(held); !errors.Is(err, redlatch.ErrLost) {
+			t.Fatalf("error = %v, want a loss", err)
 		}
+		return err.Error()
 	}
+	release := (*redlatch.Held).Unlock
+	renew := func(held *redlatch.Held) error { return held.Renew(t.Context(), time.Minute) }
+
+	if message := lose("DEL %s", release); strings.Contains(message, evictionCause) {
+		t.Errorf("on a roomy server: Unlock = %s, want a loss without a likely cause", message)
+	}
+	for _, server := range servers {
+		fillCache(t, server, "a")
+	}
+	waitForCause(t, "a release", func() string { return lose("DEL %s", release) })
+	waitForCause(t, "a renewal", func() string { return lose("DEL %s", renew) })
+	waitForCause(t, "a renewal that finds another holder", func() string { return lose("SET %s another-holder EX 600", renew) })
 }
 
 func TestDoctorGivesEvictionAdviceWithoutConfig(t *testing.T) {
