@@ -26,8 +26,9 @@ type Console struct {
 
 	mu sync.Mutex // serializes messages
 
-	hiddenMu sync.Mutex
-	hidden   []string // pairs of a secret and its replacement
+	hiddenMu  sync.Mutex
+	tokens    []string
+	passwords []string // the most recently used one is last
 }
 
 // New returns a Console with default settings.
@@ -124,32 +125,42 @@ func (c *Console) PrintJSON(w io.Writer, doc any) {
 
 // HideToken redacts a lock's token from all later messages, in case a client library's error quotes it.
 func (c *Console) HideToken(token string) {
-	if len(token) >= len(lease.NewID()) { // anything shorter may be an ordinary word
-		c.addSecret(token, "xxxxx")
+	if len(token) < len(lease.NewID()) { // it may be an ordinary word
+		return
 	}
+	c.hiddenMu.Lock()
+	defer c.hiddenMu.Unlock()
+	c.tokens = append(c.tokens, token)
 }
+
+// maxPasswords limits the remembered passwords, because each connection may use a new one.
+const maxPasswords = 64
 
 // HidePassword redacts a password where it appears in a URL or in a command that a server quotes.
 // Redacting it everywhere would reveal a password that is also an ordinary word.
 func (c *Console) HidePassword(password string) {
-	if password != "" {
-		c.addSecret(":"+password+"@", ":xxxxx@")
-		c.addSecret("'"+password+"'", "'xxxxx'")
-		c.addSecret("`"+password+"`", "`xxxxx`")
+	if password == "" {
+		return
 	}
-}
-
-func (c *Console) addSecret(secret, replacement string) {
 	c.hiddenMu.Lock()
 	defer c.hiddenMu.Unlock()
-	if !slices.Contains(c.hidden, secret) {
-		c.hidden = append(c.hidden, secret, replacement)
+	others := slices.DeleteFunc(c.passwords, func(known string) bool { return known == password })
+	if len(others) == maxPasswords {
+		others = others[1:]
 	}
+	c.passwords = append(others, password)
 }
 
 // Redact replaces the known secrets in s.
 func (c *Console) Redact(s string) string {
 	c.hiddenMu.Lock()
 	defer c.hiddenMu.Unlock()
-	return strings.NewReplacer(c.hidden...).Replace(s)
+	var pairs []string
+	for _, token := range c.tokens {
+		pairs = append(pairs, token, "xxxxx")
+	}
+	for _, password := range c.passwords {
+		pairs = append(pairs, ":"+password+"@", ":xxxxx@", "'"+password+"'", "'xxxxx'", "`"+password+"`", "`xxxxx`")
+	}
+	return strings.NewReplacer(pairs...).Replace(s)
 }

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -21,6 +22,22 @@ func TestRedactPassword(t *testing.T) {
 		if got := c.Redact(text); got != want {
 			t.Errorf("%q becomes %q, want %q", text, got, want)
 		}
+	}
+}
+
+// A password function may return a new token for every connection of a process that runs for months.
+func TestExpiredPasswordsAreForgotten(t *testing.T) {
+	t.Parallel()
+	var c Console
+	const lockToken = "a-lock-token-that-is-long-enough"
+	c.HideToken(lockToken)
+	for i := range 1000 {
+		c.HidePassword("fixed")
+		c.HidePassword("token" + strconv.Itoa(i))
+	}
+	got := c.Redact(lockToken + " 'fixed' 'token0' 'token998' 'token999'")
+	if want := "xxxxx 'xxxxx' 'token0' 'xxxxx' 'xxxxx'"; got != want {
+		t.Errorf("Redact = %q, want %q", got, want)
 	}
 }
 
