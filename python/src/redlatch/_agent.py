@@ -60,6 +60,7 @@ class Agent(Pool):
             raise self.process.unresponsive()
         if self.ready:
             return
+        _protocol.log_warnings(hello)
         if "error" in hello:
             self.process.stop()
         if _protocol.unwrap(hello).get("unconfigured"):
@@ -161,7 +162,6 @@ def _supply_passwords(process: Process, function: Callable[[], str]) -> None:
             continue
         if "error" in response:  # another thread supplies them
             return
-        _protocol.unwrap(response)
         mask = _platform.block_signals(())
         _threads.unblock_signals()  # a program that the function starts inherits the mask
         try:

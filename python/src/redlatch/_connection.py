@@ -85,7 +85,10 @@ class Connection(ABC):
         if sys.platform == "darwin":
             self._theirs.close()
         self._process.frozen = False
-        return self._decoder.feed(data)
+        responses = self._decoder.feed(data)
+        for response in responses:
+            _protocol.log_warnings(response)
+        return responses
 
 
 Transport = type[Connection]

@@ -63,10 +63,14 @@ class Decoder:
         return [_decode(line.decode())[0] for line in lines]
 
 
-def unwrap(response: Message, name: str | None = None) -> Message:
-    """Log the response's warnings, then raise its error or return it."""
+def log_warnings(response: Message) -> None:
+    """Log the response's warnings. The agent sends each once, with any response, even a probe's."""
     for warning in response.get("warnings", ()):
         _log.warning("%s", warning)
+
+
+def unwrap(response: Message, name: str | None = None) -> Message:
+    """Raise the response's error, or return the response."""
     if "error" in response:
         raise _exception(response["error"], name)
     return response
