@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 import pytest
 
+import golang
 import redlatch
 from support import until
 
@@ -47,6 +48,34 @@ def redis_login(private_redis_url):
         yield f"redis://app@{urlsplit(private_redis_url).netloc}", Tokens(set_password)
 
 
+@pytest.fixture
+def postgres_login():
+    import psycopg
+
+    with golang.start_store("postgres") as url, psycopg.connect(url, autocommit=True) as admin:
+        admin.execute("CREATE ROLE app LOGIN SUPERUSER")
+        (rules,) = admin.execute("SHOW hba_file").fetchone()
+        Path(rules).write_text("host all app all scram-sha-256\n")
+        admin.execute("SELECT pg_reload_conf()")
+
+        def set_password(password):
+            admin.execute(psycopg.sql.SQL("ALTER ROLE app PASSWORD {}").format(password))
+            sessions = "FROM pg_stat_activity WHERE usename = 'app'"
+            admin.execute(f"SELECT pg_terminate_backend(pid, 60000) {sessions}")  # waits for them
+
+        def needs_password():
+            try:
+                psycopg.connect(url, user="app").close()
+            except psycopg.OperationalError:
+                return True
+            return False
+
+        until(needs_password)
+        parts = urlsplit(url)
+        url = parts._replace(netloc=f"app@{parts.hostname}:{parts.port}").geturl()
+        yield url, Tokens(set_password)
+
+
 def assert_renews(held):
     """A renewal on a connection that has just been cut may fail, but a later one succeeds."""
 
@@ -60,8 +89,9 @@ def assert_renews(held):
     until(renewed)
 
 
-def test_hold_survives_a_reconnection_after_its_token_expired(redis_login):
-    url, tokens = redis_login
+@pytest.mark.parametrize("login", ["redis_login", "postgres_login"])
+def test_hold_survives_a_reconnection_after_its_token_expired(login, request):
+    url, tokens = request.getfixturevalue(login)
     with redlatch.Client(url, password=tokens) as client, client.lock("x", ttl=300) as held:
         for _ in range(2):
             tokens.expire()
