@@ -46,7 +46,8 @@ type Options struct {
 	OnPassword func(password string)
 
 	// Password, if not nil, returns the current password, such as a token that expires. It is called
-	// by Open and for each new connection, from any goroutine. The URL must not have a password.
+	// by Open and for each new connection, from any goroutine. It must have its own timeout, because
+	// a call to the store may wait for it. The URL must not have a password.
 	Password func() (string, error)
 }
 
