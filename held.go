@@ -104,7 +104,13 @@ func (h *Held) MarkLost() { h.l.renewals.MarkLost(&h.entry) }
 
 // DependOn makes the hold lost when other ends, without a call to the store. If other is lost, both
 // report the same reason. Call stop before releasing other. Unlock must still be called on both.
+//
+// If other is [Held.Degraded], the hold becomes degraded too. DependOn must therefore be called before
+// other goroutines use the hold.
 func (h *Held) DependOn(other *Held) (stop func()) {
+	if h.degraded == nil {
+		h.degraded = other.degraded
+	}
 	stopWatching := context.AfterFunc(other.Context(), func() {
 		loss := lease.Loss{Why: lease.Vanished, Reason: "the hold that it depends on has ended"}
 		if lost, ok := errors.AsType[*LostError](context.Cause(other.Context())); ok {
