@@ -17,26 +17,45 @@ const Resigned Outcome = "resigned"
 // maxProbation is the longest time that a term must last to be healthy.
 const maxProbation = 10 * time.Minute
 
-// isHealthyTerm reports whether r is a term that has lasted long enough since failure, which may be
-// nil. It must last twice as long as the failed run did. Otherwise each term of a command that always
-// crashes after a minute would clear the alert.
-func (r *Run) isHealthyTerm(failure *Run) bool {
-	if r.probation == 0 {
+// isHealthyTerm reports whether r is a term that has lasted long enough to clear the failures.
+func (r *Run) isHealthyTerm(failures []Run) bool {
+	if r.probation == 0 || r.Duration < min(r.probation, maxProbation) {
 		return false
 	}
-	lasted, required := r.Duration, r.probation
-	if failure != nil {
-		lasted = min(lasted, r.End().Sub(failure.End()))
-		required = max(required, 2*failure.Duration)
-	}
-	return lasted >= min(required, maxProbation)
+	return !slices.ContainsFunc(failures, func(failure Run) bool { return !r.outlasts(failure) })
 }
 
-// hasHealthyLeader reports whether a running term has cleared the last failure.
+// outlasts reports whether the term r has lasted twice as long as failure did. Otherwise each term of
+// a command that always crashes after a minute would clear the alert.
+func (r *Run) outlasts(failure Run) bool {
+	failedAfter := failure.Duration
+	if failure.Outcome == Abandoned { // its end is unknown, but precedes r
+		failedAfter = r.Start.Sub(failure.Start)
+	}
+	lasted := min(r.Duration, r.End().Sub(failure.End()))
+	return lasted >= min(max(r.probation, 2*failedAfter), maxProbation)
+}
+
+// failuresToClear returns the failures among runs that follow success, and the last failure. Both
+// may be nil. All of them count, because the hosts of a crash loop can fail after different times.
+func failuresToClear(runs []Run, success, last *Run) (failures []Run) {
+	for _, r := range runs {
+		followsSuccess := success == nil || r.Start.After(success.Start)
+		if followsSuccess && r.Outcome.IsFailure() {
+			failures = append(failures, r)
+		}
+	}
+	if last != nil {
+		failures = append(failures, *last)
+	}
+	return failures
+}
+
+// hasHealthyLeader reports whether a running term has cleared the failures.
 func (h *History) hasHealthyLeader() bool {
-	return slices.ContainsFunc(slices.Concat(h.Runs, h.open), func(r Run) bool {
-		return r.Outcome == Running && r.isHealthyTerm(h.LastFailure)
-	})
+	runs := slices.Concat(h.Runs, h.open)
+	failures := failuresToClear(runs, h.LastSuccess, h.LastFailure)
+	return slices.ContainsFunc(runs, func(r Run) bool { return r.Outcome == Running && r.isHealthyTerm(failures) })
 }
 
 // endTerm converts the result of a term to its stored form. Only a resignation keeps its probation,
@@ -54,8 +73,18 @@ func (r *Run) resigned() bool { return r.Outcome == Succeeded && r.probation != 
 
 // countsAsSuccess reports whether run may become the job's last success.
 func (h *storedHistory) countsAsSuccess(run *Run) bool {
-	if run.resigned() {
-		return run.isHealthyTerm(h.Failure.run())
+	if !run.resigned() {
+		return run.Outcome == Succeeded
 	}
-	return run.Outcome == Succeeded
+	var earlier []Run
+	for _, stored := range h.Runs {
+		r := *stored.run()
+		if r.Outcome == Running { // a term excludes other runs, so an earlier one has ended
+			r.Outcome = Abandoned
+		}
+		if r.Start.Before(run.Start) {
+			earlier = append(earlier, r)
+		}
+	}
+	return run.isHealthyTerm(failuresToClear(earlier, h.Success.run(), h.Failure.run()))
 }

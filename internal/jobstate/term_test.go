@@ -94,9 +94,44 @@ func TestAbandonedTermIsFailure(t *testing.T) {
 		end := startTerm(t, s)
 		time.Sleep(2 * startDelay)
 		wantFailed(t, s, true, "early in the next term")
-		time.Sleep(termProbation)
+		time.Sleep(maxProbation)
 		wantFailed(t, s, false, "during a healthy term")
 		end(Resigned)
 		wantFailed(t, s, false, "after a healthy term")
+	})
+}
+
+// The kernel kills a whole container that runs out of memory, so no result is recorded.
+func TestLoopOfAbandonedTermsStaysReported(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		for i := range 3 {
+			held := lock(t, s, "job", redlatch.Options{})
+			s.StartTerm(t.Context(), "job", held, termProbation)
+			time.Sleep(time.Minute)
+			wantFailed(t, s, i > 0, "at the end of a term")
+			wantErr(t, held.Unlock(), nil)
+		}
+		runTerm(t, s, time.Minute, Resigned)
+		wantFailed(t, s, true, "after an early resignation")
+	})
+}
+
+// One host crashes immediately and the other after three minutes.
+func TestLoopOfUnequalTermsStaysReported(t *testing.T) {
+	withStore(t, func(t *testing.T, s *Store) {
+		runTerm(t, s, 3*time.Minute, Failed)
+		runTerm(t, s, time.Second, Failed)
+		end := startTerm(t, s)
+		time.Sleep(3 * time.Minute)
+		wantFailed(t, s, true, "when the next crash is due")
+		time.Sleep(3*time.Minute + time.Second)
+		wantFailed(t, s, false, "during a healthy term")
+		end(Resigned)
+
+		runTerm(t, s, time.Second, Failed)
+		end = startTerm(t, s)
+		time.Sleep(termProbation + time.Second)
+		wantFailed(t, s, false, "when the long failure precedes a success")
+		end(Resigned)
 	})
 }
