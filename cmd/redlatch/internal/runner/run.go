@@ -106,7 +106,8 @@ func (r *job) prepare(changed func(flag string) bool) error {
 	if err != nil {
 		return err
 	}
-	if r.o.Expect.At != "" && r.o.Expect.Zone == "" && !r.JSON && !period.AlwaysUTC(time.Now()) {
+	hasSchedule := r.o.Expect.At != "" || r.mode.traits().scheduled
+	if hasSchedule && r.o.Expect.Zone == "" && !r.JSON && !period.AlwaysUTC(time.Now()) {
 		r.Warnf("the schedule uses UTC but this host does not; pass --tz with cron's time zone, or --tz UTC")
 	}
 	if len(r.command.Args) == 0 {

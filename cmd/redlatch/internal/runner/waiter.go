@@ -136,6 +136,9 @@ func (r *job) reportRenewal(held *redlatch.Held) {
 	if held == nil || !held.Valid() {
 		return // a loss is reported separately
 	}
+	if r.silent {
+		return // the run may still succeed
+	}
 	switch err := r.waiter.store.lastRenewalError(); {
 	case err != nil && !r.outage:
 		left := time.Until(held.Until()) - r.o.grace - r.o.margin()

@@ -105,3 +105,30 @@ func TestQuorumWarmupIsReportedOnce(t *testing.T) {
 		t.Errorf("stderr = %q, want it to contain %q", got, want)
 	}
 }
+
+// cron mails any output, and a run that loses its lock reports that separately.
+func TestScheduledRunIsSilentAboutFailedRenewal(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		for _, silent := range []bool{false, true} {
+			var stderr strings.Builder
+			store := &app.Store{Store: failingRenewals{memstore.New()}}
+			r := &job{mode: runMode{}, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{}, name: "n", store: store, silent: silent}
+			r.waiter = newWaiter(r)
+			locks, err := redlatch.New(r.waiter.store, redlatch.Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			held, err := locks.TryLock(t.Context(), "n", redlatch.Options{TTL: time.Minute})
+			if err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(30 * time.Second)
+			r.reportRenewal(held)
+			if got := stderr.String(); (got == "") != silent {
+				t.Errorf("with silent = %v, stderr = %q", silent, got)
+			}
+			_ = locks.Close(t.Context())
+		}
+	})
+}
