@@ -39,7 +39,7 @@ def _check(password: object) -> str:
 
 
 class _PickledFunction:
-    """Loads a function when it is called, so that a child that needs no lock cannot fail to start."""
+    """Loads a function only when it is called, so that a child without locks always starts."""
 
     def __init__(self, function: Callable[[], str]) -> None:
         import pickle

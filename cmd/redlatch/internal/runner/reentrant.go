@@ -28,11 +28,9 @@ func (r *job) canReenter() (bool, error) {
 
 // enclosingRunHolds reports whether the store confirms that the enclosing run still holds the lock.
 func (r *job) enclosingRunHolds() (bool, error) {
-	if !r.nested() {
-		return false, nil
-	}
 	token, err := lease.ParseToken(os.Getenv("REDLATCH_LEASE"))
-	if err != nil {
+	hasToken := err == nil
+	if !r.nested() || !hasToken {
 		return false, nil
 	}
 	return r.heldBy(func(e lease.Entry) bool {
