@@ -22,7 +22,7 @@ func pages(t *testing.T) map[string]string {
 		t.Fatalf("%d pages in docs: %v", len(files), err)
 	}
 	texts := make(map[string]string)
-	for _, name := range []string{"README.md", "ARCHITECTURE.md", "CONTRIBUTING.md", "SECURITY.md"} {
+	for _, name := range []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"} {
 		files = append(files, filepath.Join(root, name))
 	}
 	for _, file := range files {
@@ -84,8 +84,9 @@ func TestLinksResolve(t *testing.T) {
 	}
 }
 
-// The manual describes the current product. Only docs/upgrading.md refers to releases and commits.
-func TestOnlyUpgradingMentionsReleases(t *testing.T) {
+// The manual describes the current product. Only docs/upgrading.md and the changelog refer to releases
+// and commits.
+func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 	history := regexp.MustCompile(`(?i)\b(old|older|earlier|previous|last)\s+releases?\b|\bold\s+clients?\b|\breleases\s+(before|without)\b|\bv0\.\d+([^.\d]|\.\s)`)
 	hex := regexp.MustCompile(`\b([0-9a-f]{7,12}|[0-9a-f]{40})\b`)
 	for page, text := range pages(t) {
@@ -96,12 +97,13 @@ func TestOnlyUpgradingMentionsReleases(t *testing.T) {
 			}
 		}
 		switch {
+		case page == "CHANGELOG.md":
 		case page == "docs/upgrading.md":
 			if !slices.Contains(found, "d9e3eb5") || !slices.Contains(found, "old client") {
 				t.Errorf("the patterns find only %q in %s", found, page)
 			}
 		case len(found) > 0:
-			t.Errorf("%s mentions %q: move that to docs/upgrading.md", page, found)
+			t.Errorf("%s mentions %q: move that to CHANGELOG.md or docs/upgrading.md", page, found)
 		}
 	}
 }
