@@ -38,8 +38,8 @@ func TestWaitBackgroundAwaitsOtherProcessGroups(t *testing.T) {
 	// upload starts a job whose upload ends when the file done exists.
 	upload := func(t *testing.T, store, guard string) (p *proc, done string) {
 		dir := t.TempDir()
-		const script = `cd "$0"; timeout 1h sh -c 'echo $$ >pid; until test -e done; do sleep 0.05; done; echo uploaded' &
-			until test -s pid; do sleep 0.05; done`
+		script := `cd "$0"; timeout 1h sh -c 'echo $$ >pid; ` + shellWaitUntil("test -e done || test ! -e pid") + `; echo uploaded' & ` +
+			shellWaitUntil("test -s pid")
 		p = start(t, store, "run", guard, "--ttl", longTTL, "--wait-background", "x", "sh", "-c", script, dir)
 		done = filepath.Join(dir, "done")
 		t.Cleanup(func() { replaceFile(t, done, "") })
@@ -68,7 +68,7 @@ func TestWaitBackgroundAwaitsOtherProcessGroups(t *testing.T) {
 func TestWaitBackgroundIgnoresUnrelatedProcesses(t *testing.T) {
 	t.Parallel()
 	// Each process ends when the test's directory is removed.
-	const stay = `sh -c 'while test -d "$0"; do sleep 0.05; done' "$DIR" >/dev/null 2>&1 &`
+	stay := `sh -c '` + shellWaitUntil(`test ! -d "$0"`) + `' "$DIR" >/dev/null 2>&1 &`
 	for name, c := range map[string]struct{ before, command string }{
 		"daemon":                        {"", "setsid " + stay},
 		"child of redlatch":             {stay, "true"},

@@ -3,6 +3,8 @@
 package e2e
 
 import (
+	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -28,12 +30,19 @@ func waitForHistory(t *testing.T, store, what string, ready func(view.Job) bool)
 	return job
 }
 
+// shellWaitUntil returns a shell loop that waits for a condition. The loop also ends with the test
+// binary, which runs no cleanup functions after a timeout.
+func shellWaitUntil(condition string) string {
+	return fmt.Sprintf("until %s || ! kill -0 %d 2>/dev/null; do sleep 0.05; done", condition, os.Getpid())
+}
+
 func isRunning(job view.Job) bool { return job.Runs[0].Outcome == "running" }
 
 func TestCrashLoopNeedsAttention(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
-	const crash = `echo starting; echo "$0: no such table" >&2; exit 3`
+	// Both lines use one stream, because the order of two pipes is not defined.
+	const crash = `echo starting >&2; echo "$0: no such table" >&2; exit 3`
 	var candidates []*proc
 	for _, who := range []string{"a", "b"} {
 		p := start(t, store, "elect", "--ttl", longTTL, "--id", who, "--keep-output", "scheduler", "--", "sh", "-c", crash, who)
@@ -131,7 +140,7 @@ func TestOnLostHookDoesNotWaitForTheHistory(t *testing.T) {
 	wire := relay.Start(t, server.Addr())
 	proceed := filepath.Join(t.TempDir(), "proceed")
 	p := start(t, "redis://"+wire.Addr(), "elect", "--once", "--history", "--on-lost", "echo dropped",
-		"-c", "until test -e "+proceed+"; do sleep 0.05; done; exit 1", "x")
+		"-c", shellWaitUntil("test -e "+proceed)+"; exit 1", "x")
 	waitForHistory(t, server.URL(), "a running term", isRunning)
 	wire.Blackhole(true)
 	replaceFile(t, proceed, "")
