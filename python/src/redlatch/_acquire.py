@@ -48,8 +48,9 @@ async def _acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -
             deadlock = _nesting.check_thread(holds, loop, caller, claim)
         if not deadlock and loop and transport is BlockingConnection:
             deadlock = _nesting.check_loop(loop, agent, claim)
-        if not deadlock and (name := agent.run_lock) and name in claim.names:
-            deadlock = await _nesting.check_run(agent, transport, claim._replace(name=name))
+        for name in agent.run_fences:
+            if not deadlock and name in claim.names:
+                deadlock = await _nesting.check_run(agent, transport, claim._replace(name=name))
         if deadlock:
             claim = claim._replace(fields={**claim.fields, "wait_ms": 0})
         elif holds:

@@ -23,6 +23,20 @@ _RETRY_INTERVAL = 1.0
 _warned_unconfigured = False
 
 
+def _enclosing_runs() -> dict[str, str]:
+    """Return the fences of the redlatch commands that started this process, by lock name.
+
+    The environment names the innermost run, and the innermost scheduled run.
+    """
+    fences = {}
+    fence, _, name = os.environ.get("REDLATCH_SCHEDULED", "").partition(" ")
+    if name:
+        fences[name] = fence
+    if "REDLATCH_HELD" in os.environ and (name := os.environ.get("REDLATCH_LOCK", "")):
+        fences[name] = os.environ.get("REDLATCH_FENCE", "")
+    return fences
+
+
 class Agent(Pool):
     """A process and its connections. It is stopped when no client, call or hold refers to it."""
 
@@ -30,9 +44,7 @@ class Agent(Pool):
         super().__init__(Process(settings))
         self.settings = settings
         self.ready = False
-        # The lock and fence of the `redlatch run` that started this process, if any.
-        self.run_lock = os.environ.get("REDLATCH_LOCK") if "REDLATCH_HELD" in os.environ else None
-        self.run_fence = os.environ.get("REDLATCH_FENCE", "")
+        self.run_fences = _enclosing_runs()
         self._finalizer = weakref.finalize(self, _discard, self.process, self.idle)
         self._finalizer.atexit = False  # daemon threads keep working during atexit
 

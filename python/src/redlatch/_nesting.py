@@ -99,13 +99,13 @@ def check_loop(loop: object, agent: Agent, claim: Claim) -> str | None:
 
 
 async def check_run(agent: Agent, transport: Transport, claim: Claim) -> str | None:
-    """Return why the claim must not wait for the `redlatch run` that started this process.
+    """Return why the claim must not wait for a `redlatch run` that started this process.
 
     The environment can outlast that run or name a lock in another store, so the store is asked.
     """
     response = await agent.call(transport, _protocol.request("who", name=claim.name))
     holders = response.get("status", {}).get("holders") or ()
-    running = any(holder.get("fence") == agent.run_fence for holder in holders)
+    running = any(holder.get("fence") == agent.run_fences[claim.name] for holder in holders)
     if running and _fill(claim, [Claim("acquire", claim.name, {})]):
         return _reason("an enclosing redlatch run holds", claim, ": use another name")
     return None
