@@ -91,6 +91,8 @@ func TestOnceWarnsWhenHostIsNotOnUTC(t *testing.T) {
 		{"Europe/Helsinki", "--per day --json", false},
 		{"Europe/Helsinki", "--per hour", false},
 		{"UTC", "--per day", false},
+		{"Europe/Helsinki", "--schedule @daily --history=false", true},
+		{"Europe/Helsinki", "--schedule @daily --tz UTC", false},
 	} {
 		p := startEnv(t, environ(urlVariable+"=file:"+t.TempDir(), "TZ="+c.zone), strings.Fields("once "+c.flags+" job true")...).want(0)
 		if got := p.err.String(); strings.Contains(got, "--tz") != c.warns {

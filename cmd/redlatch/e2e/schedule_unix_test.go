@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -118,6 +119,7 @@ func TestStepsOfScheduledRunNeverWaitForIt(t *testing.T) {
 		{scheduled + ` "$1" ` + scheduled + ` "$1" true`, codeUsage, "would deadlock"},
 		{`"$0" run "$1" ` + scheduled + ` --reentrant "$1" true`, codeUsage, "would deadlock"},
 		{scheduled + ` "$1" python3 -c 'import redlatch; redlatch.acquire("job6")'`, 1, "could deadlock"},
+		{scheduled + ` "$1" "$0" run other python3 -c 'import redlatch; redlatch.acquire("job7", wait=5)'`, 1, "could deadlock"},
 	} {
 		name := "job" + string(rune('0'+i))
 		p := startEnv(t, env, "run", "outer-"+name, "sh", "-c", test.script, binary, name).want(test.code)
@@ -151,4 +153,17 @@ func TestCalendarRunWarnsOfEarlierRun(t *testing.T) {
 	hung := &scenarioJob{proc: daily(firstNight, "sleep", "600"), name: "x", store: store}
 	hung.waitForHistory("running/running")
 	wantContains(t, daily(secondNight, "true").want(0).err.String(), "for 2025-06-01 is still running")
+}
+
+func TestWhoListsOnlyTheLatestScheduledRecords(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	for day := 1; day <= 7; day++ {
+		nightlyOnce(t, environ(urlVariable+"="+store), fmt.Sprintf("2025-06-%02dT02:00:00+02:00", day), "x", "true").want(0)
+	}
+	out := start(t, store, "who", "x").want(0).out.String()
+	wantContains(t, out, "2 earlier records", "x@2025-06-03T", "x@2025-06-07T")
+	if strings.Contains(out, "x@2025-06-02T") {
+		t.Errorf("who lists an earlier record:\n%s", out)
+	}
 }

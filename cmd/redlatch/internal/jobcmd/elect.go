@@ -66,7 +66,7 @@ cleanup that must finish earlier in the command's own shutdown.
 
 With --history, each term is recorded, and redlatch history --failed reports a command
 that crashes. A resignation is not a failure. A later term clears the failure when it
-has lasted for --ttl and twice as long as the failed term, or for 10m.
+has lasted for --ttl and twice as long as each failed term, or for 10m.
 
 With --http, GET / returns the leader as JSON. For load balancers, GET /leader returns
 200 on the leader and 503 elsewhere. A port without a host listens on 127.0.0.1.` + electPlatform,

@@ -105,6 +105,9 @@ with 0 otherwise. For monitoring, add --require-success.`,
 	o.AddSelectedFlags(f, func(flag string) bool {
 		return !slices.Contains([]string{"hold-at-least", "shared", "slots", "weight"}, flag) // the period determines the mode and duration
 	})
+	f.Lookup("nonblock").Usage = "do not wait for the lock (default, except with --schedule)"
+	f.Lookup("on-unavailable").Usage += ";\nthe default with --schedule is wait"
+	f.Lookup("wait-background").Usage += " (default with --schedule)"
 	f.Lookup("conflict-exit-code").Usage = "exit with `N` if the job is paused or still running elsewhere (default 0)"
 	f.Lookup("history").Usage += " (default with --schedule and --per;\ndisable with --history=false)"
 	f.StringVar(&o.schedule, "schedule", "", "run once for each time of `CRON`, such as \"0 2 * * *\", without overlap")

@@ -21,12 +21,34 @@ func StatusPage(s *inventory.Status) string {
 	for _, l := range shown {
 		b.WriteString(LockPage(l.Name, &l.Queue))
 	}
-	for _, p := range s.Periods {
+	periods, omitted := recentPeriods(s)
+	if omitted > 0 {
+		fmt.Fprintf(&b, "  %-8s %s omitted; --json lists all\n", "once", Count(omitted, "earlier record"))
+	}
+	for _, p := range periods {
 		if !slices.ContainsFunc(shown, func(l inventory.Lock) bool { return l.Name == p.Name }) {
 			fmt.Fprintf(&b, "  %-8s %s is %s\n", "once", lease.Printable(p.Name), BusyText(&p.Queue))
 		}
 	}
 	return b.String()
+}
+
+// recentPeriods returns the periods of s without the earlier records of scheduled times. A job that
+// runs every minute has more than 60.
+func recentPeriods(s *inventory.Status) (periods []inventory.Lock, omitted int) {
+	const maxRecords = 5
+	records := 0
+	for _, p := range slices.Backward(s.Periods) {
+		isScheduledRecord := p.IsScheduled(s.Name) && p.IsOnceRecord()
+		if isScheduledRecord {
+			records++
+		}
+		if !isScheduledRecord || records <= maxRecords {
+			periods = append(periods, p)
+		}
+	}
+	slices.Reverse(periods)
+	return periods, len(s.Periods) - len(periods)
 }
 
 // LockPage formats one lock.
