@@ -10,6 +10,7 @@ import sys
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from decimal import Decimal
 
 import pytest
 import redis
@@ -106,11 +107,10 @@ def test_lock_is_not_reentrant(connect, name, renew):
         assert lock.owned()
 
 
-def test_unlimited_wait_for_own_lock_ends_at_its_timeout(connect, name):
-    client = connect()
-    outer = client.lock(name, timeout=LONG)
+def test_unlimited_wait_for_own_lock_ends_at_its_timeout(redis_url, name):
+    client = adopt(redis.Redis.from_url(redis_url), renew=True)
+    outer = client.lock(name, timeout=1)
     outer.acquire()
-    outer.local.hold.expiry = _clock.now()  # as if it had been renewed beyond its timeout
     with client.lock(name, timeout=LONG), pytest.raises(LockNotOwnedError):
         outer.release()
 
@@ -202,26 +202,31 @@ def test_dropped_lock_is_left_to_expire(connect, old, name, renew, no_gc):
     assert LONG - 600 < old.ttl(name) <= LONG
 
 
-def test_dropped_lock_is_released_after_its_timeout(connect, old, name, no_gc):
-    lock = connect().lock(name, timeout=LONG)
+def test_dropped_lock_stays_with_the_worker_that_has_its_token(connect, old, name, monkeypatch):
+    lock, successor = connect().lock(name, timeout=LONG), old.lock(name, timeout=3 * LONG)
     lock.acquire()
-    lock.local.hold.expiry = _clock.now()
-    del lock
-    until(lambda: not old.exists(name))
+    successor.local.token = lock.local.token
+    successor.reacquire()
+    agent, after_timeout = agent_of(lock), _clock.now() + 2 * LONG
+    with monkeypatch.context() as patch:
+        patch.setattr(_clock, "now", lambda: after_timeout)
+        del lock
+    close(agent)
+    assert successor.owned()
 
 
-def test_finalizer_does_not_wait_for_a_stopped_agent(connect, old, name):
+def test_finalizer_does_not_wait_for_a_stopped_agent(connect, old, name, monkeypatch):
+    # Unlike abandon, cancel lets the test see each request arrive.
+    monkeypatch.setattr(_redis_hold.Hold, "abandon", _redis_hold.Hold.cancel)
     client = connect()
     locks = [client.lock(f"{name}:{index}", timeout=LONG) for index in range(600)]
     descriptors = len(os.listdir("/dev/fd"))
     assert all(lock.acquire() for lock in locks)
     assert len(os.listdir("/dev/fd")) < descriptors + 20
-    for lock in locks:
-        lock.local.hold.expiry = 0  # so that the test can see each request arrive
-    pid = agent_of(lock).process.pid
+    pid = agent_of(locks[0]).process.pid
     os.kill(pid, signal.SIGSTOP)
     try:
-        del locks, lock  # more requests than the socket can buffer
+        del locks  # more requests than the socket can buffer
     finally:
         os.kill(pid, signal.SIGCONT)
     until(lambda: not old.keys(f"{name}:*"))
@@ -283,7 +288,8 @@ def test_forked_child_neither_drops_nor_loses_the_lock(start, old, name, redis_u
         program
         + """
 acquire()
-lock.local.hold.expiry = 0  # abandoning it would release it
+Hold = type(lock.local.hold)
+Hold.abandon = Hold.cancel  # so that the parent would notice
 if os.fork() == 0:
     assert lock.owned()
     del lock
@@ -354,6 +360,22 @@ def test_interrupted_wait_keeps_other_locks(connect, old, name, redis_url):
             assert other.owned()
     finally:
         signal.signal(signal.SIGUSR1, previous)
+
+
+def test_interruption_after_the_grant_frees_the_lock(connect, old, name, monkeypatch):
+    def time_limit(*_):
+        raise TimeoutError
+
+    client = connect()
+    monkeypatch.setattr(_redis_hold, "Hold", time_limit)
+    with pytest.raises(TimeoutError):
+        client.lock(name, timeout=LONG).acquire()
+    until(lambda: not old.exists(name))
+
+
+def test_decimal_timeout(connect, name):
+    with connect().lock(name, timeout=Decimal(LONG)) as lock:
+        assert lock.fence
 
 
 @both_modes

@@ -290,6 +290,18 @@ def test_slow_responses_to_a_short_lock_do_not_affect_others(old, name, caplog, 
 
     with monkeypatch.context() as patch:
         patch.setattr(_redis_lock, "_wait", too_slow)
-        assert adopt(old, renew=True).lock(f"{name}:short", timeout=0.02).acquire()
+        for _ in range(2):
+            assert adopt(old, renew=True).lock(f"{name}:short", timeout=0.02).acquire()
     assert len(fallbacks(caplog)) == 1
     assert_served(old, name)
+
+
+def test_first_lock_that_expires_at_once_does_not_affect_others(redis_url, old, name):
+    class Slow(redis.Redis):
+        def get(self, key):
+            until(lambda: not old.exists(f"{name}:short"))
+            return super().get(key)
+
+    client = adopt(Slow.from_url(redis_url), renew=False)
+    assert client.lock(f"{name}:short", timeout=0.1).acquire()
+    assert_served(client, name)

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import atexit
 import json
-import math
 import sys
 import weakref
 from collections import deque
@@ -130,14 +129,15 @@ class Keyspace:
         sent = _clock.now()
         try:
             response = await connection.call(request)
+            is_held = "error" in response and response["error"]["code"] == "held"
+            # Until the Hold exists, only a withdrawal can stop the agent from renewing the lock.
+            hold = None if is_held else Hold(agent, connection, one_way, name, response, sent)
         except BaseException:
             if isinstance(connection, SharedConnection):
                 connection.withdraw(request)
             raise
         connection.recycle()
-        if "error" in response and response["error"]["code"] == "held":
-            return None
-        return Hold(agent, connection, one_way, name, _unwrap(response), sent)
+        return hold
 
     async def release(self, transport: Transport, key: str, token: str) -> None:
         """Release a lock that another object or process acquired."""
@@ -169,7 +169,6 @@ class Hold:
     """A granted lock. Only the redis-py lock object that acquired it keeps it alive."""
 
     callers: tuple[object, ...] = ()  # its thread and task, unless another thread can release it
-    expiry = math.inf  # when redis-py's lock would expire, if only renewals keep this one longer
     _ended = True  # until __init__ completes
     _is_finalizing = staticmethod(sys.is_finalizing)  # globals may be gone during shutdown
 
@@ -179,9 +178,10 @@ class Hold:
         connection: Connection,
         one_way: _OneWayConnection,
         name: str,
-        grant: Message,
+        response: Message,
         sent: float,
     ) -> None:
+        grant = _unwrap(response)
         self.token: bytes = grant["token"].encode()
         self.deadline: float = sent + grant["valid_ms"] / 1000
         self._agent, self._name, self._grant = agent, name, grant
@@ -216,14 +216,15 @@ class Hold:
         self._end("cancel")
 
     def abandon(self) -> None:
-        """Stop renewing the lock and leave it to expire, without waiting."""
-        if _clock.now() < self.expiry:
-            self._end("release", detach=True)
-        else:
-            self._end("release")
+        """Stop renewing the lock and leave it to expire, without waiting.
+
+        It is not released even if its timeout has passed, because another process may have the
+        token and be extending it.
+        """
+        self._end("release", detach=True)
 
     def abandon_at_exit(self) -> None:
-        """Call abandon if the process exits normally before expiry."""
+        """Call abandon if the process exits normally."""
         _unscoped[self._grant["id"]] = self
 
     def _end(self, op: str, **fields: object) -> None:
@@ -276,9 +277,9 @@ def _open_one_way(agent: Agent) -> _OneWayConnection:
 
 @atexit.register
 def _abandon_at_exit() -> None:
-    """Let the locks outlast this process, as redis-py's do. The agent releases the overdue ones."""
+    """Let the locks outlast this process, as redis-py's do."""
     for reference in _unscoped.valuerefs():
-        if (hold := reference()) and _clock.now() < hold.expiry:
+        if hold := reference():
             hold.abandon()
     with suppress(KeyError):  # no connections remain
         while True:

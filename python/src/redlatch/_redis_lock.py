@@ -30,6 +30,8 @@ _MAX_PREFIXES = 8  # each one that is tried starts an agent
 _RETRY_DELAY = 0.1
 _SUSPENSION = 60.0  # seconds for which an agent that has failed is not asked again
 
+_TOO_SLOW = "a timeout that passes before the server responds"  # it does not affect other locks
+
 _PERSIST = "if redis.call('GET', KEYS[1]) == ARGV[1] then redis.call('PERSIST', KEYS[1]) end"
 _TOKEN = re.compile(r"[\w-]{22}\.\d+\.\d+\..*")  # one that redlatch created
 
@@ -189,11 +191,11 @@ class Base:
             except Unavailable as error:
                 await self._read_key()  # raises redis-py's error in an outage
                 if failed:
+                    lease_ran_out = not error._outage and fields["ttl_ms"] < _SHORT_LEASE_MS
+                    if lease_ran_out:
+                        raise Unsupported(_TOO_SLOW) from None
                     cause = str(error).partition("\n")[0]
-                    # A slow response can use up a short lease. Other locks are not affected.
-                    only_this_lock = not error._outage and fields["ttl_ms"] < _SHORT_LEASE_MS
-                    subject = None if only_this_lock else binding.server
-                    raise _Failure(f"its agent ({cause})", subject) from None
+                    raise _Failure(f"its agent ({cause})", binding.server) from None
                 failed = True
                 keyspace.restart()
             except LockError:
@@ -208,8 +210,11 @@ class Base:
     async def _verify(self, transport: Transport, binding: _Binding, hold: Hold) -> None:
         """Confirm that the agent locks the client's key, which a subclass could rewrite."""
         if await self._read_key() not in (hold.token, hold.token.decode()):
+            may_have_expired = _clock.now() >= hold.deadline
             with suppress(LockError):
                 await hold.release(transport)
+            if may_have_expired:
+                raise Unsupported(_TOO_SLOW)
             raise _Failure("a client that does not read the key that it locked", binding)
         binding.verified = True
 
@@ -220,7 +225,6 @@ class Base:
             await self._result(script(keys=[self.name], args=[hold.token]))
 
     def _track_renewed(self, keyspace: Keyspace, key: str, hold: Hold, in_block: bool) -> None:
-        hold.expiry = _clock.now() + (self.timeout or math.inf)
         if self.thread_local:
             hold.callers = threading.get_ident(), _nesting.identify()[1]
             keyspace.record_renewed(key, hold)
@@ -245,10 +249,6 @@ class Base:
         except (LockError, Unsupported):
             pass
         return False
-
-    def _forget_expiry(self) -> None:
-        if hold := self._hold(self.local.token):
-            hold.expiry = math.inf  # from now on, only Redis knows it
 
 
 async def _wait(
@@ -311,7 +311,7 @@ class _Suspended(Unsupported):
 class _Failure(Unsupported):
     """A cause that may pass, so the agent is tried again after a while."""
 
-    def __init__(self, reason: str, subject: _Server | _Binding | None) -> None:
+    def __init__(self, reason: str, subject: _Server | _Binding) -> None:
         super().__init__(reason)
         self.subject = subject
 
@@ -321,8 +321,7 @@ def record_fallback(reason: Unsupported, name: object) -> None:
     if isinstance(reason, _Suspended):
         return
     if isinstance(reason, _Failure):
-        if reason.subject:
-            reason.subject.suspended_until = _clock.now() + _SUSPENSION
+        reason.subject.suspended_until = _clock.now() + _SUSPENSION
     elif _warned.setdefault(str(reason), marker := object()) is not marker:
         return
     _log.warning(

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import functools
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import redis
 import redis.asyncio
@@ -118,14 +118,6 @@ class Lock(Base, redis.lock.Lock):
         if not run(self._release(SharedConnection, expected_token)):
             super().do_release(expected_token)
 
-    def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
-        self._forget_expiry()
-        return super().do_extend(additional_time, replace_ttl)
-
-    def do_reacquire(self) -> Literal[True]:
-        self._forget_expiry()
-        return super().do_reacquire()
-
     async def _result(self, call: Any) -> Any:
         return call
 
@@ -178,14 +170,6 @@ class AsyncLock(Base, redis.asyncio.lock.Lock):
     async def do_release(self, expected_token: bytes) -> None:
         if not await self._release(multiplexed(), expected_token):
             await super().do_release(expected_token)
-
-    async def do_extend(self, additional_time: float, replace_ttl: bool) -> Literal[True]:
-        self._forget_expiry()
-        return await super().do_extend(additional_time, replace_ttl)
-
-    async def do_reacquire(self) -> Literal[True]:
-        self._forget_expiry()
-        return await super().do_reacquire()
 
     def _clear_token(self, token: object) -> None:
         if self.local.token == token:
