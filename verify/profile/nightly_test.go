@@ -9,9 +9,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
@@ -32,12 +34,6 @@ func TestNightlyJobOnMySQL(t *testing.T) {
 // first attempt, so exactly one other machine must take over.
 func checkNightlyJob(t *testing.T, url, namespace string) {
 	line, dir := crontabCommand(t), t.TempDir()
-	// By default the command gives up on a store after a few seconds, which a busy machine can exceed.
-	config := filepath.Join(dir, "config.toml")
-	settings := fmt.Sprintf("namespace = %q\n[defaults]\non_unavailable = \"wait\"\n", namespace)
-	if err := os.WriteFile(config, []byte(settings), 0o600); err != nil {
-		t.Fatal(err)
-	}
 	ctx, cancel := context.WithTimeout(t.Context(), 3*servertest.Patience)
 	defer cancel()
 	machines := make([]*exec.Cmd, 5)
@@ -45,7 +41,7 @@ func checkNightlyJob(t *testing.T, url, namespace string) {
 		cmd := exec.CommandContext(ctx, "/bin/sh", "-c", "exec "+line)
 		cmd.Dir, cmd.WaitDelay = dir, servertest.Patience
 		cmd.Env = []string{
-			"PATH=/usr/bin:/bin", "HOME=" + t.TempDir(), "TZ=UTC", "REDLATCH_URL=" + url, "REDLATCH_CONFIG=" + config,
+			"PATH=/usr/bin:/bin", "HOME=" + t.TempDir(), "TZ=UTC", "REDLATCH_URL=" + url, "REDLATCH_NAMESPACE=" + namespace,
 		}
 		machines[i] = cmd
 	}
@@ -62,41 +58,24 @@ func checkNightlyJob(t *testing.T, url, namespace string) {
 	}
 	running.Wait()
 
-	failed := 0
+	reportLine := regexp.MustCompile(`(?m)^report .*$`) // a slow store can add warnings
+	var results []string
 	for i, cmd := range machines {
-		switch code := cmd.ProcessState.ExitCode(); {
-		case code == 3 && strings.Contains(mails[i], "report failed"):
-			failed++
-		case code != 0 || strings.Contains(mails[i], "report written"):
-			t.Errorf("machine %d: exit code %d, output:\n%s", i, code, mails[i])
-		}
+		results = append(results, fmt.Sprintf("%d %s", cmd.ProcessState.ExitCode(), reportLine.FindString(mails[i])))
 	}
-	if failed != 1 {
-		t.Errorf("%d machines reported the failed attempt, want 1", failed)
+	slices.Sort(results)
+	if want := []string{"0 ", "0 ", "0 ", "0 report written", "3 report failed"}; !slices.Equal(results, want) {
+		t.Errorf("results = %q, want %q; output %q", results, want, mails)
 	}
-	checkJobLogs(t, dir)
-}
-
-// checkJobLogs checks that attempts did not overlap and that none followed a success. There is one
-// log per day, so two if the test ran at midnight.
-func checkJobLogs(t *testing.T, dir string) {
-	logs, _ := filepath.Glob(filepath.Join(dir, "*.log")) // the pattern is valid
-	valid := regexp.MustCompile(`^(start\nfailed\n)?(start\ndone\n)?$`)
-	done := false
-	for _, file := range logs {
-		log, err := os.ReadFile(file)
-		if err != nil || !valid.Match(log) {
-			t.Errorf("%s: %q, %v; want a match for %v", filepath.Base(file), log, err, valid)
-		}
-		done = done || strings.Contains(string(log), "done")
-	}
-	if !done {
-		t.Error("no machine completed the job")
+	// The attempts did not overlap, and none followed the success.
+	const want = "start\nfailed\nstart\ndone\n"
+	if log, err := os.ReadFile(filepath.Join(dir, "report.log")); err != nil || string(log) != want {
+		t.Errorf("log = %q, %v; want %q", log, err, want)
 	}
 }
 
 // crontabCommand returns the command of the nightly job in docs/recipes.md, with the paths of the
-// binary and the job replaced.
+// binary and the job replaced. Its hour is replaced too, so that no scheduled time passes during the test.
 func crontabCommand(t *testing.T) string {
 	page, err := os.ReadFile("../../docs/recipes.md")
 	if err != nil {
@@ -114,5 +93,6 @@ func crontabCommand(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return fmt.Sprintf("%q %s /bin/sh %q", binary, match[1], job)
+	distant := fmt.Sprintf("'0 %d * * *'", (time.Now().UTC().Hour()+12)%24)
+	return fmt.Sprintf("%q %s /bin/sh %q", binary, strings.Replace(string(match[1]), "'0 2 * * *'", distant, 1), job)
 }

@@ -1,5 +1,5 @@
-# A nightly job that fails on its first attempt. It logs to one file per day.
-log=${REDLATCH_LOCK##*@}.log
+# A nightly job that fails on its first attempt.
+log=report.log
 echo start >>"$log"
 sleep 0.2 # long enough for a second holder to show in the log
 if mkdir attempted 2>/dev/null; then
