@@ -33,7 +33,9 @@ def test_namespace_prefixes_names() -> None:
 def test_configured_ttl_and_default_margin_apply() -> None:
     Path(os.environ["REDLATCH_CONFIG"]).write_text('[locks."x"]\nttl = "100s"\n')
     with redlatch.lock("x") as held:
-        assert held._hold.deadline - redlatch._clock.now() <= 98.01  # 1 s each of drift and margin
+        assert (
+            held._hold.deadline - redlatch._platform.now() <= 98.01
+        )  # 1 s each of drift and margin
         assert json.loads(command("ls", "--json"))["locks"][0]["holders"][0]["ttl_ms"] == 100_000
 
 

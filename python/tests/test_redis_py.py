@@ -19,7 +19,7 @@ from redis.exceptions import LockError, LockNotOwnedError
 
 import pages
 from adopted import fresh_state, no_gc, old, who  # noqa: F401
-from redlatch import _blocking, _clock, _protocol, _redis_hold
+from redlatch import _blocking, _platform, _protocol, _redis_hold
 from redlatch.redis_py import AsyncLock, Lock, adopt
 from support import LONG, until
 
@@ -175,7 +175,7 @@ def test_extension_outlasts_the_original_timeout(redis_url, old, name, end):
     lock = client.lock(name, timeout=0.1)
     until(lambda: lock.acquire() and lock.fence and old.expire(name, LONG))
     deadline = lock.local.hold.deadline
-    until(lambda: _clock.now() > deadline + 0.1)
+    until(lambda: _platform.now() > deadline + 0.1)
     assert lock.owned()
     if end == "release":
         lock.release()
@@ -207,9 +207,9 @@ def test_dropped_lock_stays_with_the_worker_that_has_its_token(connect, old, nam
     lock.acquire()
     successor.local.token = lock.local.token
     successor.reacquire()
-    agent, after_timeout = agent_of(lock), _clock.now() + 2 * LONG
+    agent, after_timeout = agent_of(lock), _platform.now() + 2 * LONG
     with monkeypatch.context() as patch:
-        patch.setattr(_clock, "now", lambda: after_timeout)
+        patch.setattr(_platform, "now", lambda: after_timeout)
         del lock
     close(agent)
     assert successor.owned()

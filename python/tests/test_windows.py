@@ -313,7 +313,7 @@ def test_interrupt_is_rejected_with_the_alternative():
 
 def test_clock_is_the_performance_counter():
     assert time.get_clock_info("perf_counter").implementation == "QueryPerformanceCounter()"
-    assert time.perf_counter() <= redlatch._clock.now() <= time.perf_counter()
+    assert time.perf_counter() <= redlatch._platform.now() <= time.perf_counter()
 
 
 @pytest.mark.parametrize("default_store", ["redis"], indirect=True)

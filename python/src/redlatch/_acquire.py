@@ -1,6 +1,6 @@
 """Acquires a lock from the agent."""
 
-from . import _clock, _nesting, _protocol
+from . import _nesting, _platform, _protocol
 from ._agent import Agent, Supervisor
 from ._blocking import BlockingConnection
 from ._claim import Claim
@@ -58,7 +58,7 @@ async def _acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -
 
     retries = _STALE_RETRIES
     while True:
-        started = _clock.now()
+        started = _platform.now()
         try:
             hold = await _request(agent, transport, claim, on_probe)
         except LockHeld as error:
@@ -69,7 +69,7 @@ async def _acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -
             if not retries:
                 raise
             retries -= 1
-            claim = _shorten_wait(claim, _clock.now() - started)
+            claim = _shorten_wait(claim, _platform.now() - started)
             agent = await supervisor.agent(transport)
         else:
             hold.loop, hold.caller = loop, caller
@@ -86,7 +86,7 @@ def _is_scheduled_step(holds: list[Hold], claim: Claim) -> bool:
 
 async def _request(agent: Agent, transport: Transport, claim: Claim, on_probe: OnProbe) -> Hold:
     connection = transport.open(agent)
-    sent = _clock.now()
+    sent = _platform.now()
     request = _protocol.request(claim.op, name=claim.name, **claim.fields)
     if claim.fields.get("pausable"):
         request.update(_nesting.parent(agent))
@@ -98,7 +98,7 @@ async def _request(agent: Agent, transport: Transport, claim: Claim, on_probe: O
         connection.recycle()
     hold = Hold(agent, connection, claim, _protocol.unwrap(response, claim.name), sent)
     try:
-        if _clock.now() >= hold.deadline:
+        if _platform.now() >= hold.deadline:
             await hold.check(transport)
     except BaseException:
         hold.abort()

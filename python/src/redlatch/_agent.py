@@ -9,7 +9,7 @@ import weakref
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from . import _clock, _log, _password, _platform, _protocol, _threads, _validate
+from . import _log, _password, _platform, _protocol, _threads, _validate
 from ._blocking import BlockingConnection, run
 from ._connection import Connection, Pool, Transport
 from ._errors import LocalStoreWarning, Unavailable
@@ -170,7 +170,7 @@ def _supply_passwords(process: Process, function: Callable[[], str]) -> None:
             response = run(connection.call(_protocol.request("password", password=password)))
         except (Unavailable, OSError):  # a frozen agent may recover, and renew its holds
             connection = None
-            _clock.sleep(_RETRY_INTERVAL)
+            _platform.sleep(_RETRY_INTERVAL)
             continue
         if "error" in response:  # another thread supplies them
             return
@@ -192,9 +192,9 @@ def _delays() -> Iterator[float]:
     """
     total = 0.0
     while total < _TIMEOUT:
-        delay, start = max(total / 10, 0.001), _clock.now()
+        delay, start = max(total / 10, 0.001), _platform.now()
         yield delay
-        total += min(delay, _clock.now() - start)
+        total += min(delay, _platform.now() - start)
 
 
 def _warn_unconfigured() -> None:

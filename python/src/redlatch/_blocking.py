@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from . import _clock, _platform, _process, _protocol
+from . import _platform, _process, _protocol
 from ._claim import Stop
 from ._connection import Connection, OnProbe, Pool
 from ._protocol import Message
@@ -52,7 +52,7 @@ class BlockingConnection(Connection):
 
     @staticmethod
     async def sleep(seconds: float) -> None:
-        _clock.sleep(seconds)
+        _platform.sleep(seconds)
 
     async def call(
         self,

@@ -4,7 +4,7 @@ import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TypeVar
 
-from . import _clock, _log, _options, _platform
+from . import _log, _options, _platform
 from ._agent import Agent, Supervisor
 from ._blocking import STOP_INTERVAL, BlockingConnection, Stopped, run
 from ._claim import Stop
@@ -111,7 +111,7 @@ class _Campaign:
 
     def elected(self, held: Held) -> Held:
         """Start a term."""
-        self._held, self._elected = held, _clock.now()
+        self._held, self._elected = held, _platform.now()
         return held
 
     async def retry(self, error: Exception) -> bool:
@@ -123,7 +123,7 @@ class _Campaign:
             retryable = isinstance(error, (LockLost, Unavailable))
         else:
             retryable = self._held._hold.loss is not None or self._is_outage(error)
-            if _clock.now() - self._elected > _STABLE_TERM:
+            if _platform.now() - self._elected > _STABLE_TERM:
                 self._failures = 0
         if not retryable or self._closed():
             return False

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Literal, NamedTuple
 
-from . import _clock, _log
+from . import _log, _platform
 
 
 class Event(NamedTuple):
@@ -27,7 +27,7 @@ class Timer:
     def __init__(self, callback: OnEvent, name: str) -> None:
         self._callbacks = [callback]  # pop is atomic, and a loss can race with the release
         self._name = name
-        self._started = _clock.now()
+        self._started = _platform.now()
 
     def stop(
         self,
@@ -40,6 +40,6 @@ class Timer:
         except IndexError:
             return
         try:
-            callback(Event(kind, self._name, _clock.now() - self._started, error))
+            callback(Event(kind, self._name, _platform.now() - self._started, error))
         except Exception:
             _log.warning("on_event failed for lock %r", self._name, exc_info=True)

@@ -6,7 +6,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any, NamedTuple, TypeVar
 
-from . import _clock, _log, _protocol, _transactions, _validate
+from . import _log, _platform, _protocol, _transactions, _validate
 from ._acquire import acquire
 from ._agent import Supervisor
 from ._blocking import BlockingConnection
@@ -159,7 +159,7 @@ class _Request:
         self._claim = claim
         self._load = load
         self._policy = policy
-        self._started = _clock.now()
+        self._started = _platform.now()
         self._needs_store = not policy.load_if_unavailable
         self._led = False  # whether it has called _load_entry or _load_text
         self._value: Any = None  # the result of that
@@ -259,7 +259,7 @@ class _Request:
         wait: int = self._claim.fields["wait_ms"]
         if wait == _protocol.FOREVER:
             return wait
-        return max(wait - int((_clock.now() - self._started) * 1000), 0)
+        return max(wait - int((_platform.now() - self._started) * 1000), 0)
 
     async def _lead_or_wait(self, wait_ms: int) -> str:
         """Load the entry under its lock, or wait for another load. Return the load's version."""
@@ -332,16 +332,16 @@ class _Request:
             yield
             return
         if until := supervisor.unavailable_until:
-            if _clock.now() < until:
+            if _platform.now() < until:
                 raise _Outage
-            supervisor.unavailable_until = _clock.now() + _OUTAGE_PAUSE
+            supervisor.unavailable_until = _platform.now() + _OUTAGE_PAUSE
         try:
             yield
         except Unavailable as error:
             if not error._outage:
                 supervisor.unavailable_until = 0.0
                 raise
-            supervisor.unavailable_until = _clock.now() + _OUTAGE_PAUSE
+            supervisor.unavailable_until = _platform.now() + _OUTAGE_PAUSE
             _log.warning("loads avoid the lock store for %g s: %s", _OUTAGE_PAUSE, error)
             raise _Outage from error
         except LockError:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from . import _clock, _fence, _platform, _protocol, _validate, _watch
+from . import _fence, _platform, _protocol, _validate, _watch
 from ._blocking import BlockingConnection, run
 from ._claim import Duration, LossAction
 from ._connection import Transport
@@ -51,7 +51,7 @@ class Held:
         hold = self._hold
         if hold.ended or hold.loss is not None or hold.agent.process.inherited:
             return 0.0
-        return max(hold.deadline - _clock.now(), 0.0)
+        return max(hold.deadline - _platform.now(), 0.0)
 
     def __repr__(self) -> str:
         return f"<redlatch.{type(self).__name__} {self.name!r} fence={self.fence}>"

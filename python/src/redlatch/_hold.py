@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 
-from . import _clock, _log, _protocol, _threads
+from . import _log, _platform, _protocol, _threads
 from ._agent import Agent
 from ._blocking import BlockingConnection
 from ._claim import Claim
@@ -88,7 +88,7 @@ class Hold:
     async def check(self, transport: Transport) -> None:
         """Raise LockLost unless the lock is held now."""
         await self.refresh(transport, "check")
-        while _clock.now() >= self.deadline:  # the response went stale before it was read
+        while _platform.now() >= self.deadline:  # the response went stale before it was read
             await self.refresh(transport, "check")
 
     async def refresh(
@@ -97,7 +97,7 @@ class Hold:
         """Move the deadline with a check or renew request, or raise LockLost."""
         self._require_held()
         request = _protocol.request(op, hold=self.id, **fields)
-        sent = _clock.now()
+        sent = _platform.now()
         try:
             # This does not use the hold's own blocking connection, which an interrupt would close.
             response = await self.agent.call(transport, request, timeout)
@@ -140,7 +140,7 @@ class Hold:
                 self.abort()
                 raise self.lost(self.loss)
 
-        trusted = _clock.now() < self.deadline and not self.agent.process.stopping
+        trusted = _platform.now() < self.deadline and not self.agent.process.stopping
         try:
             response = await self._send_release(transport, outcome)
             trusted = True  # the agent reports any loss itself

@@ -14,7 +14,7 @@ from contextlib import suppress
 from contextvars import Context, ContextVar
 from typing import Any
 
-from . import _clock, _log, _process, _protocol
+from . import _log, _platform, _process, _protocol
 from ._agent import Agent
 from ._claim import Claim
 from ._connection import Transport
@@ -146,7 +146,7 @@ def watch_starters(holds: list[Hold], caller: object, claim: Claim) -> Callable[
 
 def _inspect(holds: list[Hold]) -> None:
     """Update Hold.awaited soon. Thousands of waiting tasks share one inspection."""
-    now = _clock.now()
+    now = _platform.now()
     for hold in holds:
         task = hold.caller() if isinstance(hold.caller, weakref.ref) else None
         if task and now >= hold.next_inspection:

@@ -12,8 +12,12 @@ Socket = system.Socket
 SEND_FLAGS = system.SEND_FLAGS
 socket_pair = system.socket_pair
 
+# A test that patches module time affects neither the clock nor the sleep.
 now = system.now
+"""Return monotonic seconds that, unlike time.monotonic, advance during a suspend."""
+
 sleep = system.sleep
+"""Pause the calling thread or greenlet."""
 
 BLOCKABLE_SIGNALS = system.BLOCKABLE_SIGNALS
 block_signals = system.block_signals

@@ -16,7 +16,7 @@ from contextlib import suppress
 from typing import Any, cast
 from urllib.parse import quote
 
-from . import _clock, _platform, _process, _protocol, _threads
+from . import _platform, _process, _protocol, _threads
 from ._agent import Agent, Supervisor
 from ._blocking import BlockingConnection, run
 from ._connection import Connection, Pool, Transport
@@ -126,7 +126,7 @@ class Keyspace:
         name = key[len(self.prefix) :]
         request = _protocol.request("acquire_token", name=name, margin_ms=0, **fields)
         connection = _open(transport, agent)
-        sent = _clock.now()
+        sent = _platform.now()
         try:
             response = await connection.call(request)
             is_held = "error" in response and response["error"]["code"] == "held"
@@ -146,8 +146,8 @@ class Keyspace:
 
     def restart(self) -> None:
         """Use a new agent for later locks. After an outage, the old one delays new connections."""
-        if _clock.now() >= self._next_restart:
-            self._next_restart = _clock.now() + _RESTART_INTERVAL
+        if _platform.now() >= self._next_restart:
+            self._next_restart = _platform.now() + _RESTART_INTERVAL
             self._supervisor = Supervisor(self._supervisor.settings)
 
     async def _agent(self, transport: Transport) -> Agent:

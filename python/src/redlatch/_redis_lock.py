@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from redis.exceptions import ResponseError
 
-from . import _clock, _log, _nesting, _protocol, _validate
+from . import _log, _nesting, _platform, _protocol, _validate
 from ._connection import Transport
 from ._errors import LockError, LockLost, Unavailable
 from ._protocol import Message
@@ -146,7 +146,7 @@ class Base:
         if not (self.blocking if blocking is None else blocking):
             return 0.0
         wait = self.blocking_timeout if blocking_timeout is None else blocking_timeout
-        return math.inf if wait is None else _clock.now() + wait
+        return math.inf if wait is None else _platform.now() + wait
 
     async def _acquire(self, transport: Transport, deadline: float, token: object) -> bool:
         """Report whether the lock was acquired, or raise Unsupported to leave that to redis-py."""
@@ -180,7 +180,7 @@ class Base:
         """Call _wait, and tell a failure of the agent from an outage by asking the client."""
         failed = False
         while True:
-            if _clock.now() < max(binding.suspended_until, binding.server.suspended_until):
+            if _platform.now() < max(binding.suspended_until, binding.server.suspended_until):
                 raise _Suspended
             keyspace = binding.server.keyspace(key)
             try:
@@ -210,7 +210,7 @@ class Base:
     async def _verify(self, transport: Transport, binding: _Binding, hold: Hold) -> None:
         """Confirm that the agent locks the client's key, which a subclass could rewrite."""
         if await self._read_key() not in (hold.token, hold.token.decode()):
-            may_have_expired = _clock.now() >= hold.deadline
+            may_have_expired = _platform.now() >= hold.deadline
             with suppress(LockError):
                 await hold.release(transport)
             if may_have_expired:
@@ -261,7 +261,7 @@ async def _wait(
     """
     while True:
         hold = await keyspace.acquire(transport, key, fields)
-        if hold or _clock.now() >= deadline:
+        if hold or _platform.now() >= deadline:
             return hold
         if deadline == math.inf:
             _abandon_own_hold(keyspace, transport, key)
@@ -283,7 +283,7 @@ async def _queue(
     if hold is None:
         return None
     # The lease began at the grant, which this thread or event loop may have read late.
-    may_end_early = ttl_ms > _WAITER_MS or "no_renew" in fields or _clock.now() >= hold.deadline
+    may_end_early = ttl_ms > _WAITER_MS or "no_renew" in fields or _platform.now() >= hold.deadline
     if may_end_early:
         try:
             await hold.renew(transport, ttl_ms)
@@ -321,7 +321,7 @@ def record_fallback(reason: Unsupported, name: object) -> None:
     if isinstance(reason, _Suspended):
         return
     if isinstance(reason, _Failure):
-        reason.subject.suspended_until = _clock.now() + _SUSPENSION
+        reason.subject.suspended_until = _platform.now() + _SUSPENSION
     elif _warned.setdefault(str(reason), marker := object()) is not marker:
         return
     _log.warning(
@@ -334,4 +334,4 @@ def record_fallback(reason: Unsupported, name: object) -> None:
 
 def remaining(deadline: float) -> float:
     """Return the seconds until a deadline, or 0 after it."""
-    return max(deadline - _clock.now(), 0)
+    return max(deadline - _platform.now(), 0)

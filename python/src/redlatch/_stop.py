@@ -13,7 +13,7 @@ from abc import ABC, abstractmethod
 from types import FrameType
 from typing import Any, NoReturn, TypeVar
 
-from . import _clock, _platform, _threads
+from . import _platform, _threads
 
 T = TypeVar("T")
 
@@ -59,11 +59,11 @@ class Stopper(ABC):
     def due(self) -> bool:
         """Report whether work that is still running must be stopped now."""
         handling = self._latest is not None and self._latest() is not None
-        return not handling or _clock.now() - self._raised_at >= CLEANUP_TIME
+        return not handling or _platform.now() - self._raised_at >= CLEANUP_TIME
 
     def track(self, part: T) -> T:
         """Record and return the exception that is about to be raised, or its argument."""
-        self._latest, self._raised_at = weakref.ref(part), _clock.now()
+        self._latest, self._raised_at = weakref.ref(part), _platform.now()
         return part
 
 
@@ -100,7 +100,7 @@ class Interrupter(Stopper):
         while not self.finished:
             if self.due():
                 self._send_signal()
-            _clock.sleep(_INTERVAL)
+            _platform.sleep(_INTERVAL)
         self._handler.lost.remove(self)
 
     def caused(self, error: BaseException | None) -> bool:

@@ -12,7 +12,7 @@ import atexit
 import os
 from collections.abc import Callable
 
-from . import _clock, _platform
+from . import _platform
 
 _starting: set[object] = set()
 _exiting = False
@@ -66,9 +66,9 @@ def _finish_starting() -> None:
     """Python 3.10 can crash if a thread first runs after the interpreter is finalized."""
     global _exiting
     _exiting = True
-    deadline = _clock.now() + 10
-    while _starting and _clock.now() < deadline:
-        _clock.sleep(0.001)
+    deadline = _platform.now() + 10
+    while _starting and _platform.now() < deadline:
+        _platform.sleep(0.001)
 
 
 if hasattr(os, "register_at_fork"):

@@ -11,7 +11,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from . import _clock
+from . import _platform
 
 T = TypeVar("T")
 
@@ -64,7 +64,7 @@ async def _block(turn: _Turn, is_due: Callable[[], bool]) -> None:
         asleep.acquire()
         return
     while asleep.locked():
-        _clock.sleep(_POLL_INTERVAL)
+        _platform.sleep(_POLL_INTERVAL)
 
 
 def _lock_blocks_all_greenlets() -> bool:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
-from . import _clock, _log, _stop, _threads
+from . import _log, _platform, _stop, _threads
 from ._blocking import BlockingConnection, run
 from ._connection import Transport
 from ._errors import LockLost
@@ -44,14 +44,14 @@ def in_thread(hold: Hold) -> None:
     global _next_start
     hold.stop_watching = partial(_unwatched.pop, hold, None)
     _unwatched[hold] = None
-    now = _clock.now()
+    now = _platform.now()
     if now >= _next_start and _threads.start(partial(_start_watchers, now + DELAY)):
         _next_start = now + DELAY
 
 
 def _start_watchers(due: float) -> None:
-    while (remaining := due - _clock.now()) > 0:
-        _clock.sleep(remaining)
+    while (remaining := due - _platform.now()) > 0:
+        _platform.sleep(remaining)
     with suppress(KeyError):  # no holds remain
         while True:
             hold, _ = _unwatched.popitem()
@@ -131,7 +131,7 @@ async def _watch(hold: Hold, transport: Transport) -> None:
 
 
 async def _poll(hold: Hold, transport: Transport) -> None:
-    remaining = hold.deadline - _clock.now()
+    remaining = hold.deadline - _platform.now()
     timeout = min(remaining, _MAX_TIMEOUT) if remaining > _NEAR else GRACE
     wait = max(min(remaining, timeout) / 2, 0.001)
     try:
