@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import threading
-import warnings
 import weakref
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -200,10 +199,9 @@ def _delays() -> Iterator[float]:
 def _warn_unconfigured() -> None:
     global _warned_unconfigured
     if not _warned_unconfigured:
-        warnings.warn(
+        _log.warn_caller(
             "no store is configured, so locks exclude only processes on this host: "
             "set REDLATCH_URL, for example to redis://localhost",
             LocalStoreWarning,
-            stacklevel=1,
         )
         _warned_unconfigured = True  # not reached if warnings are errors, so every call fails

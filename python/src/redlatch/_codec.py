@@ -2,11 +2,9 @@
 
 import binascii
 import json
-import sys
-import warnings
 from typing import Any, NamedTuple, Protocol
 
-from . import _validate
+from . import _log, _validate
 
 # The encodings of a serializer's output. Other readers do not know them, and so find a miss.
 _SERIALIZED_TEXT = b"serialized-text"
@@ -71,13 +69,9 @@ class Codec(NamedTuple):
         """Warn at the caller's line if a value has lost its type or contents."""
         if self.origin in _warned or _identical(value, decoded):
             return
-        frame, level = sys._getframe(), 1
-        while frame.f_back and frame.f_globals.get("__package__") == __package__:
-            frame, level = frame.f_back, level + 1
-        warnings.warn(
+        _log.warn_caller(
             f"caching changes this {type(value).__name__}, because only JSON's types are kept: "
-            "pass serializer=, or return only plain JSON values",
-            stacklevel=level,
+            "pass serializer=, or return only plain JSON values"
         )
         _warned.add(self.origin)  # not reached if warnings are errors, so every load fails
 

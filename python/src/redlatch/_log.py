@@ -1,4 +1,7 @@
-"""Writes to the "redlatch" logger."""
+"""Writes to the "redlatch" logger, and issues warnings."""
+
+import sys
+import warnings
 
 
 def warning(message: str, *args: object, exc_info: bool = False) -> None:
@@ -13,3 +16,11 @@ def exception(message: str, *args: object) -> None:
     import logging
 
     logging.getLogger("redlatch").error(message, *args, exc_info=True, stacklevel=2)
+
+
+def warn_caller(message: str, category: type[Warning] = UserWarning) -> None:
+    """Issue a warning that points to the nearest caller outside this package."""
+    frame, level = sys._getframe(), 1
+    while frame.f_back and frame.f_globals.get("__package__") == __package__:
+        frame, level = frame.f_back, level + 1
+    warnings.warn(message, category, stacklevel=level)

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import os
 import sys
-import warnings
 from typing import Any
 
-from . import _password, _protocol, _validate
+from . import _log, _password, _protocol, _validate
 from ._events import OnEvent
 from ._password import Password
 
@@ -97,7 +96,7 @@ class Settings:
             dropped = value and not getattr(self, key)
             if dropped and getattr(arguments, key) is OMITTED:
                 remedy = f"pass it again, or pass {key}=None"
-                warnings.warn(f"configure drops {key}={value!r}: {remedy}", stacklevel=4)
+                _log.warn_caller(f"configure drops {key}={value!r}: {remedy}")
 
     def validate(self) -> None:
         """Raise TypeError or ValueError for an invalid setting. The agent parses the URL."""
