@@ -52,7 +52,7 @@ type Order struct {
 	Lost  *Loss   // not nil if the hold is lost
 }
 
-// Keep returns a Keeper for a lease acquired by a call sent at asked. A lease shorter than the TTL
+// Keep returns a Keeper for a lease acquired by a call sent at sentAt. A lease shorter than the TTL
 // is renewed correspondingly sooner.
 func Keep(t Terms, sentAt Instant, lease time.Duration) *Keeper {
 	k := &Keeper{terms: t, start: sentAt, acked: sentAt, until: sentAt, plan: sentAt}
@@ -71,7 +71,7 @@ func (k *Keeper) Spread(share float64) {
 	k.plan = k.next
 }
 
-// Sufficient reports whether a lease that started at asked can be used at now without confirmation.
+// Sufficient reports whether a lease that started at sentAt can be used at now without confirmation.
 // More than StopMargin must remain. If the lease is shorter than the TTL, half of it must remain
 // and renewal must be enabled.
 func (t Terms) Sufficient(sentAt Instant, lease time.Duration, now Instant) bool {
@@ -239,7 +239,7 @@ func (k *Keeper) renewal() Instant {
 // coversMaxHold reports whether the lease needs no further renewal.
 func (k *Keeper) coversMaxHold() bool { return k.stop().Add(-overtime/2) >= k.maxHold() }
 
-// trust records a lease that starts at asked, and schedules the next renewal after a third of its
+// trust records a lease that starts at sentAt, and schedules the next renewal after a third of its
 // usable time, which leaves room for two retries. The schedule keeps its original phase, so holds
 // that were renewed together, after a stall or to share a call, spread out again.
 func (k *Keeper) trust(sentAt Instant, lease time.Duration) {

@@ -67,8 +67,8 @@ class Client:
     ) -> None:
         settings = Settings(url, namespace, gaps, owner, profile, on_event, password)
         del url, password  # a traceback may show local variables
+        self._supervisor = Supervisor(settings)  # a traceback may also call __repr__
         settings.validate()
-        self._supervisor = Supervisor(settings)
         _inherit.register(self._supervisor)
 
     def configure(
