@@ -356,8 +356,11 @@ func (u *URL) socket(authority, path, query string) error {
 
 // addresses parses the hosts of a Redis URL.
 func (u *URL) addresses(s string) error {
+	hasSeveral := strings.Contains(s, ",")
 	switch {
-	case u.Kind == Redis && strings.Contains(s, ","):
+	case u.Kind == Redis && hasSeveral && u.TLS:
+		return errors.New("several hosts require rediss+sentinel://, rediss+cluster://, or redlocks:// for independent servers")
+	case u.Kind == Redis && hasSeveral:
 		return errors.New("several hosts require redis+sentinel://, redis+cluster://, or redlock:// for independent servers")
 	case u.Kind == Redis:
 		return u.address(s, defaultPort)

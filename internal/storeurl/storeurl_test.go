@@ -146,6 +146,7 @@ func TestParseErrors(t *testing.T) {
 		"redis://h:65536":                 "not a port",
 		"redis://h:":                      "not a port",
 		"redis://h1,h2":                   "several hosts",
+		"rediss://h1,h2":                  "rediss+sentinel://, rediss+cluster://, or redlocks://",
 		"redis://::1":                     "IPv6",
 		"redis://[::1":                    "IPv6",
 		"redis://[x]":                     "IPv6",
