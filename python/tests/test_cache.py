@@ -130,6 +130,7 @@ def test_earlier_load_does_not_defeat_forget(broken):
     assert redlatch.fill("x", lambda: "new", keep=LONG, cache=cache) == "new"
 
 
+@pytest.mark.filterwarnings("ignore:caching changes this tuple")
 def test_load_that_lost_its_lock_keeps_the_newer_value():
     cache = DictCache()
 
@@ -175,6 +176,7 @@ def test_cache_that_stores_nothing_loads_each_time():
     assert [redlatch.fill("x", lambda i=i: i, keep=LONG, cache=cache) for i in (1, 2)] == [1, 2]
 
 
+@pytest.mark.filterwarnings("ignore:caching changes this tuple")
 def test_errors_reach_the_caller_and_free_the_lock():
     cache = DictCache()
     job = redlatch.once("job", every=LONG)(lambda: "the job's result")

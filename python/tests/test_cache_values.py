@@ -39,7 +39,9 @@ def test_changed_result_causes_one_warning(value):
     assert [warning.filename for warning in warned] == [__file__]
 
 
-def test_fill_warns_once_for_each_load_function():
+def test_fill_warns_once_for_each_load_function(monkeypatch):
+    monkeypatch.setattr("redlatch._codec._warned", set())  # Windows runs this test twice
+
     async def load():
         return (1,)
 
