@@ -220,8 +220,8 @@ func TestWK12ReadOnlyServerIsUnavailable(t *testing.T) {
 		})
 	}
 	work.Wait()
-	// The withdrawal of an abandoned claim is retried ten times per second.
-	if n, took := scriptCalls(p)-before, time.Since(began); float64(n) > 40*took.Seconds() {
+	// Waiters and withdrawals make about 40 calls per second. A loop without a delay makes thousands.
+	if n, took := scriptCalls(p)-before, time.Since(began); float64(n) > 200*took.Seconds() {
 		t.Errorf("three waiters made %d calls in %v", n, took)
 	}
 	p.do(t, "REPLICAOF", "NO", "ONE")
