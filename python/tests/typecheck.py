@@ -83,11 +83,12 @@ async def guard(held: redlatch.Held, cursor: CursorWrapper, connection: asyncpg.
 
 def annotated_examples():
     """Yield a file name and the source of each example that annotates a function."""
-    for page in sorted(REPOSITORY.glob("docs/python*.md")):
+    for page in sorted(REPOSITORY.glob("docs/**/*.md")):
         blocks = re.findall(r"^```python\n(.*?)^```", page.read_text("utf-8"), re.M | re.S)
         for number, source in enumerate(blocks, 1):
             if any(getattr(node, "returns", None) for node in ast.walk(ast.parse(source))):
-                yield f"{page.stem.replace('-', '_')}_{number}.py", source
+                module = re.sub(r"\W", "_", f"{page.parent.name}_{page.stem}_{number}")
+                yield f"{module}.py", source
 
 
 def main():

@@ -137,7 +137,13 @@ func parseCrontab(t *testing.T, text string) (c crontab) {
 
 // manualCrontabs returns each code block that has a crontab entry, by page and line.
 func manualCrontabs(t *testing.T) map[string]string {
-	pages, err := filepath.Glob(filepath.Join(repository, "docs", "*.md"))
+	var pages []string
+	err := filepath.WalkDir(filepath.Join(repository, "docs"), func(path string, _ os.DirEntry, err error) error {
+		if filepath.Ext(path) == ".md" {
+			pages = append(pages, path)
+		}
+		return err
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
