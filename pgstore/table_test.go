@@ -67,7 +67,7 @@ func TestRowSecurityDoesNotHideHeldLocks(t *testing.T) {
 // The option in the manual must match the table whatever the dumping role's search path is.
 func TestDocumentedDumpSurvivesRestoreUnderLock(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../docs/stores.md")
+	page, err := os.ReadFile("../docs/stores/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}

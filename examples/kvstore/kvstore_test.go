@@ -76,7 +76,7 @@ func TestOpenByURL(t *testing.T) {
 }
 
 func TestPageShowsThisStore(t *testing.T) {
-	page, err := os.ReadFile("../../docs/writing-a-store.md")
+	page, err := os.ReadFile("../../docs/extending/writing-a-store.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,6 +85,6 @@ func TestPageShowsThisStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	if !strings.Contains(string(page), "```go\n"+string(code)+"```\n") {
-		t.Error("docs/writing-a-store.md differs from kvstore.go")
+		t.Error("docs/extending/writing-a-store.md differs from kvstore.go")
 	}
 }

@@ -1,4 +1,4 @@
-// A client for "redlatch agent". docs/agent.md specifies the protocol.
+// A client for "redlatch agent". docs/extending/agent.md specifies the protocol.
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
 

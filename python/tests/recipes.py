@@ -1,4 +1,4 @@
-"""Installs and runs the recipes of docs/python-recipes.md as they are printed."""
+"""Installs and runs the recipes of docs/python/recipes.md as they are printed."""
 
 import contextlib
 import http.client
@@ -14,7 +14,7 @@ from pathlib import Path
 import shop
 from golang import REPOSITORY
 
-_PAGE = (REPOSITORY / "docs/python-recipes.md").read_text(encoding="utf-8")
+_PAGE = (REPOSITORY / "docs/python/recipes.md").read_text(encoding="utf-8")
 
 
 def install():

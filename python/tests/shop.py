@@ -1,4 +1,4 @@
-"""The application that the recipes in docs/python-recipes.md import. It keeps its data in files."""
+"""The application that the recipes of the manual import. It keeps its data in files."""
 
 import asyncio
 import contextlib

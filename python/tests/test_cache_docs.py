@@ -1,4 +1,4 @@
-"""Runs the examples of docs/python-cache.md."""
+"""Runs the examples of docs/python/cache.md."""
 
 import json
 import subprocess
@@ -11,7 +11,7 @@ import pages
 import recipes
 import shop
 
-PAGE = "docs/python-cache.md"
+PAGE = "docs/python/cache.md"
 
 
 @pytest.fixture(autouse=True)

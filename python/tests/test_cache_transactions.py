@@ -121,7 +121,7 @@ def test_documented_savepoint_keeps_the_writes(
 ):
     monkeypatch.setitem(sys.modules, "search", types.SimpleNamespace(cache=stale_cache))
     example = {}
-    exec(pages.example("docs/python-cache.md", "begin_nested"), example)
+    exec(pages.example("docs/python/cache.md", "begin_nested"), example)
 
     async def main():
         engine = create_async_engine(sqlalchemy_url(postgres_url, driver))

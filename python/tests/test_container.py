@@ -80,7 +80,7 @@ def test_service_releases_its_lock_when_it_stops(init):
 
 @pytest.mark.parametrize("init", INITS)
 def test_handler_releases_a_lock_without_a_block(init):
-    program = pages.example("docs/containers.md", "SIGTERM") + (
+    program = pages.example("docs/python/containers.md", "SIGTERM") + (
         f"import redlatch, time; redlatch.acquire({LOCK!r}); print(flush=True)\n"
         "while True: time.sleep(0.1)"
     )

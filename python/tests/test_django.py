@@ -97,7 +97,7 @@ def post(port):
 
 
 def test_view_processes_an_order_once(locks):
-    recipes.append("project_settings.py", pages.example("docs/python-features.md", "Histogram("))
+    recipes.append("project_settings.py", pages.example("docs/python/features.md", "Histogram("))
     with ThreadPoolExecutor(4) as pool, serving(SERVER) as port:
         with shop.blocked("processing-42"):
             statuses = pool.map(post, [port] * 8)

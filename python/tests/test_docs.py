@@ -12,9 +12,9 @@ import pages
     ("page", "printed"),
     [
         ("README.md", "one worker at a time, fence"),
-        ("docs/python.md", "saving with fence"),
-        ("docs/python.md", "shipping order"),
-        ("docs/python.md", "first delivery"),
+        ("docs/python/README.md", "saving with fence"),
+        ("docs/python/README.md", "shipping order"),
+        ("docs/python/README.md", "first delivery"),
     ],
 )
 def test_example(page, printed):
@@ -40,5 +40,5 @@ def test_feature_example(marker, printed, monkeypatch, name, redis_url):
     monkeypatch.setenv("REDLATCH_URL", redis_url)
     monkeypatch.setenv("REDLATCH_NAMESPACE", name)
     monkeypatch.setenv("CACHE_URL", redis_url)
-    args = [sys.executable, "-c", pages.example("docs/python-features.md", marker)]
+    args = [sys.executable, "-c", pages.example("docs/python/features.md", marker)]
     assert printed in subprocess.check_output(args, text=True)

@@ -46,7 +46,7 @@ def test_importing_redlatch_does_not_import_redis():
 
 
 def test_manual_example(redis_url):
-    program = pages.example("docs/redis-py.md", "import redis\n")
+    program = pages.example("docs/python/redis-py.md", "import redis\n")
     environment = {**os.environ, "REDIS_URL": redis_url}
     output = subprocess.check_output([sys.executable, "-c", program], env=environment, text=True)
     assert int(output.split()[-1]) > 0

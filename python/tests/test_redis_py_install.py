@@ -18,7 +18,7 @@ from test_install import install, wheel  # noqa: F401
 
 pytestmark = pytest.mark.install
 
-ADDED_LINE = pages.example("docs/redis-py.md", "adopt(redis.Redis,")
+ADDED_LINE = pages.example("docs/python/redis-py.md", "adopt(redis.Redis,")
 
 SETTINGS = """
 import os

@@ -49,7 +49,7 @@ region.get_or_create({name!r}, lambda: say("loading") or input())
 @pytest.fixture
 def converted(start, redis_url, name):
     """A function that starts a program after the manual's line."""
-    line = pages.example("docs/redis-py.md", "adopt(redis.Redis")
+    line = pages.example("docs/python/redis-py.md", "adopt(redis.Redis")
 
     def start_converted(program, renew="with"):
         adoption = line.replace('"with"', repr(renew))

@@ -43,7 +43,7 @@ func TestThousandsOfWaitersOnOneFile(t *testing.T) {
 	}
 }
 
-// A process renews all of its many file locks in time. The files are in memory; see docs/stores.md
+// A process renews all of its many file locks in time. The files are in memory; see docs/stores/README.md
 // for the cost of a disk.
 func TestTenThousandFileLocks(t *testing.T) {
 	t.Parallel()

@@ -16,7 +16,7 @@ import (
 	"github.com/redlatch/redlatch/stores"
 )
 
-// The HTTP handler in docs/services.md.
+// The HTTP handler in docs/go/README.md.
 var _ = func(ctx context.Context) error {
 	store, err := stores.Open(ctx, "redis://localhost:6379", stores.Options{}) // or "mem:", without a server
 	if err != nil {

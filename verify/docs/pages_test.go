@@ -117,11 +117,11 @@ func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 // The description of every store has the same sections, and begins with a URL.
 func TestStorePagesHaveOneOrder(t *testing.T) {
 	texts := pages(t)
-	_, files, _ := strings.Cut(texts["docs/stores.md"], "\n## Files\n")
+	_, files, _ := strings.Cut(texts["docs/stores/README.md"], "\n## Files\n")
 	files, _, _ = strings.Cut(files, "\n## ")
 	stores := map[string]string{"files": strings.ReplaceAll(files, "\n### ", "\n## ")}
 	for _, name := range []string{"redis", "postgresql", "mysql", "etcd", "zookeeper"} {
-		stores[name] = texts["docs/"+name+".md"]
+		stores[name] = texts["docs/stores/"+name+".md"]
 	}
 	want := []string{"Connecting", "Setup", "Failures", "Limits"}
 	for name, text := range stores {

@@ -15,7 +15,7 @@ import (
 	"github.com/redlatch/redlatch/schedule"
 )
 
-// The examples in docs/recipes.md and their stubs.
+// The examples in docs/command/cron.md and their stubs.
 var (
 	_ = []any{nightly, deliver, lead, top10, cachedPage, sell}
 

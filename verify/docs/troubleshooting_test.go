@@ -19,12 +19,12 @@ func TestQuotedMessagesExist(t *testing.T) {
 		source    = shippedSource(t)
 		seen      = 0
 	)
-	for _, rows := range table.FindAllStringSubmatch(readPage(t, "docs/troubleshooting.md"), -1) {
+	for _, rows := range table.FindAllStringSubmatch(readPage(t, "docs/operations/troubleshooting.md"), -1) {
 		cells := strings.Join(firstCell.FindAllString(rows[1], -1), "\n")
 		for _, m := range quotation.FindAllStringSubmatch(cells, -1) {
 			seen++
 			if !strings.Contains(source, m[1]) {
-				t.Errorf("docs/troubleshooting.md quotes %q, which is not in the source", m[1])
+				t.Errorf("docs/operations/troubleshooting.md quotes %q, which is not in the source", m[1])
 			}
 		}
 	}

@@ -41,7 +41,7 @@ func (p *Etcd) Start(t testing.TB) []Endpoint {
 	}}
 }
 
-// enableEtcdAuth creates the user as docs/etcd.md describes, and returns when every member
+// enableEtcdAuth creates the user as docs/stores/etcd.md describes, and returns when every member
 // requires a login.
 func enableEtcdAuth(t testing.TB, addrs []string) {
 	t.Helper()

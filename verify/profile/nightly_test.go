@@ -74,16 +74,16 @@ func checkNightlyJob(t *testing.T, url, namespace string) {
 	}
 }
 
-// crontabCommand returns the command of the nightly job in docs/recipes.md, with the paths of the
+// crontabCommand returns the command of the nightly job in docs/command/cron.md, with the paths of the
 // binary and the job replaced. Its hour is replaced too, so that no scheduled time passes during the test.
 func crontabCommand(t *testing.T) string {
-	page, err := os.ReadFile("../../docs/recipes.md")
+	page, err := os.ReadFile("../../docs/command/cron.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	match := regexp.MustCompile(`(?m)^0 2 \* \* \* /usr/local/bin/redlatch (once .*) /srv/report\.sh$`).FindSubmatch(page)
 	if match == nil {
-		t.Fatal("docs/recipes.md has no crontab line for the nightly job")
+		t.Fatal("docs/command/cron.md has no crontab line for the nightly job")
 	}
 	binary, err := command()
 	if err != nil {

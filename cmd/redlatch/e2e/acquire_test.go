@@ -270,12 +270,12 @@ func TestInvalidArgumentsFailBeforeConnecting(t *testing.T) {
 // printed in those cases, and eval of an empty string succeeds.
 func TestDocumentedScriptsFailWithoutRedlatch(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/command.md")
+	page, err := os.ReadFile("../../../docs/command/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for where, text := range map[string]string{
-		"docs/command.md": string(page), "acquire": start(t, "", "acquire", "--help").want(0).out.String(),
+		"docs/command/README.md": string(page), "acquire": start(t, "", "acquire", "--help").want(0).out.String(),
 		"flock": start(t, "", "flock", "9").want(codeUsage).err.String(),
 	} {
 		line := regexp.MustCompile(`[a-z]+[=" ]+\$\(redlatch acquire.*--export .*(exit|"\$lock")`).FindString(text)

@@ -9,7 +9,7 @@ import (
 )
 
 const (
-	billingPage  = "docs/recipes.md"
+	billingPage  = "docs/command/cron.md"
 	billingTimes = "0 6 1 * *"  // of the page's crontab
 	changedTimes = "0 7 28 * *" // of the page's command for a change
 )

@@ -46,9 +46,9 @@ if mkdir DIR/failed 2>/dev/null; then echo disk full; exit 3; fi`,
 // The three entries stand for three machines. Only the schedule and the store differ from the page.
 func TestCrontabRecipeUnderCron(t *testing.T) {
 	t.Parallel()
-	recipe := regexp.MustCompile("(?m)^```crontab\nREDLATCH_URL=.*\n(.*\n)```").FindStringSubmatch(contentsOf(t, "../../../docs/recipes.md"))
+	recipe := regexp.MustCompile("(?m)^```crontab\nREDLATCH_URL=.*\n(.*\n)```").FindStringSubmatch(contentsOf(t, "../../../docs/command/cron.md"))
 	if recipe == nil || strings.Count(recipe[1], nightlyCron) != 2 {
-		t.Fatal("docs/recipes.md lacks the crontab")
+		t.Fatal("docs/command/cron.md lacks the crontab")
 	}
 	entries := strings.Repeat(strings.ReplaceAll(recipe[1], nightlyCron, "* * * * *"), 3)
 	for kind, url := range map[string]func(*testing.T) string{"redis": func(t *testing.T) string { return redisURL(t) }, "postgres": postgresURL} {

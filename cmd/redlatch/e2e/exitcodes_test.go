@@ -25,8 +25,8 @@ func TestManualListsEveryExitCode(t *testing.T) {
 	for _, cmd := range cli.Root(cli.NewApp(io.Discard, io.Discard)).Commands() {
 		collect(used, `(?m)(?:^ *|; )(\d+(?:\+n)?)(?:  |: )`, cmd.Annotations[help.ExitCodesKey])
 	}
-	collect(listed, `(?m)^\| (\d+(?:\+n)?) \| [^|]+ \| [^|]+ \|$`, contentsOf(t, "../../../docs/command.md"))
+	collect(listed, `(?m)^\| (\d+(?:\+n)?) \| [^|]+ \| [^|]+ \|$`, contentsOf(t, "../../../docs/command/README.md"))
 	if len(used) == 0 || !maps.Equal(used, listed) {
-		t.Errorf("docs/command.md gives a cause and an action for %v, want %v", slices.Sorted(maps.Keys(listed)), slices.Sorted(maps.Keys(used)))
+		t.Errorf("docs/command/README.md gives a cause and an action for %v, want %v", slices.Sorted(maps.Keys(listed)), slices.Sorted(maps.Keys(used)))
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
-// These tests use local servers that are configured like those of docs/hosted.md.
+// These tests use local servers that are configured like those of docs/stores/hosted.md.
 
 func TestSupabaseTablesAreNotPublic(t *testing.T) {
 	t.Parallel()
@@ -100,7 +100,7 @@ func TestAdviceAvoidsDisabledCommands(t *testing.T) {
 // The manual's script replaces a token while a job runs, and the server then cuts its connections.
 func TestTokenRecipeKeepsARunningJob(t *testing.T) {
 	t.Parallel()
-	_, script, _ := strings.Cut(contentsOf(t, "../../../docs/hosted.md"), "```sh\n")
+	_, script, _ := strings.Cut(contentsOf(t, "../../../docs/stores/hosted.md"), "```sh\n")
 	script, _, _ = strings.Cut(script, "```")
 	dir := t.TempDir()
 	token := filepath.Join(dir, "token")

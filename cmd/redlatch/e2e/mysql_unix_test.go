@@ -133,7 +133,7 @@ func TestMySQLLockedTableIsExplained(t *testing.T) {
 
 func TestMySQLBackupRecipe(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/mysql.md")
+	page, err := os.ReadFile("../../../docs/stores/mysql.md")
 	recipe := regexp.MustCompile("(?s)## Backups\n.*?```sh\n(.*?)```").FindSubmatch(page)
 	if recipe == nil {
 		t.Fatal("the manual has no backup recipe: ", err)

@@ -33,11 +33,11 @@ func passwordRole(t *testing.T, role, password, db string) {
 
 func TestNightlyRecipeWithStepAndBackgroundWork(t *testing.T) {
 	t.Parallel()
-	page := contentsOf(t, "../../../docs/recipes.md")
+	page := contentsOf(t, "../../../docs/command/cron.md")
 	line := regexp.MustCompile(`(?m)^0 2 \* \* \* (.*)$`).FindStringSubmatch(page)
 	url := regexp.MustCompile("postgres://app:PASSWORD@db-1/shop").FindString(page)
 	if line == nil || url == "" {
-		t.Fatal("docs/recipes.md lacks the crontab line or the PostgreSQL URL")
+		t.Fatal("docs/command/cron.md lacks the crontab line or the PostgreSQL URL")
 	}
 	passwordRole(t, "app", "pass-Word9", "shop")
 	url = strings.NewReplacer("PASSWORD", "pass-Word9", "db-1", database().Addr()).Replace(url)

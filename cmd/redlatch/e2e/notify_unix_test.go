@@ -47,12 +47,12 @@ func notification(t *testing.T, command, store string) string {
 	}
 }
 
-// The lines come from docs/monitoring.md.
+// The lines come from docs/operations/monitoring.md.
 func TestCrontabLinesNotify(t *testing.T) {
 	t.Parallel()
-	lines := regexp.MustCompile(`(?m)^\*/10 \* \* \* \* ([^%\n]*)$`).FindAllStringSubmatch(contentsOf(t, "../../../docs/monitoring.md"), -1)
+	lines := regexp.MustCompile(`(?m)^\*/10 \* \* \* \* ([^%\n]*)$`).FindAllStringSubmatch(contentsOf(t, "../../../docs/operations/monitoring.md"), -1)
 	if len(lines) != 2 || !strings.Contains(lines[1][1], "application/json") {
-		t.Errorf("docs/monitoring.md has the crontab lines %q; want one for text and one for JSON, without a %%, where cron would cut them", lines)
+		t.Errorf("docs/operations/monitoring.md has the crontab lines %q; want one for text and one for JSON, without a %%, where cron would cut them", lines)
 	}
 	for _, line := range lines {
 		command, store := line[1], "file:"+t.TempDir()

@@ -1,4 +1,4 @@
-"""Encodes and decodes the agent's messages, which docs/agent.md specifies."""
+"""Encodes and decodes the agent's messages, which docs/extending/agent.md specifies."""
 
 import binascii
 import itertools

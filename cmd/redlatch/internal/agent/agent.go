@@ -1,4 +1,5 @@
-// Package agent holds locks on behalf of one client process. docs/agent.md specifies the protocol.
+// Package agent holds locks on behalf of one client process. docs/extending/agent.md specifies the
+// protocol.
 //
 // Each connection has a reader and a writer. The reader never waits for the store, and nothing but
 // the reader waits for the writer, so a slow request or client delays no other. Each hold has one

@@ -35,7 +35,7 @@ func New(a *app.App) *cobra.Command {
 process. You need this command only to write a client for another language.
 
 The agent reads requests from standard input and writes responses to standard output, as
-lines of JSON. docs/agent.md in the source distribution specifies the protocol.
+lines of JSON. docs/extending/agent.md in the source specifies the protocol.
 
 The agent renews its client's locks, and releases them when its input ends or the client
 exits. It opens no network port. Unless its input is a terminal, it ignores INT, TERM, HUP
