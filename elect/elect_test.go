@@ -73,7 +73,7 @@ const ttl = 10 * time.Second
 
 // A leader that is partitioned for longer than its lease steps down once, before its successor
 // starts, and does not resume its term when the partition heals.
-func TestLE01PartitionedLeaderStopsBeforeNextTerm(t *testing.T) {
+func TestPartitionedLeaderStopsBeforeNextTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		cut := &partitionedStore{Store: &store}
@@ -222,7 +222,7 @@ func TestOneFailedRenewalChangesNothing(t *testing.T) {
 	})
 }
 
-func TestLE04DeposedLeaderCampaignsAgain(t *testing.T) {
+func TestDeposedLeaderCampaignsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, ops := newLocker(t, &store, "a"), newLocker(t, &store, "ops")
@@ -321,7 +321,7 @@ func TestResignedLeaderDoesNotCampaignAgain(t *testing.T) {
 	})
 }
 
-func TestLE05FollowersObserveLeaderChanges(t *testing.T) {
+func TestFollowersObserveLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		follower := newLocker(t, &store, "f")

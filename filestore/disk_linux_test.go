@@ -108,7 +108,7 @@ func fill(t *testing.T, dir string) (empty func()) {
 
 // On a full disk, holders can renew, release and hand off, also from another process. The reserve
 // is restored afterward.
-func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
+func TestFullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 	if !inMountNamespace(t) {
 		return
 	}
@@ -180,7 +180,7 @@ func TestFL07FullDiskLetsHoldersRenewAndRelease(t *testing.T) {
 }
 
 // Running out of inodes is handled like running out of space.
-func TestFL07NoInodesLeft(t *testing.T) {
+func TestDiskWithoutInodesLetsHoldersRenewAndRelease(t *testing.T) {
 	if !inMountNamespace(t) {
 		return
 	}

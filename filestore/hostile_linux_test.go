@@ -8,7 +8,7 @@ import (
 
 // The file system type is checked for the directory and for mounts inside it. ramfs simulates a
 // network file system.
-func TestFL07NetworkFileSystemIsRejected(t *testing.T) {
+func TestNetworkFileSystemIsRejected(t *testing.T) {
 	if !inMountNamespace(t) {
 		return
 	}

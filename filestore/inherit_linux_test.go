@@ -26,7 +26,7 @@ func list(dir string) error {
 }
 
 // The Store opens every kind of file before it starts the child.
-func TestFL01NothingIsInherited(t *testing.T) {
+func TestChildInheritsNoDescriptor(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	for i := range 100 {

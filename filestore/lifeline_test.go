@@ -143,7 +143,7 @@ func TestLifelineEndsWithTheLease(t *testing.T) {
 	}
 }
 
-func TestFL02ChildClosingLifelineKeepsParentLock(t *testing.T) {
+func TestChildClosingLifelineKeepsParentLock(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
 	join(t, holder, "n", claim(time.Hour))

@@ -131,7 +131,7 @@ func daemon(dir string) error {
 	return nil
 }
 
-func TestFL01DaemonDoesNotKeepTheLock(t *testing.T) {
+func TestDaemonDoesNotKeepTheLock(t *testing.T) {
 	dir := t.TempDir()
 	s := newStore(t, dir)
 	for _, how := range []string{"killed", "ended"} {

@@ -49,7 +49,7 @@ func must(t *testing.T, err, want error) {
 }
 
 // The window lasts five minutes even if the job takes one second.
-func TestDD03AWindowLastsHoweverShortTheRunIs(t *testing.T) {
+func TestAWindowLastsHoweverShortTheRunIs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b := host(t, &store, "a"), host(t, &store, "b")
@@ -76,7 +76,7 @@ func TestDD03AWindowLastsHoweverShortTheRunIs(t *testing.T) {
 	})
 }
 
-func TestDD02AFailedRunFreesTheKeyOrKeepsIt(t *testing.T) {
+func TestAFailedRunFreesTheKeyOrKeepsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a := host(t, &store, "a")
@@ -99,7 +99,7 @@ func TestDD02AFailedRunFreesTheKeyOrKeepsIt(t *testing.T) {
 	})
 }
 
-func TestDD07AProcessThatDiesFreesTheKeyWithItsLease(t *testing.T) {
+func TestAProcessThatDiesFreesTheKeyWithItsLease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b := host(t, &store, "a"), host(t, &store, "b")
@@ -126,7 +126,7 @@ func TestDD07AProcessThatDiesFreesTheKeyWithItsLease(t *testing.T) {
 
 // A run that outlasts its TTL is renewed. A run that loses its lock gets an error and does not
 // overwrite the next run's result.
-func TestDD12RunIsRenewedAndLostRunIsNotRecorded(t *testing.T) {
+func TestRunIsRenewedAndLostRunIsNotRecorded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a, b := host(t, &store, "a"), host(t, &store, "b")
@@ -281,7 +281,7 @@ func TestPanicCountsAsAFailure(t *testing.T) {
 	})
 }
 
-func TestDD01ResetClearsARun(t *testing.T) {
+func TestResetClearsARun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store
 		a := host(t, &store, "a")

@@ -28,7 +28,7 @@ def server(private_redis_url: str, monkeypatch: pytest.MonkeyPatch) -> Iterator[
 
 
 @pytest.mark.unix
-def test_rule01_forked_workers_start_their_own_agents(start: Start) -> None:
+def test_forked_workers_start_their_own_agents(start: Start) -> None:
     child = start("""
         import multiprocessing
         counter = multiprocessing.RawValue("i")
@@ -47,7 +47,7 @@ def test_rule01_forked_workers_start_their_own_agents(start: Start) -> None:
 
 
 @pytest.mark.unix
-def test_rule02_forked_child_cannot_use_or_release_the_lock(start: Start) -> None:
+def test_forked_child_cannot_use_or_release_the_lock(start: Start) -> None:
     child = start("""
         with redlatch.lock("x", ttl=LONG) as held:
             if not (pid := os.fork()):
@@ -69,7 +69,7 @@ def test_rule02_forked_child_cannot_use_or_release_the_lock(start: Start) -> Non
 
 
 @pytest.mark.unix
-def test_rule03_killed_parent_releases_while_a_child_has_its_sockets(start: Start) -> None:
+def test_killed_parent_releases_while_a_child_has_its_sockets(start: Start) -> None:
     child = start("""
         import ctypes
         libc = ctypes.PyDLL(None)
@@ -85,14 +85,14 @@ def test_rule03_killed_parent_releases_while_a_child_has_its_sockets(start: Star
 
 
 @pytest.mark.unix
-def test_rule03_exec_releases(start: Start) -> None:
+def test_exec_releases(start: Start) -> None:
     child = start('redlatch.acquire("x", ttl=LONG); say("held"); os.execvp("cat", ["cat"])')
     assert child.read() == "held"
     assert_released("x")
     assert child.poll() is None
 
 
-def test_rule03_agent_outlives_the_thread_that_started_it() -> None:
+def test_agent_outlives_the_thread_that_started_it() -> None:
     holds = []
     thread = threading.Thread(target=lambda: holds.append(redlatch.acquire("x", ttl=LONG)))
     thread.start()
@@ -103,7 +103,7 @@ def test_rule03_agent_outlives_the_thread_that_started_it() -> None:
 
 
 @pytest.mark.unix
-def test_rule04_signals_do_not_release_during_cleanup(start: Start) -> None:
+def test_signals_do_not_release_during_cleanup(start: Start) -> None:
     child = start("""
         signal.signal(signal.SIGTERM, lambda *_: sys.exit())
         with redlatch.lock("x", ttl=LONG) as held:
@@ -127,14 +127,14 @@ def test_rule04_signals_do_not_release_during_cleanup(start: Start) -> None:
 
 
 @pytest.mark.usefixtures("server")
-def test_rule04_killing_the_process_group_releases(start: Start) -> None:
+def test_killing_the_process_group_releases(start: Start) -> None:
     child = start('redlatch.acquire("x", ttl=LONG); say("held"); input()')
     assert child.read() == "held"
     os.killpg(child.pid, signal.SIGKILL)
     assert_released("x")
 
 
-def test_rule05_daemon_thread_keeps_its_lock_during_atexit(start: Start) -> None:
+def test_daemon_thread_keeps_its_lock_during_atexit(start: Start) -> None:
     child = start("""
         import atexit
         holds = []
@@ -161,7 +161,7 @@ def test_rule05_daemon_thread_keeps_its_lock_during_atexit(start: Start) -> None
 
 @pytest.mark.parametrize("exception", ["KeyboardInterrupt", "TimeoutError"])
 @pytest.mark.unix
-def test_rule06_interrupted_wait_leaves_the_queue(start: Start, exception: str) -> None:
+def test_interrupted_wait_leaves_the_queue(start: Start, exception: str) -> None:
     with redlatch.lock("x", ttl=LONG):
         child = start(f"""
             def handler(*_):
@@ -180,7 +180,7 @@ def test_rule06_interrupted_wait_leaves_the_queue(start: Start, exception: str) 
     assert_released("x")
 
 
-def test_rule07_interrupt_at_any_call_leaks_no_lock(start: Start) -> None:
+def test_interrupt_at_any_call_leaks_no_lock(start: Start) -> None:
     # A profile function raises at each call and return in turn, as a signal handler could.
     child = start("""
         import gc, itertools
@@ -214,7 +214,7 @@ def test_rule07_interrupt_at_any_call_leaks_no_lock(start: Start) -> None:
     assert int(child.finish()[0]) > 50
 
 
-def test_rule07_blocks_are_finalized_but_explicit_holds_are_not() -> None:
+def test_blocks_are_finalized_but_explicit_holds_are_not() -> None:
     redlatch.acquire("explicit", ttl=LONG)
     block = redlatch.lock("x", ttl=LONG)
     block.__enter__()
@@ -226,7 +226,7 @@ def test_rule07_blocks_are_finalized_but_explicit_holds_are_not() -> None:
     assert is_held("explicit")
 
 
-def test_rule08_frozen_agent_is_noticed_at_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_frozen_agent_is_noticed_at_the_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redlatch._agent._process.PROBE_INTERVAL", LONG)
     lost = threading.Event()
     held = redlatch.acquire("x", ttl=1, on_lost=lambda _: lost.set())
@@ -239,7 +239,7 @@ def test_rule08_frozen_agent_is_noticed_at_the_deadline(monkeypatch: pytest.Monk
         kill_agent(held)
 
 
-def test_rule08_dead_agent_is_reported_and_replaced() -> None:
+def test_dead_agent_is_reported_and_replaced() -> None:
     lost = threading.Event()
     held = redlatch.acquire("x", ttl=LONG, on_lost=lambda _: lost.set())
     kill_agent(held)
@@ -250,7 +250,7 @@ def test_rule08_dead_agent_is_reported_and_replaced() -> None:
         assert agent_pid(other) != agent_pid(held)
 
 
-def test_rule08_stale_grant_is_not_entered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stale_grant_is_not_entered(monkeypatch: pytest.MonkeyPatch) -> None:
     stale: list[Hold] = []
 
     def read_late(*args: Any) -> Hold:
@@ -266,7 +266,7 @@ def test_rule08_stale_grant_is_not_entered(monkeypatch: pytest.MonkeyPatch) -> N
         assert held.fence > redlatch.Held(stale[0]).fence
 
 
-def test_rule09_file_lock_outlives_a_killed_agent(start: Start) -> None:
+def test_file_lock_outlives_a_killed_agent(start: Start) -> None:
     child = start('kill_agent(redlatch.acquire("x", ttl=LONG)); say("killed"); input()')
     assert child.read() == "killed"
     with pytest.raises(redlatch.LockHeld):
@@ -275,7 +275,7 @@ def test_rule09_file_lock_outlives_a_killed_agent(start: Start) -> None:
     assert_released("x")
 
 
-def test_rule10_check_asks_for_the_current_state(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_check_asks_for_the_current_state(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redlatch._holds._watch.in_thread", lambda _: None)
     held = redlatch.acquire("x", ttl=LONG)
     held.check()
@@ -284,7 +284,7 @@ def test_rule10_check_asks_for_the_current_state(monkeypatch: pytest.MonkeyPatch
         held.check()
 
 
-def test_rule11_renewal_continues_while_the_gil_is_held(start: Start, server: Any) -> None:
+def test_renewal_continues_while_the_gil_is_held(start: Start, server: Any) -> None:
     child = start("""
         with redlatch.lock("x", ttl=12) as held:
             say("held")
@@ -299,7 +299,7 @@ def test_rule11_renewal_continues_while_the_gil_is_held(start: Start, server: An
     child.finish()
 
 
-def test_rule11_max_hold_frees_the_lock_of_a_hung_holder(start: Start) -> None:
+def test_max_hold_frees_the_lock_of_a_hung_holder(start: Start) -> None:
     child = start("""
         with redlatch.lock("x", ttl=1, max_hold=0.5):
             say("held")
@@ -310,7 +310,7 @@ def test_rule11_max_hold_frees_the_lock_of_a_hung_holder(start: Start) -> None:
 
 
 @pytest.mark.unix
-def test_rule11_stopped_holder_loses_the_lock(start: Start) -> None:
+def test_stopped_holder_loses_the_lock(start: Start) -> None:
     child = start("""
         try:
             with redlatch.lock("x", ttl=1):
@@ -327,7 +327,7 @@ def test_rule11_stopped_holder_loses_the_lock(start: Start) -> None:
     assert child.finish() == ["lost"]
 
 
-def test_rule12_loss_is_logged_immediately_and_raised_on_exit(
+def test_loss_is_logged_immediately_and_raised_on_exit(
     caplog: pytest.LogCaptureFixture, name: str
 ) -> None:
     with pytest.raises(redlatch.LockLost) as raised, redlatch.lock(name, ttl=LONG) as held:
@@ -338,13 +338,13 @@ def test_rule12_loss_is_logged_immediately_and_raised_on_exit(
     assert records == [("redlatch", "WARNING")]
 
 
-def test_rule12_loss_does_not_mask_the_blocks_exception() -> None:
+def test_loss_does_not_mask_the_blocks_exception() -> None:
     with pytest.raises(KeyError), redlatch.lock("x", ttl=LONG) as held:
         lose(held)
         raise KeyError
 
 
-def test_rule13_nested_lock_is_refused() -> None:
+def test_nested_lock_is_refused() -> None:
     with redlatch.lock("x") as held:
         with pytest.raises(redlatch.LockHeld, match="deadlock"), redlatch.lock("x"):
             pass
@@ -352,7 +352,7 @@ def test_rule13_nested_lock_is_refused() -> None:
 
 
 @pytest.mark.parametrize("options", [{}, {"gaps": True}])
-def test_rule14_gaps_are_opt_in(server: Any, options: dict[str, Any]) -> None:
+def test_gaps_are_opt_in(server: Any, options: dict[str, Any]) -> None:
     with (
         redlatch.Client(**options) as first,
         redlatch.Client(**options) as second,

@@ -431,7 +431,7 @@ func TestPausedTransactionIsAborted(t *testing.T) {
 
 // The first holder releases the lock before it commits. The next holder reads stale data unless it
 // uses the guard.
-func TestDS01TheNextHolderWaitsForTheCommit(t *testing.T) {
+func TestTheNextHolderWaitsForTheCommit(t *testing.T) {
 	t.Parallel()
 	server := newDatabase(t)
 	server.Query("CREATE TABLE invoices (number int PRIMARY KEY)")
@@ -484,7 +484,7 @@ func TestDS01TheNextHolderWaitsForTheCommit(t *testing.T) {
 
 // A lagging replica returns stale data. Once it has the holder's own fence, it also has all earlier
 // writes.
-func TestDS02ReplicaWithFenceHasEarlierWrites(t *testing.T) {
+func TestReplicaWithFenceHasEarlierWrites(t *testing.T) {
 	t.Parallel()
 	server := newDatabase(t)
 	db, _ := reports(t, server)

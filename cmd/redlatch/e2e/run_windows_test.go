@@ -107,7 +107,7 @@ func TestBuiltinArgumentsStayText(t *testing.T) {
 	wantOutput(start(t, redisURL(t), "run", "job", "--", "echo", "a&exit 9"), `"a&exit 9"`)
 }
 
-func TestPL5ShellReceivesQuotes(t *testing.T) {
+func TestShellReceivesQuotes(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	wantOutput(start(t, store, "run", "-c", `echo "a b"`, "job"), `"a b"`)

@@ -93,7 +93,7 @@ func TestCluster(t *testing.T) {
 }
 
 // Sentinels and the servers they monitor have separate users.
-func TestACL10SentinelsHaveAPasswordOfTheirOwn(t *testing.T) {
+func TestSentinelsHaveAPasswordOfTheirOwn(t *testing.T) {
 	t.Parallel()
 	r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: time.Hour}) // prevents failover of a busy master
 	set := func(s *servertest.RedisServer, user ...string) {

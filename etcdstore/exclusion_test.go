@@ -13,8 +13,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// These cases come from bug reports against other etcd lock libraries.
-func TestCases(t *testing.T) {
+// The subtests share a server, which takes longer to start than they take to run.
+func TestLockDependsOnlyOnItsOwnKeys(t *testing.T) {
 	t.Parallel()
 	client := newClient(t, servertest.Etcd(t, servertest.EtcdConfig{}).Addrs()...)
 	s := newStore(t, client)

@@ -16,18 +16,8 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// Regression tests for known defects of other file locks. Each test's name has its case number:
-//
-//	FL-01  a daemon started under the lock keeps it      TestFL01…
-//	FL-02  a child's exit releases the parent's lock     TestFL02…, also in lifeline_test.go
-//	FL-04  several processes take over one stale lock    TestFL04…
-//	FL-05  liveness depends on a process ID              TestFL05…
-//	FL-07  networks, full and read-only disks, no Ctrl-C TestFL07…, also in disk_linux_test.go and hostile_linux_test.go;
-//	                                                     overlay and tmpfs are allowed; see remoteTypes
-//	FL-08  two handles in one process                    TestFL08…
-
 // The child is the same program, uses the same directory, closes and exits.
-func TestFL02ChildStoreDoesNotReleaseParentLock(t *testing.T) {
+func TestChildStoreDoesNotReleaseParentLock(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
 	mine := claim(time.Hour)
@@ -44,7 +34,7 @@ func TestFL02ChildStoreDoesNotReleaseParentLock(t *testing.T) {
 	}
 }
 
-func TestFL04OneWinnerOverAStaleLock(t *testing.T) {
+func TestOneProcessTakesOverAStaleLock(t *testing.T) {
 	const rounds, takers = 8, 16
 	dir := t.TempDir()
 	stores := make([]*Store, takers)
@@ -80,7 +70,7 @@ func TestFL04OneWinnerOverAStaleLock(t *testing.T) {
 }
 
 // A process stalls between detecting a stale lock and acquiring it.
-func TestFL04StallBetweenCheckAndAcquire(t *testing.T) {
+func TestStallAfterFindingAStaleLockKeepsExclusion(t *testing.T) {
 	dir := t.TempDir()
 	stale, slow, quick := newStore(t, dir), newStore(t, dir), newStore(t, dir)
 	join(t, stale, "n", claim(time.Hour))
@@ -117,7 +107,7 @@ func TestFL04StallBetweenCheckAndAcquire(t *testing.T) {
 }
 
 // The PID in the liveness file is informational.
-func TestFL05ProcessIDsAreIgnored(t *testing.T) {
+func TestProcessIDsAreIgnored(t *testing.T) {
 	dir := t.TempDir()
 	s, holder := newStore(t, dir), newStore(t, dir)
 	c := claim(time.Hour)
@@ -137,7 +127,7 @@ func TestFL05ProcessIDsAreIgnored(t *testing.T) {
 	}
 }
 
-func TestFL07WaitEndsWithItsContext(t *testing.T) {
+func TestWaitEndsWithItsContext(t *testing.T) {
 	s := newStore(t, t.TempDir())
 	c := claim(time.Hour)
 	join(t, s, "n", claim(time.Hour))
@@ -160,7 +150,7 @@ func TestFL07WaitEndsWithItsContext(t *testing.T) {
 
 // Closing any descriptor of a file releases its fcntl lock, but not its flock. The test opens,
 // tries to lock and closes each of the store's files.
-func TestFL08ClosingOtherDescriptorKeepsLock(t *testing.T) {
+func TestClosingOtherDescriptorKeepsLock(t *testing.T) {
 	dir := t.TempDir()
 	a, b := newStore(t, dir), newStore(t, dir)
 	join(t, a, "n", claim(time.Hour))
