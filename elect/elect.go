@@ -142,7 +142,9 @@ func term(ctx context.Context, held *redlatch.Held, o Options, lead func(ctx con
 // backoff grows from 100 ms to 5 s, so that a process that keeps losing leadership does not spin.
 // Jitter spreads out the candidates' retries after an outage.
 func backoff(failures int) time.Duration {
-	d := min(100*time.Millisecond<<min(failures-1, 6), 5*time.Second)
+	const first, longest = 100 * time.Millisecond, 5 * time.Second
+	const maxDoublings = 6 // enough to exceed longest, without an overflow
+	d := min(first<<min(failures-1, maxDoublings), longest)
 	return d/2 + rand.N(d/2)
 }
 
@@ -173,7 +175,8 @@ func Observe(ctx context.Context, locks *redlatch.Locker, name string, every tim
 					return
 				}
 			}
-			if failed = err != nil; !failed {
+			failed = err != nil
+			if !failed {
 				first, last = false, now
 			}
 			if !elapsed.Pause(ctx, every) {

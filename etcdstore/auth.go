@@ -51,10 +51,12 @@ func (a *authenticator) unary(ctx context.Context, method string, req, reply any
 	}
 	for range maxLogins {
 		var l *login
-		if l, err = a.loggedIn(ctx, conn); err != nil {
+		l, err = a.loggedIn(ctx, conn)
+		if err != nil {
 			return err
 		}
-		if err = invoke(withToken(ctx, l.token), method, req, reply, conn, opts...); !a.discardIfRejected(l, err) {
+		err = invoke(withToken(ctx, l.token), method, req, reply, conn, opts...)
+		if !a.discardIfRejected(l, err) {
 			break
 		}
 	}
@@ -118,7 +120,8 @@ func (a *authenticator) loggedIn(ctx context.Context, conn *grpc.ClientConn) (*l
 		a.current = l
 		go func() {
 			defer close(l.done)
-			if l.token, l.err = a.authenticate(conn); l.err != nil {
+			l.token, l.err = a.authenticate(conn)
+			if l.err != nil {
 				a.discard(l)
 			}
 		}()

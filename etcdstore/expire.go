@@ -2,6 +2,7 @@ package etcdstore
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -94,5 +95,5 @@ func (s *Store) idleTime(ctx context.Context, id clientv3.LeaseID, term uint64) 
 		}
 		ages[i] = status.minAge()
 	}
-	return min(ages[0], ages[1]), nil
+	return slices.Min(ages[:]), nil
 }

@@ -53,7 +53,8 @@ func (s *Store) classify(ctx context.Context, err error) error {
 	if ended := cmp.Or(ctx.Err(), contextError(err)); ended != nil {
 		return noResponse(ended)
 	}
-	switch err = rpctypes.Error(err); {
+	err = rpctypes.Error(err)
+	switch {
 	case errors.Is(err, rpctypes.ErrPermissionDenied):
 		return &driver.Fault{Kind: driver.Denied, Err: fmt.Errorf(
 			"%w: the user needs a role with `etcdctl role grant-permission ROLE --prefix=true readwrite %q`", err, s.o.Prefix)}

@@ -78,20 +78,24 @@ func (s *Store) joinBatch(ctx context.Context, k keyspace, claims []lease.Claim)
 func (s *Store) join(ctx context.Context, k keyspace, claims []lease.Claim, leases []claimLeases) (results []joinResult, err error) {
 	v := s.recallReaders(k, claims)
 	if v == nil && len(claims) == 1 {
-		if results, v, err = s.joinFree(ctx, k, claims[0], leases[0]); results != nil || err != nil {
+		results, v, err = s.joinFree(ctx, k, claims[0], leases[0])
+		if results != nil || err != nil {
 			return results, err
 		}
 	}
 	for attempt := 0; ; attempt++ {
 		if v == nil {
-			if v, err = s.read(ctx, k); err != nil {
+			v, err = s.read(ctx, k)
+			if err != nil {
 				return nil, err
 			}
 		}
-		if v, err = s.settle(ctx, v); err != nil {
+		v, err = s.settle(ctx, v)
+		if err != nil {
 			return nil, err
 		}
-		if results, err = s.joinQueue(ctx, v, claims, leases); results != nil || err != nil {
+		results, err = s.joinQueue(ctx, v, claims, leases)
+		if results != nil || err != nil {
 			return results, err
 		}
 		if err := backoff(ctx, attempt); err != nil {
@@ -121,7 +125,8 @@ func (s *Store) joinFree(ctx context.Context, k keyspace, c lease.Claim, l claim
 	}
 	var v *view
 	if !resp.Succeeded && len(reads) > 0 {
-		if v, err = s.viewOf(ctx, k, at, resp.Header, reads[0].GetResponseRange().Kvs); err != nil {
+		v, err = s.viewOf(ctx, k, at, resp.Header, reads[0].GetResponseRange().Kvs)
+		if err != nil {
 			return nil, nil, err
 		}
 	}

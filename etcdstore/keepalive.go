@@ -187,7 +187,8 @@ func (p *streamPool) serve(req *keepAliveRequest, opened func()) *keepAliveReque
 	opened()
 	for {
 		proxied := p.proxied.Load()
-		if req.err = err; err == nil {
+		req.err = err
+		if err == nil {
 			limit := streamTimeout
 			if proxied {
 				limit = proxyTimeout
@@ -282,7 +283,9 @@ func (p *streamPool) receive(stream pb.Lease_LeaseKeepAliveClient, n int) (lease
 		}
 	}
 	if n > 1 {
-		p.interval.Store(max(int64(time.Since(first))/int64(n-1), p.interval.Load()*3/4))
+		// The estimate rises at once, and falls by at most a quarter for each group.
+		measured := int64(time.Since(first)) / int64(n-1)
+		p.interval.Store(max(measured, p.interval.Load()*3/4))
 	}
 	return acks, nil
 }

@@ -61,7 +61,8 @@ func (k keyspace) parse(key []byte) (kind, id string) {
 	if kind != claimKind || len(id) < ticketLen+idLen {
 		return kind, id
 	}
-	if id = id[ticketLen:]; id[idLen:] == aliveKind {
+	id = id[ticketLen:]
+	if id[idLen:] == aliveKind {
 		return aliveKind, id[:idLen]
 	}
 	return kind, id

@@ -21,7 +21,7 @@ const (
 	// check the permission for every key of a lease on each put and each keep-alive.
 	retentionUses = 32
 
-	// maxReuseAge is how much of its TTL a reused lease may have lost without needing a keep-alive.
+	// A reused lease needs no keep-alive if it has lost less than maxReuseAge and 1% of its TTL.
 	maxReuseAge = 100 * time.Millisecond
 
 	maxIdleLeases = 1000

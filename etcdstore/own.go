@@ -69,7 +69,8 @@ func (s *Store) track(c claimState) lease.Standing {
 	own.claimState = c
 	if c.held() && own.heldSince.IsZero() {
 		own.heldSince = time.Now()
-		if s.recent = append(s.recent, own); len(s.recent) == 1 {
+		s.recent = append(s.recent, own)
+		if len(s.recent) == 1 {
 			time.AfterFunc(watchDelay, s.watchHolds)
 		}
 	}
@@ -130,7 +131,8 @@ func (s *Store) sweep() {
 			s.dropLocked(key)
 		}
 	}
-	if s.sweeping = len(s.own) > 0 && s.tasks.Context().Err() == nil; s.sweeping {
+	s.sweeping = len(s.own) > 0 && s.tasks.Context().Err() == nil
+	if s.sweeping {
 		time.AfterFunc(sweepInterval, s.sweep)
 	}
 }

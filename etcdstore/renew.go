@@ -25,7 +25,8 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	out := make([]driver.Outcome, len(refs))
 	var cached, others []renewal
 	for i, ref := range refs {
-		if out[i].Err = cmp.Or(precheck.TTL(ref.TTL, minTTL), s.checkOpen(ctx)); out[i].Err != nil {
+		out[i].Err = cmp.Or(precheck.TTL(ref.TTL, minTTL), s.checkOpen(ctx))
+		if out[i].Err != nil {
 			continue
 		}
 		if c, ok := s.tracked(s.keyspace(ref.Name), ref.Token.ID); ok && s.refreshSuffices(&c, ref) {
@@ -208,7 +209,8 @@ func (s *Store) extend(ctx context.Context, c claimState, ttl time.Duration) (le
 		return s.replaceLeases(ctx, c, ttl)
 	}
 	var err error
-	if c.sent, err = s.leaseStart(ctx, &c); err != nil {
+	c.sent, err = s.leaseStart(ctx, &c)
+	if err != nil {
 		return lease.Standing{}, false, err
 	}
 	confirmed, err := s.refresh(ctx, &c)

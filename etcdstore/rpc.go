@@ -36,7 +36,8 @@ func call[T any](ctx context.Context, s *Store, rpc func(context.Context) (T, er
 		if err == nil {
 			return resp, nil
 		}
-		if err = s.fault(ctx, err); !errors.Is(err, rpctypes.ErrNoLeader) {
+		err = s.fault(ctx, err)
+		if !errors.Is(err, rpctypes.ErrNoLeader) {
 			return resp, err
 		}
 		if backoff(ctx, attempt) != nil {
@@ -83,6 +84,7 @@ func hedge[T any](ctx context.Context, s *Store, latency *atomic.Int64, rpc func
 			sent := elapsed.Now()
 			resp, _, err := reconnecting(s, func() (T, error) { return call(ctx, s, rpc) })
 			if err == nil {
+				// In this moving average, the new sample counts for a quarter.
 				latency.Store((3*latency.Load() + int64(elapsed.Now().Sub(sent))) / 4)
 			}
 			results <- result{resp, err}

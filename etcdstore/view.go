@@ -77,7 +77,8 @@ func (s *Store) complete(ctx context.Context, v *view) (err error) {
 		}
 	}
 	if v.seal.revision != 0 {
-		if v.seal.status, err = s.leaseStatus(ctx, v.seal.lease); err != nil {
+		v.seal.status, err = s.leaseStatus(ctx, v.seal.lease)
+		if err != nil {
 			return err
 		}
 		v.now = time.Now()
@@ -119,7 +120,8 @@ func (v *view) add(kv *mvccpb.KeyValue) (err error) {
 	switch kind, id := v.keys.parse(kv.Key); kind {
 	case claimKind:
 		c := &storedClaim{revision: kv.ModRevision}
-		if err = json.Unmarshal(kv.Value, &c.record); err == nil {
+		err = json.Unmarshal(kv.Value, &c.record)
+		if err == nil {
 			err = v.addClaim(id, c)
 		}
 	case aliveKind: // sorts directly after its record key
@@ -142,7 +144,8 @@ func (v *view) add(kv *mvccpb.KeyValue) (err error) {
 }
 
 func (v *view) addClaim(id string, c *storedClaim) (err error) {
-	if c.token, err = lease.ParseToken(c.Token); err != nil {
+	c.token, err = lease.ParseToken(c.Token)
+	if err != nil {
 		return err
 	}
 	if c.token.ID != id {

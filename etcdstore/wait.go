@@ -12,8 +12,9 @@ import (
 const (
 	pollInterval          = 10 * time.Second // in case a watch loses an event
 	unwatchedPollInterval = time.Second
+	minSealPollInterval   = 10 * time.Millisecond // etcd can keep a seal after its time has passed
 
-	// maxGrantAge is how much of its TTL a granted waiter may have used without needing a renewal.
+	// A granted waiter needs no renewal if it has used at most maxGrantAge and an eighth of its TTL.
 	maxGrantAge = 5 * time.Second
 )
 
@@ -40,7 +41,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 			next = pollInterval
 		}
 		if st.Seal.Closed() {
-			next = min(next, max(st.Seal.For+time.Millisecond, 10*time.Millisecond))
+			next = min(next, max(st.Seal.For+time.Millisecond, minSealPollInterval))
 		}
 		if st.Left > 0 {
 			next = min(next, st.Left+time.Millisecond)
@@ -79,7 +80,8 @@ func (s *Store) standing(ctx context.Context, k keyspace, id string) (lease.Stan
 		}
 		c := claimState{keys: k, storedClaim: *stored, standing: st}
 		if own, ok := s.tracked(k, id); ok && c.alive && c.revision != 0 && own.Lease == c.Lease {
-			if c.sent = own.sent; elapsed.Now().Sub(c.sent) <= min(c.TTL/8, maxGrantAge) {
+			c.sent = own.sent
+			if elapsed.Now().Sub(c.sent) <= min(c.TTL/8, maxGrantAge) {
 				return s.track(c), nil
 			}
 		}
@@ -103,7 +105,8 @@ func (s *Store) addWaiter(k keyspace, id string) *watch {
 func (s *Store) removeWaiter(w *watch, id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if w.waiters[id]--; w.waiters[id] == 0 {
+	w.waiters[id]--
+	if w.waiters[id] == 0 {
 		delete(w.waiters, id)
 	}
 	s.lingerLocked(w)
@@ -121,7 +124,8 @@ func (s *Store) setBlockers(k keyspace, v *view) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if w := s.watches[k]; w != nil {
-		if w.blockers = nil; v != nil {
+		w.blockers = nil
+		if v != nil {
 			w.blockers = blockers(v.entries, w.waiters)
 		}
 	}

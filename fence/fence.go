@@ -69,8 +69,10 @@ func Parse(text string) (Token, error) {
 
 // valid reports whether t could belong to a hold.
 func (t Token) valid() bool {
+	const holderDigits = 16
 	_, err := hex.DecodeString(t.Holder)
-	return t.Fence > 0 && len(t.Holder) == 16 && err == nil && strings.ToLower(t.Holder) == t.Holder
+	isLowerHex := err == nil && strings.ToLower(t.Holder) == t.Holder
+	return t.Fence > 0 && len(t.Holder) == holderDigits && isLowerHex
 }
 
 func truncate(text string) string {

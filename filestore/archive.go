@@ -109,7 +109,8 @@ func (s *Store) load(file, name string) (r *record, body []byte, err error) {
 	}
 	_, err = s.top.Lstat(s.marker(file))
 	a := archived{copied: err == nil}
-	if r, body, err = s.read(file, name); err != nil {
+	r, body, err = s.read(file, name)
+	if err != nil {
 		return nil, nil, err
 	}
 	var kept *record

@@ -34,13 +34,16 @@ func (d *directory) open() (err error) {
 	if err := d.checkAncestors(); err != nil { // another user may have created part of the path first
 		return err
 	}
-	if d.top, err = openRoot(d.dir); err != nil {
+	d.top, err = openRoot(d.dir)
+	if err != nil {
 		return d.fault("", "", err)
 	}
-	if _, err = d.checkDir(d.top, ""); err != nil {
+	_, err = d.checkDir(d.top, "")
+	if err != nil {
 		return err
 	}
-	if d.names, err = d.openSub(namesDir); err != nil {
+	d.names, err = d.openSub(namesDir)
+	if err != nil {
 		return err
 	}
 	d.namesInfo, err = d.names.Stat(".")
@@ -230,7 +233,8 @@ func (d *directory) write(file string, text []byte, durable bool) error {
 	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
 	f, err := d.names.OpenFile(file, flags, 0o600)
 	if errors.Is(err, fs.ErrExist) {
-		if err = d.names.Remove(file); err == nil {
+		err = d.names.Remove(file)
+		if err == nil {
 			f, err = d.names.OpenFile(file, flags, 0o600)
 		}
 	}

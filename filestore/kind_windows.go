@@ -13,7 +13,7 @@ var queryVolumeInformation = syscall.NewLazyDLL("ntdll.dll").NewProc("NtQueryVol
 // also detects a mapped drive or a link to a share.
 func remote(dir *os.File) (kind string, err error) {
 	const fileFsDeviceInformation, fileRemoteDevice = 4, 0x10
-	var ioStatus [2]uintptr
+	var ioStatus struct{ _, _ uintptr } // an IO_STATUS_BLOCK, which is not read
 	var device struct{ _, characteristics uint32 }
 	status, _, _ := queryVolumeInformation.Call(dir.Fd(), uintptr(unsafe.Pointer(&ioStatus)),
 		uintptr(unsafe.Pointer(&device)), unsafe.Sizeof(device), fileFsDeviceInformation)

@@ -141,7 +141,8 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 			if r == nil || !strings.HasPrefix(r.Name, prefix) {
 				continue
 			}
-			if r.settle(s.host, dead); !r.Queue.Used() {
+			r.settle(s.host, dead)
+			if !r.Queue.Used() {
 				continue
 			}
 			listing.Deliver(ctx, r.Name, r.Queue)
@@ -235,10 +236,13 @@ func (s *Store) save(sh *shard, file string, r *record, body []byte, grows bool)
 		return nil
 	}
 	write := func() error { return s.replace(sh, file, append(head, after...), r.needsSync()) }
-	if !grows {
+	if grows {
+		err = s.reserveSpace()
+		if err == nil {
+			err = write()
+		}
+	} else {
 		err = s.withReserve(write)
-	} else if err = s.reserveSpace(); err == nil {
-		err = write()
 	}
 	if err != nil {
 		return s.fault(namesDir, file, err)

@@ -129,6 +129,7 @@ var errNotLockFile = errors.New("not a redlatch lock file")
 // too new. Any invalid part fails the whole file, so that a corrupt file cannot appear to be a free
 // lock.
 func parse(name string, text []byte) (r *record, body []byte, err error) {
+	const headerFields = 4 // the magic, the format version, the time and the checksum
 	head, body, ok := bytes.Cut(text, []byte("\n"))
 	fields := strings.Split(string(head), " ")
 	if !ok || len(fields) < 2 || fields[0] != magic {
@@ -139,7 +140,7 @@ func parse(name string, text []byte) (r *record, body []byte, err error) {
 		return nil, nil, errNotLockFile
 	case n > formatVersion:
 		return nil, nil, fmt.Errorf("%w (format %d; this release reads up to %d)", lease.ErrNewer, n, formatVersion)
-	case len(fields) != 4:
+	case len(fields) != headerFields:
 		return nil, nil, stored.ErrBroken
 	}
 	now, err := strconv.ParseInt(fields[2], 10, 64)

@@ -106,7 +106,8 @@ func (s *Store) try(sh *shard) (bool, error) {
 	if sh.open == nil {
 		f, err := openRegular(s.top, sh.file, os.O_RDWR)
 		if errors.Is(err, fs.ErrNotExist) {
-			if err = s.reserveSpace(); err == nil {
+			err = s.reserveSpace()
+			if err == nil {
 				f, err = openRegular(s.top, sh.file, os.O_RDWR|os.O_CREATE)
 			}
 		}

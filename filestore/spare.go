@@ -35,7 +35,8 @@ func (s *Store) reserveSpace() error {
 		data := make([]byte, spareSize)
 		_, _ = rand.Read(data) // some file systems allocate no space for zeros
 		_, err = f.Write(data)
-		if err = cmp.Or(err, f.Close()); err != nil {
+		err = cmp.Or(err, f.Close())
+		if err != nil {
 			_ = s.top.Remove(spareFile)
 		}
 	}
@@ -59,7 +60,8 @@ func (s *Store) withReserve(f func() error) error {
 			return err
 		}
 		_ = s.top.Remove(spareFile) // if another process has removed it, the space may still be free
-		if err = f(); isDiskFull(err) {
+		err = f()
+		if isDiskFull(err) {
 			time.Sleep(time.Millisecond)
 		}
 	}

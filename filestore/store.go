@@ -144,7 +144,8 @@ func open(dir string, o Options, h host) (_ *Store, err error) {
 	}
 	_ = s.reserveSpace()
 	// Create the pipe first, because a Store can be notified as soon as it appears alive.
-	if s.pipe, err = makePipe(filepath.Join(s.dir, wakeDir, s.self.id)); err != nil {
+	s.pipe, err = makePipe(filepath.Join(s.dir, wakeDir, s.self.id))
+	if err != nil {
 		s.o.Poll = min(s.o.Poll, noPushPoll)
 	}
 	boot, err := s.lockBootFile()
@@ -167,7 +168,8 @@ func (s *Store) openRoots() (err error) {
 	if err := s.open(); err != nil {
 		return err
 	}
-	if s.alive, err = s.openSub(aliveDir); err != nil {
+	s.alive, err = s.openSub(aliveDir)
+	if err != nil {
 		return err
 	}
 	s.wake, err = s.openSub(wakeDir)

@@ -51,7 +51,8 @@ func checkPath(dir string) error {
 			continue
 		}
 		to, err := os.Readlink(next)
-		if links++; links > maxLinks && err == nil {
+		links++
+		if links > maxLinks && err == nil {
 			err = &os.PathError{Op: "open", Path: dir, Err: syscall.ELOOP}
 		}
 		if err != nil {
@@ -95,10 +96,11 @@ func checkOwn(dir string, info fs.FileInfo) error {
 func writable(info fs.FileInfo) error {
 	uid, gid := ownerOf(info)
 	const advice = "remove that permission (chmod go-w), or use a directory that only you can write to; " + volumeAdvice
+	const othersWrite, groupWrites = 0o002, 0o020
 	switch {
-	case info.Mode().Perm()&0o002 != 0:
+	case info.Mode().Perm()&othersWrite != 0:
 		return fmt.Errorf("writable by all users (%v); %s", info.Mode(), advice)
-	case info.Mode().Perm()&0o020 != 0 && (gid != uid || int(gid) != ownGroup()):
+	case info.Mode().Perm()&groupWrites != 0 && (gid != uid || int(gid) != ownGroup()):
 		return fmt.Errorf("writable by group %d (%v); %s", gid, info.Mode(), advice)
 	}
 	return nil

@@ -26,6 +26,10 @@ const (
 
 	maxLoad       = time.Hour           // a longer load shortens the lifetime of its value
 	maxVersionTTL = 30 * 24 * time.Hour // Memcached's limit
+
+	// versionLifetimes is how many lifetimes of a value its version lasts, if values may be stale.
+	// When the version expires, callers wait for one load. Python uses the same number.
+	versionLifetimes = 100
 )
 
 var validToken = regexp.MustCompile(`^\w[\w.]*$`)
@@ -188,7 +192,7 @@ func (e *entry[T]) writeVersion(ctx context.Context, version string) error {
 	ttl := e.good + e.stale + maxLoad
 	if e.stale > 0 {
 		// Reloads keep the version, and cannot extend it: that write could undo a Forget.
-		ttl = max(ttl, 100*min(e.good+e.stale, maxVersionTTL/100))
+		ttl = max(ttl, versionLifetimes*min(e.good+e.stale, maxVersionTTL/versionLifetimes))
 	}
 	if e.good+e.stale <= maxVersionTTL {
 		ttl = min(ttl, maxVersionTTL)

@@ -174,7 +174,8 @@ func (g *Group) join(key string) (l *load, isNew bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if l = g.loads[key]; l != nil {
+	l = g.loads[key]
+	if l != nil {
 		return l, false
 	}
 	l = &load{done: make(chan struct{})}

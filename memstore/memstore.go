@@ -154,7 +154,8 @@ func (s *Store) used(prefix string) []string {
 		if !strings.HasPrefix(name, prefix) {
 			continue
 		}
-		if q.Advance(now); q.Used() {
+		q.Advance(now)
+		if q.Used() {
 			names = append(names, name)
 		}
 	}

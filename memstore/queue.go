@@ -61,7 +61,8 @@ func (s *Store) evictIdle(now time.Time) {
 			delete(s.names, name)
 			s.last = max(s.last, q.Last)
 		}
-		if remaining--; remaining == 0 {
+		remaining--
+		if remaining == 0 {
 			return
 		}
 	}

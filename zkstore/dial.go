@@ -64,7 +64,8 @@ func (d *dialer) Len() int { return len(d.servers) }
 func (d *dialer) Next() (server string, newRound bool) {
 	if len(d.remaining) == 0 {
 		d.current = (d.current + 1) % len(d.servers)
-		if newRound = d.tried == len(d.servers); newRound {
+		newRound = d.tried == len(d.servers)
+		if newRound {
 			d.tried = 0
 		}
 		d.tried++
@@ -107,7 +108,8 @@ func (d *dialer) dial(network, server string, timeout time.Duration) (net.Conn, 
 	// Keep this short even with one server: while starting, it can accept a connection and never respond.
 	timeout = min(max(d.sess.o.Session/10, time.Second), 5*time.Second)
 	if config != nil {
-		if conn, err = startTLS(d.sess.ctx, conn, host, config, timeout); err != nil {
+		conn, err = startTLS(d.sess.ctx, conn, host, config, timeout)
+		if err != nil {
 			return nil, fail(handshakeError("TLS", server, err), true)
 		}
 	}
@@ -132,7 +134,8 @@ func (d *dialer) nextAddress(server string) (host, address string, err error) {
 			rand.Shuffle(len(ips), func(i, j int) { ips[i], ips[j] = ips[j], ips[i] })
 			d.resolved[host] = ips
 		}
-		if d.remaining = d.resolved[host]; len(d.remaining) == 0 {
+		d.remaining = d.resolved[host]
+		if len(d.remaining) == 0 {
 			return "", "", cmp.Or(err, fmt.Errorf("host %s has no address", host))
 		}
 	}
@@ -203,7 +206,12 @@ type handshakeConn struct {
 	deadline time.Time // the client's, for reads after the handshake
 }
 
-const headerSize = 12 // length, protocol version and session timeout, four bytes each
+// The response begins with its length, the protocol version and the session timeout.
+const (
+	fieldSize     = 4
+	timeoutOffset = 2 * fieldSize
+	headerSize    = 3 * fieldSize
+)
 
 func (c *handshakeConn) SetReadDeadline(t time.Time) error {
 	if len(c.header) < headerSize {
@@ -243,11 +251,11 @@ func (c *handshakeConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.header = append(c.header, p[:n]...)
 	switch {
-	case len(c.header) >= 4 && binary.BigEndian.Uint32(c.header) > maxRequest:
+	case len(c.header) >= fieldSize && binary.BigEndian.Uint32(c.header) > maxRequest:
 		// The client would allocate a buffer of this length.
 		return 0, c.fail(errors.New("not a ZooKeeper response: check the port and the TLS settings"))
 	case len(c.header) >= headerSize:
-		granted := time.Duration(binary.BigEndian.Uint32(c.header[8:])) * time.Millisecond
+		granted := time.Duration(binary.BigEndian.Uint32(c.header[timeoutOffset:])) * time.Millisecond
 		if granted == 0 { // the session has expired
 			c.sess.end()
 			return 0, errSessionEnded

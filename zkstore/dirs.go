@@ -50,7 +50,8 @@ func (s *session) dirACL(dir string) []zk.ACL {
 	}
 	parent, _, _ := s.conn.GetACL(path.Dir(dir)) // if the ACL is unreadable, dir stays private
 	for _, entry := range parent {
-		if entry.Perms &= zk.PermRead | zk.PermCreate; entry.Scheme == "world" && entry.Perms != 0 {
+		entry.Perms &= zk.PermRead | zk.PermCreate
+		if entry.Scheme == "world" && entry.Perms != 0 {
 			acl = append(acl, entry)
 		}
 	}

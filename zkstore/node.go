@@ -109,7 +109,8 @@ func parseHeader(header string) (updated time.Time, err error) {
 	if version, err := strconv.Atoi(fields[1]); err != nil || version > formatVersion {
 		return time.Time{}, fmt.Errorf("%w (format %s; this release reads up to %d)", lease.ErrNewer, fields[1], formatVersion)
 	}
-	if len(fields) != 3 {
+	const headerFields = 3 // the magic, the format version and the time
+	if len(fields) != headerFields {
 		return time.Time{}, record.ErrBroken
 	}
 	micros, err := strconv.ParseInt(fields[2], 10, 64)
@@ -152,7 +153,8 @@ func (s *session) instantFor(n *node, maySeal bool) (lease.Instant, error) {
 // has the time left on the claims of session self. Any other claim lasts as long as one of its
 // sessions, and is treated as if it had just been renewed.
 func (n *node) settle(now time.Time, peers liveness, self string, remaining map[string]time.Duration) {
-	if now = now.Truncate(time.Microsecond); record.SteppedBack(n.Queue.Now, now) {
+	now = now.Truncate(time.Microsecond)
+	if record.SteppedBack(n.Queue.Now, now) {
 		n.Queue.Now = now
 	} else if now.Before(n.Queue.Now) {
 		now = n.Queue.Now

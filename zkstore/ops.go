@@ -73,7 +73,8 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	_, err := call(ctx, s, func(sess *session) (proof, error) { return sess.confirm(start) })
 	byName := make(map[string][]int)
 	for i, ref := range refs {
-		if outcomes[i].Err = cmp.Or(precheck.TTL(ref.TTL, minTTL), err); outcomes[i].Err == nil {
+		outcomes[i].Err = cmp.Or(precheck.TTL(ref.TTL, minTTL), err)
+		if outcomes[i].Err == nil {
 			byName[ref.Name] = append(byName[ref.Name], i)
 		}
 	}
@@ -147,7 +148,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 }
 
 // poll returns a claim's standing. A grant counts from the session's last acknowledged write, so
-// that write must be recent enough to leave most of the lease.
+// that write must be recent enough to leave seven eighths of the lease.
 func (u *update) poll(id string, start lease.Instant) lease.Standing {
 	st := u.Queue.Standing(id, u.Queue.Now)
 	if st.State == lease.Held {

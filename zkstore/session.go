@@ -135,7 +135,8 @@ func (s *session) register() error {
 	return s.registerCall.until(s.registered.Load, func() error {
 		err := s.createEphemerals()
 		if errors.Is(err, zk.ErrNoNode) {
-			if err = s.createDirs(); err == nil {
+			err = s.createDirs()
+			if err == nil {
 				err = s.createEphemerals()
 			}
 		}

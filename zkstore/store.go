@@ -178,7 +178,8 @@ func (s *Store) withSession(f func(*session) error) error {
 			return err
 		}
 		password := sess.password.Load()
-		if err = sess.authenticate(); err == nil {
+		err = sess.authenticate()
+		if err == nil {
 			err = f(sess)
 		}
 		switch {

@@ -91,7 +91,8 @@ func (s *sweeper) sweep() error {
 		version++
 		return err
 	}
-	if state.Owner = ""; state.Cursor == "" {
+	state.Owner = ""
+	if state.Cursor == "" {
 		state.InUse = 0
 	}
 	if err := save(); err != nil {
@@ -128,7 +129,8 @@ func (s *sweeper) loadState() (state sweepState, version int32, due bool, err er
 	}
 	pause := max(s.sess.store.retention, min(time.Duration(state.InUse)*pausePerName, maxPause))
 	age := s.sess.clock.at(elapsed.Now()).Sub(time.UnixMilli(stat.Mtime))
-	if due = age.Abs() >= pause; due || state.Owner == "" {
+	due = age.Abs() >= pause
+	if due || state.Owner == "" {
 		return state, stat.Version, due, nil
 	}
 	alive, _, err := s.sess.conn.Exists(s.sess.ephemeral(aliveDir, state.Owner))
@@ -176,11 +178,13 @@ func (s *sweeper) remove(n *node) {
 	markers := []string{n.marker}
 	if n.marker == "" || n.stat.NumChildren != 1 {
 		var err error
-		if markers, err = s.sess.markers(n.path); err != nil {
+		markers, err = s.sess.markers(n.path)
+		if err != nil {
 			return
 		}
 		var unused bool
-		if n, unused = s.check(n.path); !unused {
+		n, unused = s.check(n.path)
+		if !unused {
 			return
 		}
 	}

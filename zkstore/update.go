@@ -100,10 +100,12 @@ func (w *worker) begin(sess *session, useCache, maySeal bool) (*update, error) {
 	if w.marker != "" {
 		u.marker = w.marker
 	}
-	if u.peers, err = sess.checkPeers(u.node); err != nil {
+	u.peers, err = sess.checkPeers(u.node)
+	if err != nil {
 		return nil, err
 	}
-	if u.now, err = sess.instantFor(u.node, maySeal); err != nil {
+	u.now, err = sess.instantFor(u.node, maySeal)
+	if err != nil {
 		return nil, err
 	}
 	u.before = u.Marks()

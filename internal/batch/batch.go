@@ -170,7 +170,8 @@ func (b *Batcher[K, Req, Res]) runBatch(key K, calls []*request[Req, Res]) bool 
 	}
 	results, err := b.run(ctx, key, reqs)
 	for i, call := range calls {
-		if call.err = err; err == nil {
+		call.err = err
+		if err == nil {
 			call.res = results[i]
 		}
 		close(call.done)

@@ -17,10 +17,11 @@ var interruptTime = (*struct{ low, high1, high2 atomic.Uint32 })(unsafe.Add(nil,
 // Uptime returns the time since boot, including sleep. It reads the counter behind Go's monotonic
 // clock, so it advances together with [Now], in ticks of up to 16ms.
 func Uptime() time.Duration {
+	const unit = 100 * time.Nanosecond
 	for {
 		high, low := interruptTime.high1.Load(), interruptTime.low.Load()
 		if high == interruptTime.high2.Load() {
-			return (time.Duration(high)<<32 | time.Duration(low)) * 100
+			return time.Duration(int64(high)<<32|int64(low)) * unit
 		}
 	}
 }

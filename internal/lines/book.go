@@ -235,7 +235,8 @@ func (b *Book) setStanding(k *Claim, st lease.Standing) {
 // revOf returns a digest of the fields whose change must wake a waiter. It is never 0, which is the
 // Rev of a caller that has seen no state yet.
 func revOf(st lease.Standing) uint64 {
-	rev := 16*st.Ticket + 2*uint64(st.State) + 1
+	const stateValues, sealValues = 8, 2 // at least as many as each can have
+	rev := (st.Ticket*stateValues+uint64(st.State))*sealValues + 1
 	if st.Seal.Closed() {
 		rev++
 	}
@@ -300,19 +301,22 @@ func (b *Book) Given(name, id string, ticket uint64, ttl time.Duration, now leas
 // News applies any other notification. It schedules a poll for the claim, or for all claims on the
 // name if id is unknown.
 func (b *Book) News(name, id string, now lease.Instant) {
+	// The polls of all claims on a name are spread over a longer time than the poll of one.
+	const spreadOfOne, spreadOfAll = 10 * time.Millisecond, 100 * time.Millisecond
 	if k := b.Claim(name, id); k != nil {
-		b.pollWithin(k, 10*time.Millisecond, now)
+		b.pollWithin(k, spreadOfOne, now)
 		return
 	}
 	for k := b.claims[name]; k != nil; k = k.next {
-		b.pollWithin(k, 100*time.Millisecond, now)
+		b.pollWithin(k, spreadOfAll, now)
 	}
 }
 
 // Subscribed records that the subscription for the matching names was replaced or may have lost
 // messages. The server may have changed, so each claim polls soon, with jitter to spread the load.
 func (b *Book) Subscribed(match func(name string) bool, now lease.Instant) {
-	spread := min(20*time.Millisecond+time.Duration(len(b.claims))*100*time.Microsecond, 2*time.Second)
+	const minSpread, spreadPerName, maxSpread = 20 * time.Millisecond, 100 * time.Microsecond, 2 * time.Second
+	spread := min(minSpread+time.Duration(len(b.claims))*spreadPerName, maxSpread)
 	for _, name := range slices.Sorted(maps.Keys(b.claims)) { // sorted to keep simulations deterministic
 		if !match(name) {
 			continue
@@ -379,7 +383,8 @@ func (b *Book) Forget(name, id string, ticket uint64, found bool) (k *Claim, wai
 }
 
 func (b *Book) remove(k *Claim) {
-	if b.claims[k.Name] = b.claims[k.Name].without(k); b.claims[k.Name] == nil {
+	b.claims[k.Name] = b.claims[k.Name].without(k)
+	if b.claims[k.Name] == nil {
 		delete(b.claims, k.Name)
 		b.Changed(k.Name)
 	}
@@ -450,7 +455,10 @@ func (b *Book) Waiters() (n int) {
 }
 
 // PollTime returns a jittered poll interval for waiters that receive no notifications.
-func (b *Book) PollTime() time.Duration { return b.jitter(50*time.Millisecond, 100*time.Millisecond) }
+func (b *Book) PollTime() time.Duration {
+	const least, spread = 50 * time.Millisecond, 100 * time.Millisecond
+	return b.jitter(least, spread)
+}
 
 func (b *Book) jitter(least, spread time.Duration) time.Duration {
 	if spread == 0 {

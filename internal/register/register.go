@@ -51,7 +51,8 @@ type Register struct {
 
 // NameOf returns the name of the register that has the given slot.
 func NameOf(slot string) (name string, ok bool) {
-	if name, ok = strings.CutSuffix(slot, ".0"); ok {
+	name, ok = strings.CutSuffix(slot, ".0")
+	if ok {
 		return name, true
 	}
 	return strings.CutSuffix(slot, ".1")

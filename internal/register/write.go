@@ -49,7 +49,8 @@ func (r Register) Update(ctx context.Context, edit Edit) error {
 			return err
 		}
 		var seal lease.Seal
-		if seal, editErr = successor(current, edit); editErr == nil {
+		seal, editErr = successor(current, edit)
+		if editErr == nil {
 			err = r.replace(ctx, current, spare, seal)
 		}
 		return err
@@ -150,7 +151,8 @@ func sealIf(ctx context.Context, store driver.Store, name string, proposed uint6
 	id := lease.NewID()
 	st, err := tryLock(ctx, store, name, id, proposed)
 	if err == nil && st.State == lease.Held {
-		if err = st.Degraded; err == nil && prepare != nil { // other hosts would not see a degraded write
+		err = st.Degraded
+		if err == nil && prepare != nil { // other hosts would not see a degraded write
 			err = prepare(&seal, st.Ticket)
 		}
 		if err == nil {
@@ -184,14 +186,16 @@ func tryLock(ctx context.Context, store driver.Store, name, id string, proposed 
 
 // retry repeats a write that is contended or finds the store unavailable, until ctx ends.
 func retry(ctx context.Context, write func() error) error {
+	// The longest delay grows by one step for each attempt. Contention ends sooner than an outage.
+	const step, maxSteps, maxIfContended = 10 * time.Millisecond, 50, 100 * time.Millisecond
 	for attempt := 1; ; attempt++ {
 		err := write()
 		if err == nil || KindOf(err) != driver.Unavailable {
 			return err
 		}
-		longest := time.Duration(min(attempt, 50)) * 10 * time.Millisecond
+		longest := time.Duration(min(attempt, maxSteps)) * step
 		if errors.Is(err, errContended) {
-			longest = min(longest, 100*time.Millisecond)
+			longest = min(longest, maxIfContended)
 		} else if ctx.Err() != nil {
 			return err
 		}

@@ -74,7 +74,8 @@ func (e *Entry) renewAt(order lease.Order) lease.Instant {
 	if order.Renew == lease.Never || e.queued {
 		return lease.Never
 	}
-	early := min(e.keeper.TTL()/50, 200*time.Millisecond)
+	const maxEarly = 200 * time.Millisecond
+	early := min(e.keeper.TTL()/50, maxEarly) // at most 2% of the TTL
 	at := order.Renew.Add(-early)
 	at = max(at-at%lease.Instant(early/2), e.notBefore)
 	if e.confirmAt != 0 {
@@ -85,7 +86,8 @@ func (e *Entry) renewAt(order lease.Order) lease.Instant {
 
 // callReturned records that one renewal is no longer in flight.
 func (e *Entry) callReturned() {
-	if e.inFlight--; e.inFlight == 0 && e.waiters != nil {
+	e.inFlight--
+	if e.inFlight == 0 && e.waiters != nil {
 		close(e.waiters.idle)
 		e.waiters = nil
 	}

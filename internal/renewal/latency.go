@@ -10,7 +10,8 @@ type Latency struct{ took atomic.Int64 }
 
 // Record records a call. The value is rounded, so that calls to a fast store never write it.
 func (l *Latency) Record(took time.Duration) {
-	if rounded := int64(took.Truncate(100 * time.Millisecond)); l.took.Load() != rounded {
+	const precision = 100 * time.Millisecond
+	if rounded := int64(took.Truncate(precision)); l.took.Load() != rounded {
 		l.took.Store(rounded)
 	}
 }

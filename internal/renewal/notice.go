@@ -118,6 +118,8 @@ func (s *Scheduler) probe(batch []*Entry) (failed []*Entry) {
 // Backoff returns the delay after the given number of consecutive failures. It grows from 50 ms to
 // 1 s, with jitter so that the clients of a failed server do not all retry together.
 func Backoff(failures int) time.Duration {
-	d := min(50*time.Millisecond<<min(failures-1, 5), time.Second)
+	const first, longest = 50 * time.Millisecond, time.Second
+	const maxDoublings = 5 // enough to exceed longest, without an overflow
+	d := min(first<<min(failures-1, maxDoublings), longest)
 	return d/2 + rand.N(d/2)
 }

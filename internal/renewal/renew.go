@@ -102,7 +102,7 @@ func (e *Entry) apply(out driver.Outcome, ttl time.Duration, now, sent lease.Ins
 		return e.keeper.Gone(now, e.Holder.Explain(out.Standing, e.notice))
 	}
 	from, length := Proven(out.Standing, sent, ttl)
-	if from < sent { // the next renewal may already be due: avoid a busy loop
+	if from < sent { // the next renewal may already be due: a quarter of a timeout prevents a busy loop
 		e.notBefore = sent.Add(lease.AttemptTimeout(ttl) / 4)
 	}
 	return e.keeper.Renewed(now, from, min(length, ttl)) // mutant: trust-from-send

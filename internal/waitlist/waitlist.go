@@ -116,7 +116,8 @@ func (l *List) unregister(w *waiter) {
 
 func remove(from map[string][]*waiter, key string, w *waiter) {
 	i := slices.Index(from[key], w)
-	if from[key] = slices.Delete(from[key], i, i+1); len(from[key]) == 0 {
+	from[key] = slices.Delete(from[key], i, i+1)
+	if len(from[key]) == 0 {
 		delete(from, key)
 	}
 }

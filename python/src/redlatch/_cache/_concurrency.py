@@ -50,7 +50,10 @@ async def call(cache: object, limit: int, blocking: bool, use: Callable[[], Awai
 
 def _wake(turns: list[_Turn]) -> None:
     for turn in turns:
-        if turn.wake and (wake := vars(turn).pop("wake", None)):  # only one thread obtains it
+        if not turn.wake:
+            continue
+        wake = vars(turn).pop("wake", None)  # only one thread obtains it
+        if wake:
             wake()
 
 

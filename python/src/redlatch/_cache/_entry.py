@@ -33,6 +33,7 @@ T = TypeVar("T")
 _FORGOTTEN = b"none"  # replaces the version
 _MAX_LOAD = 3600  # seconds; a longer load shortens the lifetime of its value
 _MAX_VERSION_TTL = 30 * 24 * 3600  # Memcached's limit
+_VERSION_LIFETIMES = 100  # as versionLifetimes in Go's package flight
 _TOKEN = re.compile(rb"\w[\w.]*")
 _PORTABLE_NAME = r"[!-~]{1,150}"  # leaves room for prefixes in a key of Memcached
 _REJECTIONS = "Key", "Illegal", "Validation"  # in the class names of Memcached clients' errors
@@ -141,7 +142,7 @@ class Entry:
         seconds = lifetime + _MAX_LOAD
         if self._stale:
             # Reloads keep the version, and cannot extend it: that write could undo a forget.
-            seconds = max(seconds, min(100 * lifetime, _MAX_VERSION_TTL))
+            seconds = max(seconds, min(_VERSION_LIFETIMES * lifetime, _MAX_VERSION_TTL))
         if lifetime <= _MAX_VERSION_TTL:
             seconds = min(seconds, _MAX_VERSION_TTL)
         await self._write("version", version, seconds)

@@ -40,7 +40,8 @@ async def _acquire(supervisor: Supervisor, transport: Transport, claim: Claim) -
     loop, caller = _nesting.identify()
     holds = _nesting.enclosing(agent, claim)
     reentrant = claim.reentrant or _is_scheduled_step(holds, claim)
-    if reentrant and (outer := _nesting.reenter(holds, caller, claim)):
+    outer = _nesting.reenter(holds, caller, claim) if reentrant else None
+    if outer:
         await outer.check(transport)
         return outer
 
