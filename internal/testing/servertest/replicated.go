@@ -164,8 +164,8 @@ func (r *Replicated) Cut(master *RedisServer) {
 	r.Tell(master, "CLIENT", "KILL", "USER", replicaUser)
 }
 
-// Mend undoes all Cuts, points all other nodes at the master, and waits for them to catch up. The
-// sentinels would take about ten seconds to reconfigure them.
+// Mend undoes all Cuts, gives each node the role that the first sentinel reports, and waits for the
+// replicas to catch up. The sentinels would take about ten seconds to reconfigure them.
 func (r *Replicated) Mend() {
 	ctx, cancel := context.WithTimeout(context.Background(), electTimeout)
 	defer cancel()
@@ -192,10 +192,14 @@ func (r *Replicated) mend(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if s != master && info["master_port"] != strconv.Itoa(master.port) {
-				if _, err := s.Do("REPLICAOF", "127.0.0.1", strconv.Itoa(master.port)); err != nil {
-					return err
-				}
+			switch {
+			case s == master && info["role"] != "master": // an earlier pass has undone its promotion
+				_, err = s.Do("REPLICAOF", "NO", "ONE")
+			case s != master && info["master_port"] != strconv.Itoa(master.port):
+				_, err = s.Do("REPLICAOF", "127.0.0.1", strconv.Itoa(master.port))
+			}
+			if err != nil {
+				return err
 			}
 		}
 		return r.isSettled()

@@ -1,6 +1,7 @@
 package servertest
 
 import (
+	"strconv"
 	"testing"
 	"time"
 )
@@ -70,5 +71,20 @@ func TestFailoverSurvivesClosedConnections(t *testing.T) {
 		}
 		r.Mend()
 		old = r.Master()
+	}
+}
+
+// If Mend runs during a failover, it can demote the new master before the first sentinel knows of
+// the promotion. The sentinels then name a master that is a replica.
+func TestMendPromotesAMasterThatWasDemoted(t *testing.T) {
+	t.Parallel()
+	r := Sentinel(t, ReplicatedConfig{Replicas: 1, Sentinels: 1, DownAfter: time.Hour}) // prevents automatic failovers
+	master, replica := r.Nodes[0], r.Nodes[1]
+	MustDo(t, master, "REPLICAOF", "127.0.0.1", strconv.Itoa(replica.port))
+	r.Mend()
+	MustDo(t, master, "SET", "x", "1")
+	r.Copied()
+	if got := MustDo(t, replica, "GET", "x"); got != "1" {
+		t.Errorf("the replica has %v, want the master's write", got)
 	}
 }
