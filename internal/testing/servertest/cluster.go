@@ -57,7 +57,7 @@ func StartCluster(ctx context.Context, config ClusterConfig) (*RedisCluster, err
 	if config.NodeTimeout == 0 {
 		config.NodeTimeout = time.Second
 	}
-	c := &RedisCluster{masters: config.Masters, fail: func(err error) { panic(err) }}
+	c := &RedisCluster{masters: config.Masters, fail: exit}
 	if err := c.start(ctx, config); err != nil {
 		c.Close()
 		return nil, err

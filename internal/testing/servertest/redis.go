@@ -40,8 +40,8 @@ type RedisConfig struct {
 }
 
 // A RedisServer is a running redis-server. It is safe for concurrent use. On failure, methods
-// without an error result fail the test, or panic if the server came from StartRedis, so that a
-// failed fault injection is never ignored.
+// without an error result fail the test, or exit the program if the server came from StartRedis, so
+// that a failed fault injection is never ignored.
 type RedisServer struct {
 	config RedisConfig
 	dir    string
@@ -98,7 +98,7 @@ func StartRedis(ctx context.Context, config RedisConfig) (*RedisServer, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &RedisServer{config: config, dir: dir, fail: func(err error) { panic(err) }}
+	s := &RedisServer{config: config, dir: dir, fail: exit}
 	if err := s.prepare(); err != nil {
 		os.RemoveAll(dir)
 		return nil, err

@@ -59,7 +59,7 @@ func StartReplicated(ctx context.Context, config ReplicatedConfig) (*Replicated,
 	if config.DownAfter == 0 {
 		config.DownAfter = 500 * time.Millisecond
 	}
-	r := &Replicated{fail: func(err error) { panic(err) }}
+	r := &Replicated{fail: exit}
 	err := r.start(ctx, config)
 	if err != nil {
 		r.Close()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -49,13 +50,20 @@ func (a *standaloneTB) TempDir() string {
 }
 
 func (a *standaloneTB) Fatalf(format string, args ...any) {
-	fmt.Fprintf(os.Stderr, format+"\n", args...)
 	a.end()
-	os.Exit(2) // commands reserve 1 for violations
+	exit(fmt.Errorf(format, args...))
 }
 
 func (a *standaloneTB) end() {
 	for _, end := range slices.Backward(a.cleanups) {
 		end()
 	}
+}
+
+// exit reports the failure of a server outside a test in one line, and ends the program. The
+// servers end with it.
+func exit(err error) {
+	lines := strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' })
+	fmt.Fprintln(os.Stderr, "a test server failed:", strings.Join(lines, "; "))
+	os.Exit(2) // commands reserve 1 for violations
 }
