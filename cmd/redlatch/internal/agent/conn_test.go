@@ -80,6 +80,7 @@ func FuzzRequest(f *testing.F) {
 	f.Add(`{"id":99,"op":"guard","hold":2,"script":"return 1","keys":["k"],"args_base64":["MQ=="]}`)
 	f.Add(`{"id":99,"op":"token","hold":2,"ttl_ms":9}`)
 	f.Add(`{"id":99,"op":"release","hold":2,"detach":true}`)
+	f.Add(`{"id":99,"op":"release","hold":2,"detach":true,"ttl_ms":60000}`)
 	f.Add(`{"id":99,"op":"forget","name":"x","value":""}`)
 	f.Add(`{"id":99,"op":"who","name":"x"}`)
 	f.Fuzz(func(t *testing.T, line string) {

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -46,6 +47,37 @@ func (h *hold) checkDetachable() error {
 		return errorf(codeUnsupported, "this store's locks end with their process, so they cannot be detached")
 	}
 	return nil
+}
+
+func (r *releaseRequest) checkDetach(s *session) error {
+	h, err := s.findDetachable(r.Hold)
+	if err != nil {
+		return err
+	}
+	if r.TTL.set && !h.withToken {
+		return invalidf("ttl_ms requires a hold that was acquired with acquire_token; send it with token instead")
+	}
+	return nil
+}
+
+// finalRetryDelay separates the attempts of extendFinally.
+const finalRetryDelay = 250 * time.Millisecond
+
+// extendFinally extends the lease of a lock that is about to be detached, unless ttl is 0. A client
+// that sends the request one way cannot repeat it, so the agent retries until the current lease ends.
+func (h *hold) extendFinally(held *redlatch.Held, ttl time.Duration) error {
+	if ttl == 0 {
+		return nil
+	}
+	end := held.Until()
+	for {
+		err := h.renew(context.Background(), ttl)
+		mayRecover := errors.Is(err, redlatch.ErrUnavailable) && time.Now().Before(end)
+		if !mayRecover {
+			return err
+		}
+		time.Sleep(finalRetryDelay)
+	}
 }
 
 // detach stops renewing the lock, and lets it outlive the agent.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -209,12 +211,14 @@ func (r reply) validity() time.Duration {
 	return time.Duration(r.ok().field("valid_ms").(float64) * float64(time.Millisecond))
 }
 
-// testStore counts joins, and can fail joins, waits and releases.
+// testStore counts joins, and can fail joins, waits, renewals and releases.
 type testStore struct {
 	memstore.Store
 
 	joins atomic.Int64
 	down  atomic.Bool
+
+	failsRenewals atomic.Bool
 }
 
 var errDown = errors.New("cannot reach redis://:hunter2@store")
@@ -240,6 +244,13 @@ func (s *testStore) poll(ctx context.Context, name, id string, rev uint64) (leas
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	return s.Store.Wait(ctx, name, id, rev)
+}
+
+func (s *testStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	if s.failsRenewals.Load() {
+		return slices.Repeat([]driver.Outcome{{Err: errDown}}, len(refs))
+	}
+	return s.Store.Renew(ctx, refs)
 }
 
 func (s *testStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {

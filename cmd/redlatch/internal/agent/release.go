@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/jobrun"
@@ -16,6 +17,8 @@ type ending struct {
 	call   call
 	unused bool // the work never started
 	detach bool // the lock stays held
+
+	finalTTL time.Duration // if not 0, the lease is extended to this before the lock is detached
 
 	// If token is not empty and the hold is lost, the store decides whether the lock was still held.
 	token string
@@ -31,6 +34,7 @@ type releaseRequest struct {
 	Name        string `json:"name"`
 	Token       string `json:"token"`
 	Detach      bool   `json:"detach"`
+	TTL         millis `json:"ttl_ms"`
 	Failed      bool   `json:"failed"`
 	Interrupted bool   `json:"interrupted"`
 	Reason      string `json:"reason"`
@@ -42,15 +46,18 @@ func (r *releaseRequest) start(_ context.Context, s *session, c call) error {
 	if r.Value != "" && len(r.Binary) > 0 {
 		return invalidf("value and value_base64 are mutually exclusive")
 	}
+	if r.TTL.set && !r.Detach {
+		return invalidf("ttl_ms requires detach")
+	}
 	if r.Name != "" || r.Token != "" {
 		return r.startWithToken(s, c)
 	}
 	if r.Detach {
-		if _, err := s.findDetachable(r.Hold); err != nil {
+		if err := r.checkDetach(s); err != nil {
 			return err
 		}
 	}
-	if !s.holds.end(r.Hold, &ending{call: c, detach: r.Detach, failed: r.Failed, interrupted: r.Interrupted, reason: r.Reason, value: r.Value + string(r.Binary)}) {
+	if !s.holds.end(r.Hold, &ending{call: c, detach: r.Detach, finalTTL: r.TTL.Duration, failed: r.Failed, interrupted: r.Interrupted, reason: r.Reason, value: r.Value + string(r.Binary)}) {
 		return notHeld(r.Hold)
 	}
 	return nil
@@ -88,7 +95,8 @@ func (h *hold) release(held *redlatch.Held, e *ending) {
 		held.Abandon()
 		e.call.respond(response{}, h.session.releaseToken(h.name, e.token))
 	case e.detach && (held.Valid() || h.withToken):
-		e.call.respond(response{}, h.detach(held))
+		extendErr := h.extendFinally(held, e.finalTTL)
+		e.call.respond(response{}, cmp.Or(h.detach(held), extendErr))
 	default:
 		e.call.respond(h.finish(held, e))
 	}
