@@ -14,7 +14,8 @@ import redis
 import redis.asyncio
 import redis.lock
 
-from redlatch.redis_py import _fallback, _lock, adopt
+from redlatch._agent import _blocking
+from redlatch.redis_py import _fallback, _hold, _lock, adopt
 from support import LONG, command
 
 MODULES = redis, redis.asyncio  # each has the classes Redis, RedisCluster and Sentinel
@@ -112,6 +113,12 @@ async def assert_converted(client, name):
     """Fail unless the agent serves a lock of the client."""
     async with holding(client.lock(name, timeout=LONG)) as lock:
         assert lock.fence and await result(lock.owned())
+
+
+def stop_agent(agent):
+    """Stop an agent, which releases the locks that it still holds."""
+    _hold._one_way[agent]._socket.disconnect()
+    _blocking.run(agent.close(_blocking.BlockingConnection))
 
 
 def who(url, name, prefix=""):

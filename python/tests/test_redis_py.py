@@ -17,9 +17,18 @@ import redis.asyncio
 from redis.exceptions import LockError, LockNotOwnedError
 
 import pages
-from adopted import both_modules, converted, fresh_state, in_event_loop, no_gc, old, result, who  # noqa: F401
+from adopted import (  # noqa: F401
+    both_modules,
+    converted,
+    fresh_state,
+    in_event_loop,
+    no_gc,
+    old,
+    result,
+    stop_agent,
+    who,
+)
 from redlatch import _protocol
-from redlatch._agent import _blocking
 from redlatch._system import _platform
 from redlatch.redis_py import AsyncLock, Lock, _hold, adopt
 from support import LONG, until
@@ -245,14 +254,8 @@ def test_extension_outlasts_the_original_timeout(redis_url, old, name, end):
     else:
         agent = agent_of(lock)
         del lock
-        close(agent)
+        stop_agent(agent)
     assert old.exists(name) == (end == "drop")
-
-
-def close(agent):
-    """Stop an agent, which releases the locks that it still holds."""
-    _hold._one_way[agent]._socket.disconnect()
-    _blocking.run(agent.close(_blocking.BlockingConnection))
 
 
 @every_mode
@@ -261,7 +264,7 @@ def test_dropped_lock_is_left_to_expire(connect, old, name, renew, no_gc):
     lock.acquire()
     agent = agent_of(lock)
     del lock
-    close(agent)
+    stop_agent(agent)
     assert LONG - 600 < old.ttl(name) <= LONG
 
 
@@ -274,7 +277,7 @@ def test_dropped_lock_stays_with_the_worker_that_has_its_token(connect, old, nam
     with monkeypatch.context() as patch:
         patch.setattr(_platform, "now", lambda: after_timeout)
         del lock
-    close(agent)
+    stop_agent(agent)
     assert successor.owned()
 
 

@@ -28,6 +28,7 @@ from .._protocol import Message
 from .._system import _platform, _threads
 from .._transactions import DjangoTransaction
 from ._address import Address
+from ._lease import Lease
 
 _RESTART_INTERVAL = 5.0
 
@@ -191,6 +192,7 @@ class Hold:
 
     callers: tuple[object, ...] = ()  # its thread and task, unless another thread can release it
     transactions: Sequence[DjangoTransaction] = ()  # those that were open at the grant
+    lease: Lease | None = None  # set when the program receives the lock
     _ended = True  # until __init__ completes
     _is_finalizing = staticmethod(sys.is_finalizing)  # globals may be gone during shutdown
 
@@ -223,7 +225,9 @@ class Hold:
     async def renew(self, transport: Transport, ttl_ms: int) -> None:
         """Extend the lease. Later renewals use the same TTL."""
         request = _protocol.request("renew", hold=self._grant["id"], ttl_ms=ttl_ms)
-        await _call(transport, self._agent, request)
+        sent = _platform.now()
+        grant = await _call(transport, self._agent, request)
+        self.deadline = sent + grant["valid_ms"] / 1000
 
     async def release(self, transport: Transport) -> None:
         """Release the lock if the key still has the token, even after the hold has ended."""
@@ -251,7 +255,9 @@ class Hold:
         It is not released even if its timeout has passed, because another process may have the
         token and be extending it.
         """
-        self._end("release", detach=True)
+        final_ms = self.lease.final_ms() if self.lease else None
+        extension = {"ttl_ms": final_ms} if final_ms else {}
+        self._end("release", detach=True, **extension)
 
     def abandon_at_exit(self) -> None:
         """Call abandon if the process exits normally."""
@@ -280,11 +286,11 @@ def _open(transport: Transport, agent: Agent) -> Connection:
         raise Unavailable(f"cannot connect to the redlatch agent: {error}") from None
 
 
-async def _call(transport: Transport, agent: Agent, request: Message) -> None:
+async def _call(transport: Transport, agent: Agent, request: Message) -> Message:
     connection = _open(transport, agent)
     response = await connection.call(request)
     connection.recycle()
-    _unwrap(response)
+    return _unwrap(response)
 
 
 def _unwrap(response: Message) -> Message:
