@@ -338,6 +338,20 @@ func TestOnUnavailableWaitSurvivesAnOutage(t *testing.T) {
 	})
 }
 
+func TestWaiterBacksOffDuringAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const seconds, maxCallsPerSecond = 10, 30
+		m := &faultyStore{Store: memstore.New(), down: true}
+		l := locker(t, m, redlatch.Config{OnUnavailable: redlatch.Wait})
+		_, err := l.Lock(t.Context(), "x", redlatch.Options{MaxWait: seconds * time.Second})
+		mustBe(t, err, redlatch.ErrUnavailable, errDown)
+		if calls := m.joins.Load() + m.leaves.Load(); calls > seconds*maxCallsPerSecond {
+			t.Errorf("%d calls in %d seconds", calls, seconds)
+		}
+		m.set(func(m *faultyStore) { m.down = false })
+	})
+}
+
 func TestRetryForLimitsAnOutage(t *testing.T) {
 	for _, action := range []redlatch.OnUnavailable{redlatch.Fail, redlatch.Wait} {
 		synctest.Test(t, func(t *testing.T) {

@@ -99,7 +99,7 @@ var forTests = []string{"internal/testing/hookstore", "internal/testing/scenario
 
 // ownTests lists additional imports for the tests of specific packages.
 var ownTests = map[string][]string{
-	"engine": {"."}, "examples/kvstore": {"."}, "internal/hangup": {"driver"},
+	"engine": {"."}, "filestore": {"."}, "examples/kvstore": {"."}, "internal/hangup": {"driver"},
 
 	"jobs": {"driver", "internal/register", "degrade", "quorum"}, "internal/register": {"degrade", "quorum"},
 	".": {"degrade", "filestore", "quorum", "once", "elect", "flight"}, "etcdstore": {".", "once"}, "quorum": {".", "once", "flight"}, "degrade": {".", "flight"}, "once": {"driver"}, "fence": {"."}, "flight": {"lease"},

@@ -7,6 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
@@ -97,6 +99,26 @@ func TestForeignTokenIsAbridged(t *testing.T) {
 			t.Errorf("message %q", text)
 		}
 	}
+}
+
+func TestHeldErrorEscapesItsHolder(t *testing.T) {
+	const text = "\x00\x1b[2J\xff\u202e\r\n"
+	owner := lease.Owner{Name: text, Host: text, Command: text, Note: text, Labels: map[string]string{text: text}}
+	for _, holder := range []lease.Holder{{Foreign: text}, {ID: lease.NewID(), Owner: owner}} {
+		message := (&redlatch.HeldError{Name: "x", Holder: &holder, Left: time.Hour}).Error()
+		if !utf8.ValidString(message) || strings.ContainsFunc(message, func(r rune) bool { return !unicode.IsPrint(r) }) {
+			t.Errorf("the message %q is not printable", message)
+		}
+		if !strings.Contains(message, "lease ends in 1h") {
+			t.Errorf("the message %q does not report the lease", message)
+		}
+	}
+}
+
+func TestForeignLockCannotBeBroken(t *testing.T) {
+	l := locker(t, foreignHolder{memstore.New(), "theirs"}, redlatch.Config{})
+	_, err := l.Break(t.Context(), "x", redlatch.BreakOptions{Now: true})
+	mustBe(t, err, redlatch.ErrConflict)
 }
 
 type foreignHolder struct {

@@ -3,6 +3,7 @@ package redlatch_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -205,6 +206,48 @@ func TestOverwrittenLockIsLost(t *testing.T) {
 	_, err := l.Resume(t.Context(), "x", token, redlatch.Options{})
 	mustBe(t, err, redlatch.ErrLost)
 	mustBe(t, l.Release(t.Context(), "x", token), redlatch.ErrNotHeld)
+}
+
+// overwritten responds to renewals as if another library had replaced the lock.
+type overwritten struct{ driver.Store }
+
+func (overwritten) Renew(_ context.Context, refs []driver.Ref) []driver.Outcome {
+	gone := lease.Standing{State: lease.Gone, Holder: &lease.Holder{Foreign: "theirs"}}
+	return slices.Repeat([]driver.Outcome{{Standing: gone}}, len(refs))
+}
+
+func TestLossToAnotherProgramIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := locker(t, overwritten{memstore.New()}, redlatch.Config{})
+		if loss := awaitLoss(t, mustLock(t, l, "x", redlatch.Options{})); loss.Why != lease.Taken || loss.By != "another program" {
+			t.Errorf("lost because %v, want taken by another program", &loss)
+		}
+	})
+}
+
+// The first two holds are deleted from the store, and the release of the second one fails.
+func TestEarlierHoldsDoNotDisturbTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, m := pair(t)
+		o := redlatch.Options{TTL: ttl}
+		lost := mustLock(t, a, "x", o)
+		must(m.Store.Leave(t.Context(), "x", tokenOf(t, lost).ID, 0, lease.Seal{}))
+		unreleased := mustLock(t, a, "x", redlatch.Options{TTL: time.Hour})
+		awaitLoss(t, lost)
+		m.set(func(m *faultyStore) { m.down = true })
+		mustBe(t, unreleased.Unlock(), redlatch.ErrUnavailable)
+		must(m.Store.Leave(t.Context(), "x", tokenOf(t, unreleased).ID, 0, lease.Seal{}))
+		m.set(func(m *faultyStore) { m.down = false })
+
+		held := mustLock(t, a, "x", o)
+		mustBe(t, lost.Unlock(), redlatch.ErrLost)
+		_ = unreleased.Unlock() // the background retry may have finished first
+		time.Sleep(3 * ttl)
+		if !held.Valid() {
+			t.Errorf("the last hold ended: %v", context.Cause(held.Context()))
+		}
+		mustUnlock(t, held)
+	})
 }
 
 func TestMarkLostEndsTheHold(t *testing.T) {

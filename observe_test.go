@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/memstore"
 )
 
@@ -204,6 +205,25 @@ func TestLateRenewalIsReportedOnce(t *testing.T) {
 			m.set(func(m *faultyStore) { m.down = false })
 			mustBe(t, held.Unlock(), redlatch.ErrLost)
 		}
+	})
+}
+
+func TestRenewalAfterAPauseIsReportedAsLate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		late := make(chan redlatch.Event, 1)
+		l := locker(t, memstore.New(), redlatch.Config{Observer: redlatch.Observer{Late: func(e redlatch.Event) { late <- e }}})
+		held := mustLock(t, l, "x", redlatch.Options{TTL: time.Hour})
+		synctest.Wait() // all timers are set
+		elapsed.Sleep(45 * time.Minute)
+		select {
+		case e := <-late:
+			if e.Slack <= 0 || e.Slack > 15*time.Minute {
+				t.Errorf("the slack is %v, want at most 15m", e.Slack)
+			}
+		case <-time.After(time.Minute):
+			t.Error("no late renewal was reported")
+		}
+		mustUnlock(t, held)
 	})
 }
 

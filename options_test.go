@@ -10,6 +10,8 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
 
@@ -24,6 +26,7 @@ func TestRule7InvalidInputIsRejectedLocally(t *testing.T) {
 		{"a negative TTL", "x", redlatch.Options{TTL: -time.Second}},
 		{"a TTL of a nanosecond", "x", redlatch.Options{TTL: 1}},
 		{"a TTL below the store's minimum", "x", redlatch.Options{TTL: 5 * time.Millisecond}},
+		{"a TTL above the maximum", "x", redlatch.Options{TTL: redlatch.MaxTTL + 1}},
 		{"a TTL of centuries", "x", redlatch.Options{TTL: 1 << 62}},
 		{"a margin of most of the TTL", "x", redlatch.Options{TTL: time.Second, StopMargin: 600 * time.Millisecond}},
 		{"a negative wait", "x", redlatch.Options{MaxWait: -1}},
@@ -58,12 +61,60 @@ func TestRule7InvalidInputIsRejectedLocally(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, err := l.Lock(ctx, "x", redlatch.Options{}); !errors.Is(err, context.Canceled) {
-		t.Errorf("with a canceled context: %v", err)
-	}
+	_, err := l.Lock(ctx, "x", redlatch.Options{})
+	mustBe(t, err, context.Canceled)
+	_, err = l.TryLock(ctx, "x", redlatch.Options{})
+	mustBe(t, err, context.Canceled)
 	if n := m.joins.Load(); n != 0 {
 		t.Errorf("%d joins were sent with a canceled context", n)
 	}
+}
+
+func TestRule7InvalidNamesAndTokensAreRejectedByEveryCall(t *testing.T) {
+	store := hookstore.Before(memstore.New(), func(int) { t.Error("a call reached the store") })
+	l := locker(t, store, redlatch.Config{Prefix: "app"}) // the prefix alone is a valid name
+	valid := lease.Token{ID: lease.NewID(), Ticket: 7}.String()
+	_, locked := l.Lock(t.Context(), "", redlatch.Options{})
+	_, lockedAll := l.LockAll(t.Context(), []string{"a", ""}, redlatch.Options{})
+	_, resumed := l.Resume(t.Context(), "", valid, redlatch.Options{})
+	_, inspected := l.Inspect(t.Context(), "")
+	_, broken := l.Break(t.Context(), "", redlatch.BreakOptions{})
+	for _, err := range []error{locked, lockedAll, resumed, inspected, broken, l.Release(t.Context(), "", valid)} {
+		mustBe(t, err, redlatch.ErrInvalid)
+	}
+	for _, token := range []string{"", "x", valid + "\x00", valid + "\r\n", " " + valid, valid + " ", `"` + valid + `"`, valid[:22]} {
+		mustBe(t, l.Release(t.Context(), "x", token), redlatch.ErrInvalid)
+		_, err := l.Resume(t.Context(), "x", token, redlatch.Options{})
+		mustBe(t, err, redlatch.ErrInvalid)
+	}
+}
+
+func TestLeaseIsTheRequestedTTLOrTheDefault(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, _ := pair(t)
+		for requested, want := range map[time.Duration]time.Duration{0: redlatch.DefaultTTL, time.Hour: time.Hour, redlatch.MaxTTL: redlatch.MaxTTL} {
+			held := mustLock(t, a, "x", redlatch.Options{TTL: requested})
+			q := must(a.Inspect(t.Context(), "x"))
+			if left := q.Holders()[0].Expires.Sub(q.Now); left != want {
+				t.Errorf("TTL %v: the stored lease is %v, want %v", requested, left, want)
+			}
+			if trust := time.Until(held.Until()); trust != trustOf(want) {
+				t.Errorf("TTL %v: the hold is trusted for %v, want %v", requested, trust, trustOf(want))
+			}
+			mustUnlock(t, held)
+		}
+	})
+}
+
+func TestDriftShortensTrust(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := locker(t, memstore.New(), redlatch.Config{Drift: 2 * time.Second})
+		start := time.Now()
+		awaitLoss(t, mustLock(t, l, "x", redlatch.Options{TTL: 8 * time.Second, NoRenew: true}))
+		if trust := time.Since(start); trust > 6*time.Second {
+			t.Errorf("the hold was trusted for %v, want at most 6s", trust)
+		}
+	})
 }
 
 func TestRule7TTLIsRoundedUpToAMillisecond(t *testing.T) {

@@ -51,6 +51,40 @@ func TestPrefixAppliesToEveryName(t *testing.T) {
 	mustUnlock(t, held)
 }
 
+func TestPrefixAppliesToOtherProcessesLocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memstore.New()
+		holder, l := locker(t, store, redlatch.Config{}), locker(t, store, redlatch.Config{Prefix: "prod/"})
+		held := mustLock(t, holder, "prod/x", redlatch.Options{})
+		if q, err := l.Inspect(t.Context(), "x"); err != nil || len(q.Holders()) != 1 {
+			t.Errorf("Inspect = %+v, %v; want one holder", q, err)
+		}
+		must(l.Resume(t.Context(), "x", held.Token(), redlatch.Options{})).Abandon()
+		if err := l.Release(t.Context(), "x", held.Token()); err != nil {
+			t.Errorf("Release: %v", err)
+		}
+		mustBe(t, held.Unlock(), redlatch.ErrLost)
+
+		held = mustLock(t, holder, "prod/x", redlatch.Options{})
+		must(l.Break(t.Context(), "x", redlatch.BreakOptions{Now: true}))
+		awaitLoss(t, held)
+		_, err := l.Break(t.Context(), "x", redlatch.BreakOptions{})
+		mustBe(t, err, redlatch.ErrNotHeld)
+	})
+}
+
+func TestDoRunsNothingWithoutTheLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, b, _ := pair(t)
+		mustLock(t, b, "x", redlatch.Options{})
+		err := a.Do(t.Context(), "x", redlatch.Options{MaxAttempts: 1}, func(context.Context, *redlatch.Held) error {
+			t.Error("the function ran without the lock")
+			return nil
+		})
+		mustBe(t, err, redlatch.ErrHeld)
+	})
+}
+
 func TestDoReturnsTheErrorOfFn(t *testing.T) {
 	a, _, _ := pair(t)
 	mine := errors.New("mine")
@@ -136,6 +170,9 @@ func TestDoReturnsErrNotReleased(t *testing.T) {
 			mustNotBe(t, err, redlatch.ErrUnavailable, redlatch.ErrHeld, redlatch.ErrLost)
 			if errors.Is(err, failed) != (fails != nil) {
 				t.Errorf("%v, and fn returned %v", err, fails)
+			}
+			if fails != nil && !strings.HasPrefix(err.Error(), fails.Error()) {
+				t.Errorf("%q does not begin with the error of fn", err)
 			}
 			mustUnlock(t, mustLock(t, a, "x", redlatch.Options{})) // released in the background
 		}

@@ -53,6 +53,20 @@ func TestReentrancyThroughTheContext(t *testing.T) {
 	})
 }
 
+// A reader that waits for the write lock would deadlock with itself.
+func TestReaderCannotWaitForTheWriteLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, _, m := pair(t)
+		reader := mustLock(t, a, "x", redlatch.Options{Shared: true})
+		joins := m.joins.Load()
+		_, err := a.Lock(reader.Context(), "x", redlatch.Options{MaxWait: time.Hour})
+		mustBe(t, err, redlatch.ErrHeld)
+		if m.joins.Load() != joins {
+			t.Error("the writer was queued")
+		}
+	})
+}
+
 func TestReentrancyEndsWithALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, _, m := pair(t)

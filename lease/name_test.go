@@ -11,7 +11,9 @@ import (
 func TestNames(t *testing.T) {
 	tests := []struct{ name, want string }{
 		{"orders/42", ""}, {"a", ""}, {"{}", ""}, {"a b", ""}, {"ü→🔒", ""}, {"a/b/c", ""}, {".", ""}, {"..", ""}, {`"`, ""},
+		{"https:example.com/a?b=c&d=%20#e", ""}, {"some.one+tag@example.com", ""}, {`C:\x\y`, ""}, {"$HOME/`x`", ""}, {"--", ""}, {"*", ""},
 		{strings.Repeat("x", MaxName), ""},
+		{"https://example.com/a", "write a/b"},
 		{"", "empty"},
 		{strings.Repeat("x", MaxName+1), "201 bytes"},
 		{strings.Repeat("ü", MaxName/2) + "x", "201 bytes"},

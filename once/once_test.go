@@ -321,6 +321,49 @@ func TestResetClearsARun(t *testing.T) {
 	})
 }
 
+func TestResetClearsAMark(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var store memstore.Store
+		a, b := host(t, &store, "a"), host(t, &store, "b")
+		w := once.Every(time.Hour)
+		for range 2 {
+			if first, err := once.Mark(t.Context(), a, "x", w); !first || err != nil {
+				t.Errorf("Mark = %v, %v; want true", first, err)
+			}
+			if s, err := once.Look(t.Context(), b, "x", w, time.Now()); err != nil || s.Done == nil || s.Done.By != "a" || s.Left != time.Hour {
+				t.Errorf("Look = %+v, %v; want a's mark for an hour", s, err)
+			}
+			if was, err := once.Reset(t.Context(), b, "x", w, time.Now()); !was || err != nil {
+				t.Errorf("Reset = %v, %v; want true", was, err)
+			}
+		}
+	})
+}
+
+func TestDifferentFingerprintIsAConflict(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var store memstore.Store
+		a := host(t, &store, "a")
+		for _, tt := range []struct {
+			fingerprint, want string
+			err               error
+		}{
+			{"10", "paid 10", nil},
+			{"10", "paid 10", once.ErrDone},
+			{"99", "", redlatch.ErrConflict},
+			{"", "paid 10", once.ErrDone},
+		} {
+			got, err := once.Do(t.Context(), a, "x", once.Every(time.Hour), once.Options{Fingerprint: tt.fingerprint}, value("paid "+tt.fingerprint))
+			if got != tt.want || !errors.Is(err, tt.err) {
+				t.Errorf("fingerprint %q: Do = %q, %v; want %q, %v", tt.fingerprint, got, err, tt.want, tt.err)
+			}
+			if errors.Is(err, once.ErrDone) && errors.Is(err, redlatch.ErrConflict) {
+				t.Errorf("fingerprint %q: %v matches both ErrDone and ErrConflict", tt.fingerprint, err)
+			}
+		}
+	})
+}
+
 func TestMarkLastsForTheWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var store memstore.Store

@@ -56,6 +56,19 @@ func TestOneServerHasOneVote(t *testing.T) {
 	})
 }
 
+func TestCheckReportsADuplicateServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := cluster(3)
+		if err := newQuorum(t, nodes).Check(t.Context()); err != nil {
+			t.Errorf("Check of distinct servers: %v", err)
+		}
+		nodes[2] = nodes[0]
+		if err := newQuorum(t, nodes).Check(t.Context()); err == nil || !strings.Contains(err.Error(), "are the same server") {
+			t.Errorf("Check with a duplicate server: %v", err)
+		}
+	})
+}
+
 // An address starts to refer to another member's server.
 func TestDuplicateServerIsDetectedLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -309,6 +322,44 @@ func TestFailedRoundIsRolledBack(t *testing.T) {
 			if n.holds(t, "x") != 0 {
 				t.Errorf("server %d still has the grant of a failed round", 3+i)
 			}
+		}
+	})
+}
+
+// One server applies the join after the attempt has timed out, and another is down.
+func TestFailedAttemptDoesNotBlockTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := cluster(3)
+		const delay = 10 * time.Second
+		nodes[0].late = delay
+		nodes[1].state = refuses
+		l := locker(t, nodes)
+		if _, err := l.TryLock(t.Context(), "x", redlatch.Options{TTL: 30 * time.Second}); !errors.Is(err, redlatch.ErrUnavailable) {
+			t.Fatalf("TryLock without a majority = %v, want ErrUnavailable", err)
+		}
+		nodes[0].set(func(n *node) { n.late = 0 })
+		time.Sleep(delay)
+		if _, err := l.TryLock(t.Context(), "x", redlatch.Options{}); err != nil {
+			t.Errorf("TryLock with both remaining servers: %v", err)
+		}
+	})
+}
+
+func TestWaitDoesNotShortenTheLease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl, wait = 30 * time.Second, 8 * time.Second
+		nodes := cluster(3)
+		first, err := locker(t, nodes).Lock(t.Context(), "x", redlatch.Options{TTL: ttl})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.AfterFunc(wait, func() { _ = first.Unlock() })
+		next, err := locker(t, nodes).Lock(t.Context(), "x", redlatch.Options{TTL: ttl})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if trust, want := time.Until(next.Until()), ttl-lease.Drift(ttl); trust != want {
+			t.Errorf("after a wait of %v the hold is trusted for %v, want %v", wait, trust, want)
 		}
 	})
 }

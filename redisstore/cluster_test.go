@@ -308,7 +308,7 @@ func TestClusterWithoutShardedChannels(t *testing.T) {
 }
 
 // Names lists the other servers' names and reports an error.
-func TestNamesWithDeadClusterMaster(t *testing.T) {
+func TestDeadClusterMasterAffectsOnlyItsNames(t *testing.T) {
 	t.Parallel()
 	cluster := servertest.Cluster(t, quiet(servertest.RedisConfig{Args: []string{"--cluster-require-full-coverage", "no"}}))
 	s := clusterStore(t, cluster, Options{})
@@ -316,6 +316,17 @@ func TestNamesWithDeadClusterMaster(t *testing.T) {
 	eventually(t, "all names", func() bool { return slices.Equal(names(t, s, ""), all) })
 	lost.Kill()
 	listed(t, s, left)
+
+	for _, name := range all {
+		st, err := s.Join(t.Context(), name, unwilling(claim(long)))
+		survives := slices.Contains(left, name)
+		if survives && (err != nil || st.State != lease.Busy) {
+			t.Errorf("Join on a live master = %v, %v; want Busy", st.State, err)
+		}
+		if !survives && (err == nil || kindOf(err) != driver.Unavailable) {
+			t.Errorf("Join on the dead master = %v, %v; want an unavailable store", st.State, err)
+		}
+	}
 }
 
 // spread acquires locks on every master. left are the names that are not on the server lost.

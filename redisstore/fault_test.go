@@ -77,6 +77,7 @@ func TestOnlyRecognizedErrorsAreOutages(t *testing.T) {
 		true: {
 			reported("LOADING Redis is loading the dataset in memory"), reported(old + "@user_script: 69: -OOM command not allowed"),
 			reported("ERR max number of clients reached"), reported("ERR LOADING kvrocks is restoring the db from backup"),
+			reported("CLUSTERDOWN The cluster is down"), reported("MASTERDOWN Link with MASTER is down"), reported("MISCONF Errors writing"),
 			reported("no upstream host"), reported("upstream failure"), reported("ERR handle response, backend conn reset"),
 			redis.ErrPoolTimeout, errors.New("redis: cluster has no nodes"), &TooFewReplicasError{Need: 1},
 		},

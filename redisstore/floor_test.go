@@ -35,6 +35,21 @@ func TestReleasedNameLeavesNoKeys(t *testing.T) {
 	}
 }
 
+func TestExpiredSealsAndPermitsLeaveNoKeys(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := withoutIndex(newStore(t, server.Addr(), Options{}))
+	held := acquire(t, s, "sealed")
+	if _, err := s.Leave(t.Context(), held.Name, held.Token.ID, held.Token.Ticket, lease.Seal{For: long}); err != nil {
+		t.Fatal(err)
+	}
+	join(t, s, "semaphore", permit(long, 1, 3), lease.Held)
+	pass(t, server, 2*time.Hour)
+	if keys := mustDo(t, server, "KEYS", "*").([]any); len(keys) > 0 {
+		t.Errorf("keys remain: %q", keys)
+	}
+}
+
 func TestFencesSurviveAClockThatStepsBack(t *testing.T) {
 	t.Parallel()
 	server := serve(t)

@@ -4,6 +4,7 @@ package redisstore
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -85,6 +86,23 @@ func TestAnEmptyValueIsAHolder(t *testing.T) {
 		leave(t, s, "n", waits.ID)
 		if q, err := s.Inspect(t.Context(), "n"); err != nil || len(q.Claims) != 0 {
 			t.Errorf("inspect of a free name: %+v, %v", q, err)
+		}
+	})
+}
+
+func TestAnyForeignValueIsAHolder(t *testing.T) {
+	t.Parallel()
+	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
+		almostOurs := lease.Token{ID: lease.NewID(), Ticket: 7}.String() + "\x00"
+		for _, value := range []string{"\xec\xec", "42", "-1", "Infinity", `{"pid":7}`, ".", "....", "x.1.2.", lease.NewID(), almostOurs, strings.Repeat("v", 1<<16)} {
+			mustDo(t, server, "SET", "lock:n", value, "PX", "60000")
+			if st := join(t, s, "n", unwilling(claim(long)), lease.Busy); st.Holder == nil || st.Holder.ID != "" {
+				t.Errorf("%.40q: the holder is %+v, want a foreign one", value, st.Holder)
+			}
+			q, err := s.Inspect(t.Context(), "n")
+			if err != nil || len(q.Holders()) != 1 || q.Holders()[0].Foreign != value {
+				t.Errorf("%.40q: Inspect = %.200v, %v", value, q, err)
+			}
 		}
 	})
 }

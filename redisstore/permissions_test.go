@@ -379,6 +379,17 @@ func TestReleaseWithoutPublishPermissionIsDetected(t *testing.T) {
 	}
 }
 
+// A waiter repeats its join just before it times out.
+func TestRepeatedJoinFindsAReleaseThatWasNotPublished(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	mute, s := as(t, server, "mute", "~*", "+@all", "resetchannels"), newStore(t, server.Addr(), Options{})
+	held, waiter := acquire(t, mute, "n"), claim(long)
+	join(t, s, "n", waiter, lease.Waiting)
+	leave(t, mute, "n", held.Token.ID)
+	join(t, s, "n", waiter, lease.Held)
+}
+
 func TestWithoutChannelsWaitersPoll(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
@@ -434,6 +445,24 @@ func TestMissingPermissionLeaksNothing(t *testing.T) {
 			t.Run("without "+less, func(t *testing.T) { allExpire(t, server) })
 		}
 	}
+}
+
+func TestRevokedPermissionIsDeniedAndKeepsTheLock(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := as(t, server, "u", "~*", "&*", "+@all")
+	held := acquire(t, s, "n")
+	mustDo(t, server, "ACL", "SETUSER", "u", "-pexpire", "-del")
+	_, left := s.Leave(t.Context(), "n", held.Token.ID, held.Token.Ticket, lease.Seal{})
+	for call, err := range map[string]error{"leave": left, "renew": s.Renew(t.Context(), []driver.Ref{held})[0].Err} {
+		if f, ok := errors.AsType[*driver.Fault](err); !ok || f.Kind != driver.Denied || !strings.Contains(err.Error(), "the server denies this user") {
+			t.Errorf("%s = %v, want a denial", call, err)
+		}
+	}
+	mustDo(t, server, "ACL", "SETUSER", "u", "+pexpire", "+del")
+	mustRenew(t, s, held, lease.Held)
+	leave(t, s, "n", held.Token.ID)
+	acquire(t, s, "n")
 }
 
 // locked starts a server that requires a password.
@@ -608,7 +637,11 @@ func TestUnsupportedClientsAreRejected(t *testing.T) {
 	defer ring.Close()
 	readers := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}, ReadOnly: true})
 	defer readers.Close()
-	for _, c := range []redis.UniversalClient{nil, (*redis.Client)(nil), (*redis.ClusterClient)(nil), ring, readers} {
+	nearest := redis.NewClusterClient(&redis.ClusterOptions{RouteByLatency: true})
+	defer nearest.Close()
+	random := redis.NewClusterClient(&redis.ClusterOptions{RouteRandomly: true})
+	defer random.Close()
+	for _, c := range []redis.UniversalClient{nil, (*redis.Client)(nil), (*redis.ClusterClient)(nil), ring, readers, nearest, random} {
 		if _, err := New(c, Options{}); err == nil {
 			t.Errorf("a %T is accepted", c)
 		}

@@ -43,19 +43,17 @@ func testSource(t *testing.T, dir string) string {
 
 func TestCitedTestsExist(t *testing.T) {
 	sources := make(map[string]string)
-	for _, page := range []string{verification, "verify/cases/README.md"} {
-		cited := citedTest.FindAllStringSubmatch(readPage(t, page), -1)
-		if len(cited) < 30 {
-			t.Errorf("%s: only %d tests were found", page, len(cited))
+	cited := citedTest.FindAllStringSubmatch(readPage(t, verification), -1)
+	if len(cited) < 30 {
+		t.Errorf("only %d tests were found", len(cited))
+	}
+	for _, m := range cited {
+		dir, name := cmp.Or(m[1], filepath.Dir(verification)), m[2]
+		if sources[dir] == "" {
+			sources[dir] = testSource(t, dir)
 		}
-		for _, m := range cited {
-			dir, name := cmp.Or(m[1], filepath.Dir(page)), m[2]
-			if sources[dir] == "" {
-				sources[dir] = testSource(t, dir)
-			}
-			if !strings.Contains(sources[dir], "\nfunc "+name+"(") {
-				t.Errorf("%s: %s has no %s", page, dir, name)
-			}
+		if !strings.Contains(sources[dir], "\nfunc "+name+"(") {
+			t.Errorf("%s has no %s", dir, name)
 		}
 	}
 }

@@ -27,38 +27,41 @@ import (
 	_ "github.com/redlatch/redlatch/zkstore/zkurl"
 )
 
+// servers maps each kind of store to a function that starts its servers and returns its URL.
+var servers = map[string]func(*testing.T) string{
+	"files": func(t *testing.T) string { return "file:" + t.TempDir() + "/locks" },
+	"redis": func(t *testing.T) string {
+		return servertest.Redis(t, servertest.RedisConfig{Password: "Sw0rd"}).URL()
+	},
+	"plain": func(t *testing.T) string { return servertest.Redis(t, servertest.RedisConfig{}).URL() + "?plain=true" },
+	"sentinel": func(t *testing.T) string {
+		r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: time.Hour})
+		return "redis+sentinel://" + strings.Join(r.SentinelAddrs(), ",") + "/" + servertest.Service + "?replicas=all"
+	},
+	"cluster": func(t *testing.T) string {
+		return "redis+cluster://" + servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute}).Addrs()[0]
+	},
+	"redlock": func(t *testing.T) string {
+		durable := servertest.RedisConfig{Remembers: true}
+		var addrs []string
+		for range 3 {
+			addrs = append(addrs, servertest.Redis(t, durable).Addr())
+		}
+		return "redlock://" + strings.Join(addrs, ",") + "?node_timeout=10s"
+	},
+	"postgres": func(t *testing.T) string { return servertest.Postgres(t).URL() },
+	"mysql":    func(t *testing.T) string { return servertest.MySQL(t, servertest.MySQLConfig{}).URL() },
+	"etcd": func(t *testing.T) string {
+		return "etcd://" + servertest.Etcd(t, servertest.EtcdConfig{Members: 1}).Addrs()[0] + "/locks"
+	},
+	"zookeeper": func(t *testing.T) string {
+		return "zk://" + servertest.ZooKeeper(t, servertest.ZooKeeperConfig{}).Addr(0) + "/locks"
+	},
+}
+
 // TestOpenLockClose is sequential because it counts the process's file descriptors.
 func TestOpenLockClose(t *testing.T) {
-	for name, start := range map[string]func(*testing.T) string{
-		"files": func(t *testing.T) string { return "file:" + t.TempDir() + "/locks" },
-		"redis": func(t *testing.T) string {
-			return servertest.Redis(t, servertest.RedisConfig{Password: "Sw0rd"}).URL()
-		},
-		"plain": func(t *testing.T) string { return servertest.Redis(t, servertest.RedisConfig{}).URL() + "?plain=true" },
-		"sentinel": func(t *testing.T) string {
-			r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: time.Hour})
-			return "redis+sentinel://" + strings.Join(r.SentinelAddrs(), ",") + "/" + servertest.Service + "?replicas=all"
-		},
-		"cluster": func(t *testing.T) string {
-			return "redis+cluster://" + servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute}).Addrs()[0]
-		},
-		"redlock": func(t *testing.T) string {
-			durable := servertest.RedisConfig{Remembers: true}
-			var addrs []string
-			for range 3 {
-				addrs = append(addrs, servertest.Redis(t, durable).Addr())
-			}
-			return "redlock://" + strings.Join(addrs, ",") + "?node_timeout=10s"
-		},
-		"postgres": func(t *testing.T) string { return servertest.Postgres(t).URL() },
-		"mysql":    func(t *testing.T) string { return servertest.MySQL(t, servertest.MySQLConfig{}).URL() },
-		"etcd": func(t *testing.T) string {
-			return "etcd://" + servertest.Etcd(t, servertest.EtcdConfig{Members: 1}).Addrs()[0] + "/locks"
-		},
-		"zookeeper": func(t *testing.T) string {
-			return "zk://" + servertest.ZooKeeper(t, servertest.ZooKeeperConfig{}).Addr(0) + "/locks"
-		},
-	} {
+	for name, start := range servers {
 		t.Run(name, func(t *testing.T) {
 			url := start(t)
 			defer debug.SetGCPercent(debug.SetGCPercent(-1)) // finalizers would close leaked connections
