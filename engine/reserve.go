@@ -12,7 +12,8 @@ import (
 )
 
 // A Reserver is a [Backend] on which a fast client cannot starve a slow one. Otherwise the fast one
-// can write between every Load and Swap of the other.
+// can write between every Load and Swap of the other. Nor can waiters starve a holder, however many
+// they are.
 //
 // After conflicts, a client gives the record a version from a reserved range, and other clients
 // delay their writes until it has written. The delay is limited, so a client that dies or stalls
@@ -24,24 +25,37 @@ type Reserver interface {
 }
 
 const (
-	// A reserved version is minReserved, plus a priority, plus random bits.
-	randomBits  = 40
-	maxPriority = 15
-	minReserved = math.MaxInt64 - (maxPriority+1)<<randomBits + 1
+	// A reserved version is minReserved, plus a priority, plus random bits. Only holders use the
+	// highest priority.
+	randomBits     = 40
+	holderPriority = 15
+	minReserved    = math.MaxInt64 - (holderPriority+1)<<randomBits + 1
+	holderReserved = minReserved + holderPriority<<randomBits
 
 	// reserveAfter exceeds the time in which nearby clients resolve a conflict by backing off.
 	reserveAfter = 50 * time.Millisecond
 
+	// headStart is the number of round trips that count as time spent waiting, so that a slow client
+	// finishes before those that wait for it catch up.
+	headStart = 8
+
 	// maxYield is the longest wait for reservations. A client needs two round trips to use one.
 	maxYield = 2 * time.Second
+
+	// leaseShare is the divisor that limits a wait for reservations to a part of a lease.
+	leaseShare = 3
 )
 
 // reserve reserves the record after a conflict, unless old has a reservation of at least the same
-// priority. The priority rises when the time spent waiting doubles. It includes several round
-// trips, so that a slow client finishes before those that wait for it catch up.
+// priority. The priority rises when the time spent waiting doubles. A holder gets the highest one
+// when it has no time left to yield. If it always did, holders could starve a distant waiter.
 func (u *update) reserve(ctx context.Context, old Record, roundTrip time.Duration) error {
 	waited := driver.Now().Sub(u.start)
-	priority := min(bits.Len64(uint64((waited + 8*roundTrip).Milliseconds())), maxPriority)
+	age := waited + headStart*roundTrip
+	priority := min(bits.Len64(uint64(age.Milliseconds())), holderPriority-1)
+	if u.holds && age >= u.limits.total {
+		priority = holderPriority
+	}
 	lowest := minReserved + int64(priority)<<randomBits
 	reserver, ok := u.backend.(Reserver)
 	if !ok || old.Version >= lowest || waited < reserveAfter {
@@ -51,20 +65,43 @@ func (u *update) reserve(ctx context.Context, old Record, roundTrip time.Duratio
 	return reserver.Reserve(ctx, u.name, u.reservation)
 }
 
-// yields reports whether to leave the record to another client's reservation. An update spends at
-// most a quarter of the next lease to expire on that, and half of a caller's time.
-func (u *update) yields(old Record, q *lease.Queue) bool {
-	if old.Version < minReserved || old.Version == u.reservation {
-		return false
-	}
-	limit := maxYield
+// yieldLimits says how long an update may delay its write for other clients' reservations.
+type yieldLimits struct {
+	total time.Duration // from the start of the update
+
+	// perHolder is how long a waiter yields to each reservation of a holder, even beyond total. It
+	// ignores the waiters' leases and deadlines, because in a long queue some waiter is always late.
+	perHolder time.Duration
+}
+
+// limitsFor returns the limits for q. In total, an update spends at most a quarter of the next lease
+// to expire on yielding, and half of a caller's time.
+func (u *update) limitsFor(q *lease.Queue) yieldLimits {
+	until := func(expires time.Time) time.Duration { return min(maxYield, expires.Sub(q.Now)/leaseShare) }
+	limits := yieldLimits{total: maxYield}
 	if due := q.Due(); !due.IsZero() {
-		limit = min(limit, due.Sub(q.Now)/3)
+		limits.total = until(due)
 	}
 	for _, req := range u.reqs {
 		if deadline, ok := req.ctx.Deadline(); ok && req.ctx.Err() == nil {
-			limit = min(limit, time.Until(deadline))
+			limits.total = min(limits.total, time.Until(deadline))
 		}
 	}
-	return driver.Now().Sub(u.start) < limit
+	if len(q.Claims) > 0 && q.Claims[0].Held() {
+		limits.perHolder = until(q.Claims[0].Expires)
+	}
+	return limits
+}
+
+// yields reports whether to leave the record to another client's reservation.
+func (u *update) yields(old Record) bool {
+	if old.Version < minReserved || old.Version == u.reservation {
+		return false
+	}
+	now := driver.Now()
+	if old.Version != u.yieldsTo {
+		u.yieldsTo, u.yieldsSince = old.Version, now
+	}
+	holderIsWriting := old.Version >= holderReserved && now.Sub(u.yieldsSince) < u.limits.perHolder
+	return now.Sub(u.start) < u.limits.total || (holderIsWriting && !u.holds)
 }

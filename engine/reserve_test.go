@@ -106,7 +106,7 @@ func TestAbandonedReservationCostsNoLock(t *testing.T) {
 			b := remote{newMemory(0), time.Millisecond}
 			s, holder := newStore(t, b), claim(c.ttl)
 			join(t, s, holder, lease.Held)
-			must(t, b.Reserve(t.Context(), name, 1<<63-1))
+			must(t, b.Reserve(t.Context(), name, holderReserved-1))
 
 			ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
 			defer cancel()
@@ -117,6 +117,24 @@ func TestAbandonedReservationCostsNoLock(t *testing.T) {
 			if took := time.Since(start); took < c.max/4 || took > c.max {
 				t.Errorf("with a lease of %v and a timeout of %v, two writes took %v", c.ttl, c.timeout, took)
 			}
+		})
+	}
+}
+
+func TestAbandonedReservationOfAHolderCostsNoLock(t *testing.T) {
+	for _, ttl := range []time.Duration{300 * time.Millisecond, long} {
+		synctest.Test(t, func(t *testing.T) {
+			b := remote{newMemory(0), time.Millisecond}
+			s, holder := newStore(t, b), claim(ttl)
+			join(t, s, holder, lease.Held)
+			must(t, b.Reserve(t.Context(), name, holderReserved))
+
+			ctx, cancel := context.WithTimeout(t.Context(), lease.CallTimeout/2)
+			defer cancel()
+			_, err := s.Join(ctx, name, claim(long))
+			must(t, err)
+			must(t, b.Reserve(t.Context(), name, holderReserved))
+			renew(t, s, holder, lease.Held)
 		})
 	}
 }
