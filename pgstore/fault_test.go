@@ -307,7 +307,7 @@ func TestStalledUpdateIsTerminated(t *testing.T) {
 	mine := claim(long)
 	h := testHold{t.Name(), mine, join(t, s, t.Name(), mine, lease.Held)}
 	stalled := s.db.transact(t.Context(), func(q querier) error {
-		if err := q.query(t.Context(), ignore, s.table.Load().lock, h.name); err != nil {
+		if err := q.query(t.Context(), ignore, s.table.Load().lock, target{s.db, s.table.Load(), h.name}.lockArgs(false)...); err != nil {
 			return err
 		}
 		renew(t, s, h)

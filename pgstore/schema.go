@@ -38,6 +38,7 @@ const (
 type table struct {
 	statements // empty unless exists
 
+	name   string // qualified and quoted; empty unless exists
 	exists bool
 	server serverState // at the time of the lookup
 }
@@ -99,9 +100,9 @@ var errHidden = &driver.Fault{Kind: driver.Denied, Err: errors.New(
 // locate looks for the table on the search path.
 func locate(ctx context.Context, q querier) (*table, error) {
 	var schema, comment string
-	var hidden, hasSchema bool
+	var hidden, hasSchema, advisoryLocks bool
 	server, err := collectOne(ctx, q, func(scan scan) (serverState, error) {
-		server, err := scanServer(scan, &schema, &comment, &hidden, &hasSchema)
+		server, err := scanServer(scan, &schema, &comment, &hidden, &hasSchema, &advisoryLocks)
 		if err != nil {
 			return server, err
 		}
@@ -118,7 +119,7 @@ func locate(ctx context.Context, q querier) (*table, error) {
 		return &table{server: server}, checkOtherSchemas(ctx, q)
 	}
 	qualified := pgx.Identifier{schema, tableName}.Sanitize()
-	return &table{statements: statementsFor(qualified), exists: true, server: server}, checkVersion(comment)
+	return &table{statements: statementsFor(qualified, advisoryLocks), name: qualified, exists: true, server: server}, checkVersion(comment)
 }
 
 // checkOtherSchemas returns an error if a new table could split the database's locks by accident.

@@ -69,7 +69,7 @@ func TestDroppedTableIsRecreated(t *testing.T) {
 // version, use `go run ./verify/cmd/proof -only newest`.
 func TestStatementsAreForPostgreSQL10(t *testing.T) {
 	comment, later := regexp.MustCompile(`--.*`), regexp.MustCompile(`(?i)\bMATERIALIZED\b|\bstarts_with\b`)
-	s := statementsFor(tableName)
+	s := statementsFor(tableName, true)
 	for _, statement := range []string{Schema, s.join, s.leave, s.read, s.lock, s.write, s.create, s.sweep, s.names, guardSQL, locateSQL, elsewhereSQL} {
 		if word := later.FindString(comment.ReplaceAllString(statement, "")); word != "" {
 			t.Errorf("PostgreSQL 10 does not support %s:\n%s", word, statement)

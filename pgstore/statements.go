@@ -40,13 +40,18 @@ type statements struct {
 	writeUnguarded string // skips a row that has a guarded transaction
 }
 
-func statementsFor(table string) statements {
+// statementsFor returns the statements for a table. Without advisory locks, a holder has no priority.
+func statementsFor(table string, advisoryLocks bool) statements {
+	enqueue := ""
+	if advisoryLocks {
+		enqueue = "pg_advisory_xact_lock"
+	}
 	return statements{
 		join:           render("join", "{table}", table),
 		leave:          render("leave", "{table}", table),
 		read:           render("read", "{table}", table, "{writer}", "xmin"),
 		inspect:        render("read", "{table}", table, "{writer}", "''"),
-		lock:           render("lock", "{table}", table),
+		lock:           render("lock", "{table}", table, "{enqueue}", enqueue),
 		create:         render("create", "{table}", table),
 		names:          render("names", "{table}", table),
 		sweep:          render("sweep", "{table}", table),

@@ -10,7 +10,7 @@ func TestUpdatesDoNotScanTheTable(t *testing.T) {
 	address := newSchema(t)
 	execute(t, address, Schema+"INSERT INTO redlatch_locks SELECT i, 1, 1, 1, '', '' FROM generate_series(1, 2000) AS i; ANALYZE redlatch_locks")
 	pool := newPool(t, address)
-	s := statementsFor(tableName)
+	s := statementsFor(tableName, true)
 	for statement, args := range map[string][]any{s.read: {"[]"}, s.write: {"[]", "[]"}, s.writeUnguarded: {"[]", "[]"}} {
 		var plan string
 		if err := pool.QueryRow(t.Context(), "EXPLAIN (FORMAT YAML) "+statement, args...).Scan(&plan); err != nil {

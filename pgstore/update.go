@@ -3,6 +3,8 @@ package pgstore
 import (
 	"context"
 	"errors"
+	"hash/fnv"
+	"slices"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
@@ -32,6 +34,20 @@ type target struct {
 	name  string
 }
 
+// lockArgs returns the arguments of lock.sql. Every update that locks the row passes the row's queue,
+// which is an advisory lock. A waiter passes the waiters' queue first. At most one waiter is therefore
+// ahead of a holder, and a distant waiter still gets its turn.
+func (t target) lockArgs(holds bool) []any {
+	hash := fnv.New64a() // all clients must compute the same keys
+	hash.Write([]byte(t.table.name + t.name))
+	rowQueue := int64(hash.Sum64())
+	if holds {
+		return []any{t.name, rowQueue, rowQueue}
+	}
+	waitersQueue := ^rowQueue
+	return []any{t.name, waitersQueue, rowQueue}
+}
+
 var (
 	errConflict = errors.New("the row was changed or locked by another transaction")
 
@@ -45,6 +61,11 @@ type draft struct {
 	*record
 
 	results []result
+}
+
+// holds reports whether an operation renews, confirms or releases an existing hold.
+func (d draft) holds() bool {
+	return slices.ContainsFunc(d.results, func(res result) bool { return res.State == lease.Held && res.Ticket <= d.last })
 }
 
 // apply applies ops to a row whose read was sent at the given time.
@@ -79,9 +100,9 @@ func apply(row row, sent lease.Instant, guarded bool, ops []operation) (draft, e
 // it locks the row first, so that a distant client is not starved by nearby ones.
 func (s *Store) update(ctx context.Context, t target, ops []operation) ([]result, error) {
 	var d draft
-	attempt := func(q querier, guarded bool, statement, arg string) error {
+	attempt := func(q querier, guarded bool, statement string, args ...any) error {
 		sent := elapsed.Now()
-		row, err := collectOne(ctx, q, scanRow(false), statement, arg)
+		row, err := collectOne(ctx, q, scanRow(false), statement, args...)
 		if err != nil {
 			return err
 		}
@@ -94,9 +115,11 @@ func (s *Store) update(ctx context.Context, t target, ops []operation) ([]result
 		if !inTx {
 			return attempt(q, false, t.table.read, encode([]string{t.name}))
 		}
+		args := t.lockArgs(d.holds())
 		// Once the row is locked, only a guarded transaction can make the write fail.
 		for _, guarded := range []bool{false, true} {
-			if err := attempt(q, guarded, t.table.lock, t.name); !errors.Is(err, errConflict) || d.at == 0 {
+			err := attempt(q, guarded, t.table.lock, args...)
+			if !errors.Is(err, errConflict) || d.at == 0 {
 				return err
 			}
 		}

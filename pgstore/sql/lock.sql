@@ -1,8 +1,15 @@
 -- Locks and reads the row of name $1. The server disconnects a client that stalls with the row locked.
 -- The clock is read after the lock is acquired, because a WITH query that locks rows or calls
 -- set_config is always materialized.
-WITH mine AS (
-    SELECT l.at, l.last, l.queue, l.xmin::text AS writer FROM {table} AS l WHERE l.name = $1 FOR NO KEY UPDATE
+--
+-- Row locks are not granted in order, so the client first passes two queues, $2 and $3; see lockArgs.
+WITH first_queue AS (
+    SELECT {enqueue}($2::bigint)
+), second_queue AS (
+    SELECT {enqueue}($3::bigint) FROM first_queue
+), mine AS (
+    SELECT l.at, l.last, l.queue, l.xmin::text AS writer FROM {table} AS l
+    WHERE l.name = $1 AND EXISTS (SELECT FROM second_queue) FOR NO KEY UPDATE
 ), locked AS (
     SELECT count(*), set_config('idle_in_transaction_session_timeout', '2s', true) FROM mine
 )
