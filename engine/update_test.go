@@ -329,3 +329,33 @@ func TestReleasePrecedesABacklog(t *testing.T) {
 		work.Wait()
 	})
 }
+
+// No other client is involved, so the call must not be Crowded, which callers retry.
+func TestWriteThatIsAlwaysRejectedFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t, conflicting{newMemory(time.Millisecond)})
+		ctx, cancel := context.WithTimeout(t.Context(), lease.CallTimeout)
+		defer cancel()
+		if _, err := s.Join(ctx, name, claim(long)); !errors.Is(err, errRejected) || driver.Crowded(err) || driver.Outage(err) {
+			t.Errorf("Join failed with %v; crowded is %v", err, driver.Crowded(err))
+		}
+	})
+}
+
+func TestSlowWriteIsNotBlamedWhileOtherWritesSucceed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newHooked(newMemory(time.Millisecond))
+		s, err := New(b, Options{SlowWrite: "the table is locked"})
+		must(t, err)
+		defer s.Close()
+		b.swap <- func(ctx context.Context, old, next Record) (bool, error) {
+			_, _ = s.Join(ctx, "other", claim(long))
+			return stuck{}.Swap(ctx, old, next)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := s.Join(ctx, name, claim(long)); !driver.Crowded(err) || !strings.Contains(err.Error(), "this process's other locks") {
+			t.Errorf("Join failed with %v; crowded is %v", err, driver.Crowded(err))
+		}
+	})
+}
