@@ -15,6 +15,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/testing/hookstore"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -591,6 +592,24 @@ func (c *crowded) Join(ctx context.Context, name string, claim lease.Claim) (lea
 func TestCrowdedCallIsRetried(t *testing.T) {
 	l := locker(t, &crowded{memstore.New(), 3}, redlatch.Config{})
 	mustUnlock(t, mustLock(t, l, "n", redlatch.Options{}))
+}
+
+func TestTryLockEndsInAStoreThatStaysCrowded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := hookstore.New(memstore.New(), func(ctx context.Context, c hookstore.Call) error {
+			if c.Method != "Join" {
+				return c.Send()
+			}
+			<-ctx.Done()
+			return &driver.Fault{Err: ctx.Err(), Crowded: true}
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		_, err := locker(t, store, redlatch.Config{}).TryLock(ctx, "n", redlatch.Options{RetryFor: time.Second})
+		if ctx.Err() != nil || !errors.Is(err, redlatch.ErrUnavailable) || !driver.Crowded(err) {
+			t.Errorf("TryLock = %v, want a busy store before the deadline", err)
+		}
+	})
 }
 
 // noWakeups is a store whose waiters are never notified.

@@ -16,6 +16,10 @@ import (
 // errMaxWait is the internal cause of a wait that MaxWait or MaxAttempts ended.
 var errMaxWait = errors.New("MaxWait expired")
 
+// maxLostRaces is how many calls of a TryLock may time out in a busy store. They take a minute, in
+// which a backlog of other calls usually ends.
+const maxLostRaces = int(time.Minute / lease.CallTimeout)
+
 // attempt is the state of a claim that waits or retries. Every call uses the same claim ID, so a
 // lost response does no harm. Only pollNow may be called from other goroutines.
 type attempt struct {
@@ -29,6 +33,7 @@ type attempt struct {
 	failure      error         // of the latest call, if it failed
 	failures     int           // in total
 	consecutive  int           // failures since the latest response
+	lostRaces    int           // calls that timed out in a busy store
 	lastResponse lease.Instant // the start of the outage, if there are such failures
 	waiting      bool
 	entry        *renewal.Entry // keeps the claim queued in stores where waiters expire
@@ -75,6 +80,9 @@ func (a *attempt) loop(ctx context.Context, cancel context.CancelCauseFunc, st l
 		crowded := driver.Crowded(err) && a.o.MaxAttempts == 0
 		if crowded {
 			a.lostRace(ctx, err)
+		}
+		if a.noWait && a.lostRaces == maxLostRaces {
+			return lease.Standing{}, storeError(ctx, err)
 		}
 		if expired(ctx, err) && (err != nil || st.State != lease.Held) {
 			return lease.Standing{}, a.waitError(a.progress(), context.Cause(ctx))
@@ -127,6 +135,7 @@ func (a *attempt) progress() progress {
 // lostRace records a call that failed because the store is busy, which ends any outage. It explains
 // the end of the wait unless the holder is known.
 func (a *attempt) lostRace(ctx context.Context, err error) {
+	a.lostRaces++
 	a.consecutive, a.failure = 0, nil
 	if a.ask.Last.State == lease.Gone {
 		a.failure = storeError(ctx, err)

@@ -142,7 +142,7 @@ func (l *Locker) Lock(ctx context.Context, name string, o Options) (*Held, error
 }
 
 // TryLock acquires the lock if it is free and has no waiters. Otherwise it returns a *HeldError or
-// a *SealedError.
+// a *SealedError. If the store stays too busy to respond for a minute, it returns ErrUnavailable.
 func (l *Locker) TryLock(ctx context.Context, name string, o Options) (*Held, error) {
 	return l.lock(ctx, "try", name, o)
 }
