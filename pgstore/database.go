@@ -3,6 +3,9 @@ package pgstore
 import (
 	"context"
 	"errors"
+	"fmt"
+
+	"github.com/redlatch/redlatch/driver"
 )
 
 // A querier executes a statement and calls row for each result row. Arguments are strings and
@@ -80,8 +83,13 @@ func eachRow(rows interface {
 	return rows.Err()
 }
 
-// optimisticAttempts is the number of conflicts after which retry uses a transaction.
-const optimisticAttempts = 2
+const (
+	// optimisticAttempts is the number of conflicts after which retry uses a transaction.
+	optimisticAttempts = 2
+
+	// maxConflicts ends the retries. Other clients rarely cause a conflict once the row is locked.
+	maxConflicts = 20
+)
 
 // retry calls f until it ends without a conflict. Later attempts run in a READ COMMITTED
 // transaction, where f can lock rows and a serializable default cannot abort it.
@@ -107,6 +115,8 @@ func (s *Store) retry(ctx context.Context, db database, f func(q querier, inTx b
 			if prepareFailures++; prepareFailures > optimisticAttempts {
 				return err // the driver keeps preparing statements, and a transaction did not help
 			}
+		case isConflict(err) && conflicts >= maxConflicts:
+			return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("the server keeps rejecting the statement: %w", err), Unrecognized: true}
 		case isConflict(err):
 			conflicts++
 		case isStaleConn(err) && reconnects > 0 && !s.noPrimary.Load():

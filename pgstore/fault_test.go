@@ -497,3 +497,16 @@ func TestCloseDoesNotWaitForHungConnection(t *testing.T) {
 	}
 	busy.Release()
 }
+
+func TestEndlessConflictsEndTheCall(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	execute(t, address, Schema+`;
+		CREATE FUNCTION reject() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN RAISE serialization_failure; END $$;
+		CREATE TRIGGER reject BEFORE INSERT ON redlatch_locks FOR EACH ROW EXECUTE PROCEDURE reject()`)
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+	defer cancel()
+	if _, err := newStore(t, address, Options{}).Join(ctx, "n", claim(long)); state(err) != notSerializable || driver.Outage(err) {
+		t.Errorf("error %v (outage: %v), want the server's error", err, driver.Outage(err))
+	}
+}
