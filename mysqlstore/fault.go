@@ -23,21 +23,25 @@ const (
 var (
 	// The statement had no effect: a changed row, a duplicate key, a deadlock, or a commit that
 	// Group Replication rejected.
-	conflicts = []uint16{1020, 1062, 1213, 1180, 3101}
+	conflicts = []uint16{1020, 1062, 1213, 3101}
 
 	// The server or the session is read-only. That is not an outage, because it may stay so.
 	readOnlyErrors = []uint16{1290, 1792, 1836}
 
-	// Wrong credentials, a rejected host, missing privileges, or an expired or locked account.
-	denials = []uint16{1044, 1045, 1130, tableDenied, 1143, 1227, 1698, 1820, 1862, 3118, 4151}
+	// Wrong credentials, a rejected host, missing privileges, or an expired, locked or blocked account.
+	denials = []uint16{1044, 1045, 1130, tableDenied, 1143, 1227, 1698, 1820, 1862, 3118, 3955, 4151}
 
 	// No such database, or TLS is required.
 	refusals = []uint16{1046, 1049, 3159}
+
+	// The table lacks a column, or has another column or a constraint that rejects the row.
+	incompatibilities = []uint16{1054, 1364, 1452, 3819, 4025}
 
 	outages = []uint16{
 		tooManyConnections, tooManyUserConnections, accountLimit,
 		1021, 1114, // the disk is full
 		1053, 1317, 1927, 4031, // the server is stopping, or has ended the statement or connection
+		3032,                   // the server is in offline mode
 		1158, 1159, 1160, 1161, // network errors
 		1205, 1969, 3024, // timeouts
 		2002, 2003, 2006, 2013, 9001, // a proxy cannot reach the server
@@ -79,7 +83,11 @@ func (b *backend) fault(ctx context.Context, err error) error {
 	case n == tableDenied:
 		err = fmt.Errorf("%w: the user needs SELECT, INSERT, UPDATE and DELETE on %s", err, b.o.Table)
 	case n == tooManyConnections || n == tooManyUserConnections || n == accountLimit:
-		err = fmt.Errorf("%w: every process that holds or waits for a lock needs a connection: run fewer at a time, or raise the limit", err)
+		err = fmt.Errorf("%w: every process that holds or waits for a lock needs a connection: "+
+			"run fewer at a time, raise the limit, or add pool_size=1 to the URL so that each opens only one", err)
+	case slices.Contains(incompatibilities, n):
+		err = fmt.Errorf("the table %s has an incompatible definition: %w; use another table, or replace it with the required definition:\n%s",
+			b.o.Table, err, b.schema())
 	case n == noTable:
 		b.table.Store(nil) // it was dropped, so the next call must look it up again
 	}
@@ -89,6 +97,8 @@ func (b *backend) fault(ctx context.Context, err error) error {
 		f.Kind = driver.Denied
 	case slices.Contains(refusals, n):
 		f.Kind = driver.Refused
+	case slices.Contains(incompatibilities, n):
+		f.Kind = driver.Misplaced
 	default:
 		f.Unrecognized = !slices.Contains(outages, n) && !errors.Is(err, mysql.ErrInvalidConn) && !driver.Outage(err)
 	}

@@ -75,7 +75,7 @@ func TestAccountConnectionLimitIsAnOutage(t *testing.T) {
 	server.Query("ALTER USER " + user + " WITH MAX_USER_CONNECTIONS 1")
 	dsn := strings.Replace(server.DSN(database), "root", user, 1)
 	must(t, openDB(t, dsn).Ping())
-	if err := tryJoin(t, newStore(t, dsn)); number(err) != 1226 || !driver.Outage(err) || !strings.Contains(err.Error(), "raise the limit") {
+	if err := tryJoin(t, newStore(t, dsn)); number(err) != 1226 || !driver.Outage(err) || !strings.Contains(err.Error(), "pool_size=1") {
 		t.Errorf("got %v, want an outage with a remedy", err)
 	}
 }

@@ -1,0 +1,50 @@
+package mysqlstore
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+)
+
+// MariaDB has neither of these errors.
+func TestErrorsOfMySQLAreClassified(t *testing.T) {
+	b := new(backend)
+	offline := &mysql.MySQLError{Number: 3032, Message: "The server is currently in offline mode"}
+	if err := b.fault(t.Context(), offline); !driver.Outage(err) {
+		t.Errorf("%v is not an outage", err)
+	}
+	blocked := &mysql.MySQLError{Number: 3955, Message: "Account is blocked"}
+	refused(t, b.fault(t.Context(), blocked), driver.Denied, "Account is blocked")
+}
+
+func TestFailedCommitIsNotAConflict(t *testing.T) {
+	t.Parallel()
+	db := openDB(t, server.DSN(server.NewDatabase()))
+	exec(t, db, Schema)
+	exec(t, db, "CREATE TRIGGER reject BEFORE INSERT ON redlatch_locks FOR EACH ROW"+
+		" SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = 1180, MESSAGE_TEXT = 'Got error 1 during COMMIT'")
+	ctx, cancel := context.WithTimeout(t.Context(), servertest.Patience)
+	defer cancel()
+	_, err := storeOn(t, db, Options{}).Join(ctx, "report", claim())
+	refused(t, err, driver.Unavailable, "during COMMIT")
+}
+
+func TestTableThatRejectsRowsIsIncompatible(t *testing.T) {
+	t.Parallel()
+	dsn := server.DSN(server.NewDatabase())
+	db := openDB(t, dsn+"?sql_mode=STRICT_TRANS_TABLES")
+	for i, change := range []string{"ADD tenant INT NOT NULL", "ADD CHECK (version < 0)"} {
+		o := Options{Table: fmt.Sprint("locks", i)}
+		exec(t, db, "CREATE TABLE "+o.Table+" "+schema1)
+		exec(t, db, "ALTER TABLE "+o.Table+" "+change)
+		refused(t, tryJoin(t, storeOn(t, db, o)), driver.Misplaced, o.Table+" has an incompatible definition")
+	}
+
+	// Without strict mode, the server fills the extra column.
+	must(t, tryJoin(t, storeOn(t, openDB(t, dsn+"?sql_mode=''"), Options{Table: "locks0"})))
+}
