@@ -40,6 +40,7 @@ const (
 	hintClientCert = "the server rejected the TLS connection; it may require a client certificate signed by its CA (?tls_cert=FILE&tls_key=FILE)"
 	hintOldMySQL   = "the TLS of servers before MySQL 8.0 is not supported: upgrade, or add ssl-mode=DISABLED to the store's URL on a trusted network"
 	hintSkipVerify = "if the provider offers only a self-signed certificate, ?skip_verify=true keeps the encryption but accepts any server"
+	hintVerifyCA   = "ssl-mode=VERIFY_CA with tls_ca=FILE checks who signed the certificate, but not the host name"
 	hintNoDatabase = "create that database, or correct the name after the last / in the store's URL"
 )
 
@@ -191,6 +192,10 @@ func RefineHint(f *exit.Error, u storeurl.URL) {
 		f.Hint = hintOldMySQL
 	case u.Kind == storeurl.MySQL && opener.IsTLSAlert(f.Cause):
 		f.Hint = hintClientCert + "; " + hintOldMySQL
+	case u.Kind == storeurl.MySQL && certificateWithoutNames(f.Cause):
+		f.Hint = "the server's certificate lists no host name; " + hintVerifyCA
+	case u.Kind == storeurl.MySQL && HasType[x509.HostnameError](f.Cause):
+		f.Hint += "; if there is none, " + hintVerifyCA
 	case f.Hint == HintLogin:
 		f.Hint = deniedHint(u, f.Cause)
 	case f.Hint == hintUnreachable:

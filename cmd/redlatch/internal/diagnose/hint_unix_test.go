@@ -116,6 +116,7 @@ func TestHintsThatDependOnTheStore(t *testing.T) {
 		{"rediss://h", redlatch.ErrDenied, reworded{errAlert}, "tls_cert"},
 		{"mysql://h/d", redlatch.ErrDenied, reworded{errAlert}, "ssl-mode=DISABLED"},
 		{"mysql://h/d", redlatch.ErrUnavailable, reworded{tls.RecordHeaderError{}}, "ssl-mode=DISABLED"},
+		{"mysql://h/d", redlatch.ErrUnavailable, reworded{x509.HostnameError{Certificate: new(x509.Certificate)}}, "ssl-mode=VERIFY_CA"},
 		{"etcd://h", redlatch.ErrDenied, reworded{rpctypes.ErrPermissionDenied}, "grant-role"},
 		{"postgres://app@h", redlatch.ErrDenied, reworded{pgstore.ErrNoTable}, "CREATE TABLE"},
 		{"postgres://app@h", redlatch.ErrDenied, reworded{&pgconn.PgError{Code: "42501"}}, `TO "app";`},
