@@ -53,7 +53,7 @@ func (u *update) reserve(ctx context.Context, old Record, roundTrip time.Duratio
 	waited := driver.Now().Sub(u.start)
 	age := waited + headStart*roundTrip
 	priority := min(bits.Len64(uint64(age.Milliseconds())), holderPriority-1)
-	if u.holds && age >= u.limits.total {
+	if u.holds && age >= u.limits.total { // mutant: holder-priority
 		priority = holderPriority
 	}
 	lowest := minReserved + int64(priority)<<randomBits

@@ -72,4 +72,9 @@ var hazardMutants = []Mutant{
 		Mark: "raised-member-holds", Old: "	if !held {\n", New: "	if false {\n",
 		Dir: "internal/vote", Run: "TestFencesInAllInterleavings|TestFencesInRandomInterleavings",
 	},
+	{
+		Name: "waiters starve a holder",
+		Mark: "holder-priority", Old: "u.holds &&", New: "false &&",
+		Dir: "engine", Run: "TestWaitersDoNotStarveHolders|TestNewHolderPrecedesWaiters",
+	},
 }
