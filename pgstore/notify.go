@@ -12,17 +12,23 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// notifications returns the channels and payloads to notify when r is written: one for each broken
-// holder and each waiter whose standing has changed, unless it belongs to this Store.
-func (s *Store) notifications(r *record) [][2]string {
-	all := append([][2]string{}, r.notices...)
+// A notification is sent by write.sql, which reads its JSON form.
+type notification struct {
+	Channel string `json:"channel"`
+	Payload string `json:"payload"`
+}
+
+// notifications returns the notifications to send when r is written: one for each broken holder and
+// each waiter whose standing has changed, unless it belongs to this Store.
+func (s *Store) notifications(r *record) []notification {
+	all := append([]notification{}, r.notices...) // not nil, which JSON encodes as null
 	current := r.marks()
 	for id, was := range r.was {
 		if now, ok := current[id]; !was.held && (!ok || now != was) {
-			all = append(all, [2]string{was.inbox, id})
+			all = append(all, notification{Channel: was.inbox, Payload: id})
 		}
 	}
-	return slices.DeleteFunc(all, func(m [2]string) bool { return m[0] == "" || m[0] == s.inbox })
+	return slices.DeleteFunc(all, func(n notification) bool { return n.Channel == "" || n.Channel == s.inbox })
 }
 
 // onNotification handles a payload: a probe (empty), a break (JSON) or a waiter's claim ID.

@@ -145,7 +145,7 @@ func leaveOp(id string, ticket uint64, seal lease.Seal, attempted bool) operatio
 		}
 		attempted = attempted || st.State == lease.Held
 		if st.State == lease.Held && seal.By != "" {
-			r.notices = append(r.notices, [2]string{r.inbox[id], breakPayload(r.name, id, seal)})
+			r.notices = append(r.notices, notification{Channel: r.inbox[id], Payload: breakPayload(r.name, id, seal)})
 		}
 		if seal.Closed() && st.Seal.Closed() {
 			r.mustWrite = true // the seal may be from an unacknowledged attempt of this call

@@ -33,10 +33,10 @@ type record struct {
 	queue lease.Queue
 	inbox map[string]string // the channel of each claim's process, by claim ID
 
-	notices     [][2]string // channels and payloads to notify of breaks
-	guarded     bool        // a transaction of [Guard] is open
-	hiddenGrant bool        // a claim was granted and then replaced by a seal since the row was read
-	mustWrite   bool        // write the row even if it is unchanged
+	notices     []notification // of breaks
+	guarded     bool           // a transaction of [Guard] is open
+	hiddenGrant bool           // a claim was granted and then replaced by a seal since the row was read
+	mustWrite   bool           // write the row even if it is unchanged
 }
 
 // form is the version of the encoding. Older releases reject rows with a higher version.
