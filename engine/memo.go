@@ -19,8 +19,11 @@ type memo struct {
 	sentAt, until lease.Instant // of the holder's lease
 }
 
+// memoSlots exceeds the number of names that a process usually holds.
+const memoSlots = 1024
+
 // memos has one memo for each hash of a name. A collision costs a Load.
-type memos [1024]atomic.Pointer[memo]
+type memos [memoSlots]atomic.Pointer[memo]
 
 var seed = maphash.MakeSeed()
 

@@ -19,18 +19,21 @@ const (
 
 // scheduleSweep is called after each write, so an idle Store makes no calls.
 func (s *Store) scheduleSweep() {
-	if s.sweepDue.Swap(true) {
+	scheduled := s.sweepDue.Swap(true)
+	if scheduled {
 		return
 	}
 	s.tasks.Go(func() {
-		if elapsed.Pause(s.tasks.Context(), sweepDelay) {
+		slept := elapsed.Pause(s.tasks.Context(), sweepDelay)
+		if slept {
 			s.sweep(s.tasks.Context(), sweepDelay)
 		}
 	})
 }
 
 func (s *Store) sweep(ctx context.Context, timeout time.Duration) {
-	if !s.sweepDue.Swap(false) {
+	due := s.sweepDue.Swap(false)
+	if !due {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -16,6 +16,9 @@ const (
 	// pollStep is the shortest expected time for a waiter to acquire and release the lock.
 	pollStep = 2 * time.Millisecond
 
+	// minPollSteps is the interval of the first waiter, in units of pollStep.
+	minPollSteps = 2
+
 	// pollsPerWait limits the delay from polling to this fraction of the time spent waiting.
 	pollsPerWait = 8
 )
@@ -38,7 +41,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		if out.Ahead != ahead {
 			ahead, moved = out.Ahead, driver.Now()
 		}
-		again := max(time.Duration(2+waitersAhead.Load())*pollStep, driver.Now().Sub(moved)/pollsPerWait)
+		again := max(time.Duration(minPollSteps+waitersAhead.Load())*pollStep, driver.Now().Sub(moved)/pollsPerWait)
 		return out.Standing, min(again, s.o.Poll), out.Err
 	})
 }
