@@ -43,7 +43,10 @@ var (
 	}
 )
 
-// inTransaction reports whether the server's last response on conn had SERVER_STATUS_IN_TRANS set.
+// statusInTransaction is the protocol's flag SERVER_STATUS_IN_TRANS.
+const statusInTransaction = 1
+
+// inTransaction reports whether the server's last response on conn had statusInTransaction set.
 // MySQL has no variable for this, and the driver does not export the flags. The result is false for
 // a connection that another driver wraps, which leaves only the check in sessionSQL.
 func inTransaction(conn *sql.Conn) (open bool) {
@@ -51,7 +54,7 @@ func inTransaction(conn *sql.Conn) (open bool) {
 		c := reflect.Indirect(reflect.ValueOf(driverConn))
 		if c.Kind() == reflect.Struct && c.Type().PkgPath() == reflect.TypeFor[mysql.MySQLDriver]().PkgPath() {
 			status := c.FieldByName("status")
-			open = status.CanUint() && status.Uint()&1 != 0
+			open = status.CanUint() && status.Uint()&statusInTransaction != 0
 		}
 		return nil
 	})
@@ -106,7 +109,8 @@ const (
 // prune closes the idle connections that hang. When an address moves away from a failed host, all
 // of them do, and a release would time out on each in turn.
 func (b *backend) prune() {
-	if b.pruning.Swap(true) {
+	running := b.pruning.Swap(true)
+	if running {
 		return
 	}
 	b.tasks.Go(func() {
@@ -115,7 +119,8 @@ func (b *backend) prune() {
 		defer cancel()
 		var idle []*sql.Conn // taken before the first ping, so that none is pinged twice
 		for n := b.db.Stats().Idle; n > 0 && b.db.Stats().Idle > 0; n-- {
-			if conn, err := b.db.Conn(ctx); err == nil {
+			conn, err := b.db.Conn(ctx)
+			if err == nil {
 				idle = append(idle, conn)
 			}
 		}

@@ -55,7 +55,8 @@ func (b *backend) lookUp(ctx context.Context, create bool) (t *table, err error)
 		return t, nil
 	}
 	err = b.withConn(ctx, func(conn *sql.Conn) (err error) {
-		switch t, err = b.describe(ctx, conn); {
+		t, err = b.describe(ctx, conn)
+		switch {
 		case err != nil || t.exists:
 			return err
 		case b.o.NoCreate:
@@ -63,12 +64,15 @@ func (b *backend) lookUp(ctx context.Context, create bool) (t *table, err error)
 		case !create:
 			return nil
 		}
-		if _, err = conn.ExecContext(ctx, b.schema()); number(err) == tableDenied {
+		_, err = conn.ExecContext(ctx, b.schema())
+		if number(err) == tableDenied {
 			return b.missingTable(err)
-		} else if err != nil {
+		}
+		if err != nil {
 			return err
 		}
-		if t, err = b.describe(ctx, conn); err == nil && !t.exists {
+		t, err = b.describe(ctx, conn)
+		if err == nil && !t.exists {
 			return b.missingTable(errors.New("it was dropped"))
 		}
 		return err
@@ -115,7 +119,8 @@ func (b *backend) describe(ctx context.Context, conn *sql.Conn) (*table, error) 
 		return t, err
 	}
 	var version int
-	if _, err := fmt.Sscanf(comment.String, "redlatch schema %d", &version); err == nil && version > schemaVersion {
+	_, err = fmt.Sscanf(comment.String, "redlatch schema %d", &version)
+	if err == nil && version > schemaVersion {
 		return nil, refusal("the table %s: %w (schema %d, this release supports up to %d): upgrade", t.name, lease.ErrNewer, version, schemaVersion)
 	}
 	if problem := checkDefinition(engine.String, columns.String, keys.String); problem != "" {

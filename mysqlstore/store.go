@@ -62,8 +62,10 @@ func New(db *sql.DB, o Options) (*Store, error) {
 		return nil, errors.New("mysqlstore: the DB is nil")
 	}
 	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
-	if o.Table = cmp.Or(o.Table, defaultTable); len(o.Table) > 64 || strings.Trim(o.Table, letters) != "" {
-		return nil, fmt.Errorf("mysqlstore: invalid table name %q: use up to 64 ASCII letters, digits and underscores", o.Table)
+	const maxIdentifier = 64
+	o.Table = cmp.Or(o.Table, defaultTable)
+	if len(o.Table) > maxIdentifier || strings.Trim(o.Table, letters) != "" {
+		return nil, fmt.Errorf("mysqlstore: invalid table name %q: use up to %d ASCII letters, digits and underscores", o.Table, maxIdentifier)
 	}
 	b := &backend{db: db, o: o, tasks: batch.NewTasks(), sweepTimeout: sweepStepTimeout}
 	b.lookups = batch.NewCoalescer(b.tasks, batch.Options{Service: "MySQL", Stall: pingTimeout / 2}, b.lookUp)
@@ -76,7 +78,7 @@ func New(db *sql.DB, o Options) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mysqlstore: %w", err)
 	}
-	return &Store{s, b}, nil
+	return &Store{engineStore: s, backend: b}, nil
 }
 
 // Close stops the Store's goroutines. If the Store has written rows since it last deleted expired

@@ -15,6 +15,9 @@ const (
 	// sweepWindow is the number of rows that a sweep examines in a table without an index on expires.
 	sweepWindow = 20_000
 
+	// minExpired is how many rows of a window must have expired for the sweep to examine the next.
+	minExpired = sweepWindow / 10
+
 	// sweepStepTimeout limits how long a sweep can keep a connection from renewals.
 	sweepStepTimeout = 5 * time.Second
 
@@ -23,7 +26,7 @@ const (
 )
 
 // Sweep implements engine.Backend. With an index on expires, it reads only expired rows. Without one,
-// it examines the next window of names, and continues while a tenth of a window has expired.
+// it examines the next window of names, and continues while enough of them have expired.
 func (b *backend) Sweep(ctx context.Context) error {
 	t := b.table.Load()
 	if t == nil {
@@ -39,7 +42,7 @@ func (b *backend) Sweep(ctx context.Context) error {
 			return err
 		}
 		n, err := b.deleteExpired(ctx, t, after, last)
-		if err != nil || last == afterNames || n < sweepWindow/10 {
+		if err != nil || last == afterNames || n < minExpired {
 			return err
 		}
 	}

@@ -81,7 +81,8 @@ func (h *handshake) watch(config *mysql.Config) {
 	}
 	verify := config.TLS.VerifyConnection
 	config.TLS.VerifyConnection = func(state tls.ConnectionState) error {
-		if h.encrypted.Store(true); verify != nil {
+		h.encrypted.Store(true)
+		if verify != nil {
 			return verify(state)
 		}
 		return nil

@@ -33,7 +33,7 @@ func init() { opener.Register(open, storeurl.MySQL) }
 
 // open sets no lifetime for connections, because a new one may need a password that has expired.
 func open(_ context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, error) {
-	db := sql.OpenDB(&connector{u, o})
+	db := sql.OpenDB(&connector{url: u, hooks: o})
 	limit := min(cmp.Or(u.MaxConns, maxConns), maxConns)
 	db.SetMaxOpenConns(limit)
 	db.SetMaxIdleConns(limit)
