@@ -112,7 +112,8 @@ func (s *Store) retry(ctx context.Context, db database, f func(q querier, inTx b
 		switch {
 		case notPrepared(err):
 			conflicts++
-			if prepareFailures++; prepareFailures > optimisticAttempts {
+			prepareFailures++
+			if prepareFailures > optimisticAttempts {
 				return err // the driver keeps preparing statements, and a transaction did not help
 			}
 		case isConflict(err) && conflicts >= maxConflicts:

@@ -40,12 +40,20 @@ const (
 	idleTimeout      = "25P03" // this process stalled with the row locked; see lock.sql
 	protocol         = "08P01"
 	otherEncoding    = "22021"
+	wrongPassword    = "28P01"
+	noColumn         = "42703"
+	noUniqueKey      = "42P10"
+	otherType        = "42804"
+	notATable        = "42809"
+
+	constraintClass = "23"
+	loginClass      = "28"
 )
 
 // bouncerErrors maps pgbouncer's messages, which all have SQLSTATE 08P01, to specific codes.
 var bouncerErrors = []struct{ text, state string }{
-	{"authentication failed", "28P01"},
-	{"no such user", "28P01"},
+	{"authentication failed", wrongPassword},
+	{"no such user", wrongPassword},
 	{"no such database", noDatabase},
 	{"does not exist", noDatabase},
 	{"unsupported startup parameter", noSchema}, // search_path is one
@@ -120,7 +128,7 @@ func (s *Store) fault(ctx context.Context, err error) error {
 			"redlatch_locks has an incompatible definition: %w; rename it, or use a separate schema for locks (search_path)", err)}
 	}
 	kind := driver.Unavailable
-	if code == noPrivilege || strings.HasPrefix(code, "28") {
+	if code == noPrivilege || strings.HasPrefix(code, loginClass) {
 		kind = driver.Denied
 	}
 	if code == noDatabase || code == noSchema || code == otherEncoding {
@@ -151,7 +159,7 @@ func withoutOptionalTLS(err error) error {
 	if !refusedTLS.MatchString(err.Error()) || state(err) == "" {
 		return err
 	}
-	return rewordedError{err, refusedTLS.ReplaceAllString(err.Error(), "")}
+	return rewordedError{error: err, text: refusedTLS.ReplaceAllString(err.Error(), "")}
 }
 
 // isOutage reports whether the server is unreachable or cannot serve for now. code is the SQLSTATE of
@@ -197,7 +205,7 @@ var (
 
 // otherTable reports whether a SQLSTATE means that the table has different columns or constraints.
 func otherTable(code string) bool {
-	return slices.Contains([]string{"42703", "42P10", "42804", "42809"}, code) || strings.HasPrefix(code, "23")
+	return slices.Contains([]string{noColumn, noUniqueKey, otherType, notATable}, code) || strings.HasPrefix(code, constraintClass)
 }
 
 // misplaced returns the error for a row that cannot be decoded.

@@ -66,7 +66,8 @@ func guard(ctx context.Context, tx querier, h Hold) error {
 		if err != nil {
 			return err
 		}
-		if st := r.queue.Standing(token.ID, r.clock); st.State == lease.Held && st.Ticket == token.Ticket {
+		st := r.queue.Standing(token.ID, r.clock)
+		if st.State == lease.Held && st.Ticket == token.Ticket {
 			return nil
 		}
 	}

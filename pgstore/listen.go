@@ -72,7 +72,8 @@ func (s *Store) listenSoon() {
 	}
 	s.listener.startSoon.Do(func() {
 		s.tasks.Go(func() {
-			if elapsed.Pause(s.tasks.Context(), listenDelay) {
+			slept := elapsed.Pause(s.tasks.Context(), listenDelay)
+			if slept {
 				s.listen()
 			}
 		})
@@ -96,7 +97,8 @@ func (s *Store) runListener() {
 			err = s.receive(p, conn)
 		}
 		s.setListening(err)
-		if !elapsed.Pause(s.tasks.Context(), delay) {
+		slept := elapsed.Pause(s.tasks.Context(), delay)
+		if !slept {
 			return
 		}
 	}
@@ -104,7 +106,8 @@ func (s *Store) runListener() {
 
 // setListening records the listener's status and triggers a poll, since notifications may be lost.
 func (s *Store) setListening(err error) {
-	if s.listener.err.Swap(&err) == nil {
+	previous := s.listener.err.Swap(&err)
+	if previous == nil {
 		close(s.listener.attempted)
 	}
 	for _, name := range s.waiting.Names() {
@@ -141,7 +144,8 @@ func (s *Store) probe(ctx context.Context, p *privatePool, conn *pgx.Conn) error
 		return err
 	}
 	for ctx.Err() == nil {
-		if isProbe, err := s.awaitNotification(ctx, p, conn); isProbe || err != nil {
+		isProbe, err := s.awaitNotification(ctx, p, conn)
+		if isProbe || err != nil {
 			return err
 		}
 	}

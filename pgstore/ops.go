@@ -57,9 +57,13 @@ var placeholderTime = time.UnixMicro(1 << 50)
 
 // joinFree tries to acquire a free lock with one statement. If done is false, an update is needed.
 func (s *Store) joinFree(ctx context.Context, t *table, name string, c lease.Claim) (res result, done bool) {
-	contended := s.contended.at(name)
+	if c.Fence != 0 {
+		return result{}, false
+	}
 	// Of many readers that arrive together, only one can succeed here, so only one tries.
-	if c.Fence != 0 || !contended.CompareAndSwap(false, c.Mode != lease.Exclusive) {
+	contended := s.contended.at(name)
+	mayBeFree := contended.CompareAndSwap(false, c.Mode != lease.Exclusive)
+	if !mayBeFree {
 		return result{}, false
 	}
 	r := free(name, placeholderTime)
@@ -189,7 +193,9 @@ func (s *Store) leaveAlone(ctx context.Context, t *table, name, id string) (res 
 
 // contended records which names recently had other claims, so that joinFree and leaveAlone are not
 // tried for them. Names can share an entry; a wrong hint only costs a statement.
-type contended [256]atomic.Bool
+type contended [contendedSlots]atomic.Bool
+
+const contendedSlots = 256
 
 var contendedSeed = maphash.MakeSeed()
 

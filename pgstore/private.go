@@ -119,7 +119,8 @@ func (p *privatePool) addUsers(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if p.users += n; p.users > 0 {
+	p.users += n
+	if p.users > 0 {
 		p.interrupt()
 		return
 	}

@@ -21,7 +21,11 @@ type pruner struct {
 // pruneOnTimeout starts to prune the pool if ctx has passed its deadline.
 func (s *Store) pruneOnTimeout(ctx context.Context) {
 	p := &s.pruner
-	if p.pingIdle == nil || !errors.Is(ctx.Err(), context.DeadlineExceeded) || p.running.Swap(true) {
+	if p.pingIdle == nil || !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return
+	}
+	running := p.running.Swap(true)
+	if running {
 		return
 	}
 	s.tasks.Go(func() {

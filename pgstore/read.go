@@ -57,7 +57,8 @@ func (r row) parse() (*record, error) {
 // scanRow returns a decoder for rows from a primary.
 func scanRow(allowReadOnly bool) func(scan) (row, error) {
 	return func(scan scan) (r row, err error) {
-		if r.server, err = scanServer(scan, &r.name, &r.at, &r.last, &r.queue, &r.writer); err != nil {
+		r.server, err = scanServer(scan, &r.name, &r.at, &r.last, &r.queue, &r.writer)
+		if err != nil {
 			return r, err
 		}
 		return r, r.server.checkPrimary(allowReadOnly)
@@ -119,7 +120,8 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 				yield("", err)
 				return
 			}
-			if after = page[len(page)-1].name; after == "" || !yieldUsed(ctx, page, yield) {
+			after = page[len(page)-1].name
+			if after == "" || !yieldUsed(ctx, page, yield) {
 				return
 			}
 		}
@@ -136,7 +138,8 @@ func yieldUsed(ctx context.Context, page []row, yield func(string, error) bool) 
 			}
 			continue
 		}
-		if r.queue.Advance(r.clock); !r.queue.Used() {
+		r.queue.Advance(r.clock)
+		if !r.queue.Used() {
 			continue
 		}
 		listing.Deliver(ctx, r.name, r.queue)

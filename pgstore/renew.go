@@ -47,9 +47,10 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	out := make([]driver.Outcome, len(refs))
 	pending := make(map[string]renewal)
 	for i, ref := range refs {
-		if out[i].Err = precheck.TTL(ref.TTL, minTTL); out[i].Err == nil {
+		out[i].Err = precheck.TTL(ref.TTL, minTTL)
+		if out[i].Err == nil {
 			r := pending[ref.Name]
-			pending[ref.Name] = renewal{append(r.ops, s.renewOp(ref)), append(r.outcomes, &out[i])}
+			pending[ref.Name] = renewal{ops: append(r.ops, s.renewOp(ref)), outcomes: append(r.outcomes, &out[i])}
 		}
 	}
 	db := s.conns.Load().renew

@@ -65,7 +65,8 @@ func (s *Store) findTable(ctx context.Context, create bool) (*table, error) {
 	}
 	var t *table
 	err := s.retry(ctx, s.db, func(q querier, inTx bool) (err error) {
-		switch t, err = locate(ctx, q); {
+		t, err = locate(ctx, q)
+		switch {
 		case err != nil || t.exists:
 			return err
 		case s.o.NoCreate:

@@ -76,7 +76,8 @@ func (d *sqlDB) config(ctx context.Context) (config *pgxpool.Config, err error) 
 			}
 			d.isPgx.Store(true)
 			// pgxpool accepts only a parsed Config. Its connection settings are replaced.
-			if config, err = pgxpool.ParseConfig("sslmode=disable"); err == nil {
+			config, err = pgxpool.ParseConfig("sslmode=disable")
+			if err == nil {
 				config.ConnConfig = conn.Conn().Config()
 			}
 			return err

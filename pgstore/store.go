@@ -24,6 +24,8 @@ import (
 // minTTL is the shortest lease. An update takes several round trips and a disk write.
 const minTTL = 100 * time.Millisecond
 
+const defaultPoll = 200 * time.Millisecond
+
 // Options configures a Store. The zero value is the default.
 type Options struct {
 	// Poll is how often waiters poll when notifications are unavailable (see [Store.Listening]).
@@ -112,7 +114,7 @@ func NewSQL(db *sql.DB, o Options) (*Store, error) {
 }
 
 func open(db database, config func(context.Context) (*pgxpool.Config, error), o Options) (*Store, error) {
-	o.Poll = cmp.Or(o.Poll, 200*time.Millisecond)
+	o.Poll = cmp.Or(o.Poll, defaultPoll)
 	if o.Poll < 0 {
 		return nil, fmt.Errorf("pgstore: Poll %v is negative", o.Poll)
 	}

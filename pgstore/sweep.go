@@ -16,6 +16,7 @@ const (
 	retention = time.Minute
 
 	sweepInterval     = 70 * time.Second
+	firstSweepDivisor = 64   // of the interval, so that the first sweep follows a write by about a second
 	sweepPage         = 5000 // rows per statement
 	sweepPageTimeout  = 5 * time.Second
 	finalSweepTimeout = 500 * time.Millisecond
@@ -52,13 +53,18 @@ func (s *Store) scheduleSweep(lifetime time.Duration) {
 
 func (s *Store) runSweeper() {
 	w := &s.sweeper
-	for delay := w.interval / 64; elapsed.Pause(s.tasks.Context(), delay); delay = w.interval {
+	for delay := w.interval / firstSweepDivisor; ; delay = w.interval {
+		slept := elapsed.Pause(s.tasks.Context(), delay)
+		if !slept {
+			return
+		}
 		start := time.Now()
-		if s.sweep(s.tasks.Context()) != nil {
+		if err := s.sweep(s.tasks.Context()); err != nil {
 			continue
 		}
 		w.due.Store(false)
-		if w.stopIfDone(start) {
+		stopped := w.stopIfDone(start)
+		if stopped {
 			return
 		}
 	}
@@ -76,7 +82,8 @@ func (w *sweeper) stopIfDone(start time.Time) bool {
 
 // finalSweep cleans up for a process that exits before its first periodic sweep.
 func (s *Store) finalSweep() {
-	if !s.sweeper.due.Swap(false) {
+	due := s.sweeper.due.Swap(false)
+	if !due {
 		return
 	}
 	ctx, cancel := context.WithCancel(context.Background())

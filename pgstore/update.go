@@ -93,7 +93,7 @@ func apply(row row, sent lease.Instant, guarded bool, ops []operation) (draft, e
 	for i := range results {
 		results[i].nextExpiry, results[i].synchronous = nextExpiry, row.server.synchronous
 	}
-	return draft{r, results}, nil
+	return draft{record: r, results: results}, nil
 }
 
 // update reads a row, applies ops and writes the row if it is unchanged. After repeated conflicts
@@ -106,7 +106,8 @@ func (s *Store) update(ctx context.Context, t target, ops []operation) ([]result
 		if err != nil {
 			return err
 		}
-		if d, err = apply(row, sent, guarded, ops); err != nil {
+		d, err = apply(row, sent, guarded, ops)
+		if err != nil {
 			return err
 		}
 		return s.write(ctx, q, t.table, d.record)
