@@ -43,6 +43,8 @@ func checkCrowd(t *testing.T, url string) {
 	o := redlatch.Options{TTL: crowdTTL, RetryFor: servertest.Patience}
 	held, err := newLocker(t, openURL(t, url)).Lock(t.Context(), name, o)
 	must(t, err)
+	control, err := newLocker(t, openURL(t, url)).Lock(t.Context(), "control", o)
+	must(t, err)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
@@ -60,6 +62,9 @@ func checkCrowd(t *testing.T, url string) {
 		time.Sleep(100 * time.Millisecond) // as in a fleet that starts over a few seconds
 	}
 	awaitRenewals(held, time.Now().Add(5*crowdTTL))
+	if err := control.Unlock(); err != nil {
+		t.Fatalf("the machine is overloaded, because a lock without waiters failed: %v", err)
+	}
 	must(t, held.Unlock())
 	t.Logf("%d of %d waiters joined the queue", waiting.Load(), crowdWaiters)
 	if waiting.Load() < crowdWaiters/2 {
