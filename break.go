@@ -42,6 +42,9 @@ type Broken struct {
 // The holder learns of the break from a notification if it gets one, or else at its next renewal.
 // The cause of its context reports By and Reason. If the selected hold no longer exists, Break
 // returns ErrNotHeld, or a *HeldError if the lock has another holder.
+//
+// If the break may have been applied but the store did not confirm it, Break returns the hold's
+// description together with ErrUnavailable. After any other error, the description is empty.
 func (l *Locker) Break(ctx context.Context, name string, o BreakOptions) (Broken, error) {
 	b, err := l.breakHold(ctx, name, o)
 	return b, wrap("break", name, err)
@@ -74,21 +77,32 @@ func (l *Locker) breakHold(ctx context.Context, name string, o BreakOptions) (Br
 	ctx, cancel := withCallTimeout(ctx)
 	defer cancel()
 	st, err := l.store.Leave(ctx, l.cfg.Prefix+name, e.ID, 0, seal)
+	inspected := Broken{Entry: e, Left: max(e.Expires.Sub(q.Now), 0)}
+	sealed := lease.Broke(st.Seal.Victim, seal.Victim)
+	sealProvesBreak := sealed && !o.Now // Now leaves no seal
 	switch {
 	case err != nil:
-		return Broken{}, storeError(ctx, err)
+		return failedBreak(inspected, storeError(ctx, err))
 	case st.State == lease.Held:
 		return Broken{Entry: e, Left: st.Lease}, nil
-	case lease.Broke(st.Seal.Victim, seal.Victim): // by an earlier copy of this call
-		left := st.Seal.For
-		if o.Take > 0 {
-			left = e.Expires.Sub(q.Now)
-		}
-		return Broken{Entry: e, Left: left}, nil
+	case outcomeUnknown(st) && !sealProvesBreak:
+		return failedBreak(inspected, errResponseLost)
+	case sealed && o.Take > 0: // by an earlier copy of this call
+		return inspected, nil
+	case sealed:
+		return Broken{Entry: e, Left: st.Seal.For}, nil
 	case st.Holder != nil:
 		return Broken{}, &HeldError{Holder: st.Holder, Left: st.Left}
 	}
 	return Broken{}, ErrNotHeld
+}
+
+// failedBreak returns the result of a Break whose write failed with err.
+func failedBreak(b Broken, err error) (Broken, error) {
+	if errors.Is(err, ErrUnavailable) {
+		return b, err
+	}
+	return Broken{}, err
 }
 
 // selectHolder returns the holder whose range of fences contains fence.
@@ -114,14 +128,15 @@ func selectHolder(holders []lease.Entry, fence uint64) (lease.Entry, error) {
 
 // breakSealed removes the seal of an earlier Break without waiting for its victim.
 func (l *Locker) breakSealed(ctx context.Context, name string, seal lease.Seal, now time.Time) (Broken, error) {
-	if err := l.removeSeal(ctx, name, seal); err != nil {
-		return Broken{}, err
-	}
 	victim, left := seal.Victim, seal.For
 	if t, ok := parseTakeover(seal); ok {
 		victim, left = t.victim, max(t.victimEnds.Sub(now), 0)
 	}
-	return Broken{Entry: lease.Entry{Claim: lease.Claim{ID: victim}}, Left: left}, nil
+	b := Broken{Entry: lease.Entry{Claim: lease.Claim{ID: victim}}, Left: left}
+	if err := l.removeSeal(ctx, name, seal); err != nil {
+		return failedBreak(b, err)
+	}
+	return b, nil
 }
 
 // breakSeal returns the seal with which e is removed.

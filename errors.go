@@ -171,6 +171,17 @@ func (k *kindError) Error() string {
 	return k.kind.Error() + ": " + k.err.Error()
 }
 
+// errResponseLost is the error for a response for which outcomeUnknown is true.
+var errResponseLost error = &kindError{
+	kind: ErrUnavailable,
+	err:  notOutage(errors.New("a response was lost, so the hold may have been ended by this call or for another reason")),
+}
+
+// outcomeUnknown reports whether the response to a Leave fails to show what the call did to a hold
+// that existed just before it. An earlier copy of the call may have removed the hold. The hold may
+// also have expired, or been removed by another client. See decisions/0011.
+func outcomeUnknown(st lease.Standing) bool { return st.Repeated && st.State == lease.Gone }
+
 // errCallTimeout is the cause of a context that lease.CallTimeout ended.
 var errCallTimeout = errors.New("no response in time")
 

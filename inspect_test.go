@@ -286,7 +286,7 @@ func (s twice) Leave(ctx context.Context, name, id string, ticket uint64, seal l
 		return lease.Standing{}, err
 	}
 	st, err := s.Store.Leave(ctx, name, id, ticket, seal)
-	st.Once = false
+	st.Once, st.Repeated = false, true
 	return st, err
 }
 

@@ -102,7 +102,8 @@ func (r *request) renewToken(token lease.Token) (st lease.Standing, err error) {
 // which also stops the renewals.
 //
 // It is safe to repeat. If the hold is gone, it returns a *HeldError if the lock has another
-// exclusive holder, and ErrNotHeld otherwise. A truncated token also yields a *HeldError.
+// exclusive holder, and ErrNotHeld otherwise. A truncated token also yields a *HeldError. After
+// ErrUnavailable, the hold may have been released.
 func (l *Locker) Release(ctx context.Context, name, token string) error {
 	return wrap("release", name, l.releaseToken(ctx, name, token))
 }
@@ -151,6 +152,8 @@ func (l *Locker) releaseToken(ctx context.Context, name, text string) error {
 		return storeError(ctx, err)
 	case st.State == lease.Held, st.State == lease.Waiting:
 		return nil
+	case e != nil && outcomeUnknown(st):
+		return errResponseLost
 	case st.Holder != nil && !shared:
 		return &HeldError{Holder: st.Holder, Left: st.Left}
 	}

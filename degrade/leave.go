@@ -90,6 +90,9 @@ func (s *Store) leaveUnknown(ctx context.Context, name, id string, ticket uint64
 		ticket = 0 // the local ticket differs from the primary's
 	}
 	local, err := s.local.Leave(ctx, name, id, ticket, localSeal(seal, primary.State == lease.Held))
+	if down || primary.Repeated { // the primary may have applied a call whose response was lost
+		local.Once, local.Repeated = false, true
+	}
 	switch {
 	case primary.State == lease.Held:
 		return primary, unconfirmed

@@ -61,7 +61,7 @@ func persist[T any](ctx context.Context, f func(ctx context.Context) (T, error))
 			return result, previous // the last attempt was cut short
 		}
 		if st, ok := any(&result).(*lease.Standing); ok {
-			st.Once = false
+			st.Once, st.Repeated = false, true
 		}
 	}
 	return result, err

@@ -52,7 +52,8 @@ type Store interface {
 
 	// Leave releases, withdraws or breaks a claim. If the claim has not joined yet, its late Join
 	// is rejected. If it is held, the seal is applied atomically. Leave returns the claim's
-	// previous standing; lease.Gone is not an error.
+	// previous standing; lease.Gone is not an error. A store that repeats a Leave after losing its
+	// response sets Standing.Repeated.
 	//
 	// A nonzero ticket restricts Leave to the hold with that ticket and leaves no tombstone, so a
 	// delayed copy of the call cannot affect a claim that has joined again.

@@ -58,6 +58,11 @@ type Standing struct {
 	// claim, and no later copy of a Join will add it. A Busy claim without Once is withdrawn.
 	Once bool
 
+	// Repeated means that an earlier copy of a Leave got no response and may have been applied. Gone
+	// then does not prove that the call changed nothing. A store that cannot tell whether there was
+	// such a copy sets neither Once nor Repeated.
+	Repeated bool
+
 	// Evicted means that a hold is Gone from a server that evicts keys, which is the likely cause.
 	Evicted bool
 

@@ -117,16 +117,19 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	}
 	var res result
 	done := false
+	lostBefore := s.lostConns.Load()
 	needsTombstone := ticket == 0 && s.doubts.has(id)
 	if seal == (lease.Seal{}) && ticket == 0 && !needsTombstone {
 		res, done = s.leaveAlone(ctx, t, name, id)
 	}
 	if !done {
-		op := leaveOp(id, ticket, seal, isConnLost(res.Err))
+		lostAlone := isConnLost(res.Err)
+		op := leaveOp(id, ticket, seal, lostAlone)
 		if needsTombstone {
 			op = withTombstone(id, op)
 		}
 		res = s.submit(ctx, target{db: s.db, table: t, name: name}, op)[0]
+		res.Repeated = lostAlone || s.lostConns.Load() != lostBefore
 	}
 	if res.Err != nil {
 		return lease.Standing{}, res.Err

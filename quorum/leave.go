@@ -142,7 +142,9 @@ type release struct {
 	held   lease.Standing // merged from the members that had the hold
 	gone   lease.Standing // merged from the other members
 	yes    int
-	once   bool
+
+	once     bool // every response has Once
+	repeated bool // some response has Repeated
 
 	seal      lease.Seal // the requested seal
 	needsSeal bool       // a majority must store the seal
@@ -157,6 +159,7 @@ func (l *release) record(i int, st lease.Standing, err error) bool {
 		return false
 	}
 	l.once = l.once && st.Once
+	l.repeated = l.repeated || st.Repeated
 	switch st.State {
 	case lease.Held:
 		l.poll.Yes()
@@ -203,7 +206,8 @@ func (l *release) done(waited bool) (lease.Standing, error) {
 		return lease.Standing{}, l.s.noQuorum(l.errs)
 	}
 	st := l.gone
-	st.State, st.Asked, st.Once = lease.Gone, l.sentAt, l.once
+	st.State, st.Asked = lease.Gone, l.sentAt
+	st.Once, st.Repeated = l.once, l.repeated
 	if l.needsSeal && !l.sealMissing() {
 		st.Seal = l.seal
 	}

@@ -121,7 +121,8 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest) (lease.Standing, error) {
 	l.Foreign, l.News = s.opts.Foreign, s.keys.breakChannel()
 	keys := s.keys.keys(name, l.ID)
-	stale := reconnector{store: s, release: true}
+	stale := reconnector{store: s, release: !l.Broken()} // a break can often recognize its own seal
+	repeated := false
 	for began := elapsed.Now(); ; {
 		sentAt := elapsed.Now()
 		r, undone := bound.Call(ctx, func() (protocol.Reply, error) {
@@ -130,6 +131,7 @@ func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest)
 			return s.operations.Over(c).Leave(ctx, keys, l)
 		})
 		if s.retryMigration(ctx, began, undone) || stale.retry(undone) {
+			repeated = repeated || connectionLost(undone)
 			continue
 		}
 		if undone != nil && !driver.Done(undone) {
@@ -140,7 +142,9 @@ func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest)
 			return lease.Standing{}, fault(err)
 		}
 		neverResent := r.Once && s.kind.Direct
-		standing.Once = neverResent || elapsed.Now().Sub(sentAt) < s.kind.ResentAfter // or too fast for a resend
+		tooFastToResend := elapsed.Now().Sub(sentAt) < s.kind.ResentAfter
+		standing.Once = !repeated && (neverResent || tooFastToResend)
+		standing.Repeated = repeated
 		return standing, undone
 	}
 }

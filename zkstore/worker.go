@@ -61,7 +61,7 @@ func (s *Store) do(name string, r *request) (lease.Standing, error) {
 		s.submit(name, r)
 		return s.await(r)
 	})
-	st.Once = st.Once && !repeated
+	st.Once, st.Repeated = st.Once && !repeated, repeated
 	if repeated && st.State == lease.Gone {
 		st.Holder = nil // it may be a regular successor, but a release would take it as proof of a loss
 	}

@@ -27,6 +27,8 @@ type Link struct {
 	blocked chan struct{} // non-nil during a partition, and closed at its end
 
 	generation atomic.Int64 // the number of calls to ResetOnUse
+
+	applied func() bool // set by LoseResponse; guarded by mu
 }
 
 // NewLink starts a link to the target address with the given one-way latency. It runs until the
@@ -97,6 +99,42 @@ func (l *Link) Switch(target string) {
 // that has forgotten it. Until then the connection looks healthy.
 func (l *Link) ResetOnUse() { l.generation.Add(1) }
 
+// LoseResponse makes the link lose the response to one write. Before it forwards data from the
+// server, it calls applied, which must not use the link. The first time that applied returns true,
+// the link closes all connections instead.
+func (l *Link) LoseResponse(applied func() bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	l.applied = applied
+}
+
+// cutIfApplied implements LoseResponse.
+func (l *Link) cutIfApplied() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+
+	if l.applied != nil && l.applied() {
+		l.applied = nil
+		l.cut()
+		l.conns, l.cut = context.WithCancel(context.Background())
+	}
+}
+
+// A serverConn is the link's end of a connection to the server.
+type serverConn struct {
+	net.Conn
+	link *Link
+}
+
+func (c serverConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if n > 0 {
+		c.link.cutIfApplied()
+	}
+	return n, err
+}
+
 // A natConn is the link's end of a client's connection.
 type natConn struct {
 	*net.TCPConn
@@ -166,7 +204,7 @@ func (l *Link) serve(ctx context.Context, client net.Conn, target string) {
 		l.running.Go(func() { l.deliver(ctx, inFlight, to); cancel() })
 	}
 	forward(client, server)
-	forward(server, client)
+	forward(serverConn{server, l}, client)
 	<-ctx.Done()
 }
 

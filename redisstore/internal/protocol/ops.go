@@ -98,6 +98,10 @@ func (l LeaveRequest) SealDuration(left time.Duration) time.Duration {
 // own reports whether the claim's owner is releasing it.
 func (l LeaveRequest) own() bool { return l.Only == "" && !l.Broken() }
 
+// sentOnce reports whether go-redis must not resend the request, because its caller has to know
+// whether an earlier copy may have removed the claim.
+func (l LeaveRequest) sentOnce() bool { return l.Only == "" }
+
 // Broken reports whether an operator is removing the claim.
 func (l LeaveRequest) Broken() bool { return l.Seal.By != "" }
 

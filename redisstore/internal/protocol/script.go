@@ -57,11 +57,11 @@ func (s Scripts) Leave(ctx context.Context, keys []string, l LeaveRequest) (Repl
 		return s.leaveReplicated(ctx, keys, l, args)
 	}
 	run := LeaveScript.Run
-	if l.own() {
+	if l.sentOnce() {
 		run = LeaveScript.RunOnce
 	}
 	r, err := ParseResult(run(ctx, s.Client, keys, args...))
-	r.Once = l.own()
+	r.Once = l.sentOnce()
 	return r, err
 }
 
@@ -105,9 +105,9 @@ func (s Scripts) leaveReplicated(ctx context.Context, keys []string, l LeaveRequ
 	if err != nil {
 		return Reply{}, err
 	}
-	r, err := ParseResult(LeaveScript.RunThen(ctx, server, l.own(), func(pipe redis.Pipeliner) { behind.Add(ctx, pipe, server) }, keys, args...))
+	r, err := ParseResult(LeaveScript.RunThen(ctx, server, l.sentOnce(), func(pipe redis.Pipeliner) { behind.Add(ctx, pipe, server) }, keys, args...))
 	ReloadSlots(ctx, s.Client, err)
-	r.Once = l.own()
+	r.Once = l.sentOnce()
 	if err == nil {
 		err = Unreplicated(behind.Confirmed())
 	}

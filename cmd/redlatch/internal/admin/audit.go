@@ -59,6 +59,9 @@ type AuditRecord struct {
 	Jobs      int          `json:"jobs,omitempty"`   // how many histories were deleted
 	Via       string       `json:"via,omitempty"`
 	Store     string       `json:"store,omitempty"`
+
+	// Unconfirmed means that the outcome is unknown: the store may have applied the action.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // Actor identifies who performed an action.
@@ -108,6 +111,13 @@ func (r AuditRecord) Action() string {
 
 // Detail summarizes the fields that depend on the action. The text is not escaped.
 func (r AuditRecord) Detail() string {
+	if r.Unconfirmed {
+		return "outcome unknown: " + r.intendedDetail()
+	}
+	return r.intendedDetail()
+}
+
+func (r AuditRecord) intendedDetail() string {
 	length := func(ms int64) string { return duration.Format(time.Duration(ms) * time.Millisecond) }
 	switch r.Outcome {
 	case Paused, Reserved:

@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/diagnose"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/internal/duration"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -67,12 +69,16 @@ func (op *Operator) BreakFence(ctx context.Context, name string, fence uint64, r
 func (op *Operator) Break(ctx context.Context, t *Target, o *BreakOptions) (AuditRecord, error) {
 	record := op.breakRecord(Broken, t, o)
 	broken, err := op.Locks.Break(ctx, t.Name, o.lockerOptions(t.Holder, record.By.User))
+	if !inventory.IsReservation(t.Holder.Owner) {
+		record.MayWorkMS = broken.Left.Milliseconds()
+	}
+	if MayHaveBroken(broken, err) {
+		return AuditRecord{}, op.RecordUnconfirmed(ctx, record, err)
+	}
 	if err != nil {
 		return AuditRecord{}, ExplainBreakError(t.Name, err)
 	}
-	if !inventory.IsReservation(t.Holder.Owner) {
-		record.MayWorkMS = broken.Left.Milliseconds()
-	} else if o.Take {
+	if inventory.IsReservation(t.Holder.Owner) && o.Take {
 		// No process will acknowledge the break, so do it here. If this fails, the name stays
 		// blocked until the reservation would have expired.
 		_ = op.Locks.Release(ctx, t.Name, t.Holder.Token().String())
@@ -83,6 +89,31 @@ func (op *Operator) Break(ctx context.Context, t *Target, o *BreakOptions) (Audi
 		return record, exit.Internalf("the lock is broken, but the audit log could not be written: %v", err)
 	}
 	return record, nil
+}
+
+// MayHaveBroken reports whether a call of [redlatch.Locker.Break] has an unknown outcome.
+func MayHaveBroken(b redlatch.Broken, err error) bool { return err != nil && b.ID != "" }
+
+// RecordUnconfirmed records a break that may have been applied, and returns the error to report.
+func (op *Operator) RecordUnconfirmed(ctx context.Context, r AuditRecord, cause error) error {
+	r.Unconfirmed = true
+	op.Record(ctx, r)
+	f := diagnose.Explain(cause)
+	f.Message += fmt.Sprintf("; the outcome is unknown: %s may have been taken from its holder, audit %s", lease.Printable(r.Name), r.ID)
+	if warning := r.OverlapWarning(); warning != "" {
+		f.Message += "; " + warning
+	}
+	f.Hint = "check with redlatch who " + view.Quote(r.Name)
+	return f
+}
+
+// OverlapWarning returns the warning for a break that lets two holders overlap, or "".
+func (r AuditRecord) OverlapWarning() string {
+	if r.Mode != ModeNow || r.MayWorkMS == 0 {
+		return ""
+	}
+	left := duration.Format(time.Duration(r.MayWorkMS) * time.Millisecond)
+	return fmt.Sprintf("possible overlap: the previous holder may keep running for %s alongside the next holder of %s", left, lease.Printable(r.Name))
 }
 
 // PreviewBreak returns a record of what Break would do.

@@ -126,7 +126,8 @@ func mentions(records []admin.AuditEntry, name string) bool {
 }
 
 func printAudit(a *app.App, records []admin.AuditEntry, q admin.AuditQuery, source string) {
-	onlyBreaks := !slices.ContainsFunc(records, func(r admin.AuditEntry) bool { return r.Outcome != admin.Broken })
+	needsDetail := func(r admin.AuditEntry) bool { return r.Outcome != admin.Broken || r.Unconfirmed }
+	onlyBreaks := !slices.ContainsFunc(records, needsDetail)
 	switch {
 	case a.JSON:
 		for _, r := range records {

@@ -254,11 +254,8 @@ func reportBreak(a *app.App, r admin.AuditRecord, o *breakFlags) {
 	default:
 		a.Infof("broken: %s, fence %d, audit %s", name, *r.Fence, r.ID)
 	}
-	if r.Mode == admin.ModeNow && left == 0 {
-		return // no holder can still be running
-	}
-	if r.Mode == admin.ModeNow {
-		a.Warnf("possible overlap: the previous holder may keep running for %s alongside the next holder of %s", duration.Format(left), name)
+	if warning := r.OverlapWarning(); warning != "" {
+		a.Warnf("%s", warning)
 		return
 	}
 	if r.Mode == admin.ModeTake {

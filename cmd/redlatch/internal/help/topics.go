@@ -152,7 +152,8 @@ new version.
   redlatch.release/v1   release, hold --end: "outcome" is released or not_held
   redlatch.audit/v1     break, and each line of audit and of an audit log: a recorded
                         "outcome" is broken, resigned, reset, reserved, extended,
-                        released, paused or resumed
+                        released, paused or resumed; "unconfirmed" is true if the
+                        store may not have applied it
   redlatch.history/v1   history: each of "jobs" has a "state" (paused, late, running,
                         failed or ok) and its "runs", newest first; "forgotten" is true
                         if --forget deleted a history

@@ -2,7 +2,6 @@ package jobcmd
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -75,16 +74,16 @@ func resign(a *app.App, name, owner string) error {
 			}
 		}
 		broken, err := locks.Break(ctx, name, redlatch.BreakOptions{Fence: holders[0].Ticket, Reason: runner.ResignReason})
-		if errors.Is(err, redlatch.ErrNotHeld) || errors.Is(err, redlatch.ErrHeld) {
-			return admin.ExplainBreakError(name, err)
-		}
-		if err != nil {
-			return err
-		}
 		op := a.Operator(locks, store)
 		record := op.NewRecord(admin.Resigned, name)
 		record.SetHolder(holders[0], q.Now)
 		record.MayWorkMS = broken.Left.Milliseconds()
+		if admin.MayHaveBroken(broken, err) {
+			return op.RecordUnconfirmed(ctx, record, err)
+		}
+		if err != nil {
+			return admin.ExplainBreakError(name, err)
+		}
 		op.Record(ctx, record)
 		who := runner.NewLeaderStatus(name, store, elect.Leader{Name: broken.Owner.Name, Value: broken.Owner.Note, Fence: broken.Ticket}, nil)
 		a.Infof("%s: %s; it was told to resign, and another candidate can take over within %s", lease.Printable(name), who, duration.Format(broken.Left.Round(time.Millisecond)))

@@ -184,6 +184,7 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 		}
 		me := locks.Owner().Name
 		holders := q.Holders()
+		var broken redlatch.Broken
 		switch {
 		case len(holders) == 0 && redlatch.Taken(q.Seal()):
 			err = locks.Reopen(ctx, name, me)
@@ -193,11 +194,14 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 			if err := checkReservedBy(me, name, holders, q.Now); err != nil {
 				return err
 			}
-			_, err = locks.Break(ctx, name, redlatch.BreakOptions{Fence: holders[0].Ticket, Now: true})
+			broken, err = locks.Break(ctx, name, redlatch.BreakOptions{Fence: holders[0].Ticket, Now: true})
 		}
 		doc := releaseJSON{Schema: "redlatch.release/v1", Name: name, Outcome: "released", Store: store}
+		op := a.Operator(locks, store)
 		var sealed *redlatch.SealedError
 		switch {
+		case admin.MayHaveBroken(broken, err):
+			return op.RecordUnconfirmed(ctx, op.NewRecord(admin.Released, name), err)
 		case errors.Is(err, redlatch.ErrNotHeld):
 			a.Infof("%s is not reserved", lease.Printable(name))
 			doc.Outcome = "not_held"
@@ -215,7 +219,6 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 		case err != nil:
 			return err
 		default:
-			op := a.Operator(locks, store)
 			op.Record(ctx, op.NewRecord(admin.Released, name))
 			a.Infof("%s is no longer reserved", lease.Printable(name))
 		}
