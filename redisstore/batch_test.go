@@ -304,8 +304,17 @@ func TestBatchRequiresReplicaAcknowledgment(t *testing.T) {
 	}
 }
 
+func TestBatchTicketMayHaveAnyLength(t *testing.T) {
+	for text, want := range map[string]uint64{"86400000000": 86400000000, "1764551336123456": 1764551336123456} {
+		ticket, skipped, err := protocol.ParseBatch(protocol.Result{Fields: []any{text}}, 2)
+		if ticket != want || len(skipped) > 0 || err != nil {
+			t.Errorf("%s: ticket %d, skipped %v, %v", text, ticket, skipped, err)
+		}
+	}
+}
+
 func TestMalformedBatchResponseIsAnError(t *testing.T) {
-	for _, fields := range [][]any{nil, {"1"}, {int64(0)}, {int64(-1)}, {int64(1) << 60}, {int64(7), int64(0)}, {int64(7), int64(3)}, {int64(7), nil}} {
+	for _, fields := range [][]any{nil, {"OK"}, {""}, {"0"}, {"-1"}, {"9007199254740992"}, {int64(0)}, {int64(-1)}, {int64(1) << 60}, {int64(7), int64(0)}, {int64(7), int64(3)}, {int64(7), nil}} {
 		if ticket, _, err := protocol.ParseBatch(protocol.Result{Fields: fields}, 2); err == nil {
 			t.Errorf("%v: accepted with ticket %d", fields, ticket)
 		}

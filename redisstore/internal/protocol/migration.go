@@ -46,6 +46,6 @@ func (s Scripts) renewImporting(ctx context.Context, node *redis.Client, keys []
 	cmd := pipe.Eval(ctx, AloneScript.Text, keys, args...)
 	wait.Add(ctx, pipe, node)
 	_, err = pipe.Exec(ctx)
-	fields, err := pipelineResult(cmd, err)
+	fields, err := AloneScript.pipelineResult(cmd, err)
 	return Result{Fields: fields, Err: err, Wait: wait}
 }

@@ -73,7 +73,7 @@ func parseShort(p parser) (Reply, error) {
 	if len(p.fields) != 2 {
 		return Reply{}, fmt.Errorf("unexpected response with %d fields", len(p.fields))
 	}
-	if _, released := p.fields[0].(string); released {
+	if released := p.nextIsText(); released {
 		r.Ticket, r.Lease = p.number(), p.millis()
 	} else {
 		r.Ticket, r.Prev = p.count(), p.count()
@@ -86,10 +86,14 @@ func parseShort(p parser) (Reply, error) {
 }
 
 // ParseBatch parses the response of a batch script for n names. It returns their common ticket and
-// the indexes of those that were skipped.
+// the indexes of those that were skipped. For a release, the ticket is the number of locks released.
 func ParseBatch(response Result, n int) (ticket uint64, skipped []int, err error) {
 	p := parser{fields: response.Fields, err: response.Err}
-	ticket = p.count()
+	if p.nextIsText() {
+		ticket = p.number() // batch_acquire.lua
+	} else {
+		ticket = p.count() // batch_release.lua
+	}
 	for len(p.fields) > 0 {
 		position := p.int()
 		if position < 1 || position > int64(n) {
@@ -264,6 +268,15 @@ func (p *parser) fail(what string) {
 
 // exists reports whether the next field is present and non-nil.
 func (p *parser) exists() bool { return len(p.fields) > 0 && p.fields[0] != nil }
+
+// nextIsText reports whether the next field is a string.
+func (p *parser) nextIsText() bool {
+	if len(p.fields) == 0 {
+		return false
+	}
+	_, isText := p.fields[0].(string)
+	return isText
+}
 
 func (p *parser) text() string {
 	switch f := p.next().(type) {

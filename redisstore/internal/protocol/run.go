@@ -15,12 +15,21 @@ import (
 // Scripts have no shebang line. With one, Redis 7 would reject releases when it is out of memory.
 type Script struct {
 	Text, SHA string
+
+	omitsArray bool // a response with a single field may not be an array
 }
 
 // NewScript returns the script with the given source.
 func NewScript(text string) Script {
 	sum := sha1.Sum([]byte(text))
 	return Script{Text: text, SHA: hex.EncodeToString(sum[:])}
+}
+
+// newBatchScript is NewScript for a script that may return a single field without an array.
+func newBatchScript(text string) Script {
+	s := NewScript(text)
+	s.omitsArray = true
+	return s
 }
 
 func unknownScript(err error) bool { return ServerCode(err) == "NOSCRIPT" } // mutant: script-reload
@@ -37,12 +46,23 @@ func (s Script) RunOnce(ctx context.Context, c Conn, keys []string, args ...any)
 }
 
 func (s Script) exec(ctx context.Context, c Conn, once bool, keys []string, args []any) ([]any, error) {
-	fields, err := process(ctx, c, once, evalOf(ctx, "evalsha", s.SHA, keys, args)).Slice()
+	fields, err := s.fieldsOf(process(ctx, c, once, evalOf(ctx, "evalsha", s.SHA, keys, args)))
 	if unknownScript(err) {
-		fields, err = process(ctx, c, once, evalOf(ctx, "eval", s.Text, keys, args)).Slice()
+		fields, err = s.fieldsOf(process(ctx, c, once, evalOf(ctx, "eval", s.Text, keys, args)))
 	}
 	ReloadSlots(ctx, c, err)
 	return fields, err
+}
+
+// fieldsOf returns the fields of a response.
+func (s Script) fieldsOf(cmd *redis.Cmd) ([]any, error) {
+	switch field := cmd.Val(); field.(type) {
+	case string, int64:
+		if s.omitsArray {
+			return []any{field}, cmd.Err()
+		}
+	}
+	return cmd.Slice()
 }
 
 // process passes cmd to a client or pipeline, which records any error in cmd.
@@ -72,11 +92,11 @@ func (onceOnly) NoRetry() bool { return true }
 
 // pipelineResult returns the result of one command in a pipeline. If connection setup failed, for example
 // with a wrong password, only the pipeline has an error.
-func pipelineResult(cmd *redis.Cmd, pipeline error) ([]any, error) {
+func (s Script) pipelineResult(cmd *redis.Cmd, pipeline error) ([]any, error) {
 	if cmd.Err() == nil && cmd.Val() == nil && pipeline != nil {
 		return nil, pipeline
 	}
-	return cmd.Slice()
+	return s.fieldsOf(cmd)
 }
 
 // RunThen runs the script and further commands in one pipeline. INFO and WAIT are meaningful only
@@ -87,7 +107,7 @@ func (s Script) RunThen(ctx context.Context, c Conn, once bool, then func(redis.
 		cmd := process(ctx, pipe, once, evalOf(ctx, command, script, keys, args))
 		then(pipe)
 		_, failed := pipe.Exec(ctx)
-		return pipelineResult(cmd, failed)
+		return s.pipelineResult(cmd, failed)
 	}
 	fields, err := send("evalsha", s.SHA)
 	if unknownScript(err) {
@@ -136,7 +156,7 @@ func (s Script) runAll(ctx context.Context, c Conn, r *Replicas, once bool, call
 		}
 		var again []int
 		for n, i := range todo {
-			fields, err := pipelineResult(cmds[n], err)
+			fields, err := s.pipelineResult(cmds[n], err)
 			all[i] = Result{Fields: fields, Err: err, Wait: behind}
 			if err != nil && strings.HasPrefix(ServerCode(all[todo[0]].Err), ProtocolError) {
 				all[i].Err = all[todo[0]].Err // the server closed the connection after that error

@@ -253,8 +253,8 @@ var (
 
 // The scripts. Each is a concatenation of files, with the fast path first.
 var (
-	BatchAcquireScript = NewScript(batchAcquireText)
-	BatchReleaseScript = NewScript(batchReleaseText)
+	BatchAcquireScript = newBatchScript(batchAcquireText)
+	BatchReleaseScript = newBatchScript(batchReleaseText)
 
 	JoinScript    = NewScript(acquireText + preludeText + responseText + sharesText + queueText + joinText)
 	LeaveScript   = NewScript(releaseText + preludeText + responseText + sharesText + queueText + leaveText)

@@ -2,13 +2,14 @@
 --
 -- KEYS:    n locks; the queue, seal and tombstone of each name; n ticket keys; optionally the floor.
 -- ARGV:    n token heads; then a TTL and a token tail per name. The last pair applies to the rest.
--- Returns: the ticket, followed by the positions of the names that were skipped.
+-- Returns: the ticket, followed by the positions of the names that were skipped. If none was, the
+--          ticket is not in an array. It is a string, because converting it costs as much as a command.
 local redis, KEYS, ARGV = redis, KEYS, ARGV
-local n = math.floor(#KEYS / 5)
+local n = (#KEYS - #KEYS % 5) / 5 -- cheaper than math.floor
 local floor_key = KEYS[5 * n + 1]
 
 local clock = redis.call('TIME')
-local ticket = clock[1] .. string.sub('00000' .. clock[2], -6)
+local ticket = clock[1] .. (#clock[2] == 6 and clock[2] or string.sub('00000' .. clock[2], -6))
 local lasts = redis.call('MGET', unpack(KEYS, 4 * n + 1))
 if floor_key then -- see floor.go
   local floor, life = lasts[n + 1] or '', '3600000'
@@ -20,7 +21,7 @@ if floor_key then -- see floor.go
 end
 
 local all_open = redis.call('EXISTS', unpack(KEYS, n + 1, 4 * n)) == 0
-local result, ttl, tail = { tonumber(ticket) }, nil, nil
+local result, ttl, tail = { ticket }, nil, nil
 for i = 1, n do
   ttl, tail = ARGV[n + 2 * i - 1] or ttl, ARGV[n + 2 * i] or tail
   local last = lasts[i]
@@ -32,4 +33,4 @@ for i = 1, n do
     result[#result + 1] = i
   end
 end
-return result
+return result[2] and result or ticket
