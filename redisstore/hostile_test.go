@@ -3,6 +3,8 @@ package redisstore
 import (
 	"context"
 	"errors"
+	"fmt"
+	"math"
 	"net"
 	"strconv"
 	"strings"
@@ -123,14 +125,55 @@ func values(text string) []any {
 	return stack[0]
 }
 
-const (
-	mallory = "mmmmmmmmmmmmmmmmmmmmmm"
+const mallory = "mmmmmmmmmmmmmmmmmmmmmm"
 
-	// Valid and invalid responses.
-	heldAnswer    = "[\n\"held\"\n\"7\"\n\"0\"\n\"0\"\n0\n30000\n\"" + mallory + ".1.7.h=x\"\n30000\n\"\"\n0\n1\n0\n1\n\"1764551336123456\"\n]\n"
-	waitingAnswer = "[\n\"waiting\"\n\"8\"\n\"0\"\n\"7\"\n1\n0\n\"" + mallory + ".1.7.h=x\"\n30000\n\"\"\n0\n1\n0\n1\n\"1764551336123456\"\n]\n"
-	ticketless    = "[\n\"waiting\"\n\"0\"\n\"0\"\n\"0\"\n1\n0\n\"\"\n0\n\"\"\n0\n1\n0\n1\n\"0\"\n]\n"
-	endless       = "[\n\"waiting\"\n\"8\"\n\"0\"\n\"7\"\n1\n0\n\"" + mallory + ".1.7.h=x\"\n9223372036854775807\n\"" + protocol.NoVictim + "v=1\"\n9223372036854775807\n1\n0\n1\n\"18446744073709551615\"\n]\n"
+// A scriptResponse has the fields of response.lua.
+type scriptResponse struct {
+	state        string
+	ticket, prev uint64
+	ahead        int
+	leaseMillis  int64
+	value        string // of the lock
+	leftMillis   int64
+	seal         string
+	sealMillis   int64
+	nowMicros    uint64
+}
+
+// String encodes the response for values.
+func (r scriptResponse) String() string {
+	const (
+		room        = "0"
+		subscribers = 1
+	)
+	decimal := func(n uint64) string { return strconv.FormatUint(n, 10) }
+	fields := []any{
+		r.state, decimal(r.ticket), room, decimal(r.prev), r.ahead, r.leaseMillis,
+		r.value, r.leftMillis, r.seal, r.sealMillis, subscribers, decimal(r.nowMicros),
+	}
+	text := "[\n"
+	for _, field := range fields {
+		if s, ok := field.(string); ok {
+			field = strconv.Quote(s)
+		}
+		text += fmt.Sprintln(field)
+	}
+	return text + "]\n"
+}
+
+// Valid and invalid responses.
+var (
+	heldAnswer = scriptResponse{
+		state: "held", ticket: 7, leaseMillis: 30000, value: mallory + ".1.7.h=x", leftMillis: 30000, nowMicros: 1764551336123456,
+	}.String()
+	waitingAnswer = scriptResponse{
+		state: "waiting", ticket: 8, prev: 7, ahead: 1, value: mallory + ".1.7.h=x", leftMillis: 30000, nowMicros: 1764551336123456,
+	}.String()
+	ticketless = scriptResponse{state: "waiting", ahead: 1}.String()
+	endless    = scriptResponse{
+		state: "waiting", ticket: 8, prev: 7, ahead: 1, value: mallory + ".1.7.h=x", leftMillis: math.MaxInt64,
+		seal: protocol.NoVictim + "v=1", sealMillis: math.MaxInt64, nowMicros: math.MaxUint64,
+	}.String()
 )
 
 // FuzzHostileServer feeds arbitrary responses and messages to a Store. It must not panic, spin, or
