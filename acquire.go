@@ -18,7 +18,8 @@ func (l *Locker) lock(ctx context.Context, op, name string, o Options) (*Held, e
 	if err == nil {
 		defer l.endRequest()
 		var held *Held
-		if held, err = r.acquire(name, o); err == nil {
+		held, err = r.acquire(name, o)
+		if err == nil {
 			return held, nil
 		}
 	}
@@ -30,16 +31,18 @@ func (l *Locker) lock(ctx context.Context, op, name string, o Options) (*Held, e
 // acquire validates the arguments and acquires the lock by reentry, through a local queue, or
 // directly from the store.
 func (r *request) acquire(name string, o Options) (held *Held, err error) {
-	if r.name, r.o, err = r.l.validate(name, o); err != nil {
+	r.name, r.o, err = r.l.validate(name, o)
+	if err != nil {
 		return nil, err
 	}
 	if r.caller.Err() != nil {
 		return nil, context.Cause(r.caller)
 	}
-	if held, err = r.reenter(); held != nil || err != nil {
+	held, err = r.reenter()
+	if held != nil || err != nil {
 		return held, err
 	}
-	if err = r.setOwner(); err != nil {
+	if err := r.setOwner(); err != nil {
 		return nil, &kindError{ErrInvalid, err}
 	}
 	queue, w := r.l.queues.enter(r)
@@ -71,7 +74,8 @@ func (r *request) acquireDirect(queue *localQueue) (held *Held, waited bool, err
 	if err != nil || ask.Answered(st, elapsed.Now()) != lease.Holds {
 		a := &attempt{request: *r, claim: claim, ask: ask, queue: queue, lastResponse: r.start}
 		st, err = a.await(r.caller, st, err)
-		if waited = a.waiting; err != nil {
+		waited = a.waiting
+		if err != nil {
 			return nil, waited, err
 		}
 	} else {

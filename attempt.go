@@ -154,7 +154,8 @@ func (a *attempt) backOff(ctx context.Context, err error) error {
 		return a.failure
 	}
 	a.queue.update(a)
-	if !elapsed.Pause(ctx, min(renewal.Backoff(a.consecutive), left)) {
+	slept := elapsed.Pause(ctx, min(renewal.Backoff(a.consecutive), left))
+	if !slept {
 		return a.waitError(a.progress(), context.Cause(ctx))
 	}
 	if a.retryTime() <= 0 {
@@ -196,7 +197,8 @@ func (a *attempt) next(ctx context.Context) (lease.Standing, error) {
 		a.ask.Failed()  // so that the next call is a Join
 		a.ask.Look(elapsed.Now())
 		// A shared claim polls for one waiter, and a failure must not end the wait of the others.
-		if st, err = a.join(ctx); err == nil || !a.shared {
+		st, err = a.join(ctx)
+		if err == nil || !a.shared {
 			return st, err
 		}
 	}

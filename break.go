@@ -199,7 +199,8 @@ func ackTakeover(values context.Context, store driver.Store, name, id string, se
 		return
 	}
 	t.victimEnds = now
-	if seal.For = t.blockedUntil.Sub(now); seal.For > 0 {
+	seal.For = t.blockedUntil.Sub(now)
+	if seal.For > 0 {
 		seal.Value = t.String()
 	} else {
 		seal = lease.Seal{}

@@ -79,7 +79,8 @@ func (h *hold) handOff() bool {
 		id: h.entry.ID, ticket: h.entry.Ticket, degraded: h.degraded, turn: &turn{until: until},
 		fence: h.fence + 1,
 	}, q)
-	if !h.l.renewals.Transfer(&h.entry, &next.entry, w.terms(), now, until.Add(turnTime)) {
+	transferred := h.l.renewals.Transfer(&h.entry, &next.entry, w.terms(), now, until.Add(turnTime))
+	if !transferred {
 		return false
 	}
 	t.handedOff, q.hold = true, next

@@ -106,7 +106,8 @@ func (qs *localQueues) enter(r *request) (*localQueue, *waiter) {
 	if key.owner != "" && key.exclusive() {
 		plain := key
 		plain.owner = ""
-		if parent = qs.all.find(plain); parent == nil {
+		parent = qs.all.find(plain)
+		if parent == nil {
 			parent = qs.create(plain)
 		}
 		if parent.isHot(r.start) && r.l.ownerErr == nil {

@@ -141,10 +141,12 @@ func (q *eventQueue) run() {
 }
 
 // take returns the pending events, or nil if the goroutine must exit.
-func (q *eventQueue) take() (batch []pendingEvent) {
+func (q *eventQueue) take() []pendingEvent {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if batch, q.pending = q.pending, nil; batch == nil {
+	batch := q.pending
+	q.pending = nil
+	if batch == nil {
 		close(q.drained)
 		q.drained = nil
 	}

@@ -76,7 +76,8 @@ func (h *Held) discard() {
 func (h *Held) Abandon() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.released.Swap(true) {
+	wasReleased := h.released.Swap(true)
+	if !wasReleased {
 		h.abandon()
 	}
 }
@@ -106,9 +107,12 @@ func (h *hold) unref(seal *sealRequest) (done bool, err error) {
 		return true, h.lostError()
 	}
 	r.seal = cmp.Or(r.seal, seal) // a retry keeps the original seal
-	if r.seal == nil && !r.started() && h.handOff() {
-		r.final = ErrNotHeld
-		return true, nil
+	if r.seal == nil && !r.started() {
+		handedOff := h.handOff()
+		if handedOff {
+			r.final = ErrNotHeld
+			return true, nil
+		}
 	}
 	err = h.releaseInStore(h.leave)
 	return r.final != nil, err
@@ -178,14 +182,16 @@ func (h *hold) leave() error {
 		if err == nil || lost != nil {
 			return lost
 		}
-		if timeout = time.Until(deadline); timeout > 0 || r.lastErr == nil {
+		timeout = time.Until(deadline)
+		if timeout > 0 || r.lastErr == nil {
 			r.lastErr = err
 		}
 		err = storeError(context.Background(), r.lastErr)
 		closed := driver.Closed(err)
 		if errors.Is(err, ErrUnavailable) && !closed {
 			time.Sleep(min(renewal.Backoff(failures), h.lease().TTL()/10, timeout))
-			if timeout = time.Until(deadline); timeout > 0 {
+			timeout = time.Until(deadline)
+			if timeout > 0 {
 				continue
 			}
 		}

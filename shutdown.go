@@ -41,7 +41,8 @@ func (l *Locker) endRequest() {
 
 // removeUser records the end of a request or a hold. The last one completes a Shutdown.
 func (l *Locker) removeUser() {
-	if l.users.Add(-1) == 0 && l.draining.Err() != nil {
+	users := l.users.Add(-1)
+	if users == 0 && l.draining.Err() != nil {
 		l.closeIfUnused()
 	}
 }

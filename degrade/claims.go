@@ -53,7 +53,8 @@ func (s *Store) sweep() {
 		if k.last.State != lease.Waiting && k.expires != 0 && k.expires.Add(time.Minute) < now {
 			delete(s.claims, p)
 		}
-		if budget--; budget == 0 {
+		budget--
+		if budget == 0 {
 			return
 		}
 	}
@@ -107,10 +108,15 @@ func (s *Store) advance(ctx context.Context, name string, k *claim, c lease.Clai
 
 // keepLocal renews a local lock until stop is called. Finding an outage can take longer than the TTL.
 func (s *Store) keepLocal(ctx context.Context, ref driver.Ref) (stop func()) {
+	const renewalsPerLease = 3
 	ctx, cancel := context.WithCancel(ctx)
 	var work sync.WaitGroup
 	work.Go(func() {
-		for elapsed.Pause(ctx, ref.TTL/3) {
+		for {
+			slept := elapsed.Pause(ctx, ref.TTL/renewalsPerLease)
+			if !slept {
+				return
+			}
 			s.local.Renew(ctx, []driver.Ref{ref}) // only the renewal in grantDegraded extends trust
 		}
 	})
@@ -145,7 +151,8 @@ func (s *Store) joinPrimary(ctx context.Context, name string, k *claim, c lease.
 	if err != nil {
 		return lease.Standing{}, err
 	}
-	if request.Fence = c.Fence; c.Fence < floor {
+	request.Fence = c.Fence
+	if c.Fence < floor {
 		request.Fence = max(floor, uint64(time.Now().UnixMicro()))
 	}
 	s.withLock(func() { k.sent, k.until = true, elapsed.Now().Add(c.TTL+lease.Drift(c.TTL)) })
@@ -316,7 +323,8 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 // recheckLocal sleeps, then verifies that the claim still holds the local lock. It renews instead
 // of joining, so that a removed claim is not recreated.
 func (s *Store) recheckLocal(ctx context.Context, name string, k *claim) (lease.Standing, error) {
-	if !elapsed.Pause(ctx, pollInterval()) {
+	slept := elapsed.Pause(ctx, pollInterval())
+	if !slept {
 		return lease.Standing{}, contextFault(ctx)
 	}
 	s.mu.Lock()
@@ -350,7 +358,8 @@ func (s *Store) advanceWaiter(ctx context.Context, name string, k *claim, local 
 // poll reads the standing of a claim that another Store joined. A read proves no lease, so the
 // caller must confirm a grant with Join.
 func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, error) {
-	if !elapsed.Pause(ctx, pollInterval()) {
+	slept := elapsed.Pause(ctx, pollInterval())
+	if !slept {
 		return lease.Standing{}, contextFault(ctx)
 	}
 	asked := elapsed.Now()

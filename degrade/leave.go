@@ -67,7 +67,11 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	s.removeClaim(name, id)
 	if unacknowledged := primary == 0 && sent; unacknowledged {
 		joinFailed := known == 0
-		if withdrawn := joinFailed && s.withdraw(ctx, name, id); !withdrawn {
+		withdrawn := false
+		if joinFailed {
+			withdrawn = s.withdraw(ctx, name, id)
+		}
+		if !withdrawn {
 			s.undo(name, id, until)
 		}
 	}
@@ -133,7 +137,11 @@ func (s *Store) undo(name, id string, until lease.Instant) {
 			ctx, cancel := context.WithTimeout(s.ctx, s.o.Patience)
 			_, err := s.primary.Leave(ctx, name, id, 0, lease.Seal{})
 			cancel()
-			if err == nil || driver.Done(err) || !elapsed.Pause(s.ctx, time.Second) {
+			if err == nil || driver.Done(err) {
+				return
+			}
+			slept := elapsed.Pause(s.ctx, time.Second)
+			if !slept {
 				return
 			}
 		}

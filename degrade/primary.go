@@ -55,9 +55,14 @@ func callPrimary[T any](s *Store, ctx context.Context, name string, f func(ctx c
 // timeout does not prove an outage.
 func persist[T any](ctx context.Context, f func(ctx context.Context) (T, error)) (T, error) {
 	result, err := f(ctx)
-	for driver.Outage(err) && timedOut(err) && elapsed.Pause(ctx, pollInterval()) {
+	for driver.Outage(err) && timedOut(err) {
+		slept := elapsed.Pause(ctx, pollInterval())
+		if !slept {
+			break
+		}
 		previous := err
-		if result, err = f(ctx); err != nil && expired(ctx) {
+		result, err = f(ctx)
+		if err != nil && expired(ctx) {
 			return result, previous // the last attempt was cut short
 		}
 		if st, ok := any(&result).(*lease.Standing); ok {
@@ -95,7 +100,15 @@ func (s *Store) startProbing() {
 	}
 	s.probing = true
 	s.work.Go(func() {
-		for !s.probe() && elapsed.Pause(s.ctx, pollInterval()) {
+		for {
+			responded := s.probe()
+			if responded {
+				return
+			}
+			slept := elapsed.Pause(s.ctx, pollInterval())
+			if !slept {
+				return
+			}
 		}
 	})
 }

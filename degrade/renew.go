@@ -41,8 +41,11 @@ func (s *Store) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
 	}
 	for n, out := range s.renewPrimary(ctx, primary) {
 		i := primaryIndexes[n]
-		if out.Err == nil && s.resolveAdopted(known[i], out.Standing) {
-			continue // the local outcome decides
+		if out.Err == nil {
+			localDecides := s.resolveAdopted(known[i], out.Standing)
+			if localDecides {
+				continue
+			}
 		}
 		outcomes[i] = both(outcomes[i], out)
 	}

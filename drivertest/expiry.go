@@ -58,7 +58,8 @@ func renewalsLast(w *fixture) {
 			pause(w.Context(), duration/2)
 			renewed := time.Now()
 			st := a.renew(w.name(), mine, held.Ticket, duration)
-			if ok = st.State != lease.Gone || !over(sent, duration); !ok {
+			ok = st.State != lease.Gone || !over(sent, duration)
+			if !ok {
 				return false
 			}
 			if st.State != lease.Held || st.Ticket != held.Ticket || st.Lease <= 0 {

@@ -201,7 +201,8 @@ func namesStopEarly(w *fixture) {
 		if err != nil {
 			w.Fatalf("names: %v", err)
 		}
-		if seen++; seen == 2 {
+		seen++
+		if seen == 2 {
 			break
 		}
 	}

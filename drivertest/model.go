@@ -248,7 +248,8 @@ func (g *modelRun) renew(pl *modelClaim) {
 	var st lease.Standing
 	for range 1000 {
 		out := pl.p.renewAll(ref(g.name, pl.claim, ticket, long, fence))[0]
-		if st = out.Standing; out.Err == nil {
+		st = out.Standing
+		if out.Err == nil {
 			break
 		}
 		if !errors.Is(out.Err, ErrLost) {

@@ -56,7 +56,8 @@ func wokenByExpiry(w *fixture) {
 		other := w.claim()
 		_, sent, ok := a.holdsUntil(w.name(), w.claim(ttl(duration)))
 		st := b.join(w.name(), other)
-		if ok = ok && st.State == lease.Waiting; ok {
+		ok = ok && st.State == lease.Waiting
+		if ok {
 			b.granted(w.name(), other, st)
 		}
 		w.endsNotBefore(sent, duration, "a contended lease")

@@ -167,7 +167,8 @@ func decodeOwner(text string) (Owner, error) {
 	}
 	o := Owner{Name: v.Get("u"), Host: v.Get("h"), Command: v.Get("c"), Note: v.Get("n"), Runner: v.Get("r")}
 	if p := v.Get("p"); p != "" {
-		if o.PID, err = strconv.Atoi(p); err != nil {
+		o.PID, err = strconv.Atoi(p)
+		if err != nil {
 			return Owner{}, err
 		}
 	}

@@ -41,7 +41,8 @@ func (s Seal) merge(t Seal) Seal {
 	if s.For > t.For {
 		t = s
 	}
-	if t.Victim = key; key == noVictim {
+	t.Victim = key
+	if key == noVictim {
 		t.Victim = ""
 	}
 	return t

@@ -55,7 +55,8 @@ func (s *Store) claimFor(name, id string) *claim {
 	if k == nil {
 		s.sweep()
 		k = &claim{name: name, id: id, turn: make(chan struct{}, 1), states: s.pending[p]}
-		if delete(s.pending, p); k.states == nil {
+		delete(s.pending, p)
+		if k.states == nil {
 			k.states = make([]memberState, len(s.members))
 		}
 		s.claims[p] = k
@@ -83,7 +84,8 @@ func (s *Store) sweep() {
 		if !k.queued && k.until != 0 && k.until.Add(time.Minute) < now {
 			s.removeClaim(k)
 		}
-		if budget--; budget == 0 {
+		budget--
+		if budget == 0 {
 			return
 		}
 	}

@@ -137,7 +137,8 @@ func prevailing(seals []lease.Seal, enough int) lease.Seal {
 		if i < 0 {
 			i, candidates = len(candidates), append(candidates, candidate{Seal: s})
 		}
-		if candidates[i].count++; candidates[i].count == enough {
+		candidates[i].count++
+		if candidates[i].count == enough {
 			candidates[i].For = s.For
 		}
 	}

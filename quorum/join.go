@@ -96,7 +96,8 @@ func (s *Store) try(ctx context.Context, k *claim, c lease.Claim) (lease.Standin
 			return st, err
 		}
 		// Random jitter keeps the competing claims from colliding again.
-		if !elapsed.Pause(ctx, time.Duration(n)*(2*time.Millisecond+rand.N(10*time.Millisecond))) {
+		slept := elapsed.Pause(ctx, time.Duration(n)*(2*time.Millisecond+rand.N(10*time.Millisecond)))
+		if !slept {
 			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Unrecognized: true}
 		}
 	}

@@ -59,7 +59,8 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	for range s.members {
 		select {
 		case a := <-responses:
-			if l.record(a.i, a.st, a.err) {
+			decided := l.record(a.i, a.st, a.err)
+			if decided {
 				return l.done(state == lease.Waiting)
 			}
 		case <-ctx.Done():

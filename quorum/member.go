@@ -125,7 +125,8 @@ func (s *Store) targets(now lease.Instant) []bool {
 	targets := make([]bool, len(s.members))
 	n := 0
 	for i, m := range s.members {
-		if targets[i] = m.allow(now); targets[i] {
+		targets[i] = m.allow(now)
+		if targets[i] {
 			n++
 		}
 	}
@@ -179,7 +180,8 @@ func (m *member) work() {
 			continue
 		}
 		fails++
-		if !elapsed.Pause(m.s.ctx, min(20*time.Millisecond<<min(fails, 10), time.Second)) {
+		slept := elapsed.Pause(m.s.ctx, min(20*time.Millisecond<<min(fails, 10), time.Second))
+		if !slept {
 			return
 		}
 	}

@@ -497,7 +497,8 @@ func (r *round) findBlocker(st *lease.Standing) (most, all int) {
 		if a.Holder != nil {
 			key, ticket = a.Holder.ID+"\n"+a.Holder.Foreign, a.Holder.Ticket
 		}
-		if at[key] = append(at[key], ticket); len(at[key]) > most {
+		at[key] = append(at[key], ticket)
+		if len(at[key]) > most {
 			most = len(at[key])
 			st.Holder, st.Left = a.Holder, a.Left
 		}

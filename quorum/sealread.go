@@ -44,7 +44,8 @@ func (s *Store) inspectSeal(ctx context.Context, name string, read *vote.SealRea
 		} else if err == nil {
 			read.Copies = append(read.Copies, vote.Copy{Store: m.Store, Seal: q.Seal(), Last: q.Last})
 		}
-		if counts[r]++; counts[r] == majority && !read.All {
+		counts[r]++
+		if counts[r] == majority && !read.All {
 			time.AfterFunc(sealReadGrace, cancel)
 		}
 		return q, err

@@ -35,5 +35,9 @@ func (s *Store) retryMigration(ctx context.Context, began lease.Instant, err err
 	if end, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(end))
 	}
-	return left > 10*migrationPause && elapsed.Pause(ctx, migrationPause)
+	const reserved = 10 * migrationPause // for the last attempt
+	if left <= reserved {
+		return false
+	}
+	return elapsed.Pause(ctx, migrationPause)
 }

@@ -90,7 +90,11 @@ func (s *Store) markEvicted(ctx context.Context, refs []driver.Ref, outcomes []d
 			lost = append(lost, i)
 		}
 	}
-	if len(lost) == 0 || !s.evicts(ctx, refs[lost[0]].Name, timeout) {
+	if len(lost) == 0 {
+		return
+	}
+	evicts := s.evicts(ctx, refs[lost[0]].Name, timeout)
+	if !evicts {
 		return
 	}
 	for _, i := range lost {

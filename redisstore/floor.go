@@ -47,7 +47,8 @@ func (s *Store) joinWithFloor(ctx context.Context, keys []string, j protocol.Joi
 	}
 	if isKeyDenied(err) {
 		// If the join fails again, the name itself is denied.
-		if r, err = s.operations.Join(ctx, keys, j); err == nil {
+		r, err = s.operations.Join(ctx, keys, j)
+		if err == nil {
 			s.floor.denied.Store(true)
 		}
 	}

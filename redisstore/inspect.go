@@ -18,7 +18,8 @@ import (
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	for began := elapsed.Now(); ; {
 		q, err := reconnecting(ctx, s, func() (lease.Queue, error) { return s.operations.Inspect(ctx, s.keys.keys(name, "")) })
-		if s.retryMigration(ctx, began, err) {
+		again := s.retryMigration(ctx, began, err)
+		if again {
 			continue
 		}
 		if err != nil {

@@ -129,7 +129,8 @@ func (s *Store) sendJoin(ctx context.Context, k *lines.Claim, c lease.Claim, sub
 		s.mu.Lock()
 		k.Sent(err != nil, elapsed.Now().Sub(sentAt), s.kind.ResentAfter)
 		s.mu.Unlock()
-		if s.retryMigration(ctx, began, err) || stale.retry(err) {
+		again := s.retryMigration(ctx, began, err) || stale.retry(err)
+		if again {
 			continue
 		}
 		if err != nil {
@@ -147,7 +148,7 @@ func (s *Store) handleJoinReply(ctx context.Context, k *lines.Claim, c lease.Cla
 		return lease.Standing{}, err
 	}
 	st, err := r.Standing(k.ID, sentAt)
-	if err = cmp.Or(err, r.Newer()); err != nil {
+	if err := cmp.Or(err, r.Newer()); err != nil {
 		return lease.Standing{}, err
 	}
 	if st.State == lease.Waiting && c.NoWait {

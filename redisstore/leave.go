@@ -33,7 +33,11 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	if connectionLost(err) {
 		_, _ = s.Inspect(ctx, name) // discards the other stale connections before the caller retries
 	}
-	if errors.Is(err, redis.ErrClosed) && s.clientClosed(ctx, name) {
+	if !errors.Is(err, redis.ErrClosed) {
+		return st, err
+	}
+	closed := s.clientClosed(ctx, name)
+	if closed {
 		err = &driver.Fault{Kind: driver.Unavailable, Err: err, Closed: true}
 	}
 	return st, err
@@ -58,7 +62,8 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 				return st, false, err
 			}
 			stale := reconnector{store: s, release: true}
-			if err != nil && !stale.retry(err) {
+			again := stale.retry(err)
+			if err != nil && !again {
 				return st, false, err
 			}
 		}
@@ -111,7 +116,8 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if k, waited = s.book.Forget(name, id, 0, false); k != nil {
+	k, waited = s.book.Forget(name, id, 0, false)
+	if k != nil {
 		k = new(*k) // a join in flight may still write to the original
 	}
 	return k, waited
@@ -130,7 +136,8 @@ func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest)
 			defer done()
 			return s.operations.Over(c).Leave(ctx, keys, l)
 		})
-		if s.retryMigration(ctx, began, undone) || stale.retry(undone) {
+		again := s.retryMigration(ctx, began, undone) || stale.retry(undone)
+		if again {
 			repeated = repeated || connectionLost(undone)
 			continue
 		}

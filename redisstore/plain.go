@@ -91,7 +91,8 @@ func (s *Store) queueLocally(k *lines.Claim, c lease.Claim, r *protocol.Reply) {
 		return
 	}
 	r.State = "waiting"
-	if r.Ahead = ahead; r.Taken {
+	r.Ahead = ahead
+	if r.Taken {
 		r.Ahead++
 	}
 }

@@ -72,7 +72,8 @@ func (s *Store) renewSome(ctx context.Context, refs []driver.Ref) []driver.Outco
 				again, indexes = append(again, refs[i]), append(indexes, i)
 			}
 		}
-		if !stale.retry(failure) {
+		reconnect := stale.retry(failure)
+		if !reconnect {
 			return outcomes
 		}
 		for n, out := range s.renewOnce(ctx, again) {

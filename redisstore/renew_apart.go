@@ -68,10 +68,12 @@ func (s *Store) renewApart(ctx context.Context, refs []driver.Ref) []driver.Outc
 	order := s.stalls.order(refs)
 	batch.Limited(apartCalls, len(order), func(n int) {
 		i := order[n]
-		if outcomes[i].Err = ctx.Err(); outcomes[i].Err != nil {
+		outcomes[i].Err = ctx.Err()
+		if outcomes[i].Err != nil {
 			return
 		}
-		if outcomes[i] = s.renewSome(ctx, refs[i:i+1])[0]; outcomes[i].Err != nil {
+		outcomes[i] = s.renewSome(ctx, refs[i:i+1])[0]
+		if outcomes[i].Err != nil {
 			s.stalls.add(refs[i].Name)
 		}
 	})

@@ -38,7 +38,8 @@ func connectionLost(err error) bool {
 func reconnecting[T any](ctx context.Context, s *Store, f func() (T, error)) (T, error) {
 	for stale := (reconnector{store: s}); ; {
 		v, err := bound.Call(ctx, f)
-		if !stale.retry(err) {
+		again := stale.retry(err)
+		if !again {
 			return v, err
 		}
 	}

@@ -166,7 +166,8 @@ func (s Script) runAll(ctx context.Context, c Conn, r *Replicas, once bool, call
 				again = append(again, i)
 			}
 		}
-		if todo = again; len(todo) == 0 {
+		todo = again
+		if len(todo) == 0 {
 			break
 		}
 	}

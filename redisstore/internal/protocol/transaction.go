@@ -107,7 +107,8 @@ func (t transactions) run(ctx context.Context, o optimisticTx) (err error) {
 		changes := tx.TxPipeline()
 		write(changes)
 		cmds, err := changes.Exec(ctx)
-		if err = cause(cmds, err); Demoted(err) {
+		err = cause(cmds, err)
+		if Demoted(err) {
 			tx.Del(ctx, o.watch[0]+noKey) // go-redis discards the connection after READONLY, but not after EXECABORT
 		}
 		return err
@@ -249,7 +250,8 @@ func watchedKeys(keys []string) []string {
 // retryConflicts retries f after a conflict, a limited number of times.
 func retryConflicts(f func() error) (err error) {
 	for range MaxAttempts {
-		if err = f(); !errors.Is(err, redis.TxFailedErr) {
+		err = f()
+		if !errors.Is(err, redis.TxFailedErr) {
 			return err
 		}
 	}
@@ -300,7 +302,8 @@ func (t transactions) joinOnce(ctx context.Context, keys []string, j JoinRequest
 			}
 		},
 		decide: func() (write func(redis.Pipeliner), err error) {
-			if s, err = l.read(); err != nil || info.Err() != nil {
+			s, err = l.read()
+			if err != nil || info.Err() != nil {
 				return nil, cmp.Or(err, info.Err())
 			}
 			if err := absent(floor.Err()); err != nil && ServerCode(err) != "WRONGTYPE" {
