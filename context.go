@@ -95,7 +95,8 @@ type deadlineContext struct {
 // context returns such a context with the values of another.
 func (s *sharedDeadline) context(values context.Context, timeout time.Duration) context.Context {
 	d := s.current.Load()
-	if d == nil || d.timeout != timeout || time.Until(d.expiry) < timeout-timeout/100 {
+	tolerance := timeout / 100 // a shared deadline may be 1% early
+	if d == nil || d.timeout != timeout || time.Until(d.expiry) < timeout-tolerance {
 		d = &deadlineContext{expiry: time.Now().Add(timeout), timeout: timeout}
 		d.Context, d.cancel = context.WithDeadline(context.Background(), d.expiry)
 		s.current.Store(d)

@@ -55,7 +55,8 @@ func (e *Error) Error() string {
 	}
 	name := e.Name
 	if len(name) > lease.MaxName { // invalid, and could flood a log
-		name = name[:32] + "..."
+		const shownBytes = 32
+		name = name[:shownBytes] + "..."
 	}
 	return fmt.Sprintf("%s %q: %v", e.Op, name, e.Err)
 }

@@ -79,8 +79,9 @@ func (h *Held) WithToken(fn func(token string) error) error {
 //
 // Unlike [Held.Token], a digest cannot renew or release the lock, so it is safe to store and log.
 func (h *Held) Digest() string {
+	const digestBytes = 8 // resources store digests, so this must not change
 	sum := sha256.Sum256([]byte(h.entry.Token().String()))
-	return hex.EncodeToString(sum[:8])
+	return hex.EncodeToString(sum[:digestBytes])
 }
 
 // Owner returns the holder's description as other processes see it.

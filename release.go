@@ -189,7 +189,8 @@ func (h *hold) leave() error {
 		err = storeError(context.Background(), r.lastErr)
 		closed := driver.Closed(err)
 		if errors.Is(err, ErrUnavailable) && !closed {
-			time.Sleep(min(renewal.Backoff(failures), h.lease().TTL()/10, timeout))
+			longestPause := h.lease().TTL() / 10 // so that even a short lease allows several attempts
+			time.Sleep(min(renewal.Backoff(failures), longestPause, timeout))
 			timeout = time.Until(deadline)
 			if timeout > 0 {
 				continue

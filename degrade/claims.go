@@ -48,7 +48,8 @@ func (s *Store) claimFor(name string, c lease.Claim) *claim {
 // sweep removes abandoned holds whose leases expired over a minute ago. It checks only a small
 // random sample.
 func (s *Store) sweep() {
-	now, budget := elapsed.Now(), 8
+	const sampleSize = 8
+	now, budget := elapsed.Now(), sampleSize
 	for p, k := range s.claims {
 		if k.last.State != lease.Waiting && k.expires != 0 && k.expires.Add(time.Minute) < now {
 			delete(s.claims, p)
@@ -377,4 +378,10 @@ func (s *Store) poll(ctx context.Context, name, id string) (lease.Standing, erro
 	return st, nil
 }
 
-func pollInterval() time.Duration { return 50*time.Millisecond + rand.N(100*time.Millisecond) }
+func pollInterval() time.Duration {
+	const (
+		shortest = 50 * time.Millisecond
+		jitter   = 100 * time.Millisecond
+	)
+	return shortest + rand.N(jitter)
+}

@@ -64,7 +64,8 @@ func (a *Ask) Answered(st Standing, now Instant) Verdict {
 	switch st.State {
 	case Held:
 		enough := a.Terms.Sufficient(st.Asked, st.Lease, now)
-		tooSlow := st.Lease < a.Terms.TTL && a.Took > st.Lease/5 // to renew this short lease in time
+		const callsPerLease = 5 // with fewer, a short lease cannot be renewed in time
+		tooSlow := st.Lease < a.Terms.TTL && a.Took > st.Lease/callsPerLease
 		doubtfulWait := !a.joined && (!enough || tooSlow || a.Confirm)
 		mayExpire := a.Looks != a.confirmation && a.tooOldToRenew(st, now)
 		switch {

@@ -153,7 +153,8 @@ const idLen = 22
 // so that no ID is a prefix of another, because some libraries compare only prefixes. An ID never
 // starts with "-", which would make a token look like a flag on a command line.
 func NewID() string {
-	var b [17]byte
+	const bitsPerChar = 6 // in base64
+	var b [idLen*bitsPerChar/8 + 1]byte
 	var id [idLen + 1]byte
 	for {
 		rand.Read(b[:]) // never fails: crypto/rand crashes the program instead

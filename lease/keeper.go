@@ -129,7 +129,8 @@ func (k *Keeper) Failed(now, sent Instant, cause error) Order {
 		return k.Tick(now) // a later one was acknowledged
 	}
 	k.failing, k.cause = true, cause
-	k.next = now.Add(min(max(k.terms.TTL/12, 5*time.Millisecond), time.Second)) // mutant: renewal-retry
+	pause := min(max(k.terms.TTL/retriesPerLease, shortestInterval), time.Second)
+	k.next = now.Add(pause) // mutant: renewal-retry
 	return k.Tick(now)
 }
 
@@ -251,7 +252,8 @@ func (k *Keeper) trust(sentAt Instant, lease time.Duration) {
 	k.acked, k.failing = sentAt, false
 	third := max(usable-k.terms.StopMargin, 0) / 3
 	k.next = sentAt.Add(third)
-	if late := sentAt.Sub(k.plan); late > -third/10 && third > 0 {
+	earlyTolerance := third / 10 // a renewal that is earlier than this starts a new schedule
+	if late := sentAt.Sub(k.plan); late > -earlyTolerance && third > 0 {
 		k.next = k.next.Add(-(late % third))
 	}
 	k.plan = k.next

@@ -22,10 +22,19 @@ const (
 	SwitchTimeout = 2 * time.Second
 )
 
+const (
+	attemptsPerLease = 6  // a renewal's timeout is the lease divided by this
+	retriesPerLease  = 12 // the pause after a failed renewal is the lease divided by this
+	latencyFactor    = 3  // a call may take this many times as long as the latest one
+
+	// shortestInterval is the lower limit of both that timeout and that pause.
+	shortestInterval = 5 * time.Millisecond
+)
+
 // AttemptTimeout returns the timeout for a renewal of a lease of ttl in a fast store. It leaves time
 // for two retries.
 func AttemptTimeout(ttl time.Duration) time.Duration {
-	return min(max(ttl/6, 5*time.Millisecond), CallTimeout)
+	return min(max(ttl/attemptsPerLease, shortestInterval), CallTimeout)
 }
 
 // Timeout returns the timeout for the next renewal in a store whose latest call took the given time.
@@ -35,12 +44,13 @@ func (k *Keeper) Timeout(latest time.Duration) time.Duration {
 	if k.failing {
 		ttl += ttl / 2
 	}
-	return min(max(AttemptTimeout(ttl), 3*latest), AttemptTimeout(2*k.stop().Sub(k.acked)))
+	thirdOfLease := AttemptTimeout(2 * k.stop().Sub(k.acked))
+	return min(max(AttemptTimeout(ttl), latencyFactor*latest), thirdOfLease)
 }
 
 // ReleaseTimeout returns the timeout for the first attempt to release a lock in a store whose latest
 // call took the given time. A fast store's is short, so that a hung connection is replaced within
 // CallTimeout.
 func ReleaseTimeout(latest time.Duration) time.Duration {
-	return min(max(3*latest, time.Second), CallTimeout)
+	return min(max(latencyFactor*latest, time.Second), CallTimeout)
 }

@@ -79,7 +79,8 @@ func (s *Store) pruneStates(k *claim) {
 // sweep removes abandoned holds whose leases expired over a minute ago. It checks only a small
 // random sample.
 func (s *Store) sweep() {
-	now, budget := elapsed.Now(), 8
+	const sampleSize = 8
+	now, budget := elapsed.Now(), sampleSize
 	for _, k := range s.claims {
 		if !k.queued && k.until != 0 && k.until.Add(time.Minute) < now {
 			s.removeClaim(k)

@@ -96,7 +96,11 @@ func (s *Store) try(ctx context.Context, k *claim, c lease.Claim) (lease.Standin
 			return st, err
 		}
 		// Random jitter keeps the competing claims from colliding again.
-		slept := elapsed.Pause(ctx, time.Duration(n)*(2*time.Millisecond+rand.N(10*time.Millisecond)))
+		const (
+			pausePerRound  = 2 * time.Millisecond
+			jitterPerRound = 10 * time.Millisecond
+		)
+		slept := elapsed.Pause(ctx, time.Duration(n)*(pausePerRound+rand.N(jitterPerRound)))
 		if !slept {
 			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Unrecognized: true}
 		}
@@ -167,4 +171,10 @@ func (s *Store) markWaiting(k *claim, st lease.Standing) lease.Standing {
 }
 
 // pollInterval returns the delay between polls when no hint arrives.
-func pollInterval() time.Duration { return 50*time.Millisecond + rand.N(100*time.Millisecond) }
+func pollInterval() time.Duration {
+	const (
+		shortest = 50 * time.Millisecond
+		jitter   = 100 * time.Millisecond
+	)
+	return shortest + rand.N(jitter)
+}

@@ -180,7 +180,11 @@ func (m *member) work() {
 			continue
 		}
 		fails++
-		slept := elapsed.Pause(m.s.ctx, min(20*time.Millisecond<<min(fails, 10), time.Second))
+		const (
+			basePause    = 20 * time.Millisecond
+			maxDoublings = 10 // prevents overflow
+		)
+		slept := elapsed.Pause(m.s.ctx, min(basePause<<min(fails, maxDoublings), time.Second))
 		if !slept {
 			return
 		}

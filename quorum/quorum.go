@@ -110,7 +110,8 @@ var _ driver.Store = (*Store)(nil)
 // at least three. An even number tolerates no more failures than one server fewer. Members that
 // refer to the same server are detected only when they respond; see [Store.Check].
 func New(members []Member, o Options) (*Store, error) {
-	if len(members) < 3 {
+	const minMembers = 3
+	if len(members) < minMembers {
 		return nil, fmt.Errorf("a quorum of %d tolerates no failure: specify at least three servers on separate machines", len(members))
 	}
 	if o.NodeTimeout < 0 || o.LongestTTL < 0 {

@@ -60,12 +60,15 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 	return s.book.Learn(k, c, lines.Answer{Standing: st}, sent), nil
 }
 
+// maxUint64Digits is the size of a buffer that holds any ticket in decimal.
+const maxUint64Digits = 20
+
 // releaseBatched tries to release a lock without waiters. Unless it returns Held or an error,
 // nothing has changed and the caller must send a full leave.
 func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Standing, error) {
 	lock := s.keys.lock(k.Name)
 	keys := []string{lock, s.keys.aux(lock, "w")}
-	ticket := strconv.AppendUint(make([]byte, 0, 20), k.Ticket, 10)
+	ticket := strconv.AppendUint(make([]byte, 0, maxUint64Digits), k.Ticket, 10)
 	r := &request{ctx: ctx, keys: keys, head: lease.TokenHead(k.ID) + string(ticket) + "."}
 	sent := elapsed.Now()
 	res := s.batchersFor(ctx, lock).releases.do(r)
@@ -118,11 +121,17 @@ func (s *Store) sendReleases(ctx context.Context, batch []*request) {
 // acquireCall returns the keys and arguments of batch_acquire.lua.
 func (s *Store) acquireCall(group []*request) protocol.Call {
 	n := len(group)
-	c := protocol.Call{Keys: make([]string, 5*n, 5*n+1), Args: make([]any, n, n+2)}
+	const (
+		blockersPerName = 3                   // the queue, the seal and the tombstone
+		keysPerName     = blockersPerName + 2 // also the lock and the ticket key
+	)
+	// The spare capacity is for the floor, and for one TTL and token tail.
+	c := protocol.Call{Keys: make([]string, keysPerName*n, keysPerName*n+1), Args: make([]any, n, n+2)}
+	locks, blockers, tickets := c.Keys[:n], c.Keys[n:], c.Keys[n+blockersPerName*n:]
 	lastChange := 0
 	for i, r := range group {
-		c.Keys[i], c.Keys[4*n+i], c.Args[i] = r.keys[protocol.LockKey], r.keys[protocol.LastKey], r.head
-		copy(c.Keys[n+3*i:], []string{r.keys[protocol.QueueKey], r.keys[protocol.SealedKey], r.keys[protocol.TombstoneKey]})
+		locks[i], tickets[i], c.Args[i] = r.keys[protocol.LockKey], r.keys[protocol.LastKey], r.head
+		copy(blockers[blockersPerName*i:], []string{r.keys[protocol.QueueKey], r.keys[protocol.SealedKey], r.keys[protocol.TombstoneKey]})
 		if r.ttl != group[lastChange].ttl || r.tail != group[lastChange].tail {
 			lastChange = i
 		}
@@ -141,7 +150,8 @@ func releaseCall(group []*request) protocol.Call {
 	n := len(group)
 	c := protocol.Call{Keys: make([]string, 2*n), Args: make([]any, n)}
 	for i, r := range group {
-		c.Keys[i], c.Keys[n+i], c.Args[i] = r.keys[0], r.keys[1], r.head
+		lock, waiters := r.keys[0], r.keys[1] // see releaseBatched
+		c.Keys[i], c.Keys[n+i], c.Args[i] = lock, waiters, r.head
 	}
 	return c
 }

@@ -63,6 +63,12 @@ const (
 	guardTail = "\nend\nlocal reply = guarded()\nif type(reply) == 'table' and reply.err then return reply end\nreturn { 1, reply }\n"
 )
 
+// The statuses with which guardHead rejects a call.
+const (
+	guardNotHeld int64 = 0
+	guardShared  int64 = 2
+)
+
 // Run runs the script if h still holds the lock, and returns the script's result, or nil if it has
 // none. If the lock was lost or released, the script does not run and the error matches
 // [lease.ErrLost]; a *redlatch.Held is no longer valid after that. Server errors, including the
@@ -116,9 +122,9 @@ func (g *Guard) run(ctx context.Context, name, token string, keys []string, args
 		return nil, fault(err)
 	case len(reply) == 0:
 		return nil, &driver.Fault{Kind: driver.Unavailable, Err: errors.New("empty response")}
-	case reply[0] == int64(0):
+	case reply[0] == guardNotHeld:
 		return nil, fmt.Errorf("%w: %s is no longer held with this token; the script was not run", lease.ErrLost, lease.Printable(lock))
-	case reply[0] == int64(2):
+	case reply[0] == guardShared:
 		return nil, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("%s is a read lock or a semaphore, but a Guard requires an exclusive lock; the script was not run", lease.Printable(lock))}
 	case len(reply) == 1:
 		return nil, nil

@@ -81,7 +81,7 @@ func (s *Store) validate(c lease.Claim) error {
 		return errManyServers
 	case c.Mode != lease.Exclusive && s.plain:
 		return fmt.Errorf("plain mode does not support %v claims; use a store with scripts", c.Mode)
-	case c.Fence >= 1<<53:
+	case c.Fence > lease.MaxTicket:
 		return fmt.Errorf("proposed fence %d is not below 2^53", c.Fence)
 	}
 	return nil

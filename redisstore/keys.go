@@ -114,12 +114,12 @@ type Key struct {
 func (s *Store) Keys(name string) []Key {
 	keys := s.keys.keys(name, "")
 	return []Key{
-		{keys[0], "string", "the lock: its holder's token, with the lease as its time to live"},
-		{keys[1], "zset", "the waiters, by ticket"},
-		{keys[2], "hash", "waiter details, by claim"},
-		{keys[3], "string", "the last ticket"},
-		{keys[4], "string", "the seal, which blocks new holders"},
-		{keys[6], "hash", "readers or permit holders, by claim"},
+		{keys[protocol.LockKey], "string", "the lock: its holder's token, with the lease as its time to live"},
+		{keys[protocol.QueueKey], "zset", "the waiters, by ticket"},
+		{keys[protocol.WaitersKey], "hash", "waiter details, by claim"},
+		{keys[protocol.LastKey], "string", "the last ticket"},
+		{keys[protocol.SealedKey], "string", "the seal, which blocks new holders"},
+		{keys[protocol.SharesKey], "hash", "readers or permit holders, by claim"},
 	}
 }
 

@@ -74,6 +74,6 @@ func (s *Store) acquireShared(ctx context.Context, batch []*request) {
 func (r *request) hasToken(value any) bool {
 	token, _ := value.(string)
 	rest, ok := strings.CutPrefix(token, r.head)
-	var ticket [20]byte
+	var ticket [maxUint64Digits]byte
 	return ok && strings.TrimSuffix(rest, r.tail) == string(strconv.AppendUint(ticket[:0], r.result.ticket, 10))
 }

@@ -127,7 +127,8 @@ func (in *subscriber) queued(sub subscription, known bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 
-	if !known && sub.id != 0 && in.now == sub && time.Since(in.dropped) > 5*time.Second {
+	const dropInterval = 5 * time.Second // limits reconnections if the server never reports the subscription
+	if !known && sub.id != 0 && in.now == sub && time.Since(in.dropped) > dropInterval {
 		in.dropped = time.Now()
 		_ = in.pubsub.Close()
 	}
@@ -141,7 +142,11 @@ func (in *subscriber) run() {
 		began := time.Now()
 		err := in.listen(ctx)
 		protocol.ReloadSlots(ctx, in.s.client, err)
-		pause := min(50*time.Millisecond<<min(fails, 5), time.Second)
+		const (
+			firstPause   = 50 * time.Millisecond
+			maxDoublings = 5 // enough to reach a second
+		)
+		pause := min(firstPause<<min(fails, maxDoublings), time.Second)
 		if time.Since(began) > pingEvery {
 			fails, pause = 0, 0
 		}
@@ -233,10 +238,12 @@ func (in *subscriber) up(sub subscription) {
 
 // subscribe returns how many channels the server will acknowledge.
 func (in *subscriber) subscribe(ctx context.Context, pubsub *redis.PubSub, sub subscription) (channels int, err error) {
+	names := []string{in.channel, sub.marker}
 	if in.sharded {
-		return 2, pubsub.SSubscribe(ctx, in.channel, sub.marker)
+		return len(names), pubsub.SSubscribe(ctx, names...)
 	}
-	return 3, pubsub.Subscribe(ctx, in.channel, sub.marker, in.s.keys.breakChannel())
+	names = append(names, in.s.keys.breakChannel())
+	return len(names), pubsub.Subscribe(ctx, names...)
 }
 
 // concerns reports whether this subscriber receives the name's grants.
@@ -285,13 +292,14 @@ func isTimeout(err error) bool {
 }
 
 // messages gives each message kind's field count and the positions of the claim ID and lock key.
+// The position is -1 for a message without an ID.
 var messages = map[string]struct{ fields, id, key int }{
-	"g": {4, 0, 3},  // id, ticket, lease, key: the lock was granted to the claim
-	"p": {3, 0, 2},  // id, time, key: the lock is free and will not be granted for that time
-	"s": {3, -1, 1}, // time, key, seal: the name was sealed
-	"l": {1, -1, 0}, // key: the queue was lost
-	"b": {3, 0, 1},  // id, key, seal: an operator broke the lock (broadcast)
-	"f": {1, -1, 0}, // key: the name is free (a requested hint)
+	"g": {fields: 4, id: 0, key: 3},  // id, ticket, lease, key: the lock was granted to the claim
+	"p": {fields: 3, id: 0, key: 2},  // id, time, key: the lock is free and will not be granted for that time
+	"s": {fields: 3, id: -1, key: 1}, // time, key, seal: the name was sealed
+	"l": {fields: 1, id: -1, key: 0}, // key: the queue was lost
+	"b": {fields: 3, id: 0, key: 1},  // id, key, seal: an operator broke the lock (broadcast)
+	"f": {fields: 1, id: -1, key: 0}, // key: the name is free (a requested hint)
 }
 
 // deliver handles one message.
@@ -313,13 +321,15 @@ func (s *Store) deliver(payload string) {
 	case kind == "f":
 		s.Tell(driver.Notice{Name: name, Free: true})
 	case kind == "g":
-		s.onGrant(name, id, parts[1], parts[2])
+		ticket, leaseMillis := parts[1], parts[2]
+		s.onGrant(name, id, ticket, leaseMillis)
 	default:
 		s.mu.Lock()
 		s.book.News(name, id, elapsed.Now())
 		s.mu.Unlock()
 		if kind == "b" {
-			seal := protocol.ParseSeal(parts[2], 1)
+			sealText := parts[len(parts)-1]
+			seal := protocol.ParseSeal(sealText, 1)
 			seal.For = 0 // the message has no duration
 			s.Tell(driver.Notice{Name: name, ID: id, Seal: seal})
 		}

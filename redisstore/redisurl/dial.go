@@ -69,7 +69,8 @@ func (c *tlsAlertConn) Write(b []byte) (int, error) {
 		return n, err
 	}
 	// The connection is broken, so this read cannot consume a response.
-	if c.SetReadDeadline(time.Now().Add(100*time.Millisecond)) == nil {
+	const alertTimeout = 100 * time.Millisecond
+	if err := c.SetReadDeadline(time.Now().Add(alertTimeout)); err == nil {
 		if _, alert := c.Read(make([]byte, 1)); opener.IsTLSAlert(alert) {
 			return n, alert
 		}

@@ -32,6 +32,7 @@ func budgetFor(u storeurl.URL) connectionBudget {
 		b.pool -= subscriptions
 		b.slotSubscriptions = subscriptions - 1
 	}
-	b.pool = min(b.pool, 10*runtime.GOMAXPROCS(0)) // a high limit does not enlarge go-redis's default pool
+	const defaultConnsPerCPU = 10
+	b.pool = min(b.pool, defaultConnsPerCPU*runtime.GOMAXPROCS(0)) // a high limit does not enlarge go-redis's default pool
 	return b
 }

@@ -124,7 +124,7 @@ var invariantMutants = []Mutant{
 	},
 	{
 		Name: "a failed renewal is not retried",
-		Mark: "renewal-retry", Old: "	k.next = now.Add(min(max(k.terms.TTL/12, 5*time.Millisecond), time.Second))", New: "	k.next = Never",
+		Mark: "renewal-retry", Old: "	k.next = now.Add(pause)", New: "	k.next = max(now.Add(pause), Never)",
 		Dir: ".", Run: "TestRule8",
 	},
 	{

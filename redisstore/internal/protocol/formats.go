@@ -69,8 +69,9 @@ func (f formats) named(ctx context.Context, keys []string, err error) error {
 		return err
 	}
 	// Avoid HGETALL: the key may be a huge, unrelated hash. A lock fits in the first HSCAN page.
+	const pageSize = 10
 	pipe := f.client.Pipeline()
-	scan, left := pipe.HScan(ctx, keys[LockKey], 0, "", 10), pipe.PTTL(ctx, keys[LockKey])
+	scan, left := pipe.HScan(ctx, keys[LockKey], 0, "", pageSize), pipe.PTTL(ctx, keys[LockKey])
 	if _, failed := pipe.Exec(ctx); failed != nil {
 		return err
 	}
@@ -106,17 +107,19 @@ func redisson(fields []string) string {
 	purpose := ""
 	var holders []string
 	for pair := range slices.Chunk(fields, 2) {
-		if pair[0] == "mode" && (pair[1] == "read" || pair[1] == "write") {
-			purpose = map[string]string{"read": " for reading", "write": " for writing"}[pair[1]]
+		field, value := pair[0], pair[1]
+		if field == "mode" && (value == "read" || value == "write") {
+			purpose = map[string]string{"read": " for reading", "write": " for writing"}[value]
 			continue
 		}
-		parts := redissonHolder.FindStringSubmatch(pair[0])
+		parts := redissonHolder.FindStringSubmatch(field)
 		if parts == nil {
 			return ""
 		}
-		holder := "thread " + parts[2] + " of client " + parts[1]
-		if pair[1] != "1" {
-			holder += ", reentrant " + lease.Printable(pair[1])
+		client, thread := parts[1], parts[2]
+		holder := "thread " + thread + " of client " + client
+		if value != "1" {
+			holder += ", reentrant " + lease.Printable(value)
 		}
 		holders = append(holders, holder)
 	}

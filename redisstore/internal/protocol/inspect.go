@@ -60,11 +60,11 @@ func ParseQueue(fields []any) (lease.Queue, error) {
 	}
 	var waiting []redis.Z
 	for _, pair := range places {
-		score, err := strconv.ParseFloat(pair[1], 64)
+		score, err := strconv.ParseFloat(pair.value, 64)
 		if err != nil {
-			return lease.Queue{}, fmt.Errorf("invalid ticket %q in the queue", pair[1])
+			return lease.Queue{}, fmt.Errorf("invalid ticket %q in the queue", pair.value)
 		}
-		waiting = append(waiting, redis.Z{Member: pair[0], Score: score})
+		waiting = append(waiting, redis.Z{Member: pair.key, Score: score})
 	}
 	return queue(r, last, waiting, about, shares)
 }
@@ -119,19 +119,34 @@ func holderEntry(r Reply, about map[string]string) (lease.Entry, error) {
 	return e, nil
 }
 
-// waiterEntry parses a waiter's entry; see entry in scripts/queue.lua.
+// The fields of a waiter's entry, in order; see entry in scripts/queue.lua.
+const (
+	waiterKind = iota
+	waiterTTL
+	waiterRoom
+	waiterJoined
+	waiterSlots
+	waiterNeed
+	waiterTokenHead
+	waiterChannel
+	waiterTokenTail
+	waiterFields
+)
+
+// waiterEntry parses a waiter's entry.
 func waiterEntry(id string, ticket float64, text string) (lease.Entry, bool) {
-	parts, ok := cutAll(text, 9)
+	parts, ok := cutAll(text, waiterFields)
 	if !ok {
 		return lease.Entry{}, false
 	}
-	ttl, err := strconv.ParseUint(parts[1], 10, 53)
-	room, err2 := strconv.ParseUint(parts[2], 10, 31)
-	joined, err3 := strconv.ParseUint(parts[3], 10, 53)
-	slots, err4 := strconv.ParseUint(parts[4], 10, 31)
-	need, err5 := strconv.ParseUint(parts[5], 10, 31)
-	token, err6 := lease.ParseToken(parts[6] + "0" + parts[8])
-	if cmp.Or(err, err2, err3, err4, err5, err6) != nil || !(ticket > 0 && ticket < 1<<53) {
+	ttl, err := strconv.ParseUint(parts[waiterTTL], 10, luaBits)
+	room, err2 := strconv.ParseUint(parts[waiterRoom], 10, intBits)
+	joined, err3 := strconv.ParseUint(parts[waiterJoined], 10, luaBits)
+	slots, err4 := strconv.ParseUint(parts[waiterSlots], 10, intBits)
+	need, err5 := strconv.ParseUint(parts[waiterNeed], 10, intBits)
+	token, err6 := lease.ParseToken(parts[waiterTokenHead] + "0" + parts[waiterTokenTail])
+	validTicket := ticket > 0 && ticket <= lease.MaxTicket
+	if cmp.Or(err, err2, err3, err4, err5, err6) != nil || !validTicket {
 		return lease.Entry{}, false
 	}
 	c := claimOf(id, token.Owner, int(slots), int(need))

@@ -106,7 +106,7 @@ func (r *Replicas) waitTimeout(ctx context.Context, client Conn) time.Duration {
 		d = min(d, read/2)
 	}
 	if deadline, ok := ctx.Deadline(); ok {
-		d = min(d, time.Until(deadline)*3/4)
+		d = min(d, time.Until(deadline)*3/4) // leaves a quarter of the time for the response
 	}
 	return max(d, time.Millisecond)
 }

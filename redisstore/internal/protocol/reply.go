@@ -37,6 +37,13 @@ type Reply struct {
 	Info string // for a vote: INFO server, from the same connection
 }
 
+const (
+	responseFields = 12 // in a response of response.lua
+
+	luaBits = 53 // the size of an integer that Lua represents exactly
+	intBits = 31 // the size of an unsigned integer that fits in an int on every platform
+)
+
 // ParseResult parses a script's result.
 func ParseResult(fields []any, err error) (Reply, error) {
 	if err != nil {
@@ -48,7 +55,7 @@ func ParseResult(fields []any, err error) (Reply, error) {
 // ParseReply parses the fields of a response.
 func ParseReply(fields []any) (Reply, error) {
 	p := parser{fields: fields}
-	if len(fields) != 12 {
+	if len(fields) != responseFields {
 		return parseShort(p)
 	}
 	r := Reply{
@@ -307,7 +314,7 @@ func (p *parser) count() uint64 {
 
 // number parses a ticket, which is below 2^53. Scripts send it as a string to keep all digits.
 func (p *parser) number() uint64 {
-	n, err := strconv.ParseUint(p.text(), 10, 53)
+	n, err := strconv.ParseUint(p.text(), 10, luaBits)
 	if err != nil {
 		p.fail("is not a number")
 		return 0
@@ -319,8 +326,11 @@ func (p *parser) millis() time.Duration { return Millis(p.int()) }
 
 func (p *parser) micros() time.Time { return time.UnixMicro(int64(p.number())) }
 
+// A pair is a field of a hash and its value, or a member of a sorted set and its score.
+type pair struct{ key, value string }
+
 // pairs parses a flat list of pairs.
-func (p *parser) pairs() [][]string {
+func (p *parser) pairs() []pair {
 	list := p.list()
 	if len(list)%2 != 0 {
 		p.fail("is a list of odd length")
@@ -328,14 +338,18 @@ func (p *parser) pairs() [][]string {
 	if p.err != nil {
 		return nil
 	}
-	return slices.Collect(slices.Chunk(list, 2))
+	var pairs []pair
+	for two := range slices.Chunk(list, 2) {
+		pairs = append(pairs, pair{key: two[0], value: two[1]})
+	}
+	return pairs
 }
 
 // hash reads a hash as a list of fields and values.
 func (p *parser) hash() map[string]string {
 	h := make(map[string]string)
 	for _, pair := range p.pairs() {
-		h[pair[0]] = pair[1]
+		h[pair.key] = pair.value
 	}
 	return h
 }

@@ -76,12 +76,13 @@ func process(ctx context.Context, c Conn, once bool, cmd *redis.Cmd) *redis.Cmd 
 }
 
 func evalOf(ctx context.Context, command, script string, keys []string, args []any) *redis.Cmd {
-	all := append(make([]any, 0, 3+len(keys)+len(args)), command, script, len(keys))
+	const firstKey = 3 // after the command, the script and the number of keys
+	all := append(make([]any, 0, firstKey+len(keys)+len(args)), command, script, len(keys))
 	for _, key := range keys {
 		all = append(all, key)
 	}
 	cmd := redis.NewCmd(ctx, append(all, args...)...)
-	cmd.SetFirstKeyPos(3) // for cluster routing
+	cmd.SetFirstKeyPos(firstKey) // for cluster routing
 	return cmd
 }
 
@@ -138,13 +139,19 @@ func (s Script) runAll(ctx context.Context, c Conn, r *Replicas, once bool, call
 	for i := range todo {
 		todo[i] = i
 	}
-	for attempt := range 3 {
+	const (
+		textInNoCall = iota
+		textInFirstCall
+		textInAllCalls
+		attempts
+	)
+	for attempt := range attempts {
 		behind, err := r.Prepare(ctx, c)
 		pipe := c.Pipeline()
 		cmds := make([]*redis.Cmd, len(todo))
 		for n, i := range todo {
 			command, body := "evalsha", s.SHA
-			sendsText := (attempt == 1 && n == 0) || attempt == 2 // first in one call, then in all
+			sendsText := (attempt == textInFirstCall && n == 0) || attempt == textInAllCalls
 			if sendsText {
 				command, body = "eval", s.Text
 			}

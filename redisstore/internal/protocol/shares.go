@@ -19,13 +19,17 @@ type sharedLock struct {
 }
 
 func parseSharedLock(value string) (sharedLock, bool) {
+	const (
+		capacityField = 0
+		tokenField    = 3 // the last, which contains further dots
+	)
 	rest, ok := strings.CutPrefix(value, "*")
-	parts := strings.SplitN(rest, ".", 4)
-	if !ok || len(parts) != 4 {
+	parts := strings.SplitN(rest, ".", tokenField+1)
+	if !ok || len(parts) <= tokenField {
 		return sharedLock{}, false
 	}
-	capacity, err := strconv.ParseUint(parts[0], 10, 31)
-	return sharedLock{int(capacity), parts[3]}, err == nil
+	capacity, err := strconv.ParseUint(parts[capacityField], 10, intBits)
+	return sharedLock{capacity: int(capacity), token: parts[tokenField]}, err == nil
 }
 
 // tokenOf returns the token in a lock's value. Another library's value is returned unchanged.
@@ -57,16 +61,26 @@ func shareEntries(r Reply, c sharedLock, shares map[string]string) []lease.Entry
 	return all
 }
 
-// shareEntry parses a share; see save in scripts/shares.lua.
+// The fields of a share, in order; see save in scripts/shares.lua.
+const (
+	shareEnds = iota
+	shareWeight
+	shareSince
+	_ // the holder's channel
+	shareToken
+	shareFields
+)
+
+// shareEntry parses a share.
 func shareEntry(id, text string, capacity int) (lease.Entry, bool) {
-	parts, ok := cutAll(text, 5)
+	parts, ok := cutAll(text, shareFields)
 	if !ok {
 		return lease.Entry{}, false
 	}
-	ends, err := strconv.ParseUint(parts[0], 10, 53)
-	weight, err2 := strconv.ParseUint(parts[1], 10, 31)
-	since, err3 := strconv.ParseUint(parts[2], 10, 53)
-	token, err4 := lease.ParseToken(parts[4])
+	ends, err := strconv.ParseUint(parts[shareEnds], 10, luaBits)
+	weight, err2 := strconv.ParseUint(parts[shareWeight], 10, intBits)
+	since, err3 := strconv.ParseUint(parts[shareSince], 10, luaBits)
+	token, err4 := lease.ParseToken(parts[shareToken])
 	if cmp.Or(err, err2, err3, err4) != nil {
 		return lease.Entry{}, false
 	}

@@ -419,17 +419,18 @@ func (t transactions) notify(ctx context.Context, keys []string, ids []string, n
 	notified := make(map[string]bool)
 	for i, entry := range about.Val() {
 		entry, _ := entry.(string)
-		parts, ok := cutAll(entry, 9) // see entry in queue.lua
+		parts, ok := cutAll(entry, waiterFields)
 		notifiedEnough := !n.all && len(notified) == notifiedProcesses
-		if !ok || parts[0] != "c" || notified[parts[7]] || notifiedEnough {
+		if !ok || parts[waiterKind] != "c" || notified[parts[waiterChannel]] || notifiedEnough {
 			continue
 		}
-		notified[parts[7]] = true
+		channel := parts[waiterChannel]
+		notified[channel] = true
 		publish := pipe.Publish
-		if sharded(parts[7]) {
+		if sharded(channel) {
 			publish = pipe.SPublish
 		}
-		publish(ctx, parts[7], n.message(ids[i], keys[LockKey]))
+		publish(ctx, channel, n.message(ids[i], keys[LockKey]))
 	}
 	if len(notified) > 0 {
 		_, _ = pipe.Exec(ctx)
