@@ -15,12 +15,8 @@ func normalize(name string) string {
 	return strings.ToLower(strings.NewReplacer("_", "", "-", "", " ", "", "+", "", "%20", "").Replace(name))
 }
 
-// translated maps other libraries' parameters to their equivalents.
-var translated = map[string]string{
-	"database": "db", "mastername": "master", "sentinelmasterid": "master",
-	"sslcacerts": "tls_ca", "sslcertfile": "tls_cert", "sslkeyfile": "tls_key",
-	"sslcertreqs": "skip_verify",
-}
+// translated maps other libraries' parameters to their equivalents. See also tlsTable.
+var translated = map[string]string{"database": "db", "mastername": "master", "sentinelmasterid": "master"}
 
 // ignored lists parameters that affect neither the location of the locks nor security. Only
 // limitConns reads them.
@@ -51,6 +47,9 @@ var refused = map[string]string{
 func (u *URL) translate(given, value string) (name, ours string, err error) {
 	plain := normalize(given)
 	name = translated[plain]
+	if p := tlsTable[plain]; p.redis {
+		name = p.setting
+	}
 	switch {
 	case name == "skip_verify":
 		if value, err = skipVerify(value); err != nil {

@@ -6,17 +6,6 @@ import (
 	"strings"
 )
 
-// An sslMode is one of MySQL's levels of protection, in ascending order.
-type sslMode uint8
-
-const (
-	disabled       sslMode = iota
-	preferred              // TLS if the server offers it
-	required               // TLS with any certificate
-	verifyCA               // a trusted CA signed the certificate
-	verifyIdentity         // and the certificate names the host
-)
-
 // mysqlTLS combines the TLS parameters, whatever their order. Each allows a range of modes, and
 // suggests one of them. The result is the strictest suggestion within all ranges.
 type mysqlTLS struct {
@@ -71,59 +60,43 @@ func (t *mysqlTLS) setMode(parameter, value string) error {
 }
 
 func (q *mysqlQuery) addTLS(name, value string) error {
-	t, normal := &q.tls, normalize(name)
-	file := func(setting *string, suggested sslMode) error {
-		if value != "" {
-			t.allow(name, required, suggested, verifyIdentity)
-		}
-		return setOnce(setting, value)
-	}
-	switch normal {
-	case "sslmode", "tls", "ssl", "sslaccept":
+	t, normal, p := &q.tls, normalize(name), lookupTLS(q.scheme, name)
+	files := map[string]*string{"tls_ca": &q.url.CA, "tls_cert": &q.url.Cert, "tls_key": &q.url.Key}
+	on, err := parseSwitch(value)
+	switch {
+	case !p.mysql:
+		return errUnknownParameter
+	case p.role == namesMode:
 		return t.setMode(name, value)
-	case "sslca":
-		if strings.HasSuffix(q.scheme, "+pymysql") { // SQLAlchemy then verifies the host name too
-			return file(&q.url.CA, verifyIdentity)
+	case files[p.setting] != nil:
+		if value != "" {
+			t.allow(name, required, max(p.mode, required), verifyIdentity)
 		}
-		return file(&q.url.CA, verifyCA)
-	case "tlsca", "serversslcert":
-		return file(&q.url.CA, verifyIdentity)
-	case "tlscert":
-		return file(&q.url.Cert, verifyIdentity)
-	case "sslcert":
-		return file(&q.url.Cert, required)
-	case "tlskey", "sslkey":
-		return file(&q.url.Key, required)
-	case "usessl":
-		if on, _ := parseSwitch(value); on && q.scheme == "jdbc:mariadb" { // MariaDB's connector verifies by default
-			t.suggested = verifyIdentity
+		return setOnce(files[p.setting], value)
+	case normal == "usessl":
+		if on {
+			t.suggested = max(t.suggested, p.mode)
 		}
 		return t.toggle(name, value, true, required)
-	case "requiressl", "ssldisabled": // false is the default, and says nothing
-		if on, err := parseSwitch(value); !on {
+	case normal == "requiressl", normal == "ssldisabled":
+		if !on { // false is the default, and says nothing
 			return err
 		}
 		return t.toggle(name, value, normal == "requiressl", required)
-	case "sslverifycert", "verifyservercertificate":
-		if on, _ := parseSwitch(value); on && strings.HasSuffix(q.scheme, "+mariadbconnector") { // it verifies the host name too
-			return t.toggle(name, value, true, verifyIdentity)
-		}
-		return t.toggle(name, value, true, verifyCA)
-	case "sslverifyidentity", "sslcheckhostname":
-		return t.toggle(name, value, true, verifyIdentity)
-	case "skipverify", "trustservercertificate":
-		if skip, err := parseSwitch(value); skip || err != nil {
-			t.allow(name, required, required, required)
-			return err
-		}
-		t.allow(name, verifyCA, verifyIdentity, verifyIdentity)
+	case p.role == whenTrue && on:
+		return t.toggle(name, value, true, p.mode)
+	case p.role == whenTrue: // false means the same for every client library
+		return t.toggle(name, value, true, tlsTable[normal].mode)
+	case p.role == whenFalse && on:
+		t.allow(name, required, required, required)
 		return nil
-	case "tlsversions", "enabledtlsprotocols":
+	case p.role == whenFalse:
+		t.allow(name, p.mode, verifyIdentity, verifyIdentity)
+		return err
+	case normal == "tlsversions", normal == "enabledtlsprotocols":
 		return supportedIf(strings.Contains(value, "TLSv1.2"), "TLSv1.2 and TLSv1.3 are always enabled")
-	case "sslcapath", "trustcertificatekeystoreurl", "clientcertificatekeystoreurl", "sslidentity":
-		return supportedIf(false, "convert the certificates to PEM files, and use tls_ca=, tls_cert= and tls_key=")
 	}
-	return errUnknownParameter
+	return supportedIf(false, "convert the certificates to PEM files, and use tls_ca=, tls_cert= and tls_key=")
 }
 
 func (q *mysqlQuery) resolveTLS() error {

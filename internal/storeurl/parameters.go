@@ -98,51 +98,9 @@ func (u *URL) parameters(query string) error {
 		}
 	}
 	if (u.Cert == "") != (u.Key == "") {
-		return errors.New("tls_cert and tls_key must be specified together")
+		return errors.New("a client certificate and its key (tls_cert and tls_key) must be specified together; for a CA, use tls_ca=")
 	}
 	return nil
-}
-
-// hasStrayTLS reports whether a parameter after a semicolon asks for protection that u may lack.
-// bare is a result of bareOne.
-func (u *URL) hasStrayTLS(bare string) bool {
-	_, query, _ := strings.Cut(strings.ToLower(bare), "?")
-	pairs := strings.Split(query, "&")
-	verified := u.TLS && !u.SkipVerify && !u.SkipHostname
-	if u.Kind == Postgres {
-		verified = slices.Contains(pairs, "sslmode=verify-full")
-	}
-	for _, pair := range pairs {
-		stray := strings.Split(pair, ";")[1:]
-		unmet := !verified && slices.ContainsFunc(stray, requiresTLS)
-		if unmet || slices.ContainsFunc(stray, namesCertificate) {
-			return true
-		}
-	}
-	return false
-}
-
-// namesCertificate reports whether a name=value pair selects a CA or a client certificate.
-func namesCertificate(pair string) bool {
-	name, value, _ := strings.Cut(pair, "=")
-	names := []string{"tlsca", "sslca", "sslcacerts", "sslrootcert", "tlscert", "sslcert", "sslcertfile"}
-	return value != "" && slices.Contains(names, normalize(name))
-}
-
-// requiresTLS reports whether a lowercase name=value pair asks for TLS or for a verified server.
-func requiresTLS(pair string) bool {
-	name, value, _ := strings.Cut(pair, "=")
-	switch normalize(name) {
-	case "tls":
-		if on, err := parseSwitch(value); err == nil {
-			return on
-		}
-		return value != "" && value != "preferred" // MySQL's driver accepts the name of a configuration
-	case "ssl", "sslmode", "sslcertreqs", "usessl", "requiressl", "sslverifycert", "sslverifyidentity", "verifyservercertificate":
-		on, _ := parseSwitch(value)
-		return on || strings.HasPrefix(value, "require") || strings.Contains(value, "verify")
-	}
-	return false
 }
 
 func (u *URL) setKeyTemplate(v string) error {

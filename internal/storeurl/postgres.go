@@ -119,7 +119,7 @@ func (q *postgresQuery) add(name, encoded string) error {
 		return q.url.unknown(name)
 	case err != nil || input.Control(value):
 		return fmt.Errorf("the value of %s is not percent-encoded properly", name)
-	case slices.Contains(postgresTLSParameters, normal):
+	case tlsTable[normal].postgres:
 		return q.addTLS(name, value)
 	case lower == "host" && q.settings[lower] != "":
 		return errors.New("the parameter host is repeated: list the hosts before the database, separated by commas")

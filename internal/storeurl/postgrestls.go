@@ -7,9 +7,6 @@ import (
 	"strings"
 )
 
-// postgresTLSParameters are the normalized names of the parameters that determine sslmode.
-var postgresTLSParameters = strings.Fields("sslmode ssl requiressl sslaccept tlsca tlscert tlskey skipverify")
-
 // sslModeAliases maps the values that other drivers use to libpq's modes.
 var sslModeAliases = map[string]string{
 	"": "require", "true": "require", "1": "require", "no-verify": "require", "false": "disable", "0": "disable",

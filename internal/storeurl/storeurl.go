@@ -150,8 +150,8 @@ var (
 	errRedlockReplicas = errors.New("replicas is not supported with Redlock, which relies on a majority of servers instead")
 )
 
-// Parse parses one URL, or the space-separated URLs of a Redlock quorum. It reads no files or
-// environment variables.
+// Parse parses one URL, or the space-separated URLs of a Redlock quorum. It reads no files. It reads
+// PostgreSQL's environment variables only to judge a TLS parameter that follows a semicolon.
 func Parse(raw string) (URL, error) {
 	all := Split(raw)
 	if len(all) > 1 {
@@ -216,7 +216,7 @@ func ParseOne(raw string) (URL, error) {
 	default:
 		err = u.redis(rest)
 	}
-	if f.kind != File && u.hasStrayTLS(bareOne(raw)) {
+	if f.kind != File && u.hasUnmetTLS(bareOne(raw)) {
 		err = errors.New("a TLS parameter " + wrongSeparator)
 	}
 	if err != nil {
