@@ -170,6 +170,32 @@ func TestReplacedScheduleWarnsAndDoesNotApplyToThePast(t *testing.T) {
 	}
 }
 
+// namedZone is a schedule that reports another zone for the same times.
+type namedZone struct {
+	multiples
+
+	zone string
+}
+
+func (s namedZone) Cron() (expr, zone string) {
+	expr, _ = s.multiples.Cron()
+	return expr, s.zone
+}
+
+func TestAnotherNameForTheZoneNeitherWarnsNorHidesMissedRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		job := newJob(t, memstore.New())
+		wantWarning := collectWarnings(t, &job)
+		for _, zone := range []string{"UTC", "Etc/UTC"} {
+			job.ExpectAt = namedZone{multiples: multiples(day), zone: zone}
+			wantErr(t, job.Do(t.Context(), redlatch.Options{}, func(context.Context, *redlatch.Held) error { return nil }), nil)
+			time.Sleep(2 * day)
+		}
+		wantWarning()
+		wantMissed(t, job, 24, 72)
+	})
+}
+
 func TestSkipJustBeforeWindowEndsWarnsAndIsLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		job, w := newJob(t, memstore.New()), once.Every(2*time.Hour)

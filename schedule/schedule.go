@@ -6,6 +6,9 @@
 // can be names, such as "sun" or "sunday". The day "L" is the last of the month, and "L-2" is two days
 // before that. The weekday "0#1" is the first Sunday of the month.
 //
+// "L", "#" and full names are for schedulers that have them. Debian's cron rejects "L" and full names,
+// and ignores "#1". There, write "sun" for Sunday and "0 9 1-7 * */7" for the first Sunday.
+//
 // Daylight saving changes follow the cron daemons of Linux. A fixed time that the change skips is
 // expected at the change, and one that it repeats is expected the first time only. An expression
 // whose minute or hour begins with "*" follows the clock instead.
@@ -37,6 +40,9 @@ const (
 
 	// calendarCycle is the number of years after which dates fall on the same weekdays again.
 	calendarCycle = 28
+
+	// sampleStep separates the samples of Agrees. It reaches every minute, hour and weekday.
+	sampleStep = 25*time.Hour + time.Minute
 )
 
 // fieldValues describes the five fields for error messages.
@@ -82,7 +88,8 @@ func MustParse(expr, zone string) *Schedule {
 }
 
 func (s *Schedule) parse(fields []string) (err error) {
-	switch s.expr = strings.Join(fields, " "); {
+	s.expr = strings.Join(fields, " ")
+	switch {
 	case len(s.expr) > maxLength:
 		return fmt.Errorf("it is longer than %d bytes", maxLength)
 	case strings.Contains(s.expr, "TZ="):
@@ -149,6 +156,28 @@ func (s *Schedule) Next(t time.Time) time.Time {
 		}
 	}
 	return time.Time{}
+}
+
+// Agrees reports whether [Parse](expr, zone) has the same times as s after the given time, however
+// it is written. It compares samples from the coming year.
+//
+// Two zones can differ by another amount after a daylight saving change. Beyond the next time,
+// Agrees ignores what follows such a change. "0 2 * * *" in UTC therefore agrees with "0 3 * * *"
+// in Europe/Berlin during the winter.
+func (s *Schedule) Agrees(expr, zone string, after time.Time) bool {
+	other, err := Parse(expr, zone)
+	if err != nil || !s.Next(after).Equal(other.Next(after)) {
+		return false
+	}
+	zoneDifference := func(t time.Time) time.Duration { return offset(t.In(s.zone)) - offset(t.In(other.zone)) }
+	for t := after; t.Before(after.AddDate(1, 0, 0)); t = t.Add(sampleStep) {
+		ours, theirs := s.Next(t), other.Next(t)
+		zonesHaveShifted := zoneDifference(ours) != zoneDifference(after) || zoneDifference(theirs) != zoneDifference(after)
+		if !ours.Equal(theirs) {
+			return zonesHaveShifted
+		}
+	}
+	return true
 }
 
 // reaches returns when the zone's clock first shows the given reading or a later one.

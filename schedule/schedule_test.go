@@ -107,3 +107,31 @@ func TestParseRejects(t *testing.T) {
 		}
 	}
 }
+
+func TestSchedulesAgreeIfTheirTimesDo(t *testing.T) {
+	winter := time.Date(2026, time.January, 5, 12, 0, 0, 0, time.UTC) // a Monday
+	summer := winter.AddDate(0, 6, 0)
+	for _, c := range []struct {
+		inUTC, other, zone string
+		at                 time.Time
+		want               bool
+	}{
+		{inUTC: "0 0 * * *", other: "@daily", zone: "Etc/UTC", at: winter, want: true},
+		{inUTC: "0 2 * * 1-5", other: "00 02 * * MON-FRI", at: winter, want: true},
+		{inUTC: "0 9 1-7 * */7", other: "0 9 * * 0#1", at: winter, want: true},
+		{inUTC: "*/15 * * * *", other: "*/15 * * * *", zone: "Asia/Kolkata", at: winter, want: true},
+		{inUTC: "0 * * * *", other: "0 * * * *", zone: "Europe/Berlin", at: summer, want: true},
+		{inUTC: "0 2 * * *", other: "0 3 * * *", zone: "Europe/Berlin", at: winter, want: true},
+		{inUTC: "0 2 * * *", other: "0 3 * * *", zone: "Europe/Berlin", at: summer},
+		{inUTC: "0 2 * * *", other: "0 2 * * *", zone: "Europe/Berlin", at: winter},
+		{inUTC: "0 * * * *", other: "0 * * * *", zone: "Asia/Kolkata", at: winter},
+		{inUTC: "* * * * *", other: "* * * * 1-5", at: winter},
+		{inUTC: "0 2 * * *", other: "0 2 1-30 * *", at: winter},
+		{inUTC: "0 2 * * *", other: "0 2 * 1-11 *", at: winter},
+		{inUTC: "0 2 * * *", other: "0 2 * * *", zone: "Mars/Olympus", at: winter},
+	} {
+		if got := schedule.MustParse(c.inUTC, "UTC").Agrees(c.other, c.zone, c.at); got != c.want {
+			t.Errorf("on %v, %q in UTC agrees with %q in %q: %v, want %v", c.at, c.inUTC, c.other, c.zone, got, c.want)
+		}
+	}
+}

@@ -60,7 +60,7 @@ func CheckExpect(expect time.Duration) error {
 }
 
 // declare stores e in a history that has all its runs. now is the store's time. It returns a
-// warning if e replaces another schedule.
+// warning if e replaces a schedule that has other times.
 func (h *storedHistory) declare(e Expectation, now time.Time) (warning error) {
 	changed := false
 	switch old := h.schedule(); {
@@ -72,9 +72,9 @@ func (h *storedHistory) declare(e Expectation, now time.Time) (warning error) {
 		ahead, within := min(max(time.Since(now), 0), maxAhead), cmp.Or(e.Within, DefaultWithin)
 		at := &storedSchedule{Within: within.Milliseconds(), Ahead: ahead.Milliseconds()}
 		at.Cron, at.Zone = e.At.Cron()
-		replacesOther := old != nil && (old.Cron != at.Cron || old.Zone != at.Zone)
+		replacesOther := old != nil && !agrees(e.At, old, now)
 		if replacesOther {
-			warning = fmt.Errorf("the schedule %q in %s replaces %q in %s for job %q; a job has one schedule, so if both are in use, combine them or use two names",
+			warning = fmt.Errorf("the schedule %q in %s replaces %q in %s for job %q; a job has one schedule, so use the same expression and time zone wherever it starts",
 				at.Cron, at.Zone, old.Cron, lease.Printable(old.Zone), h.Job)
 		}
 		changed = old == nil || replacesOther || old.Within != at.Within
@@ -87,6 +87,20 @@ func (h *storedHistory) declare(e Expectation, now time.Time) (warning error) {
 		h.Changed = now.UnixMilli()
 	}
 	return warning
+}
+
+// agrees reports whether s has the same times as stored. Only package schedule can evaluate an
+// expression. With another implementation, equal expressions agree, because a zone has several names.
+func agrees(s Schedule, stored *storedSchedule, now time.Time) bool {
+	type comparer interface {
+		Agrees(expr, zone string, after time.Time) bool
+	}
+	expr, zone := s.Cron()
+	isIdentical := expr == stored.Cron && zone == stored.Zone
+	if c, ok := s.(comparer); ok && !isIdentical {
+		return c.Agrees(stored.Cron, stored.Zone, now)
+	}
+	return expr == stored.Cron
 }
 
 // Monitored reports whether the job has an expectation.

@@ -31,6 +31,29 @@ func TestReplacedScheduleWarns(t *testing.T) {
 	wantContains(t, runPython(t, store, `with redlatch.lock("backup", expect_at="0 2 * * 1-5"): pass`), `"0 4 * * 0,6"`, "one schedule")
 }
 
+func TestEquivalentSchedulesReplaceEachOtherSilently(t *testing.T) {
+	t.Parallel()
+	store := "file:" + t.TempDir()
+	run := func(job, at, zone string) *proc {
+		return start(t, store, "run", "-q", "--tz", zone, "--expect-at", at, job, "true").want(0)
+	}
+	for _, zone := range []string{"UTC", "Europe/Berlin", "Asia/Kolkata"} {
+		run("poll", "*/5 * * * *", zone).wantSilent()
+	}
+	run("backup", "0 0 * * *", "UTC").wantSilent()
+	run("backup", "@daily", "Etc/UTC").wantSilent()
+	if output := runPython(t, store, `with redlatch.lock("backup", expect_at="0 9 * * *", tz="Asia/Tokyo"): pass`); output != "" {
+		t.Errorf("Python printed %q", output)
+	}
+
+	// A fleet with these two schedules runs the job twice a day.
+	warning := run("backup", "0 9 * * *", "UTC").err.String()
+	wantContains(t, warning, "Asia/Tokyo", "the same expression and time zone")
+	if strings.Contains(warning, "two names") {
+		t.Errorf("the advice would repeat the job: %s", warning)
+	}
+}
+
 func TestSkipJustBeforeIntervalEndsWarns(t *testing.T) {
 	t.Parallel()
 	for name, skip := range map[string]func(store string) string{
