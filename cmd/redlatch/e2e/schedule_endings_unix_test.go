@@ -133,6 +133,13 @@ func TestScheduledCommandReportsWhyItDidNotSucceed(t *testing.T) {
 	wantContains(t, unlocked.out.String()+unlocked.err.String(), "2025-06-01T02:00+02:00\n", "WITHOUT THE LOCK")
 }
 
+func TestNoEnvHidesThePeriodOfAnEnclosingJob(t *testing.T) {
+	t.Parallel()
+	env := environ(urlVariable+"=file:"+t.TempDir(), "REDLATCH_PERIOD=2025-05-31T00:00Z")
+	p := nightlyOnce(t, env, firstNight, "--no-env", "x", "sh", "-c", `echo "${REDLATCH_PERIOD-unset}"`).want(0)
+	wantContains(t, p.out.String(), "unset")
+}
+
 func TestQuietHidesLateStartButNotMissingStore(t *testing.T) {
 	t.Parallel()
 	env := environ(urlVariable + "=file:" + t.TempDir())

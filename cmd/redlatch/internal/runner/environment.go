@@ -20,6 +20,9 @@ func (r *job) environment(held *redlatch.Held) []string {
 	hidden := []string{config.EnvNames["expect"]} // the locks of nested runs are not jobs with this job's schedule
 	if r.o.noEnv {
 		hidden = append(hidden, r.store.SecretEnv...)
+		if r.mode.traits().scheduled {
+			hidden = append(hidden, envPeriod) // it would be the period of an enclosing job
+		}
 		if own, there := os.LookupEnv(config.EnvURL); there {
 			set[config.EnvURL] = storeurl.Bare(own) // a step is denied instead of silently using another store
 		}
