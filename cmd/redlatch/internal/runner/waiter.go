@@ -123,7 +123,7 @@ func (w *waiter) reportOutage() {
 	}
 	w.outageReported = true
 	w.clear()
-	how := "trying for " + duration.Format(w.r.o.retryStart)
+	how := "trying for up to " + duration.Format(w.r.o.retryStart)
 	if w.r.o.OnUnavailable == UnavailableWait {
 		how = "still retrying"
 	}
