@@ -74,6 +74,11 @@ NAME#step instead. The command receives its scheduled time in REDLATCH_PERIOD, s
 A start that is more than 2m after its scheduled time says so, unless -q is set. A start
 always says so if no store is configured, or if it is skipped because NAME is still held.
 
+The day L, the weekday 0#1 and full names are for schedulers that have them. Debian's cron
+rejects L and "sunday", and ignores #1. In a crontab, write "sun", and "0 9 1-7 * */7" for
+the first Sunday of the month. For L, keep it in --schedule, give cron the days 28-31, and
+begin the command with: [ "$(date -d tomorrow +\%d)" = 01 ] &&
+
 --attempts N limits the runs started in a period across all hosts. Each run is counted
 before it starts, so a run that is killed counts too.
 
