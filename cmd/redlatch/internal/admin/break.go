@@ -23,6 +23,8 @@ type BreakOptions struct {
 	Now     bool // free the lock without waiting for the holder to stop
 	Take    bool // block new holders for TakeFor
 	TakeFor time.Duration
+
+	Namespace string // for the commands that errors suggest
 }
 
 func (o *BreakOptions) lockerOptions(e lease.Entry, by string) redlatch.BreakOptions {

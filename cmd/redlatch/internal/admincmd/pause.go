@@ -108,7 +108,7 @@ func patternOf(args []string) string { return cmp.Or(strings.Join(args, ""), job
 func pause(a *app.App, pattern string, o *pauseOptions) error {
 	if o.length == 0 {
 		f := exit.Usagef("--for is missing or 0: specify how long to pause %s", view.PatternText(pattern))
-		f.Hint = "redlatch pause " + view.PatternArg(pattern) + " --for 2h --reason TEXT"
+		f.Hint = a.Command("pause") + " " + view.PatternArg(pattern) + " --for 2h --reason TEXT"
 		return f
 	}
 	for _, warning := range o.warnings {
@@ -124,7 +124,7 @@ func pause(a *app.App, pattern string, o *pauseOptions) error {
 		if err != nil {
 			return err
 		}
-		a.Infof("%s is paused for %s, until %s; %s", view.PatternText(pattern), duration.Format(o.length), view.TimeText(record.Until.Time), view.ResumeHint(pattern, o.owner))
+		a.Infof("%s is paused for %s, until %s; %s", view.PatternText(pattern), duration.Format(o.length), view.TimeText(record.Until.Time), view.ResumeHint(a.Namespace(), pattern, o.owner))
 		others := slices.DeleteFunc(a.ReadPauses(ctx, jobstate.Of(locks)), func(p jobstate.Pause) bool {
 			isThisPause := p.Pattern == pattern && p.Until.Equal(record.Until.Time)
 			return isThisPause || !p.Matches(pattern)
@@ -191,11 +191,11 @@ func jobName(l inventory.Lock) string {
 
 // resignAdvice returns a clause that says how to end the term of a lock's leader. It is empty if the
 // lock has no leader.
-func resignAdvice(name string, q *lease.Queue) string {
+func resignAdvice(a *app.App, name string, q *lease.Queue) string {
 	if holders := q.Holders(); len(holders) == 0 || !elect.Candidate(holders[0].Owner) {
 		return ""
 	}
-	return "; it is a leader, so it runs until redlatch resign " + view.Quote(name)
+	return "; it is a leader, so it runs until " + a.Command("resign") + " " + view.Quote(name)
 }
 
 // reportJobs prints the result of findJobs.
@@ -209,7 +209,7 @@ func reportJobs(a *app.App, jobs []string, running []inventory.Lock, err error) 
 		a.Infof("it matches %s: %s", view.Count(len(jobs), "known job"), lease.Printable(text))
 	}
 	for _, l := range running {
-		a.Infof("still running: %s, %s%s", lease.Printable(l.Name), view.BusyText(&l.Queue), resignAdvice(l.Name, &l.Queue))
+		a.Infof("still running: %s, %s%s", lease.Printable(l.Name), view.BusyText(&l.Queue), resignAdvice(a, l.Name, &l.Queue))
 	}
 	if err != nil {
 		a.Warnf("cannot list all matching jobs: %s", diagnose.Explain(err).Message)

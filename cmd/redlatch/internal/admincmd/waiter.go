@@ -85,7 +85,7 @@ func (w *waiter) sawBusy() bool { return w.busyText != "" }
 func (w *waiter) noteBusy(result *pollResult) {
 	text := view.BusyText(&result.queue)
 	if !w.sawBusy() {
-		w.app.Infof("waiting for %s - %s%s", lease.Printable(result.name), text, resignAdvice(result.name, &result.queue))
+		w.app.Infof("waiting for %s - %s%s", lease.Printable(result.name), text, resignAdvice(w.app, result.name, &result.queue))
 	}
 	w.awaited, w.busyText, w.responded = result.name, text, time.Now()
 }
@@ -115,6 +115,6 @@ func (w *waiter) contextError(ctx context.Context) error {
 func (w *waiter) timeoutError() error {
 	return &exit.Error{
 		Code: exit.Held, Kind: exit.KindWaitTimeout, Message: lease.Printable(w.awaited) + " is " + w.busyText,
-		Hint: "gave up after " + duration.Format(w.timeout) + " (redlatch who " + view.Quote(w.awaited) + ")",
+		Hint: "gave up after " + duration.Format(w.timeout) + " (" + w.app.Command("who") + " " + view.Quote(w.awaited) + ")",
 	}
 }

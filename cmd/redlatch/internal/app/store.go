@@ -10,6 +10,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/admin"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/filestore"
 	"github.com/redlatch/redlatch/internal/duration"
@@ -66,12 +67,10 @@ func (a *App) Open() (*Store, error) {
 			return nil, err
 		}
 	}
-	namespace := a.NamespaceFlag
-	if namespace == "" {
-		namespace = conf.Global(config.KeyNamespace)
-	} else if err := lease.CheckName(namespace); err != nil {
+	if err := lease.CheckName(a.NamespaceFlag); err != nil && a.NamespaceFlag != "" {
 		return nil, exit.Usagef("--namespace: %v", err)
 	}
+	namespace := a.Namespace()
 	if err := admin.CheckNotRecord(namespace + "/"); err != nil {
 		return nil, err
 	}
@@ -99,6 +98,17 @@ func (a *App) Open() (*Store, error) {
 	o.Eviction = a.monitorEviction(o)
 	return o, nil
 }
+
+// Namespace returns the namespace that the flag or the loaded settings select, or "".
+func (a *App) Namespace() string {
+	if a.NamespaceFlag != "" || a.Settings == nil {
+		return a.NamespaceFlag
+	}
+	return a.Settings.Global(config.KeyNamespace)
+}
+
+// Command returns the start of a suggested command that acts on this invocation's namespace.
+func (a *App) Command(subcommand string) string { return view.Command(a.Namespace(), subcommand) }
 
 // WarnInlinePassword reports a password on the command line.
 func (a *App) WarnInlinePassword() {

@@ -52,7 +52,7 @@ user's.`,
 				return endHold(a, args[0], &o)
 			case o.ttl == 0:
 				f := exit.Usagef("--for is missing: specify how long to reserve %s", view.Quote(args[0]))
-				f.Hint = "redlatch hold " + view.Quote(args[0]) + " --for 2h"
+				f.Hint = a.Command("hold") + " " + view.Quote(args[0]) + " --for 2h"
 				return f
 			}
 			return hold(a, args[0], &o, extend)
@@ -91,8 +91,8 @@ func hold(a *app.App, name string, o *acquireOptions, extend bool) error {
 		defer op.Record(context.Background(), record)
 		defer warnOnceNotBlocked(a, locks, name)
 		if strings.Contains(name, "*") {
-			defer a.Warnf("%s is one lock name, not a pattern: this reservation does NOT block matching jobs; use redlatch pause %s --for %s",
-				view.Quote(name), view.Quote(admin.PrefixOfGlob(name)), duration.Format(o.ttl))
+			defer a.Warnf("%s is one lock name, not a pattern: this reservation does NOT block matching jobs; use %s %s --for %s",
+				view.Quote(name), a.Command("pause"), view.Quote(admin.PrefixOfGlob(name)), duration.Format(o.ttl))
 		}
 		if a.JSON {
 			doc := holdOf(held, o.ttl, store.Name)
@@ -101,8 +101,8 @@ func hold(a *app.App, name string, o *acquireOptions, extend bool) error {
 			a.PrintJSON(a.Stdout, doc)
 			return nil
 		}
-		a.Infof("%s is reserved by %s for %s; redlatch hold --end %s ends it", lease.Printable(name), lease.Printable(view.TokenOwner(held.Token())),
-			length, view.Quote(name))
+		a.Infof("%s is reserved by %s for %s; %s --end %s ends it", lease.Printable(name), lease.Printable(view.TokenOwner(held.Token())),
+			length, a.Command("hold"), view.Quote(name))
 		return nil
 	})
 }
@@ -114,7 +114,7 @@ func warnOnceNotBlocked(a *app.App, locks *redlatch.Locker, name string) {
 	periods = slices.DeleteFunc(periods, func(l inventory.Lock) bool { return l.IsScheduled(name) }) // those runs also lock NAME
 	if slices.ContainsFunc(periods, inventory.Lock.IsOnceRecord) || len(inventory.Running(name, periods)) > 0 {
 		a.Warnf("this reservation does NOT block the once job %s, which uses a separate lock for each period", lease.Printable(name))
-		a.Warnf("to stop the job, use redlatch pause %s; to block one period, reserve %s", view.Quote(name), view.Quote(name+"@PERIOD"))
+		a.Warnf("to stop the job, use %s %s; to block one period, reserve %s", a.Command("pause"), view.Quote(name), view.Quote(name+"@PERIOD"))
 	} else if !strings.Contains(name, "@") {
 		a.Infof("note: once --per and once --slot jobs lock NAME@PERIOD and are not blocked; use redlatch pause for them")
 	}
@@ -147,24 +147,24 @@ func extendHold(a *app.App, locks *redlatch.Locker, _ *app.Store, name string, o
 	if len(holders) == 0 {
 		return nil, &exit.Error{
 			Code: exit.Held, Kind: exit.KindHeld, Message: lease.Printable(name) + " is no longer reserved and may have been acquired in the meantime",
-			Hint: "redlatch hold " + view.Quote(name) + " --for " + duration.Format(o.ttl),
+			Hint: a.Command("hold") + " " + view.Quote(name) + " --for " + duration.Format(o.ttl),
 		}
 	}
-	if err := checkReservedBy(locks.Owner().Name, name, holders, q.Now); err != nil {
+	if err := checkReservedBy(a, locks.Owner().Name, name, holders, q.Now); err != nil {
 		return nil, err
 	}
 	return locks.Resume(ctx, name, holders[0].Token().String(), redlatch.Options{TTL: o.ttl, NoRenew: true})
 }
 
 // checkReservedBy returns an error unless the lock is a reservation by me.
-func checkReservedBy(me, name string, holders []lease.Entry, now time.Time) error {
+func checkReservedBy(a *app.App, me, name string, holders []lease.Entry, now time.Time) error {
 	if inventory.IsReservation(holders[0].Owner) && holders[0].Owner.Name == me {
 		return nil
 	}
 	return &exit.Error{
 		Code: exit.Held, Kind: exit.KindHeld,
 		Message: fmt.Sprintf("%s is not reserved by %s: it is held by %s", lease.Printable(name), lease.Printable(me), view.HoldersText(holders, now)),
-		Hint:    view.BreakHint(name, holders[0]),
+		Hint:    view.BreakHint(a.Namespace(), name, holders[0]),
 	}
 }
 
@@ -191,7 +191,7 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 		case len(holders) == 0:
 			err = redlatch.ErrNotHeld
 		default: // a reservation has no process that could overlap
-			if err := checkReservedBy(me, name, holders, q.Now); err != nil {
+			if err := checkReservedBy(a, me, name, holders, q.Now); err != nil {
 				return err
 			}
 			broken, err = locks.Break(ctx, name, redlatch.BreakOptions{Fence: holders[0].Ticket, Now: true})
@@ -209,7 +209,7 @@ func endHold(a *app.App, name string, o *acquireOptions) error {
 			return &exit.Error{
 				Code: exit.Held, Kind: exit.KindHeld,
 				Message: fmt.Sprintf("the previous holder of %s may still be running for %s", lease.Printable(name), duration.Format(sealed.Seal.For)),
-				Hint:    "if it has stopped: redlatch break --now " + view.Quote(name),
+				Hint:    "if it has stopped: " + a.Command("break") + " --now " + view.Quote(name),
 			}
 		case errors.As(err, &sealed):
 			return &exit.Error{

@@ -61,7 +61,7 @@ func release(a *app.App, args []string) error {
 		var held *redlatch.HeldError
 		switch {
 		case errors.As(err, &held):
-			return wrongTokenError(name, held)
+			return wrongTokenError(a, name, held)
 		case errors.Is(err, redlatch.ErrNotHeld):
 			doc.Outcome = "not_held"
 			a.Infof("%s was no longer held with this token", lease.Printable(name))
@@ -77,10 +77,10 @@ func release(a *app.App, args []string) error {
 	})
 }
 
-func wrongTokenError(name string, held *redlatch.HeldError) *exit.Error {
+func wrongTokenError(a *app.App, name string, held *redlatch.HeldError) *exit.Error {
 	return &exit.Error{
 		Code: exit.Held, Kind: exit.KindHeld,
 		Message: lease.Printable(name) + " is not held with this token, but by " + view.OwnerText(held.Holder.Owner, held.Holder.Foreign) + "; nothing was released",
-		Hint:    "redlatch who " + view.Quote(name),
+		Hint:    a.Command("who") + " " + view.Quote(name),
 	}
 }

@@ -64,7 +64,7 @@ func renew(a *app.App, args []string, o *acquireOptions) error {
 		defer cancel()
 		held, err := locks.Resume(ctx, args[0], token, redlatch.Options{TTL: o.ttl, NoRenew: true})
 		if err != nil {
-			return explainLoss(args[0], err)
+			return explainLoss(a, args[0], err)
 		}
 		if a.JSON {
 			doc := holdOf(held, o.ttl, store.Name)
@@ -78,7 +78,7 @@ func renew(a *app.App, args []string, o *acquireOptions) error {
 }
 
 // explainLoss is like diagnose.Explain, but names the lock that was lost.
-func explainLoss(name string, err error) error {
+func explainLoss(a *app.App, name string, err error) error {
 	f := diagnose.Explain(err)
 	var lost *redlatch.LostError
 	switch {
@@ -91,7 +91,7 @@ func explainLoss(name string, err error) error {
 		f.Message = lease.Printable(name) + " is not held with this token, but by " + lost.Loss.By
 	}
 	if f.Code == exit.Lost {
-		f.Hint = "stop the work that the lock protects (redlatch who " + view.Quote(name) + ")"
+		f.Hint = "stop the work that the lock protects (" + a.Command("who") + " " + view.Quote(name) + ")"
 	}
 	return f
 }

@@ -46,8 +46,8 @@ func PauseText(p *jobstate.Pause) string {
 }
 
 // ResumeHint explains how to end the pause of owner, and no other. An empty owner is the reader.
-func ResumeHint(pattern, owner string) string {
-	command := "redlatch resume " + PatternArg(pattern)
+func ResumeHint(namespace, pattern, owner string) string {
+	command := Command(namespace, "resume") + " " + PatternArg(pattern)
 	if owner != "" {
 		command += " --owner " + Quote(lease.Printable(owner))
 	}

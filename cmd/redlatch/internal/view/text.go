@@ -153,13 +153,22 @@ func BusyText(q *lease.Queue) string {
 	return "being handed to a waiter"
 }
 
+// Command returns the start of a suggested command. It includes the namespace, if there is one,
+// because the reader's shell may have another.
+func Command(namespace, subcommand string) string {
+	if namespace == "" {
+		return "redlatch " + subcommand
+	}
+	return "redlatch " + subcommand + " --namespace " + Quote(namespace)
+}
+
 // BreakHint explains how to take the lock from holder. A holder that does not use redlatch cannot
 // be notified.
-func BreakHint(name string, holder lease.Entry) string {
+func BreakHint(namespace, name string, holder lease.Entry) string {
 	if holder.ID == "" {
-		return "stop that program and delete its key manually: redlatch keys " + Quote(name)
+		return "stop that program and delete its key manually: " + Command(namespace, "keys") + " " + Quote(name)
 	}
-	return "redlatch break " + Quote(name) + " forces its release"
+	return Command(namespace, "break") + " " + Quote(name) + " forces its release"
 }
 
 // LabelsText formats labels as sorted key=value pairs.
