@@ -58,6 +58,33 @@ func TestHolderPrecedesQueuedWaiters(t *testing.T) {
 	}
 }
 
+// A distant holder has no time for two conflicts in every renewal.
+func TestHolderKeepsLockingACrowdedRow(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	s, other, pool := newStore(t, address, Options{}), newStore(t, address, Options{}), newPool(t, address)
+	h, waiter := acquire(t, s, "n"), claim(long)
+	renewalLocksRow := func(conflicts int) (locked bool) {
+		s.submit(t.Context(), target{s.conns.Load().renew, s.table.Load(), h.name}, func(r *record) (lease.Standing, error) {
+			if conflicts > 0 {
+				conflicts--
+				join(t, other, h.name, waiter, lease.Waiting)
+			}
+			locked = count(t, pool, "SELECT count(*) FROM (SELECT FROM redlatch_locks FOR UPDATE SKIP LOCKED) AS unlocked") == 0
+			return s.renewOp(h.ref(long))(r)
+		})
+		return locked
+	}
+	if !renewalLocksRow(optimisticAttempts) || !renewalLocksRow(0) {
+		t.Error("a renewal after repeated conflicts did not lock the row")
+	}
+	leave(t, other, h.name, waiter, lease.Waiting)
+	renew(t, s, h)
+	if renewalLocksRow(0) {
+		t.Error("a renewal locked a row without waiters")
+	}
+}
+
 func TestDistantWriterJoinsABusyName(t *testing.T) {
 	t.Parallel()
 	address := newSchema(t)

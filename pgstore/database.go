@@ -98,8 +98,13 @@ const (
 // them and then a new one. If that fails too, calls get one attempt until one succeeds: a server
 // that stays read-only must not cost the application its whole pool on every call.
 func (s *Store) retry(ctx context.Context, db database, f func(q querier, inTx bool) error) error {
-	prepareFailures := 0
-	for conflicts, reconnects := 0, db.size(); ; {
+	return s.retryAfter(ctx, db, 0, f)
+}
+
+// retryAfter is retry for a call that counts some conflicts in advance.
+func (s *Store) retryAfter(ctx context.Context, db database, conflicts int, f func(q querier, inTx bool) error) error {
+	prepareFailures, reconnects := 0, db.size()
+	for {
 		err := ctx.Err()
 		switch {
 		case err != nil:

@@ -60,6 +60,7 @@ type Store struct {
 
 	waiting   waitlist.List
 	contended contended
+	crowded   contended // names whose latest renewal by a holder locked the row and found waiters
 	doubts    doubts
 	writer    *batch.Batcher[target, *request, []result]
 	listener  listener

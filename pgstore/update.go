@@ -97,7 +97,8 @@ func apply(row row, sent lease.Instant, guarded bool, ops []operation) (draft, e
 }
 
 // update reads a row, applies ops and writes the row if it is unchanged. After repeated conflicts
-// it locks the row first, so that a distant client is not starved by nearby ones.
+// it locks the row first, so that a distant client is not starved by nearby ones. A holder's later
+// renewals then lock it at once while it has waiters, which halves their round trips.
 func (s *Store) update(ctx context.Context, t target, ops []operation) ([]result, error) {
 	var d draft
 	attempt := func(q querier, guarded bool, statement string, args ...any) error {
@@ -112,11 +113,22 @@ func (s *Store) update(ctx context.Context, t target, ops []operation) ([]result
 		}
 		return s.write(ctx, q, t.table, d.record)
 	}
-	err := s.retry(ctx, t.db, func(q querier, inTx bool) error {
+	renews := t.db == s.conns.Load().renew
+	crowded := s.crowded.at(t.name)
+	wasCrowded := renews && crowded.Load()
+	conflicts := 0
+	if wasCrowded {
+		conflicts = optimisticAttempts
+	}
+	err := s.retryAfter(ctx, t.db, conflicts, func(q querier, inTx bool) error {
 		if !inTx {
 			return attempt(q, false, t.table.read, encode([]string{t.name}))
 		}
-		args := t.lockArgs(d.holds())
+		holds := wasCrowded || d.holds()
+		if renews && holds {
+			crowded.Store(true) // before the wait, in case this call times out
+		}
+		args := t.lockArgs(holds)
 		// Once the row is locked, only a guarded transaction can make the write fail.
 		for _, guarded := range []bool{false, true} {
 			err := attempt(q, guarded, t.table.lock, args...)
@@ -128,6 +140,9 @@ func (s *Store) update(ctx context.Context, t target, ops []operation) ([]result
 	})
 	if err != nil {
 		return nil, err
+	}
+	if renews && crowded.Load() {
+		crowded.Store(d.holds() && len(d.queue.Waiters()) > 0)
 	}
 	s.committed(d.record)
 	return d.results, nil
