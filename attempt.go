@@ -13,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// errMaxWait is the internal cause of a wait that MaxWait or MaxAttempts ended.
+// errMaxWait is the internal cause of a wait that MaxWait, MaxAttempts or maxLostRaces ended.
 var errMaxWait = errors.New("MaxWait expired")
 
 // maxLostRaces is how many calls of a TryLock may time out in a busy store. They take a minute, in
@@ -79,10 +79,7 @@ func (a *attempt) loop(ctx context.Context, cancel context.CancelCauseFunc, st l
 		}
 		crowded := driver.Crowded(err) && a.o.MaxAttempts == 0
 		if crowded {
-			a.lostRace(ctx, err)
-		}
-		if a.noWait && a.lostRaces == maxLostRaces {
-			return lease.Standing{}, storeError(ctx, err)
+			a.lostRace(ctx, cancel, err)
 		}
 		if expired(ctx, err) && (err != nil || st.State != lease.Held) {
 			return lease.Standing{}, a.waitError(a.progress(), context.Cause(ctx))
@@ -133,14 +130,17 @@ func (a *attempt) progress() progress {
 }
 
 // lostRace records a call that failed because the store is busy, which ends any outage. It explains
-// the end of the wait unless the holder is known.
-func (a *attempt) lostRace(ctx context.Context, err error) {
-	a.lostRaces++
+// the end of the wait unless the holder is known. It cancels a TryLock that has lost too many races.
+func (a *attempt) lostRace(ctx context.Context, cancel context.CancelCauseFunc, err error) {
 	a.consecutive, a.failure = 0, nil
 	if a.ask.Last.State == lease.Gone {
 		a.failure = storeError(ctx, err)
 	}
 	a.queue.update(a)
+	a.lostRaces++
+	if a.noWait && a.lostRaces == maxLostRaces {
+		cancel(errMaxWait)
+	}
 }
 
 // backOff sleeps after a failed call. It returns an error if the call must not be retried.
