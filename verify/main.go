@@ -36,7 +36,7 @@ func main() {
 	flag.StringVar(&workloads, "workload", "", "comma-separated workloads (default: all)")
 	flag.BoolVar(&cfg.Bursts, "bursts", false, "add bursts of short holds on many names, and count Redis batches")
 	flag.BoolVar(&cfg.Python, "python", false, "add Python workers, and continue until each fault has occurred; needs one of: "+strings.Join(torture.PythonTopologies, ", "))
-	flag.StringVar(&cfg.Renew, "renew", "", `the renew argument of converted locks: "with" or "true" (default: each in turn)`)
+	flag.StringVar(&cfg.Renew, "renew", "", `the renew argument of converted locks: "with" or "true" (default: each in turn, with and without adopt's ttl)`)
 	flag.StringVar(&cfg.Release, "release", "", "build the workers from this `commit`, 4f52051 or later")
 	flag.BoolVar(&cfg.Mixed, "mixed", false, "build only half of the workers from -release")
 	flag.Func("skew", "set worker clocks ahead and back by this `duration` (default: 0, except on hardened topologies)", func(s string) error {

@@ -71,6 +71,7 @@ type pythonConfig struct {
 	pythonKind
 
 	Renew           string
+	AlternatesTTL   bool   // every second converted lock takes its lease from adopt's ttl
 	Prefix          string // turns a name into its key
 	Service         string // the master's name in Sentinel
 	ProbeTag        string
@@ -101,6 +102,7 @@ func (s *slot) pythonConfig(kind pythonKind) pythonConfig {
 	return pythonConfig{
 		pythonKind:      kind,
 		Renew:           cmp.Or(s.run.cfg.Renew, renewModes[(s.number+s.starts)%len(renewModes)]),
+		AlternatesTTL:   s.run.cfg.Renew == "",
 		Prefix:          keyOf(""),
 		Service:         servertest.Service,
 		ProbeTag:        probeTag,

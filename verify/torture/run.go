@@ -45,7 +45,7 @@ type Config struct {
 	// Python makes most workers Python programs, which need the repository and Linux. The topology must
 	// be one of PythonTopologies. The run continues past Duration until each fault has occurred.
 	Python bool
-	Renew  string // adopt's renew argument, "with" or "true"; default: each in turn
+	Renew  string // adopt's renew argument, "with" or "true"; default: each in turn, with and without adopt's ttl
 
 	// The next three fields build workers with package variant, which needs the repository.
 

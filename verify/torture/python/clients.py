@@ -1,6 +1,8 @@
 """Gives every way to lock one interface of coroutines. Those of a blocking client never suspend."""
 
 import inspect
+import itertools
+import threading
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any
@@ -16,6 +18,9 @@ import redlatch
 from redlatch.redis_py import adopt
 
 Config = dict[str, Any]
+
+NO_EXPIRY = -1  # a result of PTTL
+TIMEOUT_EXCESS = 1.0  # by how much a contended lock's timeout exceeds adopt's ttl
 
 
 class Busy(Exception):
@@ -83,8 +88,10 @@ class RedisPy:
         pairs = (address.split(":") for address in place["At"].split(","))
         addresses = [(host, int(port)) for host, port in pairs]
         self._client = self._connect(place["Topology"], addresses)
-        if self._converted:
-            adopt(self._client, renew=True if python["Renew"] == "true" else "with")
+        self._renew: Any = True if python["Renew"] == "true" else "with"
+        self._probe_tag = python["ProbeTag"]
+        self._uses_ttl = itertools.cycle([False, python["AlternatesTTL"]])
+        self._adopting = threading.Lock()
 
     def _connect(self, topology: str, addresses: list[tuple[str, int]]) -> Any:
         if topology == "sentinel":
@@ -102,10 +109,23 @@ class RedisPy:
 
     @asynccontextmanager
     async def hold(self, key: str, ttl: float, wait: float) -> AsyncIterator[Any]:
-        lock = self._client.lock(key, timeout=ttl, blocking_timeout=wait)
+        lock = self._new_lock(key, ttl, wait)
         with _redis_errors():
             async with _entered(lock, self._asyncio):
                 yield lock
+
+    def _new_lock(self, key: str, lease: float, wait: float) -> Any:
+        """Return a lock whose lease comes from its timeout or from adopt's ttl, in turn."""
+        if not self._converted:
+            return self._client.lock(key, timeout=lease, blocking_timeout=wait)
+        with self._adopting:  # the threads share the client
+            if not next(self._uses_ttl):
+                adopt(self._client, renew=self._renew)
+                return self._client.lock(key, timeout=lease, blocking_timeout=wait)
+            # A fallback keeps its timeout, so a contended lock needs one in case its holder dies.
+            timeout = None if self._probe_tag in key else lease + TIMEOUT_EXCESS
+            adopt(self._client, renew=self._renew, ttl=lease)
+            return self._client.lock(key, timeout=timeout, blocking_timeout=wait)
 
     def fence(self, lock: Any) -> int | None:
         return lock.fence if self._converted else None
@@ -116,6 +136,8 @@ class RedisPy:
         # The expiry is this holder's if the lock is still owned afterwards.
         remaining_ms = await _result(self._client.pttl(lock.name))
         if await _result(lock.owned()):
+            if remaining_ms == NO_EXPIRY and self.fence(lock) is not None:
+                raise AssertionError("a converted lock has no expiry, although adopt has a ttl")
             return max(remaining_ms, 0) / 1000
         # While the master changes, the client cannot know which server to ask.
         if master and await self._has_token(master, lock) and await self._master() == master:
