@@ -308,7 +308,7 @@ func (a result) pid() string {
 func (s *script) queries() {
 	s.invoke(nil, "acquire", "--owner", "ann", "--label", "k=v", "--note", "n", "asked")
 	s.invoke(nil, "acquire", "--slots", "3", "slots")
-	waiting := exec.CommandContext(s.ctx, s.binary, "run", "-w", "forever", "asked", "--", "true")
+	waiting := exec.CommandContext(s.ctx, s.binary, "run", "-w", "forever", "--label", "k=v", "asked", "--", "true")
 	waiting.Env = s.env
 	if err := waiting.Start(); err != nil {
 		s.end(err)
@@ -397,10 +397,14 @@ func (s *script) scheduledRuns() {
 	})
 	call("scheduled, the command ends with 3", "timed", "--", "sh", "-c", "exit 3")
 	call("scheduled, the command reads REDLATCH_SCHEDULED", "timed", "--", "printenv", "REDLATCH_SCHEDULED")
+	call("scheduled, the command reads REDLATCH_PERIOD", "period", "--", "printenv", "REDLATCH_PERIOD")
 	call("scheduled, done", "timed", "--", "false")
 	call("scheduled, done, --status", "--status", "timed")
 	s.call("a scheduled job is done", "who", "--json", "timed")
 	s.call("a scheduled job is done", "history", "--json", "timed")
+	for _, cron := range []string{"0 23 L * *", "0 9 * * 0#1", "0 9 * * sunday"} {
+		s.call("the schedule "+cron, "run", "--expect-at", cron, "--tz", "UTC", "expected", "--", "true")
+	}
 }
 
 var httpAddress = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)

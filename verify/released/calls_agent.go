@@ -125,6 +125,9 @@ func agentJobs(a *agent) {
 	send("once", "a job on a cache entry", `,"name":"cached","after_ms":%d`, hour)
 	send("forget", "another value", `,"name":"cached","value":"w"`)
 	send("forget", "that value", `,"name":"cached","value":"v"`)
+	hold = send("once", "a miss with a fingerprint", fillRequest+`,"fingerprint":"f"`)
+	send("release", "a value with a fingerprint", `,"hold":%d,"value":"v"`, hold)
+	send("once", "a cache entry with another fingerprint", fillRequest+`,"fingerprint":"g"`)
 	send("once", "a notice", `,"name":"notice@fill","after_ms":5000,"cache":true,"notice":true,"retry_ms":%d`, hour)
 }
 

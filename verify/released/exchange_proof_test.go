@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 )
 
 // etcd leases and ZooKeeper sessions cannot be restored from a file, so the released command writes
@@ -62,6 +63,9 @@ func exchange(t *testing.T, r release, url, namespace, writes, reads string) {
 	if r.scheduledRuns {
 		exchangeScheduledRuns(writer, reader)
 	}
+	if r.zoneRecords {
+		exchangeZoneRecords(writer, reader)
+	}
 	if !strings.Contains(url, "plain=true") { // plain Redis has only exclusive locks
 		exchangeShared(writer, reader)
 	}
@@ -83,6 +87,21 @@ func exchangeScheduledRuns(writer, reader caller) {
 	writer.writeScheduledRun(cron)
 	checkScheduledRun(reader.t, reader.script)
 	reader.want(0, scheduledRun(cron, "false")...) // skipped, so it cannot fail
+}
+
+// exchangeZoneRecords checks that a host in another zone finds, skips and resets the writer's run.
+func exchangeZoneRecords(writer, reader caller) {
+	const done = 9
+	start := time.Now()
+	in := func(zone *time.Location, args ...string) []string {
+		once := []string{"once", "--schedule", zonedSchedule(start, zone), "--tz", zone.String(), "--done-exit-code", strconv.Itoa(done)}
+		return append(once, args...)
+	}
+	writer.writeZonedRun(start)
+	reader.want(done, in(time.UTC, zonedJob, "--", "true")...)
+	reader.want(0, in(time.UTC, "--reset", "--yes", zonedJob)...)
+	reader.want(0, in(time.UTC, zonedJob, "--", "true")...)
+	writer.want(done, in(tokyo, zonedJob, "--", "true")...)
 }
 
 func exchangeShared(writer, reader caller) {

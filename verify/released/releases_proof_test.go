@@ -26,6 +26,9 @@ type release struct {
 	scheduledRuns bool // it has once --schedule
 	serializers   bool // its Python package can cache values through a serializer
 	converted     bool // its Python package and its agent can convert redis-py's locks
+
+	zoneRecords bool // its hosts in different zones share a scheduled time
+	labels      bool // its Python package labels a cache entry with the call that loaded it
 }
 
 var releases = []release{
@@ -37,6 +40,11 @@ var releases = []release{
 	{
 		commit: "e3864beb", stores: []string{"redis", "plain", "files", "postgres", "mysql", "etcd", "zookeeper"},
 		jobRecords: true, python: true, schedules: true, caches: true, stale: true, scheduledRuns: true, serializers: true, converted: true,
+	},
+	{
+		commit: "d0c7b449", stores: []string{"redis", "plain", "files", "postgres", "mysql", "etcd", "zookeeper"},
+		jobRecords: true, python: true, schedules: true, caches: true, stale: true, scheduledRuns: true, serializers: true, converted: true,
+		zoneRecords: true, labels: true,
 	},
 }
 
@@ -123,6 +131,27 @@ func TestReleasedPythonPackageSharesCache(t *testing.T) {
 				current("serialize")
 				old("serialized-hit")
 			}
+		})
+	}
+}
+
+// Each version hits the labeled entries that the other wrote, and does not take them for those of
+// another call that prints the same name.
+func TestReleasedPythonPackageSharesLabeledEntries(t *testing.T) {
+	for _, r := range releases {
+		if !r.labels {
+			continue
+		}
+		t.Run(r.commit, func(t *testing.T) {
+			source, url := r.source(t), servertest.Redis(t, servertest.RedisConfig{}).URL()
+			old := func(step string) { runPython(t, source, r.command(t), "testdata/labels.py", url, step) }
+			current := func(step string) { runPython(t, root, command(t), "testdata/labels.py", url, step) }
+			old("load")
+			current("hit")
+			current("miss-lookalike")
+			current("load")
+			old("hit")
+			old("miss-lookalike")
 		})
 	}
 }

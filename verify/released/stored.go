@@ -30,6 +30,8 @@ type Stored struct {
 	ScheduledRuns  bool   `json:"scheduled_runs,omitempty"`  // it includes a run of once --schedule
 	ConvertedToken string `json:"converted_token,omitempty"` // the token of a converted redis-py lock, if it includes one
 
+	ZonedRun time.Time `json:"zoned_run,omitzero"` // the start of a run that has a zone record, if it includes one
+
 	Time     int64      `json:"time,omitempty"`     // server time of the snapshot, in Unix microseconds
 	Commands [][]string `json:"commands,omitempty"` // Redis commands that recreate the data, with TTLs in milliseconds
 
@@ -63,6 +65,8 @@ func (s *script) populate(stored *Stored, f func()) {
 	s.writeSchedule()
 	s.writeCacheEntry()
 	s.writeScheduledRun(distantSchedule())
+	stored.ZonedRun = time.Now()
+	s.writeZonedRun(stored.ZonedRun)
 	stored.JobRecords, stored.Schedules, stored.ScheduledRuns = true, true, true
 
 	waiter := s.command(nil, "run", "--ttl", day, "-w", "forever", "waited-for", "--", "true")
@@ -111,6 +115,21 @@ func scheduledRun(cron string, command ...string) []string {
 }
 
 func (s *script) writeScheduledRun(cron string) { s.invoke(nil, scheduledRun(cron, "true")...) }
+
+const zonedJob = "zoned"
+
+// zonedSchedule returns a cron expression for a zone. Its latest time is the same instant in every
+// zone, about 12 hours before start.
+func zonedSchedule(start time.Time, zone *time.Location) string {
+	return fmt.Sprintf("0 %d * * *", start.Add(-12*time.Hour).In(zone).Hour())
+}
+
+var tokyo = time.FixedZone("Asia/Tokyo", 9*60*60)
+
+// writeZonedRun stores a scheduled run that a host in UTC finds only through its zone record.
+func (s *script) writeZonedRun(start time.Time) {
+	s.invoke(nil, "once", "--schedule", zonedSchedule(start, tokyo), "--tz", tokyo.String(), zonedJob, "--", "true")
+}
 
 // convertedHello starts an agent as redlatch.redis_py does. Its argument is the server's URL.
 const convertedHello = `,"protocol":1,"store":"%s?prefix=","foreign":true,"isolated":{}`

@@ -12,8 +12,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/filestore"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/once"
+	"github.com/redlatch/redlatch/schedule"
+	"github.com/redlatch/redlatch/stores"
+
+	_ "github.com/redlatch/redlatch/redisstore/redisurl"
 )
 
 // Each release's data is restored on a server whose clock resumes from the time of recording.
@@ -139,6 +145,30 @@ func uptime(t *testing.T) time.Duration {
 	return node.Uptime
 }
 
+// checkZonedRun looks for the run of writeZonedRun as a host in UTC. It uses the library, because the
+// command can look only at the current time.
+func checkZonedRun(t *testing.T, url string, start time.Time) {
+	t.Helper()
+	store, err := stores.Open(t.Context(), url, stores.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer store.Close()
+	locks, err := redlatch.New(store, redlatch.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer locks.Close(t.Context())
+	inUTC, err := schedule.Parse(zonedSchedule(start, time.UTC), "UTC")
+	if err != nil {
+		t.Fatal(err)
+	}
+	state, err := once.Look(t.Context(), locks, zonedJob, once.Scheduled(inUTC), start)
+	if err != nil || state.Done == nil {
+		t.Errorf("a host in UTC finds %+v, want the run of a host in Tokyo; error %v", state, err)
+	}
+}
+
 // checkUpgrade uses a release's data with the current command. Tokens must still renew and release,
 // holds must exclude other clients, and fences must keep increasing. crashed is the expected exit
 // code for acquiring a lock whose holder crashed.
@@ -213,6 +243,9 @@ func checkUpgrade(t *testing.T, url string, stored *Stored, crashed int) {
 	}
 	if stored.ScheduledRuns {
 		checkScheduledRun(t, s)
+	}
+	if !stored.ZonedRun.IsZero() {
+		checkZonedRun(t, url, stored.ZonedRun)
 	}
 	if crashed != 0 {
 		want(crashed, "acquire", "crashed")

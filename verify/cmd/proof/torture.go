@@ -14,7 +14,7 @@ import (
 )
 
 // lastRelease supplies half of the workers of a mixed run.
-const lastRelease = "e3864beb"
+const lastRelease = "d0c7b449"
 
 var topologyDescriptions = map[string]string{
 	"redis":     "one Redis server",
