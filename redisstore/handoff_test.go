@@ -4,6 +4,7 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -360,8 +361,9 @@ func TestHandoffsCostTwoCommandsEach(t *testing.T) {
 		s.subscriber.open(t.Context())
 		all = append(all, s)
 	}
-	// After a stall of two seconds all waiters poll, which invalidates the count.
-	eventually(t, "two commands for each acquisition", func() bool {
+	loadScripts(t, server)
+	// After a stall, waiters poll, which invalidates the count.
+	servertest.RetryIfSlow(t, time.Second, func() error {
 		mustDo(t, server, "CONFIG", "RESETSTAT")
 		var work sync.WaitGroup
 		for i := range stores * each {
@@ -369,9 +371,13 @@ func TestHandoffsCostTwoCommandsEach(t *testing.T) {
 			work.Go(func() { acquireAndRelease(t, s) })
 		}
 		work.Wait()
+		const acquisitions, backgroundCalls = stores * each, 50
 		calls := server.CommandStats()["evalsha"]
-		t.Logf("%d commands for %d acquisitions", calls, stores*each)
-		return calls <= stores*each*2+stores*each/10+20
+		t.Logf("%d commands for %d acquisitions", calls, acquisitions)
+		if calls > 2*acquisitions+backgroundCalls {
+			return errors.New("an acquisition costs more than two commands")
+		}
+		return nil
 	})
 }
 

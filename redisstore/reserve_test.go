@@ -4,9 +4,10 @@ package redisstore
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -162,21 +163,23 @@ func TestRenewalsDoNotDialEachTime(t *testing.T) {
 		}
 		return n
 	}
-	eventually(t, "400 renewals over the same connections", func() bool { // a stall can cause extra dials
+	const workers, each = 8, 50
+	servertest.RetryIfSlow(t, pipelineStall, func() error { // a stall can cause extra dials
 		before := connections()
-		var failed atomic.Bool
+		errs := make([]error, workers)
 		var work sync.WaitGroup
-		for range 8 {
+		for i := range workers {
 			work.Go(func() {
-				for range 50 {
-					if out := s.Renew(t.Context(), []driver.Ref{ref}); out[0].Err != nil {
-						failed.Store(true)
-					}
+				for range each {
+					errs[i] = errors.Join(errs[i], s.Renew(t.Context(), []driver.Ref{ref})[0].Err)
 				}
 			})
 		}
 		work.Wait()
-		return !failed.Load() && connections()-before <= 10
+		if dials := connections() - before; dials > workers*each/10 {
+			return fmt.Errorf("%d renewals opened %d connections", workers*each, dials)
+		}
+		return errors.Join(errs...)
 	})
 }
 

@@ -229,13 +229,18 @@ func exercise(t *testing.T, a, b *Store) {
 	}
 }
 
+func loadScripts(t *testing.T, server *servertest.RedisServer) {
+	t.Helper()
+	for _, text := range allScripts() {
+		mustDo(t, server, "SCRIPT", "LOAD", text)
+	}
+}
+
 func TestScriptTextIsSentOnlyWhenTheServerLacksIt(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
 	a, poller := withoutIndex(newStore(t, server.Addr(), Options{})), withoutIndex(newStore(t, server.Addr(), Options{Poll: true}))
-	for _, text := range allScripts() {
-		mustDo(t, server, "SCRIPT", "LOAD", text)
-	}
+	loadScripts(t, server)
 	mustDo(t, server, "CONFIG", "RESETSTAT")
 	exercise(t, warmUp(t, a), poller)
 	if calls := server.CommandStats(); calls["eval"]+calls["script|load"] > 0 {

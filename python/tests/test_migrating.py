@@ -110,8 +110,14 @@ def test_try_once(r, locks, busy):
 def test_limited_wait(r, locks, busy):
     assert not r.lock(busy, blocking_timeout=0.1).acquire()
     started = time.monotonic()
-    # A wait that ends before the server's first response may raise Unavailable.
-    until(lambda: isinstance(error_of(lambda: locks.acquire(busy, wait=0.1)), redlatch.LockHeld))
+
+    def gets_response():
+        # A wait that ends before the server's first response may raise Unavailable.
+        with pytest.raises((redlatch.LockHeld, redlatch.Unavailable)) as caught:
+            locks.acquire(busy, wait=0.1)
+        return isinstance(caught.value, redlatch.LockHeld)
+
+    until(gets_response)
     assert time.monotonic() - started >= 0.1
 
 

@@ -261,14 +261,26 @@ func rowLimitWait(m *migration) {
 	retry := &redislock.Options{RetryStrategy: redislock.LimitRetry(redislock.LinearBackoff(pollDelay), 3)}
 	m.fails(errorOf(redislock.Obtain(m.ctx, m.client, m.key, longLease, retry)), redislock.ErrNotObtained)
 
-	// A wait that ends before the server's first response reports ErrUnavailable.
-	servertest.Eventually(m, servertest.Patience, "both limits end a wait with ErrHeld", func() bool {
+	m.waitFails(redlatch.ErrHeld, func() error {
 		ctx, cancel := context.WithTimeout(m.ctx, shortLease/4)
 		defer cancel()
-		byContext := errorOf(m.locks.Lock(ctx, m.key, redlatch.Options{}))
-		byOption := errorOf(m.locks.Lock(m.ctx, m.key, redlatch.Options{MaxWait: shortLease / 4}))
-		return errors.Is(byContext, redlatch.ErrHeld) && errors.Is(byOption, redlatch.ErrHeld)
+		return errorOf(m.locks.Lock(ctx, m.key, redlatch.Options{}))
 	})
+	m.waitFails(redlatch.ErrHeld, func() error {
+		return errorOf(m.locks.Lock(m.ctx, m.key, redlatch.Options{MaxWait: shortLease / 4}))
+	})
+}
+
+// waitFails checks that wait returns want. It repeats a wait that ends before the server's first
+// response.
+func (m *migration) waitFails(want error, wait func() error) {
+	m.Helper()
+	var err error
+	servertest.Eventually(m, servertest.Patience, "a response", func() bool {
+		err = wait()
+		return !errors.Is(err, redlatch.ErrUnavailable)
+	})
+	m.fails(err, want)
 }
 
 func rowRelease(m *migration) {
@@ -422,8 +434,8 @@ func rowContention(m *migration) {
 
 	m.succeeds(m.lock(redlatch.Options{TTL: longLease, HoldAtLeast: longLease}).Unlock())
 	m.fails(errorOf(m.locks.TryLock(m.ctx, m.key, redlatch.Options{})), redlatch.ErrSealed)
-	servertest.Eventually(m, servertest.Patience, "a wait ends with ErrSealed", func() bool {
-		return errors.Is(errorOf(m.locks.Lock(m.ctx, m.key, redlatch.Options{MaxWait: shortLease / 4})), redlatch.ErrSealed)
+	m.waitFails(redlatch.ErrSealed, func() error {
+		return errorOf(m.locks.Lock(m.ctx, m.key, redlatch.Options{MaxWait: shortLease / 4}))
 	})
 	m.succeeds(m.mutex().TryLockContext(m.ctx)) // other libraries do not see a seal
 }

@@ -4,10 +4,12 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
@@ -76,9 +78,12 @@ func TestEtcdConnectionRefusedFailsFast(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{"etcd://127.0.0.1:1", "etcd://user:Sw0rdfish@127.0.0.1:1"} {
 		for _, verb := range []string{"who", "is-held"} {
-			servertest.Eventually(t, waitTimeout, "the reason", func() bool { // a busy machine may reach the deadline first
+			servertest.RetryIfSlow(t, time.Second, func() error { // a busy machine may reach the deadline first
 				said := start(t, store, verb, "x").want(codeUnavailable).err.String()
-				return strings.Contains(said, "connection refused") && !strings.Contains(said, "no response")
+				if !strings.Contains(said, "connection refused") || strings.Contains(said, "no response") {
+					return fmt.Errorf("%s does not report the refused connection: %q", verb, said)
+				}
+				return nil
 			})
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
@@ -424,11 +425,14 @@ func TestOrphansAreReaped(t *testing.T) {
 // Neither the guard nor a thread waiting for it outlives a run.
 func TestRunLeavesNoGuard(t *testing.T) {
 	t.Parallel()
-	servertest.Eventually(t, waitTimeout, "a run that leaves no guard", func() bool { // the guard has one second to exit
+	servertest.RetryIfSlow(t, time.Second, func() error { // the guard has one second to exit
 		p := start(t, "mem:", "run", "-c", `echo $PPID`, "x")
 		guard := p.printedPID()
 		p.want(0)
-		return !runs(guard)
+		if runs(guard) {
+			return fmt.Errorf("the guard, process %d, is still running", guard)
+		}
+		return nil
 	})
 }
 

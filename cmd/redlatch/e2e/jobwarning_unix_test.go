@@ -3,9 +3,11 @@
 package e2e
 
 import (
+	"fmt"
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
@@ -64,10 +66,13 @@ func TestSkipJustBeforeIntervalEndsWarns(t *testing.T) {
 			return runPython(t, store, `with contextlib.suppress(redlatch.AlreadyDone), redlatch.once("job", every=3600): pass`)
 		},
 	} {
-		servertest.Eventually(t, waitTimeout, "a warning from "+name, func() bool {
+		servertest.RetryIfSlow(t, 30*time.Second, func() error {
 			store := "file:" + t.TempDir()
 			start(t, store, "once", "--every", "30s", "job", "true").want(0) // like the last 30 s of an hour
-			return strings.Contains(skip(store), "shorter than")
+			if messages := skip(store); !strings.Contains(messages, "shorter than") {
+				return fmt.Errorf("%s: messages = %q, want a warning", name, messages)
+			}
+			return nil
 		})
 	}
 }

@@ -94,9 +94,12 @@ func TestLeftoverProcessesAreTerminated(t *testing.T) {
 
 	// A process that exits within half a second is not signaled. A busy machine may miss that
 	// limit.
-	servertest.Eventually(t, waitTimeout, "a short-lived process to exit without being signaled", func() bool {
+	servertest.RetryIfSlow(t, 500*time.Millisecond, func() error {
 		p = start(t, store, "run", "-c", `(sleep 0.05; echo late) & exit 0`, "x").want(0)
-		return p.out.String() == "late\n" && p.err.String() == ""
+		if p.out.String() != "late\n" || p.err.String() != "" {
+			return fmt.Errorf("a short-lived process was signaled: output = %q, messages = %q", p.out.String(), p.err.String())
+		}
+		return nil
 	})
 
 	p = start(t, store, "run", "-c", `setsid sleep 100 >/dev/null 2>&1 & echo $!`, "x")

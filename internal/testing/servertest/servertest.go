@@ -29,6 +29,26 @@ func Eventually(t testing.TB, within time.Duration, what string, condition func(
 	}
 }
 
+// RetryIfSlow fails the test if attempt returns an error. It is for behavior that has a time limit,
+// which a busy machine can miss. A failed attempt is repeated only if it took at least that limit.
+func RetryIfSlow(t testing.TB, limit time.Duration, attempt func() error) {
+	t.Helper()
+	deadline := time.Now().Add(2 * Patience)
+	for {
+		began := time.Now()
+		err := attempt()
+		if err == nil {
+			return
+		}
+		took := time.Since(began)
+		if took < limit || time.Now().After(deadline) {
+			t.Errorf("after %v: %v", took, err)
+			return
+		}
+		t.Logf("repeating an attempt that took %v: %v", took, err)
+	}
+}
+
 // DefaultParallel sets go test's -parallel to n, unless it was given. Call it from TestMain in a
 // package whose tests mostly wait.
 func DefaultParallel(n int) {
