@@ -1,4 +1,4 @@
-"""Builds and stops examples/container in Linux namespaces."""
+"""Builds, stops and kills containers in Linux namespaces, including examples/container."""
 
 import contextlib
 import os
@@ -6,7 +6,9 @@ import signal
 import subprocess
 import sys
 
+import celery
 import pytest
+import redis
 
 import image
 import pages
@@ -88,6 +90,49 @@ def test_handler_releases_a_lock_without_a_block(init):
         assert container.stdout.readline()
         assert stop(container) == 0
     assert not is_held(LOCK)
+
+
+CELERY_TASKS = """
+import os, threading, celery, redis
+from redlatch.redis_py import adopt
+
+app = celery.Celery(broker={url!r})
+client = adopt(redis.Redis.from_url({url!r}), renew="with", ttl={ttl})
+
+@app.task
+def report():
+    with client.lock("report"):
+        client.set("parent", os.getppid())
+        threading.Event().wait()
+"""
+
+
+def test_converted_lock_of_a_killed_celery_worker_ends_within_ttl(private_redis_url, tmp_path):
+    ttl = 15  # a slow machine has 10 s for each renewal
+    (tmp_path / "tasks.py").write_text(CELERY_TASKS.format(url=private_redis_url, ttl=ttl))
+    worker = f"-m celery -A tasks --workdir {tmp_path} worker -c 1 --without-mingle".split()
+    with (
+        redis.Redis.from_url(private_redis_url) as server,
+        celery.Celery(broker=private_redis_url, set_as_current=False) as app,
+        running(image.in_container(sys.executable, *worker)) as container,
+    ):
+
+        def expiry():
+            (now, microseconds), left_ms = server.pipeline().time().pttl("report").execute()
+            assert left_ms > 0
+            return now + microseconds / 1e6 + left_ms / 1000
+
+        app.send_task("tasks.report")
+        until(lambda: server.exists("parent"))
+        assert server.get("parent") == b"1"
+        first_expiry = expiry()
+        until(lambda: expiry() > first_expiry + 1)  # it has been renewed
+
+        os.kill(image.first_process(container), signal.SIGKILL)
+        container.wait()
+        left_ms = server.pttl("report")
+        assert left_ms != -1 and left_ms <= ttl * 1000
+        until(lambda: not server.exists("report"))
 
 
 @pytest.mark.install

@@ -4,20 +4,15 @@
 
 import asyncio
 import math
-import os
-import signal
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from datetime import timedelta
 
-import celery
 import pytest
 import redis
 from redis.exceptions import LockError, LockNotOwnedError
 
-import image
 from adopted import (  # noqa: F401
     both_modules,
     converted,
@@ -29,7 +24,6 @@ from adopted import (  # noqa: F401
     stop_agent,
     who,
 )
-from recipes import running
 from redlatch._agent._blocking import run
 from redlatch.redis_py import Lock, adopt
 from redlatch.redis_py._hold import SharedConnection
@@ -175,49 +169,6 @@ def test_invalid_ttl_is_rejected(old, name, error, values):
         with pytest.raises(error, match="ttl must be"):
             adopt(old, renew="with", ttl=ttl)
     assert type(old.lock(name)) is redis.lock.Lock
-
-
-_TASKS = """
-import os, threading, celery, redis
-from redlatch.redis_py import adopt
-
-app = celery.Celery(broker={url!r})
-client = adopt(redis.Redis.from_url({url!r}), renew="with", ttl={ttl})
-
-@app.task
-def report():
-    with client.lock("report"):
-        client.set("parent", os.getppid())
-        threading.Event().wait()
-"""
-
-
-def test_lock_of_a_killed_celery_container_ends_within_ttl(private_redis_url, tmp_path):
-    ttl = 15  # a slow machine has 10 s for each renewal
-    (tmp_path / "tasks.py").write_text(_TASKS.format(url=private_redis_url, ttl=ttl))
-    worker = f"-m celery -A tasks --workdir {tmp_path} worker -c 1 --without-mingle"
-    with (
-        redis.Redis.from_url(private_redis_url) as server,
-        celery.Celery(broker=private_redis_url, set_as_current=False) as app,
-        running(" ".join(image.in_container(sys.executable, worker))) as container,
-    ):
-
-        def expiry():
-            (now, microseconds), left_ms = server.pipeline().time().pttl("report").execute()
-            assert left_ms > 0
-            return now + microseconds / 1e6 + left_ms / 1000
-
-        app.send_task("tasks.report")
-        until(lambda: server.exists("parent"))
-        assert server.get("parent") == b"1"
-        first_expiry = expiry()
-        until(lambda: expiry() > first_expiry + 1)  # it has been renewed
-
-        os.kill(image.first_process(container), signal.SIGKILL)
-        container.wait()
-        left_ms = server.pttl("report")
-        assert left_ms != -1 and left_ms <= ttl * 1000
-        until(lambda: not server.exists("report"))
 
 
 def expiry_warnings(caplog):
