@@ -2,6 +2,7 @@
 
 import copy
 import pickle
+import typing
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -53,3 +54,8 @@ def test_holder_without_labels_is_pickled_as_in_earlier_releases():
     assert holder == ("ann", "web-1", 7, "report", None, 42, None)
     assert holder.labels == {}
     assert pickle.dumps(holder, 2) == RELEASED_PICKLE
+
+
+def test_only_the_fields_of_a_holder_are_annotated():
+    """pydantic and cattrs take every annotation for a field."""
+    assert tuple(typing.get_type_hints(redlatch.Holder)) == redlatch.Holder._fields

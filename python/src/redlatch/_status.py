@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from datetime import datetime
 from types import MappingProxyType
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 
 class _HolderTuple(NamedTuple):
@@ -23,7 +23,9 @@ class Holder(_HolderTuple):
     `_replace` ignore it.
     """
 
-    labels: Mapping[str, str] = MappingProxyType({})
+    if TYPE_CHECKING:  # pydantic and cattrs take an annotation for an eighth field
+        labels: Mapping[str, str]
+    labels = MappingProxyType({})
 
 
 class Status(NamedTuple):
