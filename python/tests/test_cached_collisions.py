@@ -5,6 +5,7 @@ import collections
 import itertools
 import random
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -104,6 +105,29 @@ def test_ambiguous_reload_does_not_hold_up_another_call():
     assert function("x-y", "z") == 0
     expire(cache)
     assert function("x-y", "z") == 1
+
+
+@pytest.mark.parametrize("in_thread", [False, True])
+def test_load_can_make_another_call_that_prints_its_name(in_thread):
+    @redlatch.cached("files/{folder}/{path}", keep=LONG, wait=0)
+    def resolve(folder, path):
+        first, _, rest = path.partition("/")
+        if not rest:
+            return f"{path} in {folder}"
+        if not in_thread:
+            return resolve(f"{folder}/{first}", rest)
+        with ThreadPoolExecutor() as pool:
+            return pool.submit(resolve, f"{folder}/{first}", rest).result()
+
+    assert resolve("ann", "tax/2026/q1") == "q1 in ann/tax/2026"
+
+
+def test_asynchronous_load_can_make_another_call_that_prints_its_name():
+    @redlatch.cached("users/{id}", keep=LONG, wait=0)
+    async def user(id):
+        return await user(int(id)) + " by text" if isinstance(id, str) else "ann"
+
+    assert [asyncio.run(user(id)) for id in ("7", 7)] == ["ann by text", "ann"]
 
 
 @COLLISIONS

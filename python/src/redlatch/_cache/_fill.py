@@ -31,6 +31,9 @@ _OUTAGE_PAUSE = 5.0  # how long such loads then avoid the store
 # The calls that are reloading a stale value. The process ID hides a parent's calls after a fork.
 _reloading: dict[tuple[int, Supervisor, str, Call], object] = {}
 
+# The labels of the calls that are loading without a cache, by process ID and lock.
+_loading: dict[tuple[int, str], str] = {}
+
 
 class Policy(NamedTuple):
     """Where fill keeps a value, and what it does if there is none."""
@@ -73,6 +76,12 @@ def fill(
 ) -> Coroutine[Any, Any, Any]:
     """Return the cached value, or load and store it."""
     return _Request(supervisor, transport, claim, load, policy, call).run()
+
+
+async def load_uncached(load: Load, policy: Policy) -> Any:
+    """Load a value without a lock or an entry. Return it in the form that an entry would have."""
+    _, _, value = policy.codec.encode(await load())
+    return value
 
 
 async def forget(
@@ -190,8 +199,7 @@ class _Request:
             with suppress(_Outage), self._using_store():
                 name = await _ask_name(self._supervisor, self._transport, claim)
         if name is None:
-            _, _, value = codec.encode(await self._load())
-            return value
+            return await load_uncached(self._load, self._policy)
 
         keep = claim.fields["after_ms"] / 1000
         blocking = self._transport is BlockingConnection
@@ -216,6 +224,8 @@ class _Request:
             claim = claim._replace(name=self._lock, fields=fields)
         with suppress(_Outage):
             for _ in range(_MAX_WAITS):
+                if self._other_call_is_loading():
+                    break  # it may be waiting for this call, and its value is of no use here
                 try:
                     text = await self._fill_store(claim, self._load_text)
                 except LockError as error:
@@ -230,6 +240,12 @@ class _Request:
                 await self._dismiss(text)
         await self._load_text(None)
         return self._value
+
+    def _other_call_is_loading(self) -> bool:
+        """Report whether a different call in this process holds the lock that both calls use."""
+        label = self._call.label
+        holder = _loading.get((os.getpid(), self._lock))
+        return bool(label and holder) and holder != label
 
     async def _fill_entry(self) -> Any:
         """Wait for a load, or run one."""
@@ -322,10 +338,17 @@ class _Request:
                 await self._entry.write(version, encoding, data)
         return version.decode()
 
-    async def _load_text(self, _: Run | None) -> str:
+    async def _load_text(self, run: Run | None) -> str:
         """Load the value, and return its text for the lock store."""
         self._led = True
-        text, self._value = self._policy.codec.encode_text(await self._load())
+        key = os.getpid(), self._lock
+        try:
+            if run:
+                _loading[key] = self._call.label
+            text, self._value = self._policy.codec.encode_text(await self._load())
+        finally:
+            if run:
+                _loading.pop(key, None)
         return text
 
     async def _fill_store(self, claim: Claim, load: Callable[[Run], Awaitable[str]]) -> str:
