@@ -193,45 +193,6 @@ def test_table_is_identified_by_its_labels():
     assert [function(table) for table in tables] == ["0", "0", "1"]
 
 
-def test_each_element_is_printed_a_fixed_number_of_times():
-    printed = []
-
-    class Item:
-        def __repr__(self):
-            printed.append(self)
-            return "***"
-
-    counting("x/{a}", cache=DictCache())([Item() for _ in range(100)])
-    assert len(printed) <= 200
-
-
-@pytest.mark.unix
-@pytest.mark.parametrize(
-    "text", ["hotel ***", "[hidden] gems", "<a at 0x1f>", "<Request GET>", "token=", "{'b', 'a'}"]
-)
-def test_typed_text_is_accepted_inside_any_value(text):
-    import pydantic
-    from django.utils.datastructures import MultiValueDict
-
-    class Filters(pydantic.BaseModel):
-        text: str
-
-    class Search(pydantic.BaseModel):
-        filters: Filters
-
-    class Query:
-        __slots__ = ()
-
-        def __repr__(self):
-            return f"Query({text!r})"
-
-    values = [Search(filters=Filters(text=text)), Query(), MultiValueDict({"q": [text, ""]})]
-    for value in *values, [text], {text: {text}}, PurePosixPath(text):
-        for template in "x/{a}", "x/{a:escape}":
-            assert counting(template, cache=DictCache())(value) == "0"
-        assert redlatch.lock("x/{a:escape}")(lambda a: True)(value)
-
-
 def test_class_that_prints_itself_is_trusted():
     @dataclasses.dataclass
     class Shop:
@@ -427,18 +388,6 @@ def test_value_that_hides_its_contents_is_rejected():
     assert counting("x/{a.user}", cache=DictCache())(hidden[-1]) == "0"
     for visible in Secret("hunter2"), sqlalchemy.make_url("postgresql://db"), Login(password=""):
         assert counting("x/{a}", cache=DictCache())(visible) == "0"
-
-
-@pytest.mark.unix
-def test_only_an_abbreviated_queryset_is_rejected():
-    from django.db.models import QuerySet
-
-    function, rows = counting("x/{a}", cache=DictCache()), QuerySet()
-    rows._result_cache = list(range(20))
-    assert function(rows) == "0"
-    rows._result_cache.append(20)
-    with pytest.raises(TypeError, match="hides its contents"):
-        function(rows)
 
 
 def attrs_record(token, shown):

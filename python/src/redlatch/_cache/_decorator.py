@@ -93,12 +93,16 @@ class Cached:
                 return result
 
             name, identity = identify(name_template, args, kwargs)
+            if identity is None:
+                return run(_fill.load_uncached(load, policy))
             claim = template._replace(name=name)
             return run(_fill.fill(supervisor, BlockingConnection, claim, load, policy, identity))
 
         async def call_async(*args: Any, **kwargs: Any) -> Any:
             load = cast("_fill.Load", functools.partial(function, *args, **kwargs))
             name, identity = identify(name_template, args, kwargs)
+            if identity is None:
+                return await _fill.load_uncached(load, policy)
             claim = template._replace(name=name)
             return await _fill.fill(supervisor, multiplexed(), claim, load, policy, identity)
 

@@ -7,8 +7,10 @@ nor check labels, so an ambiguous call keeps its value where they do not read.
 from collections.abc import Mapping
 
 from .. import _validate
-from .._names import _printing
+from .._names._checks import Flaw
+from .._names._kinds import SCALARS
 from .._names._template import ESCAPE, Field, Template
+from . import _unprinted
 from ._call_identity import Call, digest, hashed, is_hashed
 
 _LABEL_DIGITS = 16
@@ -19,23 +21,35 @@ def identify(
     args: tuple[object, ...],
     kwargs: Mapping[str, object],
     partial: bool = False,
-) -> tuple[str, Call]:
-    """Return a valid name and the call. With partial, it needs only the arguments that it uses."""
+) -> tuple[str, Call | None]:
+    """Return a valid name and the call, or no call if its arguments may not identify it.
+
+    partial is for forget. It needs only the arguments that the name uses, and does not warn.
+    """
     fields = template.fill(args, kwargs, partial)
-    literals, texts, unprinted, ambiguous = template.literals, [], [], False
+    literals, texts, descriptions = template.literals, [], []
+    ambiguous = is_doubtful = False
     for field in fields:
+        description, doubt = _describe(field)
         texts.append(field.text)
-        unprinted.append(_unprinted(field))
+        descriptions.append(description)
         ambiguous = ambiguous or _has_lookalike(field, template)
-    label = digest(*literals, *texts, *unprinted)[:_LABEL_DIGITS]
+        if doubt and not partial:
+            template.warn_once(field, f"the call is not cached, because {doubt.message}")
+            is_doubtful = True
     name = template.join(fields)
     try:
         _validate.name("name", name)
     except ValueError:
         # The empty parts make this the name that v0.6 uses.
-        return hashed(literals[0], *literals, *texts, *[""] * len(texts)), Call(label, ambiguous)
-    ambiguous = ambiguous or is_hashed(name) or any(map(_can_move, texts, literals[1:], texts[1:]))
-    return name, Call(label, ambiguous)
+        name = hashed(literals[0], *literals, *texts, *[""] * len(texts))
+    else:
+        ambiguous = (
+            ambiguous or is_hashed(name) or any(map(_can_move, texts, literals[1:], texts[1:]))
+        )
+    if is_doubtful:
+        return name, None
+    return name, Call(digest(*literals, *texts, *descriptions)[:_LABEL_DIGITS], ambiguous)
 
 
 def _can_move(before: str, separator: str, after: str) -> bool:
@@ -45,15 +59,24 @@ def _can_move(before: str, separator: str, after: str) -> bool:
     return earlier or later
 
 
-def _unprinted(field: Field) -> str:
-    """Return what distinguishes the value from others that have the same text."""
-    _printing.require_visible(field.shown)
-    if isinstance(field.value, str):
+def _describe(field: Field) -> tuple[str, Flaw | None]:
+    """Return what distinguishes the value from others that have the same text, and any doubt."""
+    value, doubt = field.value, field.doubt
+    contents: list[str] = []
+    if field.printout:
+        contents, flaws = _unprinted.read(field.printout)
+        for flaw in flaws:
+            if flaw.is_certain:
+                raise TypeError(flaw.message)
+            doubt = doubt or flaw
+    if issubclass(type(value), str):  # unlike isinstance, this is false for a proxy
         # A subclass can mask its text. A format can pad it, or cut it on purpose.
         is_formatted = field.spec not in ("", ESCAPE)
-        return "str " + str.__str__(field.value)[: len(field.text) if is_formatted else None]
-    kind = field.value.__class__.__name__
-    return f"{kind}{_printing.unprinted(field.shown)}" if field.shown else kind
+        characters = str.__str__(value)[: len(field.text) if is_formatted else None]
+        return "str " + characters, field.doubt
+    if type(value) in SCALARS:
+        return type(value).__name__, None
+    return f"{value.__class__.__name__}[{', '.join(contents)}]", doubt
 
 
 def _has_lookalike(field: Field, template: Template) -> bool:

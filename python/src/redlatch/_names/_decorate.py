@@ -10,7 +10,9 @@ from typing import Any
 
 from .. import _validate
 from .._claim import Claim
-from ._template import Template
+from . import _checks
+from ._printout import Printout
+from ._template import ESCAPE, Field, Template
 
 
 def decorate(
@@ -59,23 +61,35 @@ def _claim_formatter(template: Claim, function: Callable[..., Any]) -> Callable[
     name = Template(template.name, function)
     slot = Template(template.fields.get("slot", ""), function)
     all_names = [Template(text, function) for text in template.fields.get("names", ())]
+    is_job = template.op == "once"
 
     def format_claim(*args: Any, **kwargs: Any) -> Claim:
-        if names := sorted({_format("name", each, args, kwargs) for each in all_names}):
+        if names := sorted({_format("name", each, args, kwargs, is_job) for each in all_names}):
             return template._replace(name=names[0], fields={**template.fields, "names": names})
-        claim = template._replace(name=_format("name", name, args, kwargs))
+        claim = template._replace(name=_format("name", name, args, kwargs, is_job))
         if "slot" not in claim.fields:
             return claim
-        return claim._replace(fields={**claim.fields, "slot": _format("slot", slot, args, kwargs)})
+        slot_text = _format("slot", slot, args, kwargs, is_job)
+        return claim._replace(fields={**claim.fields, "slot": slot_text})
 
     return format_claim
 
 
 def _format(
-    label: str, template: Template, args: tuple[object, ...], kwargs: Mapping[str, object]
+    label: str,
+    template: Template,
+    args: tuple[object, ...],
+    kwargs: Mapping[str, object],
+    is_job: bool,
 ) -> str:
     """Return a valid name. It is never rewritten, because other code must find the same lock."""
     fields = template.fill(args, kwargs)
+    for field in fields:
+        if field.printout is None:
+            continue
+        omission = _check_omission(field, field.printout, is_job)
+        if doubt := field.doubt or omission:
+            template.warn_once(field, doubt.message)
     name = template.join(fields)
     try:
         _validate.name(label, name)
@@ -88,6 +102,25 @@ def _format(
         example = " or ".join(examples) or f"{{{fields[0].path}:escape}}"
         raise ValueError(f"{error}; to accept any text, write {example} in the template") from None
     return name
+
+
+def _check_omission(field: Field, printout: Printout, is_job: bool) -> _checks.Flaw | None:
+    """Raise TypeError if the field must not omit what it does, or return a flaw to warn of."""
+    if field.spec == ESCAPE:  # it promises different names for different values
+        flaw = _checks.find_omission(printout)
+        if flaw and flaw.is_certain:
+            raise TypeError(flaw.message)
+        escapes_own_characters = (
+            issubclass(type(field.value), str) and field.converted is field.value
+        )
+        return None if escapes_own_characters else flaw
+    if not is_job:
+        return None  # values that share a lock only wait for each other
+    # Values that share a job's name skip it. But the rest of the text may tell them apart.
+    flaw = _checks.find_omission(printout)
+    if flaw and _checks.is_secret(printout):
+        raise TypeError(flaw.message)
+    return flaw
 
 
 def _is_unprintable(character: str) -> bool:

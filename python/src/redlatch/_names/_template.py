@@ -10,8 +10,11 @@ import typing
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
-from . import _printing
+from .. import _log
+from . import _checks, _sets
 from ._escape import escape
+from ._kinds import SCALARS, kind_of
+from ._printout import Printout
 
 ESCAPE = "escape"  # the format specification that applies redlatch.escape
 
@@ -24,7 +27,8 @@ class Field(NamedTuple):
     spec: str
     converted: object  # the value after !r or !s
     text: str
-    shown: _printing.Shown
+    printout: Printout | None  # the text without the specification; None if it needs no check
+    doubt: _checks.Flaw | None  # the text has what may be an address
 
 
 _FORMATTER = string.Formatter()
@@ -36,6 +40,7 @@ class Template:
     def __init__(self, text: str, function: Callable[..., Any]) -> None:
         self._text = text
         self._function = function
+        self._warned: set[str] = set()  # the paths of fields
         self.literals = [""]  # before, between and after the fields
         self._fields: list[tuple[str, str, str | None]] = []
         for literal, path, spec, conversion in _FORMATTER.parse(text):
@@ -102,6 +107,12 @@ class Template:
             text += field.text + self.literals[index]
         return text
 
+    def warn_once(self, field: Field, message: str) -> None:
+        """Warn about a field, unless an earlier call has done so."""
+        if field.path not in self._warned:
+            _log.warn_caller(f"{{{field.path}}} in {self._text!r}: {message}")
+            self._warned.add(field.path)
+
     def _bind(
         self, args: tuple[object, ...], kwargs: Mapping[str, object], partial: bool
     ) -> Mapping[str, object]:
@@ -125,21 +136,33 @@ class Template:
 
 
 def _print(path: str, value: object, spec: str, conversion: str | None) -> Field:
-    """Return a field whose text is the same in every process."""
-    shown = _printing.shown(value, conversion)
+    """Return a field whose sets are ordered. Raise TypeError if it has a real address."""
     converted = _FORMATTER.convert_field(value, conversion) if conversion else value
-    if shown:
-        text = format(converted)
-        stable = _printing.stable_text(shown, text)
+    printout = None if type(value) in SCALARS else _printout(value, format(converted), spec)
+    doubt = None
+    if printout:
+        doubt = _checks.find_address(printout)
+        if doubt and doubt.is_certain:
+            raise TypeError(doubt.message)
+        ordered = _sets.ordered_text(printout)
         if not spec:
-            return Field(path, value, spec, converted, stable, shown)
-        converted = converted if stable == text else stable
+            return Field(path, value, spec, converted, ordered, printout, doubt)
+        converted = converted if ordered == printout.text else ordered
     if spec == ESCAPE:
-        _printing.require_visible(shown)
         text = escape(converted if isinstance(converted, (str, bytes)) else format(converted))
     else:
         text = format(converted, spec)
-    return Field(path, value, spec, converted, text, shown)
+    return Field(path, value, spec, converted, text, printout, doubt)
+
+
+def _printout(value: object, text: str, spec: str) -> Printout | None:
+    """Return what the checks need, or None if the value needs no check."""
+    may_be_rounded_array = spec and kind_of(value).is_array  # the cache reads its exact value
+    return (
+        None
+        if _checks.is_plain(value, text) and not may_be_rounded_array
+        else Printout(value, text)
+    )
 
 
 def _paths(template: str) -> Iterator[str]:

@@ -1,0 +1,79 @@
+"""Reads arrays and tables, which round and abbreviate their elements when they are printed."""
+
+from collections.abc import Iterable
+from typing import Any
+
+from ._kinds import defines, kind_of
+
+ELLIPSES = "...", "…"
+
+_LABELS = "axes", "name", "names"
+_NUMERIC_DTYPES = "biuf"  # NumPy's codes for booleans, integers and floats
+_MAX_UNPADDED_SIZE = 8  # a longer float has bytes that are not part of its value
+
+
+def read(array: Any) -> object:
+    """Return all elements and labels, or None if the array has no way to list them.
+
+    The result can contain other arrays, such as the labels or the vectors in a table's cells.
+    """
+    try:
+        elements = _elements(array)
+        labels = [getattr(array, name) for name in _LABELS if _has(array, name)]
+    except Exception:  # a number with a unit has the methods of an array, but they fail
+        return None
+    if type(elements) is type(array):  # a scalar that Python has no type for
+        return None
+    return [elements, labels] if labels else elements
+
+
+def has_ellipsis(text: str) -> bool:
+    """Report whether the text may have an abbreviated array."""
+    return any(ellipsis in text for ellipsis in ELLIPSES)
+
+
+def is_abbreviated(text: str, strings: Iterable[str]) -> bool:
+    """Report whether an array's text has an ellipsis that is not a part of one of its strings."""
+    if not has_ellipsis(text):
+        return False
+    for string in sorted(set(filter(has_ellipsis, strings)), key=len, reverse=True):
+        escaped = repr(string)[1:-1]
+        text = text.replace(string, " ").replace(escaped, " ")
+    return has_ellipsis(text)
+
+
+def _elements(array: Any) -> object:
+    cls = type(array)
+    if _is_plain_numeric(array):
+        import hashlib
+
+        return [array.dtype.str, array.shape, hashlib.sha256(array.tobytes()).hexdigest()]
+    if defines(cls, "tolist"):
+        return array.tolist()
+    if defines(cls, "to_list"):  # Polars omits nanoseconds from the list, but not from the array
+        return [array.to_list(), array.__array__()]
+    if defines(cls, "to_pylist"):
+        return array.to_pylist()
+    # A table is read by column, because one array would round its integers to floats.
+    if defines(cls, "items"):
+        return [[name, _column(column)] for name, column in array.items()]
+    if defines(cls, "to_dict"):
+        return [[name, _column(column)] for name, column in array.to_dict().items()]
+    return array.__array__()
+
+
+def _has(array: object, name: str) -> bool:
+    """Unlike hasattr, this does not find a column, which a table offers as an attribute."""
+    return defines(type(array), name) or name in getattr(array, "__dict__", ())
+
+
+def _is_plain_numeric(array: Any) -> bool:
+    """Report whether the bytes of the array are its contents. A subclass can add a mask."""
+    if type(array).__name__ != "ndarray":
+        return False
+    return array.dtype.kind in _NUMERIC_DTYPES and array.dtype.itemsize <= _MAX_UNPADDED_SIZE
+
+
+def _column(column: object) -> object:
+    """Return a column without its labels, which the table has too."""
+    return _elements(column) if kind_of(column).is_array else column

@@ -1,0 +1,234 @@
+"""Checks that the text of an argument identifies it. This is a safety net, not a guarantee.
+
+A text fails if it has a memory address, because equal values then get different names. It also
+fails if it omits something, because different values then get one name.
+
+The whole text is searched, so an unknown class is checked like any other. What a user may have
+typed is then ruled out. A class that omits something without leaving a trace is not detected.
+"""
+
+import itertools
+import re
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from typing import Any, NamedTuple
+
+from . import _arrays, _marks, _walk
+from ._kinds import SCALARS, defines, kind_of
+from ._printout import Printout
+
+_NUMERAL = re.compile(r"[-+./0-9E]+", re.IGNORECASE)
+_COOKIE_READERS = "cookies", "get_signed_cookie"
+
+
+class Flaw(NamedTuple):
+    """Why a text may not identify its value."""
+
+    message: str  # it never has the text, which may be secret
+    is_certain: bool  # otherwise the check cannot tell, and the program must keep working
+
+
+def is_plain(value: Any, text: str) -> bool:
+    """Report whether a value prints as a number or as its own characters, and needs no check."""
+    kind = kind_of(value)
+    if kind.has_secret:
+        return False
+    if kind.is_number:
+        return _NUMERAL.fullmatch(text) is not None
+    return issubclass(type(value), str) and str.__eq__(value, text)
+
+
+def find_address(printout: Printout) -> Flaw | None:
+    """Return a flaw if the text has a memory address."""
+    value, text = printout.value, printout.text
+    if "0x" not in text:
+        return None
+    if _has_address_of_part(printout):
+        return _address_flaw(value, is_certain=True)
+    addresses = _marks.unexplained_addresses(text, _walk.strings(value, text))
+    if not addresses:
+        return None
+    # Any other number may be a native pointer, or an offset that every process prints.
+    is_real = any(id(part) in addresses for part in _walk.reachable(value, text))
+    return _address_flaw(value, is_certain=is_real)
+
+
+def find_omission(
+    printout: Printout, known_parts: Collection[int] = (), known_masks: Collection[str] = ()
+) -> Flaw | None:
+    """Return a flaw if the text omits something that distinguishes the value from others.
+
+    The caller has read the parts with the known IDs, and the fields behind the known masks.
+    """
+    value, text = printout.value, printout.text
+    has_mask = _marks.has_mask(text)
+    parts = [part for part in printout.parts if id(part) not in known_parts]
+    for part in parts:
+        if _certainly_omits(part, printout, has_mask):
+            return _omission_flaw(value, is_certain=True)
+    if has_mask and _has_computed_mask(value, text, known_masks):
+        return _omission_flaw(value, is_certain=False)
+    for part in parts:
+        if _may_omit(part, printout) or (has_mask and _masks_itself(part, printout, known_masks)):
+            return _omission_flaw(value, is_certain=False)
+    return None
+
+
+def is_secret(printout: Printout) -> bool:
+    """Report whether the value, or the target of this proxy, is itself a masked secret."""
+    cls = printout.value.__class__
+    return any(type(part) is cls and _is_masked_secret(part, printout) for part in printout.parts)
+
+
+def _address_flaw(value: object, is_certain: bool) -> Flaw:
+    problem = "has no stable text" if is_certain else "may have no stable text"
+    remedy = "use an attribute, as in {order.id}"
+    return Flaw(f"a {value.__class__.__name__} {problem} for a lock name: {remedy}", is_certain)
+
+
+def _omission_flaw(value: object, is_certain: bool) -> Flaw:
+    if is_certain:
+        problem = "hides its contents when printed, so different values would have the same name"
+    else:
+        problem = "may hide its contents when printed, so different values could have the same name"
+    remedy = "use an attribute, as in {user.id}, or pass a hash of a secret"
+    return Flaw(f"a {value.__class__.__name__} {problem}: {remedy}", is_certain)
+
+
+def _has_address_of_part(printout: Printout) -> bool:
+    """Report whether the text has the address of a part or of its attribute, in any notation."""
+    text = printout.text
+    numbers = list(_marks.HEXADECIMAL.finditer(text))
+    if not numbers:
+        return False
+    attributes = itertools.chain.from_iterable(map(_walk.referents, printout.parts))
+    classes = {id(part): type(part) for part in itertools.chain(printout.parts, attributes)}
+    for number in numbers:
+        cls = classes.get(int(number["digits"], 16))
+        if cls is None or cls in SCALARS:
+            continue
+        # A string can describe an object that is gone, and whose address a part has reused.
+        before = text[max(number.start() - _marks.MAX_LABEL, 0) : number.start()]
+        describes_other_class = number["at"] and cls.__name__ not in before.rpartition("<")[2]
+        if not describes_other_class:
+            return True
+    return False
+
+
+def _certainly_omits(part: Any, printout: Printout, has_mask: bool) -> bool:
+    kind = kind_of(part)
+    if kind.has_secret:
+        return _is_masked_secret(part, printout)
+    if kind.is_request and _is_summarized_request(part, printout):
+        # One that a server has received omits its user. One that a client sends may have none.
+        return any(hasattr(part, reader) for reader in _COOKIE_READERS)
+    if kind.hidden_fields and part is printout.value:
+        with suppress(Exception):  # its own method has printed it
+            return any(printer(part) == printout.text for printer in kind.record_printers)
+    if not has_mask:
+        return False
+    return _is_masked_secret(part, printout) or _is_masked_url(part, printout)
+
+
+def _may_omit(part: Any, printout: Printout) -> bool:
+    kind = kind_of(part)
+    if kind.is_array:
+        return _is_abbreviated_array(part, printout)
+    if kind.is_request and _is_summarized_request(part, printout):
+        return True
+    has_hidden_field = bool(kind.hidden_fields) or _has_omitted_attrs_field(part)
+    may_list_fields = all(printout.contains(f"{name}=") for name in kind.shown_fields)
+    if not (has_hidden_field and may_list_fields):
+        return False
+    is_generated = any(map(printout.shows, printout.pieces(part, kind.record_printers)))
+    return is_generated or _imitates_record(part, printout)
+
+
+def _is_masked_secret(part: Any, printout: Printout) -> bool:
+    if not kind_of(part).has_secret:
+        return _prints_only_a_mask(part, printout)
+    for piece in printout.pieces(part):
+        secret = part.get_secret_value()
+        is_visible = secret in ("", b"", piece)  # an empty secret is not masked
+        if not is_visible and printout.shows(piece):
+            return True
+    return False
+
+
+def _prints_only_a_mask(part: object, printout: Printout) -> bool:
+    """Report whether the part is printed like Secret('***'). Rating(***) may not be a secret."""
+    name = type(part).__name__
+    if "Secret" not in name:
+        return False
+    remainders = (piece.replace(name, "") for piece in _masked_pieces(part, printout))
+    return any(not any(map(str.isalnum, remainder)) for remainder in remainders)
+
+
+def _is_masked_url(part: object, printout: Printout) -> bool:
+    """Report whether the value itself is a URL that masks its password."""
+    is_url = part is printout.value and "://" in printout.text and defines(type(part), "password")
+    return is_url and any(_masked_pieces(part, printout))
+
+
+def _is_summarized_request(part: Any, printout: Printout) -> bool:
+    """Report whether the text has an HTTP request without its headers, as in <Request GET />."""
+    if kind_of(part).is_row:  # a request that was stored has a key
+        return False
+    for piece in printout.pieces(part, [repr]):
+        with suppress(Exception):  # it is another kind of request
+            has_headers = defines(type(part), "headers") or hasattr(part, "headers")
+            is_summary = piece.startswith("<") and (part.method or "") in piece
+            return has_headers and is_summary and printout.shows(piece)
+    return False
+
+
+def _is_abbreviated_array(array: object, printout: Printout) -> bool:
+    if not any(map(printout.contains, _arrays.ELLIPSES)):
+        return False
+    piece = next(printout.pieces(array), "")
+    return _arrays.is_abbreviated(piece, _walk.strings(array, piece)) and printout.shows(piece)
+
+
+def _has_omitted_attrs_field(part: object) -> bool:
+    """A field with the default repr, such as a connection, does not distinguish records."""
+    omitted = [getattr(part, f.name, None) for f in kind_of(part).hidden_attrs if not f.repr]
+    return not all(kind_of(each).has_default_repr for each in omitted)
+
+
+def _imitates_record(part: object, printout: Printout) -> bool:
+    """Report whether the part's own method lists the same fields as a generated one would."""
+    kind = kind_of(part)
+    has_field_names = all(printout.shows(f"{name}=") for name in kind.shown_fields)
+    if not (kind.shown_fields and has_field_names):
+        return False
+    for piece in printout.pieces(part):
+        lists_shown = all(f"{name}=" in piece for name in kind.shown_fields)
+        lists_hidden = any(f"{name}=" in piece for name in kind.hidden_fields)
+        if lists_shown and not lists_hidden:
+            return True
+    return False
+
+
+def _masks_itself(part: object, printout: Printout, known_masks: Collection[str]) -> bool:
+    """Report whether a part prints a mask, although a string elsewhere in the value has one too."""
+    is_checked = part is printout.value
+    prints_only_parts = type(part).__module__ == "builtins" or kind_of(part).record_printers
+    if is_checked or prints_only_parts or not printout.contains(type(part).__name__):
+        return False
+    return any(_masked_pieces(part, printout, known_masks, printers=[repr]))
+
+
+def _masked_pieces(
+    part: object,
+    printout: Printout,
+    known_masks: Collection[str] = (),
+    printers: Collection[Any] = (repr, str),
+) -> Iterator[str]:
+    for piece in printout.pieces(part, printers):
+        if _has_computed_mask(part, piece, known_masks) and printout.shows(piece):
+            yield piece
+
+
+def _has_computed_mask(value: object, text: str, known_masks: Collection[str]) -> bool:
+    strings = itertools.chain(known_masks, _walk.strings(value, text))
+    return _marks.has_unexplained_mask(text, strings)

@@ -1,0 +1,318 @@
+"""What the decorators do with an argument whose text may not identify it.
+
+test_name_corpus.py tries many more kinds of arguments.
+"""
+
+import argparse
+import asyncio
+import collections
+import dataclasses
+import itertools
+import random
+import sys
+import types
+from pathlib import PurePosixPath
+
+import pytest
+
+import redlatch
+from support import LONG, DictCache, is_held
+
+pytestmark = pytest.mark.filterwarnings("error::UserWarning")
+
+
+def counting(template="x/{a}", cache=None):
+    """Return a cached function whose result differs for each load."""
+    loads = itertools.count()
+    decorate = redlatch.cached(template, keep=LONG, cache=DictCache() if cache is None else cache)
+    return decorate(lambda a: str(next(loads)))
+
+
+class Own:
+    """Has the given attributes, and prints what the given function returns."""
+
+    def __init__(self, printer, **attributes):
+        vars(self).update(attributes, printer=printer)
+
+    def __repr__(self):
+        return self.printer(self)
+
+
+class Secret:
+    def __init__(self, value):
+        self.value = value
+
+    def get_secret_value(self):
+        return self.value
+
+    def __repr__(self):
+        return "**********"
+
+
+class Proxy:
+    """Forwards to a value that it does not hold, as Flask's proxies do."""
+
+    __slots__ = ("_get_current_object",)
+
+    def __init__(self, target):
+        self._get_current_object = lambda: target
+
+    @property
+    def __class__(self):
+        return type(self._get_current_object())
+
+    def __getattr__(self, name):
+        return getattr(self._get_current_object(), name)
+
+    def __repr__(self):
+        return repr(self._get_current_object())
+
+    def __str__(self):
+        return str(self._get_current_object())
+
+
+def masked(key):
+    return Own(lambda own: f"Own({own.tags}, key=***)", tags={"b", "a"}, key=key)
+
+
+MASKED_NAME = "Own({'a', 'b'}, key=***)"
+
+
+def offset(number):
+    return Own(lambda own: f"<Symbol {own.tags} at {own.at:#x}>", tags={"b", "a"}, at=number)
+
+
+@pytest.mark.parametrize("make", [masked, offset])
+@pytest.mark.parametrize("new_cache", [DictCache, lambda: None])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_doubtful_call_warns_once_and_is_not_cached(make, new_cache, is_async):
+    cache, loads = new_cache(), itertools.count()
+
+    def load(a):
+        return str(next(loads))
+
+    async def load_async(a):
+        return load(a)
+
+    function = redlatch.cached("x/{a}", keep=LONG, cache=cache)(load_async if is_async else load)
+
+    async def call_async(value):
+        return await function(value)
+
+    def call(value):
+        return asyncio.run(call_async(value)) if is_async else function(value)
+
+    with pytest.warns(UserWarning, match=r"\{a\} in 'x/\{a\}'.*not cached.*attribute") as caught:
+        assert [call(make(0x401001)) for _ in range(3)] == ["0", "1", "2"]
+    assert [warning.filename for warning in caught] == [__file__]
+    assert not cache
+    assert [call(7), call(7)] == ["3", "3"]
+
+
+def test_uncached_result_has_the_form_of_a_cached_one():
+    upper = types.SimpleNamespace(dumps=str.upper, loads=lambda data: data)
+    function = redlatch.cached("x/{a}", keep=LONG, cache=DictCache(), serializer=upper)(
+        lambda a: "text"
+    )
+    with pytest.warns(UserWarning, match="not cached"):
+        assert function(masked(1)) == function(7)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_forget_of_a_doubtful_call_reaches_the_entry_of_an_earlier_release(is_async):
+    options = {"keep": LONG, "cache": DictCache()}
+    function = counting(cache=options["cache"])
+    redlatch.fill(f"x/{MASKED_NAME}", lambda: "old", **options)
+    if is_async:
+        asyncio.run(function.forget_async(masked(1)))
+    else:
+        function.forget(masked(1))
+    assert redlatch.fill(f"x/{MASKED_NAME}", lambda: "new", **options) == "new"
+
+
+@pytest.mark.parametrize(
+    ("template", "value", "name"),
+    [
+        ("{a}", offset(0x401001), "<Symbol {'a', 'b'} at 0x401001>"),
+        ("{a:escape}", masked(1), redlatch.escape(MASKED_NAME)),
+    ],
+)
+def test_doubtful_lock_warns_once_and_keeps_its_name(template, value, name):
+    function = redlatch.lock(template)(lambda a: is_held(name))
+    with pytest.warns(UserWarning, match="use an attribute") as caught:
+        assert function(value) and function(value)
+    assert len(caught) == 1
+
+
+def test_plain_lock_accepts_text_that_hides_something():
+    assert redlatch.lock("x/{a}")(lambda a: is_held("x/**********"))(Secret("hunter2"))
+
+
+@pytest.mark.parametrize("secret", [Secret("hunter2"), Proxy(Secret("hunter2"))])
+@pytest.mark.parametrize(("name", "slot"), [("revoke", "{a}"), ("revoke/{a}", "today")])
+def test_once_rejects_a_secret(secret, name, slot):
+    with pytest.raises(TypeError, match="hides its contents") as raised:
+        redlatch.once(name, slot=slot)(lambda a: pytest.fail("the job ran"))(secret)
+    assert "hunter2" not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    ("value", "slot"), [([7, Secret("hunter2")], "[7, **********]"), (masked(1), MASKED_NAME)]
+)
+def test_once_warns_of_other_hidden_contents_and_keeps_its_name(value, slot):
+    job = redlatch.once("revoke", slot="{a}")(lambda a: "done")
+    with pytest.warns(UserWarning, match="its contents when printed") as caught:
+        assert job(value) == "done"
+        with pytest.raises(redlatch.AlreadyDone):
+            job(value)
+    assert len(caught) == 1
+    assert not redlatch.mark("revoke", slot=slot)
+
+
+def test_proxy_is_checked_like_its_target():
+    class User:
+        pass
+
+    for decorated in counting(), redlatch.lock("x/{a}")(lambda a: None):
+        with pytest.raises(TypeError, match="a User has no stable text"):
+            decorated(Proxy(User()))
+    function = counting()
+    assert [function(Proxy(text)) for text in ("de", "de", "en")] == ["0", "0", "1"]
+
+
+class Array(list):
+    __array__ = tolist = list.copy
+
+    def __repr__(self):
+        return "[...]"
+
+
+def test_table_is_read_by_column_with_the_arrays_in_its_cells():
+    class Table(dict):
+        def __array__(self):
+            return Array([0.0])  # one array rounds the integers
+
+        def __repr__(self):
+            return "Table([...])"
+
+    function = counting()
+    tables = [Table(vectors=Array([Array([number])])) for number in (1, 1, 2)]
+    assert [function(table) for table in tables] == ["0", "0", "1"]
+
+
+def test_array_that_cannot_list_its_elements_is_identified_by_its_text():
+    class Quantity(Own):
+        def __array__(self):
+            raise NotImplementedError
+
+    function = counting()
+    weights = [Quantity(lambda own: f"{own.kg} kg", kg=number) for number in (1, 1, 2)]
+    assert [function(weight) for weight in weights] == ["0", "0", "1"]
+    with pytest.warns(UserWarning, match="not cached"):
+        function(Quantity(lambda own: "[1 ... 9] kg"))
+
+
+def test_class_attributes_of_a_part_are_not_evaluated():
+    evaluated = []
+
+    class Recording:
+        def __get__(self, instance, owner):
+            evaluated.append(owner)
+
+    part = type("Part", (), dict.fromkeys(["__str__", "_meta"], Recording()))
+    assert counting()(Own(lambda own: own.title, title="*** Part", parts=[[part()]])) == "0"
+    assert evaluated == []
+
+
+@dataclasses.dataclass
+class Record:
+    item: object
+    peers: list = dataclasses.field(default_factory=list, repr=False, compare=False)
+
+
+@dataclasses.dataclass
+class Login:
+    user: str
+    token: str = dataclasses.field(repr=False)
+
+    def __repr__(self):
+        return self.user
+
+
+def test_typed_text_causes_no_error_or_warning():
+    seed = 63
+    print("seed", seed)
+    generator = random.Random(seed)
+    words = ["***", "*" * 10, "*", "<a at 0x7f3a2c001f40>", " at 0x7F3A2C", ">", "[hidden]", "..."]
+    words += ["<REDACTED>", "remaining elements truncated", "<Request GET>", "user=", "{'b', 'a'}"]
+    words += ["\n", "\\", "'", '"', " ", "é", "\ud800", "x"]
+    wrappers = [
+        lambda v: [v],
+        lambda v: {repr(v): 1},
+        lambda v: frozenset([repr(v)]),
+        lambda v: ValueError(v),
+        lambda v: PurePosixPath(str(v)),
+        lambda v: Login(str(v), token="unprinted"),
+        lambda v: argparse.Namespace(a=v),
+        lambda v: collections.UserDict(a=v),
+        lambda v: Own(lambda own: ascii(own.a), a=v, key=Secret("unprinted")),
+        lambda v: Own(lambda own: f"<{str(own.a)[:18]}>", a=v),
+        lambda v: Own(lambda own: own.a.upper(), a=str(v)),
+        Record,
+        Proxy,
+    ]
+    cached, lock = counting(), redlatch.lock("x/{a:escape}")(lambda a: True)
+    for _ in range(100):
+        value = "".join(generator.choices(words, k=3))
+        for wrap in generator.choices(wrappers, k=generator.randint(1, 3)):
+            value = wrap(value)
+        assert cached(value) == cached(value)
+        assert lock(value)
+
+
+def test_typed_address_is_accepted_after_a_part_has_reused_it():
+    record = Record(None)
+    record.item = f"<Order object at {id(record):#x}>"
+    assert counting()(record) == "0"
+
+
+def count_calls(function, value):
+    """Return how many functions, in Python or in C, a call makes."""
+    calls = itertools.count()
+    sys.setprofile(lambda *_: next(calls))
+    try:
+        function(value)
+    finally:
+        sys.setprofile(None)
+    return next(calls)
+
+
+def linked_records(size):
+    records = [Record({"zone": number}) for number in range(size)]
+    for record in records:
+        record.peers = records[:6]
+    return records
+
+
+@pytest.mark.parametrize(
+    "make",
+    [
+        linked_records,
+        lambda size: [f"<a at 0x7f3a2c{i:06x}> ***" for i in range(size)],
+        lambda size: [{frozenset({f"a{i}", "{"}), "b"} for i in range(size)],
+        lambda size: [Own(lambda own: f"Own({own.a})", a=f"*** {i}") for i in range(size)],
+        lambda size: [Array([i]) for i in range(size)],
+    ],
+    ids=["linked records", "typed text", "nested sets", "own printers", "arrays"],
+)
+def test_work_is_proportional_to_the_argument(make):
+    function = counting()
+    small, large = make(50), make(200)
+    assert function(small) != function(large)  # so the counted calls are hits
+    assert count_calls(function, large) < 5 * count_calls(function, small)
+
+
+def test_links_that_are_not_printed_cost_nothing():
+    function, alone, linked = counting(), Record({"zone": 0}), linked_records(6)[0]
+    function(alone)
+    assert count_calls(function, linked) < 2 * count_calls(function, alone)
