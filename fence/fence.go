@@ -8,7 +8,7 @@
 //   - In this process, use a [Register].
 //   - In PostgreSQL, compare fences in the WHERE clause (see docs/fencing.md), or protect a whole
 //     transaction with [GuardTx].
-//   - In MySQL, do the same with docs/fencing-mysql.md or [GuardMySQLTx].
+//   - In MySQL, do the same, with [GuardMySQLTx].
 //   - Over HTTP, use [SetHeader] and [Handler].
 //   - In an object store, keep [Token.String] in the object's metadata. Read it, check it with
 //     [Token.Admits], and write with If-Match, so that no other write can come between the read

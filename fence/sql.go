@@ -17,12 +17,21 @@ var guard string
 
 // GuardTx checks that t may write the resource. If it returns a [StaleError], the caller must roll
 // back. Call it first in the transaction: the next holder's GuardTx then blocks until the
-// transaction ends, which protects all of its statements, including inserts.
+// transaction ends, which protects all of its statements, including inserts. Under REPEATABLE READ,
+// the blocked call can then fail with a serialization error, and its transaction must be repeated.
 //
 // The database must be PostgreSQL. For MySQL, use [GuardMySQLTx].
 //
 // A holder that stalls in its transaction blocks the next one. Set
 // idle_in_transaction_session_timeout to limit that.
+//
+// A lagging replica may lack the previous holder's writes. To read from a physical replica, first
+// commit a transaction on the primary that only calls GuardTx. Then repeat this query on the
+// replica, with the resource and your fence, until it returns true:
+//
+//	SELECT coalesce(max(fence), 0) >= $2 FROM redlatch_fences WHERE resource = $1
+//
+// The replica then has all writes that were committed before your fence.
 func GuardTx(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
 	if err := (Token{}).Admits(t); err != nil {
 		return err // the statement would accept a zero fence for a new resource

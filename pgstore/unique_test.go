@@ -10,16 +10,18 @@ import (
 	"testing"
 )
 
-// The SQL comes from docs/command/cron.md. All callers request each payment concurrently, twice.
+// The SQL comes from docs/fencing.md. All callers request each payment concurrently, twice.
 func TestAUniqueConstraintPaysOnce(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../docs/command/cron.md")
+	text, err := os.ReadFile("../docs/fencing.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
+	_, section, _ := strings.Cut(string(text), "\n## A duplicate payment request\n")
+	section, _, _ = strings.Cut(section, "\n#")
+	blocks := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(section, -1)
 	if len(blocks) != 2 {
-		t.Fatalf("docs/command/cron.md has %d SQL blocks, want 2", len(blocks))
+		t.Fatalf("the payment in docs/fencing.md has %d SQL blocks, want 2", len(blocks))
 	}
 	address := newDatabase(t)
 	for _, statement := range append(strings.Split(blocks[0][1], ";\n"), "INSERT INTO accounts VALUES ('ann', 1000)") {

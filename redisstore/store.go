@@ -9,6 +9,10 @@
 // A failover loses writes that were not replicated, which can result in two holders. See
 // [Options].Replicas.
 //
+// The store works on miniredis. Its FastForward expires a lock without notifying waiters, which can
+// take about 10 s to notice, so acquire after that call. A quorum does not work on miniredis, which
+// does not report its uptime.
+//
 // These are the minimum permissions for the default prefix. [Store.Rights] and redlatch doctor
 // --acl list them for other options.
 //

@@ -1,6 +1,9 @@
 # Build it in the repository's root:
 #
 #   docker build -f examples/container/Dockerfile -t dispatcher .
+#
+# The first stage installs redlatch from the clone, so it needs no published release. It downloads
+# only Go modules and Python's build tools.
 
 FROM python:3.13-slim AS build
 COPY --from=golang:1.26 /usr/local/go /opt/go
@@ -11,6 +14,7 @@ RUN python3 -m venv /opt/venv
 RUN /opt/venv/bin/pip install --no-cache-dir /src/redlatch/python
 
 FROM python:3.13-slim
+# Copy the whole environment, because the package needs the program bin/redlatch.
 COPY --from=build /opt/venv /opt/venv
 COPY examples/container /app
 ENV PATH=/opt/venv/bin:$PATH

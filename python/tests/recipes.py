@@ -16,11 +16,72 @@ from golang import REPOSITORY
 
 _PAGE = (REPOSITORY / "docs/python/recipes.md").read_text(encoding="utf-8")
 
+# These programs follow the advice that the page gives without an example.
+_APSCHEDULER = """
+import logging
+
+import redlatch
+import shop
+from apscheduler.schedulers.background import BackgroundScheduler
+
+scheduler = BackgroundScheduler(timezone="UTC")
+
+
+@scheduler.scheduled_job("cron", hour=2, misfire_grace_time=3600)
+def send_report():
+    try:
+        with redlatch.once("report", schedule="0 2 * * *", tz="UTC", wait=3600):
+            shop.send_report()
+    except redlatch.AlreadyDone:
+        pass  # another worker has sent it
+    except (redlatch.LockHeld, redlatch.Paused) as reason:
+        logging.warning("report skipped: %s", reason)
+
+
+scheduler.start()
+"""
+
+_GUNICORN = """
+import redlatch
+import shop
+
+with redlatch.lock("migrations"):  # one process at a time during a deployment
+    shop.migrate()
+
+
+def app(environ, start_response):
+    order_id = int(environ["PATH_INFO"].removeprefix("/orders/"))
+    with redlatch.lock(f"orders/{order_id}", wait=25) as held:
+        shop.update_order(order_id, fence=held.fence)
+    start_response("200 OK", [])
+    return []
+"""
+
+_MULTIPROCESSING = """
+import multiprocessing
+
+import redlatch
+import shop
+
+
+def update_order(order_id):
+    with redlatch.lock(f"orders/{order_id}") as held:
+        shop.update_order(order_id, fence=held.fence)
+
+
+def update_orders(order_ids):
+    with redlatch.lock("batch", wait=0), multiprocessing.Pool(2) as pool:
+        pool.map(update_order, order_ids)
+"""
+
 
 def install():
     """Write module shop and each recipe to the working directory. A comment names the file."""
     shutil.copy(shop.__file__, ".")
     write_files(_PAGE)
+    write("schedule.py", _APSCHEDULER)
+    write("wsgi.py", _GUNICORN)
+    write("batch.py", _MULTIPROCESSING)
 
 
 def write_files(page):

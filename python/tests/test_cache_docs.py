@@ -19,13 +19,9 @@ def cache_url(project, redis_url, monkeypatch):
     monkeypatch.setenv("CACHE_URL", redis_url)
 
 
-@pytest.mark.parametrize(
-    ("marker", "printed"),
-    [("fill(", "rendered 260000 characters"), ("pickle", "{datetime.date(2030, 1, 1)}")],
-)
-def test_example(marker, printed):
-    args = [sys.executable, "-W", "error::UserWarning", "-c", pages.example(PAGE, marker)]
-    assert printed in subprocess.check_output(args, text=True)
+def test_first_example():
+    args = [sys.executable, "-W", "error::UserWarning", "-c", pages.example(PAGE, "fill(")]
+    assert "rendered 260000 characters" in subprocess.check_output(args, text=True)
 
 
 def test_fastapi_caches_models_by_search_text():

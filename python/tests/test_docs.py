@@ -4,6 +4,7 @@ import subprocess
 import sys
 
 import pytest
+import redis
 
 import pages
 
@@ -26,7 +27,6 @@ def test_example(page, printed):
     ("marker", "printed"),
     [
         ("lock_all(", "transferring with fences {'accounts/1': "),
-        pytest.param("guard(", "sold 1", marks=pytest.mark.unix),
         pytest.param("elect(", "leading in term", marks=pytest.mark.unix),
         ("resume(", "exporting with fence"),
         pytest.param(
@@ -39,6 +39,15 @@ def test_example(page, printed):
 def test_feature_example(marker, printed, monkeypatch, name, redis_url):
     monkeypatch.setenv("REDLATCH_URL", redis_url)
     monkeypatch.setenv("REDLATCH_NAMESPACE", name)
-    monkeypatch.setenv("CACHE_URL", redis_url)
     args = [sys.executable, "-c", pages.example("docs/python/features.md", marker)]
     assert printed in subprocess.check_output(args, text=True)
+
+
+@pytest.mark.unix
+def test_flash_sale_deducts_once_for_a_repeated_request(monkeypatch, private_redis_url):
+    monkeypatch.setenv("REDLATCH_URL", private_redis_url)
+    with redis.Redis.from_url(private_redis_url) as server:
+        server.set("stock:{42}", 3)
+    args = [sys.executable, "-c", pages.example("docs/fencing.md", "DEDUCT")]
+    for _ in range(2):
+        assert subprocess.check_output(args, text=True) == "2 left\n"

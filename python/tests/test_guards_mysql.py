@@ -12,7 +12,6 @@ from sqlalchemy import create_engine
 from sqlalchemy.ext.asyncio import create_async_engine
 
 import golang
-import pages
 import redlatch
 from databases import check_sqlalchemy
 
@@ -100,9 +99,3 @@ def test_django_cursor(address, start):
     """)
     assert "autocommit" in django.read()
     assert django.read() == "recorded"
-
-
-def test_documented_transaction(address, monkeypatch, capsys):
-    monkeypatch.setenv("MYSQL_PORT", str(address["port"]))
-    exec(pages.example("docs/fencing-mysql.md"), {})
-    assert "writing invoices" in capsys.readouterr().out

@@ -65,7 +65,7 @@ def test_four_clients_lose_no_update(binary, client, go, server, name, monkeypat
 
 
 def test_the_manuals_pairing_shares_fences_with_a_converted_lock(redis_url, server, name):
-    page = (Path(__file__).parents[2] / "docs" / "interop.md").read_text(encoding="utf-8")
+    page = (Path(__file__).parents[2] / "docs" / "migrating.md").read_text(encoding="utf-8")
     row = next(line for line in page.splitlines() if line.startswith("| redis-py"))
     key, parameter = (cell.strip(" `") for cell in row.split("|")[2:4])
     url = redis_url + parameter.replace("none", "")

@@ -78,8 +78,8 @@ def error_of(call):
 
 def test_every_row_has_a_test_that_uses_its_names():
     text = (REPOSITORY / PAGE).read_text(encoding="utf-8")
-    text = re.sub(r"(?s)\n## From redsync or redislock\n.*?(?=\n## )", "", text)
-    rows = dict(re.findall(r"(?m)^\| (.+?) \|(.*)$", text))
+    [section] = re.findall(r"(?s)\n## From redis-py\n.*?\n## ", text)
+    rows = dict(re.findall(r"(?m)^\| (.+?) \|(.*)$", section))
     del rows["task"]
     assert rows.keys() == ROW_TESTS.keys()
     for task, cells in rows.items():
@@ -281,16 +281,6 @@ def test_waiters_of_both_libraries_acquire(r, locks, name):
         assert not old.done() and not new.done()
         held.release()
         old.result(), new.result()
-
-
-def test_example_of_adopt(r, redis_url, locks, name):
-    with redis.Redis.from_url(redis_url, socket_timeout=None) as converted:
-        exec(pages.example(PAGE, "adopt(r"), {"r": converted})
-        with converted.lock(name, timeout=LONG) as lock:
-            assert locks.who(name).holders[0].fence == lock.fence
-            assert not r.lock(name).acquire(blocking=False)
-        with r.lock(name, timeout=LONG):
-            assert not converted.lock(name).acquire(blocking=False)
 
 
 def test_example_of_a_manual_port(redis_url, r):

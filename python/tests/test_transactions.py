@@ -56,7 +56,7 @@ def test_paused_holder_cannot_write(postgres_url, start):
 
 def test_documented_transaction(postgres_url, monkeypatch, capsys):
     monkeypatch.setenv("DATABASE_URL", postgres_url)
-    exec(pages.example("docs/python/features.md", "guard_transaction("), {})
+    exec(pages.example("docs/fencing.md", "guard_transaction("), {})
     assert "writing invoices" in capsys.readouterr().out
 
 

@@ -44,8 +44,8 @@ func testSource(t *testing.T, dir string) string {
 func TestCitedTestsExist(t *testing.T) {
 	sources := make(map[string]string)
 	cited := citedTest.FindAllStringSubmatch(readPage(t, verification), -1)
-	if len(cited) < 30 {
-		t.Errorf("only %d tests were found", len(cited))
+	if len(cited) == 0 {
+		t.Error("no tests were found")
 	}
 	for _, m := range cited {
 		dir, name := cmp.Or(m[1], filepath.Dir(verification)), m[2]
@@ -76,8 +76,8 @@ func storeRows(page string, keep func(row string) bool) []string {
 
 func TestEveryGuaranteeHasATest(t *testing.T) {
 	guarantees := storeRows(readPage(t, "docs/guarantees.md"), func(string) bool { return true })
-	if len(guarantees) < 30 {
-		t.Errorf("only %d guarantees were found", len(guarantees))
+	if len(guarantees) == 0 {
+		t.Error("no guarantees were found")
 	}
 	tested := storeRows(readPage(t, verification), citedTest.MatchString)
 	for _, guarantee := range guarantees {

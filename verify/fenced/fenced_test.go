@@ -36,23 +36,50 @@ import (
 // token is rejected.
 type write func(ctx context.Context, db *sql.DB, id, body string, token fence.Token) error
 
-// page holds the SQL statements in docs/fencing.md.
+// sqlBlocks returns the SQL blocks under a heading of docs/fencing.md.
+func sqlBlocks(heading string, want int) ([]string, error) {
+	text, err := os.ReadFile("../../docs/fencing.md")
+	if err != nil {
+		return nil, err
+	}
+	_, section, _ := strings.Cut(string(text), "# "+heading+"\n")
+	section, _, _ = strings.Cut(section, "\n#")
+	var blocks []string
+	for _, match := range regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(section, -1) {
+		blocks = append(blocks, match[1])
+	}
+	if len(blocks) != want {
+		return nil, fmt.Errorf("%q in docs/fencing.md has %d SQL blocks, want %d", heading, len(blocks), want)
+	}
+	return blocks, nil
+}
+
+// page holds the statements for one row of PostgreSQL in docs/fencing.md.
 type page struct {
 	columns        string // adds the fencing columns
-	update, insert string // the two ways to write one row
-	arrived        string // checks whether a replica has received a fence
+	update, insert string // the two ways to write the row
 }
 
 func read() (page, error) {
-	text, err := os.ReadFile("../../docs/fencing.md")
+	blocks, err := sqlBlocks("One row", 3)
 	if err != nil {
 		return page{}, err
 	}
-	all := regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1)
-	if len(all) != 4 {
-		return page{}, fmt.Errorf("docs/fencing.md has %d SQL blocks, want 4", len(all))
+	return page{columns: blocks[0], update: blocks[1], insert: blocks[2]}, nil
+}
+
+// replicaQuery returns the query in GuardTx's comment, which checks whether a replica has a fence.
+func replicaQuery(t *testing.T) string {
+	t.Helper()
+	source, err := os.ReadFile("../../fence/sql.go")
+	if err != nil {
+		t.Fatal(err)
 	}
-	return page{all[0][1], all[1][1], all[2][1], all[3][1]}, nil
+	match := regexp.MustCompile(`(?m)^//\t(SELECT .*)$`).FindSubmatch(source)
+	if match == nil {
+		t.Fatal("the comment of GuardTx has no query")
+	}
+	return string(match[1])
 }
 
 // methods returns the documented ways to make a fenced write.
@@ -506,13 +533,9 @@ func TestReplicaWithFenceHasEarlierWrites(t *testing.T) {
 	if err := errors.Join(fence.GuardTx(t.Context(), tx, "transaction", next), tx.Commit()); err != nil {
 		t.Fatal(err)
 	}
-	p, err := read()
-	if err != nil {
-		t.Fatal(err)
-	}
-	replicaDB := open(t, replica.url)
+	replicaDB, arrived := open(t, replica.url), replicaQuery(t)
 	query := func() (body string, mine bool) {
-		if err := replicaDB.QueryRowContext(t.Context(), p.arrived, "transaction", next.Fence).Scan(&mine); err != nil {
+		if err := replicaDB.QueryRowContext(t.Context(), arrived, "transaction", next.Fence).Scan(&mine); err != nil {
 			t.Fatal(err)
 		}
 		return replica.Query("SELECT body FROM reports WHERE id = 'transaction'"), mine

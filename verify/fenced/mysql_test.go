@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
-	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -41,24 +39,12 @@ type mysqlDatabase struct {
 	db    *sql.DB
 	name  string
 	level sql.IsolationLevel
-	page  []string // the SQL blocks of docs/fencing-mysql.md
 }
 
 // eachSession runs a subtest with a new database for each of mysqlSessions.
 func eachSession(t *testing.T, test func(t *testing.T, d mysqlDatabase)) {
 	t.Helper()
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/fencing-mysql.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var blocks []string
-	for _, match := range regexp.MustCompile("(?s)```sql\n(.*?)```").FindAllStringSubmatch(string(text), -1) {
-		blocks = append(blocks, match[1])
-	}
-	if len(blocks) != 4 {
-		t.Fatalf("docs/fencing-mysql.md has %d SQL blocks, want 4", len(blocks))
-	}
 	for _, session := range mysqlSessions {
 		t.Run(session.name, func(t *testing.T) {
 			name := mysqlServer.NewDatabase()
@@ -68,7 +54,7 @@ func eachSession(t *testing.T, test func(t *testing.T, d mysqlDatabase)) {
 			}
 			defer db.Close()
 			db.SetMaxIdleConns(16)
-			d := mysqlDatabase{t, db, name, session.level, blocks}
+			d := mysqlDatabase{t: t, db: db, name: name, level: session.level}
 			d.exec(fence.MySQLSchema, fence.MySQLSchema) // the schema is idempotent
 			test(t, d)
 		})
@@ -82,6 +68,16 @@ func (d mysqlDatabase) exec(statements ...string) {
 			d.t.Fatalf("%s: %v", statement, err)
 		}
 	}
+}
+
+// documented returns the two SQL blocks under a heading of docs/fencing.md.
+func (d mysqlDatabase) documented(heading string) (schema, write string) {
+	d.t.Helper()
+	blocks, err := sqlBlocks(heading, 2)
+	if err != nil {
+		d.t.Fatal(err)
+	}
+	return blocks[0], blocks[1]
 }
 
 // transact commits f's transaction if f succeeds.
@@ -102,7 +98,8 @@ func (d mysqlDatabase) guard(resource string, by fence.Token) error {
 
 func TestMySQLRejectsStaleTokens(t *testing.T) {
 	eachSession(t, func(t *testing.T, d mysqlDatabase) {
-		d.exec("CREATE TABLE reports (id INT PRIMARY KEY, body TEXT)", "INSERT INTO reports VALUES (1, '')", d.page[0])
+		columns, update := d.documented("One row on MySQL")
+		d.exec("CREATE TABLE reports (id INT PRIMARY KEY, body TEXT)", "INSERT INTO reports VALUES (1, '')", columns)
 		var last fence.Token
 		for _, by := range []fence.Token{
 			token(7, 2), token(7, 1), token(7, 3), token(7, 2), token(6, 2), token(8, 1), token(7, 2), token(8, 1), token(6, 3), token(8, 1),
@@ -115,7 +112,7 @@ func TestMySQLRejectsStaleTokens(t *testing.T) {
 			if want == nil && err != nil || want != nil && (stale == nil || *stale != fence.StaleError{Got: by, Last: last}) {
 				t.Errorf("guard of %v after %v: %v, want %v", by, last, err, want)
 			}
-			res, err := d.db.ExecContext(t.Context(), d.page[1], "same body", by.Fence, by.Holder, 1, by.Fence, by.Fence, by.Holder)
+			res, err := d.db.ExecContext(t.Context(), update, "same body", by.Fence, by.Holder, 1, by.Fence, by.Fence, by.Holder)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -246,8 +243,9 @@ func TestMySQLConcurrentFirstUse(t *testing.T) {
 // All callers request each payment concurrently, twice.
 func TestMySQLUniqueConstraintPaysOnce(t *testing.T) {
 	eachSession(t, func(t *testing.T, d mysqlDatabase) {
-		d.exec(append(strings.Split(d.page[2], ";\n"), "INSERT INTO accounts VALUES ('ann', 450)")...)
-		steps := strings.Split(d.page[3], ";\n")
+		tables, payment := d.documented("A payment on MySQL")
+		d.exec(append(strings.Split(tables, ";\n"), "INSERT INTO accounts VALUES ('ann', 450)")...)
+		steps := strings.Split(payment, ";\n")
 		pay := func(request string, cents int) error {
 			return d.transact(func(tx *sql.Tx) error {
 				for i, args := range [][]any{{"ann"}, {request, "ann", cents}, {cents, "ann"}} {

@@ -17,7 +17,7 @@ import (
 
 // layouts lists the key and value formats of libraries that the tests do not run, taken from their
 // source. All use SET NX with an expiry and compare the value before deleting. Keep the list in
-// sync with docs/interop.md.
+// sync with docs/migrating.md.
 var layouts = []struct{ library, template, key, value string }{
 	{"redlock-py", "lock:{name}", "lock:orders/1", "hT7xQ0aZk3LmPw9sVb2RcY"},
 	{"redlock-rb", "lock:{name}", "lock:orders/1", "0d9f2c1e-5b7a-4c3d-8e6f-1a2b3c4d5e6f"},

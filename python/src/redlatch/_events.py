@@ -8,7 +8,11 @@ from ._system import _platform
 
 
 class Event(NamedTuple):
-    """The end of a wait or of a hold."""
+    """The end of a wait or of a hold.
+
+    If once or fill finds a result in the lock store, the wait is refused with AlreadyDone. A fresh
+    hit in the application's cache has no event. Nor has a reentrant call that shares a lock.
+    """
 
     kind: Literal["acquired", "refused", "released", "lost"]
     """A wait ends as acquired or refused, and a hold as released or lost."""

@@ -44,7 +44,20 @@ _MAX_WAITER_CALLS = 8  # waiters wake at once, and must not delay the hits of ot
 
 
 class Cache(Protocol):
-    """The application's cache, such as Django's or a redis-py client."""
+    """The application's cache, such as Django's or a redis-py client.
+
+    In asynchronous code, its methods may be coroutines. A process's threads make at most 40 calls
+    to it at once, and so do the tasks of each event loop. That limit rises while the calls fail.
+
+    Each name has two small keys beside its value, about 300 bytes on Redis. They outlive the value
+    by about an hour. stale adds a second copy of the value, and can keep one small key for 30 days.
+
+    To cache bytes that are not UTF-8, create a redis-py client without decode_responses.
+
+    On Memcached, keep and stale together must not exceed 30 days, except with Django's backend. A
+    value above the server's size limit is not stored. A wrapper of the client must pass on its
+    error for an invalid key, or raise ValueError.
+    """
 
     def get(self, key: str, /) -> object:
         """Return the value, or None if the key is absent."""
