@@ -4,6 +4,10 @@
 // Use it for work where running twice, on two hosts, is better than not running. For other work, let the
 // acquisition fail (the default of redlatch.Config.OnUnavailable) or wait.
 //
+//	files, err := filestore.New("/var/lib/jobs/locks", filestore.Options{})
+//	...
+//	store, err := degrade.New(primary, files, degrade.Options{})
+//
 // # Acquisition
 //
 // A claim acquires the local lock before it contacts the primary, and keeps it for the whole hold.
@@ -22,6 +26,8 @@
 // A call that its context cuts short fails too, because the primary may only be slow. It starts probes
 // in the background, which have the full Patience. While they fail, calls fall back without waiting,
 // however short their deadlines are.
+//
+// A wrong address looks like an outage. So can a TLS error on a client that the application created.
 //
 // The primary's seals do not apply during an outage. The seal of a degraded hold applies on this host
 // only, and must be removed on this host.

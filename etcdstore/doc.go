@@ -1,10 +1,16 @@
 // Package etcdstore stores locks in an etcd cluster.
 //
-//	client, err := clientv3.New(clientv3.Config{Endpoints: []string{"etcd-1:2379", "etcd-2:2379", "etcd-3:2379"}})
+//	client, err := clientv3.New(clientv3.Config{
+//		Endpoints:            []string{"etcd-1:2379", "etcd-2:2379", "etcd-3:2379"},
+//		DialKeepAliveTime:    10 * time.Second, // disconnect from a member that hangs
+//		DialKeepAliveTimeout: 2 * time.Second,
+//	})
 //	...
 //	locks, err := redlatch.New(etcdstore.New(client, etcdstore.Options{}), redlatch.Config{})
 //
-// It supports every feature except voting: an etcd cluster is already a quorum.
+// To log in with a password, use [PasswordAuth] instead of the client's Username and Password.
+//
+// The store supports every feature except voting: an etcd cluster is already a quorum.
 //
 // # Claims
 //
@@ -35,4 +41,6 @@
 // etcd grants leases in whole seconds, at least 2 s by default, and restarts all of them when the
 // leader changes. A seal or a reservation is timed by its lease until then, and by the reader's
 // clock afterwards. A seal that protects a broken holder always lasts until its lease expires.
+// Locker.Reopen decides by the local clock whether that lease has expired, so call it on the host
+// that made the break.
 package etcdstore

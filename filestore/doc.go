@@ -70,6 +70,10 @@
 // Windows), and directories that are in use under another boot ID. On an overlay file system, locks
 // apply only within the container. Deleting files in the directory breaks held locks.
 //
+// A process that is stopped during an update blocks the other names of that shard, so their holders
+// cannot renew until it continues. Each lock takes a file, about 4 KiB, which every renewal rewrites.
+// Cleanup can delay Close by 250 ms.
+//
 // # Directory layout
 //
 //	lock-00 … lock-3f  locked during updates; each stores the highest ticket of its deleted names

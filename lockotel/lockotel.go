@@ -18,6 +18,9 @@
 //	redlatch.client.losses           counter          lost locks, by redlatch.reason
 //	redlatch.client.late_renewals    counter          leases that came close to expiry
 //
+// Package lockprom lists the values of the attributes. Spans also have redlatch.lock and
+// redlatch.fence.
+//
 // Lock names appear only in spans. Set [Options].Group to distinguish kinds of locks in metrics.
 package lockotel
 

@@ -9,6 +9,19 @@
 //	redlatch_client_losses_total{reason}    counter    lost locks
 //	redlatch_client_late_renewals_total     counter    leases that came close to expiry
 //
+// The labels have these values:
+//
+//	result   acquired, degraded (acquired in the fallback store), held (busy, and the request did
+//	         not wait), timeout, canceled, sealed, queue_full, closed, unavailable, denied, error
+//	outcome  released, abandoned, release_failed, lost
+//	reason   expired, unreachable, taken, vanished, broken, max_hold, unsealed
+//
+// A renewal is late when less than a third of the lease remains. LockAll counts one request for
+// each name that it tries, and reentering a hold counts none.
+//
+// If OpenTelemetry also exports lockotel's metrics to Prometheus, omit this package, because the
+// names would collide.
+//
 // Lock names are not labels. Set [Options].Group to distinguish kinds of locks.
 package lockprom
 

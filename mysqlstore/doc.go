@@ -11,6 +11,10 @@
 // while the application occupies the whole pool. If that can last for a lease, give the Store a DB
 // of its own.
 //
+// The DB's sessions must not have autocommit=0 or completion_type=CHAIN. Never run a BEGIN statement
+// directly on the DB: the connection returns to the pool with the transaction open, which the Store
+// cannot always detect, and a later rollback can lose a lock.
+//
 // # Failover
 //
 // A failover can lose a lock, because replication is asynchronous or falls back to that. Clusters

@@ -25,6 +25,9 @@
 // exhaust that pool, the Store opens up to two connections for renewals and one for notifications.
 // With [Options.SingleConnection] it uses one connection for everything.
 //
+// If a pooler does not support prepared statements, the Store stops using them. The application must
+// disable them in its own driver if it uses [Guard], or a driver other than pgx.
+//
 // # Work in the same database
 //
 // If a transaction begins with [Guard], the next holder cannot acquire the lock until it ends.

@@ -5,6 +5,14 @@
 // restarted server does not vote, and every hold has an increasing fencing token. Package
 // internal/vote has the fencing protocol and its proof.
 //
+//	var members []quorum.Member
+//	for _, addr := range []string{"redis-1:6379", "redis-2:6379", "redis-3:6379"} {
+//		member, err := redisstore.New(redis.NewClient(&redis.Options{Addr: addr}), redisstore.Options{})
+//		...
+//		members = append(members, quorum.Member{Name: addr, Store: member})
+//	}
+//	store, err := quorum.New(members, quorum.Options{})
+//
 // Two holders never overlap as long as the servers that lack an unexpired lock cannot form a
 // majority. A server can lose a lock early through a restart, an eviction, or a clock that runs or
 // steps ahead by more than the drift allowance. Even then, fences keep increasing if the servers

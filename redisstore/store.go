@@ -13,6 +13,13 @@
 // take about 10 s to notice, so acquire after that call. A quorum does not work on miniredis, which
 // does not report its uptime.
 //
+// A hook that rewrites keys must also rewrite them in pipelines. On a Cluster with Replicas or with
+// [Plain], commands go through the client of each node: install hooks with OnNewNode, and use
+// [Options].Prefix instead of rewriting keys.
+//
+// A cluster client, a wrapped client and a pool of one cannot lend a connection for renewals. If such
+// a pool is exhausted, renewals use go-redis's pool for pipelines, and a [Plain] can lose its locks.
+//
 // These are the minimum permissions for the default prefix. [Store.Rights] and redlatch doctor
 // --acl list them for other options.
 //

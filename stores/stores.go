@@ -11,6 +11,9 @@
 //		_ "github.com/redlatch/redlatch/zkstore/zkurl"       // zk://
 //	)
 //
+// The package reads neither the command's configuration nor its other variables. Set the namespace
+// with redlatch.Config.Prefix, put a key template in the URL, and apply the URL's ttl with [Store.TTL].
+//
 // To use a client that the application already has, call the store's own constructor instead.
 // To add a scheme for a store of your own, call [Register].
 package stores

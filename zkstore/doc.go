@@ -1,11 +1,16 @@
 // Package zkstore keeps locks in a ZooKeeper ensemble.
 //
+//	store, err := zkstore.New([]string{"zk-1:2181", "zk-2:2181", "zk-3:2181"}, zkstore.Options{})
+//
 // A lock belongs to the session of its Store. The servers expire the session, which frees its
 // locks, after [Options].Session without contact. Until then, another process can take a lock over
 // with Resume. While the session is alive, the Store itself removes the claims whose TTL has passed.
 //
 // The whole queue of a name is one node. An update is one transaction that verifies the session,
 // replaces the node if it has not changed since it was read, and notifies the affected waiters.
+// A node holds about 3,000 holders and waiters, or fewer with long notes. Further requests are
+// rejected. Stores delete the nodes of unused names after at least a minute, and Close spends up to
+// a second on that.
 //
 // # Trust
 //

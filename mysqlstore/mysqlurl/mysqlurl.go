@@ -3,10 +3,24 @@
 //
 //	mysql://[user:password@]host[:3306]/DATABASE
 //
-// The driver's DSN and the URLs of SQLAlchemy, Django and JDBC are also accepted. By default, TLS is
-// used if the server offers it; ssl-mode=VERIFY_IDENTITY requires it and authenticates the server.
-// The store opens up to four connections, or fewer with a parameter such as pool_size. Other
-// parameters that tune an application's driver are ignored. The underlying store is a *mysqlstore.Store.
+// The driver's DSN and the URLs of SQLAlchemy, Django and JDBC are also accepted. A URL names one
+// host, and localhost means TCP unless the URL also has socket or unix_socket. The store opens up to
+// four connections, or fewer with a parameter such as pool_size. Other parameters that tune an
+// application's driver are ignored. The underlying store is a *mysqlstore.Store.
+//
+// # TLS
+//
+// The values of ssl-mode, from weakest to strictest, are DISABLED, PREFERRED, REQUIRED, VERIFY_CA and
+// VERIFY_IDENTITY. The default over TCP is PREFERRED, which does not authenticate the server. Other
+// drivers' parameters also select a mode, and parameters that contradict each other are an error:
+//
+//	tls_ca, tls_cert, tls=true, ssl_verify_identity=true         VERIFY_IDENTITY
+//	ssl-ca, ssl_verify_cert=true, verifyServerCertificate=true   VERIFY_CA
+//	useSSL=true, requireSSL=true                                 at least REQUIRED
+//	skip_verify=true, tls=skip-verify                            REQUIRED
+//	useSSL=false, ssl_disabled=true, tls=false                   DISABLED
+//
+// If the URL's scheme names a driver that verifies more strictly, the stricter mode applies.
 package mysqlurl
 
 import (

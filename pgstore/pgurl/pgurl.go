@@ -6,6 +6,15 @@
 // libpq's parameters, environment variables and files apply. The store opens up to seven
 // connections, or fewer with a parameter such as pool_max_conns. Other parameters that tune an
 // application's pool are ignored. The underlying store is a *pgstore.Store.
+//
+// The parameters search_path, schema, currentSchema and schema_search_path select the schema of the
+// lock table. Only search_path always replaces a table that is already on the role's search path.
+//
+// The parameters tls_ca, tls_cert and sslaccept=strict raise sslmode to verify-full, unless it is
+// disable or verify-ca. The parameters ssl=true and skip_verify=true raise it to at least require.
+//
+// If the URL has several hosts, standbys are skipped, and only the first host is looked up in
+// .pgpass. Each must complete the login within 2 s, unless connect_timeout is set.
 package pgurl
 
 import (

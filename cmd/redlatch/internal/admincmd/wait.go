@@ -38,6 +38,7 @@ acquire the lock with the same flags.
 
 With PREFIX/ or --all, it waits until no matching lock is held, except by a reservation.
 Pause the jobs first, so that no others start. A leader counts as running until it resigns.
+A lock that redlatch ls does not list, such as another library's, is not awaited.
 
 Another process may acquire the lock immediately afterward. To act only while it is free,
 use redlatch run -w.`,
