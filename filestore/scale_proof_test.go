@@ -40,7 +40,7 @@ func TestThousandsOfWaitersAllAcquireOneLock(t *testing.T) {
 	}
 }
 
-// A process renews all of its many file locks in time. The files are in memory; see docs/stores/README.md
+// A process renews all of its many file locks in time. The files are in memory; see docs/stores/files.md
 // for the cost of a disk.
 func TestTenThousandLocksAreRenewedInTime(t *testing.T) {
 	dir, err := os.MkdirTemp("/dev/shm", "redlatch-holds-")

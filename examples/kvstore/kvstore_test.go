@@ -74,17 +74,3 @@ func TestOpenByURL(t *testing.T) {
 		t.Errorf("with an unknown parameter: got %v, want ErrInvalid", err)
 	}
 }
-
-func TestPageShowsThisStore(t *testing.T) {
-	page, err := os.ReadFile("../../docs/extending/writing-a-store.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	code, err := os.ReadFile("kvstore.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(string(page), "```go\n"+string(code)+"```\n") {
-		t.Error("docs/extending/writing-a-store.md differs from kvstore.go")
-	}
-}

@@ -9,7 +9,7 @@ import (
 	"github.com/redlatch/redlatch"
 )
 
-// The example in docs/concepts.md and its stubs.
+// The example in docs/go/README.md and its stubs.
 var (
 	_ = tryReport
 

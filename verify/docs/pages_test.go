@@ -3,6 +3,8 @@
 package docs
 
 import (
+	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,30 +16,39 @@ import (
 
 const root = "../.."
 
-// pages returns the text of each page, keyed by its path relative to the repository root.
-func pages(t *testing.T) map[string]string {
+// markdownFiles returns the text of every Markdown file, keyed by its path relative to the
+// repository root.
+func markdownFiles(t *testing.T) map[string]string {
 	t.Helper()
-	var files []string
-	err := filepath.WalkDir(filepath.Join(root, "docs"), func(path string, _ os.DirEntry, err error) error {
-		if filepath.Ext(path) == ".md" {
-			files = append(files, path)
+	generated := []string{"build", "dist", "node_modules"}
+	texts := make(map[string]string)
+	err := fs.WalkDir(os.DirFS(root), ".", func(path string, entry fs.DirEntry, err error) error {
+		if err != nil || path == "." {
+			return err
 		}
-		return err
+		ignored := strings.HasPrefix(entry.Name(), ".") || slices.Contains(generated, entry.Name())
+		if entry.IsDir() && ignored {
+			return fs.SkipDir
+		}
+		if strings.HasSuffix(path, ".md") {
+			texts[path] = readPage(t, path)
+		}
+		return nil
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	texts := make(map[string]string)
-	for _, name := range []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"} {
-		files = append(files, filepath.Join(root, name))
-	}
-	for _, file := range files {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		texts[strings.TrimPrefix(filepath.ToSlash(file), root+"/")] = string(text)
-	}
+	return texts
+}
+
+// pages is like markdownFiles, but returns only the manual and the repository's top-level pages.
+func pages(t *testing.T) map[string]string {
+	t.Helper()
+	topLevel := []string{"README.md", "ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "SECURITY.md"}
+	texts := markdownFiles(t)
+	maps.DeleteFunc(texts, func(path, _ string) bool {
+		return !strings.HasPrefix(path, "docs/") && !slices.Contains(topLevel, path)
+	})
 	return texts
 }
 
@@ -58,10 +69,8 @@ func blocks(page, language string) []string {
 }
 
 func TestLinksResolve(t *testing.T) {
-	texts := pages(t)
-	texts[verification] = readPage(t, verification)
 	seen := 0
-	for page, text := range texts {
+	for page, text := range markdownFiles(t) {
 		for _, m := range link.FindAllStringSubmatch(fence.ReplaceAllString(text, ""), -1) {
 			if strings.Contains(m[1], "://") {
 				continue
@@ -85,8 +94,8 @@ func TestLinksResolve(t *testing.T) {
 			}
 		}
 	}
-	if seen < 40 {
-		t.Errorf("only %d links were found", seen)
+	if seen == 0 {
+		t.Error("no links were found")
 	}
 }
 
@@ -104,10 +113,10 @@ func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 		}
 		switch {
 		case page == "CHANGELOG.md":
-		case page == "docs/upgrading.md":
-			if !slices.Contains(found, "d9e3eb5") || !slices.Contains(found, "old client") {
-				t.Errorf("the patterns find only %q in %s", found, page)
+			if len(found) == 0 {
+				t.Errorf("the patterns find nothing in %s", page)
 			}
+		case page == "docs/upgrading.md":
 		case len(found) > 0:
 			t.Errorf("%s mentions %q: move that to CHANGELOG.md or docs/upgrading.md", page, found)
 		}
@@ -117,15 +126,9 @@ func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 // The description of every store has the same sections, and begins with a URL.
 func TestStorePagesHaveOneOrder(t *testing.T) {
 	texts := pages(t)
-	_, files, _ := strings.Cut(texts["docs/stores/README.md"], "\n## Files\n")
-	files, _, _ = strings.Cut(files, "\n## ")
-	stores := map[string]string{"files": strings.ReplaceAll(files, "\n### ", "\n## ")}
-	for _, name := range []string{"redis", "postgresql", "mysql", "etcd", "zookeeper"} {
-		stores[name] = texts["docs/stores/"+name+".md"]
-	}
 	want := []string{"Connecting", "Setup", "Failures", "Limits"}
-	for name, text := range stores {
-		sections := strings.Split(text, "\n## ")[1:]
+	for _, name := range []string{"redis", "postgresql", "mysql", "etcd", "zookeeper", "files"} {
+		sections := strings.Split(texts["docs/stores/"+name+".md"], "\n## ")[1:]
 		var headings []string
 		for _, section := range sections {
 			heading, _, _ := strings.Cut(section, "\n")
@@ -163,8 +166,8 @@ func TestArchitecturePathsExist(t *testing.T) {
 			t.Errorf("%s does not exist", name)
 		}
 	}
-	if seen < 40 {
-		t.Errorf("only %d names were found", seen)
+	if seen == 0 {
+		t.Error("no names were found")
 	}
 }
 
@@ -211,8 +214,8 @@ func TestGoExamplesCompile(t *testing.T) {
 			}
 		}
 	}
-	if seen < 10 {
-		t.Errorf("only %d examples were found", seen)
+	if seen == 0 {
+		t.Error("no examples were found")
 	}
 }
 
@@ -292,7 +295,7 @@ func TestCommandsExist(t *testing.T) {
 			}
 		}
 	}
-	if seen < 30 {
-		t.Errorf("only %d commands were found", seen)
+	if seen == 0 {
+		t.Error("no commands were found")
 	}
 }

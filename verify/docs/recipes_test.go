@@ -11,13 +11,12 @@ import (
 	"github.com/redlatch/redlatch/flight"
 	"github.com/redlatch/redlatch/jobs"
 	"github.com/redlatch/redlatch/once"
-	"github.com/redlatch/redlatch/redisstore"
 	"github.com/redlatch/redlatch/schedule"
 )
 
-// The examples in docs/command/cron.md and their stubs.
+// The examples in docs/go/recipes.md and their stubs.
 var (
-	_ = []any{nightly, deliver, lead, top10, cachedPage, sell}
+	_ = []any{nightly, deliver, lead, top10, cachedPage}
 
 	writeReport, computeTop func(context.Context) (string, error)
 	render                  func(context.Context) ([]byte, error)
@@ -68,17 +67,4 @@ func cachedPage(ctx context.Context, group *flight.Group, cache flight.Cache, pa
 	pages := flight.WithCache[[]byte](group, cache)
 	page, err := pages.Do(ctx, "pages/"+redlatch.Escape(path), time.Minute, render)
 	return page, err
-}
-
-func sell(ctx context.Context, store *redisstore.Store, held *redlatch.Held, request string) (any, error) {
-	deduct := store.NewGuard(`
-		local before = redis.call('HGET', KEYS[2], ARGV[1])
-		if before then return tonumber(before) end -- a retry returns the same result
-		local left = tonumber(redis.call('GET', KEYS[1]) or '0') - 1
-		if left < 0 then return -1 end
-		redis.call('SET', KEYS[1], left)
-		redis.call('HSET', KEYS[2], ARGV[1], left)
-		return left`)
-	left, err := deduct.Run(ctx, held, []string{"stock:{42}", "orders:{42}"}, request) // ErrLost: nothing was done
-	return left, err
 }

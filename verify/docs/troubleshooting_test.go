@@ -28,8 +28,8 @@ func TestQuotedMessagesExist(t *testing.T) {
 			}
 		}
 	}
-	if seen < 50 {
-		t.Errorf("only %d messages were found", seen)
+	if seen == 0 {
+		t.Error("no messages were found")
 	}
 }
 

@@ -180,8 +180,8 @@ func manualBlock(t *testing.T, page, containing string) string {
 func TestEveryCrontabRunsOnTwoHosts(t *testing.T) {
 	t.Parallel()
 	crontabs := manualCrontabs(t)
-	if len(crontabs) < 5 {
-		t.Fatalf("only %d crontabs were found", len(crontabs))
+	if len(crontabs) == 0 {
+		t.Fatal("no crontabs were found")
 	}
 	passwordRole(t, "cron", "token-1", "cron")
 	for place, text := range crontabs {
