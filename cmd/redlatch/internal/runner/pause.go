@@ -31,7 +31,8 @@ const (
 // that a pause also applies to runs that were already waiting.
 func (r *job) acquireUnlessPaused() (*redlatch.Held, error) {
 	r.sequence = r.newRun()
-	for r.asked = time.Now(); ; {
+	r.asked = time.Now()
+	for {
 		held, err := r.acquire(time.Since(r.asked))
 		if err != nil {
 			return nil, err
@@ -76,13 +77,11 @@ func (r *job) pausedError(p *jobrun.PausedError) error {
 	}
 }
 
-// retryCheck retries the pause check during an outage for as long as an acquisition would.
-//
-// If only the pauses stay unavailable, it ignores them. Otherwise the loss of one shard of a cluster
-// would stop the jobs on all the others.
+// retryCheck retries the pause check during an outage, until decideCheck ends the retries.
 func (r *job) retryCheck(ctx context.Context, check func() error) error {
+	began := time.Now()
 	var partialSince time.Time // zero unless the lock was readable after the last failure
-	for first := time.Now(); ; elapsed.Pause(ctx, checkRetryDelay) {
+	for {
 		err := check()
 		if lost, ok := errors.AsType[*redlatch.LostError](err); ok && lost.Loss.Why != lease.Broken {
 			return exit.Unavailablef("cannot check whether %s is paused: no response before its lease ended", r.sequence.Job)
@@ -90,24 +89,72 @@ func (r *job) retryCheck(ctx context.Context, check func() error) error {
 		if ctx.Err() != nil || !errors.Is(err, redlatch.ErrUnavailable) {
 			return err
 		}
-		withinRetryStart := r.o.OnUnavailable != UnavailableWait && time.Since(first) < r.o.retryStart
-		retry := r.waitsForStore() || withinRetryStart
-		switch _, lockErr := r.inspect(); {
-		case lockErr != nil && !retry && r.o.fallsBack() && !isRejection(diagnose.Explain(err)):
-			r.Warnf("%s; running anyway (--on-unavailable=%s)", diagnose.Explain(err).Message, r.o.OnUnavailable)
-			return nil
-		case lockErr != nil && !retry:
-			return err
+		failure := diagnose.Explain(err)
+		withinRetryStart := r.o.OnUnavailable != UnavailableWait && time.Since(began) < r.o.retryStart
+		outage := checkOutage{
+			mayRetry:  r.waitsForStore() || withinRetryStart,
+			fallsBack: r.o.fallsBack(),
+			rejected:  isRejection(failure),
+		}
+		_, lockErr := r.inspect()
+		switch {
 		case lockErr != nil:
 			partialSince = time.Time{}
 		case partialSince.IsZero():
-			partialSince = time.Now()
-		case time.Since(partialSince) >= partialOutageWait:
-			r.Warnf("%s; running anyway, because its lock is available", diagnose.Explain(err).Message)
-			return nil
+			outage.partial, partialSince = true, time.Now()
+		default:
+			outage.partial, outage.partialFor = true, time.Since(partialSince)
 		}
-		r.Debugf("%s; retrying", diagnose.Explain(err).Message)
+
+		switch decideCheck(outage) {
+		case checkFails:
+			return err
+		case checkFallsBack:
+			r.Warnf("%s; running anyway (--on-unavailable=%s)", failure.Message, r.o.OnUnavailable)
+			return nil
+		case checkIsSkipped:
+			r.Warnf("%s; running anyway, because its lock is available", failure.Message)
+			return nil
+		case checkIsRetried:
+			r.Debugf("%s; retrying", failure.Message)
+			elapsed.Pause(ctx, checkRetryDelay)
+		}
 	}
+}
+
+// A checkOutage describes a pause check that failed because the store was unavailable.
+type checkOutage struct {
+	partial    bool          // the job's own lock is readable
+	partialFor time.Duration // how long the outage has been partial without interruption
+	mayRetry   bool          // an acquisition would still be retried
+	fallsBack  bool          // --on-unavailable lets the job run during an outage
+	rejected   bool          // the store responded with a rejection, which permits no fallback
+}
+
+// A checkDecision is the consequence of a checkOutage.
+type checkDecision int
+
+const (
+	checkIsRetried checkDecision = iota
+	checkFails                   // the job does not run
+	checkFallsBack               // the job runs, as --on-unavailable requests
+	checkIsSkipped               // the job runs, because its lock is available
+)
+
+// decideCheck retries a pause check for as long as an acquisition would be retried.
+//
+// If only the pauses stay unavailable, it skips the check. Otherwise the loss of one shard of a
+// cluster would stop the jobs on all the others.
+func decideCheck(o checkOutage) checkDecision {
+	switch {
+	case o.partial && o.partialFor >= partialOutageWait:
+		return checkIsSkipped
+	case o.partial, o.mayRetry:
+		return checkIsRetried
+	case o.fallsBack && !o.rejected:
+		return checkFallsBack
+	}
+	return checkFails
 }
 
 // awaitResume reports a pause and waits for its end. The candidate stays out of the election until

@@ -104,6 +104,28 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 	}
 }
 
+func TestJobRunsWithoutPauseCheckOnlyAfterPartialOutageOrFallback(t *testing.T) {
+	for name, c := range map[string]struct {
+		outage checkOutage
+		want   checkDecision
+	}{
+		"retries remain":                  {outage: checkOutage{mayRetry: true}, want: checkIsRetried},
+		"retries precede a fallback":      {outage: checkOutage{mayRetry: true, fallsBack: true}, want: checkIsRetried},
+		"no retries remain":               {outage: checkOutage{}, want: checkFails},
+		"a fallback follows the retries":  {outage: checkOutage{fallsBack: true}, want: checkFallsBack},
+		"a rejection permits no fallback": {outage: checkOutage{fallsBack: true, rejected: true}, want: checkFails},
+
+		"a new partial outage outlasts the retries": {outage: checkOutage{partial: true}, want: checkIsRetried},
+		"a brief partial outage has no fallback":    {outage: checkOutage{partial: true, partialFor: partialOutageWait - 1, fallsBack: true}, want: checkIsRetried},
+		"a long partial outage":                     {outage: checkOutage{partial: true, partialFor: partialOutageWait}, want: checkIsSkipped},
+		"a long partial outage ends the retries":    {outage: checkOutage{partial: true, partialFor: partialOutageWait, mayRetry: true}, want: checkIsSkipped},
+	} {
+		if got := decideCheck(c.outage); got != c.want {
+			t.Errorf("%s: decision %d, want %d", name, got, c.want)
+		}
+	}
+}
+
 // jobOn returns a job that is ready to acquire its lock in store.
 func jobOn(t *testing.T, store driver.Store, o *Options) *job {
 	t.Helper()
