@@ -134,7 +134,7 @@ func runAcquire(a *app.App, name string, o *acquireOptions) error {
 		doc := holdOf(held, o.ttl, store.Name)
 		doc.WaitMS = time.Since(began).Milliseconds()
 		if o.changed("for-pid") {
-			if doc.KeeperPID, err = startKeeper(a, store, held, o); err != nil {
+			if doc.RenewerPID, err = startRenewer(a, store, held, o); err != nil {
 				_ = held.Unlock() // if this fails, the lease expires
 				return err
 			}
@@ -215,16 +215,16 @@ func acquireLock(a *app.App, locks *redlatch.Locker, store *app.Store, name stri
 
 // holdJSON is the redlatch.hold/v1 document.
 type holdJSON struct {
-	Schema    string    `json:"schema"`
-	Name      string    `json:"name"`
-	Token     string    `json:"token,omitempty"`
-	Fence     uint64    `json:"fence"`
-	Owner     string    `json:"owner"`
-	TTLMS     int64     `json:"ttl_ms"`
-	ExpiresAt view.Time `json:"expires_at"` // by this host's clock
-	WaitMS    int64     `json:"wait_ms"`
-	KeeperPID int       `json:"keeper_pid,omitempty"`
-	Store     string    `json:"store"`
+	Schema     string    `json:"schema"`
+	Name       string    `json:"name"`
+	Token      string    `json:"token,omitempty"`
+	Fence      uint64    `json:"fence"`
+	Owner      string    `json:"owner"`
+	TTLMS      int64     `json:"ttl_ms"`
+	ExpiresAt  view.Time `json:"expires_at"` // by this host's clock
+	WaitMS     int64     `json:"wait_ms"`
+	RenewerPID int       `json:"keeper_pid,omitempty"`
+	Store      string    `json:"store"`
 }
 
 func holdOf(held *redlatch.Held, ttl time.Duration, store string) holdJSON {

@@ -24,9 +24,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// keeperRequest configures a keeper, the background process that renews a lock for acquire
+// renewerRequest configures a renewer, the background process that renews a lock for acquire
 // --for-pid. It is sent on standard input because other processes can see arguments and variables.
-type keeperRequest struct {
+type renewerRequest struct {
 	Store     string
 	Namespace string
 	Name      string
@@ -35,12 +35,15 @@ type keeperRequest struct {
 	PID       int
 }
 
-// ready is the keeper's response on success. Any other response is an error message.
+// ready is the renewer's response on success. Any other response is an error message.
 const ready = "ready"
 
-// startKeeper starts a keeper and waits until it is renewing the lock.
-func startKeeper(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOptions) (pid int, err error) {
-	order, err := json.Marshal(keeperRequest{
+// maxResponse limits the renewer's response, in bytes.
+const maxResponse = 4096
+
+// startRenewer starts a renewer and waits until it is renewing the lock.
+func startRenewer(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOptions) (pid int, err error) {
+	request, err := json.Marshal(renewerRequest{
 		Store: store.URL, Namespace: strings.TrimSuffix(store.Namespace, "/"), Name: held.Name(), Token: held.Token(), TTL: o.ttl, PID: o.forPID,
 	})
 	if err != nil {
@@ -48,27 +51,27 @@ func startKeeper(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOp
 	}
 	self, err := child.Executable()
 	if err != nil {
-		return 0, keeperFailed(err)
+		return 0, renewerFailed(err)
 	}
 	cmd := exec.Command(self, "keep")
-	cmd.Stdin = strings.NewReader(string(order))
-	if console.IsTerminal(os.Stderr) { // an inherited pipe would stay open until the keeper exits
+	cmd.Stdin = strings.NewReader(string(request))
+	if console.IsTerminal(os.Stderr) { // an inherited pipe would stay open until the renewer exits
 		cmd.Stderr = os.Stderr
 	}
 	cmd.SysProcAttr = process.DetachAttr()
 	response, childEnd, err := os.Pipe()
 	if err != nil {
-		return 0, keeperFailed(err)
+		return 0, renewerFailed(err)
 	}
 	defer response.Close()
 	cmd.Stdout = childEnd
 	err = cmd.Start()
 	_ = childEnd.Close()
 	if err != nil {
-		return 0, keeperFailed(err)
+		return 0, renewerFailed(err)
 	}
 	_ = response.SetReadDeadline(time.Now().Add(app.QueryTimeout))
-	reply, err := io.ReadAll(io.LimitReader(response, 1<<12))
+	reply, err := io.ReadAll(io.LimitReader(response, maxResponse))
 	if string(reply) == ready && err == nil {
 		pid = cmd.Process.Pid
 		return pid, cmd.Process.Release()
@@ -78,14 +81,14 @@ func startKeeper(a *app.App, store *app.Store, held *redlatch.Held, o *acquireOp
 	if err == nil {
 		err = errors.New(string(reply))
 	}
-	return 0, keeperFailed(err)
+	return 0, renewerFailed(err)
 }
 
-func keeperFailed(err error) *exit.Error {
+func renewerFailed(err error) *exit.Error {
 	return &exit.Error{Code: exit.Internal, Kind: exit.KindInternal, Message: "the background renewal process failed to start: " + err.Error()}
 }
 
-// Keep returns the hidden command that runs a keeper.
+// Keep returns the hidden command that runs a renewer.
 func Keep(a *app.App) *cobra.Command {
 	return &cobra.Command{
 		Use:         "keep",
@@ -94,19 +97,19 @@ func Keep(a *app.App) *cobra.Command {
 		Args:        flags.NoArgs,
 		Annotations: map[string]string{app.NoConfigKey: "receives its settings on standard input"},
 		RunE: func(*cobra.Command, []string) error {
-			var order keeperRequest
-			if err := json.NewDecoder(os.Stdin).Decode(&order); err != nil {
+			var request renewerRequest
+			if err := json.NewDecoder(os.Stdin).Decode(&request); err != nil {
 				return exit.Usagef("keep is an internal command, started by acquire --for-pid")
 			}
-			return keep(a, order)
+			return keep(a, request)
 		},
 	}
 }
 
-func keep(a *app.App, order keeperRequest) error {
+func keep(a *app.App, request renewerRequest) error {
 	a.Detached = true
-	a.HideToken(order.Token)
-	err := renewUntilExit(a, order)
+	a.HideToken(request.Token)
+	err := renewUntilExit(a, request)
 	if err != nil {
 		f := diagnose.Explain(err)
 		_, _ = os.Stdout.WriteString(a.Redact(f.Message)) // read only during startup
@@ -114,12 +117,12 @@ func keep(a *app.App, order keeperRequest) error {
 	return err
 }
 
-func renewUntilExit(a *app.App, order keeperRequest) error {
-	ended, err := process.Watch(order.PID)
+func renewUntilExit(a *app.App, request renewerRequest) error {
+	ended, err := process.Watch(request.PID)
 	if err != nil {
 		return err
 	}
-	store, err := a.OpenURL(order.Store, order.Namespace)
+	store, err := a.OpenURL(request.Store, request.Namespace)
 	if err != nil {
 		return err
 	}
@@ -130,7 +133,7 @@ func renewUntilExit(a *app.App, order keeperRequest) error {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), app.QueryTimeout)
 	defer cancel()
-	held, err := locks.Resume(ctx, order.Name, order.Token, redlatch.Options{TTL: order.TTL})
+	held, err := locks.Resume(ctx, request.Name, request.Token, redlatch.Options{TTL: request.TTL})
 	if err != nil {
 		return err
 	}
@@ -146,7 +149,7 @@ func renewUntilExit(a *app.App, order keeperRequest) error {
 	case <-held.Context().Done():
 		var lost *redlatch.LostError
 		if errors.As(context.Cause(held.Context()), &lost) {
-			a.Warnf("%s is no longer held for process %d: %s", lease.Printable(order.Name), order.PID, lost.Loss.String())
+			a.Warnf("%s is no longer held for process %d: %s", lease.Printable(request.Name), request.PID, lost.Loss.String())
 		}
 		return nil // released by its user, most likely
 	}
