@@ -8,6 +8,8 @@ import (
 	"syscall"
 	"time"
 	"unsafe"
+
+	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
 const clockBoottime = 7
@@ -15,10 +17,9 @@ const clockBoottime = 7
 // thisHost uses CLOCK_BOOTTIME, which all processes share, cannot be set, and keeps running during
 // suspend. It subtracts the offset of a container's time namespace.
 func thisHost() host {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	shift := bootShift()
 	return host{
-		boot:    strings.TrimSpace(string(id)),
+		boot:    elapsed.BootID(),
 		uptime:  func() time.Duration { return bootTime() - shift },
 		wall:    time.Now,
 		archive: rootArchive,

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/redlatch/redlatch/filestore"
+	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
 // Files holds the facts about a lock directory.
@@ -39,7 +40,7 @@ func (s fileSystem) inMemory() bool { return s.kind == "tmpfs" || s.kind == "ram
 
 // GatherFiles collects the facts about a directory. err is the error from opening its store.
 func GatherFiles(ctx context.Context, dir string, store *filestore.Store, err error) *Files {
-	f := &Files{Dir: dir, Open: err, Boot: bootID()}
+	f := &Files{Dir: dir, Open: err, Boot: elapsed.BootID()}
 	if f.System = statFileSystem(dir); err == nil {
 		f.Trial, f.SealDir = try(ctx, store), store.SealDir()
 		f.SealSystem = statFileSystem(f.SealDir)

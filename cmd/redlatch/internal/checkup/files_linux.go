@@ -3,7 +3,6 @@ package checkup
 import (
 	"math"
 	"os"
-	"strings"
 
 	"golang.org/x/sys/unix"
 )
@@ -33,9 +32,4 @@ func statFileSystem(dir string) fileSystem {
 		s.files = math.MaxUint64
 	}
 	return s
-}
-
-func bootID() string {
-	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // empty if unavailable
-	return strings.TrimSpace(string(id))
 }

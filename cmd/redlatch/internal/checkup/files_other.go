@@ -7,5 +7,3 @@ import "errors"
 func statFileSystem(string) fileSystem {
 	return fileSystem{err: errors.ErrUnsupported}
 }
-
-func bootID() string { return "" }

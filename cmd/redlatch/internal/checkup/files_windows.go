@@ -5,8 +5,6 @@ import (
 	"os"
 
 	"golang.org/x/sys/windows"
-
-	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
 func statFileSystem(dir string) fileSystem {
@@ -24,5 +22,3 @@ func statFileSystem(dir string) fileSystem {
 	s.err = os.NewSyscallError("GetDiskFreeSpaceEx", windows.GetDiskFreeSpaceEx(path, &s.bytes, nil, nil))
 	return s
 }
-
-func bootID() string { return elapsed.BootID() }
