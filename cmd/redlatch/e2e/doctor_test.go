@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -66,19 +67,33 @@ func checksOf(t *testing.T, p *proc) map[string]checkResult {
 	return found
 }
 
-// waitForCheck polls until a check has the given result. Any check can fail while a server stalls.
+// waitForCheck verifies that a check has the given result. It repeats doctor only after a timeout,
+// because any check can fail while a server stalls.
 func waitForCheck(t *testing.T, store, check, result string, flags ...string) checkResult {
 	t.Helper()
-	for began := time.Now(); ; {
-		got := examine(t, store, flags...)[check]
+	deadline := time.Now().Add(waitTimeout)
+	for {
+		found := examine(t, store, flags...)
+		got := found[check]
 		if got.result == result {
 			return got
 		}
-		if time.Since(began) > waitTimeout {
-			t.Errorf("%s is %+v, want %s", check, got, result)
+		if !reportsTimeout(found) || time.Now().After(deadline) {
+			t.Errorf("%s is %+v, want %s; all results: %v", check, got, result, found)
 			return got
 		}
 	}
+}
+
+var timeoutText = regexp.MustCompile(`no response|not received within|deadline exceeded|i/o timeout|timed out`)
+
+func reportsTimeout(found map[string]checkResult) bool {
+	for _, c := range found {
+		if c.result != "ok" && timeoutText.MatchString(c.reason) {
+			return true
+		}
+	}
+	return false
 }
 
 func do(t *testing.T, server *servertest.RedisServer, command string) any {
