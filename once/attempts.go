@@ -119,7 +119,8 @@ func Attempts(ctx context.Context, locks *redlatch.Locker, key string, w Window,
 // clearAttempts removes a window's attempts and reports whether there were any.
 func clearAttempts(ctx context.Context, locks *redlatch.Locker, name string) (was bool, err error) {
 	for i := range MaxAttempts {
-		switch err := locks.Unseal(ctx, attempt(name, i)); {
+		err := locks.Unseal(ctx, attempt(name, i))
+		switch {
 		case err == nil:
 			was = true
 		case errors.Is(err, redlatch.ErrInvalid):

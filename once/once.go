@@ -160,7 +160,8 @@ func lockWindow(ctx context.Context, locks *redlatch.Locker, name string, l redl
 		// Poll, because this kind of seal can be removed early.
 		pause := min(sealed.Seal.For, time.Second)
 		if l.MaxWait > 0 {
-			if l.MaxWait = end.Sub(elapsed.Now()); l.MaxWait <= 0 {
+			l.MaxWait = end.Sub(elapsed.Now())
+			if l.MaxWait <= 0 {
 				return nil, err
 			}
 			pause = min(pause, l.MaxWait)

@@ -179,10 +179,12 @@ func (r *Run) checkNextTime() error {
 func (r *Run) lockBoth(ctx context.Context, l redlatch.Options, wait waitLimit) (key, window *redlatch.Held, err error) {
 	renewed := l // the caller can only renew the key, and the window's hold ends with it
 	renewed.NoRenew, renewed.MaxHold = false, 0
-	if window, err = r.takeSharedWindow(ctx, renewed, wait); err != nil {
+	window, err = r.takeSharedWindow(ctx, renewed, wait)
+	if err != nil {
 		return nil, nil, err
 	}
-	if key, err = r.acquire(ctx, r.Key, l, wait.withoutWaiting()); err == nil {
+	key, err = r.acquire(ctx, r.Key, l, wait.withoutWaiting())
+	if err == nil {
 		return key, window, nil
 	}
 	_ = window.UnlockUnused() // a failure is retried in the background
@@ -192,7 +194,8 @@ func (r *Run) lockBoth(ctx context.Context, l redlatch.Options, wait waitLimit) 
 	if err != nil {
 		return nil, nil, r.keyError(ctx, err)
 	}
-	if window, err = r.takeSharedWindow(ctx, renewed, wait); err != nil {
+	window, err = r.takeSharedWindow(ctx, renewed, wait)
+	if err != nil {
 		_ = key.UnlockUnused()
 		return nil, nil, err
 	}

@@ -46,7 +46,8 @@ func stateOf(ctx context.Context, locks *redlatch.Locker, name string) (State, e
 	s.Running = q.Holders()
 	seal := q.Seal()
 	s.Done, s.Left = Recorded(seal), seal.For
-	if q, err = locks.Inspect(ctx, failureName(s.Name)); err != nil && !errors.Is(err, redlatch.ErrInvalid) {
+	q, err = locks.Inspect(ctx, failureName(s.Name))
+	if err != nil && !errors.Is(err, redlatch.ErrInvalid) {
 		return State{}, err
 	}
 	s.Failure, s.FailureLeft = Recorded(q.Seal()), q.Seal().For

@@ -101,7 +101,8 @@ func (s *Schedule) parse(fields []string) (err error) {
 	default:
 		s.fixed = fields[0][0] != '*' && fields[1][0] != '*'
 	}
-	if s.spec, err = cron.MustNewParser(syntax).Parse(s.expr); err != nil {
+	s.spec, err = cron.MustNewParser(syntax).Parse(s.expr)
+	if err != nil {
 		return syntaxError(fields)
 	}
 	years := 1
@@ -188,7 +189,8 @@ func (s *Schedule) reaches(clock time.Time) time.Time {
 		return t
 	}
 	change, _ := t.ZoneBounds()
-	if t = clock.Add(-offset(t)).In(s.zone); t.Before(change) {
+	t = clock.Add(-offset(t)).In(s.zone)
+	if t.Before(change) {
 		return change
 	}
 	return t

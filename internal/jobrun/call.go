@@ -47,7 +47,8 @@ func (r *Run) Call(ctx context.Context, held *redlatch.Held, fn func(context.Con
 			err = errors.Join(err, released)
 		}
 	}()
-	switch value, err = fn(work, held); {
+	value, err = fn(work, held)
+	switch {
 	case err == nil:
 		result = Result{Outcome: jobstate.Succeeded, Value: value}
 	case errors.Is(ctx.Err(), context.Canceled):

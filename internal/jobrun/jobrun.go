@@ -108,7 +108,8 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 			r.recordSkip(ctx, err)
 		}
 	}()
-	switch check := func() error { return r.CheckPause(ctx, held) }; {
+	check := func() error { return r.CheckPause(ctx, held) }
+	switch {
 	case r.RetryCheck != nil:
 		err = r.RetryCheck(ctx, check)
 	case r.Pausable:
@@ -120,7 +121,8 @@ func (r *Run) Admit(ctx context.Context, held *redlatch.Held) (err error) {
 	if err == nil && !held.Valid() {
 		err = context.Cause(held.Context())
 	}
-	if err = cmp.Or(err, context.Cause(ctx)); err != nil {
+	err = cmp.Or(err, context.Cause(ctx))
+	if err != nil {
 		return err
 	}
 	admitted = true

@@ -48,7 +48,8 @@ func (r *Run) lockUnlessPaused(ctx context.Context, waits bool, lock func(contex
 	result := make(chan *PausedError, 1)
 	check := func() {
 		paused, _, _ := r.readPause(ctx, nil)
-		if result <- paused; paused != nil {
+		result <- paused
+		if paused != nil {
 			cancel()
 		}
 	}

@@ -55,7 +55,8 @@ func (s *Store) Forget(ctx context.Context, pattern string) (deleted int, err er
 		})
 	}
 	readEach(records, forget, func(_ *string, failed error) bool {
-		if err = cmp.Or(err, failed); failed == nil {
+		err = cmp.Or(err, failed)
+		if failed == nil {
 			deleted++
 		}
 		return true

@@ -289,7 +289,8 @@ func (s *Store) readHistory(ctx context.Context, record string) (*History, error
 		h.Excused = time.UnixMilli(doc.Skipped)
 	}
 	if at := doc.schedule(); at != nil && s.parse != nil {
-		if h.Schedule, err = s.parse(at.Cron, at.Zone); err != nil {
+		h.Schedule, err = s.parse(at.Cron, at.Zone)
+		if err != nil {
 			return nil, fmt.Errorf("%w %q: %w", ErrFormat, Root+record, err)
 		}
 		h.Expect, h.Within, h.ahead = 0, time.Duration(at.Within)*time.Millisecond, time.Duration(at.Ahead)*time.Millisecond
@@ -326,7 +327,8 @@ func (s *Store) resolveRunning(ctx context.Context, h *History, runs []Run) (err
 			continue
 		}
 		if _, known := holders[r.Period]; !known {
-			if holders[r.Period], err = s.holders(ctx, s.prefix+h.Lock(*r)); err != nil {
+			holders[r.Period], err = s.holders(ctx, s.prefix+h.Lock(*r))
+			if err != nil {
 				return err
 			}
 		}

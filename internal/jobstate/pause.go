@@ -229,11 +229,13 @@ func (s *Store) editPauses(ctx context.Context, edit func(rules, ended Pauses, n
 		for _, p := range ended[max(len(ended)-maxEnded, 0):] {
 			table.Ended = append(table.Ended, storedPause{Pattern: p.Pattern, Since: p.Since.UnixMilli(), Until: p.Until.UnixMilli(), By: p.By})
 		}
-		for text = encode(table); len(text) > register.MaxText; text = encode(table) {
+		text = encode(table)
+		for len(text) > register.MaxText {
 			if len(table.Ended) == 0 {
 				return "", 0, invalid("%w", ErrTableFull)
 			}
 			table.Ended = table.Ended[1:]
+			text = encode(table)
 		}
 		return text, keep + Retention, nil
 	})
@@ -246,7 +248,8 @@ func decodePauses(v register.Value) (active, ended Pauses, err error) {
 	}
 	for _, r := range table.Rules {
 		p := r.pause()
-		if p.Left = p.Until.Sub(v.Now); p.Left > 0 {
+		p.Left = p.Until.Sub(v.Now)
+		if p.Left > 0 {
 			active = append(active, p)
 		} else {
 			ended = append(ended, p)

@@ -52,7 +52,8 @@ func (u *URL) translate(given, value string) (name, ours string, err error) {
 	}
 	switch {
 	case name == "skip_verify":
-		if value, err = skipVerify(value); err != nil {
+		value, err = skipVerify(value)
+		if err != nil {
 			return "", "", fmt.Errorf("the parameter %s: %w", given, err)
 		}
 		return name, value, nil

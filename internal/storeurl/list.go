@@ -126,7 +126,8 @@ func expandOnce(raw string) (expanded string, variables []string, err error) {
 		if strings.ContainsAny(name, ":/@") { // probably env:$NAME, expanded by the shell
 			return "", nil, errors.New("env: must be followed by a variable's name, not its value")
 		}
-		if all[i] = input.Value(os.Getenv(name)); all[i] == "" {
+		all[i] = input.Value(os.Getenv(name))
+		if all[i] == "" {
 			return "", nil, fmt.Errorf("env:%s: that variable is not set", name)
 		}
 		if hasTemplate {

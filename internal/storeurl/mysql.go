@@ -44,7 +44,8 @@ func (u *URL) mysql(scheme, rest string) error {
 		q.socket, path = strings.TrimPrefix(path[:i], "/"), path[i:]
 	}
 	path = strings.TrimPrefix(path, "/")
-	if u.Database, err = url.PathUnescape(path); err != nil || input.Control(u.Database+q.socket) || strings.ContainsAny(path, "/=") {
+	u.Database, err = url.PathUnescape(path)
+	if err != nil || input.Control(u.Database+q.socket) || strings.ContainsAny(path, "/=") {
 		return errors.New("the database name is not percent-encoded properly, or a '?' is missing before the parameters")
 	}
 	if err := cmp.Or(q.addAll(query), q.resolveTLS()); err != nil {

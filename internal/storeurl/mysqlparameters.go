@@ -99,7 +99,8 @@ func supportedIf(ok bool, remedy string) error {
 
 // parseSwitch is like parseBool, and also accepts the yes and no of JDBC and SQLAlchemy.
 func parseSwitch(value string) (bool, error) {
-	switch value = strings.ToLower(value); value {
+	value = strings.ToLower(value)
+	switch value {
 	case "yes", "on":
 		return true, nil
 	case "no", "off":

@@ -41,7 +41,8 @@ func fromDSN(dsn string, allowDefault bool) (rest string, ok bool) {
 		if strings.ContainsAny(user, "/(") { // the '@' is in the path or the query
 			return "", false
 		}
-		if login, rest = escape(user), dsn[i+1:]; hasPassword {
+		login, rest = escape(user), dsn[i+1:]
+		if hasPassword {
 			login += ":" + escape(password)
 		}
 		login += "@"
@@ -49,7 +50,8 @@ func fromDSN(dsn string, allowDefault bool) (rest string, ok bool) {
 	network, rest := cutAny(rest, "(/")
 	address := ""
 	if inside, hasAddress := strings.CutPrefix(rest, "("); hasAddress {
-		if address, rest, ok = strings.Cut(inside, ")"); !ok {
+		address, rest, ok = strings.Cut(inside, ")")
+		if !ok {
 			address, rest = "(", "" // rejected as a host
 		}
 	} else if !allowDefault || login == "" || rest == "" {

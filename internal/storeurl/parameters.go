@@ -43,7 +43,8 @@ var parameters = map[string]setter{
 	"tls_cert":               func(u *URL, v string) error { u.Cert = v; return u.needTLS() },
 	"tls_key":                func(u *URL, v string) error { u.Key = v; return u.needTLS() },
 	"skip_verify": func(u *URL, v string) (err error) {
-		if u.SkipVerify, err = parseBool(v); err != nil {
+		u.SkipVerify, err = parseBool(v)
+		if err != nil {
 			return err
 		}
 		return u.needTLS()
@@ -64,7 +65,8 @@ func (u *URL) parameters(query string) error {
 		name := given
 		if parameters[name] == nil {
 			var err error
-			if name, value, err = u.translate(given, value); err != nil {
+			name, value, err = u.translate(given, value)
+			if err != nil {
 				return err
 			}
 			if name == "" {

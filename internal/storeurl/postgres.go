@@ -70,7 +70,8 @@ func (u *URL) postgres(rest string) error {
 	}
 	u.Addr = authority
 	q := postgresQuery{url: u, settings: map[string]string{}, setBy: map[string]string{}}
-	if q.database, err = url.PathUnescape(strings.TrimPrefix(path, "/")); err != nil || input.Control(q.database) {
+	q.database, err = url.PathUnescape(strings.TrimPrefix(path, "/"))
+	if err != nil || input.Control(q.database) {
 		return errors.New("the database name is not percent-encoded properly")
 	}
 	var common []string

@@ -43,7 +43,8 @@ func (u *URL) ensemble(rest string) error {
 		u.Hosts = append(u.Hosts, u.Addr)
 	}
 	u.Addr = strings.Join(u.Hosts, ",")
-	if u.Root, err = url.PathUnescape(strings.TrimSuffix(path, "/")); err != nil || input.Control(u.Root) {
+	u.Root, err = url.PathUnescape(strings.TrimSuffix(path, "/"))
+	if err != nil || input.Control(u.Root) {
 		return errors.New("the path is not percent-encoded properly")
 	}
 	return u.parameters(query)

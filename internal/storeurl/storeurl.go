@@ -173,7 +173,8 @@ func ParseOne(raw string) (URL, error) {
 	}
 	given, converted, isMySQL := asMySQL(raw)
 	if isMySQL {
-		if scheme, ok = "mysql", true; strings.Contains(given, "mariadb") {
+		scheme, ok = "mysql", true
+		if strings.Contains(given, "mariadb") {
 			scheme = "mariadb"
 		}
 	}
@@ -210,7 +211,8 @@ func ParseOne(raw string) (URL, error) {
 	case Postgres:
 		err = u.postgres(rest)
 	case MySQL:
-		if err = errNoSlashes; isMySQL {
+		err = errNoSlashes
+		if isMySQL {
 			err = u.mysql(given, converted)
 		}
 	default:
@@ -234,7 +236,8 @@ func (u *URL) file(rest string) error {
 	rest, value, has := strings.Cut(rest, "?others_may_write=")
 	if has {
 		var err error
-		if u.OthersMayWrite, err = parseBool(value); err != nil {
+		u.OthersMayWrite, err = parseBool(value)
+		if err != nil {
 			return fmt.Errorf("the parameter others_may_write: %w", err)
 		}
 	}

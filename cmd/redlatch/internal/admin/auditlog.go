@@ -24,7 +24,8 @@ func OpenAuditLog(path string) (*AuditLog, error) {
 		return l, nil
 	}
 	var err error
-	if l.held, err = l.open(); err != nil {
+	l.held, err = l.open()
+	if err != nil {
 		f := exit.Usagef("--audit-log: %v", err)
 		f.Hint = "nothing was changed"
 		return nil, f

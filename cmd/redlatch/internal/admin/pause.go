@@ -78,7 +78,8 @@ func (op *Operator) pauseOwner() string {
 
 // Forget deletes the history of a job, or of the jobs under a prefix, and returns how many.
 func (op *Operator) Forget(ctx context.Context, pattern string) (deleted int, err error) {
-	if deleted, err = jobstate.Of(op.Locks).Forget(ctx, pattern); deleted > 0 {
+	deleted, err = jobstate.Of(op.Locks).Forget(ctx, pattern)
+	if deleted > 0 {
 		r := op.NewRecord(Forgotten, pattern)
 		r.Jobs = deleted
 		op.Record(ctx, r)

@@ -124,18 +124,21 @@ func (r *acquireRequest) start(ctx context.Context, s *session, c call) (err err
 	d := s.Defaults(r.Name)
 	var multi *multiLock
 	if r.Names != nil {
-		if multi, d, err = r.newMultiLock(s); err != nil {
+		multi, d, err = r.newMultiLock(s)
+		if err != nil {
 			return err
 		}
 	}
-	if d.Expect.Zone = cmp.Or(r.Zone, d.Expect.Zone); r.Zone != "" && r.ExpectAt == "" {
+	d.Expect.Zone = cmp.Or(r.Zone, d.Expect.Zone)
+	if r.Zone != "" && r.ExpectAt == "" {
 		return invalidf("tz requires expect_at")
 	}
 	h, err := r.newHold(s, d, Forever)
 	if err != nil {
 		return err
 	}
-	if h.multi, h.token = multi, r.Token; multi != nil {
+	h.multi, h.token = multi, r.Token
+	if multi != nil {
 		h.job = jobrun.Run{} // whatever the configuration says
 	}
 	// A requested mode replaces a different configured one.

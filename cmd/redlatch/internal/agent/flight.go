@@ -94,7 +94,8 @@ func (g *flightGroup) stopJoins(key flightKey, f *sharedWait) bool {
 func (g *flightGroup) leave(key flightKey, f *sharedWait) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if f.users--; f.users == 0 && g.flights[key] == f {
+	f.users--
+	if f.users == 0 && g.flights[key] == f {
 		delete(g.flights, key)
 	}
 }

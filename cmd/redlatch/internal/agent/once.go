@@ -27,7 +27,8 @@ type onceRequest struct {
 
 func (r *onceRequest) start(ctx context.Context, s *session, c call) error {
 	d := s.Defaults(r.Name)
-	if d.Expect.Zone = cmp.Or(r.Zone, d.Expect.Zone); r.ExpectAt != "" && !r.hasZone() {
+	d.Expect.Zone = cmp.Or(r.Zone, d.Expect.Zone)
+	if r.ExpectAt != "" && !r.hasZone() {
 		r.Zone = "" // it applies only to the expectation
 	}
 	p, lock, err := r.period(s, r.Name)

@@ -91,7 +91,8 @@ func parse(line []byte) (id uint64, request any, err error) {
 	if !utf8.Valid(line) || hasLoneSurrogate(line) {
 		return h.ID, nil, invalidf("the request contains text that is not valid Unicode")
 	}
-	if request = newRequest(h.Op); request == nil {
+	request = newRequest(h.Op)
+	if request == nil {
 		return h.ID, nil, invalidf("unknown op %.32q", h.Op)
 	}
 	decoder := json.NewDecoder(bytes.NewReader(line))
@@ -155,7 +156,8 @@ func hasLoneSurrogate(text []byte) bool {
 			continue
 		}
 		var second rune
-		if second, text = cutUnicodeEscape(rest); utf16.DecodeRune(first, second) == utf8.RuneError {
+		second, text = cutUnicodeEscape(rest)
+		if utf16.DecodeRune(first, second) == utf8.RuneError {
 			return true
 		}
 	}

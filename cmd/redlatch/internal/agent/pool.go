@@ -44,8 +44,9 @@ func (p *pool) start(task func()) error {
 
 func (p *pool) work(task func()) {
 	defer p.workers.Add(-1)
-	for ; task != nil; task = p.waitForTask() {
+	for task != nil {
 		task()
+		task = p.waitForTask()
 	}
 }
 

@@ -116,7 +116,8 @@ func (h *hold) finish(held *redlatch.Held, e *ending) (r response, err error) {
 		}
 	case h.once != nil && len(e.value) > once.MaxValue:
 		r.Warnings = []string{fmt.Sprintf("the result of %q was not stored: %d bytes exceed the limit of %d", held.Name(), len(e.value), once.MaxValue)}
-		if result.Value = ""; h.once.isCache {
+		result.Value = ""
+		if h.once.isCache {
 			h.job.Period = nil
 		}
 	}

@@ -74,7 +74,8 @@ func (a *Agent) hello(ctx context.Context, c call, r *Hello) error {
 	s := &session{Backend: backend, agent: a, records: jobstate.Of(backend.Locks), password: password}
 	withLifeline := r.Lifeline && s.Lifeline != nil
 	var handle uintptr
-	if err = s.findClient(int(r.PID)); err == nil && withLifeline {
+	err = s.findClient(int(r.PID))
+	if err == nil && withLifeline {
 		handle, err = s.passLifeline(c.conn.out)
 	}
 	if err != nil {
@@ -112,7 +113,8 @@ func (s *session) findClient(pid int) error {
 }
 
 func (s *session) passLifeline(out *outbox) (handle uintptr, err error) {
-	if s.lifeline, err = s.Lifeline(); err != nil {
+	s.lifeline, err = s.Lifeline()
+	if err != nil {
 		return 0, err
 	}
 	return passFile(out, s.lifeline), nil

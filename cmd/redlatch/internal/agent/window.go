@@ -40,7 +40,8 @@ func (f *windowFields) period(s *session, job string) (p *period.Period, lock st
 		f.Zone = s.Defaults(job).Expect.Zone
 	}
 	p = &period.Period{Run: once.Run{Asked: jobrun.Now()}}
-	if p.Window, err = f.window(); err == nil {
+	p.Window, err = f.window()
+	if err == nil {
 		lock, err = p.LockName(job)
 	}
 	return p, lock, err

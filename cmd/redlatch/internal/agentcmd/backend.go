@@ -105,7 +105,8 @@ func override(flag *string, field string, value *string) error {
 	if value == nil {
 		return nil
 	}
-	if *flag = input.Value(*value); *flag == "" {
+	*flag = input.Value(*value)
+	if *flag == "" {
 		return exit.Usagef("%s is empty; specify a value or omit it", field)
 	}
 	return nil
@@ -132,7 +133,8 @@ func apply(d *agent.Defaults, key, text string) {
 	case "ttl":
 		d.TTL, _, _ = duration.Parse(text)
 	case "wait":
-		if d.Wait = new(agent.Forever); text != "forever" {
+		d.Wait = new(agent.Forever)
+		if text != "forever" {
 			*d.Wait, _, _ = duration.Parse(text)
 		}
 	case "retry_start":

@@ -54,7 +54,8 @@ func knownNames(ctx context.Context, locks *redlatch.Locker, glob inventory.Filt
 	if locks == nil {
 		return nil, true
 	}
-	switch q, err := locks.Inspect(ctx, glob.Prefix); { // a listing may lack a new lock
+	q, err := locks.Inspect(ctx, glob.Prefix) // a listing may lack a new lock
+	switch {
 	case err != nil:
 		return nil, false
 	case inventory.State(&q) != inventory.Free:

@@ -186,7 +186,8 @@ func (a *App) expandURL(conf *config.Settings) (raw string, hidden []string, err
 	if raw == "" {
 		raw, from = conf.Global(config.KeyStore), conf.Values[config.KeyStore].Origin+":"
 	}
-	if raw, hidden, err = storeurl.Expand(raw); err != nil {
+	raw, hidden, err = storeurl.Expand(raw)
+	if err != nil {
 		return "", nil, exit.Usagef("%s %v", from, err)
 	}
 	if raw != "" && raw == input.Value(os.Getenv(config.EnvURL)) {

@@ -137,7 +137,8 @@ func (b *bench) connect() error {
 	for i := range contenders {
 		store := b.store
 		if i > 0 {
-			if store, err = b.OpenURL(b.store.URL, strings.TrimSuffix(b.store.Namespace, "/")); err != nil {
+			store, err = b.OpenURL(b.store.URL, strings.TrimSuffix(b.store.Namespace, "/"))
+			if err != nil {
 				return err
 			}
 			b.others = append(b.others, store)
@@ -223,7 +224,8 @@ func (b *bench) measure(ctx context.Context, total time.Duration) (found benchJS
 		locks += n
 		together += time.Since(began)
 		began = time.Now()
-		if took, err = b.handoff(ctx); err != nil {
+		took, err = b.handoff(ctx)
+		if err != nil {
 			return found, err
 		}
 		idle = append(idle, took...)

@@ -45,7 +45,8 @@ func Etcd(ctx context.Context, client *clientv3.Client, store driver.Store) (fou
 	}
 	work.Go(func() {
 		resp, err := client.AlarmList(ctx)
-		if f.denied = rpctext.Plain(err); err == nil {
+		f.denied = rpctext.Plain(err)
+		if err == nil {
 			for _, a := range resp.Alarms {
 				f.alarms = append(f.alarms, a.Alarm)
 			}

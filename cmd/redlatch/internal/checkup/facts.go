@@ -93,7 +93,8 @@ func (f fields) number(key string) (n int64, known bool) {
 // first returns the value of the first key that is present.
 func (f fields) first(keys ...string) (value string, known bool) {
 	for _, key := range keys {
-		if value, known = f[key]; known {
+		value, known = f[key]
+		if known {
 			return value, true
 		}
 	}
@@ -119,7 +120,8 @@ const (
 // and never longer than that period plus both timeouts.
 func Gather(ctx context.Context, s Server) *Facts {
 	f := &Facts{Requirements: s.Requirements}
-	if f.reach(ctx, s); f.Reach != nil {
+	f.reach(ctx, s)
+	if f.Reach != nil {
 		return f
 	}
 	watching, stop := context.WithTimeout(ctx, gatherTimeout+s.Requirements.Watch)
@@ -212,7 +214,8 @@ func (f *Facts) methods(ctx context.Context, c *redis.Client, rights []redisstor
 		pipe := c.Pipeline()
 		multi, exec := pipe.Do(ctx, "multi"), pipe.Do(ctx, "exec")
 		_, _ = pipe.Exec(ctx) // each has its own error
-		if f.Transactions = multi.Err(); f.Transactions == nil {
+		f.Transactions = multi.Err()
+		if f.Transactions == nil {
 			f.Transactions = exec.Err()
 		}
 	})

@@ -41,7 +41,8 @@ func (s fileSystem) inMemory() bool { return s.kind == "tmpfs" || s.kind == "ram
 // GatherFiles collects the facts about a directory. err is the error from opening its store.
 func GatherFiles(ctx context.Context, dir string, store *filestore.Store, err error) *Files {
 	f := &Files{Dir: dir, Open: err, Boot: elapsed.BootID()}
-	if f.System = statFileSystem(dir); err == nil {
+	f.System = statFileSystem(dir)
+	if err == nil {
 		f.Trial, f.SealDir = try(ctx, store), store.SealDir()
 		f.SealSystem = statFileSystem(f.SealDir)
 		for at := f.SealDir; errors.Is(f.SealSystem.err, fs.ErrNotExist) && at != filepath.Dir(at); { // the first seal creates it

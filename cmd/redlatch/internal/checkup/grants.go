@@ -87,7 +87,8 @@ func gatherGrants(ctx context.Context, c *redis.Client, rights []redisstore.Righ
 				verdicts, err = []verdict{v}, nil
 			}
 		}
-		if g.Err = err; err == nil {
+		g.Err = err
+		if err == nil {
 			g.record(asked, verdicts)
 			break
 		}

@@ -45,7 +45,8 @@ func GatherMySQL(ctx context.Context, db *sql.DB, store *mysqlstore.Store, requi
 	limited, cancel := context.WithTimeout(ctx, gatherTimeout)
 	defer cancel()
 	for _, kind := range []string{"VARIABLES", "STATUS"} {
-		if m.Reach = m.readVariables(limited, db, "SHOW GLOBAL "+kind+mysqlVariables); m.Reach != nil {
+		m.Reach = m.readVariables(limited, db, "SHOW GLOBAL "+kind+mysqlVariables)
+		if m.Reach != nil {
 			if _, classified := store.Inspect(limited, "doctor"); classified != nil {
 				m.Reach = classified
 			}

@@ -29,18 +29,22 @@ func tryPubSub(ctx context.Context, c *redis.Client, rights []redisstore.Right) 
 	channel := rights[i].Call[1] + rand.Text()
 	sub := c.Subscribe(ctx)
 	defer sub.Close()
-	if p.err = sub.Subscribe(ctx, channel); p.err != nil {
+	p.err = sub.Subscribe(ctx, channel)
+	if p.err != nil {
 		return p
 	}
-	if _, p.err = sub.ReceiveTimeout(ctx, reachTimeout); p.err != nil { // the confirmation, or an error
+	_, p.err = sub.ReceiveTimeout(ctx, reachTimeout)
+	if p.err != nil { // the confirmation, or an error
 		return p
 	}
 	counts, err := c.PubSubNumSub(ctx, channel).Result()
 	p.counted = counts[channel]
-	if p.err = err; err != nil {
+	p.err = err
+	if err != nil {
 		return p
 	}
-	if p.received, p.err = c.Publish(ctx, channel, "doctor").Result(); p.err != nil {
+	p.received, p.err = c.Publish(ctx, channel, "doctor").Result()
+	if p.err != nil {
 		return p
 	}
 	got, err := sub.ReceiveTimeout(ctx, reachTimeout)

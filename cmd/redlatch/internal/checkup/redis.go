@@ -184,7 +184,8 @@ func checkPolicy(f *Facts) Finding {
 
 // limit returns the server's maxmemory, which is 0 if unlimited.
 func (f *Facts) limit() (bytes int64, known bool) {
-	if bytes, known = f.Info.number("maxmemory"); known {
+	bytes, known = f.Info.number("maxmemory")
+	if known {
 		return bytes, true
 	}
 	return f.Config.number("maxmemory")

@@ -140,7 +140,8 @@ func (c *Child) startGuarded(cmd Command) error {
 		args = append(args, strconv.Itoa(int(keep.Fd())))
 	}
 	g := &guardHandle{link: ours, until: cmd.Guard.until, acted: make(chan struct{}), drained: make(chan struct{}), ended: make(chan struct{})}
-	if g.pid, err = syscall.ForkExec(self, args, attr); err != nil {
+	g.pid, err = syscall.ForkExec(self, args, attr)
+	if err != nil {
 		_ = ours.f.Close()
 		return guardError(err)
 	}

@@ -76,7 +76,8 @@ func launchError(name string, errno syscall.Errno, err error) error {
 
 // launch starts the command through the launcher.
 func (c *Child) launch(cmd Command, program, line string) (report launchReport, err error) {
-	if c.job, err = newJob(); err != nil {
+	c.job, err = newJob()
+	if err != nil {
 		return report, err
 	}
 	reports, err := c.startLauncher(cmd, program, line)
@@ -103,11 +104,13 @@ func (c *Child) startLauncher(cmd Command, program, line string) (reports *os.Fi
 		return nil, err
 	}
 	var in, out *os.File // the launcher's ends
-	if in, c.requests, err = os.Pipe(); err != nil {
+	in, c.requests, err = os.Pipe()
+	if err != nil {
 		return nil, err
 	}
 	defer in.Close()
-	if reports, out, err = os.Pipe(); err != nil {
+	reports, out, err = os.Pipe()
+	if err != nil {
 		return nil, err
 	}
 	defer out.Close()

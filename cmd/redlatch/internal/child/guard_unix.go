@@ -80,7 +80,8 @@ func runGuard(args []string) int {
 	adoptOrphans()
 	g := &guard{link: link{os.NewFile(uintptr(fd), "redlatch")}, killAt: never}
 	var err error
-	if g.orders, err = g.link.receiveOrders(); err != nil {
+	g.orders, err = g.link.receiveOrders()
+	if err != nil {
 		return CodeCannotRun // no command was started
 	}
 	g.run()

@@ -22,7 +22,8 @@ func LocalDir() (string, error) {
 	}
 	var err error
 	for _, dir := range dirs {
-		if err = ensurePrivateDir(dir); !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EROFS) {
+		err = ensurePrivateDir(dir)
+		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, syscall.EROFS) {
 			return dir, err // do not skip an unsafe directory: locks elsewhere would not exclude its users
 		}
 	}

@@ -46,7 +46,8 @@ func (p *asyncWriter) add(text []byte) (done <-chan struct{}, queued bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	if queued = p.done != nil; !queued {
+	queued = p.done != nil
+	if !queued {
 		p.done = make(chan struct{})
 		go p.write()
 	}

@@ -76,9 +76,11 @@ func probeConn(u storeurl.URL, host string, conn net.Conn) string {
 	}
 	config.ServerName = storeurl.ServerName(host)
 	client := tls.Client(conn, config)
-	if err = client.Handshake(); err == nil {
+	err = client.Handshake()
+	if err == nil {
 		// In TLS 1.3, the rejection of a client certificate arrives after the handshake.
-		if _, err = client.Read(make([]byte, 1)); !opener.IsTLSAlert(err) {
+		_, err = client.Read(make([]byte, 1))
+		if !opener.IsTLSAlert(err) {
 			return fmt.Sprintf("%s accepts TLS connections: %s", host, causes)
 		}
 	}

@@ -95,7 +95,8 @@ func run(a *app.App, o *doctorOptions) error {
 	}
 	var u storeurl.URL // the zero value is Redis with default settings
 	if raw != "" {
-		if u, err = storeurl.Parse(raw); err != nil {
+		u, err = storeurl.Parse(raw)
+		if err != nil {
 			return exit.Usagef("invalid store URL: %v", err)
 		}
 	}

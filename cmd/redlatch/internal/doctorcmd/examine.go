@@ -34,7 +34,8 @@ func examineService(a *app.App, u storeurl.URL, o *doctorOptions) error {
 	d := diagnosis{store: u.Redacted()}
 	switch store := conn.Store.(type) {
 	case *etcdstore.Store:
-		if err = conn.LoginErr; err != nil {
+		err = conn.LoginErr
+		if err != nil {
 			d.findings = []checkup.Finding{{Check: "login", Result: checkup.Fail, Err: err}}
 		} else {
 			d.findings, err = checkup.Etcd(ctx, conn.Client.(*clientv3.Client), store)

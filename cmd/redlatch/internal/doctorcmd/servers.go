@@ -129,7 +129,8 @@ func clusterInfo(ctx context.Context, masters []*redis.Client) (info string, fai
 	for _, c := range masters {
 		one, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		if info, err = c.ClusterInfo(one).Result(); err != nil {
+		info, err = c.ClusterInfo(one).Result()
+		if err != nil {
 			continue
 		}
 		timeout := c.ConfigGet(one, "cluster-node-timeout").Val()["cluster-node-timeout"]

@@ -61,7 +61,8 @@ func (v *TrackedBool) String() string { return strconv.FormatBool(v.Value) }
 
 func (v *TrackedBool) Set(s string) (err error) {
 	v.Changed = true
-	if v.Value, err = strconv.ParseBool(s); err != nil {
+	v.Value, err = strconv.ParseBool(s)
+	if err != nil {
 		return fmt.Errorf("%q is neither true nor false", s)
 	}
 	return nil
@@ -162,7 +163,8 @@ func (v *Stores) String() string {
 
 func (v *Stores) Set(s string) error {
 	s = input.Value(s)
-	if v.count++; v.count == 1 {
+	v.count++
+	if v.count == 1 {
 		*v.Value = s
 		return nil
 	}

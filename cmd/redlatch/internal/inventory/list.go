@@ -241,7 +241,8 @@ func (l *lister) readLock(ctx context.Context, name string) (enough bool, err er
 	lock, delivered := l.delivered[name]
 	var q lease.Queue
 	if !delivered {
-		if q, err = l.inspect(ctx, name); err != nil && !isDamaged(err) && !errors.Is(err, redlatch.ErrDenied) {
+		q, err = l.inspect(ctx, name)
+		if err != nil && !isDamaged(err) && !errors.Is(err, redlatch.ErrDenied) {
 			return false, err
 		}
 	}

@@ -134,7 +134,8 @@ func runAcquire(a *app.App, name string, o *acquireOptions) error {
 		doc := holdOf(held, o.ttl, store.Name)
 		doc.WaitMS = time.Since(began).Milliseconds()
 		if o.changed("for-pid") {
-			if doc.RenewerPID, err = startRenewer(a, store, held, o); err != nil {
+			doc.RenewerPID, err = startRenewer(a, store, held, o)
+			if err != nil {
 				_ = held.Unlock() // if this fails, the lease expires
 				return err
 			}

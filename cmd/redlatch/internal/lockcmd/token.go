@@ -40,7 +40,8 @@ func readToken(a *app.App, args []string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if token = strings.TrimSpace(token); token == "" {
+	token = strings.TrimSpace(token)
+	if token == "" {
 		f := exit.Usagef("the token is empty")
 		f.Hint = "use the token printed by redlatch acquire"
 		return "", f

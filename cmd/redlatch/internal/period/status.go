@@ -20,7 +20,8 @@ type Status struct {
 
 // Status reads the period's records.
 func (p *Period) Status(ctx context.Context, locks *redlatch.Locker) (s Status, err error) {
-	if s.State, err = once.Look(ctx, locks, p.Key, p.Window, p.Asked); err != nil {
+	s.State, err = once.Look(ctx, locks, p.Key, p.Window, p.Asked)
+	if err != nil {
 		return s, err
 	}
 	s.Attempts, err = once.Attempts(ctx, locks, p.Key, p.Window, p.Asked)

@@ -86,7 +86,8 @@ func (e *election) campaign(changed func(flag string) bool) error {
 		}
 		if err == nil {
 			began := time.Now()
-			if err = e.term(held); e.isLastTerm(err) {
+			err = e.term(held)
+			if e.isLastTerm(err) {
 				return err
 			}
 			if time.Since(began) > e.o.TTL {

@@ -32,7 +32,8 @@ func (r *job) resultOf(s *supervisor, err error) jobrun.Result {
 		result.Outcome = jobstate.Resigned
 	case err != nil:
 		f := diagnose.Explain(err)
-		if result.Reason = r.Redact(f.Message); f.Kind == exit.KindLost || f.Kind == exit.KindMaxRuntime {
+		result.Reason = r.Redact(f.Message)
+		if f.Kind == exit.KindLost || f.Kind == exit.KindMaxRuntime {
 			result.Outcome = jobstate.Outcome(f.Kind)
 		}
 	case s.interrupt != nil: // the command may have stopped halfway and exited with 0

@@ -105,7 +105,8 @@ func (o *Options) validate(changed func(flag string) bool) error {
 	if o.skipOK {
 		o.ConflictCode = 0
 	}
-	if o.stepCode = o.ConflictCode; !o.skipOK && !changed("conflict-exit-code") {
+	o.stepCode = o.ConflictCode
+	if !o.skipOK && !changed("conflict-exit-code") {
 		o.stepCode = cmp.Or(o.ConflictCode, exit.Held) // with 0, the job would count as done without its step
 	}
 	return o.fitGrace()

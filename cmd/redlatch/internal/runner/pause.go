@@ -37,7 +37,8 @@ func (r *job) acquireUnlessPaused() (*redlatch.Held, error) {
 		if err != nil {
 			return nil, err
 		}
-		if err = r.admit(held); err == nil {
+		err = r.admit(held)
+		if err == nil {
 			return held, nil
 		}
 		// An outage that ends the lease does not end the wait for the store.

@@ -115,7 +115,8 @@ func (r *job) prepare(changed func(flag string) bool) error {
 		return r.open("redlatch "+r.o.Subcommand, changed)
 	}
 	command := filepath.Base(r.command.Args[0])
-	if r.command.Path, err = child.Look(r.command.Args[0]); err == nil {
+	r.command.Path, err = child.Look(r.command.Args[0])
+	if err == nil {
 		err = child.CheckArgs(r.command.Path, r.command.Args)
 	}
 	if err == nil {
@@ -137,7 +138,8 @@ func (r *job) open(command string, changed func(flag string) bool) (err error) {
 		}
 		r.resultTo = to
 	}
-	if r.store, err = r.Open(); err != nil {
+	r.store, err = r.Open()
+	if err != nil {
 		return err
 	}
 	r.result.Store = &r.store.Name

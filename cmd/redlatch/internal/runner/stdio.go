@@ -31,19 +31,22 @@ type output struct {
 // redirectStdio implements --stdin and --chronic, and --keep-output if keep is set.
 func (r *job) redirectStdio(keep bool) (o *output, err error) {
 	if r.o.stdin.null {
-		if r.command.In, err = os.Open(os.DevNull); err != nil {
+		r.command.In, err = os.Open(os.DevNull)
+		if err != nil {
 			return nil, exit.Internalf("%v; nothing was run", err)
 		}
 	}
 	o = &output{job: r, keep: keep}
 	if r.o.chronic {
-		if o.tee, err = tee.New(&r.command, jobstate.MaxOutput, true); err == nil {
+		o.tee, err = tee.New(&r.command, jobstate.MaxOutput, true)
+		if err == nil {
 			return o, nil
 		}
 		r.warnOutputShown(err)
 	}
 	if keep {
-		if o.tee, err = tee.New(&r.command, jobstate.MaxOutput, false); err != nil {
+		o.tee, err = tee.New(&r.command, jobstate.MaxOutput, false)
+		if err != nil {
 			r.Warnf("--keep-output: %v; the output will not be recorded", err)
 		}
 	}

@@ -101,7 +101,8 @@ func (o *options) resolveAddress() error {
 	if err != nil {
 		return exit.Usagef("--listen %q: specify HOST:PORT, such as %s", o.listen, defaultListen)
 	}
-	if o.addr, err = net.ResolveTCPAddr("tcp", o.listen); err != nil {
+	o.addr, err = net.ResolveTCPAddr("tcp", o.listen)
+	if err != nil {
 		return exit.Unavailablef("--listen: %v", err)
 	}
 	return nil
@@ -112,7 +113,8 @@ func (o *options) loadToken() (err error) {
 	source := envToken
 	if o.tokenFile != "" {
 		source = "--token-file"
-		if text, err = input.File(o.tokenFile); err != nil {
+		text, err = input.File(o.tokenFile)
+		if err != nil {
 			return exit.Usagef("%s: %v", source, err)
 		}
 	} else if !set {

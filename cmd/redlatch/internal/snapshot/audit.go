@@ -27,7 +27,8 @@ func (c *auditCache) read(ctx context.Context, records *jobstate.Store) (latest 
 		event := c.events[key]
 		if event == nil {
 			var err error
-			if event, err = readEvent(ctx, records, key); err != nil && !errors.Is(err, jobstate.ErrFormat) {
+			event, err = readEvent(ctx, records, key)
+			if err != nil && !errors.Is(err, jobstate.ErrFormat) {
 				return latest, err
 			}
 			first = cmp.Or(first, err)

@@ -32,7 +32,8 @@ func FailureSummary(r *jobstate.Run) string {
 		return FailureText(r)
 	}
 	for _, line := range slices.Backward(OutputLines(r.Output)) {
-		if line = strings.TrimSpace(line); line != "" {
+		line = strings.TrimSpace(line)
+		if line != "" {
 			return FailureText(r) + ": " + line
 		}
 	}
