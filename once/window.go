@@ -97,8 +97,9 @@ func (w Window) slot(now time.Time) slot {
 		return slot{name, next}
 	case Week:
 		isoYear, week := now.ISOWeek()
-		monday := day - (int(now.Weekday())+6)%7
-		return slot{fmt.Sprintf("%d-W%02d", isoYear, week), midnight(now, year, month, monday+7)}
+		const daysPerWeek = 7
+		monday := day - (int(now.Weekday()-time.Monday)+daysPerWeek)%daysPerWeek
+		return slot{fmt.Sprintf("%d-W%02d", isoYear, week), midnight(now, year, month, monday+daysPerWeek)}
 	case Month:
 		return slot{now.Format("2006-01"), midnight(now, year, month+1, 1)}
 	}

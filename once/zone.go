@@ -13,6 +13,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// keyHashSize is how many bytes of the key's hash the name of a zone record contains.
+const keyHashSize = 16
+
 // The name of a scheduled window contains a UTC offset, so callers in different zones have different
 // names for one instant. The first caller stores its name in the instant's zone record, and all
 // callers then use that name. If they all have one zone, the record changes nothing, so they share
@@ -23,7 +26,7 @@ import (
 // name fits whatever the key's length.
 func (w Window) zoneRecord(key string, now time.Time) string {
 	sum := sha256.Sum256([]byte(key))
-	return fmt.Sprintf("%szone/%x@%s", jobstate.Root, sum[:16], w.scheduledTime(now).UTC().Format(scheduledLayout))
+	return fmt.Sprintf("%szone/%x@%s", jobstate.Root, sum[:keyHashSize], w.scheduledTime(now).UTC().Format(scheduledLayout))
 }
 
 // lockFrom returns the name of the lock that a zone record selects. A record that is missing or

@@ -96,7 +96,7 @@ func (s *Schedule) parse(fields []string) (err error) {
 		return errors.New("specify the time zone separately")
 	case slices.Contains(descriptors, s.expr):
 		s.fixed = s.expr != "@hourly"
-	case len(fields) != 5 || strings.HasPrefix(s.expr, "@"):
+	case len(fields) != len(fieldValues) || strings.HasPrefix(s.expr, "@"):
 		return errors.New(`use five fields (minute, hour, day, month, weekday), as in "0 2 * * 1-5"`)
 	default:
 		s.fixed = fields[0][0] != '*' && fields[1][0] != '*'

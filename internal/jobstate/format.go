@@ -87,9 +87,15 @@ type storedRun struct {
 	Probation int64 `json:"pr,omitempty"` // only of a term that is running or has resigned
 
 	// These count from Start.
-	PeriodEnd int64    `json:"e,omitempty"` // only of a success
-	Skips     [2]int64 `json:"k,omitzero"`  // the first and the last skip before the next run
+	PeriodEnd int64     `json:"e,omitempty"` // only of a success
+	Skips     skipRange `json:"k,omitzero"`  // the skips before the next run
 }
+
+// A skipRange holds the times of a first and a last skip. It is stored as a JSON array.
+type skipRange [2]int64
+
+func (r skipRange) first() int64 { return r[0] }
+func (r skipRange) last() int64  { return r[1] }
 
 // decode parses a register's text. It returns the zero T if the text is empty or unreadable.
 func decode[T any](record, text string) (T, error) {

@@ -278,8 +278,8 @@ func (s *Store) readHistory(ctx context.Context, record string) (*History, error
 			r.Output = doc.Failure.Output
 		}
 		h.Runs = append(h.Runs, *r.run())
-		if r.Skips != [2]int64{} {
-			h.skips = append(h.skips, span{time.UnixMilli(r.Start + r.Skips[0]), time.UnixMilli(r.Start + r.Skips[1])})
+		if r.Skips != (skipRange{}) {
+			h.skips = append(h.skips, span{from: time.UnixMilli(r.Start + r.Skips.first()), to: time.UnixMilli(r.Start + r.Skips.last())})
 		}
 	}
 	for _, r := range doc.Open {

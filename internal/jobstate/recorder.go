@@ -206,7 +206,7 @@ func (s *Store) RecordSkip(ctx context.Context, job string) error {
 		h.Skipped = v.Now.UnixMilli()
 		last := &h.Runs[0]
 		offset := max(h.Skipped-last.Start, 1)
-		last.Skips = [2]int64{cmp.Or(last.Skips[0], offset), offset}
+		last.Skips = skipRange{cmp.Or(last.Skips.first(), offset), offset}
 		return h.encodeToFit(), h.retention(), nil
 	})
 	if err != nil && !errors.Is(err, errUnmonitored) {

@@ -21,6 +21,9 @@ import (
 	"github.com/redlatch/redlatch/internal/input"
 )
 
+// maxScheme is the length of the longest text that an error quotes as a scheme.
+const maxScheme = 20
+
 // Kind is the type of store that a URL names.
 type Kind uint8
 
@@ -228,7 +231,7 @@ func ParseOne(raw string) (URL, error) {
 }
 
 func looksLikeScheme(s string) bool {
-	return s != "" && len(s) <= 20 && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789+-.") == ""
+	return s != "" && len(s) <= maxScheme && strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789+-.") == ""
 }
 
 // file parses file:DIR and file:///DIR. It does not percent-decode the directory.

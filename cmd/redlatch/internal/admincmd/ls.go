@@ -224,11 +224,14 @@ func (o *lsOptions) emptyText(someUnread bool) string {
 	if o.OlderThan > 0 {
 		text += " older than " + duration.Format(o.OlderThan)
 	}
-	for _, filter := range [][2]string{
-		{" under ", o.Prefix}, {" in state ", strings.Join(o.States, " or ")}, {" with owner ", o.Owner}, {" from host ", o.Host},
+	for _, filter := range []struct{ label, value string }{
+		{label: " under ", value: o.Prefix},
+		{label: " in state ", value: strings.Join(o.States, " or ")},
+		{label: " with owner ", value: o.Owner},
+		{label: " from host ", value: o.Host},
 	} {
-		if filter[1] != "" {
-			text += filter[0] + lease.Printable(filter[1])
+		if filter.value != "" {
+			text += filter.label + lease.Printable(filter.value)
 		}
 	}
 	return text

@@ -26,7 +26,7 @@ func printTable(a *app.App, found []inventory.Lock, pauses jobstate.Pauses, wide
 			cells[len(cells)-1] = strconv.Itoa(n)
 		}
 		if pauses.Match(jobName(l)) != nil {
-			cells[1] += ",paused"
+			cells[stateColumn] += ",paused"
 		}
 		if !wide {
 			cells[0] = shorten(cells[0])
@@ -52,7 +52,7 @@ func shorten(name string) string {
 	if len(runes) <= limit {
 		return name
 	}
-	return string(runes[:limit-end-3]) + "..." + string(runes[len(runes)-end:])
+	return string(runes[:limit-end-len("...")]) + "..." + string(runes[len(runes)-end:])
 }
 
 // wideCells returns the columns that -o wide adds: host, command and labels.
@@ -65,39 +65,49 @@ func wideCells(q *lease.Queue) []string {
 	return []string{view.OrDash(lease.Printable(o.Host)), view.OrDash(lease.Printable(o.Command)), view.OrDash(view.LabelsText(o.Labels))}
 }
 
+// These are the positions of the cells that row returns.
+const (
+	stateColumn = iota + 1 // after the name
+	ownerColumn
+	pidColumn
+	ageColumn
+	expiryColumn
+	fenceColumn
+)
+
 // row returns the first seven columns.
 func row(l inventory.Lock) []string {
 	holders, now := inventory.Holders(&l.Queue), l.Queue.Now
 	cells := []string{lease.Printable(l.Name), inventory.State(&l.Queue), "-", "-", "-", "-", "-"}
 	if inventory.State(&l.Queue) == inventory.Sealed {
-		cells[5] = duration.Format(inventory.SealedFor(&l.Queue))
+		cells[expiryColumn] = duration.Format(inventory.SealedFor(&l.Queue))
 	}
 	if len(holders) == 0 {
 		return cells
 	}
 	e := holders[0]
 	if e.Mode == lease.Permit {
-		cells[1] = fmt.Sprintf("%d/%d", inventory.SlotsUsed(holders), e.Slots)
+		cells[stateColumn] = fmt.Sprintf("%d/%d", inventory.SlotsUsed(holders), e.Slots)
 	}
 	if !e.Expires.IsZero() {
-		cells[5] = duration.Format(e.Expires.Sub(now))
+		cells[expiryColumn] = duration.Format(e.Expires.Sub(now))
 		if inventory.IsExpiring(e, now) {
-			cells[5] += " !"
+			cells[expiryColumn] += " !"
 		}
 	}
 	switch {
 	case e.Foreign != "":
-		cells[2] = "(not redlatch)"
+		cells[ownerColumn] = "(not redlatch)"
 		return cells
 	case len(holders) > 1:
-		cells[2] = view.Count(len(holders), "holder")
+		cells[ownerColumn] = view.Count(len(holders), "holder")
 	default:
-		cells[2], cells[6] = lease.Printable(e.Owner.Name), strconv.FormatUint(e.Ticket, 10)
+		cells[ownerColumn], cells[fenceColumn] = lease.Printable(e.Owner.Name), strconv.FormatUint(e.Ticket, 10)
 		if e.Owner.PID != 0 {
-			cells[3] = strconv.Itoa(e.Owner.PID)
+			cells[pidColumn] = strconv.Itoa(e.Owner.PID)
 		}
 	}
-	cells[4] = duration.Format(now.Sub(e.Granted))
+	cells[ageColumn] = duration.Format(now.Sub(e.Granted))
 	return cells
 }
 

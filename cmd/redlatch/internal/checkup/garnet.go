@@ -14,14 +14,20 @@ var busyText string
 // scriptsOverlap reports whether two scripts with the same key were seen to run at the same time.
 // Garnet permits that without --lua-transaction-mode, a setting that it does not report.
 func scriptsOverlap(ctx context.Context, c redis.Scripter) bool {
-	var spans [2][]int64
-	var wg sync.WaitGroup
-	for i := range spans {
-		wg.Go(func() { spans[i], _ = c.Eval(ctx, busyText, []string{"redlatch-doctor"}).Int64Slice() })
+	type span struct{ start, end int64 }
+	run := func() *span {
+		times, _ := c.Eval(ctx, busyText, []string{"redlatch-doctor"}).Int64Slice()
+		if len(times) != 2 {
+			return nil
+		}
+		return &span{start: times[0], end: times[1]}
 	}
+	var a, b *span
+	var wg sync.WaitGroup
+	wg.Go(func() { a = run() })
+	wg.Go(func() { b = run() })
 	wg.Wait()
-	a, b := spans[0], spans[1]
-	return len(a) == 2 && len(b) == 2 && a[0] < b[1] && b[0] < a[1]
+	return a != nil && b != nil && a.start < b.end && b.start < a.end
 }
 
 // checkGarnetScripts never reports OK, because scripts may also have run in turn by chance.

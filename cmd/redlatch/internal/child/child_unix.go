@@ -195,9 +195,11 @@ func (c *Child) startUnder(g *guardHandle, cmd Command) error {
 // gives up after about a second.
 func killDescendants() {
 	f := family{group: unix.Getpgrp(), gone: true, root: os.Getpid(), all: true} // gone spares the group
-	for attempt := 0; attempt < 200 && f.alive(); attempt++ {
+	const interval = 5 * time.Millisecond
+	const maxAttempts = int(time.Second / interval)
+	for attempt := 0; attempt < maxAttempts && f.alive(); attempt++ {
 		f.signal(syscall.SIGKILL)
-		time.Sleep(5 * time.Millisecond)
+		time.Sleep(interval)
 	}
 }
 

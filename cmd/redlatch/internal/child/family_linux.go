@@ -100,13 +100,15 @@ func stat(pid int) (process, bool) {
 		return process{}, false
 	}
 	fields := bytes.Fields(b[bytes.LastIndexByte(b, ')')+1:])
-	if len(fields) < 20 {
+	// These are positions after the command's name; see proc_pid_stat(5).
+	const stateField, parentField, groupField, sessionField, startField = 0, 1, 2, 3, 19
+	if len(fields) <= startField {
 		return process{}, false
 	}
-	parent, err1 := strconv.Atoi(string(fields[1]))
-	group, err2 := strconv.Atoi(string(fields[2]))
-	session, err3 := strconv.Atoi(string(fields[3]))
-	p := process{pid: pid, parent: parent, group: group, session: session, state: fields[0][0], started: string(fields[19])}
+	parent, err1 := strconv.Atoi(string(fields[parentField]))
+	group, err2 := strconv.Atoi(string(fields[groupField]))
+	session, err3 := strconv.Atoi(string(fields[sessionField]))
+	p := process{pid: pid, parent: parent, group: group, session: session, state: fields[stateField][0], started: string(fields[startField])}
 	return p, errors.Join(err1, err2, err3) == nil
 }
 

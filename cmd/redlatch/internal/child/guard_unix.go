@@ -63,7 +63,7 @@ func runGuard(args []string) int {
 	fd := 0
 	for i, arg := range args {
 		n, err := strconv.Atoi(arg)
-		if err != nil || n < 3 {
+		if err != nil || n <= syscall.Stderr {
 			return CodeCannotRun // not invoked by redlatch
 		}
 		unix.CloseOnExec(n) // the command must not inherit it

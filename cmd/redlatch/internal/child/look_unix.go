@@ -14,6 +14,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// maxShebang is how much of a "#!" line Linux reads, in bytes.
+const maxShebang = 256
+
 var (
 	errDirectory     = errors.New("it is a directory")
 	errNotExecutable = errors.New("it is not executable (try chmod +x)")
@@ -83,7 +86,7 @@ func checkInterpreter(file string) error {
 		return nil // it may be executable but not readable
 	}
 	defer f.Close()
-	head := make([]byte, 256)
+	head := make([]byte, maxShebang)
 	n, _ := io.ReadFull(f, head)
 	line, ok := strings.CutPrefix(string(head[:n]), "#!")
 	if !ok {

@@ -134,14 +134,23 @@ func (l link) receiveOrders() (orders, error) {
 		return orders{}, err
 	}
 	f := strings.Split(string(text), "\x00") // arguments cannot contain NUL
-	if len(f) < 6 {
+	const (
+		foregroundField = iota
+		untilField
+		graceField
+		signalField
+		pathField
+		firstArgField
+	)
+	if len(f) <= firstArgField {
 		return orders{}, errNoOrders
 	}
-	until, err1 := strconv.ParseInt(f[1], 10, 64)
-	grace, err2 := strconv.ParseInt(f[2], 10, 64)
-	sig, err3 := strconv.Atoi(f[3])
+	until, err1 := strconv.ParseInt(f[untilField], 10, 64)
+	grace, err2 := strconv.ParseInt(f[graceField], 10, 64)
+	sig, err3 := strconv.Atoi(f[signalField])
 	return orders{
-		foreground: f[0] == "true", until: until, grace: time.Duration(grace), signal: syscall.Signal(sig), path: f[4], args: f[5:],
+		foreground: f[foregroundField] == "true", until: until, grace: time.Duration(grace), signal: syscall.Signal(sig),
+		path: f[pathField], args: f[firstArgField:],
 	}, errors.Join(err1, err2, err3)
 }
 

@@ -100,11 +100,12 @@ func mysqlSchemaStart() string {
 // is dropped if an earlier one has the same subject and cause.
 func OneLine(text string) string {
 	var kept []string
-	seen := make(map[[2]string]bool)
+	type report struct{ subject, cause string }
+	seen := make(map[report]bool)
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		parts := strings.Split(line, ": ")
-		if key := [2]string{parts[0], parts[len(parts)-1]}; line != "" && !seen[key] {
+		if key := (report{subject: parts[0], cause: parts[len(parts)-1]}); line != "" && !seen[key] {
 			seen[key] = true
 			kept = append(kept, line)
 		}

@@ -29,6 +29,18 @@ import (
 	"github.com/redlatch/redlatch/redisstore"
 )
 
+// These are error numbers of MySQL.
+const (
+	mysqlTooManyConnections     = 1040
+	mysqlDatabaseDenied         = 1044
+	mysqlLoginDenied            = 1045
+	mysqlUnknownDatabase        = 1049
+	mysqlTableDenied            = 1142
+	mysqlTooManyUserConnections = 1203
+	mysqlUserLimitReached       = 1226
+	mysqlTLSRequired            = 3159
+)
+
 // Default hints, for errors that no rule matches.
 const (
 	HintLogin       = "check the user and the password in the store's URL, and that user's permissions"
@@ -93,9 +105,9 @@ var hintRules = []hintRule{
 	{tlsRequiredButRefused, "the URL requires TLS, but the server does not support it: enable ssl on the server, or use sslmode=disable on a trusted network"},
 
 	// MySQL.
-	{mysqlError(1040, 1203, 1226), ""},
-	{mysqlError(1049), hintNoDatabase},
-	{mysqlError(3159), "the server requires TLS: remove the parameter that disables it from the store's URL"},
+	{mysqlError(mysqlTooManyConnections, mysqlTooManyUserConnections, mysqlUserLimitReached), ""},
+	{mysqlError(mysqlUnknownDatabase), hintNoDatabase},
+	{mysqlError(mysqlTLSRequired), "the server requires TLS: remove the parameter that disables it from the store's URL"},
 	{wraps(mysql.ErrNoTLS), "the URL requires TLS, but the server does not support it: enable TLS on the server, or use ssl-mode=PREFERRED on a trusted network"},
 
 	// etcd.
@@ -216,11 +228,11 @@ func deniedHint(u storeurl.URL, err error) string {
 		return "run this SQL as the table's owner:\n" + grantSQL(u)
 	case errors.Is(err, mysqlstore.ErrNoTable):
 		return "run this SQL as an administrator:\n" + strings.TrimSpace(mysqlstore.Schema) + "\n" + mysqlGrantSQL(u)
-	case mysqlError(1044, 1142)(err):
+	case mysqlError(mysqlDatabaseDenied, mysqlTableDenied)(err):
 		return "check the database's name, or run this SQL as an administrator:\n" + mysqlGrantSQL(u)
 	case errors.Is(err, mysql.ErrCleartextPassword):
 		return "add allowCleartextPasswords=true and ssl-mode=VERIFY_IDENTITY to the store's URL"
-	case u.Kind == storeurl.MySQL && !u.TLS && !u.Socket && mysqlError(1045)(err):
+	case u.Kind == storeurl.MySQL && !u.TLS && !u.Socket && mysqlError(mysqlLoginDenied)(err):
 		return HintLogin + "; the server also denies access if it requires TLS, which the URL disables"
 	case len(u.EmptyPasswords()) > 0:
 		return strings.Join(u.EmptyPasswords(), ", and ") + ": put the password there"

@@ -15,6 +15,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// maxProbeResponse limits the response that a probe reads, in bytes.
+const maxProbeResponse = 1024
+
 // probeTimeout bounds each step of a diagnostic connection.
 const probeTimeout = time.Second
 
@@ -34,7 +37,7 @@ func redisGreeting(u storeurl.URL) string {
 	}
 	defer conn.Close()
 	_ = conn.SetReadDeadline(time.Now().Add(probeTimeout))
-	line, _ := bufio.NewReader(io.LimitReader(conn, 1024)).ReadString('\n')
+	line, _ := bufio.NewReader(io.LimitReader(conn, maxProbeResponse)).ReadString('\n')
 	message, ok := strings.CutPrefix(strings.TrimSpace(line), "-")
 	if !ok {
 		return ""

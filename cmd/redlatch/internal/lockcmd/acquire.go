@@ -255,11 +255,14 @@ func printToken(a *app.App, doc holdJSON, o *acquireOptions) error {
 // exports returns a shell command that sets the same variables as run.
 func (doc holdJSON) exports() string {
 	text := "export REDLATCH_HELD=1"
-	for _, v := range [][2]string{
-		{"LOCK", doc.Name}, {"FENCE", strconv.FormatUint(doc.Fence, 10)}, {"LEASE", doc.Token},
-		{"OWNER", doc.Owner}, {"TTL_MS", strconv.FormatInt(doc.TTLMS, 10)},
+	for _, v := range []struct{ name, value string }{
+		{name: "LOCK", value: doc.Name},
+		{name: "FENCE", value: strconv.FormatUint(doc.Fence, 10)},
+		{name: "LEASE", value: doc.Token},
+		{name: "OWNER", value: doc.Owner},
+		{name: "TTL_MS", value: strconv.FormatInt(doc.TTLMS, 10)},
 	} {
-		text += " REDLATCH_" + v[0] + "=" + view.Quote(v[1])
+		text += " REDLATCH_" + v.name + "=" + view.Quote(v.value)
 	}
 	return text
 }

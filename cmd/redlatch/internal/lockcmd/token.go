@@ -16,6 +16,9 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 )
 
+// maxTokenLine limits the line that is read from standard input, in bytes.
+const maxTokenLine = 64 << 10
+
 const (
 	envToken = "REDLATCH_TOKEN"
 
@@ -55,7 +58,7 @@ func findToken(a *app.App, args []string) (string, error) {
 		return args[1], nil
 	}
 	if len(args) == 2 {
-		line, err := bufio.NewReader(io.LimitReader(os.Stdin, 1<<16)).ReadString('\n')
+		line, err := bufio.NewReader(io.LimitReader(os.Stdin, maxTokenLine)).ReadString('\n')
 		if err != nil && !errors.Is(err, io.EOF) {
 			return "", exit.Usagef("the token cannot be read from standard input: %v", err)
 		}

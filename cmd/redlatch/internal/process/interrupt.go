@@ -32,5 +32,11 @@ func SignalContext(activity string) (context.Context, func()) {
 
 // Interrupted returns the error for a signal received during an activity such as "waiting".
 func Interrupted(sig os.Signal, activity string) *exit.Error {
-	return &exit.Error{Code: 128 + SignalNumber(sig), Kind: exit.KindInterrupted, Message: "interrupted by " + SignalName(sig) + " while " + activity}
+	return &exit.Error{Code: ExitCode(sig), Kind: exit.KindInterrupted, Message: "interrupted by " + SignalName(sig) + " while " + activity}
+}
+
+// ExitCode returns the code with which a shell reports that sig ended a process.
+func ExitCode(sig os.Signal) int {
+	const signalBase = 128
+	return signalBase + SignalNumber(sig)
 }

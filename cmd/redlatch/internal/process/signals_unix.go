@@ -5,6 +5,7 @@ package process
 import (
 	"os"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -12,23 +13,21 @@ import (
 )
 
 // forwarded lists the signals that are forwarded to the command's process group.
-var forwarded = []os.Signal{
-	syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT,
-	syscall.SIGUSR1, syscall.SIGUSR2,
-	// These usually indicate a fault, but can also be sent to request a core dump.
-	syscall.SIGABRT, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGSEGV, syscall.SIGSYS,
-	syscall.SIGWINCH, syscall.SIGCONT,
-}
+var forwarded = slices.Concat(FatalSignals, []os.Signal{syscall.SIGWINCH, syscall.SIGCONT})
 
 // OpenNonblocking is the flag for opening a FIFO that may have no reader.
 const OpenNonblocking = syscall.O_NONBLOCK
 
 // FatalSignals terminate redlatch while it waits for a lock.
-var FatalSignals = forwarded[:13]
+var FatalSignals = slices.Concat(ResignSignals, []os.Signal{
+	syscall.SIGUSR1, syscall.SIGUSR2,
+	// These usually indicate a fault, but can also be sent to request a core dump.
+	syscall.SIGABRT, syscall.SIGILL, syscall.SIGTRAP, syscall.SIGBUS, syscall.SIGFPE, syscall.SIGSEGV, syscall.SIGSYS,
+})
 
 // ResignSignals terminate an election candidate. A leader forwards other signals to its command,
 // and a waiting candidate ignores them.
-var ResignSignals = forwarded[:4]
+var ResignSignals = []os.Signal{syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP, syscall.SIGQUIT}
 
 // Notify relays the forwarded signals to signals. It skips those that the parent ignored, as nohup
 // does, because handling them would also re-enable them for the command.

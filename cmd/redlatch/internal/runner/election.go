@@ -19,6 +19,9 @@ import (
 	"github.com/redlatch/redlatch/internal/duration"
 )
 
+// maxDoublings is enough for retryDelay to reach a minute, and keeps its shift from overflowing.
+const maxDoublings = 6
+
 // ElectOptions configures Elect.
 type ElectOptions struct {
 	Options
@@ -185,7 +188,7 @@ func (e *election) leadIdle(held *redlatch.Held) error {
 			if slices.Contains(process.ResignSignals, sig) {
 				e.resigning.Store(true)
 				_ = e.release(held, resultWithoutCommand(held, nil))
-				return &exit.Error{Code: 128 + process.SignalNumber(sig), Kind: exit.KindInterrupted, Message: "resigned from " + e.name + ": interrupted by " + process.SignalName(sig)}
+				return &exit.Error{Code: process.ExitCode(sig), Kind: exit.KindInterrupted, Message: "resigned from " + e.name + ": interrupted by " + process.SignalName(sig)}
 			}
 		}
 	}
@@ -229,6 +232,6 @@ func (e *election) backOff(why error, d time.Duration) error {
 // retryDelay grows from a second to a minute, with jitter, so that other candidates can take over
 // and a failing command does not restart in a tight loop.
 func retryDelay(fails int) time.Duration {
-	d := min(time.Second<<min(fails-1, 6), time.Minute)
+	d := min(time.Second<<min(fails-1, maxDoublings), time.Minute)
 	return d/2 + rand.N(d/2)
 }

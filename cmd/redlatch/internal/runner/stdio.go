@@ -128,7 +128,7 @@ func commandText(args []string) string {
 	if len(text) <= limit {
 		return text
 	}
-	text = text[:limit-3]
+	text = text[:limit-len("...")]
 	for !utf8.ValidString(text) {
 		text = text[:len(text)-1]
 	}

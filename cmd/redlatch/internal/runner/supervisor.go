@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -230,11 +231,7 @@ func signalText(sig os.Signal) string {
 	if sig == nil {
 		return "KILL"
 	}
-	name := process.SignalName(sig)
-	if len(name) > 3 && name[:3] == "SIG" {
-		return name[3:]
-	}
-	return name
+	return strings.TrimPrefix(process.SignalName(sig), "SIG")
 }
 
 // stop signals the group and schedules a kill. Later calls can only make the kill earlier, and

@@ -31,7 +31,7 @@ func toldToResign(held *redlatch.Held) bool {
 // isResignCode reports whether an exit code means that a signal such as SIGINT terminated the
 // command. That counts as a resignation, because the terminal sends Ctrl-C only to the command.
 func isResignCode(code int) bool {
-	return slices.ContainsFunc(process.ResignSignals, func(sig os.Signal) bool { return code == 128+process.SignalNumber(sig) })
+	return slices.ContainsFunc(process.ResignSignals, func(sig os.Signal) bool { return code == process.ExitCode(sig) })
 }
 
 // resigned reports whether a leader's command ended because of a resignation. err is why it was
