@@ -56,7 +56,9 @@ func (r *Run) Skipped(err error) (succeeded bool, warning error) {
 	if !ok || done.Else {
 		return false, nil
 	}
-	if w := r.Window; w.every > 0 && !w.after && done.Left <= min(w.every/5, maxJitter) {
+	w := r.Window
+	aboutToEnd := done.Left <= min(w.every/5, maxJitter) // in the last fifth of a short window
+	if w.every > 0 && !w.after && aboutToEnd {
 		warning = fmt.Errorf("%q was skipped only %v before its window of %v ends; if a scheduler starts it at that interval, make the window shorter than the interval",
 			r.Key, done.Left.Round(time.Millisecond), w.every)
 	}

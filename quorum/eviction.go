@@ -25,6 +25,7 @@ func (s *Store) Eviction(ctx context.Context) []driver.Eviction {
 		count := int(reported.Add(1))
 		if count == vote.Majority(len(s.members)) {
 			deadline, _ := ctx.Deadline() // each sets one
+			// The other members get a fifth of the remaining time.
 			time.AfterFunc(time.Until(deadline)/5, cancel)
 		}
 		return nil

@@ -56,10 +56,11 @@ func (f *lockFields) newHold(s *session, d Defaults, defaultWait time.Duration) 
 	case f.Kill && !s.monitor.client.killable():
 		return nil, invalidf("kill cannot stop process 1; start the container with an init process")
 	}
+	defaultMargin := min(ttl/10, time.Second)
 	h := &hold{
 		session: s, name: f.Name, kill: f.Kill, wait: f.Wait.or(valueOr(d.Wait, defaultWait)),
 		options: redlatch.Options{
-			TTL: ttl, MaxHold: f.MaxHold.Duration, StopMargin: f.Margin.or(min(ttl/10, time.Second)),
+			TTL: ttl, MaxHold: f.MaxHold.Duration, StopMargin: f.Margin.or(defaultMargin),
 			NoRenew: f.NoRenew, Confirm: f.Confirm, Note: valueOr(f.Note, d.Note), Labels: f.Labels, RetryFor: d.RetryFor,
 		},
 	}

@@ -22,7 +22,8 @@ const minReadings = 3
 
 // readClock samples a clock repeatedly for the watch period, in order to detect steps.
 func readClock(ctx context.Context, watch time.Duration, serverClock func(context.Context) (time.Time, error)) ([]reading, error) {
-	tick := time.NewTicker(max(50*time.Millisecond, watch/1000))
+	const minInterval, maxReadings = 50 * time.Millisecond, 1000
+	tick := time.NewTicker(max(minInterval, watch/maxReadings))
 	defer tick.Stop()
 	var all []reading
 	for began := time.Now(); len(all) < minReadings || time.Since(began) < watch; {
@@ -104,11 +105,13 @@ func checkRTT(f *Facts) Finding {
 	slices.Sort(all)
 	worst, median := all[len(all)-1], all[len(all)/2]
 	const text = "median %v, maximum %v in %d round trips"
-	switch ttl := f.Requirements.TTL; {
-	case worst > ttl/3:
+	ttl := f.Requirements.TTL
+	renewalInterval := ttl / 3
+	switch {
+	case worst > renewalInterval:
 		return fail(fixLatency, text+": a lease of %v cannot be renewed in time",
 			short(median), short(worst), len(all), ttl)
-	case worst > ttl/6:
+	case worst > renewalInterval/2:
 		return warn(fixLatency, text+": a lease of %v survives only one failed renewal",
 			short(median), short(worst), len(all), ttl)
 	case f.Requirements.quorum() && worst > f.Requirements.NodeTimeout/2:

@@ -250,7 +250,7 @@ func (c *Child) exit(ws syscall.WaitStatus) {
 	c.once.Do(func() {
 		c.code = ws.ExitStatus()
 		if ws.Signaled() {
-			c.signal, c.code = ws.Signal(), 128+int(ws.Signal())
+			c.signal, c.code = ws.Signal(), 128+int(ws.Signal()) // as a shell reports it
 		}
 		close(c.exited)
 	})

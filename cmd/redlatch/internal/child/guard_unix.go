@@ -216,6 +216,7 @@ func (g *guard) report(ws syscall.WaitStatus) {
 // enforce sends the signals that are due at now. It returns the delay until the next check and
 // whether the guard should exit.
 func (g *guard) enforce(now int64) (pause time.Duration, done bool) {
+	const killInterval, exitPollInterval = 5 * time.Millisecond, 20 * time.Millisecond
 	signalOverdue := !g.signaled && now >= g.signalAt()
 	if g.orphaned || signalOverdue {
 		g.act()
@@ -234,9 +235,9 @@ func (g *guard) enforce(now int64) (pause time.Duration, done bool) {
 		}
 		return min(time.Duration(due-now), time.Second), false
 	case g.family.alive() && kills:
-		return 5 * time.Millisecond, false
+		return killInterval, false
 	case g.family.alive():
-		return min(time.Duration(min(g.killAt, g.orders.until)-now), 20*time.Millisecond), false
+		return min(time.Duration(min(g.killAt, g.orders.until)-now), exitPollInterval), false
 	}
 	return time.Second, g.orphaned // a live redlatch sends msgDone
 }

@@ -31,11 +31,12 @@ func (p *asyncWriter) Write(text []byte) (int, error) {
 	if queued {
 		return len(text), nil // the previous message is still blocked
 	}
-	for range 10 { // wait in steps, so that a process stall uses up only one
+	const steps = 10 // a stall of the process uses up only one
+	for range steps {
 		select {
 		case <-done:
 			return len(text), nil
-		case <-time.After(writeTimeout / 10):
+		case <-time.After(writeTimeout / steps):
 		}
 	}
 	return len(text), nil

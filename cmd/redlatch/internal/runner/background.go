@@ -42,10 +42,11 @@ func (s *supervisor) stopBackground() {
 // pollInterval returns the longest time between two checks of the process group. Each reads the
 // process table, which is too expensive to repeat rapidly for hours.
 func (s *supervisor) pollInterval() time.Duration {
+	const whileWorking, whileStopping = 200 * time.Millisecond, 20 * time.Millisecond
 	if s.backgroundAwaited && !s.signaled && !s.killed {
-		return 200 * time.Millisecond
+		return whileWorking
 	}
-	return 20 * time.Millisecond
+	return whileStopping
 }
 
 // checkBackgroundFinished detects awaited processes that ended only because the guard stopped them.

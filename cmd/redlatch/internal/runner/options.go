@@ -76,9 +76,12 @@ func NewOptions() Options {
 // loaded machine can be slow to terminate a process.
 const minMargin = time.Second
 
-// margin grows with the TTL, but leaves time for two failed renewals.
+// renewalsPerTTL divides a lease into intervals. One of them remains after two failed renewals.
+const renewalsPerTTL = 3
+
+// margin is a tenth of the TTL, but leaves time for two failed renewals.
 func (o *Options) margin() time.Duration {
-	return max(minMargin, min(o.TTL/10, o.TTL/3-o.grace))
+	return max(minMargin, min(o.TTL/10, o.TTL/renewalsPerTTL-o.grace))
 }
 
 // killMargin is the minimum lease time that remains when the command is killed.
@@ -115,21 +118,21 @@ func (o *Options) validate(changed func(flag string) bool) error {
 // fitGrace ensures that two renewals can fail and the grace period still ends before the lease
 // does. It shrinks the default grace period and rejects an explicit one that does not fit.
 func (o *Options) fitGrace() error {
-	longest := (o.TTL/3 - minMargin).Truncate(time.Millisecond)
+	longest := (o.TTL/renewalsPerTTL - minMargin).Truncate(time.Millisecond)
 	if !o.graceSet {
-		if o.TTL < 3*minMargin {
-			return exit.Usagef("--ttl %s is too short: use at least %s", duration.Exact(o.TTL), duration.Exact(3*minMargin))
+		if o.TTL < renewalsPerTTL*minMargin {
+			return exit.Usagef("--ttl %s is too short: use at least %s", duration.Exact(o.TTL), duration.Exact(renewalsPerTTL*minMargin))
 		}
 		o.grace = min(o.grace, longest)
 	}
-	if minimum := 3 * (o.grace + minMargin); o.TTL < minimum {
+	if minimum := renewalsPerTTL * (o.grace + minMargin); o.TTL < minimum {
 		f := exit.Usagef("--ttl %s is too short for --grace %s: stopping the command in time after two failed renewals requires 3 x (%s + %s) = %s",
 			duration.Exact(o.TTL), duration.Exact(o.grace), duration.Exact(o.grace), duration.Exact(minMargin), duration.Exact(minimum))
 		f.Hint = "raise --ttl to " + duration.Exact(minimum) + " or more"
 		switch {
 		case longest > 0:
 			f.Hint += ", or lower --grace to " + duration.Exact(longest) + " or less"
-		case o.TTL >= 3*minMargin:
+		case o.TTL >= renewalsPerTTL*minMargin:
 			f.Hint += ", or lower --grace to 0s"
 		}
 		return f
