@@ -65,21 +65,21 @@ func TestAnOverlapIsAnError(t *testing.T) {
 }
 
 func TestUpdatePageReplacesOnlyMeasuredTables(t *testing.T) {
-	page := filepath.Join(t.TempDir(), "page.md")
+	page, chart := filepath.Join(t.TempDir(), "page.md"), filepath.Join(t.TempDir(), "chart.svg")
 	r := report{Machine: "2 CPUs", Scenarios: []comparison{
 		{Name: "handoff", Clients: []clientResult{{Client: "a client", Ratio: 1, Figures: figures{rate: 1234}}}},
 	}}
 	if err := os.WriteFile(page, []byte("no markers"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.updatePage(page); err == nil {
+	if err := r.updatePage(page, chart); err == nil {
 		t.Error("a page without markers was accepted")
 	}
 	rest := endMarker + beginMarker("throughput") + "not measured\n" + endMarker
 	if err := os.WriteFile(page, []byte("intro\n"+beginMarker("handoff")+"stale\n"+rest), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.updatePage(page); err != nil {
+	if err := r.updatePage(page, chart); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(page)

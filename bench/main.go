@@ -25,7 +25,7 @@ type plan struct {
 	rounds  int
 	json    bool
 	goals   bool
-	page    string
+	write   bool
 	profile string
 }
 
@@ -37,7 +37,7 @@ func main() {
 	flag.IntVar(&p.rounds, "rounds", 7, "number of rounds per client")
 	flag.BoolVar(&p.json, "json", false, "print JSON")
 	flag.BoolVar(&p.goals, "goals", false, "exit with 1 if a goal is missed")
-	flag.StringVar(&p.page, "write", "", "update the tables of the measured scenarios in this `page`")
+	flag.BoolVar(&p.write, "write", false, "update "+tablesFile+" and "+chartFile+" with the measured scenarios")
 	flag.StringVar(&p.profile, "cpuprofile", "", "write a CPU profile to `file`")
 	flag.Parse()
 	if err := p.run(); err != nil {
@@ -87,8 +87,8 @@ func (p plan) run() error {
 	} else {
 		_, err = fmt.Print(r)
 	}
-	if err == nil && p.page != "" {
-		err = r.updatePage(p.page)
+	if err == nil && p.write {
+		err = r.updatePage(tablesFile, chartFile)
 	}
 	if err == nil && p.goals && r.missed() {
 		err = errMissed

@@ -5,13 +5,18 @@ package main
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// A pageTable is a table of docs/performance.md. It has one row for each client.
+// The published results, relative to the repository root.
+const (
+	tablesFile = "bench/README.md"
+	chartFile  = "docs/performance.svg"
+)
+
+// A pageTable is a table of tablesFile. It has one row for each client.
 type pageTable struct {
 	name    string // in the marker that precedes the table
 	columns []column
@@ -113,9 +118,8 @@ const endMarker = "<!-- end -->\n"
 
 func beginMarker(name string) string { return "<!-- bench: " + name + " -->\n" }
 
-// updatePage rewrites the tables whose scenarios were all measured. It does the same for the chart,
-// which is an SVG file beside the page.
-func (r report) updatePage(page string) error {
+// updatePage rewrites the tables whose scenarios were all measured. It does the same for the chart.
+func (r report) updatePage(page, chart string) error {
 	data, err := os.ReadFile(page)
 	if err != nil {
 		return err
@@ -134,7 +138,7 @@ func (r report) updatePage(page string) error {
 		text = before + begin + "\n" + table(r.rows(t.columns)) + "\n" + endMarker + after
 	}
 	if r.covers(chartColumns) {
-		if err := os.WriteFile(strings.TrimSuffix(page, filepath.Ext(page))+".svg", []byte(r.chart()), 0o644); err != nil {
+		if err := os.WriteFile(chart, []byte(r.chart()), 0o644); err != nil {
 			return err
 		}
 	}

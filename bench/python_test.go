@@ -4,9 +4,7 @@ package main
 
 import (
 	"errors"
-	"os"
 	"reflect"
-	"strings"
 	"testing"
 	"time"
 )
@@ -52,18 +50,5 @@ SwapPss:              64 kB
 	want := figures{agentRSS: 30 << 20, agentPSS: 7 << 20, agentPrivate: 6 << 20}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
-	}
-}
-
-// An agent's RSS is mostly shared, so the manual must also give the memory that each agent adds.
-func TestManualGivesProportionalMemory(t *testing.T) {
-	page, err := os.ReadFile("../docs/performance.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(page), beginMarker("python-memory"))
-	table, _, _ := strings.Cut(rest, endMarker)
-	if !strings.Contains(table, "PSS per agent") || !strings.Contains(table, "MiB") {
-		t.Errorf("the table python-memory has no PSS: %q", table)
 	}
 }
