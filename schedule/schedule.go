@@ -41,8 +41,11 @@ const (
 	// calendarCycle is the number of years after which dates fall on the same weekdays again.
 	calendarCycle = 28
 
-	// sampleStep separates the samples of Agrees. It reaches every minute, hour and weekday.
-	sampleStep = 25*time.Hour + time.Minute
+	// maxDailyTimes is the number of times that a schedule can have in a day of 24 hours.
+	maxDailyTimes = 24 * 60
+
+	// sampleStep separates the later comparisons of Agrees. It is too short to skip a day.
+	sampleStep = 12 * time.Hour
 )
 
 // fieldValues describes the five fields for error messages.
@@ -160,7 +163,8 @@ func (s *Schedule) Next(t time.Time) time.Time {
 }
 
 // Agrees reports whether [Parse](expr, zone) has the same times as s after the given time, however
-// it is written. It compares samples from the coming year.
+// it is written. It compares the coming year. A schedule has the same times on each of its days, so
+// Agrees compares all times of at least one day, and then samples of each later day.
 //
 // Two zones can differ by another amount after a daylight saving change. Beyond the next time,
 // Agrees ignores what follows such a change. "0 2 * * *" in UTC therefore agrees with "0 3 * * *"
@@ -171,11 +175,16 @@ func (s *Schedule) Agrees(expr, zone string, after time.Time) bool {
 		return false
 	}
 	zoneDifference := func(t time.Time) time.Duration { return offset(t.In(s.zone)) - offset(t.In(other.zone)) }
-	for t := after; t.Before(after.AddDate(1, 0, 0)); t = t.Add(sampleStep) {
+	t, end := after, after.AddDate(1, 0, 0)
+	for compared := 1; t.Before(end); compared++ {
 		ours, theirs := s.Next(t), other.Next(t)
 		zonesHaveShifted := zoneDifference(ours) != zoneDifference(after) || zoneDifference(theirs) != zoneDifference(after)
 		if !ours.Equal(theirs) {
 			return zonesHaveShifted
+		}
+		t = ours
+		if compared > maxDailyTimes {
+			t = t.Add(sampleStep)
 		}
 	}
 	return true

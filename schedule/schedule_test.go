@@ -128,10 +128,30 @@ func TestSchedulesAgreeIfTheirTimesDo(t *testing.T) {
 		{inUTC: "* * * * *", other: "* * * * 1-5", at: winter},
 		{inUTC: "0 2 * * *", other: "0 2 1-30 * *", at: winter},
 		{inUTC: "0 2 * * *", other: "0 2 * 1-11 *", at: winter},
+		{inUTC: "0 2 * * *", other: "0,1 2 * * *", at: winter},
+		{inUTC: "0,5 2 * * 1", other: "0,5,10 2 * * 1", at: winter},
+		{inUTC: "0 2 1 * *", other: "0 2,3 1 * *", at: winter},
+		{inUTC: "0 2 1 * *", other: "0,30 2 1 * *", at: summer},
 		{inUTC: "0 2 * * *", other: "0 2 * * *", zone: "Mars/Olympus", at: winter},
 	} {
 		if got := schedule.MustParse(c.inUTC, "UTC").Agrees(c.other, c.zone, c.at); got != c.want {
 			t.Errorf("on %v, %q in UTC agrees with %q in %q: %v, want %v", c.at, c.inUTC, c.other, c.zone, got, c.want)
+		}
+	}
+}
+
+func TestIntervalsAgreeAcrossDaylightSavingChanges(t *testing.T) {
+	for _, zone := range []string{"Europe/Berlin", "America/Santiago"} {
+		other := schedule.MustParse("*/30 * * * *", zone)
+		change := other.Next(time.Date(2026, time.January, 5, 0, 0, 0, 0, time.UTC))
+		for range 2 {
+			_, change = change.ZoneBounds()
+			for _, distance := range []time.Duration{-time.Hour, -time.Minute, 0, time.Hour} {
+				at := change.Add(distance)
+				if !other.Agrees("0,30 * * * *", "UTC", at) {
+					t.Errorf("at %v, every half hour in %s differs from every half hour in UTC", at, zone)
+				}
+			}
 		}
 	}
 }
