@@ -38,8 +38,9 @@ func (u *URL) satisfies(scheme, name, value string) bool {
 	switch p.role {
 	case namesMode:
 		if u.Kind == Postgres && name == "sslaccept" {
-			disablesTLS := strings.Contains(u.Database, "sslmode=disable") // Prisma then ignores sslaccept
-			return disablesTLS || mode >= verifyCA || value == "accept_invalid_certs"
+			// As after '&', these two modes take precedence over sslaccept.
+			isOverridden := strings.Contains(u.Database, "sslmode=disable") || strings.Contains(u.Database, "sslmode=verify-ca")
+			return isOverridden || mode == verifyIdentity || value == "accept_invalid_certs"
 		}
 		return mode >= u.modeNamed(value)
 	case whenTrue:

@@ -393,6 +393,7 @@ func TestTLSAfterWrongSeparatorIsRejected(t *testing.T) {
 		"mysql://h/d?charset=utf8;serverSslCert=/ca.pem", "mysql://h/d?ssl-mode=VERIFY_CA&charset=utf8;ssl_check_hostname=true",
 		"rediss://h?tls_ca=/ca.pem&client_name=a;tls_ca=/CA.pem", "postgres://h/d?sslmode=verify-full&pool=5;channel_binding=require",
 		"postgres://h/d?sslmode=verify-full&sslmode=disable&pool=5;ssl=true", "mysql+pymysql://h/d?ssl-mode=VERIFY_CA&charset=utf8;ssl_ca=/ca.pem",
+		"postgres://h/d?sslmode=require&sslrootcert=/ca.pem&pool=5;sslaccept=strict",
 	} {
 		if _, err := Parse(raw); err == nil || !strings.Contains(err.Error(), "wrong separator") {
 			t.Errorf("Parse(%q): %v; want an error about the separator", raw, err)
@@ -407,6 +408,7 @@ func TestTLSAfterWrongSeparatorIsRejected(t *testing.T) {
 		"postgres://h/d?sslmode=require&sslrootcert=/ca.pem&pool=5;sslmode=verify-ca", "postgres://h/d?pool=5;sslaccept=accept_invalid_certs",
 		"mysql://h/d?ssl-mode=REQUIRED&charset=utf8;useSSL=true", "mysql://h/d?charset=utf8;useSSL=false",
 		"rediss://h?skip_verify=true&client_name=a;ssl=true", "rediss://h?tls_ca=/CA.pem&client_name=a;ssl_ca_certs=%2FCA.pem",
+		"postgres://h/d?sslmode=verify-ca&pool=5;sslaccept=strict", "postgres://h/d?sslmode=disable&pool=5;sslaccept=strict",
 	} {
 		if _, err := Parse(raw); err != nil {
 			t.Errorf("Parse(%q): %v", raw, err)
