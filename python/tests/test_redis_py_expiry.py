@@ -137,6 +137,20 @@ async def test_dropped_lock_expires_as_without_ttl(
     assert old.get(name) == token and old.ttl(name) == about(expiry)
 
 
+@pytest.mark.parametrize("timeout", [None, TIMEOUT])
+def test_interrupted_release_does_not_lengthen_the_lease(old, name, monkeypatch, timeout):
+    def terminate(*args):
+        raise SystemExit  # as a handler of SIGTERM does
+
+    lock = limited(old).lock(name, timeout=timeout)
+    with pytest.raises(SystemExit), lock:
+        hold = lock.local.hold
+        monkeypatch.setattr(hold, "release", terminate)
+    hold.abandon()  # as its finalizer does
+    stop_agent(hold._agent)
+    assert old.ttl(name) == about(TTL)
+
+
 @pytest.mark.parametrize("ending", ["sys.exit()", "del lock; os._exit(0)"])
 def test_lock_that_outlasts_its_process_has_its_whole_timeout(start, redis_url, old, name, ending):
     program = f"""
