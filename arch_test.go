@@ -27,7 +27,7 @@ var layers = map[string][]string{
 	"driver":                      {"lease", "internal/elapsed"},
 	"drivertest":                  {"lease", "driver", "internal/listing"},
 	"memstore":                    {"lease", "driver", "internal/elapsed", "internal/waitlist", "internal/precheck"},
-	"once":                        {".", "lease", "internal/elapsed", "internal/jobrun", "internal/jobstate"},
+	"once":                        {".", "lease", "driver", "internal/elapsed", "internal/jobrun", "internal/jobstate"},
 	"elect":                       {".", "lease", "driver", "internal/elapsed"},
 	"flight":                      {".", "driver", "once", "internal/elapsed", "internal/vote"},
 	"fence":                       {},

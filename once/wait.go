@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
@@ -48,7 +49,8 @@ func (r *Run) acquire(ctx context.Context, name string, l redlatch.Options, wait
 	held, err := r.Locker.TryLock(ctx, name, l)
 	l.MaxWait = wait.left() // read first, so that it is not 0 if time remains
 	inProgress := blocked(err) && DoneOf(name, err) == nil
-	if inProgress && wait.remains() {
+	storeStayedBusy := driver.Crowded(err) && ctx.Err() == nil && l.MaxAttempts == 0
+	if (inProgress || storeStayedBusy) && wait.remains() {
 		return lockWindow(ctx, r.Locker, name, l)
 	}
 	return held, err
