@@ -105,7 +105,10 @@ func (op *Operator) RecordUnconfirmed(ctx context.Context, r AuditRecord, cause 
 	if warning := r.OverlapWarning(); warning != "" {
 		f.Message += "; " + warning
 	}
-	f.Hint = "check with redlatch who " + view.Quote(r.Name)
+	if f.Hint != "" {
+		f.Hint += "; "
+	}
+	f.Hint += "to see the outcome, run " + view.Command(op.Namespace, "who") + " " + view.Quote(r.Name)
 	return f
 }
 

@@ -17,7 +17,10 @@ func (a *App) AddAuditLogFlag(f *pflag.FlagSet) {
 // Operator returns the Operator for this invocation. Like other messages, its warnings are
 // suppressed by -q, so that a user who may not write the records can still act from cron.
 func (a *App) Operator(locks *redlatch.Locker, store string) *admin.Operator {
-	op := &admin.Operator{Locks: locks, Store: store, Via: "cli", Log: &admin.AuditLog{Path: a.AuditLog}, IgnoreDenied: a.JSON}
+	op := &admin.Operator{
+		Locks: locks, Store: store, Namespace: a.Namespace(), Via: "cli",
+		Log: &admin.AuditLog{Path: a.AuditLog}, IgnoreDenied: a.JSON,
+	}
 	if !a.Quiet {
 		op.Warn = a.Warnf
 	}
