@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -16,6 +17,7 @@ const (
 	tooManyConnections     = 1040
 	tableDenied            = 1142
 	noTable                = 1146
+	commitFailed           = 1180
 	tooManyUserConnections = 1203
 	accountLimit           = 1226 // of connections, or of statements per hour
 )
@@ -48,6 +50,9 @@ var (
 	}
 )
 
+// engineDeadlock is the text with which commitFailed reports that a concurrent write has won.
+const engineDeadlock = "Got error 149 "
+
 // closedDB is the text of an error that database/sql does not export.
 const closedDB = "sql: database is closed"
 
@@ -61,7 +66,11 @@ func number(err error) uint16 {
 	return 0
 }
 
-func isConflict(err error) bool { return slices.Contains(conflicts, number(err)) }
+func isConflict(err error) bool {
+	n := number(err)
+	deadlockInCommit := n == commitFailed && strings.Contains(err.Error(), engineDeadlock)
+	return deadlockInCommit || slices.Contains(conflicts, n)
+}
 
 func isReadOnly(err error) bool {
 	return errors.Is(err, errReadOnly) || slices.Contains(readOnlyErrors, number(err))

@@ -34,6 +34,19 @@ func TestFailedCommitIsNotAConflict(t *testing.T) {
 	refused(t, err, driver.Unavailable, "during COMMIT")
 }
 
+// Group Replication reports the loser of two concurrent writes in this way.
+func TestDeadlockDuringCommitIsAConflict(t *testing.T) {
+	for message, want := range map[string]bool{
+		"Got error 149 during COMMIT":                                      true,
+		"Got error 149 - 'Lock deadlock; Retry transaction' during COMMIT": true,
+		"Got error 1 - 'Operation not permitted' during COMMIT":            false,
+	} {
+		if got := isConflict(&mysql.MySQLError{Number: 1180, Message: message}); got != want {
+			t.Errorf("%s: isConflict = %t, want %t", message, got, want)
+		}
+	}
+}
+
 func TestTableThatRejectsRowsIsIncompatible(t *testing.T) {
 	t.Parallel()
 	dsn := server.DSN(server.NewDatabase())
