@@ -137,6 +137,18 @@ async def test_dropped_lock_expires_as_without_ttl(
     assert old.get(name) == token and old.ttl(name) == about(expiry)
 
 
+def test_extensions_by_the_callers_own_script_do_not_add_up(old, name):
+    lock = limited(old, renew=True).lock(name, timeout=TIMEOUT)
+    lock.lua_extend = old.register_script("return redis.call('PEXPIRE', KEYS[1], ARGV[2])")
+    lock.acquire()
+    for _ in range(3):  # Celery's RedBeat replaces the expiry in this way on every tick
+        lock.extend(TIMEOUT)
+    agent = lock.local.hold._agent
+    del lock
+    stop_agent(agent)
+    assert old.ttl(name) == about(TIMEOUT)
+
+
 @pytest.mark.parametrize("timeout", [None, TIMEOUT])
 def test_interrupted_release_does_not_lengthen_the_lease(old, name, monkeypatch, timeout):
     def terminate(*args):
