@@ -38,6 +38,9 @@
 // last ticket is stored for at least five minutes, so fences increase as long as clocks differ by
 // less than that.
 //
+// etcd grants no lease shorter than 1.5 times its election timeout, so a crashed holder's lock can
+// outlast a shorter TTL.
+//
 // etcd grants leases in whole seconds, at least 2 s by default, and restarts all of them when the
 // leader changes. A seal or a reservation is timed by its lease until then, and by the reader's
 // clock afterwards. A seal that protects a broken holder always lasts until its lease expires.

@@ -15,6 +15,11 @@
 // directly on the DB: the connection returns to the pool with the transaction open, which the Store
 // cannot always detect, and a later rollback can lose a lock.
 //
+// # Limits
+//
+// Each write sends the name's whole queue, which must fit in half of the server's max_allowed_packet
+// and in 16 MiB.
+//
 // # Failover
 //
 // A failover can lose a lock, because replication is asynchronous or falls back to that. Clusters

@@ -97,7 +97,8 @@ func New(program *pgxpool.Pool, o Options) (*Store, error) {
 }
 
 // NewSQL is like [New] for database/sql. With a driver other than pgx/v5/stdlib, the Store cannot
-// open its own connections: renewals use db, and waiters poll every [Options.Poll].
+// open its own connections: renewals use db, and waiters poll every [Options.Poll]. Locks then
+// expire if the application occupies the whole pool for a lease.
 func NewSQL(db *sql.DB, o Options) (*Store, error) {
 	if db == nil {
 		return nil, errors.New("pgstore: the DB is nil")

@@ -20,6 +20,9 @@
 // persistence can lose its counters in a restart. It then does not vote for LongestTTL, and fences
 // still increase if the clients' clocks differ by less than that.
 //
+// Each member must be a different server. Two names for one server are detected by the run_id in
+// its INFO, which a compatible server such as Dragonfly may omit.
+//
 // Only exclusive locks are supported. Independent majorities cannot enforce shared locks or
 // semaphores: with a capacity of two on servers a, b and c, three permits can be granted by {a, b},
 // {b, c} and {a, c}, although no server has granted more than two.

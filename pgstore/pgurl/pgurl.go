@@ -7,6 +7,8 @@
 // connections, or fewer with a parameter such as pool_max_conns. Other parameters that tune an
 // application's pool are ignored. The underlying store is a *pgstore.Store.
 //
+// Unlike in libpq, sslpassword cannot decrypt a PKCS #8 key.
+//
 // The parameters search_path, schema, currentSchema and schema_search_path select the schema of the
 // lock table. Only search_path always replaces a table that is already on the role's search path.
 //
