@@ -224,6 +224,152 @@ def test_class_attributes_of_a_part_are_not_evaluated():
     assert evaluated == []
 
 
+class Unevaluated:
+    """Records each use that would load a value or run a query."""
+
+    def __init__(self):
+        self.uses = []
+
+    def use(self, *_):
+        self.uses.append("used")
+        return []
+
+
+class LazyProxy(Unevaluated):
+    _get_current_object = Unevaluated.use
+
+
+class QuerySet(Unevaluated):
+    _fetch_all = __getitem__ = Unevaluated.use
+
+    def __repr__(self):
+        return f"<QuerySet {self.use()}>"
+
+
+class RawQuerySet(QuerySet):
+    def __repr__(self):
+        return "<RawQuerySet: SELECT 1>"
+
+
+@dataclasses.dataclass
+class Report:
+    rows: object
+    token: str = dataclasses.field(default="unprinted", repr=False)
+
+    def __str__(self):
+        return "report"
+
+
+@pytest.mark.parametrize(
+    ("lazy_class", "wrap"),
+    [
+        (LazyProxy, lambda lazy: [Own(lambda own: "Own(id=7)", user=lazy)]),
+        (QuerySet, lambda lazy: Own(lambda own: own.title, rows=lazy, title="*** QuerySet")),
+        (QuerySet, Report),
+        (RawQuerySet, lambda lazy: [lazy, "***"]),
+    ],
+    ids=["proxy", "query named in typed text", "query in a record", "raw query"],
+)
+def test_what_printing_does_not_evaluate_is_not_evaluated(lazy_class, wrap):
+    lazy = lazy_class()
+    assert counting()(wrap(lazy)) == "0"
+    assert lazy.uses == []
+
+
+class Request(Own):
+    method = "GET"
+
+    def __init__(self, template, **attributes):
+        attributes |= {"template": template, "headers": {}, "cookies": {}}
+        super().__init__(lambda own: own.template.format(own.method), **attributes)
+
+
+@pytest.mark.parametrize(
+    "value",
+    [
+        Request("<Request {} https://shop.invalid/a>", remote_addr="192.0.2.1"),
+        Request("Request(method='{}', uri='/a')", remote_ip="192.0.2.1"),
+        Request("<Request [{}]>"),
+        [Own(lambda own: repr(own.inner), inner=Request("<Request {} /a>", remote="192.0.2.1"))],
+    ],
+    ids=["with its URL", "like a record", "without its URL", "in a wrapper"],
+)
+def test_request_that_omits_its_user_or_its_url_is_rejected(value):
+    with pytest.raises(TypeError, match="hides its contents"):
+        counting()(value)
+
+
+def test_outgoing_request_that_prints_its_url_is_not_rejected():
+    with pytest.warns(UserWarning, match="not cached"):
+        assert counting()(Request("<{} https://shop.invalid/a>")) == "0"
+
+
+def test_client_of_a_secret_store_is_not_a_secret():
+    class Vault(Own):
+        def get_secret_value(self, name):
+            return name
+
+    assert counting()(Vault(lambda own: "Vault(7)")) == "0"
+
+
+def test_typed_stars_do_not_excuse_the_masked_password_of_a_url():
+    class URL(Own):
+        password = None
+
+    def url(password):
+        return URL(lambda own: f"URL(db://ann:***@host/{own.path})", path="***", password=password)
+
+    with pytest.raises(TypeError, match="hides its contents"):
+        counting()(url("hunter2"))
+    with pytest.warns(UserWarning, match="not cached"):
+        counting()([url("hunter2")])
+    assert counting()(url("***")) == "0"
+
+
+@pytest.mark.parametrize(
+    ("element", "text"),
+    [("é...".encode(), r"[b'\xc3\xa9...']"), ("a\\b...\n", r"[a\b...\n]")],
+    ids=["bytes", "table cell"],
+)
+def test_escaped_ellipsis_in_an_array_causes_no_warning(element, text):
+    class Escaping(Array):
+        def __repr__(self):
+            return text
+
+    assert redlatch.lock("x/{a:escape}")(lambda a: True)(Escaping([element]))
+
+
+def test_typed_text_in_the_dtype_of_an_array_causes_no_warning():
+    class Categorical(Array):
+        dtype = ("a", "***")
+
+        def __repr__(self):
+            return f"[a] of {self.dtype}"
+
+    assert counting()(Categorical("a")) == "0"
+
+
+@pytest.mark.unix
+def test_row_has_one_entry_however_it_was_loaded():
+    import sqlalchemy
+    from sqlalchemy import orm
+
+    class Team(orm.declarative_base()):
+        __tablename__ = "team"
+        id = sqlalchemy.Column(sqlalchemy.Integer, primary_key=True)
+        parent_id = sqlalchemy.Column(sqlalchemy.ForeignKey("team.id"))
+        parent = orm.relationship("Team", remote_side=id)
+
+        def __repr__(self):
+            return "<Team sales>"
+
+    function = counting()
+    stored = Team(id=1)
+    orm.make_transient_to_detached(stored)
+    teams = stored, Team(id=1), Team(id=1, parent=Team(id=3)), Team(id=2)
+    assert [function(team) for team in teams] == ["0", "0", "0", "1"]
+
+
 @dataclasses.dataclass
 class Record:
     item: object

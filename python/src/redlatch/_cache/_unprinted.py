@@ -32,24 +32,32 @@ class _Reader:
     def read(self, argument: Printout) -> Unprinted:
         self._printed.append(argument)
         for printout in self._printed:  # the list grows
+            self._read_keys(printout)
             for part in printout.parts:
                 self._read_part(part, printout, is_hidden=False)
             if flaw := _checks.find_omission(printout, self._read, self._masks):
                 self._result.flaws.append(flaw)
         for printout in self._hidden:  # the list grows
+            self._read_keys(printout)
             for part in printout.parts:
                 self._read_part(part, printout, is_hidden=True)
         return self._result
+
+    def _read_keys(self, printout: Printout) -> None:
+        """Read the keys of rows, because two rows can have the same title."""
+        rows = [part for part in printout.parts if kind_of(part).is_row]
+        if rows and type(rows[0]) is printout.value.__class__:
+            del rows[1:]  # the others are related rows, which may or may not be loaded
+        self._result.contents.extend(str(_primary_key(row)) for row in rows)
 
     def _read_part(self, part: Any, printout: Printout, is_hidden: bool) -> None:
         kind = kind_of(part)
         if id(part) in self._read:
             return
-        if kind.is_row:  # two rows can have the same title
-            self._result.contents.append(str(_primary_key(part)))
         if kind.is_array and (part is printout.value or any(printout.pieces(part))):
             self._read_array(part, is_hidden)
-        if kind.hidden_attrs and any(printout.pieces(part, kind.record_printers)):
+        may_hide_attrs = bool(kind.hidden_attrs) and printout.may_list_fields(part)
+        if may_hide_attrs and any(printout.pieces(part, kind.record_printers)):
             self._read_attrs(part)
         if kind.has_secret and is_hidden:
             self._read[id(part)] = part
@@ -85,5 +93,5 @@ class _Reader:
 
 def _primary_key(row: Any) -> object:
     if state := getattr(row, "_sa_instance_state", None):  # SQLAlchemy
-        return state.identity
+        return state.identity or tuple(state.mapper.primary_key_from_instance(row))
     return row.pk if defines(type(row), "pk") else getattr(row, "_pk", None)

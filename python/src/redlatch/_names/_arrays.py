@@ -7,6 +7,7 @@ from ._kinds import defines, kind_of
 
 ELLIPSES = "...", "…"
 
+_IN_CELL = str.maketrans({"\t": r"\t", "\n": r"\n", "\r": r"\r"})
 _LABELS = "axes", "name", "names"
 _NUMERIC_DTYPES = "biuf"  # NumPy's codes for booleans, integers and floats
 _MAX_UNPADDED_SIZE = 8  # a longer float has bytes that are not part of its value
@@ -37,8 +38,10 @@ def is_abbreviated(text: str, strings: Iterable[str]) -> bool:
     if not has_ellipsis(text):
         return False
     for string in sorted(set(filter(has_ellipsis, strings)), key=len, reverse=True):
-        escaped = repr(string)[1:-1]
-        text = text.replace(string, " ").replace(escaped, " ")
+        # A string is printed as it is, as a literal, as bytes, or as a cell of a table.
+        forms = string, repr(string)[1:-1], ascii(string)[1:-1], string.translate(_IN_CELL)
+        for form in dict.fromkeys(forms):  # they are usually the same
+            text = text.replace(form, " ")
     return has_ellipsis(text)
 
 

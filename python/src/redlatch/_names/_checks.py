@@ -19,6 +19,8 @@ from ._printout import Printout
 
 _NUMERAL = re.compile(r"[-+./0-9E]+", re.IGNORECASE)
 _COOKIE_READERS = "cookies", "get_signed_cookie"
+# Where web frameworks keep the address that a request came from.
+_CLIENT_ADDRESSES = "remote_addr", "remote_ip", "remote", "client", "META"
 
 
 class Flaw(NamedTuple):
@@ -63,10 +65,13 @@ def find_omission(
     value, text = printout.value, printout.text
     has_mask = _marks.has_mask(text)
     parts = [part for part in printout.parts if id(part) not in known_parts]
+    parts += _wrapped_requests(printout)
     for part in parts:
         if _certainly_omits(part, printout, has_mask):
             return _omission_flaw(value, is_certain=True)
     if has_mask and _has_computed_mask(value, text, known_masks):
+        return _omission_flaw(value, is_certain=False)
+    if has_mask and any(_masks_password(part, printout) for part in parts):
         return _omission_flaw(value, is_certain=False)
     for part in parts:
         if _may_omit(part, printout) or (has_mask and _masks_itself(part, printout, known_masks)):
@@ -115,19 +120,29 @@ def _has_address_of_part(printout: Printout) -> bool:
     return False
 
 
+def _wrapped_requests(printout: Printout) -> list[Any]:
+    """Return the requests that the parts lack, because a wrapper does not print its own name."""
+    value, text = printout.value, printout.text
+    if not _marks.has_request(text) or any(kind_of(part).is_request for part in printout.parts):
+        return []
+    return [part for part in _walk.reachable(value, text) if kind_of(part).is_request]
+
+
 def _certainly_omits(part: Any, printout: Printout, has_mask: bool) -> bool:
     kind = kind_of(part)
     if kind.has_secret:
         return _is_masked_secret(part, printout)
     if kind.is_request and _is_summarized_request(part, printout):
-        # One that a server has received omits its user. One that a client sends may have none.
-        return any(hasattr(part, reader) for reader in _COOKIE_READERS)
-    if kind.hidden_fields and part is printout.value:
+        # One that a server has received omits its user. A URL may identify one that is sent.
+        lacks_url = "://" not in printout.text
+        return _is_received(part) or (lacks_url and _has_any(part, _COOKIE_READERS))
+    if kind.hidden_fields and part is printout.value and printout.may_list_fields(part):
         with suppress(Exception):  # its own method has printed it
             return any(printer(part) == printout.text for printer in kind.record_printers)
     if not has_mask:
         return False
-    return _is_masked_secret(part, printout) or _is_masked_url(part, printout)
+    is_masked_url = part is printout.value and _masks_password(part, printout)
+    return is_masked_url or _is_masked_secret(part, printout)
 
 
 def _may_omit(part: Any, printout: Printout) -> bool:
@@ -137,8 +152,7 @@ def _may_omit(part: Any, printout: Printout) -> bool:
     if kind.is_request and _is_summarized_request(part, printout):
         return True
     has_hidden_field = bool(kind.hidden_fields) or _has_omitted_attrs_field(part)
-    may_list_fields = all(printout.contains(f"{name}=") for name in kind.shown_fields)
-    if not (has_hidden_field and may_list_fields):
+    if not (has_hidden_field and printout.may_list_fields(part)):
         return False
     is_generated = any(map(printout.shows, printout.pieces(part, kind.record_printers)))
     return is_generated or _imitates_record(part, printout)
@@ -148,8 +162,12 @@ def _is_masked_secret(part: Any, printout: Printout) -> bool:
     if not kind_of(part).has_secret:
         return _prints_only_a_mask(part, printout)
     for piece in printout.pieces(part):
-        secret = part.get_secret_value()
-        is_visible = secret in ("", b"", piece)  # an empty secret is not masked
+        try:
+            secret = part.get_secret_value()
+        except TypeError:  # it needs arguments, so the part is a client of a store of secrets
+            return False
+        is_text = isinstance(secret, (str, bytes))
+        is_visible = is_text and secret in ("", b"", piece)  # an empty secret is not masked
         if not is_visible and printout.shows(piece):
             return True
     return False
@@ -164,10 +182,12 @@ def _prints_only_a_mask(part: object, printout: Printout) -> bool:
     return any(not any(map(str.isalnum, remainder)) for remainder in remainders)
 
 
-def _is_masked_url(part: object, printout: Printout) -> bool:
-    """Report whether the value itself is a URL that masks its password."""
-    is_url = part is printout.value and "://" in printout.text and defines(type(part), "password")
-    return is_url and any(_masked_pieces(part, printout))
+def _masks_password(part: Any, printout: Printout) -> bool:
+    """Report whether the part is a URL that is printed with a mask in place of its password."""
+    if not (defines(type(part), "password") and printout.contains("://")):
+        return False
+    masks = filter(None, map(_marks.password_mask, printout.pieces(part)))
+    return any(part.password not in (None, "", mask) for mask in masks)
 
 
 def _is_summarized_request(part: Any, printout: Printout) -> bool:
@@ -176,10 +196,20 @@ def _is_summarized_request(part: Any, printout: Printout) -> bool:
         return False
     for piece in printout.pieces(part, [repr]):
         with suppress(Exception):  # it is another kind of request
-            has_headers = defines(type(part), "headers") or hasattr(part, "headers")
-            is_summary = piece.startswith("<") and (part.method or "") in piece
-            return has_headers and is_summary and printout.shows(piece)
+            is_http = (part.method or "") in piece and _has_any(part, ["headers"])
+            is_summary = piece.startswith("<") or ("headers" not in piece and _is_received(part))
+            return is_http and is_summary and printout.shows(piece)
     return False
+
+
+def _is_received(request: object) -> bool:
+    """Report whether a server has received the request from a user."""
+    return _has_any(request, _COOKIE_READERS) and _has_any(request, _CLIENT_ADDRESSES)
+
+
+def _has_any(part: object, attributes: Collection[str]) -> bool:
+    """Report whether the part has one of the attributes, without running its own properties."""
+    return any(defines(type(part), name) or hasattr(part, name) for name in attributes)
 
 
 def _is_abbreviated_array(array: object, printout: Printout) -> bool:

@@ -74,7 +74,7 @@ def _classify(cls: type) -> Kind:
     is_wrapper = members["__class__"] is not vars(object)["__class__"]
     # A native collection can keep its elements in nodes, which are never printed themselves.
     is_native_node = has_default_repr and not cls.__flags__ & _HEAP_TYPE
-    prints_other_objects = is_container or is_wrapper or is_native_node or is_proxy
+    prints_other_objects = is_container or is_wrapper or is_native_node
 
     return Kind(
         is_program=issubclass(cls, _PROGRAM) or members.get("__module__") == "logging",

@@ -26,11 +26,25 @@ _MASK = re.compile(
     re.VERBOSE,
 )
 _STARS = re.compile(r"\*+")
+_URL_PASSWORD = re.compile(r"[^/]*://[^/:@]*:([^/@]+)@")
+_METHODS = "GET|HEAD|POST|PUT|PATCH|DELETE|OPTIONS"
+_REQUEST = re.compile(rf"Request\b.{{0,{MAX_LABEL}}}\b(?:{_METHODS})\b")
 
 
 def has_mask(text: str) -> bool:
     """Report whether the text has something that looks like a mask."""
     return _MASK.search(text) is not None
+
+
+def has_request(text: str) -> bool:
+    """Report whether the text has something that looks like an HTTP request."""
+    return _REQUEST.search(text) is not None
+
+
+def password_mask(url: str) -> str | None:
+    """Return the password that the text of a URL shows, if it looks like a mask."""
+    found = _URL_PASSWORD.match(url)
+    return found[1] if found and has_mask(f":{found[1]}") else None
 
 
 def unexplained_addresses(text: str, strings: Iterable[str]) -> set[int]:

@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from . import _walk
+from ._kinds import kind_of
 
 _INNER_WORD = re.compile(r"(?<=\W)\w+(?=\W)")
 _WORD = re.compile(r"\w+")
@@ -40,6 +41,16 @@ class Printout:
                 continue
             if piece and self.contains(piece):
                 yield piece
+
+    def may_list_fields(self, record: object) -> bool:
+        """Report whether the text may be from a record's generated method.
+
+        Calling that method to find out would print the fields, and printing one can run a query.
+        """
+        kind = kind_of(record)
+        if kind.hidden_attrs:
+            return self.contains(f"{type(record).__name__}(")
+        return all(self.contains(f"{name}=") for name in kind.shown_fields)
 
     def contains(self, piece: str) -> bool:
         """Report whether the text has the piece. Many calls take about as long as one search."""

@@ -8,6 +8,7 @@ import collections
 import gc
 import heapq
 import itertools
+import re
 import types
 import weakref
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -27,6 +28,8 @@ _PRINTED_ROWS = 21  # Django fetches this many to print a query
 _PICKLE_PROTOCOL = 4
 _BUILTIN_COLLECTIONS = frozenset({list, tuple, dict, set, frozenset, collections.deque})
 _STRINGS = str, bytes, bytearray
+# What an address, a set, a secret, a request or an abbreviated array leaves in a text.
+_TRACE = re.compile(r"0x|\{|\*\*\*|Request|\.\.\.")
 
 
 class _Pending(NamedTuple):
@@ -41,14 +44,29 @@ def printed_parts(value: object, text: str) -> list[Any]:
     """Return the value and those of its parts that may be in its text, other than scalars.
 
     Most classes print their name, so the text limits how many of their instances it can have.
+    Finding the target of a proxy can load it. A proxy is therefore included only if it is
+    certainly printed, or if the text has a trace that its target may have left.
     """
     remaining: dict[type, int] = {}
+    certainly_printed = {id(value)}
+    has_trace = _TRACE.search(text) is not None
+
+    def children(part: object) -> list[Any]:
+        found = _printed_children(part, text)
+        if id(part) in certainly_printed and _prints_all_children(part):
+            certainly_printed.update(map(id, found))
+        return found
 
     def may_be_printed(part: object) -> bool:
         cls = type(part)
         if cls in SCALARS or _is_too_long(part, text):
             return False
-        if kind_of(part).may_omit_name:
+        kind = kind_of(part)
+        if kind.is_proxy:
+            return has_trace or id(part) in certainly_printed
+        if kind.is_query and not _has_printed_rows(part, text):
+            return False
+        if kind.may_omit_name:
             return True
         if cls not in remaining:
             is_target_of_value = cls is value.__class__ and cls is not type(value)
@@ -56,7 +74,7 @@ def printed_parts(value: object, text: str) -> list[Any]:
         remaining[cls] -= 1
         return remaining[cls] >= 0
 
-    return list(_walk(value, text, _MAX_UNPRINTED_PARTS, _printed_children, may_be_printed))
+    return list(_walk(value, text, _MAX_UNPRINTED_PARTS, children, may_be_printed))
 
 
 def reachable(value: object, text: str) -> Iterator[Any]:
@@ -124,6 +142,8 @@ def _walk(
                 continue
             seen[id(child)] = child
             yield child
+            if type(child) in SCALARS:
+                continue
             size = len(child) if type(child) in _BUILTIN_COLLECTIONS else 0
             heapq.heappush(queue, _Pending(breadth + size.bit_length(), len(seen), child))
 
@@ -133,19 +153,24 @@ def _is_too_long(part: Any, text: str) -> bool:
     return type(part) in _BUILTIN_COLLECTIONS and len(part) > len(text) + _MAX_ATTRIBUTES
 
 
-def _printed_children(part: Any) -> list[Any]:
+def _prints_all_children(part: object) -> bool:
+    kind = kind_of(part)
+    return type(part) in _BUILTIN_COLLECTIONS or kind.is_proxy or kind.prints_only_fields
+
+
+def _printed_children(part: Any, text: str) -> list[Any]:
     kind = kind_of(part)
     if kind.prints_only_fields:
         with suppress(TypeError, KeyError):  # it has slots, or a field that loads on demand
             return [vars(part)[name] for name in kind.shown_fields]
-    return _rows(part) if kind.is_query else referents(part)
+    return _rows(part) if _has_printed_rows(part, text) else referents(part)
 
 
 def _all_children(part: Any, text: str) -> list[Any]:
     cls, kind = type(part), kind_of(part)
     if kind.is_array:
-        return [_arrays.read(part)] if _is_worth_reading(part, text) else []
-    if kind.is_query and cls.__name__ in text:
+        return _array_contents(part) if _is_worth_reading(part, text) else []
+    if _has_printed_rows(part, text):
         return _rows(part)
     if cls is types.FunctionType:  # a lazy string can keep its text in a closure
         return list(part.__closure__ or ())
@@ -172,6 +197,13 @@ def _native_contents(part: Any) -> list[Any]:
     return []
 
 
+def _array_contents(array: Any) -> list[Any]:
+    contents = [_arrays.read(array)]
+    with suppress(Exception):  # a table has no dtype
+        contents.append(array.dtype)  # it has the names of fields and categories
+    return contents
+
+
 def _is_worth_reading(array: object, text: str) -> bool:
     """Report whether an array is in memory or is printed. Reading another could compute it."""
     if defines(type(array), "tolist"):
@@ -179,6 +211,11 @@ def _is_worth_reading(array: object, text: str) -> bool:
     with suppress(Exception):  # an array that is not printed may be unable to print
         return repr(array) in text or str(array) in text
     return False
+
+
+def _has_printed_rows(part: object, text: str) -> bool:
+    """Report whether the part is a query that ran to print itself. A raw query prints its SQL."""
+    return kind_of(part).is_query and f"<{type(part).__name__} [" in text
 
 
 def _rows(query: Any) -> list[Any]:
