@@ -156,6 +156,17 @@ def test_once_rejects_a_secret(secret, name, slot):
     assert "hunter2" not in str(raised.value)
 
 
+def test_once_only_warns_of_a_secret_that_prints_a_reference():
+    class Reference(Secret):
+        def __repr__(self):
+            return "vault-key-7"
+
+    job = redlatch.once("rotate", slot="{a}")(lambda a: "done")
+    with pytest.warns(UserWarning, match="its contents when printed"):
+        assert job(Reference("hunter2")) == "done"
+    assert not redlatch.mark("rotate", slot="vault-key-7")
+
+
 @pytest.mark.parametrize(
     ("value", "slot"), [([7, Secret("hunter2")], "[7, **********]"), (masked(1), MASKED_NAME)]
 )

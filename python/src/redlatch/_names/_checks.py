@@ -80,7 +80,14 @@ def find_omission(
 
 
 def is_secret(printout: Printout) -> bool:
-    """Report whether the value, or the target of this proxy, is itself a masked secret."""
+    """Report whether the value, or the target of this proxy, is itself a masked secret.
+
+    A secret that prints other words may print a reference, which identifies it.
+    """
+    text = printout.text
+    has_words = any(map(str.isalnum, text))
+    if has_words and not _marks.has_mask(text):
+        return False
     cls = printout.value.__class__
     return any(type(part) is cls and _is_masked_secret(part, printout) for part in printout.parts)
 
