@@ -98,6 +98,7 @@ For MySQL:
 An application's REDIS_URL or DATABASE_URL usually works unchanged. Known parameters
 that tune a pool or driver are ignored. All others are honored or rejected by name.
 
+Separate parameters with &, not with a semicolon.
 Percent-encode special characters in a user, password or value. For a password without
 a user, write redis://:PASSWORD@host; redis://USER@host is a user without a password.
 Spaces, line endings, quotes and a byte-order mark around a URL, variable or namespace

@@ -70,7 +70,7 @@ once --schedule or run --history; add --keep-output to see what a failed run pri
 Runs are recorded by once --schedule and once --per, and by run, once and flock with
 --history, --expect or --expect-at. The store keeps up to about 50 runs per job, and its
 last success and failure, for at least 90 days after the last run. Skipped runs and runs
-without the lock are not recorded.
+without the lock are usually not recorded.
 
 The outcome is ok, failed, interrupted, not_started, lost, max_runtime, running or
 abandoned. A run appears as running after one second. It is abandoned if its lock is gone
