@@ -36,6 +36,7 @@ func orderHandler(locks *redlatch.Locker) http.HandlerFunc {
 		id := r.PathValue("id")
 		held, err := locks.Lock(r.Context(), "orders/"+redlatch.Escape(id), redlatch.Options{MaxWait: 5 * time.Second})
 		if err != nil { // the order is busy or the store is down, so a retry is safe
+			log.Print(err)
 			http.Error(w, "try again later", http.StatusServiceUnavailable)
 			return
 		}
@@ -49,6 +50,7 @@ func orderHandler(locks *redlatch.Locker) http.HandlerFunc {
 			err = processOrder(held.Context(), id)
 		}
 		if err != nil {
+			log.Print(err)
 			http.Error(w, "the order may be incomplete", http.StatusInternalServerError)
 		}
 	}
