@@ -3,8 +3,6 @@
 package profile
 
 import (
-	"crypto/tls"
-	"errors"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -14,12 +12,6 @@ import (
 )
 
 func postgresOptions(Endpoint) pgstore.Options { return pgstore.Options{} }
-
-func newMySQL() Profile { return nil }
-
-func connectMySQL(Endpoint, *tls.Config) (*Client, error) {
-	return nil, errors.New("this release has no MySQL store")
-}
 
 // newEtcdClient retries, because clientv3.New logs in immediately and a fault may be in progress.
 func newEtcdClient(config clientv3.Config) (*clientv3.Client, error) {

@@ -56,6 +56,9 @@ func buildProgram(ctx context.Context, commit string, skewed bool, parent string
 	if err != nil {
 		return "", err
 	}
+	if !skewed {
+		tree.UseSystemClock()
+	}
 	path = filepath.Join(dir, "worker")
 	return path, tree.Build(ctx, path, "./verify/cmd/worker")
 }

@@ -22,6 +22,7 @@ import (
 
 // harness lists the directories that always come from the working tree, so that a release runs
 // under the current tests. Files that use newer API must be excluded by the build tag "release".
+// The tag "nomysql" is set for the releases that have no MySQL store.
 var harness = []string{
 	"internal/testing/relay", "internal/testing/servertest",
 	"verify/client", "verify/cmd/worker", "verify/history", "verify/profile", "verify/released",
@@ -61,6 +62,9 @@ func Prepare(ctx context.Context, dir, commit string) (*Tree, error) {
 			return nil, err
 		}
 		t.root, t.tags = source, "release"
+		if _, err := os.Stat(filepath.Join(source, "mysqlstore")); errors.Is(err, os.ErrNotExist) {
+			t.tags += ",nomysql"
+		}
 	}
 	return t, nil
 }
@@ -81,6 +85,10 @@ func checkout(root, commit, dir string) error {
 	}
 	return nil
 }
+
+// UseSystemClock omits the adjustable clock from later builds, so that they reuse the compiled
+// dependencies of ordinary builds.
+func (t *Tree) UseSystemClock() { t.overlay = "" }
 
 // Build compiles the main package pkg, a path relative to the tree's root, to binary.
 func (t *Tree) Build(ctx context.Context, binary, pkg string) error {

@@ -66,9 +66,7 @@ func pythonProofs() []proof {
 func mixedProofs() []proof {
 	var all []proof
 	for _, topology := range torture.Topologies() {
-		if !strings.HasSuffix(topology, "mysql") { // a worker that is built from a release has no MySQL store
-			all = append(all, tortureProof(topology, lastRelease))
-		}
+		all = append(all, tortureProof(topology, lastRelease))
 	}
 	return all
 }
