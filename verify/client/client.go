@@ -76,6 +76,15 @@ func Unlock(held interface{ Unlock() error }) error {
 	return err
 }
 
+// Renew renews a lock, retrying on ErrUnavailable.
+func Renew(ctx context.Context, held *redlatch.Held, ttl time.Duration) error {
+	err := held.Renew(ctx, ttl)
+	for began := time.Now(); errors.Is(err, redlatch.ErrUnavailable) && time.Since(began) < servertest.Patience; {
+		err = held.Renew(ctx, ttl)
+	}
+	return err
+}
+
 // Outslept reports whether a lock with a long TTL was lost to a machine stall. After a handoff, a
 // lock must be renewed within five seconds. Use Options.Confirm to avoid that limit.
 func Outslept(err error) bool {
