@@ -158,7 +158,7 @@ func checkZonedRun(t *testing.T, url string, start time.Time) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer locks.Close(t.Context())
+	defer func() { _ = locks.Close(t.Context()) }()
 	inUTC, err := schedule.Parse(zonedSchedule(start, time.UTC), "UTC")
 	if err != nil {
 		t.Fatal(err)
