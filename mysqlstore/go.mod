@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/redlatch/redlatch v0.0.0-20261227070428-d65441efc001
+	github.com/redlatch/redlatch v0.0.0-20261227115630-c76afce7163a
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect

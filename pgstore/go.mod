@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redlatch/redlatch v0.0.0-20261227070428-d65441efc001
+	github.com/redlatch/redlatch v0.0.0-20261227115630-c76afce7163a
 )
 
 require (
