@@ -54,3 +54,10 @@ func TestEveryOwnerFieldSurvivesAToken(t *testing.T) {
 		}
 	}
 }
+
+func TestBackslashesAreShownAsTyped(t *testing.T) {
+	owner := lease.Owner{Name: `CORP\ops` + "\x1b", Command: `\\host\job "a"` + "\n"}
+	if got, want := owner.String(), `CORP\ops\x1b ("\\host\job \"a\"\n")`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

@@ -129,7 +129,7 @@ func FuzzPrintable(f *testing.F) {
 		checkPrints(t, p)
 		plain := true
 		for _, r := range s {
-			plain = plain && r != '\\' && r != utf8.RuneError && unicode.IsGraphic(r)
+			plain = plain && r != utf8.RuneError && unicode.IsGraphic(r)
 		}
 		if plain && p != s {
 			t.Errorf("%q was needlessly escaped as %q", s, p)
