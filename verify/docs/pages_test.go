@@ -160,7 +160,7 @@ func TestArchitecturePathsExist(t *testing.T) {
 	}
 	seen := 0
 	text := pages(t)["ARCHITECTURE.md"]
-	for _, m := range regexp.MustCompile(`(?m)[\w./-]+\.(?:go|golden|md|py)\b|^[\w/]+/ |\b(?:internal|cmd|verify)/\w+`).FindAllString(text, -1) {
+	for _, m := range regexp.MustCompile(`(?m)[\w./-]+\.(?:go|golden|lua|md|py)\b|^[\w/]+/ |\b(?:internal|cmd|verify)/\w+`).FindAllString(text, -1) {
 		seen++
 		if name := strings.TrimSuffix(strings.TrimSpace(m), "/"); !files[name] {
 			t.Errorf("%s does not exist", name)
