@@ -81,7 +81,7 @@ func TestAcquireRenewRelease(t *testing.T) {
 			t.Errorf("release printed %v", doc)
 		}
 		lost := start(t, store, "renew", "jobs/x", token).want(codeLost)
-		wantContains(t, lost.err.String(), "is no longer held: it was released, expired, or deleted", "redlatch who jobs/x")
+		wantContains(t, lost.err.String(), "is no longer held: it was released, expired, or deleted", suggestion(store, "who", "jobs/x"))
 
 		other := acquired(t, store, "--owner", "other", "jobs/x")
 		wantContains(t, start(t, store, "renew", "jobs/x", token).want(codeLost).err.String(), "other")

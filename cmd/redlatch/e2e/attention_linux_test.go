@@ -110,7 +110,7 @@ func TestWaitingForLeaderSuggestsResign(t *testing.T) {
 	store := "file:" + t.TempDir()
 	leader := start(t, store, "elect", "the scheduler")
 	leader.waitFor(&leader.err, "elected leader")
-	const advice = "redlatch resign 'the scheduler'"
+	advice := suggestion(store, "resign", "the scheduler")
 	wantContains(t, start(t, store, "pause", "--all", "--for", "1h").want(0).err.String(), advice)
 	wantContains(t, start(t, store, "help", "pause").want(0).out.String(), "redlatch resign")
 	p := start(t, store, "wait", "--all")

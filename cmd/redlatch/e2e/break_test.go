@@ -129,7 +129,7 @@ func TestBreakNowUnsealsLock(t *testing.T) {
 	eachStore(t, func(t *testing.T, store string) {
 		acquired(t, store, "--ttl", "10m", "x")
 		start(t, store, "break", "--yes", "--reason", "it has died", "x").want(0)
-		wantContains(t, start(t, store, "break", "--yes", "--reason", "it has died", "x").want(codeHeld).err.String(), "redlatch break --now x")
+		wantContains(t, start(t, store, "break", "--yes", "--reason", "it has died", "x").want(codeHeld).err.String(), suggestion(store, "break", "x", "--now"))
 		start(t, store, "run", "x", "--", "true").want(codeHeld)
 		wantContains(t, start(t, store, "break", "--now", "--yes", "--reason", "it has died", "x").want(0).err.String(), "unblocked: x", "possible overlap")
 		start(t, store, "run", "x", "--", "true").want(0)
@@ -139,12 +139,12 @@ func TestBreakNowUnsealsLock(t *testing.T) {
 func TestBreakAndTake(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
-		wantContains(t, start(t, store, "break", "--take", "--for", "1h", "--yes", "--reason", "mine", "x").want(codeHeld).err.String(), "is not held", "redlatch hold x --for 1h")
+		wantContains(t, start(t, store, "break", "--take", "--for", "1h", "--yes", "--reason", "mine", "x").want(codeHeld).err.String(), "is not held", suggestion(store, "hold", "x", "--for", "1h"))
 		token := acquired(t, store, "--ttl", longTTL, "x")
 		waiter := start(t, store, "run", "-w", "forever", "x", "--", "true")
 		waiter.waitFor(&waiter.err, "waiting for x")
 		p := start(t, store, "break", "--take", "--for", "1h", "--yes", "--reason", "mine", "--owner", "ann", "x").want(0)
-		wantContains(t, p.err.String(), "x is blocked for 1h", "redlatch hold --end x")
+		wantContains(t, p.err.String(), "x is blocked for 1h", suggestion(store, "hold", "x", "--end"))
 		wantContains(t, start(t, store, "renew", "x", token).want(codeLost).err.String(), "broken by ann")
 		wantContains(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(codeHeld).err.String(), "may still be running for")
 		wantContains(t, start(t, store, "hold", "--end", "--owner", "bob", "x").want(codeHeld).err.String(), "not reserved by bob", "by ann (mine)")
@@ -208,7 +208,7 @@ func TestBreakOfAForeignHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := start(t, server.URL(), "break", "--yes", "--reason", "r", "x").want(codeUsage)
-	wantContains(t, p.err.String(), "redlatch keys x")
+	wantContains(t, p.err.String(), suggestion(server.URL(), "keys", "x"))
 	if strings.Contains(p.err.String(), "0123456789abcdef") {
 		t.Errorf("output contains the holder's token: %q", p.err.String())
 	}

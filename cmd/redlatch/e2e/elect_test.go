@@ -309,7 +309,7 @@ func TestElectRejectsInvalidArguments(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
 		acquired(t, store, "--ttl", "1h", "--owner", "ann", "x")
-		wantContains(t, start(t, store, "resign", "x").want(codeHeld).err.String(), "x is not an election", "held by ann", "redlatch break x")
+		wantContains(t, start(t, store, "resign", "x").want(codeHeld).err.String(), "x is not an election", "held by ann", suggestion(store, "break", "x"))
 		start(t, store, "is-held", "x").want(0)
 	})
 	for _, c := range []struct{ args, message string }{

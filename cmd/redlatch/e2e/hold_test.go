@@ -26,7 +26,7 @@ func TestOwnReservationShowsEndHint(t *testing.T) {
 	t.Parallel()
 	store := redisURL(t)
 	start(t, store, "hold", "--for", "2h", "x").want(0)
-	const how = "this is your reservation: redlatch hold --end x ends it"
+	how := "this is your reservation: " + suggestion(store, "hold", "x", "--end") + " ends it"
 	for _, args := range [][]string{{"run", "x", "--", "true"}, {"acquire", "x"}, {"hold", "--for", "1h", "x"}} {
 		wantContains(t, start(t, store, args...).want(codeHeld).err.String(), how)
 	}
@@ -60,7 +60,7 @@ func TestHold(t *testing.T) {
 			t.Errorf("remaining = %v ms, want about 4 hours", left)
 		}
 		wantContains(t, start(t, store, "hold", "--end", "--owner", "ann", "x").want(0).err.String(), "no longer reserved")
-		wantContains(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(codeHeld).err.String(), "x is no longer reserved", "redlatch hold x --for 4h")
+		wantContains(t, start(t, store, "hold", "--extend", "--for", "4h", "--owner", "ann", "x").want(codeHeld).err.String(), "x is no longer reserved", suggestion(store, "hold", "x", "--for", "4h"))
 		for _, outcome := range []string{"released", "not_held"} {
 			if outcome == "released" {
 				start(t, store, "hold", "x", "--for", "1h").want(0)
@@ -79,7 +79,7 @@ func TestHold(t *testing.T) {
 func TestHoldReportsWhatItCannotBlock(t *testing.T) {
 	t.Parallel()
 	store := "file:" + t.TempDir()
-	wantContains(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(0).err.String(), "not a pattern", "redlatch pause weekly/ --for 2h")
+	wantContains(t, start(t, store, "hold", "-q", "weekly/*", "--for", "2h").want(0).err.String(), "not a pattern", suggestion(store, "pause", "weekly/", "--for", "2h"))
 	wantContains(t, start(t, store, "is-held", "nightly*").want(codeFree).err.String(), "not a pattern")
 	wantContains(t, start(t, store, "hold", "new", "--for", "2h").want(0).err.String(), "once --per")
 	start(t, store, "once", "--per", "day", "job", "true").want(0)

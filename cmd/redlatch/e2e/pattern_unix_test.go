@@ -27,7 +27,7 @@ func TestPatternIsRejected(t *testing.T) {
 	start(t, store, "audit", "nightly/*").want(codeUsage)
 	start(t, store, "audit", "nightly/*", "--audit-log", log).want(codeUsage)
 	start(t, store, "wait", "--timeout", "0s", "night*/").want(codeUsage)
-	wantContains(t, start(t, store, "wait", "--timeout", "1m", "nightly").want(0).err.String(), "redlatch wait nightly/")
+	wantContains(t, start(t, store, "wait", "--timeout", "1m", "nightly").want(0).err.String(), suggestion(store, "wait", "nightly/"))
 }
 
 func TestNameThatLooksLikePatternIsUsable(t *testing.T) {

@@ -105,7 +105,7 @@ func TestTheConflictNamesTheHolder(t *testing.T) {
 		}
 		p := start(t, store, "run", "deploy/prod", "--", "true").want(codeHeld)
 		wantContains(t, p.err.String(), "deploy/prod is held by ci on "+host, "pid "+strconv.Itoa(holder.cmd.Process.Pid), `"sh"`,
-			" for ", "expires in", "not waiting (use -w 10m to wait; redlatch who deploy/prod)")
+			" for ", "expires in", "not waiting (use -w 10m to wait; "+suggestion(store, "who", "deploy/prod")+")")
 
 		start(t, store, "run", "-E", "3", "deploy/prod", "--", "true").want(3)
 		start(t, store, "run", "--skip-ok", "deploy/prod", "--", "true").want(0)

@@ -204,7 +204,7 @@ func TestAPasswordThatIsAPlainWord(t *testing.T) {
 	for _, args := range [][]string{{"who", "redis/backup"}, {"who", "--json", "redis/backup"}, {"ls"}, {"ls", "--json"}} {
 		wantContains(t, start(t, url, args...).want(0).out.String(), "redis/backup", "the redis backup")
 	}
-	wantContains(t, start(t, url, "run", "redis/backup", "--", "true").want(codeHeld).err.String(), "redis/backup is held", "redlatch who redis/backup")
+	wantContains(t, start(t, url, "run", "redis/backup", "--", "true").want(codeHeld).err.String(), "redis/backup is held", suggestion(strings.Replace(url, ":redis@", "@", 1), "who", "redis/backup"))
 	server.Close()
 	wantContains(t, start(t, url, "who", "redis/backup").want(codeUnavailable).err.String(), "redis://redis:xxxxx@"+server.Addr())
 }

@@ -125,8 +125,8 @@ func suggestPrefix(ctx context.Context, a *app.App, locks *redlatch.Locker, name
 	ctx, cancel := context.WithTimeout(ctx, app.QueryTimeout)
 	defer cancel()
 	if _, running, _ := findLocks(ctx, locks, jobstate.Pause{Pattern: name + "/"}); len(running) > 0 {
-		a.Infof("%s is free, but %s is held; %s %s waits for all jobs under that prefix",
-			lease.Printable(name), lease.Printable(running[0].Name), a.Command("wait"), view.Quote(name+"/"))
+		a.Infof("%s is free, but %s is held; %s waits for all jobs under that prefix",
+			lease.Printable(name), lease.Printable(running[0].Name), a.Command("wait", name+"/"))
 	}
 }
 

@@ -115,6 +115,6 @@ func (w *waiter) contextError(ctx context.Context) error {
 func (w *waiter) timeoutError() error {
 	return &exit.Error{
 		Code: exit.Held, Kind: exit.KindWaitTimeout, Message: lease.Printable(w.awaited) + " is " + w.busyText,
-		Hint: "gave up after " + duration.Format(w.timeout) + " (" + w.app.Command("who") + " " + view.Quote(w.awaited) + ")",
+		Hint: "gave up after " + duration.Format(w.timeout) + " (" + w.app.Command("who", w.awaited) + ")",
 	}
 }

@@ -42,7 +42,7 @@ func (a *App) RejectPattern(ctx context.Context, locks *redlatch.Locker, name st
 		return nil
 	}
 	f := exit.Usagef("%s: %v, and no lock or job has this name", lease.Printable(name), errPattern)
-	f.Hint = "use a name from " + a.Command("ls") + " " + view.Quote(name) + ", or for wait, pause, resume, history and audit a prefix such as " +
+	f.Hint = "use a name from " + a.Command("ls", name) + " or, for wait, pause, resume, history and audit, a prefix such as " +
 		view.Quote(admin.PrefixOfGlob(name)) + "; --literal accepts the name as it is"
 	f.Cause = errPattern
 	return f

@@ -8,7 +8,7 @@ package checkup
 import (
 	"fmt"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // Result is the outcome of a check.
@@ -34,7 +34,7 @@ type Finding struct {
 }
 
 func finding(r Result, fix, format string, args ...any) Finding {
-	return Finding{Result: r, Fix: fix, Reason: view.PrintablePaths(fmt.Sprintf(format, args...))}
+	return Finding{Result: r, Fix: fix, Reason: lease.Printable(fmt.Sprintf(format, args...))}
 }
 
 func ok(format string, args ...any) Finding { return finding(OK, "", format, args...) }

@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // New returns the config command.
@@ -117,9 +118,9 @@ func showConfig(a *app.App, name string, origin bool) error {
 	}
 	var rows [][]string
 	for _, v := range doc.Values {
-		row := []string{v.Key, view.OrDash(view.PrintablePaths(v.Value))}
+		row := []string{v.Key, view.OrDash(lease.Printable(v.Value))}
 		if origin {
-			row = append(row, view.PrintablePaths(v.Origin))
+			row = append(row, lease.Printable(v.Origin))
 		}
 		rows = append(rows, row)
 	}

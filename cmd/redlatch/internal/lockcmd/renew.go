@@ -13,7 +13,6 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/exit"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/flags"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/help"
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -91,7 +90,7 @@ func explainLoss(a *app.App, name string, err error) error {
 		f.Message = lease.Printable(name) + " is not held with this token, but by " + lost.Loss.By
 	}
 	if f.Code == exit.Lost {
-		f.Hint = "stop the work that the lock protects (" + a.Command("who") + " " + view.Quote(name) + ")"
+		f.Hint = "stop the work that the lock protects (" + a.Command("who", name) + ")"
 	}
 	return f
 }
