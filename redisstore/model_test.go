@@ -256,6 +256,9 @@ func (d *comparison) step() {
 	default:
 		d.lose()
 	}
+	if d.rand.IntN(10) == 0 {
+		d.persist()
+	}
 }
 
 func (d *comparison) joinRequest(c *modelClaim) protocol.JoinRequest {
@@ -370,6 +373,16 @@ func (d *comparison) foreign() {
 		mustDo(d.t, d.server, "DEL", lock)
 	}
 	d.compare()
+}
+
+// persist removes the lock's expiry, as a converted redis-py lock without a timeout does.
+func (d *comparison) persist() {
+	d.note("PERSIST")
+	lock := d.keys.lock(d.name)
+	if value, exists := d.model.Get(lock); exists {
+		d.model.Set(lock, value, 0)
+	}
+	mustDo(d.t, d.server, "PERSIST", lock)
 }
 
 // lose deletes or overwrites a key.

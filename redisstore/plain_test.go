@@ -374,19 +374,6 @@ func TestPlainBreakSealsForRemainingLease(t *testing.T) {
 	}
 }
 
-func TestPlainRestoresMissingExpiry(t *testing.T) {
-	t.Parallel()
-	server := serve(t)
-	p := newPlain(t, server, server.Addr())
-	c := claim(long)
-	join(t, p.plainStore, "n", c, lease.Held)
-	mustDo(t, server, "PERSIST", "lock:n")
-	if st := join(t, p.plainStore, "n", c, lease.Held); st.Lease != c.TTL {
-		t.Errorf("joined again: %+v", st)
-	}
-	allExpire(t, server)
-}
-
 func TestNamesOfBothModesAreListedTogether(t *testing.T) {
 	t.Parallel()
 	server := serve(t)

@@ -61,6 +61,67 @@ func TestARenewalNeverShortensAndNeverRevives(t *testing.T) {
 	})
 }
 
+// A converted redis-py lock without a timeout has no expiry.
+func TestNoExpiryIsTheLongestLease(t *testing.T) {
+	t.Parallel()
+	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
+		c := claim(time.Minute)
+		token := lease.Token{ID: c.ID, Ticket: join(t, withoutIndex(s), "n", c, lease.Held).Ticket, Owner: c.Owner}
+		renew := func(ttl time.Duration) (lease.Standing, error) {
+			out := s.Renew(t.Context(), []driver.Ref{{Name: "n", Token: token, TTL: ttl}})[0]
+			return out.Standing, out.Err
+		}
+		calls := map[string]func() (lease.Standing, error){
+			"a renewal":       func() (lease.Standing, error) { return renew(c.TTL) },
+			"a probe":         func() (lease.Standing, error) { return renew(s.Features().MinTTL) },
+			"a repeated join": func() (lease.Standing, error) { return s.Join(t.Context(), "n", c) },
+		}
+		changes := func() string { return server.Info("persistence")["rdb_changes_since_last_save"] }
+		for _, maxMemory := range []string{"0", "1"} {
+			mustDo(t, server, "CONFIG", "SET", "maxmemory", maxMemory)
+			mustSucceed := maxMemory == "0" || !s.plain // a full server rejects all transactions
+			for name, call := range calls {
+				mustDo(t, server, "PERSIST", "lock:n")
+				before := changes()
+				st, err := call()
+				confirmed := err == nil && st.State == lease.Held && st.Lease > 0 && changes() != before
+				if mustSucceed && !confirmed {
+					t.Errorf("maxmemory %s: %s did not confirm the hold with a write: %+v, %v", maxMemory, name, st, err)
+				}
+				left, value := mustDo(t, server, "PTTL", "lock:n"), mustDo(t, server, "GET", "lock:n")
+				if left != int64(-1) || value != token.String() {
+					t.Errorf("maxmemory %s: after %s, the key has the PTTL %v and the value %q", maxMemory, name, left, value)
+				}
+			}
+		}
+		mustDo(t, server, "CONFIG", "SET", "maxmemory", "0")
+		leave(t, s, "n", c.ID)
+	})
+}
+
+// Redis does not undo the first writes of a script that fails.
+func TestDeniedRenewalDoesNotEndALockWithoutExpiry(t *testing.T) {
+	t.Parallel()
+	eachMode(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
+		ref := acquire(t, s, "n")
+		ref.TTL = time.Second
+		user := "default"
+		if s.plain {
+			user = "plain"
+		}
+		mustDo(t, server, "PERSIST", "lock:n")
+		mustDo(t, server, "ACL", "SETUSER", user, "-set")
+		if out := s.Renew(t.Context(), []driver.Ref{ref})[0]; kindOf(out.Err) != driver.Denied {
+			t.Errorf("the renewal was not denied: %+v", out)
+		}
+		mustDo(t, server, "ACL", "SETUSER", user, "+set")
+		pass(t, server, 24*time.Hour)
+		if st := leave(t, s, "n", ref.Token.ID); st.State != lease.Held {
+			t.Errorf("a day later, the lock is %v", st.State)
+		}
+	})
+}
+
 // The renewal is applied but its response is lost. The Store repeats it.
 func TestLostRenewalResponseKeepsLock(t *testing.T) {
 	t.Parallel()

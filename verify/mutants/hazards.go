@@ -13,6 +13,11 @@ var hazardMutants = []Mutant{
 		Dir: "redisstore", Run: "TestEveryHeldResponseWrites",
 	},
 	{
+		Name: "a renewal adds an expiry to a lock that has none",
+		Mark: "no-expiry-is-longest", Old: "left == -1", New: "false",
+		Dir: "redisstore", Run: "TestNoExpiryIsTheLongestLease",
+	},
+	{
 		Name: "a wrapped cluster client counts as one server",
 		Mark: "wrapper-has-kind", Old: "Classify(inner)", New: "ClientKind{}, error(nil)",
 		Dir: "redisstore", Run: "TestWrappedClusterClient",

@@ -46,6 +46,13 @@ func (c fixture) take(l *redlatch.Locker, o redlatch.Options) *redlatch.Held {
 	return held
 }
 
+func (c fixture) wantNoExpiry() {
+	c.Helper()
+	if v := c.do("PTTL", foo); v != int64(-1) {
+		c.Errorf("PTTL = %v, want no expiry", v)
+	}
+}
+
 func (c fixture) wantNoKey() {
 	c.Helper()
 	if v := c.do("GET", foo); v != nil {
@@ -291,20 +298,18 @@ var redisPy = []struct {
 		}
 		c.wantNoKey()
 	}},
-	{"23", "extending_lock_with_no_timeout", "every lock expires, and the next renewal undoes a PERSIST", func(c fixture) {
+	{"23", "extending_lock_with_no_timeout", "a renewal succeeds, and adds no expiry", func(c fixture) {
 		held := c.take(c.a, redlatch.Options{TTL: short})
 		c.do("PERSIST", foo)
 		c.is(programs.Renew(c.Context(), held, short), nil)
-		c.wantTTL(8*time.Minute, short)
+		c.wantNoExpiry()
 		c.free(held)
 	}},
 	{"24", "extending_lock_no_longer_owned", "", func(c fixture) {
 		held := c.take(c.a, redlatch.Options{})
 		c.steal()
 		c.is(programs.Renew(c.Context(), held, short), redlatch.ErrLost)
-		if v := c.do("PTTL", foo); v != int64(-1) {
-			c.Errorf("other holder's key gained a TTL: %v", v)
-		}
+		c.wantNoExpiry()
 	}},
 	{"25", "reacquire_lock", "", func(c fixture) {
 		held := c.take(c.a, redlatch.Options{TTL: short})
@@ -324,7 +329,7 @@ var redisPy = []struct {
 		held := c.take(c.a, redlatch.Options{TTL: short})
 		c.do("PERSIST", foo)
 		c.is(programs.Renew(c.Context(), held, 0), nil)
-		c.wantTTL(8*time.Minute, short)
+		c.wantNoExpiry()
 		c.free(held)
 	}},
 	{"28", "reacquiring_lock_no_longer_owned", "", func(c fixture) {

@@ -150,6 +150,9 @@ func (c *call) grant(id, token string, slots, need, ms int64, channel string) {
 
 func (c *call) extend(id string, s *Share, ms int64) int64 {
 	left := c.TTL(c.Lock)
+	if s == nil && left == -1 {
+		return ms // no expiry is the longest lease
+	}
 	if s != nil {
 		left = c.remaining()
 		s.Ends, s.Channel = max(s.Ends, c.ms()+ms), ""
