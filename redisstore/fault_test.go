@@ -71,6 +71,23 @@ func TestServerErrorsAreClassifiedAcrossVersions(t *testing.T) {
 	}
 }
 
+func TestRejectedLoginDiffersFromMissingPermission(t *testing.T) {
+	t.Parallel()
+	for answer, want := range map[string]bool{
+		"WRONGPASS invalid username-password pair":             true,
+		"NOAUTH Authentication required.":                      true,
+		"ERR invalid password":                                 true,
+		"ERR Protocol error: unauthenticated multibulk length": true,
+		"NOPERM No permissions to access the 'WRONGPASS ' key": false,
+		"ERR ACL failure in script: No permissions":            false,
+		"LOADING Redis is loading the dataset in memory":       false,
+	} {
+		if _, got := errors.AsType[*loginError](fault(reported(answer))); got != want {
+			t.Errorf("%s: rejected login = %v, want %v", answer, got, want)
+		}
+	}
+}
+
 func TestOnlyRecognizedErrorsAreOutages(t *testing.T) {
 	t.Parallel()
 	for want, errs := range map[bool][]error{
