@@ -37,6 +37,14 @@ func Register(open Func, kinds ...storeurl.Kind) {
 	}
 }
 
+type connectionKey struct{}
+
+// WithConnection returns a context that makes [Open] add c to its URL. The agent passes it through
+// stores.Open, whose public options do not include these settings.
+func WithConnection(ctx context.Context, c *storeurl.Connection) context.Context {
+	return context.WithValue(ctx, connectionKey{}, c)
+}
+
 // Open opens the store that u names.
 func Open(ctx context.Context, u storeurl.URL, o Options) (*Conn, error) {
 	open := registry[u.Kind]
@@ -53,6 +61,10 @@ func Open(ctx context.Context, u storeurl.URL, o Options) (*Conn, error) {
 		o.OnPassword = func(string) {}
 	}
 	u, err := u.WithPassword(o.Password)
+	if err == nil {
+		connection, _ := ctx.Value(connectionKey{}).(*storeurl.Connection)
+		u, err = u.WithConnection(connection)
+	}
 	if err != nil {
 		return nil, InvalidURL(err)
 	}
@@ -94,6 +106,11 @@ func (o Options) checkCredentials(u storeurl.URL) error {
 	servers := []storeurl.URL{u}
 	if u.Kind == storeurl.Redlock {
 		servers = u.Servers()
+	}
+	if u.Kind == storeurl.Sentinel {
+		if _, err := u.ForSentinels().TLSConfig(); err != nil {
+			return err
+		}
 	}
 	for _, server := range servers {
 		_, passwordErr := o.ReadPassword(server.Password)

@@ -107,6 +107,23 @@ func TestAgentConnectionsAreIndependent(t *testing.T) {
 	c.expect(`"id":4`, `"valid_ms"`)
 }
 
+func TestAgentRejectsConnectionSettingsThatItCannotApply(t *testing.T) {
+	t.Parallel()
+	c, _ := startAgent(t)
+	for _, test := range []struct{ fields, want string }{
+		{`"connection":{}`, "require store"},
+		{`"isolated":{}`, "require store"},
+		{`"store":"mem:","connection":{}`, "single Redis URL"},
+		{`"store":"mem:","isolated":{}`, "single Redis URL"},
+		{`"store":"redis://a.invalid redis://b.invalid redis://c.invalid","connection":{}`, "single Redis URL"},
+		{`"store":"redis://a.invalid","connection":{},"isolated":{}`, "cannot be combined"},
+		{`"store":"redis+sentinel://a.invalid/main","connection":{"sentinel_tls":{}}`, "with TLS"},
+		{`"store":"rediss+sentinel://a.invalid/main","connection":{"sentinel_tls":{"tls_ca_data":"x"}}`, "no certificate"},
+	} {
+		c.send(`{"id":1,"op":"hello","protocol":1,%s}`, test.fields).expect(`"invalid"`, test.want)
+	}
+}
+
 // Some runtimes create nonblocking pipes.
 func TestAgentReadsANonblockingPipe(t *testing.T) {
 	t.Parallel()
