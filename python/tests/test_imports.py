@@ -22,6 +22,7 @@ PERMITTED = {
     "_holds": {"_system", "_events", "_agent", "_names"},
     "_cache": {"_system", "_agent", "_names", "_holds"},
     "redis_py": {"_system", "_agent", "_holds"},
+    "testing": {"_agent"},
     "_client": {"_events", "_agent", "_holds", "_cache"},
     "_version": set(),
     "__init__": {"_version", "_events", "_names", "_holds", "_cache", "_client"},

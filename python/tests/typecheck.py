@@ -16,7 +16,9 @@ import sqlite3
 import threading
 
 import psycopg
+import redis.asyncio
 import redlatch
+import valkey.asyncio
 from sqlalchemy import Connection
 from sqlalchemy.ext.asyncio import AsyncConnection, AsyncSession
 from sqlalchemy.orm import Session
@@ -30,6 +32,13 @@ async def guard(
     held.guard_transaction(blocking)
     await held.guard_transaction_async(asynchronous)
 
+
+redlatch.configure(redis.Redis())
+redlatch.configure(redis.RedisCluster())
+redlatch.Client(redis.asyncio.Redis())
+redlatch.Client(redis.asyncio.RedisCluster())
+redlatch.Client(valkey.Valkey())
+redlatch.Client(valkey.asyncio.ValkeyCluster())
 
 fence: int = redlatch.elect("x", lambda held: held.fence)
 last: int | None = redlatch.elect("x", lambda held: held.fence, stop=threading.Event())
