@@ -171,4 +171,6 @@ func agentConversions(a *agent, url string) {
 	token := a.send("acquire_token", request)["token"]
 	a.record("release", "a name and a token", `,"name":"converted","token":%q`, token)
 	a.record("release", "a name and a released token", `,"name":"converted","token":%q`, token)
+	hold = a.record("acquire_token", "to detach", request)
+	a.record("release", "detach with a lease", `,"hold":%d,"detach":true,"ttl_ms":%d`, hold, hour)
 }
