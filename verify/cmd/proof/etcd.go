@@ -38,7 +38,7 @@ func buildEtcd(ctx context.Context, dir, line string) (version string, err error
 	for _, args := range [][]string{
 		{"mod", "init", "etcd"}, {"get", "go.etcd.io/etcd/server/v3/etcdmain@" + line}, {"build", "-o", "etcd", "."},
 	} {
-		if output, err := goTool(ctx, []string{"GOWORK=off"}, append([]string{"-C", dir}, args...)...); err != nil {
+		if output, err := runProgram(ctx, []string{"GOWORK=off"}, "go", append([]string{"-C", dir}, args...)...); err != nil {
 			return "", fmt.Errorf("etcd %s: go %s: %w: %s", line, strings.Join(args, " "), err, tail(output))
 		}
 	}
@@ -50,9 +50,11 @@ func buildEtcd(ctx context.Context, dir, line string) (version string, err error
 func etcdProofs() []proof {
 	var all []proof
 	for _, line := range etcdLines {
-		all = append(all, fixed("etcd/"+line, "Conformance and paused-leader tests on the latest etcd "+line, func(ctx context.Context) outcome {
+		p := fixed("etcd/"+line, "Conformance and paused-leader tests on the latest etcd "+line, func(ctx context.Context) outcome {
 			return tryEtcd(ctx, line)
-		}))
+		})
+		p.ignores = testsExcept("etcdstore")
+		all = append(all, p)
 	}
 	return all
 }
@@ -67,7 +69,7 @@ func tryEtcd(ctx context.Context, line string) outcome {
 	if err != nil {
 		return outcome{err: err}
 	}
-	o := goTest(ctx, dir, "-tags=proof", "-run="+etcdTests, "./etcdstore")
+	o := goTest(ctx, firstInPath(dir), "-tags=proof", "-run="+etcdTests, "./etcdstore")
 	o.detail = "etcd " + version
 	return o
 }

@@ -14,10 +14,10 @@ import (
 	"time"
 )
 
-// goTool runs go with extra environment variables. When ctx ends, it interrupts and then kills the
-// process group.
-func goTool(ctx context.Context, variables []string, args ...string) (output string, err error) {
-	cmd := exec.CommandContext(ctx, "go", args...)
+// runProgram runs a program with extra environment variables. When ctx ends, it interrupts and then
+// kills the process group.
+func runProgram(ctx context.Context, variables []string, program string, args ...string) (output string, err error) {
+	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(os.Environ(), variables...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	var out bytes.Buffer
@@ -31,13 +31,14 @@ func goTool(ctx context.Context, variables []string, args ...string) (output str
 	return out.String(), err
 }
 
-// goTest runs go test with the directory programs, if any, first in PATH.
-func goTest(ctx context.Context, programs string, args ...string) outcome {
-	var variables []string
-	if programs != "" {
-		variables = []string{"PATH=" + programs + string(os.PathListSeparator) + os.Getenv("PATH")}
-	}
-	output, err := goTool(ctx, variables, append([]string{"test", "-v", "-vet=off", "-count=1", "-timeout=30m"}, args...)...)
+// firstInPath returns the variables that make programs in dir precede all others.
+func firstInPath(dir string) []string {
+	return []string{"PATH=" + dir + string(os.PathListSeparator) + os.Getenv("PATH")}
+}
+
+// goTest runs go test with extra environment variables.
+func goTest(ctx context.Context, variables []string, args ...string) outcome {
+	output, err := runProgram(ctx, variables, "go", append([]string{"test", "-v", "-vet=off", "-count=1", "-timeout=30m"}, args...)...)
 	return testOutcome(output, err)
 }
 

@@ -5,6 +5,7 @@
 //	go run ./verify/cmd/proof
 //	go run ./verify/cmd/proof -list
 //	go run ./verify/cmd/proof -prerelease -shard 2/4
+//	go run ./verify/cmd/proof -release
 //	go run ./verify/cmd/proof -for 30m -only 'torture|games' -servers /opt/valkey-9/bin
 //
 // Tests and mutants always run to completion. Random searches, such as simulations and torture,
@@ -13,6 +14,10 @@
 //
 // The last line says how many proofs of the set completed. The exit code is 1 for a violation, and 2
 // if a selected proof did not complete.
+//
+// With -release, it runs all that a release requires: the stages of .ci/run, the tests for Windows
+// and both sets. It records each pass, skips the parts that have passed on the same content, and
+// ends with a table. With -status, it only prints that table. Both exit with 2 if a part is missing.
 package main
 
 import (
@@ -34,6 +39,7 @@ import (
 )
 
 const (
+	defaultBudget = 8 * time.Minute
 	minBudget     = 10 * time.Second // allows for the startup of a search
 	maxConcurrent = 3                // proofs that mostly wait
 )
@@ -49,8 +55,10 @@ func main() {
 }
 
 func run() (code int, err error) {
-	budget := flag.Duration("for", 8*time.Minute, "time for the random searches of all shards together")
+	budget := flag.Duration("for", defaultBudget, "time for the random searches of all shards together")
 	prerelease := flag.Bool("prerelease", false, "run the pre-release set instead: other server versions, mixed releases and benchmarks")
+	release := flag.Bool("release", false, "run the parts that a release requires and that have not yet passed")
+	status := flag.Bool("status", false, "print the state of the parts that a release requires, and exit")
 	only := flag.String("only", "", "regular expression: only proofs whose name matches")
 	part := flag.String("shard", "1/1", "run part `I/N` of the proofs")
 	list := flag.Bool("list", false, "list the proofs and exit")
@@ -59,12 +67,21 @@ func run() (code int, err error) {
 	flag.Parse()
 
 	set, proofs := "regular", regularProofs
-	if *prerelease {
+	switch {
+	case *release, *status:
+		set, proofs = "release", releaseProofs
+	case *prerelease:
 		set, proofs = "pre-release", prereleaseProofs
 	}
 	all, err := proofs()
 	if err != nil {
 		return 0, err
+	}
+	if *status {
+		return 0, checkRelease(context.Background(), os.Stdout, all, nil, nil)
+	}
+	if *release && *budget < defaultBudget {
+		return 0, fmt.Errorf("-for %v is too short for a release: use at least %v", *budget, defaultBudget)
 	}
 	pattern, err := regexp.Compile(*only)
 	if err != nil {
@@ -80,7 +97,7 @@ func run() (code int, err error) {
 	}
 	if *list {
 		for _, p := range chosen {
-			fmt.Printf("%-30s %s\n", p.name, p.description)
+			fmt.Printf("%-36s %s\n", p.name, p.description)
 		}
 		return 0, nil
 	}
@@ -96,12 +113,19 @@ func run() (code int, err error) {
 	*seed = cmp.Or(*seed, rand.Uint64()>>1)
 	fmt.Printf("%d of %d %s proofs, shard %s, seed %d, on %s\n", len(chosen), len(all), set, *part, *seed, version)
 	began := time.Now()
-	results := runAll(ctx, chosen, func(p proof) result {
-		r := p.within(ctx, share(*budget, p, matching), *seed)
+	sharing := matching
+	if *release {
+		sharing = all // a part takes the same time however it was selected
+	}
+	runOne := func(p proof) result {
+		r := p.within(ctx, share(*budget, p, sharing), *seed)
 		fmt.Println(r)
 		return r
-	})
-	line, code := summarize(results, set, len(chosen), len(all))
+	}
+	if *release {
+		return 0, checkRelease(ctx, os.Stdout, all, chosen, runOne)
+	}
+	line, code := summarize(runAll(ctx, chosen, runOne), set, len(chosen), len(all))
 	fmt.Printf("%s; took %v\n", line, time.Since(began).Round(time.Second))
 	return code, nil
 }

@@ -12,6 +12,11 @@ import (
 func mutantProof() proof {
 	p := fixed("mutants", "Mutation tests, which remove one safeguard each", testMutants)
 	p.detects = "a surviving mutant"
+	var dirs []string
+	for _, m := range mutants.All() {
+		dirs = append(dirs, m.Dir)
+	}
+	p.ignores = testsExcept(dirs...)
 	return p
 }
 

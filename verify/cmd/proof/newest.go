@@ -15,15 +15,18 @@ import (
 // pgstore supports.
 func newestProofs() []proof {
 	return []proof{
-		onServer("redis-server", tryRedis), onServer("valkey-server", tryRedis),
-		onServer("postgresql", tryPostgres), onServer("postgresql=10", tryPostgres),
-		onServer("mysql-server", tryMySQL),
+		onServer("redis-server", tryRedis, "./redisstore", "./cmd/redlatch/e2e"),
+		onServer("valkey-server", tryRedis, "./redisstore", "./cmd/redlatch/e2e"),
+		onServer("postgresql", tryPostgres, "./pgstore"),
+		onServer("postgresql=10", tryPostgres, "./pgstore"),
+		onServer("mysql-server", tryMySQL, "./mysqlstore/...", "./verify/fenced"),
 	}
 }
 
-// onServer returns a proof that installs a package and calls try with its bin directory.
-func onServer(name string, try func(ctx context.Context, programs string) outcome) proof {
-	return fixed("newest/"+name, "Tests on the package "+name+", installed with micromamba", func(ctx context.Context) outcome {
+// onServer returns a proof that installs a server, and calls try with its bin directory and the Go
+// packages to test.
+func onServer(name string, try func(ctx context.Context, programs string, packages []string) outcome, packages ...string) proof {
+	p := fixed("newest/"+name, "Tests on the package "+name+", installed with micromamba", func(ctx context.Context) outcome {
 		dir, err := os.MkdirTemp("", "redlatch-newest")
 		if err != nil {
 			return outcome{err: err}
@@ -35,36 +38,38 @@ func onServer(name string, try func(ctx context.Context, programs string) outcom
 		if output, err := exec.CommandContext(ctx, "micromamba", "create", "-y", "-q", "-p", dir, "-c", "conda-forge", name).CombinedOutput(); err != nil {
 			return outcome{err: fmt.Errorf("%w: %s", err, output)}
 		}
-		return try(ctx, filepath.Join(dir, "bin"))
+		return try(ctx, filepath.Join(dir, "bin"), packages)
 	})
+	p.ignores = testsExcept(packages...)
+	return p
 }
 
-func tryRedis(ctx context.Context, programs string) outcome {
+func tryRedis(ctx context.Context, programs string, packages []string) outcome {
 	version, restore, err := serversFrom(programs)
 	if err != nil {
 		return outcome{err: err}
 	}
 	defer restore()
-	o := goTest(ctx, "", "-run=^(TestConformance|TestCluster|TestDoctor)", "./redisstore", "./cmd/redlatch/e2e")
+	o := goTest(ctx, nil, append([]string{"-run=^(TestConformance|TestCluster|TestDoctor)"}, packages...)...)
 	o.detail = version
 	return o
 }
 
-func tryPostgres(ctx context.Context, programs string) outcome {
-	return tryDatabase(ctx, programs, "postgres", "./pgstore")
+func tryPostgres(ctx context.Context, programs string, packages []string) outcome {
+	return tryDatabase(ctx, programs, "postgres", packages)
 }
 
 // tryMySQL repeats on MySQL the tests that otherwise run on MariaDB.
-func tryMySQL(ctx context.Context, programs string) outcome {
-	return tryDatabase(ctx, programs, "mysqld", "./mysqlstore/...", "./verify/fenced")
+func tryMySQL(ctx context.Context, programs string, packages []string) outcome {
+	return tryDatabase(ctx, programs, "mysqld", packages)
 }
 
-func tryDatabase(ctx context.Context, programs, server string, packages ...string) outcome {
+func tryDatabase(ctx context.Context, programs, server string, packages []string) outcome {
 	version, err := exec.CommandContext(ctx, filepath.Join(programs, server), "--version").Output()
 	if err != nil {
 		return outcome{err: err}
 	}
-	o := goTest(ctx, programs, packages...)
+	o := goTest(ctx, firstInPath(programs), packages...)
 	o.detail = strings.TrimSpace(string(version))
 	return o
 }

@@ -4,6 +4,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"slices"
@@ -21,16 +22,22 @@ func regularProofs() ([]proof, error) {
 		simulation("games/strict", "Simulation of failovers, with locks that wait for all replicas", sim.Config{Strict: true}),
 		simulation("games/crowds", "Simulation of readers, writers and semaphores", sim.Config{Crowds: true}),
 		search("games/quorum", "Simulation of a quorum of independent servers", "two holders, or a non-increasing fence", 2, quorums),
-		search("duel", "Differential test of the Redis scripts against the simulation's model", "a different result", 2, differential),
+		differentialProof(),
 	}
-	tests, err := testProofs(false)
-	return slices.Concat(searches, tortureProofs(), pythonProofs(), tests, []proof{mutantProof()}), err
+	goTests, goErr := testProofs(false)
+	pythonTests, pythonErr := pytestProofs()
+	all := slices.Concat(searches, tortureProofs(), pythonProofs(), goTests, pythonTests, []proof{mutantProof()})
+	return all, errors.Join(goErr, pythonErr)
 }
 
 // prereleaseProofs returns the proofs that build or download other servers, releases and libraries.
 func prereleaseProofs() ([]proof, error) {
 	tests, err := testProofs(true)
-	return slices.Concat(mixedProofs(), tests, etcdProofs(), newestProofs()), err
+	all := slices.Concat(mixedProofs(), tests, etcdProofs(), newestProofs(), []proof{raceProof(), rehearsalProof()})
+	for i := range all {
+		all[i].setFlag = "-prerelease "
+	}
+	return all, err
 }
 
 // eachSeed calls simulate with successive seeds on all CPUs, until it returns false or time is up.

@@ -19,7 +19,12 @@ type proof struct {
 	detects     string // the violations that it detects
 	weight      int    // a random search's share of the time budget; other proofs run to completion
 	concurrent  bool   // it tolerates the load of other concurrent proofs
+	setFlag     string // selects its set in the command that reruns it
 	run         func(ctx context.Context, budget time.Duration, seed uint64) outcome
+
+	// A recorded pass depends on every file, except for Markdown, the version and the sibling pins.
+	checksWholeTree bool                   // it depends on those too
+	ignores         func(path string) bool // if not nil, it reports further files that cannot affect it
 }
 
 // fixed returns a proof that consists of a fixed set of tests.
@@ -30,9 +35,9 @@ func fixed(name, description string, run func(context.Context) outcome) proof {
 	}
 }
 
-// search returns a proof that runs for its share of the time budget.
+// search returns a proof that runs for its share of the time budget. By default, it ignores test files.
 func search(name, description, detects string, weight int, run func(ctx context.Context, budget time.Duration, seed uint64) outcome) proof {
-	return proof{name: name, description: description, detects: detects, weight: weight, run: run}
+	return proof{name: name, description: description, detects: detects, weight: weight, run: run, ignores: testsExcept()}
 }
 
 // outcome is the result of a proof.
@@ -48,6 +53,8 @@ type finding struct {
 	what    string
 	command string // reproduces the finding; by default, the one that runs the proof
 }
+
+func (o outcome) passed() bool { return o.err == nil && len(o.findings) == 0 }
 
 func (o outcome) coverage() string {
 	return strings.TrimSuffix(fmt.Sprintf("%d %s, %s", o.count, o.unit, o.detail), ", ")
@@ -66,7 +73,7 @@ func (p proof) within(ctx context.Context, budget time.Duration, seed uint64) re
 	switch {
 	case ctx.Err() != nil:
 		o.err = errors.New("interrupted after " + o.coverage())
-	case o.count == 0 && o.err == nil && len(o.findings) == 0:
+	case o.count == 0 && o.passed():
 		o.err = errors.New("nothing was tested")
 	}
 	return result{p, o, time.Since(began)}
@@ -74,7 +81,7 @@ func (p proof) within(ctx context.Context, budget time.Duration, seed uint64) re
 
 func (r result) String() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%-30s %6s  ", r.name, r.took.Round(time.Second))
+	fmt.Fprintf(&b, "%-36s %6s  ", r.name, r.took.Round(time.Second))
 	switch {
 	case r.err != nil:
 		fmt.Fprintf(&b, "ERROR: %v", r.err)
@@ -84,7 +91,7 @@ func (r result) String() string {
 		fmt.Fprintf(&b, "ok: %s", r.coverage())
 	}
 	for _, f := range r.findings {
-		rerun := cmp.Or(f.command, "go run ./verify/cmd/proof -only '^"+regexp.QuoteMeta(r.name)+"$'")
+		rerun := cmp.Or(f.command, "go run ./verify/cmd/proof "+r.setFlag+"-only '^"+regexp.QuoteMeta(r.name)+"$'")
 		fmt.Fprintf(&b, "\n    %s\n    rerun: %s", strings.ReplaceAll(strings.TrimSpace(f.what), "\n", "\n    "), rerun)
 	}
 	return b.String()

@@ -1,0 +1,167 @@
+//go:build unix
+
+package main
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redlatch/redlatch/verify/torture"
+)
+
+const (
+	goMod = "require github.com/redlatch/redlatch v0.0.0-1\nrequire (\n\tgithub.com/redlatch/redlatch/pgstore v0.0.0-1\n\texample.com/library v1.0.0\n)\n"
+	goSum = "github.com/redlatch/redlatch v0.0.0-1/go.mod h1:a=\n"
+)
+
+func mustGit(t *testing.T, args ...string) {
+	t.Helper()
+	if _, err := git(append([]string{"-c", "user.name=test", "-c", "user.email=test@example.com"}, args...)...); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func write(t *testing.T, name, text string) {
+	t.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, []byte(text), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func commit(t *testing.T, name, text string) {
+	t.Helper()
+	write(t, name, text)
+	mustGit(t, "add", "--all")
+	mustGit(t, "commit", "--quiet", "--allow-empty", "--message=change")
+}
+
+func enterNewRepository(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	mustGit(t, "init", "--quiet", "--initial-branch=main")
+	write(t, "a/go.mod", goMod)
+	write(t, "a/go.sum", goSum)
+	commit(t, ".gitignore", passesFile)
+}
+
+func passing(name string) proof {
+	return fixed(name, "", func(context.Context) outcome { return outcome{count: 1} })
+}
+
+// check runs the release check, and returns the names of the parts that it ran.
+func check(t *testing.T, parts ...proof) (ran, output string, err error) {
+	var b strings.Builder
+	var started []string
+	err = checkRelease(t.Context(), &b, parts, parts, func(p proof) result {
+		started = append(started, p.name)
+		return p.within(t.Context(), 0, 0)
+	})
+	return strings.Join(started, " "), b.String(), err
+}
+
+func TestReleaseCheckContinuesAfterFailureAndResumes(t *testing.T) {
+	enterNewRepository(t)
+	t.Setenv("TMPDIR", t.TempDir())
+	empty := fixed("c", "", func(context.Context) outcome { return outcome{} })
+	ran, table, err := check(t, script("a", "", "true"), script("b", "", "false"), empty, passing("d"))
+	if ran != "a b c d" || err == nil || !strings.Contains(err.Error(), "(b, c)") {
+		t.Fatalf("the first run started %q, and returned %v", ran, err)
+	}
+	if !regexp.MustCompile(`\na .*s  passed\nb .* FAILED\nc .* FAILED\nd .*s  passed\n`).MatchString(table) {
+		t.Errorf("wrong table:\n%s", table)
+	}
+	for _, want := range []string{"b c", ""} {
+		if ran, _, err := check(t, passing("a"), passing("b"), passing("c"), passing("d")); ran != want || err != nil {
+			t.Errorf("a later run started %q, want %q (%v)", ran, want, err)
+		}
+	}
+}
+
+func TestEditRepeatsThePartsThatDependOnIt(t *testing.T) {
+	stage, testsOfA, anyCode := passing("stage"), passing("a"), passing("any")
+	stage.checksWholeTree, testsOfA.ignores = true, testsExcept("./a/...")
+	for _, tc := range []struct{ name, file, text, want string }{
+		{"a new commit", "a/go.mod", goMod, ""},
+		{"Markdown", "docs/a page.md", "text", "stage"},
+		{"the version", versionFile, "1.0.0", "stage"},
+		{"the pins", "a/go.mod", strings.ReplaceAll(goMod, "0-1", "0-2"), "stage"},
+		{"the sums of the pins", "a/go.sum", strings.NewReplacer("0-1", "0-2", "a=", "b=").Replace(goSum), "stage"},
+		{"a dependency", "a/go.mod", strings.Replace(goMod, "v1.0.0", "v1.0.1", 1), "stage a any"},
+		{"source", "b/b.lua", "", "stage a any"},
+		{"a test of the package", "a/a_test.go", "", "stage a any"},
+		{"a test of Python", "python/tests/test_a.py", "", "stage any"},
+		{"a test of another package", "ab/a_test.go", "", "stage any"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			enterNewRepository(t)
+			if _, _, err := check(t, stage, testsOfA, anyCode); err != nil {
+				t.Fatal(err)
+			}
+			commit(t, tc.file, tc.text)
+			if ran, _, err := check(t, stage, testsOfA, anyCode); ran != tc.want || err != nil {
+				t.Errorf("the edit repeated %q, want %q (%v)", ran, tc.want, err)
+			}
+		})
+	}
+}
+
+func TestPassIsNotRecordedIfTheTreeChanges(t *testing.T) {
+	for name, edit := range map[string]func(*testing.T, string, string){"committed": commit, "uncommitted": write} {
+		t.Run(name, func(t *testing.T) {
+			enterNewRepository(t)
+			_, output, err := check(t, fixed("a", "", func(context.Context) outcome {
+				edit(t, "new.go", "")
+				return outcome{count: 1}
+			}))
+			if err == nil || !strings.Contains(output, "not recorded") {
+				t.Errorf("the check returned %v:\n%s", err, output)
+			}
+		})
+	}
+}
+
+func TestReleaseHasEachPartOnce(t *testing.T) {
+	t.Chdir("../../..")
+	release, err1 := releaseProofs()
+	regular, err2 := regularProofs()
+	prerelease, err3 := prereleaseProofs()
+	if err := errors.Join(err1, err2, err3); err != nil {
+		t.Fatal(err)
+	}
+	all := names(release)
+	for _, name := range append(names(slices.Concat(regular, prerelease)), "ci/readme", "windows", "rehearsal", "race", "mutants", "pytest/name_corpus") {
+		if !slices.Contains(all, name) && !strings.HasPrefix(name, "torture/") {
+			t.Errorf("a release does not require %s", name)
+		}
+	}
+	for _, topology := range torture.Topologies() {
+		if slices.Contains(all, "torture/"+topology) == slices.Contains(all, "mixed/"+topology) {
+			t.Errorf("a release does not have exactly one torture run on %s", topology)
+		}
+	}
+	if len(slices.Compact(slices.Clone(all))) != len(all) {
+		t.Errorf("a part is listed twice in %q", all)
+	}
+}
+
+func TestProofFileSelectsTheTestsThatItExtends(t *testing.T) {
+	t.Chdir(t.TempDir())
+	write(t, "a_test.go", `package a
+		var stores = map[string]func(){}
+		func open()         {}
+		func eachStore()    { _ = stores }
+		func TestIndirect() { eachStore() }
+		func TestRounds()   { _ = rounds }
+		func TestOther()    { open() }`)
+	write(t, "a_proof_test.go", "package a\nconst rounds = 9\nfunc init() { stores[`new`] = open }")
+	got, err := extendedTests("a_proof_test.go")
+	if want := []string{"TestIndirect", "TestRounds"}; !slices.Equal(got, want) {
+		t.Errorf("extendedTests = %q, %v; want %q", got, err, want)
+	}
+}

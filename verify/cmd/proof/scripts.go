@@ -1,0 +1,56 @@
+//go:build unix
+
+package main
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// script returns a proof that passes if the program exits with 0.
+func script(name, description, program string, args ...string) proof {
+	return fixed(name, description, func(ctx context.Context) outcome {
+		o := outcome{count: 1, unit: "command"}
+		if output, err := runProgram(ctx, nil, program, args...); err != nil {
+			o.findings = []finding{{
+				what:    tail(output) + "\n" + err.Error() + ": " + save(output),
+				command: strings.Join(append([]string{program}, args...), " "),
+			}}
+		}
+		return o
+	})
+}
+
+// pytestProofs returns one proof for each Python module that has tests with the marker "proof".
+// pytest fails if it selects no test.
+func pytestProofs() ([]proof, error) {
+	paths, err := filepath.Glob("python/tests/test_*.py")
+	if err != nil {
+		return nil, err
+	}
+	var all []proof
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			return nil, err
+		}
+		if !bytes.Contains(text, []byte("mark.proof")) {
+			continue
+		}
+		module := filepath.Base(path)
+		name := "pytest/" + strings.TrimSuffix(strings.TrimPrefix(module, "test_"), ".py")
+		p := script(name, "The long tests of "+path, ".ci/python", "test", "-m", "proof", "tests/"+module)
+		p.concurrent, p.ignores = true, testsExcept("python")
+		all = append(all, p)
+	}
+	return all, nil
+}
+
+func rehearsalProof() proof {
+	p := script("rehearsal", "A release in a scratch clone, and upgrades to it with go and pip", ".ci/rehearse")
+	p.ignores = testsExcept()
+	return p
+}
