@@ -13,6 +13,7 @@ import (
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/access"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 )
 
 // Options configures New.
@@ -23,6 +24,7 @@ type Options struct {
 
 	Store     string // the redacted URL
 	Namespace string
+	Scope     view.Scope // for the commands that the pages suggest
 	Demo      bool
 }
 

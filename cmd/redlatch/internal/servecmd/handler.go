@@ -30,6 +30,9 @@ func (s *server) dashboard() http.Handler {
 	o := dashboard.Options{Snapshot: s.snapshot, Interval: s.o.refresh, Demo: s.o.demo}
 	o.Store, _, _ = strings.Cut(s.store.Name, " ns=")
 	o.Namespace = strings.TrimSuffix(s.store.Namespace, "/")
+	if !s.o.demo {
+		o.Scope = s.app.Scope()
+	}
 	if s.o.allowWrite {
 		o.Actions = s
 	}
