@@ -154,3 +154,13 @@ def test_lock_declares_a_schedule() -> None:
         redlatch.acquire("x", expect_at="@daily", expect=LONG)
     with pytest.raises(ValueError, match="requires expect_at"):
         redlatch.acquire("x", tz="UTC")
+
+
+def test_denied_result_is_logged_as_not_recorded(private_redis_url, caplog):
+    import redis
+
+    with redis.Redis.from_url(private_redis_url) as admin:
+        admin.execute_command("ACL SETUSER default -@hash")
+    with redlatch.Client(private_redis_url) as client, client.once("job", every=3600):
+        pass
+    assert "NOT RECORDED" in caplog.text
