@@ -46,9 +46,9 @@ func TestBreakInAScript(t *testing.T) {
 			args    []string
 			message string
 		}{
-			{[]string{"x"}, "--fence or --yes is required"},
-			{[]string{"x", "--yes"}, "--reason is required"},
-			{[]string{"x", "--fence", "1"}, "--reason is required"},
+			{[]string{"x"}, "requires --reason and either --fence or --yes"},
+			{[]string{"x", "--yes"}, "requires --reason\n"},
+			{[]string{"x", "--fence", "1"}, "requires --reason\n"},
 			{[]string{"x", "--now", "--take", "--yes", "--reason", "r"}, "mutually exclusive"},
 			{[]string{"x", "--for", "1h", "--yes", "--reason", "r"}, "--for requires --take"},
 			{[]string{"x", "--yes", "--reason", strings.Repeat("r", 2000)}, "the limit is 1000"},

@@ -3,10 +3,17 @@
 package e2e
 
 import (
+	"context"
+	"errors"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/testing/relay"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/once"
 	"github.com/redlatch/redlatch/stores"
 )
 
@@ -61,6 +68,64 @@ func TestLostResponseIsAnUnknownOutcome(t *testing.T) {
 			token := acquired(t, store, "--ttl", "1h", "mine")
 			unknown("mine", "release", "mine", token)
 			wantContains(t, start(t, store, "release", "mine", token).want(0).err.String(), "was no longer held")
+		})
+	}
+}
+
+func TestDeniedResultIsReportedAsNotRecorded(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	if _, err := server.Do("ACL", "SETUSER", "app", "on", ">secret", "~*", "&*", "+@all", "-@hash"); err != nil {
+		t.Fatal(err)
+	}
+	store := "redis://app:secret@" + server.Addr()
+	wantContains(t, start(t, store, "once", "--every", "1h", "--ttl", longTTL, "command", "true").want(0).err.String(), "NOT RECORDED")
+
+	opened, err := stores.Open(t.Context(), store, stores.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = opened.Close() }()
+	locks, err := redlatch.New(opened, redlatch.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = locks.Close(t.Context()) }()
+	_, err = once.Do(t.Context(), locks, "function", once.Every(time.Hour), once.Options{}, func(context.Context, *redlatch.Held) (string, error) { return "", nil })
+	if !errors.Is(err, redlatch.ErrDenied) {
+		t.Fatalf("Do = %v, want ErrDenied", err)
+	}
+	wantContains(t, err.Error(), "NOT RECORDED")
+}
+
+// Each round loses the response to a later request, until the action has no more requests.
+func TestActionIsAuditedWhicheverResponseIsLost(t *testing.T) {
+	t.Parallel()
+	for outcome, c := range map[string]struct{ setup, action string }{
+		"broken":   {"acquire --ttl 1h x", "break --yes --reason r x"},
+		"reset":    {"once --every 1h x true", "once --every 1h --reset --yes x"},
+		"reserved": {"who x", "hold --for 1h x"},
+	} {
+		t.Run(outcome, func(t *testing.T) {
+			t.Parallel()
+			for lost := int64(1); ; lost++ {
+				store := redisURL(t)
+				state := func() any { return document(t, start(t, store, "who", "--json", "x").want(0).out.String())["state"] }
+				start(t, store, strings.Fields(c.setup)...).want(0)
+				before := state()
+				var requests atomic.Int64
+				r := relay.Start(t, shared.Addr())
+				r.CutReply(func([]string) bool { return requests.Add(1) == lost })
+				p := start(t, strings.Replace(store, shared.Addr(), r.Addr(), 1), strings.Fields(c.action)...)
+				mayHaveApplied := p.code() == 0 || state() != before
+				trail := start(t, store, "audit", "--json").want(0).out.String()
+				if mayHaveApplied && !strings.Contains(trail, outcome) {
+					t.Errorf("response %d was lost, and the trail is %q after: %s", lost, trail, p.err.String())
+				}
+				if requests.Load() < lost {
+					return
+				}
+			}
 		})
 	}
 }

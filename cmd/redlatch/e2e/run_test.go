@@ -47,7 +47,7 @@ func TestExitCodes(t *testing.T) {
 		{"no command", 64, "run a", "the command is missing"},
 		{"no name", 64, "run", "the lock name is missing"},
 		{"unknown subcommand", 64, "wo a", "did you mean redlatch who?"},
-		{"a command by another name", 64, "unlock a", "did you mean redlatch release?"},
+		{"a command by another name", 64, "unlock a", "redlatch release frees your own lock, and redlatch break another holder's"},
 		{"no lease at all", 64, "run --ttl 0 a -- true", "--ttl: the TTL must be greater than 0"},
 		{"no lease at all, for a script", 64, "acquire --ttl 0s a", "--ttl: the TTL must be greater than 0"},
 		{"no lease at all, renewed", 64, "renew --ttl 0 a x", "--ttl: the TTL must be greater than 0"},

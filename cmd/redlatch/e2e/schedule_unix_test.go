@@ -167,3 +167,45 @@ func TestWhoListsOnlyTheLatestScheduledRecords(t *testing.T) {
 		t.Errorf("who lists an earlier record:\n%s", out)
 	}
 }
+
+func TestOneBreakFreesADeadScheduledRun(t *testing.T) {
+	t.Parallel()
+	for name, brokenBefore := range map[string]bool{"held": false, "blocked": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			store := redisURL(t)
+			env := environ(urlVariable + "=" + store)
+			holder := nightlyOnce(t, env, firstNight, "--owner", "host-a", "x", "sh", "-c", "echo held; exec sleep 600")
+			holder.waitFor(&holder.out, "held")
+			waiter := nightlyOnce(t, env, firstNight, "-v", "--owner", "host-b", "x", "echo", "took over")
+			waitForWaiters(t, store, "x@2025-06-01T02:00+02:00", 1)
+			holder.signal(os.Kill)
+			holder.code()
+			if brokenBefore {
+				p := start(t, store, "break", "x", "--yes", "--reason", "r").want(0)
+				wantContains(t, p.err.String(), suggestion(store, "break", "x", "--now"))
+			}
+			wantContains(t, start(t, store, "who", "x").want(0).out.String(), "waiting  host-b")
+			wantContains(t, fmt.Sprint(document(t, start(t, store, "who", "--json", "x").want(0).out.String())["waiters"]), "host-b")
+			start(t, store, "break", "x", "--now", "--yes", "--reason", "r").want(0)
+			wantContains(t, waiter.want(0).out.String(), "took over")
+		})
+	}
+}
+
+func TestStatusTakesTheScheduleFromTheHistory(t *testing.T) {
+	t.Parallel()
+	env := environ(urlVariable+"=file:"+t.TempDir(), clockVariable+"="+firstNight)
+	nightlyOnce(t, env, firstNight, "x", "true").want(0)
+	p := startEnv(t, env, "once", "--status", "--require-success", "x").want(0)
+	wantContains(t, p.out.String(), "02:00+02:00", "completed")
+	wantContains(t, p.err.String(), nightlyCron, "Europe/Berlin")
+	startEnv(t, env, "once", "--reset", "--yes", "x").want(codeUsage)
+
+	// These histories have only an expectation, which does not identify the period.
+	startEnv(t, env, "once", "--per", "day", "--expect-at", nightlyCron, "daily", "true").want(0)
+	nightlyOnce(t, env, firstNight, "--expect-at", "0 5 * * *", "later", "true").want(0)
+	for _, name := range []string{"daily", "later", "unknown"} {
+		wantContains(t, startEnv(t, env, "once", "--status", name).want(codeUsage).err.String(), "specify exactly one of")
+	}
+}

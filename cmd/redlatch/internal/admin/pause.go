@@ -27,11 +27,15 @@ func (op *Operator) Pause(ctx context.Context, pattern string, d time.Duration, 
 		}
 	}
 	rule, err := records.Pause(ctx, pattern, d, op.pauseOwner(), reason)
+	r := op.NewRecord(Paused, pattern)
+	r.Reason, r.ForMS, r.Until = reason, d.Milliseconds(), view.OptionalTime(rule.Until)
+	writeBegan := !rule.Until.IsZero()
+	if writeBegan && IsUnconfirmed(err) {
+		return AuditRecord{}, op.RecordUnconfirmed(ctx, r, err)
+	}
 	if err != nil {
 		return AuditRecord{}, err
 	}
-	r := op.NewRecord(Paused, pattern)
-	r.Reason, r.ForMS, r.Until = reason, d.Milliseconds(), view.OptionalTime(rule.Until)
 	op.Record(ctx, r)
 	return r, nil
 }
@@ -40,31 +44,30 @@ func (op *Operator) Pause(ctx context.Context, pattern string, d time.Duration, 
 // is none, the outcome is NotPaused.
 func (op *Operator) Resume(ctx context.Context, pattern string) (AuditRecord, error) {
 	removed, err := jobstate.Of(op.Locks).Resume(ctx, pattern, op.pauseOwner())
-	if err != nil {
-		return AuditRecord{}, err
-	}
-	return op.recordResume(ctx, pattern, removed), nil
+	return op.recordResume(ctx, pattern, removed, err)
 }
 
 // ResumeOf is like Resume, but removes only the pause of owner, or the operator's if that is empty.
 func (op *Operator) ResumeOf(ctx context.Context, pattern, owner string) (AuditRecord, error) {
 	removed, err := jobstate.Of(op.Locks).ResumeOwn(ctx, pattern, cmp.Or(owner, op.pauseOwner()))
-	if err != nil {
-		return AuditRecord{}, err
-	}
-	return op.recordResume(ctx, pattern, removed), nil
+	return op.recordResume(ctx, pattern, removed, err)
 }
 
-func (op *Operator) recordResume(ctx context.Context, pattern string, removed jobstate.Pauses) AuditRecord {
-	if removed == nil {
-		return op.Unchanged(NotPaused, pattern)
-	}
+func (op *Operator) recordResume(ctx context.Context, pattern string, removed jobstate.Pauses, err error) (AuditRecord, error) {
 	r := op.NewRecord(Resumed, pattern)
 	for _, p := range removed {
 		r.Owners = append(r.Owners, p.By)
 	}
+	switch {
+	case removed != nil && IsUnconfirmed(err):
+		return AuditRecord{}, op.RecordUnconfirmed(ctx, r, err)
+	case err != nil:
+		return AuditRecord{}, err
+	case removed == nil:
+		return op.Unchanged(NotPaused, pattern), nil
+	}
 	op.Record(ctx, r)
-	return r
+	return r, nil
 }
 
 // pauseOwner keeps the dashboard's pauses apart from those of the account that runs it. All
@@ -78,10 +81,16 @@ func (op *Operator) pauseOwner() string {
 
 // Forget deletes the history of a job, or of the jobs under a prefix, and returns how many.
 func (op *Operator) Forget(ctx context.Context, pattern string) (deleted int, err error) {
+	if err := op.CheckAvailable(ctx, strings.TrimSuffix(pattern, "/")); err != nil {
+		return 0, err
+	}
 	deleted, err = jobstate.Of(op.Locks).Forget(ctx, pattern)
+	r := op.NewRecord(Forgotten, pattern)
+	r.Jobs = deleted
+	if IsUnconfirmed(err) {
+		return deleted, op.RecordUnconfirmed(ctx, r, err)
+	}
 	if deleted > 0 {
-		r := op.NewRecord(Forgotten, pattern)
-		r.Jobs = deleted
 		op.Record(ctx, r)
 	}
 	return deleted, err

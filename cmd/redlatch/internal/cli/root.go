@@ -86,7 +86,7 @@ on this host until you name a server, as in REDLATCH_URL=redis://host.` + help.P
 }
 
 // synonyms maps other tools' command names to ours, for suggestions.
-var synonyms = map[string]string{"unlock": "release", "lock": "acquire", "exec": "run", "list": "ls", "status": "who", "steal": "break", "unpause": "resume", "jobs": "history"}
+var synonyms = map[string]string{"lock": "acquire", "exec": "run", "list": "ls", "status": "who", "steal": "break", "unpause": "resume", "jobs": "history"}
 
 func unknownCommand(root *cobra.Command, word string) error {
 	var names []string
@@ -100,6 +100,9 @@ func unknownCommand(root *cobra.Command, word string) error {
 	f.Hint = root.CommandPath() + " --help lists the commands"
 	if near := cmp.Or(synonyms[word], nearest.Of(word, names)); near != "" {
 		f.Hint = "did you mean redlatch " + near + "?"
+	}
+	if word == "unlock" {
+		f.Hint = "redlatch release frees your own lock, and redlatch break another holder's"
 	}
 	return f
 }
