@@ -42,6 +42,11 @@ The store comes from --store, REDLATCH_URL or the configuration (redlatch config
 --help), in that order. --store env:NAME reads the URL from the variable NAME. Without
 a store, redlatch warns and uses this user's files on this host.
 
+A command that redlatch suggests names the store, without its password. Commands for
+operators, such as who and resume, take the password from REDLATCH_URL or the
+configuration if that has the same URL. They also warn if REDLATCH_URL overrides the
+store of --profile.
+
 Parameters follow a ? and are separated by &. For every server:
 
   username=NAME        authenticate as NAME
