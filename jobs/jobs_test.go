@@ -398,3 +398,19 @@ func TestSkippedRunMovesTheDeadline(t *testing.T) {
 		}
 	})
 }
+
+// Permissions that cover a job's name can include its history, but not the pauses.
+func TestJobThatMayNotReadPausesIsNotReportedAsPaused(t *testing.T) {
+	eachMethod(t, func(t *testing.T, run method) {
+		store := memstore.New()
+		operator := newJob(t, store)
+		pause(t, operator)
+		job := newJob(t, hookRecords(store, "pause", func(context.Context, hookstore.Call) error { return errDenied }))
+		job.Warn = func(err error) { wantErr(t, err, redlatch.ErrDenied) }
+		wantErr(t, run(job, succeed), nil)
+		effects, err := jobstate.Of(operator.Locker).Effects(t.Context(), jobstate.Pauses{{Pattern: job.Name}}, []string{job.Name})
+		if effect := effects[job.Name]; err != nil || effect.Pause != nil || effect.Ignored == nil {
+			t.Errorf("effect %+v, error %v", effect, err)
+		}
+	})
+}

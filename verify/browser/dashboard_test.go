@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -184,7 +185,7 @@ func TestPauseAndResumeWithoutScript(t *testing.T) {
 	b.fill("#pattern", "reports/")
 	b.inspect("pause")
 	b.submit("#reason", markup)
-	b.waitText("The pause is in effect")
+	b.waitText("The pause was set")
 	if runs() {
 		t.Error("the paused job ran")
 	}
@@ -203,6 +204,48 @@ func TestPauseAndResumeWithoutScript(t *testing.T) {
 
 	b.follow("header button")
 	b.want("document.title", "Sign in · redlatch")
+}
+
+func TestJobThatIgnoresItsPause(t *testing.T) {
+	s := newStore(t)
+	s.run("run", "nightly/report", "--history", "--", "true")
+	const program = `
+import contextlib, sys, redlatch
+with contextlib.suppress(OSError, redlatch.Paused):
+    with redlatch.lock("nightly/sync", history=True, pause=sys.argv[1] == "obey"):
+        raise OSError("disk full")`
+	failInPython := func(mode string) {
+		cmd := exec.Command("python3", "-c", program, mode)
+		cmd.Env = append(command(t).Env, "REDLATCH_URL="+s.url, "REDLATCH_BIN="+binary, "PYTHONPATH=../../python/src")
+		cmd.Stderr = t.Output()
+		check(t, cmd.Run())
+	}
+	base := serveWritable(t, s.flag())
+	b := newTab(t, http.StatusUnauthorized)
+	waitForBadges := func(job, want string) {
+		t.Helper()
+		b.wait(`[...document.querySelectorAll('tr[data-key=%q] .badge')].map(e => e.textContent).join() === %q`, job, want)
+	}
+
+	b.open(base + "pause?pattern=nightly/")
+	b.submit("#token", token)
+	b.submit("#reason", "upgrade")
+	failInPython("ignore")
+	waitForBadges("nightly/report", "Paused")
+	waitForBadges("nightly/sync", "Failed,Ignores pause")
+	b.waitText("stops 1 recorded job · ignored by 1 job")
+	b.inspect("jobs-ignored-pause")
+
+	b.open(base) // the first page names the jobs that need attention
+	b.follow(`a[href^="job?"]`)
+	b.waitText("This job ignores the pause of nightly/")
+	b.waitText("pause=True")
+	b.inspect("job-ignored-pause")
+
+	b.follow("nav a[href=jobs]")
+	failInPython("obey")
+	waitForBadges("nightly/sync", "Failed,Paused")
+	b.waitText("stops 2 recorded jobs")
 }
 
 func TestLiveUpdates(t *testing.T) {

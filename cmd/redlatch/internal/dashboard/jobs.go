@@ -90,13 +90,24 @@ func runTone(r snapshot.Run) tone {
 	return danger
 }
 
-// JobsMatching counts the recorded jobs that a pause covers, which exposes a mistyped pattern.
-func (p *page) JobsMatching(pattern string) int {
-	pause, n := jobstate.Pause{Pattern: pattern}, 0
+// coverage counts the recorded jobs that a pause matches.
+type coverage struct{ Paused, Ignoring int }
+
+// Coverage exposes a mistyped pattern, and the jobs that its pause does not stop.
+func (p *page) Coverage(pattern string) (c coverage) {
+	pause := jobstate.Pause{Pattern: pattern}
 	for i := range p.Snapshot.Jobs {
-		if pause.Matches(p.Snapshot.Jobs[i].Name) {
-			n++
+		switch j := &p.Snapshot.Jobs[i]; {
+		case !pause.Matches(j.Name):
+			continue
+		case j.IgnoredPause != nil:
+			c.Ignoring++
+		default:
+			c.Paused++
 		}
 	}
-	return n
+	return c
 }
+
+// ObeyPausesHint returns the remedy for a job that ignores its pause.
+func (*page) ObeyPausesHint() string { return view.ObeyPausesHint }

@@ -82,7 +82,7 @@ func (p *page) Notice() string {
 	case "break":
 		return "The lock was broken."
 	case "pause":
-		return "The pause is in effect. Runs in progress continue."
+		return "The pause was set. Runs in progress continue."
 	case "resume":
 		return "The pause was removed."
 	case "forget":

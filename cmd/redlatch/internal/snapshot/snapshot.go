@@ -103,6 +103,8 @@ type Job struct {
 	Failed   bool          // the last run that ended did not succeed
 	Pause    *Pause        // nil unless the job is paused
 
+	IgnoredPause *Pause // matches the job, which does not check for pauses
+
 	history *jobstate.History
 }
 
