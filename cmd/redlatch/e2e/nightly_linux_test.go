@@ -58,3 +58,21 @@ func TestNightlyRecipeWithStepAndBackgroundWork(t *testing.T) {
 		}
 	}
 }
+
+func TestTryingTheNightlyRecipeLeavesNoAlert(t *testing.T) {
+	t.Parallel()
+	page, store := contentsOf(t, "../../../docs/command/cron.md"), "file:"+t.TempDir()
+	line := regexp.MustCompile(`(?m)^0 2 \* \* \* (.*)$`).FindStringSubmatch(page)
+	flag := regexp.MustCompile("To try the line.*`(--.*?)`").FindStringSubmatch(page)
+	if line == nil || flag == nil {
+		t.Fatal("docs/command/cron.md lacks the crontab line or the flag for trying it")
+	}
+	command := strings.NewReplacer("/usr/local/bin/redlatch", binary, "nightly/report", flag[1]+" trial", "/srv/report.sh", "echo tried").Replace(line[1])
+	p := &proc{t: t, cmd: exec.Command("sh", "-c", command), ended: make(chan struct{})}
+	p.cmd.Env = environ(urlVariable+"="+store, clockVariable+"=2025-06-01T11:00:00Z")
+	p.run()
+	wantContains(t, p.want(0).out.String(), "tried")
+	if jobs := jobsOf(t, store); len(jobs) != 0 {
+		t.Errorf("the trial is monitored: %+v", jobs)
+	}
+}
