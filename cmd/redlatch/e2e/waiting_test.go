@@ -40,7 +40,7 @@ func TestRunWithUnavailableStore(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "result")
 	p = start(t, away, "run", "--retry-start", "0", "--on-unavailable", "run", "--result-file", file, "-c", `echo "ran ${REDLATCH_HELD-without}"; exit 6`, "x").want(6)
 	wantContains(t, p.out.String(), "ran without")
-	wantContains(t, p.err.String(), "running WITHOUT THE LOCK")
+	wantContains(t, p.err.String(), "running WITHOUT THE LOCK", "without checking for a pause")
 	text, err := os.ReadFile(file)
 	if doc := document(t, string(text)); err != nil || doc["outcome"] != "unlocked_run" || doc["exit_code"] != 6.0 || doc["error"] != nil {
 		t.Errorf("result = %q, %v", text, err)
@@ -60,7 +60,7 @@ func TestAServerThatHangs(t *testing.T) {
 		t.Error("it ran")
 	}
 	p = start(t, server.URL(), "run", "--retry-start", "1", "--on-unavailable", "local", "x", "--", "echo", "ran").want(0)
-	wantContains(t, p.err.String(), "on THIS HOST ONLY")
+	wantContains(t, p.err.String(), "on THIS HOST ONLY", "cannot check whether")
 	server.Continue()
 }
 

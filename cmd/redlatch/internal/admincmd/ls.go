@@ -140,9 +140,10 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 		return err
 	}
 	pauses := a.ReadPauses(ctx, jobstate.Of(locks))
+	effects := a.ReadEffects(ctx, jobstate.Of(locks), pauses, o.jobsShown(found.Locks, pauses))
 	lockJSON := func(l inventory.Lock) view.Lock {
 		doc := view.NewLock(l.Name, store, &l.Queue)
-		doc.Pause = view.NewPause(pauses.Match(jobName(l)))
+		doc.Pause = view.NewPause(effects[jobName(l)].Pause)
 		return doc
 	}
 	switch {
@@ -168,7 +169,7 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 			fmt.Fprintln(a.Stdout, lease.Printable(l.Name))
 		}
 	case len(found.Locks) == 0:
-		printPauses(a, "", o.selectPauses(pauses))
+		printPauses(a, "", o.selectPauses(pauses), effects)
 		a.Infof("%s on %s", o.emptyText(len(found.Unread) > 0), store)
 		if a.IsRedis && !a.Scan {
 			a.Infof("locks taken by other libraries are not listed; use --scan to find them")
@@ -177,8 +178,8 @@ func ls(a *app.App, ctx context.Context, locks *redlatch.Locker, store string, o
 			a.Infof("to list converted redis-py locks, add ?prefix= to the store URL")
 		}
 	default:
-		printTable(a, found.Locks, pauses, o.format == formatWide, locks)
-		printPauses(a, "\n", o.selectPauses(pauses))
+		printTable(a, found.Locks, effects, o.format == formatWide, locks)
+		printPauses(a, "\n", o.selectPauses(pauses), effects)
 		a.Infof("%s   %s   read in %s", totals(found.Locks, locks), store, duration.Format(time.Since(began)))
 	}
 	if found.More {
@@ -213,6 +214,22 @@ func (o *lsOptions) selectPauses(rules jobstate.Pauses) jobstate.Pauses {
 	}
 	prefix := o.LiteralPrefix()
 	return slices.DeleteFunc(slices.Clone(rules), func(p jobstate.Pause) bool { return !p.Matches(prefix) && !strings.HasPrefix(p.Pattern, prefix) })
+}
+
+// jobsShown returns the jobs that the output could show as paused.
+func (o *lsOptions) jobsShown(locks []inventory.Lock, rules jobstate.Pauses) (jobs []string) {
+	if o.NamesOnly || len(rules) == 0 {
+		return nil
+	}
+	for _, l := range locks {
+		jobs = append(jobs, jobName(l))
+	}
+	for _, p := range o.selectPauses(rules) {
+		if p.NamesOneJob() {
+			jobs = append(jobs, p.Pattern)
+		}
+	}
+	return jobs
 }
 
 // emptyText describes an empty result, naming the filters that were used.

@@ -2,6 +2,8 @@ package admincmd
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -14,7 +16,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-func printTable(a *app.App, found []inventory.Lock, pauses jobstate.Pauses, wide bool, locks *redlatch.Locker) {
+func printTable(a *app.App, found []inventory.Lock, effects map[string]jobstate.Effect, wide bool, locks *redlatch.Locker) {
 	head := "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tNOTE"
 	if wide {
 		head = "NAME\tSTATE\tHOLDER\tPID\tAGE\tTTL LEFT\tFENCE\tWAIT\tHOST\tCOMMAND\tLABELS\tNOTE"
@@ -25,7 +27,7 @@ func printTable(a *app.App, found []inventory.Lock, pauses jobstate.Pauses, wide
 		if n, known := queued(locks, l); known {
 			cells[len(cells)-1] = strconv.Itoa(n)
 		}
-		if pauses.Match(jobName(l)) != nil {
+		if effects[jobName(l)].Pause != nil {
 			cells[stateColumn] += ",paused"
 		}
 		if !wide {
@@ -39,9 +41,15 @@ func printTable(a *app.App, found []inventory.Lock, pauses jobstate.Pauses, wide
 	fmt.Fprint(a.Stdout, view.Align(rows))
 }
 
-func printPauses(a *app.App, separator string, rules jobstate.Pauses) {
-	if len(rules) > 0 {
-		fmt.Fprint(a.Stdout, separator+view.PauseTable(rules))
+// printPauses lists rules, and the jobs that they do not stop.
+func printPauses(a *app.App, separator string, rules jobstate.Pauses, effects map[string]jobstate.Effect) {
+	if len(rules) == 0 {
+		return
+	}
+	fmt.Fprint(a.Stdout, separator+view.PauseTable(rules))
+	ignoring := slices.DeleteFunc(slices.Sorted(maps.Keys(effects)), func(job string) bool { return effects[job].Ignored == nil })
+	if len(ignoring) > 0 {
+		a.Infof("these pauses do NOT stop %s; for the reason, run %s", namesText(ignoring), a.Command("who", ignoring[0]))
 	}
 }
 

@@ -163,7 +163,7 @@ new version.
   redlatch.history/v1   history: each of "jobs" has a "state" (paused, late, running,
                         failed or ok) and its "runs", newest first; "forgotten" is true
                         if --forget deleted a history
-  redlatch.pause/v1     pause: "until", the known "jobs" and their "running" locks
+  redlatch.pause/v1     pause: "until", the known "jobs" that it stops, "running" locks
   redlatch.resume/v1    resume: "outcome" is resumed or not_paused; "remaining" pauses
   redlatch.keys/v1      keys
   redlatch.serve/v1     serve, once it is listening
