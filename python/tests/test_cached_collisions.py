@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import redlatch
-from support import LONG, DictCache
+from support import LONG, DictCache, until
 
 ID = uuid.UUID(int=7)
 
@@ -128,6 +128,70 @@ def test_asynchronous_load_can_make_another_call_that_prints_its_name():
         return await user(int(id)) + " by text" if isinstance(id, str) else "ann"
 
     assert [asyncio.run(user(id)) for id in ("7", 7)] == ["ann by text", "ann"]
+
+
+@pytest.fixture
+def lasting_results(monkeypatch):
+    """Keep the result of an overlapping load for the whole test, even on a slow machine."""
+    monkeypatch.setattr("redlatch._cache._fill._NOTIFY_MS", LONG * 1000)
+
+
+def test_equal_calls_share_a_load_while_another_call_is_loading(lasting_results):
+    loads = itertools.count()
+
+    @redlatch.cached("x/{a}", keep=LONG)
+    def function(a):
+        if a == "7":
+            return str(next(loads))
+        with ThreadPoolExecutor(5) as pool:
+            return "".join(pool.map(function, ["7"] * 5))
+
+    assert function(7) == "00000"
+    redlatch.forget("x/7")
+    assert function(7) == "11111"
+    redlatch.forget("x/7")
+    assert function("7") == "2"
+
+
+@pytest.mark.parametrize("other_load", ["lost its lock", "is in another namespace"])
+def test_forget_applies_during_a_load_that_it_does_not_wait_for(other_load, lasting_results):
+    loads, events = itertools.count(), []
+    redlatch.configure(on_event=events.append)
+    function = redlatch.cached("x/{a}", keep=LONG)(lambda a: str(next(loads)))
+
+    @redlatch.cached("x/{a}", keep=LONG)
+    def outer(a):
+        if other_load == "lost its lock":
+            redlatch.close()
+            until(lambda: any(event.kind == "lost" for event in events))
+        else:
+            redlatch.configure(namespace="other")
+        before = function("7")
+        redlatch.forget("x/7")
+        return before + function("7")
+
+    assert outer(7) == "01"
+
+
+def test_overlapping_call_accepts_a_namespace_that_leaves_little_room():
+    redlatch.configure(namespace="n" * 190)
+    function = redlatch.cached("x/{a}", keep=LONG)(lambda a: function("7") if a == 7 else "text")
+    assert function(7) == "text"
+
+
+def test_overlapping_load_that_fails_is_not_repeated():
+    loads = []
+
+    @redlatch.cached("x/{a}", keep=LONG)
+    def function(a):
+        loads.append(a)
+        if a == "7":
+            raise ValueError("no such product")
+        return function("7")
+
+    with pytest.raises(ValueError, match="no such product"):
+        function(7)
+    assert loads == [7, "7"]
 
 
 @COLLISIONS

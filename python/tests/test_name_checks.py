@@ -7,6 +7,7 @@ import argparse
 import asyncio
 import collections
 import dataclasses
+import functools
 import itertools
 import random
 import sys
@@ -285,6 +286,97 @@ def test_what_printing_does_not_evaluate_is_not_evaluated(lazy_class, wrap):
     lazy = lazy_class()
     assert counting()(wrap(lazy)) == "0"
     assert lazy.uses == []
+
+
+class Loader:
+    """Returns its user, whom its text does not identify."""
+
+    def __init__(self, user):
+        self.user = user
+
+    def __call__(self):
+        return self.user
+
+    def __repr__(self):
+        return "Loader()"
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("template", ["x/{a}", "x/{a!r}", "x/{a:escape}"])
+def test_lazy_object_that_is_printed_has_the_name_of_its_target(template):
+    from django.utils.functional import SimpleLazyObject
+
+    class CurrentUser(SimpleLazyObject):
+        pass
+
+    forms = [
+        lambda user: (SimpleLazyObject(lambda: user), 1),
+        lambda user: [SimpleLazyObject(Loader(user).__call__)],
+        lambda user: {"user": SimpleLazyObject(Loader(user))},
+        lambda user: [CurrentUser(functools.partial(Loader(user)))],
+        lambda user: [SimpleLazyObject(lambda: [SimpleLazyObject(Loader(user))])],
+        lambda user: SimpleLazyObject(Loader(user)),
+    ]
+    events = []
+    redlatch.configure(on_event=events.append)
+    lock_name = redlatch.lock(template)(lambda a: events[-1].name)
+    for form in forms:
+        function = counting(template)
+        assert [function(form(user)) for user in ("ann", "bob", "ann")] == ["0", "1", "0"]
+        assert lock_name(form("ann")) == lock_name(form("ann")) != lock_name(form("bob"))
+
+    user = SimpleLazyObject(Loader("ann"))
+    before_evaluation = lock_name([user])
+    assert str(user) == "ann"
+    assert lock_name([user]) == before_evaluation
+
+
+@pytest.mark.unix
+def test_lazy_object_that_is_not_printed_is_not_evaluated_with_one_that_is():
+    from django.utils.functional import SimpleLazyObject
+
+    session = Unevaluated()
+    lazy = {"user": SimpleLazyObject(lambda: "ann"), "session": SimpleLazyObject(session.use)}
+    assert counting()(Own(lambda own: f"Own({own.user!r})", **lazy)) == "0"
+    assert session.uses == []
+
+
+class Tag:
+    """A database row. All hashes collide, so a set's order depends on the order of insertion."""
+
+    _meta = pk = None
+
+    def __init__(self, pk, title):
+        self.pk, self.title = pk, title
+
+    def __hash__(self):
+        return 0
+
+    def __repr__(self):
+        return f"Tag({self.title})"
+
+
+@pytest.mark.parametrize("titles", ["abc", "aaa"])
+@pytest.mark.parametrize(
+    "collect",
+    [
+        set,
+        lambda rows: [frozenset(rows)],
+        lambda rows: {(row, 1) for row in rows},
+        lambda rows: {frozenset(pair) for pair in itertools.combinations(rows, 2)},
+    ],
+    ids=["set", "frozenset", "set of tuples", "set of sets"],
+)
+def test_equal_sets_of_rows_share_an_entry(collect, titles):
+    function, rows = counting(), list(map(Tag, [1, 2, 3], titles))
+    assert {function(collect(order)) for order in itertools.permutations(rows)} == {"0"}
+    assert function(collect(list(map(Tag, [1, 2, 4], titles)))) == "1"
+
+
+def test_order_of_rows_matters_in_a_sequence():
+    function, first, second = counting(), Tag(1, "a"), Tag(2, "a")
+    assert function([first, second]) != function([second, first])
+    assert function({(first, second)}) != function({(second, first)})
 
 
 class Request(Own):

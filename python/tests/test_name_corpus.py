@@ -76,13 +76,26 @@ def test_cases_have_their_recorded_outcomes():
     assert differences("cases") == []
 
 
-@pytest.mark.proof
-@pytest.mark.timeout(1800)
-def test_heavy_cases_have_their_recorded_outcomes(tmp_path):
+@pytest.fixture(scope="module")
+def heavy_libraries(tmp_path_factory):
+    """The variables with which Python finds the libraries in requirements.txt."""
+    directory = tmp_path_factory.mktemp("libraries")
     install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps"]
     requirements = CORPUS / "requirements.txt"
-    subprocess.run([*install, "--target", tmp_path, "--requirement", requirements], check=True)
-    assert differences("heavy_cases", os.environ | {"PYTHONPATH": str(tmp_path)}) == []
+    subprocess.run([*install, "--target", directory, "--requirement", requirements], check=True)
+    return {"PYTHONPATH": str(directory)}
+
+
+@pytest.mark.proof
+@pytest.mark.timeout(1800)
+def test_heavy_cases_have_their_recorded_outcomes(heavy_libraries):
+    assert differences("heavy_cases", os.environ | heavy_libraries) == []
+
+
+@pytest.mark.proof
+def test_array_is_read_only_if_it_may_be_printed(heavy_libraries):
+    command = [sys.executable, CORPUS / "array_checks.py"]
+    assert subprocess.call(command, env=os.environ | heavy_libraries) == 0
 
 
 def regression(case, use, cell):

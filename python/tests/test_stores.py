@@ -12,7 +12,7 @@ import golang
 import pages
 import redlatch
 import shop
-from support import DictCache
+from support import DictCache, until
 
 STORES = [
     "files",
@@ -133,6 +133,20 @@ def test_only_the_first_mark_succeeds(client, other, name):
 def test_fill_loads_once(client, other, name):
     assert client.fill(name, lambda: "first", keep=HOUR) == "first"
     assert other.fill(name, lambda: "second", keep=HOUR) == "first"
+
+
+def test_lock_of_an_overlapping_load_expires(client, other, monkeypatch, name):
+    events = []
+    monkeypatch.setattr(client._supervisor.settings, "on_event", events.append)
+    monkeypatch.setattr("redlatch._cache._fill._NOTIFY_MS", 50)
+
+    @client.cached(name + "/{id}", keep=HOUR)
+    def product(id):
+        return product("7") if id == 7 else events[-1].name
+
+    second_lock = product(7)
+    assert second_lock != f"{name}/7"
+    until(lambda: other.who(second_lock).state == "free")
 
 
 def test_lock_all_excludes_each_name(client, other, name):

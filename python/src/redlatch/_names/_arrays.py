@@ -1,6 +1,7 @@
 """Reads arrays and tables, which round and abbreviate their elements when they are printed."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from typing import Any
 
 from ._kinds import defines, kind_of
@@ -31,6 +32,27 @@ def read(array: Any) -> object:
 def has_ellipsis(text: str) -> bool:
     """Report whether the text may have an abbreviated array."""
     return any(ellipsis in text for ellipsis in ELLIPSES)
+
+
+def may_fit(array: Any, text: str) -> bool:
+    """Report whether the text has room for an array. Only two libraries' own formats are known."""
+    cls = type(array)
+    if cls.__name__ in ("DataFrame", "Series") and _is_printed_by_pandas(cls):
+        return "\n" in text or bool(array.empty)
+    is_from_numpy = (cls.__module__, cls.__name__) == ("numpy", "ndarray")
+    if is_from_numpy and array.size > len(text) and not has_ellipsis(text):
+        return not _is_printed_by_numpy(array)
+    return True
+
+
+def _is_printed_by_pandas(cls: type) -> bool:
+    return str(getattr(cls.__repr__, "__module__", "")).startswith("pandas.")
+
+
+def _is_printed_by_numpy(array: Any) -> bool:
+    with suppress(Exception):  # the application's own format may reject an empty array
+        return repr(array[:0]).startswith("array([], ")
+    return False
 
 
 def is_abbreviated(text: str, strings: Iterable[str]) -> bool:
