@@ -23,6 +23,7 @@ redlatch.configure("invalid:", namespace="shop")
 
 @pytest.mark.parametrize("attempt", [1, 2])
 def test_nothing_remains_from_another_test(attempt):
+    redlatch.configure("invalid:", namespace="shop")  # as an application factory does
     assert redlatch.mark("seen", every=3600)
     redlatch.acquire("forgotten", wait=0)
 
