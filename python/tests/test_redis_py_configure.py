@@ -20,7 +20,7 @@ from redis.retry import Retry
 import redlatch.testing
 import secured
 from adopted import fresh_state, serve  # noqa: F401
-from redlatch.redis_py import adopt
+from redlatch.redis_py import Lock, adopt
 from secured import HOST, PASSWORD, SENTINEL_PASSWORD
 from support import LONG, command, until
 
@@ -257,3 +257,10 @@ def test_override_covers_a_configured_client_but_not_converted_locks(redis_url, 
         assert not client.keys(f"*{name}*")
         with client.lock(name, timeout=LONG) as lock:
             assert lock.fence and client.exists(name)
+
+
+def test_lock_class_does_not_convert_a_client_of_valkey_py(serve, monkeypatch):
+    for script in "lua_release", "lua_extend", "lua_reacquire":
+        monkeypatch.setattr(Lock, script, None)  # the class keeps the scripts of its first client
+    lock = valkey.Valkey(HOST, serve("port {port}")).lock("job", lock_class=Lock)
+    assert lock.acquire() and lock.fence is None and lock.owned()
