@@ -102,6 +102,9 @@ func (d *dialer) dial(network, server string, timeout time.Duration) (net.Conn, 
 		return nil, fail(err, false)
 	}
 	conn, err := d.sess.store.dial(network, address, timeout)
+	if hangup.Conn(err) { // the server accepted the connection, and closed it before dial returned
+		return nil, fail(handshakeError("TCP", server, err), true)
+	}
 	if err != nil {
 		return nil, fail(err, false)
 	}

@@ -35,6 +35,9 @@ func TestTLSVerifiesHostName(t *testing.T) {
 		t.Helper()
 		servertest.Eventually(t, servertest.Patience, "a certificate error", func() bool {
 			_, err := s.Inspect(testContext(t), "n")
+			if err == nil {
+				t.Fatal("the certificate was accepted")
+			}
 			_, ok := errors.AsType[*tls.CertificateVerificationError](err)
 			return ok
 		})
@@ -120,10 +123,26 @@ func TestConnectionLimitIsReported(t *testing.T) {
 	servers := startServer(t, "maxClientCnxns=1").Addrs()
 	awaitConnection(t, newStore(t, servers, Options{}))
 	s := newStore(t, servers, Options{})
-	servertest.Eventually(t, servertest.Patience, "an error that names the limit", func() bool {
+	servertest.RetryIfSlow(t, time.Second, func() error { // the shortest timeout of a handshake
 		_, err := s.Join(testContext(t), "n", claim(longTTL))
-		return isFault(err, driver.Unavailable) && strings.Contains(err.Error(), "maxClientCnxns")
+		if !isFault(err, driver.Unavailable) || !strings.Contains(err.Error(), "maxClientCnxns") {
+			return errors.Join(errors.New("want an outage that names maxClientCnxns"), err)
+		}
+		return nil
 	})
+}
+
+// A server at its limit can close the connection before the client's dial has returned.
+func TestHangupDuringDialNamesTheConnectionLimit(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, []string{"127.0.0.1:1"}, Options{})
+	s.dial = func(string, string, time.Duration) (net.Conn, error) {
+		return nil, &net.OpError{Op: "dial", Err: os.NewSyscallError("connect", syscall.ECONNRESET)}
+	}
+	_, err := s.Inspect(testContext(t), "n")
+	if !driver.Outage(err) || !strings.Contains(err.Error(), "maxClientCnxns") {
+		t.Errorf("got %v, want an outage that names maxClientCnxns", err)
+	}
 }
 
 func TestHandshakeTimesOut(t *testing.T) {
