@@ -33,6 +33,7 @@ func revokesTooEarly(t *testing.T, ttl time.Duration) bool {
 	a, b := newStore(t, client), newStore(t, client)
 	healthy, dead, alone := claim(long), claim(ttl), claim(ttl)
 	held := join(t, a, "healthy", healthy, lease.Held)
+	joined := time.Now()
 	join(t, a, "dead", dead, lease.Held)
 	join(t, a, "alone", alone, lease.Held)
 	revoke := func(name string, c lease.Claim) bool {
@@ -53,6 +54,9 @@ func revokesTooEarly(t *testing.T, ttl time.Duration) bool {
 	server.Members[0].Restart()
 	at := time.Now()
 	if !revoke("dead", dead) || !revoke("alone", alone) {
+		if age := time.Since(joined); age < ttl/2 {
+			t.Fatalf("a lease of %v ended within %v", ttl, age)
+		}
 		return false
 	}
 	revoke("healthy", healthy)

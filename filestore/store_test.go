@@ -112,10 +112,12 @@ func TestClaimsOfDeadStoreAreRemoved(t *testing.T) {
 func joinBehindShortLease(t *testing.T, s *Store, hold func(ttl time.Duration)) (lease.Claim, lease.Standing) {
 	t.Helper()
 	for ttl := 100 * time.Millisecond; ; ttl *= 2 {
+		began := time.Now()
 		hold(ttl)
 		c := claim(time.Hour)
 		st := join(t, s, "n", c)
-		if st.State == lease.Waiting || ttl > 20*time.Second {
+		mayHaveExpired := time.Since(began) >= ttl/2 // allows for a coarse clock
+		if st.State == lease.Waiting || !mayHaveExpired {
 			return c, st
 		}
 		leave(t, s, "n", c.ID, lease.Seal{})

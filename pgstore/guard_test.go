@@ -79,6 +79,7 @@ func transactions(t *testing.T) map[string]func() transaction {
 func guarded(t *testing.T, s *Store, name string, ttl time.Duration, begin func() transaction) (testHold, transaction) {
 	t.Helper()
 	for {
+		began := time.Now()
 		h := testHold{name: name, claim: claim(ttl)}
 		h.st = join(t, s, name, h.claim, lease.Held)
 		tx := begin()
@@ -86,7 +87,8 @@ func guarded(t *testing.T, s *Store, name string, ttl time.Duration, begin func(
 		if err == nil {
 			return h, tx
 		}
-		if !errors.Is(err, lease.ErrLost) {
+		mayHaveExpired := time.Since(began) >= ttl/2 // allows for rounding by the server
+		if !errors.Is(err, lease.ErrLost) || !mayHaveExpired {
 			t.Fatal(err)
 		}
 		ttl *= 2 // the lease expired because the machine stalled

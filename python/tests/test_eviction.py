@@ -5,6 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import redlatch
+from stalls import retry_if_slow
 from support import until
 
 
@@ -46,7 +47,7 @@ def test_short_program_warns_once(cache, private_redis_url, caplog, name):
 
     assert not lock_twice()
     evict(cache, "entry:0")
-    until(lock_twice)  # on a busy machine, the program may end before the server has responded
+    retry_if_slow(0.5, lock_twice)  # the agent waits this long for its first check
     assert len(warnings_in(caplog)) == 1
 
 
@@ -68,8 +69,11 @@ def test_waiter_warns_of_a_new_risk(cache, private_redis_url, caplog, name):
 def test_loss_names_eviction(cache, private_redis_url, name):
     def names_eviction():
         with pytest.raises(redlatch.LockLost) as caught, client.lock(name, ttl=600):
-            evict(cache, f"lock:{name}")
+            cache.config_set("maxmemory", 1)  # evicts much faster than filling the server
+            until(lambda: not cache.exists(f"lock:{name}"))
+            cache.config_set("maxmemory", "8mb")
         return "probably evicted" in str(caught.value)
 
     with redlatch.Client(private_redis_url) as client:
-        until(names_eviction)  # a busy machine may not find the cause in time
+        client.who(name)  # starts the agent
+        retry_if_slow(0.1, names_eviction)  # a renewal searches for the cause for this long

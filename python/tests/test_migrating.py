@@ -18,6 +18,7 @@ from redis.retry import Retry
 import pages
 import redlatch
 from golang import REPOSITORY
+from stalls import retry_if_stalled
 from support import LONG, until
 
 PAGE = "docs/migrating.md"
@@ -134,7 +135,7 @@ def test_long_work(r, locks, name):
         with locks.lock(name, ttl=2 * SHORT):
             time.sleep(2.5 * SHORT)
 
-    until(lambda: error_of(work) is None)  # a stall of the machine can end so short a lease
+    retry_if_stalled(0.1, lambda: error_of(work) is None)  # a few stalls can end so short a lease
 
 
 @row("confirm that Redis still has the lock")

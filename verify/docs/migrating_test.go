@@ -306,15 +306,15 @@ func rowLongWork(m *migration) {
 	m.check(m.remaining() > longLease/2, "Refresh restores the lease")
 	m.deleteKey()
 
-	// A stall of the machine can end so short a lease, and then the test tries again.
+	// A few stalls of the machine can end so short a lease.
 	const ttl = 2 * shortLease
-	servertest.Eventually(m, servertest.Patience, "a hold outlasts its TTL", func() bool {
+	servertest.RetryIfStalled(m, 100*time.Millisecond, func() error {
 		held := m.lock(redlatch.Options{TTL: ttl})
 		select {
 		case <-held.Context().Done():
 		case <-time.After(ttl + ttl/4):
 		}
-		return held.Unlock() == nil
+		return held.Unlock()
 	})
 }
 

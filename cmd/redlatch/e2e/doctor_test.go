@@ -251,9 +251,9 @@ func TestDoctorAtConnectionLimit(t *testing.T) {
 		t.Run(fmt.Sprint(free), func(t *testing.T) {
 			t.Parallel()
 			server := limitedServer(t, free)
-			// Any of the connections may be rejected. If it closes before the server's error
-			// arrives, it is reported as closed.
-			servertest.Eventually(t, waitTimeout, "the doctor to name maxclients, and little else", func() bool {
+			// After a rejected connection, doctor opens another one to read the server's reason.
+			const greetingTimeout = time.Second
+			servertest.RetryIfSlow(t, greetingTimeout, func() error {
 				p := start(t, server.URL(), "doctor", "--json", "--watch", "0.1")
 				p.code()
 				unknown := 0
@@ -265,7 +265,10 @@ func TestDoctorAtConnectionLimit(t *testing.T) {
 						unknown++
 					}
 				}
-				return strings.Contains(p.out.String(), "maxclients") && unknown <= 1
+				if !strings.Contains(p.out.String(), "maxclients") || unknown > 1 {
+					return fmt.Errorf("output = %s, want maxclients and at most one unknown result", p.out.String())
+				}
+				return nil
 			})
 		})
 	}

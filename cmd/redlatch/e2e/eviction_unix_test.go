@@ -60,19 +60,25 @@ func startCacheQuorum(t *testing.T) (url string, servers []*servertest.RedisServ
 	return "redlock://" + strings.Join(hosts, ",") + "?node_timeout=1m", servers
 }
 
-// waitForWarning repeats a command until it warns of eviction, and returns its messages. On a busy
-// machine, a command may exit before the server has responded to the check.
-func waitForWarning(t *testing.T, store string, args ...string) (messages string) {
+// wantEvictionWarning checks that a command warns of eviction once, and returns its messages.
+func wantEvictionWarning(t *testing.T, store string, args ...string) (messages string) {
 	t.Helper()
-	servertest.Eventually(t, waitTimeout, fmt.Sprintf("%q to warn of eviction", args), func() bool {
+	checkTimeout := 500 * time.Millisecond
+	if strings.HasPrefix(store, "redlock:") {
+		checkTimeout /= 5 // the time for the last server, once a majority has responded
+	}
+	servertest.RetryIfSlow(t, checkTimeout, func() error {
 		p := start(t, store, args...)
 		if code := p.code(); code != 0 && code != codeHeld { // a quorum's release can outlast the last attempt
 			t.Fatalf("%q: exit code %d, messages = %q", args, code, p.err.String())
 		}
 		messages = p.err.String()
-		return strings.Contains(messages, evictionWarning)
+		if !strings.Contains(messages, evictionWarning) {
+			return fmt.Errorf("%q: messages = %q, want a warning of eviction", args, messages)
+		}
+		return nil
 	})
-	if strings.Count(messages, evictionWarning) != 1 {
+	if strings.Count(messages, evictionWarning) > 1 {
 		t.Errorf("%q: messages = %q, want one warning", args, messages)
 	}
 	return messages
@@ -92,11 +98,11 @@ func TestShortCommandsWarnOfEviction(t *testing.T) {
 	wantQuietRun(t, store)
 
 	fillCache(t, server, "a")
-	wantContains(t, waitForWarning(t, store, "run", "-q", "x", "--", "true"), "volatile-lru", "noeviction")
-	waitForWarning(t, store+"?plain=true", "run", "-q", "x", "--", "true")
-	waitForWarning(t, store, "run", "-q", "--on-unavailable=local", "x", "--", "true")
+	wantContains(t, wantEvictionWarning(t, store, "run", "-q", "x", "--", "true"), "volatile-lru", "noeviction")
+	wantEvictionWarning(t, store+"?plain=true", "run", "-q", "x", "--", "true")
+	wantEvictionWarning(t, store, "run", "-q", "--on-unavailable=local", "x", "--", "true")
 	start(t, store, "once", "--every", "1h", "report", "--", "true").want(0)
-	waitForWarning(t, store, "once", "-q", "--every", "1h", "report", "--", "false") // skipped
+	wantEvictionWarning(t, store, "once", "-q", "--every", "1h", "report", "--", "false") // skipped
 
 	do(t, server, "ACL SETUSER limited on >secret ~* &* +@all -info")
 	wantQuietRun(t, "redis://limited:secret@"+server.Addr())
@@ -114,7 +120,7 @@ func TestCommandWarnsBeforeTheFirstEviction(t *testing.T) {
 	wantQuietRun(t, server.URL())
 
 	do(t, server, "CONFIG SET maxmemory-policy volatile-lru")
-	wantContains(t, waitForWarning(t, server.URL(), "run", "-q", "x", "--", "true"), "% full")
+	wantContains(t, wantEvictionWarning(t, server.URL(), "run", "-q", "x", "--", "true"), "% full")
 }
 
 func TestEveryServerIsCheckedForEviction(t *testing.T) {
@@ -130,13 +136,13 @@ func TestEveryServerIsCheckedForEviction(t *testing.T) {
 			tag += "a"
 		}
 		fillCache(t, cluster.Master(tag), tag)
-		wantContains(t, waitForWarning(t, store, run...), cluster.Master(tag).Addr()+" "+evictionWarning)
+		wantContains(t, wantEvictionWarning(t, store, run...), cluster.Master(tag).Addr()+" "+evictionWarning)
 	})
 	t.Run("sentinel", func(t *testing.T) {
 		t.Parallel()
 		r := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, Sentinels: 1, DownAfter: time.Minute, Redis: cacheConfig})
 		fillCache(t, r.Master(), "a")
-		waitForWarning(t, "redis+sentinel://"+r.SentinelAddrs()[0]+"/"+servertest.Service, run...)
+		wantEvictionWarning(t, "redis+sentinel://"+r.SentinelAddrs()[0]+"/"+servertest.Service, run...)
 	})
 	t.Run("redlock", func(t *testing.T) {
 		t.Parallel()
@@ -144,7 +150,7 @@ func TestEveryServerIsCheckedForEviction(t *testing.T) {
 		wantQuietRun(t, store)
 		fillCache(t, servers[2], "a")
 		warning := servers[2].Addr() + " " + evictionWarning
-		wantContains(t, waitForWarning(t, store, run...), warning)
+		wantContains(t, wantEvictionWarning(t, store, run...), warning)
 
 		servers[0].Stop() // a hung server must not hide the report of another
 		agent, _ := startAgent(t)
@@ -189,14 +195,15 @@ func TestServeDoesNotCallAnUnreadableServerSafe(t *testing.T) {
 	}
 }
 
-// waitForCause repeats the loss of a lock until its message names eviction. On a busy machine, a
-// store may report the loss before it has found the cause.
-func waitForCause(t *testing.T, what string, lose func() (message string)) {
+// wantEvictionCause checks that the message about a lost lock names eviction.
+func wantEvictionCause(t *testing.T, what string, lose func() (message string)) {
 	t.Helper()
-	servertest.Eventually(t, waitTimeout, what+" to name eviction", func() bool {
-		message := lose()
-		t.Logf("%s: %s", what, message)
-		return strings.Contains(message, evictionCause)
+	const causeTimeout = 100 * time.Millisecond // a renewal searches for the cause for this long
+	servertest.RetryIfSlow(t, causeTimeout, func() error {
+		if message := lose(); !strings.Contains(message, evictionCause) {
+			return fmt.Errorf("%s: message = %q, want eviction as the cause", what, message)
+		}
+		return nil
 	})
 }
 
@@ -208,7 +215,7 @@ func TestCommandNamesEvictionAsTheCauseOfALoss(t *testing.T) {
 	store := server.URL()
 	fillCache(t, server, "a")
 
-	waitForCause(t, "run", func() string {
+	wantEvictionCause(t, "run", func() string {
 		finished := filepath.Join(t.TempDir(), "finished")
 		job := start(t, store, "run", "--on-unavailable=local", "--ttl", longTTL, "x", "--",
 			"sh", "-c", `echo started; until [ -e "$0" ]; do sleep 0.05; done`, finished)
@@ -221,7 +228,7 @@ func TestCommandNamesEvictionAsTheCauseOfALoss(t *testing.T) {
 	})
 	token := strings.TrimSpace(start(t, store, "acquire", "--ttl", longTTL, "y").want(0).out.String())
 	do(t, server, "DEL lock:y")
-	waitForCause(t, "renew", func() string {
+	wantEvictionCause(t, "renew", func() string {
 		return start(t, store, "renew", "--ttl", longTTL, "y", token).want(codeLost).err.String()
 	})
 }
@@ -282,9 +289,9 @@ func checkCauseOfLoss(t *testing.T, url string, servers []*servertest.RedisServe
 	for _, server := range servers {
 		fillCache(t, server, "a")
 	}
-	waitForCause(t, "a release", func() string { return lose("DEL %s", release) })
-	waitForCause(t, "a renewal", func() string { return lose("DEL %s", renew) })
-	waitForCause(t, "a renewal that finds another holder", func() string { return lose("SET %s another-holder EX 600", renew) })
+	wantEvictionCause(t, "a release", func() string { return lose("DEL %s", release) })
+	wantEvictionCause(t, "a renewal", func() string { return lose("DEL %s", renew) })
+	wantEvictionCause(t, "a renewal that finds another holder", func() string { return lose("SET %s another-holder EX 600", renew) })
 }
 
 func TestDoctorGivesEvictionAdviceWithoutConfig(t *testing.T) {
