@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-import redlatch
+import redlatch.testing
 from support import LONG, DictCache, until
 
 ID = uuid.UUID(int=7)
@@ -151,6 +151,17 @@ def test_equal_calls_share_a_load_while_another_call_is_loading(lasting_results)
     assert function(7) == "11111"
     redlatch.forget("x/7")
     assert function("7") == "2"
+
+
+def test_equal_calls_also_share_that_load_during_an_override(lasting_results):
+    loads = itertools.count()
+
+    @redlatch.cached("x/{a}", keep=LONG)
+    def function(a):
+        return str(next(loads)) if a == "7" else function("7") + function("7")
+
+    with redlatch.testing.override("mem:"):
+        assert function(7) == "00"
 
 
 @pytest.mark.parametrize("other_load", ["lost its lock", "is in another namespace"])
