@@ -197,6 +197,11 @@ class Routed(redis.ConnectionPool):
         return self.connection_class(**self.connection_kwargs | {"db": 3})
 
 
+class Remapped(redis.Sentinel):
+    def discover_master(self, service_name):
+        return HOST, super().discover_master(service_name)[1]
+
+
 def sentinels(**options):
     return redis.Sentinel([(HOST, 1), (HOST, 2)], sentinel_kwargs=options, password=PASSWORD)
 
@@ -217,6 +222,7 @@ REFUSED = {
     "UTF-8": lambda: sentinels(password=PASSWORD.encode() + b"\xff").master_for("main"),
     "execute_command": lambda: Prefixed(password=PASSWORD),
     "make_connection": lambda: redis.Redis(connection_pool=Routed(password=PASSWORD)),
+    "discover_master": lambda: Remapped([(HOST, 1)], password=PASSWORD).master_for("main"),
     "host.*from_url": lambda: redis.Redis(f"redis://:{PASSWORD}@{HOST}"),
     "encoding": lambda: redis.Redis(password=PASSWORD + "\xe9", encoding="ascii"),
     "type list": lambda: redis.Redis(password=[PASSWORD]),

@@ -175,6 +175,13 @@ def test_hostname_is_checked_as_by_default_in_the_library(module):
     assert address(client).tls.skip_hostname != module.SSLConnection().check_hostname
 
 
+def test_default_of_the_library_is_not_inspected_for_each_client(module, monkeypatch):
+    first, second = client_with(module, "db", 0), client_with(module, "db", 0)
+    expected = address(first)
+    monkeypatch.delattr("redlatch._agent._address.inspect")
+    assert address(second) == expected
+
+
 def test_cluster_has_the_equivalent_url(module):
     client = getattr(module, "asyncio", module).RedisCluster("redis.invalid", 1, ssl=True)
     assert address(client).url == "rediss+cluster://redis.invalid:1?db=0"
