@@ -162,6 +162,7 @@ func (h *HAPostgres) Bouncer() string {
 	if exited {
 		h.t.Fatalf("pgbouncer exited:\n%s", log)
 	}
+	printBouncerLogOnFailure(h.t, output.Name())
 	return fmt.Sprint("localhost:", port)
 }
 
