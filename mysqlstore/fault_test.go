@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // MariaDB has neither of these errors.
@@ -60,4 +61,22 @@ func TestTableThatRejectsRowsIsIncompatible(t *testing.T) {
 
 	// Without strict mode, the server fills the extra column.
 	must(t, tryJoin(t, storeOn(t, openDB(t, dsn+"?sql_mode=''"), Options{Table: "locks0"})))
+}
+
+// A real timeout would also end other statements on a slow machine.
+func TestStatementIsRepeatedAfterServerTimeout(t *testing.T) {
+	t.Parallel()
+	for _, number := range []int{1205, 1969, 3024} {
+		t.Run(fmt.Sprint(number), func(t *testing.T) {
+			db := openDB(t, server.DSN(server.NewDatabase()))
+			db.SetMaxOpenConns(1) // @writes belongs to the session
+			exec(t, db, Schema)
+			exec(t, db, fmt.Sprintf(`CREATE TRIGGER time_out BEFORE INSERT ON redlatch_locks FOR EACH ROW BEGIN
+				SET @writes = COALESCE(@writes, 0) + 1;
+				IF @writes <= 3 THEN SIGNAL SQLSTATE 'HY000' SET MYSQL_ERRNO = %d; END IF; END`, number))
+			s := storeOn(t, db, Options{})
+			servertest.RetryIfSlow(t, lease.CallTimeout, func() error { return tryJoin(t, s) })
+			join(t, s, "report", claim(), lease.Waiting)
+		})
+	}
 }

@@ -125,6 +125,7 @@ func (b *backend) readPage(ctx context.Context, from, to string) (page []engine.
 		return nil, err
 	}
 	err = b.withConn(ctx, func(conn *sql.Conn) error {
+		page = nil // an earlier attempt may have read some rows
 		var now int64
 		if err := queryRow(ctx, conn, nowSQL, &now); err != nil {
 			return err

@@ -52,7 +52,7 @@ type backend struct {
 	table   atomic.Pointer[table] // nil until found
 	lookups *batch.Batcher[bool, struct{}, *table]
 
-	unusable atomic.Bool // see withConn
+	unusable atomic.Bool // see withUsableConn
 	pruning  atomic.Bool
 }
 
