@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/bound"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // A querier executes a statement and calls row for each result row. Arguments are strings and
@@ -36,6 +40,9 @@ func collect[T any](ctx context.Context, q querier, decode func(scan) (T, error)
 		all = append(all, v)
 		return err
 	}, statement, args...)
+	if ctx.Err() != nil && errors.Is(err, context.Canceled) {
+		return nil, ctx.Err() // withGrace reports a deadline as a cancellation
+	}
 	if err == nil {
 		// Some drivers cancel the statement when ctx ends and then read its result. A commit that
 		// is canceled while it waits for a standby reports success.
@@ -89,20 +96,30 @@ const (
 
 	// maxConflicts ends the retries. Other clients rarely cause a conflict once the row is locked.
 	maxConflicts = 20
+
+	// timeoutPause limits the rate of retries if the server's timeout is very short.
+	timeoutPause = 20 * time.Millisecond
 )
 
 // retry calls f until it ends without a conflict. Later attempts run in a READ COMMITTED
 // transaction, where f can lock rows and a serializable default cannot abort it.
 //
+// A server's own, shorter timeout proves no outage, so retry continues for a call's full time.
+//
 // After a switchover, every pooled connection may lead to the old primary, so retry tries each of
 // them and then a new one. If that fails too, calls get one attempt until one succeeds: a server
 // that stays read-only must not cost the application its whole pool on every call.
+//
+// If ctx ends, f can continue in the background for statementGrace. After an error, the caller must
+// therefore not use the variables that f sets.
 func (s *Store) retry(ctx context.Context, db database, f func(q querier, inTx bool) error) error {
-	return s.retryAfter(ctx, db, 0, f)
+	_, err := bound.Call(ctx, func() (struct{}, error) { return struct{}{}, s.retryAfter(ctx, db, 0, f) })
+	return err
 }
 
-// retryAfter is retry for a call that counts some conflicts in advance.
+// retryAfter is retry for a call that counts some conflicts in advance. It always waits for f.
 func (s *Store) retryAfter(ctx context.Context, db database, conflicts int, f func(q querier, inTx bool) error) error {
+	start := time.Now()
 	prepareFailures, reconnects := 0, db.size()
 	for {
 		err := ctx.Err()
@@ -125,6 +142,8 @@ func (s *Store) retryAfter(ctx context.Context, db database, conflicts int, f fu
 			return &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("the server keeps rejecting the statement: %w", err), Unrecognized: true}
 		case isConflict(err):
 			conflicts++
+		case isServerTimeout(err) && time.Since(start) < lease.CallTimeout:
+			elapsed.Pause(ctx, timeoutPause)
 		case isStaleConn(err) && reconnects > 0 && !s.noPrimary.Load():
 			reconnects--
 			s.lostConns.Add(1)

@@ -25,6 +25,9 @@
 // exhaust that pool, the Store opens up to two connections for renewals and one for notifications.
 // With [Options.SingleConnection] it uses one connection for everything.
 //
+// A call returns when its context ends, but its statement can run for up to a second in the
+// background. That keeps the connection open, and avoids a cancel request.
+//
 // If a pooler does not support prepared statements, the Store stops using them. The application must
 // disable them in its own driver if it uses [Guard], or a driver other than pgx.
 //

@@ -67,18 +67,22 @@ func scanRow(allowReadOnly bool) func(scan) (row, error) {
 
 // readRows runs a query that leads to no write. It accepts a session that was read-only from the
 // start, such as a monitoring role's. One that became read-only may be on a demoted primary.
-func (s *Store) readRows(ctx context.Context, t *table, statement string, args ...any) (rows []row, err error) {
+func (s *Store) readRows(ctx context.Context, t *table, statement string, args ...any) ([]row, error) {
 	if err := s.checkOpen(ctx); err != nil {
 		return nil, err
 	}
-	err = s.retry(ctx, s.db, func(q querier, _ bool) (err error) {
+	var rows []row
+	err := s.retry(ctx, s.db, func(q querier, _ bool) (err error) {
 		rows, err = collect(ctx, q, scanRow(t.server.readOnly), statement, args...)
 		if err == nil && len(rows) == 0 {
 			return errNoRow
 		}
 		return err
 	})
-	return rows, s.fault(ctx, err)
+	if err != nil {
+		return nil, s.fault(ctx, err)
+	}
+	return rows, nil
 }
 
 // Inspect implements driver.Store.
