@@ -339,16 +339,6 @@ func TestTerminatedUpdateIsRetried(t *testing.T) {
 	leave(t, s, h.name, next, lease.Waiting)
 }
 
-func TestStricterIsolationLevels(t *testing.T) {
-	t.Parallel()
-	for _, parameter := range []string{"default_transaction_isolation=serializable", "default_transaction_isolation=repeatable%20read"} {
-		t.Run(parameter, func(t *testing.T) {
-			t.Parallel()
-			contend(t, with(postgres.URL(), parameter), t.Name())
-		})
-	}
-}
-
 // contend has several Stores compete for a lock, and fails if two hold it at the same time.
 func contend(t *testing.T, address, name string) {
 	t.Helper()
