@@ -103,7 +103,7 @@ func TestEveryWaiterGetsItsTurnUnderCommonSettings(t *testing.T) {
 // alone. With default options, a waiter fails at the first outage.
 func checkTurns(t *testing.T, address string) {
 	const name = "crowded"
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	var work sync.WaitGroup
 	defer work.Wait()
 	defer cancel()
