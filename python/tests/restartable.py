@@ -1,4 +1,4 @@
-"""A Redis server that loses its data when it restarts."""
+"""A Redis server that can be restarted. By default, it then loses its data."""
 
 import socket
 import subprocess
@@ -7,14 +7,34 @@ import redis
 
 from support import until
 
+HOST = "127.0.0.1"
+
+
+def free_port():
+    with socket.create_server((HOST, 0)) as probe:
+        return probe.getsockname()[1]
+
 
 class RestartableRedis:
-    def __init__(self, directory):
-        self._directory = directory
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            self._port = probe.getsockname()[1]
-        self.url = f"redis://127.0.0.1:{self._port}"
+    def __init__(self, directory, *configuration, sentinel=False):
+        self.port = free_port()
+        self.url = f"redis://{HOST}:{self.port}"
+        self._directory = directory / f"redis-{self.port}"
+        self._directory.mkdir()
+        path = self._directory / "redis.conf"
+        path.write_text("\n".join([f"bind {HOST}", f"port {self.port}", *configuration, ""]))
+        self._args = ["redis-server", path, *(["--sentinel"] if sentinel else ["--save", ""])]
         self._start()
+
+    def connect(self):
+        """Return a new client of the default user."""
+        options = {"protocol": 2, "retry": None, "socket_timeout": None}
+        return redis.Redis(HOST, self.port, decode_responses=True, **options)
+
+    def call(self, *args):
+        """Send one command on a new connection."""
+        with self.connect() as client:
+            return client.execute_command(*args)
 
     def restart(self):
         self.stop()
@@ -25,17 +45,18 @@ class RestartableRedis:
         self._process.wait()
 
     def _start(self):
-        args = ["redis-server", "--bind", "127.0.0.1", "--port", str(self._port), "--save", ""]
-        self._process = subprocess.Popen(args, cwd=self._directory, stdout=subprocess.DEVNULL)
+        self._spawn()
         until(self._ready)
+
+    def _spawn(self):
+        self._process = subprocess.Popen(self._args, cwd=self._directory, stdout=subprocess.DEVNULL)
 
     def _ready(self):
         if self._process.poll() is not None:  # another socket has the port for now
-            self._process = subprocess.Popen(
-                self._process.args, cwd=self._directory, stdout=subprocess.DEVNULL
-            )
+            self._spawn()
         try:
-            with redis.Redis("127.0.0.1", self._port, retry=None, socket_timeout=5) as client:
-                return client.info("server")["process_id"] == self._process.pid
+            with redis.Redis(HOST, self.port, retry=None, socket_timeout=5) as client:
+                info = client.info()
         except redis.RedisError:
             return False
+        return info["process_id"] == self._process.pid and not info.get("loading")
