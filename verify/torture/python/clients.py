@@ -2,7 +2,9 @@
 
 import inspect
 import itertools
+import math
 import threading
+import weakref
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import Any
@@ -19,6 +21,7 @@ from redlatch.redis_py import adopt
 
 Config = dict[str, Any]
 
+REDIS_ERRORS = redis.RedisError, RedisClusterException
 NO_EXPIRY = -1  # a result of PTTL
 TIMEOUT_EXCESS = 1.0  # by how much a contended lock's timeout exceeds adopt's ttl
 
@@ -92,6 +95,7 @@ class RedisPy:
         self._probe_tag = python["ProbeTag"]
         self._uses_ttl = itertools.cycle([False, python["AlternatesTTL"]])
         self._adopting = threading.Lock()
+        self._without_expiry: weakref.WeakSet[Any] = weakref.WeakSet()
 
     def _connect(self, topology: str, addresses: list[tuple[str, int]]) -> Any:
         if topology == "sentinel":
@@ -115,10 +119,18 @@ class RedisPy:
                 yield lock
 
     def _new_lock(self, key: str, lease: float, wait: float) -> Any:
-        """Return a lock whose lease comes from its timeout or from adopt's ttl, in turn."""
+        """Return a lock whose lease comes from its timeout or from adopt's ttl, in turn.
+
+        A converted lock with an infinite lease has neither.
+        """
         if not self._converted:
             return self._client.lock(key, timeout=lease, blocking_timeout=wait)
         with self._adopting:  # the threads share the client
+            if lease == math.inf:
+                adopt(self._client, renew=self._renew)
+                lock = self._client.lock(key, blocking_timeout=wait)
+                self._without_expiry.add(lock)
+                return lock
             if not next(self._uses_ttl):
                 adopt(self._client, renew=self._renew)
                 return self._client.lock(key, timeout=lease, blocking_timeout=wait)
@@ -136,6 +148,8 @@ class RedisPy:
         # The expiry is this holder's if the lock is still owned afterwards.
         remaining_ms = await _result(self._client.pttl(lock.name))
         if await _result(lock.owned()):
+            if lock in self._without_expiry:
+                return math.inf
             if remaining_ms == NO_EXPIRY and self.fence(lock) is not None:
                 raise AssertionError("a converted lock has no expiry, although adopt has a ttl")
             return max(remaining_ms, 0) / 1000
@@ -168,7 +182,7 @@ def _redis_errors() -> Iterator[None]:
         raise Lost(_describe(error)) from None
     except LockError as error:
         raise Busy(error) from None
-    except (redis.RedisError, RedisClusterException) as error:
+    except REDIS_ERRORS as error:
         raise Outage(_describe(error)) from None
 
 

@@ -6,6 +6,8 @@ with the other workers. With an agent, it also runs three probes, whose locks no
 - One nearly always holds a lock, so a fault meets a release.
 - One nearly never does, so a fault meets an acquire.
 - One holds each lock for longer than its TTL, so the lock must be renewed.
+
+A worker with converted locks has a fourth probe, which holds locks without an expiry.
 """
 
 import asyncio
@@ -23,7 +25,7 @@ from random import Random
 from typing import Any
 
 import agent
-from clients import Busy, Config, Lost, Misread, Native, Outage, RedisPy
+from clients import REDIS_ERRORS, Busy, Config, Lost, Misread, Native, Outage, RedisPy
 from history import Log, now
 
 SECOND = 1e9  # the configuration has nanoseconds
@@ -31,6 +33,7 @@ LONG_TTL = 120.0  # outlasts every fault
 PROBE_WAIT = 1.0
 POLL_INTERVAL = 0.2
 PROBE_IDLE = 1.0  # long beside a call, so that a fault nearly always begins between two calls
+NO_EXPIRY_STAMPS = 10  # per hold, with PROBE_IDLE between them
 STAMP_INTERVAL = 0.05
 TRUSTED_PART = 0.5  # of a confirmed lease; the rest allows for margins and clock drift
 
@@ -64,7 +67,7 @@ class Call:
             return
         if self.fence is None and self._worker.has_agent:
             # On a slow machine, an agent can fail to start and a short lease can pass in transit.
-            kind = "fallback" if was_served and ttl == LONG_TTL else "permitted fallback"
+            kind = "fallback" if was_served and ttl >= LONG_TTL else "permitted fallback"
             outcome = f"{kind}: {self._worker.process}/{self._number} got redis-py's own lock"
         self._record("ended", now(), outcome)
 
@@ -167,7 +170,10 @@ class Worker:
         contenders: list[Turn] = [self._contend] * self._config["Goroutines"]
         if not self.has_agent:
             return contenders
-        return [*contenders, self._probe_release, self._probe_acquire, self._probe_renewal]
+        probes: list[Turn] = [self._probe_release, self._probe_acquire, self._probe_renewal]
+        if self._python["API"] == "converted":
+            probes.append(self._probe_no_expiry)
+        return contenders + probes
 
     def _stop(self, *_: object) -> None:
         self.stopping = True
@@ -209,6 +215,17 @@ class Worker:
         call = Call(self)
         call.must_be_renewed = True
         await call.run(ttl, PROBE_WAIT, lambda call: call.stamp_for(ttl * 1.1))
+
+    async def _probe_no_expiry(self, _: Random) -> None:
+        async def work(call: Call) -> None:
+            for _ in range(NO_EXPIRY_STAMPS):
+                with suppress(*REDIS_ERRORS):  # the lock must outlast an outage
+                    await call.stamp()
+                if self.stopping:
+                    return
+                await self.sleep(PROBE_IDLE)
+
+        await Call(self).run(math.inf, PROBE_WAIT, work)
 
     def _kill_agent_if_requested(self) -> None:
         request = self._python["KillRequest"]
