@@ -42,7 +42,11 @@ func pytestProofs() ([]proof, error) {
 		}
 		module := filepath.Base(path)
 		name := "pytest/" + strings.TrimSuffix(strings.TrimPrefix(module, "test_"), ".py")
-		p := script(name, "The long tests of "+path, ".ci/python", "test", "-m", "proof", "tests/"+module)
+		args := []string{"test", "-m", "proof", "tests/" + module}
+		if module == "test_redis_py_faults.py" {
+			args = append(args, "--numprocesses=6") // its many cases mostly wait for leases
+		}
+		p := script(name, "The long tests of "+path, ".ci/python", args...)
 		p.concurrent, p.ignores = true, testsExcept("python")
 		all = append(all, p)
 	}
