@@ -382,3 +382,18 @@ func TestResumeLinksNameTheOwner(t *testing.T) {
 		t.Errorf("called %q, want %q after\n%s", actions.call, want, form)
 	}
 }
+
+func TestExampleJobsUseTheJobScope(t *testing.T) {
+	h := New(Options{
+		Snapshot: func() *snapshot.Snapshot { return manyLocks(0) }, Interval: time.Hour,
+		Scope: view.Scope{Profile: "staging", Store: "redis://redis.example"}, JobScope: view.Scope{Profile: "staging"},
+	})
+	for page, want := range map[string]string{
+		"/":     "redlatch run --profile staging example",
+		"/jobs": "redlatch run --profile staging backup",
+	} {
+		if body := get(t, h, page); !strings.Contains(body, want) {
+			t.Errorf("%s does not contain %q:\n%s", page, want, body)
+		}
+	}
+}

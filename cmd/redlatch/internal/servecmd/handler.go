@@ -31,7 +31,7 @@ func (s *server) dashboard() http.Handler {
 	o.Store, _, _ = strings.Cut(s.store.Name, " ns=")
 	o.Namespace = strings.TrimSuffix(s.store.Namespace, "/")
 	if !s.o.demo {
-		o.Scope = s.app.Scope()
+		o.Scope, o.JobScope = s.app.Scope(), s.app.JobScope()
 	}
 	if s.o.allowWrite {
 		o.Actions = s
