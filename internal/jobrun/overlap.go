@@ -40,7 +40,7 @@ func (r *Run) recordOverlap(ctx context.Context, err error) {
 		return
 	}
 	run := jobstate.Run{Period: overlap.Period, Outcome: jobstate.NotStarted, Reason: overlap.Summary(), Host: r.Locker.Owner().Host}
-	r.warn(r.recordsForRun().Record(ctx, r.Job, r.Expect, run))
+	r.warn(r.RecordsForRun().Record(ctx, r.Job, r.Expect, run))
 }
 
 // mayOverlap reports whether the run belongs to a calendar period. Unlike scheduled runs, the runs of
