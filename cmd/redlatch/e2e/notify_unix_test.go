@@ -67,7 +67,7 @@ func TestCrontabLinesNotify(t *testing.T) {
 		start(t, store, "run", "--keep-output", "backup", "sh", "-c", `printf 'dumping\n%s\n\n' "$0"; exit 1`, `cannot write "C:\dump": 100% <full>`).want(1)
 		message := notification(t, command, store)
 		page := html.UnescapeString(startExporter(t, store).waitForText("jobs", "backup"))
-		for _, cause := range []string{`it's "full" since $(date)`, "Abandoned: its process or host died", `Exit code 1: cannot write "C:\\dump": 100% <full>`} {
+		for _, cause := range []string{`it's "full" since $(date)`, "Abandoned: its process or host died", `Exit code 1: cannot write "C:\dump": 100% <full>`} {
 			wantContains(t, page, cause)
 			wantContains(t, message, cause)
 		}
