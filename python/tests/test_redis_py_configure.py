@@ -223,6 +223,8 @@ REFUSED = {
     "execute_command": lambda: Prefixed(password=PASSWORD),
     "make_connection": lambda: redis.Redis(connection_pool=Routed(password=PASSWORD)),
     "discover_master": lambda: Remapped([(HOST, 1)], password=PASSWORD).master_for("main"),
+    "replicas.*URL": lambda: redis.Redis.from_url(f"redis://:{PASSWORD}@{HOST}?replicas=1"),
+    "prefix.*URL": lambda: redis.Redis.from_url(f"redis://:{PASSWORD}@{HOST}?prefix=app:"),
     "host.*from_url": lambda: redis.Redis(f"redis://:{PASSWORD}@{HOST}"),
     "encoding": lambda: redis.Redis(password=PASSWORD + "\xe9", encoding="ascii"),
     "type list": lambda: redis.Redis(password=[PASSWORD]),
