@@ -22,6 +22,7 @@ import (
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/cli"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/config"
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
@@ -254,4 +255,9 @@ func eachNotifier(t *testing.T, test func(t *testing.T, store string)) {
 	for name, url := range proofStores {
 		t.Run(name, func(t *testing.T) { t.Parallel(); test(t, url(t)) })
 	}
+}
+
+// suggestion returns the command that redlatch suggests for a store whose URL has no password.
+func suggestion(store, subcommand, name string, flags ...string) string {
+	return view.Scope{Store: store}.Command(subcommand, name, flags...)
 }

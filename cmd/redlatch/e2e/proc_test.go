@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/redlatch/redlatch/cmd/redlatch/internal/view"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 )
 
@@ -122,11 +121,6 @@ func wantContains(t *testing.T, text string, parts ...string) {
 			t.Errorf("%q is not in %q", part, text)
 		}
 	}
-}
-
-// suggestion returns the command that redlatch suggests for a store whose URL has no password.
-func suggestion(store, subcommand, name string, flags ...string) string {
-	return view.Scope{Store: store}.Command(subcommand, name, flags...)
 }
 
 // document parses the last line of a text as JSON.
