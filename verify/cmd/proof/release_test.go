@@ -126,6 +126,32 @@ func TestPassIsNotRecordedIfTheTreeChanges(t *testing.T) {
 	}
 }
 
+func TestPassIsNotRecordedIfAnEditIsRevertedDuringThePart(t *testing.T) {
+	enterNewRepository(t)
+	writing := func(name, text string) proof {
+		return fixed(name, "", func(context.Context) outcome {
+			write(t, "a/go.mod", text)
+			return outcome{count: 1}
+		})
+	}
+	_, output, err := check(t, writing("edit", "edited"), writing("revert", goMod))
+	if err == nil || !strings.Contains(err.Error(), "(edit, revert)") {
+		t.Errorf("the check returned %v:\n%s", err, output)
+	}
+}
+
+func TestPartsDoNotInheritVariablesThatSelectOtherCode(t *testing.T) {
+	enterNewRepository(t)
+	var parts []proof
+	for _, name := range []string{"REDLATCH_BIN", "REDLATCH_TEST_BINARY", "PYTHONPATH", "PYTEST_ADDOPTS"} {
+		t.Setenv(name, "other")
+		parts = append(parts, script(name, "", "sh", "-c", "! printenv "+name))
+	}
+	if _, _, err := check(t, parts...); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestReleaseHasEachPartOnce(t *testing.T) {
 	t.Chdir("../../..")
 	release, err1 := releaseProofs()
