@@ -53,7 +53,7 @@ func etcdProofs() []proof {
 		p := fixed("etcd/"+line, "Conformance and paused-leader tests on the latest etcd "+line, func(ctx context.Context) outcome {
 			return tryEtcd(ctx, line)
 		})
-		p.ignores = testsExcept("etcdstore")
+		p.concurrent, p.ignores = true, testsExcept("etcdstore")
 		all = append(all, p)
 	}
 	return all

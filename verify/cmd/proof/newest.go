@@ -4,7 +4,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,19 +42,16 @@ func onServer(name string, try func(ctx context.Context, programs string, packag
 		}
 		return try(ctx, filepath.Join(dir, "bin"), packages)
 	})
-	p.ignores = testsExcept(packages...)
+	p.concurrent, p.ignores = true, testsExcept(packages...)
 	return p
 }
 
+// tryRedis tests Redis, or Valkey under the name of Redis.
 func tryRedis(ctx context.Context, programs string, packages []string) outcome {
-	version, restore, err := serversFrom(programs)
-	if err != nil {
+	if err := os.Symlink("valkey-server", filepath.Join(programs, "redis-server")); err != nil && !errors.Is(err, fs.ErrExist) {
 		return outcome{err: err}
 	}
-	defer restore()
-	o := goTest(ctx, nil, append([]string{"-run=^(TestConformance|TestCluster|TestDoctor)"}, packages...)...)
-	o.detail = version
-	return o
+	return tryDatabase(ctx, programs, "redis-server", append([]string{"-run=^(TestConformance|TestCluster|TestDoctor)"}, packages...))
 }
 
 func tryPostgres(ctx context.Context, programs string, packages []string) outcome {
@@ -64,12 +63,12 @@ func tryMySQL(ctx context.Context, programs string, packages []string) outcome {
 	return tryDatabase(ctx, programs, "mysqld", packages)
 }
 
-func tryDatabase(ctx context.Context, programs, server string, packages []string) outcome {
+func tryDatabase(ctx context.Context, programs, server string, testArgs []string) outcome {
 	version, err := exec.CommandContext(ctx, filepath.Join(programs, server), "--version").Output()
 	if err != nil {
 		return outcome{err: err}
 	}
-	o := goTest(ctx, firstInPath(programs), packages...)
+	o := goTest(ctx, firstInPath(programs), testArgs...)
 	o.detail = strings.TrimSpace(string(version))
 	return o
 }

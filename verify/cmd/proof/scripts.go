@@ -55,6 +55,6 @@ func pytestProofs() ([]proof, error) {
 
 func rehearsalProof() proof {
 	p := script("rehearsal", "A release in a scratch clone, and upgrades to it with go and pip", ".ci/rehearse")
-	p.ignores = testsExcept()
+	p.concurrent, p.ignores = true, testsExcept()
 	return p
 }
