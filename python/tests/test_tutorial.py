@@ -168,6 +168,8 @@ def test_tutorial(port, reader, tmp_path):
                 output = next(line for line in holder.stdout if not re.match(RETRYING, line))
             else:
                 output = terminal.run(block)
+            # A suggested command names the configuration file, which only this test has.
+            output = output.replace(f" --config {os.environ['REDLATCH_CONFIG']}", "")
             if expected:
                 assert without_variables(output) == without_variables(expected), block
             pids.update(zip(PID.findall(expected), PID.findall(output), strict=False))
