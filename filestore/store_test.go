@@ -5,7 +5,6 @@ package filestore
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,6 +17,7 @@ import (
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/precheck"
 	stored "github.com/redlatch/redlatch/internal/record"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -257,32 +257,41 @@ func TestCallsTimeOutWhileShardIsLocked(t *testing.T) {
 
 // A process that is stopped during an update blocks renewals only in that shard.
 func TestRenewalsDoNotWaitForOtherShards(t *testing.T) {
+	const firstTTL = 10 * time.Minute
 	dir := t.TempDir()
 	s, stopped := newStore(t, dir), newStore(t, dir)
 	sh := stopped.shardOf("0")
 	var refs []driver.Ref
 	for i := range 20 {
-		name, c := strconv.Itoa(i), claim(time.Minute)
+		name, c := strconv.Itoa(i), claim(firstTTL)
 		st := join(t, s, name, c)
-		refs = append(refs, driver.Ref{Name: name, Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: c.TTL})
+		refs = append(refs, driver.Ref{Name: name, Token: lease.Token{ID: c.ID, Ticket: st.Ticket}, TTL: time.Hour})
 	}
 	must(t, stopped.lockShard(t.Context(), sh))
 	defer sh.release()
-	for limit := time.Second; ; limit *= 2 { // a machine stall may outlast the timeout
-		ctx, cancel := context.WithTimeout(t.Context(), limit)
-		var wrong []string
-		for i, out := range s.Renew(ctx, refs) {
-			waits := stopped.shardOf(refs[i].Name) == sh
-			if waits && !errors.Is(out.Err, context.DeadlineExceeded) || !waits && (out.Err != nil || out.State != lease.Held) {
-				wrong = append(wrong, fmt.Sprintf("%s (shard locked: %t): %v, %v", refs[i].Name, waits, out.State, out.Err))
-			}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	outcomes := make(chan []driver.Outcome, 1)
+	go func() { outcomes <- s.Renew(ctx, refs) }()
+
+	blocked := func(ref driver.Ref) bool { return stopped.shardOf(ref.Name) == sh }
+	for _, ref := range refs {
+		if blocked(ref) {
+			continue
 		}
-		cancel()
-		if len(wrong) == 0 {
-			return
-		}
-		if limit > 10*time.Second {
-			t.Fatal(strings.Join(wrong, "\n"))
+		servertest.Eventually(t, servertest.Patience, "the renewal of "+ref.Name, func() bool {
+			q, err := s.Inspect(ctx, ref.Name)
+			must(t, err)
+			return len(q.Claims) == 1 && q.Claims[0].Expires.Sub(q.Now) > 2*firstTTL
+		})
+	}
+	cancel()
+	for i, out := range <-outcomes {
+		switch ref := refs[i]; {
+		case blocked(ref) && !errors.Is(out.Err, context.Canceled):
+			t.Errorf("%s, in the locked shard: got %v, %v; want a cancellation", ref.Name, out.State, out.Err)
+		case !blocked(ref) && (out.Err != nil || out.State != lease.Held):
+			t.Errorf("%s: got %v, %v; want held", ref.Name, out.State, out.Err)
 		}
 	}
 }
