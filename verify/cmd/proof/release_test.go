@@ -152,6 +152,25 @@ func TestPartsDoNotInheritVariablesThatSelectOtherCode(t *testing.T) {
 	}
 }
 
+func TestReleaseCheckRefusesGoFlagsThatOmitTests(t *testing.T) {
+	for flags, want := range map[string]string{
+		"-run=TestA":                  "",
+		"-trimpath --test.skip=TestA": "",
+		"'-skip=Test A'":              "",
+		"-list=.":                     "",
+		"-overlay=other.json":         "",
+		"-trimpath -tags=dry-run":     "a",
+	} {
+		t.Run(flags, func(t *testing.T) {
+			enterNewRepository(t)
+			t.Setenv("GOFLAGS", flags)
+			if ran, _, err := check(t, passing("a")); ran != want || (err != nil) != (want == "") {
+				t.Errorf("the check ran %q, want %q (%v)", ran, want, err)
+			}
+		})
+	}
+}
+
 func TestReleaseHasEachPartOnce(t *testing.T) {
 	t.Chdir("../../..")
 	release, err1 := releaseProofs()
