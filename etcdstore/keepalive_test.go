@@ -2,7 +2,7 @@ package etcdstore
 
 import (
 	"context"
-	"sync"
+	"io"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -26,17 +26,19 @@ func (c *slowLogin) LeaseKeepAlive(ctx context.Context, _ ...grpc.CallOption) (p
 	c.opens.Add(1)
 	select {
 	case <-time.After(c.delay):
-		return ackStream{}, nil
+		return &slowStream{member: &slowMember{}}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
 
-type ackStream struct{ grpc.ClientStream }
-
-func (ackStream) Send(*pb.LeaseKeepAliveRequest) error { return nil }
-func (ackStream) Recv() (*pb.LeaseKeepAliveResponse, error) {
-	return &pb.LeaseKeepAliveResponse{ID: 1, TTL: 1}, nil
+// memberResponse is a member's response in term 1 to a keep-alive for a lease of an hour.
+func memberResponse(id int64) *pb.LeaseKeepAliveResponse {
+	resp := &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{RaftTerm: 1}, ID: id}
+	if id != absentLease {
+		resp.TTL = int64(time.Hour / time.Second)
+	}
+	return resp
 }
 
 func TestSlowLoginIsNotMultiplied(t *testing.T) {
@@ -57,117 +59,69 @@ func TestSlowLoginIsNotMultiplied(t *testing.T) {
 	})
 }
 
-// leaseServer is a lease client that responds after a delay. As a member, it responds in order. As
-// the gRPC proxy, it withholds the response for a lease that an open stream has already renewed.
-type leaseServer struct {
+// scriptedServer is a lease client whose streams give the same responses to any requests.
+type scriptedServer struct {
 	pb.LeaseClient
-	proxy bool
-	delay time.Duration
-	opens atomic.Int64
-
-	mu    sync.Mutex
-	users map[int64]int // requests on open streams
+	responses []*pb.LeaseKeepAliveResponse
+	opens     atomic.Int64
 }
 
-type leaseStream struct {
-	grpc.ClientStream
-	server    *leaseServer
-	ctx       context.Context
-	requests  chan int64
-	responses chan int64
-}
-
-func (s *leaseServer) LeaseKeepAlive(ctx context.Context, _ ...grpc.CallOption) (pb.Lease_LeaseKeepAliveClient, error) {
+func (s *scriptedServer) LeaseKeepAlive(context.Context, ...grpc.CallOption) (pb.Lease_LeaseKeepAliveClient, error) {
 	s.opens.Add(1)
-	stream := &leaseStream{server: s, ctx: ctx, requests: make(chan int64, 100), responses: make(chan int64, 100)}
-	go stream.run()
-	return stream, nil
+	return &scriptedStream{responses: s.responses}, nil
 }
 
-func (s *leaseStream) run() {
-	for {
-		select {
-		case id := <-s.requests:
-			if s.server.withholds(s.ctx, id) {
-				continue
+type scriptedStream struct {
+	grpc.ClientStream
+	responses []*pb.LeaseKeepAliveResponse
+}
+
+func (*scriptedStream) Send(*pb.LeaseKeepAliveRequest) error { return nil }
+
+func (s *scriptedStream) Recv() (*pb.LeaseKeepAliveResponse, error) {
+	if len(s.responses) == 0 {
+		return nil, io.EOF
+	}
+	resp := s.responses[0]
+	s.responses = s.responses[1:]
+	return resp, nil
+}
+
+func TestProxyAcknowledgesNoLease(t *testing.T) {
+	absent := &pb.LeaseKeepAliveResponse{ID: absentLease, TTL: -1}
+	for name, responses := range map[string][]*pb.LeaseKeepAliveResponse{
+		"in order":       {absent, memberResponse(1)},
+		"out of order":   {memberResponse(1), absent},
+		"expiring lease": {{ID: 2}, memberResponse(1)},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			tasks := batch.NewTasks()
+			defer tasks.Close()
+			server := &scriptedServer{responses: responses}
+			pool := newStreamPool(tasks, server)
+			for range 2 {
+				if acks, err := pool.send(t.Context(), []clientv3.LeaseID{1}); err != nil || len(acks) > 0 {
+					t.Errorf("%s: got %v, %v, want neither an acknowledgment nor an error", name, acks, err)
+				}
 			}
-			time.Sleep(s.server.delay)
-			s.responses <- id
-		case <-s.ctx.Done():
-			return
-		}
+			if opens := server.opens.Load(); opens != 1 {
+				t.Errorf("%s: %d streams, want 1", name, opens)
+			}
+		})
 	}
-}
-
-func (s *leaseServer) withholds(stream context.Context, id int64) bool {
-	if !s.proxy || id < 0 {
-		return false
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.users[id]++
-	context.AfterFunc(stream, func() {
-		time.Sleep(time.Millisecond) // the proxy notices later
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.users[id]--
-	})
-	return s.users[id] > 1
-}
-
-func (s *leaseStream) Send(req *pb.LeaseKeepAliveRequest) error {
-	s.requests <- req.ID
-	return nil
-}
-
-func (s *leaseStream) Recv() (*pb.LeaseKeepAliveResponse, error) {
-	select {
-	case id := <-s.responses:
-		return &pb.LeaseKeepAliveResponse{ID: id, TTL: min(id, 1), Header: &pb.ResponseHeader{RaftTerm: 2}}, nil
-	case <-s.ctx.Done():
-		return nil, s.ctx.Err()
-	}
-}
-
-// mustKeepAlive renews a lease of its own and a shared one, as a claim does.
-func mustKeepAlive(t *testing.T, pool *streamPool, id clientv3.LeaseID, timeout time.Duration) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	defer cancel()
-	leases := claimLeases{grant{id: id}, 100}
-	if acks, err := pool.send(ctx, []clientv3.LeaseID{leases.id, leases.retention}); err != nil || !acks.renewed(leases, 2) {
-		t.Errorf("keep-alive for lease %d = %v, %v", id, acks, err)
-	}
-}
-
-func TestKeepAlivesPassThroughTheProxy(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		tasks := batch.NewTasks()
-		defer time.Sleep(time.Minute) // for the server's goroutines
-		defer tasks.Close()
-		pool := newStreamPool(tasks, &leaseServer{proxy: true, delay: 10 * time.Millisecond, users: make(map[int64]int)})
-		for range 5 {
-			mustKeepAlive(t, pool, 1, proxyTimeout+200*time.Millisecond)
-			time.Sleep(10 * time.Second)
-		}
-		// Each of these begins before the proxy notices that the previous stream has closed.
-		for id := range clientv3.LeaseID(5) {
-			mustKeepAlive(t, pool, id+1, 2*time.Second)
-		}
-	})
 }
 
 func TestSlowMemberIsNotMistakenForTheProxy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tasks := batch.NewTasks()
 		defer tasks.Close()
-		server := &leaseServer{delay: time.Second}
-		pool := newStreamPool(tasks, server)
+		pool := newStreamPool(tasks, &slowMember{forwarding: time.Second})
+		leases := claimLeases{grant{id: 1, ttl: time.Hour}, 2}
 		for range 5 {
-			mustKeepAlive(t, pool, 1, streamTimeout)
-		}
-		if opens := server.opens.Load(); opens != 1 {
-			t.Errorf("%d logins, want 1", opens)
+			acks, err := pool.send(t.Context(), []clientv3.LeaseID{leases.id, leases.retention})
+			if err != nil || !acks.renewed(leases, 1) {
+				t.Errorf("got %v, %v, want both leases renewed", acks, err)
+			}
 		}
 	})
 }

@@ -105,7 +105,9 @@ func (s *Store) commitLeaves(ctx context.Context, p *leavePlan) (bool, error) {
 // that lease, and it could otherwise remain for months. If the call fails, the lease expires.
 func (s *Store) revokeRemovedSeal(ctx context.Context, p *leavePlan) {
 	if p.sealChanged && !p.after.Seal().Closed() && p.seal.For > time.Hour {
-		_, _ = s.client.Revoke(clientv3.WithRequireLeader(ctx), p.seal.lease)
+		_, _ = call(ctx, s, func(ctx context.Context) (*clientv3.LeaseRevokeResponse, error) {
+			return s.client.Revoke(ctx, p.seal.lease)
+		})
 	}
 }
 

@@ -56,7 +56,7 @@ func (s *slowStream) Recv() (*pb.LeaseKeepAliveResponse, error) {
 	time.Sleep(max(s.member.roundTrip-time.Since(s.sent), 0) + s.member.forwarding)
 	id := s.pending[0]
 	s.pending = s.pending[1:]
-	return &pb.LeaseKeepAliveResponse{Header: &pb.ResponseHeader{RaftTerm: 1}, ID: id, TTL: 1}, nil
+	return memberResponse(id), nil
 }
 
 func TestRenewalThroughput(t *testing.T) {

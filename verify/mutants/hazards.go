@@ -3,6 +3,26 @@ package mutants
 // hazardMutants remove the safeguards that the table of hazards cites.
 var hazardMutants = []Mutant{
 	{
+		Name: "the gRPC proxy of etcd counts as a member",
+		Mark: "etcd-member-stream", Old: "resp.ID != absentLease || resp.TTL != 0", New: "resp == nil",
+		Dir: "etcdstore", Run: "TestProxyAcknowledgesNoLease|TestRenewalThroughProxyTakesNewLease",
+	},
+	{
+		Name: "the time left on an etcd lease counts as a renewal",
+		Mark: "etcd-full-ttl", Old: " && a[l.id].ttl >= l.ttl", New: "",
+		Dir: "etcdstore", Run: "TestKeepAliveWithLessThanFullTTLIsNotTrusted",
+	},
+	{
+		Name: "an etcd learner fails a request",
+		Mark: "etcd-learner-skipped", Old: "learner &&", New: "false && learner &&",
+		Dir: "etcdstore", Run: "TestLearnerIsSkipped",
+	},
+	{
+		Name: "an etcd learner counts as an outage",
+		Mark: "etcd-learner-no-outage", Old: "Unrecognized: true", New: "Unrecognized: false",
+		Dir: "etcdstore", Run: "TestLearnerAloneIsNotAnOutage",
+	},
+	{
 		Name: "an acquisition succeeds with too few replicas",
 		Mark: "enough-replicas", Old: "need == 0 || have < need {", New: "need == 0 {",
 		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge|TestReplicasOptionWithoutReplicas|TestDisconnectedReplicasAreRequired",
