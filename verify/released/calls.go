@@ -526,6 +526,7 @@ func (s *script) servers(server *servertest.RedisServer) {
 	s.call("always", "keys", "--json", "--store", url, "x")
 	s.withAgent(func(a *agent) { agentGuards(a, url) })
 	s.withAgent(func(a *agent) { agentConversions(a, url) })
+	s.agentConnections(url)
 	s.withAgent(func(a *agent) {
 		a.record("hello", "a password", `,"protocol":1,"store":%q,"password":"secret"`, url+"?username=known")
 		a.record("acquire", "a password", `,"name":"with-password"`)

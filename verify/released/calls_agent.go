@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 )
 
 // An agent is a connection to "redlatch agent".
@@ -173,4 +174,16 @@ func agentConversions(a *agent, url string) {
 	a.record("release", "a name and a released token", `,"name":"converted","token":%q`, token)
 	hold = a.record("acquire_token", "to detach", request)
 	a.record("release", "detach with a lease", `,"hold":%d,"detach":true,"ttl_ms":%d`, hold, hour)
+}
+
+// agentConnections records the settings that a Redis URL cannot contain, and a rejected login.
+func (s *script) agentConnections(url string) {
+	s.withAgent(func(a *agent) {
+		a.record("hello", "a connection", `,"protocol":1,"store":%q,"connection":{"sentinel_password":"p","system_roots":true`+
+			`,"skip_hostname":true,"sentinel_tls":{"system_roots":true,"skip_hostname":true}}`, "rediss+sentinel://"+strings.TrimPrefix(url, "redis://")+"/master")
+	})
+	s.withAgent(func(a *agent) {
+		a.send("hello", `,"protocol":1,"store":%q,"password":"wrong"`, url+"?username=known")
+		a.record("acquire", "a wrong password", `,"name":"denied"`)
+	})
 }
