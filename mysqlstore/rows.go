@@ -132,7 +132,7 @@ func (b *backend) readPage(ctx context.Context, from, to string) (page []engine.
 		}
 		rec := engine.Record{Now: time.UnixMicro(now)}
 		return query(ctx, conn, fmt.Sprintf(
-			"SELECT name, version, queue FROM %s WHERE name >= x'%x' AND name < x'%x' ORDER BY name LIMIT %d", t.name, from, to, listPage),
+			"name, version, queue FROM %s WHERE name >= x'%x' AND name < x'%x' ORDER BY name LIMIT %d", t.name, from, to, listPage),
 			func() { page = append(page, rec) }, &rec.Name, &rec.Version, &rec.Data)
 	})
 	return page, err

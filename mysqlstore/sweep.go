@@ -87,7 +87,7 @@ func (b *backend) deleteExpired(ctx context.Context, t *table, after, last strin
 			var keys []string
 			var version, expires, floor int64
 			err := query(ctx, conn, fmt.Sprintf(
-				"SELECT name, version, expires FROM %s WHERE expires < %s AND %s = 0 AND %s LIMIT %d", t.name, nowSQL, sessionSQL, selection, sweepPage),
+				"name, version, expires FROM %s WHERE expires < %s AND %s = 0 AND %s LIMIT %d", t.name, nowSQL, sessionSQL, selection, sweepPage),
 				func() {
 					keys = append(keys, fmt.Sprintf("name = x'%x' AND version = %d", after, version))
 					floor = max(floor, expires)

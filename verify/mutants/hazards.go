@@ -23,6 +23,11 @@ var hazardMutants = []Mutant{
 		Dir: "etcdstore", Run: "TestLearnerAloneIsNotAnOutage",
 	},
 	{
+		Name: "a MySQL read can be cached",
+		Mark: "mysql-unique-read", Old: "rand.Int64()", New: "rand.Int64N(1)",
+		Dir: "mysqlstore", Run: "TestNoReadIsCacheable",
+	},
+	{
 		Name: "an acquisition succeeds with too few replicas",
 		Mark: "enough-replicas", Old: "need == 0 || have < need {", New: "need == 0 {",
 		Dir: "redisstore", Run: "TestAllReplicasMustAcknowledge|TestReplicasOptionWithoutReplicas|TestDisconnectedReplicasAreRequired",
