@@ -128,10 +128,5 @@ func (s *Store) probe() (responded bool) {
 	return err == nil
 }
 
-// expired reports whether ctx has ended or its deadline has passed. A connection with the same
-// deadline can time out slightly before ctx does.
-func expired(ctx context.Context) bool {
-	end, hasDeadline := ctx.Deadline()
-	pastDeadline := hasDeadline && !time.Now().Before(end)
-	return ctx.Err() != nil || pastDeadline
-}
+// expired reports whether ctx has ended or its deadline has passed.
+func expired(ctx context.Context) bool { return elapsed.CatchUp(ctx) || ctx.Err() != nil }

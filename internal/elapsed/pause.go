@@ -17,3 +17,15 @@ func Pause(ctx context.Context, d time.Duration) bool {
 		return false
 	}
 }
+
+// CatchUp reports whether the deadline of ctx has passed, and if so waits for ctx to end. Call it
+// before judging an error: a socket with the same deadline can time out just before ctx does, and
+// that is not a failure of the store.
+func CatchUp(ctx context.Context) (pastDeadline bool) {
+	deadline, ok := ctx.Deadline()
+	if !ok || time.Now().Before(deadline) {
+		return false
+	}
+	Pause(ctx, time.Second) // bounded, because a custom context might never end
+	return true
+}

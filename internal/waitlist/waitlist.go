@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -75,7 +76,7 @@ func (poll Look) withTimeout(ctx context.Context) (st lease.Standing, again time
 	for range 2 {
 		limited, cancel := context.WithTimeout(ctx, pollTimeout)
 		st, again, err = poll(limited)
-		timedOut := err != nil && limited.Err() != nil
+		timedOut := err != nil && elapsed.CatchUp(limited)
 		cancel()
 		if !timedOut || ctx.Err() != nil {
 			break

@@ -3,6 +3,7 @@ package waitlist_test
 import (
 	"context"
 	"errors"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -176,4 +177,28 @@ func TestFailedPollEndsWait(t *testing.T) {
 	}); !errors.Is(err, errDown) {
 		t.Errorf("error %v", err)
 	}
+}
+
+// A lateContext ends a moment after its deadline, as any context can on a busy machine.
+type lateContext struct{ context.Context }
+
+func (c lateContext) Deadline() (time.Time, bool) {
+	deadline, ok := c.Context.Deadline()
+	return deadline.Add(-time.Millisecond), ok
+}
+
+func TestSocketTimeoutAtTheDeadlineEndsTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var list waitlist.List
+		_, err := list.Wait(lateContext{ctx}, "n", "a", 1, func(ctx context.Context) (lease.Standing, time.Duration, error) {
+			deadline, _ := ctx.Deadline()
+			<-time.After(time.Until(deadline))
+			return lease.Standing{}, 0, os.ErrDeadlineExceeded
+		})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want the context's error", err)
+		}
+	})
 }
