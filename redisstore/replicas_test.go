@@ -290,3 +290,37 @@ func cancelled(t *testing.T) context.Context {
 	cancel()
 	return ctx
 }
+
+// A Sentinel that announces host names can list one replica by both its name and its address.
+func TestReplicaWithTwoNamesCountsOnce(t *testing.T) {
+	t.Parallel()
+	r := servertest.Sentinel(t, servertest.ReplicatedConfig{Sentinels: 1, DownAfter: long})
+	r.Tell(r.Sentinels[0], "SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
+	r.Tell(r.Sentinels[0], "SENTINEL", "CONFIG", "SET", "announce-hostnames", "yes")
+	r.Tell(r.Sentinels[0], "SENTINEL", "DEBUG", "INFO-PERIOD", "100")
+	r.Tell(r.Nodes[1], "CONFIG", "SET", "replica-announce-ip", "localhost")
+	r.Tell(r.Nodes[1], "CLIENT", "KILL", "TYPE", "master")
+	sentinel := redis.NewSentinelClient(&redis.Options{Addr: r.Sentinels[0].Addr(), ReadTimeout: long})
+	defer sentinel.Close()
+	eventually(t, "the sentinel to identify three replicas", func() bool {
+		identified := 0
+		for _, about := range sentinel.Replicas(t.Context(), servertest.Service).Val() {
+			if about["runid"] != "" {
+				identified++
+			}
+		}
+		return identified == 3
+	})
+	known := SentinelReplicas(servertest.Service, sentinel)
+	if n, err := known(t.Context()); n != 2 || err != nil {
+		t.Errorf("%d replicas are known, %v; want 2", n, err)
+	}
+
+	// A restarted sentinel knows no run ID of a replica that is down.
+	r.Nodes[1].Kill()
+	r.Nodes[2].Kill()
+	r.Sentinels[0].Restart()
+	if n, err := known(t.Context()); n < 2 || err != nil {
+		t.Errorf("with both replicas down, %d are known, %v; want at least 2", n, err)
+	}
+}
