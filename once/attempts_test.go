@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/once"
 )
@@ -104,5 +106,33 @@ func TestAttemptOfALostRunCounts(t *testing.T) {
 		_, err = once.Do(t.Context(), next, "x", w, once.Options{Attempts: 2}, value("v"))
 		must(t, err, nil)
 		must(t, place.Unlock(), nil)
+	})
+}
+
+// shortLeaseStore refuses a TTL above longest, as Redlock and ZooKeeper do.
+type shortLeaseStore struct {
+	driver.Store
+	longest time.Duration
+}
+
+func (s shortLeaseStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	if c.TTL > s.longest {
+		return lease.Standing{}, &driver.Fault{Kind: driver.Refused, Err: fmt.Errorf("TTL %v is too long", c.TTL)}
+	}
+	return s.Store.Join(ctx, name, c)
+}
+
+func TestAttemptsAreCountedIfStoreRefusesDefaultTTL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ttl = 10 * time.Second
+		h := host(t, shortLeaseStore{Store: new(memstore.Store), longest: ttl}, "h")
+		o := once.Options{Lock: redlatch.Options{TTL: ttl}, Attempts: 2}
+		broken := errors.New("no paper")
+		for _, want := range []error{broken, broken, once.ErrSpent} {
+			_, err := once.Do(t.Context(), h, "x", once.Per(once.Day, nil), o, func(context.Context, *redlatch.Held) (string, error) {
+				return "", broken
+			})
+			must(t, err, want)
+		}
 	})
 }
