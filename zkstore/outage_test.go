@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/go-zookeeper/zk"
@@ -38,6 +40,16 @@ func TestRejectedHandshakeIsNoOutage(t *testing.T) {
 			if err := s.fault(err); driver.Outage(err) != want {
 				t.Errorf("%v: outage %v, want %v", err, !want, want)
 			}
+		}
+	}
+}
+
+func TestRejectionNamesItsCause(t *testing.T) {
+	for code, want := range map[string]string{"-120": "localSessionsUpgradingEnabled=true", "-125": "quota"} {
+		cause := errors.New("unknown error: " + code)
+		err := new(Store).fault(fmt.Errorf("create a node: %w", cause))
+		if !strings.Contains(err.Error(), want) || !errors.Is(err, cause) || driver.Outage(err) {
+			t.Errorf("code %s: %v, outage %v; want %q and no outage", code, err, driver.Outage(err), want)
 		}
 	}
 }
