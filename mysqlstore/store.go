@@ -12,6 +12,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/engine"
 	"github.com/redlatch/redlatch/internal/batch"
+	"github.com/redlatch/redlatch/internal/servertimeout"
 )
 
 // Options configures a Store. The zero value is the default.
@@ -54,6 +55,8 @@ type backend struct {
 
 	unusable atomic.Bool // see withUsableConn
 	pruning  atomic.Bool
+
+	serverTimeout servertimeout.Latest
 }
 
 // New returns a Store in db's database. It does not connect. Set db's connection limit first.

@@ -143,6 +143,7 @@ func (s *Store) retryAfter(ctx context.Context, db database, conflicts int, f fu
 		case isConflict(err):
 			conflicts++
 		case isServerTimeout(err) && time.Since(start) < lease.CallTimeout:
+			s.serverTimeout.Record(err)
 			elapsed.Pause(ctx, timeoutPause)
 		case isStaleConn(err) && reconnects > 0 && !s.noPrimary.Load():
 			reconnects--

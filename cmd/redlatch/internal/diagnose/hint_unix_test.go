@@ -20,6 +20,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/checkup"
 	"github.com/redlatch/redlatch/internal/opener"
+	"github.com/redlatch/redlatch/internal/servertimeout"
 	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/pgstore"
@@ -61,6 +62,9 @@ func TestEveryHintRule(t *testing.T) {
 		{reworded{&redisstore.TooFewReplicasError{}}, "connect a replica"},
 		{reworded{&redisstore.TooFewReplicasError{Need: 2}}, "INFO replication"},
 		{reworded{checkup.ErrLimitedProxy}, "connect directly"},
+		{reworded{servertimeout.ErrEnded}, "locked the table"},
+		{reworded{&pgconn.PgError{Code: "55P03"}}, "locked the table"},
+		{reworded{&mysql.MySQLError{Number: 1205}}, "locked the table"},
 		{reworded{&pgconn.PgError{Code: "25006"}}, ""},
 		{reworded{&pgconn.PgError{Code: "3D000"}}, "create that database"},
 		{reworded{&pgconn.PgError{Code: "3F000"}}, "create that schema"},
