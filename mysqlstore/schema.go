@@ -8,9 +8,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/dropped"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -40,6 +42,8 @@ type table struct {
 	exists  bool
 	indexed bool      // on expires
 	now     time.Time // the server's time at the lookup
+
+	warned sync.Once // that the table was dropped
 }
 
 // findTable returns the Store's table. If it is missing, findTable creates it only if create is set.
@@ -159,4 +163,16 @@ func checkDefinition(engine, columns, keys string) string {
 		return "its only unique key must be PRIMARY KEY (name)"
 	}
 	return ""
+}
+
+// OnWarning sets the function that is called when the Store finds that its table has been dropped.
+// The default logs with log/slog. Set it before the Store is used. It must not call the Store.
+func (s *Store) OnWarning(f func(message string)) { s.backend.onWarning = f }
+
+// forgetDroppedTable warns of the loss, and then makes the next call look the table up again.
+func (b *backend) forgetDroppedTable() {
+	if t := b.table.Load(); t != nil {
+		t.warned.Do(func() { dropped.Warn(b.onWarning, t.name) })
+		b.table.CompareAndSwap(t, nil)
+	}
 }

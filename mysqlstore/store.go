@@ -53,6 +53,8 @@ type backend struct {
 	table   atomic.Pointer[table] // nil until found
 	lookups *batch.Batcher[bool, struct{}, *table]
 
+	onWarning func(message string) // may be nil
+
 	unusable atomic.Bool // see withUsableConn
 	pruning  atomic.Bool
 

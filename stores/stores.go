@@ -39,8 +39,8 @@ type Options struct {
 	// *mysqlstore.Options, *etcdstore.Options, *zkstore.Options or *filestore.Options.
 	Configure func(options any)
 
-	// OnWarning receives warnings about the URL. By default they go to the default slog logger.
-	// It may be called from any goroutine until the Store is closed.
+	// OnWarning receives warnings about the URL and the store. By default they go to the default slog
+	// logger. It may be called from any goroutine until the Store is closed.
 	OnWarning func(message string)
 
 	// OnPassword, if not nil, receives the URL's passwords each time they are read, so that the

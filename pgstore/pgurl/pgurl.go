@@ -58,5 +58,6 @@ func open(ctx context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, 
 		pool.Close()
 		return nil, err
 	}
+	store.OnWarning(o.OnWarning)
 	return &opener.Conn{Store: store, Client: pool, CloseClient: pool.Close}, nil
 }
