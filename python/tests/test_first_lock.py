@@ -65,6 +65,27 @@ with redlatch.lock("orders/42") as held:
     assert not redlatch.mark("seen", every=3600)
 """
 
+REPLACED_CACHES = {
+    "memory": """
+CACHES = {"default": {"BACKEND": "django.core.cache.backends.locmem.LocMemCache"}}
+""",
+    "fakeredis": """
+import fakeredis
+
+fake = fakeredis.FakeRedis().connection_pool.connection_class
+CACHES["default"]["OPTIONS"]["CONNECTION_POOL_KWARGS"] = {"connection_class": fake}
+""",
+}
+
+CACHE_TEST = """
+from django.core.cache import cache
+
+class Cached(First):
+    def test_fill(self):
+        for value in "first", "second":
+            assert redlatch.fill("page", lambda: value, keep=3600, cache=cache) == "first"
+"""
+
 FASTAPI_TEST = """
 import asyncio
 
@@ -118,9 +139,9 @@ def test_django(servers, backend, start_method, monkeypatch):
         kind, location = "django.core.cache.backends.redis.RedisCache", f"rediss://{HOST}:{master}"
         options = secured.options(pem)
         del options["ssl"]
-        client = inline_code(RECIPES, "django.core.cache.caches")
-        apps = apps.replace('get_redis_connection("locks")', client)
-        apps = re.sub("from django_redis .*", "import django.core.cache", apps)
+        client = inline_code(RECIPES, "backend._cache")
+        apps = apps.replace("backend.client.get_client()", client)
+        apps = apps.replace("django_redis.cache", inline_code(RECIPES, "django.core.cache"))
     cache = {"BACKEND": kind, "LOCATION": f"{location}/1", "OPTIONS": options, "KEY_PREFIX": "a"}
     recipes.write("settings.py", f"{SETTINGS}CACHES = {{'default': {cache}}}")
     recipes.append("settings.py", pages.example(RECIPES, "after CACHES"))
@@ -138,6 +159,24 @@ def test_django(servers, backend, start_method, monkeypatch):
         assert not [name for name in store.info("commandstats") if "eval" in name]
         python("manage.py", "shell", "-c", CLEAR_THE_CACHE)
         assert store.keys("*shop/seen*")
+
+
+@pytest.mark.proof
+@pytest.mark.parametrize("replacement", REPLACED_CACHES)
+def test_django_whose_tests_replace_the_cache(project, replacement, monkeypatch, restartable_redis):
+    url = restartable_redis.url
+    restartable_redis.stop()  # the project's tests need no server
+    cache = {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": f"{url}/1", "OPTIONS": {}}
+    recipes.write("settings.py", f"{SETTINGS}CACHES = {{'default': {cache}}}")
+    recipes.append("settings.py", pages.example(RECIPES, "after CACHES"))
+    recipes.append("settings.py", inline_code(TESTING, "TEST_RUNNER"))
+    recipes.append("settings.py", REPLACED_CACHES[replacement])
+    recipes.write("catalog/apps.py", pages.example(RECIPES, "# catalog/apps.py"))
+    recipes.write("catalog/runner.py", pages.example(TESTING, "# catalog/runner.py"))
+    recipes.write("catalog/tests.py", DJANGO_TESTS + CACHE_TEST)
+    monkeypatch.setenv("DJANGO_SETTINGS_MODULE", "settings")
+    monkeypatch.setenv("LOCKS_URL", f"{url}/2")
+    assert "Found 7 test" in python("-m", "django", "test", "catalog.tests")
 
 
 @pytest.mark.proof
