@@ -1,11 +1,13 @@
 package zkstore
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -158,11 +160,25 @@ func (s *session) register() error {
 func (s *session) createEphemerals() error {
 	host, _ := os.Hostname()
 	owner := fmt.Appendf(nil, "%s pid %d", host, os.Getpid()) // for operators only
-	_, err := s.conn.Multi(
+	responses, err := s.conn.Multi(
 		&zk.CreateRequest{Path: s.ephemeral(aliveDir, s.id), Data: owner, Acl: s.acl(), Flags: zk.FlagEphemeral},
 		&zk.CreateRequest{Path: s.ephemeral(beatDir, s.id), Acl: s.acl(), Flags: zk.FlagEphemeral},
 		&zk.CreateRequest{Path: s.ephemeral(wakeDir, s.id), Acl: s.acl(), Flags: zk.FlagEphemeral})
+	if len(responses) > 0 && errors.Is(err, zk.ErrSessionExpired) {
+		return cmp.Or(s.checkNotLocal(), err)
+	}
 	return err
+}
+
+// checkNotLocal returns the server's error if the session is local. Through a follower, a transaction
+// reports such a session as expired, and only a single request gets the real cause. The request
+// names a node that always exists, so it creates nothing.
+func (s *session) checkNotLocal() error {
+	_, err := s.conn.Create("/zookeeper", nil, zk.FlagEphemeral, s.acl())
+	if err != nil && strings.Contains(err.Error(), localSessionText) {
+		return err
+	}
+	return nil
 }
 
 // confirm ensures that a write sent after t has been acknowledged, by sending a heartbeat if
