@@ -2,7 +2,7 @@
 // are gathered once, and each check is a pure function of them. A check whose facts are unavailable
 // reports Unknown, never OK.
 //
-// Its only write is a trial lock with a random name, which it acquires and releases.
+// It writes only trial locks and ZooKeeper nodes with random names, and removes them again.
 package checkup
 
 import (

@@ -20,10 +20,15 @@ const grain = 10 * time.Millisecond
 func try(ctx context.Context, s driver.Store) error { return tryLock(ctx, s, trialTTL, grain) }
 
 // tryLock acquires, inspects, renews and releases a lock with a random name.
-func tryLock(ctx context.Context, s driver.Store, ttl, tolerance time.Duration) (err error) {
+func tryLock(ctx context.Context, s driver.Store, ttl, tolerance time.Duration) error {
+	began := time.Now()
+	return withTrialLock(ctx, s, ttl, func(ref driver.Ref) error { return inspectAndRenew(ctx, s, ref, began, tolerance) })
+}
+
+// withTrialLock calls use while it holds a lock with a random name.
+func withTrialLock(ctx context.Context, s driver.Store, ttl time.Duration, use func(driver.Ref) error) (err error) {
 	name := "doctor/" + rand.Text()
 	claim := lease.Claim{ID: lease.NewID(), TTL: ttl, NoWait: true, Owner: lease.Owner{Name: "redlatch doctor"}}
-	began := time.Now()
 	st, err := s.Join(ctx, name, claim)
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reachTimeout)
@@ -38,7 +43,12 @@ func tryLock(ctx context.Context, s driver.Store, ttl, tolerance time.Duration) 
 	case st.State != lease.Held:
 		return fmt.Errorf("a free lock was not granted: %v", st.State)
 	}
-	q, err := s.Inspect(ctx, name)
+	return use(driver.Ref{Name: name, Token: lease.Token{ID: claim.ID, Ticket: st.Ticket, Owner: claim.Owner}, TTL: ttl})
+}
+
+// inspectAndRenew checks a lock that was requested at began.
+func inspectAndRenew(ctx context.Context, s driver.Store, ref driver.Ref, began time.Time, tolerance time.Duration) error {
+	q, err := s.Inspect(ctx, ref.Name)
 	if err != nil {
 		return err
 	}
@@ -46,10 +56,9 @@ func tryLock(ctx context.Context, s driver.Store, ttl, tolerance time.Duration) 
 	if len(holders) != 1 {
 		return fmt.Errorf("an acquired lock has %d holders", len(holders))
 	}
-	if left := holders[0].Expires.Sub(q.Now); left > ttl || left < ttl-time.Since(began)-tolerance {
-		return fmt.Errorf("a new lease of %v has %v left: the server does not keep times to the millisecond", ttl, left)
+	if left := holders[0].Expires.Sub(q.Now); left > ref.TTL || left < ref.TTL-time.Since(began)-tolerance {
+		return fmt.Errorf("a new lease of %v has %v left: the server does not keep times to the millisecond", ref.TTL, left)
 	}
-	ref := driver.Ref{Name: name, Token: lease.Token{ID: claim.ID, Ticket: st.Ticket, Owner: claim.Owner}, TTL: ttl}
 	out := s.Renew(ctx, []driver.Ref{ref})[0]
 	if out.Err == nil && out.State != lease.Held {
 		return fmt.Errorf("an acquired lock cannot be renewed: %v", out.State)

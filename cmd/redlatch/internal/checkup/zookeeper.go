@@ -24,6 +24,13 @@ func ZooKeeper(ctx context.Context, store *zkstore.Store, requirements Requireme
 	return []Finding{named(trial, lock), named("session", checkSession(status, requirements.TTL)), named("tick", checkTick(store.Ticks(ctx)))}, err
 }
 
+// Ensemble checks that the store's servers are one ensemble.
+func Ensemble(ctx context.Context, store *zkstore.Store) Finding {
+	ctx, cancel := context.WithTimeout(ctx, gatherTimeout)
+	defer cancel()
+	return named("cluster", checkOneCluster(store.SeparateServers(ctx)))
+}
+
 func checkTick(assumed, estimated time.Duration, err error) Finding {
 	switch {
 	case err != nil:
