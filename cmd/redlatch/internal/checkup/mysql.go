@@ -18,6 +18,7 @@ func MySQL(m *MySQLFacts) []Finding {
 		named(trial, m.checkTable()),
 		named("grants", m.checkGrants()),
 		named("cleanup", m.checkIndex()),
+		named("migrations", m.checkMigrations()),
 		named("clock", checkClock(&m.Facts)),
 		named("durability", m.checkDurability()),
 		named("fail-over", m.checkReplicas()),

@@ -26,6 +26,8 @@ type MySQLFacts struct {
 	Unindexed bool // the table exists, and has no index on expires
 	IndexErr  error
 
+	Migrations MigrationTools
+
 	Replicas, Sources       int // connected replicas, and servers that this one replicates from
 	ReplicasErr, SourcesErr error
 }
@@ -56,6 +58,7 @@ func GatherMySQL(ctx context.Context, db *sql.DB, store *mysqlstore.Store, requi
 	m.Replicas, m.ReplicasErr = m.count(limited, db, "slaves_connected", "SHOW REPLICAS")
 	m.Sources, m.SourcesErr = m.count(limited, db, "slaves_running", "SHOW REPLICA STATUS")
 	m.IndexErr = db.QueryRowContext(limited, mysqlUnindexed).Scan(&m.Unindexed)
+	m.Migrations.Err = db.QueryRowContext(limited, mysqlMigrationTools).Scan(&m.Migrations.Alembic, &m.Migrations.Prisma)
 	m.Create = permitted(limited, db, mysqlstore.Schema)
 	m.Grants = permitted(limited, db, "SELECT name FROM redlatch_locks", "INSERT INTO redlatch_locks VALUES ('', 0, 0, '')",
 		"UPDATE redlatch_locks SET version = 0", "DELETE FROM redlatch_locks")

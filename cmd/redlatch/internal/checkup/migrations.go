@@ -1,0 +1,68 @@
+package checkup
+
+import (
+	"errors"
+
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/mysqlstore"
+)
+
+// filteredComment is the comment on a migration tool's bookkeeping table with which an operator
+// states that the tool ignores redlatch's tables. The database cannot show the tool's configuration.
+const filteredComment = "ignores redlatch tables"
+
+// MigrationTools reports which tools that drop unknown tables have their bookkeeping table in the lock
+// table's schema. Tools that only run written migrations, such as Flyway and Django, are harmless.
+type MigrationTools struct {
+	Alembic, Prisma bool
+	Err             error // why the tables cannot be listed
+}
+
+// postgresMigrationTools falls back to the schema in which the first lock will create the table.
+const postgresMigrationTools = `SELECT coalesce(bool_or(relname = 'alembic_version'), false), coalesce(bool_or(relname = '_prisma_migrations'), false)
+	FROM pg_class WHERE relname IN ('alembic_version', '_prisma_migrations')
+	AND obj_description(oid, 'pg_class') IS DISTINCT FROM '` + filteredComment + `'
+	AND relnamespace = coalesce(
+		(SELECT relnamespace FROM pg_class WHERE oid = to_regclass('redlatch_locks')),
+		(SELECT oid FROM pg_namespace WHERE nspname = current_schema()))`
+
+// mysqlMigrationTools sees only the tables on which the user has a privilege.
+const mysqlMigrationTools = `SELECT COALESCE(MAX(table_name = 'alembic_version'), 0), COALESCE(MAX(table_name = '_prisma_migrations'), 0)
+	FROM information_schema.tables WHERE table_schema = DATABASE() AND table_name IN ('alembic_version', '_prisma_migrations')
+	AND table_comment <> '` + filteredComment + `'`
+
+func checkPostgresMigrations(d *Database) Finding {
+	schema, move := "", "CREATE SCHEMA redlatch;"
+	if d.Schema != "" {
+		schema = lease.Printable(d.Schema) + "."
+		move += " ALTER TABLE " + schema + "redlatch_locks SET SCHEMA redlatch;"
+	}
+	return d.Migrations.check(
+		"COMMENT ON TABLE "+schema+"alembic_version IS '"+filteredComment+"';",
+		move+" then grant the clients access to that schema, and set schema=redlatch in the URL of every client")
+}
+
+func (m *MySQLFacts) checkMigrations() Finding {
+	move := "CREATE DATABASE redlatch;"
+	if !errors.Is(m.Trial, mysqlstore.ErrNoTable) {
+		move += " RENAME TABLE redlatch_locks TO redlatch.redlatch_locks;"
+	}
+	return m.Migrations.check(
+		"ALTER TABLE alembic_version COMMENT = '"+filteredComment+"';",
+		move+" then grant the clients access to that database, and name it in the URL of every client")
+}
+
+// check takes the database's instructions for setting filteredComment and for moving the lock table.
+func (t MigrationTools) check(setComment, moveTable string) Finding {
+	const risk = "%s manages the lock table's schema, and can drop tables that it does not know: a lock can then have two holders, and completed jobs can run again"
+	switch {
+	case t.Err != nil:
+		return unknown("", "cannot look for the tables of migration tools: %v", t.Err)
+	case t.Prisma:
+		return warn("stop all clients of redlatch, and run: "+moveTable, risk, "Prisma")
+	case t.Alembic:
+		return warn(`exclude redlatch_locks and redlatch_fences with include_name in env.py (see "Migration tools" in docs/stores/README.md); `+
+			"to tell doctor that you have, run: "+setComment, risk, "Alembic")
+	}
+	return ok("this user sees no sign that Alembic or Prisma can drop the lock table")
+}
