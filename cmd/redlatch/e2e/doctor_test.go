@@ -210,11 +210,14 @@ func TestDoctorWithReplicas(t *testing.T) {
 	wantContains(t, waitForCheck(t, replica.URL(), "role", "fail").fix, master.Addr())
 	bare := waitForCheck(t, master.URL(), "replicas", "warn")
 	wantContains(t, bare.reason, "1 online", "min-replicas-to-write is 0")
-	repair(t, master, bare.fix)
+	if !strings.HasPrefix(bare.fix, "set replicas=1&ttl=60s in the URL") {
+		t.Errorf("with one replica, the fix is %q, want one that affects only locks", bare.fix)
+	}
+	do(t, master, "CONFIG SET min-replicas-to-write 1")
 	servertest.Eventually(t, waitTimeout, "the replica to count", func() bool {
 		return master.Info("replication")["min_slaves_good_slaves"] == "1"
 	})
-	waitForCheck(t, master.URL(), "replicas", "ok")
+	wantContains(t, waitForCheck(t, master.URL(), "replicas", "ok").reason, "rejects all writes while a replica restarts")
 	replica.Kill()
 	servertest.Eventually(t, waitTimeout, "the replica to be reported missing", func() bool {
 		return master.Info("replication")["connected_slaves"] == "0"
@@ -534,7 +537,7 @@ func TestDoctorCountsVotes(t *testing.T) {
 	}
 	const longest = "?longest_ttl=1h"
 	found := examine(t, "redlock://"+strings.Join(hosts[:3], ",")+longest)
-	if found["majority"].result != "fail" || found["uptime of "+hosts[0]].result != "warn" || found["persistence of "+hosts[0]].result != "ok" {
+	if found["majority"].result != "fail" || found["uptime of "+hosts[0]].result != "warn" || found["persistence of "+hosts[0]].result != "warn" {
 		t.Errorf("recently started servers: got %v", found)
 	}
 	store := "redlock://" + strings.Join(hosts[1:], ",") + longest
@@ -546,8 +549,8 @@ func TestDoctorCountsVotes(t *testing.T) {
 	}
 }
 
-// failoverTimeout is how long a busy server may be unresponsive before a failover. Doctor requires
-// it to be shorter than a lease.
+// failoverTimeout is how long a busy server may be unresponsive before a failover. A job survives
+// such a failover with a TTL of a minute, but not with the default.
 const failoverTimeout = 20 * time.Second
 
 func TestDoctorOfSentinel(t *testing.T) {
@@ -555,14 +558,14 @@ func TestDoctorOfSentinel(t *testing.T) {
 	r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: failoverTimeout})
 	store := "redis+sentinel://" + strings.Join(r.SentinelAddrs(), ",") + "/" + servertest.Service
 	found := examine(t, store)
-	if found["sentinels"].result != "ok" || found["fail-over"].result != "ok" || found["strict"].result != "warn" || found["lock"].result != "ok" || found["rights"].result != "ok" {
+	if found["sentinels"].result != "ok" || found["fail-over"].result != "warn" || found["strict"].result != "warn" || found["lock"].result != "ok" || found["rights"].result != "ok" {
 		t.Errorf("output = %v", found)
 	}
 	servertest.Eventually(t, waitTimeout, "the checks to pass with replica acknowledgment", func() bool { // a busy machine can exceed the one-second timeout
 		strict := examine(t, store+"?replicas=all")
 		return strict["strict"].result == "ok" && strict["replicas"].result == "ok" && strict["lock"].result == "ok"
 	})
-	waitForCheck(t, store, "fail-over", "warn", "--ttl", "1")
+	waitForCheck(t, store, "fail-over", "ok", "--ttl", "60s")
 	wantContains(t, waitForCheck(t, r.Nodes[1].URL(), "role", "fail").fix, r.Nodes[0].Addr())
 	waitForCheck(t, r.Nodes[0].URL(), "sentinel", "warn")
 	waitForCheck(t, r.Sentinels[0].URL(), "mode", "fail")
@@ -574,11 +577,12 @@ func TestDoctorOfACluster(t *testing.T) {
 	c := servertest.Cluster(t, servertest.ClusterConfig{NodeTimeout: failoverTimeout})
 	store := "redis+cluster://" + strings.Join(c.Addrs(), ",")
 	found := examine(t, store)
-	for _, check := range []string{"cluster", "fail-over", "lock", "pubsub", "mode of " + c.Nodes[0].Addr(), "role of " + c.Nodes[0].Addr(), "rights of " + c.Nodes[0].Addr()} {
+	for _, check := range []string{"cluster", "lock", "pubsub", "mode of " + c.Nodes[0].Addr(), "role of " + c.Nodes[0].Addr(), "rights of " + c.Nodes[0].Addr()} {
 		if found[check].result != "ok" {
 			t.Errorf("%s is %+v", check, found[check])
 		}
 	}
+	wantContains(t, found["fail-over"].fix, "ttl=60s")
 	if found["strict"].result != "warn" {
 		t.Errorf("without replica acknowledgment: got %+v", found["strict"])
 	}

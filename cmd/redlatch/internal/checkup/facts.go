@@ -30,6 +30,10 @@ type Requirements struct {
 	Sentinel bool // the master is found through Sentinels
 	Cluster  bool // the server is a master in a cluster
 
+	// SurvivableOutage returns the longest outage that does not stop a job with the given TTL.
+	// [Sentinels] and [Cluster] require it.
+	SurvivableOutage func(ttl time.Duration) time.Duration
+
 	// Quorum settings, which are 0 for other topologies.
 	LongestTTL  time.Duration
 	NodeTimeout time.Duration

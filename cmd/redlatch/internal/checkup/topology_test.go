@@ -62,6 +62,32 @@ func TestReachable(t *testing.T) {
 	}
 }
 
+// halfTTL stands in for the outage that a job survives.
+func halfTTL(ttl time.Duration) time.Duration { return ttl / 2 }
+
+func TestFailoverFixNamesSufficientTTL(t *testing.T) {
+	required := Requirements{TTL: 30 * time.Second, SurvivableOutage: halfTTL}
+	for takes, want := range map[time.Duration]string{21 * time.Second: "set ttl=60s", 62 * time.Second: "set ttl=180s", time.Hour: "lower the timeout"} {
+		if got := checkFailOver(takes, "the timeout", required).Fix; !strings.HasPrefix(got, want) {
+			t.Errorf("for a failover of %v, the fix is %q, want %q", takes, got, want)
+		}
+	}
+}
+
+func TestReplicasFixSuitsURL(t *testing.T) {
+	for want, required := range map[string]Requirements{
+		"set replicas=1&ttl=60s in": {TTL: 30 * time.Second},
+		"set replicas=1 in":         {TTL: time.Hour},
+		"remove plain=true":         {Plain: true},
+		"set replicas=all":          {Sentinel: true},
+		"each master":               {Cluster: true},
+	} {
+		if got := required.replicasFix(1); !strings.Contains(got, want) {
+			t.Errorf("the fix is %q, want %q", got, want)
+		}
+	}
+}
+
 func TestSentinels(t *testing.T) {
 	reply := func(pairs ...string) map[string]string {
 		about := map[string]string{
@@ -94,6 +120,7 @@ func TestSentinels(t *testing.T) {
 		"replicas not required":  {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{}, "strict", Warn},
 		"replicas required":      {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{Replicas: -1}, "strict", OK},
 	} {
+		c.requirements.SurvivableOutage = halfTTL
 		if got := findingOf(t, Sentinels(c.all, c.requirements), c.check); got.Result != c.want {
 			t.Errorf("%s: %+v, want %s", what, got, c.want)
 		}
@@ -115,12 +142,14 @@ func TestClusters(t *testing.T) {
 		"slots without a server": {"cluster_state:ok\r\ncluster_slots_ok:9\r\n", nil, time.Second, "cluster", Fail},
 		"fast failover":          {healthy, nil, time.Second, "fail-over", OK},
 		"slow failover":          {healthy, nil, time.Minute, "fail-over", Warn},
+		"default failover":       {healthy, nil, 15 * time.Second, "fail-over", Warn},
+		"no replica to promote":  {healthy + "cluster_known_nodes:3\r\ncluster_size:3\r\n", nil, 15 * time.Second, "fail-over", OK},
 		"timeout unknown":        {healthy, nil, 0, "fail-over", Unknown},
 		"replicas not required":  {healthy, nil, 0, "strict", Warn},
 		"replicas":               {healthy + "cluster_known_nodes:6\r\ncluster_size:3\r\n", nil, 0, "strict", Warn},
 		"no replica":             {healthy + "cluster_known_nodes:3\r\ncluster_size:3\r\n", nil, 0, "strict", OK},
 	} {
-		if got := findingOf(t, Cluster(c.info, c.err, c.nodeTimeout, Requirements{TTL: 30 * time.Second}), c.check); got.Result != c.want {
+		if got := findingOf(t, Cluster(c.info, c.err, c.nodeTimeout, Requirements{TTL: 30 * time.Second, SurvivableOutage: halfTTL}), c.check); got.Result != c.want {
 			t.Errorf("%s: %+v, want %s", what, got, c.want)
 		}
 	}

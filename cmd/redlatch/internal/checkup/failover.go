@@ -1,0 +1,65 @@
+package checkup
+
+import (
+	"fmt"
+	"time"
+)
+
+const (
+	// rejoinTTL is the TTL with which a hold outlasts a planned failover if it waits for all replicas.
+	rejoinTTL = time.Minute
+
+	// longestAdvisedTTL limits the advice, because a crashed holder keeps its lock for one TTL.
+	longestAdvisedTTL = time.Hour
+)
+
+// checkFailOver compares the estimated duration of a failover with the outage that a job survives.
+// timeoutSetting names the servers' setting that determines that duration.
+func checkFailOver(takes time.Duration, timeoutSetting string, t Requirements) Finding {
+	const comparison = "a failover takes about %v, and a job with a TTL of %v survives an outage of about %v"
+	survives := t.SurvivableOutage(t.TTL).Truncate(time.Second)
+	if takes <= survives {
+		return ok(comparison, takes, t.TTL, survives)
+	}
+	fix := "lower " + timeoutSetting
+	for ttl := time.Minute; ttl <= longestAdvisedTTL; ttl += time.Minute {
+		if takes <= t.SurvivableOutage(ttl).Truncate(time.Second) {
+			fix = ttlFix(ttl) + "; or " + fix
+			break
+		}
+	}
+	return warn(fix, comparison+": a failover can stop running jobs", takes, t.TTL, survives)
+}
+
+func ttlFix(ttl time.Duration) string {
+	return fmt.Sprintf("set ttl=%.0fs in the URL, and use no shorter --ttl", ttl.Seconds())
+}
+
+// checkWaits warns if a failover can lose a lock because locks do not wait for replicas. replicas is
+// their number for each master.
+func checkWaits(what string, replicas int64, t Requirements) Finding {
+	if t.Replicas == 0 {
+		return warn(t.replicasFix(replicas)+"; or use "+t.scheme("redlock", "")+"; or check fences at the protected resource",
+			"%s, but locks wait for none: after a failover, a lock can have two holders", what)
+	}
+	return ok("%s, and locks wait for them", what)
+}
+
+// replicasFix returns the instruction that makes locks wait for replicas, with its cost.
+func (t Requirements) replicasFix(replicas int64) string {
+	fix := fmt.Sprintf("set replicas=%d", replicas)
+	if t.Sentinel {
+		fix = "set replicas=all"
+	}
+	if t.TTL < rejoinTTL {
+		fix += fmt.Sprintf("&ttl=%.0fs", rejoinTTL.Seconds())
+	}
+	fix += " in the URL (locks then fail while a replica is down, but other writes do not)"
+	if t.Plain {
+		fix = "allow scripts, remove plain=true, and " + fix
+	}
+	if t.Cluster {
+		fix = fmt.Sprintf("make sure that each master's number of replicas is %d, and %s", replicas, fix)
+	}
+	return fix
+}
