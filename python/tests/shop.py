@@ -39,6 +39,12 @@ def blocked(event):
         path.unlink()
 
 
+def request_token(account):
+    """Return a new token. Like some providers, it states the lifetime as a string."""
+    record("token")
+    return {"access_token": f"{account}-{len(recorded('token'))}", "expires_in": "1800"}
+
+
 def send_report():
     record("report")
 

@@ -24,6 +24,20 @@ class DictCache(dict[str, bytes]):
         self[key] = value
 
 
+class TimedCache:
+    """A cache whose clock the test advances."""
+
+    def __init__(self):
+        self.now, self._items = 0, {}
+
+    def get(self, key):
+        value, expires = self._items.get(key, (None, 0))
+        return value if self.now < expires else None
+
+    def set(self, key, value, seconds):
+        self._items[key] = value, self.now + seconds
+
+
 def say(*values: object) -> None:
     """Write a line to standard output in one call."""
     os.write(1, (" ".join(map(str, values)) + "\n").encode())

@@ -6,10 +6,13 @@ import sys
 from urllib.parse import quote
 
 import pytest
+import redis
 
 import pages
 import recipes
+import redlatch
 import shop
+from support import until
 
 PAGE = "docs/python/cache.md"
 
@@ -38,3 +41,25 @@ def test_fastapi_caches_models_by_search_text():
                 want = [{"title": text, "cents": 995}] if method == "GET" else None
                 assert (status, json.loads(body)) == (200, want)
     assert len(shop.recorded("query")) == 2 * len(texts)
+
+
+def test_workers_share_one_refresh_of_a_token(start, name, redis_url, tmp_path):
+    recipes.write("tokens.py", pages.example(PAGE, "oauth_token"))
+    program = f"""
+        os.chdir({str(tmp_path)!r})
+        from tokens import oauth_token
+        for _ in sys.stdin:
+            say(oauth_token("crm")["access_token"])
+    """
+    workers = [start(program) for _ in range(3)]
+    key = f"redlatch:value:{name}/oauth/crm"
+    with redis.Redis.from_url(redis_url) as cache:
+        for token in "crm-1", "crm-2":
+            with shop.blocked("token"):
+                for worker in workers:
+                    worker.proceed()
+                until(lambda: len(redlatch.who("oauth/crm@fill").waiters) == len(workers) - 1)
+            assert {worker.read() for worker in workers} == {token}
+            assert 1200 < cache.ttl(key) <= 1740
+            cache.expire(key, 0)
+    assert len(shop.recorded("token")) == 2

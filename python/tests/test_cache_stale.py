@@ -8,23 +8,9 @@ import pytest
 
 import redlatch
 from redlatch._cache import _fill
-from support import LONG, is_held
+from support import LONG, TimedCache, is_held
 
 KEEP, STALE = 60, 300
-
-
-class TimedCache:
-    """A cache whose clock the test advances."""
-
-    def __init__(self):
-        self.now, self._items = 0, {}
-
-    def get(self, key):
-        value, expires = self._items.get(key, (None, 0))
-        return value if self.now < expires else None
-
-    def set(self, key, value, seconds):
-        self._items[key] = value, self.now + seconds
 
 
 @pytest.fixture(autouse=True)
@@ -232,3 +218,11 @@ def test_error_of_the_load_is_not_an_outage(fill):
 
     with pytest.raises(redlatch.Unavailable, match="another lock"):
         fill(load, on_unavailable="load")
+
+
+def test_keep_for_applies_to_a_load_without_the_lock(fill, cache, down):
+    client, _ = down
+    options = {"client": client, "on_unavailable": "load", "keep_for": int}
+    assert [fill(value, **options) for value in ("0", "10", "20")] == ["0", "10", "10"]
+    cache.now = 10
+    assert fill("20", **options) == "20"

@@ -220,3 +220,12 @@ def test_forget_that_fails_is_still_repeated_after_the_commit():
     with atomic(), outage, pytest.raises(ConnectionError):
         redlatch.forget("price", cache=cache)
     assert redlatch.fill("price", lambda: "new", keep=LONG, cache=cache) == "new"
+
+
+def test_error_of_keep_for_is_raised_if_it_aborted_the_transaction():
+    def keep_for(value):
+        with atomic(savepoint=False):
+            raise LookupError
+
+    with pytest.raises(LookupError), atomic():
+        redlatch.fill("price", lambda: "new", keep=LONG, keep_for=keep_for)
