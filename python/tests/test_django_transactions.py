@@ -3,6 +3,7 @@
 import asyncio
 import subprocess
 import sys
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from unittest import mock
@@ -211,6 +212,25 @@ def test_failure_of_forget_after_the_commit_is_logged_and_later_hooks_run(caplog
     later_hook.assert_called_once()
     [warning] = caplog.messages
     assert "forgetting 'price' after the commit failed" in warning
+
+
+def test_forget_after_the_commit_stops_waiting_for_a_load_that_needs_its_lock(monkeypatch, caplog):
+    monkeypatch.setattr("redlatch._cache._fill._COMMIT_WAIT_MS", 1)
+    loading = threading.Event()
+
+    @redlatch.cached("balance", keep=LONG)
+    def balance():
+        loading.set()
+        with lock("account", shared=True):
+            return "100"
+
+    with ThreadPoolExecutor() as pool, lock("account"), atomic():
+        balance.forget()
+        reader = pool.submit(balance)
+        loading.wait()
+    assert reader.result() == "100"
+    [warning] = caplog.messages
+    assert "forgetting 'balance' after the commit failed" in warning
 
 
 def test_forget_that_fails_is_still_repeated_after_the_commit():
