@@ -34,3 +34,7 @@ class Claim(NamedTuple):
         """The names of all requested locks. There are several only with lock_all."""
         names: list[str] = self.fields.get("names") or [self.name]
         return names
+
+    def with_name(self, name: str) -> "Claim":
+        """Return a copy with another name. It is faster than _replace."""
+        return Claim(self.op, name, *self[2:])

@@ -94,7 +94,11 @@ class BlockingConnection(Connection):
     ) -> Message:
         probes = 0
         while True:
-            self._wait(_process.PROBE_INTERVAL if timeout is None else timeout, stop)
+            seconds = _process.PROBE_INTERVAL if timeout is None else timeout
+            if stop is None:
+                self._socket.wait(seconds)
+            else:
+                self._wait_or_stop(seconds, stop)
             try:
                 # Read even after a timeout: under gevent, a late timer can precede the data.
                 responses = self._receive()
@@ -111,10 +115,7 @@ class BlockingConnection(Connection):
                 if response["id"] == request_id:
                     return response
 
-    def _wait(self, seconds: float, stop: Stop | None) -> None:
-        if stop is None:
-            self._socket.wait(seconds)
-            return
+    def _wait_or_stop(self, seconds: float, stop: Stop) -> None:
         while seconds > 0 and not self._socket.wait(STOP_INTERVAL):
             if stop.is_set():
                 raise Stopped

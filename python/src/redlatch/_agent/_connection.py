@@ -88,7 +88,8 @@ class Connection(ABC):
         self._process.frozen = False
         responses = self._decoder.feed(data)
         for response in responses:
-            _protocol.log_warnings(response)
+            if "warnings" in response:
+                _protocol.log_warnings(response)
         return responses
 
 

@@ -4,7 +4,6 @@ import _signal  # type: ignore[import-not-found]  # a handler could raise in sig
 import _socket
 import os
 import select
-import signal
 import sys
 import threading
 import time
@@ -49,13 +48,13 @@ def interrupt_signal() -> tuple[int, Callable[[], None]]:
 
     SIGURG is rarely used and ignored by default.
     """
-    return signal.SIGURG, partial(signal.pthread_kill, threading.get_ident(), signal.SIGURG)
+    return _signal.SIGURG, partial(_signal.pthread_kill, threading.get_ident(), _signal.SIGURG)
 
 
 def kill_self() -> None:
     """End this process without any cleanup."""
-    os.kill(os.getpid(), signal.SIGKILL)
-    os._exit(128 + signal.SIGKILL)  # process 1 ignores its own SIGKILL
+    os.kill(os.getpid(), _signal.SIGKILL)
+    os._exit(128 + _signal.SIGKILL)  # process 1 ignores its own SIGKILL
 
 
 class Child:
@@ -115,7 +114,7 @@ class Child:
 
     def kill(self) -> None:
         """Kill the process, which must be running."""
-        os.kill(self.pid, signal.SIGKILL)
+        os.kill(self.pid, _signal.SIGKILL)
 
     def exited(self) -> bool:
         """Reap the process if it has exited, and report whether it has."""
