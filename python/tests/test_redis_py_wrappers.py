@@ -100,7 +100,10 @@ def test_plain_clients_and_proxies_do_not_warn(redis_url, caplog):
             return self.get(key).decode()
 
     adopted_class = adopt(type("Adopted", (redis.Redis,), {}), renew="with")
-    factories = redis, redis.asyncio, valkey, valkey.asyncio, WithHelper, adopted_class
+    walrus = type(
+        "Database", (redis.Redis,), {"__module__": "walrus.database", "lock": lambda _: None}
+    )
+    factories = redis, redis.asyncio, valkey, valkey.asyncio, WithHelper, adopted_class, walrus
     clients = [factory.from_url(redis_url) for factory in factories]
     clients.append(adopt(redis.from_url(redis_url), renew="with"))
     for client in clients:
