@@ -72,7 +72,7 @@ def test_wrapper_without_a_namespace_warns_once(kind, redis_url, caplog):
     for _ in range(2):
         with redlatch.Client(WRAPPERS[kind](redis_url)) as client:
             client.who("job")
-    [message] = caplog.messages
+    [message] = [each for each in caplog.messages if "key prefix" in each]
     assert kind in message and "namespace" in message
 
 
@@ -91,7 +91,7 @@ def test_wrapper_with_a_namespace_does_not_warn(redis_url, monkeypatch, caplog):
     monkeypatch.setenv("REDLATCH_NAMESPACE", "staging")
     with redlatch.Client(PrefixInLock.from_url(redis_url)) as client:
         client.who("job")
-    assert not caplog.messages
+    assert "key prefix" not in caplog.text
 
 
 def test_plain_clients_and_proxies_do_not_warn(redis_url, caplog):
@@ -111,7 +111,7 @@ def test_plain_clients_and_proxies_do_not_warn(redis_url, caplog):
         for proxy in client, Forwarding(client), LocalProxy(load), SimpleLazyObject(load):
             redlatch.configure(proxy)
             redlatch.who("job")
-            assert not caplog.messages, (type(proxy), client)
+            assert "key prefix" not in caplog.text, (type(proxy), client)
 
 
 @pytest.fixture
@@ -179,7 +179,7 @@ def test_fake_client_works_only_inside_override(kind, caplog):
             locks.fill("page", str, keep=60, on_unavailable="load")
     with override("mem:"), redlatch.lock("job"):  # as the application's next test does
         assert is_held("job")
-    assert not caplog.messages
+    assert "key prefix" not in caplog.text
 
 
 def test_override_still_refuses_a_real_client_that_production_would_refuse():

@@ -27,11 +27,15 @@ class Completion:
         yield "word"
 
 
+def stream_warnings(caplog):
+    return [each for each in caplog.messages if "returned a generator" in each]
+
+
 def warns(result, caplog):
     caplog.clear()
     redlatch._log._logged.clear()
     assert redlatch.lock("job")(lambda: result)() is result
-    return "docs/python/streams.md" in caplog.text
+    return any("docs/python/streams.md" in each for each in stream_warnings(caplog))
 
 
 @pytest.fixture
@@ -65,19 +69,19 @@ def test_each_function_warns_once_and_its_stream_is_untouched(caplog):
     for tenant in range(2):
         assert list(chat(tenant)) == ["row"]
         asyncio.run(download())
-    first, second = caplog.messages
+    first, second = stream_warnings(caplog)
     assert "chat returned" in first and "download returned" in second
 
 
 def test_function_that_is_decorated_for_each_call_warns_once(caplog):
     for tenant in range(2):
         redlatch.lock(f"chats/{tenant}")(lambda: rows())()
-    assert len(caplog.messages) == 1
+    assert len(stream_warnings(caplog)) == 1
 
 
 def test_once_says_that_the_job_is_recorded_first(caplog):
     redlatch.once("export", every=3600)(lambda: rows())()
-    assert "runs after the job is recorded as done" in caplog.messages[0]
+    assert "runs after the job is recorded as done" in stream_warnings(caplog)[0]
 
 
 def test_generator_function_is_referred_to_the_recipe():

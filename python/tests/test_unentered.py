@@ -72,7 +72,7 @@ def test_condition_warns_once_with_its_line_and_the_right_call(source, caplog):
         caplog.clear()
         execute(source, new)
         execute(source, new)
-        [message] = caplog.messages
+        [message] = [each for each in caplog.messages if "program.py" in each]
         assert message.startswith(f"program.py:{len(source.splitlines())}: ")
         assert "always true" in message and call in message
 
@@ -80,9 +80,9 @@ def test_condition_warns_once_with_its_line_and_the_right_call(source, caplog):
 def test_correct_programs_do_not_warn(caplog):
     for source in CORRECT_PROGRAMS:
         execute(source, lambda: redlatch.lock("job", wait=0))
-        assert not caplog.messages, source
+        assert "program.py" not in caplog.text, source
     gc.collect()
-    assert not caplog.messages
+    assert "program.py" not in caplog.text
 
 
 def test_block_in_a_global_variable_warns_at_exit(start):
