@@ -4,9 +4,11 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"strings"
 	"testing"
 
@@ -142,4 +144,26 @@ func TestZooKeeperLocalSessionIsExplained(t *testing.T) {
 			t.Errorf("the message is %q, want the setting and no advice on TLS", message)
 		}
 	}
+}
+
+// Doctor connects to each host separately, but a pipe can be read only once.
+func TestDoctorOnEtcdWithCredentialsFromPipes(t *testing.T) {
+	t.Parallel()
+	certs := freshCerts(t)
+	cluster := servertest.Etcd(t, servertest.EtcdConfig{Members: 2, ExtraTLS: &certs})
+	requireEtcdLogin(t, cluster.Addrs()[0])
+	pipeWith := func(text string) string {
+		r, w, err := os.Pipe()
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { _ = r.Close() })
+		defer w.Close()
+		if _, err := w.WriteString(text); err != nil {
+			t.Fatal(err)
+		}
+		return fmt.Sprint("/dev/fd/", r.Fd()) // doctor runs in this process
+	}
+	store := "etcds://worker@" + strings.Join(cluster.TLSAddrs(), ",") + "/locks?password_file=" + pipeWith("s3cret") + "&tls_ca=" + pipeWith(contentsOf(t, certs.CA))
+	wantResults(t, store, map[string]string{"cluster": "ok", "proxies": "ok", "space": "ok", "lock": "ok"})
 }

@@ -55,7 +55,7 @@ func Etcd(ctx context.Context, client *clientv3.Client, store driver.Store, dial
 	for i := range hosts {
 		h := &hosts[i]
 		if h.conn != nil {
-			defer h.conn.Close()
+			defer func() { _ = h.conn.Close() }()
 		}
 		if rejectedByLearner(h.statusErr) { // a learner accepts no login, but the shared client now has a token
 			h.gatherStatus(ctx, client)
