@@ -77,7 +77,7 @@ func tlsMismatch(ctx context.Context, u storeurl.URL) error {
 	for i, server := range servers {
 		work.Go(func() {
 			switch {
-			case server.Socket, !responds(ctx, server.Addr, !server.TLS, lease.CallTimeout):
+			case server.Socket, !respondsToOtherProtocol(ctx, server):
 			case responds(ctx, server.Addr, server.TLS, lease.SwitchTimeout): // ZooKeeper can serve both on one port
 			case server.TLS:
 				errs[i] = fmt.Errorf("%s does not use TLS, but the URL does", server.Addr)
@@ -88,6 +88,22 @@ func tlsMismatch(ctx context.Context, u storeurl.URL) error {
 	}
 	work.Wait()
 	return cmp.Or(errs...)
+}
+
+// respondsToOtherProtocol reports whether server responds to the protocol that its URL does not use.
+// A healthy server can stay silent, so a response to the URL's own protocol ends the wait. Otherwise
+// the check would use up the time of a call whose outage the server itself has reported.
+func respondsToOtherProtocol(ctx context.Context, server storeurl.URL) bool {
+	var work sync.WaitGroup
+	defer work.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	work.Go(func() {
+		if responds(ctx, server.Addr, server.TLS, lease.CallTimeout) {
+			cancel()
+		}
+	})
+	return responds(ctx, server.Addr, !server.TLS, lease.CallTimeout)
 }
 
 // responds reports whether the server at addr responds with or without TLS. It sends no credentials.
