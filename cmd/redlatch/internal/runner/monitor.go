@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"sync"
 
 	"github.com/redlatch/redlatch/driver"
@@ -18,8 +19,8 @@ type monitor struct {
 
 	mu       sync.Mutex
 	err      error
-	renewErr error           // the result of the last renewal
-	ids      map[string]bool // this process's claims
+	renewErr error             // the result of the last renewal
+	ids      map[string]string // the name of each of this process's claims
 }
 
 // Renew records whether renewals reach the store.
@@ -45,9 +46,9 @@ func (s *monitor) lastRenewalError() error {
 func (s *monitor) Join(ctx context.Context, name string, claim lease.Claim) (lease.Standing, error) {
 	s.mu.Lock()
 	if s.ids == nil {
-		s.ids = make(map[string]bool)
+		s.ids = make(map[string]string)
 	}
-	s.ids[claim.ID] = true
+	s.ids[claim.ID] = name
 	s.mu.Unlock()
 	st, err := s.Store.Join(ctx, name, claim)
 	s.record(err)
@@ -83,7 +84,14 @@ func (s *monitor) notify() {
 func (s *monitor) ownsClaim(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.ids[id]
+	return s.ids[id] != ""
+}
+
+// claims returns the names of this process's claims by their IDs.
+func (s *monitor) claims() map[string]string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return maps.Clone(s.ids)
 }
 
 func (s *monitor) outage() error {
