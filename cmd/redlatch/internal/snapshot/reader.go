@@ -91,7 +91,7 @@ func (r *reader) describe(errs []error) (texts []string) {
 	return texts
 }
 
-// listedStore answers Names from an earlier listing. Redis and ZooKeeper fetch every name whatever
+// listedStore answers Names from an earlier listing. Redis and ZooKeeper examine every name whatever
 // the prefix, so listing the jobs and the audit events separately would triple that cost.
 type listedStore struct {
 	driver.Store
