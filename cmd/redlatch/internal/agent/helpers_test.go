@@ -71,7 +71,7 @@ func (f *fixture) open(Hello) (*Backend, error) {
 	locks, err := redlatch.New(&f.store, redlatch.Config{})
 	return &Backend{
 		Locks: locks, Close: func() {}, Defaults: func(string) Defaults { return f.defaults },
-		Who: func(ctx context.Context, name string) (view.Lock, error) {
+		Who: func(ctx context.Context, name string, _ bool) (view.Lock, error) {
 			q, err := locks.Inspect(ctx, name)
 			return view.NewLock(name, "mem:", &q), err
 		},

@@ -11,12 +11,13 @@ import (
 type whoRequest struct {
 	header
 
-	Name string `json:"name"`
+	Name  string `json:"name"`
+	Brief bool   `json:"brief"` // omit the once jobs and the pause
 }
 
 func (r *whoRequest) start(ctx context.Context, s *session, c call) error {
 	return c.respondAsync(func() (response, error) {
-		lock, err := s.Who(context.WithoutCancel(ctx), r.Name)
+		lock, err := s.Who(context.WithoutCancel(ctx), r.Name, r.Brief)
 		if err != nil {
 			return response{}, err
 		}

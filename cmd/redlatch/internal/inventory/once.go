@@ -16,8 +16,9 @@ import (
 
 // Labels that package once stores.
 const (
-	slotLabel = "once.Slot" // a running job, whose name does not identify it as one
-	markLabel = "once.Mark" // a record, and not a running job
+	slotLabel      = "once.Slot"      // a running job, whose name does not identify it as one
+	scheduledLabel = "once.Scheduled" // a scheduled run, which also holds a window
+	markLabel      = "once.Mark"      // a record, and not a running job
 )
 
 // calendarPeriod matches the period names of [once.Per] and [once.Scheduled].
