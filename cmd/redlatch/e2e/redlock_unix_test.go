@@ -103,5 +103,5 @@ func TestRedlockOnServersThatJustStarted(t *testing.T) {
 	p := start(t, store+"?longest_ttl=1h&node_timeout=1m", "run", "--retry-start", "0", "x", "--", "true").want(codeUnavailable)
 	wantContains(t, p.err.String(), "locks become available in", "wait until then")
 	p = start(t, store, "run", "--ttl", "2m", "x", "--", "true").want(codeUsage)
-	wantContains(t, p.err.String(), "the quorum's limit of 1m0s")
+	wantContains(t, p.err.String(), "the quorum's limit of 1m0s", "longest_ttl=")
 }

@@ -54,6 +54,7 @@ func TestEveryHintRule(t *testing.T) {
 	}{
 		{reworded{&tls.CertificateVerificationError{Err: x509.HostnameError{Certificate: &x509.Certificate{DNSNames: []string{"h"}}}}}, "host name that is listed"},
 		{reworded{&tls.CertificateVerificationError{Err: x509.HostnameError{Certificate: new(x509.Certificate)}}}, "skip_verify=true"},
+		{reworded{x509.HostnameError{Certificate: new(x509.Certificate)}}, "reissue it with a subjectAltName"},
 		{reworded{x509.CertificateInvalidError{Reason: x509.Expired}}, "renew"},
 		{reworded{x509.UnknownAuthorityError{}}, "tls_ca"},
 		{reworded{&quorum.WarmupError{}}, "wait until then"},
@@ -76,6 +77,7 @@ func TestEveryHintRule(t *testing.T) {
 		{reworded{rpctypes.ErrNoSpace}, ""},
 		{errors.New("ERR DB index is out of range"), "selects a database"},
 		{errors.New("ERR unknown command 'sentinel'"), "26379"},
+		{errors.New("ERR unknown command 'time'"), "redis+sentinel://"},
 		{errors.New("OOM command not allowed"), "maxmemory"},
 		{errors.New("READONLY You can't write"), "is a replica"},
 		{errors.New("MISCONF Errors writing"), "disk"},
