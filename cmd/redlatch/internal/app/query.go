@@ -59,5 +59,10 @@ func (a *App) StoreError(err error, store string) error {
 		f.Message = store + ": " + f.Message
 		diagnose.RefineHint(f, a.StoreURL)
 	}
+	mayNameJobsUser := a.usesReadersLogin && a.StoreFlag != "" && a.StoreURL.User != "" && !hasPassword(a.StoreURL)
+	hintsAtLogin := f.Hint == diagnose.HintLogin || f.Hint == diagnose.HintLoneUser
+	if mayNameJobsUser && hintsAtLogin {
+		f.Hint += "; if a job suggested this command, replace its user in --store with your own login"
+	}
 	return f
 }

@@ -22,6 +22,9 @@ func TestScopeOmitsURLWithApplicationVariables(t *testing.T) {
 	for url, wantShown := range map[string]bool{
 		"postgres://db.example/shop?options=-c%20app.jwt_secret%3DSw0rdfish":         false,
 		"mysql://app@db.example/shop?sessionVariables=%40key%3DSw0rdfish":            false,
+		"mysql://app@db.example/shop?init_command=SET%20%40key%3DSw0rdfish":          false,
+		"mysql://app@db.example/shop?initCommand=SET%20%40key%3DSw0rdfish":           false,
+		"mysql://app@db.example/shop?init_command=SET%20sql_mode%3DANSI":             true,
 		"postgres://db.example/shop?options=-csearch_path%3Dshop&sslrootcert=ca.pem": true,
 		"mysql://app@db.example/shop?sessionVariables=sql_mode%3DANSI":               true,
 	} {

@@ -1,0 +1,48 @@
+//go:build unix
+
+package e2e
+
+import (
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+)
+
+func TestSuggestionWorksWithAnotherLogin(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{Password: "other"})
+	do(t, server, "ACL SETUSER job on >jobpw ~* &* +@all")
+	do(t, server, "ACL SETUSER ops on >opspw ~* &* +@all")
+	job, ops := environ(urlVariable+"=redis://job:jobpw@"+server.Addr()), environ(urlVariable+"=redis://ops:opspw@"+server.Addr())
+	suggested := "redis://job@" + server.Addr()
+	startEnv(t, ops, "pause", "report", "--for", "1h").want(0)
+	wantContains(t, startEnv(t, job, "run", "report", "--", "true").want(codeHeld).err.String(), "--store "+suggested)
+	wantContains(t, startEnv(t, environ(), "who", "--store", suggested, "report").want(codeDenied).err.String(), "your own login")
+	startEnv(t, ops, "resume", "--store", suggested, "report").want(0)
+	startEnv(t, job, "run", "report", "--", "true").want(0)
+}
+
+func TestDoctorLogsInAsAJobWould(t *testing.T) {
+	t.Parallel()
+	addr := servertest.Redis(t, servertest.RedisConfig{Password: "secret"}).Addr()
+	env := environ(urlVariable + "=redis://:secret@" + addr)
+	startEnv(t, env, "run", "--store", "redis://"+addr, "x", "--", "true").want(codeDenied)
+	startEnv(t, env, "doctor", "--store", "redis://"+addr).want(codeDenied)
+}
+
+func TestMistakesWithSentinelsAreNamed(t *testing.T) {
+	t.Parallel()
+	sentinel := servertest.Sentinel(t, servertest.ReplicatedConfig{Replicas: 1, Sentinels: 1, DownAfter: time.Hour}).Sentinels[0]
+	commands := [][]string{{"run", "x", "--", "true"}, {"who", "x"}, {"ls"}}
+	for _, args := range commands {
+		wantContains(t, start(t, "redis://"+sentinel.Addr(), args...).want(codeUsage).err.String(), "redis+sentinel://")
+	}
+	do(t, sentinel, "ACL SETUSER default resetpass >watch")
+	url := "redis+sentinel://:watch@" + sentinel.Addr() + "/" + servertest.Service
+	for _, store := range []string{url, url + "?sentinel_password_file=" + fileWith(t, "wrong")} {
+		for _, args := range commands {
+			wantContains(t, start(t, store, args...).want(codeDenied).err.String(), "sentinel_password_env", "sentinel_kwargs")
+		}
+	}
+}

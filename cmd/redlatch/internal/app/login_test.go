@@ -1,0 +1,43 @@
+package app
+
+import "testing"
+
+func TestReadersLoginIsUsedOnlyForTheSameStore(t *testing.T) {
+	t.Setenv("PW", "secret")
+	const ops = "redis://ops:pw@h"
+	for _, c := range []struct {
+		url, own string
+		usesOwn  bool
+	}{
+		{"redis://job@h", ops, true},
+		{"redis://h", ops, true},
+		{"redis://job@h", "redis://:pw@h", true},
+		{"redis://job@h?prefix=a", "redis://ops@h?password_env=PW&prefix=a", true},
+		{"redis://job@h?password_file=/no/such/file", ops, true},
+		{"redis://job@h?password_env=NO_SUCH_VARIABLE", ops, true},
+		{"mysql://job@h/shop", "mysql://ops:pw@h/shop", true},
+		{"etcd://job@a,b", "etcd://ops:pw@a,b", true},
+		{"redis://job:pw@h", ops, false},
+		{"redis://job@h?password_env=PW", ops, false},
+		{"redis://job@h", "redis://ops@h", false},
+		{"redis://job@h", "", false},
+		{"redis://job@other", ops, false},
+		{"redis://job@h:1", ops, false},
+		{"redis://job@h/1", ops, false},
+		{"redis://job@h?prefix=a", ops, false},
+		{"rediss://job@h", ops, false},
+		{"postgres://job@h/shop", "postgres://ops:pw@h/shop", false},
+	} {
+		want := c.url
+		if c.usesOwn {
+			want = c.own
+		}
+		if got := withReadersLogin(c.url, c.own); got != want {
+			t.Errorf("withReadersLogin(%q, %q) = %q, want %q", c.url, c.own, got, want)
+		}
+	}
+	const job = "redis://job:pw@h"
+	if got := withReadersLogin("redis://job@h", ops, job); got != job {
+		t.Errorf("got %q, want the URL with the same user", got)
+	}
+}
