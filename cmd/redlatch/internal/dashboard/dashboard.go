@@ -25,7 +25,7 @@ type Options struct {
 	Store     string // the redacted URL
 	Namespace string
 	Scope     view.Scope // for the commands that the pages suggest
-	JobScope  view.Scope // for those that run a job
+	JobScope  view.Scope // for doctor and those that run a job
 	Demo      bool
 }
 

@@ -49,7 +49,7 @@ func newList[T any](query url.Values, items []T, searchText func(*T) []string, f
 	if selected < 0 {
 		query.Del("filter")
 	}
-	words := strings.Fields(strings.ToLower(query.Get("q")))
+	words := searchWords(query)
 	for i := range items {
 		item := &items[i]
 		if len(words) > 0 && !containsAll(searchText(item), words) {
@@ -67,6 +67,8 @@ func newList[T any](query url.Values, items []T, searchText func(*T) []string, f
 	}
 	return l
 }
+
+func searchWords(query url.Values) []string { return strings.Fields(strings.ToLower(query.Get("q"))) }
 
 func containsAll(fields, words []string) bool {
 	text := strings.ToLower(strings.Join(fields, " "))

@@ -10,13 +10,47 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
 )
 
+// sealedFilter is the key of the filter that selects sealed names.
+const sealedFilter = "sealed"
+
+// maxOnceRows limits the once records in a list. A store can have millions, and every open page
+// repeats its request.
+const maxOnceRows = 1000
+
+type lockList struct {
+	*list[snapshot.Lock]
+
+	OmittedRecords int // once records that match the search, but are neither listed nor counted
+}
+
+// onceRows returns rows for the once records that match the query's search, and how many it omits.
+// Without a search or the filter for sealed names it omits all, because they would hide the locks.
+func onceRows(p *page) (rows []snapshot.Lock, omitted int) {
+	words := searchWords(p.query)
+	if len(words) == 0 && p.query.Get("filter") != sealedFilter {
+		return nil, len(p.Snapshot.OnceRecords)
+	}
+	var names []string
+	for name := range p.Snapshot.OnceRecords {
+		if containsAll([]string{name}, words) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range names[:min(len(names), maxOnceRows)] {
+		rows = append(rows, snapshot.Lock{Name: name, State: inventory.Sealed, Seal: "A dedup key, a cached value or the record of a once job"})
+	}
+	return rows, len(names) - len(rows)
+}
+
 func showLocks(p *page) {
-	locks := newList(p.query, p.Snapshot.Locks, lockSearchText, lockFilters(p.Snapshot.HasQueue))
+	records, omitted := onceRows(p)
+	locks := newList(p.query, slices.Concat(p.Snapshot.Locks, records), lockSearchText, lockFilters(p.Snapshot.HasQueue))
 	order := p.query.Get("sort")
 	slices.SortFunc(locks.Rows, func(a, b *snapshot.Lock) int {
 		return cmp.Or(compareLocks(order, a, b), strings.Compare(a.Name, b.Name))
 	})
-	p.show("locks.html", "Locks", locks.paginate())
+	p.show("locks.html", "Locks", lockList{list: locks.paginate(), OmittedRecords: omitted})
 }
 
 func lockFilters(hasQueue bool) []filter[snapshot.Lock] {
@@ -24,7 +58,7 @@ func lockFilters(hasQueue bool) []filter[snapshot.Lock] {
 	filters := []lockFilter{
 		{Key: "long", Label: "Long holds", Tone: warning, match: (*snapshot.Lock).Long},
 		{Key: "expiring", Label: "Expiring", Tone: danger, match: func(l *snapshot.Lock) bool { return l.State == inventory.Expiring }},
-		{Key: "sealed", Label: "Sealed", Tone: neutral, match: func(l *snapshot.Lock) bool { return l.State == inventory.Sealed }},
+		{Key: sealedFilter, Label: "Sealed", Tone: neutral, match: func(l *snapshot.Lock) bool { return l.State == inventory.Sealed }},
 	}
 	if !hasQueue {
 		return filters
