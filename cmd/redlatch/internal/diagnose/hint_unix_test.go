@@ -75,6 +75,8 @@ func TestEveryHintRule(t *testing.T) {
 		{reworded{&mysql.MySQLError{Number: 3159}}, "server requires TLS"},
 		{reworded{mysql.ErrNoTLS}, "enable TLS"},
 		{reworded{rpctypes.ErrNoSpace}, ""},
+		{errors.New("unknown error: -120"), ""},
+		{errors.New("unknown error: -125"), ""},
 		{errors.New("ERR DB index is out of range"), "selects a database"},
 		{errors.New("ERR unknown command 'sentinel'"), "26379"},
 		{errors.New("ERR unknown command 'time'"), "redis+sentinel://"},
