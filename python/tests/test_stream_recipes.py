@@ -69,6 +69,7 @@ from django.urls import path
 def middleware(get_response):
     def handle(request):
         response = get_response(request)
+        response.cycle = response  # reference counting must not be what closes the stream
         if "raise" in request.GET:
             raise RuntimeError("the session store is down")
         return HttpResponse(status=500) if "replace" in request.GET else response
