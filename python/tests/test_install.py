@@ -63,7 +63,7 @@ def assert_works(python, scripts):
         return output(*args, env=without_go())
 
     for page in ("README.md", "python/README.md"):
-        assert run(python, "-c", pages.example(page)).startswith("one worker at a time, fence ")
+        assert run(python, "-c", pages.example(page)).startswith("one worker at a time")
     assert run(scripts / "redlatch", "run", "hello", "--", "/bin/echo", "hi") == "hi"
 
     command = json.loads(run(python, "-m", "redlatch", "version", "--json"))

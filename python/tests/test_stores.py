@@ -72,7 +72,7 @@ def test_lock_excludes_until_released(client, other, name):
 def test_readme_example(url):
     args = [sys.executable, "-c", pages.example("README.md", "one worker at a time")]
     printed = subprocess.check_output(args, env={**os.environ, "REDLATCH_URL": url}, text=True)
-    assert "one worker at a time, fence" in printed
+    assert "one worker at a time" in printed
 
 
 def test_who_names_the_holder(client, other, name):

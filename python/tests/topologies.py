@@ -79,11 +79,16 @@ class Sentinel:
             "sentinel down-after-milliseconds main 2000",
             sentinel=True,
         )
+        self.address = f"{HOST}:{self._sentinel.port}"
         replicas = self._sentinel.connect().sentinel_slaves
         until(lambda: any(each["master-link-status"] == "ok" for each in replicas("main")))
 
     def connect(self, module):
         return module.Sentinel([(HOST, self._sentinel.port)]).master_for("main")
+
+    def stop(self):
+        for server in self._sentinel, self._replica, self.master:
+            server.stop()
 
     def fail_over(self, planned):
         _wait_for_replica(self.master)
