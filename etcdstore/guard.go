@@ -11,6 +11,7 @@ import (
 //
 //	client.Txn(ctx).If(guard).Then(clientv3.OpPut("orders/42", "shipped")).Commit()
 //
+// If the response's Succeeded is false, the lock was lost and nothing was written.
 // etcd compares and writes atomically, so the write cannot be late. Guard fails if token is invalid.
 func (s *Store) Guard(name, token string) (clientv3.Cmp, error) {
 	t, err := lease.ParseToken(token)
