@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import gc
 import pickle
+import subprocess
+import sys
 from typing import Protocol, runtime_checkable
 
 import pytest
@@ -95,6 +97,24 @@ if acquired:
 """)
     ran, warning = child.finish()
     assert ran == "ran" and "always true" in warning
+
+
+def test_block_can_be_tested_during_shutdown():
+    program = """
+import os, redlatch
+
+class Worker:
+    def __init__(self):
+        self.lock = redlatch.lock("job")
+
+    def __del__(self, write=os.write):
+        if self.lock:
+            write(1, b"cleaned up")
+
+worker = Worker()
+"""
+    result = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
+    assert result.stdout == b"cleaned up", result.stderr
 
 
 def test_tested_block_can_be_pickled():
