@@ -128,6 +128,21 @@ def test_ordinary_responses_do_not_warn(django_http, caplog):
     assert [result for result in results if warns(result, caplog)] == []
 
 
+def test_middleware_that_passes_on_a_finished_response_does_not_warn(caplog):
+    from starlette.middleware.base import BaseHTTPMiddleware
+    from starlette.responses import PlainTextResponse
+
+    @redlatch.lock("requests")
+    async def one_at_a_time(request, call_next):
+        return await call_next(request)
+
+    app = BaseHTTPMiddleware(PlainTextResponse("done"), one_at_a_time)
+    send = mock.AsyncMock()
+    asyncio.run(app({"type": "http"}, mock.AsyncMock(), send))
+    assert b"".join(call.args[0].get("body", b"") for call in send.await_args_list) == b"done"
+    assert stream_warnings(caplog) == []
+
+
 def test_other_results_do_not_warn(caplog):
     ended = rows()
     ended.close()

@@ -53,4 +53,6 @@ def _has_work_left(body: Any) -> bool:
     module = frame.f_globals.get("__name__")
     if module == "starlette.concurrency":  # it wraps every synchronous body, even a list
         return _has_work_left(frame.f_locals.get("iterator"))
+    if module == "starlette.middleware.base":  # call_next returns every response as a stream
+        return False
     return module not in _FILE_MODULES
