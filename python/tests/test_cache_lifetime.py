@@ -57,7 +57,7 @@ def failing_load():
 # The result of keep_for, and the lifetime in seconds.
 LIFETIMES = [
     (LONG, LONG),
-    (LONG - 0.5, LONG),
+    (LONG + 0.5, LONG + 0.5),
     (timedelta(seconds=2 * LONG), 2 * LONG),
     (2 * KEEP, KEEP),
     (10**400, KEEP),
@@ -71,8 +71,20 @@ def test_lifetime_in_a_cache(fill):
         assert fill("old", returning(duration), cache=cache) == "old"
         cache.now = seconds - 1
         assert fill("new", unexpected, cache=cache) == "old"
-        cache.now = seconds
+        cache.now = math.floor(seconds)
         assert fill("new", returning(duration), cache=cache) == "new"
+
+
+def test_cache_does_not_keep_a_value_that_lasts_less_than_a_second(fill):
+    cache = TimedCache()
+    assert fill("old", returning(0.9), cache=cache) == "old"
+    assert fill("new", returning(0.9), cache=cache) == "new"
+
+
+def test_keep_is_still_rounded_up_if_the_value_lasts_longer():
+    options = {"keep": 0.5, "keep_for": returning(LONG), "cache": TimedCache()}
+    assert redlatch.fill("x", lambda: "old", **options) == "old"
+    assert redlatch.fill("x", lambda: "new", **options) == "old"
 
 
 def test_lifetime_in_the_lock_store(fill):
@@ -157,5 +169,5 @@ def test_waiters_take_turns_if_values_are_not_kept(storage):
 
 def test_keep_for_must_be_a_regular_function(fill):
     for keep_for in 60, asyncio.sleep:
-        with pytest.raises(TypeError, match="keep_for"):
+        with pytest.raises(TypeError, match=r"keep_for (must be a function|is not awaited)"):
             fill("value", keep_for)
