@@ -2,6 +2,8 @@ package quorum
 
 import (
 	"context"
+	"math/rand/v2"
+	"time"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
@@ -44,15 +46,8 @@ func (s *Store) restore(k *claim, ref driver.Ref) {
 
 // rejoin restores a hold on member i.
 func (s *Store) rejoin(k *claim, i int, c lease.Claim) {
-	var st lease.Standing
 	m := s.members[i]
-	err := m.call(s.ctx, func(ctx context.Context) (err error) {
-		st, err = m.Store.Join(ctx, k.name, c)
-		return err
-	})
-	if err != nil {
-		st = lease.Standing{} // if it did succeed, the next renewal or the release finds it
-	}
+	st := s.joinBetweenWaiters(k, m, c)
 	got := st.State == lease.Held
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,4 +61,41 @@ func (s *Store) rejoin(k *claim, i int, c lease.Claim) {
 		name: k.name, id: k.id, ticket: st.Ticket, until: elapsed.Now().Add(c.TTL + lease.Drift(c.TTL)),
 		done: func() { s.free(k, i, 0) },
 	})
+}
+
+// joinBetweenWaiters requests a hold from a member that lacks it. Each poll of a waiter acquires the
+// lock on that member and rolls it back, so a few waiters occupy it most of the time. A single
+// request for each renewal would rarely succeed.
+func (s *Store) joinBetweenWaiters(k *claim, m *member, c lease.Claim) (st lease.Standing) {
+	const (
+		maxAttempts = 50 // limits the calls if the other claim was abandoned
+		minPause    = 5 * time.Millisecond
+		jitter      = 10 * time.Millisecond
+	)
+	for range maxAttempts {
+		err := m.call(s.ctx, func(ctx context.Context) (err error) {
+			st, err = m.Store.Join(ctx, k.name, c)
+			return err
+		})
+		if err != nil {
+			return lease.Standing{} // if it did succeed, the next renewal or the release finds it
+		}
+		occupied := st.State == lease.Busy && !st.Seal.Closed()
+		if !occupied {
+			break
+		}
+		slept := elapsed.Pause(s.ctx, minPause+rand.N(jitter))
+		if !slept || s.closing() || !s.hasLease(k, c.Fence) {
+			break
+		}
+	}
+	return st
+}
+
+// hasLease reports whether the claim holds the lock with that fence, and its lease has not ended.
+func (s *Store) hasLease(k *claim, fence uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	return k.held && k.fence == fence && elapsed.Now() < k.until
 }
