@@ -107,6 +107,20 @@ func (c *RedisCluster) start(ctx context.Context, config ClusterConfig) error {
 	return c.awaitMeet(ctx, c.checkHealth)
 }
 
+// AddMaster starts a master without slots, and waits until all nodes know it.
+func (c *RedisCluster) AddMaster(t testing.TB) *RedisServer {
+	t.Helper()
+	s := Redis(t, c.Nodes[0].config)
+	c.Nodes = append(c.Nodes, s)
+	c.masters++
+	ctx, cancel := context.WithTimeout(t.Context(), startTimeout)
+	defer cancel()
+	if err := errors.Join(c.meet(), c.awaitMeet(ctx, c.checkHealth)); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
 // meet introduces every node to the first one. Gossip does the rest.
 func (c *RedisCluster) meet() error {
 	first := c.Nodes[0]

@@ -222,6 +222,17 @@ func (m *EtcdMember) Kill() {
 	m.process.kill()
 }
 
+// Shutdown stops the member gracefully and waits for it to exit.
+func (m *EtcdMember) Shutdown() {
+	m.c.t.Helper()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	if err := m.process.stop(syscall.SIGTERM); err != nil {
+		m.c.t.Fatal(err)
+	}
+}
+
 // Restart kills the member if it is running, starts it with its data, and waits until it is ready.
 func (m *EtcdMember) Restart() {
 	m.c.t.Helper()

@@ -14,6 +14,12 @@ import (
 // test ends.
 func (c *EtcdCluster) Proxy() string {
 	c.t.Helper()
+	return c.ProxyThrough(c.Addrs())
+}
+
+// ProxyThrough is like Proxy, but the proxy reaches the members at the given addresses.
+func (c *EtcdCluster) ProxyThrough(endpoints []string) string {
+	c.t.Helper()
 	port, err := freePort()
 	if err != nil {
 		c.t.Fatal(err)
@@ -25,7 +31,7 @@ func (c *EtcdCluster) Proxy() string {
 	}
 	defer output.Close()
 	_, err = c.group.start(output, c.dir, nil, "etcd", "grpc-proxy", "start",
-		"--endpoints", strings.Join(c.Addrs(), ","), "--listen-addr", addr, "--advertise-client-url", addr, "--data-dir", dir)
+		"--endpoints", strings.Join(endpoints, ","), "--listen-addr", addr, "--advertise-client-url", addr, "--data-dir", dir)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+	"time"
 )
 
 // Group is a process group that is killed when this process exits for any reason.
@@ -95,6 +96,19 @@ func (p *process) signal(s os.Signal) error {
 		return fmt.Errorf("%v to process %d: %w", s, p.cmd.Process.Pid, err)
 	}
 	return nil
+}
+
+// stop sends a signal and waits for the process to exit.
+func (p *process) stop(s os.Signal) error {
+	if err := p.signal(s); err != nil {
+		return err
+	}
+	select {
+	case <-p.exited:
+		return nil
+	case <-time.After(startTimeout):
+		return fmt.Errorf("%s did not exit within %v", p.cmd.Path, startTimeout)
+	}
 }
 
 // kill kills the process if it is running and waits for it to exit.

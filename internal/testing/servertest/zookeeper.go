@@ -20,6 +20,7 @@ import (
 // A ZooKeeperConfig configures an ensemble. The zero value is a standalone server.
 type ZooKeeperConfig struct {
 	Servers    int           // default 1
+	Observers  int           // how many of the last servers do not vote
 	Tick       time.Duration // default 2s
 	MaxSession time.Duration // default 20 ticks
 	Lines      []string      // extra configuration lines
@@ -126,7 +127,11 @@ func (z *ZooKeeperEnsemble) launch(i int) error {
 	}
 	if len(z.members) > 1 {
 		for j, other := range z.members {
-			lines = append(lines, fmt.Sprintf("server.%d=127.0.0.1:%d:%d", j+1, z.peerPort(i, j), other.election))
+			line := fmt.Sprintf("server.%d=127.0.0.1:%d:%d", j+1, z.peerPort(i, j), other.election)
+			if j >= len(z.members)-z.config.Observers {
+				line += ":observer"
+			}
+			lines = append(lines, line)
 		}
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -217,8 +222,10 @@ func (z *ZooKeeperEnsemble) tlsReady(i int) bool {
 	return true
 }
 
-// mode returns "standalone", "leader" or "follower", or "" if the server is not serving or times
-// out.
+// Mode returns "standalone", "leader", "follower" or "observer", or "" if server i is not serving.
+func (z *ZooKeeperEnsemble) Mode(i int) string { return z.mode(i, Patience) }
+
+// mode is like Mode, and also returns "" after the timeout.
 func (z *ZooKeeperEnsemble) mode(i int, within time.Duration) string {
 	conn, err := net.DialTimeout("tcp", z.Addr(i), within)
 	if err != nil {
