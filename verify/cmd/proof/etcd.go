@@ -51,7 +51,7 @@ func etcdProofs() []proof {
 	var all []proof
 	for _, line := range etcdLines {
 		p := fixed("etcd/"+line, "Conformance and paused-leader tests on the latest etcd "+line, func(ctx context.Context) outcome {
-			return tryEtcd(ctx, line)
+			return tryEtcd(ctx, line, []string{"-tags=proof", "-run=" + etcdTests, "./etcdstore"})
 		})
 		p.concurrent, p.ignores = true, testsExcept("etcdstore")
 		all = append(all, p)
@@ -59,7 +59,7 @@ func etcdProofs() []proof {
 	return all
 }
 
-func tryEtcd(ctx context.Context, line string) outcome {
+func tryEtcd(ctx context.Context, line string, testArgs []string) outcome {
 	dir, err := os.MkdirTemp("", "redlatch-etcd")
 	if err != nil {
 		return outcome{err: err}
@@ -69,7 +69,7 @@ func tryEtcd(ctx context.Context, line string) outcome {
 	if err != nil {
 		return outcome{err: err}
 	}
-	o := goTest(ctx, firstInPath(dir), "-tags=proof", "-run="+etcdTests, "./etcdstore")
+	o := goTest(ctx, firstInPath(dir), testArgs...)
 	o.detail = "etcd " + version
 	return o
 }

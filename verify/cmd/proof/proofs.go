@@ -33,7 +33,7 @@ func regularProofs() ([]proof, error) {
 // prereleaseProofs returns the proofs that build or download other servers, releases and libraries.
 func prereleaseProofs() ([]proof, error) {
 	tests, err := testProofs(true)
-	all := slices.Concat(mixedProofs(), tests, []proof{rehearsalProof(), raceProof()}, newestProofs(), etcdProofs())
+	all := slices.Concat(mixedProofs(), tests, []proof{rehearsalProof(), raceProof()}, newestProofs(), etcdProofs(), maintenanceProofs())
 	for i := range all {
 		all[i].setFlag = "-prerelease "
 	}
