@@ -32,7 +32,9 @@ func TestRenewalThroughProxyTakesNewLease(t *testing.T) {
 			held := join(t, s, "n", holder, lease.Held)
 			next := join(t, s, "n", waiter, lease.Waiting)
 			key := recordKey("n", holder, held.Ticket) + aliveKind
-			for _, renewer := range []*Store{s, s, newStore(t, s.client)} {
+			unaware := newStore(t, s.client)
+			unaware.keepAlives.probed.Store(true) // as if the proxy had forwarded a member's list
+			for _, renewer := range []*Store{s, s, newStore(t, s.client), unaware} {
 				before := getKey(t, s.client, key).Lease
 				renew(t, renewer, "n", holder, held.Ticket, lease.Held)
 				renew(t, renewer, "n", waiter, next.Ticket, lease.Waiting)
@@ -77,4 +79,16 @@ func TestKeepAliveWithLessThanFullTTLIsNotTrusted(t *testing.T) {
 	if out := s.Renew(ctx, []driver.Ref{{Name: "n", Token: lease.Token{ID: c.ID}, TTL: long}})[0]; out.Err == nil {
 		t.Errorf("the claim is %v, want an error", out.State)
 	}
+}
+
+// With authentication, the proxy of a recent etcd takes about six seconds to respond to a keep-alive.
+func TestRenewalThroughProxyWaitsForNoKeepAlive(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	s := keepAliveStore(t, []string{startEtcd(t).Proxy()}, func(*pb.LeaseKeepAliveResponse) error {
+		<-ctx.Done()
+		return ctx.Err()
+	})
+	c := claim(long)
+	renew(t, s, "n", c, join(t, s, "n", c, lease.Held).Ticket, lease.Held)
 }

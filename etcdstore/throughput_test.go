@@ -73,6 +73,7 @@ func TestRenewalThroughput(t *testing.T) {
 			s := New(&clientv3.Client{KV: clientv3.NewKVFromKVClient(member, nil)}, Options{})
 			defer s.Close()
 			s.keepAlives.client = member
+			s.keepAlives.probed.Store(true)
 			refs := make([]driver.Ref, 1000)
 			for i := range refs {
 				refs[i] = driver.Ref{Name: strconv.Itoa(i), Token: lease.Token{ID: lease.NewID()}, TTL: time.Hour}
