@@ -26,6 +26,7 @@ func TestReadersLoginIsUsedOnlyForTheSameStore(t *testing.T) {
 		{"redis://job@h/1", ops, false},
 		{"redis://job@h?prefix=a", ops, false},
 		{"rediss://job@h", ops, false},
+		{"zk://h/locks", "zk://ops:pw@h/locks", false},
 		{"postgres://job@h/shop", "postgres://ops:pw@h/shop", false},
 	} {
 		want := c.url
