@@ -298,7 +298,8 @@ func TestReplicaWithTwoNamesCountsOnce(t *testing.T) {
 	r.Tell(r.Sentinels[0], "SENTINEL", "CONFIG", "SET", "resolve-hostnames", "yes")
 	r.Tell(r.Sentinels[0], "SENTINEL", "CONFIG", "SET", "announce-hostnames", "yes")
 	r.Tell(r.Sentinels[0], "SENTINEL", "DEBUG", "INFO-PERIOD", "100")
-	r.Tell(r.Nodes[1], "CONFIG", "SET", "replica-announce-ip", "localhost")
+	const alias = "127.1" // localhost can resolve to ::1, where the replica does not listen
+	r.Tell(r.Nodes[1], "CONFIG", "SET", "replica-announce-ip", alias)
 	r.Tell(r.Nodes[1], "CLIENT", "KILL", "TYPE", "master")
 	sentinel := redis.NewSentinelClient(&redis.Options{Addr: r.Sentinels[0].Addr(), ReadTimeout: long})
 	defer sentinel.Close()
