@@ -87,7 +87,8 @@ func TestAdviceAvoidsDisabledCommands(t *testing.T) {
 		Lines: []string{"user app on >pw ~* &* +@all -publish"},
 	})
 	found := examine(t, "redis://app:pw@"+server.Addr())
-	for _, check := range []string{"maxmemory-policy", "memory", "persistence", "rights"} {
+	wantContains(t, found["maxmemory-policy"].fix, "another server") // this one is full
+	for _, check := range []string{"memory", "persistence", "rights"} {
 		wantContains(t, found[check].fix, "console")
 	}
 	for check, got := range found {

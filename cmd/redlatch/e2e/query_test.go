@@ -189,6 +189,7 @@ func TestPollingClientIsNotStarved(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})
 	over := filepath.Join(t.TempDir(), "over")
+	token := strings.TrimSpace(start(t, server.URL(), "acquire", "--ttl", "1h", "x").want(0).out.String())
 	var scripts []*proc
 	for range 3 { // ensures that there is always a waiter
 		p := &proc{t: t, ended: make(chan struct{}), cmd: exec.Command("sh", "-c", `until [ -e "$1" ]; do "$0" run -q -w forever x -- sleep 0.3; done`, binary, over)}
@@ -196,7 +197,8 @@ func TestPollingClientIsNotStarved(t *testing.T) {
 		p.run()
 		scripts = append(scripts, p)
 	}
-	waitForWaiters(t, server.URL(), "x", 2)
+	waitForWaiters(t, server.URL(), "x", len(scripts))
+	start(t, server.URL(), "release", "x", token).want(0)
 	servertest.Eventually(t, waitTimeout, "the polling client to acquire the lock", func() bool {
 		got, err := server.Do("SET", "lock:x", "polls", "NX", "PX", "50")
 		return err == nil && got != nil
