@@ -102,8 +102,10 @@ func etcdLongDefragmentation(choose func(*servertest.EtcdCluster) *servertest.Et
 
 		done := make(chan error, 1)
 		go func() { done <- errorOf(client.Defragment(ctx, m.Addr())) }()
-		time.Sleep(time.Second) // the probe comes one second into the event
-		w.probeFor(defaultTTL - time.Second)
+		const probes = 5 // only some jobs reach another member first
+		for range probes {
+			w.probeFor(defaultTTL / probes)
+		}
 		if len(done) > 0 {
 			t.Fatalf("the defragmentation ended early: %v", <-done)
 		}

@@ -60,8 +60,8 @@ func etcdProxyHungFollower(t *testing.T, w *workload) {
 	w.directURL = storeURL("etcd", slices.Delete(c.Addrs(), i, i+1)...)
 	w.start(storeURL("etcd", proxy))
 	// If a lease's first keep-alive times out, the proxy responds with the time that is left. It asks
-	// any member for that time, so only some holders get such a response.
-	names := strings.Fields("a b c d e f g h")
+	// any member for that time, so only about a fifth of the holders get such a response.
+	names := strings.Fields("a b c d e f g h i j k l m n o p")
 	w.addHolders(w.url, names...)
 	c.Members[i].Pause()
 	for _, name := range names {

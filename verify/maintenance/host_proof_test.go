@@ -106,6 +106,9 @@ func (h *host) spawn(role, url, program string, args ...string) *process {
 	h.t.Cleanup(func() {
 		_ = cmd.Process.Kill() // it has usually exited
 		<-p.exited
+		if output := p.output(); h.t.Failed() && output != "" {
+			h.t.Logf("output of %s:\n%s", role, output)
+		}
 	})
 	return p
 }
@@ -131,7 +134,7 @@ func (p *process) wait() int {
 	select {
 	case <-p.exited:
 	case <-time.After(patience):
-		p.host.t.Fatalf("%s is stuck:\n%s", p.role, p.output())
+		p.host.t.Fatalf("%s is stuck", p.role)
 	}
 	return p.cmd.ProcessState.ExitCode()
 }
@@ -140,7 +143,7 @@ func (p *process) wait() int {
 func (p *process) wantExit(codes ...int) {
 	p.host.t.Helper()
 	if code := p.wait(); !slices.Contains(codes, code) {
-		p.host.t.Errorf("%s exited with %d, want one of %v:\n%s", p.role, code, codes, p.output())
+		p.host.t.Errorf("%s exited with %d, want one of %v", p.role, code, codes)
 	}
 }
 
@@ -150,7 +153,7 @@ func (p *process) awaitLines(file string, n int) {
 	t.Helper()
 	await(t, p.role+" to write to "+file, func() bool { return p.hasExited() || len(p.host.lines(file)) >= n })
 	if len(p.host.lines(file)) < n {
-		t.Fatalf("%s exited early with %d:\n%s", p.role, p.wait(), p.output())
+		t.Fatalf("%s exited early with %d", p.role, p.wait())
 	}
 }
 

@@ -106,7 +106,7 @@ var atomicMigration = flag.Bool("atomic-migration", false, "add the row that nee
 
 const (
 	concurrentRows   = 16 // the rows mostly wait
-	concurrentStarts = 2  // starting servers takes processor time from the other rows
+	concurrentStarts = 3  // starting servers takes processor time from the other rows
 )
 
 func TestMain(m *testing.M) {

@@ -52,7 +52,9 @@ def try_paused_job() -> None:
 def keep_trying(stopped: threading.Event) -> None:
     """Make calls that do not wait, which any event may cause to fail."""
     free = itertools.cycle(FREE_LOCKS)
-    calls = itertools.cycle([lambda: try_lock(next(free)), lambda: try_lock(HELD_LOCK), try_done_job, try_paused_job])
+    calls = itertools.cycle(
+        [lambda: try_lock(next(free)), lambda: try_lock(HELD_LOCK), try_done_job, try_paused_job]
+    )
     while not stopped.wait(INTERVAL):
         try:
             next(calls)()

@@ -4,6 +4,7 @@ package maintenance
 
 import (
 	"cmp"
+	"fmt"
 	"io"
 	"net/url"
 	"slices"
@@ -223,7 +224,7 @@ func (w *workload) checkReports() {
 		w.failUnlessPredicted(lostRecords, "the completed job ran again")
 	}
 	if w.runs(pausedJob) > 0 {
-		w.failUnlessPredicted(lostRecords, "the paused job ran")
+		w.failUnlessPredicted(lostRecords, fmt.Sprintf("the paused job ran in %q", slices.Compact(w.lines(pausedJob+".runs"))))
 	}
 }
 
