@@ -104,6 +104,29 @@ func TestPauseCheckDuringOutage(t *testing.T) {
 	}
 }
 
+// stalledLeases is like etcd while its leader stalls, and cannot tell how long a lease has left. A
+// record needs that time. For a lock, the store returns an estimate at the deadline.
+type stalledLeases struct{ driver.Store }
+
+func (s stalledLeases) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	q, err := s.Store.Inspect(ctx, name)
+	<-ctx.Done()
+	if jobstate.IsRecord(name) {
+		return lease.Queue{}, ctx.Err()
+	}
+	return q, err
+}
+
+func TestStalledStoreDoesNotSkipPauseCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := NewOptions()
+		_, err := jobOn(t, stalledLeases{memstore.New()}, &o).acquireUnlessPaused()
+		if err == nil || diagnose.Explain(err).Kind != "unavailable" {
+			t.Errorf("error = %v, want an unavailable store", err)
+		}
+	})
+}
+
 func TestJobRunsWithoutPauseCheckOnlyAfterPartialOutageOrFallback(t *testing.T) {
 	for name, c := range map[string]struct {
 		outage checkOutage
