@@ -19,8 +19,19 @@ func TestSuggestionWorksWithAnotherLogin(t *testing.T) {
 	startEnv(t, ops, "pause", "report", "--for", "1h").want(0)
 	wantContains(t, startEnv(t, job, "run", "report", "--", "true").want(codeHeld).err.String(), "--store "+suggested)
 	wantContains(t, startEnv(t, environ(), "who", "--store", suggested, "report").want(codeDenied).err.String(), "your own login")
+	for _, unreadable := range []string{"?password_file=/no/such/file", "?password_env=NO_SUCH_VARIABLE"} {
+		startEnv(t, ops, "who", "--store", suggested+unreadable, "report").want(0)
+	}
 	startEnv(t, ops, "resume", "--store", suggested, "report").want(0)
 	startEnv(t, job, "run", "report", "--", "true").want(0)
+}
+
+func TestStoreThatNeedsNoPasswordKeepsItsUser(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	do(t, server, "ACL SETUSER viewer on >pw ~* &* +@all -@write")
+	viewer := environ(urlVariable + "=redis://viewer:pw@" + server.Addr())
+	startEnv(t, viewer, "pause", "--store", "redis://"+server.Addr(), "report", "--for", "1h").want(0)
 }
 
 func TestDoctorLogsInAsAJobWould(t *testing.T) {

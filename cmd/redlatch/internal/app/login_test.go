@@ -5,6 +5,7 @@ import "testing"
 func TestReadersLoginIsUsedOnlyForTheSameStore(t *testing.T) {
 	t.Setenv("PW", "secret")
 	const ops = "redis://ops:pw@h"
+	denied := func(string) bool { return true }
 	for _, c := range []struct {
 		url, own string
 		usesOwn  bool
@@ -33,12 +34,12 @@ func TestReadersLoginIsUsedOnlyForTheSameStore(t *testing.T) {
 		if c.usesOwn {
 			want = c.own
 		}
-		if got := withReadersLogin(c.url, c.own); got != want {
+		if got := withReadersLogin(c.url, denied, c.own); got != want {
 			t.Errorf("withReadersLogin(%q, %q) = %q, want %q", c.url, c.own, got, want)
 		}
 	}
 	const job = "redis://job:pw@h"
-	if got := withReadersLogin("redis://job@h", ops, job); got != job {
+	if got := withReadersLogin("redis://job@h", denied, ops, job); got != job {
 		t.Errorf("got %q, want the URL with the same user", got)
 	}
 }
