@@ -60,9 +60,14 @@ func etcdProxyHungFollower(t *testing.T, w *workload) {
 	w.directURL = storeURL("etcd", slices.Delete(c.Addrs(), i, i+1)...)
 	w.start(storeURL("etcd", proxy))
 	// If a lease's first keep-alive times out, the proxy responds with the time that is left. It asks
-	// any member for that time, so only about a fifth of the holders get such a response.
+	// any member for that time, so only some holders get such a response.
 	names := strings.Fields("a b c d e f g h i j k l m n o p")
-	w.addHolders(w.url, names...)
+	// Holders that start together tend to have the same outcome.
+	spacing := time.Tick(270 * time.Millisecond)
+	for _, name := range names {
+		<-spacing
+		w.addHolder(w.url, name)
+	}
 	c.Members[i].Pause()
 	for _, name := range names {
 		w.addWaiter(name)
@@ -92,7 +97,7 @@ func etcdProxyLateResponse(t *testing.T, w *workload) {
 	shared := servertest.NewLink(t, c.Members[i].Addr(), 0)
 	w.directURL = storeURL("etcd", c.Addrs()...)
 	w.start(storeURL("etcd", c.ProxyThrough(slices.Replace(c.Addrs(), i, i+1, shared.Addr()))))
-	w.addHolders(storeURL("etcd", quietProxy), name)
+	w.addHolder(storeURL("etcd", quietProxy), name)
 	armAt := time.After(5 * time.Second) // after the acquire's traffic, and before the first renewal
 	w.addWaiter(name)
 	<-armAt

@@ -56,7 +56,7 @@ func mysqlCachedQueries(t *testing.T, w *workload) {
 	before := queryThrough(t, proxy.addr, clock)
 	w.redlatch("a read of a free lock", w.url, "who", name).wantExit(0, 1)
 	w.probeFor(defaultTTL * 2 / 3)
-	w.addHolders(w.url, name)
+	w.addHolder(w.url, name)
 	w.addWaiter(name)
 	if queryThrough(t, proxy.addr, clock) != before {
 		t.Fatal("the proxy did not cache the time")

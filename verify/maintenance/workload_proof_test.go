@@ -92,7 +92,7 @@ func (w *workload) start(url string) {
 	w.redlatch("pause", url, "pause", pausedJob, "--for", "1h").wantExit(0)
 	w.job = w.startOnce(runningJob, longScript)
 	w.job.awaitLines(runningJob+".runs", 1)
-	w.addHolders(url, heldLock)
+	w.addHolder(url, heldLock)
 	w.python = w.spawn("the Python worker", url, w.interpreter, w.worker, pythonLock, heldLock, doneJob, pausedJob, jobSlot)
 	w.defaultWaiter = w.startWaiter(url, heldLock)
 	w.addWaiter(heldLock)
@@ -102,14 +102,10 @@ func (w *workload) start(url string) {
 	w.started()
 }
 
-func (w *workload) addHolders(url string, names ...string) {
-	first := len(w.holders)
-	for _, name := range names {
-		w.holders = append(w.holders, w.startJob("the holder of "+name, url, name, longScript, "run"))
-	}
-	for i, name := range names {
-		w.holders[first+i].awaitLines(name+".runs", 1)
-	}
+func (w *workload) addHolder(url, name string) {
+	p := w.startJob("the holder of "+name, url, name, longScript, "run")
+	p.awaitLines(name+".runs", 1)
+	w.holders = append(w.holders, p)
 }
 
 func (w *workload) addWaiter(name string) {
