@@ -65,6 +65,12 @@ func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
 			_, err := s.Join(ctx, lease.NewID(), h.claim)
 			return err
 		},
+		"join in a group": func(ctx context.Context, s *Store, h testHold) error {
+			original := s.combiner
+			defer func() { s.combiner = original }()
+			_, err := inGroupsOf(1, s).Join(ctx, lease.NewID(), h.claim)
+			return err
+		},
 		"join that extends nothing": func(ctx context.Context, s *Store, h testHold) error {
 			h.claim.TTL = minTTL
 			_, err := s.Join(ctx, h.name, h.claim)
@@ -112,16 +118,20 @@ func TestUnreplicatedCommitIsNotTrusted(t *testing.T) {
 func TestReleaseSurvivesServerCrash(t *testing.T) {
 	t.Parallel()
 	server := servertest.Postgres(t)
-	s := newStore(t, server.URL(), Options{})
-	h := acquire(t, s, "n")
-	leave(t, s, h.name, h.claim, lease.Held)
-	server.Kill()
-	servertest.Eventually(t, servertest.Patience, "the server's remaining processes to exit", func() bool {
-		_, err := s.Inspect(t.Context(), h.name)
-		return err != nil
-	})
-	server.Restart()
-	acquire(t, newStore(t, server.URL(), Options{}), h.name)
+	for name, s := range map[string]*Store{
+		"alone":   newStore(t, server.URL(), Options{}),
+		"grouped": inGroupsOf(1, newStore(t, server.URL(), Options{})),
+	} {
+		h := acquire(t, s, name)
+		leave(t, s, h.name, h.claim, lease.Held)
+		server.Kill()
+		servertest.Eventually(t, servertest.Patience, "the server's remaining processes to exit", func() bool {
+			_, err := s.Inspect(t.Context(), h.name)
+			return err != nil
+		})
+		server.Restart()
+		acquire(t, newStore(t, server.URL(), Options{}), h.name)
+	}
 }
 
 // While an insert is in flight, a row with a higher ticket can be created and swept.

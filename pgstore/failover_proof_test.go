@@ -3,7 +3,9 @@
 package pgstore
 
 import (
+	"context"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/redlatch/redlatch/internal/testing/servertest"
@@ -12,7 +14,7 @@ import (
 
 // A synchronous standby is promoted right after the lock is acquired.
 func TestLockSurvivesFailover(t *testing.T) {
-	for range 2 {
+	for _, busy := range []bool{false, true} {
 		primary := servertest.Postgres(t)
 		standby := primary.Replica()
 		primary.Query("ALTER SYSTEM SET synchronous_standby_names = '*'")
@@ -25,13 +27,20 @@ func TestLockSurvivesFailover(t *testing.T) {
 		join(t, s, "first", claim(long), lease.Held)
 		mine, next := claim(long), claim(long)
 		h := testHold{"n", mine, join(t, s, "n", mine, lease.Held)}
-		primary.Kill()
+		var holds []testHold
+		if busy {
+			holds = acquireUntilKilled(t, primary)
+		} else {
+			primary.Kill()
+		}
 		standby.Promote()
 		servertest.Eventually(t, servertest.Patience, "the standby to take over", func() bool {
 			_, err := s.Inspect(t.Context(), "n")
 			return err == nil
 		})
-		renew(t, s, h)
+		for _, h := range append(holds, h) {
+			renew(t, s, h)
+		}
 		st := join(t, s, "n", next, lease.Waiting)
 		if st.Ticket <= h.st.Ticket {
 			t.Errorf("ticket %d after %d", st.Ticket, h.st.Ticket)
@@ -39,4 +48,33 @@ func TestLockSurvivesFailover(t *testing.T) {
 		leave(t, s, "n", mine, lease.Held)
 		awaitGrant(t, s, "n", next, st)
 	}
+}
+
+// acquireUntilKilled kills the server while groups are in flight, and returns all reported holds.
+func acquireUntilKilled(t *testing.T, server *servertest.PostgresServer) (holds []testHold) {
+	s := newStore(t, with(server.URL(), "synchronous_commit=off&pool_max_conns=4"), Options{})
+	statements := countStatements(t, s)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var mu sync.Mutex
+	var work sync.WaitGroup
+	for range 64 {
+		work.Go(func() {
+			for {
+				c := claim(long)
+				st, err := s.Join(ctx, c.ID, c)
+				if err != nil {
+					return
+				}
+				mu.Lock()
+				holds = append(holds, testHold{c.ID, c, st})
+				mu.Unlock()
+			}
+		})
+	}
+	servertest.Eventually(t, servertest.Patience, "acquires to be combined", func() bool { return statements.shared.Load() >= 20 })
+	server.Kill()
+	cancel()
+	work.Wait()
+	return holds
 }

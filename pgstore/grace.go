@@ -64,13 +64,13 @@ const (
 
 // runJoin runs the statement that acquires a free lock. It stays on the caller's goroutine only if
 // the server is fast and no pooler would receive a cancel request.
-func (s *Store) runJoin(ctx context.Context, t *table, join func(context.Context) ([]result, error)) ([]result, error) {
+func (s *Store) runJoin(ctx context.Context, t *table, join func(context.Context) ([]fastResult, error)) ([]fastResult, error) {
 	start := time.Now()
 	defer func() { s.joinWasFast.Store(time.Since(start) < fastJoin) }()
 	if t.direct && s.joinWasFast.Load() {
 		return join(limitGrace(ctx, start.Add(foregroundGrace)))
 	}
-	return bound.Call(ctx, func() ([]result, error) { return join(ctx) })
+	return bound.Call(ctx, func() ([]fastResult, error) { return join(ctx) })
 }
 
 // A pingContext gives the grace period to pgxpool's ping of an idle connection. That ping runs in

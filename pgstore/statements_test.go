@@ -11,7 +11,9 @@ func TestUpdatesDoNotScanTheTable(t *testing.T) {
 	execute(t, address, Schema+"INSERT INTO redlatch_locks SELECT i, 1, 1, 1, '', '' FROM generate_series(1, 2000) AS i; ANALYZE redlatch_locks")
 	pool := newPool(t, address)
 	s := statementsFor(tableName, true)
-	for statement, args := range map[string][]any{s.read: {"[]"}, s.write: {"[]", "[]"}, s.writeUnguarded: {"[]", "[]"}} {
+	for statement, args := range map[string][]any{
+		s.read: {"[]"}, s.write: {"[]", "[]"}, s.writeUnguarded: {"[]", "[]"}, s.joinAll: {"[]", 0}, s.leaveAll: {"[]"},
+	} {
 		var plan string
 		if err := pool.QueryRow(t.Context(), "EXPLAIN (FORMAT YAML) "+statement, args...).Scan(&plan); err != nil {
 			t.Fatal(err)
