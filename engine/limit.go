@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"slices"
 
 	"github.com/redlatch/redlatch/internal/batch"
 )
@@ -37,4 +38,33 @@ func (l callLimit) release(urgent bool) {
 	if !urgent {
 		l.ordinary.Release()
 	}
+}
+
+// A priority says which other updates an update may have to wait for.
+type priority uint8
+
+const (
+	ordinary priority = iota
+	leaving           // urgent in the callLimit
+	renewing          // bypasses the callLimit
+)
+
+func (u *update) priority() priority {
+	switch {
+	case slices.ContainsFunc(u.reqs, func(req *request) bool { return req.renews }):
+		return renewing
+	case slices.ContainsFunc(u.reqs, func(req *request) bool { return req.leaves }):
+		return leaving
+	}
+	return ordinary
+}
+
+// renewalLimit returns the first renewalLimit of the requests, or nil.
+func (u *update) renewalLimit() batch.Semaphore {
+	for _, req := range u.reqs {
+		if req.renewalLimit != nil {
+			return req.renewalLimit
+		}
+	}
+	return nil
 }

@@ -13,10 +13,10 @@ import (
 //
 // The memo's clock is old, so it must not date a lease or a seal.
 type memo struct {
-	Record
+	reading
 
-	holder        string
-	sentAt, until lease.Instant // of the holder's lease
+	holder string
+	until  lease.Instant // the end of the holder's lease
 }
 
 // memoSlots exceeds the number of names that a process usually holds.
@@ -35,7 +35,7 @@ func (all *memos) of(name string) *atomic.Pointer[memo] {
 func (all *memos) add(rec Record, sentAt lease.Instant, q *lease.Queue) {
 	if len(q.Claims) == 1 && q.Claims[0].Held() {
 		c := &q.Claims[0]
-		all.of(rec.Name).Store(&memo{Record: rec, holder: c.ID, sentAt: sentAt, until: sentAt.Add(c.Expires.Sub(q.Now))})
+		all.of(rec.Name).Store(&memo{reading: reading{Record: rec, sentAt: sentAt}, holder: c.ID, until: sentAt.Add(c.Expires.Sub(q.Now))})
 	}
 }
 

@@ -41,6 +41,7 @@ type table struct {
 	name    string // qualified and quoted
 	exists  bool
 	indexed bool      // on expires
+	mariaDB bool      // the server is not MySQL
 	now     time.Time // the server's time at the lookup
 
 	warned sync.Once // that the table was dropped
@@ -100,17 +101,17 @@ func (b *backend) missingTable(reason error) error {
 // describe looks for the table in the connection's database and checks its definition.
 func (b *backend) describe(ctx context.Context, conn *sql.Conn) (*table, error) {
 	var now int64
-	var indexed bool
+	var indexed, mariaDB bool
 	var database, engine, comment, columns, keys sql.NullString
-	err := queryRow(ctx, conn, nowSQL+", "+strings.ReplaceAll(describeSQL, defaultTable, b.o.Table),
-		&now, &database, &engine, &comment, &columns, &keys, &indexed)
+	err := queryRow(ctx, conn, nowSQL+", /*M! 1 + */ 0, "+strings.ReplaceAll(describeSQL, defaultTable, b.o.Table),
+		&now, &mariaDB, &database, &engine, &comment, &columns, &keys, &indexed)
 	if err != nil {
 		return nil, err
 	}
 	if !database.Valid {
 		return nil, refusal("no database is selected: add its name to the DSN or URL")
 	}
-	t := &table{name: quote(database.String) + "." + quote(b.o.Table), exists: engine.Valid, indexed: indexed, now: time.UnixMicro(now)}
+	t := &table{name: quote(database.String) + "." + quote(b.o.Table), exists: engine.Valid, indexed: indexed, mariaDB: mariaDB, now: time.UnixMicro(now)}
 	if !t.exists {
 		// information_schema also omits a table on which the user has no privileges.
 		_, err := conn.ExecContext(ctx, "SELECT 1 FROM "+t.name+" LIMIT 0")

@@ -60,6 +60,8 @@ func TestOrdinarySessionsWork(t *testing.T) {
 			release(t, s, "a", c)
 			join(t, plain, "a", claim(), lease.Held)
 
+			checkGroupStatements(t, s)
+
 			exec(t, admin, "UPDATE "+o.Table+" SET expires = 7")
 			must(t, s.backend.Sweep(t.Context()))
 			if rec := load(t, s, "a"); rec.Version != 0 || rec.Expires.UnixMicro() != 7 {

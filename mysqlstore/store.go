@@ -48,6 +48,7 @@ type backend struct {
 	db           *sql.DB
 	o            Options
 	tasks        *batch.Tasks
+	groupLimits  batch.Limits
 	sweepTimeout time.Duration // of one step
 
 	table   atomic.Pointer[table] // nil until found
@@ -66,13 +67,17 @@ func New(db *sql.DB, o Options) (*Store, error) {
 	if db == nil {
 		return nil, errors.New("mysqlstore: the DB is nil")
 	}
+	return open(db, o, batch.LimitsFor(db.Stats().MaxOpenConnections))
+}
+
+func open(db *sql.DB, o Options, groupLimits batch.Limits) (*Store, error) {
 	const letters = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_"
 	const maxIdentifier = 64
 	o.Table = cmp.Or(o.Table, defaultTable)
 	if len(o.Table) > maxIdentifier || strings.Trim(o.Table, letters) != "" {
 		return nil, fmt.Errorf("mysqlstore: invalid table name %q: use up to %d ASCII letters, digits and underscores", o.Table, maxIdentifier)
 	}
-	b := &backend{db: db, o: o, tasks: batch.NewTasks(), sweepTimeout: sweepStepTimeout}
+	b := &backend{db: db, o: o, tasks: batch.NewTasks(), groupLimits: groupLimits, sweepTimeout: sweepStepTimeout}
 	b.lookups = batch.NewCoalescer(b.tasks, batch.Options{Service: "MySQL", Stall: pingTimeout / 2}, b.lookUp)
 	s, err := engine.New(b, engine.Options{
 		Poll:     o.Poll,
