@@ -43,6 +43,8 @@ type row struct {
 	queue    string
 	writer   string // the ID of the transaction that wrote the row; empty if no write follows
 	server   serverState
+
+	confirmed bool // the read had a durable commit of its own; see confirm.sql
 }
 
 func (r row) parse() (*record, error) {
