@@ -1,6 +1,7 @@
 package pgstore
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -58,5 +59,61 @@ func TestSweeperStopsAndRestarts(t *testing.T) {
 		if count(t, pool, "SELECT count(*) FROM redlatch_locks WHERE name = 'expired'") != 0 {
 			t.Fatal("the expired row is left")
 		}
+	}
+}
+
+func TestSweepDoesNotScanTheTableForEachPage(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	const live, pages = 20_000, 3
+	execute(t, address, Schema+fmt.Sprintf(`INSERT INTO redlatch_locks
+		SELECT i, 1, 1, CASE WHEN i <= %d THEN 1e18 ELSE 1 END, '', '' FROM generate_series(1, %d) AS i; ANALYZE redlatch_locks`, live, live+pages*sweepPage))
+	s := newStore(t, address, Options{})
+	if _, err := s.findTable(t.Context(), false); err != nil {
+		t.Fatal(err)
+	}
+	tx := openTransaction(t, address, "SELECT") // its statistics are exact
+	s.db = transactionDB{s.db, pgxQuerier{conn: tx}}
+	if err := s.sweep(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	var scanned, deleted int
+	err := tx.QueryRow(t.Context(), "SELECT seq_tup_read, n_tup_del FROM pg_stat_xact_user_tables WHERE relid = 'redlatch_locks'::regclass").Scan(&scanned, &deleted)
+	passes := 2
+	if count(t, newPool(t, address), "SELECT current_setting('server_version_num')::int") < 14_00_00 {
+		passes += pages // the server cannot start a scan at a position
+	}
+	if err != nil || deleted != pages*sweepPage || scanned > passes*live+deleted {
+		t.Errorf("scanned %d rows and deleted %d, error %v; want at most %d passes and %d", scanned, deleted, err, passes, pages*sweepPage)
+	}
+}
+
+// A transactionDB runs its statements in one transaction.
+type transactionDB struct {
+	database
+
+	tx querier
+}
+
+func (d transactionDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
+	return d.tx.query(ctx, row, statement, args...)
+}
+
+// The rows of the second partition precede the position at which the first page ends.
+func TestSweepCoversEveryPartition(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	execute(t, address, Schema+fmt.Sprintf(`ALTER TABLE redlatch_locks RENAME TO original;
+		CREATE TABLE redlatch_locks (LIKE original INCLUDING ALL) PARTITION BY RANGE (name);
+		CREATE TABLE digits PARTITION OF redlatch_locks FOR VALUES FROM ('0') TO ('a');
+		CREATE TABLE letters PARTITION OF redlatch_locks DEFAULT;
+		INSERT INTO redlatch_locks SELECT i, 1, 1, 1, '', '' FROM generate_series(0, %d) AS i;
+		INSERT INTO redlatch_locks VALUES ('expired', 1, 1, 1, '', '')`, sweepPage))
+	s := newStore(t, address, Options{})
+	s.sweeper.interval, s.sweeper.finalTimeout = never, long
+	acquire(t, s, "held")
+	s.Close()
+	if n := count(t, newPool(t, address), "SELECT count(*) FROM redlatch_locks"); n != 1 {
+		t.Errorf("%d rows are left, want only the held one", n)
 	}
 }
