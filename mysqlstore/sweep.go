@@ -10,7 +10,9 @@ import (
 )
 
 const (
-	sweepPage = 200
+	// sweepPage exceeds the rows that a busy Store creates during the three statements of a page.
+	// From 1,000 values, MariaDB turns a list into a subquery, which can scan the table.
+	sweepPage = 900
 
 	// sweepWindow is the number of rows that a sweep examines in a table without an index on expires.
 	sweepWindow = 20_000
@@ -77,19 +79,23 @@ func (b *backend) nextWindow(ctx context.Context, t *table) (after, last string,
 
 // deleteExpired deletes the expired rows in a range of names, and returns how many it found. It
 // deletes by key, because a DELETE that scans the table would lock the rows of held locks.
+//
+// Each page continues where the previous one ended. Deleted rows stay in the index until the server
+// purges them, so a page that started at the beginning would pass all of them again.
 func (b *backend) deleteExpired(ctx context.Context, t *table, after, last string) (n int, err error) {
+	var floor int64 // the latest expiry found
 	for more := true; more && (err == nil || isConflict(err)); {
-		selection := "LENGTH(name) > 0 ORDER BY expires" // a comparison could select the primary key
+		selection := fmt.Sprintf("expires >= %d AND LENGTH(name) > 0 ORDER BY expires", floor) // comparing the name could select the primary key
 		if !t.indexed {
 			selection = fmt.Sprintf("name > x'%x' AND name <= x'%x' ORDER BY name", after, last)
 		}
 		err = b.sweepStep(ctx, func(ctx context.Context, conn *sql.Conn) error {
-			var keys []string
-			var version, expires, floor int64
+			var keys, versions []string
+			var version, expires int64
 			err := query(ctx, conn, fmt.Sprintf(
 				"name, version, expires FROM %s WHERE expires < %s AND %s = 0 AND %s LIMIT %d", t.name, nowSQL, sessionSQL, selection, sweepPage),
 				func() {
-					keys = append(keys, fmt.Sprintf("name = x'%x' AND version = %d", after, version))
+					keys, versions = append(keys, hexLiteral(after)), append(versions, fmt.Sprint(version))
 					floor = max(floor, expires)
 				}, &after, &version, &expires)
 			n, more = n+len(keys), len(keys) == sweepPage
@@ -99,9 +105,12 @@ func (b *backend) deleteExpired(ctx context.Context, t *table, after, last strin
 			if err := updateFloor(ctx, conn, t, floor, ""); err != nil {
 				return err
 			}
+			// Versions are random, so they need not be paired with their names. The server would compare
+			// each row with every pair.
+			unchanged := fmt.Sprintf("name IN (%s) AND version IN (%s) AND expires <= %d", strings.Join(keys, ", "), strings.Join(versions, ", "), floor)
 			// Only the multiple-table syntax accepts an index hint. MariaDB's safe update mode rejects it.
 			_, err = conn.ExecContext(ctx, fmt.Sprintf(
-				"/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE %s FROM %[1]s FORCE INDEX (PRIMARY) WHERE %s", t.name, strings.Join(keys, " OR ")))
+				"/*M! SET STATEMENT sql_safe_updates = 0 FOR */ DELETE %s FROM %[1]s FORCE INDEX (PRIMARY) WHERE %s", t.name, unchanged))
 			return err
 		})
 	}

@@ -91,3 +91,23 @@ func TestUnindexedSweepContinuesWhileRowsAreExpired(t *testing.T) {
 		t.Errorf("%d expired rows remain", n)
 	}
 }
+
+func TestIndexedSweepContinuesAmongEqualExpiries(t *testing.T) {
+	t.Parallel()
+	db := openDB(t, server.DSN(server.NewDatabase()))
+	exec(t, db, Schema)
+	fill(t, db, "a/", 3*sweepPage/2, 8)
+	fill(t, db, "z/", 3*sweepPage/2, 7)
+	fill(t, db, "live/", 10, 1<<62)
+	tx, err := db.BeginTx(t.Context(), nil)
+	must(t, err)
+	_, err = tx.Exec("SELECT 1 FROM redlatch_locks WHERE name = 'live/100005' FOR UPDATE") // blocks a DELETE that scans
+	must(t, err)
+	s := storeOn(t, db, Options{})
+	load(t, s, "report")
+	must(t, s.backend.Sweep(t.Context()))
+	must(t, tx.Rollback())
+	if n, floor := countRows(t, db, "_/"), load(t, s, "report").Expires.UnixMicro(); n != 0 || floor != 8 {
+		t.Errorf("%d expired rows remain and the floor is %d, want 0 and 8", n, floor)
+	}
+}
