@@ -17,9 +17,14 @@ type command string
 // commandDir contains the binary once it is built. All scenarios share it, because linking is slow.
 var commandDir string
 
+var createCommandDir = sync.OnceValue(func() (err error) {
+	commandDir, err = os.MkdirTemp("", "redlatch-bench")
+	return err
+})
+
 // buildCommand builds redlatch on first use. Call removeCommand before the process exits.
 var buildCommand = sync.OnceValues(func() (_ command, err error) {
-	if commandDir, err = os.MkdirTemp("", "redlatch-bench"); err != nil {
+	if err := createCommandDir(); err != nil {
 		return "", err
 	}
 	path := filepath.Join(commandDir, "redlatch")

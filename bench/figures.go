@@ -32,6 +32,9 @@ const (
 	roundTrips metric = "round trips" // per lock and release
 	queryRate  metric = "queries/s"
 
+	rateKept    metric = "last ÷ second minute"
+	tableGrowth metric = "table growth" // the most rows in the second half of a run, relative to the first
+
 	bytes    metric = "bytes per lock" // client memory
 	busiest  metric = "busiest"        // peak renewal rate of 20 intervals, relative to the mean
 	renewals metric = "renewals/s"
@@ -94,7 +97,7 @@ func (m metric) text(v float64) string {
 		return fmt.Sprintf("%.1f s", v/1e9)
 	case lastCaller, longestCall:
 		return fmt.Sprintf("%.2f s", v/1e9)
-	case historyRatio, plainRatio:
+	case historyRatio, plainRatio, rateKept, tableGrowth:
 		return fmt.Sprintf("%.2f ×", v)
 	case memoryLeft:
 		return fmt.Sprintf("%.2f MB", v/1e6)

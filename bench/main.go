@@ -72,7 +72,8 @@ func (p plan) run() error {
 	defer removeCommand()
 	r := report{Machine: machine(redis), Run: fmt.Sprintf("%d rounds of %v", p.rounds, p.each)}
 	for _, s := range catalog() {
-		if !chosen.MatchString(s.name) {
+		unrequested := s.onRequest && p.only == ""
+		if unrequested || !chosen.MatchString(s.name) {
 			continue
 		}
 		fmt.Fprintln(os.Stderr, time.Now().Format(time.TimeOnly), s.name)

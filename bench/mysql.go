@@ -16,7 +16,6 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/redlatch/redlatch"
-	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/mysqlstore"
 )
 
@@ -112,9 +111,7 @@ func idleWait(holder, waiter locker, d time.Duration) (figures, error) {
 
 // withMySQL starts a MySQL server for the duration of the scenario, and returns s with its address.
 func (s server) withMySQL() server {
-	t, end := servertest.Alone()
-	s.atEnd(end)
-	s.addr = servertest.MySQL(t, servertest.MySQLConfig{}).Addr()
+	s.addr = s.startSQL(startMySQL, 0).addr
 	return s
 }
 

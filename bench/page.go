@@ -71,6 +71,8 @@ var pageTables = []pageTable{
 		{"after a long wait", "mysql-waiting", idleP50},
 		{"a waiter's queries/s", "mysql-waiting", queryRate},
 	}},
+	{"sql-postgres", sqlColumns("sql-postgres-")},
+	{"sql-mysql", sqlColumns("sql-mysql-")},
 	{"python", []column{
 		{"1 process: locks/s", "python-own", rate},
 		{"at a 1 ms round trip", "python-own-1ms", rate},
@@ -112,6 +114,17 @@ var pageTables = []pageTable{
 		{"scrape p99", "serve", scrapeP99},
 		{"peak RSS", "serve", peakRSS},
 	}},
+}
+
+func sqlColumns(prefix string) []column {
+	return []column{
+		{"32 goroutines: locks/s", prefix + "new-32", rate},
+		{"256", prefix + "new-256", rate},
+		{"256, at 1 ms round trip", prefix + "new-256-far", rate},
+		{"128 on 640 names", prefix + "collide-128", rate},
+		{"16 clients on one name", prefix + "one-16", rate},
+		{"256 Python tasks", prefix + "python", rate},
+	}
 }
 
 const endMarker = "<!-- end -->\n"
@@ -167,7 +180,7 @@ func (r report) rows(columns []column) [][]string {
 	for i, c := range columns {
 		rows[0][1+i] = c.heading
 		for _, s := range r.clients(c.scenario) {
-			isRelease := s.Client == baselineRelease || s.Client == slowStartRelease
+			isRelease := s.Client == baselineRelease || s.Client == slowStartRelease || s.Client == uncombinedRelease
 			if isRelease || hasLargerSize(r.clients(c.scenario), s.Client) {
 				continue
 			}

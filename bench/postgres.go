@@ -33,13 +33,12 @@ var postgresLibraries = []library{
 	{pgLock, openPglock, false},
 }
 
-// inPostgres measures a load on a new server. The server runs without fsync, which would dominate
-// every client's time.
+// inPostgres measures a load on a new server.
 func inPostgres(clients int, workload load, libs ...library) scenario {
 	return scenario{columns: []metric{rate, idleP50, idleP99, waitP50, waitP99, fairness, failed}, base: advisory, open: func(s server) ([]contender, error) {
 		t, end := servertest.Alone()
 		s.atEnd(end)
-		s.addr = servertest.Postgres(t).URL()
+		s.addr = servertest.DurablePostgres(t).URL()
 		return s.contenders(libs, clients, workload, load.round)
 	}}
 }

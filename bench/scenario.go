@@ -16,7 +16,8 @@ type scenario struct {
 	columns   []metric // the bars show the first column
 	base      string   // the client whose ratio is 1
 	goals     []goal
-	maxRounds int // maximum number of rounds; 0 means no limit
+	maxRounds int  // maximum number of rounds; 0 means no limit
+	onRequest bool // too slow to run without -only
 	open      opener
 }
 

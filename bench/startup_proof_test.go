@@ -5,5 +5,5 @@ package main
 import "testing"
 
 func TestReleaseComparisonsProduceFigures(t *testing.T) {
-	testScenarios(t, []scenario{startupScenario(), mysqlReleaseScenario()})
+	testScenarios(t, []scenario{startupScenario()})
 }

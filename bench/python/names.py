@@ -25,8 +25,7 @@ NewLock = Callable[[str], Any]
 Worker = dict[str, Any]
 
 
-def connect(library: str, tasks: int) -> NewLock:
-    url = os.environ["REDLATCH_URL"]
+def connect(library: str, tasks: int, url: str) -> NewLock:
     if library == "redlatch":
         locks = redlatch.Client(url)
         return lambda name: locks.lock(name, ttl=TTL)
@@ -59,7 +58,7 @@ async def run_task(new_lock: NewLock, name: str, start: int, duration: int) -> W
 
 def main() -> None:
     load = json.loads(sys.argv[1])
-    new_lock = connect(load["Library"], load["Tasks"])
+    new_lock = connect(load["Library"], load["Tasks"], load["URL"] or os.environ["REDLATCH_URL"])
     names = [f"python/{i}" for i in range(load["Tasks"] or load["Threads"])]
     # Connections belong to a thread or an event loop, so all rounds use the same ones.
     threads, loop = ThreadPoolExecutor(len(names)), asyncio.new_event_loop()

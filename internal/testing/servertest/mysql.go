@@ -23,6 +23,8 @@ import (
 type MySQLConfig struct {
 	Args []string // server options, such as --autocommit=0, which override the defaults
 	TLS  *Certs   // enables TLS; to require it, add --require-secure-transport=ON to Args
+
+	OnDisk bool // keeps the data in the default temporary directory instead of in memory
 }
 
 // A MySQLServer is a running MariaDB server, or a MySQL server if its mysqld is the first in PATH.
@@ -78,7 +80,7 @@ func (s *MySQLServer) prepare(ctx context.Context) (err error) {
 	if s.program, err = findMySQL(); err != nil {
 		return err
 	}
-	if s.dir, err = os.MkdirTemp(tempRoot(), "redlatch"); err != nil {
+	if s.dir, err = os.MkdirTemp(dataRoot(s.config.OnDisk), "redlatch"); err != nil {
 		return err
 	}
 	if s.group, err = NewGroup(s.dir); err != nil {

@@ -29,6 +29,8 @@ type PostgresServer struct {
 	port  int
 	group *Group
 
+	durable bool // see DurablePostgres
+
 	mu      sync.Mutex
 	process *process
 }
@@ -36,19 +38,36 @@ type PostgresServer struct {
 // Postgres starts a server that runs until the test ends.
 func Postgres(t testing.TB) *PostgresServer {
 	t.Helper()
-	return postgres(t, "initdb", "-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C")
+	return postgres(&PostgresServer{t: t}, "initdb", initdbArgs...)
+}
+
+var initdbArgs = []string{"-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C"}
+
+// DurablePostgres is like Postgres, for benchmarks. The server keeps its data on a disk, has fsync on,
+// and accepts 300 connections.
+func DurablePostgres(t testing.TB) *PostgresServer {
+	t.Helper()
+	return postgres(&PostgresServer{t: t, durable: true}, "initdb", initdbArgs...)
+}
+
+// dataRoot returns the parent of a database's directory, as an argument of os.MkdirTemp.
+func dataRoot(onDisk bool) string {
+	if onDisk {
+		return ""
+	}
+	return tempRoot()
 }
 
 // Replica starts a hot standby of s.
 func (s *PostgresServer) Replica() *PostgresServer {
 	s.t.Helper()
-	return postgres(s.t, "pg_basebackup", "-d", s.URL(), "--write-recovery-conf", "--checkpoint=fast")
+	return postgres(&PostgresServer{t: s.t}, "pg_basebackup", "-d", s.URL(), "--write-recovery-conf", "--checkpoint=fast")
 }
 
-// postgres starts a server on a data directory that program creates.
-func postgres(t testing.TB, program string, args ...string) *PostgresServer {
+// postgres starts s on a data directory that program creates.
+func postgres(s *PostgresServer, program string, args ...string) *PostgresServer {
+	t := s.t
 	t.Helper()
-	s := &PostgresServer{t: t}
 	t.Cleanup(s.close)
 	if err := s.prepare(t.Context(), program, args...); err != nil {
 		t.Fatal(err)
@@ -82,7 +101,7 @@ func (s *PostgresServer) prepare(ctx context.Context, program string, args ...st
 		found = programs[0]
 	}
 	s.bin = filepath.Dir(found)
-	if s.dir, err = os.MkdirTemp(tempRoot(), "redlatch"); err != nil {
+	if s.dir, err = os.MkdirTemp(dataRoot(s.durable), "redlatch"); err != nil {
 		return err
 	}
 	if s.group, err = NewGroup(s.dir); err != nil {
@@ -189,8 +208,12 @@ func (s *PostgresServer) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.process, err = s.run("postgres", "-D", s.data(), "-p", strconv.Itoa(s.port), "-c", "listen_addresses=127.0.0.1",
-		"-c", "unix_socket_directories=", "-c", "fsync=off", "-c", "dynamic_shared_memory_type=mmap")
+	args := []string{"-D", s.data(), "-p", strconv.Itoa(s.port), "-c", "listen_addresses=127.0.0.1",
+		"-c", "unix_socket_directories=", "-c", "fsync=off", "-c", "dynamic_shared_memory_type=mmap"}
+	if s.durable {
+		args = append(args, "-c", "fsync=on", "-c", "max_connections=300")
+	}
+	s.process, err = s.run("postgres", args...)
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,172 @@
+//go:build unix
+
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+)
+
+// uncombinedRelease is v0.9, the last release whose SQL stores commit once for each call.
+const uncombinedRelease = "843ecfa4"
+
+// A sqlServer commits durably to a disk.
+type sqlServer struct {
+	addr  string
+	query func(string) string
+	url   func(addr, schema string) string
+}
+
+type sqlStarter func(testing.TB) sqlServer
+
+func startPostgres(t testing.TB) sqlServer {
+	db := servertest.DurablePostgres(t)
+	return sqlServer{addr: db.Addr(), query: db.Query, url: func(addr, schema string) string {
+		return strings.Replace(db.URL(), db.Addr(), addr, 1) + "&search_path=" + schema
+	}}
+}
+
+func startMySQL(t testing.TB) sqlServer {
+	defaultSizes := []string{"--innodb-buffer-pool-size=128M", "--loose-innodb-log-file-size=96M"}
+	db := servertest.MySQL(t, servertest.MySQLConfig{OnDisk: true, Args: defaultSizes})
+	return sqlServer{addr: db.Addr(), query: db.Query, url: func(addr, schema string) string { return "mysql://root@" + addr + "/" + schema }}
+}
+
+// startSQL starts a server for the duration of the scenario, behind a proxy if roundTrip is not 0.
+func (s server) startSQL(start sqlStarter, roundTrip time.Duration) sqlServer {
+	t, end := servertest.Alone()
+	s.atEnd(end)
+	db := start(t)
+	if roundTrip > 0 {
+		db.addr = servertest.NewLink(t, db.addr, roundTrip/2).Addr()
+	}
+	return db
+}
+
+// newSchema creates a schema and returns its URL. Each client has its own, so that none deletes the
+// rows of another.
+func (db sqlServer) newSchema(name string) string {
+	db.query("CREATE SCHEMA " + name)
+	return db.url(db.addr, name)
+}
+
+// A sqlLoad configures testdata/sqlworker. By default, each lock has a new name.
+type sqlLoad struct {
+	Address     string
+	HandWritten bool // use INSERT and DELETE instead of redlatch
+
+	Clients          int
+	Goroutines, Pool int  // of each client
+	Names            int  // if not 0, each lock has one of this many names
+	Reuse            bool // each goroutine keeps its name
+	Hold             time.Duration
+
+	Idle    int // locks that each client holds during all rounds
+	IdleTTL time.Duration
+}
+
+// A sqlRound is the result of one round of a sqlLoad.
+type sqlRound struct {
+	Locks, Requests int
+	Failed          int // goroutines
+	Lost            int // idle locks, in all rounds so far
+	Took            time.Duration
+	Waits           []time.Duration
+}
+
+func (r sqlRound) figures() figures {
+	f := figures{queryRate: float64(r.Requests) / r.Took.Seconds(), failed: float64(r.Failed + r.Lost)}
+	if n := float64(r.Locks); n > 0 {
+		f[rate], f[roundTrips] = n/r.Took.Seconds(), float64(r.Requests)/n
+		f[waitP50], f[waitP99] = percentile(r.Waits, 0.5), percentile(r.Waits, 0.99)
+	}
+	return f
+}
+
+// buildSQLWorkers returns the worker program of each client. It needs the Git history.
+var buildSQLWorkers = sync.OnceValues(func() (map[string]string, error) {
+	const source = "bench/testdata/sqlworker"
+	if err := createCommandDir(); err != nil {
+		return nil, err
+	}
+	current, checkout := filepath.Join(commandDir, "sqlworker"), filepath.Join(commandDir, "sqlworker-release")
+	if out, err := exec.Command("go", "build", "-o", current, "github.com/redlatch/redlatch/"+source).CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("building %s: %w: %s", source, err, out)
+	}
+	err := buildAt(uncombinedRelease, checkout, `cp -R "$root/`+source+`" bench/worker && go build -trimpath -o worker ./bench/worker`)
+	return map[string]string{ours: current, bareSQL: current, uncombinedRelease: filepath.Join(checkout, "worker")}, err
+})
+
+// start runs the load for the duration of the scenario.
+func (l sqlLoad) start(s server, client, address string) (roundFunc, error) {
+	programs, err := buildSQLWorkers()
+	if err != nil {
+		return nil, err
+	}
+	l.Address, l.HandWritten = address, client == bareSQL
+	argument, err := json.Marshal(l)
+	if err != nil {
+		return nil, err
+	}
+	c, err := startWorker(exec.Command(programs[client], string(argument)))
+	if err != nil {
+		return nil, err
+	}
+	s.atEnd(c.end)
+	return func(d time.Duration) (figures, error) {
+		rounds, err := runRound[sqlRound]([]*child{c}, d)
+		if err != nil {
+			return nil, err
+		}
+		return rounds[0].figures(), nil
+	}, nil
+}
+
+// inSQL compares redlatch with uncombinedRelease and a hand-written table.
+func inSQL(start sqlStarter, roundTrip time.Duration, l sqlLoad) scenario {
+	return scenario{columns: []metric{rate, roundTrips, waitP50, waitP99, failed}, base: bareSQL, open: func(s server) (all []contender, err error) {
+		db := s.startSQL(start, roundTrip)
+		for i, client := range []string{ours, uncombinedRelease, bareSQL} {
+			round, err := l.start(s, client, db.newSchema(fmt.Sprint("client", i)))
+			if err != nil {
+				return nil, err
+			}
+			all = append(all, contender{client, round})
+		}
+		return all, nil
+	}}
+}
+
+// idleInSQL holds the load's idle locks for a time, and counts the statements that renew them.
+func idleInSQL(start sqlStarter, roundTrip time.Duration, l sqlLoad, d time.Duration) scenario {
+	return scenario{columns: []metric{queryRate, failed}, base: ours, maxRounds: 1, open: func(s server) ([]contender, error) {
+		round, err := l.start(s, ours, s.startSQL(start, roundTrip).newSchema("client"))
+		return []contender{{ours, func(time.Duration) (figures, error) { return round(d) }}}, err
+	}}
+}
+
+// pythonInSQL compares the Python package with uncombinedRelease. Each task has its own name.
+func pythonInSQL(start sqlStarter, roundTrip time.Duration, tasks int) scenario {
+	return scenario{columns: []metric{rate, waitP50, waitP99, failed}, base: uncombinedRelease, open: func(s server) ([]contender, error) {
+		db := s.startSQL(start, roundTrip)
+		return eachPythonClient(uncombinedRelease, nil, func(s server, c pythonClient) (roundFunc, error) {
+			l := ownLoad{Library: c.library, Tasks: tasks, URL: db.newSchema("client_" + c.name)}
+			children, err := c.runtime.start(s, 1, namesWorker, l)
+			return func(d time.Duration) (figures, error) {
+				workers, err := runRound[[]worker](children, d)
+				if err != nil {
+					return nil, err
+				}
+				return sample{Workers: workers[0]}.figures(), nil
+			}, err
+		})(s)
+	}}
+}
