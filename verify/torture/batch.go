@@ -19,7 +19,7 @@ import (
 )
 
 // Batching lists the topologies on which Config.Bursts must produce batches.
-var Batching = []string{"redis", "sentinel", "cluster", "hardened-redis"}
+var Batching = []string{"redis", "sentinel", "cluster", "hardened-redis", "postgres", "mysql"}
 
 // The Redis store batches concurrent requests only while most acquires find their name free. So a
 // burst draws from many names, but all workers share them, and some requests in a batch conflict.
@@ -98,8 +98,10 @@ func (b batchRecorder) ProcessPipelineHook(next redis.ProcessPipelineHook) redis
 	}
 }
 
-func (b batchRecorder) record(cmds ...redis.Cmder) {
-	if size := batchSize(cmds); size > 1 {
+func (b batchRecorder) record(cmds ...redis.Cmder) { b.recordSize(batchSize(cmds)) }
+
+func (b batchRecorder) recordSize(size int) {
+	if size > 1 {
 		b.w.log.Add(history.Record{Kind: history.Batch, Process: b.w.Process, At: history.Now(), Note: strconv.Itoa(size)})
 	}
 }

@@ -22,7 +22,7 @@ var ErrInconclusive = errors.New("the run is inconclusive")
 // Coverage is the evidence of what a run exercised.
 type Coverage struct {
 	HoldsByVersion map[string]int // completed holds
-	Batches        int            // Redis round trips with several requests
+	Batches        int            // round trips with several requests
 	Batched        int            // requests in those round trips
 	AgentsKilled   int
 }

@@ -230,7 +230,14 @@ func lockedTable(lock func(seconds string)) Nemesis {
 }
 
 func openPostgres(p Place) (driver.Store, func() error, error) {
-	pool, err := pgxpool.New(context.Background(), p.At)
+	config, err := pgxpool.ParseConfig(p.At)
+	if err != nil {
+		return nil, nil, err
+	}
+	if p.hook != nil {
+		config.MaxConns, config.ConnConfig.DialFunc = burstPoolSize, postgresBatch.dialer(p.hook)
+	}
+	pool, err := pgxpool.NewWithConfig(context.Background(), config)
 	if err != nil {
 		return nil, nil, err
 	}

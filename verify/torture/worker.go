@@ -83,7 +83,7 @@ func (o WorkerConfig) run() (err error) {
 		return w.asPeer(ctx)
 	}
 	if o.Bursts {
-		o.Place.hook = batchRecorder{w}
+		o.Place.hook = &batchRecorder{w}
 	}
 	store, end, err := o.Place.open()
 	if err != nil {
