@@ -2,7 +2,8 @@
 //
 // One row holds the whole [lease.Queue] of a name. An update reads the row, changes the queue in Go
 // and writes the row if it is unchanged. Concurrent calls for one name share an update. Acquiring a
-// free lock takes one statement, and so does releasing it.
+// free lock takes one statement, and so does releasing it. Calls for different names share those
+// statements when they would otherwise wait for the pool. A tracer then sees one caller's context.
 //
 // Leases expire by the database's clock. Tickets follow that clock in microseconds, so fences keep
 // increasing after a failover or a move from another store.
@@ -17,7 +18,8 @@
 //	B reads its grant
 //	the standby is promoted and grants the lock to C
 //
-// So B writes the row before it accepts the grant, and a renewal writes even if it extends nothing.
+// So B writes the row before it accepts the grant, or locks it, which is logged like a write. A renewal
+// writes even if it extends nothing.
 //
 // # Connections
 //
