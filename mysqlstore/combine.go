@@ -69,25 +69,56 @@ func (b *backend) SwapAll(ctx context.Context, old, next []engine.Record) (int, 
 	if err != nil {
 		return 0, err
 	}
-	render, countPerRow := t.updateAll, int64(2) // the server counts an updated duplicate twice
-	if old[0].Version == 0 {
-		render, countPerRow = t.createAll, 1
-	}
-	statement := render(old, next)
-	var count int64
-	err = b.withConn(ctx, func(conn *sql.Conn) error {
-		result, err := conn.ExecContext(ctx, statement)
+	var written int
+	err = b.withConn(ctx, func(conn *sql.Conn) (err error) {
+		written, err = t.writeAll(ctx, conn, old, next)
 		hadNoEffect := isConflict(err) || isServerTimeout(err) || number(err) == syntaxError
 		if hadNoEffect {
 			return nil // each record continues alone
 		}
-		if err != nil {
-			return err
-		}
-		count, err = result.RowsAffected()
 		return err
 	})
-	return int(count / countPerRow), err
+	return written, err
+}
+
+// writeAll runs the statement of SwapAll, and returns how many records it has written.
+func (t *table) writeAll(ctx context.Context, conn *sql.Conn, old, next []engine.Record) (int, error) {
+	if old[0].Version == 0 {
+		return countAffected(ctx, conn, t.createAll(old, next))
+	}
+	if t.mariaDB { // mutant: group-history
+		// The affected rows would include the history rows of a system-versioned table.
+		return countReturned(ctx, conn, t.updateAll(old, next)+" RETURNING 1")
+	}
+	const countPerRow = 2 // MySQL counts an updated duplicate twice
+	count, err := countAffected(ctx, conn, t.updateAll(old, next))
+	return count / countPerRow, err
+}
+
+func countAffected(ctx context.Context, conn *sql.Conn, statement string) (int, error) {
+	result, err := conn.ExecContext(ctx, statement)
+	if err != nil {
+		return 0, err
+	}
+	count, err := result.RowsAffected()
+	return int(count), err
+}
+
+// countReturned returns 0 if the statement fails, because the server sends rows before it commits.
+func countReturned(ctx context.Context, conn *sql.Conn, statement string) (int, error) {
+	rows, err := conn.QueryContext(ctx, statement)
+	if err != nil {
+		return 0, err
+	}
+	defer rows.Close()
+	count := 0
+	for rows.Next() {
+		count++
+	}
+	if err := rows.Err(); err != nil {
+		return 0, err
+	}
+	return count, nil
 }
 
 // updateAll returns a statement that writes the rows that are unchanged and not locked. The INSERT

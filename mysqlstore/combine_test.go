@@ -131,6 +131,21 @@ func TestSharedWriteSkipsChangedAndDeletedRows(t *testing.T) {
 	}
 }
 
+// MariaDB counts a history row as affected, so two written rows could pass for three.
+func TestSharedWriteDoesNotCountHistoryRows(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, server.DSN(server.NewDatabase()))
+	createRows(t, s, "a", "b", "changed")
+	exec(t, s.backend.db, "ALTER TABLE redlatch_locks /*M! ADD SYSTEM VERSIONING */")
+	old := loadAll(t, s, "a", "b", "changed")
+	swap(t, s, old[2], true)
+	swapAll(t, s, old, "a", "b")
+
+	absent := loadAll(t, s, "c", "d", "created")
+	swap(t, s, absent[2], true)
+	swapAll(t, s, absent, "c", "d")
+}
+
 func TestSharedWriteWaitsForNoRow(t *testing.T) {
 	t.Parallel()
 	dsn := server.DSN(server.NewDatabase())

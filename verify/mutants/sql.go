@@ -157,4 +157,9 @@ var sqlMutants = []Mutant{
 		Mark: "group-late-create", Old: "engine.MaxCreateDelay", New: "time.Hour",
 		Dir: "mysqlstore", Run: "TestSharedInsertSkipsLateRowsAndLongNames",
 	},
+	{
+		Name: "a MySQL group counts history rows as written",
+		Mark: "group-history", Old: "t.mariaDB", New: "false",
+		Dir: "mysqlstore", Run: "TestSharedWriteDoesNotCountHistoryRows",
+	},
 }
