@@ -117,3 +117,28 @@ func TestSweepCoversEveryPartition(t *testing.T) {
 		t.Errorf("%d rows are left, want only the held one", n)
 	}
 }
+
+func TestSweepNeedsNoAccessToRowPositions(t *testing.T) {
+	t.Parallel()
+	for setup, grant := range map[string]string{
+		"view": `ALTER TABLE redlatch_locks RENAME TO stored; CREATE VIEW redlatch_locks AS SELECT *, xmin FROM stored;
+			GRANT SELECT, INSERT, UPDATE, DELETE`,
+		"column privileges": "GRANT SELECT (name, at, last, until, alone, queue, xmin), INSERT, UPDATE, DELETE",
+	} {
+		t.Run(setup, func(t *testing.T) {
+			address := newDatabase(t)
+			role := nameOf(t, address)
+			execute(t, address, Schema+fmt.Sprintf(`INSERT INTO redlatch_locks SELECT i, 1, 1, 1, '', '' FROM generate_series(0, %d) AS i;
+				CREATE ROLE %s LOGIN; %s ON redlatch_locks TO %[2]s`, sweepPage, role, grant))
+			s := newStore(t, with(address, "user="+role), Options{})
+			s.sweeper.interval = never
+			acquire(t, s, "held")
+			if err := s.sweep(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if n := count(t, newPool(t, address), "SELECT count(*) FROM redlatch_locks"); n != 1 {
+				t.Errorf("%d rows are left, want only the held one", n)
+			}
+		})
+	}
+}
