@@ -9,6 +9,7 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/batch"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // A groupBackend is a Backend that can serve several distinct names with one call. Only the stores
@@ -119,32 +120,28 @@ func (g *groups) attempt(ctx context.Context, p priority, updates []*update) []g
 
 func (d *draft) canShareWrite() bool {
 	reserved := d.old.Version >= minReserved // mutant: group-reserved
-	return !reserved && len(d.queue.Claims) <= maxSharedClaims && len(d.next.Data) <= maxSharedBytes
+	reportsLoss := slices.ContainsFunc(slices.Concat(d.outs...), func(out driver.Outcome) bool {
+		return out.State == lease.Gone // mutant: group-loss
+	})
+	return !reserved && !reportsLoss && len(d.queue.Claims) <= maxSharedClaims && len(d.next.Data) <= maxSharedBytes
 }
 
-// load returns the record of each update. It makes no call if all are releases that have a memo.
+// load returns the record of each update. It uses no memo, so a release finds a loss before a write
+// whose outcome another member can obscure.
 func (g *groups) load(ctx context.Context, updates []*update) ([]reading, error) {
-	reads := make([]reading, len(updates))
-	var names []string
-	var indexes []int
+	reads, names := make([]reading, len(updates)), make([]string, len(updates))
 	for i, u := range updates {
-		if m := u.memos.take(u.name, u.reqs); m != nil {
-			reads[i] = m.reading
-			continue
-		}
-		names, indexes = append(names, u.name), append(indexes, i)
-	}
-	if len(names) == 0 {
-		return reads, nil
+		names[i] = u.name
+		u.memos.take(u.name, u.reqs) // the write will outdate it
 	}
 	sentAt := driver.Now()
 	records, err := g.backend.LoadAll(ctx, names)
 	if err != nil {
 		return nil, err
 	}
-	for n, i := range indexes {
-		reads[i] = reading{Record: records[n], sentAt: sentAt} // mutant: group-read-sent
-		updates[i].responses.Add(1)
+	for i, u := range updates {
+		reads[i] = reading{Record: records[i], sentAt: sentAt} // mutant: group-read-sent
+		u.responses.Add(1)
 	}
 	return reads, nil
 }

@@ -180,7 +180,7 @@ func TestGroupsShareCalls(t *testing.T) {
 		renew(t, s, c, lease.Held)
 		g.wantCalls(t, 0, 2)
 		leave(t, s, c, lease.Held)
-		g.wantCalls(t, 1, 0)
+		g.wantCalls(t, 2, 0)
 	})
 }
 
@@ -234,6 +234,22 @@ func TestOverwrittenReleaseIsNotALoss(t *testing.T) {
 		wantOutcomes(t, outs[:1], lease.Held, true)
 		wantOutcomes(t, outs[1:2], lease.Gone, true)
 		wantOutcomes(t, outs[2:], lease.Held, false)
+	})
+}
+
+// A lost hold must not pass for a release whose outcome is unknown, which Unlock accepts.
+func TestGroupDoesNotHideALoss(t *testing.T) {
+	testGroups(t, func(t *testing.T, g *grouped, s *Store, c lease.Claim) {
+		joinAll(t.Context(), s, 3, c)
+		other := newStore(t, g.memory)
+		leave(t, other, c, lease.Held)
+		g.aroundSwap = func(ctx context.Context, swap func() int) (int, error) {
+			join(t, other, claim(long), lease.Held)
+			n := swap()
+			_, err := other.Join(ctx, memberName(1), claim(long))
+			return n, err
+		}
+		wantOutcomes(t, leaveAll(t.Context(), s, 3, c)[:1], lease.Gone, false)
 	})
 }
 

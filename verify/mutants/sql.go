@@ -108,6 +108,11 @@ var sqlMutants = []Mutant{
 		Dir: "engine", Run: "TestTrustCountsFromTheSharedRead",
 	},
 	{
+		Name: "a group hides a lost hold",
+		Mark: "group-loss", Old: "return out", New: "return false && out",
+		Dir: "engine", Run: "TestGroupDoesNotHideALoss",
+	},
+	{
 		Name: "a MySQL group takes a partial write as complete",
 		Mark: "group-count", Old: "n == len(drafts)", New: "n > 0",
 		Dir: "engine", Run: "TestConflictAffectsOnlyItsMember",
