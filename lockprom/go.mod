@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redlatch/redlatch v0.0.0-20261228013908-a9d4d7e60c73
+	github.com/redlatch/redlatch v0.0.0-20261228171454-74b77387c71a
 )
 
 require (
