@@ -62,7 +62,7 @@ func (b *backend) LoadAll(ctx context.Context, names []string) ([]engine.Record,
 
 // SwapAll is Swap for several records, with one statement. It returns how many it has written.
 func (b *backend) SwapAll(ctx context.Context, old, next []engine.Record) (int, error) {
-	if slices.ContainsFunc(next, func(rec engine.Record) bool { return len(rec.Name) > maxName }) {
+	if slices.ContainsFunc(next, func(rec engine.Record) bool { return len(rec.Name) > maxName }) { // mutant: group-long-name
 		return 0, nil // INSERT IGNORE would truncate the name
 	}
 	t, err := b.findTable(ctx, true)
@@ -149,7 +149,7 @@ func (t *table) createAll(old, next []engine.Record) string {
 	latest := old[0].Now.Add(engine.MaxCreateDelay)                              // mutant: group-late-create
 	return fmt.Sprintf("/*M! SET STATEMENT innodb_lock_wait_timeout = 0 FOR */"+ // mutant: group-create-wait
 		" INSERT IGNORE INTO %s (name, version, expires, queue)"+
-		" SELECT ELT(i, %s), ELT(i, %s), ELT(i, %s), ELT(i, %s) FROM (%s) AS positions WHERE %s <= %d AND %s = 0",
+		" SELECT ELT(i, %s), ELT(i, %s), ELT(i, %s), ELT(i, %s) FROM (%s) AS positions WHERE %s <= %d AND %s = 0", // mutant: group-create-session
 		t.name, c.names, c.versions, c.expiries, c.queues, strings.Join(positions, " UNION ALL "), nowSQL, latest.UnixMicro(), sessionSQL)
 }
 

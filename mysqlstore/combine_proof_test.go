@@ -14,6 +14,7 @@ import (
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/drivertest"
+	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -25,6 +26,21 @@ func TestConformanceInGroups(t *testing.T) {
 		db.SetMaxIdleConns(64)
 		return func() driver.Store { return groupedStore(t, db, 64, time.Millisecond) }
 	})
+}
+
+// The server accepts the statements of each member, but not those of the group.
+func TestMembersOfAnOversizedGroupContinueAlone(t *testing.T) {
+	const members = 64
+	small := servertest.MySQL(t, servertest.MySQLConfig{Args: []string{"--max-allowed-packet=16384"}})
+	for _, nameLength := range []int{60, maxName} { // the write is too long, and then the read too
+		s, c := groupedStore(t, openDB(t, small.DSN("test")), members, time.Hour), claim()
+		batch.Limited(members, members, func(i int) {
+			name := fmt.Sprintf("%0*d", nameLength, i)
+			if st, err := s.Join(t.Context(), name, c); err != nil || st.State != lease.Held {
+				t.Errorf("Join(%q) = %v, %v; want held", name, st.State, err)
+			}
+		})
+	}
 }
 
 func TestGroupsSurviveACrash(t *testing.T) {

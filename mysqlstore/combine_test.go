@@ -1,13 +1,17 @@
 package mysqlstore
 
 import (
+	"context"
 	"database/sql"
+	sqldriver "database/sql/driver"
 	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/go-sql-driver/mysql"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/engine"
@@ -224,4 +228,71 @@ func TestSharedStatementsCheckTheirSession(t *testing.T) {
 	}
 	_, err := withoutAutocommit().LoadAll(t.Context(), []string{"a", "b"})
 	refused(t, err, driver.Refused, "autocommit")
+}
+
+func TestRejectedMemberAffectsNoOther(t *testing.T) {
+	t.Parallel()
+	for _, rule := range []string{
+		"ALTER TABLE redlatch_locks ADD CHECK (name <> 'forbidden')",
+		"CREATE TRIGGER forbid BEFORE INSERT ON redlatch_locks FOR EACH ROW IF NEW.name = 'forbidden' THEN SIGNAL SQLSTATE '45000'; END IF",
+	} {
+		db := openDB(t, server.DSN(server.NewDatabase()))
+		exec(t, db, Schema)
+		exec(t, db, rule)
+		names := []string{"a", "forbidden", "z"}
+		s := groupedStore(t, db, len(names), time.Hour)
+		batch.Each(len(names), func(i int) {
+			st, err := s.Join(t.Context(), names[i], claim())
+			granted := err == nil && st.State == lease.Held
+			if granted == (names[i] == "forbidden") {
+				t.Errorf("%s: Join(%q) = %v, %v", rule, names[i], st.State, err)
+			}
+		})
+	}
+}
+
+type spanKey struct{}
+
+// A spanTracer counts the statements whose context has a spanKey.
+type spanTracer struct {
+	sqldriver.Connector
+
+	traced atomic.Int64
+}
+
+func (s *spanTracer) Connect(ctx context.Context) (sqldriver.Conn, error) {
+	conn, err := s.Connector.Connect(ctx)
+	return tracedConn{Conn: conn, tracer: s}, err
+}
+
+// A tracedConn makes package sql prepare every statement.
+type tracedConn struct {
+	sqldriver.Conn
+
+	tracer *spanTracer
+}
+
+func (c tracedConn) PrepareContext(ctx context.Context, statement string) (sqldriver.Stmt, error) {
+	if ctx.Value(spanKey{}) != nil {
+		c.tracer.traced.Add(1)
+	}
+	return c.Conn.(sqldriver.ConnPrepareContext).PrepareContext(ctx, statement)
+}
+
+func TestTracerSeesTheCallersContext(t *testing.T) {
+	t.Parallel()
+	connector, err := mysql.MySQLDriver{}.OpenConnector(server.DSN(server.NewDatabase()))
+	must(t, err)
+	tracer := &spanTracer{Connector: connector}
+	db := sql.OpenDB(tracer)
+	t.Cleanup(func() { db.Close() })
+	for path, s := range map[string]*Store{"alone": storeOn(t, db, Options{}), "in a group": groupedStore(t, db, 1, time.Hour)} {
+		join(t, s, "finds the table/"+path, claim(), lease.Held)
+		ctx := context.WithValue(t.Context(), spanKey{}, true)
+		_, err := s.Join(ctx, path, claim())
+		must(t, err)
+		if traced := tracer.traced.Swap(0); traced < 2 {
+			t.Errorf("%s: %d statements were traced, want the read and the write", path, traced)
+		}
+	}
 }

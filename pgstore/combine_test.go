@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -116,6 +117,14 @@ func TestGroupsWorkInEverySetup(t *testing.T) {
 		"serializable": func(t *testing.T) *Store {
 			return newStore(t, with(newSchema(t), "default_transaction_isolation=serializable"), Options{})
 		},
+		"simple protocol": func(t *testing.T) *Store {
+			return newStore(t, with(newSchema(t), "default_query_exec_mode=simple_protocol"), Options{})
+		},
+		"LATIN1": func(t *testing.T) *Store {
+			database := "latin1_" + nameOf(t, newDatabase(t))
+			postgres.Query("CREATE DATABASE " + database + " ENCODING 'latin1' LC_COLLATE 'C' LC_CTYPE 'C' TEMPLATE template0")
+			return newStore(t, strings.Replace(postgres.URL(), "/postgres?", "/"+database+"?", 1), Options{})
+		},
 		"NewSQL": func(t *testing.T) *Store {
 			_, s := newSQLStore(t, newSchema(t))
 			return s
@@ -123,10 +132,11 @@ func TestGroupsWorkInEverySetup(t *testing.T) {
 		"pgbouncer": func(t *testing.T) *Store {
 			return newStore(t, strings.Replace(postgres.Bouncer(t), "/postgres?", "/"+nameOf(t, newDatabase(t))+"?", 1), Options{})
 		},
-		"least privileges": func(t *testing.T) *Store {
+		"least privileges and row-level security": func(t *testing.T) *Store {
 			address := newDatabase(t)
 			role := nameOf(t, address)
 			execute(t, address, Schema+"CREATE ROLE "+role+" LOGIN; GRANT SELECT, INSERT, UPDATE, DELETE ON redlatch_locks TO "+role)
+			execute(t, address, "ALTER TABLE redlatch_locks ENABLE ROW LEVEL SECURITY; CREATE POLICY locks ON redlatch_locks USING (name < 'z')")
 			return newStore(t, with(address, "user="+role), Options{})
 		},
 	} {
@@ -289,6 +299,28 @@ func TestSharedReleaseSkipsOnlyItsConflicts(t *testing.T) {
 	execute(t, address, "UPDATE redlatch_locks SET until = 1 WHERE name = 'expired'")
 	openTransaction(t, address, "SELECT FROM redlatch_locks WHERE name = 'guarded' FOR KEY SHARE")
 	wantOnlyFirst(t, calls, s.runTogether(t.Context(), fastKind{table: s.table.Load(), leaves: true}, calls))
+}
+
+func TestGuardDelaysNoOtherMember(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	s := inGroupsOf(3, newStore(t, address, Options{}))
+	statements := countStatements(t, s)
+	holds := acquireAll(t, s, groupNames(s))
+	tx := openTransaction(t, address, "SELECT")
+	if err := Guard(t.Context(), tx, holds[0]); err != nil {
+		t.Fatal(err)
+	}
+	var guarded sync.WaitGroup
+	guarded.Go(func() { releaseAll(t, s, holds[:1], lease.Held) })
+	releaseAll(t, s, holds[1:], lease.Held)
+	if shared := statements.shared.Load(); shared != 2 {
+		t.Errorf("%d shared statements succeeded, want 2", shared)
+	}
+	if err := tx.Commit(t.Context()); err != nil {
+		t.Error(err)
+	}
+	guarded.Wait()
 }
 
 func TestUncommittedInsertBlocksOnlyItsName(t *testing.T) {

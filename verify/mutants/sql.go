@@ -48,6 +48,16 @@ var sqlMutants = []Mutant{
 		Dir: "pgstore", Run: "TestSharedAcquireSkipsOnlyItsConflicts",
 	},
 	{
+		Name: "a PostgreSQL group overwrites a later write",
+		Mark: "group-join-free", Old: "l.at < excluded.at", New: "true",
+		Dir: "pgstore", Run: "TestSharedAcquireSkipsOnlyItsConflicts",
+	},
+	{
+		Name: "a PostgreSQL group releases an expired lock",
+		Mark: "group-leave", Old: "until > {now}", New: "true",
+		Dir: "pgstore", Run: "TestSharedReleaseSkipsOnlyItsConflicts",
+	},
+	{
 		Name: "a PostgreSQL group releases another claim",
 		Mark: "group-leave", Old: "alone = c.id", New: "true",
 		Dir: "pgstore", Run: "TestSharedReleaseSkipsOnlyItsConflicts",
@@ -65,6 +75,11 @@ var sqlMutants = []Mutant{
 	{
 		Name: "a PostgreSQL group fails for one invalid member",
 		Mark: "group-rejected", Old: "isRejected(err)", New: "false",
+		Dir: "pgstore", Run: "TestInvalidOrCanceledMemberAffectsNoOther",
+	},
+	{
+		Name: "a PostgreSQL group changes a name that is not UTF-8",
+		Mark: "group-utf8", Old: "!utf8.ValidString(c.Name)", New: "!utf8.ValidString(c.ID)",
 		Dir: "pgstore", Run: "TestInvalidOrCanceledMemberAffectsNoOther",
 	},
 	{
@@ -148,6 +163,11 @@ var sqlMutants = []Mutant{
 		Dir: "mysqlstore", Run: "TestSharedStatementsCheckTheirSession",
 	},
 	{
+		Name: "a MySQL group creates a row without autocommit",
+		Mark: "group-create-session", Old: "%s = 0", New: "%s >= 0",
+		Dir: "mysqlstore", Run: "TestSharedStatementsCheckTheirSession",
+	},
+	{
 		Name: "a MySQL group waits for a locked row",
 		Mark: "group-update-skips", Old: " SKIP LOCKED", New: "",
 		Dir: "mysqlstore", Run: "TestSharedWriteWaitsForNoRow",
@@ -160,6 +180,11 @@ var sqlMutants = []Mutant{
 	{
 		Name: "a MySQL group creates a row too late",
 		Mark: "group-late-create", Old: "engine.MaxCreateDelay", New: "time.Hour",
+		Dir: "mysqlstore", Run: "TestSharedInsertSkipsLateRowsAndLongNames",
+	},
+	{
+		Name: "a MySQL group truncates a name",
+		Mark: "group-long-name", Old: "> maxName", New: "> 2*maxName",
 		Dir: "mysqlstore", Run: "TestSharedInsertSkipsLateRowsAndLongNames",
 	},
 	{
