@@ -383,3 +383,21 @@ func TestBacklogOfGroupsDelaysNoRenewalAndIsNoOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyABusyStoreWithGroupsSweepsEarly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g, plain := newGrouped(), newMemory(0)
+		for _, s := range []*Store{newStore(t, g), newStore(t, plain)} {
+			s.writes.Store(writesPerSweep - 2)
+			wantOutcomes(t, joinAll(t.Context(), s, 3, claim(long)), lease.Held, false)
+		}
+		synctest.Wait()
+		if withGroups, without := g.sweeps.Load(), plain.sweeps.Load(); withGroups != 1 || without != 0 {
+			t.Errorf("%d early sweeps with groups and %d without, want 1 and 0", withGroups, without)
+		}
+		time.Sleep(3 * sweepDelay)
+		if n := g.sweeps.Load(); n != 2 {
+			t.Errorf("%d sweeps, want the early one and the scheduled one", n)
+		}
+	})
+}

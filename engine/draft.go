@@ -72,9 +72,8 @@ func (d *draft) recordWrite(shared bool) {
 func (d *draft) complete() [][]driver.Outcome {
 	if d.mustWrite {
 		d.responses.Add(1)
-		d.writes.Add(1)
 		d.memos.add(d.next, d.old.sentAt, d.queue)
-		d.scheduleSweep()
+		d.scheduleSweep(d.writes.Add(1))
 	}
 	d.waiting.Compare(d.name, d.queue)
 	return d.outs

@@ -148,6 +148,11 @@ var sqlMutants = []Mutant{
 		Dir: "engine", Run: "TestReleaseByTokenJoinsNoGroup",
 	},
 	{
+		Name: "a MySQL group leaves its rows to one long sweep",
+		Mark: "group-sweep", Old: "== 0", New: "< 0",
+		Dir: "engine", Run: "TestOnlyABusyStoreWithGroupsSweepsEarly",
+	},
+	{
 		Name: "a MySQL group ignores deleted fences",
 		Mark: "group-floor", Old: "found[\"\"].Expires", New: "time.Time{}",
 		Dir: "mysqlstore", Run: "TestSharedWriteSkipsChangedAndDeletedRows",
