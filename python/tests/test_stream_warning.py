@@ -151,6 +151,14 @@ def test_other_results_do_not_warn(caplog):
     assert [result for result in results if warns(result, caplog)] == []
 
 
+def test_result_that_cannot_be_examined_is_returned(caplog):
+    class Opaque(type):
+        def __getattribute__(cls, name):
+            raise RuntimeError(name)
+
+    assert not warns(Opaque("Result", (), {})(), caplog)
+
+
 def test_lazy_result_is_not_evaluated():
     from django.utils.functional import SimpleLazyObject
 

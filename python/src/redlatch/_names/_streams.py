@@ -27,6 +27,13 @@ _FILE_MODULES = (
 
 def is_stream(result: Any) -> bool:
     """Report whether result is a generator, or a response whose body has yet to be produced."""
+    try:
+        return _is_stream(result)
+    except Exception:  # the function has succeeded, and a warning must not turn that into a failure
+        return False
+
+
+def _is_stream(result: Any) -> bool:
     if type(result) is tuple and result:
         result = result[0]  # a view of Flask can return (body, status)
     kind = type(result)
