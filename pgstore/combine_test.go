@@ -211,8 +211,8 @@ func TestInvalidOrCanceledMemberAffectsNoOther(t *testing.T) {
 	t.Parallel()
 	address := newSchema(t)
 	execute(t, address, Schema+"ALTER TABLE redlatch_locks ADD CHECK (name <> 'forbidden')")
-	for name, size := range map[string]int{"forbidden": 3, "nul\x00": 3, "canceled": 3, "not UTF-8 \xff": 2} {
-		s := inGroupsOf(size, newStore(t, address, Options{}))
+	for _, name := range []string{"forbidden", "nul\x00", "canceled"} {
+		s := inGroupsOf(3, newStore(t, address, Options{}))
 		ctx, cancel := context.WithCancel(t.Context())
 		afterStatements(t, s, func(bool) error {
 			if name == "canceled" {
@@ -230,6 +230,20 @@ func TestInvalidOrCanceledMemberAffectsNoOther(t *testing.T) {
 			t.Errorf("Join(%q) = %v", name, err)
 		}
 		cancel()
+	}
+}
+
+// A shared statement passes its names as JSON, which would replace the invalid byte.
+func TestGroupDoesNotChangeANameThatIsNotUTF8(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	s := inGroupsOf(1, newStore(t, address, Options{}))
+	if st, err := s.Join(t.Context(), "not UTF-8 \xff", claim(long)); err == nil {
+		t.Errorf("Join = %v, want an error", st.State)
+	}
+	var rows int
+	if err := newPool(t, address).QueryRow(t.Context(), "SELECT count(*) FROM redlatch_locks WHERE name LIKE 'not UTF-8%'").Scan(&rows); err != nil || rows != 0 {
+		t.Errorf("the table has %d such names and error %v, want none", rows, err)
 	}
 }
 

@@ -80,7 +80,7 @@ var sqlMutants = []Mutant{
 	{
 		Name: "a PostgreSQL group changes a name that is not UTF-8",
 		Mark: "group-utf8", Old: "!utf8.ValidString(c.Name)", New: "!utf8.ValidString(c.ID)",
-		Dir: "pgstore", Run: "TestInvalidOrCanceledMemberAffectsNoOther",
+		Dir: "pgstore", Run: "TestGroupDoesNotChangeANameThatIsNotUTF8",
 	},
 	{
 		Name: "a PostgreSQL group ignores a lost response",
