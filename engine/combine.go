@@ -112,9 +112,15 @@ func (g *groups) attempt(ctx context.Context, p priority, updates []*update) []g
 			created = append(created, d)
 		}
 	}
-	for _, d := range slices.Concat(unchanged, g.swap(ctx, changed), g.swap(ctx, created)) {
-		results[slices.Index(updates, d.update)] = groupResult{Done: true, Value: d.complete()}
+	// Each response is counted before the next call. If that hangs, a later count would hide the outage.
+	complete := func(drafts []*draft) {
+		for _, d := range drafts {
+			results[slices.Index(updates, d.update)] = groupResult{Done: true, Value: d.complete()}
+		}
 	}
+	complete(unchanged)
+	complete(g.swap(ctx, changed))
+	complete(g.swap(ctx, created))
 	return results
 }
 

@@ -296,6 +296,28 @@ func TestMembersOfAHungGroupCanRetry(t *testing.T) {
 	})
 }
 
+// The store hangs after a group has written its existing records, and before it has created the others.
+func TestResponseFromBeforeAnOutageDoesNotHideIt(t *testing.T) {
+	testGroups(t, func(t *testing.T, g *grouped, s *Store, c lease.Claim) {
+		wantOutcomes(t, joinAll(t.Context(), s, 1, c), lease.Held, false)
+		wantOutcomes(t, leaveAll(t.Context(), s, 1, c), lease.Held, false)
+		g.aroundSwap = func(_ context.Context, swap func() int) (int, error) {
+			g.roundTrip = time.Hour
+			return swap(), nil
+		}
+		groupCtx, cancel := context.WithTimeout(t.Context(), lease.CallTimeout)
+		defer cancel()
+		go joinAll(groupCtx, s, 3, claim(long))
+
+		time.Sleep(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), lease.CallTimeout)
+		defer cancel()
+		if _, err := s.Join(ctx, "other", c); !driver.Outage(err) {
+			t.Errorf("Join = %v, want an outage", err)
+		}
+	})
+}
+
 func TestDamagedRecordAffectsOnlyItsMember(t *testing.T) {
 	testGroups(t, func(t *testing.T, g *grouped, s *Store, c lease.Claim) {
 		g.records[name] = Record{Name: name, Version: 1, Data: []byte("damaged")}
