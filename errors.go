@@ -204,7 +204,9 @@ func (e timeoutError) Timeout() bool      { return true }
 // storeError classifies the error of a call to the store that was made with ctx. An error of unknown
 // kind is ErrUnavailable: it proves neither that the lock is held nor that it was released.
 func storeError(ctx context.Context, err error) error {
-	if errors.Is(err, context.DeadlineExceeded) && (ctx.Err() == nil || errors.Is(context.Cause(ctx), errCallTimeout)) {
+	cause := context.Cause(ctx)
+	callerIsWaiting := cause == nil || errors.Is(cause, errCallTimeout) || errors.Is(cause, errMaxWait)
+	if errors.Is(err, context.DeadlineExceeded) && callerIsWaiting {
 		err = timeoutError{err}
 	}
 	kind := ErrUnavailable

@@ -142,6 +142,9 @@ func TestLostRaceIsTheCauseOfAFailedWait(t *testing.T) {
 			if !driver.Crowded(err) || driver.Outage(err) || !strings.Contains(err.Error(), "busy") {
 				t.Errorf("Lock = %v, want a busy store", err)
 			}
+			if errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("Lock = %v, but the caller's context has no deadline", err)
+			}
 		})
 	}
 }
