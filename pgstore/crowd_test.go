@@ -154,4 +154,9 @@ func TestTimeoutBehindOtherWritersIsNotAnOutage(t *testing.T) {
 	if !driver.Crowded(err) || !strings.Contains(err.Error(), "other clients keep changing the lock") {
 		t.Errorf("error %v (outage: %v), want a busy lock", err, driver.Outage(err))
 	}
+
+	behindGroups := &driver.Fault{Kind: driver.Unavailable, Err: context.DeadlineExceeded, Crowded: true}
+	if err := s.fault(t.Context(), behindGroups); err.Error() != behindGroups.Error() {
+		t.Errorf("error %v blames other clients for a timeout that has another cause", err)
+	}
 }
