@@ -3,6 +3,7 @@
 package e2e
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -24,6 +25,17 @@ func TestSuggestionWorksWithAnotherLogin(t *testing.T) {
 	}
 	startEnv(t, ops, "resume", "--store", suggested, "report").want(0)
 	startEnv(t, job, "run", "report", "--", "true").want(0)
+}
+
+func TestAnotherLoginIsUsedWhileARedlockServerIsDown(t *testing.T) {
+	t.Parallel()
+	url, servers := redlockURL(t, 3)
+	for _, server := range servers[1:] {
+		do(t, server, "ACL SETUSER ops on >opspw ~* &* +@all")
+	}
+	servers[0].Kill()
+	ops := environ(urlVariable + "=" + strings.Replace(url, "//", "//ops:opspw@", 1))
+	startEnv(t, ops, "who", "--store", strings.Replace(url, "//", "//job@", 1), "report").want(0)
 }
 
 func TestStoreThatNeedsNoPasswordKeepsItsUser(t *testing.T) {

@@ -1,6 +1,31 @@
 package app
 
-import "testing"
+import (
+	"io"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+)
+
+// Every suggested command resolves the URL again, and each probe of a hung store takes a timeout.
+func TestLoginIsProbedOnce(t *testing.T) {
+	notADirectory := filepath.Join(t.TempDir(), "locks")
+	if err := os.WriteFile(notADirectory, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	a := &App{Console: console.New(io.Discard, io.Discard)}
+	if !a.isDenied("file:" + notADirectory) {
+		t.Fatal("a store that cannot be opened is not denied")
+	}
+	if err := os.Remove(notADirectory); err != nil {
+		t.Fatal(err)
+	}
+	if !a.isDenied("file:" + notADirectory) {
+		t.Error("the store was probed again")
+	}
+}
 
 func TestReadersLoginIsUsedOnlyForTheSameStore(t *testing.T) {
 	t.Setenv("PW", "secret")
