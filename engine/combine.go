@@ -119,7 +119,7 @@ func (g *groups) attempt(ctx context.Context, p priority, updates []*update) []g
 		}
 	}
 	complete(unchanged)
-	complete(g.swap(ctx, changed))
+	complete(g.swap(ctx, changed)) // mutant: group-timely-count
 	complete(g.swap(ctx, created))
 	return results
 }

@@ -133,6 +133,11 @@ var sqlMutants = []Mutant{
 		Dir: "engine", Run: "TestConflictAffectsOnlyItsMember",
 	},
 	{
+		Name: "a MySQL group counts a response during an outage",
+		Mark: "group-timely-count", Old: "complete(", New: "defer complete(",
+		Dir: "engine", Run: "TestResponseFromBeforeAnOutageDoesNotHideIt",
+	},
+	{
 		Name: "a MySQL group takes another client's write as its own",
 		Mark: "group-written", Old: "== d.next.Version", New: "!= d.old.Version",
 		Dir: "engine", Run: "TestConflictAffectsOnlyItsMember",
