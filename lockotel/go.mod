@@ -3,7 +3,7 @@ module github.com/redlatch/redlatch/lockotel
 go 1.26.0
 
 require (
-	github.com/redlatch/redlatch v0.0.0-20261228235851-e0c98738f21c
+	github.com/redlatch/redlatch v0.0.0-20261229010728-00944bd4d9c3
 	go.opentelemetry.io/otel v1.44.0
 	go.opentelemetry.io/otel/metric v1.44.0
 	go.opentelemetry.io/otel/sdk v1.44.0

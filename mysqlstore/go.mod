@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/redlatch/redlatch v0.0.0-20261228235851-e0c98738f21c
+	github.com/redlatch/redlatch v0.0.0-20261229010728-00944bd4d9c3
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect
