@@ -103,12 +103,16 @@ func (d transactionDB) query(ctx context.Context, row func(scan) error, statemen
 func TestSweepCoversEveryPartition(t *testing.T) {
 	t.Parallel()
 	address := newSchema(t)
-	execute(t, address, Schema+fmt.Sprintf(`ALTER TABLE redlatch_locks RENAME TO original;
+	partitions := `ALTER TABLE redlatch_locks RENAME TO original;
 		CREATE TABLE redlatch_locks (LIKE original INCLUDING ALL) PARTITION BY RANGE (name);
 		CREATE TABLE digits PARTITION OF redlatch_locks FOR VALUES FROM ('0') TO ('a');
-		CREATE TABLE letters PARTITION OF redlatch_locks DEFAULT;
+		CREATE TABLE letters PARTITION OF redlatch_locks DEFAULT;`
+	if count(t, newPool(t, address), "SELECT current_setting('server_version_num')::int") < 11_00_00 {
+		partitions = "CREATE TABLE letters () INHERITS (redlatch_locks);" // 10 cannot partition a primary key
+	}
+	execute(t, address, Schema+partitions+fmt.Sprintf(`
 		INSERT INTO redlatch_locks SELECT i, 1, 1, 1, '', '' FROM generate_series(0, %d) AS i;
-		INSERT INTO redlatch_locks VALUES ('expired', 1, 1, 1, '', '')`, sweepPage))
+		INSERT INTO letters VALUES ('expired', 1, 1, 1, '', '')`, sweepPage))
 	s := newStore(t, address, Options{})
 	s.sweeper.interval, s.sweeper.finalTimeout = never, long
 	acquire(t, s, "held")
