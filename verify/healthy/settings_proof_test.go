@@ -23,6 +23,11 @@ const (
 	settingsWaiters   = 30
 	settingsRoundTrip = 50 * time.Millisecond
 
+	// connectionLimit allows two connections for the holder and for each waiter. After a timeout, a
+	// client replaces its connection at once, and the server counts both until it has canceled the
+	// statement. The number of simultaneous timeouts depends on the machine's speed.
+	connectionLimit = 2 * (settingsWaiters + 1)
+
 	concurrentSettings = 4 // the rows mostly wait
 )
 
@@ -39,7 +44,7 @@ var settings = []struct {
 	{"postgres/idle session", postgresWith, "SET idle_session_timeout = '2s'"},
 	{"postgres/repeatable read", postgresWith, "SET default_transaction_isolation = 'repeatable read'"},
 	{"postgres/serializable", postgresWith, "SET default_transaction_isolation = serializable"},
-	{"postgres/connection limit", postgresWith, fmt.Sprint("CONNECTION LIMIT ", settingsWaiters+5)},
+	{"postgres/connection limit", postgresWith, fmt.Sprint("CONNECTION LIMIT ", connectionLimit)},
 	{"pgbouncer/transaction mode", bouncerWith, "pool_mode = transaction"},
 	{"mysql/default", mysqlWith, ""},
 	{"mysql/lock wait timeout", mysqlWith, "--innodb-lock-wait-timeout=1"},
