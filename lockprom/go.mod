@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redlatch/redlatch v0.0.0-20261229010728-00944bd4d9c3
+	github.com/redlatch/redlatch v0.0.0-20261229035929-14f70c49aad4
 )
 
 require (
