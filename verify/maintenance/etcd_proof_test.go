@@ -215,13 +215,30 @@ func startWithLearner(t *testing.T, w *workload, voters int) (*servertest.EtcdCl
 	return c, learner
 }
 
+// changeMembers proposes a change until it succeeds or fails with alreadyApplied. Raft can drop a change,
+// as when the previous one is pending. etcd then never responds.
+func changeMembers(t *testing.T, what string, alreadyApplied error, propose func(context.Context) error) {
+	t.Helper()
+	const proposalTimeout = 5 * time.Second
+	await(t, what, func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), proposalTimeout)
+		defer cancel()
+		err := propose(ctx)
+		return err == nil || errors.Is(err, alreadyApplied)
+	})
+}
+
 func etcdReplaceLeader(t *testing.T, w *workload) {
 	c, learner := startWithLearner(t, w, 3)
 	old := c.Leader()
 	oldID, learnerID := statusOf(t, old).Header.MemberId, statusOf(t, learner).Header.MemberId
-	client, ctx := etcdClient(t, c.Follower()), callContext(t)
-	await(t, "the learner to catch up and be promoted", func() bool { return errorOf(client.MemberPromote(ctx, learnerID)) == nil })
-	must(t, errorOf(client.MemberRemove(ctx, oldID)))
+	client := etcdClient(t, c.Follower())
+	changeMembers(t, "the learner to catch up and be promoted", rpctypes.ErrMemberNotLearner, func(ctx context.Context) error {
+		return errorOf(client.MemberPromote(ctx, learnerID))
+	})
+	changeMembers(t, "the leader to be removed", rpctypes.ErrMemberNotFound, func(ctx context.Context) error {
+		return errorOf(client.MemberRemove(ctx, oldID))
+	})
 	w.probe()
 	await(t, "another leader", func() bool {
 		status := statusOf(t, learner)
