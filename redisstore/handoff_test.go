@@ -477,6 +477,44 @@ func TestLostQueueEntryIsDetected(t *testing.T) {
 	}
 }
 
+// Another library's value replaces B's grant, as after an expiry. The next script is B's call for that
+// claim, which shows that B has recovered. A later arrival must not remove B's waiters.
+func TestRecoveredProcessKeepsItsQueuePositions(t *testing.T) {
+	t.Parallel()
+	for name, resume := range map[string]func(*testing.T, *Store, lease.Claim){
+		"rejoin":   func(t *testing.T, s *Store, c lease.Claim) { join(t, s, "n", c, lease.Waiting) },
+		"withdraw": func(t *testing.T, s *Store, c lease.Claim) { leave(t, s, "n", c.ID) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := serve(t)
+			a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
+			holder, grantee, next := claim(long), claim(long), claim(long)
+			join(t, a, "n", holder, lease.Held)
+			join(t, b, "n", grantee, lease.Waiting)
+			before := join(t, b, "n", next, lease.Waiting)
+			leave(t, a, "n", holder.ID)
+			awaitGrant(t, b, "n", grantee)
+			mustDo(t, server, "SET", "lock:n", "foreign", "EX", "3600")
+			resume(t, b, grantee)
+			join(t, a, "n", claim(long), lease.Waiting)
+			if after := join(t, b, "n", next, lease.Waiting); after.Ticket != before.Ticket {
+				t.Errorf("ticket = %d, want %d", after.Ticket, before.Ticket)
+			}
+		})
+	}
+}
+
+// awaitGrant waits until s has received the grant of c. A later message would trigger a poll.
+func awaitGrant(t *testing.T, s *Store, name string, c lease.Claim) {
+	t.Helper()
+	eventually(t, "the grant to arrive", func() bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+
+		return s.book.Claim(name, c.ID).Held()
+	})
+}
+
 // B, the only waiter, hangs and loses its grant. When it rejoins, the old grant must not cost it
 // the new entry.
 func TestRejoinAfterLostGrantKeepsPosition(t *testing.T) {
@@ -487,12 +525,7 @@ func TestRejoinAfterLostGrantKeepsPosition(t *testing.T) {
 	join(t, a, "n", holder, lease.Held)
 	join(t, b, "n", hangs, lease.Waiting)
 	leave(t, a, "n", holder.ID)
-	eventually(t, "its process to hear that it has the lock", func() bool { // a later message would trigger a poll
-		b.mu.Lock()
-		defer b.mu.Unlock()
-
-		return b.book.Claim("n", hangs.ID).Held()
-	})
+	awaitGrant(t, b, "n", hangs)
 	pass(t, server, hangs.TTL+time.Millisecond)
 	join(t, a, "n", claim(long), lease.Held)
 	st := join(t, b, "n", hangs, lease.Waiting)

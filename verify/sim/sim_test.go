@@ -74,6 +74,7 @@ func TestRegressionSeeds(t *testing.T) {
 		why    string
 	}{
 		{82, false, false, "no process was notified of a gap, so the lock stayed free until the next poll"},
+		{8608605675535856578, false, true, "the record of an expired grant cost a recovered process its queue positions"},
 	} {
 		if r := Run(Config{Seed: config.seed, Strict: config.strict, Crowds: config.crowds}); r.Failure != "" {
 			t.Errorf("regression: %s\n%s", config.why, Shrink(r))

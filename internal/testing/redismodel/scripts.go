@@ -230,12 +230,12 @@ func (c *call) notify(message string) {
 func (c *call) settle(me string) {
 	given := c.Hash(c.About)["!grant"]
 	id, channel, one := strings.Cut(given, " ")
-	over := one && id != me && !strings.HasPrefix(c.value, id+".") || given == "*" && c.group == nil
+	over := (one && !strings.HasPrefix(c.value, id+".")) || (given == "*" && c.group == nil)
 	var unresponsive []string
 	if c.group != nil && c.ms() > c.group.soonest || over && !one {
 		unresponsive = c.recount()
 	}
-	if over && one {
+	if over && one && id != me {
 		unresponsive = append(unresponsive, channel)
 	}
 	if over {
@@ -583,13 +583,9 @@ func (s *Server) Leave(lock string, l Leaving) (before Reply) {
 	if (!c.taken || c.group != nil) && !closed {
 		c.promote("")
 	}
-	switch {
-	case c.taken:
-	case len(c.Waiting()) == 0:
+	if !c.taken && len(c.Waiting()) == 0 {
 		c.notify("l\n" + lock)
 		c.hint()
-	case held:
-		c.hdel(c.About, "!grant")
 	}
 	return before
 }

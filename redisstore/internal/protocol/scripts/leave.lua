@@ -76,11 +76,7 @@ end
 
 local closed = not token and ahead('!gap', GAP) or token and foreign and not group and redis.call('ZCARD', queue) > 0 and gap()
 if (not value or group) and not closed then promote() end
-if value then return before end
-if redis.call('ZCARD', queue) > 0 then
-  if token then redis.call('HDEL', details, '!grant') end -- the grantee is alive
-  return before
-end
+if value or redis.call('ZCARD', queue) > 0 then return before end
 
 -- The queue is empty. Notify waiters whose entries were lost from it. Only hint requests remain:
 -- unless the name is sealed, notify the earliest requester that is still subscribed.

@@ -51,13 +51,13 @@ end
 -- settle checks the last handoff. If another claim's grant expired unconfirmed, its process is
 -- subscribed but hung. All of its waiters are removed, so that it wastes only one grant; they
 -- rejoin if it recovers. settle runs before any claim is queued, so it never removes a later
--- arrival.
+-- arrival. If the ended grant is exclusive and belongs to the claim me, only its record is deleted.
 local function settle(me)
   local given = redis.call('HGET', details, '!grant') -- ID and channel, or * for a share
   local id, channel = string.match(given or '', '^(%S+) (.*)$')
-  local over = id and id ~= me and not mine(value, id) or given == '*' and not group
+  local over = (id and not mine(value, id)) or (given == '*' and not group)
   local silent = (group and now_ms > group.soonest or over and not id) and recount() or {}
-  if over then silent[#silent + 1] = channel end
+  if over and id ~= me then silent[#silent + 1] = channel end
   if over then redis.call('HDEL', details, '!grant') end
   for _, channel in ipairs(silent) do
     local all = redis.call('HGETALL', details)
