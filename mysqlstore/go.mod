@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/go-sql-driver/mysql v1.11.0
-	github.com/redlatch/redlatch v0.0.0-20261229035929-14f70c49aad4
+	github.com/redlatch/redlatch v0.0.0-20261229051811-f6bcfcf0b2d6
 )
 
 require filippo.io/edwards25519 v1.2.0 // indirect

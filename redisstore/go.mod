@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redlatch/redlatch v0.0.0-20261229035929-14f70c49aad4
+	github.com/redlatch/redlatch v0.0.0-20261229051811-f6bcfcf0b2d6
 )
 
 require (
