@@ -504,6 +504,24 @@ func TestRecoveredProcessKeepsItsQueuePositions(t *testing.T) {
 	}
 }
 
+// Another library's value replaces B's grant. The claim rejoins before any other script has run.
+func TestRejoinAfterReplacedGrantKeepsPosition(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	a, b := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
+	holder, grantee := claim(long), claim(long)
+	join(t, a, "n", holder, lease.Held)
+	join(t, b, "n", grantee, lease.Waiting)
+	leave(t, a, "n", holder.ID)
+	awaitGrant(t, b, "n", grantee)
+	mustDo(t, server, "SET", "lock:n", "foreign", "EX", "3600")
+	before := join(t, b, "n", grantee, lease.Waiting)
+	join(t, a, "n", claim(long), lease.Waiting)
+	if after := join(t, b, "n", grantee, lease.Waiting); after.Ticket != before.Ticket {
+		t.Errorf("ticket = %d, want %d", after.Ticket, before.Ticket)
+	}
+}
+
 // awaitGrant waits until s has received the grant of c. A later message would trigger a poll.
 func awaitGrant(t *testing.T, s *Store, name string, c lease.Claim) {
 	t.Helper()
