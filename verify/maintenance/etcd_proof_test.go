@@ -224,7 +224,11 @@ func changeMembers(t *testing.T, what string, alreadyApplied error, propose func
 		ctx, cancel := context.WithTimeout(t.Context(), proposalTimeout)
 		defer cancel()
 		err := propose(ctx)
-		return err == nil || errors.Is(err, alreadyApplied)
+		applied := err == nil || errors.Is(err, alreadyApplied)
+		if !applied {
+			t.Logf("waiting for %s: %v", what, err)
+		}
+		return applied
 	})
 }
 
