@@ -4,5 +4,5 @@ go 1.26.0
 
 require (
 	github.com/go-zookeeper/zk v1.0.4
-	github.com/redlatch/redlatch v0.0.0-20261229163847-74a1bdc93f60
+	github.com/redlatch/redlatch v0.0.0-20261229175649-55fcb7557232
 )
