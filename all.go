@@ -104,13 +104,16 @@ func (a *HeldAll) Valid() bool {
 func (a *HeldAll) Unlock() error { return a.unlock(nil) }
 
 func (a *HeldAll) unlock(seal *sealRequest) error {
+	if a == nil {
+		return wrap("unlock", "", errNilHeld)
+	}
 	left := slices.DeleteFunc(a.Each(), func(h *Held) bool { return h.released.Load() })
 	if len(left) == 0 {
 		left = a.holds // each returns ErrNotHeld
 	}
 	var errs []error
 	for _, h := range slices.Backward(left) {
-		errs = append(errs, wrap("unlock", h.name(), h.unlock(seal)))
+		errs = append(errs, h.unlockWith(seal))
 	}
 	a.cancel(errReleased)
 	for _, stop := range a.stops {

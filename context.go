@@ -104,7 +104,7 @@ func (s *sharedDeadline) context(values context.Context, timeout time.Duration) 
 	return &valuesContext{d.Context, values}
 }
 
-// valuesContext adds the values of one context to another.
+// valuesContext adds the values of one context to another, which has none.
 type valuesContext struct {
 	context.Context
 

@@ -20,6 +20,8 @@ import (
 type Held struct {
 	*hold
 
+	reentered *holdContext // nil for the hold's first Held
+
 	mu       sync.Mutex  // serializes releases
 	released atomic.Bool // readable while a release is in flight
 }
@@ -31,17 +33,23 @@ func (h *Held) Name() string { return h.name() }
 func (h *Held) StoreName() string { return h.entry.Name }
 
 // Context returns a context that is canceled when the lock is released or lost. It has the values
-// of the context passed to Lock, but not its deadline or cancellation.
+// of the context passed to Lock, but not its deadline or cancellation. A reentrant call's Held has
+// the values of that call's context.
 //
 // If renewals fail, it is canceled with a *LostError as its cause, at least StopMargin before the
 // store can grant the lock to another holder. A paused or starved process sees this only when it
 // runs again; use Fence if a late write must be rejected.
-func (h *Held) Context() context.Context { return h.context() }
+func (h *Held) Context() context.Context {
+	if h.reentered != nil {
+		return h.reentered
+	}
+	return h.context()
+}
 
-// ContextWith is like [Held.Context], but the context also ends with ctx. Call the returned
-// function when the work is done.
+// ContextWith is like [Held.Context], but the context also ends with ctx. It does not have ctx's
+// values. Call the returned function when the work is done.
 func (h *Held) ContextWith(ctx context.Context) (context.Context, context.CancelFunc) {
-	return joinContext(h.context(), ctx)
+	return joinContext(h.Context(), ctx)
 }
 
 // Fence returns a number greater than that of every earlier exclusive holder of the name. The

@@ -99,16 +99,17 @@ func (h *hold) lostError() error {
 	return nil
 }
 
-func (h *hold) context() context.Context {
+// context returns the context of the first Held.
+func (h *hold) context() *holdContext {
 	h.ctxMu.Lock()
 	defer h.ctxMu.Unlock()
 	if h.ctx == nil {
 		// The caller's deadline limits the wait, not the hold.
-		ctx, cancel := context.WithCancelCause(context.WithoutCancel(h.caller)) // mutant: hold-context
+		ctx, cancel := context.WithCancelCause(context.Background()) // mutant: hold-context
 		if h.cause != nil {
 			cancel(h.cause)
 		}
-		h.ctx = &holdContext{Context: ctx, h: h, cancel: cancel}
+		h.ctx = &holdContext{valuesContext: valuesContext{ctx, h.caller}, h: h, cancel: cancel}
 	}
 	return h.ctx
 }
@@ -135,7 +136,7 @@ func (h *hold) ended() bool {
 // holdContext checks the clock in Err, so a process that was paused past the end of its lease
 // finds out even before its timers run.
 type holdContext struct {
-	context.Context
+	valuesContext
 
 	h      *hold
 	cancel context.CancelCauseFunc
@@ -154,7 +155,7 @@ func (c *holdContext) Value(key any) any {
 	if c.h.matches(key) {
 		return c.h
 	}
-	return c.Context.Value(key)
+	return c.valuesContext.Value(key)
 }
 
 // matches reports whether a context that carries h must return it for key.

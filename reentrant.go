@@ -59,5 +59,7 @@ func (r *request) reenter() (*Held, error) {
 		return nil, err
 	}
 	h.release.refs++
-	return &Held{hold: h}, nil
+	ctx := *h.context()
+	ctx.values = r.caller
+	return &Held{hold: h, reentered: &ctx}, nil
 }

@@ -43,12 +43,20 @@ func (r *releaseState) started() bool { return r.firstSent != 0 }
 //   - ErrUnavailable if the store did not respond. The release is retried in the background until
 //     the lease expires or the Locker closes; call Unlock again to learn the result.
 //   - ErrUnavailable at once if the store or its client is closed. The lock then expires.
-func (h *Held) Unlock() error { return wrap("unlock", h.name(), h.unlock(nil)) }
+//   - ErrInvalid if h is nil, as it is after a failed Lock.
+func (h *Held) Unlock() error { return h.unlockWith(nil) }
 
 // UnlockUnused is like [Held.Unlock], but ignores HoldAtLeast. Use it if no work was done under the
 // lock.
-func (h *Held) UnlockUnused() error {
-	return wrap("unlock", h.name(), h.unlock(&sealRequest{unused: true}))
+func (h *Held) UnlockUnused() error { return h.unlockWith(&sealRequest{unused: true}) }
+
+var errNilHeld = invalid("the lock is nil; check the error of the call that acquired it")
+
+func (h *Held) unlockWith(seal *sealRequest) error {
+	if h == nil {
+		return wrap("unlock", "", errNilHeld)
+	}
+	return wrap("unlock", h.name(), h.unlock(seal))
 }
 
 func (h *Held) unlock(seal *sealRequest) error {
