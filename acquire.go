@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -36,7 +37,7 @@ func (r *request) acquire(name string, o Options) (held *Held, err error) {
 		return nil, err
 	}
 	if r.caller.Err() != nil {
-		return nil, context.Cause(r.caller)
+		return nil, cancellation.Cause(r.caller)
 	}
 	held, err = r.reenter()
 	if held != nil || err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/elapsed"
 )
 
@@ -77,7 +78,7 @@ func (c allContext) Err() error {
 
 func (c allContext) Value(key any) any {
 	switch key.(type) {
-	case holdKey, validHoldKey:
+	case holdKey, validHoldKey, *cancellation.HoldKey:
 		for _, held := range c.all.holds {
 			if held.matches(key) {
 				return held.hold

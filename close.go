@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -42,14 +43,14 @@ func (l *Locker) awaitClose(ctx context.Context, op string) error {
 	case <-l.done:
 		return l.closeErr
 	case <-ctx.Done():
-		return &Error{Op: op, Err: context.Cause(ctx)}
+		return &Error{Op: op, Err: cancellation.Cause(ctx)}
 	}
 }
 
 // stop stops each component after those that can give it more work.
 func (l *Locker) stop() {
 	defer close(l.done)
-	l.cancel(ErrClosed)
+	l.cancel(errClosing)
 	l.joins.cancelAll()
 	l.calls.Wait()
 	l.closeErr = l.closeHolds()

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -15,15 +16,15 @@ func withCallTimeout(ctx context.Context) (context.Context, context.CancelFunc) 
 	return context.WithTimeoutCause(ctx, lease.CallTimeout, errCallTimeout)
 }
 
-// joinContext returns a context with hold's values that ends when hold or caller does, with the
-// same cause.
+// joinContext returns a context with hold's values that ends when hold or caller does. It has
+// hold's cause, or caller's as [cancellation.Cause] reports it.
 func joinContext(hold, caller context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(hold)
 	deadline, hasDeadline := caller.Deadline()
 	stop := context.AfterFunc(caller, func() {
 		// Leave an expired deadline to WithDeadline below, so that Err reports DeadlineExceeded.
 		if !hasDeadline || !errors.Is(caller.Err(), context.DeadlineExceeded) {
-			cancel(context.Cause(caller))
+			cancel(cancellation.Cause(caller))
 		}
 	})
 	end := func() { stop(); cancel(nil) }

@@ -8,10 +8,15 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/lease"
 )
 
 // Errors to compare with [errors.Is].
+//
+// A call that is canceled does not match one of them merely because its context's cause does. Under
+// errgroup, that cause is the result of another call. The loss of a hold from which the context
+// derives remains visible, and so does any cause that is not an error of this module.
 var (
 	ErrHeld        = errors.New("held by another owner")       // see HeldError
 	ErrSealed      = errors.New("temporarily sealed")          // see SealedError
@@ -30,6 +35,12 @@ var (
 	// would suggest repeating the work.
 	ErrNotReleased = errors.New("done, but the lock is not released yet")
 )
+
+func init() {
+	cancellation.Register(ErrHeld, ErrSealed, ErrLost, ErrUnavailable, ErrDenied, ErrNotHeld, ErrQueueFull,
+		ErrUnsupported, ErrInvalid, ErrConflict, ErrClosed, ErrNotReleased)
+	cancellation.RegisterType[*driver.Fault]()
+}
 
 // releasedByCloseError is returned by an Unlock that follows Close.
 type releasedByCloseError struct{}
@@ -205,6 +216,9 @@ func (e timeoutError) Timeout() bool      { return true }
 // kind is ErrUnavailable: it proves neither that the lock is held nor that it was released.
 func storeError(ctx context.Context, err error) error {
 	cause := context.Cause(ctx)
+	if errors.Is(err, cause) && cancellation.IsResult(cause) { // net/http returns the cause
+		err = cancellation.Cause(ctx)
+	}
 	callerIsWaiting := cause == nil || errors.Is(cause, errCallTimeout) || errors.Is(cause, errMaxWait)
 	if errors.Is(err, context.DeadlineExceeded) && callerIsWaiting {
 		err = timeoutError{err}

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/renewal"
 	"github.com/redlatch/redlatch/lease"
@@ -20,7 +21,7 @@ import (
 type Held struct {
 	*hold
 
-	reentered *holdContext // nil for the hold's first Held
+	ctx *holdContext // that of the hold's first Held is created on first use, under hold.ctxMu
 
 	mu       sync.Mutex  // serializes releases
 	released atomic.Bool // readable while a release is in flight
@@ -40,10 +41,10 @@ func (h *Held) StoreName() string { return h.entry.Name }
 // store can grant the lock to another holder. A paused or starved process sees this only when it
 // runs again; use Fence if a late write must be rejected.
 func (h *Held) Context() context.Context {
-	if h.reentered != nil {
-		return h.reentered
+	if h == &h.first {
+		return h.context()
 	}
-	return h.context()
+	return h.ctx
 }
 
 // ContextWith is like [Held.Context], but the context also ends with ctx. It does not have ctx's
@@ -169,8 +170,10 @@ func (h *Held) renew(ctx context.Context, ttl time.Duration) error {
 		return nil
 	case errors.Is(err, renewal.ErrStopped):
 		return ErrNotHeld
-	case errors.Is(err, context.Canceled) && ctx.Err() != nil:
-		return context.Cause(ctx)
 	}
-	return storeError(ctx, err)
+	err = storeError(ctx, err)
+	if errors.Is(err, context.Canceled) && ctx.Err() != nil {
+		return cancellation.Cause(ctx)
+	}
+	return err
 }

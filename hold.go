@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/renewal"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -34,8 +35,7 @@ type hold struct {
 
 	ctxMu        sync.Mutex
 	reportedLost bool
-	ctx          *holdContext // created on first use
-	cause        error        // why the context ended
+	cause        error // why the context ended
 
 	mu      sync.Mutex
 	release releaseState
@@ -103,22 +103,22 @@ func (h *hold) lostError() error {
 func (h *hold) context() *holdContext {
 	h.ctxMu.Lock()
 	defer h.ctxMu.Unlock()
-	if h.ctx == nil {
+	if h.first.ctx == nil {
 		// The caller's deadline limits the wait, not the hold.
 		ctx, cancel := context.WithCancelCause(context.Background()) // mutant: hold-context
 		if h.cause != nil {
 			cancel(h.cause)
 		}
-		h.ctx = &holdContext{valuesContext: valuesContext{ctx, h.caller}, h: h, cancel: cancel}
+		h.first.ctx = &holdContext{valuesContext: valuesContext{ctx, h.caller}, h: h, cancel: cancel}
 	}
-	return h.ctx
+	return h.first.ctx
 }
 
 // cancel ends the hold's context. The first cause wins.
 func (h *hold) cancel(cause error) {
 	h.ctxMu.Lock()
 	h.cause = cmp.Or(h.cause, cause)
-	cause, ctx := h.cause, h.ctx
+	cause, ctx := h.cause, h.first.ctx
 	h.ctxMu.Unlock()
 	if ctx != nil {
 		ctx.cancel(cause)
@@ -165,6 +165,8 @@ func (h *hold) matches(key any) bool {
 		return k == holdKey{h.l, h.entry.Name}
 	case validHoldKey:
 		return k.l == h.l && !h.ended()
+	case *cancellation.HoldKey:
+		return context.Cause(h.context()) == k.Cause //nolint:errorlint // an error that wraps it is another call's
 	}
 	return false
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -245,9 +246,9 @@ func (w *waiter) wait() (*Held, error) {
 	select {
 	case r = <-w.result:
 	case <-ctx.Done():
-		r = w.cancel(context.Cause(ctx))
+		r = w.cancel(cancellation.Cause(ctx))
 	case <-w.closing().Done():
-		r = w.cancel(ErrClosed)
+		r = w.cancel(errClosing)
 	}
 	return r.held, r.err
 }

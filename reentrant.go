@@ -61,5 +61,5 @@ func (r *request) reenter() (*Held, error) {
 	h.release.refs++
 	ctx := *h.context()
 	ctx.values = r.caller
-	return &Held{hold: h, reentered: &ctx}, nil
+	return &Held{hold: h, ctx: &ctx}, nil
 }

@@ -137,8 +137,8 @@ func (r *request) waitError(p progress, cause error) error {
 		cause = nil
 	}
 	switch {
-	case errors.Is(cause, ErrClosed):
-		return cause
+	case errors.Is(cause, errClosing):
+		return ErrClosed
 	case p.failure != nil:
 		return joinCause(p.failure, cause)
 	case p.last.State != lease.Gone:

@@ -22,6 +22,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -70,14 +71,14 @@ func Run(ctx context.Context, locks *redlatch.Locker, name string, o Options, le
 			}
 		}
 		if ctx.Err() != nil {
-			return context.Cause(ctx)
+			return cancellation.Cause(ctx)
 		}
 		if err != nil && !slices.ContainsFunc(retryable, func(kind error) bool { return errors.Is(err, kind) }) {
 			return err
 		}
 		failures++
 		if !elapsed.Pause(ctx, backoff(failures)) {
-			return context.Cause(ctx)
+			return cancellation.Cause(ctx)
 		}
 	}
 }

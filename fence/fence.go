@@ -28,6 +28,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/redlatch/redlatch/internal/cancellation"
 )
 
 // Hold is an acquired lock. *redlatch.Held implements it.
@@ -85,6 +87,8 @@ func truncate(text string) string {
 
 // ErrStale reports that a write was rejected because of its token.
 var ErrStale = errors.New("a later holder of the lock has written")
+
+func init() { cancellation.Register(ErrStale) }
 
 // StaleError holds the rejected token and that of the last write. It matches [ErrStale].
 type StaleError struct {

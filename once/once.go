@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/jobrun"
 	"github.com/redlatch/redlatch/lease"
@@ -68,6 +69,8 @@ type Options struct {
 
 // ErrDone means that the job already ran in this window. See [DoneError].
 var ErrDone = errors.New("done in this window")
+
+func init() { cancellation.Register(ErrDone, ErrSpent) }
 
 // Done is the stored record of a run.
 type Done struct {

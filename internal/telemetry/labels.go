@@ -48,7 +48,7 @@ func AcquiredResult(e redlatch.Event) Result {
 // match several: a canceled wait is also ErrHeld.
 func RefusedResult(e redlatch.Event) Result {
 	ctx := e.Context()
-	interrupted := ctx.Err() != nil && errors.Is(e.Err, context.Cause(ctx))
+	interrupted := ctx.Err() != nil && (errors.Is(e.Err, ctx.Err()) || errors.Is(e.Err, context.Cause(ctx)))
 	held, isHeld := errors.AsType[*redlatch.HeldError](e.Err)
 	switch {
 	case errors.Is(e.Err, redlatch.ErrClosed):

@@ -160,6 +160,9 @@ func TestRequestsAndLossesAreClassified(t *testing.T) {
 		})
 		lock(canceled, "x", o, Canceled)
 		lock(canceled, "", o, Error)
+		failedGroup, fail := context.WithCancelCause(ctx)
+		fail(redlatch.ErrUnavailable) // the error of another goroutine
+		lock(failedGroup, "x", o, Canceled)
 
 		// Only the release discovers this loss.
 		if err := locks.Release(ctx, "x", held.Token()); err != nil {
