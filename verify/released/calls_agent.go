@@ -63,6 +63,7 @@ func (s *script) agent() {
 	s.withAgent(func(a *agent) {
 		s.agentLocks(a)
 		agentJobs(a)
+		agentLifetimes(a)
 		agentHandoffs(a)
 	})
 	s.withAgent(s.agentOutage)
@@ -80,6 +81,7 @@ func (s *script) agentLocks(a *agent) {
 	send("check", "held", `,"hold":%d,"wait_ms":0`, hold)
 	send("renew", "held", `,"hold":%d,"ttl_ms":%d`, hold, 2*hour)
 	send("who", "held", `,"name":"a"`)
+	send("who", "brief", `,"name":"a","brief":true`)
 	send("release", "held", `,"hold":%d`, hold)
 	send("release", "released before", `,"hold":%d`, hold)
 	send("cancel", "released before", `,"hold":%d`, hold)
@@ -130,6 +132,16 @@ func agentJobs(a *agent) {
 	send("release", "a value with a fingerprint", `,"hold":%d,"value":"v"`, hold)
 	send("once", "a cache entry with another fingerprint", fillRequest+`,"fingerprint":"g"`)
 	send("once", "a notice", `,"name":"notice@fill","after_ms":5000,"cache":true,"notice":true,"retry_ms":%d`, hour)
+}
+
+// agentLifetimes records cache entries whose values choose how long they are kept.
+func agentLifetimes(a *agent) {
+	const request = `,"name":"expiring","after_ms":86400000,"cache":true`
+	hold := a.record("once", "a miss that accepts a lifetime", request)
+	a.record("release", "a value that is not kept", `,"hold":%d,"value":"v","keep_for_ms":0`, hold)
+	hold = a.record("once", "after a value that was not kept", request)
+	a.record("release", "a value with a lifetime", `,"hold":%d,"value":"v","keep_for_ms":%d`, hold, hour)
+	a.record("once", "a hit within the lifetime", request)
 }
 
 // agentOutage records the error that tells a client to do without the store.
