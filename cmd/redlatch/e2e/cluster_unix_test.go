@@ -34,3 +34,21 @@ func TestClusterWithUnresponsiveNode(t *testing.T) {
 		start(t, store, "run", "--namespace", namespace, "--retry-start", "40", name, "--", "true").want(0)
 	}
 }
+
+func TestOutageOfTheListOfNamesDoesNotMeanFree(t *testing.T) {
+	t.Parallel()
+	c := servertest.Cluster(t, servertest.ClusterConfig{Replicas: -1, NodeTimeout: time.Minute})
+	store := "redis+cluster://" + strings.Join(c.Addrs(), ",")
+	list, name := c.Master("lock:{\x04names}"), "report"
+	for c.Master("lock:"+name) == list {
+		name += "x"
+	}
+	list.Kill()
+	var commands []*proc
+	for _, args := range [][]string{{"is-held"}, {"wait"}, {"who"}, {"break", "--dry-run"}} {
+		commands = append(commands, start(t, store, append(args, name)...))
+	}
+	for _, p := range commands {
+		wantContains(t, p.want(codeUnavailable).err.String(), list.Addr())
+	}
+}

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"testing"
 	"testing/synctest"
@@ -12,7 +13,7 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-const runningJob = "job@2026-11-30"
+const markedJob, runningJob = "job@2026-11-29", "job@2026-11-30"
 
 // onceSource has one running once job and takes five seconds to list it.
 type onceSource struct{ failures, listings int }
@@ -52,8 +53,54 @@ func TestLookupRetriesSearchOnce(t *testing.T) {
 		if s, err := Lookup(t.Context(), &onceSource{failures: 1}, "job"); err != nil || len(s.Running) != 1 {
 			t.Errorf("after one timeout: Lookup = %+v, %v; want the running job", s, err)
 		}
-		if s, err := Lookup(t.Context(), &onceSource{failures: 2}, "job"); err != nil || s.SearchErr == nil {
-			t.Errorf("after two timeouts: Lookup = %+v, %v; want SearchErr", s, err)
-		}
 	})
+}
+
+// partialSource lists some names and then fails.
+type partialSource struct {
+	names []string
+	err   error
+}
+
+func (s partialSource) Names(context.Context, string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for _, name := range s.names {
+			if !yield(name, nil) {
+				return
+			}
+		}
+		yield("", s.err)
+	}
+}
+
+func (partialSource) Inspect(_ context.Context, name string) (lease.Queue, error) {
+	switch name {
+	case runningJob:
+		return heldQueue(lease.Owner{}), nil
+	case markedJob:
+		return heldQueue(lease.Owner{Labels: map[string]string{"once.Mark": "yes"}}), nil
+	}
+	return lease.Queue{}, nil
+}
+
+func TestFailedSearchDoesNotMeanFree(t *testing.T) {
+	for name, tt := range map[string]struct {
+		source partialSource
+		want   error
+	}{
+		"outage":                      {partialSource{nil, redlatch.ErrUnavailable}, redlatch.ErrUnavailable},
+		"outage after a past period":  {partialSource{[]string{markedJob}, redlatch.ErrUnavailable}, redlatch.ErrUnavailable},
+		"outage after a running job":  {partialSource{[]string{runningJob}, redlatch.ErrUnavailable}, nil},
+		"no permission to list names": {partialSource{nil, redlatch.ErrDenied}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if _, err := Lookup(t.Context(), tt.source, "job"); !errors.Is(err, tt.want) {
+				t.Errorf("Lookup returned %v, want %v", err, tt.want)
+			}
+			p := Poller{Source: tt.source, Name: "job"}
+			if _, err := p.Poll(t.Context()); !errors.Is(err, tt.want) {
+				t.Errorf("Poll returned %v, want %v", err, tt.want)
+			}
+		})
+	}
 }

@@ -36,12 +36,18 @@ func (l Lock) IsScheduled(name string) bool {
 	return scheduledPeriod().MatchString(strings.TrimPrefix(l.Name, name+"@"))
 }
 
-// Periods returns the locks named name@PERIOD, which once uses instead of name itself.
+// Periods returns the locks named name@PERIOD, which once uses instead of name itself. After
+// an error, they may be incomplete.
 func Periods(ctx context.Context, source Source, name string) ([]Lock, error) {
 	o := Options{Filter: Filter{Prefix: name + "@"}}
 	found, err := List(ctx, source, o)
 	if errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(err, ErrStalled) {
-		found, err = List(ctx, source, o) // one timeout should not make a running job look free
+		found, err = List(ctx, source, o) // one timeout should not fail the command
+	}
+	for _, unread := range found.Unread {
+		if errors.Is(unread, redlatch.ErrUnavailable) && !IsMinority(unread) {
+			err = unread
+		}
 	}
 	return slices.DeleteFunc(found.Locks, func(l Lock) bool { return State(&l.Queue) == Free }), err
 }
