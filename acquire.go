@@ -6,6 +6,7 @@ import (
 
 	"github.com/redlatch/redlatch/internal/cancellation"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/nofallback"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -14,7 +15,7 @@ import (
 const minCallTimeout = 100 * time.Millisecond
 
 func (l *Locker) lock(ctx context.Context, op, name string, o Options) (*Held, error) {
-	r := request{l: l, caller: ctx, noWait: op == "try", start: elapsed.Now()}
+	r := request{l: l, caller: ctx, noWait: op == "try", start: elapsed.Now(), mayFallBack: nofallback.AppliesWhileHeld(ctx)}
 	err := l.beginRequest(ctx)
 	if err == nil {
 		defer l.endRequest()

@@ -218,6 +218,16 @@ func (q *localQueue) deleteIfUnused() {
 
 func (q *localQueue) heldLocally() bool { return q.hold != nil && q.hold.lostError() == nil }
 
+// hasHolder is like heldLocally, but locks the mutex.
+func (q *localQueue) hasHolder() bool {
+	if q == nil {
+		return false
+	}
+	q.queues.mu.Lock()
+	defer q.queues.mu.Unlock()
+	return q.heldLocally()
+}
+
 // standing estimates the standing of a waiter that is behind the given number of local waiters.
 func (q *localQueue) standing(ahead int) lease.Standing {
 	st := q.last

@@ -21,6 +21,8 @@ type request struct {
 	noWait bool
 	start  lease.Instant
 
+	mayFallBack bool // see nofallback.WhileHeld
+
 	owner    *Owner
 	ownerKey string // the encoded owner, or "" for the Locker's own
 }

@@ -2,6 +2,7 @@
 
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from unittest import mock
 
@@ -12,6 +13,7 @@ import golang
 import pages
 import redlatch
 import redlatch.testing
+from support import until
 
 FALLBACK = "report is locked on this host only"
 
@@ -79,6 +81,21 @@ def test_holder_from_before_the_outage_excludes_its_host(server, load_recipe):
 def test_held_lock_is_not_an_outage(server, load_recipe):
     with redlatch.Client() as other, other.lock("report"):
         assert_refused(load_recipe()("report", wait=0), redlatch.LockHeld)
+
+
+def test_waiter_does_not_fall_back_beside_a_known_holder(server, load_recipe):
+    def wait():
+        assert_refused(load_recipe()("report", wait=3), redlatch.LockHeld)
+
+    with redlatch.Client() as other, other.lock("report"), ThreadPoolExecutor() as pool:
+        waiter = pool.submit(wait)
+        until(lambda: waiter.done() or other.who("report").waiters)
+        server.call("SAVE")
+        server.stop()
+        try:
+            waiter.result()
+        finally:
+            server.restart()
 
 
 def test_replica_is_not_an_outage(server, load_recipe):

@@ -111,3 +111,18 @@ func TestURLWithoutTLSDoesNotFallBack(t *testing.T) {
 	}
 	wantContains(t, start(t, url, "who", "x").want(codeUnavailable).err.String(), "requires TLS") // a cache's probe is a read too
 }
+
+func TestWaiterDoesNotFallBackBesideAKnownHolder(t *testing.T) {
+	t.Parallel()
+	for _, action := range []string{"local", "local --retry-start 0.1", "run --retry-start 0"} {
+		t.Run(action, func(t *testing.T) {
+			t.Parallel()
+			server := servertest.Redis(t, servertest.RedisConfig{})
+			start(t, server.URL(), "acquire", "--ttl", "1h", "--owner", "ann", "x").want(0)
+			waiter := start(t, server.URL(), strings.Fields("run -w 3 --on-unavailable "+action+" x -- true")...)
+			waiter.waitFor(&waiter.err, "held by ann")
+			server.Kill()
+			wantContains(t, waiter.want(codeHeld).err.String(), "x is held by ann", "gave up after 3s")
+		})
+	}
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/nofallback"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -34,6 +35,11 @@ func (h *hold) lock(ctx context.Context, wait time.Duration) (*redlatch.Held, er
 	}
 	if wait == 0 || o.MaxAttempts > 0 {
 		o.RetryFor = 0
+	}
+	// A second load of a cache entry is harmless, and a converted lock has no fallback in an outage.
+	fillsCache := h.once != nil && h.once.key.cache
+	if !fillsCache && !h.withToken {
+		ctx = nofallback.WhileHeld(ctx)
 	}
 	switch {
 	case h.once != nil:

@@ -83,3 +83,62 @@ func TestWaiterKeepsItsPositionInAnOutage(t *testing.T) {
 		})
 	}
 }
+
+// A client falls back after an outage, so it must not learn of one while the holder may be working.
+func TestKnownHolderOutranksAnOutage(t *testing.T) {
+	const (
+		outageStart = 10*time.Minute + 500*time.Millisecond
+		retryFor    = 10 * time.Second
+	)
+	for _, tt := range []struct {
+		op, fields     string
+		holdersTTL     time.Duration
+		code           string
+		earliest, last time.Duration // from the start of the outage
+	}{
+		{"acquire", `"wait_ms":-1`, 30 * time.Second, "unavailable", 30 * time.Second, 31 * time.Second},
+		{"acquire", `"wait_ms":-1,"shared":true`, 30 * time.Second, "unavailable", 30 * time.Second, 31 * time.Second},
+		{"acquire", `"wait_ms":-1`, 5 * time.Minute, "unavailable", 5 * time.Minute, 8 * time.Minute},
+		{"acquire", `"wait_ms":-1,"ttl_ms":3000`, 3 * time.Second, "unavailable", retryFor, retryFor + time.Second},
+		{"acquire", `"wait_ms":620500`, 30 * time.Second, "held", 20 * time.Second, 20 * time.Second},
+		{"acquire", `"wait_ms":605500`, 30 * time.Second, "held", 5 * time.Second, 5 * time.Second},
+		{"acquire", `"max_attempts":2,"attempt_wait_ms":3600000`, 30 * time.Second, "held", 0, retryFor},
+		{"once", `"wait_ms":-1,"every_ms":1000`, 30 * time.Second, "unavailable", 30 * time.Second, 31 * time.Second},
+		{"once", `"wait_ms":620500,"every_ms":1000`, 30 * time.Second, "held", 20 * time.Second, 20 * time.Second},
+		{"acquire_token", `"wait_ms":-1`, 30 * time.Second, "unavailable", retryFor, retryFor + time.Second},
+	} {
+		withAgent(t, func(t *testing.T, f *fixture) {
+			f.defaults.RetryFor = retryFor
+			must(f.rival.TryLock(t.Context(), "x", redlatch.Options{TTL: tt.holdersTTL}))
+			waiter := f.send(tt.op, `"name":"x",%s`, tt.fields)
+			time.Sleep(outageStart)
+			f.store.down.Store(true)
+			start := time.Now()
+			code := f.receive(waiter).field("error.code")
+			if took := time.Since(start); code != tt.code || took < tt.earliest || took > tt.last {
+				t.Errorf("%s with %s: %v after %v, want %s after %v to %v", tt.op, tt.fields, code, took, tt.code, tt.earliest, tt.last)
+			}
+		})
+	}
+}
+
+func TestHolderOfTheSameAgentOutranksAnOutage(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		f.defaults.RetryFor = 10 * time.Second
+		f.call("acquire", `"name":"x"`).ok()
+		f.store.down.Store(true)
+		f.call("acquire", `"name":"x","wait_ms":20000`).fails("held")
+	})
+}
+
+func TestCacheDoesNotWaitForAKnownLoaderInAnOutage(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		f.defaults.RetryFor = 10 * time.Second
+		const fields = `"name":"x","cache":true,"after_ms":60000,"wait_ms":20000`
+		f.call("once", fields).ok()
+		waiter := f.send("once", fields+`,"retry_ms":2000`)
+		time.Sleep(time.Second)
+		f.store.down.Store(true)
+		f.receive(waiter).fails("unavailable")
+	})
+}
