@@ -23,7 +23,11 @@ func TestSuggestionWorksWithAnotherLogin(t *testing.T) {
 	for _, unreadable := range []string{"?password_file=/no/such/file", "?password_env=NO_SUCH_VARIABLE"} {
 		startEnv(t, ops, "who", "--store", suggested+unreadable, "report").want(0)
 	}
-	startEnv(t, ops, "resume", "--store", suggested, "report").want(0)
+	const notice = `redlatch: using the configured login of user "ops", because the login in --store has no password and was denied` + "\n"
+	resumed := startEnv(t, ops, "resume", "--store", suggested, "report").want(0).err.String()
+	if strings.Count(resumed, notice) != 1 {
+		t.Errorf("resume printed %q, want %q once", resumed, notice)
+	}
 	startEnv(t, job, "run", "report", "--", "true").want(0)
 }
 
@@ -35,7 +39,28 @@ func TestAnotherLoginIsUsedWhileARedlockServerIsDown(t *testing.T) {
 	}
 	servers[0].Kill()
 	ops := environ(urlVariable + "=" + strings.Replace(url, "//", "//ops:opspw@", 1))
-	startEnv(t, ops, "who", "--store", strings.Replace(url, "//", "//job@", 1), "report").want(0)
+	p := startEnv(t, ops, "who", "--store", strings.Replace(url, "//", "//job@", 1), "report").want(0)
+	wantContains(t, p.err.String(), `login of user "ops"`)
+}
+
+func TestNoticeOfAnotherLoginNamesTheDefaultUser(t *testing.T) {
+	t.Parallel()
+	addr := servertest.Redis(t, servertest.RedisConfig{Password: "secret"}).Addr()
+	p := startEnv(t, environ(urlVariable+"=redis://:secret@"+addr), "who", "--json", "--store", "redis://job@"+addr, "report").want(0)
+	wantContains(t, p.err.String(), `login of user "default"`)
+	document(t, p.out.String())
+}
+
+// A hidden failed login can lock the job's account, and a gateway can select the data by the user.
+func TestMySQLKeepsItsUser(t *testing.T) {
+	t.Parallel()
+	server := servertest.MySQL(t, servertest.MySQLConfig{})
+	job, ops := server.NewUser("jobpw", "ALL ON test.*"), server.NewUser("opspw", "ALL ON test.*")
+	address := "@" + server.Addr() + "/test"
+	env := environ(urlVariable + "=mysql://" + ops + ":opspw" + address)
+	startEnv(t, env, "who", "report").want(0)
+	p := startEnv(t, env, "who", "--store", "mysql://"+job+address, "report").want(codeDenied)
+	wantContains(t, p.err.String(), "your own login")
 }
 
 func TestStoreThatNeedsNoPasswordKeepsItsUser(t *testing.T) {
@@ -44,6 +69,9 @@ func TestStoreThatNeedsNoPasswordKeepsItsUser(t *testing.T) {
 	do(t, server, "ACL SETUSER viewer on >pw ~* &* +@all -@write")
 	viewer := environ(urlVariable + "=redis://viewer:pw@" + server.Addr())
 	startEnv(t, viewer, "pause", "--store", "redis://"+server.Addr(), "report", "--for", "1h").want(0)
+	if text := startEnv(t, viewer, "who", "--store", "redis://"+server.Addr(), "report").want(0).err.String(); strings.Contains(text, "login") {
+		t.Errorf("who printed %q, but kept its user", text)
+	}
 }
 
 func TestDoctorLogsInAsAJobWould(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/console"
+	"github.com/redlatch/redlatch/internal/storeurl"
 )
 
 // Every suggested command resolves the URL again, and each probe of a hung store takes a timeout.
@@ -16,13 +17,13 @@ func TestLoginIsProbedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &App{Console: console.New(io.Discard, io.Discard)}
-	if !a.isDenied("file:" + notADirectory) {
+	if !a.replacesLogin("file:"+notADirectory, storeurl.URL{}) {
 		t.Fatal("a store that cannot be opened is not denied")
 	}
 	if err := os.Remove(notADirectory); err != nil {
 		t.Fatal(err)
 	}
-	if !a.isDenied("file:" + notADirectory) {
+	if !a.replacesLogin("file:"+notADirectory, storeurl.URL{}) {
 		t.Error("the store was probed again")
 	}
 }
@@ -30,7 +31,7 @@ func TestLoginIsProbedOnce(t *testing.T) {
 func TestReadersLoginIsUsedOnlyForTheSameStore(t *testing.T) {
 	t.Setenv("PW", "secret")
 	const ops = "redis://ops:pw@h"
-	denied := func(string) bool { return true }
+	denied := func(string, storeurl.URL) bool { return true }
 	for _, c := range []struct {
 		url, own string
 		usesOwn  bool
@@ -41,7 +42,7 @@ func TestReadersLoginIsUsedOnlyForTheSameStore(t *testing.T) {
 		{"redis://job@h?prefix=a", "redis://ops@h?password_env=PW&prefix=a", true},
 		{"redis://job@h?password_file=/no/such/file", ops, true},
 		{"redis://job@h?password_env=NO_SUCH_VARIABLE", ops, true},
-		{"mysql://job@h/shop", "mysql://ops:pw@h/shop", true},
+		{"mysql://job@h/shop", "mysql://ops:pw@h/shop", false},
 		{"etcd://job@a,b", "etcd://ops:pw@a,b", true},
 		{"redis://job:pw@h", ops, false},
 		{"redis://job@h?password_env=PW", ops, false},
