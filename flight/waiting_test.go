@@ -2,6 +2,7 @@ package flight_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -167,5 +168,61 @@ func slow[T any](value T) func(context.Context) (T, error) {
 	return func(context.Context) (T, error) {
 		time.Sleep(time.Second)
 		return value, nil
+	}
+}
+
+// A load takes two seconds, and each request has three. After the first one fails or leaves, the
+// oldest waiter has too little time for a load of its own.
+func TestCacheFillsAfterALoadEndsEarly(t *testing.T) {
+	for _, test := range []struct {
+		name               string
+		firstFails, outage bool
+	}{
+		{name: "canceled"},
+		{name: "failed", firstFails: true},
+		{name: "canceled in an outage", outage: true},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g, _, setDown := failingGroup(t, flight.Options{LoadIfUnavailable: true})
+				c := flight.WithCache[string](g, new(mapCache))
+				setDown(test.outage)
+				wantValue(t, c, "warm", "warm") // detects the outage
+
+				var loads, served atomic.Int32
+				load := func(ctx context.Context) (string, error) {
+					if first := loads.Add(1) == 1; first && test.firstFails {
+						time.Sleep(1700 * time.Millisecond)
+						return "", errors.New("the database failed")
+					}
+					select {
+					case <-time.After(2 * time.Second):
+						return "feed", nil
+					case <-ctx.Done():
+						return "", ctx.Err()
+					}
+				}
+				var requests sync.WaitGroup
+				for i := range 30 {
+					timeout := 3 * time.Second
+					if i == 0 {
+						timeout = 1700 * time.Millisecond
+					}
+					requests.Go(func() {
+						ctx, cancel := context.WithTimeout(t.Context(), timeout)
+						defer cancel()
+						if _, err := c.Do(ctx, "feed", time.Minute, load); err == nil {
+							served.Add(1)
+						}
+					})
+					time.Sleep(250 * time.Millisecond)
+				}
+				requests.Wait()
+				// The seven requests that precede a failure may share it.
+				if served.Load() < 23 || loads.Load() > 2 {
+					t.Errorf("%d of 30 requests were served after %d loads, want at least 23 after at most 2", served.Load(), loads.Load())
+				}
+			})
+		})
 	}
 }
