@@ -1,8 +1,9 @@
-// Gocron runs gocron v2 jobs on one host per tick. Start several copies with the same REDLATCH_URL.
+// Gocron runs gocron v2 jobs on one of several hosts. Start several copies with the same REDLATCH_URL.
 //
-// It shows two integrations. A gocron.Locker covers all jobs without changing them, but cannot tell
-// a job that its lock was lost. A jobs.Job can. It also lets another host take over after a
-// failure, and supports "redlatch pause" and "redlatch history".
+// It shows two integrations. A gocron.Elector covers all jobs of a scheduler without changing them,
+// but a change of leader can repeat or skip a run, and a running job is not told of it. A jobs.Job
+// succeeds once for each scheduled time. It also lets another host take over after a failure, and
+// supports "redlatch pause" and "redlatch history".
 package main
 
 import (
@@ -12,12 +13,14 @@ import (
 	"log"
 	"os"
 	"os/signal"
+	"sync/atomic"
 	"syscall"
 	"time"
 
 	"github.com/go-co-op/gocron/v2"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/elect"
 	"github.com/redlatch/redlatch/jobs"
 	"github.com/redlatch/redlatch/lockslog"
 	"github.com/redlatch/redlatch/once"
@@ -28,10 +31,6 @@ import (
 
 // everyMinute is the schedule, in UTC, that both the scheduler and the job's window use.
 const everyMinute = "* * * * *"
-
-// holdAtLeast keeps a host with a slow clock from repeating a short run under the gocron.Locker. Half
-// the period tolerates the most skew: with more, a host with a fast clock could miss the next tick.
-const holdAtLeast = 30 * time.Second
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -51,50 +50,69 @@ func run(ctx context.Context, url string) error {
 	if err != nil {
 		return err
 	}
-	log.Println("waiting for the next full minute")
-	err = runScheduler(ctx, locks)
-	grace, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	return errors.Join(err, locks.Shutdown(grace))
+	log.Println("waiting for the first jobs")
+	return runSchedulers(ctx, locks, gocron.DurationJob(10*time.Second))
 }
 
-// runScheduler runs until ctx ends, then waits for the running jobs up to gocron's timeout.
-func runScheduler(ctx context.Context, locks *redlatch.Locker, options ...gocron.SchedulerOption) (err error) {
-	scheduler, err := gocron.NewScheduler(append(options, gocron.WithLocation(time.UTC), gocron.WithDistributedLocker(locker{locks}))...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, scheduler.Shutdown()) }()
-
-	ticks := gocron.CronJob(everyMinute, false)
-	_, err = scheduler.NewJob(ticks, gocron.NewTask(func() { log.Println("cleaned up") }), gocron.WithName("examples/gocron/cleanup"))
+// runSchedulers runs until ctx ends, then waits for the running jobs and shuts down locks.
+func runSchedulers(ctx context.Context, locks *redlatch.Locker, cleanupSchedule gocron.JobDefinition, options ...gocron.SchedulerOption) error {
+	leader := new(elector)
+	onLeader, err := newScheduler(cleanupSchedule, func() { log.Println("cleaned up") }, append(options, gocron.WithDistributedElector(leader)))
 	if err != nil {
 		return err
 	}
 	report := jobs.Job{Locker: locks, Name: "examples/gocron/report", ExpectWithin: 5 * time.Minute}
-	_, err = scheduler.NewJob(ticks, gocron.NewTask(exclusive(report, writeReport)), gocron.WithDisabledDistributedJobLocker(true))
+	onAllHosts, err := newScheduler(gocron.CronJob(everyMinute, false), exclusive(report, writeReport), options)
 	if err != nil {
-		return err
+		return errors.Join(err, onLeader.Shutdown())
 	}
-	scheduler.Start()
-	<-ctx.Done()
-	return nil
+	onLeader.Start()
+	onAllHosts.Start()
+
+	campaign, resign := context.WithCancel(context.Background())
+	failed := make(chan error, 1)
+	go func() { failed <- leader.campaign(campaign, locks, "examples/gocron/leader") }()
+	select {
+	case err = <-failed:
+	case <-ctx.Done():
+	}
+
+	// Resign after the leader's jobs have returned, so that the next leader does not overlap them.
+	err = errors.Join(err, onLeader.Shutdown())
+	resign()
+	// Shut down the Locker before the other scheduler, whose job may be waiting for another host's run.
+	return errors.Join(err, locks.Shutdown(context.Background()), onAllHosts.Shutdown())
 }
 
-// locker implements gocron.Locker. Each job's name is the name of its lock.
-type locker struct{ locks *redlatch.Locker }
-
-func (l locker) Lock(ctx context.Context, name string) (gocron.Lock, error) {
-	held, err := l.locks.TryLock(ctx, name, redlatch.Options{HoldAtLeast: holdAtLeast})
+// newScheduler returns a scheduler with one job.
+func newScheduler(when gocron.JobDefinition, task func(), options []gocron.SchedulerOption) (gocron.Scheduler, error) {
+	scheduler, err := gocron.NewScheduler(append(options, gocron.WithLocation(time.UTC))...)
 	if err != nil {
 		return nil, err
 	}
-	return lock{held}, nil
+	if _, err := scheduler.NewJob(when, gocron.NewTask(task)); err != nil {
+		return nil, errors.Join(err, scheduler.Shutdown())
+	}
+	return scheduler, nil
 }
 
-type lock struct{ held *redlatch.Held }
+// elector implements gocron.Elector.
+type elector struct{ term atomic.Pointer[redlatch.Held] }
 
-func (l lock) Unlock(context.Context) error { return l.held.Unlock() }
+func (e *elector) campaign(ctx context.Context, locks *redlatch.Locker, name string) error {
+	return elect.Run(ctx, locks, name, elect.Options{}, func(ctx context.Context, held *redlatch.Held) error {
+		e.term.Store(held)
+		<-ctx.Done()
+		return nil
+	})
+}
+
+func (e *elector) IsLeader(context.Context) error {
+	if held := e.term.Load(); held == nil || !held.Valid() {
+		return errors.New("this host is not the leader")
+	}
+	return nil
+}
 
 // exclusive returns a task that lets fn succeed once per tick across all hosts. The other hosts wait,
 // and one takes over if fn fails. fn's context is canceled if the lock is lost.
@@ -102,7 +120,7 @@ func exclusive(job jobs.Job, fn func(context.Context, *redlatch.Held) (string, e
 	window := once.Scheduled(schedule.MustParse(everyMinute, "UTC"))
 	return func() {
 		_, err := job.Once(context.Background(), window, once.Options{Wait: true}, fn)
-		if err != nil && !errors.Is(err, once.ErrDone) {
+		if err != nil && !errors.Is(err, once.ErrDone) && !errors.Is(err, redlatch.ErrClosed) {
 			log.Printf("%s: %v", job.Name, err)
 		}
 	}

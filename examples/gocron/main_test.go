@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"log"
 	"strings"
 	"sync"
@@ -24,36 +23,82 @@ type slowClock struct {
 
 func (c slowClock) Now() time.Time { return c.Clock.Now().Add(-c.skew) }
 
-// The first host stops during the third run, which must finish. The second host takes over, and
-// its clock is behind.
-func TestTwoSchedulersRunEachTickOnce(t *testing.T) {
-	for _, skew := range []time.Duration{0, 2 * time.Second, 29 * time.Second} {
-		var out strings.Builder
-		log.SetOutput(&out)
-		log.SetFlags(0)
-		synctest.Test(t, func(t *testing.T) {
-			time.Sleep(45 * time.Second) // both clocks are now in the same minute
-			store := memstore.New()
-			var hosts sync.WaitGroup
-			hosts.Go(func() { runHost(t, store, 0, 2*time.Minute+16*time.Second) })
-			hosts.Go(func() { runHost(t, store, skew, 5*time.Minute) })
-			hosts.Wait()
-		})
-		if want := strings.Repeat("cleaned up\nwrote the report\n", 5); out.String() != want {
-			t.Errorf("skew %v: output = %q, want %q", skew, &out, want)
+// host describes one copy of the program.
+type host struct {
+	start, stop time.Duration
+	skew        time.Duration // how far its clock is behind
+}
+
+// simulate runs the hosts on one store, and returns their output.
+func simulate(t *testing.T, cleanupSchedule gocron.JobDefinition, hosts ...host) string {
+	var out strings.Builder
+	log.SetOutput(&out)
+	log.SetFlags(0)
+	synctest.Test(t, func(t *testing.T) {
+		store, began := memstore.New(), time.Now()
+		var running sync.WaitGroup
+		for _, h := range hosts {
+			running.Go(func() {
+				time.Sleep(h.start)
+				locks, err := redlatch.New(store, redlatch.Config{})
+				if err != nil {
+					t.Error(err)
+					return
+				}
+				ctx, cancel := context.WithDeadline(t.Context(), began.Add(h.stop))
+				defer cancel()
+				clock := gocron.WithClock(slowClock{clockwork.NewRealClock(), h.skew})
+				if err := runSchedulers(ctx, locks, cleanupSchedule, clock); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		running.Wait()
+	})
+	return out.String()
+}
+
+func TestThreeHostsRunAJobAsOftenAsOne(t *testing.T) {
+	const end = time.Hour + 7*time.Second
+	hosts := []host{{start: time.Second, stop: end}, {start: 46 * time.Second, stop: end}, {start: 93 * time.Second, stop: end}}
+	for name, test := range map[string]struct {
+		schedule gocron.JobDefinition
+		want     int
+	}{
+		"every hour":         {gocron.DurationJob(time.Hour), 1},
+		"every 5 minutes":    {gocron.DurationJob(5 * time.Minute), 12},
+		"every 10 seconds":   {gocron.DurationJob(10 * time.Second), 360},
+		"cron, each hour":    {gocron.CronJob("0 * * * *", false), 1},
+		"cron, each minute":  {gocron.CronJob("* * * * *", false), 60},
+		"cron, with seconds": {gocron.CronJob("*/10 * * * * *", true), 360},
+	} {
+		out := simulate(t, test.schedule, hosts...)
+		if got := strings.Count(out, "cleaned up"); got != test.want {
+			t.Errorf("%s: the job ran %d times, want %d", name, got, test.want)
 		}
 	}
 }
 
-func runHost(t *testing.T, store *memstore.Store, skew, uptime time.Duration) {
-	locks, err := redlatch.New(store, redlatch.Config{})
-	if err != nil {
-		t.Error(err)
-		return
+func TestRollingRestartRunsEachTickOnce(t *testing.T) {
+	var hosts []host
+	for i := range time.Duration(3) {
+		restart := (i+2)*time.Minute + time.Second // during a report
+		hosts = append(hosts, host{start: i * time.Second, stop: restart}, host{start: restart + 10*time.Second, stop: 330 * time.Second})
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), uptime)
-	defer cancel()
-	if err := errors.Join(runScheduler(ctx, locks, gocron.WithClock(slowClock{clockwork.NewRealClock(), skew})), locks.Close(t.Context())); err != nil {
-		t.Error(err)
+	out := simulate(t, gocron.CronJob(everyMinute, false), hosts...)
+	if want := strings.Repeat("cleaned up\nwrote the report\n", 5); out != want {
+		t.Errorf("output = %q, want %q", out, want)
+	}
+}
+
+// The first host stops during the third report, which must finish. The second host takes over, and
+// its clock is behind.
+func TestReportIsNotRepeatedByAHostWithASlowClock(t *testing.T) {
+	for _, skew := range []time.Duration{0, 2 * time.Second, 29 * time.Second} {
+		first, second := host{start: 45 * time.Second, stop: 181 * time.Second}, host{start: 45 * time.Second, stop: 345 * time.Second, skew: skew}
+		out := simulate(t, gocron.DurationJob(time.Hour), first, second)
+		if want := strings.Repeat("wrote the report\n", 5); out != want {
+			t.Errorf("skew %v: output = %q, want %q", skew, out, want)
+		}
 	}
 }
