@@ -45,13 +45,10 @@ func run(ctx context.Context, url string) error {
 		return err
 	}
 	log.Println("waiting for the next full minute")
-	err = runScheduler(ctx, locks)
-	grace, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-	defer cancel()
-	return errors.Join(err, locks.Shutdown(grace))
+	return runScheduler(ctx, locks)
 }
 
-// runScheduler runs until ctx ends, then waits for the running jobs.
+// runScheduler runs until ctx ends, then shuts down locks and waits for the running jobs.
 func runScheduler(ctx context.Context, locks *redlatch.Locker, options ...cron.Option) error {
 	scheduler := cron.New(append([]cron.Option{cron.WithLocation(time.UTC)}, options...)...)
 	report := jobs.Job{Locker: locks, Name: "examples/cron/report", ExpectWithin: 5 * time.Minute}
@@ -60,8 +57,12 @@ func runScheduler(ctx context.Context, locks *redlatch.Locker, options ...cron.O
 	}
 	scheduler.Start()
 	<-ctx.Done()
-	<-scheduler.Stop().Done()
-	return nil
+
+	// Shut down the Locker before waiting for the jobs, because one may be waiting for another host's run.
+	stopped := scheduler.Stop()
+	err := locks.Shutdown(context.Background())
+	<-stopped.Done()
+	return err
 }
 
 // exclusive returns a task that lets fn succeed once per tick across all hosts. The other hosts wait,
@@ -70,7 +71,7 @@ func exclusive(job jobs.Job, fn func(context.Context, *redlatch.Held) (string, e
 	window := once.Scheduled(schedule.MustParse(everyMinute, "UTC"))
 	return func() {
 		_, err := job.Once(context.Background(), window, once.Options{Wait: true}, fn)
-		if err != nil && !errors.Is(err, once.ErrDone) {
+		if err != nil && !errors.Is(err, once.ErrDone) && !errors.Is(err, redlatch.ErrClosed) {
 			log.Printf("%s: %v", job.Name, err)
 		}
 	}

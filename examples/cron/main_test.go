@@ -54,3 +54,19 @@ func runHost(t *testing.T, store *memstore.Store, skew, uptime time.Duration) {
 		t.Error(err)
 	}
 }
+
+func TestIdleHostStopsWithoutWaitingForAnotherHostsRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := memstore.New()
+		var busy sync.WaitGroup
+		busy.Go(func() { runHost(t, store, 0, 90*time.Second) })
+
+		const uptime = 62 * time.Second // the other host's run lasts from 60 s to 65 s
+		start := time.Now()
+		runHost(t, store, time.Second, uptime)
+		if late := time.Since(start) - uptime; late > 0 {
+			t.Errorf("the idle host stopped %v late", late)
+		}
+		busy.Wait()
+	})
+}

@@ -80,10 +80,10 @@ func serve(ctx context.Context, listener net.Listener, url string) error {
 	case <-ctx.Done():
 	}
 
-	// Shut down the Locker first, so that the server does not wait for requests queued for a lock.
+	// Shut down the server first, because its requests still need locks. MaxWait limits their wait.
 	ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 	defer cancel()
-	return errors.Join(err, locks.Shutdown(ctx), server.Shutdown(ctx))
+	return errors.Join(err, server.Shutdown(ctx), locks.Shutdown(ctx))
 }
 
 func orderHandler(locks *redlatch.Locker) http.HandlerFunc {

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/sdk/trace"
@@ -20,22 +19,40 @@ import (
 const traceID = "0123456789abcdef0123456789abcdef"
 
 // pipeListener connects in memory, because a socket would stop virtual time.
-type pipeListener chan net.Conn
+type pipeListener struct {
+	conns  chan net.Conn
+	closed chan struct{}
+}
 
 func (l pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
-func (l pipeListener) Close() error   { close(l); return nil }
+func (l pipeListener) Close() error   { close(l.closed); return nil }
 
 func (l pipeListener) Accept() (net.Conn, error) {
-	if conn, ok := <-l; ok {
+	select {
+	case conn := <-l.conns:
 		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
 	}
-	return nil, net.ErrClosed
+}
+
+func (l pipeListener) isListening() bool {
+	select {
+	case <-l.closed:
+		return false
+	default:
+		return true
+	}
 }
 
 func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
 	client, server := net.Pipe()
-	l <- server
-	return client, nil
+	select {
+	case l.conns <- server:
+		return client, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
 }
 
 // request checks the status of the response and returns its body.
@@ -67,7 +84,7 @@ func TestServiceIsObservedAndShutsDownGracefully(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
-		l := make(pipeListener)
+		l := pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
 		var work sync.WaitGroup
 		work.Go(func() {
 			if err := serve(ctx, l, "mem:"); err != nil {
@@ -75,8 +92,8 @@ func TestServiceIsObservedAndShutsDownGracefully(t *testing.T) {
 			}
 		})
 		l.request(t, "POST", "/orders/%ff", http.StatusBadRequest)
-		for _, status := range []int{http.StatusNoContent, http.StatusServiceUnavailable} { // a holder and a waiter
-			work.Go(func() { l.request(t, "POST", "/orders/42", status) })
+		for range 2 { // a holder and a waiter
+			work.Go(func() { l.request(t, "POST", "/orders/42", http.StatusNoContent) })
 			synctest.Wait()
 		}
 		metrics := l.request(t, "GET", "/metrics", http.StatusOK)
@@ -86,8 +103,10 @@ func TestServiceIsObservedAndShutsDownGracefully(t *testing.T) {
 			}
 		}
 		stop()
-		time.Sleep(time.Second)
-		l.request(t, "POST", "/orders/43", http.StatusServiceUnavailable)
+		synctest.Wait()
+		for l.isListening() && !t.Failed() { // a free lock is granted for as long as requests are accepted
+			l.request(t, "POST", "/orders/43", http.StatusNoContent)
+		}
 		work.Wait()
 	})
 
@@ -97,8 +116,8 @@ func TestServiceIsObservedAndShutsDownGracefully(t *testing.T) {
 			inTrace[span.Name()]++
 		}
 	}
-	if inTrace["redlatch.acquire"] != 4 || inTrace["redlatch.hold"] != 1 {
-		t.Errorf("the client's trace has %v, want 4 requests and 1 hold", inTrace)
+	if inTrace["redlatch.acquire"] != 3 || inTrace["redlatch.hold"] != 2 {
+		t.Errorf("the client's trace has %v, want 3 requests and 2 holds", inTrace)
 	}
 	if strings.Count(logs.String(), "WARN lock not acquired") != 1 {
 		t.Errorf("want one warning, for the invalid name:\n%s", &logs)
