@@ -1,0 +1,84 @@
+//go:build unix && proof
+
+package bursts
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/redlatch/redlatch/degrade"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/memstore"
+)
+
+// A hostStore stands in for a lock directory, so that the speed of the disk does not matter.
+type hostStore struct{ driver.Store }
+
+func (s hostStore) Features() driver.Features {
+	features := s.Store.Features()
+	features.ProcessOnly = false
+	return features
+}
+
+// Completed jobs are delivered again, all at once, to a process that has a fallback. The fallback
+// does not know their records, so it would repeat them.
+func TestBacklogStartsNoFallback(t *testing.T) {
+	for _, store := range queuingStores {
+		t.Run("go/"+store+"/"+string(opOnce), func(t *testing.T) {
+			c := cell{deployment: deployments[store](t), language: "go", op: opOnce}
+			withFallback, err := degrade.New(openStore(t, c.url), hostStore{memstore.New()}, degrade.Options{})
+			must(t, err)
+			testRedelivery(t, c, newGoClient(t, withFallback, c.namespace()))
+		})
+	}
+	t.Run("python/postgres/"+string(opFillOrLoad), func(t *testing.T) {
+		c := cell{deployment: startPostgres(t), language: "python", op: opFillOrLoad}
+		testRedelivery(t, c, c.openClient(t))
+	})
+}
+
+func testRedelivery(t *testing.T, c cell, process client) {
+	const roundTrip = 40 * time.Millisecond
+	calls := callCount(800)
+	completeJobs(t, c, calls)
+
+	c.setRoundTrip(roundTrip)
+	acquireBystander(t, process, bystanderTTL)
+	l := &load{client: process, op: c.op}
+	began := time.Now()
+	l.start(calls)
+	results := l.wait(t)
+	t.Log(summary(results, time.Since(began)))
+
+	var a audit
+	a.closeClient(process)
+	for _, r := range results {
+		switch {
+		case r.ran:
+			a.add(faultRepeated, r.name)
+		case r.Verdict == outage:
+			a.add(faultOutage, r.Message)
+		case r.Verdict == lost, r.Verdict == otherError:
+			a.add(faultSkipped, r.Message)
+		}
+	}
+	a.report(t)
+	if count(results, refusedAsBusy) == calls {
+		t.Error("no call found its record")
+	}
+}
+
+// completeJobs runs the cell's jobs in another client, a few at a time.
+func completeJobs(t *testing.T, c cell, calls int) {
+	process := languages[c.language](t, c.directURL, c.namespace())
+	l := &load{client: process, op: c.op}
+	var started atomic.Int64
+	l.startCallers(fewCallers, func() bool { return started.Add(1) <= int64(calls) })
+	for _, r := range l.wait(t) {
+		if !completed(r) {
+			t.Fatalf("the first delivery of %s failed: %s", r.name, r.Message)
+		}
+	}
+	process.close()
+}
