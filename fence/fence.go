@@ -7,7 +7,7 @@
 //
 //   - In this process, use a [Register].
 //   - In PostgreSQL, compare fences in the WHERE clause (see docs/fencing.md), or protect a whole
-//     transaction with [GuardTx].
+//     transaction with [GuardTx] or [GuardPgxTx].
 //   - In MySQL, do the same, with [GuardMySQLTx].
 //   - Over HTTP, use [SetHeader] and [Handler].
 //   - In an object store, keep [Token.String] in the object's metadata. Read it, check it with

@@ -20,7 +20,7 @@ var guard string
 // transaction ends, which protects all of its statements, including inserts. Under REPEATABLE READ,
 // the blocked call can then fail with a serialization error, and its transaction must be repeated.
 //
-// The database must be PostgreSQL. For MySQL, use [GuardMySQLTx].
+// The database must be PostgreSQL. For MySQL, use [GuardMySQLTx]. For a pgx.Tx, use [GuardPgxTx].
 //
 // A holder that stalls in its transaction blocks the next one. Set
 // idle_in_transaction_session_timeout to limit that.
@@ -43,8 +43,35 @@ func GuardTx(ctx context.Context, tx *sql.Tx, resource string, t Token) error {
 	if changed, err := res.RowsAffected(); err != nil || changed == 1 {
 		return err
 	}
+	return staleError(t, tx.QueryRowContext(ctx, lastWriter, resource))
+}
+
+// GuardPgxTx is [GuardTx] for a pgx.Tx. The type parameters are inferred from tx, so that this
+// package need not import pgx. A pool or a connection is not a transaction, and does not compile.
+func GuardPgxTx[Tag interface{ RowsAffected() int64 }, Row scanner](ctx context.Context, tx pgxTx[Tag, Row], resource string, t Token) error {
+	if err := (Token{}).Admits(t); err != nil {
+		return err
+	}
+	tag, err := tx.Exec(ctx, guard, resource, t.Fence, t.Holder)
+	if err != nil || tag.RowsAffected() == 1 {
+		return err
+	}
+	return staleError(t, tx.QueryRow(ctx, lastWriter, resource))
+}
+
+type pgxTx[Tag, Row any] interface {
+	Exec(ctx context.Context, sql string, args ...any) (Tag, error)
+	QueryRow(ctx context.Context, sql string, args ...any) Row
+	Commit(ctx context.Context) error // never called; only a transaction has it
+}
+
+type scanner interface{ Scan(dest ...any) error }
+
+const lastWriter = "SELECT fence, holder FROM redlatch_fences WHERE resource = $1"
+
+// staleError returns the error for a rejected token, given the result of lastWriter.
+func staleError(t Token, row scanner) error {
 	var last Token
-	row := tx.QueryRowContext(ctx, "SELECT fence, holder FROM redlatch_fences WHERE resource = $1", resource)
 	if err := row.Scan(&last.Fence, &last.Holder); err != nil {
 		return err
 	}

@@ -184,7 +184,7 @@ func anchors(page string) map[string]bool {
 	return names
 }
 
-// Each example must appear verbatim in this package or a program in examples, which ensures that it compiles.
+// Each example must appear verbatim in this package, verify/fenced or a program in examples, which ensures that it compiles.
 func TestGoExamplesCompile(t *testing.T) {
 	files, err := filepath.Glob("*_test.go")
 	if err != nil {
@@ -194,6 +194,7 @@ func TestGoExamplesCompile(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	files = append(files, filepath.Join(root, "verify", "fenced", "libraries_test.go"))
 	var code strings.Builder
 	for _, file := range append(files, programs...) {
 		text, err := os.ReadFile(file)
@@ -210,7 +211,7 @@ func TestGoExamplesCompile(t *testing.T) {
 			}
 			seen++
 			if !strings.Contains(code.String(), "\n"+dedent(example)) {
-				t.Errorf("%s: example not found in verify/docs or examples:\n%s", page, example)
+				t.Errorf("%s: example not found in verify/docs, verify/fenced or examples:\n%s", page, example)
 			}
 		}
 	}

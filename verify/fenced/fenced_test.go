@@ -22,8 +22,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	_ "github.com/jackc/pgx/v5/stdlib"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/fence"
@@ -89,6 +90,7 @@ func methods() (map[string]write, error) {
 		"update":       statement(p.update),
 		"insert":       statement(p.insert),
 		"transaction":  transaction(sql.LevelDefault),
+		"pgx":          pgxTransaction,
 		"serializable": transaction(sql.LevelSerializable),
 	}, err
 }
@@ -131,6 +133,23 @@ func transaction(level sql.IsolationLevel) write {
 	}
 }
 
+func pgxTransaction(ctx context.Context, db *sql.DB, id, body string, token fence.Token) error {
+	conn, err := db.Conn(ctx)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return conn.Raw(func(native any) error {
+		return pgx.BeginFunc(ctx, native.(*stdlib.Conn).Conn(), func(tx pgx.Tx) error {
+			if err := fence.GuardPgxTx(ctx, tx, id, token); err != nil {
+				return err
+			}
+			_, err := tx.Exec(ctx, "UPDATE reports SET body = $1, fence = $2, holder = $3 WHERE id = $4", body, token.Fence, token.Holder, id)
+			return err
+		})
+	})
+}
+
 // reports creates the reports table, with a row per method, and a trigger that logs every write.
 func reports(t *testing.T, server database) (*sql.DB, map[string]write) {
 	t.Helper()
@@ -143,7 +162,7 @@ func reports(t *testing.T, server database) (*sql.DB, map[string]write) {
 		t.Fatal(err)
 	}
 	server.Query("CREATE TABLE reports (id text PRIMARY KEY, body text NOT NULL)")
-	server.Query("INSERT INTO reports VALUES ('update', ''), ('transaction', ''), ('serializable', '')")
+	server.Query("INSERT INTO reports VALUES ('update', ''), ('transaction', ''), ('serializable', ''), ('pgx', '')")
 	server.Query(p.columns)
 	server.Query(fence.Schema + fence.Schema) // the schema is idempotent
 	server.Query(`CREATE TABLE log (n serial, id text, fence bigint, holder text, body text);
