@@ -1,6 +1,7 @@
 package pgstore
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"testing"
@@ -144,5 +145,45 @@ func TestSweepNeedsNoAccessToRowPositions(t *testing.T) {
 				t.Errorf("%d rows are left, want only the held one", n)
 			}
 		})
+	}
+}
+
+// blocksRead returns how many blocks of the table a sweep reads, and how many rows it deletes.
+func blocksRead(t *testing.T, address string) (blocks, deleted int) {
+	t.Helper()
+	s := newStore(t, address, Options{})
+	if _, err := s.findTable(t.Context(), false); err != nil {
+		t.Fatal(err)
+	}
+	tx := openTransaction(t, address, "SELECT") // its statistics are exact
+	s.db = transactionDB{s.db, pgxQuerier{conn: tx}}
+	if err := s.sweep(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	const statistics = "SELECT pg_stat_get_xact_blocks_fetched(t), pg_stat_get_xact_tuples_deleted(t) FROM CAST('redlatch_locks' AS regclass) AS t"
+	if err := cmp.Or(tx.QueryRow(t.Context(), statistics).Scan(&blocks, &deleted), tx.Rollback(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	return blocks, deleted
+}
+
+func TestSweepOfALargeTableDependsOnWhatItDeletes(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	const rows = 35_000 // about ten in each block
+	execute(t, address, Schema+fmt.Sprintf(`ALTER TABLE redlatch_locks SET (fillfactor = 10, autovacuum_enabled = off);
+		INSERT INTO redlatch_locks SELECT i, 1, 1, 1e18, '', '' FROM generate_series(1, %d) AS i`, rows))
+	pool := newPool(t, address)
+	size := count(t, pool, "SELECT pg_relation_size('redlatch_locks') / 8192")
+	limit := size / 2
+	if count(t, pool, "SELECT current_setting('server_version_num')::int") < 14_00_00 {
+		limit = size // the server cannot scan a range of positions
+	}
+	if blocks, _ := blocksRead(t, address); blocks > limit {
+		t.Errorf("with nothing to delete, the sweep read %d of %d blocks", blocks, size)
+	}
+	execute(t, address, "UPDATE redlatch_locks SET until = 1 WHERE name::int % 5 = 0")
+	if _, deleted := blocksRead(t, address); deleted != rows/5 {
+		t.Errorf("the sweep deleted %d rows, want %d", deleted, rows/5)
 	}
 }
