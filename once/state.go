@@ -8,6 +8,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/internal/jobrun"
+	"github.com/redlatch/redlatch/internal/listing"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -94,7 +95,7 @@ func missedMinority(err error) bool {
 }
 
 // markLabel identifies a lock acquired by Mark.
-const markLabel = "once.Mark"
+const markLabel = listing.MarkLabel
 
 func marked(q lease.Queue) (lease.Entry, bool) {
 	for _, e := range q.Holders() {

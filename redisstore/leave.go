@@ -28,7 +28,6 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	st, waited, err := s.leaveAs(ctx, name, id, ticket, seal)
 	if err == nil || driver.Done(err) {
 		s.leaveLocally(name, waited, &st)
-		s.noteSeal(ctx, name, st, protocol.LeaveRequest{ID: id, Seal: seal})
 	}
 	if connectionLost(err) {
 		_, _ = s.Inspect(ctx, name) // discards the other stale connections before the caller retries
@@ -84,32 +83,6 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 	return st, false, err
 }
 
-// noteSeal makes Names list a name that a leave has sealed. A failure does not affect the seal.
-//
-// A retried leave finds the seal that its first attempt wrote.
-func (s *Store) noteSeal(ctx context.Context, name string, st lease.Standing, l protocol.LeaveRequest) {
-	life := l.SealDuration(st.Lease)
-	switch {
-	case !l.Seal.Closed():
-		return
-	case st.State != lease.Held && !st.Seal.Closed():
-		return
-	case st.State != lease.Held:
-		life = st.Seal.For
-	}
-	_ = s.list(ctx, protocol.Listing{Name: name, Life: life})
-}
-
-// list makes Names include the names, even if they are in no process's record.
-func (s *Store) list(ctx context.Context, names ...protocol.Listing) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	_, err := bound.Call(ctx, func() (struct{}, error) {
-		return struct{}{}, s.operations.List(ctx, s.keys.seals(), names)
-	})
-	return err
-}
-
 // forget removes the claim from the book. It returns a copy of the claim, or nil if it is unknown,
 // and whether it was waiting.
 func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
@@ -126,6 +99,10 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 // leave runs the full leave operation. The standing is also valid with a [driver.Done] error.
 func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest) (lease.Standing, error) {
 	l.Foreign, l.News = s.opts.Foreign, s.keys.breakChannel()
+	knownLife := l.Seal.Closed() && l.Seal.Victim != l.ID
+	if knownLife && protocol.ClusterOf(s.client) == nil { // a cluster's list is on a server that may hang
+		l.ListKey, l.Listing = s.keys.seals(), sealListing(name, l.Seal)
+	}
 	keys := s.keys.keys(name, l.ID)
 	stale := reconnector{store: s, release: !l.Broken()} // a break can often recognize its own seal
 	repeated := false
@@ -152,6 +129,7 @@ func (s *Store) leave(ctx context.Context, name string, l protocol.LeaveRequest)
 		tooFastToResend := elapsed.Now().Sub(sentAt) < s.kind.ResentAfter
 		standing.Once = !repeated && (neverResent || tooFastToResend)
 		standing.Repeated = repeated
+		s.listSeal(ctx, name, l, standing, r.Listed)
 		return standing, undone
 	}
 }

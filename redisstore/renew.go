@@ -9,6 +9,7 @@ import (
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/internal/listing"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -117,6 +118,10 @@ func (s *Store) renewed(ref driver.Ref, r protocol.Reply, sentAt lease.Instant) 
 	st, err := r.Standing(ref.Token.ID, sentAt)
 	if err != nil {
 		return driver.Outcome{Err: fault(err)}
+	}
+	if st.State == lease.Held && listing.IsMark(ref.Token.Owner) { // a quorum renews a grant to raise its fence
+		s.forgetMark(ref.Name, ref.Token.ID, st.Lease)
+		return driver.Outcome{Standing: st}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

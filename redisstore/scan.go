@@ -2,7 +2,6 @@ package redisstore
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"sync"
 
@@ -13,7 +12,7 @@ import (
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
 
-// scan adds to names every name with the prefix whose lock key is a string, and sorts the result.
+// scan adds to names every name with the prefix whose lock key is a string.
 func (s *Store) scan(ctx context.Context, prefix string, names []string) ([]string, error) {
 	pattern := escapeGlob(s.keys.prefix+prefix) + "*" + escapeGlob(s.keys.suffix)
 	var mu sync.Mutex
@@ -35,7 +34,6 @@ func (s *Store) scan(ctx context.Context, prefix string, names []string) ([]stri
 		} else {
 			err = scanServer(s.client)
 		}
-		slices.Sort(names)
-		return slices.Compact(names), s.explain(prefix, err)
+		return names, s.explain(prefix, err)
 	})
 }

@@ -4,6 +4,8 @@
 // The caller puts a [Receiver] in the context of Names. Delivery is optional: the caller inspects
 // every name that it has not received. A wrapper whose Inspect changes names or queues must replace
 // or remove the Receiver. Only the command installs one, so no user's wrapper ever sees it.
+//
+// With a [Limit] in that context, the caller lets the store skip completed records.
 package listing
 
 import (

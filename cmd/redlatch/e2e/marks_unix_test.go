@@ -17,15 +17,10 @@ import (
 )
 
 // writeMarks writes the marks dedup/0 to dedup/N-1 as the owner ann, and waits until they are listed.
-// Each client writes at most 1,000, because Redis lists a client's names under a short timeout.
 func writeMarks(t *testing.T, url string, n int) {
 	t.Helper()
-	const perClient = 1000
-	var locks *redlatch.Locker
+	locks := lockerOfAnn(t, url)
 	for i := range n {
-		if i%perClient == 0 {
-			locks = lockerOfAnn(t, url)
-		}
 		if _, err := once.Mark(t.Context(), locks, fmt.Sprint("dedup/", i), once.Every(24*time.Hour)); err != nil {
 			t.Fatal(err)
 		}

@@ -33,8 +33,9 @@ type Reply struct {
 	Subscribed bool // the server sees the waiter's subscription
 	MayPublish bool // the user may publish to that subscription; false unless Subscribed
 
-	Once bool   // the call is known to have been sent only once
-	Info string // for a vote: INFO server, from the same connection
+	Once   bool   // the call is known to have been sent only once
+	Listed bool   // see LeaveRequest.ListKey
+	Info   string // for a vote: INFO server, from the same connection
 }
 
 const (

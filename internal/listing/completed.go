@@ -1,0 +1,49 @@
+package listing
+
+import (
+	"context"
+	"math"
+	"strings"
+	"sync/atomic"
+
+	"github.com/redlatch/redlatch/lease"
+)
+
+const (
+	// MarkLabel is the key in [lease.Owner].Labels that identifies a mark: a hold that its process
+	// abandons immediately.
+	MarkLabel = "once.Mark"
+
+	// JobRoot occurs in the names under which pauses, histories and audit events are stored.
+	JobRoot = "~redlatch/"
+)
+
+// IsMark reports whether o is the owner of a mark.
+func IsMark(o lease.Owner) bool { return o.Labels[MarkLabel] != "" }
+
+// IsCompleted reports whether the seal of name is the result of completed work. Such seals and
+// marks are the completed records, of which a store can have millions.
+func IsCompleted(name string, s lease.Seal) bool {
+	return s.Value != "" && s.By == "" && !strings.Contains(name, JobRoot)
+}
+
+// A Limit lets Names omit completed records. Only a store that lists them separately does so.
+type Limit struct {
+	Completed int         // how many the caller needs
+	Reached   atomic.Bool // set by a store that may have omitted some
+}
+
+type limitKey struct{}
+
+// WithLimit returns a context that carries l.
+func WithLimit(ctx context.Context, l *Limit) context.Context {
+	return context.WithValue(ctx, limitKey{}, l)
+}
+
+// LimitFrom returns the context's Limit. Without one, the caller needs every record.
+func LimitFrom(ctx context.Context) *Limit {
+	if l, ok := ctx.Value(limitKey{}).(*Limit); ok {
+		return l
+	}
+	return &Limit{Completed: math.MaxInt}
+}

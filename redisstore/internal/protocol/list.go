@@ -1,0 +1,136 @@
+package protocol
+
+import (
+	"context"
+	"hash/crc32"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+)
+
+// The shared list is a sorted set of names. A score is the start of a band plus the name's expiry in
+// milliseconds, so a search can skip the bands that do not concern it. See decisions/0045.
+const (
+	bandWidth = 1 << 42 // lasts until the year 2109
+	endOfList = 1 << luaBits
+
+	mainBand       = 0             // all names but completed records; it has room for any lifetime
+	periodlessBand = 4 * bandWidth // completed records whose names have no "@"
+	firstJobBand   = periodlessBand + bandWidth
+	jobBands       = (endOfList - firstJobBand) / bandWidth
+
+	maxCompletedLife = 10 * 365 * 24 * time.Hour // a longer one could exceed its band
+
+	// trimLimit is how many expired names one write removes. Millions can expire together.
+	trimLimit = 5000
+)
+
+// A Listing is a name and how long Names must include it.
+type Listing struct {
+	Name      string
+	Life      time.Duration
+	Completed bool // it is a completed record
+}
+
+func (l Listing) band() int64 {
+	if !l.Completed || l.Life > maxCompletedLife {
+		return mainBand
+	}
+	return completedBand(l.Name)
+}
+
+// completedBand returns the band of a completed record. All periods of a job share one.
+func completedBand(name string) int64 {
+	job, _, hasPeriod := strings.Cut(name, "@")
+	if !hasPeriod {
+		return periodlessBand
+	}
+	return firstJobBand + int64(crc32.ChecksumIEEE([]byte(job)))%jobBands*bandWidth
+}
+
+// bandsToTrim returns the bands of names and a random one, which may no longer be written.
+func bandsToTrim(names []Listing) []int64 {
+	others := [...]int64{mainBand, periodlessBand, firstJobBand + rand.Int64N(jobBands)*bandWidth}
+	bands := []int64{others[rand.N(len(others))]}
+	for _, l := range names {
+		bands = append(bands, l.band())
+	}
+	slices.Sort(bands)
+	return slices.Compact(bands)
+}
+
+// listArgs returns the arguments of seals.lua.
+func listArgs(names ...Listing) []any {
+	bands := bandsToTrim(names)
+	args := []any{trimLimit, len(bands)}
+	for _, band := range bands {
+		args = append(args, band)
+	}
+	for _, l := range names {
+		args = append(args, l.Name, l.Life.Milliseconds(), l.band())
+	}
+	return args
+}
+
+// A ListCursor is a position in a range of the shared list.
+type ListCursor struct {
+	from, to int64 // scores; from is inclusive
+
+	// If more than a page of names have the score from, the next page begins at offset. Other writers
+	// shift the names, so that page must contain anchor, which has already been read.
+	offset int64
+	anchor string
+}
+
+// MainNames returns a cursor for the names that are not completed records. Earlier releases list
+// their completed records there too.
+func MainNames(now time.Time) ListCursor {
+	return ListCursor{from: mainBand + now.UnixMilli(), to: periodlessBand}
+}
+
+// CompletedNames returns a cursor for the completed records that may have the prefix.
+func CompletedNames(prefix string, now time.Time) ListCursor {
+	band := completedBand(prefix)
+	if band == periodlessBand {
+		return ListCursor{from: band + now.UnixMilli(), to: endOfList}
+	}
+	return ListCursor{from: band + now.UnixMilli(), to: band + bandWidth}
+}
+
+// A ListPage is a part of the shared list. It may repeat names of the previous page.
+type ListPage struct {
+	Names []string
+	Next  *ListCursor // nil after the last page
+}
+
+// Read returns the page at the cursor. ZSCAN would be simpler, but it cannot skip a band, and the
+// ACLs of earlier releases do not allow it.
+func (at ListCursor) Read(ctx context.Context, c Conn, key string, size int64) (ListPage, error) {
+	const overlapDivisor = 100
+	overlap := 1 + size/overlapDivisor
+	from, to := decimal(at.from), "("+decimal(at.to)
+	pipe := c.Pipeline()
+	page := pipe.ZRangeByScore(ctx, key, &redis.ZRangeBy{Min: from, Max: to, Offset: at.offset, Count: size})
+	// The scores of the whole page would double its cost.
+	probe := pipe.ZRangeByScoreWithScores(ctx, key, &redis.ZRangeBy{Min: from, Max: to, Offset: at.offset + size - overlap, Count: 1})
+	if _, err := pipe.Exec(ctx); err != nil {
+		return ListPage{}, err
+	}
+	names, nearEnd := page.Val(), probe.Val()
+	switch {
+	case at.offset > 0 && !slices.Contains(names, at.anchor):
+		return ListPage{Next: &ListCursor{from: at.from, to: at.to}}, nil
+	case int64(len(names)) < size:
+		return ListPage{Names: names}, nil
+	case len(nearEnd) == 0 || !slices.Contains(names, nearEnd[0].Member.(string)):
+		return ListPage{Next: &at}, nil // the list changed between the two commands
+	}
+	next := ListCursor{from: int64(nearEnd[0].Score), to: at.to}
+	if next.from == at.from {
+		next.offset, next.anchor = at.offset+size-2*overlap, nearEnd[0].Member.(string)
+	}
+	return ListPage{Names: names, Next: &next}, nil
+}

@@ -1,0 +1,276 @@
+//go:build unix
+
+package redisstore
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/listing"
+	"github.com/redlatch/redlatch/internal/testing/relay"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/redisstore/internal/protocol"
+)
+
+func markClaim() lease.Claim {
+	c := claim(time.Hour)
+	c.NoWait, c.Owner.Labels = true, map[string]string{"once.Mark": "yes"}
+	return c
+}
+
+// complete leaves the record of a run.
+func complete(t *testing.T, s driver.Store, name string) {
+	t.Helper()
+	c := claim(long)
+	if _, err := s.Join(t.Context(), name, c); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Leave(t.Context(), name, c.ID, 0, lease.Seal{For: time.Hour, Value: "done"}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// withMinimalRights runs test with and without scripts, as a user who has only the documented
+// permissions.
+func withMinimalRights(t *testing.T, test func(*testing.T, *servertest.RedisServer, *Store)) {
+	for _, plain := range []bool{false, true} {
+		t.Run(fmt.Sprint("plain=", plain), func(t *testing.T) {
+			t.Parallel()
+			server := serve(t)
+			client := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "job", Password: "secret"})
+			t.Cleanup(func() { _ = client.Close() })
+			s, err := New(client, Options{})
+			rights := s.Rights()
+			if plain {
+				var p *Plain
+				p, err = NewPlain(client, Options{})
+				s, rights = p.plainStore, p.Rights()
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = s.Close() })
+			var rules []string
+			for _, r := range rights {
+				rules = append(rules, r.Rule)
+			}
+			as(t, server, "job", rules...)
+			test(t, server, s)
+		})
+	}
+}
+
+func TestMarkIsForgottenButListed(t *testing.T) {
+	t.Parallel()
+	withMinimalRights(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
+		var want []string
+		for i := range 2 * batchScore { // the later ones are batched
+			name, c := fmt.Sprintf("event/%02d", i), markClaim()
+			st := join(t, s, name, c, lease.Held)
+			s.Renew(t.Context(), []driver.Ref{{Name: name, Token: lease.Token{ID: c.ID, Ticket: st.Ticket, Owner: c.Owner}, TTL: c.TTL}}) // as a quorum does
+			want = append(want, name)
+		}
+		if s.hasClaims() {
+			t.Fatal("the Store remembers its marks")
+		}
+		eventually(t, "the marks to be listed without the process's record", func() bool {
+			mustDo(t, server, "DEL", s.keys.index())
+			return slices.Equal(names(t, s, ""), want)
+		})
+	})
+}
+
+func TestMarksAreListedAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	network := relay.Start(t, server.Addr())
+	s := newStore(t, network.Addr(), Options{})
+	lost := network.Hold(func(args []string) bool { return slices.Contains(args, s.keys.seals()) }) // never released
+	join(t, s, "event", markClaim(), lease.Held)
+	<-lost.Caught()
+	eventually(t, "the mark to be listed", func() bool { return mustDo(t, server, "ZSCORE", s.keys.seals(), "event") != nil })
+}
+
+// pipelines is a hook that records the scripts of each round trip.
+type pipelines struct {
+	mu   sync.Mutex
+	seen [][]any
+}
+
+func (*pipelines) DialHook(next redis.DialHook) redis.DialHook          { return next }
+func (*pipelines) ProcessHook(next redis.ProcessHook) redis.ProcessHook { return next }
+
+func (p *pipelines) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
+	return func(ctx context.Context, cmds []redis.Cmder) error {
+		var scripts []any
+		for _, cmd := range cmds {
+			if cmd.Name() == "evalsha" {
+				scripts = append(scripts, cmd.Args()[1])
+			}
+		}
+		p.mu.Lock()
+		p.seen = append(p.seen, scripts)
+		p.mu.Unlock()
+		return next(ctx, cmds)
+	}
+}
+
+func TestSealIsListedInTheSameRoundTrip(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s, hook := newStore(t, server.Addr(), Options{}), new(pipelines)
+	s.client.AddHook(hook)
+	complete(t, s, "first") // loads the scripts
+	hook.mu.Lock()
+	hook.seen = nil
+	hook.mu.Unlock()
+	mustDo(t, server, "CONFIG", "RESETSTAT")
+	complete(t, s, "second")
+	hook.mu.Lock()
+	defer hook.mu.Unlock()
+	if want := [][]any{{protocol.LeaveScript.SHA, protocol.SealsScript.SHA}}; !reflect.DeepEqual(hook.seen, want) {
+		t.Errorf("the pipelines are %v, want %v", hook.seen, want)
+	}
+	if mustDo(t, server, "ZSCORE", s.keys.seals(), "second") == nil {
+		t.Error("the name is not listed when Leave returns")
+	}
+}
+
+func TestLateSealDoesNotHideTheNextHolder(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	late, next := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
+	complete(t, late, "other") // loads the scripts
+	join(t, next, "n", claim(time.Hour), lease.Held)
+	next.Close()
+	eventually(t, "the hold to be listed", func() bool { return mustDo(t, server, "ZSCORE", next.keys.seals(), "n") != nil })
+	if _, err := late.Leave(t.Context(), "n", lease.NewID(), 0, lease.Seal{For: time.Second, Value: "done"}); err != nil {
+		t.Fatal(err)
+	}
+	mustDo(t, server, "DEL", next.keys.index())
+	var got []string
+	for name := range late.Names(listing.WithLimit(t.Context(), new(listing.Limit)), "") {
+		got = append(got, name)
+	}
+	if !slices.Equal(got, []string{"n"}) {
+		t.Errorf("the names without completed records are %q, want only the held one", got)
+	}
+}
+
+// Earlier releases give the records of a calendar period equal scores.
+func TestPagingSurvivesEqualScoresAndRemovals(t *testing.T) {
+	t.Parallel()
+	const pageSize, equal, distinct = 10, 95, 35
+	for _, removed := range []int{0, 1, 20, equal} {
+		server := serve(t)
+		s := newStore(t, server.Addr(), Options{})
+		expiry := time.Now().Add(time.Hour).UnixMilli()
+		add, remove := []string{"ZADD", s.keys.seals()}, []string{"ZREM", s.keys.seals(), "none"}
+		var want []string
+		for i := range equal + distinct {
+			name := fmt.Sprintf("n%03d", i)
+			add = append(add, fmt.Sprint(expiry+int64(max(i-equal, 0))), name)
+			if i < removed {
+				remove = append(remove, name)
+			} else {
+				want = append(want, name)
+			}
+		}
+		mustDo(t, server, add...)
+		mustDo(t, server, "EXPIRE", s.keys.seals(), "3600")
+		var got []string
+		for batch, err := range s.candidates(t.Context(), "n", pageSize) {
+			if err != nil || len(batch) >= 2*pageSize {
+				t.Fatalf("a batch has %d names, error %v", len(batch), err)
+			}
+			if got = append(got, batch...); len(got) > 3*pageSize {
+				mustDo(t, server, remove...)
+			}
+		}
+		if removed > 0 { // the search may then repeat names
+			got = slices.DeleteFunc(sortedSet(got), func(name string) bool { return slices.Contains(remove, name) })
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("with %d names removed: got %q, want %q", removed, got, want)
+		}
+	}
+}
+
+func TestSearchSkipsTheRecordsOfOtherJobs(t *testing.T) {
+	t.Parallel()
+	withMinimalRights(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
+		const others, history = 300, "~redlatch/history/report@eu.0"
+		padding := fmt.Sprintf("%0150d", 0)
+		for i := range others {
+			complete(t, s, fmt.Sprint("event/", padding, i))
+			complete(t, s, fmt.Sprint("mail/", padding, i, "@2026-11-30"))
+		}
+		complete(t, s, "report@2026-11-29")
+		complete(t, s, history)
+		eventually(t, "the process's record to be empty", func() bool { return mustDo(t, server, "EXISTS", s.keys.record(s.process)) == int64(0) })
+		for prefix, want := range map[string]string{"report@": "report@2026-11-29", "~redlatch/": history} {
+			mustDo(t, server, "CONFIG", "RESETSTAT")
+			if got := names(t, s, prefix); !slices.Equal(got, []string{want}) {
+				t.Errorf("Names(%q) = %q, want %q", prefix, got, want)
+			}
+			const limit = 5000 // the whole list has 100 kB
+			if sent, err := strconv.Atoi(server.Info("stats")["total_net_output_bytes"]); err != nil || sent > limit {
+				t.Errorf("for %q, the server sent %d bytes, %v; want at most %d", prefix, sent, err, limit)
+			}
+		}
+
+		for _, completed := range []int{0, 5, 2*others + 1} {
+			limit, n := &listing.Limit{Completed: completed}, 0
+			for range s.Names(listing.WithLimit(t.Context(), limit), "") {
+				n++
+			}
+			if n != completed+1 || limit.Reached.Load() != (completed <= 2*others) {
+				t.Errorf("with a limit of %d: got %d names, and Reached is %v", completed, n, limit.Reached.Load())
+			}
+		}
+
+		// Earlier releases read the list with this call.
+		now := fmt.Sprint("(", time.Now().UnixMilli())
+		if all := mustDo(t, server, "ZRANGEBYSCORE", s.keys.seals(), now, "+inf").([]any); len(all) != 2*others+2 {
+			t.Errorf("an earlier release finds %d names, want %d", len(all), 2*others+2)
+		}
+	})
+}
+
+func TestExpiredNamesAreRemovedGradually(t *testing.T) {
+	t.Parallel()
+	withMinimalRights(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
+		for _, name := range []string{"~redlatch/pause.0", "event", "report@2026-11-30"} {
+			mustDo(t, server, "DEL", s.keys.seals())
+			complete(t, s, name)
+			score, err := strconv.ParseFloat(fmt.Sprint(mustDo(t, server, "ZSCORE", s.keys.seals(), name)), 64)
+			if err != nil {
+				t.Fatal(err)
+			}
+			const expired = 6000
+			add := []string{"ZADD", s.keys.seals()}
+			for i := range int64(expired) {
+				add = append(add, fmt.Sprint(int64(score)-2*time.Hour.Milliseconds()-i), fmt.Sprint(i))
+			}
+			mustDo(t, server, add...)
+			write := func() (left int64) {
+				mustDo(t, server, "DEL", s.keys.keys(name, "")[protocol.SealedKey])
+				complete(t, s, name)
+				return mustDo(t, server, "ZCARD", s.keys.seals()).(int64) - 1
+			}
+			if first, _, third := write(), write(), write(); first == 0 || third != 0 {
+				t.Errorf("beside %s, one write leaves %d expired names and three leave %d; want some and none", name, first, third)
+			}
+		}
+	})
+}
