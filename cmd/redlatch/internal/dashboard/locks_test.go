@@ -28,6 +28,15 @@ func TestOnceRecordsAreFoundOrReportedAsOmitted(t *testing.T) {
 	}
 }
 
+func TestUnlistedOnceRecordIsNotCalledFree(t *testing.T) {
+	h := handler(&snapshot.Snapshot{At: time.Now(), MoreOnceRecords: true}, nil)
+	for target, want := range map[string]string{"/": "too many dedup keys", "/lock?name=dedup/1": "may be sealed"} {
+		if body := get(t, h, target); !strings.Contains(body, want) {
+			t.Errorf("%s: want %q in:\n%s", target, want, body)
+		}
+	}
+}
+
 func TestHeaderNamesTheStore(t *testing.T) {
 	const store = "redis://locks.example:6379/0"
 	h := New(Options{Snapshot: func() *snapshot.Snapshot { return nil }, Store: store})

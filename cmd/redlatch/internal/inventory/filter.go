@@ -44,6 +44,14 @@ func (f *Filter) MatchName(name string) bool {
 	return false
 }
 
+// excludesRecords reports whether no mark or record of a past run can match. One that has waiters is
+// listed by their processes.
+func (f *Filter) excludesRecords() bool {
+	excludesSealed := len(f.States) > 0 && !slices.Contains(f.States, Sealed)
+	needsClaim := f.Owner != "" || f.Host != "" || f.OlderThan > 0
+	return excludesSealed || needsClaim
+}
+
 func (f *Filter) matchQueue(q *lease.Queue) bool {
 	state, since := State(q), heldSince(q)
 	switch {

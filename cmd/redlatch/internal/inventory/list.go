@@ -81,9 +81,17 @@ type Result struct {
 	Records []string
 }
 
+// WithoutCompleted returns a context with which a listing may omit marks and the records of past runs.
+func WithoutCompleted(ctx context.Context) context.Context {
+	return listing.WithLimit(ctx, new(listing.Limit))
+}
+
 // List returns the locks that match o. A lock that cannot be read, such as a corrupt one, is
 // reported in Result.Unread and does not hide the others. An unavailable store is an error.
 func List(ctx context.Context, source Source, o Options) (Result, error) {
+	if o.excludesRecords() {
+		ctx = WithoutCompleted(ctx)
+	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	l := &lister{source: source, o: o, stall: time.AfterFunc(StallTimeout, func() { cancel(ErrStalled) })}
@@ -131,7 +139,8 @@ type lister struct {
 	source Source
 	o      Options
 	stall  *time.Timer
-	names  []string
+	found  int          // the number of selected names
+	names  []string     // those that readLocks has to handle
 	next   atomic.Int64 // index of the next name to read
 
 	// delivered has the locks that the store read while it listed them, or nil for those that are
@@ -141,14 +150,14 @@ type lister struct {
 
 	mu     sync.Mutex
 	read   int
-	inUse  int // the number of result.Locks that are not once records
+	inUse  int // the number of added locks that are not once records
 	result Result
 }
 
 func (l *lister) progress() {
 	l.stall.Reset(StallTimeout)
 	if l.o.Progress != nil {
-		l.o.Progress(l.read, len(l.names))
+		l.o.Progress(l.read, l.found)
 	}
 }
 
@@ -166,20 +175,48 @@ func (l *lister) findNames(ctx context.Context) error {
 		case jobstate.IsRecord(name):
 			l.result.Records = append(l.result.Records, name)
 		case l.o.selectsName(name):
-			l.names = append(l.names, name)
+			l.addName(name)
 		}
 		l.progress()
 	}
 	slices.Sort(l.names)
 	l.names = slices.Compact(l.names)
+	l.found = l.read + len(l.names)
 	if outage == nil {
 		return nil
 	}
-	if len(l.names) == 0 && !IsMinority(outage) {
+	if l.found == 0 && !IsMinority(outage) {
 		return outage
 	}
 	l.result.Unread = append(l.result.Unread, outage)
 	return nil
+}
+
+// addName leaves name to readLocks, unless it was delivered as a once record or is not selected. There
+// can be millions of those, so it keeps no more of them than the limit requires.
+func (l *lister) addName(name string) {
+	l.found++
+	lock, delivered := l.delivered[name]
+	if inUse := lock != nil && !lock.IsOnceRecord(); inUse || !delivered {
+		l.names = append(l.names, name)
+		return
+	}
+	delete(l.delivered, name)
+	l.read++
+	if lock != nil {
+		l.addLock(*lock)
+	}
+}
+
+// addLock adds lock to the result, and occasionally drops those that are beyond the limit.
+func (l *lister) addLock(lock Lock) {
+	l.result.Locks = append(l.result.Locks, lock)
+	if !lock.IsOnceRecord() {
+		l.inUse++
+	}
+	if l.o.Limit > 0 && len(l.result.Locks)/2 > l.o.Limit {
+		l.truncate()
+	}
 }
 
 func (o *Options) selectsName(name string) bool {
@@ -254,14 +291,10 @@ func (l *lister) readLock(ctx context.Context, name string) (enough bool, err er
 		lock = l.o.selectLock(name, q)
 	}
 	if lock != nil {
-		l.result.Locks = append(l.result.Locks, *lock)
-		if !lock.IsOnceRecord() {
-			l.inUse++
-		}
+		l.addLock(*lock)
 	}
 	l.read++
 	l.progress()
-	l.result.More = l.o.Limit > 0 && len(l.result.Locks) > l.o.Limit
 	return l.o.enough(l.inUse), nil
 }
 
@@ -281,6 +314,7 @@ func (l *lister) inspect(ctx context.Context, name string) (lease.Queue, error) 
 }
 
 func (l *lister) finish() (Result, error) {
+	l.truncate()
 	r := l.result
 	for _, err := range r.Unread {
 		// An empty list would be misleading if the error may have hidden every lock.
@@ -288,22 +322,25 @@ func (l *lister) finish() (Result, error) {
 			return Result{}, err
 		}
 	}
-	slices.SortFunc(r.Locks, l.o.Order.compare)
-	if r.More {
-		r.Locks = l.truncate(r.Locks)
-	}
 	return r, nil
 }
 
-// truncate returns Limit of the sorted locks. Once records get only the places that the others
+// truncate sorts the locks and keeps Limit of them. Once records get only the places that the others
 // leave, so that any number of them cannot hide a lock that is held.
-func (l *lister) truncate(locks []Lock) []Lock {
+func (l *lister) truncate() {
+	r := &l.result
+	slices.SortFunc(r.Locks, l.o.Order.compare)
+	r.Locks = slices.CompactFunc(r.Locks, func(a, b Lock) bool { return a.Name == b.Name })
+	if l.o.Limit == 0 || len(r.Locks) <= l.o.Limit {
+		return
+	}
 	records := 0
-	return slices.DeleteFunc(locks, func(lock Lock) bool {
+	r.More, r.Locks = true, slices.DeleteFunc(r.Locks, func(lock Lock) bool {
 		if !lock.IsOnceRecord() {
 			return false
 		}
 		records++
 		return l.inUse+records > l.o.Limit
-	})[:l.o.Limit]
+	})
+	r.Locks = r.Locks[:min(len(r.Locks), l.o.Limit)]
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -131,7 +133,7 @@ func TestRunningRecognizesEveryCalendarPeriod(t *testing.T) {
 			got := Running("job", []Lock{
 				{name, heldQueue(lease.Owner{})},
 				{name + "#1", heldQueue(lease.Owner{})},
-				{name, heldQueue(lease.Owner{Labels: map[string]string{markLabel: "yes"}})},
+				{name, heldQueue(lease.Owner{Labels: map[string]string{listing.MarkLabel: "yes"}})},
 			})
 			if len(got) != 1 {
 				t.Errorf("%s: %d running jobs, want 1", name, len(got))
@@ -228,5 +230,54 @@ func TestQueueOfOneMemberIsNotListed(t *testing.T) {
 	locks, _ := lockerOn(t, store, 0)
 	if got, err := List(t.Context(), locks, Options{}); err != nil || len(got.Locks) != 0 {
 		t.Errorf("got %+v, %v; want no lock, because only a minority has it", got.Locks, err)
+	}
+}
+
+// markSource delivers n marks in reverse order, and one held lock before them.
+type markSource struct {
+	n    int
+	done func() // is called before the listing ends
+}
+
+func (s markSource) Names(ctx context.Context, _ string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		defer s.done()
+		mark := lease.Owner{Labels: map[string]string{listing.MarkLabel: "yes"}}
+		for i := s.n; i >= 0; i-- {
+			owner := mark
+			if i == s.n {
+				owner = lease.Owner{}
+			}
+			listing.Deliver(ctx, nameAt(i), heldQueue(owner))
+			if !yield(nameAt(i), nil) {
+				return
+			}
+		}
+	}
+}
+
+func (markSource) Inspect(context.Context, string) (lease.Queue, error) {
+	return lease.Queue{}, errors.New("the lock was already delivered")
+}
+
+func TestListKeepsOnlyTheRecordsThatItCanShow(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	const marks = 10_000
+	before, growth := heap(), int64(0)
+	got, err := List(t.Context(), markSource{n: marks, done: func() { growth = heap() - before }}, Options{Limit: 3})
+	var names []string
+	for _, l := range got.Locks {
+		names = append(names, l.Name)
+	}
+	if want := []string{nameAt(0), nameAt(1), nameAt(marks)}; err != nil || !got.More || !slices.Equal(names, want) {
+		t.Errorf("got %q, More %v, %v; want %q and More", names, got.More, err, want)
+	}
+	if perMark := growth / marks; perMark > 20 {
+		t.Errorf("the listing keeps %d bytes for each mark", perMark)
 	}
 }

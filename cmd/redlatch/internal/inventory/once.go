@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/internal/listing"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/once"
 )
@@ -18,7 +19,6 @@ import (
 const (
 	slotLabel      = "once.Slot"      // a running job, whose name does not identify it as one
 	scheduledLabel = "once.Scheduled" // a scheduled run, which also holds a window
-	markLabel      = "once.Mark"      // a record, and not a running job
 )
 
 // calendarPeriod matches the period names of [once.Per] and [once.Scheduled].
@@ -73,7 +73,7 @@ func (l Lock) IsOnceRecord() bool {
 }
 
 // IsMark reports whether o is the owner of a [Mark].
-func IsMark(o lease.Owner) bool { return o.Labels[markLabel] != "" }
+func IsMark(o lease.Owner) bool { return listing.IsMark(o) }
 
 // Mark returns the lease in which [once.Mark] has stored a mark, or nil. Other stores keep a mark in
 // a seal. Listings show both forms as sealed, because no process relies on this lease.

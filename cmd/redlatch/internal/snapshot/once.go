@@ -5,11 +5,15 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
+	"github.com/redlatch/redlatch/internal/listing"
 )
 
 const (
 	// manyOnceRecords is the number of records above which they are not read in every refresh.
 	manyOnceRecords = 1000
+
+	// maxOnceRecords is the number of records that a snapshot remembers.
+	maxOnceRecords = 100_000
 
 	// onceRecheck limits how long a record goes unread. It can be reset, and its name locked again.
 	onceRecheck = 10 * time.Minute
@@ -21,6 +25,8 @@ const (
 type onceFilter struct {
 	// known and found map each record of the previous and of this listing to when it must be reread.
 	known, found map[string]time.Time
+
+	limit listing.Limit
 }
 
 // skip reports whether name is a record that need not be reread yet.
@@ -29,7 +35,7 @@ func (f *onceFilter) skip(name string) bool {
 	if len(f.known) <= manyOnceRecords || !time.Now().Before(due) {
 		return false
 	}
-	f.found[name] = due
+	f.remember(name, due)
 	return true
 }
 
@@ -39,6 +45,14 @@ func (f *onceFilter) discard(l inventory.Lock) bool {
 		return false
 	}
 	recheck := onceRecheck - rand.N(onceRecheck/2) // spreads the reads over many refreshes
-	f.found[l.Name] = time.Now().Add(min(inventory.SealedFor(&l.Queue), recheck))
+	f.remember(l.Name, time.Now().Add(min(inventory.SealedFor(&l.Queue), recheck)))
 	return true
+}
+
+func (f *onceFilter) remember(name string, due time.Time) {
+	if len(f.found) == maxOnceRecords {
+		f.limit.Reached.Store(true)
+		return
+	}
+	f.found[name] = due
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/inventory"
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/jobstate"
+	"github.com/redlatch/redlatch/internal/listing"
 )
 
 // maxUnread is the number of errors that a snapshot describes.
@@ -32,13 +33,18 @@ type reader struct {
 func (r *reader) read(ctx context.Context) (*Snapshot, error) {
 	start := time.Now()
 	filter := onceFilter{known: r.onceRecords, found: make(map[string]time.Time, len(r.onceRecords))}
-	list, err := inventory.List(ctx, r.locks, inventory.Options{Skip: filter.skip, Discard: filter.discard})
+	filter.limit.Completed = maxOnceRecords
+	if r.onceRecords == nil {
+		filter.limit.Completed = manyOnceRecords // the first page waits for this read
+	}
+	list, err := inventory.List(listing.WithLimit(ctx, &filter.limit), r.locks, inventory.Options{Skip: filter.skip, Discard: filter.discard})
 	if err != nil {
 		return nil, err
 	}
 	r.onceRecords = filter.found
 
 	s := &Snapshot{Locks: make([]Lock, len(list.Locks)), OnceRecords: filter.found, HasQueue: r.locks.Features().FIFO}
+	s.MoreOnceRecords = filter.limit.Reached.Load()
 	unread, err := r.readRecords(ctx, s, list.Records)
 	// If the listing was partial too, only some of the servers are down.
 	if errors.Is(err, redlatch.ErrUnavailable) && !errors.Is(errors.Join(list.Unread...), redlatch.ErrUnavailable) {

@@ -25,8 +25,9 @@ type Snapshot struct {
 
 	Retired []string // the monitored jobs that an operator removed within the last day
 
-	OnceRecords map[string]time.Time // the names omitted from Locks, and when each must be reread
-	HasQueue    bool                 // the store reports waiters; Redlock and plain Redis do not
+	OnceRecords     map[string]time.Time // the names omitted from Locks, and when each must be reread
+	MoreOnceRecords bool                 // the store has too many to list them all
+	HasQueue        bool                 // the store reports waiters; Redlock and plain Redis do not
 
 	At   time.Time     // when the read ended, on the local clock; zero if none has succeeded
 	Took time.Duration // how long the read took
