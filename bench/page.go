@@ -81,8 +81,7 @@ var pageTables = []pageTable{
 		{"longest wait", "python-processes", waitMax},
 	}},
 	{"python-names", []column{
-		{"1 thread: locks/s", "python-names-1", rate},
-		{"16 threads", "python-names-16", rate},
+		{"16 threads: locks/s", "python-names-16", rate},
 		{"256 asyncio tasks", "python-names-256", rate},
 	}},
 	{"python-startup", []column{
@@ -181,7 +180,8 @@ func (r report) rows(columns []column) [][]string {
 		rows[0][1+i] = c.heading
 		for _, s := range r.clients(c.scenario) {
 			isRelease := s.Client == baselineRelease || s.Client == slowStartRelease || s.Client == uncombinedRelease
-			if isRelease || hasLargerSize(r.clients(c.scenario), s.Client) {
+			inAnotherTable := s.Client == defaultOptions
+			if isRelease || inAnotherTable || hasLargerSize(r.clients(c.scenario), s.Client) {
 				continue
 			}
 			row := byClient[s.Client]
