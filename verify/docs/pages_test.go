@@ -171,6 +171,19 @@ func TestArchitecturePathsExist(t *testing.T) {
 	}
 }
 
+func TestArchitectureNamesEveryInternalPackage(t *testing.T) {
+	entries, err := os.ReadDir(filepath.Join(root, "internal"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	text := readPage(t, "ARCHITECTURE.md")
+	for _, entry := range entries {
+		if name := "internal/" + entry.Name(); !strings.Contains(text, name) {
+			t.Errorf("ARCHITECTURE.md does not describe %s", name)
+		}
+	}
+}
+
 // anchors returns the link fragments of a page's headings: lowercase, with hyphens for spaces and
 // no punctuation.
 func anchors(page string) map[string]bool {
