@@ -49,7 +49,8 @@ func testRedelivery(t *testing.T, c cell, process client) {
 	began := time.Now()
 	l.start(calls)
 	results := l.wait(t)
-	t.Log(summary(results, time.Since(began)))
+	found := count(results, foundRecord)
+	t.Logf("%s, %d found their record", summary(results, time.Since(began)), found)
 
 	var a audit
 	a.closeClient(process)
@@ -64,9 +65,14 @@ func testRedelivery(t *testing.T, c cell, process client) {
 		}
 	}
 	a.report(t)
-	if count(results, refusedAsBusy) == calls {
+	if found == 0 {
 		t.Error("no call found its record")
 	}
+}
+
+// foundRecord reports whether a call was skipped as done, or received a cached value.
+func foundRecord(r *result) bool {
+	return !r.ran && (r.Verdict == alreadyDone || r.Verdict == succeeded)
 }
 
 // completeJobs runs the cell's jobs in another client, a few at a time.

@@ -3,14 +3,14 @@
 package bursts
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
 
 const (
-	// The capacity is the rate that capacityCallers reach in capacityTime.
-	capacityCallers = 32
-	capacityTime    = 4 * time.Second
+	// The capacity is the rate that a fixed number of callers reach in this time.
+	capacityTime = 4 * time.Second
 
 	overloadTime   = 20 * time.Second
 	overloadFactor = 2 // the rate of arrivals, as a multiple of the capacity
@@ -18,6 +18,9 @@ const (
 	// minCompletionRatio is the lowest rate of completed jobs, as a fraction of the capacity.
 	minCompletionRatio = 0.8
 )
+
+// capacityCallers has enough callers to saturate a client. A job with a history makes more calls.
+var capacityCallers = map[operation]int{opOnce: 256, opScheduled: 64}
 
 func TestSteadyOverloadKeepsItsRate(t *testing.T) {
 	eachCell(t, []selection{
@@ -30,17 +33,21 @@ func testSteadyOverload(t *testing.T, c cell) {
 	c.setRoundTrip(farRoundTrip) // at a shorter one, the processor would limit the capacity
 	process := c.openClient(t)
 	acquireBystander(t, process, bystanderTTL)
-	l := &load{client: process, op: c.op}
+	newLoad := func(prefix string) *load { return &load{client: process, op: c.op, prefix: prefix} }
 
-	began := time.Now()
-	l.startCallers(capacityCallers, func() bool { return time.Since(began) < capacityTime })
-	measured := l.wait(t)
+	warmUp := newLoad("warm-up/") // opens the connections, which would lower the measured capacity
+	warmUp.start(capacityCallers[c.op])
+	first := warmUp.wait(t)
+
+	measurement, began := newLoad("capacity/"), time.Now()
+	measurement.startCallers(capacityCallers[c.op], func() bool { return time.Since(began) < capacityTime })
+	measured := measurement.wait(t)
 	capacity := float64(count(measured, completed)) / time.Since(began).Seconds()
 
-	began = time.Now()
-	l.arrive(overloadFactor*capacity, overloadTime)
-	results := l.wait(t)
-	overload, took := results[len(measured):], time.Since(began)
+	arrivals, began := newLoad("overload/"), time.Now()
+	arrivals.arrive(overloadFactor*capacity, overloadTime)
+	overload := arrivals.wait(t)
+	took := time.Since(began)
 	rate := float64(count(overload, completed)) / took.Seconds()
 
 	t.Log(summary(overload, took))
@@ -48,7 +55,7 @@ func testSteadyOverload(t *testing.T, c cell) {
 	if rate <= minCompletionRatio*capacity {
 		t.Errorf("the rate of completed jobs is not above %v of the capacity", minCompletionRatio)
 	}
-	checkLoad(t, c, process, results, mayRefuse)
+	checkLoad(t, c, process, slices.Concat(first, measured, overload), mayRefuse)
 }
 
 // arrive starts calls at a constant rate for the given time, however many are in flight.
