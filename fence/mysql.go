@@ -13,6 +13,10 @@ import (
 //go:embed mysql_schema.sql
 var MySQLSchema string
 
+// mysqlGuard records the token if its fence is higher than the row's, and locks the row in any case.
+// Locking a missing row with a read would deadlock concurrent inserts. The holder is assigned first,
+// because an assignment sees the earlier ones.
+//
 //go:embed mysql_guard.sql
 var mysqlGuard string
 

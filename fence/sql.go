@@ -12,6 +12,9 @@ import (
 //go:embed schema.sql
 var Schema string
 
+// guard records the token unless the row has a higher fence, or the same fence from another holder.
+// In both cases the row stays locked until the transaction ends, so the next writer sees the outcome.
+//
 //go:embed guard.sql
 var guard string
 

@@ -23,3 +23,19 @@ func TestUpdatesDoNotScanTheTable(t *testing.T) {
 		}
 	}
 }
+
+func TestStatementsHaveNoComments(t *testing.T) {
+	files, err := sqlFiles.ReadDir("sql")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		statement := render(strings.TrimSuffix(file.Name(), ".sql"))
+		if strings.Contains(statement, "--") || strings.Contains(statement, "/*") {
+			t.Errorf("%s is sent with a comment", file.Name())
+		}
+		if strings.Count(statement, "'")%2 != 0 {
+			t.Errorf("%s has an unterminated literal: two hyphens always begin a comment", file.Name())
+		}
+	}
+}

@@ -1,3 +1,2 @@
--- Returns the schema in which the search path finds the lock table, and the one it would be created in.
 SELECT coalesce((SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = to_regclass('redlatch_locks')), ''),
 	coalesce(quote_ident(current_schema()), '')

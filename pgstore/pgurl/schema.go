@@ -12,6 +12,9 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// locateSQL returns the schema in which the search path finds the lock table, and the one it would
+// be created in.
+//
 //go:embed locate.sql
 var locateSQL string
 

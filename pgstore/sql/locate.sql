@@ -8,7 +8,7 @@ FROM (SELECT) AS always LEFT JOIN (
         row_security_active(c.oid) AND NOT EXISTS (
             SELECT FROM pg_policy AS p, unnest(p.polroles) AS grantee
             WHERE p.polrelid = c.oid AND p.polpermissive AND p.polcmd IN ('r', '*')
-            AND CASE grantee WHEN 0 /* PUBLIC */ THEN true ELSE pg_has_role(grantee, 'USAGE') END
+            AND CASE grantee WHEN 0 THEN true ELSE pg_has_role(grantee, 'USAGE') END -- 0 is PUBLIC
         ) AS hidden
     FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = c.relnamespace
     WHERE c.relname = 'redlatch_locks' AND n.nspname = ANY (current_schemas(false))

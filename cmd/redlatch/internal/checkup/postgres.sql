@@ -1,5 +1,3 @@
--- For other roles' sessions, an ordinary role sees datid, usesysid, backend_xid and backend_xmin in
--- pg_stat_activity. backend_type, state and xact_start are null.
 WITH others AS (
 	SELECT * FROM pg_stat_activity
 	WHERE datid IS NOT NULL AND usesysid IS NOT NULL AND pid <> pg_backend_pid()
@@ -8,7 +6,6 @@ WITH others AS (
 	SELECT xact_start, greatest(age(backend_xid), age(backend_xmin)) AS lag
 	FROM others WHERE backend_xid IS NOT NULL OR backend_xmin IS NOT NULL
 ), encodings (name) AS (
-	-- The client_encoding of this session, and the default of each ordinary role that can acquire locks.
 	SELECT current_setting('client_encoding')
 	UNION ALL
 	SELECT coalesce(
@@ -50,7 +47,6 @@ SELECT pg_is_in_recovery(),
 	EXISTS (SELECT FROM pg_policy WHERE polrelid = to_regclass('redlatch_locks') AND row_security_active(polrelid)
 		AND pg_get_expr(polqual, polrelid) <> 'true'),
 	current_setting('server_encoding'),
-	-- SQL_ASCII turns conversion off, as the server's own encoding does.
 	ARRAY(SELECT DISTINCT replace(pg_encoding_to_char(pg_char_to_encoding(name::name)), 'SQL_ASCII', current_setting('server_encoding'))
 		FROM encodings ORDER BY 1)
 FROM limits ORDER BY allowed - used LIMIT 1

@@ -1,5 +1,3 @@
--- Returns a REVOKE statement for each table of redlatch that Supabase's public API can reach. The
--- privilege may belong to an API role itself, to a role that it inherits from, or to PUBLIC (OID 0).
 WITH named AS (
 	SELECT oid FROM pg_class WHERE relname IN ('redlatch_locks', 'redlatch_fences') AND relkind IN ('r', 'p')
 ), exposed AS (

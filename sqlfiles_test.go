@@ -1,0 +1,26 @@
+package redlatch_test
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// A comment in a statement would reach the server's logs and statistics. Only pgstore/sql is rendered
+// without its comments. A schema keeps them, because administrators read it and run it once.
+func TestEmbeddedStatementsHaveNoComments(t *testing.T) {
+	for _, dir := range []string{"fence", "mysqlstore", "pgstore/pgurl", "cmd/redlatch/internal/checkup"} {
+		files := must(filepath.Glob(filepath.Join(dir, "*.sql")))
+		if len(files) == 0 {
+			t.Errorf("%s has no SQL files", dir)
+		}
+		for _, file := range files {
+			text := string(must(os.ReadFile(file)))
+			hasComment := strings.Contains(text, "--") || strings.Contains(text, "/*")
+			if hasComment && !strings.HasSuffix(file, "schema.sql") {
+				t.Errorf("%s has a comment: move it to the variable that embeds the file", file)
+			}
+		}
+	}
+}
