@@ -81,9 +81,9 @@ func TestThreeHostsRunAJobAsOftenAsOne(t *testing.T) {
 
 func TestRollingRestartRunsEachTickOnce(t *testing.T) {
 	var hosts []host
-	for i := range time.Duration(3) {
-		restart := (i+2)*time.Minute + time.Second // during a report
-		hosts = append(hosts, host{start: i * time.Second, stop: restart}, host{start: restart + 10*time.Second, stop: 330 * time.Second})
+	for i := range 3 {
+		restart := time.Duration(i+2)*time.Minute + time.Second // during a report
+		hosts = append(hosts, host{start: time.Duration(i) * time.Second, stop: restart}, host{start: restart + 10*time.Second, stop: 330 * time.Second})
 	}
 	out := simulate(t, gocron.CronJob(everyMinute, false), hosts...)
 	if want := strings.Repeat("cleaned up\nwrote the report\n", 5); out != want {
