@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"container/list"
 	"context"
 	"errors"
 	"sync"
@@ -12,6 +13,11 @@ import (
 
 // flightGroup lets one request at a time wait in the store for a once job. The others wait here, so
 // thousands of tasks that miss the same cache entry cost the store a few calls.
+//
+// Requests take turns in order of arrival, except those for a cache entry. After a failed load, a
+// client can decline the lock because its caller is close to a timeout. Under heavy traffic, the
+// queue would then grow faster than it drains, and no caller with time left would reach its front.
+// So the newest request follows each grant to the oldest. Alternating lets no request starve.
 type flightGroup struct {
 	mu      sync.Mutex
 	flights map[flightKey]*sharedWait
@@ -26,25 +32,30 @@ type flightKey struct {
 }
 
 type sharedWait struct {
-	users int           // guarded by flightGroup.mu
-	turn  chan struct{} // full while a request calls the store, and after done
-	done  chan struct{} // closed once err applies to all users
-	err   error
+	// These are guarded by flightGroup.mu.
+	queue         list.List // a channel for each user, which is closed when it moves to the front
+	newestHasTurn bool
+
+	done chan struct{} // closed once err applies to all users
+	err  error
 }
 
 // do waits for its turn and calls take, unless an earlier call finds that the job is done or the
 // store is unavailable.
-func (g *flightGroup) do(ctx context.Context, key flightKey, take func() (*redlatch.Held, error)) (*redlatch.Held, error) {
-	f := g.join(key)
-	defer g.leave(key, f)
-	select {
-	case f.turn <- struct{}{}:
-	case <-f.done:
-		return nil, f.err
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
+func (g *flightGroup) do(ctx context.Context, key flightKey, take func() (*redlatch.Held, error)) (held *redlatch.Held, err error) {
+	f, place, turn := g.join(key)
+	defer func() { g.leave(key, f, place, held != nil) }()
+	if turn != nil {
+		recordWait(ctx)
+		select {
+		case <-turn:
+		case <-f.done:
+			return nil, f.err
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
 	}
-	held, err := take()
+	held, err = take()
 	var share bool
 	switch {
 	case errors.Is(err, once.ErrDone):
@@ -59,25 +70,25 @@ func (g *flightGroup) do(ctx context.Context, key flightKey, take func() (*redla
 	if share {
 		f.err = err
 		close(f.done)
-	} else {
-		<-f.turn
 	}
 	return held, err
 }
 
-func (g *flightGroup) join(key flightKey) *sharedWait {
+// join queues a request. turn is nil if the request is the first, and may call the store at once.
+func (g *flightGroup) join(key flightKey) (f *sharedWait, place *list.Element, turn chan struct{}) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.flights == nil {
 		g.flights = make(map[flightKey]*sharedWait)
 	}
-	f := g.flights[key]
+	f = g.flights[key]
 	if f == nil {
-		f = &sharedWait{turn: make(chan struct{}, 1), done: make(chan struct{})}
+		f = &sharedWait{done: make(chan struct{})}
 		g.flights[key] = f
+	} else {
+		turn = make(chan struct{})
 	}
-	f.users++
-	return f
+	return f, f.queue.PushBack(turn), turn
 }
 
 // stopJoins makes later requests start a new wait, and reports whether they could join f until now.
@@ -91,11 +102,30 @@ func (g *flightGroup) stopJoins(key flightKey, f *sharedWait) bool {
 	return open
 }
 
-func (g *flightGroup) leave(key flightKey, f *sharedWait) {
+// leave removes a request from the queue, and passes on its turn.
+func (g *flightGroup) leave(key flightKey, f *sharedWait, place *list.Element, granted bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	f.users--
-	if f.users == 0 && g.flights[key] == f {
+	hadTurn := f.queue.Front() == place
+	f.queue.Remove(place)
+	if f.queue.Len() == 0 && g.flights[key] == f {
 		delete(g.flights, key)
+	}
+	if f.queue.Len() == 0 || !hadTurn || f.isDone() {
+		return
+	}
+	f.newestHasTurn = key.cache && granted && !f.newestHasTurn
+	if f.newestHasTurn {
+		f.queue.MoveToFront(f.queue.Back())
+	}
+	close(f.queue.Front().Value.(chan struct{}))
+}
+
+func (f *sharedWait) isDone() bool {
+	select {
+	case <-f.done:
+		return true
+	default:
+		return false
 	}
 }

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -60,6 +61,75 @@ func TestRetryReplacesTheConfiguredLimit(t *testing.T) {
 		f.call("once", `"name":"x","after_ms":5000,"wait_ms":-1,"retry_ms":2000`).fails("unavailable")
 		if took := time.Since(start); took != 2*time.Second {
 			t.Errorf("failed after %v, want 2s", took)
+		}
+	})
+}
+
+const fillRequest = `"name":"x","after_ms":5000,"cache":true,"wait_ms":-1`
+
+func TestWaitersForALoadAreGrantedFromBothEndsOfTheQueue(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		holder := f.call("once", fillRequest).ok().id
+		var waiters []int
+		for range 6 {
+			waiters = append(waiters, f.send("once", fillRequest))
+			synctest.Wait()
+		}
+		for _, position := range []int{0, 5, 1, 4, 2, 3} {
+			f.call("release", `"hold":%d,"failed":true`, holder).ok()
+			synctest.Wait()
+			holder = waiters[position]
+			if len(f.inbox(holder)) == 0 {
+				t.Fatalf("waiter %d was not granted the lock in its turn", position)
+			}
+			f.receive(holder).ok().has("waited", true)
+		}
+	})
+}
+
+func TestWaitersForAJobAreGrantedInOrder(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		const job = `"name":"x","every_ms":5000,"wait_ms":-1`
+		holder := f.call("once", job).ok().id
+		var waiters []int
+		for range 4 {
+			waiters = append(waiters, f.send("once", job))
+			synctest.Wait()
+		}
+		for _, next := range waiters {
+			f.call("release", `"hold":%d,"failed":true`, holder).ok()
+			holder = f.receive(next).ok().id
+		}
+	})
+}
+
+func TestGrantOfAFreeEntryHasNotWaited(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		f.call("once", fillRequest).ok().has("waited", nil)
+	})
+}
+
+// A request can receive its turn at the moment at which its wait ends.
+func TestCanceledRequestsPassOnTheirTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var g flightGroup
+		ctx, cancel := context.WithCancel(t.Context())
+		for range 100 {
+			go func() {
+				_, _ = g.do(ctx, flightKey{cache: true}, func() (*redlatch.Held, error) {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				})
+			}()
+		}
+		synctest.Wait()
+		time.AfterFunc(time.Second, cancel)
+		if _, err := g.do(t.Context(), flightKey{cache: true}, func() (*redlatch.Held, error) { return nil, nil }); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		if len(g.flights) != 0 {
+			t.Errorf("%d waits remain, want none", len(g.flights))
 		}
 	})
 }

@@ -68,7 +68,7 @@ func newFixture(t *testing.T) *fixture {
 }
 
 func (f *fixture) open(Hello) (*Backend, error) {
-	locks, err := redlatch.New(&f.store, redlatch.Config{})
+	locks, err := redlatch.New(&f.store, redlatch.Config{Observer: Observer()})
 	return &Backend{
 		Locks: locks, Close: func() {}, Defaults: func(string) Defaults { return f.defaults },
 		Who: func(ctx context.Context, name string, _ bool) (view.Lock, error) {

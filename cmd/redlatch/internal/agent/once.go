@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/redlatch/redlatch"
@@ -73,7 +74,22 @@ type onceJob struct {
 	session *session
 	run     *once.Run
 	key     flightKey
-	isCache bool // the record is useless without its value
+	isCache bool        // the record is useless without its value
+	waited  atomic.Bool // the request for a cache entry has waited behind another caller
+}
+
+// waitedKey is the context key of a pointer to onceJob.waited.
+type waitedKey struct{}
+
+// Observer returns the observer through which the agent learns that a request waits in the store.
+func Observer() redlatch.Observer {
+	return redlatch.Observer{Waiting: func(e redlatch.Event) { recordWait(e.Context()) }}
+}
+
+func recordWait(ctx context.Context) {
+	if waited, ok := ctx.Value(waitedKey{}).(*atomic.Bool); ok {
+		waited.Store(true)
+	}
 }
 
 // lock acquires the period's lock, unless the job is done.
@@ -83,6 +99,9 @@ func (j *onceJob) lock(ctx context.Context, o redlatch.Options, wait time.Durati
 	}
 	if wait == Forever {
 		wait = maxDuration
+	}
+	if j.key.cache {
+		ctx = context.WithValue(ctx, waitedKey{}, &j.waited)
 	}
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
