@@ -16,7 +16,7 @@ from django.utils.functional import empty
 
 import redlatch
 from redlatch import acquire, lock
-from support import LONG, DictCache
+from support import LONG, DictCache, until
 
 # The tests need no applications, and django.setup cannot be undone.
 pytestmark = pytest.mark.filterwarnings("ignore:Accessing the database during app initialization")
@@ -214,7 +214,7 @@ def test_failure_of_forget_after_the_commit_is_logged_and_later_hooks_run(caplog
     assert "forgetting 'price' after the commit failed" in warning
 
 
-def test_forget_after_the_commit_stops_waiting_for_a_load_that_needs_its_lock(monkeypatch, caplog):
+def test_forget_after_the_commit_continues_behind_a_load_that_needs_its_lock(monkeypatch, caplog):
     monkeypatch.setattr("redlatch._cache._fill._COMMIT_WAIT_MS", 1)
     loading = threading.Event()
 
@@ -229,6 +229,24 @@ def test_forget_after_the_commit_stops_waiting_for_a_load_that_needs_its_lock(mo
         reader = pool.submit(balance)
         loading.wait()
     assert reader.result() == "100"
+    until(lambda: redlatch.who("balance").state == "free")
+    [warning] = caplog.messages
+    assert "forgetting 'balance' after the commit continues in the background" in warning
+
+
+def test_forget_after_the_commit_obeys_its_own_wait(caplog):
+    def load():
+        loading.set()
+        committed.wait()
+        return "old"
+
+    loading, committed = threading.Event(), threading.Event()
+    with ThreadPoolExecutor() as pool:
+        with atomic():
+            redlatch.forget("balance", wait=0)
+            pool.submit(redlatch.fill, "balance", load, keep=LONG)
+            loading.wait()
+        committed.set()
     [warning] = caplog.messages
     assert "forgetting 'balance' after the commit failed" in warning
 
