@@ -42,6 +42,7 @@ def test_once_counts_a_run_whatever_it_returns(
         job()
     assert raised.value.result == stored
     assert ("without its result" in caplog.text) == warned
+    assert "run again" not in caplog.text
 
 
 def test_once_decorator_formats_the_slot() -> None:
@@ -101,6 +102,16 @@ def test_fill_rejects_a_value_that_it_cannot_store() -> None:
     with pytest.raises(ValueError, match="2048"):
         redlatch.fill("x", lambda: "x" * 2049, keep=LONG)
     assert redlatch.fill("x", lambda: "x" * 2048, keep=LONG) == "x" * 2048
+
+
+@pytest.mark.parametrize(
+    ("result", "error"), [("x" * 2049, ValueError), ({}, TypeError)], ids=["long", "dict"]
+)
+def test_rejected_result_says_that_the_job_will_run_again(result, error) -> None:
+    for _ in range(2):
+        job = redlatch.once("x", every=LONG)
+        with pytest.raises(error, match=r"store it elsewhere.*will run again"), job as run:
+            run.result = result
 
 
 def test_pause_applies_to_jobs_that_opt_in() -> None:
