@@ -1,10 +1,12 @@
 """elect."""
 
 import asyncio
+import contextvars
 import itertools
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 
 import pytest
 
@@ -195,3 +197,158 @@ def test_close_ends_the_campaign(caplog):
 def test_coroutine_needs_elect_async():
     with pytest.raises(TypeError, match="elect_async"):
         redlatch.elect("x", lambda held: asyncio.sleep(0), **ON_LOST)
+
+
+class Bot:
+    """A leader that passes its polling task to asyncio.wait, as aiogram does."""
+
+    def __init__(self):
+        self.pollers = []
+        self.polling = asyncio.Event()
+
+    async def poll(self):
+        self.pollers.append(asyncio.current_task())
+        self.polling.set()
+        await asyncio.sleep(LONG)
+
+    async def wait(self):
+        await asyncio.wait([asyncio.create_task(self.poll())])
+
+    async def wait_in_gather(self):
+        await asyncio.gather(self.wait())
+
+    async def wait_in_wait(self):
+        await asyncio.wait([asyncio.create_task(self.wait())])
+
+    async def wait_for_gather(self):
+        await asyncio.wait([asyncio.gather(self.poll())])
+
+    async def wait_for_stubborn_task(self):
+        async def stubborn():
+            with suppress(asyncio.CancelledError):
+                await self.poll()
+            await asyncio.sleep(LONG)
+
+        await asyncio.wait([asyncio.create_task(stubborn())])
+
+
+async def end_first_term(work, ready):
+    """Run work in the first term, resign once it is ready, and return in the second term."""
+    terms = []
+
+    async def lead(held):
+        terms.append(held)
+        if len(terms) == 1:
+            await work()
+
+    campaign = asyncio.create_task(redlatch.elect_async("x", lead))
+    await ready.wait()
+    command("resign", "x")
+    await campaign
+
+
+@pytest.mark.parametrize(
+    "form", ["wait", "wait_in_gather", "wait_in_wait", "wait_for_gather", "wait_for_stubborn_task"]
+)
+def test_loss_cancels_the_tasks_that_the_leader_waits_for(form):
+    async def main():
+        bot = Bot()
+        await end_first_term(getattr(bot, form), bot.polling)
+        await asyncio.wait(bot.pollers)
+        assert [poller.cancelled() for poller in bot.pollers] == [True]
+
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("form", ["wait", "wait_in_wait", "wait_for_gather"])
+def test_canceled_campaign_cancels_the_tasks_that_the_leader_waits_for(form):
+    async def main():
+        bot = Bot()
+        campaign = asyncio.create_task(redlatch.elect_async("x", lambda _: getattr(bot, form)()))
+        await bot.polling.wait()
+        campaign.cancel()
+        await asyncio.wait([campaign, *bot.pollers])
+        assert campaign.cancelled() and bot.pollers[0].cancelled()
+
+    asyncio.run(main())
+
+
+def test_end_of_a_term_spares_the_tasks_of_others():
+    async def lead_with_others():
+        elected.set()
+        await others_started.wait()
+        own = asyncio.create_task(asyncio.sleep(LONG))
+        spared["shielded"] = asyncio.create_task(shutdown.wait())
+        wrappers.append(asyncio.create_task(await_then_work(spared["awaited indirectly"])))
+        shield = asyncio.shield(spared["shielded"])
+        waited = own, shield, *wrappers, spared["older"], spared["newer"]
+        stopped.append(own)
+        asyncio.get_running_loop().call_soon(ready.set)
+        await asyncio.wait(waited)
+
+    async def await_then_work(task):
+        await task
+        await asyncio.sleep(LONG)
+
+    async def main():
+        spared["older"] = asyncio.create_task(shutdown.wait())
+        spared["awaited indirectly"] = asyncio.create_task(shutdown.wait())
+        term = asyncio.create_task(end_first_term(lead_with_others, ready))
+        await elected.wait()
+        spared["newer"] = asyncio.create_task(shutdown.wait())
+        others_started.set()
+        await term
+        await asyncio.wait(stopped)
+        shutdown.set()
+        assert await asyncio.gather(*spared.values()) == [True] * 4
+        await asyncio.wait(wrappers)
+
+    shutdown, elected, others_started, ready = (asyncio.Event() for _ in range(4))
+    spared, stopped, wrappers = {}, [], []
+    asyncio.run(main())
+
+
+if sys.version_info >= (3, 11):
+
+    def test_end_of_a_term_spares_an_older_task_in_the_same_context():
+        async def lead(held):
+            if not ready.is_set():
+                ready.set()
+                await asyncio.wait(older)
+
+        async def main():
+            context = contextvars.copy_context()
+            older.append(asyncio.create_task(shutdown.wait(), context=context))
+            campaign = asyncio.create_task(redlatch.elect_async("x", lead), context=context)
+            await ready.wait()
+            command("resign", "x")
+            await campaign
+            shutdown.set()
+            assert await older[0]
+
+        ready, shutdown, older = asyncio.Event(), asyncio.Event(), []
+        asyncio.run(main())
+
+
+def test_leader_can_stop_its_own_tasks_first(monkeypatch):
+    async def work():
+        try:
+            ready.set()
+            await asyncio.sleep(LONG)
+        finally:
+            await asyncio.sleep(0.2)
+            steps.append("cleaned up")
+
+    async def lead():
+        task = asyncio.create_task(work())
+        try:
+            await asyncio.wait([task])
+        finally:
+            await asyncio.sleep(0.1)
+            task.cancel()
+            await asyncio.wait([task])
+
+    monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", LONG)
+    ready, steps = asyncio.Event(), []
+    asyncio.run(end_first_term(lead, ready))
+    assert steps == ["cleaned up"]

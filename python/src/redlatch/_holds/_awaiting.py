@@ -7,15 +7,24 @@ known here, counts as not waiting.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextvars import Context
+from traceback import walk_tb
+from types import FrameType
 from typing import Any
 
 # The coroutines that return only after their tasks, or after the call that runs in their context.
 _MODULES = ("asyncio.taskgroups", "asyncio.threads", "asgiref.sync", "anyio._backends._asyncio")
 
+# The coroutines that await a call in a thread. A cancellation ends them, but not the call.
+_THREAD_CALLS = (
+    ("asyncio.threads", "to_thread"),
+    ("asgiref.sync", "__call__"),
+    ("anyio._backends._asyncio", "run_sync_in_worker_thread"),
+)
 
-def dependencies(task: asyncio.Task[Any]) -> list[object]:
+
+def dependencies(task: asyncio.Future[Any]) -> list[object]:
     """Return the futures that task is waiting for, and the Context of each such call in a thread.
 
     It must be called on the task's event loop.
@@ -30,27 +39,59 @@ def dependencies(task: asyncio.Task[Any]) -> list[object]:
     return found[1:]
 
 
-def awaited_tasks(task: asyncio.Task[Any]) -> list[asyncio.Task[Any]]:
+def awaited_tasks(task: asyncio.Future[Any]) -> list[asyncio.Task[Any]]:
     """Return the tasks among the task's dependencies. Shielded tasks are not among them."""
     return [work for work in dependencies(task) if isinstance(work, asyncio.Task)]
+
+
+def suspended_frames(task: asyncio.Task[Any]) -> Iterator[FrameType]:
+    """Yield the frames of the coroutines in which a task is waiting, outermost first."""
+    # Before Python 3.12.5, get_coro crashes the process if the task finished eagerly.
+    coroutine: object = None if task.done() else task.get_coro()
+    while frame := getattr(coroutine, "cr_frame", None):
+        yield frame
+        coroutine = getattr(coroutine, "cr_await", None)
+
+
+def tasks_passed_to_wait(frames: Iterable[FrameType]) -> Iterator[asyncio.Task[Any]]:
+    """Yield the tasks of each call of asyncio.wait among the frames."""
+    for frame in frames:
+        if _function(frame) != ("asyncio.tasks", "_wait"):
+            continue
+        for future in frame.f_locals.get("fs", ()):
+            yield from [future] if isinstance(future, asyncio.Task) else awaited_tasks(future)
+
+
+def abandons_thread(error: BaseException | None) -> bool:
+    """Report whether error is a cancellation or a timeout that ended the wait for a thread."""
+    seen = set()  # a program can make the chain a cycle
+    while isinstance(error, (asyncio.CancelledError, asyncio.TimeoutError)) and error not in seen:
+        seen.add(error)
+        innermost = [frame for frame, _ in walk_tb(error.__traceback__)][-1:]
+        in_thread_call = any(_function(frame) in _THREAD_CALLS for frame in innermost)
+        if in_thread_call and isinstance(error, asyncio.CancelledError):
+            return True
+        error = error.__context__
+    return False
+
+
+def _function(frame: FrameType) -> tuple[object, str]:
+    return frame.f_globals.get("__name__"), frame.f_code.co_name
 
 
 def _awaited(future: object) -> Iterator[object]:
     if isinstance(future, asyncio.Future):
         yield from getattr(future, "_children", ())  # the result of gather
-    # Before Python 3.12.5, get_coro crashes the process if the task finished eagerly.
     if not isinstance(future, asyncio.Task) or future.done():
         return
     if waiter := getattr(future, "_fut_waiter", None):
         yield waiter
-    coroutine: object = future.get_coro()
-    while frame := getattr(coroutine, "cr_frame", None):
-        module = frame.f_globals.get("__name__")
-        if module == "asyncio.tasks" and frame.f_code.co_name == "wait_for":
+    for frame in suspended_frames(future):
+        module, function = _function(frame)
+        if (module, function) == ("asyncio.tasks", "wait_for"):
             yield frame.f_locals.get("fut")  # before Python 3.12, it is not awaited directly
         elif module in _MODULES:
             variables = frame.f_locals
             yield from (value for value in variables.values() if isinstance(value, Context))
-            if frame.f_code.co_name == "__aexit__":
+            if function == "__aexit__":
                 yield from getattr(variables.get("self"), "_tasks", ())
-        coroutine = getattr(coroutine, "cr_await", None)

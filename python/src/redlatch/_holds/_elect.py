@@ -56,12 +56,14 @@ async def elect_async(
     supervisor: Supervisor, name: str, lead: Callable[[Held], Awaitable[T]], options: ElectOptions
 ) -> T:
     """The asynchronous form of elect."""
+    from ._term import Term  # it imports asyncio
+
     with _Campaign(supervisor, multiplexed(), name, None) as campaign:
         claim = _options.elect(name, lead, options, None)
         while True:
             await campaign.begin()
             try:
-                async with Lock._create(supervisor, claim) as held:
+                async with Term._create(supervisor, claim) as held:
                     return await lead(campaign.elected(held))
             except Exception as error:
                 if not await campaign.retry(error):
