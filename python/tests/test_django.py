@@ -1,9 +1,10 @@
 """Runs the Django recipes in a real project."""
 
+import http.client
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from urllib.parse import urlsplit
 
 import psycopg
@@ -103,6 +104,43 @@ def test_view_processes_an_order_once(locks):
             statuses = pool.map(post, [port] * 8)
             until(lambda: shop.recorded("processing-42") and locks.who("orders/42").waiters)
         assert set(statuses) == {204}
+    assert len(shop.recorded("processing-42")) == 1
+
+
+ASGI = """
+import importlib
+from concurrent.futures import ThreadPoolExecutor
+
+import shop
+from django.core.asgi import get_asgi_application
+
+ThreadPoolExecutor().submit(importlib.import_module, "site_wsgi").result()  # it migrates
+django = get_asgi_application()
+
+async def application(scope, receive, send):
+    async def receive_and_record():
+        message = await receive()
+        if message["type"] == "http.disconnect":
+            shop.record("disconnect")
+        return message
+
+    await django(scope, receive_and_record, send)
+"""
+
+
+def test_async_view_keeps_its_lock_after_a_disconnect(locks):
+    recipes.write("site_asgi.py", ASGI)
+    recipes.write("urls.py", URLS.replace("import orders", "import async_orders as orders"))
+    server = "uvicorn --lifespan off --fd {fd} site_asgi:application"
+    with ThreadPoolExecutor(1) as pool, serving(server) as port:
+        with shop.blocked("processing-42"):
+            with closing(http.client.HTTPConnection("127.0.0.1", port)) as impatient:
+                impatient.request("POST", "/orders/42")
+                until(lambda: shop.recorded("processing-42"))
+            until(lambda: shop.recorded("disconnect"))
+            repeated = pool.submit(post, port)
+            until(lambda: locks.who("orders/42").waiters)
+        assert repeated.result() == 204
     assert len(shop.recorded("processing-42")) == 1
 
 

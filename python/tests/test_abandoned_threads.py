@@ -1,0 +1,118 @@
+"""The warning for a cancellation that releases a lock while a thread continues."""
+
+import asyncio
+import threading
+from contextlib import suppress
+
+import pytest
+
+import redlatch
+from support import LONG, lose
+
+WARNING = "thread may still be running"
+
+
+def in_asgiref(function):
+    from asgiref.sync import sync_to_async
+
+    return sync_to_async(function, thread_sensitive=False)()
+
+
+def in_anyio(function):
+    from starlette.concurrency import run_in_threadpool
+
+    return run_in_threadpool(function)
+
+
+def in_gather(function):
+    return asyncio.gather(asyncio.to_thread(function))
+
+
+async def cancel_during_thread(view):
+    """Cancel a view while the function that it receives is running in a thread."""
+
+    def work():
+        loop.call_soon_threadsafe(task.cancel)
+        finish.wait()
+
+    loop, finish = asyncio.get_running_loop(), threading.Event()
+    task = asyncio.create_task(view(work))
+    await asyncio.wait([task])
+    finish.set()
+    assert task.cancelled()
+
+
+@pytest.mark.parametrize(
+    "in_thread",
+    [
+        asyncio.to_thread,
+        in_gather,
+        pytest.param(in_asgiref, marks=pytest.mark.unix),
+        pytest.param(in_anyio, marks=pytest.mark.unix),
+    ],
+)
+def test_cancellation_during_a_thread_warns_once(in_thread, caplog):
+    @redlatch.lock("orders/{order_id}")
+    async def pay(order_id, work):
+        await in_thread(work)
+
+    asyncio.run(cancel_during_thread(lambda work: pay(1, work)))
+    asyncio.run(cancel_during_thread(lambda work: pay(2, work)))
+    [warning] = caplog.messages
+    assert WARNING in warning and "'orders/1'" in warning
+
+
+def test_timeout_inside_the_block_warns(caplog):
+    async def main():
+        with pytest.raises(asyncio.TimeoutError):
+            async with redlatch.once("x", every=LONG):
+                await asyncio.wait_for(asyncio.to_thread(finish.wait), 0.05)
+        finish.set()
+
+    finish = threading.Event()
+    asyncio.run(main())
+    assert WARNING in caplog.text
+
+
+def test_lock_inside_the_thread_does_not_warn(caplog):
+    asyncio.run(cancel_during_thread(lambda work: asyncio.to_thread(redlatch.lock("x")(work))))
+    assert not caplog.text
+
+
+@pytest.mark.parametrize("error", [KeyError, TimeoutError])
+def test_thread_that_has_ended_does_not_warn(error, caplog):
+    def fail():
+        raise error
+
+    async def main():
+        with pytest.raises((error, asyncio.TimeoutError)):
+            async with redlatch.lock("x"):
+                await asyncio.to_thread(fail)
+
+    asyncio.run(main())
+    assert not caplog.text
+
+
+def test_cancellation_after_a_thread_does_not_warn(caplog):
+    async def main():
+        with suppress(asyncio.CancelledError):
+            async with redlatch.lock("x"):
+                await asyncio.to_thread(str)
+                asyncio.current_task().cancel()
+                await asyncio.sleep(LONG)
+
+    asyncio.run(main())
+    assert not caplog.text
+
+
+def test_loss_is_not_reported_as_a_release(caplog):
+    async def main():
+        with pytest.raises(redlatch.LockLost):
+            async with redlatch.lock("x") as held:
+                lose(held)
+                await asyncio.to_thread(finish.wait)
+        finish.set()
+
+    finish = threading.Event()
+    asyncio.run(main())
+    assert WARNING not in caplog.text
