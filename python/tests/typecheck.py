@@ -77,6 +77,15 @@ assert_type(redlatch.fill("d", lambda: {1}, keep=1, serializer=pickle), set[int]
 Catalog().method("1")  # type: ignore[arg-type]
 """
 
+# If mypy accepts this condition, it reports the unused comment.
+CONDITION = """
+# mypy: enable-error-code="truthy-bool"
+import redlatch
+
+if redlatch.once("mail", every=60):  # type: ignore[truthy-bool]
+    pass
+"""
+
 # These libraries have no annotations, so only pyright infers their types.
 UNTYPED_LIBRARIES = """
 import asyncpg
@@ -102,6 +111,7 @@ def annotated_examples():
 
 def main():
     typed = {**dict(annotated_examples()), "libraries.py": LIBRARIES, "cached.py": CACHED}
+    typed["condition.py"] = CONDITION
     sources = {**typed, "untyped_libraries.py": UNTYPED_LIBRARIES}
     cache = Path(sys.prefix, "mypy-cache")
     commands = [
