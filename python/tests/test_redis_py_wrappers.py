@@ -130,6 +130,7 @@ def test_cluster_client_warns_only_if_it_has_lost_its_name(library, node, caplog
         caplog.clear()
         redlatch._log._logged.clear()
         redlatch.Client(client)
+        assert "replaced" not in caplog.text  # this client was given an IP address
         return "redis+cluster://" in caplog.text
 
     async def check_asynchronous_client():
