@@ -1,6 +1,7 @@
 """The warning for a cancellation that releases a lock while a thread continues."""
 
 import asyncio
+import sys
 import threading
 from contextlib import suppress
 
@@ -46,7 +47,8 @@ async def cancel_during_thread(view):
     "in_thread",
     [
         asyncio.to_thread,
-        in_gather,
+        # Before Python 3.11, gather drops the traceback of its task's cancellation.
+        *([in_gather] if sys.version_info >= (3, 11) else []),
         pytest.param(in_asgiref, marks=pytest.mark.unix),
         pytest.param(in_anyio, marks=pytest.mark.unix),
     ],

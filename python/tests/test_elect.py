@@ -221,7 +221,9 @@ class Bot:
         await asyncio.wait([asyncio.create_task(self.wait())])
 
     async def wait_for_gather(self):
-        await asyncio.wait([asyncio.gather(self.poll())])
+        group = asyncio.gather(self.poll())
+        group.add_done_callback(asyncio.Future.exception)  # otherwise asyncio logs it later
+        await asyncio.wait([group])
 
     async def wait_for_stubborn_task(self):
         async def stubborn():
