@@ -331,6 +331,33 @@ if sys.version_info >= (3, 11):
         ready, shutdown, older = asyncio.Event(), asyncio.Event(), []
         asyncio.run(main())
 
+    def test_task_that_the_leader_has_canceled_finishes_its_cleanup(monkeypatch):
+        async def work():
+            try:
+                ready.set()
+                await asyncio.sleep(LONG)
+            except asyncio.CancelledError:
+                cleaning.set()
+                return await term_ended.wait()
+
+        async def lead():
+            tasks.append(asyncio.create_task(work()))
+            try:
+                await asyncio.wait(tasks)
+            finally:
+                tasks[0].cancel()
+                await cleaning.wait()
+
+        async def main():
+            await end_first_term(lead, ready)
+            term_ended.set()
+            assert await tasks[0]
+
+        monkeypatch.setattr("redlatch._holds._stop.CLEANUP_TIME", LONG)
+        ready, cleaning, term_ended = (asyncio.Event() for _ in range(3))
+        tasks = []
+        asyncio.run(main())
+
 
 def test_leader_can_stop_its_own_tasks_first(monkeypatch):
     async def work():
