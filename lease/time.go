@@ -20,6 +20,10 @@ const (
 	// SwitchTimeout is how long a client waits for a server or an idle connection if it has others to
 	// try. It can skip two of them within one call.
 	SwitchTimeout = 2 * time.Second
+
+	// BusyTimeout is how long a call without a limit of its own is repeated while the store is busy
+	// with other calls. A backlog usually ends in that time.
+	BusyTimeout = time.Minute
 )
 
 const (

@@ -1,4 +1,4 @@
-// Package batch combines a store's concurrent requests and owns its background goroutines.
+// Package batch combines and queues a store's concurrent requests, and owns its background goroutines.
 package batch
 
 import (

@@ -23,6 +23,9 @@ type Limits struct {
 	Wait     time.Duration // a group starts after this time, because the lanes may be blocked
 }
 
+// maxWait limits how far slow groups extend [Limits].Wait.
+const maxWait = 500 * time.Millisecond
+
 // LimitsFor returns the limits for a pool of connections, whose size is 0 if it is unlimited. Calls
 // are combined only if they would otherwise wait for the pool.
 func LimitsFor(poolSize int) Limits {
@@ -40,6 +43,10 @@ func LimitsFor(poolSize int) Limits {
 		Wait:     20 * time.Millisecond,
 	}
 }
+
+// NewBacklog returns the Backlog of a store that combines calls with these limits. Its joins can fill
+// each lane twice.
+func (l Limits) NewBacklog() *Backlog { return NewBacklog(l.Separate, 2*max(l.Lanes, 1)*l.Size) }
 
 // A Result is the outcome of one member of a group. The zero value makes the member continue alone.
 type Result[Res any] struct {
@@ -66,11 +73,13 @@ type Combiner[Kind comparable, Req, Res any] struct {
 type lanes[Req, Res any] struct {
 	running []*group[Req, Res] // those that have a lane, oldest first
 	next    *group[Req, Res]   // the one that accepts members, or nil
+	took    time.Duration      // by the latest group that had a lane
 }
 
 type group[Req, Res any] struct {
 	members []*member[Req, Res]
-	overdue *time.Timer   // nil if the group did not wait
+	overdue *time.Timer // nil if the group did not wait
+	started time.Time
 	done    chan struct{} // closed when the results and alone are set
 	alone   bool          // the only member makes its own call, and then frees the lane
 }
@@ -151,7 +160,10 @@ func (c *Combiner[Kind, Req, Res]) add(kind Kind, m *member[Req, Res]) *group[Re
 	case len(l.running) < c.limits.Lanes || len(g.members) == c.limits.Size:
 		c.startNext(kind)
 	case g.overdue == nil:
-		g.overdue = time.AfterFunc(c.limits.Wait, func() { // mutant: group-wait
+		// A lane that is as slow as the previous group is not blocked. Starting groups faster than
+		// they finish would fill the pool's queue with small ones.
+		wait := max(c.limits.Wait, min(l.took, maxWait))
+		g.overdue = time.AfterFunc(wait, func() { // mutant: group-wait
 			c.mu.Lock()
 			defer c.mu.Unlock()
 			if l.next == g {
@@ -187,6 +199,7 @@ func (c *Combiner[Kind, Req, Res]) startNext(kind Kind) {
 	if len(g.members) == 0 {
 		return
 	}
+	g.started = time.Now()
 	l.running = append(l.running, g)
 	if len(l.running) > c.limits.Lanes {
 		l.running = slices.Delete(l.running, 0, 1)
@@ -208,6 +221,9 @@ func (c *Combiner[Kind, Req, Res]) startNext(kind Kind) {
 // freeLane passes on g's lane, if it still has one. The caller holds c.mu.
 func (c *Combiner[Kind, Req, Res]) freeLane(kind Kind, g *group[Req, Res]) {
 	l := c.kinds[kind]
+	if c.limits.Lanes > 0 {
+		l.took = time.Since(g.started)
+	}
 	l.running = slices.DeleteFunc(l.running, func(other *group[Req, Res]) bool { return other == g })
 	if l.next != nil && len(l.running) < c.limits.Lanes {
 		c.startNext(kind)

@@ -12,6 +12,11 @@ func (s Semaphore) Acquire(ctx context.Context) error {
 		return nil
 	}
 	select {
+	case s <- struct{}{}: // cheaper than the select below
+		return nil
+	default:
+	}
+	select {
 	case s <- struct{}{}:
 		return nil
 	case <-ctx.Done():

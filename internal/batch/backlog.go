@@ -1,0 +1,122 @@
+package batch
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+// halfCall is the longest wait after which a join is still sent. It is also the longest silence of a
+// busy server, so a join that is sent to a server that then hangs reports an outage on time.
+const halfCall = lease.CallTimeout / 2
+
+var errBacklog = errors.New("this process has started more calls than the store can serve in time")
+
+// A Backlog tracks a Store's calls to one server. It keeps joins from filling the client's queue, in
+// which releases and renewals wait too. It also tells a timeout in that queue from an outage. See
+// decisions/0045.
+type Backlog struct {
+	capacity int64
+	joins    Semaphore
+
+	calls atomic.Int64 // in progress
+
+	// Each is the lease.Instant of the latest response. A server that cannot write may still serve
+	// reads, so a read does not explain the timeout of an update.
+	anyResponse, updateResponse atomic.Int64
+}
+
+// NewBacklog returns a Backlog for a client that serves capacity calls without queuing them. It lets
+// the given number of joins proceed at a time.
+func NewBacklog(capacity, joins int) *Backlog {
+	return &Backlog{capacity: int64(capacity), joins: make(Semaphore, max(joins, 1))}
+}
+
+// NewPipelinedBacklog returns a Backlog for a client that has no pool, and sends all calls at once.
+// The limits fill a distant server's connection, and keep a renewal's wait far below its timeout.
+func NewPipelinedBacklog() *Backlog {
+	const capacity, joins = 32, 256
+	return NewBacklog(capacity, joins)
+}
+
+// Join calls f, which sends a new claim, once it is the claim's turn.
+//
+// A join that has waited for half a call's time is refused as busy, and its caller retries it with a
+// new deadline. Otherwise every join of a long queue would be sent just before its deadline.
+func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
+	return track(ctx, b, &b.updateResponse, func(began lease.Instant) (lease.Standing, error) {
+		if err := b.joins.Acquire(ctx); err != nil {
+			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: err}
+		}
+		defer b.joins.Release()
+		waitedTooLong := elapsed.Now().Sub(began) >= halfCall // mutant: backlog-stale
+		if waitedTooLong && respondedRecently(&b.updateResponse, began) {
+			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errBacklog, Crowded: true}
+		}
+		return f()
+	})
+}
+
+// Update calls f at once. f releases, polls or confirms an existing claim.
+func (b *Backlog) Update(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
+	return track(ctx, b, &b.updateResponse, func(lease.Instant) (lease.Standing, error) { return f() })
+}
+
+// Inspect calls f at once.
+func (b *Backlog) Inspect(ctx context.Context, f func() (lease.Queue, error)) (lease.Queue, error) {
+	return track(ctx, b, &b.anyResponse, func(lease.Instant) (lease.Queue, error) { return f() })
+}
+
+// track calls f, and marks its timeout as Crowded if it was queued behind calls that got responses.
+// latest is the time of the latest response to a call of its kind.
+func track[T any](ctx context.Context, b *Backlog, latest *atomic.Int64, f func(began lease.Instant) (T, error)) (T, error) {
+	queued := b.calls.Add(1) > b.capacity
+	defer b.calls.Add(-1)
+	began := elapsed.Now()
+	result, err := f(began)
+	if err == nil {
+		now := int64(elapsed.Now())
+		latest.Store(now)
+		b.anyResponse.Store(now)
+		return result, nil
+	}
+	if queued && isUnexplainedTimeout(ctx, err) && respondedRecently(latest, began) { // mutant: backlog-responded
+		return result, &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("%w: %w", errBacklog, err), Crowded: true}
+	}
+	return result, err
+}
+
+// respondedRecently reports whether latest is after began, and at most half a call's time ago.
+func respondedRecently(latest *atomic.Int64, began lease.Instant) bool {
+	return lease.Instant(latest.Load()) > max(began, elapsed.Now().Add(-halfCall))
+}
+
+// isUnexplainedTimeout reports whether err says no more than that a call with ctx ran out of time.
+func isUnexplainedTimeout(ctx context.Context, err error) bool {
+	f, ok := errors.AsType[*driver.Fault](err)
+	if !ok || f.Kind != driver.Unavailable || f.Crowded || f.Done || f.Closed {
+		return false
+	}
+	var timeout interface{ Timeout() bool }
+	clientTimedOut := errors.As(err, &timeout) && timeout.Timeout()
+	return clientTimedOut || errors.Is(ctx.Err(), context.DeadlineExceeded)
+}
+
+// ExplainPool adds the state of the application's connection pool to err, if that is a timeout and
+// the pool is exhausted. usage returns the number of connections in use and their limit, or 0 for none.
+func ExplainPool(err error, usage func() (used, limit int)) error {
+	if !errors.Is(err, context.DeadlineExceeded) || driver.Crowded(err) {
+		return err
+	}
+	used, limit := usage()
+	if limit == 0 || used < limit {
+		return err
+	}
+	return fmt.Errorf("%w; all %d connections of the pool are in use: if the application holds them, "+
+		"acquire the lock before beginning a transaction, or enlarge the pool", err, limit)
+}

@@ -1,0 +1,251 @@
+package batch
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
+	"github.com/redlatch/redlatch/lease"
+)
+
+const (
+	poolSize       = 10
+	roundTrip      = 100 * time.Millisecond
+	callsPerSecond = poolSize * int(time.Second/roundTrip)
+)
+
+// A pooledServer is a store whose calls wait in order for the connections of a pool.
+type pooledServer struct {
+	backlog    *Backlog
+	pool       Semaphore
+	writesHang atomic.Bool
+	readsHang  atomic.Bool
+}
+
+func newPooledServer() *pooledServer {
+	return &pooledServer{backlog: NewBacklog(poolSize, 2*poolSize), pool: make(Semaphore, poolSize)}
+}
+
+func (s *pooledServer) send(ctx context.Context, hangs *atomic.Bool) error {
+	if err := s.pool.Acquire(ctx); err != nil {
+		return &driver.Fault{Err: err}
+	}
+	defer s.pool.Release()
+	elapsed.Pause(ctx, roundTrip)
+	if hangs.Load() {
+		<-ctx.Done()
+	}
+	if ctx.Err() != nil {
+		return &driver.Fault{Err: ctx.Err()}
+	}
+	return nil
+}
+
+func (s *pooledServer) write(call func(context.Context, func() (lease.Standing, error)) (lease.Standing, error)) error {
+	ctx, cancel := context.WithTimeout(context.Background(), lease.CallTimeout)
+	defer cancel()
+	_, err := call(ctx, func() (lease.Standing, error) { return lease.Standing{}, s.send(ctx, &s.writesHang) })
+	return err
+}
+
+// lock repeats a join while the store is busy, as a Locker does.
+func (s *pooledServer) lock() error {
+	for {
+		if err := s.write(s.backlog.Join); !driver.Crowded(err) {
+			return err
+		}
+	}
+}
+
+func (s *pooledServer) inspect() error {
+	ctx, cancel := context.WithTimeout(context.Background(), lease.CallTimeout)
+	defer cancel()
+	_, err := s.backlog.Inspect(ctx, func() (lease.Queue, error) { return lease.Queue{}, s.send(ctx, &s.readsHang) })
+	return err
+}
+
+func TestSteadyOverloadKeepsItsThroughput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const seconds = 20
+		s, began := newPooledServer(), time.Now()
+		var calls sync.WaitGroup
+		var completed atomic.Int64
+		for range 2 * callsPerSecond * seconds {
+			calls.Go(func() {
+				if err := s.lock(); err != nil {
+					t.Errorf("a join failed: %v", err)
+				}
+				completed.Add(1)
+			})
+			time.Sleep(time.Second / time.Duration(2*callsPerSecond))
+		}
+		if rate := float64(completed.Load()) / time.Since(began).Seconds(); rate < 0.95*float64(callsPerSecond) {
+			t.Errorf("%.0f joins a second completed, want about %d", rate, callsPerSecond)
+		}
+		calls.Wait()
+	})
+}
+
+func TestReleasePassesABacklogOfJoins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newPooledServer()
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for range 10 * callsPerSecond {
+			calls.Go(func() { _ = s.lock() })
+		}
+		synctest.Wait()
+		began := time.Now()
+		if err := s.write(s.backlog.Update); err != nil || time.Since(began) > 3*roundTrip {
+			t.Errorf("the release returned %v after %v, want success within three round trips", err, time.Since(began))
+		}
+	})
+}
+
+func TestTimeoutInABacklogIsNotAnOutage(t *testing.T) {
+	for name, call := range map[string]func(*pooledServer) error{
+		"release": func(s *pooledServer) error { return s.write(s.backlog.Update) },
+		"inspect": (*pooledServer).inspect,
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newPooledServer()
+				var calls sync.WaitGroup
+				var busy atomic.Int64
+				for range 6 * callsPerSecond {
+					calls.Go(func() {
+						if err := call(s); driver.Crowded(err) {
+							busy.Add(1)
+						} else if err != nil {
+							t.Errorf("the call failed with %v, want a busy store", err)
+						}
+					})
+				}
+				calls.Wait()
+				if busy.Load() == 0 {
+					t.Error("no call timed out")
+				}
+			})
+		})
+	}
+}
+
+func TestHangDuringABurstIsReportedWithinOneCall(t *testing.T) {
+	for _, after := range []time.Duration{0, 150 * time.Millisecond, 2450 * time.Millisecond, 2550 * time.Millisecond, 7 * time.Second} {
+		t.Run(after.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newPooledServer()
+				var calls sync.WaitGroup
+				var outages atomic.Int64
+				for range 10 * callsPerSecond {
+					calls.Go(func() {
+						if driver.Outage(s.lock()) {
+							outages.Add(1)
+						}
+					})
+				}
+				time.Sleep(after)
+				s.writesHang.Store(true)
+				hung := time.Now()
+				calls.Wait()
+				if took := time.Since(hung); took > lease.CallTimeout || outages.Load() == 0 {
+					t.Errorf("%d outages were reported within %v, want all within %v", outages.Load(), took, lease.CallTimeout)
+				}
+			})
+		})
+	}
+}
+
+func TestResponsesExplainOnlyAQueuedCallOfTheirKind(t *testing.T) {
+	for name, test := range map[string]struct {
+		hungJoins int
+		others    func(*Backlog)
+	}{
+		"one join beside releases": {1, func(b *Backlog) {
+			_, _ = b.Update(context.Background(), func() (lease.Standing, error) { return lease.Standing{}, nil })
+		}},
+		"many joins beside reads": {3 * poolSize, func(b *Backlog) {
+			_, _ = b.Inspect(context.Background(), func() (lease.Queue, error) { return lease.Queue{}, nil })
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newPooledServer()
+				s.writesHang.Store(true)
+				var calls sync.WaitGroup
+				defer calls.Wait()
+				for range test.hungJoins {
+					calls.Go(func() {
+						if err := s.write(s.backlog.Join); !driver.Outage(err) {
+							t.Errorf("Join returned %v, want an outage", err)
+						}
+					})
+				}
+				for range lease.CallTimeout / roundTrip {
+					time.Sleep(roundTrip)
+					test.others(s.backlog)
+				}
+			})
+		})
+	}
+}
+
+func TestOnlyATimeoutNamesAnExhaustedPool(t *testing.T) {
+	timeout := &driver.Fault{Err: context.DeadlineExceeded}
+	for name, test := range map[string]struct {
+		err         error
+		used, limit int
+		named       bool
+	}{
+		"exhausted":     {timeout, 4, 4, true},
+		"not exhausted": {timeout, 3, 4, false},
+		"unlimited":     {timeout, 4, 0, false},
+		"own backlog":   {&driver.Fault{Err: context.DeadlineExceeded, Crowded: true}, 4, 4, false},
+		"other error":   {errors.New("refused"), 4, 4, false},
+	} {
+		err := ExplainPool(test.err, func() (int, int) { return test.used, test.limit })
+		if named := strings.Contains(err.Error(), "all 4 connections"); named != test.named || !errors.Is(err, test.err) {
+			t.Errorf("%s: the error is %q", name, err)
+		}
+	}
+}
+
+// On one slow connection, a group for each Limits.Wait would arrive faster than it is served.
+func TestGroupsGrowOnASlowConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		connection, tasks := make(Semaphore, 1), NewTasks()
+		defer tasks.Close()
+		send := func() {
+			_ = connection.Acquire(context.Background())
+			defer connection.Release()
+			time.Sleep(roundTrip)
+		}
+		c := NewCombiner(tasks, LimitsFor(1), func(_ context.Context, _ struct{}, reqs []int) []Result[int] {
+			send()
+			results := make([]Result[int], len(reqs))
+			for i := range results {
+				results[i].Done = true
+			}
+			return results
+		})
+		var calls sync.WaitGroup
+		for i := range 2000 {
+			calls.Go(func() {
+				_, _ = c.Do(context.Background(), struct{}{}, lease.NewID(), i, func() (int, error) { send(); return 0, nil })
+			})
+			time.Sleep(5 * time.Millisecond)
+		}
+		last := time.Now()
+		calls.Wait()
+		if took := time.Since(last); took > 5*roundTrip {
+			t.Errorf("the last call took %v, want a few round trips", took)
+		}
+	})
+}
