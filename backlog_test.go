@@ -207,3 +207,40 @@ func mustAllBeValid(t *testing.T, holds []*redlatch.Held) {
 		t.Errorf("%d of %d holds are lost", lost, len(holds))
 	}
 }
+
+// crowdedStore lets each release time out behind other calls until a given time.
+type crowdedStore struct {
+	driver.Store
+
+	until time.Time
+}
+
+func (s crowdedStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	if time.Now().Before(s.until) {
+		<-ctx.Done()
+		return lease.Standing{}, &driver.Fault{Err: ctx.Err(), Crowded: true}
+	}
+	return s.Store.Leave(ctx, name, id, ticket, seal)
+}
+
+func TestSealWaitsForABusyStoreWhileItsLeaseLasts(t *testing.T) {
+	for name, test := range map[string]struct {
+		ttl, busyFor, returnsWithin time.Duration
+		want                        error
+	}{
+		"the backlog ends": {30 * time.Second, 12 * time.Second, 12*time.Second + lease.CallTimeout, nil},
+		"the lease ends":   {30 * time.Second, time.Hour, 30*time.Second + lease.CallTimeout, redlatch.ErrUnavailable},
+		"neither ends":     {time.Hour, time.Hour, lease.BusyTimeout + lease.CallTimeout, redlatch.ErrUnavailable},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := locker(t, crowdedStore{memstore.New(), time.Now().Add(test.busyFor)}, redlatch.Config{})
+				held, began := mustLock(t, l, "n", redlatch.Options{TTL: test.ttl}), time.Now()
+				mustBe(t, held.Seal(time.Hour, "done"), test.want)
+				if took := time.Since(began); took > test.returnsWithin {
+					t.Errorf("Seal returned after %v, want at most %v", took, test.returnsWithin)
+				}
+			})
+		})
+	}
+}

@@ -33,7 +33,8 @@ type releaseState struct {
 func (r *releaseState) started() bool { return r.firstSent != 0 }
 
 // Unlock releases the lock and waits up to 5 s for the store to confirm, after any renewal in flight
-// has returned. The call to the store has the values of the context passed to Lock, but is not
+// has returned. If the store is only busy with other calls, Unlock waits while the lease lasts, for up
+// to a minute. The call to the store has the values of the context passed to Lock, but is not
 // canceled with it.
 //
 // Unlock returns:
@@ -191,6 +192,9 @@ func (h *hold) leave() error {
 			return lost
 		}
 		timeout = time.Until(deadline)
+		if timeout <= 0 && driver.Crowded(err) && h.mayOutlastBacklog() {
+			timeout, deadline = lease.CallTimeout, time.Now().Add(lease.CallTimeout)
+		}
 		if timeout > 0 || r.lastErr == nil {
 			r.lastErr = err
 		}
@@ -212,6 +216,13 @@ func (h *hold) leave() error {
 		}
 		return h.retryInBackground(seal, err)
 	}
+}
+
+// mayOutlastBacklog reports whether a release that timed out in a busy store gets another call's time.
+// The background retries are no substitute, because their result reaches nobody.
+func (h *hold) mayOutlastBacklog() bool {
+	now := elapsed.Now()
+	return h.release.trusted && now < h.lease().Until() && now.Sub(h.release.firstSent) < lease.BusyTimeout
 }
 
 // retryInBackground passes a release to the retrier, and adds to err how long the lock may remain.
