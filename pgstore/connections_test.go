@@ -3,12 +3,16 @@ package pgstore
 import (
 	"context"
 	"database/sql"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgxpool"
+	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/testing/relay"
@@ -263,5 +267,45 @@ func TestAcquiresQueueOutsideASingleConnection(t *testing.T) {
 	queue.Release()
 	if err := <-acquired; err != nil {
 		t.Error(err)
+	}
+}
+
+func TestExpiredPasswordCausesOneFailedLogin(t *testing.T) {
+	t.Parallel()
+	server := servertest.Postgres(t)
+	server.Query("CREATE ROLE app LOGIN SUPERUSER PASSWORD 'first'")
+	rules := strings.TrimSpace(server.Query("SHOW hba_file"))
+	if err := os.WriteFile(rules, []byte("host all app 127.0.0.1/32 md5\nhost all all 127.0.0.1/32 trust\nlocal all all trust\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	server.Restart()
+	config, err := pgx.ParseConfig(with(server.URL(), "user=app&password=first&connect_timeout=600"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	var rejected atomic.Int64
+	config.OnPgError = func(_ *pgconn.PgConn, err *pgconn.PgError) bool {
+		if err.Code == wrongPassword {
+			rejected.Add(1)
+		}
+		return err.Severity != "FATAL"
+	}
+	db := stdlib.OpenDB(*config)
+	defer db.Close()
+	s, err := NewSQL(db, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	if _, err := s.findTable(t.Context(), true); err != nil {
+		t.Fatal(err)
+	}
+	server.Query("ALTER ROLE app PASSWORD 'second'")
+	h := acquire(t, s, "n")
+	for range 10 {
+		renew(t, s, h)
+	}
+	if n := rejected.Load(); n == 0 || n > 2 { // the listener may try at the same time
+		t.Errorf("ten renewals caused %d failed logins, want 1", n)
 	}
 }

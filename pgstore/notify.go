@@ -14,6 +14,7 @@ import (
 
 // A notification is sent by write.sql, which reads its JSON form.
 type notification struct {
+	Name    string `json:"name"` // of the row whose write sends it
 	Channel string `json:"channel"`
 	Payload string `json:"payload"`
 }
@@ -21,11 +22,11 @@ type notification struct {
 // notifications returns the notifications to send when r is written: one for each broken holder and
 // each waiter whose standing has changed, unless it belongs to this Store.
 func (s *Store) notifications(r *record) []notification {
-	all := append([]notification{}, r.notices...) // not nil, which JSON encodes as null
+	all := slices.Clone(r.notices)
 	current := r.marks()
 	for id, was := range r.was {
 		if now, ok := current[id]; !was.held && (!ok || now != was) {
-			all = append(all, notification{Channel: was.inbox, Payload: id})
+			all = append(all, notification{Name: r.name, Channel: was.inbox, Payload: id})
 		}
 	}
 	return slices.DeleteFunc(all, func(n notification) bool { return n.Channel == "" || n.Channel == s.inbox })

@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/listing"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -89,6 +90,11 @@ func (s *Store) readRows(ctx context.Context, t *table, statement string, args .
 
 // Inspect implements driver.Store.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	q, err := s.backlog.Inspect(ctx, func() (lease.Queue, error) { return s.inspect(ctx, name) })
+	return q, batch.ExplainPool(err, s.app.usage)
+}
+
+func (s *Store) inspect(ctx context.Context, name string) (lease.Queue, error) {
 	t, err := s.findTable(ctx, false)
 	if err != nil {
 		return lease.Queue{}, err
@@ -96,11 +102,20 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if !t.exists {
 		return lease.Queue{Now: time.UnixMicro(t.server.clock)}, nil
 	}
-	rows, err := s.readRows(ctx, t, t.inspect, encode([]string{name}))
+	kind := readKind{db: s.db, statement: t.inspect, allowReadOnly: t.server.readOnly} // see readRows
+	var found row
+	err = s.retry(ctx, s.db, func(q querier, inTx bool) (err error) {
+		if inTx {
+			found, err = kind.readOne(ctx, q, name)
+			return err
+		}
+		found, err = s.readShared(ctx, kind, name)
+		return err
+	})
 	if err != nil {
-		return lease.Queue{}, err
+		return lease.Queue{}, s.fault(ctx, err)
 	}
-	r, err := rows[0].parse()
+	r, err := found.parse()
 	if err != nil {
 		return lease.Queue{}, err
 	}

@@ -30,7 +30,7 @@ func (g gatedDB) query(ctx context.Context, row func(scan) error, statement stri
 
 func TestConcurrentJoinsShareUpdates(t *testing.T) {
 	t.Parallel()
-	const callers = 1000
+	const callers = 250 // no more joins proceed at a time
 	s := newStore(t, newSchema(t), Options{})
 	s.sweeper.interval, s.writer = never, s.newWriter(long)
 	join(t, s, "n", reader(), lease.Held)

@@ -1,5 +1,5 @@
 -- Writes the rows in $1 that are unchanged since they were read, and returns their names. $2 lists
--- the notifications to send, each with a channel and a payload. A row's version is its time and the
+-- notifications, each of which is sent if its row is written. A row's version is its time and the
 -- transaction that wrote it, because the time alone can recur after the clock has been set back.
 --
 -- Locked rows are skipped, so one row cannot delay the others or cause a deadlock. The INSERT always
@@ -21,6 +21,6 @@ WITH unchanged AS (
     RETURNING name
 ), notified AS (
     SELECT count(pg_notify(m.value ->> 'channel', m.value ->> 'payload')) AS messages
-    FROM json_array_elements($2::text::json) AS m WHERE EXISTS (SELECT FROM written)
+    FROM json_array_elements($2::text::json) AS m WHERE m.value ->> 'name' IN (SELECT name FROM written)
 )
 SELECT written.name FROM written, notified WHERE messages >= 0

@@ -1,0 +1,121 @@
+package pgstore
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/redlatch/redlatch/internal/batch"
+	"github.com/redlatch/redlatch/internal/bound"
+)
+
+// application describes the application's pool.
+type application struct {
+	config func(context.Context) (*pgxpool.Config, error) // returns nil if the driver is not pgx
+	usage  func() (used, limit int)                       // in connections; the limit is 0 if there is none
+}
+
+// connections serve the work that must continue while the application's pool is exhausted, or while
+// this process's acquires wait for it.
+type connections struct {
+	renew   renewalDB
+	spare   database     // one of the connections for renewals; nil unless the Store has its own two
+	listen  *privatePool // nil if the driver cannot listen
+	private []*privatePool
+}
+
+// A renewalDB marks the updates of renewals.
+type renewalDB struct{ database }
+
+// renewalConnections is the size of the private pool. Releases and confirmations share one of its
+// connections, so renewals always have the other.
+const renewalConnections = 2
+
+// initConnections sets s.conns. With database/sql that needs one of the application's connections,
+// so it must happen before the first grant, after which the holder may occupy them all.
+func (s *Store) initConnections(ctx context.Context) error {
+	if s.conns.Load() != nil {
+		return nil
+	}
+	config, err := bound.Call(ctx, func() (*pgxpool.Config, error) { return s.app.config(ctx) })
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.checkOpen(ctx); err != nil || s.conns.Load() != nil {
+		return err
+	}
+	if config == nil {
+		s.conns.Store(&connections{renew: renewalDB{s.db}})
+		return nil
+	}
+	renew, err := newPrivatePool(config, renewalConnections, discardNotification)
+	if err != nil {
+		return err
+	}
+	listen, err := newPrivatePool(config, 1, s.onNotification)
+	if err != nil {
+		renew.pool.Close()
+		return err
+	}
+	spare := queuedPool{connSource: renew, queue: make(batch.Semaphore, renewalConnections-1)} // mutant: renewals-keep-a-connection
+	s.conns.Store(&connections{
+		renew:   renewalDB{fallbackDB{first: &pgxDB{connSource: renew}, second: s.db}},
+		spare:   fallbackDB{first: &pgxDB{connSource: spare}, second: s.db},
+		listen:  listen,
+		private: []*privatePool{renew, listen},
+	})
+	return nil
+}
+
+// releaseDB returns the database for releases and seals. They wait behind no backlog of acquires, and
+// only briefly for the application's transactions.
+func (s *Store) releaseDB() database {
+	switch spare := s.conns.Load().spare; {
+	case spare != nil:
+		return fallbackDB{first: urgentDB{s.db}, second: spare}
+	case s.o.SingleConnection:
+		return urgentDB{s.db}
+	}
+	return s.db
+}
+
+// An urgentDB marks the contexts of its statements; see borrowFromApp and queuedPool.
+type urgentDB struct{ database }
+
+type urgentKey struct{}
+
+func isUrgent(ctx context.Context) bool { return ctx.Value(urgentKey{}) != nil }
+
+func (d urgentDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
+	return d.database.query(context.WithValue(ctx, urgentKey{}, true), row, statement, args...)
+}
+
+func (d urgentDB) transact(ctx context.Context, f func(querier) error) error {
+	return d.database.transact(context.WithValue(ctx, urgentKey{}, true), f)
+}
+
+// A fallbackDB uses its second database if the first has no connection or lacks a privilege. A
+// private pool has no connection if the server is full, and may have fewer privileges than the
+// application's.
+type fallbackDB struct{ first, second database }
+
+func (d fallbackDB) size() int { return d.first.size() + d.second.size() }
+
+func (d fallbackDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
+	return d.try(ctx, func(db database) error { return db.query(ctx, row, statement, args...) })
+}
+
+func (d fallbackDB) transact(ctx context.Context, f func(querier) error) error {
+	return d.try(ctx, func(db database) error { return db.transact(ctx, f) })
+}
+
+func (d fallbackDB) try(ctx context.Context, f func(database) error) error {
+	err := f(d.first)
+	if ctx.Err() == nil && (errors.As(err, new(acquireError)) || state(err) == noPrivilege) {
+		return f(d.second)
+	}
+	return err
+}

@@ -1,0 +1,77 @@
+package pgstore
+
+import (
+	"context"
+	"slices"
+
+	"github.com/redlatch/redlatch/internal/batch"
+)
+
+// Concurrent updates and inspections of different rows share their reads and their writes. Each
+// handles the result as that of its own statement. A transaction shares nothing.
+
+// A readKind identifies the reads that can share a statement.
+type readKind struct {
+	db            database
+	statement     string // a form of read.sql
+	allowReadOnly bool   // see checkPrimary
+}
+
+// readOne reads a row with a statement of its own.
+func (k readKind) readOne(ctx context.Context, q querier, name string) (row, error) {
+	return collectOne(ctx, q, scanRow(k.allowReadOnly), k.statement, encode([]string{name}))
+}
+
+// readShared reads a row with a statement that is sent after the call has begun.
+func (s *Store) readShared(ctx context.Context, k readKind, name string) (row, error) {
+	return s.reads.Do(ctx, k, name, name, func() (row, error) { return k.readOne(ctx, k.db, name) })
+}
+
+func readTogether(ctx context.Context, k readKind, names []string) []batch.Result[row] {
+	results := make([]batch.Result[row], len(names))
+	rows, err := collect(ctx, k.db, scanRow(k.allowReadOnly), k.statement, encode(names))
+	if isRejected(err) {
+		return results // one name may be the cause, so each continues alone
+	}
+	for i, name := range names {
+		if j := slices.IndexFunc(rows, func(r row) bool { return r.name == name }); j >= 0 {
+			results[i] = batch.Result[row]{Done: true, Value: rows[j]}
+		} else if err != nil {
+			results[i] = batch.Result[row]{Done: true, Err: err}
+		}
+	}
+	return results
+}
+
+// A writeKind identifies the writes that can share a statement.
+type writeKind struct {
+	db        database
+	statement string // a form of write.sql
+}
+
+// A rowWrite replaces an existing row, and sends its notifications if it succeeds.
+type rowWrite struct {
+	change        change
+	notifications []notification
+}
+
+// writeRows runs a form of write.sql, and returns the names of the rows that it has written.
+func writeRows(ctx context.Context, q querier, statement string, writes ...rowWrite) ([]string, error) {
+	changes, notifications := make([]change, len(writes)), []notification{} // not nil, which JSON encodes as null
+	for i, w := range writes {
+		changes[i], notifications = w.change, append(notifications, w.notifications...)
+	}
+	return collect(ctx, q, column[string], statement, encode(changes), encode(notifications))
+}
+
+func writeTogether(ctx context.Context, k writeKind, writes []rowWrite) []batch.Result[bool] {
+	results := make([]batch.Result[bool], len(writes))
+	written, err := writeRows(ctx, k.db, k.statement, writes...)
+	if isRejected(err) {
+		return results // one row may be the cause, so each continues alone
+	}
+	for i, w := range writes {
+		results[i] = batch.Result[bool]{Done: true, Value: slices.Contains(written, w.change.Name), Err: err} // mutant: shared-write-result
+	}
+	return results
+}
