@@ -53,6 +53,7 @@ type groups struct {
 	limit     callLimit
 	calls     *combiner
 	renewals  *combiner // separate, so that renewals never wait behind acquires
+	reads     *batch.Combiner[struct{}, string, Record]
 	contended contendedNames
 }
 
@@ -60,7 +61,25 @@ func newGroups(tasks *batch.Tasks, b groupBackend, limit callLimit) *groups {
 	g, limits := &groups{backend: b, limit: limit}, b.GroupLimits()
 	g.calls = batch.NewCombiner(tasks, limits, g.attempt)
 	g.renewals = batch.NewCombiner(tasks, batch.Limits{Size: limits.Size, Wait: limits.Wait / renewalWaitDivisor}, g.attempt)
+	g.reads = batch.NewCombiner(tasks, limits, g.read)
 	return g
+}
+
+// read loads the records of inspections. After an error, each continues alone.
+func (g *groups) read(ctx context.Context, _ struct{}, names []string) []batch.Result[Record] {
+	results := make([]batch.Result[Record], len(names))
+	if err := g.limit.acquire(ctx, false); err != nil {
+		return results
+	}
+	defer g.limit.release(false)
+	records, err := g.backend.LoadAll(ctx, names)
+	if err != nil {
+		return results
+	}
+	for i, rec := range records {
+		results[i] = batch.Result[Record]{Done: true, Value: rec}
+	}
+	return results
 }
 
 // firstAttempt is attempt, but may share its calls with other names. After an error, a group may

@@ -261,8 +261,8 @@ func TestReleaseByTokenJoinsNoGroup(t *testing.T) {
 		must(t, err)
 		defer func() { must(t, locks.Close(t.Context())) }()
 		must(t, locks.Release(t.Context(), name, lease.Token{ID: c.ID, Ticket: st.Ticket}.String()))
-		if n := g.shared.Load(); n != 0 {
-			t.Errorf("the release made %d shared calls", n)
+		if n := g.shared.Load(); n != 1 {
+			t.Errorf("the release made %d shared calls, want only that of its inspection", n)
 		}
 	})
 }

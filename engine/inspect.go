@@ -13,15 +13,28 @@ func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if err := s.checkOpen(ctx); err != nil {
 		return lease.Queue{}, err
 	}
-	if err := s.calls.acquire(ctx, false); err != nil {
-		return lease.Queue{}, fault(ctx, err)
+	return s.backlog.Inspect(ctx, func() (lease.Queue, error) {
+		rec, err := s.read(ctx, name)
+		if err != nil {
+			return lease.Queue{}, fault(ctx, err)
+		}
+		return snapshot(name, rec)
+	})
+}
+
+// read loads a record that no write follows. It may share its call with other names.
+func (s *Store) read(ctx context.Context, name string) (Record, error) {
+	alone := func() (Record, error) {
+		if err := s.calls.acquire(ctx, false); err != nil {
+			return Record{}, err
+		}
+		defer s.calls.release(false)
+		return s.backend.Load(ctx, name)
 	}
-	defer s.calls.release(false)
-	rec, err := s.backend.Load(ctx, name)
-	if err != nil {
-		return lease.Queue{}, fault(ctx, err)
+	if s.groups == nil {
+		return alone()
 	}
-	return snapshot(name, rec)
+	return s.groups.reads.Do(ctx, struct{}{}, name, name, alone)
 }
 
 // Names implements [driver.Store].

@@ -222,7 +222,7 @@ func TestConcurrentCallsShareAnUpdate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMemory(time.Millisecond)
 		s := newStore(t, m)
-		readers, refs := make([]lease.Claim, 1000), make([]driver.Ref, 1000)
+		readers, refs := make([]lease.Claim, 500), make([]driver.Ref, 500)
 		for i := range readers {
 			readers[i] = lease.Claim{ID: lease.NewID(), TTL: long, Mode: lease.Shared}
 			refs[i] = ref(readers[i])

@@ -15,6 +15,10 @@ const maxInspectedLeases = 100
 // Inspect implements [driver.Store]. It takes one read, and one lease query for each claim or seal.
 // Claims after the first 100 are reported with their full TTL, which is an upper bound.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	return s.backlog.Inspect(ctx, func() (lease.Queue, error) { return s.inspect(ctx, name) })
+}
+
+func (s *Store) inspect(ctx context.Context, name string) (lease.Queue, error) {
 	if err := s.checkOpen(ctx); err != nil {
 		return lease.Queue{}, err
 	}

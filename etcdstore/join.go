@@ -25,6 +25,10 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	if c.Vote {
 		return lease.Standing{}, errVote
 	}
+	return s.backlog.Join(ctx, func() (lease.Standing, error) { return s.joinOne(ctx, name, c) })
+}
+
+func (s *Store) joinOne(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
 	for {
 		r, resent, err := reconnecting(s, func() (joinResult, error) { return s.joins.Do(ctx, s.keyspace(name), c) })
 		r.Once = r.Once && !resent

@@ -22,7 +22,11 @@ type leaveRequest struct {
 
 // Leave implements [driver.Store]. A plain release only deletes keys, which etcd allows even when it
 // has exceeded its quota.
-func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (st lease.Standing, err error) {
+func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	return s.backlog.Update(ctx, func() (lease.Standing, error) { return s.leave(ctx, name, id, ticket, seal) })
+}
+
+func (s *Store) leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (st lease.Standing, err error) {
 	if err := s.checkOpen(ctx); err != nil {
 		return lease.Standing{}, err
 	}

@@ -32,9 +32,10 @@ type Options struct {
 type Store struct {
 	driver.Notices
 
-	client *clientv3.Client
-	o      Options
-	tasks  *batch.Tasks
+	client  *clientv3.Client
+	o       Options
+	tasks   *batch.Tasks
+	backlog *batch.Backlog
 
 	term          atomic.Uint64 // Raft term of a recent response
 	readLatency   atomic.Int64  // see hedge
@@ -66,7 +67,7 @@ var _ driver.Store = (*Store)(nil)
 func New(client *clientv3.Client, o Options) *Store {
 	o.Prefix = cmp.Or(o.Prefix, defaultPrefix)
 	s := &Store{
-		client: client, o: o, tasks: batch.NewTasks(),
+		client: client, o: o, tasks: batch.NewTasks(), backlog: batch.NewPipelinedBacklog(),
 		own: make(map[claimID]*ownClaim), watches: make(map[keyspace]*watch),
 	}
 	s.waiting.OneLooks = true

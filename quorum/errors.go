@@ -55,11 +55,11 @@ func (e *NoQuorumError) Unwrap() []error {
 }
 
 // noQuorum combines the members' errors. The result is an outage unless so many members reject the
-// request that the recovery of the others would not help.
+// request that the recovery of the others would not help, or a majority is only busy.
 func (s *Store) noQuorum(errs []error) error {
 	e := &NoQuorumError{Of: len(s.members)}
 	kinds := make(map[driver.Kind]int)
-	rejected, closed := 0, 0
+	rejected, closed, crowded := 0, 0, 0
 	for i, err := range errs {
 		if err == nil {
 			continue
@@ -72,6 +72,9 @@ func (s *Store) noQuorum(errs []error) error {
 		if driver.Closed(err) {
 			closed++
 		}
+		if driver.Crowded(err) {
+			crowded++
+		}
 	}
 	kind := driver.Unavailable
 	for k, n := range kinds {
@@ -81,7 +84,10 @@ func (s *Store) noQuorum(errs []error) error {
 		}
 	}
 	spare := e.Of - vote.Majority(e.Of)
-	return &driver.Fault{Kind: kind, Err: e, Unrecognized: kind == driver.Unavailable && rejected > spare, Closed: closed > spare}
+	majorityResponds := crowded > 0 && len(e.Nodes)-crowded <= spare
+	return &driver.Fault{
+		Kind: kind, Err: e, Unrecognized: kind == driver.Unavailable && rejected > spare, Closed: closed > spare, Crowded: majorityResponds,
+	}
 }
 
 // retryable reports whether a member's release failed and may succeed later.
@@ -92,7 +98,7 @@ func retryable(err error) bool {
 // temporary reports whether a member's error is known to end without a change of configuration.
 func temporary(err error) bool {
 	_, warming := errors.AsType[*recentlyStarted](err)
-	return warming || driver.Outage(err) || errors.Is(err, errBusy) || errors.Is(err, errNotHeld)
+	return warming || driver.Outage(err) || driver.Crowded(err) || errors.Is(err, errBusy) || errors.Is(err, errNotHeld)
 }
 
 func kindOf(err error) driver.Kind {

@@ -53,6 +53,39 @@ func (f failing) Join(context.Context, string, lease.Claim) (lease.Standing, err
 	return lease.Standing{}, f.err
 }
 
+func TestQuorumIsBusyOnlyIfAMajorityResponds(t *testing.T) {
+	down, busy := &driver.Fault{Err: context.DeadlineExceeded}, &driver.Fault{Err: context.DeadlineExceeded, Crowded: true}
+	for name, test := range map[string]struct {
+		errs []error
+		busy bool
+	}{
+		"all busy":        {[]error{busy, busy, busy, busy, busy}, true},
+		"a majority down": {[]error{down, down, down, busy, busy}, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			i := -1
+			s := quorumOfFive(t, func() driver.Store { i++; return slowly{failing{memstore.New(), test.errs[i]}, time.Duration(i)} })
+			for range 10 { // later attempts skip the servers that are down
+				_, err := s.Join(t.Context(), "x", lease.Claim{ID: lease.NewID(), TTL: time.Second})
+				if driver.Crowded(err) != test.busy || driver.Outage(err) == test.busy {
+					t.Fatalf("%s: Join = %v, want busy %v", name, err, test.busy)
+				}
+			}
+		})
+	}
+}
+
+// slowly delays a member's joins, which determines the order of the responses.
+type slowly struct {
+	driver.Store
+	delay time.Duration
+}
+
+func (s slowly) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	time.Sleep(s.delay)
+	return s.Store.Join(ctx, name, c)
+}
+
 // A failure is an outage only if the recovery of the servers that are down would restore the quorum.
 func TestRejectionByMajorityIsNoOutage(t *testing.T) {
 	cause := errors.New("failed")

@@ -19,10 +19,12 @@ import (
 // An unresponsive server may have the claim too, so such servers count toward its majority. The
 // lock cannot be acquired while they are unavailable.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
-	if read := vote.SealReadOf(ctx); read != nil {
-		return s.inspectSeal(ctx, name, read)
-	}
-	return s.inspect(ctx, func(ctx context.Context, m *member) (lease.Queue, error) { return m.Store.Inspect(ctx, name) })
+	return s.backlog.Inspect(ctx, func() (lease.Queue, error) {
+		if read := vote.SealReadOf(ctx); read != nil {
+			return s.inspectSeal(ctx, name, read)
+		}
+		return s.inspect(ctx, func(ctx context.Context, m *member) (lease.Queue, error) { return m.Store.Inspect(ctx, name) })
+	})
 }
 
 // inspect merges the members' queues. It calls query concurrently for each.

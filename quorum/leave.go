@@ -15,6 +15,10 @@ import (
 // lock; they are handled in the background. A release with a seal succeeds only when a majority has
 // stored the seal.
 func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
+	return s.backlog.Update(ctx, func() (lease.Standing, error) { return s.leave(ctx, name, id, ticket, seal) })
+}
+
+func (s *Store) leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	sentAt := elapsed.Now()
 	if err := s.enter(ctx); err != nil {
 		return lease.Standing{}, err

@@ -44,7 +44,7 @@ func (m *member) call(ctx context.Context, f func(ctx context.Context) error) er
 	limited, cancel := context.WithTimeout(ctx, m.s.o.NodeTimeout)
 	defer cancel()
 	err := timedOut(f(limited), m.s.o.NodeTimeout)
-	responded := err == nil || kindOf(err) != driver.Unavailable
+	responded := err == nil || kindOf(err) != driver.Unavailable || driver.Crowded(err)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 

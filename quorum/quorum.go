@@ -42,6 +42,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/precheck"
 	"github.com/redlatch/redlatch/internal/vote"
@@ -81,6 +82,7 @@ type Store struct {
 	o        Options
 	members  []*member
 	features driver.Features
+	backlog  *batch.Backlog // its responses are those of a majority
 
 	ctx         context.Context // canceled by Close
 	stop        context.CancelFunc
@@ -135,6 +137,7 @@ func New(members []Member, o Options) (*Store, error) {
 		o.LongestTTL = DefaultLongestTTL
 	}
 	s := &Store{o: o, ids: make([]string, len(members)), claims: make(map[claimKey]*claim), pending: make(map[claimKey][]memberState), queues: make(map[string]*localQueue), waiting: waitlist.List{OneLooks: true}}
+	s.backlog = batch.NewPipelinedBacklog()
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.features = driver.Features{Fence: true, Seal: true, Votes: true, Modes: []lease.Mode{lease.Exclusive}}
 	for i, m := range members {

@@ -40,7 +40,7 @@ func (s *Store) retry(ctx context.Context, k *claim, c lease.Claim) (lease.Stand
 		return lease.Standing{}, err
 	}
 	defer s.work.Done()
-	st, err := s.try(ctx, k, c)
+	st, err := s.backlog.Update(ctx, func() (lease.Standing, error) { return s.try(ctx, k, c) })
 	if err != nil {
 		return lease.Standing{}, err
 	}

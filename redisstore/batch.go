@@ -40,7 +40,7 @@ func (s *Store) batchable(c lease.Claim) bool {
 func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.Standing, error) {
 	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, c.ID), head: lease.TokenHead(c.ID), ttl: c.TTL.Truncate(time.Millisecond), tail: lease.TokenTail(c.Owner)}
 	sent := elapsed.Now()
-	res := s.batchersFor(ctx, r.keys[protocol.LockKey]).acquires.do(r)
+	res := s.serverFor(ctx, k.Name).acquires.do(r)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +71,7 @@ func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Stand
 	ticket := strconv.AppendUint(make([]byte, 0, maxUint64Digits), k.Ticket, 10)
 	r := &request{ctx: ctx, keys: keys, head: lease.TokenHead(k.ID) + string(ticket) + "."}
 	sent := elapsed.Now()
-	res := s.batchersFor(ctx, lock).releases.do(r)
+	res := s.serverFor(ctx, k.Name).releases.do(r)
 	if res.applied {
 		return lease.Standing{State: lease.Held, Ticket: k.Ticket, Asked: sent, Once: true}, protocol.Unreplicated(res.err)
 	}
@@ -79,25 +79,6 @@ func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Stand
 	defer s.mu.Unlock()
 	s.score(false)
 	return lease.Standing{}, fault(s.explain(k.Name, res.err))
-}
-
-// batchers are the queues for one server.
-type batchers struct{ acquires, releases *batcher }
-
-// batchersFor returns the queues for the key's server. Each master of a cluster has its own, so
-// that one that hangs does not delay the others.
-func (s *Store) batchersFor(ctx context.Context, key string) *batchers {
-	addr := ""
-	if cluster := protocol.ClusterOf(s.client); cluster != nil {
-		if master, err := cluster.MasterForKey(ctx, key); err == nil { // otherwise the call fails later
-			addr = master.Options().Addr
-		}
-	}
-	b, ok := s.batchers.Load(addr)
-	if !ok {
-		b, _ = s.batchers.LoadOrStore(addr, &batchers{newBatcher(s.quit, s.sendAcquires), newBatcher(s.quit, s.sendReleases)})
-	}
-	return b.(*batchers)
 }
 
 func (s *Store) sendAcquires(ctx context.Context, batch []*request) {

@@ -95,14 +95,14 @@ func inOneBatch(t *testing.T, b *batcher, all []member, call func(member) (lease
 
 func joinBatch(t *testing.T, s *Store, all []member) []driver.Outcome {
 	t.Helper()
-	return inOneBatch(t, s.batchersFor(t.Context(), s.keys.lock(all[0].name)).acquires, all, func(m member) (lease.Standing, error) {
+	return inOneBatch(t, s.serverFor(t.Context(), all[0].name).acquires, all, func(m member) (lease.Standing, error) {
 		return s.Join(t.Context(), m.name, m.Claim)
 	})
 }
 
 func leaveBatch(t *testing.T, s *Store, all []member) []driver.Outcome {
 	t.Helper()
-	return inOneBatch(t, s.batchersFor(t.Context(), s.keys.lock(all[0].name)).releases, all, func(m member) (lease.Standing, error) {
+	return inOneBatch(t, s.serverFor(t.Context(), all[0].name).releases, all, func(m member) (lease.Standing, error) {
 		return s.Leave(t.Context(), m.name, m.ID, 0, lease.Seal{})
 	})
 }

@@ -418,7 +418,7 @@ func TestGrantBeforeJoinResponseIsAccepted(t *testing.T) {
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	sub := b.subscriber.open(t.Context())
-	k, _ := b.enroll("n", c)
+	k, _, _ := b.enroll("n", c)
 	asked, r, err := b.sendJoin(t.Context(), k, c, sub)
 	if err != nil || r.State != "waiting" {
 		t.Fatalf("%+v, %v", r, err)
@@ -441,7 +441,7 @@ func TestOutOfOrderResponseIsIgnored(t *testing.T) {
 	holder, c := claim(long), claim(long)
 	join(t, a, "n", holder, lease.Held)
 	sub := b.subscriber.open(t.Context())
-	k, _ := b.enroll("n", c)
+	k, _, _ := b.enroll("n", c)
 	early, r, err := b.sendJoin(t.Context(), k, c, sub)
 	if err != nil {
 		t.Fatal(err)

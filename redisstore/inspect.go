@@ -16,6 +16,10 @@ import (
 // unless the lock was handed off later. Its TTL is 0, because the server stores only the time
 // remaining.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	return s.serverFor(ctx, name).backlog.Inspect(ctx, func() (lease.Queue, error) { return s.inspect(ctx, name) })
+}
+
+func (s *Store) inspect(ctx context.Context, name string) (lease.Queue, error) {
 	for began := elapsed.Now(); ; {
 		q, err := reconnecting(ctx, s, func() (lease.Queue, error) { return s.operations.Inspect(ctx, s.keys.keys(name, "")) })
 		again := s.retryMigration(ctx, began, err)

@@ -25,7 +25,11 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	if seal.Closed() {
 		seal.For = max(seal.For, time.Millisecond) // Redis truncates to milliseconds, and 0 would be no seal
 	}
-	st, waited, err := s.leaveAs(ctx, name, id, ticket, seal)
+	var waited bool
+	st, err := s.serverFor(ctx, name).backlog.Update(ctx, func() (st lease.Standing, err error) {
+		st, waited, err = s.leaveAs(ctx, name, id, ticket, seal)
+		return st, err
+	})
 	if err == nil || driver.Done(err) {
 		s.leaveLocally(name, waited, &st)
 	}

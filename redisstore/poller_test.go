@@ -101,7 +101,7 @@ func TestAClaimIsNotQueuedWithoutASubscription(t *testing.T) {
 	b.subscriber.idle = time.Millisecond
 	join(t, a, "n", claim(long), lease.Held)
 	c := claim(long)
-	k, _ := b.enroll("n", c)
+	k, _, _ := b.enroll("n", c)
 	k, sub := k, b.subscriber.open(t.Context())
 	asked, r, err := b.sendJoin(t.Context(), k, c, sub)
 	if err != nil {

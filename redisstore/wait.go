@@ -23,8 +23,9 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 	return s.waiting.Wait(ctx, name, id, rev, func(ctx context.Context) (lease.Standing, time.Duration, error) {
 		st, due, c := s.check(k)
 		for st.Rev == rev && due <= elapsed.Now() {
-			if _, err := s.requestStanding(ctx, k, c); err != nil {
-				return lease.Standing{}, 0, fault(err)
+			request := func() (lease.Standing, error) { return classified(s.requestStanding(ctx, k, c)) }
+			if _, err := s.serverFor(ctx, name).backlog.Update(ctx, request); err != nil {
+				return lease.Standing{}, 0, err
 			}
 			st, due, c = s.check(k)
 		}

@@ -65,6 +65,10 @@ func (s *Store) Ticks(ctx context.Context) (assumed, estimated time.Duration, er
 
 // Inspect implements [driver.Store]. It creates no nodes and needs only read permission.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
+	return s.backlog.Inspect(ctx, func() (lease.Queue, error) { return s.inspect(ctx, name) })
+}
+
+func (s *Store) inspect(ctx context.Context, name string) (lease.Queue, error) {
 	return call(ctx, s, func(sess *session) (lease.Queue, error) {
 		if _, err := sess.conn.Sync(s.o.Root); err != nil {
 			return lease.Queue{}, err

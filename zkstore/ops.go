@@ -26,7 +26,9 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 		return lease.Standing{}, err
 	}
 	apply := func(u *update) (lease.Standing, error) { return u.join(c) }
-	return s.do(name, &request{ctx: ctx, apply: apply, writes: true, after: elapsed.Now()})
+	return s.backlog.Join(ctx, func() (lease.Standing, error) {
+		return s.do(name, &request{ctx: ctx, apply: apply, writes: true, after: elapsed.Now()})
+	})
 }
 
 func (u *update) join(c lease.Claim) (lease.Standing, error) {
@@ -110,7 +112,9 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 		return lease.Standing{}, err
 	}
 	apply := func(u *update) (lease.Standing, error) { return u.leave(id, ticket, seal), nil }
-	return s.do(name, &request{ctx: ctx, apply: apply, writes: true, seals: seal.Closed(), after: elapsed.Now()})
+	return s.backlog.Update(ctx, func() (lease.Standing, error) {
+		return s.do(name, &request{ctx: ctx, apply: apply, writes: true, seals: seal.Closed(), after: elapsed.Now()})
+	})
 }
 
 func (u *update) leave(id string, ticket uint64, seal lease.Seal) lease.Standing {
@@ -135,7 +139,7 @@ func (s *Store) Wait(ctx context.Context, name, id string, rev uint64) (lease.St
 		}
 		start := elapsed.Now()
 		apply := func(u *update) (lease.Standing, error) { return u.poll(id, start), nil }
-		st, err := s.do(name, &request{ctx: ctx, apply: apply})
+		st, err := s.backlog.Update(ctx, func() (lease.Standing, error) { return s.do(name, &request{ctx: ctx, apply: apply}) })
 		if st.Seal.Closed() {
 			return st, min(pollInterval, st.Seal.For+time.Millisecond), err
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/go-zookeeper/zk"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/bound"
 	"github.com/redlatch/redlatch/internal/precheck"
 	"github.com/redlatch/redlatch/internal/waitlist"
@@ -32,6 +33,7 @@ type Store struct {
 	servers []string
 	o       Options
 	waiters waitlist.List
+	backlog *batch.Backlog
 
 	// Tests replace these.
 	dial      zk.Dialer
@@ -70,6 +72,7 @@ func New(servers []string, o Options) (*Store, error) {
 		servers:   slices.Clone(servers),
 		o:         o,
 		waiters:   waitlist.List{OneLooks: true},
+		backlog:   batch.NewPipelinedBacklog(),
 		dial:      net.DialTimeout,
 		lookup:    net.DefaultResolver.LookupHost,
 		retention: defaultRetention,

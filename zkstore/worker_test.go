@@ -25,7 +25,7 @@ func joinAll(t *testing.T, s *Store, count int, c lease.Claim) ([]lease.Claim, [
 }
 
 func TestConcurrentJoinsShareOneWrite(t *testing.T) {
-	const readers = 1000
+	const readers = 250 // no more joins proceed at a time
 	f := newFixture(t)
 	s, writer := f.open(), claim(longTTL)
 	var wg sync.WaitGroup

@@ -1,0 +1,56 @@
+package redisstore
+
+import (
+	"context"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/redlatch/redlatch/internal/batch"
+	"github.com/redlatch/redlatch/internal/bound"
+)
+
+// A server has the queues for one Redis server. Each master of a cluster has its own, so one that
+// hangs neither delays the others nor appears to be busy.
+type server struct {
+	acquires, releases *batcher
+	backlog            *batch.Backlog
+}
+
+// serverFor returns the queues for the server of a lock name.
+func (s *Store) serverFor(ctx context.Context, name string) *server {
+	addr, client := "", s.kind.Single
+	if master := s.masterFor(ctx, name); master != nil {
+		addr, client = master.Options().Addr, master
+	}
+	queues, ok := s.servers.Load(addr)
+	if !ok {
+		queues, _ = s.servers.LoadOrStore(addr, &server{
+			acquires: newBatcher(s.quit, s.sendAcquires), releases: newBatcher(s.quit, s.sendReleases), backlog: newBacklog(client),
+		})
+	}
+	return queues.(*server)
+}
+
+// masterFor returns the cluster's master for a lock name. It returns nil if there is no cluster, or
+// if the lookup fails. The call then repeats the lookup and reports its error.
+func (s *Store) masterFor(ctx context.Context, name string) (master *redis.Client) {
+	if s.kind.Cluster == nil {
+		return nil
+	}
+	lookUp := func() (*redis.Client, error) { return s.kind.Cluster.MasterForKey(ctx, s.keys.lock(name)) }
+	if s.responded.Load() {
+		master, _ = lookUp()
+	} else { // the client may have to load its slot map, and can ignore ctx meanwhile
+		master, _ = bound.Call(ctx, lookUp)
+	}
+	return master
+}
+
+// newBacklog returns the Backlog for a client's pool. client is nil if the pool is unknown.
+func newBacklog(client *redis.Client) *batch.Backlog {
+	if client == nil {
+		return batch.NewPipelinedBacklog()
+	}
+	poolSize := client.Options().PoolSize
+	return batch.NewBacklog(poolSize, 2*poolSize) // one join waits for each connection, so none is idle
+}
