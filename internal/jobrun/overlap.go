@@ -32,9 +32,8 @@ func (r *Run) recordOverlap(ctx context.Context, err error) {
 	if !ok || !r.History || errors.Is(ctx.Err(), context.Canceled) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lease.CallTimeout)
-	defer cancel()
-	h, err := r.Records.History(ctx, r.Job)
+	ctx = context.WithoutCancel(ctx)
+	h, err := r.Records.HistoryInTurn(ctx, r.Job)
 	if err != nil || (h != nil && h.Monitored()) {
 		r.warn(err)
 		return
@@ -51,9 +50,7 @@ func (r *Run) mayOverlap(held *redlatch.Held) bool {
 
 // warnOfEarlierRun warns if the history shows that the run of another period is still in progress.
 func (r *Run) warnOfEarlierRun(ctx context.Context, held *redlatch.Held) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lease.CallTimeout)
-	defer cancel()
-	h, _ := r.Records.History(ctx, r.Job) // recording the run reports a history that is inaccessible
+	h, _ := r.Records.HistoryInTurn(context.WithoutCancel(ctx), r.Job) // recording the run reports a history that is inaccessible
 	if h == nil {
 		return
 	}

@@ -32,7 +32,7 @@ func (s *Store) Forget(ctx context.Context, pattern string) (deleted int, err er
 		records, err = s.listHistories(ctx, prefix)
 	}
 	forget := func(record string) (*string, error) {
-		v, err := s.read(ctx, s.shared, record)
+		v, err := s.read(ctx, record)
 		if err != nil || v.Text == "" {
 			return nil, err
 		}
@@ -46,7 +46,7 @@ func (s *Store) Forget(ctx context.Context, pattern string) (deleted int, err er
 		}
 		if h.Expect != 0 || unreadable != nil {
 			mark := func(register.Value) (string, time.Duration, error) { return job, retiredFor, nil }
-			if err := s.update(ctx, retiredRecords+strings.TrimPrefix(record, historyRecords), mark); err != nil {
+			if err := s.update(ctx, retiredRecords+strings.TrimPrefix(record, historyRecords), writeTimeout, mark); err != nil {
 				return nil, err
 			}
 		}
@@ -70,7 +70,7 @@ func (s *Store) Forget(ctx context.Context, pattern string) (deleted int, err er
 func (s *Store) Retired(ctx context.Context) (jobs []string, err error) {
 	records, err := s.listRegisters(ctx, retiredRecords)
 	read := func(record string) (*string, error) {
-		v, err := s.read(ctx, s.shared, record)
+		v, err := s.read(ctx, record)
 		if err != nil || v.Text == "" {
 			return nil, err
 		}
