@@ -14,7 +14,7 @@ var sqlMutants = []Mutant{
 	},
 	{
 		Name: "a group waits for a blocked call",
-		Mark: "group-wait", Old: "c.limits.Wait", New: "time.Minute",
+		Mark: "group-wait", Old: "wait", New: "wait+time.Minute",
 		Dir: "internal/batch", Run: "TestBlockedCallsDelayOthersOnce",
 	},
 	{

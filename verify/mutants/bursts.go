@@ -1,0 +1,66 @@
+package mutants
+
+// burstMutants remove the safeguards of a process that has more work than it can do at once.
+var burstMutants = []Mutant{
+	{
+		Name: "in a burst, a pause check shares a read that is already in flight",
+		Mark: "check-after-acquire", Old: "s.checks.Do(ctx, struct{}{}, checkRequest{values: ctx, records: s})",
+		New: `func() (Check, error) {
+			type read struct {
+				done  chan struct{}
+				table Check
+				err   error
+			}
+			value, inFlight := lockerTraffic.LoadOrStore(s.traffic, &read{done: make(chan struct{})})
+			r := value.(*read)
+			if !inFlight {
+				r.table, r.err = s.checks.Do(ctx, struct{}{}, checkRequest{values: ctx, records: s})
+				lockerTraffic.Delete(s.traffic)
+				close(r.done)
+			}
+			<-r.done
+			return r.table, r.err
+		}()`,
+		Dir: "internal/jobstate", Run: "TestCheckSharesNoEarlierRead",
+	},
+	{
+		Name: "in a burst, a history's wait uses up its timeout",
+		Mark: "turn-timeout", Old: "lease.Instant(q.responded.Load())", New: "0",
+		Dir: "internal/jobstate", Run: "TestWaitForATurnDoesNotCountAgainstAWrite",
+	},
+	{
+		Name: "in a burst, joins are sent just before their deadlines",
+		Mark: "backlog-stale", Old: ">= halfCall", New: "< 0",
+		Dir: "internal/batch", Run: "TestSteadyOverloadKeepsItsThroughput",
+	},
+	{
+		Name: "in a burst, a hung server counts as busy",
+		Mark: "backlog-responded", Old: " && respondedRecently(latest, began)", New: " && latest.Load() > int64(began)",
+		Dir: "internal/batch", Run: "TestHangDuringABurstIsReportedWithinOneCall",
+	},
+	{
+		Name: "in a burst, a busy server counts as down",
+		Mark: "backlog-responded", Old: "queued &&", New: "queued && false &&",
+		Dir: "internal/batch", Run: "TestTimeoutInABacklogIsNotAnOutage",
+	},
+	{
+		Name: "in a burst, PostgreSQL's releases take both renewal connections",
+		Mark: "renewals-keep-a-connection", Old: "renewalConnections-1", New: "renewalConnections",
+		Dir: "pgstore", Run: "TestRenewalsKeepAConnectionBesideBlockedReleases",
+	},
+	{
+		Name: "in a burst, a shared PostgreSQL write hides a conflict",
+		Mark: "shared-write-result", Old: "slices.Contains(written, w.change.Name)", New: "len(written) > 0",
+		Dir: "pgstore", Run: "TestSharedWriteReportsAndNotifiesOnlyItsWrittenRows",
+	},
+	{
+		Name: "in a burst, PostgreSQL's shared seals are not durable",
+		Mark: "group-seal-durable", Old: "{durable}", New: "true",
+		Dir: "pgstore", Run: "TestSealIsDurableWhateverTheSessionsSettings",
+	},
+	{
+		Name: "a PostgreSQL seal of one statement is not durable",
+		Mark: "seal-durable", Old: "{durable}", New: "true",
+		Dir: "pgstore", Run: "TestSealIsDurableWhateverTheSessionsSettings",
+	},
+}
