@@ -11,14 +11,17 @@ import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext
 from typing import Any
 
 import redis
 import redis.asyncio
+from dogpile.cache import make_region
 
 import redlatch
 
 TTL = 30
+KEEP = 3600
 WARM_UP = 100_000_000  # nanoseconds
 
 NewLock = Callable[[str], Any]
@@ -34,6 +37,23 @@ def connect(library: str, tasks: int, url: str) -> NewLock:
     else:
         server = redis.Redis.from_url(url)
     return lambda name: server.lock(name, timeout=TTL)
+
+
+def connect_cache(library: str, url: str) -> NewLock:
+    """Return a function that reads a cached value in place of acquiring a lock."""
+
+    def load(key: str) -> str:
+        return f"a value of about fifty bytes for {key}, such as a token"
+
+    cached: Callable[[str], str]
+    if library == "redlatch":
+        cache = redis.Redis.from_url(url)
+        cached = redlatch.Client(url).cached("hit/{key}", keep=KEEP, cache=cache)(load)
+    else:
+        arguments = {"url": url, "distributed_lock": True, "thread_local_lock": False}
+        region = make_region().configure("dogpile.cache.redis", KEEP, arguments)
+        cached = region.cache_on_arguments()(load)
+    return lambda name: nullcontext(cached(name))
 
 
 def summarize(start: int, waits: list[int]) -> Worker:
@@ -58,7 +78,11 @@ async def run_task(new_lock: NewLock, name: str, start: int, duration: int) -> W
 
 def main() -> None:
     load = json.loads(sys.argv[1])
-    new_lock = connect(load["Library"], load["Tasks"], load["URL"] or os.environ["REDLATCH_URL"])
+    library, url = load["Library"], load["URL"] or os.environ["REDLATCH_URL"]
+    if load["Cached"]:
+        new_lock = connect_cache(library, url)
+    else:
+        new_lock = connect(library, load["Tasks"], url)
     names = [f"python/{i}" for i in range(load["Tasks"] or load["Threads"])]
     # Connections belong to a thread or an event loop, so all rounds use the same ones.
     threads, loop = ThreadPoolExecutor(len(names)), asyncio.new_event_loop()
