@@ -59,7 +59,7 @@ def test_scheduled_recipe_says_why_it_skips(file):
         program = [sys.executable, "-c", SCHEDULED[file]]
         return subprocess.check_output(program, stderr=subprocess.STDOUT, text=True)
 
-    reference = pages.example("docs/python/README.md", "first delivery")
+    reference = pages.example("docs/python/README.md", "first alert")
     recipes.write("reference.py", reference.partition('with redlatch.once("import"')[0])
     # The wait for another holder ends at once, instead of after many minutes.
     recipes.write(file, re.sub(r"wait=\d+", "wait=0", Path(file).read_text(encoding="utf-8")))
