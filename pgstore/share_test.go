@@ -109,7 +109,7 @@ func TestSharedWriteReportsAndNotifiesOnlyItsWrittenRows(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer listener.Close(context.Background())
+	defer func() { _ = listener.Close(context.Background()) }()
 	if _, err := listener.Exec(t.Context(), "LISTEN "+s.inbox); err != nil {
 		t.Fatal(err)
 	}
