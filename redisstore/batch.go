@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/lease"
@@ -63,15 +65,27 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 // maxUint64Digits is the size of a buffer that holds any ticket in decimal.
 const maxUint64Digits = 20
 
+// batchesSeal reports whether a batch can release the claim id with the seal, which may be zero. A seal
+// needs a server that accepts the keys of several names in one call.
+func (s *Store) batchesSeal(id string, seal lease.Seal) bool {
+	ownSeal := seal.Closed() && seal.By == "" && seal.Victim != id
+	return seal == (lease.Seal{}) || (ownSeal && s.replicas == nil && s.sharing.confirmed.Load())
+}
+
 // releaseBatched tries to release a lock without waiters. Unless it returns Held or an error,
 // nothing has changed and the caller must send a full leave.
-func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim) (lease.Standing, error) {
+func (s *Store) releaseBatched(ctx context.Context, k *lines.Claim, seal lease.Seal) (lease.Standing, error) {
 	lock := s.keys.lock(k.Name)
 	keys := []string{lock, s.keys.aux(lock, "w")}
 	ticket := strconv.AppendUint(make([]byte, 0, maxUint64Digits), k.Ticket, 10)
 	r := &request{ctx: ctx, keys: keys, head: lease.TokenHead(k.ID) + string(ticket) + "."}
+	server := s.serverFor(ctx, k.Name)
+	queue := server.releases
+	if seal.Closed() {
+		queue, r.keys, r.name, r.seal = server.seals, s.keys.keys(k.Name, k.ID), k.Name, seal
+	}
 	sent := elapsed.Now()
-	res := s.serverFor(ctx, k.Name).releases.do(r)
+	res := queue.do(r)
 	if res.applied {
 		return lease.Standing{State: lease.Held, Ticket: k.Ticket, Asked: sent, Once: true}, protocol.Unreplicated(res.err)
 	}
@@ -97,6 +111,26 @@ func (s *Store) sendReleases(ctx context.Context, batch []*request) {
 		size = len(batch)
 	}
 	s.sendBatch(ctx, c, protocol.BatchReleaseScript, batch, size, releaseCall)
+}
+
+// sendSeals seals the names and lists them in one round trip.
+func (s *Store) sendSeals(ctx context.Context, batch []*request) {
+	keys, args, names := make([]string, len(batch)), []any(nil), make([]protocol.Listing, len(batch))
+	for i, r := range batch {
+		keys[i], names[i] = r.keys[protocol.LockKey], sealListing(r.name, r.seal)
+		keys = append(keys, r.keys[protocol.SealedKey], r.keys[protocol.QueueKey], r.keys[protocol.WaitersKey])
+		args = append(args, r.head, protocol.SealText(r.seal), r.seal.For.Milliseconds())
+	}
+	c, done := s.reserve.forRelease(ctx)
+	var listed *redis.Cmd
+	fields, err := protocol.BatchSealScript.RunThen(ctx, c, true, func(pipe redis.Pipeliner) {
+		listed = protocol.QueueList(ctx, pipe, s.keys.seals(), names...)
+	}, keys, args...)
+	done()
+	s.setResults(batch, protocol.Result{Fields: fields, Err: err})
+	if err == nil && listed.Err() != nil {
+		_ = s.list(ctx, names...) // a failure does not affect the seals
+	}
 }
 
 // acquireCall returns the keys and arguments of batch_acquire.lua.

@@ -28,6 +28,7 @@ func (s alwaysBatched) Join(ctx context.Context, name string, c lease.Claim) (le
 	s.mu.Lock()
 	s.freeScore = maxScore
 	s.mu.Unlock()
+	s.sharing.confirmed.Store(true) // so that seals are batched too
 	return s.Store.Join(ctx, name, c)
 }
 
@@ -255,6 +256,61 @@ func TestBatchMembersHaveIndependentResults(t *testing.T) {
 	}
 }
 
+func sealBatch(t *testing.T, s *Store, all []member) []driver.Outcome {
+	t.Helper()
+	return inOneBatch(t, s.serverFor(t.Context(), all[0].name).seals, all, func(m member) (lease.Standing, error) {
+		return s.Leave(t.Context(), m.name, m.ID, 0, lease.Seal{For: m.TTL, Value: "result of " + m.name})
+	})
+}
+
+func TestConcurrentSealsShareOneRoundTrip(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := batching(t, newStore(t, server.Addr(), Options{}))
+	first, second := members("a", "b"), members("c", "d", "e")
+	wantStates(t, joinBatch(t, s, slices.Concat(first, second)), "held", "held", "held", "held", "held")
+	wantStates(t, sealBatch(t, s, first), "held", "held") // loads the scripts
+	trips := roundTrips(s)
+	wantStates(t, sealBatch(t, s, second), "held", "held", "held")
+	if got := trips(); !slices.Equal(got, []string{"[evalsha evalsha]"}) {
+		t.Errorf("round trips = %q, want one that seals and lists", got)
+	}
+	for _, m := range slices.Concat(first, second) {
+		q, err := s.Inspect(t.Context(), m.name)
+		if want := (lease.Seal{For: m.TTL, Value: "result of " + m.name}); err != nil || len(q.Claims) > 0 || q.Seal() != want {
+			t.Errorf("%s has the claims %v and the seal %+v, error %v; want only %+v", m.name, q.Claims, q.Seal(), err, want)
+		}
+	}
+	if got := names(t, s, ""); !slices.Equal(got, []string{"a", "b", "c", "d", "e"}) {
+		t.Errorf("the listed names are %q", got)
+	}
+}
+
+func TestBatchedSealsHaveIndependentResults(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s, other := batching(t, newStore(t, server.Addr(), Options{})), newStore(t, server.Addr(), Options{})
+	all := members("stolen", "awaited", "alone", "expired")
+	wantStates(t, joinBatch(t, s, all), "held", "held", "held", "held")
+	mustDo(t, server, "SET", "lock:stolen", "theirs", "PX", "60000")
+	mustDo(t, server, "DEL", "lock:expired")
+	join(t, other, "awaited", claim(long), lease.Waiting)
+	mustDo(t, server, "CONFIG", "RESETSTAT")
+
+	wantStates(t, sealBatch(t, s, all), "gone", "held", "held", "gone")
+	for name, want := range map[string]bool{"stolen": false, "awaited": true, "alone": true, "expired": false} {
+		if q, err := s.Inspect(t.Context(), name); err != nil || q.Seal().Closed() != want {
+			t.Errorf("%s has the seal %+v, error %v", name, q.Seal(), err)
+		}
+	}
+	if mustDo(t, server, "GET", "lock:stolen") != "theirs" {
+		t.Error("the batch removed another client's lock")
+	}
+	if server.CommandStats()["publish"] == 0 {
+		t.Error("the waiter was not notified of the seal")
+	}
+}
+
 func TestDeniedNameDoesNotFailItsBatch(t *testing.T) {
 	t.Parallel()
 	s := batching(t, as(t, serve(t), "u", append(needed(t, Options{}), "resetkeys", "~lock:warm*", "~lock:{lock:warm*")...))
@@ -283,6 +339,11 @@ func TestLostBatchResponse(t *testing.T) {
 	wantStates(t, joinBatch(t, s, all), "held", "held")
 	r.CutReply(isScript(protocol.BatchReleaseScript))
 	wantStates(t, leaveBatch(t, s, all), "error", "error")
+
+	all = members("e", "f")
+	wantStates(t, joinBatch(t, s, all), "held", "held")
+	r.CutReply(isScript(protocol.BatchSealScript))
+	wantStates(t, sealBatch(t, s, all), "error", "error")
 }
 
 func TestBatchRequiresReplicaAcknowledgment(t *testing.T) {

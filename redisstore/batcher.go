@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/redlatch/redlatch/lease"
 )
 
 const (
@@ -14,13 +16,16 @@ const (
 	senderIdle = time.Second           // how long an idle sender goroutine waits to be reused
 )
 
-// A request is the acquire or release of one name in a batch.
+// A request is the acquire, release or seal of one name in a batch.
 type request struct {
 	ctx  context.Context
-	keys []string      // keyspace.keys for an acquire; the lock and its waiters for a release
-	head string        // the start of the token: before the ticket for an acquire, including it for a release
+	keys []string      // keyspace.keys for an acquire or seal; the lock and its waiters for a release
+	head string        // the start of the token: before the ticket for an acquire, otherwise including it
 	ttl  time.Duration // acquire only
 	tail string        // acquire only: the end of the token
+
+	name string     // seal only
+	seal lease.Seal // seal only
 
 	done   chan struct{} // closed once result is set
 	result result

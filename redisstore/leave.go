@@ -59,8 +59,8 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 	l := protocol.LeaveRequest{ID: id, Remember: "no", Seal: seal}
 	if ticket == 0 {
 		k, waited := s.forget(name, id)
-		if k != nil && k.Batched && !k.Doubt && seal == (lease.Seal{}) && ctx.Err() == nil {
-			st, err := s.releaseBatched(ctx, k)
+		if k != nil && k.Batched && !k.Doubt && s.batchesSeal(id, seal) && ctx.Err() == nil {
+			st, err := s.releaseBatched(ctx, k, seal)
 			if st.State == lease.Held {
 				return st, false, err
 			}

@@ -12,8 +12,8 @@ import (
 // A server has the queues for one Redis server. Each master of a cluster has its own, so one that
 // hangs neither delays the others nor appears to be busy.
 type server struct {
-	acquires, releases *batcher
-	backlog            *batch.Backlog
+	acquires, releases, seals *batcher
+	backlog                   *batch.Backlog
 }
 
 // serverFor returns the queues for the server of a lock name.
@@ -25,7 +25,7 @@ func (s *Store) serverFor(ctx context.Context, name string) *server {
 	queues, ok := s.servers.Load(addr)
 	if !ok {
 		queues, _ = s.servers.LoadOrStore(addr, &server{
-			acquires: newBatcher(s.quit, s.sendAcquires), releases: newBatcher(s.quit, s.sendReleases), backlog: newBacklog(client),
+			acquires: newBatcher(s.quit, s.sendAcquires), releases: newBatcher(s.quit, s.sendReleases), seals: newBatcher(s.quit, s.sendSeals), backlog: newBacklog(client),
 		})
 	}
 	return queues.(*server)

@@ -75,6 +75,11 @@ func listArgs(names ...Listing) []any {
 	return args
 }
 
+// QueueList adds to pipe a call that lists the names. The call fails if the server lacks the script.
+func QueueList(ctx context.Context, pipe redis.Pipeliner, key string, names ...Listing) *redis.Cmd {
+	return process(ctx, pipe, false, evalOf(ctx, "evalsha", SealsScript.SHA, []string{key}, listArgs(names...)))
+}
+
 // A ListCursor is a position in a range of the shared list.
 type ListCursor struct {
 	from, to int64 // scores; from is inclusive

@@ -100,7 +100,7 @@ func ParseBatch(response Result, n int) (ticket uint64, skipped []int, err error
 	if p.nextIsText() {
 		ticket = p.number() // batch_acquire.lua
 	} else {
-		ticket = p.count() // batch_release.lua
+		ticket = p.count() // batch_release.lua and batch_seal.lua
 	}
 	for len(p.fields) > 0 {
 		position := p.int()
