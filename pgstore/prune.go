@@ -12,7 +12,7 @@ import (
 )
 
 // A pruner closes the idle connections of the application's pool that hang. When an address moves
-// away from a failed host, all of them do, and a release would time out on each in turn.
+// away from a failed host, all of them do, and a call would time out on each in turn.
 type pruner struct {
 	pingIdle func(context.Context) // nil if the Store does not use the application's pool
 	running  atomic.Bool

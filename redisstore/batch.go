@@ -43,6 +43,7 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, c.ID), head: lease.TokenHead(c.ID), ttl: c.TTL.Truncate(time.Millisecond), tail: lease.TokenTail(c.Owner)}
 	sent := elapsed.Now()
 	res := s.serverFor(ctx, k.Name).acquires.do(r)
+	s.pingIdleAfter(res.err)
 
 	s.mu.Lock()
 	defer s.mu.Unlock()

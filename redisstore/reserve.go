@@ -20,7 +20,7 @@ type reserve struct {
 	single *redis.Client // nil for a cluster or a wrapper, which cannot lend a connection
 	plain  bool          // transactions cannot use the pipeline pool
 	needed func() bool   // reports whether the Store has claims
-	pinged atomic.Int64  // a lease.Instant; see pingIdle
+	pinged atomic.Int64  // a lease.Instant; see pingIdleAfter
 
 	busy     chan struct{} // a semaphore of capacity 1 that guards the fields below
 	conn     protocol.Conn

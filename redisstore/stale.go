@@ -51,9 +51,7 @@ func (r *reconnector) retry(err error) bool {
 	if err == nil {
 		return false
 	}
-	if timeout, ok := errors.AsType[net.Error](err); ok && timeout.Timeout() {
-		r.store.reserve.pingIdle()
-	}
+	r.store.pingIdleAfter(err)
 	cluster := protocol.ClusterOf(r.store.client) != nil
 	demoted := protocol.Demoted(err) && !cluster                                        // a cluster client reloads its slots instead
 	lost := connectionLost(err) && !r.release && (!cluster || r.store.responded.Load()) // PoolStats needs the slot map
@@ -75,26 +73,47 @@ func (r *reconnector) retry(err error) bool {
 // the idle connections, because it has no time to open one.
 const pingInterval = 5 * time.Second
 
-// pingIdle pings all idle connections at once. Those that hang then time out together, and no later
-// call waits for them. The client's timeouts end the goroutines.
-func (r *reserve) pingIdle() {
-	now, last := elapsed.Now(), r.pinged.Load()
-	pingedRecently := last != 0 && now.Sub(lease.Instant(last)) < pingInterval
-	if r.single == nil || pingedRecently {
+// pingIdleAfter pings the idle connections to every master if err is a timeout.
+func (s *Store) pingIdleAfter(err error) {
+	if timeout, ok := errors.AsType[net.Error](err); !ok || !timeout.Timeout() {
 		return
 	}
-	first := r.pinged.CompareAndSwap(last, int64(now))
+	now, last := elapsed.Now(), s.reserve.pinged.Load()
+	pingedRecently := last != 0 && now.Sub(lease.Instant(last)) < pingInterval
+	if pingedRecently {
+		return
+	}
+	first := s.reserve.pinged.CompareAndSwap(last, int64(now))
 	if !first {
 		return
 	}
+	if s.reserve.single != nil {
+		pingIdle(s.reserve.single)
+	}
+	if cluster := protocol.ClusterOf(s.client); cluster != nil {
+		// With a canceled context, the client lists the masters that it knows instead of asking a server.
+		canceled, cancel := context.WithCancel(context.Background())
+		cancel()
+		go func() {
+			_ = cluster.ForEachMaster(canceled, func(_ context.Context, master *redis.Client) error {
+				pingIdle(master)
+				return nil
+			})
+		}()
+	}
+}
+
+// pingIdle pings all idle connections at once. Those that hang then time out together, and no later
+// call waits for them. The client's timeouts end the goroutines.
+func pingIdle(client *redis.Client) {
 	ping := func(c protocol.Conn, n uint32) {
 		for range n {
 			go func() { _ = c.Process(context.Background(), redis.NewStatusCmd(context.Background(), "ping")) }()
 		}
 	}
-	stats := r.single.PoolStats()
-	ping(r.single, stats.IdleConns)
+	stats := client.PoolStats()
+	ping(client, stats.IdleConns)
 	if stats.PipelineStats != nil {
-		ping(pipelined{r.single}, stats.PipelineStats.IdleConns)
+		ping(pipelined{client}, stats.PipelineStats.IdleConns)
 	}
 }

@@ -16,13 +16,16 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/etcdstore"
 	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/rpctext"
 	"github.com/redlatch/redlatch/internal/storeurl"
+	"github.com/redlatch/redlatch/lease"
 )
 
 // The client pings a member that has been silent for pingInterval, the minimum that gRPC allows,
@@ -64,12 +67,19 @@ func newClient(u storeurl.URL, o opener.Options) (*clientv3.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	options := []grpc.DialOption{grpc.WithChainUnaryInterceptor(failFast)}
+	transport := insecure.NewCredentials()
+	if config != nil {
+		transport = &reloadingTLS{credentials.NewTLS(config), u}
+	}
+	options := []grpc.DialOption{
+		grpc.WithChainUnaryInterceptor(failFast, watchCall),
+		grpc.WithChainStreamInterceptor(watchKeepAlives),
+		grpc.WithTransportCredentials(watchedCredentials{transport}),
+		// gRPC's own limit is 20 s. Behind a load balancer, the next attempt may reach another member.
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: lease.CallTimeout}),
+	}
 	if u.User != "" {
 		options = append(options, etcdstore.PasswordAuth(u.User, func() (string, error) { return o.ReadPassword(u.Password) })...)
-	}
-	if config != nil {
-		options = append(options, grpc.WithTransportCredentials(&reloadingTLS{credentials.NewTLS(config), u}))
 	}
 	return clientv3.New(clientv3.Config{
 		Endpoints: u.Hosts, DialOptions: options, Logger: zap.NewNop(),

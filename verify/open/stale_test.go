@@ -42,11 +42,12 @@ func (n *nat) route(addr string) string {
 	return n.links[addr].Addr()
 }
 
-func (n *nat) forget() {
+// forget applies a fault to the connections of all links.
+func (n *nat) forget(fault func(*servertest.Link)) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, link := range n.links {
-		link.ResetOnUse()
+		fault(link)
 	}
 }
 
@@ -56,7 +57,9 @@ func openURL(t *testing.T, url string) driver.Store {
 	return store
 }
 
-func TestCallsAreRepeatedAfterAReset(t *testing.T) {
+func TestCallsAreRepeatedAfterAReset(t *testing.T) { eachStoreBehindNAT(t, servertest.Patience, callAfterResets) }
+
+func eachStoreBehindNAT(t *testing.T, sentinelTimeout time.Duration, test func(*testing.T, driver.Store, *nat)) {
 	postgres := func(t *testing.T, n *nat) string {
 		s := servertest.Postgres(t)
 		return strings.Replace(s.URL(), s.Addr(), n.route(s.Addr()), 1)
@@ -77,7 +80,7 @@ func TestCallsAreRepeatedAfterAReset(t *testing.T) {
 		"sentinel": func(t *testing.T, n *nat) driver.Store {
 			r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: time.Hour})
 			client := redis.NewFailoverClient(&redis.FailoverOptions{
-				MasterName: servertest.Service, SentinelAddrs: r.SentinelAddrs(), MaxRetries: -1, Dialer: n.dial,
+				MasterName: servertest.Service, SentinelAddrs: r.SentinelAddrs(), MaxRetries: -1, Dialer: n.dial, ReadTimeout: sentinelTimeout,
 			})
 			return overClient(t, client)
 		},
@@ -117,7 +120,7 @@ func TestCallsAreRepeatedAfterAReset(t *testing.T) {
 			n := &nat{t: t, links: make(map[string]*servertest.Link)}
 			store := open(t, n)
 			defer store.Close()
-			callAfterResets(t, store, n)
+			test(t, store, n)
 		})
 	}
 }
@@ -149,7 +152,7 @@ func callAfterResets(t *testing.T, store driver.Store, n *nat) {
 			calls.Go(func() { _, _ = locks.Inspect(ctx, "job") }) // fills the pool
 		}
 		calls.Wait()
-		n.forget()
+		n.forget((*servertest.Link).ResetOnUse)
 		if err := call(); err != nil {
 			t.Fatalf("%s: %v", what, err)
 		}

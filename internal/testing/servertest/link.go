@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,13 +21,14 @@ type Link struct {
 	running  sync.WaitGroup
 
 	mu      sync.Mutex
-	target  string
+	targets []string // the first gets the next connection
 	used    bool
 	conns   context.Context // canceled to close the current connections
 	cut     context.CancelFunc
 	blocked chan struct{} // non-nil during a partition, and closed at its end
 
 	generation atomic.Int64 // the number of calls to ResetOnUse
+	drops      atomic.Int64 // the number of calls to DropSilently
 
 	applied func() bool // set by LoseResponse; guarded by mu
 }
@@ -39,7 +41,7 @@ func NewLink(t testing.TB, target string, latency time.Duration) *Link {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l := &Link{listener: listener, target: target}
+	l := &Link{listener: listener, targets: []string{target}}
 	l.SetLatency(latency)
 	l.conns, l.cut = context.WithCancel(context.Background())
 	l.running.Go(l.accept)
@@ -83,21 +85,28 @@ func (l *Link) Redirect(target string) {
 	defer l.mu.Unlock()
 
 	l.cut()
-	l.target = target
+	l.targets = []string{target}
 	l.conns, l.cut = context.WithCancel(context.Background())
 }
 
 // Switch sends new connections to target. Open ones stay where they are, as after a DNS change.
-func (l *Link) Switch(target string) {
+func (l *Link) Switch(target string) { l.Balance(target) }
+
+// Balance sends new connections to the targets in turn, like a load balancer.
+func (l *Link) Balance(targets ...string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
-	l.target = target
+	l.targets = slices.Clone(targets)
 }
 
 // ResetOnUse makes the link reset each open connection when its client next sends data, like a NAT
 // that has forgotten it. Until then the connection looks healthy.
 func (l *Link) ResetOnUse() { l.generation.Add(1) }
+
+// DropSilently makes the link discard all later data of its open connections, like a NAT that has
+// forgotten them and sends no reset. New connections work.
+func (l *Link) DropSilently() { l.drops.Add(1) }
 
 // LoseResponse makes the link lose the response to one write. Before it forwards data from the
 // server, it calls applied, which must not use the link. The first time that applied returns true,
@@ -175,7 +184,8 @@ func (l *Link) accept() {
 		}
 		client = natConn{client.(*net.TCPConn), l, l.generation.Load()}
 		l.mu.Lock()
-		ctx, target := l.conns, l.target
+		ctx, target := l.conns, l.targets[0]
+		l.targets = append(l.targets[1:], target)
 		l.used = true
 		l.mu.Unlock()
 		l.running.Go(func() { l.serve(ctx, client, target) })
@@ -191,6 +201,8 @@ type packet struct {
 // serve forwards one connection until either side closes it or ctx ends.
 func (l *Link) serve(ctx context.Context, client net.Conn, target string) {
 	defer client.Close()
+	drops := l.drops.Load()
+	dropped := func() bool { return l.drops.Load() != drops }
 	server, err := new(net.Dialer).DialContext(ctx, "tcp", target)
 	if err != nil {
 		return // tests stop servers deliberately
@@ -201,7 +213,12 @@ func (l *Link) serve(ctx context.Context, client net.Conn, target string) {
 	forward := func(from, to net.Conn) {
 		inFlight := make(chan packet, 256)
 		l.running.Go(func() { l.receive(ctx, from, inFlight) })
-		l.running.Go(func() { l.deliver(ctx, inFlight, to); cancel() })
+		l.running.Go(func() {
+			l.deliver(ctx, inFlight, to, dropped)
+			if !dropped() { // otherwise the other side does not learn of a close
+				cancel()
+			}
+		})
 	}
 	forward(client, server)
 	forward(serverConn{server, l}, client)
@@ -225,11 +242,14 @@ func (l *Link) receive(ctx context.Context, from net.Conn, inFlight chan<- packe
 	}
 }
 
-func (l *Link) deliver(ctx context.Context, inFlight <-chan packet, to net.Conn) {
+func (l *Link) deliver(ctx context.Context, inFlight <-chan packet, to net.Conn, dropped func() bool) {
 	for p := range inFlight {
 		time.Sleep(time.Until(p.due))
 		if !l.awaitUnblocked(ctx) {
 			return
+		}
+		if dropped() {
+			continue
 		}
 		if _, err := to.Write(p.data); err != nil {
 			return
