@@ -31,7 +31,7 @@ type Requirements struct {
 	Cluster  bool // the server is a master in a cluster
 
 	// SurvivableOutage returns the longest outage that does not stop a job with the given TTL.
-	// [Sentinels] and [Cluster] require it.
+	// [Sentinels], [Cluster] and [Postgres] require it.
 	SurvivableOutage func(ttl time.Duration) time.Duration
 
 	// Quorum settings, which are 0 for other topologies.

@@ -31,6 +31,11 @@ func checkFailOver(takes time.Duration, timeoutSetting string, t Requirements) F
 	return warn(fix, comparison+": a failover can stop running jobs", takes, t.TTL, survives)
 }
 
+// survival describes the outage that a job survives, for a store whose failover takes an unknown time.
+func (t Requirements) survival() string {
+	return fmt.Sprintf("a job with a TTL of %v survives an outage of about %v", t.TTL, t.SurvivableOutage(t.TTL).Truncate(time.Second))
+}
+
 func ttlFix(ttl time.Duration) string {
 	return fmt.Sprintf("set ttl=%.0fs in the URL, and use no shorter --ttl", ttl.Seconds())
 }

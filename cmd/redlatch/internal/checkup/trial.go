@@ -16,6 +16,8 @@ const trialTTL = 10*time.Second + 500*time.Millisecond
 // grain is the tolerance for the remaining TTL on a server with millisecond precision.
 const grain = 10 * time.Millisecond
 
+var trialOwner = lease.Owner{Name: "redlatch doctor"}
+
 // try runs tryLock on a store with millisecond precision.
 func try(ctx context.Context, s driver.Store) error { return tryLock(ctx, s, trialTTL, grain) }
 
@@ -28,7 +30,7 @@ func tryLock(ctx context.Context, s driver.Store, ttl, tolerance time.Duration) 
 // withTrialLock calls use while it holds a lock with a random name.
 func withTrialLock(ctx context.Context, s driver.Store, ttl time.Duration, use func(driver.Ref) error) (err error) {
 	name := "doctor/" + rand.Text()
-	claim := lease.Claim{ID: lease.NewID(), TTL: ttl, NoWait: true, Owner: lease.Owner{Name: "redlatch doctor"}}
+	claim := lease.Claim{ID: lease.NewID(), TTL: ttl, NoWait: true, Owner: trialOwner}
 	st, err := s.Join(ctx, name, claim)
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), reachTimeout)
