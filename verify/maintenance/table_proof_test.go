@@ -66,6 +66,9 @@ var table = []row{
 	{"redis/restart in plain mode", redisRestart("?plain=true"), outage},
 	{"redis/replica restarts after the fix of doctor", redisReplicaRestart, outage},
 	{"redis/failover behind a TCP proxy", redisFailoverBehindProxy, outage},
+	{"redis/HAProxy restarts", haproxyRestart(oneRedis), outage},
+	{"redis/two masters behind HAProxy", redisTwoMastersBehindHAProxy, outage},
+	{"redis/connections are dropped silently", silentDrop(oneRedis), harmless},
 
 	{"etcd/compaction and defragmentation", etcdCompact, harmless},
 	{"etcd/long defragmentation of a follower", etcdLongDefragmentation((*servertest.EtcdCluster).Follower), outage},
@@ -79,6 +82,9 @@ var table = []row{
 	{"etcd/leader is replaced", etcdReplaceLeader, harmless},
 	{"etcd/quota", etcdQuota, outage},
 	{"etcd/host of another cluster", etcdForeignHost, harmless},
+	{"etcd/HAProxy restarts", haproxyRestart(oneEtcd), outage},
+	{"etcd/hung follower behind HAProxy", etcdHungFollowerBehindHAProxy, outage},
+	{"etcd/connections are dropped silently", silentDrop(oneEtcd), harmless},
 	{"etcd/proxy with authentication", etcdProxyWithAuthentication, harmless},
 	{"etcd/proxy with a hung follower", etcdProxyHungFollower, outage | lostLocks}, // stores/etcd.md, Limits
 	{"etcd/proxy with a late response", etcdProxyLateResponse, outage | lostLocks}, // stores/etcd.md, Limits
@@ -88,6 +94,7 @@ var table = []row{
 	{"zookeeper/reconfiguration", zooKeeperReconfigure, outage},
 	{"zookeeper/quota", zooKeeperQuota, outage},
 	{"zookeeper/host of another ensemble", zooKeeperForeignHost, harmless},
+	{"zookeeper/connections are dropped silently", silentDrop(oneZooKeeper), harmless},
 
 	{"postgres/restart", postgresRestart, outage},
 	{"postgres/failover with several hosts", postgresFailover, outage},
@@ -95,11 +102,14 @@ var table = []row{
 	{"postgres/restart behind pgbouncer in transaction mode", postgresBehindBouncer("transaction"), outage},
 	{"postgres/stale standby and restart behind Pgpool-II", postgresBehindPgpool(false), outage},
 	{"postgres/stale standby and restart behind a caching Pgpool-II", postgresBehindPgpool(true), outage},
+	{"postgres/HAProxy restarts", haproxyRestart(onePostgres), outage},
+	{"postgres/connections are dropped silently", silentDrop(onePostgres), harmless},
 
 	{"mysql/restart", mysqlRestart, outage},
 	{"mysql/restart behind a TCP proxy", mysqlRestartBehindProxy, outage},
 	{"mysql/proxy caches queries", mysqlCachedQueries, harmless},
 	{"mysql/proxy reads from a replica", mysqlStaleReads, outage},
+	{"mysql/connections are dropped silently", silentDrop(oneMySQL), harmless},
 }
 
 var atomicMigration = flag.Bool("atomic-migration", false, "add the row that needs Redis 8.4 or later")
