@@ -27,8 +27,8 @@ type Backlog struct {
 	calls atomic.Int64 // in progress
 
 	// Each is the lease.Instant of the latest response. A server that cannot write may still serve
-	// reads, so a read does not explain the timeout of an update.
-	anyResponse, updateResponse atomic.Int64
+	// reads, refuse joins and answer polls, so only a grant or a release shows that it writes.
+	anyResponse, writeResponse atomic.Int64
 }
 
 // NewBacklog returns a Backlog for a client that serves capacity calls without queuing them. It lets
@@ -49,22 +49,26 @@ func NewPipelinedBacklog() *Backlog {
 // A join that has waited for half a call's time is refused as busy, and its caller retries it with a
 // new deadline. Otherwise every join of a long queue would be sent just before its deadline.
 func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
-	return track(ctx, b, &b.updateResponse, func(began lease.Instant) (lease.Standing, error) {
+	evidence := &b.writeResponse
+	if mustWait := len(b.joins) == cap(b.joins); mustWait { // the joins ahead may all be refused
+		evidence = &b.anyResponse
+	}
+	return b.noteWrite(track(ctx, b, evidence, func(began lease.Instant) (lease.Standing, error) {
 		if err := b.joins.Acquire(ctx); err != nil {
 			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: err}
 		}
 		defer b.joins.Release()
 		waitedTooLong := elapsed.Now().Sub(began) >= halfCall // mutant: backlog-stale
-		if waitedTooLong && respondedRecently(&b.updateResponse, began) {
+		if waitedTooLong && respondedRecently(evidence, began) {
 			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errBacklog, Crowded: true}
 		}
 		return f()
-	})
+	}))
 }
 
 // Update calls f at once. f releases, polls or confirms an existing claim.
 func (b *Backlog) Update(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
-	return track(ctx, b, &b.updateResponse, func(lease.Instant) (lease.Standing, error) { return f() })
+	return b.noteWrite(track(ctx, b, &b.writeResponse, func(lease.Instant) (lease.Standing, error) { return f() }))
 }
 
 // Inspect calls f at once.
@@ -72,20 +76,27 @@ func (b *Backlog) Inspect(ctx context.Context, f func() (lease.Queue, error)) (l
 	return track(ctx, b, &b.anyResponse, func(lease.Instant) (lease.Queue, error) { return f() })
 }
 
-// track calls f, and marks its timeout as Crowded if it was queued behind calls that got responses.
-// latest is the time of the latest response to a call of its kind.
-func track[T any](ctx context.Context, b *Backlog, latest *atomic.Int64, f func(began lease.Instant) (T, error)) (T, error) {
+// noteWrite records a response that shows a write, and returns its arguments.
+func (b *Backlog) noteWrite(st lease.Standing, err error) (lease.Standing, error) {
+	if err == nil && st.State == lease.Held {
+		b.writeResponse.Store(b.anyResponse.Load())
+	}
+	return st, err
+}
+
+// track calls f, and marks its timeout as Crowded if it was queued with calls that got responses.
+// evidence is the time of the latest response that explains the timeout.
+func track[T any](ctx context.Context, b *Backlog, evidence *atomic.Int64, f func(began lease.Instant) (T, error)) (T, error) {
 	queued := b.calls.Add(1) > b.capacity
 	defer b.calls.Add(-1)
 	began := elapsed.Now()
 	result, err := f(began)
 	if err == nil {
-		now := int64(elapsed.Now())
-		latest.Store(now)
-		b.anyResponse.Store(now)
+		b.anyResponse.Store(int64(elapsed.Now()))
 		return result, nil
 	}
-	if queued && isUnexplainedTimeout(ctx, err) && respondedRecently(latest, began) { // mutant: backlog-responded
+	queued = queued || b.calls.Load() > b.capacity                                      // a call of several requests can queue behind later calls
+	if queued && isUnexplainedTimeout(ctx, err) && respondedRecently(evidence, began) { // mutant: backlog-responded
 		return result, &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("%w: %w", errBacklog, err), Crowded: true}
 	}
 	return result, err
@@ -117,6 +128,6 @@ func ExplainPool(err error, usage func() (used, limit int)) error {
 	if limit == 0 || used < limit {
 		return err
 	}
-	return fmt.Errorf("%w; all %d connections of the pool are in use: if the application holds them, "+
+	return fmt.Errorf("%w; all %d connections of the pool are in use: if the server is healthy, "+
 		"acquire the lock before beginning a transaction, or enlarge the pool", err, limit)
 }

@@ -25,12 +25,13 @@ const (
 type pooledServer struct {
 	backlog    *Backlog
 	pool       Semaphore
+	state      lease.State // of each response
 	writesHang atomic.Bool
 	readsHang  atomic.Bool
 }
 
 func newPooledServer() *pooledServer {
-	return &pooledServer{backlog: NewBacklog(poolSize, 2*poolSize), pool: make(Semaphore, poolSize)}
+	return &pooledServer{backlog: NewBacklog(poolSize, 2*poolSize), pool: make(Semaphore, poolSize), state: lease.Held}
 }
 
 func (s *pooledServer) send(ctx context.Context, hangs *atomic.Bool) error {
@@ -51,7 +52,7 @@ func (s *pooledServer) send(ctx context.Context, hangs *atomic.Bool) error {
 func (s *pooledServer) write(call func(context.Context, func() (lease.Standing, error)) (lease.Standing, error)) error {
 	ctx, cancel := context.WithTimeout(context.Background(), lease.CallTimeout)
 	defer cancel()
-	_, err := call(ctx, func() (lease.Standing, error) { return lease.Standing{}, s.send(ctx, &s.writesHang) })
+	_, err := call(ctx, func() (lease.Standing, error) { return lease.Standing{State: s.state}, s.send(ctx, &s.writesHang) })
 	return err
 }
 
@@ -105,6 +106,22 @@ func TestReleasePassesABacklogOfJoins(t *testing.T) {
 		began := time.Now()
 		if err := s.write(s.backlog.Update); err != nil || time.Since(began) > 3*roundTrip {
 			t.Errorf("the release returned %v after %v, want success within three round trips", err, time.Since(began))
+		}
+	})
+}
+
+func TestBurstOfRefusedJoinsIsNotAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newPooledServer()
+		s.state = lease.Busy
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for range 10 * callsPerSecond {
+			calls.Go(func() {
+				if err := s.lock(); err != nil {
+					t.Errorf("a join failed: %v", err)
+				}
+			})
 		}
 	})
 }
@@ -169,9 +186,15 @@ func TestResponsesExplainOnlyAQueuedCallOfTheirKind(t *testing.T) {
 		others    func(*Backlog)
 	}{
 		"one join beside releases": {1, func(b *Backlog) {
-			_, _ = b.Update(context.Background(), func() (lease.Standing, error) { return lease.Standing{}, nil })
+			_, _ = b.Update(context.Background(), func() (lease.Standing, error) { return lease.Standing{State: lease.Held}, nil })
 		}},
-		"many joins beside reads": {3 * poolSize, func(b *Backlog) {
+		"joins beside refused joins": {poolSize + 5, func(b *Backlog) {
+			_, _ = b.Join(context.Background(), func() (lease.Standing, error) { return lease.Standing{State: lease.Busy}, nil })
+		}},
+		"joins beside polls": {poolSize + 5, func(b *Backlog) {
+			_, _ = b.Update(context.Background(), func() (lease.Standing, error) { return lease.Standing{State: lease.Waiting}, nil })
+		}},
+		"joins beside reads": {poolSize + 5, func(b *Backlog) {
 			_, _ = b.Inspect(context.Background(), func() (lease.Queue, error) { return lease.Queue{}, nil })
 		}},
 	} {

@@ -35,7 +35,7 @@ var burstMutants = []Mutant{
 	},
 	{
 		Name: "in a burst, a hung server counts as busy",
-		Mark: "backlog-responded", Old: " && respondedRecently(latest, began)", New: " && latest.Load() > int64(began)",
+		Mark: "backlog-responded", Old: " && respondedRecently(evidence, began)", New: " && evidence.Load() > int64(began)",
 		Dir: "internal/batch", Run: "TestHangDuringABurstIsReportedWithinOneCall",
 	},
 	{
