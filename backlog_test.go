@@ -213,28 +213,53 @@ type crowdedStore struct {
 	driver.Store
 
 	until time.Time
+	early time.Duration // how long before its deadline a release ends
+}
+
+// Join refuses a call after half of its time.
+func (s crowdedStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	if name == "queued" && time.Now().Before(s.until) {
+		time.Sleep(lease.CallTimeout / 2)
+		return lease.Standing{}, &driver.Fault{Err: errDown, Crowded: true}
+	}
+	return s.Store.Join(ctx, name, c)
+}
+
+func TestEarlyRefusalDoesNotUseAnAttempt(t *testing.T) {
+	for busyFor, want := range map[time.Duration]error{time.Second: nil, time.Hour: redlatch.ErrUnavailable} {
+		synctest.Test(t, func(t *testing.T) {
+			l, began := locker(t, crowdedStore{Store: memstore.New(), until: time.Now().Add(busyFor)}, redlatch.Config{}), time.Now()
+			_, err := l.Lock(t.Context(), "queued", redlatch.Options{MaxAttempts: 1})
+			mustBe(t, err, want)
+			if took := time.Since(began); took > lease.CallTimeout+time.Second {
+				t.Errorf("Lock returned after %v", took)
+			}
+		})
+	}
 }
 
 func (s crowdedStore) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
 	if time.Now().Before(s.until) {
-		<-ctx.Done()
-		return lease.Standing{}, &driver.Fault{Err: ctx.Err(), Crowded: true}
+		deadline, _ := ctx.Deadline()
+		time.Sleep(time.Until(deadline) - s.early)
+		return lease.Standing{}, &driver.Fault{Err: context.DeadlineExceeded, Crowded: true}
 	}
 	return s.Store.Leave(ctx, name, id, ticket, seal)
 }
 
 func TestSealWaitsForABusyStoreWhileItsLeaseLasts(t *testing.T) {
 	for name, test := range map[string]struct {
-		ttl, busyFor, returnsWithin time.Duration
-		want                        error
+		ttl, busyFor, returnsWithin, early time.Duration
+		want                               error
 	}{
-		"the backlog ends": {30 * time.Second, 12 * time.Second, 12*time.Second + lease.CallTimeout, nil},
-		"the lease ends":   {30 * time.Second, time.Hour, 30*time.Second + lease.CallTimeout, redlatch.ErrUnavailable},
-		"neither ends":     {time.Hour, time.Hour, lease.BusyTimeout + lease.CallTimeout, redlatch.ErrUnavailable},
+		"the backlog ends": {30 * time.Second, 12 * time.Second, 12*time.Second + lease.CallTimeout, 0, nil},
+		"calls end early":  {30 * time.Second, 12 * time.Second, 12*time.Second + lease.CallTimeout, time.Microsecond, nil},
+		"the lease ends":   {30 * time.Second, time.Hour, 30*time.Second + lease.CallTimeout, 0, redlatch.ErrUnavailable},
+		"neither ends":     {time.Hour, time.Hour, lease.BusyTimeout + lease.CallTimeout, 0, redlatch.ErrUnavailable},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				l := locker(t, crowdedStore{memstore.New(), time.Now().Add(test.busyFor)}, redlatch.Config{})
+				l := locker(t, crowdedStore{memstore.New(), time.Now().Add(test.busyFor), test.early}, redlatch.Config{})
 				held, began := mustLock(t, l, "n", redlatch.Options{TTL: test.ttl}), time.Now()
 				mustBe(t, held.Seal(time.Hour, "done"), test.want)
 				if took := time.Since(began); took > test.returnsWithin {

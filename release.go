@@ -192,7 +192,8 @@ func (h *hold) leave() error {
 			return lost
 		}
 		timeout = time.Until(deadline)
-		if timeout <= 0 && driver.Crowded(err) && h.mayOutlastBacklog() {
+		tooShortForRetry := timeout < lease.ReleaseTimeout(0) // a call can end just before its deadline
+		if tooShortForRetry && driver.Crowded(err) && h.mayOutlastBacklog() {
 			timeout, deadline = lease.CallTimeout, time.Now().Add(lease.CallTimeout)
 		}
 		if timeout > 0 || r.lastErr == nil {
