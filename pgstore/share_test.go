@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -252,4 +253,22 @@ func TestSingleConnectionServesAReleaseBeforeQueuedAcquires(t *testing.T) {
 	if st, err := s.Leave(ctx, h.name, h.claim.ID, 0, doneSeal(h.name)); err != nil || st.State != lease.Held {
 		t.Errorf("Leave = %v, %v; want the hold", st.State, err)
 	}
+}
+
+func TestImpatientReleaseInterruptsNoPing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		exhausted := func() (used, limit int) { return 1, 1 }
+		slowPing := func(ctx context.Context) (string, error) {
+			time.Sleep(2 * poolPatience)
+			return "connection", ctx.Err()
+		}
+		returned := make(chan string, 1)
+		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), urgentKey{}, true))
+		_, err := borrowFromApp(ctx, exhausted, slowPing, func(c string) { returned <- c })
+		cancel()
+		time.Sleep(2 * poolPatience)
+		if !errors.As(err, new(acquireError)) || len(returned) != 1 {
+			t.Errorf("the wait ended with %v, and %d connections were returned; want an acquireError and 1", err, len(returned))
+		}
+	})
 }
