@@ -16,10 +16,17 @@ type server struct {
 	backlog                   *batch.Backlog
 }
 
-// serverFor returns the queues for the server of a lock name.
+// serverFor returns the queues for the server of a lock name. If a cluster's lookup fails, the call
+// repeats it and reports its error.
 func (s *Store) serverFor(ctx context.Context, name string) *server {
+	master, _ := s.masterFor(ctx, name)
+	return s.serverOf(master)
+}
+
+// serverOf returns the queues for a result of masterFor.
+func (s *Store) serverOf(master *redis.Client) *server {
 	addr, client := "", s.kind.Single
-	if master := s.masterFor(ctx, name); master != nil {
+	if master != nil {
 		addr, client = master.Options().Addr, master
 	}
 	queues, ok := s.servers.Load(addr)
@@ -31,19 +38,16 @@ func (s *Store) serverFor(ctx context.Context, name string) *server {
 	return queues.(*server)
 }
 
-// masterFor returns the cluster's master for a lock name. It returns nil if there is no cluster, or
-// if the lookup fails. The call then repeats the lookup and reports its error.
-func (s *Store) masterFor(ctx context.Context, name string) (master *redis.Client) {
+// masterFor returns the cluster's master for a lock name, or nil if there is no cluster.
+func (s *Store) masterFor(ctx context.Context, name string) (*redis.Client, error) {
 	if s.kind.Cluster == nil {
-		return nil
+		return nil, nil
 	}
 	lookUp := func() (*redis.Client, error) { return s.kind.Cluster.MasterForKey(ctx, s.keys.lock(name)) }
 	if s.responded.Load() {
-		master, _ = lookUp()
-	} else { // the client may have to load its slot map, and can ignore ctx meanwhile
-		master, _ = bound.Call(ctx, lookUp)
+		return lookUp()
 	}
-	return master
+	return bound.Call(ctx, lookUp) // the client may have to load its slot map, and can ignore ctx meanwhile
 }
 
 // newBacklog returns the Backlog for a client's pool. client is nil if the pool is unknown.
