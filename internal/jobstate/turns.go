@@ -23,6 +23,9 @@ const (
 	// queuedRecords begins the name of the lock that a host holds while its histories wait for a turn.
 	queuedRecords = "queued#"
 
+	// probeTimeout limits the read that tests whether a record's server is the one that is down.
+	probeTimeout = time.Second
+
 	queuedTTL     = 5 * time.Second
 	queuedRenewal = time.Second
 )
@@ -32,6 +35,7 @@ const (
 type historyQueue struct {
 	turns     batch.Semaphore
 	responded atomic.Int64 // the lease.Instant at which the latest turn ended with a response
+	failed    atomic.Int64 // the same for an outage
 
 	host, claim string        // of the lock under queuedRecords
 	announcing  sync.Mutex    // held during a renewal of that lock
@@ -50,7 +54,10 @@ func (q *historyQueue) halfFull() bool { return len(q.turns) >= maxTurns/2 }
 //
 // The timeout counts from since, or from the end of the latest turn that got a response. The wait
 // therefore costs nothing while the store responds, and during an outage all callers fail together.
-func (s *Store) inTurn(ctx context.Context, since lease.Instant, f func(timeout time.Duration) error) error {
+//
+// If only one shard is down, each of its records would keep a turn for the whole timeout. A caller that
+// has waited that long during an outage therefore proceeds only if its record can be read promptly.
+func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, f func(timeout time.Duration) error) error {
 	q := s.queue
 	timeLeft := func() time.Duration {
 		return writeTimeout - elapsed.Now().Sub(max(since, lease.Instant(q.responded.Load()))) // mutant: turn-timeout
@@ -60,28 +67,37 @@ func (s *Store) inTurn(ctx context.Context, since lease.Instant, f func(timeout 
 		return storeError(ctx, err)
 	}
 	defer q.turns.Release()
+	waitedDuringOutage := lease.Instant(q.failed.Load()) > since && elapsed.Now().Sub(since) >= writeTimeout
+	if waitedDuringOutage {
+		if _, err := s.readFrom(ctx, s.shared, record, min(probeTimeout, timeLeft())); driver.Outage(err) {
+			return err
+		}
+	}
 	return whileBusy(ctx, func() error {
 		err := f(timeLeft())
 		responded := !errors.Is(err, redlatch.ErrUnavailable) || driver.Crowded(err) || errors.Is(err, errNothingToRecord)
 		if responded {
 			q.responded.Store(int64(elapsed.Now()))
 			s.announceQueue(ctx, timeLeft())
+		} else if ctx.Err() == nil && driver.Outage(err) {
+			q.failed.Store(int64(elapsed.Now()))
 		}
 		return err
 	})
 }
 
 func (s *Store) updateInTurn(ctx context.Context, since lease.Instant, record string, edit register.Edit) error {
-	return s.inTurn(ctx, since, func(timeout time.Duration) error { return s.update(ctx, record, timeout, edit) })
+	return s.inTurn(ctx, since, record, func(timeout time.Duration) error { return s.update(ctx, record, timeout, edit) })
 }
 
 // HistoryInTurn is [Store.History] for a job that is about to run or has been skipped. It waits for a
 // turn, and returns only what the record and its runs' locks show.
 func (s *Store) HistoryInTurn(ctx context.Context, job string) (h *History, err error) {
-	err = s.inTurn(ctx, elapsed.Now(), func(timeout time.Duration) error {
-		ctx, cancel := context.WithTimeout(ctx, timeout)
+	record := s.historyRecord(job)
+	err = s.inTurn(ctx, elapsed.Now(), record, func(timeout time.Duration) error {
+		ctx, cancel := context.WithTimeout(ctx, min(timeout, readTimeout))
 		defer cancel()
-		h, err = s.readHistory(ctx, s.historyRecord(job))
+		h, err = s.readHistory(ctx, record)
 		return err
 	})
 	return h, err
@@ -97,11 +113,11 @@ func whileBusy(ctx context.Context, f func() error) error {
 	}
 }
 
-// announceQueue tells readers that results of this host may be late, if turns are scarce. A run that
-// has released its lock would otherwise appear abandoned. The announcement ends by expiring.
+// announceQueue tells readers that results of this host may be late, if all turns are taken. A run
+// that has released its lock would otherwise appear abandoned. The announcement ends by expiring.
 func (s *Store) announceQueue(ctx context.Context, timeout time.Duration) {
 	q := s.queue
-	if !q.halfFull() || !q.announcing.TryLock() {
+	if len(q.turns) < maxTurns || !q.announcing.TryLock() {
 		return
 	}
 	defer q.announcing.Unlock()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -26,13 +27,17 @@ type narrowStore struct {
 	pool      batch.Semaphore
 	roundTrip time.Duration
 	hangs     atomic.Bool
-	busy      atomic.Int64 // the number of further reads that time out in a backlog
+	isDown    func(name string) bool // may be nil
+	busy      atomic.Int64           // the number of further reads that time out in a backlog
 	reads     atomic.Int64
 }
 
 func (s *narrowStore) call(ctx context.Context, name string) error {
 	if !IsRecord(name) {
 		return nil
+	}
+	if s.isDown != nil && s.isDown(name) {
+		<-ctx.Done()
 	}
 	if err := s.pool.Acquire(ctx); err != nil {
 		return err
@@ -69,7 +74,7 @@ func (s *narrowStore) Leave(ctx context.Context, name, id string, ticket uint64,
 	return s.Store.Leave(ctx, name, id, ticket, seal)
 }
 
-// A burst is a Locker whose histories take about 30 s for all of its jobs.
+// A burst is a Locker whose histories take about 15 s for all of its jobs.
 type burst struct {
 	store  *narrowStore
 	locks  *redlatch.Locker
@@ -80,7 +85,7 @@ const burstJobs = 500
 
 func withBurst(t *testing.T, test func(*testing.T, burst)) {
 	synctest.Test(t, func(t *testing.T) {
-		store := &narrowStore{Store: memstore.New(), pool: make(batch.Semaphore, 10), roundTrip: 100 * time.Millisecond}
+		store := &narrowStore{Store: memstore.New(), pool: make(batch.Semaphore, 20), roundTrip: 100 * time.Millisecond}
 		locks, err := redlatch.New(store, redlatch.Config{})
 		wantErr(t, err, nil)
 		defer func() { _ = locks.Close(context.Background()) }()
@@ -134,7 +139,7 @@ func TestWaitForATurnDoesNotCountAgainstAWrite(t *testing.T) {
 	withBurst(t, func(t *testing.T, b burst) {
 		began := time.Now()
 		failures := b.run(t, closed())()
-		if got := b.outcomes(t); failures != 0 || got[Succeeded] != burstJobs || time.Since(began) < 2*writeTimeout {
+		if got := b.outcomes(t); failures != 0 || got[Succeeded] != burstJobs || time.Since(began) <= writeTimeout {
 			t.Errorf("after %v, %d writes have failed, and the outcomes are %v", time.Since(began), failures, got)
 		}
 	})
@@ -143,13 +148,46 @@ func TestWaitForATurnDoesNotCountAgainstAWrite(t *testing.T) {
 func TestQueuedHistoriesFailTogetherInAnOutage(t *testing.T) {
 	withBurst(t, func(t *testing.T, b burst) {
 		wait := b.run(t, closed())
-		time.Sleep(12 * time.Second)
+		time.Sleep(8 * time.Second)
 		b.store.hangs.Store(true)
 		hung := time.Now()
 		failures := wait()
 		const cleanup = time.Second
 		if took := time.Since(hung); failures == 0 || took > writeTimeout+cleanup {
 			t.Errorf("%d writes failed within %v, want all within %v", failures, took, writeTimeout)
+		}
+	})
+}
+
+func TestDeadShardDelaysOtherHistoriesOnce(t *testing.T) {
+	withBurst(t, func(t *testing.T, b burst) {
+		b.store.roundTrip = 10 * time.Millisecond
+		b.store.isDown = func(name string) bool { return strings.ContainsAny(name[len(name)-len("0.0"):][:1], "13579") }
+		began := time.Now()
+		failures := b.run(t, closed())()
+		if took := time.Since(began); took > 2*writeTimeout || failures != burstJobs/2 {
+			t.Errorf("%d writes failed within %v, want the %d of the dead shard within %v", failures, took, burstJobs/2, 2*writeTimeout)
+		}
+	})
+}
+
+func TestSteadyJobsAnnounceNoQueue(t *testing.T) {
+	withBurst(t, func(t *testing.T, b burst) {
+		b.store.roundTrip = time.Millisecond
+		var jobs sync.WaitGroup
+		defer jobs.Wait()
+		for i := range burstJobs {
+			held, err := b.locks.TryLock(t.Context(), jobName(i), redlatch.Options{})
+			wantErr(t, err, nil)
+			jobs.Go(func() {
+				recorder := Of(b.locks).Start(t.Context(), jobName(i), held, Expectation{})
+				time.Sleep(2 * time.Second)
+				_ = recorder.Finish(Result{Outcome: Succeeded})
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		if queued, err := b.reader.hasQueuedResults(t.Context(), b.locks.Owner().Host); queued || err != nil {
+			t.Errorf("hasQueuedResults = %v, %v; want false", queued, err)
 		}
 	})
 }
