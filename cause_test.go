@@ -174,7 +174,12 @@ var publicCalls = map[string]func(context.Context, scene) error{
 		return errorOf(s.group.Do(ctx, "x", time.Hour, loadSlowly))
 	},
 	"Group.Do behind another goroutine": func(ctx context.Context, s scene) error {
-		go func() { _, _ = s.group.Do(context.Background(), "x", time.Hour, loadSlowly) }()
+		go func() {
+			// Without a deadline, this call could acquire the lock that the test's cleanup releases.
+			ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+			defer cancel()
+			_, _ = s.group.Do(ctx, "x", time.Hour, loadSlowly)
+		}()
 		synctest.Wait()
 		return errorOf(s.group.Do(ctx, "x", time.Hour, loadSlowly))
 	},
@@ -291,5 +296,44 @@ func TestLossOfAnEnclosingHoldStaysVisible(t *testing.T) {
 				t.Errorf("%s: got %v, want the loss of the enclosing hold", name, err)
 			}
 		})
+	}
+}
+
+func TestContextWithKeepsTheLossOfItsArgument(t *testing.T) {
+	for _, name := range []string{"Lock", "Do", "LockAll", "once.Do", "Job.Do", "elect.Run", "Group.Do"} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b, _ := pair(t)
+			mustLock(t, b, "x", redlatch.Options{})
+			first, second := mustLock(t, a, "first", redlatch.Options{}), mustLock(t, a, "second", redlatch.Options{})
+			ctx, cancel := second.ContextWith(first.Context())
+			defer cancel()
+			time.AfterFunc(time.Second, first.MarkLost)
+			err := publicCalls[name](ctx, scene{l: a, group: must(flight.New(a, flight.Options{}))})
+			if lost, ok := errors.AsType[*redlatch.LostError](err); !ok || lost.Name != "first" {
+				t.Errorf("%s: got %v, want the loss of the first hold", name, err)
+			}
+		})
+	}
+}
+
+// httpError is an application's error type.
+type httpError struct{ err error }
+
+func (e *httpError) Error() string { return "409: " + e.err.Error() }
+func (e *httpError) Unwrap() error { return e.err }
+
+func TestApplicationsErrorTypeStaysVisible(t *testing.T) {
+	for _, result := range siblingErrors() {
+		cause := &httpError{result}
+		err := interrupt(t, publicCalls["Lock"], "canceled before", cause)
+		if found, _ := errors.AsType[*httpError](err); found != cause {
+			t.Errorf("with the cause %q: found %v in %v", cause, found, err)
+		}
+		if got, want := meaning(err), meaning(context.Canceled); got != want {
+			t.Errorf("with the cause %q:\n got %s\nwant %s", cause, got, want)
+		}
+		if errors.As(err, new(*once.DoneError)) || errors.As(err, new(interface{ Timeout() bool })) {
+			t.Errorf("with the cause %q: %v exposes the other call's result", cause, err)
+		}
 	}
 }

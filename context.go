@@ -29,22 +29,31 @@ func joinContext(hold, caller context.Context) (context.Context, context.CancelF
 	})
 	end := func() { stop(); cancel(nil) }
 	if !hasDeadline {
-		return joinedContext{ctx, hold}, end
+		return joinedContext{ctx, hold, caller}, end
 	}
 	ctx, stopTimer := context.WithDeadline(ctx, deadline)
-	return joinedContext{ctx, hold}, func() { end(); stopTimer() }
+	return joinedContext{ctx, hold, caller}, func() { end(); stopTimer() }
 }
 
 // joinedContext checks the hold's clock in Err, as holdContext does.
 type joinedContext struct {
 	context.Context
 
-	hold context.Context
+	hold, caller context.Context
 }
 
 func (c joinedContext) Err() error {
 	_ = c.hold.Err() // cancels c if the lease has ended
 	return c.Context.Err()
+}
+
+// Value also finds a lost hold in the caller's context, because c can have that context's cause.
+func (c joinedContext) Value(key any) any {
+	value := c.Context.Value(key)
+	if _, asksForLoss := key.(*cancellation.HoldKey); asksForLoss && value == nil {
+		return c.caller.Value(key)
+	}
+	return value
 }
 
 // cancelSet lets Close cancel calls in flight. Unlike context.AfterFunc, it does not allocate.

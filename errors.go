@@ -16,7 +16,8 @@ import (
 //
 // A call that is canceled does not match one of them merely because its context's cause does. Under
 // errgroup, that cause is the result of another call. The loss of a hold from which the context
-// derives remains visible, and so does any cause that is not an error of this module.
+// derives remains visible, and so does any cause that is not an error of this module. If the
+// application's error wraps one of this module's, [errors.As] finds it by its concrete type only.
 var (
 	ErrHeld        = errors.New("held by another owner")       // see HeldError
 	ErrSealed      = errors.New("temporarily sealed")          // see SealedError

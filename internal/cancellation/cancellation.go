@@ -7,7 +7,9 @@ package cancellation
 import (
 	"context"
 	"errors"
+	"reflect"
 	"slices"
+	"strings"
 )
 
 // results recognize the errors with which this module reports the result of a call.
@@ -39,10 +41,26 @@ type HoldKey struct{ Cause error }
 // that hold.
 func Cause(ctx context.Context) error {
 	cause := context.Cause(ctx)
-	if cause == nil || !IsResult(cause) || ctx.Value(&HoldKey{Cause: cause}) != nil {
+	if !isSiblingResult(ctx, cause) {
 		return cause
 	}
 	return &siblingError{err: ctx.Err(), cause: cause}
+}
+
+// Filter applies the rule of [Cause] to the error of a function that may return the cause of ctx.
+func Filter(ctx context.Context, err error) error {
+	if err == nil {
+		return nil
+	}
+	cause := context.Cause(ctx)
+	if !errors.Is(err, cause) || !isSiblingResult(ctx, cause) {
+		return err
+	}
+	return &siblingError{err: ctx.Err(), cause: err}
+}
+
+func isSiblingResult(ctx context.Context, cause error) bool {
+	return cause != nil && IsResult(cause) && ctx.Value(&HoldKey{Cause: cause}) == nil
 }
 
 // siblingError is the error of a context whose cause is the result of another call.
@@ -54,4 +72,15 @@ func (e *siblingError) Unwrap() error { return e.err }
 // Is matches the application's own errors in the cause. A deadline there is the other call's.
 func (e *siblingError) Is(target error) bool {
 	return target != context.DeadlineExceeded && !IsResult(target) && errors.Is(e.cause, target)
+}
+
+// As finds the application's own error types in the cause. It ignores interfaces, because the other
+// call's result may implement them.
+func (e *siblingError) As(target any) bool {
+	t := reflect.TypeOf(target).Elem()
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	isOurs := strings.HasPrefix(t.PkgPath()+"/", "github.com/redlatch/redlatch/")
+	return !isOurs && t.Kind() != reflect.Interface && errors.As(e.cause, target)
 }
