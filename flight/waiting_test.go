@@ -15,6 +15,7 @@ import (
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/flight"
 	"github.com/redlatch/redlatch/memstore"
+	"github.com/redlatch/redlatch/once"
 )
 
 // hosts returns eight users of one cache, each with its own Locker.
@@ -224,5 +225,137 @@ func TestCacheFillsAfterALoadEndsEarly(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// In an outage, the first load hangs until its deadline, while 300 callers arrive 10 ms apart.
+func TestWaitersShareOneLoadAfterACanceledLoad(t *testing.T) {
+	const callers, interval, timeout = 300, 10 * time.Millisecond, 3 * time.Second
+	for _, api := range []string{"Group", "Cached"} {
+		for _, duration := range []time.Duration{5 * time.Millisecond, 55 * time.Millisecond, 2005 * time.Millisecond} {
+			synctest.Test(t, func(t *testing.T) {
+				do := inOutage(t, api)
+				var loads, served atomic.Int32
+				load := func(ctx context.Context) (string, error) {
+					if loads.Add(1) == 1 {
+						return loadFor(time.Hour)(ctx)
+					}
+					return loadFor(duration)(ctx)
+				}
+				var requests sync.WaitGroup
+				for range callers {
+					requests.Go(func() {
+						ctx, cancel := context.WithTimeout(t.Context(), timeout)
+						defer cancel()
+						if _, err := do(ctx, "feed", time.Minute, load); err == nil {
+							served.Add(1)
+						}
+					})
+					time.Sleep(interval)
+				}
+				requests.Wait()
+				expired := 1 + int32(duration/interval) // before the second load ends
+				if want := callers - expired; served.Load() != want || loads.Load() != 2 {
+					t.Errorf("%s, loads of %v: served %d after %d loads, want %d after 2", api, duration, served.Load(), loads.Load(), want)
+				}
+			})
+		}
+	}
+}
+
+func TestNewerCallersWithShortDeadlinesDoNotStarveAWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		do := inOutage(t, "Group")
+		var requests sync.WaitGroup
+		for i := range 200 {
+			timeout := 105 * time.Millisecond
+			if i == 1 {
+				timeout = 1500 * time.Millisecond
+			}
+			requests.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), timeout)
+				defer cancel()
+				if _, err := do(ctx, "feed", time.Minute, loadFor(time.Second)); i == 1 && err != nil {
+					t.Errorf("the only caller with time for a load got %v", err)
+				}
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		requests.Wait()
+	})
+}
+
+func TestCanceledWaitersPassOnTheLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		do := inOutage(t, "Group")
+		shared, cancel := context.WithCancel(t.Context())
+		time.AfterFunc(time.Millisecond, cancel)
+		var requests sync.WaitGroup
+		for i := range 50 {
+			ctx, want := shared, context.Canceled
+			if i == 1 {
+				ctx, want = t.Context(), nil
+			}
+			requests.Go(func() {
+				if _, err := do(ctx, "feed", time.Minute, loadFor(time.Second)); !errors.Is(err, want) {
+					t.Errorf("caller %d got %v, want %v", i, err, want)
+				}
+			})
+			synctest.Wait()
+		}
+		requests.Wait()
+	})
+}
+
+func TestLoadWithoutTheLockDoesNotReturnAnotherCallsResult(t *testing.T) {
+	for _, api := range []string{"Group", "Cached"} {
+		synctest.Test(t, func(t *testing.T) {
+			do := inOutage(t, api)
+			ctx, cancel := context.WithCancelCause(t.Context())
+			time.AfterFunc(time.Millisecond, func() { cancel(once.ErrDone) })
+			_, err := do(ctx, "feed", time.Minute, loadFor(time.Hour))
+			if errors.Is(err, once.ErrDone) || !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "query: ") {
+				t.Errorf("%s: got %v, want the load's message in an error that matches only context.Canceled", api, err)
+			}
+		})
+	}
+}
+
+// inOutage returns the Do method of a Group or a Cached that has detected an outage.
+func inOutage(t *testing.T, api string) func(context.Context, string, time.Duration, func(context.Context) (string, error)) (string, error) {
+	g, _, setDown := failingGroup(t, flight.Options{LoadIfUnavailable: true})
+	c := flight.WithCache[string](g, new(mapCache))
+	setDown(true)
+	wantValue(t, c, "warm", "warm")
+	if api == "Cached" {
+		return c.Do
+	}
+	return g.Do
+}
+
+// loadFor returns a load that takes d, unless its context ends.
+func loadFor(d time.Duration) func(context.Context) (string, error) {
+	return func(ctx context.Context) (string, error) {
+		select {
+		case <-time.After(d):
+			return "feed", nil
+		case <-ctx.Done():
+			return "", fmt.Errorf("query: %w", context.Cause(ctx))
+		}
+	}
+}
+
+// causeCache returns the cause of a canceled context, as a client of net/http does.
+type causeCache struct{ flight.Cache }
+
+func (causeCache) Get(ctx context.Context, _ string) ([]byte, error) { return nil, context.Cause(ctx) }
+
+func TestCacheDoesNotReturnAnotherCallsResult(t *testing.T) {
+	g, _, _ := failingGroup(t, flight.Options{})
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(once.ErrDone)
+	_, err := flight.WithCache[string](g, causeCache{}).Do(ctx, "feed", time.Minute, loadFor(0))
+	if errors.Is(err, once.ErrDone) || !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v, want an error that matches only context.Canceled", err)
 	}
 }
