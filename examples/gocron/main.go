@@ -32,6 +32,10 @@ import (
 // everyMinute is the schedule, in UTC, that both the scheduler and the job's window use.
 const everyMinute = "* * * * *"
 
+// stopTimeout is how long a scheduler's Shutdown waits for its jobs. It must exceed the longest job.
+// gocron's default is 10 s.
+const stopTimeout = 10 * time.Minute
+
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -51,13 +55,13 @@ func run(ctx context.Context, url string) error {
 		return err
 	}
 	log.Println("waiting for the first jobs")
-	return runSchedulers(ctx, locks, gocron.DurationJob(10*time.Second))
+	return runSchedulers(ctx, locks, gocron.DurationJob(10*time.Second), cleanUp)
 }
 
 // runSchedulers runs until ctx ends, then waits for the running jobs and shuts down locks.
-func runSchedulers(ctx context.Context, locks *redlatch.Locker, cleanupSchedule gocron.JobDefinition, options ...gocron.SchedulerOption) error {
+func runSchedulers(ctx context.Context, locks *redlatch.Locker, cleanupSchedule gocron.JobDefinition, cleanup func(), options ...gocron.SchedulerOption) error {
 	leader := new(elector)
-	onLeader, err := newScheduler(cleanupSchedule, func() { log.Println("cleaned up") }, append(options, gocron.WithDistributedElector(leader)))
+	onLeader, err := newScheduler(cleanupSchedule, cleanup, append(options, gocron.WithDistributedElector(leader)))
 	if err != nil {
 		return err
 	}
@@ -86,7 +90,7 @@ func runSchedulers(ctx context.Context, locks *redlatch.Locker, cleanupSchedule 
 
 // newScheduler returns a scheduler with one job.
 func newScheduler(when gocron.JobDefinition, task func(), options []gocron.SchedulerOption) (gocron.Scheduler, error) {
-	scheduler, err := gocron.NewScheduler(append(options, gocron.WithLocation(time.UTC))...)
+	scheduler, err := gocron.NewScheduler(append(options, gocron.WithLocation(time.UTC), gocron.WithStopTimeout(stopTimeout))...)
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +129,8 @@ func exclusive(job jobs.Job, fn func(context.Context, *redlatch.Held) (string, e
 		}
 	}
 }
+
+func cleanUp() { log.Println("cleaned up") }
 
 // writeReport simulates five seconds of work.
 func writeReport(ctx context.Context, _ *redlatch.Held) (result string, err error) {

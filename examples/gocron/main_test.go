@@ -5,6 +5,7 @@ import (
 	"log"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,7 +31,7 @@ type host struct {
 }
 
 // simulate runs the hosts on one store, and returns their output.
-func simulate(t *testing.T, cleanupSchedule gocron.JobDefinition, hosts ...host) string {
+func simulate(t *testing.T, cleanupSchedule gocron.JobDefinition, cleanup func(), hosts ...host) string {
 	var out strings.Builder
 	log.SetOutput(&out)
 	log.SetFlags(0)
@@ -48,7 +49,7 @@ func simulate(t *testing.T, cleanupSchedule gocron.JobDefinition, hosts ...host)
 				ctx, cancel := context.WithDeadline(t.Context(), began.Add(h.stop))
 				defer cancel()
 				clock := gocron.WithClock(slowClock{clockwork.NewRealClock(), h.skew})
-				if err := runSchedulers(ctx, locks, cleanupSchedule, clock); err != nil {
+				if err := runSchedulers(ctx, locks, cleanupSchedule, cleanup, clock); err != nil {
 					t.Error(err)
 				}
 			})
@@ -72,7 +73,7 @@ func TestThreeHostsRunAJobAsOftenAsOne(t *testing.T) {
 		"cron, each minute":  {gocron.CronJob("* * * * *", false), 60},
 		"cron, with seconds": {gocron.CronJob("*/10 * * * * *", true), 360},
 	} {
-		out := simulate(t, test.schedule, hosts...)
+		out := simulate(t, test.schedule, cleanUp, hosts...)
 		if got := strings.Count(out, "cleaned up"); got != test.want {
 			t.Errorf("%s: the job ran %d times, want %d", name, got, test.want)
 		}
@@ -85,7 +86,7 @@ func TestRollingRestartRunsEachTickOnce(t *testing.T) {
 		restart := time.Duration(i+2)*time.Minute + time.Second // during a report
 		hosts = append(hosts, host{start: time.Duration(i) * time.Second, stop: restart}, host{start: restart + 10*time.Second, stop: 330 * time.Second})
 	}
-	out := simulate(t, gocron.CronJob(everyMinute, false), hosts...)
+	out := simulate(t, gocron.CronJob(everyMinute, false), cleanUp, hosts...)
 	if want := strings.Repeat("cleaned up\nwrote the report\n", 5); out != want {
 		t.Errorf("output = %q, want %q", out, want)
 	}
@@ -96,9 +97,28 @@ func TestRollingRestartRunsEachTickOnce(t *testing.T) {
 func TestReportIsNotRepeatedByAHostWithASlowClock(t *testing.T) {
 	for _, skew := range []time.Duration{0, 2 * time.Second, 29 * time.Second} {
 		first, second := host{start: 45 * time.Second, stop: 181 * time.Second}, host{start: 45 * time.Second, stop: 345 * time.Second, skew: skew}
-		out := simulate(t, gocron.DurationJob(time.Hour), first, second)
+		out := simulate(t, gocron.DurationJob(time.Hour), cleanUp, first, second)
 		if want := strings.Repeat("wrote the report\n", 5); out != want {
 			t.Errorf("skew %v: output = %q, want %q", skew, out, want)
 		}
+	}
+}
+
+// The leader stops one second into a job of 20 s. The other host's job is due 15 s into it, and
+// again after it has ended.
+func TestNextLeaderDoesNotOverlapALongJob(t *testing.T) {
+	var running, runs atomic.Int32
+	job := func() {
+		runs.Add(1)
+		if running.Add(1) > 1 {
+			t.Error("the job is running on two hosts")
+		}
+		time.Sleep(20 * time.Second)
+		running.Add(-1)
+	}
+	first, second := host{stop: 31 * time.Second}, host{start: 15 * time.Second, stop: 100 * time.Second}
+	simulate(t, gocron.DurationJob(30*time.Second), job, first, second)
+	if runs.Load() != 2 {
+		t.Errorf("the job ran %d times, want once on each host", runs.Load())
 	}
 }
