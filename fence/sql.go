@@ -9,6 +9,8 @@ import (
 // Schema is the SQL that creates the PostgreSQL table for [GuardTx]. It is idempotent. It closes a
 // new table to anon and authenticated, the roles of Supabase's public API.
 //
+// Run it once, in a migration. Processes that run it concurrently can fail with SQLSTATE 23505.
+//
 //go:embed schema.sql
 var Schema string
 
