@@ -116,17 +116,19 @@ func (s *Store) sendReleases(ctx context.Context, batch []*request) {
 
 // sendSeals seals the names and lists them in one round trip.
 func (s *Store) sendSeals(ctx context.Context, batch []*request) {
-	keys, args, names := make([]string, len(batch)), []any(nil), make([]protocol.Listing, len(batch))
-	for i, r := range batch {
-		keys[i], names[i] = r.keys[protocol.LockKey], sealListing(r.name, r.seal)
-		keys = append(keys, r.keys[protocol.SealedKey], r.keys[protocol.QueueKey], r.keys[protocol.WaitersKey])
+	var locks, others []string
+	var args []any
+	var names []protocol.Listing
+	for _, r := range batch {
+		locks, names = append(locks, r.keys[protocol.LockKey]), append(names, sealListing(r.name, r.seal))
+		others = append(others, r.keys[protocol.SealedKey], r.keys[protocol.QueueKey], r.keys[protocol.WaitersKey])
 		args = append(args, r.head, protocol.SealText(r.seal), r.seal.For.Milliseconds())
 	}
 	c, done := s.reserve.forRelease(ctx)
 	var listed *redis.Cmd
 	fields, err := protocol.BatchSealScript.RunThen(ctx, c, true, func(pipe redis.Pipeliner) {
 		listed = protocol.QueueList(ctx, pipe, s.keys.seals(), names...)
-	}, keys, args...)
+	}, append(locks, others...), args...)
 	done()
 	s.setResults(batch, protocol.Result{Fields: fields, Err: err})
 	if err == nil && listed.Err() != nil {

@@ -70,6 +70,17 @@ func withMinimalRights(t *testing.T, test func(*testing.T, *servertest.RedisServ
 	}
 }
 
+func namesWithin(t *testing.T, s *Store, limit *listing.Limit) (all []string) {
+	t.Helper()
+	for name, err := range s.Names(listing.WithLimit(t.Context(), limit), "") {
+		if err != nil {
+			t.Fatal(err)
+		}
+		all = append(all, name)
+	}
+	return all
+}
+
 func TestMarkIsForgottenButListed(t *testing.T) {
 	t.Parallel()
 	withMinimalRights(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
@@ -158,11 +169,7 @@ func TestLateSealDoesNotHideTheNextHolder(t *testing.T) {
 		t.Fatal(err)
 	}
 	mustDo(t, server, "DEL", next.keys.index())
-	var got []string
-	for name := range late.Names(listing.WithLimit(t.Context(), new(listing.Limit)), "") {
-		got = append(got, name)
-	}
-	if !slices.Equal(got, []string{"n"}) {
+	if got := namesWithin(t, late, new(listing.Limit)); !slices.Equal(got, []string{"n"}) {
 		t.Errorf("the names without completed records are %q, want only the held one", got)
 	}
 }
@@ -230,11 +237,8 @@ func TestSearchSkipsTheRecordsOfOtherJobs(t *testing.T) {
 		}
 
 		for _, completed := range []int{0, 5, 2*others + 1} {
-			limit, n := &listing.Limit{Completed: completed}, 0
-			for range s.Names(listing.WithLimit(t.Context(), limit), "") {
-				n++
-			}
-			if n != completed+1 || limit.Reached.Load() != (completed <= 2*others) {
+			limit := &listing.Limit{Completed: completed}
+			if n := len(namesWithin(t, s, limit)); n != completed+1 || limit.Reached.Load() != (completed <= 2*others) {
 				t.Errorf("with a limit of %d: got %d names, and Reached is %v", completed, n, limit.Reached.Load())
 			}
 		}

@@ -39,10 +39,11 @@ func writeRecords(t *testing.T, locks *redlatch.Locker, from, to int) {
 	for caller := range callers {
 		wg.Go(func() {
 			for i := from + caller; i < to; i += callers {
-				name, err := fmt.Sprintf("events/%08d", i), error(nil)
+				name := fmt.Sprintf("events/%08d", i)
 				if i/onceEvery%2 == 0 {
 					name += "@shop"
 				}
+				var err error
 				if i%onceEvery == 0 {
 					_, err = once.Do(t.Context(), locks, name, once.Every(dedupTime), once.Options{}, func(context.Context, *redlatch.Held) (string, error) { return "", nil })
 				} else {
