@@ -14,10 +14,11 @@ import (
 // flightGroup lets one request at a time wait in the store for a once job. The others wait here, so
 // thousands of tasks that miss the same cache entry cost the store a few calls.
 //
-// Requests take turns in order of arrival, except those for a cache entry. After a failed load, a
-// client can decline the lock because its caller is close to a timeout. Under heavy traffic, the
-// queue would then grow faster than it drains, and no caller with time left would reach its front.
-// So the newest request follows each grant to the oldest. Alternating lets no request starve.
+// Requests take turns in order of arrival, with one exception for a cache entry. After a failed
+// load, a client can decline the lock because its caller is close to a timeout. Under heavy traffic,
+// the queue would then grow faster than it drains, and no caller with time left would reach its
+// front. So when a request has given up, the newest follows the next grant to the oldest. At least
+// every second turn goes to the oldest, so no request starves.
 type flightGroup struct {
 	mu      sync.Mutex
 	flights map[flightKey]*sharedWait
@@ -35,6 +36,7 @@ type sharedWait struct {
 	// These are guarded by flightGroup.mu.
 	queue         list.List // a channel for each user, which is closed when it moves to the front
 	newestHasTurn bool
+	userGaveUp    bool // since the newest last had a turn
 
 	done chan struct{} // closed once err applies to all users
 	err  error
@@ -44,7 +46,7 @@ type sharedWait struct {
 // store is unavailable.
 func (g *flightGroup) do(ctx context.Context, key flightKey, take func() (*redlatch.Held, error)) (held *redlatch.Held, err error) {
 	f, place, turn := g.join(key)
-	defer func() { g.leave(key, f, place, held != nil) }()
+	defer func() { g.leave(ctx, key, f, place, held != nil) }()
 	if turn != nil {
 		recordWait(ctx)
 		select {
@@ -103,19 +105,23 @@ func (g *flightGroup) stopJoins(key flightKey, f *sharedWait) bool {
 }
 
 // leave removes a request from the queue, and passes on its turn.
-func (g *flightGroup) leave(key flightKey, f *sharedWait, place *list.Element, granted bool) {
+func (g *flightGroup) leave(ctx context.Context, key flightKey, f *sharedWait, place *list.Element, granted bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	hadTurn := f.queue.Front() == place
 	f.queue.Remove(place)
+	if !granted && ctx.Err() != nil {
+		f.userGaveUp = true
+	}
 	if f.queue.Len() == 0 && g.flights[key] == f {
 		delete(g.flights, key)
 	}
 	if f.queue.Len() == 0 || !hadTurn || f.isDone() {
 		return
 	}
-	f.newestHasTurn = key.cache && granted && !f.newestHasTurn
+	f.newestHasTurn = key.cache && granted && f.userGaveUp && !f.newestHasTurn
 	if f.newestHasTurn {
+		f.userGaveUp = false
 		f.queue.MoveToFront(f.queue.Back())
 	}
 	close(f.queue.Front().Value.(chan struct{}))

@@ -67,24 +67,39 @@ func TestRetryReplacesTheConfiguredLimit(t *testing.T) {
 
 const fillRequest = `"name":"x","after_ms":5000,"cache":true,"wait_ms":-1`
 
-func TestWaitersForALoadAreGrantedFromBothEndsOfTheQueue(t *testing.T) {
-	withAgent(t, func(t *testing.T, f *fixture) {
-		holder := f.call("once", fillRequest).ok().id
-		var waiters []int
-		for range 6 {
-			waiters = append(waiters, f.send("once", fillRequest))
-			synctest.Wait()
-		}
-		for _, position := range []int{0, 5, 1, 4, 2, 3} {
-			f.call("release", `"hold":%d,"failed":true`, holder).ok()
-			synctest.Wait()
-			holder = waiters[position]
-			if len(f.inbox(holder)) == 0 {
-				t.Fatalf("waiter %d was not granted the lock in its turn", position)
-			}
-			f.receive(holder).ok().has("waited", true)
-		}
-	})
+func TestWaitersForALoadAreGrantedInOrderUntilOneGivesUp(t *testing.T) {
+	for _, tt := range []struct {
+		name     string
+		timeouts int // the number of grants before which another waiter gives up
+		order    []int
+	}{
+		{"no timeout", 0, []int{0, 1, 2, 3, 4, 5}},
+		{"one timeout", 1, []int{0, 5, 1, 2, 3, 4}},
+		{"constant timeouts", 6, []int{0, 5, 1, 4, 2, 3}},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			withAgent(t, func(t *testing.T, f *fixture) {
+				holder := f.call("once", fillRequest).ok().id
+				var waiters []int
+				for range tt.order {
+					waiters = append(waiters, f.send("once", fillRequest))
+					synctest.Wait()
+				}
+				for i, position := range tt.order {
+					if i < tt.timeouts {
+						f.call("once", `"name":"x","after_ms":5000,"cache":true,"wait_ms":1`)
+					}
+					f.call("release", `"hold":%d,"failed":true`, holder).ok()
+					synctest.Wait()
+					holder = waiters[position]
+					if len(f.inbox(holder)) == 0 {
+						t.Fatalf("waiter %d was not granted the lock in its turn", position)
+					}
+					f.receive(holder).ok().has("waited", true)
+				}
+			})
+		})
+	}
 }
 
 func TestWaitersForAJobAreGrantedInOrder(t *testing.T) {
