@@ -15,6 +15,11 @@ from redlatch._cache import _fill
 from support import LONG, DictCache, until
 
 
+@pytest.fixture(autouse=True)
+def no_earlier_timeouts():
+    _fill._timeouts.clear()
+
+
 @pytest.fixture
 def clock(monkeypatch):
     """The clock by which fill measures its waits. Only the test advances it."""
@@ -106,28 +111,79 @@ def test_new_thread_loads_after_a_failed_load(clock, pauses):
     assert (old[0].result(), pauses.seconds) == ("new", [0.2])
 
 
-@pytest.mark.parametrize(
-    ("waited", "wait", "expected_pauses"),
-    [(0.1, None, []), (2, None, [0.2]), (LONG, None, [1]), (LONG, LONG + 0.5, [0.5])],
-)
-def test_only_waiter_loads_after_a_limited_pause(waited, wait, expected_pauses, clock, pauses):
-    def fail():
-        waiter.append(pool.submit(redlatch.fill, "x", lambda: "value", keep=LONG, wait=wait))
-        until(lambda: redlatch.who("x").waiters)
-        clock.seconds += waited
-        raise ConnectionError
+class Timeout(BaseException):
+    """Cancels a load in a thread, as the timeout of gevent does."""
 
-    waiter, pauses.over = [], True
-    with ThreadPoolExecutor() as pool, pytest.raises(ConnectionError):
-        redlatch.fill("x", fail, keep=LONG)
-    assert (waiter[0].result(), pauses.seconds) == ("value", expected_pauses)
+
+def load_after_failure(clock, waited, load=lambda: "value", name="x", error=KeyError, **options):
+    """Return the finished future of a call that has waited for a load that raised error."""
+
+    def fail():
+        waiter.append(pool.submit(redlatch.fill, name, load, keep=LONG, **options))
+        until(lambda: redlatch.who(name).waiters)
+        clock.seconds += waited
+        raise error
+
+    waiter = []
+    with ThreadPoolExecutor() as pool, pytest.raises(error):
+        redlatch.fill(name, fail, keep=LONG)
+    return waiter[0]
+
+
+def time_out_after_waiting(clock, name="x"):
+    def time_out():
+        raise Timeout
+
+    assert isinstance(load_after_failure(clock, 2, time_out, name, wait=LONG).exception(), Timeout)
+
+
+@pytest.mark.parametrize(("waited", "expected_pauses"), [(0.1, []), (2, [0.2]), (LONG, [1])])
+def test_only_waiter_loads_after_a_limited_pause(waited, expected_pauses, clock, pauses):
+    pauses.over = True
+    assert (load_after_failure(clock, waited).result(), pauses.seconds) == (
+        "value",
+        expected_pauses,
+    )
+
+
+KEEPING_ORDER = pytest.mark.parametrize(
+    "options", [{"wait": LONG}, {"keep_for": lambda _: 0}], ids=["wait", "keep_for"]
+)
+
+
+@KEEPING_ORDER
+@pytest.mark.parametrize("error", [KeyError, Timeout])
+def test_caller_with_wait_or_keep_for_accepts_its_turn(options, error, clock, pauses):
+    pauses.over = True
+    waiter = load_after_failure(clock, 2, error=error, **options)
+    assert (waiter.result(), pauses.seconds) == ("value", [])
+
+
+@KEEPING_ORDER
+@pytest.mark.parametrize(
+    ("name", "age", "expected_pauses"), [("x", 0, [0.2]), ("x", 60, []), ("other", 0, [])]
+)
+def test_any_caller_declines_soon_after_a_timeout(
+    options, name, age, expected_pauses, clock, pauses
+):
+    pauses.over = True
+    time_out_after_waiting(clock, name)
+    clock.seconds += age
+    waiter = load_after_failure(clock, 2, **options)
+    assert (waiter.result(), pauses.seconds) == ("value", expected_pauses)
+
+
+def test_pause_ends_with_the_wait(clock, pauses):
+    pauses.over = True
+    time_out_after_waiting(clock)
+    assert (load_after_failure(clock, 20, wait=20.5).result(), pauses.seconds) == ("value", [0.5])
 
 
 def test_declining_does_not_extend_the_wait(clock, pauses):
     def fail():
-        waiter.append(pool.submit(redlatch.fill, "x", str, keep=LONG, wait=LONG))
+        waiter.append(pool.submit(redlatch.fill, "x", str, keep=LONG, wait=20))
         until(lambda: redlatch.who("x").waiters)
-        clock.seconds += LONG
+        clock.seconds += 20
         raise ConnectionError
 
     def outlast_waiter():
@@ -136,6 +192,7 @@ def test_declining_does_not_extend_the_wait(clock, pauses):
         return "value"
 
     waiter = []
+    time_out_after_waiting(clock)
     with ThreadPoolExecutor() as pool:
         with pytest.raises(ConnectionError):
             redlatch.fill("x", fail, keep=LONG)
