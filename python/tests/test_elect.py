@@ -11,6 +11,7 @@ from contextlib import suppress
 import pytest
 
 import redlatch
+from redlatch._holds import _stop
 from support import LONG, WINDOWS, command, is_held, kill_agent, lose, until
 
 # Windows cannot interrupt a leader, which is the default on the main thread.
@@ -307,6 +308,38 @@ def test_end_of_a_term_spares_the_tasks_of_others():
 
     shutdown, elected, others_started, ready = (asyncio.Event() for _ in range(4))
     spared, stopped, wrappers = {}, [], []
+    asyncio.run(main())
+
+
+@pytest.mark.parametrize("wrap", [lambda work: work, asyncio.gather], ids=["task", "its child"])
+def test_repeated_cancellation_spares_an_older_task(wrap, monkeypatch):
+    async def work():
+        try:
+            ready.set()
+            await asyncio.sleep(LONG)
+        finally:
+            cleaning.set()
+            await older[0]
+
+    async def start_work():
+        await wrap(work())
+
+    async def lead():
+        tasks.append(asyncio.create_task(start_work()))
+        await asyncio.wait(tasks)
+
+    async def main():
+        older.append(asyncio.create_task(shutdown.wait()))
+        await end_first_term(lead, ready)
+        await cleaning.wait()
+        await asyncio.sleep(2 * _stop._INTERVAL)  # the loop runs the repetition's timer first
+        shutdown.set()
+        await asyncio.wait([*older, *tasks])
+        assert not older[0].cancelled()
+
+    monkeypatch.setattr(_stop, "CLEANUP_TIME", 0)
+    ready, cleaning, shutdown = (asyncio.Event() for _ in range(3))
+    older, tasks = [], []
     asyncio.run(main())
 
 

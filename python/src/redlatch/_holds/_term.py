@@ -82,26 +82,30 @@ class _TermCanceller(_stop.Canceller):
         """Start canceling the recorded tasks."""
         for task in self._left_behind - self._canceled_in_term:
             self._canceled_in_term.add(task)
-            canceller = _TermCanceller(self._marker, self._canceled_in_term, task)
+            canceller = _LeftBehindCanceller(self._marker, self._canceled_in_term, task)
             task.add_done_callback(canceller.cancel_left_behind)
             is_cleaning_up = hasattr(task, "cancelling") and task.cancelling()  # since Python 3.11
             if is_cleaning_up:
-                task.get_loop().call_later(_stop.CLEANUP_TIME, canceller._cancel_alone)
+                task.get_loop().call_later(_stop.CLEANUP_TIME, canceller._cancel)
             else:
-                canceller._cancel_alone()
-
-    def _cancel_alone(self, _: object = None) -> None:
-        """Cancel the task as soon as that would not also cancel a task from outside the term."""
-        for awaited in awaited_tasks(self._task):
-            if not (awaited.done() or self._began_in_term(awaited)):
-                awaited.add_done_callback(self._cancel_alone)
-                return
-        self._cancel()
+                canceller._cancel()
 
     def _began_in_term(self, task: asyncio.Task[Any]) -> bool:
         context = _context(task)
         # An older task can share the leader's context, but cannot have a copy with the marker.
         return self._marker in context and context[self._marker] is not context
+
+
+class _LeftBehindCanceller(_TermCanceller):
+    """Cancels a task only while that would not also cancel a task from outside the term."""
+
+    def _cancel(self, _: object = None) -> None:
+        for task in self._task, *self._children:
+            for awaited in awaited_tasks(task):
+                if not (awaited.done() or self._began_in_term(awaited)):
+                    awaited.add_done_callback(self._cancel)
+                    return
+        super()._cancel()
 
 
 def _context(task: asyncio.Task[Any]) -> Context:
