@@ -4,6 +4,7 @@ import asyncio
 import sys
 import threading
 from contextlib import suppress
+from dataclasses import dataclass
 
 import pytest
 
@@ -118,3 +119,35 @@ def test_loss_is_not_reported_as_a_release(caplog):
     finish = threading.Event()
     asyncio.run(main())
     assert WARNING not in caplog.text
+
+
+def test_unhashable_timeout_reaches_the_caller():
+    @dataclass
+    class SlowServiceError(asyncio.TimeoutError):
+        service: str
+
+    async def main():
+        with pytest.raises(SlowServiceError):
+            async with redlatch.lock("x"):
+                raise SlowServiceError("payments")
+        assert (await redlatch.who_async("x")).state == "free"
+
+    asyncio.run(main())
+
+
+def test_block_that_releases_nothing_does_not_warn(caplog):
+    async def released_early(work):
+        async with redlatch.lock("x") as held:
+            await held.release_async()
+            await asyncio.to_thread(work)
+
+    async def reentered(work):
+        async with redlatch.lock("x", reentrant=True):
+            with suppress(asyncio.CancelledError):
+                async with redlatch.lock("x", reentrant=True):
+                    await asyncio.to_thread(work)
+        raise asyncio.CancelledError
+
+    asyncio.run(cancel_during_thread(released_early))
+    asyncio.run(cancel_during_thread(reentered))
+    assert not caplog.text

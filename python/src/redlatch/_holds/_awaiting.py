@@ -65,8 +65,9 @@ def tasks_passed_to_wait(frames: Iterable[FrameType]) -> Iterator[asyncio.Task[A
 def abandons_thread(error: BaseException | None) -> bool:
     """Report whether error is a cancellation or a timeout that ended the wait for a thread."""
     seen = set()  # a program can make the chain a cycle
-    while isinstance(error, (asyncio.CancelledError, asyncio.TimeoutError)) and error not in seen:
-        seen.add(error)
+    interruptions = asyncio.CancelledError, asyncio.TimeoutError
+    while isinstance(error, interruptions) and id(error) not in seen:
+        seen.add(id(error))
         innermost = [frame for frame, _ in walk_tb(error.__traceback__)][-1:]
         in_thread_call = any(_function(frame) in _THREAD_CALLS for frame in innermost)
         if in_thread_call and isinstance(error, asyncio.CancelledError):
