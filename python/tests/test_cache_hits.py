@@ -14,6 +14,7 @@ from django.core.cache.backends.redis import RedisCache
 from django.utils.connection import ConnectionProxy
 from django.utils.functional import empty
 from django_redis.cache import RedisCache as DjangoRedisCache
+from django_redis.client import DefaultClient
 
 import golang
 import redlatch
@@ -68,6 +69,16 @@ class Prefixed(redis.Redis):
 
     def set(self, key, value, seconds):
         return super().set(f"tenant:{key}", value, seconds)
+
+
+class PrefixedClient(DefaultClient):
+    """A client for django-redis, whose get_many reads other keys than get."""
+
+    def get(self, key, **options):
+        return super().get(f"tenant:{key}", **options)
+
+    def set(self, key, *rest, **options):
+        return super().set(f"tenant:{key}", *rest, **options)
 
 
 class Forwarding:
@@ -140,6 +151,7 @@ CACHES = {
     "django's proxy": (lambda url: ConnectionProxy({"x": RedisCache(url, {})}, "x"), 1),
     "django-redis": (django_redis, 1),
     "ignored exceptions": (lambda url: django_redis(url, IGNORE_EXCEPTIONS=True), 2),
+    "custom client": (lambda url: django_redis(url, CLIENT_CLASS=f"{__name__}.PrefixedClient"), 2),
     "subclass": (Prefixed.from_url, 2),
     "patched": (patched, 2),
     "wrapper of redis-py": (lambda url: ForwardingWithPrefix(redis.Redis.from_url(url)), 2),

@@ -7,6 +7,8 @@ example by adding a prefix, and still offer an mget that does not. So only known
 _MODULES = {
     "django.core.cache.backends.redis",
     "django_redis.cache",
+    "django_redis.client.default",
+    "django_redis.client.sentinel",
     "redis.asyncio.client",
     "redis.client",
     "valkey.asyncio.client",
@@ -22,7 +24,8 @@ def are_supported(get: object) -> bool:
     """Report whether get is the unchanged method of a client that can combine reads."""
     client = getattr(get, "__self__", None)
     hides_rejections = getattr(client, "_ignore_exceptions", False)  # an option of django-redis
-    is_known = type(client).__module__ in _MODULES
+    inner_class = getattr(client, "_client_cls", type(client))  # its option CLIENT_CLASS
+    is_known = type(client).__module__ in _MODULES and inner_class.__module__ in _MODULES
     return is_known and not hides_rejections and type(client) not in _rejected
 
 
