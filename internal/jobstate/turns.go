@@ -132,14 +132,11 @@ func (s *Store) announceQueue(ctx context.Context, timeout time.Duration) {
 	})
 }
 
-// hasQueuedResults reports whether a process of host has announced a queue.
-func (s *Store) hasQueuedResults(ctx context.Context, host string) (bool, error) {
-	name := s.storeName(queuedRecord(host))
-	if len(name) > lease.MaxName {
-		return false, nil // no writer can have used it
-	}
-	holders, err := s.holders(ctx, name)
-	return len(holders) > 0, err
+// hasQueuedResults reports whether a process of host is known to have announced a queue. A reader that
+// cannot tell shows the run as abandoned, so it hides no crash.
+func (s *Store) hasQueuedResults(ctx context.Context, host string) bool {
+	holders, _ := s.holders(ctx, s.storeName(queuedRecord(host)))
+	return len(holders) > 0
 }
 
 func queuedRecord(host string) string { return queuedRecords + hashName(host) }

@@ -186,8 +186,8 @@ func TestSteadyJobsAnnounceNoQueue(t *testing.T) {
 			})
 			time.Sleep(10 * time.Millisecond)
 		}
-		if queued, err := b.reader.hasQueuedResults(t.Context(), b.locks.Owner().Host); queued || err != nil {
-			t.Errorf("hasQueuedResults = %v, %v; want false", queued, err)
+		if b.reader.hasQueuedResults(t.Context(), b.locks.Owner().Host) {
+			t.Error("the host has announced a queue")
 		}
 	})
 }
@@ -243,6 +243,16 @@ func TestQueueHidesOnlyTheLatestRunOfItsHost(t *testing.T) {
 		wait()
 		time.Sleep(queuedTTL)
 		wantFirstRun("latest", Abandoned)
+	})
+}
+
+func TestUnreadableAnnouncementLeavesARunAbandoned(t *testing.T) {
+	withBurst(t, func(t *testing.T, b burst) {
+		b.store.isDown = func(name string) bool { return strings.Contains(name, queuedRecords) }
+		wantErr(t, b.reader.Record(t.Context(), "job", Expectation{}, Run{Fence: 1, Outcome: Running}), nil)
+		if got := history(t, Of(b.locks), "job").Runs[0].Outcome; got != Abandoned {
+			t.Errorf("the run is %s, want %s", got, Abandoned)
+		}
 	})
 }
 
