@@ -12,7 +12,7 @@ import (
 )
 
 // The shared list is a sorted set of names. A score is the start of a band plus the name's expiry in
-// milliseconds, so a search can skip the bands that do not concern it. See decisions/0045.
+// milliseconds, so a search can skip the bands that do not concern it. See decisions/0046.
 const (
 	bandWidth = 1 << 42 // lasts until the year 2109
 	endOfList = 1 << luaBits
