@@ -126,16 +126,18 @@ func Mark(ctx context.Context, locks *redlatch.Locker, key string, w Window) (fi
 	}
 	r.zoneErr = r.chooseLock(ctx, waitLimit{})
 	sealTime := w.sealTime(now, now, now)
-	o := redlatch.Options{TTL: sealTime, NoRenew: true, Labels: map[string]string{markLabel: "yes"}}
+	forWindow := redlatch.Options{TTL: sealTime, NoRenew: true, Labels: map[string]string{markLabel: listing.AbandonedMark}}
+	untilSealed := redlatch.Options{NoRenew: true, Labels: map[string]string{markLabel: listing.SealedMark}}
 	features := locks.Features()
 	seal := features.ProcessBound || features.LeasesRestart
+	o := forWindow
 	if seal {
-		o.TTL = 0 // the lease only has to last until the seal is written
+		o = untilSealed
 	}
 	held, err := locks.TryLock(ctx, r.Name(), o)
 	if !seal && errors.Is(err, redlatch.ErrUnsupported) { // a quorum limits leases, but not seals
-		seal, o.TTL = true, 0
-		held, err = locks.TryLock(ctx, r.Name(), o)
+		seal = true
+		held, err = locks.TryLock(ctx, r.Name(), untilSealed)
 	}
 	if done := DoneOf(key, err); done != nil && done.Kind == KindCache {
 		return false, done.Kind.Check(key, KindMark)

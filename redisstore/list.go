@@ -57,11 +57,7 @@ func (x *index) flush() {
 	x.s.mu.Unlock()
 	done := 0
 	for batch := range slices.Chunk(holds, indexBatch) {
-		names, now := make([]protocol.Listing, len(batch)), elapsed.Now()
-		for i, h := range batch {
-			names[i] = protocol.Listing{Name: h.name, Life: max(h.until.Sub(now), time.Millisecond), Completed: h.mark}
-		}
-		err := x.s.list(context.Background(), names...)
+		err := x.s.listHolds(batch)
 		if f, ok := errors.AsType[*driver.Fault](fault(err)); ok && f.Kind == driver.Unavailable && !errors.Is(err, redis.ErrClosed) {
 			x.wakeUp()
 			break
@@ -72,6 +68,21 @@ func (x *index) flush() {
 	defer x.s.mu.Unlock()
 
 	x.unlisted = append([]unlistedHold(nil), x.unlisted[done:]...) // a copy frees the written ones
+}
+
+// listHolds skips expired holds, because their names may have newer entries by now.
+func (s *Store) listHolds(holds []unlistedHold) error {
+	var names []protocol.Listing
+	now := elapsed.Now()
+	for _, h := range holds {
+		if life := h.until.Sub(now); life >= time.Millisecond {
+			names = append(names, protocol.Listing{Name: h.name, Life: life, Completed: h.mark})
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return s.list(context.Background(), names...)
 }
 
 func sealListing(name string, seal lease.Seal) protocol.Listing {

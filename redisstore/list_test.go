@@ -5,9 +5,11 @@ package redisstore
 import (
 	"context"
 	"fmt"
+	"os"
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -163,7 +165,7 @@ func TestLateSealDoesNotHideTheNextHolder(t *testing.T) {
 	late, next := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
 	complete(t, late, "other") // loads the scripts
 	join(t, next, "n", claim(time.Hour), lease.Held)
-	next.Close()
+	_ = next.Close()
 	eventually(t, "the hold to be listed", func() bool { return mustDo(t, server, "ZSCORE", next.keys.seals(), "n") != nil })
 	if _, err := late.Leave(t.Context(), "n", lease.NewID(), 0, lease.Seal{For: time.Second, Value: "done"}); err != nil {
 		t.Fatal(err)
@@ -277,4 +279,71 @@ func TestExpiredNamesAreRemovedGradually(t *testing.T) {
 			}
 		}
 	})
+}
+
+// A mark can expire while it waits to be listed, for example during an outage.
+func TestExpiredMarkDoesNotHideTheNextRecord(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	late, next := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
+	complete(t, next, "n")
+	want := mustDo(t, server, "ZSCORE", next.keys.seals(), "n")
+	late.forgetMark("n", lease.NewID(), -time.Second)
+	late.forgetMark("later", lease.NewID(), time.Hour)
+	eventually(t, "the later mark to be listed", func() bool { return mustDo(t, server, "ZSCORE", next.keys.seals(), "later") != nil })
+	if got := mustDo(t, server, "ZSCORE", next.keys.seals(), "n"); got != want {
+		t.Errorf("the record's score changed from %v to %v", want, got)
+	}
+}
+
+// releasedRights are the rules that v0.10 and earlier releases document or print.
+const releasedRights = `~lock:* +eval +evalsha +get +mget +set +del +exists +pexpire +pttl +time +ping +hello +info
+	+zadd +zrem +zscore +zcard +zrank +zrange +hget +hset +hdel +hkeys +hlen +hgetall
+	+sadd +srem +sscan +zrangebyscore +zremrangebyscore`
+
+func TestListIsSharedWithEarlierReleases(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := as(t, server, "job", strings.Fields(releasedRights)...)
+	runReleased := func(script string, args ...string) []any {
+		text, err := os.ReadFile("testdata/v0.10/" + script)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return mustDo(t, server, append([]string{"EVAL", string(text), "1", s.keys.seals()}, args...)...).([]any)
+	}
+	want := []string{"event", "job@new", "job@old", "job@rewritten", "mark"}
+	for _, name := range want[:4] {
+		complete(t, s, name)
+	}
+	join(t, s, "mark", markClaim(), lease.Held)
+	eventually(t, "the mark to be listed", func() bool { return mustDo(t, server, "ZSCORE", s.keys.seals(), "mark") != nil })
+
+	// The release trims the list and sets its expiry with each write.
+	mustDo(t, server, "ZREM", s.keys.seals(), "job@old")
+	runReleased("seals.lua", "job@old", "1800000", "job@rewritten", "1800000")
+	if left := mustDo(t, server, "PTTL", s.keys.seals()).(int64); left <= 1800000 {
+		t.Errorf("the list expires in %d ms, before its names", left)
+	}
+	complete(t, s, "event2") // also trims the list
+	want = slices.Insert(want, 1, "event2")
+	mustDo(t, server, "DEL", s.keys.index())
+
+	if got := names(t, s, ""); !slices.Equal(got, want) {
+		t.Errorf("the names are %q, want %q", got, want)
+	}
+	if got, periods := names(t, s, "job@"), want[2:5]; !slices.Equal(got, periods) {
+		t.Errorf("the periods are %q, want %q", got, periods)
+	}
+	var found []string
+	for after := fmt.Sprint(time.Now().UnixMilli()); after != "+inf"; {
+		page := runReleased("listed.lua", after, "", "1")
+		after = page[0].(string)
+		for _, name := range page[1:] {
+			found = append(found, name.(string))
+		}
+	}
+	if slices.Sort(found); !slices.Equal(found, want) {
+		t.Errorf("the release finds %q, want %q", found, want)
+	}
 }

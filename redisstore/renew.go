@@ -119,7 +119,7 @@ func (s *Store) renewed(ref driver.Ref, r protocol.Reply, sentAt lease.Instant) 
 	if err != nil {
 		return driver.Outcome{Err: fault(err)}
 	}
-	if st.State == lease.Held && listing.IsMark(ref.Token.Owner) { // a quorum renews a grant to raise its fence
+	if st.State == lease.Held && listing.IsAbandoned(ref.Token.Owner) { // a quorum renews a grant to raise its fence
 		s.forgetMark(ref.Name, ref.Token.ID, st.Lease)
 		return driver.Outcome{Standing: st}
 	}

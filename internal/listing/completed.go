@@ -10,9 +10,11 @@ import (
 )
 
 const (
-	// MarkLabel is the key in [lease.Owner].Labels that identifies a mark: a hold that its process
-	// abandons immediately.
-	MarkLabel = "once.Mark"
+	// MarkLabel is the key in [lease.Owner].Labels that identifies a mark. Its value says what the
+	// process does with the hold next.
+	MarkLabel     = "once.Mark"
+	AbandonedMark = "yes"  // the lease lasts for the whole window
+	SealedMark    = "seal" // a seal replaces the lease
 
 	// JobRoot occurs in the names under which pauses, histories and audit events are stored.
 	JobRoot = "~redlatch/"
@@ -20,6 +22,10 @@ const (
 
 // IsMark reports whether o is the owner of a mark.
 func IsMark(o lease.Owner) bool { return o.Labels[MarkLabel] != "" }
+
+// IsAbandoned reports whether o is the owner of a mark that its process does not renew or seal. A
+// store need not remember such a hold.
+func IsAbandoned(o lease.Owner) bool { return o.Labels[MarkLabel] == AbandonedMark }
 
 // IsCompleted reports whether the seal of name is the result of completed work. Such seals and
 // marks are the completed records, of which a store can have millions.
