@@ -104,3 +104,13 @@ func TestFailedSearchDoesNotMeanFree(t *testing.T) {
 		})
 	}
 }
+
+func TestInterruptedSearchDoesNotMeanFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if s, err := Lookup(ctx, &onceSource{}, "job"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Lookup = %+v, %v; want the context's error", s, err)
+		}
+	})
+}
