@@ -53,6 +53,26 @@ var hazardMutants = []Mutant{
 		Dir: "redisstore", Run: "TestBatchExcludesBehindPrefixRoute",
 	},
 	{
+		Name: "a batched seal does not check the holder",
+		Mark: "batch-seal-compares", Old: " and string.find(tokens[i], ARGV[3 * i - 2], 1, true) == 1", New: "",
+		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
+	},
+	{
+		Name: "a batched seal ignores waiters",
+		Mark: "batch-seal-alone", Old: "all_alone or", New: "true or",
+		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
+	},
+	{
+		Name: "a batched seal only releases the lock",
+		Mark: "batch-seal-writes", Old: "redis.call('SET', KEYS[n + 3 * i - 2], ARGV[3 * i - 1], 'PX', ARGV[3 * i])", New: "",
+		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
+	},
+	{
+		Name: "a batched seal that was skipped is reported as applied",
+		Mark: "batch-seal-skips", Old: "result[#result + 1] = i", New: "result[1] = result[1] + 1",
+		Dir: "redisstore", Run: "TestBatchedSealsHaveIndependentResults",
+	},
+	{
 		Name: "simulation: a canceled acquire leaves its claim behind",
 		Mark: "cancelled-acquire-leaves", Old: "a.Sent != 0 && !a.refused", New: "false && !a.refused",
 		Dir: "verify/sim", Run: "TestSeeds",
