@@ -3,8 +3,12 @@ package pgstore
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -55,6 +59,46 @@ func TestOneTimeoutClosesAllHungConnections(t *testing.T) {
 			})
 			host.Unblock()
 			leave(t, s, "n", h.claim, lease.Held)
+		})
+	}
+}
+
+// The pings occupy all idle connections of the application, and close those that a busy pooler delays.
+func TestOnlyASilentJoinPingsThePool(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		timeout   time.Duration
+		responds  bool
+		wantPings int64
+	}{
+		{"silent server", lease.CallTimeout, false, 1},
+		{"silent server behind a fallback", lease.InnerTimeout, false, 1},
+		{"short deadline", 50 * time.Millisecond, false, 0},
+		{"busy server", lease.CallTimeout, true, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var pings atomic.Int64
+			s := &Store{backlog: batch.NewBacklog(1, 1), tasks: batch.NewTasks()}
+			s.app.usage = func() (used, limit int) { return 0, 0 }
+			s.pruner.pingIdle = func(context.Context) { pings.Add(1) }
+			respond := func() (lease.Queue, error) { return lease.Queue{}, nil }
+			if tt.responds {
+				time.AfterFunc(tt.timeout-time.Second, func() { _, _ = s.backlog.Inspect(t.Context(), respond) })
+			}
+			hang := func() (lease.Standing, error) {
+				<-t.Context().Done()
+				return lease.Standing{}, nil
+			}
+			go func() { _, _ = s.backlog.Join(t.Context(), hang) }() // takes the only turn
+			synctest.Wait()
+
+			ctx, cancel := context.WithTimeout(t.Context(), tt.timeout)
+			defer cancel()
+			_, err := s.Join(ctx, "n", lease.Claim{ID: lease.NewID(), TTL: time.Minute})
+			synctest.Wait()
+			if err == nil || pings.Load() != tt.wantPings {
+				t.Errorf("%s: error %v and %d rounds of pings, want an error and %d", tt.name, err, pings.Load(), tt.wantPings)
+			}
 		})
 	}
 }
