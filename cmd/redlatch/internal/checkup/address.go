@@ -80,6 +80,7 @@ func gatherAddress(ctx context.Context, open func() (*opener.Conn, error)) (f ad
 		granted, err := p.acquire(ctx)
 		if granted && holder == nil {
 			holder, f.granted = p, 1
+			f.uninitialized = 0 // the first job may have created the table since those requests
 			defer p.close(ctx)
 			continue
 		}
