@@ -57,7 +57,9 @@ func openURL(t *testing.T, url string) driver.Store {
 	return store
 }
 
-func TestCallsAreRepeatedAfterAReset(t *testing.T) { eachStoreBehindNAT(t, servertest.Patience, callAfterResets) }
+func TestCallsAreRepeatedAfterAReset(t *testing.T) {
+	eachStoreBehindNAT(t, servertest.Patience, callAfterResets)
+}
 
 func eachStoreBehindNAT(t *testing.T, sentinelTimeout time.Duration, test func(*testing.T, driver.Store, *nat)) {
 	postgres := func(t *testing.T, n *nat) string {
