@@ -113,6 +113,16 @@ var hazardMutants = []Mutant{
 		Dir: "verify/sim", Run: "TestSeeds",
 	},
 	{
+		Name: "a known holder does not delay a degraded hold",
+		Mark: "degrade-known-holder", Old: "elapsed.Now() < k.heldUntil", New: "false",
+		Dir: "degrade", Run: "TestWaiterFallsBackWhenItsHoldersLeaseWouldHaveExpired",
+	},
+	{
+		Name: "a known holder does not delay the report of an outage",
+		Mark: "waiter-known-holder", Old: "elapsed.Now().Add(ttl)", New: "elapsed.Now()",
+		Dir: "cmd/redlatch/internal/agent", Run: "TestKnownHolderOutranksAnOutage",
+	},
+	{
 		Name: "one server votes twice",
 		Mark: "one-vote-a-server", Old: "id != \"\" && id == st.Node.ID", New: "id == \"unused\"",
 		Dir: "quorum", Run: "TestOneServerHasOneVote|TestDuplicateServerIsDetectedLater",
