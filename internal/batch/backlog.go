@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
@@ -46,8 +47,9 @@ func NewPipelinedBacklog() *Backlog {
 
 // Join calls f, which sends a new claim, once it is the claim's turn.
 //
-// A join that has waited for half a call's time is refused as busy, and its caller retries it with a
-// new deadline. Otherwise every join of a long queue would be sent just before its deadline.
+// A join that has waited for half a call's time, and has no more than that left, is refused as busy.
+// Its caller retries it with a new deadline. Otherwise every join of a long queue would be sent just
+// before its deadline.
 func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
 	evidence := &b.writeResponse
 	if mustWait := len(b.joins) == cap(b.joins); mustWait { // the joins ahead may all be refused
@@ -59,7 +61,7 @@ func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (l
 		}
 		defer b.joins.Release()
 		waitedTooLong := elapsed.Now().Sub(began) >= halfCall // mutant: backlog-stale
-		if waitedTooLong && respondedRecently(evidence, began) {
+		if waitedTooLong && endsWithin(ctx, halfCall) && respondedRecently(evidence, began) {
 			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errBacklog, Crowded: true}
 		}
 		return f()
@@ -100,6 +102,11 @@ func track[T any](ctx context.Context, b *Backlog, evidence *atomic.Int64, f fun
 		return result, &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("%w: %w", errBacklog, err), Crowded: true}
 	}
 	return result, err
+}
+
+func endsWithin(ctx context.Context, d time.Duration) bool {
+	deadline, ok := ctx.Deadline()
+	return ok && time.Until(deadline) <= d
 }
 
 // respondedRecently reports whether latest is after began, and at most half a call's time ago.

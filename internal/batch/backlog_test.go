@@ -126,6 +126,24 @@ func TestBurstOfRefusedJoinsIsNotAnOutage(t *testing.T) {
 	})
 }
 
+func TestJoinWithTimeLeftIsNotRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newPooledServer()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for range 10 * callsPerSecond {
+			calls.Go(func() {
+				_, err := s.backlog.Join(ctx, func() (lease.Standing, error) { return lease.Standing{}, s.send(ctx, &s.writesHang) })
+				if err != nil {
+					t.Errorf("a join failed: %v", err)
+				}
+			})
+		}
+	})
+}
+
 func TestTimeoutInABacklogIsNotAnOutage(t *testing.T) {
 	for name, call := range map[string]func(*pooledServer) error{
 		"release": func(s *pooledServer) error { return s.write(s.backlog.Update) },
