@@ -55,6 +55,7 @@ func startCacheQuorum(t *testing.T) (url string, servers []*servertest.RedisServ
 	var hosts []string
 	for range 3 {
 		server := servertest.Redis(t, config)
+		servertest.MustDo(t, server, "PERSIST", "lock:{\x04names}r") // without this marker, the server stops voting
 		servers, hosts = append(servers, server), append(hosts, server.Addr())
 	}
 	return "redlock://" + strings.Join(hosts, ",") + "?node_timeout=1m", servers
