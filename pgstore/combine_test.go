@@ -66,7 +66,7 @@ func afterStatements(t *testing.T, s *Store, f func(shared bool) error) {
 		if !strings.Contains(statement, table.name) {
 			return nil // it tests notifications
 		}
-		return f(statement == table.joinAll || statement == table.leaveAll)
+		return f(statement == table.joinAll || statement == table.leaveAll || statement == table.sealAll)
 	}}
 }
 

@@ -69,6 +69,30 @@ func TestSealTakesOneStatement(t *testing.T) {
 	}
 }
 
+// The statement of a seal must skip what that of a release does.
+func TestSealStatementSkipsAnotherClaimAndAnExpiredOrGuardedLock(t *testing.T) {
+	t.Parallel()
+	for name, size := range map[string]int{"alone": 0, "in a group": 1} {
+		t.Run(name, func(t *testing.T) {
+			address := newSchema(t)
+			s := newStore(t, address, Options{})
+			holds := acquireAll(t, s, []string{"taken", "expired", "guarded"})
+			holds[0].claim.ID = lease.NewID()
+			execute(t, address, "UPDATE redlatch_locks SET until = 1 WHERE name = 'expired'")
+			openTransaction(t, address, "SELECT FROM redlatch_locks WHERE name = 'guarded' FOR KEY SHARE")
+			if size > 0 {
+				inGroupsOf(size, s)
+			}
+			for _, h := range holds {
+				s.contended.at(h.name).Store(false)
+				if res, done := s.leaveAlone(t.Context(), s.table.Load(), h.name, h.claim.ID, doneSeal(h.name)); done || res.Err != nil {
+					t.Errorf("the seal of %q returned %+v, %v; want it to need an update", h.name, res, done)
+				}
+			}
+		})
+	}
+}
+
 func TestSealIsDurableWhateverTheSessionsSettings(t *testing.T) {
 	t.Parallel()
 	address := newSchema(t)

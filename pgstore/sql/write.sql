@@ -21,6 +21,6 @@ WITH unchanged AS (
     RETURNING name
 ), notified AS (
     SELECT count(pg_notify(m.value ->> 'channel', m.value ->> 'payload')) AS messages
-    FROM json_array_elements($2::text::json) AS m WHERE m.value ->> 'name' IN (SELECT name FROM written)
+    FROM json_array_elements($2::text::json) AS m WHERE m.value ->> 'name' = ANY (ARRAY(SELECT name FROM written))
 )
 SELECT written.name FROM written, notified WHERE messages >= 0

@@ -63,4 +63,24 @@ var burstMutants = []Mutant{
 		Mark: "seal-durable", Old: "{durable}", New: "true",
 		Dir: "pgstore", Run: "TestSealIsDurableWhateverTheSessionsSettings",
 	},
+	{
+		Name: "a PostgreSQL seal of one statement ends another claim",
+		Mark: "seal-holder", Old: "alone = $2", New: "$2 <> ''",
+		Dir: "pgstore", Run: "TestSealStatementSkipsAnotherClaimAndAnExpiredOrGuardedLock",
+	},
+	{
+		Name: "a PostgreSQL seal of one statement follows an expired lease",
+		Mark: "seal-holder", Old: "until > {now}", New: "true",
+		Dir: "pgstore", Run: "TestSealStatementSkipsAnotherClaimAndAnExpiredOrGuardedLock",
+	},
+	{
+		Name: "in a burst, a shared PostgreSQL seal ends another claim",
+		Mark: "group-seal", Old: "alone = c.id", New: "true",
+		Dir: "pgstore", Run: "TestSealStatementSkipsAnotherClaimAndAnExpiredOrGuardedLock",
+	},
+	{
+		Name: "in a burst, a shared PostgreSQL seal follows an expired lease",
+		Mark: "group-seal", Old: "until > {now}", New: "true",
+		Dir: "pgstore", Run: "TestSealStatementSkipsAnotherClaimAndAnExpiredOrGuardedLock",
+	},
 }
