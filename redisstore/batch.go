@@ -2,12 +2,14 @@ package redisstore
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/lines"
 	"github.com/redlatch/redlatch/lease"
@@ -37,8 +39,12 @@ func (s *Store) batchable(c lease.Claim) bool {
 	return !s.plain && c.Mode == lease.Exclusive && !c.Vote && !c.Hint && c.Fence == 0 && c.Room == 0
 }
 
-// acquireBatched tries to acquire a free name. Unless it returns Held or an error, the caller must
-// send a full join, which also finds a lock whose acknowledgment was lost.
+// errNotBatched does not say whether the server has responded, so a backlog takes it for neither a
+// response nor an outage.
+var errNotBatched = &driver.Fault{Err: errors.New("the batch did not acquire the lock"), Unrecognized: true}
+
+// acquireBatched tries to acquire a free name. After errNotBatched, the caller must send a full join,
+// which also finds a lock whose acknowledgment was lost.
 func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Claim) (lease.Standing, error) {
 	r := &request{ctx: ctx, keys: s.keys.keys(k.Name, c.ID), head: lease.TokenHead(c.ID), ttl: c.TTL.Truncate(time.Millisecond), tail: lease.TokenTail(c.Owner)}
 	sent := elapsed.Now()
@@ -51,11 +57,11 @@ func (s *Store) acquireBatched(ctx context.Context, k *lines.Claim, c lease.Clai
 	forbidsResend := res.err != nil && s.kind.ResentAfter == protocol.NeverResent && protocol.ServerCode(res.err) == ""
 	switch {
 	case connectionLost(res.err):
-		return lease.Standing{}, nil
+		return lease.Standing{}, errNotBatched
 	case res.err != nil && (res.applied || ctx.Err() != nil || forbidsResend):
 		return lease.Standing{}, s.explain(k.Name, res.err)
 	case !res.applied:
-		return lease.Standing{}, nil
+		return lease.Standing{}, errNotBatched
 	}
 	k.Batched = true
 	s.score(true)

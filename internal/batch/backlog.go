@@ -98,7 +98,12 @@ func track[T any](ctx context.Context, b *Backlog, evidence *atomic.Int64, f fun
 		return result, nil
 	}
 	queued = queued || b.calls.Load() > b.capacity                                      // a call of several requests can queue behind later calls
-	if queued && isUnexplainedTimeout(ctx, err) && respondedRecently(evidence, began) { // mutant: backlog-responded
+	timedOut := isUnexplainedTimeout(ctx, err)
+	if failedConnection := !timedOut && ctx.Err() == nil && driver.Outage(err); failedConnection { // it outdates the responses
+		b.anyResponse.Store(0)
+		b.writeResponse.Store(0)
+	}
+	if queued && timedOut && respondedRecently(evidence, began) { // mutant: backlog-responded
 		return result, &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("%w: %w", errBacklog, err), Crowded: true}
 	}
 	return result, err

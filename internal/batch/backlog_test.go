@@ -1,8 +1,10 @@
 package batch
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"io"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -196,6 +198,31 @@ func TestHangDuringABurstIsReportedWithinOneCall(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestCrashDuringABurstIsReportedWithinOneCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, began := NewBacklog(poolSize, poolSize), time.Now()
+		const crashAfter = 2 * time.Second
+		join := func(ctx context.Context) (lease.Standing, error) {
+			elapsed.Pause(ctx, roundTrip)
+			if time.Since(began) > crashAfter {
+				return lease.Standing{}, &driver.Fault{Err: cmp.Or(ctx.Err(), io.EOF)}
+			}
+			return lease.Standing{State: lease.Held}, nil
+		}
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for range 10 * callsPerSecond {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), lease.CallTimeout)
+				defer cancel()
+				if _, err := b.Join(ctx, func() (lease.Standing, error) { return join(ctx) }); err != nil && !driver.Outage(err) {
+					t.Errorf("Join returned %v after %v, want an outage", err, time.Since(began))
+				}
+			})
+		}
+	})
 }
 
 func TestResponsesExplainOnlyAQueuedCallOfTheirKind(t *testing.T) {
