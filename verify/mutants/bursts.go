@@ -50,7 +50,7 @@ var burstMutants = []Mutant{
 	},
 	{
 		Name: "in a burst, a shared PostgreSQL write hides a conflict",
-		Mark: "shared-write-result", Old: "slices.Contains(written, w.change.Name)", New: "len(written) > 0",
+		Mark: "shared-write-result", Old: "slices.Contains(written", New: "len(written) > 0 || slices.Contains(written",
 		Dir: "pgstore", Run: "TestSharedWriteReportsAndNotifiesOnlyItsWrittenRows",
 	},
 	{
