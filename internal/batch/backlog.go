@@ -97,7 +97,7 @@ func track[T any](ctx context.Context, b *Backlog, evidence *atomic.Int64, f fun
 		b.anyResponse.Store(int64(elapsed.Now()))
 		return result, nil
 	}
-	queued = queued || b.calls.Load() > b.capacity                                      // a call of several requests can queue behind later calls
+	queued = queued || b.calls.Load() > b.capacity // a call of several requests can queue behind later calls
 	timedOut := isUnexplainedTimeout(ctx, err)
 	if failedConnection := !timedOut && ctx.Err() == nil && driver.Outage(err); failedConnection { // it outdates the responses
 		b.anyResponse.Store(0)
