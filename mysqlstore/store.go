@@ -2,7 +2,6 @@ package mysqlstore
 
 import (
 	"cmp"
-	"context"
 	"database/sql"
 	"errors"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"github.com/redlatch/redlatch/engine"
 	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/servertimeout"
-	"github.com/redlatch/redlatch/lease"
 )
 
 // Options configures a Store. The zero value is the default.
@@ -93,19 +91,8 @@ func open(db *sql.DB, o Options, groupLimits batch.Limits) (*Store, error) {
 	return &Store{engineStore: s, backend: b}, nil
 }
 
-// Join implements [driver.Store].
-func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
-	st, err := s.engineStore.Join(ctx, name, c)
-	return st, batch.ExplainPool(err, s.backend.poolUsage)
-}
-
-// Leave implements [driver.Store].
-func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (lease.Standing, error) {
-	st, err := s.engineStore.Leave(ctx, name, id, ticket, seal)
-	return st, batch.ExplainPool(err, s.backend.poolUsage)
-}
-
-func (b *backend) poolUsage() (used, limit int) {
+// PoolUsage lets the engine name an exhausted pool in its errors.
+func (b *backend) PoolUsage() (used, limit int) {
 	stats := b.db.Stats()
 	return stats.InUse, stats.MaxOpenConnections
 }
