@@ -36,6 +36,7 @@ const (
 	refuses
 	hangs
 	denies
+	busy
 )
 
 var errDown = &driver.Fault{Kind: driver.Unavailable, Err: errors.New("connection refused")}
@@ -49,6 +50,8 @@ func (f *faulty) fault(ctx context.Context) error {
 		return &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err()}
 	case denies:
 		return &driver.Fault{Kind: driver.Denied, Err: errors.New("wrong password")}
+	case busy:
+		return &driver.Fault{Kind: driver.Unavailable, Err: errors.New("too many calls"), Crowded: true}
 	}
 	return nil
 }

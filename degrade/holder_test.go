@@ -71,6 +71,27 @@ func TestWaiterGetsAFullHoldAfterABriefOutage(t *testing.T) {
 	})
 }
 
+func TestWaiterKeepsPollingABusyPrimary(t *testing.T) {
+	for _, holderIsLocal := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			primary := memstore.New()
+			holder, waiter := newHost(t, primary), newHost(t, primary)
+			if holderIsLocal { // the waiter first meets the busy primary when it gets the local lock
+				holder.local = waiter.local
+			}
+			first := try(t, holder.process(redlatch.Observer{}), nil)
+			time.AfterFunc(time.Second, func() { waiter.primary.state.Store(busy) })
+			time.AfterFunc(2*time.Second, func() { _ = first.Unlock() })
+			time.AfterFunc(3*time.Second, func() { waiter.primary.state.Store(up) })
+			began := time.Now()
+			held, err := waiter.process(redlatch.Observer{}).Lock(t.Context(), "x", redlatch.Options{MaxWait: time.Minute})
+			if took := time.Since(began); err != nil || held.Degraded() != nil || took > 4*time.Second {
+				t.Errorf("Lock = %v after %v, want a full hold after 3s", err, took)
+			}
+		})
+	}
+}
+
 func TestWaiterFollowsADegradedHolderWithoutDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, began := newHost(t, memstore.New()), time.Now()
