@@ -16,6 +16,10 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
+// staleLeaseAge is an age at which etcdstore renews an idle lease before it reuses it. It must exceed
+// that package's maxReuseAge. Only the passage of time ages a lease, so there is no event to wait for.
+const staleLeaseAge = time.Second
+
 // A caller that retries for 10 s has two calls, and then takes the silence for an outage.
 func TestRetryAfterSilenceUsesANewConnection(t *testing.T) {
 	const sentinelTimeout = time.Second // as for a URL
@@ -43,8 +47,8 @@ func TestRetryAfterSilenceUsesANewConnection(t *testing.T) {
 		calls.Wait()
 		n.forget((*servertest.Link).DropSilently)
 		check(t, lock(2))
-		if store.Features().LeasesRestart { // etcd renews a spare lease of this age on a stream
-			time.Sleep(time.Second)
+		if store.Features().LeasesRestart {
+			time.Sleep(staleLeaseAge) // makes the next acquisition begin on a keep-alive stream
 			n.forget((*servertest.Link).DropSilently)
 			check(t, lock(2))
 		}
