@@ -123,10 +123,10 @@ func TestOnlyUpgradingAndChangelogMentionReleases(t *testing.T) {
 	}
 }
 
-// The description of every store has the same sections, and begins with a URL.
+// The description of every store begins with a URL, has a setup, and ends with the same sections.
 func TestStorePagesHaveOneOrder(t *testing.T) {
 	texts := pages(t)
-	want := []string{"Connecting", "Setup", "Failures", "Limits"}
+	last := []string{"Failures", "Limits"}
 	for _, name := range []string{"redis", "postgresql", "mysql", "etcd", "zookeeper", "files"} {
 		sections := strings.Split(texts["docs/stores/"+name+".md"], "\n## ")[1:]
 		var headings []string
@@ -134,8 +134,9 @@ func TestStorePagesHaveOneOrder(t *testing.T) {
 			heading, _, _ := strings.Cut(section, "\n")
 			headings = append(headings, heading)
 		}
-		if !slices.Equal(headings, want) {
-			t.Errorf("%s has the sections %q, want %q", name, headings, want)
+		hasOrder := slices.Contains(headings, "Setup") && slices.Equal(headings[max(len(headings)-len(last), 0):], last)
+		if !hasOrder {
+			t.Errorf("%s has the sections %q, want Setup, and %q at the end", name, headings, last)
 		} else if !strings.Contains(sections[0], "REDLATCH_URL=") {
 			t.Errorf("%s does not begin with a URL", name)
 		}

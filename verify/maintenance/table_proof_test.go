@@ -43,7 +43,7 @@ var table = []row{
 	{"sentinel/rolling restart with all replicas", sentinelRollingRestart(allReplicas), outage},
 	{"sentinel/failover with names and addresses", sentinelListsReplicaTwice, outage},
 
-	{"cluster/master crashes", clusterCrashWithDefaults, outage | lostLocks}, // stores/redis.md, Failover
+	{"cluster/master crashes", clusterCrashWithDefaults, outage | lostLocks}, // stores/redis-replicated.md, Cluster
 	{"cluster/master crashes with a long TTL", clusterCrashWithLongTTL, outage},
 	{"cluster/planned failover", clusterFailover(""), harmless},
 	{"cluster/planned failover with replicas", clusterFailover(oneReplica), harmless},
@@ -58,7 +58,7 @@ var table = []row{
 	{"cluster/slow loading", clusterSlowLoading, outage},
 
 	{"redlock/rolling restart with snapshots", redlockRestartWithSnapshots, outage},
-	{"redlock/rolling restart without persistence", redlockRestartWithoutData, lostRecords}, // stores/redis.md, Setup
+	{"redlock/rolling restart without persistence", redlockRestartWithoutData, lostRecords}, // stores/redis-replicated.md, Redlock
 	{"redlock/server rejects writes", redlockRejectWrites, harmless},
 	{"redlock/server crashes with a short longest TTL", redlockCrashWithShortTTL, harmless},
 

@@ -101,7 +101,7 @@ func TestAdviceAvoidsDisabledCommands(t *testing.T) {
 // The manual's script replaces a token while a job runs, and the server then cuts its connections.
 func TestTokenRecipeKeepsARunningJob(t *testing.T) {
 	t.Parallel()
-	_, script, _ := strings.Cut(contentsOf(t, "../../../docs/stores/hosted.md"), "```sh\n")
+	_, script, _ := strings.Cut(contentsOf(t, "../../../docs/stores/hosted.md"), "```sh\n#!/bin/sh\n")
 	script, _, _ = strings.Cut(script, "```")
 	dir := t.TempDir()
 	token := filepath.Join(dir, "token")
