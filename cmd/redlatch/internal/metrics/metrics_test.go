@@ -4,13 +4,17 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"os/exec"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/redlatch/redlatch/cmd/redlatch/internal/snapshot"
+	"github.com/redlatch/redlatch/driver"
 )
 
 // newScraper returns a function that scrapes one handler with the given snapshot.
@@ -93,6 +97,38 @@ func TestMetrics(t *testing.T) {
 	wantSamples(t, scrape(s), "store_up 0")
 	wantCount(t, scrape(s), "", 1)
 	wantCount(t, scrape(nil), "", 0)
+}
+
+func TestManualListsEveryMetric(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/operations/monitoring.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, section, _ := strings.Cut(string(page), "\n### Metrics\n")
+	firstCells := regexp.MustCompile(`(?m)^\|[^|]+`).FindAllString(section, -1)
+	var listed []string
+	for _, m := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(strings.Join(firstCells, ""), -1) {
+		listed = append(listed, m[1])
+	}
+
+	text := newScraper(t)(&snapshot.Snapshot{
+		Locks:    []snapshot.Lock{heldLock("orders/1", 2*time.Hour)},
+		Jobs:     []snapshot.Job{{Name: "report", Deadline: time.Unix(900, 0), LastSuccess: &snapshot.Run{}}},
+		Retired:  []string{"sync"},
+		Eviction: []driver.Eviction{{Risk: driver.RiskHigh}},
+		HasQueue: true,
+	})
+	withoutValues := regexp.MustCompile(`="[^"]*"`).ReplaceAllString(text, "")
+	var exported []string
+	for _, m := range regexp.MustCompile(`(?m)^redlatch_(\S+)`).FindAllStringSubmatch(withoutValues, -1) {
+		exported = append(exported, m[1])
+	}
+
+	slices.Sort(listed)
+	slices.Sort(exported)
+	if exported = slices.Compact(exported); !slices.Equal(listed, exported) {
+		t.Errorf("the manual lists %q, want %q", listed, exported)
+	}
 }
 
 func TestLongHoldsAreReportedBeyondTheLimits(t *testing.T) {
