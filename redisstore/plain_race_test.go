@@ -252,3 +252,20 @@ func TestPlainCallsWhoseReplyIsLostAreRepeated(t *testing.T) {
 	leave(t, p.plainStore, "n", next.ID)
 	join(t, newPlain(t, server, server.Addr()).plainStore, "n", c, lease.Left)
 }
+
+// A late success would also make the other calls to a hung server count as busy.
+func TestPlainReadFailsIfItsCheckForAReplicaGetsNoResponse(t *testing.T) {
+	t.Parallel()
+	r := relay.Start(t, serve(t).Addr())
+	client := redis.NewClient(&redis.Options{Addr: r.Addr(), ReadTimeout: 200 * time.Millisecond, MaxRetries: -1})
+	defer client.Close()
+	p, err := NewPlain(client, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close()
+	r.Stall(relay.Command("del"))
+	if _, err := p.Inspect(t.Context(), "n"); !driver.Outage(err) {
+		t.Errorf("Inspect returned %v, want an outage", err)
+	}
+}
