@@ -56,7 +56,8 @@ func (q *historyQueue) halfFull() bool { return len(q.turns) >= maxTurns/2 }
 // therefore costs nothing while the store responds, and during an outage all callers fail together.
 //
 // If only one shard is down, each of its records would keep a turn for the whole timeout. A caller that
-// has waited that long during an outage therefore proceeds only if its record can be read promptly.
+// has waited during an outage therefore keeps its turn only if its record can be read promptly.
+// Otherwise its timeout counts from since.
 func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, f func(timeout time.Duration) error) error {
 	q := s.queue
 	timeLeft := func() time.Duration {
@@ -66,11 +67,15 @@ func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, 
 	if err := q.turns.Acquire(ctx); err != nil {
 		return storeError(ctx, err)
 	}
-	defer q.turns.Release()
-	waitedDuringOutage := lease.Instant(q.failed.Load()) > since && elapsed.Now().Sub(since) >= writeTimeout
-	if waitedDuringOutage {
+	endTurn := sync.OnceFunc(q.turns.Release)
+	defer endTurn()
+	if waitedDuringOutage := lease.Instant(q.failed.Load()) > since; waitedDuringOutage {
 		if _, err := s.readFrom(ctx, s.shared, record, min(probeTimeout, timeLeft())); driver.Outage(err) {
-			return err
+			endTurn()
+			timeLeft = func() time.Duration { return writeTimeout - elapsed.Now().Sub(since) }
+			if timeLeft() <= 0 {
+				return err
+			}
 		}
 	}
 	return whileBusy(ctx, func() error {

@@ -171,6 +171,31 @@ func TestDeadShardDelaysOtherHistoriesOnce(t *testing.T) {
 	})
 }
 
+func TestOtherShardsGiveADeadOneNoMoreTime(t *testing.T) {
+	withBurst(t, func(t *testing.T, b burst) {
+		b.store.roundTrip = time.Millisecond
+		b.store.isDown = func(name string) bool { return strings.Contains(name, "dead") }
+		var jobs sync.WaitGroup
+		defer jobs.Wait()
+		record := func(job string) {
+			jobs.Go(func() { _ = Of(b.locks).Record(t.Context(), job, Expectation{}, Run{Outcome: Succeeded}) })
+			synctest.Wait()
+		}
+		for i := range maxTurns {
+			record(fmt.Sprint("dead/", i))
+		}
+		time.Sleep(writeTimeout / 2)
+		began := time.Now()
+		for i := range 2 * maxTurns { // these get their responses before the last job gets its turn
+			record(jobName(i))
+		}
+		err := Of(b.locks).Record(t.Context(), "dead/last", Expectation{}, Run{Outcome: Succeeded})
+		if took := time.Since(began); !driver.Outage(err) || took != writeTimeout {
+			t.Errorf("Record returned %v after %v, want an outage after %v", err, took, writeTimeout)
+		}
+	})
+}
+
 func TestSteadyJobsAnnounceNoQueue(t *testing.T) {
 	withBurst(t, func(t *testing.T, b burst) {
 		b.store.roundTrip = time.Millisecond
