@@ -55,7 +55,7 @@ func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (l
 	if mustWait := len(b.joins) == cap(b.joins); mustWait { // the joins ahead may all be refused
 		evidence = &b.anyResponse
 	}
-	return b.noteWrite(track(ctx, b, evidence, lease.CallTimeout, func(began lease.Instant) (lease.Standing, error) {
+	return b.noteWrite(track(ctx, b, evidence, func(began lease.Instant) (lease.Standing, error) {
 		if err := b.joins.Acquire(ctx); err != nil {
 			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: err}
 		}
@@ -70,12 +70,12 @@ func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (l
 
 // Update calls f at once. f releases, polls or confirms an existing claim.
 func (b *Backlog) Update(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
-	return b.noteWrite(track(ctx, b, &b.writeResponse, halfCall, func(lease.Instant) (lease.Standing, error) { return f() }))
+	return b.noteWrite(track(ctx, b, &b.writeResponse, func(lease.Instant) (lease.Standing, error) { return f() }))
 }
 
 // Inspect calls f at once.
 func (b *Backlog) Inspect(ctx context.Context, f func() (lease.Queue, error)) (lease.Queue, error) {
-	return track(ctx, b, &b.anyResponse, halfCall, func(lease.Instant) (lease.Queue, error) { return f() })
+	return track(ctx, b, &b.anyResponse, func(lease.Instant) (lease.Queue, error) { return f() })
 }
 
 // noteWrite records a response that shows a write, and returns its arguments.
@@ -88,12 +88,7 @@ func (b *Backlog) noteWrite(st lease.Standing, err error) (lease.Standing, error
 
 // track calls f, and marks its timeout as Crowded if it was queued with calls that got responses.
 // evidence is the time of the latest response that explains the timeout.
-//
-// f may itself report a Crowded timeout, because of a response early in the call. That is an outage
-// if none of the queued calls has got a response for maxSilence.
-func track[T any](
-	ctx context.Context, b *Backlog, evidence *atomic.Int64, maxSilence time.Duration, f func(began lease.Instant) (T, error),
-) (T, error) {
+func track[T any](ctx context.Context, b *Backlog, evidence *atomic.Int64, f func(began lease.Instant) (T, error)) (T, error) {
 	queued := b.calls.Add(1) > b.capacity
 	defer b.calls.Add(-1)
 	began := elapsed.Now()
@@ -110,10 +105,6 @@ func track[T any](
 	}
 	if queued && timedOut && respondedRecently(evidence, began) { // mutant: backlog-responded
 		return result, &driver.Fault{Kind: driver.Unavailable, Err: fmt.Errorf("%w: %w", errBacklog, err), Crowded: true}
-	}
-	silence := elapsed.Now().Sub(max(began, lease.Instant(b.anyResponse.Load())))
-	if queued && silence >= maxSilence && driver.Crowded(err) && errors.Is(err, context.DeadlineExceeded) {
-		return result, &driver.Fault{Kind: driver.Unavailable, Err: context.DeadlineExceeded}
 	}
 	return result, err
 }

@@ -265,52 +265,6 @@ func TestResponsesExplainOnlyAQueuedCallOfTheirKind(t *testing.T) {
 	}
 }
 
-// A SQL store reports a timeout as busy after any response during the call. Its callers would then
-// wait for a hung server once more.
-func TestSilenceOverrulesAnEarlyResponse(t *testing.T) {
-	type call func(b *Backlog, ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error)
-	for name, test := range map[string]struct {
-		call    call
-		calls   int
-		timeout time.Duration
-		outage  bool
-	}{
-		"releases":               {(*Backlog).Update, poolSize + 1, lease.CallTimeout, true},
-		"short releases":         {(*Backlog).Update, poolSize + 1, time.Second, false},
-		"one contended release":  {(*Backlog).Update, 1, lease.CallTimeout, false},
-		"joins":                  {(*Backlog).Join, poolSize + 1, lease.CallTimeout, false},
-		"joins with longer time": {(*Backlog).Join, poolSize + 1, 2 * lease.CallTimeout, true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				s := newPooledServer()
-				ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
-				defer cancel()
-				var calls sync.WaitGroup
-				var outages atomic.Int64
-				for range test.calls {
-					calls.Go(func() {
-						_, err := test.call(s.backlog, ctx, func() (lease.Standing, error) {
-							<-ctx.Done()
-							return lease.Standing{}, &driver.Fault{Err: ctx.Err(), Crowded: true}
-						})
-						if driver.Outage(err) {
-							outages.Add(1)
-						}
-					})
-				}
-				if err := s.inspect(); err != nil {
-					t.Fatal(err)
-				}
-				calls.Wait()
-				if got := outages.Load() > 0; got != test.outage {
-					t.Errorf("an outage was reported: %v, want %v", got, test.outage)
-				}
-			})
-		})
-	}
-}
-
 func TestOnlyATimeoutNamesAnExhaustedPool(t *testing.T) {
 	timeout := &driver.Fault{Err: context.DeadlineExceeded}
 	for name, test := range map[string]struct {
