@@ -265,6 +265,26 @@ func TestResponsesExplainOnlyAQueuedCallOfTheirKind(t *testing.T) {
 	}
 }
 
+// While a backup locks MySQL's table, each call gets a response to its read, but none completes.
+func TestStoresOwnVerdictOfBusyOutlastsASilence(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := NewBacklog(poolSize, 2*poolSize)
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for range 2 * poolSize {
+			calls.Go(func() {
+				_, err := b.Join(t.Context(), func() (lease.Standing, error) {
+					time.Sleep(lease.CallTimeout)
+					return lease.Standing{}, &driver.Fault{Err: context.DeadlineExceeded, Crowded: true}
+				})
+				if !driver.Crowded(err) {
+					t.Errorf("Join returned %v, want a busy store", err)
+				}
+			})
+		}
+	})
+}
+
 func TestOnlyATimeoutNamesAnExhaustedPool(t *testing.T) {
 	timeout := &driver.Fault{Err: context.DeadlineExceeded}
 	for name, test := range map[string]struct {

@@ -57,10 +57,13 @@ func (q *historyQueue) halfFull() bool { return len(q.turns) >= maxTurns/2 }
 //
 // If only one shard is down, each of its records would keep a turn for the whole timeout. A caller that
 // has waited during an outage therefore keeps its turn only if its record can be read promptly.
-// Otherwise its timeout counts from since.
 func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, f func(timeout time.Duration) error) error {
 	q := s.queue
+	serverIsDown := false
 	timeLeft := func() time.Duration {
+		if serverIsDown { // the responses come from other shards
+			return writeTimeout - elapsed.Now().Sub(since)
+		}
 		return writeTimeout - elapsed.Now().Sub(max(since, lease.Instant(q.responded.Load()))) // mutant: turn-timeout
 	}
 	s.announceQueue(ctx, timeLeft())
@@ -72,7 +75,7 @@ func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, 
 	if waitedDuringOutage := lease.Instant(q.failed.Load()) > since; waitedDuringOutage {
 		if _, err := s.readFrom(ctx, s.shared, record, min(probeTimeout, timeLeft())); driver.Outage(err) {
 			endTurn()
-			timeLeft = func() time.Duration { return writeTimeout - elapsed.Now().Sub(since) }
+			serverIsDown = true
 			if timeLeft() <= 0 {
 				return err
 			}
@@ -82,6 +85,7 @@ func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, 
 		err := f(timeLeft())
 		responded := !errors.Is(err, redlatch.ErrUnavailable) || driver.Crowded(err) || errors.Is(err, errNothingToRecord)
 		if responded {
+			serverIsDown = false
 			q.responded.Store(int64(elapsed.Now()))
 			s.announceQueue(ctx, timeLeft())
 		} else if ctx.Err() == nil && driver.Outage(err) {
