@@ -86,6 +86,8 @@ func setUpMySQL(s *setup) {
 	server.Query("CREATE DATABASE shop; CREATE USER app IDENTIFIED BY '" + setupPassword + "'")
 	server.Query(s.block("sql", "GRANT"))
 	s.check(s.export("db:3306", server.Addr()), "lock", "grants", "durability")
+	server.Query("REVOKE CREATE ON shop.redlatch_locks FROM app")
+	s.check(s.export("db:3306", server.Addr()), "lock", "grants")
 }
 
 func setUpEtcd(s *setup) {
@@ -159,7 +161,8 @@ func (s *setup) block(language, containing string) string {
 func (s *setup) export(printedHosts, hosts string) string {
 	line := strings.Replace(s.block("sh", "@"+printedHosts), printedHosts, hosts, 1)
 	line = regexp.MustCompile(`/run/secrets/\w+`).ReplaceAllLiteralString(line, s.passwordFile)
-	return regexp.MustCompile(`/etc/ssl/[\w.-]+`).ReplaceAllLiteralString(line, s.certs.CA)
+	line = regexp.MustCompile(`/etc/ssl/\w+-ca\.pem`).ReplaceAllLiteralString(line, s.certs.CA)
+	return strings.NewReplacer("/etc/ssl/worker.pem", s.certs.ClientCert, "/etc/ssl/worker.key", s.certs.ClientKey).Replace(line)
 }
 
 // check runs the page's commands that check the store, which must succeed. The named checks of doctor

@@ -140,19 +140,31 @@ func TestMySQLBackupRecipe(t *testing.T) {
 	}
 	s, home := servertest.MySQL(t, servertest.MySQLConfig{}), t.TempDir()
 	s.Query("CREATE DATABASE shop; CREATE TABLE shop.orders (body LONGTEXT); INSERT INTO shop.orders VALUES (REPEAT('x', 2000000))")
-	url, file := "mysql://root@"+s.Addr()+"/shop", filepath.Join(home, "shop.sql")
+	url, file := "mysql://root@"+s.Addr()+"/shop", filepath.Join(home, "shop.sql.new")
+	previous := filepath.Join(home, "shop.sql")
 	host, port, _ := net.SplitHostPort(s.Addr())
 	err = errors.Join(
 		os.WriteFile(filepath.Join(home, ".my.cnf"), []byte("[client]\nuser=root\nprotocol=tcp\nhost="+host+"\nport="+port+"\n"), 0o600),
 		os.Symlink(binary, filepath.Join(home, "redlatch")),
+		os.WriteFile(previous, []byte("previous backup"), 0o600),
 		syscall.Mkfifo(file, 0o600), // the dump stalls until it is read
 	)
 	if err != nil {
 		t.Fatal(err)
 	}
-	backup := &proc{t: t, cmd: exec.Command("sh", "-ec", string(recipe[1])), ended: make(chan struct{})}
-	backup.cmd.Dir, backup.cmd.Env = home, environ("HOME="+home, "PATH="+home+":"+os.Getenv("PATH"), urlVariable+"="+url)
-	backup.run()
+	startBackup := func() *proc {
+		p := &proc{t: t, cmd: exec.Command("sh", "-ec", string(recipe[1])), ended: make(chan struct{})}
+		p.cmd.Dir, p.cmd.Env = home, environ("HOME="+home, "PATH="+home+":"+os.Getenv("PATH"), urlVariable+"="+url)
+		p.run()
+		return p
+	}
+	wantPrevious := func(after string) {
+		t.Helper()
+		if got := contentsOf(t, previous); got != "previous backup" {
+			t.Fatalf("after %s, the backup is %.40q, want the previous one", after, got)
+		}
+	}
+	backup := startBackup()
 	pipe, err := os.Open(file)
 	if err != nil {
 		t.Fatal(err)
@@ -165,11 +177,25 @@ func TestMySQLBackupRecipe(t *testing.T) {
 		}
 	}
 
-	start(t, url, "acquire", "nightly/backup").want(codeHeld)
+	startBackup().want(codeHeld)
+	wantPrevious("a run that found the lock held")
 	start(t, url, "acquire", "other").want(0)
 	rest, err := io.ReadAll(dump)
 	backup.want(0)
 	if err != nil || !bytes.Contains(rest, []byte("Dump completed")) || bytes.Contains(rest, []byte("redlatch_locks")) {
 		t.Errorf("the dump is incomplete or contains the locks: %v", err)
 	}
+
+	// The recipe has moved the pipe into the backup's place. Next, mysqldump fails to log in.
+	err = errors.Join(
+		os.Remove(previous),
+		os.WriteFile(previous, []byte("previous backup"), 0o600),
+		os.WriteFile(filepath.Join(home, ".my.cnf"), []byte("[client]\nuser=root\npassword=wrong\nprotocol=tcp\nhost="+host+"\nport="+port+"\n"), 0o600),
+	)
+	if err != nil {
+		t.Fatal(err)
+	}
+	const dumpFailed = 2
+	startBackup().want(dumpFailed)
+	wantPrevious("a failed dump")
 }

@@ -14,8 +14,13 @@ const replicatedRedisPage = "docs/stores/redis-replicated.md"
 
 func TestPrintedSentinelSetupPassesDoctor(t *testing.T) {
 	t.Parallel()
-	const defaultDownAfter = 30 * time.Second
-	r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: defaultDownAfter, Redis: printedRedisConfig(t, replicatedRedisPage)})
+	const setting = "sentinel down-after-milliseconds locks "
+	_, milliseconds, _ := strings.Cut(manualBlock(t, replicatedRedisPage, setting), setting)
+	downAfter, err := time.ParseDuration(strings.TrimSpace(milliseconds) + "ms")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := servertest.Sentinel(t, servertest.ReplicatedConfig{DownAfter: downAfter, Redis: printedRedisConfig(t, replicatedRedisPage)})
 	url := printedRedisURL(t, replicatedRedisPage, "redis+sentinel://locker@s1,s2,s3", r.SentinelAddrs(), r.Nodes...)
 	wantWorkingSetup(t, url, "maxmemory-policy", "rights", "sentinels", "fail-over", "strict")
 }
