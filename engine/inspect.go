@@ -53,6 +53,7 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 				return
 			}
 			if !q.Used() {
+				listing.Progress(ctx)
 				continue
 			}
 			listing.Deliver(ctx, rec.Name, q)

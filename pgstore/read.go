@@ -141,6 +141,7 @@ func (s *Store) Names(ctx context.Context, prefix string) iter.Seq2[string, erro
 				yield("", err)
 				return
 			}
+			listing.Progress(ctx) // all of its rows may have expired
 			after = page[len(page)-1].name
 			if after == "" || !yieldUsed(ctx, page, yield) {
 				return

@@ -179,10 +179,12 @@ func TestLateSealDoesNotHideTheNextHolder(t *testing.T) {
 // Earlier releases give the records of a calendar period equal scores.
 func TestPagingSurvivesEqualScoresAndRemovals(t *testing.T) {
 	t.Parallel()
+	withMinimalRights(t, testPaging)
+}
+
+func testPaging(t *testing.T, server *servertest.RedisServer, s *Store) {
 	const pageSize, equal, distinct = 10, 95, 35
 	for _, removed := range []int{0, 1, 20, equal} {
-		server := serve(t)
-		s := newStore(t, server.Addr(), Options{})
 		expiry := time.Now().Add(time.Hour).UnixMilli()
 		add, remove := []string{"ZADD", s.keys.seals()}, []string{"ZREM", s.keys.seals(), "none"}
 		var want []string
@@ -345,5 +347,76 @@ func TestListIsSharedWithEarlierReleases(t *testing.T) {
 	}
 	if slices.Sort(found); !slices.Equal(found, want) {
 		t.Errorf("the release finds %q, want %q", found, want)
+	}
+}
+
+// addToList puts n names in the shared list, as a release does whose records expire at score.
+func addToList(t *testing.T, server *servertest.RedisServer, s *Store, format string, n int, score int64) {
+	t.Helper()
+	add := []string{"ZADD", s.keys.seals()}
+	for i := range n {
+		add = append(add, fmt.Sprint(score), fmt.Sprintf(format, i))
+	}
+	mustDo(t, server, add...)
+	mustDo(t, server, "EXPIRE", s.keys.seals(), "3600")
+}
+
+func TestServerOmitsOtherPrefixesAndExpiredRecords(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	s := as(t, server, "job", strings.Fields(releasedRights)...)
+	const job, others = "report@2026-11-29", 1000
+	complete(t, s, job)
+	score, err := strconv.ParseFloat(fmt.Sprint(mustDo(t, server, "ZSCORE", s.keys.seals(), job)), 64)
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantCheapSearch := func(prefix string) {
+		t.Helper()
+		mustDo(t, server, "CONFIG", "RESETSTAT")
+		if got := names(t, s, prefix); !slices.Equal(got, []string{job}) {
+			t.Errorf("Names(%q) = %q, want only %q", prefix, got, job)
+		}
+		const limit = 5000 // the other names have 50 kB
+		if sent, err := strconv.Atoi(server.Info("stats")["total_net_output_bytes"]); err != nil || sent > limit {
+			t.Errorf("for %q, the server sent %d bytes, %v; want at most %d", prefix, sent, err, limit)
+		}
+	}
+	addToList(t, server, s, "report@expired%040d", others, int64(score)-2*time.Hour.Milliseconds())
+	wantCheapSearch("")
+	addToList(t, server, s, "released/%040d", others, time.Now().Add(time.Hour).UnixMilli())
+	addToList(t, server, s, "same-band/%040d@1", others, int64(score))
+	wantCheapSearch("rep")
+	wantCheapSearch("report@")
+}
+
+// A caller gives up after a time without progress, and most pages may have no name for it.
+func TestEachPageIsProgress(t *testing.T) {
+	t.Parallel()
+	withMinimalRights(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
+		const pageSize, pages = 10, 5
+		addToList(t, server, s, "other/%d", pages*pageSize, time.Now().Add(time.Hour).UnixMilli())
+		reports := 0
+		for batch, err := range s.candidates(listing.WithProgress(t.Context(), func() { reports++ }), "job", pageSize) {
+			if err != nil || len(batch) > 0 {
+				t.Fatalf("got %q, %v; want no names", batch, err)
+			}
+		}
+		if reports < pages {
+			t.Errorf("progress was reported %d times, want at least %d", reports, pages)
+		}
+	})
+}
+
+func TestUserWithoutScriptsCanSearch(t *testing.T) {
+	t.Parallel()
+	server := serve(t)
+	writer := newStore(t, server.Addr(), Options{})
+	complete(t, writer, "report@2026-11-29")
+	complete(t, writer, "event")
+	reader := as(t, server, "reader", append(strings.Fields(releasedRights), "-eval", "-evalsha")...)
+	mustDo(t, server, "DEL", writer.keys.index())
+	if got, want := names(t, reader, "rep"), []string{"report@2026-11-29"}; !slices.Equal(got, want) {
+		t.Errorf("the names are %q, want %q", got, want)
 	}
 }

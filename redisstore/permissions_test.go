@@ -206,7 +206,7 @@ func TestEveryCommandOfTheScriptsIsDocumented(t *testing.T) {
 func allScripts() map[string]string {
 	return map[string]string{
 		"join": protocol.JoinScript.Text, "leave": protocol.LeaveScript.Text, "renew": protocol.RenewScript.Text, "alone": protocol.AloneScript.Text,
-		"inspect": protocol.InspectScript.Text, "record": protocol.RecordScript.Text, "seals": protocol.SealsScript.Text,
+		"inspect": protocol.InspectScript.Text, "record": protocol.RecordScript.Text, "seals": protocol.SealsScript.Text, "listed": protocol.ListedScript.Text,
 		"batch_acquire": protocol.BatchAcquireScript.Text, "batch_release": protocol.BatchReleaseScript.Text, "batch_seal": protocol.BatchSealScript.Text,
 	}
 }

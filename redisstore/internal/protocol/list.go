@@ -2,9 +2,11 @@ package protocol
 
 import (
 	"context"
+	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -26,6 +28,9 @@ const (
 
 	// trimLimit is how many expired names one write removes. Millions can expire together.
 	trimLimit = 5000
+
+	// maxFilteredPage is how many names one call of ListedScript examines, which takes up to 20 ms.
+	maxFilteredPage = 10_000
 )
 
 // A Listing is a name and how long Names must include it.
@@ -83,6 +88,7 @@ func QueueList(ctx context.Context, pipe redis.Pipeliner, key string, names ...L
 // A ListCursor is a position in a range of the shared list.
 type ListCursor struct {
 	from, to int64 // scores; from is inclusive
+	now      int64 // in milliseconds; set if the range has several bands, and so their expired names
 
 	// If more than a page of names have the score from, the next page begins at offset. Other writers
 	// shift the names, so that page must contain anchor, which has already been read.
@@ -100,7 +106,7 @@ func MainNames(now time.Time) ListCursor {
 func CompletedNames(prefix string, now time.Time) ListCursor {
 	band := completedBand(prefix)
 	if band == periodlessBand {
-		return ListCursor{from: band + now.UnixMilli(), to: endOfList}
+		return ListCursor{from: band + now.UnixMilli(), to: endOfList, now: now.UnixMilli()}
 	}
 	return ListCursor{from: band + now.UnixMilli(), to: band + bandWidth}
 }
@@ -111,31 +117,86 @@ type ListPage struct {
 	Next  *ListCursor // nil after the last page
 }
 
+// A window is the result of reading a page.
+type window struct {
+	names     []string
+	full      bool // the range may have further names
+	hasAnchor bool
+
+	// nearEnd is the page's name at nearEndIndex. It is empty if the list has changed during the read.
+	nearEnd      string
+	nearEndScore int64
+}
+
+// overlap returns how many names at the end of a page the next page repeats.
+func overlap(size int64) int64 {
+	const divisor = 100
+	return 1 + size/divisor
+}
+
+func nearEndIndex(size int64) int64 { return size - overlap(size) }
+
 // Read returns the page at the cursor. ZSCAN would be simpler, but it cannot skip a band, and the
 // ACLs of earlier releases do not allow it.
 func (at ListCursor) Read(ctx context.Context, c Conn, key string, size int64) (ListPage, error) {
-	const overlapDivisor = 100
-	overlap := 1 + size/overlapDivisor
 	from, to := decimal(at.from), "("+decimal(at.to)
 	pipe := c.Pipeline()
 	page := pipe.ZRangeByScore(ctx, key, &redis.ZRangeBy{Min: from, Max: to, Offset: at.offset, Count: size})
 	// The scores of the whole page would double its cost.
-	probe := pipe.ZRangeByScoreWithScores(ctx, key, &redis.ZRangeBy{Min: from, Max: to, Offset: at.offset + size - overlap, Count: 1})
+	probe := pipe.ZRangeByScoreWithScores(ctx, key, &redis.ZRangeBy{Min: from, Max: to, Offset: at.offset + nearEndIndex(size), Count: 1})
 	if _, err := pipe.Exec(ctx); err != nil {
 		return ListPage{}, err
 	}
-	names, nearEnd := page.Val(), probe.Val()
+	names := page.Val()
+	w := window{names: names, full: int64(len(names)) == size, hasAnchor: slices.Contains(names, at.anchor)}
+	if found := probe.Val(); len(found) > 0 && slices.Contains(names, found[0].Member.(string)) {
+		w.nearEnd, w.nearEndScore = found[0].Member.(string), int64(found[0].Score)
+	}
+	return at.page(w, size), nil
+}
+
+// ReadFiltered is like Read, but a script omits the names that lack the prefix or have expired.
+func (at ListCursor) ReadFiltered(ctx context.Context, c Conn, key, prefix string, size int64) (ListPage, error) {
+	if prefix == "" && at.now == 0 {
+		return at.Read(ctx, c, key, size)
+	}
+	size = min(size, maxFilteredPage)
+	fields, err := ListedScript.Run(ctx, c, []string{key},
+		decimal(at.from), "("+decimal(at.to), at.offset, size, nearEndIndex(size), at.anchor, prefix, int64(bandWidth), at.now)
+	if err != nil {
+		return ListPage{}, err
+	}
+	texts := make([]string, len(fields))
+	for i, field := range fields {
+		texts[i] = fmt.Sprint(field)
+	}
+	const headerFields = 4
+	if len(texts) < headerFields {
+		return ListPage{}, fmt.Errorf("unexpected response %q to a request for the list of names", texts)
+	}
+	count, hasAnchor, nearEnd, scoreText := texts[0], texts[1], texts[2], texts[3]
+	score, err := strconv.ParseFloat(scoreText, 64)
+	if err != nil {
+		return ListPage{}, fmt.Errorf("unexpected score in the list of names: %w", err)
+	}
+	w := window{names: texts[headerFields:], full: count == decimal(size), hasAnchor: hasAnchor == "1", nearEnd: nearEnd, nearEndScore: int64(score)}
+	return at.page(w, size), nil
+}
+
+// page returns the names that a read has found, and where to continue.
+func (at ListCursor) page(w window, size int64) ListPage {
+	next := ListCursor{from: at.from, to: at.to, now: at.now}
 	switch {
-	case at.offset > 0 && !slices.Contains(names, at.anchor):
-		return ListPage{Next: &ListCursor{from: at.from, to: at.to}}, nil
-	case int64(len(names)) < size:
-		return ListPage{Names: names}, nil
-	case len(nearEnd) == 0 || !slices.Contains(names, nearEnd[0].Member.(string)):
-		return ListPage{Next: &at}, nil // the list changed between the two commands
+	case at.offset > 0 && !w.hasAnchor:
+		return ListPage{Next: &next}
+	case !w.full:
+		return ListPage{Names: w.names}
+	case w.nearEnd == "":
+		return ListPage{Next: &at}
+	case w.nearEndScore == at.from:
+		next.offset, next.anchor = at.offset+size-2*overlap(size), w.nearEnd
+	default:
+		next.from = w.nearEndScore
 	}
-	next := ListCursor{from: int64(nearEnd[0].Score), to: at.to}
-	if next.from == at.from {
-		next.offset, next.anchor = at.offset+size-2*overlap, nearEnd[0].Member.(string)
-	}
-	return ListPage{Names: names, Next: &next}, nil
+	return ListPage{Names: w.names, Next: &next}
 }

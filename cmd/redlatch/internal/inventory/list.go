@@ -98,6 +98,8 @@ func List(ctx context.Context, source Source, o Options) (Result, error) {
 	defer l.stall.Stop()
 	if o.SlowStart {
 		l.stall.Stop()
+	} else {
+		ctx = listing.WithProgress(ctx, func() { l.stall.Reset(StallTimeout) })
 	}
 
 	if err := l.findNames(ctx); err != nil {

@@ -28,6 +28,7 @@ const latency = 100 * time.Millisecond
 type slowSource struct {
 	n     int
 	scan  time.Duration // delay before the first name
+	pages int           // that follow the scan, and have no name
 	calls atomic.Int64
 	fault func(ctx context.Context, call int64) error
 }
@@ -42,6 +43,10 @@ func heldQueue(owner lease.Owner) lease.Queue {
 func (s *slowSource) Names(ctx context.Context, _ string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		elapsed.Pause(ctx, s.scan)
+		for range s.pages {
+			elapsed.Pause(ctx, latency)
+			listing.Progress(ctx)
+		}
 		for i := s.n - 1; i >= 0 && yield(nameAt(i), nil); i-- {
 			elapsed.Pause(ctx, latency/50)
 		}
@@ -67,6 +72,15 @@ func TestListContinuesWhileItProgresses(t *testing.T) {
 		}
 		if took := time.Since(start); took < 2*StallTimeout || took > n*latency/10 {
 			t.Errorf("took %v, want more than the stall timeout and under a tenth of the serial time", took)
+		}
+	})
+}
+
+func TestPagesWithoutANameAreProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		got, err := List(t.Context(), &slowSource{n: 1, pages: int(2 * StallTimeout / latency)}, Options{})
+		if err != nil || len(got.Locks) != 1 {
+			t.Errorf("got %d locks, %v; want 1", len(got.Locks), err)
 		}
 	})
 }
