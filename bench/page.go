@@ -95,6 +95,13 @@ var pageTables = []pageTable{
 		{"private", "python-memory", agentPrivate},
 		{"RSS", "python-memory", agentRSS},
 	}},
+	{"dedup", []column{
+		{"Redis: marks/s", "dedup-mark-redis", rate},
+		{"runs/s", "dedup-once-redis", rate},
+		{"PostgreSQL: marks/s", "dedup-mark-postgres", rate},
+		{"runs/s", "dedup-once-postgres", rate},
+	}},
+	{"python-hit", []column{{"hits/s", "python-hit", rate}}},
 	{"python-fill", []column{
 		{"last caller", "python-fill", lastCaller},
 		{"loads", "python-fill", loads},
