@@ -30,7 +30,7 @@ const (
 	trimLimit = 5000
 
 	// maxFilteredPage is how many names one call of ListedScript examines, which takes up to 20 ms.
-	maxFilteredPage = 10_000
+	maxFilteredPage = 5000
 )
 
 // A Listing is a name and how long Names must include it.
@@ -157,12 +157,9 @@ func (at ListCursor) Read(ctx context.Context, c Conn, key string, size int64) (
 
 // ReadFiltered is like Read, but a script omits the names that lack the prefix or have expired.
 func (at ListCursor) ReadFiltered(ctx context.Context, c Conn, key, prefix string, size int64) (ListPage, error) {
-	if prefix == "" && at.now == 0 {
-		return at.Read(ctx, c, key, size)
-	}
 	size = min(size, maxFilteredPage)
 	fields, err := ListedScript.Run(ctx, c, []string{key},
-		decimal(at.from), "("+decimal(at.to), at.offset, size, nearEndIndex(size), at.anchor, prefix, int64(bandWidth), at.now)
+		decimal(at.from), decimal(at.to), at.offset, size, nearEndIndex(size), at.anchor, prefix, int64(bandWidth), at.now)
 	if err != nil {
 		return ListPage{}, err
 	}

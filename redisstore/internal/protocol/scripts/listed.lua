@@ -1,7 +1,7 @@
 -- Reads one page of the list that seals.lua writes, and returns only the names that the caller needs.
 -- They follow four values that tell it where the next page begins; see window in list.go.
 local seals = KEYS[1]
-local from, to, offset, size = ARGV[1], ARGV[2], ARGV[3], ARGV[4]
+local from, to, offset, size = ARGV[1], ARGV[2], tonumber(ARGV[3]), tonumber(ARGV[4])
 local nearEnd, anchor, prefix = tonumber(ARGV[5]), ARGV[6], ARGV[7]
 local bandWidth, now = tonumber(ARGV[8]), tonumber(ARGV[9]) -- now is 0 if from excludes all expired names
 
@@ -10,7 +10,15 @@ local function isUnexpired(name)
   return not hasBandOfJob or redis.call('ZSCORE', seals, name) % bandWidth >= now
 end
 
-local names = redis.call('ZRANGEBYSCORE', seals, from, to, 'LIMIT', offset, size)
+local function countBelow(score)
+  local name = redis.call('ZRANGEBYSCORE', seals, score, '+inf', 'LIMIT', 0, 1)[1]
+  return name and redis.call('ZRANK', seals, name) or redis.call('ZCARD', seals)
+end
+
+-- An offset in ZRANGEBYSCORE would visit every name that it skips.
+local first = countBelow(from) + offset
+local count = math.min(size, countBelow(to) - first)
+local names = count > 0 and redis.call('ZRANGE', seals, first, first + count - 1) or {}
 local last = names[nearEnd + 1]
 local response = { #names, 0, last or '', last and redis.call('ZSCORE', seals, last) or '0' }
 for _, name in ipairs(names) do
