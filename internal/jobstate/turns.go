@@ -49,6 +49,16 @@ func newHistoryQueue(host string) *historyQueue {
 // halfFull reports whether turns are becoming scarce.
 func (q *historyQueue) halfFull() bool { return len(q.turns) >= maxTurns/2 }
 
+// noteResponse records the end of a turn that got a response. If the turn timed out in a busy store,
+// that response may be a call's time old.
+func (q *historyQueue) noteResponse(err error) {
+	at := elapsed.Now()
+	if driver.Crowded(err) {
+		at = max(at.Add(-lease.CallTimeout), lease.Instant(q.responded.Load()))
+	}
+	q.responded.Store(int64(at))
+}
+
 // inTurn waits for a turn, and calls f with the time that remains of writeTimeout. It repeats f while
 // the store is busy.
 //
@@ -86,7 +96,7 @@ func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, 
 		responded := !errors.Is(err, redlatch.ErrUnavailable) || driver.Crowded(err) || errors.Is(err, errNothingToRecord)
 		if responded {
 			serverIsDown = false
-			q.responded.Store(int64(elapsed.Now()))
+			q.noteResponse(err)
 			s.announceQueue(ctx, timeLeft())
 		} else if ctx.Err() == nil && driver.Outage(err) {
 			q.failed.Store(int64(elapsed.Now()))

@@ -224,6 +224,19 @@ func TestHistoryIsWrittenAgainAfterABusyTimeout(t *testing.T) {
 	})
 }
 
+// A SQL store reports a busy timeout if it responded to the first step of a call, and then hangs.
+func TestBusyTimeoutGivesAHistoryOnlyOneMoreCall(t *testing.T) {
+	withBurst(t, func(t *testing.T, b burst) {
+		b.store.busy.Store(1)
+		b.store.hangs.Store(true)
+		began := time.Now()
+		err := Of(b.locks).Record(t.Context(), "job", Expectation{}, Run{Outcome: Succeeded})
+		if took, want := time.Since(began), writeTimeout+lease.CallTimeout; !driver.Outage(err) || took != want {
+			t.Errorf("Record returned %v after %v, want an outage after %v", err, took, want)
+		}
+	})
+}
+
 func TestQueuedResultIsNotAbandoned(t *testing.T) {
 	withBurst(t, func(t *testing.T, b burst) {
 		end := make(chan struct{})
