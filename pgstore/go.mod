@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/jackc/pgx/v5 v5.13.0
-	github.com/redlatch/redlatch v0.0.0-20261230005716-4cd0f79a2349
+	github.com/redlatch/redlatch v0.0.0-20261230030311-e41fb2e54887
 )
 
 require (
