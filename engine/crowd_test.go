@@ -65,6 +65,11 @@ func TestWaitersDoNotStarveHolders(t *testing.T) {
 				if c.options.Slots > 0 {
 					waiter.Mode, waiter.Slots = lease.Permit, c.options.Slots
 				}
+				for range c.options.Slots { // otherwise the first release would make every waiter a holder
+					next := claim(long)
+					next.Mode, next.Slots = waiter.Mode, waiter.Slots
+					join(t, newStore(t, m), next, lease.Waiting)
+				}
 				for range c.waiters {
 					keepWriting(t, newStore(t, remote{m, crowdRoundTrip}), waiter)
 					time.Sleep(crowdTTL / 4 / time.Duration(c.waiters))
