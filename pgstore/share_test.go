@@ -135,7 +135,7 @@ func TestSharedWriteReportsAndNotifiesOnlyItsWrittenRows(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = listener.Close(context.Background()) }()
-	if _, err := listener.Exec(t.Context(), "LISTEN "+s.inbox); err != nil {
+	if _, err := listener.Exec(t.Context(), "LISTEN "+pgx.Identifier{s.inbox}.Sanitize()); err != nil {
 		t.Fatal(err)
 	}
 	names := []string{"changed", "unchanged"}
