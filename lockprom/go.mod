@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redlatch/redlatch v0.0.0-20261230030311-e41fb2e54887
+	github.com/redlatch/redlatch v0.0.0-20261230031503-a8963174d6a0
 )
 
 require (
