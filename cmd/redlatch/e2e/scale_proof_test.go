@@ -129,7 +129,7 @@ func crowdedRedis(t *testing.T) crowdedStore {
 		},
 		reads: func() int {
 			_, _ = server.Do("DEL", "lock:{\x04names}") // as if the earlier commands had exited a minute ago
-			return 0                                    // the server returns every name that it reads
+			return 0                                    // the requests show the reads, because each has a limited page
 		},
 	}
 }
