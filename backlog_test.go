@@ -158,6 +158,21 @@ func TestRenewalsAreSpreadEvenly(t *testing.T) {
 	})
 }
 
+// Unlock waits for a renewal in flight. A burst's short holds have none, so an outage costs them one timeout.
+func TestShortHoldsOfABurstAreNotRenewed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var renewals atomic.Int64
+		l := locker(t, &slowServer{Store: memstore.New(), sent: func(string) { renewals.Add(1) }}, redlatch.Config{})
+		for i := range 2000 {
+			mustLock(t, l, fmt.Sprint("n", i), redlatch.Options{TTL: 30 * time.Second})
+		}
+		time.Sleep(500 * time.Millisecond)
+		if n := renewals.Load(); n != 0 {
+			t.Errorf("%d holds were renewed within 500ms, want 0", n)
+		}
+	})
+}
+
 // Unlock drops a queued renewal instead of waiting for it.
 func TestUnlockDropsAQueuedRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
