@@ -6,6 +6,9 @@ import (
 )
 
 const (
+	// rejoinTime is how long Sentinel takes to make a replica of an old master that is running.
+	rejoinTime = 20 * time.Second
+
 	// rejoinTTL is the TTL with which a hold outlasts a planned failover if it waits for all replicas.
 	rejoinTTL = time.Minute
 
@@ -14,17 +17,21 @@ const (
 )
 
 // checkFailOver compares the estimated duration of a failover with the outage that a job survives.
-// timeoutSetting names the servers' setting that determines that duration.
-func checkFailOver(takes time.Duration, timeoutSetting string, t Requirements) Finding {
+// A failover takes the servers' timeout, which timeoutSetting names, and then the time of recovery.
+func checkFailOver(timeout, recovery time.Duration, timeoutSetting string, t Requirements) Finding {
 	const comparison = "a failover takes about %v, and a job with a TTL of %v survives an outage of about %v"
-	survives := t.SurvivableOutage(t.TTL).Truncate(time.Second)
+	takes, survives := timeout+recovery, t.SurvivableOutage(t.TTL).Truncate(time.Second)
 	if takes <= survives {
 		return ok(comparison, takes, t.TTL, survives)
 	}
-	fix := "lower " + timeoutSetting
+	lowerTimeout := "lower " + timeoutSetting
+	fix := lowerTimeout
 	for ttl := time.Minute; ttl <= longestAdvisedTTL; ttl += time.Minute {
 		if takes <= t.SurvivableOutage(ttl).Truncate(time.Second) {
-			fix = ttlFix(ttl) + "; or " + fix
+			fix = ttlFix(ttl)
+			if lowerTimeoutSuffices := recovery < survives; lowerTimeoutSuffices {
+				fix += "; or " + lowerTimeout
+			}
 			break
 		}
 	}

@@ -67,9 +67,17 @@ func halfTTL(ttl time.Duration) time.Duration { return ttl / 2 }
 
 func TestFailoverFixNamesSufficientTTL(t *testing.T) {
 	required := Requirements{TTL: 30 * time.Second, SurvivableOutage: halfTTL}
-	for takes, want := range map[time.Duration]string{21 * time.Second: "set ttl=60s", 62 * time.Second: "set ttl=180s", time.Hour: "lower the timeout"} {
-		if got := checkFailOver(takes, "the timeout", required).Fix; !strings.HasPrefix(got, want) {
-			t.Errorf("for a failover of %v, the fix is %q, want %q", takes, got, want)
+	for _, c := range []struct {
+		timeout, recovery time.Duration
+		want              string
+	}{
+		{15 * time.Second, 6 * time.Second, ttlFix(time.Minute) + "; or lower the timeout"},
+		{60 * time.Second, 2 * time.Second, ttlFix(3*time.Minute) + "; or lower the timeout"},
+		{30 * time.Second, 22 * time.Second, ttlFix(2 * time.Minute)},
+		{time.Hour, 2 * time.Second, "lower the timeout"},
+	} {
+		if got := checkFailOver(c.timeout, c.recovery, "the timeout", required).Fix; got != c.want {
+			t.Errorf("for a timeout of %v and a recovery of %v, the fix is %q, want %q", c.timeout, c.recovery, got, c.want)
 		}
 	}
 }
@@ -117,6 +125,8 @@ func TestSentinels(t *testing.T) {
 		"a long lease":           {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 30 * time.Second}, "fail-over", OK},
 		"a slow rejoin":          {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 30 * time.Second, Replicas: -1}, "fail-over", Warn},
 		"time to rejoin":         {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: time.Minute, Replicas: -1}, "fail-over", OK},
+		"a late rejoin":          {[]SentinelStatus{{"s1", reply("down-after-milliseconds", "25000"), nil}}, Requirements{TTL: time.Minute, Replicas: -1}, "fail-over", Warn},
+		"no wait for the rejoin": {[]SentinelStatus{{"s1", reply("down-after-milliseconds", "25000"), nil}}, Requirements{TTL: time.Minute}, "fail-over", OK},
 		"replicas not required":  {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{}, "strict", Warn},
 		"replicas required":      {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{Replicas: -1}, "strict", OK},
 	} {
