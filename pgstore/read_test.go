@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/internal/listing"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -24,5 +25,24 @@ func TestNamesDeliversQueues(t *testing.T) {
 	}
 	if len(delivered) != 1 || delivered[0].ID != c.ID {
 		t.Errorf("delivered %+v, want the holder", delivered)
+	}
+}
+
+func TestNamesReportsProgressForAPageOfExpiredRows(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newSchema(t), Options{})
+	s.sweeper.interval = never
+	join(t, s, "x", claim(100*time.Millisecond), lease.Held)
+	servertest.Eventually(t, servertest.Patience, "the claim to expire", func() bool {
+		q, err := s.Inspect(t.Context(), "x")
+		return err == nil && !q.Used()
+	})
+
+	reports := 0
+	for name, err := range s.Names(listing.WithProgress(t.Context(), func() { reports++ }), "") {
+		t.Errorf("Names yielded %q, %v; want nothing", name, err)
+	}
+	if reports != 2 {
+		t.Errorf("Names reported progress %d times, want 2: for the expired row and for the final, empty page", reports)
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/listing"
 	"github.com/redlatch/redlatch/internal/register"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
@@ -98,6 +99,28 @@ func TestListingTimesOutOnlyWithoutProgress(t *testing.T) {
 		keys, err := New(slowNames{}, "").AuditKeys(t.Context())
 		if len(keys) != 3 || !errors.Is(err, redlatch.ErrUnavailable) || errors.Is(err, context.Canceled) {
 			t.Errorf("AuditKeys = %q, %v; want three keys and ErrUnavailable", keys, err)
+		}
+	})
+}
+
+// slowEmptyPages is a store that slowly reads three pages without a name, and then lists one name.
+type slowEmptyPages struct{ driver.Store }
+
+func (slowEmptyPages) Names(ctx context.Context, prefix string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for range 3 {
+			time.Sleep(listTimeout - time.Second)
+			listing.Progress(ctx)
+		}
+		yield(prefix+"a", ctx.Err())
+	}
+}
+
+func TestPagesWithoutANameKeepAListingAlive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		keys, err := New(slowEmptyPages{}, "").AuditKeys(t.Context())
+		if len(keys) != 1 || err != nil {
+			t.Errorf("AuditKeys = %q, %v; want one key", keys, err)
 		}
 	})
 }
