@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -192,6 +193,32 @@ func TestOtherShardsGiveADeadOneNoMoreTime(t *testing.T) {
 		err := Of(b.locks).Record(t.Context(), "dead/last", Expectation{}, Run{Outcome: Succeeded})
 		if took := time.Since(began); !driver.Outage(err) || took != writeTimeout {
 			t.Errorf("Record returned %v after %v, want an outage after %v", err, took, writeTimeout)
+		}
+	})
+}
+
+// The server is down during the probe. It then returns, but is busy for the whole first attempt.
+func TestResponseAfterAFailedProbeRestoresTheTimeout(t *testing.T) {
+	withBurst(t, func(t *testing.T, b burst) {
+		s, since := Of(b.locks), elapsed.Now()
+		time.Sleep(time.Second)
+		s.queue.failed.Store(int64(elapsed.Now())) // another turn has ended in an outage
+		b.store.isDown = func(string) bool { return true }
+
+		var timeouts []time.Duration
+		err := s.inTurn(t.Context(), since, s.historyRecord("job"), func(timeout time.Duration) error {
+			timeouts = append(timeouts, timeout)
+			if len(timeouts) > 1 {
+				return nil
+			}
+			time.Sleep(timeout)
+			return &driver.Fault{Err: context.DeadlineExceeded, Crowded: true}
+		})
+		wantErr(t, err, nil)
+		afterProbe := writeTimeout - time.Second - probeTimeout
+		afterResponse := writeTimeout - lease.CallTimeout
+		if want := []time.Duration{afterProbe, afterResponse}; !slices.Equal(timeouts, want) {
+			t.Errorf("the attempts had timeouts of %v, want %v", timeouts, want)
 		}
 	})
 }
