@@ -179,6 +179,8 @@ func TestDoctorFixesOnSentinel(t *testing.T) {
 		f.applyFix(check, f.editURL)
 		wantContains(t, f.store, "ttl=60s")
 	}
+	f.applyFix("fail-over", f.editURL) // the failover now includes the old master's return
+	wantContains(t, f.store, "ttl=120s")
 	onEachSentinel := func(command string) {
 		for _, s := range r.Sentinels {
 			do(t, s, command)

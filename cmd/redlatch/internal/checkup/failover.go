@@ -67,6 +67,9 @@ func (t Requirements) replicasFix(replicas int64) string {
 		fix += fmt.Sprintf("&ttl=%.0fs", rejoinTTL.Seconds())
 	}
 	fix += " in the URL (locks then fail while a replica is down, but other writes do not)"
+	if t.Sentinel {
+		fix += ", and run doctor again to check the TTL"
+	}
 	if t.Plain {
 		fix = "allow scripts, remove plain=true, and " + fix
 	}

@@ -125,6 +125,7 @@ func TestSentinels(t *testing.T) {
 		"a long lease":           {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 30 * time.Second}, "fail-over", OK},
 		"a slow rejoin":          {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 30 * time.Second, Replicas: -1}, "fail-over", Warn},
 		"time to rejoin":         {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: time.Minute, Replicas: -1}, "fail-over", OK},
+		"no time to restart":     {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{TTL: 56 * time.Second, Replicas: -1}, "fail-over", Warn},
 		"a late rejoin":          {[]SentinelStatus{{"s1", reply("down-after-milliseconds", "25000"), nil}}, Requirements{TTL: time.Minute, Replicas: -1}, "fail-over", Warn},
 		"no wait for the rejoin": {[]SentinelStatus{{"s1", reply("down-after-milliseconds", "25000"), nil}}, Requirements{TTL: time.Minute}, "fail-over", OK},
 		"replicas not required":  {[]SentinelStatus{{"s1", reply(), nil}}, Requirements{}, "strict", Warn},

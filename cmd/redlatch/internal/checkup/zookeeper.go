@@ -16,7 +16,7 @@ func ZooKeeper(ctx context.Context, store *zkstore.Store, requirements Requireme
 	if err != nil {
 		return []Finding{named(trial, broken(err))}, err
 	}
-	lock := notInitialized("the root node")
+	lock := notInitialized("the data under the root node")
 	if status.Initialized {
 		err = tryLock(ctx, store, min(trialTTL, status.MaxTTL), time.Second)
 		lock = checkTrial(err)

@@ -66,7 +66,8 @@ For Redis:
   dial_timeout=DUR     limit one connection attempt to DUR
   max_connections=N    open at most N connections to each server
   replicas=all         wait until all replicas have a lock, so that a failover cannot
-                       lose it; add ttl=60s; without Sentinel, give their number
+                       lose it; add ttl=60s, and check it with doctor; without
+                       Sentinel, give their number
   master=NAME          Sentinel: the SERVICE, if it is not in the path
   sentinel_username=NAME
   sentinel_password_file=FILE
