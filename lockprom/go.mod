@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/prometheus/client_golang v1.24.1
-	github.com/redlatch/redlatch v0.0.0-20261230031503-a8963174d6a0
+	github.com/redlatch/redlatch v0.0.0-20261230045615-3932e736fcc8
 )
 
 require (

@@ -8,11 +8,11 @@ require (
 	github.com/jackc/pgx/v5 v5.13.0
 	github.com/prometheus/client_golang v1.24.1
 	github.com/redis/go-redis/v9 v9.23.0
-	github.com/redlatch/redlatch v0.0.0-20261230031503-a8963174d6a0
-	github.com/redlatch/redlatch/etcdstore v0.0.0-20261230031503-a8963174d6a0
-	github.com/redlatch/redlatch/pgstore v0.0.0-20261230031503-a8963174d6a0
-	github.com/redlatch/redlatch/redisstore v0.0.0-20261230031503-a8963174d6a0
-	github.com/redlatch/redlatch/zkstore v0.0.0-20261230031503-a8963174d6a0
+	github.com/redlatch/redlatch v0.0.0-20261230045615-3932e736fcc8
+	github.com/redlatch/redlatch/etcdstore v0.0.0-20261230045615-3932e736fcc8
+	github.com/redlatch/redlatch/pgstore v0.0.0-20261230045615-3932e736fcc8
+	github.com/redlatch/redlatch/redisstore v0.0.0-20261230045615-3932e736fcc8
+	github.com/redlatch/redlatch/zkstore v0.0.0-20261230045615-3932e736fcc8
 	github.com/spf13/cobra v1.10.2
 	github.com/spf13/pflag v1.0.9
 	go.etcd.io/etcd/api/v3 v3.6.17
@@ -42,16 +42,16 @@ require (
 	github.com/prometheus/client_model v0.6.2 // indirect
 	github.com/prometheus/common v0.70.1 // indirect
 	github.com/prometheus/procfs v0.21.1 // indirect
-	github.com/redlatch/redlatch/mysqlstore v0.0.0-20261230031503-a8963174d6a0
-	github.com/redlatch/redlatch/schedule v0.0.0-20261230031503-a8963174d6a0
+	github.com/redlatch/redlatch/mysqlstore v0.0.0-20261230045615-3932e736fcc8
+	github.com/redlatch/redlatch/schedule v0.0.0-20261230045615-3932e736fcc8
 	go.etcd.io/etcd/client/pkg/v3 v3.6.17 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	go.uber.org/multierr v1.11.0 // indirect
 	golang.org/x/net v0.62.0 // indirect
 	golang.org/x/sync v0.24.0 // indirect
 	golang.org/x/text v0.43.0 // indirect
-	google.golang.org/genproto/googleapis/api v0.0.0-20260803160001-6ac0973c030d // indirect
-	google.golang.org/genproto/googleapis/rpc v0.0.0-20260803160001-6ac0973c030d // indirect
-	google.golang.org/grpc v1.83.2 // indirect
-	google.golang.org/protobuf v1.36.11 // indirect
+	google.golang.org/genproto/googleapis/api v0.0.0-20260817212433-ac3dfec99bb1 // indirect
+	google.golang.org/genproto/googleapis/rpc v0.0.0-20260817212433-ac3dfec99bb1 // indirect
+	google.golang.org/grpc v1.85.1 // indirect
+	google.golang.org/protobuf v1.36.12 // indirect
 )
