@@ -26,7 +26,7 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 		return lease.Standing{}, err
 	}
 	apply := func(u *update) (lease.Standing, error) { return u.join(c) }
-	return s.backlog.Join(ctx, func() (lease.Standing, error) {
+	return s.backlog.JoinBatched(ctx, name, c.Mode, func() (lease.Standing, error) {
 		return s.do(name, &request{ctx: ctx, apply: apply, writes: true, after: elapsed.Now()})
 	})
 }

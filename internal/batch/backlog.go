@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -24,6 +25,7 @@ var errBacklog = errors.New("this process has started more calls than the store 
 type Backlog struct {
 	capacity int64
 	joins    Semaphore
+	sharing  sync.Map // the names for which a claim that is not exclusive has a turn
 
 	calls atomic.Int64 // in progress
 
@@ -66,6 +68,22 @@ func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (l
 		}
 		return f()
 	}))
+}
+
+// JoinBatched is Join for a store that adds all pending claims of a name in one write. A reader or a
+// semaphore's claim needs no turn while another has one for its name, because it adds no request.
+func (b *Backlog) JoinBatched(ctx context.Context, name string, mode lease.Mode, f func() (lease.Standing, error)) (lease.Standing, error) {
+	if mode == lease.Exclusive { // a Locker queues those itself
+		return b.Join(ctx, f)
+	}
+	if _, hasTurn := b.sharing.Load(name); hasTurn {
+		return b.Update(ctx, f)
+	}
+	return b.Join(ctx, func() (lease.Standing, error) {
+		b.sharing.Store(name, nil)
+		defer b.sharing.Delete(name)
+		return f()
+	})
 }
 
 // Update calls f at once. f releases, polls or confirms an existing claim.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -94,6 +95,46 @@ func TestSteadyOverloadKeepsItsThroughput(t *testing.T) {
 		}
 		calls.Wait()
 	})
+}
+
+func TestClaimsThatShareANameShareATurn(t *testing.T) {
+	const turns, claims = 4, 20
+	for what, c := range map[string]struct {
+		mode        lease.Mode
+		names, want int
+	}{
+		"readers of one name":          {lease.Shared, 1, claims},
+		"claims of one semaphore":      {lease.Permit, 1, claims},
+		"readers of different names":   {lease.Shared, claims, turns},
+		"exclusive claims of one name": {lease.Exclusive, 1, turns},
+	} {
+		t.Run(what, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b := NewBacklog(turns, turns)
+				var sent atomic.Int64
+				var calls sync.WaitGroup
+				respond := make(chan struct{})
+				for i := range claims {
+					calls.Go(func() {
+						_, _ = b.JoinBatched(t.Context(), strconv.Itoa(i%c.names), c.mode, func() (lease.Standing, error) {
+							sent.Add(1)
+							<-respond
+							return lease.Standing{}, nil
+						})
+					})
+					synctest.Wait()
+				}
+				if got := int(sent.Load()); got != c.want {
+					t.Errorf("%d claims were sent at once, want %d", got, c.want)
+				}
+				close(respond)
+				calls.Wait()
+				for name := range b.sharing.Range {
+					t.Errorf("the name %q still has a turn", name)
+				}
+			})
+		})
+	}
 }
 
 func TestReleasePassesABacklogOfJoins(t *testing.T) {
