@@ -64,11 +64,15 @@ func Keep(t Terms, sentAt Instant, lease time.Duration) *Keeper {
 // then.
 func (k *Keeper) Began(now Instant) { k.start = now }
 
-// Spread advances the first renewal by the given fraction, from 0 to 1, of its delay. Random
-// fractions spread out the renewals of locks that were acquired together.
+// Spread advances the schedule of renewals by the given fraction, from 0 to 1, of the first one's
+// delay. Random fractions spread out the renewals of locks that were acquired together.
+//
+// The first renewal keeps at least a tenth of its delay. A short hold therefore ends without a
+// renewal, for which its release would have to wait.
 func (k *Keeper) Spread(share float64) {
-	k.next -= Instant(share * float64(k.next.Sub(k.acked)))
-	k.plan = k.next
+	delay := k.next.Sub(k.acked)
+	k.plan = k.next - Instant(share*float64(delay))
+	k.next = max(k.plan, k.acked.Add(delay/10))
 }
 
 // Sufficient reports whether a lease that started at sentAt can be used at now without confirmation.

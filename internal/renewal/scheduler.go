@@ -21,10 +21,6 @@ import (
 // maxSleep limits the timer, because timers do not advance while the machine is suspended.
 const maxSleep = time.Second
 
-// maxSpread is the largest fraction of its delay by which a first renewal is advanced. The rest lets
-// a short hold end without a renewal, for which its release would have to wait.
-const maxSpread = 0.9
-
 // Scheduler renews claims in one store. It is safe for concurrent use.
 type Scheduler struct {
 	Latency Latency // also recorded by acquisitions
@@ -78,7 +74,7 @@ func (s *Scheduler) Add(e *Entry, terms lease.Terms, from lease.Instant, length 
 		s.held[e] = struct{}{}
 	}
 	if len(s.held) > batchSize { // avoid renewing in one burst what was acquired in one
-		e.keeper.Spread(maxSpread * rand.Float64())
+		e.keeper.Spread(rand.Float64())
 	}
 	lost := s.schedule(e, e.keeper.Tick(now))
 	s.armTimer()
