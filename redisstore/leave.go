@@ -59,6 +59,7 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 	l := protocol.LeaveRequest{ID: id, Remember: "no", Seal: seal}
 	if ticket == 0 {
 		k, waited := s.forget(name, id)
+		defer s.releasing.Delete(heldClaim{name, id})
 		if k != nil && k.Batched && !k.Doubt && s.batchesSeal(id, seal) && ctx.Err() == nil {
 			st, err := s.releaseBatched(ctx, k, seal)
 			if st.State == lease.Held {
@@ -87,6 +88,8 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 	return st, false, err
 }
 
+type heldClaim struct{ name, id string }
+
 // forget removes the claim from the book. It returns a copy of the claim, or nil if it is unknown,
 // and whether it was waiting.
 func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
@@ -96,6 +99,9 @@ func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
 	k, waited = s.book.Forget(name, id, 0, false)
 	if k != nil {
 		k = new(*k) // a join in flight may still write to the original
+		if k.Held() && !k.Batched {
+			s.releasing.Store(heldClaim{name, id}, nil)
+		}
 	}
 	return k, waited
 }

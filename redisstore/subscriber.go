@@ -346,6 +346,9 @@ func (s *Store) onGrant(name, id, ticket, leaseMillis string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	if _, ok := s.releasing.Load(heldClaim{name, id}); ok {
+		return // a second release could overtake the holder's, which would then find the lock lost
+	}
 	if s.book.Given(name, id, n, protocol.Millis(ms), elapsed.Now()) {
 		s.spawnLocked(func() {
 			ctx, cancel := context.WithTimeout(context.Background(), lines.Grant)
