@@ -14,27 +14,6 @@ import (
 	"github.com/redlatch/redlatch/lease"
 )
 
-// beforeSending is a hook that sees each command before it is sent.
-type beforeSending func(redis.Cmder)
-
-func (beforeSending) DialHook(next redis.DialHook) redis.DialHook { return next }
-
-func (f beforeSending) ProcessHook(next redis.ProcessHook) redis.ProcessHook {
-	return func(ctx context.Context, cmd redis.Cmder) error {
-		f(cmd)
-		return next(ctx, cmd)
-	}
-}
-
-func (f beforeSending) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.ProcessPipelineHook {
-	return func(ctx context.Context, cmds []redis.Cmder) error {
-		for _, cmd := range cmds {
-			f(cmd)
-		}
-		return next(ctx, cmds)
-	}
-}
-
 // A waiter can learn of its grant by polling, and finish before the grant's message arrives. If that
 // message released the lock, it could overtake the holder's own release, whose seal would be lost.
 func TestLateGrantMessageDoesNotOvertakeARelease(t *testing.T) {
@@ -45,11 +24,14 @@ func TestLateGrantMessageDoesNotOvertakeARelease(t *testing.T) {
 			var observe atomic.Pointer[func(redis.Cmder)]
 			client := redis.NewClient(&redis.Options{Addr: serve(t).Addr()})
 			defer client.Close()
-			client.AddHook(beforeSending(func(cmd redis.Cmder) {
+			client.AddHook(testHook{around: func(_ context.Context, cmds []redis.Cmder, send func() error) error {
 				if f := observe.Load(); f != nil {
-					(*f)(cmd)
+					for _, cmd := range cmds {
+						(*f)(cmd)
+					}
 				}
-			}))
+				return send()
+			}})
 			s, err := New(client, Options{})
 			if err != nil {
 				t.Fatal(err)
@@ -79,5 +61,38 @@ func TestLateGrantMessageDoesNotOvertakeARelease(t *testing.T) {
 				t.Errorf("the message was delivered: %v, and released the lock: %v; want true and false", delivered.Load(), givenBack.Load())
 			}
 		})
+	}
+}
+
+// The message can also arrive between a release that failed and its retry.
+func TestLateGrantMessageDoesNotOvertakeARetry(t *testing.T) {
+	t.Parallel()
+	client := redis.NewClient(&redis.Options{Addr: serve(t).Addr()})
+	defer client.Close()
+	s, err := New(client, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := claim(long)
+	c.Fence = 1 // a batch would acquire the lock otherwise, and its grants have no message
+	ticket := strconv.FormatUint(join(t, s, "x", c, lease.Held).Ticket, 10)
+
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := s.Leave(canceled, "x", c.ID, 0, lease.Seal{For: long}); err == nil {
+		t.Fatal("Leave succeeded with a canceled context")
+	}
+	s.onGrant("x", c.ID, ticket, "5000")
+	if err := s.Close(); err != nil { // waits for a release in the background
+		t.Fatal(err)
+	}
+
+	other, err := New(client, Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	if st, err := other.Leave(t.Context(), "x", c.ID, 0, lease.Seal{For: long}); err != nil || st.State != lease.Held {
+		t.Errorf("the retry returned %v, %v; want the state held", st.State, err)
 	}
 }

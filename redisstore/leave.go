@@ -58,8 +58,8 @@ func (s *Store) clientClosed(ctx context.Context, name string) bool {
 func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, seal lease.Seal) (st lease.Standing, waited bool, err error) {
 	l := protocol.LeaveRequest{ID: id, Remember: "no", Seal: seal}
 	if ticket == 0 {
-		k, waited := s.forget(name, id)
-		defer s.releasing.Delete(heldClaim{name, id})
+		k, waited := s.beginRelease(name, id)
+		defer func() { s.endRelease(heldClaim{name, id}, k, err) }()
 		if k != nil && k.Batched && !k.Doubt && s.batchesSeal(id, seal) && ctx.Err() == nil {
 			st, err := s.releaseBatched(ctx, k, seal)
 			if st.State == lease.Held {
@@ -88,22 +88,44 @@ func (s *Store) leaveAs(ctx context.Context, name, id string, ticket uint64, sea
 	return st, false, err
 }
 
+// forget removes the claim from the book without releasing it.
+func (s *Store) forget(name, id string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	s.book.Forget(name, id, 0, false)
+}
+
 type heldClaim struct{ name, id string }
 
-// forget removes the claim from the book. It returns a copy of the claim, or nil if it is unknown,
-// and whether it was waiting.
-func (s *Store) forget(name, id string) (k *lines.Claim, waited bool) {
+// beginRelease removes the claim from the book. It returns a copy of the claim, or nil if it is
+// unknown, and whether it was waiting. The caller must call endRelease.
+func (s *Store) beginRelease(name, id string) (k *lines.Claim, waited bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	k, waited = s.book.Forget(name, id, 0, false)
 	if k != nil {
 		k = new(*k) // a join in flight may still write to the original
-		if k.Held() && !k.Batched {
-			s.releasing.Store(heldClaim{name, id}, nil)
-		}
+	}
+	if mayGetGrantMessage(k) {
+		s.releasing.Store(heldClaim{name, id}, nil)
 	}
 	return k, waited
+}
+
+// mayGetGrantMessage reports whether k holds a lock whose grant may have been published. k may be nil.
+func mayGetGrantMessage(k *lines.Claim) bool { return k != nil && k.Held() && !k.Batched }
+
+// endRelease removes c from s.releasing after a release that returned err. A failed release may be
+// retried until the lease expires, so c remains until then. k is the result of beginRelease.
+func (s *Store) endRelease(c heldClaim, k *lines.Claim, err error) {
+	switch {
+	case err == nil, driver.Done(err):
+		s.releasing.Delete(c)
+	case mayGetGrantMessage(k):
+		time.AfterFunc(k.Until.Sub(elapsed.Now()), func() { s.releasing.Delete(c) })
+	}
 }
 
 // leave runs the full leave operation. The standing is also valid with a [driver.Done] error.
