@@ -24,6 +24,10 @@ type claim struct {
 	until lease.Instant // when the current or last lease expires; 0 if never held
 	gone  bool          // has left, or was never queued
 
+	// seal is what the holder's release stores. Its duration counts from sealedAt.
+	seal     lease.Seal
+	sealedAt lease.Instant
+
 	queued  bool        // in the local queue
 	request lease.Claim // the request of the last Join, if queued
 }

@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/internal/elapsed"
@@ -27,7 +28,7 @@ func (s *Store) leave(ctx context.Context, name, id string, ticket uint64, seal 
 	if s.outdated(name, id, ticket) {
 		return lease.Standing{State: lease.Gone, Asked: sentAt}, nil
 	}
-	states, state, fence, done := s.beginLeave(name, id, ticket)
+	states, state, fence, done := s.beginLeave(name, id, ticket, seal)
 	if states != nil && state != lease.Held {
 		seal = lease.Seal{} // otherwise, servers that granted a round in flight would store the seal
 	}
@@ -88,7 +89,7 @@ func (s *Store) outdated(name, id string, ticket uint64) bool {
 // beginLeave removes the claim locally and returns its member states (nil if unknown), state and
 // fence. A nonzero ticket must match the hold's fence. done(i) returns the function to call when
 // the release on member i finishes, or nil if none is needed.
-func (s *Store) beginLeave(name, id string, ticket uint64) (states []memberState, state lease.State, fence uint64, done func(i int) func()) {
+func (s *Store) beginLeave(name, id string, ticket uint64, seal lease.Seal) (states []memberState, state lease.State, fence uint64, done func(i int) func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -101,6 +102,7 @@ func (s *Store) beginLeave(name, id string, ticket uint64) (states []memberState
 	switch {
 	case k.held:
 		state, fence = lease.Held, k.fence
+		k.seal, k.sealedAt = seal, elapsed.Now()
 	case k.queued:
 		state = lease.Waiting
 	}
@@ -116,6 +118,15 @@ func (s *Store) beginLeave(name, id string, ticket uint64) (states []memberState
 			return nil // the round in flight cleans up this member
 		}
 		return func() { s.free(k, i, 0) }
+	}
+}
+
+// rollback returns the release of a grant by member i that k no longer wants. It has the seal of the
+// holder's own release, which it may overtake. s.mu must be held.
+func (s *Store) rollback(k *claim, i int, ticket uint64, ttl time.Duration) pendingRelease {
+	return pendingRelease{
+		name: k.name, id: k.id, ticket: ticket, seal: k.seal, sentAt: k.sealedAt,
+		until: elapsed.Now().Add(ttl + lease.Drift(ttl)), done: func() { s.free(k, i, 0) },
 	}
 }
 

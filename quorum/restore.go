@@ -57,10 +57,7 @@ func (s *Store) rejoin(k *claim, i int, c lease.Claim) {
 		s.freeLocked(k, i, st.Ticket)
 		return
 	}
-	m.undo(pendingRelease{ // the hold has ended in the meantime
-		name: k.name, id: k.id, ticket: st.Ticket, until: elapsed.Now().Add(c.TTL + lease.Drift(c.TTL)),
-		done: func() { s.free(k, i, 0) },
-	})
+	m.undo(s.rollback(k, i, st.Ticket, c.TTL)) // the hold has ended in the meantime
 }
 
 // joinBetweenWaiters requests a hold from a member that lacks it. Each poll of a waiter acquires the

@@ -400,23 +400,15 @@ func (r *round) resolveGrant(i int) {
 	}
 	ticket := r.responses[i].Ticket
 	r.s.mu.Lock()
-	stillWanted := r.won && !r.k.gone
-	r.s.mu.Unlock()
-	if stillWanted {
-		r.s.free(r.k, i, ticket)
+	defer r.s.mu.Unlock()
+
+	if stillWanted := r.won && !r.k.gone; stillWanted {
+		r.s.freeLocked(r.k, i, ticket)
 		return
 	}
-	l := pendingRelease{
-		name: r.k.name, id: r.k.id, ticket: ticket, until: elapsed.Now().Add(r.c.TTL + lease.Drift(r.c.TTL)),
-		done: func() { r.s.free(r.k, i, 0) },
-	}
-	m := r.s.members[i]
+	l, m := r.s.rollback(r.k, i, ticket, r.c.TTL), r.s.members[i]
 	r.s.work.Go(func() {
-		err := m.call(r.s.ctx, func(ctx context.Context) error {
-			_, err := m.Store.Leave(ctx, l.name, l.id, l.ticket, l.seal)
-			return err
-		})
-		if err != nil {
+		if _, err := r.s.leaveAt(m, l); err != nil {
 			m.undo(l)
 			return
 		}
