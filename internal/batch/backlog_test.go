@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"strconv"
 	"strings"
@@ -28,13 +29,14 @@ const (
 type pooledServer struct {
 	backlog    *Backlog
 	pool       Semaphore
+	mode       lease.Mode  // of each claim; all claims have one name
 	state      lease.State // of each response
 	writesHang atomic.Bool
 	readsHang  atomic.Bool
 }
 
 func newPooledServer() *pooledServer {
-	return &pooledServer{backlog: NewBacklog(poolSize, 2*poolSize), pool: make(Semaphore, poolSize), state: lease.Held}
+	return &pooledServer{backlog: NewBacklog(poolSize, 2*poolSize), pool: make(Semaphore, poolSize), mode: lease.Exclusive, state: lease.Held}
 }
 
 func (s *pooledServer) send(ctx context.Context, hangs *atomic.Bool) error {
@@ -61,8 +63,11 @@ func (s *pooledServer) write(call func(context.Context, func() (lease.Standing, 
 
 // lock repeats a join while the store is busy, as a Locker does.
 func (s *pooledServer) lock() error {
+	join := func(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
+		return s.backlog.JoinBatched(ctx, "x", s.mode, f)
+	}
 	for {
-		if err := s.write(s.backlog.Join); !driver.Crowded(err) {
+		if err := s.write(join); !driver.Crowded(err) {
 			return err
 		}
 	}
@@ -216,10 +221,25 @@ func TestTimeoutInABacklogIsNotAnOutage(t *testing.T) {
 }
 
 func TestHangDuringABurstIsReportedWithinOneCall(t *testing.T) {
-	for _, after := range []time.Duration{0, 150 * time.Millisecond, 2450 * time.Millisecond, 2550 * time.Millisecond, 7 * time.Second} {
-		t.Run(after.String(), func(t *testing.T) {
+	for _, c := range []struct {
+		mode  lease.Mode
+		after time.Duration
+	}{
+		{lease.Exclusive, 0},
+		{lease.Exclusive, 150 * time.Millisecond},
+		{lease.Exclusive, 2450 * time.Millisecond},
+		{lease.Exclusive, 2550 * time.Millisecond},
+		{lease.Exclusive, 7 * time.Second},
+		{lease.Shared, 0}, // readers share a turn
+		{lease.Shared, 150 * time.Millisecond},
+		{lease.Shared, 2450 * time.Millisecond},
+		{lease.Shared, 2550 * time.Millisecond},
+		{lease.Shared, 7 * time.Second},
+	} {
+		t.Run(fmt.Sprint(c.mode, " after ", c.after), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newPooledServer()
+				s.mode = c.mode
 				var calls sync.WaitGroup
 				var outages atomic.Int64
 				for range 10 * callsPerSecond {
@@ -229,7 +249,7 @@ func TestHangDuringABurstIsReportedWithinOneCall(t *testing.T) {
 						}
 					})
 				}
-				time.Sleep(after)
+				time.Sleep(c.after)
 				s.writesHang.Store(true)
 				hung := time.Now()
 				calls.Wait()
