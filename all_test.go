@@ -50,6 +50,19 @@ func TestLockAllTakesAllOrNone(t *testing.T) {
 	})
 }
 
+func TestLockAllWithACanceledContextSendsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &faultyStore{Store: memstore.New()}
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		_, err := locker(t, store, redlatch.Config{}).LockAll(ctx, []string{"a", "b"}, redlatch.Options{})
+		mustBe(t, err, context.Canceled)
+		if joins := store.joins.Load(); joins != 0 {
+			t.Errorf("got %d joins, want none", joins)
+		}
+	})
+}
+
 // HoldAtLeast must not seal locks that were acquired but never used.
 func TestFailedLockAllLeavesNoSeals(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

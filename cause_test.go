@@ -299,6 +299,21 @@ func TestLossOfAnEnclosingHoldStaysVisible(t *testing.T) {
 	}
 }
 
+func TestContextWithHasEndedIfItsArgumentHas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		held := mustLock(t, locker(t, memstore.New(), redlatch.Config{}), "x", redlatch.Options{})
+		canceled, cancel := context.WithCancel(t.Context())
+		cancel()
+		expired, cancel := context.WithTimeout(t.Context(), 0)
+		defer cancel()
+		for _, ended := range []context.Context{canceled, expired} {
+			ctx, stop := held.ContextWith(ended)
+			mustBe(t, ctx.Err(), ended.Err())
+			stop()
+		}
+	})
+}
+
 func TestContextWithKeepsTheLossOfItsArgument(t *testing.T) {
 	for _, name := range []string{"Lock", "Do", "LockAll", "once.Do", "Job.Do", "elect.Run", "Group.Do"} {
 		synctest.Test(t, func(t *testing.T) {

@@ -21,12 +21,16 @@ func withCallTimeout(ctx context.Context) (context.Context, context.CancelFunc) 
 func joinContext(hold, caller context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(hold)
 	deadline, hasDeadline := caller.Deadline()
-	stop := context.AfterFunc(caller, func() {
+	propagate := func() {
 		// Leave an expired deadline to WithDeadline below, so that Err reports DeadlineExceeded.
 		if !hasDeadline || !errors.Is(caller.Err(), context.DeadlineExceeded) {
 			cancel(cancellation.Cause(caller))
 		}
-	})
+	}
+	stop := context.AfterFunc(caller, propagate)
+	if caller.Err() != nil {
+		propagate() // AfterFunc does so only later, in another goroutine
+	}
 	end := func() { stop(); cancel(nil) }
 	if !hasDeadline {
 		return joinedContext{ctx, hold, caller}, end
