@@ -102,8 +102,8 @@ func (h *hold) close(leave func() error) error {
 		return nil
 	}
 	if h.l.cfg.KeepOnClose {
-		h.stop(ErrClosed)
-		r.final = cmp.Or(h.lostError(), ErrClosed)
+		_, lostInFlight := h.stop(ErrClosed)
+		r.final = cmp.Or(h.lostError(), lostInFlight, ErrClosed)
 		h.finish(ErrClosed)
 		return nil
 	}

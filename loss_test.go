@@ -160,6 +160,99 @@ func TestLockIsNotHandedOffAfterARestartNotice(t *testing.T) {
 	})
 }
 
+// startRenewal returns once the servers have applied a renewal, whose responses arrive after delay.
+func (s *lossScenario) startRenewal(delay time.Duration) {
+	for _, link := range s.links {
+		link.set(func(m *faultyStore) { m.late = delay })
+	}
+	s.servers[0].notices.Tell(driver.Notice{})
+	synctest.Wait()
+}
+
+func TestUnlockReportsALossThatARenewalInFlightFound(t *testing.T) {
+	onEveryPath(t, func(t *testing.T, s *lossScenario) {
+		s.takeOver(t)
+		s.startRenewal(time.Millisecond)
+		mustBe(t, s.held.Unlock(), redlatch.ErrLost)
+		mustBe(t, (<-s.waiter).err, redlatch.ErrHeld)
+	})
+}
+
+func TestLossInFlightOutranksAFailedRelease(t *testing.T) {
+	onEveryPath(t, func(t *testing.T, s *lossScenario) {
+		s.takeOver(t)
+		s.startRenewal(time.Millisecond)
+		for _, link := range s.links {
+			link.set(func(m *faultyStore) { m.down = true })
+		}
+		mustBe(t, s.held.Unlock(), redlatch.ErrLost)
+		mustBe(t, s.held.Unlock(), redlatch.ErrNotHeld)
+	})
+}
+
+// The release cannot tell this loss from an earlier copy of itself, but the renewal can.
+func TestLossInFlightOutranksAnAmbiguousRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newFlushable()
+		link := &faultyStore{Store: server}
+		var leaves int
+		link.before = func(_ context.Context, verb string) {
+			switch verb {
+			case "renew":
+				time.Sleep(time.Second)
+			case "leave":
+				leaves++
+				link.set(func(m *faultyStore) { m.mute = leaves == 1 })
+			}
+		}
+		held := mustLock(t, locker(t, link, redlatch.Config{}), "x", redlatch.Options{})
+		server.flush()
+		time.Sleep(redlatch.DefaultTTL / 3) // the first renewal is in flight
+		mustBe(t, held.Unlock(), redlatch.ErrLost)
+	})
+}
+
+func TestRenewOfALostHoldFailsBesideUnlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newFlushable()
+		link := &faultyStore{Store: server, before: func(_ context.Context, verb string) {
+			if verb == "renew" {
+				time.Sleep(time.Second)
+			}
+		}}
+		held := mustLock(t, locker(t, uncancelable{link}, redlatch.Config{}), "x", redlatch.Options{})
+		server.flush()
+		renewed := make(chan error, 1)
+		go func() { renewed <- held.Renew(t.Context(), 0) }()
+		synctest.Wait()
+		mustBe(t, held.Unlock(), redlatch.ErrLost)
+		mustBe(t, <-renewed, redlatch.ErrNotHeld)
+	})
+}
+
+// uncancelable is a store whose renewals get their response although their context has ended.
+type uncancelable struct{ driver.Store }
+
+func (s uncancelable) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	return s.Store.Renew(context.WithoutCancel(ctx), refs)
+}
+
+func TestExpiryAfterUnlockBeganIsNotALoss(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := newFlushable()
+		const ttl = time.Second
+		link := &faultyStore{Store: server, before: func(_ context.Context, verb string) {
+			if verb == "renew" {
+				time.Sleep(2 * ttl)
+			}
+		}}
+		held := mustLock(t, locker(t, link, redlatch.Config{}), "x", redlatch.Options{TTL: ttl})
+		server.notices.Tell(driver.Notice{})
+		synctest.Wait()
+		mustUnlock(t, held)
+	})
+}
+
 func TestRestartNoticeEndsTheHoldOnEveryPath(t *testing.T) {
 	onEveryPath(t, func(t *testing.T, s *lossScenario) {
 		s.takeOver(t)

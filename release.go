@@ -98,7 +98,7 @@ func (h *hold) abandon() {
 	if h.release.final != nil || h.release.refs > 0 {
 		return
 	}
-	h.stop(errReleased)
+	_, _ = h.stop(errReleased) // Abandon reports no result
 	h.release.final = ErrNotHeld
 	h.finish(ErrNotReleased)
 }
@@ -128,29 +128,32 @@ func (h *hold) unref(seal *sealRequest) (done bool, err error) {
 }
 
 // stop ends the hold's renewals and context, and reports whether the lease was still trusted. No
-// renewal is in flight when it returns.
-func (h *hold) stop(cause error) bool {
+// renewal is in flight when it returns. lost is a *LostError if the last one found the hold gone.
+func (h *hold) stop(cause error) (trusted bool, lost error) {
 	trusted, idle := h.l.renewals.Stop(&h.entry)
 	h.cancel(cause)
 	if idle != nil { // mutant: no-renewal-after-unlock
-		<-idle
+		for loss := range idle {
+			trusted, lost = false, &LostError{Name: h.name(), Loss: loss}
+		}
 	}
-	return trusted
+	return trusted, lost
 }
 
 // releaseInStore stops the hold and calls leave to remove its claim.
 func (h *hold) releaseInStore(leave func() error) error {
 	r := &h.release
 	var withdrawn <-chan struct{}
+	var lostInFlight error // the release itself cannot always detect this loss
 	if !r.started() {
 		h.l.releases.Add(1) // Close no longer finds a stopped hold in the scheduler
 		defer h.l.releases.Done()
-		r.trusted = h.stop(errReleased)
+		r.trusted, lostInFlight = h.stop(errReleased)
 		withdrawn = h.queue.releasing(h)
 	}
 	err := leave()
 	awaitWithdrawal(withdrawn)
-	if lost := h.lostError(); lost != nil {
+	if lost := cmp.Or(h.lostError(), lostInFlight); lost != nil {
 		err = lost // more important than a failed release
 	}
 	if err == nil || errors.Is(err, ErrLost) {

@@ -54,7 +54,7 @@ type Entry struct {
 // callWaiters are the callers that wait for an entry's renewals in flight. Most entries never have
 // any, so they are allocated on demand.
 type callWaiters struct {
-	idle     chan struct{}             // closed when inFlight reaches 0
+	idle     chan lease.Loss           // closed when inFlight reaches 0; see Scheduler.Stop
 	explicit []context.CancelCauseFunc // of the Scheduler.Renew calls in flight
 }
 
@@ -84,6 +84,21 @@ func (e *Entry) renewAt(order lease.Order) lease.Instant {
 	return at
 }
 
+// gone applies a renewal's response that the store no longer has the hold. Call it before
+// callReturned, so that a release that waits for the renewal learns of the loss.
+func (e *Entry) gone(st lease.Standing, now lease.Instant) lease.Order {
+	loss := e.Holder.Explain(st, e.notice)
+	loss.At = now
+	mayHaveExpired := now >= e.keeper.Until()
+	if e.stopped && !mayHaveExpired {
+		select {
+		case e.waiters.idle <- loss:
+		default: // another renewal has reported it
+		}
+	}
+	return e.keeper.Gone(now, loss)
+}
+
 // callReturned records that one renewal is no longer in flight.
 func (e *Entry) callReturned() {
 	e.inFlight--
@@ -96,7 +111,7 @@ func (e *Entry) callReturned() {
 // awaitCalls returns the entry's waiters. A renewal must be in flight.
 func (e *Entry) awaitCalls() *callWaiters {
 	if e.waiters == nil {
-		e.waiters = &callWaiters{idle: make(chan struct{})}
+		e.waiters = &callWaiters{idle: make(chan lease.Loss, 1)}
 	}
 	return e.waiters
 }

@@ -100,15 +100,15 @@ func (s *Scheduler) probe(batch []*Entry) (failed []*Entry) {
 	var lost []*Entry
 	s.mu.Lock()
 	for i, e := range batch {
-		e.callReturned()
 		switch out := outcomes[i]; {
 		case out.Err != nil:
 			failed = append(failed, e)
 		case out.State != lease.Held:
-			if s.schedule(e, e.keeper.Gone(elapsed.Now(), e.Holder.Explain(out.Standing, e.notice))) {
+			if s.schedule(e, e.gone(out.Standing, elapsed.Now())) {
 				lost = append(lost, e)
 			}
 		}
+		e.callReturned()
 	}
 	s.mu.Unlock()
 	notifyLost(lost...)

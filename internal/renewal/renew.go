@@ -36,13 +36,14 @@ func (s *Scheduler) Renew(ctx context.Context, e *Entry, ttl time.Duration) erro
 	refs := []driver.Ref{e.ref(ttl)}
 	outcomes := s.store.Renew(ctx, refs)
 	out := outcomes[0]
-	if out.Err == nil && out.State == lease.Held {
+	renewed := out.Err == nil && out.State == lease.Held
+	if renewed {
 		s.mu.Lock()
 		e.keeper.Raise(ttl)
 		s.mu.Unlock()
 	}
 	s.complete([]*Entry{e}, refs, outcomes, sent)
-	if out.Err != nil && errors.Is(context.Cause(ctx), ErrStopped) {
+	if !renewed && errors.Is(context.Cause(ctx), ErrStopped) {
 		return ErrStopped
 	}
 	return out.Err
@@ -99,7 +100,7 @@ func (e *Entry) apply(out driver.Outcome, ttl time.Duration, now, sent lease.Ins
 	case e.Holder == nil:
 		return e.keeper.Gone(now, lease.Loss{Why: lease.Vanished})
 	case out.State != lease.Held:
-		return e.keeper.Gone(now, e.Holder.Explain(out.Standing, e.notice))
+		return e.gone(out.Standing, now)
 	}
 	from, length := Proven(out.Standing, sent, ttl)
 	if from < sent { // the next renewal may already be due: a quarter of a timeout prevents a busy loop

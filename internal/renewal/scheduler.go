@@ -107,7 +107,10 @@ func (s *Scheduler) Transfer(e, next *Entry, terms lease.Terms, now, confirmAt l
 
 // Stop ends the renewals of e and reports whether its lease was still trusted. If a renewal is in
 // flight, idle is closed when it returns, within one renewal timeout. Otherwise idle is nil.
-func (s *Scheduler) Stop(e *Entry) (trusted bool, idle <-chan struct{}) {
+//
+// If that renewal finds the hold gone before its lease has ended, the loss is sent on idle instead
+// of being reported to the Holder.
+func (s *Scheduler) Stop(e *Entry) (trusted bool, idle <-chan lease.Loss) {
 	s.mu.Lock()
 	now := elapsed.Now()
 	order := e.keeper.Tick(now)
