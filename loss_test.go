@@ -190,7 +190,7 @@ func TestLossInFlightOutranksAFailedRelease(t *testing.T) {
 	})
 }
 
-// The release cannot tell this loss from an earlier copy of itself, but the renewal can.
+// A repeated release cannot tell whether the claim was lost or its first attempt removed it.
 func TestLossInFlightOutranksAnAmbiguousRelease(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server := newFlushable()
@@ -246,7 +246,7 @@ func TestExpiryAfterUnlockBeganIsNotALoss(t *testing.T) {
 				time.Sleep(2 * ttl)
 			}
 		}}
-		held := mustLock(t, locker(t, link, redlatch.Config{}), "x", redlatch.Options{TTL: ttl})
+		held := mustLock(t, locker(t, uncancelable{link}, redlatch.Config{}), "x", redlatch.Options{TTL: ttl})
 		server.notices.Tell(driver.Notice{})
 		synctest.Wait()
 		mustUnlock(t, held)

@@ -128,7 +128,8 @@ func (h *hold) unref(seal *sealRequest) (done bool, err error) {
 }
 
 // stop ends the hold's renewals and context, and reports whether the lease was still trusted. No
-// renewal is in flight when it returns. lost is a *LostError if the last one found the hold gone.
+// renewal is in flight when it returns. lost is a *LostError if the last one found the hold gone
+// before its lease ended.
 func (h *hold) stop(cause error) (trusted bool, lost error) {
 	trusted, idle := h.l.renewals.Stop(&h.entry)
 	h.cancel(cause)

@@ -15,7 +15,7 @@ import (
 var ErrStopped = errors.New("renewals have stopped")
 
 // Renew renews e immediately. If the store accepts ttl, later renewals use it too. The error is
-// ErrStopped or the store's own; a loss is reported to the Holder.
+// ErrStopped or the store's own. A loss is reported to the Holder, or as [Scheduler.Stop] describes.
 func (s *Scheduler) Renew(ctx context.Context, e *Entry, ttl time.Duration) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
