@@ -12,6 +12,7 @@ import (
 
 	"github.com/redlatch/redlatch"
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -40,10 +41,9 @@ func (s *slowServer) Renew(ctx context.Context, refs []driver.Ref) []driver.Outc
 	}
 
 	outs := make([]driver.Outcome, len(refs))
-	select {
-	case <-time.After(took):
+	if elapsed.Pause(ctx, took) {
 		outs = s.Store.Renew(ctx, refs)
-	case <-ctx.Done():
+	} else {
 		for i := range outs {
 			outs[i].Err = ctx.Err()
 		}

@@ -36,6 +36,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -223,17 +224,7 @@ func (w *fixture) eventually(f func() error) {
 		if time.Now().After(deadline) {
 			w.Fatalf("timed out after %v: %v", hangTimeout, err)
 		}
-		pause(w.Context(), 5*time.Millisecond)
-	}
-}
-
-// pause sleeps for d or until ctx is done.
-func pause(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
+		elapsed.Pause(w.Context(), 5*time.Millisecond)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/memstore"
 )
@@ -225,7 +226,7 @@ func (s *fakeStore) Wait(ctx context.Context, name, id string, rev uint64) (leas
 		if answer(ctx, st.Rev != rev) {
 			return st, nil
 		}
-		pause(ctx, time.Millisecond)
+		elapsed.Pause(ctx, time.Millisecond)
 	}
 	return lease.Standing{}, ctx.Err()
 }
@@ -373,17 +374,17 @@ func TestDefectiveStoreFails(t *testing.T) {
 		{"omits the holder", "queue", defects{after: func(_ *lease.Queue, st *lease.Standing) { st.Holder = nil }}},
 		{"misses wake-ups", "wait", defects{wait: func(ctx context.Context, changed bool) bool {
 			if !changed {
-				pause(ctx, time.Hour)
+				elapsed.Pause(ctx, time.Hour)
 			}
 			return changed
 		}}},
 		{"returns from Wait without a change", "wait", defects{wait: func(ctx context.Context, _ bool) bool {
-			pause(ctx, time.Millisecond) // lets virtual time advance
+			elapsed.Pause(ctx, time.Millisecond) // lets virtual time advance
 			return true
 		}}},
 		{"ignores cancellation", "wait", defects{wait: func(ctx context.Context, changed bool) bool {
 			if !changed {
-				pause(context.Background(), time.Hour)
+				elapsed.Pause(context.Background(), time.Hour)
 			}
 			return changed
 		}}},

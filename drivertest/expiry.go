@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -55,7 +56,7 @@ func renewalsLast(w *fixture) {
 			if !ok {
 				return false
 			}
-			pause(w.Context(), duration/2)
+			elapsed.Pause(w.Context(), duration/2)
 			renewed := time.Now()
 			st := a.renew(w.name(), mine, held.Ticket, duration)
 			ok = st.State != lease.Gone || !over(sent, duration)
@@ -292,7 +293,7 @@ func waitersExpire(w *fixture) {
 		sent := time.Now()
 		st := b.queues(w.name(), renewed)
 		for range 4 {
-			pause(w.Context(), duration/3)
+			elapsed.Pause(w.Context(), duration/3)
 			at := time.Now()
 			out := b.renew(w.name(), renewed, st.Ticket, duration)
 			if out.State == lease.Gone && over(sent, duration) {
@@ -320,7 +321,7 @@ func waitersStay(w *fixture) {
 	holder, other := w.claim(), w.claim(ttl(w.short))
 	a.holds(w.name(), holder)
 	st := b.queues(w.name(), other)
-	pause(w.Context(), 2*w.short)
+	elapsed.Pause(w.Context(), 2*w.short)
 	ctx, cancel := b.call()
 	defer cancel()
 	if now, err := b.Wait(ctx, w.name(), other.ID, 0); err != nil || now.State != lease.Waiting {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -173,7 +174,7 @@ func (f *Faulty) inject(ctx context.Context, do func(context.Context), change fu
 
 	lost := &driver.Fault{Kind: driver.Unavailable, Err: ErrLost}
 	if delay > 0 {
-		pause(ctx, delay)
+		elapsed.Pause(ctx, delay)
 	}
 	switch {
 	case roll < odds.LoseRequest:
@@ -183,7 +184,7 @@ func (f *Faulty) inject(ctx context.Context, do func(context.Context), change fu
 		f.late.Go(func() {
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), hangTimeout)
 			defer cancel()
-			pause(ctx, lag)
+			elapsed.Pause(ctx, lag)
 			do(ctx)
 		})
 		return lost

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -117,7 +118,7 @@ func proposedTicket(w *fixture) {
 	const second = 1_000_000 // tickets follow the clock, in microseconds
 
 	// A store may discard an idle lock, but must not reissue its tickets.
-	pause(w.Context(), 20*time.Millisecond)
+	elapsed.Pause(w.Context(), 20*time.Millisecond)
 	late := w.claim(propose(natural.Ticket - second))
 	st := a.holds(w.name(), late)
 	if st.Ticket <= natural.Ticket {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -81,7 +82,7 @@ func sealNotifiesWaiters(w *fixture) {
 		func() { sts[0] = b.awaits(w.name(), first, sts[0], sealed, "the seal") },
 		func() { sts[1] = c.awaits(w.name(), second, sts[1], sealed, "the seal") },
 		func() {
-			pause(w.Context(), 30*time.Millisecond)
+			elapsed.Pause(w.Context(), 30*time.Millisecond)
 			a.leaveWithSeal(w.name(), mine, lease.Seal{For: long, Value: "v"})
 		},
 	)
@@ -133,7 +134,7 @@ func sealedListed(w *fixture) {
 		w.Errorf("a name that is sealed for %v is not listed", 3*w.short)
 	}
 	b.awaitNames(w.name(), names[:2]...)
-	pause(w.Context(), time.Second) // long enough for the index to drop released names
+	elapsed.Pause(w.Context(), time.Second) // long enough for the index to drop released names
 	b.awaitNames(w.name(), names[:2]...)
 	a.leaves(names[0], broken, lease.Gone) // acknowledges the break
 	b.awaitNames(w.name(), names[1])
@@ -313,7 +314,7 @@ func brokenHolderNotified(w *fixture) {
 			name, mine := fmt.Sprintf("%s/%d/%d", w.name(), i, len(names)), w.claim()
 			names[mine.ID] = name
 			victim.holds(name, mine)
-			pause(w.Context(), lasts)
+			elapsed.Pause(w.Context(), lasts)
 			by := seal
 			by.Victim = cmp.Or(seal.Victim, mine.ID)
 			operator.leaveWithSeal(name, mine, by)

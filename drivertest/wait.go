@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -31,7 +32,7 @@ func (p *process) grantedAfter(f func(), name string, c lease.Claim, st lease.St
 	all(
 		func() { got = p.granted(name, c, st) },
 		func() {
-			pause(p.w.Context(), 30*time.Millisecond) // lets Wait block first; the test also passes if it does not
+			elapsed.Pause(p.w.Context(), 30*time.Millisecond) // lets Wait block first; the test also passes if it does not
 			f()
 		},
 	)
@@ -139,7 +140,7 @@ func leaveEndsWait(w *fixture) {
 			b.awaits(w.name(), other, st, func(st lease.Standing) bool { return st.State == lease.Gone }, "removal")
 		},
 		func() {
-			pause(w.Context(), 30*time.Millisecond)
+			elapsed.Pause(w.Context(), 30*time.Millisecond)
 			b.leaves(w.name(), other, lease.Waiting)
 		},
 	)
@@ -177,7 +178,7 @@ func waitEndsWithCtx(w *fixture) {
 				w.Errorf("Wait returned %v, want the context's error", err)
 			}
 			if err == nil && ctx.Err() == nil {
-				pause(ctx, time.Millisecond) // an early return
+				elapsed.Pause(ctx, time.Millisecond) // an early return
 			}
 		}
 		cancel()
@@ -236,7 +237,7 @@ func grantIsDated(w *fixture) {
 	a.holds(w.name(), mine)
 	asked := time.Now()
 	st := b.queues(w.name(), other)
-	pause(w.Context(), 50*time.Millisecond)
+	elapsed.Pause(w.Context(), 50*time.Millisecond)
 	a.leaves(w.name(), mine, lease.Held)
 	got := b.granted(w.name(), other, st)
 	now := time.Now()

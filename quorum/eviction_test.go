@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/quorum"
 )
@@ -19,12 +20,10 @@ type evicting struct {
 }
 
 func (e evicting) Eviction(ctx context.Context) []driver.Eviction {
-	select {
-	case <-time.After(e.delay):
-		return []driver.Eviction{{Risk: driver.RiskHigh}}
-	case <-ctx.Done():
+	if !elapsed.Pause(ctx, e.delay) {
 		return []driver.Eviction{{Risk: driver.RiskUnknown}}
 	}
+	return []driver.Eviction{{Risk: driver.RiskHigh}}
 }
 
 func TestEvictionWaitsOnlyBrieflyForAMinority(t *testing.T) {

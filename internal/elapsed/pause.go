@@ -8,6 +8,9 @@ import (
 // Pause sleeps for d and reports whether it finished before ctx ended. Like any timer, it does not
 // count time spent in suspend.
 func Pause(ctx context.Context, d time.Duration) bool {
+	if d <= 0 { // concurrent timers that are already due can crash the race detector under testing/synctest
+		return ctx.Err() == nil
+	}
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

@@ -60,6 +60,9 @@ func (l *List) Wait(ctx context.Context, name, id string, rev uint64, poll Look)
 		}
 		var timer <-chan time.Time
 		if l.pollsPeriodically(w) {
+			if again <= 0 { // avoids a timer that is already due, as elapsed.Pause does
+				continue
+			}
 			timer = time.After(min(again, maxPollInterval))
 		}
 		select {
