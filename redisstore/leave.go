@@ -104,6 +104,7 @@ func (s *Store) beginRelease(name, id string) (k *lines.Claim, waited bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	s.releasesInFlight.Add(1)
 	k, waited = s.book.Forget(name, id, 0, false)
 	if k != nil {
 		k = new(*k) // a join in flight may still write to the original
@@ -117,9 +118,12 @@ func (s *Store) beginRelease(name, id string) (k *lines.Claim, waited bool) {
 // mayGetGrantMessage reports whether k holds a lock whose grant may have been published. k may be nil.
 func mayGetGrantMessage(k *lines.Claim) bool { return k != nil && k.Held() && !k.Batched }
 
-// endRelease removes c from s.releasing after a release that returned err. A failed release may be
-// retried until the lease expires, so c remains until then. k is the result of beginRelease.
+// endRelease ends a release that returned err, and removes c from s.releasing. A failed release may
+// be retried until the lease expires, so c remains until then. k is the result of beginRelease.
 func (s *Store) endRelease(c heldClaim, k *lines.Claim, err error) {
+	if s.releasesInFlight.Add(-1) == 0 {
+		s.reserve.trim()
+	}
 	switch {
 	case err == nil, driver.Done(err):
 		s.releasing.Delete(c)

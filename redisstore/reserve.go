@@ -102,7 +102,6 @@ func (r *reserve) choose(ctx context.Context, lock func(context.Context) bool) (
 		if used, limit := r.usage(); used >= limit {
 			return r.fallback(ctx, lock)
 		}
-		r.trim()
 	}
 	return r.client, func() {}
 }
@@ -111,7 +110,7 @@ func (r *reserve) choose(ctx context.Context, lock func(context.Context) bool) (
 func (r *reserve) fallback(ctx context.Context, lock func(context.Context) bool) (protocol.Conn, func()) {
 	o, pipes := r.single.Options(), r.single.PoolStats().PipelineStats
 	if !r.plain && pipes != nil && inUse((*redis.PoolStats)(pipes)) < cmp.Or(o.PipelinePoolSize, redis.DefaultPipelinePoolSize) {
-		return pipelined{r.single}, r.trim
+		return pipelined{r.single}, func() {}
 	}
 	if !lock(ctx) {
 		return r.client, func() {}

@@ -92,6 +92,58 @@ func TestExhaustedPoolLosesNoLock(t *testing.T) {
 	}
 }
 
+// A claim leaves the book when its release begins, which is before the release gets a connection.
+func TestLastReleasesKeepTheReservedConnection(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		batched, plain bool
+		seal           lease.Seal
+	}{
+		"single":  {},
+		"batched": {batched: true},
+		"sealed":  {batched: true, seal: lease.Seal{For: long}},
+		"plain":   {plain: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			options := &redis.Options{Addr: serve(t).Addr(), PoolSize: 2, PipelinePoolSize: -1}
+			s := storeWith(t, options, Options{})
+			if tt.plain {
+				s = plainOver(t, clientOf(t, options)).plainStore
+			}
+			withoutIndex(s)
+			if tt.batched {
+				warmUp(t, s)
+			}
+			refs := []driver.Ref{acquire(t, s, ownName()), acquire(t, s, ownName()), acquire(t, s, ownName())}
+			s.reserve.refresh()
+			exhaust(t, s, false)
+
+			s.reserve.busy <- struct{}{} // as a renewal in flight does
+			var releases sync.WaitGroup
+			for _, ref := range refs {
+				releases.Go(func() {
+					if st, err := s.Leave(t.Context(), ref.Name, ref.Token.ID, 0, tt.seal); err != nil || st.State != lease.Held {
+						t.Errorf("Leave = %v, %v", st.State, err)
+					}
+				})
+			}
+			eventually(t, "the releases to begin", func() bool {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				return s.book.Empty()
+			})
+			s.reserve.unlock()
+			releases.Wait()
+
+			s.reserve.busy <- struct{}{}
+			defer s.reserve.unlock()
+			if s.reserve.conn != nil {
+				t.Error("the connection is still reserved after the last release")
+			}
+		})
+	}
+}
+
 // Connecting takes more round trips than one renewal has time for.
 func TestRenewalConnectsOnSlowNetwork(t *testing.T) {
 	t.Parallel()
