@@ -29,7 +29,7 @@ type Observer struct {
 	Renewed  func(Event) // a renewal was acknowledged: Slack is the trusted time that remained
 	Late     func(Event) // less than a third of the lease remains: Slack, and Err of the last renewal
 	Lost     func(Event) // a hold was lost: Held, and Err, a *LostError
-	Released func(Event) // Unlock, Abandon or Close ended a hold: Held, and Err if the lock was lost or may still be held
+	Released func(Event) // Unlock, Abandon or Close ended a hold: Held, and Err if it was lost or its release is unconfirmed
 }
 
 // Observers returns an Observer that passes each event to all of the given ones, in order.
