@@ -31,17 +31,19 @@ type index struct {
 	first        sync.Once
 	wake         chan struct{} // capacity 1
 	pause        time.Duration // before each batch but the first
+	timeout      time.Duration // for each write to the record or the shared list
 }
 
 const (
 	indexPause   = 400 * time.Millisecond // leaves 100 ms for the write
+	indexTimeout = time.Second
 	indexLife    = time.Minute
 	indexRefresh = 20 * time.Second
 	indexBatch   = 1000
 )
 
 func (x *index) init(s *Store) {
-	x.s, x.pause = s, indexPause
+	x.s, x.pause, x.timeout = s, indexPause, indexTimeout
 	x.written, x.changed = make(map[string]struct{}), make(map[string]struct{})
 	x.wake = make(chan struct{}, 1)
 }
@@ -119,7 +121,7 @@ func (x *index) write(refresh bool) {
 	if len(add)+len(remove) == 0 && !(refresh && x.inUse()) {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), x.timeout)
 	defer cancel()
 	there, err := x.send(ctx, add, remove)
 	if err == nil && !there {

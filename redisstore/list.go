@@ -107,7 +107,7 @@ func (s *Store) listSeal(ctx context.Context, name string, l protocol.LeaveReque
 
 // list makes Names include the names, even if they are in no process's record.
 func (s *Store) list(ctx context.Context, names ...protocol.Listing) error {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, s.index.timeout)
 	defer cancel()
 	_, err := bound.Call(ctx, func() (struct{}, error) {
 		return struct{}{}, s.operations.List(ctx, s.keys.seals(), names)

@@ -49,8 +49,7 @@ func withMinimalRights(t *testing.T, test func(*testing.T, *servertest.RedisServ
 		t.Run(fmt.Sprint("plain=", plain), func(t *testing.T) {
 			t.Parallel()
 			server := serve(t)
-			client := redis.NewClient(&redis.Options{Addr: server.Addr(), Username: "job", Password: "secret"})
-			t.Cleanup(func() { _ = client.Close() })
+			client := clientOf(t, &redis.Options{Addr: server.Addr(), Username: "job", Password: "secret"})
 			s, err := New(client, Options{})
 			rights := s.Rights()
 			if plain {
@@ -67,7 +66,7 @@ func withMinimalRights(t *testing.T, test func(*testing.T, *servertest.RedisServ
 				rules = append(rules, r.Rule)
 			}
 			as(t, server, "job", rules...)
-			test(t, server, s)
+			test(t, server, steady(s))
 		})
 	}
 }
@@ -108,6 +107,7 @@ func TestMarksAreListedAfterAnOutage(t *testing.T) {
 	server := serve(t)
 	network := relay.Start(t, server.Addr())
 	s := newStore(t, network.Addr(), Options{})
+	s.index.timeout = indexTimeout
 	lost := network.Hold(func(args []string) bool { return slices.Contains(args, s.keys.seals()) }) // never released
 	join(t, s, "event", markClaim(), lease.Held)
 	<-lost.Caught()
@@ -131,9 +131,11 @@ func (p *pipelines) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 				scripts = append(scripts, cmd.Args()[1])
 			}
 		}
-		p.mu.Lock()
-		p.seen = append(p.seen, scripts)
-		p.mu.Unlock()
+		if len(scripts) > 0 { // a new connection's handshake is a pipeline too
+			p.mu.Lock()
+			p.seen = append(p.seen, scripts)
+			p.mu.Unlock()
+		}
 		return next(ctx, cmds)
 	}
 }
@@ -141,7 +143,7 @@ func (p *pipelines) ProcessPipelineHook(next redis.ProcessPipelineHook) redis.Pr
 func TestSealIsListedInTheSameRoundTrip(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
-	s, hook := newStore(t, server.Addr(), Options{}), new(pipelines)
+	s, hook := withoutIndex(newStore(t, server.Addr(), Options{})), new(pipelines)
 	s.client.AddHook(hook)
 	complete(t, s, "first") // loads the scripts
 	hook.mu.Lock()
@@ -162,7 +164,7 @@ func TestSealIsListedInTheSameRoundTrip(t *testing.T) {
 func TestLateSealDoesNotHideTheNextHolder(t *testing.T) {
 	t.Parallel()
 	server := serve(t)
-	late, next := newStore(t, server.Addr(), Options{}), newStore(t, server.Addr(), Options{})
+	late, next := withoutIndex(newStore(t, server.Addr(), Options{})), newStore(t, server.Addr(), Options{})
 	complete(t, late, "other") // loads the scripts
 	join(t, next, "n", claim(time.Hour), lease.Held)
 	_ = next.Close()
@@ -221,6 +223,7 @@ func TestSearchSkipsTheRecordsOfOtherJobs(t *testing.T) {
 	t.Parallel()
 	withMinimalRights(t, func(t *testing.T, server *servertest.RedisServer, s *Store) {
 		const others, history = 300, "~redlatch/history/report@eu.0"
+		withoutIndex(s) // a name in the process's record is listed regardless of the limit
 		padding := fmt.Sprintf("%0150d", 0)
 		for i := range others {
 			complete(t, s, fmt.Sprint("event/", padding, i))
@@ -228,7 +231,6 @@ func TestSearchSkipsTheRecordsOfOtherJobs(t *testing.T) {
 		}
 		complete(t, s, "report@2026-11-29")
 		complete(t, s, history)
-		eventually(t, "the process's record to be empty", func() bool { return mustDo(t, server, "EXISTS", s.keys.record(s.process)) == int64(0) })
 		for prefix, want := range map[string]string{"report@": "report@2026-11-29", "~redlatch/": history} {
 			mustDo(t, server, "CONFIG", "RESETSTAT")
 			if got := names(t, s, prefix); !slices.Equal(got, []string{want}) {

@@ -100,9 +100,10 @@ func storeOver(t *testing.T, client redis.UniversalClient, o Options) *Store {
 	return steady(s)
 }
 
-// steady keeps the Store's subscription, and so its queue entries, when the server stalls.
+// steady keeps the Store's subscription, and so its queue entries, when the server stalls. The Store
+// also lists its names despite a stall.
 func steady(s *Store) *Store {
-	s.subscriber.silence = servertest.Patience
+	s.subscriber.silence, s.index.timeout = servertest.Patience, servertest.Patience
 	return s
 }
 
