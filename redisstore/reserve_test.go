@@ -59,19 +59,18 @@ func withoutIndex(s *Store) *Store {
 
 func TestExhaustedPoolLosesNoLock(t *testing.T) {
 	t.Parallel()
-	server := serve(t)
 	for name, tt := range map[string]struct {
 		options          redis.Options
 		pipelines, plain bool
 	}{
 		"pool of one":      {options: redis.Options{PoolSize: 1}},
 		"MaxActiveConns":   {options: redis.Options{MaxActiveConns: 2}},
-		"both pools":       {options: *pool(server), pipelines: true},
+		"both pools":       {options: redis.Options{PoolSize: 2, PipelinePoolSize: 2}, pipelines: true},
 		"no pipeline pool": {options: redis.Options{PoolSize: 2, PipelinePoolSize: -1}},
-		"plain":            {options: *pool(server), plain: true},
+		"plain":            {options: redis.Options{PoolSize: 2, PipelinePoolSize: 2}, plain: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			tt.options.Addr = server.Addr()
+			tt.options.Addr = serve(t).Addr() // Stores of one address share a limit on reservations
 			s := storeWith(t, &tt.options, Options{})
 			if tt.plain {
 				s = plainOver(t, clientOf(t, &tt.options)).plainStore
@@ -112,7 +111,8 @@ func TestLastReleasesKeepTheReservedConnection(t *testing.T) {
 			}
 			withoutIndex(s)
 			if tt.batched {
-				warmUp(t, s)
+				complete(t, warmUp(t, s), ownName()) // loads the script that lists a seal
+				s.sharing.confirmed.Store(true)
 			}
 			refs := []driver.Ref{acquire(t, s, ownName()), acquire(t, s, ownName()), acquire(t, s, ownName())}
 			s.reserve.refresh()
