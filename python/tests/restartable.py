@@ -8,11 +8,17 @@ import redis
 from support import until
 
 HOST = "127.0.0.1"
+_returned_ports = set()
 
 
 def free_port():
-    with socket.create_server((HOST, 0)) as probe:
-        return probe.getsockname()[1]
+    """Return a port that no earlier call has returned. A Cluster node needs two."""
+    while True:
+        with socket.create_server((HOST, 0)) as probe:
+            port = probe.getsockname()[1]
+        if port not in _returned_ports:
+            _returned_ports.add(port)
+            return port
 
 
 class RestartableRedis:

@@ -16,6 +16,7 @@ from django.utils.functional import empty
 
 import redlatch
 from redlatch import acquire, lock
+from redlatch._cache import _fill
 from support import LONG, DictCache, until
 
 # The tests need no applications, and django.setup cannot be undone.
@@ -215,8 +216,15 @@ def test_failure_of_forget_after_the_commit_is_logged_and_later_hooks_run(caplog
 
 
 def test_forget_after_the_commit_continues_behind_a_load_that_needs_its_lock(monkeypatch, caplog):
-    monkeypatch.setattr("redlatch._cache._fill._COMMIT_WAIT_MS", 1)
-    loading = threading.Event()
+    loading, forgotten = threading.Event(), threading.Event()
+    forget = _fill.forget
+
+    async def forget_and_report(*args):
+        await forget(*args)
+        forgotten.set()
+
+    monkeypatch.setattr(_fill, "forget", forget_and_report)
+    monkeypatch.setattr(_fill, "_COMMIT_WAIT_MS", 0)
 
     @redlatch.cached("balance", keep=LONG)
     def balance():
@@ -226,9 +234,11 @@ def test_forget_after_the_commit_continues_behind_a_load_that_needs_its_lock(mon
 
     with ThreadPoolExecutor() as pool, lock("account"), atomic():
         balance.forget()
+        forgotten.clear()
         reader = pool.submit(balance)
         loading.wait()
     assert reader.result() == "100"
+    forgotten.wait()
     until(lambda: redlatch.who("balance").state == "free")
     [warning] = caplog.messages
     assert "forgetting 'balance' after the commit continues in the background" in warning
