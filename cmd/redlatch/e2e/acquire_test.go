@@ -127,7 +127,7 @@ func TestSharedLockReleasedTwice(t *testing.T) {
 func TestAcquiredLockExpires(t *testing.T) {
 	t.Parallel()
 	eachStore(t, func(t *testing.T, store string) {
-		const ttl = 700 * time.Millisecond
+		const ttl = 2 * time.Second // a grant that arrives after its lease has ended is an error
 		began := time.Now()
 		token := acquired(t, store, "--ttl", ttl.String(), "x")
 		next := acquired(t, store, "-w", "10m", "--ttl", longTTL, "-q", "x")

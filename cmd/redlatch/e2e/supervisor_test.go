@@ -102,7 +102,8 @@ func TestLeftoverProcessesAreTerminated(t *testing.T) {
 		return nil
 	})
 
-	p = start(t, store, "run", "-c", `setsid sleep 100 >/dev/null 2>&1 & echo $!`, "x")
+	// The substitution ends only after the process has left the group.
+	p = start(t, store, "run", "-c", `echo $(setsid sh -c 'echo $$; exec sleep 100 >/dev/null 2>&1' &)`, "x")
 	left := p.printedPID()
 	t.Cleanup(func() { _ = syscall.Kill(left, syscall.SIGKILL) })
 	p.want(0)

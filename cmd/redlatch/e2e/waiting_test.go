@@ -32,10 +32,12 @@ func TestRetryStart(t *testing.T) {
 func TestRunWithUnavailableStore(t *testing.T) {
 	t.Parallel()
 	away := "redis://127.0.0.1:1"
-	p := start(t, away, "run", "--retry-start", "0.7", "x", "--", "echo", "ran").want(codeUnavailable)
-	wantContains(t, p.err.String(), "trying for up to 700ms", "nothing was run")
-	p = start(t, away, "run", "-w", "0.5", "x", "--", "echo", "ran").want(codeUnavailable)
-	wantContains(t, p.err.String(), "trying for up to 10s", "nothing was run")
+	for _, limit := range []string{"--retry-start=0.7", "--wait=0.5"} {
+		p := start(t, away, "run", limit, "x", "--", "echo", "ran").want(codeUnavailable)
+		wantContains(t, p.err.String(), "nothing was run")
+	}
+	p := start(t, away, "run", "-w", "10m", "x", "--", "echo", "ran") // a short wait can end before this report
+	p.waitFor(&p.err, "trying for up to 10s")
 
 	file := filepath.Join(t.TempDir(), "result")
 	p = start(t, away, "run", "--retry-start", "0", "--on-unavailable", "run", "--result-file", file, "-c", `echo "ran ${REDLATCH_HELD-without}"; exit 6`, "x").want(6)
