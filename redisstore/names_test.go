@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/internal/testing/relay"
+	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 	"github.com/redlatch/redlatch/redisstore/internal/protocol"
 )
@@ -87,7 +89,7 @@ func TestAHoldThatOutlivesItsStoreIsListed(t *testing.T) {
 	look := func(after string, s *Store) {
 		t.Helper()
 		mustDo(t, server, "DEL", s.keys.record(s.process))                    // as if a minute had passed
-		eventually(t, "the name to be listed after the "+after, func() bool { // Close does not wait for a slow server
+		eventually(t, "the name to be listed after the "+after, func() bool { // Close waits only briefly
 			return slices.Equal(names(t, watcher, ""), []string{"left"})
 		})
 	}
@@ -98,6 +100,25 @@ func TestAHoldThatOutlivesItsStoreIsListed(t *testing.T) {
 	}
 	b.Close()
 	look("renewal", b)
+}
+
+// The process exits after Close, and a distant server needs longer than closeTimeout.
+func TestCloseWaitsForALastingHoldToBeListed(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]lease.Claim{"lock": claim(time.Hour), "mark": markClaim()} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			network := relay.Start(t, serve(t).Addr())
+			s := newStore(t, network.Addr(), Options{})
+			network.Hold(func(args []string) bool { return slices.Contains(args, s.keys.seals()) })
+			join(t, s, "n", c, lease.Held)
+			began := time.Now()
+			s.Close()
+			if took := time.Since(began); took < indexTimeout || took >= servertest.Patience {
+				t.Errorf("closed after %v, want at least %v", took, indexTimeout)
+			}
+		})
+	}
 }
 
 // Close waits only briefly, so one call per name would leave most of them unlisted.
