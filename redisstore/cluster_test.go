@@ -236,6 +236,9 @@ func TestWaitersInManySlots(t *testing.T) {
 	a, b := clusterStore(t, cluster, Options{}), clusterStore(t, cluster, Options{})
 	b.shards.most, b.subscriber.idle = 1, 100*time.Millisecond
 	one, two := ownName(), ownName()
+	for slot(b.keys.lock(one)) == slot(b.keys.lock(two)) {
+		two = ownName()
+	}
 	wait := func(name string) (release func()) {
 		t.Helper()
 		first, second := claim(long), claim(long)

@@ -93,8 +93,10 @@ func TestSealIsListedAfterLostResponse(t *testing.T) {
 		if _, err := s.Leave(t.Context(), "n", c.ID, 0, seal); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "its name to be listed", func() bool { return mustDo(t, server, "ZSCORE", s.keys.seals(), "n") != nil }) // listing has a short timeout
-		mustDo(t, server, "DEL", s.keys.seals())                                                                               // as if the first response were lost
+		if mustDo(t, server, "ZSCORE", s.keys.seals(), "n") == nil {
+			t.Fatal("the name is not listed")
+		}
+		mustDo(t, server, "DEL", s.keys.seals()) // as if the first response were lost
 	}
 }
 
