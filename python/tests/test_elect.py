@@ -172,15 +172,16 @@ def test_stop_ends_one_waiting_campaign(caplog):
 
 
 def test_stopped_leader_does_not_campaign_again():
-    stop, terms = threading.Event(), []
+    stop, lost, terms = threading.Event(), threading.Event(), []
 
     def lead(held):
         terms.append(held)
         stop.set()
         lose(held)
+        lost.wait()  # otherwise the watcher can log the loss during the next test
 
     for _ in range(2):
-        assert redlatch.elect("x", lead, stop=stop, on_lost=lambda held: None) is None
+        assert redlatch.elect("x", lead, stop=stop, on_lost=lambda held: lost.set()) is None
     assert len(terms) == 1
     with pytest.raises(TypeError, match="Event"):
         redlatch.elect("x", lead, stop=True)

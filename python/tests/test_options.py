@@ -1,12 +1,13 @@
 """Events and the less common options."""
 
 import json
+import threading
 from contextlib import suppress
 
 import pytest
 
 import redlatch
-from support import LONG, command, lose
+from support import LONG, command, lose, until
 
 
 def test_profile_selects_settings(monkeypatch, tmp_path):
@@ -25,6 +26,7 @@ def test_each_wait_and_hold_ends_with_one_event():
         redlatch.acquire("x", wait=0)
     with pytest.raises(redlatch.LockLost), redlatch.lock("y") as held:
         lose(held)
+    until(lambda: len(events) == 5)  # the watcher's thread may report the loss
     assert [(event.kind, event.name, type(event.error)) for event in events] == [
         ("acquired", "x", type(None)),
         ("refused", "x", redlatch.LockHeld),
@@ -33,6 +35,23 @@ def test_each_wait_and_hold_ends_with_one_event():
         ("lost", "y", redlatch.LockLost),
     ]
     assert events[2].seconds > events[1].seconds > 0
+
+
+def test_release_reports_a_loss_that_another_thread_is_logging(monkeypatch):
+    events, logging_began, block_ended = [], threading.Event(), threading.Event()
+
+    def log_slowly(*args):
+        logging_began.set()
+        block_ended.wait()
+
+    monkeypatch.setattr("redlatch._holds._state._log.warning", log_slowly)
+    redlatch.configure(on_event=events.append)
+    with pytest.raises(redlatch.LockLost), redlatch.lock("x") as held:
+        lose(held)
+        logging_began.wait()
+    block_ended.set()
+    assert [event.kind for event in events] == ["acquired", "lost"]
+    assert isinstance(events[1].error, redlatch.LockLost)
 
 
 def test_failing_callback_affects_no_lock(caplog):
