@@ -244,7 +244,7 @@ func (s *Store) Notify(f func(driver.Notice)) (stop func()) {
 	}
 }
 
-// closeTimeout is how long Close waits for unresponsive servers.
+// closeTimeout is how long Close waits for requests in flight before it closes the members.
 const closeTimeout = 250 * time.Millisecond
 
 // Close implements [driver.Store]. It waits briefly for requests in flight, so that a process that
