@@ -34,9 +34,19 @@ func (s *script) withAgent(f func(*agent)) {
 }
 
 // send makes one request, and returns its response.
-func (a *agent) send(op, fields string, args ...any) (response map[string]any) {
+func (a *agent) send(op, fields string, args ...any) map[string]any {
+	a.request(op, fields, args...)
+	return a.receive(op)
+}
+
+// request makes a request without waiting for its response.
+func (a *agent) request(op, fields string, args ...any) {
 	a.id++
 	fmt.Fprintf(a.requests, `{"id":%d,"op":%q%s}`+"\n", a.id, op, fmt.Sprintf(fields, args...))
+}
+
+// receive returns the next response.
+func (a *agent) receive(op string) (response map[string]any) {
 	if err := a.responses.Decode(&response); err != nil {
 		a.script.end(fmt.Errorf("agent: %s: %w", op, err))
 	}
@@ -64,6 +74,7 @@ func (s *script) agent() {
 		s.agentLocks(a)
 		agentJobs(a)
 		agentLifetimes(a)
+		s.agentFailedLoad(a)
 		agentHandoffs(a)
 	})
 	s.withAgent(s.agentOutage)
@@ -142,6 +153,24 @@ func agentLifetimes(a *agent) {
 	hold = a.record("once", "after a value that was not kept", request)
 	a.record("release", "a value with a lifetime", `,"hold":%d,"value":"v","keep_for_ms":%d`, hold, hour)
 	a.record("once", "a hit within the lifetime", request)
+}
+
+// agentFailedLoad records the grant of a cache entry that follows another caller's failed load.
+func (s *script) agentFailedLoad(a *agent) {
+	const request = `,"name":"failing","after_ms":86400000,"cache":true,"wait_ms":-1`
+	hold := a.record("once", "a load that will fail", request)
+	a.request("once", request)
+	s.until("a waiter", func() bool {
+		return strings.Contains(fmt.Sprint(a.send("who", `,"name":"failing"`)), "position:1")
+	})
+	a.request("release", `,"hold":%d,"failed":true`, hold)
+	waited := false
+	for range 2 { // the release and the grant are in any order
+		if a.receive("once")["waited"] == true {
+			waited = true
+		}
+	}
+	s.emit("agent once: after a failed load: waited %t", waited)
 }
 
 // agentOutage records the error that tells a client to do without the store.
