@@ -122,13 +122,13 @@ func (e *DoneError) Is(target error) bool {
 // stored for other callers. If the value exceeds [MaxValue] bytes, Do records the run without it
 // and returns an error.
 //
-// If f fails, Do returns its error and, without KeepFailed, frees the key. If the lock was lost,
-// the error also matches ErrLost and nothing is recorded: another run may have started. If the
-// release got no response, it matches [redlatch.ErrNotReleased]: f ran, but the store may have no
-// record of that.
+// If f fails, Do returns its error, even another job's ErrDone, and frees the key unless KeepFailed
+// is set. If the lock was lost, the error also matches ErrLost and nothing is recorded: another run
+// may have started. If the release got no response, it matches [redlatch.ErrNotReleased]: f ran,
+// but the store may have no record of that.
 func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Options, f func(ctx context.Context, held *redlatch.Held) (value string, err error)) (string, error) {
 	r := &Run{Locker: locks, Key: key, Window: w, Asked: jobrun.Now(), Options: o}
-	job := jobrun.Run{Period: r, Warn: func(err error) { logWarning(ctx, key, err) }}
+	job := jobrun.Run{Job: key, Period: r, Warn: func(err error) { logWarning(ctx, key, err) }}
 	held, err := job.Lock(ctx, o.Wait, r.Take)
 	if done, ok := errors.AsType[*DoneError](err); ok && !done.Else {
 		return done.Value, done
@@ -136,7 +136,11 @@ func Do(ctx context.Context, locks *redlatch.Locker, key string, w Window, o Opt
 	if err != nil {
 		return "", err
 	}
-	return job.Call(ctx, held, f)
+	value, err := job.Call(ctx, held, f)
+	if done, ok := errors.AsType[*DoneError](err); ok && !done.Else {
+		job.WarnOfInnerJob(done.Name)
+	}
+	return value, err
 }
 
 // logWarning logs a problem that does not fail the job, unless warning is nil.

@@ -47,6 +47,7 @@ func (r *Run) Call(ctx context.Context, held *redlatch.Held, fn func(context.Con
 			err = errors.Join(err, released)
 		}
 	}()
+	r.called = true
 	value, err = fn(work, held)
 	switch {
 	case err == nil:
@@ -58,4 +59,11 @@ func (r *Run) Call(ctx context.Context, held *redlatch.Held, fn func(context.Con
 		result.Reason = cmp.Or(err.Error(), "the job failed")
 	}
 	return value, err
+}
+
+// WarnOfInnerJob warns if the ErrDone that Call has returned can be mistaken for the job's own.
+func (r *Run) WarnOfInnerJob(inner string) {
+	if r.called && r.Period != nil {
+		r.Warn(fmt.Errorf("job %q failed with the ErrDone of job %q: handle that error where the inner job is called", r.Job, inner))
+	}
 }
