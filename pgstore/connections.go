@@ -19,10 +19,11 @@ type application struct {
 // connections serve the work that must continue while the application's pool is exhausted, or while
 // this process's acquires wait for it.
 type connections struct {
-	renew   renewalDB
-	spare   database     // one of the connections for renewals; nil unless the Store has its own two
-	listen  *privatePool // nil if the driver cannot listen
-	private []*privatePool
+	renew     renewalDB
+	spare     database     // one of the connections for renewals; nil unless the Store has its own two
+	sparePool queuedPool   // spare without its fallback
+	listen    *privatePool // nil if the driver cannot listen
+	private   []*privatePool
 }
 
 // A renewalDB marks the updates of renewals.
@@ -62,10 +63,11 @@ func (s *Store) initConnections(ctx context.Context) error {
 	}
 	spare := queuedPool{connSource: renew, queue: make(batch.Semaphore, renewalConnections-1)} // mutant: renewals-keep-a-connection
 	s.conns.Store(&connections{
-		renew:   renewalDB{fallbackDB{first: &pgxDB{connSource: renew}, second: s.db}},
-		spare:   fallbackDB{first: &pgxDB{connSource: spare}, second: s.db},
-		listen:  listen,
-		private: []*privatePool{renew, listen},
+		renew:     renewalDB{fallbackDB{first: &pgxDB{connSource: renew}, second: s.db}},
+		spare:     fallbackDB{first: &pgxDB{connSource: spare}, second: s.db},
+		sparePool: spare,
+		listen:    listen,
+		private:   []*privatePool{renew, listen},
 	})
 	return nil
 }
@@ -73,28 +75,32 @@ func (s *Store) initConnections(ctx context.Context) error {
 // releaseDB returns the database for releases and seals. They wait behind no backlog of acquires, and
 // only briefly for the application's transactions.
 func (s *Store) releaseDB() database {
-	switch spare := s.conns.Load().spare; {
-	case spare != nil:
-		return fallbackDB{first: urgentDB{s.db}, second: spare}
+	switch conns := s.conns.Load(); {
+	case conns.spare != nil:
+		return fallbackDB{first: urgentDB{database: s.db, spare: conns.sparePool}, second: conns.spare}
 	case s.o.SingleConnection:
-		return urgentDB{s.db}
+		return urgentDB{database: s.db}
 	}
 	return s.db
 }
 
 // An urgentDB marks the contexts of its statements; see borrowFromApp and queuedPool.
-type urgentDB struct{ database }
+type urgentDB struct {
+	database
+
+	spare queuedPool // the alternative to the application's pool; unset with SingleConnection
+}
 
 type urgentKey struct{}
 
 func isUrgent(ctx context.Context) bool { return ctx.Value(urgentKey{}) != nil }
 
 func (d urgentDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
-	return d.database.query(context.WithValue(ctx, urgentKey{}, true), row, statement, args...)
+	return d.database.query(context.WithValue(ctx, urgentKey{}, d), row, statement, args...)
 }
 
 func (d urgentDB) transact(ctx context.Context, f func(querier) error) error {
-	return d.database.transact(context.WithValue(ctx, urgentKey{}, true), f)
+	return d.database.transact(context.WithValue(ctx, urgentKey{}, d), f)
 }
 
 // A fallbackDB uses its second database if the first has no connection or lacks a privilege. A

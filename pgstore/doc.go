@@ -25,9 +25,9 @@
 //
 // Locks are acquired and released through the application's pool. Because the application may
 // exhaust that pool, the Store opens up to two connections for renewals and one for notifications.
-// A release or a seal uses one of the two if the pool stays exhausted. An acquire waits for the pool,
-// so acquire a lock before beginning a transaction. With [Options.SingleConnection] the Store uses one
-// connection for everything.
+// A release or a seal uses one of the two if it responds sooner than an exhausted pool. An acquire
+// waits for the pool, so acquire a lock before beginning a transaction. With [Options.SingleConnection]
+// the Store uses one connection for everything.
 //
 // A call returns when its context ends, but its statement can run for up to a second in the
 // background. That keeps the connection open, and avoids a cancel request.

@@ -180,28 +180,35 @@ func TestInspectionsShareARead(t *testing.T) {
 	}
 }
 
+// An occupier takes a pool's connection until the test ends or vacate is called.
+type occupier func() (vacate func())
+
 // storesOnPoolsOfOne returns a Store for each kind of pool, and a function that occupies that pool.
-func storesOnPoolsOfOne(t *testing.T, address string) map[string]func() (*Store, func()) {
-	return map[string]func() (*Store, func()){
-		"pgxpool": func() (*Store, func()) {
+func storesOnPoolsOfOne(t *testing.T, address string) map[string]func() (*Store, occupier) {
+	return map[string]func() (*Store, occupier){
+		"pgxpool": func() (*Store, occupier) {
 			pool := newPool(t, with(address, "pool_max_conns=1"))
-			return storeOn(t, pool, Options{}), func() {
+			return storeOn(t, pool, Options{}), func() func() {
 				c, err := pool.Acquire(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
-				t.Cleanup(c.Release)
+				vacate := sync.OnceFunc(c.Release)
+				t.Cleanup(vacate)
+				return vacate
 			}
 		},
-		"database/sql": func() (*Store, func()) {
+		"database/sql": func() (*Store, occupier) {
 			db, s := newSQLStore(t, address)
 			db.SetMaxOpenConns(1)
-			return s, func() {
+			return s, func() func() {
 				c, err := db.Conn(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
-				t.Cleanup(func() { c.Close() })
+				vacate := func() { c.Close() }
+				t.Cleanup(vacate)
+				return vacate
 			}
 		},
 	}
@@ -218,6 +225,43 @@ func TestReleasesDoNotWaitForTheApplicationsPool(t *testing.T) {
 		occupy()
 		sealAll(t, s, other, holds[:2])
 		releaseAll(t, s, holds[2:], lease.Held)
+	}
+}
+
+// A firewall can reset the private connection, or drop its packets.
+func TestReleaseReplacesAStalePrivateConnection(t *testing.T) {
+	t.Parallel()
+	address := newSchema(t)
+	for fault, hangs := range map[string]bool{"reset": false, "silent": true} {
+		for kind, open := range storesOnPoolsOfOne(t, address) {
+			s, occupy := open()
+			h := acquire(t, s, kind+fault)
+			occupy()
+			err := s.conns.Load().sparePool.withConn(t.Context(), func(c *pgx.Conn) error {
+				if !hangs {
+					return c.PgConn().Conn().Close()
+				}
+				_, err := c.PgConn().Conn().Write([]byte{'Q', 0, 1, 0, 0}) // the server waits for the rest of this message
+				return err
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if hangs {
+				ctx, cancel := context.WithTimeout(t.Context(), 4*poolPatience)
+				if _, err := s.Leave(ctx, h.name, h.claim.ID, 0, lease.Seal{}); err == nil {
+					t.Errorf("%s: a silent connection served a release", kind)
+				}
+				cancel()
+			}
+			const retryTime = 4 * time.Second // what Unlock leaves for its second attempt
+			servertest.RetryIfSlow(t, retryTime, func() error {
+				ctx, cancel := context.WithTimeout(t.Context(), retryTime)
+				defer cancel()
+				_, err := s.Leave(ctx, h.name, h.claim.ID, 0, lease.Seal{})
+				return err
+			})
+		}
 	}
 }
 
@@ -279,6 +323,13 @@ func TestSingleConnectionServesAReleaseBeforeQueuedAcquires(t *testing.T) {
 	}
 }
 
+// A respondingPool reports success without a connection.
+type respondingPool struct{}
+
+func (respondingPool) size() int { return 0 }
+
+func (respondingPool) withConn(context.Context, func(*pgx.Conn) error) error { return nil }
+
 func TestImpatientReleaseInterruptsNoPing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		exhausted := func() (used, limit int) { return 1, 1 }
@@ -287,7 +338,8 @@ func TestImpatientReleaseInterruptsNoPing(t *testing.T) {
 			return "connection", ctx.Err()
 		}
 		returned := make(chan string, 1)
-		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), urgentKey{}, true))
+		spare := queuedPool{connSource: respondingPool{}, urgent: make(batch.Semaphore, 1)}
+		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), urgentKey{}, urgentDB{spare: spare}))
 		_, err := borrowFromApp(ctx, exhausted, slowPing, func(c string) { returned <- c })
 		cancel()
 		time.Sleep(2 * poolPatience)
