@@ -13,7 +13,9 @@ import (
 	"github.com/robfig/cron/v3"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/jobs"
 	"github.com/redlatch/redlatch/memstore"
+	"github.com/redlatch/redlatch/once"
 )
 
 // withSlowClock uses a time zone, because the library has no replaceable clock.
@@ -69,4 +71,23 @@ func TestIdleHostStopsWithoutWaitingForAnotherHostsRun(t *testing.T) {
 		}
 		busy.Wait()
 	})
+}
+
+func TestInnerErrDoneIsLoggedAsFailure(t *testing.T) {
+	var out strings.Builder
+	log.SetOutput(&out)
+	synctest.Test(t, func(t *testing.T) {
+		locks, err := redlatch.New(memstore.New(), redlatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = locks.Close(t.Context()) }()
+		job := jobs.Job{Locker: locks, Name: "report", Warn: func(error) {}}
+		exclusive(job, func(context.Context, *redlatch.Held) (string, error) {
+			return "", &once.DoneError{Name: "welcome"}
+		})()
+	})
+	if want := `report: "welcome" was done`; !strings.Contains(out.String(), want) {
+		t.Errorf("output = %q, want %q", &out, want)
+	}
 }

@@ -14,7 +14,9 @@ import (
 	"github.com/jonboulle/clockwork"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/jobs"
 	"github.com/redlatch/redlatch/memstore"
+	"github.com/redlatch/redlatch/once"
 )
 
 type slowClock struct {
@@ -120,5 +122,24 @@ func TestNextLeaderDoesNotOverlapALongJob(t *testing.T) {
 	simulate(t, gocron.DurationJob(30*time.Second), job, first, second)
 	if runs.Load() != 2 {
 		t.Errorf("the job ran %d times, want once on each host", runs.Load())
+	}
+}
+
+func TestInnerErrDoneIsLoggedAsFailure(t *testing.T) {
+	var out strings.Builder
+	log.SetOutput(&out)
+	synctest.Test(t, func(t *testing.T) {
+		locks, err := redlatch.New(memstore.New(), redlatch.Config{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer func() { _ = locks.Close(t.Context()) }()
+		job := jobs.Job{Locker: locks, Name: "report", Warn: func(error) {}}
+		exclusive(job, func(context.Context, *redlatch.Held) (string, error) {
+			return "", &once.DoneError{Name: "welcome"}
+		})()
+	})
+	if want := `report: "welcome" was done`; !strings.Contains(out.String(), want) {
+		t.Errorf("output = %q, want %q", &out, want)
 	}
 }

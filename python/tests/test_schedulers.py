@@ -70,6 +70,30 @@ def test_scheduled_recipe_says_why_it_skips(file):
     assert not shop.recorded("report")
 
 
+INNER_JOB = """
+import redlatch
+
+@redlatch.once("welcome", every=3600)
+def send_report():
+    pass
+"""
+
+
+@pytest.mark.parametrize("file", SCHEDULED)
+def test_scheduled_recipe_fails_with_an_inner_job_that_is_done(file):
+    reference = pages.example("docs/python/README.md", "first alert")
+    reference = reference.partition('with redlatch.once("import"')[0]
+    reference = reference.replace('"report.pdf"', "shop.send_report()")
+    recipes.write("reference.py", f"import shop\n{reference}")
+    recipes.append("shop.py", INNER_JOB)
+    with redlatch.once("welcome", every=3600):
+        pass
+    program = [sys.executable, "-c", SCHEDULED[file]]
+    failed = subprocess.run(program, capture_output=True, text=True, check=False)
+    assert failed.returncode == 1
+    assert 'AlreadyDone: "welcome" was done' in failed.stderr
+
+
 def test_apscheduler_worker_takes_over_from_a_killed_one():
     recipes.avoid_hour(2)
     recipes.write("application.py", APPLICATION)
