@@ -1,8 +1,10 @@
 package jobstate
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,14 +22,11 @@ const (
 	// shared statement of a SQL store.
 	maxTurns = 64
 
-	// queuedRecords begins the name of the lock that a host holds while its histories wait for a turn.
-	queuedRecords = "queued#"
+	// maxEdits limits the edits in one write, and so the time in which another process can overtake it.
+	maxEdits = 256
 
 	// probeTimeout limits the read that tests whether a record's server is the one that is down.
 	probeTimeout = time.Second
-
-	queuedTTL     = 5 * time.Second
-	queuedRenewal = time.Second
 )
 
 // A historyQueue makes jobs take turns at their histories. A burst of writes would otherwise use up
@@ -105,57 +104,58 @@ func (s *Store) inTurn(ctx context.Context, since lease.Instant, record string, 
 	})
 }
 
-func (s *Store) updateInTurn(ctx context.Context, since lease.Instant, record string, edit register.Edit) error {
-	return s.inTurn(ctx, since, record, func(timeout time.Duration) error { return s.update(ctx, record, timeout, edit) })
+var errNothingToRecord = errors.New("no edit changes the history")
+
+// A historyEdit reports whether it has changed h. It must be idempotent, and may block until alone ends.
+type historyEdit func(alone context.Context, h *storedHistory, readAt time.Time) bool
+
+type writeRequest struct {
+	records  *Store
+	since    lease.Instant // see inTurn
+	edit     historyEdit
+	alone    context.Context // the caller's; it also ends when the record has a second writer
+	endAlone context.CancelFunc
 }
 
-// HistoryInTurn is [Store.History] for a job that is about to run or has been skipped. It waits for a
-// turn, and returns only what the record and its runs' locks show.
-func (s *Store) HistoryInTurn(ctx context.Context, job string) (h *History, err error) {
-	record := s.historyRecord(job)
-	err = s.inTurn(ctx, elapsed.Now(), record, func(timeout time.Duration) error {
-		ctx, cancel := context.WithTimeout(ctx, min(timeout, readTimeout))
-		defer cancel()
-		h, err = s.readHistory(ctx, record)
-		return err
-	})
-	return h, err
+// updateInTurn applies edit in the record's next write. Separate writes of one record would conflict
+// with each other, and take all turns. If ctx ends first, edit may still be called.
+func (s *Store) updateInTurn(ctx context.Context, since lease.Instant, record string, edit historyEdit) error {
+	r := &writeRequest{records: s, since: since, edit: edit}
+	r.alone, r.endAlone = context.WithCancel(ctx)
+	defer r.endAlone()
+	defer s.latestWriters.CompareAndDelete(record, r)
+	if previous, ok := s.latestWriters.Swap(record, r); ok { // mutant: write-alone
+		previous.(*writeRequest).endAlone()
+		r.endAlone()
+	}
+	_, err := s.writes.Do(ctx, record, r) // mutant: write-shared
+	if errors.Is(err, errNothingToRecord) {
+		return nil
+	}
+	if endedDuringWait := ctx.Err() != nil && !errors.Is(err, redlatch.ErrUnavailable); endedDuringWait {
+		return storeError(ctx, err)
+	}
+	return err
 }
 
-// whileBusy repeats f while it times out in a busy store, for up to [lease.BusyTimeout].
-func whileBusy(ctx context.Context, f func() error) error {
-	for began := elapsed.Now(); ; {
-		err := f()
-		if !driver.Crowded(err) || ctx.Err() != nil || elapsed.Now().Sub(began) >= lease.BusyTimeout {
-			return err
+// writeTogether applies the edits in order, and writes the history once. A damaged one counts as empty.
+func writeTogether(ctx context.Context, record string, requests []*writeRequest) ([]struct{}, error) {
+	editAll := func(v register.Value) (string, time.Duration, error) {
+		h, err := decode[storedHistory](record, v.Text)
+		if errors.Is(err, errNewer) {
+			return "", 0, err
 		}
+		changed := false
+		for _, r := range requests {
+			changed = r.edit(r.alone, &h, v.Now) || changed
+		}
+		if !changed {
+			return "", 0, cmp.Or(err, errNothingToRecord)
+		}
+		return h.encodeToFit(), h.retention(), nil
 	}
+	latest := slices.MaxFunc(requests, func(a, b *writeRequest) int { return cmp.Compare(a.since, b.since) })
+	ctx = withValues{Context: ctx, values: context.WithoutCancel(latest.alone)} // for the store's hooks
+	write := func(timeout time.Duration) error { return latest.records.update(ctx, record, timeout, editAll) }
+	return make([]struct{}, len(requests)), latest.records.inTurn(ctx, latest.since, record, write)
 }
-
-// announceQueue tells readers that results of this host may be late, if all turns are taken. A run
-// that has released its lock would otherwise appear abandoned. The announcement ends by expiring.
-func (s *Store) announceQueue(ctx context.Context, timeout time.Duration) {
-	q := s.queue
-	if len(q.turns) < maxTurns || !q.announcing.TryLock() {
-		return
-	}
-	defer q.announcing.Unlock()
-	if elapsed.Now() < q.announceAt {
-		return
-	}
-	q.announceAt = elapsed.Now().Add(queuedRenewal)
-	// If another process of this host holds the lock, that has the same effect.
-	_ = s.access(ctx, queuedRecord(q.host), min(timeout, lease.CallTimeout), func(ctx context.Context, name string) error {
-		_, err := s.shared.Join(ctx, name, lease.Claim{ID: q.claim, TTL: queuedTTL, NoWait: true})
-		return err
-	})
-}
-
-// hasQueuedResults reports whether a process of host is known to have announced a queue. A reader that
-// cannot tell shows the run as abandoned, so it hides no crash.
-func (s *Store) hasQueuedResults(ctx context.Context, host string) bool {
-	holders, _ := s.holders(ctx, s.storeName(queuedRecord(host)))
-	return len(holders) > 0
-}
-
-func queuedRecord(host string) string { return queuedRecords + hashName(host) }
