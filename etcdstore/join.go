@@ -25,7 +25,7 @@ func (s *Store) Join(ctx context.Context, name string, c lease.Claim) (lease.Sta
 	if c.Vote {
 		return lease.Standing{}, errVote
 	}
-	return s.backlog.Join(ctx, func() (lease.Standing, error) { return s.joinOne(ctx, name, c) })
+	return s.backlog.JoinBatched(ctx, name, c.Mode, func() (lease.Standing, error) { return s.joinOne(ctx, name, c) })
 }
 
 func (s *Store) joinOne(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {

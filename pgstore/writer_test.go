@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,6 +55,47 @@ func TestConcurrentJoinsShareUpdates(t *testing.T) {
 	all.Wait()
 	if got, want := counted.statements.Load(), int64(2*(2+callers/maxRequests)); got != want {
 		t.Errorf("%d readers took %d statements, want %d", callers, got, want)
+	}
+}
+
+func TestCrowdOnAFreeNameUsesTwoConnections(t *testing.T) {
+	t.Parallel()
+	const crowd = 300 // more than the turns
+	for _, mode := range []lease.Mode{lease.Exclusive, lease.Shared} {
+		s := newStore(t, newSchema(t), Options{})
+		s.sweeper.interval, s.writer = never, s.newWriter(long)
+		if _, err := s.findTable(t.Context(), true); err != nil {
+			t.Fatal(err)
+		}
+		gate := gatedDB{s.db, make(chan struct{})}
+		counted := &counter{database: gate}
+		s.db = counted
+		var all sync.WaitGroup
+		t.Cleanup(all.Wait)
+		var holders atomic.Int64
+		try := func() {
+			st, err := s.Join(t.Context(), "n", lease.Claim{ID: lease.NewID(), TTL: long, Mode: mode, NoWait: true})
+			if err != nil {
+				t.Errorf("Join returned %v", err)
+			}
+			if st.State == lease.Held {
+				holders.Add(1)
+			}
+		}
+		const inFlight = 2 // the statement for a free lock, and one update
+		for n := range int64(inFlight) {
+			all.Go(try)
+			servertest.Eventually(t, servertest.Patience, "a statement", func() bool { return counted.statements.Load() == n+1 })
+		}
+		for range crowd - inFlight {
+			all.Go(try)
+		}
+		servertest.Eventually(t, servertest.Patience, "the calls to queue", func() bool { return s.writer.Pending() == crowd-inFlight })
+		close(gate.open)
+		all.Wait()
+		if got, want := holders.Load(), map[lease.Mode]int64{lease.Exclusive: 1, lease.Shared: crowd}[mode]; got != want {
+			t.Errorf("%d %v claims hold the lock, want %d", got, mode, want)
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ var errBacklog = errors.New("this process has started more calls than the store 
 type Backlog struct {
 	capacity int64
 	joins    Semaphore
-	sharing  sync.Map // the names for which a claim that is not exclusive has a turn
+	sharing  sync.Map // the names for which a claim has a turn
 
 	calls atomic.Int64 // in progress
 
@@ -70,12 +70,9 @@ func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (l
 	}))
 }
 
-// JoinBatched is Join for a store that adds all pending claims of a name in one write. A reader or a
-// semaphore's claim needs no turn while another has one for its name, because it adds no request.
-func (b *Backlog) JoinBatched(ctx context.Context, name string, mode lease.Mode, f func() (lease.Standing, error)) (lease.Standing, error) {
-	if mode == lease.Exclusive { // a Locker queues those itself
-		return b.Join(ctx, f)
-	}
+// JoinBatched is Join for a store that adds all pending claims of a name in one write. A claim needs no
+// turn while another has one for its name, because it adds no request. v0.11's stores pass the mode.
+func (b *Backlog) JoinBatched(ctx context.Context, name string, _ lease.Mode, f func() (lease.Standing, error)) (lease.Standing, error) {
 	if _, hasTurn := b.sharing.Load(name); hasTurn {
 		return b.Update(ctx, f)
 	}

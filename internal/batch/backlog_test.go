@@ -29,14 +29,14 @@ const (
 type pooledServer struct {
 	backlog    *Backlog
 	pool       Semaphore
-	mode       lease.Mode  // of each claim; all claims have one name
+	oneName    bool        // all claims have one name
 	state      lease.State // of each response
 	writesHang atomic.Bool
 	readsHang  atomic.Bool
 }
 
 func newPooledServer() *pooledServer {
-	return &pooledServer{backlog: NewBacklog(poolSize, 2*poolSize), pool: make(Semaphore, poolSize), mode: lease.Exclusive, state: lease.Held}
+	return &pooledServer{backlog: NewBacklog(poolSize, 2*poolSize), pool: make(Semaphore, poolSize), state: lease.Held}
 }
 
 func (s *pooledServer) send(ctx context.Context, hangs *atomic.Bool) error {
@@ -63,8 +63,12 @@ func (s *pooledServer) write(call func(context.Context, func() (lease.Standing, 
 
 // lock repeats a join while the store is busy, as a Locker does.
 func (s *pooledServer) lock() error {
+	name := "x"
+	if !s.oneName {
+		name = lease.NewID()
+	}
 	join := func(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
-		return s.backlog.JoinBatched(ctx, "x", s.mode, f)
+		return s.backlog.JoinBatched(ctx, name, lease.Exclusive, f)
 	}
 	for {
 		if err := s.write(join); !driver.Crowded(err) {
@@ -108,10 +112,11 @@ func TestClaimsThatShareANameShareATurn(t *testing.T) {
 		mode        lease.Mode
 		names, want int
 	}{
-		"readers of one name":          {lease.Shared, 1, claims},
-		"claims of one semaphore":      {lease.Permit, 1, claims},
-		"readers of different names":   {lease.Shared, claims, turns},
-		"exclusive claims of one name": {lease.Exclusive, 1, turns},
+		"readers of one name":                 {lease.Shared, 1, claims},
+		"claims of one semaphore":             {lease.Permit, 1, claims},
+		"readers of different names":          {lease.Shared, claims, turns},
+		"exclusive claims of one name":        {lease.Exclusive, 1, claims},
+		"exclusive claims of different names": {lease.Exclusive, claims, turns},
 	} {
 		t.Run(what, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -222,24 +227,24 @@ func TestTimeoutInABacklogIsNotAnOutage(t *testing.T) {
 
 func TestHangDuringABurstIsReportedWithinOneCall(t *testing.T) {
 	for _, c := range []struct {
-		mode  lease.Mode
-		after time.Duration
+		oneName bool // its claims share a turn
+		after   time.Duration
 	}{
-		{lease.Exclusive, 0},
-		{lease.Exclusive, 150 * time.Millisecond},
-		{lease.Exclusive, 2450 * time.Millisecond},
-		{lease.Exclusive, 2550 * time.Millisecond},
-		{lease.Exclusive, 7 * time.Second},
-		{lease.Shared, 0}, // readers share a turn
-		{lease.Shared, 150 * time.Millisecond},
-		{lease.Shared, 2450 * time.Millisecond},
-		{lease.Shared, 2550 * time.Millisecond},
-		{lease.Shared, 7 * time.Second},
+		{false, 0},
+		{false, 150 * time.Millisecond},
+		{false, 2450 * time.Millisecond},
+		{false, 2550 * time.Millisecond},
+		{false, 7 * time.Second},
+		{true, 0},
+		{true, 150 * time.Millisecond},
+		{true, 2450 * time.Millisecond},
+		{true, 2550 * time.Millisecond},
+		{true, 7 * time.Second},
 	} {
-		t.Run(fmt.Sprint(c.mode, " after ", c.after), func(t *testing.T) {
+		t.Run(fmt.Sprintf("one name %v after %v", c.oneName, c.after), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := newPooledServer()
-				s.mode = c.mode
+				s.oneName = c.oneName
 				var calls sync.WaitGroup
 				var outages atomic.Int64
 				for range 10 * callsPerSecond {

@@ -29,6 +29,21 @@ var burstMutants = []Mutant{
 		Dir: "internal/jobstate", Run: "TestWaitForATurnDoesNotCountAgainstAWrite",
 	},
 	{
+		Name: "in a burst, each writer of a history takes a turn",
+		Mark: "write-shared", Old: "s.writes.Do(ctx, record, r)", New: "writeTogether(ctx, record, []*writeRequest{r})",
+		Dir: "internal/jobstate", Run: "TestBusyJobDelaysNoOtherHistory",
+	},
+	{
+		Name: "a result waits until another run's start is due",
+		Mark: "write-alone", Old: "; ok {", New: "; ok && false {",
+		Dir: "internal/jobstate", Run: "TestResultDoesNotWaitForTheStartOfAnotherRun",
+	},
+	{
+		Name: "in a burst, each claim of one name sends its own PostgreSQL statement",
+		Mark: "one-tries-free", Old: "; anotherTries {", New: "; anotherTries && false {",
+		Dir: "pgstore", Run: "TestCrowdOnAFreeNameUsesTwoConnections",
+	},
+	{
 		Name: "in a burst, joins are sent just before their deadlines",
 		Mark: "backlog-stale", Old: ">= halfCall", New: "< 0",
 		Dir: "internal/batch", Run: "TestSteadyOverloadKeepsItsThroughput",
