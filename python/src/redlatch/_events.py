@@ -17,6 +17,7 @@ class Event(NamedTuple):
     kind: Literal["acquired", "refused", "released", "lost"]
     """A wait ends as acquired or refused, and a hold as released or lost."""
     name: str
+    """The name of the lock."""
     seconds: float
     """How long the wait or the hold lasted."""
     error: BaseException | None = None

@@ -19,6 +19,9 @@ class _HolderTuple(NamedTuple):
 class Holder(_HolderTuple):
     """A process that holds or waits for a lock. Unknown fields are None.
 
+    `owner`, `host`, `pid` and `command` identify the process. `note` and `labels` are those that it
+    passed. `fence` is its fencing token, and `since` is when its hold or its wait began.
+
     It unpacks as seven values. `labels` is only an attribute, so comparisons, `_asdict` and
     `_replace` ignore it.
     """
@@ -29,7 +32,11 @@ class Holder(_HolderTuple):
 
 
 class Status(NamedTuple):
-    """The state of a lock, as `redlatch who` reports it."""
+    """The state of a lock, as `redlatch who` reports it.
+
+    It has the lock's `name`, `holders` and `waiters`. `state` is "free", "held", "expiring",
+    "reserved", "full" or "sealed".
+    """
 
     name: str
     state: str
