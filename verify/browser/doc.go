@@ -1,4 +1,5 @@
-// Package browser tests the dashboard of the real redlatch binary in headless Chromium.
+// Package browser tests the dashboard of the real redlatch binary in headless Chromium. With
+// the build tag proof, it also builds the manual's site and tests that.
 //
 // The tests run "chromium" from PATH, or the executable that $CHROMIUM names. To save a screenshot
 // of every page, wide and narrow, light and dark:
