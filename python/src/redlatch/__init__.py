@@ -52,6 +52,7 @@ __all__ = [
     "LockError",
     "LockHeld",
     "LockLost",
+    "Mutex",
     "Once",
     "Paused",
     "Run",
@@ -77,6 +78,7 @@ __all__ = [
     "lock_all",
     "mark",
     "mark_async",
+    "mutex",
     "once",
     "reset",
     "reset_async",
@@ -105,6 +107,7 @@ lock = _default.lock
 lock_all = _default.lock_all
 mark = _default.mark
 mark_async = _default.mark_async
+mutex = _default.mutex
 once = _default.once
 reset = _default.reset
 reset_async = _default.reset_async
@@ -117,13 +120,19 @@ who_async = _default.who_async
 for _error in (LockError, *LockError.__subclasses__()):
     _error.__module__ = __name__
 
-# The version is loaded on first use. Type checkers must not see __getattr__, or they would accept
-# any attribute of this module.
+# Mutex and the version are loaded on first use. Type checkers must not see __getattr__, or they
+# would accept any attribute of this module.
 if _typing.TYPE_CHECKING:
+    from ._holds._mutex import Mutex
+
     __version__: str
 else:
 
-    def __getattr__(name: str) -> str:
+    def __getattr__(name: str) -> object:
+        if name == "Mutex":
+            from ._holds._mutex import Mutex
+
+            return Mutex
         if name != "__version__":
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
         from ._version import VERSION

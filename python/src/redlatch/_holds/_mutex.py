@@ -1,0 +1,82 @@
+"""A reusable lock with the interface of threading.Lock."""
+
+import os
+import threading
+from collections.abc import Callable
+
+from .. import _validate
+from .._errors import LockError, LockHeld, LockLost
+from .._status import Status
+from ._handles import Held
+
+
+class Mutex:
+    """The result of mutex: an exclusive lock with the methods of threading.Lock.
+
+    Threads can share it. A copy and a forked child have its name and settings, and hold nothing.
+    """
+
+    def __init__(self, name: str, acquire: Callable[..., Held], who: Callable[[str], Status]):
+        self._name, self._acquire, self._who = name, acquire, who
+        # Each hold's process and thread. A lost hold stays here, beside its successor.
+        self._holds: dict[Held, tuple[int, int]] = {}
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return type(self), (self._name, self._acquire, self._who)
+
+    def __repr__(self) -> str:
+        return f"<redlatch.Mutex {self._name!r}>"
+
+    @property
+    def held(self) -> Held | None:
+        """The Held that release would end, for its fence and check, or None."""
+        holds = [each for each in self._holds.copy().items() if each[1][0] == os.getpid()]
+        own = [held for held, (_, thread) in holds if thread == threading.get_ident()]
+        if own:
+            return own[-1]
+        return holds[0][0] if holds else None  # the oldest, so a loss never ends its successor
+
+    def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
+        """Wait up to timeout seconds for the lock, or try once if blocking is false.
+
+        It returns False only if the lock is held, also by the calling thread. An outage raises
+        Unavailable. Without a limit, a wait that is known to deadlock raises LockHeld.
+        """
+        if timeout != -1 and not blocking:
+            raise ValueError("a call with blocking=False cannot have a timeout")
+        unlimited = blocking and (timeout == -1 or timeout >= threading.TIMEOUT_MAX)
+        if timeout != -1 and not unlimited:
+            _validate.duration("timeout", timeout)
+        holder = os.getpid(), threading.get_ident()
+        try:
+            held = self._acquire(self._name, wait=float("inf") if unlimited else max(timeout, 0))
+            self._holds[held] = holder
+        except LockHeld:
+            if unlimited:  # such a caller does not check the result
+                raise
+            return False
+        if held._hold.grant.get("shared"):
+            self.release()
+            raise LockError(f"{self._name!r} is configured as a semaphore: use another name")
+        return True
+
+    def release(self) -> None:
+        """Release the lock from any thread. Raise LockLost if lost, or RuntimeError if not held."""
+        held = self.held
+        if held is None or not self._holds.pop(held, None):
+            raise RuntimeError(f"{self!r} holds nothing: release it once for each acquire")
+        held.release()
+
+    def locked(self) -> bool:
+        """Report whether any process holds the lock. It asks the store."""
+        return bool(self._who(self._name).holders)
+
+    def __enter__(self) -> bool:
+        return self.acquire()
+
+    def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
+        try:
+            self.release()
+        except LockLost:
+            if error is None:  # otherwise the loss is only logged
+                raise

@@ -1,0 +1,270 @@
+"""mutex: the documented behavior of threading.Lock, and what a distributed lock adds to it."""
+
+import copy
+import os
+import pickle
+import signal
+import subprocess
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import pytest
+
+import redlatch
+from support import LONG, assert_released, is_held, lose, until
+
+
+@pytest.fixture(params=["threading", "redlatch"])
+def lock(request):
+    """Each kind of lock, so that a test can only expect what threading.Lock does."""
+    return threading.Lock() if request.param == "threading" else redlatch.mutex("x", ttl=LONG)
+
+
+def in_thread(function, *args):
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(function, *args).result()
+
+
+def test_lock_can_be_used_repeatedly(lock):
+    for arguments in {}, {"blocking": False}, {"timeout": 120}, {"timeout": threading.TIMEOUT_MAX}:
+        assert lock.locked() is False
+        assert lock.acquire(**arguments) is True
+        assert lock.locked() is True
+        assert lock.release() is None
+
+
+@pytest.mark.parametrize("arguments", [(False,), (0,), (False, -1), (True, 0), (True, 0.01)])
+def test_held_lock_is_refused_to_every_thread(lock, arguments):
+    with lock as entered:
+        assert entered is True
+        assert lock.acquire(*arguments) is False
+        assert in_thread(lock.acquire, *arguments) is False
+
+
+@pytest.mark.parametrize(
+    ("arguments", "error"),
+    [((False, 1), ValueError), ((True, -2), ValueError), ((True, None), TypeError)],
+)
+def test_invalid_timeout_is_rejected(lock, arguments, error):
+    with pytest.raises(error):
+        lock.acquire(*arguments)
+    assert not lock.locked()
+
+
+def test_any_thread_releases_but_only_once(lock):
+    lock.acquire()
+    in_thread(lock.release)
+    assert not lock.locked()
+    with pytest.raises(RuntimeError):
+        lock.release()
+
+
+def test_exception_in_a_block_releases(lock):
+    with pytest.raises(KeyError), lock:
+        raise KeyError
+    assert not lock.locked()
+
+
+def test_threads_take_turns(lock):
+    inside = []
+
+    def work(number):
+        with lock:
+            inside.append(number)
+            assert lock.locked()
+            assert inside == [number]
+            inside.clear()
+        return number
+
+    with ThreadPoolExecutor(8) as pool:
+        assert sum(pool.map(work, range(64))) == sum(range(64))
+
+
+def test_lock_serves_a_condition(lock):
+    condition, items = threading.Condition(lock), []
+
+    def produce():
+        with condition:
+            items.append(1)
+            condition.notify()
+
+    with ThreadPoolExecutor(1) as pool, condition:
+        pool.submit(produce)
+        assert condition.wait_for(lambda: items)
+
+
+def test_holder_waits_until_another_thread_releases():
+    mutex = redlatch.mutex("x")
+
+    def release_for_waiter():
+        until(lambda: redlatch.who("x").waiters)
+        mutex.release()
+
+    with ThreadPoolExecutor(1) as pool, mutex:
+        first = mutex.held
+        pool.submit(release_for_waiter)
+        assert mutex.acquire()
+        assert mutex.held.fence > first.fence
+
+
+def test_mutex_is_the_lock_of_its_name():
+    mutex = redlatch.mutex("x", note="writing", ttl=LONG)
+    assert (repr(mutex), mutex.held) == ("<redlatch.Mutex 'x'>", None)
+    assert isinstance(mutex, redlatch.Mutex)
+    with mutex:
+        [holder] = redlatch.who("x").holders
+        assert (holder.note, holder.fence) == ("writing", mutex.held.fence)
+        assert mutex.held.remaining > LONG / 2
+    assert mutex.held is None
+    with redlatch.lock("x"):
+        assert mutex.locked()
+        assert not mutex.acquire(timeout=LONG)
+        with pytest.raises(redlatch.LockHeld, match="deadlock"):
+            mutex.acquire()  # its callers do not look at the result
+        with pytest.raises(RuntimeError, match="holds nothing"):
+            mutex.release()
+
+
+@pytest.mark.parametrize("options", [{"name": "/"}, {"ttl": -1}, {"max_hold": "1"}, {"wait": 1}])
+def test_invalid_option_is_rejected_at_once(options):
+    with pytest.raises((TypeError, ValueError), match=next(iter(options))):
+        redlatch.mutex(**{"name": "x", **options})
+
+
+def test_configuration_cannot_admit_a_second_holder():
+    configuration = '[locks."read"]\nshared = true\n[locks."pool"]\nslots = 3\n'
+    Path(os.environ["REDLATCH_CONFIG"]).write_text(configuration)
+    with redlatch.mutex("read"):
+        assert not redlatch.mutex("read").acquire(blocking=False)
+    with pytest.raises(redlatch.LockError, match="semaphore"):
+        redlatch.mutex("pool").acquire()
+    assert not is_held("pool")
+
+
+def test_loss_is_raised_once_and_the_mutex_is_reusable():
+    mutex = redlatch.mutex("x", ttl=LONG)
+    with pytest.raises(redlatch.LockLost), mutex:
+        lose(mutex.held)
+    with pytest.raises(RuntimeError):
+        mutex.release()
+    with pytest.raises(KeyboardInterrupt), mutex:
+        lose(mutex.held)
+        raise KeyboardInterrupt
+    assert mutex.held is None
+
+
+@pytest.mark.parametrize("releaser", ["loser", "third thread"])
+def test_thread_that_lost_the_lock_does_not_release_its_successor(releaser):
+    mutex = redlatch.mutex("x", ttl=LONG)
+    mutex.acquire()
+    lost = mutex.held
+    lose(lost)
+    with ThreadPoolExecutor(1) as successor:
+        assert successor.submit(mutex.acquire).result()
+        assert mutex.held is lost
+        assert successor.submit(lambda: mutex.held.fence).result() > lost.fence
+        with pytest.raises(redlatch.LockLost):
+            mutex.release() if releaser == "loser" else in_thread(mutex.release)
+        mutex.held.check()
+        successor.submit(mutex.release).result()
+    assert not mutex.locked()
+
+
+def test_max_hold_ends_the_hold():
+    mutex = redlatch.mutex("x", max_hold=0.5)
+    with pytest.raises(redlatch.LockLost), mutex:
+        until(lambda: not mutex.held.remaining)
+
+
+# Without a limit, the agent retries for 10 s.
+@pytest.mark.parametrize("timeout", [0, 0.1, pytest.param(-1, marks=pytest.mark.proof)])
+def test_outage_is_not_taken_for_a_held_lock(restartable_redis, timeout):
+    mutex = redlatch.Client(restartable_redis.url).mutex("x")
+    assert not mutex.locked()
+    restartable_redis.stop()
+    with pytest.raises(redlatch.Unavailable):
+        mutex.acquire(timeout=timeout)
+    with pytest.raises(redlatch.Unavailable):
+        mutex.locked()
+    assert mutex.held is None
+
+
+@pytest.mark.parametrize(
+    "duplicate", [copy.copy, copy.deepcopy, lambda mutex: pickle.loads(pickle.dumps(mutex))]
+)
+def test_copy_has_the_settings_and_holds_nothing(duplicate):
+    with redlatch.Client(namespace="shop") as client:
+        mutex = client.mutex("x", note="writing")
+        with mutex:
+            other = duplicate(mutex)
+            assert other.held is None
+            assert not other.acquire(blocking=False)
+            with pytest.raises(RuntimeError):
+                other.release()
+        with other:
+            assert redlatch.who("shop/x").holders[0].note == "writing"
+
+
+@pytest.mark.unix
+def test_forked_child_holds_nothing(start):
+    child = start("""
+        mutex = redlatch.mutex("x", ttl=LONG)
+        mutex.acquire()
+        if os.fork() == 0:
+            try:
+                mutex.release()
+            except RuntimeError:
+                say(mutex.held, mutex.acquire(blocking=False))
+            with mutex:
+                say(redlatch.who("x").holders[0].pid == os.getpid())
+            os._exit(0)
+        until(lambda: redlatch.who("x").waiters)
+        input()
+        mutex.release()
+        os.wait()
+    """)
+    assert child.read() == "None False"
+    child.proceed()
+    assert child.finish() == ["True"]
+
+
+@pytest.mark.unix
+def test_ctrl_c_ends_a_wait_and_a_block(start):
+    holder = redlatch.acquire("x", ttl=LONG)
+    child = start("""
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        mutex = redlatch.mutex("x", ttl=LONG)
+        for _ in range(2):
+            try:
+                with mutex:
+                    say("entered")
+                    until(lambda: False)
+            except KeyboardInterrupt:
+                say("interrupted", mutex.held)
+            input()
+    """)
+    until(lambda: redlatch.who("x").waiters)
+    child.send_signal(signal.SIGINT)
+    assert child.read() == "interrupted None"
+    holder.release()
+    assert_released("x")
+    child.proceed()
+    assert child.read() == "entered"
+    child.send_signal(signal.SIGINT)
+    assert child.read() == "interrupted None"
+    assert_released("x")
+
+
+def test_errors_of_lock_name_mutex():
+    block = redlatch.lock("x")
+    with pytest.raises(AttributeError, match=r"redlatch\.mutex"):
+        block.acquire()
+    with block, pytest.raises(RuntimeError, match=r"already used.*redlatch\.mutex"), block:
+        pass
+
+
+def test_import_does_not_load_the_mutex():
+    source = "import sys, redlatch; print([name for name in sys.modules if 'mutex' in name])"
+    assert subprocess.check_output([sys.executable, "-c", source], text=True) == "[]\n"
