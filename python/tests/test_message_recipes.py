@@ -10,10 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 
+import psycopg
 import pytest
 import wsproto
 from wsproto import events
 
+import pages
 import recipes
 import redlatch
 import shop
@@ -26,35 +28,72 @@ pytestmark = pytest.mark.proof
 PAGE = (REPOSITORY / "docs/python/messages.md").read_text(encoding="utf-8")
 
 SHOP = """
+import datetime, decimal, uuid
+
+import redlatch
+
+IDS = {
+    "number": 820982911946,
+    "url": "https://id.example/7",
+    "email": "ann@example.com",
+    "uuid": uuid.UUID(int=7),
+    "empty": "",
+}
+RESPONSES = {
+    "decimal": {"price": decimal.Decimal("1.50")},
+    "uuid": [uuid.UUID(int=0)],
+    "datetime": {"at": datetime.datetime(2026, 1, 1)},
+    "empty": "",
+    "none": None,
+    "unserializable": object(),
+}
+
 def work(event):
     record(event)
-    with contextlib.suppress(FileNotFoundError):
-        Path(f"{event}.failure").unlink()
+    if failures := list(Path().glob(f"{event}.failure-*")):
+        failures[0].unlink()
         raise ConnectionError("the database is restarting")
     record(f"{event}.done")
+
+@redlatch.once("welcome/{user}", every=86400)
+def send_welcome(user):
+    record("welcome")
 
 def verified_event(request):
     return request.json
 
 def handle_event(event):
-    work("event")
+    if "user" in event:
+        with contextlib.suppress(redlatch.AlreadyDone if event.get("catch") else ()):
+            send_welcome(event["user"])
+    work(event.get("type", "event"))
 
 def user_id(request):
-    return request.headers["User"]
+    return IDS.get(request.headers["User"], request.headers["User"])
 
 def create_order(order):
-    work("order")
-    return {"number": len(recorded("order.done")), "receipt": PAGE}
+    with redlatch.lock(f"stock/{order['item']}", wait=0):
+        work(order["item"])
+    if "response" in order:
+        return RESPONSES[order["response"]]
+    return {"number": len(recorded(f"{order['item']}.done")), "receipt": PAGE}
+
+def insert_order(transaction, order):
+    transaction.exec_driver_sql("INSERT INTO orders VALUES (%s)", (order["item"],))
+    response = create_order(order)
+    record("inserted")
+    return response
 
 def reply(chat_id, text):
-    work(f"reply-{text}")
+    with redlatch.lock("senders", slots=10):
+        work(f"reply-{text}")
 
 def geocode(address):
-    work("geocode")
-
-def send_code(user_id):
-    work("code")
+    with redlatch.lock("geocoders", slots=10):
+        work("geocode")
 """
+
+ID_KINDS = "number", "url", "email", "uuid", "empty"  # the keys of IDS in SHOP
 
 # By default, Celery takes 10 to 15 s to redeliver the task of a killed worker.
 CELERY_SETTINGS = """
@@ -64,14 +103,32 @@ AsynPool.timers = property(lambda pool: {{pool.maintain_pool: 0.1}})
 app.conf.update(task_default_queue={queue!r}, worker_lost_wait=0.1)
 """
 
+RECORD_TASKS = """
+app.Task.before_start = lambda task, task_id, args, kwargs: shop.record(f"started-{args[2]}")
+app.Task.after_return = lambda *_: shop.record("task ended")
+"""
+
+RECORD_RESPONSES = """
+@app.after_request
+def record_response(response):
+    shop.record("response")
+    return response
+"""
+
 ROUTES = """
+import redlatch
 from channels.routing import URLRouter
 from consumers import Room
 from django.conf import settings
 from django.urls import path
 
+class Game(Room):
+    async def receive_json(self, content):
+        async with redlatch.lock("scores", wait=0):
+            await super().receive_json(content)
+
 settings.configure()
-app = URLRouter([path("rooms/<int:room_id>", Room.as_asgi())])
+app = URLRouter([path("rooms/<path:room_id>", Game.as_asgi())])
 """
 
 GUNICORN = "gunicorn --workers 3 --timeout 0 --no-control-socket --bind fd://{fd} "
@@ -81,6 +138,8 @@ GUNICORN = "gunicorn --workers 3 --timeout 0 --no-control-socket --bind fd://{fd
 def files(project, monkeypatch, private_redis_url):
     recipes.write_files(PAGE)
     recipes.append("shop.py", SHOP)
+    recipes.append("sql_orders.py", RECORD_RESPONSES)
+    monkeypatch.setenv("MACHINE_NAME", "node-1")
     for variable in "RESPONSES_URL", "MESSAGES_URL", "CELERY_BROKER_URL":
         monkeypatch.setenv(variable, private_redis_url)
 
@@ -93,8 +152,9 @@ def run(start):
     return lambda source: start(prelude + source)
 
 
-def fail_next(event):
-    Path(f"{event}.failure").touch()
+def fail_next(event, times=1):
+    for number in range(times):
+        Path(f"{event}.failure-{number}").touch()
 
 
 @contextmanager
@@ -107,77 +167,217 @@ def crashing(event):
         os.kill(shop.recorded(event)[-1], signal.SIGKILL)
 
 
+def post_once(port, path, body, **headers):
+    """Return the status and the body of a response."""
+    with closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
+        headers["Content-Type"] = "application/json"
+        connection.request("POST", path, json.dumps(body), headers)
+        response = connection.getresponse()
+        return response.status, response.read()
+
+
 def post(port, path, body, **headers):
-    """Return the status and the body of a response. Like a client, it retries after a 503."""
-    while True:
-        with closing(http.client.HTTPConnection("127.0.0.1", port)) as connection:
-            headers["Content-Type"] = "application/json"
-            connection.request("POST", path, json.dumps(body), headers)
-            response = connection.getresponse()
-            if response.status != 503:
-                return response.status, response.read()
+    """Like a client, repeat a request after a 409 or a 503."""
+    while (response := post_once(port, path, body, **headers))[0] in (409, 503):
+        pass
+    return response
 
 
-def test_webhook_is_handled_once_after_a_failure_and_a_crash():
-    def deliver(_=None):
-        return post(port, "/webhooks", {"id": "evt 1/"})[0]
+@pytest.fixture
+def deliver():
+    """A function that sends an event to the webhook and returns the status."""
+    with serving(GUNICORN + "webhooks:app") as port:
+        yield lambda **event: post(port, "/webhooks", event)[0]
 
-    with ThreadPoolExecutor(6) as pool, serving(GUNICORN + "webhooks:app") as port:
-        fail_next("event")
-        assert deliver() == 500
+
+def test_webhook_is_handled_once_after_failures_and_a_crash(deliver):
+    with ThreadPoolExecutor(6) as pool:
+        fail_next("event", times=5)
+        assert [deliver(id="evt 1/") for _ in range(5)] == [500] * 5
         with crashing("event"):
-            crashed = pool.submit(deliver)
+            crashed = pool.submit(deliver, id="evt 1/")
         assert isinstance(crashed.exception(), ConnectionError)
         with shop.blocked("event"):
-            statuses = pool.map(deliver, range(6))
+            deliveries = [pool.submit(deliver, id="evt 1/") for _ in range(6)]
             until(lambda: redlatch.who("webhooks/" + redlatch.escape("evt 1/")).waiters)
-        assert {*statuses, deliver()} == {204}
-    assert (len(shop.recorded("event")), len(shop.recorded("event.done"))) == (3, 1)
+            assert deliver(id="evt 2", type="other") == 204
+        assert {*(each.result() for each in deliveries), deliver(id="evt 1/")} == {204}
+    assert (len(shop.recorded("event")), len(shop.recorded("event.done"))) == (7, 1)
 
 
-def test_response_is_replayed_only_for_the_same_request():
-    def order(item="book", user="7"):
-        return post(port, "/orders", {"item": item}, **{"Idempotency-Key": "a/", "User": user})
+def test_webhook_does_not_acknowledge_the_already_done_of_its_handler(deliver):
+    assert deliver(id="first", user=7) == 204
+    assert deliver(id="second", user=7) == 500
+    assert len(shop.recorded("event.done")) == 1
+    assert deliver(id="second", user=7, catch=True) == 204
+    assert (len(shop.recorded("event.done")), len(shop.recorded("welcome"))) == (2, 1)
 
-    with ThreadPoolExecutor(6) as pool, serving(GUNICORN + "orders_api:app") as port:
-        fail_next("order")
-        assert order()[0] == 500
-        with crashing("order"):
-            crashed = pool.submit(order)
+
+def test_webhook_accepts_any_id_that_is_not_empty(deliver):
+    ids = [820982911946, 0, 1.5, "https://id.example/7", "é" * 300]
+    assert {deliver(id=each) for each in ids * 2} == {204}
+    assert {deliver(), deliver(id=None), deliver(id="")} == {400}
+    assert len(shop.recorded("event")) == len(ids)
+
+
+class Orders:
+    """A client of an Idempotency-Key recipe."""
+
+    def __init__(self, port):
+        self._port = port
+
+    def post(self, item="book", user="7", key="a/", send=post, **fields):
+        headers = {"User": user} if key is None else {"User": user, "Idempotency-Key": key}
+        return send(self._port, "/orders", {"item": item, **fields}, **headers)
+
+
+@pytest.fixture
+def database(monkeypatch, postgres_url):
+    """A connection to a database that has the recipe's table and one for orders."""
+    url = "postgresql+psycopg://" + postgres_url.partition("://")[2]
+    monkeypatch.setenv("DATABASE_URL", url)
+    with psycopg.connect(postgres_url, autocommit=True) as connection:
+        connection.execute(pages.example("docs/python/messages.md", "responses", language="sql"))
+        connection.execute("CREATE TABLE orders (item text)")
+        yield connection
+        connection.execute("DROP TABLE responses, orders")
+
+
+@pytest.fixture(params=["sql_orders", "orders_api"])
+def orders(request, database):
+    with serving(f"{GUNICORN}{request.param}:app") as port:
+        yield Orders(port)
+
+
+def count_orders(database):
+    return database.execute("SELECT count(*) FROM orders").fetchone()[0]
+
+
+def test_response_is_replayed_only_for_the_same_request(orders):
+    with ThreadPoolExecutor(6) as pool:
+        fail_next("book", times=5)
+        assert [orders.post()[0] for _ in range(5)] == [500] * 5
+        with crashing("book"):
+            crashed = pool.submit(orders.post)
         assert isinstance(crashed.exception(), ConnectionError)
-        with shop.blocked("order"):
-            repeated = pool.map(order, ["book"] * 6)
-            until(lambda: redlatch.who("requests/7/" + redlatch.escape("a/")).waiters)
-        [(status, body)] = {*repeated, order()}
-        assert (status, json.loads(body)) == (201, {"number": 1, "receipt": shop.PAGE})
-        assert order(item="pen")[0] == 422
-        assert json.loads(order(user="8")[1])["number"] == 2
+        with shop.blocked("book"):
+            repeated = pool.map(orders.post, ["book"] * 6)
+            until(lambda: len(shop.recorded("book")) == 7)
+            assert orders.post(send=post_once)[0] == 409
+            assert orders.post("pen", user="8")[0] == 201
+        [(status, body)] = {*repeated, orders.post()}
+    assert (status, json.loads(body)) == (201, {"number": 1, "receipt": shop.PAGE})
+    assert orders.post("pen")[0] == 422
+    assert json.loads(orders.post(user="9")[1])["number"] == 2
 
 
-def test_burst_gets_one_reply_to_its_newest_message(run, name):
-    def send(*texts):
-        run(f"import replies\nfor text in {texts}: replies.on_message(1, text)").finish()
+def test_order_accepts_what_flask_does(orders):
+    responses = {
+        "decimal": {"price": "1.50"},
+        "uuid": ["00000000-0000-0000-0000-000000000000"],
+        "datetime": {"at": "Thu, 01 Jan 2026 00:00:00 GMT"},
+        "empty": "",
+        "none": None,
+    }
+    for user, (response, want) in zip(ID_KINDS, responses.items(), strict=True):
+        [(status, body)] = {orders.post(user=user, response=response) for _ in range(3)}
+        assert (status, json.loads(body)) == (201, want)
+    assert [orders.post(key=key)[0] for key in (None, "")] == [400, 400]
+    assert len(shop.recorded("book")) == len(responses)
 
+
+def test_lock_of_the_handler_is_not_a_conflict_of_keys(orders):
+    with redlatch.lock("stock/book"):
+        assert orders.post(send=post_once)[0] == 503
+    assert orders.post()[0] == 201
+
+
+only_sql = pytest.mark.parametrize("orders", ["sql_orders"], indirect=True)
+
+
+@only_sql
+def test_sql_order_is_created_once_whenever_the_request_fails(orders, database):
+    for _ in range(5):
+        assert orders.post(response="unserializable")[0] == 500
+    with ThreadPoolExecutor(1) as pool:
+        with crashing("inserted"):  # after the work, and before its response is saved
+            crashed = pool.submit(orders.post)
+        assert isinstance(crashed.exception(), ConnectionError)
+        assert count_orders(database) == 0
+
+        with crashing("response"):  # after the commit
+            crashed = pool.submit(orders.post)
+        assert isinstance(crashed.exception(), ConnectionError)
+    assert count_orders(database) == 1
+    calls = len(shop.recorded("book"))
+    assert orders.post()[0] == 201
+    assert (count_orders(database), len(shop.recorded("book"))) == (1, calls)
+
+
+@only_sql
+def test_sql_order_is_created_once_after_a_lost_lock(orders, database):
+    def order():
+        return orders.post(key="a", send=post_once)[0]
+
+    with ThreadPoolExecutor(2) as pool:
+        with shop.blocked("inserted"):
+            first = pool.submit(order)
+            until(lambda: shop.recorded("inserted"))
+            command("break", "requests/7/a", "--now", "--yes", "--reason", "test")
+            second = pool.submit(order)
+            until(lambda: len(shop.recorded("inserted")) == 2)
+        assert 500 in (first.result(), second.result())
+    assert (order(), count_orders(database)) == (201, 1)
+
+
+WORKER = "celery --app tasks worker --include replies -c 2 --without-mingle --without-gossip"
+
+
+@pytest.fixture
+def send(run, name):
+    """A function that passes messages to the debounce."""
     recipes.append("tasks.py", CELERY_SETTINGS.format(queue=name))
-    recipes.append("replies.py", "app.Task.after_return = lambda *_: shop.record('task ended')")
+    recipes.append("replies.py", RECORD_TASKS)
+
+    def send_messages(*texts, chat=1):
+        run(f"import replies, shop\nfor text in {texts}: replies.on_message({chat}, text)").finish()
+
+    return send_messages
+
+
+def test_burst_gets_one_reply_to_its_newest_message(send):
     send("a", "b")
     send("c")
-    worker = "celery --app tasks worker --include replies -c 2 --without-mingle --without-gossip"
     with ExitStack() as stack:
         with crashing("reply-c"):
-            stack.enter_context(running(worker))
-            fail_next("reply-c")
-        until(lambda: len(shop.recorded("task ended")) >= 3 and shop.recorded("reply-c.done"))
-        assert (len(shop.recorded("reply-c")), len(shop.recorded("reply-c.done"))) == (3, 1)
+            stack.enter_context(running(WORKER))
+            fail_next("reply-c", times=5)
+        until(lambda: len(shop.recorded("task ended")) >= 3)
+        assert (len(shop.recorded("reply-c")), len(shop.recorded("reply-c.done"))) == (7, 1)
         assert not shop.recorded("reply-a") + shop.recorded("reply-b")
 
+
+def test_slow_reply_delays_only_its_own_chat(send):
+    with running(WORKER):
         with shop.blocked("reply-slow"):
             send("slow")
             until(lambda: shop.recorded("reply-slow"))
-            send("later")
-            until(lambda: redlatch.who("replies/1").waiters)
-            assert not shop.recorded("reply-later")
-        until(lambda: shop.recorded("reply-later.done"))
+            for text in "later", "last":  # each is still the newest when its task starts
+                send(text)
+                until(lambda text=text: shop.recorded(f"started-{text}"))
+            send("other", chat=2)
+            until(lambda: shop.recorded("reply-other.done"))
+            assert not shop.recorded("reply-last")
+        until(lambda: shop.recorded("reply-last.done"))
+    assert not shop.recorded("reply-later")
+
+
+def test_chat_with_any_id_gets_a_reply(send):
+    for kind in ID_KINDS:
+        send("", chat=f"shop.IDS[{kind!r}]")
+    with running(WORKER):
+        until(lambda: len(shop.recorded("task ended")) == len(ID_KINDS))
+    assert len(shop.recorded("reply-.done")) == len(ID_KINDS)
 
 
 GEOCODER = """
@@ -196,7 +396,7 @@ def test_calls_of_all_processes_keep_the_rate(run):
     began = time.monotonic()
     with crashing("geocode"):
         clients.pop().proceed()
-    fail_next("geocode")
+    fail_next("geocode", times=5)
     for client in clients:
         client.proceed()
     while len(calls := shop.recorded("geocode")) < 16:
@@ -206,17 +406,9 @@ def test_calls_of_all_processes_keep_the_rate(run):
     assert [client.finish() for client in clients] == [[]] * 3
 
 
-def test_three_codes_are_sent_in_an_hour(run):
-    with crashing("code"):
-        run("import codes; codes.send_code(7)")
-    fail_next("code")
-    assert run("import codes; codes.send_code(7)").wait() == 1
-    clients = [run("import codes; say(codes.send_code(7))") for _ in range(4)]
-    assert sorted(client.read() for client in clients) == ["False", "False", "False", "True"]
-    assert run("import codes; say(codes.send_code(8))").read() == "True"
-
-
 JOB = """
+import socket
+socket.gethostname = lambda: f"container-{os.getpid()}"
 from gpus import free_gpu
 with free_gpu() as gpu:
     say(gpu)
@@ -225,19 +417,26 @@ with free_gpu() as gpu:
 """
 
 
-def test_each_job_learns_its_own_gpu(run):
+def test_each_job_learns_its_own_gpu(run, monkeypatch):
     def queue_job():
         job = run(JOB)
-        until(lambda: redlatch.who(f"gpus/{socket.gethostname()}").waiters)
+        until(lambda: redlatch.who("gpus/node-1").waiters)
         return job
 
     failing, crashed = run(JOB), run(JOB)
     gpus = {failing: failing.read(), crashed: crashed.read()}
     assert sorted(gpus.values()) == ["0", "1"]
 
-    job = queue_job()
-    failing.proceed()
-    assert (job.read(), failing.wait()) == (gpus[failing], 1)
+    with monkeypatch.context() as other_machine:
+        other_machine.setenv("MACHINE_NAME", "node-2")
+        assert run(JOB).read() == "0"
+
+    gpu = gpus[failing]
+    for _ in range(5):
+        job = queue_job()
+        failing.proceed()
+        assert (job.read(), failing.wait()) == (gpu, 1)
+        failing = job
 
     job = queue_job()
     crashed.kill()
@@ -245,12 +444,12 @@ def test_each_job_learns_its_own_gpu(run):
 
 
 class Websocket:
-    """A client that has requested a connection to room 1."""
+    """A client that has requested a connection to a room."""
 
-    def __init__(self, port):
+    def __init__(self, port, room):
         self.socket = socket.create_connection(("127.0.0.1", port))
         self._protocol = wsproto.WSConnection(wsproto.ConnectionType.CLIENT)
-        self._send(events.Request("127.0.0.1", "/rooms/1"))
+        self._send(events.Request("127.0.0.1", f"/rooms/{room}"))
         self.accepted = isinstance(self.receive(), events.AcceptConnection)
 
     def _send(self, event):
@@ -266,14 +465,17 @@ class Websocket:
                         return event
         return None
 
-    def echoes(self, text):
+    def send_text(self, text):
         self._send(events.TextMessage(text))
+
+    def echoes(self, text):
+        self.send_text(text)
         return getattr(self.receive(), "data", None) == text
 
 
 def test_lock_ends_with_the_websocket():
-    def connect(port):
-        websocket = Websocket(port)
+    def connect(port, room=1):
+        websocket = Websocket(port, room)
         stack.callback(websocket.socket.close)
         return websocket
 
@@ -288,9 +490,16 @@ def test_lock_ends_with_the_websocket():
     server = "uvicorn --lifespan off --fd {fd} routes:app"
     with ExitStack() as stack, serving(server) as first, serving(server) as second:
         occupy(first, second).socket.close()
-        assert not occupy(second, first).echoes("not JSON")
+        for _ in range(5):
+            assert not occupy(second, first).echoes("not JSON")
 
         websocket = occupy(first, second)
+        with redlatch.lock("scores"):  # the handler's LockHeld must not be a normal closure
+            websocket.send_text("1")
+            assert getattr(websocket.receive(), "code", None) != 1000
+
+        websocket = occupy(first, second)
+        assert connect(second, "https://rooms.example/7").echoes("1")
         command("break", "rooms/1", "--now", "--yes", "--reason", "test")
         assert isinstance(websocket.receive(), events.CloseConnection)
 
