@@ -1,53 +1,39 @@
-"""Which caller of fill loads after a load has failed or was canceled."""
+"""Which caller of fill loads after a load has failed or was canceled.
+
+The agent chooses that caller, and its own tests check the order in virtual time.
+"""
 
 import asyncio
 import json
 import time
-import types
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 import redlatch
-from redlatch._agent._blocking import BlockingConnection
-from redlatch._agent._multiplexed import MultiplexedConnection
-from redlatch._cache import _fill
 from support import LONG, DictCache, until
 
+AGE_DIFFERENCE = 0.3  # seconds; enough for a waiter to yield to a later one
 
-@pytest.fixture(autouse=True)
-def no_earlier_timeouts():
-    _fill._timeouts.clear()
-
-
-@pytest.fixture
-def clock(monkeypatch):
-    """The clock by which fill measures its waits. Only the test advances it."""
-    clock = types.SimpleNamespace(seconds=0)
-    clock.now = lambda: clock.seconds
-    monkeypatch.setattr(_fill, "_platform", clock)
-    return clock
+CACHES = pytest.mark.parametrize("cache", [None, DictCache], ids=["lock store", "cache"])
+OPTIONS = pytest.mark.parametrize(
+    "options",
+    [{}, {"wait": LONG}, {"keep_for": lambda _: LONG}],
+    ids=["default", "wait", "keep_for"],
+)
 
 
-@pytest.fixture
-def pauses(monkeypatch):
-    """The pauses of the callers that have declined the lock. They last until pauses.over."""
-    pauses = types.SimpleNamespace(seconds=[], over=False)
+def queued_requests(monkeypatch):
+    """Return a list that grows with each request for a load that is sent to the agent."""
+    requests, encode = [], redlatch._protocol.encode
 
-    async def block(seconds):
-        pauses.seconds.append(seconds)
-        until(lambda: pauses.over)
+    def record(message):
+        if message.get("op") == "once":
+            requests.append(message)
+        return encode(message)
 
-    async def suspend(seconds):
-        pauses.seconds.append(seconds)
-        await eventually(lambda: pauses.over)
-
-    redlatch.who("x")  # an agent's start also pauses
-    monkeypatch.setattr(BlockingConnection, "sleep", staticmethod(block))
-    monkeypatch.setattr(MultiplexedConnection, "sleep", staticmethod(suspend))
-    yield pauses
-    pauses.over = True
-    monkeypatch.undo()
+    monkeypatch.setattr(redlatch._protocol, "encode", record)
+    return requests
 
 
 async def eventually(condition):
@@ -55,183 +41,55 @@ async def eventually(condition):
         await asyncio.sleep(0.01)
 
 
-def loading(value):
-    async def load():
-        return value
-
-    return load
-
-
-@pytest.mark.parametrize("cache", [None, DictCache], ids=["lock store", "cache"])
-def test_new_task_loads_after_a_canceled_load(cache, clock, pauses):
-    options = {"keep": LONG, "cache": cache and cache()}
+@CACHES
+@OPTIONS
+def test_canceled_load_costs_each_waiting_task_one_request(cache, options, monkeypatch):
+    options = {"keep": LONG, "cache": cache and cache(), **options}
     lock = "x@fill" if cache else "x"
+    requests = queued_requests(monkeypatch)
 
-    def call(load):
-        return asyncio.create_task(redlatch.fill_async("x", load, **options))
+    def call(seconds, value):
+        fill = redlatch.fill_async("x", lambda: asyncio.sleep(seconds, value), **options)
+        return asyncio.create_task(fill)
 
-    async def hang():
-        started.set()
-        await asyncio.sleep(LONG)
-
-    async def load_new():
-        pauses.over = True
-        return "new"
+    async def await_requests(count):
+        await eventually(lambda: len(requests) >= count)
+        await redlatch.who_async(lock)  # the agent has read the earlier requests
 
     async def main():
-        first = call(hang)
-        await started.wait()
-        old = [call(loading("old")) for _ in range(500)]
+        first = call(LONG, "first")
+        await eventually(lambda: redlatch.who(lock).holders)
+        old = [call(0, "old") for _ in range(100)]
+        await await_requests(101)
         await eventually(lambda: redlatch.who(lock).waiters)
-        await redlatch.who_async(lock)
-        clock.seconds += 2
-        new = call(load_new)
-        await redlatch.who_async(lock)
+        await asyncio.sleep(AGE_DIFFERENCE)
+        new = call(0, "new")
+        await await_requests(102)
         first.cancel()
         return await asyncio.gather(new, *old)
 
-    started = asyncio.Event()
     assert set(asyncio.run(main())) == {"new"}
+    assert len(requests) == 102
 
 
-def test_new_thread_loads_after_a_failed_load(clock, pauses):
-    def fail():
-        old.append(pool.submit(redlatch.fill, "x", lambda: "old", keep=LONG))
-        until(lambda: redlatch.who("x").waiters)
-        clock.seconds += 2
-        raise ConnectionError
+@CACHES
+def test_each_thread_gets_its_own_error_from_a_load_that_always_fails(cache, monkeypatch):
+    options = {"keep": LONG, "cache": cache and cache()}
+    requests = queued_requests(monkeypatch)
 
-    old = []
-    with ThreadPoolExecutor() as pool:
-        with pytest.raises(ConnectionError):
-            redlatch.fill("x", fail, keep=LONG)
-        until(lambda: pauses.seconds or old[0].done())
-        assert redlatch.fill("x", lambda: "new", keep=LONG) == "new"
-        pauses.over = True
-    assert (old[0].result(), pauses.seconds) == ("new", [0.2])
+    def call(number):
+        def fail():
+            until(lambda: len(requests) >= 6)
+            raise KeyError(number)
 
+        time.sleep(number % 2 * AGE_DIFFERENCE)
+        with pytest.raises(KeyError) as caught:
+            redlatch.fill("x", fail, **options)
+        return caught.value.args[0]
 
-class Timeout(BaseException):
-    """Cancels a load in a thread, as the timeout of gevent does."""
-
-
-def load_after_failure(clock, waited, load=lambda: "value", name="x", error=KeyError, **options):
-    """Return the finished future of a call that has waited for a load that raised error."""
-
-    def fail():
-        waiter.append(pool.submit(redlatch.fill, name, load, keep=LONG, **options))
-        until(lambda: redlatch.who(name).waiters)
-        clock.seconds += waited
-        raise error
-
-    waiter = []
-    with ThreadPoolExecutor() as pool, pytest.raises(error):
-        redlatch.fill(name, fail, keep=LONG)
-    return waiter[0]
-
-
-def time_out_after_waiting(clock, name="x"):
-    def time_out():
-        raise Timeout
-
-    assert isinstance(load_after_failure(clock, 2, time_out, name, wait=LONG).exception(), Timeout)
-
-
-@pytest.mark.parametrize(("waited", "expected_pauses"), [(0.1, []), (2, [0.2]), (LONG, [1])])
-def test_only_waiter_loads_after_a_limited_pause(waited, expected_pauses, clock, pauses):
-    pauses.over = True
-    assert (load_after_failure(clock, waited).result(), pauses.seconds) == (
-        "value",
-        expected_pauses,
-    )
-
-
-KEEPING_ORDER = pytest.mark.parametrize(
-    "options", [{"wait": LONG}, {"keep_for": lambda _: 0}], ids=["wait", "keep_for"]
-)
-
-
-@KEEPING_ORDER
-@pytest.mark.parametrize("error", [KeyError, Timeout])
-def test_caller_with_wait_or_keep_for_accepts_its_turn(options, error, clock, pauses):
-    pauses.over = True
-    waiter = load_after_failure(clock, 2, error=error, **options)
-    assert (waiter.result(), pauses.seconds) == ("value", [])
-
-
-@KEEPING_ORDER
-@pytest.mark.parametrize(
-    ("name", "age", "expected_pauses"), [("x", 0, [0.2]), ("x", 60, []), ("other", 0, [])]
-)
-def test_any_caller_declines_soon_after_a_timeout(
-    options, name, age, expected_pauses, clock, pauses
-):
-    pauses.over = True
-    time_out_after_waiting(clock, name)
-    clock.seconds += age
-    waiter = load_after_failure(clock, 2, **options)
-    assert (waiter.result(), pauses.seconds) == ("value", expected_pauses)
-
-
-def test_pause_ends_with_the_wait(clock, pauses):
-    pauses.over = True
-    time_out_after_waiting(clock)
-    assert (load_after_failure(clock, 20, wait=20.5).result(), pauses.seconds) == ("value", [0.5])
-
-
-def test_declining_does_not_extend_the_wait(clock, pauses):
-    def fail():
-        waiter.append(pool.submit(redlatch.fill, "x", str, keep=LONG, wait=20))
-        until(lambda: redlatch.who("x").waiters)
-        clock.seconds += 20
-        raise ConnectionError
-
-    def outlast_waiter():
-        pauses.over = True
-        assert isinstance(waiter[0].exception(), redlatch.LockHeld)
-        return "value"
-
-    waiter = []
-    time_out_after_waiting(clock)
-    with ThreadPoolExecutor() as pool:
-        with pytest.raises(ConnectionError):
-            redlatch.fill("x", fail, keep=LONG)
-        until(lambda: pauses.seconds or waiter[0].done())
-        assert redlatch.fill("x", outlast_waiter, keep=LONG) == "value"
-
-
-def test_waiter_declines_only_twice(clock, pauses, monkeypatch):
-    """Otherwise a caller without a timeout would wait for as long as newer callers keep failing."""
-
-    def fail_when_queued():
-        until(lambda: redlatch.who("x").waiters)
-        clock.seconds += 2
-        raise ConnectionError
-
-    def start_failing_load():
-        failures.append(pool.submit(redlatch.fill, "x", fail_when_queued, keep=LONG))
-        until(lambda: redlatch.who("x").holders)
-
-    async def pause(seconds):
-        start_failing_load()
-
-    failures = []
-    monkeypatch.setattr(BlockingConnection, "sleep", staticmethod(pause))
-    with ThreadPoolExecutor() as pool:
-        start_failing_load()
-        assert redlatch.fill("x", lambda: "value", keep=LONG) == "value"
-    assert [type(failure.exception()) for failure in failures] == [ConnectionError] * 3
-
-
-def test_slow_grant_of_a_free_lock_is_not_declined(clock):
-    def on_event(event):
-        events.append(event.kind)
-        clock.seconds += LONG
-
-    events = []
-    redlatch.configure(on_event=on_event)
-    assert redlatch.fill("x", lambda: "value", keep=LONG) == "value"
-    assert events == ["acquired", "released"]
+    with ThreadPoolExecutor(6) as pool:
+        assert list(pool.map(call, range(6))) == list(range(6))
+    assert len(requests) == 6
 
 
 TRAFFIC = """

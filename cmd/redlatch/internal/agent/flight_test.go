@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -67,28 +68,30 @@ func TestRetryReplacesTheConfiguredLimit(t *testing.T) {
 
 const fillRequest = `"name":"x","after_ms":5000,"cache":true,"wait_ms":-1`
 
-func TestWaitersForALoadAreGrantedInOrderUntilOneGivesUp(t *testing.T) {
+// Every load fails, so each waiter loads once.
+func TestOldWaiterYieldsItsFirstGrantToANewOne(t *testing.T) {
+	const forever = -1
 	for _, tt := range []struct {
 		name     string
-		timeouts int // the number of grants before which another waiter gives up
+		interval time.Duration // between the waiters' arrivals
+		waitMS   int
 		order    []int
 	}{
-		{"no timeout", 0, []int{0, 1, 2, 3, 4, 5}},
-		{"one timeout", 1, []int{0, 5, 1, 2, 3, 4}},
-		{"constant timeouts", 6, []int{0, 5, 1, 4, 2, 3}},
+		{"same age", time.Millisecond, forever, []int{0, 1, 2, 3, 4, 5}},
+		{"different ages", time.Second, forever, []int{5, 0, 4, 1, 3, 2}},
+		{"some of a similar age", 100 * time.Millisecond, forever, []int{5, 0, 4, 1, 2, 3}},
+		{"long wait", time.Second, 60_000, []int{5, 0, 4, 1, 3, 2}},
+		{"wait is half over", time.Second, 7_000, []int{0, 1, 2, 5, 3, 4}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			withAgent(t, func(t *testing.T, f *fixture) {
 				holder := f.call("once", fillRequest).ok().id
 				var waiters []int
 				for range tt.order {
-					waiters = append(waiters, f.send("once", fillRequest))
-					synctest.Wait()
+					waiters = append(waiters, f.send("once", `"name":"x","after_ms":5000,"cache":true,"wait_ms":%d`, tt.waitMS))
+					time.Sleep(tt.interval)
 				}
-				for i, position := range tt.order {
-					if i < tt.timeouts {
-						f.call("once", `"name":"x","after_ms":5000,"cache":true,"wait_ms":1`)
-					}
+				for _, position := range tt.order {
 					f.call("release", `"hold":%d,"failed":true`, holder).ok()
 					synctest.Wait()
 					holder = waiters[position]
@@ -102,6 +105,81 @@ func TestWaitersForALoadAreGrantedInOrderUntilOneGivesUp(t *testing.T) {
 	}
 }
 
+func TestFailedLoadCostsACrowdAFewJoins(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		holder := f.call("once", fillRequest).ok().id
+		var crowd []int
+		for range 500 {
+			crowd = append(crowd, f.send("once", fillRequest))
+		}
+		time.Sleep(time.Second)
+		newest := f.send("once", fillRequest)
+		synctest.Wait()
+		joins := f.store.joins.Load()
+		f.call("release", `"hold":%d,"failed":true`, holder).ok()
+		f.receive(newest).ok()
+		f.call("release", `"hold":%d,"value":"v1"`, newest).ok()
+		for _, id := range crowd {
+			f.receive(id).fails("done").has("error.done.value", "v1")
+		}
+		if n := f.store.joins.Load() - joins; n > 5 {
+			t.Errorf("%d more joins, want at most 5", n)
+		}
+	})
+}
+
+// Under steady traffic, a much newer request arrives during every call to a slow store.
+func TestSlowStoreDoesNotPreventALoad(t *testing.T) {
+	for _, tt := range []struct {
+		name      string
+		contended bool
+	}{{"free entry", false}, {"after a failed load", true}} {
+		t.Run(tt.name, func(t *testing.T) {
+			withAgent(t, func(t *testing.T, f *fixture) {
+				var failing *redlatch.Held
+				if tt.contended {
+					failing = f.rivalLock("x")
+				}
+				f.store.joinDelay.Store(int64(950 * time.Millisecond))
+				var requests []int
+				for i := range 50 {
+					if i == 20 && tt.contended {
+						f.unlock(failing)
+					}
+					requests = append(requests, f.send("once", fillRequest))
+					time.Sleep(100 * time.Millisecond)
+				}
+				granted := slices.IndexFunc(requests, func(id int) bool { return len(f.inbox(id)) > 0 })
+				if granted < 0 {
+					t.Fatal("no request was granted the lock")
+				}
+				if hasYielded := granted > 0; hasYielded != tt.contended {
+					t.Errorf("request %d was granted the lock", granted)
+				}
+			})
+		})
+	}
+}
+
+// The other process queued first, so the newest request is still waiting when it is canceled.
+func TestTurnReturnsIfTheNewestRequestIsCanceled(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		holder := f.call("once", fillRequest).ok().id
+		oldest := f.send("once", fillRequest)
+		time.Sleep(time.Second)
+		newest := f.send("once", fillRequest)
+		other := make(chan *redlatch.Held)
+		go func() { other <- must(f.rival.Lock(t.Context(), "x", redlatch.Options{MaxWait: time.Minute})) }()
+		synctest.Wait()
+		f.call("release", `"hold":%d,"failed":true`, holder).ok()
+		held := <-other
+		f.call("cancel", `"hold":%d`, newest).ok()
+		f.receive(newest).fails("canceled")
+		f.unlock(held)
+		f.receive(oldest).ok().has("waited", true)
+	})
+}
+
 func TestWaitersForAJobAreGrantedInOrder(t *testing.T) {
 	withAgent(t, func(t *testing.T, f *fixture) {
 		const job = `"name":"x","every_ms":5000,"wait_ms":-1`
@@ -109,7 +187,7 @@ func TestWaitersForAJobAreGrantedInOrder(t *testing.T) {
 		var waiters []int
 		for range 4 {
 			waiters = append(waiters, f.send("once", job))
-			synctest.Wait()
+			time.Sleep(time.Second)
 		}
 		for _, next := range waiters {
 			f.call("release", `"hold":%d,"failed":true`, holder).ok()

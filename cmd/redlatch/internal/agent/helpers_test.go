@@ -211,7 +211,7 @@ func (r reply) validity() time.Duration {
 	return time.Duration(r.ok().field("valid_ms").(float64) * float64(time.Millisecond))
 }
 
-// testStore counts joins, and can fail joins, waits, renewals and releases.
+// testStore counts and delays joins, and can fail joins, waits, renewals and releases.
 type testStore struct {
 	memstore.Store
 
@@ -219,6 +219,7 @@ type testStore struct {
 	down  atomic.Bool
 
 	failsRenewals atomic.Bool
+	joinDelay     atomic.Int64 // a time.Duration
 }
 
 var errDown = errors.New("cannot reach redis://:hunter2@store")
@@ -227,6 +228,7 @@ func (s *testStore) Join(ctx context.Context, name string, c lease.Claim) (lease
 	if s.joins.Add(1); s.down.Load() {
 		return lease.Standing{}, errDown
 	}
+	time.Sleep(time.Duration(s.joinDelay.Load()))
 	return s.Store.Join(ctx, name, c)
 }
 

@@ -92,6 +92,11 @@ func recordWait(ctx context.Context) {
 	}
 }
 
+func hasWaited(ctx context.Context) bool {
+	waited, ok := ctx.Value(waitedKey{}).(*atomic.Bool)
+	return ok && waited.Load()
+}
+
 // lock acquires the period's lock, unless the job is done.
 func (j *onceJob) lock(ctx context.Context, o redlatch.Options, wait time.Duration) (*redlatch.Held, error) {
 	if wait == 0 {
