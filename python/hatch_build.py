@@ -1,7 +1,7 @@
-"""Adds the redlatch command and the version to the wheel.
+"""Adds the redlatch command to the wheel, and its Go sources to the source distribution.
 
-By default the command is built from the enclosing repository, for the running interpreter's
-platform. .ci/dist supplies a finished binary instead:
+By default the command is built from those sources or from the enclosing repository, for the
+running interpreter's platform. .ci/dist supplies a finished binary instead:
 
     REDLATCH_WHEEL_BINARY    its path
     REDLATCH_WHEEL_TARGET    its GOOS/GOARCH
@@ -23,9 +23,13 @@ from typing import Any
 
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
-REPOSITORY = Path(__file__).resolve().parent.parent
+# A source distribution has its part of the repository in the directory BUNDLE.
+PROJECT = Path(__file__).resolve().parent
+BUNDLE = "go"
+REPOSITORY = PROJECT / BUNDLE if (PROJECT / BUNDLE / "go.work").exists() else PROJECT.parent
 BUILDINFO = "github.com/redlatch/redlatch/cmd/redlatch/internal/buildinfo"
 VERSION_FILE = REPOSITORY / "cmd/redlatch/internal/buildinfo/version.txt"
+COMMIT_FILE = REPOSITORY / "COMMIT"  # only in a source distribution
 
 # The Linux binary is static, so it runs with any C library. Go 1.26 requires macOS 12.
 PLATFORM_TAGS = {
@@ -36,18 +40,39 @@ PLATFORM_TAGS = {
     "windows/amd64": "win_amd64",
 }
 
+# This template for `go list` prints the files of a package, unless it belongs to another project.
+OWN_FILES = """{{if and .Module .Module.Main}}
+{{range .GoFiles}}{{$.Dir}}/{{println .}}{{end}}
+{{range .EmbedFiles}}{{$.Dir}}/{{println .}}{{end}}
+{{end}}"""
+
 
 class CommandHook(BuildHookInterface):  # type: ignore[type-arg]
-    """Installs the binary as a script, so that the command starts without Python."""
+    """Adds the command to a distribution."""
 
     def initialize(self, version: str, build_data: dict[str, Any]) -> None:
-        if self.target_name != "wheel":
-            sys.exit("redlatch: a source distribution would lack the Go sources: build a wheel")
+        self._scratch = tempfile.TemporaryDirectory()
+        if self.target_name == "sdist":
+            self._add_sources(build_data)
+        else:
+            self._add_binary(version, build_data)
+
+    def _add_sources(self, build_data: dict[str, Any]) -> None:
+        """Add the Go sources, with the version and the commit that a clone reads from Git."""
+        files = {path: path for path in command_sources()}
+        for path, text in (VERSION_FILE, command_version()), (COMMIT_FILE, commit()):
+            files[path] = Path(self._scratch.name, path.name)
+            files[path].write_bytes(f"{text}\n".encode())
+        for path in sorted(files):
+            name = path.relative_to(REPOSITORY).as_posix()
+            build_data["force_include"][str(files[path])] = f"{BUNDLE}/{name}"
+
+    def _add_binary(self, version: str, build_data: dict[str, Any]) -> None:
+        """Add the binary as a script, so that the command starts without Python."""
         target = os.environ.get("REDLATCH_WHEEL_TARGET") or host_target()
         if target not in PLATFORM_TAGS:
             sys.exit(f"redlatch: {target} is not supported: use {', '.join(PLATFORM_TAGS)}")
 
-        self._scratch = tempfile.TemporaryDirectory()
         binary = os.environ.get("REDLATCH_WHEEL_BINARY") or build(target, self._scratch.name)
         build_data["shared_scripts"][binary] = "redlatch.exe" if "windows" in target else "redlatch"
         if licenses := os.environ.get("REDLATCH_WHEEL_LICENSES"):
@@ -74,20 +99,45 @@ def host_target() -> str:
 
 def build(target: str, directory: str) -> str:
     """Build the command with the same flags as .ci/dist, and return its path."""
+    binary = os.path.join(directory, "redlatch")
+    ldflags = f"-s -w -X {BUILDINFO}.release={command_version()} -X {BUILDINFO}.revision={commit()}"
+    go(target, "build", "-trimpath", "-buildvcs=false", f"-ldflags={ldflags}", "-o", binary)
+    return binary
+
+
+def command_sources() -> set[Path]:
+    """Return the files that build the command for every supported platform.
+
+    They include the go.mod of every module in the workspace, because all of them together select
+    the versions of the dependencies.
+    """
+    paths = set(REPOSITORY.glob("go.work*"))
+    for target in PLATFORM_TAGS:
+        files = go(target, "list", "-buildvcs=false", "-deps", "-f", OWN_FILES)
+        paths.update(Path(file) for file in files.splitlines() if file)
+    for module in go("linux/amd64", "list", "-m", "-f", "{{.Dir}}").splitlines():
+        paths.update(Path(module).glob("go.mod"), Path(module).glob("go.sum"))
+    return {path.resolve() for path in paths}
+
+
+def go(target: str, *args: str) -> str:
+    """Run a go command for the target in the command's directory, and return its output."""
     if not shutil.which("go"):
         sys.exit("redlatch: go is not in PATH: install Go, or install a wheel from `make dist`")
-
-    binary = os.path.join(directory, "redlatch")
     system, arch = target.split("/")
-    commit = git("describe", "--always", "--exclude=*", "--abbrev=12", "--dirty")
-    ldflags = f"-s -w -X {BUILDINFO}.release={command_version()} -X {BUILDINFO}.revision={commit}"
-    subprocess.run(
-        ["go", "build", "-trimpath", "-buildvcs=false", f"-ldflags={ldflags}", "-o", binary],
+    return subprocess.check_output(
+        ["go", *args],
         cwd=REPOSITORY / "cmd" / "redlatch",
         env={**os.environ, "GOOS": system, "GOARCH": arch, "CGO_ENABLED": "0", "GOWORK": "auto"},
-        check=True,
+        encoding="utf-8",
     )
-    return binary
+
+
+def commit() -> str:
+    """Return the commit of the sources, which is empty if it is unknown."""
+    if COMMIT_FILE.exists():
+        return COMMIT_FILE.read_text(encoding="ascii").strip()
+    return git("describe", "--always", "--exclude=*", "--abbrev=12", "--dirty")
 
 
 def command_version() -> str:
@@ -103,8 +153,8 @@ def command_version() -> str:
     head = git("log", "-1", "--no-show-signature", "--format=%ct %H")
     if not head or not version.endswith("-dev"):
         return version
-    seconds, commit = head.split()
-    return f"{version}.{time.strftime('%Y%m%d%H%M%S', time.gmtime(int(seconds)))}-{commit[:12]}"
+    seconds, digest = head.split()
+    return f"{version}.{time.strftime('%Y%m%d%H%M%S', time.gmtime(int(seconds)))}-{digest[:12]}"
 
 
 def package_version(version: str) -> str:

@@ -130,7 +130,7 @@ def test_distributions_have_the_license_of_every_linked_module(wheel, tmp_path):
     for part in "======== go/LICENSE", "Mozilla Public License Version 2.0", "grpc/NOTICE":
         assert part in text
 
-    [tarball] = wheel.parent.glob("*.tar.gz")
+    [tarball] = wheel.parent.glob("redlatch-*-*.tar.gz")  # not the source distribution
     with tarfile.open(tarball) as archive:
         name = tarball.name.removesuffix(".tar.gz")
         assert archive.extractfile(f"{name}/THIRD_PARTY_LICENSES").read().decode() == text
@@ -174,7 +174,7 @@ def test_wheel_name(platform, version, expected, tmp_path):
     [
         ("wheel", {}, "go is not in PATH"),
         ("wheel", {"REDLATCH_WHEEL_TARGET": "freebsd/amd64"}, "freebsd/amd64 is not supported"),
-        ("sdist", {}, "build a wheel"),
+        ("sdist", {}, "go is not in PATH"),
     ],
 )
 def test_impossible_build_is_explained(target, variables, message, tmp_path):
