@@ -26,7 +26,7 @@ jobs:
           cache: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.14"
+          python-version: "3.15"
       - run: make dist
       - name: Attach the files to a draft release
         run: |
@@ -34,3 +34,28 @@ jobs:
             --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
         env:
           GH_TOKEN: ${{ github.token }}
+      - name: Select the files for PyPI
+        run: mkdir pypi && cp dist/*.whl "dist/redlatch-${GITHUB_REF_NAME#v}.tar.gz" pypi
+      - uses: actions/upload-artifact@v6
+        with:
+          name: pypi
+          path: pypi
+          if-no-files-found: error
+
+  # Only this job can publish, and it runs no code from the repository. It waits for the approval
+  # that the environment requires.
+  pypi:
+    needs: dist
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment:
+      name: pypi
+      url: https://pypi.org/project/redlatch/
+    permissions:
+      id-token: write # identifies the workflow to PyPI, in place of a stored token
+    steps:
+      - uses: actions/download-artifact@v7
+        with:
+          name: pypi
+          path: dist
+      - uses: pypa/gh-action-pypi-publish@release/v1
