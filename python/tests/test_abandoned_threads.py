@@ -5,6 +5,7 @@ import sys
 import threading
 from contextlib import suppress
 from dataclasses import dataclass
+from importlib.metadata import version
 
 import pytest
 
@@ -30,17 +31,23 @@ def in_gather(function):
     return asyncio.gather(asyncio.to_thread(function))
 
 
-async def cancel_during_thread(view):
-    """Cancel a view while the function that it receives is running in a thread."""
+async def cancel_during_thread(view, abandons=True):
+    """Cancel a view while the function that it receives is running in a thread.
+
+    If the view abandons the thread, the function returns only after the view has ended.
+    """
 
     def work():
         loop.call_soon_threadsafe(task.cancel)
-        finish.wait()
+        if abandons:
+            finish.wait()
 
     loop, finish = asyncio.get_running_loop(), threading.Event()
     task = asyncio.create_task(view(work))
-    await asyncio.wait([task])
-    finish.set()
+    try:
+        await asyncio.wait([task])
+    finally:
+        finish.set()  # otherwise the thread would outlast the test's timeout
     assert task.cancelled()
 
 
@@ -51,7 +58,6 @@ async def cancel_during_thread(view):
         # Before Python 3.11, gather drops the traceback of its task's cancellation.
         *([in_gather] if sys.version_info >= (3, 11) else []),
         pytest.param(in_asgiref, marks=pytest.mark.unix),
-        pytest.param(in_anyio, marks=pytest.mark.unix),
     ],
 )
 def test_cancellation_during_a_thread_warns_once(in_thread, caplog):
@@ -63,6 +69,18 @@ def test_cancellation_during_a_thread_warns_once(in_thread, caplog):
     asyncio.run(cancel_during_thread(lambda work: pay(2, work)))
     [warning] = caplog.messages
     assert WARNING in warning and "'orders/1'" in warning
+
+
+@pytest.mark.unix
+def test_cancellation_in_anyio_warns_only_if_it_abandons_the_thread(caplog):
+    @redlatch.lock("x")
+    async def pay(work):
+        await in_anyio(work)
+
+    # Since version 4.17, anyio delays the cancellation until the thread's function returns.
+    abandons = [int(part) for part in version("anyio").split(".")[:2]] < [4, 17]
+    asyncio.run(cancel_during_thread(pay, abandons))
+    assert (WARNING in caplog.text) == abandons
 
 
 def test_timeout_inside_the_block_warns(caplog):
