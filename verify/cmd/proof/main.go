@@ -15,9 +15,10 @@
 // The last line says how many proofs of the set completed. The exit code is 1 for a violation, and 2
 // if a selected proof did not complete.
 //
-// With -release, it runs all that a release requires: the stages of .ci/run, the tests for Windows
-// and both sets. It records each pass, skips the parts that have passed on the same content, and
-// ends with a table. With -status, it only prints that table. Both exit with 2 if a part is missing.
+// With -release, it runs all that a release requires: the stages of .ci/run, the tests for Windows,
+// the builds for every platform and both sets. It records each pass, skips the parts that have passed
+// on the same content, and ends with a table. With -status, it only prints that table. Both exit
+// with 2 if a part is missing.
 package main
 
 import (

@@ -180,7 +180,7 @@ func TestReleaseHasEachPartOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	all := names(release)
-	for _, name := range append(names(slices.Concat(regular, prerelease)), "ci/readme", "windows", "rehearsal", "race", "mutants", "pytest/name_corpus") {
+	for _, name := range append(names(slices.Concat(regular, prerelease)), "ci/readme", "windows", "platforms", "rehearsal", "race", "mutants", "pytest/name_corpus") {
 		if !slices.Contains(all, name) && !strings.HasPrefix(name, "torture/") {
 			t.Errorf("a release does not require %s", name)
 		}
