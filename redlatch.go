@@ -25,7 +25,7 @@ type OnUnavailable uint8
 
 const (
 	Fail OnUnavailable = iota // return ErrUnavailable after the first failed call
-	Wait                      // retry until the context, MaxWait or MaxAttempts ends the wait
+	Wait                      // retry until the context, MaxWait or MaxAttempts ends the wait, or the store's client is closed
 )
 
 // Config holds the settings common to all locks of a Locker. The zero value is valid.

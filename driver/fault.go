@@ -35,7 +35,7 @@ type Fault struct {
 	Unrecognized bool
 
 	// Closed means that the program has closed the Store or its client, so no later call can succeed.
-	// The kind is Unavailable. A store should set it at least for Leave, which is otherwise retried.
+	// The kind is Unavailable. A store should set it at least for Join and Leave, which are otherwise retried.
 	Closed bool
 }
 

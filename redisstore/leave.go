@@ -36,21 +36,20 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	if connectionLost(err) {
 		_, _ = s.Inspect(ctx, name) // discards the other stale connections before the caller retries
 	}
-	if !errors.Is(err, redis.ErrClosed) {
-		return st, err
-	}
-	closed := s.clientClosed(ctx, name)
-	if closed {
-		err = &driver.Fault{Kind: driver.Unavailable, Err: err, Closed: true}
-	}
-	return st, err
+	return st, s.markClosed(ctx, name, err)
 }
 
-// clientClosed confirms a [redis.ErrClosed]. An open client also returns that error if it has just
-// closed its pool for one server, as a cluster client does for a server that has left.
-func (s *Store) clientClosed(ctx context.Context, name string) bool {
-	_, err := s.Inspect(ctx, name)
-	return errors.Is(err, redis.ErrClosed)
+// markClosed sets [driver.Fault].Closed if a second call confirms a [redis.ErrClosed]. An open client
+// also returns that error if it has just closed its pool for one server, as a cluster client does for
+// a server that has left.
+func (s *Store) markClosed(ctx context.Context, name string, err error) error {
+	if !errors.Is(err, redis.ErrClosed) {
+		return err
+	}
+	if _, again := s.Inspect(ctx, name); !errors.Is(again, redis.ErrClosed) {
+		return err
+	}
+	return &driver.Fault{Kind: driver.Unavailable, Err: err, Closed: true}
 }
 
 // leaveAs removes the claim. With a ticket it removes only that hold, because the claim may have

@@ -130,7 +130,7 @@ func TestBusyJoinReportsPossibleCopies(t *testing.T) {
 }
 
 // A cluster client returns ErrClosed for a server that it has just dropped.
-func TestOneErrClosedDoesNotEndARelease(t *testing.T) {
+func TestOneErrClosedIsNotFinal(t *testing.T) {
 	t.Parallel()
 	client := clientOf(t, &redis.Options{Addr: serve(t).Addr()})
 	var failNext atomic.Bool
@@ -148,5 +148,9 @@ func TestOneErrClosedDoesNotEndARelease(t *testing.T) {
 	failNext.Store(true)
 	if _, err := s.Leave(t.Context(), "n", lease.NewID(), 0, lease.Seal{}); !errors.Is(err, redis.ErrClosed) || driver.Closed(err) {
 		t.Errorf("Leave = %v, want an ErrClosed that can be retried", err)
+	}
+	failNext.Store(true)
+	if _, err := s.Join(t.Context(), "n", claim(long)); !errors.Is(err, redis.ErrClosed) || driver.Closed(err) {
+		t.Errorf("Join = %v, want an ErrClosed that can be retried", err)
 	}
 }
