@@ -3,15 +3,18 @@
 import asyncio
 import contextvars
 import itertools
+import os
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 import redlatch
-from redlatch._holds import _stop
+from redlatch._holds import _elect, _stop
 from support import LONG, WINDOWS, command, is_held, kill_agent, lose, until
 
 # Windows cannot interrupt a leader, which is the default on the main thread.
@@ -155,6 +158,45 @@ def test_campaign_survives_the_agents_exit_during_a_guard(monkeypatch):
 
     redlatch.elect("x", lead, **ON_LOST)
     assert len(terms) == 2
+
+
+def test_unreachable_store_is_logged_once(caplog, capfd, monkeypatch, restartable_redis):
+    Path(os.environ["REDLATCH_CONFIG"]).write_text('[defaults]\nretry_start = "0s"\n')
+    monkeypatch.setenv("REDLATCH_URL", restartable_redis.url)
+    restartable_redis.stop()
+    failures = itertools.count(1)
+
+    async def restart_after_three_failures(campaign):
+        if next(failures) == 3:
+            restartable_redis.restart()
+
+    monkeypatch.setattr(_elect._Campaign, "_back_off", restart_after_three_failures)
+    assert redlatch.elect("x", lambda held: "led", **ON_LOST) == "led"
+    [record] = caplog.records
+    assert record.levelname == "WARNING" and "campaigning for 'x' again" in record.getMessage()
+    assert not capfd.readouterr().err
+
+
+def test_outage_after_a_long_wait_is_logged_again(caplog, monkeypatch):
+    request, clock = redlatch._holds._acquire._request, SimpleNamespace(seconds=0)
+    durations, warnings = [10, 10, 15, 3600, 10, 10], []
+
+    async def fail_after_each_duration(*arguments):
+        warnings.append(len(caplog.records))
+        if not durations:
+            return await request(*arguments)
+        clock.seconds += durations.pop(0)
+        raise redlatch.Unavailable("connection refused")
+
+    async def continue_at_once(campaign):
+        pass
+
+    monkeypatch.setattr("redlatch._holds._acquire._request", fail_after_each_duration)
+    monkeypatch.setattr(_elect._Campaign, "_back_off", continue_at_once)
+    monkeypatch.setattr(_elect, "_platform", SimpleNamespace(now=lambda: clock.seconds))
+    with ThreadPoolExecutor() as pool:
+        pool.submit(redlatch.elect, "x", lambda held: None).result()
+    assert warnings == [0, 1, 1, 1, 2, 2, 2]
 
 
 def test_stop_ends_one_waiting_campaign(caplog):

@@ -248,6 +248,19 @@ func TestObserve(t *testing.T) {
 	start(t, "redis://127.0.0.1:1", "elect", "--observe", "x").want(codeUnavailable)
 }
 
+func TestQuietCandidateWarnsOncePerOutage(t *testing.T) {
+	t.Parallel()
+	server := servertest.Redis(t, servertest.RedisConfig{})
+	wire := relay.Start(t, server.Addr())
+	wire.Refuse(true)
+	p := start(t, "redis://"+wire.Addr(), "elect", "--quiet", "--ttl", "1h", "x", "--", "true")
+	p.waitFor(&p.err, "still retrying")
+	wire.Refuse(false)
+	if out := p.want(0).err.String(); strings.Count(out, "\n") != 1 {
+		t.Errorf("output = %q, want one warning", out)
+	}
+}
+
 func TestObserveSurvivesOutage(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t, servertest.RedisConfig{})

@@ -132,3 +132,40 @@ func TestScheduledRunIsSilentAboutFailedRenewal(t *testing.T) {
 		}
 	})
 }
+
+// With --quiet, only warnings are printed.
+func TestCandidateWarnsOncePerOutage(t *testing.T) {
+	t.Parallel()
+	refused := errors.New("connection refused")
+	busy := &driver.Fault{Kind: driver.Unavailable, Err: context.DeadlineExceeded, Crowded: true}
+	for _, tt := range []struct {
+		name    string
+		mode    mode
+		results []error // of successive calls
+		want    int
+	}{
+		{"one outage", electMode{}, []error{refused, refused, refused}, 1},
+		{"two outages", electMode{}, []error{refused, refused, nil, refused}, 2},
+		{"a busy store", electMode{}, []error{busy, busy, nil, busy}, 0},
+		{"an outage of a busy store", electMode{}, []error{busy, refused, busy, refused}, 1},
+		{"a job", runMode{}, []error{refused}, 0},
+	} {
+		var stderr bytes.Buffer
+		r := &job{
+			mode: tt.mode, App: &app.App{Console: console.New(io.Discard, &stderr)}, o: &Options{OnUnavailable: UnavailableWait},
+			name: "n", store: &app.Store{Store: memstore.New()},
+		}
+		r.Quiet = true
+		w := newWaiter(r)
+		w.begin()
+		for _, err := range tt.results {
+			w.store.record(err)
+			w.onStoreChange()
+			w.progress()
+		}
+		w.end()
+		if got := strings.Count(stderr.String(), "\n"); got != tt.want {
+			t.Errorf("%s: printed %q, want %d lines", tt.name, &stderr, tt.want)
+		}
+	}
+}

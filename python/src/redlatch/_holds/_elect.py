@@ -85,7 +85,9 @@ class _Campaign:
 
     _agent: Agent | None = None
     _held: Held | None
+    _began: float
     _elected: float
+    _failing = False  # the latest attempt ended without a term
 
     def __init__(
         self, supervisor: Supervisor, transport: Transport, name: str, stop: Stop | None
@@ -111,6 +113,7 @@ class _Campaign:
     async def begin(self) -> None:
         """Start an attempt. An agent that cannot start ends the campaign."""
         self._held = self._agent = None
+        self._began = _platform.now()
         self._agent = await self._supervisor.agent(self._transport)
 
     def elected(self, held: Held) -> Held:
@@ -131,8 +134,12 @@ class _Campaign:
                 self._failures = 0
         if not retryable or self._closed():
             return False
+        # The agent retries an outage only briefly, so a long attempt has had responses.
+        store_responded = self._held is not None or _platform.now() - self._began > _STABLE_TERM
         if not self.stopped():
-            _log.warning("campaigning for %r again after %r", self._name, error)
+            if store_responded or not self._failing:
+                _log.warning("campaigning for %r again after %r", self._name, error)
+            self._failing = self._held is None
             await self._back_off()
         return not self._closed()
 

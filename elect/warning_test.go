@@ -1,0 +1,166 @@
+package elect_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/driver"
+	"github.com/redlatch/redlatch/elect"
+	"github.com/redlatch/redlatch/lease"
+	"github.com/redlatch/redlatch/memstore"
+)
+
+// warnings counts the log lines that name the election "scheduler" and an error.
+type warnings struct{ atomic.Int64 }
+
+func (w *warnings) Write(line []byte) (int, error) {
+	if text := string(line); strings.Contains(text, "level=WARN") && strings.Contains(text, "election=scheduler error=") {
+		w.Add(1)
+	}
+	return len(line), nil
+}
+
+// countWarnings replaces the default logger, so its test must not be parallel.
+func countWarnings(t *testing.T) *warnings {
+	logger, output, flags := slog.Default(), log.Writer(), log.Flags()
+	t.Cleanup(func() {
+		slog.SetDefault(logger)
+		log.SetOutput(output)
+		log.SetFlags(flags)
+	})
+	w := new(warnings)
+	slog.SetDefault(slog.New(slog.NewTextHandler(w, nil)))
+	return w
+}
+
+func TestEachSeriesOfFailuresIsLoggedOnce(t *testing.T) {
+	faults := map[string]struct {
+		fail     func(context.Context) error
+		warnings int64
+	}{
+		"refused": {func(context.Context) error { return errors.New("connection refused") }, 1},
+		"hung":    {func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() }, 1},
+		"busy": {func(ctx context.Context) error {
+			<-ctx.Done()
+			return &driver.Fault{Kind: driver.Unavailable, Err: ctx.Err(), Crowded: true}
+		}, 0},
+		"full queue": {func(context.Context) error { return lease.ErrQueueFull }, 0},
+	}
+	for name, fault := range faults {
+		for _, onUnavailable := range []redlatch.OnUnavailable{redlatch.Fail, redlatch.Wait} {
+			for _, retryFor := range []time.Duration{0, time.Second, 24 * time.Hour} {
+				t.Run(fmt.Sprint(name, "/", onUnavailable, "/", retryFor), func(t *testing.T) {
+					logged := countWarnings(t)
+					synctest.Test(t, func(t *testing.T) {
+						setFailing := startStandby(t, redlatch.Config{OnUnavailable: onUnavailable}, retryFor, fault.fail)
+						for series := range int64(3) {
+							want := (series + 1) * fault.warnings
+							for _, failing := range []bool{true, false} {
+								setFailing(failing)
+								time.Sleep(10 * time.Minute)
+								if got := logged.Load(); got != want {
+									t.Fatalf("series %d, failing is %v: %d warnings, want %d", series+1, failing, got, want)
+								}
+							}
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+// startStandby starts a campaign behind a leader. Its store fails until setFailing is called.
+func startStandby(t *testing.T, config redlatch.Config, retryFor time.Duration, fail func(context.Context) error) (setFailing func(bool)) {
+	shared := memstore.New()
+	leader := newLocker(t, shared, "leader")
+	if _, err := leader.Lock(t.Context(), "scheduler", redlatch.Options{}); err != nil {
+		t.Fatal(err)
+	}
+	store := &faultyStore{Store: shared, fail: fail}
+	store.failing.Store(true)
+	standby, err := redlatch.New(store, config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error)
+	go func() {
+		options := elect.Options{Lock: redlatch.Options{RetryFor: retryFor}}
+		ended <- elect.Run(t.Context(), standby, "scheduler", options, func(context.Context, *redlatch.Held) error { return nil })
+	}()
+	t.Cleanup(func() {
+		if err := <-ended; !errors.Is(err, context.Canceled) {
+			t.Errorf("Run = %v, want the cancellation", err)
+		}
+		_ = standby.Close(context.Background())
+		_ = leader.Close(context.Background())
+	})
+	return store.failing.Store
+}
+
+// A faultyStore returns the result of fail for each join, poll and renewal while failing is set.
+type faultyStore struct {
+	driver.Store
+
+	fail    func(context.Context) error
+	failing atomic.Bool
+}
+
+func (s *faultyStore) Join(ctx context.Context, name string, c lease.Claim) (lease.Standing, error) {
+	if s.failing.Load() {
+		return lease.Standing{}, s.fail(ctx)
+	}
+	return s.Store.Join(ctx, name, c)
+}
+
+func (s *faultyStore) Renew(ctx context.Context, refs []driver.Ref) []driver.Outcome {
+	if s.failing.Load() {
+		return slices.Repeat([]driver.Outcome{{Err: s.fail(ctx)}}, len(refs))
+	}
+	return s.Store.Renew(ctx, refs)
+}
+
+func (s *faultyStore) Wait(ctx context.Context, name, id string, rev uint64) (lease.Standing, error) {
+	for {
+		poll, cancel := context.WithTimeout(ctx, lease.CallTimeout)
+		if s.failing.Load() {
+			defer cancel()
+			return lease.Standing{}, s.fail(poll)
+		}
+		st, err := s.Store.Wait(poll, name, id, rev)
+		cancel()
+		if err == nil || ctx.Err() != nil {
+			return st, err
+		}
+	}
+}
+
+func TestClosedClientEndsTheElectionAfterItsTerm(t *testing.T) {
+	logged := countWarnings(t)
+	synctest.Test(t, func(t *testing.T) {
+		store := &faultyStore{Store: memstore.New(), fail: func(context.Context) error {
+			return &driver.Fault{Kind: driver.Unavailable, Err: errors.New("the client is closed"), Closed: true}
+		}}
+		locks := newLocker(t, store, "leader")
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		err := elect.Run(ctx, locks, "scheduler", elect.Options{}, func(ctx context.Context, _ *redlatch.Held) error {
+			store.failing.Store(true)
+			<-ctx.Done()
+			return nil
+		})
+		if !errors.Is(err, redlatch.ErrUnavailable) || logged.Load() != 0 {
+			t.Errorf("Run = %v after %d warnings, want ErrUnavailable and none", err, logged.Load())
+		}
+	})
+}
