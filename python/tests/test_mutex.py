@@ -111,7 +111,7 @@ def test_holder_waits_until_another_thread_releases():
 
 def test_mutex_is_the_lock_of_its_name():
     mutex = redlatch.mutex("x", note="writing", ttl=LONG)
-    assert (repr(mutex), mutex.held) == ("<redlatch.Mutex 'x'>", None)
+    assert mutex.held is None
     assert isinstance(mutex, redlatch.Mutex)
     with mutex:
         [holder] = redlatch.who("x").holders
@@ -123,7 +123,7 @@ def test_mutex_is_the_lock_of_its_name():
         assert not mutex.acquire(timeout=LONG)
         with pytest.raises(redlatch.LockHeld, match="deadlock"):
             mutex.acquire()  # its callers do not look at the result
-        with pytest.raises(RuntimeError, match="holds nothing"):
+        with pytest.raises(RuntimeError, match="does not hold"):
             mutex.release()
 
 

@@ -1,10 +1,8 @@
 """A reusable lock with the interface of threading.Lock."""
 
-import os
 import threading
 from collections.abc import Callable
 
-from .. import _validate
 from .._errors import LockError, LockHeld, LockLost
 from .._status import Status
 from ._handles import Held
@@ -18,23 +16,19 @@ class Mutex:
 
     def __init__(self, name: str, acquire: Callable[..., Held], who: Callable[[str], Status]):
         self._name, self._acquire, self._who = name, acquire, who
-        # Each hold's process and thread. A lost hold stays here, beside its successor.
-        self._holds: dict[Held, tuple[int, int]] = {}
+        # Each hold's thread. A lost hold stays until it is released, beside its successor.
+        self._holds: dict[Held, int] = {}
 
     def __reduce__(self) -> tuple[object, ...]:
         return type(self), (self._name, self._acquire, self._who)
 
-    def __repr__(self) -> str:
-        return f"<redlatch.Mutex {self._name!r}>"
-
     @property
     def held(self) -> Held | None:
         """The Held that release would end, for its fence and check, or None."""
-        holds = [each for each in self._holds.copy().items() if each[1][0] == os.getpid()]
-        own = [held for held, (_, thread) in holds if thread == threading.get_ident()]
-        if own:
+        holds = [held for held in self._holds.copy() if not held._hold.agent.process.inherited]
+        if own := [held for held in holds if self._holds.get(held) == threading.get_ident()]:
             return own[-1]
-        return holds[0][0] if holds else None  # the oldest, so a loss never ends its successor
+        return holds[0] if holds else None  # the oldest, so a loss never ends its successor
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         """Wait up to timeout seconds for the lock, or try once if blocking is false.
@@ -45,12 +39,11 @@ class Mutex:
         if timeout != -1 and not blocking:
             raise ValueError("a call with blocking=False cannot have a timeout")
         unlimited = blocking and (timeout == -1 or timeout >= threading.TIMEOUT_MAX)
-        if timeout != -1 and not unlimited:
-            _validate.duration("timeout", timeout)
-        holder = os.getpid(), threading.get_ident()
+        limit = timeout if blocking else 0
+        thread = threading.get_ident()
         try:
-            held = self._acquire(self._name, wait=float("inf") if unlimited else max(timeout, 0))
-            self._holds[held] = holder
+            held = self._acquire(self._name, wait=float("inf") if unlimited else limit)
+            self._holds[held] = thread
         except LockHeld:
             if unlimited:  # such a caller does not check the result
                 raise
@@ -63,8 +56,8 @@ class Mutex:
     def release(self) -> None:
         """Release the lock from any thread. Raise LockLost if lost, or RuntimeError if not held."""
         held = self.held
-        if held is None or not self._holds.pop(held, None):
-            raise RuntimeError(f"{self!r} holds nothing: release it once for each acquire")
+        if held is None or self._holds.pop(held, None) is None:
+            raise RuntimeError(f"this mutex does not hold {self._name!r}: call acquire first")
         held.release()
 
     def locked(self) -> bool:
