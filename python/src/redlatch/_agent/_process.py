@@ -28,6 +28,8 @@ class Process:
         from .._system import _binary
 
         self.hello: Message | None = None
+        self.password = settings.password
+        self.ready = False
         self.frozen = False
         self.stopping = False
         self._disconnected = False

@@ -149,7 +149,7 @@ class _Campaign:
         return isinstance(error, Unavailable) and error.name == self._name
 
     def _closed(self) -> bool:
-        return self._agent is not None and self._agent.process.stopping
+        return self._agent is not None and self._agent.closed()
 
     async def _back_off(self) -> None:
         import random
