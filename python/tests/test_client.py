@@ -139,6 +139,22 @@ def test_full_control_socket_delays_a_call(code: int, monkeypatch: pytest.Monkey
 
 
 @pytest.mark.unix
+def test_settings_can_exceed_the_sockets_buffer(
+    monkeypatch: pytest.MonkeyPatch, name: str, redis_url: str
+) -> None:
+    socket_pair = redlatch._system._unix.socket_pair
+
+    def small_pair() -> tuple[Socket, Socket]:
+        ours, theirs = socket_pair()
+        ours.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2048)  # macOS has 8 KiB
+        return ours, theirs
+
+    monkeypatch.setattr("redlatch._system._unix.socket_pair", small_pair)
+    with redlatch.Client(redis_url, password="p" * 16384) as client, client.lock(name) as held:
+        assert not held._hold.agent.process._control.getblocking()
+
+
+@pytest.mark.unix
 def test_macos_wait_notices_the_agents_exit(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("redlatch._agent._connection.sys", Mock(platform="darwin"))
     monkeypatch.setattr("redlatch._agent._process.PROBE_INTERVAL", LONG)

@@ -38,8 +38,10 @@ class Process:
         try:
             self._child = _platform.Child([_binary.find(), "agent"])
             self._control, self.pid = self._child.control, self._child.pid
+            self._control.settimeout(PROBE_INTERVAL * MAX_PROBES)  # macOS buffers only 8 KiB
             # The URL is sent over the socket, because other users can read a process's arguments.
             self._control.sendall(settings.hello(), _platform.SEND_FLAGS)
+            self._control.setblocking(False)
         except OSError as error:
             raise Unavailable(f"cannot start the redlatch agent: {error}") from error
         except Unavailable:  # from the password function
