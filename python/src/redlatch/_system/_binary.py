@@ -1,5 +1,6 @@
 """Locates the redlatch command that was installed with this package."""
 
+import glob
 import os
 import sys
 import sysconfig
@@ -58,6 +59,7 @@ def _script_directories() -> Iterator[str]:
     # An editable install leaves the package in the source tree.
     yield sysconfig.get_path("scripts")
     yield sysconfig.get_path("scripts", sysconfig.get_preferred_scheme("user"))
+    yield from glob.glob(f"{glob.escape(site)}/redlatch-*.data/scripts")  # an unzipped wheel
 
 
 def _is_executable(path: str) -> bool:
