@@ -87,16 +87,26 @@ __all__ = [
     "who_async",
 ]
 
+
+class _Local(Client):
+    """The default client, pickled by name, so that a worker finds its own instead of a copy."""
+
+    def __reduce__(self) -> str:
+        return "_local"
+
+
 _default = Client()
+_local = object.__new__(_Local)
+_local._supervisor = _default._supervisor
 
 acquire = _default.acquire
 acquire_all = _default.acquire_all
 acquire_all_async = _default.acquire_all_async
 acquire_async = _default.acquire_async
 cached = _default.cached
-close = _default.close
-close_async = _default.close_async
-configure = _default.configure
+close = _local.close
+close_async = _local.close_async
+configure = _local.configure
 elect = _default.elect
 elect_async = _default.elect_async
 fill = _default.fill

@@ -1,0 +1,202 @@
+"""What frameworks send to their workers, and docs/python/workers.md."""
+
+import functools
+import inspect
+import multiprocessing
+import os
+import pickle
+import subprocess
+import sys
+import warnings
+from concurrent.futures import ProcessPoolExecutor
+from pathlib import Path
+
+import pytest
+
+import pages
+import redlatch
+from support import LONG, agent_pid
+
+PAGE = "docs/python/workers.md"
+PROGRAMS = Path(__file__).with_name("workers")
+
+DECORATORS = {
+    "lock": lambda: redlatch.lock("x"),
+    "lock_all": lambda: redlatch.lock_all(["x", "y"]),
+    "once": lambda: redlatch.once("x", every=LONG),
+    "cached": lambda: redlatch.cached("x", keep=LONG),
+}
+
+
+def enters(acquire=None):
+    try:
+        (acquire or redlatch.acquire)("table", wait=0).release()
+    except redlatch.LockHeld:
+        return False
+    return True
+
+
+def work():
+    return "done"
+
+
+def acquire_and_keep():
+    redlatch.acquire("kept", ttl=LONG)
+
+
+def agent_of(mutex):
+    with mutex:
+        return agent_pid(mutex.held)
+
+
+@pytest.mark.parametrize("method", sorted({*multiprocessing.get_all_start_methods()} - {"fork"}))
+def test_configure_and_close_act_on_the_workers_default_client(method, tmp_path):
+    url, context = (tmp_path / "configured").as_uri(), multiprocessing.get_context(method)
+    with (
+        redlatch.Client(url) as driver,
+        driver.lock("table"),
+        ProcessPoolExecutor(1, context, redlatch.configure, (url,)) as pool,
+    ):
+        assert not pool.submit(enters).result()
+        assert pool.submit(enters, redlatch.acquire).result()  # it has the sender's store
+        pool.submit(acquire_and_keep).result()
+        pool.submit(redlatch.close).result()
+        assert not driver.who("kept").holders
+        assert len(set(pool.map(agent_of, [driver.mutex("x")] * 20))) == 1
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("name", ["configure", "close", "close_async"])
+def test_function_of_the_local_client_is_sent_without_settings(name):
+    import cloudpickle
+
+    function = getattr(redlatch, name)
+    redlatch.configure(owner="sender")
+    for pickled in pickle.dumps(function), cloudpickle.dumps(function):
+        assert b"sender" not in pickled
+        assert pickle.loads(pickled).__self__ is function.__self__
+    assert inspect.signature(function) == inspect.signature(getattr(redlatch.Client(), name))
+
+
+@pytest.mark.unix
+def test_celery_tasks_that_receive_a_mutex_share_an_agent():
+    import celery
+    from celery.contrib.testing.worker import start_worker
+
+    app = celery.Celery(broker="memory://", backend="cache+memory://", set_as_current=False)
+    app.conf.update(task_serializer="pickle", accept_content=["pickle", "json"])
+    app.conf.update(broker_transport_options={"polling_interval": 0.01})
+    app.conf.update(worker_prefetch_multiplier=0, worker_hijack_root_logger=False)
+    task, mutex = app.task(shared=False)(agent_of), redlatch.mutex("x")
+    with app, start_worker(app, perform_ping_check=False, shutdown_timeout=120):
+        results = [task.delay(mutex) for _ in range(10)]
+        assert len({result.get(interval=0.01) for result in results}) == 1
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("decorator", DECORATORS)
+@pytest.mark.parametrize("lazy", [True, False])
+def test_decorator_above_a_task_warns_once(decorator, lazy):
+    import celery
+
+    task = celery.Celery(set_as_current=False).task(lazy=lazy, shared=False)(work)
+    with pytest.warns(UserWarning, match="celery.*directly above def") as caught:
+        function = DECORATORS[decorator]()(task)
+        function()
+    assert [warning.filename for warning in caught] == [__file__]
+
+
+@pytest.mark.unix
+@pytest.mark.parametrize("decorator", DECORATORS)
+def test_right_order_and_other_callables_do_not_warn(decorator):
+    import celery
+    from celery.utils.functional import mlazy
+
+    class Sender:
+        __module__ = "raytracer"
+        delay = remote = send = None
+
+        def __call__(self):
+            pass
+
+    app = celery.Celery(set_as_current=False)
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        for function in Sender(), functools.partial(work), mlazy(int), app.now:
+            DECORATORS[decorator]()(function)
+        assert app.task(shared=False)(DECORATORS[decorator]()(work))() == "done"
+
+
+def test_mutex_example():
+    args = [sys.executable, "-c", pages.example(PAGE, "lock.acquire(")]
+    assert subprocess.check_output(args, text=True).startswith("writing with fence")
+
+
+def install(requirements, tmp_path_factory):
+    """Return the variables with which Python finds the libraries in a file of requirements."""
+    directory = tmp_path_factory.mktemp("libraries")
+    command = [sys.executable, "-m", "pip", "install", "--quiet", "--no-compile", "--no-deps"]
+    command += ["--target", directory, "--requirement", PROGRAMS / requirements]
+    subprocess.run(command, check=True)
+    return {"PYTHONPATH": str(directory)}
+
+
+def run_offline(*args, variables, directory):
+    """Run Python without a network, because some frameworks contact their makers."""
+    command = ["unshare", "--map-root-user", "--net", sys.executable, *args]
+    environment = os.environ | variables | {"HOME": str(directory)}
+    return subprocess.check_output(command, cwd=directory, env=environment, text=True)
+
+
+@pytest.fixture(scope="module")
+def dask_libraries(tmp_path_factory):
+    return install("dask.txt", tmp_path_factory)
+
+
+@pytest.mark.proof
+@pytest.mark.timeout(1800)
+@pytest.mark.parametrize("scenario", ["tasks", "configure", "store", "joblib", "cachetools"])
+def test_libraries(scenario, dask_libraries, monkeypatch, name, redis_url, tmp_path):
+    monkeypatch.setenv("REDLATCH_URL", redis_url)
+    monkeypatch.setenv("REDLATCH_NAMESPACE", name)
+    command = [sys.executable, "-Werror::UserWarning", PROGRAMS / "libraries.py", scenario]
+    assert subprocess.call(command, cwd=tmp_path, env=os.environ | dask_libraries) == 0
+
+
+@pytest.mark.proof
+@pytest.mark.timeout(1800)
+def test_task_objects_of_frameworks_are_recognized(tmp_path, tmp_path_factory):
+    variables = install("frameworks.txt", tmp_path_factory)
+    frameworks = ["celery", "dagster", "dask", "dramatiq", "huey", "prefect", "ray", "taskiq"]
+    program = PROGRAMS / "task_objects.py"
+    output = run_offline(program, *frameworks, variables=variables, directory=tmp_path)
+    assert output.split() == frameworks
+
+
+# Runs the page's DAG while another holder has its lock, and lets the task in once it waits.
+AIRFLOW_TEST = """
+import subprocess, sys, time, redlatch
+
+def airflow(*args):
+    return subprocess.Popen([sys.executable, "-m", "airflow", *args])
+
+assert airflow("db", "migrate").wait() == 0
+with redlatch.lock("tables/orders"):
+    run = airflow("dags", "test", "orders")
+    while not redlatch.who("tables/orders").waiters:
+        assert run.poll() is None
+        time.sleep(0.1)
+assert run.wait() == 0
+"""
+
+
+@pytest.mark.proof
+@pytest.mark.timeout(1800)
+def test_airflow_example_waits_for_its_lock(tmp_path, tmp_path_factory):
+    variables = install("airflow.txt", tmp_path_factory)
+    variables |= {"AIRFLOW_HOME": str(tmp_path), "AIRFLOW__CORE__LOAD_EXAMPLES": "False"}
+    run = functools.partial(run_offline, variables=variables, directory=tmp_path)
+    (tmp_path / "dags").mkdir()
+    (tmp_path / "dags" / "orders.py").write_text(pages.example(PAGE, "airflow"))
+    assert "rebuilding orders" in run("-c", AIRFLOW_TEST)
+    assert run(PROGRAMS / "task_objects.py", "airflow").split()[-1] == "airflow"

@@ -1,0 +1,123 @@
+"""Runs the scenario in its argument with Dask, joblib or cachetools.
+
+The functions of a main module are pickled by value, as those of a script or a notebook are.
+"""
+
+import os
+import sys
+import tempfile
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import cachetools
+import dask.array
+import distributed
+import joblib
+import numpy
+import psutil
+
+import redlatch
+
+
+def cluster():
+    """Return a client of two worker processes on the loopback interface."""
+    options = {"host": "127.0.0.1", "dashboard_address": None}
+    local = {"dashboard": False, "dashboard_address": "127.0.0.1:0"}
+    return distributed.Client(n_workers=2, threads_per_worker=2, scheduler_kwargs=local, **options)
+
+
+def agents():
+    """Return the process IDs of this process's agents."""
+    children = psutil.Process().children()
+    return tuple(each.pid for each in children if each.name().startswith("redlatch"))
+
+
+def check_tasks():
+    client = redlatch.Client(on_event=lambda event: None, password=lambda: "unused")
+
+    @client.lock("partitions/{number}")
+    def process(number):
+        return os.getpid(), agents()
+
+    with cluster() as workers:
+        futures = workers.map(process, range(1000))
+        seen = set(workers.gather(futures))
+        del futures
+        seen |= {workers.submit(process, number).result() for number in range(1000, 1020)}
+        assert sorted(len(pids) for _, pids in seen) == [1, 1], seen
+
+
+def check_configure():
+    def enters():
+        return redlatch.mutex("table").acquire(blocking=False)
+
+    url = f"file:{tempfile.mkdtemp(dir=os.getcwd())}"
+    with cluster() as workers, redlatch.Client(url) as driver, driver.lock("table"):
+        workers.run(redlatch.configure, url)
+        assert list(workers.run(enters).values()) == [False, False]
+        workers.run(redlatch.close)
+        assert list(workers.run(agents).values()) == [(), ()]
+
+
+class Target:
+    """A file that fails if two writes overlap."""
+
+    def __init__(self, size):
+        self.path = os.path.abspath("output.npy")
+        numpy.save(self.path, numpy.zeros(size))
+
+    def __setitem__(self, where, block):
+        os.mkdir(f"{self.path}.writing")
+        data = numpy.load(self.path)
+        data[where] = block
+        time.sleep(0.01)  # gives an unlocked write the time to overlap
+        numpy.save(self.path, data)
+        os.rmdir(f"{self.path}.writing")
+
+
+def check_store():
+    data = dask.array.arange(100, chunks=1)
+    target = Target(100)
+    with cluster() as workers:
+        dask.array.store(data, target, lock=redlatch.mutex("output.nc"))
+        assert max(map(len, workers.run(agents).values())) == 1
+    assert numpy.load(target.path).tolist() == list(range(100))
+
+    target = Target(100)
+    dask.array.store(data, target, lock=redlatch.mutex("output.nc"), scheduler="threads")
+    assert numpy.load(target.path).tolist() == list(range(100))
+
+
+def check_joblib():
+    @redlatch.lock("partitions/{number}")
+    def process(number):
+        return os.getpid(), agents()
+
+    results = joblib.Parallel(2, batch_size=1)(map(joblib.delayed(process), range(100)))
+    assert [len(pids) for _, pids in set(results)] in ([1], [1, 1]), set(results)
+
+
+def check_cachetools():
+    mutex = redlatch.mutex("cache")
+
+    class Cache(dict):
+        def __getitem__(self, key):
+            assert mutex.held is not None
+            assert redlatch.who("cache").holders[0].fence == mutex.held.fence
+            threads.add(threading.get_ident())
+            return super().__getitem__(key)
+
+    @cachetools.cached(Cache(), lock=mutex)
+    def square(number):
+        return number**2
+
+    threads, numbers = set(), list(range(10)) * 10
+    with ThreadPoolExecutor(4) as pool:
+        assert list(pool.map(square, numbers)) == [number**2 for number in numbers]
+    assert threads
+    assert not mutex.locked()
+
+
+if __name__ == "__main__":
+    globals()[f"check_{sys.argv[1]}"]()
