@@ -63,8 +63,8 @@ def exports(module: Definition, problems: list[str]) -> list[str]:
 def resolve(package: Definition, name: str) -> Definition:
     """Return a name's definition. Most functions are bound methods of the default Client."""
     definition = package[name]
-    is_bound_method = definition.is_attribute and str(definition.value) == f"_default.{name}"
-    return package["Client"][name] if is_bound_method else definition
+    is_bound_method = definition.is_attribute and str(definition.value).endswith(f".{name}")
+    return package["Client"].members.get(name, definition) if is_bound_method else definition
 
 
 def group_of(definition: Definition) -> str:
