@@ -23,12 +23,12 @@ OPTIONS = pytest.mark.parametrize(
 )
 
 
-def queued_requests(monkeypatch):
-    """Return a list that grows with each request for a load that is sent to the agent."""
+def record_requests(monkeypatch, op):
+    """Return a list that grows with each request of an operation that is sent to the agent."""
     requests, encode = [], redlatch._protocol.encode
 
     def record(message):
-        if message.get("op") == "once":
+        if message.get("op") == op:
             requests.append(message)
         return encode(message)
 
@@ -46,7 +46,7 @@ async def eventually(condition):
 def test_canceled_load_costs_each_waiting_task_one_request(cache, options, monkeypatch):
     options = {"keep": LONG, "cache": cache and cache(), **options}
     lock = "x@fill" if cache else "x"
-    requests = queued_requests(monkeypatch)
+    requests = record_requests(monkeypatch, "once")
 
     def call(seconds, value):
         fill = redlatch.fill_async("x", lambda: asyncio.sleep(seconds, value), **options)
@@ -75,7 +75,7 @@ def test_canceled_load_costs_each_waiting_task_one_request(cache, options, monke
 @CACHES
 def test_each_thread_gets_its_own_error_from_a_load_that_always_fails(cache, monkeypatch):
     options = {"keep": LONG, "cache": cache and cache()}
-    requests = queued_requests(monkeypatch)
+    requests = record_requests(monkeypatch, "once")
 
     def call(number):
         def fail():
@@ -90,6 +90,17 @@ def test_each_thread_gets_its_own_error_from_a_load_that_always_fails(cache, mon
     with ThreadPoolExecutor(6) as pool:
         assert list(pool.map(call, range(6))) == list(range(6))
     assert len(requests) == 6
+
+
+@pytest.mark.parametrize("error", [KeyError, KeyboardInterrupt])
+def test_agent_learns_whether_a_load_was_interrupted(error, monkeypatch):
+    def fail():
+        raise error
+
+    releases = record_requests(monkeypatch, "release")
+    with pytest.raises(error):
+        redlatch.fill("x", fail, keep=LONG)
+    assert [release["interrupted"] for release in releases] == [error is KeyboardInterrupt]
 
 
 TRAFFIC = """

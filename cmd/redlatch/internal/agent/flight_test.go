@@ -75,13 +75,15 @@ func TestOldWaiterYieldsItsFirstGrantToANewOne(t *testing.T) {
 		name     string
 		interval time.Duration // between the waiters' arrivals
 		waitMS   int
+		release  string
 		order    []int
 	}{
-		{"same age", time.Millisecond, forever, []int{0, 1, 2, 3, 4, 5}},
-		{"different ages", time.Second, forever, []int{5, 0, 4, 1, 3, 2}},
-		{"some of a similar age", 100 * time.Millisecond, forever, []int{5, 0, 4, 1, 2, 3}},
-		{"long wait", time.Second, 60_000, []int{5, 0, 4, 1, 3, 2}},
-		{"wait is half over", time.Second, 7_000, []int{0, 1, 2, 5, 3, 4}},
+		{"same age", time.Millisecond, forever, "failed", []int{0, 1, 2, 3, 4, 5}},
+		{"different ages", time.Second, forever, "failed", []int{5, 0, 4, 1, 3, 2}},
+		{"some of a similar age", 100 * time.Millisecond, forever, "failed", []int{5, 0, 4, 1, 2, 3}},
+		{"long wait", time.Second, 600_000, "failed", []int{5, 0, 4, 1, 3, 2}},
+		{"short wait", time.Second, 7_000, "failed", []int{0, 1, 2, 3, 4, 5}},
+		{"short wait and interrupted loads", time.Second, 7_000, "interrupted", []int{0, 5, 1, 4, 2, 3}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			withAgent(t, func(t *testing.T, f *fixture) {
@@ -92,7 +94,7 @@ func TestOldWaiterYieldsItsFirstGrantToANewOne(t *testing.T) {
 					time.Sleep(tt.interval)
 				}
 				for _, position := range tt.order {
-					f.call("release", `"hold":%d,"failed":true`, holder).ok()
+					f.call("release", `"hold":%d,%q:true`, holder, tt.release).ok()
 					synctest.Wait()
 					holder = waiters[position]
 					if len(f.inbox(holder)) == 0 {
