@@ -5,6 +5,7 @@ import functools
 import inspect
 from unittest import mock
 
+import django
 import pytest
 import redis.asyncio
 import valkey.asyncio
@@ -180,7 +181,13 @@ def test_hit_on_a_server_that_rejects_keys_of_several_slots(kind, node):
 
 
 def test_asynchronous_hit_with_django(url, server):
-    assert requests_per_hit(RedisCache(url, {}), server, asynchronous=True) == 2
+    expected = 1 if django.VERSION >= (6, 1) else 2  # before, aget_many reads each key separately
+    assert requests_per_hit(RedisCache(url, {}), server, asynchronous=True) == expected
+
+
+def test_asynchronous_hit_with_django_on_a_server_that_rejects_keys_of_several_slots(node):
+    server = redis.Redis.from_url(node.url)
+    assert requests_per_hit(RedisCache(node.url, {}), server, asynchronous=True) == 2
 
 
 def test_hit_with_a_cluster_client(node):
