@@ -33,6 +33,7 @@ const (
 	faultUnreadable  fault = "jobs that the audit could not read"
 	faultRepeated    fault = "completed jobs that ran again"
 	faultNoOutage    fault = "refusals that do not report the outage"
+	faultDelayed     fault = "calls that a crowd has delayed"
 )
 
 // An audit collects the faults of a cell. It is safe for concurrent use.
@@ -126,7 +127,7 @@ func (a *audit) checkJob(ctx context.Context, locks *redlatch.Locker, op operati
 	if held {
 		a.add(faultLeft, r.name)
 	}
-	leavesRecord := !slices.Contains([]operation{opLock, opTryLock, opSlots, opHistory}, op)
+	leavesRecord := !slices.Contains([]operation{opLock, opBriefWait, opTryLock, opSlots, opHistory}, op)
 	if r.ran && leavesRecord && !recorded {
 		a.add(faultUnrecorded, r.name)
 	}

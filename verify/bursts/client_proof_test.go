@@ -24,16 +24,28 @@ const (
 
 	// opFillOrLoad is like opFill, but loads without the lock during an outage.
 	opFillOrLoad operation = "fill_or_load"
+
+	// opBriefWait is like opLock, but waits for up to briefWait.
+	opBriefWait operation = "brief_wait"
+
+	// All calls of these operations use crowdName.
+	opOneReadLock operation = "one_read_lock" // like opLock, but shared
+	opOneTryLock  operation = "one_try_lock"  // like opTryLock
+	opOneJob      operation = "one_job"       // like opScheduled, with a slot for each call
+	opOneEntry    operation = "one_entry"     // like opFill, but the first load fails after failingLoadTime
 )
 
 // worker.py has the same values.
 const (
-	window        = time.Hour
-	lockWait      = 30 * time.Second
-	slotName      = "a"
-	semaphoreName = "semaphore"
-	semaphoreSize = 100
-	bystanderName = "bystander"
+	window          = time.Hour
+	lockWait        = 30 * time.Second
+	briefWait       = time.Second
+	failingLoadTime = time.Second
+	crowdName       = "crowd"
+	slotName        = "a"
+	semaphoreName   = "semaphore"
+	semaphoreSize   = 100
+	bystanderName   = "bystander"
 )
 
 // A verdict classifies the error of a call.
@@ -45,6 +57,8 @@ const (
 	outage      verdict = "outage"
 	lost        verdict = "lost"
 	alreadyDone verdict = "done"
+	held        verdict = "held"
+	loadFailed  verdict = "load_failed"
 	otherError  verdict = "other"
 )
 

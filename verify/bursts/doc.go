@@ -5,6 +5,8 @@
 // the same process holds a lock with a short lease. When the process has closed its client, another
 // client compares the store with what the calls reported.
 //
+// In a skewed burst, all calls use one name. The process's calls for other names must not wait for them.
+//
 // Each cell is a subtest named LANGUAGE/STORE/OPERATION, and logs its duration and counts. By
 // default, only the cells that differ most from each other run. The flag -all adds the others.
 //

@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -25,7 +27,10 @@ type goClient struct {
 	cache     *flight.Group
 	bystander *redlatch.Held
 	warnings  warningLog
+	hasLoaded atomic.Bool // the entry of opOneEntry
 }
+
+var errLoadFailed = errors.New("the first load has failed")
 
 func openStore(t *testing.T, url string) driver.Store {
 	store, err := stores.Open(t.Context(), url, stores.Options{})
@@ -84,8 +89,38 @@ func (c *goClient) perform(op operation, name string, work func()) (err error) {
 		err = job.Do(c.ctx, redlatch.Options{MaxWait: lockWait}, locked)
 	case opScheduled:
 		_, err = job.Once(c.ctx, once.Slot(slotName, window), once.Options{}, run)
+	case opBriefWait:
+		err = c.locks.Do(c.ctx, name, redlatch.Options{MaxWait: briefWait}, locked)
+	case opOneReadLock:
+		err = c.locks.Do(c.ctx, crowdName, redlatch.Options{Shared: true, MaxWait: lockWait}, locked)
+	case opOneTryLock:
+		err = c.try(crowdName, redlatch.Options{}, work)
+	case opOneJob:
+		job.Name = crowdName
+		_, err = job.Once(c.ctx, once.Slot(path.Base(name), window), once.Options{}, run)
+	case opOneEntry:
+		err = c.fillAfterFailure(load)
 	default:
 		err = fmt.Errorf("the Go client has no operation %q", op)
+	}
+	return err
+}
+
+// fillAfterFailure implements opOneEntry. Unlike in Python, the callers that wait for a load in the
+// same process receive its error, so they call again.
+func (c *goClient) fillAfterFailure(load func(context.Context) (string, error)) error {
+	ownLoadFailed := false
+	failOnce := func(ctx context.Context) (string, error) {
+		if c.hasLoaded.Swap(true) {
+			return load(ctx)
+		}
+		time.Sleep(failingLoadTime)
+		ownLoadFailed = true
+		return "", errLoadFailed
+	}
+	_, err := c.cache.Do(c.ctx, crowdName, window, failOnce)
+	if errors.Is(err, errLoadFailed) && !ownLoadFailed {
+		_, err = c.cache.Do(c.ctx, crowdName, window, failOnce)
 	}
 	return err
 }
@@ -128,6 +163,10 @@ func replyOf(err error) reply {
 		r.Verdict = outage
 	case errors.Is(err, redlatch.ErrUnavailable):
 		r.Verdict = busy
+	case errors.Is(err, redlatch.ErrHeld):
+		r.Verdict = held
+	case errors.Is(err, errLoadFailed):
+		r.Verdict = loadFailed
 	}
 	return r
 }

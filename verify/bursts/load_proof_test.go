@@ -23,6 +23,7 @@ type result struct {
 
 	name     string
 	ran      bool // its work has finished
+	began    time.Time
 	returned time.Time
 }
 
@@ -43,7 +44,7 @@ type load struct {
 // call makes the next call. Loads with the same prefix use the same sequence of names.
 func (l *load) call() {
 	l.mu.Lock()
-	r := &result{name: fmt.Sprintf("%sjobs/%d", l.prefix, len(l.results))}
+	r := &result{name: fmt.Sprintf("%sjobs/%d", l.prefix, len(l.results)), began: time.Now()}
 	l.results = append(l.results, r)
 	l.mu.Unlock()
 

@@ -85,8 +85,11 @@ func selectedOperations(selections []selection, language, store string) (operati
 			operations = append(operations, s.operations...)
 		}
 	}
-	if lacksSemaphores := store == "plain" || store == "redlock"; lacksSemaphores {
-		operations = slices.DeleteFunc(operations, func(op operation) bool { return op == opSlots })
+	if onlyExclusive := store == "plain" || store == "redlock"; onlyExclusive {
+		operations = slices.DeleteFunc(operations, func(op operation) bool { return op == opSlots || op == opOneReadLock })
+	}
+	if sendsEachClaim := store == "redis" || store == "plain" || store == "redlock"; sendsEachClaim { // a known limit
+		operations = slices.DeleteFunc(operations, func(op operation) bool { return op == opOneTryLock })
 	}
 	slices.Sort(operations)
 	return slices.Compact(operations)

@@ -14,6 +14,9 @@ import redlatch
 
 WINDOW = 3600
 LOCK_WAIT = 30
+BRIEF_WAIT = 1
+FAILING_LOAD_TIME = 1
+CROWD_NAME = "crowd"
 SLOT_NAME = "a"
 SEMAPHORE_NAME = "semaphore"
 SEMAPHORE_SIZE = 100
@@ -29,6 +32,10 @@ class WarningReporter(logging.Handler):
         report("warning", message=record.getMessage())
 
 
+class LoadFailedError(Exception):
+    pass
+
+
 def verdict(error: Exception) -> str:
     if isinstance(error, redlatch.LockLost):
         return "lost"
@@ -36,6 +43,10 @@ def verdict(error: Exception) -> str:
         return "done"
     if isinstance(error, redlatch.Unavailable):
         return "outage" if error.outage else "busy"
+    if isinstance(error, redlatch.LockHeld):
+        return "held"
+    if isinstance(error, LoadFailedError):
+        return "load_failed"
     return "other"
 
 
@@ -43,6 +54,7 @@ class Worker:
     def __init__(self, client: redlatch.Client) -> None:
         self.client = client
         self.held: dict[str, redlatch.Held] = {}
+        self.has_loaded = False
 
     async def serve(self, operation: str, name: str, seconds: float) -> None:
         try:
@@ -59,6 +71,13 @@ class Worker:
             report("worked", name=name)
             return "value"
 
+        async def fail_once() -> str:
+            if self.has_loaded:
+                return await work()
+            self.has_loaded = True
+            await asyncio.sleep(FAILING_LOAD_TIME)
+            raise LoadFailedError("the first load has failed")
+
         match operation:
             case "acquire":
                 self.held[name] = await self.client.acquire_async(name, ttl=seconds)
@@ -71,6 +90,8 @@ class Worker:
                 await self.client.fill_async(name, work, keep=WINDOW)
             case "fill_or_load":
                 await self.client.fill_async(name, work, keep=WINDOW, on_unavailable="load")
+            case "one_entry":
+                await self.client.fill_async(CROWD_NAME, fail_once, keep=WINDOW)
             case _:
                 async with self.block(operation, name):
                     await work()
@@ -91,6 +112,15 @@ class Worker:
                 return self.client.lock(name, wait=LOCK_WAIT, pause=True, history=True)
             case "scheduled":
                 return self.client.once(name, slot=SLOT_NAME, pause=True, history=True)
+            case "brief_wait":
+                return self.client.lock(name, wait=BRIEF_WAIT)
+            case "one_read_lock":
+                return self.client.lock(CROWD_NAME, shared=True, wait=LOCK_WAIT)
+            case "one_try_lock":
+                return self.client.lock(CROWD_NAME, wait=0)
+            case "one_job":
+                slot = name.rpartition("/")[2]
+                return self.client.once(CROWD_NAME, slot=slot, pause=True, history=True)
         raise ValueError(f"the Python worker has no operation {operation!r}")
 
 
