@@ -98,6 +98,11 @@ class ForwardingWithPrefix(Forwarding):
         return self.inner.set(f"tenant:{key}", value, seconds)
 
 
+class ForwardingWithOwnMget(Forwarding):
+    def mget(self, *keys):
+        return [self.inner.get(key) for key in keys]
+
+
 def patched(url):
     client = redis.Redis.from_url(url)
     get, set_ = client.get, client.set
@@ -157,6 +162,7 @@ CACHES = {
     "patched": (patched, 2),
     "wrapper of redis-py": (lambda url: ForwardingWithPrefix(redis.Redis.from_url(url)), 2),
     "wrapper of django": (lambda url: ForwardingWithPrefix(RedisCache(url, {})), 2),
+    "wrapper with mget": (lambda url: ForwardingWithOwnMget(redis.Redis.from_url(url)), 2),
     "mock": (lambda url: mock.Mock(wraps=redis.Redis.from_url(url)), 2),
     "only get and set": (lambda url: DictCache(), 0),
     "django in memory": (lambda url: locmem.LocMemCache(url, {}), 0),
@@ -167,6 +173,23 @@ CACHES = {
 def test_requests_of_a_hit(kind, url, server):
     create, expected = CACHES[kind]
     assert requests_per_hit(create(url), server) == expected
+
+
+@pytest.mark.parametrize("kind", ["redis-py", "valkey-py", "django", "django-redis"])
+@pytest.mark.parametrize("wraps", [False, True], ids=["function", "functools.wraps"])
+def test_hit_uses_a_get_that_is_patched_in_the_class(kind, wraps, url, server, monkeypatch):
+    def get(self, key):
+        return values.get(key)
+
+    def set_(self, key, value, seconds):
+        values[key] = value
+
+    values = {}
+    create, _ = CACHES[kind]
+    cache = create(url)
+    monkeypatch.setattr(type(cache), "get", functools.wraps(type(cache).get)(get) if wraps else get)
+    monkeypatch.setattr(type(cache), "set", set_)
+    assert requests_per_hit(cache, server) == 0
 
 
 @pytest.mark.parametrize("library", [redis.asyncio, valkey.asyncio])

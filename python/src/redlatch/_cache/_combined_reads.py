@@ -20,13 +20,18 @@ _REJECTIONS = "ResponseError", "RedisClusterException"
 _rejected: set[type] = set()
 
 
-def are_supported(get: object) -> bool:
+def are_supported(cache: object, get: object) -> bool:
     """Report whether get is the unchanged method of a client that can combine reads."""
     client = getattr(get, "__self__", None)
     hides_rejections = getattr(client, "_ignore_exceptions", False)  # an option of django-redis
     inner_class = getattr(client, "_client_cls", type(client))  # its option CLIENT_CLASS
     is_known = type(client).__module__ in _MODULES and inner_class.__module__ in _MODULES
-    return is_known and not hides_rejections and type(client) not in _rejected
+    # Unlike __module__, the globals are not copied by functools.wraps.
+    origin = getattr(get, "__globals__", {}).get("__name__", "")
+    is_patched = origin.partition(".")[0] != type(client).__module__.partition(".")[0]
+    wrapper_has_mget = cache is not client and hasattr(type(cache), "mget")
+    is_unchanged = is_known and not is_patched and not wrapper_has_mget
+    return is_unchanged and not hides_rejections and type(client) not in _rejected
 
 
 def stop_if_rejected(get: object, error: Exception) -> bool:
