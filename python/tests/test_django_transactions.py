@@ -4,6 +4,7 @@ import asyncio
 import subprocess
 import sys
 import threading
+import types
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from unittest import mock
@@ -202,6 +203,17 @@ def test_forget_applies_at_once_and_after_the_commit(mode, alias):
         assert other_request.submit(price).result() == "20"
         other_request.submit(connections.close_all)
     assert price() == "30"
+
+
+def test_forget_after_the_commit_does_not_rely_on_private_storage():
+    """A later asgiref could keep its attribute _storage, but leave it empty."""
+    cache, local = DictCache(), types.SimpleNamespace(_storage=threading.local())
+    with mock.patch.object(connections, "_connections", local):
+        with atomic():
+            redlatch.forget("price", cache=cache)
+            redlatch.fill("price", lambda: "old", keep=LONG, cache=cache)
+        connections.close_all()
+    assert redlatch.fill("price", lambda: "new", keep=LONG, cache=cache) == "new"
 
 
 def test_failure_of_forget_after_the_commit_is_logged_and_later_hooks_run(caplog):

@@ -30,7 +30,7 @@ class DjangoTransaction(NamedTuple):
 def open_in_django() -> list[DjangoTransaction]:
     """Return the caller's transactions, except those in which Django's TestCase wraps a test."""
     connections: Any = getattr(sys.modules.get("django.db"), "connections", None)
-    if not _may_have_transaction(connections) or not sys.modules["django.conf"].settings.configured:
+    if not hasattr(connections, "all") or not sys.modules["django.conf"].settings.configured:
         return []
     if sys.modules["django"].VERSION < (4, 1):  # it does not mark the blocks of tests
         return []
@@ -46,7 +46,7 @@ def _may_have_transaction(connections: Any) -> bool:
     """Rule out a transaction quickly, because Django's public lookup would slow every lock.
 
     This reads asgiref's private storage for the thread and the task. If that has an unknown form,
-    the public lookup decides.
+    the public lookup decides. It serves only a warning, because a later asgiref could mislead it.
     """
     try:
         storage = connections._connections._storage.__dict__
@@ -65,7 +65,8 @@ def _may_have_transaction(connections: Any) -> bool:
 
 def open_before_lock() -> list[DjangoTransaction]:
     """Return the transactions to pass to warn_if_uncommitted after the lock's release."""
-    return [] if _warned else open_in_django()
+    connections = getattr(sys.modules.get("django.db"), "connections", None)
+    return open_in_django() if not _warned and _may_have_transaction(connections) else []
 
 
 def warn_if_uncommitted(transactions: Iterable[DjangoTransaction], name: object) -> None:
@@ -101,8 +102,6 @@ def _django_will_roll_back() -> bool:
 
 def _failed_cursors(error: BaseException | None) -> Iterator[Any]:
     """Yield the PostgreSQL cursors that raised the error or one of its causes."""
-    import traceback
-
     psycopg = sys.modules.get("psycopg")
     cursor_types = (psycopg.Cursor, psycopg.AsyncCursor) if psycopg else ()
     seen = set()
@@ -111,7 +110,9 @@ def _failed_cursors(error: BaseException | None) -> Iterator[Any]:
         if hasattr(error, "pgcode") and (cursor := getattr(error, "cursor", None)):  # psycopg2
             yield cursor
         # The errors of psycopg do not refer to their cursor, but its method is in the traceback.
-        for frame, _ in traceback.walk_tb(error.__traceback__):
-            if issubclass(type(receiver := frame.f_locals.get("self")), cursor_types):
+        entry = error.__traceback__
+        while entry:
+            if issubclass(type(receiver := entry.tb_frame.f_locals.get("self")), cursor_types):
                 yield receiver
+            entry = entry.tb_next
         error = error.__cause__ or error.__context__
