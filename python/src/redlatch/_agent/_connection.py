@@ -66,6 +66,10 @@ class Connection(ABC):
         withdrawn.
         """
 
+    @abstractmethod
+    def post(self, request: Message) -> None:
+        """Send a request from any thread, and ignore its response."""
+
     def waits(self) -> list[Message]:
         """Return the requests for locks that suspended tasks have sent on this connection."""
         return []

@@ -91,6 +91,10 @@ class MultiplexedConnection(Connection):
             if timer:
                 timer.cancel()
 
+    def post(self, request: Message) -> None:
+        if not self._loop.is_closed():  # otherwise the socket closes after its last hold
+            self._loop.call_soon_threadsafe(self._send, request)
+
     def waits(self) -> list[Message]:
         return [request for request, _ in self._probed.values() if request["op"] in _LOCK_OPS]
 

@@ -1,5 +1,6 @@
 """Campaigns for leadership, in the same elections as Go's package elect and the command."""
 
+import random
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import TypeVar
@@ -152,8 +153,6 @@ class _Campaign:
         return self._agent is not None and self._agent.closed()
 
     async def _back_off(self) -> None:
-        import random
-
         limit = min(0.1 * 2 ** min(self._failures, 6), 5)
         delay = random.SystemRandom().uniform(limit / 2, limit)
         self._failures += 1
