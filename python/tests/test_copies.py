@@ -201,17 +201,28 @@ def test_close_of_a_copy_stops_its_block_and_its_campaign():
     closed.close()
 
 
-def test_wait_is_not_granted_the_lock_that_its_close_releases():
+def test_request_that_close_overtakes_keeps_no_lock(monkeypatch):
     client = redlatch.Client()
     closed, other = send(client), send(client)
     process_of(other)
-    closed.acquire("x", ttl=LONG)
-    with ThreadPoolExecutor() as pool:
-        waiter = pool.submit(closed.acquire, "x", ttl=LONG)
-        until(lambda: len(closed._supervisor._current.claims) == 2)
-        closed.close()
-        assert isinstance(waiter.exception(), redlatch.Unavailable)
+    encode = redlatch._protocol.encode
+
+    def close_first(request):
+        if request["op"] == "acquire":
+            closed.close()
+        return encode(request)
+
+    with monkeypatch.context() as patch, pytest.raises(redlatch.Unavailable, match="closed"):
+        patch.setattr("redlatch._protocol.encode", close_first)
+        closed.acquire("x", ttl=LONG)
     assert_released("x")
+
+
+def test_ended_requests_are_forgotten():
+    sent = send(redlatch.Client())
+    with sent.lock("x"), pytest.raises(redlatch.LockHeld):
+        sent.acquire("x", wait=0)
+    assert not sent._supervisor._current.claims
 
 
 def test_close_of_the_original_leaves_the_locks_of_its_copies():
@@ -294,6 +305,14 @@ def test_pickle_of_an_earlier_release_shares_too():
     assert process_of(client) is process_of(pickle.loads(RELEASED_PICKLE))
     with client.lock("x"):
         assert is_held("shop/x")
+
+
+def test_default_client_of_an_earlier_release_is_the_same_client():
+    pickled = RELEASED_PICKLE.replace(b"V__main__\np22\nI1\n", b"Vredlatch\np22\nI88\n")
+    redlatch.configure(namespace="shop")
+    sent = pickle.loads(pickled)
+    with sent.lock("x") as outer, redlatch.lock("x", reentrant=True, wait=0) as inner:
+        assert inner.fence == outer.fence
 
 
 def test_password_functions_from_an_earlier_release_are_not_taken_for_equal(redis_url, name):

@@ -6,7 +6,6 @@ The functions of a main module are pickled by value, as those of a script or a n
 import os
 import sys
 import tempfile
-import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
@@ -103,19 +102,19 @@ def check_cachetools():
 
     class Cache(dict):
         def __getitem__(self, key):
-            assert mutex.held is not None
-            assert redlatch.who("cache").holders[0].fence == mutex.held.fence
-            threads.add(threading.get_ident())
+            mutex.held.check()
+            fences.append(mutex.held.fence)
             return super().__getitem__(key)
 
     @cachetools.cached(Cache(), lock=mutex)
     def square(number):
         return number**2
 
-    threads, numbers = set(), list(range(10)) * 10
+    fences, numbers = [], list(range(10)) * 10
     with ThreadPoolExecutor(4) as pool:
         assert list(pool.map(square, numbers)) == [number**2 for number in numbers]
-    assert threads
+    assert len(fences) >= len(numbers)
+    assert fences == sorted(set(fences))
     assert not mutex.locked()
 
 

@@ -150,7 +150,7 @@ class _Campaign:
         return isinstance(error, Unavailable) and error.name == self._name
 
     def _closed(self) -> bool:
-        return self._agent is not None and self._agent.closed()
+        return self._agent is not None and self._agent.closed
 
     async def _back_off(self) -> None:
         limit = min(0.1 * 2 ** min(self._failures, 6), 5)
