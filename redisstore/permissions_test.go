@@ -646,6 +646,11 @@ func TestUnsupportedClientsAreRejected(t *testing.T) {
 			t.Errorf("a %T is accepted", c)
 		}
 	}
+	replicas := redis.NewFailoverClusterClient(&redis.FailoverOptions{MasterName: "locks", SentinelAddrs: []string{serve(t).Addr()}, ReplicaOnly: true})
+	defer replicas.Close()
+	if _, err := New(replicas, Options{}); err == nil || !strings.Contains(err.Error(), "second client without ReadOnly, ReplicaOnly") {
+		t.Errorf("New with ReplicaOnly = %v, want a remedy that leaves the application's client alone", err)
+	}
 	cluster := redis.NewClusterClient(&redis.ClusterOptions{Addrs: []string{"127.0.0.1:1"}})
 	defer cluster.Close()
 	if _, err := New(cluster, Options{Replicas: AllReplicas}); err == nil {

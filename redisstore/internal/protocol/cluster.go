@@ -11,7 +11,7 @@ import (
 func checkCluster(c *redis.ClusterClient) error {
 	if o := c.Options(); o.ReadOnly || o.RouteByLatency || o.RouteRandomly {
 		return errors.New("the cluster client sends reads to replicas, which may be stale: " +
-			"disable ReadOnly, RouteByLatency and RouteRandomly")
+			"give the store a second client without ReadOnly, ReplicaOnly, RouteByLatency and RouteRandomly")
 	}
 	return nil
 }
