@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redlatch/redlatch/driver"
 	"github.com/redlatch/redlatch/lease"
 )
 
@@ -22,6 +23,10 @@ func TestTimeoutNamesTheExhaustedPool(t *testing.T) {
 	for name, call := range map[string]func(context.Context) (lease.Standing, error){
 		"Join":  func(ctx context.Context) (lease.Standing, error) { return s.Join(ctx, "free", claim()) },
 		"Leave": func(ctx context.Context) (lease.Standing, error) { return s.Leave(ctx, "held", c.ID, 0, lease.Seal{}) },
+		"Renew": func(ctx context.Context) (lease.Standing, error) {
+			out := s.Renew(ctx, []driver.Ref{{Name: "held", Token: lease.Token{ID: c.ID}, TTL: c.TTL}})[0]
+			return out.Standing, out.Err
+		},
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		_, err := call(ctx)

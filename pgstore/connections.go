@@ -10,11 +10,8 @@ import (
 	"github.com/redlatch/redlatch/internal/bound"
 )
 
-// application describes the application's pool.
-type application struct {
-	config func(context.Context) (*pgxpool.Config, error) // returns nil if the driver is not pgx
-	usage  func() (used, limit int)                       // in connections; the limit is 0 if there is none
-}
+// A configSource returns the settings of the application's pool, or nil if the driver is not pgx.
+type configSource func(context.Context) (*pgxpool.Config, error)
 
 // connections serve the work that must continue while the application's pool is exhausted, or while
 // this process's acquires wait for it.
@@ -39,7 +36,7 @@ func (s *Store) initConnections(ctx context.Context) error {
 	if s.conns.Load() != nil {
 		return nil
 	}
-	config, err := bound.Call(ctx, func() (*pgxpool.Config, error) { return s.app.config(ctx) })
+	config, err := bound.Call(ctx, func() (*pgxpool.Config, error) { return s.appConfig(ctx) })
 	if err != nil {
 		return err
 	}

@@ -79,7 +79,7 @@ func TestOnlyASilentJoinPingsThePool(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var pings atomic.Int64
 			s := &Store{backlog: batch.NewBacklog(1, 1), tasks: batch.NewTasks()}
-			s.app.usage = func() (used, limit int) { return 0, 0 }
+			s.poolUsage = func() (used, limit int) { return 0, 0 }
 			s.pruner.pingIdle = func(context.Context) { pings.Add(1) }
 			respond := func() (lease.Queue, error) { return lease.Queue{}, nil }
 			if tt.responds {

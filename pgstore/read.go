@@ -91,7 +91,7 @@ func (s *Store) readRows(ctx context.Context, t *table, statement string, args .
 // Inspect implements driver.Store.
 func (s *Store) Inspect(ctx context.Context, name string) (lease.Queue, error) {
 	q, err := s.backlog.Inspect(ctx, func() (lease.Queue, error) { return s.inspect(ctx, name) })
-	return q, batch.ExplainPool(err, s.app.usage)
+	return q, batch.ExplainPool(err, s.poolUsage)
 }
 
 func (s *Store) inspect(ctx context.Context, name string) (lease.Queue, error) {

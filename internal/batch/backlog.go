@@ -145,10 +145,18 @@ func isUnexplainedTimeout(ctx context.Context, err error) bool {
 	return clientTimedOut || errors.Is(ctx.Err(), context.DeadlineExceeded)
 }
 
+// PoolUsage returns the number of connections in use and their limit, or 0 for none. A Store embeds it.
+type PoolUsage func() (used, limit int)
+
+func (u *PoolUsage) hide() { *u = nil }
+
+// HidePool keeps a new Store's errors from blaming a pool that the application cannot use or enlarge.
+func HidePool(store interface{ hide() }) { store.hide() }
+
 // ExplainPool adds the state of the application's connection pool to err, if that is a timeout and
-// the pool is exhausted. usage returns the number of connections in use and their limit, or 0 for none.
+// the pool is exhausted. usage may be nil.
 func ExplainPool(err error, usage func() (used, limit int)) error {
-	if !errors.Is(err, context.DeadlineExceeded) || driver.Crowded(err) {
+	if usage == nil || !errors.Is(err, context.DeadlineExceeded) || driver.Crowded(err) {
 		return err
 	}
 	used, limit := usage()

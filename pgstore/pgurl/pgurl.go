@@ -25,6 +25,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgxpool"
 
+	"github.com/redlatch/redlatch/internal/batch"
 	"github.com/redlatch/redlatch/internal/opener"
 	"github.com/redlatch/redlatch/internal/storeurl"
 	"github.com/redlatch/redlatch/pgstore"
@@ -58,6 +59,7 @@ func open(ctx context.Context, u storeurl.URL, o opener.Options) (*opener.Conn, 
 		pool.Close()
 		return nil, err
 	}
+	batch.HidePool(store)
 	store.OnWarning(o.OnWarning)
 	return &opener.Conn{Store: store, Client: pool, CloseClient: pool.Close}, nil
 }
