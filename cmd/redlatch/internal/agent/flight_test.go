@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +20,7 @@ func TestRequestDoesNotShareAnEarlierRead(t *testing.T) {
 		arrived, results := make(chan struct{}), make(chan error)
 		request := func(err error) {
 			go func() {
-				_, err := g.do(t.Context(), flightKey{}, func() (*redlatch.Held, error) {
+				_, err := g.do(t.Context(), flightKey{}, new(atomic.Bool), func() (*redlatch.Held, error) {
 					<-arrived
 					return nil, err
 				})
@@ -211,7 +212,7 @@ func TestCanceledRequestsPassOnTheirTurns(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		for range 100 {
 			go func() {
-				_, _ = g.do(ctx, flightKey{cache: true}, func() (*redlatch.Held, error) {
+				_, _ = g.do(ctx, flightKey{cache: true}, new(atomic.Bool), func() (*redlatch.Held, error) {
 					<-ctx.Done()
 					return nil, ctx.Err()
 				})
@@ -219,7 +220,7 @@ func TestCanceledRequestsPassOnTheirTurns(t *testing.T) {
 		}
 		synctest.Wait()
 		time.AfterFunc(time.Second, cancel)
-		if _, err := g.do(t.Context(), flightKey{cache: true}, func() (*redlatch.Held, error) { return nil, nil }); err != nil {
+		if _, err := g.do(t.Context(), flightKey{cache: true}, new(atomic.Bool), func() (*redlatch.Held, error) { return nil, nil }); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()

@@ -83,18 +83,11 @@ type waitedKey struct{}
 
 // Observer returns the observer through which the agent learns that a request waits in the store.
 func Observer() redlatch.Observer {
-	return redlatch.Observer{Waiting: func(e redlatch.Event) { recordWait(e.Context()) }}
-}
-
-func recordWait(ctx context.Context) {
-	if waited, ok := ctx.Value(waitedKey{}).(*atomic.Bool); ok {
-		waited.Store(true)
-	}
-}
-
-func hasWaited(ctx context.Context) bool {
-	waited, ok := ctx.Value(waitedKey{}).(*atomic.Bool)
-	return ok && waited.Load()
+	return redlatch.Observer{Waiting: func(e redlatch.Event) {
+		if waited, ok := e.Context().Value(waitedKey{}).(*atomic.Bool); ok {
+			waited.Store(true)
+		}
+	}}
 }
 
 // lock acquires the period's lock, unless the job is done.
@@ -110,7 +103,7 @@ func (j *onceJob) lock(ctx context.Context, o redlatch.Options, wait time.Durati
 	}
 	limited, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	held, err := j.session.flights.do(limited, j.key, func() (*redlatch.Held, error) { return j.take(limited, o, true) })
+	held, err := j.session.flights.do(limited, j.key, &j.waited, func() (*redlatch.Held, error) { return j.take(limited, o, true) })
 	switch unavailable := errors.Is(err, redlatch.ErrUnavailable); {
 	case !errors.Is(err, context.DeadlineExceeded), errors.Is(err, redlatch.ErrHeld):
 	case !unavailable:
