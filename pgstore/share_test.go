@@ -180,35 +180,28 @@ func TestInspectionsShareARead(t *testing.T) {
 	}
 }
 
-// An occupier takes a pool's connection until the test ends or vacate is called.
-type occupier func() (vacate func())
-
 // storesOnPoolsOfOne returns a Store for each kind of pool, and a function that occupies that pool.
-func storesOnPoolsOfOne(t *testing.T, address string) map[string]func() (*Store, occupier) {
-	return map[string]func() (*Store, occupier){
-		"pgxpool": func() (*Store, occupier) {
+func storesOnPoolsOfOne(t *testing.T, address string) map[string]func() (*Store, func()) {
+	return map[string]func() (*Store, func()){
+		"pgxpool": func() (*Store, func()) {
 			pool := newPool(t, with(address, "pool_max_conns=1"))
-			return storeOn(t, pool, Options{}), func() func() {
+			return storeOn(t, pool, Options{}), func() {
 				c, err := pool.Acquire(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
-				vacate := sync.OnceFunc(c.Release)
-				t.Cleanup(vacate)
-				return vacate
+				t.Cleanup(c.Release)
 			}
 		},
-		"database/sql": func() (*Store, occupier) {
+		"database/sql": func() (*Store, func()) {
 			db, s := newSQLStore(t, address)
 			db.SetMaxOpenConns(1)
-			return s, func() func() {
+			return s, func() {
 				c, err := db.Conn(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
-				vacate := func() { c.Close() }
-				t.Cleanup(vacate)
-				return vacate
+				t.Cleanup(func() { c.Close() })
 			}
 		},
 	}
