@@ -34,7 +34,7 @@ var burstMutants = []Mutant{
 		Dir: "internal/jobstate", Run: "TestBusyJobDelaysNoOtherHistory",
 	},
 	{
-		Name: "a result waits until another run's start is due",
+		Name: "in a burst, a result waits until another run's start is due",
 		Mark: "write-alone", Old: "; ok {", New: "; ok && false {",
 		Dir: "internal/jobstate", Run: "TestResultDoesNotWaitForTheStartOfAnotherRun",
 	},
