@@ -13,6 +13,7 @@ import pytest
 import redlatch
 import redlatch.testing
 from redlatch._agent import _supervisor
+from redlatch._agent._blocking import BlockingConnection, run
 from support import LONG, agent_pid, assert_released, is_held, kill_agent, until
 
 # Client(namespace="shop"), as v0.11 pickles it.
@@ -41,6 +42,14 @@ class Password:
 class Events(list):
     def __call__(self, event):
         self.append(event.kind)
+
+
+@pytest.fixture(autouse=True)
+def no_kept_agents():
+    """Keep the agents of dropped copies, and their password threads, out of later tests."""
+    yield
+    while _supervisor._kept:
+        run(_supervisor._kept.pop().close(BlockingConnection))
 
 
 def send(value):
