@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/redlatch/redlatch"
+	"github.com/redlatch/redlatch/memstore"
 	"github.com/redlatch/redlatch/once"
 )
 
@@ -80,11 +81,10 @@ func TestOldWaiterYieldsItsFirstGrantToANewOne(t *testing.T) {
 		order    []int
 	}{
 		{"same age", time.Millisecond, forever, "failed", []int{0, 1, 2, 3, 4, 5}},
-		{"different ages", time.Second, forever, "failed", []int{5, 0, 4, 1, 3, 2}},
-		{"some of a similar age", 100 * time.Millisecond, forever, "failed", []int{5, 0, 4, 1, 2, 3}},
-		{"long wait", time.Second, 600_000, "failed", []int{5, 0, 4, 1, 3, 2}},
+		{"different ages", time.Second, forever, "failed", []int{5, 0, 1, 2, 3, 4}},
+		{"long wait", time.Second, 600_000, "failed", []int{5, 0, 1, 2, 3, 4}},
 		{"short wait", time.Second, 7_000, "failed", []int{0, 1, 2, 3, 4, 5}},
-		{"short wait and interrupted loads", time.Second, 7_000, "interrupted", []int{0, 5, 1, 4, 2, 3}},
+		{"short wait and interrupted loads", time.Second, 7_000, "interrupted", []int{0, 5, 1, 2, 3, 4}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			withAgent(t, func(t *testing.T, f *fixture) {
@@ -96,16 +96,67 @@ func TestOldWaiterYieldsItsFirstGrantToANewOne(t *testing.T) {
 				}
 				for _, position := range tt.order {
 					f.call("release", `"hold":%d,%q:true`, holder, tt.release).ok()
-					synctest.Wait()
 					holder = waiters[position]
-					if len(f.inbox(holder)) == 0 {
-						t.Fatalf("waiter %d was not granted the lock in its turn", position)
-					}
 					f.receive(holder).ok().has("waited", true)
 				}
 			})
 		})
 	}
+}
+
+// Each process has one waiter, so no agent has a newer request of its own.
+func TestNewestWaiterOfSeveralProcessesLoads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var store memstore.Store
+		newLocker := func() *redlatch.Locker {
+			locks := must(redlatch.New(&store, redlatch.Config{}))
+			t.Cleanup(func() { _ = locks.Close(context.Background()) })
+			return locks
+		}
+		failing := must(newLocker().TryLock(t.Context(), "x", redlatch.Options{}))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		loaders := make(chan int)
+		for process := range 4 {
+			locks := newLocker()
+			go func() {
+				var g flightGroup
+				var waited atomic.Bool
+				waited.Store(true)
+				held := must(g.do(ctx, flightKey{cache: true}, &waited, func() (*redlatch.Held, error) {
+					return locks.Lock(ctx, "x", redlatch.Options{})
+				}))
+				loaders <- process
+				_ = held.Unlock()
+			}()
+			time.Sleep(time.Second)
+		}
+		_ = failing.Unlock()
+		if order := []int{<-loaders, <-loaders, <-loaders, <-loaders}; !slices.Equal(order, []int{3, 2, 1, 0}) {
+			t.Errorf("the processes loaded in the order %v, want the newest first", order)
+		}
+		synctest.Wait()
+	})
+}
+
+func TestCrowdWhoseLoadsAllFailPausesOnce(t *testing.T) {
+	withAgent(t, func(t *testing.T, f *fixture) {
+		holder := f.call("once", fillRequest).ok().id
+		var crowd []int
+		for range 100 {
+			crowd = append(crowd, f.send("once", fillRequest))
+			synctest.Wait()
+		}
+		time.Sleep(time.Minute)
+		start := time.Now()
+		for _, next := range slices.Concat(crowd[99:], crowd[:99]) {
+			f.call("release", `"hold":%d,"failed":true`, holder).ok()
+			holder = f.receive(next).ok().id
+		}
+		if took := time.Since(start); took != time.Second {
+			t.Errorf("the loads took %v, want one pause of 1s", took)
+		}
+	})
 }
 
 func TestFailedLoadCostsACrowdAFewJoins(t *testing.T) {
