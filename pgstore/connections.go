@@ -10,9 +10,6 @@ import (
 	"github.com/redlatch/redlatch/internal/bound"
 )
 
-// A configSource returns the settings of the application's pool, or nil if the driver is not pgx.
-type configSource func(context.Context) (*pgxpool.Config, error)
-
 // connections serve the work that must continue while the application's pool is exhausted, or while
 // this process's acquires wait for it.
 type connections struct {
@@ -58,7 +55,7 @@ func (s *Store) initConnections(ctx context.Context) error {
 		renew.pool.Close()
 		return err
 	}
-	spare := queuedPool{connSource: renew, queue: make(batch.Semaphore, renewalConnections-1)} // mutant: renewals-keep-a-connection
+	spare := queuedPool{privatePool: renew, queue: make(batch.Semaphore, renewalConnections-1)} // mutant: renewals-keep-a-connection
 	s.conns.Store(&connections{
 		renew:     renewalDB{fallbackDB{first: &pgxDB{connSource: renew}, second: s.db}},
 		spare:     fallbackDB{first: &pgxDB{connSource: spare}, second: s.db},
@@ -89,8 +86,6 @@ type urgentDB struct {
 }
 
 type urgentKey struct{}
-
-func isUrgent(ctx context.Context) bool { return ctx.Value(urgentKey{}) != nil }
 
 func (d urgentDB) query(ctx context.Context, row func(scan) error, statement string, args ...any) error {
 	return d.database.query(context.WithValue(ctx, urgentKey{}, d), row, statement, args...)

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/redlatch/redlatch/internal/batch"
+	"github.com/redlatch/redlatch/internal/elapsed"
 	"github.com/redlatch/redlatch/internal/testing/servertest"
 	"github.com/redlatch/redlatch/lease"
 )
@@ -316,12 +317,24 @@ func TestSingleConnectionServesAReleaseBeforeQueuedAcquires(t *testing.T) {
 	}
 }
 
-// A respondingPool reports success without a connection.
-type respondingPool struct{}
-
-func (respondingPool) size() int { return 0 }
-
-func (respondingPool) withConn(context.Context, func(*pgx.Conn) error) error { return nil }
+// A ping for each release would halve the throughput of the private connection.
+func TestReleasesShareAResponseOfThePrivateConnection(t *testing.T) {
+	t.Parallel()
+	s := newStore(t, newSchema(t), Options{})
+	acquire(t, s, "n")
+	spare := s.conns.Load().sparePool
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if spare.responds(ended) {
+		t.Error("an unused connection counts as responding")
+	}
+	servertest.RetryIfSlow(t, lease.ReleaseTimeout(0)/2, func() error {
+		if !spare.responds(t.Context()) || !spare.responds(ended) {
+			return errors.New("the second release needed a ping of its own")
+		}
+		return nil
+	})
+}
 
 func TestImpatientReleaseInterruptsNoPing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -331,7 +344,8 @@ func TestImpatientReleaseInterruptsNoPing(t *testing.T) {
 			return "connection", ctx.Err()
 		}
 		returned := make(chan string, 1)
-		spare := queuedPool{connSource: respondingPool{}, urgent: make(batch.Semaphore, 1)}
+		spare := queuedPool{privatePool: new(privatePool)}
+		spare.responded.Store(int64(elapsed.Now()))
 		ctx, cancel := context.WithCancel(context.WithValue(t.Context(), urgentKey{}, urgentDB{spare: spare}))
 		_, err := borrowFromApp(ctx, exhausted, slowPing, func(c string) { returned <- c })
 		cancel()

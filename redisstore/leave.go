@@ -39,9 +39,8 @@ func (s *Store) Leave(ctx context.Context, name, id string, ticket uint64, seal 
 	return st, s.markClosed(ctx, name, err)
 }
 
-// markClosed sets [driver.Fault].Closed if a second call confirms a [redis.ErrClosed]. An open client
-// also returns that error if it has just closed its pool for one server, as a cluster client does for
-// a server that has left.
+// markClosed sets [driver.Fault].Closed if a second call confirms a [redis.ErrClosed]. An open
+// cluster client also returns that error if it has just closed the pool of a server that has left.
 func (s *Store) markClosed(ctx context.Context, name string, err error) error {
 	if !errors.Is(err, redis.ErrClosed) {
 		return err

@@ -153,8 +153,7 @@ func (u *PoolUsage) hide() { *u = nil }
 // HidePool keeps a new Store's errors from blaming a pool that the application cannot use or enlarge.
 func HidePool(store interface{ hide() }) { store.hide() }
 
-// ExplainPool adds the state of the application's connection pool to err, if that is a timeout and
-// the pool is exhausted. usage may be nil.
+// ExplainPool adds the state of an exhausted pool to err, if that is a timeout. usage may be nil.
 func ExplainPool(err error, usage func() (used, limit int)) error {
 	if usage == nil || !errors.Is(err, context.DeadlineExceeded) || driver.Crowded(err) {
 		return err

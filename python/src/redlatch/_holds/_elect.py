@@ -86,7 +86,6 @@ class _Campaign:
 
     _agent: Agent | None = None
     _held: Held | None
-    _began: float
     _elected: float
     _failing = False  # the latest attempt ended without a term
 
