@@ -104,7 +104,7 @@ app.conf.update(task_default_queue={queue!r}, worker_lost_wait=0.1)
 """
 
 RECORD_TASKS = """
-app.Task.before_start = lambda task, task_id, args, kwargs: shop.record(f"started-{args[2]}")
+app.Task.before_start = lambda task, task_id, args, kwargs: shop.record(f"started-{args[-1]}")
 app.Task.after_return = lambda *_: shop.record("task ended")
 """
 
@@ -211,6 +211,14 @@ def test_webhook_does_not_acknowledge_the_already_done_of_its_handler(deliver):
     assert len(shop.recorded("event.done")) == 1
     assert deliver(id="second", user=7, catch=True) == 204
     assert (len(shop.recorded("event.done")), len(shop.recorded("welcome"))) == (2, 1)
+
+
+def test_webhook_is_handled_again_after_a_lost_lock(deliver):
+    with ThreadPoolExecutor(1) as pool, shop.blocked("event"):
+        delivery = pool.submit(deliver, id="first")
+        until(lambda: shop.recorded("event"))
+        command("break", "webhooks/first", "--now", "--yes", "--reason", "test")
+    assert (delivery.result(), len(shop.recorded("event.done"))) == (204, 2)
 
 
 def test_webhook_accepts_any_id_that_is_not_empty(deliver):
@@ -373,11 +381,23 @@ def test_slow_reply_delays_only_its_own_chat(send):
 
 
 def test_chat_with_any_id_gets_a_reply(send):
-    for kind in ID_KINDS:
-        send("", chat=f"shop.IDS[{kind!r}]")
+    chats = [f"shop.IDS[{kind!r}]" for kind in ID_KINDS]
+    chats.append("('team', 7)")  # Celery delivers a tuple as a list, which prints differently
+    for chat in chats:
+        send("", chat=chat)
     with running(WORKER):
-        until(lambda: len(shop.recorded("task ended")) == len(ID_KINDS))
-    assert len(shop.recorded("reply-.done")) == len(ID_KINDS)
+        until(lambda: len(shop.recorded("task ended")) == len(chats))
+    assert len(shop.recorded("reply-.done")) == len(chats)
+
+
+def test_reply_is_repeated_after_a_lost_lock(send):
+    send("a")
+    with running(WORKER):
+        with shop.blocked("reply-a"):
+            until(lambda: shop.recorded("reply-a"))
+            command("break", "replies/1", "--now", "--yes", "--reason", "test")
+        until(lambda: shop.recorded("task ended"))
+    assert len(shop.recorded("reply-a.done")) == 2
 
 
 GEOCODER = """
