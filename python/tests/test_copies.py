@@ -14,7 +14,7 @@ import redlatch
 import redlatch.testing
 from redlatch._agent import _supervisor
 from redlatch._agent._blocking import BlockingConnection, run
-from support import LONG, agent_pid, assert_released, is_held, kill_agent, until
+from support import LONG, agent_pid, assert_released, command, is_held, kill_agent, until
 
 # Client(namespace="shop"), as v0.11 pickles it.
 RELEASED_PICKLE = (
@@ -142,6 +142,15 @@ def test_other_clients_and_other_environments_share_nothing(monkeypatch):
         assert redlatch.Client(namespace="shop").who("x").holders
 
 
+def test_copy_reads_the_current_value_of_any_variable(monkeypatch, tmp_path):
+    client = redlatch.Client("env:STORE")
+    for store in "first", "second":
+        url = f"file:{tmp_path}/{store}"
+        monkeypatch.setenv("STORE", url)
+        with send(client).lock("x"), redlatch.Client(url) as observer:
+            assert observer.who("x").holders
+
+
 def test_shared_agent_calls_the_newest_password_function(restartable_redis):
     def set_password(text):
         restartable_redis.call("ACL", "SETUSER", "app", "on", "resetpass", f">{text}", "~*", "&*")
@@ -187,12 +196,24 @@ def test_close_ends_only_the_holds_and_waits_of_its_copy(asynchronous, caplog):
             assert not is_held("own")
             assert isinstance(canceled.exception(), redlatch.Unavailable)
         waiting.result().release()
-    with pytest.raises(redlatch.LockLost):
+    with pytest.raises(redlatch.LockLost, match="'own' was lost: the client was closed"):
         own.release()
     kept.check()
     assert not caplog.text
     assert process_of(closed).pid == agent_pid(kept)
     kept.release()
+
+
+def test_close_of_a_copy_keeps_the_minimum_hold_and_records_the_run():
+    client = redlatch.Client()
+    closed, other = send(client), send(client)
+    process = process_of(other)
+    assert agent_pid(closed.acquire("x", hold_at_least=LONG, history=True)) == process.pid
+    closed.close()
+    with pytest.raises(redlatch.LockHeld):
+        other.acquire("x", wait=0)
+    other.close()  # the agent writes the history before it exits
+    assert "x: failed" in command("history", "x")
 
 
 def test_close_of_a_copy_stops_its_block_and_its_campaign():
