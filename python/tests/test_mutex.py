@@ -172,10 +172,22 @@ def test_thread_that_lost_the_lock_does_not_release_its_successor(releaser):
     assert not mutex.locked()
 
 
+def test_pooled_thread_releases_the_lost_hold_before_its_successor():
+    mutex = redlatch.mutex("x", ttl=LONG)
+    with ThreadPoolExecutor(1) as pool:  # as asyncio.to_thread serves two tasks
+        pool.submit(mutex.acquire).result()
+        lose(mutex.held)
+        pool.submit(mutex.acquire).result()
+        assert isinstance(pool.submit(mutex.release).exception(), redlatch.LockLost)
+        mutex.held.check()
+        pool.submit(mutex.release).result()
+    assert not mutex.locked()
+
+
 def test_max_hold_ends_the_hold():
     mutex = redlatch.mutex("x", max_hold=0.5)
     with pytest.raises(redlatch.LockLost), mutex:
-        until(lambda: not mutex.held.remaining)
+        until(mutex.held.check)  # remaining can reach 0 before the agent ends the hold
 
 
 # Without a limit, the agent retries for 10 s.
@@ -189,6 +201,22 @@ def test_outage_is_not_taken_for_a_held_lock(restartable_redis, timeout):
     with pytest.raises(redlatch.Unavailable):
         mutex.locked()
     assert mutex.held is None
+
+
+def test_outage_that_follows_a_holder_is_not_taken_for_a_held_lock(restartable_redis):
+    client = redlatch.Client(restartable_redis.url)
+
+    def acquire(name, wait):
+        """Stop the server as a wait ends. The error of that wait names the last known holder."""
+        try:
+            return client.acquire(name, wait=wait)
+        except redlatch.LockHeld:
+            restartable_redis.stop()
+            raise
+
+    client.acquire("x", ttl=LONG)
+    with pytest.raises(redlatch.Unavailable):
+        redlatch.Mutex("x", acquire, client.who).acquire(timeout=0.1)
 
 
 @pytest.mark.parametrize(

@@ -26,9 +26,8 @@ class Mutex:
     def held(self) -> Held | None:
         """The Held that release would end, for its fence and check, or None."""
         holds = [held for held in self._holds.copy() if not held._hold.agent.process.inherited]
-        if own := [held for held in holds if self._holds.get(held) == threading.get_ident()]:
-            return own[-1]
-        return holds[0] if holds else None  # the oldest, so a loss never ends its successor
+        own = [held for held in holds if self._holds.get(held) == threading.get_ident()]
+        return (own or holds)[0] if holds else None  # the oldest, because it may be a lost one
 
     def acquire(self, blocking: bool = True, timeout: float = -1) -> bool:
         """Wait up to timeout seconds for the lock, or try once if blocking is false.
@@ -47,7 +46,7 @@ class Mutex:
         except LockHeld:
             if unlimited:  # such a caller does not check the result
                 raise
-            return False
+            return limit > 0 and self.acquire(blocking=False)  # a wait can end during an outage
         if held._hold.grant.get("shared"):
             self.release()
             raise LockError(f"{self._name!r} is configured as a semaphore: use another name")
