@@ -87,6 +87,7 @@ def test_celery_tasks_that_receive_a_mutex_share_an_agent():
     app.conf.update(task_serializer="pickle", accept_content=["pickle", "json"])
     app.conf.update(broker_transport_options={"polling_interval": 0.01})
     app.conf.update(worker_prefetch_multiplier=0, worker_hijack_root_logger=False)
+    app.log.setup = lambda **_: None  # it would silence the warnings that later tests expect
     task, mutex = app.task(shared=False)(agent_of), redlatch.mutex("x")
     with app, start_worker(app, perform_ping_check=False, shutdown_timeout=120):
         results = [task.delay(mutex) for _ in range(10)]
