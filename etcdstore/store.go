@@ -70,6 +70,7 @@ func New(client *clientv3.Client, o Options) *Store {
 		client: client, o: o, tasks: batch.NewTasks(), backlog: batch.NewPipelinedBacklog(),
 		own: make(map[claimID]*ownClaim), watches: make(map[keyspace]*watch),
 	}
+	s.backlog.Followers = make(batch.Semaphore, 5*txnClaims) // each claim of a batch needs a request for its lease
 	s.waiting.OneLooks = true
 	s.keepAlives = newStreamPool(s.tasks, clientv3.RetryLeaseClient(client))
 	s.joins = batch.New(s.tasks, batch.Options{Service: "etcd", Limit: txnClaims}, s.joinBatch)

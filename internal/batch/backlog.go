@@ -23,9 +23,10 @@ var errBacklog = errors.New("this process has started more calls than the store 
 // which releases and renewals wait too. It also tells a timeout in that queue from an outage. See
 // decisions/0045.
 type Backlog struct {
-	capacity int64
-	joins    Semaphore
-	sharing  sync.Map // the names for which a claim has a turn
+	capacity  int64
+	joins     Semaphore
+	sharing   sync.Map  // the names for which a claim has a turn
+	Followers Semaphore // the turns for further claims of those names; nil if they need none
 
 	calls atomic.Int64 // in progress
 
@@ -48,20 +49,23 @@ func NewPipelinedBacklog() *Backlog {
 }
 
 // Join calls f, which sends a new claim, once it is the claim's turn.
-//
-// A join that has waited for half a call's time, and has no more than that left, is refused as busy.
-// Its caller retries it with a new deadline. Otherwise every join of a long queue would be sent just
-// before its deadline.
 func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (lease.Standing, error) {
+	return b.inTurn(ctx, b.joins, f)
+}
+
+// inTurn calls f in one of turns. A join that has waited for half a call's time, and has no more than
+// that left, is refused as busy. Its caller retries it with a new deadline. Otherwise every join of a
+// long queue would be sent just before its deadline.
+func (b *Backlog) inTurn(ctx context.Context, turns Semaphore, f func() (lease.Standing, error)) (lease.Standing, error) {
 	evidence := &b.writeResponse
-	if mustWait := len(b.joins) == cap(b.joins); mustWait { // the joins ahead may all be refused
+	if mustWait := turns != nil && len(turns) == cap(turns); mustWait { // the joins ahead may all be refused
 		evidence = &b.anyResponse
 	}
 	return b.noteWrite(track(ctx, b, evidence, func(began lease.Instant) (lease.Standing, error) {
-		if err := b.joins.Acquire(ctx); err != nil {
+		if err := turns.Acquire(ctx); err != nil {
 			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: err}
 		}
-		defer b.joins.Release()
+		defer turns.Release()
 		waitedTooLong := elapsed.Now().Sub(began) >= halfCall // mutant: backlog-stale
 		if waitedTooLong && endsWithin(ctx, halfCall) && respondedRecently(evidence, began) {
 			return lease.Standing{}, &driver.Fault{Kind: driver.Unavailable, Err: errBacklog, Crowded: true}
@@ -70,11 +74,11 @@ func (b *Backlog) Join(ctx context.Context, f func() (lease.Standing, error)) (l
 	}))
 }
 
-// JoinBatched is Join for a store that adds all pending claims of a name in one write. A claim needs no
-// turn while another has one for its name, because it adds no request. v0.11's stores pass the mode.
+// JoinBatched is Join for a store that adds the pending claims of a name in batches. While one claim
+// of a name has a turn, the others wait only for b.Followers. v0.11's stores pass the mode.
 func (b *Backlog) JoinBatched(ctx context.Context, name string, _ lease.Mode, f func() (lease.Standing, error)) (lease.Standing, error) {
 	if _, hasTurn := b.sharing.Load(name); hasTurn {
-		return b.Update(ctx, f)
+		return b.inTurn(ctx, b.Followers, f)
 	}
 	return b.Join(ctx, func() (lease.Standing, error) {
 		b.sharing.Store(name, nil)

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"context"
 	"sync"
 )
@@ -55,12 +56,7 @@ func Parallel(n int, f func(i int) error) error {
 	}
 	errs := make([]error, n)
 	Each(n, func(i int) { errs[i] = f(i) })
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(errs...)
 }
 
 // Each is Parallel for a function that cannot fail.
